@@ -103,68 +103,84 @@ func (j *journal) site(s *site) *annals {
 	return &j.sites[s.index]
 }
 
-// tears visits the times in which frames between two sites may have been lost, in no order. hold is how long a link keeps them without a path,
-// doubt the pair's.
-func (h *annals) tears(now, hold int64, doubt *course, f func(span)) {
-	h.torn.each(now, f)
-	h.shaken.each(now, func(s span) {
-		if s.until-s.from+redialIn < hold {
+// fate is all that happened to two sites: to each of them, and to the pair.
+type fate struct {
+	annals []*annals
+	doubt  *course // the pair's: what befell one of them may be over, and the other still hold it dead
+	now    int64
+	hold   int64 // how long a link keeps frames without a path
+}
+
+// fateOf takes the same site twice for what happened to it alone.
+func (j *journal) fateOf(a, b int, room *[3]*annals) fate {
+	x, y := j.w.sites[a], j.w.sites[b]
+	j.site(j.w.sites[max(a, b)]) // so that the list does not move between the two
+	f := fate{annals: append(room[:0], j.site(x)), doubt: &course{}, now: j.w.now, hold: int64(j.w.draw.downAfter)}
+	if a != b {
+		pair := j.pair(x, y)
+		f.annals, f.doubt = append(f.annals, j.site(y), pair), &pair.doubt
+	}
+	return f
+}
+
+// shakes visits the times in which the path was troubled or an end was stopped, in no order.
+func (f *fate) shakes(visit func(span)) {
+	for _, h := range f.annals {
+		h.shaken.each(f.now, visit)
+	}
+}
+
+// outage is s with all that follows it or leads to it without a pause. To a link it is one outage if a process is stopped as a cut ends.
+func (f *fate) outage(s span) span {
+	for before := (span{}); s != before; {
+		before = s
+		f.shakes(func(o span) {
+			if o.from <= s.until+redialIn && s.from <= o.until+redialIn {
+				s = span{min(s.from, o.from), max(s.until, o.until)}
+			}
+		})
+	}
+	return s
+}
+
+// tears visits the times in which frames between the two may have been lost, in no order.
+func (f *fate) tears(visit func(span)) {
+	for _, h := range f.annals {
+		h.torn.each(f.now, visit)
+	}
+	f.shakes(func(s span) {
+		if s = f.outage(s); s.until-s.from+redialIn < f.hold {
 			return
 		}
-		doubt.each(now, func(d span) {
+		f.doubt.each(f.now, func(d span) {
 			if d.from <= s.until+redialIn && d.until >= s.from {
 				s.until = max(s.until, d.until)
 			}
 		})
-		f(s)
+		visit(s)
 	})
-}
-
-func (h *annals) worst(from, until, now, hold int64, doubt *course) trouble {
-	level := calm
-	h.tears(now, hold, doubt, func(s span) {
-		if s.from <= until && s.until >= from {
-			level = torn
-		}
-	})
-	h.shaken.each(now, func(s span) {
-		if s.from <= until && s.until >= from {
-			level = max(level, shaken)
-		}
-	})
-	return level
-}
-
-// each visits what happened to two sites, each of them and the pair, with the pair's doubt: what befell one of them may be over, and the other
-// still hold it dead.
-func (j *journal) each(a, b int, f func(h *annals, doubt *course)) {
-	x, y := j.w.sites[a], j.w.sites[b]
-	if a == b {
-		f(j.site(x), &course{})
-		return
-	}
-	pair := j.pair(x, y)
-	f(j.site(x), &pair.doubt)
-	f(j.site(y), &pair.doubt)
-	f(pair, &pair.doubt)
 }
 
 // trouble is the worst that touched two sites, or (a and b the same) one.
 func (j *journal) trouble(a, b int, from, until int64) (worst trouble) {
-	j.each(a, b, func(h *annals, doubt *course) {
-		worst = max(worst, h.worst(from, until, j.w.now, int64(j.w.draw.downAfter), doubt))
-	})
+	f := j.fateOf(a, b, new([3]*annals))
+	note := func(s span, level trouble) {
+		if s.from <= until && s.until >= from {
+			worst = max(worst, level)
+		}
+	}
+	f.tears(func(s span) { note(s, torn) })
+	f.shakes(func(s span) { note(s, shaken) })
 	return worst
 }
 
 // torn is when the last time in which frames may have been lost, and which began before at, ended: 0 for none.
 func (j *journal) torn(a, b int, at int64) (end int64) {
-	j.each(a, b, func(h *annals, doubt *course) {
-		h.tears(j.w.now, int64(j.w.draw.downAfter), doubt, func(s span) {
-			if s.from <= at {
-				end = max(end, s.until)
-			}
-		})
+	f := j.fateOf(a, b, new([3]*annals))
+	f.tears(func(s span) {
+		if s.from <= at {
+			end = max(end, s.until)
+		}
 	})
 	return end
 }

@@ -22,12 +22,13 @@ func TestLookedForAtItsRivals(t *testing.T) {
 	want := func(when string, want trouble) {
 		t.Helper()
 		w.now += int64(time.Minute)
-		pair := w.journal.pair(a, b)
-		if got := pair.worst(w.now, w.now, w.now, 0, &pair.doubt); got != want {
+		if got := w.journal.trouble(a.index, b.index, w.now, w.now); got != want {
 			t.Errorf("%s: %v, want %v", when, got, want)
 		}
 	}
 	a.p = &process{id: 1, site: a, dead: true} // whom nobody need tell
+	w.journal.up(a)
+	w.journal.up(b)
 	w.journal.began(b)
 	know(b)
 	want("known", calm)
@@ -62,4 +63,27 @@ func TestDoubtOutlastsAStop(t *testing.T) {
 	want("held dead", torn)
 	w.journal.opinion(b, a, true)
 	want("held alive", calm)
+}
+
+// TestACutAndAStopAreOneOutage: each is shorter than a link keeps its frames, and together they are longer.
+func TestACutAndAStopAreOneOutage(t *testing.T) {
+	for pause, want := range map[time.Duration]trouble{0: torn, 20 * time.Second: shaken} {
+		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
+		w.draw.downAfter = 30 * time.Second
+		a, b := w.sites[0], w.sites[1]
+		w.journal.up(a)
+		w.journal.up(b)
+		w.now += int64(time.Minute)
+		began := w.now
+		w.journal.cut(a, b, true)
+		w.now += int64(17 * time.Second)
+		w.journal.cut(a, b, false)
+		w.now += int64(pause)
+		w.journal.paused(b, true)
+		w.now += int64(14 * time.Second)
+		w.journal.paused(b, false)
+		if got := w.journal.trouble(a.index, b.index, began, began+int64(time.Second)); got != want {
+			t.Errorf("with %v between them: %v, want %v", pause, got, want)
+		}
+	}
 }
