@@ -148,8 +148,16 @@ func (p *peer) mayPublish() bool {
 	return !p.refused && (p.asked() || p.missing() && p.state != gossip.Gone && p.state != gossip.Forgotten)
 }
 
-// questionArrived answers when each worker has handed over what it had published, with this node's view.
+// questionArrived answers when each worker has handed over what it had published, with this node's view. A node for
+// which events were left out gets no answer until it knows of that.
 func (o *cluster) questionArrived(p *peer, question []byte, reply func([]byte, bool)) {
+	if p.leftOut {
+		if o.trails.asking == 0 && !slices.Contains(o.trails.unasked, p) {
+			o.trails.unasked = append(o.trails.unasked, p)
+		}
+		reply(nil, false)
+		return
+	}
 	r := wire.Reader{B: question}
 	number := r.Num(math.MaxUint64)
 	x := &o.arrivals.others[p.slot]

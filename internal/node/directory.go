@@ -86,6 +86,7 @@ func (p *peer) shown() {
 	p.o.directory.Tell(tables.TopicNodeUp, p.name)
 	p.o.endSilence(p)
 	p.cutOff(false)
+	p.leftOut = p.leftOut && p.life == p.shownLife // another process has kept nothing
 	p.stateAt, p.shownLife = p.o.h.loop.Now(), p.life
 }
 

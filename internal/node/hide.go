@@ -15,6 +15,7 @@ type hiding struct {
 	unrouted bool     // gossip has hidden it
 	hiddenAt int64    // when it did, while it is
 	lingers  bool     // it is hidden, but events still go to its link, see hide
+	leftOut  bool     // events have not gone to its link, and it has not heard of that yet, see askLapsing
 	kept     []string // interests that stayed in the tables meanwhile, in order
 	// of kept, since it is shown again: those that have not been told anew; nil otherwise
 	stale map[string]struct{}
@@ -28,6 +29,7 @@ func (p *peer) hide() {
 	p.unrouted, p.hiddenAt = true, p.o.h.loop.Now()
 	p.o.tables.Hidden(p.slot)
 	p.lingers = p.l.State() != link.Left && !p.isDead()
+	p.leftOut = p.leftOut || !p.lingers
 	p.keepStale()
 }
 
@@ -63,7 +65,7 @@ func (p *peer) unroute(element string) {
 // stopLingering is called when no process will come back to the subscriptions.
 func (p *peer) stopLingering() {
 	if p.lingers {
-		p.lingers = false
+		p.lingers, p.leftOut = false, true
 		p.sweep()
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/codec"
 	"kleeblatt/internal/worker"
 )
 
@@ -102,5 +103,43 @@ func TestSilenceOfAReturnedNode(t *testing.T) {
 	w.advance(5 * time.Second)
 	if list := o.silences(); len(list) != 1 || list[0].From > began || list[0].Until < began+50_000 {
 		t.Errorf("%v, since %d", list, began)
+	}
+}
+
+// TestAForgottenKeeperIsTold: a node stands still for so long that another one forgets its subscriptions, and not for so long that
+// their link gives anything up. Nothing but that node's word tells it that events have passed it by.
+func TestAForgottenKeeperIsTold(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	w.gossip = func(c *gossip.Config) { c.LeaveGrace, c.Retain = 2*time.Second, 4*time.Second }
+	w.populate(1, "a", "b")
+	a, b := w.nodes[0], w.nodes[1]
+	publisher, reader := w.join(a, 0), w.join(b, 0)
+	reader.send(codec.AppendSubscribeOptions(nil, ser, 1, &codec.SubscribeOptions{Keep: true}, "t"))
+	w.advance(time.Minute)
+
+	running := slices.Clone(w.loops)
+	w.loops = slices.DeleteFunc(w.loops, func(l *fakeLoop) bool { return l.h.n == b })
+	w.advance(atRestTime)
+	w.member(a, b, false)
+	w.advance(10 * time.Second)
+	if s := a.executors[0].cluster.peers["b"].state; s != gossip.Forgotten {
+		t.Fatalf("b is %v", s)
+	}
+	publisher.send(codec.AppendPublish(nil, ser, 1, &codec.PublishOptions{}, "t", codec.Payload{}))
+	w.loops = running
+	w.member(a, b, true)
+	w.advance(5 * time.Second)
+
+	o, answered := b.executors[0].cluster, false
+	o.h.deliver(mail{kind: mailDo, do: func() {
+		o.askTrail("b", o.trails.list[0].name, &worker.TrailQuestion{Ago: 20_000}, func(p worker.TrailPart, all bool) {
+			if answered = true; !all || !p.Complete || len(p.Events) != 1 {
+				t.Errorf("b has %d events of 1; complete: %v, and all has arrived: %v", len(p.Events), p.Complete, all)
+			}
+		})
+	}})
+	if w.run(); !answered {
+		t.Error("b does not answer")
 	}
 }

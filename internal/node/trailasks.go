@@ -23,8 +23,9 @@ const (
 	questionTrails wire.QuestionKind = 65
 	// questionKeeping names a topic. It is answered when that is kept.
 	questionKeeping wire.QuestionKind = 66
-	// questionLapsing asks nothing: which topics are still kept although nobody wants them any more?
-	questionLapsing wire.QuestionKind = 67 // and did your clients publish before you had reached me?
+	// questionLapsing asks: which topics are still kept although nobody wants them any more? And did your clients
+	// publish before you had reached me? It says true if the asking node has left out events for the other one.
+	questionLapsing wire.QuestionKind = 67
 )
 
 // missed answers a client that has lost its node: what has been published since then?
@@ -224,7 +225,8 @@ func (o *cluster) fetchFrom(p *peer, ts []*heldTrail, done func()) {
 }
 
 // askLapsing asks the nodes that have come for the topics whose subscribers are all away: the tables say nothing of
-// them any more.
+// them any more. A node that was given up here learns by the question that events have passed it by. It may have stood still
+// meanwhile, and have noticed nothing.
 func (o *cluster) askLapsing() {
 	x := &o.trails
 	if len(x.unasked) == 0 {
@@ -244,8 +246,9 @@ func (o *cluster) askLapsing() {
 	x.unasked = left
 	x.asking += len(asked)
 	for _, p := range asked {
-		o.askNode(p, questionLapsing, nil, questionWait, func(answer []byte, ok bool) {
+		o.askNode(p, questionLapsing, msgp.AppendBool(nil, p.leftOut), questionWait, func(answer []byte, ok bool) {
 			o.look = true
+			p.leftOut = p.leftOut && !ok
 			if o.lapsing(answer); !ok && p.mayPublish() {
 				o.tellTrail(nil, worker.TrailMissed)
 			}
@@ -301,7 +304,10 @@ func (o *cluster) keepAnew() {
 	}
 }
 
-func (o *cluster) questionLapsing(p *peer, _ []byte, reply func([]byte, bool)) {
+func (o *cluster) questionLapsing(p *peer, question []byte, reply func([]byte, bool)) {
+	if r := (wire.Reader{B: question}); r.Bool() {
+		o.keepAnew()
+	}
 	now := o.h.loop.Now()
 	apart := o.servingAt != 0 && (p.state != gossip.Reachable || o.servingAt < p.stateAt)
 	answer := msgp.AppendBool(nil, apart)
