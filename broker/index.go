@@ -7,6 +7,7 @@ import "kleeblatt/internal/wamp/pattern"
 // tables edits it, and an edit that changes nothing returns the Index itself.
 type Index struct {
 	entries pattern.Map[Entry]
+	edited  bool // nobody reads it but its editor, see Publish
 }
 
 // Match appends every subscription that the topic matches: the exact one, then prefixes from the shortest to
@@ -43,19 +44,39 @@ func (x *Index) All(yield func(*Entry) bool) {
 	}
 }
 
-// WithNew is the Index with an entry of its own for a key that it has none of. e needs a worker or a node.
-func (x *Index) WithNew(e Entry) *Index {
-	if x.Get(e.Key) != nil || e.Workers == 0 && e.Nodes.Empty() {
-		panic("broker: that is no new subscription")
-	}
-	return x.put(e, false)
+// With is the Index in which e is the entry of its key. e needs a worker or a node, and is not to be changed afterwards.
+func (x *Index) With(e *Entry) *Index {
+	y := x.next()
+	y.entries = y.entries.With(e.Match, e.Topic, e)
+	return y
 }
+
+// Without is the Index in which k has no entry.
+func (x *Index) Without(k Key) *Index {
+	y := x.next()
+	y.entries = y.entries.Without(k.Match, k.Topic)
+	return y
+}
+
+// next is what an edit may change: a copy, unless nobody reads x but its editor.
+func (x *Index) next() *Index {
+	switch {
+	case x == nil:
+		return new(Index)
+	case x.edited:
+		return x
+	}
+	return new(*x)
+}
+
+// Held says that the subscription has subscribers somewhere.
+func (e *Entry) Held() bool { return e.Workers != 0 || !e.Nodes.Empty() }
 
 // WithWorker is the Index in which the worker has (on) or has no (off) subscribers of k. A subscription comes
 // with its first worker or node, under the id, and goes with its last; in between it keeps its id. k.Topic is
 // kept.
 func (x *Index) WithWorker(k Key, id uint64, worker int, on bool) *Index {
-	e, found := x.edit(k, id)
+	e := x.edit(k, id)
 	if e.Workers.Has(worker) == on {
 		return x
 	}
@@ -64,12 +85,12 @@ func (x *Index) WithWorker(k Key, id uint64, worker int, on bool) *Index {
 	} else {
 		e.Workers.Remove(worker)
 	}
-	return x.put(e, found)
+	return x.put(e)
 }
 
 // WithNode is the Index in which another node has (on) or has no (off) interest in k; see WithWorker.
 func (x *Index) WithNode(k Key, id uint64, node uint8, on bool) *Index {
-	e, found := x.edit(k, id)
+	e := x.edit(k, id)
 	if e.Nodes.Has(node) == on {
 		return x
 	}
@@ -78,7 +99,7 @@ func (x *Index) WithNode(k Key, id uint64, node uint8, on bool) *Index {
 	} else {
 		e.Nodes.Remove(node)
 	}
-	return x.put(e, found)
+	return x.put(e)
 }
 
 // WithoutNode is the Index in which the node has no interest in anything. It looks at every subscription.
@@ -93,28 +114,24 @@ func (x *Index) WithoutNode(node uint8) *Index {
 }
 
 // edit is a copy of the entry of k, a new one if there is none.
-func (x *Index) edit(k Key, id uint64) (e Entry, found bool) {
+func (x *Index) edit(k Key, id uint64) Entry {
 	if old := x.Get(k); old != nil {
-		return *old, true
+		return *old
 	}
-	return Entry{Key: k, ID: id}, false
+	return Entry{Key: k, ID: id}
 }
 
 // Publish returns the Index as it is now, for others to read. x goes on as its editor's own: each edit uses up the one
 // before. batch is a number above 0 that no Index with a common past has been given.
-func (x *Index) Publish(batch uint64) *Index { return &Index{x.entries.Publish(batch)} }
+func (x *Index) Publish(batch uint64) *Index {
+	x.edited = true
+	return &Index{entries: x.entries.Publish(batch)}
+}
 
 // put returns the Index with e in place of its key's entry, or without an entry if e has no subscribers left.
-func (x *Index) put(e Entry, found bool) *Index {
-	var y Index
-	if x != nil {
-		y = *x
+func (x *Index) put(e Entry) *Index {
+	if e.Held() {
+		return x.With(&e)
 	}
-	switch {
-	case e.Workers != 0 || !e.Nodes.Empty():
-		y.entries = y.entries.With(e.Match, e.Topic, &e)
-	case found:
-		y.entries = y.entries.Without(e.Match, e.Topic)
-	}
-	return &y
+	return x.Without(e.Key)
 }

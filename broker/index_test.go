@@ -275,3 +275,16 @@ func TestP18ReadersWhileWriting(t *testing.T) {
 	}
 	done.Wait()
 }
+
+// TestPublishedIndexStays while its editor goes on in place.
+func TestPublishedIndexStays(t *testing.T) {
+	a, b := Key{Topic: "a"}, Key{Topic: "b"}
+	x := new(Index).With(&Entry{Key: a, ID: 1, Workers: 1})
+	first := x.Publish(1)
+	x = x.With(&Entry{Key: b, ID: 2, Workers: 1}).Without(a)
+	second := x.Publish(2)
+	x = x.Without(b)
+	if first.Len() != 1 || first.Get(a) == nil || second.Len() != 1 || second.Get(b) == nil || x.Len() != 0 {
+		t.Errorf("the first has %d entries, the second %d, their editor %d", first.Len(), second.Len(), x.Len())
+	}
+}

@@ -3,6 +3,7 @@ package crdt
 import (
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -122,6 +123,7 @@ func ReadEntries(b []byte, dst []Entry) (entries []Entry, rest []byte, err error
 	if err != nil {
 		return dst, nil, err
 	}
+	dst = slices.Grow(dst, n)
 	for range n {
 		var element []byte
 		if element, b, err = msgp.ReadStringZC(b); err != nil || len(element) > ElementBytesMax {

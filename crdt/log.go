@@ -1,5 +1,7 @@
 package crdt
 
+import "cmp"
+
 // The log's bounds. They decide how far a copy may be behind and still catch up by a delta; beyond, it gets a
 // snapshot.
 const (
@@ -9,44 +11,41 @@ const (
 	LogBytesMax = 1 << 20
 	// logOpBytes is what an op takes beside its element.
 	logOpBytes = 24
-	// logGap is the empty front that is not worth moving the rest for.
-	logGap = 64
+	// logOpsMin is the room that a log begins with.
+	logOpsMin = 16
 )
 
 // opLog is the tail of a part's changes. Its last op has the part's version as its counter.
 type opLog struct {
-	ops   []Op // ops[head:] count
-	head  int
+	ops   []Op // a ring; their number is a power of two
+	head  int  // the oldest one
+	n     int
 	bytes int
 	most  int // ops that are kept; 0: LogOpsMax
 }
 
-func (l *opLog) len() int { return len(l.ops) - l.head }
+func (l *opLog) len() int { return l.n }
 
 // at returns the i-th oldest op.
-func (l *opLog) at(i int) Op { return l.ops[l.head+i] }
+func (l *opLog) at(i int) Op { return l.ops[(l.head+i)&(len(l.ops)-1)] }
 
 // BoundLog limits the log to that many changes, fewer than LogOpsMax, from the next change on. With it a test
 // of snapshots needs fewer changes.
 func (p *Part) BoundLog(ops int) { p.log.most = min(ops, LogOpsMax) }
 
-// push appends op and forgets the oldest ones until the bounds hold.
+// push forgets the oldest ops until the bounds hold with op, and appends it.
 func (l *opLog) push(op Op) {
-	l.ops = append(l.ops, op)
 	l.bytes += logOpBytes + len(op.Element)
-	most := l.most
-	if most == 0 {
-		most = LogOpsMax
-	}
-	for l.len() > most || l.bytes > LogBytesMax {
+	for l.n > 0 && (l.n >= cmp.Or(l.most, LogOpsMax) || l.bytes > LogBytesMax) {
 		l.bytes -= logOpBytes + len(l.ops[l.head].Element)
 		l.ops[l.head] = Op{}
-		l.head++
+		l.head, l.n = (l.head+1)&(len(l.ops)-1), l.n-1
 	}
-	if l.head > l.len()+logGap {
-		// The front half and more is empty: moving the rest costs less than one op per op pushed.
-		n := copy(l.ops, l.ops[l.head:])
-		clear(l.ops[n:])
-		l.ops, l.head = l.ops[:n], 0
+	if l.n == len(l.ops) {
+		ring := make([]Op, max(2*l.n, logOpsMin))
+		copy(ring[copy(ring, l.ops[l.head:]):], l.ops[:l.head])
+		l.ops, l.head = ring, 0
 	}
+	l.ops[(l.head+l.n)&(len(l.ops)-1)] = op
+	l.n++
 }

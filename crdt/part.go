@@ -41,23 +41,23 @@ type Op struct {
 }
 
 // Part is an OR-Set with one writer: the entries that one life has added and not removed. The owner changes
-// it by Add and Remove, copies by Apply. Memory per entry: the element's bytes, 24 for the entry, about 40
+// it by Add and Remove, copies by Apply. Memory per entry: the element's bytes, 24 for the entry, about 16
 // for the index.
 type Part struct {
 	life    Life
 	version uint64 // all changes with counters ≤ version are in
 	hash    Hash   // over entries, see Hash
 	entries []Entry
-	index   map[string]uint32 // place in entries
-	log     opLog             // the latest changes, up to version
-	peak    int               // most entries since the index was last made
-	bytes   int               // of the entries' elements
-	scratch []byte            // for hashing
+	index   index
+	log     opLog  // the latest changes, up to version
+	peak    int    // most entries since the index was last made
+	bytes   int    // of the entries' elements
+	scratch []byte // for hashing
 }
 
 // NewPart returns the empty part of a life, at version 0.
 func NewPart(l Life) *Part {
-	return &Part{life: l, index: map[string]uint32{}}
+	return &Part{life: l, index: newIndex(l)}
 }
 
 // Life is the writer.
@@ -72,14 +72,18 @@ func (p *Part) Hash() Hash { return p.hash }
 // Len is the number of entries.
 func (p *Part) Len() int { return len(p.entries) }
 
-// entryOverhead is what an entry takes beside its element: 24 bytes in the list, about 40 in the index.
+// entryOverhead is what an entry takes beside its element: 24 bytes in the list and about 16 in the index, the
+// list's room to grow, and what the allocator rounds the element up by.
 const entryOverhead = 64
 
 // Bytes is about how much memory the part takes, its log included.
 func (p *Part) Bytes() int { return p.bytes + entryOverhead*len(p.entries) + p.log.bytes }
 
 // Contains says whether e is in the part.
-func (p *Part) Contains(e string) bool { _, ok := p.index[e]; return ok }
+func (p *Part) Contains(e string) bool {
+	_, there := p.index.find(p.entries, e, p.index.hash(e))
+	return there
+}
 
 // Entries are all entries in an order that depends on the changes alone. The slice is the part's: read it
 // before the next change.
@@ -140,10 +144,13 @@ func (p *Part) insert(e Entry) error {
 		return ErrElementSize
 	case len(p.entries) >= EntriesMax:
 		return ErrFull
-	case e.Counter == 0 || e.Counter > p.version || p.Contains(e.Element):
+	}
+	hash := p.index.hash(e.Element)
+	at, there := p.index.find(p.entries, e.Element, hash)
+	if e.Counter == 0 || e.Counter > p.version || there {
 		return ErrDuplicate
 	}
-	p.put(e.Element, e.Counter)
+	p.put(e, at, hash)
 	return nil
 }
 
@@ -151,40 +158,49 @@ func (p *Part) insert(e Entry) error {
 // is there moves the dot, removing what is not there only takes the version.
 func (p *Part) step(op Op) (changed bool) {
 	p.version++
-	i, there := p.index[op.Element]
+	hash := p.index.hash(op.Element)
+	at, there := p.index.find(p.entries, op.Element, hash)
 	if there {
-		op.Element = p.entries[i].Element // one copy of the bytes, for the entry and the log
-		p.drop(i)
+		op.Element = p.drop(at) // one copy of the bytes, for the entry and the log
+	}
+	if there && op.Add {
+		at, _ = p.index.find(p.entries, op.Element, hash)
 	}
 	if op.Add {
-		p.put(op.Element, p.version)
+		p.put(Entry{op.Element, p.version}, at, hash)
 	}
 	p.log.push(op)
 	return op.Add != there
 }
 
-func (p *Part) put(e string, counter uint64) {
-	p.hash = p.hash.plus(p.hashOf(e, counter))
-	p.index[e] = uint32(len(p.entries))
-	p.entries = append(p.entries, Entry{e, counter})
+// put adds an entry, with the empty cell that the index has found for its hash.
+func (p *Part) put(e Entry, at, hash uint32) {
+	p.hash = p.hash.plus(p.hashOf(e.Element, e.Counter))
+	p.entries = append(p.entries, e)
+	p.index.cells[at] = cell{hash, uint32(len(p.entries))}
+	if p.index.crowded(len(p.entries)) {
+		p.index.resize(len(p.entries))
+	}
 	p.peak = max(p.peak, len(p.entries))
-	p.bytes += len(e)
+	p.bytes += len(e.Element)
 }
 
-// drop removes the i-th entry; the last one takes its place.
-func (p *Part) drop(i uint32) {
-	e := p.entries[i]
+// drop removes the entry of a cell, and returns its element. The last entry takes its place.
+func (p *Part) drop(at uint32) string {
+	place := p.index.cells[at].place
+	e := p.entries[place-1]
 	p.hash = p.hash.minus(p.hashOf(e.Element, e.Counter))
+	p.index.remove(at)
 	last := len(p.entries) - 1
-	if int(i) != last {
-		p.entries[i] = p.entries[last]
-		p.index[p.entries[i].Element] = i
+	if moved := p.entries[last]; int(place) <= last {
+		at, _ = p.index.find(p.entries, moved.Element, p.index.hash(moved.Element))
+		p.entries[place-1], p.index.cells[at].place = moved, place
 	}
 	p.entries[last] = Entry{}
 	p.entries = p.entries[:last]
-	delete(p.index, e.Element)
 	p.bytes -= len(e.Element)
 	p.maybeShrink()
+	return e.Element
 }
 
 func (p *Part) hashOf(e string, counter uint64) (h Hash) {
@@ -195,16 +211,13 @@ func (p *Part) hashOf(e string, counter uint64) (h Hash) {
 // shrinkMin is the number of entries below which the memory of a former peak is not worth giving back.
 const shrinkMin = 4096
 
-// maybeShrink gives memory back after most entries have gone: a map never does by itself.
+// maybeShrink gives memory back after most entries have gone.
 func (p *Part) maybeShrink() {
 	if p.peak < shrinkMin || len(p.entries) > p.peak/4 {
 		return
 	}
 	p.entries = append(make([]Entry, 0, 2*len(p.entries)), p.entries...)
-	p.index = make(map[string]uint32, len(p.entries))
-	for i, e := range p.entries {
-		p.index[e.Element] = uint32(i)
-	}
+	p.index.resize(len(p.entries))
 	p.peak = len(p.entries)
 }
 
@@ -213,13 +226,16 @@ func (p *Part) Covers(from uint64) bool {
 	return from <= p.version && p.version-from <= uint64(p.log.len())
 }
 
+// deltaOpsUsual is for how many changes a delta has room at first, if there are so many.
+const deltaOpsUsual = 1024
+
 // Delta returns the changes after version from, as many as fit in bytesMax encoded but at least one. It is
 // false when the log does not reach back that far, or there is nothing after from.
 func (p *Part) Delta(from uint64, bytesMax int) (Delta, bool) {
 	if !p.Covers(from) || from == p.version {
 		return Delta{}, false
 	}
-	d := Delta{Life: p.life, From: from}
+	d := Delta{Life: p.life, From: from, Ops: make([]Op, 0, min(p.version-from, deltaOpsUsual))}
 	size := 0
 	for i := p.log.len() - int(p.version-from); i < p.log.len() && len(d.Ops) < DeltaOpsMax; i++ {
 		op := p.log.at(i)

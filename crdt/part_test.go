@@ -35,12 +35,17 @@ func check(t failer, p *Part) {
 	for i, e := range p.entries {
 		h, _ := entryHash(p.life, e.Counter, e.Element, nil)
 		sum = sum.plus(h)
-		if p.index[e.Element] != uint32(i) || e.Counter == 0 || e.Counter > p.version {
-			t.Fatalf("entry %d %+v: index %d, version %d", i, e, p.index[e.Element], p.version)
+		at, there := p.index.find(p.entries, e.Element, p.index.hash(e.Element))
+		if !there || p.index.cells[at].place != uint32(i+1) || e.Counter == 0 || e.Counter > p.version {
+			t.Fatalf("entry %d %+v: index %v, version %d", i, e, p.index.cells[at], p.version)
 		}
 	}
-	if len(p.index) != len(p.entries) || sum != p.hash {
-		t.Fatalf("%d entries, %d indexed, hash %v, computed %v", len(p.entries), len(p.index), p.hash, sum)
+	indexed := 0
+	for _, c := range p.index.cells {
+		indexed += int(min(c.place, 1))
+	}
+	if indexed != len(p.entries) || p.index.crowded(indexed) || sum != p.hash {
+		t.Fatalf("%d entries, %d indexed in %d cells, hash %v, computed %v", len(p.entries), indexed, len(p.index.cells), p.hash, sum)
 	}
 	if p.log.len() > LogOpsMax || p.log.bytes > LogBytesMax || uint64(p.log.len()) > p.version {
 		t.Fatalf("log of %d ops, %d bytes at version %d", p.log.len(), p.log.bytes, p.version)

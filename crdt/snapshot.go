@@ -61,6 +61,10 @@ func (b *Builder) Len() int { return b.part.Len() }
 
 // Insert adds the next chunk. After an error the builder is of no more use.
 func (b *Builder) Insert(entries []Entry) error {
+	// The room doubles, up to what was announced: a number alone never makes us allocate.
+	if p := b.part; p.Len()+len(entries) > cap(p.entries) {
+		p.entries = slices.Grow(p.entries, max(min(p.Len()+len(entries), b.total-p.Len()), 0))
+	}
 	for _, e := range entries {
 		if b.part.Len() >= b.total {
 			return ErrFull

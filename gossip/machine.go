@@ -165,6 +165,10 @@ func (m *Machine) propose(in *Input) {
 // push sends our part's news to all links. If a turn changed more than the log holds, push sends only the
 // head, and peers ask for the rest.
 func (m *Machine) push() {
+	if !slices.ContainsFunc(m.order, func(n *node) bool { return n.linked }) {
+		m.flushed = m.own.Version()
+		return
+	}
 	frames, ok := m.deltaFrames(m.cfg.Name, m.own, m.flushed)
 	if !ok {
 		frames = [][]byte{appendHeads(nil, []head{m.ownHead()})}

@@ -80,7 +80,11 @@ func (m *Machine) deltaFrames(owner string, p *crdt.Part, from uint64) (frames [
 			return nil, false
 		}
 		from = d.To()
-		frames = append(frames, appendDelta(nil, owner, &d, p.Hash(), from == p.Version()))
+		size := headerBytes
+		for _, op := range d.Ops {
+			size += len(op.Element) + 5 // the longest head of a text
+		}
+		frames = append(frames, appendDelta(make([]byte, 0, size), owner, &d, p.Hash(), from == p.Version()))
 	}
 	return frames, true
 }

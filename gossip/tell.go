@@ -1,5 +1,7 @@
 package gossip
 
+import "slices"
+
 // This file tells a part's elements to the routing in portions. So a node with a large part does not hold up
 // everything else while all of it is being routed.
 
@@ -65,6 +67,9 @@ func (n *node) dropTellings() { n.tellings, n.showing = nil, false }
 func (m *Machine) show(n *node) {
 	n.showing = true
 	m.tell(n, telling{kind: FxShow})
+	if more := n.part.Len() - m.portion; more > 0 {
+		n.tellings = slices.Grow(n.tellings, more+2)
+	}
 	for _, e := range n.part.Entries() {
 		m.tell(n, telling{kind: FxAdd, element: e.Element})
 	}

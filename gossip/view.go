@@ -1,6 +1,8 @@
 package gossip
 
 import (
+	"slices"
+
 	"kleeblatt/crdt"
 
 	"github.com/tinylib/msgp/msgp"
@@ -72,6 +74,11 @@ func (m *Machine) Came(name string) (far uint64) {
 	return far
 }
 
+// Showing says that the elements of some node's part are being told, in portions.
+func (m *Machine) Showing() bool {
+	return slices.ContainsFunc(m.order, func(n *node) bool { return n.showing })
+}
+
 // DigestRoot stands for the tables that we route by: our own part and those that are shown. It is equal on
 // two nodes exactly when both route by the same lives' parts at the same versions.
 func (m *Machine) DigestRoot() [16]byte {
@@ -90,7 +97,8 @@ func (m *Machine) DigestRoot() [16]byte {
 		if !own {
 			m.digest = append(m.digest, m.ownHead().Head)
 		}
-		m.root = m.digest.Root(nil)
+		m.scratch = slices.Grow(m.scratch[:0], len(m.digest)*headerBytes)
+		m.root = m.digest.Root(m.scratch)
 		m.rootValid = true
 	}
 	return m.root

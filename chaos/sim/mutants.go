@@ -69,8 +69,8 @@ var mutants = []mutant{
 	{"internal/tables/conflicts.go", "	t.removeCallee(k, 0, c.Session)\n	t.scratch", "	t.scratch", "who lost a conflict is called by its own node"},
 
 	// broker, dealer
-	{"broker/index.go", "	case e.Workers != 0 || !e.Nodes.Empty():\n", "	case e.Workers != 0:\n", "the interest of other nodes counts only beside our own"},
-	{"broker/index.go", "		e.Workers.Remove(worker)\n", "		e.Workers = 0\n", "one worker without subscribers ends the others'"},
+	{"broker/index.go", "{ return e.Workers != 0 || !e.Nodes.Empty() }", "{ return e.Workers != 0 }", "the interest of other nodes counts only beside our own"},
+	{"internal/tables/tables.go", "	if e.Workers.Remove(int(worker)); on {\n", "	if !on {\n		e.Workers = 0\n	} else {\n", "one worker without subscribers ends the others'"},
 	{"broker/local.go", "	if last = sub.left == len(sub.slots); last {\n", "	if last = sub.left > 0; last {\n", "the first subscriber who leaves takes all with it"},
 	{"dealer/registration.go", "		at = (r.next.Add(1) - 1 + r.base) % n\n", "		at = 0\n", "nobody takes turns"},
 	{"dealer/invocations.go", "	s.issued++\n", "	s.issued += 2\n", "invocations are not numbered in sequence"},

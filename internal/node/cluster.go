@@ -112,8 +112,9 @@ func newCluster(n *Node, h *executor) *cluster {
 func (o *cluster) propose(worker uint8, op worker.Op, token uint64) {
 	op.Worker = worker
 	if op.Keep {
-		op.Keep = false
-		o.keepFirst(&op, func() { o.propose(worker, op, token) })
+		plain := op // which alone has to outlive this call
+		plain.Keep = false
+		o.keepFirst(&plain, func() { o.propose(worker, plain, token) })
 		return
 	}
 	o.tfx = o.tables.Propose(op, token, o.n.world.wall(), o.tfx)
@@ -254,7 +255,7 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 
 // settle makes what gossip emitted visible to every worker, and only then counts it as reached.
 func (o *cluster) settle() {
-	if o.dirty {
+	if o.uncommitted() {
 		o.dirty = false
 		o.tables.Commit()
 	}
@@ -264,6 +265,12 @@ func (o *cluster) settle() {
 		o.feedGossip(gossip.Input{Kind: gossip.InSettled, Name: r.p.name, Life: r.life, Version: r.version})
 	}
 	o.reached = o.reached[:0]
+}
+
+// uncommitted says that the workers have to see changes now. A node that takes no clients yet leaves a part that it is being
+// shown alone until all of it is in: each commit makes the next edits copy the index.
+func (o *cluster) uncommitted() bool {
+	return o.dirty && (o.servingAt != 0 || len(o.reached) > 0 || !o.g.Showing())
 }
 
 // send gives frames for other nodes to their links.
@@ -370,7 +377,7 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 			again = again || p.fed || p.sweeps()
 		}
 	}
-	again = again || o.dirty || o.look || len(o.reached) > 0 || o.h.forward != nil || o.g.Self().Version != o.version || o.g.Unsent()
+	again = again || o.uncommitted() || o.look || len(o.reached) > 0 || o.h.forward != nil || o.g.Self().Version != o.version || o.g.Unsent()
 	again = again || len(o.trails.queue) > 0 || len(o.trails.fresh) > 0 && !o.trails.telling
 	again = again || o.cutsChanged || o.directory.Pending() && !o.stopped
 	return next, again

@@ -375,10 +375,7 @@ func (h *executor) fromLink(node uint8, frame []byte, workers broker.WorkerSet) 
 			continue
 		}
 		if w == int(h.index) {
-			if h.m.busy { // it will be read later, and must not alias the link's memory then
-				frame = append([]byte(nil), frame...)
-			}
-			h.frame.Now, h.frame.Node, h.frame.Bytes = h.loop.Now(), worker.NodeSlot(node), frame
+			h.frame.Now, h.frame.Node, h.frame.Bytes = h.loop.Now(), worker.NodeSlot(node), h.m.lasting(frame)
 			h.feedOften(&h.frame)
 			continue
 		}

@@ -1,5 +1,7 @@
 package node
 
+import "slices"
+
 // machine drives one pure state machine: it feeds inputs and carries out effects. An input that arises while
 // effects are being carried out waits its turn, since the effects alias the state machine's memory. Such an
 // input must not alias it too.
@@ -33,6 +35,14 @@ func (m *machine[I, E]) feedAt(in *I) {
 	m.busy = true
 	m.run(in)
 	m.goOn()
+}
+
+// lasting returns bytes for an input that is fed next: a copy if that will have to wait.
+func (m *machine[I, E]) lasting(b []byte) []byte {
+	if m.busy {
+		return slices.Clone(b)
+	}
+	return b
 }
 
 // goOn runs what has waited.

@@ -293,7 +293,7 @@ func (p *peer) exec(e *link.Effect) {
 	case link.FxData:
 		o.fromPeer(p, e.Bytes)
 	case link.FxControl:
-		o.feedGossip(gossip.Input{Kind: gossip.InControl, Name: p.name, Bytes: append([]byte(nil), e.Bytes...)})
+		o.feedGossip(gossip.Input{Kind: gossip.InControl, Name: p.name, Bytes: o.gossip.lasting(e.Bytes)})
 		o.settle()
 	case link.FxUp:
 		if p.unrouted && !p.lingers && p.life == gossip.Life(e.Life) {
@@ -310,7 +310,7 @@ func (p *peer) exec(e *link.Effect) {
 		o.feedGossip(gossip.Input{Kind: gossip.InLink, Name: p.name, Life: p.life, Version: e.Version, Protocol: p.speaks, Up: true})
 		o.settle()
 	case link.FxDigest:
-		o.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: p.name, Bytes: append([]byte(nil), e.Bytes...)})
+		o.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: p.name, Bytes: o.gossip.lasting(e.Bytes)})
 	case link.FxCalls:
 		p.stillCalls()
 	case link.FxSuspect:

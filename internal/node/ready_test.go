@@ -9,6 +9,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/transport"
 )
 
 // newcomer starts another node, whom membership tells of the others and then that it has joined.
@@ -78,5 +79,21 @@ func TestReadyWithoutTablesThatStall(t *testing.T) {
 	}
 	if s := a.executors[0].cluster.peers["c"].state; s != gossip.Reachable {
 		t.Errorf("c is %v", s)
+	}
+}
+
+// TestSilentClientInACrowd: a connection that says nothing is ended in time, however many others have joined since.
+func TestSilentClientInACrowd(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1, "a")
+	l := w.loops[0]
+	silent := l.open(nil)
+	l.h.Opened(silent.id, &transport.Info{Framing: transport.RawSocket, Serializer: ser, MaxMessage: 1 << 24})
+	for range 1000 {
+		w.join(w.nodes[0], 0)
+	}
+	w.advance(time.Minute)
+	if sessions := l.h.worker.Sessions(); !silent.shut || sessions != 1000 {
+		t.Errorf("it is ended: %v; %d sessions of 1000 go on", silent.shut, sessions)
 	}
 }

@@ -54,7 +54,8 @@ func (t *Tables) Answer(q *worker.Ask) worker.Answer {
 	if r == nil {
 		return worker.Answer{Err: wamp.ErrNoSuchRealm}
 	}
-	s := &t.edit[r.Index]
+	t.Commit() // a long answer is made on another goroutine, while the edits go on in place
+	s := r.Cell.Load()
 	switch q.Kind {
 	case worker.AskRegistrations:
 		all := s.Dealer

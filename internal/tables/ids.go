@@ -17,6 +17,11 @@ func (t *Tables) idOf(k tableKey) uint64 {
 	} else if r := t.registration(k); r != nil {
 		return r.ID
 	}
+	return t.newID(k)
+}
+
+// newID is idOf for a key that has none.
+func (t *Tables) newID(k tableKey) uint64 {
 	for salt := uint64(0); ; salt++ {
 		id := t.derive(k, salt)
 		_, subscribed := t.subs[id]

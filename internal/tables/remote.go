@@ -29,7 +29,7 @@ func (t *Tables) RemoteAdd(node worker.NodeSlot, nodeName string, element string
 		t.addHolder(k, holder{node, e.Session, e.AuthID, e.AuthRole, e.Order})
 		return out, nil
 	case wire.Interest:
-		t.setNode(k, t.idOf(k), uint8(node), true)
+		t.setNode(k, t.entry(k), uint8(node), true)
 		return out, nil
 	case wire.Note:
 		if t.metaEvents != nil {
@@ -77,7 +77,7 @@ func (t *Tables) RemoteRemove(node worker.NodeSlot, nodeName string, element str
 
 func (t *Tables) removeInterest(k tableKey, node uint8) {
 	if e := t.entry(k); e != nil && e.Nodes.Has(node) {
-		t.setNode(k, e.ID, node, false)
+		t.setNode(k, e, node, false)
 	}
 }
 

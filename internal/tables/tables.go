@@ -90,6 +90,7 @@ type Tables struct {
 
 	flights map[tableKey]*flight
 	tokens  map[uint64]*flight
+	landed  *flight // one that is over, for the next change: gossip answers at once, so most need no other
 	token   uint64
 	clock   uint64 // hybrid: wall milliseconds << clockBits | counter; never goes back
 
@@ -189,7 +190,11 @@ func (t *Tables) realm(name string) *worker.Realm {
 // meet makes room for the realms that have come to be.
 func (t *Tables) meet() {
 	for _, r := range t.realms.All()[len(t.edit):] {
-		t.edit = append(t.edit, *r.Cell.Load())
+		s := *r.Cell.Load()
+		s.Broker = new(*s.Broker) // its editor's own, whose first batch begins
+		t.batch++
+		s.Broker.Publish(t.batch)
+		t.edit = append(t.edit, s)
 		t.dirty = append(t.dirty, false)
 	}
 }
@@ -237,7 +242,14 @@ func (t *Tables) Propose(op worker.Op, token uint64, now int64, out []Effect) []
 func (t *Tables) propose(k tableKey, w waitingOp, out []Effect) []Effect {
 	f := t.flights[k]
 	if f == nil {
-		return t.begin(&flight{key: k}, w, out)
+		if f, t.landed = t.landed, nil; f == nil {
+			f = new(flight)
+		}
+		f.key = k
+		if out = t.begin(f, w, out); t.flights[k] == nil {
+			t.land(f)
+		}
+		return out
 	}
 	if w.op.Kind == worker.OpLeave {
 		if out, done := t.leave(f, &w.op, out); done {
@@ -291,12 +303,18 @@ func (t *Tables) nextOf(f *flight, out []Effect) []Effect {
 	for len(f.queue) > 0 {
 		next := f.queue[0]
 		f.queue = f.queue[1:]
-		out = t.begin(f, next, out)
-		if t.flights[f.key] != nil {
-			break
+		if out = t.begin(f, next, out); t.flights[f.key] != nil {
+			return out
 		}
 	}
+	t.land(f)
 	return out
+}
+
+// land keeps a flight that is over for the next change.
+func (t *Tables) land(f *flight) {
+	*f = flight{}
+	t.landed = f
 }
 
 // begin starts a change of f.key, of which none is under way, and finishes it where the Replicator need not
@@ -320,7 +338,7 @@ func (t *Tables) begin(f *flight, w waitingOp, out []Effect) []Effect {
 			return out
 		}
 		left := e.Workers &^ (1 << w.op.Worker)
-		t.setWorker(f.key, e.ID, w.op.Worker, false)
+		t.setWorker(f.key, e, w.op.Worker, false)
 		if left == 0 {
 			return t.fly(f, false, out)
 		}
@@ -361,37 +379,52 @@ func (t *Tables) registration(k tableKey) *dealer.Registration {
 	return t.edit[k.realm].Dealer.Get(dealer.Key{Match: k.match, Procedure: k.uri})
 }
 
-func (t *Tables) setWorker(k tableKey, id uint64, worker uint8, on bool) {
-	s := &t.edit[k.realm]
-	key := broker.Key{Match: k.match, Topic: k.uri}
-	before := s.Broker.Get(key)
-	if on && before == nil {
-		s.Broker = s.Broker.WithNew(broker.Entry{Key: key, ID: id, Created: t.now, Workers: 1 << worker})
-	} else {
-		s.Broker = s.Broker.WithWorker(key, id, int(worker), on)
+// setWorker says whether a worker has subscribers of k, whose entry is before so far. It returns the id.
+func (t *Tables) setWorker(k tableKey, before *broker.Entry, worker uint8, on bool) (id uint64) {
+	e := t.draft(k, before)
+	if e.Workers.Remove(int(worker)); on {
+		e.Workers.Add(int(worker))
 	}
-	t.edited(k, id)
-	if t.metaEvents != nil && (before == nil || before.Workers == 0 || t.subs[id] == nil || t.subs[id].Workers == 0) {
-		t.metaEvents.topicChanged(k, id, 0, on, before, t.subs[id])
+	after := t.put(k, &e)
+	if t.metaEvents != nil && (before == nil || before.Workers == 0 || e.Workers == 0) {
+		t.metaEvents.topicChanged(k, e.ID, 0, on, before, after)
 	}
+	return e.ID
 }
 
 // setNode adds or removes the interest of another node.
-func (t *Tables) setNode(k tableKey, id uint64, node uint8, on bool) {
-	s := &t.edit[k.realm]
-	key := broker.Key{Match: k.match, Topic: k.uri}
-	before := s.Broker.Get(key)
-	if on && before == nil {
-		var nodes broker.NodeSet
-		nodes.Add(node)
-		s.Broker = s.Broker.WithNew(broker.Entry{Key: key, ID: id, Created: t.now, Nodes: nodes})
-	} else {
-		s.Broker = s.Broker.WithNode(key, id, node, on)
+func (t *Tables) setNode(k tableKey, before *broker.Entry, node uint8, on bool) {
+	e := t.draft(k, before)
+	if e.Nodes.Remove(node); on {
+		e.Nodes.Add(node)
 	}
-	t.edited(k, id)
+	after := t.put(k, &e)
 	if t.metaEvents != nil {
-		t.metaEvents.topicChanged(k, id, worker.NodeSlot(node), on, before, t.subs[id])
+		t.metaEvents.topicChanged(k, e.ID, worker.NodeSlot(node), on, before, after)
 	}
+}
+
+// draft is a copy of k's entry, or the beginning of one.
+func (t *Tables) draft(k tableKey, before *broker.Entry) broker.Entry {
+	if before != nil {
+		return *before
+	}
+	return broker.Entry{Key: broker.Key{Match: k.match, Topic: k.uri}, ID: t.newID(k), Created: t.now}
+}
+
+// put makes a copy of e the entry of k. That is nil if e has no subscribers: its id is free again then.
+func (t *Tables) put(k tableKey, e *broker.Entry) *broker.Entry {
+	s := &t.edit[k.realm]
+	t.dirty[k.realm] = true
+	if !e.Held() {
+		s.Broker = s.Broker.Without(e.Key)
+		delete(t.subs, e.ID)
+		t.tidy()
+		return nil
+	}
+	after := new(*e)
+	s.Broker, t.subs[e.ID] = s.Broker.With(after), after
+	return after
 }
 
 // tidy gives the memory of subs and regs back after most of them have gone.
@@ -402,18 +435,9 @@ func (t *Tables) tidy() {
 	}
 }
 
-// edited notes the change, and gives the id of an entry that vanished free again.
+// edited notes the change of a registration, and gives the id of one that vanished free again.
 func (t *Tables) edited(k tableKey, id uint64) {
 	t.dirty[k.realm] = true
-	if k.kind == wire.Interest {
-		if e := t.entry(k); e != nil {
-			t.subs[id] = e
-		} else {
-			delete(t.subs, id)
-			t.tidy()
-		}
-		return
-	}
 	if r := t.registration(k); r != nil {
 		t.regs[id] = r
 	} else {
@@ -424,8 +448,7 @@ func (t *Tables) edited(k tableKey, id uint64) {
 }
 
 func (t *Tables) subscribed(k tableKey, op *worker.Op, token uint64, out []Effect) []Effect {
-	id := t.idOf(k)
-	t.setWorker(k, id, op.Worker, true)
+	id := t.setWorker(k, t.entry(k), op.Worker, true)
 	return t.answer(k, op, token, id, out)
 }
 

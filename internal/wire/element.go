@@ -321,16 +321,14 @@ func (r *elementReader) byte() byte {
 // uvarint reads a number up to max in its shortest encoding.
 func (r *elementReader) uvarint(limit uint64) uint64 {
 	var v uint64
-	for shift := 0; shift < 64; shift += 7 {
-		b := r.byte()
-		if r.bad || shift == 63 && b > 1 {
-			break
-		}
-		v |= uint64(b&0x7f) << shift
+	for i := range min(len(r.s), binary.MaxVarintLen64) {
+		b := r.s[i]
+		v |= uint64(b&0x7f) << (7 * i & 63)
 		if b < 0x80 {
-			if b == 0 && shift > 0 || v > limit {
+			if b == 0 && i > 0 || b > 1 && i == binary.MaxVarintLen64-1 || v > limit {
 				break
 			}
+			r.s = r.s[i+1:]
 			return v
 		}
 	}
@@ -339,6 +337,10 @@ func (r *elementReader) uvarint(limit uint64) uint64 {
 }
 
 func (r *elementReader) text() string {
+	if s := r.s; s != "" && s[0] < 0x80 && int(s[0]) < len(s) { // as nearly all are
+		r.s = s[1+s[0]:]
+		return s[1 : 1+s[0]]
+	}
 	n := r.uvarint(math.MaxInt32)
 	if r.bad || n > uint64(len(r.s)) {
 		r.bad = true

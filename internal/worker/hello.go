@@ -28,7 +28,13 @@ func (w *Worker) onOpened(in *Input) {
 		return
 	}
 	w.emit(Effect{Kind: FxLimit, Conn: in.Conn, N: int64(w.limits.HelloBytes)})
+	w.timers.prune(w.greeted)
 	w.timers.add(timer{at: w.now + int64(w.limits.HelloTimeout), kind: helloTimer, slot: slot, key: uint64(in.Conn)})
+}
+
+// greeted says that a timer waits for a HELLO that has come, or for a connection that is gone.
+func (w *Worker) greeted(t timer) bool {
+	return t.kind == helloTimer && (uint64(w.receivers[t.slot].conn) != t.key || w.sessions[t.slot].state != stateOpening)
 }
 
 // onOpening handles the first message of a connection: HELLO, or the session is over (HND-01, PVI-04, PVI-05,
@@ -127,7 +133,11 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 	}
 	w.send(slot, at, true)
 	w.element = wire.AppendSession(w.element[:0], realm.Name, id, p)
-	w.proposeSession(Op{Kind: OpSessionOpen, Realm: realm.Name, Session: id, Element: string(w.element), More: string(x.more)})
+	element := string(w.element)
+	if at := strings.Index(element, s.authID); at >= 0 { // the directory keeps these bytes anyway
+		s.authID = element[at : at+len(s.authID)]
+	}
+	w.proposeSession(Op{Kind: OpSessionOpen, Realm: realm.Name, Session: id, Element: element, More: string(x.more)})
 }
 
 // partingTime is how long a client that was answered GOODBYE may take to close the connection itself. Many do

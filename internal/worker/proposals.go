@@ -39,31 +39,44 @@ type proposalKey struct {
 type proposals struct {
 	token   uint64
 	byToken map[uint64]*proposal
-	byKey   map[proposalKey]*proposal
-	pending map[proposalKey]int   // how many there are of each subscription
+	byKey   map[proposalKey]pending
+	spare   *proposal             // one that was answered, for the next
 	of      map[uint32]unanswered // by slot: what sessions wait for
+}
+
+// pending are the unanswered proposals of one subscription.
+type pending struct {
+	count  int
+	shared *proposal // that further requests may wait for; nil: none
 }
 
 func (p *proposals) init() {
 	p.byToken = map[uint64]*proposal{}
-	p.byKey = map[proposalKey]*proposal{}
-	p.pending = map[proposalKey]int{}
+	p.byKey = map[proposalKey]pending{}
 	p.of = map[uint32]unanswered{}
 }
 
 // subscription is the unanswered proposal of this subscription, nil if there is none.
-func (p *proposals) subscription(k proposalKey) *proposal { return p.byKey[k] }
+func (p *proposals) subscription(k proposalKey) *proposal { return p.byKey[k].shared }
+
+// waits says that a proposal of this subscription is unanswered.
+func (p *proposals) waits(k proposalKey) bool { return p.byKey[k].count > 0 }
 
 // open makes a proposal. k counts for subscriptions.
 func (p *proposals) open(k proposalKey, op Op) *proposal {
 	p.token++
-	x := &proposal{token: p.token, op: op, key: k}
+	x := p.spare
+	if p.spare = nil; x == nil {
+		x = new(proposal)
+	}
+	x.token, x.op, x.key = p.token, op, k
 	p.byToken[x.token] = x
 	if op.Kind == OpSubscribe {
-		p.pending[k]++
-	}
-	if op.Kind == OpSubscribe && op.Barrier == 0 && !op.Keep { // others do not wait for that
-		p.byKey[k] = x
+		all := p.byKey[k]
+		if all.count++; op.Barrier == 0 && !op.Keep { // others do not wait for that
+			all.shared = x
+		}
+		p.byKey[k] = all
 	}
 	return x
 }
@@ -71,18 +84,28 @@ func (p *proposals) open(k proposalKey, op Op) *proposal {
 // take ends the proposal that the token names, nil if it is unknown.
 func (p *proposals) take(token uint64) *proposal {
 	x := p.byToken[token]
-	if x != nil {
-		delete(p.byToken, token)
-		if x.op.Kind == OpSubscribe {
-			if p.pending[x.key]--; p.pending[x.key] == 0 {
-				delete(p.pending, x.key)
-			}
-		}
-		if p.byKey[x.key] == x {
-			delete(p.byKey, x.key)
-		}
+	delete(p.byToken, token)
+	if x == nil || x.op.Kind != OpSubscribe {
+		return x
+	}
+	all := p.byKey[x.key]
+	if all.count--; all.shared == x {
+		all.shared = nil
+	}
+	if all.count > 0 {
+		p.byKey[x.key] = all
+	} else {
+		delete(p.byKey, x.key)
 	}
 	return x
+}
+
+// reuse keeps a proposal that was answered for the next one, unless a crowd has waited for it.
+func (p *proposals) reuse(x *proposal) {
+	if cap(x.waiting) <= 1 {
+		*x = proposal{waiting: x.waiting[:0]}
+		p.spare = x
+	}
 }
 
 // onApplied takes the tables' answer.
@@ -96,6 +119,7 @@ func (w *Worker) onApplied(in *Input) {
 	} else {
 		w.onRegisterApplied(p, in)
 	}
+	w.proposals.reuse(p)
 }
 
 // leaveAll takes back what a session that ends has not been told yet, the oldest first.

@@ -118,3 +118,28 @@ func TestMatchCacheTellsWhatTheIndexTells(t *testing.T) {
 		}
 	})
 }
+
+// TestPrunedTimersComeInOrder: those whose reason is gone take no room, and the others come as before.
+func TestPrunedTimersComeInOrder(t *testing.T) {
+	var h timers
+	var want []int64
+	for i := range int64(20 * pruneMin) {
+		x := timer{at: 1 + i*7919%10_007, key: uint64(i % 10)}
+		h.prune(func(x timer) bool { return x.key != 0 })
+		if h.add(x); x.key == 0 {
+			want = append(want, x.at)
+		}
+	}
+	if len(h.heap) > 2*len(want) {
+		t.Errorf("%d timers are kept for %d that count", len(h.heap), len(want))
+	}
+	var got []int64
+	for x, ok := h.due(1 << 62); ok; x, ok = h.due(1 << 62) {
+		if x.key == 0 {
+			got = append(got, x.at)
+		}
+	}
+	if slices.Sort(want); !slices.Equal(got, want) {
+		t.Errorf("%d of %d came, in order: %v", len(got), len(want), slices.IsSorted(got))
+	}
+}

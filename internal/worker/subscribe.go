@@ -140,7 +140,7 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 func (w *Worker) withdraw(k proposalKey) {
 	realm := w.config.Realms.At(k.realm)
 	e := realm.Cell.Load().Broker.Get(broker.Key{Match: k.match, Topic: k.uri})
-	if e != nil && e.Workers&w.me != 0 && !w.keeps(e.ID) && w.local.Count(e.ID) == 0 && w.proposals.pending[k] == 0 {
+	if e != nil && e.Workers&w.me != 0 && !w.keeps(e.ID) && w.local.Count(e.ID) == 0 && !w.proposals.waits(k) {
 		w.propose(Op{Kind: OpUnsubscribe, Realm: realm.Name, Match: k.match, URI: k.uri}, 0)
 	}
 }
@@ -190,7 +190,7 @@ func (w *Worker) unsubscribed(id uint64) {
 	}
 	t := w.topics[id]
 	delete(w.topics, id)
-	if w.proposals.pending[proposalKey{t.realm.Index, t.match, t.topic}] > 0 {
+	if w.proposals.waits(proposalKey{t.realm.Index, t.match, t.topic}) {
 		return
 	}
 	w.propose(Op{Kind: OpUnsubscribe, Realm: t.realm.Name, Match: t.match, URI: t.topic}, 0)

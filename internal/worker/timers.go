@@ -1,5 +1,7 @@
 package worker
 
+import "slices"
+
 // timerKind says what is due.
 type timerKind uint8
 
@@ -25,7 +27,26 @@ type timer struct {
 }
 
 // timers is a binary heap by time.
-type timers struct{ heap []timer }
+type timers struct {
+	heap    []timer
+	pruneAt int // how many there have to be for prune to look at them
+}
+
+// pruneMin is how many timers are not worth looking at.
+const pruneMin = 256
+
+// prune takes out those whose reason is gone, whenever their number has doubled. So a crowd that joins leaves no timer
+// for each client.
+func (t *timers) prune(over func(timer) bool) {
+	if len(t.heap) < max(t.pruneAt, pruneMin) {
+		return
+	}
+	t.heap = slices.DeleteFunc(t.heap, over)
+	t.pruneAt = 2 * len(t.heap)
+	for i := len(t.heap)/2 - 1; i >= 0; i-- {
+		t.sink(i, t.heap[i])
+	}
+}
 
 // next is the earliest deadline, 0 if there is none.
 func (t *timers) next() int64 {

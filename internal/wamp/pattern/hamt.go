@@ -2,6 +2,7 @@ package pattern
 
 import (
 	"math/bits"
+	"slices"
 	"unsafe"
 )
 
@@ -29,7 +30,9 @@ type hamt[P any] struct {
 // hnode is immutable once its batch is over, see Map.Publish. Exactly one of two: leaves and kids, or, at level
 // hashLevels, clash.
 type hnode[P any] struct {
-	batch             uint64      // in which it was made, doubled; odd if kids were made in it, too
+	batch             uint64      // in which it was made
+	ownLeaves         bool        // they were made in its batch, too
+	ownKids           bool        // likewise
 	leafBits, kidBits uint32      // which of the 32 places hold a leaf, which a kid: disjoint
 	leaves            []leaf[P]   // in order of place
 	kids              []*hnode[P] // in order of place
@@ -82,12 +85,12 @@ func (t hamt[P]) with(key string, v P, batch uint64) hamt[P] {
 	return t
 }
 
-// without is the trie without key.
-func (t hamt[P]) without(key string) hamt[P] {
+// without is the trie without key. Nodes of the batch are changed where they are.
+func (t hamt[P]) without(key string, batch uint64) hamt[P] {
 	if t.root == nil {
 		return t
 	}
-	root, removed := t.root.without(key, hashOf([]byte(key)))
+	root, removed := t.root.without(key, hashOf([]byte(key)), batch)
 	if removed {
 		t.root, t.n = root, t.n-1
 	}
@@ -131,19 +134,56 @@ func lone[P any](l leaf[P], h uint64) *hnode[P] {
 }
 
 // pair is the node at the given level with two leaves of different keys; ha and hb are what is left of their hashes.
-func pair[P any](a, b leaf[P], ha, hb uint64, level int) *hnode[P] {
+func pair[P any](a, b leaf[P], ha, hb uint64, level int, batch uint64) *hnode[P] {
 	if level == hashLevels {
 		return &hnode[P]{clash: (*rnode[P])(nil).with(a).with(b)}
 	}
+	n := &hnode[P]{batch: batch, ownLeaves: batch != 0, ownKids: batch != 0}
 	bitA, bitB := uint32(1)<<(ha&levelMask), uint32(1)<<(hb&levelMask)
 	switch {
 	case bitA == bitB:
-		return &hnode[P]{kidBits: bitA, kids: []*hnode[P]{pair(a, b, ha>>levelBits, hb>>levelBits, level+1)}}
+		n.kidBits, n.kids = bitA, []*hnode[P]{pair(a, b, ha>>levelBits, hb>>levelBits, level+1, batch)}
 	case bitA < bitB:
-		return &hnode[P]{leafBits: bitA | bitB, leaves: []leaf[P]{a, b}}
+		n.leafBits, n.leaves = bitA|bitB, []leaf[P]{a, b}
 	default:
-		return &hnode[P]{leafBits: bitA | bitB, leaves: []leaf[P]{b, a}}
+		n.leafBits, n.leaves = bitA|bitB, []leaf[P]{b, a}
 	}
+	return n
+}
+
+// edited is n itself if it was made in this batch, else a copy that shares its leaves and kids.
+func (n *hnode[P]) edited(batch uint64) *hnode[P] {
+	if batch != 0 && n.batch == batch {
+		return n
+	}
+	return &hnode[P]{batch: batch, leafBits: n.leafBits, kidBits: n.kidBits, leaves: n.leaves, kids: n.kids}
+}
+
+// splice puts with in the place of s[i:j], a list of an edited node. It changes s itself only if that is the node's own.
+func splice[T any](s []T, own *bool, batch uint64, i, j int, with ...T) []T {
+	n := len(s) - (j - i) + len(with)
+	switch {
+	case n == 0:
+		return nil
+	case *own:
+		return slices.Replace(s, i, j, with...)
+	}
+	*own = batch != 0
+	c := make([]T, n)
+	copy(c, s[:i])
+	copy(c[i:], with)
+	copy(c[i+len(with):], s[j:])
+	return c
+}
+
+// withKid is n with another kid at i.
+func (n *hnode[P]) withKid(i int, kid *hnode[P], batch uint64) *hnode[P] {
+	if n.kids[i] == kid { // which is of the batch then, as are all above it
+		return n
+	}
+	c := n.edited(batch)
+	c.kids = splice(c.kids, &c.ownKids, batch, i, i+1, kid)
+	return c
 }
 
 // with is the node in which l stands; added says whether its key is new. h is what is left of its hash.
@@ -152,48 +192,32 @@ func (n *hnode[P]) with(l leaf[P], h uint64, level int, batch uint64) (m *hnode[
 		old := n.clash.get([]byte(l.key))
 		return &hnode[P]{clash: n.clash.with(l)}, !exists(&old)
 	}
-	c := n
-	if batch == 0 || n.batch|1 != batch|1 {
-		c = new(*n)
-		c.batch = batch
-	}
 	bit := uint32(1) << (h & levelMask)
-	switch {
-	case c.leafBits&bit != 0:
-		i := rank(c.leafBits, bit)
-		old := c.leaves[i]
-		if old.key == l.key {
-			c.leaves = replaced(c.leaves, i, l)
-			return c, false
-		}
-		c.leafBits &^= bit
-		c.leaves = removed(c.leaves, i)
-		hOld := hashOf([]byte(old.key)) >> (levelBits * (level + 1))
-		kid := pair(old, l, hOld, h>>levelBits, level+1)
-		c.kids = inserted(c.kids, rank(c.kidBits, bit), kid)
-		c.batch |= 1
-		c.kidBits |= bit
-		return c, true
-	case c.kidBits&bit != 0:
-		i := rank(c.kidBits, bit)
-		kid, added := c.kids[i].with(l, h>>levelBits, level+1, batch)
-		switch {
-		case c.batch&1 == 0:
-			c.kids = replaced(c.kids, i, kid)
-			c.batch |= 1
-		case c.kids[i] != kid:
-			c.kids[i] = kid
-		}
-		return c, added
-	default:
-		c.leaves = inserted(c.leaves, rank(c.leafBits, bit), l)
-		c.leafBits |= bit
-		return c, true
+	i, k := rank(n.leafBits, bit), rank(n.kidBits, bit)
+	if n.kidBits&bit != 0 {
+		kid, added := n.kids[k].with(l, h>>levelBits, level+1, batch)
+		return n.withKid(k, kid, batch), added
 	}
+	c := n.edited(batch)
+	switch {
+	case c.leafBits&bit == 0:
+		c.leafBits |= bit
+		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i, l)
+	case c.leaves[i].key == l.key:
+		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1, l)
+		return c, false
+	default:
+		old := c.leaves[i]
+		kid := pair(old, l, hashOf([]byte(old.key))>>(levelBits*(level+1)), h>>levelBits, level+1, batch)
+		c.leafBits, c.kidBits = c.leafBits&^bit, c.kidBits|bit
+		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1)
+		c.kids = splice(c.kids, &c.ownKids, batch, k, k, kid)
+	}
+	return c, true
 }
 
 // without is the node without key: nil if it was the only one, n itself if it was not there.
-func (n *hnode[P]) without(key string, h uint64) (m *hnode[P], found bool) {
+func (n *hnode[P]) without(key string, h, batch uint64) (m *hnode[P], found bool) {
 	if n.clash != nil {
 		rest, found := n.clash.without(key)
 		if !found {
@@ -201,38 +225,33 @@ func (n *hnode[P]) without(key string, h uint64) (m *hnode[P], found bool) {
 		}
 		return &hnode[P]{clash: rest}, true
 	}
-	c := *n
-	c.batch = 0
 	bit := uint32(1) << (h & levelMask)
+	i, k := rank(n.leafBits, bit), rank(n.kidBits, bit)
 	switch {
-	case n.leafBits&bit != 0:
-		i := rank(n.leafBits, bit)
-		if n.leaves[i].key != key {
-			return n, false
+	case n.leafBits&bit != 0 && n.leaves[i].key == key:
+		if n.leafBits|n.kidBits == bit {
+			return nil, true
 		}
+		c := n.edited(batch)
 		c.leafBits &^= bit
-		c.leaves = removed(n.leaves, i)
-	case n.kidBits&bit != 0:
-		i := rank(n.kidBits, bit)
-		kid, found := n.kids[i].without(key, h>>levelBits)
-		if !found {
-			return n, false
-		}
-		if l, ok := kid.only(); ok {
-			c.kidBits &^= bit
-			c.kids = removed(n.kids, i)
-			c.leafBits |= bit
-			c.leaves = inserted(n.leaves, rank(n.leafBits, bit), l)
-		} else {
-			c.kids = replaced(n.kids, i, kid)
-		}
-	default:
+		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1)
+		return c, true
+	case n.kidBits&bit == 0:
 		return n, false
 	}
-	if c.leafBits|c.kidBits == 0 {
-		return nil, true
+	kid, found := n.kids[k].without(key, h>>levelBits, batch)
+	if !found {
+		return n, false
 	}
-	return &c, true
+	l, alone := kid.only()
+	if !alone {
+		return n.withKid(k, kid, batch), true
+	}
+	c := n.edited(batch)
+	c.leafBits, c.kidBits = c.leafBits|bit, c.kidBits&^bit
+	c.kids = splice(c.kids, &c.ownKids, batch, k, k+1)
+	c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i, l)
+	return c, true
 }
 
 // only is the one leaf of a node that has a single one.

@@ -17,7 +17,7 @@ type Map[V any] struct {
 // and again. A batch has a number of its own, above 0, among all maps that have ever had a node in common.
 func (m *Map[V]) Publish(batch uint64) Map[V] {
 	now := *m
-	now.batch, m.batch = 0, 2*batch
+	now.batch, m.batch = 0, batch
 	return now
 }
 
@@ -96,7 +96,7 @@ func (m Map[V]) Without(match wamp.Match, uri string) Map[V] {
 	var found bool
 	switch match {
 	case wamp.Exact:
-		m.exact = m.exact.without(uri)
+		m.exact = m.exact.without(uri, m.batch)
 	case wamp.Prefix:
 		if m.prefix, found = m.prefix.without(uri); found {
 			m.prefixes--

@@ -182,7 +182,7 @@ func (n *tnode[P]) without(rest string, more bool, depth int) (m *tnode[P], foun
 		var none P
 		c.val, found = none, exists(&n.val)
 	case depth == depthMax:
-		c.deep = n.deep.without(rest)
+		c.deep = n.deep.without(rest, 0)
 		found = c.deep.n < n.deep.n
 	default:
 		head, tail, more := strings.Cut(rest, ".")
@@ -195,7 +195,7 @@ func (n *tnode[P]) without(rest string, more bool, depth int) (m *tnode[P], foun
 		switch {
 		case !found:
 		case kid == nil:
-			c.kids = n.kids.without(head)
+			c.kids = n.kids.without(head, 0)
 		default:
 			c.kids = n.kids.with(head, kid, 0)
 		}
