@@ -37,6 +37,9 @@ const linearMax = 8
 // logarithmic time. It keeps a publisher with a list of a million ids and a topic with as many subscribers
 // from costing their product.
 func (f *Filter) Sort() {
+	if f.Has == 0 {
+		return
+	}
 	for _, l := range [...][]uint64{f.Exclude, f.Eligible} {
 		if len(l) > linearMax {
 			slices.Sort(l)

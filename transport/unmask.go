@@ -29,14 +29,24 @@ func unmask(p []byte, mask uint32) {
 	wide := uint64(mask)<<32 | uint64(mask)
 	end := p[len(p)-8:]
 	last := binary.LittleEndian.Uint64(end) ^ bits.RotateLeft64(wide, -8*(len(p)&3))
-	for ; len(p) >= 32; p = p[32:] {
-		binary.LittleEndian.PutUint64(p, binary.LittleEndian.Uint64(p)^wide)
-		binary.LittleEndian.PutUint64(p[8:], binary.LittleEndian.Uint64(p[8:])^wide)
-		binary.LittleEndian.PutUint64(p[16:], binary.LittleEndian.Uint64(p[16:])^wide)
-		binary.LittleEndian.PutUint64(p[24:], binary.LittleEndian.Uint64(p[24:])^wide)
+	i := 0
+	for ; i+64 <= len(p); i += 64 {
+		b := (*[64]byte)(p[i : i+64])
+		flip(b[0:], wide)
+		flip(b[8:], wide)
+		flip(b[16:], wide)
+		flip(b[24:], wide)
+		flip(b[32:], wide)
+		flip(b[40:], wide)
+		flip(b[48:], wide)
+		flip(b[56:], wide)
 	}
-	for ; len(p) >= 8; p = p[8:] {
-		binary.LittleEndian.PutUint64(p, binary.LittleEndian.Uint64(p)^wide)
+	for ; i+8 <= len(p); i += 8 {
+		flip(p[i:i+8], wide)
 	}
 	binary.LittleEndian.PutUint64(end, last)
+}
+
+func flip(p []byte, wide uint64) {
+	binary.LittleEndian.PutUint64(p, binary.LittleEndian.Uint64(p)^wide)
 }

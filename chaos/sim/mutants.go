@@ -38,8 +38,8 @@ var mutants = []mutant{
 	// internal/worker, internal/tables
 	{"internal/worker/publish.go", "	others := to.workers &^ w.me\n", "	others := to.workers\n", "a worker posts to itself what it has delivered"},
 	{"internal/worker/publish.go", "	if o.Has&codec.OptExcludeMe == 0 || o.ExcludeMe {\n", "	if o.Has&codec.OptExcludeMe != 0 && o.ExcludeMe {\n", "publishers get their own events"},
-	{"internal/worker/publish.go", "		w.deliver(f, realm, to, noSlot, node)\n", "		w.deliver(f, realm, to, noSlot, node)\n		w.deliver(f, realm, to, noSlot, node)\n", "what comes from elsewhere is delivered twice"},
-	{"internal/worker/deliver.go", "		if filtered && !w.admits(f, uint32(at)) {\n", "		if filtered && w.admits(f, uint32(at)) {\n", "lists of receivers are read upside down"},
+	{"internal/worker/publish.go", "	if w.deliver(f, realm, to, noSlot, node) &&", "	if w.deliver(f, realm, to, noSlot, node); w.deliver(f, realm, to, noSlot, node) &&", "what comes from elsewhere is delivered twice"},
+	{"internal/worker/deliver.go", "	case f.Filter.Has != 0 && !w.admits(f, at):\n", "	case f.Filter.Has != 0 && w.admits(f, at):\n", "lists of receivers are read upside down"},
 	{"internal/worker/deliver.go", "	if match != wamp.Exact { // who subscribed to a pattern is told the topic (PBS-06)\n", "	if match == wamp.Prefix { // who subscribed to a pattern is told the topic (PBS-06)\n", "events for wildcards do not name their topic"},
 	{"internal/worker/call.go", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	} else {\n		w.closeCall(c)\n	}\n", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	}\n", "records outlive their calls"},
 	{"internal/worker/call.go", "		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, \"\", \"was canceled by its caller\"))\n", "", "who cancels is not answered"},

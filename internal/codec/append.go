@@ -43,6 +43,28 @@ func appendMsgPackUint(dst []byte, n uint64) []byte {
 	return appendHead(dst, n, 0xcc, 0xcd, 0xce, 0xcf)
 }
 
+// putMsgPackUint is appendMsgPackUint where there is room. It returns how many bytes count.
+func putMsgPackUint(b *[9]byte, n uint64) int {
+	switch {
+	case n > math.MaxUint32:
+		b[0] = 0xcf
+		binary.BigEndian.PutUint64(b[1:], n)
+		return 9
+	case n > math.MaxUint16:
+		b[0] = 0xce
+		binary.BigEndian.PutUint32(b[1:], uint32(n))
+		return 5
+	case n > math.MaxUint8:
+		b[0], b[1], b[2] = 0xcd, byte(n>>8), byte(n)
+		return 3
+	case n >= 0x80:
+		b[0], b[1] = 0xcc, byte(n)
+		return 2
+	}
+	b[0] = byte(n)
+	return 1
+}
+
 // appendMsgPackHead appends the shortest head of a text, bytes, list or dict.
 func appendMsgPackHead(dst []byte, k kind, n uint64) []byte {
 	switch k {

@@ -1,6 +1,10 @@
 package codec
 
-import "kleeblatt/internal/wamp"
+import (
+	"slices"
+
+	"kleeblatt/internal/wamp"
+)
 
 // The messages that a router sends. Each function appends one message in serializer s, without framing, and
 // keeps nothing. Options and Details are always a dict (MSG-07); a payload must be encoded in s. Integers are
@@ -109,11 +113,6 @@ func appendRevoked(dst []byte, s wamp.Serializer, t wamp.MessageType, key string
 // ArgumentsKw|dict].
 func AppendEvent(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails, p Payload) []byte {
 	n := count(len(d.Topic) > 0, d.Publisher != 0, d.PublisherAuthID != "", d.PublisherAuthRole != "", d.Retained, d.Trust != 0) + int(d.Pass.N)
-	if n == 0 && s == wamp.MsgPack { // the hottest message of all
-		dst = append(dst, 0x94+p.N, byte(wamp.Event))
-		dst = append(appendMsgPackUint(appendMsgPackUint(dst, sub), pub), 0x80)
-		return append(dst, p.Raw...)
-	}
 	dst = openMessage(dst, s, 4+int(p.N), wamp.Event)
 	dst = appendUint(appendUint(dst, s, sub), s, pub)
 	dst = openDict(dst, s, n)
@@ -133,9 +132,6 @@ func AppendEvent(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails
 // ArgumentsKw|dict].
 func AppendInvocation(dst []byte, s wamp.Serializer, req, reg uint64, d *InvocationDetails, p Payload) []byte {
 	n := count(len(d.Procedure) > 0, d.Caller != 0, d.CallerAuthID != "", d.CallerAuthRole != "", d.ReceiveProgress, d.Progress, d.Timeout != 0, d.Trust != 0) + int(d.Pass.N)
-	if n == 0 && s == wamp.MsgPack {
-		return AppendPlainInvocation(dst, req, reg, p)
-	}
 	dst = openMessage(dst, s, 4+int(p.N), wamp.Invocation)
 	dst = appendUint(appendUint(dst, s, req), s, reg)
 	dst = openDict(dst, s, n)
@@ -155,11 +151,40 @@ func AppendInvocation(dst []byte, s wamp.Serializer, req, reg uint64, d *Invocat
 
 // AppendPlainInvocation is AppendInvocation in MessagePack, of an invocation of which there is nothing to
 // say.
-func AppendPlainInvocation(dst []byte, req, reg uint64, p Payload) []byte {
-	dst = append(dst, 0x94+p.N, byte(wamp.Invocation))
-	dst = append(appendMsgPackUint(appendMsgPackUint(dst, req), reg), 0x80)
-	return append(dst, p.Raw...)
+func AppendPlainInvocation(dst []byte, req, reg uint64, p *Payload) []byte {
+	return appendPlain(dst, wamp.Invocation, req, reg, p)
 }
+
+// AppendPlainEvent is AppendEvent in MessagePack and without details: the hottest message of all.
+func AppendPlainEvent(dst []byte, sub, pub uint64, p *Payload) []byte {
+	return appendPlain(dst, wamp.Event, sub, pub, p)
+}
+
+// AppendPlainResult is AppendResult in MessagePack and without details.
+func AppendPlainResult(dst []byte, req uint64, p *Payload) []byte {
+	return appendPlain(dst, wamp.Result, req, 0, p)
+}
+
+// appendPlain appends a message of one id or two, an empty dict and a payload. It makes room once, and writes the head in place.
+func appendPlain(dst []byte, t wamp.MessageType, first, second uint64, p *Payload) []byte {
+	at := len(dst)
+	dst = slices.Grow(dst, plainHeadMax+len(p.Raw))
+	head := (*[plainHeadMax]byte)(dst[at : at+plainHeadMax])
+	head[0], head[1] = 0x93+p.N, byte(t)
+	n := 2 + putMsgPackUint((*[9]byte)(head[2:]), first)
+	if second != 0 {
+		head[0]++
+		n += putMsgPackUint((*[9]byte)(head[n:]), second)
+	}
+	head[n] = 0x80
+	at += n + 1
+	dst = dst[:at+len(p.Raw)]
+	copy(dst[at:], p.Raw)
+	return dst
+}
+
+// plainHeadMax is the longest head that appendPlain writes.
+const plainHeadMax = 2 + 9 + 9 + 1
 
 // appendTrust appends the pair of a trust level, of which one more is given: 0 is a level, too.
 func appendTrust(dst []byte, s wamp.Serializer, trust uint64) []byte {

@@ -73,16 +73,16 @@ func validText(b []byte) bool {
 		}
 		return true
 	}
-	high := binary.LittleEndian.Uint64(b[len(b)-8:])
-	rest := b
-	for len(rest) >= 32 {
-		high |= binary.LittleEndian.Uint64(rest) | binary.LittleEndian.Uint64(rest[8:]) |
-			binary.LittleEndian.Uint64(rest[16:]) | binary.LittleEndian.Uint64(rest[24:])
-		rest = rest[32:]
+	le := binary.LittleEndian
+	high := le.Uint64(b[len(b)-8:])
+	i := 0
+	for ; i+64 <= len(b); i += 64 {
+		w := (*[64]byte)(b[i : i+64])
+		high |= le.Uint64(w[:]) | le.Uint64(w[8:]) | le.Uint64(w[16:]) | le.Uint64(w[24:]) |
+			le.Uint64(w[32:]) | le.Uint64(w[40:]) | le.Uint64(w[48:]) | le.Uint64(w[56:])
 	}
-	for len(rest) >= 8 {
-		high |= binary.LittleEndian.Uint64(rest)
-		rest = rest[8:]
+	for ; i+8 < len(b); i += 8 {
+		high |= le.Uint64(b[i : i+8])
 	}
 	return high&eight80 == 0 || utf8.Valid(b)
 }

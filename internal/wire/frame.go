@@ -109,7 +109,7 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 	switch f.Kind {
 	case Invoke:
 		dst = appendNum(dst, f.Call)
-		dst = appendNum(dst, uint64(f.Worker))
+		dst = append(dst, f.Worker)
 		dst = appendNum(dst, f.ID)
 		dst = appendNum(dst, uint64(flags))
 		dst = appendNum(dst, f.Timeout)
@@ -129,7 +129,7 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 		return appendPayload(dst, f)
 	case Cancel:
 		dst = appendNum(dst, f.Call)
-		dst = appendNum(dst, uint64(f.Worker))
+		dst = append(dst, f.Worker)
 		return appendNum(dst, uint64(f.Mode))
 	case Pressure:
 		return appendNum(dst, uint64(f.Level))
@@ -172,13 +172,12 @@ func appendIdentity(dst []byte, i *Identity) []byte {
 }
 
 func appendPayload(dst []byte, f *Frame) []byte {
-	dst = appendNum(dst, uint64(f.Serializer))
+	dst = append(dst, byte(f.Serializer)) // so small a number is its own encoding
 	if f.Pass.N > 0 {
 		dst = appendNum(dst, uint64(f.Pass.N))
 		dst = msgp.AppendBytes(dst, f.Pass.Raw)
 	}
-	dst = appendNum(dst, uint64(f.Payload.N))
-	return append(dst, f.Payload.Raw...)
+	return append(append(dst, f.Payload.N), f.Payload.Raw...)
 }
 
 func AppendIDs(dst []byte, ids []uint64) []byte {

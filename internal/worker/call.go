@@ -280,13 +280,15 @@ func (w *Worker) onReply(f *wire.Frame, node NodeSlot) {
 	}
 	slot := uint32(c.Caller)
 	r := &w.receivers[slot]
-	p, pass, err := w.carryAll(f, r.serializer)
-	if err != nil {
+	at := len(w.arena)
+	if !progress && r.takesAsItIs(f) {
+		w.arena = codec.AppendPlainResult(w.arena, c.Request, &f.Payload)
+	} else if p, pass, err := w.carryAll(f, r.serializer); err == nil {
+		w.arena = codec.AppendResultPass(w.arena, r.serializer, c.Request, progress, pass, p)
+	} else {
 		w.breakCall(c, progress, wamp.ErrInvalidArgument, err.Error())
 		return
 	}
-	at := len(w.arena)
-	w.arena = codec.AppendResultPass(w.arena, r.serializer, c.Request, progress, pass, p)
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) { // larger than the caller takes (CAL-11)
 		w.arena = w.arena[:at]
 		w.breakCall(c, progress, wamp.ErrPayloadSizeExceeded, w.ofCall(c, "", w.sayCount("has a result that is longer than the ", int(r.maxMessage), " bytes that this client takes")))

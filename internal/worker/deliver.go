@@ -2,6 +2,7 @@ package worker
 
 import (
 	"math"
+	"math/bits"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
@@ -9,90 +10,102 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-// delivery is one EVENT that is the same for all of its receivers: one subscription, one serializer.
-type delivery struct {
+// audience is who gets the same EVENT: receivers of one subscription with one serializer.
+type audience struct {
 	entry      *broker.Entry
-	from, to   int    // its receivers in the worker's group of the serializer
+	conns      []Conn
 	limit      uint32 // the least of what they take, bytes
 	serializer wamp.Serializer
 }
 
-// deliver sends f to this worker's receivers. It gathers them, writes the payload in every serializer among
-// them, and encodes each EVENT once. The publisher is this worker's session in slot, or noSlot and lives on
-// node.
-//
-// If a receiver's serializer cannot write the payload, that receiver is left out and counted. Other receivers
-// and the publisher do not notice.
-func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, node NodeSlot) {
-	before := w.stats.Events
-	w.spread = true
-	w.deliveries = w.deliveries[:0]
-	for _, e := range to.entries {
-		if e.Workers&w.me != 0 {
-			w.gather(f, e, slot, node)
-		}
-	}
-	var payloads [wamp.SerializerBound]codec.Payload
-	var passes [wamp.SerializerBound]codec.Pass
-	for s := wamp.JSON; s < wamp.SerializerBound; s++ {
-		if s != f.Serializer && len(w.groups[s]) == 0 {
-			continue
-		}
-		var err error
-		if payloads[s], passes[s], err = w.carryAll(f, s); err != nil {
-			w.leaveOut(s, f, err)
-		}
-	}
-	for i := range w.deliveries {
-		if d := &w.deliveries[i]; d.serializer != 0 {
-			w.sendEvents(f, d, passes[d.serializer], payloads[d.serializer])
-		}
-	}
-	w.countersOf(realm).Events += w.stats.Events - before
-	if len(w.keptByID)+len(w.trails.byID) > 0 {
-		w.record(f, to.entries)
-	}
+// serializers is a set of them, a bit for each.
+type serializers uint8
+
+// form is what a publication carries, in one serializer.
+type form struct {
+	payload codec.Payload
+	pass    codec.Pass
+	err     error // why that serializer cannot say it
 }
 
-// gather appends the entry's receivers of this worker to the groups of their serializers.
-func (w *Worker) gather(f *wire.Frame, e *broker.Entry, slot uint32, node NodeSlot) {
+// deliver sends f to this worker's receivers. The publisher is this worker's session in slot, or noSlot and lives on node.
+// alike says that the next publication would have the same audiences.
+func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, node NodeSlot) (alike bool) {
+	w.audiences, alike = w.audiences[:0], true
+	for _, e := range to.entries {
+		if e.Workers&w.me == 0 {
+			continue
+		}
+		all := w.local.Subscribers(e.ID)
+		if len(all) == 0 {
+			continue
+		}
+		// Mostly all have the serializer of the first one, and one pass is enough.
+		for s, done := w.receivers[all[0]].serializer, serializers(0); s < wamp.SerializerBound; {
+			others, asked := w.gather(f, e, all, s, slot, node)
+			alike, done = alike && !asked, done|1<<s
+			s = wamp.Serializer(bits.TrailingZeros8(uint8(others &^ done)))
+		}
+	}
+	w.sendAll(f, realm, to)
+	return alike
+}
+
+// gather makes an audience of those subscribers who have that serializer and get the event. others are the further
+// serializers among them. asked says that it was in question for some.
+func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wamp.Serializer, slot uint32, node NodeSlot) (others serializers, asked bool) {
 	skip := slot
 	if f.Flags&wire.FlagExcludeMe == 0 {
 		skip = noSlot
 	}
-	var start [wamp.SerializerBound]int
-	var limit [wamp.SerializerBound]uint32
-	for s := range start {
-		start[s] = len(w.groups[s])
-		limit[s] = math.MaxUint32
-	}
-	filtered, retain := f.Filter.Has != 0, f.Flags&wire.FlagRetain != 0
-	for _, at := range w.local.Subscribers(e.ID) {
-		if uint32(at) == skip || uint32(at) >= uint32(len(w.receivers)) {
+	conns, limit, plain := w.conns, uint32(math.MaxUint32), plainFrame(f)
+	for _, at := range all {
+		if uint32(at) == skip || uint(at) >= uint(len(w.receivers)) {
 			continue
 		}
 		r := &w.receivers[at]
-		if filtered && !w.admits(f, uint32(at)) {
+		if r.serializer != s {
+			others |= 1 << r.serializer
 			continue
 		}
-		if retain && w.wasReplayed(uint32(at), e.ID, f.ID) {
-			continue
-		}
-		if r.flags != 0 {
-			if r.flags&choosy != 0 && w.putsOff(uint32(at), e, f) {
+		if !plain || r.flags != 0 {
+			if asked = true; !w.takes(uint32(at), f, e, slot, node) {
 				continue
 			}
-			w.hold(uint32(at), f, slot, node)
 		}
-		s := r.serializer
-		w.groups[s] = append(w.groups[s], r.conn)
-		limit[s] = min(limit[s], r.maxMessage)
+		conns = append(conns, r.conn)
+		limit = min(limit, r.maxMessage)
 	}
-	for s := wamp.JSON; s < wamp.SerializerBound; s++ {
-		if n := len(w.groups[s]); n > start[s] {
-			w.deliveries = append(w.deliveries, delivery{entry: e, from: start[s], to: n, limit: limit[s], serializer: s})
-		}
+	if len(conns) > len(w.conns) {
+		w.audiences = append(w.audiences, audience{e, conns[len(w.conns):], limit, s})
+		w.conns = conns
 	}
+	return others, asked
+}
+
+// sendAll sends f to the audiences, and keeps it where that is wanted. It writes the payload once in every serializer among
+// them, and encodes each EVENT once.
+func (w *Worker) sendAll(f *wire.Frame, realm *Realm, to *matches) {
+	w.formed = 0
+	for i := range w.audiences {
+		w.sendEvents(f, realm, &w.audiences[i])
+	}
+	if len(w.keptByID)+len(w.trails.byID) > 0 && to.workers&w.me != 0 {
+		w.record(f, to.entries)
+	}
+}
+
+// takes says whether a receiver gets the event now, where that is in question. If it is congested, the publisher waits.
+func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node NodeSlot) bool {
+	switch {
+	case f.Filter.Has != 0 && !w.admits(f, at):
+	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(at, e.ID, f.ID):
+	case w.receivers[at].flags&choosy != 0 && w.putsOff(at, e, f):
+	default:
+		w.hold(at, f, slot, node)
+		return true
+	}
+	return false
 }
 
 // admits applies the publication's lists where the receiver's identity is known (BWL-09).
@@ -101,15 +114,15 @@ func (w *Worker) admits(f *wire.Frame, slot uint32) bool {
 	return f.Filter.Admits(s.id, s.authID, s.authRole)
 }
 
-// leaveOut drops the deliveries of a serializer that cannot say the payload.
-func (w *Worker) leaveOut(s wamp.Serializer, f *wire.Frame, why error) {
-	for i := range w.deliveries {
-		if d := &w.deliveries[i]; d.serializer == s {
-			w.stats.EventsUncarriable += uint64(d.to - d.from)
-			d.serializer = 0
-		}
+// formOf is what the publication under way carries, in another serializer than its own.
+func (w *Worker) formOf(f *wire.Frame, s wamp.Serializer) *form {
+	x := &w.forms[s]
+	if w.formed&(1<<s) == 0 {
+		w.formed |= 1 << s
+		x.payload, x.pass, x.err = w.carryAll(f, s)
+		w.spread = true
 	}
-	w.tellUncarried(f, why)
+	return x
 }
 
 // carry is the payload in the serializer that it is to go to; it lives until the next payload is carried
@@ -126,23 +139,39 @@ func (w *Worker) carry(from, to wamp.Serializer, p codec.Payload, care codec.Car
 	return codec.Payload{N: p.N, Raw: b}, nil
 }
 
-// sendEvents encodes one EVENT and fans it out.
-func (w *Worker) sendEvents(f *wire.Frame, d *delivery, pass codec.Pass, p codec.Payload) {
-	w.describeEvent(f, d.entry.Match)
-	w.event.Pass = pass
-	at := len(w.arena)
-	w.arena = codec.AppendEvent(w.arena, d.serializer, d.entry.ID, f.ID, &w.event, p)
-	msg := w.arena[at:len(w.arena):len(w.arena)]
-	conns := w.groups[d.serializer][d.from:d.to:d.to]
-	if uint64(len(msg)) > uint64(d.limit) {
-		conns = w.ableToTake(conns, len(msg))
+// sendEvents encodes one EVENT and fans it out. If the receivers' serializer cannot write the payload, they are left out and
+// counted. Other receivers and the publisher do not notice.
+func (w *Worker) sendEvents(f *wire.Frame, realm *Realm, a *audience) {
+	e, conns := a.entry, a.conns
+	p, pass := &f.Payload, &f.Pass
+	if a.serializer != f.Serializer {
+		x := w.formOf(f, a.serializer)
+		if x.err != nil {
+			w.stats.EventsUncarriable += uint64(len(conns))
+			w.tellUncarried(f, x.err)
+			return
+		}
+		p, pass = &x.payload, &x.pass
 	}
-	if len(conns) == 0 {
-		return
+	at := len(w.arena)
+	if a.serializer == wamp.MsgPack && e.Match == wamp.Exact && f.Flags&wire.FlagDisclose == 0 && f.From.Trust == 0 && pass.N == 0 {
+		w.arena = codec.AppendPlainEvent(w.arena, e.ID, f.ID, p)
+	} else {
+		w.describeEvent(f, e.Match)
+		w.event.Pass = *pass
+		w.arena = codec.AppendEvent(w.arena, a.serializer, e.ID, f.ID, &w.event, *p)
+	}
+	msg := w.arena[at:len(w.arena):len(w.arena)]
+	if uint64(len(msg)) > uint64(a.limit) {
+		if conns = w.ableToTake(conns, len(msg)); len(conns) == 0 {
+			return
+		}
 	}
 	w.stats.Events += uint64(len(conns))
 	w.stats.Sent += uint64(len(conns))
-	w.emit(Effect{Kind: FxFanout, Conns: conns, Bytes: msg})
+	w.countersOf(realm).Events += uint64(len(conns))
+	x := w.effect(FxFanout)
+	x.Conns, x.Bytes = conns, msg
 }
 
 // describeEvent fills w.event with what an EVENT for a subscription of that policy says of the publication.
@@ -157,16 +186,17 @@ func (w *Worker) describeEvent(f *wire.Frame, match wamp.Match) {
 	}
 }
 
-// ableToTake keeps, in place, the connections whose other end takes a message of that size (PUB-09).
+// ableToTake returns the connections whose other end takes a message of that size (PUB-09).
 func (w *Worker) ableToTake(conns []Conn, size int) []Conn {
-	kept := conns[:0]
+	from := len(w.able)
 	for _, c := range conns {
 		slot, ok := w.byConn.get(uint64(c))
 		if ok && uint64(size) <= uint64(w.receivers[slot].maxMessage) {
-			kept = append(kept, c)
+			w.able = append(w.able, c)
 		} else {
 			w.stats.EventsTooLarge++
 		}
 	}
-	return kept
+	w.spread = true
+	return w.able[from:]
 }

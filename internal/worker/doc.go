@@ -30,7 +30,8 @@
 // verb: subscribe.go, publish.go and deliver.go, register.go, call.go (the caller's side), invoke.go (the
 // callee's side). Those that name a URI ask first whether the session's role may do that (authorize.go): once
 // per URI in use, and not at all where the role has no rules. What leaves the worker for another, on this
-// node or not, is a frame (package wire), the same bytes for both.
+// node or not, is a frame (package wire), the same bytes for both. Publications to one topic that follow each
+// other are looked at once (streak.go).
 //
 // Progressive calls (progressive.go), calls that their callee gives back for another (reroute.go) and
 // payloads that nobody looks at (passthru.go) go the same ways.

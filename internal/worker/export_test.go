@@ -158,3 +158,6 @@ func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
 
 // Quotas counts the roles that have sessions here.
 func (w *Worker) Quotas() int { return len(w.quotas) }
+
+// ForgetStreak makes the next publication the first of its kind.
+func (w *Worker) ForgetStreak() { w.streak = streak{} }

@@ -14,7 +14,8 @@ func (w *Worker) encode(f *wire.Frame) []byte {
 
 func (w *Worker) post(worker int, frame []byte) {
 	w.stats.Posts++
-	w.emit(Effect{Kind: FxPost, Worker: uint8(worker), Bytes: frame})
+	e := w.effect(FxPost)
+	e.Worker, e.Bytes = uint8(worker), frame
 }
 
 // forwardTo sends a frame to another node, in the lane of the session that it speaks for: order holds within
@@ -28,7 +29,8 @@ func (w *Worker) forwardTo(node uint8, session uint64, frame []byte) {
 // forwardToAll sends the same frame to several nodes.
 func (w *Worker) forwardToAll(nodes broker.NodeSet, session uint64, frame []byte) {
 	w.stats.Forwarded += uint64(nodes.Len())
-	w.emit(Effect{Kind: FxForward, Nodes: nodes, Lane: laneOf(session), Bytes: frame})
+	e := w.effect(FxForward)
+	e.Nodes, e.Lane, e.Bytes = nodes, laneOf(session), frame
 }
 
 // laneOf spreads sessions over lanes. Session ids are random, but what they leave when divided by the workers
@@ -40,6 +42,7 @@ func laneOf(session uint64) uint64 {
 
 // onFrame handles a frame that another worker of this node, or another node, sent.
 func (w *Worker) onFrame(node NodeSlot, frame []byte) {
+	w.streak.next()
 	f := &w.received
 	if err := f.Parse(frame); err != nil {
 		w.stats.BadFrames++

@@ -71,15 +71,13 @@ func (s *session) takes(f *wire.Frame) bool {
 func (w *Worker) sendInvocation(v *dealer.Invocation, f *wire.Frame) (uri, text string) {
 	slot := uint32(v.Callee)
 	r := &w.receivers[slot]
-	p, pass, err := w.carryAll(f, r.serializer)
-	if err != nil {
-		return wamp.ErrInvalidArgument, err.Error()
-	}
 	at := len(w.arena)
-	if v.Plain() && r.serializer == wamp.MsgPack && f.From.Trust == 0 && pass.N == 0 {
-		w.arena = codec.AppendPlainInvocation(w.arena, v.ID, v.Registration, p)
-	} else {
+	if v.Plain() && f.From.Trust == 0 && r.takesAsItIs(f) {
+		w.arena = codec.AppendPlainInvocation(w.arena, v.ID, v.Registration, &f.Payload)
+	} else if p, pass, err := w.carryAll(f, r.serializer); err == nil {
 		w.arena = codec.AppendInvocation(w.arena, r.serializer, v.ID, v.Registration, w.invocationDetails(v, f, pass), p)
+	} else {
+		return wamp.ErrInvalidArgument, err.Error()
 	}
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) {
 		w.arena = w.arena[:at]

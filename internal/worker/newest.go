@@ -244,32 +244,21 @@ func (w *Worker) sendWaiting(to []*latest) {
 		panic("worker: an event that waits cannot be read")
 	}
 	sub, s := w.topics[to[0].id], w.receivers[to[0].slot].serializer
-	w.spread = true
-	d := delivery{entry: &broker.Entry{ID: to[0].id}, from: len(w.groups[s]), limit: math.MaxUint32, serializer: s}
-	d.entry.Match = sub.match
+	a, from := audience{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].id}, limit: math.MaxUint32, serializer: s}, len(w.conns)
 	for _, l := range to {
 		if w.sessions[l.slot].state != stateOpen { // since a moment ago
 			continue
 		}
 		r := &w.receivers[l.slot]
-		w.groups[s] = append(w.groups[s], r.conn)
-		d.limit = min(d.limit, r.maxMessage)
+		w.conns = append(w.conns, r.conn)
+		a.limit = min(a.limit, r.maxMessage)
 		if c := w.newest.of[l.slot]; c != nil {
 			c.take(l)
 		}
 	}
-	if d.to = len(w.groups[s]); d.to == d.from {
-		return
+	if a.conns, w.formed = w.conns[from:], 0; len(a.conns) > 0 {
+		w.sendEvents(f, sub.realm, &a)
 	}
-	p, pass, err := w.carryAll(f, s)
-	if err != nil {
-		w.stats.EventsUncarriable += uint64(len(to))
-		w.tellUncarried(f, err)
-		return
-	}
-	before := w.stats.Events
-	w.sendEvents(f, &d, pass, p)
-	w.countersOf(sub.realm).Events += w.stats.Events - before
 }
 
 // sentRetained begins a topic's time with a retained event.

@@ -32,6 +32,11 @@ func (w *Worker) carryAll(f *wire.Frame, to wamp.Serializer) (codec.Payload, cod
 	return w.carryWith(f, to, codec.Nearest)
 }
 
+// takesAsItIs says that the frame and its receiver have MessagePack, and that no options pass through.
+func (r *receiver) takesAsItIs(f *wire.Frame) bool {
+	return r.serializer == wamp.MsgPack && f.Serializer == wamp.MsgPack && f.Pass.N == 0
+}
+
 // carryWith is carryAll with that care. Of a payload that passes through unread nothing may become anything
 // else: bytes stay bytes, whatever each serializer makes of them.
 func (w *Worker) carryWith(f *wire.Frame, to wamp.Serializer, care codec.Care) (codec.Payload, codec.Pass, error) {

@@ -55,8 +55,9 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		f.Filter = filterOf(o)
 	}
 	w.stats.Published++
-	if to.workers&w.me != 0 {
-		w.deliver(f, s.realm, to, slot, 0)
+	// Authorizers and hooks may decide each message anew.
+	if w.deliver(f, s.realm, to, slot, 0) && plainMessage(m) && s.role.Authorizer == nil && w.judges == nil {
+		w.streak.begin(slot, s.realm, x, m.URI, to)
 	}
 	w.handOver(f, to, slot)
 	if f.Flags&wire.FlagRetain != 0 {
@@ -116,6 +117,10 @@ func (w *Worker) failPublish(slot uint32, m *codec.Message, acknowledge bool, ur
 
 // onPublishFrame delivers to this worker's receivers what a session of another worker published.
 func (w *Worker) onPublishFrame(node NodeSlot, f *wire.Frame) {
+	if w.streak.frameGoesOn(f) {
+		w.sendAll(f, w.streak.realm, w.streak.to)
+		return
+	}
 	realm := w.config.Realms.get(f.Realm)
 	if realm == nil {
 		return
@@ -129,8 +134,8 @@ func (w *Worker) onPublishFrame(node NodeSlot, f *wire.Frame) {
 		}
 		to = w.cache.lookup(x, f.URI)
 	}
-	if to.workers&w.me != 0 {
-		w.deliver(f, realm, to, noSlot, node)
+	if w.deliver(f, realm, to, noSlot, node) && plainFrame(f) {
+		w.streak.begin(noSlot, realm, x, f.URI, to)
 	}
 }
 

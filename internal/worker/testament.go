@@ -206,9 +206,7 @@ func (w *Worker) publishWill(slot uint32) {
 			}
 			f.Filter.Sort()
 			to := w.matchesOf(realm, f.URI)
-			if to.workers&w.me != 0 {
-				w.deliver(f, realm, to, noSlot, 0)
-			}
+			w.deliver(f, realm, to, noSlot, 0)
 			w.handOver(f, to, noSlot)
 			if f.Flags&wire.FlagRetain != 0 {
 				w.retain(f, realm)

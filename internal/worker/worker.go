@@ -150,14 +150,18 @@ type Worker struct {
 	turns       turns    // while it drains
 
 	// Memory of the step under way and of the effects that it returned.
-	now        int64
-	out        []Effect
-	arena      []byte
-	ops        []Op
-	element    []byte                       // of a session that joins
-	groups     [wamp.SerializerBound][]Conn // receivers, one behind the other
-	deliveries []delivery
-	spread     bool // groups, transcoded or judgements hold something
+	now       int64
+	out       []Effect
+	arena     []byte
+	ops       []Op
+	element   []byte     // of a session that joins
+	conns     []Conn     // receivers of events, one audience behind the other
+	able      []Conn     // those of them who take an event that is too large for others
+	audiences []audience // of the last publication
+	streak    streak
+	forms     [wamp.SerializerBound]form
+	formed    serializers // which of them are of the publication under way
+	spread    bool        // able, forms, transcoded or judgements hold something
 
 	parser     codec.Parser
 	transcoder codec.Transcoder
@@ -266,6 +270,24 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 		}
 	case InFrame:
 		w.onFrame(in.Node, in.Bytes)
+	default:
+		w.streak.end()
+		w.onOther(in)
+		w.streak.end() // it may have played messages that had waited
+	}
+	if len(w.inquiries.over) > 0 {
+		w.streak.end()
+		w.finishInquiries()
+		w.streak.end()
+	}
+	w.scheduleWake()
+	out, w.out = w.out, nil
+	return out
+}
+
+// onOther takes an input that is neither a message nor a frame.
+func (w *Worker) onOther(in *Input) {
+	switch in.Kind {
 	case InOpened:
 		w.onOpened(in)
 	case InClosed:
@@ -309,12 +331,6 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	case InReloaded:
 		w.onReloaded()
 	}
-	if len(w.inquiries.over) > 0 {
-		w.finishInquiries()
-	}
-	w.scheduleWake()
-	out, w.out = w.out, nil
-	return out
 }
 
 // talker finds the session of a connection that has sent a message: most come in the wake of another from
@@ -334,7 +350,7 @@ func (w *Worker) reset() {
 	if cap(w.arena) > arenaKeepBytes {
 		w.arena = nil
 	}
-	w.arena = w.arena[:0]
+	w.arena, w.conns = w.arena[:0], w.conns[:0]
 	if len(w.ops) > 0 {
 		clear(w.ops)
 		w.ops = w.ops[:0]
@@ -349,9 +365,8 @@ func (w *Worker) sweep() {
 	w.spread = false
 	clear(w.judgements)
 	w.judgements = w.judgements[:0]
-	for i := range w.groups {
-		w.groups[i] = w.groups[i][:0]
-	}
+	clear(w.forms[:])
+	w.able = w.able[:0]
 	for i := range w.transcoded {
 		if cap(w.transcoded[i]) > arenaKeepBytes {
 			w.transcoded[i] = nil
@@ -461,6 +476,7 @@ func (w *Worker) onTick() {
 
 // onMessage handles one message of a client, in whatever state its session is.
 func (w *Worker) onMessage(slot uint32, msg []byte) {
+	w.streak.next()
 	s := &w.sessions[slot]
 	if s.state == stateClosing {
 		return
@@ -511,7 +527,11 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 func (w *Worker) dispatch(slot uint32, m *codec.Message) {
 	switch m.Type {
 	case wamp.Publish:
-		if w.sequential(slot, m) {
+		switch {
+		case !w.sequential(slot, m):
+		case plainMessage(m) && w.streak.goesOn(slot, m.URI):
+			w.publishAgain(slot, m)
+		default:
 			w.onPublish(slot, m)
 		}
 	case wamp.Call:

@@ -1,0 +1,47 @@
+package codec
+
+import (
+	"bytes"
+	"testing"
+
+	"kleeblatt/internal/wamp"
+)
+
+// TestPlainMessages are the bytes that the writers for all serializers and details give, for ids of every width.
+func TestPlainMessages(t *testing.T) {
+	ids := []uint64{1, 127, 128, 255, 256, 1<<16 - 1, 1 << 16, 1<<32 - 1, 1 << 32, wamp.MaxID}
+	_, args := AppendPayload(nil, wamp.MsgPack, []any{"x"}, nil)
+	_, both := AppendPayload(nil, wamp.MsgPack, []any{"x"}, Dict{{Key: "k", Value: true}})
+	before := func() []byte { return []byte("before") }
+	for _, p := range []Payload{{}, args, both} {
+		for _, a := range ids {
+			for _, b := range ids {
+				for _, x := range [][2][]byte{
+					{AppendPlainEvent(before(), a, b, &p), AppendEvent(before(), wamp.MsgPack, a, b, &EventDetails{}, p)},
+					{AppendPlainInvocation(before(), a, b, &p), AppendInvocation(before(), wamp.MsgPack, a, b, &InvocationDetails{}, p)},
+					{AppendPlainResult(before(), a, &p), AppendResultPass(before(), wamp.MsgPack, a, false, Pass{}, p)},
+				} {
+					if !bytes.Equal(x[0], x[1]) {
+						t.Errorf("%x, want %x", x[0], x[1])
+					}
+				}
+			}
+		}
+	}
+}
+
+// TestValidTextSeesEachByte: one that is no UTF-8 is found wherever it stands in a text of any length.
+func TestValidTextSeesEachByte(t *testing.T) {
+	for n := range 200 {
+		text := bytes.Repeat([]byte("a"), n)
+		if !validText(text) {
+			t.Errorf("%d letters are no text", n)
+		}
+		for i := range text {
+			if text[i] = 0xff; validText(text) {
+				t.Errorf("byte %d of %d is not looked at", i, n)
+			}
+			text[i] = 'a'
+		}
+	}
+}
