@@ -29,26 +29,10 @@ func TestProcessOfAnotherModule(t *testing.T) {
 	}
 	address := ports.Address(t)
 	program = strings.Replace(program, "127.0.0.1:8080", address, 1)
-	source, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	for name, text := range map[string]string{
-		"main.go": program, "go.sum": page(t, "../../go.sum"),
-		"go.mod": fmt.Sprintf("module example.org/adder\n\ngo 1.26.0\n\nrequire kleeblatt v0.0.0\n\nreplace kleeblatt => %q\n", source),
-	} {
-		writeFile(t, filepath.Join(dir, name), text)
-	}
-	build := exec.Command("go", "build", "-o", "adder")
-	build.Dir = dir
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod", "GOPROXY=off", "GOSUMDB=off", "GOWORK=off")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v\n%s", err, out)
-	}
+	binary := buildAsTold(t, program, page(t, manual))
 
 	said := &output{}
-	run := exec.Command(filepath.Join(dir, "adder"))
+	run := exec.Command(binary)
 	run.Stdout, run.Stderr = said, said
 	if err := run.Start(); err != nil {
 		t.Fatal(err)
@@ -68,4 +52,46 @@ func TestProcessOfAnotherModule(t *testing.T) {
 	if err := <-over; err != nil || said.String() != "" {
 		t.Errorf("the program ended with %v, and said\n%s", err, said)
 	}
+}
+
+// TestProcessOfAClient: the program that the client's package shows is built with nothing but what the package says.
+func TestProcessOfAClient(t *testing.T) {
+	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
+		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
+	}
+	t.Parallel()
+	text := page(t, "../../transport/client/doc.go")
+	_, program, shown := strings.Cut(text, "//\tpackage main\n")
+	program, _, ended := strings.Cut(program, "\n// ")
+	if !shown || !ended {
+		t.Fatal("the package shows no program")
+	}
+	buildAsTold(t, "package main"+strings.ReplaceAll("\n"+program, "\n//", "\n"), text)
+}
+
+// buildAsTold builds a program as a module of its own, and returns its path. It runs go mod tidy only if the text tells its reader to.
+func buildAsTold(t *testing.T, program, text string) string {
+	t.Helper()
+	source, err := filepath.Abs("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, "main.go"), program)
+	writeFile(t, filepath.Join(dir, "go.mod"),
+		fmt.Sprintf("module example.org/adder\n\ngo 1.26.0\n\nrequire kleeblatt v0.0.0\n\nreplace kleeblatt => %q\n", source))
+	goTool := func(words ...string) {
+		t.Helper()
+		cmd := exec.Command("go", words...)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "GOSUMDB=off", "GOWORK=off")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", strings.Join(words, " "), err, out)
+		}
+	}
+	if strings.Contains(text, "go mod tidy") {
+		goTool("mod", "tidy", "-e") // without a network it may lack what only the tests of libraries import
+	}
+	goTool("build", "-o", "adder")
+	return filepath.Join(dir, "adder")
 }

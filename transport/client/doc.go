@@ -36,6 +36,8 @@
 //	require kleeblatt v0.0.0
 //	replace kleeblatt => ../kleeblatt
 //
+// Run "go mod tidy" before the first build: it adds the libraries that kleeblatt needs.
+//
 // # Values
 //
 // Arguments and results are Go values as encoding/json reads and writes them, structs included, whatever the clients'
