@@ -33,15 +33,18 @@ func CheckURL(raw string) error {
 // parseEndpoint understands ws, wss, rs, rss and quic URLs, and unix:///path/of/socket; the last two speak RawSocket.
 func parseEndpoint(raw string) (endpoint, error) {
 	u, err := url.Parse(raw)
-	if err != nil {
+	if err != nil && strings.Contains(raw, "://") {
 		return endpoint{}, fmt.Errorf("url %q: %w", raw, errors.Unwrap(err))
+	}
+	if err != nil { // such as HOST:PORT, of which the parser's words do not say that it lacks a scheme
+		u = &url.URL{}
 	}
 	if u.Scheme == "unix" {
 		return unixEndpoint(raw, u)
 	}
 	port, known := defaultPorts[u.Scheme]
 	if !known {
-		return endpoint{}, fmt.Errorf("url %q: the scheme has to be ws, wss, rs, rss, quic or unix", raw)
+		return endpoint{}, fmt.Errorf("url %q: the scheme has to be ws, wss, rs, rss, quic or unix, as in ws://HOST:PORT/ws", raw)
 	}
 	if u.Hostname() == "" {
 		return endpoint{}, fmt.Errorf("url %q: the host is missing", raw)

@@ -1,6 +1,9 @@
 package client
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestParseEndpoint(t *testing.T) {
 	for raw, want := range map[string]endpoint{
@@ -21,6 +24,15 @@ func TestParseEndpoint(t *testing.T) {
 	for _, raw := range []string{"", "http://example", "ws://", "ws:///ws", "rs://example/path", "rs://example?x", "unix://", "unix://host/sock", "ws://u:p@example", "ws://exa mple", "127.0.0.1:8080"} {
 		if e, err := parseEndpoint(raw); err == nil {
 			t.Errorf("%q was taken for %+v", raw, e)
+		}
+	}
+}
+
+// TestURLWithoutScheme: the error shows what a URL looks like.
+func TestURLWithoutScheme(t *testing.T) {
+	for _, raw := range []string{"127.0.0.1:8080", "127.0.0.1:8080/ws", "[::1]:8080", "localhost:8080", "example/ws", "http://example:8080/ws", ""} {
+		if err := CheckURL(raw); err == nil || !strings.Contains(err.Error(), "ws://HOST:PORT/ws") || strings.Contains(err.Error(), "segment") {
+			t.Errorf("%q: %v", raw, err)
 		}
 	}
 }

@@ -5,9 +5,13 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -93,6 +97,10 @@ func dialConn(ctx context.Context, e endpoint, tc *tls.Config) (net.Conn, error)
 	secure := tls.Client(conn, tlsFor(e, tc))
 	if err := secure.HandshakeContext(ctx); err != nil {
 		conn.Close()
+		// A port without TLS answers in plain text, or hangs up.
+		if _, foreign := err.(tls.RecordHeaderError); foreign || err == io.EOF || errors.Is(err, syscall.ECONNRESET) {
+			err = fmt.Errorf("%w: if this port has no TLS, write %s://", err, e.url[:2]) // wss and rss, without the last letter
+		}
 		return nil, err
 	}
 	return secure, nil

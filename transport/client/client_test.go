@@ -282,3 +282,21 @@ func TestNobodyThere(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestWrongScheme: a client that speaks TLS to a port without it is told what to write, and so is a WebSocket the other way round.
+func TestWrongScheme(t *testing.T) {
+	cert, key, err := certs.Loopback().Write(t.TempDir(), "server")
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := nodetest.Start(t, "--admin", "off", "--gossip", "off", "--cert", cert, "--key", key,
+		"--listen", "ws://127.0.0.1:0/ws", "--listen", "wss://127.0.0.1:0/ws", "--listen", "rs://127.0.0.1:0")
+	other := map[string]string{"ws": "wss", "wss": "ws", "rs": "rss"}
+	for _, url := range n.URLs() {
+		scheme, rest, _ := strings.Cut(url, ":")
+		_, err := client.Dial(patient(t), []string{other[scheme] + ":" + rest}, nil)
+		if err == nil || !strings.Contains(err.Error(), "TLS") || !strings.Contains(err.Error(), " "+scheme+"://") {
+			t.Errorf("%s to a port of %s: %v", other[scheme], scheme, err)
+		}
+	}
+}
