@@ -155,29 +155,55 @@ func TestOnce(t *testing.T) {
 }
 
 // TestRefusedRepetition: a registration that the cluster still holds for the old session is asked for until
-// it is granted.
+// it is granted. The application hears of that only if it lasts. It hears of any other refusal at once.
 func TestRefusedRepetition(t *testing.T) {
-	f := newFake(t)
-	tale(t, func() {
-		l := f.welcome()
-		l.expect(`[64,1,`)
-		l.say(`[65,1,3]`)
-		l.Close()
-		l = f.welcome()
-		l.expect(`[64,1,`)
-		l.say(`[8,64,1,{},"wamp.error.procedure_already_exists"]`)
-		l.expect(`[64,2,`)
-		l.say(`[65,2,3]`)
-		l.bye()
-	})
-	c, notices := dial(t, Config{}, f)
-	if _, err := c.Register(patient(t), "p", nil, nil); err != nil {
-		t.Fatal(err)
+	for name, story := range map[string]struct {
+		uri            string
+		refusals, told int
+	}{
+		"for a moment":   {wamp.ErrProcedureAlreadyExists, 2, 0},
+		"for long":       {wamp.ErrProcedureAlreadyExists, quietRefusals + 1, 1},
+		"another reason": {wamp.ErrNotAuthorized, 1, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFake(t)
+			tale(t, func() {
+				l := f.welcome()
+				l.expect(`[64,1,`)
+				l.say(`[65,1,3]`)
+				l.Close()
+				l = f.welcome()
+				for i := range story.refusals {
+					l.expect(`[64,`)
+					l.say(`[8,64,%d,{},%q]`, i+1, story.uri)
+				}
+				l.expect(`[64,`)
+				l.say(`[65,%d,3]`, story.refusals+1)
+				l.bye()
+			})
+			c, notices := dial(t, Config{}, f)
+			if _, err := c.Register(patient(t), "p", nil, nil); err != nil {
+				t.Fatal(err)
+			}
+			until(t, notices, Lost)
+			told := 0
+			for ctx, granted := patient(t), false; !granted; {
+				select {
+				case n := <-notices:
+					granted = n.Kind == Registered
+					if n.Kind == Refused && HasURI(n.Err, story.uri) {
+						told++
+					}
+				case <-ctx.Done():
+					t.Fatal("the procedure is not registered again")
+				}
+			}
+			if told != story.told {
+				t.Errorf("%d notices of %d refusals, want %d", told, story.refusals, story.told)
+			}
+		})
 	}
-	if n := until(t, notices, Refused); !HasURI(n.Err, wamp.ErrProcedureAlreadyExists) {
-		t.Error(n.Err)
-	}
-	until(t, notices, Registered)
 }
 
 // TestRevoked: what a router takes back is not asked for again.

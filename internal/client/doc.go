@@ -18,7 +18,7 @@
 // What a lost connection means: a call or an acknowledged publish that waits for its answer fails with [ErrLost], because it
 // may have happened. Nothing is silently sent twice, but calls whose caller allows it ([CallOptions].Idempotent). Subscriptions
 // and registrations are said again. A repetition that a router refuses (a `single` registration whose old session the cluster
-// still holds) is retried until it is granted.
+// still holds) is retried until it is granted. The application hears of that one only if it lasts.
 //
 // # Events while the client changes its node
 //

@@ -13,6 +13,10 @@ import (
 // ErrRuntime is the URI of an ERROR for a handler's error that names no other.
 const ErrRuntime = "wamp.error.runtime_error"
 
+// quietRefusals is how often a router may say that a procedure exists before the application is told: for about 2 s. After
+// the loss of a node the cluster counts the client's old session for a moment, and that is no news.
+const quietRefusals = 6
+
 // RegisterOptions are the options of REGISTER that this client knows; nil means none.
 type RegisterOptions struct {
 	Match       wamp.Match
@@ -131,7 +135,9 @@ func (s *session) registered(reg *Registration, m *codec.Message, err error) {
 	case err != nil && before && wanted && old != nil && old != s && !old.ended() && HasURI(err, wamp.ErrProcedureAlreadyExists):
 		c.done.Go(func() { s.inherit(reg, old, oldID) })
 	case err != nil && before && wanted:
-		c.notify(Notice{Kind: Refused, Name: reg.procedure, URL: s.url, Err: err})
+		if reg.refusals.Load() >= quietRefusals || !HasURI(err, wamp.ErrProcedureAlreadyExists) {
+			c.notify(Notice{Kind: Refused, Name: reg.procedure, URL: s.url, Err: err})
+		}
 		s.again(&reg.refusals, func() { s.register(reg) })
 		s.passed(reg)
 	case err != nil:

@@ -49,7 +49,8 @@
 // that leads to any of them. The session has a new id then; everything else stays:
 //
 //   - Subscriptions and registrations are there again. If a node says that it is about to leave, the client has them at
-//     another node first.
+//     another node first. The cluster may hold a procedure for the lost session a moment longer. The client asks again,
+//     and tells of a [Refused] procedure only if that lasts for about 2 s.
 //   - Of topics with [SubscribeOptions].Keep each event comes once, and in the order in which its publisher has sent it,
 //     also what was published in between. The nodes keep that for a while: 60 s and 1 MiB for each topic.
 //     [Notice].Missing names the topics of which events may be missing all the same.

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
 	engine "kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
 )
 
 // Notice is something that has happened to a client, which goes on by itself. Its String says it in words.
@@ -59,6 +61,9 @@ func (n Notice) String() string {
 	case Registered:
 		return fmt.Sprintf("registered %s at %s", n.Name, n.URL)
 	case Refused:
+		if errors.Is(n.Err, &Error{URI: wamp.ErrProcedureAlreadyExists}) { // the node's words are about an option that the client has set by itself
+			return fmt.Sprintf("refused %s at %s: another session has the procedure, perhaps this client's own at the node before; trying again", n.Name, n.URL)
+		}
 		return fmt.Sprintf("refused %s at %s: %v; trying again", n.Name, n.URL, n.Err)
 	case Revoked:
 		return fmt.Sprintf("ended %s at %s: %v", n.Name, n.URL, n.Err)
