@@ -398,6 +398,9 @@ func (c *Client) notify(n Notice) {
 	c.cfg.Notify(n)
 }
 
+// InOrder has the dispatcher run a notice of the user's own, behind all that has happened before. It does not wait.
+func (c *Client) InOrder(notice func()) { c.queue.note(notice) }
+
 // dispatch runs the handlers of events, one after the other.
 func (c *Client) dispatch() {
 	defer context.AfterFunc(c.ctx, c.queue.close)()

@@ -81,7 +81,8 @@ func (inv *Invocation) Progress(args ...any) error {
 
 // Handler answers one call. What it returns is the one argument of the result. nil stands for no result, and Args(…)
 // for any number of arguments and keyword arguments. An *Error is sent with its URI, and any other error as
-// wamp.error.runtime_error. ctx ends when the caller cancels the call, or the client loses its node.
+// wamp.error.runtime_error. So is the text of a panic, and the program gets the notice [Panicked]. ctx ends when the
+// caller cancels the call, or the client loses its node.
 type Handler func(ctx context.Context, inv *Invocation) (any, error)
 
 // Registration ends with Unregister, and not with the loss of a node.
@@ -101,7 +102,8 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 		return nil, fmt.Errorf("client: cannot register %s: Invoke has to be one of the constants, and Concurrency not negative", procedure)
 	}
 	options := engine.RegisterOptions{Match: match, Invoke: policies[o.Invoke], Concurrency: uint64(o.Concurrency), Force: o.Force}
-	r, err := c.engine.Register(ctx, procedure, &options, func(ctx context.Context, inv *engine.Invocation) (engine.Payload, error) {
+	r, err := c.engine.Register(ctx, procedure, &options, func(ctx context.Context, inv *engine.Invocation) (_ engine.Payload, err error) {
+		defer c.survive(inv.Procedure, &err)
 		result, err := handler(ctx, &Invocation{inv.Procedure, inv.Caller, Values{payload: inv.Payload}, inv})
 		if err != nil {
 			return engine.Payload{}, engineError(err)

@@ -45,7 +45,10 @@ var serializers = [...]wamp.Serializer{JSON: wamp.JSON, MsgPack: wamp.MsgPack, C
 
 // Client is a client of a cluster. It goes on at another node when it loses its own one. Any goroutine may call its
 // methods.
-type Client struct{ engine *engine.Client }
+type Client struct {
+	engine *engine.Client
+	notify func(Notice) // Options.Notify
+}
 
 // Dial connects to the first of the URLs that answers, and joins. A URL looks like one of these:
 //
@@ -77,7 +80,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, translate(err)
 	}
-	return &Client{c}, nil
+	return &Client{c, o.Notify}, nil
 }
 
 // Close leaves the realm and waits until the client's handlers have ended, so no handler may call it. Events that have

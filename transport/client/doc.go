@@ -60,6 +60,16 @@
 //
 // Print all that [Options].Notify gets to see it happen.
 //
+// # When a handler panics
+//
+// The program goes on, because one bad message should not end a service:
+//
+//   - The caller of a procedure gets wamp.error.runtime_error with the text of the panic, and without the stack.
+//   - An event counts as handled, and the next one comes.
+//
+// [Options].Notify gets the notice [Panicked] with the stack, and may end the program if that is better. Without Notify the
+// client writes the notice to the standard package log. It does not recover from a panic in Notify itself.
+//
 // # Bounds
 //
 // While a handler of events runs, 1,024 further events wait for it. Then the client reads no more of its node, unless

@@ -45,7 +45,7 @@ type Subscription struct{ engine *engine.Subscription }
 
 // Subscribe calls handler for each event of the topic, and returns when the node has agreed. The client calls all its
 // handlers of events one after the other, in the order in which the events have come. So a handler may call the client,
-// but those behind it wait while it runs.
+// but those behind it wait while it runs. If it panics, the program gets the notice [Panicked], and the next event comes.
 func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOptions, handler func(*Event)) (*Subscription, error) {
 	if o == nil {
 		o = &SubscribeOptions{}
@@ -55,6 +55,7 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 		return nil, err
 	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest}, func(e engine.Event) {
+		defer c.survive(e.Topic, nil)
 		handler(&Event{e.Topic, e.Publication, e.Publisher, Values{payload: e.Payload}})
 	})
 	if err != nil {

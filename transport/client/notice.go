@@ -3,6 +3,8 @@ package client
 import (
 	"errors"
 	"fmt"
+	"log"
+	"runtime/debug"
 	"strings"
 
 	engine "kleeblatt/internal/client"
@@ -20,6 +22,8 @@ type Notice struct {
 	From    string   // the URL of the node before
 	Late    int      // events of kept topics that were published in between, and have come now
 	Missing []string // kept topics of which events may be missing
+
+	Stack string // of Panicked: where the handler was
 }
 
 // NoticeKind says what a Notice is about, and which fields it has.
@@ -34,6 +38,7 @@ const (
 	Refused                          // URL, Name, Err: at the new node; the client tries again
 	Revoked                          // URL, Name, Err: the node has ended it; the client does not ask for it again
 	Continued                        // URL, From, Late, Missing: the client has gone on at another node
+	Panicked                         // Name, Err, Stack: a handler of this topic or procedure has panicked
 )
 
 var kinds = map[engine.NoticeKind]NoticeKind{
@@ -43,6 +48,24 @@ var kinds = map[engine.NoticeKind]NoticeKind{
 
 func notice(n engine.Notice) Notice {
 	return Notice{Kind: kinds[n.Kind], URL: n.URL, Name: n.Name, Err: translate(n.Err), From: n.From, Late: n.Late, Missing: n.Missing}
+}
+
+// survive is deferred around a handler, so that its panic ends one call or one event and not the program. It tells the
+// program, and makes the panic's text the handler's error where it has one.
+func (c *Client) survive(name string, result *error) {
+	value := recover()
+	if value == nil {
+		return
+	}
+	n := Notice{Kind: Panicked, Name: name, Err: fmt.Errorf("%v", value), Stack: string(debug.Stack())}
+	if result != nil {
+		*result = n.Err
+	}
+	if c.notify == nil { // nobody would ever learn of it otherwise
+		log.Print("client: ", n)
+		return
+	}
+	c.engine.InOrder(func() { c.notify(n) })
 }
 
 // Complete reports whether a client that has gone on at another node has had every event of its kept topics.
@@ -73,6 +96,8 @@ func (n Notice) String() string {
 			text += "; events may be missing of " + strings.Join(n.Missing, ", ")
 		}
 		return text
+	case Panicked:
+		return fmt.Sprintf("the handler of %s has panicked: %v\n%s", n.Name, n.Err, n.Stack)
 	}
 	return "nothing"
 }

@@ -1,0 +1,105 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log"
+	"strings"
+	"testing"
+
+	"kleeblatt/transport/client"
+)
+
+// watched is a client whose notices of panics go to the channel.
+func watched(t *testing.T) (*client.Client, chan client.Notice) {
+	panics := make(chan client.Notice, 10)
+	return dial(t, urls[0], &client.Options{Notify: func(n client.Notice) {
+		if n.Kind == client.Panicked {
+			panics <- n
+		}
+	}}), panics
+}
+
+func next[T any](t *testing.T, from chan T) (v T) {
+	t.Helper()
+	select {
+	case v = <-from:
+	case <-patient(t).Done():
+		t.Fatalf("no %T has come", v)
+	}
+	return v
+}
+
+// TestPanicInProcedure: the caller gets an error without the stack, the program gets the stack, and the next call is answered.
+func TestPanicInProcedure(t *testing.T) {
+	c, panics := watched(t)
+	if _, err := c.Register(patient(t), "com.test.panic.divide", nil, func(_ context.Context, inv *client.Invocation) (any, error) {
+		var n int
+		err := inv.Decode(&n)
+		return 6 / n, err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := c.Call(patient(t), "com.test.panic.divide", nil, 0)
+	var answer *client.Error
+	if !errors.As(err, &answer) || answer.URI != "wamp.error.runtime_error" || answer.Values.String() != `["runtime error: integer divide by zero"]` {
+		t.Errorf("the caller got %v", err)
+	}
+	if n := next(t, panics); n.Name != "com.test.panic.divide" || !strings.Contains(n.String(), "divide by zero") || !strings.Contains(n.String(), "panic_test.go") {
+		t.Errorf("the program got %v", n)
+	}
+	if got, err := c.Call(patient(t), "com.test.panic.divide", nil, 2); err != nil || got.String() != "[3]" {
+		t.Error(got, err)
+	}
+}
+
+// TestPanicInSubscriber: the program is told, and the next event comes.
+func TestPanicInSubscriber(t *testing.T) {
+	c, panics := watched(t)
+	heard := make(chan int, 1)
+	if _, err := c.Subscribe(patient(t), "com.test.panic.event", nil, func(e *client.Event) {
+		var n int
+		e.Decode(&n)
+		heard <- 6 / n
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range []int{0, 2} {
+		if err := c.Publish(patient(t), "com.test.panic.event", &client.PublishOptions{IncludeMe: true}, n); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := next(t, panics); n.Name != "com.test.panic.event" || !strings.Contains(n.Stack, "panic_test.go") {
+		t.Errorf("the program got %v", n)
+	}
+	if n := next(t, heard); n != 3 {
+		t.Error(n)
+	}
+}
+
+// lines is a writer for the log.
+type lines chan string
+
+func (l lines) Write(b []byte) (int, error) {
+	l <- string(b)
+	return len(b), nil
+}
+
+// TestPanicWithoutNotify: a program that takes no notices finds the panic in its log. A panic with an Error is no answer of the handler's.
+func TestPanicWithoutNotify(t *testing.T) {
+	logged := make(lines, 10)
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(logged)
+	c := dial(t, urls[0], nil)
+	if _, err := c.Register(patient(t), "com.test.panic.log", nil, func(context.Context, *client.Invocation) (any, error) {
+		panic(client.NewError("com.test.error"))
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Call(patient(t), "com.test.panic.log", nil); !errors.Is(err, &client.Error{URI: "wamp.error.runtime_error"}) {
+		t.Error(err)
+	}
+	if line := next(t, logged); !strings.Contains(line, "com.test.panic.log") || !strings.Contains(line, "panic_test.go") {
+		t.Error(line)
+	}
+}
