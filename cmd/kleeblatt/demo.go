@@ -22,7 +22,11 @@ const (
 	demoReadyTimeout = 20 * time.Second
 	// demoStopTimeout is how long a node may take to say goodbye before it is killed.
 	demoStopTimeout = 10 * time.Second
-	demoPoll        = 50 * time.Millisecond
+	// demoPause is how long a node that has ended stays away: long enough to watch its clients go on without it.
+	demoPause = 5 * time.Second
+	// demoStartTime is for how long a node's failure counts as one of its start, which another start would only repeat.
+	demoStartTime = 10 * time.Second
+	demoPoll      = 50 * time.Millisecond
 )
 
 var demoCommand = &command{
@@ -32,17 +36,18 @@ var demoCommand = &command{
 	help: `
 The nodes listen on 127.0.0.1: for clients on three ports from --port on, for operators on three from
 --admin-port on, and for each other on three pairs from --gossip-port on, ten apart. Each line of a node's log
-begins with its name.
+begins with its name. A node that you kill starts again after 5 s.
 `,
 }
 
 func init() { demoCommand.run = runDemo }
 
-// demoNode is one child process.
+// demoNode is one node, and its latest process.
 type demoNode struct {
 	name, url, admin, gossip string
 	cmd                      *exec.Cmd
-	ended                    chan struct{}
+	began                    time.Time
+	ended                    chan struct{} // closed when cmd has ended
 }
 
 func runDemo(ctx context.Context, words []string, io stdio) error {
@@ -64,68 +69,85 @@ func runDemo(ctx context.Context, words []string, io stdio) error {
 			url:    fmt.Sprintf("ws://127.0.0.1:%d/ws", *port+i),
 			admin:  fmt.Sprintf("127.0.0.1:%d", *admin+i),
 			gossip: fmt.Sprintf("127.0.0.1:%d", *gossip+10*i),
-			ended:  make(chan struct{}),
 		}
 	}
 	return runNodes(ctx, nodes, io)
 }
 
-// runNodes starts the nodes and keeps them until ctx ends or one of them does.
+// runNodes starts the nodes and keeps them until ctx ends or one of them cannot start.
 func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	ended := make(chan *demoNode, len(nodes))
 	lines := &lineWriter{out: io.err}
 	var started []*demoNode
 	defer func() { stopNodes(started) }()
 	for _, n := range nodes {
-		if err := n.start(binary, nodes, lines, cancel); err != nil {
+		if err := n.start(binary, nodes, lines, ended); err != nil {
 			return err
 		}
 		started = append(started, n)
 	}
-	if err := awaitReady(ctx, nodes); err != nil {
+	if err := awaitReady(ctx, nodes, ended); err != nil || ctx.Err() != nil {
 		return err
 	}
 	io.say("\nthree nodes, one router; Ctrl-C ends it:")
 	for _, n := range nodes {
-		io.say("  %s  %s  http://%s/", n.name, n.url, n.admin)
+		io.say("  %s  %s  http://%s/  pid %d", n.name, n.url, n.admin, n.cmd.Process.Pid)
 	}
-	io.say("try, in two other terminals:\n  %s sub --url %s com.example\n  %s pub --url %s com.example '\"hello\"'\n",
-		os.Args[0], nodes[0].url, os.Args[0], nodes[demoNodes-1].url)
-	<-ctx.Done()
-	return whyEnded(ctx)
+	io.say("try, in two other terminals:\n  %s sub --keep --url %s --url %s com.example\n  %s pub --url %s com.example '\"hello\"'\n"+
+		"then kill n1, and its clients go on at n2:\n  kill -9 %d\n",
+		os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodes-1].url, nodes[0].cmd.Process.Pid)
+	due := make(chan *demoNode, len(nodes))
+	for {
+		select {
+		case <-ctx.Done():
+			return whyEnded(ctx)
+		case n := <-ended:
+			// A node that a signal has ended has no exit status, or 0.
+			if n.cmd.ProcessState.ExitCode() > 0 && time.Since(n.began) < demoStartTime {
+				return n.why()
+			}
+			fmt.Fprintf(lines.prefixed(""), "%v; it starts again in %v\n", n.why(), demoPause)
+			time.AfterFunc(demoPause, func() { due <- n })
+		case n := <-due:
+			if err := n.start(binary, nodes, lines, ended); err != nil {
+				return err
+			}
+			fmt.Fprintf(lines.prefixed(""), "%s starts again: pid %d\n", n.name, n.cmd.Process.Pid)
+		}
+	}
 }
 
-// start runs the node; ended is told when the process ends, whyever.
-func (n *demoNode) start(binary string, all []*demoNode, log *lineWriter, ended context.CancelCauseFunc) error {
+// why says how the node's process has ended. The lines of its log have said more.
+func (n *demoNode) why() error { return fmt.Errorf("%s ended: %v", n.name, n.cmd.ProcessState) }
+
+// start runs the node; ended gets it when the process ends, whyever.
+func (n *demoNode) start(binary string, all []*demoNode, log *lineWriter, ended chan<- *demoNode) error {
 	args := []string{"serve", "--name", n.name, "--listen", n.url, "--gossip", n.gossip, "--admin", n.admin, "--log-format", "text"}
 	for _, other := range all {
 		args = append(args, "--join", other.gossip)
 	}
-	n.cmd = exec.Command(binary, args...)
-	n.cmd.Stdout = log.prefixed(n.name + " | ")
-	n.cmd.Stderr = n.cmd.Stdout
-	ownGroup(n.cmd) // a Ctrl-C in the terminal reaches the supervisor alone, which then stops the nodes in order
-	if err := n.cmd.Start(); err != nil {
+	cmd := exec.Command(binary, args...)
+	cmd.Stdout = log.prefixed(n.name + " | ")
+	cmd.Stderr = cmd.Stdout
+	ownGroup(cmd) // a Ctrl-C in the terminal reaches the supervisor alone, which then stops the nodes in order
+	if err := cmd.Start(); err != nil {
 		return err
 	}
+	n.cmd, n.began, n.ended = cmd, time.Now(), make(chan struct{})
 	go func() {
-		err := n.cmd.Wait()
-		if err == nil {
-			err = errors.New("exit status 0")
-		}
+		cmd.Wait()
 		close(n.ended)
-		ended(fmt.Errorf("%s ended: %w", n.name, err))
+		ended <- n
 	}()
 	return nil
 }
 
-// awaitReady waits until each node says that it is ready: it has met the others then.
-func awaitReady(ctx context.Context, nodes []*demoNode) error {
+// awaitReady waits until each node says that it is ready: it has met the others then. A node that ends before is an error.
+func awaitReady(ctx context.Context, nodes []*demoNode, ended <-chan *demoNode) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, demoReadyTimeout, errors.New("the nodes did not find each "+
 		"other in time"))
 	defer cancel()
@@ -135,6 +157,8 @@ func awaitReady(ctx context.Context, nodes []*demoNode) error {
 		for !n.ready(ctx) {
 			select {
 			case <-ticker.C:
+			case failed := <-ended:
+				return failed.why()
 			case <-ctx.Done():
 				return whyEnded(ctx)
 			}

@@ -1,0 +1,156 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/house/ports"
+)
+
+// demo is a process of "kleeblatt demo".
+type demo struct {
+	t     *testing.T
+	port  int // the first one for clients
+	cmd   *exec.Cmd
+	said  *output
+	ended chan struct{}
+}
+
+// newDemo finds the ports of a demo, which lie in a row: three for clients, three for operators, and three pairs ten apart.
+func newDemo(t *testing.T) *demo {
+	t.Helper()
+	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
+		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
+	}
+	t.Parallel()
+	const needed = 3 + 3 + 22
+	d := &demo{t: t, said: &output{}, ended: make(chan struct{})}
+	row := map[int]int{} // of each port that the test has: how many it has in a row up to that one
+	for d.port == 0 {
+		port := ports.New(t)
+		if row[port] = row[port-1] + 1; row[port] == needed {
+			d.port = port - needed + 1
+		}
+	}
+	return d
+}
+
+func (d *demo) start() {
+	d.t.Helper()
+	binary, err := build()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	d.cmd = exec.Command(binary, "demo", "--port", strconv.Itoa(d.port), "--admin-port", strconv.Itoa(d.port+3), "--gossip-port", strconv.Itoa(d.port+6))
+	d.cmd.Env = append(os.Environ(), "TMPDIR="+d.t.TempDir(), "XDG_RUNTIME_DIR=")
+	d.cmd.Stdout, d.cmd.Stderr = d.said, d.said
+	if err := d.cmd.Start(); err != nil {
+		d.t.Fatal(err)
+	}
+	go func() {
+		d.cmd.Wait()
+		close(d.ended)
+	}()
+	d.t.Cleanup(func() {
+		d.cmd.Process.Signal(syscall.SIGTERM) // it has to stop its nodes
+		<-d.ended
+		if d.t.Failed() {
+			d.t.Logf("the demo said:\n%s", d.said)
+		}
+	})
+}
+
+func (d *demo) address(node int) string { return fmt.Sprintf("127.0.0.1:%d", d.port+node-1) }
+
+// pid waits until the demo has named the process of a node's nth run.
+func (d *demo) pid(node, run int) int {
+	d.t.Helper()
+	named := regexp.MustCompile(fmt.Sprintf(`(?m)^ *n%d [^|].*pid (\d+)`, node))
+	var all [][]string
+	eventually(d.t, fmt.Sprintf("the pid of run %d of n%d", run, node), func() bool {
+		all = named.FindAllStringSubmatch(d.said.String(), -1)
+		return len(all) >= run
+	})
+	pid, _ := strconv.Atoi(all[run-1][1])
+	return pid
+}
+
+// ends waits for the demo's end, which has to have this exit status and these words.
+func (d *demo) ends(status int, words ...string) {
+	d.t.Helper()
+	select {
+	case <-d.ended:
+	case <-time.After(patience):
+		d.t.Fatal("the demo does not end")
+	}
+	if got := d.cmd.ProcessState.ExitCode(); got != status {
+		d.t.Errorf("exit status %d, want %d", got, status)
+	}
+	for _, w := range words {
+		if !strings.Contains(d.said.String(), w) {
+			d.t.Errorf("the demo does not say %q", w)
+		}
+	}
+}
+
+// occupy takes the port that a node wants for its clients.
+func (d *demo) occupy(node int) {
+	eventually(d.t, "the port is free", func() bool {
+		l, err := net.Listen("tcp", d.address(node))
+		if err == nil {
+			d.t.Cleanup(func() { l.Close() })
+		}
+		return err == nil
+	})
+}
+
+// TestProcessDemoGoesOn: nodes that are killed or asked to end come back, the third one serves meanwhile, and Ctrl-C ends them all.
+func TestProcessDemoGoesOn(t *testing.T) {
+	d := newDemo(t)
+	d.start()
+	first, second, third := d.pid(1, 1), d.pid(2, 1), d.pid(3, 1)
+	heard := subscribe(t, connect(t, client.Config{Once: true}, "ws://"+d.address(3)+"/ws"), "com.demo")
+	syscall.Kill(first, syscall.SIGKILL)
+	syscall.Kill(second, syscall.SIGTERM)
+	running := []int{d.pid(1, 2), d.pid(2, 2), third}
+	back := connect(t, client.Config{}, "ws://"+d.address(1)+"/ws")
+	eventually(t, "the survivor's first session hears the node that is back", func() bool {
+		publish(t, back, "com.demo", "hello")
+		return len(heard) > 0
+	})
+	d.cmd.Process.Signal(syscall.SIGINT)
+	d.ends(statusOK, fmt.Sprintf("kill -9 %d", first))
+	for _, pid := range running {
+		if syscall.Kill(pid, 0) == nil {
+			t.Errorf("process %d has outlived the demo", pid)
+		}
+	}
+}
+
+// TestProcessDemoCannotStart: a node that fails at its start ends the demo with its reason.
+func TestProcessDemoCannotStart(t *testing.T) {
+	d := newDemo(t)
+	d.occupy(2)
+	d.start()
+	d.ends(statusFailed, "kleeblatt demo: n2 ended", d.address(2))
+}
+
+// TestProcessDemoCannotStartAgain: so does one that fails at a later start, or the demo would try for ever.
+func TestProcessDemoCannotStartAgain(t *testing.T) {
+	d := newDemo(t)
+	d.start()
+	syscall.Kill(d.pid(2, 1), syscall.SIGKILL)
+	d.occupy(2)
+	d.ends(statusFailed, "kleeblatt demo: n2 ended: exit status")
+}
