@@ -56,7 +56,8 @@
 //     [Notice].Missing names the topics of which events may be missing all the same.
 //   - Of other topics the events of that time are lost.
 //   - A call under way ends with [ErrMayHaveRun], or is made again if it is [CallOptions].Idempotent.
-//   - Publications are never sent twice.
+//   - Publications are never sent twice, so one that is under way may be lost. To lose none, give each an id of your own
+//     and repeat [Client.PublishAcknowledged] while it ends with [ErrLost]. Subscribers skip the ids that they have had.
 //
 // Print all that [Options].Notify gets to see it happen.
 //

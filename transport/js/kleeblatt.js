@@ -411,7 +411,7 @@ class Line {
   heard = 0; // when there was the last sign of life
   #quiet = 0; // how often patience has been over since then
   #last = 0; // request
-  /** @type {Map<number, {uri?: string, progress?: Taker, yes: Taker, no: (e: any) => void}>} */
+  /** @type {Map<number, {type: number, uri?: string, progress?: Taker, yes: Taker, no: (e: any) => void}>} */
   asked = new Map(); // by request; 0 is the handshake
   /** @type {Map<number, Taker>} */
   takers = new Map(); // of events by subscription, and of invocations by registration, with a minus
@@ -477,7 +477,7 @@ class Line {
     return new Promise((yes, no) => {
       bound(this.asked.size);
       const id = m[0] < 6 ? (this.send(m), 0) : this.tell(m);
-      this.asked.set(id, {uri: m[3], progress, yes: (m) => yes(new Promise((done) => done(take(m)))), no});
+      this.asked.set(id, {type: m[0], uri: m[3], progress, yes: (m) => yes(new Promise((done) => done(take(m)))), no});
       signal?.addEventListener("abort", () => {
         if (!this.asked.has(id)) return;
         this.#end(id)?.no(signal.reason);
@@ -511,9 +511,13 @@ class Line {
   }
 
   #fail() {
-    for (const [id, {uri}] of this.asked) {
+    for (const [id, {type, uri}] of this.asked) {
       const ended = `${this.url}: ${this.over}`;
-      const what = `${uri} may have run: the answer was lost (${ended}). If it may run twice, say idempotent: true`;
+      const [done, remedy] =
+        type === 16
+          ? ["been published", "Send it again with an id, by which receivers skip a second copy"]
+          : ["run", "If it may run twice, say idempotent: true"];
+      const what = `${uri} may have ${done}: the answer was lost (${ended}). ${remedy}`;
       this.#end(id)?.no(id ? fault(mayHaveRun, what) : fault(unreached, ended));
     }
   }

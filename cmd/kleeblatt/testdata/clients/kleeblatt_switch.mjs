@@ -1,6 +1,7 @@
 // usage: node kleeblatt_switch.mjs [SEED [RUNS]]
 // What our client does when it loses its node: stories, and then RUNS of chance, each by a seed of its own.
 import assert from "node:assert/strict";
+import {readFileSync} from "node:fs";
 import {connect} from "./kleeblatt/kleeblatt.js";
 import {Cluster} from "./cluster.mjs";
 
@@ -132,6 +133,31 @@ const stories = {
     assert.equal((await Promise.all(asked))[0], 1);
     await session.close();
     await assert.rejects(session.call("com.any"), {uri: "kleeblatt.error.closed"});
+  },
+
+  async "a publication whose answer is lost says so, and the manual's recipe sends it again"(c) {
+    const session = await connect(c.urls, {serializer: "json"});
+    const sent = (i) => c.nodes[i].heard.filter(([type]) => type === 16).map((m) => m[4][0]);
+    c.nodes[0].mute = c.nodes[1].mute = true;
+    const lost = session.publish("com.once", [1], {acknowledge: true}).catch((e) => e);
+    await until(() => sent(0).length, "a publication");
+    c.cut(c.nodes[0], true);
+    assert.equal((await lost).uri, "kleeblatt.error.may_have_run");
+    assert.match((await lost).message, /com\.once may have been published.*again with an id/);
+    assert.doesNotMatch((await lost).message, /idempotent/);
+
+    const manual = readFileSync("kleeblatt/README.md", "utf8");
+    const [, recipe] = manual.match(/### Publishing without loss.*?```js\n(.*?)```/s);
+    const shown = [];
+    const done = new (async () => {}).constructor("session", "show", "text", recipe)(session, (text) => shown.push(text), "hello");
+    await until(() => sent(1).length, "the first try");
+    c.cut(c.nodes[1], true);
+    await done;
+    assert.deepEqual([sent(1).length, sent(2)], [1, sent(1)]);
+    for (const message of [sent(1)[0], sent(2)[0], {id: "another", text: "bye"}]) c.publish("com.example.chat", [message]);
+    await until(() => shown.includes("bye"), "the last event");
+    assert.deepEqual(shown, ["hello", "bye"]);
+    await session.close();
   },
 
   async "a loop that is too slow ends with an error"(c) {
