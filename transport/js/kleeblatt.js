@@ -60,6 +60,27 @@ const wire = (options) => {
   return Object.fromEntries(Object.entries(options).map(([k, v]) => [name(k), v]));
 };
 
+const routers = /_|^(x|ppt|enc)[A-Z]|^(forwardTimeout|runmode|rkey)$/; // options that only the router can judge
+
+/** Makes a check of options, and of what stands behind them. @param {string} usage @param {string} list */
+const takes = (usage, list, foreign = routers) => {
+  const names = list.split(" ");
+  return (/** @type {any} */ options, /** @type {any} */ extra) => {
+    let why = extra !== undefined || typeof (options ??= {}) !== "object" ? "takes its arguments in this order" : "";
+    if (!why) for (const k in options) if (!names.includes(k) && !foreign.test(k)) why = `has no option ${k}`;
+    if (why) throw new TypeError(`${usage}, {options}) ${why}. Its options are ${names.join(", ")}`);
+    return options;
+  };
+};
+const ofConnect = takes("connect(urls", "realm auth serializer wait onstatus", /^$/);
+const ofSubscribe = takes("subscribe(topic, handler", "match keep newest getRetained");
+const ofCall = takes("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
+const ofRegister = takes("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
+const ofPublish = takes(
+  "publish(topic, args",
+  "kwargs acknowledge excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
+);
+
 /** @param {number} ms */
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
@@ -670,12 +691,18 @@ class Session {
     this.onstatus = options.onstatus;
   }
 
-  /** @param {any} urls @param {Dict} options @returns {Promise<Session>} */
-  static async open(urls, options = {}) {
-    if (urls?.constructor === Object) return Session.open(undefined, urls);
+  /** @param {any[]} rest @returns {Promise<Session>} */
+  static async open(...rest) {
+    let urls = rest[0]?.constructor === Object ? undefined : rest.shift();
+    const options = ofConnect(rest[0], rest[1]);
+    const {serializer: name} = options;
+    if (name && !/^(json|msgpack)$/.test(name)) throw new TypeError(`no serializer ${name}: use msgpack or json`);
     const {url} = import.meta; // of the node that has served this module
     urls ??= /^http/.test(url) ? `${new URL("ws", url)}` : refuse('name a node: connect("ws://127.0.0.1:8080/ws")');
-    const full = (/** @type {string} */ u) => new URL(u, globalThis.location?.href).href.replace(/^http/, "ws");
+    const full = (/** @type {string} */ u) => {
+      if (/^[^/]+:\d+(\/|$)/.test(u)) throw new TypeError(`${u} is no URL: write ws://HOST:PORT/ws`);
+      return new URL(u, globalThis.location?.href).href.replace(/^http/, "ws");
+    };
     const s = new Session([urls].flat().map(full), options);
     if (options.wait) await s.#move();
     else await s.#switch(await s.#dial());
@@ -835,7 +862,7 @@ class Session {
   /** @param {string} uri @param {any[]} rest @returns {any} */
   subscribe(uri, ...rest) {
     const handler = typeof rest[0] === "function" && rest.shift();
-    const {keep, newest = 0, match = "exact", ...options} = rest[0] ?? {};
+    const {keep, newest = 0, match = "exact", ...options} = ofSubscribe(rest[0], rest[1]);
     const key = `${match} ${uri}`;
     /** @type {Topic} */
     const topic =
@@ -962,8 +989,9 @@ class Session {
     for (const s of topic.listeners) s.end(why);
   }
 
-  /** @param {string} topic @param {any[]} [args] @param {Dict} [options] @returns {Promise<any>} */
-  async publish(topic, args = [], {kwargs, ...options} = {}) {
+  /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
+  async publish(topic, args = [], ...rest) {
+    const {kwargs, ...options} = ofPublish(rest[0], rest[1]);
     const more = wire(options);
     const m = [16, 0, more, topic, ...payload(args, kwargs)];
     const line = await this.#ready(true);
@@ -980,8 +1008,9 @@ class Session {
 
   // Procedures
 
-  /** @param {string} uri @param {any[]} [args] @param {Dict} [options] */
-  async call(uri, args = [], {kwargs, timeout, idempotent, onprogress, signal, ...options} = {}) {
+  /** @param {string} uri @param {any[]} [args] @param {any[]} rest */
+  async call(uri, args = [], ...rest) {
+    const {kwargs, timeout, idempotent, onprogress, signal, ...options} = ofCall(rest[0], rest[1]);
     const limit = new AbortController();
     const until = limit.signal;
     const late = () => limit.abort(fault("wamp.error.timeout", `${uri} has not answered within ${timeout} ms`));
@@ -1010,8 +1039,9 @@ class Session {
     }
   }
 
-  /** @param {string} uri @param {any} handler @param {Dict} [options] */
-  async register(uri, handler, options = {}) {
+  /** @param {string} uri @param {any} handler @param {any} [options] */
+  async register(uri, handler, options) {
+    options = ofRegister(options, typeof handler === "function" ? undefined : true);
     /** @type {any} */
     const p = {uri, handler, options: {concurrency: 1024, ...wire(options)}, id: 0};
     p.ended = new Promise((done) => (p.end = done));

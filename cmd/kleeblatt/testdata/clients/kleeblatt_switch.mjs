@@ -160,6 +160,58 @@ const stories = {
     await session.close();
   },
 
+  async "what would be ignored is a TypeError that says what to write"(c) {
+    const [url] = c.urls;
+    const session = await connect(url, {serializer: "json"});
+    const f = () => {};
+    for (const [mistake, message] of [
+      [() => session.subscribe("com.no", {keep: true}, f), /subscribe\(topic, handler, \{options\}\)/],
+      [() => session.subscribe("com.no", undefined, {keep: true}), /subscribe\(topic, handler, \{options\}\)/],
+      [() => session.subscribe("com.no", "prefix"), /subscribe\(topic, handler, \{options\}\)/],
+      [() => session.subscribe("com.no", f, {kepe: true}), /no option kepe.*keep/],
+      [() => session.subscribe("com.no", {kepe: true}), /no option kepe.*keep/],
+      [() => session.register("com.no", {invoke: "last"}, f), /register\(procedure, handler, \{options\}\)/],
+      [() => session.register("com.no"), /register\(procedure, handler, \{options\}\)/],
+      [() => session.register("com.no", f, {invok: "last"}), /no option invok.*invoke/],
+      [() => session.publish("com.no", [], {idempotent: true}), /no option idempotent.*acknowledge/],
+      [() => session.publish("com.no", [], {}, {acknowledge: true}), /publish\(topic, args, \{options\}\)/],
+      [() => session.call("com.no", [], {text: "clover"}), /no option text.*kwargs/],
+      [() => session.call("com.no", [], f), /call\(procedure, args, \{options\}\)/],
+      [() => connect(url, "chat"), /connect\(urls, \{options\}\).*realm/],
+      [() => connect({url}), /connect\(urls, \{options\}\) has no option url/],
+      [() => connect({realm: "chat"}, url), /connect\(urls, \{options\}\)/],
+      [() => connect(url, {max_retries: 3}), /no option max_retries/],
+      [() => connect(url, {serializer: "cbor"}), /cbor.*msgpack or json/],
+      [() => connect("127.0.0.1:8080"), /127\.0\.0\.1:8080.*ws:\/\/HOST:PORT\/ws/],
+      [() => connect([url, "localhost:8080/ws"]), /localhost:8080.*ws:\/\/HOST:PORT\/ws/],
+    ]) {
+      await assert.rejects(async () => mistake(), {name: "TypeError", message}, `${mistake}`);
+    }
+    c.cut(c.nodes[0]); // a mistake leaves nothing behind that the next line would say
+    await until(() => session.status.from, "the next line");
+    await session.call("com.any");
+    assert.deepEqual(c.nodes[0].heard.filter((m) => m[3] === "com.no"), []);
+    await session.close();
+  },
+
+  async "each option of the types is taken, and so are those in WAMP's spelling"(c) {
+    const session = await connect(c.urls, {serializer: "json"});
+    const types = readFileSync("kleeblatt/kleeblatt.d.ts", "utf8");
+    const all = (name) => {
+      const [body] = types.match(new RegExp(`interface ${name} \\{.*?\n\\}`, "s"));
+      return Object.fromEntries([...body.matchAll(/^  (\w+)\?:/gm)].map(([, key]) => [key, undefined]));
+    };
+    await (await connect(c.urls, {...all("Options"), serializer: "json"})).close();
+    await session.call("com.any", [], all("CallOptions"));
+    await session.subscribe("com.any", () => {}, all("SubscribeOptions"));
+    await session.subscribe("com.any", () => {}, null);
+    await session.register("com.any", () => {}, {...all("RegisterOptions"), forwardTimeout: true});
+    await session.publish("com.any", [], all("PublishOptions"));
+    await session.publish("com.any", [], {acknowledge: true, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
+    assert.deepEqual(c.nodes[0].heard.at(-1)[2], {acknowledge: true, exclude_me: false, x_trace: 1, ppt_scheme: "x_own"});
+    await session.close();
+  },
+
   async "a loop that is too slow ends with an error"(c) {
     const session = await connect(c.urls, {serializer: "json"});
     const events = session.subscribe("com.flood");
