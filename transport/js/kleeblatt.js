@@ -1068,7 +1068,9 @@ class Session {
     for (let ms = 100; this.#procedures.has(p) && !line.over; ms = Math.min(2 * ms, 5000)) {
       try {
         return await this.#claim(p, line);
-      } catch {
+      } catch (/** @type {any} */ e) {
+        // At first the cluster still counts our lost session. A drained one still answers.
+        if (ms === 1600 && p.line?.over && !line.over) console.warn(`${p.uri} is not registered again yet: ${e.uri}`);
         await pause(ms);
       }
     }

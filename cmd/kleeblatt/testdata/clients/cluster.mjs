@@ -46,6 +46,7 @@ export class Cluster {
         if (options.x_keep && !this.since.has(idOf(uri))) this.since.set(idOf(uri), Date.now());
         s.say(33, id, idOf(uri));
       } else if (type === 34) s.say(8, 34, id, {}, "wamp.error.no_such_subscription");
+      else if (type === 64 && n.refusals-- > 0) s.say(8, 64, id, {}, "wamp.error.procedure_already_exists");
       else if (type === 64) s.say(65, id, idOf(uri));
       else if (type === 16) {
         const publication = this.publish(uri, args, s.id);

@@ -31,6 +31,14 @@ async function counting(c, options = {keep: true}) {
   return {session, told, got, stop};
 }
 
+// warnings are those that the client writes to the console while play runs.
+async function warnings(play) {
+  const [all, {warn}] = [[], console];
+  console.warn = (text) => all.push(text);
+  await play(all).finally(() => (console.warn = warn));
+  return all;
+}
+
 const stories = {
   async "each event comes once, in order, although the line breaks"(c) {
     const {session, told, got, stop} = await counting(c);
@@ -209,6 +217,20 @@ const stories = {
     await session.publish("com.any", [], all("PublishOptions"));
     await session.publish("com.any", [], {acknowledge: true, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
     assert.deepEqual(c.nodes[0].heard.at(-1)[2], {acknowledge: true, exclude_me: false, x_trace: 1, ppt_scheme: "x_own"});
+    await session.close();
+  },
+
+  async "a procedure that the next node refuses is asked for quietly, and with a warning if that lasts"(c) {
+    const session = await connect(c.urls, {serializer: "json"});
+    await session.register("com.mine", () => 0);
+    const refused = (i, times) =>
+      warnings(async () => {
+        c.nodes[i].refusals = times;
+        c.cut(c.nodes[i - 1], true);
+        await until(() => c.nodes[i].refusals < 0, "the registration");
+      });
+    assert.deepEqual(await refused(1, 2), []);
+    assert.match((await refused(2, 5)).join("\n"), /^com\.mine is not registered again yet.*procedure_already_exists$/);
     await session.close();
   },
 
