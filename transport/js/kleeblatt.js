@@ -477,7 +477,8 @@ class Line {
   send(m) {
     const {bufferedAmount: n} = this.ws;
     if (n > unsentMax) throw fault(unavailable, `${n} bytes wait to be sent: await what you publish`);
-    this.ws.send(this.codec.encode(m));
+    const data = this.codec.encode(m);
+    if (this.ws.readyState === 1) this.ws.send(data); // else browsers complain
   }
 
   /** Sends a message with the next request id. @param {Message} m */

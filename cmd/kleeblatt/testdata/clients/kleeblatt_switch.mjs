@@ -234,6 +234,25 @@ const stories = {
     await session.close();
   },
 
+  async "nothing is sent to a socket that is closed, of which browsers complain"(c) {
+    const {send} = WebSocket.prototype;
+    const states = new Set();
+    WebSocket.prototype.send = function (data) {
+      states.add(this.readyState);
+      send.call(this, data);
+    };
+    try {
+      const session = await connect(c.urls, {serializer: "json"});
+      await new Promise((done) => c.nodes[1].server.close(done));
+      c.cut(c.nodes[0], true);
+      await until(() => session.url === c.urls[2], "the third node");
+      await session.close();
+    } finally {
+      WebSocket.prototype.send = send;
+    }
+    assert.deepEqual([...states], [WebSocket.OPEN]);
+  },
+
   async "a loop that is too slow ends with an error"(c) {
     const session = await connect(c.urls, {serializer: "json"});
     const events = session.subscribe("com.flood");
