@@ -599,6 +599,10 @@ const dial = async (url, {realm = "realm1", auth = {}, serializer}) => {
     }
     method?.check?.(m[2].authextra);
     [, line.id, line.details] = m;
+    // No error, since an authenticator or a cookie may vouch for a name alone.
+    if (authid && m[2].authid !== authid && m[2].authmethod === "anonymous") {
+      console.warn(`this session is anonymous and not ${authid}: give auth a secret, such as scram`);
+    }
     return line;
   } catch (e) {
     line.end(`${e}`);

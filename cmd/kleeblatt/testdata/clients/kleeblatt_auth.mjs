@@ -2,6 +2,7 @@
 //
 // Sessions of our own client that prove who they are, by every method that browsers can do, in each serializer: the right secret gets in,
 // another does not.
+import {readFileSync} from 'node:fs'
 import {connect} from './kleeblatt/kleeblatt.js'
 
 const key = '4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510'
@@ -41,6 +42,22 @@ for (const serializer of ['json', 'msgpack']) {
   const nobody = await join(serializer)
   tell(`${serializer}: anonymous`, nobody.authid && nobody.authmethod === 'anonymous', nobody)
 }
+const warned = []
+console.warn = (text) => warned.push(text)
+await join('json')
+await join('json', {authid: 'joe', ticket: 'ticket1'})
+const unproved = await join('json', {authid: 'ann'})
+tell('warns of a name without a secret', unproved.authmethod === 'anonymous' && /^[^,]*anonymous.*ann.*secret/.test(warned) && warned.length === 1, [unproved, warned])
+
+// The manual's list of who is online: joe is there before it. The user late comes later, and stays for resume_grace.
+await connect(process.argv[2], {auth: {authid: 'joe', ticket: 'ticket1'}})
+const [, recipe = 'const online = new Set()'] = readFileSync('kleeblatt/README.md', 'utf8').match(/## Who is online.*?```js\n(.*?)```/s) ?? []
+const online = await new (async () => {}).constructor('session', recipe + '; return online')(await connect(process.argv[2]))
+const before = [...online]
+await join('json', {authid: 'late', ticket: 'ticket2'})
+for (const end = Date.now() + 10_000; !online.has('late') && Date.now() < end; ) await new Promise((done) => setTimeout(done, 5))
+tell('the manual finds who is online', before.includes('joe') && !before.includes('late') && online.has('late'), [before, [...online]])
+
 const argon = await join('json', {authid: 'ann', scram: 'ink'})
 tell('says what browsers cannot do', /argon2id13.*pbkdf2/.test(argon.text), argon)
 const unknown = await join('json', {authid: 'joe', password: 'ink'})
