@@ -96,3 +96,24 @@ func TestExamplesInBrowser(t *testing.T) {
 		b.picture("example")
 	}
 }
+
+// TestRefusedInBrowser: a page that does not get in is told where to look, and a file that it has to be served.
+func TestRefusedInBrowser(t *testing.T) {
+	c := startCluster(t, 1)
+	const refused = `<!doctype html><title>refused</title><script type="module">
+import {connect} from "http://NODE/kleeblatt.js";
+connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
+</script>`
+	says := func(b *browser, want string) {
+		t.Helper()
+		eventually(t, "the page has its error", func() bool { return b.eval("window.said") != "undefined" })
+		if said := b.eval("window.said"); !strings.Contains(said, want) {
+			t.Errorf("%q lacks %q", said, want)
+		}
+	}
+	b := showPage(t, strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "typo").Replace(refused))
+	says(b, "the node's log")
+	eventually(t, "the node's log says why", func() bool { return strings.Contains(c.nodes[0].log.String(), "not at this path") })
+	b.open("file://" + textFile(t, "index.html", strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "ws").Replace(refused)))
+	says(b, "serve it")
+}

@@ -450,7 +450,10 @@ class Line {
     this.opened = new Promise((done) => (ws.onopen = done));
     /** @type {Promise<string>} */
     this.ended = new Promise((done) => (this.onend = done));
-    const none = "no WebSocket: does the node run, is the URL right, do its allowed_origins name this page?";
+    const none =
+      globalThis.location?.protocol === "file:"
+        ? "no WebSocket: nodes refuse a page that is a file, so serve it by http"
+        : "no WebSocket: does the node run, is the URL right, do its allowed_origins name this page? See the node's log";
     // Node.js has only an error for a connection that fails.
     ws.onerror = ws.onclose = (/** @type {any} */ {reason}) => this.end(reason || (this.id ? "it broke" : none));
     ws.onmessage = ({data}) => {
