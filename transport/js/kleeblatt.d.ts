@@ -104,7 +104,7 @@ export interface PublishOptions {
   kwargs?: Record<string, unknown>;
   /** Wait until the node has taken it. */
   acknowledge?: boolean;
-  /** Default: true. */
+  /** Default: true, so this session does not get its own event. */
   excludeMe?: boolean;
   discloseMe?: boolean;
   /** The node keeps it for those who subscribe later. */
