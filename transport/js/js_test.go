@@ -64,3 +64,22 @@ func TestFiles(t *testing.T) {
 		t.Error("other paths are not ours")
 	}
 }
+
+// TestConditions: proxies weaken a tag or name several, and HEAD gets the length without the file.
+func TestConditions(t *testing.T) {
+	whole := ask("/kleeblatt.js")
+	tag := whole.Header().Get("ETag")
+	for had, want := range map[string]int{
+		"W/" + tag: http.StatusNotModified, `"old", ` + tag: http.StatusNotModified, "*": http.StatusNotModified,
+		`"old"`: http.StatusOK, strings.TrimSuffix(tag, `"`) + `-gzip"`: http.StatusOK,
+	} {
+		if w := ask("/kleeblatt.js", "If-None-Match: "+had); w.Code != want {
+			t.Errorf("%s: %d, want %d", had, w.Code, want)
+		}
+	}
+	head := httptest.NewRecorder()
+	ServeHTTP(head, httptest.NewRequest(http.MethodHead, "/kleeblatt.js", nil))
+	if head.Body.Len() > 0 || head.Result().ContentLength != int64(whole.Body.Len()) {
+		t.Errorf("HEAD: %d bytes, %v", head.Body.Len(), head.Header())
+	}
+}

@@ -11,9 +11,9 @@ import (
 	"net/http"
 	"path"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
-	"time"
 )
 
 //go:embed kleeblatt.js kleeblatt.d.ts
@@ -66,6 +66,16 @@ func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.Set("Content-Encoding", "gzip")
 		body, f.tag = f.small, f.tag+"-gzip"
 	}
-	h.Set("ETag", `"`+f.tag+`"`)
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
+	tag := `"` + f.tag + `"`
+	h.Set("ETag", tag)
+	// http.ServeContent would link ranges and tables of types into the program, which files of this size do not need.
+	if had := r.Header.Get("If-None-Match"); had == "*" || strings.Contains(had, tag) {
+		h.Del("Content-Encoding")
+		w.WriteHeader(http.StatusNotModified)
+		return
+	}
+	h.Set("Content-Length", strconv.Itoa(len(body)))
+	if r.Method != http.MethodHead {
+		w.Write(body)
+	}
 }
