@@ -248,7 +248,7 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 		o.n.log.Info(stateLine(e.State), "node", p.name)
 	case gossip.FxReached:
 		o.directory.Reached(p.slot)
-		o.estate.reached(p)
+		o.estate.reached(p.owner())
 		o.reached = append(o.reached, reachedVersion{p, e.Life, e.Version})
 	}
 }

@@ -44,11 +44,11 @@ func newEstate() estate {
 	return estate{told: map[*peer]int64{}, heard: map[string]struct{}{}, met: map[tables.Owner]struct{}{}}
 }
 
-// reached notes that a node has told everything itself. So what it leaves behind when it goes is known from
-// then on.
-func (x *estate) reached(p *peer) {
+// reached notes that a life has told everything itself, or was this process's own. So what it leaves behind when it
+// goes is known from then on.
+func (x *estate) reached(life tables.Owner) {
 	if !x.known {
-		x.met[p.owner()] = struct{}{}
+		x.met[life] = struct{}{}
 	}
 }
 
@@ -187,8 +187,8 @@ func (o *cluster) inherit(from *peer, b *tables.Bequest) {
 	if p := o.peers[b.Owner.Name]; p != nil && p.asked() && p.owner() == b.Owner {
 		return // it is there, and tells by itself
 	}
-	if _, met := x.met[b.Owner]; met {
-		return // it has told, and was cut off since
+	if _, met := x.met[b.Owner]; met || b.Owner == o.owner() {
+		return // it has told, and was cut off since; or it is this very process, which the other one has lost
 	}
 	o.directory.Inherit(b, now)
 }
@@ -230,6 +230,12 @@ func (o *cluster) questionAway(_ *peer, name []byte, reply func([]byte, bool)) {
 // owner is the node's present life.
 func (p *peer) owner() tables.Owner {
 	return tables.Owner{Name: p.name, Epoch: p.life.Epoch, Nonce: p.life.Nonce}
+}
+
+// owner is this node's present life.
+func (o *cluster) owner() tables.Owner {
+	life := o.n.life.Load()
+	return tables.Owner{Name: o.n.name, Epoch: life.Epoch, Nonce: life.Nonce}
 }
 
 // questionEstate tells another node which shares there are or, if it names one, what is in it.

@@ -120,6 +120,7 @@ func stateLine(s gossip.PeerState) string {
 func (o *cluster) reborn(life gossip.Life) {
 	o.n.count.rebirths.Add(1)
 	o.n.log.Warn("another life of this node's name is known: going on under a higher epoch", "epoch", life.Epoch)
+	o.estate.reached(o.owner())
 	o.n.setLife(life)
 	if o.swim != nil {
 		o.swim.SetTags(o.n.tags())
