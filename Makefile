@@ -28,7 +28,7 @@ PROCESSORS  := amd64 arm64
 SYSTEMS     := linux darwin windows
 RESULTS     := chaos/report/testdata/results
 # Code that runs seldom gets smaller if functions are not copied into their callers.
-SELDOM      := $(addsuffix =-l,$(addprefix -gcflags=,github.com/hashicorp/... github.com/goccy/... github.com/tetratelabs/... kleeblatt/internal/config))
+SELDOM      := $(addsuffix =-l,$(addprefix -gcflags=,github.com/hashicorp/... github.com/goccy/... github.com/tetratelabs/... kleeblatt/internal/config kleeblatt/internal/admin))
 SLIM        := -tags slim,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/goccy/...=-l -gcflags=kleeblatt/internal/config=-l
 
 # What build, test and vet compile is the same only if they are told the same; otherwise each compiles Go's own library anew.
