@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"net/netip"
 	"os"
 	"syscall"
 
@@ -83,10 +84,10 @@ func (l *loop) unlisten() {
 // acceptFrom takes the connections that wait at a port.
 func (l *loop) acceptFrom(n *listener) {
 	for range acceptsPerTurn {
-		fd, sa, err := unix.Accept4(n.fd, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
+		fd, from, err := acceptFD(n.fd)
 		switch {
 		case err == nil:
-			l.assign(n, fd, sa)
+			l.assign(n, fd, from)
 		case err == unix.EINTR || err == unix.ECONNABORTED:
 		case errors.Is(err, syscall.EAGAIN):
 			return
@@ -98,9 +99,8 @@ func (l *loop) acceptFrom(n *listener) {
 }
 
 // assign gives an accepted connection to the loop with the fewest.
-func (l *loop) assign(n *listener, fd int, sa unix.Sockaddr) {
+func (l *loop) assign(n *listener, fd int, a netip.AddrPort) {
 	o := origin{listener: n, local: true}
-	a := remote(sa)
 	if a.IsValid() {
 		o.address, o.local = AddressKey(a.Addr())
 	}

@@ -94,7 +94,7 @@ func (p *poller) remove(fd int) { unix.EpollCtl(p.ep, unix.EPOLL_CTL_DEL, fd, ni
 var one = [8]byte{1}
 
 // wake ends a blocking wait. Safe from any goroutine.
-func (p *poller) wake() { unix.Write(p.ev, one[:]) }
+func (p *poller) wake() { writeFD(p.ev, one[:]) }
 
 // pending reports whether events of the last wait are still to be handled.
 func (p *poller) pending() bool { return p.at < p.n }

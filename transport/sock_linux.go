@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"encoding/binary"
 	"net"
 	"net/netip"
 	"strconv"
@@ -10,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reads and writes of non-blocking descriptors return at once: RawSyscall spares the two calls into the
-// scheduler.
+// Calls on non-blocking descriptors return at once: RawSyscall spares the two calls into the scheduler. Nor can its
+// watchdog find a loop within such a call. It would hand the processor to another thread, and look again every 20 µs.
 
 // iovecsMax is the kernel's bound (UIO_MAXIOV).
 const iovecsMax = 1024
@@ -76,9 +77,39 @@ func (s *Server) descriptorOf(nc net.Conn) (fd int, ok bool) {
 	return fd, err == nil
 }
 
-func closeFD(fd int) { unix.Close(fd) }
+// closeFD does not wait either: no socket of ours has SO_LINGER.
+func closeFD(fd int) { syscall.RawSyscall(syscall.SYS_CLOSE, uintptr(fd), 0, 0) }
 
-func shutWrite(fd int) error { return unix.Shutdown(fd, unix.SHUT_WR) }
+func shutWrite(fd int) error {
+	if _, _, errno := syscall.RawSyscall(unix.SYS_SHUTDOWN, uintptr(fd), unix.SHUT_WR, 0); errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// acceptFD takes a connection that waits at a port.
+func acceptFD(port int) (fd int, from netip.AddrPort, err error) {
+	return addressed(unix.SYS_ACCEPT4, port, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
+}
+
+// addressed makes a call that tells the address of a socket's other end, the zero value for Unix sockets. The functions of package
+// unix would allocate it, and ask the kernel for its protocol as well.
+func addressed(call uintptr, fd int, flags uintptr) (result int, a netip.AddrPort, err error) {
+	var raw unix.RawSockaddrInet6 // the kernel cuts a longer one
+	size := uint32(unix.SizeofSockaddrInet6)
+	r, _, errno := syscall.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(&raw)), uintptr(unsafe.Pointer(&size)), flags, 0, 0)
+	if errno != 0 {
+		return -1, a, errno
+	}
+	port := binary.BigEndian.Uint16((*[2]byte)(unsafe.Pointer(&raw.Port))[:])
+	switch raw.Family {
+	case unix.AF_INET:
+		a = netip.AddrPortFrom(netip.AddrFrom4((*unix.RawSockaddrInet4)(unsafe.Pointer(&raw)).Addr), port)
+	case unix.AF_INET6:
+		a = netip.AddrPortFrom(netip.AddrFrom16(raw.Addr).Unmap(), port)
+	}
+	return int(r), a, nil
+}
 
 // socketError is what happened to a socket that epoll reports as broken.
 func socketError(fd int) error {
@@ -101,11 +132,8 @@ func remote(sa unix.Sockaddr) netip.AddrPort {
 
 // peerOfFD is the address of a socket's other end, the zero value for Unix sockets.
 func peerOfFD(fd int) netip.AddrPort {
-	sa, err := unix.Getpeername(fd)
-	if err != nil {
-		return netip.AddrPort{}
-	}
-	return remote(sa)
+	_, a, _ := addressed(unix.SYS_GETPEERNAME, fd, 0)
+	return a
 }
 
 const dialsOnLoop = true
