@@ -201,7 +201,10 @@ func (r *run) start(ctx context.Context, s *systems.System, nodes, processors in
 // measure runs the generator once, on the last processor. The error is that of ctx alone: a run that fails is a result.
 func (r *run) measure(ctx context.Context, round int, w *row, c contestant) error {
 	words := append([]string{"-c", fmt.Sprint(runtime.NumCPU() - 1), r.generator, "bench"}, strings.Fields(w.load+" "+c.Fill(0, c.words))...)
-	words = append(words, "-o", "json", "--duration", r.Duration.String(), "--warmup", warmup.String(), "--realm", c.System.Realm, "--url", c.url())
+	words = append(words, "-o", "json", "--realm", c.System.Realm, "--url", c.url())
+	if !w.timed {
+		words = append(words, "--duration", r.Duration.String(), "--warmup", warmup.String())
+	}
 	if len(c.URLs) > 1 {
 		words = append(words, "--receiver-url", strings.Join(w.receivers(c.URLs), ","))
 	}

@@ -30,6 +30,7 @@ type row struct {
 	load    string  // the words of kleeblatt bench
 	goal    float64 // of the ratio; 0: none
 	latency float64 // the goal for the median latency, as a multiple of the second program's; 0: none
+	timed   bool    // the load says itself how long it takes
 	across  bool    // receivers are at the other nodes only, where there are others; else at all
 }
 
@@ -49,9 +50,9 @@ var againstNull = table{
 		{what: "1 publisher, 1000 subscribers, 16 in flight", load: "pubsub --subscribers 1000 --in-flight 16", goal: 0.65},
 		{what: "1 publisher, 100 subscribers, 64 in flight, 1 KiB", load: fanOut + " --payload 1024", goal: 0.60},
 		{what: "1 publisher, 100 subscribers, 1 in flight", load: "pubsub --subscribers 100", goal: 0.90},
-		{what: "100 pairs, 16 in flight each", load: pairs + "16", goal: 0.55},
+		{what: "100 pairs, 16 in flight each", load: pairs + "16", goal: 0.75},
 		{what: "100 pairs, 1 in flight each", load: pairs + "1", goal: 0.85},
-		{what: "10 callers, 4 callees, 32 calls in flight each", load: calls, goal: 0.50},
+		{what: "10 callers, 4 callees, 32 calls in flight each", load: calls, goal: 0.60},
 		{what: "100 callers, 10 callees, 1 call each", load: "rpc --callers 100 --callees 10", goal: 0.80},
 		{what: "1 caller, 1 callee, 1 call", load: call, goal: 0.85},
 		{what: "10 publishers, acknowledged, 1 in flight each, 10 subscribers", load: "pubsub --publishers 10 --subscribers 10 --ack", goal: 0.80},
@@ -78,6 +79,8 @@ var againstOneWorker = table{
 	},
 }
 
+var overTLS = program{name: "TLS", system: "single", nodes: 1, processors: 1, listen: secure, url: secure, words: "--ca {dir}/cert.pem"}
+
 var againstMsgPack = table{
 	programs: []program{
 		{name: "JSON", system: "single", nodes: 1, processors: 1, words: "--serializer json"},
@@ -85,7 +88,7 @@ var againstMsgPack = table{
 		{name: "CBOR", system: "single", nodes: 1, processors: 1, words: "--serializer cbor"},
 		{name: "RawSocket", system: "single", nodes: 1, processors: 1, url: "rs://{host}:{port}"},
 		{name: "Unix", system: "single", nodes: 1, processors: 1, listen: "unix://{dir}/socket", url: "unix://{dir}/socket"},
-		{name: "TLS", system: "single", nodes: 1, processors: 1, listen: secure, url: secure, words: "--ca {dir}/cert.pem"},
+		overTLS,
 	},
 	rows: []row{
 		{what: "1 publisher, 100 subscribers, 64 in flight", load: fanOut},

@@ -16,8 +16,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What a cluster costs beside its messages: nodes that idle, sessions that come and go, nodes that join, and tables that
-// are large. All but the time of joining is the nodes' processor time.
+// What a cluster costs beside its messages: nodes and sessions that idle, sessions that come and go, nodes that join, and
+// tables that are large. All but memory and the time of joining is the nodes' processor time.
 
 const (
 	// idleTime is for how long idle nodes are watched, idleSettle what nodes have before to become quiet.
@@ -33,7 +33,8 @@ const (
 
 	tableTopics   = 200_000
 	tablePatterns = 150_000
-	joins         = 3
+	// repeats is how often a figure is taken that needs a fresh node each time.
+	repeats = 3
 )
 
 // upkeepHead begins the table.
@@ -51,6 +52,12 @@ type upkeepRow struct {
 var upkeepRows = []upkeepRow{
 	{"an idle node among 20", " % of a processor", 0.5, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 20) }},
 	{"an idle node among 40", " % of a processor", 0.8, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 40) }},
+	{"an idle session with a subscription, among 10,000", " KB", 1.2, false, func(r *run, ctx context.Context) ([]float64, error) {
+		return r.memory(ctx, program{name: "plain"}, 10_000)
+	}},
+	{"an idle session over TLS, among 3,000", " KB", 12, false, func(r *run, ctx context.Context) ([]float64, error) {
+		return r.memory(ctx, overTLS, 3_000)
+	}},
 	{"sessions that come, subscribe and go, 7 nodes of 1", "", 0.85, true, (*run).visits},
 	{"joining a cluster that holds 200,000 subscriptions", " s", 1.5, false, (*run).joining},
 	{"publishing while 150,000 patterns stand in the table, of an empty one", "", 0.9, true, (*run).patterns},
@@ -133,6 +140,31 @@ func (r *run) idle(ctx context.Context, n int) (each []float64, err error) {
 	return each, err
 }
 
+// memory is by how much the resident memory of a fresh node grows for each of n sessions that wait.
+func (r *run) memory(ctx context.Context, p program, n int) (each []float64, err error) {
+	w := row{what: "idle sessions", load: fmt.Sprint("idle --sessions ", n, " --duration ", idleSettle), timed: true}
+	for round := range repeats {
+		s, err := systems.Load("single")
+		if err != nil {
+			return nil, err
+		}
+		s.Name = fmt.Sprint("idle-", p.name, round)
+		p.open(s)
+		c, err := r.start(ctx, s, 1, 1)
+		if err == nil {
+			err = r.measure(ctx, round+1, &w, contestant{c, &p})
+		}
+		c.Stop()
+		if err != nil {
+			return nil, err
+		}
+		if x := r.results[len(r.results)-1]; x.Error == "" {
+			each = append(each, float64(x.Report.Routers.Grown)/float64(n)/1000)
+		}
+	}
+	return each, nil
+}
+
 // visits are sessions per second of processor time of seven nodes, as a share of what one node takes.
 func (r *run) visits(ctx context.Context) (shares []float64, err error) {
 	seven, err := r.nodes(ctx, "seven", 7)
@@ -209,7 +241,7 @@ func (r *run) joining(ctx context.Context) (took []float64, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for range joins {
+	for range repeats {
 		if err := netlab.Pause(ctx, time.Second); err != nil {
 			return nil, err
 		}

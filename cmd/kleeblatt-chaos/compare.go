@@ -36,7 +36,7 @@ func compareRouters(words []string, out, complaints io.Writer) int {
 	flags.BoolVar(&o.Cluster, "cluster", false, "also compare three nodes with one")
 	flags.BoolVar(&o.Workers, "workers", false, "also compare two workers on two processors with one")
 	flags.BoolVar(&o.Ways, "ways", false, "also compare JSON, CBOR, RawSocket, Unix sockets and TLS with MessagePack over WebSocket")
-	flags.BoolVar(&o.Upkeep, "upkeep", false, "also measure what a cluster costs beside its messages: idle nodes, sessions that come and go, joining, large tables")
+	flags.BoolVar(&o.Upkeep, "upkeep", false, "also measure what a cluster costs beside its messages: idle nodes and sessions, sessions that come and go, joining, large tables")
 	flags.StringVar(&format, "o", "text", "`FORMAT`: text, or json for each run on a line of its own (the tables go to standard error)")
 	flags.StringVar(&page, "page", "", "put the tables into this `FILE` as well, each in the place of the one before it")
 	flags.Func("rows", "only rows in which this `REGEXP` is found", func(v string) (err error) {
