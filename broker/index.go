@@ -2,9 +2,9 @@ package broker
 
 import "kleeblatt/internal/wamp/pattern"
 
-// Index holds the subscriptions of one realm: which topics they match, and where their subscribers are. It is
-// immutable; nil and the zero Index are empty. Any goroutine may read it at any time. Only the owner of the
-// tables edits it, and an edit that changes nothing returns the Index itself.
+// Index holds the subscriptions of one realm: which topics they match, and where their subscribers are. nil and the
+// zero Index are empty. An edit returns another Index and leaves this one as it is, so any goroutine may read it at any
+// time. The exception is the Index that Publish was called on: it is its editor's own, and edits change it in place.
 type Index struct {
 	entries pattern.Map[Entry]
 	edited  bool // nobody reads it but its editor, see Publish
@@ -74,7 +74,7 @@ func (e *Entry) Held() bool { return e.Workers != 0 || !e.Nodes.Empty() }
 
 // WithWorker is the Index in which the worker has (on) or has no (off) subscribers of k. A subscription comes
 // with its first worker or node, under the id, and goes with its last; in between it keeps its id. k.Topic is
-// kept.
+// kept. An edit that changes nothing returns the Index itself.
 func (x *Index) WithWorker(k Key, id uint64, worker int, on bool) *Index {
 	e := x.edit(k, id)
 	if e.Workers.Has(worker) == on {

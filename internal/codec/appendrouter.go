@@ -165,14 +165,14 @@ func AppendPlainResult(dst []byte, req uint64, p *Payload) []byte {
 	return appendPlain(dst, wamp.Result, req, 0, p)
 }
 
-// appendPlain appends a message of one id or two, an empty dict and a payload. It makes room once, and writes the head in place.
+// appendPlain appends a message of two ids, or a RESULT of one, with an empty dict and a payload. It makes room once, and writes the head in place.
 func appendPlain(dst []byte, t wamp.MessageType, first, second uint64, p *Payload) []byte {
 	at := len(dst)
 	dst = slices.Grow(dst, plainHeadMax+len(p.Raw))
 	head := (*[plainHeadMax]byte)(dst[at : at+plainHeadMax])
 	head[0], head[1] = 0x93+p.N, byte(t)
 	n := 2 + putMsgPackUint((*[9]byte)(head[2:]), first)
-	if second != 0 {
+	if t != wamp.Result {
 		head[0]++
 		n += putMsgPackUint((*[9]byte)(head[n:]), second)
 	}

@@ -9,7 +9,7 @@ import (
 
 // TestPlainMessages are the bytes that the writers for all serializers and details give, for ids of every width.
 func TestPlainMessages(t *testing.T) {
-	ids := []uint64{1, 127, 128, 255, 256, 1<<16 - 1, 1 << 16, 1<<32 - 1, 1 << 32, wamp.MaxID}
+	ids := []uint64{0, 1, 127, 128, 255, 256, 1<<16 - 1, 1 << 16, 1<<32 - 1, 1 << 32, wamp.MaxID}
 	_, args := AppendPayload(nil, wamp.MsgPack, []any{"x"}, nil)
 	_, both := AppendPayload(nil, wamp.MsgPack, []any{"x"}, Dict{{Key: "k", Value: true}})
 	before := func() []byte { return []byte("before") }

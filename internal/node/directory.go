@@ -86,7 +86,7 @@ func (p *peer) shown() {
 	p.o.directory.Tell(tables.TopicNodeUp, p.name)
 	p.o.endSilence(p)
 	p.cutOff(false)
-	p.leftOut = p.leftOut && p.life == p.shownLife // another process has kept nothing
+	p.leftOut = p.leftOut && p.life == p.shownLife // a new life asks for what there was by itself
 	p.stateAt, p.shownLife = p.o.h.loop.Now(), p.life
 }
 

@@ -84,6 +84,7 @@ type faults struct {
 // between two steps.
 func (w *Worker) SetJudges(all []*Judge) {
 	w.judges = nil
+	w.streak.end()
 	clear(w.verdicts) // those of the old ones' URIs
 	if len(all) > 0 {
 		w.judges = all

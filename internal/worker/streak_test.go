@@ -25,6 +25,7 @@ func TestStreaksChangeNothing(t *testing.T) {
 	options := []string{`{}`, `{}`, `{}`, `{"acknowledge":true}`, `{"exclude_me":false}`, `{"disclose_me":true}`, `{"eligible":[]}`, `{"enc_algo":"x"}`}
 	rapid.Check(t, func(r *rapid.T) {
 		twins := [2]*routertest.Bench{routertest.NewBench(t, 1), routertest.NewBench(t, 1)}
+		var publication worker.Input // the last one
 		both := func(in worker.Input) {
 			twins[1].Worker.ForgetStreak()
 			var told [2][]string
@@ -51,10 +52,14 @@ func TestStreaksChangeNothing(t *testing.T) {
 			say(c, `[32,1,{},%q]`, topics[c%2])
 		}
 		client, topic := worker.Conn(1), topics[0]
-		for range 200 {
+		for range 60 {
 			other := worker.Conn(rapid.IntRange(1, clients).Draw(r, "other"))
 			text := fmt.Sprintf("%*d", rapid.SampledFrom([]int{1, 1, 600}).Draw(r, "size"), other)
-			switch rapid.IntRange(0, 15).Draw(r, "what") {
+			switch rapid.IntRange(0, 17).Draw(r, "what") {
+			case 16:
+				say(other, `[32,5,{"x_newest":100},%q]`, topic)
+			case 17:
+				both(worker.Input{Kind: worker.InTrail, Level: worker.TrailKeep, Realm: realm, History: &worker.History{Topic: topic}})
 			case 0:
 				client = other
 			case 1:
@@ -80,10 +85,18 @@ func TestStreaksChangeNothing(t *testing.T) {
 					f.Filter.Has = broker.HasEligible
 				}
 				_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, []any{text}, nil)
-				both(worker.Input{Kind: worker.InFrame, Node: 1, Bytes: wire.AppendFrame(nil, &f)})
+				publication = worker.Input{Kind: worker.InFrame, Node: 1, Bytes: wire.AppendFrame(nil, &f)}
 			default:
-				say(client, `[16,4,%s,%q,[%q]]`, rapid.SampledFrom(options).Draw(r, "options"), topic, text)
+				msg := fmt.Sprintf(`[16,4,%s,%q,[%q]]`, rapid.SampledFrom(options).Draw(r, "options"), topic, text)
+				publication = worker.Input{Kind: worker.InMessage, Conn: client, Bytes: routertest.Encoded(t, serializer(client), msg)}
 			}
+			if publication.Kind != 0 { // so each step comes in the middle of a streak
+				both(publication)
+				both(publication)
+			}
+		}
+		if a, b := twins[0].Worker.Trails(), twins[1].Worker.Trails(); a != b {
+			r.Fatalf("kept in streaks: %+v, alone: %+v", a, b)
 		}
 		if a, b := twins[0].Worker.Stats(), twins[1].Worker.Stats(); a != b {
 			r.Fatalf("counted in streaks: %+v, alone: %+v", a, b)
@@ -91,14 +104,17 @@ func TestStreaksChangeNothing(t *testing.T) {
 	})
 }
 
-// TestHooksJudgeEachOfAStreak of publications that differ in nothing else.
+// TestHooksJudgeEachOfAStreak of publications that differ in nothing else, also if they are set in the middle of it.
 func TestHooksJudgeEachOfAStreak(t *testing.T) {
 	seen := 0
-	c := judged(t, 1, &worker.Judge{Hook: judgeFunc(func(*hook.Message) hook.Verdict {
+	c := judged(t, 1)
+	a := c.Member("a", 0, 0, wamp.MsgPack)
+	c.Say(a, `[16,1,{},"a.b",[1]]`)
+	c.Nodes[0].Workers[0].SetJudges([]*worker.Judge{{Counts: new(worker.JudgeCounts), Hook: judgeFunc(func(*hook.Message) hook.Verdict {
 		seen++
 		return hook.Verdict{}
-	})})
-	c.Say(c.Member("a", 0, 0, wamp.MsgPack), `[16,1,{},"a.b",[1]]`, `[16,2,{},"a.b",[2]]`, `[16,3,{},"a.b",[3]]`)
+	})}})
+	c.Say(a, `[16,2,{},"a.b",[2]]`, `[16,3,{},"a.b",[3]]`, `[16,4,{},"a.b",[4]]`)
 	if seen != 3 {
 		t.Errorf("the hook has seen %d of 3", seen)
 	}

@@ -17,8 +17,7 @@ const (
 	newestTimer                       // key: see newest; a session may be sent another event of a topic
 )
 
-// timer is one deadline. It is not taken back when its reason is gone: whoever handles it checks that the
-// reason still holds.
+// timer is one deadline. It may outlive its reason: whoever handles it checks that the reason still holds.
 type timer struct {
 	at   int64
 	key  uint64

@@ -69,7 +69,8 @@
 //   - An event counts as handled, and the next one comes.
 //
 // [Options].Notify gets the notice [Panicked] with the stack, and may end the program if that is better. Without Notify the
-// client writes the notice to the standard package log. It does not recover from a panic in Notify itself.
+// client writes the notice to the standard package log. It does not recover from a panic in Notify itself. Close drops
+// this notice like all others that Notify has not had yet.
 //
 // # Bounds
 //
