@@ -68,6 +68,7 @@ type crowd struct {
 	padMax  int // of a large event
 	clients []*client
 	roamers []*roamer
+	crashed []*session // of roamers, that ended with their nodes
 	stopped bool
 	probes  []*session
 	healed  []int // the nodes that they are on

@@ -31,7 +31,7 @@ var rare = []string{
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",
 	"NodeNews", "PartitionsHeard", "HealsHeard", "GapsHeard", "ConflictsToldOf", "HealedJudged",
-	"RoamersCrashed", "DrainsHeard", "Switches", "SwitchesAhead", "CaughtUpEvents", "KeptJudged",
+	"RoamersCrashed", "CrashesOfRoamers", "DrainsHeard", "Switches", "SwitchesAhead", "CaughtUpEvents", "KeptJudged",
 	"PartialLate", "PartialFault", "TrailsSeen", "SnoopsRefused",
 }
 

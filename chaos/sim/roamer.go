@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"kleeblatt/internal/codec"
@@ -133,7 +134,12 @@ func (r *roamer) lost(s *session) {
 
 func (r *roamer) countEnd(s *session) {
 	l, now := r.c.ledger, s.now()
-	countIf(&l.count.RoamersCrashed, !s.broke && l.died(s.node, now-moment, now) && !l.left(s.node, now-moment, now))
+	if !s.broke && l.died(s.node, now-moment, now) && !l.left(s.node, now-moment, now) {
+		l.count.RoamersCrashed++
+		same := slices.ContainsFunc(r.c.crashed, func(o *session) bool { return o.node == s.node && now-o.over <= 2*moment })
+		countIf(&l.count.CrashesOfRoamers, !same)
+		r.c.crashed = append(r.c.crashed, s)
+	}
 	countIf(&l.count.RoamersDismissed, s.dismissed)
 }
 

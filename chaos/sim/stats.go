@@ -112,6 +112,7 @@ type Counters struct {
 	ConflictsHeard        uint64
 	ConflictsToldOf       uint64 // watchers that had to be told of a revocation
 	RoamersCrashed        uint64 // sessions of roamers that ended with their node's process
+	CrashesOfRoamers      uint64 // the crashes that ended some
 	RoamersDismissed      uint64 // those that their node ended by GOODBYE
 	DrainsHeard           uint64
 	Switches              uint64 // of roamers, until their applications had what was kept
