@@ -341,6 +341,18 @@ func TestChunks(t *testing.T) {
 	}
 }
 
+// TestSnapshotIsOvertaken: deltas take the copy beyond a snapshot that is still on its way. It does not go back when that is complete.
+func TestSnapshotIsOvertaken(t *testing.T) {
+	s := newSolo(t)
+	a := partOf(life(1), "1", "2")
+	snap := a.Snapshot()
+	_, _ = a.Add("3")
+	s.up("a", life(1), 4)
+	s.control("a", appendChunk(nil, "a", snap, 0, snap.Chunk(0, 1)))
+	s.control("a", deltaOf("a", a, 0))
+	s.want("its end", s.control("a", appendChunk(nil, "a", snap, 1, snap.Chunk(1, 1))), "→a ask a@1.1 have 3")
+}
+
 // TestServed: readers of one part share a frozen copy as long as a delta leads on from it; there are few copies, and the one that has
 // not been read for longest goes first.
 func TestServed(t *testing.T) {
