@@ -1,4 +1,4 @@
-// Package price counts the instructions that nodes execute for a message: a figure that repeats within a percent on a busy machine, where a
+// Package price counts the instructions that nodes execute for a message: a figure that repeats within 60 instructions on a busy machine, where a
 // clock tells nothing below a quarter. It is behind `kleeblatt-chaos price`, and a part of CI holds the figures against a committed file.
 //
 //	client ── a batch ──▶ node under valgrind's callgrind ── the batch's answers ──▶ client

@@ -19,6 +19,8 @@ type flow struct {
 	receivers int
 	batch     int // messages that a sender writes at a time
 	calls     bool
+	// every second publication is for another topic, so the node cannot take over what it found for the one before
+	inTurn bool
 	// a benchmark of internal/node that plays it, with two nodes and no sockets: between real nodes each second would have its heartbeats, and a
 	// second is short under valgrind
 	benchmark string
@@ -27,6 +29,7 @@ type flow struct {
 // flows are all that have a price. A fan-out is counted by event, the others by publication or call.
 var flows = []flow{
 	{name: "publish", receivers: 1, batch: 16},
+	{name: "publish to topics in turn", receivers: 1, batch: 16, inTurn: true},
 	{name: "fan-out", receivers: 50, batch: 16},
 	{name: "call", receivers: 1, batch: 32, calls: true},
 	{name: "publish to another node", benchmark: "^BenchmarkForward$/^publish,1workers,1others,128bytes$"},
@@ -58,13 +61,15 @@ func (f *flow) gather(ctx context.Context, url string) (*party, error) {
 			return p, err
 		}
 		p.receivers = append(p.receivers, b)
-		b.Ask(func(dst []byte, request uint64) []byte {
-			if f.calls {
-				return codec.AppendRegister(dst, wamp.MsgPack, request, nil, uri)
-			}
-			return codec.AppendSubscribe(dst, wamp.MsgPack, request, uri, wamp.Exact)
-		})
-		if err := p.await(b, 1, wamp.Registered, wamp.Subscribed); err != nil {
+		for _, uri := range f.uris() {
+			b.Ask(func(dst []byte, request uint64) []byte {
+				if f.calls {
+					return codec.AppendRegister(dst, wamp.MsgPack, request, nil, uri)
+				}
+				return codec.AppendSubscribe(dst, wamp.MsgPack, request, uri, wamp.Exact)
+			})
+		}
+		if err := p.await(b, len(f.uris()), wamp.Registered, wamp.Subscribed); err != nil {
 			return p, err
 		}
 	}
@@ -72,8 +77,13 @@ func (f *flow) gather(ctx context.Context, url string) (*party, error) {
 	return p, nil
 }
 
-// uri is the topic, or the procedure.
-const uri = "com.example.price"
+// uris are the topics, or the procedure.
+func (f *flow) uris() []string {
+	if f.inTurn {
+		return []string{"com.example.price", "com.example.other"}
+	}
+	return []string{"com.example.price"}
+}
 
 // leave closes the connections.
 func (p *party) leave() {
@@ -112,7 +122,9 @@ func (p *party) await(b *client.Bare, n int, types ...wamp.MessageType) error {
 
 // play sends a batch, and returns when all that follows from it has arrived.
 func (p *party) play() error {
-	for range p.batch {
+	uris := p.uris()
+	for i := range p.batch {
+		uri := uris[i%len(uris)]
 		if _, err := p.sender.Ask(func(dst []byte, request uint64) []byte {
 			if p.calls {
 				return codec.AppendCall(dst, wamp.MsgPack, request, nil, uri, p.payload)
