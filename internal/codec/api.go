@@ -57,6 +57,7 @@ const (
 	OptForceReregister
 	OptKeep
 	OptNewest
+	OptOwner
 )
 
 // OptFilters are the six lists of subscriber black- and whitelisting.
@@ -75,7 +76,7 @@ type Options struct {
 	Retained                                                      bool
 	Match, Invoke, Mode, Reason, Topic, Procedure, Msg, PPTScheme []byte
 	PublisherAuthID, PublisherAuthRole                            []byte
-	CallerAuthID, CallerAuthRole, RunMode                         []byte
+	CallerAuthID, CallerAuthRole, RunMode, Owner                  []byte
 	Timeout, Concurrency, Caller, Publisher, Barrier, Newest      uint64 // Timeout, Barrier and Newest in milliseconds
 	Subscription, Registration                                    uint64 // what a revocation revokes
 	Exclude, Eligible                                             []uint64

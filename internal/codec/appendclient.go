@@ -174,6 +174,7 @@ type RegisterOptions struct {
 	DiscloseCaller, ForwardTimeout bool
 	Barrier                        uint64 // x_barrier, milliseconds; 0: none
 	ForceReregister                bool   // take the procedure from an old session of the same client
+	Owner                          string // x_owner: the secret token of the client; "": none
 }
 
 // AppendRegister appends [REGISTER, Request|id, Options|dict, Procedure|uri]. o may be nil.
@@ -183,7 +184,7 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 		o = &RegisterOptions{}
 	}
 	dst = openDict(dst, s, count(o.Match != wamp.Exact, o.Invoke != wamp.Single, o.Concurrency != 0, o.DiscloseCaller, o.ForwardTimeout, o.Barrier != 0,
-		o.ForceReregister))
+		o.ForceReregister, o.Owner != ""))
 	if o.Match != wamp.Exact {
 		dst = appendKeyText(dst, s, "match", o.Match.String())
 	}
@@ -194,6 +195,9 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 	dst = appendKeyBool(dst, s, "disclose_caller", o.DiscloseCaller)
 	dst = appendKeyBool(dst, s, "forward_timeout", o.ForwardTimeout)
 	dst = appendKeyBool(dst, s, "force_reregister", o.ForceReregister)
+	if o.Owner != "" {
+		dst = appendKeyText(dst, s, "x_owner", o.Owner)
+	}
 	dst = shutDict(appendKeyUint(dst, s, "x_barrier", o.Barrier), s)
 	return shutList(appendText(dst, s, procedure), s)
 }

@@ -8,14 +8,14 @@ import (
 )
 
 // optionNames are the keys in the order of the bits; optionOf is its inverse. x_barrier,
-// x_keep and x_newest are ours, force_reregister is Crossbar's, the others are the specification's.
+// x_keep, x_newest and x_owner are ours, force_reregister is Crossbar's, the others are the specification's.
 var optionNames = [...]string{
 	"acknowledge", "exclude_me", "disclose_me", "exclude", "eligible", "exclude_authid", "exclude_authrole",
 	"eligible_authid", "eligible_authrole", "retain", "get_retained", "match", "invoke", "mode", "receive_progress",
 	"progress", "timeout", "disclose_caller", "forward_timeout", "concurrency", "reason", "topic", "procedure", "caller",
 	"publisher", "x_barrier", "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
-	"x_keep", "x_newest",
+	"x_keep", "x_newest", "x_owner",
 }
 
 // String is the key of the lowest bit.
@@ -110,6 +110,8 @@ func optionOf(key []byte) Opt {
 		return OptKeep
 	case "x_newest":
 		return OptNewest
+	case "x_owner":
+		return OptOwner
 	}
 	return 0
 }
@@ -231,6 +233,8 @@ func (p *Parser) option(o *Options, opt Opt) {
 	case OptCallerAuthRole:
 		o.CallerAuthRole = c.text()
 
+	case OptOwner:
+		o.Owner = c.text()
 	case OptRunMode:
 		o.RunMode = c.text()
 	case OptRKey: // of any type: the router does not use it

@@ -84,7 +84,7 @@ func typed(s wamp.Serializer, m *Message) []byte {
 	case wamp.Result:
 		return AppendResultPass(nil, s, m.Request, o.Progress, m.Pass, m.Payload)
 	case wamp.Register:
-		r := RegisterOptions{match, invoke, o.Concurrency, o.DiscloseCaller, o.ForwardTimeout, o.Barrier, o.ForceReregister}
+		r := RegisterOptions{match, invoke, o.Concurrency, o.DiscloseCaller, o.ForwardTimeout, o.Barrier, o.ForceReregister, string(o.Owner)}
 		return AppendRegister(nil, s, m.Request, &r, uri)
 	case wamp.Registered:
 		return AppendRegistered(nil, s, m.Request, m.ID)
@@ -147,7 +147,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Progress, o.Timeout, o.DiscloseCaller, o.ForwardTimeout, o.Concurrency, o.Reason, o.Topic, o.Procedure, o.Caller,
 		o.Publisher, o.Barrier, o.Msg, o.PPTScheme, o.Retained, o.Subscription, o.Registration,
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
-		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest}
+		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Owner}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -260,7 +260,7 @@ func TestOptionTable(t *testing.T) {
 			t.Error(name)
 		}
 	}
-	if OptNewest != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
+	if OptOwner != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0

@@ -158,6 +158,7 @@ type Op struct {
 	Keep            bool // of OpSubscribe: it is answered when the topic is kept, if that is soon
 	// milliseconds that the answer may wait for the other nodes (options.x_barrier); 0: it does not
 	Barrier       uint32
+	Owner         string // OpRegister: the hash of options.x_owner, "" without the option
 	Element, More string
 	Reason        string
 }
