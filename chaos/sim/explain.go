@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 )
@@ -126,7 +127,7 @@ func (l *ledger) checkExplainedEvent(p *publication) {
 				p, s, sub.pattern, p.s, time.Duration(e.asked))
 		}
 	}
-	for name := range e.nodes { // those who keep it are named as well
+	for _, name := range slices.Sorted(maps.Keys(e.nodes)) { // those who keep it are named as well
 		if node := nodeNamed(name); !some[name] && !l.mayBeKept(p.topic) && l.trouble(p.s.node, node, e.asked-l.wait.recovered, p.at) == calm {
 			l.broken(ruleExplain, "session %v was told at %v that somebody on %s has subscribed to %s, and nobody has", p.s, time.Duration(e.asked), name, p.topic)
 		}

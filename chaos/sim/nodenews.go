@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +35,10 @@ type nodeNews struct {
 type lost struct {
 	session   uint64
 	procedure string
+}
+
+func (a lost) compare(b lost) int {
+	return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.procedure, b.procedure))
 }
 
 // onNodeNews takes one event.
@@ -126,7 +132,8 @@ func (l *ledger) checkNodeNews() {
 		if w.watching() == 0 {
 			continue
 		}
-		for k, at := range w.nodeNews.conflicts {
+		for _, k := range slices.SortedFunc(maps.Keys(w.nodeNews.conflicts), lost.compare) {
+			at := w.nodeNews.conflicts[k]
 			if x := l.bySessionID[k.session]; x != nil && !l.standby && l.clock()-at > l.wait.settled && l.stillHolds(x, k.procedure, at) {
 				l.broken(ruleTold, "session %v was told at %v that session %v has lost %s, which it holds", w, time.Duration(at), x, k.procedure)
 			}

@@ -12,7 +12,7 @@ import (
 )
 
 // simUsage explains the words of Command.
-const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] [--duration D] [--mode safety|liveness|both] [--calm] [--workers W] [--for D] [--first] [--stats] [--enough] [-v]
+const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] [--duration D] [--mode safety|liveness|both] [--calm] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --mutants [--refresh] [--seed N] [--workers W] [--for D] [PART]
 
 Plays whole clusters in virtual time, one per seed, and prints a line for each seed whose run broke a promise. Ctrl-C begins no
@@ -26,6 +26,7 @@ further run; a second one ends at once.
   --workers W   runs at a time (default 2)
   --for D       begin no run after this time
   --first       end with the first broken promise
+  --twice       play each seed twice, and report a violation if the two runs differ
   --stats       print all counters
   --enough      fail where the runs were too few or too quiet to prove anything
   --mutants     plant known bugs in copies of the source, one at a time (those whose file or description has PART, if given), and
@@ -38,6 +39,7 @@ further run; a second one ends at once.
 type batch struct {
 	options Options
 	seeds   uint64 // 0: no limit
+	twice   bool   // play each seed twice and compare the runs
 	until   time.Time
 	ctx     context.Context // over: no further run begins
 
@@ -74,6 +76,7 @@ func Command(words []string, out, complaints io.Writer) int {
 	enough := f.Bool("enough", false, "")
 	verbose := f.Bool("v", false, "")
 	first := f.Bool("first", false, "")
+	twice := f.Bool("twice", false, "")
 	plant := f.Bool("mutants", false, "")
 	refresh := f.Bool("refresh", false, "")
 	if err := f.Parse(words); err != nil {
@@ -91,7 +94,7 @@ func Command(words []string, out, complaints io.Writer) int {
 	defer stop()
 	context.AfterFunc(ctx, stop)
 	now := time.Now()
-	b := &batch{out: out, progress: complaints, ctx: ctx, began: now, said: now, next: *seed, seeds: *seeds, results: map[uint64]Result{}}
+	b := &batch{out: out, progress: complaints, ctx: ctx, began: now, said: now, next: *seed, seeds: *seeds, twice: *twice, results: map[uint64]Result{}}
 	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *calm, First: *first}
 	switch {
 	case f.NArg() > 0 || *workers < 1 || *duration < time.Second || *nodes != 0 && (*nodes < 3 || *nodes > nodesMax):
@@ -112,7 +115,7 @@ func Command(words []string, out, complaints io.Writer) int {
 		b.options.Trace, b.seeds, *workers = out, 1, 1
 	}
 	b.command = "kleeblatt-chaos sim"
-	for _, name := range []string{"nodes", "duration", "mode", "calm"} {
+	for _, name := range []string{"nodes", "duration", "mode", "calm", "twice"} {
 		f.Visit(func(x *flag.Flag) {
 			if x.Name == name {
 				b.command += fmt.Sprintf(" --%s=%s", x.Name, x.Value)
@@ -143,11 +146,24 @@ func (b *batch) run(first uint64, workers int) {
 			for seed, ok := b.take(first); ok; seed, ok = b.take(first) {
 				o := b.options
 				o.Seed = seed
-				b.done(NewWorld(o).Run())
+				r := NewWorld(o).Run()
+				if b.twice {
+					r.compareReplay(NewWorld(o).Run())
+				}
+				b.done(r)
 			}
 		})
 	}
 	all.Wait()
+}
+
+// compareReplay adds a violation if a second run of the same options differs from r.
+func (r *Result) compareReplay(again Result) {
+	if r.Digest != again.Digest || r.Count != again.Count {
+		r.Violations = append(r.Violations, fmt.Sprintf(
+			"two runs of the seed differ (digests %016x and %016x): look for map iteration, a real clock or state shared between worlds",
+			r.Digest, again.Digest))
+	}
 }
 
 func (b *batch) take(first uint64) (seed uint64, ok bool) {

@@ -31,6 +31,23 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 }
 
+// TestReplayThatDiffersIsAViolation covers the comparison behind --twice.
+func TestReplayThatDiffersIsAViolation(t *testing.T) {
+	for name, c := range map[string]struct {
+		again      Result
+		violations int
+	}{
+		"equal":    {Result{Digest: 1}, 0},
+		"digest":   {Result{Digest: 2}, 1},
+		"counters": {Result{Digest: 1, Count: Counters{Crashes: 1}}, 1},
+	} {
+		r := Result{Digest: 1}
+		if r.compareReplay(c.again); len(r.Violations) != c.violations {
+			t.Errorf("%s: violations %q, want %d", name, r.Violations, c.violations)
+		}
+	}
+}
+
 // TestCalmWorlds: where nothing is broken, nothing goes wrong.
 func TestCalmWorlds(t *testing.T) {
 	for seed := range uint64(3) {
@@ -47,6 +64,7 @@ func TestSim(t *testing.T) {
 	}{
 		{[]string{"--calm", "--seeds", "2", "--nodes", "3", "--duration", "20s"}, 0, "2 runs, 0 violations, 0.0 simulated hours, 0 partitions, 0 crashes, "},
 		{[]string{"--calm", "--nodes", "3", "--duration", "20s", "--enough"}, 1, "not enough: 1 runs"},
+		{[]string{"--twice", "--nodes", "3", "--duration", "20s"}, 0, "1 runs, 0 violations, "},
 		{[]string{"--nodes", "2"}, 2, ""},
 		{[]string{"--mode", "hope"}, 2, ""},
 		{[]string{"more"}, 2, ""},

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -148,19 +149,25 @@ type heritage struct {
 	due   int64
 }
 
-// EachTestament calls f for the testaments of that node's sessions.
+// EachTestament calls f for the testaments of that node's sessions, ordered by id.
 func (d *Directory) EachTestament(node worker.NodeSlot, f func(id uint64, element string)) {
-	for id, x := range d.nodes[node].testaments {
-		f(id, x.element)
+	d.nodes[node].testaments.each(f)
+}
+
+// each visits the testaments ordered by id. Callers send them to peers, and a simulated run repeats only if those
+// bytes do not depend on map iteration order.
+func (l remoteTestaments) each(f func(id uint64, element string)) {
+	for _, id := range slices.Sorted(maps.Keys(l)) {
+		f(id, l[id].element)
 	}
 }
 
-// EachInherited calls f for the testaments that were inherited.
+// EachInherited calls f for the testaments that were inherited, ordered by owner and id.
 func (d *Directory) EachInherited(now int64, f func(*Bequest)) {
 	for _, h := range d.inherited {
-		for id, x := range h.items {
-			f(&Bequest{Element: x.element, ID: id, Owner: h.owner, Left: h.due - now})
-		}
+		h.items.each(func(id uint64, element string) {
+			f(&Bequest{Element: element, ID: id, Owner: h.owner, Left: h.due - now})
+		})
 	}
 }
 

@@ -24,6 +24,26 @@ func testBequests() []Bequest {
 	}
 }
 
+// TestTestamentsAreListedByID: the response to a joining node must not depend on map iteration order.
+func TestTestamentsAreListedByID(t *testing.T) {
+	const node = worker.NodeSlot(3)
+	d := newEar(t, false).d
+	var want, remote, inherited []uint64
+	for id := uint64(40); id > 0; id-- {
+		element := testTestament(id, wire.Destroyed, 0, id)
+		if err := d.RemoteAdd(node, element); err != nil {
+			t.Fatal(err)
+		}
+		d.Inherit(&Bequest{Element: element, ID: id, Owner: Owner{Name: "n9"}}, 1)
+		want = slices.Insert(want, 0, id)
+	}
+	d.EachTestament(node, func(id uint64, _ string) { remote = append(remote, id) })
+	d.EachInherited(1, func(b *Bequest) { inherited = append(inherited, b.ID) })
+	if !slices.Equal(remote, want) || !slices.Equal(inherited, want) {
+		t.Errorf("testaments of a peer: %v, inherited: %v, want both to be %v", remote, inherited, want)
+	}
+}
+
 // TestEstateTravels: what nodes tell each other of those that are away comes as it was, and its sums tell
 // whether two have the same.
 func TestEstateTravels(t *testing.T) {
