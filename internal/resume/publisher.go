@@ -1,0 +1,170 @@
+package resume
+
+import (
+	"errors"
+	"slices"
+
+	"kleeblatt/internal/wamp"
+)
+
+// Limits of the queue of unacknowledged publications.
+const (
+	MaxUnacknowledged      = 4096
+	MaxUnacknowledgedBytes = 16 << 20
+)
+
+// ErrQueueFull is returned by [Publisher.Add] at the limits.
+var ErrQueueFull = errors.New("too many unacknowledged publications (the limit is 4,096 or 16 MiB): " +
+	"wait for earlier ones to be acknowledged")
+
+// Publisher is the queue of one client's x_once publications. K is the caller's key for a publication. The caller owns the
+// stream name, which is the same for all of them. The zero value is ready for use.
+type Publisher[K comparable] struct {
+	queue []queued[K] // unacknowledged, in order
+	sent  int         // queue[:sent] were sent in the current session
+	bytes int
+	last  uint64 // the highest number given out
+
+	receipt string
+
+	session   uint64
+	open      bool // Next may return publications
+	resumable bool
+	afterDue  bool // the next PUBLISH carries x_after
+	probing   bool // the PUBLISH of probe carries x_after and has had no response
+	probe     K
+}
+
+type queued[K comparable] struct {
+	key      K
+	bytes    int
+	n        uint64 // 0 until it is sent with x_once
+	sentBare bool   // it was sent without x_once, so it cannot be repeated
+}
+
+// Publication is a PUBLISH to send, with acknowledge.
+type Publication[K comparable] struct {
+	Key   K
+	N     uint64 // send x_once: [stream, N]; 0: the router does not support it
+	After string // send as x_after unless it is ""
+}
+
+// Add appends a publication of this size under a key that is not in use.
+func (p *Publisher[K]) Add(key K, bytes int) error {
+	if len(p.queue) == MaxUnacknowledged || len(p.queue) > 0 && p.bytes+bytes > MaxUnacknowledgedBytes {
+		return ErrQueueFull
+	}
+	p.queue = append(p.queue, queued[K]{key: key, bytes: bytes})
+	p.bytes += bytes
+	return nil
+}
+
+// Remove gives a publication up, so that it is not sent again. It returns whether the key was in the queue.
+func (p *Publisher[K]) Remove(key K) bool {
+	i := slices.IndexFunc(p.queue, func(q queued[K]) bool { return q.key == key })
+	if i < 0 {
+		return false
+	}
+	p.bytes -= p.queue[i].bytes
+	if i < p.sent {
+		p.sent--
+	}
+	if i == 0 { // the usual case, without a copy
+		p.queue[0] = queued[K]{}
+		p.queue = p.queue[1:]
+	} else {
+		p.queue = slices.Delete(p.queue, i, i+1)
+	}
+	return true
+}
+
+// Pause stops Next until the next Open. Call it when the session ends, and before flush in a planned move. Responses of the
+// session still count.
+func (p *Publisher[K]) Pause() { p.open = false }
+
+// Open continues in a new session; resumable is whether its router announces [Feature]. It removes and returns the
+// publications whose outcome is unknown and that cannot be repeated safely, because either router lacks x_once.
+func (p *Publisher[K]) Open(session uint64, resumable bool) (failed []K) {
+	p.queue = slices.DeleteFunc(p.queue, func(q queued[K]) bool {
+		unsafe := q.sentBare || q.n != 0 && !resumable
+		if unsafe {
+			failed = append(failed, q.key)
+			p.bytes -= q.bytes
+		}
+		return unsafe
+	})
+	p.session, p.open, p.resumable, p.sent = session, true, resumable, 0
+	p.afterDue, p.probing = resumable && p.receipt != "", false
+	return failed
+}
+
+// Next returns the next PUBLISH for the open session. Call it after every input until ok is false.
+//
+// Nothing follows a PUBLISH with x_after until its response has come. If the router refuses the receipt, that publication
+// can then be repeated without overtaking a later one.
+func (p *Publisher[K]) Next() (pub Publication[K], ok bool) {
+	if !p.open || p.probing || p.sent == len(p.queue) {
+		return pub, false
+	}
+	q := &p.queue[p.sent]
+	p.sent++
+	if !p.resumable {
+		q.sentBare = true
+	} else if q.n == 0 {
+		p.last++
+		q.n = p.last
+	}
+	pub = Publication[K]{Key: q.key, N: q.n}
+	if p.afterDue {
+		pub.After = p.receipt
+		p.afterDue, p.probing, p.probe = false, true, q.key
+	}
+	return pub, true
+}
+
+// Published reports PUBLISHED with its x_receipt, if any. It returns whether this completes the publication, which is not
+// the case if it was removed or the response belongs to a session before the latest Open.
+func (p *Publisher[K]) Published(session uint64, key K, receipt string) bool {
+	if session != p.session {
+		return false
+	}
+	p.endProbe(key)
+	if receipt != "" {
+		p.receipt = receipt
+	}
+	return p.Remove(key)
+}
+
+// Failed reports an ERROR. It returns whether the publication has failed for good.
+func (p *Publisher[K]) Failed(session uint64, key K, uri string) bool {
+	if session != p.session {
+		return false
+	}
+	if p.endProbe(key) && uri == wamp.ErrInvalidArgument {
+		p.receipt, p.sent = "", 0
+		return false
+	}
+	return p.Remove(key)
+}
+
+// Unsendable reports that the PUBLISH from Next could not be sent, for example because it is too large. It returns whether
+// the publication has failed for good.
+func (p *Publisher[K]) Unsendable(session uint64, key K) bool {
+	if session != p.session {
+		return false
+	}
+	if p.endProbe(key) {
+		p.afterDue = true
+	}
+	return p.Remove(key)
+}
+
+// endProbe returns whether key was the publication that carried x_after.
+func (p *Publisher[K]) endProbe(key K) bool {
+	if !p.probing || p.probe != key {
+		return false
+	}
+	var none K
+	p.probing, p.probe = false, none
+	return true
+}

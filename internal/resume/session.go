@@ -1,0 +1,311 @@
+package resume
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// maxDelay is how long subscriptions that are being retried delay the resume of those that are held.
+	maxDelay = 5 * time.Second
+	// retryDelay is the pause before a resume call that failed for a transient reason is repeated.
+	retryDelay = 500 * time.Millisecond
+)
+
+// Session receives the inputs of one WAMP session. Inputs that no longer matter, because the session has ended or was
+// superseded, are ignored.
+type Session[K comparable] struct {
+	ID uint64
+
+	owner   *Subscriber[K]
+	ordinal int
+	phase   phase
+	byID    map[uint64][]*entry[K] // the subscriptions that the router has granted
+
+	unanswered, retrying int // subscriptions of earlier sessions that are not held yet
+	held                 int // subscriptions that wait for the RESULT of resume
+
+	timerSet, timedOut bool // maxDelay has started, has passed
+	withPosition       bool // the latest resume call had one
+	result             Result
+	recovered          bool
+}
+
+type phase uint8
+
+const (
+	idle       phase = iota // no kept subscription so far
+	collecting              // waiting for SUBSCRIBED of the subscriptions to resume
+	resuming                // the resume call is in flight
+	pausing                 // the resume call has failed and will be repeated
+	live
+	plain
+)
+
+// Plain reports whether kept subscriptions are ordinary ones in this session.
+func (s *Session[K]) Plain() bool { return s.phase == plain }
+
+// End reports that the session's connection is closed.
+func (s *Session[K]) End() {
+	if s.isCurrent() {
+		s.owner.current = nil
+	}
+}
+
+// Subscribed reports SUBSCRIBED for key. It returns false if the key was removed or a later session has joined; this
+// session's events are not delivered to the key then.
+func (s *Session[K]) Subscribed(key K, id uint64) bool {
+	e := s.pending(key)
+	if e == nil {
+		return false
+	}
+	s.count(e, -1)
+	if s.byID == nil {
+		s.byID = map[uint64][]*entry[K]{}
+	}
+	s.byID[id] = append(slices.DeleteFunc(s.byID[id], func(o *entry[K]) bool { return o.removed }), e)
+	e.id, e.state = id, held
+	if e.since == 0 {
+		e.since = s.ordinal
+	} else if s.phase != collecting { // too late for the resume call
+		s.report(Gap[K]{Reason: NotResumed, Subscriptions: []K{key}})
+	}
+	if s.phase == live || s.phase == plain {
+		e.state = started
+		s.emit(Action[K]{Kind: Started, Key: key})
+	}
+	s.count(e, 1)
+	s.advance()
+	return true
+}
+
+// Retrying reports that SUBSCRIBE for key has failed for a [Transient] reason. The caller repeats it with backoff.
+func (s *Session[K]) Retrying(key K) {
+	if e := s.pending(key); e != nil {
+		s.count(e, -1)
+		e.state = retrying
+		s.count(e, 1)
+		s.advance()
+	}
+}
+
+// Timeout reports that the time of a SetTimer action has passed.
+func (s *Session[K]) Timeout() {
+	if !s.isCurrent() {
+		return
+	}
+	s.timedOut = true
+	if s.phase == pausing {
+		s.callResume()
+	}
+	s.advance()
+}
+
+// Denied reports that the router has refused the subscription to [PositionTopic].
+func (s *Session[K]) Denied() {
+	if s.isCurrent() && s.phase != plain {
+		s.becomePlain()
+	}
+}
+
+// Resumed reports the RESULT of the resume call.
+func (s *Session[K]) Resumed(r Result) {
+	if !s.isCurrent() || s.phase != resuming {
+		return
+	}
+	// r.Complete may be false because of a subscription that the application has ended, so the reported gaps decide.
+	s.result.Replayed, s.result.Pending = r.Replayed, r.Pending
+	s.phase = live
+	s.startHeld()
+}
+
+// ResumeFailed reports an ERROR for the resume call.
+func (s *Session[K]) ResumeFailed(uri string) {
+	if !s.isCurrent() || s.phase != resuming {
+		return
+	}
+	switch {
+	case Transient(uri):
+		s.phase = pausing
+		s.emit(Action[K]{Kind: SetTimer, After: retryDelay})
+	case s.withPosition && (uri == wamp.ErrInvalidArgument || uri == wamp.ErrPayloadSizeExceeded):
+		s.owner.dropPosition(s)
+		s.reportWhere(func(e *entry[K]) bool { return e.listed })
+		s.callResume()
+	default:
+		s.emit(Action[K]{Kind: UnsubscribePositions})
+		s.becomePlain()
+	}
+}
+
+// Event reports an EVENT of a kept subscription and returns whether to deliver it.
+func (s *Session[K]) Event(subscription, publication uint64, retained bool) bool {
+	c := s.owner
+	if s.superseded() || len(s.byID[subscription]) == 0 {
+		return false
+	}
+	switch {
+	case c.source != s || retained:
+	case len(c.seen) == maxSeen:
+		c.dropPosition(s)
+	default:
+		c.seen = append(c.seen, Seen{subscription, publication})
+	}
+	return true
+}
+
+// Position reports an EVENT of [PositionTopic].
+func (s *Session[K]) Position(position string, gaps []Gap[uint64]) {
+	c := s.owner
+	if s.superseded() {
+		return
+	}
+	if c.source == s {
+		c.position, c.seen = position, c.seen[:0]
+	}
+	for _, g := range gaps {
+		var keys []K
+		for _, id := range g.Subscriptions {
+			for _, e := range s.byID[id] {
+				// A subscription that was not listed is new, or has had this gap from the client.
+				if !e.removed && (e.listed || g.Reason != NotResumed || !s.isCurrent()) {
+					keys = append(keys, e.key)
+				}
+			}
+		}
+		s.report(Gap[K]{g.Reason, keys, g.Node, g.Complete})
+	}
+}
+
+func (s *Session[K]) isCurrent() bool { return s.owner.current == s }
+
+func (s *Session[K]) superseded() bool { return s.phase != plain && s.ordinal < s.owner.floor }
+
+// inherited reports whether an earlier session has granted e.
+func (s *Session[K]) inherited(e *entry[K]) bool { return e.since != 0 && e.since < s.ordinal }
+
+// pending returns the entry of key if it waits for SUBSCRIBED in this session.
+func (s *Session[K]) pending(key K) *entry[K] {
+	if e := s.owner.byKey[key]; e != nil && s.isCurrent() && e.state < held {
+		return e
+	}
+	return nil
+}
+
+// count adds n to the counter that e belongs to.
+func (s *Session[K]) count(e *entry[K], n int) {
+	switch {
+	case e.state == held:
+		s.held += n
+	case e.state == requested && s.inherited(e):
+		s.unanswered += n
+	case e.state == retrying && s.inherited(e):
+		s.retrying += n
+	}
+}
+
+func (s *Session[K]) emit(a Action[K]) {
+	a.Session = s
+	s.owner.actions = append(s.owner.actions, a)
+}
+
+// open starts the protocol ahead of the session's first kept SUBSCRIBE. With nothing to replay, resume is pipelined too.
+func (s *Session[K]) open() {
+	if s.phase != idle {
+		return
+	}
+	s.emit(Action[K]{Kind: SubscribePositions})
+	s.phase = collecting
+	if s.unanswered == 0 || s.owner.position == "" {
+		s.owner.dropPosition(s)
+		s.callResume()
+	}
+}
+
+// advance calls resume and ends the recovery as soon as each is due.
+func (s *Session[K]) advance() {
+	if s.phase == collecting {
+		if s.retrying > 0 && s.held > 0 && !s.timerSet {
+			s.timerSet = true
+			s.emit(Action[K]{Kind: SetTimer, After: maxDelay})
+		}
+		if s.unanswered == 0 && (s.retrying == 0 || s.timedOut && s.held > 0) {
+			s.listHeld()
+			s.callResume()
+		}
+	}
+	if !s.recovered && s.unanswered == 0 && (s.phase == idle || s.phase == live || s.phase == plain) {
+		s.recovered = true
+		s.reportWhere(func(e *entry[K]) bool { return e.state == retrying && s.inherited(e) })
+		s.emit(Action[K]{Kind: Recovered, Result: s.result})
+	}
+}
+
+// listHeld decides which subscriptions the router resumes.
+func (s *Session[K]) listHeld() {
+	for _, e := range s.owner.entries {
+		e.listed = e.state == held && s.inherited(e)
+	}
+	if s.owner.position == "" { // dropped since Join
+		s.reportWhere(func(e *entry[K]) bool { return e.listed })
+	}
+}
+
+// callResume takes the position and makes this session the only source of kept events.
+func (s *Session[K]) callResume() {
+	c := s.owner
+	r := &Request{Was: slices.Clone(c.ids[:len(c.ids)-1])}
+	if s.withPosition = c.position != ""; s.withPosition {
+		r.Position, r.Seen = c.position, slices.Clone(c.seen)
+		for _, e := range c.entries {
+			if e.listed {
+				r.Subscriptions = append(r.Subscriptions, e.id)
+			}
+		}
+		slices.Sort(r.Subscriptions)
+		r.Subscriptions = slices.Compact(r.Subscriptions)
+	}
+	c.source, c.floor, s.phase = s, s.ordinal, resuming
+	s.emit(Action[K]{Kind: CallResume, Request: r})
+}
+
+func (s *Session[K]) becomePlain() {
+	replayDue := s.phase == collecting
+	s.phase = plain
+	s.owner.dropPosition(nil)
+	s.reportWhere(func(e *entry[K]) bool {
+		return e.listed && s.withPosition || replayDue && e.state == held && s.inherited(e)
+	})
+	s.startHeld()
+}
+
+func (s *Session[K]) startHeld() {
+	for _, e := range s.owner.entries {
+		if e.state == held {
+			e.state = started
+			s.emit(Action[K]{Kind: Started, Key: e.key})
+		}
+	}
+	s.held = 0
+	s.advance()
+}
+
+// reportWhere reports the gap NotResumed for the subscriptions that match.
+func (s *Session[K]) reportWhere(match func(*entry[K]) bool) {
+	g := Gap[K]{Reason: NotResumed}
+	for _, e := range s.owner.entries {
+		if match(e) {
+			g.Subscriptions = append(g.Subscriptions, e.key)
+		}
+	}
+	s.report(g)
+}
+
+func (s *Session[K]) report(g Gap[K]) {
+	if len(g.Subscriptions) > 0 {
+		s.result.Complete = s.result.Complete && g.Complete
+		s.emit(Action[K]{Kind: ReportGap, Gap: &g})
+	}
+}

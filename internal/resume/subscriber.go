@@ -1,0 +1,157 @@
+package resume
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// maxWas is how many earlier session ids the resume call accepts.
+	maxWas = 16
+	// maxSeen bounds the events remembered since the last position. A router sends a position at least every 1,024 events,
+	// so only a faulty one reaches the limit. The position is dropped then, and the next reconnect reports a gap.
+	maxSeen = 1 << 16
+)
+
+// Subscriber is the state of one client's kept subscriptions. K is the caller's key for a subscription; several keys may
+// share a topic. The zero value is ready for use.
+type Subscriber[K comparable] struct {
+	entries []*entry[K] // in the order of Add
+	byKey   map[K]*entry[K]
+
+	current *Session[K] // the latest session; nil once it has ended
+	joins   int
+	ids     []uint64 // of the latest sessions, oldest first
+
+	source   *Session[K] // the session that advances position and seen
+	floor    int         // resumable sessions with a lower ordinal are superseded
+	position string
+	seen     []Seen
+
+	actions []Action[K]
+	next    int // actions[:next] have been returned
+}
+
+// entry is one kept subscription. state and listed refer to the current session.
+type entry[K comparable] struct {
+	key     K
+	since   int // ordinal of the session that first granted it; 0: none has
+	id      uint64
+	state   state
+	listed  bool // in the resume call, so the router reports its gaps
+	removed bool
+}
+
+type state uint8
+
+const (
+	requested state = iota // SUBSCRIBE has had no response
+	retrying               // SUBSCRIBE has failed for a transient reason
+	held                   // SUBSCRIBED has come, the RESULT of resume has not
+	started
+)
+
+// ActionKind says what the caller has to do, and which fields of [Action] are set besides Session.
+type ActionKind uint8
+
+const (
+	// SubscribePositions: send SUBSCRIBE for [PositionTopic] with x_keep. Report an ERROR to [Session.Denied].
+	SubscribePositions ActionKind = iota + 1
+	// UnsubscribePositions: end that subscription, because the router holds kept events back for a resume that was denied.
+	UnsubscribePositions
+	// Subscribe: send SUBSCRIBE with x_keep for Key. Report the response to [Session.Subscribed], [Session.Retrying] or
+	// [Subscriber.Remove].
+	Subscribe
+	// CallResume: call [Procedure] with Request. Report the response to [Session.Resumed] or [Session.ResumeFailed].
+	CallResume
+	// SetTimer: call [Session.Timeout] when After has passed.
+	SetTimer
+	// Started: Key is established in this session. The first time, the application's subscribe call returns.
+	Started
+	// ReportGap: pass Gap to the application, before any later event.
+	ReportGap
+	// Recovered: every subscription of earlier sessions has been resumed or reported in a gap, with Result. It occurs
+	// at most once per session, and at once if there is nothing to resume.
+	Recovered
+)
+
+// Action is one output of a [Subscriber]. It owns its slices.
+type Action[K comparable] struct {
+	Kind    ActionKind
+	Session *Session[K]
+	Key     K
+	Request *Request
+	After   time.Duration
+	Gap     *Gap[K]
+	Result  Result
+}
+
+// Next returns the next action. Call it after every input until ok is false.
+func (c *Subscriber[K]) Next() (a Action[K], ok bool) {
+	if c.next == len(c.actions) {
+		c.actions, c.next = nil, 0
+		return a, false
+	}
+	c.next++
+	return c.actions[c.next-1], true
+}
+
+// Join starts a session after WELCOME; resumable is whether the router announces [Feature]. In a planned move the previous
+// session is still open.
+func (c *Subscriber[K]) Join(id uint64, resumable bool) *Session[K] {
+	c.joins++
+	s := &Session[K]{ID: id, owner: c, ordinal: c.joins, result: Result{Complete: true}}
+	c.current = s
+	c.ids = append(c.ids[max(0, len(c.ids)-maxWas):], id)
+	if !resumable {
+		s.phase = plain
+		c.dropPosition(nil)
+	}
+	for _, e := range c.entries {
+		e.state, e.listed = requested, false
+		s.count(e, 1)
+	}
+	if len(c.entries) > 0 {
+		s.open()
+	}
+	for _, e := range c.entries {
+		s.emit(Action[K]{Kind: Subscribe, Key: e.key})
+	}
+	s.advance()
+	return s
+}
+
+// Add adds a kept subscription under a key that is not in use. Without a session it is requested at the next Join.
+func (c *Subscriber[K]) Add(key K) {
+	e := &entry[K]{key: key}
+	if c.byKey == nil {
+		c.byKey = map[K]*entry[K]{}
+	}
+	c.byKey[key] = e
+	c.entries = append(c.entries, e)
+	if s := c.current; s != nil {
+		s.open()
+		s.emit(Action[K]{Kind: Subscribe, Key: key})
+	}
+}
+
+// Remove drops a subscription that the application has ended, or that the router has revoked or refused for good. The caller
+// sends UNSUBSCRIBE if necessary.
+func (c *Subscriber[K]) Remove(key K) {
+	e := c.byKey[key]
+	if e == nil {
+		return
+	}
+	e.removed = true
+	delete(c.byKey, key)
+	c.entries = slices.DeleteFunc(c.entries, func(o *entry[K]) bool { return o == e })
+	if s := c.current; s != nil {
+		s.count(e, -1)
+		s.advance()
+	}
+}
+
+// dropPosition forgets the position and takes the next one from source.
+func (c *Subscriber[K]) dropPosition(source *Session[K]) {
+	c.source, c.position, c.seen = source, "", nil
+}
