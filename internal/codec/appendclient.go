@@ -100,6 +100,9 @@ type PublishOptions struct {
 	Exclude, Eligible                []uint64
 	ExcludeAuthID, ExcludeAuthRole   []string
 	EligibleAuthID, EligibleAuthRole []string
+	Stream                           string // x_once is [Stream, StreamNumber]; "": none
+	StreamNumber                     uint64
+	After                            string // x_after: the receipt of an earlier session; "": none
 }
 
 // AppendPublish appends [PUBLISH, Request|id, Options|dict, Topic|uri, Arguments|list, ArgumentsKw|dict]. o
@@ -116,7 +119,8 @@ func AppendPublish(dst []byte, s wamp.Serializer, req uint64, o *PublishOptions,
 
 func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []byte {
 	dst = openDict(dst, s, count(o.Acknowledge, o.DiscloseMe, o.Retain, o.IncludeMe, o.Exclude != nil, o.Eligible != nil,
-		o.ExcludeAuthID != nil, o.ExcludeAuthRole != nil, o.EligibleAuthID != nil, o.EligibleAuthRole != nil))
+		o.ExcludeAuthID != nil, o.ExcludeAuthRole != nil, o.EligibleAuthID != nil, o.EligibleAuthRole != nil,
+		o.Stream != "", o.After != ""))
 	dst = appendKeyBool(dst, s, "acknowledge", o.Acknowledge)
 	dst = appendKeyBool(dst, s, "disclose_me", o.DiscloseMe)
 	dst = appendKeyBool(dst, s, "retain", o.Retain)
@@ -129,7 +133,24 @@ func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []by
 	dst = appendKeyList(dst, s, "exclude_authrole", o.ExcludeAuthRole, appendText[string])
 	dst = appendKeyList(dst, s, "eligible_authid", o.EligibleAuthID, appendText[string])
 	dst = appendKeyList(dst, s, "eligible_authrole", o.EligibleAuthRole, appendText[string])
+	if o.Stream != "" {
+		dst = openList(appendKey(dst, s, "x_once"), s, 2)
+		dst = shutList(appendUint(appendText(dst, s, o.Stream), s, o.StreamNumber), s)
+	}
+	if o.After != "" {
+		dst = appendKeyText(dst, s, "x_after", o.After)
+	}
 	return shutDict(dst, s)
+}
+
+// Receipt returns x_receipt from the details of PUBLISHED (Message.Dict), or "" if there is none.
+func Receipt(s wamp.Serializer, details []byte) (receipt string) {
+	EachEntry(s, details, func(key string, value []byte) {
+		if key == "x_receipt" {
+			receipt, _ = ReadValue(s, value).(string)
+		}
+	})
+	return receipt
 }
 
 // appendKeyList appends a pair, or nothing where the list is nil.

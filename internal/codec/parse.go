@@ -45,7 +45,7 @@ var forms = [wamp.Yield + 1]form{
 
 	wamp.Publish: {elements: []element{elRequest, elDict, elURI}, payload: true,
 		options: OptAcknowledge | OptExcludeMe | OptDiscloseMe | OptFilters | OptRetain | OptPPTScheme},
-	wamp.Published:    {elements: []element{elRequest, elID}},
+	wamp.Published:    {elements: []element{elRequest, elID, elMaybeDict}},
 	wamp.Subscribe:    {elements: []element{elRequest, elDict, elURI}, options: OptMatch | OptGetRetained | OptBarrier | OptKeep | OptNewest},
 	wamp.Subscribed:   {elements: []element{elRequest, elID}},
 	wamp.Unsubscribe:  {elements: []element{elRequest, elID, elMaybeDict}},
