@@ -18,4 +18,5 @@ type Callee struct {
 	Concurrency    uint32 // 0: unlimited
 	DiscloseCaller bool
 	ForwardTimeout bool // it watches the caller's timeout itself
+	Superseded     bool // a later session of the same client has registered too, and gets the calls
 }

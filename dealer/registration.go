@@ -20,7 +20,7 @@ type Registration struct {
 
 	// Callees is in order of (Order, NodeName, Session), but that those who lost come last: after a partition
 	// two owners of a Single registration, or two policies, may meet; the first callee decides, on every node
-	// the same. Losers get no calls until they are first themselves.
+	// the same. Losers get no calls until they are first themselves. Superseded callees lose to all others.
 	Callees []Callee
 	winners int // how many of Callees are called: those of the first one's policy, and of Single only the first
 
@@ -120,7 +120,15 @@ func (r *Registration) without(gone func(*Callee) bool) *Registration {
 
 // successor is the next version of r, with these callees in any order.
 func (r *Registration) successor(callees []Callee) *Registration {
-	slices.SortFunc(callees, func(a, b Callee) int { return a.compare(&b) })
+	slices.SortFunc(callees, func(a, b Callee) int {
+		switch {
+		case a.Superseded == b.Superseded:
+			return a.compare(&b)
+		case a.Superseded:
+			return 1
+		}
+		return -1
+	})
 	s := &Registration{Key: r.Key, ID: r.ID, Invoke: callees[0].Invoke, Created: min(r.Created, callees[0].Order), next: r.next}
 	s.Callees, s.winners = winnersFirst(callees)
 	if s.Invoke == wamp.RoundRobin {
@@ -132,11 +140,11 @@ func (r *Registration) successor(callees []Callee) *Registration {
 
 // winnersFirst moves those who lose against callees[0] behind those who do not.
 func winnersFirst(callees []Callee) (_ []Callee, winners int) {
-	invoke := callees[0].Invoke
+	invoke, superseded := callees[0].Invoke, callees[0].Superseded
 	if invoke == wamp.Single {
 		return callees, 1
 	}
-	wins := func(c *Callee) bool { return c.Invoke == invoke }
+	wins := func(c *Callee) bool { return c.Invoke == invoke && c.Superseded == superseded }
 	for winners < len(callees) && wins(&callees[winners]) {
 		winners++
 	}

@@ -67,11 +67,18 @@ func (t *Tables) claimed(f *flight, out []Effect) []Effect {
 func (t *Tables) Barrier(token uint64, acked, of int, out []Effect) []Effect {
 	if a, ok := t.delayed[token]; ok {
 		delete(t.delayed, token)
+		if a.takeover {
+			return t.finishTakeover(&a, out)
+		}
 		return t.undelay(&a, out)
 	}
 	f := t.tokens[token]
 	if f == nil || f.phase != claimed {
 		return out
+	}
+	if f.contested && !t.contestedByItself(f) {
+		t.stats.ClaimsRefused++
+		return t.withdraw(f, wamp.ErrProcedureAlreadyExists, out)
 	}
 	delete(t.tokens, token)
 	if acked < of {
@@ -108,7 +115,7 @@ func (t *Tables) withdraw(f *flight, err string, out []Effect) []Effect {
 	}
 	delete(t.tokens, f.barrier)
 	delete(t.flights, f.key)
-	out = t.dropTentative(f, out)
+	out = t.letGo(f.key, f.op.Session, t.dropTentative(f, out))
 	out = append(out, Effect{Kind: TxApplied, Worker: f.op.Worker, Token: f.token, Err: err})
 	return t.nextOf(f, out)
 }
@@ -124,8 +131,24 @@ func (t *Tables) RefusedBy(element string, out []Effect) []Effect {
 	if f == nil || f.element.Session != e.Session || f.element.Order != e.Order || f.refusal != "" {
 		return out
 	}
+	return t.contest(f, out)
+}
+
+// contest handles an objection to a claim. A claim with x_owner is decided only after its barrier, because the
+// objection may come from the client's own earlier session, whose holder can still be in flight.
+func (t *Tables) contest(f *flight, out []Effect) []Effect {
+	if f.op.Owner != "" {
+		f.contested = true
+		return out
+	}
 	t.stats.ClaimsRefused++
 	return t.withdraw(f, wamp.ErrProcedureAlreadyExists, out)
+}
+
+// contestedByItself reports whether only another session of the same client is in the way of a claim.
+func (t *Tables) contestedByItself(f *flight) bool {
+	_, ok := t.placeOf(f.key, &f.op, t.holders[calleeKey{f.key, 0, f.op.Session}])
+	return ok && t.hasOtherSession(f.key, &f.op)
 }
 
 // claimOf is our claim of the key, if there is one that is not confirmed yet.
@@ -163,7 +186,7 @@ func (f *flight) before(name string, c *claim) bool {
 // or an earlier claim.
 func (t *Tables) objects(k tableKey, c *claim) bool {
 	if f := t.flights[k]; f != nil && f.phase != flying && f.refusal == "" && excludes(f.element.Invoke, c.invoke) {
-		if f.phase == confirming || f.before(t.name, c) {
+		if f.phase == confirming || !f.contested && f.before(t.name, c) {
 			return true
 		}
 	}
@@ -201,8 +224,7 @@ func (t *Tables) remoteConfirmed(k tableKey, invoke wamp.Invoke, out []Effect) [
 	if f == nil || f.refusal != "" || !excludes(f.element.Invoke, invoke) {
 		return out
 	}
-	t.stats.ClaimsRefused++
-	return t.withdraw(f, wamp.ErrProcedureAlreadyExists, out)
+	return t.contest(f, out)
 }
 
 func (t *Tables) dropClaim(k tableKey, gone func(c *claim) bool) {
@@ -228,9 +250,10 @@ func (t *Tables) dropClaims(node worker.NodeSlot) {
 
 // delayedAnswer is an answer that waits until the other nodes have the change.
 type delayedAnswer struct {
-	key   tableKey
-	op    worker.Op
-	token uint64
+	key      tableKey
+	op       worker.Op
+	token    uint64
+	takeover bool // the barrier is that of a takeover, not of x_barrier
 }
 
 // answer tells the worker that its change counts, when it wants to know.
@@ -239,7 +262,7 @@ func (t *Tables) answer(k tableKey, op *worker.Op, token, id uint64, out []Effec
 		return append(out, Effect{Kind: TxApplied, Worker: op.Worker, Token: token, ID: id})
 	}
 	t.token++
-	t.delayed[t.token] = delayedAnswer{k, *op, token}
+	t.delayed[t.token] = delayedAnswer{key: k, op: *op, token: token}
 	return append(out, Effect{Kind: TxBarrier, Token: t.token, Wait: int64(op.Barrier)})
 }
 

@@ -35,7 +35,7 @@ type Stats struct {
 	RefusalsSent    uint64 // objections to other nodes' claims
 	Revoked         uint64 // registrations that lost a conflict and ended
 	StoodBy         uint64 // registrations that lost a conflict and wait in reserve
-	Taken           uint64 // registrations that went to another session, by force_reregister
+	Taken           uint64 // registrations that went to another session, by x_owner or force_reregister
 	VerdictsChanged uint64 // conflicts that were over, or had another winner, before anybody was revoked
 	ClockAhead      uint64 // times that a node's clock was found more than a minute ahead
 
@@ -77,6 +77,7 @@ type verdict struct {
 	winner dealer.Callee
 	since  int64 // 0: not seen in a settled view yet
 	stands bool  // the change was made; a registration that is still there is in reserve
+	moving bool  // a loser is superseded: this is a takeover in progress rather than a conflict
 }
 
 // losers are the sessions of this node that lose the key's conflict.
@@ -104,7 +105,7 @@ func (t *Tables) judge(k tableKey) {
 	switch {
 	case !lost && at < 0:
 	case !lost:
-		if !t.verdicts[at].stands {
+		if !t.verdicts[at].stands && !t.verdicts[at].moving {
 			t.stats.VerdictsChanged++
 		}
 		t.verdicts = slices.Delete(t.verdicts, at, at+1)
@@ -112,11 +113,21 @@ func (t *Tables) judge(k tableKey) {
 		t.verdicts = append(t.verdicts, &verdict{key: k, winner: r.Callees[0]})
 		t.wakeAt = 1
 	case !t.verdicts[at].winner.Same(&r.Callees[0]):
-		if !t.verdicts[at].stands {
+		if !t.verdicts[at].stands && !t.verdicts[at].moving {
 			t.stats.VerdictsChanged++
 		}
 		*t.verdicts[at] = verdict{key: k, winner: r.Callees[0]}
 		t.wakeAt = 1
+	}
+}
+
+// reopenVerdict is called when a local entry has become superseded. It must be revoked even if it was on standby.
+func (t *Tables) reopenVerdict(k tableKey) {
+	for _, v := range t.verdicts {
+		if v.key == k {
+			*v = verdict{key: k, winner: v.winner, moving: true}
+			t.wakeAt = 1
+		}
 	}
 }
 
@@ -164,6 +175,10 @@ func (t *Tables) execute(v *verdict, out []Effect) []Effect {
 	v.stands = true
 	for i := range losers {
 		c := &losers[i]
+		if c.Superseded {
+			out = t.revokeFor(v.key, id, c, wamp.ErrUnregistered, out)
+			continue
+		}
 		told := &Conflict{realm.Name, v.key.match, v.key.uri, id, c.Session, v.winner.Session, v.winner.NodeName, realm.Conflict}
 		if realm.Conflict == worker.Standby {
 			t.stats.StoodBy++

@@ -16,8 +16,8 @@
 // until every reachable node has acknowledged it or a second has passed. A node with a better right refuses,
 // and is heard before its acknowledgement. Two owners can meet after a partition all the same (conflicts.go).
 // The index routes to the earlier one at once. The later one's node ends its entry, or keeps it in reserve,
-// once the verdict has been the same for half a second in a settled view. force_reregister takes a procedure
-// from its owner (reregister.go).
+// once the verdict has been the same for half a second in a settled view. With x_owner or force_reregister
+// a new session takes a registration over from an earlier one (takeover.go, holders.go).
 //
 // # Sessions
 //

@@ -19,15 +19,15 @@ func (t *Tables) SetTime(now int64) { t.now = now }
 // longer than the element stays.
 func (t *Tables) RemoteAdd(node worker.NodeSlot, nodeName string, element string, out []Effect) ([]Effect, error) {
 	e, k, err := t.parse(element)
-	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Note && e.Kind != wire.Holder {
+	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Note && !isHolder(e.Kind) {
 		return out, err
 	}
 	switch e.Kind {
-	case wire.Holder:
-		k.kind = wire.Registration
+	case wire.Holder, wire.Owner:
 		t.seen(node, e.Order)
-		t.addHolder(k, holder{node, e.Session, e.AuthID, e.AuthRole, e.Order})
-		return out, nil
+		of, h := holderIn(k, node, &e)
+		t.addHolder(of, h)
+		return t.retakeByOwner(of.key, node, e.Session, out), nil
 	case wire.Interest:
 		t.setNode(k, t.entry(k), uint8(node), true)
 		return out, nil
@@ -47,18 +47,17 @@ func (t *Tables) RemoteAdd(node worker.NodeSlot, nodeName string, element string
 		Concurrency: e.Concurrency, DiscloseCaller: e.DiscloseCaller,
 		ForwardTimeout: e.ForwardTimeout,
 	})
-	return t.remoteConfirmed(k, e.Invoke, out), nil
+	return t.remoteConfirmed(k, e.Invoke, t.retakeByOwner(k, node, e.Session, out)), nil
 }
 
 // RemoteRemove takes back what RemoteAdd added.
 func (t *Tables) RemoteRemove(node worker.NodeSlot, nodeName string, element string) {
 	e, k, err := t.parse(element)
-	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Holder {
+	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && !isHolder(e.Kind) {
 		return
 	}
-	if e.Kind == wire.Holder {
-		k.kind = wire.Registration
-		t.removeHolder(k, node, e.Session)
+	if isHolder(e.Kind) {
+		t.removeHolder(holderIn(k, node, &e))
 		return
 	}
 	if e.Tentative {
@@ -124,11 +123,11 @@ func (t *Tables) scrub(k tableKey) {
 // is for a node whose place in the numbering another one gets.
 func (t *Tables) HideNode(node worker.NodeSlot) {
 	t.dropClaims(node)
-	t.dropHolders(node)
 	for i := range t.edit {
 		t.hideInterest(i, uint8(node))
 		t.hideCallees(i, uint8(node))
 	}
+	t.dropHolders(node)
 }
 
 func (t *Tables) hideInterest(realm int, node uint8) {

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"hash"
@@ -47,7 +48,7 @@ const (
 	TxRevoked    // Session, ID, Err: InRevoked for the session's worker, after Commit
 	TxConflict   // Conflict: decided; for meta events and the log
 	TxClockAhead // Node, Wait: its clock is ahead by that; for the log
-	// Node, Op.Element: that node's session loses its registration: one of ours has it, by force_reregister
+	// Node, Op.Element: that node's session loses its registration: one of ours has taken it over
 	TxTaken
 	// Realm, Topic: an event is not retained, or not any more, for there are too many; for the log
 	TxUnretained
@@ -103,8 +104,9 @@ type Tables struct {
 	metaEvents *metaEvents // may be nil
 	now        int64       // wall-clock milliseconds, as last told: the time at which what comes is created
 
-	claims   map[tableKey][]claim  // of other nodes
-	holders  map[tableKey][]holder // see reregister.go
+	claims   map[tableKey][]claim // of other nodes
+	holders  map[calleeKey][]holder
+	owned    map[ownerKey][]calleeKey // the callees with an x_owner holder
 	delayed  map[uint64]delayedAnswer
 	verdicts []*verdict // in the order in which they arose
 	ahead    []ahead
@@ -140,8 +142,10 @@ type flight struct {
 	phase   phase
 	barrier uint64 // token of the wait
 	refusal string // why it is to be withdrawn, once it has been applied
+	// another node has objected, but the cause may be an earlier session of the same owner
+	contested bool
 
-	takes bool // it takes the place of others, see reregister.go
+	takes bool // it takes the place of others, see takeover.go
 }
 
 type waitingOp struct {
@@ -168,6 +172,8 @@ func New(c Config) *Tables {
 		subs:    map[uint64]*broker.Entry{},
 		regs:    map[uint64]*dealer.Registration{},
 		claims:  map[tableKey][]claim{},
+		holders: map[calleeKey][]holder{},
+		owned:   map[ownerKey][]calleeKey{},
 		delayed: map[uint64]delayedAnswer{},
 		idMax:   c.IDMax,
 	}
@@ -294,6 +300,9 @@ func (t *Tables) Refused(token uint64, uri string, out []Effect) []Effect {
 	if f.phase == confirming {
 		out = t.dropTentative(f, out)
 	}
+	if f.op.Kind == worker.OpRegister {
+		out = t.letGo(f.key, f.op.Session, out)
+	}
 	out = append(out, Effect{Kind: TxApplied, Worker: f.op.Worker, Token: f.token, Err: uri})
 	return t.nextOf(f, out)
 }
@@ -321,7 +330,7 @@ func (t *Tables) land(f *flight) {
 // be asked.
 func (t *Tables) begin(f *flight, w waitingOp, out []Effect) []Effect {
 	f.op, f.token = w.op, w.token
-	f.phase, f.barrier, f.refusal, f.takes = flying, 0, "", false
+	f.phase, f.barrier, f.refusal, f.contested, f.takes = flying, 0, "", false, false
 	if w.op.Barrier != 0 && t.full() {
 		return append(out, Effect{Kind: TxApplied, Worker: w.op.Worker, Token: w.token, Err: wamp.ErrUnavailable})
 	}
@@ -459,38 +468,33 @@ func (t *Tables) subscribed(k tableKey, op *worker.Op, token uint64, out []Effec
 func (t *Tables) beginRegister(f *flight, now int64, out []Effect) []Effect {
 	op := &f.op
 	answer := Effect{Kind: TxApplied, Worker: op.Worker, Token: f.token}
-	r := t.registration(f.key)
-	taken := uint64(0) // the order of one that takes the place of others
-	if r != nil {
-		if r.Invoke == wamp.Single || r.Invoke != op.Invoke {
-			var may bool
-			if taken, may = t.mayTake(f.key, op, r); !may {
-				answer.ID, answer.Err = r.ID, wamp.ErrProcedureAlreadyExists
-				return append(out, answer)
-			}
-		}
-		for i := range r.Callees {
-			if c := &r.Callees[i]; c.Node == 0 && c.Session == op.Session && c.Invoke == op.Invoke {
-				return t.answer(f.key, op, f.token, r.ID, out) // registered already: one entry
-			}
-		}
+	holders := t.holdersFor(op, t.tick(now))
+	if len(holders) > 0 {
+		out = t.revokeReplaced(f.key, op.Session, out)
 	}
-	if !t.decided && taken == 0 && (r == nil || len(r.Called()) < len(r.Callees)) {
+	r := t.registration(f.key)
+	inherited, ok := t.placeOf(f.key, op, holders)
+	if !ok {
+		answer.ID, answer.Err = r.ID, wamp.ErrProcedureAlreadyExists
+		return append(out, answer)
+	}
+	if c := r.Callee(0, op.Session); c != nil && c.Invoke == op.Invoke {
+		return t.answer(f.key, op, f.token, r.ID, out) // registered already: one entry
+	}
+	f.takes = inherited != 0
+	if !t.decided && !f.takes && (r == nil || len(r.Called()) < len(r.Callees)) {
 		f.phase = claiming
 	}
-	if (f.phase == claiming || t.decided) && t.full() {
+	if (f.phase == claiming || f.takes || t.decided) && t.full() {
 		answer.Err = wamp.ErrUnavailable
 		return append(out, answer)
 	}
 	f.element = wire.Element{
 		Realm: op.Realm, Match: op.Match, URI: op.URI, Session: op.Session, Invoke: op.Invoke,
-		Concurrency: op.Concurrency, Order: t.tick(now), Tentative: f.phase == claiming, DiscloseCaller: op.DiscloseCaller,
+		Concurrency: op.Concurrency, Order: cmp.Or(inherited, t.clock), Tentative: f.phase == claiming, DiscloseCaller: op.DiscloseCaller,
 		ForwardTimeout: op.ForwardTimeout,
 	}
-	if taken != 0 {
-		f.element.Order, f.takes = taken, true
-	}
-	out = t.fly(f, true, out)
+	out = t.fly(f, true, t.hold(f.key, op.Session, holders, out))
 	for i := range t.claims[f.key] { // of later ones: a clock that cannot be followed
 		out = t.maybeRefuse(f.key, &t.claims[f.key][i], out)
 	}
@@ -498,15 +502,18 @@ func (t *Tables) beginRegister(f *flight, now int64, out []Effect) []Effect {
 }
 
 func (t *Tables) registered(f *flight, out []Effect) []Effect {
-	if f.takes {
-		out = t.take(f.key, &f.op, out)
+	if c := t.registration(f.key).Callee(0, f.op.Session); c != nil { // the session changes its policy
+		out = append(out, proposeElement(false, wire.Registration, t.elementOf(f.key, c)))
+		t.removeCallee(f.key, 0, c.Session)
 	}
 	id := t.addCallee(f.key, f.element.Invoke, dealer.Callee{
 		Session: f.element.Session, Order: f.element.Order, NodeName: t.name,
 		Concurrency: f.element.Concurrency, DiscloseCaller: f.element.DiscloseCaller,
 		ForwardTimeout: f.element.ForwardTimeout,
 	})
-	out = t.hold(f.key, &f.op, out)
+	if f.takes || t.hasOtherSession(f.key, &f.op) {
+		return t.takeOver(delayedAnswer{key: f.key, op: f.op, token: f.token}, out)
+	}
 	return t.answer(f.key, &f.op, f.token, id, out)
 }
 
@@ -519,6 +526,7 @@ func (t *Tables) addCallee(k tableKey, invoke wamp.Invoke, c dealer.Callee) (id 
 	if t.metaEvents != nil {
 		t.metaEvents.calleeCame(k, id, &c, before)
 	}
+	t.rank(k, t.ownerOf(k, &c))
 	return id
 }
 
@@ -534,6 +542,7 @@ func (t *Tables) removeCallee(k tableKey, node uint8, session uint64) {
 	if t.metaEvents != nil {
 		t.metaEvents.calleeLeft(k, r.ID, c, t.registration(k))
 	}
+	t.rank(k, t.ownerOf(k, c))
 }
 
 // unregister stops routing to the session at once; the other nodes learn of it by the removed element.

@@ -30,7 +30,12 @@ const (
 	Holder ElementKind = 9
 	// (realm, match, topic): a subscriber on the node wants its events to be kept
 	Keep ElementKind = 10
+	// a callee that has registered with x_owner; beside its registration, and unknown to 0.2
+	Owner ElementKind = 12
 )
+
+// OwnerBytes is the size of the token hash in an Owner element.
+const OwnerBytes = 16
 
 // Element is one entry of a node's part of the tables. Equal elements have equal encodings and differing ones
 // differing encodings, so that an encoded element is its own identity and can be hashed.
@@ -49,6 +54,8 @@ type Element struct {
 	Tentative      bool   // claimed, not confirmed: never routed to
 	DiscloseCaller bool
 	ForwardTimeout bool // the callee watches CALL.timeout itself
+
+	Owner string // of owners only: the hash of the client's token
 
 	On bool // of notes only: it has subscribed
 
@@ -95,6 +102,8 @@ func AppendElement(dst []byte, e *Element) []byte {
 		return AppendRetained(dst, e)
 	case Holder:
 		return AppendHolder(dst, e)
+	case Owner:
+		return AppendOwner(dst, e)
 	case Keep:
 		return AppendKey(dst, Keep, e.Realm, e.Match, e.URI)
 	}
@@ -203,6 +212,14 @@ func AppendHolder(dst []byte, e *Element) []byte {
 	return appendElementText(appendElementText(dst, e.AuthID), e.AuthRole)
 }
 
+// AppendOwner appends the encoded owner of a registration; e.Kind does not matter.
+func AppendOwner(dst []byte, e *Element) []byte {
+	dst = AppendKey(dst, Owner, e.Realm, e.Match, e.URI)
+	dst = binary.AppendUvarint(dst, e.Session)
+	dst = binary.AppendUvarint(dst, e.Order)
+	return appendElementText(dst, e.Owner)
+}
+
 // IsDirectory says that an encoded element is the directory's, whatever else is in it.
 func IsDirectory(element string) bool {
 	return IsSession(element) || len(element) > 1 && element[0] == elementVersion && (ElementKind(element[1]) == Testament || isClient(element))
@@ -236,7 +253,7 @@ func ParseElement(s string) (Element, error) {
 	}
 	e.Kind = ElementKind(r.byte())
 	e.Realm = r.text()
-	if e.Kind == Interest || e.Kind == Registration || e.Kind == Note || e.Kind == Holder || e.Kind == Keep {
+	if e.Kind == Interest || e.Kind == Registration || e.Kind == Note || e.Kind == Holder || e.Kind == Owner || e.Kind == Keep {
 		e.Match = wamp.Match(r.byte())
 		e.URI = r.text()
 	}
@@ -280,6 +297,13 @@ func ParseElement(s string) (Element, error) {
 		e.Order = r.uvarint(math.MaxUint64)
 		e.AuthID, e.AuthRole = r.text(), r.text()
 		if e.Session == 0 {
+			return e, ErrElement
+		}
+	case Owner:
+		e.Session = r.uvarint(wamp.MaxID)
+		e.Order = r.uvarint(math.MaxUint64)
+		e.Owner = r.text()
+		if e.Session == 0 || len(e.Owner) != OwnerBytes {
 			return e, ErrElement
 		}
 	case Testament:

@@ -12,7 +12,7 @@ import (
 var anyElement = rapid.Custom(func(t *rapid.T) Element {
 	text := rapid.StringN(0, 20, 40)
 	e := Element{
-		Kind:  rapid.SampledFrom([]ElementKind{Interest, Registration, Session, Testament, Retained, Note}).Draw(t, "kind"),
+		Kind:  rapid.SampledFrom([]ElementKind{Interest, Registration, Session, Testament, Retained, Note, Owner}).Draw(t, "kind"),
 		Realm: text.Draw(t, "realm"),
 	}
 	if e.Kind == Session {
@@ -32,6 +32,10 @@ var anyElement = rapid.Custom(func(t *rapid.T) Element {
 	}
 	e.URI = text.Draw(t, "uri")
 	e.Match = wamp.Match(rapid.IntRange(0, 2).Draw(t, "match"))
+	if e.Kind == Owner {
+		e.Session, e.Order = rapid.Uint64Range(1, wamp.MaxID).Draw(t, "session"), rapid.Uint64().Draw(t, "order")
+		e.Owner = string(rapid.SliceOfN(rapid.Byte(), OwnerBytes, OwnerBytes).Draw(t, "owner"))
+	}
 	if e.Kind == Note {
 		e.Session, e.On = rapid.Uint64Range(1, wamp.MaxID).Draw(t, "session"), rapid.Bool().Draw(t, "on")
 	}

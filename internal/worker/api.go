@@ -154,7 +154,7 @@ type Op struct {
 	Concurrency     uint32
 	DiscloseCaller  bool
 	ForwardTimeout  bool
-	ForceReregister bool // who has it already gives way, see tables/reregister.go
+	ForceReregister bool // who has it already gives way, see tables/takeover.go
 	Keep            bool // of OpSubscribe: it is answered when the topic is kept, if that is soon
 	// milliseconds that the answer may wait for the other nodes (options.x_barrier); 0: it does not
 	Barrier       uint32

@@ -168,6 +168,9 @@ func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, wh
 			}
 			return
 		}
+		if why, done = w.queueEarly(f, 0, why); done {
+			return
+		}
 		f.Tried = append(f.Tried, callee.Session)
 	}
 }

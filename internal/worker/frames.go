@@ -82,6 +82,11 @@ func (w *Worker) onInvokeFrame(node NodeSlot, f *wire.Frame, frame []byte) {
 		return
 	}
 	why, done := w.invoke(f, node, frame)
+	if !done {
+		if why, done = w.queueEarly(f, node, why); done {
+			return
+		}
+	}
 	r := &w.reply
 	switch {
 	case !done:
@@ -91,10 +96,21 @@ func (w *Worker) onInvokeFrame(node NodeSlot, f *wire.Frame, frame []byte) {
 	default:
 		return
 	}
+	w.replyTo(node, f.Worker, f.Session, r)
+}
+
+// replyTo sends the outcome of an Invoke frame to the caller's worker, in the lane of the given session.
+func (w *Worker) replyTo(node NodeSlot, worker uint8, session uint64, r *wire.Frame) {
 	switch {
 	case node != 0:
-		w.forwardTo(uint8(node), f.Session, w.encode(r))
-	case int(f.Worker) != w.config.Index:
-		w.post(int(f.Worker), w.encode(r))
+		w.forwardTo(uint8(node), session, w.encode(r))
+	case int(worker) != w.config.Index:
+		w.post(int(worker), w.encode(r))
+	case r.Kind == wire.Refuse:
+		w.onRefuse(r, 0)
+	case r.Kind == wire.Accept:
+		w.onAccept(r, 0)
+	default:
+		w.onError(r, 0)
 	}
 }

@@ -262,6 +262,7 @@ func (w *Worker) sendBack(to *dealer.Origin, slot uint32, f *wire.Frame) {
 func (w *Worker) onCancelFrame(f *wire.Frame, node NodeSlot) {
 	v := w.callee.FindByOrigin(uint8(node), f.Worker, f.Call)
 	if v == nil {
+		w.cancelEarly(f, node)
 		return
 	}
 	slot := uint32(v.Callee)

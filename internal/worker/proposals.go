@@ -11,8 +11,9 @@ import (
 type proposal struct {
 	token   uint64
 	op      Op
-	key     proposalKey // of subscriptions
-	waiting []waiter    // who gets the answer; one of registrations
+	key     proposalKey  // of subscriptions
+	waiting []waiter     // who gets the answer; one of registrations
+	early   []*earlyCall // calls that wait for the REGISTERED
 	history *keptHistory
 	trail   *trail
 }
@@ -118,6 +119,7 @@ func (w *Worker) onApplied(in *Input) {
 		w.onSubscribeApplied(p, in)
 	} else {
 		w.onRegisterApplied(p, in)
+		w.releaseEarly(p)
 	}
 	w.proposals.reuse(p)
 }

@@ -1,11 +1,14 @@
 package worker
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"strings"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 )
 
 // registration is one that a session of this worker holds.
@@ -108,6 +111,26 @@ func parseInvoke(o *codec.Options) (wamp.Invoke, bool) {
 	return wamp.ParseInvoke(o.Invoke)
 }
 
+// ownerTokenBytes is the size of options.x_owner, which is written in hex.
+const ownerTokenBytes = 16
+
+// parseOwner returns the hash of Options.x_owner, or "" if the option is absent. The token is a secret, so it
+// must not be stored, logged or quoted in an error. It is random, so a plain hash cannot be reversed.
+func parseOwner(o *codec.Options) (hash string, ok bool) {
+	if o.Has&codec.OptOwner == 0 {
+		return "", true
+	}
+	var token [ownerTokenBytes]byte
+	if len(o.Owner) != hex.EncodedLen(len(token)) {
+		return "", false
+	}
+	if _, err := hex.Decode(token[:], o.Owner); err != nil {
+		return "", false
+	}
+	sum := sha256.Sum256(token[:])
+	return string(sum[:wire.OwnerBytes]), true
+}
+
 // onRegister asks the tables. REGISTERED precedes the first INVOCATION, since the session can be called only
 // from then on (CAL-07).
 func (w *Worker) onRegister(slot uint32, m *codec.Message) {
@@ -150,6 +173,11 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		refuse(wamp.ErrInvalidArgument, w.tooLate(o.Barrier))
 		return
 	}
+	owner, ok := parseOwner(o)
+	if !ok {
+		refuse(wamp.ErrInvalidArgument, "options.x_owner must be a string of 32 hexadecimal digits; generate 128 random bits once per client")
+		return
+	}
 	if int(s.registered)+w.proposals.of[slot].registrations >= s.role.Registrations {
 		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, as many as it may (limits.registrations)"))
 		return
@@ -160,7 +188,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	op := Op{
 		Kind: OpRegister, Realm: s.realm.Name, Match: match, URI: strings.Clone(wamp.Text(m.URI)),
-		Session: s.id, Invoke: invoke, DiscloseCaller: disclose, Barrier: barrier,
+		Session: s.id, Invoke: invoke, DiscloseCaller: disclose, Barrier: barrier, Owner: owner,
 		// TMO-05: the dealer times calls of callees that have not announced call timeouts.
 		ForwardTimeout: o.Has&codec.OptForwardTimeout != 0 && o.ForwardTimeout && s.roles.CalleeFeatures&wamp.FeatureCallTimeout != 0,
 	}
@@ -170,6 +198,9 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	p := w.proposals.open(proposalKey{}, op)
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
+	if op.Owner != "" || op.ForceReregister {
+		w.early.expect(p)
+	}
 	w.await(slot, OpRegister, barrier)
 	w.propose(op, p.token)
 }
@@ -200,6 +231,9 @@ func whyNotRegistered(op *Op, err string) string {
 		return "another session has it that does not give way: force_reregister needs the same user, or the same role and the option on both sides"
 	case op.Invoke != wamp.Single:
 		return "another session has it with another options.invoke"
+	case op.Owner != "":
+		return "another session has it that did not register with this options.x_owner; options.invoke lets several share a procedure, " +
+			"and options.force_reregister takes it from a session of the same user"
 	}
 	return "another session has it; options.invoke lets several share a procedure, and options.force_reregister takes it from an old session of the same callee"
 }

@@ -113,6 +113,7 @@ type Worker struct {
 	caller        *dealer.Calls
 	callee        *dealer.Invocations
 	registrations registrations
+	early         earlyCalls
 	proposals     proposals
 	exchanges     map[uint32]exchange      // by slot: clients that have been challenged
 	channels      map[uint32]*auth.Channel // by slot: of connections over TLS whose clients have not got in yet

@@ -442,6 +442,12 @@ func (n *Node) execTables() {
 			owner := n.Cluster.Nodes[nodeAt(n.Index, e.Node)]
 			owner.tx = owner.Tables.RefusedBy(e.Op.Element, owner.tx)
 			owner.execTables()
+		case tables.TxTaken:
+			to := n.Cluster.Nodes[nodeAt(n.Index, e.Node)]
+			x, _ := wire.ParseElement(e.Op.Element)
+			n.Cluster.push(route{n.Index, -1, to.Index, -1, 1}, nil, func() {
+				to.propose(worker.Op{Kind: worker.OpRevoke, Realm: x.Realm, Match: x.Match, URI: x.URI, Session: x.Session, Reason: wamp.ErrUnregistered}, 0)
+			})
 		case tables.TxRevoked:
 			n.Tables.Commit()
 			index := int(e.Session) % len(n.Workers)

@@ -1,0 +1,125 @@
+package worker
+
+import (
+	"kleeblatt/dealer"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// When a registration takes over from another session, calls are routed to it before the callee gets REGISTERED
+// (tables/takeover.go). An INVOCATION must not precede REGISTERED, and refusing these calls would fail them,
+// because the old session is no longer a candidate. So the worker queues them until the tables respond.
+
+const (
+	// maxEarlyCallBytes bounds the queued calls of one worker. Further calls are refused as if the callee were
+	// busy.
+	maxEarlyCallBytes = 32 << 20
+	// earlyCallOverhead is the approximate memory of a queued call beyond its frame.
+	earlyCallOverhead = 128
+)
+
+// earlyCalls are the calls that wait for their callee's REGISTERED.
+type earlyCalls struct {
+	expected map[pendingRegistration]*proposal // REGISTERs that may turn out to be takeovers
+	waiting  map[callKey]*earlyCall            // queued and not canceled
+	bytes    int
+}
+
+type pendingRegistration struct {
+	session uint64
+	key     dealer.Key
+}
+
+// callKey identifies a call as its Cancel frame does.
+type callKey struct {
+	node, worker uint8
+	call         uint64
+}
+
+// earlyCall is one queued call.
+type earlyCall struct {
+	from  dealer.Origin
+	frame []byte
+}
+
+func (c *earlyCall) key() callKey { return callKey{c.from.Node, c.from.Worker, c.from.Call} }
+
+func pendingOf(op *Op) pendingRegistration {
+	return pendingRegistration{op.Session, dealer.Key{Match: op.Match, Procedure: op.URI}}
+}
+
+// expect makes calls to a pending registration wait for its response.
+func (e *earlyCalls) expect(p *proposal) {
+	if e.expected == nil {
+		e.expected, e.waiting = map[pendingRegistration]*proposal{}, map[callKey]*earlyCall{}
+	}
+	e.expected[pendingOf(&p.op)] = p
+}
+
+// queueEarly queues a call that invoke has refused, if its callee is about to get REGISTERED. Otherwise it
+// returns the reason to report to the caller's worker.
+func (w *Worker) queueEarly(f *wire.Frame, node NodeSlot, why uint8) (_ uint8, queued bool) {
+	e := &w.early
+	slot, open := w.sessionByID(f.Session)
+	if why != wire.RefusedGone || !open || len(e.expected) == 0 {
+		return why, false
+	}
+	r := w.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
+	if r == nil {
+		return why, false
+	}
+	p := e.expected[pendingRegistration{f.Session, r.Key}]
+	if p == nil {
+		return why, false
+	}
+	if e.bytes+len(f.Payload.Raw) > maxEarlyCallBytes {
+		return wire.RefusedBusy, false
+	}
+	c := &earlyCall{dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}, wire.AppendFrame(nil, f)}
+	p.early = append(p.early, c)
+	e.waiting[c.key()] = c
+	e.bytes += len(c.frame) + earlyCallOverhead
+	return why, true
+}
+
+// cancelEarly drops a queued call that its caller has canceled.
+func (w *Worker) cancelEarly(f *wire.Frame, node NodeSlot) {
+	c := w.early.waiting[callKey{uint8(node), f.Worker, f.Call}]
+	if c == nil {
+		return
+	}
+	delete(w.early.waiting, c.key())
+	if f.Mode == wamp.Kill { // the caller waits for a response
+		w.answerEarly(c)
+	}
+}
+
+// answerEarly ends a queued call with wamp.error.canceled. The callee's session may have ended by now.
+func (w *Worker) answerEarly(c *earlyCall) {
+	f := &w.reply
+	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, c.from.Caller, c.from.Call, wamp.Octets(wamp.ErrCanceled)
+	f.Serializer, f.Pass, f.Payload = wamp.MsgPack, codec.Pass{}, reasons[wamp.ErrCanceled].payload
+	w.replyTo(NodeSlot(c.from.Node), c.from.Worker, c.from.Caller, f)
+}
+
+// releaseEarly handles the calls that waited for the response to p, in order. If the REGISTER failed, they are
+// refused and go to another callee.
+func (w *Worker) releaseEarly(p *proposal) {
+	e := &w.early
+	if k := pendingOf(&p.op); e.expected[k] == p {
+		delete(e.expected, k)
+	}
+	for _, c := range p.early {
+		e.bytes -= len(c.frame) + earlyCallOverhead
+		if e.waiting[c.key()] != c {
+			continue
+		}
+		delete(e.waiting, c.key())
+		if w.lost.Has(c.from.Node) {
+			w.answerEarly(c)
+		} else {
+			w.onFrame(NodeSlot(c.from.Node), c.frame)
+		}
+	}
+}
