@@ -93,6 +93,17 @@ func (r *Retained) Get(topic string, f *Filter) *RetainedEvent {
 	return nil
 }
 
+// Of returns the events of a topic, the latest first. The caller must not modify the slice.
+func (r *Retained) Of(topic string) []*RetainedEvent {
+	if r == nil {
+		return nil
+	}
+	if t := r.topics.Get(wamp.Exact, topic); t != nil {
+		return t.events
+	}
+	return nil
+}
+
 // With is the Retained in which e has taken the place of the event of its topic and an equal filter. The
 // filter of e is sorted, and e kept.
 func (r *Retained) With(e *RetainedEvent) *Retained {

@@ -39,7 +39,7 @@ func (o *cluster) sessionChanged(op worker.Op) {
 	} else if op.Kind == worker.OpSubscribed || op.Kind == worker.OpUnsubscribed {
 		o.tfx = o.tables.Subscriber(&op, o.tfx)
 	} else if op.Kind == worker.OpRetain {
-		o.retain(op.Realm, []byte(op.Element))
+		o.retain(&op)
 	} else {
 		o.tfx = o.directory.Propose(&op, o.tfx)
 	}

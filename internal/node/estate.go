@@ -86,7 +86,7 @@ func (o *cluster) knowsEstate(now int64) bool {
 // tickEstate asks the next node that has not told yet.
 func (o *cluster) tickEstate(now int64) {
 	o.directory.Overdue(now, now+awayRetry, o.maybeOver)
-	o.directory.EachUnretained(o.retain)
+	o.retainInherited()
 	x := &o.estate
 	if x.asking || x.known {
 		return

@@ -257,7 +257,7 @@ func (h *executor) Closed(c transport.ConnID, err error) {
 		return
 	}
 	delete(h.paused, c)
-	h.step(worker.Input{Kind: worker.InClosed, Conn: worker.Conn(c), Lost: err})
+	h.step(worker.Input{Kind: worker.InClosed, Conn: worker.Conn(c), Lost: err, On: timedOut(err)})
 }
 
 // DialFailed implements transport.Handler.

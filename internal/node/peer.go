@@ -71,6 +71,7 @@ type peer struct {
 	cut     bool // it was routed to and is not any more, though it has not said goodbye
 	hiding
 	suspected uint64 // times
+	heardAt   int64  // when the incarnation in shownLife last sent bytes on the direct connection
 
 	// for the watch
 	silence silence
@@ -506,6 +507,9 @@ func (o *cluster) linkReceived(c transport.ConnID, msg []byte) {
 	lc := o.conns[c.Slot()]
 	if lc.peer == nil && !o.greet(lc, msg) {
 		return
+	}
+	if p := lc.peer; p.conn == c && p.life == p.shownLife {
+		p.heardAt = o.h.loop.Now()
 	}
 	lc.peer.feed(link.Input{Kind: link.InBytes, Conn: uint64(c), Bytes: msg})
 }

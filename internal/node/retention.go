@@ -1,14 +1,60 @@
 package node
 
+import (
+	"errors"
+	"net"
+	"time"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+)
+
 // The cluster loop's part of retained events.
 
-// retain keeps a publication of this node for later subscribers. execTables does what follows for the tables.
-func (o *cluster) retain(realm string, publication []byte) {
-	o.tfx = o.retention.Retain(realm, publication, o.tables.Stamp(o.n.world.wall()), o.tfx)
+// pingSlack covers the rounding of ping timers, which the kernel keeps in whole seconds.
+const pingSlack = 2 * time.Second
+
+// retain keeps a publication or testament of this node for later subscribers. execTables does what follows for
+// the tables.
+func (o *cluster) retain(op *worker.Op) {
+	now, frame := o.h.loop.Now(), wamp.Octets(op.Element)
+	testament := o.directory.OwnTestament(frame)
+	switch limits := &o.n.cfg.Limits; {
+	case testament == "":
+		o.retention.SetTime(now)
+		o.tfx = o.retention.Retain(op.Realm, frame, o.tables.Stamp(o.n.world.wall()), o.tfx)
+	case !op.Unresponsive:
+		o.retainTestaments(now, testament)
+	case limits.PingInterval > 0:
+		o.retainTestaments(max(now-int64(limits.PingInterval+limits.PongTimeout+pingSlack), 0), testament)
+	default:
+		o.retainTestaments(0, testament)
+	}
+}
+
+// retainTestaments retains testaments whose sessions were last alive at the given time; 0 means unknown.
+func (o *cluster) retainTestaments(alive int64, elements ...string) {
+	for _, e := range elements {
+		o.tfx = o.retention.RetainTestament(o.directory, e, alive, o.tables.Stamp(o.n.world.wall()), o.tfx)
+	}
+}
+
+// retainInherited retains the due testaments of nodes that this node never had a link to.
+func (o *cluster) retainInherited() { o.retainTestaments(0, o.directory.TakeUnretained()...) }
+
+// timedOut reports whether a connection was closed because the client had stopped responding.
+func timedOut(err error) bool {
+	if err == nil {
+		return false
+	}
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout() || errors.Is(err, transport.ErrNoPong)
 }
 
 // retained takes an event that another node carries.
 func (o *cluster) retained(p *peer, element string) (err error) {
+	o.retention.SetTime(o.h.loop.Now())
 	var clock uint64
 	o.tfx, clock, err = o.retention.RemoteAdd(p.slot, element, o.tfx)
 	if clock != 0 {
@@ -28,8 +74,9 @@ func (o *cluster) unretained(realm, topic string) {
 
 // gone ends what was there with a node's sessions, which are over.
 func (o *cluster) gone(p *peer) {
+	o.retainInherited()
 	o.directory.Gone(p.slot)
-	o.directory.EachUnretained(o.retain)
+	o.retainTestaments(max(p.heardAt-1, 0), o.directory.TakeUnretained()...) // an event of the same instant counts as newer
 	o.retention.Left(p.slot, o.h.loop.Now())
 	o.estate.forget(p)
 }

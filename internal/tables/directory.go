@@ -30,10 +30,11 @@ type Directory struct {
 
 	unknown    uint64
 	news       news
-	unretained []string    // testaments
-	inherited  []*heritage // by name, see estate.go
-	metaEvents *metaEvents // what else is told; nil: nothing
-	wakeAt     int64       // when the first silence ends, 0 if there is none
+	unretained []string             // elements of testaments that are due and to be retained
+	retaining  map[sessionTopic]int // known testaments that are to be retained
+	inherited  []*heritage          // by name, see estate.go
+	metaEvents *metaEvents          // what else is told; nil: nothing
+	wakeAt     int64                // when the first silence ends, 0 if there is none
 }
 
 // DirectoryConfig is what a Directory has to know.
@@ -111,7 +112,7 @@ func IsDirectoryToken(token uint64) bool { return token&directoryToken != 0 }
 
 // NewDirectory returns an empty directory.
 func NewDirectory(c DirectoryConfig) *Directory {
-	d := &Directory{realms: c.Realms, local: c.Local, grace: int64(c.ResumeGrace), tokens: map[uint64]sessionKey{}}
+	d := &Directory{realms: c.Realms, local: c.Local, grace: int64(c.ResumeGrace), tokens: map[uint64]sessionKey{}, retaining: map[sessionTopic]int{}}
 	d.meet()
 	return d
 }
@@ -365,7 +366,7 @@ func (d *Directory) Reached(node worker.NodeSlot) {
 		return
 	}
 	n.syncing = false
-	n.forgetUntold()
+	d.forgetUntold(node)
 	d.metaEvents.ends(node)
 	d.leaveAll(node, func(x *record) bool { return x.round != n.round })
 	joins := n.joins

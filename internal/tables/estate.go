@@ -134,6 +134,7 @@ func (t *Retention) Inherit(element string, now int64, out []Effect) (_ []Effect
 	if e := t.byItem[element]; e != nil {
 		return out, e.Clock
 	}
+	t.now = now
 	out, clock, _ = t.add(element, out)
 	if e := t.byItem[element]; e != nil {
 		t.orphan(t.kept[e], now, true)

@@ -10,7 +10,7 @@ func (t *Tables) IDs() int { return len(t.subs) + len(t.regs) }
 
 // Empty says that nothing is left of any session, of this node or another.
 func (d *Directory) Empty() bool {
-	left := d.Len() + len(d.tokens)
+	left := d.Len() + len(d.tokens) + len(d.retaining)
 	for i := range d.nodes {
 		left += len(d.nodes[i].testaments)
 	}

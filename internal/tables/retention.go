@@ -38,6 +38,8 @@ type Retention struct {
 	name   uint64                             // our name's hash
 	token  uint64
 	stats  RetentionStats
+	now    int64 // see SetTime
+	recent recentIDs
 
 	orphans  []*keeping // by lookAt; among them may be some that are none any more
 	urgent   []*keeping // orphans whose last carrier will not come back: they are looked at first
@@ -72,6 +74,7 @@ type keeping struct {
 	element string
 	id      uint64         // of the publication
 	at      int            // in all
+	since   int64          // when it arrived here; for a local testament, when its session was last alive
 	nodes   broker.NodeSet // other nodes that carry it
 	own     bool           // we carry it
 	waits   bool           // it is among the orphans
@@ -90,22 +93,46 @@ func NewRetention(c RetentionConfig) *Retention {
 	c.Events, c.Bytes = cmp.Or(c.Events, defaultRetainedEvents), cmp.Or(c.Bytes, defaultRetainedBytes)
 	return &Retention{
 		config: c, name: broker.Hash(c.NodeName), kept: map[*broker.RetainedEvent]*keeping{}, byItem: map[string]*broker.RetainedEvent{},
+		recent: recentIDs{first: map[uint64]uint64{}},
 	}
 }
 
 // Stats returns the counters.
 func (t *Retention) Stats() RetentionStats { return t.stats }
 
+// SetTime sets the monotonic time at which the following events arrive.
+func (t *Retention) SetTime(now int64) { t.now = now }
+
 // Retain takes a publication of this node that is to be kept, as a frame. clock is later than everything that
-// this node has seen.
+// this node has seen. A repeat of a recent publication never replaces another event (lateevents.go).
 func (t *Retention) Retain(realm string, publication []byte, clock uint64, out []Effect) []Effect {
-	r := t.config.Realms.Open(realm)
 	x := wire.Element{Realm: realm, Order: clock, Node: t.config.NodeName, Frame: string(publication)}
-	e, err := retainedEvent(&x)
-	if r == nil || err != nil {
-		t.stats.Refused++
+	r, e := t.open(&x)
+	if e == nil {
 		return out
 	}
+	if _, repeat := t.firstSeen(r, e); repeat {
+		return t.retainRepeat(r, &x, e, out)
+	}
+	t.recent.note(e)
+	return t.store(r, &x, e, t.now, out)
+}
+
+// open returns the realm and the event of a local element. The event is nil, and counted as refused, if either
+// is invalid.
+func (t *Retention) open(x *wire.Element) (*worker.Realm, *broker.RetainedEvent) {
+	r := t.config.Realms.Open(x.Realm)
+	e, err := retainedEvent(x)
+	if r == nil || err != nil {
+		t.stats.Refused++
+		return nil, nil
+	}
+	return r, e
+}
+
+// store retains and replicates e, the event of the local element x, at x's position.
+func (t *Retention) store(r *worker.Realm, x *wire.Element, e *broker.RetainedEvent, since int64, out []Effect) []Effect {
+	e.Clock, e.Node = x.Order, x.Node
 	old := r.Retained().Get(e.Topic, &e.Filter)
 	if !t.fits(r, old, e) {
 		out = t.refuse(r, e, out)
@@ -113,13 +140,14 @@ func (t *Retention) Retain(realm string, publication []byte, clock uint64, out [
 			return out
 		}
 		x.Frame = voidFrame(x.Frame)
-		if e, err = retainedEvent(&x); err != nil {
+		var err error
+		if e, err = retainedEvent(x); err != nil {
 			panic("tables: a void event cannot be read: " + err.Error())
 		}
 	}
-	element := string(wire.AppendRetained(nil, &x))
+	element := string(wire.AppendRetained(nil, x))
 	out = t.put(r, e, element, out)
-	t.kept[e].own = true
+	t.kept[e].own, t.kept[e].since = true, since
 	return t.trim(r, t.propose(true, element, out))
 }
 
@@ -157,7 +185,7 @@ func (t *Retention) put(r *worker.Realm, e *broker.RetainedEvent, element string
 		out = t.forget(old, out)
 	}
 	r.SetRetained(r.Retained().With(e))
-	k := &keeping{element: element, id: e.ID, at: len(t.all)}
+	k := &keeping{element: element, id: e.ID, at: len(t.all), since: t.now}
 	t.kept[e], t.all = k, append(t.all, k)
 	t.byItem[element] = e
 	t.stats.Events++
@@ -227,6 +255,8 @@ func (t *Retention) add(element string, out []Effect) ([]Effect, uint64, error) 
 	if r == nil {
 		return out, e.Clock, nil // a realm that this node does not serve
 	}
+	out = t.outrankRepeat(r, e, out)
+	t.recent.note(e)
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && !e.Newer(old) {
 		return out, e.Clock, nil // its carrier is about to learn of it
 	}

@@ -280,7 +280,7 @@ func TestRetentionIsBounded(t *testing.T) {
 	x.retain(0, "t0", 9, "")
 	big := wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: []byte("t1"), Serializer: wamp.MsgPack, Payload: codec.Payload{N: 1, Raw: make([]byte, 3000)}}
 	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 1000, n.tx)
-	big.Payload.Raw = make([]byte, retainedBytesMax)
+	big.ID, big.Payload.Raw = 10, make([]byte, retainedBytesMax)
 	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 1001, n.tx)
 	n.tx = n.r.Retain("none", retainedFrame("t", 1, ""), 1002, n.tx)
 	n.tx = n.r.Retain("r", []byte("what"), 1003, n.tx)

@@ -12,44 +12,94 @@ import (
 // Testaments in the directory (worker/testament.go): each is an element of its node's part until its session
 // is over. Those of other nodes are kept here for the case that the node goes with them.
 
-// remoteTestaments are the testaments of another node's sessions, by publication id.
+// remoteTestaments are the testaments of one node's sessions, by publication id.
 type remoteTestaments map[uint64]remoteTestament
 
 type remoteTestament struct {
 	element string
-	round   uint8 // the node's when it was last told
+	round   uint8        // the node's when it was last told
+	retains sessionTopic // zero unless it is to be retained
+}
+
+type sessionTopic struct {
+	session uint64
+	topic   string
 }
 
 // proposeTestament hands a testament of ours, or its end, to the Replicator. Nothing waits for the answer:
-// this node publishes it by itself.
+// this node publishes it by itself. Its place becomes the hybrid clock, which keeps the session's order and also
+// shows which retained events are older.
 func (d *Directory) proposeTestament(op *worker.Op, out []Effect) []Effect {
+	e, _ := wire.ParseElement(op.Element)
+	id, _ := testamentID(wamp.Octets(e.Frame))
+	change := Change{Add: op.Kind == worker.OpTestament, Element: d.nodes[0].testaments[id].element}
+	if change.Add {
+		if m := d.metaEvents; m != nil {
+			e.Place = m.t.tick(m.t.now)
+		}
+		change.Element = string(wire.AppendTestament(nil, &e))
+		_ = d.addTestament(0, change.Element, &e) // the worker wrote the frame
+	} else {
+		d.forgetTestament(0, id)
+	}
 	d.token++
-	return append(out, Effect{
-		Kind: TxPropose, Token: d.token | directoryToken, Op: Change{Add: op.Kind == worker.OpTestament, Element: op.Element},
-	})
+	return append(out, Effect{Kind: TxPropose, Token: d.token | directoryToken, Op: change})
 }
 
-// addTestament takes one of another node, whose element e was read of.
+// OwnTestament returns the element of the local testament that a frame publishes, or "" if it is none.
+func (d *Directory) OwnTestament(frame []byte) string {
+	if len(frame) < 2 || wire.Kind(frame[1]) != wire.PublishTestament {
+		return ""
+	}
+	id, _ := testamentID(frame)
+	return d.nodes[0].testaments[id].element
+}
+
+// addTestament records a node's testament; e is the parsed element.
 func (d *Directory) addTestament(node worker.NodeSlot, element string, e *wire.Element) error {
 	id, err := testamentID(wamp.Octets(e.Frame))
 	if err != nil {
 		d.unknown++
 		return err
 	}
+	if d.metaEvents != nil {
+		d.metaEvents.t.seen(node, e.Place)
+	}
+	d.forgetTestament(node, id)
 	n := &d.nodes[node]
 	if n.testaments == nil {
 		n.testaments = remoteTestaments{}
 	}
-	n.testaments[id] = remoteTestament{element, n.round}
+	x := remoteTestament{element: element, round: n.round}
+	if _, _, _, topic, _ := wire.Route(wamp.Octets(e.Frame)); retains(e.Frame) {
+		x.retains = sessionTopic{e.Session, string(topic)}
+		d.retaining[x.retains]++
+	}
+	n.testaments[id] = x
 	return nil
 }
 
 // removeTestament takes back what addTestament added.
 func (d *Directory) removeTestament(node worker.NodeSlot, element string, e *wire.Element) {
 	id, err := testamentID(wamp.Octets(e.Frame))
-	if n := &d.nodes[node]; err == nil && n.testaments[id].element == element {
-		delete(n.testaments, id)
+	if err == nil && d.nodes[node].testaments[id].element == element {
+		d.forgetTestament(node, id)
 	}
+}
+
+func (d *Directory) forgetTestament(node worker.NodeSlot, id uint64) {
+	l := d.nodes[node].testaments
+	if k := l[id].retains; d.retaining[k] > 1 {
+		d.retaining[k]--
+	} else {
+		delete(d.retaining, k)
+	}
+	delete(l, id)
+}
+
+// hasRetainedTestament reports whether a session has a pending testament that will be retained on the topic.
+func (d *Directory) hasRetainedTestament(session uint64, topic string) bool {
+	return d.retaining[sessionTopic{session, topic}] > 0
 }
 
 // Published says that a frame has come from the node. If the frame is a testament, the other nodes need not
@@ -57,17 +107,18 @@ func (d *Directory) removeTestament(node worker.NodeSlot, element string, e *wir
 func (d *Directory) Published(node worker.NodeSlot, frame []byte) {
 	if len(frame) > 1 && wire.Kind(frame[1]) == wire.PublishTestament {
 		if id, err := testamentID(frame); err == nil {
-			delete(d.nodes[node].testaments, id)
+			d.forgetTestament(node, id)
 		}
 	}
 }
 
 // forgetUntold drops the testaments that were not told anew: they were published, or taken back, while the
 // node was away.
-func (n *nodeSessions) forgetUntold() {
+func (d *Directory) forgetUntold(node worker.NodeSlot) {
+	n := &d.nodes[node]
 	for id, x := range n.testaments {
 		if x.round != n.round {
-			delete(n.testaments, id)
+			d.forgetTestament(node, id)
 		}
 	}
 }
@@ -76,9 +127,11 @@ func (n *nodeSessions) forgetUntold() {
 // session by session, detached first, then as they were added.
 func (d *Directory) publishTestaments(node worker.NodeSlot) {
 	n := &d.nodes[node]
-	l := n.testaments
+	d.publish(n.testaments)
+	for id := range n.testaments {
+		d.forgetTestament(node, id)
+	}
 	n.testaments = nil
-	d.publish(l)
 }
 
 func (d *Directory) publish(l remoteTestaments) {
@@ -100,7 +153,7 @@ func (d *Directory) publish(l remoteTestaments) {
 			continue
 		}
 		if retains(all[i].Frame) {
-			d.unretained = append(d.unretained, all[i].Frame)
+			d.unretained = append(d.unretained, string(wire.AppendTestament(nil, all[i])))
 		}
 		if d.heard(r.Index, wamp.Text(topic)) {
 			d.news.items = append(d.news.items, newsItem{realm: r.Index, frame: all[i].Frame})
@@ -114,15 +167,11 @@ func retains(publication string) bool {
 	return f.Parse(wamp.Octets(publication)) == nil && f.Flags&wire.FlagRetain != 0
 }
 
-// EachUnretained takes out the testaments of nodes that are gone that are to be retained: each of the others
-// does so, and the latest counts.
-func (d *Directory) EachUnretained(each func(realm string, publication []byte)) {
-	for _, f := range d.unretained {
-		if _, _, realm, _, err := wire.Route(wamp.Octets(f)); err == nil {
-			each(string(realm), []byte(f))
-		}
-	}
-	d.unretained = nil
+// TakeUnretained returns the elements of the testaments that have become due for lost nodes and are to be
+// retained. Every remaining node retains them.
+func (d *Directory) TakeUnretained() (elements []string) {
+	elements, d.unretained = d.unretained, nil
+	return elements
 }
 
 // testamentID reads the publication id of a testament's frame.

@@ -64,7 +64,7 @@ type Element struct {
 
 	// Of testaments only, which have none either (worker/testament.go).
 	Scope Scope
-	Place uint64 // the order in which the session's were added
+	Place uint64 // the order in which the session's were added; after 0.2, the hybrid clock
 	Frame string // the frame that publishes it; of retained events, that published it
 
 	// Of retained events only, beside Order and Frame.

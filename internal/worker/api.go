@@ -19,7 +19,7 @@ type InputKind uint8
 const (
 	InOpened  InputKind = iota + 1 // Conn, Serializer, MaxMessage, Channel
 	InMessage                      // Conn, Bytes: one WAMP message, valid during Step
-	InClosed                       // Conn, Lost: why, nil for an orderly end
+	InClosed                       // Conn, Lost: why, nil for an orderly end; On: it timed out
 	// Conn, Level (0 drained, 1 half full, 2 full: a message was refused, 3 draining: it reads, if slowly),
 	// On (with 2: the message was urgent)
 	InPressure
@@ -155,6 +155,7 @@ type Op struct {
 	DiscloseCaller  bool
 	ForwardTimeout  bool
 	ForceReregister bool // who has it already gives way, see tables/takeover.go
+	Unresponsive    bool // OpRetain of a testament: the client had stopped responding before its session ended
 	Keep            bool // of OpSubscribe: it is answered when the topic is kept, if that is soon
 	// milliseconds that the answer may wait for the other nodes (options.x_barrier); 0: it does not
 	Barrier       uint32

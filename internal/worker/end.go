@@ -26,6 +26,7 @@ type End struct {
 	Untold        bool   // the client does not learn Text
 	By            string // who has killed it, for people
 	Lost          error  // nil: the client has closed the connection in good order
+	TimedOut      bool   // the connection was lost because the client did not respond
 }
 
 // because notes why the session ends that terminate is called for next. The first word counts, since it is the

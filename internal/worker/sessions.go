@@ -143,6 +143,7 @@ func (w *Worker) randomID() uint64 { return w.random()>>11 + 1 }
 // terminate ends what the session holds: subscriptions, registrations, calls, invocations. The caller says
 // what the client is told, and before that nothing more reaches it (PVI-18, CLS-03, CLS-06).
 func (w *Worker) terminate(slot uint32, next state) {
+	unresponsive := w.end.TimedOut || w.end.Cause == EndSlow
 	w.tellEnd(slot)
 	s := &w.sessions[slot]
 	was := s.state
@@ -166,7 +167,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	w.callerGone(slot)
 	w.calleeGone(slot)
 	w.receiverGone(slot)
-	w.publishWill(slot)
+	w.publishWill(slot, unresponsive)
 	w.byID.remove(slot)
 	if over {
 		w.proposeSession(Op{Kind: OpSessionOver, Realm: s.realm.Name, Session: s.id})

@@ -189,8 +189,9 @@ func (w *Worker) forgetTestaments(slot uint32, l *will, scope wire.Scope) {
 	l.scopes[scope] = nil
 }
 
-// publishWill publishes what a session that is over leaves behind: detached first (TST-05).
-func (w *Worker) publishWill(slot uint32) {
+// publishWill publishes what a session that is over leaves behind: detached first (TST-05). unresponsive reports
+// that the client may have been gone for a while, so newer retained events must stay (tables/lateevents.go).
+func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 	l := w.wills[slot]
 	if l == nil {
 		return
@@ -209,7 +210,7 @@ func (w *Worker) publishWill(slot uint32) {
 			w.deliver(f, realm, to, noSlot, 0)
 			w.handOver(f, to, noSlot)
 			if f.Flags&wire.FlagRetain != 0 {
-				w.retain(f, realm)
+				w.proposeSession(Op{Kind: OpRetain, Realm: realm.Name, Session: e.Session, Element: e.Frame, Unresponsive: unresponsive})
 			}
 			w.stats.Testaments++
 		}

@@ -293,7 +293,7 @@ func (w *Worker) onOther(in *Input) {
 		w.onOpened(in)
 	case InClosed:
 		if slot, ok := w.byConn.get(uint64(in.Conn)); ok {
-			w.because(End{Cause: EndLost, Lost: in.Lost})
+			w.because(End{Cause: EndLost, Lost: in.Lost, TimedOut: in.On})
 			w.terminate(slot, stateClosing)
 			w.vacate(slot)
 		}

@@ -312,6 +312,8 @@ func (n *Node) exec(index int, e *worker.Effect) {
 		c.push(route{n.Index, index, n.Index, -1, 0}, nil, func() {
 			if op.Kind == worker.OpSubscribed || op.Kind == worker.OpUnsubscribed {
 				n.tx = n.Tables.Subscriber(&op, n.tx)
+			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == worker.OpRetain && e != "" {
+				n.tx = n.Retention.RetainTestament(n.Directory, e, n.Cluster.Now, n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else if op.Kind == worker.OpRetain {
 				n.tx = n.Retention.Retain(op.Realm, []byte(op.Element), n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else {

@@ -1,0 +1,150 @@
+package tables
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+)
+
+// Two kinds of retained event can arrive long after the moment that they describe: a testament, and a repeat of
+// an x_once publication. With the current clock they would overwrite newer events.
+//
+// Such an event is instead ranked directly above an existing one. It takes that event's clock and extends its
+// node name, which only breaks ties:
+//
+//	node name | 0x00 | own time, 16 hex digits | name of the node that ranked it
+//
+// It then beats that event and loses to every later one, including those that this node has not received yet.
+// The order is still that of broker.RetainedEvent.Newer, so nodes of all versions converge.
+
+const (
+	rankMark   = "\x00"
+	rankDigits = 16
+	// maxRecentIDs is how many publication ids of retained events a node remembers, in about 3 MB.
+	maxRecentIDs = 1 << 16
+)
+
+// rankAbove gives x the position directly above e. at is x's own time by the hybrid clock.
+func (t *Retention) rankAbove(x *wire.Element, e *broker.RetainedEvent, at uint64) {
+	if isRanked(e) {
+		at = max(at, timeOf(e)+1)
+	}
+	base, _, _ := strings.Cut(e.Node, rankMark)
+	x.Order, x.Node = e.Clock, fmt.Sprintf("%s%s%0*x%s", base, rankMark, rankDigits, at, t.config.NodeName)
+}
+
+func isRanked(e *broker.RetainedEvent) bool { return strings.Contains(e.Node, rankMark) }
+
+// timeOf returns an event's own time, which differs from its clock if it was ranked above another.
+func timeOf(e *broker.RetainedEvent) uint64 {
+	if _, rank, _ := strings.Cut(e.Node, rankMark); len(rank) >= rankDigits {
+		if at, err := strconv.ParseUint(rank[:rankDigits], 16, 64); err == nil {
+			return at
+		}
+	}
+	return e.Clock
+}
+
+// RetainTestament retains a testament unless its topic has a newer event. alive is the latest time, on the clock
+// of SetTime, at which its session is believed to have been alive, or 0 if that is unknown. clock is as for
+// Retain.
+func (t *Retention) RetainTestament(d *Directory, element string, alive int64, clock uint64, out []Effect) []Effect {
+	will, _ := wire.ParseElement(element)
+	x := wire.Element{Realm: will.Realm, Frame: will.Frame}
+	r, e := t.open(&x)
+	if e == nil {
+		return out
+	}
+	older := func(old *broker.RetainedEvent) bool {
+		if old.Publisher == will.Session || timeOf(old) < will.Place {
+			return true
+		}
+		// A dead connection can look alive until it is closed. If the event's publisher has left a testament
+		// for the topic too, it is taken for the client's next session, and that testament applies instead.
+		return t.kept[old].since <= alive && !d.hasRetainedTestament(old.Publisher, old.Topic)
+	}
+	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && (old.ID == e.ID || !older(old)) {
+		return out
+	}
+	below, events := &broker.RetainedEvent{Clock: 1}, r.Retained().Of(e.Topic)
+	if at := slices.IndexFunc(events, older); at >= 0 {
+		below = events[at]
+	}
+	t.rankAbove(&x, below, clock)
+	return t.store(r, &x, e, alive, out)
+}
+
+// recentIDs remembers the earliest known time of the most recent retained publications.
+type recentIDs struct {
+	first map[uint64]uint64
+	ring  []uint64 // once it is full, the oldest id is at next
+	next  int
+}
+
+// note records a sighting of e. Testaments are left out, because every node that fires one uses the same id.
+func (r *recentIDs) note(e *broker.RetainedEvent) {
+	if isTestament(e) {
+		return
+	}
+	at := timeOf(e)
+	switch first, known := r.first[e.ID]; {
+	case known:
+		at = min(at, first)
+	case len(r.ring) < maxRecentIDs:
+		r.ring = append(r.ring, e.ID)
+	default:
+		delete(r.first, r.ring[r.next])
+		r.ring[r.next], r.next = e.ID, (r.next+1)%maxRecentIDs
+	}
+	r.first[e.ID] = at
+}
+
+func isTestament(e *broker.RetainedEvent) bool { return wire.Kind(e.Body[1]) == wire.PublishTestament }
+
+// firstSeen returns the earliest known time of e's publication.
+func (t *Retention) firstSeen(r *worker.Realm, e *broker.RetainedEvent) (at uint64, known bool) {
+	if at, known = t.recent.first[e.ID]; known {
+		return at, true
+	}
+	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && old.ID == e.ID {
+		return timeOf(old), true
+	}
+	return 0, false
+}
+
+// retainRepeat handles a local publication whose id is known. It is ignored unless the original is still
+// retained. In that case it takes the original's place, so that the event belongs to the publisher's new session
+// and the old session's testament does not replace it.
+func (t *Retention) retainRepeat(r *worker.Realm, x *wire.Element, e *broker.RetainedEvent, out []Effect) []Effect {
+	old := r.Retained().Get(e.Topic, &e.Filter)
+	if old == nil || old.ID != e.ID || old.Publisher == e.Publisher {
+		return out
+	}
+	t.rankAbove(x, old, e.Clock)
+	return t.store(r, x, e, t.now, out)
+}
+
+// outrankRepeat handles an event from another node that turns out to be a repeat, because that node never saw
+// the original. The events published since the original are published again above the repeat, so that they win
+// on every node. A ranked event never triggers this, so nodes cannot outrank each other endlessly.
+func (t *Retention) outrankRepeat(r *worker.Realm, e *broker.RetainedEvent, out []Effect) []Effect {
+	original, known := t.firstSeen(r, e)
+	if !known || original >= e.Clock || isRanked(e) || isTestament(e) {
+		return out
+	}
+	below := e
+	for _, old := range slices.Backward(r.Retained().Of(e.Topic)) {
+		if at, _ := t.firstSeen(r, old); t.kept[old] != nil && old.ID != e.ID && at > original && e.Newer(old) {
+			x := wire.Element{Realm: r.Name, Frame: old.Body}
+			t.rankAbove(&x, below, at)
+			below, _ = retainedEvent(&x) // a fresh copy, because workers may be reading old
+			out = t.store(r, &x, below, t.kept[old].since, out)
+		}
+	}
+	return out
+}
