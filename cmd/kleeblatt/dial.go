@@ -8,6 +8,7 @@ import (
 	"flag"
 	"os"
 	"strings"
+	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
@@ -30,7 +31,9 @@ type dialFlags struct {
 
 	authID, method, secretFile, caFile string
 
-	keep bool // of sub: it goes to another node before its own one leaves
+	keep    bool          // sub --keep
+	follow  bool          // move to another node before the own one leaves
+	silence time.Duration // of the commands that stay connected
 }
 
 func (d *dialFlags) add(fs *flag.FlagSet) {
@@ -43,6 +46,12 @@ func (d *dialFlags) add(fs *flag.FlagSet) {
 	fs.StringVar(&d.secretFile, "secret-file", "", "`FILE` with the ticket, secret, password or (hexadecimal) private key\n(default: the environment's "+secretVariable+")")
 	fs.StringVar(&d.caFile, "ca", "", "PEM `FILE` with the authorities that sign the certificates of wss "+
 		"and rss nodes\n(default: the system's)")
+}
+
+// addStaying is add for the commands that stay connected.
+func (d *dialFlags) addStaying(fs *flag.FlagSet) {
+	d.add(fs)
+	fs.DurationVar(&d.silence, "silence-timeout", client.DefaultSilenceTimeout, "leave a node that sends nothing within this `TIME`")
 }
 
 // roots are the certificates of a file, of those who sign the nodes'.
@@ -67,7 +76,7 @@ func (d *dialFlags) config() (client.Config, error) {
 			return client.Config{}, usagef("%v", err)
 		}
 	}
-	c := client.Config{URLs: urls, Realm: d.realm, Agent: "kleeblatt-" + node.Version, Continue: d.keep}
+	c := client.Config{URLs: urls, Realm: d.realm, Agent: "kleeblatt-" + node.Version, Continue: d.keep || d.follow, SilenceTimeout: d.silence}
 	if d.caFile != "" {
 		pool, err := roots(d.caFile)
 		if err != nil {

@@ -28,11 +28,13 @@ var registerCommand = &command{
 	summary: "register a procedure, and answer calls with their arguments or with what a command prints",
 	help: `
 POLICY is single, roundrobin, random, first or last. When a node goes away, register connects to the next URL
-and registers again, without end. If the router revokes the registration, register ends with status 1.
+and takes its procedure over from its own earlier session, without end. If the node announces a drain, register
+moves before the node leaves. If the router revokes the registration, register ends with status 1.
 
-When a connection breaks silently, the router keeps the old registration until it notices. With --force,
-register gets its procedure back at once. It takes it from sessions of the same --authid, and from sessions of
-the same role that also registered with --force. A command that loses its procedure this way ends with status 1.
+When a process ends without closing its connection, the router keeps its registration until it notices. With
+--force, a new process gets the procedure at once. It takes it from sessions of the same --authid, and from
+sessions of the same role that also registered with --force. A command that loses its procedure this way ends
+with status 1.
 
 --exec runs COMMAND in the shell for each call. The positional arguments are its $1, $2, … (text as it is, other
 values as JSON). Its standard input is {"procedure":…,"args":[…],"kwargs":{…}}. What it prints is the result: a
@@ -50,8 +52,8 @@ var policies = map[string]wamp.Invoke{
 
 func runRegister(ctx context.Context, words []string, io stdio) error {
 	fs := registerCommand.flags(io)
-	var dial dialFlags
-	dial.add(fs)
+	dial := dialFlags{follow: true}
+	dial.addStaying(fs)
 	policy := fs.String("invoke", "single", "invocation `POLICY`, for several callees of one procedure")
 	force := fs.Bool("force", false, "take the procedure back from an old session of the same client")
 	echo := fs.Bool("echo", false, "answer each call with its arguments")

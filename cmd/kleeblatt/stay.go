@@ -12,6 +12,9 @@ import (
 // stay connects, says a wish and stays connected until ctx ends. It is done (nil) when the user interrupts; cancel's cause, if
 // any, is its error.
 func stay(ctx context.Context, cancel context.CancelCauseFunc, dial dialFlags, io stdio, wish func(*client.Client) error) error {
+	if dial.silence <= 0 {
+		return usagef("--silence-timeout has to be positive, such as 30s")
+	}
 	cfg, err := dial.config()
 	if err != nil {
 		return err

@@ -37,7 +37,7 @@ type eventLine struct {
 func runSub(ctx context.Context, words []string, io stdio) error {
 	fs := subCommand.flags(io)
 	var dial dialFlags
-	dial.add(fs)
+	dial.addStaying(fs)
 	matchName := fs.String("match", "exact", "how TOPIC matches: exact, prefix or wildcard (empty parts)")
 	fs.BoolVar(&dial.keep, "keep", false, "lose nothing when a node goes away")
 	words, err := parse(fs, words)

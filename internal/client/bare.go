@@ -57,7 +57,7 @@ func (o *Opener) Open(ctx context.Context, i int, opt BareOptions) (*Bare, error
 	if e.network != "unix" {
 		e.from = opt.From
 	}
-	w, err := dialWire(ctx, e, cfg, 0)
+	w, err := dialWire(ctx, e, cfg)
 	if err != nil {
 		return nil, err
 	}

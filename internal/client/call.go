@@ -13,6 +13,9 @@ import (
 // resultsMax is how many progressive results wait for the caller before the session's reader waits for it.
 const resultsMax = 64
 
+// maxCallRetries is how often an idempotent call is repeated after an ERROR: for 5 to 11 s.
+const maxCallRetries = 10
+
 // CallOptions are the options of CALL that this client knows; nil means none.
 type CallOptions struct {
 	Timeout    time.Duration   // told to the router, which ends the call; 0: none
@@ -20,7 +23,7 @@ type CallOptions struct {
 	Streaming  bool            // asks for progressive results for [Pending.Next]
 	CancelMode wamp.CancelMode // what Call sends when its context ends
 	DiscloseMe bool
-	Idempotent bool            // to call twice does no harm: Call repeats a call that a lost connection has cut off
+	Idempotent bool            // to call twice does no harm: Call repeats a call whose node or callee was lost
 	Raw        json.RawMessage // of a client in JSON: the dict as it is, in place of the other options of CALL
 }
 
@@ -36,12 +39,27 @@ func (c *Client) Call(ctx context.Context, procedure string, p Payload, o *CallO
 	if o == nil {
 		o = &CallOptions{}
 	}
-	for {
+	for failures, lost := 0, false; ; lost = true {
 		r, err := c.callOnce(ctx, procedure, p, o)
-		if err != ErrMayHaveRun || !o.Idempotent {
+		switch {
+		case err == nil || !o.Idempotent || ctx.Err() != nil:
+			return r, err
+		case err == ErrMayHaveRun: // the next attempt waits for the reconnect
+			continue
+		case failures == maxCallRetries || !calleeLost(uriOf(err), lost):
 			return r, err
 		}
+		if err := c.sleep(ctx, backoff(failures, maxBackoff)); err != nil {
+			return Result{}, err
+		}
+		failures++
 	}
+}
+
+// calleeLost reports whether an error URI means that the callee or its node was lost. After such a loss the procedure is
+// unknown until the callee has registered again.
+func calleeLost(uri string, afterLoss bool) bool {
+	return uri == wamp.ErrCanceled || uri == wamp.ErrNetworkFailure || afterLoss && uri == wamp.ErrNoSuchProcedure
 }
 
 func (c *Client) callOnce(ctx context.Context, procedure string, p Payload, o *CallOptions) (Result, error) {
@@ -90,7 +108,7 @@ func (c *Client) Start(ctx context.Context, procedure string, p Payload, o *Call
 			return nil, err
 		}
 		call, err := s.call(procedure, p, o)
-		if err != errUnsent { // else the session has ended in this moment
+		if err != errUnsent { // else the session has ended or was replaced in this moment
 			return call, err
 		}
 	}
@@ -107,12 +125,17 @@ func (s *session) call(procedure string, p Payload, o *CallOptions) (*Pending, e
 		DiscloseMe:      o.DiscloseMe,
 	}
 	call := &Pending{session: s, results: make(chan outcome, resultsMax), abandoned: make(chan struct{})}
-	call.request, err = s.ask(call.answer, func(dst []byte, request uint64) []byte {
+	build := func(dst []byte, request uint64) []byte {
 		if o.Raw != nil {
 			return appendRawRequest(dst, wamp.Call, request, o.Raw, procedure, payload)
 		}
 		return codec.AppendCall(dst, s.format, request, &options, procedure, payload)
-	})
+	}
+	if s.client.cfg.Continue && (procedure == addTestament || procedure == flushTestaments) {
+		call.request, err = s.askTestament(procedure, payload, request{call.answer, build})
+	} else {
+		call.request, err = s.ask(call.answer, build)
+	}
 	if err != nil {
 		return nil, err
 	}

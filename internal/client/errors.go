@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kleeblatt/internal/resume"
 	"kleeblatt/internal/wamp"
 )
 
@@ -17,10 +18,16 @@ var (
 	ErrMayHaveRun = fmt.Errorf("%w: the call may have run", ErrLost)
 	// errUnsent is ErrLost of what was not sent.
 	errUnsent = fmt.Errorf("%w: nothing was sent", ErrLost)
+	// errNotRepeatable is ErrLost of a publication with Once.
+	errNotRepeatable = fmt.Errorf("%w: the event may have been published, and cannot be repeated safely because a node does not support x_once", ErrLost)
 	// ErrTooLarge: the message is larger than the router takes; it was not sent.
 	ErrTooLarge = errors.New("message too large")
 	// ErrRevoked: the router took the subscription or registration back.
 	ErrRevoked = errors.New("revoked by the router")
+	// ErrSignedOut: Config.Prove has ended the client.
+	ErrSignedOut = errors.New("signed out")
+	// ErrQueueFull: too many publications with Once wait for their acknowledgement; this one was not sent.
+	ErrQueueFull = resume.ErrQueueFull
 )
 
 // Error is a WAMP ERROR message. Match the URI with [HasURI].
@@ -59,6 +66,15 @@ func HasURI(err error, uri string) bool {
 	var e *Error
 	var a *AbortError
 	return errors.As(err, &e) && e.URI == uri || errors.As(err, &a) && a.Reason == uri
+}
+
+// uriOf returns the URI of a WAMP ERROR, or "" for any other error.
+func uriOf(err error) string {
+	var e *Error
+	if errors.As(err, &e) {
+		return e.URI
+	}
+	return ""
 }
 
 // hopeless are the reasons for an ABORT that waiting does not change.

@@ -26,7 +26,7 @@ func (s *session) heed() {
 	if !s.client.cfg.Continue {
 		return
 	}
-	s.ask(func(m *codec.Message, err error) bool {
+	s.enqueue(func(m *codec.Message, err error) bool {
 		if err == nil {
 			s.drain = m.ID
 		}
@@ -66,26 +66,31 @@ func (c *Client) follow(old *session, within time.Duration) {
 		case <-ctx.Done():
 		}
 	})
-	select {
-	case <-time.After(time.Duration(rand.Float64() * float64(within))):
-	case <-ctx.Done():
+	if c.sleep(ctx, max(time.Duration(rand.Float64()*float64(within)), c.pauseAfter(old))) != nil {
 		return
 	}
 	next, err := c.connect(ctx, old.at+1, true)
 	if err != nil {
 		return
 	}
-	regs, ok := c.enter(old, next)
-	if !ok { // the old session was lost in this moment, and its carrier finds the next one
+	c.mu.Lock()
+	if c.cur != old || c.closing { // the old session was lost in this moment, and its carrier finds the next one
+		c.mu.Unlock()
 		next.wire.shut()
 		return
 	}
-	c.done.Go(func() { c.carry(next) })
+	old.replaced = true
+	flushed := c.holdPublications(old)
+	regs := c.enter(next)
+	c.moveTestaments(old, next)
+	c.mu.Unlock()
 	c.notify(Notice{Kind: Connected, URL: next.url, Session: next.id})
-	next.heed()
-	// What the client has published by the old session has gone out then, and does not come back to it by the new one.
-	old.readOut(quitTime)
-	next.restore(regs)
+	c.done.Go(func() { c.carry(next) })
+	old.readOut(quitTime) // the old node has processed all earlier requests
+	next.restoreRegistrations(regs)
+	// After the flush the client's own publications do not come back to it in the new session.
+	<-flushed
+	next.restoreSubscriptions()
 	if c.settled(ctx) {
 		old.finish(ctx)
 		old.leave(goodbyeTimeout)
@@ -119,7 +124,7 @@ func (s *session) finish(ctx context.Context) {
 	}
 	s.mu.Unlock()
 	for _, id := range ids {
-		s.ask(func(*codec.Message, error) bool { return true }, func(dst []byte, request uint64) []byte {
+		s.ask(ignore, func(dst []byte, request uint64) []byte {
 			return codec.AppendUnregister(dst, s.format, request, id)
 		})
 	}
@@ -136,7 +141,7 @@ func (s *session) finish(ctx context.Context) {
 
 // restIfIdle tells finish that nothing is under way any more. s.mu is held.
 func (s *session) restIfIdle() {
-	if s.idle != nil && len(s.pending)+len(s.invocations) == 0 {
+	if s.idle != nil && len(s.pending)+len(s.queued)+len(s.invocations)+s.moving == 0 {
 		close(s.idle)
 		s.idle = nil
 	}

@@ -90,7 +90,9 @@ func (s *session) revoked(m *codec.Message) {
 		return
 	}
 	for _, sub := range subs {
+		s.client.mu.Lock()
 		s.client.dropSubscription(sub)
+		s.client.mu.Unlock()
 		s.client.notify(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: why})
 	}
 }

@@ -5,22 +5,43 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
+	"fmt"
+	"slices"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
 	"kleeblatt/internal/wamp"
 )
 
 // errImpostor is what becomes of a router that cannot prove that it knows the password's verifier (SCR-04).
 var errImpostor = errors.New("the router did not prove that it knows the password: it may be another router")
 
-// proof is what the next connection proves the client by.
+// proof returns the credentials for the next connection.
 func (cfg *Config) proof(ctx context.Context) (*auth.Proof, error) {
-	if cfg.Prove != nil {
+	switch {
+	case cfg.Prove == nil:
+		return cfg.Proof, nil
+	case cfg.ProveTimeout <= 0:
 		return cfg.Prove(ctx)
 	}
-	return cfg.Proof, nil
+	ctx, cancel := context.WithTimeoutCause(ctx, cfg.ProveTimeout, fmt.Errorf("the token function did not return within %v", cfg.ProveTimeout))
+	defer cancel()
+	var proof *auth.Proof
+	returned := make(chan error, 1)
+	go func() { // Prove may ignore ctx
+		var err error
+		proof, err = cfg.Prove(ctx)
+		returned <- err
+	}()
+	select {
+	case err := <-returned:
+		return proof, err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }
 
 // join sends HELLO, answers a CHALLENGE and waits for WELCOME.
@@ -89,11 +110,13 @@ func (s *session) answer(hello *auth.Extra, m *codec.Message) (verifier string, 
 func (s *session) welcomed(m *codec.Message, verifier string) error {
 	s.id = m.Request
 	s.client.joined(s.id)
-	if verifier == "" {
+	var w codec.WelcomeDetails
+	err := s.parser.Welcome(s.format, m.Dict, &w)
+	s.resumable = slices.Contains(w.BrokerFeatures, resume.Feature)
+	if verifier == "" { // details that another vendor's router writes differently are no reason to leave
 		return nil
 	}
-	var w codec.WelcomeDetails
-	if err := s.parser.Welcome(s.format, m.Dict, &w); err != nil {
+	if err != nil {
 		return err
 	}
 	if !hmac.Equal([]byte(w.Verifier), []byte(verifier)) {
@@ -117,4 +140,11 @@ func unpredictable() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.NativeEndian.Uint64(b[:])
+}
+
+// newSecret returns 128 random bits in hexadecimal.
+func newSecret() string {
+	var b [16]byte
+	rand.Read(b[:])
+	return hex.EncodeToString(b[:])
 }

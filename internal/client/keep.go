@@ -130,7 +130,7 @@ func (u *Subscription) bring(s *session, e Event) {
 			u.handOver(s, nil) // whoever waits for the rest finds that the switch is over
 		}
 	case s == f.from && u.news(e):
-		c.queue.put(job{func() { u.handler(e) }, eventBytes + len(e.Payload.Raw)})
+		u.deliver(e)
 	}
 }
 

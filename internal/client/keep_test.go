@@ -1,19 +1,14 @@
 package client
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
@@ -238,7 +233,7 @@ func TestDrain(t *testing.T) {
 		l.kept(2, false)
 		l.expect(`[32,3,{},"u"]`)
 		l.say(`[33,3,11]`)
-		l.expect(`[64,4,{},"p"]`)
+		l.expect(`[64,4,{"x_owner":`)
 		l.say(`[65,4,12]`)
 		l.expect(`[48,5,{},"q"]`)
 		l.say(`[36,10,1,{}]`)
@@ -258,14 +253,14 @@ func TestDrain(t *testing.T) {
 			l.say(`[50,5,{},["answered"]]`)
 			l.bye()
 		}()
-		next.expect(`[32,2,{"x_keep":true,"x_barrier":2000},"t"]`)
-		next.expect(`[32,3,{"x_barrier":2000},"u"]`)
-		next.expect(`[64,4,{"force_reregister":true},"p"]`)
-		next.say(`[33,2,10]`)
+		next.expect(`[64,2,{"force_reregister":true,`)
+		next.expect(`[32,3,{"x_keep":true,"x_barrier":2000},"t"]`)
+		next.expect(`[32,4,{"x_barrier":2000},"u"]`)
+		next.say(`[33,3,10]`)
 		next.say(`[36,10,2,{}]`)
 		next.say(`[36,10,4,{}]`)
-		next.say(`[33,3,11]`)
-		next.say(`[65,4,12]`)
+		next.say(`[33,4,11]`)
+		next.say(`[65,2,12]`)
 		next.say(`[36,11,2,{}]`)
 		next.say(`[36,11,3,{}]`)
 		next.say(`[50,%d,{"complete":true},[%s,%s,%s]]`, next.asked(7, "[1,2]"), past(1), past(2), past(3))
@@ -340,7 +335,7 @@ func TestDrainAnonymous(t *testing.T) {
 	tale(t, func() {
 		l := f.welcome()
 		l.drains()
-		l.expect(`[64,2,{},"p"]`)
+		l.expect(`[64,2,{"x_owner":`)
 		l.say(`[65,2,12]`)
 		l.say(`[36,99,77,{},["n1",0]]`)
 		next := f.welcome()
@@ -351,10 +346,10 @@ func TestDrainAnonymous(t *testing.T) {
 			l.expect(`[66,3,12]`)
 			l.say(`[67,3]`)
 		}()
-		next.expect(`[64,2,{"force_reregister":true},"p"]`)
+		next.expect(`[64,2,{"force_reregister":true,`)
 		next.say(`[8,64,2,{},"wamp.error.procedure_already_exists"]`)
 		<-given
-		next.expect(`[64,3,{"force_reregister":true},"p"]`)
+		next.expect(`[64,3,{"force_reregister":true,`)
 		next.say(`[65,3,12]`)
 		l.expect(`[66,4,12]`)
 		l.say(`[8,66,4,{},"wamp.error.no_such_registration"]`)
@@ -373,40 +368,6 @@ func TestDrainAnonymous(t *testing.T) {
 	case <-left:
 	case <-patient(t).Done():
 		t.Error("the old session has not said goodbye")
-	}
-}
-
-// TestSilentRouter: a router that falls silent is given up before the cluster forgets the client's kept topics, and later where
-// there are none.
-func TestSilentRouter(t *testing.T) {
-	for keep, within := range map[bool]time.Duration{true: 10 * time.Second, false: 31 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
-			mine, theirs := net.Pipe()
-			go func() {
-				l := &line{t, theirs, bufio.NewReader(theirs), nil}
-				hello := make([]byte, 4)
-				io.ReadFull(l.in, hello)
-				theirs.Write([]byte{rawMagic, 0xF1, 0, 0})
-				l.expect(`[1,`)
-				l.say(`[2,7,{"roles":{"broker":{},"dealer":{}}}]`)
-				l.expect(`[32,1,`)
-				l.say(`[33,1,10]`)
-				io.Copy(io.Discard, l.in) // pings, too
-			}()
-			c, err := Dial(t.Context(), Config{Dial: func(context.Context) (net.Conn, error) { return mine, nil }, Once: true})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := c.SubscribeWith(t.Context(), "t", &SubscribeOptions{Keep: keep}, nil); err != nil {
-				t.Fatal(err)
-			}
-			began := time.Now()
-			<-c.Done()
-			if silent := time.Since(began); silent > within || silent < within/2 {
-				t.Errorf("keep %v: given up after %v", keep, silent)
-			}
-			c.Close()
-		})
 	}
 }
 

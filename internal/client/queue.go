@@ -51,11 +51,11 @@ func (q *queue) put(j job) {
 	q.add(j)
 }
 
-// note appends a job at once. Where even the larger bound is reached it is left out.
+// note appends a job at once. Events cannot crowd it out: it is dropped only if as many notices wait as events may.
 func (q *queue) note(run func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.waiting() < backlogMax {
+	if q.waiting() < 2*backlogMax {
 		q.add(job{run: run})
 	}
 }

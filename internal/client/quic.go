@@ -20,6 +20,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
+// quicIdleTimeout ends a QUIC connection whose peer sends nothing.
+const quicIdleTimeout = 30 * time.Second
+
 // trunks are the QUIC connections of one client or opener. Its sessions share them: each is a stream.
 type trunks struct {
 	busy    chan struct{} // held while one is looked for or dialed
@@ -101,7 +104,7 @@ func dialTrunk(ctx context.Context, e endpoint, tc *tls.Config) (*trunk, error) 
 	k := &trunk{address: e.address, from: e.from, socket: socket, transport: &quic.Transport{Conn: socket}}
 	tc = tlsFor(e, tc)
 	tc.NextProtos = []string{wamp.ALPN}
-	k.conn, err = k.transport.Dial(ctx, to, tc, &quic.Config{KeepAlivePeriod: pingInterval, MaxIdleTimeout: silentPings * pingInterval})
+	k.conn, err = k.transport.Dial(ctx, to, tc, &quic.Config{KeepAlivePeriod: quicIdleTimeout / 3, MaxIdleTimeout: quicIdleTimeout})
 	if err != nil {
 		k.transport.Close()
 		socket.Close()

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"time"
 
 	"kleeblatt/internal/wamp"
 )
@@ -40,11 +39,12 @@ type rawWire struct {
 }
 
 // handshakeRaw opens RawSocket on conn.
-func handshakeRaw(conn net.Conn, s wamp.Serializer, idle time.Duration) (*rawWire, error) {
+func handshakeRaw(conn net.Conn, s wamp.Serializer) (*rawWire, error) {
 	if _, err := conn.Write([]byte{rawMagic, rawLengthMax<<4 | byte(s), 0, 0}); err != nil {
 		return nil, err
 	}
-	w := &rawWire{out: outlet{conn: conn, idle: idle}, in: bufio.NewReaderSize(conn, readBufferBytes)}
+	w := &rawWire{out: outlet{conn: conn}}
+	w.in = bufio.NewReaderSize(&w.out, readBufferBytes)
 	var answer [4]byte
 	if _, err := io.ReadFull(w.in, answer[:]); err != nil {
 		return nil, fmt.Errorf("rawsocket handshake: %w", err)
@@ -86,7 +86,6 @@ func (w *rawWire) read() ([]byte, error) {
 
 func (w *rawWire) header() (kind byte, size int, err error) {
 	var h [rawHeaderSize]byte
-	w.out.awaitLife()
 	if _, err := io.ReadFull(w.in, h[:]); err != nil {
 		return 0, 0, err
 	}

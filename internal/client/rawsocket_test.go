@@ -23,7 +23,7 @@ func rawOpened(t *testing.T, answer string) (*rawWire, *peer, error) {
 			p.Close()
 		}
 	}()
-	w, err := handshakeRaw(conn, wamp.CBOR, 0)
+	w, err := handshakeRaw(conn, wamp.CBOR)
 	return w, p, err
 }
 

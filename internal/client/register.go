@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
@@ -15,7 +16,10 @@ const ErrRuntime = "wamp.error.runtime_error"
 
 // quietRefusals is how often a router may say that a procedure exists before the application is told: for about 2 s. After
 // the loss of a node the cluster counts the client's old session for a moment, and that is no news.
-const quietRefusals = 6
+const quietRefusals = 7
+
+// maxRegisterBackoff bounds the pause before a refused registration is retried, because the procedure is unavailable meanwhile.
+const maxRegisterBackoff = 500 * time.Millisecond
 
 // RegisterOptions are the options of REGISTER that this client knows; nil means none.
 type RegisterOptions struct {
@@ -41,6 +45,7 @@ type Registration struct {
 
 	// under client.mu
 	granted bool
+	owned   bool // the router that granted it last supports x_owner
 	dropped bool
 	id      uint64
 	at      *session
@@ -105,14 +110,25 @@ func (c *Client) dropRegistration(r *Registration) (*session, uint64) {
 }
 
 func (s *session) register(reg *Registration) {
+	c := s.client
 	o := codec.RegisterOptions{Match: reg.options.Match, Invoke: reg.options.Invoke, Concurrency: reg.options.Concurrency,
 		ForceReregister: reg.options.Force}
-	if c := s.client; c.cfg.Continue {
-		c.mu.Lock()
-		o.ForceReregister = o.ForceReregister || reg.granted // the router may still count the session that had it
-		c.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if s.replaced { // it would take the procedure from the later session
+		return
 	}
-	s.ask(func(m *codec.Message, err error) bool {
+	if c.cfg.Continue {
+		o.Owner = c.owner
+		// Nodes without x_resume ignore x_owner. Elsewhere force_reregister could take the procedure from another client.
+		if reg.granted && !(s.resumable && reg.owned) {
+			o.ForceReregister = true
+		}
+		if reg.at != nil && !reg.at.ended() { // the old session unregisters only when all nodes know of the new one
+			o.Barrier = uint64(switchBarrier.Milliseconds())
+		}
+	}
+	s.enqueue(func(m *codec.Message, err error) bool {
 		s.registered(reg, m, err)
 		return true
 	}, func(dst []byte, request uint64) []byte {
@@ -127,21 +143,23 @@ func (s *session) registered(reg *Registration, m *codec.Message, err error) {
 	if err == nil {
 		reg.granted = true
 		reg.refusals.Store(0)
-		reg.at, reg.id = s, m.ID
+		if old == nil || old.ordinal <= s.ordinal {
+			reg.at, reg.id, reg.owned = s, m.ID, s.resumable
+		}
 	}
 	c.mu.Unlock()
 	switch {
 	case err == ErrLost: // the next session says it again
-	case err != nil && before && wanted && old != nil && old != s && !old.ended() && HasURI(err, wamp.ErrProcedureAlreadyExists):
+	case err != nil && before && wanted && old != nil && old.ordinal < s.ordinal && !old.ended() && HasURI(err, wamp.ErrProcedureAlreadyExists):
 		c.done.Go(func() { s.inherit(reg, old, oldID) })
 	case err != nil && before && wanted:
 		if reg.refusals.Load() >= quietRefusals || !HasURI(err, wamp.ErrProcedureAlreadyExists) {
 			c.notify(Notice{Kind: Refused, Name: reg.procedure, URL: s.url, Err: err})
 		}
-		s.again(&reg.refusals, func() { s.register(reg) })
+		s.retry(&reg.refusals, maxRegisterBackoff, func() { s.register(reg) })
 		s.passed(reg)
 	case err != nil:
-		reg.first <- err
+		resolve(reg.first, err)
 		s.passed(reg)
 	default:
 		s.mu.Lock()
@@ -154,7 +172,7 @@ func (s *session) registered(reg *Registration, m *codec.Message, err error) {
 		}
 		c.notify(Notice{Kind: Registered, Name: reg.procedure, URL: s.url})
 		if !before {
-			reg.first <- nil
+			resolve(reg.first, nil)
 		}
 	}
 }

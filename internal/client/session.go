@@ -31,22 +31,30 @@ type session struct {
 	id     uint64
 	proof  *auth.Proof
 	parser codec.Parser // the reader's
-	pinger *time.Timer  // the reader's
 	drain  uint64       // the reader's: the subscription by which the node says that it is about to leave
+
+	resumable bool          // the router announces x_resume
+	ordinal   uint64        // counts the client's sessions, from 1
+	began     time.Duration // of the client's clock
+	heard     atomic.Int64
 
 	passage           *passage     // of the wishes of an earlier session; nil: there was none
 	leaving, replaced bool         // the node is about to leave; a later session has taken its place. Under client.mu
-	heard             atomic.Int64 // when the last message or pong was read (life.go)
+	testaments        []*testament // under client.mu
 
-	sendMu  sync.Mutex // request ids go out in the order in which they are given (IDS-06)
-	request uint64
-	out     []byte // owned by the holder of sendMu
+	sendMu    sync.Mutex // request ids go out in the order in which they are given (IDS-06)
+	request   uint64
+	out       []byte // owned by the holder of sendMu
+	published bool   // a PUBLISH was sent. Under sendMu
+	sealed    bool   // no further PUBLISH may be sent. Under sendMu
 
 	mu          sync.Mutex
 	pending     map[uint64]answer          // by request id
 	topics      map[uint64][]*Subscription // by subscription id
 	procedures  map[uint64]*Registration   // by registration id
 	invocations map[uint64]*Invocation     // by request id of the INVOCATION
+	queued      []request                  // wait for sendQueued
+	moving      int                        // testaments that the next session has not confirmed yet
 	life        life
 	idle        chan struct{} // finish waits for it
 
@@ -66,7 +74,7 @@ func (c *Client) open(ctx context.Context, i int) (*session, error) {
 		return nil, err
 	}
 	e := c.endpoints[i]
-	w, err := dialWire(ctx, e, &c.cfg, silentPings*c.pingEvery())
+	w, err := dialWire(ctx, e, &c.cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -86,8 +94,7 @@ func (c *Client) open(ctx context.Context, i int) (*session, error) {
 		life:        life{echo: make(chan struct{})},
 	}
 	s.heard.Store(int64(c.now()))
-	out, _ := w.ends()
-	out.ponged = s.ponged
+	s.outlet().ponged = s.ponged
 	if err := s.greet(ctx); err != nil {
 		return nil, err
 	}
@@ -126,10 +133,12 @@ func (s *session) receive(m *codec.Message) error {
 // run reads until the session ends, and returns why it did.
 func (s *session) run() error {
 	stopped := context.AfterFunc(s.client.ctx, s.wire.shut)
-	s.pinger = s.keepAlive()
+	w := s.watch()
 	err := s.readAll()
 	stopped()
-	s.pinger.Stop()
+	if silence := w.stop(); silence != nil {
+		err = silence
+	}
 	s.wire.shut()
 	s.client.withdraw(s)
 	s.end(err)
@@ -155,31 +164,18 @@ func (s *session) readAll() error {
 	}
 }
 
-// keepAlive pings until it is stopped. Each answer extends the wire's read deadline.
-func (s *session) keepAlive() *time.Timer {
-	var t *time.Timer
-	ready := make(chan struct{})
-	t = time.AfterFunc(s.client.pingEvery(), func() {
-		<-ready
-		select {
-		case <-s.gone: // stopped while it was about to run
-		default:
-			s.ping()
-			t.Reset(s.client.pingEvery())
-		}
-	})
-	close(ready)
-	return t
-}
-
 // end fails all that waits for this session.
 func (s *session) end(err error) {
 	s.mu.Lock()
 	s.why = err
 	close(s.gone)
 	pending, invocations := s.pending, s.invocations
-	s.pending, s.invocations = nil, nil
+	queued := s.queued
+	s.pending, s.invocations, s.queued = nil, nil, nil
 	s.mu.Unlock()
+	for _, r := range queued {
+		r.answer(nil, ErrLost)
+	}
 	for _, a := range pending {
 		a(nil, ErrLost)
 	}
@@ -198,54 +194,14 @@ func (s *session) ended() bool {
 	}
 }
 
-// ask sends the request that build appends under the next request id; a is told what comes of it. When ask fails, nothing was
-// sent and a is not called, except that after a failed write a is told ErrLost.
-func (s *session) ask(a answer, build func(dst []byte, request uint64) []byte) (uint64, error) {
-	s.sendMu.Lock()
-	defer s.sendMu.Unlock()
-	request := s.request + 1
-	s.out = build(s.out[:0], request)
-	s.mu.Lock()
-	if s.pending == nil {
-		s.mu.Unlock()
-		return 0, errUnsent
-	}
-	if a != nil {
-		s.pending[request] = a
-	}
-	s.mu.Unlock()
-	err := s.wire.write(s.out)
-	if errors.Is(err, ErrTooLarge) {
-		s.forget(request)
-		return 0, err
-	}
-	s.request = request
-	if err != nil {
-		s.wire.shut() // half a frame may be out: the reader ends the session and with it the request
-		if a == nil {
-			return request, ErrLost
-		}
-	}
-	return request, nil
-}
-
-// tell sends a message that has no answer.
-func (s *session) tell(build func(dst []byte) []byte) error {
-	s.sendMu.Lock()
-	defer s.sendMu.Unlock()
-	s.out = build(s.out[:0])
-	err := s.wire.write(s.out)
-	if err != nil && !errors.Is(err, ErrTooLarge) {
-		s.wire.shut()
-	}
-	return err
-}
-
-func (s *session) forget(request uint64) {
+// forget drops a pending request and returns whether it was still pending.
+func (s *session) forget(request uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	_, pending := s.pending[request]
 	delete(s.pending, request)
 	s.restIfIdle()
+	return pending
 }
 
 // leave says GOODBYE and waits for the router's.

@@ -39,6 +39,7 @@ type passage struct {
 
 func newPassage(to *session, subs []*Subscription, regs []*Registration) *passage {
 	p := &passage{to: to, done: make(chan struct{}), open: map[any]struct{}{}, rest: subs}
+	p.open[p] = struct{}{} // until restoreSubscriptions
 	for _, sub := range subs {
 		p.open[sub] = struct{}{}
 	}
@@ -48,8 +49,14 @@ func newPassage(to *session, subs []*Subscription, regs []*Registration) *passag
 	return p
 }
 
-// restore says the client's wishes to a new session.
-func (s *session) restore(regs []*Registration) {
+func (s *session) restoreRegistrations(regs []*Registration) {
+	for _, reg := range regs {
+		s.register(reg)
+	}
+}
+
+// restoreSubscriptions requests the client's subscriptions in a new session. It is the last step of a restore.
+func (s *session) restoreSubscriptions() {
 	p := s.passage
 	p.mu.Lock()
 	first := len(p.rest)
@@ -62,12 +69,7 @@ func (s *session) restore(regs []*Registration) {
 	for _, sub := range subs {
 		s.subscribe(sub)
 	}
-	for _, reg := range regs {
-		s.register(reg)
-	}
-	if len(subs)+len(regs) == 0 {
-		p.outcome(nil, 0, true)
-	}
+	s.passed(p)
 }
 
 // passed notes that a wish has had its outcome. The first session of a client restores none.

@@ -15,7 +15,6 @@ import (
 	"net/textproto"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"kleeblatt/internal/wamp"
@@ -73,7 +72,7 @@ type webWire struct {
 }
 
 // upgrade turns conn into a WebSocket with the subprotocol of s.
-func upgrade(conn net.Conn, e endpoint, s wamp.Serializer, idle time.Duration) (*webWire, error) {
+func upgrade(conn net.Conn, e endpoint, s wamp.Serializer) (*webWire, error) {
 	var nonce [16]byte
 	var seed [32]byte
 	crand.Read(nonce[:])
@@ -84,7 +83,8 @@ func upgrade(conn net.Conn, e endpoint, s wamp.Serializer, idle time.Duration) (
 	if _, err := io.WriteString(conn, request); err != nil {
 		return nil, err
 	}
-	w := &webWire{out: outlet{conn: conn, idle: idle}, in: bufio.NewReaderSize(conn, readBufferBytes), op: opBinary, keys: rand.NewChaCha8(seed)}
+	w := &webWire{out: outlet{conn: conn}, op: opBinary, keys: rand.NewChaCha8(seed)}
+	w.in = bufio.NewReaderSize(&w.out, readBufferBytes)
 	if s == wamp.JSON {
 		w.op = opText
 	}
@@ -213,7 +213,7 @@ func (w *webWire) read() ([]byte, error) {
 func (w *webWire) message() ([]byte, error) {
 	w.msg = w.msg[:0]
 	for begun := false; ; {
-		h, err := w.header()
+		h, err := readFrameHeader(w.in)
 		if err != nil {
 			return nil, err
 		}
@@ -244,11 +244,6 @@ type frameHeader struct {
 	fin  bool
 	op   byte
 	size uint64
-}
-
-func (w *webWire) header() (frameHeader, error) {
-	w.out.awaitLife()
-	return readFrameHeader(w.in)
 }
 
 // readFrameHeader reads and checks one header (RFC 6455, 5.2, and 5.1: a server's frames are not masked).

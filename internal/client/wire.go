@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -23,6 +24,9 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// writeTimeout is how long one write may hang: a router may pause a publisher, but not for ever.
 	writeTimeout = 30 * time.Second
+	// A message above largeWrite bytes gets extra time to reach the router, at slowLink bytes per second.
+	largeWrite = 64 << 10
+	slowLink   = 16 << 10
 	// closeTimeout is how long a goodbye may hang: the connection is closed anyway.
 	closeTimeout = time.Second
 	// controlsMax bounds the pongs that wait while a write hangs; a router that pings faster is not answered.
@@ -46,7 +50,7 @@ type wire interface {
 }
 
 // dialWire connects to e and agrees on framing and serializer. ctx bounds it.
-func dialWire(ctx context.Context, e endpoint, cfg *Config, idle time.Duration) (wire, error) {
+func dialWire(ctx context.Context, e endpoint, cfg *Config) (wire, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	s := cfg.Serializer
@@ -58,9 +62,9 @@ func dialWire(ctx context.Context, e endpoint, cfg *Config, idle time.Duration) 
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	var w wire
 	if e.websocket {
-		w, err = upgrade(conn, e, s, idle)
+		w, err = upgrade(conn, e, s)
 	} else {
-		w, err = handshakeRaw(conn, s, idle)
+		w, err = handshakeRaw(conn, s)
 	}
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
@@ -122,8 +126,11 @@ func tlsFor(e endpoint, tc *tls.Config) *tls.Config {
 // their own, so the reader, which answers pings, never waits for a write that hangs because the other end does not read.
 type outlet struct {
 	conn   net.Conn
-	idle   time.Duration      // the reader's: how long the other end may be silent; 0: for ever
 	ponged func(stamp uint64) // told by the reader; nil: nobody
+
+	reads atomic.Uint64 // incremented before and after each Read, so it is odd while the reader waits
+	// mark grows by 1 per ping and by the size of each large write. Pings carry it, so a pong confirms those writes.
+	mark atomic.Uint64
 
 	mu  sync.Mutex // held while writing
 	buf []byte     // owned by the holder of mu
@@ -137,6 +144,9 @@ type outlet struct {
 func (o *outlet) frame(build func(dst []byte) []byte) error {
 	o.mu.Lock()
 	o.buf = build(o.buf[:0])
+	if len(o.buf) > largeWrite {
+		o.mark.Add(uint64(len(o.buf)))
+	}
 	err := o.put(o.buf)
 	if cap(o.buf) > 1<<20 { // one large message should not stay in memory
 		o.buf = nil
@@ -172,12 +182,15 @@ func (o *outlet) drain() {
 	}
 }
 
-// awaitLife is called by the reader before it waits for a frame.
-func (o *outlet) awaitLife() {
-	if o.idle > 0 {
-		o.conn.SetReadDeadline(time.Now().Add(o.idle))
-	}
+// Read reads from the connection and records the progress, also within a message.
+func (o *outlet) Read(b []byte) (int, error) {
+	o.reads.Add(1)
+	defer o.reads.Add(1)
+	return o.conn.Read(b)
 }
+
+// transferTime is how long n bytes take on a slow link.
+func transferTime(n uint64) time.Duration { return time.Duration(n/slowLink) * time.Second }
 
 // pong takes the body of the answer to a ping.
 func (o *outlet) pong(body []byte) {
@@ -206,7 +219,7 @@ func (o *outlet) finish(last []byte) {
 
 func (o *outlet) put(b []byte) error {
 	o.queueMu.Lock()
-	timeout := writeTimeout
+	timeout := writeTimeout + transferTime(uint64(len(b)))
 	if o.closing {
 		timeout = closeTimeout
 	}

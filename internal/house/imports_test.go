@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 	"internal/web/intake":   nil,
 	"internal/web/longpoll": {"internal/wamp", "internal/codec", "internal/web/cors", "internal/web/intake"},
 	"internal/resume":       {"internal/wamp", "internal/codec"},
-	"internal/client":       {"internal/wamp", "internal/codec", "internal/auth"}, // auth: both halves of each method stand side by side
+	"internal/client":       {"internal/wamp", "internal/codec", "internal/auth", "internal/resume"}, // auth: both halves of each method stand side by side
 	"internal/plugin":       {"internal/hook"},
 	"internal/bench":        {"internal/client", "internal/codec", "internal/wamp"},
 	"internal/node":         {"crdt", "broker", "gossip", "transport", "internal"},

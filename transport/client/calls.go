@@ -10,8 +10,9 @@ import (
 
 // CallOptions may be nil.
 type CallOptions struct {
-	// Idempotent says that it does no harm if the call runs twice. When the client loses its node, it repeats the call
-	// at the next one. Other calls end with ErrMayHaveRun then.
+	// Idempotent declares that the call may run more than once. The client then repeats it when it loses its node, and up
+	// to ten times with backoff when the router reports that the callee or its node was lost: wamp.error.canceled,
+	// wamp.error.network_failure, and after such a loss wamp.error.no_such_procedure. It repeats no other error.
 	Idempotent bool
 	// Progress asks for progressive results, and gets each of them before Call returns the final one.
 	Progress func(Values)

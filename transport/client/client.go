@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"net"
+	"time"
 
 	engine "kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
@@ -30,7 +32,15 @@ type Options struct {
 	Notify func(Notice)
 	// Connect makes the connection in place of the URLs, for instance to a node in the same program.
 	Connect func(ctx context.Context) (net.Conn, error)
+	// SilenceTimeout is the time within which the client leaves a node that sends nothing and does not respond to pings.
+	// The default is 9 s. A large message that is still being transferred is not silence.
+	SilenceTimeout time.Duration
+	// TokenTimeout bounds one call of the function given to [Token]. The default is 10 s, and a negative value means no
+	// limit.
+	TokenTimeout time.Duration
 }
+
+const defaultTokenTimeout = 10 * time.Second
 
 // Serializer is how messages are written.
 type Serializer uint8
@@ -66,13 +76,18 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if int(o.Serializer) >= len(serializers) {
 		return nil, errors.New("client: Options.Serializer has to be JSON, MsgPack or CBOR")
 	}
+	if o.SilenceTimeout < 0 {
+		return nil, errors.New("client: Options.SilenceTimeout cannot be negative; leave it 0 for the default")
+	}
 	cfg := engine.Config{
 		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent, Prove: o.Login.prove,
 		Dial: o.Connect, Wait: o.Wait, Continue: true, InOrder: true,
+		SilenceTimeout: cmp.Or(o.SilenceTimeout, engine.DefaultSilenceTimeout), ProveTimeout: cmp.Or(o.TokenTimeout, defaultTokenTimeout),
 	}
 	if cfg.Agent == "" {
 		cfg.Agent = "kleeblatt-go"
 	}
+	cfg.Notify = logNotice
 	if o.Notify != nil {
 		cfg.Notify = func(n engine.Notice) { o.Notify(notice(n)) }
 	}
@@ -86,6 +101,12 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 // Close leaves the realm and waits until the client's handlers have ended, so no handler may call it. Events that have
 // come and were not handled are dropped.
 func (c *Client) Close() error { return c.engine.Close() }
+
+// Done returns a channel that is closed when the client has ended, by Close or by [ErrSignedOut].
+func (c *Client) Done() <-chan struct{} { return c.engine.Done() }
+
+// Err returns why the client has ended, or nil while it has not.
+func (c *Client) Err() error { return c.engine.Err() }
 
 // URL is the URL of the node that the client is connected to, "" while it looks for one.
 func (c *Client) URL() string { return c.engine.URL() }

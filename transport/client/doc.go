@@ -79,7 +79,7 @@
 // 16 MiB of events of its kept topics wait. It remembers the last 65,536 publications of kept topics, and so knows which
 // ones have come. It takes 1,024 calls at a time; callers get wamp.error.unavailable for more.
 //
-// A node that is silent for 30 s is given up, and with kept topics one that is silent for 9 s.
+// The client leaves a silent node within 9 s ([Options].SilenceTimeout).
 //
 // The package is a face for internal/client, which does the work, and shows none of its types. It imports internal/auth for
 // the ways to log in, and internal/wamp.

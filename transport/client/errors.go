@@ -19,6 +19,10 @@ var (
 	ErrTooLarge = engine.ErrTooLarge
 	// ErrRevoked: the node has ended a subscription or registration.
 	ErrRevoked = engine.ErrRevoked
+	// ErrSignedOut: a [Token] function returns it, or an error that wraps it, to end the client for good.
+	ErrSignedOut = engine.ErrSignedOut
+	// ErrQueueFull: too many publications with PublishOptions.Once wait for their acknowledgement. This one was not sent.
+	ErrQueueFull = engine.ErrQueueFull
 )
 
 // Error is what a node or a callee answers in place of a result, and why a node lets nobody in. errors.As finds it, and

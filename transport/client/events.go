@@ -26,6 +26,7 @@ type Event struct {
 	Publication uint64 // the same number at all subscribers
 	Publisher   uint64 // the publisher's session; 0 where it is not told
 	Values
+	Retained bool // the topic's retained event (see SubscribeOptions.GetRetained), not a live one
 }
 
 // SubscribeOptions may be nil.
@@ -38,6 +39,9 @@ type SubscribeOptions struct {
 	// newest. Of several subscriptions to a topic the one that wants most events counts. At most a minute, and not
 	// together with Keep.
 	Newest time.Duration
+	// GetRetained delivers the topic's retained event, once, to this handler and not to other handlers of the topic. Without
+	// Keep the client requests it again after a lost connection, and delivers it unless the handler has had it.
+	GetRetained bool
 }
 
 // Subscription ends with Unsubscribe, and not with the loss of a node.
@@ -46,6 +50,9 @@ type Subscription struct{ engine *engine.Subscription }
 // Subscribe calls handler for each event of the topic, and returns when the node has agreed. The client calls all its
 // handlers of events one after the other, in the order in which the events have come. So a handler may call the client,
 // but those behind it wait while it runs. If it panics, the program gets the notice [Panicked], and the next event comes.
+//
+// If the node cannot decide at the moment, for example because its authorizer is restarting, Subscribe retries with backoff
+// until ctx ends.
 func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOptions, handler func(*Event)) (*Subscription, error) {
 	if o == nil {
 		o = &SubscribeOptions{}
@@ -54,9 +61,10 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.engine.SubscribeWith(ctx, topic, &engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest}, func(e engine.Event) {
+	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained}
+	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
 		defer c.survive(e.Topic, nil)
-		handler(&Event{e.Topic, e.Publication, e.Publisher, Values{payload: e.Payload}})
+		handler(&Event{e.Topic, e.Publication, e.Publisher, Values{payload: e.Payload}, e.Retained})
 	})
 	if err != nil {
 		return nil, translate(err)
@@ -73,6 +81,10 @@ func (s *Subscription) Unsubscribe(ctx context.Context) error {
 type PublishOptions struct {
 	IncludeMe bool // the client's own subscriptions get the event, too
 	Disclose  bool // subscribers are told who has published
+	Retain    bool // the event becomes the topic's retained event
+	// Once repeats the publication across reconnects until a node acknowledges it, and subscribers get it once. Publish
+	// then waits like PublishAcknowledged. If ctx ends first, the event may have been published.
+	Once bool
 }
 
 // Publish sends an event to all subscribers of the topic, with these arguments (see [Args]). It returns when the event is
@@ -83,7 +95,8 @@ func (c *Client) Publish(ctx context.Context, topic string, o *PublishOptions, a
 }
 
 // PublishAcknowledged is Publish, and waits until the node has sent the event to the subscribers. It returns the event's
-// publication id. If the connection is lost before, the error is ErrLost, and the event may have been sent.
+// publication id. If the connection is lost before, the error is ErrLost, and the event may have been sent;
+// [PublishOptions].Once repeats it instead.
 func (c *Client) PublishAcknowledged(ctx context.Context, topic string, o *PublishOptions, args ...any) (uint64, error) {
 	return c.publish(ctx, topic, o, true, args)
 }
@@ -97,7 +110,7 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 		return 0, v.err
 	}
 	id, err := c.engine.Publish(ctx, topic, v.payload, &engine.PublishOptions{
-		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose,
+		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, Once: o.Once,
 	})
 	return id, translate(err)
 }

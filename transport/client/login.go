@@ -43,6 +43,9 @@ func Cryptosign(authID string, key ed25519.PrivateKey) Login {
 func Certificate() Login { return login(auth.MethodCertificate, "", "") }
 
 // Token shows a JSON Web Token. It is asked for a token before each connection, because tokens expire.
+//
+// If the function fails or exceeds [Options].TokenTimeout, a client that is reconnecting retries with backoff. If it returns
+// [ErrSignedOut], the client ends: Notify gets the notice [SignedOut], and all requests fail with that error.
 func Token(token func(ctx context.Context) (string, error)) Login {
 	return Login{func(ctx context.Context) (*auth.Proof, error) {
 		t, err := token(ctx)

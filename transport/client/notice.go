@@ -35,19 +35,28 @@ const (
 	Unreached                        // URL, Err: this node does not answer or lets the client not in
 	Subscribed                       // URL, Name
 	Registered                       // URL, Name
-	Refused                          // URL, Name, Err: at the new node; the client tries again
-	Revoked                          // URL, Name, Err: the node has ended it; the client does not ask for it again
+	Refused                          // URL, Name, Err: the node has refused it; the client retries with backoff
+	Revoked                          // URL, Name, Err: the node has ended it, or refused it for good after a reconnect
 	Continued                        // URL, From, Late, Missing: the client has gone on at another node
 	Panicked                         // Name, Err, Stack: a handler of this topic or procedure has panicked
+	SignedOut                        // Err: the Token function has ended the client; no notice follows
 )
 
 var kinds = map[engine.NoticeKind]NoticeKind{
 	engine.Connected: Connected, engine.Lost: Lost, engine.Unreached: Unreached, engine.Subscribed: Subscribed,
 	engine.Registered: Registered, engine.Refused: Refused, engine.Revoked: Revoked, engine.Continued: Continued,
+	engine.SignedOut: SignedOut,
 }
 
 func notice(n engine.Notice) Notice {
 	return Notice{Kind: kinds[n.Kind], URL: n.URL, Name: n.Name, Err: translate(n.Err), From: n.From, Late: n.Late, Missing: n.Missing}
+}
+
+// logNotice replaces a missing Options.Notify. It logs the notices after which the application no longer gets what it asked for.
+func logNotice(n engine.Notice) {
+	if n.Kind == engine.Revoked || n.Kind == engine.SignedOut {
+		log.Print("client: ", notice(n))
+	}
 }
 
 // survive is deferred around a handler, so that its panic ends one call or one event and not the program. It tells the
@@ -96,6 +105,8 @@ func (n Notice) String() string {
 			text += "; events may be missing of " + strings.Join(n.Missing, ", ")
 		}
 		return text
+	case SignedOut:
+		return fmt.Sprintf("the client has ended: %v", n.Err)
 	case Panicked:
 		return fmt.Sprintf("the handler of %s has panicked: %v\n%s", n.Name, n.Err, n.Stack)
 	}

@@ -1,0 +1,241 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// scene runs a client against scripted nodes in virtual time. The test plays the nodes on its own goroutine.
+type scene struct {
+	*testing.T
+	c       *Client
+	dialed  chan net.Conn
+	notices chan Notice
+	joins   int
+}
+
+// mockNode is the node's end of one connection. It reads in the background and responds to pings and GOODBYE.
+type mockNode struct {
+	*scene
+	conn     net.Conn
+	received chan string
+}
+
+const (
+	oldRouter = `{"roles":{"broker":{},"dealer":{}}}`
+	newRouter = `{"roles":{"broker":{"features":{"x_resume":true}},"dealer":{}}}`
+
+	drainID = 99 // subscription of drainTopic
+)
+
+// play connects a client to a node with these WELCOME details and runs the script.
+func play(t *testing.T, cfg Config, details string, script func(*scene, *mockNode)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, &cfg)
+		ready := s.start(func() (err error) {
+			s.c, err = Dial(t.Context(), cfg)
+			return err
+		})
+		p := s.accept(details, cfg.Continue)
+		s.succeeds(ready)
+		defer s.c.Close()
+		script(s, p)
+	})
+}
+
+func newScene(t *testing.T, cfg *Config) *scene {
+	s := &scene{T: t, dialed: make(chan net.Conn), notices: make(chan Notice, 1000)}
+	cfg.Notify = func(n Notice) { s.notices <- n }
+	cfg.Dial = func(ctx context.Context) (net.Conn, error) {
+		mine, theirs := net.Pipe()
+		select {
+		case s.dialed <- theirs:
+			return mine, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return s
+}
+
+// join accepts the next connection and its session, whose id counts from 1. Nothing is read afterwards.
+func (s *scene) join(details string) *line {
+	s.Helper()
+	conn := receive(s, s.dialed)
+	s.Cleanup(func() { conn.Close() })
+	l := &line{s.T, conn, bufio.NewReader(conn), func() {}}
+	io.ReadFull(l.in, make([]byte, 4))
+	conn.Write([]byte{rawMagic, 0xF1, 0, 0})
+	l.expect(`[1,`)
+	s.joins++
+	l.say(`[2,%d,%s]`, s.joins, details)
+	return l
+}
+
+// accept is join for a node that keeps reading.
+func (s *scene) accept(details string, drains bool) *mockNode {
+	s.Helper()
+	l := s.join(details)
+	p := &mockNode{s, l.Conn, make(chan string, 10000)}
+	go func() {
+		for {
+			var h [rawHeaderSize]byte
+			if _, err := io.ReadFull(l.in, h[:]); err != nil {
+				return
+			}
+			b := make([]byte, int(h[1])<<16|int(h[2])<<8|int(h[3]))
+			io.ReadFull(l.in, b)
+			if h[0] == rawPing {
+				p.conn.Write(appendRaw(nil, rawPong, b))
+				continue
+			}
+			if p.received <- string(b); strings.HasPrefix(string(b), "[6,") {
+				p.conn.Write(appendRaw(nil, rawMessage, []byte(`[6,{},"wamp.close.goodbye_and_out"]`)))
+			}
+		}
+	}()
+	if drains {
+		p.grant(p.expect(`[32,#,{},"kleeblatt.node.on_drain"]`), drainID)
+	}
+	return p
+}
+
+// receive returns the next value of a channel, or fails after a minute of virtual time.
+func receive[T any](s *scene, from <-chan T) (v T) {
+	s.Helper()
+	select {
+	case v = <-from:
+	case <-time.After(time.Minute):
+		s.Fatalf("no %T arrives", v)
+	}
+	return v
+}
+
+// start runs a blocking call of the client in the background.
+func (s *scene) start(call func() error) <-chan error {
+	done := make(chan error, 1)
+	go func() { done <- call() }()
+	synctest.Wait()
+	return done
+}
+
+func (s *scene) succeeds(done <-chan error) {
+	s.Helper()
+	if err := receive(s, done); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// notice returns the next notice of this kind.
+func (s *scene) notice(kind NoticeKind) Notice {
+	s.Helper()
+	for {
+		if n := receive(s, s.notices); n.Kind == kind {
+			return n
+		}
+	}
+}
+
+// inbox holds what a handler has got: publication ids, marked with "r" if retained.
+type inbox struct {
+	*scene
+	sub   *Subscription
+	ready <-chan error
+	got   chan string
+}
+
+// listen starts to subscribe.
+func (s *scene) listen(topic string, o SubscribeOptions) *inbox {
+	in := &inbox{scene: s, got: make(chan string, 1000)}
+	in.ready = s.start(func() (err error) {
+		in.sub, err = s.c.SubscribeWith(s.Context(), topic, &o, func(e Event) {
+			in.got <- fmt.Sprint(map[bool]string{true: "r"}[e.Retained], e.Publication)
+		})
+		return err
+	})
+	return in
+}
+
+// has asserts all that the handler has got since the last call.
+func (in *inbox) has(want string) {
+	in.Helper()
+	synctest.Wait()
+	var got []string
+	for len(in.got) > 0 {
+		got = append(got, <-in.got)
+	}
+	if text := strings.Join(got, " "); text != want {
+		in.Fatalf("the handler got %q, want %q", text, want)
+	}
+}
+
+// expect receives a message and returns its request id. In the pattern # stands for that id, $owner and $stream for the
+// client's tokens, and … for any text.
+func (p *mockNode) expect(pattern string) (request int) {
+	p.Helper()
+	got := receive(p.scene, p.received)
+	expression := strings.NewReplacer("#", `\d+`, "…", ".*").Replace(regexp.QuoteMeta(pattern))
+	if strings.Contains(pattern, "$") {
+		expression = strings.NewReplacer(`\$owner`, p.c.owner, `\$stream`, p.c.stream).Replace(expression)
+	}
+	if !regexp.MustCompile("^" + expression + "$").MatchString(got) {
+		p.Fatalf("the client sent %s, want %s", got, pattern)
+	}
+	var head []any
+	json.Unmarshal([]byte(got), &head)
+	id, _ := head[1].(float64)
+	return int(id)
+}
+
+// idle asserts that the client has sent nothing more by now.
+func (p *mockNode) idle() {
+	p.Helper()
+	if synctest.Wait(); len(p.received) > 0 {
+		p.Fatalf("the client sent %s", <-p.received)
+	}
+}
+
+// send writes a message and waits until the client has processed it.
+func (p *mockNode) send(format string, a ...any) {
+	p.Helper()
+	if _, err := p.conn.Write(appendRaw(nil, rawMessage, fmt.Appendf(nil, format, a...))); err != nil {
+		p.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+func (p *mockNode) grant(request, subscription int) { p.send(`[33,%d,%d]`, request, subscription) }
+
+func (p *mockNode) refuse(messageType, request int, uri string) {
+	p.send(`[8,%d,%d,{},%q]`, messageType, request, uri)
+}
+
+func (p *mockNode) events(subscription int, publications ...int) {
+	for _, publication := range publications {
+		p.send(`[36,%d,%d,{}]`, subscription, publication)
+	}
+}
+
+// crash closes the connection and accepts the client's next one.
+func (p *mockNode) crash(details string) *mockNode {
+	p.Helper()
+	p.conn.Close()
+	return p.accept(details, p.c.cfg.Continue)
+}
+
+// drain announces a drain and accepts the client's next connection.
+func (p *mockNode) drain(details string) *mockNode {
+	p.Helper()
+	p.send(`[36,%d,1,{},["n1",0]]`, drainID)
+	return p.accept(details, true)
+}

@@ -1,0 +1,209 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// flushProcedure returns when the session's earlier publications have reached every reachable node.
+	flushProcedure = "kleeblatt.session.flush"
+	// flushTimeout is the router's limit for that call, 3 s, plus a margin.
+	flushTimeout = 4 * time.Second
+)
+
+// PublishOptions are the options of PUBLISH that this client knows; nil means none.
+type PublishOptions struct {
+	Acknowledge bool // wait for PUBLISHED
+	Once        bool // like Acknowledge, and repeat the publication after a reconnect with x_once; not with Raw
+	IncludeMe   bool // exclude_me = false
+	DiscloseMe  bool
+	Retain      bool
+	Raw         json.RawMessage // of a client in JSON: the dict as it is, in place of all but Acknowledge, which it has to say too
+}
+
+// Publish sends one event. With Acknowledge or Once it waits for the router and returns the publication id; without, it
+// returns 0 when the message is on its way. It waits for a connection where there is none.
+func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *PublishOptions) (uint64, error) {
+	if o == nil {
+		o = &PublishOptions{}
+	}
+	payload, err := p.in(c.cfg.Serializer)
+	if err != nil {
+		return 0, err
+	}
+	options := codec.PublishOptions{Acknowledge: o.Acknowledge || o.Once, IncludeMe: o.IncludeMe, DiscloseMe: o.DiscloseMe, Retain: o.Retain}
+	if o.Once {
+		return c.publishOnce(ctx, &oncePublication{topic: topic, payload: payload, options: options, response: newResponse()})
+	}
+	build := func(dst []byte, request uint64) []byte {
+		if o.Raw != nil {
+			return appendRawRequest(dst, wamp.Publish, request, o.Raw, topic, payload)
+		}
+		return codec.AppendPublish(dst, c.cfg.Serializer, request, &options, topic, payload)
+	}
+	if !o.Acknowledge {
+		return 0, c.publish(ctx, nil, build)
+	}
+	r := newResponse()
+	if err := c.publish(ctx, r.answer, build); err != nil {
+		return 0, err
+	}
+	return c.wait(ctx, r)
+}
+
+// publish sends a PUBLISH as soon as a session may take it.
+func (c *Client) publish(ctx context.Context, a answer, build builder) error {
+	for {
+		c.mu.Lock()
+		s, flushing := c.cur, c.flushing
+		c.mu.Unlock()
+		var err error
+		switch {
+		case flushing != nil:
+			_, err = c.wait(ctx, &response{done: flushing})
+		case s == nil:
+			_, err = c.await(ctx)
+		default:
+			if err = s.publish(a, build); err != errUnsent {
+				return err
+			}
+			err = nil // the session has ended or was sealed in this moment
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (s *session) publish(a answer, build builder) error {
+	s.lockSend()
+	defer s.sendMu.Unlock()
+	if s.sealed {
+		return errUnsent
+	}
+	s.published = true
+	_, err := s.askLocked(a, build)
+	return err
+}
+
+// holdPublications begins a planned move: nothing more is published until the publications of old have reached all nodes, so
+// that later ones cannot overtake them. It returns a channel that is closed then. c.mu is held.
+func (c *Client) holdPublications(old *session) <-chan struct{} {
+	earlier, flushed := c.flushing, make(chan struct{})
+	c.flushing = flushed
+	c.once.Pause()
+	c.done.Go(func() {
+		if earlier != nil {
+			<-earlier
+		}
+		old.flush()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.flushing == flushed {
+			c.flushing = nil
+			c.openPublisher()
+		}
+		close(flushed)
+	})
+	return flushed
+}
+
+// flush seals the session against further publications and waits until the earlier ones have reached all nodes. Any response
+// ends the wait, so a router without the procedure has at least processed them.
+func (s *session) flush() {
+	s.lockSend()
+	published := s.published
+	s.sealed = true
+	s.sendMu.Unlock()
+	if !published {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.client.ctx, flushTimeout)
+	defer cancel()
+	s.await(ctx, func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, s.format, request, nil, flushProcedure, codec.Payload{})
+	})
+}
+
+// oncePublication is a publication with Once that has not been acknowledged.
+type oncePublication struct {
+	topic    string
+	payload  codec.Payload
+	options  codec.PublishOptions
+	response *response
+}
+
+func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (uint64, error) {
+	if ctx.Err() != nil {
+		return 0, context.Cause(ctx)
+	}
+	c.mu.Lock()
+	err := c.once.Add(pub, len(pub.topic)+len(pub.payload.Raw))
+	c.sendOnce()
+	c.mu.Unlock()
+	if err != nil {
+		return 0, err
+	}
+	id, err := c.wait(ctx, pub.response)
+	if err != nil {
+		c.mu.Lock()
+		c.once.Remove(pub)
+		c.mu.Unlock()
+	}
+	return id, err
+}
+
+// openPublisher continues the Once publications in the current session, unless a flush is in progress. c.mu is held.
+func (c *Client) openPublisher() {
+	if c.cur == nil || c.flushing != nil {
+		return
+	}
+	for _, pub := range c.once.Open(c.cur.ordinal, c.cur.resumable) {
+		pub.response.answer(nil, errNotRepeatable)
+	}
+	c.sendOnce()
+}
+
+// sendOnce sends the Once publications that are due. c.mu is held.
+func (c *Client) sendOnce() {
+	s := c.cur
+	for next, ok := c.once.Next(); ok; next, ok = c.once.Next() {
+		pub, options := next.Key, next.Key.options
+		if next.N != 0 {
+			options.Stream, options.StreamNumber, options.After = c.stream, next.N, next.After
+		}
+		s.enqueue(func(m *codec.Message, err error) bool {
+			s.onceAnswered(pub, m, err)
+			return true
+		}, func(dst []byte, request uint64) []byte {
+			s.published = true
+			return codec.AppendPublish(dst, s.format, request, &options, pub.topic, pub.payload)
+		})
+	}
+}
+
+func (s *session) onceAnswered(pub *oncePublication, m *codec.Message, err error) {
+	c := s.client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var final bool
+	switch {
+	case err == ErrLost: // the next session repeats it
+	case err == nil:
+		final = c.once.Published(s.ordinal, pub, codec.Receipt(s.format, m.Dict))
+	case errors.Is(err, ErrTooLarge):
+		final = c.once.Unsendable(s.ordinal, pub)
+	default:
+		final = c.once.Failed(s.ordinal, pub, uriOf(err))
+	}
+	if final {
+		pub.response.answer(m, err)
+	}
+	c.sendOnce()
+}

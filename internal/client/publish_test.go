@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/wamp"
+)
+
+func (s *scene) publish(ctx context.Context, topic string, o PublishOptions) <-chan error {
+	return s.start(func() error {
+		_, err := s.c.Publish(ctx, topic, Payload{}, &o)
+		return err
+	})
+}
+
+func (s *scene) publishOnce(topic string) <-chan error {
+	return s.publish(s.Context(), topic, PublishOptions{Once: true})
+}
+
+func TestOnceIsRepeatedUntilAcknowledged(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		ctx, giveUp := context.WithCancel(s.Context())
+		a, b, given, c := s.publishOnce("a"), s.publishOnce("b"), s.publish(ctx, "given up", PublishOptions{Once: true}), s.publishOnce("c")
+		p.send(`[17,%d,1,{"x_receipt":"r1"}]`, p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",1]},"a"]`))
+		s.succeeds(a)
+		giveUp()
+		if err := receive(s, given); !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+		p = p.crash(newRouter)
+		d := s.publishOnce("d")
+		p.send(`[17,%d,2,{"x_receipt":"r2"}]`, p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",2],"x_after":"r1"},"b"]`))
+		p.refuse(16, p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",4]},"c"]`), wamp.ErrNotAuthorized)
+		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",5]},"d"]`)
+		s.succeeds(b)
+		if err := receive(s, c); !HasURI(err, wamp.ErrNotAuthorized) {
+			t.Error(err)
+		}
+		s.c.Close()
+		if err := receive(s, d); !errors.Is(err, ErrClosed) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestOnceIsNotRepeatedWithoutRouterSupport(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		a := s.publishOnce("a")
+		p = p.crash(oldRouter)
+		b := s.publishOnce("b")
+		p.expect(`[16,#,{"acknowledge":true},"b"]`)
+		p.crash(newRouter).idle()
+		for _, done := range []<-chan error{a, b} {
+			if err := receive(s, done); !errors.Is(err, ErrLost) {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestOnceThatIsTooLargeFailsAlone(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		_, err := s.c.Publish(s.Context(), "a", Args(strings.Repeat("x", messageBytesMax)), &PublishOptions{Once: true})
+		if !errors.Is(err, ErrTooLarge) {
+			t.Error(err)
+		}
+		s.publishOnce("b")
+		p.expect(`[16,1,…"b"]`)
+	})
+}
+
+func TestPlannedMoveFlushesBeforePublishing(t *testing.T) {
+	const flush = `[48,#,{},"kleeblatt.session.flush"]`
+	for name, end := range map[string]func(p *mockNode, request int){
+		"result":      func(p *mockNode, request int) { p.send(`[50,%d,{}]`, request) },
+		"older node":  func(p *mockNode, request int) { p.refuse(48, request, wamp.ErrNoSuchProcedure) },
+		"crash":       func(p *mockNode, _ int) { p.conn.Close() },
+		"no response": func(*mockNode, int) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
+				a := s.publishOnce("a")
+				first := p.expect(`[16,…"a"]`)
+				next := p.drain(newRouter)
+				request := p.expect(flush)
+				s.publishOnce("b")
+				plain := s.publish(s.Context(), "c", PublishOptions{})
+				p.send(`[17,%d,1,{"x_receipt":"r1"}]`, first)
+				s.succeeds(a)
+				p.idle()
+				next.idle()
+				end(p, request)
+				next.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",2],"x_after":"r1"},"b"]`)
+				next.expect(`[16,#,{},"c"]`)
+				s.succeeds(plain)
+			})
+		})
+	}
+}

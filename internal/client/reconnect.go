@@ -1,0 +1,204 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// minBackoff and maxBackoff bound the pause before a retry: short enough that a restarted node is found at once, long
+	// enough that a thousand clients of a dead cluster are no load.
+	minBackoff = 50 * time.Millisecond
+	maxBackoff = 2 * time.Second
+	// A session that ends within stableSession counts as a failed attempt. The pause after such sessions grows up to
+	// maxRejoinBackoff, because each of them costs the cluster a login and a restore.
+	stableSession    = 3 * time.Second
+	maxRejoinBackoff = 10 * time.Second
+)
+
+// backoff returns the pause after the given number of earlier failures. It doubles up to limit, and half of it is random.
+func backoff(failures int, limit time.Duration) time.Duration {
+	pause := min(minBackoff<<min(failures, 16), limit)
+	return pause - rand.N(pause/2+1)
+}
+
+// sleep waits for d, unless ctx or the client ends first.
+func (c *Client) sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return nil
+	}
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-c.ctx.Done():
+		return c.Err()
+	}
+}
+
+// retry repeats a refused request with backoff, as long as s is the current session.
+func (s *session) retry(refusals *atomic.Int32, limit time.Duration, request func()) {
+	time.AfterFunc(backoff(int(refusals.Add(1)-1), limit), func() {
+		if s.client.current() == s {
+			request()
+		}
+	})
+}
+
+// pauseAfter returns the pause before the session that follows s.
+func (c *Client) pauseAfter(s *session) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.now()-s.began >= c.cfg.stableSession {
+		c.shortSessions = 0
+		return 0
+	}
+	c.shortSessions++
+	return backoff(c.shortSessions-1, maxRejoinBackoff)
+}
+
+// carry reads one session after the other, until the client ends or a session has been replaced by another carrier's.
+func (c *Client) carry(s *session) {
+	for {
+		err := s.run()
+		if s.replaced {
+			return
+		}
+		if c.over() {
+			break
+		}
+		c.notify(Notice{Kind: Lost, URL: s.url, Session: s.id, Err: err})
+		if c.cfg.Once {
+			c.cancel(err)
+			return
+		}
+		if c.sleep(c.ctx, c.pauseAfter(s)) != nil {
+			break
+		}
+		if s, err = c.connect(c.ctx, s.at+1, true); err != nil {
+			break
+		}
+		c.begin(s)
+	}
+	// Everything ends with the last carrier, so that a client that was Once leaves nothing waiting.
+	c.cancel(ErrClosed)
+}
+
+// over reports whether the client wants no other session.
+func (c *Client) over() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.closing || c.ctx.Err() != nil
+}
+
+// begin makes s the current session, where there is none, and restores the client's subscriptions and registrations.
+func (c *Client) begin(s *session) {
+	c.mu.Lock()
+	close(c.up)
+	regs := c.enter(s)
+	c.mu.Unlock()
+	c.notify(Notice{Kind: Connected, URL: s.url, Session: s.id})
+	if s.passage != nil {
+		s.restoreSubscriptions()
+		s.restoreRegistrations(regs)
+	}
+}
+
+// connect tries the endpoints from at on, once around or, when patient, until ctx ends, with a growing pause after each round.
+// A node that is leaving is left out.
+func (c *Client) connect(ctx context.Context, at int, patient bool) (*session, error) {
+	ctx, stop := merge(ctx, c.ctx)
+	defer stop()
+	for round := 0; ; round++ {
+		var firstErr error
+		for k := range c.endpoints {
+			i := (at + k) % len(c.endpoints)
+			if c.leaves(i) {
+				continue
+			}
+			s, err := c.open(ctx, i)
+			switch {
+			case err == nil:
+				return s, nil
+			case ctx.Err() != nil:
+				return nil, context.Cause(ctx)
+			case errors.Is(err, ErrSignedOut):
+				if c.established() {
+					c.cancel(err)
+				}
+				return nil, err
+			}
+			err = fmt.Errorf("%s: %w", c.endpoints[i].url, err)
+			c.notify(Notice{Kind: Unreached, URL: c.endpoints[i].url, Err: err})
+			if firstErr == nil || permanent(err) {
+				firstErr = err
+			}
+		}
+		// A realm that an established client had may be missing for a moment where a node starts; one that a new client
+		// asks for is more likely a mistake.
+		if !patient || permanent(firstErr) && !c.established() {
+			return nil, firstErr
+		}
+		if err := c.sleep(ctx, backoff(round, maxBackoff)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// merge is a context that ends with either.
+func merge(a, b context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(a)
+	stop := context.AfterFunc(b, func() { cancel(context.Cause(b)) })
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// established reports whether the client has had a session.
+func (c *Client) established() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.joins > 0
+}
+
+// leaves reports whether endpoint i is that of a node that is about to leave, and still has a session of the client. An only
+// one may be a balancer's, and lead to another node.
+func (c *Client) leaves(i int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.endpoints) > 1 && slices.ContainsFunc(c.sessions, func(s *session) bool { return s.leaving && s.at == i })
+}
+
+// enter makes s the current session, so that new requests use it. It returns the registrations to restore. c.mu is held.
+func (c *Client) enter(s *session) []*Registration {
+	c.joins++
+	s.ordinal, s.began = c.joins, c.now()
+	if s.ordinal == 1 {
+		c.home = s.url
+	} else {
+		s.passage = newPassage(s, slices.Clone(c.subs), c.regs)
+	}
+	c.cur = s
+	c.sessions = append(c.sessions, s)
+	s.heed()
+	c.openPublisher()
+	return slices.Clone(c.regs)
+}
+
+// withdraw ends the time of a session.
+func (c *Client) withdraw(s *session) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sessions = slices.DeleteFunc(c.sessions, func(o *session) bool { return o == s })
+	if c.cur == s {
+		c.cur = nil
+		c.up = make(chan struct{})
+		c.once.Pause()
+	}
+}

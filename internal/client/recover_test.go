@@ -1,0 +1,298 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+func TestShortSessionsBackOff(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		began, pauses := time.Now(), map[time.Duration]bool{}
+		for time.Since(began) < time.Minute {
+			lost := time.Now()
+			p = p.crash(newRouter)
+			pauses[time.Since(lost)] = true
+		}
+		if s.joins > 21 || len(pauses) != s.joins-1 {
+			t.Errorf("%d joins in a minute, after %d different pauses", s.joins, len(pauses))
+		}
+		<-time.After(stableSession)
+		lost := time.Now()
+		if p.crash(newRouter); time.Since(lost) != 0 {
+			t.Errorf("a pause of %v after a stable session", time.Since(lost))
+		}
+	})
+}
+
+func TestSilence(t *testing.T) {
+	const large = 1 << 20
+	cfg := Config{SilenceTimeout: DefaultSilenceTimeout}
+	// unattended returns a connection whose node does only what the test does.
+	unattended := func(s *scene, p *mockNode) *line {
+		p.conn.Close()
+		l := s.join(newRouter)
+		s.notice(Continued)
+		return l
+	}
+	staysConnected := func(s *scene) {
+		for synctest.Wait(); len(s.notices) > 0; {
+			if n := <-s.notices; n.Kind == Lost {
+				s.Fatal(n.Err)
+			}
+		}
+	}
+	t.Run("a silent node is left", func(t *testing.T) {
+		play(t, cfg, newRouter, func(s *scene, p *mockNode) {
+			l := unattended(s, p)
+			go io.Copy(io.Discard, l)
+			began := time.Now()
+			n := s.notice(Lost)
+			if silent := time.Since(began); silent > cfg.SilenceTimeout || silent < cfg.SilenceTimeout/2 || !strings.Contains(n.Err.Error(), "silent") {
+				t.Errorf("left after %v: %v", silent, n.Err)
+			}
+		})
+	})
+	t.Run("an idle node is not", func(t *testing.T) {
+		play(t, cfg, newRouter, func(s *scene, p *mockNode) {
+			<-time.After(time.Hour)
+			staysConnected(s)
+		})
+	})
+	t.Run("a slow download is not", func(t *testing.T) {
+		play(t, cfg, newRouter, func(s *scene, p *mockNode) {
+			l := unattended(s, p)
+			go io.Copy(io.Discard, l)
+			frame := appendRaw(nil, rawMessage, fmt.Appendf(nil, `[36,1,1,{},["%s"]]`, strings.Repeat("x", large)))
+			for ; len(frame) > 0; frame = frame[min(len(frame), 10_000):] {
+				<-time.After(time.Second)
+				l.Write(frame[:min(len(frame), 10_000)])
+			}
+			staysConnected(s)
+		})
+	})
+	t.Run("a slow upload is not", func(t *testing.T) {
+		play(t, cfg, newRouter, func(s *scene, p *mockNode) {
+			l := unattended(s, p)
+			sent := s.start(func() error {
+				_, err := s.c.Publish(s.Context(), "t", Args(strings.Repeat("x", large)), nil)
+				return err
+			})
+			for range 32 {
+				<-time.After(time.Second)
+				io.CopyN(io.Discard, l, large/32)
+			}
+			go io.Copy(io.Discard, l)
+			s.succeeds(sent)
+			staysConnected(s)
+		})
+	})
+}
+
+func TestProveTimeoutAndSignOut(t *testing.T) {
+	var calls atomic.Int32
+	cfg := Config{ProveTimeout: 10 * time.Second, InOrder: true}
+	var hang chan struct{}
+	cfg.Prove = func(context.Context) (*auth.Proof, error) {
+		switch calls.Add(1) {
+		case 1:
+			return nil, nil
+		case 2:
+			<-hang // ignores its context
+			return nil, nil
+		}
+		return nil, fmt.Errorf("no cookie: %w", ErrSignedOut)
+	}
+	play(t, cfg, newRouter, func(s *scene, p *mockNode) {
+		hang = make(chan struct{})
+		defer close(hang)
+		p.conn.Close()
+		s.notice(Lost)
+		waiting := s.listen("t", SubscribeOptions{})
+		if n := s.notice(Unreached); !strings.Contains(n.Err.Error(), "did not return within 10s") {
+			t.Error(n.Err)
+		}
+		for _, err := range []error{s.notice(SignedOut).Err, receive(s, waiting.ready), s.c.Err()} {
+			if !errors.Is(err, ErrSignedOut) {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestSubscriptionRefusals(t *testing.T) {
+	play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
+		const subscribe = `[32,#,{},"t"]`
+		in := s.listen("t", SubscribeOptions{})
+		p.refuse(32, p.expect(subscribe), wamp.ErrAuthorizationFailed)
+		p.idle()
+		p.grant(p.expect(subscribe), 10)
+		s.succeeds(in.ready)
+
+		p = p.crash(newRouter)
+		p.refuse(32, p.expect(subscribe), wamp.ErrUnavailable)
+		p.refuse(32, p.expect(subscribe), wamp.ErrAuthorizationFailed)
+		p.grant(p.expect(subscribe), 10)
+		p.events(10, 1)
+		in.has("1")
+
+		p = p.crash(newRouter)
+		p.refuse(32, p.expect(subscribe), wamp.ErrNotAuthorized)
+		if n := s.notice(Revoked); n.Name != "t" || !errors.Is(n.Err, ErrRevoked) || !HasURI(n.Err, wamp.ErrNotAuthorized) {
+			t.Errorf("%+v", n)
+		}
+		s.notice(Continued)
+		<-time.After(time.Minute)
+		p.idle()
+	})
+}
+
+func TestUnsubscribeSparesAHandlerThatIsSubscribing(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		first := s.listen("t", SubscribeOptions{})
+		p.grant(p.expect(`[32,…`), 10)
+		s.succeeds(first.ready)
+		second := s.listen("t", SubscribeOptions{})
+		request := p.expect(`[32,…`)
+		left := s.start(func() error { return first.sub.Unsubscribe(s.Context()) })
+		p.idle()
+		s.succeeds(left)
+		p.grant(request, 10)
+		p.events(10, 1)
+		first.has("")
+		second.has("1")
+	})
+}
+
+func TestIdempotentRepeatsOnlyLosses(t *testing.T) {
+	const again = "(succeeds)"
+	for _, errs := range [][]string{
+		{wamp.ErrCanceled, wamp.ErrNoSuchProcedure, wamp.ErrNetworkFailure, again},
+		{wamp.ErrNoSuchProcedure},
+		{wamp.ErrUnavailable},
+		{wamp.ErrTimeout},
+		{wamp.ErrCanceled, "com.example.seat_not_available"},
+		{"com.example.canceled"},
+		strings.Fields(strings.Repeat(wamp.ErrCanceled+" ", maxCallRetries+1)),
+	} {
+		play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+			done := s.start(func() error {
+				_, err := s.c.Call(s.Context(), "p", Payload{}, &CallOptions{Idempotent: true})
+				return err
+			})
+			for _, uri := range errs {
+				if request := p.expect(`[48,#,{},"p"]`); uri == again {
+					p.send(`[50,%d,{}]`, request)
+				} else {
+					p.refuse(48, request, uri)
+				}
+			}
+			if err, last := receive(s, done), errs[len(errs)-1]; last == again && err != nil || last != again && !HasURI(err, last) {
+				t.Errorf("%v: %v", errs, err)
+			}
+		})
+	}
+}
+
+func TestRetainedEventReachesEachNewHandlerOnce(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		const asks = `[32,#,{"get_retained":true},"t"]`
+		subscribe := func(pattern string, retained int) {
+			p.grant(p.expect(pattern), 10)
+			if retained != 0 {
+				p.send(`[36,10,%d,{"retained":true}]`, retained)
+			}
+		}
+		plain := s.listen("t", SubscribeOptions{})
+		subscribe(`[32,#,{},"t"]`, 0)
+		first := s.listen("t", SubscribeOptions{GetRetained: true})
+		subscribe(asks, 1)
+		p.events(10, 2, 3)
+		second := s.listen("t", SubscribeOptions{GetRetained: true})
+		subscribe(asks, 2)
+		plain.has("2 3")
+		first.has("r1 2 3")
+		second.has("r2")
+
+		p.events(10, 4)
+		for _, retained := range []int{4, 5} { // only 5 was published while the client was away
+			p = p.crash(newRouter)
+			subscribe(`[32,#,{},"t"]`, 0)
+			subscribe(asks, retained)
+			subscribe(asks, retained)
+		}
+		plain.has("4")
+		first.has("4 r5")
+		second.has("4 r5")
+	})
+}
+
+func TestOwnerTokenReplacesForceReregister(t *testing.T) {
+	play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
+		const owned = `[64,#,{"x_owner":"$owner"},"p"]`
+		done := s.start(func() error {
+			_, err := s.c.Register(s.Context(), "p", nil, func(context.Context, *Invocation) (Payload, error) { return Payload{}, nil })
+			return err
+		})
+		p.send(`[65,%d,12]`, p.expect(owned))
+		s.succeeds(done)
+		p = p.crash(newRouter)
+		p.send(`[65,%d,12]`, p.expect(owned))
+
+		next := p.drain(newRouter)
+		request := next.expect(`[64,#,{"x_owner":"$owner","x_barrier":2000},"p"]`)
+		p.send(`[68,1,12,{}]`)
+		p.expect(`[70,1,{}]`)
+		p.send(`[67,0,{"registration":12,"reason":"wamp.error.unregistered"}]`)
+		next.send(`[65,%d,12]`, request)
+		p.expect(`[6,…`)
+		next.send(`[68,1,12,{}]`)
+		next.expect(`[70,1,{}]`)
+
+		next.crash(oldRouter).expect(`[64,#,{"force_reregister":true,"x_owner":"$owner"},"p"]`)
+	})
+}
+
+func TestTestamentsFollowAPlannedMove(t *testing.T) {
+	play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
+		call := func(procedure, args, kwargs string) int {
+			s.start(func() error {
+				_, err := s.c.Call(s.Context(), procedure, JSONPayload([]byte(args), []byte(kwargs)), nil)
+				return err
+			})
+			return p.expect(`[48,…`)
+		}
+		p.send(`[50,%d,{}]`, call(addTestament, `["flushed"]`, ""))
+		p.send(`[50,%d,{}]`, call(addTestament, `["a"]`, `{"scope":"detached"}`))
+		p.send(`[50,%d,{}]`, call(flushTestaments, "", ""))
+		p.refuse(48, call(addTestament, `["refused"]`, ""), wamp.ErrNotAuthorized)
+		inFlight := call(addTestament, `["b"]`, "")
+		for range 2 {
+			next := p.drain(newRouter)
+			if inFlight != 0 {
+				p.send(`[50,%d,{}]`, inFlight)
+				inFlight = 0
+			}
+			next.send(`[50,%d,{}]`, next.expect(`[48,#,{},"wamp.session.add_testament",["a"],{"scope":"detached"}]`))
+			next.refuse(48, next.expect(`[48,#,{},"wamp.session.add_testament",["b"]]`), wamp.ErrAuthorizationFailed)
+			request := next.expect(`[48,#,{},"wamp.session.add_testament",["b"]]`)
+			p.idle()
+			next.send(`[50,%d,{}]`, request)
+			for _, scope := range []string{"detached", "destroyed"} {
+				p.send(`[50,%d,{}]`, p.expect(`[48,#,{},"wamp.session.flush_testaments",[],{"scope":"`+scope+`"}]`))
+			}
+			p.expect(`[6,…`)
+			p = next
+		}
+		p.crash(newRouter).idle() // they have fired
+	})
+}

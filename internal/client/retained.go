@@ -1,0 +1,58 @@
+package client
+
+import "sync"
+
+// maxRetainedTopics bounds the topics that one handler of a pattern remembers. A router sends at most so many retained events
+// per SUBSCRIBE. Further topics may get their retained event twice.
+const maxRetainedTopics = 4096
+
+// retainedFilter gives a handler each retained event once. It is needed because the handlers of a topic share one subscription
+// at the router, which sends the retained events again whenever one of them subscribes.
+type retainedFilter struct {
+	mu        sync.Mutex
+	expecting bool // retained events are meant for this handler
+	latest    map[string]latestEvents
+}
+
+// latestEvents are the ids of the last publications that a handler has had on a topic.
+type latestEvents struct{ retained, live uint64 }
+
+// expectRetained directs the retained events that follow SUBSCRIBED to sub. An earlier handler of the topic stays a recipient
+// only if it has had no event, because its own retained events may still be due.
+func expectRetained(sub *Subscription, earlier []*Subscription) {
+	for _, o := range earlier {
+		if f := o.retained; f != nil {
+			f.mu.Lock()
+			f.expecting = f.expecting && len(f.latest) == 0
+			f.mu.Unlock()
+		}
+	}
+	sub.retained.mu.Lock()
+	defer sub.retained.mu.Unlock()
+	sub.retained.expecting = true
+}
+
+// admit records an event and returns whether the handler gets it. A nil filter admits live events only.
+func (f *retainedFilter) admit(e *Event) bool {
+	if f == nil {
+		return !e.Retained
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	latest, known := f.latest[e.Topic]
+	switch {
+	case !e.Retained:
+		latest.live = e.Publication
+	case !f.expecting || latest.retained == e.Publication || latest.live == e.Publication:
+		return false
+	default:
+		latest.retained = e.Publication
+	}
+	if f.latest == nil {
+		f.latest = map[string]latestEvents{}
+	}
+	if known || len(f.latest) < maxRetainedTopics {
+		f.latest[e.Topic] = latest
+	}
+	return true
+}

@@ -1,0 +1,130 @@
+package client
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+)
+
+// The client records the testaments that the application adds, to take them along in a planned move. After an unplanned loss
+// they fire and are not restored.
+const (
+	addTestament    = "wamp.session.add_testament"
+	flushTestaments = "wamp.session.flush_testaments"
+	defaultScope    = "destroyed"
+)
+
+// maxTestamentRetries is how often a testament that the new node refuses for a transient reason is sent again: for 5 to 11 s.
+const maxTestamentRetries = 10
+
+// testament is one call of addTestament. The router's limits per session bound their number.
+type testament struct {
+	scope   string
+	payload codec.Payload
+}
+
+// askTestament is ask for a call of addTestament or flushTestaments. It records the effect when the call is sent, so that a
+// move also takes along the calls in flight, and reverts it if the router refuses.
+func (s *session) askTestament(procedure string, p codec.Payload, r request) (uint64, error) {
+	t := &testament{scope: defaultScope, payload: p}
+	if scope, ok := codec.Text(s.format, codec.Keyword(s.format, p, "scope")); ok {
+		t.scope = scope
+	}
+	c := s.client
+	s.lockSend()
+	defer s.sendMu.Unlock()
+	c.mu.Lock()
+	if s.replaced {
+		c.mu.Unlock()
+		return 0, errUnsent
+	}
+	var flushed []*testament
+	if procedure == addTestament {
+		s.testaments = append(s.testaments, t)
+	} else {
+		s.testaments = slices.DeleteFunc(s.testaments, func(o *testament) bool {
+			if o.scope == t.scope {
+				flushed = append(flushed, o)
+			}
+			return o.scope == t.scope
+		})
+	}
+	c.mu.Unlock()
+	id, err := s.askLocked(func(m *codec.Message, err error) bool {
+		if err != nil {
+			s.revertTestament(t, flushed)
+		}
+		return r.answer(m, err)
+	}, r.build)
+	if err != nil {
+		s.revertTestament(t, flushed)
+	}
+	return id, err
+}
+
+func (s *session) revertTestament(added *testament, flushed []*testament) {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	s.testaments = append(flushed, slices.DeleteFunc(s.testaments, func(o *testament) bool { return o == added })...)
+}
+
+// moveTestaments adds the testaments of old to next, and then flushes them in old. c.mu is held.
+func (c *Client) moveTestaments(old, next *session) {
+	next.testaments = slices.Clone(old.testaments)
+	old.mu.Lock()
+	old.moving = len(old.testaments)
+	old.mu.Unlock()
+	for _, t := range old.testaments {
+		next.moveTestament(t, old, new(atomic.Int32))
+	}
+}
+
+// moveTestament adds t to s. old keeps its testaments until s has confirmed or finally refused each of them.
+func (s *session) moveTestament(t *testament, old *session, refusals *atomic.Int32) {
+	c := s.client
+	s.enqueue(func(_ *codec.Message, err error) bool {
+		switch {
+		case err == ErrLost: // an unplanned loss, so the testaments have to fire
+			old.testamentMoved(false)
+		case resume.Transient(uriOf(err)) && refusals.Load() < maxTestamentRetries:
+			c.notify(Notice{Kind: Refused, Name: addTestament, URL: s.url, Err: err})
+			time.AfterFunc(backoff(int(refusals.Add(1)-1), maxBackoff), func() {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				if c.cur == s && slices.Contains(s.testaments, t) {
+					s.moveTestament(t, old, refusals)
+				} else {
+					old.testamentMoved(!s.ended() || s.replaced)
+				}
+			})
+		case err != nil:
+			s.revertTestament(t, nil)
+			c.notify(Notice{Kind: Revoked, Name: addTestament, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
+			fallthrough
+		default:
+			old.testamentMoved(true)
+		}
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, s.format, request, nil, addTestament, t.payload)
+	})
+}
+
+// testamentMoved counts one testament as done. After the last one it flushes both scopes, unless the next session was lost.
+func (s *session) testamentMoved(flush bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.moving--; s.moving == 0 && flush {
+		for _, scope := range []string{"detached", defaultScope} {
+			_, p := codec.AppendPayload(nil, s.format, nil, codec.Dict{{Key: "scope", Value: scope}})
+			s.enqueueLocked(ignore, func(dst []byte, request uint64) []byte {
+				return codec.AppendCall(dst, s.format, request, nil, flushTestaments, p)
+			})
+		}
+	}
+	s.restIfIdle()
+}
