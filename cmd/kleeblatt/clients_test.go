@@ -51,11 +51,20 @@ func TestClientsJS(t *testing.T) {
 	c.awaitMesh()
 }
 
-// TestClientsGoOn: kleeblatt.js at real nodes, of which one is killed, and at nodes in JavaScript, which say and do
-// what stories need.
-func TestClientsGoOn(t *testing.T) {
+// TestClientsScripted runs kleeblatt.js against a scripted cluster, which produces the failures that each test needs.
+func TestClientsScripted(t *testing.T) {
 	dir, node := javaScript(t)
-	runClient(t, dir, node, "kleeblatt_switch.mjs")
+	for _, script := range []string{"kleeblatt_switch.mjs", "kleeblatt_recover.mjs"} {
+		t.Run(script, func(t *testing.T) {
+			t.Parallel()
+			runClient(t, dir, node, script)
+		})
+	}
+}
+
+// TestClientsFailOver runs kleeblatt.js against real nodes, one of which is killed.
+func TestClientsFailOver(t *testing.T) {
+	dir, node := javaScript(t)
 	c := startCluster(t, 3)
 	runClient(t, dir, node, "kleeblatt_node.mjs", c.nodes[0].ws(), c.nodes[1].ws(), c.nodes[2].ws(), strconv.Itoa(c.nodes[0].cmd.Process.Pid))
 }

@@ -10,17 +10,23 @@ export function connect(options?: Options): Promise<Session>;
 export interface Options {
   /** Default: realm1. */
   realm?: string;
-  /** Who you are, and how you prove it. Without it you are anonymous. */
+  /** The credentials. Without them the session is anonymous. */
   auth?: Auth;
   /** Default: msgpack. */
   serializer?: "msgpack" | "json";
-  /** Go on trying until a node lets you in, instead of failing when none does. */
+  /** Retry until a node accepts the client, instead of failing when none does. */
   wait?: boolean;
-  /** Is told of each change of the connection. */
+  /** Receives connection changes, and subscriptions and registrations that the router has ended. */
   onstatus?: (status: Status) => void;
+  /** Cancels `connect`. It has no effect once `connect` has resolved. */
+  signal?: AbortSignal;
+  /** Milliseconds within which the client leaves a node that does not respond. Default: 10000; 0 means no limit. */
+  silenceTimeout?: number;
+  /** Milliseconds that a function in `auth` may take. Default: 10000; 0 means no limit. */
+  tokenTimeout?: number;
 }
 
-/** A secret, or a function that gets it each time that the session joins a node. */
+/** A secret, or a function that returns it for each connection attempt. The function may throw `SignedOut`. */
 export type Secret = string | (() => string | Promise<string>);
 
 /** One of the methods, by the names that they have in the node's file of users. */
@@ -36,18 +42,22 @@ export interface Auth {
 }
 
 export interface Status {
-  /** The session calls, publishes and listens; it has lost its node and looks for the next; it was closed. */
+  /** While the state is "lost", the client reconnects. "closed" is final. */
   state: "connected" | "lost" | "closed";
-  /** The same in words, for people. */
+  /** A description for people. */
   text: string;
-  /** The node that it is connected to. */
+  /** The current node. */
   url?: string;
-  /** The node before. */
+  /** The previous node. Set only in the first status of a new connection. */
   from?: string;
-  /** No event of the topics with `keep` is missing. Undefined where there is no such topic. */
+  /** False if events of subscriptions with `keep` may be missing. Undefined if there are none. */
   complete?: boolean;
-  /** How many events were fetched from the time without a connection. */
+  /** How many events the router has replayed. */
   events?: number;
+  /** Why the router has ended `topic` or `procedure`, or the `SignedOut` that has closed the session. */
+  error?: WampError;
+  topic?: string;
+  procedure?: string;
 }
 
 /** An error of a node, of a callee, or of this client. A callee may throw one. */
@@ -57,6 +67,11 @@ export class WampError extends Error {
   uri: string;
   args: any[];
   kwargs: Record<string, any>;
+}
+
+/** A function in `auth` throws this to close the session for good. Its URI is kleeblatt.error.signed_out. */
+export class SignedOut extends WampError {
+  constructor(text?: string);
 }
 
 /** What a call returns that returns several values, or values by name. A callee may return one. */
@@ -77,7 +92,7 @@ export interface Session {
   onstatus?: (status: Status) => void;
 
   call<T = any>(procedure: string, args?: unknown[], options?: CallOptions): Promise<T>;
-  /** Gives the publication's id if `acknowledge` asks for it. */
+  /** Resolves with the publication id if `acknowledge` is set. */
   publish(topic: string, args?: unknown[], options?: PublishOptions): Promise<number | undefined>;
   /** Listens at once. `for await` takes the events, and its end unsubscribes. */
   subscribe(topic: string, options?: SubscribeOptions): Subscription & AsyncIterable<Event>;
@@ -121,11 +136,11 @@ export type Match = "exact" | "prefix" | "wildcard";
 
 export interface SubscribeOptions {
   match?: Match;
-  /** Lose nothing when the session goes on at another node. */
+  /** Resume after a reconnect: the router replays missed events, or reports a gap. */
   keep?: boolean;
   /** Milliseconds in which at most one event of a topic comes, the newest. Not together with `keep`. */
   newest?: number;
-  /** Begin with the event that was published with `retain`. */
+  /** Start with the event that was published with `retain`. Each listener receives it once. */
   getRetained?: boolean;
 }
 

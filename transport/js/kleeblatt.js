@@ -1,26 +1,60 @@
 /*! kleeblatt.js, the WAMP client of kleeblatt for browsers and Node.js 22. MIT licence */
 
-// README.md is the manual, and kleeblatt.d.ts has the types for applications. Nodes serve this file without comments.
+// README.md is the manual, and kleeblatt.d.ts has the types for applications. Nodes serve this file without the lines
+// that hold only a comment, so comments on their own lines cost nothing.
 //
-// A Line is one WebSocket with one WAMP session. A Session outlives its lines. When one breaks, or its node is
-// drained, the session makes the next one, subscribes and registers again, asks for the events that it has missed,
-// and goes on.
+// A Connection is one WebSocket with one WAMP session. A Session is the object that the application holds, and it
+// outlives its connections: when one fails or its node drains, the Session opens the next one. Three parts keep the
+// state that has to be restored there:
+//
+//   Topics       subscriptions
+//   Procedures   registrations
+//   Testaments   testaments, which follow the client in a planned move
 
 /** @typedef {any[]} Message */
-/** @typedef {(m: Message) => any} Taker */
+/** @typedef {(message: Message) => any} Handler */
 /** @typedef {Record<string, any>} Dict */
 
-const requestsMax = 16384; // that wait for their answers, or for a line
-const eventsMax = 65536; // remembered, held back in a switch, or waiting for a loop
-const unsentMax = 16 << 20; // bytes in the socket; above a sixteenth of it publish() waits
-const memory = 60_000; // ms for which an event is remembered, or it might come twice
-const patience = 5_000; // ms for a node to let us in; later it is asked after two of silence, and given up after four
+const HELLO = 1;
+const WELCOME = 2;
+const ABORT = 3;
+const CHALLENGE = 4;
+const AUTHENTICATE = 5;
+const GOODBYE = 6;
+const ERROR = 8;
+const PUBLISH = 16;
+const SUBSCRIBE = 32;
+const UNSUBSCRIBE = 34;
+const EVENT = 36;
+const CALL = 48;
+const CANCEL = 49;
+const RESULT = 50;
+const REGISTER = 64;
+const UNREGISTER = 66;
+const INVOCATION = 68;
+const INTERRUPT = 69;
+const YIELD = 70;
 
-const unreached = "wamp.error.network_failure";
+// Requests that wait for a response, and requests that wait for a connection.
+const maxRequests = 16384;
+// Events that are held back or remembered in a planned move.
+const maxEvents = 65536;
+// Bytes in the socket's send buffer.
+const maxBytes = 16 << 20;
+// A link that carries this many bytes per silenceTimeout is slow, not silent.
+const chunkBytes = 32 << 10;
+
+const networkFailure = "wamp.error.network_failure";
 const unavailable = "wamp.error.unavailable";
 const canceled = "wamp.error.canceled";
-const mayHaveRun = "kleeblatt.error.may_have_run";
-const gone = /may_have_run|canceled|available/; // the line or the callee: an idempotent call is repeated
+const timedOut = "wamp.error.timeout";
+const invalidArgument = "wamp.error.invalid_argument";
+const tooLarge = "wamp.error.payload_size_exceeded";
+
+// The router's errors for a call whose callee, or the callee's node, was lost.
+const calleeLost = [canceled, networkFailure];
+// Errors after which the same request may succeed later.
+const transient = [...calleeLost, unavailable, timedOut, "wamp.error.authorization_failed"];
 
 export class Result {
   /** @param {any[]} args @param {Dict} kwargs */
@@ -39,62 +73,158 @@ export class WampError extends Error {
   }
 }
 
+/** A token function throws this to close the session for good. */
+export class SignedOut extends WampError {
+  constructor(text = "the user has signed out") {
+    super("kleeblatt.error.signed_out", [text]);
+  }
+}
+
+/** The connection closed before the response came. A callee may forward the same URI, but it cannot send this class. */
+class ConnectionLost extends WampError {}
+
 /** @param {string} uri @param {string} text */
 const fault = (uri, text) => new WampError(uri, [text]);
 
-/** What the application gets: one value is that value. @param {any[]} [args] @param {Dict} [kwargs] */
-const received = (args, kwargs) => {
-  const r = new Result(args ?? [], kwargs ?? {});
-  return r.args.length > 1 || Object.keys(r.kwargs).length ? r : r.args[0];
+const ignore = () => {};
+
+/** Returns the value of a RESULT: a single argument as it is, anything more as a Result. @type {Handler} */
+const resultOf = ([, , , args, kwargs]) => {
+  const result = new Result(args ?? [], kwargs ?? {});
+  return result.args.length > 1 || Object.keys(result.kwargs).length ? result : result.args[0];
 };
 
-/** The end of a message. @param {any[]} args @param {Dict} [kwargs] */
+/** Returns the trailing elements of a message. @param {any[]} args @param {Dict} [kwargs] */
 const payload = (args, kwargs) => {
-  if (!Array.isArray(args)) throw fault("wamp.error.invalid_argument", "arguments are a list: write [value]");
+  if (!Array.isArray(args)) throw fault(invalidArgument, "arguments are a list: write [value]");
   return kwargs ? [args, kwargs] : args.length ? [args] : [];
 };
 
-/** Options as WAMP writes them: excludeMe becomes exclude_me. @param {Dict} options @returns {Dict} */
-const wire = (options) => {
-  const name = (/** @type {string} */ k) => k.replace(/[A-Z]/g, (c) => "_" + c.toLowerCase());
-  return Object.fromEntries(Object.entries(options).map(([k, v]) => [name(k), v]));
-};
+/** Returns options in WAMP's spelling: excludeMe becomes exclude_me. @param {Dict} options @returns {Dict} */
+const snakeCase = (options) =>
+  Object.fromEntries(Object.entries(options).map(([k, v]) => [k.replace(/[A-Z]/g, (c) => "_" + c.toLowerCase()), v]));
 
-const routers = /_|^(x|ppt|enc)[A-Z]|^(forwardTimeout|runmode|rkey)$/; // options that only the router can judge
+// Options that only the router can validate.
+const routerOptions = /_|^(x|ppt|enc)[A-Z]|^(forwardTimeout|runmode|rkey)$/;
 
-/** Makes a check of options, and of what stands behind them. @param {string} usage @param {string} list */
-const takes = (usage, list, foreign = routers) => {
+/** Returns a function that rejects unknown options and surplus arguments. @param {string} usage @param {string} list */
+const validator = (usage, list, unchecked = routerOptions) => {
   const names = list.split(" ");
-  return (/** @type {any} */ options, /** @type {any} */ extra) => {
-    let why = extra !== undefined || typeof (options ??= {}) !== "object" ? "takes its arguments in this order" : "";
-    if (!why) for (const k in options) if (!names.includes(k) && !foreign.test(k)) why = `has no option ${k}`;
+  /** @param {any} options @param {any} surplus */
+  return (options, surplus) => {
+    let why = surplus !== undefined || typeof (options ??= {}) !== "object" ? "takes its arguments in this order" : "";
+    if (!why) for (const k in options) if (!names.includes(k) && !unchecked.test(k)) why = `has no option ${k}`;
     if (why) throw new TypeError(`${usage}, {options}) ${why}. Its options are ${names.join(", ")}`);
     return options;
   };
 };
-const ofConnect = takes("connect(urls", "realm auth serializer wait onstatus", /^$/);
-const ofSubscribe = takes("subscribe(topic, handler", "match keep newest getRetained");
-const ofCall = takes("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
-const ofRegister = takes("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
-const ofPublish = takes(
+const connectOptions = validator(
+  "connect(urls",
+  "realm auth serializer wait onstatus signal silenceTimeout tokenTimeout",
+  /^$/,
+);
+const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained");
+const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
+const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
+const publishOptions = validator(
   "publish(topic, args",
   "kwargs acknowledge excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
 );
 
-/** @param {number} ms */
-const pause = (ms) => new Promise((done) => setTimeout(done, ms));
+/**
+ * Calls the application. An exception becomes an unhandled rejection and does not disturb the client.
+ * @param {any} callback
+ * @param {any} value
+ */
+const callApplication = async (callback, value) => callback?.(value);
 
-/** Fails when a signal aborts. @param {AbortSignal} signal */
-const aborted = (signal) => {
-  const p = new Promise((_, no) => signal.addEventListener("abort", () => no(signal.reason)));
-  p.catch(() => {}); // nobody may wait for it any more
-  return p;
+/** Returns a promise together with its resolve function. @returns {{promise: Promise<any>, resolve: (value?: any) => void}} */
+const deferred = () => {
+  /** @type {any} */
+  let resolve;
+  return {promise: new Promise((r) => (resolve = r)), resolve};
 };
 
-/** Calls the application. What it throws stops nothing here. @param {any} f @param {any} v */
-const run = async (f, v) => f?.(v);
+/** Returns a promise that rejects when the signal aborts. @param {AbortSignal} signal */
+const aborted = (signal) => {
+  const promise = new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+  promise.catch(ignore);
+  return promise;
+};
 
-// Values. Both serializers take what JSON.stringify takes, and also bytes and bigints.
+/**
+ * Runs an action, and rejects as soon as the timeout expires or the signal aborts.
+ * @param {string} name of the action, for the error
+ * @param {number | undefined} timeout
+ * @param {AbortSignal | undefined} signal
+ * @param {(signal: AbortSignal) => any} action
+ */
+const withDeadline = async (name, timeout, signal, action) => {
+  if (signal?.aborted) throw signal.reason;
+  const deadline = new AbortController();
+  const abort = () => deadline.abort(signal?.reason);
+  const expire = () => deadline.abort(fault(timedOut, `${name} has not responded within ${timeout} ms`));
+  const timer = timeout && setTimeout(expire, timeout);
+  signal?.addEventListener("abort", abort);
+  try {
+    return await Promise.race([aborted(deadline.signal), action(deadline.signal)]);
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+  }
+};
+
+/** Returns the delay after this many failures: exponential, with jitter. @param {number} failures @param {number} max */
+const backoff = (failures, max) => failures && Math.min(50 * 2 ** failures, max) * (0.5 + Math.random() / 2);
+
+/** Timers with a common owner. When the owner stops them, every sleep returns at once. */
+class Timers {
+  /** @type {Set<() => void> | undefined} */
+  #sleepers = new Set();
+
+  /** @param {number} ms @returns {Promise<void>} */
+  sleep(ms) {
+    return new Promise((resolve) => {
+      if (!ms || !this.#sleepers) return resolve();
+      const wake = () => {
+        clearTimeout(timer);
+        this.#sleepers?.delete(wake);
+        resolve();
+      };
+      const timer = setTimeout(wake, ms);
+      this.#sleepers.add(wake);
+    });
+  }
+
+  stop() {
+    for (const wake of this.#sleepers ?? []) wake();
+    this.#sleepers = undefined;
+  }
+}
+
+/** A set that remembers at least its latest `limit` values, and at most twice as many. */
+class RecentSet {
+  #older = new Set();
+  #newer = new Set();
+
+  /** @param {number} limit */
+  constructor(limit) {
+    this.limit = limit;
+  }
+
+  /** @param {any} value */
+  has(value) {
+    return this.#newer.has(value) || this.#older.has(value);
+  }
+
+  /** @param {any} value */
+  add(value) {
+    if (this.#newer.size >= this.limit) [this.#older, this.#newer] = [this.#newer, new Set()];
+    this.#newer.add(value);
+  }
+}
+
+// Serializers. Both accept the values that JSON.stringify accepts, and also bytes and bigints.
 
 const utf8 = new TextEncoder();
 const text = new TextDecoder("utf-8", {ignoreBOM: true});
@@ -319,10 +449,10 @@ const msgpack = {
     if (out.length > 1 << 20) outView = new DataView((out = new Uint8Array(4096)).buffer);
     return message;
   },
-  /** @param {ArrayBuffer} data @returns {Message} */
+  /** @param {any} data an ArrayBuffer from the socket, or a result of encode @returns {Message} */
   decode: (data) => {
-    input = new Uint8Array(data);
-    inputView = new DataView(data);
+    input = new Uint8Array(data.buffer ?? data);
+    inputView = new DataView(input.buffer);
     at = 0;
     return unpack();
   },
@@ -408,9 +538,12 @@ const methods = {
   },
 };
 
-// Lines
+/** Returns 128 random bits in hexadecimal. */
+const randomToken = () => hex(crypto.getRandomValues(new Uint8Array(16)));
 
-const can = {
+// Connections
+
+const role = {
   features: {
     call_canceling: true,
     progressive_call_results: true,
@@ -419,242 +552,406 @@ const can = {
   },
 };
 
-/** @param {number} n */
-const bound = (n) => {
-  if (n >= requestsMax) throw fault(unavailable, `${n} requests wait for answers: await some of them first`);
+/** @param {number} count */
+const limitRequests = (count) => {
+  if (count >= maxRequests) throw fault(unavailable, `${count} requests wait for responses: await some of them first`);
 };
 
-/** One connection with one WAMP session. Each request gets its answer, or the error that the line was lost. */
-class Line {
-  id = 0; // of the session
-  /** @type {Dict} */ details = {}; // of WELCOME
-  over = ""; // why it has ended
-  heard = 0; // when there was the last sign of life
-  #quiet = 0; // how often patience has been over since then
-  #last = 0; // request
-  /** @type {Map<number, {type: number, uri?: string, progress?: Taker, yes: Taker, no: (e: any) => void}>} */
-  asked = new Map(); // by request; 0 is the handshake
-  /** @type {Map<number, Taker>} */
-  takers = new Map(); // of events by subscription, and of invocations by registration, with a minus
-  /** @type {Map<number, AbortController>} */
-  running = new Map(); // invocations
-  /** @type {(details: Dict) => void} the router has taken something back */
-  onrevoke = () => {};
+/** One WebSocket with one WAMP session. Every request gets its response, or fails with ConnectionLost. */
+class Connection {
+  // The session id and the details of WELCOME.
+  id = 0;
+  /** @type {Dict} */
+  details = {};
+  // The router announces x_resume, which also stands for x_once, x_owner and on_large.
+  resumable = false;
+  // The connection is open, and no later one has replaced it.
+  current = false;
+  // Why the connection has closed; empty while it is open.
+  closeReason = "";
+  lastMessage = 0;
+  closed = deferred();
+  // Resolves when a subscription of an earlier connection has to be retried.
+  retrying = deferred();
+  timers = new Timers();
 
-  /** @param {string} url @param {string} [serializer] */
-  constructor(url, serializer) {
+  /** @type {Map<number, Handler>} by subscription id */
+  subscriptions = new Map();
+  /** @type {Map<number, Handler>} by subscription id: the router's topics that the client itself watches */
+  notices = new Map();
+  /** @type {Map<number, Handler>} by registration id */
+  registrations = new Map();
+  /** @type {Map<number, AbortController>} by request id */
+  invocations = new Map();
+  /** @type {(details: Dict) => void} receives revocations of subscriptions and registrations */
+  onrevoke = ignore;
+
+  // Requests in flight by id. The handshake has id 0.
+  /** @type {Map<number, {type: number, uri: string, onprogress?: Handler, respond: Handler, reject: (e: any) => void}>} */
+  #pending = new Map();
+  #lastRequest = 0;
+  // The largest message sent so far, with its request id.
+  #largest = {bytes: 0, id: 0};
+
+  // Liveness is counted in timer ticks, not read from a clock, so a suspended process does not blame its node.
+  #timer;
+  #quietTicks = 0;
+  // The size of the incoming message that the router has announced.
+  #announcedBytes = 0;
+  // The bytes sent since the last ping, and those sent ahead of each ping in flight.
+  #unconfirmedBytes = 0;
+  /** @type {Set<{bytes: number}>} */
+  #pings = new Set();
+  // bufferedAmount at the previous tick.
+  #buffered = 0;
+
+  /** @param {string} url @param {typeof json} codec @param {number} silenceTimeout */
+  constructor(url, codec, silenceTimeout) {
     this.url = url;
-    this.codec = serializer === "json" ? json : msgpack;
-    const ws = (this.ws = new WebSocket(url, this.codec.name));
+    this.codec = codec;
+    const ws = (this.ws = new WebSocket(url, codec.name));
     ws.binaryType = "arraybuffer";
-    this.opened = new Promise((done) => (ws.onopen = done));
-    /** @type {Promise<string>} */
-    this.ended = new Promise((done) => (this.onend = done));
-    const none =
+    this.opened = new Promise((resolve) => (ws.onopen = resolve));
+    const refused =
       globalThis.location?.protocol === "file:"
         ? "no WebSocket: nodes refuse a page that is a file, so serve it by http"
         : "no WebSocket: does the node run, is the URL right, do its allowed_origins name this page? See the node's log";
-    // Node.js has only an error for a connection that fails.
-    ws.onerror = ws.onclose = (/** @type {any} */ {reason}) => this.end(reason || (this.id ? "it broke" : none));
+    // Node.js reports a failed connection attempt only as an error.
+    /** @param {any} event */
+    ws.onerror = ws.onclose = (event) => {
+      // 1009 means that a message was too large. The router has not read it, and a retry would fail in the same way.
+      if (event.code === 1009) this.#finish(this.#largest.id)?.reject(fault(tooLarge, event.reason));
+      this.close(event.reason || (this.id ? "it broke" : refused));
+    };
     ws.onmessage = ({data}) => {
-      this.#quiet = 0;
-      this.heard = Date.now();
+      this.#quietTicks = this.#announcedBytes = 0;
+      this.lastMessage = performance.now();
       try {
-        this.#take(this.codec.decode(data));
+        this.#receive(codec.decode(data));
       } catch (e) {
-        this.end(`a message could not be read: ${e}`);
+        this.close(`a message could not be read: ${e}`);
       }
     };
-    this.timer = setInterval(() => {
-      if (++this.#quiet > 3) this.end("it is silent");
-      else if (this.#quiet > 1 && this.id) this.ping();
-    }, patience);
-  }
-
-  /** There is no such subscription, but any answer will do: browsers cannot send the ping of WebSocket. */
-  ping() {
-    return this.ask([34, 0, 1]).catch(() => [0, 0, {}]);
-  }
-
-  /** @param {Message} m */
-  send(m) {
-    const {bufferedAmount: n} = this.ws;
-    if (n > unsentMax) throw fault(unavailable, `${n} bytes wait to be sent: await what you publish`);
-    const data = this.codec.encode(m);
-    if (this.ws.readyState === 1) this.ws.send(data); // else browsers complain
-  }
-
-  /** Sends a message with the next request id. @param {Message} m */
-  tell(m) {
-    m[1] = this.#last + 1;
-    this.send(m);
-    return ++this.#last;
+    this.#timer = silenceTimeout && setInterval(() => this.#checkLiveness(), silenceTimeout / 10);
   }
 
   /**
-   * Sends a request. take sees the answer before anything that comes behind it.
-   * @param {Message} m
-   * @param {Taker} [take]
-   * @param {Taker} [progress]
-   * @param {AbortSignal} [signal]
+   * Performs the WAMP handshake.
+   * @param {string} realm
+   * @param {string | undefined} authid
+   * @param {Dict} logins by authentication method
    */
-  ask(m, take = (m) => m, progress, signal) {
-    return new Promise((yes, no) => {
-      bound(this.asked.size);
-      const id = m[0] < 6 ? (this.send(m), 0) : this.tell(m);
-      this.asked.set(id, {type: m[0], uri: m[3], progress, yes: (m) => yes(new Promise((done) => done(take(m)))), no});
-      signal?.addEventListener("abort", () => {
-        if (!this.asked.has(id)) return;
-        this.#end(id)?.no(signal.reason);
-        this.send([49, id, {mode: "killnowait"}]);
-      });
-      if (this.over) this.#fail();
-    });
-  }
-
-  /** Who has sent a request that is over now. @param {number} id */
-  #end(id) {
-    const a = this.asked.get(id);
-    this.asked.delete(id);
-    return a;
-  }
-
-  /** @param {Message} m */
-  #take(m) {
-    const [type, id, more] = m;
-    if (type === 36) this.takers.get(id)?.(m);
-    else if (type === 68) this.takers.get(-more)?.(m);
-    else if (type === 69) this.running.get(id)?.abort(fault(canceled, "the caller has gone"));
-    else if (type === 3 || type === 6) {
-      if (type === 3) this.#end(0)?.no(fault(more, id.message));
-      else if (more !== "wamp.close.goodbye_and_out") this.send([6, {}, "wamp.close.goodbye_and_out"]);
-      this.end(id.message ?? more);
-    } else if (!id) this.onrevoke(more);
-    else if (type === 8) this.#end(more)?.no(new WampError(m[4], m[5], m[6]));
-    else if (type === 50 && more.progress) this.asked.get(id)?.progress?.(m);
-    else this.#end(type < 5 ? 0 : id)?.yes(m);
-  }
-
-  #fail() {
-    for (const [id, {type, uri}] of this.asked) {
-      const ended = `${this.url}: ${this.over}`;
-      const [done, remedy] =
-        type === 16
-          ? ["been published", "Send it again with an id, by which receivers skip a second copy"]
-          : ["run", "If it may run twice, say idempotent: true"];
-      const what = `${uri} may have ${done}: the answer was lost (${ended}). ${remedy}`;
-      this.#end(id)?.no(id ? fault(mayHaveRun, what) : fault(unreached, ended));
-    }
-  }
-
-  /** @param {boolean} [calmly] when nothing is under way any more */
-  async leave(calmly) {
-    while (calmly && !this.over && this.asked.size + this.running.size) await pause(50);
-    if (this.over) return;
-    this.send([6, {}, "wamp.close.close_realm"]);
-    const late = setTimeout(() => this.end("no GOODBYE"), 1000);
-    await this.ended;
-    clearTimeout(late);
-  }
-
-  /** @param {string} why */
-  end(why) {
-    if (this.over) return;
-    this.over = why;
-    clearInterval(this.timer);
-    this.ws.onmessage = this.ws.onclose = null;
-    this.ws.close();
-    this.#fail();
-    for (const r of this.running.values()) r.abort(fault(canceled, `the connection was lost: ${why}`));
-    this.onend(why);
-  }
-}
-
-/** Joins a realm. @param {string} url @param {Dict} options */
-const dial = async (url, {realm = "realm1", auth = {}, serializer}) => {
-  /** @type {Dict} */
-  const {authid, ...secrets} = auth;
-  /** @type {Dict} */
-  const known = {};
-  for (const [key, secret] of Object.entries(secrets)) {
-    const name = key === "scram" ? "wamp-scram" : key;
-    if (!methods[name]) refuse(`there is no login by ${key}: use ticket, wampcra, scram or cryptosign`);
-    known[name] = await methods[name](typeof secret === "function" ? await secret() : secret, authid);
-  }
-  const line = new Line(url, serializer);
-  const late = setTimeout(() => line.end("no answer"), patience);
-  try {
-    await Promise.race([line.opened, line.ended]);
-    clearTimeout(late);
-    const names = Object.keys(known);
+  async join(realm, authid, logins) {
+    await Promise.race([this.opened, this.closed.promise]);
+    const names = Object.keys(logins);
     const hello = {
       authid,
       authmethods: names.length ? names : undefined,
-      authextra: Object.assign({}, ...names.map((n) => known[n].extra)),
+      authextra: Object.assign({}, ...names.map((name) => logins[name].extra)),
       agent: "kleeblatt.js",
-      roles: {caller: can, callee: can, publisher: can, subscriber: can},
+      roles: {caller: role, callee: role, publisher: role, subscriber: role},
     };
-    let m = await line.ask([1, realm, hello]);
-    let method;
-    while (m[0] === 4) {
-      method = known[m[1]];
-      m = await line.ask([5, ...(await method.answer(m[2]))]);
+    let response = await this.request([HELLO, realm, hello]);
+    let login;
+    while (response[0] === CHALLENGE) {
+      login = logins[response[1]];
+      response = await this.request([AUTHENTICATE, ...(await login.answer(response[2]))]);
     }
-    method?.check?.(m[2].authextra);
-    [, line.id, line.details] = m;
-    // No error, since an authenticator or a cookie may vouch for a name alone.
-    if (authid && m[2].authid !== authid && m[2].authmethod === "anonymous") {
+    const [, id, details] = response;
+    login?.check?.(details.authextra);
+    Object.assign(this, {id, details, resumable: !!details.roles?.broker?.features?.x_resume});
+    // This is not an error, because an authenticator or a cookie may vouch for a name alone.
+    if (authid && details.authid !== authid && details.authmethod === "anonymous") {
       console.warn(`this session is anonymous and not ${authid}: give auth a secret, such as scram`);
     }
-    return line;
-  } catch (e) {
-    line.end(`${e}`);
-    throw e;
+    if (this.resumable) this.watch("kleeblatt.session.on_large", ([bytes]) => (this.#announcedBytes = bytes));
   }
-};
 
+  /**
+   * Runs ten times per silenceTimeout. It pings every four quiet ticks, and closes the connection after nine. A large
+   * message in either direction extends that limit, because WebSocket reports no progress within a message.
+   */
+  #checkLiveness() {
+    const {bufferedAmount, readyState} = this.ws;
+    if (this.#buffered - bufferedAmount > chunkBytes / 10) this.#quietTicks = 0;
+    // Small amounts come and go while the operating system still has buffer space, even if the peer is gone.
+    this.#buffered = bufferedAmount > chunkBytes ? bufferedAmount : 0;
+    const [oldestPing] = this.#pings;
+    const chunks = Math.max(1, (this.#announcedBytes + (oldestPing?.bytes ?? 0)) / chunkBytes);
+    if (++this.#quietTicks >= (readyState ? 9 * chunks : 5)) this.close("the node is silent");
+    else if (this.#quietTicks % 4 === 0 && this.id) this.ping();
+  }
+
+  /**
+   * Returns true when the router has processed everything sent so far, or false if the connection closes first. Browsers
+   * cannot send a WebSocket ping, so this unsubscribes from a subscription that does not exist.
+   */
+  async ping() {
+    const ping = {bytes: this.#unconfirmedBytes};
+    this.#unconfirmedBytes = 0;
+    this.#pings.add(ping);
+    const response = await this.request([UNSUBSCRIBE, 0, 1]).catch((e) => e);
+    this.#pings.delete(ping);
+    return !(response instanceof ConnectionLost);
+  }
+
+  /** Sends a message, and returns the id that it has assigned to a request. @param {Message} message */
+  send(message, isRequest = false) {
+    const {bufferedAmount, readyState} = this.ws;
+    // Control messages always pass.
+    if (bufferedAmount > maxBytes && [PUBLISH, CALL, YIELD].includes(message[0])) {
+      throw fault(unavailable, `${bufferedAmount} bytes wait to be sent: await what you publish`);
+    }
+    if (isRequest) message[1] = this.#lastRequest + 1;
+    const data = this.codec.encode(message);
+    const id = isRequest ? ++this.#lastRequest : 0;
+    if (data.length > this.#largest.bytes) this.#largest = {bytes: data.length, id};
+    // Browsers log an error for a send on a closed socket.
+    if (readyState === 1) this.ws.send(data);
+    // A ping behind every half chunk makes the router respond while a backlog drains over a slow link.
+    if ((this.#unconfirmedBytes += data.length) > chunkBytes / 2 && this.id) this.ping();
+    return id;
+  }
+
+  /**
+   * Sends a request, and resolves with the return value of onresponse.
+   * @param {Message} message
+   * @param {Handler} [onresponse] runs before any later message is handled, which a promise does not guarantee
+   * @param {Handler} [onprogress]
+   * @param {AbortSignal} [signal] cancels a call
+   * @returns {Promise<any>}
+   */
+  request(message, onresponse = (response) => response, onprogress, signal) {
+    return new Promise((resolve, reject) => {
+      const [type, , , uri] = message;
+      if (type !== UNSUBSCRIBE) limitRequests(this.#pending.size - this.#pings.size);
+      const id = this.send(message, type > AUTHENTICATE);
+      this.#pending.set(id, {type, uri, onprogress, respond: (response) => resolve(onresponse(response)), reject});
+      signal?.addEventListener("abort", () => {
+        if (!this.#pending.delete(id)) return;
+        reject(signal.reason);
+        this.send([CANCEL, id, {mode: "killnowait"}]);
+      });
+      if (this.closeReason) this.#failPending();
+    });
+  }
+
+  /** Calls one of the router's procedures. @param {string} uri @param {any[]} args @param {Dict} [kwargs] */
+  call(uri, args = [], kwargs) {
+    return this.request([CALL, 0, {}, uri, ...payload(args, kwargs)], resultOf);
+  }
+
+  /**
+   * Subscribes to one of the router's topics. Resolves with the subscription id, or with 0 if that fails.
+   * @param {string} uri
+   * @param {Handler} onnotice receives the arguments of each event
+   * @returns {Promise<number>}
+   */
+  watch(uri, onnotice, options = {}) {
+    return this.request([SUBSCRIBE, 0, options, uri], ([, , id]) => {
+      this.notices.set(id, (event) => onnotice(event[4] ?? []));
+      return id;
+    }).catch(() => 0);
+  }
+
+  /**
+   * Repeats an action with backoff while it fails with a retryable error. Resolves with undefined when the connection
+   * is no longer current.
+   * @param {string} warning is logged if the failure lasts
+   * @param {() => any} action
+   * @param {(error: any) => boolean} [retryable]
+   */
+  async retry(warning, action, retryable = (e) => transient.includes(e.uri)) {
+    for (let failures = 1; this.current; failures++) {
+      try {
+        return await action();
+      } catch (/** @type {any} */ e) {
+        if (!this.current) return;
+        if (!retryable(e)) throw e;
+        if (failures === 5) console.warn(`${warning}: ${e.uri}`);
+        await this.timers.sleep(backoff(failures, 3000));
+      }
+    }
+  }
+
+  /** Removes a request from the pending ones and returns it. @param {number} id */
+  #finish(id) {
+    const request = this.#pending.get(id);
+    this.#pending.delete(id);
+    return request;
+  }
+
+  /** @param {Message} message */
+  #receive(message) {
+    const [type, first, second] = message;
+    if (type === EVENT) {
+      this.notices.get(first)?.(message);
+      this.subscriptions.get(first)?.(message);
+    } else if (type === INVOCATION) this.registrations.get(second)?.(message);
+    else if (type === INTERRUPT) this.invocations.get(first)?.abort(fault(canceled, "the caller has gone"));
+    else if (type === ABORT || type === GOODBYE) {
+      const reply = "wamp.close.goodbye_and_out";
+      if (type === ABORT) this.#finish(0)?.reject(fault(second, first.message));
+      else if (second !== reply) this.send([GOODBYE, {}, reply]);
+      this.close(first.message ?? second);
+    } else if (type === WELCOME || type === CHALLENGE) this.#finish(0)?.respond(message);
+    // UNSUBSCRIBED or UNREGISTERED without a request id is a revocation.
+    else if (!first) this.onrevoke(second);
+    else if (type === ERROR) this.#finish(second)?.reject(new WampError(message[4], message[5], message[6]));
+    else if (type === RESULT && second.progress) this.#pending.get(first)?.onprogress?.(message);
+    else this.#finish(first)?.respond(message);
+  }
+
+  #failPending() {
+    const cause = `${this.url}: ${this.closeReason}`;
+    for (const [id, {type, uri, reject}] of this.#pending) {
+      const [outcome, remedy] =
+        type === PUBLISH ? ["been published", "Send it again with an id, by which receivers skip a duplicate"] : ["run", "If it may run twice, set idempotent: true"];
+      const text = `${uri} may have ${outcome}: the response was lost (${cause}). ${remedy}`;
+      reject(id ? new ConnectionLost("kleeblatt.error.may_have_run", [text]) : fault(networkFailure, cause));
+    }
+    this.#pending.clear();
+  }
+
+  /** Stops taking calls, waits for the requests and invocations in flight, and then leaves. */
+  async retire() {
+    for (const id of this.registrations.keys()) this.request([UNREGISTER, 0, id]).catch(ignore);
+    while (!this.closeReason && this.#pending.size + this.invocations.size) await this.timers.sleep(50);
+    await this.leave();
+  }
+
+  /** Sends GOODBYE, and waits up to a second for the reply. */
+  async leave() {
+    if (this.id) {
+      this.send([GOODBYE, {}, "wamp.close.close_realm"]);
+      await this.timers.sleep(1000);
+    }
+    this.close("the client has left");
+  }
+
+  /** @param {string} reason */
+  close(reason) {
+    if (this.closeReason) return;
+    this.closeReason = reason;
+    this.current = false;
+    clearInterval(this.#timer);
+    this.timers.stop();
+    this.ws.onmessage = this.ws.onclose = null;
+    this.ws.close();
+    this.#failPending();
+    for (const invocation of this.invocations.values()) invocation.abort(fault(canceled, `the connection was lost: ${reason}`));
+    this.closed.resolve();
+  }
+}
+
+/** Holds requests until the current connection is ready for them, and then sends them in their original order. */
+class RequestQueue {
+  /** @type {Connection | undefined} */
+  connection;
+  /** @type {WampError | undefined} set when the session is closed */
+  error;
+  /** @type {Set<() => boolean>} each sends its request if it can, and returns whether it is done */
+  #waiting = new Set();
+
+  /**
+   * Runs an action as soon as there is a connection for which isReady holds: synchronously, if there is one now.
+   * @param {(connection: Connection) => any} action
+   * @param {(connection: Connection) => boolean} [isReady]
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<any>}
+   */
+  run(action, isReady = () => true, signal) {
+    return new Promise((resolve, reject) => {
+      const attempt = () => {
+        const {connection, error} = this;
+        try {
+          if (error) throw error;
+          if (!connection?.current || !isReady(connection)) return false;
+          resolve(action(connection));
+        } catch (e) {
+          reject(e);
+        }
+        return true;
+      };
+      if (attempt()) return;
+      limitRequests(this.#waiting.size);
+      this.#waiting.add(attempt);
+      signal?.addEventListener("abort", () => this.#waiting.delete(attempt));
+    });
+  }
+
+  /** Sends the requests that have become ready. Call it whenever a condition of run may have changed. */
+  flush() {
+    for (const attempt of this.#waiting) if (attempt()) this.#waiting.delete(attempt);
+  }
+}
+
+// Subscriptions
+
+/** One listener of a topic, as the application holds it. */
 class Subscription {
-  /** @type {any[]} */ #events = []; // that no loop has taken yet
-  /** @type {any} */ #wake;
-  /** @type {any} */ #done;
-  /** @type {any} */ #over;
+  /** @type {any[]} events that the application's loop has not taken yet */
+  #queue = [];
+  #wakeLoop = ignore;
+  #ended = deferred();
   #handler;
-  /** @type {any} */ ready;
-  ended = new Promise((done) => (this.#done = done));
+  // With getRetained: the publications delivered as live and as retained events, so that none is delivered twice.
+  /** @type {RecentSet[] | undefined} */
+  #delivered;
+  /** @type {{error?: WampError} | undefined} */
+  outcome;
+  /** @type {any} */
+  ready;
+  ended = this.#ended.promise;
+  // A listener with getRetained starts at its own SUBSCRIBED, which the retained events follow.
+  started = false;
+  awaitsRetained = false;
+  hasEvents = false;
 
-  /** @param {string} topic @param {any} handler @param {() => any} leave */
-  constructor(topic, handler, leave) {
+  /** @param {string} topic @param {any} handler @param {Dict} options @param {() => any} release */
+  constructor(topic, handler, {keep, newest = 0, get_retained, match}, release) {
     this.topic = topic;
     this.#handler = handler;
-    this.unsubscribe = () => (this.end(), leave());
+    this.keep = keep;
+    this.newest = newest;
+    this.getRetained = get_retained;
+    // The router sends at most 4,096 retained events for a pattern.
+    if (get_retained) this.#delivered = [0, 1].map(() => new RecentSet(match === "exact" ? 64 : 4096));
+    this.unsubscribe = () => (this.end(), release());
   }
 
-  /** @param {any} [why] */
-  end(why) {
-    this.#over ??= {why};
-    this.#done(why);
-    this.#wake?.();
+  /** @param {WampError} [error] */
+  end(error) {
+    this.outcome ??= {error};
+    this.#ended.resolve(error);
+    this.#wakeLoop();
   }
 
   /** @param {any} event */
-  take(event) {
-    if (this.#over) return;
-    if (this.#handler) return run(this.#handler, event);
-    if (this.#events.push(event) > 2 * eventsMax) {
-      this.end(fault(unavailable, `${this.topic}: the loop over its events is too slow, and ${2 * eventsMax} wait`));
+  deliver(event) {
+    const {publication, details} = event;
+    if (this.outcome || (details.retained && !this.awaitsRetained)) return;
+    if (this.#delivered) {
+      if (!this.started || this.#delivered.some((set) => set.has(publication))) return;
+      this.#delivered[details.retained ? 1 : 0].add(publication);
+    }
+    this.hasEvents = true;
+    if (this.#handler) return callApplication(this.#handler, event);
+    if (this.#queue.push(event) > 2 * maxEvents) {
+      this.end(fault(unavailable, `${this.topic}: the loop over its events is too slow, and ${2 * maxEvents} wait`));
       this.unsubscribe();
     }
-    this.#wake?.();
+    this.#wakeLoop();
   }
 
   async *[Symbol.asyncIterator]() {
     try {
       for (;;) {
-        yield* this.#events.splice(0);
-        if (this.#events.length) continue;
-        if (this.#over?.why) throw this.#over.why;
-        if (this.#over) return;
-        await new Promise((done) => (this.#wake = done));
+        yield* this.#queue.splice(0);
+        if (this.#queue.length) continue;
+        if (this.outcome?.error) throw this.outcome.error;
+        if (this.outcome) return;
+        await new Promise((resolve) => (this.#wakeLoop = () => resolve(0)));
       }
     } finally {
       this.unsubscribe();
@@ -663,446 +960,739 @@ class Subscription {
 }
 
 /**
- * A topic that the application listens to, in one place or in several. line delivers its events. next holds back
- * those of the line that is to follow, until what was missed has come.
- * @typedef {{
- *   key: string, uri: string, options: Dict, keep?: boolean, newest?: number, id: number, since: number, last: number[],
- *   asking: number, listeners: Set<Subscription>, line?: Line, next?: {line: Line, events: Message[], full?: boolean}
- * }} Topic
- * @typedef {{uri: string, options: Dict, handler: any, id: number, line?: Line, end: (why?: any) => void}} Procedure
+ * One subscription at the router, shared by all listeners with the same URI and match policy.
+ * @typedef {object} Topic
+ * @property {string} key
+ * @property {string} uri
+ * @property {Dict} options for SUBSCRIBE
+ * @property {Set<Subscription>} listeners
+ * @property {number} requests SUBSCRIBEs in flight
+ * @property {number} id the subscription id, 0 before the first SUBSCRIBED
+ * @property {boolean} [kept] the router has granted x_keep
+ * @property {number} [since] the monotonic time from which the router keeps it
+ * @property {number[]} [latest] the ids of its latest publications
+ * @property {any} [replay] resolves with the outcome of its latest replay
+ * @property {Connection} [subscribed] the latest connection that has subscribed
+ * @property {Connection} [source] the connection whose events are delivered; in a planned move still the old one
+ * @property {Message[]} [held] the events of `subscribed` that wait until `source` has delivered its last ones
  */
 
+/** @param {Topic} topic */
+const wantsKeep = (topic) => [...topic.listeners].some((listener) => listener.keep);
+
+/** The subscriptions of a session. */
+class Topics {
+  /** @type {Map<string, Topic>} */
+  #topics = new Map();
+  #requests;
+  #keptEvents = new RecentSet(maxEvents);
+  #onrefusal;
+
+  /** @type {number[]} our latest session ids, so that the router does not replay our own publications */
+  #sessionIds = [];
+
+  // In a planned move both connections may deliver an event, so events are remembered until a monotonic time.
+  /** @type {{events: RecentSet, until: number} | undefined} */
+  #overlap;
+
+  /** @param {RequestQueue} requests @param {(error: any, more: Dict) => void} onrefusal */
+  constructor(requests, onrefusal) {
+    this.#requests = requests;
+    this.#onrefusal = onrefusal;
+  }
+
+  /** Adds a listener. @param {string} uri @param {any} handler @param {Dict} options */
+  add(uri, handler, {keep, newest, match = "exact", ...rest}) {
+    const {get_retained, ...options} = snakeCase(rest);
+    const key = `${match} ${uri}`;
+    const topic = this.#topics.get(key) ?? {key, uri, options: {match}, listeners: new Set(), requests: 0, id: 0};
+    this.#topics.set(key, topic);
+    Object.assign(topic.options, options);
+    const listener = new Subscription(uri, handler, {keep, newest, get_retained, match}, () => {
+      topic.listeners.delete(listener);
+      return this.#release(topic);
+    });
+    topic.listeners.add(listener);
+    listener.ready = new Promise((resolve, reject) =>
+      this.#start(topic, listener, resolve).catch((e) => {
+        listener.end(e);
+        listener.unsubscribe();
+        reject(e);
+      }),
+    );
+    // A loop over the events throws the error too.
+    listener.ready.catch(ignore);
+    return listener;
+  }
+
+  /**
+   * Subscribes for a new listener, and again on the next connection until that has succeeded.
+   * @param {Topic} topic
+   * @param {Subscription} listener
+   * @param {(value?: any) => void} onready
+   */
+  async #start(topic, listener, onready) {
+    /** @param {Connection} connection */
+    const subscribe = async (connection) => {
+      const keep = topic.kept || wantsKeep(topic);
+      await connection.retry(
+        `${topic.uri} is not subscribed yet`,
+        () => listener.outcome || this.#subscribe(connection, topic, keep, listener.getRetained ? [listener] : []),
+        // The caller can react to an exceeded limit, but a retry cannot.
+        (e) => e.uri !== unavailable && transient.includes(e.uri),
+      );
+      if (listener.outcome?.error) throw listener.outcome.error;
+      if (!connection.current) return false;
+      onready();
+      // The retained events have arrived once a later request has had its response.
+      return !listener.getRetained || connection.ping();
+    };
+    while (!(await this.#requests.run(subscribe)));
+  }
+
+  /**
+   * Sends one SUBSCRIBE.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   * @param {boolean | undefined} keep
+   * @param {Subscription[]} retainedFor the listeners that are to get the retained events
+   */
+  async #subscribe(connection, topic, keep, retainedFor) {
+    const options = {...topic.options};
+    // The listener that wants the most events decides.
+    const newest = topic.kept ? 0 : [...topic.listeners].reduce((ms, listener) => Math.min(ms, listener.newest), Infinity);
+    if (newest) options.x_newest = newest;
+    if (keep) Object.assign(options, {x_keep: true, x_barrier: 2000});
+    if (retainedFor.length) options.get_retained = true;
+    topic.requests++;
+    try {
+      await connection.request([SUBSCRIBE, 0, options, topic.uri], ([, , id]) => {
+        if (!connection.current) return;
+        topic.id = id;
+        connection.subscriptions.set(id, (event) => this.#receive(connection, topic, event));
+        if (topic.subscribed !== connection) this.#startHandover(connection, topic);
+        topic.kept ||= keep;
+        if (keep) topic.since ??= performance.now();
+        if (!retainedFor.length) return;
+        for (const listener of topic.listeners) if (listener.hasEvents) listener.awaitsRetained = false;
+        for (const listener of retainedFor) listener.started = listener.awaitsRetained = true;
+      });
+    } finally {
+      topic.requests--;
+      this.#release(topic);
+    }
+  }
+
+  /**
+   * Makes a connection the source of a topic. If the previous source is still open, the new connection's events wait
+   * until the previous one has delivered what its node had received. Those of a kept topic wait for the replay.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   */
+  #startHandover(connection, topic) {
+    if (!topic.kept) this.#finishHandover(topic);
+    topic.subscribed = connection;
+    const {source} = topic;
+    if (source && topic.kept) topic.replay = this.#replay(connection, topic, source);
+    else if (!source || source.closeReason || source === connection) topic.source = connection;
+    else {
+      /** @type {Message[]} */
+      const held = (topic.held = []);
+      source.ping().then(() => topic.held === held && this.#finishHandover(topic));
+    }
+  }
+
+  /** @param {Topic} topic */
+  #finishHandover(topic) {
+    const {held} = topic;
+    if (!held) return;
+    topic.held = undefined;
+    topic.source = topic.subscribed;
+    for (const event of held) this.#deliver(topic, event);
+  }
+
+  /** @param {Connection} connection @param {Topic} topic @param {Message} event */
+  #receive(connection, topic, event) {
+    if (connection === topic.source) this.#deliver(topic, event);
+    else if (connection === topic.subscribed && (topic.held?.push(event) ?? 0) >= maxEvents) this.#finishHandover(topic);
+  }
+
+  /** @param {Topic} topic @param {Message} event */
+  #deliver(topic, [, , publication, details, args, kwargs]) {
+    if (topic.kept && !details.retained) {
+      const key = `${publication} ${topic.key}`;
+      if (this.#keptEvents.has(key)) return false;
+      this.#keptEvents.add(key);
+      if ((topic.latest ??= []).push(publication) > 16) topic.latest.shift();
+    } else if (this.#overlap && !details.retained) {
+      const {events, until} = this.#overlap;
+      const key = `${publication} ${topic.key}`;
+      if (events.has(key)) return;
+      events.add(key);
+      if (performance.now() > until) this.#overlap = undefined;
+    }
+    const event = {args: args ?? [], kwargs: kwargs ?? {}, topic: details.topic ?? topic.uri, publication, details};
+    for (const listener of [...topic.listeners]) listener.deliver(event);
+    return true;
+  }
+
+  /** Starts to skip duplicates, because two connections are about to deliver the same topics. */
+  expectOverlap() {
+    this.#overlap = {events: this.#overlap?.events ?? new RecentSet(maxEvents), until: performance.now() + 60_000};
+  }
+
+  /**
+   * Restores all subscriptions on a new connection. Resolves with the outcome of the replay if any of them is kept.
+   * @param {Connection} connection
+   * @param {Promise<any>} [start] delays the requests in a planned move
+   */
+  async restore(connection, start) {
+    this.#sessionIds = [connection.id, ...this.#sessionIds.slice(0, 15)];
+    if (start) await start;
+    const topics = [...this.#topics.values()].filter((topic) => topic.id);
+    await Promise.all(topics.map((topic) => this.#resubscribe(connection, topic, !start && !topic.kept)));
+    const replays = await Promise.all(topics.flatMap((topic) => topic.replay ?? []));
+    if (!replays.length || !connection.current) return;
+    return {replayed: replays.reduce((n, replay) => n + replay.replayed, 0), complete: replays.every((replay) => replay.complete)};
+  }
+
+  /**
+   * Subscribes to a topic of an earlier connection, and ends its listeners if the router refuses it for good.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   * @param {boolean} missedEvents the retained event may have changed unnoticed
+   */
+  async #resubscribe(connection, topic, missedEvents) {
+    const subscribe = () => {
+      const retainedFor = [...topic.listeners].filter((listener) => missedEvents && listener.started);
+      return topic.listeners.size && this.#subscribe(connection, topic, topic.kept, retainedFor);
+    };
+    try {
+      await connection.retry(`${topic.uri} is not subscribed again yet`, subscribe, (e) => {
+        if (!transient.includes(e.uri)) return false;
+        connection.retrying.resolve();
+        return true;
+      });
+    } catch (e) {
+      topic.replay = {complete: false, replayed: 0};
+      this.#end(topic, e);
+    }
+  }
+
+  /**
+   * Fetches the events that a kept topic has missed, and merges them with the live ones that were held back.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   * @param {Connection} source
+   */
+  async #replay(connection, topic, source) {
+    /** @type {Message[]} */
+    const held = (topic.held = []);
+    const ago = Math.ceil(performance.now() - Math.max(topic.since ?? 0, source.lastMessage - 30_000));
+    const kwargs = {ago, had: topic.latest ?? [], was: this.#sessionIds};
+    const request = connection.request([CALL, 0, {}, "wamp.subscription.get_events", [topic.id], kwargs]);
+    const [, , {complete = false}, missed] = await request.catch(() => [0, 0, {}]);
+    if (!connection.current || topic.held !== held) return {complete: false, replayed: 0};
+    const live = new Map(held.map((event, i) => [event[2], i]));
+    let next = 0;
+    let replayed = 0;
+    for (const {publication, details, timestamp, args, kwargs} of missed ?? []) {
+      while (next < (live.get(publication) ?? 0)) this.#deliver(topic, held[next++]);
+      if (this.#deliver(topic, [EVENT, 0, publication, {...details, timestamp}, args, kwargs])) replayed++;
+    }
+    held.splice(0, next);
+    this.#finishHandover(topic);
+    return {complete, replayed};
+  }
+
+  /** Unsubscribes from a topic that has no listeners left. @param {Topic} topic */
+  async #release(topic) {
+    if (topic.listeners.size || topic.requests || this.#topics.get(topic.key) !== topic) return;
+    this.#topics.delete(topic.key);
+    const {subscribed, id} = topic;
+    subscribed?.subscriptions.delete(id);
+    if (subscribed?.current && !subscribed.notices.has(id)) await subscribed.request([UNSUBSCRIBE, 0, id]).catch(ignore);
+  }
+
+  /** Ends a topic that the router has refused or revoked. @param {Topic} topic @param {any} error */
+  #end(topic, error) {
+    if (!topic.listeners.size) return;
+    this.#topics.delete(topic.key);
+    for (const listener of topic.listeners) listener.end(error);
+    topic.listeners.clear();
+    this.#onrefusal(error, {topic: topic.uri});
+  }
+
+  /** @param {number} id @param {WampError} error */
+  revoke(id, error) {
+    for (const topic of this.#topics.values()) if (topic.id === id) this.#end(topic, error);
+  }
+
+  /** @param {WampError} [error] */
+  close(error) {
+    for (const topic of this.#topics.values()) for (const listener of topic.listeners) listener.end(error);
+    this.#topics.clear();
+  }
+}
+
+// Registrations
+
+/**
+ * @typedef {object} Procedure
+ * @property {string} uri
+ * @property {Dict} options for REGISTER
+ * @property {(invocation: Dict) => any} handler
+ * @property {(error?: WampError) => void} end resolves the registration's `ended`
+ * @property {number} [id] the registration id
+ * @property {Connection} [connection] the latest connection that has registered it
+ */
+
+/** The registrations of a session. */
+class Procedures {
+  /** @type {Set<Procedure>} */
+  #procedures = new Set();
+  // Proves to the router that a registration of an earlier session belongs to this client.
+  #owner = randomToken();
+  #requests;
+  #onrefusal;
+
+  /** @param {RequestQueue} requests @param {(error: any, more: Dict) => void} onrefusal */
+  constructor(requests, onrefusal) {
+    this.#requests = requests;
+    this.#onrefusal = onrefusal;
+  }
+
+  /** @param {string} uri @param {any} handler @param {Dict} options */
+  async add(uri, handler, options) {
+    const {promise: ended, resolve: end} = deferred();
+    /** @type {Procedure} */
+    const procedure = {uri, handler, end, options: {concurrency: 1024, ...snakeCase(options), x_owner: this.#owner}};
+    /** @param {Connection} connection */
+    const register = async (connection) => {
+      await connection.retry("", () => this.#register(connection, procedure), () => false);
+      return connection.current && this.#procedures.add(procedure);
+    };
+    while (!(await this.#requests.run(register)));
+    const unregister = async () => {
+      end();
+      if (this.#procedures.delete(procedure)) await this.#unregister(procedure);
+    };
+    return {ended, unregister};
+  }
+
+  /** Sends one REGISTER. @param {Connection} connection @param {Procedure} procedure */
+  #register(connection, procedure) {
+    const options = {...procedure.options};
+    const previous = procedure.connection;
+    // Routers without x_owner hand a registration over only with force_reregister.
+    if (previous && !(previous.resumable && connection.resumable)) options.force_reregister = true;
+    // In a planned move the old session has to serve until every node routes calls to the new one.
+    if (previous && !previous.closeReason) options.x_barrier ??= 2000;
+    return connection.request([REGISTER, 0, options, procedure.uri], ([, , id]) => {
+      connection.registrations.set(id, (invocation) => this.#invoke(connection, procedure, invocation));
+      if (connection.current) Object.assign(procedure, {connection, id});
+    });
+  }
+
+  /** @param {Procedure} procedure */
+  async #unregister({connection, id}) {
+    await connection?.request([UNREGISTER, 0, id]).catch(ignore);
+  }
+
+  /** Registers all procedures on a new connection, and retries after any refusal. @param {Connection} connection */
+  restore(connection) {
+    /** @param {Procedure} procedure */
+    const register = async (procedure) => {
+      if (!this.#procedures.has(procedure)) return;
+      await this.#register(connection, procedure).catch(async (e) => {
+        // Without x_owner, the session that the client is leaving has to give the procedure up first.
+        if (e.uri === "wamp.error.procedure_already_exists") await this.#unregister(procedure);
+        throw e;
+      });
+      if (!this.#procedures.has(procedure)) await this.#unregister(procedure);
+    };
+    return Promise.all(
+      [...this.#procedures].map((p) => connection.retry(`${p.uri} is not registered again yet`, () => register(p), () => true)),
+    );
+  }
+
+  /** @param {Connection} connection @param {Procedure} procedure @param {Message} invocation */
+  async #invoke(connection, {uri, handler}, [, id, , details, args, kwargs]) {
+    const controller = new AbortController();
+    const {signal} = controller;
+    connection.invocations.set(id, controller);
+    /** @param {Dict} options @param {any} value */
+    const respond = (options, value) => {
+      const values = value instanceof Result ? payload(value.args, value.kwargs) : value === undefined ? [] : [[value]];
+      if (connection.invocations.has(id)) connection.send([YIELD, id, options, ...values]);
+    };
+    /** @param {any} value */
+    const progress = (value) => details.receive_progress && respond({progress: true}, value);
+    const call = {args: args ?? [], kwargs: kwargs ?? {}, procedure: details.procedure ?? uri, details, signal, progress};
+    try {
+      respond({}, await Promise.race([aborted(signal), handler(call)]));
+    } catch (/** @type {any} */ e) {
+      const {uri = "wamp.error.runtime_error", args = [`${e?.message ?? e}`], kwargs} = e ?? {};
+      connection.send([ERROR, INVOCATION, id, {}, uri, args, kwargs ?? {}]);
+    } finally {
+      connection.invocations.delete(id);
+    }
+  }
+
+  /** @param {number} id @param {WampError} error */
+  revoke(id, error) {
+    for (const procedure of this.#procedures) {
+      if (procedure.id !== id) continue;
+      this.#procedures.delete(procedure);
+      procedure.end(error);
+      this.#onrefusal(error, {procedure: procedure.uri});
+    }
+  }
+
+  /** @param {WampError} [error] */
+  close(error) {
+    for (const procedure of this.#procedures) procedure.end(error);
+    this.#procedures.clear();
+  }
+}
+
+// Testaments
+
+const addTestament = "wamp.session.add_testament";
+const flushTestaments = "wamp.session.flush_testaments";
+
+/** The testaments that the application has added and not flushed. The router limits their number and size. */
+class Testaments {
+  /** @type {{connection: Connection, scope: string, data: any}[]} */
+  #testaments = [];
+
+  /** Records a successful call of one of the two procedures. @param {Connection} connection @param {any} data the encoded CALL */
+  record(connection, data) {
+    const [, , , uri, , kwargs] = connection.codec.decode(data);
+    const scope = kwargs?.scope ?? "destroyed";
+    if (uri === addTestament) this.#testaments.push({connection, scope, data});
+    else this.#testaments = this.#testaments.filter((testament) => testament.scope !== scope);
+  }
+
+  /**
+   * Moves the testaments from the connections that are still open to a new one. Those of closed connections have fired.
+   * @param {Connection[]} previous
+   * @param {Connection} connection
+   * @param {(error: any, more: Dict) => void} onrefusal
+   */
+  async move(previous, connection, onrefusal) {
+    this.#testaments = this.#testaments.filter((testament) => previous.includes(testament.connection));
+    // Calls in flight may still add testaments.
+    await Promise.all(previous.map((old) => old.ping()));
+    if (!this.#testaments.length) return;
+    for (const testament of this.#testaments) {
+      const message = connection.codec.decode(testament.data);
+      const add = () => connection.request(message, () => (testament.connection = connection));
+      await connection.retry("a testament is not added again yet", add).catch((e) => onrefusal(e, {topic: message[4][0]}));
+    }
+    if (!connection.current) return;
+    const flushes = previous.flatMap((old) => ["detached", "destroyed"].map((scope) => old.call(flushTestaments, [], {scope})));
+    await Promise.allSettled(flushes);
+  }
+}
+
+// Sessions
+
 class Session {
-  #urls;
-  #at = 0; // the URL that is tried next
-  #options;
-  /** @type {Line | undefined} */ #line; // where requests go
-  #moving = false; // to another line
-  #held = false; // publications wait, or they would come back on the next line
-  /** @type {any[]} */ #waiting = []; // for a line
-  /** @type {WampError | undefined} */ #over;
-  /** @type {Map<string, Topic>} */ #topics = new Map();
-  /** @type {Set<Procedure>} */ #procedures = new Set();
-  /** @type {Map<string, number>} */ #had = new Map(); // events, and when they came
-  #doubled = 0; // until when two lines may bring the same ones
-  #patterns = false; // a pattern is kept
-  /** @type {number[]} */ #was = []; // our latest sessions: we do not get back what they have published
   id = 0;
   url = "";
   details = {};
-  /** @type {any} */ status;
+  /** @type {any} */
+  status;
+
+  #urls;
+  #nextUrl = 0;
+  #options;
+  #codec;
+  /** @type {Set<Connection>} all that are not closed: the current one, those being left, and one being opened */
+  #connections = new Set();
+  #reconnecting = false;
+  // How many sessions in a row have ended soon after WELCOME.
+  #shortSessions = 0;
+  /** @type {Connection | undefined} the connection that may publish, because earlier ones have handed over */
+  #publisher;
+  #closing = new AbortController();
+  #timers = new Timers();
+
+  #requests = new RequestQueue();
+  /** @param {any} error @param {Dict} subject the topic or procedure */
+  #onrefusal = (error, subject) => {
+    const text = `the router has ended ${subject.topic ?? subject.procedure}: ${error.message}`;
+    console.warn(text);
+    this.#notify(this.status.state, text, {url: this.status.url, error, ...subject});
+  };
+  #topics = new Topics(this.#requests, this.#onrefusal);
+  #procedures = new Procedures(this.#requests, this.#onrefusal);
+  #testaments = new Testaments();
+  #mayPublish = () => this.#publisher === this.#requests.connection;
 
   /** @param {string[]} urls @param {Dict} options */
   constructor(urls, options) {
     this.#urls = urls;
     this.#options = options;
+    this.#codec = options.serializer === "json" ? json : msgpack;
     this.onstatus = options.onstatus;
   }
 
   /** @param {any[]} rest @returns {Promise<Session>} */
   static async open(...rest) {
     let urls = rest[0]?.constructor === Object ? undefined : rest.shift();
-    const options = ofConnect(rest[0], rest[1]);
-    const {serializer: name} = options;
-    if (name && !/^(json|msgpack)$/.test(name)) throw new TypeError(`no serializer ${name}: use msgpack or json`);
-    const {url} = import.meta; // of the node that has served this module
+    const options = connectOptions(rest[0], rest[1]);
+    const {serializer, wait, signal} = options;
+    if (serializer && !/^(json|msgpack)$/.test(serializer)) throw new TypeError(`no serializer ${serializer}: use msgpack or json`);
+    for (const name of ["silenceTimeout", "tokenTimeout"]) {
+      const ms = options[name] ?? 0;
+      if (!(ms >= 0 && ms < 2 ** 31)) throw new TypeError(`${name} is ${ms}: use milliseconds, or 0 for no limit`);
+    }
+    // The default is the node that has served this module.
+    const {url} = import.meta;
     urls ??= /^http/.test(url) ? `${new URL("ws", url)}` : refuse('name a node: connect("ws://127.0.0.1:8080/ws")');
-    const full = (/** @type {string} */ u) => {
-      if (/^[^/]+:\d+(\/|$)/.test(u)) throw new TypeError(`${u} is no URL: write ws://HOST:PORT/ws`);
-      return new URL(u, globalThis.location?.href).href.replace(/^http/, "ws");
+    /** @param {string} url */
+    const absolute = (url) => {
+      if (/^[^/]+:\d+(\/|$)/.test(url)) throw new TypeError(`${url} is no URL: write ws://HOST:PORT/ws`);
+      return new URL(url, globalThis.location?.href).href.replace(/^http/, "ws");
     };
-    const s = new Session([urls].flat().map(full), options);
-    if (options.wait) await s.#move();
-    else await s.#switch(await s.#dial());
-    return s;
+    const session = new Session([urls].flat().map(absolute), options);
+    try {
+      await withDeadline("", 0, signal, async () => session.#adopt(await (wait ? session.#redial() : session.#dialAny())));
+    } catch (/** @type {any} */ e) {
+      session.#shutDown(e);
+      throw e;
+    }
+    return session;
   }
+
+  // Status
 
   /** @param {string} state @param {string} text @param {Dict} [more] */
-  #tell(state, text, more) {
+  #notify(state, text, more) {
     this.status = {state, text, ...more};
-    run(this.onstatus, this.status);
+    callApplication(this.onstatus, this.status);
   }
 
-  /** The line for a request. @param {boolean} [publishes] */
-  async #ready(publishes) {
-    for (;;) {
-      if (this.#over) throw this.#over;
-      if (this.#line && !(publishes && this.#held)) return this.#line;
-      bound(this.#waiting.length);
-      await new Promise((done) => this.#waiting.push(done));
+  /**
+   * Notifies the application of a new connection.
+   * @param {Connection} connection
+   * @param {Dict} [result] of the replay; undefined if no topic is kept
+   */
+  #notifyConnected({url, id, details}, result) {
+    const from = this.url;
+    Object.assign(this, {url, id, details});
+    const {replayed: events = 0, complete} = result ?? {};
+    const outcome = result ? `: ${events} events were replayed, ${complete ? "none is" : "others may be"} missing` : "";
+    this.#notify("connected", `connected to ${url}${outcome}`, {url, from, complete, events});
+  }
+
+  // Connecting
+
+  /** Opens a connection and joins the realm. @param {string} url */
+  async #dial(url) {
+    const {realm = "realm1", auth = {}, silenceTimeout = 10_000, tokenTimeout = 10_000} = this.#options;
+    const {authid, ...secrets} = auth;
+    const {signal} = this.#closing;
+    /** @type {Dict} */
+    const logins = {};
+    for (let [key, secret] of Object.entries(secrets)) {
+      const name = key === "scram" ? "wamp-scram" : key;
+      if (!methods[name]) refuse(`there is no login by ${key}: use ticket, wampcra, scram or cryptosign`);
+      if (typeof secret === "function") secret = await withDeadline(`the ${key} function`, tokenTimeout, signal, () => secret());
+      logins[name] = await methods[name](secret, authid);
+    }
+    signal.throwIfAborted();
+    const connection = new Connection(url, this.#codec, silenceTimeout);
+    this.#connections.add(connection);
+    connection.closed.promise.then(() => this.#connections.delete(connection));
+    try {
+      await connection.join(realm, authid, logins);
+      signal.throwIfAborted();
+      return connection;
+    } catch (e) {
+      connection.close(`${e}`);
+      throw e;
     }
   }
 
-  #wake() {
-    for (const go of this.#waiting.splice(0)) go();
-  }
-
-  /** Tries each URL once. */
-  async #dial() {
-    /** @type {any} */ let error;
+  /** Tries each URL once. If all fail, it throws the most informative error. */
+  async #dialAny() {
+    /** @type {any} */
+    let error;
     for (const _ of this.#urls) {
       try {
-        return await dial(this.#urls[this.#at++ % this.#urls.length], this.#options);
-      } catch (/** @type {any} */ e) {
-        if (!error || error.uri === unreached) error = e;
+        return await this.#dial(this.#urls[this.#nextUrl++ % this.#urls.length]);
+      } catch (e) {
+        if (e instanceof SignedOut || this.#requests.error) throw e;
+        if (!error || error.uri === networkFailure) error = e;
       }
     }
     throw error;
   }
 
-  /** Makes the next line, for as long as it takes. */
-  async #move() {
-    if (this.#moving) return;
-    this.#moving = true;
-    for (let ms = 50; !this.#over; ms *= 2) {
+  /** Dials with backoff until a node accepts the client, the user signs out or the session is closed. */
+  async #redial() {
+    for (let failures = 1; ; failures++) {
       try {
-        await this.#switch(await this.#dial());
-        break;
+        return await this.#dialAny();
       } catch (/** @type {any} */ e) {
-        if (!this.#line && !this.#over) this.#tell("lost", `not connected yet: ${e.message}`);
-        await pause(Math.min(ms, e.uri === unreached ? 2000 : 30_000) * (0.5 + Math.random() / 2));
+        if (e instanceof SignedOut || this.#requests.error) throw e;
+        if (!this.#requests.connection?.current) this.#notify("lost", `not connected yet: ${e?.message}`);
+        await this.#timers.sleep(backoff(failures, e?.uri === networkFailure ? 2000 : 30_000));
       }
     }
-    this.#moving = false;
-    if (!this.#line && !this.#over) this.#move();
+  }
+
+  /** Replaces the current connection, which is closed or draining. @param {number} delay */
+  async #reconnect(delay) {
+    if (this.#reconnecting) return;
+    this.#reconnecting = true;
+    await this.#timers.sleep(delay);
+    const connection = await this.#redial().catch((e) => void this.#close(e, e));
+    this.#reconnecting = false;
+    if (connection) this.#adopt(connection);
   }
 
   /**
-   * Goes on over a new line. Where the present one still lives, because its node is only about to leave, both deliver
-   * until the new one has all topics.
-   * @param {Line} line
+   * Makes a connection the current one, and restores the session's state on it. Earlier connections that are still open
+   * mean a planned move: they keep delivering and serving until the new one has taken over.
+   * @param {Connection} connection
    */
-  async #switch(line) {
-    const old = this.#line;
-    const check = () => {
-      if (line.over || this.#over) throw fault(unreached, line.over);
+  async #adopt(connection) {
+    const previous = [...this.#connections].filter((old) => old !== connection);
+    for (const old of previous) old.current = false;
+    connection.current = !connection.closeReason && !this.#requests.error;
+    this.#requests.connection = connection;
+    if (!previous.length) this.#publisher = connection;
+    this.#supervise(connection);
+
+    // flush returns when our earlier publications have reached every node. Later ones then cannot overtake them, and
+    // the new session does not receive them as events. A slow flush must not use up the time that the old node grants.
+    const flushed = Promise.allSettled(previous.map((old) => old.call("kleeblatt.session.flush")));
+    const start = previous.length ? Promise.race([flushed, connection.timers.sleep(500)]) : undefined;
+    const restored = this.#topics.restore(connection, start);
+    const registered = this.#procedures.restore(connection);
+    const subscribedOrRetrying = Promise.race([restored, connection.retrying.promise]);
+    // Publications also wait until the old sessions have stopped delivering, because these would receive them as events.
+    const switched = previous.map((old) => subscribedOrRetrying.then(() => old.ping()));
+    const testaments = this.#testaments.move(previous, connection, this.#onrefusal);
+    const handedOver = Promise.all([flushed, testaments, ...switched]).then(() => {
+      if (!connection.current) return;
+      this.#publisher = connection;
+      this.#requests.flush();
+    });
+    this.#requests.flush();
+
+    Promise.all([restored, registered, handedOver]).then(() => {
+      if (connection.current) for (const old of previous) old.retire();
+    });
+
+    const result = await restored;
+    if (connection.current) this.#notifyConnected(connection, result);
+  }
+
+  /** Handles the revocations, the drain notice and the end of a connection. @param {Connection} connection */
+  async #supervise(connection) {
+    connection.onrevoke = ({subscription, registration, reason = unavailable}) => {
+      if (!connection.current) return;
+      const error = fault(reason, "the router has revoked it");
+      this.#topics.revoke(subscription, error);
+      this.#procedures.revoke(registration, error);
     };
-    check();
-    if (this.#was.push(line.id) > 16) this.#was.shift();
-    line.onrevoke = (details) => this.#revoked(line, details);
-    line.ended.then((why) => this.#lost(line, why));
-    this.#held = !!old || [...this.#topics.values()].some((t) => t.keep);
-    try {
-      if (old) {
-        this.#doubled = Date.now() + memory;
-        await old.ping(); // what we have published there is on its way by now, and not to the new line
-      } else {
-        this.#line = line;
-        this.#wake();
-      }
-      /** @type {Taker} */ const drain = ([, , , , args]) => this.#drained(line, args?.[1]);
-      line.ask([32, 0, {}, "kleeblatt.node.on_drain"], (m) => line.takers.set(m[2], drain)).catch(() => {});
-      const offers = [...this.#procedures].map((p) => this.#offer(p, line));
-      const kept = await this.#follow(line);
-      check();
-      this.#line = line;
-      this.#arrived(line, kept);
-      if (old) Promise.race([Promise.all(offers), old.ended]).then(() => old.leave(true));
-    } finally {
-      if (this.#over) line.end("the session is closed");
-      this.#held = false;
-      this.#wake();
-    }
+    connection.watch("kleeblatt.node.on_drain", async ([, within = 0]) => {
+      this.#topics.expectOverlap();
+      // A random delay spreads the node's clients over the time that it grants.
+      await connection.timers.sleep(Math.random() * within);
+      if (connection.current) this.#reconnect(0);
+    });
+    const joined = performance.now();
+    await connection.closed.promise;
+    if (connection !== this.#requests.connection || this.#requests.error) return;
+    this.#shortSessions = performance.now() - joined < 3000 ? this.#shortSessions + 1 : 0;
+    this.#notify("lost", `the connection to ${connection.url} has ended (${connection.closeReason}); reconnecting`);
+    this.#reconnect(backoff(this.#shortSessions, 10_000));
   }
 
-  /** Subscribes to all topics, those included that come meanwhile, and tells of the kept ones. @param {Line} line */
-  async #follow(line) {
-    /** @param {Topic} t */
-    const listen = (t) =>
-      this.#listen(t, line).catch((e) => {
-        if (line.over) throw e;
-        this.#drop(t, e); // the router does not allow it any more
-      });
-    /** @type {any[]} */ const kept = [];
-    for (;;) {
-      const rest = [...this.#topics.values()].filter((t) => t.line !== line);
-      if (!rest.length) return kept.filter(Boolean);
-      kept.push(...(await Promise.all(rest.map(listen))));
-    }
+  // Closing
+
+  close() {
+    return this.#close(fault("kleeblatt.error.closed", "this session was closed: connect() makes another one"));
   }
 
-  /** @param {Line} line @param {string} why */
-  #lost(line, why) {
-    if (line !== this.#line) return;
-    this.#line = undefined;
-    if (this.#over) return;
-    this.#tell("lost", `the connection to ${line.url} has ended (${why}), and the next one is being made`);
-    this.#move();
+  /** @param {WampError} error for later requests @param {WampError} [cause] set unless the application has called close */
+  async #close(error, cause) {
+    if (this.#requests.error) return;
+    this.#topics.close(cause);
+    this.#procedures.close(cause);
+    await this.#shutDown(error);
+    this.#notify("closed", cause?.message ?? "the application has closed the session", cause && {error});
   }
 
-  /** The router has taken something back. @param {Line} line @param {Dict} details */
-  #revoked(line, {subscription, registration, reason = unavailable}) {
-    if (line !== this.#line || this.#moving) return; // we have it on another line
-    const why = fault(reason, "the router took it back");
-    for (const t of this.#topics.values()) if (t.id === subscription) this.#drop(t, why);
-    for (const p of this.#procedures) if (p.id === registration && this.#procedures.delete(p)) p.end(why);
+  /** Releases all timers and connections, and fails the requests that wait. @param {WampError} error */
+  async #shutDown(error) {
+    this.#requests.error = error;
+    this.#requests.flush();
+    this.#closing.abort(error);
+    this.#timers.stop();
+    for (const connection of this.#connections) connection.current = false;
+    await Promise.all([...this.#connections].map((connection) => connection.leave()));
   }
 
-  /** @param {Line} line @param {any[]} kept */
-  #arrived({url, id, details}, kept) {
-    const from = this.url;
-    const events = kept.reduce((n, k) => n + k.events, 0);
-    const complete = kept.length ? kept.every((k) => k.complete) : undefined;
-    const late = kept.length ? `: ${events} events came late, ${complete ? "none is" : "others may be"} missing` : "";
-    Object.assign(this, {url, id, details});
-    this.#tell("connected", `connected to ${url}${late}`, {url, from, complete, events});
-  }
-
-  /** The node is about to leave. Its clients go one after the other. @param {Line} line @param {number} [ms] */
-  async #drained(line, ms = 0) {
-    await pause(Math.random() * ms);
-    if (line === this.#line) this.#move();
-  }
-
-  async close() {
-    if (this.#over) return;
-    this.#over = fault("kleeblatt.error.closed", "this session was closed: connect() makes another one");
-    this.#wake();
-    for (const t of this.#topics.values()) this.#drop(t);
-    for (const p of this.#procedures) p.end();
-    await pause(0); // what was sent before goes first
-    await this.#line?.leave();
-    this.#tell("closed", "the application has closed the session");
-  }
-
-  // Topics
+  // Requests
 
   /** @param {string} uri @param {any[]} rest @returns {any} */
   subscribe(uri, ...rest) {
     const handler = typeof rest[0] === "function" && rest.shift();
-    const {keep, newest = 0, match = "exact", ...options} = ofSubscribe(rest[0], rest[1]);
-    const key = `${match} ${uri}`;
-    /** @type {Topic} */
-    const topic =
-      this.#topics.get(key) ??
-      {key, uri, options: {match}, id: 0, since: 0, last: [], asking: 0, listeners: new Set()};
-    this.#topics.set(key, topic);
-    topic.keep ||= keep;
-    topic.newest = Math.min(topic.newest ?? newest, newest); // who wants most events gets them
-    this.#patterns ||= keep && match !== "exact";
-    Object.assign(topic.options, wire(options));
-    const s = new Subscription(uri, handler, () => (topic.listeners.delete(s), this.#clean(topic)));
-    topic.listeners.add(s);
-    s.ready = this.#settle((line) => this.#listen(topic, line)).catch((e) => {
-      s.end(e);
-      s.unsubscribe();
-      throw e;
-    });
-    s.ready.catch(() => {}); // a loop tells it, too
-    return handler ? s.ready.then(() => s) : s;
-  }
-
-  /** Does something on the line, and again if it is another one by then. @param {(l: Line) => Promise<any>} wish */
-  async #settle(wish) {
-    for (;;) {
-      const line = await this.#ready();
-      try {
-        await wish(line);
-        if (line === this.#line) return;
-      } catch (e) {
-        if (!line.over) throw e;
-      }
-    }
-  }
-
-  /**
-   * Subscribes. Where another line has delivered before, the events of this one wait until the application has all
-   * that was to come there: from the keepers if the topic is kept, else from the old line as long as that lives.
-   * @param {Topic} topic
-   * @param {Line} line
-   * @returns {Promise<any>} what is known of a kept topic
-   */
-  async #listen(topic, line) {
-    const {keep, newest, last} = topic;
-    const from = topic.line !== line && (keep || !topic.line?.over) ? topic.line : undefined;
-    const more = {...(!!newest && {x_newest: newest}), ...(keep && {x_keep: true, x_barrier: 2000}), ...(from && {get_retained: false})};
-    topic.asking++;
-    try {
-      await line.ask([32, 0, {...topic.options, ...more}, topic.uri], (m) => {
-        topic.id = m[2];
-        topic.since ||= Date.now(); // before that nobody has kept it for us
-        line.takers.set(topic.id, (m) => this.#event(topic, line, m));
-        if (!from) topic.line = line;
-        else if (topic.next?.line !== line) topic.next = {line, events: []};
-      });
-    } finally {
-      topic.asking--;
-    }
-    this.#clean(topic);
-    if (!from) return;
-    const ago = Math.max(1, Date.now() - Math.max(topic.since, from.heard - 30_000));
-    const ask = [48, 0, {}, "wamp.subscription.get_events", [topic.id], {ago, had: last, was: this.#was}];
-    const [, , {complete = false}, missed] = await (keep ? line.ask(ask) : from.ping()).catch((e) => {
-      if (line.over) throw e;
-      return [0, 0, {}];
-    });
-    const {events, full} = topic.next ?? {events: []};
-    topic.next = undefined;
-    topic.line = line;
-    // What is not kept came live alone, between others: what both have stands where it stood there.
-    const live = new Map(events.map((m, i) => [m[2], i]));
-    let next = 0;
-    let late = 0;
-    for (const {publication, details, timestamp, args, kwargs} of missed ?? []) {
-      const until = live.get(publication);
-      while (next < (until ?? 0)) this.#hand(topic, events[next++]);
-      if (this.#hand(topic, [36, 0, publication, {...details, timestamp}, args, kwargs])) late++;
-    }
-    for (const m of events.slice(next)) this.#hand(topic, m);
-    return keep && {complete: complete && !full, events: late};
-  }
-
-  /** @param {Topic} topic @param {Line} line @param {Message} m */
-  #event(topic, line, m) {
-    const {next} = topic;
-    if (next?.line === line) next.events.length < eventsMax ? next.events.push(m) : (next.full = true);
-    else if (topic.line === line) this.#hand(topic, m);
-  }
-
-  /** Gives an event to the application, if it has not had it. @param {Topic} topic @param {Message} m */
-  #hand(topic, [, , publication, details, args, kwargs]) {
-    if (topic.keep || Date.now() < this.#doubled) {
-      const key = `${publication} ${topic.key}`;
-      if (this.#had.has(key) || this.#had.has(`${publication}`)) return false;
-      this.#remember(key);
-      if (topic.last.push(publication) > 16) topic.last.shift();
-    }
-    const event = {args: args ?? [], kwargs: kwargs ?? {}, topic: details.topic ?? topic.uri, publication, details};
-    for (const s of [...topic.listeners]) s.take(event);
-    return true;
-  }
-
-  /** @param {string} key */
-  #remember(key) {
-    const now = Date.now();
-    this.#had.set(key, now);
-    for (const [old, at] of this.#had) {
-      if (this.#had.size <= eventsMax && at > now - memory) break;
-      this.#had.delete(old);
-    }
-  }
-
-  /** Unsubscribes where nobody listens any more. @param {Topic} topic */
-  async #clean(topic) {
-    if (topic.listeners.size || topic.asking || this.#topics.get(topic.key) !== topic) return;
-    this.#topics.delete(topic.key);
-    const line = topic.next?.line ?? topic.line;
-    line?.takers.delete(topic.id);
-    if (line && !line.over) await line.ask([34, 0, topic.id]).catch(() => {});
-  }
-
-  /** @param {Topic} topic @param {any} [why] */
-  #drop(topic, why) {
-    this.#topics.delete(topic.key);
-    for (const s of topic.listeners) s.end(why);
-  }
-
-  /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
-  async publish(topic, args = [], ...rest) {
-    const {kwargs, ...options} = ofPublish(rest[0], rest[1]);
-    const more = wire(options);
-    const m = [16, 0, more, topic, ...payload(args, kwargs)];
-    const line = await this.#ready(true);
-    // What we publish to a topic that we keep must not come back from its keepers later: we have to know its id.
-    const own = options.excludeMe !== false && (this.#patterns || this.#topics.get(`exact ${topic}`)?.keep);
-    if (options.acknowledge || (own && line.asked.size < 1024)) {
-      more.acknowledge = true;
-      const id = line.ask(m, (m) => (own && this.#remember(`${m[2]}`), m[2]));
-      if (options.acknowledge) return id;
-      id.catch(() => {});
-    } else line.tell(m);
-    while (!line.over && line.ws.bufferedAmount > unsentMax / 16) await pause(10);
-  }
-
-  // Procedures
-
-  /** @param {string} uri @param {any[]} [args] @param {any[]} rest */
-  async call(uri, args = [], ...rest) {
-    const {kwargs, timeout, idempotent, onprogress, signal, ...options} = ofCall(rest[0], rest[1]);
-    const limit = new AbortController();
-    const until = limit.signal;
-    const late = () => limit.abort(fault("wamp.error.timeout", `${uri} has not answered within ${timeout} ms`));
-    const timer = timeout && setTimeout(late, timeout);
-    const stop = () => limit.abort(signal.reason);
-    signal?.addEventListener("abort", stop);
-    if (signal?.aborted) stop();
-    const given = aborted(until);
-    /** @type {Taker} */ const value = ([, , , args, kwargs]) => received(args, kwargs);
-    /** @type {Taker} */ const progress = (m) => run(onprogress, value(m));
-    try {
-      const body = [{...wire(options), receive_progress: !!onprogress}, uri, ...payload(args, kwargs)];
-      for (let tries = 0; ; tries++) {
-        until.throwIfAborted();
-        try {
-          const line = await Promise.race([this.#ready(), given]);
-          return await line.ask([48, 0, ...body], value, progress, until);
-        } catch (/** @type {any} */ e) {
-          if (!idempotent || tries > 7 || !(gone.test(e?.uri) || (tries && /no_such_p/.test(e?.uri)))) throw e;
-          if (tries) await Promise.race([pause(50 << tries), given]);
-        }
-      }
-    } finally {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", stop);
-    }
+    const subscription = this.#topics.add(uri, handler, subscribeOptions(rest[0], rest[1]));
+    return handler ? subscription.ready.then(() => subscription) : subscription;
   }
 
   /** @param {string} uri @param {any} handler @param {any} [options] */
   async register(uri, handler, options) {
-    options = ofRegister(options, typeof handler === "function" ? undefined : true);
-    /** @type {any} */
-    const p = {uri, handler, options: {concurrency: 1024, ...wire(options)}, id: 0};
-    p.ended = new Promise((done) => (p.end = done));
-    p.unregister = async () => {
-      p.end();
-      if (this.#procedures.delete(p) && !p.line.over) await p.line.ask([66, 0, p.id]).catch(() => {});
-    };
-    await this.#settle((line) => this.#claim(p, line));
-    this.#procedures.add(p);
-    return p;
+    return this.#procedures.add(uri, handler, registerOptions(options, typeof handler === "function" ? undefined : true));
   }
 
-  /** What we had is taken from our last session, if that still counts. @param {Procedure} p @param {Line} line */
-  #claim(p, line) {
-    return line.ask([64, 0, {...p.options, ...(p.line && {force_reregister: true})}, p.uri], (m) => {
-      p.line = line;
-      p.id = m[2];
-      line.takers.set(-p.id, (m) => this.#invoked(p, line, m));
-    });
+  /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
+  async publish(topic, args = [], ...rest) {
+    const {kwargs, ...options} = publishOptions(rest[0], rest[1]);
+    const message = [PUBLISH, 0, snakeCase(options), topic, ...payload(args, kwargs)];
+    return this.#requests.run(async (connection) => {
+      if (options.acknowledge) return connection.request(message, ([, , id]) => id);
+      connection.send(message, true);
+      while (!connection.closeReason && connection.ws.bufferedAmount > maxBytes / 16) await connection.timers.sleep(10);
+    }, this.#mayPublish);
   }
 
-  /** Registers on the next line, for as long as it takes. @param {Procedure} p @param {Line} line */
-  async #offer(p, line) {
-    for (let ms = 100; this.#procedures.has(p) && !line.over; ms = Math.min(2 * ms, 5000)) {
-      try {
-        return await this.#claim(p, line);
-      } catch (/** @type {any} */ e) {
-        // At first the cluster still counts our lost session. A drained one still answers.
-        if (ms === 1600 && p.line?.over && !line.over) console.warn(`${p.uri} is not registered again yet: ${e.uri}`);
-        await pause(ms);
+  /** @param {string} uri @param {any[]} [args] @param {any[]} rest */
+  async call(uri, args = [], ...rest) {
+    const {kwargs, timeout, idempotent, onprogress, signal, ...options} = callOptions(rest[0], rest[1]);
+    const message = [CALL, 0, {...snakeCase(options), receive_progress: !!onprogress}, uri, ...payload(args, kwargs)];
+    // Changes to the testaments wait, like publications, until a planned move has handed over.
+    const testament = (uri === addTestament || uri === flushTestaments) && this.#codec.encode(message);
+    return withDeadline(uri, timeout, signal, async (deadline) => {
+      /** @param {Connection} connection */
+      const send = (connection) => {
+        /** @type {Handler} */
+        const onresult = (result) => {
+          if (testament) this.#testaments.record(connection, testament);
+          return resultOf(result);
+        };
+        return connection.request(message, onresult, (result) => callApplication(onprogress, resultOf(result)), deadline);
+      };
+      for (let retries = 0; ; retries++) {
+        try {
+          return await this.#requests.run(send, testament ? this.#mayPublish : undefined, deadline);
+        } catch (/** @type {any} */ e) {
+          // A lost callee needs a moment to register again.
+          const unregistered = retries && e?.uri === "wamp.error.no_such_procedure";
+          if (!idempotent || retries > 7 || !(e instanceof ConnectionLost || calleeLost.includes(e?.uri) || unregistered)) throw e;
+          await this.#timers.sleep(backoff(retries, 10_000));
+          deadline.throwIfAborted();
+        }
       }
-    }
-  }
-
-  /** @param {Procedure} p @param {Line} line @param {Message} m */
-  async #invoked(p, line, [, id, , details, args, kwargs]) {
-    const stop = new AbortController();
-    line.running.set(id, stop);
-    /** @param {Dict} options @param {any} v */
-    const answer = (options, v) => {
-      const values = v instanceof Result ? payload(v.args, v.kwargs) : v === undefined ? [] : [[v]];
-      if (line.running.has(id) && !line.over) line.send([70, id, options, ...values]);
-    };
-    const progress = (/** @type {any} */ v) => details.receive_progress && answer({progress: true}, v);
-    const {procedure = p.uri} = details;
-    const call = {args: args ?? [], kwargs: kwargs ?? {}, procedure, details, signal: stop.signal, progress};
-    try {
-      answer({}, await Promise.race([p.handler(call), aborted(stop.signal)]));
-    } catch (/** @type {any} */ e) {
-      const {uri = "wamp.error.runtime_error", args = [`${e?.message ?? e}`], kwargs} = e ?? {};
-      if (!line.over) line.send([8, 68, id, {}, uri, args, kwargs ?? {}]);
-    }
-    line.running.delete(id);
+    });
   }
 }
 

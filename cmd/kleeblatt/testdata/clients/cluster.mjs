@@ -1,25 +1,38 @@
-// Nodes as far as a client sees them that loses its node: they keep events, die, come back and are drained when a story says so.
+// A scripted cluster for tests of the client's recovery. Its nodes speak the resume protocol over one shared event log, and
+// fail, drain or refuse requests when a test tells them to.
 import {WebSocketServer} from "ws";
 
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
-const idOf = (uri) => [...uri].reduce((n, c) => (n * 31 + c.charCodeAt(0)) % 2 ** 40, 7);
+export const idOf = (uri) => [...uri].reduce((n, c) => (n * 31 + c.charCodeAt(0)) % 2 ** 40, 7);
+export const resumeProcedure = "wamp.subscription.get_events";
 
+/**
+ * A test controls a node through these fields:
+ *
+ *   up         false refuses connections
+ *   resumable  false hides the feature x_resume
+ *   behind     milliseconds by which every request is delayed
+ *   mute       publications are accepted but not acknowledged
+ *   intercept  (session, message) => true if it has handled the message
+ *   heard      every message that the node has received
+ */
 export class Cluster {
-  kept = []; // all events, with their time and the session that published them
-  since = new Map(); // from when on a topic is kept
+  log = [];
+  retained = new Map();
   nodes = [];
-  #last = 1000;
+  #streams = new Map(); // the publication ids of each x_once stream, by number
+  #lastId = 1000;
 
-  /** chance gives numbers from 0 to 1. It decides how long things take. */
-  static async start(size, chance = () => 0) {
+  /** @param {number} size @param {() => number} random returns numbers from 0 to 1, which decide the delays */
+  static async start(size, random = () => 0) {
     const c = new Cluster();
-    c.chance = chance;
+    c.random = random;
     for (let i = 0; i < size; i++) {
-      const n = {sessions: new Set(), heard: [], late: [], lag: Math.floor(chance() * 8), up: true};
+      const n = {sessions: new Set(), heard: [], received: 0, lag: Math.floor(random() * 8), up: true, resumable: true};
       n.server = new WebSocketServer({port: 0, host: "127.0.0.1"});
       await new Promise((done) => n.server.on("listening", done));
       n.url = `ws://127.0.0.1:${n.server.address().port}/ws`;
-      n.server.on("connection", (ws) => (n.up ? c.#welcome(n, ws) : ws.terminate()));
+      n.server.on("connection", (ws) => (n.up ? c.#accept(n, ws) : ws.terminate()));
       c.nodes.push(n);
     }
     return c;
@@ -29,67 +42,81 @@ export class Cluster {
     return this.nodes.map((n) => n.url);
   }
 
-  #welcome(n, ws) {
-    const s = {id: this.#last++, topics: new Map(), ws, say: (...m) => ws.readyState === 1 && ws.send(JSON.stringify(m))};
+  #accept(n, ws) {
+    const s = {id: this.#lastId++, topics: new Set(), ws};
+    s.send = (...m) => ws.readyState === 1 && ws.send(JSON.stringify(m));
+    s.refuse = ([type, id], uri) => (s.send(8, type, id, {}, uri), true);
+    s.notice = (topic, ...args) => s.topics.has(topic) && s.send(36, idOf(topic), this.#lastId++, {}, args);
     ws.on("close", () => n.sessions.delete(s));
     ws.on("message", async (data) => {
       const m = JSON.parse(data);
-      const [type, id, options, uri, args, kwargs] = m;
       n.heard.push(m);
       if (n.behind) await pause(n.behind);
-      if (type === 1) {
-        n.sessions.add(s);
-        s.say(2, s.id, {});
-      } else if (type === 32) {
-        await pause(this.chance() * 20);
-        s.topics.set(uri, idOf(uri));
-        if (options.x_keep && !this.since.has(idOf(uri))) this.since.set(idOf(uri), Date.now());
-        s.say(33, id, idOf(uri));
-      } else if (type === 34) s.say(8, 34, id, {}, "wamp.error.no_such_subscription");
-      else if (type === 64 && n.refusals-- > 0) s.say(8, 64, id, {}, "wamp.error.procedure_already_exists");
-      else if (type === 64) s.say(65, id, idOf(uri));
-      else if (type === 16) {
-        const publication = this.publish(uri, args, s.id);
-        if (options.acknowledge && !n.mute) s.say(17, id, publication);
-      } else if (type === 48 && uri === "wamp.subscription.get_events") {
-        if (n.missing) return n.missing(s, id);
-        const from = Date.now() - kwargs.ago;
-        const found = this.kept.filter((e) => idOf(e.topic) === args[0] && e.at >= from && !kwargs.was.includes(e.by));
-        const details = {complete: this.since.get(args[0]) <= from};
-        await pause(this.chance() * 20);
-        s.say(50, id, details, found.map((e) => ({publication: e.id, details: {}, args: e.args})));
-      } else if (type === 48) {
-        await pause(uri === "com.slow" ? 200 : 0);
-        s.say(50, id, {}, args);
-      } else if (type === 6) {
-        s.say(6, {}, "wamp.close.goodbye_and_out");
-        ws.close();
-      }
+      if (!n.intercept?.(s, m)) this.handle(n, s, m);
     });
   }
 
-  /** Each node delivers in the order of publishing, sooner or later. */
-  publish(topic, args, by) {
-    const e = {topic, args, by, id: this.#last++, at: Date.now()};
-    this.kept.push(e);
+  /** The default response to a message. */
+  async handle(n, s, m) {
+    const [type, id, options, uri, args, kwargs] = m;
+    if (type === 1) {
+      n.sessions.add(s);
+      s.send(2, s.id, {roles: {broker: {features: {x_resume: n.resumable}}}});
+    } else if (type === 32) {
+      if (!uri.startsWith("kleeblatt.")) await pause(this.random() * 20);
+      s.topics.add(uri);
+      s.send(33, id, idOf(uri));
+      const e = options.get_retained && this.retained.get(uri);
+      if (e) s.send(36, idOf(uri), e.id, {retained: true}, e.args);
+    } else if (type === 34) {
+      const topic = [...s.topics].find((t) => idOf(t) === options);
+      if (s.topics.delete(topic)) s.send(35, id);
+      else s.refuse(m, "wamp.error.no_such_subscription");
+    } else if (type === 64) s.send(65, id, idOf(uri));
+    else if (type === 66) s.send(67, id);
+    else if (type === 16) {
+      const key = options.x_once?.join();
+      const publication = this.#streams.get(key) ?? this.publish(uri, args, s.id, options.retain);
+      if (key) this.#streams.set(key, publication);
+      if (options.acknowledge && !n.mute) s.send(17, id, publication, ...(key ? [{x_receipt: `r${options.x_once[1]}`}] : []));
+    } else if (type === 48 && uri === resumeProcedure) {
+      const from = performance.now() - kwargs.ago;
+      const found = this.log.filter((e) => idOf(e.topic) === args[0] && e.at >= from && !kwargs.was.includes(e.by));
+      await pause(this.random() * 20);
+      s.send(50, id, {complete: true}, found.map((e) => ({publication: e.id, details: {}, args: e.args})));
+    } else if (type === 48) {
+      await pause({"com.slow": 200, "kleeblatt.session.flush": 10}[uri] ?? 0);
+      s.send(50, id, {}, args);
+    } else if (type === 6) {
+      s.send(6, {}, "wamp.close.goodbye_and_out");
+      s.ws.close();
+    }
+  }
+
+  /** Publishes an event. Every node delivers in the order of publishing, after its own delay. */
+  publish(topic, args, by, retain) {
+    const e = {topic, args, by, id: this.#lastId++, at: performance.now()};
+    this.log.push(e);
+    if (retain) this.retained.set(topic, e);
     for (const n of this.nodes) {
-      n.late.push(e);
       setTimeout(() => {
-        const {topic, args, by, id} = n.late.shift();
-        for (const s of n.sessions) if (s.id !== by && s.topics.has(topic)) s.say(36, idOf(topic), id, {}, args);
+        const {topic, args, by, id} = this.log[n.received++];
+        for (const s of n.sessions) {
+          if (s.id !== by && s.topics.has(topic)) s.send(36, idOf(topic), id, {}, args);
+        }
       }, n.lag);
     }
     return e.id;
   }
 
-  /** The lines of a node break; for good, if it is down. */
+  /** Breaks a node's connections. With down, the node also refuses new ones. */
   cut(n, down = false) {
     n.up = !down;
     for (const s of n.sessions) s.ws.terminate();
   }
 
   drain(n) {
-    for (const s of n.sessions) s.say(36, idOf("kleeblatt.node.on_drain"), this.#last++, {}, ["n", 20]);
+    for (const s of n.sessions) s.notice("kleeblatt.node.on_drain", "n", 20);
   }
 
   stop() {

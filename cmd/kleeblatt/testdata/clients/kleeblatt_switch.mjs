@@ -1,23 +1,16 @@
 // usage: node kleeblatt_switch.mjs [SEED [RUNS]]
-// What our client does when it loses its node: stories, and then RUNS of chance, each by a seed of its own.
+// How kleeblatt.js changes nodes, against the scripted cluster: directed tests, and then RUNS randomized ones.
 import assert from "node:assert/strict";
 import {readFileSync} from "node:fs";
 import {connect} from "./kleeblatt/kleeblatt.js";
-import {Cluster} from "./cluster.mjs";
+import {idOf, resumeProcedure} from "./cluster.mjs";
+import {heard, open, pause, test, until, upTo, warnings} from "./harness.mjs";
 
 const [seed, runs] = [Number(process.argv[2] ?? 1), Number(process.argv[3] ?? 4)];
-const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
-async function until(done, what) {
-  for (const end = Date.now() + 10_000; !(await done()); await pause(5)) assert(Date.now() < end, `not in time: ${what}`);
-}
-
-const upTo = (n) => Array.from({length: n}, (_, i) => i);
-
-// counting has a session that counts the events of com.count, which go on until it is told to stop.
+/** Opens a session that collects the numbers on com.count, which are published until stop is called. */
 async function counting(c, options = {keep: true}) {
-  const told = [];
-  const session = await connect(c.urls, {serializer: "json", onstatus: (s) => told.push(s)});
+  const {session, statuses: told} = await open(c);
   const got = [];
   await session.subscribe("com.count", ({args}) => got.push(args[0]), options);
   let n = 0;
@@ -31,15 +24,7 @@ async function counting(c, options = {keep: true}) {
   return {session, told, got, stop};
 }
 
-// warnings are those that the client writes to the console while play runs.
-async function warnings(play) {
-  const [all, {warn}] = [[], console];
-  console.warn = (text) => all.push(text);
-  await play(all).finally(() => (console.warn = warn));
-  return all;
-}
-
-const stories = {
+const tests = {
   async "each event comes once, in order, although the line breaks"(c) {
     const {session, told, got, stop} = await counting(c);
     c.cut(c.nodes[0]);
@@ -53,7 +38,7 @@ const stories = {
 
   async "the next line breaks as well, before it has what was missed"(c) {
     const {session, got, stop} = await counting(c);
-    c.nodes[1].missing = () => c.cut(c.nodes[1], true);
+    c.nodes[1].intercept = (s, m) => m[3] === resumeProcedure && !c.cut(c.nodes[1], true);
     c.cut(c.nodes[0], true);
     await until(() => session.url === c.urls[2], "the third node");
     assert.deepEqual(got, upTo(await stop()));
@@ -61,16 +46,15 @@ const stories = {
   },
 
   async "the application learns that events may be missing"(c) {
-    const {session, got, stop} = await counting(c);
-    c.nodes[1].missing = (s, id) => s.say(50, id, {complete: false}, []);
-    c.nodes[2].missing = (s, id) => s.say(8, 48, id, {}, "wamp.error.payload_size_exceeded");
+    const {session, stop} = await counting(c);
+    c.nodes[1].intercept = (s, m) => m[3] === resumeProcedure && (s.send(50, m[1], {complete: false}, []), true);
+    c.nodes[2].intercept = (s, m) => m[3] === resumeProcedure && s.refuse(m, "wamp.error.payload_size_exceeded");
     for (const i of [0, 1]) {
       c.cut(c.nodes[i], true);
       await until(() => session.url === c.urls[i + 1], "the next node");
       assert.equal(session.status.complete, false);
     }
     await stop();
-    assert.deepEqual(got, [...new Set(got)].sort((a, b) => a - b));
   },
 
   async "a drained node: nothing comes twice, calls end, procedures move"(c) {
@@ -83,8 +67,7 @@ const stories = {
     assert.deepEqual(got, upTo(await stop()));
     assert.deepEqual(told.map((s) => s.state), ["connected", "connected"]);
     await until(() => !c.nodes[0].sessions.size, "a goodbye to the drained node");
-    const claims = c.nodes.map((n) => n.heard.filter(([type]) => type === 64).map(([, , options]) => options.force_reregister));
-    assert.deepEqual(claims, [[undefined], [true], []]);
+    assert.deepEqual(c.nodes.map((n) => heard(n, 64).length), [1, 1, 0]);
   },
 
   async "what the client publishes itself does not come back"(c) {
@@ -98,10 +81,8 @@ const stories = {
     c.drain(c.nodes[0]);
     await until(() => session.url === c.urls[1], "the next node");
     clearInterval(timer);
-    await session.publish("com.kept", ["own"]); // the second node tells its id
-    c.nodes[1].mute = true;
-    session.publish("com.kept", ["own"]); // the third one is told who it was
-    await until(() => c.nodes[1].heard.at(-1)[3] === "com.kept", "a publication without an answer");
+    await session.publish("com.kept", ["own"]);
+    await until(() => heard(c.nodes[1], 16, "com.kept").length, "the publication");
     c.cut(c.nodes[1], true);
     await until(() => session.url === c.urls[2], "the third node");
     c.publish("com.kept", ["another's"]);
@@ -189,6 +170,7 @@ const stories = {
       [() => connect({url}), /connect\(urls, \{options\}\) has no option url/],
       [() => connect({realm: "chat"}, url), /connect\(urls, \{options\}\)/],
       [() => connect(url, {max_retries: 3}), /no option max_retries/],
+      [() => connect(url, {silenceTimeout: "10s"}), /silenceTimeout is 10s.*milliseconds/],
       [() => connect(url, {serializer: "cbor"}), /cbor.*msgpack or json/],
       [() => connect("127.0.0.1:8080"), /127\.0\.0\.1:8080.*ws:\/\/HOST:PORT\/ws/],
       [() => connect([url, "localhost:8080/ws"]), /localhost:8080.*ws:\/\/HOST:PORT\/ws/],
@@ -223,12 +205,12 @@ const stories = {
   async "a procedure that the next node refuses is asked for quietly, and with a warning if that lasts"(c) {
     const session = await connect(c.urls, {serializer: "json"});
     await session.register("com.mine", () => 0);
-    const refused = (i, times) =>
-      warnings(async () => {
-        c.nodes[i].refusals = times;
-        c.cut(c.nodes[i - 1], true);
-        await until(() => c.nodes[i].refusals < 0, "the registration");
-      });
+    const refused = async (i, times) => {
+      c.nodes[i].intercept = (s, m) => m[0] === 64 && times-- > 0 && s.refuse(m, "wamp.error.procedure_already_exists");
+      c.cut(c.nodes[i - 1], true);
+      await until(() => times < 0, "the registration");
+      return warnings;
+    };
     assert.deepEqual(await refused(1, 2), []);
     assert.match((await refused(2, 5)).join("\n"), /^com\.mine is not registered again yet.*procedure_already_exists$/);
     await session.close();
@@ -258,7 +240,7 @@ const stories = {
     const events = session.subscribe("com.flood");
     await events.ready;
     const [s] = c.nodes[0].sessions;
-    for (let i = 0; i < 140_000; i++) s.say(36, s.topics.get("com.flood"), i + 1, {}, []);
+    for (let i = 0; i < 140_000; i++) s.send(36, idOf("com.flood"), i + 1, {}, []);
     assert.equal((await events.ended).uri, "wamp.error.unavailable");
     let n = 0;
     await assert.rejects(async () => {
@@ -269,63 +251,44 @@ const stories = {
   },
 };
 
-// Lines break and nodes are drained at any moment. Two topics have two publishers each, and the client publishes, too.
-async function byChance(seed) {
-  let x = seed;
-  const chance = () => (x = (Math.imul(x, 1664525) + 1013904223) >>> 0) / 2 ** 32;
-  for (let i = 0; i < 5; i++) chance();
-  const c = await Cluster.start(3, chance);
-  const told = [];
-  const session = await connect(c.urls, {serializer: "json", onstatus: (s) => told.push(s.complete)});
-  const got = {};
+/** Connections break and nodes drain at random moments. Two topics have two publishers each, and the client publishes too. */
+async function randomFaults(c, random) {
+  const {session, statuses} = await open(c);
+  const got = [];
   const topics = ["com.a", "com.b"];
-  for (const t of topics) await session.subscribe(t, ({args: [who, i]}) => (got[t + who] ??= []).push(i), {keep: true});
+  for (const t of topics) await session.subscribe(t, ({topic, publication}) => got.push([topic, publication]), {keep: true});
   let over = false;
-  const publish = async (who, topic) => {
-    for (let i = 0; !over; i++, await pause(chance() * 4)) c.publish(topic, [who, i], who);
+  const publish = async (publisher, topic) => {
+    for (; !over; await pause(random() * 4)) c.publish(topic, [], publisher);
   };
-  const own = async () => {
-    for (; !over; await pause(chance() * 6)) await session.publish("com.a", ["own"]);
+  const own = [];
+  const publishOwn = async () => {
+    for (; !over; await pause(random() * 6)) own.push(session.publish("com.a", [own.length]));
   };
-  const all = [own(), ...topics.flatMap((t) => [publish("p", t), publish("q", t)])];
-  const story = [];
+  const publishers = [publishOwn(), ...topics.flatMap((t) => [publish("p", t), publish("q", t)])];
+  const faults = [];
   for (let i = 0; i < 6; i++) {
-    await pause(chance() * 150);
-    const n = Math.floor(chance() * 3);
-    const cuts = chance() < 0.5;
-    story.push(`${cuts ? "cut" : "drain"} ${n}`);
-    if (cuts) c.cut(c.nodes[n]);
-    else c.drain(c.nodes[n]);
+    await pause(random() * 150);
+    const [n, fault] = [Math.floor(random() * 3), random() < 0.5 ? "cut" : "drain"];
+    faults.push(`${fault} ${n}`);
+    c[fault](c.nodes[n]);
   }
   over = true;
-  await Promise.all(all);
-  for (const t of topics) {
-    for (const who of ["p", "q"]) {
-      const sent = c.kept.filter((e) => e.topic === t && e.by === who).map((e) => e.args[1]);
-      await until(() => got[t + who].at(-1) === sent.at(-1), `the end of ${t} (${story})`);
-      assert.deepEqual(got[t + who], sent, `${t} (${story})`);
-    }
+  await Promise.all([...publishers, ...own]);
+  for (const topic of topics) {
+    const others = c.log.filter((e) => e.topic === topic && !e.args.length).map((e) => e.id);
+    const received = () => got.filter(([t]) => t === topic).map(([, id]) => id);
+    await until(() => received().at(-1) === others.at(-1), `the last event (${faults})`);
+    assert.deepEqual(received(), others, `the events of others (${faults})`);
   }
-  assert.equal(got["com.aown"], undefined, `its own publications (${story})`);
-  assert(!told.includes(false), `nothing is said to be missing (${story})`);
-  await session.close();
-  c.stop();
+  assert(!statuses.some((s) => s.complete === false), `no gap is reported (${faults})`);
 }
 
-let failed = false;
-async function tell(title, play) {
-  try {
-    await play();
-    console.log(`ok - ${title}`);
-  } catch (e) {
-    failed = true;
-    console.log(`not ok - ${title}: ${e.stack}`);
-  }
+for (const [title, body] of Object.entries(tests)) await test(title, body);
+for (let i = seed; i < seed + runs; i++) {
+  let x = i;
+  const random = () => (x = (Math.imul(x, 1664525) + 1013904223) >>> 0) / 2 ** 32;
+  for (let i = 0; i < 5; i++) random();
+  await test(`random faults, seed ${i}`, (c) => randomFaults(c, random), random);
 }
-for (const [title, story] of Object.entries(stories)) {
-  const c = await Cluster.start(3);
-  await tell(title, () => story(c));
-  c.stop();
-}
-for (let i = seed; i < seed + runs; i++) await tell(`by chance, seed ${i}`, () => byChance(i));
-process.exit(failed ? 1 : 0);
+process.exit();

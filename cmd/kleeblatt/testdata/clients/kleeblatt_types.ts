@@ -1,12 +1,13 @@
 // What editors and compilers are to make of our own client's types. It is compiled and never runs.
-import {connect, Result, WampError} from "../../../../transport/js/kleeblatt.js";
+import {connect, Result, SignedOut, WampError} from "../../../../transport/js/kleeblatt.js";
 
 const session = await connect(["ws://n1/ws", new URL("http://n2/ws")], {
   auth: {authid: "joe", scram: async () => "pencil"},
   onstatus: ({state, complete}) => state === "connected" && complete === false,
 });
 await connect();
-await connect({realm: "realm2", wait: true});
+await connect({realm: "realm2", wait: true, signal: AbortSignal.timeout(100), silenceTimeout: 30_000});
+await connect({auth: {ticket: () => Promise.reject(new SignedOut())}, tokenTimeout: 1000, onstatus: ({error}) => error?.uri});
 
 const sum: number = await session.call<number>("com.add", [1, 2], {idempotent: true, signal: AbortSignal.timeout(100)});
 await session.publish("com.sum", [sum], {excludeAuthid: ["joe"]});
