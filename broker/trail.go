@@ -8,6 +8,8 @@ import (
 // Trail holds what was published for one subscription of late, so that a subscriber that has lost its node can
 // ask elsewhere for what it has missed. A trail knows from when on it has all events: that makes its answer
 // complete, or not. Times are milliseconds of its node's clock.
+//
+// Deprecated: nodes no longer use it; they keep numbered replay buffers.
 type Trail struct {
 	since  int64 // from then on all events are there
 	gap    int64 // behind the latest event that is not

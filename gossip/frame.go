@@ -11,7 +11,7 @@ import (
 
 // Protocol is the newest version of the protocol between nodes that control frames are written in. It counts
 // as transport/link does, which agrees on one version with each peer.
-const Protocol = 2
+const Protocol = 3
 
 // digestVersion is the first byte of each digest in the answer to a probe. Any member may get it, so it stays
 // what the first release reads.

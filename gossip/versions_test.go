@@ -28,5 +28,5 @@ func TestVersionThatNobodyAgreedOn(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", life(1), 0)
 	s.want("", s.control("a", []byte{Protocol + 1, kindDigest}),
-		"alarm: a sends frames that cannot be read: a control frame of protocol version 3; this node speaks 1 to 2")
+		"alarm: a sends frames that cannot be read: a control frame of protocol version 4; this node speaks 1 to 3")
 }

@@ -103,11 +103,11 @@ var mutants = []mutant{
 
 	// What they keep for clients that go on elsewhere.
 	{"internal/worker/getevents.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
-	{"broker/trail.go", "			list = append(list, e)\n", "			list = append([]*HistoryEvent{e}, list...)\n", "kept events are given the latest first"},
-	{"internal/node/trailasks.go", "			if p.Complete && all {\n", "			if p.Known {\n", "whatever is kept is called complete"},
-	{"internal/worker/trail.go", "		t.Certain(now)\n", "", "nobody is ever certain of what is kept"},
-	{"internal/worker/builtin.go", "	if q.Trail.Ago > 0 && !w.local", "	if q.Trail.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
-	{"internal/node/trails.go", "		over := t.lapseAt != 0 && now >= t.lapseAt\n", "		over := t.lapseAt < 0\n", "topics are kept for ever"},
+	{"internal/eventstore/query.go", "cmp.Compare(a.At, b.At)", "cmp.Compare(b.At, a.At)", "kept events are given the latest first"},
+	{"internal/eventstore/resume.go", "	result.Complete = !x.unkept && !x.cutOff\n", "	result.Complete = true\n", "whatever is kept is called complete"},
+	{"internal/eventstore/resume.go", "	result.Complete = !x.unkept && !x.cutOff\n", "", "nobody is ever certain of what is kept"},
+	{"internal/worker/builtin.go", "	if q.Ago > 0 && !w.local", "	if q.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
+	{"internal/eventstore/keeps.go", "			k.remove(l.keep)\n", "", "topics are kept for ever"},
 	{"internal/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept that nobody wants to be kept"},
-	{"internal/worker/getevents.go", "		if len(q.Was) > 0 && isOwn(e, q.Was) {\n", "		if false {\n", "kept events are given to their own publisher"},
+	{"internal/worker/byage.go", "f.Flags&wire.FlagExcludeMe != 0 &&", "f.Flags&wire.FlagExcludeMe > 1 &&", "kept events are given to their own publisher"},
 }

@@ -159,7 +159,7 @@ func (t *troupe) lookAtTrails() {
 		if s.p == nil || s.p.paused || s.twin {
 			continue
 		}
-		s.p.sim.EachTrail(func(match wamp.Match, topic string) {
+		s.p.sim.EachKept(func(match wamp.Match, topic string) {
 			t.w.count.TrailsSeen++
 			if p := (pattern{match, topic}); !t.ledger.wanted(p, i, t.w.now) {
 				t.ledger.broken(ruleKeptWanted, "%v keeps events of %v", s.p, p)

@@ -123,10 +123,11 @@ type Counters struct {
 	RetainedBytes   int    // that they take, about
 	RetainedAdopted uint64 // of nodes that are gone, which this one carries on
 
-	// What is kept for clients that continue on another node, and what they have asked this one for.
-	KeptTopics, KeptBytes  int
-	Resumed, ResumedEvents uint64
-	ResumedIncomplete      []Count
+	// Replay buffers, and the subscribers that have resumed on this node.
+	KeptTopics, KeptBytes   int
+	Resumed, ResumedEvents  uint64
+	ResumedIncomplete, Gaps []Count
+	RepeatsSkipped          uint64
 
 	// Messages that were lost or held up.
 	Dropped    []Count // by reason

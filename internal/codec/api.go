@@ -58,6 +58,8 @@ const (
 	OptKeep
 	OptNewest
 	OptOwner
+	OptOnce
+	OptAfter
 )
 
 // OptFilters are the six lists of subscriber black- and whitelisting.
@@ -79,6 +81,8 @@ type Options struct {
 	CallerAuthID, CallerAuthRole, RunMode, Owner                  []byte
 	Timeout, Concurrency, Caller, Publisher, Barrier, Newest      uint64 // Timeout, Barrier and Newest in milliseconds
 	Subscription, Registration                                    uint64 // what a revocation revokes
+	Stream, After                                                 []byte // of x_once, and x_after
+	StreamNumber                                                  uint64 // of x_once
 	Exclude, Eligible                                             []uint64
 	ExcludeAuthID, ExcludeAuthRole                                [][]byte
 	EligibleAuthID, EligibleAuthRole                              [][]byte

@@ -68,7 +68,7 @@ func AppendSubscribe(dst []byte, s wamp.Serializer, req uint64, topic string, ma
 type SubscribeOptions struct {
 	Match       wamp.Match
 	GetRetained bool
-	Keep        bool   // x_keep: two nodes keep the topic's latest events
+	Keep        bool   // x_keep: the topic's latest events are buffered
 	Barrier     uint64 // x_barrier, milliseconds; 0: none
 	Newest      uint64 // x_newest: at most one event in so many milliseconds; 0: all
 }

@@ -71,6 +71,13 @@ func AppendPublished(dst []byte, s wamp.Serializer, req, pub uint64) []byte {
 	return appendTwoIDs(dst, s, wamp.Published, req, pub)
 }
 
+// AppendPublishedReceipt appends the PUBLISHED of a publication with x_once: [PUBLISHED, Request|id, Publication|id,
+// {x_receipt: string}].
+func AppendPublishedReceipt(dst []byte, s wamp.Serializer, req, pub uint64, receipt []byte) []byte {
+	dst = appendUint(appendUint(openMessage(dst, s, 4, wamp.Published), s, req), s, pub)
+	return shutList(shutDict(appendKeyText(openDict(dst, s, 1), s, "x_receipt", receipt), s), s)
+}
+
 // AppendRegistered appends [REGISTERED, REGISTER.Request|id, Registration|id].
 func AppendRegistered(dst []byte, s wamp.Serializer, req, reg uint64) []byte {
 	return appendTwoIDs(dst, s, wamp.Registered, req, reg)

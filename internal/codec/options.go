@@ -8,14 +8,14 @@ import (
 )
 
 // optionNames are the keys in the order of the bits; optionOf is its inverse. x_barrier,
-// x_keep, x_newest and x_owner are ours, force_reregister is Crossbar's, the others are the specification's.
+// x_keep, x_newest, x_owner, x_once and x_after are ours, force_reregister is Crossbar's, the others are the specification's.
 var optionNames = [...]string{
 	"acknowledge", "exclude_me", "disclose_me", "exclude", "eligible", "exclude_authid", "exclude_authrole",
 	"eligible_authid", "eligible_authrole", "retain", "get_retained", "match", "invoke", "mode", "receive_progress",
 	"progress", "timeout", "disclose_caller", "forward_timeout", "concurrency", "reason", "topic", "procedure", "caller",
 	"publisher", "x_barrier", "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
-	"x_keep", "x_newest", "x_owner",
+	"x_keep", "x_newest", "x_owner", "x_once", "x_after",
 }
 
 // String is the key of the lowest bit.
@@ -108,6 +108,10 @@ func optionOf(key []byte) Opt {
 		return OptForceReregister
 	case "x_keep":
 		return OptKeep
+	case "x_once":
+		return OptOnce
+	case "x_after":
+		return OptAfter
 	case "x_newest":
 		return OptNewest
 	case "x_owner":
@@ -235,6 +239,11 @@ func (p *Parser) option(o *Options, opt Opt) {
 
 	case OptOwner:
 		o.Owner = c.text()
+	case OptAfter:
+		o.After = c.text()
+	case OptOnce:
+		o.Stream, o.StreamNumber = c.once()
+
 	case OptRunMode:
 		o.RunMode = c.text()
 	case OptRKey: // of any type: the router does not use it
@@ -270,6 +279,29 @@ func (p *Parser) option(o *Options, opt Opt) {
 	case OptEligibleAuthRole:
 		o.EligibleAuthRole = p.textList(FilterEntriesMax)
 	}
+}
+
+// whyOnce is the reason for an x_once that is not a pair.
+const whyOnce = "a list of a stream name and a number is needed"
+
+// once reads the value of x_once: [stream, n]. The stream is a string or binary.
+func (c *cursor) once() (stream []byte, n uint64) {
+	it := c.list()
+	if c.ok() && c.next(&it) {
+		if at := c.i; c.s != wamp.JSON && c.isBytes() {
+			c.walk(1)
+			stream = c.b[at:c.i]
+		} else {
+			stream = c.text()
+		}
+		if c.ok() && c.next(&it) {
+			if n = c.uint(); c.ok() && !c.next(&it) {
+				return stream, n
+			}
+		}
+	}
+	c.fail(whyOnce)
+	return nil, 0
 }
 
 // idList reads a list of ids.

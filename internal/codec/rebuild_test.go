@@ -133,6 +133,8 @@ func appendOptions(dst []byte, s wamp.Serializer, o *Options) []byte {
 			dst = appendText(dst, s, v)
 		case []uint64:
 			dst = appendList(dst, s, v, appendUint)
+		case []any:
+			dst = appendAny(dst, s, v)
 		case [][]byte:
 			dst = appendList(dst, s, v, appendText[[]byte])
 		}
@@ -147,7 +149,8 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Progress, o.Timeout, o.DiscloseCaller, o.ForwardTimeout, o.Concurrency, o.Reason, o.Topic, o.Procedure, o.Caller,
 		o.Publisher, o.Barrier, o.Msg, o.PPTScheme, o.Retained, o.Subscription, o.Registration,
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
-		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Owner}
+		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Owner,
+		[]any{string(o.Stream), o.StreamNumber}, o.After}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -260,7 +263,7 @@ func TestOptionTable(t *testing.T) {
 			t.Error(name)
 		}
 	}
-	if OptOwner != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
+	if OptAfter != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0

@@ -221,7 +221,7 @@ type Limits struct {
 	TestamentBytes          int // of a session's together
 	RetainedEvents          int // of a realm, in the whole cluster
 	RetainedBytes           int // of them
-	KeptBytes               int // of events for clients that continue on another node
+	KeptBytes               int // of the replay buffers
 	// messages per second from a session, and how many it may be ahead; 0: any
 	Rate, RateBurst int
 	// that a session may be held up for its rate at a stretch before it is closed; zero: never closed

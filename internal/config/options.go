@@ -85,8 +85,8 @@ var options = []option{
 			return err
 		}},
 	{key: "resume_grace", arg: "TIME", group: groupClients, def: "30s",
-		help: "how long a client that has lost its node may take to continue on another one without missing " +
-			"an event, if it has subscribed with x_keep. Two nodes keep the events of these topics meanwhile",
+		help: "how long the events of a topic are still buffered after its last x_keep subscriber has gone, " +
+			"so that the subscriber can resume on any node",
 		set: timeOption(func(c *Config) *dur { return &c.ResumeGrace }, ms, hour/60)},
 	{key: "allowed_origins", arg: "ORIGIN", list: true, group: groupClients, def: "the same host",
 		help: "origin of further web pages that may connect: https://app.example, https://*.app.example, " +
@@ -306,8 +306,8 @@ var options = []option{
 		help: "size of all retained events of a realm together; one event has at most 28 KiB",
 		set:  bytesOption(func(c *Config) *int { return &c.Limits.RetainedBytes }, 1<<10, 1<<40)},
 	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "64MiB",
-		help: "size of all events that this node keeps for clients that continue elsewhere; one topic has at " +
-			"most 1MiB. If there are more, the largest topics lose their oldest ones, and clients are told",
+		help: "size of the replay buffers of this node, including its copies for other nodes; one subscription has at " +
+			"most 1MiB at each worker",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},
 	{key: "limits.rate", arg: "N", group: groupLimits, def: "200000",
 		help: "messages per second that one session may send in the long run, a fifth of what a processor " +

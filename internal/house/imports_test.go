@@ -30,7 +30,8 @@ var mayImport = map[string][]string{
 	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "gossip/swim"}, // swim: what a name and a seed look like is said once
 	"internal/conformance":  nil,
 	"internal/wire":         {"broker", "internal/wamp", "internal/codec", "internal/auth"},
-	"internal/worker":       {"broker", "dealer", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
+	"internal/eventstore":   {"broker", "internal/wire", "internal/wamp"},
+	"internal/worker":       {"broker", "dealer", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
 	"internal/tables":       {"broker", "dealer", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"}, // and no worker imports tables
 	"internal/router":       {"dealer", "internal/tables", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/admin":        {"internal/alarm", "internal/history"},

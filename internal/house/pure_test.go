@@ -11,7 +11,7 @@ import (
 
 // purePackages are state machines: input and tick in, effects out. What lies below one is pure too, unless it is named in impure.
 var (
-	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/history", "internal/resume"}
+	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/history", "internal/resume"}
 	impure       = []string{"gossip/swim", "gossip/node"}
 )
 

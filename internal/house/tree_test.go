@@ -13,7 +13,7 @@ import (
 // topLevel is all that stands at the top beside dot files, and what .gitignore names.
 var (
 	topLevel = []string{
-		"crdt", "gossip", "broker", "dealer", "transport", "chaos", "cmd", "internal",
+		"crdt", "gossip", "broker", "dealer", "transport", "chaos", "cmd", "internal", "docs",
 		"go.mod", "go.sum", "Makefile", "README.md", "LICENSE",
 	}
 	built = regexp.MustCompile(`^(bin|kleeblatt|kleeblatt-chaos|node_modules|__pycache__|.*\.(test|prof|out|exe))$`)

@@ -20,7 +20,7 @@ import (
 type frameAddr struct {
 	From uint8          // the node that it comes from, by this node's numbering; 0: this one
 	To   broker.NodeSet // the nodes that it goes to, if it is for others
-	Lane uint64         // hash of the origin session, if it is for others
+	Lane uint64         // of the link, if it is for others
 }
 
 // frameBatch is a sequence of frames with their addresses. The zero value is empty and usable.

@@ -19,7 +19,7 @@ func (o *cluster) execClaims(e *tables.Effect) {
 		}
 	case tables.TxRevoked:
 		o.dirty = true
-		o.tables.Commit() // a session that was told so is not called any more
+		o.commit() // a session that was told so is not called any more
 		in := worker.Input{Kind: worker.InRevoked, Session: e.Session, ID: e.ID, Err: e.Err}
 		if h := o.n.executorOf(e.Session); h == o.h {
 			o.h.step(in)

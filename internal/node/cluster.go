@@ -8,6 +8,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -26,8 +27,8 @@ type cluster struct {
 	directory   *tables.Directory
 	retention   *tables.Retention
 	histories   histories
-	trails      trails
-	arrivals    arrivalRounds
+	roster      *eventstore.Roster
+	sealing     sealing
 	estate      estate
 	leaveGrace  time.Duration // from when a node is hidden until its sessions are over
 	local       bool          // our sessions are not told to the others
@@ -102,6 +103,7 @@ func newCluster(n *Node, h *executor) *cluster {
 	o.leaveGrace = cmp.Or(c.LeaveGrace, defaultLeaveGrace)
 	o.g = gossip.New(c)
 	o.random = n.world.random()
+	o.newRoster()
 	o.gossip = machine[gossip.Input, gossip.Effect]{step: o.g.Step, exec: o.execGossip}
 	return o
 }
@@ -109,13 +111,15 @@ func newCluster(n *Node, h *executor) *cluster {
 // A change that a worker proposes goes to the tables, from there to the replicating protocol (see
 // Replicator), and comes back applied. From gossip it comes back at once.
 
-func (o *cluster) propose(worker uint8, op worker.Op, token uint64) {
-	op.Worker = worker
-	if op.Keep {
-		plain := op // which alone has to outlive this call
-		plain.Keep = false
-		o.keepFirst(&plain, func() { o.propose(worker, plain, token) })
+func (o *cluster) propose(from uint8, op worker.Op, token uint64) {
+	op.Worker = from
+	if op.Kind == worker.OpKeepsApplied {
+		o.tfx = append(o.tfx, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
+		o.execTables()
 		return
+	}
+	if op.Keep {
+		o.ownKeep(&op, true)
 	}
 	o.tfx = o.tables.Propose(op, token, o.n.world.wall(), o.tfx)
 	o.dirty = true // some changes have no answer: an UNREGISTER is in the tables already
@@ -142,7 +146,7 @@ func (o *cluster) execTables() {
 		case tables.TxApplied:
 			o.dirty = true
 			in := worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err}
-			o.tables.Commit()
+			o.commit()
 			if e.Worker == o.h.index {
 				o.h.step(in)
 			} else {
@@ -236,6 +240,9 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 		o.gone(p)
 	case gossip.FxState:
 		p.become(e.State)
+		if e.State == gossip.Buried {
+			p.reportEnd(true)
+		}
 		if e.State == gossip.Forgotten || e.State == gossip.Buried {
 			p.stopLingering()
 		}
@@ -257,10 +264,11 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 func (o *cluster) settle() {
 	if o.uncommitted() {
 		o.dirty = false
-		o.tables.Commit()
+		o.commit()
 	}
 	for i := 0; i < len(o.reached); i++ {
 		r := o.reached[i]
+		r.p.reached = r
 		r.p.reachedVersion(r.life, r.version)
 		o.feedGossip(gossip.Input{Kind: gossip.InSettled, Name: r.p.name, Life: r.life, Version: r.version})
 	}
@@ -281,6 +289,8 @@ func (o *cluster) send(b *frameBatch) {
 			p := o.slots[n]
 			switch {
 			case event && p != nil && p.unrouted && !p.lingers: // its interest is being taken out of the tables
+			case p != nil && eventstore.Supports(frame[0]):
+				p.sendSequenced(a.Lane, frame)
 			case p == nil || event && o.windowsFull:
 				o.dropped++
 			default:
@@ -337,7 +347,7 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 	o.tickTables(now)
 	o.tickRetention(now)
 	o.tickHistories(now)
-	o.tickTrails(now)
+	o.tickRoster(now)
 	o.tickEstate(now)
 	o.questionsDue(now)
 	o.directory.Tick(now)
@@ -367,7 +377,7 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 	// all have had their turn.
 	next = earlier(earlier(earlier(o.wakeAt, o.serveBy), o.greetBy()), earlier(o.tables.WakeAt(), o.questions.dueAt))
 	next = earlier(next, earlier(earlier(o.retentionWakeAt(), o.histories.wakeAt()), earlier(o.directory.WakeAt(), o.estateWakeAt(now))))
-	next = earlier(next, o.trails.wakeAt())
+	next = earlier(next, earlier(o.roster.WakeAt(), o.sealing.until))
 	if o.stopped {
 		next = earlier(next, now+mailboxRetryAfter)
 	}
@@ -378,7 +388,7 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 		}
 	}
 	again = again || o.uncommitted() || o.look || len(o.reached) > 0 || o.h.forward != nil || o.g.Self().Version != o.version || o.g.Unsent()
-	again = again || len(o.trails.queue) > 0 || len(o.trails.fresh) > 0 && !o.trails.telling
+	again = again || o.sealing.until != 0 && o.sealing.workers == 0
 	again = again || o.cutsChanged || o.directory.Pending() && !o.stopped
 	return next, again
 }
@@ -469,5 +479,5 @@ func (o *cluster) retired() bool {
 			return false
 		}
 	}
-	return true
+	return o.sealing.until == 0
 }

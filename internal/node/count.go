@@ -158,6 +158,7 @@ func (n *Node) Counters() admin.Counters {
 			cut += s.RetainedCut
 			oversized += s.Oversized
 			c.Testaments += s.Testaments
+			countStore(&c, &s.Store)
 			addDurations(&c.CallTimes, &s.CallTimes)
 			addDurations(&c.JoinTimes, &s.JoinTimes)
 			c.Plugins = h.countPlugins(c.Plugins)
@@ -251,7 +252,8 @@ func (o *cluster) count(c *admin.Counters) {
 		}
 		c.Links = append(c.Links, admin.LinkCounters{
 			Node: p.name, Up: p.l.State() == link.Up, RTT: time.Duration(p.l.RTT()),
-			FramesOut: s.DataOut, FramesIn: s.DataIn, ControlOut: s.ControlOut, ControlIn: s.ControlIn,
+			FramesOut: s.DataOut - min(p.storeOut, s.DataOut), FramesIn: s.DataIn - min(p.storeIn, s.DataIn),
+			ControlOut: s.ControlOut, ControlIn: s.ControlIn,
 			BytesOut: s.BytesOut, BytesIn: s.BytesIn, Ups: s.Ups, Resumed: s.Resumed, Resets: s.Resets,
 			Lost: s.Lost, Dropped: s.Dropped, Held: s.Held, HeldTooLong: s.HeldTooLong,
 			Cancelled: s.Cancelled, Faults: s.Faults, WindowBytes: s.WindowBytes, InFlightBytes: s.InflightBytes,
@@ -278,7 +280,7 @@ func (o *cluster) count(c *admin.Counters) {
 	kept := o.retention.Stats()
 	c.Retained, c.RetainedBytes, c.RetainedAdopted = kept.Events, kept.Bytes, kept.Adopted
 	c.Dropped = append(c.Dropped, admin.Count{Label: "not_retained", Value: kept.Refused})
-	o.countTrails(c)
+	c.KeptTopics = o.roster.Topics()
 	r := o.tables.Stats()
 	c.Claims = append(c.Claims,
 		admin.Count{Label: "confirmed", Value: r.ClaimsConfirmed}, admin.Count{Label: "refused", Value: r.ClaimsRefused},

@@ -36,6 +36,8 @@ func (o *cluster) hear(l *mail) {
 func (o *cluster) sessionChanged(op worker.Op) {
 	if op.Kind == worker.OpKeep || op.Kind == worker.OpUnkeep {
 		o.ownKeep(&op, op.Kind == worker.OpKeep)
+	} else if op.Kind == worker.OpSealed {
+		o.sealing.workers--
 	} else if op.Kind == worker.OpSubscribed || op.Kind == worker.OpUnsubscribed {
 		o.tfx = o.tables.Subscriber(&op, o.tfx)
 	} else if op.Kind == worker.OpRetain {
@@ -60,6 +62,7 @@ func (o *cluster) element(p *peer, e *gossip.Effect) {
 	case wire.IsRetained(e.Element):
 		o.retention.RemoteRemove(p.slot, e.Element, o.h.loop.Now())
 	case wire.IsKeep(e.Element):
+		p.told(e.Element)
 		o.keepElement(p, e.Element, add)
 	case add:
 		o.dirty = true
@@ -79,14 +82,11 @@ func (o *cluster) element(p *peer, e *gossip.Effect) {
 
 // shown is called when the peer is routed to again; all of its elements are about to be told.
 func (p *peer) shown() {
-	p.o.trails.unasked = append(p.o.trails.unasked, p)
 	p.o.directory.Show(p.slot)
 	p.o.directory.Is(p.slot, p.owner())
 	p.o.retention.Away(p.slot, p.o.h.loop.Now())
 	p.o.directory.Tell(tables.TopicNodeUp, p.name)
-	p.o.endSilence(p)
 	p.cutOff(false)
-	p.leftOut = p.leftOut && p.life == p.shownLife // a new life asks for what there was by itself
 	p.stateAt, p.shownLife = p.o.h.loop.Now(), p.life
 }
 

@@ -29,7 +29,7 @@
 // none, but a program that composes a node itself may pass one to StartWith.
 //
 // The cluster loop knows which node carries each retained event (retention.go), and which nodes keep each history
-// (history.go).
+// (history.go). It drives the roster of the event store (eventstore.go).
 //
 // If the direct path to a node is cut, its link leads over a common neighbour (relay.go). The link to that
 // neighbour writes its frames, and the neighbour passes them on.

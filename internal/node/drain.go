@@ -66,7 +66,7 @@ func (n *Node) Drain() {
 	for _, h := range n.executors[1:] {
 		h.ask(func() {}) // another turn: what it had for other nodes has reached the cluster loop by then
 	}
-	n.executors[0].ask(n.executors[0].cluster.retire)
+	n.executors[0].ask(func() { n.executors[0].cluster.seal(min(time.Until(end.Add(-retireRest))/2, sealTimeout)) })
 	n.waitUntil(earliest(time.Now().Add(cmp.Or(n.hooks.leave, retireTimeout)), end.Add(-retireRest)), func() (done bool) {
 		n.executors[0].ask(func() { done = n.executors[0].cluster.retired() })
 		return done

@@ -60,7 +60,7 @@ func (x *estate) forget(p *peer) {
 
 // complete says whether everybody who can be reached has told, once.
 func (o *cluster) complete(now int64) bool {
-	return o.knowsEstate(now) && (o.servingAt != 0 || !o.trails.behind())
+	return o.knowsEstate(now) && (o.servingAt != 0 || !o.roster.Greeting())
 }
 
 // knowsEstate says whether everybody has told what others left behind. From then on nobody is asked for that: who
@@ -282,6 +282,8 @@ func (o *cluster) eachBequest(f func(*tables.Bequest)) {
 // leave tells the others that this node is about to leave. done is called when they have taken over what they
 // can, or the time is over.
 func (o *cluster) leave(done func()) {
+	o.roster.Leave(o.h.loop.Now())
+	o.flushRoster()
 	there := func(p *peer) bool { return p.state == gossip.Reachable }
 	o.askThose(tables.QuestionLeaving, nil, cmp.Or(o.n.hooks.leave, handOverWait), there, func([]byte) {}, func(bool) { done() })
 }
@@ -295,7 +297,7 @@ func (o *cluster) questionLeaving(p *peer, _ []byte, reply func([]byte, bool)) {
 		return
 	}
 	o.retention.Left(p.slot, o.h.loop.Now())
-	o.takeHistories(p, func() { o.takeTrails(func() { reply(nil, true) }) })
+	o.takeHistories(p, func() { reply(nil, true) })
 }
 
 func (o *cluster) isLeaving() bool { return o.n.ready.Load().leaving }

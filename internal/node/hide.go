@@ -15,7 +15,6 @@ type hiding struct {
 	unrouted bool     // gossip has hidden it
 	hiddenAt int64    // when it did, while it is
 	lingers  bool     // it is hidden, but events still go to its link, see hide
-	leftOut  bool     // events have not gone to its link, and it has not heard of that yet, see askLapsing
 	kept     []string // interests that stayed in the tables meanwhile, in order
 	// of kept, since it is shown again: those that have not been told anew; nil otherwise
 	stale map[string]struct{}
@@ -29,7 +28,9 @@ func (p *peer) hide() {
 	p.unrouted, p.hiddenAt = true, p.o.h.loop.Now()
 	p.o.tables.Hidden(p.slot)
 	p.lingers = p.l.State() != link.Left && !p.isDead()
-	p.leftOut = p.leftOut || !p.lingers
+	if !p.lingers {
+		p.stopForwarding()
+	}
 	p.keepStale()
 }
 
@@ -50,22 +51,26 @@ func (p *peer) unroute(element string) {
 	if wire.IsDirectory(element) || wire.IsRetained(element) {
 		return
 	}
-	if wire.IsKeep(element) {
-		p.o.keepElement(p, element, false)
-		return
-	}
-	if p.lingers && wire.IsInterest(element) {
+	if p.lingers && (wire.IsInterest(element) || wire.IsKeep(element)) {
 		p.kept = append(p.kept, element)
 		return
 	}
-	p.o.dirty = true
-	p.o.tables.RemoteRemove(p.slot, p.name, element)
+	p.remove(element)
+}
+
+func (p *peer) remove(element string) {
+	if p.o.dirty = true; wire.IsKeep(element) {
+		p.o.keepElement(p, element, false)
+	} else {
+		p.o.tables.RemoteRemove(p.slot, p.name, element)
+	}
 }
 
 // stopLingering is called when no process will come back to the subscriptions.
 func (p *peer) stopLingering() {
 	if p.lingers {
-		p.lingers, p.leftOut = false, true
+		p.lingers = false
+		p.stopForwarding()
 		p.sweep()
 	}
 }
@@ -137,8 +142,7 @@ func (p *peer) sweep() {
 			}
 			delete(p.stale, e)
 		}
-		p.o.dirty = true
-		p.o.tables.RemoteRemove(p.slot, p.name, e)
+		p.remove(e)
 	}
 	if p.kept = p.kept[n:]; len(p.kept) == 0 {
 		p.kept, p.stale = nil, nil

@@ -76,7 +76,7 @@ func (o *cluster) ranked(name string, others []string) []string {
 // tickHistories looks who is there, and keeps or stops accordingly.
 func (o *cluster) tickHistories(now int64) {
 	x := &o.histories
-	if len(x.held)+len(o.trails.list) == 0 {
+	if len(x.held) == 0 {
 		return
 	}
 	var there broker.NodeSet
@@ -124,7 +124,6 @@ func (o *cluster) chooseKeepers(now int64) {
 	for i := range x.held {
 		o.chooseKeeper(&x.held[i], others, now)
 	}
-	o.allTrails()
 	x.looked, x.others = true, others
 }
 
@@ -207,8 +206,8 @@ func (o *cluster) questionHistory(_ *peer, question []byte, reply func([]byte, b
 // events answers a query of a history. It asks the keepers, and all nodes that may have been one a moment ago
 // according to the tables.
 func (o *cluster) events(q *worker.Ask, answer func(worker.Answer)) {
-	if q.Trail.Ago > 0 {
-		o.missed(q, answer)
+	if q.Answer != nil {
+		answer(*q.Answer)
 		return
 	}
 	h := o.n.realms.HistoryOf(q)

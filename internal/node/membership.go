@@ -140,6 +140,8 @@ func (o *cluster) reborn(life gossip.Life) {
 		}
 		o.everywhere(worker.Input{Kind: worker.InNodeLost, Node: p.slot})
 		p.relink()
+		p.reportLink(&link.Effect{Kind: link.FxLost})
+		p.reportLink(&link.Effect{Kind: link.FxDown})
 		p.feed(link.Input{Kind: link.InMember, Alive: p.alive})
 	}
 	// The new links know nothing of the tables: how far we know the others', which are routed by still, and
@@ -184,6 +186,8 @@ func (o *cluster) checkReady() {
 	}
 	if o.serveBy = 0; o.servingAt == 0 {
 		o.servingAt = max(o.h.loop.Now(), 1)
+		o.roster.SetServing()
+		o.flushRoster()
 	}
 	o.n.becomeReady(reason)
 }

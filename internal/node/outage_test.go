@@ -135,10 +135,10 @@ func TestOutageOfADeadProcess(t *testing.T) {
 	w.refuse["b"] = true
 	w.advance(2 * time.Second)
 	p := a.executors[0].cluster.peers["b"]
-	out := p.l.Stats().DataOut
+	before := p.l.Stats()
 	publishOne(pub)
 	w.run()
-	if s := p.l.Stats(); s.DataOut != out || s.WindowBytes != 0 || p.lingers {
+	if s := p.l.Stats(); s.DataOut != before.DataOut || s.WindowBytes != before.WindowBytes || p.lingers {
 		t.Errorf("an event for a process that is gone: %+v", s)
 	}
 }

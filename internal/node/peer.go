@@ -70,8 +70,13 @@ type peer struct {
 	refused bool // a redial was refused since the path was lost: the process is probably gone
 	cut     bool // it was routed to and is not any more, though it has not said goodbye
 	hiding
-	suspected uint64 // times
-	heardAt   int64  // when the incarnation in shownLife last sent bytes on the direct connection
+	reached reachedVersion // of its tables, as far as the workers route by them
+	// closedAfter is heardAt if the peer has closed a working connection and no new one is up; otherwise 0.
+	closedAfter int64
+	// storeOut and storeIn count the link's data frames that are between event stores, and so are not clients' messages.
+	storeOut, storeIn uint64
+	suspected         uint64 // times
+	heardAt           int64  // when the incarnation in shownLife last sent bytes on the direct connection
 
 	// for the watch
 	silence silence
@@ -162,7 +167,7 @@ func (o *cluster) evict(p *peer) {
 	o.everywhere(worker.Input{Kind: worker.InNodeLost, Node: p.slot})
 	o.carry(o.relayPaths.Remove(p.name, nil))
 	o.tables.HideNode(p.slot)
-	o.forgetTrailsOf(p)
+	o.roster.Evict(o.h.loop.Now(), uint8(p.slot))
 	o.tables.Shown(p.slot)
 	o.gone(p)
 	p.cutOff(false)
@@ -208,6 +213,7 @@ func (p *peer) relink() {
 	p.l = link.New(p.o.n.linkConfig(p.name))
 	p.m = machine[link.Input, link.Effect]{step: p.l.Step, exec: p.exec}
 	p.conn, p.via, p.speaks, p.settledAt = 0, nil, 1, 0
+	p.storeOut, p.storeIn = 0, 0
 	p.o.relayPaths.Add(p.name, p.l, p.room)
 	p.l.SetDigest(p.o.root)
 	p.l.SetNeighbours(p.o.near, false)
@@ -292,7 +298,7 @@ func (p *peer) exec(e *link.Effect) {
 	case link.FxNear:
 		o.relayPaths.Near(p.name, e.Bytes)
 	case link.FxData:
-		o.fromPeer(p, e.Bytes)
+		o.fromPeer(p, e.Bytes, e.Version)
 	case link.FxControl:
 		o.feedGossip(gossip.Input{Kind: gossip.InControl, Name: p.name, Bytes: o.gossip.lasting(e.Bytes)})
 		o.settle()
@@ -300,6 +306,9 @@ func (p *peer) exec(e *link.Effect) {
 		if p.unrouted && !p.lingers && p.life == gossip.Life(e.Life) {
 			o.n.log.Warn("a node that was taken for dead has lived all the time: its subscribers missed "+
 				"events, which were not counted", "node", p.name)
+		}
+		if p.life == gossip.Life(e.Life) {
+			p.closedAfter = 0
 		}
 		p.life, p.refused, p.unlinked, p.speaks = gossip.Life(e.Life), false, "", max(p.l.Protocol(), 1)
 		p.pathUp(e.Conn)
@@ -309,6 +318,7 @@ func (p *peer) exec(e *link.Effect) {
 			o.everywhere(worker.Input{Kind: worker.InNodePaused, Node: p.slot, On: true})
 		}
 		o.feedGossip(gossip.Input{Kind: gossip.InLink, Name: p.name, Life: p.life, Version: e.Version, Protocol: p.speaks, Up: true})
+		p.reportLink(e)
 		o.settle()
 	case link.FxDigest:
 		o.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: p.name, Bytes: o.gossip.lasting(e.Bytes)})
@@ -318,6 +328,7 @@ func (p *peer) exec(e *link.Effect) {
 		p.suspected++
 		p.refused = false
 		p.pathLost()
+		p.reportLink(e)
 		o.feedGossip(gossip.Input{Kind: gossip.InLinkSuspect, Name: p.name})
 	case link.FxCallsFail:
 		o.questionsLost(p)
@@ -325,14 +336,13 @@ func (p *peer) exec(e *link.Effect) {
 	case link.FxLost:
 		p.speaks, p.settledAt = 1, 0 // its next life may be of an older version, or have other settings
 		p.tellGap(e.Lost)
-		if e.On && len(o.trails.list) > 0 {
-			o.tellTrail(nil, worker.TrailMissed)
-		}
+		p.reportLink(e)
 		o.questionsLost(p)
 		o.everywhere(worker.Input{Kind: worker.InNodeLost, Node: p.slot})
 	case link.FxDown:
 		p.kind, p.away = "none", o.h.loop.Now()
 		p.pathLost()
+		p.reportLink(e)
 		o.feedGossip(gossip.Input{Kind: gossip.InLink, Name: p.name, Life: p.life, Up: false})
 		o.settle()
 	case link.FxPaused:
@@ -398,13 +408,17 @@ func (p *peer) wake(now int64) int64 {
 }
 
 // fromPeer hands a forward frame from another node to the workers that it is for.
-func (o *cluster) fromPeer(p *peer, frame []byte) {
+func (o *cluster) fromPeer(p *peer, frame []byte, stamp uint64) {
 	if len(frame) > 0 && frame[0] > wire.Protocol {
 		p.unread(frame)
 		return
 	}
 	if wire.IsQuestion(frame) {
 		o.fromCluster(p, frame)
+		return
+	}
+	if wire.IsStore(frame) {
+		o.fromStore(p, frame, stamp)
 		return
 	}
 	o.directory.Published(p.slot, frame)
@@ -497,6 +511,7 @@ func (o *cluster) dialFailed(tag uint64, err error) {
 	p.feed(link.Input{Kind: link.InDown, Refused: refused})
 	if refused && p.l.State() != link.Up {
 		p.refused = true
+		p.reportEnd(false)
 		p.maybeDead()
 		o.feedGossip(gossip.Input{Kind: gossip.InVacant, Name: p.name})
 		o.settle()
@@ -568,6 +583,9 @@ func (o *cluster) linkClosed(c transport.ConnID, err error) {
 	}
 	if lc.peer.blocked == c {
 		lc.peer.blocked = 0
+	}
+	if p := lc.peer; p.conn == c && p.l.State() == link.Up {
+		p.closedAfter = p.heardAt
 	}
 	lc.peer.feed(link.Input{Kind: link.InDown, Conn: uint64(c)})
 }

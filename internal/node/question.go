@@ -44,11 +44,7 @@ func init() { // they ask in turn, which would make a circle of the table
 		questionSettings:          (*cluster).questionSettings,
 		questionSessions:          (*cluster).questionSessions,
 		questionEnd:               (*cluster).questionEnd,
-
-		questionArrived: (*cluster).questionArrived,
-		questionTrails:  (*cluster).questionTrails,
-		questionKeeping: (*cluster).questionKeeping,
-		questionLapsing: (*cluster).questionLapsing,
+		// Kinds 64 to 67 belong to release 0.2, and must not be used again.
 	}
 }
 

@@ -210,7 +210,7 @@ func (s *Sim) Drain() {
 
 // Retire makes the node say goodbye to the others on its next turn.
 func (s *Sim) Retire() {
-	s.n.executors[0].deliver(mail{kind: mailDo, do: s.n.executors[0].cluster.retire})
+	s.n.executors[0].deliver(mail{kind: mailDo, do: func() { s.n.executors[0].cluster.seal(sealTimeout) }})
 }
 
 // Retired reports whether nothing waits for a link any more.

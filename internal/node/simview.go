@@ -3,6 +3,7 @@ package node
 import (
 	"kleeblatt/crdt"
 	"kleeblatt/gossip"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -133,13 +134,9 @@ func (s *Sim) Realm(name string) *worker.Snapshot {
 	return r.Cell.Load()
 }
 
-// EachTrail calls f with each subscription whose events the node keeps for clients that continue elsewhere.
-func (s *Sim) EachTrail(f func(match wamp.Match, topic string)) {
-	for _, t := range s.n.executors[0].cluster.trails.list {
-		if t.keeps {
-			f(t.h.Match, t.h.Topic)
-		}
-	}
+// EachKept calls f with each subscription whose events the node keeps.
+func (s *Sim) EachKept(f func(match wamp.Match, topic string)) {
+	s.n.executors[0].cluster.roster.EachTopic(func(x eventstore.Subscription) { f(x.Match, x.Topic) })
 }
 
 // EachLane calls f with the state of each lane to and from the peer in that slot.

@@ -32,6 +32,8 @@ type testWorld struct {
 
 	lag   time.Duration // of the links, one way
 	later []laterBytes  // what is on the way, in order
+
+	held map[[2]string][]laterBytes // by sender and receiver: what a stalled direction has queued
 }
 
 // fakeLoop is transport.Loop for one executor.
@@ -240,6 +242,11 @@ func (l *fakeLoop) Send(c transport.ConnID, body []byte, _ bool) bool {
 	if l.w.dead[l.h.n.name] {
 		return true
 	}
+	way := [2]string{l.h.n.name, x.far.loop.h.n.name}
+	if queued, held := l.w.held[way]; held {
+		l.w.held[way] = append(queued, laterBytes{0, x.far, slices.Clone(body)})
+		return true
+	}
 	if l.w.lag > 0 {
 		l.w.later = append(l.w.later, laterBytes{l.w.now + int64(l.w.lag), x.far, slices.Clone(body)})
 		return true
@@ -325,6 +332,22 @@ func (w *testWorld) reject(n *Node) {
 			l.Reset(c.id)
 		}
 	}
+	w.run()
+}
+
+// hold stalls the link from one node to another until release.
+func (w *testWorld) hold(from, to string) {
+	if w.held == nil {
+		w.held = map[[2]string][]laterBytes{}
+	}
+	w.held[[2]string{from, to}] = nil
+}
+
+func (w *testWorld) release(from, to string) {
+	for _, x := range w.held[[2]string{from, to}] {
+		x.to.arrive(x.b)
+	}
+	delete(w.held, [2]string{from, to})
 	w.run()
 }
 

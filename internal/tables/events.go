@@ -21,7 +21,7 @@ const (
 	TopicConflict  = "kleeblatt.registration.on_conflict" // in the loser's realm
 	TopicNodeUp    = "kleeblatt.node.on_up"               // [node]
 	TopicNodeDown  = "kleeblatt.node.on_down"             // [node]
-	TopicDrain     = "kleeblatt.node.on_drain"            // [node, milliseconds]: this node's clients are to go on elsewhere
+	TopicDrain     = wamp.TopicDrain                      // [node, milliseconds]: this node's clients are to go on elsewhere
 	TopicPartition = "kleeblatt.cluster.on_partition"     // [nodes that are cut off]
 	TopicHeal      = "kleeblatt.cluster.on_heal"          // []
 	TopicGap       = "kleeblatt.link.on_gap"              // [node, frames that were given up]

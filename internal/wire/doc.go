@@ -2,6 +2,7 @@
 // the tables. It writes and reads them; who sends what to whom is decided elsewhere.
 //
 //	frame.go      a message on its way to another worker, of this node or of another: the same bytes for both
+//	sequence.go   the number and the x_once stream of a publication
 //	element.go    one entry of a node's part of the tables
 //	question.go   what one node asks another, and its answer
 //	protocol.go   which version of a node reads what
@@ -17,8 +18,8 @@
 // to. A neighbour that speaks an older version gets it from Older.
 //
 //	a new field      a new flag in frame.go says that it follows; read and write it behind the fields that are there.
-//	                 Neighbours of version 1 get the frame without it.
-//	a new kind       a new FrameKind behind the last. Neighbours of version 1 do not get it, which is counted and
+//	                 Peers of versions 1 and 2 get the frame without it. Raise Protocol if version 3 is released.
+//	a new kind       a new FrameKind behind the last. Peers of versions 1 and 2 do not get it, which is counted and
 //	                 logged. So this is also the way of a field that a frame would be wrong without.
 //	a new question   a new QuestionKind: a node that does not know it answers so.
 //	a new fact       a new ElementKind: nodes of version 1 skip its elements, and pass them on. The tables reach

@@ -35,6 +35,8 @@ const (
 	Refuse           // session (caller), call, level (why), rest: the frameInvoke that was refused
 	PublishTestament // like framePublish: what a session has left behind
 	Accept           // session (caller), call: the callee has the first part of a progressive call
+	// Store is a message between event stores. Package eventstore encodes it; Frame does not.
+	Store
 )
 
 // Publishes says that the frame is a publication.
@@ -53,6 +55,8 @@ const (
 	FlagPassthru                         // invoke: the payload is in payload passthru mode
 	// publish, among retained events only: it was too much, and hides the older ones
 	FlagVoid
+	FlagNumbered // publish: its source has it in a replay buffer; Node, Worker and Number follow
+	FlagOnce     // publish: it belongs to an x_once stream; Once follows
 )
 
 // Why a callee's worker refused an invocation that it provably did not start.
@@ -75,7 +79,7 @@ type Frame struct {
 	Kind    Kind
 	Flags   uint16
 	Level   uint8
-	Worker  uint8 // the caller's worker
+	Worker  uint8 // the caller's worker, or the publisher's
 	Mode    wamp.CancelMode
 	Session uint64
 	Call    uint64 // the caller's worker's number of the call
@@ -86,6 +90,9 @@ type Frame struct {
 	From    Identity
 	Filter  broker.Filter
 	Tried   []uint64
+
+	Node, Number uint64 // with FlagNumbered: the source's incarnation, and its number for the publication
+	Once         Once   // with FlagOnce
 
 	Serializer wamp.Serializer // of pass and payload
 	Pass       codec.Pass
@@ -161,6 +168,9 @@ func appendPublishFrame(dst []byte, f *Frame, flags uint16) []byte {
 			dst = appendTexts(dst, *l)
 		}
 	}
+	if flags&flagsOfSequence != 0 {
+		dst = appendSequence(dst, f)
+	}
 	return appendPayload(dst, f)
 }
 
@@ -213,6 +223,9 @@ func (f *Frame) Parse(frame []byte) error {
 		f.Filter.Has = 0
 		if f.Flags&flagFilter != 0 {
 			r.filter(&f.Filter)
+		}
+		if f.Flags&flagsOfSequence != 0 {
+			r.sequence(f)
 		}
 		r.payload(f)
 		return r.Err()

@@ -3,9 +3,10 @@ package wire
 // Protocol is the newest version of the protocol between nodes that frames are written in. It counts as
 // transport/link does, which agrees on one version with each neighbour. doc.go ("Versions") says how a kind
 // of frame or a field comes to be.
-const Protocol = 2
+const Protocol = 3
 
-// Version 1 is that of the first release. Kinds of frames and flags from here on belong to version 2.
+// Release 0.1 speaks version 1. Release 0.2 speaks version 2, which has the same frames. Later kinds and flags
+// belong to version 3.
 const (
 	kindsOf1 = Accept
 	flagsOf1 = FlagVoid<<1 - 1
@@ -14,14 +15,14 @@ const (
 // needs is the version that a neighbour has to speak so that it can read a frame: the frame's first byte.
 func needs(kind Kind, flags uint16) uint8 {
 	if kind > kindsOf1 || flags > flagsOf1 {
-		return 2
+		return 3
 	}
 	return 1
 }
 
 // knownBy are the flags that a version knows.
 func knownBy(version uint8) uint16 {
-	if version < 2 {
+	if version < 3 {
 		return flagsOf1
 	}
 	return 1<<16 - 1

@@ -12,23 +12,25 @@ import (
 
 // TestVersions shows what becomes of a field and of a kind of frame that version 1 does not have.
 func TestVersions(t *testing.T) {
-	const flagNews = flagsOf1 + 1 // the next one that somebody adds
+	const flagNews = FlagNumbered
 	f := Frame{
 		Kind: Publish, Flags: FlagDisclose | flagNews, Realm: []byte("realm1"), URI: []byte("com.example.topic"), ID: 7,
 		Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: []byte(`["hello"]`)},
 	}
 	b := AppendFrame(nil, &f)
-	if b[0] != 2 {
+	if b[0] != 3 {
 		t.Errorf("a frame with a new field says that version %d can read it", b[0])
 	}
 	f.Flags = FlagDisclose
-	if old := Older(nil, b, 1); !bytes.Equal(old, AppendFrame(nil, &f)) || old[0] != 1 {
-		t.Errorf("a neighbour of version 1 gets % x", old)
+	for _, version := range []uint8{1, 2} {
+		if old := Older(nil, b, version); !bytes.Equal(old, AppendFrame(nil, &f)) || old[0] != 1 {
+			t.Errorf("a peer of version %d gets % x", version, old)
+		}
 	}
-	if needs(kindsOf1+1, 0) != 2 {
+	if needs(kindsOf1+1, 0) != 3 {
 		t.Error("a new kind of frame is sent to neighbours of version 1")
 	}
-	if old := Older(nil, []byte{2, byte(kindsOf1 + 1)}, 1); old != nil {
+	if old := Older(nil, []byte{3, byte(kindsOf1 + 1)}, 1); old != nil {
 		t.Errorf("a frame of a new kind becomes % x", old)
 	}
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/wamp"
 )
 
@@ -42,7 +43,7 @@ const (
 	InKill
 	InUnsubscribe // Session, ID (the subscription), Err (the reason, "" for none): it is not a subscriber any more
 	InReloaded    // Realms.Reload has changed what roles may do
-	InTrail       // Realm, History (match and topic), Level (TrailKeep, …): to worker 0
+	InView        // View: the next one for the event store
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -66,6 +67,7 @@ type Input struct {
 	Answer     *Answer
 	Realm      string
 	History    *History
+	View       *eventstore.View
 	By         string
 	Lost       error
 }
@@ -82,7 +84,7 @@ const (
 	FxResume                        // Conn
 	FxLimit                         // Conn, N: largest message accepted from now on
 	FxPost                          // Worker, Bytes: a frame for another worker of this node
-	FxForward                       // Nodes, Lane (hash of the origin session), Bytes: a frame for other nodes
+	FxForward                       // Nodes, Lane (any number; equal ones stay in order), Bytes: a frame for other nodes
 	FxPropose                       // Op, Token: to this node's Tables; answered by InApplied
 	FxWakeAt                        // N: step again (InTick) at this time at the latest
 	FxLog                           // Text, Level: for a person, once; never on the hot path
@@ -140,6 +142,8 @@ const (
 	OpRetain        // Element is a publication's frame: to this node's Retention
 	OpKeep          // a session of the worker wants (Realm, Match, URI) to be kept
 	OpUnkeep        // none does any more
+	OpKeepsApplied  // answered when every OpKeep before it is in effect
+	OpSealed        // the worker's event store is sealed, and its replicas have everything
 )
 
 // Op is one proposed change of the tables.
@@ -156,7 +160,7 @@ type Op struct {
 	ForwardTimeout  bool
 	ForceReregister bool // who has it already gives way, see tables/takeover.go
 	Unresponsive    bool // OpRetain of a testament: the client had stopped responding before its session ended
-	Keep            bool // of OpSubscribe: it is answered when the topic is kept, if that is soon
+	Keep            bool // of OpSubscribe: it implies OpKeep
 	// milliseconds that the answer may wait for the other nodes (options.x_barrier); 0: it does not
 	Barrier       uint32
 	Owner         string // OpRegister: the hash of options.x_owner, "" without the option

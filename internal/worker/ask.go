@@ -63,8 +63,9 @@ type Ask struct {
 	Roles      []string // sorted, none twice
 	URI        string
 	History    broker.HistoryQuery
-	Trail      TrailQuestion // of AskEvents: a part of the topic's trail; zero: its history
-	Was        []uint64      // of AskEvents: the sessions that the caller has had
+	Ago        int64         // of AskEvents: milliseconds of the replay buffers that are asked for; 0: the history
+	Had, Was   []uint64      // with Ago: the caller's last publications, and its earlier sessions
+	Answer     *Answer       // not nil: the worker has the answer, which only has to be made
 	Wait       time.Duration // how long the answer may wait for others
 }
 

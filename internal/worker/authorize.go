@@ -61,6 +61,9 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	if s.role.Rules != nil {
 		v = w.verdicts.of(verdictKey{s.role.Rules, a, match, wamp.Text(m.URI)})
 	}
+	if v.Silent && w.everySessionMay(a, match, m.URI) {
+		return false, true
+	}
 	err := wamp.ErrNotAuthorized
 	if v.Silent && s.role.Authorizer != nil {
 		d := w.decided(slot, a, match, m)

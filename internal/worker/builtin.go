@@ -35,12 +35,13 @@ const (
 // whether the session may do what the arguments say, beyond calling the procedure: as authorized does; nil
 // where that is all.
 type builtin struct {
-	uri    string
-	kind   AskKind
-	read   func(q *Ask, args []any, kwargs codec.Dict) (err, text string)
-	answer func(w *Worker, c *dealer.Call, m *codec.Message)
-	may    func(w *Worker, slot uint32, m *codec.Message) bool
-	long   bool // the answer grows with the tables, see long.go
+	uri      string
+	kind     AskKind
+	read     func(q *Ask, args []any, kwargs codec.Dict) (err, text string)
+	answer   func(w *Worker, c *dealer.Call, m *codec.Message)
+	may      func(w *Worker, slot uint32, m *codec.Message) bool
+	long     bool // the answer grows with the tables, see long.go
+	maxBytes int  // of the arguments, if more than askBytesMax
 }
 
 // mayEnd says whether the session may end what others have. A role with rules or an authorizer has been let
@@ -87,6 +88,8 @@ func init() {
 		{uri: "kleeblatt.cluster.explain", kind: AskExplain, read: readURI},
 		{uri: "kleeblatt.cluster.forget", kind: AskForget, read: readNode, may: (*Worker).mayEnd},
 		{uri: "kleeblatt.barrier", kind: AskBarrier, read: readWait},
+		{uri: wamp.ProcedureResume, answer: (*Worker).onResume, maxBytes: maxResumeBytes},
+		{uri: wamp.ProcedureFlush, answer: (*Worker).onFlush},
 		{uri: "wamp.session.add_testament", answer: (*Worker).addTestament, may: (*Worker).mayAdd},
 		{uri: "wamp.session.flush_testaments", answer: (*Worker).flushTestaments},
 	} {
@@ -264,8 +267,8 @@ func readWait(q *Ask, args []any, _ codec.Dict) (err, text string) {
 func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	slot := uint32(c.Caller)
 	r := &w.receivers[slot]
-	if len(m.Payload.Raw) > askBytesMax {
-		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", "its arguments are longer than 64 KiB"))
+	if limit := max(askBytesMax, b.maxBytes); len(m.Payload.Raw) > limit {
+		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", w.sayCount("its arguments are longer than ", limit>>10, " KiB")))
 		return
 	}
 	if b.answer != nil {
@@ -281,7 +284,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		w.endCall(c, err, w.say(cannot[wamp.Call], m.URI, ": ", text))
 		return
 	}
-	if q.Trail.Ago > 0 && !w.local.Has(q.ID, broker.Slot(slot)) {
+	if q.Ago > 0 && !w.local.Has(q.ID, broker.Slot(slot)) {
 		w.endCall(c, wamp.ErrNoSuchSubscription, "only a subscriber may ask for what it has missed: subscribe first")
 		return
 	}
@@ -295,6 +298,10 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	w.caller.Touch(c, w.now)
 	if b.long {
 		w.queueUp(slot, c)
+	}
+	if q.Ago > 0 {
+		w.queryByAge(c, q)
+		return
 	}
 	w.emit(Effect{Kind: FxAsk, Ask: q, Token: c.ID})
 }

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/wamp"
 )
 
@@ -10,12 +11,16 @@ type matches struct {
 	entries []*broker.Entry
 	workers broker.WorkerSet // all workers of this node with receivers
 	nodes   broker.NodeSet   // all other nodes with receivers
+	kept    []uint64         // the keys of the kept subscriptions, with or without subscribers
 	version uint64           // of the realm's snapshot
 }
 
-func (m *matches) fill(s *Snapshot, topic []byte, version uint64) {
-	m.entries = s.Broker.Match(topic, m.entries[:0])
-	m.workers, m.nodes, m.version = 0, broker.NodeSet{}, version
+func (m *matches) fill(x *realmCache, topic []byte) {
+	m.entries = x.snapshot.Broker.Match(topic, m.entries[:0])
+	if m.kept = m.kept[:0]; x.kept != nil {
+		m.kept = x.kept.Match(m.kept, x.realm, topic)
+	}
+	m.workers, m.nodes, m.version = 0, broker.NodeSet{}, x.version
 	for _, e := range m.entries {
 		m.workers |= e.Workers
 		m.nodes.Or(e.Nodes)
@@ -27,17 +32,20 @@ func (m *matches) fill(s *Snapshot, topic []byte, version uint64) {
 const doorSize = 1024
 
 // matchCache remembers the matches of the topics that are in use, by realm, as long as the realm's snapshot
-// stays the same. It holds valid, unreserved topics only: a hit saves looking at the topic's text, and lets a
+// and the kept subscriptions stay the same. It holds valid, unreserved topics only: a hit saves looking at the topic's text, and lets a
 // client publish. The node's own events have none here.
 type matchCache struct {
 	realms []realmCache
-	size   int // topics in all realms
+	kept   *eventstore.Topics // as in the last view
+	size   int                // topics in all realms
 	door   [doorSize]uint32
 	single matches // of a topic that is not cached
 }
 
 type realmCache struct {
+	realm    string
 	snapshot *Snapshot
+	kept     *eventstore.Topics
 	version  uint64
 	topics   map[string]*matches
 }
@@ -48,8 +56,8 @@ func (c *matchCache) current(r *Realm) *realmCache {
 		c.realms = append(c.realms, realmCache{})
 	}
 	x := &c.realms[r.Index]
-	if s := r.Cell.Load(); s != x.snapshot {
-		x.snapshot = s
+	if s := r.Cell.Load(); s != x.snapshot || c.kept != x.kept {
+		x.realm, x.snapshot, x.kept = r.Name, s, c.kept
 		x.version++
 	}
 	return x
@@ -59,7 +67,7 @@ func (c *matchCache) current(r *Realm) *realmCache {
 func (c *matchCache) cached(x *realmCache, topic []byte) *matches {
 	m := x.topics[string(topic)]
 	if m != nil && m.version != x.version {
-		m.fill(x.snapshot, topic, x.version)
+		m.fill(x, topic)
 	}
 	return m
 }
@@ -74,7 +82,7 @@ func (c *matchCache) lookup(x *realmCache, topic []byte) *matches {
 		c.door[h%doorSize] = 0
 		m = c.admit(x, topic)
 	}
-	m.fill(x.snapshot, topic, x.version)
+	m.fill(x, topic)
 	return m
 }
 

@@ -182,7 +182,7 @@ func (w *Worker) forward(c *dealer.Call, f *wire.Frame) bool {
 		if w.lagging.Has(c.Node) {
 			w.pauseForNode(uint32(c.Caller), c.Node)
 		}
-		w.forwardTo(c.Node, f.From.Session, w.encode(f))
+		w.forwardTo(c.Node, w.encode(f))
 		return true
 	}
 	if owner := int(c.Callee % uint64(w.config.Count)); owner != w.config.Index {
@@ -405,7 +405,7 @@ func (w *Worker) cancelCallee(c *dealer.Call, mode wamp.CancelMode) {
 	f := &w.request
 	f.Kind, f.Session, f.Call, f.Worker, f.Mode = wire.Cancel, c.Callee, c.ID, uint8(w.config.Index), mode
 	if c.Node != 0 {
-		w.forwardTo(c.Node, w.sessions[c.Caller].id, w.encode(f))
+		w.forwardTo(c.Node, w.encode(f))
 	} else if owner := int(c.Callee % uint64(w.config.Count)); owner != w.config.Index {
 		w.post(owner, w.encode(f))
 	} else {

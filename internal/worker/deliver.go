@@ -32,6 +32,11 @@ type form struct {
 // alike says that the next publication would have the same audiences.
 func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, node NodeSlot) (alike bool) {
 	w.audiences, alike = w.audiences[:0], true
+	w.repeat = f.Flags&wire.FlagOnce != 0 && w.store.Repeated(&f.Once)
+	readers := w.store.HasReaders()
+	if readers {
+		w.store.Arrived(w.now, uint8(node), f)
+	}
 	for _, e := range to.entries {
 		if e.Workers&w.me == 0 {
 			continue
@@ -47,7 +52,9 @@ func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, 
 			s = wamp.Serializer(bits.TrailingZeros8(uint8(others &^ done)))
 		}
 	}
-	w.sendAll(f, realm, to)
+	if w.sendAll(f, realm, to); readers {
+		w.store.Delivered()
+	}
 	return alike
 }
 
@@ -90,17 +97,28 @@ func (w *Worker) sendAll(f *wire.Frame, realm *Realm, to *matches) {
 	for i := range w.audiences {
 		w.sendEvents(f, realm, &w.audiences[i])
 	}
-	if len(w.keptByID)+len(w.trails.byID) > 0 && to.workers&w.me != 0 {
+	if len(w.keptByID) > 0 && !w.repeat && to.workers&w.me != 0 {
 		w.record(f, to.entries)
 	}
 }
 
 // takes says whether a receiver gets the event now, where that is in question. If it is congested, the publisher waits.
 func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node NodeSlot) bool {
+	flags := w.receivers[at].flags
+	if flags&resumes != 0 {
+		if takes, decided := w.resumableTakes(at, f, e.ID); decided {
+			if takes {
+				w.hold(at, f, slot, node)
+			}
+			return takes
+		}
+	}
 	switch {
+	case w.repeat:
 	case f.Filter.Has != 0 && !w.admits(f, at):
 	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(at, e.ID, f.ID):
-	case w.receivers[at].flags&choosy != 0 && w.putsOff(at, e, f):
+	case flags&resumes != 0 && w.holdsBack(at, f, e.ID):
+	case flags&choosy != 0 && w.putsOff(at, e, f):
 	default:
 		w.hold(at, f, slot, node)
 		return true
@@ -149,6 +167,9 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *Realm, a *audience) {
 		if x.err != nil {
 			w.stats.EventsUncarriable += uint64(len(conns))
 			w.tellUncarried(f, x.err)
+			for _, c := range conns {
+				w.notSent(c, e.ID)
+			}
 			return
 		}
 		p, pass = &x.payload, &x.pass
@@ -163,7 +184,7 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *Realm, a *audience) {
 	}
 	msg := w.arena[at:len(w.arena):len(w.arena)]
 	if uint64(len(msg)) > uint64(a.limit) {
-		if conns = w.ableToTake(conns, len(msg)); len(conns) == 0 {
+		if conns = w.ableToTake(conns, len(msg), e.ID); len(conns) == 0 {
 			return
 		}
 	}
@@ -187,7 +208,7 @@ func (w *Worker) describeEvent(f *wire.Frame, match wamp.Match) {
 }
 
 // ableToTake returns the connections whose other end takes a message of that size (PUB-09).
-func (w *Worker) ableToTake(conns []Conn, size int) []Conn {
+func (w *Worker) ableToTake(conns []Conn, size int, subscription uint64) []Conn {
 	from := len(w.able)
 	for _, c := range conns {
 		slot, ok := w.byConn.get(uint64(c))
@@ -195,6 +216,7 @@ func (w *Worker) ableToTake(conns []Conn, size int) []Conn {
 			w.able = append(w.able, c)
 		} else {
 			w.stats.EventsTooLarge++
+			w.notSent(c, subscription)
 		}
 	}
 	w.spread = true

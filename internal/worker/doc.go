@@ -42,6 +42,12 @@
 // subscribers get retained events behind SUBSCRIBED (replay.go). Event history (history.go, getevents.go) is
 // kept by worker 0 of two nodes, which subscribes for it; a node that is asked for events asks them.
 //
+// # Resumable delivery
+//
+// The worker hosts an eventstore.Store (storehost.go). It marks subscriptions as kept (keep.go), holds a session's
+// events back until it resumes (resume.go), delays PUBLISHED for a replica (acks.go) and stamps x_once publications
+// (once.go). Clients of release 0.2 resume by age (byage.go).
+//
 // # Who decides
 //
 // Roles may name a procedure that decides what no rule speaks of (authorizer.go), and realms one that says
@@ -73,6 +79,6 @@
 //
 // # Imports
 //
-// Of this module: broker, dealer, internal/wire, internal/auth, internal/codec, internal/hook and
+// Of this module: broker, dealer, internal/eventstore, internal/wire, internal/auth, internal/codec, internal/hook and
 // internal/wamp.
 package worker

@@ -66,7 +66,7 @@ func (w *Worker) takeTurns() {
 		if w.atWork(slot) {
 			w.stay(slot)
 		} else {
-			w.sayShutdown(slot)
+			w.dismiss(slot)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (w *Worker) finishOn() {
 		x.calls = slices.DeleteFunc(x.calls, func(id uint64) bool { return w.caller.FindByID(id) == nil })
 		switch {
 		case !w.atWork(x.slot):
-			w.sayShutdown(x.slot)
+			w.dismiss(x.slot)
 			continue
 		case len(x.calls) == 0 && w.callee.Pending(dealer.Slot(x.slot)) == 0:
 			if w.sessions[x.slot].role.Calls > 0 { // or who calls without a pause would stay for ever

@@ -100,7 +100,7 @@ func (w *Worker) answerEarly(c *earlyCall) {
 	f := &w.reply
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, c.from.Caller, c.from.Call, wamp.Octets(wamp.ErrCanceled)
 	f.Serializer, f.Pass, f.Payload = wamp.MsgPack, codec.Pass{}, reasons[wamp.ErrCanceled].payload
-	w.replyTo(NodeSlot(c.from.Node), c.from.Worker, c.from.Caller, f)
+	w.replyTo(NodeSlot(c.from.Node), c.from.Worker, f)
 }
 
 // releaseEarly handles the calls that waited for the response to p, in order. If the REGISTER failed, they are

@@ -18,26 +18,19 @@ func (w *Worker) post(worker int, frame []byte) {
 	e.Worker, e.Bytes = uint8(worker), frame
 }
 
-// forwardTo sends a frame to another node, in the lane of the session that it speaks for: order holds within
-// it.
-func (w *Worker) forwardTo(node uint8, session uint64, frame []byte) {
+// forwardTo sends a frame to another node.
+func (w *Worker) forwardTo(node uint8, frame []byte) {
 	var to broker.NodeSet
 	to.Add(node)
-	w.forwardToAll(to, session, frame)
+	w.forwardToAll(to, frame)
 }
 
-// forwardToAll sends the same frame to several nodes.
-func (w *Worker) forwardToAll(nodes broker.NodeSet, session uint64, frame []byte) {
+// forwardToAll sends the same frame to several nodes. All frames of a worker use one lane, so they stay in the order
+// of their numbers, and a session's calls stay in order with its publications.
+func (w *Worker) forwardToAll(nodes broker.NodeSet, frame []byte) {
 	w.stats.Forwarded += uint64(nodes.Len())
 	e := w.effect(FxForward)
-	e.Nodes, e.Lane, e.Bytes = nodes, laneOf(session), frame
-}
-
-// laneOf spreads sessions over lanes. Session ids are random, but what they leave when divided by the workers
-// is not.
-func laneOf(session uint64) uint64 {
-	h := session * 0x9e3779b97f4a7c15
-	return h ^ h>>32
+	e.Nodes, e.Lane, e.Bytes = nodes, uint64(w.config.Index), frame
 }
 
 // onFrame handles a frame that another worker of this node, or another node, sent.
@@ -45,7 +38,11 @@ func (w *Worker) onFrame(node NodeSlot, frame []byte) {
 	w.streak.next()
 	f := &w.received
 	if err := f.Parse(frame); err != nil {
-		w.stats.BadFrames++
+		if wire.IsStore(frame) {
+			w.onStoreMessage(node, frame)
+		} else {
+			w.stats.BadFrames++
+		}
 		return
 	}
 	w.lost.Remove(uint8(node)) // it speaks to us
@@ -96,14 +93,14 @@ func (w *Worker) onInvokeFrame(node NodeSlot, f *wire.Frame, frame []byte) {
 	default:
 		return
 	}
-	w.replyTo(node, f.Worker, f.Session, r)
+	w.replyTo(node, f.Worker, r)
 }
 
-// replyTo sends the outcome of an Invoke frame to the caller's worker, in the lane of the given session.
-func (w *Worker) replyTo(node NodeSlot, worker uint8, session uint64, r *wire.Frame) {
+// replyTo sends the outcome of an Invoke frame to the caller's worker.
+func (w *Worker) replyTo(node NodeSlot, worker uint8, r *wire.Frame) {
 	switch {
 	case node != 0:
-		w.forwardTo(uint8(node), session, w.encode(r))
+		w.forwardTo(uint8(node), w.encode(r))
 	case int(worker) != w.config.Index:
 		w.post(int(worker), w.encode(r))
 	case r.Kind == wire.Refuse:

@@ -31,7 +31,7 @@ func readEvents(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 	return "", ""
 }
 
-// positionKinds are what a client says that goes on after it has lost its node.
+// positionKinds are the keywords with which clients of release 0.2 resume.
 var positionKinds = map[string]string{
 	"ago": "a number of milliseconds above 0",
 	"had": "a list of at most 16 publication ids",
@@ -41,24 +41,24 @@ var positionKinds = map[string]string{
 func readPosition(q *Ask, key string, v any) (ok bool) {
 	switch key {
 	case "had":
-		q.Trail.Had, ok = readIDs(v)
+		q.Had, ok = readIDs(v, maxHad)
 		return ok
 	case "was":
 		if _, isList := v.([]any); !isList {
 			v = []any{v}
 		}
-		q.Was, ok = readIDs(v)
+		q.Was, ok = readIDs(v, maxHad)
 		return ok
 	}
 	n, isNumber := v.(uint64)
-	q.Trail.Ago = int64(min(n, math.MaxInt32))
+	q.Ago = int64(min(n, math.MaxInt32))
 	return isNumber && n > 0
 }
 
-// readIDs reads a list of ids, which is not long.
-func readIDs(v any) (ids []uint64, ok bool) {
+// readIDs reads a list of at most limit ids.
+func readIDs(v any, limit int) (ids []uint64, ok bool) {
 	list, ok := v.([]any)
-	if !ok || len(list) > trailHadMax {
+	if !ok || len(list) > limit {
 		return nil, false
 	}
 	for _, v := range list {
@@ -133,9 +133,6 @@ func (q *Ask) events(h *History, events []*broker.HistoryEvent) Answer {
 	list := []any{}
 	left := false
 	for _, e := range q.History.Select(events) {
-		if len(q.Was) > 0 && isOwn(e, q.Was) {
-			continue
-		}
 		if d := q.event(h, e, t); d != nil {
 			list = append(list, d)
 		} else {

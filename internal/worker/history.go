@@ -127,25 +127,19 @@ func (w *Worker) record(f *wire.Frame, entries []*broker.Entry) {
 	}
 	var e *broker.HistoryEvent
 	for _, entry := range entries {
-		x, t := w.keptByID[entry.ID], w.trails.byID[entry.ID]
-		if x == nil && t == nil {
+		x := w.keptByID[entry.ID]
+		if x == nil {
 			continue
 		}
 		if e == nil {
-			body := wire.AppendFrame(nil, f)
+			body := wire.AppendUnnumbered(nil, f)
 			if len(body) > historyEventMax {
 				w.stats.HistoryTooLarge++
-				w.unkept(entries)
 				return
 			}
-			e = historyEvent(w.wallMillis(), string(body))
+			e = historyEvent(w.config.Epoch+w.now/1e6, string(body))
 		}
-		if x != nil {
-			x.Add(e)
-		}
-		if t != nil {
-			w.trails.add(t, e, w.wallMillis())
-		}
+		x.Add(e)
 	}
 }
 

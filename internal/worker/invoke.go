@@ -246,7 +246,7 @@ func (w *Worker) sendBack(to *dealer.Origin, slot uint32, f *wire.Frame) {
 		if w.lagging.Has(to.Node) {
 			w.pauseForNode(slot, to.Node)
 		}
-		w.forwardTo(to.Node, w.sessions[slot].id, w.encode(f))
+		w.forwardTo(to.Node, w.encode(f))
 	case int(to.Worker) != w.config.Index:
 		w.post(int(to.Worker), w.encode(f))
 	case f.Kind == wire.Reply:

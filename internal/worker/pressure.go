@@ -124,9 +124,9 @@ func (w *Worker) holdSender(receiver uint32, from sender, slot uint32) {
 	if slot != noSlot {
 		w.pause(slot)
 	} else {
-		w.sendPressure(&e.held[len(e.held)-1], w.sessions[receiver].id, pressureOn)
+		w.sendPressure(&e.held[len(e.held)-1], pressureOn)
 		if w.reads(receiver) || w.receivers[receiver].flags&nearly != 0 {
-			w.sendPressure(&e.held[len(e.held)-1], w.sessions[receiver].id, pressureStill)
+			w.sendPressure(&e.held[len(e.held)-1], pressureStill)
 		}
 	}
 }
@@ -174,12 +174,12 @@ func (w *Worker) nodeEpisodeOver(node uint8) {
 		w.lagging.Remove(node)
 		w.stuck.Add(node)
 		w.stats.StuckNodes++
-		w.release(nodeKey(node), 0)
+		w.release(nodeKey(node))
 	}
 }
 
 // release lets everybody go on that waits for the receiver.
-func (w *Worker) release(r receiverKey, lane uint64) {
+func (w *Worker) release(r receiverKey) {
 	e := w.pauses.end(r)
 	if e == nil {
 		return
@@ -187,7 +187,7 @@ func (w *Worker) release(r receiverKey, lane uint64) {
 	for i := range e.held {
 		s := &e.held[i]
 		if !s.here {
-			w.sendPressure(s, lane, pressureOff)
+			w.sendPressure(s, pressureOff)
 		} else if slot, ok := w.sessionByID(s.session); ok {
 			w.unpause(slot, 1)
 		}
@@ -221,11 +221,11 @@ const (
 )
 
 // sendPressure tells the worker of a sender to wait, to wait on or to go on.
-func (w *Worker) sendPressure(to *sender, lane uint64, level uint8) {
+func (w *Worker) sendPressure(to *sender, level uint8) {
 	f := &w.reply
 	f.Kind, f.Session, f.Level = wire.Pressure, to.session, level
 	if to.node != 0 {
-		w.forwardTo(uint8(to.node), lane, w.encode(f))
+		w.forwardTo(uint8(to.node), w.encode(f))
 	} else if owner := int(to.session % uint64(w.config.Count)); owner != w.config.Index {
 		w.post(owner, w.encode(f))
 	}
@@ -282,7 +282,7 @@ func (w *Worker) waitOn(slot uint32, patience int64) {
 	e.told = w.now
 	for i := range e.held {
 		if s := &e.held[i]; !s.here {
-			w.sendPressure(s, w.sessions[slot].id, pressureStill)
+			w.sendPressure(s, pressureStill)
 		}
 	}
 }
@@ -297,7 +297,7 @@ func (w *Worker) episodeOver(slot uint32) {
 	if e != nil {
 		w.receivers[slot].flags |= slow
 		w.stats.SlowSessions++
-		w.release(receiverKey(slot), w.sessions[slot].id)
+		w.release(receiverKey(slot))
 	}
 }
 
@@ -312,12 +312,12 @@ func (w *Worker) notSlow(slot uint32) {
 // recovered notes that the session does not hold up its senders any more.
 func (w *Worker) recovered(slot uint32) {
 	w.notSlow(slot)
-	w.receivers[slot].flags &= choosy
+	w.receivers[slot].flags &= choosy | resumes
 }
 
 // receiverGone lets go of a session that ends, in both roles.
 func (w *Worker) receiverGone(slot uint32) {
-	w.release(receiverKey(slot), w.sessions[slot].id)
+	w.release(receiverKey(slot))
 	w.recovered(slot)
 	s := &w.sessions[slot]
 	s.remotePause = 0
@@ -332,7 +332,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 	case 0:
 		w.sessions[slot].lists = false
 		w.recovered(slot)
-		w.release(receiverKey(slot), w.sessions[slot].id)
+		w.release(receiverKey(slot))
 	case 1:
 		r.flags |= congested
 		w.holdOwn(slot)
@@ -354,7 +354,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		if w.sessions[slot].state == stateClosing {
 			return // what is queued is being flushed
 		}
-		if w.limits.SlowConsumer == Drop && !urgent {
+		if w.limits.SlowConsumer == Drop && !urgent && !w.outboxDropped(slot) {
 			w.stats.EventsDropped++
 			return
 		}
@@ -383,5 +383,5 @@ func (w *Worker) onNodePaused(node NodeSlot, on bool) {
 	}
 	w.lagging.Remove(uint8(node))
 	w.stuck.Remove(uint8(node))
-	w.release(nodeKey(uint8(node)), 0)
+	w.release(nodeKey(uint8(node)))
 }

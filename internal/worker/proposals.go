@@ -15,7 +15,6 @@ type proposal struct {
 	waiting []waiter     // who gets the answer; one of registrations
 	early   []*earlyCall // calls that wait for the REGISTERED
 	history *keptHistory
-	trail   *trail
 }
 
 // waiter is a request that waits for the answer. The session may be gone by then.
@@ -117,6 +116,8 @@ func (w *Worker) onApplied(in *Input) {
 	}
 	if p.op.Kind == OpSubscribe {
 		w.onSubscribeApplied(p, in)
+	} else if p.op.Kind == OpKeepsApplied {
+		w.onKeepsApplied(&p.waiting[0])
 	} else {
 		w.onRegisterApplied(p, in)
 		w.releaseEarly(p)
@@ -134,7 +135,7 @@ func (w *Worker) leaveAll(slot uint32) {
 	}
 	var tokens []uint64
 	for token, p := range w.proposals.byToken {
-		if q := &p.waiting[0]; p.op.Kind == OpRegister && q.slot == slot && q.session == s.id {
+		if p.op.Kind == OpRegister && p.waiting[0].slot == slot && p.waiting[0].session == s.id {
 			tokens = append(tokens, token)
 		}
 	}

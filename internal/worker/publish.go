@@ -4,6 +4,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -22,6 +23,14 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		return
 	}
 	acknowledge := o.Has&codec.OptAcknowledge != 0 && o.Acknowledge
+	var stream *eventstore.Stream
+	if o.Has&(codec.OptOnce|codec.OptAfter) != 0 { // first, so that x_after counts even if the publication fails
+		var why string
+		if stream, why = w.streamOf(slot, o); why != "" {
+			w.failPublish(slot, m, acknowledge, wamp.ErrInvalidArgument, why)
+			return
+		}
+	}
 	x := w.cache.current(s.realm)
 	to := w.cache.cached(x, m.URI)
 	if to == nil && (!validURI(m.URI, wamp.Exact, s.realm.StrictURI) || wamp.Reserved(m.URI)) {
@@ -54,6 +63,10 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	if o.Has&codec.OptFilters != 0 {
 		f.Filter = filterOf(o)
 	}
+	if stream != nil {
+		stream.Stamp(w.now, f, o.StreamNumber)
+	}
+	w.number(f, to)
 	w.stats.Published++
 	// Authorizers and hooks may decide each message anew.
 	if w.deliver(f, s.realm, to, slot, 0) && plainMessage(m) && s.role.Authorizer == nil && w.judges == nil {
@@ -64,9 +77,15 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.retain(f, s.realm)
 	}
 	if acknowledge {
-		at := len(w.arena)
-		w.arena = codec.AppendPublished(w.arena, w.receivers[slot].serializer, m.Request, f.ID)
-		w.send(slot, at, true)
+		w.acknowledge(slot, m.Request, f, stream)
+	}
+}
+
+// number gives a publication of this worker the next number. The frame carries it only if the topic is kept.
+func (w *Worker) number(f *wire.Frame, to *matches) {
+	if f.Number = w.store.Next(); len(to.kept) > 0 {
+		source := w.store.Source()
+		f.Flags, f.Node, f.Worker = f.Flags|wire.FlagNumbered, source.Node, source.Worker
 	}
 }
 
@@ -85,13 +104,16 @@ func publishFlags(o *codec.Options, disclose bool) (flags uint16) {
 }
 
 // handOver sends a publication of this worker to the other workers and nodes that have receivers: the same
-// bytes to all.
+// bytes to all, and to the replay buffers.
 func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 	others := to.workers &^ w.me
-	if others == 0 && to.nodes.Empty() {
+	if others == 0 && to.nodes.Empty() && len(to.kept) == 0 {
 		return
 	}
 	frame := w.encode(f)
+	if len(to.kept) > 0 {
+		w.store.Append(w.now, frame, to.kept)
+	}
 	for i := range others.Each {
 		w.post(i, frame)
 	}
@@ -105,7 +127,7 @@ func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 			}
 		}
 	}
-	w.forwardToAll(to.nodes, f.From.Session, frame)
+	w.forwardToAll(to.nodes, frame)
 }
 
 // failPublish answers a PUBLISH that wants an answer; others fail in silence (PUB-04).

@@ -53,8 +53,9 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 	return known
 }
 
-// replay gives a new subscriber the retained events that it would have got, behind SUBSCRIBED (RET-07).
-func (w *Worker) replay(slot uint32, id uint64) {
+// replay gives a new subscriber the retained events that it would have got, behind SUBSCRIBED (RET-07). added is false
+// for a repeated SUBSCRIBE: the session's earlier listeners still need the live copy of an event that is on its way.
+func (w *Worker) replay(slot uint32, id uint64, added bool) {
 	sub := w.topics[id]
 	s := &w.sessions[slot]
 	w.retained = sub.realm.Retained().AppendFor(w.retained[:0], broker.Key{Match: sub.match, Topic: sub.topic}, s.id, s.authID, s.authRole)
@@ -64,7 +65,9 @@ func (w *Worker) replay(slot uint32, id uint64) {
 			w.stats.RetainedCut += uint64(len(w.retained) - i)
 			break
 		}
-		w.replayed.note(replayKey{s.id, id, e.ID})
+		if added {
+			w.replayed.note(replayKey{s.id, id, e.ID})
+		}
 		w.sendRetained(slot, id, sub.match, e)
 	}
 	clear(w.retained)
@@ -101,5 +104,7 @@ func (w *Worker) sendRetained(slot uint32, id uint64, match wamp.Match, e *broke
 
 // retain has a publication kept for those who subscribe later.
 func (w *Worker) retain(f *wire.Frame, realm *Realm) {
-	w.proposeSession(Op{Kind: OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.encode(f))})
+	at := len(w.arena)
+	w.arena = wire.AppendUnnumbered(w.arena, f)
+	w.proposeSession(Op{Kind: OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:])})
 }

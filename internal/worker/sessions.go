@@ -49,18 +49,19 @@ type session struct {
 	registered    uint32 // length of that list
 	since         uint32 // when it was opened, in seconds of the worker's clock
 
-	pauses      uint16 // receivers and links that its connection is not read for
-	remotePause uint16 // of these, receivers that live elsewhere
-	state       state
-	paused      bool // FxPause was said
-	vouched     voucher
-	asking      bool  // it waits for the answer to an inquiry
-	throttled   bool  // it is not read for its rate
-	lists       bool  // it got a long answer, and has not read all that waits for it since
-	behind      bool  // it has been since it had last caught up with it, see Worker.heldSince
-	readAt      int64 // when it last read of a backlog, see Worker.progressed; 0: never
-	due         int64 // when it will have caught up with its rate
-	pausedUntil int64 // when remotePause ends at the latest
+	pauses         uint16 // receivers and links that its connection is not read for
+	remotePause    uint16 // of these, receivers that live elsewhere
+	state          state
+	paused         bool // FxPause was said
+	vouched        voucher
+	asking         bool  // it waits for the answer to an inquiry
+	throttled      bool  // it is not read for its rate
+	lists          bool  // it got a long answer, and has not read all that waits for it since
+	announcesLarge bool  // it has subscribed to kleeblatt.session.on_large
+	behind         bool  // it has been since it had last caught up with it, see Worker.heldSince
+	readAt         int64 // when it last read of a backlog, see Worker.progressed; 0: never
+	due            int64 // when it will have caught up with its rate
+	pausedUntil    int64 // when remotePause ends at the latest
 }
 
 // voucher is what says who a session is.
@@ -162,6 +163,9 @@ func (w *Worker) terminate(slot uint32, next state) {
 	delete(w.faults, slot)
 	w.stopChoosing(slot)
 	delete(w.asked, slot)
+	delete(w.publishers, slot)
+	w.dropAcks(slot)
+	w.endResumable(slot)
 	over := w.letLeave(slot)
 	w.leaveAll(slot)
 	w.callerGone(slot)

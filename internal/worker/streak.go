@@ -42,12 +42,14 @@ func (s *streak) goesOn(slot uint32, topic []byte) bool {
 func plainMessage(m *codec.Message) bool { return m.Options.Has == 0 && m.Pass.N == 0 }
 
 // plainFrame says that all subscribers get a publication.
-func plainFrame(f *wire.Frame) bool { return f.Filter.Has == 0 && f.Flags&wire.FlagRetain == 0 }
+func plainFrame(f *wire.Frame) bool {
+	return f.Filter.Has == 0 && f.Flags&(wire.FlagRetain|wire.FlagOnce) == 0
+}
 
-// publishAgain routes a further publication of the streak, which differs in id and payload alone.
+// publishAgain routes a further publication of the streak, which differs in id, number and payload alone.
 func (w *Worker) publishAgain(slot uint32, m *codec.Message) {
 	f := &w.request
-	f.URI, f.ID, f.Payload = m.URI, w.randomID(), m.Payload
+	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.store.Next(), m.Payload
 	w.stats.Published++
 	w.sendAll(f, w.streak.realm, w.streak.to)
 	w.handOver(f, w.streak.to, slot)

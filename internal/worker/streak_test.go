@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/hook"
 	"kleeblatt/internal/router/routertest"
 	"kleeblatt/internal/wamp"
@@ -40,6 +41,7 @@ func TestStreaksChangeNothing(t *testing.T) {
 				r.Fatalf("in a streak %s, alone %s", told[0], told[1])
 			}
 		}
+		roster := eventstore.NewRoster(eventstore.RosterConfig{ID: 1, Workers: 1})
 		const clients = 6
 		serializer := func(c worker.Conn) wamp.Serializer { return routertest.AllSerializers[c%3] }
 		say := func(c worker.Conn, format string, args ...any) {
@@ -59,7 +61,10 @@ func TestStreaksChangeNothing(t *testing.T) {
 			case 16:
 				say(other, `[32,5,{"x_newest":100},%q]`, topic)
 			case 17:
-				both(worker.Input{Kind: worker.InTrail, Level: worker.TrailKeep, Realm: realm, History: &worker.History{Topic: topic}})
+				roster.KeepForNode(0, eventstore.Subscription{Realm: realm, Topic: topic}, 1, true)
+				if v := roster.View(); v != nil {
+					both(worker.Input{Kind: worker.InView, View: v})
+				}
 			case 0:
 				client = other
 			case 1:
@@ -94,9 +99,6 @@ func TestStreaksChangeNothing(t *testing.T) {
 				both(publication)
 				both(publication)
 			}
-		}
-		if a, b := twins[0].Worker.Trails(), twins[1].Worker.Trails(); a != b {
-			r.Fatalf("kept in streaks: %+v, alone: %+v", a, b)
 		}
 		if a, b := twins[0].Worker.Stats(), twins[1].Worker.Stats(); a != b {
 			r.Fatalf("counted in streaks: %+v, alone: %+v", a, b)

@@ -41,6 +41,9 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	if _, may := w.authorized(slot, auth.Subscribe, match, m); !may {
 		return
 	}
+	if match == wamp.Exact && w.subscribeSessionTopic(slot, m) {
+		return
+	}
 	if w.local.Held(broker.Slot(slot))+w.proposals.of[slot].subscriptions >= s.role.Subscriptions {
 		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, as many as it may (limits.subscriptions)"))
 		return
@@ -60,16 +63,19 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// that this node has acknowledged before.
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	if barrier == 0 && !retained && e != nil && (!keep || w.keeping.count[e.ID] > 0) && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0 {
-		w.subscribed(slot, m.Request, e.ID)
-		w.choose(slot, e.ID, newest)
-		if keep {
-			w.keepTopic(slot, e.ID)
-		}
+	q := waiter{slot: slot, session: s.id, request: m.Request, retained: retained, keep: keep, newest: newest}
+	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0
+	if held && !keep {
+		w.subscribedWith(&q, e.ID)
 		return
 	}
 	if !w.mayWait(slot, barrier) {
 		w.deny(slot, m, wamp.ErrUnavailable, unansweredText)
+		return
+	}
+	if held && w.keeping.count[e.ID] > 0 && w.keeping.unapplied == 0 {
+		w.await(slot, OpSubscribe, 0)
+		w.grant(&q, e.ID, 0)
 		return
 	}
 	k := proposalKey{realm: s.realm.Index, match: match, uri: wamp.Text(m.URI)}
@@ -79,19 +85,27 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		p = w.proposals.open(k, Op{Kind: OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
 		w.propose(p.op, p.token)
 	}
-	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, retained: retained, keep: keep, newest: newest})
+	p.waiting = append(p.waiting, q)
 	w.await(slot, OpSubscribe, barrier)
 }
 
-// subscribed makes the session a receiver and tells it. A session that subscribed before gets the same answer
-// and stays one receiver (SUB-02).
-func (w *Worker) subscribed(slot uint32, request, id uint64) {
+// subscribedWith makes the session a receiver, tells it, and applies the options of its request. A session that
+// subscribed before gets the same answer and stays one receiver (SUB-02).
+func (w *Worker) subscribedWith(q *waiter, id uint64) {
+	slot := q.slot
 	_, added := w.local.Add(id, broker.Slot(slot))
 	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.receivers[slot].serializer, request, id)
+	w.arena = codec.AppendSubscribed(w.arena, w.receivers[slot].serializer, q.request, id)
 	w.send(slot, at, true)
 	if added {
 		w.tellSubscriber(OpSubscribed, slot, id)
+	}
+	w.choose(slot, id, q.newest)
+	if q.keep {
+		w.keepTopic(slot, id)
+	}
+	if q.retained {
+		w.replayOrDefer(slot, id, added)
 	}
 }
 
@@ -105,28 +119,18 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 		if !w.stillThere(q) {
 			continue
 		}
-		w.awaited(q.slot, OpSubscribe, p.op.Barrier)
 		if in.Err != "" {
+			w.awaited(q.slot, OpSubscribe, p.op.Barrier)
 			w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(p.op.URI), in.Err, "")
 		} else {
-			w.subscribed(q.slot, q.request, in.ID)
-			w.choose(q.slot, in.ID, q.newest)
-			if q.keep {
-				w.keepTopic(q.slot, in.ID)
-			}
-			if q.retained {
-				w.replay(q.slot, in.ID)
-			}
+			w.grant(q, in.ID, p.op.Barrier)
 		}
 	}
 	if p.history != nil && in.Err == "" {
 		w.keepingApplied(p.history, in.ID)
 	}
-	if p.trail != nil && in.Err == "" {
-		w.trailApplied(p.key, p.trail, in.ID)
-	}
 	if p.op.Keep && (in.Err != "" || w.keeping.count[in.ID] == 0) { // who wanted it has gone
-		w.tellKeepers(OpUnkeep, subscription{realm: w.config.Realms.At(p.key.realm), topic: p.key.uri, match: p.key.match})
+		w.proposeKeep(OpUnkeep, subscription{realm: w.config.Realms.At(p.key.realm), topic: p.key.uri, match: p.key.match})
 	}
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
 		w.unsubscribed(in.ID)
@@ -148,14 +152,16 @@ func (w *Worker) withdraw(k proposalKey) {
 // onUnsubscribe takes a subscription that the session itself holds (SUB-05, P16).
 func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 	last, removed := w.unsubscribedBy(slot, m.ID)
-	if !removed {
+	if !removed && !w.unsubscribeSessionTopic(slot, m.ID) {
 		w.fail(slot, wamp.Unsubscribe, m.Request, wamp.ErrNoSuchSubscription, w.sayCount("this session has no subscription ", int(m.ID), ""))
 		return
 	}
 	at := len(w.arena)
 	w.arena = codec.AppendUnsubscribed(w.arena, w.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
-	w.tellSubscriber(OpUnsubscribed, slot, m.ID)
+	if removed {
+		w.tellSubscriber(OpUnsubscribed, slot, m.ID)
+	}
 	if last {
 		w.unsubscribed(m.ID)
 	}

@@ -207,6 +207,7 @@ func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 			}
 			f.Filter.Sort()
 			to := w.matchesOf(realm, f.URI)
+			w.number(f, to)
 			w.deliver(f, realm, to, noSlot, 0)
 			w.handOver(f, to, noSlot)
 			if f.Flags&wire.FlagRetain != 0 {
@@ -231,9 +232,16 @@ func (w *Worker) dropWill(slot uint32) {
 }
 
 // returnNothing is the answer of a procedure that does not return a value.
-func (w *Worker) returnNothing(c *dealer.Call) {
-	slot, at := uint32(c.Caller), len(w.arena)
-	w.arena = codec.AppendResult(w.arena, w.receivers[slot].serializer, c.Request, false, codec.Payload{})
+func (w *Worker) returnNothing(c *dealer.Call) { w.returnValues(c) }
+
+// returnValues ends a call of the router's own with a small result.
+func (w *Worker) returnValues(c *dealer.Call, args ...any) {
+	slot := uint32(c.Caller)
+	s := w.receivers[slot].serializer
+	var p codec.Payload
+	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
+	at := len(w.arena)
+	w.arena = codec.AppendResult(w.arena, s, c.Request, false, p)
 	w.closeCall(c)
 	w.send(slot, at, true)
 }

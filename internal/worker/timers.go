@@ -6,15 +6,18 @@ import "slices"
 type timerKind uint8
 
 const (
-	helloTimer   timerKind = iota + 1 // slot, key: its connection
-	goodbyeTimer                      // slot, key: its connection
-	episodeTimer                      // slot, key: its connection; publishers have waited long enough for it
-	rateTimer                         // slot, key: its connection; it has been held up long enough for its rate
-	pauseTimer                        // slot, key: its connection; a receiver elsewhere kept it waiting long enough
-	nodeTimer                         // key: the node; its link has been waited for long enough
-	drainTimer                        // calls under way may be over
-	leaveTimer                        // sessions that have ended have more to give back
-	newestTimer                       // key: see newest; a session may be sent another event of a topic
+	helloTimer    timerKind = iota + 1 // slot, key: its connection
+	goodbyeTimer                       // slot, key: its connection
+	episodeTimer                       // slot, key: its connection; publishers have waited long enough for it
+	rateTimer                          // slot, key: its connection; it has been held up long enough for its rate
+	pauseTimer                         // slot, key: its connection; a receiver elsewhere kept it waiting long enough
+	nodeTimer                          // key: the node; its link has been waited for long enough
+	drainTimer                         // calls under way may be over
+	leaveTimer                         // sessions that have ended have more to give back
+	newestTimer                        // key: see newest; a session may be sent another event of a topic
+	storeTimer                         // the event store has work, or something has waited long enough for it
+	heldTimer                          // slot, key: its connection; too many events wait for its resume
+	positionTimer                      // slot, key: its connection; its position is too large for it
 )
 
 // timer is one deadline. It may outlive its reason: whoever handles it checks that the reason still holds.

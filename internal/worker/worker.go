@@ -5,6 +5,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/hook"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -23,8 +24,10 @@ type WorkerConfig struct {
 	Epoch  int64  // wall clock, milliseconds since 1970, at the zero of Input.Now; stands in challenges
 	Limits Limits
 	Judges []*Judge // the first ones, see SetJudges
-	// TrailBytes bounds the events that the node keeps for clients that continue; 0: 64 MiB. Worker 0 has them.
-	TrailBytes int
+	// KeptBytes bounds the replay buffers of the node, of which each worker gets an equal share; 0: the default.
+	KeptBytes   int
+	OutboxBytes int    // of a connection; 0: unknown
+	Key         []byte // authenticates positions and receipts; the same on all nodes
 }
 
 // Stats are a worker's counters, all since its start but for the first, which tell how many there are now.
@@ -73,6 +76,8 @@ type Stats struct {
 	// times that a node's full link did not move, and publishers stopped waiting for it
 	StuckNodes uint64
 
+	Store eventstore.Stats
+
 	CallTimes Durations                     // from a CALL to its RESULT or ERROR
 	JoinTimes Durations                     // from HELLO to WELCOME
 	Realms    [RealmsCounted + 1]RealmStats // by the realm's index; the last ones are of all further realms
@@ -120,7 +125,12 @@ type Worker struct {
 	replayed      replayed
 	histories     map[historyKey]*keptHistory
 	keptByID      map[uint64]*keptHistory // those that keep what comes, by subscription
-	trails        trails
+	store         *eventstore.Store
+	host          storeHost
+	resumables    []*resumable          // by slot, for receivers with the flag resumes
+	publishers    map[uint32]*publisher // by slot: of sessions that use x_once
+	queries       map[*eventstore.Reader]query
+	acks          acks
 	keeping       keeping
 	newest        newest
 	wills         map[uint32]*will // by slot: of sessions that have testaments
@@ -160,6 +170,8 @@ type Worker struct {
 	able      []Conn     // those of them who take an event that is too large for others
 	audiences []audience // of the last publication
 	streak    streak
+	repeat    bool     // ordinary subscribers have had the publication under way, or a later one of its stream
+	rest      []Effect // scratch of announceLarge
 	forms     [wamp.SerializerBound]form
 	formed    serializers // which of them are of the publication under way
 	spread    bool        // able, forms, transcoded or judgements hold something
@@ -231,7 +243,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.channels = map[uint32]*auth.Channel{}
 	w.wills = map[uint32]*will{}
 	w.histories, w.keptByID = map[historyKey]*keptHistory{}, map[uint64]*keptHistory{}
-	w.trails.init(c.TrailBytes)
+	w.newStore()
 	w.verdicts = verdicts{}
 	w.grants = map[grantKey]*grant{}
 	w.quotas = map[*role]*quota{}
@@ -246,6 +258,7 @@ func NewWorker(c WorkerConfig) *Worker {
 func (w *Worker) Stats() Stats {
 	s := w.stats
 	s.Subscriptions, s.Registrations = len(w.topics), len(w.registrations.byID)
+	s.Store = w.store.Stats()
 	s.CallsPending, s.InvocationsPending = w.caller.Len(), w.callee.Len()
 	return s
 }
@@ -280,6 +293,9 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 		w.streak.end()
 		w.finishInquiries()
 		w.streak.end()
+	}
+	if len(w.arena) > largeBytes {
+		w.announceLarge(len(out))
 	}
 	w.scheduleWake()
 	out, w.out = w.out, nil
@@ -321,8 +337,8 @@ func (w *Worker) onOther(in *Input) {
 		}
 	case InHistory:
 		w.onHistory(in)
-	case InTrail:
-		w.onTrail(in)
+	case InView:
+		w.onView(in.View)
 	case InAnswer:
 		w.onAnswer(in)
 	case InKill:
@@ -398,6 +414,13 @@ func (w *Worker) send(slot uint32, at int, urgent bool) {
 	e.Conn, e.Bytes, e.Urgent = w.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
 }
 
+// sendBytes is send for a message that is not at the end of the arena.
+func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
+	w.stats.Sent++
+	e := w.effect(FxSend)
+	e.Conn, e.Bytes, e.Urgent = w.receivers[slot].conn, msg, urgent
+}
+
 // propose emits a change for the tables.
 func (w *Worker) propose(op Op, token uint64) {
 	op.Worker = uint8(w.config.Index)
@@ -429,13 +452,20 @@ func (w *Worker) onTick() {
 	for c := w.caller.Due(w.now); c != nil; c = w.caller.Due(w.now) {
 		w.callTimedOut(c)
 	}
-	for {
+	for storeDue := false; ; {
 		t, ok := w.timers.due(w.now)
 		if !ok {
 			if len(w.newest.ripe) > 0 {
 				w.sendRipe()
 			}
+			if storeDue { // last and once, so that what it leaves for later waits for the next loop iteration
+				w.tickStore()
+			}
 			return
+		}
+		if t.kind == storeTimer {
+			storeDue = true
+			continue
 		}
 		if t.kind == newestTimer {
 			w.latestDue(t.key)
@@ -471,6 +501,8 @@ func (w *Worker) onTick() {
 			w.caughtUp(t.slot)
 		case pauseTimer:
 			w.remotePauseOver(t.slot)
+		case heldTimer, positionTimer:
+			w.onResumeTimer(t)
 		}
 	}
 }

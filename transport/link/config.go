@@ -2,12 +2,12 @@ package link
 
 import "time"
 
-// The versions of the protocol between nodes that this code speaks: N and N-1. 1 is the first release's. The
+// The versions of the protocol between nodes that this code speaks: 1 is release 0.1, 2 is release 0.2. The
 // handshake agrees on the later one that both ends speak, which forward frames and control frames follow as
 // well. So whoever raises ProtocolMax raises wire.Protocol and gossip.Protocol.
 const (
 	ProtocolMin = 1
-	ProtocolMax = 2
+	ProtocolMax = 3
 )
 
 // Defaults of Config's limits, each with its reason.

@@ -12,8 +12,8 @@
 //	                              ▲                                       │
 //	                              └────────────── cumulative ack ◀────────┘
 //
-// Lanes. Lane 0 carries control and goes first. Each data lane takes the frames of certain origin sessions,
-// chosen by a hash, so the order per sender holds. A large frame is cut into records of at most 64 KiB, so it
+// Lanes. Lane 0 carries control and goes first. Each data lane takes the frames of certain senders,
+// chosen by a number, so the order per sender holds. A large frame is cut into records of at most 64 KiB, so it
 // does not hold up the other lanes. Each lane numbers its records from 1, and goes on counting as long as
 // both lives last.
 //

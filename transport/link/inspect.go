@@ -25,6 +25,9 @@ func (m *Machine) Marks() Marks {
 	return Marks{Ups: m.stats.Ups, Resets: m.resets, Lost: lost, Dropped: m.stats.Dropped}
 }
 
+// Dropped returns the number of events that were refused because the window was full, as in Stats.
+func (m *Machine) Dropped() uint64 { return m.stats.Dropped }
+
 // WindowBytes is what is kept because the peer has not acknowledged it, as in Stats.
 func (m *Machine) WindowBytes() (bytes int) {
 	for i := range m.send {

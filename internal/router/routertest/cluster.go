@@ -281,6 +281,10 @@ func (n *Node) exec(index int, e *worker.Effect) {
 			conn.Got("closed", nil)
 		}
 		c.push(route{n.Index, -2, n.Index, index, int(e.Conn)}, nil, func() { c.Drop(conn) })
+	case worker.FxWakeAt:
+		if e.N <= c.Now { // at the end of this loop iteration; later deadlines pass only when a test says so
+			c.push(route{n.Index, -3, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InTick}) })
+		}
 	case worker.FxPause:
 		c.conns[e.Conn].Paused = true
 		c.conns[e.Conn].Got("paused", nil)

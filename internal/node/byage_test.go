@@ -172,6 +172,7 @@ func TestWhatIsNotKept(t *testing.T) {
 	if events, complete := c.missed(id, time.Second, 1); complete || len(events) > 0 {
 		t.Errorf("a topic that is not kept: %v, complete %v", events, complete)
 	}
+	join(t, nodes[1]).publish("news", 1)
 	r := newReader(t, nodes[0], "news")
 	if _, complete := r.c.missed(r.id, 50*time.Second, 1); complete {
 		t.Error("the time before the first subscriber is said to be kept")

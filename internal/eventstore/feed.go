@@ -1,0 +1,405 @@
+package eventstore
+
+import (
+	"slices"
+
+	"kleeblatt/internal/wire"
+)
+
+// origin is an incarnation as a worker reads it.
+type origin struct {
+	Node
+	feeds []*feed // one for each of its workers
+	upAt  int64   // when it last became reachable
+}
+
+// feed is a worker's connection to one source. A reader without a cursor for it is live: the reader has got
+// everything up to at, and gets the frames that arrive.
+type feed struct {
+	wire.Source
+	origin *origin
+	at     uint64 // the highest number that has arrived in band
+	closed bool   // the source is sealed, and at is its last number
+
+	// confirmed is the serial of the last request that the source has answered, 0 after an interruption. The source
+	// keeps and forwards every subscription that this worker had before that request.
+	confirmed uint64
+	probe     bool   // send a request even if no cursor waits
+	synced    uint64 // the serial of the last sync that this worker of the origin has answered
+
+	queue   []*cursor // to be fetched
+	delayed []*cursor // to be queued at retryAt
+	parked  []*cursor // to be queued after the next survey, or when the source is reachable
+	request *request
+	retryAt int64
+	refused bool // do not ask again before retryAt
+	busy    bool // it is in Store.busy
+
+	failingSince int64 // since when the source has been down or has not answered; 0: it works
+	overdue      bool  // for longer than unreachableAfter
+	recovery
+}
+
+// request is a fetch in flight.
+type request struct {
+	serial   uint64
+	to       *origin
+	sent     int64
+	cursors  []*cursor
+	versions []uint64 // of their readers
+}
+
+// over reports whether nothing more is expected from the source, so that a missing cursor does not mean live.
+func (f *feed) over() bool { return f.closed || f.origin.Ended }
+
+func (s *Store) feedOf(source wire.Source) *feed {
+	if o := s.origins[source.Node]; o != nil && int(source.Worker) < len(o.feeds) {
+		return o.feeds[source.Worker]
+	}
+	return nil
+}
+
+// feeds yields every feed, in the order of the view.
+func (s *Store) feeds(yield func(*feed) bool) {
+	for _, o := range s.order {
+		for _, f := range o.feeds {
+			if !yield(f) {
+				return
+			}
+		}
+	}
+}
+
+func (s *Store) setNodes(nodes []Node) {
+	before := s.order
+	s.order = make([]*origin, len(nodes))
+	known := s.origins
+	s.origins = make(map[uint64]*origin, len(nodes))
+	for i, n := range nodes {
+		o := known[n.ID]
+		if o == nil {
+			o = &origin{Node: n}
+		}
+		s.order[i], s.origins[n.ID] = o, o
+	}
+	for i, o := range s.order {
+		if known[o.ID] == nil {
+			s.discover(o)
+		} else {
+			s.update(o, nodes[i])
+		}
+	}
+	for _, o := range before {
+		if s.origins[o.ID] == nil {
+			s.forget(o)
+		}
+	}
+	for f := range s.feeds {
+		if f.request != nil && !f.request.to.Up {
+			s.abort(f)
+		}
+		if f.request == nil && len(f.queue)+len(f.parked) > 0 {
+			s.schedule(f)
+		}
+	}
+}
+
+// discover starts to read a new incarnation from its beginning.
+func (s *Store) discover(o *origin) {
+	for w := range o.Workers {
+		f := &feed{Source: wire.Source{Node: o.ID, Worker: uint8(w)}, origin: o}
+		if o.feeds = append(o.feeds, f); !o.Up {
+			f.failingSince = max(o.DownSince, 1)
+		}
+	}
+	for _, r := range s.readers.all {
+		r.discover(o)
+	}
+}
+
+func (s *Store) update(o *origin, n Node) {
+	was := o.Node
+	lost, ended, back := n.Resets != was.Resets, n.Ended && !was.Ended, n.Up && !was.Up
+	if o.legacy() && !was.Ended && (lost || ended) && !n.Left {
+		for _, r := range s.readers.all {
+			r.gapAll(Unreachable, n.Name)
+			r.sendSoon(0)
+		}
+	}
+	for _, f := range o.feeds {
+		switch {
+		case was.Ended && !n.Ended && !f.closed:
+			for _, r := range s.readers.all {
+				r.reopen(f)
+			}
+		case lost || ended:
+			s.interrupt(f)
+		}
+	}
+	if o.Node = n; back {
+		o.upAt = s.now
+	}
+	for _, f := range o.feeds {
+		if !n.Up && f.failingSince == 0 {
+			f.failingSince = max(n.DownSince, 1)
+		}
+		if n.Up != was.Up || n.Ended != was.Ended || n.Witnessed != was.Witnessed {
+			f.recovery = recovery{}
+			s.unpark(f)
+		}
+		if back && len(s.readers.all) > 0 {
+			f.probe = true
+			s.schedule(f)
+			for _, r := range s.readers.all {
+				if c := r.cursors[f.Source]; c != nil && !c.done {
+					s.enqueue(c)
+				}
+			}
+		} else if back {
+			f.failingSince, f.overdue = 0, false
+		}
+	}
+}
+
+func (s *Store) forget(o *origin) {
+	o.Up = false
+	for _, f := range o.feeds {
+		for _, r := range s.readers.all {
+			if c := r.cursors[f.Source]; c != nil {
+				r.report(c, Unreachable)
+				r.dropCursor(c)
+			}
+		}
+	}
+}
+
+// interrupt ends live delivery from a source, because frames were lost. Its readers continue by fetching.
+func (s *Store) interrupt(f *feed) {
+	f.confirmed = 0
+	s.abort(f)
+	s.schedule(f)
+	if f.over() {
+		return
+	}
+	for _, r := range s.readers.all {
+		if len(r.subscriptions) > 0 && r.cursors[f.Source] == nil {
+			s.enqueue(r.newCursor(f, f.at))
+		}
+	}
+}
+
+// abort gives up the request in flight. Its page is ignored if it still arrives.
+func (s *Store) abort(f *feed) {
+	if q := f.request; q != nil {
+		f.request, f.queue, f.probe = nil, append(q.cursors, f.queue...), true
+	}
+}
+
+func (s *Store) onMark(from wire.Source, d *decoder) {
+	head, sealed := d.num(), false
+	if d.flags(&sealed); !d.bad {
+		if f := s.feedOf(from); f != nil {
+			s.advance(f, head, sealed)
+		}
+	}
+}
+
+// advance notes that everything up to a number has arrived in band.
+func (s *Store) advance(f *feed, to uint64, sealed bool) {
+	if f.origin.Ended {
+		return
+	}
+	if to > f.at {
+		f.at, s.readers.movedAt = to, s.now
+	}
+	if sealed && !f.closed {
+		f.closed = true
+		s.host.Progress()
+		for _, r := range s.readers.all {
+			r.sendSoon(positionDelay) // so that a later resume needs no copy of this source
+		}
+	}
+}
+
+// enqueue schedules a fetch for a cursor, unless one is scheduled.
+func (s *Store) enqueue(c *cursor) {
+	if !c.queued && c.feed != nil {
+		c.queued = true
+		c.feed.queue = append(c.feed.queue, c)
+		s.schedule(c.feed)
+	}
+}
+
+// delay schedules a fetch for a cursor that cannot make progress now.
+func (s *Store) delay(c *cursor) {
+	f := c.feed
+	c.queued = true
+	if f.delayed = append(f.delayed, c); f.retryAt == 0 {
+		f.retryAt = s.now + retryInterval
+	}
+	s.schedule(f)
+}
+
+func (s *Store) unpark(f *feed) {
+	if len(f.parked) > 0 {
+		f.queue, f.parked = append(f.queue, f.parked...), nil
+		s.schedule(f)
+	}
+}
+
+func (s *Store) schedule(f *feed) {
+	if !f.busy {
+		f.busy = true
+		s.busy = append(s.busy, f)
+	}
+	s.wake(s.now)
+}
+
+// pumpFeeds sends the next request of each busy feed. A feed stays busy while it has a deadline.
+func (s *Store) pumpFeeds() {
+	busy := s.busy
+	s.busy = nil
+	for _, f := range busy {
+		f.busy = false
+		if s.origins[f.Node] != f.origin {
+			continue
+		}
+		if at := s.pump(f); at != 0 {
+			if s.wake(at); !f.busy {
+				f.busy, s.busy = true, append(s.busy, f)
+			}
+		}
+	}
+}
+
+func (s *Store) pump(f *feed) (wakeAt int64) {
+	if f.retryAt != 0 && s.now >= f.retryAt {
+		f.queue, f.delayed, f.retryAt, f.refused = append(f.queue, f.delayed...), nil, 0, false
+	}
+	switch {
+	case f.request != nil || f.refused:
+	case f.origin.Up:
+		if cursors := s.nextCursors(f, nil); len(cursors) > 0 || s.wantsProbe(f) {
+			s.fetch(f, f.origin, cursors)
+		}
+	default:
+		wakeAt = s.recover(f)
+	}
+	return earlier(wakeAt, f.retryAt)
+}
+
+// nextCursors takes the cursors for one request from the queue. If want is set, it disposes of those that it rejects.
+func (s *Store) nextCursors(f *feed, want func(*cursor) bool) (cursors []*cursor) {
+	topics, n := 0, 0
+	for ; n < len(f.queue) && n < maxFetches && topics < maxFetchTopics; n++ {
+		c := f.queue[n]
+		switch c.queued = false; {
+		case c.dropped || c.done:
+		case want != nil && !want(c):
+		case c.reader.query == nil && s.host.Congested(c.reader):
+			s.delay(c)
+		default:
+			c.queued, cursors = true, append(cursors, c)
+			topics += len(c.reader.subscriptions)
+		}
+	}
+	clear(f.queue[:n])
+	if f.queue = f.queue[n:]; len(f.queue) == 0 {
+		f.queue = nil
+	} else if len(cursors) == 0 {
+		s.schedule(f)
+	}
+	return cursors
+}
+
+// fetch asks the source, or the holder of a copy, for the events behind these cursors.
+func (s *Store) fetch(f *feed, to *origin, cursors []*cursor) {
+	s.serial++
+	q := &request{serial: s.serial, to: to, sent: s.now, cursors: cursors}
+	var e *encoder
+	if to == f.origin {
+		e = s.begin(msgFetch, f.Worker)
+		if f.probe = false; f.failingSince == 0 {
+			f.failingSince = max(s.now, 1)
+		}
+	} else {
+		e = s.begin(msgFetchCopy, copyWorker(f.Source, to))
+	}
+	e.num(q.serial)
+	e.source(f.Source)
+	for _, c := range cursors {
+		r := c.reader
+		q.versions = append(q.versions, r.version)
+		e.num(c.at)
+		if r.query != nil && c.at == 0 {
+			e.age(r.query.listFrom, s.now)
+		} else {
+			e.num(0)
+		}
+		e.count(len(r.subscriptions))
+		for _, sub := range r.subscriptions {
+			e.id(sub.key)
+		}
+	}
+	f.request = q
+	s.send(to.Slot, s.sideLane())
+}
+
+func (s *Store) onPage(d *decoder) {
+	serial, source := d.num(), d.source()
+	f, p := s.feedOf(source), d.page(s.now)
+	if d.bad || f == nil || f.request == nil || f.request.serial != serial {
+		return
+	}
+	q := f.request
+	direct := q.to == f.origin
+	s.schedule(f)
+	if p.refused {
+		s.abort(f)
+		f.refused, f.retryAt, f.recovery = true, s.now+retryInterval, recovery{}
+		return
+	}
+	if f.request = nil; direct {
+		f.confirmed, f.failingSince, f.overdue = serial, 0, false
+		s.advance(f, p.head, p.sealed)
+	}
+	answered := min(len(p.results), len(q.cursors))
+	f.queue = slices.Concat(q.cursors[answered:], f.queue)
+	for i, c := range q.cursors[:answered] {
+		switch c.queued = false; {
+		case c.dropped:
+		case c.reader.version != q.versions[i]: // its subscriptions have changed
+			s.enqueue(c)
+		default:
+			c.reader.apply(c, &p, &p.results[i], direct)
+		}
+	}
+	s.host.Progress()
+}
+
+// checkFeeds notices requests that got no response, and sources that have been out of reach for too long.
+func (s *Store) checkFeeds() {
+	for f := range s.feeds {
+		if f.request != nil && s.now-f.request.sent > requestTimeout {
+			s.abort(f)
+			f.recovery = recovery{}
+			s.schedule(f)
+		}
+		if f.failingSince == 0 || f.overdue || s.now-f.failingSince < unreachableAfter {
+			continue
+		}
+		f.overdue = true
+		s.interrupt(f)
+		s.unpark(f)
+	}
+	// A source that is linked but does not answer is never recovered from copies.
+	for f := range s.feeds {
+		if f.overdue && f.origin.Up && s.now-f.origin.upAt > surveyTimeout {
+			for _, r := range s.readers.all {
+				if c := r.cursors[f.Source]; c != nil {
+					r.report(c, Unreachable)
+				}
+			}
+		}
+	}
+}

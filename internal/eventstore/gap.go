@@ -1,0 +1,93 @@
+package eventstore
+
+import "slices"
+
+// Reason is the cause of a gap.
+type Reason uint8
+
+const (
+	Evicted     Reason = iota // the buffer no longer has, or never had, events behind the cursor
+	OutOfOrder                // an event was dropped because a later one of its stream had been delivered
+	NotResumed                // the subscription was in the position, but not held at resume
+	Dropped                   // an event could not be sent to the session
+	NoStart                   // the subscription has no confirmed starting point at the source
+	Unreachable               // the source is out of reach, or its last events cannot be accounted for
+	Crashed                   // the source crashed; everything that it acknowledged is accounted for
+	Reasons                   // their number
+)
+
+// String returns the reason as clients see it.
+func (r Reason) String() string {
+	return [...]string{"evicted", "out_of_order", "not_resumed", "dropped", "no_start", "unreachable", "crashed"}[r]
+}
+
+// Complete reports whether every acknowledged event was delivered despite the gap.
+func (r Reason) Complete() bool { return r == Crashed }
+
+// Gap tells a subscriber that events may be missing.
+type Gap struct {
+	Reason        Reason
+	Node          string // the source's node, "" if it is unknown or no single one
+	Subscriptions []uint64
+}
+
+// gap notes a gap for the next position.
+func (r *Reader) gap(reason Reason, node string, subscriptions ...uint64) {
+	i := slices.IndexFunc(r.gaps, func(g Gap) bool { return g.Reason == reason && g.Node == node })
+	if i < 0 {
+		i, r.gaps = len(r.gaps), append(r.gaps, Gap{Reason: reason, Node: node})
+	}
+	g := &r.gaps[i]
+	for _, id := range subscriptions {
+		if n := len(g.Subscriptions); n == 0 || g.Subscriptions[n-1] != id {
+			g.Subscriptions = append(g.Subscriptions, id)
+		}
+	}
+	if !reason.Complete() && r.resume != nil {
+		r.resume.unkept = r.resume.unkept || reason != Unreachable
+		r.resume.cutOff = r.resume.cutOff || reason == Unreachable
+	}
+}
+
+// gapAll notes a gap in all subscriptions.
+func (r *Reader) gapAll(reason Reason, node string) {
+	for _, sub := range r.subscriptions {
+		r.gap(reason, node, sub.id)
+	}
+}
+
+// report tells the reader once that a source has ended or is out of reach. The cursor stays, in case it comes back.
+// The workers of a node share one notice.
+func (r *Reader) report(c *cursor, reason Reason) {
+	if c.reported || c.done {
+		return
+	}
+	c.reported = true
+	r.touch()
+	now := r.store.now
+	r.reports = slices.DeleteFunc(r.reports, func(x report) bool { return now-x.at > surveyTimeout })
+	if slices.ContainsFunc(r.reports, func(x report) bool { return x.node == c.Node && x.reason == reason }) && r.version == r.reportVersion {
+		r.sendSoon(positionDelay)
+		return
+	}
+	r.reports, r.reportVersion = append(r.reports, report{c.Node, reason, now}), r.version
+	r.gapAll(reason, c.nodeName())
+	r.sendSoon(0)
+}
+
+// report is a recent notice about a node.
+type report struct {
+	node   uint64
+	reason Reason
+	at     int64
+}
+
+// Dropped notes that an admitted event of a subscription did not reach the session. An id of 0 stands for all.
+func (r *Reader) Dropped(now int64, id uint64) {
+	if r.store.now = now; id == 0 {
+		r.gapAll(Dropped, "")
+	} else {
+		r.gap(Dropped, "", id)
+	}
+	r.sendSoon(positionDelay)
+}

@@ -1,0 +1,182 @@
+package eventstore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/pattern"
+)
+
+const (
+	// maxLapsing bounds the subscriptions that are kept without a subscriber. Beyond it the oldest lapse early.
+	maxLapsing = 1 << 18
+	// lapseNotice is how long before a subscription lapses the floor is raised, so that replicas learn of it first.
+	lapseNotice = 2 * second
+)
+
+// Subscription names what is kept.
+type Subscription struct {
+	Realm string
+	Match wamp.Match
+	Topic string
+}
+
+func (s *Subscription) key() uint64 { return Key(s.Realm, s.Match, wamp.Octets(s.Topic)) }
+
+// keep is a kept subscription and its subscribers.
+type keep struct {
+	Subscription
+	Topic   Topic
+	nodes   broker.NodeSet   // other nodes with subscribers
+	workers broker.WorkerSet // workers of this node with subscribers
+	lapse   uint64           // the serial of its entry in keeps.lapsing; 0 while it has subscribers
+}
+
+// lapse is a subscription that has lost its last subscriber. It is outdated if the serial differs from the keep's.
+type lapse struct {
+	*keep
+	serial uint64
+	from   point // the Base and time from which nobody wanted it
+	due    int64
+}
+
+// keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for a grace
+// period those that had one.
+type keeps struct {
+	grace   int64
+	all     map[uint64]*keep
+	edit    Topics
+	topics  *Topics // edit as last published; nil if it is empty
+	batch   uint64
+	changed bool
+
+	lapsing []lapse // by due, roughly
+	warned  int     // how many of lapsing are covered by floor
+	serial  uint64
+	floor   point
+}
+
+// get returns a subscription's keep, and starts to keep it from the next view if it is new.
+func (k *keeps) get(s Subscription, next point) *keep {
+	key := s.key()
+	x := k.all[key]
+	if x != nil {
+		return x
+	}
+	x = &keep{Subscription: s, Topic: Topic{key, next}}
+	if k.all == nil {
+		k.all = map[uint64]*keep{}
+	}
+	k.all[key] = x
+	k.edit.byKey = k.edit.byKey.With(wamp.Exact, keyText(key), &x.Topic)
+	k.edit.newest, k.changed = next.number, true
+	if s.Match != wamp.Exact {
+		k.setPatterns(s.Realm, k.patterns(s.Realm).With(s.Match, s.Topic, &x.Topic))
+	}
+	return x
+}
+
+func (k *keeps) remove(x *keep) {
+	if delete(k.all, x.Topic.key); len(k.all) == 0 {
+		k.all = nil
+	}
+	k.edit.byKey, k.changed = k.edit.byKey.Without(wamp.Exact, keyText(x.Topic.key)), true
+	if x.Match != wamp.Exact {
+		k.setPatterns(x.Realm, k.patterns(x.Realm).Without(x.Match, x.Subscription.Topic))
+	}
+}
+
+func (k *keeps) patterns(realm string) (m pattern.Map[Topic]) {
+	if p := k.edit.patterns.Get(wamp.Exact, realm); p != nil {
+		m = *p
+	}
+	return m
+}
+
+func (k *keeps) setPatterns(realm string, m pattern.Map[Topic]) {
+	if m.Len() == 0 {
+		k.edit.patterns = k.edit.patterns.Without(wamp.Exact, realm)
+	} else {
+		k.edit.patterns = k.edit.patterns.With(wamp.Exact, realm, &m)
+	}
+}
+
+// update starts or cancels the grace period after the subscribers of x have changed. It reports whether one began.
+func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
+	switch {
+	case x.workers != 0 || !x.nodes.Empty():
+		x.lapse = 0
+	case x.lapse == 0:
+		k.serial++
+		x.lapse = k.serial
+		k.lapsing = append(k.lapsing, lapse{x, k.serial, next, next.at + grace})
+		return true
+	}
+	return false
+}
+
+// expire ends the grace periods that are over. It reports whether the floor has moved.
+func (k *keeps) expire(now int64) (raised bool) {
+	before := k.floor
+	for n := 0; n < maxExpirations && k.warned < len(k.lapsing); n++ {
+		l := &k.lapsing[k.warned]
+		if l.due > now && len(k.lapsing)-k.warned <= maxLapsing {
+			break
+		}
+		if l.lapse == l.serial {
+			k.floor.raise(l.from)
+		}
+		l.due = now + min(lapseNotice, k.grace)
+		k.warned++
+	}
+	for n := 0; n < maxExpirations && k.warned > 0 && k.lapsing[0].due <= now; n++ {
+		if l := k.lapsing[0]; l.lapse == l.serial {
+			k.remove(l.keep)
+		}
+		k.lapsing[0], k.lapsing = lapse{}, k.lapsing[1:]
+		k.warned--
+	}
+	if len(k.lapsing) == 0 {
+		k.lapsing = nil
+	}
+	return k.floor != before
+}
+
+// wakeAt returns when expire has work next, or 0. Deadlines are rounded up, so that a burst expires together.
+func (k *keeps) wakeAt() (at int64) {
+	if k.warned > 0 {
+		at = k.lapsing[0].due
+	}
+	switch waiting := len(k.lapsing) - k.warned; {
+	case waiting > maxLapsing:
+		return 1
+	case waiting > 0:
+		at = earlier(at, k.lapsing[k.warned].due)
+	}
+	const step = 50 * millisecond
+	return (at + step - 1) / step * step
+}
+
+// publish returns the immutable form of the set, nil if it is empty.
+func (k *keeps) publish() *Topics {
+	if !k.changed {
+		return k.topics
+	}
+	k.batch++
+	t := k.edit
+	t.byKey = k.edit.byKey.Publish(k.batch)
+	if k.topics, k.changed = &t, false; t.Len() == 0 {
+		k.topics = nil
+	}
+	return k.topics
+}
+
+// sorted returns the keeps for which want holds, in an order that does not depend on the map.
+func (k *keeps) sorted(want func(*keep) bool) []*keep {
+	list := slices.DeleteFunc(slices.Collect(maps.Values(k.all)), func(x *keep) bool { return !want(x) })
+	slices.SortFunc(list, func(a, b *keep) int { return cmp.Compare(a.Topic.key, b.Topic.key) })
+	return list
+}

@@ -1,0 +1,108 @@
+package eventstore
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// maxRecentStreams is how many streams a worker remembers at least for its ordinary subscribers.
+const maxRecentStreams = 1 << 15
+
+// ErrReceipt is returned for a receipt that this cluster has not issued for this stream.
+var ErrReceipt = errors.New("the receipt was not issued by this cluster for this stream and user, or it is damaged")
+
+// Stream is a publisher's x_once stream during one session.
+type Stream struct {
+	scope  string // of its receipts
+	id     uint64
+	base   uint64 // of its publication ids
+	after  []wire.Dependency
+	older  uint64
+	joined int64 // when after was set
+}
+
+// Stream returns the stream that a publisher calls name. scope names the realm and the user, so equal names of
+// different users are different streams.
+func (s *Store) Stream(scope string, name []byte) *Stream {
+	sum := s.signer.sign(streamName, scope, name)
+	return &Stream{scope: string(sum[16:]), id: binary.BigEndian.Uint64(sum), base: binary.BigEndian.Uint64(sum[8:])}
+}
+
+// Continue orders the stream's next publications behind those that a receipt has acknowledged.
+func (s *Store) Continue(now int64, x *Stream, receipt []byte) error {
+	body, ok := s.signer.open(receiptToken, x.scope, receipt)
+	d := decoder{b: body, bad: !ok}
+	older := d.num()
+	var after []wire.Dependency
+	for range d.upTo(wire.MaxDependencies + 1) {
+		after = append(after, wire.Dependency{Source: d.source(), Number: d.num(), N: d.num()})
+	}
+	if d.bad {
+		return ErrReceipt
+	}
+	x.older, x.joined = older, now
+	x.after = slices.DeleteFunc(after, func(d wire.Dependency) bool { return d.Source == s.own.source })
+	x.forget(len(x.after) - wire.MaxDependencies)
+	return nil
+}
+
+// forget folds the n oldest dependencies into older.
+func (x *Stream) forget(n int) {
+	for ; n > 0; n-- {
+		x.older, x.after = max(x.older, x.after[0].N), x.after[1:]
+	}
+}
+
+// Stamp makes f the stream's n-th publication. Its id depends only on the stream and n, so a repeat has the same.
+func (x *Stream) Stamp(now int64, f *wire.Frame, n uint64) {
+	if now-x.joined > streamRetention { // buffers have nothing that old
+		x.forget(len(x.after))
+	}
+	f.Flags |= wire.FlagOnce
+	f.ID = (x.base+n)%wamp.MaxID + 1
+	f.Once = wire.Once{Stream: x.id, N: n + 1, After: x.after, Older: x.older}
+}
+
+// Receipt returns the receipt for the stream's n-th publication, which got this number. It is valid until the
+// store's next call.
+func (s *Store) Receipt(x *Stream, n, number uint64) []byte {
+	e := &s.enc
+	e.b = e.b[:0]
+	e.num(x.older)
+	e.count(len(x.after) + 1)
+	for _, d := range x.after {
+		e.dependency(d)
+	}
+	e.dependency(wire.Dependency{Source: s.own.source, Number: number, N: n + 1})
+	return s.signer.seal(receiptToken, x.scope, e.b)
+}
+
+func (e *encoder) dependency(d wire.Dependency) {
+	e.source(d.Source)
+	e.num(d.Number)
+	e.num(d.N)
+}
+
+// recentStreams has the highest n of the streams that a worker has seen lately, in two generations.
+type recentStreams struct{ young, old map[uint64]uint64 }
+
+// Repeated reports whether this worker has already seen this or a later publication of a stream. Subscribers without
+// a Reader do not get it then, which keeps them at most once and in order.
+func (s *Store) Repeated(o *wire.Once) bool {
+	t := &s.recent
+	high, known := t.young[o.Stream]
+	if !known {
+		if high = t.old[o.Stream]; t.young == nil || len(t.young) >= maxRecentStreams {
+			t.young, t.old = map[uint64]uint64{}, t.young
+		}
+	}
+	if t.young[o.Stream] = max(high, o.N); o.N <= high {
+		s.stats.Repeats++
+		return true
+	}
+	return false
+}

@@ -1,0 +1,166 @@
+package eventstore
+
+// A fetch request lists cursors. Its response is a page:
+//
+//	request   serial, source, and for each cursor: number, age, topic keys
+//	page      serial, source, flags, head, floor, one result for each of the first cursors, records
+//
+// Results refer to records by index, so sessions that have missed the same events share their bytes.
+
+// page is a decoded response to a fetch.
+type page struct {
+	refused bool // the source does not forward to this node yet, or the holder has no copy
+	sealed  bool
+	head    uint64
+	floor   point
+	results []result
+	records []pageRecord
+}
+
+type pageRecord struct {
+	point
+	frame []byte
+}
+
+// result is the part of a page for one cursor.
+type result struct {
+	losses  []loss
+	records []int
+	upTo    uint64 // records has everything up to this number
+}
+
+// loss states that the buffer of the cursor's n-th subscription lacks events up to a point above the cursor.
+type loss struct {
+	subscription int
+	point
+}
+
+// pageWriter selects the records of a page.
+type pageWriter struct {
+	records []*record
+	index   map[*record]int
+	bytes   int
+	events  int
+	full    bool
+	taken   []int // for the current cursor
+}
+
+func (w *pageWriter) take(r *record) bool {
+	i, known := w.index[r]
+	if w.events >= maxPageEvents || !known && w.bytes > 0 && w.bytes+len(r.frame) > maxPageBytes {
+		w.full = true
+		return false
+	}
+	if !known {
+		if w.index == nil {
+			w.index = map[*record]int{}
+		}
+		i, w.index[r] = len(w.records), len(w.records)
+		w.records = append(w.records, r)
+		w.bytes += len(r.frame)
+	}
+	w.events++
+	w.taken = append(w.taken, i)
+	return true
+}
+
+// onFetch answers with as many cursors as fit a page. A source answers in its own lane, so the page arrives behind
+// every publication up to its head, and ahead of all later ones.
+func (s *Store) onFetch(t messageType, from Address, d *decoder) {
+	serial, source := d.num(), d.source()
+	l, lane := s.own, s.sourceLane()
+	if t == msgFetchCopy {
+		l, lane = s.copyOf(source), s.sideLane()
+	}
+	refused := t == msgFetchRefused || l == nil || l.source != source
+	if refused {
+		l = newLog(source)
+	}
+	e := s.begin(msgPage, from.Worker)
+	e.num(serial)
+	e.source(source)
+	e.flags(refused, l.sealed)
+	e.num(l.head)
+	e.point(l.floor, s.now)
+	var w pageWriter
+	var keys []uint64
+	for len(d.b) > 0 && !refused && !w.full {
+		cursor, since := d.num(), d.time(s.now)
+		keys = keys[:0]
+		for range d.count() {
+			keys = append(keys, d.id())
+		}
+		if since < s.now && len(keys) > 0 {
+			cursor = l.numberAt(keys[0], since)
+		}
+		e.flags(true)
+		s.appendLosses(e, l, keys, cursor)
+		w.taken = w.taken[:0]
+		e.num(l.read(keys, cursor, w.take))
+		e.count(len(w.taken))
+		for _, i := range w.taken {
+			e.count(i)
+		}
+	}
+	e.flags(false)
+	e.count(len(w.records))
+	for _, r := range w.records {
+		e.point(r.point, s.now)
+		e.bytes(r.frame)
+	}
+	if !d.bad {
+		s.send(from.Slot, lane)
+	}
+}
+
+func (s *Store) appendLosses(e *encoder, l *log, keys []uint64, cursor uint64) {
+	// Only the source knows since when it has kept each subscription. Copies have the floor instead.
+	last, topics := s.lastPublication(), s.view.Topics
+	unkept := l == s.own && last.number > cursor && (topics == nil || topics.newest > cursor)
+	for i, key := range keys {
+		lost := l.lostOf(key)
+		if unkept {
+			switch t := topics.get(key); {
+			case t == nil || last.number < t.since.number:
+				lost.raise(last)
+			case s.first < t.since.number:
+				lost.raise(t.since)
+			}
+		}
+		if lost.number > cursor {
+			e.count(i + 1)
+			e.point(lost, s.now)
+		}
+	}
+	e.count(0)
+}
+
+func (d *decoder) page(now int64) (p page) {
+	d.flags(&p.refused, &p.sealed)
+	p.head, p.floor = d.num(), d.point(now)
+	highest := -1
+	for {
+		var more bool
+		if d.flags(&more); !more {
+			break
+		}
+		var r result
+		for i := d.upTo(MaxPositionBytes); i > 0; i = d.upTo(MaxPositionBytes) {
+			r.losses = append(r.losses, loss{i - 1, d.point(now)})
+		}
+		r.upTo, r.records = d.num(), make([]int, d.count())
+		for i := range r.records {
+			r.records[i] = d.upTo(maxPageEvents)
+			highest = max(highest, r.records[i])
+		}
+		p.results = append(p.results, r)
+	}
+	p.records = make([]pageRecord, d.upTo(maxPageEvents))
+	for i := range p.records {
+		p.records[i] = pageRecord{d.point(now), d.bytes()}
+	}
+	if highest >= len(p.records) {
+		d.fail()
+	}
+	return p
+}

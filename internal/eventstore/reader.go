@@ -1,0 +1,314 @@
+package eventstore
+
+import (
+	"slices"
+
+	"kleeblatt/internal/wire"
+)
+
+// Reader delivers the kept subscriptions of one session: each event at most once, in the order of its source, and
+// with a gap for whatever is missing.
+type Reader struct {
+	// Slot is the host's number for the session.
+	Slot uint32
+
+	store    *Store
+	index    int // in store.readers.all
+	scope    string
+	sessions []uint64 // the client's latest session ids, this one last
+	claimed  []uint64 // further ids, which the client names without proof
+
+	subscriptions []subscription
+	byID          map[uint64]int
+	version       uint64 // of subscriptions
+
+	// cursors has the sources that the reader is not live on.
+	cursors map[wire.Source]*cursor
+	foreign []*cursor // those of cursors whose node is unknown here
+	streams streams
+	seen    seenSet
+
+	gaps          []Gap // for the next position
+	reports       []report
+	reportVersion uint64
+	resume        *resume // nil once it is complete
+	query         *query  // set if the reader serves get_events instead of a session
+	schedule
+}
+
+type subscription struct{ id, key uint64 }
+
+// cursor is how far a reader has got in a source that it is not live on.
+type cursor struct {
+	wire.Source
+	reader *Reader
+	feed   *feed // nil if the node is unknown
+	at     uint64
+	// floors has the subscriptions that are further: they started later, or a gap was reported up to there.
+	floors map[uint64]uint64
+
+	unconfirmed bool // the source may not have known of a subscription when it started
+	reported    bool // the reader was told that the source has ended or is out of reach
+	done        bool // the source is sealed, and the reader has got everything
+	blocked     bool // the copy has a hole behind at
+	warned      bool // the reader was told that the copy is below its floor
+	queued      bool // it is in a list or request of its feed
+	dropped     bool // the reader no longer has it
+}
+
+func (c *cursor) nodeName() string {
+	if c.feed == nil {
+		return ""
+	}
+	return c.feed.origin.Name
+}
+
+func (c *cursor) setFloor(id, number uint64) {
+	if number > c.at {
+		if c.floors == nil {
+			c.floors = map[uint64]uint64{}
+		}
+		c.floors[id] = number
+	}
+}
+
+// Has reports whether the reader delivers a subscription.
+func (r *Reader) Has(id uint64) bool {
+	_, ok := r.byID[id]
+	return ok
+}
+
+// Sessions returns the ids of the client's latest sessions, which publication filters apply to.
+func (r *Reader) Sessions() []uint64 { return r.sessions }
+
+// Published reports whether a session is the client's own, now or earlier.
+func (r *Reader) Published(session uint64) bool {
+	return slices.Contains(r.sessions, session) || slices.Contains(r.claimed, session)
+}
+
+func (r *Reader) newCursor(f *feed, at uint64) *cursor {
+	c := &cursor{Source: f.Source, reader: r, feed: f, at: at}
+	r.addCursor(c)
+	return c
+}
+
+func (r *Reader) addCursor(c *cursor) {
+	if r.cursors == nil {
+		r.cursors = map[wire.Source]*cursor{}
+	}
+	r.cursors[c.Source] = c
+}
+
+func (r *Reader) dropCursor(c *cursor) {
+	c.dropped = true
+	if delete(r.cursors, c.Source); len(r.cursors) == 0 {
+		r.cursors = nil
+	}
+	r.touch()
+}
+
+// cursorOf returns the reader's place in a source. For a source that it is live on, or that was over before it
+// subscribed, that is a temporary value.
+func (r *Reader) cursorOf(f *feed) cursor {
+	if c := r.cursors[f.Source]; c != nil {
+		return *c
+	}
+	ended := f.over() && !f.closed
+	return cursor{Source: f.Source, at: f.at, done: f.closed, reported: ended, unconfirmed: ended}
+}
+
+// reopen is called when a source that was taken for dead is back.
+func (r *Reader) reopen(f *feed) {
+	if len(r.subscriptions) > 0 && r.cursors[f.Source] == nil {
+		c := r.newCursor(f, f.at)
+		c.reported, c.unconfirmed = true, true
+	}
+}
+
+// discover starts to read an incarnation from the position's cursors, or from its beginning.
+func (r *Reader) discover(o *origin) {
+	if len(r.subscriptions) == 0 || o.Ended && r.store.now-o.EndedAt > nodeRetention/2 {
+		return
+	}
+	r.foreign = slices.DeleteFunc(r.foreign, func(c *cursor) bool { return c.Node == o.ID })
+	for _, f := range o.feeds {
+		c := r.cursors[f.Source]
+		if c == nil {
+			c = r.newCursor(f, 0)
+			c.unconfirmed = !o.Met
+		}
+		c.feed = f
+		r.store.enqueue(c)
+	}
+	r.sendSoon(positionDelay)
+}
+
+func (r *Reader) add(id, key uint64) {
+	if r.byID == nil {
+		r.byID = map[uint64]int{}
+	}
+	r.byID[id] = len(r.subscriptions)
+	r.subscriptions = append(r.subscriptions, subscription{id, key})
+	r.version++
+}
+
+// Add starts a subscription at the head of every source. ticket is from a Start after the subscription entered the
+// tables. A source that has not confirmed since is fetched from the last number that was heard of it.
+func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
+	s := r.store
+	if s.now = now; r.Has(id) {
+		return
+	}
+	r.add(id, key)
+	for f := range s.feeds {
+		c := r.cursors[f.Source]
+		if c == nil && !f.over() && !f.confirms(ticket) {
+			c = r.newCursor(f, f.at)
+			s.enqueue(c)
+		}
+		if c == nil {
+			continue
+		}
+		c.setFloor(id, f.at)
+		if !f.over() && !f.confirms(ticket) {
+			c.unconfirmed = true
+			if c.reported { // the notice did not cover this subscription
+				c.reported = false
+				s.enqueue(c)
+			}
+		}
+	}
+	r.changed = true
+}
+
+// Remove ends a subscription.
+func (r *Reader) Remove(now int64, id uint64) {
+	i, ok := r.byID[id]
+	if !ok {
+		return
+	}
+	r.store.now = now
+	last := len(r.subscriptions) - 1
+	r.subscriptions[i] = r.subscriptions[last]
+	r.byID[r.subscriptions[i].id] = i
+	r.subscriptions = r.subscriptions[:last]
+	delete(r.byID, id)
+	r.version++
+	for _, c := range r.cursors {
+		delete(c.floors, id)
+	}
+	if last == 0 {
+		r.dropCursors()
+	}
+	r.sendSoon(positionDelay)
+}
+
+func (r *Reader) dropCursors() {
+	for _, c := range r.cursors {
+		c.dropped = true
+	}
+	r.cursors, r.foreign = nil, nil
+	r.touch()
+}
+
+// Close ends the reader. The Host is not called for it again.
+func (r *Reader) Close() {
+	if r.closed {
+		return
+	}
+	r.closed = true
+	r.dropCursors()
+	r.subscriptions, r.byID = nil, nil
+	all := r.store.readers.all
+	last := all[len(all)-1]
+	all[r.index], last.index = last, r.index
+	all[len(all)-1] = nil
+	r.store.readers.all = all[:len(all)-1]
+}
+
+// apply delivers a cursor's part of a page. direct means that the page comes from the source itself.
+func (r *Reader) apply(c *cursor, p *page, result *result, direct bool) {
+	s, f := r.store, c.feed
+	if r.query != nil {
+		r.query.note(c, p, result, direct)
+	} else if !r.passLosses(c, p, result, direct) {
+		c.blocked = true
+		s.park(c)
+		return
+	}
+	if direct {
+		c.unconfirmed, c.reported, c.blocked, c.warned = false, false, false, false
+	}
+	budget := s.config.ReplayBytes
+	for _, i := range result.records {
+		rec := &p.records[i]
+		if rec.number <= c.at {
+			continue
+		}
+		if r.query != nil {
+			r.query.collect(c, rec)
+			continue
+		}
+		if budget <= 0 || s.host.Congested(r) {
+			s.enqueue(c)
+			return
+		}
+		s.offer = offer{serial: s.offer.serial + 1, feed: f, cursor: c, number: rec.number}
+		s.host.Replay(r, rec.frame)
+		o := s.offer
+		if s.offer = (offer{serial: o.serial}); r.closed {
+			return
+		} else if o.stalled {
+			s.delay(c)
+			return
+		}
+		c.at = rec.number
+		budget -= o.events * len(rec.frame)
+		r.sendIfDue()
+	}
+	c.at, r.moved = max(c.at, result.upTo), true
+	for id, floor := range c.floors {
+		if floor <= c.at {
+			delete(c.floors, id)
+		}
+	}
+	switch caughtUp := direct && result.upTo == p.head; {
+	case caughtUp && r.query != nil:
+		c.done = true
+		r.touch()
+	case caughtUp:
+		r.dropCursor(c)
+	default:
+		s.enqueue(c)
+	}
+}
+
+// passLosses moves the subscriptions past what the page lacks, and sends the gap with a position before any later
+// event. It returns false instead if the page is from a copy and the source may still come back with those events.
+func (r *Reader) passLosses(c *cursor, p *page, result *result, direct bool) bool {
+	losses := slices.DeleteFunc(result.losses, func(l loss) bool {
+		return l.subscription >= len(r.subscriptions) || l.number <= max(c.at, c.floors[r.subscriptions[l.subscription].id])
+	})
+	uncertain := !direct && !c.warned && (c.unconfirmed || c.at < p.floor.number)
+	if len(losses) == 0 && !uncertain {
+		return true
+	}
+	if !direct && !c.feed.lossAccepted() {
+		return false
+	}
+	reason := Evicted
+	if c.unconfirmed {
+		reason = NoStart
+	}
+	if uncertain {
+		c.warned, c.unconfirmed = true, false
+		r.gapAll(reason, c.nodeName())
+	}
+	for _, l := range losses {
+		id := r.subscriptions[l.subscription].id
+		c.setFloor(id, l.number)
+		r.gap(reason, c.nodeName(), id)
+	}
+	r.sendPosition()
+	return !r.closed
+}

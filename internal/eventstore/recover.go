@@ -1,0 +1,152 @@
+package eventstore
+
+import "slices"
+
+// recovery is what a feed knows about the copies of a source that it cannot reach.
+type recovery struct {
+	asking *survey // in flight
+	copies *survey // the last one completed
+}
+
+// survey asks every reachable node for the head of its copy of a source.
+type survey struct {
+	serial uint64
+	sent   int64
+	// witnessed and ended describe the source when the survey was sent. A response from before the end is worth
+	// nothing, because the source may have acknowledged another event since.
+	witnessed, ended bool
+	waiting          []*origin
+	answered         []uint64 // the nodes that have, and the replicas whose copies theirs include
+
+	holder *origin // of the longest copy; nil: there is none
+	head   uint64
+	sealed bool
+}
+
+// accounted reports whether the longest copy has every event that the source acknowledged before it crashed.
+func (v *survey) accounted(source *origin) bool {
+	return v.witnessed && len(source.Replicas) > 0 && v.head >= source.Debt &&
+		!slices.ContainsFunc(source.Replicas, func(id uint64) bool { return !slices.Contains(v.answered, id) })
+}
+
+// lossAccepted reports whether readers move past holes in a copy. Until then the source may come back and fill them.
+func (f *feed) lossAccepted() bool {
+	return f.origin.Ended || f.overdue || f.copies != nil && f.copies.sealed
+}
+
+// recover serves the queued cursors of an unreachable source from the longest copy, and reports to those that have
+// read all of it. It returns when it has to run again, or 0.
+func (s *Store) recover(f *feed) (wakeAt int64) {
+	if v := f.asking; v != nil {
+		v.waiting = slices.DeleteFunc(v.waiting, func(o *origin) bool { return !o.Up })
+		if due := v.sent + surveyTimeout; len(v.waiting) > 0 && s.now < due && !v.sealed && !v.accounted(f.origin) {
+			return due
+		}
+		f.asking, f.copies = nil, v
+		s.unpark(f)
+	}
+	v := f.copies
+	if v == nil || v.holder != nil && !v.holder.Up {
+		if f.copies = nil; len(f.queue)+len(f.parked) > 0 {
+			return s.survey(f)
+		}
+		return 0
+	}
+	if cursors := s.nextCursors(f, s.needsCopy); len(cursors) > 0 {
+		s.fetch(f, v.holder, cursors)
+		return 0
+	}
+	if f.parked = slices.DeleteFunc(f.parked, func(c *cursor) bool { return c.dropped }); len(f.parked) == 0 {
+		return 0
+	}
+	if due := v.sent + rumorTime; s.now < due || len(f.queue) > 0 {
+		return due
+	}
+	return s.survey(f)
+}
+
+// needsCopy reports whether the copy has something for a cursor. Otherwise it reports the end of the source to the
+// reader, or parks the cursor if that is not certain yet.
+func (s *Store) needsCopy(c *cursor) bool {
+	f, r := c.feed, c.reader
+	v := f.copies
+	switch {
+	case c.reported:
+	case c.at < v.head && (!c.blocked || f.lossAccepted()):
+		return true
+	case c.at < v.head:
+		s.park(c)
+	case c.unconfirmed && (v.sealed || v.accounted(f.origin)):
+		r.report(c, NoStart)
+	case v.sealed:
+		c.done = true
+		r.touch()
+	case v.accounted(f.origin):
+		r.report(c, Crashed)
+	case v.ended || f.overdue && s.now-v.sent < surveyTimeout+rumorTime:
+		r.report(c, Unreachable)
+	default:
+		s.park(c)
+	}
+	return false
+}
+
+func (s *Store) park(c *cursor) {
+	c.queued = true
+	c.feed.parked = append(c.feed.parked, c)
+	s.schedule(c.feed)
+}
+
+// survey starts a survey and returns its deadline.
+func (s *Store) survey(f *feed) (due int64) {
+	s.serial++
+	source := f.origin
+	// Without a witness here, give another node's report the time to arrive.
+	v := &survey{serial: s.serial, sent: s.now, witnessed: source.Ended && source.Witnessed}
+	v.ended = v.witnessed || source.Ended && s.now-source.EndedAt >= rumorTime
+	f.asking = v
+	for _, o := range s.order {
+		if o.Up && !o.legacy() {
+			v.waiting = append(v.waiting, o)
+			e := s.begin(msgSurvey, copyWorker(f.Source, o))
+			e.num(v.serial)
+			e.source(f.Source)
+			s.send(o.Slot, s.sideLane())
+		}
+	}
+	return s.now + surveyTimeout
+}
+
+func (s *Store) onSurvey(from Address, d *decoder) {
+	serial, source := d.num(), d.source()
+	c := s.copyOf(source)
+	if c == nil {
+		c = &log{}
+	}
+	e := s.begin(msgSurveyed, from.Worker)
+	e.num(serial)
+	e.source(source)
+	e.num(c.head)
+	e.flags(c.sealed)
+	e.ids(c.includes)
+	s.send(from.Slot, s.sideLane())
+}
+
+func (s *Store) onSurveyed(node uint64, d *decoder) {
+	serial, f, head, sealed := d.num(), s.feedOf(d.source()), d.num(), false
+	d.flags(&sealed)
+	includes := d.ids()
+	if d.bad || f == nil || f.asking == nil || f.asking.serial != serial {
+		return
+	}
+	v := f.asking
+	i := slices.IndexFunc(v.waiting, func(o *origin) bool { return o.ID == node })
+	if i < 0 {
+		return
+	}
+	if head > v.head {
+		v.holder, v.head, v.sealed = v.waiting[i], head, sealed
+	}
+	v.waiting, v.answered = slices.Delete(v.waiting, i, i+1), append(append(v.answered, node), includes...)
+	s.schedule(f)
+}

@@ -1,0 +1,210 @@
+package eventstore
+
+import "slices"
+
+// Held is a kept subscription of a session that resumes.
+type Held struct {
+	ID, Key uint64
+	// Listed is set if the client has named it, so it expects it to be in the position.
+	Listed bool
+}
+
+// Resume is a session's call of kleeblatt.session.resume.
+type Resume struct {
+	Slot     uint32
+	Session  uint64
+	Scope    string    // as for ParsePosition
+	Position *Position // nil the first time
+	Seen     []Seen
+	Was      []uint64 // earlier sessions whose publications the client does not want back
+	Held     []Held   // they are in the node's tables
+}
+
+// Result is the outcome of a resume.
+type Result struct {
+	Replayed uint64
+	Complete bool // no gap so far has reported missing events
+	Pending  bool // a source is not accounted for yet; its events or a gap follow
+	// Events are the events that a Query has asked for.
+	Events []Event
+}
+
+// resume is the state of a reader until its result is sent.
+type resume struct {
+	since          int64
+	waiting        bool // the host has yet to add the subscriptions that are new
+	resumed        int  // subscriptions
+	replayed       uint64
+	unkept, cutOff bool
+}
+
+func (s *Store) newReader(slot uint32) *Reader {
+	r := &Reader{Slot: slot, store: s, index: len(s.readers.all), resume: &resume{since: s.now}}
+	r.sentAt = s.now
+	s.readers.all = append(s.readers.all, r)
+	s.keepTicking()
+	s.remind(r, s.now+resumeTimeout)
+	r.touch()
+	return r
+}
+
+// Resume returns a reader that continues from a position, and the held subscriptions that the position does not have.
+// If there are any, the host starts and adds them, and then calls Added.
+func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
+	s.now = now
+	r = s.newReader(call.Slot)
+	r.scope, r.claimed = call.Scope, call.Was
+	p := call.Position
+	if p == nil {
+		p = &Position{}
+	}
+	r.sessions = append(p.sessions[max(len(p.sessions)+1-MaxSessions, 0):], call.Session)
+	for _, h := range call.Held {
+		switch _, known := slices.BinarySearch(p.subscriptions, h.ID); {
+		case known:
+			r.add(h.ID, h.Key)
+		case h.Listed && call.Position != nil:
+			r.gap(NoStart, "", h.ID)
+			fallthrough
+		default:
+			fresh = append(fresh, h)
+		}
+	}
+	for _, id := range p.subscriptions {
+		if !r.Has(id) {
+			r.gap(NotResumed, "", id)
+		}
+	}
+	r.resume.waiting, r.resume.resumed = len(fresh) > 0, len(r.subscriptions)
+	if len(r.subscriptions) > 0 {
+		r.restore(p, call.Seen)
+	}
+	if len(r.gaps) > 0 {
+		r.sendSoon(0)
+	}
+	return r, fresh
+}
+
+// Added tells the reader that the host has added the fresh subscriptions of its resume.
+func (r *Reader) Added() {
+	if r.resume != nil {
+		r.resume.waiting = false
+		r.touch()
+	}
+}
+
+func (r *Reader) restore(p *Position, seen []Seen) {
+	s := r.store
+	r.streams.all = p.streams
+	for _, x := range seen {
+		p.seen = append(p.seen, seenEntry{Seen: x, at: s.now})
+	}
+	r.seen.set(slices.DeleteFunc(p.seen, func(e seenEntry) bool { return !r.Has(e.Subscription) }))
+	r.events = len(seen)
+
+	issued := s.now
+	if o := s.origins[p.issuer]; o != nil {
+		issued = o.Started + p.uptime
+	}
+	if s.now-issued > nodeRetention { // incarnations may have come and gone unnoticed
+		r.gapAll(Unreachable, "")
+	}
+	if p.truncated {
+		r.gapAll(Evicted, "")
+	}
+	for _, c := range p.cursors {
+		r.restoreCursor(c, p.ended[c.Node])
+	}
+	for _, o := range s.order {
+		ended, known := p.ended[o.ID]
+		switch {
+		case ended && o.legacy(), !known && o.Ended && o.EndedAt < issued-nodeRetention/2:
+		case o.legacy():
+			r.gapAll(Unreachable, o.Name)
+		default:
+			for _, f := range o.feeds {
+				if r.cursors[f.Source] == nil {
+					c := r.newCursor(f, 0)
+					c.unconfirmed = !o.Met
+					s.enqueue(c)
+				}
+			}
+		}
+	}
+	for _, id := range p.legacy {
+		if s.origins[id] == nil {
+			r.gapAll(Unreachable, "")
+		}
+	}
+	if len(r.foreign) > 0 {
+		s.remind(r, s.now+rumorTime)
+	}
+}
+
+func (r *Reader) restoreCursor(c *cursor, ended bool) {
+	s := r.store
+	c.reader, c.feed = r, s.feedOf(c.Source)
+	switch {
+	case r.cursors[c.Source] != nil:
+	case c.feed != nil:
+		if r.addCursor(c); !c.done && (!c.reported || c.feed.origin.Up) {
+			s.enqueue(c)
+		}
+	case c.done || c.reported && ended || s.origins[c.Node] != nil:
+		// It ended long ago, and the client was told.
+	case len(r.foreign) < maxForeignCursors:
+		r.addCursor(c)
+		r.foreign = append(r.foreign, c)
+	default:
+		r.gapAll(Unreachable, "")
+	}
+}
+
+// maybeResumed sends the result of the resume once the reader has caught up with every source that can be expected
+// to answer, or the time is over.
+func (r *Reader) maybeResumed() {
+	s, x := r.store, r.resume
+	if x == nil || r.closed {
+		return
+	}
+	if s.now-x.since >= rumorTime {
+		for _, c := range r.foreign {
+			r.report(c, Unreachable)
+		}
+	}
+	result := Result{Replayed: x.replayed}
+	for _, c := range r.cursors {
+		if c.done || c.reported {
+			continue
+		}
+		result.Pending = true
+		if (c.feed == nil || c.feed.expected(s.now)) && s.now-x.since < resumeTimeout {
+			return
+		}
+	}
+	if x.waiting {
+		return
+	}
+	if r.query != nil {
+		r.query.finish(r, &result)
+	}
+	result.Complete = !x.unkept && !x.cutOff
+	s.stats.Resumed += uint64(x.resumed)
+	if x.cutOff {
+		s.stats.CutOff += uint64(x.resumed)
+	} else if x.unkept {
+		s.stats.Unkept += uint64(x.resumed)
+	}
+	r.resume = nil
+	if r.sendPosition(); !r.closed {
+		s.host.Resumed(r, result)
+	}
+	if r.query != nil {
+		r.Close()
+	}
+}
+
+// expected reports whether a source's events, or the verdict about it, can be expected in a moment.
+func (f *feed) expected(now int64) bool {
+	return f.origin.Up || f.origin.Ended || f.overdue || now-f.origin.DownSince < rumorTime
+}

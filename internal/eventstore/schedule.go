@@ -1,0 +1,156 @@
+package eventstore
+
+import (
+	"container/heap"
+	"slices"
+)
+
+// readers are the readers of a store, and the work that they have waiting.
+type readers struct {
+	all     []*Reader
+	full    []*Reader // that need a position after the live publication being delivered
+	touched []*Reader // whose resume may be complete
+	due     dueHeap
+	movedAt int64 // when a feed last advanced
+}
+
+// schedule decides when a reader gets its next position.
+type schedule struct {
+	events, bytes int   // delivered since the last position
+	size          int   // of the last position
+	sentAt        int64 // of the last position
+	sendAt        int64 // of the next; 0: none is scheduled
+	burst         int   // positions sent ahead of a SUBSCRIBED, less one for each second since
+	changed       bool  // a subscription was added since the last position
+	moved         bool  // a cursor has moved since
+	isTouched     bool
+	closed        bool
+}
+
+// count notes a delivered event, and reports whether a position has just become due.
+func (x *schedule) count(bytes int) bool {
+	before := x.isDue()
+	x.events++
+	x.bytes += bytes
+	return !before && x.isDue()
+}
+
+// isDue reports whether enough was delivered for a position. A large position waits for more, to bound its share.
+func (x *schedule) isDue() bool {
+	return x.events >= min(max(positionEvents, x.size/16), maxPositionEvents) || x.bytes >= max(positionBytes, 16*x.size)
+}
+
+func (r *Reader) sendIfDue() {
+	if r.isDue() {
+		r.sendPosition()
+	}
+}
+
+// Announce sends a position with the subscriptions that were added, or schedules one if there have been many. The
+// host calls it before it sends their SUBSCRIBED.
+func (r *Reader) Announce() {
+	switch {
+	case !r.changed || r.resume != nil: // the result brings one
+	case r.burst < positionBurst && r.size < positionBytes/16:
+		r.burst++
+		r.sendPosition()
+	default:
+		r.sendSoon(positionDelay + int64(r.size)*millisecond/256)
+	}
+}
+
+func (r *Reader) sendSoon(delay int64) {
+	if at := r.store.now + delay; r.query == nil && (r.sendAt == 0 || at < r.sendAt) {
+		r.sendAt = max(at, 1)
+		r.store.remind(r, r.sendAt)
+	}
+}
+
+func (r *Reader) sendPosition() {
+	if r.closed || r.query != nil {
+		return
+	}
+	s, position, gaps := r.store, r.position(), r.gaps
+	for i := range gaps {
+		g := &gaps[i]
+		slices.Sort(g.Subscriptions)
+		g.Subscriptions = slices.Compact(g.Subscriptions)
+		s.stats.Gaps[g.Reason]++
+	}
+	r.gaps, r.events, r.bytes, r.changed, r.moved = nil, 0, 0, false, false
+	r.size, r.sentAt, r.sendAt = len(position), s.now, 0
+	s.host.Position(r, position, gaps)
+}
+
+// touch notes that a reader's resume may have become complete.
+func (r *Reader) touch() {
+	if r.resume != nil && !r.isTouched && !r.closed {
+		r.isTouched = true
+		r.store.readers.touched = append(r.store.readers.touched, r)
+		r.store.wake(r.store.now)
+	}
+}
+
+// remind has a reader looked at again at a time.
+func (s *Store) remind(r *Reader, at int64) {
+	heap.Push(&s.readers.due, reminder{at, r})
+	s.wake(at)
+}
+
+// tickReaders completes resumes and sends the positions that are due, a bounded number per tick.
+func (s *Store) tickReaders() {
+	x := &s.readers
+	budget := maxPositions
+	for ; budget > 0 && len(x.touched) > 0; budget-- {
+		r := x.touched[0]
+		x.touched[0], x.touched, r.isTouched = nil, x.touched[1:], false
+		r.maybeResumed()
+	}
+	for ; budget > 0 && len(x.due) > 0 && x.due[0].at <= s.now; budget-- {
+		r := heap.Pop(&x.due).(reminder).reader
+		if r.maybeResumed(); r.sendAt != 0 && r.sendAt <= s.now {
+			r.sendPosition()
+		}
+	}
+	if len(x.touched) > 0 {
+		s.wake(s.now)
+	} else if x.touched = nil; len(x.due) > 0 {
+		s.wake(x.due[0].at)
+	}
+}
+
+// checkReaders schedules the periodic positions. They keep a client's position recent enough to be resumed from a copy.
+func (s *Store) checkReaders() {
+	for _, r := range s.readers.all {
+		r.burst = max(r.burst-1, 0)
+		age := s.now - r.sentAt
+		if age < positionInterval || r.sendAt != 0 || len(r.subscriptions) == 0 {
+			continue
+		}
+		if r.moved || r.events > 0 || s.readers.movedAt >= r.sentAt || age >= idlePositionInterval {
+			r.streams.expire(s.now)
+			r.seen.expire(s.now)
+			r.sendSoon(0)
+		}
+	}
+}
+
+// reminder asks for a look at a reader. It may be outdated by then.
+type reminder struct {
+	at     int64
+	reader *Reader
+}
+
+type dueHeap []reminder
+
+func (h dueHeap) Len() int           { return len(h) }
+func (h dueHeap) Less(i, j int) bool { return h[i].at < h[j].at }
+func (h dueHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *dueHeap) Push(x any)        { *h = append(*h, x.(reminder)) }
+
+func (h *dueHeap) Pop() any {
+	last := len(*h) - 1
+	x := (*h)[last]
+	(*h)[last], *h = reminder{}, (*h)[:last]
+	return x
+}

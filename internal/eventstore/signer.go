@@ -1,0 +1,59 @@
+package eventstore
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"hash"
+
+	"kleeblatt/internal/wamp"
+)
+
+// purpose separates the uses of the key.
+type purpose byte
+
+const (
+	positionToken purpose = iota + 1
+	receiptToken
+	streamName
+)
+
+const signatureBytes = 16
+
+// signer authenticates what clients store and hand back. The slices that it returns are valid until its next call.
+type signer struct {
+	mac       hash.Hash
+	sum, text []byte
+}
+
+func newSigner(key []byte) signer { return signer{mac: hmac.New(sha256.New, key)} }
+
+func (s *signer) sign(p purpose, scope string, body []byte) []byte {
+	s.mac.Reset()
+	s.sum = binary.AppendUvarint(append(s.sum[:0], byte(p)), uint64(len(scope)))
+	s.mac.Write(s.sum)
+	s.mac.Write(wamp.Octets(scope))
+	s.mac.Write(body)
+	s.sum = s.mac.Sum(s.sum[:0])
+	return s.sum
+}
+
+// seal returns body and its signature as text that is safe in every serializer. It may append to body.
+func (s *signer) seal(p purpose, scope string, body []byte) []byte {
+	if cap(s.text) > maxPageBytes {
+		s.text = nil
+	}
+	s.text = base64.RawURLEncoding.AppendEncode(s.text[:0], append(body, s.sign(p, scope, body)[:signatureBytes]...))
+	return s.text
+}
+
+// open returns the body of a token that seal has made for the same purpose and scope.
+func (s *signer) open(p purpose, scope string, text []byte) (body []byte, ok bool) {
+	b, err := base64.RawURLEncoding.Strict().AppendDecode(nil, text)
+	if err != nil || len(b) <= signatureBytes {
+		return nil, false
+	}
+	body = b[:len(b)-signatureBytes]
+	return body, hmac.Equal(b[len(body):], s.sign(p, scope, body)[:signatureBytes])
+}

@@ -1,0 +1,202 @@
+package eventstore
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// statusKind is the role of a status message in the exchange between two rosters.
+type statusKind uint8
+
+const (
+	statusUpdate statusKind = iota // a change, or the confirmation of one
+	statusHello                    // the first message on a path
+	statusReply                    // the response to a hello
+)
+
+const (
+	// statusLane is the link lane of all status messages, so that they stay in order.
+	statusLane = 3
+	// maxStatusBytes bounds the subscriptions in a reply: half of what a link frame may have.
+	maxStatusBytes = 8 << 20
+)
+
+func (r *Roster) broadcast(others bool) {
+	for slot := range r.links {
+		if r.links[slot].up {
+			r.sendStatus(uint8(slot), statusUpdate, others, false)
+		}
+	}
+}
+
+// sendStatus sends this node's status, optionally with what it knows of other nodes, and with the kept subscriptions
+// that the peer cannot find in the routing tables.
+func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions bool) {
+	self := r.self()
+	var e encoder
+	e.begin(msgStatus, wire.Source{Node: self.ID}, 0)
+	e.num(uint64(kind))
+	e.flags(r.serving)
+	var peer Status // as far as it is confirmed
+	if m := r.links[slot].member; m != nil {
+		peer = m.Status
+	}
+	e.id(peer.ID)
+	e.num(peer.Version)
+	members := r.members[:1]
+	if others {
+		members = r.members
+	}
+	e.count(len(members))
+	for _, m := range members {
+		e.member(m, r.now)
+	}
+	if subscriptions {
+		for _, x := range r.unadvertised() {
+			if len(e.b) < maxStatusBytes {
+				e.text(x.Realm)
+				e.num(uint64(x.Match))
+				e.text(x.Subscription.Topic)
+			}
+		}
+	}
+	r.out = append(r.out, Message{slot, statusLane, e.b})
+}
+
+// unadvertised returns the keeps that no reachable node has subscribers of.
+func (r *Roster) unadvertised() []*keep {
+	var up broker.NodeSet
+	for _, m := range r.members[1:] {
+		if m.Up && !m.Leaving {
+			up.Add(m.Slot)
+		}
+	}
+	return r.keeps.sorted(func(x *keep) bool {
+		away := x.nodes
+		away.AndNot(up)
+		return away == x.nodes && (x.workers.Empty() || r.self().Leaving)
+	})
+}
+
+func (e *encoder) member(m *member, now int64) {
+	e.id(m.ID)
+	e.text(m.Name)
+	e.count(m.Workers)
+	e.num(m.Version)
+	e.num(m.Debt)
+	e.ids(m.Replicas)
+	e.flags(m.Leaving, m.Ended, m.Left, m.Witnessed && m.Ended)
+	e.age(m.Started, now)
+	if m.Up {
+		e.num(0)
+	} else {
+		e.age(m.contact, now)
+	}
+}
+
+func (d *decoder) member(now int64) (m member) {
+	m.ID, m.Name, m.Workers, m.Version, m.Debt = d.id(), d.text(), d.upTo(broker.MaxWorkers), d.num(), d.num()
+	m.Replicas = d.ids()
+	d.flags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed)
+	m.Started, m.contact = d.time(now), d.time(now)
+	return m
+}
+
+// Receive handles a status message from the peer in slot. closedAfter is as for Ended: the message may prove that the
+// peer's previous process has ended.
+func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) error {
+	r.now = now
+	d := decoder{b: msg}
+	t, _ := d.header()
+	kind := statusKind(d.upTo(int(statusReply)))
+	var serving bool
+	d.flags(&serving)
+	confirmedID, confirmed := d.id(), d.num()
+	members := make([]member, d.upTo(maxNodes))
+	for i := range members {
+		members[i] = d.member(now)
+	}
+	var subscriptions []Subscription
+	for len(d.b) > 0 {
+		subscriptions = append(subscriptions, Subscription{d.text(), wamp.Match(d.upTo(int(wamp.Wildcard))), d.text()})
+	}
+	if d.bad || t != msgStatus || len(members) == 0 || members[0].legacy() || members[0].ID == r.self().ID {
+		return errMessage
+	}
+	l := &r.links[slot]
+	if !l.up {
+		return nil // it was held back, and its sender repeats it on the next path
+	}
+	if old := l.member; old != nil && old.ID != members[0].ID {
+		r.Ended(now, slot, false, closedAfter)
+		l.up = true
+	}
+	m, updated := r.meet(slot, &members[0], serving)
+	if confirmedID == r.self().ID {
+		m.confirmed = max(m.confirmed, confirmed)
+	}
+	for i := range members[1:] {
+		r.hear(&members[1+i])
+	}
+	for _, s := range subscriptions {
+		r.update(r.keepOf(now, s, true))
+	}
+	switch {
+	case kind == statusHello:
+		r.sendStatus(slot, statusReply, false, !serving)
+	case updated:
+		r.sendStatus(slot, statusUpdate, false, false)
+	}
+	l.greeting = l.greeting && kind != statusReply
+	r.review()
+	return nil
+}
+
+// meet takes a peer's own status. It reports whether that is a new version.
+func (r *Roster) meet(slot uint8, told *member, serving bool) (m *member, updated bool) {
+	if m = r.find(told.ID); m == nil {
+		m = r.add(told.Status)
+	}
+	if updated = !m.direct || told.Version > m.Version; updated {
+		m.Status, m.Started = told.Status, told.Started
+		m.Met = m.Met || !serving
+		r.changed()
+	}
+	if !m.Up || m.Slot != slot {
+		r.up(slot, m)
+	}
+	return m, updated
+}
+
+// hear takes what a peer knows of a third node.
+func (r *Roster) hear(told *member) {
+	m := r.find(told.ID)
+	switch {
+	case m == r.self() || r.now-told.contact >= nodeRetention-minute:
+		return
+	case m == nil:
+		m = r.add(told.Status)
+		m.Started, m.contact, m.DownSince = told.Started, told.contact, told.contact
+	case !m.Up:
+		m.contact = max(m.contact, told.contact)
+	}
+	if !told.Ended {
+		// An earlier process of this node cannot be running.
+		if m.Name == r.self().Name && m.Started < r.self().Started {
+			r.end(m)
+		}
+		return
+	}
+	if told.Witnessed && !m.Witnessed && told.Version >= m.Version {
+		m.Status, m.Witnessed = told.Status, true
+		r.changed()
+	}
+	switch {
+	case m.Up:
+		m.rumor = r.now
+	case !m.Ended:
+		r.end(m)
+		m.Left, m.EndedAt = told.Left, min(r.now, told.contact+witnessTime)
+	}
+}

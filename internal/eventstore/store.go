@@ -1,0 +1,342 @@
+package eventstore
+
+import (
+	"slices"
+
+	"kleeblatt/internal/wire"
+)
+
+// Host is the worker that owns a Store. The Store calls it only from within its own methods. Byte slices are valid
+// during the call.
+type Host interface {
+	// Send sends a message to another worker or node. Messages in one lane to one node stay in order, and the
+	// lane with this worker's index also carries its publications. For AllWorkers of this node the host skips itself.
+	Send(to Address, lane uint64, msg []byte)
+	// WakeAt asks for Tick at a time. Each call names an earlier time than the one before, until Tick.
+	WakeAt(at int64)
+	// Progress reports that Safe, Started or Synced may have changed.
+	Progress()
+
+	// Congested reports whether the session's outbox is too full for a replay.
+	Congested(r *Reader) bool
+	// Replay offers a buffered publication to a reader: the host calls Admit for each subscription that it matches,
+	// and sends the events.
+	Replay(r *Reader, frame []byte)
+	// Position sends a position and the gaps that it has passed.
+	Position(r *Reader, position []byte, gaps []Gap)
+	// Resumed completes a reader's resume.
+	Resumed(r *Reader, result Result)
+}
+
+// Config configures a Store.
+type Config struct {
+	Worker   int
+	MaxBytes int // for this worker's log and the copies that it holds
+	// ReplayBytes bounds what is replayed to a session before its outbox is checked again.
+	ReplayBytes int
+	Key         []byte // authenticates positions and receipts; the same on all nodes
+}
+
+// Stats are a Store's counters.
+type Stats struct {
+	Bytes    int             // in buffers now
+	Resumed  uint64          // subscriptions resumed
+	Replayed uint64          // events delivered from buffers
+	Gaps     [Reasons]uint64 // notices
+	// Unkept and CutOff count resumed subscriptions whose result was incomplete, by cause.
+	Unkept, CutOff uint64
+	// Repeats counts x_once publications that ordinary subscribers did not get, because a later one had arrived.
+	Repeats uint64
+}
+
+// Store is one worker's part of the event store. It is a source, a replica for other sources, and the reader of all
+// sources for the worker's sessions.
+type Store struct {
+	config Config
+	host   Host
+	signer signer
+	now    int64
+	view   View
+	stats  Stats
+
+	own    *log
+	raised uint64 // own.head after the last raise; anything above it is a publication
+	first  uint64 // the number of the first publication; 0: there is none
+	last   point  // the last publication before the last raise
+	marked uint64 // own.head at the last mark
+	copies []*log
+
+	origins map[uint64]*origin
+	order   []*origin // as in the view
+	readers readers
+	offer   offer
+	probes  probes
+	recent  recentStreams
+
+	serial   uint64   // of requests
+	busy     []*feed  // feeds to pump in the next tick
+	loopback [][]byte // messages to this worker
+	enc      encoder
+	wakeAt   int64
+	tickAt   int64 // of the next housekeeping; 0: the store is idle
+}
+
+// New returns a store that knows no node until its first View.
+func New(c Config, host Host) *Store {
+	return &Store{config: c, host: host, signer: newSigner(c.Key), own: newLog(wire.Source{Worker: uint8(c.Worker)}),
+		view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
+}
+
+// Stats returns the counters.
+func (s *Store) Stats() Stats {
+	stats := s.stats
+	stats.Bytes = s.bytes()
+	return stats
+}
+
+// Topics returns the kept subscriptions, nil if there are none.
+func (s *Store) Topics() *Topics { return s.view.Topics }
+
+// Next returns the number of a new publication. Every publication takes one, kept or not.
+func (s *Store) Next() uint64 {
+	s.own.head++
+	return s.own.head
+}
+
+// Source returns this worker's identity in numbered frames.
+func (s *Store) Source() wire.Source { return s.own.source }
+
+// Append buffers the frame of the latest publication for the subscriptions with these keys.
+func (s *Store) Append(now int64, frame []byte, keys []uint64) {
+	s.now = now
+	s.buffer(s.own, point{s.own.head, now}, frame, keys)
+	if slices.ContainsFunc(s.own.feeders, (*feeder).idle) {
+		s.wake(now)
+	}
+}
+
+// buffer appends to a log and keeps the store within its budget. Near the budget, buffers above the average size
+// evict their own records, so busy topics pay before quiet ones.
+func (s *Store) buffer(l *log, at point, frame []byte, keys []uint64) {
+	limit, budget := maxBufferBytes, s.config.MaxBytes
+	if s.bytes() > budget-budget/8 {
+		buffers := len(s.own.buffers)
+		for _, c := range s.copies {
+			buffers += len(c.buffers)
+		}
+		limit = min(limit, budget/max(buffers, 1))
+		if b := l.buffers[keys[0]]; b != nil { // shrink by a few records at a time
+			limit = min(maxBufferBytes, max(limit, b.bytes-len(frame)))
+		}
+	}
+	l.append(at, frame, keys, limit)
+	for s.bytes() > budget {
+		largest := s.own
+		for _, c := range s.copies {
+			if c.bytes > largest.bytes {
+				largest = c
+			}
+		}
+		largest.evictOldest()
+	}
+}
+
+func (s *Store) bytes() int {
+	n := s.own.bytes
+	for _, c := range s.copies {
+		n += c.bytes
+	}
+	return n
+}
+
+// lastPublication returns the source's latest publication, kept or not.
+func (s *Store) lastPublication() point {
+	if s.own.head > s.raised {
+		s.last = point{s.own.head, s.now}
+		if s.first == 0 {
+			s.first = s.raised + 1
+		}
+		s.raised = s.own.head
+	}
+	return s.last
+}
+
+// SetView takes the next view of the node's Roster.
+func (s *Store) SetView(now int64, v *View) {
+	s.now = now
+	s.lastPublication()
+	if !s.own.sealed {
+		s.own.head = max(s.own.head, v.Base)
+		s.raised = s.own.head
+	}
+	changed := v.Nodes != s.view.Nodes
+	if v.floor != s.view.floor {
+		s.replicateSoon()
+	}
+	s.view, s.own.floor = *v, v.floor
+	if changed {
+		s.own.source.Node = v.Nodes.All[0].ID
+		s.setNodes(v.Nodes.All)
+		s.setReplicas()
+		s.host.Progress()
+	}
+	if v.Nodes.Sealing && !s.own.sealed {
+		s.own.head++
+		s.raised, s.own.sealed = s.own.head, true
+		s.mark()
+		s.replicateSoon()
+	}
+	if v.Topics != nil {
+		s.keepTicking()
+	}
+}
+
+func (s *Store) wake(at int64) {
+	if at = max(at, 1); s.wakeAt == 0 || at < s.wakeAt {
+		s.wakeAt = at
+		s.host.WakeAt(at)
+	}
+}
+
+func (s *Store) keepTicking() {
+	if s.tickAt == 0 {
+		s.tickAt = s.now + tickInterval
+		s.wake(s.tickAt)
+	}
+}
+
+// Tick does the work that is due. Work that arises during a loop iteration is due at its end, which batches it.
+func (s *Store) Tick(now int64) {
+	if s.now = now; s.wakeAt == 0 || now < s.wakeAt {
+		return
+	}
+	s.wakeAt = 0
+	if s.tickAt != 0 && now >= s.tickAt {
+		s.housekeep()
+	}
+	s.replicate()
+	s.sendSync()
+	s.pumpFeeds()
+	s.deliverLoopback()
+	s.tickReaders()
+	if s.tickAt != 0 {
+		s.wake(s.tickAt)
+	}
+}
+
+// housekeep runs once a second while anything is kept.
+func (s *Store) housekeep() {
+	s.lastPublication()
+	more := s.own.expire(s.now)
+	for _, c := range s.copies {
+		more = c.expire(s.now) || more
+	}
+	if s.view.Topics != nil && s.marked != s.own.head {
+		s.mark()
+		s.replicateSoon()
+	}
+	s.checkFeeds()
+	s.checkReaders()
+	switch {
+	case more:
+		s.tickAt = s.now + retryInterval/10
+	case s.view.Topics != nil || s.bytes() > 0 || len(s.readers.all) > 0:
+		s.tickAt = s.now + tickInterval
+	default:
+		s.tickAt = 0
+	}
+}
+
+// mark tells every worker of the cluster this source's head, which moves the cursors of live readers.
+func (s *Store) mark() {
+	s.marked = s.own.head
+	if s.view.Topics == nil {
+		return
+	}
+	e := s.begin(msgMark, AllWorkers)
+	e.num(s.own.head)
+	e.flags(s.own.sealed)
+	for _, o := range s.order {
+		if o.Up && !o.legacy() {
+			s.send(o.Slot, s.sourceLane())
+		}
+	}
+}
+
+// sourceLane carries this worker's publications, and whatever has to stay in order with them.
+func (s *Store) sourceLane() uint64 { return uint64(s.config.Worker) }
+
+// sideLane carries requests and replication, so that they do not wait behind this worker's publications.
+func (s *Store) sideLane() uint64 { return uint64(s.config.Worker) + 2 }
+
+// begin starts a message to a worker, which send sends.
+func (s *Store) begin(t messageType, worker uint8) *encoder {
+	if cap(s.enc.b) > 4*maxPageBytes {
+		s.enc.b = nil
+	}
+	s.enc.begin(t, s.own.source, worker)
+	return &s.enc
+}
+
+func (s *Store) send(slot uint8, lane uint64) {
+	to := Address{slot, s.enc.b[offsetTo]}
+	self := slot == 0 && int(to.Worker) == s.config.Worker
+	if self || slot == 0 && to.Worker == AllWorkers {
+		s.loopback = append(s.loopback, slices.Clone(s.enc.b))
+	}
+	if !self {
+		s.host.Send(to, lane, s.enc.b)
+	}
+}
+
+// deliverLoopback handles this worker's messages to itself. A page has to be handled before the next publication, so
+// requests to this worker are sent only in Tick.
+func (s *Store) deliverLoopback() {
+	for i := 0; i < len(s.loopback); i++ {
+		if err := s.receive(0, s.loopback[i]); err != nil {
+			panic("eventstore: cannot read a message of its own")
+		}
+	}
+	s.loopback = nil
+}
+
+// Receive handles a message from the node in slot.
+func (s *Store) Receive(now int64, slot uint8, msg []byte) error {
+	s.now = now
+	err := s.receive(slot, msg)
+	s.deliverLoopback()
+	return err
+}
+
+func (s *Store) receive(slot uint8, msg []byte) error {
+	d := &decoder{b: msg}
+	t, from := d.header()
+	if d.bad {
+		return errMessage
+	}
+	switch t {
+	case msgFetch, msgFetchRefused, msgFetchCopy:
+		s.onFetch(t, Address{slot, from.Worker}, d)
+	case msgPage:
+		s.onPage(d)
+	case msgMark:
+		s.onMark(from, d)
+	case msgReset:
+		if f := s.feedOf(from); f != nil {
+			s.interrupt(f)
+		}
+	case msgReplicate:
+		s.onReplicate(Address{slot, from.Worker}, d)
+	case msgReplicated:
+		s.onReplicated(from.Node, d)
+	case msgSurvey:
+		s.onSurvey(Address{slot, from.Worker}, d)
+	case msgSurveyed:
+		s.onSurveyed(from.Node, d)
+	case msgSync:
+		s.onSync(Address{slot, from.Worker}, d)
+	case msgSynced:
+		s.onSynced(from, d)
+	}
+	return d.err()
+}

@@ -1,0 +1,125 @@
+package eventstore
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/pattern"
+)
+
+// View is what a node's Roster tells the Store of each worker. It is immutable. Workers get views in order with the
+// frames from other nodes.
+type View struct {
+	// Base is above every number that a worker has used under an earlier view. A worker raises its counter to
+	// it, so a number tells under which view a publication was routed.
+	Base   uint64
+	Topics *Topics
+	Nodes  *Nodes
+	// floor is the highest Base at which a subscription that has lapsed since lost its last subscriber. A cursor at
+	// or above it belongs to subscriptions that were kept without interruption.
+	floor point
+}
+
+// Nodes is the cluster as one node sees it.
+type Nodes struct {
+	All []Node // this node first
+	// The workers replicate to Replicas. A publication is safe when one of AckFrom has it, or at once if Alone.
+	Replicas, AckFrom []uint64
+	Alone             bool
+	Sealing           bool // this node publishes nothing more and is about to exit
+}
+
+// Status is what a node announces about itself.
+type Status struct {
+	ID      uint64 // the incarnation
+	Name    string
+	Workers int // 0 for a node of release 0.2 or earlier, which has no sources
+	Version uint64
+	// Replicas hold every acknowledged publication numbered above Debt. Earlier ones may have been acknowledged by
+	// former replicas, or without one.
+	Replicas []uint64
+	Debt     uint64
+	Leaving  bool
+}
+
+// Node is an incarnation that this node knows of.
+type Node struct {
+	Status
+	Slot      uint8
+	Up        bool  // it can be reached through Slot
+	DownSince int64 // if not Up
+	Started   int64 // on the local clock
+	// Resets counts the times that frames between the two nodes were lost.
+	Resets uint64
+	// Met means that it got this node's subscriptions before either of the two served clients.
+	Met bool
+
+	Ended   bool // the process is gone
+	EndedAt int64
+	Left    bool // it announced its end
+	// Witnessed means that a peer was in contact with it until it ended, so Status is the last that it acted on.
+	Witnessed bool
+}
+
+func (n *Node) legacy() bool { return n.Workers == 0 }
+
+// Topic is a kept subscription.
+type Topic struct {
+	key   uint64
+	since point // every publication numbered above it is kept
+}
+
+// Topics is the set of subscriptions that a node keeps. All of its workers share it.
+type Topics struct {
+	byKey    pattern.Map[Topic]              // exact entries whose URI is the key's 8 bytes
+	patterns pattern.Map[pattern.Map[Topic]] // prefix and wildcard subscriptions, by realm
+	newest   uint64                          // the highest since
+}
+
+// Key returns the number by which all nodes identify a subscription. Subscription ids do not serve, because nodes
+// resolve their collisions independently.
+func Key(realm string, match wamp.Match, topic []byte) uint64 {
+	var scratch [128]byte
+	sum := sha256.Sum256(append(append(append(scratch[:0], realm...), 0, byte(match)), topic...))
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+func keyText(key uint64) string { return string(binary.BigEndian.AppendUint64(nil, key)) }
+
+// Len returns the number of kept subscriptions.
+func (t *Topics) Len() int {
+	if t == nil {
+		return 0
+	}
+	return t.byKey.Len()
+}
+
+// Has reports whether the subscription with this key is kept.
+func (t *Topics) Has(key uint64) bool { return t.get(key) != nil }
+
+func (t *Topics) get(key uint64) *Topic {
+	if t == nil {
+		return nil
+	}
+	var text [8]byte
+	binary.BigEndian.PutUint64(text[:], key)
+	return t.byKey.Get(wamp.Exact, wamp.Text(text[:]))
+}
+
+// Match appends the keys of the kept subscriptions that a topic matches. t may be nil.
+func (t *Topics) Match(dst []uint64, realm string, topic []byte) []uint64 {
+	if t == nil {
+		return dst
+	}
+	if x := t.get(Key(realm, wamp.Exact, topic)); x != nil {
+		dst = append(dst, x.key)
+	}
+	if patterns := t.patterns.Get(wamp.Exact, realm); patterns != nil {
+		var few [8]*Topic
+		for _, x := range patterns.Match(topic, few[:0]) {
+			dst = append(dst, x.key)
+		}
+	}
+	return dst
+}

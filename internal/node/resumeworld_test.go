@@ -1,0 +1,294 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport"
+)
+
+// resumeWorld is a testWorld whose clients speak the resume protocol as docs/recovery.md describes it.
+type resumeWorld struct {
+	*testWorld
+	sessions map[*fakeLoop]map[transport.ConnID]*session
+}
+
+func newResumeWorld(t testing.TB, workers int, names ...string) *resumeWorld {
+	w := &resumeWorld{newWorld(t, workers, names...), map[*fakeLoop]map[transport.ConnID]*session{}}
+	w.advance(time.Second)
+	return w
+}
+
+func (w *resumeWorld) node(name string) *Node {
+	for _, n := range slices.Backward(w.nodes) {
+		if n.name == name {
+			return n
+		}
+	}
+	panic("no node " + name)
+}
+
+// add starts a node and joins it to the running ones.
+func (w *resumeWorld) add(name string) {
+	w.dead[name], w.refuse[name] = false, false
+	n := w.start(name, len(w.nodes[0].executors))
+	for _, other := range w.nodes {
+		if other != n && other == w.node(other.name) && !w.dead[other.name] {
+			w.member(n, other, true)
+			w.member(other, n, true)
+		}
+	}
+	w.advance(time.Second)
+}
+
+// stop shuts a node down in the order of Node.Drain.
+func (w *resumeWorld) stop(name string) {
+	s := &Sim{w.node(name)}
+	for _, step := range []func(){func() { s.LetGoOn(time.Millisecond) }, s.Drain, s.Retire} {
+		step()
+		w.advance(100 * time.Millisecond)
+	}
+	w.kill(s.n)
+}
+
+// replicas returns the names of a node's replicas.
+func (w *resumeWorld) replicas(name string) []string {
+	return w.node(name).executors[0].cluster.roster.Replicas()
+}
+
+// session records what a connection receives.
+type session struct {
+	*fakeClient
+	id       uint64
+	request  uint64
+	messages [][]any
+	onEvent  func(subscription, publication uint64, args []any)
+	deaf     bool // the connection is broken: nothing arrives any more
+}
+
+func (w *resumeWorld) session(name string, worker int) *session {
+	l := w.node(name).executors[worker].loop.(*fakeLoop)
+	s := &session{fakeClient: &fakeClient{w: w.testWorld, l: l, c: l.open(nil).id}}
+	if w.sessions[l] == nil {
+		w.sessions[l] = map[transport.ConnID]*session{}
+		l.got = func(to transport.ConnID, body []byte) { w.sessions[l][to].receive(body) }
+	}
+	w.sessions[l][s.c] = s
+	l.h.Opened(s.c, &transport.Info{Framing: transport.RawSocket, Serializer: ser, MaxMessage: 1 << 24})
+	s.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles}))
+	s.id = s.messages[0][1].(uint64)
+	return s
+}
+
+func (s *session) receive(body []byte) {
+	m := codec.ReadValue(ser, body).([]any)
+	switch {
+	case s.deaf:
+	case m[0] == uint64(wamp.Event) && s.onEvent != nil:
+		s.onEvent(m[1].(uint64), m[2].(uint64), m[4].([]any))
+	default:
+		s.messages = append(s.messages, m)
+	}
+}
+
+// ask sends a request without waiting, and returns its id.
+func (s *session) ask(t wamp.MessageType, rest ...any) uint64 {
+	s.request++
+	_, p := codec.AppendPayload(nil, ser, append([]any{uint64(t), s.request}, rest...), nil)
+	s.send(p.Raw)
+	return s.request
+}
+
+// response returns the response to a request, or nil if it has not come.
+func (s *session) response(request uint64) []any {
+	for _, m := range slices.Backward(s.messages[1:]) {
+		if m[0] == uint64(wamp.Error) && m[2] == request || m[0] != uint64(wamp.Error) && m[1] == request {
+			return m
+		}
+	}
+	return nil
+}
+
+// await lets time pass until a request has its response.
+func (s *session) await(request uint64) []any {
+	s.w.t.Helper()
+	for range 1000 {
+		if m := s.response(request); m != nil {
+			return m
+		}
+		s.w.advance(10 * time.Millisecond)
+	}
+	s.w.t.Fatalf("request %d got no response", request)
+	return nil
+}
+
+func (s *session) close() {
+	s.deaf = true
+	s.l.Reset(s.c)
+	s.w.run()
+}
+
+func lookup(d any, key string) any {
+	for _, p := range d.(codec.Dict) {
+		if p.Key == key {
+			return p.Value
+		}
+	}
+	return nil
+}
+
+// subscriber is an application with kept subscriptions. A topic that ends in a dot is a prefix.
+type subscriber struct {
+	*session
+	w        *resumeWorld
+	topics   []string
+	names    map[uint64]string
+	position any
+	seen     []any
+	result   codec.Dict // of the last resume
+
+	events []string // "topic:value" if the subscriptions overlap, else "value"
+	gaps   []string // "reason node topics"
+	after  func()   // runs after each event
+}
+
+func (w *resumeWorld) subscriber(node string, topics ...string) *subscriber {
+	c := &subscriber{w: w, topics: topics, names: map[uint64]string{}}
+	c.connect(node)
+	return c
+}
+
+// connect drops the current session, and resumes at a node.
+func (c *subscriber) connect(node string) {
+	c.w.t.Helper()
+	m := c.await(c.beginResume(node))
+	if m[0] != uint64(wamp.Result) {
+		c.w.t.Fatalf("resume: %v", m)
+	}
+	c.result = m[3].([]any)[0].(codec.Dict)
+}
+
+// beginResume is connect without waiting for the result. It returns the id of the call.
+func (c *subscriber) beginResume(node string) uint64 {
+	c.w.t.Helper()
+	if c.session != nil {
+		c.close()
+	}
+	c.session = c.w.session(node, len(c.w.node(node).executors)-1)
+	positions := c.await(c.ask(wamp.Subscribe, codec.Dict{}, wamp.TopicPosition))[2]
+	c.onEvent = func(subscription, publication uint64, args []any) {
+		if subscription == positions {
+			c.onPosition(args[0], args[1].([]any))
+			return
+		}
+		c.seen = append(c.seen, []any{subscription, publication})
+		if c.events = append(c.events, c.label(subscription)+fmt.Sprint(args[0])); c.after != nil {
+			c.after()
+		}
+	}
+	ids := []uint64{}
+	for _, topic := range c.topics {
+		ids = append(ids, c.subscribe(topic, false))
+	}
+	return c.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{c.position, append([]any{}, c.seen...), ids})
+}
+
+func (c *subscriber) subscribe(topic string, keep bool) uint64 {
+	options := codec.Dict{{Key: "x_keep", Value: keep}}
+	if strings.HasSuffix(topic, ".") {
+		options = append(options, codec.Pair{Key: "match", Value: "prefix"})
+	}
+	id := c.await(c.ask(wamp.Subscribe, options, topic))[2].(uint64)
+	if c.names[id] = topic; keep {
+		c.topics = append(c.topics, topic)
+	}
+	return id
+}
+
+func (c *subscriber) label(subscription uint64) string {
+	if !slices.ContainsFunc(c.topics, func(t string) bool { return strings.HasSuffix(t, ".") }) {
+		return ""
+	}
+	return c.names[subscription] + ":"
+}
+
+func (c *subscriber) onPosition(position any, gaps []any) {
+	c.position, c.seen = position, nil
+	for _, g := range gaps {
+		var topics []string
+		for _, id := range lookup(g, "subscriptions").([]any) {
+			topics = append(topics, c.names[id.(uint64)])
+		}
+		slices.Sort(topics)
+		c.gaps = append(c.gaps, strings.Join(strings.Fields(fmt.Sprint(lookup(g, "reason"), " ", lookup(g, "node"), " ", strings.Join(topics, ","))), " "))
+	}
+}
+
+// has checks everything that the application has received so far.
+func (c *subscriber) has(events string, gaps ...string) {
+	c.w.t.Helper()
+	if got := strings.Join(c.events, " "); got != events {
+		c.w.t.Errorf("events: got %.300q, want %.300q", got, events)
+	}
+	if !slices.Equal(c.gaps, gaps) {
+		c.w.t.Errorf("gaps: got %q, want %q", c.gaps, gaps)
+	}
+}
+
+// emit publishes without waiting for PUBLISHED, and returns the request id.
+func (s *session) emit(topic string, value int, padding int, options ...codec.Pair) uint64 {
+	return s.ask(wamp.Publish, append(codec.Dict{{Key: "acknowledge", Value: true}}, options...), topic, []any{value, strings.Repeat("x", padding)})
+}
+
+// publish publishes these values, and waits for each PUBLISHED.
+func (s *session) publish(topic string, values ...int) {
+	s.w.t.Helper()
+	for _, v := range values {
+		if m := s.await(s.emit(topic, v, 0)); m[0] != uint64(wamp.Published) {
+			s.w.t.Fatalf("publish: %v", m)
+		}
+	}
+}
+
+// oncePublisher publishes with x_once. A value is its own number in the stream.
+type oncePublisher struct {
+	*session
+	w              *resumeWorld
+	receipt, after any
+}
+
+func (p *oncePublisher) connect(node string) {
+	if p.session != nil {
+		p.close()
+	}
+	p.session, p.after = p.w.session(node, 0), p.receipt
+}
+
+func (p *oncePublisher) emit(topic string, n, padding int) uint64 {
+	options := []codec.Pair{{Key: "x_once", Value: []any{"5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b", n}}}
+	if p.after != nil {
+		options, p.after = append(options, codec.Pair{Key: "x_after", Value: p.after}), nil
+	}
+	return p.session.emit(topic, n, padding, options...)
+}
+
+func (p *oncePublisher) publish(topic string, values ...int) {
+	p.w.t.Helper()
+	for _, n := range values {
+		p.receipt = lookup(p.await(p.emit(topic, n, 0))[3], "x_receipt")
+	}
+}
+
+// count returns "from from+1 … to".
+func count(from, to int) string {
+	var all []string
+	for n := from; n <= to; n++ {
+		all = append(all, fmt.Sprint(n))
+	}
+	return strings.Join(all, " ")
+}

@@ -1,0 +1,71 @@
+package wire
+
+import "kleeblatt/broker"
+
+// flagsOfSequence are the flags whose fields order a publication among others.
+const flagsOfSequence = FlagNumbered | FlagOnce
+
+// MaxDependencies is how many earlier sources of its stream a publication names.
+const MaxDependencies = 3
+
+// Source is one worker of one node incarnation. It numbers its publications.
+type Source struct {
+	Node   uint64 // the incarnation: a random number for the life of the process
+	Worker uint8
+}
+
+// Dependency states that a stream's publications up to N were accepted by Source, the last one under Number.
+type Dependency struct {
+	Source
+	Number, N uint64
+}
+
+// Once places a publication in its publisher's x_once stream.
+type Once struct {
+	Stream uint64       // a keyed hash of the publisher's secret stream name
+	N      uint64       // counts from 1
+	After  []Dependency // the stream's latest earlier sources
+	Older  uint64       // the highest N at sources that After does not name
+}
+
+// Source returns the source of a numbered frame.
+func (f *Frame) Source() Source { return Source{f.Node, f.Worker} }
+
+// AppendUnnumbered appends a publication without its number and stream: the form in which retained events and
+// histories store it, and which every version reads.
+func AppendUnnumbered(dst []byte, f *Frame) []byte {
+	flags := f.Flags
+	f.Flags &^= flagsOfSequence
+	dst = AppendFrame(dst, f)
+	f.Flags = flags
+	return dst
+}
+
+func appendSequence(dst []byte, f *Frame) []byte {
+	if f.Flags&FlagNumbered != 0 {
+		dst = appendNum(append(appendNum(dst, f.Node), f.Worker), f.Number)
+	}
+	if o := &f.Once; f.Flags&FlagOnce != 0 {
+		dst = append(appendNum(appendNum(appendNum(dst, o.Stream), o.N), o.Older), byte(len(o.After)))
+		for _, d := range o.After {
+			dst = appendNum(appendNum(append(appendNum(dst, d.Node), d.Worker), d.Number), d.N)
+		}
+	}
+	return dst
+}
+
+func (r *Reader) sequence(f *Frame) {
+	const any = 1<<64 - 1
+	if f.Flags&FlagNumbered != 0 {
+		f.Node, f.Worker, f.Number = r.Num(any), uint8(r.Num(broker.MaxWorkers-1)), r.Num(any)
+	}
+	if o := &f.Once; f.Flags&FlagOnce != 0 {
+		o.Stream, o.N, o.Older, o.After = r.Num(any), r.Num(any), r.Num(any), o.After[:0]
+		for n := r.Num(MaxDependencies); n > 0; n-- {
+			o.After = append(o.After, Dependency{Source{r.Num(any), uint8(r.Num(broker.MaxWorkers - 1))}, r.Num(any), r.Num(any)})
+		}
+	}
+}
+
+// IsStore reports whether a frame is a message between event stores.
+func IsStore(frame []byte) bool { return len(frame) > 1 && Kind(frame[1]) == Store }

@@ -1,0 +1,165 @@
+package worker
+
+import (
+	"slices"
+
+	"kleeblatt/dealer"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/wire"
+)
+
+// PUBLISHED waits for a replica if the publication is kept. On a node that is leaving it also waits until all other
+// nodes have the publication, so that what the publisher sends at its next node cannot overtake it. The result of
+// kleeblatt.session.flush and the GOODBYE of a drain wait for the same. A session gets all of these in order.
+
+// maxAcks is how many acknowledgements a session may wait for before it is not read.
+const maxAcks = 4096
+
+type ackKind uint8
+
+const (
+	ackPublished ackKind = iota
+	ackFlush
+	ackGoodbye
+)
+
+// ack is a response that waits.
+type ack struct {
+	kind        ackKind
+	request     uint64 // of ackFlush: the call
+	publication uint64
+	number      uint64
+	kept        bool // a replica must have it
+	stream      *eventstore.Stream
+	n           uint64
+
+	sync     eventstore.Ticket
+	deadline int64 // of sync; 0: the ack needs none
+}
+
+// ackQueue is what one session waits for.
+type ackQueue struct {
+	slot   uint32
+	list   []ack
+	paused bool
+	ended  bool
+}
+
+type acks struct {
+	bySlot map[uint32]*ackQueue
+	order  []*ackQueue
+}
+
+// acknowledge sends the PUBLISHED for the publication in f, or queues it.
+func (w *Worker) acknowledge(slot uint32, request uint64, f *wire.Frame, stream *eventstore.Stream) {
+	a := ack{request: request, publication: f.ID, number: f.Number, kept: f.Flags&wire.FlagNumbered != 0, stream: stream, n: f.Once.N - 1}
+	if w.host.leaving {
+		w.needSync(&a)
+	}
+	w.respond(slot, &a)
+}
+
+func (w *Worker) needSync(a *ack) {
+	a.sync, a.deadline = w.store.Sync(w.now), w.now+eventstore.SyncTimeout
+}
+
+// onFlush answers kleeblatt.session.flush.
+func (w *Worker) onFlush(c *dealer.Call, _ *codec.Message) {
+	w.caller.Bind(c, 0, 0, 0)
+	a := ack{kind: ackFlush, request: c.ID}
+	w.needSync(&a)
+	w.respond(uint32(c.Caller), &a)
+}
+
+// dismiss says GOODBYE to a session of a draining node once the other nodes have its publications.
+func (w *Worker) dismiss(slot uint32) {
+	w.narrow(slot, func(q *quota) { q.Invocations = 0 })
+	a := ack{kind: ackGoodbye}
+	w.needSync(&a)
+	w.respond(slot, &a)
+}
+
+func (w *Worker) isDue(a *ack) bool {
+	return (!a.kept || w.store.Safe(a.number)) && (w.now >= a.deadline || w.store.Synced(a.sync))
+}
+
+func (w *Worker) respond(slot uint32, a *ack) {
+	q := w.acks.bySlot[slot]
+	if q == nil {
+		if w.isDue(a) {
+			w.sendAck(slot, a)
+			return
+		}
+		if w.acks.bySlot == nil {
+			w.acks.bySlot = map[uint32]*ackQueue{}
+		}
+		q = &ackQueue{slot: slot}
+		w.acks.bySlot[slot], w.acks.order = q, append(w.acks.order, q)
+	}
+	if q.list = append(q.list, *a); a.deadline != 0 {
+		w.wakeStore(a.deadline)
+	}
+	if len(q.list) >= maxAcks {
+		w.pauseFor(q)
+	}
+}
+
+func (w *Worker) pauseFor(q *ackQueue) {
+	if !q.paused {
+		q.paused = true
+		w.pause(q.slot)
+	}
+}
+
+func (w *Worker) sendAck(slot uint32, a *ack) {
+	s, at := w.receivers[slot].serializer, len(w.arena)
+	switch {
+	case a.kind == ackGoodbye:
+		w.sayShutdown(slot)
+	case a.kind == ackFlush:
+		if c := w.caller.FindByID(a.request); c != nil {
+			w.returnNothing(c)
+		}
+	case a.stream != nil:
+		w.arena = codec.AppendPublishedReceipt(w.arena, s, a.request, a.publication, w.store.Receipt(a.stream, a.n, a.number))
+		w.send(slot, at, true)
+	default:
+		w.arena = codec.AppendPublished(w.arena, s, a.request, a.publication)
+		w.send(slot, at, true)
+	}
+}
+
+// releaseAcks sends the responses that are due.
+func (w *Worker) releaseAcks() {
+	for _, q := range w.acks.order {
+		for !q.ended && len(q.list) > 0 && w.isDue(&q.list[0]) {
+			a := q.list[0]
+			if q.list = q.list[1:]; a.kind == ackGoodbye && len(q.list) > 0 {
+				// The session has published since. Stop reading it, so that every accepted publication is acknowledged.
+				q.list = append(q.list, a)
+				w.pauseFor(q)
+				continue
+			}
+			w.sendAck(q.slot, &a)
+		}
+		switch {
+		case q.ended:
+		case len(q.list) == 0:
+			w.dropAcks(q.slot)
+			if q.paused {
+				w.unpause(q.slot, 1)
+			}
+		case q.list[0].deadline > w.now:
+			w.wakeStore(q.list[0].deadline)
+		}
+	}
+	w.acks.order = slices.DeleteFunc(w.acks.order, func(q *ackQueue) bool { return q.ended })
+}
+
+func (w *Worker) dropAcks(slot uint32) {
+	if q := w.acks.bySlot[slot]; q != nil {
+		q.ended, q.list = true, nil
+		delete(w.acks.bySlot, slot)
+	}
+}

@@ -1,0 +1,338 @@
+package worker
+
+import (
+	"slices"
+
+	"kleeblatt/broker"
+	"kleeblatt/dealer"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// A session that subscribes to kleeblatt.session.on_position is resumable. Its events are held back until it calls
+// kleeblatt.session.resume. From then on an eventstore.Reader decides about the events of its kept subscriptions.
+
+// resumes is a flag of a receiver: the session is resumable.
+const resumes = choosy << 1
+
+const (
+	// maxHeldBytes bounds the ordinary events that wait for a session's resume.
+	maxHeldBytes = 1 << 20
+	// maxResumeBytes bounds the arguments of resume: the largest position, 65,536 ids, and the seen pairs.
+	maxResumeBytes = 3 * eventstore.MaxPositionBytes
+	// maxSeen bounds the seen pairs. Positions come at least every 1,024 events, which leaves room for clients that
+	// list the events of ordinary subscriptions, too.
+	maxSeen = 1 << 14
+)
+
+// resumable is the state of a resumable session.
+type resumable struct {
+	reader  *eventstore.Reader // nil until resume
+	call    uint64             // the resume call; 0 until then
+	pending *pendingResume     // while the call waits for the cluster loop
+	sentAt  int64              // when the reader last admitted an event
+
+	// declared is set if the session marks all kept subscriptions with x_keep, so the others need not wait.
+	declared  bool
+	held      []heldEvent
+	heldBytes int
+	retained  []uint64 // subscriptions whose retained events wait
+	// afterReplay are the resumed ones among them. Their retained events must not overtake the replay.
+	afterReplay []uint64
+}
+
+type pendingResume struct {
+	eventstore.Resume
+	listed []uint64 // sorted
+}
+
+// heldEvent is an event for a subscription that resume may yet declare as kept.
+type heldEvent struct {
+	id    uint64
+	frame []byte
+}
+
+func (w *Worker) resumableOf(slot uint32) *resumable {
+	if w.receivers[slot].flags&resumes == 0 {
+		return nil
+	}
+	return w.resumables[slot]
+}
+
+func (w *Worker) readerOf(slot uint32) *eventstore.Reader {
+	if x := w.resumableOf(slot); x != nil {
+		return x.reader
+	}
+	return nil
+}
+
+func (w *Worker) becomeResumable(slot uint32, declared bool) {
+	if w.resumableOf(slot) != nil {
+		return
+	}
+	for int(slot) >= len(w.resumables) {
+		w.resumables = append(w.resumables, nil)
+	}
+	w.resumables[slot] = &resumable{declared: declared}
+	w.receivers[slot].flags |= resumes
+}
+
+// endResumable makes a session an ordinary one. It reports whether it was resumable.
+func (w *Worker) endResumable(slot uint32) bool {
+	x := w.resumableOf(slot)
+	if x == nil {
+		return false
+	}
+	if x.reader != nil {
+		x.reader.Close()
+	}
+	if w.sessions[slot].state == stateOpen {
+		if c := w.caller.FindByID(x.call); c != nil {
+			w.endCall(c, wamp.ErrCanceled, "the session has unsubscribed from "+wamp.TopicPosition)
+		}
+		w.releaseHeld(slot, x)
+		w.replayDeferred(slot)
+	}
+	w.resumables[slot] = nil
+	w.receivers[slot].flags &^= resumes
+	return true
+}
+
+// resumableTakes is takes for a resumable session. decided is false if the event is an ordinary one for it.
+func (w *Worker) resumableTakes(slot uint32, f *wire.Frame, id uint64) (takes, decided bool) {
+	r := w.resumables[slot].reader
+	if r == nil || !r.Has(id) {
+		return false, w.isKept(slot, id) // a fetch brings it, or the subscription has not started yet
+	}
+	if w.limits.SlowConsumer == Drop && w.receivers[slot].flags&(slow|nearly) != 0 {
+		r.Defer()
+	}
+	return w.readerTakes(r, f, id), true
+}
+
+// readerTakes applies a publication's filters to the client, whose earlier sessions count, and then asks the reader.
+func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) bool {
+	switch {
+	case f.Flags&wire.FlagExcludeMe != 0 && r.Published(f.From.Session):
+	case f.Filter.Has != 0 && !w.admitsClient(&f.Filter, r):
+	case !r.Admit(f, id):
+	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(r.Slot, id, f.ID):
+		r.Skipped()
+	default:
+		w.resumables[r.Slot].sentAt = w.now
+		return true
+	}
+	return false
+}
+
+func (w *Worker) admitsClient(f *broker.Filter, r *eventstore.Reader) bool {
+	s := &w.sessions[r.Slot]
+	as := s.id
+	for _, id := range r.Sessions() {
+		if f.Has&broker.HasExclude != 0 && slices.Contains(f.Exclude, id) {
+			return false
+		}
+		if f.Has&broker.HasEligible != 0 && slices.Contains(f.Eligible, id) {
+			as = id
+		}
+	}
+	return f.Admits(as, s.authID, s.authRole)
+}
+
+// holdsBack queues an ordinary event until the session has resumed, if it has to.
+func (w *Worker) holdsBack(slot uint32, f *wire.Frame, id uint64) bool {
+	x := w.resumables[slot]
+	if x.reader != nil || x.declared {
+		return false
+	}
+	if x.heldBytes <= maxHeldBytes {
+		frame := wire.AppendUnnumbered(nil, f)
+		x.held = append(x.held, heldEvent{id, frame})
+		if x.heldBytes += len(frame); x.heldBytes > maxHeldBytes {
+			w.timers.add(timer{at: max(w.now, 1), kind: heldTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+		}
+	}
+	return true
+}
+
+func (w *Worker) releaseHeld(slot uint32, x *resumable) {
+	f := &w.last
+	for _, h := range x.held {
+		if w.local.Has(h.id, broker.Slot(slot)) && !w.isKept(slot, h.id) && f.Parse(h.frame) == nil {
+			w.formed = 0
+			w.sendEventTo(slot, f, &broker.Entry{Key: broker.Key{Match: w.topics[h.id].match}, ID: h.id})
+		}
+	}
+	x.held = nil
+}
+
+// replayOrDefer sends the retained events of a new subscription, unless the session's events are held back.
+func (w *Worker) replayOrDefer(slot uint32, id uint64, added bool) {
+	if x := w.resumableOf(slot); x != nil && x.reader == nil && (!x.declared || w.isKept(slot, id)) {
+		if added || !slices.Contains(x.retained, id) {
+			x.retained = append(x.retained, id)
+		}
+		return
+	}
+	w.replay(slot, id, added)
+}
+
+func (w *Worker) replayDeferred(slot uint32) {
+	if x := w.resumableOf(slot); x != nil {
+		for _, id := range x.retained {
+			if w.local.Has(id, broker.Slot(slot)) {
+				w.replay(slot, id, true)
+			}
+		}
+		x.retained = nil
+	}
+}
+
+// notSent reports a gap to a session that could not be sent an event of a kept subscription.
+func (w *Worker) notSent(conn Conn, id uint64) {
+	if slot, ok := w.byConn.get(uint64(conn)); ok {
+		if r := w.readerOf(slot); r != nil && r.Has(id) {
+			r.Dropped(w.now, id)
+		}
+	}
+}
+
+// outboxDropped is called when a session's full outbox has refused an event. A reader stops live delivery before
+// that, unless a single step fills the outbox. A position may already have passed the event then, so the session
+// must not go on.
+func (w *Worker) outboxDropped(slot uint32) (mustEnd bool) {
+	x := w.resumableOf(slot)
+	return x != nil && x.reader != nil && x.sentAt == w.now
+}
+
+// onResume answers kleeblatt.session.resume(position, seen, subscriptions; was).
+func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
+	slot := uint32(c.Caller)
+	x := w.resumableOf(slot)
+	var p *pendingResume
+	var why string
+	switch {
+	case x == nil:
+		why = "subscribe to " + wamp.TopicPosition + " first"
+	case x.call != 0:
+		why = "this session has resumed already; use x_keep for further subscriptions"
+	default:
+		p, why = w.readResume(slot, m)
+	}
+	if why != "" {
+		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", why))
+		return
+	}
+	w.caller.Bind(c, 0, 0, 0)
+	x.call, x.pending = c.ID, p
+	wait := w.keeping.unapplied > 0
+	for _, id := range p.listed {
+		if w.local.Has(id, broker.Slot(slot)) {
+			wait = w.keepTopic(slot, id) || wait
+		}
+	}
+	if !wait {
+		w.startReader(slot)
+		return
+	}
+	w.keeping.unapplied++
+	proposal := w.proposals.open(proposalKey{}, Op{Kind: OpKeepsApplied})
+	proposal.waiting = append(proposal.waiting, waiter{slot: slot, session: w.sessions[slot].id})
+	w.propose(proposal.op, proposal.token)
+}
+
+func (w *Worker) onKeepsApplied(q *waiter) {
+	if w.keeping.unapplied--; w.stillThere(q) {
+		w.startReader(q.slot)
+	}
+}
+
+// readResume reads the arguments of resume, or returns what is wrong with them.
+func (w *Worker) readResume(slot uint32, m *codec.Message) (p *pendingResume, why string) {
+	s := &w.sessions[slot]
+	args, kwargs := codec.ReadPayload(w.receivers[slot].serializer, m.Payload)
+	args = append(args, nil, nil, nil)
+	p = &pendingResume{Resume: eventstore.Resume{Slot: slot, Session: s.id, Scope: s.scope(true)}}
+	if args[0] != nil {
+		text, ok := args[0].(string)
+		if !ok || len(text) > eventstore.MaxPositionBytes {
+			return nil, "the position must be null, or the string from the last " + wamp.TopicPosition + " event"
+		}
+		var err error
+		if p.Position, err = w.store.ParsePosition(w.now, p.Scope, wamp.Octets(text)); err != nil {
+			return nil, err.Error() + "; resume with null, and treat earlier events as missed"
+		}
+	}
+	pairs, ok := args[1].([]any)
+	ok = (ok || args[1] == nil) && len(pairs) <= maxSeen
+	for i := 0; ok && i < len(pairs); i++ {
+		pair, _ := readIDs(pairs[i], 2)
+		if ok = len(pair) == 2; ok {
+			p.Seen = append(p.Seen, eventstore.Seen{Subscription: pair[0], Publication: pair[1]})
+		}
+	}
+	if !ok {
+		return nil, "seen must be a list of at most 16384 [subscription id, publication id] pairs"
+	}
+	if p.listed, ok = readIDs(args[2], maxResumeBytes); !ok && args[2] != nil {
+		return nil, "subscriptions must be a list of subscription ids"
+	}
+	slices.Sort(p.listed)
+	if choice := w.newest.of[slot]; choice != nil && slices.ContainsFunc(p.listed, func(id uint64) bool { return choice.every[id] != 0 }) {
+		return nil, "a subscription with x_newest skips events, so it cannot be resumed; leave it out of the list"
+	}
+	for _, k := range kwargs {
+		if k.Key == "was" && k.Value != nil {
+			if p.Was, ok = readIDs(k.Value, eventstore.MaxSessions); !ok {
+				return nil, "was must be a list of at most 16 session ids"
+			}
+		}
+	}
+	return p, ""
+}
+
+// startReader continues a resume whose subscriptions are kept.
+func (w *Worker) startReader(slot uint32) {
+	x := w.resumableOf(slot)
+	if x == nil || x.pending == nil {
+		return
+	}
+	p := x.pending
+	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
+		if w.isKept(slot, id) {
+			_, listed := slices.BinarySearch(p.listed, id)
+			p.Held = append(p.Held, eventstore.Held{ID: id, Key: w.topics[id].key(), Listed: listed})
+		}
+		return true
+	})
+	var fresh []eventstore.Held
+	x.reader, fresh = w.store.Resume(w.now, &p.Resume)
+	x.pending = nil
+	for _, id := range x.retained {
+		if x.reader.Has(id) {
+			x.afterReplay = append(x.afterReplay, id)
+		}
+	}
+	x.retained = slices.DeleteFunc(x.retained, x.reader.Has)
+	w.releaseHeld(slot, x)
+	if len(fresh) > 0 {
+		w.beginStart(start{waiter: waiter{slot: slot, session: w.sessions[slot].id}, fresh: fresh})
+	} else {
+		w.replayDeferred(slot)
+	}
+}
+
+// onResumeTimer ends a session that cannot be served.
+func (w *Worker) onResumeTimer(t timer) {
+	switch {
+	case w.sessions[t.slot].state != stateOpen:
+	case t.kind == heldTimer:
+		w.abort(t.slot, wamp.ErrUnavailable, "more than 1 MiB of events is waiting because this session has subscribed to "+
+			wamp.TopicPosition+" and has not called "+wamp.ProcedureResume+"; call it right after subscribing")
+	default:
+		w.abort(t.slot, wamp.ErrPayloadSizeExceeded, "the position of this session is larger than the messages that its "+
+			"client accepts; accept larger messages, or keep fewer subscriptions")
+	}
+}
