@@ -45,7 +45,7 @@ func whyEnded(ctx context.Context) error {
 }
 
 // tellNotices prints what happens to the connection. Of the same failure again and again only the first is told. With keep it
-// says after each change of the node whether events may be missing.
+// reports every gap, and after each reconnect whether events may be missing.
 func tellNotices(io stdio, cancel context.CancelCauseFunc, keep bool) func(client.Notice) {
 	told := map[string]bool{}
 	return func(n client.Notice) {
@@ -70,14 +70,30 @@ func tellNotices(io stdio, cancel context.CancelCauseFunc, keep bool) func(clien
 			}
 		case client.Revoked:
 			cancel(n.Err)
-		case client.Continued:
-			switch {
-			case !keep:
-			case n.Missing != nil:
-				io.say("went on from %s to %s: events may be missing", n.From, n.URL)
-			default:
-				io.say("went on from %s to %s: nothing is missing", n.From, n.URL)
+		case client.Continued, client.Advisory:
+			if keep {
+				io.say("%s", describeRecovery(n))
 			}
 		}
 	}
+}
+
+// describeRecovery returns the line that sub --keep prints after a reconnect or a gap.
+func describeRecovery(n client.Notice) string {
+	text := "at " + n.URL
+	if n.From != "" {
+		text = "went on from " + n.From + " to " + n.URL
+	}
+	switch {
+	case len(n.Missing) > 0:
+		text += ": events may be missing"
+	case n.Pending:
+		text += ": a node is not accounted for yet; its events or a gap notice will follow"
+	case n.From != "":
+		text += ": nothing is missing"
+	}
+	for _, g := range n.Gaps {
+		text += "; " + g.String()
+	}
+	return text
 }

@@ -18,8 +18,9 @@ var subCommand = &command{
 Each line is {"topic":…,"args":[…],"kwargs":{…},"publication":…}. When a node goes away, sub connects to the next
 URL and subscribes again, without end. It says so on standard error.
 
-What is published meanwhile is lost, unless sub was started with --keep: then the nodes keep it, and sub prints it
-late. Each time it says on standard error whether events may be missing all the same.
+Events published meanwhile are lost, unless sub was started with --keep: then the cluster replays them. After
+each reconnect sub reports on standard error whether events may be missing, and it reports every gap with its
+reason, also one without a reconnect.
 `,
 }
 
@@ -39,7 +40,7 @@ func runSub(ctx context.Context, words []string, io stdio) error {
 	var dial dialFlags
 	dial.addStaying(fs)
 	matchName := fs.String("match", "exact", "how TOPIC matches: exact, prefix or wildcard (empty parts)")
-	fs.BoolVar(&dial.keep, "keep", false, "lose nothing when a node goes away")
+	fs.BoolVar(&dial.keep, "keep", false, "replay missed events after a reconnect, and report gaps")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err

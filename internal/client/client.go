@@ -84,7 +84,9 @@ type Client struct {
 	up       chan struct{} // closed while cur is set
 	sessions []*session    // cur, and those that a drain has left behind
 	home     string        // where all wishes were fulfilled last
-	ids      []uint64      // of the latest sessions, idsMax at most: the router leaves out what they have published
+	kept     resume.Subscriber[*Subscription]
+	gaps     []Gap    // not yet reported in a notice
+	deferred []func() // run by unlock
 	subs     []*Subscription
 	regs     []*Registration
 	closing  bool   // Close was called: the present session is the last
@@ -95,9 +97,11 @@ type Client struct {
 	once     resume.Publisher[*oncePublication]
 	flushing chan struct{} // closed when publishing may continue after a planned move; nil: it may
 
-	flows  atomic.Uint64 // numbers of flows
-	keeps  atomic.Bool   // a topic is kept, or was
-	moving atomic.Int32  // drains that may bring an event twice
+	// keptOrder is held from accepting a kept event until it is queued, so that a replay cannot overtake it. It is locked
+	// before mu.
+	keptOrder sync.Mutex
+
+	moving atomic.Int32 // drains that may bring an event twice
 	memory memory
 	held   atomic.Int64 // bytes of events that wait for the end of a switch
 

@@ -83,10 +83,10 @@ func (c *Client) follow(old *session, within time.Duration) {
 	flushed := c.holdPublications(old)
 	regs := c.enter(next)
 	c.moveTestaments(old, next)
-	c.mu.Unlock()
+	c.unlock()
 	c.notify(Notice{Kind: Connected, URL: next.url, Session: next.id})
 	c.done.Go(func() { c.carry(next) })
-	old.readOut(quitTime) // the old node has processed all earlier requests
+	old.readOut(readOutTimeout) // the old node has processed all earlier requests
 	next.restoreRegistrations(regs)
 	// After the flush the client's own publications do not come back to it in the new session.
 	<-flushed

@@ -82,6 +82,10 @@ func (s *session) revoked(m *codec.Message) {
 		}
 		return
 	}
+	if id == s.positions.Load() {
+		s.positionsDenied()
+		return
+	}
 	s.mu.Lock()
 	subs := s.topics[id]
 	delete(s.topics, id)
@@ -92,7 +96,7 @@ func (s *session) revoked(m *codec.Message) {
 	for _, sub := range subs {
 		s.client.mu.Lock()
 		s.client.dropSubscription(sub)
-		s.client.mu.Unlock()
+		s.client.unlock()
 		s.client.notify(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: why})
 	}
 }

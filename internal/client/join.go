@@ -109,7 +109,6 @@ func (s *session) answer(hello *auth.Extra, m *codec.Message) (verifier string, 
 
 func (s *session) welcomed(m *codec.Message, verifier string) error {
 	s.id = m.Request
-	s.client.joined(s.id)
 	var w codec.WelcomeDetails
 	err := s.parser.Welcome(s.format, m.Dict, &w)
 	s.resumable = slices.Contains(w.BrokerFeatures, resume.Feature)

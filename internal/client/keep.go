@@ -1,239 +1,182 @@
 package client
 
 import (
+	"errors"
 	"slices"
-	"sync"
+	"strings"
 	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
 )
 
-const (
-	// rememberTime is how long the client remembers what the application has had, rememberMax how many
-	// publications in all.
-	rememberTime = time.Minute
-	rememberMax  = 1 << 16
-	// heldBytesMax bounds the events of all subscriptions that wait for the end of a switch.
-	heldBytesMax = 16 << 20
-	// latestMax is how many of the latest events of a topic the router is told at a switch.
-	latestMax = 16
-	// idsMax is how many of its sessions a client names, when it asks for what it has missed.
-	idsMax = 16
-	// eventBytes is about what an event takes beside its payload.
-	eventBytes = 200
-)
+// This file connects the state machine of internal/resume to the client's sessions. Its inputs are given under client.mu, and
+// Client.unlock carries out its actions.
 
-// had names a publication that the handler of a subscription has had.
-type had struct{ flow, publication uint64 }
-
-// memory knows what the application has had of late, so that nothing comes twice. It forgets by halves.
-type memory struct {
-	mu         sync.Mutex
-	young, old map[had]struct{}
-	turned     time.Duration // when young was begun
-	since      time.Duration // from then on nothing is forgotten
+// Gap reports that events of kept topics may be missing.
+type Gap struct {
+	Reason   string
+	Topics   []string // as they were subscribed
+	Node     string   // where the events were published, or ""
+	Complete bool     // only unacknowledged publications can be missing
 }
 
-// add notes a publication and reports whether it is new.
-func (m *memory) add(now time.Duration, h had) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.knows(h) {
-		return false
+// String returns the topics, the reason and the node.
+func (g Gap) String() string {
+	text := "gap in " + strings.Join(g.Topics, ", ") + ": " + g.Reason
+	if g.Node != "" {
+		text += " (node " + g.Node + ")"
 	}
-	if m.young == nil {
-		m.young, m.old = map[had]struct{}{}, map[had]struct{}{}
+	if g.Complete {
+		text += ", no acknowledged event is lost"
 	}
-	if len(m.young) >= rememberMax/2 || now-m.turned > rememberTime {
-		m.young, m.old = m.old, m.young
-		clear(m.young)
-		m.since, m.turned = m.turned, now
-	}
-	m.young[h] = struct{}{}
-	return true
+	return text
 }
 
-func (m *memory) knows(h had) bool {
-	_, young := m.young[h]
-	_, old := m.old[h]
-	return young || old
-}
-
-// forgotten returns how many of the events the application has had although the memory does not know them any more. The
-// events are in order and not older than since. If some of that time is forgotten, those are meant that stand in front of
-// the first one that is known.
-func (m *memory) forgotten(f *flow, events []Event, since time.Duration) int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.since <= since {
-		return 0
-	}
-	return max(0, slices.IndexFunc(events, func(e Event) bool {
-		return m.knows(had{f.number, e.Publication}) || slices.Contains(f.latest(), e.Publication)
-	}))
-}
-
-// flow is what one subscription gets over all its sessions: each event once, and each publisher's in their order.
-// During a switch two sessions bring events. The old one's are handed over as they come. The new one's wait until
-// the old one has brought all that it had, and the router has told what came in between.
-type flow struct {
-	number uint64 // in the memory
-	keep   bool
-
-	mu    sync.Mutex
-	began time.Duration // when the topic was first granted
-	from  *session      // whose events are handed over as they come; nil: none yet
-	next  *session      // whose events wait
-	held  []Event
-	bytes int               // of held
-	ring  [latestMax]uint64 // of a kept topic: the latest publications that the application has had
-	had   int               // how many it has had
-}
-
-// latest are the last publications that the application has had, in any order. f.mu is held.
-func (f *flow) latest() []uint64 { return f.ring[:min(f.had, latestMax)] }
-
-// meet makes the events of s wait, and returns the session whose place it takes. Without one there is nothing to
-// wait for.
-func (u *Subscription) meet(s *session) (old *session) {
-	f := u.flow
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.from == nil {
-		f.from, f.began = s, u.client.now()
-		return nil
-	}
-	u.forgetHeld() // of a session that was lost before it had taken over
-	f.next = s
-	return f.from
-}
-
-// position is how far the old session has brought the application: since when something may be missing, and the latest
-// publications that have come.
-func (u *Subscription) position(old *session) (since time.Duration, latest []uint64) {
-	f := u.flow
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return max(f.began, old.alive()-pastMargin), slices.Clone(f.latest())
-}
-
-// bring takes an event of s. It is called by the session's reader.
-func (u *Subscription) bring(s *session, e Event) {
-	f, c := u.flow, u.client
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch {
-	case u.ended.Load():
-	case s == f.next:
-		n := eventBytes + len(e.Payload.Raw)
-		f.held = append(f.held, e)
-		f.bytes += n
-		if c.held.Add(int64(n)) > heldBytesMax {
-			u.handOver(s, nil) // whoever waits for the rest finds that the switch is over
+// unlock carries out the pending actions of c.kept, releases c.mu, and then runs the functions given to later.
+func (c *Client) unlock() {
+	for a, ok := c.kept.Next(); ok; a, ok = c.kept.Next() {
+		// A session gives its inputs before it is withdrawn, except a failed send.
+		if i := slices.IndexFunc(c.sessions, func(s *session) bool { return s.kept == a.Session }); i >= 0 {
+			c.sessions[i].apply(a)
 		}
-	case s == f.from && u.news(e):
-		u.deliver(e)
+	}
+	if len(c.gaps) > 0 && !c.cur.restoring() { // else Continued reports them
+		c.notifyLater(c.takeGaps(c.cur))
+	}
+	deferred := c.deferred
+	c.deferred = nil
+	c.mu.Unlock()
+	for _, f := range deferred {
+		f()
 	}
 }
 
-// news reports whether the application has not had this event.
-func (u *Subscription) news(e Event) bool {
-	f, c := u.flow, u.client
-	if !f.keep && c.moving.Load() == 0 {
+// later defers a function that may block or call the application until unlock. c.mu is held.
+func (c *Client) later(f func()) { c.deferred = append(c.deferred, f) }
+
+func (s *session) apply(a resume.Action[*Subscription]) {
+	c := s.client
+	switch a.Kind {
+	case resume.SubscribePositions:
+		s.subscribePositions()
+	case resume.UnsubscribePositions:
+		s.enqueue(ignore, func(dst []byte, request uint64) []byte {
+			return codec.AppendUnsubscribe(dst, s.format, request, s.positions.Load())
+		})
+	case resume.Subscribe:
+		s.subscribe(a.Key)
+	case resume.CallResume:
+		s.callResume(a.Request)
+	case resume.SetTimer:
+		time.AfterFunc(a.After, func() {
+			c.mu.Lock()
+			defer c.unlock()
+			s.kept.Timeout()
+		})
+	case resume.Started:
+		s.started(a.Key)
+	case resume.ReportGap:
+		c.reportGap(a.Gap)
+	case resume.Recovered:
+		if p := s.passage; p != nil {
+			p.late, p.pending = a.Result.Replayed, a.Result.Pending
+			s.passedLocked(resuming)
+		}
+	}
+}
+
+func (s *session) subscribePositions() {
+	s.enqueue(func(m *codec.Message, err error) bool {
+		switch err {
+		case nil:
+			s.positions.Store(m.ID)
+		case ErrLost:
+		default:
+			s.positionsDenied()
+		}
 		return true
-	}
-	if !c.memory.add(c.now(), had{f.number, e.Publication}) {
-		return false
-	}
-	f.ring[f.had%latestMax] = e.Publication
-	f.had++
-	return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendSubscribeOptions(dst, s.format, request, &codec.SubscribeOptions{Keep: true}, resume.PositionTopic)
+	})
 }
 
-// arrival is how a switch has ended.
-type arrival uint8
-
-const (
-	arrived    arrival = iota
-	overrun            // too many events waited, so it ended before the router's answer
-	superseded         // the client has gone on to another session meanwhile
-)
-
-// arrive ends the switch to s. late is what was published since then, as far as the router has it. arrive returns how much of
-// it was new.
-func (u *Subscription) arrive(s *session, late []Event, since time.Duration) (came int, how arrival) {
-	f := u.flow
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	switch s {
-	case f.next:
-		return u.handOver(s, late[u.client.memory.forgotten(f, late, since):]), arrived
-	case f.from:
-		return 0, overrun
-	}
-	return 0, superseded
+func (s *session) positionsDenied() {
+	s.client.mu.Lock()
+	defer s.client.unlock()
+	s.kept.Denied()
 }
 
-// handOver gives the application late and what was held, and from now on what s brings. f.mu is held.
-func (u *Subscription) handOver(s *session, late []Event) (came int) {
-	f := u.flow
-	var all []Event
-	bytes := 0
-	wasLate := map[uint64]bool{}
-	for _, e := range late {
-		wasLate[e.Publication] = true
-	}
-	for _, e := range inOrder(late, f.held) {
-		if !u.news(e) {
-			continue
+func (s *session) callResume(r *resume.Request) {
+	s.enqueue(func(m *codec.Message, err error) bool {
+		s.client.mu.Lock()
+		defer s.client.unlock()
+		switch {
+		case err == nil:
+			s.kept.Resumed(resume.ParseResult(s.format, m.Payload))
+		case errors.Is(err, ErrTooLarge):
+			s.kept.ResumeFailed(wamp.ErrPayloadSizeExceeded)
+		case err != ErrLost:
+			s.kept.ResumeFailed(uriOf(err))
 		}
-		if all = append(all, e); wasLate[e.Publication] {
-			came++
-		}
-		bytes += eventBytes + len(e.Payload.Raw)
-	}
-	u.forgetHeld()
-	f.from, f.next = s, nil
-	if len(all) > 0 && !u.ended.Load() {
-		u.client.queue.put(job{func() {
-			for _, e := range all {
-				u.handler(e)
-			}
-		}, bytes})
-	}
-	return came
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, s.format, request, nil, resume.Procedure, r.Payload(s.format))
+	})
 }
 
-// inOrder merges what the keepers had with what has come live meanwhile. An event that is not kept came live alone,
-// between others: so what both have stands where it stood there, behind all that came before it.
-func inOrder(late, live []Event) []Event {
-	at := make(map[uint64]int, len(live))
-	for i, e := range live {
-		at[e.Publication] = i
+// position handles an event of resume.PositionTopic.
+func (s *session) position(m *codec.Message) {
+	c := s.client
+	position, gaps := resume.ParsePosition(s.format, m.Payload)
+	if len(gaps) > 0 {
+		c.queue.awaitRoom() // gaps get the backpressure of events
 	}
-	out := make([]Event, 0, len(late)+len(live))
-	next := 0 // live[:next] is in out
-	for _, e := range late {
-		switch i, both := at[e.Publication]; {
-		case !both:
-			out = append(out, e)
-		case i >= next:
-			out = append(out, live[next:i+1]...)
-			next = i + 1
+	c.mu.Lock()
+	defer c.unlock()
+	s.kept.Position(position, gaps)
+}
+
+// acceptKept records an event of a kept subscription and returns whether to deliver it.
+func (s *session) acceptKept(e *Event) bool {
+	s.client.mu.Lock()
+	defer s.client.mu.Unlock()
+	return s.kept.Event(e.Subscription, e.Publication, e.Retained)
+}
+
+// reportGap passes a gap to its subscriptions, and records it for the next notice. c.mu is held.
+func (c *Client) reportGap(g *resume.Gap[*Subscription]) {
+	i := slices.IndexFunc(c.gaps, func(o Gap) bool { return o.Reason == g.Reason && o.Node == g.Node && o.Complete == g.Complete })
+	if i < 0 {
+		i, c.gaps = len(c.gaps), append(c.gaps, Gap{Reason: g.Reason, Node: g.Node, Complete: g.Complete})
+	}
+	for _, sub := range g.Subscriptions {
+		c.gaps[i].Topics = append(c.gaps[i].Topics, sub.topic)
+		if sub.onGap != nil {
+			c.queue.note(func() { sub.onGap(Gap{g.Reason, []string{sub.topic}, g.Node, g.Complete}) })
 		}
 	}
-	return append(out, live[next:]...)
 }
 
-// giveUp ends a switch to s that came to nothing, because s has ended.
-func (u *Subscription) giveUp(s *session) {
-	u.flow.mu.Lock()
-	defer u.flow.mu.Unlock()
-	if u.flow.next == s {
-		u.flow.next = nil
-		u.forgetHeld()
+// takeGaps returns a notice of the recorded gaps. s may be nil. c.mu is held.
+func (c *Client) takeGaps(s *session) Notice {
+	n := Notice{Kind: Advisory, URL: c.home, Gaps: c.gaps}
+	if s != nil {
+		n.URL, n.Session = s.url, s.id
 	}
+	c.gaps = nil
+	for i := range n.Gaps {
+		g := &n.Gaps[i]
+		if g.Topics = sortedSet(g.Topics); !g.Complete {
+			n.Kind, n.Missing = Continued, append(n.Missing, g.Topics...)
+		}
+	}
+	n.Missing = sortedSet(n.Missing)
+	return n
 }
 
-func (u *Subscription) forgetHeld() {
-	u.client.held.Add(-int64(u.flow.bytes))
-	u.flow.held, u.flow.bytes = nil, 0
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
 }

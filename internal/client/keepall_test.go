@@ -2,9 +2,9 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,17 +15,17 @@ import (
 	"pgregory.net/rapid"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
 	"kleeblatt/internal/wamp"
 )
 
-// town is a cluster by hand, whose keepers have everything. Each event goes to a kept topic and to a plain one. It comes to
+// town is a cluster by hand, whose replay buffers have everything. Each event goes to a kept topic and to a plain one. It comes to
 // a session when the script wants, in its publisher's order. Whenever the client says something, the script goes on.
 type town struct {
 	urls []string
 
 	mu        sync.Mutex
 	script    []step
-	chance    *rand.Rand
 	published [publishers]int // how many events each has published
 	log       [][2]int        // publisher and number of each publication, whose id is its place from 1
 	sessions  []*resident     // that live, in the order in which they have joined
@@ -37,29 +37,32 @@ type town struct {
 type step struct{ What, Publisher, Session int }
 
 const (
-	stepPublish = iota // by Publisher
-	stepDeliver        // the next event of Publisher to Session
-	stepBreak          // the connection of Session
-	stepDrain          // the node of Session says that it is about to leave
+	stepPublish  = iota // by Publisher
+	stepDeliver         // the next event of Publisher to Session
+	stepBreak           // the connection of Session
+	stepDrain           // the node of Session says that it is about to leave
+	stepPosition        // to Session
 
 	publishers = 3
 )
 
 // The ids of the topics, by their names.
-var topicIDs = map[string]uint64{"kept": 10, "plain": 11, drainTopic: 99}
+var topicIDs = map[string]uint64{"kept": 10, "plain": 11, drainTopic: 99, resume.PositionTopic: 98}
 
 // resident is one session of the client.
 type resident struct {
-	town  *town
-	conn  net.Conn
-	heeds bool                       // it has asked to be told of a drain, and was not yet
-	began map[uint64][publishers]int // by subscription: what had been published when it was granted
-	sent  map[uint64][publishers]int
+	town       *town
+	conn       net.Conn
+	heeds      bool                       // it has asked to be told of a drain, and was not yet
+	subscribed bool                       // to one of the two topics
+	sent       map[uint64][publishers]int // by subscription that gets events
+	resumed    bool
+	seen       map[uint64]bool // publications of the kept topic that the replay skips
 }
 
 // found opens three nodes, which close with the returned function.
-func found(dir string, seed uint64) (*town, func(), error) {
-	w := &town{chance: rand.New(rand.NewPCG(seed, seed))}
+func found(dir string) (*town, func(), error) {
+	w := &town{}
 	var open []net.Listener
 	shut := func() {
 		for _, ln := range open {
@@ -91,7 +94,7 @@ func found(dir string, seed uint64) (*town, func(), error) {
 // serve is the router's side of a connection.
 func (w *town) serve(conn net.Conn) {
 	defer conn.Close()
-	r := &resident{town: w, conn: conn, began: map[uint64][publishers]int{}, sent: map[uint64][publishers]int{}}
+	r := &resident{town: w, conn: conn, seen: map[uint64]bool{}, sent: map[uint64][publishers]int{}}
 	var h [4]byte
 	if _, err := io.ReadFull(conn, h[:]); err != nil {
 		return
@@ -137,28 +140,36 @@ func (r *resident) answer(m *codec.Message) {
 	case wamp.Hello:
 		w.joined++
 		w.sessions = append(w.sessions, r)
-		r.say(`[2,%d,{"roles":{"broker":{},"dealer":{}}}]`, w.joined)
+		r.say(`[2,%d,%s]`, w.joined, newRouter)
 	case wamp.Subscribe:
 		id := topicIDs[string(m.URI)]
 		r.say(`[33,%d,%d]`, m.Request, id)
-		if id == topicIDs[drainTopic] {
+		switch topic := string(m.URI); {
+		case topic == drainTopic:
 			r.heeds = true
-		} else {
-			r.began[id], r.sent[id] = w.published, w.published
+		case topic == "plain" || topic == "kept" && r.resumed:
+			r.subscribed, r.sent[id] = true, w.published
+			r.position()
+		case topic == "kept":
+			r.subscribed = true
 		}
 	case wamp.Call:
-		// The keepers have all that was published before the session has subscribed, and some of what came later.
-		var told [publishers]int
-		for p, n := range r.began[topicIDs["kept"]] {
-			told[p] = n + w.chance.IntN(w.published[p]-n+1)
+		var position string
+		var seen [][2]uint64
+		if err := own(wamp.JSON, m.Payload).Decode(&position, &seen); err != nil {
+			panic(err)
 		}
-		events := ""
-		for i, e := range w.log {
-			if e[1] < told[e[0]] {
-				events += fmt.Sprintf(`,{"publication":%d,"details":{},"args":[%d,%d]}`, i+1, e[0], e[1])
+		r.resumed = true
+		if position != "" {
+			var at [publishers]int
+			json.Unmarshal([]byte(position), &at)
+			r.sent[topicIDs["kept"]] = at
+			for _, e := range seen {
+				r.seen[e[1]] = true
 			}
+			w.act(4)
 		}
-		r.say(`[50,%d,{"complete":true},[%s]]`, m.Request, events[min(1, len(events)):])
+		r.say(`[50,%d,{},[{"replayed":0,"complete":true,"pending":false}]]`, m.Request)
 	case wamp.Goodbye:
 		r.say(`[6,{},"wamp.close.goodbye_and_out"]`)
 	}
@@ -180,10 +191,12 @@ func (w *town) act(n int) (moves bool) {
 		i := s.Session % len(w.sessions)
 		r := w.sessions[i]
 		// One that has not subscribed may be one that the client does not want any more.
-		latest := len(r.began) > 0 && !slices.ContainsFunc(w.sessions[i+1:], func(r *resident) bool { return len(r.began) > 0 })
+		latest := r.subscribed && !slices.ContainsFunc(w.sessions[i+1:], func(r *resident) bool { return r.subscribed })
 		switch s.What {
 		case stepDeliver:
 			r.deliver(s.Publisher)
+		case stepPosition:
+			r.position()
 		case stepBreak:
 			r.conn.Close()
 			w.sessions = slices.Delete(w.sessions, i, i+1)
@@ -212,12 +225,24 @@ func (r *resident) deliver(p int) (any bool) {
 		if at < 0 {
 			continue
 		}
-		r.say(`[36,%d,%d,{},[%d,%d]]`, id, at+1, p, sent[p])
+		if id == topicIDs["kept"] && r.seen[uint64(at+1)] {
+			delete(r.seen, uint64(at+1))
+		} else {
+			r.say(`[36,%d,%d,{},[%d,%d]]`, id, at+1, p, sent[p])
+		}
 		sent[p]++
 		r.sent[id] = sent
 		any = true
 	}
 	return any
+}
+
+// position sends how far the session has read the kept topic, once the replay has passed all that the client had seen.
+func (r *resident) position() {
+	if at, ok := r.sent[topicIDs["kept"]]; ok && len(r.seen) == 0 {
+		text, _ := json.Marshal(at)
+		r.say(`[36,%d,1,{},["%s",[]]]`, topicIDs[resume.PositionTopic], text)
+	}
 }
 
 // heard is what the application has got of a topic.
@@ -258,7 +283,7 @@ func (h *heard) count(gaps bool) (next [publishers]int, err error) {
 // TestEachEventOnce: whatever happens to connections and nodes, and whenever, a kept topic brings each event once and in its
 // publisher's order. Of a plain topic nothing comes twice or in another order.
 func TestEachEventOnce(t *testing.T) {
-	steps := []int{stepPublish, stepPublish, stepPublish, stepDeliver, stepDeliver, stepDeliver, stepDeliver, stepBreak, stepDrain}
+	steps := []int{stepPublish, stepPublish, stepPublish, stepDeliver, stepDeliver, stepDeliver, stepDeliver, stepBreak, stepDrain, stepPosition}
 	one := rapid.Custom(func(t *rapid.T) step {
 		return step{rapid.SampledFrom(steps).Draw(t, "what"), rapid.IntRange(0, publishers-1).Draw(t, "publisher"), rapid.IntRange(0, 3).Draw(t, "session")}
 	})
@@ -267,7 +292,7 @@ func TestEachEventOnce(t *testing.T) {
 		if err != nil {
 			r.Fatal(err)
 		}
-		w, shut, err := found(dir, rapid.Uint64().Draw(r, "seed"))
+		w, shut, err := found(dir)
 		if err != nil {
 			r.Fatal(err)
 		}

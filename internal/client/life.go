@@ -27,7 +27,6 @@ func (s *session) ping() { s.wire.ping(s.outlet().mark.Add(1)) }
 func (s *session) ponged(mark uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.heard.Store(int64(s.client.now()))
 	s.life.answered = max(s.life.answered, min(mark, s.outlet().mark.Load()))
 	s.life.pinged = false
 	close(s.life.echo)
@@ -135,6 +134,3 @@ func (s *session) readOut(patience time.Duration) {
 		}
 	}
 }
-
-// alive is when the router has given its last sign of life.
-func (s *session) alive() time.Duration { return time.Duration(s.heard.Load()) }

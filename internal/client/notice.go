@@ -11,8 +11,9 @@ const (
 	Registered                       // Name, URL: also after a reconnect
 	Refused                          // Name, URL, Err: a request was refused and will be retried
 	Revoked                          // Name, URL, Err: the router has revoked it, or refused it for good after a reconnect
-	Continued                        // URL, Session, From, Late, Missing: all wishes have been said to a new session
+	Continued                        // URL, Session, From, Late, Pending, Gaps, Missing: a new session is restored, or (From is "") there is a gap
 	SignedOut                        // Err: the client has ended; no notice follows
+	Advisory                         // URL, Session, Gaps: gaps outside of a reconnect that are all Complete
 )
 
 // Notice is one event of a client's life.
@@ -23,9 +24,11 @@ type Notice struct {
 	Name    string // topic or procedure
 	Err     error
 
-	From    string   // the URL at which the client was before
-	Late    int      // events of kept topics that were published while the client was between both
-	Missing []string // kept topics of which events may be missing
+	From    string // the URL at which the client was before
+	Late    int    // events of kept topics that were replayed
+	Pending bool   // some node is not accounted for yet: its events or a gap follow later
+	Gaps    []Gap
+	Missing []string // the topics of the gaps that are not Complete, sorted
 }
 
 func (c *Client) notify(n Notice) {
@@ -35,6 +38,9 @@ func (c *Client) notify(n Notice) {
 	}
 	c.notifyNow(n)
 }
+
+// notifyLater is notify with c.mu held; unlock delivers the notice.
+func (c *Client) notifyLater(n Notice) { c.later(func() { c.notify(n) }) }
 
 func (c *Client) notifyNow(n Notice) {
 	if c.cfg.Notify == nil {

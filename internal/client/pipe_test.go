@@ -26,8 +26,9 @@ type scene struct {
 // mockNode is the node's end of one connection. It reads in the background and responds to pings and GOODBYE.
 type mockNode struct {
 	*scene
-	conn     net.Conn
-	received chan string
+	conn       net.Conn
+	received   chan string
+	beforePong chan string // messages that are in flight until the next pong
 }
 
 const (
@@ -86,7 +87,7 @@ func (s *scene) join(details string) *line {
 func (s *scene) accept(details string, drains bool) *mockNode {
 	s.Helper()
 	l := s.join(details)
-	p := &mockNode{s, l.Conn, make(chan string, 10000)}
+	p := &mockNode{s, l.Conn, make(chan string, 10000), make(chan string, 10)}
 	go func() {
 		for {
 			var h [rawHeaderSize]byte
@@ -96,6 +97,9 @@ func (s *scene) accept(details string, drains bool) *mockNode {
 			b := make([]byte, int(h[1])<<16|int(h[2])<<8|int(h[3]))
 			io.ReadFull(l.in, b)
 			if h[0] == rawPing {
+				for len(p.beforePong) > 0 {
+					p.conn.Write(appendRaw(nil, rawMessage, []byte(<-p.beforePong)))
+				}
 				p.conn.Write(appendRaw(nil, rawPong, b))
 				continue
 			}
@@ -146,7 +150,7 @@ func (s *scene) notice(kind NoticeKind) Notice {
 	}
 }
 
-// inbox holds what a handler has got: publication ids, marked with "r" if retained.
+// inbox holds what a handler has got: publication ids, marked with "r" if retained, and the reasons of gaps.
 type inbox struct {
 	*scene
 	sub   *Subscription
@@ -157,6 +161,7 @@ type inbox struct {
 // listen starts to subscribe.
 func (s *scene) listen(topic string, o SubscribeOptions) *inbox {
 	in := &inbox{scene: s, got: make(chan string, 1000)}
+	o.OnGap = func(g Gap) { in.got <- g.Reason }
 	in.ready = s.start(func() (err error) {
 		in.sub, err = s.c.SubscribeWith(s.Context(), topic, &o, func(e Event) {
 			in.got <- fmt.Sprint(map[bool]string{true: "r"}[e.Retained], e.Publication)

@@ -51,6 +51,15 @@ func (q *queue) put(j job) {
 	q.add(j)
 }
 
+// awaitRoom waits as put does.
+func (q *queue) awaitRoom() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.full() && !q.closed {
+		q.freed.Wait()
+	}
+}
+
 // note appends a job at once. Events cannot crowd it out: it is dropped only if as many notices wait as events may.
 func (q *queue) note(run func()) {
 	q.mu.Lock()

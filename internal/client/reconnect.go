@@ -104,7 +104,7 @@ func (c *Client) begin(s *session) {
 	c.mu.Lock()
 	close(c.up)
 	regs := c.enter(s)
-	c.mu.Unlock()
+	c.unlock()
 	c.notify(Notice{Kind: Connected, URL: s.url, Session: s.id})
 	if s.passage != nil {
 		s.restoreSubscriptions()
@@ -182,11 +182,12 @@ func (c *Client) enter(s *session) []*Registration {
 	if s.ordinal == 1 {
 		c.home = s.url
 	} else {
-		s.passage = newPassage(s, slices.Clone(c.subs), c.regs)
+		s.passage = newPassage(c.subs, c.regs)
 	}
 	c.cur = s
 	c.sessions = append(c.sessions, s)
 	s.heed()
+	s.kept = c.kept.Join(s.id, s.resumable)
 	c.openPublisher()
 	return slices.Clone(c.regs)
 }
@@ -194,7 +195,8 @@ func (c *Client) enter(s *session) []*Registration {
 // withdraw ends the time of a session.
 func (c *Client) withdraw(s *session) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
+	s.kept.End()
 	c.sessions = slices.DeleteFunc(c.sessions, func(o *session) bool { return o == s })
 	if c.cur == s {
 		c.cur = nil

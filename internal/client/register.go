@@ -125,7 +125,7 @@ func (s *session) register(reg *Registration) {
 			o.ForceReregister = true
 		}
 		if reg.at != nil && !reg.at.ended() { // the old session unregisters only when all nodes know of the new one
-			o.Barrier = uint64(switchBarrier.Milliseconds())
+			o.Barrier = uint64(handoverBarrier.Milliseconds())
 		}
 	}
 	s.enqueue(func(m *codec.Message, err error) bool {

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
 	"kleeblatt/internal/wamp"
 )
 
@@ -36,11 +37,12 @@ type session struct {
 	resumable bool          // the router announces x_resume
 	ordinal   uint64        // counts the client's sessions, from 1
 	began     time.Duration // of the client's clock
-	heard     atomic.Int64
+	positions atomic.Uint64 // the subscription of resume.PositionTopic
 
-	passage           *passage     // of the wishes of an earlier session; nil: there was none
-	leaving, replaced bool         // the node is about to leave; a later session has taken its place. Under client.mu
-	testaments        []*testament // under client.mu
+	passage           *passage                       // of the wishes of an earlier session; nil: there was none
+	leaving, replaced bool                           // the node is about to leave; a later session has taken its place. Under client.mu
+	kept              *resume.Session[*Subscription] // under client.mu
+	testaments        []*testament                   // under client.mu
 
 	sendMu    sync.Mutex // request ids go out in the order in which they are given (IDS-06)
 	request   uint64
@@ -93,7 +95,6 @@ func (c *Client) open(ctx context.Context, i int) (*session, error) {
 		left:        make(chan struct{}),
 		life:        life{echo: make(chan struct{})},
 	}
-	s.heard.Store(int64(c.now()))
 	s.outlet().ponged = s.ponged
 	if err := s.greet(ctx); err != nil {
 		return nil, err
@@ -154,9 +155,6 @@ func (s *session) readAll() error {
 				s.wire.write(codec.AppendAbort(nil, s.format, wamp.ErrProtocolViolation, err.Error()))
 			}
 			return err
-		}
-		if s.client.keeps.Load() {
-			s.heard.Store(int64(s.client.now()))
 		}
 		if err := s.handle(&m); err != nil {
 			return err

@@ -22,34 +22,36 @@ type Event struct {
 	Payload      Payload
 }
 
-// Subscription is a wish to receive events. It lasts until Unsubscribe, over reconnects.
+// Subscription is one handler of a topic. It lasts until Unsubscribe, across reconnects.
 type Subscription struct {
 	client   *Client
 	topic    string
 	match    wamp.Match
-	handler  func(Event)
+	keep     bool
 	newest   time.Duration
+	handler  func(Event)
+	onGap    func(Gap)
 	first    chan error      // the first verdict, for Subscribe
-	flow     *flow           // nil: each session's events are handed over as they come
+	flow     *flow           // nil: sessions never overlap
 	retained *retainedFilter // nil without GetRetained
 	ended    atomic.Bool
-
-	refusals atomic.Int32 // after the first grant
+	refusals atomic.Int32 // in a row
 
 	// under client.mu
-	granted bool // a router has once granted it
+	granted bool // Subscribe has succeeded
 	dropped bool
 	refusal error    // the latest transient one
 	id      uint64   // in session at
-	at      *session // that has it, nil for none
+	at      *session // the latest session that has granted it, or nil
 }
 
 // SubscribeOptions are the options of SUBSCRIBE that this client knows; nil means none.
 type SubscribeOptions struct {
 	Match wamp.Match
-	Keep  bool // what is published while the client is between two nodes comes late, and not never
-	// GetRetained delivers the retained events to this handler. Without Keep they are requested again after a lost
-	// connection, and delivered unless the handler has had them.
+	Keep  bool      // resume the subscription after a reconnect, and report gaps
+	OnGap func(Gap) // with Keep: runs on the dispatcher for each gap, before any later event
+	// GetRetained delivers the retained events to this handler. Unless the subscription is resumed they are requested
+	// again after a lost connection, and delivered if the handler has not had them.
 	GetRetained bool
 	// Newest is a time in which at most one event comes, the newest; 0: all. Of several subscriptions to one topic the
 	// one that wants most events counts.
@@ -62,28 +64,29 @@ func (c *Client) Subscribe(ctx context.Context, topic string, match wamp.Match, 
 }
 
 // SubscribeWith asks for the events of topic and returns when the router has granted it. handler runs on the dispatcher, and
-// not before the grant. When ctx ends first, the wish is withdrawn.
+// not before SUBSCRIBED. When ctx ends first, the subscription is withdrawn.
 func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOptions, handler func(Event)) (*Subscription, error) {
 	if o == nil {
 		o = &SubscribeOptions{}
 	}
-	sub := &Subscription{client: c, topic: topic, match: o.Match, handler: handler, newest: o.Newest, first: make(chan error, 1)}
-	if o.Keep || c.cfg.Continue {
-		sub.flow = &flow{number: c.flows.Add(1), keep: o.Keep}
+	sub := &Subscription{
+		client: c, topic: topic, match: o.Match, keep: o.Keep, newest: o.Newest, handler: handler, onGap: o.OnGap,
+		first: make(chan error, 1),
+	}
+	if c.cfg.Continue {
+		sub.flow = &flow{}
 	}
 	if o.GetRetained {
 		sub.retained = &retainedFilter{}
 	}
-	if o.Keep {
-		c.keeps.Store(true)
-	}
 	c.mu.Lock()
 	c.subs = append(c.subs, sub)
-	s := c.cur
-	c.mu.Unlock()
-	if s != nil {
-		s.subscribe(sub)
+	if sub.keep {
+		c.kept.Add(sub)
+	} else if c.cur != nil {
+		c.cur.subscribe(sub)
 	}
+	c.unlock()
 	if err := c.verdict(ctx, sub.first); err != nil {
 		sub.Unsubscribe(context.WithoutCancel(ctx))
 		c.mu.Lock()
@@ -106,7 +109,7 @@ func (u *Subscription) Unsubscribe(ctx context.Context) error {
 	u.ended.Store(true)
 	c.mu.Lock()
 	r := c.dropSubscription(u).release(u)
-	c.mu.Unlock()
+	c.unlock()
 	if r == nil {
 		return nil
 	}
@@ -117,6 +120,7 @@ func (u *Subscription) Unsubscribe(ctx context.Context) error {
 // dropSubscription removes u from the client and returns the session that holds it, or nil. c.mu is held.
 func (c *Client) dropSubscription(u *Subscription) *session {
 	c.subs = slices.DeleteFunc(c.subs, func(o *Subscription) bool { return o == u })
+	c.kept.Remove(u)
 	u.dropped = true
 	s := u.at
 	u.at = nil
@@ -162,19 +166,33 @@ func (c *Client) newestOf(sub *Subscription) uint64 {
 	return uint64(least.Milliseconds())
 }
 
-// subscribe sends SUBSCRIBE for sub; the answer is handled on the reader.
+// wantsRetained returns whether SUBSCRIBE in s requests the retained events: the first time, and if events may have been
+// missed. client.mu is held.
+func (u *Subscription) wantsRetained(s *session) bool {
+	switch {
+	case u.retained == nil:
+		return false
+	case !u.granted || u.at == nil:
+		return true
+	}
+	return u.at.ended() && !u.resumesIn(s)
+}
+
+// resumesIn returns whether s replays the events that u misses in its latest session. client.mu is held.
+func (u *Subscription) resumesIn(s *session) bool {
+	return u.keep && u.at != nil && !u.at.kept.Plain() && !s.kept.Plain()
+}
+
+// subscribe sends SUBSCRIBE for sub; the reader handles the response. client.mu is held.
 func (s *session) subscribe(sub *Subscription) {
 	c := s.client
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	barrier := c.cfg.Barrier
-	keep := sub.flow != nil && sub.flow.keep
-	if sub.flow != nil && s.passage != nil && (keep || c.moving.Load() > 0) {
-		barrier = max(barrier, switchBarrier)
+	if c.moving.Load() > 0 && (!sub.keep || s.kept.Plain()) {
+		barrier = max(barrier, handoverBarrier)
 	}
 	opt := codec.SubscribeOptions{
-		Match: sub.match, Keep: keep, Barrier: uint64(barrier.Milliseconds()), Newest: c.newestOf(sub),
-		GetRetained: sub.retained != nil && (sub.at == nil || !keep && sub.at.ended()),
+		Match: sub.match, Keep: sub.keep, Barrier: uint64(barrier.Milliseconds()), Newest: c.newestOf(sub),
+		GetRetained: sub.wantsRetained(s),
 	}
 	s.enqueue(func(m *codec.Message, err error) bool {
 		switch err {
@@ -194,84 +212,87 @@ func (s *session) subscribe(sub *Subscription) {
 func (s *session) subscribeFailed(sub *Subscription, err error) {
 	c := s.client
 	c.mu.Lock()
-	irrelevant, granted := sub.dropped || s.replaced, sub.granted
-	// A first attempt that exceeds a limit (wamp.error.unavailable) fails, because waiting is unlikely to help.
-	retry := resume.Transient(uriOf(err)) && (granted || c.cfg.Continue && !HasURI(err, wamp.ErrUnavailable))
-	if retry {
-		sub.refusal = err
-	} else if !irrelevant {
-		c.dropSubscription(sub).release(sub)
-	}
-	c.mu.Unlock()
+	defer c.unlock()
 	switch {
-	case irrelevant:
-	case retry:
-		c.notify(Notice{Kind: Refused, Name: sub.topic, URL: s.url, Err: err})
-		s.retry(&sub.refusals, maxBackoff, func() { s.subscribe(sub) })
-		if granted && sub.refusals.Load() == 1 { // the application need not hear it each time
-			s.passage.outcome(sub, 0, false)
-			return
+	case sub.dropped || s.replaced:
+	// A first attempt that exceeds a limit (wamp.error.unavailable) fails, because waiting is unlikely to help.
+	case resume.Transient(uriOf(err)) && (sub.granted || c.cfg.Continue && !HasURI(err, wamp.ErrUnavailable)):
+		sub.refusal = err
+		s.kept.Retrying(sub)
+		c.notifyLater(Notice{Kind: Refused, Name: sub.topic, URL: s.url, Err: err})
+		s.retry(&sub.refusals, maxBackoff, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if !sub.dropped {
+				s.subscribe(sub)
+			}
+		})
+	case sub.granted:
+		c.notifyLater(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
+		if sub.keep {
+			c.reportGap(&resume.Gap[*Subscription]{Reason: resume.NotResumed, Subscriptions: []*Subscription{sub}})
 		}
-		if granted {
-			return
-		}
-	case granted:
-		c.notify(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
+		c.dropSubscription(sub).release(sub)
 	default:
+		c.dropSubscription(sub).release(sub)
 		resolve(sub.first, err)
 	}
-	s.passed(sub)
+	s.passedLocked(sub)
 }
 
+// subscribed attaches sub to the session. retained is whether its SUBSCRIBE has requested the retained events.
 func (s *session) subscribed(sub *Subscription, id uint64, retained bool) {
 	c := s.client
 	c.mu.Lock()
+	defer c.unlock()
 	if s.replaced { // the later session has requested it too
-		c.mu.Unlock()
+		s.passedLocked(sub)
 		return
 	}
-	wanted, before := !sub.dropped, sub.granted
-	sub.granted, sub.id = true, id
-	sub.refusals.Store(0)
-	var listeners []*Subscription
-	if wanted {
-		sub.at = s
-		s.mu.Lock()
-		listeners = s.topics[id]
-		s.topics[id] = append(slices.Clip(listeners), sub)
-		s.mu.Unlock()
-	} else {
+	sub.id = id
+	if sub.dropped {
 		s.release(sub)
-	}
-	c.mu.Unlock()
-	if !wanted {
-		s.passed(sub)
+		s.passedLocked(sub)
 		return
 	}
+	resumed := sub.resumesIn(s)
+	sub.at = s
+	sub.refusals.Store(0)
+	s.mu.Lock()
+	others := s.topics[id]
+	s.topics[id] = append(slices.Clip(others), sub)
+	s.mu.Unlock()
 	if retained {
-		expectRetained(sub, listeners)
+		expectRetained(sub, others)
 	}
-	var old *session
 	if sub.flow != nil {
-		old = sub.meet(s)
+		c.later(func() { sub.meet(s, resumed) })
 	}
-	c.notify(Notice{Kind: Subscribed, Name: sub.topic, URL: s.url})
-	if !before {
-		resolve(sub.first, nil)
-	}
-	switch {
-	case old == nil:
-		s.passed(sub)
-	case !sub.flow.keep && old.ended(): // there is nothing to wait for
-		s.takeOver(sub, id, old)
-	default:
-		c.done.Go(func() { s.takeOver(sub, id, old) })
+	if sub.keep {
+		s.kept.Subscribed(sub, id)
+	} else {
+		s.started(sub)
 	}
 }
 
+// started completes a subscription from which s misses no more events. client.mu is held.
+func (s *session) started(sub *Subscription) {
+	c := s.client
+	sub.granted = true
+	c.later(func() {
+		c.notify(Notice{Kind: Subscribed, Name: sub.topic, URL: s.url})
+		resolve(sub.first, nil)
+		s.takeOver(sub)
+	})
+}
+
 func (s *session) event(m *codec.Message) {
-	if m.Request == s.drain {
+	switch m.Request {
+	case s.drain:
 		s.drained(m)
+		return
+	case s.positions.Load():
+		s.position(m)
 		return
 	}
 	s.mu.Lock()
@@ -287,8 +308,15 @@ func (s *session) event(m *codec.Message) {
 	if m.Options.Has&codec.OptTopic != 0 {
 		e.Topic = string(m.Options.Topic)
 	}
+	accepted := false
+	if slices.ContainsFunc(subs, func(sub *Subscription) bool { return sub.keep }) {
+		s.client.keptOrder.Lock()
+		defer s.client.keptOrder.Unlock()
+		accepted = s.acceptKept(&e)
+	}
 	for _, sub := range subs {
 		switch {
+		case sub.keep && !accepted:
 		case !sub.retained.admit(&e):
 		case sub.flow != nil:
 			sub.bring(s, e)
@@ -301,19 +329,4 @@ func (s *session) event(m *codec.Message) {
 // deliver queues an event for the handler. It waits while the dispatcher's queue is full.
 func (u *Subscription) deliver(e Event) {
 	u.client.queue.put(job{func() { u.handler(e) }, eventBytes + len(e.Payload.Raw)})
-}
-
-// awaitWith is await with a look at the answer, on the reader.
-func (s *session) awaitWith(ctx context.Context, look func(*codec.Message), build builder) error {
-	r := newResponse()
-	if _, err := s.ask(func(m *codec.Message, err error) bool {
-		if err == nil {
-			look(m)
-		}
-		return r.answer(m, err)
-	}, build); err != nil {
-		return err
-	}
-	_, err := s.client.wait(ctx, r)
-	return err
 }

@@ -386,3 +386,64 @@ func TestSerializers(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// TestCallEndsOnce: a call under way when the connection breaks is not made again, unless its caller has said that this does no
+// harm.
+func TestCallEndsOnce(t *testing.T) {
+	f := newFake(t)
+	tale(t, func() {
+		l := f.welcome()
+		l.expect(`[48,1,{},"p"]`)
+		l.Close()
+		l = f.welcome()
+		l.expect(`[48,1,{},"q"]`)
+		l.Close()
+		l = f.welcome()
+		l.expect(`[48,1,{},"q"]`)
+		l.say(`[50,1,{},["late"]]`)
+		l.bye()
+	})
+	c, _ := dial(t, Config{}, f)
+	if _, err := c.Call(patient(t), "p", Payload{}, nil); !errors.Is(err, ErrMayHaveRun) {
+		t.Error(err)
+	}
+	if r, err := c.Call(patient(t), "q", Payload{}, &CallOptions{Idempotent: true}); err != nil || jsonOf(t, r.Payload) != `["late"]{}` {
+		t.Error(r, err)
+	}
+}
+
+// TestHandlerCalls: a handler may call while more events wait behind it than the client usually takes.
+func TestHandlerCalls(t *testing.T) {
+	f := newFake(t)
+	const n = 3 * jobsMax
+	tale(t, func() {
+		l := f.welcome()
+		l.expect(`[32,1,`)
+		l.say(`[33,1,3]`)
+		l.say(`[36,3,1,{}]`)
+		l.expect(`[48,2,{},"p"]`)
+		for i := range n {
+			l.say(`[36,3,%d,{}]`, i+2)
+		}
+		l.say(`[50,2,{}]`)
+		l.bye()
+	})
+	c, _ := dial(t, Config{}, f)
+	ctx := patient(t)
+	called, got := make(chan error, 1), make(chan uint64, n+1)
+	if _, err := c.Subscribe(ctx, "t", wamp.Exact, func(e Event) {
+		if e.Publication == 1 {
+			_, err := c.Call(ctx, "p", Payload{}, nil)
+			called <- err
+		}
+		got <- e.Publication
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-called; err != nil {
+		t.Fatal(err)
+	}
+	for i := range uint64(n + 1) {
+		wants(t, got, i+1)
+	}
+}

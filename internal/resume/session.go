@@ -143,7 +143,8 @@ func (s *Session[K]) ResumeFailed(uri string) {
 // Event reports an EVENT of a kept subscription and returns whether to deliver it.
 func (s *Session[K]) Event(subscription, publication uint64, retained bool) bool {
 	c := s.owner
-	if s.superseded() || len(s.byID[subscription]) == 0 {
+	// Before the resume call, events can come only for an ordinary subscription with the same id. The replay repeats them.
+	if s.superseded() || s.phase == collecting || len(s.byID[subscription]) == 0 {
 		return false
 	}
 	switch {

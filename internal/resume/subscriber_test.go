@@ -104,8 +104,8 @@ func TestPlannedMoveSwitchesAtTheResumeCall(t *testing.T) {
 	c.expect("positions; subscribe a; subscribe b")
 	s.Subscribed("a", 10)
 	old.Position("p2", nil)
-	if !old.Event(10, 100, false) {
-		t.Error("the old session does not deliver before resume")
+	if !old.Event(10, 100, false) || s.Event(10, 101, false) {
+		t.Error("only the old session delivers before resume")
 	}
 	s.Subscribed("b", 11)
 	c.expect(`resume ["p2",[[10,100]],[10,11]],{"was":[1]}`)

@@ -43,23 +43,54 @@
 // Arguments and results are Go values as encoding/json reads and writes them, structs included, whatever the clients'
 // serializers are. [Args] says how to send keyword arguments and bytes.
 //
-// # When a node goes away
+// # Reconnects
 //
-// The client goes on at the next URL by itself, and looks for one until it is closed. Name several nodes, or an address
-// that leads to any of them. The session has a new id then; everything else stays:
+// When the client loses its node, it connects to the next URL, and retries with backoff until it is closed. Name several
+// nodes, or an address that leads to any of them. The session has a new id then. [Options].Notify reports each step.
 //
-//   - Subscriptions and registrations are there again. If a node says that it is about to leave, the client has them at
-//     another node first. The cluster may hold a procedure for the lost session a moment longer. The client asks again,
-//     and tells of a [Refused] procedure only if that lasts for about 2 s.
-//   - Of topics with [SubscribeOptions].Keep each event comes once, and in the order in which its publisher has sent it,
-//     also what was published in between. The nodes keep that for a while: 60 s and 1 MiB for each topic.
-//     [Notice].Missing names the topics of which events may be missing all the same.
-//   - Of other topics the events of that time are lost.
-//   - A call under way ends with [ErrMayHaveRun], or is made again if it is [CallOptions].Idempotent.
-//   - Publications are never sent twice, so one that is under way may be lost. To lose none, give each an id of your own
-//     and repeat [Client.PublishAcknowledged] while it ends with [ErrLost]. Subscribers skip the ids that they have had.
+//   - The client leaves a silent node within 9 s ([Options].SilenceTimeout). If a session ends within 3 s, the pause before
+//     the next one grows, up to 10 s.
+//   - Subscriptions are restored. After a transient error, such as a restarting authorizer, the client reports [Refused] and
+//     retries. Any other error ends the subscription with the notice [Revoked].
+//   - Registrations are restored. The client takes them over from its own earlier session, which it proves with a random
+//     token. If another client has a procedure, it retries, and reports [Refused] after about 2 s.
+//   - Events published in the meantime are lost, unless the subscription is kept.
+//   - A call in flight ends with [ErrMayHaveRun], or is repeated if it is [CallOptions].Idempotent.
+//   - A publication in flight may be lost, unless it has [PublishOptions].Once.
+//   - Testaments of the lost session fire and are not restored.
 //
-// Print all that [Options].Notify gets to see it happen.
+// If a node announces a drain, the client moves before the node leaves. Its procedures stay callable, its subscriptions miss
+// no events, and its earlier publications reach subscribers before later ones. Testaments that it has added with
+// wamp.session.add_testament move along and do not fire.
+//
+// Without Notify the client writes [Revoked], [SignedOut] and missing events to the standard package log.
+//
+// # Kept subscriptions
+//
+// With [SubscribeOptions].Keep the cluster replays the events that the client has missed. Each event arrives at most once and in
+// its publisher's order across all kept subscriptions, and every missing event is covered by a [Gap]. The page on recovery in the
+// repository's docs folder states the guarantee and its limits.
+//
+// A gap reaches [SubscribeOptions].OnGap of each affected subscription, and Notify as the notice [Continued], whose Missing names
+// the topics. Gaps also occur without a reconnect, for example after a long partition between nodes; From is empty then. Reload
+// your state when [Notice.Complete] is false.
+//
+// Nobody can know which publications a node accepted just before it crashed, so every crash causes a gap. If all acknowledged
+// publications are accounted for, that gap is Complete and is not listed in Missing. Outside of a reconnect it comes as the
+// notice [Advisory].
+//
+// A router without the feature x_resume, such as kleeblatt 0.2, replays nothing. Every reconnect from or to it causes the gap
+// not_resumed.
+//
+// # Publishing with retries
+//
+// With [PublishOptions].Once the client repeats a publication across reconnects until a node acknowledges it, and the cluster
+// drops the duplicates:
+//
+//	err := c.Publish(ctx, "com.example.orders", &client.PublishOptions{Once: true}, order)
+//
+// The call waits for the acknowledgement. Publish from several goroutines to have more than one in flight. A router without
+// x_resume cannot drop duplicates, so a publication whose outcome is unknown fails with [ErrLost] there.
 //
 // # When a handler panics
 //
@@ -72,14 +103,13 @@
 // client writes the notice to the standard package log. It does not recover from a panic in Notify itself. Close drops
 // this notice like all others that Notify has not had yet.
 //
-// # Bounds
+// # Limits
 //
-// While a handler of events runs, 1,024 further events wait for it. Then the client reads no more of its node, unless
-// somebody waits for an answer: then up to 65,536 events or 16 MiB wait. While the client goes from one node to another,
-// 16 MiB of events of its kept topics wait. It remembers the last 65,536 publications of kept topics, and so knows which
-// ones have come. It takes 1,024 calls at a time; callers get wamp.error.unavailable for more.
-//
-// The client leaves a silent node within 9 s ([Options].SilenceTimeout).
+//   - While an event handler runs, 1,024 further events wait for it. Then the client stops reading from its node, unless a
+//     request waits for its response: then up to 65,536 events or 16 MiB wait.
+//   - In a drain, up to 16 MiB of events wait for the old session's last ones.
+//   - 4,096 publications with Once, or 16 MiB, may be unacknowledged. Further ones fail with [ErrQueueFull].
+//   - The client handles 1,024 calls at a time. Callers get wamp.error.unavailable for more.
 //
 // The package is a face for internal/client, which does the work, and shows none of its types. It imports internal/auth for
 // the ways to log in, and internal/wamp.

@@ -32,8 +32,8 @@ type Event struct {
 // SubscribeOptions may be nil.
 type SubscribeOptions struct {
 	Match Match
-	// Keep has two nodes keep the latest events of the topic, for the time in which the client goes from one node to
-	// another. Without it the events of that time are lost.
+	// Keep resumes the subscription after a reconnect: the cluster replays the events of that time, and reports a [Gap] if
+	// it cannot. Without Keep those events are lost.
 	Keep bool
 	// Newest is for who shows a value to people: within that time at most one event of a topic comes, and always the
 	// newest. Of several subscriptions to a topic the one that wants most events counts. At most a minute, and not
@@ -42,6 +42,9 @@ type SubscribeOptions struct {
 	// GetRetained delivers the topic's retained event, once, to this handler and not to other handlers of the topic. Without
 	// Keep the client requests it again after a lost connection, and delivers it unless the handler has had it.
 	GetRetained bool
+	// OnGap is called for each gap of a subscription with Keep, like the handler and before any later event. Options.Notify
+	// gets the gaps of all subscriptions.
+	OnGap func(Gap)
 }
 
 // Subscription ends with Unsubscribe, and not with the loss of a node.
@@ -62,6 +65,12 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 		return nil, err
 	}
 	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained}
+	if onGap := o.OnGap; onGap != nil {
+		options.OnGap = func(g engine.Gap) {
+			defer c.survive(topic, nil)
+			onGap(Gap(g))
+		}
+	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
 		defer c.survive(e.Topic, nil)
 		handler(&Event{e.Topic, e.Publication, e.Publisher, Values{payload: e.Payload}, e.Retained})
