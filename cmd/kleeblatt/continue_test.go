@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 
 	wampclient "kleeblatt/internal/client"
@@ -92,4 +93,88 @@ func TestProcessContinue(t *testing.T) {
 		t.Error(err)
 	}
 	l.complete("the application", "com.count", 1, last)
+}
+
+// TestProcessOnce: a publisher with Once loses its node by a crash and then by a drain. A subscriber at a third node gets each
+// event once and in order.
+func TestProcessOnce(t *testing.T) {
+	c := startCluster(t, 3)
+	ctx, cancel := contextOf(t)
+	defer cancel()
+	l := &listener{t: t, heard: map[string][]int{}, news: make(chan struct{}, 1)}
+	subscriber := dialApplication(t, &client.Options{Notify: func(n client.Notice) {
+		if !n.Complete() {
+			t.Errorf("the subscriber: %v", n)
+		}
+	}}, c.nodes[2].ws())
+	if _, err := subscriber.Subscribe(ctx, "com.count", &client.SubscribeOptions{Keep: true}, func(e *client.Event) {
+		var n int
+		e.Decode(&n)
+		l.note(e.Topic, n)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	publisher := dialApplication(t, &client.Options{Serializer: client.CBOR}, c.nodes[0].ws(), c.nodes[1].rs(), c.nodes[2].ws())
+	var stop atomic.Bool
+	var last atomic.Int64
+	failed := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil && !stop.Load() {
+			err = publisher.Publish(ctx, "com.count", &client.PublishOptions{Once: true}, last.Add(1))
+		}
+		failed <- err
+	}()
+	for _, fault := range []func(){func() {}, c.nodes[0].kill, c.nodes[1].stop} {
+		fault()
+		l.await("the subscriber", "com.count", int(last.Load())+someTalk)
+	}
+	stop.Store(true)
+	if err := <-failed; err != nil {
+		t.Fatal(err)
+	}
+	l.complete("the subscriber", "com.count", 1, int(last.Load()))
+}
+
+// TestProcessTestamentMoves: a drain neither fires a client's testament nor loses it.
+func TestProcessTestamentMoves(t *testing.T) {
+	c := startCluster(t, 2)
+	ctx, cancel := contextOf(t)
+	defer cancel()
+	heard := make(chan string, 10)
+	watcher := dialApplication(t, nil, c.nodes[1].ws())
+	if _, err := watcher.Subscribe(ctx, "com.status", &client.SubscribeOptions{Keep: true}, func(e *client.Event) { heard <- e.String() }); err != nil {
+		t.Fatal(err)
+	}
+	app := dialApplication(t, nil, c.nodes[0].ws(), c.nodes[1].ws())
+	if _, err := app.Call(ctx, "wamp.session.add_testament", nil, "com.status", []string{"offline"}, map[string]any{}); err != nil {
+		t.Fatal(err)
+	}
+	c.nodes[0].stop()
+	if _, err := app.PublishAcknowledged(ctx, "com.status", nil, "moved"); err != nil {
+		t.Fatal(err)
+	}
+	app.Close()
+	for _, want := range []string{`["moved"]`, `["offline"]`} {
+		select {
+		case got := <-heard:
+			if got != want {
+				t.Fatalf("got %s, want %s", got, want)
+			}
+		case <-ctx.Done():
+			t.Fatalf("%s did not arrive", want)
+		}
+	}
+}
+
+func dialApplication(t *testing.T, o *client.Options, urls ...string) *client.Client {
+	t.Helper()
+	ctx, cancel := contextOf(t)
+	defer cancel()
+	c, err := client.Dial(ctx, urls, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
 }
