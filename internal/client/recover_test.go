@@ -230,7 +230,8 @@ func TestRetainedEventReachesEachNewHandlerOnce(t *testing.T) {
 			subscribe(asks, retained)
 			subscribe(asks, retained)
 		}
-		plain.has("4")
+		p.events(10, 5) // the live copy follows the retained one
+		plain.has("4 5")
 		first.has("4 r5")
 		second.has("4 r5")
 	})

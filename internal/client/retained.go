@@ -41,6 +41,8 @@ func (f *retainedFilter) admit(e *Event) bool {
 	defer f.mu.Unlock()
 	latest, known := f.latest[e.Topic]
 	switch {
+	case !e.Retained && latest.retained == e.Publication: // the retained copy has overtaken the live one
+		return false
 	case !e.Retained:
 		latest.live = e.Publication
 	case !f.expecting || latest.retained == e.Publication || latest.live == e.Publication:

@@ -68,8 +68,8 @@
 // # Kept subscriptions
 //
 // With [SubscribeOptions].Keep the cluster replays the events that the client has missed. Each event arrives at most once and in
-// its publisher's order across all kept subscriptions, and every missing event is covered by a [Gap]. The page on recovery in the
-// repository's docs folder states the guarantee and its limits.
+// its publisher's order across all kept subscriptions, and every missing event is covered by a [Gap]. The repository's
+// docs/recovery.md states the guarantee and its limits.
 //
 // A gap reaches [SubscribeOptions].OnGap of each affected subscription, and Notify as the notice [Continued], whose Missing names
 // the topics. Gaps also occur without a reconnect, for example after a long partition between nodes; From is empty then. Reload
