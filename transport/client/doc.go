@@ -61,7 +61,8 @@
 //
 // If a node announces a drain, the client moves before the node leaves. Its procedures stay callable, its subscriptions miss
 // no events, and its earlier publications reach subscribers before later ones. Testaments that it has added with
-// wamp.session.add_testament move along and do not fire.
+// wamp.session.add_testament move along and do not fire. Nodes of version 0.2 ignore the token, so calls to an anonymous
+// client can fail for a moment while it leaves such a node.
 //
 // Without Notify the client writes [Revoked], [SignedOut] and missing events to the standard package log.
 //
