@@ -84,6 +84,7 @@ func (m *Machine) unroute(n *node) {
 	if shown {
 		m.emit(Effect{Kind: FxHide, Name: n.name})
 	}
+	n.tellings = slices.Grow(n.tellings, max(len(elements)-m.portion, 0))
 	for _, e := range elements {
 		m.tell(n, telling{kind: FxUnroute, element: e})
 	}

@@ -9,8 +9,9 @@ import (
 // origin is an incarnation as a worker reads it.
 type origin struct {
 	Node
-	feeds []*feed // one for each of its workers
-	upAt  int64   // when it last became reachable
+	feeds  []*feed // one for each of its workers
+	signer *signer // with its Secret; nil until it is needed
+	upAt   int64   // when it last became reachable
 }
 
 // feed is a worker's connection to one source. A reader without a cursor for it is live: the reader has got

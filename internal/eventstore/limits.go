@@ -32,7 +32,7 @@ const (
 	maxPageEvents  = 4096      // deliveries that one page asks for, over all of its cursors
 	maxFetchTopics = 4096      // topic keys in one request; one cursor may exceed it
 	maxFetches     = 512       // cursors in one request
-	maxExpirations = 4096      // records, buffers or lapsed subscriptions removed in one tick
+	maxExpirations = 1024      // records, buffers or lapsed subscriptions removed in one tick
 	maxPositions   = 512       // positions sent in one tick
 )
 

@@ -68,6 +68,9 @@ type emptied struct {
 	lost uint64
 }
 
+// minEmptyList is how many notes are not worth a search for outdated ones.
+const minEmptyList = 16
+
 func newLog(source wire.Source) *log { return &log{source: source, buffers: map[uint64]*buffer{}} }
 
 func (l *log) buffer(key uint64) *buffer {
@@ -129,6 +132,9 @@ func (l *log) lose(b *buffer, upTo point) {
 	if len(b.records) == 0 {
 		b.records = nil
 		l.empty = append(l.empty, emptied{b, upTo.number})
+		if len(l.empty) > 2*len(l.buffers)+minEmptyList { // a buffer has one current note at most
+			l.empty = slices.DeleteFunc(l.empty, emptied.outdated)
+		}
 	}
 	for _, f := range l.feeders {
 		f.noteLoss(b)
@@ -166,7 +172,7 @@ func (l *log) evictOldest() {
 func (l *log) deleteEmpty() {
 	e := l.empty[0]
 	l.empty[0], l.empty = emptied{}, l.empty[1:]
-	if len(e.records) == 0 && e.buffer.lost.number == e.lost {
+	if !e.outdated() {
 		l.forgotten.raise(e.buffer.lost)
 		delete(l.buffers, e.key)
 		l.bytes -= bufferOverhead

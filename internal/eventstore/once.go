@@ -41,12 +41,22 @@ func (s *Store) Continue(now int64, x *Stream, receipt []byte) error {
 	for range d.upTo(wire.MaxDependencies + 1) {
 		after = append(after, wire.Dependency{Source: d.source(), Number: d.num(), N: d.num()})
 	}
-	if d.bad {
+	signed, proof := body[:len(body)-len(d.b)], d.bytes()
+	if d.bad || len(after) == 0 {
+		return ErrReceipt
+	}
+	// A forged dependency would make subscribers wait for a number that never comes.
+	known, valid := s.verify(after[len(after)-1].Node, receiptProof, x.scope, signed, proof)
+	if known && !valid {
 		return ErrReceipt
 	}
 	x.older, x.joined = older, now
 	x.after = slices.DeleteFunc(after, func(d wire.Dependency) bool { return d.Source == s.own.source })
-	x.forget(len(x.after) - wire.MaxDependencies)
+	if known {
+		x.forget(len(x.after) - wire.MaxDependencies)
+	} else {
+		x.forget(len(x.after))
+	}
 	return nil
 }
 
@@ -78,6 +88,7 @@ func (s *Store) Receipt(x *Stream, n, number uint64) []byte {
 		e.dependency(d)
 	}
 	e.dependency(wire.Dependency{Source: s.own.source, Number: number, N: n + 1})
+	e.bytes(s.proof(s.own.source.Node, receiptProof, x.scope, e.b))
 	return s.signer.seal(receiptToken, x.scope, e.b)
 }
 

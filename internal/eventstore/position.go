@@ -12,7 +12,7 @@ import (
 // A position is an authenticated token with this content:
 //
 //	version, issuing incarnation, its uptime
-//	session ids, subscription ids
+//	session ids, the issuer's proof of them, subscription ids
 //	for each incarnation: id, and for each worker its flags, cursor and floors
 //	streams, unmatched seen pairs
 //
@@ -27,6 +27,7 @@ type Position struct {
 	issuer        uint64
 	uptime        int64
 	sessions      []uint64
+	proof         []byte   // of sessions, which give access to events that are eligible for them
 	subscriptions []uint64 // sorted
 	cursors       []*cursor
 	ended         map[uint64]bool // has every incarnation in the position
@@ -47,7 +48,11 @@ func (r *Reader) position() []byte {
 		started = s.order[0].Started
 	}
 	e.age(started, s.now)
-	e.ids(r.sessions)
+	from := len(e.b)
+	if e.ids(r.sessions); r.proof == nil {
+		r.proof = slices.Clone(s.proof(s.own.source.Node, sessionsProof, r.scope, e.b[from:]))
+	}
+	e.bytes(r.proof)
 	e.count(len(r.subscriptions))
 	for _, sub := range r.subscriptions {
 		e.id(sub.id)
@@ -138,7 +143,19 @@ func (s *Store) ParsePosition(now int64, scope string, text []byte) (*Position, 
 	if !ok {
 		return nil, ErrPosition
 	}
-	return parsePosition(now, body)
+	p, err := parsePosition(now, body)
+	if err != nil {
+		return nil, err
+	}
+	var e encoder
+	e.ids(p.sessions)
+	switch known, valid := s.verify(p.issuer, sessionsProof, scope, e.b, p.proof); {
+	case !known: // the resume reports that node as unreachable
+		p.sessions = nil
+	case !valid:
+		return nil, ErrPosition
+	}
+	return p, nil
 }
 
 // parsePosition trusts nothing: without an identity secret anybody can compute the signature.
@@ -148,7 +165,7 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 		return nil, ErrPosition
 	}
 	p := &Position{issuer: d.id(), uptime: -d.time(0), ended: map[uint64]bool{}}
-	p.sessions, p.subscriptions = d.ids(), d.ids()
+	p.sessions, p.proof, p.subscriptions = d.ids(), d.bytes(), d.ids()
 	if slices.Sort(p.subscriptions); len(p.subscriptions) > 0 {
 		p.readCursors(&d)
 		p.readStreams(&d, now)

@@ -54,7 +54,7 @@ func (s *Store) Query(now int64, q Query) *Reader {
 	if len(q.Had) == 0 { // with events in hand, an older one could arrive out of order
 		r.query.listFrom -= queryTransit
 	}
-	r.add(0, q.Key)
+	r.subscriptions = []subscription{{key: q.Key}}
 	r.resume.resumed = 1
 	for _, o := range s.order {
 		if o.Ended && o.EndedAt < r.query.from {

@@ -16,6 +16,7 @@ type Reader struct {
 	index    int // in store.readers.all
 	scope    string
 	sessions []uint64 // the client's latest session ids, this one last
+	proof    []byte   // of sessions
 	claimed  []uint64 // further ids, which the client names without proof
 
 	subscriptions []subscription
@@ -144,9 +145,6 @@ func (r *Reader) discover(o *origin) {
 }
 
 func (r *Reader) add(id, key uint64) {
-	if r.byID == nil {
-		r.byID = map[uint64]int{}
-	}
 	r.byID[id] = len(r.subscriptions)
 	r.subscriptions = append(r.subscriptions, subscription{id, key})
 	r.version++
@@ -156,7 +154,7 @@ func (r *Reader) add(id, key uint64) {
 // tables. A source that has not confirmed since is fetched from the last number that was heard of it.
 func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 	s := r.store
-	if s.now = now; r.Has(id) {
+	if s.now = now; r.Has(id) || r.closed {
 		return
 	}
 	r.add(id, key)

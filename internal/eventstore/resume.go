@@ -59,6 +59,7 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 		p = &Position{}
 	}
 	r.sessions = append(p.sessions[max(len(p.sessions)+1-MaxSessions, 0):], call.Session)
+	r.byID, r.subscriptions = make(map[uint64]int, len(call.Held)), make([]subscription, 0, len(call.Held))
 	for _, h := range call.Held {
 		switch _, known := slices.BinarySearch(p.subscriptions, h.ID); {
 		case known:

@@ -21,6 +21,7 @@ const (
 // RosterConfig configures a Roster.
 type RosterConfig struct {
 	ID      uint64 // this incarnation: random, not 0
+	Secret  string // random, see Status
 	Name    string
 	Workers int
 	Grace   int64 // how long a subscription is kept after its last subscriber
@@ -77,7 +78,7 @@ type Roster struct {
 
 // NewRoster returns the roster of a node that has no peers yet.
 func NewRoster(c RosterConfig) *Roster {
-	self := &member{Node: Node{Status: Status{ID: c.ID, Name: c.Name, Workers: c.Workers, Version: 1}, Up: true, Met: true, Started: c.Now}}
+	self := &member{Node: Node{Status: Status{ID: c.ID, Secret: c.Secret, Name: c.Name, Workers: c.Workers, Version: 1}, Up: true, Met: true, Started: c.Now}}
 	r := &Roster{members: []*member{self}, keeps: keeps{grace: c.Grace}, now: c.Now, last: point{at: c.Now}}
 	r.config.add(1, nil)
 	r.changed()

@@ -17,6 +17,8 @@ const (
 	positionToken purpose = iota + 1
 	receiptToken
 	streamName
+	sessionsProof
+	receiptProof
 )
 
 const signatureBytes = 16
@@ -56,4 +58,23 @@ func (s *signer) open(p purpose, scope string, text []byte) (body []byte, ok boo
 	}
 	body = b[:len(b)-signatureBytes]
 	return body, hmac.Equal(b[len(body):], s.sign(p, scope, body)[:signatureBytes])
+}
+
+// proof returns a node's own signature, or nil if the node is unknown. The key of seal is public in a cluster without
+// an identity secret, so the parts of a token that could harm other clients carry a proof as well.
+func (s *Store) proof(node uint64, p purpose, scope string, body []byte) []byte {
+	o := s.origins[node]
+	if o == nil || o.legacy() {
+		return nil
+	}
+	if o.signer == nil {
+		o.signer = new(newSigner([]byte(o.Secret)))
+	}
+	return o.signer.sign(p, scope, body)[:signatureBytes]
+}
+
+// verify checks a proof. known is false if it cannot be checked.
+func (s *Store) verify(node uint64, p purpose, scope string, body, proof []byte) (known, valid bool) {
+	want := s.proof(node, p, scope, body)
+	return want != nil, want != nil && hmac.Equal(want, proof)
 }

@@ -82,6 +82,7 @@ func (r *Roster) unadvertised() []*keep {
 func (e *encoder) member(m *member, now int64) {
 	e.id(m.ID)
 	e.text(m.Name)
+	e.text(m.Secret)
 	e.count(m.Workers)
 	e.num(m.Version)
 	e.num(m.Debt)
@@ -96,7 +97,8 @@ func (e *encoder) member(m *member, now int64) {
 }
 
 func (d *decoder) member(now int64) (m member) {
-	m.ID, m.Name, m.Workers, m.Version, m.Debt = d.id(), d.text(), d.upTo(broker.MaxWorkers), d.num(), d.num()
+	m.ID, m.Name, m.Secret = d.id(), d.text(), d.text()
+	m.Workers, m.Version, m.Debt = d.upTo(broker.MaxWorkers), d.num(), d.num()
 	m.Replicas = d.ids()
 	d.flags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed)
 	m.Started, m.contact = d.time(now), d.time(now)

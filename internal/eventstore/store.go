@@ -239,7 +239,7 @@ func (s *Store) housekeep() {
 	s.checkReaders()
 	switch {
 	case more:
-		s.tickAt = s.now + retryInterval/10
+		s.tickAt = s.now + millisecond
 	case s.view.Topics != nil || s.bytes() > 0 || len(s.readers.all) > 0:
 		s.tickAt = s.now + tickInterval
 	default:

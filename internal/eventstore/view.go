@@ -35,6 +35,8 @@ type Status struct {
 	ID      uint64 // the incarnation
 	Name    string
 	Workers int // 0 for a node of release 0.2 or earlier, which has no sources
+	// Secret signs what must not be forgeable even if the cluster has no identity secret. Only nodes learn it.
+	Secret  string
 	Version uint64
 	// Replicas hold every acknowledged publication numbered above Debt. Earlier ones may have been acknowledged by
 	// former replicas, or without one.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"encoding/binary"
 	"time"
 
 	"kleeblatt/gossip"
@@ -33,7 +34,8 @@ func (o *cluster) resumeGrace() time.Duration { return cmp.Or(o.n.cfg.ResumeGrac
 
 func (o *cluster) newRoster() {
 	o.roster = eventstore.NewRoster(eventstore.RosterConfig{
-		ID: o.random() | 1, Name: o.n.name, Workers: len(o.n.executors), Grace: int64(o.resumeGrace()), Now: o.h.loop.Now(),
+		ID: o.random() | 1, Secret: string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, o.random()), o.random())),
+		Name: o.n.name, Workers: len(o.n.executors), Grace: int64(o.resumeGrace()), Now: o.h.loop.Now(),
 	})
 }
 

@@ -98,10 +98,16 @@ func (s *session) receive(body []byte) {
 
 // ask sends a request without waiting, and returns its id.
 func (s *session) ask(t wamp.MessageType, rest ...any) uint64 {
+	s.queue(t, rest...)
+	s.w.run()
+	return s.request
+}
+
+// queue leaves a request for the loop's next iteration.
+func (s *session) queue(t wamp.MessageType, rest ...any) {
 	s.request++
 	_, p := codec.AppendPayload(nil, ser, append([]any{uint64(t), s.request}, rest...), nil)
-	s.send(p.Raw)
-	return s.request
+	s.l.later(func() { s.l.h.Received(s.c, p.Raw) })
 }
 
 // response returns the response to a request, or nil if it has not come.

@@ -33,6 +33,8 @@ type testWorld struct {
 	lag   time.Duration // of the links, one way
 	later []laterBytes  // what is on the way, in order
 
+	around func(turn func()) // runs each loop iteration, to measure it; may be nil
+
 	held map[[2]string][]laterBytes // by sender and receiver: what a stalled direction has queued
 }
 
@@ -154,7 +156,11 @@ func (w *testWorld) run() {
 		for _, l := range w.loops {
 			if l.due || l.woken || l.next != 0 && l.next <= w.now {
 				quiet = false
-				l.turn()
+				if w.around != nil {
+					w.around(l.turn)
+				} else {
+					l.turn()
+				}
 			}
 		}
 		if quiet {

@@ -47,6 +47,20 @@ var anyFrame = rapid.Custom(func(t *rapid.T) Frame {
 			f.Filter.Exclude = rapid.SliceOfN(rapid.Uint64(), 1, 5).Draw(t, "exclude")
 			f.Filter.EligibleAuthRole = rapid.SliceOfN(some, 1, 5).Draw(t, "roles")
 		}
+		source := func() Source {
+			return Source{rapid.Uint64().Draw(t, "node"), uint8(rapid.IntRange(0, 63).Draw(t, "worker"))}
+		}
+		number := func() uint64 { return rapid.Uint64().Draw(t, "number") }
+		if rapid.Bool().Draw(t, "numbered") {
+			s := source()
+			f.Flags, f.Node, f.Worker, f.Number = f.Flags|FlagNumbered, s.Node, s.Worker, number()
+		}
+		if rapid.Bool().Draw(t, "once") {
+			f.Flags, f.Once = f.Flags|FlagOnce, Once{Stream: number(), N: number(), Older: number()}
+			for range rapid.IntRange(0, MaxDependencies).Draw(t, "dependencies") {
+				f.Once.After = append(f.Once.After, Dependency{source(), number(), number()})
+			}
+		}
 		pay()
 	case Invoke:
 		f.Realm, f.URI, f.ID = some.Draw(t, "realm"), some.Draw(t, "procedure"), id.Draw(t, "registration")

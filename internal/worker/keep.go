@@ -13,8 +13,8 @@ import (
 
 // keeping tracks the kept subscriptions of a worker. The cluster loop is told of the first keeper of each, and of the last.
 type keeping struct {
-	by map[keeper]struct{}
-	// count has the keepers of each subscription, including the starts that wait for it.
+	by map[keeper]uint64 // the subscription's key in the event store
+	// count has the keepers of each subscription, including the starts that wait for it and sessions that are leaving.
 	count map[uint64]int
 	// unapplied counts the resumes whose subscriptions the cluster loop has yet to mark as kept.
 	unapplied int
@@ -50,7 +50,7 @@ func (w *Worker) keepTopic(slot uint32, id uint64) (first bool) {
 		return false
 	}
 	first = w.addKeeper(id)
-	w.keeping.by[keeper{id, slot}] = struct{}{}
+	w.keeping.by[keeper{id, slot}] = w.topics[id].key()
 	return first
 }
 
@@ -68,7 +68,7 @@ func (w *Worker) unkeepTopic(slot uint32, id uint64) {
 
 func (w *Worker) addKeeper(id uint64) (first bool) {
 	if w.keeping.count == nil {
-		w.keeping.by, w.keeping.count = map[keeper]struct{}{}, map[uint64]int{}
+		w.keeping.by, w.keeping.count = map[keeper]uint64{}, map[uint64]int{}
 	}
 	if w.keeping.count[id]++; w.keeping.count[id] > 1 {
 		return false

@@ -37,6 +37,7 @@ type leaver struct {
 type heldSubscription struct {
 	id    uint64
 	alone bool
+	kept  bool // the session still counts as a keeper
 	what  *subscription
 }
 
@@ -64,8 +65,10 @@ func (w *Worker) letLeave(slot uint32) (done bool) {
 		l.subscriptions = make([]heldSubscription, 0, held)
 		watched := s.realm.Cell.Load().Watched
 		w.local.RemoveAll(broker.Slot(slot), func(id uint64, last bool) {
-			w.unkeepTopic(slot, id)
-			h := heldSubscription{id: id, alone: last}
+			h := heldSubscription{id: id, alone: last, kept: len(w.keeping.by) > 0 && w.isKept(slot, id)}
+			if h.kept {
+				delete(w.keeping.by, keeper{id, slot})
+			}
 			if watched {
 				t := w.topics[id]
 				h.what = &t
@@ -126,7 +129,11 @@ func (w *Worker) giveBackSubscription(l *leaver, h *heldSubscription) {
 		w.proposeSession(Op{Kind: OpUnsubscribed, Realm: l.realm.Name, Match: h.what.match, URI: h.what.topic, Session: l.session})
 	}
 	t, known := w.topics[h.id]
-	if !h.alone || !known || w.local.Count(h.id) > 0 { // others have subscribed since
+	if h.kept {
+		w.removeKeeper(h.id)
+	}
+	// A keeper holds the subscription, so it may be the last one even if it was not alone.
+	if !h.alone && !h.kept || !known || w.local.Count(h.id) > 0 { // others have subscribed since
 		return
 	}
 	if w.unsubscribed(h.id); !w.keeps(h.id) {

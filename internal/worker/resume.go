@@ -300,10 +300,11 @@ func (w *Worker) startReader(slot uint32) {
 		return
 	}
 	p := x.pending
+	p.Held = make([]eventstore.Held, 0, w.local.Held(broker.Slot(slot)))
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-		if w.isKept(slot, id) {
+		if key, kept := w.keeping.by[keeper{id, slot}]; kept {
 			_, listed := slices.BinarySearch(p.listed, id)
-			p.Held = append(p.Held, eventstore.Held{ID: id, Key: w.topics[id].key(), Listed: listed})
+			p.Held = append(p.Held, eventstore.Held{ID: id, Key: key, Listed: listed})
 		}
 		return true
 	})
