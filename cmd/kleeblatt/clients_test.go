@@ -53,8 +53,9 @@ func TestClientsJS(t *testing.T) {
 
 // TestClientsScripted runs kleeblatt.js against a scripted cluster, which produces the failures that each test needs.
 func TestClientsScripted(t *testing.T) {
+	t.Parallel()
 	dir, node := javaScript(t)
-	for _, script := range []string{"kleeblatt_switch.mjs", "kleeblatt_recover.mjs"} {
+	for _, script := range []string{"kleeblatt_switch.mjs", "kleeblatt_recover.mjs", "kleeblatt_resume.mjs"} {
 		t.Run(script, func(t *testing.T) {
 			t.Parallel()
 			runClient(t, dir, node, script)
@@ -62,11 +63,13 @@ func TestClientsScripted(t *testing.T) {
 	}
 }
 
-// TestClientsFailOver runs kleeblatt.js against real nodes, one of which is killed.
+// TestClientsFailOver runs kleeblatt.js against real nodes, one of which is killed and one drained.
 func TestClientsFailOver(t *testing.T) {
+	t.Parallel()
 	dir, node := javaScript(t)
 	c := startCluster(t, 3)
-	runClient(t, dir, node, "kleeblatt_node.mjs", c.nodes[0].ws(), c.nodes[1].ws(), c.nodes[2].ws(), strconv.Itoa(c.nodes[0].cmd.Process.Pid))
+	runClient(t, dir, node, "kleeblatt_node.mjs", c.nodes[0].ws(), c.nodes[1].ws(), c.nodes[2].ws(),
+		strconv.Itoa(c.nodes[0].cmd.Process.Pid), strconv.Itoa(c.nodes[1].cmd.Process.Pid))
 }
 
 // javaScript is a folder with the clients' scripts and packages, and the Node.js that runs them.

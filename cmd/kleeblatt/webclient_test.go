@@ -63,8 +63,7 @@ func TestClientInBrowser(t *testing.T) {
 	count("the page is at the next node", func(got int) bool { before = got; return b.eval("session.url") == c.nodes[1].ws() })
 	count("it counts on", func(got int) bool { return got > before+10 })
 	t.Logf("%s; it counted on after %v", b.eval("session.status.text"), time.Since(began).Round(time.Millisecond))
-	// Where nodes keep events, some have come late, and none is missing.
-	if b.eval("got.every((x, i) => !i || (session.status.events ? x === got[i - 1] + 1 : x > got[i - 1]))") != "true" {
+	if b.eval("got.every((x, i) => !i || x === got[i - 1] + 1)") != "true" {
 		t.Errorf("other events than were published: %s", b.eval("got"))
 	}
 }

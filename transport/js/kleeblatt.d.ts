@@ -16,7 +16,7 @@ export interface Options {
   serializer?: "msgpack" | "json";
   /** Retry until a node accepts the client, instead of failing when none does. */
   wait?: boolean;
-  /** Receives connection changes, and subscriptions and registrations that the router has ended. */
+  /** Receives connection changes, gaps, and subscriptions and registrations that the router has ended. */
   onstatus?: (status: Status) => void;
   /** Cancels `connect`. It has no effect once `connect` has resolved. */
   signal?: AbortSignal;
@@ -50,14 +50,32 @@ export interface Status {
   url?: string;
   /** The previous node. Set only in the first status of a new connection. */
   from?: string;
-  /** False if events of subscriptions with `keep` may be missing. Undefined if there are none. */
+  /** False if events of subscriptions with `keep` may be missing. Undefined if there are none, or if resume is delayed. */
   complete?: boolean;
+  /** The reason of the first gap that is not complete, or else of the first gap. */
+  reason?: Gap["reason"];
+  /** The gaps since the previous "connected" status. */
+  gaps?: Gap[];
   /** How many events the router has replayed. */
   events?: number;
+  /** The resume is not finished: more events or a gap may follow. */
+  pending?: boolean;
   /** Why the router has ended `topic` or `procedure`, or the `SignedOut` that has closed the session. */
   error?: WampError;
   topic?: string;
   procedure?: string;
+}
+
+/** A notice that events of subscriptions with `keep` may be missing. */
+export interface Gap {
+  /** Later versions may add reasons, so decide by `complete`. */
+  reason: "evicted" | "out_of_order" | "not_resumed" | "dropped" | "no_start" | "unreachable" | "crashed" | (string & {});
+  /** True if only publications that were never acknowledged can be missing. */
+  complete: boolean;
+  /** The affected subscriptions, by the topic or pattern that was passed to `subscribe`. */
+  topics: string[];
+  /** The node where the events were published, or "". */
+  node: string;
 }
 
 /** An error of a node, of a callee, or of this client. A callee may throw one. */
@@ -92,7 +110,7 @@ export interface Session {
   onstatus?: (status: Status) => void;
 
   call<T = any>(procedure: string, args?: unknown[], options?: CallOptions): Promise<T>;
-  /** Resolves with the publication id if `acknowledge` is set. */
+  /** Resolves with the publication id if `acknowledge` or `once` is set. */
   publish(topic: string, args?: unknown[], options?: PublishOptions): Promise<number | undefined>;
   /** Listens at once. `for await` takes the events, and its end unsubscribes. */
   subscribe(topic: string, options?: SubscribeOptions): Subscription & AsyncIterable<Event>;
@@ -119,6 +137,8 @@ export interface PublishOptions {
   kwargs?: Record<string, unknown>;
   /** Wait until the node has taken it. */
   acknowledge?: boolean;
+  /** Retry across reconnects until a node acknowledges it. Subscribers receive it only once. */
+  once?: boolean;
   /** Default: true, so this session does not get its own event. */
   excludeMe?: boolean;
   discloseMe?: boolean;
@@ -138,6 +158,8 @@ export interface SubscribeOptions {
   match?: Match;
   /** Resume after a reconnect: the router replays missed events, or reports a gap. */
   keep?: boolean;
+  /** Receives the gaps of this subscription. Needs `keep`. */
+  ongap?: (gap: Gap) => void;
   /** Milliseconds in which at most one event of a topic comes, the newest. Not together with `keep`. */
   newest?: number;
   /** Start with the event that was published with `retain`. Each listener receives it once. */
@@ -182,6 +204,7 @@ export interface Subscription {
   readonly ready: Promise<void>;
   /** Settles when it is over: with an error if the node has ended it. */
   readonly ended: Promise<WampError | undefined>;
+  ongap?: (gap: Gap) => void;
   unsubscribe(): Promise<void>;
 }
 

@@ -4,11 +4,12 @@
 // that hold only a comment, so comments on their own lines cost nothing.
 //
 // A Connection is one WebSocket with one WAMP session. A Session is the object that the application holds, and it
-// outlives its connections: when one fails or its node drains, the Session opens the next one. Three parts keep the
+// outlives its connections: when one fails or its node drains, the Session opens the next one. Four parts keep the
 // state that has to be restored there:
 //
-//   Topics       subscriptions
+//   Topics       subscriptions, and the position from which the router resumes the kept ones
 //   Procedures   registrations
+//   OnceStream   publications that are retried until they are acknowledged
 //   Testaments   testaments, which follow the client in a planned move
 
 /** @typedef {any[]} Message */
@@ -37,10 +38,12 @@ const YIELD = 70;
 
 // Requests that wait for a response, and requests that wait for a connection.
 const maxRequests = 16384;
-// Events that are held back or remembered in a planned move.
+// Events that are held back or remembered in a planned move, and events received since the last position.
 const maxEvents = 65536;
-// Bytes in the socket's send buffer.
+// Bytes in the socket's send buffer, and bytes of unacknowledged `once` publications.
 const maxBytes = 16 << 20;
+// Unacknowledged `once` publications.
+const maxUnacknowledged = 4096;
 // A link that carries this many bytes per silenceTimeout is slow, not silent.
 const chunkBytes = 32 << 10;
 
@@ -123,12 +126,12 @@ const connectOptions = validator(
   "realm auth serializer wait onstatus signal silenceTimeout tokenTimeout",
   /^$/,
 );
-const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained");
+const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained ongap");
 const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
 const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
 const publishOptions = validator(
   "publish(topic, args",
-  "kwargs acknowledge excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
+  "kwargs acknowledge once excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
 );
 
 /**
@@ -569,7 +572,6 @@ class Connection {
   current = false;
   // Why the connection has closed; empty while it is open.
   closeReason = "";
-  lastMessage = 0;
   closed = deferred();
   // Resolves when a subscription of an earlier connection has to be retried.
   retrying = deferred();
@@ -625,7 +627,6 @@ class Connection {
     };
     ws.onmessage = ({data}) => {
       this.#quietTicks = this.#announcedBytes = 0;
-      this.lastMessage = performance.now();
       try {
         this.#receive(codec.decode(data));
       } catch (e) {
@@ -698,8 +699,8 @@ class Connection {
   /** Sends a message, and returns the id that it has assigned to a request. @param {Message} message */
   send(message, isRequest = false) {
     const {bufferedAmount, readyState} = this.ws;
-    // Control messages always pass.
-    if (bufferedAmount > maxBytes && [PUBLISH, CALL, YIELD].includes(message[0])) {
+    // Control messages always pass, and `once` publications have their own limit.
+    if (bufferedAmount > maxBytes && [PUBLISH, CALL, YIELD].includes(message[0]) && !message[2].x_once) {
       throw fault(unavailable, `${bufferedAmount} bytes wait to be sent: await what you publish`);
     }
     if (isRequest) message[1] = this.#lastRequest + 1;
@@ -806,8 +807,8 @@ class Connection {
     const cause = `${this.url}: ${this.closeReason}`;
     for (const [id, {type, uri, reject}] of this.#pending) {
       const [outcome, remedy] =
-        type === PUBLISH ? ["been published", "Send it again with an id, by which receivers skip a duplicate"] : ["run", "If it may run twice, set idempotent: true"];
-      const text = `${uri} may have ${outcome}: the response was lost (${cause}). ${remedy}`;
+        type === PUBLISH ? ["been published", "To retry safely, set once"] : ["run", "If it may run twice, set idempotent"];
+      const text = `${uri} may have ${outcome}: the response was lost (${cause}). ${remedy}: true`;
       reject(id ? new ConnectionLost("kleeblatt.error.may_have_run", [text]) : fault(networkFailure, cause));
     }
     this.#pending.clear();
@@ -909,12 +910,13 @@ class Subscription {
   hasEvents = false;
 
   /** @param {string} topic @param {any} handler @param {Dict} options @param {() => any} release */
-  constructor(topic, handler, {keep, newest = 0, get_retained, match}, release) {
+  constructor(topic, handler, {keep, newest = 0, get_retained, ongap, match}, release) {
     this.topic = topic;
     this.#handler = handler;
     this.keep = keep;
     this.newest = newest;
     this.getRetained = get_retained;
+    this.ongap = ongap;
     // The router sends at most 4,096 retained events for a pattern.
     if (get_retained) this.#delivered = [0, 1].map(() => new RecentSet(match === "exact" ? 64 : 4096));
     this.unsubscribe = () => (this.end(), release());
@@ -969,9 +971,7 @@ class Subscription {
  * @property {number} requests SUBSCRIBEs in flight
  * @property {number} id the subscription id, 0 before the first SUBSCRIBED
  * @property {boolean} [kept] the router has granted x_keep
- * @property {number} [since] the monotonic time from which the router keeps it
- * @property {number[]} [latest] the ids of its latest publications
- * @property {any} [replay] resolves with the outcome of its latest replay
+ * @property {boolean} [interrupted] the router cannot resume it, so the client has to report a gap
  * @property {Connection} [subscribed] the latest connection that has subscribed
  * @property {Connection} [source] the connection whose events are delivered; in a planned move still the old one
  * @property {Message[]} [held] the events of `subscribed` that wait until `source` has delivered its last ones
@@ -980,35 +980,46 @@ class Subscription {
 /** @param {Topic} topic */
 const wantsKeep = (topic) => [...topic.listeners].some((listener) => listener.keep);
 
-/** The subscriptions of a session. */
+/** The subscriptions of a session. The router replays, orders and de-duplicates kept events; this stores the position. */
 class Topics {
   /** @type {Map<string, Topic>} */
   #topics = new Map();
   #requests;
-  #keptEvents = new RecentSet(maxEvents);
+  #ongap;
   #onrefusal;
 
+  /** @type {string | null} the router's latest position */
+  #position = null;
+  /** @type {number[][]} subscription and publication of the kept events received since that position */
+  #seen = [];
+  /** @type {Connection | undefined} the connection that position and seen follow: the last one to call resume */
+  #tracked;
   /** @type {number[]} our latest session ids, so that the router does not replay our own publications */
   #sessionIds = [];
+  /** @type {Promise<any> | undefined} the resume call of the current connection */
+  #resumed;
+  /** @type {ReturnType<typeof deferred> | undefined} set while kept topics are restored; resolves when one waits for resume */
+  restoring;
 
   // In a planned move both connections may deliver an event, so events are remembered until a monotonic time.
   /** @type {{events: RecentSet, until: number} | undefined} */
   #overlap;
 
-  /** @param {RequestQueue} requests @param {(error: any, more: Dict) => void} onrefusal */
-  constructor(requests, onrefusal) {
+  /** @param {RequestQueue} requests @param {(gap: Dict) => void} ongap @param {(error: any, more: Dict) => void} onrefusal */
+  constructor(requests, ongap, onrefusal) {
     this.#requests = requests;
+    this.#ongap = ongap;
     this.#onrefusal = onrefusal;
   }
 
   /** Adds a listener. @param {string} uri @param {any} handler @param {Dict} options */
-  add(uri, handler, {keep, newest, match = "exact", ...rest}) {
+  add(uri, handler, {keep, newest, ongap, match = "exact", ...rest}) {
     const {get_retained, ...options} = snakeCase(rest);
     const key = `${match} ${uri}`;
     const topic = this.#topics.get(key) ?? {key, uri, options: {match}, listeners: new Set(), requests: 0, id: 0};
     this.#topics.set(key, topic);
     Object.assign(topic.options, options);
-    const listener = new Subscription(uri, handler, {keep, newest, get_retained, match}, () => {
+    const listener = new Subscription(uri, handler, {keep, newest, get_retained, ongap, match}, () => {
       topic.listeners.delete(listener);
       return this.#release(topic);
     });
@@ -1032,22 +1043,31 @@ class Topics {
    * @param {(value?: any) => void} onready
    */
   async #start(topic, listener, onready) {
+    // A kept subscription waits for the resume of the earlier ones, so that its guarantee starts with SUBSCRIBED.
+    const isReady = () => {
+      if (!this.restoring || !(topic.kept || wantsKeep(topic))) return true;
+      this.restoring.resolve();
+      return false;
+    };
     /** @param {Connection} connection */
     const subscribe = async (connection) => {
       const keep = topic.kept || wantsKeep(topic);
+      if (keep) this.#resumed ??= this.#resume(connection, []);
+      const resumed = keep && this.#resumed;
       await connection.retry(
         `${topic.uri} is not subscribed yet`,
         () => listener.outcome || this.#subscribe(connection, topic, keep, listener.getRetained ? [listener] : []),
         // The caller can react to an exceeded limit, but a retry cannot.
         (e) => e.uri !== unavailable && transient.includes(e.uri),
       );
+      await resumed;
       if (listener.outcome?.error) throw listener.outcome.error;
       if (!connection.current) return false;
       onready();
       // The retained events have arrived once a later request has had its response.
       return !listener.getRetained || connection.ping();
     };
-    while (!(await this.#requests.run(subscribe)));
+    while (!(await this.#requests.run(subscribe, isReady)));
   }
 
   /**
@@ -1062,7 +1082,7 @@ class Topics {
     // The listener that wants the most events decides.
     const newest = topic.kept ? 0 : [...topic.listeners].reduce((ms, listener) => Math.min(ms, listener.newest), Infinity);
     if (newest) options.x_newest = newest;
-    if (keep) Object.assign(options, {x_keep: true, x_barrier: 2000});
+    if (keep) options.x_keep = true;
     if (retainedFor.length) options.get_retained = true;
     topic.requests++;
     try {
@@ -1072,7 +1092,7 @@ class Topics {
         connection.subscriptions.set(id, (event) => this.#receive(connection, topic, event));
         if (topic.subscribed !== connection) this.#startHandover(connection, topic);
         topic.kept ||= keep;
-        if (keep) topic.since ??= performance.now();
+        if (topic.kept) this.restoring?.resolve();
         if (!retainedFor.length) return;
         for (const listener of topic.listeners) if (listener.hasEvents) listener.awaitsRetained = false;
         for (const listener of retainedFor) listener.started = listener.awaitsRetained = true;
@@ -1085,21 +1105,29 @@ class Topics {
 
   /**
    * Makes a connection the source of a topic. If the previous source is still open, the new connection's events wait
-   * until the previous one has delivered what its node had received. Those of a kept topic wait for the replay.
+   * until the previous one has delivered what its node had received. A kept topic changes its source at resume instead.
    * @param {Connection} connection
    * @param {Topic} topic
    */
   #startHandover(connection, topic) {
-    if (!topic.kept) this.#finishHandover(topic);
+    this.#finishHandover(topic);
     topic.subscribed = connection;
     const {source} = topic;
-    if (source && topic.kept) topic.replay = this.#replay(connection, topic, source);
-    else if (!source || source.closeReason || source === connection) topic.source = connection;
-    else {
-      /** @type {Message[]} */
-      const held = (topic.held = []);
-      source.ping().then(() => topic.held === held && this.#finishHandover(topic));
-    }
+    if (!source || source.closeReason || source === connection) topic.source = connection;
+    else if (!topic.kept || !connection.resumable) this.#hold(topic);
+  }
+
+  /**
+   * Holds back the events of the new connection until the source has delivered what its node had received.
+   * @param {Topic} topic
+   * @param {any} [started] resolves when the new connection receives all events
+   */
+  async #hold(topic, started) {
+    /** @type {Message[]} */
+    const held = (topic.held = []);
+    if (started) await started;
+    await topic.source?.ping();
+    if (topic.held === held) this.#finishHandover(topic);
   }
 
   /** @param {Topic} topic */
@@ -1113,18 +1141,18 @@ class Topics {
 
   /** @param {Connection} connection @param {Topic} topic @param {Message} event */
   #receive(connection, topic, event) {
+    const [, id, publication, {retained}] = event;
+    if (topic.kept && connection === this.#tracked && !retained && this.#seen.push([id, publication]) > maxEvents) {
+      this.#position = null;
+      this.#seen = [];
+    }
     if (connection === topic.source) this.#deliver(topic, event);
     else if (connection === topic.subscribed && (topic.held?.push(event) ?? 0) >= maxEvents) this.#finishHandover(topic);
   }
 
   /** @param {Topic} topic @param {Message} event */
   #deliver(topic, [, , publication, details, args, kwargs]) {
-    if (topic.kept && !details.retained) {
-      const key = `${publication} ${topic.key}`;
-      if (this.#keptEvents.has(key)) return false;
-      this.#keptEvents.add(key);
-      if ((topic.latest ??= []).push(publication) > 16) topic.latest.shift();
-    } else if (this.#overlap && !details.retained) {
+    if (this.#overlap && !details.retained) {
       const {events, until} = this.#overlap;
       const key = `${publication} ${topic.key}`;
       if (events.has(key)) return;
@@ -1133,7 +1161,6 @@ class Topics {
     }
     const event = {args: args ?? [], kwargs: kwargs ?? {}, topic: details.topic ?? topic.uri, publication, details};
     for (const listener of [...topic.listeners]) listener.deliver(event);
-    return true;
   }
 
   /** Starts to skip duplicates, because two connections are about to deliver the same topics. */
@@ -1142,18 +1169,39 @@ class Topics {
   }
 
   /**
-   * Restores all subscriptions on a new connection. Resolves with the outcome of the replay if any of them is kept.
+   * Restores all subscriptions on a new connection. Resolves with the result of resume if any of them is kept.
    * @param {Connection} connection
    * @param {Promise<any>} [start] delays the requests in a planned move
    */
   async restore(connection, start) {
-    this.#sessionIds = [connection.id, ...this.#sessionIds.slice(0, 15)];
-    if (start) await start;
+    this.#sessionIds = [connection.id, ...this.#sessionIds.slice(0, 16)];
     const topics = [...this.#topics.values()].filter((topic) => topic.id);
-    await Promise.all(topics.map((topic) => this.#resubscribe(connection, topic, !start && !topic.kept)));
-    const replays = await Promise.all(topics.flatMap((topic) => topic.replay ?? []));
-    if (!replays.length || !connection.current) return;
-    return {replayed: replays.reduce((n, replay) => n + replay.replayed, 0), complete: replays.every((replay) => replay.complete)};
+    const kept = topics.filter((topic) => (topic.kept &&= wantsKeep(topic)));
+    if (!kept.length || !connection.resumable) this.#dropPosition();
+    const restoring = (this.restoring = kept.length ? deferred() : undefined);
+    this.#resumed = undefined;
+    if (start) await start;
+    if (!connection.current) return;
+
+    const keptSubscribed = deferred();
+    if (restoring) this.#resumed = this.#resume(connection, kept, keptSubscribed.promise);
+    const resumed = restoring && this.#resumed;
+    const others = topics.filter((topic) => !topic.kept).map((topic) => this.#resubscribe(connection, topic, !start));
+    if (restoring) {
+      // A topic that is not subscribed at resume is never replayed, so resume waits for retries. It waits at most 5 s
+      // if that holds up another topic.
+      const all = Promise.all(kept.map((topic) => this.#resubscribe(connection, topic, !start && !this.#position)));
+      const patience = Promise.all([restoring.promise, connection.retrying.promise]).then(() => connection.timers.sleep(5000));
+      Promise.race([all, patience]).then(keptSubscribed.resolve);
+      Promise.all([all, resumed]).then(() => this.#reportInterrupted(connection, kept));
+    }
+    const result = await resumed;
+    if (restoring && connection.current) {
+      this.#reportInterrupted(connection, kept);
+      this.restoring = undefined;
+      this.#requests.flush();
+    }
+    return {result, subscribed: Promise.all(others)};
   }
 
   /**
@@ -1174,35 +1222,98 @@ class Topics {
         return true;
       });
     } catch (e) {
-      topic.replay = {complete: false, replayed: 0};
+      this.#reportGap({}, [topic]);
       this.#end(topic, e);
     }
   }
 
   /**
-   * Fetches the events that a kept topic has missed, and merges them with the live ones that were held back.
+   * Subscribes to positions and calls resume. Resolves with the result, which is empty if the router cannot resume.
    * @param {Connection} connection
-   * @param {Topic} topic
-   * @param {Connection} source
+   * @param {Topic[]} topics the kept topics of earlier connections
+   * @param {Promise<any>} [subscribed] resolves when they are subscribed; without it both requests are pipelined
    */
-  async #replay(connection, topic, source) {
-    /** @type {Message[]} */
-    const held = (topic.held = []);
-    const ago = Math.ceil(performance.now() - Math.max(topic.since ?? 0, source.lastMessage - 30_000));
-    const kwargs = {ago, had: topic.latest ?? [], was: this.#sessionIds};
-    const request = connection.request([CALL, 0, {}, "wamp.subscription.get_events", [topic.id], kwargs]);
-    const [, , {complete = false}, missed] = await request.catch(() => [0, 0, {}]);
-    if (!connection.current || topic.held !== held) return {complete: false, replayed: 0};
-    const live = new Map(held.map((event, i) => [event[2], i]));
-    let next = 0;
-    let replayed = 0;
-    for (const {publication, details, timestamp, args, kwargs} of missed ?? []) {
-      while (next < (live.get(publication) ?? 0)) this.#deliver(topic, held[next++]);
-      if (this.#deliver(topic, [EVENT, 0, publication, {...details, timestamp}, args, kwargs])) replayed++;
+  async #resume(connection, topics, subscribed) {
+    /** @type {Handler} */
+    const onposition = ([position, gaps]) => {
+      if (connection !== this.#tracked) return;
+      this.#position = position;
+      this.#seen = [];
+      for (const gap of gaps ?? []) {
+        const ids = new Set(gap.subscriptions);
+        this.#reportGap(gap, [...this.#topics.values()].filter((topic) => ids.has(topic.id)));
+      }
+    };
+    /** @returns {Promise<any>} */
+    const call = async () => {
+      const position = this.#position;
+      const ids = [];
+      for (const topic of topics) {
+        if (!position || topic.subscribed !== connection) topic.interrupted = true;
+        else if (topic.listeners.size) ids.push(topic.id);
+      }
+      const args = [position, position ? this.#seen : [], ids];
+      try {
+        return await connection.call("kleeblatt.session.resume", args, {was: this.#sessionIds.slice(1)});
+      } catch (/** @type {any} */ e) {
+        const badPosition = position && [invalidArgument, tooLarge].includes(e.uri);
+        if (!badPosition || !connection.current) throw e;
+        this.#position = null;
+        return call();
+      }
+    };
+
+    const watching = connection.resumable ? connection.watch("kleeblatt.session.on_position", onposition, {x_keep: true}) : 0;
+    const watched = subscribed ? await subscribed.then(() => watching) : watching;
+    if (!connection.current) return;
+    const response = watched && connection.retry("the session is not resumed yet", call).catch(ignore);
+    if (connection.resumable) {
+      // From here on, the previous connection's positions and kept events are ignored. Without a position nothing is
+      // replayed, so the topics are handed over like ordinary ones.
+      this.#tracked = connection;
+      for (const topic of topics) {
+        this.#finishHandover(topic);
+        if (this.#position || topic.subscribed !== connection) topic.source = connection;
+        else if (topic.source !== connection) this.#hold(topic, response);
+      }
     }
-    held.splice(0, next);
-    this.#finishHandover(topic);
-    return {complete, replayed};
+    const result = await response;
+    const id = await watching;
+    if ((result && id) || !connection.current) return result;
+    // The router cannot resume, or denies it. It holds back kept events while the session watches positions.
+    if (id) connection.request([UNSUBSCRIBE, 0, id]).catch(ignore);
+    this.#dropPosition();
+    for (const topic of topics) topic.interrupted = true;
+    return {};
+  }
+
+  #dropPosition() {
+    this.#position = null;
+    this.#seen = [];
+    this.#tracked = undefined;
+  }
+
+  /**
+   * Reports the gaps that the client has detected itself. It does so only for topics that deliver again, because state
+   * that the application fetches any earlier could miss further events.
+   * @param {Connection} connection
+   * @param {Topic[]} topics
+   */
+  #reportInterrupted(connection, topics) {
+    const restored = topics.filter((topic) => connection.current && topic.interrupted && topic.subscribed === connection);
+    for (const topic of restored) topic.interrupted = false;
+    this.#reportGap({}, restored);
+  }
+
+  /** Reports a gap to the listeners with keep, and to the session. @param {Dict} gap @param {Topic[]} topics */
+  #reportGap({reason = "not_resumed", node = "", complete = false}, topics) {
+    const affected = topics.filter((topic) => topic.kept && wantsKeep(topic));
+    if (!affected.length) return;
+    const gap = {reason, node, complete, topics: affected.map((topic) => topic.uri)};
+    for (const topic of affected) {
+      for (const listener of [...topic.listeners]) if (listener.keep) callApplication(listener.ongap, gap);
+    }
+    this.#ongap(gap);
   }
 
   /** Unsubscribes from a topic that has no listeners left. @param {Topic} topic */
@@ -1356,6 +1467,129 @@ class Procedures {
   }
 }
 
+// Safe retries
+
+/**
+ * @typedef {object} Publication
+ * @property {any} data the encoded PUBLISH, so that a retry is not affected by later changes to its arguments
+ * @property {(outcome: any) => void} settle takes the publication id, or a rejected promise
+ * @property {number} [n] its number in the stream, once it has been sent with x_once
+ * @property {Promise<any>} [inFlight] resolves when the latest attempt has ended
+ * @property {WampError} [lost] the error of an attempt that got no response; the publication waits for a retry
+ */
+
+/** The `once` publications of a session. They are numbered, so the router and subscribers' nodes can drop repeats. */
+class OnceStream {
+  #name = randomToken();
+  #lastNumber = 0;
+  /** @type {Set<Publication>} in the order of publishing */
+  #unacknowledged = new Set();
+  #bytes = 0;
+  // The router's latest receipt. It orders the publications of a new session behind those of earlier ones.
+  #receipt = "";
+  /** @type {Connection | undefined} the connection that has been given the receipt */
+  #connection;
+  // Nothing follows the PUBLISH with the receipt until its response, so that it can be repeated if the receipt is refused.
+  blocked = false;
+  #requests;
+  #codec;
+
+  /** @param {RequestQueue} requests @param {typeof json} codec */
+  constructor(requests, codec) {
+    this.#requests = requests;
+    this.#codec = codec;
+  }
+
+  get idle() {
+    return !this.#unacknowledged.size;
+  }
+
+  /** Resolves with the publication id. @param {Message} message @param {() => boolean} isReady */
+  publish(message, isReady) {
+    const data = this.#codec.encode(message);
+    const {size} = this.#unacknowledged;
+    if (size >= maxUnacknowledged || (size && this.#bytes + data.length > maxBytes)) {
+      throw fault(unavailable, `${size} publications of ${this.#bytes} bytes are not acknowledged yet: await some of them first`);
+    }
+    const {promise, resolve: settle} = deferred();
+    const publication = {data, settle};
+    this.#unacknowledged.add(publication);
+    this.#bytes += data.length;
+    this.#requests.run((connection) => void this.#send(connection, publication), isReady).catch((e) => this.#fail(publication, e));
+    return promise;
+  }
+
+  /** @param {Connection} connection @param {Publication} publication */
+  #send(connection, publication) {
+    const message = this.#codec.decode(publication.data);
+    const options = message[2];
+    options.acknowledge = true;
+    // Other routers would pass these options on to subscribers.
+    if (connection.resumable) {
+      options.x_once = [this.#name, (publication.n ??= ++this.#lastNumber)];
+      if (this.#receipt && this.#connection !== connection) {
+        options.x_after = this.#receipt;
+        this.blocked = true;
+      }
+      this.#connection = connection;
+    }
+    publication.lost = undefined;
+    const attempt = async () => {
+      try {
+        const id = await connection.request(message, ([, , id, details]) => {
+          this.#receipt = details?.x_receipt ?? this.#receipt;
+          return id;
+        });
+        this.#settle(publication, id);
+      } catch (/** @type {any} */ e) {
+        if (options.x_after && e.uri === invalidArgument) {
+          this.#receipt = "";
+          await this.#send(connection, publication);
+        } else if (e instanceof ConnectionLost && publication.n) publication.lost = e;
+        else this.#fail(publication, e);
+      }
+      if (!options.x_after) return;
+      this.blocked = false;
+      this.#requests.flush();
+    };
+    return (publication.inFlight = attempt());
+  }
+
+  /** Repeats the publications whose responses were lost. @param {Connection} connection */
+  async retry(connection) {
+    await Promise.all([...this.#unacknowledged].map((publication) => publication.inFlight));
+    for (const publication of this.#unacknowledged) {
+      if (!connection.current) return;
+      if (!publication.lost) continue;
+      if (!connection.resumable) this.#fail(publication, publication.lost);
+      else {
+        const attempt = this.#send(connection, publication);
+        if (this.blocked) await attempt;
+      }
+    }
+  }
+
+  /** @param {Publication} publication @param {any} outcome */
+  #settle(publication, outcome) {
+    this.#unacknowledged.delete(publication);
+    this.#bytes -= publication.data.length;
+    publication.settle(outcome);
+  }
+
+  /** @param {Publication} publication @param {any} error */
+  #fail(publication, error) {
+    this.#settle(publication, Promise.reject(error));
+  }
+
+  /** Fails the publications that wait for a retry. Call it when all connections are closed. */
+  async close() {
+    for (const publication of this.#unacknowledged) {
+      await publication.inFlight;
+      if (publication.lost) this.#fail(publication, publication.lost);
+    }
+  }
+}
+
 // Testaments
 
 const addTestament = "wamp.session.add_testament";
@@ -1416,6 +1650,10 @@ class Session {
   #shortSessions = 0;
   /** @type {Connection | undefined} the connection that may publish, because earlier ones have handed over */
   #publisher;
+  /** @type {Connection | undefined} the connection that the application has been notified of */
+  #announced;
+  /** @type {Dict[]} gaps that wait for the next "connected" status */
+  #gaps = [];
   #closing = new AbortController();
   #timers = new Timers();
 
@@ -1426,16 +1664,18 @@ class Session {
     console.warn(text);
     this.#notify(this.status.state, text, {url: this.status.url, error, ...subject});
   };
-  #topics = new Topics(this.#requests, this.#onrefusal);
+  #topics = new Topics(this.#requests, (gap) => this.#ongap(gap), this.#onrefusal);
   #procedures = new Procedures(this.#requests, this.#onrefusal);
   #testaments = new Testaments();
-  #mayPublish = () => this.#publisher === this.#requests.connection;
+  #once;
+  #mayPublish = () => this.#publisher === this.#requests.connection && !this.#once.blocked;
 
   /** @param {string[]} urls @param {Dict} options */
   constructor(urls, options) {
     this.#urls = urls;
     this.#options = options;
     this.#codec = options.serializer === "json" ? json : msgpack;
+    this.#once = new OnceStream(this.#requests, this.#codec);
     this.onstatus = options.onstatus;
   }
 
@@ -1475,17 +1715,31 @@ class Session {
     callApplication(this.onstatus, this.status);
   }
 
+  /** Reports a gap at once, or with the status that ends a reconnect. @param {Dict} gap */
+  #ongap(gap) {
+    this.#gaps.push(gap);
+    if (this.#announced?.current && !this.#topics.restoring) this.#notifyConnected(this.#announced, {});
+  }
+
   /**
-   * Notifies the application of a new connection.
+   * Notifies the application of a new connection, or of gaps on the current one.
    * @param {Connection} connection
-   * @param {Dict} [result] of the replay; undefined if no topic is kept
+   * @param {Dict} [result] of resume; undefined if no topic is kept
    */
-  #notifyConnected({url, id, details}, result) {
-    const from = this.url;
+  #notifyConnected(connection, result) {
+    const {url, id, details} = connection;
+    const from = connection === this.#announced ? undefined : this.url;
+    this.#announced = connection;
     Object.assign(this, {url, id, details});
-    const {replayed: events = 0, complete} = result ?? {};
-    const outcome = result ? `: ${events} events were replayed, ${complete ? "none is" : "others may be"} missing` : "";
-    this.#notify("connected", `connected to ${url}${outcome}`, {url, from, complete, events});
+    const {replayed: events = 0, pending = false, delayed = false} = result ?? {};
+    const gaps = this.#gaps.splice(0);
+    const missing = gaps.find((gap) => !gap.complete);
+    const complete = missing ? false : result && !delayed ? true : undefined;
+    let text = `connected to ${url}`;
+    if (missing) text += `: events of ${missing.topics[0]} may be missing (${missing.reason})`;
+    else if (pending) text += `: ${events} events were replayed, more may follow`;
+    else if (result) text += `: ${events} events were replayed, none is missing`;
+    this.#notify("connected", text, {url, from, complete, events, pending, gaps, reason: (missing ?? gaps[0])?.reason});
   }
 
   // Connecting
@@ -1565,7 +1819,7 @@ class Session {
     for (const old of previous) old.current = false;
     connection.current = !connection.closeReason && !this.#requests.error;
     this.#requests.connection = connection;
-    if (!previous.length) this.#publisher = connection;
+    if (!previous.length && this.#once.idle) this.#publisher = connection;
     this.#supervise(connection);
 
     // flush returns when our earlier publications have reached every node. Later ones then cannot overtake them, and
@@ -1574,23 +1828,31 @@ class Session {
     const start = previous.length ? Promise.race([flushed, connection.timers.sleep(500)]) : undefined;
     const restored = this.#topics.restore(connection, start);
     const registered = this.#procedures.restore(connection);
-    const subscribedOrRetrying = Promise.race([restored, connection.retrying.promise]);
+    const subscribed = restored.then((topics) => topics?.subscribed);
+    const subscribedOrRetrying = Promise.race([subscribed, connection.retrying.promise]);
     // Publications also wait until the old sessions have stopped delivering, because these would receive them as events.
     const switched = previous.map((old) => subscribedOrRetrying.then(() => old.ping()));
     const testaments = this.#testaments.move(previous, connection, this.#onrefusal);
-    const handedOver = Promise.all([flushed, testaments, ...switched]).then(() => {
+    const handedOver = Promise.all([flushed, testaments, ...switched]).then(async () => {
+      await this.#once.retry(connection);
       if (!connection.current) return;
       this.#publisher = connection;
       this.#requests.flush();
     });
     this.#requests.flush();
 
-    Promise.all([restored, registered, handedOver]).then(() => {
+    Promise.all([subscribed, registered, handedOver]).then(() => {
       if (connection.current) for (const old of previous) old.retire();
     });
 
-    const result = await restored;
-    if (connection.current) this.#notifyConnected(connection, result);
+    // The connection is usable while subscriptions are being retried, so the status waits only briefly for those.
+    await subscribedOrRetrying;
+    if (connection.current && this.#topics.restoring) {
+      await Promise.race([restored, connection.timers.sleep(2500)]);
+      if (connection.current && this.#topics.restoring) this.#notifyConnected(connection, {pending: true, delayed: true});
+    }
+    const topics = await restored;
+    if (connection.current) this.#notifyConnected(connection, topics?.result);
   }
 
   /** Handles the revocations, the drain notice and the end of a connection. @param {Connection} connection */
@@ -1638,6 +1900,7 @@ class Session {
     this.#timers.stop();
     for (const connection of this.#connections) connection.current = false;
     await Promise.all([...this.#connections].map((connection) => connection.leave()));
+    await this.#once.close();
   }
 
   // Requests
@@ -1656,8 +1919,9 @@ class Session {
 
   /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
   async publish(topic, args = [], ...rest) {
-    const {kwargs, ...options} = publishOptions(rest[0], rest[1]);
+    const {kwargs, once, ...options} = publishOptions(rest[0], rest[1]);
     const message = [PUBLISH, 0, snakeCase(options), topic, ...payload(args, kwargs)];
+    if (once) return this.#once.publish(message, this.#mayPublish);
     return this.#requests.run(async (connection) => {
       if (options.acknowledge) return connection.request(message, ([, , id]) => id);
       connection.send(message, true);

@@ -4,7 +4,11 @@ import {WebSocketServer} from "ws";
 
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 export const idOf = (uri) => [...uri].reduce((n, c) => (n * 31 + c.charCodeAt(0)) % 2 ** 40, 7);
-export const resumeProcedure = "wamp.subscription.get_events";
+export const positionTopic = "kleeblatt.session.on_position";
+export const resumeProcedure = "kleeblatt.session.resume";
+
+// A position is sent after this many events, so that most resumes need the client's list of seen events.
+const positionInterval = 7;
 
 /**
  * A test controls a node through these fields:
@@ -43,10 +47,11 @@ export class Cluster {
   }
 
   #accept(n, ws) {
-    const s = {id: this.#lastId++, topics: new Set(), ws};
+    const s = {id: this.#lastId++, topics: new Set(), kept: new Set(), ws};
     s.send = (...m) => ws.readyState === 1 && ws.send(JSON.stringify(m));
     s.refuse = ([type, id], uri) => (s.send(8, type, id, {}, uri), true);
     s.notice = (topic, ...args) => s.topics.has(topic) && s.send(36, idOf(topic), this.#lastId++, {}, args);
+    s.position = (...gaps) => s.notice(positionTopic, `${s.cursor}`, gaps);
     ws.on("close", () => n.sessions.delete(s));
     ws.on("message", async (data) => {
       const m = JSON.parse(data);
@@ -65,6 +70,7 @@ export class Cluster {
     } else if (type === 32) {
       if (!uri.startsWith("kleeblatt.")) await pause(this.random() * 20);
       s.topics.add(uri);
+      if (options.x_keep && n.resumable) s.kept.add(uri);
       s.send(33, id, idOf(uri));
       const e = options.get_retained && this.retained.get(uri);
       if (e) s.send(36, idOf(uri), e.id, {retained: true}, e.args);
@@ -80,10 +86,12 @@ export class Cluster {
       if (key) this.#streams.set(key, publication);
       if (options.acknowledge && !n.mute) s.send(17, id, publication, ...(key ? [{x_receipt: `r${options.x_once[1]}`}] : []));
     } else if (type === 48 && uri === resumeProcedure) {
-      const from = performance.now() - kwargs.ago;
-      const found = this.log.filter((e) => idOf(e.topic) === args[0] && e.at >= from && !kwargs.was.includes(e.by));
+      const [position, seen] = args;
+      Object.assign(s, {cursor: Number(position ?? this.log.length), seen: new Set(seen.map(String)), was: kwargs.was});
+      const replayed = this.#deliverKept(n, s);
+      s.position();
       await pause(this.random() * 20);
-      s.send(50, id, {complete: true}, found.map((e) => ({publication: e.id, details: {}, args: e.args})));
+      s.send(50, id, {}, [{replayed, complete: true, pending: false}]);
     } else if (type === 48) {
       await pause({"com.slow": 200, "kleeblatt.session.flush": 10}[uri] ?? 0);
       s.send(50, id, {}, args);
@@ -93,16 +101,29 @@ export class Cluster {
     }
   }
 
+  /** Sends the kept events from a session's cursor up to the latest one that its node has, and returns their number. */
+  #deliverKept(n, s) {
+    let count = 0;
+    while (s.cursor < n.received) {
+      const {topic, args, by, id} = this.log[s.cursor++];
+      const skipped = s.seen.delete(`${idOf(topic)},${id}`) || by === s.id || s.was.includes(by);
+      if (s.kept.has(topic) && !skipped) count++, s.send(36, idOf(topic), id, {}, args);
+      if (s.cursor % positionInterval === 0 && !s.seen.size) s.position();
+    }
+    return count;
+  }
+
   /** Publishes an event. Every node delivers in the order of publishing, after its own delay. */
   publish(topic, args, by, retain) {
-    const e = {topic, args, by, id: this.#lastId++, at: performance.now()};
+    const e = {topic, args, by, id: this.#lastId++};
     this.log.push(e);
     if (retain) this.retained.set(topic, e);
     for (const n of this.nodes) {
       setTimeout(() => {
         const {topic, args, by, id} = this.log[n.received++];
         for (const s of n.sessions) {
-          if (s.id !== by && s.topics.has(topic)) s.send(36, idOf(topic), id, {}, args);
+          if (s.id !== by && s.topics.has(topic) && !s.kept.has(topic)) s.send(36, idOf(topic), id, {}, args);
+          this.#deliverKept(n, s);
         }
       }, n.lag);
     }

@@ -1,10 +1,10 @@
-// usage: node kleeblatt_node.mjs URL URL URL PID
-// Our own client at real nodes: what other clients do not have, and the first node, whose process is PID, is killed.
+// usage: node kleeblatt_node.mjs URL URL URL PID PID
+// Tests kleeblatt.js against real nodes. At the end it kills the first node and drains the second; the PIDs are theirs.
 import assert from "node:assert/strict";
 import {connect, Result, WampError} from "./kleeblatt/kleeblatt.js";
 
 const urls = process.argv.slice(2, 5);
-const victim = Number(process.argv[5]);
+const [killed, drained] = process.argv.slice(5).map(Number);
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
 
 async function until(done, what) {
@@ -111,24 +111,61 @@ const stories = {
     await assert.rejects(a.subscribe("js.both", () => {}, {newest: 300, keep: true}), {uri: "wamp.error.invalid_argument"});
   },
 
-  // Events are only kept where nodes can do that.
-  async "an application counts on while its node is killed"(a, b) {
-    const got = [];
-    const counter = await connect(urls);
-    await counter.subscribe("js.count", ({args}) => got.push(args[0]), {keep: true});
-    await counter.register("js.who", () => counter.url);
-    let n = 0;
-    const timer = setInterval(() => b.publish("js.count", [n++]), 1);
-    await until(() => got.length > 100, "events");
-    process.kill(victim, "SIGKILL");
-    await until(() => counter.url === urls[1], "the next node");
-    const {text} = counter.status;
+  async "each listener gets the retained event once"(a, b) {
+    for (const keep of [false, true]) {
+      const topic = `js.retained.${a.id}.${keep}`;
+      await a.publish(topic, ["old"], {retain: true, acknowledge: true, excludeMe: false});
+      const got = [[], [], [], []];
+      const listen = (i, getRetained) => a.subscribe(topic, ({args}) => got[i].push(args[0]), {keep, getRetained});
+      await Promise.all([listen(0, true), listen(1, true)]);
+      await listen(2, false);
+      await listen(3, true);
+      await a.publish(topic, ["new"], {excludeMe: false});
+      await until(() => got.every((events) => events.includes("new")), "the live event");
+      assert.deepEqual(got, [["old", "new"], ["old", "new"], ["new"], ["old", "new"]]);
+    }
+  },
+
+  async "a client receives and publishes every event once while its node is killed"(a, b) {
+    const [received, published, gaps] = [[], [], []];
+    const onstatus = ({complete, text}) => complete === false && gaps.push(text);
+    const client = await connect(urls, {onstatus});
+    await client.subscribe("js.in", ({args}) => received.push(args[0]), {keep: true});
+    await b.subscribe("js.out", ({args}) => published.push(args[0]), {keep: true});
+    await client.register("js.who", () => client.url);
+    const acknowledged = [];
+    const timer = setInterval(() => {
+      b.publish("js.in", [acknowledged.length]);
+      acknowledged.push(client.publish("js.out", [acknowledged.length], {once: true}));
+    }, 1);
+    await until(() => received.length > 100, "events");
+    process.kill(killed, "SIGKILL");
+    await until(() => client.url === urls[1], "the next node");
     clearInterval(timer);
-    await until(() => got.at(-1) === n - 1, "the last event");
-    assert(got.every((x, i) => !i || x > got[i - 1]), "the order");
-    assert.equal(got.length, n - got[0], text);
+    const all = (await Promise.all(acknowledged)).map((_, i) => i);
+    await until(() => received.at(-1) === all.at(-1) && published.at(-1) === all.at(-1), "the last events");
+    assert.deepEqual({received, published, gaps}, {received: all, published: all, gaps: []});
     assert.equal(await settled(b, "js.who", [], {idempotent: true}), urls[1]);
-    await counter.close();
+    await client.close();
+  },
+
+  async "a service stays callable, in order and without firing its testament while its node drains"(a, b) {
+    const got = [];
+    await b.subscribe("js.state", ({args}) => got.push(args[0]), {x_barrier: 2000});
+    const service = await connect(urls.slice(1));
+    await service.register("js.single", () => pause(1), {x_barrier: 2000});
+    await service.register("js.shared", () => pause(1), {x_barrier: 2000, invoke: "roundrobin"});
+    await service.call("wamp.session.add_testament", ["js.state", ["offline"], {}]);
+    process.kill(drained, "SIGTERM");
+    const sent = [];
+    for (let afterMove = 0; afterMove < 100; afterMove += service.url === urls[2]) {
+      service.publish("js.state", [sent.push(sent.length) - 1]);
+      await Promise.all([b.call("js.single"), b.call("js.shared")]);
+    }
+    await until(() => got.at(-1) === sent.at(-1), "the last event");
+    await service.close();
+    await until(() => got.includes("offline"), "the testament");
+    assert.deepEqual(got, [...sent, "offline"]);
   },
 };
 
@@ -137,7 +174,7 @@ for (const [x, y] of [["json", "msgpack"], ["msgpack", "json"]]) {
   if (failed) break;
   const [a, b] = [await connect(urls[1], {serializer: x}), await connect(urls[2], {serializer: y})];
   for (const [title, story] of Object.entries(stories)) {
-    if (title.includes("killed") && x === "json") continue; // once
+    if (/killed|drains/.test(title) && x === "json") continue; // only in the last round
     try {
       await story(a, b);
       console.log(`ok - ${x} with ${y}: ${title}`);

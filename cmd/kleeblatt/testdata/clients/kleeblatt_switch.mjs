@@ -45,18 +45,6 @@ const tests = {
     assert.equal(session.status.complete, true);
   },
 
-  async "the application learns that events may be missing"(c) {
-    const {session, stop} = await counting(c);
-    c.nodes[1].intercept = (s, m) => m[3] === resumeProcedure && (s.send(50, m[1], {complete: false}, []), true);
-    c.nodes[2].intercept = (s, m) => m[3] === resumeProcedure && s.refuse(m, "wamp.error.payload_size_exceeded");
-    for (const i of [0, 1]) {
-      c.cut(c.nodes[i], true);
-      await until(() => session.url === c.urls[i + 1], "the next node");
-      assert.equal(session.status.complete, false);
-    }
-    await stop();
-  },
-
   async "a drained node: nothing comes twice, calls end, procedures move"(c) {
     const {session, told, got, stop} = await counting(c, {});
     await session.register("com.mine", () => 0);
@@ -132,20 +120,17 @@ const tests = {
     await until(() => sent(0).length, "a publication");
     c.cut(c.nodes[0], true);
     assert.equal((await lost).uri, "kleeblatt.error.may_have_run");
-    assert.match((await lost).message, /com\.once may have been published.*again with an id/);
+    assert.match((await lost).message, /com\.once may have been published.*once: true/);
     assert.doesNotMatch((await lost).message, /idempotent/);
 
     const manual = readFileSync("kleeblatt/README.md", "utf8");
     const [, recipe] = manual.match(/### Publishing without loss.*?```js\n(.*?)```/s);
-    const shown = [];
-    const done = new (async () => {}).constructor("session", "show", "text", recipe)(session, (text) => shown.push(text), "hello");
+    const done = new (async () => {}).constructor("session", "text", recipe)(session, "hello");
     await until(() => sent(1).length, "the first try");
     c.cut(c.nodes[1], true);
     await done;
-    assert.deepEqual([sent(1).length, sent(2)], [1, sent(1)]);
-    for (const message of [sent(1)[0], sent(2)[0], {id: "another", text: "bye"}]) c.publish("com.example.chat", [message]);
-    await until(() => shown.includes("bye"), "the last event");
-    assert.deepEqual(shown, ["hello", "bye"]);
+    assert.deepEqual([sent(1), sent(2)], [["hello"], ["hello"]]);
+    assert.deepEqual(c.log.map((e) => e.args[0]), [1, "hello"]);
     await session.close();
   },
 
@@ -256,14 +241,14 @@ async function randomFaults(c, random) {
   const {session, statuses} = await open(c);
   const got = [];
   const topics = ["com.a", "com.b"];
-  for (const t of topics) await session.subscribe(t, ({topic, publication}) => got.push([topic, publication]), {keep: true});
+  for (const t of topics) await session.subscribe(t, ({publication}) => got.push(publication), {keep: true});
   let over = false;
   const publish = async (publisher, topic) => {
     for (; !over; await pause(random() * 4)) c.publish(topic, [], publisher);
   };
   const own = [];
   const publishOwn = async () => {
-    for (; !over; await pause(random() * 6)) own.push(session.publish("com.a", [own.length]));
+    for (; !over; await pause(random() * 6)) own.push(session.publish("com.a", [own.length], {once: true}));
   };
   const publishers = [publishOwn(), ...topics.flatMap((t) => [publish("p", t), publish("q", t)])];
   const faults = [];
@@ -275,12 +260,10 @@ async function randomFaults(c, random) {
   }
   over = true;
   await Promise.all([...publishers, ...own]);
-  for (const topic of topics) {
-    const others = c.log.filter((e) => e.topic === topic && !e.args.length).map((e) => e.id);
-    const received = () => got.filter(([t]) => t === topic).map(([, id]) => id);
-    await until(() => received().at(-1) === others.at(-1), `the last event (${faults})`);
-    assert.deepEqual(received(), others, `the events of others (${faults})`);
-  }
+  const others = c.log.filter((e) => !e.args.length).map((e) => e.id);
+  await until(() => got.at(-1) === others.at(-1), `the last event (${faults})`);
+  assert.deepEqual(got, others, `the events of others (${faults})`);
+  assert.deepEqual(c.log.flatMap((e) => e.args), upTo(own.length), `its own publications (${faults})`);
   assert(!statuses.some((s) => s.complete === false), `no gap is reported (${faults})`);
 }
 

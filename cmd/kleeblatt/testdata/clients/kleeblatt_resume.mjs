@@ -1,0 +1,278 @@
+// usage: node kleeblatt_resume.mjs
+// How kleeblatt.js resumes subscriptions, reports gaps and retries publications, against the scripted cluster.
+import assert from "node:assert/strict";
+import {idOf, positionTopic, resumeProcedure} from "./cluster.mjs";
+import {heard, open, pause, test, until, upTo} from "./harness.mjs";
+
+/** Subscribes with keep, and collects the events and gaps in their order. */
+async function keep(session, topic) {
+  const got = [];
+  const subscription = await session.subscribe(topic, ({args}) => got.push(args[0]), {keep: true, ongap: (gap) => got.push(gap.reason)});
+  return Object.assign(got, {unsubscribe: subscription.unsubscribe});
+}
+
+const gap = (reason, ...topics) => ({reason, subscriptions: topics.map(idOf), node: "n9", complete: reason === "crashed"});
+const arrives = (session, url) => until(() => session.url === url, url);
+const published = (node) => heard(node, 16).map(([, , options, , [value]]) => [value, options.x_once?.[1], options.x_after]);
+
+await test("a client without kept subscriptions does not resume; the first kept one is pipelined", async (c) => {
+  const {session} = await open(c);
+  await session.subscribe("com.plain", () => {});
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+  assert.equal(session.status.complete, undefined);
+  c.nodes[1].heard.length = 0;
+  c.nodes[1].intercept = () => true;
+  session.subscribe("com.kept", {keep: true});
+  await until(() => c.nodes[1].heard.length === 3, "three requests");
+  assert.deepEqual(c.nodes[1].heard.map((m) => m.slice(2, 5)), [
+    [{x_keep: true}, positionTopic],
+    [{}, resumeProcedure, [null, [], []]],
+    [{match: "exact", x_keep: true}, "com.kept"],
+  ]);
+  c.nodes[1].intercept = undefined;
+});
+
+await test("resume gets the position, the events seen since, the earlier subscriptions and the session ids", async (c) => {
+  c.publish("com.a", ["retained"], 0, true);
+  const {session} = await open(c);
+  const {id} = session;
+  const got = [];
+  await session.subscribe("com.a", ({args}) => got.push(args[0]), {keep: true, getRetained: true});
+  await session.subscribe("com.plain", ({args}) => got.push(args[0]));
+  const ended = await keep(session, "com.ended");
+  const publication = c.publish("com.a", ["live"]);
+  c.publish("com.plain", ["plain"]);
+  await until(() => got.length === 3, "events");
+  c.cut(c.nodes[0]);
+  await until(() => session.status.state === "lost", "the loss");
+  ended.unsubscribe();
+  await keep(session, "com.new");
+  assert.deepEqual(heard(c.nodes[1], 48)[0].slice(4), [["1", [[idOf("com.a"), publication]], [idOf("com.a")]], {was: [id]}]);
+  assert.equal(heard(c.nodes[1], 32, "com.a")[0][2].get_retained, undefined);
+});
+
+await test("a gap without a reconnect reaches onstatus and the affected subscriptions", async (c) => {
+  const {session, statuses} = await open(c);
+  const [a, b, ended] = [await keep(session, "com.a"), await keep(session, "com.b"), await keep(session, "com.ended")];
+  await ended.unsubscribe();
+  const [s] = c.nodes[0].sessions;
+  s.position(gap("evicted", "com.ended"), gap("from_the_future", "com.a", "com.ended"), gap("crashed", "com.a", "com.b"));
+  c.publish("com.a", [1]);
+  await until(() => a.length === 3, "the event");
+  assert.deepEqual([[...a], [...b], [...ended]], [["from_the_future", "crashed", 1], ["crashed"], []]);
+  assert.deepEqual(statuses.slice(1).map((s) => [s.state, s.complete, s.reason, s.from]), [
+    ["connected", false, "from_the_future", undefined],
+    ["connected", true, "crashed", undefined],
+  ]);
+  assert.deepEqual(statuses[1].gaps, [{reason: "from_the_future", node: "n9", complete: false, topics: ["com.a"]}]);
+  assert.match(statuses[1].text, /com\.a may be missing/);
+});
+
+await test("the gaps of a resume are in its status, even if the connection breaks before the result", async (c) => {
+  const {session, statuses} = await open(c);
+  await keep(session, "com.a");
+  c.nodes[1].intercept = (s, m) => {
+    if (m[3] !== resumeProcedure) return;
+    s.notice(positionTopic, "0", [gap("evicted", "com.a")]);
+    s.ws.close();
+    return true;
+  };
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[2]);
+  assert.deepEqual(statuses.filter((s) => s.from).map((s) => [s.complete, s.reason]), [[false, "evicted"]]);
+});
+
+await test("a pending resume is no gap, but does not claim that nothing is missing", async (c) => {
+  const {session} = await open(c);
+  await keep(session, "com.a");
+  c.nodes[1].intercept = (s, m) => m[3] === resumeProcedure && (s.send(50, m[1], {}, [{replayed: 3, complete: true, pending: true}]), true);
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+  const {complete, pending, events, text} = session.status;
+  assert.deepEqual([complete, pending, events], [true, true, 3]);
+  assert.doesNotMatch(text, /missing/);
+});
+
+for (const [title, gaps, prepare] of [
+  ["the position is refused", 1, (n) => (n.intercept = (s, m) => m[3] === resumeProcedure && m[4][0] && s.refuse(m, "wamp.error.invalid_argument"))],
+  ["the router has no x_resume", 2, (n) => (n.resumable = false)],
+  ["positions are denied", 2, (n) => (n.intercept = (s, m) => (m[3] === positionTopic ? s.refuse(m, "wamp.error.not_authorized") : plain(m)))],
+  ["resume is denied", 2, (n) => (n.intercept = (s, m) => (m[3] === resumeProcedure ? s.refuse(m, "wamp.error.not_authorized") : plain(m)))],
+]) {
+  for (const fault of ["cut", "drain"]) {
+    await test(`the client reports a gap itself and continues if ${title}, after a ${fault}`, async (c) => {
+      const {session} = await open(c);
+      const got = await keep(session, "com.a");
+      prepare(c.nodes[1]);
+      for (const i of [0, 1]) {
+        c[fault](c.nodes[i]);
+        await arrives(session, c.urls[i + 1]);
+        assert.equal(session.status.complete, i >= gaps);
+        c.publish("com.a", [i]);
+        await until(() => got.includes(i), "an event");
+      }
+      assert.deepEqual([...got], ["not_resumed", 0, ...(gaps > 1 ? ["not_resumed"] : []), 1]);
+      if (title === "resume is denied") assert(heard(c.nodes[1], 34).some((m) => m[2] === idOf(positionTopic)));
+    });
+  }
+}
+
+/** Makes the scripted node treat a subscription as an ordinary one. */
+function plain([type, , options]) {
+  if (type === 32) delete options.x_keep;
+}
+
+await test("in a planned move without a position, the old node delivers until the new one has resumed", async (c) => {
+  c.nodes[0].resumable = false;
+  const {session} = await open(c);
+  const got = await keep(session, "com.a");
+  c.nodes[1].intercept = (s, m) => {
+    if (m[3] !== resumeProcedure) return;
+    c.publish("com.a", [1]);
+    until(() => c.nodes.every((n) => n.received), "the event").then(() => c.handle(c.nodes[1], s, m));
+    return true;
+  };
+  c.drain(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+  c.publish("com.a", [2]);
+  await until(() => got.includes(2), "the next event");
+  assert.deepEqual([...got], [1, "not_resumed", 2]);
+});
+
+await test("a gap that the client has detected survives a connection that breaks before it is reported", async (c) => {
+  const {session} = await open(c);
+  const got = await keep(session, "com.a");
+  c.nodes[1].intercept = (s, m) => {
+    if (m[3] !== resumeProcedure) return;
+    if (m[4][0]) return s.refuse(m, "wamp.error.invalid_argument");
+    s.notice(positionTopic, "0", []);
+    s.ws.close();
+    return true;
+  };
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[2]);
+  assert.deepEqual([session.status.complete, ...got], [false, "not_resumed"]);
+});
+
+await test("resume waits for a subscription that is being retried, and is itself retried", async (c) => {
+  const {session} = await open(c);
+  const [a, b] = [await keep(session, "com.a"), await keep(session, "com.b")];
+  const refusals = {"com.b": 2, [resumeProcedure]: 1};
+  c.nodes[1].intercept = (s, m) => refusals[m[3]]-- > 0 && s.refuse(m, "wamp.error.unavailable");
+  c.cut(c.nodes[0]);
+  for (const topic of ["com.a", "com.b"]) c.publish(topic, [1]);
+  await arrives(session, c.urls[1]);
+  assert.deepEqual([session.status.complete, ...a, ...b], [true, 1, 1]);
+});
+
+await test("a subscription that keeps failing delays the others only for a while, and gets a gap when it is back", async (c) => {
+  const realTimeout = setTimeout;
+  globalThis.setTimeout = (f, ms) => realTimeout(f, ms > 1000 ? ms / 20 : ms);
+  try {
+    const {session, statuses} = await open(c);
+    const [a, b] = [await keep(session, "com.a"), await keep(session, "com.b")];
+    c.nodes[1].intercept = (s, m) => m[3] === "com.b" && s.refuse(m, "wamp.error.authorization_failed");
+    c.cut(c.nodes[0]);
+    c.publish("com.a", [1]);
+    await until(() => a.length, "the replay");
+    assert.deepEqual(heard(c.nodes[1], 48)[0][4][2], [idOf("com.a")]);
+    const {complete, pending} = statuses.find((s) => s.from);
+    assert.deepEqual([complete, pending], [undefined, true]);
+    c.nodes[1].intercept = undefined;
+    await until(() => b.length, "the gap");
+    assert.deepEqual([session.status.complete, ...a, ...b], [false, 1, "not_resumed"]);
+  } finally {
+    globalThis.setTimeout = realTimeout;
+  }
+});
+
+await test("once publications are repeated in order, behind the receipt and ahead of new ones", async (c) => {
+  const {session} = await open(c);
+  const args = [0];
+  const publish = (i, once = true) => ((args[0] = i), session.publish(`com.${i % 2}`, args, {once}));
+  await publish(1);
+  c.nodes[0].mute = true;
+  const ids = [publish(2), publish(3)];
+  await until(() => c.log.length === 3, "publications without a response");
+  c.cut(c.nodes[0]);
+  await until(() => session.status.state === "lost", "the loss");
+  ids.push(publish(4));
+  session.publish("com.plain", [5]);
+  assert.deepEqual(await Promise.all(ids), c.log.slice(1, 4).map((e) => e.id));
+  await until(() => c.log.length === 5, "the last publication");
+  assert.deepEqual(published(c.nodes[1]), [[2, 2, "r1"], [3, 3, undefined], [4, 4, undefined], [5, undefined, undefined]]);
+  assert.deepEqual(c.log.map((e) => e.args[0]), [1, 2, 3, 4, 5]);
+});
+
+await test("a refused receipt is dropped, and any other error is final for its publication", async (c) => {
+  const {session} = await open(c);
+  await session.publish("com.a", [1], {once: true});
+  c.nodes[1].intercept = (s, m) => (m[2]?.x_after ? s.refuse(m, "wamp.error.invalid_argument") : m[3] === "com.no" && s.refuse(m, "wamp.error.not_authorized"));
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+  const outcomes = await Promise.allSettled(["com.a", "com.no", "com.a"].map((topic, i) => session.publish(topic, [i + 2], {once: true})));
+  assert.deepEqual(outcomes.map((o) => o.reason?.uri), [undefined, "wamp.error.not_authorized", undefined]);
+  c.cut(c.nodes[1]);
+  await arrives(session, c.urls[2]);
+  await session.publish("com.a", [5], {once: true});
+  assert.deepEqual(c.log.map((e) => e.args[0]), [1, 2, 4, 5]);
+  assert.deepEqual(published(c.nodes[2]), [[5, 5, "r4"]]);
+});
+
+await test("a router without x_resume never sees x_once, and a publication in doubt fails there", async (c) => {
+  Object.assign(c.nodes[0], {mute: true});
+  Object.assign(c.nodes[1], {mute: true, resumable: false});
+  const {session} = await open(c);
+  for (const i of [0, 1]) {
+    const outcome = session.publish("com.a", [i], {once: true}).catch((e) => e.uri);
+    await until(() => c.log.length > i, "the publication");
+    c.cut(c.nodes[i]);
+    assert.equal(await outcome, "kleeblatt.error.may_have_run");
+  }
+  await session.publish("com.a", [2], {once: true});
+  assert.deepEqual(c.nodes.map(published), [[[0, 1, undefined]], [[1, undefined, undefined]], [[2, 2, undefined]]]);
+});
+
+await test("unacknowledged publications are bounded, and fail when the session is closed", async (c) => {
+  c.nodes[0].mute = true;
+  const {session} = await open(c);
+  const outcomes = upTo(4096).map((i) => session.publish("com.a", [i], {once: true}).catch((e) => e.uri));
+  await assert.rejects(session.publish("com.a", [], {once: true}), {uri: "wamp.error.unavailable", message: /4096 publications.*await/});
+  await session.close();
+  assert.deepEqual([...new Set(await Promise.all(outcomes))], ["kleeblatt.error.may_have_run"]);
+});
+
+await test("in a drain nothing is published at the new node until the old one has flushed", async (c) => {
+  const {session} = await open(c);
+  await session.publish("com.a", [1], {once: true});
+  let flush;
+  c.nodes[0].intercept = (s, m) => m[3] === "kleeblatt.session.flush" && (flush = () => s.send(50, m[1], {}));
+  c.drain(c.nodes[0]);
+  await until(() => flush, "the flush");
+  const publications = [session.publish("com.a", [2]), session.publish("com.a", [3], {once: true})];
+  await arrives(session, c.urls[1]);
+  await session.call("com.any");
+  assert.equal(c.log.length, 1);
+  flush();
+  await Promise.all(publications);
+  assert.deepEqual(published(c.nodes[1]), [[2, undefined, undefined], [3, 2, "r1"]]);
+});
+
+await test("after resume at the new node, events and positions of the old one are ignored", async (c) => {
+  const {session} = await open(c);
+  const got = await keep(session, "com.a");
+  const [old] = c.nodes[0].sessions;
+  c.nodes[0].intercept = (s, m) => m[3] === "com.slow";
+  session.call("com.slow").catch(() => {}); // keeps the old session open
+  c.drain(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+  old.send(36, idOf("com.a"), 1, {}, ["stale"]);
+  old.notice(positionTopic, "stale", [gap("evicted", "com.a")]);
+  await pause(20);
+  c.cut(c.nodes[1]);
+  await arrives(session, c.urls[2]);
+  assert.deepEqual([heard(c.nodes[2], 48)[0][4][0], ...got], ["0"]);
+});
+
+process.exit();
