@@ -18,14 +18,22 @@ import (
 // directories go on working.
 const firstRelease = "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"
 
-// released is the first release, built from the repository's history. It stays in the user's cache folder for
-// the next run.
-var released = sync.OnceValues(func() (string, error) {
+// secondRelease is the commit of version 0.2.
+const secondRelease = "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"
+
+// released and secondReleaseBinary return the paths of the programs of these releases.
+var (
+	released            = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
+	secondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(secondRelease) })
+)
+
+// buildCommit builds the program from the repository's history, and keeps it in the user's cache folder for the next run.
+func buildCommit(commit string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
-	binary := filepath.Join(cache, "kleeblatt", firstRelease, "kleeblatt")
+	binary := filepath.Join(cache, "kleeblatt", commit, "kleeblatt")
 	if _, err := os.Stat(binary); err == nil {
 		return binary, nil
 	}
@@ -41,11 +49,11 @@ var released = sync.OnceValues(func() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if _, err := execute(top, "git", "cat-file", "-e", firstRelease+"^{commit}"); err != nil {
-		return "", fmt.Errorf("the first release is built from commit %.7s, which this clone does not have: fetch the whole history (git fetch --unshallow)", firstRelease)
+	if _, err := execute(top, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
+		return "", fmt.Errorf("this release is built from commit %.7s, which this clone does not have: fetch the whole history (git fetch --unshallow)", commit)
 	}
 	archive := filepath.Join(source, "source.tar")
-	if _, err := execute(top, "git", "archive", "--output", archive, firstRelease); err != nil {
+	if _, err := execute(top, "git", "archive", "--output", archive, commit); err != nil {
 		return "", err
 	}
 	if _, err := execute(source, "tar", "-xf", archive); err != nil {
@@ -56,7 +64,7 @@ var released = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	return binary, os.Rename(fresh, binary)
-})
+}
 
 // TestReleaseExamples: the programs that show how the packages are used, as the first release had them, build
 // and print what they did.
