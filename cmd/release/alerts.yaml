@@ -69,6 +69,13 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} ends within 14 days, or has ended"
           description: Put a new certificate and its key into the files. The node takes them within a minute.
+      - alert: KleeblattTokenKeysUnreadable
+        expr: kleeblatt_alarm{name="token_keys_unreadable"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read a key file for JSON Web Tokens"
+          description: The node keeps the old keys, but cannot restart. Restore the file, and check the job that downloads it.
       - alert: KleeblattReloadFailed
         expr: kleeblatt_alarm{name="reload_failed"} > 0
         for: 5m

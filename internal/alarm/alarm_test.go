@@ -41,6 +41,7 @@ func TestEachAlarm(t *testing.T) {
 		{"plugin_fails", "schema", "plugin schema fails to judge messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
 		{"certificate_ends", "cert", "the certificate of cert ends on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},
 		{"certificate_ends", "cert", "has expired, on 2026-04-30", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, -1) }},
+		{"token_keys_unreadable", "k.json", "k.json is truncated", func(f *Facts) { f.TokenKeyFiles = []BadFile{{"k.json", "k.json is truncated"}} }},
 		{"reload_failed", "", "line 3: no such key", func(f *Facts) { f.ReloadError = "line 3: no such key" }},
 		{"descriptors_short", "", "950 connections are open, and there are file descriptors for 1000", func(f *Facts) { f.Connections = 950 }},
 		{"memory_short", "", "the node uses 1000 MiB of the 1024 MiB", func(f *Facts) { f.Memory = 1000 << 20 }},

@@ -17,7 +17,12 @@ type Facts struct {
 
 	Connections, ConnectionsMax int // open ones, and for how many there are file descriptors; 0: not known
 	Memory, MemoryMax           uint64
+
+	TokenKeyFiles []BadFile // files of jwt.keys that cannot be used
 }
+
+// BadFile is a file that the node cannot use.
+type BadFile struct{ Path, Reason string }
 
 // Node is another node of the cluster.
 type Node struct {

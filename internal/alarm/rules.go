@@ -116,6 +116,14 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "token_keys_unreadable", severity: Warning,
+		remedy: "Restore the file, and check the job that downloads it. Until then, tokens signed with a new key are refused, and the node cannot restart",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, file := range f.TokenKeyFiles {
+				found(finding{about: file.Path, text: "the keys for JSON Web Tokens cannot be read, so the node keeps the old ones: " + file.Reason})
+			}
+		},
+	}, {
 		name: "reload_failed", severity: Warning,
 		remedy: "The node goes on with the configuration that it had. Correct the file, and run: kleeblatt reload",
 		find: func(f, _ *Facts, found func(finding)) {

@@ -226,6 +226,11 @@ func (x *Exchange) Answer(signature string, extra *Extra) Outcome {
 		return x.realm.ask(x.Method, x.attempt, Secret(signature), nil, func(vouched *User, wrong *Refusal) Outcome {
 			return x.realm.let(vouched, x.Method, x.attempt, wrong)
 		})
+	case x.Method == MethodTicket && x.realm.tokens != nil && x.attempt.AuthID == "":
+		return Outcome{Refusal: BadToken, Cause: whyNoToken(signature)}
+	case x.Method == MethodTicket && x.realm.tokens != nil && x.realm.users[x.attempt.AuthID] == nil && !x.realm.AsksAnybody():
+		// The client gets the same refusal as for a wrong password, so it cannot find out which users exist.
+		return Outcome{Refusal: x.wrong, Cause: "the authid is not in users, and " + whyNoToken(signature)}
 	}
 	return Outcome{Refusal: x.wrong}
 }

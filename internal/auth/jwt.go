@@ -1,7 +1,6 @@
 package auth
 
 import (
-	"crypto"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,7 +16,7 @@ const ProviderToken = "jwt"
 // them.
 type TokenRules struct {
 	Issuer   string        // claim iss has to be this; "": any
-	Audience []string      // claim aud has to name one of these; nil: any
+	Audience []string      // AudienceClaim has to name one of these; nil: any
 	Lifetime time.Duration // a token that is valid for longer lets nobody in
 
 	AuthIDClaim string
@@ -29,13 +28,28 @@ type TokenRules struct {
 	// them, unless RealmsNeeded.
 	RealmsClaim  string
 	RealmsNeeded bool
+
+	DefaultRole   string         `shared:"omitzero"` // for tokens that name none of Roles; "": they are refused
+	AudienceClaim string         `shared:"omitzero"` // "": aud, or client_id in a token without aud
+	Leeway        *time.Duration `shared:"omitzero"` // nil: DefaultLeeway
 }
 
-// TokenKey is a public key of those who issue tokens.
+// DefaultLeeway is the tolerated clock skew between an issuer and this node.
+const DefaultLeeway = 30 * time.Second
+
+// GivenRoles returns all roles that a token can give.
+func (r *TokenRules) GivenRoles() []string {
+	if r.DefaultRole == "" || slices.Contains(r.Roles, r.DefaultRole) {
+		return r.Roles
+	}
+	return append(slices.Clip(r.Roles), r.DefaultRole)
+}
+
+// TokenKey verifies the signatures of tokens.
 type TokenKey struct {
-	ID        string // by which tokens name it (kid); "": it may have signed any token
-	Algorithm string // the only one that the key may be used with
-	Key       crypto.PublicKey
+	ID        string // the kid of its tokens; "": any
+	Algorithm string // the only algorithm that it verifies; "": all algorithms of its type
+	Key       any    // a public key, or a Secret
 }
 
 // Tokens are the JSON Web Tokens that let clients into a realm. Clients show them as tickets.
@@ -50,9 +64,28 @@ type Tokens struct {
 var BadToken = &Refusal{wamp.ErrAuthenticationDenied,
 	"this token lets nobody in here. Get a new one, or ask the operator of the router: its log says why"}
 
-// isToken says whether a ticket looks like a JSON Web Token: base64 of a JSON object, and more behind dots.
+// isToken reports whether a ticket looks like a JSON Web Token. The prefixes are the base64 of "{" followed by a
+// quote or by white space.
 func isToken(ticket string) bool {
-	return strings.HasPrefix(ticket, "ey") && strings.Count(ticket, ".") >= 2
+	return strings.Count(ticket, ".") >= 2 &&
+		slices.ContainsFunc([]string{"ey", "ewo", "ew0", "ewk"}, func(p string) bool { return strings.HasPrefix(ticket, p) })
+}
+
+// whyNoToken explains to the operator why a ticket is not a token. It never quotes the ticket, which may be a password.
+func whyNoToken(ticket string) string {
+	const no = "the ticket is not a JSON Web Token: "
+	switch trimmed := strings.Trim(ticket, " \t\r\n\"'"); {
+	case trimmed == "":
+		return no + "it is empty"
+	case strings.HasPrefix(strings.ToLower(trimmed), "bearer "):
+		return no + "it starts with Bearer; send only the token"
+	case isToken(trimmed):
+		return no + "it starts with white space or a quote; send only the token"
+	case strings.HasPrefix(trimmed, "{"):
+		return no + "it is a JSON object; send only its access_token"
+	}
+	return no + "it is not three base64url segments with a JSON header. Some issuers return opaque tokens " +
+		"unless the client requests an audience"
 }
 
 // byToken lets the bearer of a token in. As for authenticators, the configuration alone decides about the

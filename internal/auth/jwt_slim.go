@@ -4,8 +4,10 @@ package auth
 
 import "errors"
 
+var errSlim = errors.New("is of no use, because this slim build takes no JSON Web Tokens: remove jwt, or use the full build")
+
 // ParseTokenKeys refuses all keys, and with them each configuration that has tokens.
-func ParseTokenKeys([]byte) ([]TokenKey, error) {
-	return nil, errors.New("is of no use, because this slim build takes no JSON Web Tokens: remove jwt, or use the " +
-		"full build")
-}
+func ParseTokenKeys([]byte) ([]TokenKey, []string, error) { return nil, nil, errSlim }
+
+// SecretTokenKey refuses all secrets.
+func SecretTokenKey(Secret) (TokenKey, error) { return TokenKey{}, errSlim }

@@ -3,6 +3,7 @@
 package auth
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -10,7 +11,6 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/rsa"
-	"crypto/sha256"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -33,11 +33,15 @@ var signers = sync.OnceValue(func() map[string]crypto.Signer {
 	if err != nil {
 		panic(err)
 	}
-	e, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		panic(err)
+	all := map[string]crypto.Signer{
+		"RS256": r, "RS384": r, "RS512": r, "PS256": r, "PS384": r, "PS512": r, "EdDSA": joeKey, "Ed25519": joeKey,
 	}
-	return map[string]crypto.Signer{"RS256": r, "ES256": e, "EdDSA": joeKey}
+	for alg, curve := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
+		if all[alg], err = ecdsa.GenerateKey(curve, rand.Reader); err != nil {
+			panic(err)
+		}
+	}
+	return all
 })
 
 func web(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
@@ -53,20 +57,33 @@ func tokenOf(t *testing.T, alg, kid string, key any, claims map[string]any) stri
 		return web(b)
 	}
 	text := part(map[string]any{"alg": alg, "kid": kid, "typ": "JWT"}) + "." + part(claims)
-	sum := sha256.Sum256([]byte(text))
+	return signed(t, alg, key, text)
+}
+
+// signed appends the signature to a token's header and claims.
+func signed(t *testing.T, alg string, key any, text string) string {
+	t.Helper()
+	hash := cmp.Or(map[string]crypto.Hash{"384": crypto.SHA384, "512": crypto.SHA512}[alg[2:]], crypto.SHA256)
+	h := hash.New()
+	h.Write([]byte(text))
 	var signature []byte
 	var err error
 	switch key := key.(type) {
 	case *rsa.PrivateKey:
-		signature, err = rsa.SignPKCS1v15(nil, key, crypto.SHA256, sum[:])
+		if strings.HasPrefix(alg, "PS") {
+			signature, err = rsa.SignPSS(rand.Reader, key, hash, h.Sum(nil), &rsa.PSSOptions{SaltLength: hash.Size()})
+		} else {
+			signature, err = rsa.SignPKCS1v15(nil, key, hash, h.Sum(nil))
+		}
 	case *ecdsa.PrivateKey:
 		var r, s *big.Int
-		r, s, err = ecdsa.Sign(rand.Reader, key, sum[:])
-		signature = append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...)
+		r, s, err = ecdsa.Sign(rand.Reader, key, h.Sum(nil))
+		size := (key.Params().BitSize + 7) / 8
+		signature = append(r.FillBytes(make([]byte, size)), s.FillBytes(make([]byte, size))...)
 	case ed25519.PrivateKey:
 		signature = ed25519.Sign(key, []byte(text))
 	case []byte:
-		h := hmac.New(sha256.New, key)
+		h := hmac.New(hash.New, key)
 		h.Write([]byte(text))
 		signature = h.Sum(nil)
 	}
@@ -130,7 +147,7 @@ func (d *door) show(t *testing.T, token string, change ...func(*Attempt)) Outcom
 // keysOf are those in a file.
 func keysOf(t *testing.T, text string) []TokenKey {
 	t.Helper()
-	keys, err := ParseTokenKeys([]byte(text))
+	keys, _, err := ParseTokenKeys([]byte(text))
 	if err != nil {
 		t.Fatalf("%v:\n%s", err, text)
 	}
@@ -151,21 +168,21 @@ func jwkOf(t *testing.T, kid string, key crypto.PublicKey) string {
 	t.Helper()
 	switch key := key.(type) {
 	case *rsa.PublicKey:
-		return fmt.Sprintf(`{"kty":"RSA","use":"sig","alg":"RS256","kid":%q,"n":%q,"e":"AQAB"}`, kid, web(key.N.Bytes()))
+		return fmt.Sprintf(`{"kty":"RSA","use":"sig","kid":%q,"n":%q,"e":"AQAB"}`, kid, web(key.N.Bytes()))
 	case *ecdsa.PublicKey:
 		b, err := key.Bytes()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return fmt.Sprintf(`{"kty":"EC","crv":"P-256","kid":%q,"x":%q,"y":%q}`, kid, web(b[1:33]), web(b[33:]))
+		return fmt.Sprintf(`{"kty":"EC","crv":%q,"kid":%q,"x":%q,"y":%q}`, key.Params().Name, kid, web(b[1:1+len(b)/2]), web(b[1+len(b)/2:]))
 	}
 	return fmt.Sprintf(`{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}`, kid, web(key.(ed25519.PublicKey)))
 }
 
-// Each algorithm lets the bearer in, with the keys in either form, and until the token expires.
+// Each algorithm lets the bearer in, with the key in each form, and until the token expires.
 func TestTokenLetsItsBearerIn(t *testing.T) {
 	for alg, key := range signers() {
-		for _, text := range []string{pemOf(t, key.Public()), `{"keys":[` + jwkOf(t, "k1", key.Public()) + `]}`} {
+		for _, text := range keyForms(t, alg, key) {
 			d := newDoor(t, usualRules(), keysOf(t, text)...)
 			o := d.show(t, tokenOf(t, alg, "k1", key, claimsOfZoe(nil)))
 			want := Principal{AuthID: "zoe", AuthRole: "customer", AuthMethod: MethodTicket, AuthProvider: ProviderToken}
@@ -196,6 +213,20 @@ func TestClaims(t *testing.T) {
 		{"another name", func(r *TokenRules) { r.AuthIDClaim = "email" }, map[string]any{"email": "zoe@app.example"}, "zoe@app.example customer"},
 		{"this realm", nil, map[string]any{"realms": []string{"realm2", "realm1"}}, "zoe customer"},
 		{"one realm", func(r *TokenRules) { r.RealmsClaim, r.RealmsNeeded = "tenant", true }, map[string]any{"tenant": "realm1"}, "zoe customer"},
+		{"a numeric subject", nil, map[string]any{"sub": 42}, "42 customer"},
+		{"a subject beyond 64 bits", nil, map[string]any{"sub": json.Number("109876543210987654321")}, "109876543210987654321 customer"},
+		{"numeric groups", func(r *TokenRules) { r.Roles = []string{"7"} }, map[string]any{"role": []int{3, 7}}, "zoe 7"},
+		{"scope", func(r *TokenRules) { r.RoleClaim = "scope" }, map[string]any{"scope": "openid customer profile"}, "zoe customer"},
+		{"scp", func(r *TokenRules) { r.RoleClaim = "scp" }, map[string]any{"scp": "customer operator"}, "zoe operator"},
+		{"scp as a list", func(r *TokenRules) { r.RoleClaim = "scp" }, map[string]any{"scp": []string{"openid", "customer"}}, "zoe customer"},
+		{"roles as keys", nil, map[string]any{"role": map[string]any{"operator": false, "customer": map[string]any{"17": "shop.example"}}}, "zoe customer"},
+		{"a name with dots beside its prefix", func(r *TokenRules) { r.RoleClaim = "access.shop.web.roles" },
+			map[string]any{"access": map[string]any{"shop": map[string]any{"roles": "operator"}, "shop.web": map[string]any{"roles": "customer"}}}, "zoe customer"},
+		{"no role but the default", func(r *TokenRules) { r.DefaultRole = "guest" }, map[string]any{"role": nil}, "zoe guest"},
+		{"an unlisted role and the default", func(r *TokenRules) { r.DefaultRole = "guest" }, map[string]any{"role": "root"}, "zoe guest"},
+		{"a role and the default", func(r *TokenRules) { r.DefaultRole = "guest" }, nil, "zoe customer"},
+		{"the audience in client_id", nil, map[string]any{"aud": nil, "client_id": "kleeblatt"}, "zoe customer"},
+		{"the audience in azp", func(r *TokenRules) { r.AudienceClaim = "azp" }, map[string]any{"aud": "account", "azp": "kleeblatt"}, "zoe customer"},
 		{"one audience", nil, map[string]any{"aud": "kleeblatt"}, "zoe customer"},
 		{"a clock that is a bit ahead", nil, map[string]any{"nbf": noon.Add(20 * time.Second).Unix()}, "zoe customer"},
 		{"a clock that is a bit behind", nil, map[string]any{"exp": noon.Add(-20 * time.Second).Unix()}, "zoe customer"},
@@ -249,7 +280,24 @@ func TestTokenLetsNobodyIn(t *testing.T) {
 		{"encrypted", good + ".a.b", nil, "segments"},
 		{"huge", good + strings.Repeat("A", tokenMax), nil, "longer than"},
 		{"nobody's", with("sub", nil), nil, "claim sub"},
-		{"of a number", with("sub", 4711), nil, "claim sub"},
+		{"of a fraction", with("sub", 47.11), nil, "claim sub"},
+		{"of a rounded number", with("sub", 1e21), nil, "claim sub"},
+		{"of a boolean", with("sub", true), nil, "claim sub"},
+		{"with the role among words", with("role", "former operator"), nil, "none of the roles"},
+		{"with roles that are switched off", with("role", map[string]any{"operator": false, "customer": 0}), nil, "none of the roles"},
+		{"with roles that are empty", with("role", map[string]any{"operator": nil, "customer": []string{}}), nil, "none of the roles"},
+		{"for logging out", with("events", map[string]any{logoutEvent: map[string]any{}}), nil, "logout token"},
+		{"for logging out, by its header", signed(t, "RS256", key, web([]byte(`{"alg":"RS256","typ":"application/Logout+JWT"}`))+"."+body), nil, "logout token"},
+		{"for a security event", signed(t, "RS256", key, web([]byte(`{"alg":"RS256","typ":"secevent+jwt"}`))+"."+body), nil, "security event"},
+		{"for refreshing", with("token_type", "refresh"), nil, "refresh token"},
+		{"for refreshing, by Keycloak", with("typ", "Offline"), nil, "refresh token"},
+		{"of another client", tokenOf(t, "RS256", "", key, claimsOfZoe(map[string]any{"aud": nil, "client_id": "shop"})), nil, "client_id shop"},
+		{"of our client, for another program", tokenOf(t, "RS256", "", key, claimsOfZoe(map[string]any{"aud": "shop", "client_id": "kleeblatt"})), nil, "aud shop"},
+		{"with a Bearer prefix", "Bearer " + good, nil, "starts with Bearer"},
+		{"in quotes", `"` + good + `"`, nil, "white space or a quote"},
+		{"inside the issuer's response", `{"access_token":"` + good + `"}`, nil, "only its access_token"},
+		{"that is opaque", "gho_16C7e42F292c6912", nil, "opaque"},
+		{"that is empty", "", nil, "it is empty"},
 		{"of a long name", with("sub", strings.Repeat("a", textMax+1)), nil, "claim sub"},
 		{"without a role", with("role", nil), nil, "none of the roles"},
 		{"with a role that it may not give", with("role", "backend"), nil, `"backend"`},
@@ -333,39 +381,56 @@ func TestTokensBesideOthers(t *testing.T) {
 	refused(t, realm(t).Begin(attempt("", MethodTicket), chance()), wamp.ErrAuthenticationDenied)
 }
 
-// A file with keys that are for something else, or for nobody else to see, says so.
-func TestKeyFiles(t *testing.T) {
-	private, err := x509.MarshalPKCS8PrivateKey(joeKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	wide, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	short := &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(1), 1023), E: 65537}
-	good := jwkOf(t, "k1", joeKey.Public())
-	for text, want := range map[string]string{
-		"": "has no public key", "hello": "has no public key", `{"keys":[]}`: "has no public key", `{`: "is no JSON Web Key Set",
-		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})): "has a PRIVATE KEY, where only public keys belong",
-		strings.Replace(`{"keys":[`+good+`]}`, `"x"`, `"d":"AAAA","x"`, 1):          `has the private key "k1"`,
-		`{"keys":[{"kty":"oct","kid":"s","k":"c2VjcmV0"}]}`:                         "has no public key",
-		pemOf(t, joeKey.Public()) + pemOf(t, wide.Public())[:80]:                    "has lost its end",
-		pemOf(t, short):         "needs 2048 to 8192 bits, not 1024",
-		pemOf(t, wide.Public()): "needs a key on the curve P-256, not P-384",
-		`{"keys":[{"kty":"EC","crv":"P-256","kid":"k1","x":"AAAA","y":"AAAA"}]}`: `has the key "k1", which cannot be used`,
-		`{"keys":[` + strings.Repeat(good+",", tokenKeysMax) + good + `]}`:       "has 33 keys, but may have at most 32",
-	} {
-		if keys, err := ParseTokenKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%.200s: %d keys, %v, want: %s", text, len(keys), err, want)
+// The leeway applies to exp, to nbf and to the end of the session.
+func TestLeeway(t *testing.T) {
+	for _, leeway := range []time.Duration{0, 5 * time.Minute} {
+		rules := usualRules()
+		rules.Leeway = &leeway
+		d := newDoor(t, rules, keysOf(t, pemOf(t, joeKey.Public()))...)
+		accepted := func(claim string, offset time.Duration) bool {
+			return d.show(t, tokenOf(t, "EdDSA", "", joeKey, claimsOfZoe(map[string]any{claim: noon.Add(offset).Unix()}))).Principal != nil
+		}
+		if accepted("exp", -leeway-time.Second) || accepted("nbf", leeway+time.Second) || !accepted("nbf", leeway) {
+			t.Errorf("a leeway of %v is not applied", leeway)
+		}
+		if !accepted("exp", time.Second-leeway) || !d.ends.Equal(noon.Add(time.Second)) {
+			t.Errorf("with a leeway of %v the session ends at %v: %s", leeway, d.ends, d.err)
 		}
 	}
-	// Issuers publish keys for other uses in the same set.
-	others := `{"kty":"RSA","use":"enc","kid":"e","n":"AQAB","e":"AQAB"},{"kty":"EC","crv":"P-521","kid":"w"},{"kty":"RSA","alg":"RS512","kid":"l"},`
-	if keys := keysOf(t, `{"keys":[`+others+good+`]}`); len(keys) != 1 || keys[0].ID != "k1" {
-		t.Errorf("%+v", keys)
+}
+
+// Some issuers indent their JSON, and some pad their base64.
+func TestTokenEncodings(t *testing.T) {
+	claims, _ := json.Marshal(claimsOfZoe(nil))
+	d := newDoor(t, usualRules(), keysOf(t, pemOf(t, joeKey.Public()))...)
+	for _, header := range []string{web([]byte("{\n  \"alg\": \"EdDSA\"\n}")), base64.URLEncoding.EncodeToString([]byte(`{"alg": "EdDSA"}`))} {
+		if d.show(t, signed(t, "EdDSA", joeKey, header+"."+web(claims))).Principal == nil {
+			t.Errorf("header %s: %s", header, d.err)
+		}
 	}
-	if both := keysOf(t, "the old one\n"+pemOf(t, joeKey.Public())+"the new one\n"+pemOf(t, signers()["ES256"].Public())); len(both) != 2 {
-		t.Errorf("%+v", both)
+}
+
+// With claims.audience, neither aud nor client_id replaces the named claim.
+func TestAudienceClaimIsExclusive(t *testing.T) {
+	for claim, aud := range map[string]any{"aud": nil, "azp": "kleeblatt"} {
+		rules := usualRules()
+		rules.AudienceClaim = claim
+		d := newDoor(t, rules, keysOf(t, pemOf(t, joeKey.Public()))...)
+		if o := d.show(t, tokenOf(t, "EdDSA", "", joeKey, claimsOfZoe(map[string]any{"aud": aud, "client_id": "kleeblatt"}))); o.Refusal != BadToken {
+			t.Errorf("a token without %s: %+v", claim, o)
+		}
+	}
+}
+
+// The reason for a ticket that is not a token reveals neither the ticket to the log nor the users to the client.
+func TestNotATokenWithAuthID(t *testing.T) {
+	d := newDoor(t, usualRules())
+	known := d.show(t, "sesame", func(a *Attempt) { a.AuthID = "joe" })
+	unknown := d.show(t, "sesame", func(a *Attempt) { a.AuthID = "zoe" })
+	if known.Refusal == nil || known.Refusal != unknown.Refusal || known.Cause != "" {
+		t.Errorf("a user gets %+v, a stranger %+v", known, unknown)
+	}
+	if !strings.Contains(unknown.Cause, "not a JSON Web Token") || strings.Contains(unknown.Cause, "sesame") {
+		t.Errorf("the log gets %q", unknown.Cause)
 	}
 }

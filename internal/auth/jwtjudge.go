@@ -5,30 +5,44 @@ package auth
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 )
 
 const (
-	// leeway is how far the clocks of an issuer and of this node may be apart.
-	leeway = 30 * time.Second
-	// tokenMax bounds a token, in bytes. Web servers take as much in a header.
+	// tokenMax limits the size of a token, in bytes. Web servers accept as much in a header.
 	tokenMax = 16 << 10
+	// encryptedDots is the number of dots in an encrypted token (RFC 7516).
+	encryptedDots = 4
 )
 
-// NewJudge returns a Tokens.Judge. It asks for the keys and for the wall clock at each token.
+func init() {
+	if jwt.GetSigningMethod(algEd25519) == nil {
+		jwt.RegisterSigningMethod(algEd25519, func() jwt.SigningMethod { return jwt.SigningMethodEdDSA })
+	}
+}
+
+// NewJudge returns a Tokens.Judge. It calls keys and now for each token.
 func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) func(string) (*User, time.Time, error) {
-	parser := jwt.NewParser(jwt.WithValidMethods(tokenAlgorithms), jwt.WithExpirationRequired(), jwt.WithTimeFunc(now),
-		jwt.WithLeeway(leeway), jwt.WithIssuer(rules.Issuer), jwt.WithAudience(rules.Audience...))
+	leeway := DefaultLeeway
+	if rules.Leeway != nil {
+		leeway = *rules.Leeway
+	}
+	// keysFor restricts the algorithms. AWS load balancers pad their tokens.
+	parser := jwt.NewParser(jwt.WithExpirationRequired(), jwt.WithTimeFunc(now), jwt.WithLeeway(leeway),
+		jwt.WithIssuer(rules.Issuer), jwt.WithJSONNumber(), jwt.WithPaddingAllowed())
 	return func(token string) (u *User, ends time.Time, err error) {
-		if len(token) > tokenMax {
+		switch {
+		case len(token) > tokenMax:
 			return nil, ends, fmt.Errorf("the token is longer than %d bytes", tokenMax)
+		case strings.Count(token, ".") == encryptedDots:
+			return nil, ends, errors.New("the token has five segments, so it is encrypted (JWE): configure the issuer to only sign it")
 		}
 		claims := jwt.MapClaims{}
 		var noKey error
-		_, err = parser.ParseWithClaims(token, claims, func(t *jwt.Token) (fit any, _ error) {
+		parsed, err := parser.ParseWithClaims(token, claims, func(t *jwt.Token) (fit any, _ error) {
 			fit, noKey = keysFor(t, keys())
 			return fit, noKey
 		})
@@ -36,90 +50,50 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		switch {
 		case noKey != nil:
 			return nil, ends, noKey
-		case errors.Is(err, jwt.ErrTokenInvalidClaims): // it is signed: what it says may be told
+		case errors.Is(err, jwt.ErrTokenInvalidClaims): // the signature is valid, so the claims may be logged
 			return nil, ends, fmt.Errorf("%w: sub %.100v, iss %.100v, aud %.200v, exp %v",
 				err, claims["sub"], claims["iss"], claims["aud"], expires)
 		case err != nil:
 			return nil, ends, err
-		case expires.Sub(now()) > rules.Lifetime+leeway:
+		}
+		if kind := otherPurpose(parsed.Header, claims); kind != "" {
+			return nil, ends, fmt.Errorf("the token is a %s: send an access token", kind)
+		}
+		if expires.Sub(now()) > rules.Lifetime+leeway {
 			return nil, ends, fmt.Errorf("the token is valid until %v, which is longer than lifetime allows (%v)",
 				expires, rules.Lifetime)
+		}
+		if err := rules.checkAudience(claims); err != nil {
+			return nil, ends, err
 		}
 		u, err = rules.bearer(claims)
 		return u, expires.Add(leeway), err
 	}
 }
 
-// keysFor are the keys that may have signed a token. An algorithm gets only keys of its own kind, so that
-// nobody can use a public key as a shared secret.
+// keysFor returns the keys that may have signed a token.
 func keysFor(t *jwt.Token, keys []TokenKey) (any, error) {
 	if _, there := t.Header["crit"]; there {
-		return nil, errors.New("the token needs an extension (crit) that the node does not know")
+		return nil, errors.New("the token needs an extension (crit) that the node does not support")
+	}
+	alg := t.Method.Alg()
+	if alg == algEd25519 { // registered by a program that embeds the node
+		alg = algEdDSA
 	}
 	id, _ := t.Header["kid"].(string)
 	var fit jwt.VerificationKeySet
 	for _, k := range keys {
-		if k.Algorithm == t.Method.Alg() && (id == "" || k.ID == "" || k.ID == id) {
+		if !k.verifies(alg) || id != "" && k.ID != "" && k.ID != id {
+			continue
+		}
+		if secret, ok := k.Key.(Secret); ok {
+			fit.Keys = append(fit.Keys, []byte(secret))
+		} else {
 			fit.Keys = append(fit.Keys, k.Key)
 		}
 	}
 	if len(fit.Keys) == 0 {
-		return nil, fmt.Errorf("there is no key for %s with the kid %.100q", t.Method.Alg(), id)
+		return nil, fmt.Errorf("there is no key for %s with the kid %.100q", alg, id)
 	}
 	return fit, nil
-}
-
-// bearer is who a valid token says that its bearer is.
-func (r *TokenRules) bearer(claims jwt.MapClaims) (*User, error) {
-	u := &User{provider: ProviderToken}
-	name, _ := claimOf(claims, r.AuthIDClaim)
-	if u.AuthID, _ = name.(string); u.AuthID == "" || len(u.AuthID) > textMax {
-		return nil, fmt.Errorf("the token's claim %s is no text of 1 to %d bytes, which the authid has to be",
-			r.AuthIDClaim, textMax)
-	}
-	has := r.Roles[:1]
-	if r.RoleClaim != "" {
-		given, _ := claimOf(claims, r.RoleClaim)
-		has = texts(given)
-	}
-	i := slices.IndexFunc(r.Roles, func(role string) bool { return slices.Contains(has, role) })
-	if i < 0 {
-		return nil, fmt.Errorf("the token of %.100q has none of the roles %.200q in its claim %s, but %.200q",
-			u.AuthID, r.Roles, r.RoleClaim, has)
-	}
-	u.Role = r.Roles[i]
-	if realms, given := claimOf(claims, r.RealmsClaim); given || r.RealmsNeeded {
-		u.Realms = texts(realms)
-	}
-	return u, nil
-}
-
-// claimOf finds a claim by its name, or by the path to it: realm_access.roles is roles within realm_access.
-// Names may have dots themselves.
-func claimOf(claims map[string]any, name string) (value any, there bool) {
-	if value, there = claims[name]; there {
-		return value, true
-	}
-	for i, c := range name {
-		if inner, ok := claims[name[:i]].(map[string]any); ok && c == '.' {
-			return claimOf(inner, name[i+1:])
-		}
-	}
-	return nil, false
-}
-
-// texts are the values of a claim that is a text or a list of texts. Any other value has none.
-func texts(value any) []string {
-	out := []string{}
-	switch value := value.(type) {
-	case string:
-		out = append(out, value)
-	case []any:
-		for _, v := range value {
-			if s, ok := v.(string); ok {
-				out = append(out, s)
-			}
-		}
-	}
-	return out
 }

@@ -6,184 +6,183 @@ import (
 	"bytes"
 	"crypto/ecdsa"
 	"crypto/ed25519"
-	"crypto/elliptic"
 	"crypto/rsa"
 	"crypto/x509"
 	"encoding/base64"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"slices"
 	"strings"
 )
 
-// tokenAlgorithms are those that tokens may be signed by. Each has a kind of keys of its own.
-var tokenAlgorithms = []string{"RS256", "ES256", "EdDSA"}
-
 const (
-	// The standard asks for RSA keys of 2048 bits at least. A longer one than rsaBitsMax holds up others.
+	// RFC 7518 requires RSA keys of at least 2048 bits. Verifying with a key above rsaBitsMax would stall the loop.
 	rsaBitsMin, rsaBitsMax = 2048, 8192
-	exponentBytesMax       = 3 // 65537 has as many
-	// tokenKeysMax bounds the keys of a file: a token without a kid is tried with all of them.
+	// minSecretBytes is what RFC 7518 requires for HS256. Anyone who has a token can guess secrets offline.
+	minSecretBytes = 32
+	// tokenKeysMax limits the keys of a file, because a token without a kid is verified with all of them.
 	tokenKeysMax = 32
+	// maxKeyWarnings limits the skipped keys of a file that are reported one by one.
+	maxKeyWarnings = 8
 )
 
-// ParseTokenKeys reads the public keys in a file, which is PEM or a JSON Web Key Set. An error is to be put
-// behind the name of the file.
-func ParseTokenKeys(text []byte) (keys []TokenKey, err error) {
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) {
-		keys, err = keySet(text)
-	} else {
-		keys, err = pemKeys(text)
-	}
-	switch {
-	case err != nil:
-		return nil, err
-	case len(keys) == 0:
-		return nil, errors.New("has no public key for " + strings.Join(tokenAlgorithms, ", ") +
-			": write the issuer's public keys into it, as PEM or as a JSON Web Key Set")
-	case len(keys) > tokenKeysMax:
-		return nil, fmt.Errorf("has %d keys, but may have at most %d: remove old ones", len(keys), tokenKeysMax)
-	}
-	return keys, nil
-}
+// The signature algorithms by key type. The lists are disjoint, so a public key is never used as an HMAC secret.
+var (
+	rsaAlgorithms    = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}
+	curveAlgorithms  = map[string][]string{"P-256": {"ES256"}, "P-384": {"ES384"}, "P-521": {"ES512"}}
+	edAlgorithms     = []string{algEdDSA}
+	secretAlgorithms = []string{"HS256", "HS384", "HS512"}
+)
 
-func pemKeys(rest []byte) (keys []TokenKey, err error) {
-	for {
-		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
-			if bytes.Contains(rest, []byte("-----BEGIN ")) {
-				return nil, errors.New("has lost its end: write it anew")
-			}
-			return keys, nil
-		}
-		k := TokenKey{}
-		switch block.Type {
-		case "PUBLIC KEY":
-			k.Key, err = x509.ParsePKIXPublicKey(block.Bytes)
-		case "RSA PUBLIC KEY":
-			k.Key, err = x509.ParsePKCS1PublicKey(block.Bytes)
-		case "CERTIFICATE":
-			var c *x509.Certificate
-			if c, err = x509.ParseCertificate(block.Bytes); err == nil {
-				k.Key = c.PublicKey
-			}
-		default:
-			return nil, fmt.Errorf("has a %.40s, where only public keys belong: openssl pkey -pubout writes one",
-				block.Type)
-		}
-		if err == nil {
-			err = k.check()
-		}
-		if err != nil {
-			return nil, fmt.Errorf("has a key that cannot be used: %w", err)
-		}
-		keys = append(keys, k)
-	}
-}
+// RFC 9864 renames EdDSA to Ed25519. Both names are accepted in tokens and in keys.
+const algEdDSA, algEd25519 = "EdDSA", "Ed25519"
 
-// check finds the algorithm of the key, and says why the key cannot be used.
-func (k *TokenKey) check() error {
+// algorithms returns the signature algorithms of the key's type.
+func (k *TokenKey) algorithms() []string {
 	switch key := k.Key.(type) {
 	case *rsa.PublicKey:
-		k.Algorithm = "RS256"
-		if n := key.N.BitLen(); n < rsaBitsMin || n > rsaBitsMax {
-			return fmt.Errorf("an RSA key needs %d to %d bits, not %d", rsaBitsMin, rsaBitsMax, n)
-		}
+		return rsaAlgorithms
 	case *ecdsa.PublicKey:
-		k.Algorithm = "ES256"
-		if key.Curve != elliptic.P256() {
-			return fmt.Errorf("ES256 needs a key on the curve P-256, not %s", key.Params().Name)
-		}
+		return curveAlgorithms[key.Params().Name]
 	case ed25519.PublicKey:
-		k.Algorithm = "EdDSA"
-	default:
-		return fmt.Errorf("%T is for none of %s", key, strings.Join(tokenAlgorithms, ", "))
+		return edAlgorithms
+	case Secret:
+		return secretAlgorithms
 	}
 	return nil
 }
 
-// webKey is a JSON Web Key (RFC 7517), with the members of the kinds that are known here.
-type webKey struct {
-	Kty, Use, Alg, Kid, Crv string
-	N, E, X, Y              string
-	D                       string // of a private key alone
+// verifies reports whether the key may verify a signature made with the algorithm.
+func (k *TokenKey) verifies(alg string) bool {
+	return (k.Algorithm == "" || k.Algorithm == alg) && slices.Contains(k.algorithms(), alg)
 }
 
-// keySet reads a JSON Web Key Set. It passes over keys that are for something else, since issuers publish
-// such keys in the same set.
-func keySet(text []byte) (keys []TokenKey, err error) {
-	var set struct{ Keys []webKey }
-	if err := json.Unmarshal(text, &set); err != nil {
-		return nil, fmt.Errorf("is no JSON Web Key Set: %w", err)
+// validate returns the reason why the key cannot be used, or nil.
+func (k *TokenKey) validate() error {
+	switch key := k.Key.(type) {
+	case *rsa.PublicKey:
+		if n := key.N.BitLen(); n < rsaBitsMin || n > rsaBitsMax {
+			return fmt.Errorf("an RSA key needs %d to %d bits, not %d", rsaBitsMin, rsaBitsMax, n)
+		}
+		if key.E < 3 || key.E%2 == 0 || key.N.Bit(0) == 0 {
+			return errors.New("its RSA modulus or exponent is invalid")
+		}
+	case Secret:
+		if isPublicKey(string(key)) {
+			return errors.New("it is a public key, with which anyone could sign tokens: list its file in keys")
+		}
+		if len(key) < minSecretBytes {
+			return fmt.Errorf("a shared secret needs at least %d bytes: openssl rand -hex 32 generates one", minSecretBytes)
+		}
 	}
-	for _, w := range set.Keys {
-		k := TokenKey{ID: w.Kid}
-		switch {
-		case w.D != "":
-			return nil, fmt.Errorf("has the private key %.100q, where only public keys belong: write the set that "+
-				"the issuer publishes", w.Kid)
-		case w.Use != "" && w.Use != "sig", w.Alg != "" && !slices.Contains(tokenAlgorithms, w.Alg):
-			continue
-		case w.Kty == "RSA":
-			k.Key, err = w.rsa()
-		case w.Kty == "EC" && w.Crv == "P-256":
-			k.Key, err = w.ecdsa()
-		case w.Kty == "OKP" && w.Crv == "Ed25519":
-			k.Key, err = w.ed25519()
-		default:
-			continue
+	switch supported := k.algorithms(); {
+	case supported == nil:
+		return errors.New("its type is not RSA, P-256, P-384, P-521 or Ed25519")
+	case k.Algorithm != "" && !k.verifies(k.Algorithm):
+		return fmt.Errorf("its alg is %.40q, but a key of its type supports only %s", k.Algorithm, strings.Join(supported, ", "))
+	}
+	return nil
+}
+
+// isPublicKey reports whether text is a key or certificate in PEM, JWK, OpenSSH or DER form.
+func isPublicKey(text string) bool {
+	for _, marker := range []string{"-----BEGIN ", `"kty"`, "ssh-rsa ", "ssh-ed25519 ", "ecdsa-sha2-"} {
+		if strings.Contains(text, marker) {
+			return true
 		}
-		if err == nil {
-			err = k.check()
+	}
+	der, err := base64.StdEncoding.DecodeString(text) // Keycloak shows its key as PEM without the first and last line
+	if err != nil {
+		der = []byte(text)
+	}
+	return slices.ContainsFunc([]string{"PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"}, func(kind string) bool {
+		_, err := publicKey(kind, der)
+		return err == nil
+	})
+}
+
+// SecretTokenKey returns the key for tokens that are signed with a shared secret.
+func SecretTokenKey(secret Secret) (TokenKey, error) {
+	k := TokenKey{Key: secret}
+	return k, k.validate()
+}
+
+// keyFile collects the usable keys of a file, and a warning for each unusable one.
+type keyFile struct {
+	keys    []TokenKey
+	skipped []string
+}
+
+// add takes the result of parsing the file's nth key.
+func (f *keyFile) add(n int, k TokenKey, err error) {
+	if err == nil {
+		err = k.validate()
+	}
+	switch {
+	case err == nil:
+		f.keys = append(f.keys, k)
+	case k.ID != "":
+		f.skipped = append(f.skipped, fmt.Sprintf("key %.100q is skipped: %v", k.ID, err))
+	default:
+		f.skipped = append(f.skipped, fmt.Sprintf("key %d is skipped: %v", n, err))
+	}
+}
+
+// ParseTokenKeys parses a key file: PEM, a JWK set, a single JWK, or a JSON object that maps key ids to PEM.
+// It skips unusable keys (RFC 7517, section 5) and returns warnings for them. A file without a usable key is an
+// error, whose text continues a sentence that starts with the file's name.
+func ParseTokenKeys(text []byte) (keys []TokenKey, warnings []string, err error) {
+	var f keyFile
+	if text = bytes.TrimSpace(text); bytes.HasPrefix(text, []byte("{")) {
+		err = f.parseJSON(text)
+	} else {
+		err = f.parsePEM("", text)
+	}
+	if more := len(f.skipped) - maxKeyWarnings; more > 0 {
+		f.skipped = append(f.skipped[:maxKeyWarnings], fmt.Sprintf("%d more keys are skipped", more))
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case len(f.keys) == 0 && len(f.skipped) > 0:
+		return nil, nil, errors.New("has no usable key: " + strings.Join(f.skipped, "; "))
+	case len(f.keys) == 0:
+		return nil, nil, errors.New("has no public key: write the issuer's signing keys into it, as PEM or as a JSON Web Key Set")
+	case len(f.keys) > tokenKeysMax:
+		return nil, nil, fmt.Errorf("has %d keys, but may have at most %d: remove old ones", len(f.keys), tokenKeysMax)
+	}
+	return f.keys, f.skipped, nil
+}
+
+// parsePEM adds all PEM blocks of text under one key id.
+func (f *keyFile) parsePEM(id string, text []byte) error {
+	for n := 1; ; n++ {
+		var block *pem.Block
+		if block, text = pem.Decode(text); block == nil {
+			if bytes.Contains(text, []byte("-----BEGIN ")) {
+				return errors.New("is truncated: write it again")
+			}
+			return nil
 		}
+		key, err := publicKey(block.Type, block.Bytes)
+		f.add(n, TokenKey{ID: id, Key: key}, err)
+	}
+}
+
+// publicKey parses the contents of a PEM block.
+func publicKey(kind string, der []byte) (any, error) {
+	switch kind {
+	case "PUBLIC KEY":
+		return x509.ParsePKIXPublicKey(der)
+	case "RSA PUBLIC KEY":
+		return x509.ParsePKCS1PublicKey(der)
+	case "CERTIFICATE":
+		c, err := x509.ParseCertificate(der)
 		if err != nil {
-			return nil, fmt.Errorf("has the key %.100q, which cannot be used: %w", w.Kid, err)
+			return nil, err
 		}
-		keys = append(keys, k)
+		return c.PublicKey, nil
 	}
-	return keys, nil
-}
-
-func (w *webKey) rsa() (*rsa.PublicKey, error) {
-	n, err := webBytes(w.N)
-	if err != nil {
-		return nil, err
-	}
-	e, err := webBytes(w.E)
-	if err == nil && len(e) > exponentBytesMax {
-		err = fmt.Errorf("its exponent has %d bytes, not %d at most", len(e), exponentBytesMax)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &rsa.PublicKey{N: new(big.Int).SetBytes(n), E: int(new(big.Int).SetBytes(e).Int64())}, nil
-}
-
-func (w *webKey) ecdsa() (*ecdsa.PublicKey, error) {
-	x, err := webBytes(w.X)
-	if err != nil {
-		return nil, err
-	}
-	y, err := webBytes(w.Y)
-	if err != nil {
-		return nil, err
-	}
-	const uncompressed = 4
-	return ecdsa.ParseUncompressedPublicKey(elliptic.P256(), slices.Concat([]byte{uncompressed}, x, y))
-}
-
-func (w *webKey) ed25519() (ed25519.PublicKey, error) {
-	x, err := webBytes(w.X)
-	if err == nil && len(x) != ed25519.PublicKeySize {
-		err = fmt.Errorf("it has %d bytes, not %d", len(x), ed25519.PublicKeySize)
-	}
-	return x, err
-}
-
-// webBytes reads base64url, which some write with padding.
-func webBytes(s string) ([]byte, error) {
-	return base64.RawURLEncoding.DecodeString(strings.TrimRight(s, "="))
+	return nil, fmt.Errorf("it is a %.40q, not a public key: openssl pkey -pubout writes one", kind)
 }

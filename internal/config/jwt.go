@@ -12,22 +12,25 @@ import (
 
 // JWT says whose JSON Web Tokens let clients in.
 type JWT struct {
-	Keys   []string // files with the issuer's public keys: PEM, or a JSON Web Key Set
+	Keys   []string // files with the issuer's keys, see auth.ParseTokenKeys
 	Realms []string // in which tokens count; nil: in every realm
 	Rules  auth.TokenRules
+
+	Secrets []auth.Secret `shared:"omitzero"` // for HS256, HS384 and HS512
 }
 
 // jwtKey is the key of the tokens; they stand in the file alone.
 const jwtKey = "jwt"
 
 var (
-	jwtKeys   = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime"}
-	claimKeys = []string{"authid", "role", "realms"}
+	jwtKeys   = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret", "default_role", "leeway"}
+	claimKeys = []string{"authid", "role", "realms", "audience"}
 )
 
 const (
 	lifetimeUsual = day
 	lifetimeMax   = 30 * day
+	maxLeeway     = hour
 )
 
 func (r *yamlReader) jwt(at place, n ast.Node) {
@@ -47,10 +50,20 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 		case "keys":
 			j.Keys = some(k, at, v)
 			for _, path := range j.Keys {
-				if _, err := readTokenKeys(path); err != nil && path != "" {
+				_, warnings, err := ReadTokenKeys(path)
+				if err != nil && path != "" {
 					r.p.fail(at, "keys: %v", err)
 				}
+				for _, w := range warnings {
+					r.p.warn(at, "keys: %s: %s", path, w)
+				}
 			}
+		case "secret":
+			j.Secrets = r.tokenSecrets(at, v)
+		case "default_role":
+			j.Rules.DefaultRole = r.givenRole(at, r.text(k, at, v))
+		case "leeway":
+			j.Rules.Leeway = r.leeway(at, v)
 		case "issuer":
 			j.Rules.Issuer = r.text(k, at, v)
 		case "audience":
@@ -71,11 +84,15 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 	})
 	switch {
 	case len(r.p.problems) > before:
-	case j.Keys == nil:
-		r.p.fail(at, "jwt needs keys: the file with the issuer's public keys, PEM or a JSON Web Key Set")
+	case j.Keys == nil && j.Secrets == nil:
+		r.p.fail(at, "jwt needs keys, the file with the issuer's public keys, or secret, for HS256, HS384 and HS512")
+	case j.Rules.DefaultRole != "" && j.Rules.Roles == nil:
+		r.p.fail(at, "jwt: default_role needs roles. To give all tokens the same role, use role")
+	case j.Rules.AudienceClaim != "" && j.Rules.Audience == nil:
+		r.p.fail(at, "jwt: claims.audience needs audience, the value that this claim has to have")
 	case (fixed == "") == (j.Rules.Roles == nil):
 		r.p.fail(at, "jwt needs either role, for the bearers of all tokens, or roles, with those that a token's "+
-			"own claim may name")
+			"own claim may name, and optionally default_role")
 	case fixed != "" && j.Rules.RoleClaim != "":
 		r.p.fail(at, "jwt: claims.role needs roles in place of role: list those that a token may give")
 	case fixed != "":
@@ -87,6 +104,44 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 		r.p.warn(at, "jwt has no audience, so tokens that the issuer made for other programs let their bearers "+
 			"in, too")
 	}
+	if j.Rules.Issuer == "" {
+		r.p.warn(at, "jwt has no issuer, so it accepts the tokens of every tenant that is served with the same keys: "+
+			"set issuer to the iss of your tokens")
+	}
+}
+
+// tokenSecrets reads one shared secret, or a list of them during a rotation.
+func (r *yamlReader) tokenSecrets(at place, n ast.Node) (secrets []auth.Secret) {
+	values := []ast.Node{n}
+	if list, ok := n.(*ast.SequenceNode); ok {
+		values = list.Values
+	}
+	if len(values) == 0 {
+		r.p.fail(at, "secret is empty: write at least one value, or remove the key")
+	}
+	for _, v := range values {
+		before := len(r.p.problems)
+		secret := r.secret("secret", at, v)
+		if _, err := auth.SecretTokenKey(secret); err != nil && len(r.p.problems) == before {
+			r.p.fail(at, "secret: %v", err)
+		}
+		secrets = append(secrets, secret)
+	}
+	return secrets
+}
+
+// leeway returns nil for the default, so that a node that spells it out has the same settings as one that does not.
+func (r *yamlReader) leeway(at place, n ast.Node) *dur {
+	var d dur
+	if v := r.text("leeway", at, n); v != "" {
+		if err := timeOption(func(*Config) *dur { return &d }, 0, maxLeeway)(nil, v); err != nil {
+			r.p.fail(at, "leeway: %v", err)
+		}
+	}
+	if d == auth.DefaultLeeway {
+		return nil
+	}
+	return &d
 }
 
 // claims reads which claims say who somebody is. One that the file names has to be there.
@@ -98,6 +153,8 @@ func (r *yamlReader) claims(n ast.Node, t *auth.TokenRules) {
 			t.AuthIDClaim = name
 		case "role":
 			t.RoleClaim = name
+		case "audience":
+			t.AudienceClaim = name
 		case "realms":
 			t.RealmsClaim, t.RealmsNeeded = name, true
 		}
@@ -120,32 +177,20 @@ func (p *parser) jwtRules() {
 // For says whether tokens count in the realm.
 func (j *JWT) For(realm string) bool { return j.Realms == nil || slices.Contains(j.Realms, realm) }
 
-// ReadKeys reads the files with the keys as they are now.
-func (j *JWT) ReadKeys() (all []auth.TokenKey, err error) {
-	for _, path := range j.Keys {
-		keys, err := readTokenKeys(path)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, keys...)
-	}
-	return all, nil
-}
-
-func readTokenKeys(path string) ([]auth.TokenKey, error) {
+// ReadTokenKeys reads one of the files in JWT.Keys. The warnings name the keys that it skipped.
+func ReadTokenKeys(path string) (keys []auth.TokenKey, warnings []string, err error) {
 	b, err := readBounded(path, fileMax)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var keys []auth.TokenKey
 	text, err := textfile.Decode(b)
 	if err == nil {
-		keys, err = auth.ParseTokenKeys(text)
+		keys, warnings, err = auth.ParseTokenKeys(text)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s %w", path, err)
+		return nil, nil, fmt.Errorf("%s %w", path, err)
 	}
-	return keys, nil
+	return keys, warnings, nil
 }
 
 // knowsAnybody says whether there is somebody who may join by a proof.
@@ -157,7 +202,7 @@ func (c *Config) GivenRoles() (names []string) {
 		names = append(names, a.Roles...)
 	}
 	if c.JWT != nil {
-		names = append(names, c.JWT.Rules.Roles...)
+		names = append(names, c.JWT.Rules.GivenRoles()...)
 	}
 	return names
 }

@@ -13,19 +13,26 @@ import (
 // issuerKey is the public key of the specification's example for Ed25519 (RFC 8037).
 const issuerKey = `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k1","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 
+const sharedSecret = "a-shared-secret-of-at-least-32-bytes"
+
 func TestJWT(t *testing.T) {
 	keys := write(t, "keys.json", issuerKey)
 	for text, want := range map[string]JWT{
-		"{keys: KEYS, audience: kleeblatt, role: device}": {Keys: []string{keys}, Rules: auth.TokenRules{
-			Audience: []string{"kleeblatt"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", Roles: []string{"device"}, RealmsClaim: "realms",
+		"{keys: KEYS, issuer: i, audience: kleeblatt, role: device, leeway: 30s}": {Keys: []string{keys}, Rules: auth.TokenRules{
+			Issuer: "i", Audience: []string{"kleeblatt"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", Roles: []string{"device"}, RealmsClaim: "realms",
 		}},
 		"{keys: [KEYS, KEYS], issuer: 'https://a/', audience: [a, b], roles: [x, y], realms: realm1, lifetime: 1h, claims: {authid: email, role: groups, realms: tenant}}": {
 			Keys: []string{keys, keys}, Realms: []string{"realm1"}, Rules: auth.TokenRules{
 				Issuer: "https://a/", Audience: []string{"a", "b"}, Lifetime: time.Hour, AuthIDClaim: "email", RoleClaim: "groups",
 				Roles: []string{"x", "y"}, RealmsClaim: "tenant", RealmsNeeded: true,
 			}},
-		"{keys: KEYS, audience: a, roles: x}": {Keys: []string{keys}, Rules: auth.TokenRules{
-			Audience: []string{"a"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", RoleClaim: "role", Roles: []string{"x"}, RealmsClaim: "realms",
+		"{secret: [" + sharedSecret + "], issuer: i, audience: a, roles: x, default_role: y, leeway: 0, claims: {audience: azp}}": {
+			Secrets: []auth.Secret{sharedSecret}, Rules: auth.TokenRules{
+				Issuer: "i", Audience: []string{"a"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", RoleClaim: "role", Roles: []string{"x"},
+				RealmsClaim: "realms", DefaultRole: "y", AudienceClaim: "azp", Leeway: new(time.Duration),
+			}},
+		"{keys: KEYS, issuer: i, audience: a, roles: x}": {Keys: []string{keys}, Rules: auth.TokenRules{
+			Issuer: "i", Audience: []string{"a"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", RoleClaim: "role", Roles: []string{"x"}, RealmsClaim: "realms",
 		}},
 	} {
 		c := fromText(t, "jwt: "+strings.ReplaceAll(text, "KEYS", keys))
@@ -36,8 +43,29 @@ func TestJWT(t *testing.T) {
 			t.Errorf("%s: strangers are %q, warnings %q", text, c.Anonymous, c.Warnings)
 		}
 	}
-	if c := fromText(t, "jwt: {keys: "+keys+", role: x}"); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "k.yaml:1: jwt has no audience") {
-		t.Errorf("without an audience: %q", c.Warnings)
+	odd := write(t, "odd.json", strings.Replace(issuerKey, "[", `[{"kty":"AKP","kid":"next"},`, 1))
+	for text, want := range map[string]string{
+		keys + ", issuer: i":             "k.yaml:1: jwt has no audience",
+		keys + ", audience: a":           "k.yaml:1: jwt has no issuer",
+		odd + ", issuer: i, audience: a": `odd.json: key "next" is skipped`,
+	} {
+		if c := fromText(t, "jwt: {role: x, keys: "+text+"}"); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], want) {
+			t.Errorf("%s: warnings %q, want %s", text, c.Warnings, want)
+		}
+	}
+}
+
+// A shared secret appears neither in the output of check nor in a checksum that is computed without a cluster key.
+func TestJWTSecretStaysHidden(t *testing.T) {
+	for _, value := range []string{" " + sharedSecret, " [" + sharedSecret + "]", "\n    - " + sharedSecret} {
+		_, settings, err := Check([]string{"--config", write(t, "k.yaml", "jwt:\n  role: x\n  secret:"+value+"\n")})
+		if err != nil || strings.Contains(settings, sharedSecret) {
+			t.Errorf("%v\n%s", err, settings)
+		}
+	}
+	a, b := fromText(t, "jwt: {role: x, secret: "+sharedSecret+"}"), fromText(t, "jwt: {role: x, secret: other-"+sharedSecret+"}")
+	if key := []byte("key"); a.Shared(nil)["jwt"] != b.Shared(nil)["jwt"] || a.Shared(key)["jwt"] == b.Shared(key)["jwt"] {
+		t.Error("the checksum has to depend on the secret with a cluster key, and only then")
 	}
 }
 
@@ -50,20 +78,27 @@ func TestJWTMistakes(t *testing.T) {
 		" off":           "jwt takes keys: keys, issuer",
 		" {}":            "k.yaml:1: jwt needs keys",
 		"\n  keys: KEYS": "k.yaml:1: jwt needs either role",
-		"\n  keys: KEYS\n  role: a\n  roles: [b]":        "k.yaml:1: jwt needs either role",
-		"\n  keys: KEYS\n  roles: []":                    "k.yaml:3: roles is empty",
-		"\n  keys: KEYS\n  role: a\n  audience: []":      "k.yaml:4: audience is empty",
-		"\n  keys: KEYS\n  role: a\n  audience:":         "k.yaml:4: audience is empty",
-		"\n  keys: KEYS\n  role: a\n  issuer: ''":        "k.yaml:4: issuer is empty",
-		"\n  keys: KEYS\n  role: a\n  isuer: x":          "k.yaml:4: jwt has no key isuer; did you mean issuer?",
-		"\n  keys: KEYS\n  role: a\n  realms: [realm2]":  "tokens count in realm realm2, which the configuration does not name",
-		"\n  keys: KEYS\n  role: a\n  lifetime: 60d":     "k.yaml:4: lifetime: ",
-		"\n  keys: KEYS\n  role: a\n  lifetime: 0s":      "k.yaml:4: lifetime: ",
-		"\n  keys: KEYS\n  role: a\n  claims: {role: x}": "claims.role needs roles",
-		"\n  keys: KEYS\n  role: a\n  claims: {sub: x}":  "k.yaml:4: claims has no key sub",
-		"\n  keys: KEYS\n  role: none":                   "the name of role none says that it may do nothing",
-		"\n  role: a\n  keys: /nowhere/keys.json":        "k.yaml:3: keys: /nowhere/keys.json cannot be read",
-		"\n  role: a\n  keys: [KEYS, PRIVATE]":           "key.pem has a PRIVATE KEY, where only public keys belong",
+		"\n  keys: KEYS\n  role: a\n  roles: [b]":              "k.yaml:1: jwt needs either role",
+		"\n  keys: KEYS\n  roles: []":                          "k.yaml:3: roles is empty",
+		"\n  keys: KEYS\n  role: a\n  audience: []":            "k.yaml:4: audience is empty",
+		"\n  keys: KEYS\n  role: a\n  audience:":               "k.yaml:4: audience is empty",
+		"\n  keys: KEYS\n  role: a\n  issuer: ''":              "k.yaml:4: issuer is empty",
+		"\n  keys: KEYS\n  role: a\n  isuer: x":                "k.yaml:4: jwt has no key isuer; did you mean issuer?",
+		"\n  keys: KEYS\n  role: a\n  realms: [realm2]":        "tokens count in realm realm2, which the configuration does not name",
+		"\n  keys: KEYS\n  role: a\n  lifetime: 60d":           "k.yaml:4: lifetime: ",
+		"\n  keys: KEYS\n  role: a\n  lifetime: 0s":            "k.yaml:4: lifetime: ",
+		"\n  keys: KEYS\n  role: a\n  claims: {role: x}":       "claims.role needs roles",
+		"\n  keys: KEYS\n  role: a\n  claims: {sub: x}":        "k.yaml:4: claims has no key sub",
+		"\n  keys: KEYS\n  role: none":                         "the name of role none says that it may do nothing",
+		"\n  role: a\n  keys: /nowhere/keys.json":              "k.yaml:3: keys: /nowhere/keys.json cannot be read",
+		"\n  role: a\n  keys: [KEYS, PRIVATE]":                 `key.pem has no usable key: key 1 is skipped: it is a "PRIVATE KEY"`,
+		"\n  role: a\n  secret: short":                         "k.yaml:3: secret: a shared secret needs at least 32 bytes",
+		"\n  role: a\n  secret: []":                            "k.yaml:3: secret is empty",
+		"\n  role: a\n  secret: {file: KEYS}":                  "k.yaml:3: secret: it is a public key",
+		"\n  keys: KEYS\n  role: a\n  leeway: 2h":              "k.yaml:4: leeway: 2h is out of range",
+		"\n  keys: KEYS\n  default_role: a":                    "default_role needs roles",
+		"\n  keys: KEYS\n  roles: a\n  default_role: none":     "the name of role none says that it may do nothing",
+		"\n  keys: KEYS\n  role: a\n  claims: {audience: azp}": "claims.audience needs audience",
 	} {
 		got := refused(t, "jwt:"+strings.NewReplacer("KEYS", keys, "PRIVATE", private).Replace(text)+"\n")
 		if !strings.Contains(got, want) {

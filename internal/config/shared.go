@@ -29,7 +29,10 @@ func (c *Config) Shared(secret []byte) map[string]uint64 {
 			field = withoutPlaces(f)
 		case *JWT:
 			if f != nil { // each node has the files of keys where it likes
-				field = &JWT{Realms: f.Realms, Rules: f.Rules}
+				j := &JWT{Realms: f.Realms, Rules: f.Rules}
+				if field = j; len(secret) > 0 {
+					j.Secrets = f.Secrets
+				}
 			}
 		}
 		sum := func(v reflect.Value) uint64 {
@@ -59,6 +62,9 @@ func withoutCredentials(users []User) (out []User) {
 }
 
 // sumValue adds a value with all that it holds. Different values write different bytes.
+//
+// Nodes of different versions compare these sums. A field that is added to a released struct therefore needs the tag
+// shared:"omitzero" and a zero default, so that it changes the sum only when it is set.
 func sumValue(h hash.Hash, v reflect.Value) {
 	number := func(n uint64) { h.Write(binary.BigEndian.AppendUint64(nil, n)) }
 	switch v.Kind() {
@@ -82,6 +88,12 @@ func sumValue(h hash.Hash, v reflect.Value) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
+			if f := v.Type().Field(i); f.Tag.Get("shared") == "omitzero" {
+				if v.Field(i).IsZero() {
+					continue
+				}
+				h.Write([]byte(f.Name))
+			}
 			sumValue(h, v.Field(i))
 		}
 	case reflect.Pointer:

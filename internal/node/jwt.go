@@ -4,11 +4,11 @@ package node
 
 import (
 	"log/slog"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/wamp"
@@ -45,7 +45,7 @@ type issuer struct {
 	cfg    *config.JWT
 	keys   atomic.Pointer[[]auth.TokenKey]
 	tokens *auth.Tokens
-	wrong  string // what the log was told of the files; of one goroutine
+	files  *keyFiles
 }
 
 // newIssuer reads the keys; it is nil if the configuration has no tokens.
@@ -56,12 +56,12 @@ func (t *tokens) newIssuer(cfg *config.Config) (*issuer, error) {
 	if i := t.issuer.Load(); i != nil && i.cfg == cfg.JWT { // only certificates are new
 		return i, nil
 	}
-	i := &issuer{cfg: cfg.JWT}
-	keys, err := i.cfg.ReadKeys()
+	files, err := openKeyFiles(cfg.JWT)
 	if err != nil {
 		return nil, err
 	}
-	i.keys.Store(&keys)
+	i := &issuer{cfg: cfg.JWT, files: files}
+	i.keys.Store(new(files.keys()))
 	i.tokens = &auth.Tokens{
 		Judge: auth.NewJudge(&i.cfg.Rules, func() []auth.TokenKey { return *i.keys.Load() }, time.Now),
 		Let:   t.let,
@@ -103,23 +103,23 @@ func (t *tokens) run(n *Node) {
 	}
 }
 
-// renew takes new keys. Files that cannot be used change nothing: a program may still be writing them.
+// renew reads the key files again and reports whether the keys have changed.
 func (i *issuer) renew(log *slog.Logger) (changed bool) {
-	keys, err := i.cfg.ReadKeys()
-	switch {
-	case err != nil:
-		if i.wrong != err.Error() {
-			i.wrong = err.Error()
-			log.Warn("the keys for JSON Web Tokens cannot be read again, so the node keeps the old ones", "err", err)
-		}
+	if !i.files.reread(log) {
 		return false
-	case !reflect.DeepEqual(keys, *i.keys.Load()):
-		i.keys.Store(&keys)
-		log.Info("the node now uses new keys for JSON Web Tokens", "keys", len(keys))
-		changed = true
 	}
-	i.wrong = ""
-	return changed
+	keys := i.files.keys()
+	i.keys.Store(&keys)
+	log.Info("the node now uses new keys for JSON Web Tokens", "keys", len(keys))
+	return true
+}
+
+// badKeyFiles returns the key files that could not be used when they were last read.
+func (t *tokens) badKeyFiles() []alarm.BadFile {
+	if i := t.issuer.Load(); i != nil {
+		return i.files.bad()
+	}
+	return nil
 }
 
 // let is called on the loop of the client that has shown a token.

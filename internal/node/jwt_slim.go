@@ -3,6 +3,7 @@
 package node
 
 import (
+	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 )
@@ -18,3 +19,5 @@ func (*tokens) newIssuer(*config.Config) (*issuer, error) { return nil, nil }
 func (*issuer) of(string) *auth.Tokens { return nil }
 
 func (*tokens) take(*Node, *issuer) {}
+
+func (*tokens) badKeyFiles() []alarm.BadFile { return nil }

@@ -5,6 +5,8 @@ package node
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -186,6 +188,63 @@ func TestTokenKeysRotate(t *testing.T) {
 	if !in(2) {
 		t.Error("the second key has gone with the first")
 	}
+}
+
+// An unusable key file raises an alarm until it is restored, and does not hold back the other files.
+func TestBadKeyFile(t *testing.T) {
+	t.Parallel()
+	first, second := filepath.Join(t.TempDir(), "first.json"), filepath.Join(t.TempDir(), "second.json")
+	showKeys(t, first, 1)
+	showKeys(t, second, 2)
+	n, log := runLogged(t, hooks{}, "--config", configFile(t, "jwt: {keys: ["+first+", "+second+"], role: customer}"))
+	if err := n.WaitReady(patience); err != nil {
+		t.Fatal(err)
+	}
+	in := func(key byte) bool { return showToken(t, n, tokenOf(key, time.Hour)) == nil }
+	alarmed := func() bool {
+		_, alarms := n.Alarms()
+		return len(alarms) == 1 && alarms[0].Name == "token_keys_unreadable" && alarms[0].About == first
+	}
+	if err := os.Remove(first); err != nil {
+		t.Fatal(err)
+	}
+	set := fmt.Sprintf(`{"keys":[{"kty":"AKP","kid":"odd"},{"kty":"OKP","crv":"Ed25519","x":%q}]}`, web64(signer(3).Public().(ed25519.PublicKey)))
+	if err := os.WriteFile(second, []byte(set), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the alarm is raised, and the second file's new key is used", func() bool { return alarmed() && in(3) })
+	if !in(1) || in(2) {
+		t.Errorf("the missing file's key is accepted: %v; the replaced key: %v", in(1), in(2))
+	}
+	showKeys(t, first, 1)
+	eventually(t, "the alarm ends", func() bool { return !alarmed() })
+	if n := strings.Count(log.String(), "is skipped"); n != 1 {
+		t.Errorf("%d warnings about the skipped key:\n%s", n, log)
+	}
+}
+
+// A session with a shared secret's token and the default role survives a reload.
+func TestSharedSecretAndDefaultRole(t *testing.T) {
+	t.Parallel()
+	const secret = "a-shared-secret-of-at-least-32-bytes"
+	const text = "jwt: {secret: " + secret + ", roles: operator, default_role: customer}\n"
+	file := configFile(t, text)
+	n, _ := runLogged(t, hooks{}, "--config", file)
+	if err := n.WaitReady(patience); err != nil {
+		t.Fatal(err)
+	}
+	token := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"sub":42,"exp":%d}`, time.Now().Add(time.Hour).Unix()))
+	mac := hmac.New(sha256.New, []byte(secret))
+	mac.Write([]byte(token))
+	c := dial(t, n)
+	c.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles, AuthMethods: []string{auth.MethodTicket}}))
+	c.expect(wamp.Challenge)
+	c.send(codec.AppendAuthenticate(nil, ser, token+"."+web64(mac.Sum(nil)), nil))
+	c.expect(wamp.Welcome)
+	if err := reload(t, n, file, text); err != nil {
+		t.Fatal(err)
+	}
+	c.publish("shop.sold", 1)
 }
 
 // TestSessionEndsWithItsToken, and at a reload that takes its role away; the client learns why.

@@ -200,7 +200,7 @@ func principalsOf(cfg *config.Config) *worker.Principals {
 		who.Vouched = append(roleNames(cfg), cfg.Anonymous)
 	}
 	if cfg.JWT != nil {
-		who.Bearers = cfg.JWT.Rules.Roles
+		who.Bearers = cfg.JWT.Rules.GivenRoles()
 	}
 	for _, u := range cfg.Users {
 		who.Users = append(who.Users, auth.User{AuthID: u.AuthID, Role: u.Role, Realms: u.Realms})

@@ -1,0 +1,156 @@
+//go:build !slim
+
+package auth
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// logoutEvent marks a logout token of OpenID Connect Back-Channel Logout.
+const logoutEvent = "http://schemas.openid.net/event/backchannel-logout"
+
+// otherPurpose returns the kind of a token that is not meant for logging in, or "". Issuers sign such tokens with the
+// same key as access tokens, often with the same subject and audience.
+func otherPurpose(header, claims map[string]any) string {
+	lower := func(value any) string {
+		s, _ := value.(string)
+		return strings.ToLower(s)
+	}
+	mediaType := strings.TrimPrefix(lower(header["typ"]), "application/")
+	events, _ := claims["events"].(map[string]any)
+	_, logout := events[logoutEvent]
+	switch kind := lower(claims["typ"]); { // Keycloak's claim
+	case logout, mediaType == "logout+jwt", kind == "logout":
+		return "logout token"
+	case mediaType == "secevent+jwt":
+		return "security event token"
+	case kind == "refresh", kind == "offline", lower(claims["token_type"]) == "refresh", lower(claims["type"]) == "refresh":
+		return "refresh token"
+	}
+	return ""
+}
+
+// checkAudience returns an error if the token was issued for another application.
+func (r *TokenRules) checkAudience(claims map[string]any) error {
+	if r.Audience == nil {
+		return nil
+	}
+	name := cmp.Or(r.AudienceClaim, "aud")
+	value, found := claimOf(claims, name)
+	if id, ok := claims["client_id"]; ok && !found && r.AudienceClaim == "" { // Cognito's access tokens have no aud
+		name, value, found = "client_id", id, true
+	}
+	if !found {
+		return fmt.Errorf("the token has no audience: the %s claim is required", name)
+	}
+	if !slices.ContainsFunc(texts(value), func(s string) bool { return slices.Contains(r.Audience, s) }) {
+		return fmt.Errorf("the token has %s %.200v, but jwt.audience is %.200q", name, value, r.Audience)
+	}
+	return nil
+}
+
+// bearer returns the user that a verified token describes.
+func (r *TokenRules) bearer(claims map[string]any) (*User, error) {
+	name, _ := claimOf(claims, r.AuthIDClaim)
+	u := &User{AuthID: text(name), Role: r.DefaultRole, provider: ProviderToken}
+	if u.AuthID == "" || len(u.AuthID) > textMax {
+		return nil, fmt.Errorf("the token's claim %s has to be a string or an integer of 1 to %d bytes, because it is the authid",
+			r.AuthIDClaim, textMax)
+	}
+	has := r.Roles[:1]
+	if r.RoleClaim != "" {
+		given, _ := claimOf(claims, r.RoleClaim)
+		has = names(r.RoleClaim, given)
+	}
+	if i := slices.IndexFunc(r.Roles, func(role string) bool { return slices.Contains(has, role) }); i >= 0 {
+		u.Role = r.Roles[i]
+	} else if u.Role == "" {
+		return nil, fmt.Errorf("the token of %.100q has none of the roles %.200q in its claim %s, but %.200q",
+			u.AuthID, r.Roles, r.RoleClaim, has)
+	}
+	if realms, given := claimOf(claims, r.RealmsClaim); given || r.RealmsNeeded {
+		u.Realms = names(r.RealmsClaim, realms)
+	}
+	return u, nil
+}
+
+// claimOf finds a claim by its name or by a dotted path such as realm_access.roles. Names may contain dots too, so it
+// tries every split.
+func claimOf(claims map[string]any, name string) (value any, found bool) {
+	if value, found = claims[name]; found {
+		return value, true
+	}
+	for i, c := range name {
+		if c != '.' {
+			continue
+		}
+		if inner, ok := claims[name[:i]].(map[string]any); ok {
+			if value, found = claimOf(inner, name[i+1:]); found {
+				return value, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// names returns the roles or realms in a claim, never nil. Only OAuth 2 scopes are split at spaces, because the
+// group "former admin" must not grant the role admin.
+func names(claim string, value any) []string {
+	switch value := value.(type) {
+	case string:
+		if last := claim[strings.LastIndexAny(claim, "./")+1:]; last == "scope" || last == "scp" {
+			return strings.Split(value, " ")
+		}
+	case map[string]any:
+		keys := slices.AppendSeq([]string{}, maps.Keys(value))
+		slices.Sort(keys)
+		return slices.DeleteFunc(keys, func(key string) bool { return !granted(value[key]) })
+	}
+	return texts(value)
+}
+
+// granted reports whether an object's member with this value counts: {"admin": false} does not grant admin.
+func granted(value any) bool {
+	switch value := value.(type) {
+	case bool:
+		return value
+	case string:
+		return value != "" && value != "0" && !strings.EqualFold(value, "false")
+	case json.Number:
+		n, _ := value.Float64()
+		return n != 0
+	case []any:
+		return len(value) > 0
+	}
+	return value != nil
+}
+
+// texts returns the strings and integers of a claim that is a single value or a list, never nil.
+func texts(value any) []string {
+	list, ok := value.([]any)
+	if !ok {
+		list = []any{value}
+	}
+	out := []string{}
+	for _, v := range list {
+		if s := text(v); s != "" {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// text returns a string, or the digits of an integer. Other values give "": 1e21 may be a rounded id that several
+// users share.
+func text(value any) string {
+	if n, ok := value.(json.Number); ok && !strings.ContainsAny(string(n), ".eE") {
+		return string(n)
+	}
+	s, _ := value.(string)
+	return s
+}
