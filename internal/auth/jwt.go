@@ -58,6 +58,9 @@ type Tokens struct {
 	Judge func(token string) (*User, time.Time, error)
 	// Let is told of each client that a token lets in, and until when its session may last.
 	Let func(session uint64, ends time.Time)
+	// Rules and Trusts decide whether a session that was opened with a token may stay, see Realm.Accepts.
+	Rules  *TokenRules
+	Trusts func(signer KeyDigest) bool
 }
 
 // BadToken is for whatever is wrong with a token. The client does not learn the cause, and the log does.

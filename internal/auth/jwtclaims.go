@@ -40,11 +40,7 @@ func (r *TokenRules) checkAudience(claims map[string]any) error {
 	if r.Audience == nil {
 		return nil
 	}
-	name := cmp.Or(r.AudienceClaim, "aud")
-	value, found := claimOf(claims, name)
-	if id, ok := claims["client_id"]; ok && !found && r.AudienceClaim == "" { // Cognito's access tokens have no aud
-		name, value, found = "client_id", id, true
-	}
+	name, value, found := r.audienceOf(claims)
 	if !found {
 		return fmt.Errorf("the token has no audience: the %s claim is required", name)
 	}
@@ -52,6 +48,16 @@ func (r *TokenRules) checkAudience(claims map[string]any) error {
 		return fmt.Errorf("the token has %s %.200v, but jwt.audience is %.200q", name, value, r.Audience)
 	}
 	return nil
+}
+
+// audienceOf returns the claim that holds a token's audience.
+func (r *TokenRules) audienceOf(claims map[string]any) (name string, value any, found bool) {
+	name = cmp.Or(r.AudienceClaim, "aud")
+	value, found = claimOf(claims, name)
+	if id, ok := claims["client_id"]; ok && !found && r.AudienceClaim == "" { // Cognito's access tokens have no aud
+		return "client_id", id, true
+	}
+	return name, value, found
 }
 
 // bearer returns the user that a verified token describes.

@@ -42,7 +42,8 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		}
 		claims := jwt.MapClaims{}
 		var noKey error
-		parsed, err := parser.ParseWithClaims(token, claims, func(t *jwt.Token) (fit any, _ error) {
+		var fit any
+		parsed, err := parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
 			fit, noKey = keysFor(t, keys())
 			return fit, noKey
 		})
@@ -66,7 +67,9 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		if err := rules.checkAudience(claims); err != nil {
 			return nil, ends, err
 		}
-		u, err = rules.bearer(claims)
+		if u, err = rules.bearer(claims); err == nil {
+			u.origin = rules.originOf(parsed, claims, fit.(jwt.VerificationKeySet))
+		}
 		return u, expires.Add(leeway), err
 	}
 }

@@ -14,6 +14,7 @@ type Principal struct {
 	AuthRole     string // what authorization rules and role filters look at
 	AuthMethod   string // how the identity was proven
 	AuthProvider string // who vouched for it
+	Origin       Origin // known only on the session's own node
 }
 
 // authIDAlphabet has 32 letters, so that 5 bits choose one without bias; i, l, o and u are left out because

@@ -23,6 +23,7 @@ type User struct {
 	Certificates []string    // SHA-256 of client certificates, hex
 
 	provider string // "" for ProviderStatic
+	origin   Origin // of a token's bearer
 	nobody   bool   // made up
 }
 
@@ -41,7 +42,11 @@ func (Secret) MarshalText() ([]byte, error) { return []byte("•••"), nil }
 func (u *User) mayBe(role string) bool { return role == "" || role == u.Role }
 
 func (u *User) principal(method string) *Principal {
-	return &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.vouchedBy()}
+	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.vouchedBy(), Origin: u.origin}
+	if u.provider == ProviderDynamic {
+		p.Origin = authenticatorOrigin(method)
+	}
+	return p
 }
 
 // vouchedBy is who says that the user exists.

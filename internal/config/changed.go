@@ -8,7 +8,7 @@ import (
 
 // governed are the fields that a node takes over while it runs, and those that say nothing of what it is to
 // do.
-var governed = []string{"Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "File", "Text", "Guarded", "Plugins", "Judged"}
+var governed = []string{"Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "File", "Text", "Guarded", "Plugins", "Judged"}
 
 // ChangedForLater names the options in which another configuration differs, and which count only when the
 // node is started again.

@@ -41,7 +41,9 @@ type Config struct {
 	UnlistedRoles  UnlistedRoles   // what the others may do
 	Anonymous      string          // the role of clients that join without a proof, "" (off) if they may not
 	AnonymousSaid  bool            // that role is not the default
-	Plugins        []Plugin        // that judge messages, in this order
+	// ReloadKeepsGrants lets sessions keep the subscriptions and registrations that new rules no longer allow.
+	ReloadKeepsGrants bool
+	Plugins           []Plugin // that judge messages, in this order
 	// Judged means that the file speaks of plugins, were it to say that there are none.
 	Judged       bool
 	SlowConsumer SlowConsumer

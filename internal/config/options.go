@@ -110,6 +110,10 @@ var options = []option{
 		set: func(c *Config, v string) error {
 			return setOneOf(&c.UnlistedRoles, v, AllowUnlisted, RefuseUnlisted)
 		}},
+	{key: "reload_keeps_grants", group: groupClients, def: "no",
+		help: "let sessions keep the subscriptions, registrations and testaments that the rules no longer allow after a " +
+			"reload, instead of revoking them",
+		set: func(c *Config, v string) error { return setBool(&c.ReloadKeepsGrants, v) }},
 	{key: "cert", arg: "FILE", group: groupClients, def: "none",
 		help: "PEM file with the certificate and its chain, for wss, rss and quic ports",
 		set:  func(c *Config, v string) error { return setPath(&c.Cert, v) }},
@@ -346,6 +350,7 @@ var formulas = map[string]bool{
 	"name": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
+	"reload_keeps_grants": true,
 }
 
 var levels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}

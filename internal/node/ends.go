@@ -149,7 +149,7 @@ func sessionEnd(e *worker.End) (level slog.Level, what, why string) {
 	case worker.EndKilled:
 		return slog.LevelInfo, "session ended: it was killed", e.Text
 	case worker.EndReloaded:
-		return slog.LevelInfo, "session ended: in the new configuration its user is gone, or has another role", ""
+		return slog.LevelInfo, "session ended: in the new configuration its access is revoked", e.Text
 	}
 	if e.Reason == wamp.CloseSystemShutdown {
 		return slog.LevelDebug, "session ended: this node is shutting down", ""

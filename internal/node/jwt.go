@@ -42,10 +42,11 @@ const (
 
 // issuer is who issues the tokens, with the keys of now.
 type issuer struct {
-	cfg    *config.JWT
-	keys   atomic.Pointer[[]auth.TokenKey]
-	tokens *auth.Tokens
-	files  *keyFiles
+	cfg     *config.JWT
+	keys    atomic.Pointer[[]auth.TokenKey]
+	tokens  *auth.Tokens
+	files   *keyFiles
+	signers signers
 }
 
 // newIssuer reads the keys; it is nil if the configuration has no tokens.
@@ -61,10 +62,12 @@ func (t *tokens) newIssuer(cfg *config.Config) (*issuer, error) {
 		return nil, err
 	}
 	i := &issuer{cfg: cfg.JWT, files: files}
+	i.signers.update(files.keys())
 	i.keys.Store(new(files.keys()))
 	i.tokens = &auth.Tokens{
 		Judge: auth.NewJudge(&i.cfg.Rules, func() []auth.TokenKey { return *i.keys.Load() }, time.Now),
 		Let:   t.let,
+		Rules: &i.cfg.Rules, Trusts: i.signers.trusts,
 	}
 	return i, nil
 }
@@ -95,8 +98,12 @@ func (t *tokens) run(n *Node) {
 		case <-look.C:
 		}
 		if i := t.issuer.Load(); i != nil {
-			if i.renew(n.log) && n.isReady() {
+			switch changed := i.renew(n.log); {
+			case !n.isReady():
+			case changed:
 				n.web.renew() // it keeps sessions by their tokens
+			case i.signers.confirm():
+				n.reviewSessions()
 			}
 		}
 		t.end(n)
@@ -109,6 +116,7 @@ func (i *issuer) renew(log *slog.Logger) (changed bool) {
 		return false
 	}
 	keys := i.files.keys()
+	i.signers.update(keys)
 	i.keys.Store(&keys)
 	log.Info("the node now uses new keys for JSON Web Tokens", "keys", len(keys))
 	return true

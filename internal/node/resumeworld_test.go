@@ -80,7 +80,9 @@ func (w *resumeWorld) session(name string, worker int) *session {
 	}
 	w.sessions[l][s.c] = s
 	l.h.Opened(s.c, &transport.Info{Framing: transport.RawSocket, Serializer: ser, MaxMessage: 1 << 24})
-	s.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles}))
+	roles := allRoles
+	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
+	s.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: roles}))
 	s.id = s.messages[0][1].(uint64)
 	return s
 }
@@ -161,6 +163,8 @@ type subscriber struct {
 	events []string // "topic:value" if the subscriptions overlap, else "value"
 	gaps   []string // "reason node topics"
 	after  func()   // runs after each event
+
+	whileResuming func() // runs when the call of resume is queued
 }
 
 func (w *resumeWorld) subscriber(node string, topics ...string) *subscriber {
@@ -201,7 +205,12 @@ func (c *subscriber) beginResume(node string) uint64 {
 	for _, topic := range c.topics {
 		ids = append(ids, c.subscribe(topic, false))
 	}
-	return c.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{c.position, append([]any{}, c.seen...), ids})
+	c.queue(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{c.position, append([]any{}, c.seen...), ids})
+	if c.whileResuming != nil {
+		c.whileResuming()
+	}
+	c.w.run()
+	return c.request
 }
 
 func (c *subscriber) subscribe(topic string, keep bool) uint64 {

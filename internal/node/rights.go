@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
@@ -35,7 +37,7 @@ func (n *Node) makeRealms() (*worker.Realms, error) {
 }
 
 // Reload takes users, authenticators, tokens, roles, plugins, certificates and cluster keys from another configuration,
-// and nothing else of it. Sessions go on, but for those whose user is gone or has another role. After an error
+// and nothing else of it. It returns when the sessions and grants that it no longer allows have ended. After an error
 // nothing has changed. One goroutine at a time may call it.
 func (n *Node) Reload(cfg *config.Config) error {
 	defer n.reloading()()
@@ -60,12 +62,9 @@ func (n *Node) Reload(cfg *config.Config) error {
 	}
 	n.seatPlugins(plugins)
 	n.realms.Guard(configs, templates)
-	n.tellReloaded()
-	for _, h := range n.executors {
-		h.ask(func() {}) // behind the mail
-	}
+	n.reviewSessions()
 	n.realms.Reload(configs, templates, principalsOf(&now))
-	n.tellReloaded()
+	n.reviewSessions()
 	k.tokens.take(n, k.issuer)
 	n.web.renew()
 	if cfg.TLS != nil {
@@ -83,10 +82,26 @@ func (n *Node) Reload(cfg *config.Config) error {
 	return nil
 }
 
-func (n *Node) tellReloaded() {
+// reviewPoll is how often reviewSessions checks whether a worker has finished.
+const reviewPoll = 2 * time.Millisecond
+
+// reviewSessions has every worker check its sessions against the current configuration, and waits for that.
+func (n *Node) reviewSessions() {
 	for _, h := range n.executors {
 		h.deliver(mail{kind: mailInput, input: worker.Input{Kind: worker.InReloaded}})
 	}
+	for _, h := range n.executors {
+		for h.reviewing() {
+			time.Sleep(reviewPoll)
+		}
+	}
+}
+
+// reviewing reports whether the worker's review is in progress. It is false once the node has closed.
+func (h *executor) reviewing() bool {
+	var running atomic.Bool
+	h.ask(func() { running.Store(h.worker.Reviewing()) })
+	return running.Load()
 }
 
 // portTLS is what the ports for clients are opened with: each handshake looks at the certificates of now.
@@ -194,7 +209,7 @@ func roleNames(cfg *config.Config) []string {
 
 // principalsOf are who may have a session.
 func principalsOf(cfg *config.Config) *worker.Principals {
-	who := &worker.Principals{Anonymous: cfg.Anonymous}
+	who := &worker.Principals{Anonymous: cfg.Anonymous, KeepGrants: cfg.ReloadKeepsGrants}
 	anyRole := len(cfg.Authenticators) > 0 // authenticators may give any that there is
 	if anyRole {
 		who.Vouched = append(roleNames(cfg), cfg.Anonymous)

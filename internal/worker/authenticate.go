@@ -9,11 +9,12 @@ import (
 // exchange is a connection that has been sent CHALLENGE. The time that it has is that of HELLO (CRA-04).
 type exchange struct {
 	*auth.Exchange
-	session uint64 // the id that WELCOME will give; the challenge may name it
-	realm   *Realm
-	roles   wamp.Roles
-	more    []byte // further session details, a dict in MessagePack; nil: none
-	since   int64  // when HELLO came
+	session    uint64 // the id that WELCOME will give; the challenge may name it
+	realm      *Realm
+	roles      wamp.Roles
+	more       []byte // further session details, a dict in MessagePack; nil: none
+	since      int64  // when HELLO came
+	generation uint32 // see review
 }
 
 // authenticate asks the realm who this is.
@@ -42,7 +43,7 @@ func (w *Worker) authenticate(slot uint32, realm *Realm, h *codec.Hello) {
 			return
 		}
 	}
-	x := exchange{session: a.Session, realm: realm, roles: h.Roles, since: w.now}
+	x := exchange{session: a.Session, realm: realm, roles: h.Roles, since: w.now, generation: w.review.generation}
 	if realm.LikeCrossbar {
 		s := w.receivers[slot].serializer
 		x.more = w.clientDetails(slot, s, w.shownExtra(s, h.AuthExtra))

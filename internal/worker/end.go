@@ -12,7 +12,7 @@ const (
 	EndRouter                       // the router: Reason, Text
 	EndSlow                         // the router: the client does not read, and its queue is full
 	EndKilled                       // somebody who may do so: By, Reason, Text
-	EndReloaded                     // another configuration: its user is gone, or has another role
+	EndReloaded                     // a new configuration or key file no longer allows it: Text
 )
 
 // End says why a session is over or, if Session is 0, why a client did not get in. Clients have written some of

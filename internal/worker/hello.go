@@ -112,6 +112,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		id: id, realm: realm, state: stateOpen, roles: roles, authID: p.AuthID, authRole: p.AuthRole,
 		role: w.quotaOf(realm, role), vouched: voucherOf(p), since: uint32(w.now / int64(time.Second)),
 	}
+	w.setOrigin(slot, p.Origin)
 	w.byID.add(slot)
 	w.stats.Sessions++
 	w.stats.JoinTimes.add(w.now - x.since)

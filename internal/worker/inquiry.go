@@ -38,14 +38,15 @@ type reply struct {
 // wait is a session that waits for the answer to an inquiry. Its connection is not read meanwhile, so that
 // order holds.
 type wait struct {
-	conn    Conn
-	opening bool   // it has not joined yet
-	call    uint64 // the inquiry
-	msg     []byte // what waits, of an open session
-	decided []decision
-	cameAt  int64    // when msg came
-	behind  [][]byte // what came behind it all the same
-	bytes   int      // of both
+	conn       Conn
+	opening    bool   // it has not joined yet
+	generation uint32 // see review
+	call       uint64 // the inquiry
+	msg        []byte // what waits, of an open session
+	decided    []decision
+	cameAt     int64    // when msg came
+	behind     [][]byte // what came behind it all the same
+	bytes      int      // of both
 }
 
 // inquiries are those of a worker.
@@ -105,7 +106,7 @@ func (q *inquiries) hold(x *wait, n int) {
 // again, the caller leaves it with the wait.
 func (w *Worker) inquire(slot uint32, realm *Realm, procedure string, timeout time.Duration, args []any, then func(*reply)) *wait {
 	q := &w.inquiries
-	x := &wait{conn: w.receivers[slot].conn, opening: w.sessions[slot].state == stateOpening, cameAt: w.cameAt}
+	x := &wait{conn: w.receivers[slot].conn, opening: w.sessions[slot].state == stateOpening, cameAt: w.cameAt, generation: w.review.generation}
 	full := q.full(x)
 	q.begin(slot, x)
 	w.sessions[slot].asking = true
@@ -202,6 +203,9 @@ func (w *Worker) finishInquiries() {
 // answered lets a session go on that waited for this inquiry; false where it does not any more.
 func (w *Worker) answered(slot uint32, x *wait) bool {
 	q := &w.inquiries
+	if q.waits[slot] == x {
+		w.refresh(slot)
+	}
 	if q.waits[slot] != x {
 		return false
 	}

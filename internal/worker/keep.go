@@ -130,6 +130,10 @@ func (w *Worker) finishStarts() {
 		if !sameTicket && w.now < s.deadline && !w.store.Started(s.ticket) {
 			break
 		}
+		if s.fresh == nil {
+			t := w.topics[s.id]
+			w.refuseRevoked(&s.waiter, t.match, t.topic, s.barrier)
+		}
 		if r := w.readerOf(s.slot); r != nil && w.stillThere(&s.waiter) {
 			w.addToReader(r, s)
 		}

@@ -31,22 +31,28 @@ func (w *Worker) awaitGoodbye(slot uint32) {
 // onUnsubscribed takes a subscription from a session, which is told where it announced that it understands
 // (SRV-01, SRV-02).
 func (w *Worker) onUnsubscribed(in *Input) {
-	slot, ok := w.sessionByID(in.Session)
-	if !ok {
-		return
+	if slot, ok := w.sessionByID(in.Session); ok {
+		w.revokeSubscription(slot, in.ID, in.Err)
 	}
-	last, removed := w.unsubscribedBy(slot, in.ID)
+}
+
+func (w *Worker) revokeSubscription(slot uint32, id uint64, reason string) {
+	last, removed := w.unsubscribedBy(slot, id)
 	if !removed {
 		return
 	}
+	w.tellUnsubscribed(slot, id, reason)
+	w.tellSubscriber(OpUnsubscribed, slot, id)
+	if last {
+		w.unsubscribed(id)
+	}
+}
+
+func (w *Worker) tellUnsubscribed(slot uint32, id uint64, reason string) {
 	if w.sessions[slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation != 0 {
 		at := len(w.arena)
-		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.receivers[slot].serializer, in.ID, in.Err)
+		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.receivers[slot].serializer, id, reason)
 		w.send(slot, at, true)
-	}
-	w.tellSubscriber(OpUnsubscribed, slot, in.ID)
-	if last {
-		w.unsubscribed(in.ID)
 	}
 }
 

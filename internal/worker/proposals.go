@@ -22,8 +22,9 @@ type waiter struct {
 	slot     uint32
 	session  uint64
 	request  uint64
-	retained bool // it wants the retained events as well
-	keep     bool // it wants the topic to be kept
+	role     *role // under which the request was authorized
+	retained bool  // it wants the retained events as well
+	keep     bool  // it wants the topic to be kept
 	newest   uint32
 }
 

@@ -38,6 +38,7 @@ type quota struct {
 	SessionLimits        // MessageBytes is the node's, which the transport holds sessions to
 	longest       int    // message that is carried out, bytes
 	trust         uint32 // see identity
+	generation    uint32 // see review
 	cost, ahead   int64  // of a message, and what a session may be ahead; ns, 0: there is no rate
 }
 
@@ -68,7 +69,7 @@ func (w *Worker) quotaOf(realm *Realm, r *role) *quota {
 			Subscriptions: w.limits.Subscriptions, Registrations: w.limits.Registrations, Calls: w.limits.Calls,
 			Invocations: w.limits.Invocations, MessageBytes: w.limits.MessageBytes, Rate: w.limits.Rate, Burst: w.limits.Burst,
 		}
-		q = &quota{role: r, SessionLimits: r.Limits.or(realm.Limits).or(node)}
+		q = &quota{role: r, generation: w.review.generation, SessionLimits: r.Limits.or(realm.Limits).or(node)}
 		if r.Trust != nil {
 			q.trust = min(*r.Trust, wire.TrustMax) + 1
 		}

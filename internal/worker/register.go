@@ -197,7 +197,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
 	p := w.proposals.open(proposalKey{}, op)
-	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
+	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role})
 	if op.Owner != "" || op.ForceReregister {
 		w.early.expect(p)
 	}
@@ -257,9 +257,9 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), in.Err, why)
 		return
 	}
-	if !w.mayDecide(s, p.op.Match, p.op.URI) { // the rights have changed meanwhile
+	if why := w.whyRevokedInFlight(q, &p.op); why != "" {
 		w.stats.NotAuthorized[auth.Register]++
-		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), wamp.ErrNotAuthorized, decides)
+		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), wamp.ErrNotAuthorized, why)
 		p.op.Kind = OpUnregister
 		w.propose(p.op, 0)
 		return
@@ -312,19 +312,6 @@ func (w *Worker) tellRevoked(slot uint32, registration uint64, reason string) {
 	at := len(w.arena)
 	w.arena = codec.AppendUnregisteredRevoked(w.arena, w.receivers[slot].serializer, registration, reason)
 	w.send(slot, at, true)
-}
-
-// revokeDeciders takes the registrations from a session that it would not be granted now, since they decide
-// about others.
-func (w *Worker) revokeDeciders(slot uint32) {
-	for at := w.sessions[slot].registrations; at != 0; {
-		x := &w.registrations.all[at]
-		at = x.next
-		if id := x.id; !w.mayDecide(&w.sessions[slot], x.match, x.uri) {
-			w.unregister(slot, x)
-			w.tellRevoked(slot, id, wamp.ErrNotAuthorized)
-		}
-	}
 }
 
 func (w *Worker) unregister(slot uint32, x *registration) {

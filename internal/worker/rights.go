@@ -41,6 +41,8 @@ type Principals struct {
 	Anonymous string      // the role of clients without a proof; "": they may not join
 	Vouched   []string    // the roles that authenticators may give
 	Bearers   []string    // the roles that JSON Web Tokens may give
+	// KeepGrants lets sessions keep the subscriptions, registrations and testaments that the rules no longer allow.
+	KeepGrants bool
 }
 
 // policy is what rights are made of: it never changes.
@@ -94,7 +96,20 @@ func (p *policy) guards(realm string, match wamp.Match, uri string) bool {
 	return false
 }
 
-// stays says whether a session could still be what it is.
+// whyRevoked returns why a session could not log in as what it is any more, or "" if it could.
+func (p *policy) whyRevoked(s *session, origin auth.Origin) string {
+	switch {
+	case !p.stays(s):
+		return "this user may no longer join, or has another role now"
+	case s.realm.rights.Load().auth.Accepts(origin):
+		return ""
+	case s.vouched == byToken:
+		return "this realm no longer accepts the token of this session: join again with a new one"
+	}
+	return "this user may no longer join: the realm has no authenticator for its method any more"
+}
+
+// stays reports whether the session's user and role still exist.
 func (p *policy) stays(s *session) bool {
 	if p.who == nil {
 		return true
@@ -110,6 +125,8 @@ func (p *policy) stays(s *session) bool {
 	}
 	return s.authRole == p.who.Anonymous
 }
+
+func (p *policy) keepsGrants() bool { return p.who != nil && p.who.KeepGrants }
 
 // mayJoin says whether the user may join the realm, by its name or that of its template.
 func (p *policy) mayJoin(u *auth.User, realm string) bool {
@@ -132,8 +149,8 @@ func (p *policy) setRights(r *Realm) {
 }
 
 // Guard makes sure that only sessions with the right to do so hold the procedures that decide by configs and
-// templates, or that decide now. Give each worker InReloaded after this, and before Reload, so that no other
-// session is asked. Any goroutine may call it, one at a time.
+// templates, or that decide now. Give each worker InReloaded after this, and wait until none is Reviewing before
+// Reload, so that no other session is asked. Any goroutine may call it, one at a time.
 func (r *Realms) Guard(configs []RealmConfig, templates []RealmTemplate) {
 	now, next := *r.policy.Load(), newPolicy(configs, templates)
 	maps.Copy(next.guarded, now.guarded)
@@ -143,7 +160,8 @@ func (r *Realms) Guard(configs []RealmConfig, templates []RealmTemplate) {
 
 // Reload changes who may join the realms, and what their roles may do: of configs and templates Auth, AuthFor
 // and Roles count, nothing else. Each worker is to be given InReloaded then, and ends the sessions that are
-// not among who; nil ends none. Any goroutine may call it, one at a time.
+// not among who (nil: all are), or whose origin the realm no longer accepts.
+// Any goroutine may call it, one at a time.
 func (r *Realms) Reload(configs []RealmConfig, templates []RealmTemplate, who *Principals) {
 	p := newPolicy(configs, templates)
 	if p.who = who; who != nil {
@@ -156,45 +174,4 @@ func (r *Realms) Reload(configs []RealmConfig, templates []RealmTemplate, who *P
 	for _, x := range r.All() {
 		p.setRights(x)
 	}
-}
-
-// onReloaded puts the sessions that are open under the rights of now, and ends those whose user is gone or
-// has another role. The others keep what they hold, unless that decides about others; what they do next is
-// judged anew, and what rules and authorizers had said before is forgotten.
-func (w *Worker) onReloaded() {
-	clear(w.quotas)
-	clear(w.verdicts)
-	clear(w.grants)
-	p := w.config.Realms.policy.Load()
-	for i := range w.sessions {
-		slot, s := uint32(i), &w.sessions[i]
-		switch s.state {
-		case stateInternal:
-			s.role = w.quotaOf(s.realm, &s.realm.rights.Load().others)
-		case stateOpening:
-			if _, challenged := w.exchanges[slot]; challenged || s.asking { // by what was right before
-				w.abort(slot, wamp.ErrUnavailable, "the rules about who may join have just changed: try "+
-					"again")
-			}
-		case stateOpen:
-			if p.stays(s) {
-				w.regovern(slot)
-				continue
-			}
-			w.because(End{Cause: EndReloaded})
-			w.goodbyeText(slot, wamp.CloseKilled, "this user may no longer join, or has another role now",
-				stateGoodbye)
-			w.awaitGoodbye(slot)
-		}
-	}
-}
-
-// regovern puts a session under what is said of its role now.
-func (w *Worker) regovern(slot uint32) {
-	s := &w.sessions[slot]
-	was := s.role
-	s.role = w.quotaOf(s.realm, s.realm.rights.Load().role(s.authRole))
-	was.sessions.Add(-1)
-	s.role.sessions.Add(1)
-	w.revokeDeciders(slot)
 }

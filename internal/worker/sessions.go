@@ -159,6 +159,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	}
 	w.stats.Sessions--
 	s.role.leave(s.realm)
+	w.setOrigin(slot, auth.Origin{})
 	delete(w.heldSince, slot)
 	delete(w.faults, slot)
 	w.stopChoosing(slot)

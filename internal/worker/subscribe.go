@@ -63,7 +63,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// that this node has acknowledged before.
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	q := waiter{slot: slot, session: s.id, request: m.Request, retained: retained, keep: keep, newest: newest}
+	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role, retained: retained, keep: keep, newest: newest}
 	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0
 	if held && !keep {
 		w.subscribedWith(&q, e.ID)
@@ -116,7 +116,7 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	}
 	for i := range p.waiting {
 		q := &p.waiting[i]
-		if !w.stillThere(q) {
+		if w.refuseRevoked(q, p.key.match, p.key.uri, p.op.Barrier); !w.stillThere(q) {
 			continue
 		}
 		if in.Err != "" {

@@ -18,6 +18,7 @@ const (
 	storeTimer                         // the event store has work, or something has waited long enough for it
 	heldTimer                          // slot, key: its connection; too many events wait for its resume
 	positionTimer                      // slot, key: its connection; its position is too large for it
+	reviewTimer                        // the review after a reload has more to check
 )
 
 // timer is one deadline. It may outlive its reason: whoever handles it checks that the reason still holds.

@@ -143,6 +143,7 @@ type Worker struct {
 	asked         map[uint32]uint64 // by slot: the last call with a long answer, which may be over
 	inquiries     inquiries
 	leavers       leavers
+	review        review
 	pauses        pauses
 	timers        timers
 	lost          broker.NodeSet // nodes that calls go to only for want of others
@@ -452,7 +453,7 @@ func (w *Worker) onTick() {
 	for c := w.caller.Due(w.now); c != nil; c = w.caller.Due(w.now) {
 		w.callTimedOut(c)
 	}
-	for storeDue := false; ; {
+	for storeDue, reviewDue := false, false; ; {
 		t, ok := w.timers.due(w.now)
 		if !ok {
 			if len(w.newest.ripe) > 0 {
@@ -461,10 +462,17 @@ func (w *Worker) onTick() {
 			if storeDue { // last and once, so that what it leaves for later waits for the next loop iteration
 				w.tickStore()
 			}
+			if reviewDue {
+				w.continueReview()
+			}
 			return
 		}
 		if t.kind == storeTimer {
 			storeDue = true
+			continue
+		}
+		if t.kind == reviewTimer {
+			reviewDue = true
 			continue
 		}
 		if t.kind == newestTimer {
@@ -511,6 +519,9 @@ func (w *Worker) onTick() {
 func (w *Worker) onMessage(slot uint32, msg []byte) {
 	w.streak.next()
 	s := &w.sessions[slot]
+	if w.review.running {
+		w.refresh(slot)
+	}
 	if s.state == stateClosing {
 		return
 	}

@@ -1,0 +1,46 @@
+//go:build !slim
+
+package auth
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"unique"
+
+	"github.com/golang-jwt/jwt/v5"
+)
+
+// Digest identifies the key.
+func (k *TokenKey) Digest() KeyDigest {
+	if secret, ok := k.Key.(Secret); ok {
+		return digestOf([]byte(secret))
+	}
+	return digestOf(k.Key)
+}
+
+func digestOf(key any) KeyDigest {
+	material, isSecret := key.([]byte)
+	if !isSecret {
+		var err error
+		if material, err = x509.MarshalPKIXPublicKey(key); err != nil {
+			panic(fmt.Sprintf("auth: a token key of type %T has no digest", key))
+		}
+	}
+	return sha256.Sum256(material)
+}
+
+// originOf returns the origin of a token that one of the candidates has verified.
+func (r *TokenRules) originOf(t *jwt.Token, claims jwt.MapClaims, candidates jwt.VerificationKeySet) Origin {
+	// The library does not report which key it used. If no other key fits, it is the last one.
+	signed, keys := t.Raw[:strings.LastIndexByte(t.Raw, '.')], candidates.Keys
+	for len(keys) > 1 && t.Method.Verify(signed, t.Signature, keys[0]) != nil {
+		keys = keys[1:]
+	}
+	o := origin{signer: digestOf(keys[0]), audienceClaim: r.AudienceClaim}
+	o.issuer, _ = claims["iss"].(string)
+	_, audience, _ := r.audienceOf(claims)
+	o.audience = strings.Join(texts(audience), "\x00")
+	return Origin{unique.Make(o)}
+}

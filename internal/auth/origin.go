@@ -1,0 +1,54 @@
+package auth
+
+import (
+	"crypto/sha256"
+	"slices"
+	"strings"
+	"unique"
+)
+
+// Origin records how a session authenticated, so that a new configuration can be checked against it. Sessions with the
+// same origin share its memory. The zero Origin stands for the configuration itself: a user of it, or an anonymous client.
+type Origin struct{ h unique.Handle[origin] }
+
+type origin struct {
+	method string // for which an authenticator was called; "" for a token
+
+	signer   KeyDigest
+	issuer   string
+	audience string // the token's audiences, separated by NUL
+	// audienceClaim is the setting by which they were read. Under another one the audience is unknown, and the session stays.
+	audienceClaim string
+}
+
+// KeyDigest identifies a token key by its key material, regardless of its kid and file format.
+type KeyDigest [sha256.Size]byte
+
+func authenticatorOrigin(method string) Origin {
+	return Origin{unique.Make(origin{method: canonical(method)})}
+}
+
+// Accepts reports whether the realm still accepts logins of that origin: it still has an authenticator for the method,
+// or still accepts tokens with that key, issuer and audience.
+func (r *Realm) Accepts(o Origin) bool {
+	if o == (Origin{}) {
+		return true
+	}
+	v := o.h.Value()
+	if v.method != "" {
+		return r.asks(v.method)
+	}
+	return r.tokens != nil && r.tokens.Trusts(v.signer) && r.tokens.Rules.accepts(&v)
+}
+
+func (r *TokenRules) accepts(o *origin) bool {
+	if r.Issuer != "" && r.Issuer != o.issuer {
+		return false
+	}
+	for audience := range strings.SplitSeq(o.audience, "\x00") {
+		if slices.Contains(r.Audience, audience) {
+			return true
+		}
+	}
+	return r.Audience == nil || r.AudienceClaim != o.audienceClaim
+}

@@ -1,0 +1,174 @@
+//go:build !slim
+
+package node
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/auth"
+	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+)
+
+func ticketSession(t *testing.T, n *Node, realm, authID, ticket string) *client {
+	t.Helper()
+	c := dial(t, n)
+	c.send(codec.AppendHello(nil, ser, realm, &codec.HelloDetails{Roles: allRoles, AuthID: authID, AuthMethods: []string{auth.MethodTicket}}))
+	c.expect(wamp.Challenge)
+	c.send(codec.AppendAuthenticate(nil, ser, ticket, nil))
+	c.expect(wamp.Welcome)
+	return c
+}
+
+// writePEMKeys writes keys that have no kid, so that only the signature shows which one signed a token.
+func writePEMKeys(t *testing.T, file string, numbers ...byte) {
+	t.Helper()
+	var text []byte
+	for _, n := range numbers {
+		der, _ := x509.MarshalPKIXPublicKey(signer(n).Public())
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})...)
+	}
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReloadEndsTokenSessions(t *testing.T) {
+	t.Parallel()
+	keys := filepath.Join(t.TempDir(), "keys")
+	writePEMKeys(t, keys, 1, 2, 3)
+	text := `realms: {shop: {}, "bank.*": {}}
+jwt: {keys: ` + keys + `, role: customer, realms: [shop, "bank.*"]}`
+	file := configFile(t, text)
+	n := runCluster(t, 1, "--config", file)[0]
+	change := func(from, to string) {
+		t.Helper()
+		text = strings.Replace(text, from, to, 1)
+		if err := reload(t, n, file, text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	enter := func(realm string, key byte) *client { return ticketSession(t, n, realm, "", tokenOf(key, time.Hour)) }
+	first, second, third, bank := enter("shop", 1), enter("shop", 2), enter("shop", 3), enter("bank.a", 1)
+
+	change(`[shop, "bank.*"]`, `[shop], issuer: "https://login.example/", audience: [other, kleeblatt]`)
+	bank.expect(wamp.Goodbye)
+	showKeys(t, keys, 3, 1) // the same keys in another order and format
+	change("", "")
+	second.expect(wamp.Goodbye)
+	first.publish("shop.sold", 1)
+	third.publish("shop.sold", 1)
+
+	change("[other, kleeblatt]", "other")
+	first.expect(wamp.Goodbye)
+	change("audience: other", "audience: kleeblatt")
+	again := enter("shop", 1)
+	change("login.example", "other.example")
+	again.expect(wamp.Goodbye)
+}
+
+func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
+	t.Parallel()
+	n, log, keys, _, _ := runWithTokens(t)
+	leaked := ticketSession(t, n, "realm1", "", tokenOf(1, time.Hour))
+	showKeys(t, keys)
+	eventually(t, "the node has read the file without keys", func() bool { return log.says("keeps the old ones") })
+	leaked.publish("shop.sold", 1)
+	showKeys(t, keys, 2)
+	if m := leaked.expect(wamp.Goodbye); !strings.Contains(string(m.Options.Msg), "no longer accepts the token") {
+		t.Errorf("GOODBYE says %q", m.Options.Msg)
+	}
+}
+
+func TestKeyMissingFromOnePollStaysTrusted(t *testing.T) {
+	both := []auth.TokenKey{{Key: signer(1).Public()}, {Key: signer(2).Public()}}
+	var s signers
+	s.update(both)
+	s.update(both[:1])
+	if !s.trusts(both[1].Digest()) {
+		t.Error("one read of a partly written file withdrew a key")
+	}
+	if s.update(both); s.confirm() {
+		t.Error("the complete file withdrew a key")
+	}
+}
+
+func TestReloadEndsAuthenticatorSessions(t *testing.T) {
+	t.Parallel()
+	const text = `realms: {realm1: {}, shop: {}, bank: {}}
+users: [{authid: service, role: backend, ticket: t}]
+authenticator: {procedure: com.app.who, realm: realm1, realms: [shop, bank], methods: [ticket], roles: [customer]}`
+	file := configFile(t, text)
+	n := runCluster(t, 1, "--config", file)[0]
+	service := joinAs(t, n, "service", "t")
+	if _, err := service.Register(t.Context(), "com.app.who", nil, func(context.Context, *wampclient.Invocation) (wampclient.Payload, error) {
+		return wampclient.Args("customer"), nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	shop, bank := ticketSession(t, n, "shop", "anna", "x"), ticketSession(t, n, "bank", "anna", "x")
+	service.Close() // an outage of the authenticator revokes nothing
+	if err := reload(t, n, file, strings.Replace(text, "[shop, bank]", "[shop]", 1)); err != nil {
+		t.Fatal(err)
+	}
+	bank.expect(wamp.Goodbye)
+	shop.publish("shop.sold", 1)
+	if err := reload(t, n, file, strings.Replace(text, "[ticket]", "[scram]", 1)); err != nil {
+		t.Fatal(err)
+	}
+	shop.expect(wamp.Goodbye)
+}
+
+func TestRevokedSubscriptionGetsNoFurtherReplay(t *testing.T) {
+	w := newResumeWorld(t, 1, "a", "b")
+	c, p := w.subscriber("b", "hr.pay", "shop.sold"), w.session("a", 0)
+	c.close()
+	p.publish("hr.pay", 1)
+	p.publish("shop.sold", 2)
+	p.publish("hr.pay", 3)
+
+	// The node reloads while the resume waits for the replay from the other node.
+	n := w.node("b")
+	rules, _ := auth.NewRules([]auth.Rule{{URI: "shop.", Match: wamp.Prefix, Allow: auth.Of(auth.Subscribe)}})
+	c.whileResuming = func() {
+		n.realms.Reload([]worker.RealmConfig{{Name: "realm1", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: rules}}}}, nil, nil)
+		c.l.later(func() { n.executors[0].step(worker.Input{Kind: worker.InReloaded}) })
+	}
+	c.connect("b")
+	p.publish("hr.pay", 4)
+	p.publish("shop.sold", 5)
+	w.advance(time.Second)
+	c.has("2 5")
+}
+
+func TestRemovedSecretEndsItsSessions(t *testing.T) {
+	t.Parallel()
+	old, current := strings.Repeat("o", 32), strings.Repeat("c", 32)
+	text := "jwt: {secret: [" + old + ", " + current + "], role: customer}"
+	file := configFile(t, text)
+	n := runCluster(t, 1, "--config", file)[0]
+	enter := func(secret string) *client {
+		signed := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"sub":"zoe","exp":%d}`, time.Now().Add(time.Hour).Unix()))
+		mac := hmac.New(sha256.New, []byte(secret))
+		mac.Write([]byte(signed))
+		return ticketSession(t, n, "realm1", "", signed+"."+web64(mac.Sum(nil)))
+	}
+	ends, stays := enter(old), enter(current)
+	if err := reload(t, n, file, strings.Replace(text, old+", ", "", 1)); err != nil {
+		t.Fatal(err)
+	}
+	ends.expect(wamp.Goodbye)
+	stays.publish("shop.sold", 1)
+}

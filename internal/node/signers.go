@@ -1,0 +1,39 @@
+//go:build !slim
+
+package node
+
+import (
+	"maps"
+	"sync/atomic"
+
+	"kleeblatt/internal/auth"
+)
+
+// signers are the keys whose tokens keep their sessions. A key that is missing from the key files is withdrawn only
+// when a second poll confirms that, because the first one may have read a file that was still being written.
+// trusts is safe for concurrent use; the other methods belong to the goroutine that polls the files.
+type signers struct {
+	trusted atomic.Pointer[map[auth.KeyDigest]bool]
+	latest  map[auth.KeyDigest]bool // a subset of trusted
+}
+
+func (s *signers) trusts(key auth.KeyDigest) bool { return (*s.trusted.Load())[key] }
+
+// update trusts the keys that were just read, in addition to the earlier ones.
+func (s *signers) update(keys []auth.TokenKey) {
+	s.latest = map[auth.KeyDigest]bool{}
+	for i := range keys {
+		s.latest[keys[i].Digest()] = true
+	}
+	all := maps.Clone(s.latest)
+	if before := s.trusted.Load(); before != nil {
+		maps.Copy(all, *before)
+	}
+	s.trusted.Store(&all)
+}
+
+// confirm stops trusting the keys that the last update lacked, and reports whether there were any.
+func (s *signers) confirm() (withdrawn bool) {
+	latest := s.latest
+	return len(*s.trusted.Swap(&latest)) > len(latest)
+}

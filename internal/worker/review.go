@@ -1,0 +1,284 @@
+package worker
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// After a reload the worker reviews every session and its grants, which are its subscriptions, registrations and
+// testaments. The review takes many steps, with a loop iteration in between. A session that sends a message before the
+// review has reached it is refreshed first, so no request is authorized by outdated rules.
+
+// The budget of a step, and what its parts cost. A step takes about as long as one of leaveOn.
+const (
+	reviewBudget = 4 * leaveStep
+	checkCost    = 1 // of a session, or of a grant
+	revokeCost   = 4 // of each change of the tables
+)
+
+// review is the progress of a worker's review.
+type review struct {
+	generation uint32 // counts the reloads; quotas, exchanges and waits record it when they are made
+	running    bool   // a reviewTimer is set
+	next       int    // the slot to refresh next
+	audits     []audit
+	budget     int // left in this step
+
+	origins []auth.Origin // by slot; it grows only for sessions that have one
+}
+
+func (w *Worker) setOrigin(slot uint32, o auth.Origin) {
+	r := &w.review
+	if o == w.originOf(slot) {
+		return
+	}
+	for int(slot) >= len(r.origins) {
+		r.origins = append(r.origins, auth.Origin{})
+	}
+	r.origins[slot] = o
+}
+
+func (w *Worker) originOf(slot uint32) (o auth.Origin) {
+	if int(slot) < len(w.review.origins) {
+		o = w.review.origins[slot]
+	}
+	return o
+}
+
+// audit lists the subscriptions and registrations of a refreshed session that have yet to be checked.
+type audit struct {
+	waiter                       // the session, and the role under which it got them
+	subscriptions, registrations []uint64
+}
+
+// Reviewing reports whether some sessions or grants have not been checked against the last reload yet.
+func (w *Worker) Reviewing() bool { return w.review.running }
+
+// onReloaded drops the cached decisions and starts a review, or restarts the one in progress.
+func (w *Worker) onReloaded() {
+	clear(w.quotas)
+	clear(w.verdicts)
+	clear(w.grants)
+	r := &w.review
+	r.generation++
+	if r.next = 0; !r.running {
+		w.continueReview()
+	}
+}
+
+// continueReview is one step of the review.
+func (w *Worker) continueReview() {
+	r := &w.review
+	for r.budget = reviewBudget; r.budget > 0; r.budget -= checkCost {
+		switch {
+		case len(r.audits) > 0:
+			if !w.auditNext(&r.audits[0]) {
+				r.audits[0] = audit{}
+				r.audits = r.audits[1:]
+			}
+		case r.next < len(w.sessions):
+			w.refresh(uint32(r.next))
+			r.next++
+		default:
+			r.running, r.audits = false, nil
+			return
+		}
+	}
+	r.running = true
+	w.timers.add(timer{at: w.now + 1, kind: reviewTimer})
+}
+
+// refresh applies the last reload to a session, unless that has been done. It may end the session.
+func (w *Worker) refresh(slot uint32) {
+	s, generation := &w.sessions[slot], w.review.generation
+	switch s.state {
+	case stateInternal:
+		s.role = w.quotaOf(s.realm, &s.realm.rights.Load().others)
+	case stateOpening:
+		x, challenged := w.exchanges[slot]
+		if challenged && x.generation != generation || s.asking && w.inquiries.waits[slot].generation != generation {
+			w.review.budget -= revokeCost
+			w.abort(slot, wamp.ErrUnavailable, "the rules about who may join have just changed: try again")
+		}
+	case stateOpen:
+		if s.role.generation != generation {
+			w.refreshOpen(slot)
+		}
+	}
+}
+
+func (w *Worker) refreshOpen(slot uint32) {
+	s, p := &w.sessions[slot], w.config.Realms.policy.Load()
+	was := s.role
+	s.role = w.quotaOf(s.realm, s.realm.rights.Load().role(s.authRole))
+	was.sessions.Add(-1)
+	s.role.sessions.Add(1)
+	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.role}}
+	w.revokeTestaments(&a.waiter)
+	if why := p.whyRevoked(s, w.originOf(slot)); why != "" {
+		w.endRevoked(slot, why)
+		return
+	}
+	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
+		a.registrations = append(a.registrations, w.registrations.all[at].id)
+	}
+	if s.role.ruled() && !p.keepsGrants() {
+		a.subscriptions = w.subscriptionsOf(slot)
+	}
+	if len(a.registrations)+len(a.subscriptions) > 0 {
+		w.review.audits = append(w.review.audits, a)
+	}
+}
+
+// subscriptionsOf returns the ids of a session's subscriptions, including those to session topics.
+func (w *Worker) subscriptionsOf(slot uint32) (ids []uint64) {
+	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
+		ids = append(ids, id)
+		return true
+	})
+	if w.sessions[slot].announcesLarge {
+		ids = append(ids, largeSubscription)
+	}
+	if w.resumableOf(slot) != nil { // last, because ending it releases the events that are held back for the others
+		ids = append(ids, positionSubscription)
+	}
+	return ids
+}
+
+// auditNext checks one grant. It returns false if none was left.
+func (w *Worker) auditNext(a *audit) bool {
+	switch {
+	case !w.stillThere(&a.waiter):
+		return false
+	case len(a.registrations) > 0:
+		w.auditRegistration(&a.waiter, a.registrations[0])
+		a.registrations = a.registrations[1:]
+	case len(a.subscriptions) > 0:
+		w.auditSubscription(&a.waiter, a.subscriptions[0])
+		a.subscriptions = a.subscriptions[1:]
+	default:
+		return false
+	}
+	return true
+}
+
+// stillAllowed reports whether the current rules of a session allow what it was granted under q.role. It never calls an
+// authorizer: a grant that the rules leave to an authorizer stays if an authorizer had made it.
+func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri string) bool {
+	now := w.sessions[q.slot].role.role
+	if now == q.role || !now.ruled() || w.config.Realms.policy.Load().keepsGrants() {
+		return true
+	}
+	v := w.verdictOf(now, a, match, uri)
+	if !v.Silent {
+		return v.Allowed
+	}
+	return w.everySessionMay(a, match, wamp.Octets(uri)) ||
+		now.Authorizer != nil && q.role.Authorizer != nil && w.verdictOf(q.role, a, match, uri).Silent
+}
+
+func (w *Worker) verdictOf(r *role, a auth.Action, match wamp.Match, uri string) auth.Verdict {
+	if r.Rules == nil {
+		return auth.Verdict{Silent: true}
+	}
+	return w.verdicts.of(verdictKey{r.Rules, a, match, uri})
+}
+
+func (w *Worker) auditRegistration(q *waiter, id uint64) {
+	s, x := &w.sessions[q.slot], w.registrations.get(q.slot, id)
+	if x == nil || w.mayDecide(s, x.match, x.uri) && w.stillAllowed(q, auth.Register, x.match, x.uri) {
+		return
+	}
+	if s.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && !w.config.Realms.policy.Load().keepsGrants() {
+		w.endRevoked(q.slot, "this session may no longer register "+wamp.Quoted(x.uri)+
+			", and its client does not support registration_revocation")
+		return
+	}
+	w.review.budget -= revokeCost
+	w.unregister(q.slot, x)
+	w.tellRevoked(q.slot, id, wamp.ErrNotAuthorized)
+}
+
+func (w *Worker) auditSubscription(q *waiter, id uint64) {
+	t := w.topics[id]
+	switch {
+	case id == positionSubscription:
+		t.topic = wamp.TopicPosition
+	case id == largeSubscription:
+		t.topic = wamp.TopicLarge
+	case !w.local.Has(id, broker.Slot(q.slot)):
+		return
+	}
+	if w.stillAllowed(q, auth.Subscribe, t.match, t.topic) {
+		return
+	}
+	if w.sessions[q.slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
+		w.endRevoked(q.slot, "this session may no longer subscribe to "+wamp.Quoted(t.topic)+
+			", and its client does not support subscription_revocation")
+		return
+	}
+	w.review.budget -= revokeCost
+	if w.unsubscribeSessionTopic(q.slot, id) {
+		w.tellUnsubscribed(q.slot, id, wamp.ErrNotAuthorized)
+		return
+	}
+	w.revokeSubscription(q.slot, id, wamp.ErrNotAuthorized)
+}
+
+// refuseRevoked fails a SUBSCRIBE that was in flight during a reload that forbids it. The request no longer counts as
+// waiting then.
+func (w *Worker) refuseRevoked(q *waiter, match wamp.Match, topic string, barrier uint32) {
+	if !w.stillThere(q) || w.stillAllowed(q, auth.Subscribe, match, topic) {
+		return
+	}
+	w.stats.NotAuthorized[auth.Subscribe]++
+	w.awaited(q.slot, OpSubscribe, barrier)
+	w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(topic), wamp.ErrNotAuthorized, revokedInFlight)
+	q.session = 0
+}
+
+// whyRevokedInFlight returns why a reload forbids a REGISTER that was in flight, or "" if it does not.
+func (w *Worker) whyRevokedInFlight(q *waiter, op *Op) string {
+	switch {
+	case !w.mayDecide(&w.sessions[q.slot], op.Match, op.URI):
+		return decides
+	case !w.stillAllowed(q, auth.Register, op.Match, op.URI):
+		return revokedInFlight
+	}
+	return ""
+}
+
+const revokedInFlight = "the rules of this session's role have just changed, and no longer allow it"
+
+// revokeTestaments discards the testaments that the session may no longer publish.
+func (w *Worker) revokeTestaments(q *waiter) {
+	l, s := w.wills[q.slot], &w.sessions[q.slot]
+	if l == nil {
+		return
+	}
+	w.review.budget -= checkCost * l.count()
+	for scope, elements := range l.scopes {
+		l.scopes[scope] = elements[:0]
+		for _, element := range elements {
+			e, _ := wire.ParseElement(element)
+			var f wire.Frame
+			if f.Parse(wamp.Octets(e.Frame)) == nil && w.stillAllowed(q, auth.Publish, wamp.Exact, wamp.Text(f.URI)) {
+				l.scopes[scope] = append(l.scopes[scope], element)
+				continue
+			}
+			w.review.budget -= revokeCost
+			l.bytes -= len(element)
+			w.proposeSession(Op{Kind: OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: element})
+		}
+	}
+}
+
+// endRevoked ends a session that the configuration no longer allows.
+func (w *Worker) endRevoked(slot uint32, why string) {
+	w.review.budget -= revokeCost * (1 + w.local.Held(broker.Slot(slot)) + int(w.sessions[slot].registered))
+	w.because(End{Cause: EndReloaded, Text: why})
+	w.goodbyeText(slot, wamp.CloseKilled, why, stateGoodbye)
+	w.awaitGoodbye(slot)
+}
