@@ -59,7 +59,8 @@ type log struct {
 	empty   []emptied // in the order in which they became empty
 	bytes   int
 	feeders []*feeder
-	touched int64 // when a copy last got a batch
+	// created and touched are when a copy got its first and its last batch.
+	created, touched int64
 }
 
 // emptied notes that a buffer had no records left. It is outdated if the buffer's lost has moved since.

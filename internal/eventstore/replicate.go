@@ -41,25 +41,28 @@ func (f *feeder) restart(l *log, from uint64) {
 	slices.SortFunc(f.losses, func(a, b *buffer) int { return cmp.Compare(a.key, b.key) })
 }
 
-// setReplicas matches the feeders to the view. The copies of an ended source are replicated in turn, so that they
-// outlive their holder: by the replicas of a source that crashed, and by a node that is sealing.
+// setReplicas matches the feeders to the view. Copies of an ended source have nobody to replace a lost one, so their
+// holders replicate them in turn: when they are sealing, and when any node has crashed since they got the copy.
 func (s *Store) setReplicas() {
 	s.copies = slices.DeleteFunc(s.copies, func(c *log) bool {
 		return s.origins[c.source.Node] == nil && s.now-c.touched > unreachableAfter
 	})
 	s.setFeeders(s.own)
+	self := s.own.source.Node
 	for _, c := range s.copies {
-		o, self := s.origins[c.source.Node], s.own.source.Node
-		switch {
-		case o == nil || o.Up:
+		o := s.origins[c.source.Node]
+		if o == nil || o.Up {
 			c.feeders, c.includes = nil, nil
-		case o.Ended && o.Witnessed && !c.sealed && slices.Contains(o.Replicas, self):
+			continue
+		}
+		if o.Ended && o.Witnessed && slices.Contains(o.Replicas, self) {
 			c.include(self)
-			fallthrough
-		case s.view.Nodes.Sealing:
+		}
+		crashed := func(x *origin) bool { return x.Ended && !x.Left && x.EndedAt > c.created }
+		if s.view.Nodes.Sealing || o.Ended && slices.ContainsFunc(s.order, crashed) {
 			s.setFeeders(c)
 			s.wake(s.now)
-		default:
+		} else {
 			c.feeders = nil
 		}
 	}
@@ -181,6 +184,9 @@ func (s *Store) appendRecords(e *encoder, l *log, from uint64) (upTo uint64) {
 func (l *log) include(replica uint64) {
 	if !slices.Contains(l.includes, replica) {
 		l.includes = append(l.includes, replica)
+		for _, f := range l.feeders {
+			f.due = true
+		}
 	}
 }
 
@@ -201,6 +207,7 @@ func (s *Store) onReplicate(from Address, d *decoder) {
 	c := s.copyOf(source)
 	if c == nil {
 		c = newLog(source)
+		c.created = s.now
 		s.copies = append(s.copies, c)
 	}
 	if c.touched = s.now; start <= c.head {
@@ -247,6 +254,9 @@ func (s *Store) storeBatch(c *log, d *decoder) {
 	}
 	for _, replica := range d.ids() {
 		c.include(replica)
+	}
+	if len(c.feeders) > 0 {
+		s.wake(s.now)
 	}
 }
 

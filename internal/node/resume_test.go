@@ -412,3 +412,19 @@ func TestLargeMessagesAreAnnounced(t *testing.T) {
 		t.Errorf("%d and %d messages: %.200v", len(got), len(other.messages), got)
 	}
 }
+
+func TestCopiesSurviveSuccessiveCrashes(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c", "d", "e")
+	sub := w.subscriber("a", "t")
+	sub.close()
+	w.session("a", 0).publish("t", 1, 2, 3)
+	w.stop("a")
+	for _, name := range []string{"b", "c", "d", "e"} {
+		w.kill(w.node(name))
+		w.add(name)
+	}
+	sub.connect("e")
+	slices.Sort(sub.gaps)
+	sub.has("1 2 3", "crashed b t", "crashed c t", "crashed d t", "crashed e t")
+}
