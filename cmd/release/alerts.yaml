@@ -56,6 +56,12 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.instance }} do not read fast enough"
           description: They are disconnected, or miss events. The node's list of sessions shows who they are.
+      - alert: KleeblattLoginsThrottled
+        expr: max_over_time(kleeblatt_alarm{name="logins_throttled"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses logins from an address, because too many have failed"
+          description: An attacker guesses passwords, or a client has outdated credentials. The node's log names the address.
       - alert: KleeblattPluginFails
         expr: max_over_time(kleeblatt_alarm{name="plugin_fails"}[5m]) > 0
         labels: {severity: warning}

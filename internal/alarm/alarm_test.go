@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -38,6 +39,9 @@ func TestEachAlarm(t *testing.T) {
 		{"clients_refused", "limits.connections", "turns clients away", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
 		{"clients_refused", "file descriptors", "turns clients away", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
 		{"slow_consumers", "", "do not read fast enough", func(f *Facts) { f.Slow = 5 }},
+		{"logins_throttled", "", "logins from 192.0.2.7,", func(f *Facts) {
+			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
+		}},
 		{"plugin_fails", "schema", "plugin schema fails to judge messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
 		{"certificate_ends", "cert", "the certificate of cert ends on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},
 		{"certificate_ends", "cert", "has expired, on 2026-04-30", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, -1) }},

@@ -1,6 +1,9 @@
 package alarm
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // Facts are what a node knows of itself and its cluster at one moment.
 type Facts struct {
@@ -14,6 +17,9 @@ type Facts struct {
 	Plugins      []Count  // messages that they failed to judge, by plugin
 	Certificates []Certificate
 	ReloadError  string // why the last reload changed nothing; "" if it did
+
+	LoginsThrottled  uint64       // logins refused since the start because too many had failed
+	ThrottledAddress netip.Prefix // of the last one
 
 	Connections, ConnectionsMax int // open ones, and for how many there are file descriptors; 0: not known
 	Memory, MemoryMax           uint64

@@ -84,6 +84,16 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "logins_throttled", severity: Warning, hold: countedHold,
+		remedy: "The log names the addresses and authids. Block an attacker at the firewall, or correct the client's " +
+			"credentials. If the address is that of a proxy, set trusted_proxies",
+		find: func(f, before *Facts, found func(finding)) {
+			if f.LoginsThrottled > before.LoginsThrottled {
+				found(finding{text: "the node refuses logins from " + strings.TrimSuffix(f.ThrottledAddress.String(), "/32") +
+					", because too many have failed (limits.failed_logins)"})
+			}
+		},
+	}, {
 		name: "slow_consumers", severity: Warning, hold: countedHold,
 		remedy: "Find them with: kleeblatt sessions. Let them subscribe to less, read faster, or raise --limit-outbox",
 		find: func(f, before *Facts, found func(finding)) {

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"net/netip"
 	"strings"
 
 	"kleeblatt/internal/wamp"
@@ -38,9 +39,10 @@ type Channel struct {
 	// the client's address: "tcp4:192.0.2.7:51234", "tcp6:…" or "unix"; behind a trusted proxy without the
 	// port
 	Peer    string
-	Type    string // "tcp", "tls" or "memory", which stands for Unix sockets
-	Framing string // "websocket" or "rawsocket"
-	Secure  bool   // encrypted
+	Type    string       // "tcp", "tls" or "memory", which stands for Unix sockets
+	Framing string       // "websocket" or "rawsocket"
+	Secure  bool         // encrypted
+	From    netip.Prefix // see Login
 
 	// Binding gives the values that identify this connection (RFC 5929, RFC 9266), by the kind that clients
 	// name. Each has 32 bytes. The first is the standard's; a client may sign any of them. There are none
@@ -130,6 +132,8 @@ type Outcome struct {
 	Exchange  *Exchange  // CHALLENGE: method and extra of it; kept until AUTHENTICATE comes or the time is over
 	Inquiry   *Inquiry   // an authenticator is to be asked first
 	Welcome   Extra
+
+	noGuess bool // of Refusal: it does not tell the client that a credential was wrong
 }
 
 // Exchange is a challenge that waits for its answer. It is used once.
@@ -179,7 +183,7 @@ func (r *Realm) begin(method string, a *Attempt, random func() uint64) Outcome {
 	}
 	if a.AuthID == "" && (method != MethodTicket || r.tokens == nil) {
 		// only a key and a token name their user without it (TIK-02, CSG-06)
-		return Outcome{Refusal: &Refusal{wamp.ErrAuthenticationDenied, "authmethod " + method + " needs an authid in HELLO"}}
+		return Outcome{Refusal: &Refusal{wamp.ErrAuthenticationDenied, "authmethod " + method + " needs an authid in HELLO"}, noGuess: true}
 	}
 	if r.asks(method) && method != MethodTicket { // a ticket is shown to it
 		return r.ask(method, a, "", r.static(a.AuthID, method), func(u *User, wrong *Refusal) Outcome { return r.challenge(method, a, u, wrong, random) })

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -67,6 +68,13 @@ type Tokens struct {
 var BadToken = &Refusal{wamp.ErrAuthenticationDenied,
 	"this token lets nobody in here. Get a new one, or ask the operator of the router: its log says why"}
 
+// unverifiedError is returned by a Tokens.Judge for a token whose signature no key has verified.
+type unverifiedError struct{ error }
+
+// Genuine reports whether the error of a Tokens.Judge, which may be nil, is about a token that the issuer has signed.
+// Such a token is no guess, even if it has expired.
+func Genuine(err error) bool { return !errors.As(err, new(unverifiedError)) }
+
 // isToken reports whether a ticket looks like a JSON Web Token. The prefixes are the base64 of "{" followed by a
 // quote or by white space.
 func isToken(ticket string) bool {
@@ -110,7 +118,7 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 			"token", u.AuthID)
 	}
 	if err != nil {
-		return Outcome{Refusal: BadToken, Cause: err.Error()}
+		return Outcome{Refusal: BadToken, Cause: err.Error(), noGuess: Genuine(err)}
 	}
 	r.tokens.Let(a.Session, ends)
 	return Outcome{Principal: u.principal(MethodTicket)}

@@ -36,9 +36,9 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 	return func(token string) (u *User, ends time.Time, err error) {
 		switch {
 		case len(token) > tokenMax:
-			return nil, ends, fmt.Errorf("the token is longer than %d bytes", tokenMax)
+			return nil, ends, unverifiedError{fmt.Errorf("the token is longer than %d bytes", tokenMax)}
 		case strings.Count(token, ".") == encryptedDots:
-			return nil, ends, errors.New("the token has five segments, so it is encrypted (JWE): configure the issuer to only sign it")
+			return nil, ends, unverifiedError{errors.New("the token has five segments, so it is encrypted (JWE): configure the issuer to only sign it")}
 		}
 		claims := jwt.MapClaims{}
 		var noKey error
@@ -50,12 +50,12 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		expires, _ := claims.GetExpirationTime()
 		switch {
 		case noKey != nil:
-			return nil, ends, noKey
+			return nil, ends, unverifiedError{noKey}
 		case errors.Is(err, jwt.ErrTokenInvalidClaims): // the signature is valid, so the claims may be logged
 			return nil, ends, fmt.Errorf("%w: sub %.100v, iss %.100v, aud %.200v, exp %v",
 				err, claims["sub"], claims["iss"], claims["aud"], expires)
 		case err != nil:
-			return nil, ends, err
+			return nil, ends, unverifiedError{err}
 		}
 		if kind := otherPurpose(parsed.Header, claims); kind != "" {
 			return nil, ends, fmt.Errorf("the token is a %s: send an access token", kind)

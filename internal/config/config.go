@@ -209,6 +209,7 @@ type Limits struct {
 	HelloTimeout            time.Duration // from there to HELLO
 	Connections             int           // of clients, on this node
 	ConnectionsPerAddress   int           // 0: unlimited; loopback and Unix sockets are not counted
+	FailedLogins            int           // per minute and client address; 0: unlimited
 	OutboxBytes             int           // queued for one client
 	OutboxTotalBytes        int64         // queued for all of them
 	InputTotalBytes         int64         // of unfinished messages of all clients

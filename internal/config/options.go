@@ -263,6 +263,11 @@ var options = []option{
 		help: "client connections from one address (IPv6: one /64 network); loopback and Unix sockets are " +
 			"not counted; 0: unlimited",
 		set: intOption(func(c *Config) *int { return &c.Limits.ConnectionsPerAddress }, 0, 1<<24)},
+	{key: "limits.failed_logins", arg: "N", group: groupLimits, def: "100",
+		help: "failed logins per minute from one address (IPv6: one /64 network), after which the node refuses its " +
+			"logins. One authid at that address gets a tenth, but at least 10. Loopback and Unix sockets are exempt; " +
+			"0: unlimited",
+		set: intOption(func(c *Config) *int { return &c.Limits.FailedLogins }, 0, 1<<24)},
 	{key: "limits.outbox", arg: "BYTES", group: groupLimits, def: "8MiB",
 		help: "bytes queued for one client before slow_consumer decides. A queue that is a quarter full or " +
 			"less takes any one message",

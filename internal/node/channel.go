@@ -14,6 +14,9 @@ import (
 // channelOf is what authentication and session details tell of a connection.
 func channelOf(info *transport.Info) *auth.Channel {
 	c := &auth.Channel{Peer: peerName(info.Peer), Type: "tcp", Framing: "websocket"}
+	if !info.Quiet { // the bridge throttles its own logins, each of which may try several methods
+		c.From = loginNetwork(info.Peer)
+	}
 	if info.Framing == transport.RawSocket {
 		c.Framing = "rawsocket"
 	}
@@ -34,6 +37,18 @@ func channelOf(info *transport.Info) *auth.Channel {
 		c.Type = "memory"
 	}
 	return c
+}
+
+// loginNetwork returns the network whose failed logins count together: an IPv4 address, or an IPv6 /64. It returns the
+// zero value for the clients that are exempt, those on loopback and Unix sockets.
+func loginNetwork(peer string) netip.Prefix {
+	v := newVisitor(peer, false, 0)
+	ip := v.ip()
+	if ip.IsUnspecified() || ip.IsLoopback() {
+		return netip.Prefix{}
+	}
+	network, _ := ip.Prefix(min(ip.BitLen(), 64))
+	return network
 }
 
 const unixPeer = "unix"

@@ -80,6 +80,16 @@ func (i *issuer) of(realm string) *auth.Tokens {
 	return i.tokens
 }
 
+// genuine reports whether the current issuer has signed a token.
+func (t *tokens) genuine(token string) bool {
+	i := t.issuer.Load()
+	if i == nil {
+		return false
+	}
+	_, _, err := i.tokens.Judge(token)
+	return auth.Genuine(err)
+}
+
 // take puts an issuer in force.
 func (t *tokens) take(n *Node, i *issuer) {
 	t.issuer.Store(i)

@@ -17,6 +17,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/admin"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/gather"
 	"kleeblatt/internal/hook"
@@ -67,8 +68,9 @@ type Node struct {
 
 	replicator Replicator // the cluster loop's, to be closed; nil: none
 
-	keys keys
-	tls  atomic.Pointer[tls.Config] // of the ports for clients
+	keys     keys
+	throttle *auth.Throttle             // of failed logins; nil: none
+	tls      atomic.Pointer[tls.Config] // of the ports for clients
 
 	linkCerts atomic.Pointer[tls.Config] // config.Config.LinkTLS as it is now
 

@@ -17,8 +17,10 @@ import (
 // The part of the configuration that may change while the node runs: which clients may join, and what they
 // may do.
 
-// makeRealms are the node's realms.
+// makeRealms returns the node's realms, and prepares what authenticates their clients.
 func (n *Node) makeRealms() (*worker.Realms, error) {
+	started := time.Now()
+	n.throttle = auth.NewThrottle(n.cfg.Limits.FailedLogins, func() time.Duration { return time.Since(started) })
 	n.keys = keys{users: n.userKey(), router: n.routerKey(), tokens: new(tokens)}
 	k, err := n.keysFor(&n.cfg)
 	if err != nil {

@@ -185,6 +185,7 @@ func (n *Node) facts() alarm.Facts {
 	f.Refused = refusedByLimit(&t, crowded)
 	f.Connections, f.ConnectionsMax = int(t.Connections), n.server.Room()
 	f.Memory, f.MemoryMax = memory()
+	f.LoginsThrottled, f.ThrottledAddress = n.throttle.Refused()
 	f.TokenKeyFiles = n.keys.tokens.badKeyFiles()
 	if n.swim != nil {
 		f.SilentSeeds = n.swim.SilentSeeds()

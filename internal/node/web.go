@@ -99,10 +99,11 @@ func (n *Node) newBridge() *bridge.Bridge {
 		},
 		Client: func(r *http.Request) bridge.Client {
 			client, _ := transport.ClientOf(r)
-			return bridge.Client{Address: client.Address, Secure: client.Secure}
+			return bridge.Client{Address: client.Address, Secure: client.Secure, Network: loginNetwork(client.Address)}
 		},
 		Realm: n.cfg.Bridge, BodyBytes: n.cfg.Limits.BodyBytes, HelloTimeout: n.cfg.Limits.HelloTimeout,
 		Judge: transport.JudgePage, LikeCrossbar: n.likeCrossbar,
+		Throttle: n.throttle, Genuine: n.keys.tokens.genuine,
 		Refused: func(from bridge.Client, authID, realm, reason, text string) {
 			if text == auth.BadToken.Text { // the worker has told the cause
 				return

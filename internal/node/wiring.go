@@ -70,6 +70,7 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 	w := worker.WorkerConfig{
 		Index: index, Count: n.workers, Node: n.name, Realms: n.realms, Rand: n.world.random(), Agent: Agent,
 		Epoch: n.world.wall() - now/1e6, KeptBytes: c.KeptBytes, OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
+		Throttle: n.throttle,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
 			MessageBytes:  c.MessageBytes,

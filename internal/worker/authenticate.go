@@ -12,6 +12,7 @@ type exchange struct {
 	session    uint64 // the id that WELCOME will give; the challenge may name it
 	realm      *Realm
 	roles      wamp.Roles
+	login      auth.Login
 	more       []byte // further session details, a dict in MessagePack; nil: none
 	since      int64  // when HELLO came
 	generation uint32 // see review
@@ -43,7 +44,7 @@ func (w *Worker) authenticate(slot uint32, realm *Realm, h *codec.Hello) {
 			return
 		}
 	}
-	x := exchange{session: a.Session, realm: realm, roles: h.Roles, since: w.now, generation: w.review.generation}
+	x := exchange{session: a.Session, realm: realm, roles: h.Roles, login: a.Login(), since: w.now, generation: w.review.generation}
 	if realm.LikeCrossbar {
 		s := w.receivers[slot].serializer
 		x.more = w.clientDetails(slot, s, w.shownExtra(s, h.AuthExtra))
@@ -57,6 +58,7 @@ func (w *Worker) authenticate(slot uint32, realm *Realm, h *codec.Hello) {
 func (w *Worker) onAuthenticate(slot uint32, x exchange, m *codec.Message) {
 	delete(w.exchanges, slot)
 	signature := string(m.URI)
+	x.login.Token = x.Token(signature)
 	if extra, ok := w.authExtra(slot, wamp.Authenticate, m.Dict); ok {
 		w.authenticated(slot, x, x.Answer(signature, &extra))
 	}
@@ -64,7 +66,10 @@ func (w *Worker) onAuthenticate(slot uint32, x exchange, m *codec.Message) {
 
 // authenticated does what follows: WELCOME, CHALLENGE or ABORT (AUT-02).
 func (w *Worker) authenticated(slot uint32, x exchange, o auth.Outcome) {
+	needsNoProof := o.Principal != nil && voucherOf(o.Principal) == byNobody
 	switch {
+	case !needsNoProof && !w.config.Throttle.Admit(x.login, o.Failure()):
+		w.abort(slot, auth.Throttled.URI, auth.Throttled.Text)
 	case o.Principal != nil:
 		w.welcome(slot, &x, o.Principal, &o.Welcome)
 	case o.Inquiry != nil:

@@ -19,11 +19,12 @@ type WorkerConfig struct {
 	Realms *Realms
 	// Rand returns uniformly distributed bits. Session ids come from it: it must not be predictable from
 	// outside.
-	Rand   func() uint64
-	Agent  string // what WELCOME says
-	Epoch  int64  // wall clock, milliseconds since 1970, at the zero of Input.Now; stands in challenges
-	Limits Limits
-	Judges []*Judge // the first ones, see SetJudges
+	Rand     func() uint64
+	Agent    string // what WELCOME says
+	Epoch    int64  // wall clock, milliseconds since 1970, at the zero of Input.Now; stands in challenges
+	Limits   Limits
+	Throttle *auth.Throttle // of failed logins, shared by the workers; nil: none
+	Judges   []*Judge       // the first ones, see SetJudges
 	// KeptBytes bounds the replay buffers of the node, of which each worker gets an equal share; 0: the default.
 	KeptBytes   int
 	OutboxBytes int    // of a connection; 0: unknown

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/cors"
@@ -37,6 +38,10 @@ type Config struct {
 	LikeCrossbar func(realm string) bool
 	// Refused is told of each client that does not get in, by no method; nil: nobody is.
 	Refused func(from Client, authID, realm, reason, text string)
+	// Throttle limits failed logins; nil: there is no limit. The router must not count them, too.
+	Throttle *auth.Throttle
+	// Genuine reports whether the issuer has signed a token that was refused. Throttle needs it.
+	Genuine func(token string) bool
 }
 
 const (
@@ -163,11 +168,8 @@ func (b *Bridge) admit(r *http.Request) (join func() (*lease, error), err error)
 	}
 	realm := b.realmOf(r)
 	join = func() (*lease, error) { return b.sessions.join(r.Context(), who, realm) }
-	s, err := join()
 	var a *client.AbortError
-	if err == nil {
-		s.release()
-	} else if errors.As(err, &a) && b.cfg.Refused != nil {
+	if err = b.authenticate(who, join); errors.As(err, &a) && b.cfg.Refused != nil {
 		b.cfg.Refused(who.from, who.authID, realm, a.Reason, a.Message)
 	}
 	return join, err
@@ -211,6 +213,8 @@ func (b *Bridge) answer(w http.ResponseWriter, r *http.Request, out any, err err
 				scheme = `Bearer realm="WAMP", error="invalid_token"`
 			}
 			w.Header().Set("WWW-Authenticate", scheme)
+		case status == http.StatusTooManyRequests:
+			w.Header().Set("Retry-After", throttledRetryAfter)
 		case status == http.StatusServiceUnavailable:
 			w.Header().Set("Retry-After", strconv.Itoa(1))
 		}

@@ -247,6 +247,8 @@ func judge(err error) (status int, uri, text string) {
 		return p.status, wamp.ErrUnavailable, p.text
 	case errors.As(err, &p):
 		return p.status, wamp.ErrInvalidArgument, p.text
+	case errors.Is(err, errThrottled):
+		return http.StatusTooManyRequests, errThrottled.Reason, errThrottled.Message
 	case errors.As(err, &a):
 		return statusOf(a.Reason), a.Reason, a.Message
 	case errors.Is(err, client.ErrTooLarge):

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -24,7 +25,8 @@ const (
 // Client is who has sent a request.
 type Client struct {
 	Address string
-	Secure  bool // it came over TLS
+	Secure  bool         // it came over TLS
+	Network netip.Prefix // see auth.Login
 }
 
 // Several stands for clients that share a session.

@@ -123,7 +123,7 @@ func TestSessionsOfAddresses(t *testing.T) {
 	if want = append(want, Several); !slices.Equal(dialled, want) {
 		t.Errorf("sessions of %v, want %v", dialled, want)
 	}
-	who := credentials{authID: "eve", secret: "x", from: Client{"203.0.113.99", true}}
+	who := credentials{authID: "eve", secret: "x", from: Client{Address: "203.0.113.99", Secure: true}}
 	l, err := s.join(t.Context(), who, "r")
 	if err != nil || dialled[len(dialled)-1] != who.from {
 		t.Fatal(dialled, err)

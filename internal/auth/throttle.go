@@ -1,0 +1,187 @@
+package auth
+
+import (
+	"hash/maphash"
+	"net/netip"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// Throttle limits failed logins with token buckets. Every bucket belongs to one client address, so failures from
+// elsewhere never lock a user out. Besides its main bucket, an address has a smaller one for each name and each token.
+// A client that retries with outdated credentials empties only that one, and its neighbours can still log in.
+//
+// A Throttle is safe for concurrent use. A nil Throttle admits everything.
+type Throttle struct {
+	now                   func() time.Duration
+	addressCost, nameCost time.Duration // how long a bucket takes to regain one failure
+	seed                  maphash.Seed
+
+	mu      sync.Mutex
+	sets    *[throttleSets][throttleWays]bucket // nil until the first failure
+	refused uint64
+	last    netip.Prefix
+}
+
+const (
+	// throttleWindow is how long an empty bucket takes to fill.
+	throttleWindow = time.Minute
+	// The table has 32,768 buckets and takes 512 KiB. A new bucket replaces the fullest one of its set.
+	throttleSets, throttleWays = 4096, 8
+	// A name gets a tenth of its address's failures, but enough for typing mistakes.
+	nameShare, minNameFailures = 10, 10
+)
+
+type bucket struct {
+	key    uint64
+	fullAt time.Duration
+}
+
+// Login identifies a login attempt.
+type Login struct {
+	From netip.Prefix // the client's address, for IPv6 its /64 network; the zero value is exempt
+	Name string       // the authid, or the cryptosign key; "" for none
+	// Token is a credential that can expire, or "". Its failure counts only once against the name and the address.
+	Token string
+}
+
+// Failure says how a login counts.
+type Failure uint8
+
+const (
+	// NoFailure is a login that has succeeded, is not decided yet, or was refused without testing a guess.
+	NoFailure Failure = iota
+	// WrongCredentials counts against the name and the address.
+	WrongCredentials
+	// Undecided is a login that failed while the authenticator was down. It counts against the name, which may be that
+	// of a configured user with a wrong password, but an outage must not block the address.
+	Undecided
+)
+
+// Throttled is the refusal for a login that a Throttle does not admit.
+var Throttled = &Refusal{wamp.ErrUnavailable,
+	"too many logins from this address have failed (limits.failed_logins); check the credentials, and retry in a minute"}
+
+// NewThrottle returns a Throttle that admits perMinute failures from an address at once, and as many per minute from
+// then on. It returns nil for 0. now is a monotonic clock that is never negative.
+func NewThrottle(perMinute int, now func() time.Duration) *Throttle {
+	if perMinute == 0 {
+		return nil
+	}
+	perName := min(perMinute, max(perMinute/nameShare, minNameFailures))
+	return &Throttle{
+		now: now, seed: maphash.MakeSeed(),
+		addressCost: throttleWindow / time.Duration(perMinute), nameCost: throttleWindow / time.Duration(perName),
+	}
+}
+
+// Admit reports whether a login may proceed, and if so counts its failure. Call it with the result, too, and withhold
+// any result that it does not admit, even a success. Otherwise concurrent attempts could test any number of guesses.
+func (t *Throttle) Admit(l Login, f Failure) bool {
+	if t == nil || !l.From.IsValid() {
+		return true
+	}
+	address := maphash.Comparable(t.seed, Login{From: l.From})
+	name := maphash.Comparable(t.seed, Login{From: l.From, Name: l.Name})
+	token := maphash.Comparable(t.seed, l)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := t.now()
+	if t.empty(address, t.addressCost, now) || l.Name != "" && t.empty(name, t.nameCost, now) ||
+		l.Token != "" && t.empty(token, t.nameCost, now) {
+		t.refused++
+		t.last = l.From
+		return false
+	}
+	if f == NoFailure {
+		return true
+	}
+	if l.Token != "" {
+		repeated := t.find(token) != nil
+		if t.take(token, t.nameCost, now); repeated {
+			return true
+		}
+	}
+	if l.Name != "" {
+		t.take(name, t.nameCost, now)
+	}
+	if f == WrongCredentials {
+		t.take(address, t.addressCost, now)
+	}
+	return true
+}
+
+// Refused returns how many logins were not admitted, and the address of the last one.
+func (t *Throttle) Refused() (count uint64, last netip.Prefix) {
+	if t == nil {
+		return 0, last
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.refused, t.last
+}
+
+func (t *Throttle) find(key uint64) *bucket {
+	if t.sets == nil {
+		return nil
+	}
+	set := &t.sets[key%throttleSets]
+	for i := range set {
+		if set[i].key == key {
+			return &set[i]
+		}
+	}
+	return nil
+}
+
+func (t *Throttle) empty(key uint64, cost, now time.Duration) bool {
+	b := t.find(key)
+	return b != nil && b.fullAt+cost-now > throttleWindow
+}
+
+func (t *Throttle) take(key uint64, cost, now time.Duration) {
+	if t.sets == nil {
+		t.sets = new([throttleSets][throttleWays]bucket)
+	}
+	b := t.find(key)
+	if b == nil {
+		set := &t.sets[key%throttleSets]
+		b = &set[0]
+		for i := range set {
+			if set[i].fullAt < b.fullAt {
+				b = &set[i]
+			}
+		}
+		*b = bucket{key: key}
+	}
+	b.fullAt = max(b.fullAt, now) + cost
+}
+
+// Login returns how a Throttle knows the attempt.
+func (a *Attempt) Login() Login {
+	if a.AuthID == "" {
+		return Login{From: a.From, Name: a.Extra.PubKey}
+	}
+	return Login{From: a.From, Name: a.AuthID}
+}
+
+// Token returns the signature of AUTHENTICATE if it may be a token, and "" if it is a password or a proof.
+func (x *Exchange) Token(signature string) string {
+	if x.Method == MethodTicket && (isToken(signature) || x.attempt.AuthID == "" || x.realm.asks(MethodTicket)) {
+		return signature
+	}
+	return ""
+}
+
+// Failure returns how the outcome counts.
+func (o *Outcome) Failure() Failure {
+	switch {
+	case o.Refusal == unanswered:
+		return Undecided
+	case o.Refusal != nil && o.Refusal.URI == wamp.ErrAuthenticationDenied && !o.noGuess:
+		return WrongCredentials
+	}
+	return NoFailure
+}

@@ -1,0 +1,43 @@
+package bridge
+
+import (
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+var errThrottled = &client.AbortError{Reason: auth.Throttled.URI, Message: auth.Throttled.Text}
+
+// throttledRetryAfter is the Retry-After of errThrottled, in seconds. By then the default limit admits another login.
+const throttledRetryAfter = "6"
+
+// authenticate checks a request's credentials by joining with them, unless its address is throttled. That includes
+// credentials with an open session, which would otherwise confirm a guess.
+func (b *Bridge) authenticate(who credentials, join func() (*lease, error)) error {
+	login := auth.Login{From: who.from.Network, Name: who.authID}
+	if who.authID == "" {
+		login.Token = who.secret
+	}
+	counts := b.cfg.Throttle != nil && (login.Name != "" || login.Token != "")
+	if counts && !b.cfg.Throttle.Admit(login, auth.NoFailure) {
+		return errThrottled
+	}
+	s, err := join()
+	if err == nil {
+		s.release()
+	}
+	if counts && !b.cfg.Throttle.Admit(login, b.failureOf(who, err)) {
+		return errThrottled
+	}
+	return err
+}
+
+func (b *Bridge) failureOf(who credentials, err error) auth.Failure {
+	switch {
+	case client.HasURI(err, wamp.ErrAuthenticationFailed):
+		return auth.Undecided
+	case client.HasURI(err, wamp.ErrAuthenticationDenied) && !b.cfg.Genuine(who.secret):
+		return auth.WrongCredentials
+	}
+	return auth.NoFailure
+}
