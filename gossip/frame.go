@@ -10,8 +10,9 @@ import (
 )
 
 // Protocol is the newest version of the protocol between nodes that control frames are written in. It counts
-// as transport/link does, which agrees on one version with each peer.
-const Protocol = 3
+// as transport/link does, which agrees on one version with each peer. It may be below link.ProtocolMax, because
+// each frame is marked with the oldest version that can read it.
+const Protocol = 2
 
 // digestVersion is the first byte of each digest in the answer to a probe. Any member may get it, so it stays
 // what the first release reads.

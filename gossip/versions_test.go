@@ -10,7 +10,7 @@ func TestVersions(t *testing.T) {
 		t.Fatalf("a new kind needs version %d", news[0])
 	}
 	s.up("old", life(1), 0)
-	s.step(Input{Kind: InLink, Name: "new", Life: life(1), Protocol: 2, Up: true})
+	s.step(Input{Kind: InLink, Name: "new", Life: life(1), Protocol: Protocol + 1, Up: true})
 	for name, want := range map[string]int{"old": 0, "new": 1} {
 		s.m.begin(s.now, nil)
 		s.m.send(s.m.nodes[name], news)
@@ -28,5 +28,5 @@ func TestVersionThatNobodyAgreedOn(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", life(1), 0)
 	s.want("", s.control("a", []byte{Protocol + 1, kindDigest}),
-		"alarm: a sends frames that cannot be read: a control frame of protocol version 4; this node speaks 1 to 3")
+		"alarm: a sends frames that cannot be read: a control frame of protocol version 3; this node speaks 1 to 2")
 }

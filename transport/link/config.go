@@ -3,8 +3,8 @@ package link
 import "time"
 
 // The versions of the protocol between nodes that this code speaks: 1 is release 0.1, 2 is release 0.2. The
-// handshake agrees on the later one that both ends speak, which forward frames and control frames follow as
-// well. So whoever raises ProtocolMax raises wire.Protocol and gossip.Protocol.
+// handshake agrees on the latest one that both ends speak, and forward frames and control frames never exceed it.
+// Raise wire.Protocol together with ProtocolMax. Raise gossip.Protocol only for a new kind of control frame.
 const (
 	ProtocolMin = 1
 	ProtocolMax = 3
