@@ -24,6 +24,16 @@ func (l *loop) Close(id ConnID, linger time.Duration) {
 	}
 }
 
+// CloseGoingAway is Loop.Close for a node that is shutting down: a WebSocket gets code 1001 instead of 1000. For a Loop
+// that is implemented outside this package it calls Close.
+func CloseGoingAway(on Loop, id ConnID, linger time.Duration) {
+	if l, ok := on.(*loop); !ok {
+		on.Close(id, linger)
+	} else if c := l.opened(id); c != nil {
+		l.close(c, linger, ErrStopped)
+	}
+}
+
 // Refuse implements Loop.
 func (l *loop) Refuse(id ConnID, linger time.Duration, msg []byte, why string) {
 	c := l.opened(id)

@@ -8,12 +8,30 @@ const authMethodsMax = 64
 // Hello is what the router reads of HELLO.Details. Slices live like those of a Message.
 type Hello struct {
 	Roles       wamp.Roles
+	Features    FeatureSum
 	AnyRole     bool // at least one role was announced (HND-03)
 	AuthID      []byte
 	AuthRole    []byte
 	AuthMethods [][]byte // in the client's order
 	Agent       []byte
 	AuthExtra   []byte // a dict, still encoded; nil if there was none
+}
+
+// FeatureSum is a checksum of the feature names that a HELLO lists for each role, including those that the router
+// ignores. It does not depend on their order or their values.
+type FeatureSum uint64
+
+// Add includes one feature of a role.
+func (s *FeatureSum) Add(role string, name []byte) {
+	const prime = 1099511628211 // FNV-1a
+	h := FeatureSum(14695981039346656037)
+	for i := range len(role) {
+		h = (h ^ FeatureSum(role[i])) * prime
+	}
+	for _, c := range name {
+		h = (h ^ FeatureSum(c)) * prime
+	}
+	*s += h
 }
 
 // Hello reads HELLO.Details, which is Message.Dict of the message that p has parsed last: what that message
@@ -24,7 +42,7 @@ func (p *Parser) Hello(s wamp.Serializer, dict []byte, h *Hello) error {
 	err := p.pairs(s, wamp.Hello, "details", dict, func(key []byte) {
 		switch string(key) {
 		case "roles":
-			p.roles(&h.Roles)
+			p.roles(&h.Roles, &h.Features)
 		case "authid":
 			h.AuthID = c.text()
 		case "authrole":
@@ -86,7 +104,7 @@ func (c *cursor) rawDict() []byte {
 }
 
 // roles reads HELLO.Details.roles.
-func (p *Parser) roles(r *wamp.Roles) {
+func (p *Parser) roles(r *wamp.Roles, sum *FeatureSum) {
 	c := &p.c
 	base := len(p.keys)
 	c.eachKey(func(key []byte) {
@@ -94,16 +112,16 @@ func (p *Parser) roles(r *wamp.Roles) {
 		switch string(key) {
 		case "publisher":
 			r.Publisher = true
-			p.features(&r.PublisherFeatures)
+			p.features("publisher", &r.PublisherFeatures, sum)
 		case "subscriber":
 			r.Subscriber = true
-			p.features(&r.SubscriberFeatures)
+			p.features("subscriber", &r.SubscriberFeatures, sum)
 		case "caller":
 			r.Caller = true
-			p.features(&r.CallerFeatures)
+			p.features("caller", &r.CallerFeatures, sum)
 		case "callee":
 			r.Callee = true
-			p.features(&r.CalleeFeatures)
+			p.features("callee", &r.CalleeFeatures, sum)
 		default:
 			c.walk(2)
 		}
@@ -112,7 +130,7 @@ func (p *Parser) roles(r *wamp.Roles) {
 }
 
 // features reads the dict of one role and in it the features that are true.
-func (p *Parser) features(f *wamp.Feature) {
+func (p *Parser) features(role string, f *wamp.Feature, sum *FeatureSum) {
 	c := &p.c
 	seen := false
 	c.eachKey(func(key []byte) {
@@ -123,16 +141,17 @@ func (p *Parser) features(f *wamp.Feature) {
 			c.fail(whyDuplicate)
 		default:
 			seen = true
-			p.featureDict(f)
+			p.featureDict(role, f, sum)
 		}
 	})
 }
 
-func (p *Parser) featureDict(f *wamp.Feature) {
+func (p *Parser) featureDict(role string, f *wamp.Feature, sum *FeatureSum) {
 	c := &p.c
 	base := len(p.keys)
 	c.eachKey(func(key []byte) {
 		p.unique(base, key)
+		sum.Add(role, key)
 		bit, known := wamp.ParseFeature(key)
 		if !known { // whatever its value is (HND-12)
 			c.walk(4)

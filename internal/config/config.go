@@ -76,7 +76,8 @@ type Config struct {
 	// DrainTimeout is what calls under way and clients get when the node is told to end.
 	DrainTimeout time.Duration
 	DrainDelay   time.Duration // the part of it in which the node still takes clients
-	Workers      int           // loops and workers, one each per core
+	DrainClose   DrainClose
+	Workers      int // loops and workers, one each per core
 	LogLevel     slog.Level
 	LogFormat    LogFormat
 	Limits       Limits
@@ -165,6 +166,15 @@ type SlowConsumer string
 const (
 	Disconnect SlowConsumer = "disconnect"
 	Drop       SlowConsumer = "drop"
+)
+
+// DrainClose is how a draining node ends its sessions.
+type DrainClose string
+
+const (
+	DrainAuto      DrainClose = "auto" // like DrainCloseOnly for libraries that do not reconnect after GOODBYE
+	DrainGoodbye   DrainClose = "goodbye"
+	DrainCloseOnly DrainClose = "close"
 )
 
 // Directory is what the nodes tell each other of their sessions.

@@ -237,6 +237,12 @@ var options = []option{
 		help: "the first part of drain_timeout, in which the node still takes clients although /readyz says " +
 			"that it is not ready: as long as load balancers need to notice",
 		set: timeOption(func(c *Config) *dur { return &c.DrainDelay }, 0, hour)},
+	{key: "drain_close", arg: "MODE", group: groupAdmin, def: string(DrainAuto),
+		help: "how a draining node ends sessions: goodbye sends GOODBYE, close only closes the connection " +
+			"(WebSocket code 1001), and auto closes for the client libraries that do not reconnect after GOODBYE",
+		set: func(c *Config, v string) error {
+			return setOneOf(&c.DrainClose, v, DrainAuto, DrainGoodbye, DrainCloseOnly)
+		}},
 	{key: "log_level", arg: "LEVEL", group: groupAdmin, def: "info",
 		help: "debug, info, warn or error",
 		set:  func(c *Config, v string) error { return setLevel(&c.LogLevel, v) }},

@@ -53,6 +53,7 @@ func TestDefaults(t *testing.T) {
 		ResumeGrace: 30 * time.Second,
 		Gossip:      "127.0.0.1:7946", Link: "127.0.0.1:7947", SameHost: OverUnix, Directory: Replicate,
 		Admin: "127.0.0.1:9090", Workers: 4, LogLevel: slog.LevelInfo, LogFormat: Auto, DrainTimeout: 8 * time.Second,
+		DrainClose: DrainAuto,
 		Limits: Limits{
 			MessageBytes: 16 << 20, FirstMessageBytes: 64 << 10, HandshakeTimeout: 10 * time.Second, HelloTimeout: 10 * time.Second,
 			Connections: 1 << 20, ConnectionsPerAddress: 4096, FailedLogins: 100, OutboxBytes: 8 << 20, OutboxTotalBytes: 1 << 30, InputTotalBytes: 128 << 20, PauseTime: 50 * time.Millisecond,

@@ -153,6 +153,8 @@ func (h *executor) exec(e *worker.Effect) {
 // end closes a connection for its worker.
 func (h *executor) end(c transport.ConnID, e *worker.Effect) {
 	switch {
+	case e.GoingAway:
+		transport.CloseGoingAway(h.loop, c, closeLinger)
 	case e.N > 0: // the client may close first
 		h.loop.Part(c, time.Duration(e.N))
 	case e.Text != "":

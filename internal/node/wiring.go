@@ -87,6 +87,12 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 			RateGrace:    c.RateGrace,
 		},
 	}
+	switch n.cfg.DrainClose {
+	case config.DrainAuto:
+		w.DrainClose = worker.DrainCloseKnown
+	case config.DrainCloseOnly:
+		w.DrainClose = worker.DrainCloseAll
+	}
 	hooked(n.hooks.worker, &w)
 	return w
 }

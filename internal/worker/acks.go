@@ -72,7 +72,7 @@ func (w *Worker) onFlush(c *dealer.Call, _ *codec.Message) {
 	w.respond(uint32(c.Caller), &a)
 }
 
-// dismiss says GOODBYE to a session of a draining node once the other nodes have its publications.
+// dismiss ends a session of a draining node once the other nodes have its publications.
 func (w *Worker) dismiss(slot uint32) {
 	w.narrow(slot, func(q *quota) { q.Invocations = 0 })
 	a := ack{kind: ackGoodbye}

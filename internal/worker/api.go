@@ -78,7 +78,7 @@ type EffectKind uint8
 const (
 	FxSend    EffectKind = iota + 1 // Conn, Bytes, Urgent
 	FxFanout                        // Conns, Bytes
-	FxClose                         // Conn: flush, then close
+	FxClose                         // Conn, GoingAway: flush, then close
 	FxReset                         // Conn: drop and close at once
 	FxPause                         // Conn
 	FxResume                        // Conn
@@ -101,21 +101,22 @@ const (
 // Effect is one thing that the caller of Step has to do, in order. Bytes, Conns, Op and End alias the
 // worker's memory and are valid until its next Step; Ask is the caller's.
 type Effect struct {
-	Kind   EffectKind
-	Urgent bool
-	Level  int8
-	Worker uint8
-	Nodes  broker.NodeSet
-	Conn   Conn
-	Lane   uint64
-	Token  uint64
-	N      int64
-	Bytes  []byte
-	Conns  []Conn
-	Op     *Op
-	Ask    *Ask
-	End    *End
-	Text   string
+	Kind      EffectKind
+	Urgent    bool
+	GoingAway bool // the reason is the node's shutdown
+	Level     int8
+	Worker    uint8
+	Nodes     broker.NodeSet
+	Conn      Conn
+	Lane      uint64
+	Token     uint64
+	N         int64
+	Bytes     []byte
+	Conns     []Conn
+	Op        *Op
+	Ask       *Ask
+	End       *End
+	Text      string
 }
 
 // OpKind is a change that a worker proposes to its node's tables.

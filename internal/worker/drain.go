@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
-	"kleeblatt/internal/wamp"
 )
 
 // The end of a node's work. Its sessions have their turns one after the other, so that they do not all come to
@@ -44,7 +43,7 @@ func (w *Worker) finish(within int64) {
 	w.draining = true
 	for slot := range w.sessions {
 		if w.sessions[slot].state == stateOpening {
-			w.abort(uint32(slot), wamp.CloseSystemShutdown, "this router is shutting down")
+			w.sayShutdown(uint32(slot))
 		}
 	}
 	w.turns = turns{since: w.now, within: max(within, 1), all: int64(w.Sessions())}
@@ -69,11 +68,6 @@ func (w *Worker) takeTurns() {
 			w.dismiss(slot)
 		}
 	}
-}
-
-func (w *Worker) sayShutdown(slot uint32) {
-	w.goodbye(slot, wamp.CloseSystemShutdown, stateGoodbye)
-	w.awaitGoodbye(slot)
 }
 
 // atWork says whether the session has a call under way.

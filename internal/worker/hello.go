@@ -24,7 +24,7 @@ func (w *Worker) onOpened(in *Input) {
 		w.channels[slot] = in.Channel
 	}
 	if w.draining {
-		w.abort(slot, wamp.CloseSystemShutdown, "this router is shutting down")
+		w.sayShutdown(slot)
 		return
 	}
 	w.emit(Effect{Kind: FxLimit, Conn: in.Conn, N: int64(w.limits.HelloBytes)})
@@ -83,6 +83,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		w.violate(slot, "HELLO announces no role; details.roles has to have publisher, subscriber, caller or callee")
 		return
 	}
+	w.receivers[slot].noGoodbye = w.config.DrainClose.applies(realm, &h)
 	w.authenticate(slot, realm, &h)
 }
 
@@ -202,10 +203,7 @@ func (w *Worker) close(slot uint32) {
 func (w *Worker) onDrain() {
 	w.draining = true
 	for slot := range w.sessions {
-		switch s := &w.sessions[slot]; s.state {
-		case stateOpening:
-			w.abort(uint32(slot), wamp.CloseSystemShutdown, "this router is shutting down")
-		case stateOpen:
+		if s := w.sessions[slot].state; s == stateOpening || s == stateOpen {
 			w.sayShutdown(uint32(slot))
 		}
 	}

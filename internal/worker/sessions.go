@@ -24,6 +24,7 @@ type receiver struct {
 	maxMessage uint32
 	serializer wamp.Serializer
 	flags      uint8
+	noGoodbye  bool // a drain closes the connection without GOODBYE or ABORT
 }
 
 // Flags of a receiver. A session with any of them set takes the slower way.
@@ -92,7 +93,7 @@ func (w *Worker) open(c Conn, s wamp.Serializer, maxMessage int) uint32 {
 	if maxMessage <= 0 || maxMessage > 1<<31 {
 		maxMessage = 1 << 31
 	}
-	w.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s}
+	w.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s, noGoodbye: w.config.DrainClose != DrainCloseNone}
 	w.sessions[slot] = session{state: stateOpening}
 	w.byConn.add(slot)
 	return slot

@@ -29,6 +29,7 @@ type WorkerConfig struct {
 	KeptBytes   int
 	OutboxBytes int    // of a connection; 0: unknown
 	Key         []byte // authenticates positions and receipts; the same on all nodes
+	DrainClose  DrainClose
 }
 
 // Stats are a worker's counters, all since its start but for the first, which tell how many there are now.
