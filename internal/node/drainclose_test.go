@@ -44,7 +44,7 @@ func TestDrainClose(t *testing.T) {
 		"autobahn-js":             {"realm1", autobahn, true},
 		"thruway.js":              {"realm1", rolesWith("call_canceling", "call_canceling"), true},
 		"wampy":                   {"realm1", agent("Wampy.js v8.0.2"), true},
-		"jawampa":                 {"realm1", agent("jawampa-0.5.0"), true},
+		"jawampa":                 {"realm1", agent("Jawampa-0.5.0"), true},
 		"another agent":           {"realm1", agent("AutobahnPython"), false},
 		"one more feature":        {"realm1", rolesWith("call_canceling payload_transparency", ""), false},
 		"another role's feature":  {"realm1", rolesWith("", "call_canceling"), false},

@@ -27,14 +27,14 @@ const autobahnFeatures = `caller.caller_identification caller.progressive_call_r
 	publisher.publisher_identification publisher.subscriber_blackwhite_listing publisher.publisher_exclusion
 	subscriber.publisher_identification subscriber.pattern_based_subscription subscriber.subscription_revocation `
 
-// finalGoodbye lists the libraries that do not reconnect after GOODBYE. Each is recognised by the prefix of its agent
-// or, if it sends none, by its exact feature list.
+// finalGoodbye lists the libraries that do not reconnect after GOODBYE. Each is recognised by the prefix of its agent,
+// in any case, or, if it sends none, by its exact feature list.
 var finalGoodbye = [...]struct {
 	agent    string
 	features codec.FeatureSum
 }{
 	{agent: "Wampy.js"},
-	{agent: "jawampa"},
+	{agent: "Jawampa"},
 	{features: sumOf(autobahnFeatures)}, // autobahn-js 0.9
 	{features: sumOf(autobahnFeatures + "caller.call_canceling")},                       // autobahn-js 18 to 26
 	{features: sumOf(autobahnFeatures + "caller.call_canceling callee.call_canceling")}, // thruway.js 2
@@ -54,7 +54,8 @@ func (d DrainClose) applies(realm *Realm, h *codec.Hello) bool {
 		return d == DrainCloseAll
 	}
 	for _, library := range finalGoodbye {
-		if library.agent != "" && bytes.HasPrefix(h.Agent, []byte(library.agent)) || library.agent == "" && library.features == h.Features {
+		n := len(library.agent)
+		if n == 0 && library.features == h.Features || n > 0 && len(h.Agent) >= n && bytes.EqualFold(h.Agent[:n], []byte(library.agent)) {
 			return true
 		}
 	}
