@@ -44,8 +44,17 @@ type SubscribeOptions struct {
 	GetRetained bool
 	// OnGap is called for each gap of a subscription with Keep, like the handler and before any later event. Options.Notify
 	// gets the gaps of all subscriptions.
-	OnGap func(Gap)
+	OnGap GapHandler
 }
+
+// GapHandler receives the gaps of a subscription. It is an interface so that [SubscribeOptions] stays comparable.
+type GapHandler interface{ HandleGap(Gap) }
+
+// GapFunc makes a function a [GapHandler].
+type GapFunc func(Gap)
+
+// HandleGap calls f.
+func (f GapFunc) HandleGap(g Gap) { f(g) }
 
 // Subscription ends with Unsubscribe, and not with the loss of a node.
 type Subscription struct{ engine *engine.Subscription }
@@ -68,7 +77,7 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	if onGap := o.OnGap; onGap != nil {
 		options.OnGap = func(g engine.Gap) {
 			defer c.survive(topic, nil)
-			onGap(Gap(g))
+			onGap.HandleGap(Gap(g))
 		}
 	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
