@@ -37,6 +37,9 @@ const (
 	gossipPort = 7946
 )
 
+// networks numbers the networks of parallel tests.
+var networks atomic.Int32
+
 // buildNetwork makes the namespaces, and removes them when the test ends.
 func buildNetwork(t *testing.T, n int) *network {
 	t.Helper()
@@ -46,7 +49,8 @@ func buildNetwork(t *testing.T, n int) *network {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("network namespaces need iproute2: ", err)
 	}
-	w := &network{t: t, bridge: fmt.Sprintf("kleeblatt-%d-bridge", os.Getpid())}
+	prefix := fmt.Sprintf("kleeblatt-%d-%d", os.Getpid(), networks.Add(1))
+	w := &network{t: t, bridge: prefix + "-bridge"}
 	if out, err := exec.Command("ip", "netns", "add", w.bridge).CombinedOutput(); err != nil {
 		t.Skipf("no network namespaces here: %s", out)
 	}
@@ -54,7 +58,7 @@ func buildNetwork(t *testing.T, n int) *network {
 	w.ip("-n", w.bridge, "link", "add", "bridge", "type", "bridge")
 	w.ip("-n", w.bridge, "link", "set", "bridge", "up")
 	for i := range n {
-		name := fmt.Sprintf("kleeblatt-%d-n%d", os.Getpid(), i+1)
+		name := fmt.Sprintf("%s-n%d", prefix, i+1)
 		w.ip("netns", "add", name)
 		t.Cleanup(func() { w.remove(name) })
 		w.nodes = append(w.nodes, name)
@@ -158,9 +162,10 @@ const (
 // equal, all routes live, nothing is missing, and no client did anything for it.
 func TestProcessNetworkCut(t *testing.T) { survivesCut(t) }
 
-// TestReleaseNetworkCut: the same where the first release is on both sides of the cut, and this version on
-// one.
-func TestReleaseNetworkCut(t *testing.T) { survivesCut(t, released, build, released) }
+// TestReleaseNetworkCut is the same with a released version on both sides of the partition, and this version on one.
+func TestReleaseNetworkCut(t *testing.T) {
+	eachRelease(t, func(t *testing.T, r release) { survivesCut(t, r.program, build, r.program) })
+}
 
 func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	c, w := startCutCluster(t, programs...)

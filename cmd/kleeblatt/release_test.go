@@ -27,6 +27,23 @@ var (
 	secondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(secondRelease) })
 )
 
+// release is a released version that has to work beside this one.
+type release struct {
+	version, commit string
+	program         func() (string, error)
+}
+
+// eachRelease runs a test for every released version, in parallel.
+func eachRelease(t *testing.T, test func(*testing.T, release)) {
+	t.Parallel()
+	for _, r := range []release{{"0.1", firstRelease, released}, {"0.2", secondRelease, secondReleaseBinary}} {
+		t.Run(r.version, func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
+}
+
 // buildCommit builds the program from the repository's history, and keeps it in the user's cache folder for the next run.
 func buildCommit(commit string) (string, error) {
 	cache, err := os.UserCacheDir()
@@ -66,9 +83,10 @@ func buildCommit(commit string) (string, error) {
 	return binary, os.Rename(fresh, binary)
 }
 
-// TestReleaseExamples: the programs that show how the packages are used, as the first release had them, build
-// and print what they did.
-func TestReleaseExamples(t *testing.T) {
+// TestReleaseExamples checks that the examples of each release still build and print the same output.
+func TestReleaseExamples(t *testing.T) { eachRelease(t, examplesWork) }
+
+func examplesWork(t *testing.T, r release) {
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("it builds programs from the history: set KLEEBLATT_PROCESSES=1")
 	}
@@ -76,7 +94,7 @@ func TestReleaseExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := execute(top, "git", "ls-tree", "-r", "--name-only", firstRelease)
+	files, err := execute(top, "git", "ls-tree", "-r", "--name-only", r.commit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,9 +105,12 @@ func TestReleaseExamples(t *testing.T) {
 		if filepath.Base(file) != "example_test.go" || strings.HasPrefix(file, "internal/") {
 			continue
 		}
-		text, err := execute(top, "git", "show", firstRelease+":"+file)
+		text, err := execute(top, "git", "show", r.commit+":"+file)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if current, _ := os.ReadFile(filepath.Join(top, file)); string(current) == text+"\n" {
+			continue // make test runs it
 		}
 		old := filepath.Join(dir, fmt.Sprint(i, ".go"))
 		if err := os.WriteFile(old, []byte(text+"\n"), 0o600); err != nil {
@@ -97,6 +118,9 @@ func TestReleaseExamples(t *testing.T) {
 		}
 		overlay.Replace[filepath.Join(top, file)] = old
 		words = append(words, "./"+filepath.Dir(file))
+	}
+	if len(overlay.Replace) == 0 {
+		return
 	}
 	b, err := json.Marshal(overlay)
 	if err != nil {
@@ -108,7 +132,7 @@ func TestReleaseExamples(t *testing.T) {
 	}
 	out, err := execute(top, words...)
 	if n := strings.Count(out, "--- PASS: Example"); err != nil || n < len(overlay.Replace) {
-		t.Errorf("%d examples of the first release work: %v\n%s", n, err, out)
+		t.Errorf("%d examples of release %s work: %v\n%s", n, r.version, err, out)
 	}
 }
 

@@ -5,6 +5,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,7 +16,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The first release and this version in one cluster: what clients of either rely on.
+// These tests run released versions and this one in the same cluster.
 
 // town is a cluster with a client of each node, who hears and answers all the time.
 type town struct {
@@ -197,10 +198,23 @@ func (w *town) becomes(p *proc, program func() (string, error), crash bool) {
 	w.awaitRoutes()
 }
 
-// TestReleaseUpgrade: a cluster of the first release becomes one of this version, node by node, and the way
-// back. Nobody misses anything, and clients do nothing for it.
-func TestReleaseUpgrade(t *testing.T) {
-	w := found(t, released, released, released)
+// metricTypes returns the TYPE lines of a node's metrics.
+func (p *proc) metricTypes() []string {
+	p.t.Helper()
+	_, body, err := p.get("/metrics")
+	types := regexp.MustCompile(`(?m)^# TYPE kleeblatt_.*$`).FindAllString(string(body), -1)
+	if len(types) == 0 {
+		p.t.Fatalf("%s has no metrics: %v", p.name, err)
+	}
+	return types
+}
+
+// TestReleaseUpgrade upgrades a cluster of each release node by node, and downgrades it again. Clients miss nothing,
+// and the metrics keep their names and types.
+func TestReleaseUpgrade(t *testing.T) { eachRelease(t, upgrades) }
+
+func upgrades(t *testing.T, r release) {
+	w := found(t, r.program, r.program, r.program)
 	w.settle()
 	epochs := map[*proc]uint64{}
 	grows := func(when string) {
@@ -212,17 +226,22 @@ func TestReleaseUpgrade(t *testing.T) {
 			epochs[p] = s.Epoch
 		}
 	}
-	w.works("all of the first release")
+	w.works("before the upgrade")
+	before := w.nodes[0].metricTypes()
 	for i, p := range w.nodes {
 		w.becomes(p, build, i == 1)
 		when := fmt.Sprint(i+1, " upgraded")
 		w.works(when)
 		grows(when)
 	}
+	after := w.nodes[0].metricTypes()
+	if lost := slices.DeleteFunc(before, func(line string) bool { return slices.Contains(after, line) }); len(lost) > 0 {
+		t.Errorf("metrics of release %s are missing: %q", r.version, lost)
+	}
 	back := slices.Clone(w.nodes)
 	slices.Reverse(back)
 	for i, p := range back {
-		w.becomes(p, released, i == 1)
+		w.becomes(p, r.program, i == 1)
 		when := fmt.Sprint(i+1, " on the way back")
 		w.works(when)
 		grows(when)
@@ -231,8 +250,10 @@ func TestReleaseUpgrade(t *testing.T) {
 
 // TestReleaseLink: a link between the versions that breaks goes on where it was, whichever of the two was
 // away.
-func TestReleaseLink(t *testing.T) {
-	w := found(t, released, build)
+func TestReleaseLink(t *testing.T) { eachRelease(t, linkResumes) }
+
+func linkResumes(t *testing.T, r release) {
+	w := found(t, r.program, build)
 	w.settle()
 	for _, p := range w.nodes {
 		other := w.others(p)[0]
@@ -253,10 +274,19 @@ func TestReleaseLink(t *testing.T) {
 	}
 }
 
+// TestReleaseAllVersions runs both releases and this version in one cluster.
+func TestReleaseAllVersions(t *testing.T) {
+	t.Parallel()
+	w := found(t, released, secondReleaseBinary, build)
+	w.settle()
+	w.works("with three versions")
+}
+
 // TestReleaseSkipsNews: of what this version adds to the tables, nodes of the first release count what they
 // do not know, pass it on as it is, and go on. A realm that is like crossbar has further details of each
 // session there.
 func TestReleaseSkipsNews(t *testing.T) {
+	t.Parallel()
 	w := found(t, released, build, released)
 	w.news = true
 	w.nodes[1].more = append(w.nodes[1].more, "--realm", client.DefaultRealm+",like=crossbar")

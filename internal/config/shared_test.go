@@ -37,3 +37,30 @@ func TestShared(t *testing.T) {
 		t.Error("without a secret a sum tells something of passwords")
 	}
 }
+
+// The checksums of release 0.2 for the same file. If one changes, every node raises settings_differ during a rolling upgrade.
+func TestSharedMatchesRelease(t *testing.T) {
+	c := mustParse(t, "--history", "realm1,com.news", "--config", write(t, "k.yaml", `
+realms:
+  realm1: {}
+  bank: {strict: true, conflict: standby, limits: {sessions: 10}}
+users:
+  - {authid: joe, role: backend, realms: [realm1], ticket: t1, wampcra: {secret: s, salt: x, iterations: 10}, scram: pencil}
+anonymous: guest
+authenticator: {procedure: com.who, methods: [ticket], roles: [guest]}
+jwt: {keys: `+write(t, "keys.json", issuerKey)+`, issuer: i, audience: a, roles: [backend], realms: [bank], claims: {role: groups}}
+roles:
+  backend: [{uri: com., match: prefix, allow: [call, register], disclose: caller}]
+  guest: {rules: [], authorizer: {procedure: com.may}, limits: {calls: 5}}
+`))
+	got := c.Shared([]byte("key"))
+	for key, want := range map[string]uint64{
+		"anonymous": 0xf89b12a948644e01, "authenticators": 0xa9d92eb9aab861e5, "cluster": 0xac6e127395ef7bcc, "histories": 0x39fa9c3a95971637,
+		"jwt": 0xfec02855d5b101d3, "plugins": 0, "realms": 0x9fd319f9ec0dc54c, "roles": 0x588056e9e34818d8,
+		"slow_consumer": 0x2e0426bccd77e31b, "unlisted_roles": 0xfc472b1fbbcff2cc, "users": 0x3828f26fce4415da,
+	} {
+		if got[key] != want {
+			t.Errorf(`the checksum of %s has changed: tag new fields with shared:"omitzero"`, key)
+		}
+	}
+}
