@@ -52,10 +52,18 @@ func (n *Node) Drain() {
 	n.executors[0].ask(func() { n.executors[0].cluster.leave(func() { close(taken) }) })
 	n.letGoOn(calls)
 	in := worker.Input{Kind: worker.InDrain, On: true}
-	if n.heard() { // those who leave at once would all come to the other nodes at once
+	alone := !n.heard()
+	if !alone { // those who leave at once would all come to the other nodes at once
 		in.Within = int64(time.Until(calls) * 3 / 4) // the last ones have calls to finish, too
 	}
+	// The clients of a single node can only return to its restart. Those that get no GOODBYE are disconnected last, so
+	// that their first retry has a chance: under Node.js 22, autobahn-js gives up after one refused connection.
+	n.everyWorker(worker.Input{Kind: worker.InPostpone, On: alone})
 	n.everyWorker(in)
+	if alone {
+		n.waitUntil(calls, func() bool { return n.clients() <= n.postponed() })
+		n.everyWorker(worker.Input{Kind: worker.InPostpone})
+	}
 	n.waitUntil(calls, func() bool { return closed(taken) && n.clients() == 0 })
 	if n.clients() > 0 {
 		n.log.Warn("drain_timeout is over, but clients are still at work: their calls fail",
@@ -160,6 +168,14 @@ func (n *Node) everyWorker(in worker.Input) {
 	for _, h := range n.executors {
 		h.deliver(mail{kind: mailInput, input: in})
 	}
+}
+
+// postponed returns the number of sessions that wait to be disconnected last.
+func (n *Node) postponed() (sessions int64) {
+	for _, h := range n.executors {
+		h.ask(func() { sessions += int64(h.worker.Postponed()) })
+	}
+	return sessions
 }
 
 // clients is the number of connections that are no links.

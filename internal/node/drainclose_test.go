@@ -75,17 +75,48 @@ func TestDrainClose(t *testing.T) {
 			done := make(chan struct{})
 			go func() { n.Drain(); close(done) }()
 			for name, c := range clients {
-				m, err := c.read()
 				if mode == "close" || mode == "auto" && peers[name].closed {
-					if !errors.Is(err, io.EOF) {
-						t.Errorf("%s: %+v, %v; want the connection closed", name, m, err)
-					}
-				} else if err != nil || string(m.URI) != wamp.CloseSystemShutdown {
+					continue
+				}
+				if m, err := c.read(); err != nil || string(m.URI) != wamp.CloseSystemShutdown {
 					t.Errorf("%s: %+v, %v; want %s", name, m, err, wamp.CloseSystemShutdown)
+				}
+				c.conn.Close()
+				delete(clients, name)
+			}
+			for name, c := range clients {
+				if m, err := c.read(); !errors.Is(err, io.EOF) {
+					t.Errorf("%s: %+v, %v; want the connection closed", name, m, err)
 				}
 				c.conn.Close()
 			}
 			<-done
 		})
 	}
+}
+
+// A single node serves the clients that get no GOODBYE until its other clients have left.
+func TestSingleNodeClosesLast(t *testing.T) {
+	t.Parallel()
+	n := run(t, hooks{}, "--workers", "1", "--drain-timeout", patience.String())
+	settle(t, n)
+	last := dial(t, n)
+	last.say(wamp.Hello, "realm1", rolesWith("call_canceling", ""))
+	last.expect(wamp.Welcome)
+	idle, busy := join(t, n), join(t, n)
+	busy.register("t.slow", nil)
+	busy.say(wamp.Call, busy.next(), codec.Dict{}, "t.slow")
+	busy.expect(wamp.Invocation)
+
+	done := make(chan struct{})
+	go func() { n.Drain(); close(done) }()
+	idle.expect(wamp.Goodbye)
+	idle.conn.Close()
+	last.publish("t.news", 1)
+	busy.conn.Close()
+	if m, err := last.read(); !errors.Is(err, io.EOF) {
+		t.Errorf("%+v, %v; want the connection closed", m, err)
+	}
+	last.conn.Close()
+	<-done
 }

@@ -75,6 +75,9 @@ func (w *Worker) onFlush(c *dealer.Call, _ *codec.Message) {
 // dismiss ends a session of a draining node once the other nodes have its publications.
 func (w *Worker) dismiss(slot uint32) {
 	w.narrow(slot, func(q *quota) { q.Invocations = 0 })
+	if w.postpone(slot) {
+		return
+	}
 	a := ack{kind: ackGoodbye}
 	w.needSync(&a)
 	w.respond(slot, &a)

@@ -44,6 +44,8 @@ const (
 	InUnsubscribe // Session, ID (the subscription), Err (the reason, "" for none): it is not a subscriber any more
 	InReloaded    // Realms.Reload has changed what roles may do
 	InView        // View: the next one for the event store
+	// On: a drain postpones the sessions that get no GOODBYE, see Worker.Postponed; without On it ends them now
+	InPostpone
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.

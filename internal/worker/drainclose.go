@@ -62,6 +62,36 @@ func (d DrainClose) applies(realm *Realm, h *codec.Hello) bool {
 	return false
 }
 
+// postponed holds the sessions whose close has to wait until the node's other clients have left.
+type postponed struct {
+	on       bool
+	sessions []stayer
+}
+
+// postpone reports whether the close of a session without calls has to wait. The session gets no new calls meanwhile.
+func (w *Worker) postpone(slot uint32) bool {
+	r := &w.receivers[slot]
+	if !w.postponed.on || !r.noGoodbye {
+		return false
+	}
+	w.narrow(slot, func(q *quota) { q.Calls = 0 })
+	w.postponed.sessions = append(w.postponed.sessions, stayer{slot: slot, conn: r.conn})
+	return true
+}
+
+// Postponed returns the number of sessions that a drain has postponed, including those that have left since.
+func (w *Worker) Postponed() int { return len(w.postponed.sessions) }
+
+func (w *Worker) onPostpone(on bool) {
+	waiting := w.postponed.sessions
+	w.postponed = postponed{on: on}
+	for _, x := range waiting {
+		if w.sessions[x.slot].state == stateOpen && w.receivers[x.slot].conn == x.conn {
+			w.dismiss(x.slot)
+		}
+	}
+}
+
 // sayShutdown ends a session, or the attempt to open one, because the node is shutting down.
 func (w *Worker) sayShutdown(slot uint32) {
 	switch r := &w.receivers[slot]; {

@@ -162,6 +162,7 @@ type Worker struct {
 	draining    bool
 	stayers     []stayer // while it drains: sessions with calls under way
 	turns       turns    // while it drains
+	postponed   postponed
 
 	// Memory of the step under way and of the effects that it returned.
 	now       int64
@@ -338,6 +339,8 @@ func (w *Worker) onOther(in *Input) {
 		} else {
 			w.onDrain()
 		}
+	case InPostpone:
+		w.onPostpone(in.On)
 	case InHistory:
 		w.onHistory(in)
 	case InView:
