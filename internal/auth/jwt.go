@@ -75,6 +75,17 @@ type unverifiedError struct{ error }
 // Such a token is no guess, even if it has expired.
 func Genuine(err error) bool { return !errors.As(err, new(unverifiedError)) }
 
+// LoggedAuthID returns an authid as a log may show it. Clients sometimes send their token in its place.
+func LoggedAuthID(authID string) string {
+	if len(authID) >= minTokenBytes && isToken(authID) {
+		return "(a token)"
+	}
+	return authID
+}
+
+// minTokenBytes is less than any signed token has, and more than a name such as eyal.b.cohen.
+const minTokenBytes = 64
+
 // isToken reports whether a ticket looks like a JSON Web Token. The prefixes are the base64 of "{" followed by a
 // quote or by white space.
 func isToken(ticket string) bool {
@@ -109,7 +120,7 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 		err = fmt.Errorf("the token of %.100q is for the realms %.200q, not for %.100q",
 			u.AuthID, u.Realms, a.Realm)
 	case a.AuthID != "" && a.AuthID != u.AuthID:
-		err = fmt.Errorf("the token is that of %.100q, but the client calls itself %.100q", u.AuthID, a.AuthID)
+		err = fmt.Errorf("the token is that of %.100q, but the client calls itself %.100q", u.AuthID, LoggedAuthID(a.AuthID))
 	case !u.mayBe(a.AuthRole):
 		err = fmt.Errorf("the token of %.100q gives the role %.100q, but the client asks for %.100q",
 			u.AuthID, u.Role, a.AuthRole)

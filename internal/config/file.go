@@ -50,7 +50,7 @@ func (p *parser) file(name string, text []byte) (out []assignment) {
 			}
 		}
 		p.fail(at, "this is not YAML: %s. Check the indentation, and put text that has a colon, # or "+
-			"quotes in it into quotes", text)
+			"quotes in it into quotes", redactYAMLError(text))
 		return nil
 	}
 	r := yamlReader{p: p, name: name}
@@ -159,7 +159,7 @@ func (r *yamlReader) entry(key string, at place, n ast.Node) {
 	}
 	opt := find(key)
 	if opt == nil {
-		r.p.fail(at, "there is no key %s%s", cut(key), instead(key, keyNames()))
+		r.p.fail(at, "there is no key %s%s", unknownKey(key, n, keyNames()), instead(key, keyNames()))
 		return
 	}
 	if seq, ok := n.(*ast.SequenceNode); ok {

@@ -92,7 +92,7 @@ func (p *parser) verdict() error {
 // read reads the file. One that holds nothing at all was most likely emptied by a full disk or a crash, and
 // to go on with the defaults would let everybody in.
 func (p *parser) read(file string) []assignment {
-	saved, err := readBounded(file, fileMax)
+	saved, err := readFile(file, fileMax, redact)
 	if err != nil {
 		p.fail(place{flag: "--" + configFlag}, "%v", err)
 		return nil
@@ -324,12 +324,18 @@ const (
 	clusterKeyMax = 4096
 )
 
+// readBounded reads a file that the configuration names.
 func readBounded(path string, most int64) ([]byte, error) {
+	return readFile(path, most, shownPath)
+}
+
+// readFile reads at most that many bytes. shown returns how the error names a file that cannot be opened.
+func readFile(path string, most int64, shown func(path string) string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		var pe *fs.PathError
 		if errors.As(err, &pe) {
-			return nil, fmt.Errorf("%s cannot be read: %w", path, pe.Err)
+			return nil, fmt.Errorf("%s cannot be read: %w", shown(path), pe.Err)
 		}
 		return nil, err
 	}

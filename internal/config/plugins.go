@@ -119,7 +119,8 @@ func (r *yamlReader) plugin(n ast.Node) Plugin {
 		case "uris":
 			x.URIs = r.patterns(at, v)
 		case settingsKey:
-			x.Settings = string(r.json(nil, v))
+			x.Settings = string(r.json(nil, v, false))
+			r.hideSettings(v, false)
 		case "on_failure":
 			if err := setOneOf(&x.OnFailure, r.text(k, at, v), FailClosed, FailOpen); err != nil {
 				r.p.fail(at, "on_failure: %v", err)
@@ -178,11 +179,14 @@ func (r *yamlReader) patterns(at place, n ast.Node) (out []Pattern) {
 	return out
 }
 
-// json appends what stands there as JSON: keys in their order, numbers as numbers.
-func (r *yamlReader) json(b []byte, n ast.Node) []byte {
+// json appends what stands there as JSON: keys in their order, numbers as numbers. With hide it writes dots for secrets.
+func (r *yamlReader) json(b []byte, n ast.Node, hide bool) []byte {
 	text := func(b []byte, s string) []byte {
 		quoted, _ := json.Marshal(s) // text has a form in JSON
 		return append(b, quoted...)
+	}
+	if hide && r.p.secrets[n] {
+		return text(b, hidden)
 	}
 	switch n := n.(type) {
 	case *ast.NullNode:
@@ -206,7 +210,7 @@ func (r *yamlReader) json(b []byte, n ast.Node) []byte {
 			if i > 0 {
 				b = append(b, ',')
 			}
-			b = r.json(b, v)
+			b = r.json(b, v, hide)
 		}
 		return append(b, ']')
 	case ast.MapNode:
@@ -221,7 +225,7 @@ func (r *yamlReader) json(b []byte, n ast.Node) []byte {
 				b = append(b, ',')
 			}
 			seen[k] = true
-			b = r.json(append(text(b, k), ':'), it.Value())
+			b = r.json(append(text(b, k), ':'), it.Value(), hide)
 		}
 		return append(b, '}')
 	}

@@ -118,8 +118,9 @@ func (p *parser) warn(at place, format string, a ...any) {
 // shownMax is how much of a value an error shows, in letters.
 const shownMax = 60
 
-// quote shows a text from the configuration in an error: in quotes, cut, with unprintable characters escaped.
+// quote shows a text from the configuration in an error: in quotes, redacted, cut, with unprintable characters escaped.
 func quote(s string) string {
+	s = redact(s)
 	if utf8.RuneCountInString(s) > shownMax {
 		s = string([]rune(s)[:shownMax]) + "…"
 	}

@@ -179,7 +179,7 @@ func (p *parser) inline(n ast.Node) string {
 		for _, kv := range n.Values {
 			k, _ := scalar(kv.Key)
 			if k == settingsKey { // to a plugin, a number is another thing than its digits
-				texts = append(texts, k+": "+string((&yamlReader{p: p}).json(nil, kv.Value)))
+				texts = append(texts, k+": "+string((&yamlReader{p: p}).json(nil, kv.Value, true)))
 				continue
 			}
 			texts = append(texts, yamlText(k)+": "+p.inline(kv.Value))

@@ -53,16 +53,16 @@ func (t *tree) plain(n ast.Node) ast.Node {
 		name := n.Value.GetToken().Value
 		v, ok := t.anchors[name]
 		if !ok {
-			t.r.p.fail(t.r.at(n), "*%s refers to &%s, which does not stand before it. Put a text that "+
-				"begins with * into quotes", cut(name), cut(name))
+			t.r.p.fail(t.r.at(n), "a value that begins with * is an alias, and no &anchor of its name comes before it. "+
+				"Put a text that begins with * into quotes")
 			return n
 		}
 		t.size += t.sizes[name]
 		return v
 	case *ast.TagNode:
-		if tag := n.GetToken().Value; !slices.Contains(knownTags, tag) {
-			t.r.p.fail(t.r.at(n), "the tag %s has no meaning here: remove it, or put the text into quotes",
-				cut(tag))
+		if !slices.Contains(knownTags, n.GetToken().Value) {
+			t.r.p.fail(t.r.at(n), "a value that begins with ! is a tag, and this one has no meaning here: remove it, or put "+
+				"the text into quotes")
 		}
 		return t.plain(n.Value)
 	case *ast.MappingValueNode:
@@ -78,7 +78,7 @@ func (t *tree) plain(n ast.Node) ast.Node {
 		return &s
 	}
 	if s, ok := scalar(n); ok && strings.ContainsRune(s, utf8.RuneError) {
-		t.r.p.fail(t.r.at(n), "%s is not UTF-8: save the file as UTF-8", quote(s))
+		t.r.p.fail(t.r.at(n), "this line is not UTF-8: save the file as UTF-8")
 	}
 	return n
 }

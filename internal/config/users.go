@@ -123,8 +123,8 @@ func (r *yamlReader) fingerprint(at place, s string) string {
 	}
 	plain = strings.ToLower(strings.NewReplacer(":", "", " ", "").Replace(plain))
 	if b, err := hex.DecodeString(plain); err != nil || len(b) != sha256.Size {
-		r.p.fail(at, "certificate: %s is not a fingerprint: write the SHA-256 of the certificate, 64 "+
-			"hexadecimal digits", quote(s))
+		r.p.fail(at, "certificate: this is not a fingerprint: write the SHA-256 of the certificate, 64 "+
+			"hexadecimal digits") // it may be a private key
 	}
 	return plain
 }
@@ -239,7 +239,7 @@ func (r *yamlReader) keys(n ast.Node, what string, names []string, each func(k s
 		switch k, at := r.key(it.KeyValue()); {
 		case k == "":
 		case !slices.Contains(names, k):
-			r.p.fail(at, "%s has no key %s%s", what, cut(k), instead(k, names))
+			r.p.fail(at, "%s has no key %s%s", what, unknownKey(k, it.Value(), names), instead(k, names))
 		case seen[k]:
 			r.p.fail(at, "%s is given twice: keep one of them", k)
 		default:
@@ -314,7 +314,7 @@ func kept(where, name string) (string, error) {
 		if v := strings.TrimRight(os.Getenv(name), "\r\n"); v != "" {
 			return v, nil
 		}
-		return "", errors.New("the environment has no variable " + name + ", or it is empty")
+		return "", errors.New("the environment has no variable " + shownVariable(name) + ", or it is empty")
 	}
 	return ReadSecret(name)
 }
@@ -342,8 +342,12 @@ func (p *parser) userRules() {
 		}
 		for _, what := range own {
 			if j := slices.IndexFunc(has[what], func(j int) bool { return meet(u.Realms, users[j].Realms) }); j >= 0 {
+				shown := cut(what)
+				if strings.HasPrefix(what, "cryptosign") { // it may be a private key
+					shown = "cryptosign key"
+				}
 				p.fail(p.userAt[i], "the user in line %d has the same %s: give each its own",
-					p.userAt[has[what][j]].line, cut(what))
+					p.userAt[has[what][j]].line, shown)
 			}
 			has[what] = append(has[what], i)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/gather"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -77,10 +78,10 @@ func (n *Node) ended(e *worker.End, v *visitor, now int64) {
 		tell = refusal
 	}
 	level, what, why := tell(e)
-	ctx := context.Background()
+	ctx, authID := context.Background(), auth.LoggedAuthID(e.AuthID)
 	address, _ := transport.AddressKey(v.ip())
 	// who wants to see everything gets each of them
-	if e.Session == 0 && v.quiet && !e.Untold || !n.log.Enabled(ctx, slog.LevelDebug) && !n.gathered.Own(level, what, address, e.AuthID) {
+	if e.Session == 0 && v.quiet && !e.Untold || !n.log.Enabled(ctx, slog.LevelDebug) && !n.gathered.Own(level, what, address, authID) {
 		return
 	}
 	line := make([]slog.Attr, 0, 8)
@@ -96,7 +97,7 @@ func (n *Node) ended(e *worker.End, v *visitor, now int64) {
 	}
 	add("reason", e.Reason)
 	add("by", e.By)
-	add("authid", e.AuthID)
+	add("authid", authID)
 	add("realm", e.Realm)
 	add("address", v.String())
 	if e.Session != 0 {

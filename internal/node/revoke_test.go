@@ -172,3 +172,21 @@ func TestRemovedSecretEndsItsSessions(t *testing.T) {
 	ends.expect(wamp.Goodbye)
 	stays.publish("shop.sold", 1)
 }
+
+func TestMisplacedTokenIsNotLogged(t *testing.T) {
+	t.Parallel()
+	n, log, _, _, _ := runWithTokens(t)
+	token := tokenOf(1, time.Hour)
+	if login(t, n, "realm1", wamp.JSON, &auth.Proof{AuthID: token, Method: auth.MethodTicket, Secret: auth.Secret(token)}) == nil {
+		t.Fatal("the login succeeded")
+	}
+	c := dial(t, n)
+	c.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles, AuthMethods: []string{auth.MethodTicket}}))
+	c.expect(wamp.Challenge)
+	_, bare := codec.AppendPayload(nil, ser, []any{token}, nil)
+	c.send(bare.Raw)
+	c.expect(wamp.Abort)
+	if !log.says("(a token)") || !log.says("protocol violation") || log.says(token[:16]) {
+		t.Errorf("the log has:\n%s", log)
+	}
+}

@@ -541,6 +541,9 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 		if s.state == stateGoodbye {
 			return
 		}
+		if _, challenged := w.exchanges[slot]; challenged { // err may quote the client's secret, so the log does not get it
+			w.because(End{Cause: EndRouter, Reason: wamp.ErrProtocolViolation, Text: "the response to CHALLENGE is malformed"})
+		}
 		w.onUnreadable(slot, m, err)
 		return
 	}

@@ -1,0 +1,92 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+)
+
+// Problems end up in the log and in /alarms, so they must not quote a secret. A mistake can turn a secret into a tag, a
+// key, a path or part of another value. The functions here decide which text from the configuration is safe to show.
+
+var (
+	// credential matches the start of a secret that a missing space, comma or line break has joined to other text.
+	credential = regexp.MustCompile(`(?i)(^|[\s,{])(ticket|wampcra|scram|cryptosign|secret|password|(stored[_-]|server[_-])?key)[:=\s]`)
+	// urlPassword matches the credentials in a URL.
+	urlPassword = regexp.MustCompile(`://[^/@\s]+@`)
+	// yamlExcerpt matches the input that a message of the YAML parser quotes.
+	yamlExcerpt = regexp.MustCompile(`:? ".*"|( character) '.+'`)
+	// Keys, variables and files are named by these conventions, and generated secrets are not.
+	keyName      = regexp.MustCompile(`^[A-Za-z][a-zA-Z_.-]{0,39}[0-9]?$`)
+	variableName = regexp.MustCompile(`^([A-Z]+|[A-Z][A-Z0-9]*(_[A-Z0-9]+)+)$`)
+	fileName     = regexp.MustCompile(`^[\w./\\:~ -]+\.[a-z]{2,10}$`)
+	// secretSetting matches the keys of plugin settings that hold secrets.
+	secretSetting = regexp.MustCompile(`(?i)(secret|password|passphrase|token|(api|private|signing|hmac)[_-]?key)s?$`)
+)
+
+// redact replaces the secrets that a value may contain by dots.
+func redact(s string) string {
+	if at := credential.FindStringIndex(s); at != nil {
+		s = s[:at[1]] + hidden
+	}
+	return urlPassword.ReplaceAllString(s, "://"+hidden+"@")
+}
+
+// redactYAMLError removes the excerpts of the file from a message of the YAML parser.
+func redactYAMLError(message string) string { return yamlExcerpt.ReplaceAllString(message, "$1") }
+
+// unknownKey returns how an error names an unknown key. A key without a value may be part of an unquoted secret
+// that contains a comma or starts with a brace.
+func unknownKey(key string, value ast.Node, known []string) string {
+	_, null := value.(*ast.NullNode)
+	if didYouMean(key, known) != "" || !null && keyName.MatchString(key) {
+		return cut(key)
+	}
+	return "of this name (not shown: it may be part of a secret that needs quotes)"
+}
+
+// shownPath returns how an error names a file that cannot be opened. Its path may be the secret itself.
+func shownPath(path string) string {
+	top, _, nested := strings.Cut(strings.TrimPrefix(filepath.ToSlash(path), "/"), "/")
+	if strings.HasPrefix(path, "/") {
+		top = "/" + top
+	}
+	_, missing := os.Lstat(path)
+	if st, err := os.Stat(top); missing == nil || nested && top != "/" && err == nil && st.IsDir() || fileName.MatchString(path) {
+		return redact(path)
+	}
+	return "the file (its name is not shown: it may be a secret instead of a path)"
+}
+
+// shownVariable is shownPath for an environment variable.
+func shownVariable(name string) string {
+	if variableName.MatchString(name) {
+		return name
+	}
+	return "of this name (not shown: it may be the secret itself)"
+}
+
+// hideSettings marks the plugin settings whose keys name a secret, so that check --show hides them.
+func (r *yamlReader) hideSettings(n ast.Node, secret bool) {
+	switch n := n.(type) {
+	case *ast.SequenceNode:
+		for _, v := range n.Values {
+			r.hideSettings(v, secret)
+		}
+	case *ast.MappingNode:
+		for _, kv := range n.Values {
+			k, _ := scalar(kv.Key)
+			r.hideSettings(kv.Value, secretSetting.MatchString(k))
+		}
+	case *ast.StringNode, *ast.LiteralNode:
+		if s, _ := scalar(n); secret && s == hidden {
+			r.p.fail(r.at(n), "settings: the dots stand for a secret that kleeblatt check has hidden: write the secret itself")
+		}
+		if secret {
+			r.p.secrets[n] = true
+		}
+	}
+}
