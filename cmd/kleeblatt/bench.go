@@ -7,12 +7,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"time"
-
-	"golang.org/x/term"
 
 	"kleeblatt/internal/bench"
 	"kleeblatt/internal/client"
@@ -90,13 +87,13 @@ func runBench(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	live := terminal(io)
+	live := isTerminal(io.err)
 	if live {
-		cfg.Progress = func(p bench.Progress) { fmt.Fprintf(io.err, "\r\033[K%s", progressLine(p)) }
+		cfg.Progress = func(p bench.Progress) { fmt.Fprintf(unescaped(io.err), "\r\033[K%s", progressLine(p)) }
 	}
 	rep, err := bench.Run(ctx, cfg)
 	if live {
-		fmt.Fprint(io.err, "\r\033[K")
+		fmt.Fprint(unescaped(io.err), "\r\033[K")
 	}
 	switch {
 	case err != nil:
@@ -183,11 +180,6 @@ func splitCommas(urls []string) (out []string) {
 		out = append(out, strings.Split(u, ",")...)
 	}
 	return out
-}
-
-func terminal(io stdio) bool {
-	f, ok := io.err.(*os.File)
-	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 func progressLine(p bench.Progress) string {

@@ -144,7 +144,7 @@ func (x *explained) session() string {
 	if x.AuthID == "" {
 		return fmt.Sprintf("session %d", x.Session)
 	}
-	return fmt.Sprintf("session %d (%s, %s)", x.Session, x.AuthID, x.AuthRole)
+	return fmt.Sprintf("session %d (%s, %s)", x.Session, visible(x.AuthID), visible(x.AuthRole))
 }
 
 func (x *explained) path() string {

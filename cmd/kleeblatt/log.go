@@ -5,15 +5,12 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/term"
 
 	"kleeblatt/internal/config"
 )
@@ -24,7 +21,7 @@ func newLogger(cfg config.Config, w io.Writer) (log *slog.Logger, end func()) {
 	format := cfg.LogFormat
 	if format == config.Auto {
 		format = config.JSON
-		if f, ok := w.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		if isTerminal(w) {
 			format = config.Text
 		}
 	}

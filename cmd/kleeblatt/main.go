@@ -55,6 +55,7 @@ func main() {
 
 // run is the whole program but for the process around it.
 func run(ctx context.Context, words []string, io stdio) int {
+	io.out, io.err = escaper{unescaped(io.out)}, escaper{unescaped(io.err)}
 	if len(words) == 0 {
 		usage(io.err)
 		return statusUsage

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"encoding/hex"
 	"strconv"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // kind is a metric's type as Prometheus names it.
@@ -450,17 +453,25 @@ func appendSample(dst []byte, name, key, label string, value float64) []byte {
 	return append(dst, '\n')
 }
 
-// appendLabel escapes as the format wants it.
+// appendLabel escapes a label value. Clients choose the names of templated realms, and the format has no escape for
+// control characters, so each byte of an unprintable character becomes # and two hex digits. A URI cannot contain #, so
+// different realms keep different labels.
 func appendLabel(dst []byte, s string) []byte {
-	for i := range len(s) {
-		switch c := s[i]; c {
-		case '\\', '"':
-			dst = append(dst, '\\', c)
-		case '\n':
+	for s != "" {
+		r, n := utf8.DecodeRuneInString(s)
+		switch {
+		case r == '\\' || r == '"':
+			dst = append(dst, '\\', s[0])
+		case r == '\n':
 			dst = append(dst, '\\', 'n')
+		case unicode.IsGraphic(r) && (r != utf8.RuneError || n > 1):
+			dst = append(dst, s[:n]...)
 		default:
-			dst = append(dst, c)
+			for i := range n {
+				dst = hex.AppendEncode(append(dst, '#'), []byte{s[i]})
+			}
 		}
+		s = s[n:]
 	}
 	return dst
 }
