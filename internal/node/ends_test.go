@@ -190,7 +190,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "joe's session ends", func() bool {
-		return log.line("level=INFO", "session ended: in the new configuration its user is gone", "authid=joe") != ""
+		return log.line("level=INFO", "session ended: in the new configuration its access is revoked", "may no longer join", "authid=joe") != ""
 	}, n)
 	n.Close()
 	// each login tries both ports: that makes 42 refusals, of which 2 have a line
