@@ -9,7 +9,8 @@ FUZZTIME    := 10s
 ROUNDS      := 9
 CUTS        := 5
 SEED        := 1
-KILLS       := 20
+KILLS       := 0
+FAULTS      := 50
 CROWD       := 10000
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
 RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)' $(SELDOM)
@@ -86,8 +87,8 @@ processes: ## tests that start, stop and kill real nodes
 partition-test: build ## CUTS faults (SEED) between real nodes in network namespaces; needs root, iproute2, nftables
 	bin/kleeblatt-chaos partition --cuts $(CUTS) --seed $(SEED)
 
-continue-test: build ## restart all nodes and kill KILLS (SEED) while clients go on elsewhere; then CROWD clients lose their node at once (6 min)
-	bin/kleeblatt-chaos continue --kills $(KILLS) --seed $(SEED) --crowd $(CROWD)
+continue-test: build ## the delivery guarantee in a rolling restart, KILLS kills and FAULTS mixed faults (SEED); then CROWD clients lose their node; needs root, iproute2, nftables
+	bin/kleeblatt-chaos continue --clients 32 --topics 16 --rate 300 --kills $(KILLS) --faults $(FAULTS) --seed $(SEED) --crowd $(CROWD)
 
 sim: build ## three minutes of simulated clusters with faults; must end with 0 violations
 	bin/kleeblatt-chaos sim --for 3m --stats --enough

@@ -3,7 +3,7 @@
 //
 //	sim        whole clusters in virtual time, from a seed, with faults, and checkers that know the promises
 //	netlab     real nodes in network namespaces, which it cuts off each other
-//	continuity clients that go on elsewhere while real nodes are restarted and killed
+//	continuity the delivery guarantee, with real nodes and clients under faults
 //	degrade    a bad link in user space, in front of any node
 //	systems    starts, kills and measures the processes of a system that is compared, as its YAML file says
 //	baseline   such a system: nodes whose tables are replicated by Raft

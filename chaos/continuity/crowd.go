@@ -3,6 +3,7 @@ package continuity
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -10,145 +11,147 @@ import (
 	"time"
 
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/systems"
+	"kleeblatt/transport/client"
 )
 
 const (
-	// crowdRate is how many events per second are published meanwhile.
-	crowdRate = 100
-	// joinsAtOnce is how many clients of the crowd join at a time.
-	joinsAtOnce = 64
-	// usualTime is how long the nodes are watched while nothing happens.
-	usualTime = 3 * time.Second
-	// crowdGarbage is how many percent of its memory this program lets become garbage.
-	crowdGarbage = 800
-	// backMax and costMax are the goals: until all clients are back, and how many times as much a kept topic may cost.
-	backMax = 5 * time.Second
-	costMax = 2
+	// The crowd subscribes to crowdTopics topics, one each, which together get crowdRate events per second.
+	crowdTopics, crowdRate = 100, 100
+	// maxConcurrentJoins is how many clients of the crowd connect at a time.
+	maxConcurrentJoins = 64
+	// idleTime is how long the nodes' CPU usage is measured before the kill.
+	idleTime = 3 * time.Second
+	// crowdGCPercent makes this process collect garbage rarely, because its clients share the CPUs with the nodes.
+	crowdGCPercent = 800
+	// The goals: the time until all clients are back, and the CPU cost with keep relative to that without.
+	backGoal = 5 * time.Second
+	costGoal = 2
 )
 
-// Crowd is what came of many clients that lost their node at the same time.
+// Crowd is the outcome for many clients that lost their node at the same time.
 type Crowd struct {
 	Clients  int           `json:"clients"`
 	Keep     bool          `json:"keep"`
-	Complete int           `json:"complete"`     // clients that say that they have everything
-	Back     netlab.Figure `json:"back"`         // from the death of the node until a client had everything
-	Cost     float64       `json:"processor_us"` // of all nodes, in µs for each client
+	Complete int           `json:"complete"`     // clients that reported no gap when they were back
+	Back     netlab.Figure `json:"back"`         // from the kill until a client had resumed
+	Cost     float64       `json:"processor_us"` // CPU time of all nodes, in µs per client
 	Tally    Tally         `json:"events"`
 }
 
-// crowds measures a crowd that does not ask the nodes to keep events, and then one that does.
-func (r *run) crowds(ctx context.Context) error {
-	for _, keep := range []bool{false, true} {
-		c, err := r.crowd(ctx, keep)
-		if err != nil {
-			return err
-		}
-		r.report.Crowds = append(r.report.Crowds, c)
-		if err := r.restart(ctx, 0); err != nil {
-			return err
-		}
-		if err := r.complete(ctx); err != nil {
-			return err
-		}
+// measureCrowd connects the crowd to node 0 of a new cluster and kills that node.
+func (r *run) measureCrowd(ctx context.Context, keep bool, report *Report) (err error) {
+	defer debug.SetGCPercent(debug.SetGCPercent(crowdGCPercent))
+	if r.nodes, err = startNodes(ctx, systems.Pinned(""), r.cfg.Nodes, r.dir); err != nil {
+		return err
 	}
-	return nil
-}
-
-// crowd has the clients at node 0 and kills it.
-func (r *run) crowd(ctx context.Context, keep bool) (*Crowd, error) {
-	// Clients have processors of their own elsewhere. Here they share the nodes', and collect garbage seldom.
-	defer debug.SetGCPercent(debug.SetGCPercent(crowdGarbage))
-	c := &Crowd{Clients: r.cfg.Crowd, Keep: keep, Back: netlab.Figure{P99: backMax, Exact: true}}
-	r.begin(map[bool]string{false: "plain", true: "kept"}[keep])
+	defer r.nodes.stop()
 	leave, err := r.gather(ctx, keep)
 	defer leave()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	silence := r.publishAt(ctx, 1, crowdRate)
-	defer silence()
-	if err := netlab.Pause(ctx, usualTime); err != nil {
-		return nil, err
+	s := &scene{kind: "crowd", promise: promiseComplete}
+	r.begin(s)
+	netlab.Pause(ctx, idleTime)
+	before := r.survivorsCPU()
+	if err := netlab.Pause(ctx, idleTime); err != nil {
+		return err
 	}
-	before := r.used()
-	if err := netlab.Pause(ctx, usualTime); err != nil {
-		return nil, err
-	}
-	usual := float64(r.used()-before) / float64(usualTime)
-	began, before := r.now(), r.used()
-	r.end(0, syscall.SIGKILL, Killed)
-	r.awaitCrowd(ctx)
-	took := r.now() - began
-	c.Cost = (float64(r.used()-before) - usual*float64(took)) / float64(time.Microsecond) / float64(c.Clients)
-	silence()
-	r.catchUp(ctx)
-	r.note(func(l *ledger, _ time.Duration) {
-		l.close()
-		c.Tally = l.tally
-		for i := range l.clients {
-			for _, x := range l.clients[i].changes {
-				if c.Back.Add(x.ended - began); x.complete {
+	idle := float64(r.survivorsCPU()-before) / float64(idleTime)
+	killed, before := r.now(), r.survivorsCPU()
+	r.logStep(s, "kill -9, node 0")
+	r.nodes.cluster.End(0, syscall.SIGKILL, drainTimeout)
+	r.await(ctx, settleTimeout, func(l *ledger) bool {
+		return !slices.ContainsFunc(l.clients[len(l.publishers):], func(a *account) bool { return a.connectedAfter(killed) == nil })
+	})
+	c := &Crowd{Clients: r.cfg.Crowd, Keep: keep, Back: netlab.Figure{P99: backGoal, Exact: true}}
+	c.Cost = (float64(r.survivorsCPU()-before) - idle*float64(r.now()-killed)) / float64(time.Microsecond) / float64(c.Clients)
+	r.locked(func(*ledger) { s.healed = r.now() })
+	err = r.settle(ctx, s, keep)
+	r.locked(func(l *ledger) {
+		f := l.audit(s)
+		c.Tally = f.Tally
+		for _, a := range l.clients[len(l.publishers):] {
+			if e := a.connectedAfter(killed); e != nil {
+				if c.Back.Add(e.at - killed); e.Complete {
 					c.Complete++
 				}
 			}
 		}
+		if keep {
+			report.addViolations(l, f)
+		}
 	})
-	return c, nil
+	report.Crowds = append(report.Crowds, c)
+	return errors.Join(err, r.nodes.crashed())
 }
 
-// used is the processor time of the nodes that live on.
-func (r *run) used() (sum time.Duration) {
+func (a *account) connectedAfter(t time.Duration) *entry {
+	if i := slices.IndexFunc(a.history, func(e entry) bool { return e.Type == recordConnected && e.at >= t }); i >= 0 {
+		return &a.history[i]
+	}
+	return nil
+}
+
+// survivorsCPU is the CPU time of all nodes but node 0.
+func (r *run) survivorsCPU() (sum time.Duration) {
 	for node := 1; node < r.cfg.Nodes; node++ {
-		sum += r.cluster.CPU(node)
+		sum += r.nodes.cluster.CPU(node)
 	}
 	return sum
 }
 
-// awaitCrowd waits until each client has gone to another node.
-func (r *run) awaitCrowd(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
-	defer cancel()
-	for there := false; !there && netlab.Pause(ctx, 20*time.Millisecond) == nil; {
-		r.note(func(l *ledger, _ time.Duration) {
-			there = !slices.ContainsFunc(l.clients, func(c customer) bool { return len(c.changes) == 0 })
-		})
+// crowdSpecs enters a publisher for each surviving node and the subscribers, which fail over to those nodes in turn.
+func (r *run) crowdSpecs(keep bool) (specs []spec) {
+	var urls, topics []string
+	for node, url := range r.nodes.cluster.URLs {
+		urls = append(urls, fmt.Sprintf("%s?crowd&node=n%d", url, node))
 	}
+	for i := range crowdTopics {
+		topics = append(topics, topicName(i))
+	}
+	others := urls[1:]
+	for i := range others {
+		specs = append(specs, r.ledger.add(Go, spec{URLs: others[i : i+1], Topics: topics, Rate: crowdRate / float64(len(others))}))
+	}
+	for i := range r.cfg.Crowd {
+		first := i % len(others)
+		specs = append(specs, r.ledger.add(Go, spec{
+			URLs: slices.Concat(urls[:1], others[first:], others[:first]), Patterns: []pattern{{topics[i%crowdTopics], "exact"}}, Keep: keep,
+		}))
+	}
+	return specs
 }
 
-// gather lets the clients join node 0. Each goes to another one of the others first. leave is never nil.
+// gather starts the crowd in this process. leave is never nil.
 func (r *run) gather(ctx context.Context, keep bool) (leave func(), err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, joinTime, errors.New("the clients do not get sessions in time"))
-	defer cancel()
-	var mu sync.Mutex
-	var ends []func()
+	ctx, cancel := context.WithCancelCause(ctx)
+	timeout := time.AfterFunc(joinTimeout, func() { cancel(fmt.Errorf("the crowd has not subscribed within %v", joinTimeout)) })
+	defer timeout.Stop()
+	specs := r.crowdSpecs(keep)
+	clients := make([]*client.Client, len(specs))
 	var joining sync.WaitGroup
-	slots := make(chan struct{}, joinsAtOnce)
-	for i := range r.cfg.Crowd {
-		w := r.wish(Go, []int{i % r.cfg.Topics})
-		w.Keep = keep
-		others := r.cluster.URLs[1:]
-		first := i % len(others)
-		w.URLs = slices.Concat(r.cluster.URLs[:1], others[first:], others[:first])
+	slots := make(chan struct{}, maxConcurrentJoins)
+	for i, s := range specs {
 		slots <- struct{}{}
 		joining.Go(func() {
 			defer func() { <-slots }()
-			end, failed := r.start(ctx, w)
-			mu.Lock()
-			defer mu.Unlock()
-			if failed != nil {
-				err = failed
-				cancel()
-				return
+			var err error
+			if clients[i], err = (&goApp{s, r.take}).start(ctx); err != nil {
+				cancel(err)
 			}
-			ends = append(ends, end)
 		})
 	}
 	joining.Wait()
 	return func() {
+		cancel(nil)
 		var leaving sync.WaitGroup
-		for _, end := range ends {
-			leaving.Go(end)
+		for _, c := range clients {
+			if c != nil {
+				leaving.Go(func() { c.Close() })
+			}
 		}
 		leaving.Wait()
-	}, err
+	}, context.Cause(ctx)
 }

@@ -1,19 +1,26 @@
-// Package continuity tests what clients are promised that go on at another node when they lose theirs: of kept
-// topics each event comes once, and in its publisher's order.
+// Package continuity tests the delivery guarantee of kept subscriptions with real node processes and the shipped Go and
+// JavaScript clients.
 //
-//	publishers ── at each node, numbered events ──▶ nodes (processes) ◀── gates ◀── clients: transport/client,
-//	    │                                             │ restarted, killed   │ take      and kleeblatt.js in
-//	    │ published                                   ▼                     ▼ networks  a process of Node.js
-//	    └────────────────────────────▶ ledger ◀──────────────── what an application sees
+//	seed ─▶ plan: scenes of faults ─▶ signals, packet filters, delays, gates
+//	                                        │
+//	client processes (Go, Node.js) ── gates ──▶ nodes, each in a network namespace
+//	       │ records: what the applications saw
+//	       ▼
+//	    ledger ─▶ violations ─▶ report
 //
-// While nodes are restarted and killed, a third of the clients has no network at any time (gate.go). The clients know
-// nothing of the test and do what they do for anybody. The ledger compares what was published with what each of them
-// has had. It is pure: it has no clock, and its callers take turns.
+// A run is a sequence of scenes (plan.go). Each scene injects its faults (faults.go), lifts them, and lasts until the
+// clients have caught up (run.go), so every notice and every loss belongs to one scene.
 //
-// The same run with clients that do not ask the nodes to keep events shows losses, so the ledger does see them.
+// The applications (goclient.go, clients.mjs) publish numbered events and subscribe to overlapping patterns. They know
+// nothing of the faults. They run in child processes (process.go), so that they can be suspended, and reach the nodes through
+// TCP proxies that can reset or stall their connections (gate.go).
 //
-// A crowd measures something else: thousands of clients whose node dies, how soon all of them are back, and what that
-// costs the other nodes (crowd.go).
+// The ledger reads only the applications' records (record.go) and what each scene promises. It finds duplicates and
+// reorderings as they arrive (ledger.go), and matches missing events with gap notices afterwards (audit.go). It has no clock
+// and no lock.
 //
-// Imports: transport/client, internal/client for publishers, and of chaos systems for the nodes.
+// The crowd is a separate measurement on a cluster of its own: how soon thousands of clients of a killed node are back, and
+// what that costs the other nodes (crowd.go).
+//
+// Imports: transport/client, chaos/systems for the nodes, and chaos/netlab for their network.
 package continuity

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -12,94 +12,131 @@ import (
 	"kleeblatt/chaos/netlab"
 )
 
-const (
-	// A client has no network for up to awayMax, and then has it for presentMin to presentMax. So a third of them have
-	// none at any time.
-	awayMax                = 20 * time.Second
-	presentMin, presentMax = 5 * time.Second, 35 * time.Second
-	// downMin and downMax is how long a killed node stays away, restMin and restMax the time between the moment when it is
-	// ready again and the next fault.
-	downMin, downMax = 2 * time.Second, 5 * time.Second
-	restMin, restMax = time.Second, 3 * time.Second
-	// leaveTime is between SIGTERM and SIGKILL: more than a node may take. readyTime is for its new start.
-	leaveTime, readyTime = 20 * time.Second, 30 * time.Second
-)
-
-// chance is a source of its own for each user.
-func (r *run) chance(user int) *rand.Rand { return rand.New(rand.NewPCG(r.cfg.Seed, uint64(user))) }
-
-func between(r *rand.Rand, low, high time.Duration) time.Duration {
-	return low + time.Duration(r.Int64N(int64(high-low)))
-}
-
-// comeAndGo takes the clients' networks away and gives them back, each again and again. When the returned function
-// returns all of them have theirs.
-func (r *run) comeAndGo(ctx context.Context) (stay func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var all sync.WaitGroup
-	for client := range r.cfg.Clients {
-		chance := r.chance(client + 1)
-		all.Go(func() {
-			for wait := between(chance, 0, presentMax); netlab.Pause(ctx, wait) == nil; wait = between(chance, presentMin, presentMax) {
-				r.gates.take(client)
-				netlab.Pause(ctx, between(chance, 0, awayMax))
-				r.gates.give(client)
-				r.note(func(l *ledger, now time.Duration) { l.reachable(client, now) })
+// inject runs the faults of a scene, and returns when all of them are lifted. A delay without a duration lasts as long
+// as the other faults.
+func (r *run) inject(ctx context.Context, s *scene) {
+	var timed, background sync.WaitGroup
+	others, othersEnded := context.WithCancel(ctx)
+	for _, f := range s.faults {
+		group, hold := &timed, func() { netlab.Pause(ctx, f.duration) }
+		if f.duration == 0 && f.action == actDelay {
+			group, hold = &background, func() { <-others.Done() }
+		}
+		group.Go(func() {
+			if netlab.Pause(ctx, f.at) != nil {
+				return
+			}
+			r.logStep(s, "begin: %v", &f)
+			lift, err := r.apply(ctx, s, &f)
+			if err == nil {
+				hold()
+				err = lift()
+				r.logStep(s, "end: %v", &f)
+			}
+			if err != nil {
+				r.abort(fmt.Errorf("%v: %w", &f, err))
 			}
 		})
 	}
-	return func() { cancel(); all.Wait() }
+	timed.Wait()
+	othersEnded()
+	background.Wait()
 }
 
-// faults are a rolling restart, and then nodes that die and come back.
-func (r *run) faults(ctx context.Context) error {
-	chance := r.chance(0)
-	for k := range r.cfg.Restarts + r.cfg.Kills {
-		if err := netlab.Pause(ctx, between(chance, restMin, restMax)); err != nil {
-			return err
+// apply begins a fault and returns the function that ends it.
+func (r *run) apply(ctx context.Context, s *scene, f *fault) (lift func() error, err error) {
+	cluster := r.nodes.cluster
+	switch f.action {
+	case actRestart:
+		return func() error { return nil }, r.restartInTurn(ctx, s, f.nodes)
+	case actKill:
+		cluster.End(f.nodes[0], syscall.SIGKILL, drainTimeout)
+		return func() error { return cluster.Restart(f.nodes[0]) }, nil
+	case actPartition:
+		return r.network.Mend, r.network.Cut(f.nodes, r.nodesExcept(f.nodes))
+	case actDropOutbound:
+		return r.network.Mend, r.network.Lose(f.nodes, r.nodesExcept(f.nodes))
+	case actDropInbound:
+		return r.network.Mend, r.network.Lose(r.nodesExcept(f.nodes), f.nodes)
+	case actSuspendNode:
+		return func() error { return cluster.Resume(f.nodes[0]) }, cluster.Pause(f.nodes[0])
+	case actDelay:
+		r.delay(f.nodes, f.delay)
+		return func() error { r.delay(f.nodes, 0); return nil }, nil
+	case actJoin:
+		url, err := r.nodes.join()
+		if err == nil {
+			err = r.gates.route(f.nodes[0], url)
 		}
-		began, left := r.now(), time.Duration(0)
-		node, how := k%r.cfg.Nodes, Restarted
-		if k < r.cfg.Restarts {
-			r.end(node, syscall.SIGTERM, how)
-			left = r.now() - began
-		} else {
-			node, how = chance.IntN(r.cfg.Nodes), Killed
-			r.end(node, syscall.SIGKILL, how)
-			if left = between(chance, downMin, downMax); netlab.Pause(ctx, left) != nil {
-				return context.Cause(ctx)
-			}
-		}
-		if err := r.restart(ctx, node); err != nil {
-			return err
-		}
-		r.note(func(l *ledger, now time.Duration) {
-			fmt.Fprintf(r.cfg.Lines, "%3d  node %d %-9s at %-8v away for %-8v ready after %-8v %d clients are between nodes\n",
-				k+1, node, how, netlab.Short(began), netlab.Short(left), netlab.Short(now-began), l.between())
+		return func() error { r.nodes.leave(); return nil }, err
+	case actBlackHole, actDisconnect:
+		unblock := r.gates.block(f.clients, f.everyNode, f.action == actBlackHole)
+		return func() error { unblock(); return nil }, nil
+	case actRebalance:
+		home := func(client int) int { return client % r.cfg.Nodes }
+		unblock := r.gates.confine(r.cast.all(), home)
+		r.await(ctx, settleTimeout, func(l *ledger) bool {
+			return !slices.ContainsFunc(l.clients, func(a *account) bool { return a.node != home(a.Client) })
 		})
-		if i := r.cluster.Crashed(); i >= 0 {
-			return fmt.Errorf("node %d has ended by itself", i)
-		}
+		return func() error { unblock(); return nil }, nil
+	case actSuspendClients:
+		p := r.cast.processes[f.process]
+		return p.resume, p.suspend()
 	}
-	return netlab.Pause(ctx, restMax)
+	return nil, errors.New("unknown action")
 }
 
-// end ends a node.
-func (r *run) end(node int, sig syscall.Signal, how Cause) {
-	r.note(func(l *ledger, now time.Duration) {
-		if r.fault = how; how == Killed {
-			l.killed(node, now)
+// hitsIdleNode reports whether a scene kills, drains, partitions or suspends a node that lacks a subscriber or one of
+// the two kinds of publisher. Clients do not return to a node by themselves.
+func (r *run) hitsIdleNode(s *scene) (idle bool) {
+	r.locked(func(l *ledger) {
+		for _, f := range s.faults {
+			if len(f.nodes) == 0 || f.action == actJoin || f.action == actDelay {
+				continue
+			}
+			roles := map[string]bool{}
+			for _, a := range l.clients {
+				if a.node == f.nodes[0] {
+					roles[a.role()] = true
+				}
+			}
+			idle = idle || len(roles) < 3
 		}
 	})
-	r.cluster.End(node, sig, leaveTime)
+	return idle
 }
 
-// restart starts a node again, and waits until it is ready.
-func (r *run) restart(ctx context.Context, node int) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyTime, errors.New("it takes too long"))
-	defer cancel()
-	if err := r.cluster.Restart(node); err != nil {
-		return err
+// restartInTurn is a rolling restart: each node drains as soon as the previous one is ready again.
+func (r *run) restartInTurn(ctx context.Context, s *scene, nodes []int) error {
+	for i, node := range nodes {
+		r.logStep(s, "SIGTERM to node %d", node)
+		r.nodes.cluster.End(node, syscall.SIGTERM, drainTimeout)
+		r.logStep(s, "node %d has exited and starts again", node)
+		if err := r.nodes.cluster.Restart(node); err != nil || i == len(nodes)-1 {
+			return err
+		}
+		ready, cancel := context.WithTimeout(ctx, formTimeout)
+		err := r.nodes.cluster.Ready(ready, node)
+		cancel()
+		if err != nil {
+			return err
+		}
 	}
-	return r.cluster.Ready(ctx, node)
+	return nil
+}
+
+func (r *run) delay(nodes []int, d time.Duration) {
+	for _, node := range nodes {
+		r.network.Delay(node, d)
+	}
+}
+
+// nodesExcept returns the other side of a partition, which includes the joining node.
+func (r *run) nodesExcept(nodes []int) (others []int) {
+	for i := range r.cfg.Nodes + 1 {
+		if !slices.Contains(nodes, i) {
+			others = append(others, i)
+		}
+	}
+	return others
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// echo is a node that says again what it hears.
+// echo is a node that echoes what it receives.
 func echo(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,33 +53,69 @@ func visit(t *testing.T, raw string) *visitor {
 	return v
 }
 
-// hears says whether the connection brings another line.
+// hears reports whether another line arrives.
 func (v *visitor) hears() bool {
 	_, err := v.lines.ReadString('\n')
 	return err == nil
 }
 
-func TestGateTakesOneClientsNetwork(t *testing.T) {
-	g := newGates()
-	defer g.close()
-	to, err := g.before(echo(t))
+// testGates opens gates before two nodes.
+func testGates(t *testing.T) *gates {
+	g, err := openGates(2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, b := visit(t, to(1)), visit(t, to(23))
+	t.Cleanup(g.close)
+	for node := range 2 {
+		if err := g.route(node, echo(t)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return g
+}
+
+func TestGateDisconnectsOneClient(t *testing.T) {
+	for _, everyNode := range []bool{false, true} {
+		g := testGates(t)
+		a, b := visit(t, g.url(1, 0)), visit(t, g.url(23, 0))
+		if !a.hears() || !b.hears() {
+			t.Fatal("the node is not reached")
+		}
+		unblock := g.block([]int{1}, everyNode, false)
+		if a.hears() || visit(t, g.url(1, 0)).hears() {
+			t.Error("a disconnected client reaches its node")
+		}
+		if visit(t, g.url(1, 1)).hears() == everyNode {
+			t.Errorf("everyNode is %t, and so is whether the client reaches another node", everyNode)
+		}
+		if fmt.Fprintln(b, "hello"); !b.hears() {
+			t.Error("the other client has lost its connection, too")
+		}
+		if unblock(); !visit(t, g.url(1, 0)).hears() {
+			t.Error("the client does not reach the node after the block")
+		}
+	}
+}
+
+func TestGateBlackHoleDelaysData(t *testing.T) {
+	g := testGates(t)
+	a, b := visit(t, g.url(1, 0)), visit(t, g.url(23, 0))
 	if !a.hears() || !b.hears() {
 		t.Fatal("the node is not reached")
 	}
-	g.take(1)
-	if a.hears() || visit(t, to(1)).hears() {
-		t.Error("a client without a network hears something")
+	unblock := g.block([]int{1}, false, true)
+	fmt.Fprintln(a, "hello")
+	heard := make(chan bool, 1)
+	go func() { heard <- a.hears() }()
+	for range 100 { // time for a's line to come back if the gate lets it through
+		if fmt.Fprintln(b, "hello"); !b.hears() {
+			t.Fatal("the other client has lost its connection")
+		}
 	}
-	fmt.Fprintln(b, "hello")
-	if !b.hears() {
-		t.Error("the other client has lost its connection, too")
+	if len(heard) > 0 {
+		t.Fatal("data or a close passes the black hole")
 	}
-	g.give(1)
-	if !visit(t, to(1)).hears() {
-		t.Error("the client has its network back, and does not reach the node")
+	if unblock(); !<-heard {
+		t.Error("the stalled data does not arrive after the block")
 	}
 }

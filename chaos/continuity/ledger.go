@@ -1,210 +1,235 @@
 package continuity
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"time"
-
-	"kleeblatt/chaos/netlab"
 )
 
-// examplesMax is how many of the events that went wrong are named.
-const examplesMax = 20
-
-// ledger is what was published, and what each client has had of it. Times are since the begin of the run.
+// ledger holds what the applications saw. All times count from the start of the run.
 type ledger struct {
-	topics     int
-	publishers []publisher
-	clients    []customer
-	tally      Tally
-	examples   []string // of what went wrong
+	epoch      time.Time
+	clients    []*account
+	publishers []*account
+	scenes     []*scene // those that have begun
+	received   uint64
+	found      []violation // while records arrive; audit finds the rest
+	inversions []inversion
 }
 
-// Tally counts events. What is said of one subscriber counts for each.
-type Tally struct {
-	Published uint64 `json:"published"`
-	Received  uint64 `json:"received"`
-	Missing   uint64 `json:"missing"`
-	Announced uint64 `json:"missing_and_announced"` // those of which the client has said that they may be missing
-	Gone      uint64 `json:"gone_with_their_node"`  // which nobody promises: it was killed before the client was back
-	Double    uint64 `json:"double"`
-	Disorder  uint64 `json:"out_of_order"`
-}
-
-// publisher is one session. Its event n, from 0 on, goes to topic n modulo the number of topics. So the events of each
-// topic have numbers of their own, which leave none out.
-type publisher struct {
-	node   int
-	taken  []taken
-	killed time.Duration // with its node; 0: it was not
-}
-
-// taken says that the node had that many events by then.
-type taken struct {
-	count uint64
-	at    time.Duration
-}
-
-// customer is one client, over all its sessions.
-type customer struct {
+// account is one client over all its sessions.
+type account struct {
+	spec
 	kind    Kind
-	topics  []int
-	had     map[stream]*netlab.Sequence
-	changes []change
-	open    *change // under way; nil: the client is connected
+	history []entry // all records but those about single events
+	ready   bool
+	node    int  // of its latest session
+	offline bool // it has lost its session and has no new one yet
+
+	publications []publication  // of a publisher, by n
+	inboxes      map[int]*inbox // of a subscriber, by publisher
 }
 
-type stream struct{ publisher, topic int }
-
-func newLedger(topics int) *ledger { return &ledger{topics: topics} }
-
-func (l *ledger) customer(kind Kind, topics []int) (client int) {
-	l.clients = append(l.clients, customer{kind: kind, topics: topics, had: map[stream]*netlab.Sequence{}})
-	return len(l.clients) - 1
+// entry is a record with its time.
+type entry struct {
+	at time.Duration
+	record
 }
 
-func (l *ledger) publisher(node int) int {
-	l.publishers = append(l.publishers, publisher{node: node})
-	return len(l.publishers) - 1
+// publication is one event. Records of different processes arrive in any order, so it can be received before it is sent.
+type publication struct {
+	sentAt, doneAt time.Duration // doneAt: acknowledged or failed; 0: neither
+	sent           bool
+	acked          bool
+	received       bool // by any subscriber
 }
 
-// published says that the node has taken the first count events of a publisher.
-func (l *ledger) published(p int, count uint64, now time.Duration) {
-	l.publishers[p].taken = append(l.publishers[p].taken, taken{count, now})
+// accepted reports whether a node is known to have had the event. Only then do subscribers have a claim to it.
+func (p *publication) accepted() bool { return p.acked || p.received }
+
+// inbox is what one subscriber has received from one publisher.
+type inbox struct {
+	latest    int            // the highest n on any subscription; -1: none
+	bySession map[uint64]int // the same for each session of a publisher without once
+	streams   []stream       // by subscription
 }
 
-// killed says that a node has died, and with it the last one of its publishers.
-func (l *ledger) killed(node int, now time.Duration) {
-	for i := range slices.Backward(l.publishers) {
-		if p := &l.publishers[i]; p.node == node {
-			if p.killed == 0 {
-				p.killed = now
-			}
-			return
-		}
+// stream is the part of an inbox that belongs to one subscription.
+type stream struct {
+	matches []bool // by index in the publisher's topics
+	has     bitset
+	last    int    // the latest n; -1: none
+	session uint64 // that published it
+	holes   []hole
+}
+
+// hole is a range of events that a stream skipped between two events of one publisher session. They had one source, so
+// the notice is due before the later event.
+type hole struct {
+	after, before int
+	closedAt      time.Duration
+}
+
+// inversion is an event of a publisher without once that followed one of a later session. Only a drain forbids that.
+type inversion struct {
+	client, subscription, publisher, n, after int
+	at                                        time.Duration
+}
+
+type bitset []uint64
+
+func (b bitset) has(n int) bool { return n/64 < len(b) && b[n/64]&(1<<(n%64)) != 0 }
+
+func (b *bitset) add(n int) {
+	for n/64 >= len(*b) {
+		*b = append(*b, 0)
 	}
+	(*b)[n/64] |= 1 << (n % 64)
 }
 
-// count is how many events the node has taken for certain.
-func (p *publisher) count() uint64 {
-	if len(p.taken) == 0 {
-		return 0
-	}
-	return p.taken[len(p.taken)-1].count
-}
+func (s *stream) wants(n int) bool { return s.matches[n%len(s.matches)] }
 
-// at is when it had taken event n.
-func (p *publisher) at(n uint64) time.Duration {
-	i, _ := slices.BinarySearchFunc(p.taken, n+1, func(t taken, n uint64) int { return cmp.Compare(t.count, n) })
-	return p.taken[i].at
-}
-
-// of is how many of a publisher's first count events are of the topic.
-func (l *ledger) of(topic int, count uint64) uint64 {
-	return (count + uint64(l.topics-1-topic)) / uint64(l.topics)
-}
-
-// got notes that a client has had event n of a publisher.
-func (l *ledger) got(client, publisher int, n uint64, now time.Duration) {
-	l.tally.Received++
-	c := &l.clients[client]
-	if c.open != nil && c.open.first == 0 {
-		c.open.first = now
-	}
-	topic := int(n % uint64(l.topics))
-	switch c.stream(publisher, topic).Take(n/uint64(l.topics) + 1) {
-	case netlab.Late:
-		l.tally.Disorder++
-		l.example("out of order", client, publisher, n, now)
-	case netlab.Double:
-		l.tally.Double++
-		l.example("double", client, publisher, n, now)
-	}
-}
-
-func (c *customer) stream(publisher, topic int) *netlab.Sequence {
-	s := c.had[stream{publisher, topic}]
-	if s == nil {
-		first := netlab.SequenceFrom(1)
-		s = &first
-		c.had[stream{publisher, topic}] = s
+// add opens an account and returns the spec with the client's index.
+func (l *ledger) add(kind Kind, s spec) spec {
+	s.Client = len(l.clients)
+	a := &account{spec: s, kind: kind, inboxes: map[int]*inbox{}}
+	l.clients = append(l.clients, a)
+	if len(s.Topics) > 0 {
+		l.publishers = append(l.publishers, a)
 	}
 	return s
 }
 
-// example names an event that went wrong, and what the client did at that time.
-func (l *ledger) example(what string, client, publisher int, n uint64, at time.Duration) {
-	if len(l.examples) == examplesMax {
-		return
+func (a *account) publication(n int) *publication {
+	for n >= len(a.publications) {
+		a.publications = append(a.publications, publication{})
 	}
-	c, doing := &l.clients[client], "while it was connected"
-	for _, x := range c.all() {
-		if x.covers(at) {
-			doing = x.String()
-		}
-	}
-	l.examples = append(l.examples, fmt.Sprintf("%s: event %d of topic %d, by publisher %d at node %d, at %v: client %d (%s), %s",
-		what, n, n%uint64(l.topics), publisher, l.publishers[publisher].node, netlab.Short(at), client, c.kind, doing))
+	return &a.publications[n]
 }
 
-// behind is how many events clients have not had yet, of publishers that live or have left in good order.
-func (l *ledger) behind() (events uint64) {
-	for i := range l.clients {
-		c := &l.clients[i]
-		for p := range l.publishers {
-			for _, topic := range c.topics {
-				all, last := l.of(topic, l.publishers[p].count()), c.stream(p, topic).Last
-				if l.publishers[p].killed == 0 && last < all {
-					events += all - last
-				}
+func (a *account) inbox(from *account) *inbox {
+	in := a.inboxes[from.Client]
+	if in == nil {
+		in = &inbox{latest: -1, bySession: map[uint64]int{}}
+		for _, p := range a.Patterns {
+			s := stream{last: -1}
+			for _, topic := range from.Topics {
+				s.matches = append(s.matches, p.matches(topic))
+			}
+			in.streams = append(in.streams, s)
+		}
+		a.inboxes[from.Client] = in
+	}
+	return in
+}
+
+func (a *account) role() string {
+	switch {
+	case a.Once:
+		return "publisher with once"
+	case len(a.Topics) > 0:
+		return "publisher without once"
+	}
+	return "subscriber"
+}
+
+func (a *account) String() string {
+	return fmt.Sprintf("client %d (%s, %s)", a.Client, a.kind, a.role())
+}
+
+// take enters a record. The records of one client must arrive in the order in which it saw them.
+func (l *ledger) take(r record) {
+	a, at := l.clients[r.Client], time.UnixMilli(r.Millis).Sub(l.epoch)
+	switch r.Type {
+	case recordEvent:
+		l.takeEvent(a, r, at)
+		return
+	case recordSent:
+		p := a.publication(r.N)
+		p.sent, p.sentAt = true, at
+		return
+	case recordAcked:
+		p := a.publication(r.N)
+		p.acked, p.doneAt = true, at
+		return
+	case recordFailed:
+		a.publication(r.N).doneAt = at
+		if a.Once {
+			l.found = append(l.found, violation{rule: ruleOnceFailed, at: at, client: a.Client, publisher: a.Client, text: r.String()})
+		}
+	case recordReady:
+		a.ready = true
+	case recordLost:
+		a.offline = true
+	case recordConnected:
+		a.offline, a.node = false, nodeOfURL(r.URL)
+	}
+	a.history = append(a.history, entry{at, r})
+}
+
+func (l *ledger) takeEvent(a *account, r record, at time.Duration) {
+	l.received++
+	report := func(rule rule, format string, args ...any) {
+		text := fmt.Sprintf("event %d of session %d on %v ", r.N, r.Session, a.Patterns[r.Subscription]) + fmt.Sprintf(format, args...)
+		l.found = append(l.found, violation{rule: rule, at: at, client: a.Client, publisher: r.Publisher, text: text})
+	}
+	from := l.clients[r.Publisher]
+	from.publication(r.N).received = true
+	in := a.inbox(from)
+	s := &in.streams[r.Subscription]
+	switch {
+	case !s.wants(r.N):
+		report(ruleStray, "was published to %s", from.Topics[r.N%len(from.Topics)])
+		return
+	case s.has.has(r.N):
+		report(ruleDuplicate, "arrived again")
+		return
+	case from.Once && r.N < in.latest:
+		report(ruleOrder, "arrived after event %d", in.latest)
+	case !from.Once && r.N < in.bySession[r.Session]:
+		report(ruleOrder, "arrived after event %d of the same session", in.bySession[r.Session])
+	case r.N < in.latest:
+		l.inversions = append(l.inversions, inversion{a.Client, r.Subscription, r.Publisher, r.N, in.latest, at})
+	}
+	in.latest = max(in.latest, r.N)
+	if !from.Once {
+		in.bySession[r.Session] = max(in.bySession[r.Session], r.N)
+	}
+	s.take(r.N, r.Session, at)
+}
+
+func (s *stream) take(n int, session uint64, at time.Duration) {
+	s.has.add(n)
+	if n < s.last {
+		return
+	}
+	if s.last >= 0 && s.session == session {
+		for skipped := s.last + 1; skipped < n; skipped++ {
+			if s.wants(skipped) {
+				s.holes = append(s.holes, hole{s.last, n, at})
+				break
 			}
 		}
 	}
-	return events
+	s.last, s.session = n, session
 }
 
-// close is for the end, when nothing is under way any more: what has not come is missing.
-func (l *ledger) close() {
-	for p := range l.publishers {
-		l.tally.Published += l.publishers[p].count()
+// lagging describes a client that has not caught up with what was published at the given time, or returns "". A
+// subscriber has caught up when it has a later event of every publisher.
+func (l *ledger) lagging(since time.Duration) (client, publisher int, why string) {
+	for _, a := range l.clients {
+		if a.offline {
+			return a.Client, noClient, "has no session"
+		}
 	}
-	for i := range l.clients {
-		c := &l.clients[i]
-		for p := range l.publishers {
-			for _, topic := range c.topics {
-				s, count := c.stream(p, topic), l.publishers[p].count()
-				s.Expect(l.of(topic, count))
-				for k := range s.Missing {
-					if n := (k-1)*uint64(l.topics) + uint64(topic); n < count {
-						l.missing(i, p, n)
-					}
-				}
+	for _, from := range l.publishers {
+		for _, a := range l.clients {
+			if len(a.Patterns) == 0 {
+				continue
+			}
+			if n := a.inbox(from).latest; n < 0 || from.publications[n].sentAt < since {
+				return a.Client, from.Client, fmt.Sprintf("has received nothing after event %d, of %d published", n, len(from.publications))
 			}
 		}
 	}
-	slices.Sort(l.examples)
-}
-
-// missing judges an event that a client has not had.
-func (l *ledger) missing(client, p int, n uint64) {
-	from := &l.publishers[p]
-	at := from.at(n)
-	// The last events of a node that was killed may not have left it.
-	gone, announced := from.killed != 0 && at > from.killed-wayTime, false
-	for _, x := range l.clients[client].changes {
-		if x.covers(at) {
-			gone = gone || from.killed != 0 && from.killed <= x.ended
-			announced = announced || !x.complete
-		}
-	}
-	if gone {
-		l.tally.Gone++
-		return
-	}
-	l.tally.Missing++
-	if announced {
-		l.tally.Announced++
-	}
-	l.example("missing", client, p, n, at)
+	return noClient, noClient, ""
 }

@@ -1,137 +1,259 @@
 package continuity
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
-// played is a ledger with one client of topic 1 of 2. Publisher 0, at node 0, has published 8 events in as many
-// seconds; those of the topic are 1, 3, 5 and 7.
-func played(events ...uint64) *ledger {
-	l := newLedger(2)
-	l.customer(Go, []int{1})
-	l.publisher(0)
-	for n := range uint64(8) {
-		l.published(0, n+1, time.Duration(n)*time.Second)
-	}
+// The clients of a story.
+const (
+	oncePublisher  = iota // at n1
+	plainPublisher        // at n2
+	subscriber            // the one that things happen to
+	witness               // receives t.a and t.b by one prefix
+)
+
+// The subscriptions of subscriber. Even events go to t.a, odd ones to t.b.
+const (
+	topicA = iota
+	topicB
+	prefix
+)
+
+// story feeds records into a ledger with one scene, whose faults last from 10 s to 50 s.
+type story struct {
+	*ledger
+	now     time.Duration
+	session uint64
+}
+
+func newStory(p promise) *story {
+	s := &story{ledger: &ledger{epoch: time.Unix(1e9, 0)}, now: time.Second, session: 7}
+	topics := []string{"t.a", "t.b"}
+	s.add(Go, spec{Topics: topics, Once: true})
+	s.add(JavaScript, spec{Topics: topics})
+	s.add(Go, spec{Patterns: []pattern{{"t.a", "exact"}, {".b", "wildcard"}, {"t.", "prefix"}}})
+	s.add(Go, spec{Patterns: []pattern{{"t.", "prefix"}}})
+	s.connect(oncePublisher, "n1")
+	s.connect(plainPublisher, "n2")
+	s.scenes = []*scene{{number: 1, kind: sceneKill, promise: p, began: 10 * time.Second, healed: 50 * time.Second,
+		timeline: []step{{11 * time.Second, "kill -9, node 1"}}}}
+	s.now = 20 * time.Second
+	return s
+}
+
+func (s *story) record(client int, r record) {
+	r.Client, r.Millis = client, s.epoch.Add(s.now).UnixMilli()
+	s.take(r)
+}
+
+func (s *story) connect(client int, node string) {
+	s.record(client, record{Type: recordConnected, URL: "ws://gate/ws?client=0&node=" + node, Complete: true})
+}
+
+func (s *story) send(publisher, n int) { s.record(publisher, record{Type: recordSent, N: n}) }
+
+// publish sends events, has them acknowledged, and delivers them to the witness.
+func (s *story) publish(publisher int, events ...int) {
 	for _, n := range events {
-		l.got(0, 0, n, time.Duration(n)*time.Second)
-	}
-	return l
-}
-
-func TestLedger(t *testing.T) {
-	const s = time.Second
-	for _, c := range []struct {
-		name    string
-		events  []uint64
-		happens func(l *ledger)
-		want    Tally
-	}{
-		{"all", []uint64{1, 3, 5, 7}, nil, Tally{Received: 4}},
-		{"one twice", []uint64{1, 3, 3, 5, 7}, nil, Tally{Received: 5, Double: 1}},
-		{"one late", []uint64{1, 5, 3, 7}, nil, Tally{Received: 4, Disorder: 1}},
-		{"one in the midst is missing", []uint64{1, 3, 7}, nil, Tally{Received: 3, Missing: 1}},
-		{"the first and the last are missing", []uint64{3, 5}, nil, Tally{Received: 2, Missing: 2}},
-		{"nothing has come", nil, nil, Tally{Missing: 4}},
-		{"one more than its node is known to have", []uint64{1, 3, 5, 7, 9}, nil, Tally{Received: 5}},
-		{"missing in a change that was said to be complete", []uint64{1, 7}, func(l *ledger) {
-			l.lost(0, Away, 3*s)
-			l.continued(0, true, 0, 6*s)
-		}, Tally{Received: 2, Missing: 2}},
-		{"the client says that some may be missing", []uint64{1, 7}, func(l *ledger) {
-			l.lost(0, Away, 3*s)
-			l.continued(0, false, 0, 6*s)
-		}, Tally{Received: 2, Missing: 2, Announced: 2}},
-		{"what a node published just before its death", []uint64{1, 3, 5}, func(l *ledger) {
-			l.killed(0, 8*s)
-		}, Tally{Received: 3, Gone: 1}},
-		{"what it published long before", []uint64{1, 5, 7}, func(l *ledger) {
-			l.killed(0, 8*s)
-		}, Tally{Received: 3, Missing: 1}},
-		{"what it published while the client was away, if it died meanwhile", []uint64{1, 7}, func(l *ledger) {
-			l.lost(0, Away, 3*s)
-			l.killed(0, 8*s)
-			l.continued(0, true, 0, 9*s)
-		}, Tally{Received: 2, Gone: 2}},
-		{"the same, if it died later", []uint64{1, 7}, func(l *ledger) {
-			l.lost(0, Away, 3*s)
-			l.continued(0, true, 0, 6*s)
-			l.killed(0, 8*s)
-		}, Tally{Received: 2, Missing: 2}},
-	} {
-		l := played(c.events...)
-		if c.happens != nil {
-			c.happens(l)
-		}
-		l.close()
-		c.want.Published = 8
-		if l.tally != c.want {
-			t.Errorf("%s: %+v, want %+v", c.name, l.tally, c.want)
-		}
-		if wrong := l.tally.Missing + l.tally.Double + l.tally.Disorder; uint64(len(l.examples)) != wrong {
-			t.Errorf("%s: %d examples of %d", c.name, len(l.examples), wrong)
-		}
+		s.send(publisher, n)
+		s.record(publisher, record{Type: recordAcked, N: n})
+		s.receive(witness, 0, publisher, n)
 	}
 }
 
-// TestChanges: the time counts from when the client could reach another node.
-func TestChanges(t *testing.T) {
-	const s = time.Second
-	l := played(1, 3)
-	l.lost(0, Away, 4*s)
-	if l.between() != 1 || l.behind() != 2 {
-		t.Errorf("%d clients between nodes, %d events behind", l.between(), l.behind())
-	}
-	l.lost(0, Killed, 5*s) // it finds no other node at once
-	l.reachable(0, 6*s)
-	l.got(0, 0, 5, 8*s)
-	l.got(0, 0, 7, 9*s)
-	l.continued(0, true, 2, 9*s)
-	l.continued(0, true, 0, 20*s) // its next node has asked it to go
-	l.close()
-	p := newReport(&Config{Keep: true})
-	p.take(l)
-	if len(p.Changes) != 2 || l.between() != 0 {
-		t.Fatalf("%d rows", len(p.Changes))
-	}
-	asked, away := p.Changes[0], p.Changes[1]
-	if away.Cause != Away || away.Count != 1 || away.Late != 2 || away.First.Of(1) != 2*s || away.All.Of(1) != 3*s {
-		t.Errorf("%+v", away)
-	}
-	if asked.Cause != Restarted || asked.All.Of(1) != 0 {
-		t.Errorf("%+v", asked)
+func (s *story) receive(client, subscription, publisher, n int) {
+	s.record(client, record{Type: recordEvent, Subscription: subscription, Publisher: publisher, N: n, Session: s.session})
+}
+
+// deliver gives events to both matching subscriptions of subscriber.
+func (s *story) deliver(publisher int, events ...int) {
+	for _, n := range events {
+		s.receive(subscriber, n%2, publisher, n)
+		s.receive(subscriber, prefix, publisher, n)
 	}
 }
 
-// TestGood: what a run has to show, with kept events and without.
-func TestGood(t *testing.T) {
-	for _, c := range []struct {
-		name       string
-		events     []uint64
-		complete   bool
-		with, less bool // good with kept events, and without
-		says       string
-	}{
-		{"nothing is missing", []uint64{1, 3, 5, 7}, true, true, false, "0 missing"},
-		{"one is missing", []uint64{1, 3, 7}, true, false, true, "missing: event 5 of topic 1, by publisher 0 at node 0, at 5s: client 0 (Go), which went to another node (away) from 4s to 6s"},
-		{"the client is not certain", []uint64{1, 3, 5, 7}, false, false, false, "0 complete"},
-	} {
-		for _, keep := range []bool{true, false} {
-			l := played(c.events...)
-			l.lost(0, Away, 4*time.Second)
-			l.continued(0, c.complete, 0, 6*time.Second)
-			l.close()
-			p := newReport(&Config{Keep: keep})
-			p.take(l)
-			if want := map[bool]bool{true: c.with, false: c.less}[keep]; p.Good() != want {
-				t.Errorf("%s, kept %v: good %v", c.name, keep, p.Good())
-			}
-			var text strings.Builder
-			if p.Text(&text); !strings.Contains(text.String(), c.says) {
-				t.Errorf("%s: no %q in\n%s", c.name, c.says, text.String())
+// lose publishes event 0, which reaches every subscription but topicA.
+func (s *story) lose(publisher int) {
+	s.publish(publisher, 0)
+	s.receive(subscriber, prefix, publisher, 0)
+}
+
+func (s *story) gap(subscription int, reason, node string) {
+	s.record(subscriber, record{Type: recordGap, Subscription: subscription, Reason: reason, Node: node, Complete: reason == "crashed"})
+}
+
+func (s *story) wait(seconds int) { s.now += time.Duration(seconds) * time.Second }
+
+func TestLedgerFindsPlantedFaults(t *testing.T) {
+	loseUnacknowledged := func(s *story) {
+		s.send(plainPublisher, 0)
+		s.receive(witness, 0, plainPublisher, 0)
+		s.receive(subscriber, prefix, plainPublisher, 0)
+	}
+	overtake := func(publisher int) func(*story) { // by an event of the publisher's next session
+		return func(s *story) {
+			s.publish(publisher, 0, 1)
+			s.session++
+			s.deliver(publisher, 1)
+			s.session--
+			s.deliver(publisher, 0)
+		}
+	}
+	then := func(steps ...func(*story)) func(*story) {
+		return func(s *story) {
+			for _, step := range steps {
+				step(s)
 			}
 		}
+	}
+	lose := func(s *story) { s.lose(oncePublisher) }
+	gap := func(subscription int, reason, node string) func(*story) {
+		return func(s *story) { s.gap(subscription, reason, node) }
+	}
+	wait := func(seconds int) func(*story) { return func(s *story) { s.wait(seconds) } }
+	skip := func(s *story) { // event 2, between two events of one session
+		s.publish(oncePublisher, 0, 1, 2, 3, 4)
+		s.deliver(oncePublisher, 0, 1)
+		s.receive(subscriber, prefix, oncePublisher, 2)
+		s.deliver(oncePublisher, 3, 4)
+	}
+	for name, c := range map[string]struct {
+		promise promise
+		play    func(*story)
+		want    []rule
+	}{
+		"nothing wrong": {promiseNoNotice, func(s *story) { s.publish(oncePublisher, 0, 1, 2); s.deliver(oncePublisher, 0, 1, 2) }, nil},
+		"duplicate": {promiseAnnounced, func(s *story) {
+			s.publish(oncePublisher, 0)
+			s.deliver(oncePublisher, 0)
+			s.session++
+			s.receive(subscriber, topicA, oncePublisher, 0)
+		}, []rule{ruleDuplicate}},
+		"event of another topic": {promiseAnnounced, func(s *story) {
+			s.publish(oncePublisher, 0)
+			s.deliver(oncePublisher, 0)
+			s.receive(subscriber, topicB, oncePublisher, 0)
+		}, []rule{ruleStray}},
+		"reordering across subscriptions": {promiseAnnounced, func(s *story) {
+			s.publish(plainPublisher, 0, 1)
+			s.receive(subscriber, prefix, plainPublisher, 0)
+			s.deliver(plainPublisher, 1)
+			s.receive(subscriber, topicA, plainPublisher, 0)
+		}, []rule{ruleOrder}},
+		"sessions with once are ordered":        {promiseAnnounced, overtake(oncePublisher), []rule{ruleOrder, ruleOrder}},
+		"sessions without once are not ordered": {promiseComplete, overtake(plainPublisher), nil},
+		"but a drain orders them":               {promiseNoNotice, overtake(plainPublisher), []rule{ruleOrder, ruleOrder}},
+		"unless the subscriber resumed": {promiseNoNotice,
+			then(overtake(plainPublisher), wait(1), func(s *story) { s.connect(subscriber, "n0") }), nil},
+
+		"loss without a notice":           {promiseAnnounced, lose, []rule{ruleUnannounced}},
+		"loss with a notice":              {promiseAnnounced, then(lose, wait(9), gap(topicA, "evicted", "n1")), nil},
+		"notice without a node":           {promiseAnnounced, then(lose, gap(topicA, "not_resumed", "")), nil},
+		"notice for another subscription": {promiseAnnounced, then(lose, gap(prefix, "evicted", "n1")), []rule{ruleUnannounced}},
+		"notice for another node":         {promiseAnnounced, then(lose, gap(topicA, "evicted", "n2")), []rule{ruleUnannounced}},
+		"notice for a node that the publisher left long ago": {promiseAnnounced,
+			then(func(s *story) { s.connect(oncePublisher, "n3") }, wait(9), lose, gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
+		"notice for the node of a retry": {promiseAnnounced, then(func(s *story) {
+			s.send(oncePublisher, 0)
+			s.wait(12)
+			s.connect(oncePublisher, "n3")
+			s.record(oncePublisher, record{Type: recordAcked})
+			s.receive(witness, 0, oncePublisher, 0)
+			s.receive(subscriber, prefix, oncePublisher, 0)
+		}, gap(topicA, "evicted", "n3")), nil},
+		"notice before the publication":    {promiseAnnounced, then(gap(topicA, "evicted", "n1"), wait(1), lose), []rule{ruleUnannounced}},
+		"unreachable earlier in an outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(9), lose), nil},
+		"unreachable, and a loss after the outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(31), lose,
+			func(s *story) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
+		"notice in the next scene": {promiseAnnounced, then(lose, wait(60), gap(topicA, "evicted", "n1"),
+			func(s *story) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
+		"notice with the next event":       {promiseAnnounced, then(skip, gap(topicA, "evicted", "n1")), nil},
+		"notice long after the next event": {promiseAnnounced, then(skip, wait(9), gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
+
+		"crashed does not cover an acknowledged event": {promiseComplete, then(lose, gap(topicA, "crashed", "n1")), []rule{ruleUnannounced}},
+		"crashed covers an unacknowledged event":       {promiseComplete, then(loseUnacknowledged, gap(topicA, "crashed", "n2")), nil},
+		"an unacknowledged event needs a notice, too":  {promiseComplete, loseUnacknowledged, []rule{ruleUnannounced}},
+		"a publication that no node accepted":          {promiseNoNotice, func(s *story) { s.send(plainPublisher, 0) }, nil},
+
+		"announced loss in a strict scene": {promiseComplete, then(lose, wait(1), gap(topicA, "evicted", "n1")), []rule{ruleLoss, ruleNotice}},
+		"false alarm in a strict scene":    {promiseComplete, gap(topicA, "unreachable", "n1"), []rule{ruleNotice}},
+		"incomplete resume in a strict scene": {promiseComplete,
+			func(s *story) { s.record(subscriber, record{Type: recordConnected}) }, []rule{ruleNotice}},
+		"crashed in a rolling restart": {promiseNoNotice, gap(topicA, "crashed", "n1"), []rule{ruleNotice}},
+		"once publication fails": {promiseAnnounced,
+			func(s *story) { s.record(oncePublisher, record{Type: recordFailed}) }, []rule{ruleOnceFailed}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStory(c.promise)
+			c.play(s)
+			var got []rule
+			for _, v := range s.audit(s.scenes...).violations {
+				got = append(got, v.rule)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("violations %q, want %q", got, c.want)
+			}
+			report := newReport(&Config{Keep: true})
+			if report.take(s.ledger); report.Good() != (c.want == nil) {
+				t.Errorf("Good() = %t with violations %q", report.Good(), got)
+			}
+		})
+	}
+}
+
+func TestLedgerWaitsForEverySubscriber(t *testing.T) {
+	s := newStory(promiseComplete)
+	since := s.now
+	for _, publisher := range []int{oncePublisher, plainPublisher} {
+		s.publish(publisher, 0)
+		if client, from, why := s.lagging(since); client != subscriber || from != publisher {
+			t.Fatalf("client %d lags behind %d (%s), want %d behind %d", client, from, why, subscriber, publisher)
+		}
+		s.deliver(publisher, 0)
+	}
+	if _, _, why := s.lagging(since); why != "" {
+		t.Errorf("all clients have caught up, but one %s", why)
+	}
+	if _, _, why := s.lagging(since + time.Second); why == "" {
+		t.Error("earlier events count as recovery")
+	}
+	s.record(witness, record{Type: recordLost})
+	if client, _, _ := s.lagging(since); client != witness {
+		t.Error("a client without a session counts as recovered")
+	}
+}
+
+func TestReportExplainsAViolation(t *testing.T) {
+	s := newStory(promiseAnnounced)
+	s.lose(oncePublisher)
+	s.gap(prefix, "evicted", "n1")
+	report := newReport(&Config{Seed: 4711, Keep: true})
+	report.take(s.ledger)
+	var text strings.Builder
+	report.Text(&text)
+	for _, want := range []string{
+		"unannounced loss at 20s in scene 1", "client 2 (Go, subscriber)", "client 0 (Go, publisher with once) is at n1",
+		"subscription 0 (exact t.a) lacks event 0 (t.a, sent at 20s, acknowledged at 20s", "kill -9, node 1",
+		"gap notice for subscription 2: evicted", "1 unannounced losses", "FAILED with seed 4711",
+	} {
+		if !strings.Contains(text.String(), want) {
+			t.Errorf("the report lacks %q:\n%s", want, &text)
+		}
+	}
+}
+
+func TestReportWithoutKeepNeedsLosses(t *testing.T) {
+	s := newStory(promiseComplete)
+	report := newReport(&Config{})
+	if report.take(s.ledger); report.Good() {
+		t.Error("a run without keep and without losses passes")
+	}
+	s.lose(plainPublisher)
+	if report.take(s.ledger); !report.Good() {
+		t.Error("a run without keep fails although the ledger saw a loss")
 	}
 }

@@ -4,167 +4,152 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strings"
 	"text/tabwriter"
 
 	"kleeblatt/chaos/netlab"
 )
 
-// completeMin is the part of the changes after which a client has to be certain that it has everything.
-const completeMin = 0.99
+// maxExamples is how many violations a report explains. It takes the first of each rule in each scene.
+const maxExamples = 20
 
-// Report is what came of a run.
+// Report is the outcome of a run.
 type Report struct {
-	Seed     uint64     `json:"seed"`
-	Nodes    int        `json:"nodes"`
-	Restarts int        `json:"restarts"`
-	Kills    int        `json:"kills"`
-	Keep     bool       `json:"keep"`
-	Seconds  float64    `json:"seconds"`
-	Tally    Tally      `json:"events"`
-	Changes  []*Changes `json:"changes"`
-	Crowds   []*Crowd   `json:"crowds,omitempty"`
-	Wrong    []string   `json:"wrong"`  // the first events that were missing, double or out of order
-	Unsure   []string   `json:"unsure"` // the first changes that were not complete
-}
-
-// Changes are those of one kind of client for one reason.
-type Changes struct {
-	Kind     Kind          `json:"client"`
-	Cause    Cause         `json:"cause"`
-	Count    int           `json:"count"`
-	Complete int           `json:"complete"`
-	Late     int           `json:"late_events"` // that were published in between
-	First    netlab.Figure `json:"first_event"` // from when the client could reach another node
-	All      netlab.Figure `json:"all_events"`  // likewise
+	Seed       uint64         `json:"seed"`
+	Nodes      int            `json:"nodes"`
+	Restarts   int            `json:"restarts"`
+	Kills      int            `json:"kills"`
+	Faults     int            `json:"faults"`
+	Keep       bool           `json:"keep"`
+	Seconds    float64        `json:"seconds"`
+	Tally      Tally          `json:"events"`
+	Notices    map[string]int `json:"gap_notices"` // by reason, once for each subscription
+	Changes    []*Changes     `json:"changes"`
+	Crowds     []*Crowd       `json:"crowds,omitempty"`
+	Violations map[string]int `json:"violations"` // by rule
+	Wrong      []string       `json:"wrong"`      // examples of them
+	Logs       string         `json:"logs,omitempty"`
 }
 
 func newReport(c *Config) *Report {
-	return &Report{Seed: c.Seed, Nodes: c.Nodes, Restarts: c.Restarts, Kills: c.Kills, Keep: c.Keep}
+	return &Report{Seed: c.Seed, Nodes: c.Nodes, Restarts: c.Restarts, Kills: c.Kills, Faults: c.Faults, Keep: c.Keep, Violations: map[string]int{}}
 }
 
-// take takes what a closed ledger says.
+// take audits all scenes.
 func (p *Report) take(l *ledger) {
-	p.Tally, p.Wrong = l.tally, l.examples
-	for i, c := range l.clients {
-		for _, x := range c.changes {
-			if !x.complete && len(p.Unsure) < examplesMax {
-				p.Unsure = append(p.Unsure, fmt.Sprintf("not certain: client %d (%s), %v", i, c.kind, &x))
-			}
-		}
+	f := l.audit(l.scenes...)
+	p.Tally, p.Notices, p.Changes = f.Tally, f.notices, l.changes()
+	if p.Keep {
+		p.addViolations(l, f)
 	}
-	for _, kind := range []Kind{Go, JavaScript} {
-		for _, cause := range []Cause{Restarted, Killed, Away} {
-			x := &Changes{Kind: kind, Cause: cause}
-			for i := range l.clients {
-				if l.clients[i].kind == kind {
-					x.add(l.clients[i].changes)
-				}
-			}
-			if x.Count > 0 {
-				p.Changes = append(p.Changes, x)
-			}
+}
+
+func (p *Report) addViolations(l *ledger, f *findings) {
+	type class struct {
+		rule  rule
+		scene *scene
+	}
+	explained := map[class]bool{}
+	for _, v := range f.violations {
+		p.Violations[string(v.rule)]++
+		if s := l.sceneAt(v.at); !explained[class{v.rule, s}] && len(p.Wrong) < maxExamples {
+			explained[class{v.rule, s}] = true
+			p.Wrong = append(p.Wrong, l.explain(v))
 		}
 	}
 }
 
-func (x *Changes) add(all []change) {
-	for _, c := range all {
-		if c.cause != x.Cause {
-			continue
-		}
-		x.Count++
-		x.Late += c.late
-		if c.complete {
-			x.Complete++
-		}
-		if c.first > 0 {
-			x.First.Add(max(c.first-c.began, 0))
-		}
-		x.All.Add(max(c.ended-c.began, 0))
-	}
-}
-
-// Good reports whether the run has shown what it was to show: that the promise holds or, if the nodes were not asked to
-// keep events, that some are missing.
+// Good reports whether the guarantee held. Without keep it reports whether the ledger saw the losses that must occur then.
 func (p *Report) Good() bool {
 	if !p.Keep {
-		return p.Tally.Missing > 0
+		return p.Tally.Unannounced > 0
 	}
-	count, complete := p.changes()
-	good := p.Tally.kept() && float64(complete) >= completeMin*float64(count)
-	for _, c := range p.Crowds {
-		good = good && (!c.Keep || c.Tally.kept() && c.Complete == c.Clients)
-	}
-	return good
-}
-
-func (t *Tally) kept() bool { return t.Missing+t.Double+t.Disorder == 0 }
-
-func (p *Report) changes() (count, complete int) {
-	for _, x := range p.Changes {
-		count, complete = count+x.Count, complete+x.Complete
-	}
-	return count, complete
+	return len(p.Violations) == 0
 }
 
 // Text writes the summary for people.
 func (p *Report) Text(w io.Writer) {
+	for _, example := range p.Wrong {
+		fmt.Fprintln(w, example)
+	}
 	fmt.Fprintf(w, "%d nodes, seed %d, %.0f s\n", p.Nodes, p.Seed, p.Seconds)
-	if len(p.Changes) > 0 {
-		count, complete := p.changes()
-		fmt.Fprintf(w, "faults   %d restarts, %d kills\n", p.Restarts, p.Kills)
+	if p.Tally.Received > 0 {
+		fmt.Fprintf(w, "faults   %d restarts, %d kills, %d mixed scenes\n", p.Restarts, p.Kills, p.Faults)
 		fmt.Fprintf(w, "events   %v\n", &p.Tally)
-		fmt.Fprintf(w, "changes  %d from one node to another, %d complete (%.1f %%)\n", count, complete, 100*float64(complete)/float64(count))
+		fmt.Fprintf(w, "notices  %s\n", counts(p.Notices))
 		p.table(w)
 	}
 	for _, c := range p.Crowds {
 		c.text(w)
 	}
 	if len(p.Crowds) == 2 {
-		fmt.Fprintf(w, "         kept events cost the nodes %.2f times as much (goal: <= %d)\n", p.Crowds[1].Cost/p.Crowds[0].Cost, costMax)
+		fmt.Fprintf(w, "         keep costs the nodes %.2f times as much (goal: <= %d)\n", p.Crowds[1].Cost/p.Crowds[0].Cost, costGoal)
 	}
-	for _, example := range slices.Concat(p.Wrong, p.Unsure) {
-		fmt.Fprintln(w, example)
+	if p.Logs != "" {
+		fmt.Fprintf(w, "logs     %s\n", p.Logs)
 	}
 	switch {
 	case !p.Good() && p.Keep:
-		fmt.Fprintln(w, "THE PROMISE IS BROKEN")
+		fmt.Fprintf(w, "FAILED with seed %d: %s\n", p.Seed, counts(p.Violations))
 	case !p.Good():
-		fmt.Fprintln(w, "NOTHING IS MISSING although no node kept events: this test does not see losses")
+		fmt.Fprintln(w, "FAILED: no event is missing although no subscriber used keep, so the ledger does not see losses")
 	}
 }
 
-func (t *Tally) String() string {
-	return fmt.Sprintf("%d published, %d received, %d missing (%d announced), %d double, %d out of order; %d gone with the node of their publisher",
-		t.Published, t.Received, t.Missing, t.Announced, t.Double, t.Disorder, t.Gone)
+// counts formats a map such as "crashed 3, evicted 1".
+func counts(m map[string]int) string {
+	if len(m) == 0 {
+		return "none"
+	}
+	var parts []string
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		parts = append(parts, fmt.Sprint(key, " ", m[key]))
+	}
+	return strings.Join(parts, ", ")
 }
 
-// table has a row for each kind of client and reason, and times from when the client could reach another node.
+// summary is the outcome of a scene in one line.
+func (f *findings) summary() string {
+	text := fmt.Sprintf("%d missing; notices: %s", f.Missing+f.Gone, counts(f.notices))
+	if len(f.violations) == 0 {
+		return text
+	}
+	rules := map[string]int{}
+	for _, v := range f.violations {
+		rules[string(v.rule)]++
+	}
+	return text + "; VIOLATIONS: " + counts(rules)
+}
+
+func (t *Tally) String() string {
+	return fmt.Sprintf("%d published, %d received: %d duplicates, %d reorderings, %d unannounced losses; "+
+		"%d announced losses, %d unacknowledged ones lost in a crash", t.Published, t.Received, t.Double, t.Disorder, t.Unannounced, t.Announced, t.Gone)
+}
+
+// table has a row for each kind of subscriber and cause of a session change.
 func (p *Report) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "client\treason\tchanges\tcomplete\tlate events\tfirst event: p50\tp99\tmax\tall events: p50\tp99\tmax")
+	fmt.Fprintln(w, "client\tcause\tresumes\tcomplete\treplayed events\tresumed after: p50\tp99\tmax")
 	for _, x := range p.Changes {
-		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d", x.Kind, x.Cause, x.Count, x.Complete, x.Late)
-		for _, f := range []*netlab.Figure{&x.First, &x.All} {
-			fmt.Fprintf(w, "\t%v\t%v\t%v", netlab.Short(f.Of(0.5)), netlab.Short(f.Of(0.99)), netlab.Short(f.Of(1)))
-		}
-		fmt.Fprintln(w)
+		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%v\t%v\t%v\n", x.Kind, x.Cause, x.Count, x.Complete, x.Late,
+			netlab.Short(x.All.Of(0.5)), netlab.Short(x.All.Of(0.99)), netlab.Short(x.All.Of(1)))
 	}
 	w.Flush()
 }
 
 func (c *Crowd) text(w io.Writer) {
-	how := "without kept events"
+	how := "without keep"
 	if c.Keep {
-		how = "with kept events"
+		how = "with keep"
 	}
 	verdict := "reached"
 	if c.Back.Missed() {
 		verdict = "MISSED"
 	}
-	fmt.Fprintf(w, "crowd    %d clients of a killed node, %s: half were back after %v, all after %v (goal: <= %v: %s); %d missing; %.0f µs of the nodes' processors each\n",
-		c.Clients, how, netlab.Short(c.Back.Of(0.5)), netlab.Short(c.Back.Of(1)), backMax, verdict, c.Tally.Missing, c.Cost)
+	fmt.Fprintf(w, "crowd    %d clients of a killed node, %s: half were back after %v, all after %v (goal: <= %v: %s); %d missing; %.0f µs of node CPU time each\n",
+		c.Clients, how, netlab.Short(c.Back.Of(0.5)), netlab.Short(c.Back.Of(1)), backGoal, verdict, c.Tally.Missing, c.Cost)
 }
 
 // JSON writes the summary for programs, as one line.

@@ -6,203 +6,254 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
 	"kleeblatt/chaos/netlab"
-	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
 )
 
-// Config is what a run needs.
+// Config describes a run.
 type Config struct {
-	Nodes    int
-	Clients  int
-	NodeJS   string // the program that runs every second client; "": all are Go's
-	Topics   int
-	Rate     float64 // events per second, all publishers together
-	Restarts int     // nodes that are told to end, one after the other
-	Kills    int     // nodes that are killed after that
-	Crowd    int     // clients that lose their node at the same time after all that, 0: none
-	Seed     uint64  // what the faults are drawn from
-	Keep     bool    // clients ask the nodes to keep events
-	Logs     string  // folder for the nodes' logs; "": they are kept only if something is wrong
-	Lines    io.Writer
+	Nodes     int
+	Clients   int      // subscribers; 0: only the crowd runs
+	GoClients []string // the command that calls RunClients
+	NodeJS    string   // the program that runs every second client; "": all clients use Go
+	Topics    int
+	Rate      float64       // events per second, of all publishers together
+	Restarts  int           // nodes in the rolling restart at the beginning
+	Kills     int           // single kills after that
+	Faults    int           // mixed scenes after that; the process must be inside a netlab
+	Only      []SceneKind   // the kinds of those scenes; nil: all
+	Longest   time.Duration // caps the duration of each fault; 0: no cap
+	Crowd     int           // clients that lose their node at the same time, at the end; 0: none
+	Seed      uint64
+	Keep      bool   // subscribers use keep
+	Logs      string // directory for the logs; "": a temporary one, which is kept only after a failure
+	Lines     io.Writer
 }
 
-// NodesMin is the fewest of which one can be lost while two others keep what it had.
+// NodesMin is the smallest cluster in which every node has two replicas.
 const NodesMin = 3
 
 const (
-	// topicsEach is how many topics each client has.
-	topicsEach = 2
-	// startTime is for the first start of all nodes.
-	startTime = 60 * time.Second
-	// settleTime is what clients have in the end until they have everything. stillTime is how long nothing comes until
-	// the rest is missing.
-	settleTime = 60 * time.Second
-	stillTime  = 5 * time.Second
-	// wrongsMax is how many errors of the test itself are told.
-	wrongsMax = 10
+	// joinTimeout bounds the start of all clients.
+	joinTimeout = 60 * time.Second
+	// rest is the time without faults at the beginning of a scene, in which the events of the previous scene arrive.
+	rest = 1500 * time.Millisecond
+	// settleTimeout bounds the wait for events and notices after the faults are lifted. The slowest notice takes 30 s.
+	settleTimeout = 45 * time.Second
+	// pollEvery is how often a wait checks the ledger.
+	pollEvery = 200 * time.Millisecond
 )
 
-// run is one run.
+// run is one cluster with its clients and their ledger.
 type run struct {
-	cfg     Config
-	home    string // the nodes' folder
-	cluster *systems.Cluster
+	cfg     *Config
+	dir     string
+	abort   context.CancelCauseFunc // ends the run because the test itself cannot continue
+	network *netlab.Network         // nil without Config.Faults
+	nodes   *nodes
 	gates   *gates
-	began   time.Time
-	report  *Report
+	cast    *cast
 
 	mu     sync.Mutex
-	part   string // of the run: it has topics of its own
 	ledger *ledger
-	fault  Cause   // that is on, or was the last one
-	wrongs []error // of the test itself
 }
 
-// Run carries out a run. The error is for what kept it from being carried out; what clients have missed stands in the
-// report.
+// Run runs the scenes and then the crowd. The error is for what kept the test from running; violations are in the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, cfg.bound(), errors.New("the run takes too long"))
-	defer cancel()
-	r := &run{cfg: cfg, home: cfg.Logs, gates: newGates(), began: time.Now(), report: newReport(&cfg)}
-	if err := r.makeHome(); err != nil {
+	dir, err := cfg.Logs, error(nil)
+	if dir == "" {
+		dir, err = os.MkdirTemp("", "kleeblatt-continuity-")
+	}
+	if err != nil {
 		return nil, err
 	}
-	err := errors.Join(r.carryOut(ctx), errors.Join(r.wrongs...))
-	r.report.Seconds = r.now().Seconds()
-	if cfg.Logs != "" || err != nil || !r.report.Good() {
-		fmt.Fprintf(cfg.Lines, "the nodes' logs are in %s\n", r.home)
-		return r.report, err
+	began, report := time.Now(), newReport(&cfg)
+	if cfg.Clients > 0 {
+		err = runIn(ctx, &cfg, dir, func(ctx context.Context, r *run) error { return r.playScenes(ctx, report) })
 	}
-	return r.report, os.RemoveAll(r.home)
+	for _, keep := range []bool{false, true} {
+		if err == nil && cfg.Crowd > 0 {
+			err = runIn(ctx, &cfg, filepath.Join(dir, fmt.Sprint("crowd-keep-", keep)), func(ctx context.Context, r *run) error {
+				return r.measureCrowd(ctx, keep, report)
+			})
+		}
+	}
+	report.Seconds = time.Since(began).Seconds()
+	if cfg.Logs != "" || err != nil || !report.Good() {
+		report.Logs = dir
+		return report, err
+	}
+	return report, os.RemoveAll(dir)
 }
 
-// bound is the longest that a run may take.
-func (c *Config) bound() time.Duration {
-	faults := time.Duration(c.Restarts+c.Kills+2) * (leaveTime + downMax + readyTime + restMax)
-	return startTime + faults + 3*(joinTime+settleTime)
-}
-
-func (r *run) makeHome() (err error) {
-	if r.home != "" {
-		return os.MkdirAll(r.home, 0o755)
-	}
-	r.home, err = os.MkdirTemp("", "kleeblatt-continuity-")
-	return err
-}
-
-func (r *run) carryOut(ctx context.Context) error {
-	system, err := systems.Load("kleeblatt")
-	if err == nil {
-		err = system.Find()
-	}
-	if err != nil {
+func runIn(ctx context.Context, cfg *Config, dir string, f func(context.Context, *run) error) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	r.cluster, err = systems.Start(system, r.cfg.Nodes, r.home)
-	defer r.cluster.Stop()
-	if err == nil {
-		err = r.complete(ctx)
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	r := &run{cfg: cfg, dir: dir, abort: abort, ledger: &ledger{epoch: time.Now().Truncate(time.Millisecond)}}
+	if err := f(ctx, r); ctx.Err() == nil {
+		return err
 	}
-	if err == nil && r.cfg.Clients > 0 {
-		err = r.live(ctx)
-	}
-	if err == nil && r.cfg.Crowd > 0 {
-		err = r.crowds(ctx)
-	}
-	return err
+	return context.Cause(ctx)
 }
 
-// complete waits until all nodes exchange events.
-func (r *run) complete(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startTime, errors.New("it takes too long"))
-	defer cancel()
-	return scenario.Complete(ctx, r.cluster)
-}
-
-// live lets clients live through all faults.
-func (r *run) live(ctx context.Context) error {
-	r.begin("faults")
+func (r *run) playScenes(ctx context.Context, report *Report) (err error) {
+	network := systems.Pinned("")
+	if r.cfg.Faults > 0 {
+		if r.network, err = netlab.NewDelayNetwork(r.cfg.Nodes + 1); err != nil {
+			return err
+		}
+		network = r.network
+	}
+	if r.nodes, err = startNodes(ctx, network, r.cfg.Nodes, r.dir); err != nil {
+		return err
+	}
+	defer r.nodes.stop()
+	if r.gates, err = openGates(r.cfg.Nodes + 1); err != nil {
+		return err
+	}
 	defer r.gates.close()
-	leave, err := r.join(ctx)
-	defer leave()
-	if err != nil {
+	r.cast = newCast(r.cfg, r.ledger, r.gates.url)
+	err = r.startClients(ctx)
+	if err == nil {
+		fmt.Fprintf(r.cfg.Lines, "seed %d; times count from %s\n", r.cfg.Seed, r.ledger.epoch.Format("2006-01-02T15:04:05.000Z07:00"))
+		err = r.playAll(ctx)
+	}
+	for _, p := range r.cast.processes {
+		p.stop()
+	}
+	report.take(r.ledger)
+	return errors.Join(err, writeTimeline(filepath.Join(r.dir, "timeline.log"), r.ledger))
+}
+
+// startClients returns when every subscriber is subscribed. Scenes audit only what is published after that.
+func (r *run) startClients(ctx context.Context) error {
+	for node, url := range r.nodes.cluster.URLs {
+		if err := r.gates.route(node, url); err != nil {
+			return err
+		}
+	}
+	if err := r.writeScript(ctx); err != nil {
 		return err
 	}
-	silence := r.publishAt(ctx, 0, r.cfg.Rate)
-	defer silence()
-	stay := r.comeAndGo(ctx)
-	defer stay()
-	if err := r.faults(ctx); err != nil {
-		return err
+	for i, p := range r.cast.processes {
+		if err := r.startProcess(i, p); err != nil {
+			return err
+		}
 	}
-	stay()
-	silence()
-	r.catchUp(ctx)
-	r.note(func(l *ledger, _ time.Duration) {
-		l.close()
-		r.report.take(l)
-	})
+	if !r.await(ctx, joinTimeout, func(l *ledger) bool {
+		return !slices.ContainsFunc(l.clients, func(a *account) bool { return !a.ready })
+	}) {
+		return fmt.Errorf("the clients have not subscribed within %v", joinTimeout)
+	}
 	return nil
 }
 
-// begin begins a part of the run, with a ledger and topics of its own.
-func (r *run) begin(part string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.part, r.ledger, r.fault = part, newLedger(r.cfg.Topics), Killed
-}
-
-// publishAt has that many events per second published at the nodes from first on. The returned function ends it, and may
-// be called twice.
-func (r *run) publishAt(ctx context.Context, first int, rate float64) (silence func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var all sync.WaitGroup
-	for node := first; node < r.cfg.Nodes; node++ {
-		all.Go(func() { r.publish(ctx, node, rate/float64(r.cfg.Nodes-first)) })
-	}
-	return func() { cancel(); all.Wait() }
-}
-
-// catchUp waits until the clients have everything, or nothing comes any more.
-func (r *run) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
-	defer cancel()
-	var received uint64
-	for still := r.now(); r.now()-still < stillTime; {
-		over := false
-		r.note(func(l *ledger, now time.Duration) {
-			between := l.between()
-			over = between == 0 && l.behind() == 0
-			if between > 0 || l.tally.Received > received {
-				received, still = l.tally.Received, now
+func (r *run) playAll(ctx context.Context) error {
+	for i, s := range plan(r.cfg, r.cast) {
+		s.number = i + 1
+		if r.hitsIdleNode(s) {
+			rebalance := &scene{number: s.number, kind: sceneRebalance, promise: promiseComplete, faults: []fault{{action: actRebalance}}}
+			if err := r.play(ctx, rebalance); err != nil {
+				return err
 			}
-		})
-		if over || netlab.Pause(ctx, stillTime/20) != nil {
-			return
+		}
+		if err := r.play(ctx, s); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
-func (r *run) now() time.Duration { return time.Since(r.began) }
-
-func (r *run) topic(i int) string { return fmt.Sprintf("continuity.%s.%d", r.part, i) }
-
-// note does something with the ledger.
-func (r *run) note(f func(l *ledger, now time.Duration)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f(r.ledger, r.now())
-}
-
-// wrong notes an error of the test itself.
-func (r *run) wrong(format string, args ...any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.wrongs) < wrongsMax {
-		r.wrongs = append(r.wrongs, fmt.Errorf(format, args...))
+// play runs one scene and prints its outcome.
+func (r *run) play(ctx context.Context, s *scene) error {
+	r.begin(s)
+	if err := netlab.Pause(ctx, rest); err != nil {
+		return err
 	}
+	r.inject(ctx, s)
+	r.locked(func(*ledger) { s.healed = r.now() })
+	if err := errors.Join(context.Cause(ctx), r.nodes.crashed()); err != nil {
+		return err
+	}
+	if err := r.nodes.formed(ctx); err != nil {
+		return errors.Join(err, r.nodes.crashed())
+	}
+	err := r.settle(ctx, s, r.cfg.Keep)
+	r.locked(func(l *ledger) {
+		fmt.Fprintf(r.cfg.Lines, "%3d  %-15s at %-7v faults %-6v recovery %-6v %s\n", s.number, s.kind, s.began.Round(time.Second),
+			(s.healed - s.began - rest).Round(100*time.Millisecond), (r.now() - s.healed).Round(100*time.Millisecond), l.audit(s).summary())
+	})
+	return errors.Join(err, r.nodes.crashed())
+}
+
+// begin ends the previous scene and begins s.
+func (r *run) begin(s *scene) {
+	r.locked(func(l *ledger) {
+		s.began = r.now()
+		if n := len(l.scenes); n > 0 {
+			l.scenes[n-1].ended = s.began
+		}
+		l.scenes = append(l.scenes, s)
+	})
+}
+
+// settle waits until every client has caught up and, if notices are due, every loss is announced. The audit reports the
+// losses that are not. The error is for a client that does not recover, because later scenes would prove nothing.
+func (r *run) settle(ctx context.Context, s *scene, noticesDue bool) error {
+	var stalled violation
+	since := r.now()
+	r.await(ctx, settleTimeout, func(l *ledger) bool {
+		stalled = violation{rule: ruleStalled, at: r.now()}
+		stalled.client, stalled.publisher, stalled.text = l.lagging(since)
+		return stalled.text == "" && (!noticesDue || l.audit(s).Unannounced == 0)
+	})
+	if ctx.Err() != nil || stalled.text == "" {
+		return context.Cause(ctx)
+	}
+	r.locked(func(l *ledger) { l.found = append(l.found, stalled) })
+	return fmt.Errorf("client %d has not recovered %v after the faults were lifted", stalled.client, settleTimeout)
+}
+
+// await polls the ledger until done holds, and reports whether it did in time.
+func (r *run) await(ctx context.Context, timeout time.Duration, done func(*ledger) bool) (ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for !ok && netlab.Pause(ctx, pollEvery) == nil {
+		r.locked(func(l *ledger) { ok = done(l) })
+	}
+	return ok
+}
+
+// now uses the wall clock, like the records of the client processes.
+func (r *run) now() time.Duration { return time.Since(r.ledger.epoch) }
+
+func (r *run) locked(f func(*ledger)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	f(r.ledger)
+}
+
+// take enters an application's record into the ledger.
+func (r *run) take(rec record) {
+	r.locked(func(l *ledger) {
+		// Without the session the order of a publisher cannot be checked.
+		if rec.Type == recordEvent && (rec.Publisher < 0 || rec.Publisher >= len(l.publishers) || rec.N < 0 || rec.Session == 0) {
+			r.abort(fmt.Errorf("client %d received an event without a valid publisher, number and session: %#v", rec.Client, rec))
+			return
+		}
+		l.take(rec)
+	})
+}
+
+// logStep adds a line to the timeline of a scene.
+func (r *run) logStep(s *scene, format string, args ...any) {
+	r.locked(func(*ledger) { s.timeline = append(s.timeline, step{r.now(), fmt.Sprintf(format, args...)}) })
 }

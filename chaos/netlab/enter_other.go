@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"time"
 )
 
 // ErrUnable: the machine does not let us make namespaces or rules.
@@ -36,6 +37,12 @@ type Network struct{}
 
 // NewNetwork says so.
 func NewNetwork(int) (*Network, error) { return nil, Able() }
+
+// NewDelayNetwork returns the same error.
+func NewDelayNetwork(int) (*Network, error) { return nil, Able() }
+
+// Delay does nothing.
+func (*Network) Delay(int, time.Duration) {}
 
 // Far is nowhere.
 func (*Network) Far(int) string { return "" }

@@ -1,21 +1,47 @@
 package netlab
 
-import "os/exec"
+import (
+	"os/exec"
+	"time"
+)
 
 // Network is one namespace for each node, joined by a bridge whose traffic can be cut, for whoever runs nodes of his own. Clients' packets
 // are never cut.
-type Network struct{ nodes int }
+type Network struct {
+	nodes  int
+	cables []*cable // by node; only in a network from NewDelayNetwork
+}
 
 // NewNetwork makes it, in the namespaces that this process is the first one in. It ends with the process.
 func NewNetwork(nodes int) (*Network, error) {
+	n := &Network{nodes: nodes}
+	return n, n.build(plugVeth)
+}
+
+// NewDelayNetwork is NewNetwork with links that [Network.Delay] can slow down. Every packet passes through this process, so it
+// does not suit throughput measurements.
+func NewDelayNetwork(nodes int) (*Network, error) {
+	n := &Network{nodes: nodes}
+	return n, n.build(func(node int, port string) error {
+		c, err := plugCable(node, port)
+		n.cables = append(n.cables, c)
+		return err
+	})
+}
+
+func (n *Network) build(plug func(node int, port string) error) error {
 	if !Inside() {
-		return nil, errOutside
+		return errOutside
 	}
 	if err := settleIn(); err != nil {
-		return nil, err
+		return err
 	}
-	return &Network{nodes}, buildNetwork(nodes)
+	return buildNetwork(n.nodes, plug)
 }
+
+// Delay sets the one-way delay of all packets to and from node i, those of clients included. The network must come from
+// [NewDelayNetwork].
+func (n *Network) Delay(i int, d time.Duration) { n.cables[i].delay.Store(int64(d)) }
 
 // Host is node i's address.
 func (n *Network) Host(i int) string { return host(i) }

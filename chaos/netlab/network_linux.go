@@ -34,31 +34,51 @@ func host(node int) string { return fmt.Sprint(subnet, node+1) }
 func far(node int) string { return fmt.Sprint(subnet, node+101) }
 
 // buildNetwork makes the bridge in our own namespace and one namespace for each node. Clients' packets enter and leave by the bridge
-// itself, so what is cut between nodes does not touch them.
-func buildNetwork(nodes int) error {
-	steps := [][]string{
+// itself, so what is cut between nodes does not touch them. plug creates the device port here and its other end, eth0, in the namespace.
+func buildNetwork(nodes int, plug func(node int, port string) error) error {
+	err := ip([][]string{
 		{"link", "set", "lo", "up"},
 		{"link", "add", "bridge", "type", "bridge"},
 		{"address", "add", bridgeHost + "/24", "dev", "bridge"},
 		{"link", "set", "bridge", "up"},
+	}...)
+	if err != nil {
+		return err
 	}
 	for i := range nodes {
 		name, port := nodeName(i), fmt.Sprint("port", i+1)
-		steps = append(steps,
-			[]string{"netns", "add", name},
-			[]string{"link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", name},
+		if err := ip([]string{"netns", "add", name}); err != nil {
+			return err
+		}
+		if err := plug(i, port); err != nil {
+			return err
+		}
+		err := ip(
 			[]string{"link", "set", port, "master", "bridge", "up"},
 			[]string{"-n", name, "address", "add", host(i) + "/24", "dev", "eth0"},
 			[]string{"-n", name, "address", "add", far(i) + "/24", "dev", "eth0"},
 			[]string{"-n", name, "link", "set", "eth0", "up"},
 			[]string{"-n", name, "link", "set", "lo", "up"})
-	}
-	for _, words := range steps {
-		if out, err := exec.Command("ip", words...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", strings.Join(words, " "), err, out)
+		if err != nil {
+			return err
 		}
 	}
 	return nft(rules)
+}
+
+// plugVeth connects a node by a veth pair.
+func plugVeth(node int, port string) error {
+	return ip([]string{"link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", nodeName(node)})
+}
+
+// ip runs ip(8) once for each list of arguments, and stops at the first error.
+func ip(commands ...[]string) error {
+	for _, args := range commands {
+		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, out)
+		}
+	}
+	return nil
 }
 
 // nft carries out all of script or nothing of it.

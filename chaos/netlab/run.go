@@ -110,7 +110,7 @@ func (l *lab) build(dir string) error {
 	if err := settleIn(); err != nil {
 		return err
 	}
-	if err := buildNetwork(l.cfg.Nodes); err != nil {
+	if err := buildNetwork(l.cfg.Nodes, plugVeth); err != nil {
 		return err
 	}
 	key := filepath.Join(dir, "key")

@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 
 	"kleeblatt/chaos/continuity"
 	"kleeblatt/chaos/netlab"
@@ -15,23 +17,38 @@ import (
 
 const continueUsage = `usage: kleeblatt-chaos continue [--FLAG VALUE]…
 
-Restarts and kills real nodes while clients come and go, and judges what the clients have missed. The exit status is 0 only if
-each event of a kept topic came once and in order, and 99 of 100 clients that went to another node were certain of that.
+Injects faults into real nodes and into Go and JavaScript clients with kept subscriptions, and checks what the applications saw.
+The exit status is 0 only if there was no duplicate, no reordering and no unannounced loss, and every scene kept its promise.
+--faults needs Linux, root, iproute2, nftables and /dev/net/tun.
 
 `
 
-// goOn runs clients that go on at another node when they lose theirs.
-func goOn(words []string, out, complaints io.Writer) int {
+// clientsCommand is the command of the Go client processes that continue starts. It is not for users.
+const clientsCommand = "continue-clients"
+
+// continueTest tests the delivery guarantee. With --faults it runs itself again inside new namespaces.
+func continueTest(words []string, out, complaints io.Writer) int {
 	cfg := continuity.Config{Lines: out}
 	var summary string
 	var without bool
 	flags := flag.NewFlagSet("continue", flag.ContinueOnError)
 	flags.IntVar(&cfg.Nodes, "nodes", 5, "nodes")
-	flags.IntVar(&cfg.Clients, "clients", 200, "clients, every second one in JavaScript; 0: only the crowd")
+	flags.IntVar(&cfg.Clients, "clients", 200, "subscribers, every second one in JavaScript; 0: only the crowd")
 	flags.IntVar(&cfg.Topics, "topics", 100, "topics")
 	flags.Float64Var(&cfg.Rate, "rate", 1250, "events per second")
 	flags.IntVar(&cfg.Restarts, "restarts", 5, "nodes that are restarted, one after the other")
 	flags.IntVar(&cfg.Kills, "kills", 20, "nodes that are killed after that, and started again some seconds later")
+	flags.IntVar(&cfg.Faults, "faults", 0, "scenes of mixed faults after that: partitions, black holes, suspended processes and more")
+	flags.Func("only", fmt.Sprintf("`KIND`s of those scenes, separated by commas, out of %v", continuity.SceneKinds()), func(v string) error {
+		for word := range strings.SplitSeq(v, ",") {
+			if !slices.Contains(continuity.SceneKinds(), continuity.SceneKind(word)) {
+				return fmt.Errorf("there is no scene %q: use one of %v", word, continuity.SceneKinds())
+			}
+			cfg.Only = append(cfg.Only, continuity.SceneKind(word))
+		}
+		return nil
+	})
+	flags.DurationVar(&cfg.Longest, "longest", 0, "upper limit for the duration of each fault; 0: none")
 	flags.IntVar(&cfg.Crowd, "crowd", 0, "clients that lose their node at the same time after all that")
 	flags.Uint64Var(&cfg.Seed, "seed", 1, "what the faults are drawn from")
 	flags.BoolVar(&without, "without-keep", false, "clients do not ask the nodes to keep events. Then some have to be missing: the test has to see losses")
@@ -41,15 +58,27 @@ func goOn(words []string, out, complaints io.Writer) int {
 	if status, ok := parseFlags(flags, words, continueUsage, out, complaints); !ok {
 		return status
 	}
-	if flags.NArg() > 0 || cfg.Nodes < continuity.NodesMin || cfg.Nodes > systems.NodesMax || cfg.Topics < 2 || cfg.Rate <= 0 ||
-		min(cfg.Clients, cfg.Restarts, cfg.Kills, cfg.Crowd) < 0 {
+	if flags.NArg() > 0 || cfg.Nodes < continuity.NodesMin || cfg.Nodes > systems.NodesMax || cfg.Longest < 0 || cfg.Topics < 2 || cfg.Rate <= 0 ||
+		min(cfg.Clients, cfg.Restarts, cfg.Kills, cfg.Faults, cfg.Crowd) < 0 {
 		fmt.Fprintf(complaints, "continue takes flags only, %d to %d nodes, at least 2 topics, and no number below 0\n", continuity.NodesMin, systems.NodesMax)
 		return 2
 	}
-	cfg.Keep = !without
-	cfg.NodeJS = nodeJS(cfg.NodeJS, complaints)
 	ctx, stop := netlab.Interrupted()
 	defer stop()
+	if cfg.Faults > 0 && !netlab.Inside() {
+		status, err := netlab.Enter(ctx, out, complaints)
+		if err != nil {
+			fmt.Fprintf(complaints, "%v; with --faults 0 (make continue-test FAULTS=0 KILLS=20) restarts and kills run without namespaces\n", err)
+			return 1
+		}
+		return status
+	}
+	self, err := os.Executable()
+	if err != nil {
+		fmt.Fprintln(complaints, err)
+		return 1
+	}
+	cfg.Keep, cfg.GoClients, cfg.NodeJS = !without, []string{self, clientsCommand}, nodeJS(cfg.NodeJS, complaints)
 	report, err := continuity.Run(ctx, cfg)
 	if report != nil {
 		report.Text(out)
@@ -81,4 +110,13 @@ func nodeJS(named string, complaints io.Writer) string {
 		return ""
 	}
 	return named
+}
+
+// continueClients runs one process of Go clients.
+func continueClients(_ []string, out, complaints io.Writer) int {
+	if err := continuity.RunClients(os.Stdin, out); err != nil {
+		fmt.Fprintln(complaints, err)
+		return 1
+	}
+	return 0
 }

@@ -19,7 +19,7 @@ const usage = `usage: kleeblatt-chaos COMMAND
 
   sim        play whole clusters in virtual time, from seeds (sim --help)
   partition  cut real nodes off each other, kill and stop them (Linux, root; partition --help)
-  continue   restart and kill real nodes, and judge what clients miss that go on elsewhere (continue --help)
+  continue   check the delivery guarantee with real nodes and clients under faults (continue --help)
   node       run a node whose tables are replicated otherwise: by Raft (node --help)
   degrade    be a bad link before any node: 3G, Wi-Fi, satellite, a bad plug (degrade --help)
   null       run a router that understands nothing, the limit to measure against (Linux; null --help)
@@ -35,9 +35,9 @@ const usage = `usage: kleeblatt-chaos COMMAND
 
 // commands take the words that follow theirs, and return the exit status.
 var commands = map[string]func(words []string, out, complaints io.Writer) int{
-	"sim": sim.Command, "partition": partition, "continue": goOn, "node": baseline.Node, "degrade": degradeLink, "null": nullRouter,
+	"sim": sim.Command, "partition": partition, "continue": continueTest, "node": baseline.Node, "degrade": degradeLink, "null": nullRouter,
 	"compare": compareRouters, "price": priceOf, "run": runCell, "evaluate": evaluate, "report": makeReport, "image": imageArchive,
-	"bundle": bundle,
+	"bundle": bundle, clientsCommand: continueClients,
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

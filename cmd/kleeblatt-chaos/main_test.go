@@ -53,6 +53,9 @@ func TestRun(t *testing.T) {
 		{[]string{"partition", "--nodes", "2"}, 2, ""},
 		{[]string{"partition", "--nodes", "99"}, 2, ""},
 		{[]string{"partition", "now"}, 2, ""},
+		{[]string{"continue", "--help"}, 0, "usage:"},
+		{[]string{"continue", "--faults", "-1"}, 2, ""},
+		{[]string{"continue", "--only", "flood"}, 2, ""},
 		{nil, 2, ""},
 		{[]string{"simulate"}, 2, ""},
 	} {

@@ -1,0 +1,100 @@
+package continuity
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/scenario"
+	"kleeblatt/chaos/systems"
+)
+
+const (
+	// formTimeout bounds the wait until all nodes exchange events.
+	formTimeout = 60 * time.Second
+	// drainTimeout is the time between SIGTERM and SIGKILL, and longer than a drain may take.
+	drainTimeout = 20 * time.Second
+)
+
+// nodes is the node processes of a run: the permanent ones, and one more that joins and leaves.
+type nodes struct {
+	cluster *systems.Cluster
+	joiner  *systems.Cluster // nil before the first join
+}
+
+func startNodes(ctx context.Context, network systems.Net, count int, dir string) (*nodes, error) {
+	system, err := systems.Load("kleeblatt")
+	if err == nil {
+		err = system.Find()
+	}
+	if err != nil {
+		return nil, err
+	}
+	n := new(nodes)
+	if n.cluster, err = systems.StartIn(&joinNet{Net: network, joiner: count}, system, count, dir); err == nil {
+		err = n.formed(ctx)
+	}
+	if err != nil {
+		n.stop()
+		return nil, err
+	}
+	return n, nil
+}
+
+// formed waits until every permanent node exchanges events with every other one.
+func (n *nodes) formed(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, formTimeout, errors.New("the nodes do not form a cluster"))
+	defer cancel()
+	return scenario.Complete(ctx, n.cluster)
+}
+
+// join starts the additional node and returns its URL.
+func (n *nodes) join() (url string, err error) {
+	i := len(n.cluster.URLs)
+	if n.joiner == nil {
+		n.joiner, err = n.cluster.Further()
+	} else {
+		err = n.joiner.Restart(i)
+	}
+	if err != nil {
+		return "", err
+	}
+	return n.joiner.URLs[i], nil
+}
+
+func (n *nodes) leave() { n.joiner.End(len(n.cluster.URLs), syscall.SIGTERM, drainTimeout) }
+
+// crashed returns an error if a node has exited by itself.
+func (n *nodes) crashed() error {
+	for _, c := range []*systems.Cluster{n.cluster, n.joiner} {
+		if c != nil && c.Crashed() >= 0 {
+			return fmt.Errorf("node %d has exited by itself", c.Crashed())
+		}
+	}
+	return nil
+}
+
+func (n *nodes) stop() {
+	if n.joiner != nil {
+		n.joiner.Stop()
+	}
+	n.cluster.Stop()
+}
+
+// joinNet gives the joining node a new name at each start, so that it is a new member and not a restarted one.
+type joinNet struct {
+	systems.Net
+	joiner, joins int
+}
+
+func (n *joinNet) Start(i int, cmd *exec.Cmd) error {
+	if i == n.joiner {
+		n.joins++
+		cmd.Args[slices.Index(cmd.Args, "--name")+1] += fmt.Sprint("-", n.joins)
+	}
+	return n.Net.Start(i, cmd)
+}

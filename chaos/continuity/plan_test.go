@@ -1,0 +1,57 @@
+package continuity
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+)
+
+func testPlan(cfg Config) []*scene {
+	cfg.Clients, cfg.Topics, cfg.Rate, cfg.NodeJS = 32, 16, 300, "node"
+	return plan(&cfg, newCast(&cfg, new(ledger), func(int, int) string { return "" }))
+}
+
+func TestPlanFollowsFromTheSeed(t *testing.T) {
+	cfg := Config{Nodes: 5, Restarts: 5, Kills: 2, Faults: 50, Seed: 1}
+	first := testPlan(cfg)
+	if len(first) != 53 || !reflect.DeepEqual(first, testPlan(cfg)) {
+		t.Errorf("%d scenes, want the same 53 twice", len(first))
+	}
+	for _, kind := range SceneKinds() {
+		if !slices.ContainsFunc(first, func(s *scene) bool { return s.kind == kind }) {
+			t.Errorf("50 faults include no %s", kind)
+		}
+	}
+	if cfg.Seed++; reflect.DeepEqual(first, testPlan(cfg)) {
+		t.Error("two seeds give the same plan")
+	}
+}
+
+// TestPlanRespectsTheLimits: strict scenes stay within what the design promises, and faults do not undo each other.
+func TestPlanRespectsTheLimits(t *testing.T) {
+	for seed := range uint64(100) {
+		for _, s := range testPlan(Config{Nodes: 3 + int(seed%3), Faults: 50, Seed: seed}) {
+			cuts, signaled := 0, map[int]bool{}
+			for _, f := range s.faults {
+				if s.promise != promiseAnnounced && f.duration >= 25*time.Second {
+					t.Errorf("seed %d: strict scene %s has %v", seed, s.kind, &f)
+				}
+				switch f.action {
+				case actPartition, actDropInbound, actDropOutbound:
+					cuts++
+				case actKill, actRestart, actSuspendNode:
+					for _, node := range f.nodes {
+						if signaled[node] {
+							t.Errorf("seed %d: scene %s signals node %d twice", seed, s.kind, node)
+						}
+						signaled[node] = true
+					}
+				}
+			}
+			if cuts > 1 || cuts > 0 && s.promise != promiseAnnounced && slices.ContainsFunc(s.faults[1:], func(f fault) bool { return f.action != actDelay }) {
+				t.Errorf("seed %d: scene %s combines a partition with other faults: %v", seed, s.kind, s.faults)
+			}
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package continuity
+
+import (
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync/atomic"
+)
+
+//go:embed clients.mjs
+var script []byte
+
+// process is a child process with clients of one language.
+type process struct {
+	kind  Kind
+	specs []spec
+
+	cmd      *exec.Cmd
+	stopping atomic.Bool
+	ended    chan struct{}
+}
+
+// writeScript puts clients.mjs beside the client module that the nodes serve to web pages.
+func (r *run) writeScript(ctx context.Context) error {
+	module, err := r.nodes.cluster.Get(ctx, 0, "http://{host}:{port}/kleeblatt.js")
+	if err != nil {
+		return fmt.Errorf("kleeblatt.js: %w", err)
+	}
+	return errors.Join(
+		os.WriteFile(filepath.Join(r.dir, "kleeblatt.mjs"), module, 0o644),
+		os.WriteFile(filepath.Join(r.dir, "clients.mjs"), script, 0o644))
+}
+
+// startProcess starts client process i and feeds its records into the ledger.
+func (r *run) startProcess(i int, p *process) error {
+	command := r.cfg.GoClients
+	if p.kind == JavaScript {
+		command = []string{r.cfg.NodeJS, filepath.Join(r.dir, "clients.mjs")}
+	}
+	log, err := os.Create(filepath.Join(r.dir, fmt.Sprintf("process-%d.log", i)))
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stderr = log
+	in, err := cmd.StdinPipe() // stays open, so the process ends with this one
+	if err != nil {
+		return err
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	p.cmd, p.ended = cmd, make(chan struct{})
+	go func() {
+		defer close(p.ended)
+		err := r.readRecords(out)
+		cmd.Process.Kill()
+		if status := cmd.Wait(); !p.stopping.Load() {
+			r.abort(fmt.Errorf("the %s clients of process %d have ended (%v; %v): see %s", p.kind, i, err, status, log.Name()))
+		}
+	}()
+	return json.NewEncoder(in).Encode(append([]spec{}, p.specs...))
+}
+
+func (r *run) readRecords(out io.Reader) error {
+	for decoder := json.NewDecoder(out); ; {
+		var rec record
+		if err := decoder.Decode(&rec); err != nil {
+			return err
+		}
+		r.take(rec)
+	}
+}
+
+func (p *process) stop() {
+	if p.cmd != nil {
+		p.stopping.Store(true)
+		p.cmd.Process.Kill()
+		<-p.ended
+	}
+}
