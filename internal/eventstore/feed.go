@@ -280,6 +280,7 @@ func (s *Store) pump(f *feed) (wakeAt int64) {
 	switch {
 	case f.request != nil || f.refused:
 	case f.origin.Up:
+		f.queue, f.parked = append(f.queue, f.parked...), nil // a copy's page may have come after the source was back
 		if cursors := s.nextCursors(f, nil); len(cursors) > 0 || s.wantsProbe(f) {
 			s.fetch(f, f.origin, cursors)
 		}

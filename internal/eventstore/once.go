@@ -117,3 +117,8 @@ func (s *Store) Repeated(o *wire.Once) bool {
 	}
 	return false
 }
+
+// IsRepeat is Repeated without noting the publication.
+func (s *Store) IsRepeat(o *wire.Once) bool {
+	return o.N <= max(s.recent.young[o.Stream], s.recent.old[o.Stream])
+}

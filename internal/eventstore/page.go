@@ -40,6 +40,7 @@ type pageWriter struct {
 	records []*record
 	index   map[*record]int
 	bytes   int
+	limit   int // of bytes
 	events  int
 	full    bool
 	taken   []int // for the current cursor
@@ -47,7 +48,7 @@ type pageWriter struct {
 
 func (w *pageWriter) take(r *record) bool {
 	i, known := w.index[r]
-	if w.events >= maxPageEvents || !known && w.bytes > 0 && w.bytes+len(r.frame) > maxPageBytes {
+	if w.events >= maxPageEvents || !known && w.bytes > 0 && w.bytes+len(r.frame) > w.limit {
 		w.full = true
 		return false
 	}
@@ -82,7 +83,7 @@ func (s *Store) onFetch(t messageType, from Address, d *decoder) {
 	e.flags(refused, l.sealed)
 	e.num(l.head)
 	e.point(l.floor, s.now)
-	var w pageWriter
+	w := pageWriter{limit: s.config.PageBytes}
 	var keys []uint64
 	for len(d.b) > 0 && !refused && !w.full {
 		cursor, since := d.num(), d.time(s.now)

@@ -12,8 +12,8 @@ import (
 // A position is an authenticated token with this content:
 //
 //	version, issuing incarnation, its uptime
-//	session ids, the issuer's proof of them, subscription ids
-//	for each incarnation: id, and for each worker its flags, cursor and floors
+//	session ids, the issuer's proof of them, unproven session ids, subscription ids
+//	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor and floors
 //	streams, unmatched seen pairs
 //
 // Clients keep it across upgrades of the router, so a later format needs a new version.
@@ -28,6 +28,8 @@ type Position struct {
 	uptime        int64
 	sessions      []uint64
 	proof         []byte   // of sessions, which give access to events that are eligible for them
+	unproven      []uint64 // sessions whose proof could not be checked
+	unverified    bool     // that applies to the latest ones
 	subscriptions []uint64 // sorted
 	cursors       []*cursor
 	ended         map[uint64]bool // has every incarnation in the position
@@ -53,6 +55,7 @@ func (r *Reader) position() []byte {
 		r.proof = slices.Clone(s.proof(s.own.source.Node, sessionsProof, r.scope, e.b[from:]))
 	}
 	e.bytes(r.proof)
+	e.ids(r.unproven)
 	e.count(len(r.subscriptions))
 	for _, sub := range r.subscriptions {
 		e.id(sub.id)
@@ -75,7 +78,7 @@ func (r *Reader) appendCursors(e *encoder) {
 	e.count(len(s.order) + len(r.foreign))
 	for _, o := range s.order {
 		e.id(o.ID)
-		e.flags(o.Ended)
+		e.end(o.Ended, o.EndedAt, s.now)
 		e.count(0)
 		e.count(len(o.feeds))
 		var previous uint64
@@ -86,10 +89,16 @@ func (r *Reader) appendCursors(e *encoder) {
 	}
 	for _, c := range r.foreign {
 		e.id(c.Node)
-		e.flags(false)
+		e.end(c.ended, c.endedAt, s.now)
 		e.count(int(c.Worker))
 		e.count(1)
 		e.cursor(c, 0, truncated)
+	}
+}
+
+func (e *encoder) end(ended bool, at, now int64) {
+	if e.flags(ended); ended {
+		e.age(at, now)
 	}
 }
 
@@ -99,7 +108,9 @@ func (e *encoder) cursor(c *cursor, previous uint64, truncate bool) (at uint64) 
 	at, floors := c.at, c.floors
 	if truncate {
 		for _, floor := range floors {
-			at = max(at, floor)
+			if floor != notStarted {
+				at = max(at, floor)
+			}
 		}
 		floors = nil
 	}
@@ -150,8 +161,8 @@ func (s *Store) ParsePosition(now int64, scope string, text []byte) (*Position, 
 	var e encoder
 	e.ids(p.sessions)
 	switch known, valid := s.verify(p.issuer, sessionsProof, scope, e.b, p.proof); {
-	case !known: // the resume reports that node as unreachable
-		p.sessions = nil
+	case !known:
+		p.sessions, p.unproven, p.unverified = nil, append(p.unproven, p.sessions...), true
 	case !valid:
 		return nil, ErrPosition
 	}
@@ -165,9 +176,9 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 		return nil, ErrPosition
 	}
 	p := &Position{issuer: d.id(), uptime: -d.time(0), ended: map[uint64]bool{}}
-	p.sessions, p.proof, p.subscriptions = d.ids(), d.bytes(), d.ids()
+	p.sessions, p.proof, p.unproven, p.subscriptions = d.ids(), d.bytes(), d.ids(), d.ids()
 	if slices.Sort(p.subscriptions); len(p.subscriptions) > 0 {
-		p.readCursors(&d)
+		p.readCursors(&d, now)
 		p.readStreams(&d, now)
 	}
 	if d.bad || len(d.b) > 0 {
@@ -176,12 +187,14 @@ func parsePosition(now int64, body []byte) (*Position, error) {
 	return p, nil
 }
 
-func (p *Position) readCursors(d *decoder) {
+func (p *Position) readCursors(d *decoder, now int64) {
 	d.flags(&p.truncated)
 	floors := 0
 	for range d.upTo(maxNodes + maxForeignCursors) {
-		id, ended := d.id(), false
-		d.flags(&ended)
+		id, ended, endedAt := d.id(), false, now
+		if d.flags(&ended); ended {
+			endedAt = d.time(now)
+		}
 		p.ended[id] = ended
 		first := d.upTo(broker.MaxWorkers - 1)
 		workers := d.upTo(broker.MaxWorkers - first)
@@ -190,7 +203,7 @@ func (p *Position) readCursors(d *decoder) {
 		}
 		var previous uint64
 		for w := range workers {
-			c, hasFloors := &cursor{Source: wire.Source{Node: id, Worker: uint8(first + w)}}, false
+			c, hasFloors := &cursor{Source: wire.Source{Node: id, Worker: uint8(first + w)}, ended: ended, endedAt: endedAt}, false
 			d.flags(&c.unconfirmed, &c.reported, &c.done, &hasFloors)
 			c.at = d.num() ^ previous
 			if previous = c.at; hasFloors {

@@ -17,6 +17,7 @@ type Reader struct {
 	scope    string
 	sessions []uint64 // the client's latest session ids, this one last
 	proof    []byte   // of sessions
+	unproven []uint64 // earlier ids from a position whose issuer was unknown; they can only withhold events
 	claimed  []uint64 // further ids, which the client names without proof
 
 	subscriptions []subscription
@@ -48,6 +49,10 @@ type cursor struct {
 	// floors has the subscriptions that are further: they started later, or a gap was reported up to there.
 	floors map[uint64]uint64
 
+	// ended and endedAt are from the position. They matter only while the node is unknown.
+	ended   bool
+	endedAt int64
+
 	unconfirmed bool // the source may not have known of a subscription when it started
 	reported    bool // the reader was told that the source has ended or is out of reach
 	done        bool // the source is sealed, and the reader has got everything
@@ -56,6 +61,10 @@ type cursor struct {
 	queued      bool // it is in a list or request of its feed
 	dropped     bool // the reader no longer has it
 }
+
+// notStarted is the floor of a subscription that starts at the source's head, once the source responds. It applies while
+// the client has seen events that lie ahead of the cursor by an unknown distance: earlier ones must not follow them.
+const notStarted = 1<<64 - 1
 
 func (c *cursor) nodeName() string {
 	if c.feed == nil {
@@ -82,14 +91,27 @@ func (r *Reader) Has(id uint64) bool {
 // Sessions returns the ids of the client's latest sessions, which publication filters apply to.
 func (r *Reader) Sessions() []uint64 { return r.sessions }
 
+// Excluded reports whether a publication's exclude list names a session of the client.
+func (r *Reader) Excluded(exclude []uint64) bool {
+	return slices.ContainsFunc(exclude, func(id uint64) bool { return slices.Contains(r.sessions, id) || slices.Contains(r.unproven, id) })
+}
+
 // Published reports whether a session is the client's own, now or earlier.
 func (r *Reader) Published(session uint64) bool {
-	return slices.Contains(r.sessions, session) || slices.Contains(r.claimed, session)
+	return slices.Contains(r.sessions, session) || slices.Contains(r.unproven, session) || slices.Contains(r.claimed, session)
 }
 
 func (r *Reader) newCursor(f *feed, at uint64) *cursor {
 	c := &cursor{Source: f.Source, reader: r, feed: f, at: at}
 	r.addCursor(c)
+	return c
+}
+
+// fromBeginning returns a cursor for a source that the reader has not read yet. It is unconfirmed, because only the
+// source knows whether it has kept the subscriptions since its first publication.
+func (r *Reader) fromBeginning(f *feed) *cursor {
+	c := r.newCursor(f, 0)
+	c.unconfirmed = true
 	return c
 }
 
@@ -135,8 +157,7 @@ func (r *Reader) discover(o *origin) {
 	for _, f := range o.feeds {
 		c := r.cursors[f.Source]
 		if c == nil {
-			c = r.newCursor(f, 0)
-			c.unconfirmed = !o.Met
+			c = r.fromBeginning(f)
 		}
 		c.feed = f
 		r.store.enqueue(c)
@@ -167,13 +188,20 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 		if c == nil {
 			continue
 		}
-		c.setFloor(id, f.at)
+		if c.setFloor(id, f.at); r.seen.live > 0 && !f.confirms(ticket) {
+			c.setFloor(id, notStarted)
+		}
 		if !f.over() && !f.confirms(ticket) {
 			c.unconfirmed = true
 			if c.reported { // the notice did not cover this subscription
 				c.reported = false
 				s.enqueue(c)
 			}
+		}
+	}
+	for _, c := range r.foreign {
+		if r.seen.live > 0 {
+			c.setFloor(id, notStarted)
 		}
 	}
 	r.changed = true
@@ -288,6 +316,12 @@ func (r *Reader) passLosses(c *cursor, p *page, result *result, direct bool) boo
 		return l.subscription >= len(r.subscriptions) || l.number <= max(c.at, c.floors[r.subscriptions[l.subscription].id])
 	})
 	uncertain := !direct && !c.warned && (c.unconfirmed || c.at < p.floor.number)
+	for i, sub := range r.subscriptions {
+		if direct && c.floors[sub.id] == notStarted {
+			delete(c.floors, sub.id)
+			losses, c.unconfirmed = append(losses, loss{i, point{number: p.head}}), true
+		}
+	}
 	if len(losses) == 0 && !uncertain {
 		return true
 	}
@@ -295,7 +329,7 @@ func (r *Reader) passLosses(c *cursor, p *page, result *result, direct bool) boo
 		return false
 	}
 	reason := Evicted
-	if c.unconfirmed {
+	if joined := direct && c.at == 0 && c.feed.origin.Met; c.unconfirmed && !joined {
 		reason = NoStart
 	}
 	if uncertain {

@@ -161,7 +161,7 @@ func (s *Store) sendBatch(l *log, f *feeder, to *origin) {
 
 // appendRecords appends a batch of the records above a number, and returns the number up to which that is all.
 func (s *Store) appendRecords(e *encoder, l *log, from uint64) (upTo uint64) {
-	end := len(e.b) + maxPageBytes
+	end := len(e.b) + s.config.PageBytes
 	for _, r := range after(l.records, from) {
 		if len(e.b) > end {
 			return from

@@ -7,6 +7,8 @@ type Held struct {
 	ID, Key uint64
 	// Listed is set if the client has named it, so it expects it to be in the position.
 	Listed bool
+	// New is set if the client has made it in this session, even if the position has an earlier one with the same id.
+	New bool
 }
 
 // Resume is a session's call of kleeblatt.session.resume.
@@ -35,6 +37,7 @@ type resume struct {
 	waiting        bool // the host has yet to add the subscriptions that are new
 	resumed        int  // subscriptions
 	replayed       uint64
+	unknown        []uint64 // listed subscriptions that the position lacks
 	unkept, cutOff bool
 }
 
@@ -59,20 +62,25 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 		p = &Position{}
 	}
 	r.sessions = append(p.sessions[max(len(p.sessions)+1-MaxSessions, 0):], call.Session)
+	r.unproven = p.unproven[max(len(p.unproven)-MaxSessions, 0):]
 	r.byID, r.subscriptions = make(map[uint64]int, len(call.Held)), make([]subscription, 0, len(call.Held))
 	for _, h := range call.Held {
 		switch _, known := slices.BinarySearch(p.subscriptions, h.ID); {
-		case known:
+		case known && !h.New:
 			r.add(h.ID, h.Key)
 		case h.Listed && call.Position != nil:
-			r.gap(NoStart, "", h.ID)
+			r.resume.unknown = append(r.resume.unknown, h.ID)
 			fallthrough
 		default:
 			fresh = append(fresh, h)
 		}
 	}
+	renewed := map[uint64]bool{}
+	for _, h := range fresh {
+		renewed[h.ID] = true
+	}
 	for _, id := range p.subscriptions {
-		if !r.Has(id) {
+		if !r.Has(id) && !renewed[id] {
 			r.gap(NotResumed, "", id)
 		}
 	}
@@ -81,16 +89,23 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 		r.restore(p, call.Seen)
 	}
 	if len(r.gaps) > 0 {
-		r.sendSoon(0)
+		r.sendPosition() // ahead of the replay
 	}
 	return r, fresh
 }
 
 // Added tells the reader that the host has added the fresh subscriptions of its resume.
 func (r *Reader) Added() {
-	if r.resume != nil {
-		r.resume.waiting = false
-		r.touch()
+	x := r.resume
+	if x == nil {
+		return
+	}
+	x.waiting = false
+	r.touch()
+	// The notice comes only now, because the application reloads its state and then relies on every later event.
+	if x.unknown = slices.DeleteFunc(x.unknown, func(id uint64) bool { return !r.Has(id) }); len(x.unknown) > 0 {
+		r.gap(NoStart, "", x.unknown...)
+		r.sendPosition()
 	}
 }
 
@@ -107,14 +122,15 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 	if o := s.origins[p.issuer]; o != nil {
 		issued = o.Started + p.uptime
 	}
-	if s.now-issued > nodeRetention { // incarnations may have come and gone unnoticed
+	// Incarnations may have come and gone unnoticed, or events that are eligible for earlier sessions cannot be delivered.
+	if s.now-issued > nodeRetention || p.unverified {
 		r.gapAll(Unreachable, "")
 	}
 	if p.truncated {
 		r.gapAll(Evicted, "")
 	}
 	for _, c := range p.cursors {
-		r.restoreCursor(c, p.ended[c.Node])
+		r.restoreCursor(c)
 	}
 	for _, o := range s.order {
 		ended, known := p.ended[o.ID]
@@ -125,9 +141,7 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 		default:
 			for _, f := range o.feeds {
 				if r.cursors[f.Source] == nil {
-					c := r.newCursor(f, 0)
-					c.unconfirmed = !o.Met
-					s.enqueue(c)
+					s.enqueue(r.fromBeginning(f))
 				}
 			}
 		}
@@ -137,26 +151,32 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 			r.gapAll(Unreachable, "")
 		}
 	}
+	for _, c := range r.foreign {
+		c.reported = c.reported || p.unverified
+	}
 	if len(r.foreign) > 0 {
 		s.remind(r, s.now+rumorTime)
 	}
 }
 
-func (r *Reader) restoreCursor(c *cursor, ended bool) {
+func (r *Reader) restoreCursor(c *cursor) {
 	s := r.store
 	c.reader, c.feed = r, s.feedOf(c.Source)
-	switch {
+	switch finished := c.done || c.reported && c.ended; {
 	case r.cursors[c.Source] != nil:
 	case c.feed != nil:
 		if r.addCursor(c); !c.done && (!c.reported || c.feed.origin.Up) {
 			s.enqueue(c)
 		}
-	case c.done || c.reported && ended || s.origins[c.Node] != nil:
-		// It ended long ago, and the client was told.
+	case s.origins[c.Node] != nil:
+	case finished && s.now-c.endedAt > nodeRetention/2:
+		// No node reads it from the beginning any more.
 	case len(r.foreign) < maxForeignCursors:
+		// A finished cursor stays too. Otherwise a node that knows the source would deliver its events again.
+		c.ended = c.ended || c.done
 		r.addCursor(c)
 		r.foreign = append(r.foreign, c)
-	default:
+	case !finished:
 		r.gapAll(Unreachable, "")
 	}
 }

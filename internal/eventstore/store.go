@@ -1,6 +1,7 @@
 package eventstore
 
 import (
+	"cmp"
 	"slices"
 
 	"kleeblatt/internal/wire"
@@ -34,7 +35,9 @@ type Config struct {
 	MaxBytes int // for this worker's log and the copies that it holds
 	// ReplayBytes bounds what is replayed to a session before its outbox is checked again.
 	ReplayBytes int
-	Key         []byte // authenticates positions and receipts; the same on all nodes
+	// PageBytes bounds the frames in a page or a replication batch; 0: maxPageBytes. The simulator lowers it.
+	PageBytes int
+	Key       []byte // authenticates positions and receipts; the same on all nodes
 }
 
 // Stats are a Store's counters.
@@ -83,6 +86,7 @@ type Store struct {
 
 // New returns a store that knows no node until its first View.
 func New(c Config, host Host) *Store {
+	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
 	return &Store{config: c, host: host, signer: newSigner(c.Key), own: newLog(wire.Source{Worker: uint8(c.Worker)}),
 		view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
 }

@@ -95,7 +95,7 @@ func (p *peer) sendSequenced(lane uint64, frame []byte) {
 		return
 	}
 	dropped := p.l.Dropped()
-	if o.windowsFull {
+	if o.windowsFull || p.mayDuplicate(frame) {
 		o.dropped++
 	} else if p.send(lane, frame); p.l.Dropped() == dropped {
 		return
@@ -108,6 +108,16 @@ func (p *peer) sendStore(lane uint64, msg []byte) {
 	if p.send(lane, msg); p.l.State() < link.Down {
 		p.storeOut++
 	}
+}
+
+// mayDuplicate reports whether an x_once publication or a testament would be rewritten for an older protocol only because
+// the link has yet to agree on one. Without its stream or number, the peer could deliver it a second time.
+func (p *peer) mayDuplicate(frame []byte) bool {
+	if p.speaks > 1 || p.l.State() == link.Up {
+		return false
+	}
+	var f wire.Frame
+	return f.Parse(frame) == nil && (f.Flags&wire.FlagOnce != 0 || f.Kind == wire.PublishTestament)
 }
 
 // stopForwarding is called when events are no longer routed to the peer.

@@ -36,6 +36,7 @@ func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, 
 	readers := w.store.HasReaders()
 	if readers {
 		w.store.Arrived(w.now, uint8(node), f)
+		alike = f.Flags&wire.FlagNumbered == 0 // the store has to see every number, because new subscriptions start there
 	}
 	for _, e := range to.entries {
 		if e.Workers&w.me == 0 {

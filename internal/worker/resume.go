@@ -129,11 +129,11 @@ func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) boo
 
 func (w *Worker) admitsClient(f *broker.Filter, r *eventstore.Reader) bool {
 	s := &w.sessions[r.Slot]
+	if f.Has&broker.HasExclude != 0 && r.Excluded(f.Exclude) {
+		return false
+	}
 	as := s.id
 	for _, id := range r.Sessions() {
-		if f.Has&broker.HasExclude != 0 && slices.Contains(f.Exclude, id) {
-			return false
-		}
 		if f.Has&broker.HasEligible != 0 && slices.Contains(f.Eligible, id) {
 			as = id
 		}
@@ -304,7 +304,7 @@ func (w *Worker) startReader(slot uint32) {
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
 		if key, kept := w.keeping.by[keeper{id, slot}]; kept {
 			_, listed := slices.BinarySearch(p.listed, id)
-			p.Held = append(p.Held, eventstore.Held{ID: id, Key: key, Listed: listed})
+			p.Held = append(p.Held, eventstore.Held{ID: id, Key: key, Listed: listed, New: x.declared && !listed})
 		}
 		return true
 	})

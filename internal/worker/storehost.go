@@ -32,7 +32,9 @@ func (w *Worker) newStore() {
 	if c.OutboxBytes > 0 {
 		replay = min(replay, c.OutboxBytes/4)
 	}
-	w.store = eventstore.New(eventstore.Config{Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replay, Key: c.Key}, &w.host)
+	w.store = eventstore.New(eventstore.Config{
+		Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replay, PageBytes: c.PageBytes, Key: c.Key,
+	}, &w.host)
 }
 
 // maxReplayBytes bounds what one page adds to a session's outbox when its subscriptions overlap.

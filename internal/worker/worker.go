@@ -27,6 +27,7 @@ type WorkerConfig struct {
 	Judges   []*Judge       // the first ones, see SetJudges
 	// KeptBytes bounds the replay buffers of the node, of which each worker gets an equal share; 0: the default.
 	KeptBytes   int
+	PageBytes   int    // of a replay or replication message; 0: the default
 	OutboxBytes int    // of a connection; 0: unknown
 	Key         []byte // authenticates positions and receipts; the same on all nodes
 	DrainClose  DrainClose

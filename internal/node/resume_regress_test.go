@@ -1,0 +1,204 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// These tests reproduce histories that the simulator has found.
+
+// addAlone starts a node that has not met the others.
+func (w *resumeWorld) addAlone(name string) {
+	w.start(name, len(w.nodes[0].executors))
+	w.advance(time.Second)
+}
+
+func (w *resumeWorld) introduce(a, b string) {
+	w.member(w.node(a), w.node(b), true)
+	w.member(w.node(b), w.node(a), true)
+	w.advance(time.Second)
+}
+
+// The position is behind event 2, and c cannot tell where that is in a's sequence.
+func TestNewSubscriptionStartsBehindSeenEvents(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.subscriber("b", "u")
+	sub, pub := w.subscriber("b", "t"), w.session("a", 0)
+	w.dead["c"] = true
+	w.advance(5 * time.Second)
+	pub.publish("u", 1)
+	pub.publish("t", 2)
+	sub.connect("c")
+	sub.subscribe("u", true)
+	w.dead["c"] = false
+	w.advance(10 * time.Second)
+	pub.publish("u", 3)
+	if !slices.Equal(sub.events, []string{"2", "3"}) || !slices.Contains(sub.gaps, "no_start a u") {
+		t.Errorf("events %q, gaps %q", sub.events, sub.gaps)
+	}
+}
+
+// A client that declares its kept subscriptions lists those that it resumes. An unlisted one is new, even if the position
+// still has an earlier subscription to the same topic.
+func TestRenewedSubscriptionStartsAtTheHead(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("b", "t", "u"), w.session("a", 0)
+	sub.close()
+	pub.publish("u", 1)
+	s := w.session("b", 0)
+	keep := codec.Dict{{Key: "x_keep", Value: true}}
+	positions := s.await(s.ask(wamp.Subscribe, keep, wamp.TopicPosition))[2]
+	var events []any
+	s.onEvent = func(subscription, _ uint64, args []any) {
+		if subscription != positions {
+			events = append(events, args[0])
+		} else {
+			events = append(events, args[1].([]any)...)
+		}
+	}
+	listed := s.await(s.ask(wamp.Subscribe, keep, "t"))[2]
+	s.await(s.ask(wamp.Subscribe, keep, "u"))
+	s.await(s.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{sub.position, []any{}, []any{listed}}))
+	pub.publish("u", 2)
+	if len(events) != 1 || events[0] != uint64(2) {
+		t.Errorf("events and gaps: %v", events)
+	}
+}
+
+// An application reloads its state when it gets the notice, so every later event has to arrive.
+func TestNoStartNoticeFollowsTheStart(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("b", "t"), w.session("b", 0)
+	sub.topics = append(sub.topics, "u")
+	w.hold("a", "b") // the start waits for a
+	sub.beginResume("b")
+	for len(sub.gaps) == 0 {
+		w.advance(10 * time.Millisecond)
+	}
+	pub.emit("u", 1, 0)
+	w.release("a", "b")
+	w.advance(3 * time.Second)
+	sub.has("1", "no_start u")
+}
+
+// A copy does not record since when its source has kept a subscription.
+func TestCopyOfANodeThatKeptTheSubscriptionLate(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	sub := w.subscriber("a", "t")
+	sub.close()
+	w.addAlone("b")
+	pub := w.session("b", 0)
+	pub.publish("t", 1)
+	w.introduce("a", "b")
+	w.subscriber("a", "t")
+	pub.publish("t", 2)
+	w.add("c")
+	w.advance(5 * time.Second)
+	w.kill(w.node("b"))
+	sub.connect("c")
+	sub.has("2", "no_start b t", "crashed b t")
+}
+
+// b takes a higher epoch, so it still has c's subscriptions but a new link. The repeat must not be queued without its stream.
+func TestRepeatBeforeTheLinkIsUp(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub, pub := w.session("c", 0), &oncePublisher{w: w}
+	sub.await(sub.ask(wamp.Subscribe, codec.Dict{}, "t"))
+	var events []any
+	sub.onEvent = func(_, _ uint64, args []any) { events = append(events, args[0]) }
+	pub.connect("a")
+	pub.publish("t", 1, 2)
+	pub.connect("b")
+	w.hold("c", "b")
+	w.node("b").onSwim(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 5}})
+	w.advance(100 * time.Millisecond)
+	pub.emit("t", 1, 0)
+	w.release("c", "b")
+	w.introduce("b", "c")
+	w.advance(10 * time.Second)
+	if len(events) != 2 {
+		t.Errorf("events: %v", events)
+	}
+}
+
+// The position passes through a node that has never heard of a.
+func TestFinishedCursorSurvivesAnUnawareNode(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("b", "t")
+	w.session("a", 0).publish("t", 1)
+	w.stop("a")
+	w.advance(time.Second)
+	w.addAlone("c")
+	sub.connect("c")
+	sub.connect("b")
+	w.advance(5 * time.Second)
+	if !slices.Equal(sub.events, []string{"1"}) {
+		t.Errorf("events %q, gaps %q", sub.events, sub.gaps)
+	}
+}
+
+// b cannot check the position's proof of the earlier session. That may cost events, but must not disclose any.
+func TestExclusionHoldsAtANodeThatDoesNotKnowTheIssuer(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	sub := w.subscriber("a", "t")
+	exclude := codec.Pair{Key: "exclude", Value: []uint64{sub.id}}
+	w.addAlone("b")
+	sub.connect("b")
+	sub.connect("b")
+	pub := w.session("b", 0)
+	pub.emit("t", 1, 0, exclude)
+	pub.publish("t", 2)
+	sub.has("2", "unreachable t")
+}
+
+// The reader learns of c from a, and asks a's copy. The page arrives when c is linked, and cannot be used.
+func TestCopyRespondsAfterTheSourceIsBack(t *testing.T) {
+	t.Parallel()
+	for delay := range 30 { // the order depends on a few round trips
+		w := newResumeWorld(t, 1, "a", "b")
+		sub := w.subscriber("b", "t")
+		w.addAlone("c")
+		w.lag = 20 * time.Millisecond
+		w.member(w.node("a"), w.node("c"), true)
+		w.member(w.node("c"), w.node("a"), true)
+		w.advance(time.Duration(delay) * 10 * time.Millisecond)
+		w.introduce("b", "c")
+		w.session("c", 0).publish("t", 1)
+		w.advance(5 * time.Second)
+		sub.has("1")
+	}
+}
+
+// Publications that follow each other within one read take a shortcut, which must not hide their numbers from the store.
+func TestSubscriptionStartsBehindABatchOfPublications(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	w.subscriber("b", "u")
+	sub, pub := w.subscriber("a", "t"), w.session("a", 0)
+	w.hold("b", "a")                  // the start waits for b
+	request := sub.ask(wamp.Subscribe, codec.Dict{{Key: "x_keep", Value: true}}, "u")
+	for i := range 3 {
+		_, p := codec.AppendPayload(nil, ser, []any{uint64(wamp.Publish), i + 1, codec.Dict{}, "u", []any{i}}, nil)
+		pub.l.h.Received(pub.c, p.Raw)
+	}
+	pub.l.due, pub.request = true, 3
+	w.run()
+	w.release("b", "a")
+	sub.await(request)
+	pub.publish("t", 3)
+	sub.topics = append(sub.topics, "u")
+	sub.connect("a")
+	sub.has("3")
+}
