@@ -109,7 +109,7 @@ func (l *ledger) checkAnswered(s *session) {
 	}
 	for id := uint64(1); id <= s.request; id++ {
 		if q := s.pending[id]; q != nil && late(q.at) {
-			l.broken("one answer per request", "session %v waits for the answer to %v", s, q.kind)
+			l.broken("one answer per request", "session %v waits for the answer to %v since %v", s, q.kind, runTime(q.at))
 		}
 	}
 }
@@ -159,6 +159,9 @@ func (l *ledger) due(p *publication, sub *subscription) trouble {
 	a, b := p.s.node, sub.s.node
 	if !l.reached(p) {
 		return torn
+	}
+	if l.drops && sub.s.stalledWithin(p.at-l.wait.settled, l.mended(a, b, p.at)) {
+		return shaken // slow_consumer: drop
 	}
 	hasUntil := func(at int64) bool {
 		return ongoing(sub.over, at) && ongoing(sub.leaving, at) && at <= l.clock()

@@ -46,7 +46,10 @@ const (
 
 // onEvent holds an EVENT against what was published and who subscribed.
 func (l *ledger) onEvent(s *session, m *codec.Message) {
-	if sub := s.subscribed(m.Request); sub != nil && sub.meta() {
+	if sub := s.subscribed(m.Request); sub != nil && sub.handler != nil {
+		sub.handler(m)
+		return
+	} else if sub != nil && sub.meta() {
 		l.onMeta(s, sub, m)
 		return
 	}
@@ -76,9 +79,6 @@ func (l *ledger) onEvent(s *session, m *codec.Message) {
 	}
 	sub.got[t] = true
 	l.publicationID(p, m.ID)
-	if sub.follows != nil {
-		sub.follows.came(sub, delivery{m.ID, p})
-	}
 	if m.Options.Retained {
 		l.onRetained(s, sub, p)
 		return
@@ -123,7 +123,7 @@ func (l *ledger) publicationID(p *publication, id uint64) {
 		l.broken("ids are unique", "publication %v is %d, and %d", p.tag, p.id, id)
 		return
 	}
-	p.id, l.byID[id] = id, p
+	p.id, l.byID[id], p.confirmed = id, p, earliest(p.confirmed, l.clock())
 }
 
 // idOf: subscription and registration ids are equal on all nodes, as long as they do not collide.
@@ -491,6 +491,10 @@ func (l *ledger) checkClosed(s *session) {
 	}
 	if s.stalled != 0 || s.lately != 0 && now-s.lately < l.wait.settled {
 		l.count.CutOff++ // it did not read, and has been cut off
+		return
+	}
+	if x := s.connection; x != nil && x.client.floods && l.flooded(now-l.wait.settled) {
+		l.count.CutOff++ // one burst, times its overlapping subscriptions, has exceeded its outbox
 		return
 	}
 	l.broken("well-behaved sessions stay", "session %d on node %d (state %d) is closed", s.serial, s.node, s.state)

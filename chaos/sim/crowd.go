@@ -15,6 +15,7 @@ type stage interface {
 	connect(node int, end clientSide) clientLink
 	nodes() int
 	serves(node int) bool // whether clients are welcome there
+	trace(format string, args ...any)
 }
 
 const (
@@ -61,19 +62,18 @@ var (
 
 // crowd is all simulated clients of a run. Each has one session after the other, on whatever node, and does whatever comes to its mind.
 type crowd struct {
-	place   stage
-	rnd     *rand.Rand
-	ledger  *ledger
-	realm   string
-	padMax  int // of a large event
-	clients []*client
-	roamers []*roamer
-	crashed []*session // of roamers, that ended with their nodes
-	stopped bool
-	probes  []*session
-	healed  []int // the nodes that they are on
-	asked   int64 // when they ask
-	outbox  int   // what a node keeps for a client that does not read, where that is little; else 0
+	place    stage
+	rnd      *rand.Rand
+	ledger   *ledger
+	realm    string
+	padMax   int // of a large event
+	clients  []*client
+	resumers []*resumer
+	stopped  bool
+	probes   []*session
+	healed   []int // the nodes that they are on
+	asked    int64 // when they ask
+	outbox   int   // what a node keeps for a client that does not read, where that is little; else 0
 }
 
 // client is one of them: at most one session at a time.
@@ -183,7 +183,7 @@ func (x *client) subscribe() {
 			return
 		}
 	}
-	x.s.subscribe(subscription{pattern: p, barrier: x.barrierOf(), getRetained: x.c.rnd.IntN(3) == 0})
+	x.s.subscribe(subscription{pattern: p, keep: p == patternByAge, barrier: x.barrierOf(), getRetained: x.c.rnd.IntN(3) == 0})
 }
 
 func (x *client) unsubscribe() {

@@ -18,8 +18,6 @@ func play(seed uint64, flaw string) *ledger {
 	l.late = func(a, b int, from, until int64) bool { return false }
 	l.torn = func(a, b int, at int64) int64 { return 0 }
 	l.gone = func(a, b int, from, until int64) bool { return false }
-	l.apart = func(a, b int, at int64) bool { return false }
-	l.severed = func(a, b int, from, until int64) bool { return false }
 	l.died = func(node int, from, until int64) bool { return false }
 	l.vacant = func(a, b int, at int64) bool { return false }
 	c := &crowd{place: t, rnd: rand.New(rand.NewPCG(seed, 2)), ledger: l, realm: "realm1", padMax: largePad}
@@ -29,17 +27,12 @@ func play(seed uint64, flaw string) *ledger {
 	for node := range 3 {
 		c.watch(node)
 	}
-	for range 3 {
-		c.roam()
-	}
-	t.drain()
 	t.run(int64(100 * time.Second))
 	c.stop()
 	t.run(int64(130 * time.Second))
 	c.probe([]int{0, 1, 2})
 	t.run(int64(140 * time.Second))
 	l.checkEnd()
-	c.checkKept()
 	c.checkProbes()
 	return l
 }
@@ -55,7 +48,7 @@ func TestCrowdFindsNothingWhereAllIsWell(t *testing.T) {
 		c := l.count
 		if c.Operations < 500 || c.Joined < 20 || c.EventsDue < 200 || c.Results < 100 || c.EventsRemote < 100 || c.ResultsRemote < 50 ||
 			c.EventsByPattern < 50 || c.Interrupts == 0 || c.Timeouts == 0 || c.Progress == 0 || c.Conflicts == 0 || c.Stalls == 0 || c.Cancels == 0 ||
-			c.Switches == 0 || c.SwitchesAhead == 0 || c.CaughtUpEvents == 0 || c.KeptJudged == 0 || c.SnoopsRefused == 0 {
+			c.SnoopsRefused == 0 {
 			t.Errorf("seed %d: it was quiet: %+v", seed, *c)
 		}
 	}

@@ -32,8 +32,14 @@
 // barriers, explanations (explain.go); and the sessions of the whole cluster and the events that two nodes keep, for which one node asks others
 // (questions.go). A watcher on each node hears who comes and goes (watch.go), and what becomes of nodes, links and conflicts (nodenews.go).
 //
-// Some clients go on elsewhere when their connection ends (roamer.go): their applications are to get each event of the topics that they want
-// to be kept, once and in order (followed.go, check_kept.go). Others ask for what was kept for these (snoop.go).
+// Resumers are clients that reconnect. They run the Go client's state machines (package resume) with kept subscriptions and x_once
+// publications. The delivery checker compares what their applications saw with docs/recovery.md, given the fault journal:
+//
+//	resumer ─▶ application (duplicates, order) ─▶ check_loss (missing events), check_notices (needless gap notices)
+//	                                                  ▲
+//	                                   incidents: the faults by severity, and which node knew which
+//
+// An epilogue repairs all faults before the last two run, so that a late event can be told from a lost one.
 //
 // Mutants are planted bugs, kept as data: Plant builds the simulator with one at a time and looks whether it is found. A toy router with
 // flaws to choose holds the ledger itself to account.

@@ -37,7 +37,10 @@ type draws struct {
 	query                         bool // nodes do not tell each other of their sessions
 	retainedEvents                int  // that a realm may have; 0: more than there are topics
 
-	oneByOne    bool // the only faults are that one node is lost at a time
+	regime      regime
+	keptBytes   int  // limits.kept_bytes; 0: the default
+	pageBytes   int  // of the event store's messages, which must fit the small windows of links
+	dropSlow    bool // slow_consumer: drop
 	resumeGrace time.Duration
 	faultEvery  time.Duration
 	healAt      time.Duration // liveness: when the core is healed
@@ -53,9 +56,25 @@ const queryOf = 4
 // fewRetainedOf: in one of so many worlds there are more topics than retained events.
 const fewRetainedOf = 6
 
-// oneByOneOf: in one of so many worlds one node is lost at a time, and nothing else happens: what those promises allow
-// that bear the loss of a node.
-const oneByOneOf = 5
+// regime selects the faults of a run. All but the first inject one fault at a time on a network without packet loss, which
+// is when docs/recovery.md promises that no event is missing.
+type regime uint8
+
+const (
+	anyFaults  regime = iota
+	losses            // a node crashes or restarts
+	restarts          // a node restarts in order
+	partitions        // a partition of less than 25 s, with the default timeouts
+)
+
+// promptMembership is how long membership takes to report a new node in those regimes.
+const promptMembership = 200 * time.Millisecond
+
+// regimes are drawn with equal probability.
+var regimes = [16]regime{losses, losses, losses, restarts, partitions}
+
+// One in so many worlds has small replay buffers, and one in so many drops the events of slow consumers.
+const smallBuffersOf, dropSlowOf = 6, 6
 
 // drawAll draws them. Times are short, so that a run of two and a half minutes sees what takes an hour in production.
 func (w *World) drawAll() draws {
@@ -104,13 +123,23 @@ func (w *World) drawAll() draws {
 	}
 	d.converge = w.opts.Duration - d.healAt
 	d.standby = mix(w.opts.Seed^0x7374616e64)%standbyOf == 0
-	if mix(w.opts.Seed^0x616c6f6e65)%oneByOneOf == 0 {
-		d.oneByOne, d.loss, d.falseDeaths = true, min(d.loss, coreLoss), 0
+	if d.regime = regimes[mix(w.opts.Seed^0x616c6f6e65)%uint64(len(regimes))]; d.regime != anyFaults {
+		d.loss, d.falseDeaths, d.aliveMax, d.aliveRun = 0, 0, promptMembership, promptMembership
 		if w.opts.Mode == "" {
 			d.mode = Safety
 		}
 	}
+	d.pageBytes = d.window / 8 >> (mix(w.opts.Seed^0x70616765) % 8)
+	if x := mix(w.opts.Seed ^ 0x6b657074); x%smallBuffersOf == 0 {
+		d.keptBytes = 16 << 10 << (x >> 32 % 6)
+	}
+	if d.dropSlow = mix(w.opts.Seed^0x64726f70)%dropSlowOf == 0; d.dropSlow {
+		d.outboxBytes = 1 << 20
+	}
 	d.resumeGrace = 8*time.Second + time.Duration(mix(w.opts.Seed^0x6772616365)%uint64(22*time.Second))
+	if d.regime == partitions {
+		d.hideAfter, d.downAfter, d.resumeGrace = 30*time.Second, 30*time.Second, defaultResumeGrace
+	}
 	d.query = mix(w.opts.Seed^0x7175657279)%queryOf == 0
 	if x := mix(w.opts.Seed ^ 0x72657461696e); x%fewRetainedOf == 0 {
 		d.retainedEvents = 2 + int(x>>32%3)

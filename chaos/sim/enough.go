@@ -14,7 +14,7 @@ const (
 	enoughSessions   = 20
 	enoughOperations = 500
 	enoughFaults     = 3
-	enoughComplete   = 3 // clients that go on elsewhere are told that nothing is missing
+	enoughResumes    = 8
 )
 
 // rare are the counters of branches that a batch has to have reached at least once, each by its name; and of what was held against what, since
@@ -31,8 +31,10 @@ var rare = []string{
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",
 	"NodeNews", "PartitionsHeard", "HealsHeard", "GapsHeard", "ConflictsToldOf", "HealedJudged",
-	"RoamersCrashed", "CrashesOfRoamers", "DrainsHeard", "Switches", "SwitchesAhead", "CaughtUpEvents", "KeptJudged",
-	"PartialLate", "PartialFault", "TrailsSeen", "SnoopsRefused",
+	"KeptTopicsSeen", "SnoopsRefused", "EventsByAge", "DrainsHeard", "PlannedMoves", "ResumersDismissed", "KeptRemoved", "OnceRepeated",
+	"ResumesPending", "ResumesWithoutFault", "ResumesAfterRestart", "ResumesAfterPartition", "ResumesAfterCrash",
+	"ReplayedEvents", "FlushesChecked", "KeptOwedArrived", "KeptLossesAnnounced",
+	"GapsEvicted", "GapsOutOfOrder", "GapsNoStart", "GapsUnreachable", "GapsCrashed",
 }
 
 // lacking lists what the runs have not seen enough of.
@@ -45,7 +47,7 @@ func (c *Counters) lacking(simulated time.Duration) (list []string) {
 		sum, each uint64
 	}{
 		{"nodes", c.Nodes, enoughNodes}, {"sessions", c.Sessions, enoughSessions}, {"client operations", c.Operations, enoughOperations},
-		{"faults", c.Faults, enoughFaults}, {"complete answers", c.KeptComplete, enoughComplete},
+		{"faults", c.Faults, enoughFaults}, {"resumes", c.Resumes, enoughResumes},
 	} {
 		if x.sum < x.each*c.Runs {
 			list = append(list, fmt.Sprintf("%.1f %s per run, want %d", float64(x.sum)/float64(max(c.Runs, 1)), x.name, x.each))

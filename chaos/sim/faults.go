@@ -77,8 +77,11 @@ func (f *faults) next() {
 
 // pick draws a kind of fault by its weight.
 func (f *faults) pick() func(*faults) string {
-	if f.w.draw.oneByOne {
+	switch f.w.draw.regime {
+	case losses, restarts:
 		return (*faults).loseOne
+	case partitions:
+		return (*faults).partitionBriefly
 	}
 	total := 0
 	for _, k := range kinds {
@@ -106,9 +109,21 @@ func (f *faults) lasts() time.Duration {
 }
 
 // during makes a change of the network, and takes it back after a while.
-func (f *faults) during(d time.Duration, change func(on bool)) {
+func (f *faults) during(d time.Duration, change func(on bool)) { f.duringAs(severe, d, change) }
+
+// separate cuts two groups of sites off from each other for a while.
+func (f *faults) separate(a, b []*site, d time.Duration) {
+	s := severe
+	if d < min(maxShortPartition, f.w.draw.downAfter-redialWithin) {
+		s = shortPartition
+	}
+	f.duringAs(s, d, func(on bool) { f.cut(a, b, true, true, on); f.cut(b, a, true, true, on) })
+}
+
+func (f *faults) duringAs(s severity, d time.Duration, change func(on bool)) {
 	change(true)
-	u := &undo{f: func() { change(false) }}
+	x := f.w.journal.begin(s)
+	u := &undo{f: func() { change(false); x.until = f.w.now }}
 	f.undo = append(f.undo, u)
 	f.w.after(d, func() {
 		u.run()
@@ -139,7 +154,7 @@ func (f *faults) cut(from, to []*site, tcp, udp, on bool) {
 func (f *faults) partition() string {
 	a, b := f.halves()
 	f.w.count.Partitions++
-	f.during(f.lasts(), func(on bool) { f.cut(a, b, true, true, on); f.cut(b, a, true, true, on) })
+	f.separate(a, b, f.lasts())
 	return "partition " + names(a) + " | " + names(b)
 }
 
@@ -156,7 +171,7 @@ func (f *faults) oneWay() string {
 func (f *faults) isolate() string {
 	s := []*site{f.site()}
 	f.w.count.Partitions++
-	f.during(f.lasts(), func(on bool) { f.cut(s, f.w.sites, true, true, on); f.cut(f.w.sites, s, true, true, on) })
+	f.separate(s, f.w.sites, f.lasts())
 	return "isolated: " + names(s)
 }
 
@@ -183,9 +198,8 @@ func (f *faults) pairCut() string {
 		return ""
 	}
 	f.w.count.PairCuts++
-	x, y := []*site{a}, []*site{b}
-	f.during(f.lasts(), func(on bool) { f.cut(x, y, true, true, on); f.cut(y, x, true, true, on) })
-	return "cut: " + names(x) + " - " + names(y)
+	f.separate([]*site{a}, []*site{b}, f.lasts())
+	return "cut: " + a.name + " - " + b.name
 }
 
 // flap cuts and mends many times.
@@ -269,13 +283,25 @@ func (f *faults) loseOne() string {
 		}
 	}
 	s, back := f.site(), w.between(time.Millisecond, 20*time.Second)
-	if w.chance(0.3) {
+	if w.draw.regime == restarts || w.chance(0.3) {
 		s.p.leave()
 		w.after(leaveMax+back, s.start)
 		return s.name + " alone leaves"
 	}
 	s.crash(w.chance(0.2), back)
 	return s.name + " alone crashes"
+}
+
+// partitionBriefly makes a short partition, if the cluster has recovered from the previous one.
+func (f *faults) partitionBriefly() string {
+	w := f.w
+	if slices.ContainsFunc(w.journal.incidents, func(x *incident) bool { return x.overlaps(w.now-isolation, w.now) }) {
+		return ""
+	}
+	a, b := f.halves()
+	w.count.Partitions++
+	f.separate(a, b, w.between(time.Second, maxShortPartition))
+	return "short partition " + names(a) + " | " + names(b)
 }
 
 func (f *faults) stop() string {
@@ -309,6 +335,7 @@ func (f *faults) twin() string {
 	t := w.addSite(s.name)
 	t.twin = true
 	t.start()
+	t.p.rivalry = w.journal.begin(severe)
 	w.members.rivals(s, t.p)
 	return "a second process is called " + s.name
 }
@@ -410,6 +437,7 @@ func (f *faults) breakRest(core []*site) {
 		if s.twin || slices.Contains(core, s) {
 			continue
 		}
+		w.journal.disturbed(w.end)
 		one, all := []*site{s}, w.sites
 		switch w.rnd.IntN(6) {
 		case 0:

@@ -169,7 +169,10 @@ func (h *history) look() {
 	}
 	for i := range w.sites {
 		for j := range i {
-			h.pair(i, j).note(max(h.levels[i][j], h.levels[j][i], h.levels[i][i], h.levels[j][j]), since, w.now)
+			level := max(h.levels[i][j], h.levels[j][i], h.levels[i][i], h.levels[j][j])
+			if h.pair(i, j).note(level, since, w.now); level != calm {
+				w.journal.unlinked(w.sites[i], w.sites[j])
+			}
 		}
 	}
 }

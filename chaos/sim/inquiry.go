@@ -7,16 +7,21 @@ import (
 
 // reply is the answer to a call of one of the node's own procedures: its arguments, or the URI of an error.
 type reply struct {
-	args  []any
-	err   string
-	whole bool // the answer says that nothing is missing
+	args    []any
+	err     string
+	payload codec.Payload // valid during the callback
 }
 
 // inquire calls one of the node's own procedures. Nobody is invoked: the node answers in time, whatever becomes of others.
 func (s *session) inquire(procedure string, args []any, kwargs codec.Dict, done func(reply)) {
+	_, p := codec.AppendPayload(nil, s.serializer, args, kwargs)
+	s.inquireWith(procedure, p, done)
+}
+
+// inquireWith is inquire with an encoded payload.
+func (s *session) inquireWith(procedure string, p codec.Payload, done func(reply)) {
 	id := s.next()
 	s.ask(id, request{kind: wamp.Call, done: done})
-	_, p := codec.AppendPayload(nil, s.serializer, args, kwargs)
 	s.link.send(codec.AppendCall(nil, s.serializer, id, nil, procedure, p))
 }
 
@@ -32,9 +37,7 @@ func (s *session) replied(m *codec.Message) bool {
 		r.err = string(m.URI)
 	} else {
 		r.args, _ = codec.ReadPayload(s.serializer, m.Payload)
-		codec.EachEntry(s.serializer, m.Dict, func(key string, value []byte) {
-			r.whole = r.whole || key == "complete" && codec.ReadValue(s.serializer, value) == true
-		})
+		r.payload = m.Payload
 	}
 	s.c.ledger.count.Inquiries++
 	q.done(r)

@@ -11,6 +11,9 @@ type journal struct {
 	w     *World
 	pairs [][]annals // by site, the smaller index second
 	sites []annals   // what happened to a site itself
+
+	incidents   []*incident // the same faults for the cluster as a whole
+	disturbance *incident   // the latest from disturbed
 }
 
 // annals are what happened to one pair or site. Each list is in order of beginnings.
@@ -198,10 +201,14 @@ func (j *journal) cut(a, b *site, on bool) {
 func (j *journal) slow(a, b *site, until int64) {
 	if until-j.w.now > slowPacket {
 		j.pair(a, b).shaken.add(span{j.w.now, until})
+		j.disturbed(until)
 	}
 }
 
-func (j *journal) broke(a, b *site) { j.pair(a, b).shaken.add(span{j.w.now, j.w.now}) }
+func (j *journal) broke(a, b *site) {
+	j.pair(a, b).shaken.add(span{j.w.now, j.w.now})
+	j.disturbed(j.w.now)
+}
 
 func (j *journal) paused(s *site, on bool) {
 	if h := &j.site(s).shaken; on {
@@ -215,7 +222,10 @@ func (j *journal) paused(s *site, on bool) {
 func (j *journal) down(s *site) { j.site(s).torn.begin(j.w.now) }
 func (j *journal) up(s *site)   { j.site(s).torn.end(j.w.now) }
 
-func (j *journal) reborn(s *site) { j.site(s).torn.add(span{j.w.now, j.w.now}) }
+func (j *journal) reborn(s *site) {
+	j.site(s).torn.add(span{j.w.now, j.w.now})
+	j.disturbed(j.w.now)
+}
 
 // began: a process begins on the site. Nobody is linked with it before membership has told both.
 func (j *journal) began(s *site) {

@@ -8,6 +8,7 @@ import (
 // tuneWorker gives every other node a hook, as a program or a plugin would have one. The promises hold with it as they
 // do without.
 func (w *World) tuneWorker(c *worker.WorkerConfig) {
+	c.OutboxBytes, c.PageBytes = w.draw.outboxBytes, w.draw.pageBytes
 	if c.Node[len(c.Node)-1]%2 == 1 {
 		c.Judges = []*worker.Judge{{Name: "copier", Hook: new(copier), Counts: new(worker.JudgeCounts)}}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
 
@@ -28,10 +29,6 @@ type ledger struct {
 	torn func(a, b int, at int64) int64
 	// gone says that node a has given node b, or a life of it, up for good at some time in between.
 	gone func(a, b int, from, until int64) bool
-	// apart says that node a had given node b up by then, or has never met it.
-	apart func(a, b int, at int64) bool
-	// severed says that one of two nodes had given the other up, or had not met it yet, at some time in between.
-	severed func(a, b int, from, until int64) bool
 	// heir says that node a has come since the first time, and has heard of what b left behind from nodes that have given it up by the second; nil: none has.
 	heir func(a, b int, from, until int64) bool
 	// died says that a process that served the node from the first time on has ended by the second, or a moment later.
@@ -41,11 +38,8 @@ type ledger struct {
 	// vacant says that node a has found nobody at node b, at that time and since.
 	vacant func(a, b int, at int64) bool
 
-	// whole says that nothing excuses a node from knowing, at the second time, all that was published since the
-	// first: it was itself in no trouble, and of the others one was lost at most, which it knows; nil: nothing does.
-	whole func(node int, from, until int64) bool
-	// doubled says that two processes had the same name at some time in between; nil: never.
-	doubled func(from, until int64) bool
+	// faulty reports whether any fault lasted between two times; nil: none did.
+	faulty func(from, until int64) bool
 	// grace is for how long events are kept for a client that has gone.
 	grace int64
 
@@ -56,10 +50,12 @@ type ledger struct {
 	collide bool // ids are so short that they collide
 	standby bool // who loses a conflict stands by
 	crowded bool // not every topic can have a retained event
+	drops   bool // slow_consumer is drop
 	alone   bool // nodes do not tell each other of their sessions
 
 	sessions     []*session
 	publications []*publication
+	streamed     []*publication // those with x_once, which are not in publications
 	calls        []*call
 	published    map[tag]*publication
 	called       map[tag]*call
@@ -117,7 +113,8 @@ type subscription struct {
 	getRetained bool
 	retained    map[string]*publication // by topic: what was retained and came with it
 	ready       func(*subscription)     // called when SUBSCRIBED has come; may be nil
-	follows     *followed               // its events are to be kept (x_keep) for this one; nil: not for its sake
+	keep        bool                    // x_keep
+	handler     func(*codec.Message)    // gets its events instead of the ledger; set for resumers
 }
 
 // registration is a session's, from REGISTER on.
@@ -153,10 +150,15 @@ type publication struct {
 	acked       int64
 	includeMe   bool
 	exclude     *session // by its id
+	eligible    *session
+	confirmed   int64 // when the first PUBLISHED or EVENT for it arrived anywhere
 	retain      bool
 	testament   bool         // at is when the session began to end
 	explained   *explanation // what its publisher was told before
 	probe       bool
+
+	stream   *application // that publishes it with x_once; s and at are those of the first attempt
+	attempts []*attempt
 }
 
 // call is one CALL.
@@ -204,7 +206,7 @@ func newLedger(clock func() int64) *ledger {
 		settled: func(int, int64, int64) bool { return true },
 		left:    func(int, int64, int64) bool { return false },
 		metaIDs: map[metaKey]uint64{}, bySessionID: map[uint64]*session{}, held: map[pattern][]*registration{},
-		keeping: map[pattern][]*subscription{}, grace: int64(resumeGrace),
+		keeping: map[pattern][]*subscription{}, grace: int64(defaultResumeGrace),
 	}
 }
 

@@ -94,7 +94,7 @@ func (m *membership) exchange(p *process, contact *site) {
 	m.introduce(p.site, contact)
 	m.introduce(contact, p.site)
 	for _, o := range w.sites {
-		if o != contact && m.of(contact, o.name).alive && !w.chance(0.1) {
+		if o != contact && m.of(contact, o.name).alive && (w.draw.regime != anyFaults || !w.chance(0.1)) {
 			m.introduce(p.site, o)
 		}
 	}
@@ -281,6 +281,7 @@ func (m *membership) falseDeath() {
 		if o := m.of(a, b.name); o.alive && !o.stray {
 			w.count.FalseDeaths++
 			o.stray = true
+			w.journal.disturbed(w.now + int64(10*time.Second))
 			m.opine(a, b.name, o, o.site, o.life, false)
 			w.after(w.between(100*time.Millisecond, 10*time.Second), func() { o.stray = false })
 		}

@@ -101,13 +101,26 @@ var mutants = []mutant{
 	{"internal/worker/testament.go", "			w.handOver(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
 	{"internal/tables/directory.go", "	d.publishTestaments(node)\n", "", "testaments of sessions that died with their node are not published"},
 
-	// What they keep for clients that go on elsewhere.
-	{"internal/worker/getevents.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
-	{"internal/eventstore/query.go", "cmp.Compare(a.At, b.At)", "cmp.Compare(b.At, a.At)", "kept events are given the latest first"},
-	{"internal/eventstore/resume.go", "	result.Complete = !x.unkept && !x.cutOff\n", "	result.Complete = true\n", "whatever is kept is called complete"},
-	{"internal/eventstore/resume.go", "	result.Complete = !x.unkept && !x.cutOff\n", "", "nobody is ever certain of what is kept"},
-	{"internal/worker/builtin.go", "	if q.Ago > 0 && !w.local", "	if q.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
+	// Resumable delivery.
+	{"internal/eventstore/feed.go", "		case lost || ended:\n", "		case ended:\n", "readers are not reset after a link has lost frames"},
+	{"internal/node/eventstore.go", "	o.roster.Dropped(uint8(p.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},
+	{"internal/eventstore/admit.go", "	if r.seen.live > 0 && r.seen.match(", "	if r.seen.live < 0 && r.seen.match(", "seen events are replayed"},
+	{"internal/eventstore/admit.go", "		return false // a later page has it\n", "", "live events overtake the replay"},
+	{"internal/eventstore/admit.go", "	case duplicate:\n		return false\n", "", "x_once repeats are delivered again"},
+	{"internal/eventstore/admit.go", "		r.gap(OutOfOrder, o.feed.origin.Name, id)\n", "", "late x_once events are dropped without a notice"},
+	{"internal/eventstore/page.go", "		lost := l.lostOf(key)\n", "		var lost point\n", "evictions are not reported"},
+	{"internal/eventstore/page.go", "		if unkept {\n", "		if unkept && topics == nil {\n", "the time in which a subscription was not kept is not reported"},
+	{"internal/worker/acks.go", "(!a.kept || w.store.Safe(a.number)) && ", "", "PUBLISHED does not wait for a replica"},
+	{"internal/eventstore/streams.go", "		case hope:\n			return wait\n", "		case hope && d.N == 0:\n", "a publisher's previous node is not awaited"},
+	{"internal/eventstore/recover.go", " && v.head >= source.Debt &&", " &&", "the debt of a crashed node is ignored"},
+	{"internal/eventstore/recover.go", "	case v.sealed:\n		c.done = true\n		r.touch()\n", "", "an orderly shutdown is reported as a gap"},
+	{"internal/eventstore/feed.go", "		f.overdue = true\n", "", "an unreachable node is never reported"},
+	{"internal/worker/resume.go", " && r.Published(f.From.Session):\n", " && r.Published(0):\n", "kept events are replayed to their own publisher"},
+
+	// Kept subscriptions, and get_events with ago.
 	{"internal/eventstore/keeps.go", "			k.remove(l.keep)\n", "", "topics are kept for ever"},
 	{"internal/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept that nobody wants to be kept"},
-	{"internal/worker/byage.go", "f.Flags&wire.FlagExcludeMe != 0 &&", "f.Flags&wire.FlagExcludeMe > 1 &&", "kept events are given to their own publisher"},
+	{"internal/worker/builtin.go", "	if q.Ago > 0 && !w.local", "	if q.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
+	{"internal/worker/getevents.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
+	{"internal/eventstore/query.go", "cmp.Compare(a.At, b.At)", "cmp.Compare(b.At, a.At)", "kept events are given the latest first"},
 }

@@ -33,6 +33,8 @@ type site struct {
 	twin  bool
 	lives int
 
+	outage *incident // since its host has vanished with a process, until the next one starts
+
 	births []int64 // when its processes began
 	deaths []int64 // when they ended
 	leaves []int64 // those of deaths that had said goodbye
@@ -64,9 +66,12 @@ type process struct {
 	resumed int64 // when it was last let go on
 	dead    bool
 	leaving bool
+	retired bool // it has completed its shutdown
 	joined  bool // membership has said so
 	born    int64
 	told    uint64 // the head that membership has been told
+
+	shutdown, stop, rivalry *incident // its orderly shutdown, its latest SIGSTOP, and its life as a twin
 
 	generation uint32 // of connection ids
 	alarms     uint64
@@ -107,6 +112,9 @@ func (s *site) start() {
 		return
 	}
 	s.lives++
+	if s.outage != nil {
+		s.outage.until, s.outage = w.now, nil
+	}
 	w.count.Starts++
 	s.births = append(s.births, w.now)
 	p := &process{id: int(w.count.Starts), site: s, born: w.now}
@@ -149,7 +157,11 @@ func (w *World) tuneConfig(c *config.Config) {
 	if w.draw.query {
 		c.Directory = config.Query
 	}
+	if w.draw.dropSlow {
+		c.SlowConsumer = config.Drop
+	}
 	c.ResumeGrace = w.draw.resumeGrace
+	c.Limits.KeptBytes = cmp.Or(w.draw.keptBytes, c.Limits.KeptBytes)
 	c.Limits.RetainedEvents = cmp.Or(w.draw.retainedEvents, c.Limits.RetainedEvents)
 }
 
@@ -201,6 +213,7 @@ func (p *process) kill() {
 		w.journal.paused(p.site, false)
 	}
 	w.journal.ended(p.site)
+	w.journal.exited(p)
 	p.dead, p.serving = true, false
 	p.site.p = nil
 	p.site.deaths = append(p.site.deaths, w.now)
@@ -257,8 +270,10 @@ func (p *process) pause(on bool) {
 	p.site.w.journal.paused(p.site, on)
 	p.site.w.say("%v is stopped: %v", p, on)
 	if on {
+		p.stop = p.site.w.journal.begin(severe)
 		p.site.w.tables.bequeathAll(p)
 	} else {
+		p.stop.until = p.site.w.now
 		p.site.w.tables.resumed(p)
 	}
 	for _, l := range p.loops {
@@ -280,7 +295,7 @@ func (p *process) leave() {
 	if p.serving {
 		w.journal.down(p.site)
 	}
-	p.leaving, p.serving = true, false
+	p.leaving, p.serving, p.shutdown = true, false, w.journal.begin(restart)
 	w.count.Leaves++
 	w.say("%v leaves", p)
 	within := w.between(100*time.Millisecond, 2*time.Second)
@@ -316,5 +331,6 @@ func (p *process) leaveWhenRetired(deadline int64) {
 		w.after(50*time.Millisecond, func() { p.leaveWhenRetired(deadline) })
 		return
 	}
+	p.retired = true
 	p.kill()
 }

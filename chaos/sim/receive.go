@@ -11,7 +11,6 @@ func (s *session) received(msg []byte) {
 		return
 	}
 	l, m := s.c.ledger, &s.message
-	s.alive = s.now()
 	if s.stalled != 0 {
 		l.broken("world", "session %d gets a message although it does not read", s.serial)
 	}
@@ -44,7 +43,9 @@ func (s *session) dispatch(m *codec.Message) {
 	case wamp.Published:
 		if q := s.answered(m, wamp.Publish); q != nil {
 			q.pub.acked = s.now()
-			l.publicationID(q.pub, m.ID)
+			if l.publicationID(q.pub, m.ID); q.published != nil {
+				q.published(m)
+			}
 		}
 	case wamp.Subscribed:
 		if q := s.answered(m, wamp.Subscribe); q != nil {

@@ -41,9 +41,9 @@ type session struct {
 	features   wamp.Feature // as a callee
 	link       clientLink
 	probe      bool
-	begin      func()  // called when it is welcomed; may be nil
-	ended      func()  // called when it is over; may be nil
-	roamer     *roamer // whose it is, nil: no roamer's
+	begin      func()      // called when it is welcomed; may be nil
+	ended      func()      // called when it is over; may be nil
+	connection *connection // set if the session is a resumer's
 
 	state     sessionState
 	id        uint64
@@ -56,7 +56,6 @@ type session struct {
 	ending    int64 // when it began to end: GOODBYE was sent, or the connection broken
 	stalled   int64 // since when it does not read, 0: it does
 	lately    int64 // when it last began to read again
-	alive     int64 // when the client last had a sign of life from its node
 
 	request       uint64
 	pending       map[uint64]*request
@@ -64,7 +63,7 @@ type session struct {
 	registrations []*registration
 	calls         []*call // pending
 	invocations   map[uint64]*invocation
-	everHeld      []*subscription // all that it ever asked for
+	everHeld      []*subscription // all that it ever asked for, except those with a handler
 	stalls        []span
 
 	publishedNumber, calledNumber uint32
@@ -104,6 +103,8 @@ type request struct {
 	reg  *registration
 	pub  *publication
 	done func(reply) // of an inquiry
+
+	published func(*codec.Message) // called with PUBLISHED; may be nil
 }
 
 var _ clientSide = (*session)(nil)
@@ -190,12 +191,14 @@ func (s *session) subscribe(x subscription) *subscription {
 	sub.s, sub.asked, sub.got = s, s.now(), map[tag]bool{}
 	id := s.next()
 	s.ask(id, request{kind: wamp.Subscribe, sub: sub})
-	s.subscriptions, s.everHeld = append(s.subscriptions, sub), append(s.everHeld, sub)
-	if x.follows != nil {
+	if s.subscriptions = append(s.subscriptions, sub); x.handler == nil {
+		s.everHeld = append(s.everHeld, sub)
+	}
+	if x.keep {
 		l := s.c.ledger
 		l.keeping[x.pattern] = append(l.keeping[x.pattern], sub)
 	}
-	o := &codec.SubscribeOptions{Match: x.match, GetRetained: x.getRetained, Barrier: uint64(x.barrier.Milliseconds()), Keep: x.follows != nil}
+	o := &codec.SubscribeOptions{Match: x.match, GetRetained: x.getRetained, Barrier: uint64(x.barrier.Milliseconds()), Keep: x.keep}
 	s.link.send(codec.AppendSubscribeOptions(nil, s.serializer, id, o, x.uri))
 	return sub
 }
@@ -235,14 +238,21 @@ func (s *session) publish(topic string, pad int, p publication) {
 		l.retained[topic] = append(l.retained[topic], x)
 	}
 	id := s.next()
-	o := &codec.PublishOptions{Acknowledge: x.acknowledge, IncludeMe: x.includeMe, Retain: x.retain}
-	if x.exclude != nil {
-		o.Exclude = []uint64{x.exclude.id}
-	}
 	if x.acknowledge {
 		s.ask(id, request{kind: wamp.Publish, pub: x})
 	}
-	s.link.send(codec.AppendPublish(nil, s.serializer, id, o, topic, payloadOf(s.serializer, x.tag, pad)))
+	s.link.send(codec.AppendPublish(nil, s.serializer, id, x.options(), topic, payloadOf(s.serializer, x.tag, pad)))
+}
+
+func (p *publication) options() *codec.PublishOptions {
+	o := &codec.PublishOptions{Acknowledge: p.acknowledge, IncludeMe: p.includeMe, Retain: p.retain}
+	if p.exclude != nil {
+		o.Exclude = []uint64{p.exclude.id}
+	}
+	if p.eligible != nil {
+		o.Eligible = []uint64{p.eligible.id}
+	}
+	return o
 }
 
 // call calls with the session's next number.

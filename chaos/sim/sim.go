@@ -71,7 +71,7 @@ func Command(words []string, out, complaints io.Writer) int {
 	workers := f.Int("workers", 2, "")
 	limit := f.Duration("for", 0, "")
 	calm := f.Bool("calm", false, "")
-	f.Bool("roamers", true, "") // all runs have them now
+	f.Bool("roamers", true, "") // accepted for compatibility: every run has resuming clients
 	stats := f.Bool("stats", false, "")
 	enough := f.Bool("enough", false, "")
 	verbose := f.Bool("v", false, "")

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
 )
 
 const (
@@ -12,10 +13,16 @@ const (
 	ruleSnoop = "kept events are for subscribers"
 )
 
-// snoop asks for events that were kept for others. Who has not subscribed gets none, and who has gets none of what
-// nobody wanted to be kept.
+// patternByAge is the subscription that the crowd makes with x_keep and without on_position, as clients of 0.2 do.
+var patternByAge = pattern{wamp.Exact, "t.a.b"}
+
+// snoop requests the kept events of a subscription by age, as clients of 0.2 do. Only a subscriber gets any, and only if
+// some client has kept the subscription.
 func (x *client) snoop() {
 	s, l, p := x.s, x.c.ledger, pick(x.c.rnd, patterns)
+	if x.c.rnd.IntN(2) == 0 {
+		p = patternByAge
+	}
 	id, now := l.topicIDs[p], l.clock()
 	if id == 0 || l.collide || p == patternKept { // the history of that one is for whoever may subscribe
 		return
@@ -33,8 +40,29 @@ func (x *client) snoop() {
 			countIf(&l.count.SnoopsRefused, !held)
 		case !held && s.subscribed(id) == nil:
 			l.broken(ruleSnoop, "session %v, which has not subscribed to %v, is given %d events of it", s, p, len(r.args))
-		case !l.wanted(p, s.node, now):
+		case !l.wanted(p, now):
 			l.broken(ruleKeptWanted, "session %v is given %d events of %v, which nobody wanted to be kept", s, len(r.args), p)
+		default:
+			l.checkByAge(s, p, r.args)
 		}
 	})
+}
+
+// checkByAge checks that such a response has events of the subscription, with their ids and in their sessions' order.
+func (l *ledger) checkByAge(s *session, of pattern, events []any) {
+	latest := map[uint32]uint32{}
+	for _, e := range events {
+		t := tagIn(fieldOf(e, "args"))
+		p := l.published[t]
+		if p == nil || !of.matches(p.topic) || p.exclude != nil {
+			l.broken(rulePast, "session %v requests the events of %v and gets %v", s, of, t)
+			return
+		}
+		id, _ := fieldOf(e, "publication").(uint64)
+		if l.publicationID(p, id); p.stream == nil && t.number <= latest[t.who] {
+			l.broken("order per pair", "session %v requests the events of %v and gets %v after number %d", s, of, t, latest[t.who])
+		}
+		latest[t.who] = t.number
+		l.count.EventsByAge++
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 	"time"
 
 	"kleeblatt/gossip"
@@ -111,24 +112,43 @@ type Counters struct {
 	GapsHeard             uint64
 	ConflictsHeard        uint64
 	ConflictsToldOf       uint64 // watchers that had to be told of a revocation
-	RoamersCrashed        uint64 // sessions of roamers that ended with their node's process
-	CrashesOfRoamers      uint64 // the crashes that ended some
-	RoamersDismissed      uint64 // those that their node ended by GOODBYE
-	DrainsHeard           uint64
-	Switches              uint64 // of roamers, until their applications had what was kept
-	SwitchesAhead         uint64 // those that were over before the old session was
-	CaughtUpEvents        uint64 // that applications got because they were kept
-	KeptComplete          uint64 // answers of the nodes that nothing is missing
-	KeptJudged            uint64 // events that such an answer had to have, or an application had had
-	KeptLate              uint64 // those that came behind later ones, which had come in spite of a fault
-	KeptBehind            uint64 // those that were lost before the switch, by nodes that had taken each other for dead
-	KeptGivenUp           uint64 // events of nodes that were cut off for so long that they had been given up
-	PartialLate           uint64 // answers that something may be missing, since the client had been away for longer than it is kept
-	PartialFull           uint64 // since there was more than is kept
-	PartialFault          uint64 // since more than one node was lost, or a network
-	TrailsSeen            uint64 // times that a node was found to keep a topic
-	SnoopsRefused         uint64 // questions for events that were kept for others
 	HealedJudged          uint64 // pairs of healed nodes of which a watcher had to know in the end that they see each other
+	KeptTopicsSeen        uint64 // times that a node was found to keep a subscription
+	SnoopsRefused         uint64 // requests for kept events by sessions that had not subscribed
+	EventsByAge           uint64 // events in responses to get_events with ago
+
+	// What resumers did.
+	DrainsHeard                 uint64
+	PlannedMoves                uint64 // in which the new session had recovered before the old one ended
+	ResumersDismissed           uint64 // sessions that their node ended with GOODBYE
+	KeptStarted, KeptRemoved    uint64 // subscriptions
+	OncePublished, OnceRepeated uint64
+	Resumes                     uint64 // calls with a position
+	ResumesPending              uint64 // results with pending: true
+	// Reconnects by the worst fault before them. After these, gap notices need a particular cause.
+	ResumesWithoutFault, ResumesAfterRestart, ResumesAfterPartition, ResumesAfterCrash uint64
+
+	// What their applications saw.
+	KeptEvents                                                                                          uint64
+	ReplayedEvents                                                                                      uint64 // of those, before the result of a resume
+	FlushesChecked                                                                                      uint64 // planned moves of a publisher whose order a subscriber checked
+	KeptOwedArrived                                                                                     uint64
+	KeptLossesAnnounced                                                                                 uint64 // owed events that are missing and covered by a gap notice
+	KeptLossesUnknownNode                                                                               uint64 // excused, because no surviving node had learned of the publisher's node
+	KeptLossesDuplicateName                                                                             uint64 // excused, because a second process had the name of the publisher's node
+	KeptTestamentsRepeated                                                                              uint64 // excused, because the router published them
+	GapsEvicted, GapsOutOfOrder, GapsNotResumed, GapsDropped, GapsNoStart, GapsUnreachable, GapsCrashed uint64
+
+	// Violations of the delivery guarantee.
+	KeptDuplicates, KeptReorderings, KeptLossesUnannounced, NeedlessNotices uint64
+}
+
+// gaps returns the counter of the gap notices with a reason, or nil if the reason is unknown.
+func (c *Counters) gaps(reason string) *uint64 {
+	return map[string]*uint64{
+		evicted: &c.GapsEvicted, outOfOrder: &c.GapsOutOfOrder, notResumed: &c.GapsNotResumed, dropped: &c.GapsDropped,
+		noStart: &c.GapsNoStart, unreachable: &c.GapsUnreachable, crashed: &c.GapsCrashed,
+	}[reason]
 }
 
 // sum adds what a process has counted.
@@ -252,11 +272,18 @@ func (c *Counters) add(o *Counters) {
 	}
 }
 
-// print writes one line for each counter: its name, the sum and the mean of a run.
+// print writes one line for each counter with its name, sum and mean per run, and then the totals of the delivery checker.
 func (c *Counters) print(out io.Writer) {
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
 		n := v.Field(i).Uint()
 		fmt.Fprintf(out, "%-24s %12d %12.2f per run\n", v.Type().Field(i).Name, n, float64(n)/float64(max(c.Runs, 1)))
 	}
+	fmt.Fprintf(out, "delivery: %d events, %d resumes, %d duplicates, %d reorderings, %d unannounced losses, %d needless notices\n",
+		c.KeptEvents, c.Resumes, c.KeptDuplicates, c.KeptReorderings, c.KeptLossesUnannounced, c.NeedlessNotices)
+	var gaps []string
+	for _, reason := range []string{evicted, outOfOrder, notResumed, dropped, noStart, unreachable, crashed} {
+		gaps = append(gaps, fmt.Sprint(*c.gaps(reason), " ", reason))
+	}
+	fmt.Fprintln(out, "gap notices:", strings.Join(gaps, ", "))
 }

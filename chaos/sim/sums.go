@@ -23,6 +23,7 @@ type sums struct {
 type cameTo struct {
 	worker      int
 	publication uint64
+	repeater    uint64
 }
 
 // onFrame is called for each forward frame that a worker of the process has taken.
@@ -32,8 +33,9 @@ func (s *sums) onFrame(f node.SimFrame) {
 		return
 	}
 	w.count.FramesIn++
-	if owed := uint64(f.Owed); owed != f.Events+f.Withheld {
-		w.violate("worker %d of %v makes %d EVENTs of publication %d and withholds %d, and %d are owed", f.Worker, s.p, f.Events, f.Publication, f.Withheld, f.Owed)
+	if made := int(f.Events + f.Withheld); made < f.Owed || made > f.Owed+f.Optional {
+		w.violate("worker %d of %v makes %d EVENTs of publication %d and withholds %d, and %d are owed, and %d more may be",
+			f.Worker, s.p, f.Events, f.Publication, f.Withheld, f.Owed, f.Optional)
 	}
 	if f.PassedOn > 0 {
 		w.violate("worker %d of %v passes publication %d on, which came from elsewhere", f.Worker, s.p, f.Publication)
@@ -41,7 +43,7 @@ func (s *sums) onFrame(f node.SimFrame) {
 	if f.Node == 0 {
 		return
 	}
-	k := cameTo{f.Worker, f.Publication}
+	k := cameTo{f.Worker, f.Publication, f.Repeater}
 	if s.came[k] {
 		w.violate("publication %d comes to worker %d of %v twice", f.Publication, f.Worker, s.p)
 	}
@@ -213,7 +215,7 @@ func (t *troupe) checkHeldByOwners() {
 			parts[s.node] = partOf(p)
 		}
 		for _, x := range s.subscriptions {
-			if x.since != 0 && x.leaving == 0 && !parts[s.node][wordsOf(wire.Interest, x.pattern, 0)] {
+			if x.since != 0 && x.leaving == 0 && x.pattern != patternPosition && !parts[s.node][wordsOf(wire.Interest, x.pattern, 0)] {
 				w.violate("session %v holds a subscription to %v that is not in its node's part", s, x.pattern)
 			}
 		}

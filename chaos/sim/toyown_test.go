@@ -74,7 +74,6 @@ func (e *toyEnd) publishWills() {
 func (e *toyEnd) inquired(m *codec.Message) bool {
 	t, s := e.t, e.s.serializer
 	var answer []any
-	complete := t.flaw != "never complete"
 	args, kwargs := codec.ReadPayload(s, m.Payload)
 	switch string(m.URI) {
 	case "kleeblatt.barrier":
@@ -100,11 +99,7 @@ func (e *toyEnd) inquired(m *codec.Message) bool {
 		answer = []any{all}
 	case procedureEvents:
 		if ago, asked := fieldOf(kwargs, "ago").(uint64); asked {
-			was, _ := fieldOf(kwargs, "was").([]any)
-			had, _ := fieldOf(kwargs, "had").([]any)
-			all := true
-			answer, all = e.missed(args[0].(uint64), ago, was, had)
-			complete = complete && all
+			answer = e.byAge(args[0].(uint64), ago)
 			break
 		}
 		for _, x := range t.kept {
@@ -119,7 +114,7 @@ func (e *toyEnd) inquired(m *codec.Message) bool {
 		return false
 	}
 	_, p := codec.AppendPayload(nil, s, answer, nil)
-	e.tell(codec.AppendResultComplete(nil, s, m.Request, complete, p))
+	e.tell(codec.AppendResultComplete(nil, s, m.Request, true, p))
 	return true
 }
 

@@ -65,17 +65,13 @@ func (s *session) watching() (since int64) {
 
 // meta says that what comes is no client's publication, but what a node tells.
 func (s *subscription) meta() bool {
-	return s.uri == topicJoin || s.uri == topicLeave || s.pattern == patternNodeNews || s.pattern == patternDrain
+	return s.uri == topicJoin || s.uri == topicLeave || s.pattern == patternNodeNews
 }
 
 // onMeta takes what a node tells.
 func (l *ledger) onMeta(s *session, sub *subscription, m *codec.Message) {
-	switch sub.pattern {
-	case patternNodeNews:
+	if sub.pattern == patternNodeNews {
 		l.onNodeNews(s, m)
-		return
-	case patternDrain:
-		s.roamer.warned(s, m)
 		return
 	}
 	id, ok := sessionIn(s.serializer, m.Payload)

@@ -120,11 +120,25 @@ func (w *World) Run() Result {
 		w.traffic = newTraffic(w)
 		w.traffic.start()
 	}
-	most := violationsMax
-	if w.opts.First {
-		most = 1
+	if w.runUntil(w.end); w.opts.First && w.aborted() {
+		return w.result()
 	}
-	for at, ok := w.heap.next(); ok && at <= w.end && len(w.violations) < most; at, ok = w.heap.next() {
+	w.tables.scan()
+	w.tables.converged()
+	if w.traffic != nil {
+		w.traffic.finish()
+	}
+	return w.result()
+}
+
+// aborted reports whether the run has had as many violations as it may.
+func (w *World) aborted() bool {
+	return len(w.violations) >= violationsMax || w.opts.First && len(w.violations) > 0
+}
+
+// runUntil handles the events up to a time. It returns false if the run is aborted.
+func (w *World) runUntil(end int64) bool {
+	for at, ok := w.heap.next(); ok && at <= end && !w.aborted(); at, ok = w.heap.next() {
 		e := w.heap.pop()
 		w.now = e.at
 		w.steps++
@@ -140,15 +154,7 @@ func (w *World) Run() Result {
 			w.tables.scan()
 		}
 	}
-	if w.opts.First && len(w.violations) > 0 {
-		return w.result()
-	}
-	w.tables.scan()
-	w.tables.converged()
-	if w.traffic != nil {
-		w.traffic.finish()
-	}
-	return w.result()
+	return !w.aborted()
 }
 
 // between draws a duration from [lo, hi], evenly.

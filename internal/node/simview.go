@@ -153,7 +153,9 @@ type SimFrame struct {
 	Worker      int
 	Node        worker.NodeSlot // that it came from, 0: another worker of this node
 	Publication uint64          // 0: it is none
+	Repeater    uint64          // the publisher's session if it uses x_once, whose repeats have the same id
 	Owed        int             // EVENTs, by a walk over all sessions and what they hold
+	Optional    int             // further EVENTs that resumable sessions may get
 	Events      uint64          // handed to connections
 	// EVENTs that were counted and not handed over: too large for the receiver, or not to be said in its
 	// serializer
@@ -163,6 +165,7 @@ type SimFrame struct {
 
 // watched is the worker's Step, and a word about each frame.
 func watched(w *worker.Worker, index int, tell func(SimFrame)) func(*worker.Input, []worker.Effect) []worker.Effect {
+	var frame wire.Frame
 	return func(in *worker.Input, out []worker.Effect) []worker.Effect {
 		id, ok := uint64(0), in.Kind == worker.InFrame
 		if ok {
@@ -171,7 +174,11 @@ func watched(w *worker.Worker, index int, tell func(SimFrame)) func(*worker.Inpu
 		if !ok {
 			return w.Step(in, out)
 		}
-		f := SimFrame{Worker: index, Node: in.Node, Publication: id, Owed: w.Owed(in.Bytes)}
+		f := SimFrame{Worker: index, Node: in.Node, Publication: id}
+		f.Owed, f.Optional = w.Owed(in.Bytes)
+		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnce != 0 {
+			f.Repeater = frame.From.Session
+		}
 		before := w.Stats()
 		at := len(out)
 		out = w.Step(in, out)

@@ -10,28 +10,36 @@ import (
 
 // Functions with which tests check a whole node.
 
-// Owed counts the EVENTs that the worker owes its sessions for a publication that comes in a frame: one for
-// each subscription that matches the topic, where the publication's lists admit the session, and which has
-// not brought it as a retained event. It walks over all sessions and all that they hold, and compares
-// component by component. 0 for other frames.
-func (w *Worker) Owed(b []byte) (n int) {
+// Owed counts the EVENTs that the worker owes its sessions for a publication that comes in a frame: one for each
+// subscription that matches the topic, unless the publication's lists exclude the session, the subscription has had it
+// as a retained event, or it is an x_once repeat. optional counts the subscriptions that the event store decides
+// about, or whose events wait for a resume. Owed walks over all sessions and all that they hold, and compares component by
+// component. Both are 0 for other frames.
+func (w *Worker) Owed(b []byte) (n, optional int) {
 	var f wire.Frame
 	if !wire.IsEvent(b) || f.Parse(b) != nil {
-		return 0
+		return 0, 0
 	}
-	for slot := range w.sessions {
-		s := &w.sessions[slot]
-		if s.state != stateOpen || s.realm.Name != string(f.Realm) || f.Filter.Has != 0 && !w.admits(&f, uint32(slot)) {
+	repeat := f.Flags&wire.FlagOnce != 0 && w.store.IsRepeat(&f.Once)
+	for i := range w.sessions {
+		s, slot := &w.sessions[i], uint32(i)
+		if s.state != stateOpen || s.realm.Name != string(f.Realm) {
 			continue
 		}
+		x := w.resumableOf(slot)
 		w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-			if t := w.topics[id]; t.covers(f.URI) && !(f.Flags&wire.FlagRetain != 0 && w.wasReplayed(uint32(slot), id, f.ID)) {
+			switch t := w.topics[id]; {
+			case !t.covers(f.URI):
+			case x != nil && (w.isKept(slot, id) || x.reader == nil && !x.declared):
+				optional++
+			case repeat, f.Filter.Has != 0 && !w.admits(&f, slot), f.Flags&wire.FlagRetain != 0 && w.wasReplayed(slot, id, f.ID):
+			default:
 				n++
 			}
 			return true
 		})
 	}
-	return n
+	return n, optional
 }
 
 // covers says whether the subscription's topic covers a URI.

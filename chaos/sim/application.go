@@ -1,0 +1,232 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
+)
+
+// The delivery checker tests the guarantee of docs/recovery.md. It reads only what the applications of resumers saw,
+// and the fault journal. Duplicates and reorderings are found here, as events arrive. Losses (check_loss.go) and
+// needless gap notices (check_notices.go) are found at the end of a run.
+
+const (
+	ruleDuplicate = "no duplicates"
+	ruleOrder     = "no reorderings"
+)
+
+// deliveries is the delivery checker of one run.
+type deliveries struct {
+	l            *ledger
+	faults       faultJournal
+	applications []*application
+
+	smallBuffers bool // limits.kept_bytes is so low that any event may be evicted
+}
+
+// application records what the application of one resumer saw.
+type application struct {
+	d             *deliveries
+	index         uint32
+	subscriptions []*keptSubscription
+	connections   []*connection
+	notices       []*notice
+	afterFlush    map[*connection]received // by flushed connection, the first event of its successor
+}
+
+// keptSubscription is a subscription as its application sees it, across sessions.
+type keptSubscription struct {
+	pattern
+	started, ended int64
+	got            map[tag]int64           // when each event arrived
+	events         []received              // in order
+	latest         map[uint32]*publication // by publisher
+}
+
+// received is an event that an application got.
+type received struct {
+	p  *publication
+	at int64
+	by *connection
+}
+
+// notice is a gap notice that an application got.
+type notice struct {
+	resume.Gap[*keptSubscription]
+	at int64
+}
+
+func (n *notice) String() string {
+	return fmt.Sprintf("%s from %q at %v", n.Reason, n.Node, runTime(n.at))
+}
+
+// runTime converts a time of the world to the time since the start of the run, as the trace prints it.
+func runTime(at int64) time.Duration {
+	return (time.Duration(at) - time.Second).Round(time.Microsecond)
+}
+
+func (d *deliveries) newApplication() *application {
+	a := &application{d: d, index: uint32(len(d.applications)), afterFlush: map[*connection]received{}}
+	d.applications = append(d.applications, a)
+	return a
+}
+
+func (a *application) String() string { return fmt.Sprint("resumer ", a.index) }
+
+func (a *application) subscribe(p pattern) *keptSubscription {
+	k := &keptSubscription{pattern: p, got: map[tag]int64{}, latest: map[uint32]*publication{}}
+	a.subscriptions = append(a.subscriptions, k)
+	return k
+}
+
+func (a *application) active() []*keptSubscription {
+	return slices.DeleteFunc(slices.Clone(a.subscriptions), func(k *keptSubscription) bool { return k.ended != 0 })
+}
+
+// onStarted notes that the application's subscribe call has returned, which starts the guarantee.
+func (a *application) onStarted(k *keptSubscription) {
+	if k.started == 0 {
+		k.started = a.d.l.clock()
+		a.d.l.count.KeptStarted++
+	}
+}
+
+func (a *application) onGap(x *connection, g *resume.Gap[*keptSubscription]) {
+	n := &notice{*g, a.d.l.clock()}
+	a.notices = append(a.notices, n)
+	x.c.place.trace("%v gets the gap %v in session %v", a, n, x)
+	if counter := a.d.l.count.gaps(g.Reason); counter == nil || g.Complete != (g.Reason == crashed) {
+		a.d.l.broken("well-formed messages", "%v gets the gap %v with complete: %v", a, n, g.Complete)
+	} else {
+		*counter++
+	}
+}
+
+func (a *application) onEvent(x *connection, k *keptSubscription, m *codec.Message) {
+	l := a.d.l
+	t, ok := tagOf(x.serializer, m.Payload)
+	switch p := l.published[t]; {
+	case !ok || p == nil:
+		l.broken("no answer before its cause", "%v gets an event that nobody has published: %v", a, t)
+	case !k.matches(p.topic) || k.match != wamp.Exact && string(m.Options.Topic) != p.topic:
+		l.broken("EVENT only to who is subscribed", "%v gets %v (%s) for %v, with the topic %q", a, t, p.topic, k.pattern, m.Options.Topic)
+	default:
+		l.publicationID(p, m.ID)
+		a.receive(k, received{p, l.clock(), x})
+	}
+}
+
+// receive records an event, and checks it against the filters and the earlier events.
+func (a *application) receive(k *keptSubscription, e received) {
+	l, p := a.d.l, e.p
+	l.count.KeptEvents++
+	if a.forbidden(p, e.by) {
+		l.broken("exclusion", "%v gets %v in session %v, although the publication's options exclude it", a, p.describe(), e.by)
+	}
+	if at, again := k.got[p.tag]; again && p.testament && a.gaveUp(p.s) {
+		l.count.KeptTestamentsRepeated++ // its own node has published it, and another that took that node for dead
+		return
+	} else if again {
+		l.count.KeptDuplicates++
+		l.broken(ruleDuplicate, "%v gets %v for %v in session %v, and had it at %v", a, p.describe(), k.pattern, e.by, runTime(at))
+		return
+	}
+	k.got[p.tag] = e.at
+	if p.testament { // the router may publish it, which is outside the order
+		return
+	}
+	k.events = append(k.events, e)
+	for _, other := range a.subscriptions {
+		concurrent := other.ended == 0 || k.started != 0 && other.ended > k.started
+		if latest := other.latest[p.who]; concurrent && latest != nil && latest.number > p.number {
+			l.count.KeptReorderings++
+			l.broken(ruleOrder, "%v gets %v for %v in session %v, after %v for %v", a, p.describe(), k.pattern, e.by, latest.describe(), other.pattern)
+			return
+		}
+	}
+	k.latest[p.who] = p
+	a.checkFlushOrder(e)
+}
+
+// gaveUp reports whether one of the application's nodes has taken the node of a session for dead.
+func (a *application) gaveUp(s *session) bool {
+	l := a.d.l
+	return slices.ContainsFunc(a.connections, func(x *connection) bool { return l.givenUp(x.node, s, s.joined, l.clock()) })
+}
+
+// checkFlushOrder checks the order of a publisher without x_once across a planned move. It holds for subscribers that
+// stay connected, unless a fault makes flush give up.
+func (a *application) checkFlushOrder(e received) {
+	l, from := a.d.l, e.p.s.connection
+	if from == nil || e.p.stream != nil {
+		return
+	}
+	if _, known := a.afterFlush[from.flushed]; from.flushed != nil && !known {
+		a.afterFlush[from.flushed] = e
+		l.count.FlushesChecked++
+	}
+	later, overtaken := a.afterFlush[from]
+	since := e.p.at - l.wait.recovered
+	if overtaken && later.by == e.by && e.by.recovered != 0 && e.by.recovered < since && !e.by.stalledWithin(since, e.at) &&
+		a.d.worstFault(since, e.at) <= restart {
+		l.count.KeptReorderings++
+		l.broken(ruleOrder, "%v gets %v in session %v after %v, which followed its flush", a, e.p.describe(), e.by, later.p.describe())
+	}
+}
+
+// maxSessions is how many of its earlier sessions a client is known by.
+const maxSessions = 15
+
+// owns returns the connection of a session if it is this application's.
+func (a *application) owns(s *session) *connection {
+	if s != nil && s.connection != nil && s.connection.client.app == a {
+		return s.connection
+	}
+	return nil
+}
+
+// entitled reports whether a publication's options admit the application.
+func (a *application) entitled(p *publication) bool {
+	return (a.owns(p.s) == nil || p.includeMe) && a.owns(p.exclude) == nil && (p.eligible == nil || a.owns(p.eligible) != nil)
+}
+
+// forbidden reports whether a publication must not arrive in a connection. Its options can only apply to earlier
+// sessions that the router knows of: those in was, and those in the position.
+func (a *application) forbidden(p *publication, by *connection) bool {
+	known := func(x *connection) bool {
+		return x != nil && x.ordinal <= by.ordinal && by.ordinal-x.ordinal <= maxSessions
+	}
+	own := !p.includeMe && !slices.ContainsFunc(p.tries(), func(t *attempt) bool { return !known(a.owns(t.s)) })
+	x := a.owns(p.exclude)
+	return own || known(x) && x.chain == by.chain || p.eligible != nil && a.owns(p.eligible) == nil
+}
+
+// attempt is one PUBLISH of a publication. Only publications with x_once have several.
+type attempt struct {
+	s         *session
+	at, acked int64
+}
+
+func (p *publication) tries() []*attempt {
+	if p.stream != nil {
+		return p.attempts
+	}
+	return []*attempt{{p.s, p.at, p.acked}}
+}
+
+func (p *publication) describe() string {
+	text := fmt.Sprintf("%v (%s", p.tag, p.topic)
+	if p.stream != nil {
+		text = fmt.Sprintf("number %d of %v (%s", p.number, p.stream, p.topic)
+	}
+	for _, t := range p.tries() {
+		if text += fmt.Sprintf(", sent in session %v at %v", t.s, runTime(t.at)); t.acked != 0 {
+			text += " and acknowledged"
+		}
+	}
+	return text + ")"
+}

@@ -1,0 +1,232 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+// A kept subscription is owed every event that was first sent after it had started. An owed event must arrive, or a gap
+// notice must cover it, before its deadline. The only excuses are those that docs/recovery.md lists: testaments, which
+// the router may publish itself, the events of an incarnation that no surviving node has learned of, and those of a node
+// whose name a second process has taken.
+
+const (
+	ruleLoss     = "no unannounced losses"
+	ruleDeadline = "events or gap notices arrive in time"
+
+	// noticeWithin is how long a connected subscriber may wait for an event or its notice: 30 s until a node counts as
+	// unreachable, up to 10 s until its silence is noticed, and a survey of its replicas.
+	noticeWithin = int64(45 * time.Second)
+	// calmWithin applies instead while no fault affects any node.
+	calmWithin = int64(15 * time.Second)
+	// noticeSpread is how long after a node's notice the events of its other workers may still arrive from copies.
+	noticeSpread = int64(5 * time.Second)
+)
+
+// debt is an event that a subscription is owed.
+type debt struct {
+	a *application
+	k *keptSubscription
+	p *publication
+}
+
+// debts yields all of them.
+func (d *deliveries) debts(yield func(debt) bool) {
+	byTopic := map[string][]debt{}
+	for _, p := range slices.Concat(d.l.publications, d.l.streamed) {
+		list, known := byTopic[p.topic]
+		if !known {
+			list = d.subscribedTo(p.topic)
+			byTopic[p.topic] = list
+		}
+		for _, x := range list {
+			if x.p = p; p.at > x.k.started && ongoing(x.k.ended, p.at) && x.a.entitled(p) && !yield(x) {
+				return
+			}
+		}
+	}
+}
+
+func (d *deliveries) subscribedTo(topic string) (list []debt) {
+	for _, a := range d.applications {
+		for _, k := range a.subscriptions {
+			if k.started != 0 && k.matches(topic) {
+				list = append(list, debt{a: a, k: k})
+			}
+		}
+	}
+	return list
+}
+
+// settled reports whether every x_once publication is acknowledged, and no subscription waits for an event or a notice.
+func (d *deliveries) settled() bool {
+	if slices.ContainsFunc(d.l.streamed, func(p *publication) bool { return p.acked == 0 }) {
+		return false
+	}
+	for x := range d.debts {
+		if x.k.got[x.p.tag] == 0 && x.k.ended == 0 && d.accepted(x.p) != 0 && x.announced() == 0 && !x.displacedSource() {
+			return false
+		}
+	}
+	return true
+}
+
+// checkLosses runs when the deliveries have settled, or have had ample time for it.
+func (d *deliveries) checkLosses() {
+	for _, p := range d.l.streamed {
+		if p.acked == 0 {
+			d.l.broken("one answer per request", "%v is never acknowledged", p.describe())
+		}
+	}
+	for x := range d.debts {
+		x.check()
+	}
+}
+
+func (x debt) check() {
+	d, l := x.a.d, x.a.d.l
+	arrived := x.k.got[x.p.tag]
+	countIf(&l.count.KeptOwedArrived, arrived != 0)
+	if arrived != 0 && arrived-x.p.at < calmWithin {
+		return
+	}
+	accepted := d.accepted(x.p)
+	if accepted == 0 {
+		return // it may have been lost with its publisher's connection
+	}
+	announced, deadline := x.announced(), x.deadline(accepted)
+	if first := earliest(arrived, announced); first != 0 {
+		first = earliest(first, x.announcedAsOf(x.p.at))
+		countIf(&l.count.KeptLossesAnnounced, arrived == 0)
+		if deadline != 0 && deadline < first {
+			l.broken(ruleDeadline, "%v has neither %v nor a notice for %v from %v until %v",
+				x.a, x.p.describe(), x.k.pattern, runTime(deadline), runTime(first))
+		}
+		return
+	}
+	switch {
+	case deadline == 0 && x.k.ended != 0 && !x.skipped(): // the application did not wait for it
+	case deadline == 0 && x.unknownSource():
+		l.count.KeptLossesUnknownNode++
+	case x.displacedSource():
+		l.count.KeptLossesDuplicateName++
+	default:
+		l.count.KeptLossesUnannounced++
+		l.broken(ruleLoss, "%v never gets %v for %v, which started at %v; its notices are %v",
+			x.a, x.p.describe(), x.k.pattern, runTime(x.k.started), x.a.notices)
+	}
+}
+
+// earliest returns the earlier of two times, where 0 means never.
+func earliest(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}
+
+// accepted returns when the applications had proof that a node had accepted a publication, or 0. The proof is a
+// PUBLISHED or an EVENT, of the publication itself or of a later one in its session.
+func (d *deliveries) accepted(p *publication) (at int64) {
+	if p.stream != nil {
+		return p.confirmed
+	}
+	for later := p; later != nil; later = d.l.published[tag{p.who, later.number + 1}] {
+		at = earliest(at, later.confirmed)
+	}
+	return at
+}
+
+// announced returns when the subscription had the gap notices that the event needs, or 0. A notice with complete: false
+// for any attempt is enough. Otherwise no attempt may be acknowledged, and one must be lost in a crash.
+func (x debt) announced() (at int64) { return x.announcedAsOf(x.a.d.l.clock()) }
+
+// announcedAsOf is announced without regard to nodes that were heard again after a time.
+func (x debt) announcedAsOf(until int64) (at int64) {
+	for _, n := range x.a.notices {
+		if n.Complete && x.p.acked != 0 || !slices.Contains(n.Subscriptions, x.k) {
+			continue
+		}
+		if slices.ContainsFunc(x.p.tries(), func(t *attempt) bool { return x.covers(n, t, until) }) {
+			return n.at
+		}
+	}
+	return 0
+}
+
+// covers reports whether a notice can refer to an attempt.
+func (x debt) covers(n *notice, t *attempt, until int64) bool {
+	if n.Node != "" && n.Node != nodeName(t.s.node) {
+		return false
+	}
+	source := x.a.d.faults.incarnation(t.s)
+	switch {
+	case n.Complete && ongoing(source.died, n.at), n.at < source.born:
+		return false
+	case n.at >= t.at:
+		// The notice must precede the later events of the attempt's session. An event that is dropped as out of order
+		// is behind a later one by definition.
+		return n.Reason == outOfOrder || !slices.ContainsFunc(x.k.events, func(e received) bool { return e.at < n.at && x.follows(e.p, t) })
+	case n.Reason != unreachable && n.Reason != noStart:
+		return false
+	case n.Node == "" && x.p.eligible != nil && x.p.eligible.joined < n.at:
+		return true // the node could not verify the client's earlier sessions
+	}
+	// The notice for a node that is out of reach also covers its later events, until it is heard again.
+	return !slices.ContainsFunc(x.k.events, func(e received) bool {
+		return e.p.at > n.at+noticeSpread && e.at <= until &&
+			!slices.ContainsFunc(e.p.tries(), func(o *attempt) bool { return x.a.d.faults.incarnation(o.s) != source })
+	})
+}
+
+// follows reports whether another publication is behind an attempt of the owed one, and was only sent in that session.
+func (x debt) follows(other *publication, t *attempt) bool {
+	return other.who == x.p.who && other.number > x.p.number && len(other.attempts) <= 1 && other.s == t.s
+}
+
+// skipped reports whether the subscription got a later event from the only session that sent the owed one.
+func (x debt) skipped() bool {
+	tries := x.p.tries()
+	return len(tries) == 1 && slices.ContainsFunc(x.k.events, func(e received) bool { return x.follows(e.p, tries[0]) })
+}
+
+// unknownSource reports whether every node that accepted the event has died without a survivor learning of it.
+func (x debt) unknownSource() bool {
+	faults := x.a.d.faults
+	return !slices.ContainsFunc(x.p.tries(), func(t *attempt) bool {
+		return (t.acked != 0 || x.p.acked == 0) && !faults.forgotten(faults.incarnation(t.s))
+	})
+}
+
+// displacedSource reports whether a second process had the name of the event's node, and the subscription was then told
+// that the node had ended.
+func (x debt) displacedSource() bool {
+	return slices.ContainsFunc(x.p.tries(), func(t *attempt) bool {
+		name := nodeName(t.s.node)
+		twin := x.a.d.faults.twin(name, t.at)
+		return twin != 0 && slices.ContainsFunc(x.a.notices, func(n *notice) bool {
+			return n.Reason == crashed && n.Node == name && n.at >= twin && slices.Contains(n.Subscriptions, x.k)
+		})
+	})
+}
+
+// deadline returns when the subscriber had waited long enough for the event or a notice, or 0. Only time counts in which
+// it stays in one session and reads, on a running node that knows of the publisher's node.
+func (x debt) deadline(accepted int64) int64 {
+	d, l, tries := x.a.d, x.a.d.l, x.p.tries()
+	accepted = max(accepted, x.p.acked, tries[len(tries)-1].at)
+	for _, c := range x.a.connections {
+		until := earliest(earliest(c.ending, c.superseded), earliest(x.k.ended, l.clock()))
+		for from := max(c.recovered, accepted); c.recovered != 0 && from+calmWithin <= until; from += int64(time.Second) {
+			end := from + noticeWithin
+			if d.worstFault(from-l.wait.recovered, from+calmWithin) == noFault {
+				end = from + calmWithin
+			}
+			if end <= until && !c.stalledWithin(from, end) && l.trouble(c.node, c.node, from, end) == calm &&
+				!slices.ContainsFunc(tries, func(t *attempt) bool { return !d.faults.knows(c.node, d.faults.incarnation(t.s), from) }) {
+				return end
+			}
+		}
+	}
+	return 0
+}

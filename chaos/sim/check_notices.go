@@ -1,0 +1,167 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+// Every gap notice needs a cause: a fault in the journal, or a limit that the client has exceeded. The table of faults
+// in docs/recovery.md defines which notices an isolated fault may cause. Overlapping faults may cause any.
+
+const ruleNotice = "gap notices have a cause"
+
+// The reasons of gap notices.
+const (
+	evicted     = "evicted"
+	outOfOrder  = "out_of_order"
+	notResumed  = "not_resumed"
+	dropped     = "dropped"
+	noStart     = "no_start"
+	unreachable = "unreachable"
+	crashed     = "crashed"
+)
+
+const (
+	// bufferBytes and maxEventBytes are the limits of a replay buffer, and eventBytes is what a small event takes there.
+	bufferBytes   = 1 << 20
+	maxEventBytes = 256 << 10
+	eventBytes    = 256
+	// graceMargin allows for the time between a client's SUBSCRIBE and its effect on other nodes.
+	graceMargin = int64(time.Second)
+)
+
+func (d *deliveries) checkNotices() {
+	for _, a := range d.applications {
+		for _, n := range a.notices {
+			if from := a.lookBack(n.at); !a.explained(n, from) {
+				d.l.count.NeedlessNotices++
+				d.l.broken(ruleNotice, "%v gets the gap %v for %v, and the worst fault since %v is: %v",
+					a, n, n.Subscriptions[0].pattern, runTime(from), d.worstFault(from, n.at))
+			}
+		}
+		a.countResumes()
+	}
+}
+
+// countResumes counts the resumes in which no fault would have explained a notice with complete: false.
+func (a *application) countResumes() {
+	count := a.d.l.count
+	for _, x := range a.connections {
+		if x.ordinal == 0 || x.recovered == 0 {
+			continue
+		}
+		switch a.d.worstFault(a.lookBack(x.recovered), x.recovered) {
+		case noFault:
+			count.ResumesWithoutFault++
+		case restart:
+			count.ResumesAfterRestart++
+		case shortPartition:
+			count.ResumesAfterPartition++
+		case witnessedCrash:
+			count.ResumesAfterCrash++
+		}
+	}
+}
+
+// served returns the periods in which the application had a recovered session, in order.
+func (a *application) served() (periods []span) {
+	for _, x := range a.connections {
+		if x.recovered == 0 {
+			continue
+		}
+		until := earliest(x.ending, a.d.l.clock())
+		for _, stall := range x.stalls {
+			if stall.from < until && stall.until+a.d.l.wait.settled > until {
+				until = stall.from // the node may have closed the session since
+			}
+		}
+		periods = append(periods, span{x.recovered, max(x.recovered, until)})
+	}
+	return periods
+}
+
+// lookBack returns since when a fault can explain a notice: since then the application has been served for noticeWithin.
+func (a *application) lookBack(at int64) int64 {
+	left := noticeWithin
+	for _, s := range slices.Backward(a.served()) {
+		if s.from >= at {
+			continue
+		}
+		if left -= min(s.until, at) - s.from; left <= 0 {
+			return s.from - left
+		}
+	}
+	return a.connections[0].joined - moment
+}
+
+// longestAbsence returns the longest period without a recovered session that ended between two times, or lasts.
+func (a *application) longestAbsence(from, until int64) (longest int64) {
+	var since int64
+	for _, s := range append(a.served(), span{from: 1 << 62}) {
+		if since != 0 && s.from >= from && min(since, s.from) < until {
+			longest = max(longest, 1, min(s.from, until)-since) // a planned move counts too
+		}
+		since = s.until
+	}
+	return longest
+}
+
+func (a *application) explained(n *notice, from int64) bool {
+	d := a.d
+	worst := d.worstFault(from, n.at)
+	// A client that reconnects during a partition is absent for the other side until it heals.
+	absence := a.longestAbsence(from, n.at)
+	lapsed := absence > 0 && absence+d.longestPartition(from, n.at) > d.l.grace-graceMargin
+	switch n.Reason {
+	case crashed:
+		return worst >= witnessedCrash && d.faults.mayHaveEnded(n.Node, n.at)
+	case unreachable:
+		return worst == severe
+	case evicted:
+		return worst == severe || lapsed || d.overflows(n, from)
+	case noStart:
+		return worst == severe || lapsed || a.startedInPartition(from, n.at) || n.precedesStart()
+	case outOfOrder:
+		return worst == severe || d.movedInPartition(from, n.at)
+	}
+	return false // every client holds its subscriptions at resume, and accepts every event
+}
+
+// precedesStart reports whether a notice concerns only subscriptions whose subscribe call had not returned. A position
+// predates those whose first resume was interrupted.
+func (n *notice) precedesStart() bool {
+	return !slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.started != 0 && k.started < n.at })
+}
+
+// overflows reports whether the events since a time exceed the limits of the replay buffers.
+func (d *deliveries) overflows(n *notice, from int64) bool {
+	return d.smallBuffers || slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+		bytes := 0
+		for _, p := range slices.Concat(d.l.publications, d.l.streamed) {
+			for _, t := range p.tries() {
+				if t.at >= from && t.at <= n.at && nodeName(t.s.node) == n.Node && k.matches(p.topic) {
+					if bytes += eventBytes + p.pad; eventBytes+p.pad > maxEventBytes {
+						return true
+					}
+				}
+			}
+		}
+		return bytes > bufferBytes
+	})
+}
+
+// startedInPartition reports whether one of the application's subscriptions started while a node was unreachable.
+func (a *application) startedInPartition(from, until int64) bool {
+	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
+		return k.started >= from && k.started <= until+a.d.l.wait.settled && a.d.partitioned(k.started)
+	})
+}
+
+// movedInPartition reports whether an x_once publisher changed nodes while subscribers could not reach its previous one.
+func (d *deliveries) movedInPartition(from, until int64) bool {
+	return slices.ContainsFunc(d.applications, func(a *application) bool {
+		return slices.ContainsFunc(a.connections, func(x *connection) bool {
+			return x.joined >= from && x.joined <= until && d.partitioned(x.joined)
+		})
+	})
+}

@@ -1,0 +1,173 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
+)
+
+func seconds(s int64) int64 { return s * int64(time.Second) }
+
+// fakeJournal has one incarnation on each node, and all nodes know each other unless unknown is set.
+type fakeJournal struct {
+	list    []*incident
+	died    int64 // of node 1
+	unknown bool
+}
+
+func (j *fakeJournal) incidents() []*incident { return j.list }
+func (j *fakeJournal) incarnation(s *session) incarnation {
+	return incarnation{node: s.node, born: 1, died: map[int]int64{1: j.died}[s.node]}
+}
+func (j *fakeJournal) mayHaveEnded(name string, at int64) bool {
+	return name == "n01" && !ongoing(j.died, at)
+}
+func (j *fakeJournal) twin(string, int64) int64           { return 0 }
+func (j *fakeJournal) knows(int, incarnation, int64) bool { return !j.unknown }
+func (j *fakeJournal) forgotten(incarnation) bool         { return j.unknown }
+
+// scene is an application that is connected to node 0 with two subscriptions, and a publisher on node 1.
+type scene struct {
+	now         int64
+	journal     fakeJournal
+	d           *deliveries
+	a           *application
+	x           *connection
+	exact, wide *keptSubscription
+	publisher   *session
+}
+
+func newScene() *scene {
+	s := &scene{now: seconds(1), publisher: &session{serial: 7, node: 1}}
+	l := newLedger(func() int64 { return s.now })
+	l.trouble = func(int, int, int64, int64) trouble { return calm }
+	s.d = &deliveries{l: l, faults: &s.journal}
+	s.a = s.d.newApplication()
+	s.x = &connection{session: &session{joined: s.now}, recovered: s.now}
+	s.a.connections = []*connection{s.x}
+	s.exact, s.wide = s.a.subscribe(pattern{wamp.Exact, "t.a"}), s.a.subscribe(pattern{wamp.Prefix, "u."})
+	s.a.onStarted(s.exact)
+	s.a.onStarted(s.wide)
+	return s
+}
+
+func (s *scene) wait(d int64) { s.now += seconds(d) }
+
+func (s *scene) publish(topic string, acknowledged bool) *publication {
+	s.wait(1)
+	l := s.d.l
+	p := &publication{tag: tag{7, uint32(len(l.publications) + 1)}, s: s.publisher, topic: topic, at: s.now, confirmed: s.now}
+	if acknowledged {
+		p.acked = s.now
+	}
+	l.publications, l.published[p.tag] = append(l.publications, p), p
+	return p
+}
+
+func (s *scene) get(k *keptSubscription, p *publication) {
+	s.wait(1)
+	s.a.receive(k, received{p, s.now, s.x})
+}
+
+func (s *scene) gap(reason, node string, k *keptSubscription) {
+	s.wait(1)
+	g := resume.Gap[*keptSubscription]{Reason: reason, Node: node, Subscriptions: []*keptSubscription{k}, Complete: reason == crashed}
+	s.a.notices = append(s.a.notices, &notice{g, s.now})
+}
+
+// fault adds one that starts now and lasts for some seconds.
+func (s *scene) fault(kind severity, d int64) {
+	s.journal.list = append(s.journal.list, &incident{kind, span{s.now, s.now + seconds(d)}})
+	if kind == witnessedCrash {
+		s.journal.died = s.now
+	}
+}
+
+func TestDeliveryChecker(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		history func(s *scene)
+		rule    string // that it breaks
+	}{
+		{"all arrive", func(s *scene) { s.get(s.exact, s.publish("t.a", true)) }, ""},
+		{"twice", func(s *scene) {
+			p := s.publish("t.a", true)
+			s.get(s.exact, p)
+			s.get(s.exact, p)
+		}, ruleDuplicate},
+		{"reordered across subscriptions", func(s *scene) {
+			first, second := s.publish("t.a", true), s.publish("u.a", true)
+			s.get(s.wide, second)
+			s.get(s.exact, first)
+		}, ruleOrder},
+		{"lost", func(s *scene) { s.publish("t.a", true) }, ruleLoss},
+		{"lost and announced", func(s *scene) { s.fault(severe, 1); s.publish("t.a", true); s.gap(evicted, "n01", s.exact) }, ""},
+		{"announced for another node", func(s *scene) { s.fault(severe, 1); s.publish("t.a", true); s.gap(evicted, "n02", s.exact) }, ruleLoss},
+		{"announced for another subscription", func(s *scene) { s.fault(severe, 1); s.publish("t.a", true); s.gap(evicted, "", s.wide) }, ruleLoss},
+		{"evicted before it was published", func(s *scene) { s.fault(severe, 1); s.gap(evicted, "n01", s.exact); s.publish("t.a", true) }, ruleLoss},
+		{"announced behind a later event", func(s *scene) {
+			s.fault(severe, 1)
+			s.publish("t.a", true)
+			s.get(s.exact, s.publish("t.a", true))
+			s.gap(evicted, "n01", s.exact)
+		}, ruleLoss},
+		{"published while unreachable", func(s *scene) { s.fault(severe, 1); s.gap(unreachable, "n01", s.exact); s.publish("t.a", true) }, ""},
+		{"lost after the node was heard again", func(s *scene) {
+			s.fault(severe, 1)
+			s.gap(unreachable, "n01", s.exact)
+			s.wait(10)
+			s.get(s.exact, s.publish("t.a", true))
+			s.publish("t.a", true)
+		}, ruleLoss},
+		{"unacknowledged in a crash", func(s *scene) { s.publish("t.a", false); s.fault(witnessedCrash, 0); s.gap(crashed, "n01", s.exact) }, ""},
+		{"acknowledged in a crash", func(s *scene) { s.publish("t.a", true); s.fault(witnessedCrash, 0); s.gap(crashed, "n01", s.exact) }, ruleLoss},
+		{"lost with a node that no survivor knows", func(s *scene) { s.publish("t.a", true); s.journal.unknown = true }, ""},
+		{"in flight at the unsubscribe", func(s *scene) { s.publish("t.a", true); s.exact.ended = s.now + 1 }, ""},
+		{"skipped before the unsubscribe", func(s *scene) {
+			s.publish("t.a", true)
+			s.get(s.exact, s.publish("t.a", true))
+			s.exact.ended = s.now + 1
+		}, ruleLoss},
+		{"late without a fault", func(s *scene) { p := s.publish("t.a", true); s.wait(20); s.get(s.exact, p) }, ruleDeadline},
+		{"announced late", func(s *scene) {
+			s.fault(severe, 90)
+			s.publish("t.a", true)
+			s.wait(50)
+			s.gap(unreachable, "n01", s.exact)
+		}, ruleDeadline},
+		{"a notice without a fault", func(s *scene) { s.gap(evicted, "n01", s.exact) }, ruleNotice},
+		{"a notice long after a fault", func(s *scene) { s.fault(severe, 1); s.wait(60); s.gap(unreachable, "n01", s.exact) }, ruleNotice},
+		{"a notice for an orderly restart", func(s *scene) { s.fault(restart, 1); s.journal.died = s.now; s.gap(crashed, "n01", s.exact) }, ruleNotice},
+		{"incomplete after a witnessed crash", func(s *scene) { s.fault(witnessedCrash, 0); s.gap(unreachable, "n01", s.exact) }, ruleNotice},
+		{"incomplete after a short partition", func(s *scene) { s.wait(5); s.fault(shortPartition, 20); s.gap(noStart, "n01", s.exact) }, ruleNotice},
+		{"incomplete after a crash in a partition", func(s *scene) {
+			s.fault(shortPartition, 20)
+			s.wait(5)
+			s.fault(witnessedCrash, 0)
+			s.gap(unreachable, "n01", s.exact)
+		}, ""},
+		{"evicted after a long absence", func(s *scene) { s.x.ending = s.now + 1; s.wait(40); s.gap(evicted, "n01", s.exact) }, ""},
+		{"evicted after a short absence", func(s *scene) { s.x.ending = s.now + 1; s.wait(20); s.gap(evicted, "n01", s.exact) }, ruleNotice},
+	} {
+		s := newScene()
+		c.history(s)
+		s.wait(100)
+		s.d.checkLosses()
+		s.d.checkNotices()
+		found := s.d.l.violations
+		if c.rule == "" && len(found) > 0 || c.rule != "" && (len(found) == 0 || slices.ContainsFunc(found, func(v violation) bool { return v.rule != c.rule })) {
+			t.Errorf("%s: want a violation of %q, got %v", c.name, c.rule, found)
+		}
+	}
+}
+
+func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
+	l, p := newLedger(func() int64 { return 0 }), pattern{wamp.Exact, "t.a"}
+	l.keeping[p] = []*subscription{{over: seconds(100)}}
+	if !l.wanted(p, seconds(100)+l.grace) || l.wanted(p, seconds(110)+l.grace) || l.wanted(pattern{wamp.Exact, "t.b"}, seconds(50)) {
+		t.Error("a subscription is wanted from its first x_keep until resume_grace after its last one")
+	}
+}

@@ -1,0 +1,201 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+// severity classifies a fault by the rows of the table in docs/recovery.md.
+type severity uint8
+
+const (
+	noFault        severity = iota
+	restart                 // an orderly shutdown
+	shortPartition          // shorter than maxShortPartition, and than the links keep their frames
+	witnessedCrash          // the process ends, and its host closes its connections
+	severe                  // any other fault, and faults that overlap
+)
+
+func (s severity) String() string {
+	return [...]string{"none", "an orderly restart", "a short partition", "a witnessed crash", "a severe or overlapping one"}[s]
+}
+
+const (
+	maxShortPartition = 25 * time.Second
+	// redialWithin is how long after a partition the links take to come up: their backoff ends at 5 s.
+	redialWithin = 5 * time.Second
+	// isolation is how far apart two faults must be not to count as overlapping.
+	isolation = int64(10 * time.Second)
+)
+
+// incident is one fault in the journal. until is 0 while it lasts.
+type incident struct {
+	severity
+	span
+}
+
+func (x *incident) overlaps(from, until int64) bool { return x.from <= until && ongoing(x.until, from) }
+
+// begin notes an incident that lasts until the caller sets its end.
+func (j *journal) begin(s severity) *incident {
+	x := &incident{s, span{from: j.w.now}}
+	j.incidents = append(j.incidents, x)
+	return x
+}
+
+// disturbed notes a severe incident from now until a time. Those in close succession share an entry.
+func (j *journal) disturbed(until int64) {
+	if x := j.disturbance; x == nil || x.until+isolation < j.w.now {
+		j.disturbance = j.begin(severe)
+	}
+	j.disturbance.until = max(j.disturbance.until, until)
+}
+
+// exited notes the end of a process.
+func (j *journal) exited(p *process) {
+	for _, x := range []*incident{p.shutdown, p.stop, p.rivalry} {
+		if x != nil && x.until == 0 {
+			x.until = j.w.now
+		}
+	}
+	switch {
+	case p.site.twin:
+	case p.site.off:
+		p.site.outage = j.begin(severe)
+	case !p.retired:
+		j.begin(witnessedCrash).until = j.w.now
+	}
+}
+
+// unlinked notes that two nodes have no working link. That is a fault if both serve clients although membership has not
+// introduced them yet.
+func (j *journal) unlinked(a, b *site) {
+	if a.p != nil && b.p != nil && a.p.serving && b.p.serving && j.pair(a, b).strange {
+		j.disturbed(j.w.now)
+	}
+}
+
+// incarnation is one process of a node. died is 0 while it runs.
+type incarnation struct {
+	node       int
+	born, died int64
+}
+
+// faultJournal is what the delivery checker knows of the world.
+type faultJournal interface {
+	incidents() []*incident
+	// incarnation returns the process that served a session.
+	incarnation(s *session) incarnation
+	// mayHaveEnded reports whether a process with this name has ended by a time, or has been displaced by its twin.
+	mayHaveEnded(name string, at int64) bool
+	// twin returns when a second process with this name started, if it ran at about this time, and 0 otherwise.
+	twin(name string, at int64) int64
+	// knows reports whether the process on a node must have learned of an incarnation by a time.
+	knows(node int, source incarnation, at int64) bool
+	// forgotten reports whether no running process must have learned of an incarnation.
+	forgotten(source incarnation) bool
+}
+
+// worstFault returns the severity of the worst fault between two times.
+func (d *deliveries) worstFault(from, until int64) (worst severity) {
+	all := d.faults.incidents()
+	for _, x := range all {
+		if !x.overlaps(from, until) {
+			continue
+		}
+		if slices.ContainsFunc(all, func(o *incident) bool { return o != x && o.from <= until && o.overlaps(x.from-isolation, x.from) }) {
+			return severe
+		}
+		worst = max(worst, x.severity)
+	}
+	return worst
+}
+
+// partitioned reports whether a partition lasted at a time, or its links may not have been up again.
+func (d *deliveries) partitioned(at int64) bool {
+	return slices.ContainsFunc(d.faults.incidents(), func(x *incident) bool {
+		return x.severity == shortPartition && x.overlaps(at-redialIn, at+moment)
+	})
+}
+
+// longestPartition returns how long the longest short partition between two times kept its nodes apart.
+func (d *deliveries) longestPartition(from, until int64) (longest int64) {
+	for _, x := range d.faults.incidents() {
+		if x.severity == shortPartition && x.overlaps(from, until) {
+			longest = max(longest, earliest(x.until, until)+int64(redialWithin)-x.from)
+		}
+	}
+	return longest
+}
+
+func (t *troupe) incidents() []*incident { return t.w.journal.incidents }
+
+func (t *troupe) incarnation(s *session) incarnation { return t.incarnationAt(s.node, s.joined) }
+
+func (t *troupe) incarnationAt(node int, at int64) incarnation {
+	s, x := t.w.sites[node], incarnation{node: node}
+	for i, born := range s.births {
+		if born > at {
+			break
+		}
+		if x.born, x.died = born, 0; i < len(s.deaths) {
+			x.died = s.deaths[i]
+		}
+	}
+	return x
+}
+
+func (t *troupe) mayHaveEnded(name string, at int64) bool {
+	return slices.ContainsFunc(t.w.sites, func(s *site) bool {
+		return s.name == name && (len(s.deaths) > 0 && s.deaths[0] <= at || s.twin && s.births[0] <= at)
+	})
+}
+
+func (t *troupe) twin(name string, at int64) int64 {
+	for _, s := range t.w.sites {
+		if x := t.incarnationAt(s.index, at+moment); s.twin && s.name == name && x.born != 0 && ongoing(x.died, at-isolation) {
+			return x.born
+		}
+	}
+	return 0
+}
+
+func (t *troupe) knows(node int, source incarnation, at int64) bool {
+	since := t.learned(source)[t.incarnationAt(node, at)]
+	return since != 0 && since <= at
+}
+
+func (t *troupe) forgotten(source incarnation) bool {
+	for x := range t.learned(source) {
+		if x.died == 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// contactTime is how long two nodes need a working link to exchange what they know of other nodes.
+const contactTime = int64(2 * time.Second)
+
+// learned returns when each process must have learned of an incarnation, from the source itself or through others. It is
+// called at the end of a run.
+func (t *troupe) learned(source incarnation) map[incarnation]int64 {
+	if since := t.knowledge[source]; since != nil {
+		return since
+	}
+	since := map[incarnation]int64{source: source.born}
+	for from := source.born; from+contactTime <= t.w.now; from += contactTime / 4 {
+		for a := range t.nodes() {
+			if at := since[t.incarnationAt(a, from)]; at == 0 || at > from {
+				continue
+			}
+			for b := range t.nodes() {
+				if x := t.incarnationAt(b, from); since[x] == 0 && t.w.history.worst(a, b, from, from+contactTime) == calm {
+					since[x] = from + contactTime
+				}
+			}
+		}
+	}
+	t.knowledge[source] = since
+	return since
+}

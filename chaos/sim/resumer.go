@@ -1,0 +1,297 @@
+package sim
+
+import (
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+)
+
+// A resumer is a client that reconnects when its session ends. It runs the Go client's state machines (package resume)
+// and adds what the client does with sockets and timers. This file has its connections; resumer_subscribe.go and
+// resumer_publish.go carry out the actions of the state machines.
+
+const (
+	// maxAbsence bounds most absences after a broken connection.
+	maxAbsence = 20 * time.Second
+	// silenceTimeout is how long a client stays at a node that does not respond. It also bounds a planned move.
+	silenceTimeout = 10 * time.Second
+)
+
+var patternDrain = pattern{wamp.Exact, tables.TopicDrain}
+
+type resumer struct {
+	c   *crowd
+	app *application
+
+	subscriber resume.Subscriber[*keptSubscription]
+	publisher  resume.Publisher[*publication]
+	ids        map[pattern]uint64 // of its subscriptions
+	stream     string
+	numbered   uint32 // x_once publications so far
+
+	restlessness int  // percentage of its actions that disturb its connection
+	pings        bool // it leaves a silent node; otherwise it waits for it
+	floods       bool // others publish a lot while it stalls
+
+	node       int         // of the last connection attempt
+	current    *connection // the latest one; nil while the client is away
+	old        *connection // still open during a planned move
+	publishing *connection // has the application's publications; nil: they wait
+	failures   int         // connections in a row that ended before they had recovered
+	chain      int         // increases when the client resumes without a position
+
+	breakNextResume bool // the next connection breaks during its replay
+}
+
+// connection is one session of a resumer.
+type connection struct {
+	*session
+	client  *resumer
+	machine *resume.Session[*keptSubscription] // nil until WELCOME
+	held    map[*keptSubscription]*subscription
+
+	ordinal    int   // in application.connections
+	chain      int   // connections of one chain have passed their positions on
+	positioned int64 // when it got its first position
+	recovered  int64 // when its resume was complete
+	superseded int64 // when a later connection called resume
+	draining   bool  // its node has announced its shutdown
+	// flushed is the previous connection, if its flush returned before this one published.
+	flushed *connection
+}
+
+func (x *connection) isOpen() bool { return x != nil && x.state == sessionOpen }
+
+// addResumer starts one more. floods makes it provoke full outboxes.
+func (c *crowd) addResumer(d *deliveries, floods bool) {
+	r := &resumer{
+		c: c, app: d.newApplication(), restlessness: pick(c.rnd, []int{1, 4, 4, 12}), pings: c.rnd.IntN(4) > 0, floods: floods,
+		node: c.rnd.IntN(c.place.nodes()), ids: map[pattern]uint64{},
+	}
+	r.stream = r.app.String()
+	c.resumers = append(c.resumers, r)
+	for range 1 + c.rnd.IntN(3) {
+		r.addSubscription()
+	}
+	r.connect()
+	r.schedule()
+}
+
+// connect opens a session on another node, or sometimes on the same one.
+func (r *resumer) connect() {
+	c := r.c
+	r.node = (r.node + 1 + c.rnd.IntN(c.place.nodes())) % c.place.nodes()
+	if !c.place.serves(r.node) {
+		c.place.later(50*time.Millisecond, r.connect)
+		return
+	}
+	x := &connection{session: c.newSession(r.node), client: r, held: map[*keptSubscription]*subscription{}}
+	x.connection, x.begin, x.ended = x, x.welcomed, x.lost
+	r.current = x
+	x.watchSilence(0)
+}
+
+// watchSilence breaks the connection when its node has not responded for silenceTimeout.
+func (x *connection) watchSilence(silent time.Duration) {
+	x.c.place.later(time.Second, func() {
+		switch {
+		case x.state == sessionOver:
+		case x.c.place.serves(x.node):
+			x.watchSilence(0)
+		case silent >= silenceTimeout && (x.client.pings || x.recovered == 0):
+			x.breakOff()
+		default:
+			x.watchSilence(silent + time.Second)
+		}
+	})
+}
+
+func (x *connection) welcomed() {
+	r := x.client
+	x.ordinal, r.app.connections = len(r.app.connections), append(r.app.connections, x)
+	x.subscribe(subscription{pattern: patternDrain, handler: x.onDrain})
+	x.machine = r.subscriber.Join(x.id, true)
+	r.runSubscriber()
+	if r.old == nil && r.publishing == nil {
+		r.publishOn(x)
+	}
+}
+
+// onRecovered completes a reconnect. In a planned move it flushes the old session before it publishes on the new one.
+func (x *connection) onRecovered() {
+	r, old, count := x.client, x.client.old, x.c.ledger.count
+	x.recovered, r.failures = x.now(), 0
+	if x.draining {
+		defer x.move()
+	}
+	if !old.isOpen() {
+		return
+	}
+	count.PlannedMoves++
+	r.publishOn(nil)
+	old.inquire(wamp.ProcedureFlush, nil, nil, func(result reply) {
+		if result.err == "" {
+			x.flushed = old
+		}
+		if old.isOpen() {
+			old.leave()
+		}
+		r.release(old)
+	})
+}
+
+// release ends a planned move, because the old connection is flushed or has ended.
+func (r *resumer) release(old *connection) {
+	if r.old != old {
+		return
+	}
+	if r.old = nil; r.current.isOpen() {
+		r.publishOn(r.current)
+		if r.current.draining {
+			r.current.move()
+		}
+	}
+}
+
+func (x *connection) lost() {
+	r := x.client
+	if x.machine != nil {
+		x.c.place.trace("%v ends session %v", r.app, x)
+		x.machine.End()
+		r.runSubscriber()
+	}
+	if r.publishing == x {
+		r.publishOn(nil)
+	}
+	r.release(x)
+	if r.current != x {
+		return
+	}
+	r.current = nil
+	countIf(&x.c.ledger.count.ResumersDismissed, x.dismissed)
+	if x.recovered != 0 && r.old == nil {
+		x.c.place.later(r.absence(), r.connect)
+		return
+	}
+	backoff := 100 * time.Millisecond << min(r.failures, 5)
+	r.failures++
+	x.c.place.later(backoff+time.Duration(x.c.rnd.Int64N(int64(backoff))), r.connect)
+}
+
+// absence draws how long the client takes to come back. Some absences exceed resume_grace.
+func (r *resumer) absence() time.Duration {
+	rnd := r.c.rnd
+	switch n := rnd.IntN(16); {
+	case n == 0:
+		return time.Duration(r.c.ledger.grace + rnd.Int64N(int64(45*time.Second)))
+	case n < 5:
+		return time.Duration(rnd.Int64N(int64(maxAbsence)))
+	}
+	return time.Duration(rnd.Int64N(int64(500 * time.Millisecond)))
+}
+
+// onDrain schedules a planned move within the time that the node has announced.
+func (x *connection) onDrain(m *codec.Message) {
+	l := x.c.ledger
+	args, _ := codec.ReadPayload(x.serializer, m.Payload)
+	name, within := "", uint64(0)
+	if len(args) > 1 {
+		name, _ = args[0].(string)
+		within, _ = args[1].(uint64)
+	}
+	if name != nodeName(x.node) || within == 0 {
+		l.broken(ruleNodeNews, "session %v gets on_drain for %q with %d ms", x, name, within)
+		return
+	}
+	l.count.DrainsHeard++
+	x.c.place.later(time.Duration(x.c.rnd.Int64N(int64(within)))*time.Millisecond, func() {
+		x.draining = true
+		x.move()
+	})
+}
+
+// move opens the next session while this one still delivers.
+func (x *connection) move() {
+	r := x.client
+	if r.current != x || r.old != nil || x.recovered == 0 || !x.isOpen() {
+		return
+	}
+	r.old, r.current = x, nil
+	r.connect()
+	x.c.place.later(silenceTimeout, func() {
+		if x.state != sessionOver {
+			x.breakOff()
+		}
+	})
+}
+
+func (r *resumer) schedule() {
+	r.c.place.later(time.Duration(r.c.rnd.ExpFloat64()*float64(actEvery)), func() {
+		if !r.c.stopped {
+			r.act()
+			r.schedule()
+		}
+	})
+}
+
+// act does one thing. The application does not know whether its client is connected.
+func (r *resumer) act() {
+	rnd := r.c.rnd
+	r.c.ledger.count.Operations++
+	switch n := rnd.IntN(100); {
+	case n < r.restlessness:
+		r.disturb()
+	case n < 20:
+	case n < 24:
+		r.addSubscription()
+	case n < 26:
+		r.removeSubscription()
+	case n < 45:
+		r.publishPlain()
+	case n < 48:
+		r.publishSteadily(10+rnd.IntN(40), 0)
+	default:
+		for range 1 + rnd.IntN(3) {
+			r.publishOnce(pick(rnd, resumerTopics), 0)
+		}
+	}
+}
+
+// disturb stalls or breaks the latest connection, or moves without a drain.
+func (r *resumer) disturb() {
+	x, rnd := r.current, r.c.rnd
+	if !x.isOpen() || x.stalled != 0 {
+		return
+	}
+	breakAfter := func(limit time.Duration) {
+		r.c.place.later(time.Duration(rnd.Int64N(int64(limit))), func() {
+			if x.state != sessionOver {
+				x.breakOff()
+			}
+		})
+	}
+	switch rnd.IntN(6) {
+	case 0: // in the middle of a burst
+		r.publishSteadily(20, 0)
+		breakAfter(300 * time.Millisecond)
+	case 1: // a black hole, which loses the events and acknowledgements in flight
+		x.stall(time.Duration(stallMax))
+		r.publishSteadily(5, 0)
+		breakAfter(time.Duration(stallMax))
+	case 2:
+		x.stall(time.Duration(rnd.Int64N(stallMax)))
+		if r.floods {
+			pick(rnd, r.c.resumers).publishSteadily(16, r.c.padMax)
+		}
+	case 3:
+		x.move()
+	case 4:
+		r.breakNextResume = true
+		fallthrough
+	default:
+		x.breakOff()
+	}
+}

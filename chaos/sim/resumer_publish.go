@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// topicPrivate matches no subscription of the crowd. Floods and publications with an eligible list go there.
+	topicPrivate = "k.a.x"
+	// firstStream is the first tag.who of x_once streams. Lower values are sessions.
+	firstStream = 1 << 30
+)
+
+var resumerTopics = []string{"t.a.a", "t.a.b", "t.b.a", "t.b.b", "t.b", topicPrivate, "k.b.x", "k.b"}
+
+// publishOn moves the application's publications to a connection, or lets them wait if it is nil.
+func (r *resumer) publishOn(x *connection) {
+	if r.publishing = x; x == nil {
+		r.publisher.Pause()
+		return
+	}
+	r.publisher.Open(x.id, true)
+	r.runPublisher()
+	if x.flushed != nil {
+		r.publishPlain()
+	}
+}
+
+// options draws the options of a publication. Its filter names a session that has had a position, so the filter
+// applies to that client's later sessions too.
+func (r *resumer) options(topic string) (p publication) {
+	rnd := r.c.rnd
+	p.includeMe = rnd.IntN(4) == 0
+	if x := pick(rnd, r.c.resumers).current; rnd.IntN(6) == 0 && x.isOpen() && x.positioned != 0 {
+		if topic == topicPrivate && rnd.IntN(2) == 0 {
+			p.eligible = x.session
+		} else {
+			p.exclude = x.session
+		}
+	}
+	return p
+}
+
+// publishPlain publishes without x_once, if the client is connected.
+func (r *resumer) publishPlain() {
+	if x := r.publishing; x.isOpen() && !r.c.stopped {
+		topic := pick(r.c.rnd, resumerTopics)
+		p := r.options(topic)
+		p.acknowledge = r.c.rnd.IntN(2) == 0
+		x.publish(topic, 0, p)
+	}
+}
+
+func (r *resumer) publishOnce(topic string, pad int) {
+	l, p := r.c.ledger, r.options(topic)
+	r.numbered++
+	p.tag, p.topic, p.pad, p.acknowledge, p.stream = tag{firstStream + r.app.index, r.numbered}, topic, pad, true, r.app
+	if err := r.publisher.Add(&p, pad); err != nil {
+		return // the queue is full
+	}
+	l.published[p.tag], l.streamed = &p, append(l.streamed, &p)
+	l.count.OncePublished++
+	r.runPublisher()
+}
+
+// publishSteadily publishes n events with x_once, a few milliseconds apart.
+func (r *resumer) publishSteadily(n, pad int) {
+	if n == 0 || r.c.stopped {
+		return
+	}
+	if pad > 0 {
+		r.publishOnce(topicPrivate, pad)
+	} else {
+		r.publishOnce(pick(r.c.rnd, resumerTopics), 0)
+	}
+	r.c.place.later(time.Duration(r.c.rnd.Int64N(int64(40*time.Millisecond))), func() { r.publishSteadily(n-1, pad) })
+}
+
+// runPublisher sends the publications that the state machine releases.
+func (r *resumer) runPublisher() {
+	x, l := r.publishing, r.c.ledger
+	for x.isOpen() {
+		next, ok := r.publisher.Next()
+		if !ok {
+			return
+		}
+		p, try := next.Key, &attempt{s: x.session, at: x.now()}
+		if p.attempts = append(p.attempts, try); len(p.attempts) == 1 {
+			p.s, p.at = try.s, try.at
+		} else {
+			l.count.OnceRepeated++
+		}
+		id, o := x.next(), p.options()
+		o.Stream, o.StreamNumber, o.After = r.stream, next.N, next.After
+		x.ask(id, request{kind: wamp.Publish, pub: p, published: func(m *codec.Message) {
+			try.acked = x.now()
+			r.publisher.Published(x.id, p, codec.Receipt(x.serializer, m.Dict))
+			r.runPublisher()
+		}})
+		x.link.send(codec.AppendPublish(nil, x.serializer, id, o, p.topic, payloadOf(x.serializer, p.tag, p.pad)))
+	}
+}
+
+// flooded reports whether a flood may have reached subscribers since a time. A link holds it back for at most window.
+func (l *ledger) flooded(since int64) bool {
+	return slices.ContainsFunc(l.streamed, func(p *publication) bool {
+		return p.pad > 0 && ongoing(p.acked, since-l.wait.window)
+	})
+}
