@@ -65,7 +65,9 @@ func (r *Reader) report(c *cursor, reason Reason) {
 	c.reported = true
 	r.touch()
 	now := r.store.now
-	r.reports = slices.DeleteFunc(r.reports, func(x report) bool { return now-x.at > surveyTimeout })
+	r.reports = slices.DeleteFunc(r.reports, func(x report) bool {
+		return now-x.at > surveyTimeout && (x.reason != Crashed || now-x.at > unreachableAfter)
+	})
 	if slices.ContainsFunc(r.reports, func(x report) bool { return x.node == c.Node && x.reason == reason }) && r.version == r.reportVersion {
 		r.sendSoon(positionDelay)
 		return

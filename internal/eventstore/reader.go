@@ -58,6 +58,7 @@ type cursor struct {
 	done        bool // the source is sealed, and the reader has got everything
 	blocked     bool // the copy has a hole behind at
 	warned      bool // the reader was told that the copy is below its floor
+	restored    bool // it comes from a position
 	queued      bool // it is in a list or request of its feed
 	dropped     bool // the reader no longer has it
 }
@@ -303,7 +304,9 @@ func (r *Reader) apply(c *cursor, p *page, result *result, direct bool) {
 		c.done = true
 		r.touch()
 	case caughtUp:
-		r.dropCursor(c)
+		if r.dropCursor(c); c.restored && r.resume == nil { // the client still has the old cursor
+			r.sendSoon(positionDelay)
+		}
 	default:
 		s.enqueue(c)
 	}

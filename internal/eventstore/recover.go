@@ -10,8 +10,8 @@ type recovery struct {
 
 // survey asks every reachable node for the head of its copy of a source.
 type survey struct {
-	serial uint64
-	sent   int64
+	serial    uint64
+	sent, due int64
 	// witnessed and ended describe the source when the survey was sent. A response from before the end is worth
 	// nothing, because the source may have acknowledged another event since.
 	witnessed, ended bool
@@ -39,7 +39,7 @@ func (f *feed) lossAccepted() bool {
 func (s *Store) recover(f *feed) (wakeAt int64) {
 	if v := f.asking; v != nil {
 		v.waiting = slices.DeleteFunc(v.waiting, func(o *origin) bool { return !o.Up })
-		if due := v.sent + surveyTimeout; len(v.waiting) > 0 && s.now < due && !v.sealed && !v.accounted(f.origin) {
+		if due := v.due; len(v.waiting) > 0 && s.now < due && !v.sealed && !v.accounted(f.origin) {
 			return due
 		}
 		f.asking, f.copies = nil, v
@@ -83,7 +83,7 @@ func (s *Store) needsCopy(c *cursor) bool {
 		r.touch()
 	case v.accounted(f.origin):
 		r.report(c, Crashed)
-	case v.ended || f.overdue && s.now-v.sent < surveyTimeout+rumorTime:
+	case v.ended && len(v.waiting) == 0 || f.overdue && s.now < v.due+rumorTime:
 		r.report(c, Unreachable)
 	default:
 		s.park(c)
@@ -104,7 +104,9 @@ func (s *Store) survey(f *feed) (due int64) {
 	// Without a witness here, give another node's report the time to arrive.
 	v := &survey{serial: s.serial, sent: s.now, witnessed: source.Ended && source.Witnessed}
 	v.ended = v.witnessed || source.Ended && s.now-source.EndedAt >= rumorTime
-	f.asking = v
+	if f.asking, v.due = v, s.now+surveyTimeout; v.ended { // the verdict is final, so it is worth waiting for a busy node
+		v.due = s.now + requestTimeout
+	}
 	for _, o := range s.order {
 		if o.Up && !o.legacy() {
 			v.waiting = append(v.waiting, o)
@@ -114,7 +116,7 @@ func (s *Store) survey(f *feed) (due int64) {
 			s.send(o.Slot, s.sideLane())
 		}
 	}
-	return s.now + surveyTimeout
+	return v.due
 }
 
 func (s *Store) onSurvey(from Address, d *decoder) {

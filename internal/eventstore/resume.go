@@ -161,7 +161,7 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 
 func (r *Reader) restoreCursor(c *cursor) {
 	s := r.store
-	c.reader, c.feed = r, s.feedOf(c.Source)
+	c.reader, c.feed, c.restored = r, s.feedOf(c.Source), true
 	switch finished := c.done || c.reported && c.ended; {
 	case r.cursors[c.Source] != nil:
 	case c.feed != nil:

@@ -187,7 +187,7 @@ func TestSubscriptionStartsBehindABatchOfPublications(t *testing.T) {
 	w := newResumeWorld(t, 1, "a", "b")
 	w.subscriber("b", "u")
 	sub, pub := w.subscriber("a", "t"), w.session("a", 0)
-	w.hold("b", "a")                  // the start waits for b
+	w.hold("b", "a") // the start waits for b
 	request := sub.ask(wamp.Subscribe, codec.Dict{{Key: "x_keep", Value: true}}, "u")
 	for i := range 3 {
 		_, p := codec.AppendPayload(nil, ser, []any{uint64(wamp.Publish), i + 1, codec.Dict{}, "u", []any{i}}, nil)

@@ -428,3 +428,37 @@ func TestCopiesSurviveSuccessiveCrashes(t *testing.T) {
 	slices.Sort(sub.gaps)
 	sub.has("1 2 3", "crashed b t", "crashed c t", "crashed d t", "crashed e t")
 }
+
+// An overloaded replica answers late. That is no reason to give the acknowledged events up.
+func TestSlowSurveyIsAwaited(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a", "b", "c")
+	sub := w.subscriber("b", "t")
+	for _, h := range w.node("c").executors[1:] { // its link stays up, since the first loop has it
+		w.loops = slices.DeleteFunc(w.loops, func(l *fakeLoop) bool { return l.h == h })
+	}
+	w.kill(w.node("a"))
+	w.advance(8 * time.Second)
+	w.loops = append(w.loops, w.node("c").executors[1].loop.(*fakeLoop))
+	w.advance(2 * time.Second)
+	sub.has("", "crashed a t")
+}
+
+// The position from the result of a resume is old for a source that answers later, so another one has to follow.
+func TestPositionFollowsLateCatchUp(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	pub := w.session("a", 0)
+	sub := w.subscriber("b", "t")
+	pub.publish("t", 1)
+	w.advance(15 * time.Second)
+	sub.close()
+	w.advance(40 * time.Second) // the subscription lapses
+	w.dead["a"] = true
+	sub.connect("b")
+	w.dead["a"] = false
+	w.advance(3 * time.Second)
+	pub.publish("t", 2)
+	sub.connect("b")
+	sub.has("1 2")
+}
