@@ -25,6 +25,8 @@ type Changes struct {
 	Complete int           `json:"complete"`
 	Late     int           `json:"late_events"` // replayed
 	All      netlab.Figure `json:"all_events"`  // until it had resumed, from the loss of its session or the return of its network
+	// First equals All, because a client reports a resume only after the replay.
+	First netlab.Figure `json:"first_event"`
 }
 
 // changes measures the failovers of all subscribers. The figures are for information; no rule depends on them.
@@ -48,6 +50,7 @@ func (l *ledger) changes() (all []*Changes) {
 				x := all[slices.IndexFunc(all, func(x *Changes) bool { return x.Kind == a.kind && x.Cause == cause })]
 				x.Count++
 				x.Late += e.Replayed
+				x.First.Add(e.at - began)
 				if x.All.Add(e.at - began); e.Complete {
 					x.Complete++
 				}

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/chaos/netlab"
@@ -157,8 +158,11 @@ func plan(cfg *Config, c *cast) (scenes []*scene) {
 	var kinds []SceneKind
 	for len(kinds) < cfg.Faults {
 		next := slices.Clone(deck)
-		if len(cfg.Only) > 0 {
-			next = slices.Clone(cfg.Only)
+		if cfg.Only != "" {
+			next = nil
+			for kind := range strings.SplitSeq(cfg.Only, ",") {
+				next = append(next, SceneKind(kind))
+			}
 		}
 		p.rand.Shuffle(len(next), func(i, j int) { next[i], next[j] = next[j], next[i] })
 		kinds = append(kinds, next...)

@@ -30,6 +30,7 @@ type Report struct {
 	Crowds     []*Crowd       `json:"crowds,omitempty"`
 	Violations map[string]int `json:"violations"` // by rule
 	Wrong      []string       `json:"wrong"`      // examples of them
+	Unsure     []string       `json:"unsure"`     // the kinds of session changes that were not all complete
 	Logs       string         `json:"logs,omitempty"`
 }
 
@@ -41,6 +42,11 @@ func newReport(c *Config) *Report {
 func (p *Report) take(l *ledger) {
 	f := l.audit(l.scenes...)
 	p.Tally, p.Notices, p.Changes = f.Tally, f.notices, l.changes()
+	for _, x := range p.Changes {
+		if x.Complete < x.Count {
+			p.Unsure = append(p.Unsure, fmt.Sprintf("%s, %s: %d of %d", x.Kind, x.Cause, x.Count-x.Complete, x.Count))
+		}
+	}
 	if p.Keep {
 		p.addViolations(l, f)
 	}

@@ -26,7 +26,7 @@ type Config struct {
 	Restarts  int           // nodes in the rolling restart at the beginning
 	Kills     int           // single kills after that
 	Faults    int           // mixed scenes after that; the process must be inside a netlab
-	Only      []SceneKind   // the kinds of those scenes; nil: all
+	Only      string        // the kinds of those scenes, separated by commas; "": all
 	Longest   time.Duration // caps the duration of each fault; 0: no cap
 	Crowd     int           // clients that lose their node at the same time, at the end; 0: none
 	Seed      uint64

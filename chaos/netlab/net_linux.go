@@ -9,7 +9,7 @@ import (
 // are never cut.
 type Network struct {
 	nodes  int
-	cables []*cable // by node; only in a network from NewDelayNetwork
+	cables *[]*cable // by node; only from NewDelayNetwork. A pointer, so that Network stays comparable
 }
 
 // NewNetwork makes it, in the namespaces that this process is the first one in. It ends with the process.
@@ -21,10 +21,10 @@ func NewNetwork(nodes int) (*Network, error) {
 // NewDelayNetwork is NewNetwork with links that [Network.Delay] can slow down. Every packet passes through this process, so it
 // does not suit throughput measurements.
 func NewDelayNetwork(nodes int) (*Network, error) {
-	n := &Network{nodes: nodes}
+	n := &Network{nodes: nodes, cables: new([]*cable)}
 	return n, n.build(func(node int, port string) error {
 		c, err := plugCable(node, port)
-		n.cables = append(n.cables, c)
+		*n.cables = append(*n.cables, c)
 		return err
 	})
 }
@@ -41,7 +41,7 @@ func (n *Network) build(plug func(node int, port string) error) error {
 
 // Delay sets the one-way delay of all packets to and from node i, those of clients included. The network must come from
 // [NewDelayNetwork].
-func (n *Network) Delay(i int, d time.Duration) { n.cables[i].delay.Store(int64(d)) }
+func (n *Network) Delay(i int, d time.Duration) { (*n.cables)[i].delay.Store(int64(d)) }
 
 // Host is node i's address.
 func (n *Network) Host(i int) string { return host(i) }

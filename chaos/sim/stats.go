@@ -117,6 +117,10 @@ type Counters struct {
 	SnoopsRefused         uint64 // requests for kept events by sessions that had not subscribed
 	EventsByAge           uint64 // events in responses to get_events with ago
 
+	// Deprecated: these counted the clients of release 0.2, which the simulator no longer plays. They stay 0.
+	RoamersCrashed, CrashesOfRoamers, RoamersDismissed, Switches, SwitchesAhead, CaughtUpEvents, TrailsSeen,
+	KeptComplete, KeptJudged, KeptLate, KeptBehind, KeptGivenUp, PartialLate, PartialFull, PartialFault uint64 `print:"no"`
+
 	// What resumers did.
 	DrainsHeard                 uint64
 	PlannedMoves                uint64 // in which the new session had recovered before the old one ended
@@ -276,6 +280,9 @@ func (c *Counters) add(o *Counters) {
 func (c *Counters) print(out io.Writer) {
 	v := reflect.ValueOf(c).Elem()
 	for i := range v.NumField() {
+		if v.Type().Field(i).Tag.Get("print") == "no" {
+			continue
+		}
 		n := v.Field(i).Uint()
 		fmt.Fprintf(out, "%-24s %12d %12.2f per run\n", v.Type().Field(i).Name, n, float64(n)/float64(max(c.Runs, 1)))
 	}

@@ -44,8 +44,8 @@ func continueTest(words []string, out, complaints io.Writer) int {
 			if !slices.Contains(continuity.SceneKinds(), continuity.SceneKind(word)) {
 				return fmt.Errorf("there is no scene %q: use one of %v", word, continuity.SceneKinds())
 			}
-			cfg.Only = append(cfg.Only, continuity.SceneKind(word))
 		}
+		cfg.Only = v
 		return nil
 	})
 	flags.DurationVar(&cfg.Longest, "longest", 0, "upper limit for the duration of each fault; 0: none")
