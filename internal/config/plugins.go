@@ -4,7 +4,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -103,6 +105,10 @@ func (r *yamlReader) plugin(n ast.Node) Plugin {
 			}
 			var err error
 			if x.Module, err = readBounded(x.File, moduleMax); err != nil {
+				if st, _ := os.Stat(x.File); st != nil && st.Size() > moduleMax {
+					err = fmt.Errorf("%w: compile it for size and without debug information. Modules built by the Go toolchain cannot "+
+						"run at any size; try TinyGo (untested)", err)
+				}
 				r.p.fail(at, "file: %v", err)
 			}
 			sum := sha256.Sum256(x.Module)

@@ -50,9 +50,9 @@ func (c wasmCode) Instance(log func(string)) (pluginInstance, error) {
 	return i, nil
 }
 
-// interpreted is the case where the system does not let a process make code, as the unit for systemd wants it.
-const interpreted = "it is interpreted, some 30 times slower than compiled, since this process may not make code at run time; " +
-	"in a unit of systemd MemoryDenyWriteExecute=no allows that"
+// interpreted is the warning for a plugin that does not run as machine code.
+const interpreted = "it is interpreted, which is some 30 times slower and returns the same verdicts. Plugins are compiled only on amd64 and " +
+	"arm64, and only if the process may make code at run time (under systemd: MemoryDenyWriteExecute=no)"
 
 func (n *Node) compileWasm(name string, module, settings []byte) (pluginCode, error) {
 	p, err := plugin.Compile(name, module, settings)

@@ -78,26 +78,65 @@ func bothEngines(t *testing.T, test func(t *testing.T)) {
 	t.Run("interpreted", test)
 }
 
-// TestHostile: whatever a plugin does, a message costs milliseconds at most, and so does the next one.
+// TestHostile: whatever a plugin does, its message ends after the same number of steps in both engines, which takes milliseconds when compiled.
 func TestHostile(t *testing.T) {
+	steps := map[string]int{}
 	bothEngines(t, func(t *testing.T) {
 		for name, a := range hostile() {
 			i, lines := load(t, a.bytes(), "")
 			best := time.Hour // the system may take the processor away for a while, but not each time
-			for range 10 {
+			for round := 0; round < 2 || round < 10 && i.plugin.about.Compiled; round++ {
 				start := time.Now()
 				if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
 					t.Fatalf("%s: %+v", name, v)
 				}
 				best = min(best, time.Since(start))
+				if before, seen := steps[name]; seen && before != i.taken() {
+					t.Errorf("%s: ended after %d steps, and before after %d", name, i.taken(), before)
+				}
+				steps[name] = i.taken()
 			}
 			reason := (*lines)[len(*lines)-1]
-			t.Logf("%-17s %8v %s", name, best.Round(time.Microsecond), reason)
-			if best > 100*time.Millisecond {
+			t.Logf("%-17s %8v %.70s", name, best.Round(time.Microsecond), reason)
+			if i.plugin.about.Compiled && best > 100*time.Millisecond {
 				t.Errorf("%s: a message takes %v", name, best)
 			}
 			if !strings.Contains(reason, "too many steps") && !strings.Contains(reason, "too deep") {
 				t.Errorf("%s: %s", name, reason)
+			}
+		}
+	})
+}
+
+// countDown is a plugin that passes a message after n iterations of a loop.
+func countDown(n int32) *asm {
+	return judge(code(num(n), opLocalSet, 1, opLoop, blockEmpty, opLocalGet, 1, num(1), opI32Sub, opLocalTee, 1, opBrIf, 0, opEnd, num64(0)))
+}
+
+// A message just below the step limit passes and one just above fails, however slow the engine is.
+func TestEnginesAgreeOnSteps(t *testing.T) {
+	const stepsPerIteration = costRun + 5
+	bothEngines(t, func(t *testing.T) {
+		for percent, fails := range map[int32]bool{98: false, 102: true} {
+			i, lines := load(t, countDown(stepsMessage/100*percent/stepsPerIteration).bytes(), "")
+			if v := i.Judge(message); v.Failed != fails {
+				t.Errorf("%d %% of the limit: %+v after %d steps", percent, v, i.taken())
+			}
+			if log := strings.Join(*lines, "\n"); fails != (strings.Contains(log, "kb_init") && strings.Contains(log, "regex")) {
+				t.Errorf("%d %% of the limit: the log has %q", percent, log)
+			}
+		}
+	})
+}
+
+// Both engines allow the recursion that fits the stack, which is deeper than the interpreter's own default.
+func TestEnginesAgreeOnDepth(t *testing.T) {
+	recurse := asmFunction{signature{i32, ""}, "", code(opLocalGet, 0, opIf, blockEmpty, opLocalGet, 0, num(1), opI32Sub, opCall, 7, opEnd)}
+	bothEngines(t, func(t *testing.T) {
+		for depth, fails := range map[int32]bool{7000: false, stackMax / frameMin: true} {
+			i, lines := load(t, judge(code(num(depth), opCall, 7, num64(0)), recurse).bytes(), "")
+			if v := i.Judge(message); v.Failed != fails || fails && !strings.Contains((*lines)[0], errDeep.Error()) {
+				t.Errorf("depth %d: %+v, the log has %q", depth, v, *lines)
 			}
 		}
 	})

@@ -13,7 +13,7 @@ type Description struct {
 	Size, Functions int
 	// MemoryMin and MemoryMax are what an instance has at the beginning and may have, in bytes.
 	MemoryMin, MemoryMax uint64
-	// Compiled says that it runs as machine code. Otherwise it is interpreted, and may take fewer steps.
+	// Compiled says that it runs as machine code. Otherwise it is interpreted: slower, with the same verdicts.
 	Compiled bool
 }
 

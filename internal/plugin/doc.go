@@ -4,6 +4,7 @@
 //	description.go   what a plugin tells of itself and counts
 //	plugin.go        Plugin: a module, compiled, in the state after it has read its settings
 //	instance.go      Instance: what one worker calls; messages and verdicts as bytes
+//	engine.go        what keeps compiled and interpreted code equivalent
 //	host.go          the functions that plugins import
 //	module.go        reads the file; meter.go writes it anew, with the counting of steps in it
 //	plugin_slim.go   the slim build has none of it, and says so

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/tetratelabs/wazero"
@@ -32,8 +31,7 @@ type Instance struct {
 	message api.Function
 	// steps and stack are what the code counts down.
 	steps, stack api.MutableGlobal
-	left         int       // all steps that it may still take
-	since        time.Time // when it last asked for more
+	left         int // all steps that it may still take
 	buffer       buffer
 	ctx          context.Context // what the functions of host.go find the instance by
 	now          int64
@@ -161,8 +159,15 @@ func clean(b []byte) string {
 // broken gives the instance up after a trap, since nobody knows in what state it is. The next message gets a new one.
 func (i *Instance) broken(err error) hook.Verdict {
 	i.free()
+	if i.left < 0 {
+		err = fmt.Errorf("%w. %s", err, warmUpAdvice)
+	}
 	return i.failed(err)
 }
+
+// warmUpAdvice is for plugins that initialize lazily. The failure discards that work, so they fail on every message.
+var warmUpAdvice = fmt.Sprintf("The limit is %d steps per message, and a failure resets the plugin. If every message fails, warm up in kb_init: "+
+	"do one-time work there, such as compiling a Rust regex and running its first match", stepsMessage)
 
 func (i *Instance) failed(err error) hook.Verdict {
 	i.log("it could not judge a message: " + err.Error())
@@ -174,13 +179,9 @@ func (i *Instance) failed(err error) hook.Verdict {
 // portion is how many steps the code takes before it asks for more. Go waits no longer for it, even if each step misses the caches.
 const portion = 10_000
 
-// slow is the most that a portion costs if it took long. A step costs a nanosecond at least, so that code that misses the caches ends in time, too.
-// But the system may also have given the processor to somebody else, for which a plugin should not pay with all that it has.
-const slow = 250_000
-
 // allow says how many steps the plugin may take from now on.
 func (i *Instance) allow(steps int) {
-	i.left, i.since = steps, time.Time{}
+	i.left = steps
 	i.steps.Set(portion)
 	i.stack.Set(stackMax)
 }
@@ -190,16 +191,12 @@ var (
 	errDeep  = errors.New("its functions called each other too deep")
 )
 
-// more gives the code another portion, or ends it.
+// more gives the code another portion, or ends it. It reads no clock, so that a verdict does not depend on the engine or on the machine's load.
 func (i *Instance) more() {
 	if int32(i.stack.Get()) < 0 {
 		panic(errDeep)
 	}
-	used, now := portion-int(int32(i.steps.Get())), time.Now()
-	if !i.since.IsZero() {
-		used = max(used, min(int(now.Sub(i.since)), slow))
-	}
-	i.since = now
+	used := portion - int(int32(i.steps.Get()))
 	if i.left -= used; i.left < 0 {
 		panic(errSteps)
 	}
@@ -251,9 +248,6 @@ func (i *Instance) ask(f api.Function, argument uint64) (uint64, error) {
 func (i *Instance) why(err error) error {
 	reason, trace, _ := strings.Cut(err.Error(), "\nwasm stack trace:")
 	reason = strings.TrimSuffix(strings.TrimPrefix(reason, "wasm error: "), " (recovered by wazero)")
-	if reason == "stack overflow" { // the bound of the interpreter
-		reason = errDeep.Error()
-	}
 	for _, frame := range strings.Split(trace, "\n\t") {
 		if frame != "" && !strings.HasPrefix(frame, "kb.") {
 			return fmt.Errorf("%s, in %s", reason, readable(strings.TrimPrefix(frame, ".")))

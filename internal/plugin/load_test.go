@@ -51,6 +51,15 @@ func broken() map[string]string {
 		function(code(strings.Repeat("\x03\x40", 1000), strings.Repeat("\x0b", 1000), num64(0))): "too many branches to be compiled in a few seconds",
 		function([]byte(strings.Repeat("\x01", bodyMax))):                                        "a function has 131",
 	}
+	// Go's linker marks its modules in two ways, and they may exceed the size limit.
+	custom := func(name, content string) string {
+		return string(appendName([]byte{secCustom}, string(appendName(nil, name))+content))
+	}
+	const head = "\x00asm\x01\x00\x00\x00"
+	const wasi = "\x02\x23\x01\x16wasi_snapshot_preview1\x08fd_write\x00\x00"
+	all[head+custom("go:buildid", "id")+wasi] = "built by the Go toolchain"
+	all[head+wasi+custom("producers", "\x01\x0cprocessed-by\x01\x0eGo cmd/compile\x08go1.26.0")] = "TinyGo"
+	all[head+custom("go:buildid", "id")+custom("name", strings.Repeat("\x00", SizeMax))] = "built by the Go toolchain"
 	return all
 }
 

@@ -43,7 +43,7 @@ const (
 	blockEmpty = 0x40
 )
 
-// What things cost in steps. A step takes about a nanosecond at most, unless the caches miss: then kb:more sees that time passes.
+// What things cost in steps. A step takes about a nanosecond at most, unless the caches miss or the code is interpreted.
 const (
 	costRun     = 3 // the counting itself
 	costMemory  = 2
@@ -250,7 +250,7 @@ func (f *function) instruction() byte {
 			f.u32()
 		}
 	case op == opCall:
-		call = int(f.u32())
+		call = f.number()
 	case op == opCallIndirect:
 		f.u32()
 		f.u32()

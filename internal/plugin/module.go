@@ -91,6 +91,8 @@ var errNotWasm = errors.New("this is no WebAssembly module")
 // parse reads a module as strictly as is needed to change it, and to hand it to wazero, which trusts the counts in a file.
 func parse(file []byte) (*module, error) {
 	switch {
+	case builtByGo(file): // first, because such a module also fails the checks below, whose advice does not help
+		return nil, errBuiltByGo
 	case len(file) > SizeMax:
 		return nil, fmt.Errorf("the file has %d bytes, and may have %d: compile it for size and without debug information", len(file), SizeMax)
 	case !bytes.HasPrefix(file, []byte("\x00asm")) || len(file) < 8:
@@ -102,7 +104,7 @@ func parse(file []byte) (*module, error) {
 	r := &reader{b: file, at: 8}
 	last := 0
 	for r.err == nil && r.left() > 0 {
-		id, size := int(r.byte()), int(r.u32())
+		id, size := int(r.byte()), r.number()
 		start := r.at
 		r.take(size)
 		if r.err != nil {
@@ -150,7 +152,7 @@ func (m *module) section(id int, r *reader) {
 		r.u32()
 		return
 	case secStart:
-		m.start = int(r.u32())
+		m.start = r.number()
 		return
 	}
 	n := r.count()
@@ -174,11 +176,11 @@ func (m *module) section(id int, r *reader) {
 			constant(r)
 			m.globals = append(m.globals, g)
 		case secExport:
-			m.exports = append(m.exports, export{r.name(), r.byte(), int(r.u32())})
+			m.exports = append(m.exports, export{r.name(), r.byte(), r.number()})
 		case secElement:
 			m.readElement(r)
 		case secCode:
-			m.bodies = append(m.bodies, r.take(int(r.u32())))
+			m.bodies = append(m.bodies, r.take(r.number()))
 		case secData:
 			if flags := r.u32(); flags == 2 {
 				r.u32()
@@ -186,7 +188,7 @@ func (m *module) section(id int, r *reader) {
 				r.fail("the module has data that it copies itself: compile it without threads")
 			}
 			constant(r)
-			r.take(int(r.u32()))
+			r.take(r.number())
 		}
 	}
 }
@@ -234,7 +236,7 @@ func (m *module) readType(r *reader) {
 }
 
 func (m *module) typeIndex(r *reader) int {
-	t := int(r.u32())
+	t := r.number()
 	if t >= len(m.types) {
 		r.fail("there is no type %d", t)
 		return 0
@@ -248,8 +250,8 @@ func (m *module) readImport(r *reader) {
 	switch {
 	case r.err != nil:
 		return
-	case strings.HasPrefix(from, "wasi"):
-		r.fail("it imports %s.%s: plugins have no files, clock or network, so compile it for no system (in Rust the target wasm32-unknown-unknown)", from, name)
+	case strings.HasPrefix(from, "wasi"), from == "gojs":
+		r.fail("it imports %s.%s: plugins have no files, clock or network, so compile it for no system (in Rust the target wasm32-unknown-unknown, in TinyGo wasm-unknown)", from, name)
 	case kind == kindMemory:
 		r.fail("it imports its memory: it has to export one of its own")
 	case from != "kb" || kind != kindFunction || !known:
@@ -266,9 +268,9 @@ func (m *module) readImport(r *reader) {
 // limits reads a size and the most that it may become, -1 if the file does not say.
 func limits(r *reader) (least, most int) {
 	flags := r.byte()
-	least, most = int(r.u32()), -1
+	least, most = r.number(), -1
 	if flags == 1 {
-		most = int(r.u32())
+		most = r.number()
 	}
 	if flags > 1 || most >= 0 && most < least {
 		r.fail("a memory or table is shared, larger than 32 bits can say, or its limits are wrong")
@@ -312,7 +314,7 @@ func (m *module) readElement(r *reader) {
 	}
 	e := element{where: r.since(start), functions: make([]int, r.count())}
 	for i := range e.functions {
-		e.functions[i] = int(r.u32())
+		e.functions[i] = r.number()
 	}
 	m.elements = append(m.elements, e)
 }
@@ -320,13 +322,13 @@ func (m *module) readElement(r *reader) {
 // readNames keeps the names of functions. If something is wrong with them, traps are told without names.
 func (m *module) readNames(r *reader) {
 	for r.err == nil && r.left() > 0 {
-		part, content := r.byte(), &reader{b: r.take(int(r.u32()))}
+		part, content := r.byte(), &reader{b: r.take(r.number())}
 		if part != 1 {
 			continue
 		}
 		names := make([]string, min(content.count(), functionsMax))
 		for range names {
-			if i, name := int(content.u32()), content.name(); i < len(names) {
+			if i, name := content.number(), content.name(); i < len(names) {
 				names[i] = name
 			}
 		}

@@ -7,9 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"reflect"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/tetratelabs/wazero"
@@ -21,7 +19,7 @@ const ABI = 1
 
 // Bounds of an instance.
 const (
-	// stepsMessage are for one message, and take at most about a millisecond. The code itself counts them: meter.go.
+	// stepsMessage are for one message: about a millisecond of compiled code, unless it misses the caches. The code itself counts them: meter.go.
 	stepsMessage = 1_000_000
 	// stepsInit are for starting, and for reading the settings. No message waits for it.
 	stepsInit = 100 * stepsMessage
@@ -120,15 +118,6 @@ func settingsOf(text []byte) ([]byte, error) {
 		}
 	}
 	return pack(nil, v), nil
-}
-
-// newConfig is another one in tests.
-var newConfig = wazero.NewRuntimeConfig
-
-// compiled reports whether wazero has made machine code of the plugin. It interprets plugins on other processors than amd64 and arm64, and where
-// the system forbids memory for new code. It has no other way of telling than the type of its functions.
-func (i *Instance) compiled() bool {
-	return !strings.HasSuffix(reflect.TypeOf(i.message).Elem().PkgPath(), "/interpreter")
 }
 
 func (m *module) describe(size int) Description {

@@ -2,7 +2,10 @@
 
 package plugin
 
-import "fmt"
+import (
+	"fmt"
+	"math"
+)
 
 // reader reads the binary format of WebAssembly. After the first fault it returns zeros, and err says where the fault is.
 type reader struct {
@@ -55,6 +58,9 @@ func (r *reader) u32() uint32 {
 	return 0
 }
 
+// number reads a size or an index. It saturates, so that the result is never negative where int has 32 bits.
+func (r *reader) number() int { return int(min(r.u32(), math.MaxInt32-1)) }
+
 // skipSigned passes over a signed number of at most this many bytes. wazero checks its bits.
 func (r *reader) skipSigned(most int) {
 	for range most {
@@ -75,7 +81,7 @@ func (r *reader) count() int {
 	return int(n)
 }
 
-func (r *reader) name() string { return string(r.take(int(r.u32()))) }
+func (r *reader) name() string { return string(r.take(r.number())) }
 
 // since are the bytes from a place up to here.
 func (r *reader) since(at int) []byte { return r.b[at:r.at] }

@@ -24,7 +24,7 @@ import (
 
 const (
 	// faultsMax is how many messages of a session may make hooks fail within faultsTime before it is ended. Each
-	// may cost a millisecond and a new instance, so a session gets less than a hundredth of its worker's time.
+	// costs a new instance and typically a millisecond, so a session gets about a hundredth of its worker's time.
 	faultsMax  = 50
 	faultsTime = int64(10 * time.Second)
 	// judgedTextMax bounds what a hook tells a client, in bytes.

@@ -1,0 +1,30 @@
+//go:build !slim
+
+package plugin
+
+import (
+	"bytes"
+	"errors"
+)
+
+var errBuiltByGo = errors.New("it was built by the Go toolchain, and such modules cannot run as plugins: each contains Go's runtime, which needs a " +
+	"clock, random numbers and output from WASI or JavaScript, and plugins have none of them. Use Rust, AssemblyScript or C, or try " +
+	"TinyGo with -target=wasm-unknown (untested)")
+
+// builtByGo reports whether Go's linker wrote the module. It adds the custom section go:buildid unless the build ID is empty, and names itself in
+// the section producers. TinyGo does neither.
+func builtByGo(file []byte) bool {
+	if !bytes.HasPrefix(file, []byte("\x00asm\x01\x00\x00\x00")) {
+		return false
+	}
+	for r := (&reader{b: file, at: 8}); r.err == nil && r.left() > 0; {
+		id, section := r.byte(), &reader{b: r.take(r.number())}
+		if id != secCustom {
+			continue
+		}
+		if name := section.name(); name == "go:buildid" || name == "producers" && bytes.Contains(section.b, []byte("Go cmd/compile")) {
+			return true
+		}
+	}
+	return false
+}
