@@ -15,3 +15,6 @@ func askToEnd(p *os.Process) { p.Kill() }
 
 // killGroup leaves the default, which kills the shell.
 func killGroup(*exec.Cmd) {}
+
+// disableCoreDumps does nothing: there is no such limit here.
+func disableCoreDumps() {}

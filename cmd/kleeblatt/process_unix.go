@@ -19,3 +19,12 @@ func killGroup(cmd *exec.Cmd) {
 	ownGroup(cmd)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 }
+
+// disableCoreDumps sets the soft limit for core dumps to zero. Lowering a limit needs no privilege.
+func disableCoreDumps() {
+	var limit syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_CORE, &limit) == nil {
+		limit.Cur = 0
+		syscall.Setrlimit(syscall.RLIMIT_CORE, &limit)
+	}
+}

@@ -41,6 +41,9 @@ func runServe(ctx context.Context, words []string, io stdio) error {
 	limitMemory(os.DirFS("/"), log)
 	n, err := node.Start(cfg, log)
 	if err != nil {
+		if _, mistake := node.Check(&cfg); mistake != nil { // an invalid plugin, for example: a restart would not help
+			return &usageError{mistake.Error()}
+		}
 		return err
 	}
 	r := reload.New(reload.Config{

@@ -7,8 +7,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"kleeblatt/internal/auth"
@@ -70,5 +72,34 @@ func TestProcessUnitReloads(t *testing.T) {
 				t.Errorf("a file that the node declines: %v: %s", err, said)
 			}
 		})
+	}
+}
+
+// TestProcessUnitRestarts: the unit forbids a restart after a mistake in the configuration, and after nothing else.
+func TestProcessUnitRestarts(t *testing.T) {
+	t.Parallel()
+	unit, err := os.ReadFile("../release/kleeblatt.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	final := strings.Fields(string(regexp.MustCompile(`(?m)^RestartPreventExitStatus=(.*)$`).FindSubmatch(unit)[1]))
+	restarts := func(p *proc) bool {
+		<-p.ended
+		return p.status != nil && !slices.Contains(final, strconv.Itoa(p.cmd.ProcessState.ExitCode()))
+	}
+	// The Go runtime ends the process in the same way for these signals as for a panic.
+	for _, s := range []syscall.Signal{syscall.SIGABRT, syscall.SIGQUIT, syscall.SIGSEGV} {
+		p := startCluster(t, 1).nodes[0]
+		p.signal(s)
+		if !restarts(p) || !strings.Contains(p.log.String(), "goroutine ") {
+			t.Errorf("%v: the node ended with %v", s, p.status)
+		}
+	}
+	for _, text := range []string{"lisen: x", "plugins: [{file: " + textFile(t, "p.wasm", "no module") + "}]"} {
+		p := newCluster(t, 1, "--config", textFile(t, "k.yaml", text)).nodes[0]
+		p.start()
+		if restarts(p) {
+			t.Errorf("%s: the node ended with %v", text, p.status)
+		}
 	}
 }
