@@ -19,7 +19,11 @@ const iovecsMax = 1024
 
 type iovec = syscall.Iovec
 
-func iovecOf(p []byte) iovec { return iovec{Base: unsafe.SliceData(p), Len: uint64(len(p))} }
+func iovecOf(p []byte) iovec {
+	v := iovec{Base: unsafe.SliceData(p)}
+	v.SetLen(len(p))
+	return v
+}
 
 // readFD reads once. n is 0 at the end of the input; again means that there is nothing to read now.
 func readFD(fd int, p []byte) (n int, again bool, err error) {

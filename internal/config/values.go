@@ -81,6 +81,9 @@ func intOption(field func(*Config) *int, lo, hi int) func(*Config, string) error
 }
 
 func bytesOption[T int | int64](field func(*Config) *T, lo, hi int64) func(*Config, string) error {
+	if int64(T(hi)) != hi { // int has 32 bits
+		hi = math.MaxInt32
+	}
 	return func(c *Config, v string) error {
 		n, err := parseBytes(v)
 		if err != nil {

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
+	"math"
 )
 
 // state is where a connection's session stands (basic/sessions.md).
@@ -90,8 +91,8 @@ func voucherOf(p *auth.Principal) voucher {
 // open gives a new connection a slot.
 func (w *Worker) open(c Conn, s wamp.Serializer, maxMessage int) uint32 {
 	slot := w.newSlot()
-	if maxMessage <= 0 || maxMessage > 1<<31 {
-		maxMessage = 1 << 31
+	if maxMessage <= 0 || maxMessage > math.MaxInt32 {
+		maxMessage = math.MaxInt32
 	}
 	w.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s, noGoodbye: w.config.DrainClose != DrainCloseNone}
 	w.sessions[slot] = session{state: stateOpening}
