@@ -69,9 +69,14 @@ func main() {
 	os.Exit(status)
 }
 
-func check(system string) (faults []error) {
+// check type-checks the module for a target, which is SYSTEM (on amd64) or SYSTEM/ARCH.
+func check(target string) (faults []error) {
+	system, arch, given := strings.Cut(target, "/")
+	if !given {
+		arch = "amd64"
+	}
 	list := exec.Command("go", "list", "-deps", "-test", "-e", "-json=ImportPath,Dir,GoFiles,ImportMap,Module,Error", "./...")
-	list.Env = append(os.Environ(), "GOOS="+system, "GOARCH=amd64", "CGO_ENABLED=0")
+	list.Env = append(os.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0")
 	list.Stderr = os.Stderr
 	out, err := list.StdoutPipe()
 	if err == nil {
@@ -96,7 +101,7 @@ func check(system string) (faults []error) {
 		}
 		own := p.Module != nil && p.Module.Main
 		config := types.Config{
-			Importer: imports{checked, p.ImportMap}, IgnoreFuncBodies: !own, Sizes: types.SizesFor("gc", "amd64"),
+			Importer: imports{checked, p.ImportMap}, IgnoreFuncBodies: !own, Sizes: types.SizesFor("gc", arch),
 			Error: func(err error) {
 				if own {
 					faults = append(faults, err)
@@ -127,6 +132,6 @@ func check(system string) (faults []error) {
 	if mine == 0 {
 		faults = append(faults, errors.New("no package was checked"))
 	}
-	fmt.Printf("%s: %d packages, %d of them of this module, its tests counted apart\n", system, len(checked), mine)
+	fmt.Printf("%s: %d packages, %d of them of this module, its tests counted apart\n", target, len(checked), mine)
 	return faults
 }

@@ -283,7 +283,9 @@ func (r *Router) write(s *session) {
 	for len(spans) > 0 && !s.wantsOut {
 		r.iovecs = r.iovecs[:0]
 		for _, f := range spans[:min(len(spans), iovecsMax)] {
-			r.iovecs = append(r.iovecs, syscall.Iovec{Base: &r.hub.arena[f.from], Len: uint64(f.to - f.from)})
+			v := syscall.Iovec{Base: &r.hub.arena[f.from]}
+			v.SetLen(int(f.to - f.from))
+			r.iovecs = append(r.iovecs, v)
 		}
 		n, _, errno := syscall.RawSyscall(syscall.SYS_WRITEV, uintptr(s.fd), uintptr(unsafe.Pointer(&r.iovecs[0])), uintptr(len(r.iovecs)))
 		switch {

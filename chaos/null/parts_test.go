@@ -17,7 +17,7 @@ func FuzzMessages(f *testing.F) {
 		{16, 2, map[string]any{"acknowledge": true}, "a", []any{1, "two"}},
 		{64, 3, map[string]any{"invoke": "roundrobin"}, "p"},
 		{48, 4, map[string]any{}, "p", []any{1}, map[string]any{"k": 2.5}},
-		{70, 1<<32 | 4, map[string]any{}, []any{1}},
+		{70, int64(1<<32 | 4), map[string]any{}, []any{1}},
 		{6, map[string]any{}, "wamp.close.close_realm"},
 	} {
 		f.Add(encode(f, m), encode(f, m))
@@ -51,7 +51,7 @@ func FuzzMessages(f *testing.F) {
 
 // FuzzSkip: what a full decoder takes for one value is passed over whole, up to what clients have no need of.
 func FuzzSkip(f *testing.F) {
-	for _, v := range []any{nil, true, 1, -1, 300, 1 << 40, 1.5, float32(2), "text", string(make([]byte, 300)), make([]byte, 70_000), []any{1, []any{2}}, map[string]any{"a": 1}} {
+	for _, v := range []any{nil, true, 1, -1, 300, int64(1 << 40), 1.5, float32(2), "text", string(make([]byte, 300)), make([]byte, 70_000), []any{1, []any{2}}, map[string]any{"a": 1}} {
 		f.Add(encode(f, v))
 	}
 	f.Fuzz(func(t *testing.T, p []byte) {

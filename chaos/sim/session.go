@@ -298,7 +298,7 @@ func (s *session) answer(v *invocation) {
 	rnd := s.c.rnd
 	think := time.Duration(rnd.IntN(int(300 * time.Millisecond)))
 	if !v.call.probe && rnd.IntN(20) == 0 {
-		think = time.Duration(rnd.IntN(int(thinkMax)))
+		think = time.Duration(rnd.Int64N(int64(thinkMax)))
 	}
 	how := rnd.IntN(10)
 	if v.call.probe {

@@ -217,7 +217,7 @@ func (l *fakeLoop) later(f func()) {
 }
 
 func (l *fakeLoop) open(far *fakeConn) *fakeConn {
-	c := &fakeConn{id: transport.ConnID(1<<32 | len(l.conns)), loop: l, far: far}
+	c := &fakeConn{id: transport.ConnID(1<<32 | uint64(len(l.conns))), loop: l, far: far}
 	l.conns = append(l.conns, c)
 	return c
 }

@@ -421,7 +421,7 @@ func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait
 // callTimedOut ends a call whose deadline has passed (TMO-02, TMO-03).
 func (w *Worker) callTimedOut(c *dealer.Call) {
 	w.stats.Failed[FailedTimeout]++
-	w.breakCall(c, true, wamp.ErrTimeout, w.ofCall(c, "", w.sayCount("has had no answer within ", int(c.Timeout/int64(time.Millisecond)), " ms")))
+	w.breakCall(c, true, wamp.ErrTimeout, w.ofCall(c, "", w.sayNumber("has had no answer within ", c.Timeout/int64(time.Millisecond), " ms")))
 }
 
 // onNodeLost ends all calls between this worker and a node that cannot be reached: the callers here are told,

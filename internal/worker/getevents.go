@@ -140,7 +140,7 @@ func (q *Ask) events(h *History, events []*broker.HistoryEvent) Answer {
 		}
 	}
 	_, p := codec.AppendPayload(nil, q.Serializer, list, nil)
-	if len(p.Raw) > int(q.BytesMax) {
+	if uint64(len(p.Raw)) > uint64(q.BytesMax) {
 		return Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more events than fit in a message: ask for fewer by limit"}
 	}
 	return Answer{Payload: p, Incomplete: left}

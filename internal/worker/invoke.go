@@ -159,7 +159,7 @@ func (w *Worker) judge(slot uint32, request uint64) *dealer.Invocation {
 	v, verdict := w.callee.Judge(dealer.Slot(slot), request)
 	switch verdict {
 	case dealer.NotIssued:
-		w.violate(slot, w.sayCount("no invocation ", int(request), " was sent to this session"))
+		w.violate(slot, w.sayNumber("no invocation ", int64(request), " was sent to this session"))
 	case dealer.Late:
 		w.stats.RepliesLate++
 	}

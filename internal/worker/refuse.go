@@ -44,8 +44,13 @@ func (w *Worker) say(before string, name []byte, between, after string) string {
 
 // sayCount is say with a number.
 func (w *Worker) sayCount(before string, n int, after string) string {
+	return w.sayNumber(before, int64(n), after)
+}
+
+// sayNumber is sayCount for IDs and other numbers that do not fit a 32-bit int.
+func (w *Worker) sayNumber(before string, n int64, after string) string {
 	at := len(w.arena)
-	w.arena = strconv.AppendInt(append(w.arena, before...), int64(n), 10)
+	w.arena = strconv.AppendInt(append(w.arena, before...), n, 10)
 	w.arena = append(w.arena, after...)
 	return wamp.Text(w.arena[at:])
 }
@@ -69,7 +74,7 @@ const (
 
 // tooLate says that a barrier is too long.
 func (w *Worker) tooLate(ms uint64) string {
-	return w.sayCount("options.x_barrier is ", int(min(ms, 1<<53)), " ms, and "+strconv.Itoa(barrierMax)+" is the most")
+	return w.sayNumber("options.x_barrier is ", int64(min(ms, 1<<53)), " ms, and "+strconv.Itoa(barrierMax)+" is the most")
 }
 
 // whyNoTopic says why no client can publish to a topic of that name.
@@ -102,7 +107,7 @@ func (w *Worker) ofCall(c *dealer.Call, what, why string) string {
 	if name := w.nameOf(c); name != nil {
 		w.say("the call of ", name, " ", what)
 	} else {
-		w.sayCount("the call with request id ", int(c.Request), " ")
+		w.sayNumber("the call with request id ", int64(c.Request), " ")
 		w.arena = append(w.arena, what...)
 	}
 	w.arena = append(w.arena, why...)

@@ -281,7 +281,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 func (w *Worker) onUnregister(slot uint32, m *codec.Message) {
 	x := w.registrations.get(slot, m.ID)
 	if x == nil {
-		w.fail(slot, wamp.Unregister, m.Request, wamp.ErrNoSuchRegistration, w.sayCount("this session has no registration ", int(m.ID), ""))
+		w.fail(slot, wamp.Unregister, m.Request, wamp.ErrNoSuchRegistration, w.sayNumber("this session has no registration ", int64(m.ID), ""))
 		return
 	}
 	at := len(w.arena)

@@ -153,7 +153,7 @@ func (w *Worker) withdraw(k proposalKey) {
 func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 	last, removed := w.unsubscribedBy(slot, m.ID)
 	if !removed && !w.unsubscribeSessionTopic(slot, m.ID) {
-		w.fail(slot, wamp.Unsubscribe, m.Request, wamp.ErrNoSuchSubscription, w.sayCount("this session has no subscription ", int(m.ID), ""))
+		w.fail(slot, wamp.Unsubscribe, m.Request, wamp.ErrNoSuchSubscription, w.sayNumber("this session has no subscription ", int64(m.ID), ""))
 		return
 	}
 	at := len(w.arena)

@@ -36,7 +36,7 @@ func (m *Machine) inflight() int {
 	if m.cur != nil && m.cur.relay { // it lies in the queues of a neighbour, which cannot ask us to wait
 		return min(inflightMin, m.cfg.Inflight)
 	}
-	return min(max(int(m.rttMin/int64(time.Microsecond))*inflightRate, inflightMin), m.cfg.Inflight)
+	return int(min(max(m.rttMin/int64(time.Microsecond)*inflightRate, inflightMin), int64(m.cfg.Inflight)))
 }
 
 // pause is where a lane pauses its origins.
