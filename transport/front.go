@@ -24,6 +24,7 @@ import (
 //	           handshake without Upgrade? ─▶ 426, with a word about the proxy
 //	           is the node well?          ─▶ 200 or 503
 //	           the client for browsers?   ─▶ transport/js
+//	           a disabled feature?        ─▶ 404, naming the setting
 //	           anything else              ─▶ Config.HTTP, or 426
 
 type connKey struct{}
@@ -65,6 +66,9 @@ func (s *Server) front(more http.Handler) http.Handler {
 			s.health(w)
 		case asks && js.Has(r.URL.Path):
 			js.ServeHTTP(w, r)
+		case s.cfg.Disabled != nil && s.cfg.Disabled(r.URL.Path) != "":
+			w.Header().Set("Connection", "close")
+			http.Error(w, s.cfg.Disabled(r.URL.Path), http.StatusNotFound)
 		case more != nil:
 			more.ServeHTTP(w, r)
 		default:

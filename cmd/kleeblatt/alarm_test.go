@@ -8,6 +8,7 @@ import (
 	"crypto/x509/pkix"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/house/ports"
 )
 
 // The five places where an operator meets an alarm.
@@ -99,6 +101,28 @@ func TestProcessAlarms(t *testing.T) {
 			shown(c.nodes[0], true)
 			c.nodes[1].start()
 			shown(c.nodes[0], false)
+		}},
+		{"seed_unreachable", "is not usable", func(t *testing.T, shown func(*proc, bool)) {
+			n, file := newCluster(t, 1).nodes[0], filepath.Join(t.TempDir(), "seeds")
+			n.seeds = []string{"file:" + file}
+			n.start()
+			eventually(t, "the admin port answers", func() bool { return n.tells("/livez", "true") })
+			shown(n, true)
+			writeFile(t, file, n.gossip+" # this node\n")
+			shown(n, false)
+		}},
+		{"address_unreachable", "check advertise", func(t *testing.T, shown func(*proc, bool)) {
+			c := newCluster(t, 2)
+			n1, n2, right := c.nodes[0], c.nodes[1], c.nodes[1].more
+			n1.seeds, n2.more = nil, append(slices.Clone(right), "--advertise", ports.Address(t)) // a port that nothing forwards
+			n1.start()
+			n2.start()
+			c.awaitMesh()
+			shown(n1, true)
+			n2.stop()
+			n2.more = right
+			n2.start()
+			shown(n1, false)
 		}},
 		{"clients_refused", "the node turns clients away", func(t *testing.T, shown func(*proc, bool)) {
 			n := startCluster(t, 1, "--limit-connections", "1").nodes[0]

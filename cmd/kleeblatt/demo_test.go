@@ -154,3 +154,15 @@ func TestProcessDemoCannotStartAgain(t *testing.T) {
 	d.occupy(2)
 	d.ends(statusFailed, "kleeblatt demo: n2 ended: exit status")
 }
+
+// TestProcessDemoStopsQuietly: nodes that stop together raise no alarm about each other.
+func TestProcessDemoStopsQuietly(t *testing.T) {
+	d := newDemo(t)
+	d.start()
+	d.pid(3, 1)
+	d.cmd.Process.Signal(syscall.SIGINT)
+	d.ends(0)
+	if _, after, _ := strings.Cut(d.said.String(), "shutting down"); strings.Contains(after, "alarm=") {
+		t.Error("stopping the demo raised an alarm")
+	}
+}

@@ -38,7 +38,7 @@ type nodeFlags struct{ address, tokenFile, caFile string }
 func (f *nodeFlags) add(fs *flag.FlagSet, usual string) {
 	fs.StringVar(&f.address, "admin", usual, "`NODE` to ask: HOST:PORT or https://HOST:PORT of its admin address, or its name or socket "+
 		"if it runs on this machine")
-	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with the token, as the node has it in admin_token_file")
+	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a token of the node's admin_token_file; of several, the first with full access is used")
 	fs.StringVar(&f.caFile, "ca", "", "PEM `FILE` with the authorities that sign the node's certificate\n(default: the system's)")
 }
 

@@ -84,9 +84,9 @@ func TestOperateBySocket(t *testing.T) {
 	eventually(t, "the session ends", func() bool { return c.Session() == 0 })
 	declines(t, "there is no session "+id, "end", id)
 
-	n.OnReload(func() error { return errors.New("k.yaml:3: there is no key lisen") })
+	n.OnReload(func() ([]string, error) { return nil, errors.New("k.yaml:3: there is no key lisen") })
 	declines(t, "k.yaml:3: there is no key lisen", "reload")
-	n.OnReload(func() error { return nil })
+	n.OnReload(func() ([]string, error) { return nil, nil })
 	if out := does(t, "reload"); !strings.Contains(out, "now uses") {
 		t.Errorf("reload says %q", out)
 	}

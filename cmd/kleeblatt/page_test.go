@@ -4,6 +4,10 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"syscall"
 	"testing"
@@ -90,7 +94,7 @@ func busyCluster(t *testing.T, c *cluster) {
 }
 
 // TestPageActsInBrowser: with the token the page explains, lists and ends sessions. Each action says first what it
-// will do. What a client has named is text.
+// will do. What a client has named is text. The page is behind a proxy that adds a path prefix and rewrites Host.
 func TestPageActsInBrowser(t *testing.T) {
 	const token, topic = "a token of sixteen", "com.<svg/onload=alert(1)>"
 	n := startCluster(t, 1, "--admin-token-file", textFile(t, "token", token+"\n")).nodes[0]
@@ -102,7 +106,12 @@ func TestPageActsInBrowser(t *testing.T) {
 		}
 	}}, n.ws())
 	subscribe(t, victim, topic)
-	b.open("http://" + n.admin + "/")
+	proxy := httptest.NewServer(http.StripPrefix("/node1", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+		r.SetURL(&url.URL{Scheme: "http", Host: n.admin})
+		r.Out.Header.Del("Sec-Fetch-Site") // browsers omit it for a plain HTTP site that is not on loopback
+	}}))
+	defer proxy.Config.Close() // proxy.Close would wait for the page's stream
+	b.open(proxy.URL + "/node1/")
 	b.see(1100, 900, "light")
 	says := func(id, text string) {
 		t.Helper()

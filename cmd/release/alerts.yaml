@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "No node answers at seeds of {{ $labels.instance }} ({{ $value }})"
           description: Nothing is lost now, but a node that starts may find nobody. Correct the list of seeds.
+      - alert: KleeblattAddressUnreachable
+        expr: kleeblatt_alarm{name="address_unreachable"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Gossip probes of {{ $labels.instance }} get no response from linked nodes ({{ $value }})"
+          description: Set advertise on the node whose address the others cannot reach, or open the gossip port for UDP.
       - alert: KleeblattSlowConsumers
         expr: max_over_time(kleeblatt_alarm{name="slow_consumers"}[5m]) > 0
         labels: {severity: warning}

@@ -21,8 +21,8 @@ type Config struct {
 	// BindAddr is host:port of gossip, UDP and TCP alike. An unspecified host is all interfaces, port 0 any
 	// free port.
 	BindAddr string
-	// Advertise is the host:port under which others reach us; "" is BindAddr, or this machine's first address
-	// where that is unspecified.
+	// Advertise is the host:port under which others reach us; "" is BindAddr or, where its host is unspecified,
+	// the address of this machine that routes to the seeds.
 	Advertise string
 	// Seeds are where to find the cluster: "host:port" (a name is resolved anew at each try, to all of its
 	// addresses), "srv+name" (DNS SRV), "file:PATH" (one of these per line, read anew at each try). This node
@@ -125,8 +125,8 @@ func (c *Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// addresses are where to listen and what to tell others.
-func (c *Config) addresses() (bind, advertise netip.AddrPort, err error) {
+// addresses are where to listen and what to tell others. peers is called only if an address has to be chosen.
+func (c *Config) addresses(peers func() []netip.AddrPort) (bind, advertise netip.AddrPort, err error) {
 	if bind, err = resolveOne(c.BindAddr); err != nil {
 		return bind, advertise, fmt.Errorf("gossip address: %w", err)
 	}
@@ -136,7 +136,7 @@ func (c *Config) addresses() (bind, advertise netip.AddrPort, err error) {
 			return bind, advertise, fmt.Errorf("advertised gossip address: %w", err)
 		}
 	case bind.Addr().IsUnspecified():
-		advertise = netip.AddrPortFrom(interfaceAddr(bind.Addr().Is6()), bind.Port())
+		advertise = netip.AddrPortFrom(chooseAddr(interfaceAddrs(), routeSource, peers(), bind.Addr().Is6()), bind.Port())
 	default:
 		advertise = bind
 	}
@@ -174,34 +174,4 @@ func resolveOne(hostport string) (netip.AddrPort, error) {
 		}
 	}
 	return netip.AddrPortFrom(best, uint16(p)), nil
-}
-
-// interfaceAddr is the address to advertise when all are listened on: the first that is not loopback, IPv4
-// unless only v6 is listened on; loopback where there is no other.
-func interfaceAddr(want6 bool) netip.Addr {
-	addrs, _ := net.InterfaceAddrs()
-	var other netip.Addr
-	for _, a := range addrs {
-		p, err := netip.ParsePrefix(a.String())
-		if err != nil {
-			continue
-		}
-		ip := p.Addr().Unmap()
-		if !ip.IsGlobalUnicast() {
-			continue
-		}
-		if ip.Is6() == want6 {
-			return ip
-		}
-		if want6 && !other.IsValid() { // [::] takes IPv4 too
-			other = ip
-		}
-	}
-	switch {
-	case other.IsValid():
-		return other
-	case want6:
-		return netip.IPv6Loopback()
-	}
-	return netip.AddrFrom4([4]byte{127, 0, 0, 1})
 }

@@ -10,7 +10,7 @@ import (
 
 // A file of seeds names the same nodes in whatever form it was saved, and one that a crash cut off names none.
 func TestSeedFileAsPeopleSaveIt(t *testing.T) {
-	const text = "# the others\n10.0.0.2:7946\n\n  node3.example:7946\nsrv+_k._tcp.example\n"
+	const text = "# the others\n10.0.0.2:7946  # rack 4\n\n  node3.example:7946#old\nsrv+_k._tcp.example\n"
 	wide := "\xff\xfe"
 	for _, r := range strings.ReplaceAll(text, "\n", "\r\n") {
 		wide += string([]byte{byte(r), 0})
@@ -33,5 +33,31 @@ func TestSeedFileAsPeopleSaveIt(t *testing.T) {
 	}
 	if got, err := read("10.0.0.2:7946\n" + strings.Repeat("\x00", 100)); err == nil || !strings.Contains(err.Error(), "zero bytes from line 2 on") {
 		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// An invalid line is reported by its number, and the other lines are still used.
+func TestSeedFileProblems(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "seeds")
+	if err := CheckSeedFile(filePrefix + path); !os.IsNotExist(err) {
+		t.Errorf("a missing file: %v", err)
+	}
+	for _, c := range []struct {
+		text, problem string
+		seeds         int
+	}{
+		{"# none yet\n", "lists no seeds", 0},
+		{"10.0.0.2:7946\nhush\n10.0.0.3:7946\n", "seeds:2 is not a seed", 2},
+		{"hush 10.0.0.2:7946\n", "seeds:1 is not a seed", 0},
+		{"file:" + path, "seeds:1 is not a seed", 0},
+		{strings.Repeat("10.0.0.2:7946\n", seedFileLines+1), "the rest is ignored", seedFileLines},
+	} {
+		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		seeds, err := readSeedFile(path)
+		if len(seeds) != c.seeds || err == nil || !strings.Contains(err.Error(), c.problem) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%.40q: %d seeds, %v", c.text, len(seeds), err)
+		}
 	}
 }

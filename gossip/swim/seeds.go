@@ -1,19 +1,16 @@
 package swim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"kleeblatt/internal/textfile"
 )
 
 // lookupTimeout bounds one question to DNS.
@@ -75,15 +72,17 @@ func CheckSeed(seed string) error {
 const seedForms = "host:port, srv+name or file:PATH"
 
 // resolveSeeds finds the present addresses of all seeds. complete is false when some seed could not be
-// resolved: then there may be more than these.
+// resolved: then there may be more than these. It records the problems for UnusableSeeds.
 func (n *Swim) resolveSeeds(ctx context.Context) (addrs []netip.AddrPort, complete bool) {
 	complete = true
 	seen := map[netip.AddrPort]bool{}
-	var add func(seed string, inFile bool)
-	add = func(seed string, inFile bool) {
-		found, nested, err := n.resolveSeed(ctx, seed, inFile)
+	unusable := map[string]string{}
+	var add func(seed string)
+	add = func(seed string) {
+		found, nested, err := n.resolveSeed(ctx, seed)
 		if err != nil {
-			complete = false
+			complete = complete && errors.Is(err, errNoSeeds) // an empty file hides no seeds, so a first node need not wait
+			unusable[seed] = err.Error()
 			n.log.std.Printf("[WARN] swim: seed %s: %v", seed, err)
 		}
 		for _, a := range found {
@@ -93,20 +92,20 @@ func (n *Swim) resolveSeeds(ctx context.Context) (addrs []netip.AddrPort, comple
 			}
 		}
 		for _, s := range nested {
-			add(s, true)
+			add(s)
 		}
 	}
 	for _, s := range n.cfg.Seeds {
-		add(s, false)
+		add(s)
 	}
+	n.mu.Lock()
+	n.unusable = unusable
+	n.mu.Unlock()
 	return addrs, complete
 }
 
-func (n *Swim) resolveSeed(ctx context.Context, seed string, inFile bool) (addrs []netip.AddrPort, nested []string, err error) {
+func (n *Swim) resolveSeed(ctx context.Context, seed string) (addrs []netip.AddrPort, nested []string, err error) {
 	if path, ok := strings.CutPrefix(seed, filePrefix); ok {
-		if inFile {
-			return nil, nil, errors.New("a seed file cannot name another seed file")
-		}
 		nested, err = readSeedFile(path)
 		return nil, nested, err
 	}
@@ -149,44 +148,20 @@ func (n *Swim) resolveHost(ctx context.Context, host string, port uint16) ([]net
 	return addrs, err
 }
 
-// readSeedFile reads one seed a line; blank lines and those that begin with # are passed over.
-func readSeedFile(path string) ([]string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	saved, err := io.ReadAll(io.LimitReader(f, seedFileBytes))
-	if err != nil {
-		return nil, err
-	}
-	text, err := textfile.Decode(saved)
-	if err != nil {
-		return nil, fmt.Errorf("%s %w", path, err)
-	}
-	var seeds []string
-	for i, line := range strings.Split(string(text), "\n") {
-		if i == seedFileLines {
-			break
-		}
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			seeds = append(seeds, line)
-		}
-	}
-	return seeds, nil
-}
-
 // isSelf reports whether addr is this node: our own port at an address of this machine, where that is what we
 // listen on.
 func (n *Swim) isSelf(addr netip.AddrPort, local []netip.Addr) bool {
 	if addr == n.self {
 		return true
 	}
-	if addr.Port() != n.self.Port() || n.cfg.transport != nil {
+	if addr.Port() != n.boundPort() || n.cfg.transport != nil {
 		return false
 	}
 	return addr.Addr().IsUnspecified() || addr.Addr() == n.bound.Addr() || n.bound.Addr().IsUnspecified() && isLocal(addr.Addr(), local)
 }
+
+// boundPort is the port that gossip listens on. The advertised one differs behind NAT.
+func (n *Swim) boundPort() uint16 { return cmp.Or(n.bound.Port(), n.self.Port()) }
 
 // isLocal says that an address is one of this machine.
 func isLocal(addr netip.Addr, local []netip.Addr) bool {
@@ -209,7 +184,7 @@ func (n *Swim) awayOnly(missing []target) []target {
 		n.mu.Lock()
 		echo := time.Since(n.echo[t.addr]) < tryIdle
 		n.mu.Unlock()
-		if echo || t.addr.Port() != n.self.Port() || n.cfg.transport != nil {
+		if echo || t.addr.Port() != n.boundPort() || n.cfg.transport != nil {
 			return echo
 		}
 		if local == nil {

@@ -1,5 +1,7 @@
 package swim
 
+import "maps"
+
 // noteSilent keeps the seeds at which no node is, for SilentSeeds. missing are the nodes that are away.
 func (n *Swim) noteSilent(missing []target) {
 	var silent []string
@@ -13,8 +15,8 @@ func (n *Swim) noteSilent(missing []target) {
 	n.mu.Unlock()
 }
 
-// SilentSeeds are the addresses of seeds at which no node has answered, once this node has joined. A seed that
-// DNS does not know is told to the log instead.
+// SilentSeeds are the addresses of seeds at which no node has answered, once this node has joined. Seeds
+// without an address are in UnusableSeeds.
 func (n *Swim) SilentSeeds() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -22,4 +24,12 @@ func (n *Swim) SilentSeeds() []string {
 		return nil
 	}
 	return n.silent
+}
+
+// UnusableSeeds maps each seed that failed at the last attempt to the reason: a seed file is missing or invalid,
+// or a name does not resolve.
+func (n *Swim) UnusableSeeds() map[string]string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return maps.Clone(n.unusable)
 }

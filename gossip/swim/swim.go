@@ -61,7 +61,8 @@ type Swim struct {
 	// who had our name in the cluster that we asked, before we have joined any
 	taken       *rival
 	foreignTold time.Time
-	silent      []string // seeds without a node, see silent.go
+	silent      []string          // seeds without a node, see silent.go
+	unusable    map[string]string // why a seed did not resolve
 
 	bound     netip.AddrPort               // what gossip listens on
 	strangers atomic.Uint64                // how often we were told of another process

@@ -76,7 +76,7 @@ const eventChLen = 1024
 const label = "kleeblatt"
 
 func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
-	bind, advertise, err := c.addresses()
+	bind, advertise, err := c.addresses(n.firstPeers)
 	if err != nil {
 		return nil, err
 	}

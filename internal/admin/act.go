@@ -15,8 +15,8 @@ import (
 // Operator is the node as an operator changes it. All methods are called from any goroutine. An error says in
 // words for people why nothing has changed.
 type Operator interface {
-	// Reload reads the configuration again.
-	Reload() error
+	// Reload reads the configuration again, and returns the changed keys that need a restart.
+	Reload() (needRestart []string, err error)
 	// Drain ends the node as SIGTERM does. It returns at once.
 	Drain()
 	// Forget tells all nodes that one of them will not come back.
@@ -101,19 +101,28 @@ const actionTime = time.Minute
 // act does what an operator asks for, and notes it in the log. What the node declines is answered 409.
 func (h *handler) act(w http.ResponseWriter, r *http.Request, do func(url.Values) (string, error)) {
 	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTime))
+	log := h.log.With("request", r.URL.RequestURI(), "from", r.RemoteAddr)
+	if t := h.tokenOf(r); t != nil && t.Name != "" {
+		log = log.With("token", t.Name)
+	}
 	done, err := do(r.URL.Query())
 	if err != nil {
-		h.log.Warn("an operator asked for what the node declines", "request", r.URL.RequestURI(), "from", r.RemoteAddr, "err", err)
+		log.Warn("an operator asked for what the node declines", "err", err)
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	h.log.Info("the node did what an operator asked for", "request", r.URL.RequestURI(), "from", r.RemoteAddr)
+	log.Info("the node did what an operator asked for")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	fmt.Fprintln(w, done)
 }
 
 func (h *handler) reload(url.Values) (string, error) {
-	return "The node now uses the users, roles, certificates and plugins of its configuration. Other changes count at the next start.", h.operator.Reload()
+	needRestart, err := h.operator.Reload()
+	done := "The node now uses the users, roles, certificates and plugins of its configuration."
+	if len(needRestart) > 0 {
+		done += " These keys have changed and need a restart: " + strings.Join(needRestart, ", ") + "."
+	}
+	return done, err
 }
 
 func (h *handler) drain(url.Values) (string, error) {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -12,13 +13,14 @@ import (
 	"time"
 )
 
-const token = "correct horse battery staple"
+const token, readOnlyToken = "correct horse battery staple", "look but do not touch"
 
 // asked is a node that notes what operators want of it, and declines it with err.
 type asked struct {
-	did      []string
-	err      error
-	sessions []Session
+	did         []string
+	err         error
+	sessions    []Session
+	needRestart []string
 }
 
 func (a *asked) note(format string, args ...any) error {
@@ -26,7 +28,7 @@ func (a *asked) note(format string, args ...any) error {
 	return a.err
 }
 
-func (a *asked) Reload() error                      { return a.note("reload") }
+func (a *asked) Reload() ([]string, error)          { return a.needRestart, a.note("reload") }
 func (a *asked) Drain()                             { a.note("drain") }
 func (a *asked) Forget(node string) error           { return a.note("forget %s", node) }
 func (a *asked) End(session uint64, r string) error { return a.note("end %d %s", session, r) }
@@ -49,7 +51,9 @@ func tell(h http.Handler, method, path string, headers ...string) (status int, b
 }
 
 func port(op Operator, change func(*Config)) http.Handler {
-	c := Config{Addr: "127.0.0.1:9090", Source: busy(), Operator: op, Token: func() ([]byte, error) { return []byte(token), nil }}
+	c := Config{Addr: "127.0.0.1:9090", Source: busy(), Operator: op, Tokens: func() ([]Token, error) {
+		return []Token{{Name: "prometheus", Secret: []byte(readOnlyToken), ReadOnly: true}, {Name: "anna", Secret: []byte(token)}}, nil
+	}}
 	if change != nil {
 		change(&c)
 	}
@@ -86,8 +90,8 @@ func TestActions(t *testing.T) {
 // Only who shows the token in the header gets anything done, and the others learn nothing.
 func TestToken(t *testing.T) {
 	node := &asked{}
-	open, closed := port(node, nil), port(node, func(c *Config) { c.Token = nil })
-	unreadable := port(node, func(c *Config) { c.Token = func() ([]byte, error) { return nil, errors.New("gone") } })
+	open, closed := port(node, nil), port(node, func(c *Config) { c.Tokens = nil })
+	unreadable := port(node, func(c *Config) { c.Tokens = func() ([]Token, error) { return nil, errors.New("gone") } })
 	for _, path := range []string{"/reload?", "/drain?", "/forget?node=n3", "/end?session=7", "/sessions?q=joe"} {
 		method := http.MethodPost
 		if strings.HasPrefix(path, "/sessions") {
@@ -147,7 +151,9 @@ func TestStrangersAreTold(t *testing.T) {
 	tell(h, http.MethodPost, "/reload", "Authorization: Bearer guess")
 	tell(h, http.MethodPost, "/reload")
 	tell(h, http.MethodPost, "/reload", right)
-	h = port(&asked{}, func(c *Config) { c.Refused, c.Token = note, func() ([]byte, error) { return nil, errors.New("gone") } })
+	h = port(&asked{}, func(c *Config) {
+		c.Refused, c.Tokens = note, func() ([]Token, error) { return nil, errors.New("gone") }
+	})
 	tell(h, http.MethodPost, "/reload", right)
 	const from = "192.0.2.1:1234 " // httptest's
 	if want := []string{from + "<nil>", from + "<nil>", from + "gone", from + "<nil>"}; !slices.Equal(got, want) {
@@ -191,5 +197,36 @@ func TestSessionQuery(t *testing.T) {
 		if q.Has(&s) != has {
 			t.Errorf("%q: %v", words, !has)
 		}
+	}
+}
+
+// A read-only token reads everything and changes nothing. The log names the token of each action.
+func TestReadOnlyToken(t *testing.T) {
+	node, log := &asked{}, &strings.Builder{}
+	h := port(node, func(c *Config) { c.Guarded, c.Log = true, slog.New(slog.NewTextHandler(log, nil)) })
+	const header = "Authorization: Bearer " + readOnlyToken
+	for _, path := range []string{"/reload", "/drain", "/forget?node=n3", "/end?session=7"} {
+		if status, body := tell(h, http.MethodPost, path, header); status != http.StatusForbidden || !strings.Contains(body, "read-only") || node.did != nil {
+			t.Errorf("%s: %d %q, and the node did %q", path, status, body, node.did)
+		}
+	}
+	for _, path := range []string{"/metrics", "/cluster", "/alarms", "/sessions", "/explain?realm=r&uri=com.x"} {
+		if status, body := tell(h, http.MethodGet, path, header); status != http.StatusOK {
+			t.Errorf("%s: %d %q", path, status, body)
+		}
+	}
+	tell(h, http.MethodPost, "/drain", right)
+	if got := log.String(); !strings.Contains(got, "token=prometheus") || !strings.Contains(got, "token=anna") || strings.Contains(got, token) {
+		t.Errorf("the log has:\n%s", got)
+	}
+}
+
+func TestReloadListsKeysThatNeedRestart(t *testing.T) {
+	if _, body := tell(port(&asked{}, nil), http.MethodPost, "/reload", right); strings.Contains(body, "restart") {
+		t.Errorf("without such keys: %s", body)
+	}
+	node := &asked{needRestart: []string{"realms", "limits.outbox"}}
+	if _, body := tell(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body, "need a restart: realms, limits.outbox") {
+		t.Error(body)
 	}
 }

@@ -89,6 +89,7 @@ func (l *live) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	defer l.leave()
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
 	c := http.NewResponseController(w)
 	c.SetReadDeadline(time.Time{}) // the port's own is for requests, and this one has been read
 	for changes, first := uint64(0), true; ; first = false {

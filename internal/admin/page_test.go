@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -45,7 +46,7 @@ func TestPageFiles(t *testing.T) {
 	if err != nil || len(files) < 5 {
 		t.Fatalf("%d files: %v", len(files), err)
 	}
-	reference := regexp.MustCompile(`["'](/page/|\./)([a-z]+\.[a-z]+)["']`)
+	reference := regexp.MustCompile(`["'](\./page/|\./)([a-z]+\.[a-z]+)["']`)
 	inline := regexp.MustCompile(`(?i)<script>|<style|\sstyle=|\son[a-z]+=|javascript:|innerHTML|outerHTML|insertAdjacentHTML|document\.write|https?://(www\.w3\.org/2000/svg)?`)
 	for _, f := range files {
 		name := "/page/" + f.Name()
@@ -253,7 +254,7 @@ func TestPageAndToken(t *testing.T) {
 	src := busy()
 	src.summary = "All 3 nodes reach each other."
 	open := port(nil, func(c *Config) { c.Source = src })
-	without := port(nil, func(c *Config) { c.Token = nil })
+	without := port(nil, func(c *Config) { c.Tokens = nil })
 	for _, c := range []struct {
 		h       http.Handler
 		path    string
@@ -286,5 +287,31 @@ func TestPageAndToken(t *testing.T) {
 	}
 	if status, _ := tell(guarded, http.MethodGet, "/live"); status != 401 {
 		t.Errorf("the stream: %d", status)
+	}
+}
+
+// Behind a proxy the page may be below a path prefix, have another origin than the port, and be buffered.
+func TestPageBehindProxy(t *testing.T) {
+	_, page := get(t, busy(), "/", "")
+	if rooted := regexp.MustCompile(`(href|src)="/[^"]*`).FindAllString(page, -1); rooted != nil {
+		t.Errorf("outside of a prefix: %q", rooted)
+	}
+	h := port(&asked{}, nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost/live", nil))
+	if w.Header().Get("X-Accel-Buffering") != "no" {
+		t.Errorf("nginx would buffer the stream: %v", w.Header())
+	}
+	action := []string{"Origin: http://ops.example", "Authorization: Basic YW5uYTpwdw==", tokenHeader + ": " + token}
+	if status, body := tell(h, http.MethodPost, "/reload", action...); status != http.StatusOK {
+		t.Errorf("the page's action: %d %s", status, body)
+	}
+	if status, _ := tell(h, http.MethodPost, "/reload", append(action, "Sec-Fetch-Site: cross-site")...); status != http.StatusForbidden {
+		t.Errorf("an action from another site: %d", status)
+	}
+	if status, _ := tell(h, http.MethodPost, "/reload", action[0], tokenHeader+": wrong"); status != http.StatusUnauthorized {
+		t.Errorf("an action with a wrong token: %d", status)
 	}
 }

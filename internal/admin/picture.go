@@ -110,7 +110,7 @@ func (t *traffic) picture(h *handler, look *Look) picture {
 	s, c := h.src.Status(), h.src.Counters()
 	summary, alarms := h.src.Alarms()
 	p := picture{
-		Node: s.Node, Version: c.Version, Token: h.token != nil && h.operator != nil,
+		Node: s.Node, Version: c.Version, Token: h.tokens != nil && h.operator != nil,
 		Grade: "well", Summary: summary, About: about(&s, c.DirectorySessions), Alarms: []openAlarm{},
 		Nodes: []drawnNode{{Name: s.Node, State: selfState, Says: "this node", Sessions: s.Sessions, Apart: []string{}}},
 

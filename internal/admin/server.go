@@ -23,8 +23,8 @@ type Config struct {
 	TLS      *tls.Config // nil: HTTP
 	Source   Source
 	Operator Operator // does what operators ask for; nil: there is nobody to do it
-	// Token reads what a request of an operator has to show. nil: this port takes no such requests.
-	Token func() ([]byte, error)
+	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
+	Tokens func() ([]Token, error)
 	// Refused is told of each request without the right token: where it came from and, if there is no right one,
 	// why the token cannot be read. nil: nobody is.
 	Refused func(from string, unreadable error)
@@ -121,7 +121,7 @@ type handler struct {
 	src      Source
 	hosts    hosts
 	operator Operator
-	token    func() ([]byte, error)
+	tokens   func() ([]Token, error)
 	refused  func(from string, unreadable error)
 	guarded  bool
 	own      bool // it serves the socket of the node's own user
@@ -130,7 +130,7 @@ type handler struct {
 
 func newHandler(cfg *Config) *handler {
 	h := &handler{
-		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, token: cfg.Token, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
+		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)

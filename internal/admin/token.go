@@ -11,44 +11,82 @@ import (
 // everybody, and asks for the node's state by requests with the token.
 var openPaths = map[string]bool{"/livez": true, "/readyz": true}
 
+// Token is a secret that admits an operator or a monitoring system.
+type Token struct {
+	Name     string // for the log; may be empty
+	Secret   []byte
+	ReadOnly bool // it allows no action
+}
+
+// tokenHeader has the token in requests of the status page, which leaves Authorization to the login of a reverse proxy.
+const tokenHeader = "Kleeblatt-Token"
+
 // private guards what changes the node or tells of its clients. Who can open the node's socket is its user, and
-// may do it. On a port the request has to show the token, in its Authorization header and nowhere else, so that
-// no page can make a browser send it.
+// may do it. On a port the request must have a token in a header, so that no page can make a browser send it.
 func (h *handler) private(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case h.own:
-		case h.token == nil:
-			http.Error(w, "without admin_token_file only the node's own user may do this, and not through a port: run kleeblatt on the node's machine, with --admin NAME or without --admin", http.StatusNotFound)
-			return
-		case ownPages.Check(r) != nil:
-			http.Error(w, "pages of other sites may not do this", http.StatusForbidden)
-			return
-		case !h.trusts(r):
-			h.refuse(w, r)
-			return
+		if h.own || h.admits(w, r) {
+			next(w, r)
 		}
-		next(w, r)
 	}
 }
 
-// ownPages refuses what a page of another site makes a browser send.
+// admits reports whether a private request on a port is allowed. If not, it has sent the response.
+func (h *handler) admits(w http.ResponseWriter, r *http.Request) bool {
+	switch t := h.tokenOf(r); {
+	case h.tokens == nil:
+		http.Error(w, "without admin_token_file only the node's own user may do this, and not through a port: run kleeblatt on the node's machine, with --admin NAME or without --admin", http.StatusNotFound)
+	case isCrossSite(r):
+		http.Error(w, "pages of other sites may not do this", http.StatusForbidden)
+	case t == nil:
+		h.refuse(w, r)
+	case t.ReadOnly && r.Method != http.MethodGet && r.Method != http.MethodHead:
+		h.log.Warn("an action was refused: the token is read-only", "request", r.URL.RequestURI(), "from", r.RemoteAddr, "token", t.Name)
+		http.Error(w, "the token "+t.Name+" is read-only: this action needs a token with full access", http.StatusForbidden)
+	default:
+		return true
+	}
+	return false
+}
+
 var ownPages http.CrossOriginProtection
 
-// trusts says whether the request shows the token, which is read each time: so a new one counts at once. The
-// sums have the same length, whatever was sent.
-func (h *handler) trusts(r *http.Request) bool {
-	scheme, shown, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if h.token == nil || !strings.EqualFold(scheme, "Bearer") {
+// isCrossSite reports whether a page of another site made a browser send the request. Over plain HTTP browsers
+// omit Sec-Fetch-Site, and Origin differs from Host behind a proxy that rewrites Host, as nginx does by default.
+// tokenHeader identifies the node's own page then, because other pages need a CORS preflight to send it, and the
+// port allows none.
+func isCrossSite(r *http.Request) bool {
+	if r.Header.Get("Sec-Fetch-Site") == "" && r.Header.Get(tokenHeader) != "" {
 		return false
 	}
-	token, err := h.token()
+	return ownPages.Check(r) != nil
+}
+
+// trusts reports whether the request has a valid token, which may be read-only.
+func (h *handler) trusts(r *http.Request) bool { return h.tokenOf(r) != nil }
+
+// tokenOf returns the request's token, or nil if it has no valid one. It reads the tokens each time, so a change
+// takes effect at once. It compares digests, so that the time does not depend on the length of a secret.
+func (h *handler) tokenOf(r *http.Request) (found *Token) {
+	secret := r.Header.Get(tokenHeader)
+	if scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " "); secret == "" && strings.EqualFold(scheme, "Bearer") {
+		secret = bearer
+	}
+	if h.tokens == nil || secret == "" {
+		return nil
+	}
+	tokens, err := h.tokens()
 	if err != nil {
 		h.refused(r.RemoteAddr, err)
-		return false
+		return nil
 	}
-	a, b := sha256.Sum256([]byte(strings.TrimSpace(shown))), sha256.Sum256(token)
-	return subtle.ConstantTimeCompare(a[:], b[:]) == 1
+	got := sha256.Sum256([]byte(strings.TrimSpace(secret)))
+	for i := range tokens {
+		if want := sha256.Sum256(tokens[i].Secret); subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
+			found = &tokens[i]
+		}
+	}
+	return found
 }
 
 // refuse tells nothing but that a token is needed.

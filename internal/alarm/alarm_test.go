@@ -34,6 +34,11 @@ func TestEachAlarm(t *testing.T) {
 		{"partition", "n3", "node n3 does not answer", func(f *Facts) { f.Nodes[1].State = CutOff }},
 		{"partition", "n3", "there is no link to node n3: port closed", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].Why = CutOff, "port closed" }},
 		{"partition", "n3", "node n3 does not answer", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].ClockAhead = CutOff, time.Hour }}, // its clock may be set by now
+		{"partition", "n3", "never been reached at 10.0.2.15:7946: if that address is wrong, set advertise on n3", func(f *Facts) {
+			f.Nodes[1].State, f.Nodes[1].NeverLinked, f.Nodes[1].Advertised = CutOff, true, "10.0.2.15:7946"
+		}},
+		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
+		{"seed_unreachable", "file:seeds", "the seed file:seeds is not usable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
 		{"node_lost", "n2", "the process of node n2 is gone", func(f *Facts) { f.Nodes[0].State = Crashed }},
 		{"seed_unreachable", "10.0.0.9:7946", "no node answers at the seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
 		{"clients_refused", "limits.connections", "turns clients away", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
@@ -165,5 +170,14 @@ func TestWords(t *testing.T) {
 		if got := And(slices.Clone(names[:n])); got != want {
 			t.Errorf("%d: %s, want %s", n, got, want)
 		}
+	}
+}
+
+// Nodes that stop together lose each other's links, which is no partition.
+func TestNoNewAlarmWhileEnding(t *testing.T) {
+	f := well()
+	f.Now, f.Ending, f.Nodes[0].State, f.Nodes[1].State = noon, true, CutOff, Crashed
+	if began, _ := new(List).Look(f); len(began) > 0 {
+		t.Errorf("%+v", began)
 	}
 }

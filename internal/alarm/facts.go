@@ -10,13 +10,19 @@ type Facts struct {
 	Now   time.Time
 	Name  string // of the node that looks
 	Nodes []Node // the others, in order of their names
+	// Advertised is the gossip address that the node advertises.
+	Advertised string
+	// Ending means that the node shuts down and has no clients left. It raises no new alarms then: nodes that stop
+	// together close their links before each has received the others' goodbye.
+	Ending bool
 
-	SilentSeeds  []string // configured seeds at which no node answers
-	Refused      []Count  // clients that were turned away since the start, by the limit that was reached
-	Slow         uint64   // clients disconnected, and events not sent, because the client did not read fast enough
-	Plugins      []Count  // messages that they failed to judge, by plugin
-	Certificates []Certificate
-	ReloadError  string // why the last reload changed nothing; "" if it did
+	SilentSeeds   []string          // configured seeds at which no node answers
+	UnusableSeeds map[string]string // why a seed file cannot be used, or a name does not resolve
+	Refused       []Count           // clients that were turned away since the start, by the limit that was reached
+	Slow          uint64            // clients disconnected, and events not sent, because the client did not read fast enough
+	Plugins       []Count           // messages that they failed to judge, by plugin
+	Certificates  []Certificate
+	ReloadError   string // why the last reload changed nothing; "" if it did
 
 	LoginsThrottled  uint64       // logins refused since the start because too many had failed
 	ThrottledAddress netip.Prefix // of the last one
@@ -38,6 +44,12 @@ type Node struct {
 	Why      string    // there is no link to it; "" if that is not known
 	Sessions int       // that it had when it was last heard of
 	Apart    []string  // nodes that it does not reach directly, although this node reaches them
+
+	Advertised string // its gossip address
+	// NeverProbed means that no gossip probe of its current incarnation has had a response, although there was
+	// time for several.
+	NeverProbed bool
+	NeverLinked bool // no link to its current incarnation has been up
 
 	ClockAhead time.Duration // how far its clock is ahead of ours, if that matters; else 0
 	Differs    []string      // settings that should be equal on all nodes and are not

@@ -52,7 +52,7 @@ func (l *List) Look(f Facts) (began, ended []Alarm) {
 			if n++; n > aboutMax {
 				return
 			}
-			if e := l.found(r, &x, f.Now); !e.told && f.Now.Sub(e.first) >= r.after {
+			if e := l.found(r, &x, f.Now); !e.told && !f.Ending && f.Now.Sub(e.first) >= r.after {
 				e.told = true
 				began = append(began, e.Alarm)
 			}

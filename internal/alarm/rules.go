@@ -2,6 +2,8 @@ package alarm
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -43,13 +45,16 @@ var rules = []rule{
 	{
 		name: "partition", severity: Critical,
 		remedy: "Clients on both sides are served, and the tables heal by themselves. Look at the network and the " +
-			"firewall between the nodes. If the machine is lost for good, run: kleeblatt forget NODE",
+			"firewall between the nodes, and at the advertise setting of both. If the machine is lost for good, run: kleeblatt forget NODE",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == CutOff {
 					text := "node " + n.Name + " does not answer: it is cut off, or its machine is down or very busy"
 					if n.Why != "" {
 						text = "there is no link to node " + n.Name + ": " + n.Why
+					} else if n.NeverLinked {
+						text = "node " + n.Name + " does not answer, and has never been reached at " + n.Advertised + ": if that address " +
+							"is wrong, set advertise on " + n.Name
 					}
 					found(finding{about: n.Name, since: n.Since, text: text})
 				}
@@ -71,6 +76,21 @@ var rules = []rule{
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, s := range f.SilentSeeds {
 				found(finding{about: s, text: "no node answers at the seed " + s})
+			}
+			for _, s := range slices.Sorted(maps.Keys(f.UnusableSeeds)) {
+				found(finding{about: s, text: "the seed " + s + " is not usable: " + f.UnusableSeeds[s]})
+			}
+		},
+	}, {
+		name: "address_unreachable", severity: Warning,
+		remedy: "Set advertise on the node whose address the other cannot reach, and restart it. If both addresses are right, " +
+			"open the gossip port for UDP",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, n := range f.Nodes {
+				if n.State == Reached && n.NeverProbed {
+					found(finding{about: n.Name, text: fmt.Sprintf("node %s is linked, but gossip probes between it (%s) and this node (%s) "+
+						"get no response: check advertise on both", n.Name, n.Advertised, f.Advertised)})
+				}
 			}
 		},
 	}, {

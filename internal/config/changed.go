@@ -4,15 +4,19 @@ import (
 	"bytes"
 	"reflect"
 	"slices"
+	"strings"
 )
 
 // governed are the fields that a node takes over while it runs, and those that say nothing of what it is to
 // do.
-var governed = []string{"Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "File", "Text", "Guarded", "Plugins", "Judged"}
+var governed = []string{"Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "Guarded", "Plugins", "Judged"}
 
 // ChangedForLater names the options in which another configuration differs, and which count only when the
 // node is started again.
 func (c *Config) ChangedForLater(other *Config) (keys []string) {
+	if other.NameSaid && c.Name != other.Name { // a generated name differs each time
+		keys = append(keys, "name")
+	}
 	// open ports begin or cease to speak TLS only when they are opened again
 	if (c.Cert == "") != (other.Cert == "") {
 		keys = append(keys, "cert")
@@ -29,9 +33,42 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 	was, is := reflect.ValueOf(*c), reflect.ValueOf(*other)
 	for i := range was.NumField() {
 		name := was.Type().Field(i).Name
-		if !slices.Contains(governed, name) && !reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()) {
-			keys = append(keys, snake(name))
+		switch key := snake(name); {
+		case slices.Contains(governed, name) || reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()):
+		case slices.Contains(sections, key):
+			keys = append(keys, changedInSection(*c, *other, i, key)...)
+		case name == "Histories":
+			keys = append(keys, "history")
+		default:
+			keys = append(keys, key)
 		}
+	}
+	return keys
+}
+
+// changedInSection returns the keys of a section, such as limits.outbox, whose values differ. field is the section's index in Config. An option
+// is the cause of a difference if setting it to its default in both configurations removes that difference.
+func changedInSection(a, b Config, field int, section string) (keys []string) {
+	differences := func() (n int) {
+		x, y := reflect.ValueOf(a).Field(field), reflect.ValueOf(b).Field(field)
+		for i := range x.NumField() {
+			if !reflect.DeepEqual(x.Field(i).Interface(), y.Field(i).Interface()) {
+				n++
+			}
+		}
+		return n
+	}
+	for _, o := range options {
+		if !strings.HasPrefix(o.key, section+".") {
+			continue
+		}
+		before := differences()
+		if o.set(&a, o.def) == nil && o.set(&b, o.def) == nil && differences() < before {
+			keys = append(keys, o.key)
+		}
+	}
+	if differences() > 0 {
+		keys = append(keys, section)
 	}
 	return keys
 }

@@ -16,7 +16,9 @@ type Config struct {
 	Text []byte // what the file held
 
 	Name string // of this node, unique in the cluster
-	Data string // directory for what is to outlive the process, "" for none
+	// NameSaid means that the name is configured, not generated.
+	NameSaid bool
+	Data     string // directory for what is to outlive the process, "" for none
 
 	Listen         []Listener // for clients
 	AllowedOrigins []string   // as transport.Listener has them
@@ -55,7 +57,7 @@ type Config struct {
 	LinkCert, LinkKey, LinkCA string
 	// what they hold: one of Certificates, and RootCAs; nil where links are plain
 	LinkTLS        *tls.Config
-	Advertise      string // host under which the other nodes reach both, "" for the one bound
+	Advertise      string // host or host:port at which the other nodes reach this one, "" for the bound address
 	SameHost       SameHost
 	Join           []string // seeds, as gossip/swim takes them
 	Cluster        Cluster

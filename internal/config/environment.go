@@ -14,7 +14,7 @@ func (o *option) variable() string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(o.flag(), "-", "_"))
 }
 
-// variables reads the options that the environment sets, and looks at no other variable. Kubernetes sets
+// variables reads the options that the environment sets. Kubernetes sets
 // KLEEBLATT_PORT and the like for a service of that name, and the tools have KLEEBLATT_SECRET. A variable
 // from which the file takes a secret is no option either.
 func (p *parser) variables() (out []assignment) {

@@ -15,7 +15,32 @@ func withVariables(variables map[string]string) env {
 		v, ok := variables[name]
 		return v, ok
 	}
+	e.environ = func() (pairs []string) {
+		for name, value := range variables {
+			pairs = append(pairs, name+"="+value)
+		}
+		return pairs
+	}
 	return e
+}
+
+// A variable that resembles an option causes one warning, with advice and without its value.
+func TestIgnoredVariables(t *testing.T) {
+	for name, advice := range map[string]string{
+		"KLEEBLATT_REALMS": "KLEEBLATT_REALM?", "KLEEBLATT_LIMITS_OUTBOX": "KLEEBLATT_LIMIT_OUTBOX?", "KLEEBLATT_CLUSTER_RETAIN": "KLEEBLATT_RETAIN?",
+		"KLEEBLATT_LOGLEVEL": "KLEEBLATT_LOG_LEVEL?", "kleeblatt_join": "KLEEBLATT_JOIN?", "KLEEBLATT_LSITEN": "KLEEBLATT_LISTEN?",
+		"KLEEBLATT_USERS": "only in the configuration file", "KLEEBLATT_JWT_ISSUER": "only in the configuration file",
+		"KLEEBLATT_CLUSTER_KEY": "--help", "KLEEBLATT_CONFIG_FILE": "--help", "KLEEBLATT_GOSSIP_PORT": "--help",
+		"KLEEBLATT_REALM": "", "KLEEBLATT_SECRET": "", "KLEEBLATT_NODE": "", "KLEEBLATT_LONG": "", "KLEEBLATT_ADMIN_SERVICE_HOST": "",
+		"KLEEBLATT_GOSSIP_PORT_7946_UDP_ADDR": "", "KLEEBLATT_HEALTH_SERVICE_PORT_HTTP": "", "REALMS": "",
+	} {
+		c, err := parse(nil, withVariables(map[string]string{name: "hush"}))
+		got := strings.Join(c.Warnings, "\n")
+		if err != nil || len(c.Warnings) != min(len(advice), 1) || !strings.Contains(got, advice) || strings.Contains(got, "hush") ||
+			advice != "" && !strings.HasPrefix(got, name+": ") {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
 }
 
 // Flags win over the environment, and the environment over the file, lists as a whole.

@@ -1,11 +1,10 @@
 package config
 
+import "bytes"
+
 // AdminGuarded says that other machines reach the admin address, so that it speaks HTTPS and wants the token.
 // With insecure it stands open, as it is.
 func (c *Config) AdminGuarded() bool { return c.Admin != "" && !c.Insecure && !isLoopback(c.Admin) }
-
-// ReadToken reads the token of operators, which is what the file holds at that moment.
-func ReadToken(file string) ([]byte, error) { return readRandom("token", file) }
 
 // operateRules checks how operators reach the node, and how it ends.
 func (p *parser) operateRules() {
@@ -19,8 +18,11 @@ func (p *parser) operateRules() {
 			p.fail(p.where("admin_token_file", 0), "with insecure others could read the token on its way to %s: leave "+
 				"insecure out and give --cert FILE, or use 127.0.0.1", c.Admin)
 		}
-		if _, err := ReadToken(file); err != nil {
+		if tokens, err := ReadAdminTokens(file); err != nil {
 			p.fail(p.where("admin_token_file", 0), "%v", err)
+		} else if bytes.ContainsRune(tokens[0].Secret, '\n') {
+			p.warn(p.where("admin_token_file", 0), "no request can have the token in %s, because it has several lines: write one "+
+				"line, or %s", file, adminTokenForm)
 		} else if everybodyReads(file) {
 			p.warn(p.where("admin_token_file", 0), "every user of this machine can read the token: chmod o-r %s", file)
 		}

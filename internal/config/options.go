@@ -157,9 +157,11 @@ var options = []option{
 	{key: "link_ca", arg: "FILE", group: groupCluster, def: "none",
 		help: "PEM file with the authorities that sign the certificates of nodes",
 		set:  func(c *Config, v string) error { return setPath(&c.LinkCA, v) }},
-	{key: "advertise", arg: "HOST", group: groupCluster, def: "the host that is bound",
-		help: "host at which the other nodes reach this one, if it is not the host that this node binds",
-		set:  func(c *Config, v string) error { return setHost(&c.Advertise, v) }},
+	{key: "advertise", arg: "HOST[:PORT]", group: groupCluster, def: "the host that is bound",
+		help: "address at which the other nodes reach this one, if it is not the one that this node binds. PORT " +
+			"replaces the gossip port, and PORT + 1 the link port if that follows the gossip port. A node that " +
+			"binds all addresses chooses the one that routes to its seeds",
+		set: setAdvertise},
 	{key: "same_host", arg: "KIND", group: groupCluster, def: string(OverUnix),
 		help: "how nodes on one host link to each other. unix: over a Unix socket where there is one, " +
 			"unencrypted; with --link-cert only if there is also a cluster key. tcp: through --link, like " +
@@ -167,7 +169,7 @@ var options = []option{
 		set: func(c *Config, v string) error { return setOneOf(&c.SameHost, v, OverUnix, OverTCP) }},
 	{key: "join", arg: "SEED", list: true, group: groupCluster, def: "none",
 		help: "gossip address of another node: HOST:PORT (a name stands for all of its addresses), " +
-			"srv+NAME (DNS SRV) or file:PATH (one address a line, read anew at each try). The list may " +
+			"srv+NAME (DNS SRV) or file:PATH (one address per line, # starts a comment; read again at each try). The list may " +
 			"have this node in it",
 		set: func(c *Config, v string) error {
 			c.Join = append(c.Join, v)
@@ -218,9 +220,10 @@ var options = []option{
 			return checkHostName(v)
 		}},
 	{key: "admin_token_file", arg: "FILE", group: groupAdmin, def: "none",
-		help: "file with the token, at least 16 bytes, by which operators change the node and see its " +
-			"sessions at the admin address. Without it only the node's own user may, on this machine. An " +
-			"admin address that other machines can reach needs the token and --cert, and speaks HTTPS",
+		help: "file with the tokens, at least 16 bytes each, by which operators change the node and see its " +
+			"sessions at the admin address: one token, or lines of NAME full TOKEN and NAME read-only TOKEN. " +
+			"Without it only the node's own user may, on this machine. An admin address that other machines " +
+			"can reach needs a token and --cert, and speaks HTTPS",
 		set: func(c *Config, v string) error { return setPath(&c.AdminTokenFile, v) }},
 	{key: "health", arg: "HOST:PORT", group: groupAdmin, def: off,
 		help: "another address that has /livez and /readyz and nothing else, so everybody may ask it",

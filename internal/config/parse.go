@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strings"
 
+	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/textfile"
 )
@@ -23,6 +24,7 @@ type env struct {
 	suffix   func() string
 	cpus     func() int
 	variable func(name string) (value string, given bool)
+	environ  func() []string // all variables as NAME=VALUE; nil: none
 }
 
 func systemEnv() env {
@@ -31,6 +33,7 @@ func systemEnv() env {
 		suffix:   randomSuffix,
 		cpus:     func() int { return runtime.GOMAXPROCS(0) },
 		variable: os.LookupEnv,
+		environ:  os.Environ,
 	}
 }
 
@@ -70,6 +73,7 @@ func (p *parser) parse(words []string) error {
 		fromFile = p.file(p.givenName, p.given)
 	}
 	fromVariables := p.variables()
+	p.warnOfIgnoredVariables()
 	p.defaults()
 	p.assign(fromFile)
 	p.assign(fromVariables)
@@ -181,7 +185,7 @@ func (p *parser) formulas() {
 	if c.Workers == 0 {
 		c.Workers = min(p.env.cpus(), workersMax)
 	}
-	if c.Name == "" && len(p.at["name"]) == 0 {
+	if c.NameSaid = len(p.at["name"]) > 0; c.Name == "" && !c.NameSaid {
 		c.Name = p.defaultName()
 	}
 	if c.Link == "" && c.Gossip != "" && checkHostPort(c.Gossip) == nil {
@@ -427,6 +431,12 @@ func (p *parser) clusterRules() {
 			}
 		}
 		return
+	}
+	p.advertiseRules()
+	for i, seed := range c.Join {
+		if err := swim.CheckSeedFile(seed); err != nil && swim.CheckSeed(seed) == nil { // only a warning, because the file may be written later
+			p.warn(p.where("join", i), "the seed file is not usable, so the node may not find its cluster: %v", err)
+		}
 	}
 	if len(c.ClusterKeyFile) > 0 || c.Insecure {
 		return

@@ -16,12 +16,15 @@ const realmsKey = "realms"
 // Template says whether the realm is a template of realms.
 func (r *Realm) Template() bool { return wamp.IsRealmTemplate(r.Name) }
 
-// realms reads {NAME: {strict: true, conflict: standby}, NAME: {}}.
+// realms reads {NAME: {strict: true, conflict: standby}, NAME: {}}. It also accepts what the option realm takes, such as [NAME, NAME].
 func (r *yamlReader) realms(at place, n ast.Node) {
 	m, ok := n.(ast.MapNode)
+	if _, null := n.(*ast.NullNode); null {
+		r.p.fail(at, "realms takes a list of names, [NAME, NAME], or names with options: NAME: {strict: true}")
+		return
+	}
 	if !ok {
-		r.p.fail(at, "realms takes the names of realms as keys: NAME: {strict: true}, or NAME: {} for a "+
-			"realm without options")
+		r.entry("realm", at, n)
 		return
 	}
 	seen := map[string]bool{}

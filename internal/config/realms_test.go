@@ -12,6 +12,14 @@ func TestRealmsAreAListOrAMapping(t *testing.T) {
 	if !reflect.DeepEqual(a.Realms, b.Realms) {
 		t.Errorf("list    %+v\nmapping %+v", a.Realms, b.Realms)
 	}
+	for _, text := range []string{
+		"realms: [realm1, {name: bank, strict: true, conflict: standby}, {name: tenant.*, strict: true}]\n",
+		"realms:\n  - realm1\n  - bank,strict,conflict=standby\n  - tenant.*,strict\n",
+	} {
+		if c := mustParse(t, "--config", write(t, "k.yaml", text)); !reflect.DeepEqual(c.Realms, b.Realms) {
+			t.Errorf("%s: %+v", text, c.Realms)
+		}
+	}
 	if a.Realms[1].Template() || !a.Realms[2].Template() {
 		t.Errorf("not tenant.* is a template: %+v", a.Realms)
 	}

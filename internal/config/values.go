@@ -168,17 +168,6 @@ func checkHostPort(v string) error {
 	return nil
 }
 
-func setHost(dst *string, v string) error {
-	*dst = strings.Trim(v, "[]")
-	if ip, err := netip.ParseAddr(*dst); err == nil && ip.IsUnspecified() {
-		return fmt.Errorf("other nodes cannot reach %s: write an address or a name of this machine", quote(v))
-	}
-	if !validHost(*dst) {
-		return fmt.Errorf("%s is neither an IP address nor a name", quote(v))
-	}
-	return nil
-}
-
 // validHost takes IP addresses and what may stand in DNS.
 func validHost(h string) bool {
 	if _, err := netip.ParseAddr(h); err == nil {

@@ -11,7 +11,7 @@ import (
 // it, so variables count only where the text names them. Errors and warnings name keys, not flags.
 func Within(file []byte, called string, words []string) (Config, error) {
 	e := systemEnv()
-	e.variable = func(string) (string, bool) { return "", false }
+	e.variable, e.environ = func(string) (string, bool) { return "", false }, nil
 	p := newParser(e)
 	p.given, p.givenName = file, called
 	err := p.parse(words)

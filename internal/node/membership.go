@@ -63,7 +63,7 @@ func (o *cluster) swimEvent(e swim.Event) {
 	case swim.EvProbe:
 		o.n.count.probes.Add(1)
 		if p := o.peers[e.Name]; p != nil {
-			p.rtt = e.RTT
+			p.rtt, p.reach.probed = e.RTT, true
 			o.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: e.Name, Bytes: e.Digest})
 		}
 	case swim.EvHead:

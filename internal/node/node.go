@@ -62,9 +62,9 @@ type Node struct {
 	plugins   plugins
 	hooks     hooks
 
-	reread atomic.Pointer[func() error] // how the configuration is read again
-	told   chan struct{}                // closed when an operator has told the node to end
-	leave  func()                       // closes it
+	reread atomic.Pointer[func() ([]string, error)] // how the configuration is read again
+	told   chan struct{}                            // closed when an operator has told the node to end
+	leave  func()                                   // closes it
 
 	replicator Replicator // the cluster loop's, to be closed; nil: none
 
@@ -227,7 +227,7 @@ func (n *Node) start() (err error) {
 		if err != nil {
 			return fmt.Errorf("%w: stop what uses it, or choose another with --link", err)
 		}
-		n.link = n.advertised(addr.String())
+		n.link = n.cfg.AdvertisedLink(addr.String())
 		if n.hooks.linkAddr != nil {
 			n.link = n.hooks.linkAddr(n.link)
 		}

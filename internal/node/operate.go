@@ -53,7 +53,7 @@ func (n *Node) startAdmin() error {
 		a.TLS = n.portTLS()
 	}
 	if c.AdminTokenFile != "" {
-		a.Token = func() ([]byte, error) { return config.ReadToken(c.AdminTokenFile) }
+		a.Tokens = func() ([]admin.Token, error) { return readAdminTokens(c.AdminTokenFile) }
 	}
 	if err := open(admin.Start(a)); err != nil {
 		return fmt.Errorf("admin port: %w: stop what uses it, choose another with --admin, or --admin off", err)
@@ -65,19 +65,27 @@ func (n *Node) startAdmin() error {
 	return nil
 }
 
+func readAdminTokens(file string) (tokens []admin.Token, err error) {
+	all, err := config.ReadAdminTokens(file)
+	for _, t := range all {
+		tokens = append(tokens, admin.Token(t))
+	}
+	return tokens, err
+}
+
 // OnReload says how the configuration is read again when an operator asks for it. Several goroutines may call
 // reload at a time.
-func (n *Node) OnReload(reload func() error) { n.reread.Store(&reload) }
+func (n *Node) OnReload(reload func() (needRestart []string, err error)) { n.reread.Store(&reload) }
 
 // operator is the node as admin.Operator.
 type operator struct{ n *Node }
 
 var errEnded = errors.New("the node has ended meanwhile")
 
-func (o operator) Reload() error {
+func (o operator) Reload() (needRestart []string, err error) {
 	reload := o.n.reread.Load()
 	if reload == nil {
-		return errors.New("the node is not able to read its configuration again: restart it")
+		return nil, errors.New("the node is not able to read its configuration again: restart it")
 	}
 	return (*reload)()
 }

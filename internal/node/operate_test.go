@@ -93,12 +93,12 @@ func TestOperatorForgets(t *testing.T) {
 func TestOperatorReloads(t *testing.T) {
 	t.Parallel()
 	n := run(t, hooks{}, "--name", "n1")
-	if err := (operator{n}).Reload(); err == nil {
+	if _, err := (operator{n}).Reload(); err == nil {
 		t.Error("nothing is registered, and it is done")
 	}
 	wrong := errors.New("line 3: there is no key lisen")
-	n.OnReload(func() error { return wrong })
-	if err := (operator{n}).Reload(); err != wrong {
+	n.OnReload(func() ([]string, error) { return nil, wrong })
+	if _, err := (operator{n}).Reload(); err != wrong {
 		t.Error(err)
 	}
 }

@@ -80,6 +80,7 @@ type peer struct {
 
 	// for the watch
 	silence silence
+	reach   reach
 	stateAt int64 // when it was routed to, or ceased to be
 	// of the process that was routed to last
 	shownLife gossip.Life
@@ -252,6 +253,7 @@ func (p *peer) send(lane uint64, frame []byte) {
 // member takes SWIM's word.
 func (p *peer) member(life gossip.Life, e *swim.Event) {
 	p.alive, p.away = e.Alive, p.o.h.loop.Now()
+	p.reach.member(e, p.away)
 	if e.Alive {
 		p.linkAddr, p.linkUnix, p.directory = e.LinkAddr, "", e.Directory
 		if p.o.n.viaUnix() {

@@ -181,6 +181,7 @@ func (n *Node) facts() alarm.Facts {
 			}
 		})
 	}
+	f.Ending = n.ready.Load().leaving && n.clients() == 0
 	t := n.server.Stats()
 	f.Refused = refusedByLimit(&t, crowded)
 	f.Connections, f.ConnectionsMax = int(t.Connections), n.server.Room()
@@ -188,7 +189,7 @@ func (n *Node) facts() alarm.Facts {
 	f.LoginsThrottled, f.ThrottledAddress = n.throttle.Refused()
 	f.TokenKeyFiles = n.keys.tokens.badKeyFiles()
 	if n.swim != nil {
-		f.SilentSeeds = n.swim.SilentSeeds()
+		f.SilentSeeds, f.UnusableSeeds, f.Advertised = n.swim.SilentSeeds(), n.swim.UnusableSeeds(), n.swim.Addr()
 	}
 	return f
 }
@@ -205,6 +206,7 @@ func (o *cluster) watched(wall time.Time) (out []alarm.Node) {
 		x := alarm.Node{
 			Name: p.name, State: p.stands(now), Since: wall.Add(-time.Duration(now - since)), Why: p.unlinked,
 			Sessions: p.clients, ClockAhead: p.ahead, Differs: p.unlike,
+			Advertised: p.reach.addr, NeverProbed: p.reach.neverProbed(now, len(o.peers)), NeverLinked: p.reach.addr != "" && p.life != p.reach.life,
 		}
 		if p.asked() {
 			x.Sessions = o.directory.Of(p.slot)

@@ -45,7 +45,7 @@ func (n *Node) transportConfig() transport.Config {
 		l.PingInterval = -1
 	}
 	t := transport.Config{Loops: n.workers, NewHandler: n.newHandler, Limits: l, Log: n.log, LinkTLS: n.linkTLS(), Ready: n.isReady, LastWord: lastWord}
-	t.HTTP = n.web.open(n)
+	t.HTTP, t.Disabled = n.web.open(n), n.disabledRoute
 	if len(n.cfg.TrustedProxies) > 0 {
 		t.TrustedProxy = n.isTrustedProxy
 	}
@@ -207,7 +207,7 @@ func (n *Node) tags() swim.Tags {
 
 func (n *Node) swimConfig() swim.Config {
 	c := swim.Config{
-		Name: n.name, BindAddr: n.cfg.Gossip, Seeds: n.cfg.Join, Tags: n.tags(),
+		Name: n.name, BindAddr: n.cfg.Gossip, Advertise: n.cfg.AdvertisedGossip(), Seeds: n.cfg.Join, Tags: n.tags(),
 		Digest: n.probeDigest, OnEvent: n.onSwim, Log: n.log, AloneAfter: n.settleTimeout(),
 	}
 	if n.cfg.Data != "" {
@@ -217,11 +217,6 @@ func (n *Node) swimConfig() swim.Config {
 				"seeds", "err", err)
 		}
 		c.Keep = n.keepPeers()
-	}
-	if n.cfg.Advertise != "" {
-		if _, port, err := net.SplitHostPort(n.cfg.Gossip); err == nil {
-			c.Advertise = net.JoinHostPort(n.cfg.Advertise, port)
-		}
 	}
 	if k := n.clusterKeys.Load(); k != nil {
 		c.Key, c.Accepted = k.gossip()
@@ -248,18 +243,6 @@ func (n *Node) probeDigest() []byte {
 		return *d
 	}
 	return nil
-}
-
-// advertised is a bound address as the others reach it.
-func (n *Node) advertised(bound string) string {
-	if n.cfg.Advertise == "" {
-		return bound
-	}
-	_, port, err := net.SplitHostPort(bound)
-	if err != nil {
-		return bound
-	}
-	return net.JoinHostPort(n.cfg.Advertise, port)
 }
 
 // checkPorts finds out early that a client port is taken: it is opened only once the node is ready.

@@ -13,7 +13,12 @@ let token = "";
 export async function request(path, options, secret) {
   if (secret && !token) await askToken("This needs the token that stands in the node's admin_token_file.");
   for (;;) {
-    const answer = await fetch(path, {...options, headers: token ? {Authorization: "Bearer " + token} : {}});
+    // The URL is relative and Authorization stays free, because a proxy may add a path prefix and a login of its own.
+    const answer = await fetch("." + path, {...options, headers: token ? {"Kleeblatt-Token": token} : {}});
+    if (answer.status === 403 && options.method === "POST") {
+      await askToken("The node refused this: " + (await answer.text()).trim() + ".");
+      continue;
+    }
     if (answer.status !== 401) return answer;
     await askToken(token ? "The node has another token." : "This node shows itself only to those who have the token of its admin_token_file.");
   }

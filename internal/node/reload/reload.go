@@ -70,8 +70,8 @@ func (r *Reloader) follow(ctx context.Context, again <-chan os.Signal, looks <-c
 }
 
 // Reload takes users, roles, certificates and cluster keys from where the configuration comes from, and from
-// the files that it names. The error has been told to the log.
-func (r *Reloader) Reload() error {
+// the files that it names. It returns the changed keys that need a restart. The error has been logged.
+func (r *Reloader) Reload() (needRestart []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.reload(r.read)
@@ -81,14 +81,14 @@ func (r *Reloader) Reload() error {
 func (r *Reloader) ReloadFrom(read Read) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err := r.reload(read)
+	_, err := r.reload(read)
 	if err == nil {
 		r.read = read
 	}
 	return err
 }
 
-func (r *Reloader) reload(read Read) error {
+func (r *Reloader) reload(read Read) (needRestart []string, err error) {
 	if r.cfg.Around != nil {
 		defer r.cfg.Around()()
 	}
@@ -102,14 +102,14 @@ func (r *Reloader) reload(read Read) error {
 	if r.failed = err; err != nil {
 		r.cfg.Log.Error("the new configuration has a mistake, so the node keeps the old one", "err", err)
 		r.cfg.Node.ReloadFailed(err)
-		return err
+		return nil, err
 	}
 	r.cfg.Log.Info("the node now uses the users, roles, certificates and plugins of the new configuration",
 		"users", len(now.Users), "roles", len(now.Roles))
-	if later := r.cfg.Started.ChangedForLater(&now); len(later) > 0 {
-		r.cfg.Log.Warn("other changes of the configuration need a restart", "keys", later)
+	if needRestart = r.cfg.Started.ChangedForLater(&now); len(needRestart) > 0 {
+		r.cfg.Log.Warn("other changes of the configuration need a restart", "keys", needRestart)
 	}
-	return nil
+	return needRestart, nil
 }
 
 // renew takes new certificates from the files that are in force, and nothing else. It waits until two looks

@@ -171,11 +171,11 @@ func TestRenewalTakesNothingElse(t *testing.T) {
 	if who := r.inForce.Users[0].AuthID; who != "joe" {
 		t.Errorf("%s may join now", who)
 	}
-	if err := r.Reload(); err != nil || r.inForce.Users[0].AuthID != "ann" {
+	if _, err := r.Reload(); err != nil || r.inForce.Users[0].AuthID != "ann" {
 		t.Errorf("%v, and %s may join", err, r.inForce.Users[0].AuthID)
 	}
 	r.save(r.file, "users: [{authid")
-	if err := r.Reload(); err == nil || r.inForce.Users[0].AuthID != "ann" {
+	if _, err := r.Reload(); err == nil || r.inForce.Users[0].AuthID != "ann" {
 		t.Errorf("a file with a mistake: %v, and %s may join", err, r.inForce.Users[0].AuthID)
 	}
 }

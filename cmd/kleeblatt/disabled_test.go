@@ -1,0 +1,33 @@
+//go:build unix
+
+package main
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// TestProcessDisabledRoutes: a request to the bridge or to long polling names the setting that is missing, whether or not the other one is enabled.
+func TestProcessDisabledRoutes(t *testing.T) {
+	t.Parallel()
+	for flags, paths := range map[string]map[string]string{
+		"":                {"/publish": "bridge: REALM", "/call/": "bridge: REALM", "/longpoll/open": "longpoll: on"},
+		"--longpoll on":   {"/publish": "bridge: REALM"},
+		"--bridge realm1": {"/longpoll/open": "longpoll: on"},
+	} {
+		n := startCluster(t, 1, strings.Fields(flags)...).nodes[0]
+		for path, setting := range paths {
+			r, err := http.Post("http://"+n.client+path, "application/json", strings.NewReader("{}"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(r.Body)
+			r.Body.Close()
+			if r.StatusCode != http.StatusNotFound || !strings.Contains(string(body), setting) {
+				t.Errorf("%s with %q: %s: %s", path, flags, r.Status, body)
+			}
+		}
+	}
+}

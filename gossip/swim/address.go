@@ -1,0 +1,76 @@
+package swim
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"slices"
+)
+
+// firstPeers returns the addresses that the node will try first: its seeds, and the members of an earlier run.
+func (n *Swim) firstPeers() []netip.AddrPort {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+	defer cancel()
+	seeds, _ := n.resolveSeeds(ctx)
+	return append(seeds, n.known...)
+}
+
+// chooseAddr returns the address to advertise when gossip listens on all of them. A wildcard socket accepts IPv4 and IPv6, so want6 is only a
+// preference. In order:
+//
+//  1. The source address of the route to a peer. A peer in one of our own networks wins over one behind a gateway.
+//  2. The first address of an interface.
+//  3. Loopback.
+func chooseAddr(own []netip.Prefix, source func(netip.AddrPort) netip.Addr, peers []netip.AddrPort, want6 bool) netip.Addr {
+	var onLink, routed, all []netip.Addr
+	for _, peer := range peers {
+		if slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(peer.Addr()) }) {
+			onLink = append(onLink, source(peer))
+		} else {
+			routed = append(routed, source(peer))
+		}
+	}
+	for _, p := range own {
+		all = append(all, p.Addr())
+	}
+	for _, candidates := range [][]netip.Addr{append(onLink, routed...), all} {
+		candidates = slices.DeleteFunc(candidates, func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
+		if len(candidates) > 0 {
+			return candidates[max(0, slices.IndexFunc(candidates, func(a netip.Addr) bool { return a.Is6() == want6 }))]
+		}
+	}
+	if want6 {
+		return netip.IPv6Loopback()
+	}
+	return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+}
+
+// routeSource returns the local address of the route to a peer, or the zero value if there is no route. Connecting a UDP socket sends no packet.
+func routeSource(peer netip.AddrPort) netip.Addr {
+	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(peer))
+	if err != nil {
+		return netip.Addr{}
+	}
+	defer c.Close()
+	return c.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+}
+
+// interfaceAddrs returns the addresses of the interfaces that are up. Those of the loopback interface come last, because they are usually virtual
+// addresses that several machines share.
+func interfaceAddrs() []netip.Prefix {
+	var first, last []netip.Prefix
+	interfaces, _ := net.Interfaces()
+	for _, i := range interfaces {
+		addrs, _ := i.Addrs()
+		for _, a := range addrs {
+			switch p, err := netip.ParsePrefix(a.String()); {
+			case err != nil || i.Flags&net.FlagUp == 0:
+			case i.Flags&net.FlagLoopback != 0:
+				last = append(last, p)
+			default:
+				first = append(first, p)
+			}
+		}
+	}
+	return append(first, last...)
+}

@@ -1,0 +1,73 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+)
+
+func setAdvertise(c *Config, v string) error {
+	host, port, err := net.SplitHostPort(v)
+	if err != nil {
+		host = strings.Trim(v, "[]")
+	} else if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return fmt.Errorf("%s is not an address: the port has to be a number from 1 to 65535", quote(v))
+	}
+	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
+		return fmt.Errorf("other nodes cannot reach %s: write an address or a name of this machine", quote(v))
+	}
+	if !validHost(host) {
+		return fmt.Errorf("%s is neither an IP address nor a name", quote(v))
+	}
+	if c.Advertise = v; port == "" {
+		c.Advertise = host
+	}
+	return nil
+}
+
+// AdvertisedGossip returns the host:port at which other nodes reach gossip, or "" if advertise is not set.
+func (c *Config) AdvertisedGossip() string {
+	if c.Advertise == "" || portOf(c.Advertise) != "" {
+		return c.Advertise
+	}
+	return net.JoinHostPort(c.Advertise, portOf(c.Gossip))
+}
+
+// AdvertisedLink returns the host:port at which other nodes reach the link port that is bound to this address.
+func (c *Config) AdvertisedLink(bound string) string {
+	if c.Advertise == "" {
+		return bound
+	}
+	if c.linkFollowsGossip() {
+		next, _ := nextPort(c.AdvertisedGossip()) // advertiseRules has checked it
+		return next
+	}
+	host, _, _ := net.SplitHostPort(c.AdvertisedGossip())
+	return net.JoinHostPort(host, portOf(bound))
+}
+
+// linkFollowsGossip reports whether the link port is the gossip port + 1, as it is by default.
+func (c *Config) linkFollowsGossip() bool {
+	next, err := nextPort(c.Gossip)
+	return err == nil && portOf(c.Gossip) != "0" && portOf(next) == portOf(c.Link)
+}
+
+func portOf(hostport string) string {
+	_, port, _ := net.SplitHostPort(hostport)
+	return port
+}
+
+func (p *parser) advertiseRules() {
+	c := &p.config
+	if portOf(c.Advertise) == "" {
+		return
+	}
+	if portOf(c.Gossip) == "0" {
+		p.fail(p.where("advertise", 0), "a port cannot be forwarded to a random one: give --gossip a fixed port")
+	}
+	if _, err := nextPort(c.Advertise); err != nil && c.linkFollowsGossip() {
+		p.fail(p.where("advertise", 0), "%v", err)
+	}
+}

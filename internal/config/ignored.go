@@ -1,0 +1,70 @@
+package config
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// serviceVariable matches the NAME=VALUE pairs that Kubernetes sets for a service, and Docker for a linked container.
+var serviceVariable = regexp.MustCompile(`^\w*_(SERVICE_HOST=|SERVICE_PORT\w*=|PORT_\d+_\w+=|PORT=(tcp|udp|sctp)://|ENV_\w+=|NAME=/)`)
+
+// warnOfIgnoredVariables warns of each KLEEBLATT_* variable that resembles an option but is none. It never shows a value, which may be a secret.
+func (p *parser) warnOfIgnoredVariables() {
+	if p.env.environ == nil {
+		return
+	}
+	for _, pair := range slices.Sorted(slices.Values(p.env.environ())) {
+		name, value, _ := strings.Cut(pair, "=")
+		rest, ours := strings.CutPrefix(strings.ToUpper(name), variablePrefix)
+		if _, read := p.env.variable(variablePrefix + rest); read && isOptionVariable(variablePrefix+rest) {
+			continue
+		}
+		if !ours || trim(value) == "" || p.secretsFrom[name] || serviceVariable.MatchString(pair) {
+			continue
+		}
+		if advice := adviceFor(rest); advice != "" {
+			p.warn(place{flag: cut(name)}, "this variable is not an option, so the node ignores it; %s", advice)
+		}
+	}
+}
+
+func isOptionVariable(name string) bool {
+	return name == fileVariable || slices.ContainsFunc(options, func(o option) bool { return o.variable() == name })
+}
+
+// adviceFor returns what to write instead of the variable with this name after the prefix, or "" if it resembles no option.
+func adviceFor(name string) string {
+	name = strings.ReplaceAll(name, "-", "_")
+	names := []string{strings.TrimPrefix(fileVariable, variablePrefix)}
+	for i := range options {
+		o := &options[i]
+		if strings.EqualFold(name, strings.ReplaceAll(o.key, ".", "_")) { // spelled like the key of the file
+			return "did you mean " + o.variable() + "?"
+		}
+		names = append(names, strings.TrimPrefix(o.variable(), variablePrefix))
+	}
+	for _, key := range []string{usersKey, rolesKey, authenticatorKey, jwtKey, pluginsKey} {
+		if strings.EqualFold(firstWord(name), firstWord(key)) {
+			return key + " can be set only in the configuration file"
+		}
+	}
+	nearest := slices.MinFunc(names, func(a, b string) int { return distance(name, a) - distance(name, b) })
+	typos := 2
+	if len(name) <= 4 { // two edits turn most short words into an option
+		typos = 1
+	}
+	if distance(name, nearest) <= typos {
+		return "did you mean " + variablePrefix + nearest + "?"
+	}
+	if slices.ContainsFunc(names, func(n string) bool { return firstWord(n) == firstWord(name) }) {
+		return "kleeblatt serve --help lists the options"
+	}
+	return ""
+}
+
+// firstWord returns the part of a name before the first underscore, without a plural S.
+func firstWord(name string) string {
+	word, _, _ := strings.Cut(strings.ToUpper(name), "_")
+	return strings.TrimSuffix(word, "S")
+}
