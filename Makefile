@@ -26,6 +26,8 @@ TOLD        := bin/conformance.json
 TABLE        = go test -vet=off -count=1 ./internal/conformance -run '^TestTable$$' -args -results '$(abspath $(TOLD))'
 PRICES      := chaos/price/prices.txt
 PROCESSORS  := amd64 arm64
+# Linux also has 32-bit ARM (ARMv7).
+LINUX       := $(PROCESSORS) arm
 SYSTEMS     := linux darwin windows
 RESULTS     := chaos/report/testdata/results
 # Code that runs seldom gets smaller if functions are not copied into their callers.
@@ -110,9 +112,9 @@ long: ## many nodes and many hours of membership in virtual time: minutes of a p
 slim: ## bin/kleeblatt-slim: a node and nothing else, without tools, page, HTTP for clients and HTTP/2
 	$(RELEASE) $(SLIM) -o bin/kleeblatt-slim ./cmd/kleeblatt
 
-image: build ## bin/kleeblatt.oci.tar: a container's image for PROCESSORS, made without a container engine
-	for p in $(PROCESSORS); do GOOS=linux GOARCH=$$p $(RELEASE) -o bin/linux-$$p/ ./cmd/kleeblatt || exit 1; done
-	bin/kleeblatt-chaos image $(PROCESSORS:%=--binary bin/linux-%/kleeblatt) --out bin/kleeblatt.oci.tar
+image: build ## bin/kleeblatt.oci.tar: a container's image for the CPUs in LINUX, made without a container engine
+	for p in $(LINUX); do GOOS=linux GOARCH=$$p $(RELEASE) -o bin/linux-$$p/ ./cmd/kleeblatt || exit 1; done
+	bin/kleeblatt-chaos image $(LINUX:%=--binary bin/linux-%/kleeblatt) --out bin/kleeblatt.oci.tar
 
 release: NODE = kleeblatt/internal/node
 release: STAMP = -X $(NODE).Version=$(VERSION) -X $(NODE).Commit=$(COMMIT) -X $(NODE).Date=$(DATE) -X main.version=$(VERSION)
@@ -125,8 +127,8 @@ release: image ## bin/release: archives for Linux, macOS and Windows, Debian pac
 	bin/kleeblatt completion fish >bin/share/kleeblatt.fish
 	bin/kleeblatt man | gzip -9n >bin/share/kleeblatt.1.gz
 	cp cmd/release/README.md cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
-	bin/kleeblatt-chaos bundle --with bin/share --out bin/release $(foreach s,$(SYSTEMS),$(PROCESSORS:%=bin/$(s)-%/kleeblatt*))
-	for p in $(PROCESSORS); do ARCH=$$p VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
+	bin/kleeblatt-chaos bundle --with bin/share --out bin/release $(LINUX:%=bin/linux-%/kleeblatt) $(foreach s,$(filter-out linux,$(SYSTEMS)),$(PROCESSORS:%=bin/$(s)-%/kleeblatt*))
+	for p in $(LINUX); do ARCH=$$p DEB_ARCH=$$(echo $$p | sed 's/^arm$$/arm7/') VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
 	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/
 	cd bin/release && sha256sum * >SHA256SUMS
 

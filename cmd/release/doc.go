@@ -11,8 +11,8 @@
 //	binary (its ELF head says for which processor) ─▶ layer ─▶ config ─▶ manifest ─▶ [index of several] ─▶ tar
 //
 // The archive is the image layout of the OCI image specification 1.1, in a tar file. All times are one, all
-// owners and orders fixed: the same binary gives the same bytes. With one platform it also holds the
-// manifest.json that older container engines look for.
+// owners and orders fixed: the same binary gives the same bytes. It also holds the manifest.json
+// that docker load needs unless it uses the containerd image store.
 //
 // There are no certificates of authorities in it, as a node asks nobody over TLS; the tools take --ca FILE.
 //

@@ -3,11 +3,13 @@ package release
 import (
 	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"debug/elf"
 	"encoding/binary"
 	"errors"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -107,6 +109,50 @@ func TestNode(t *testing.T) {
 	}
 	if _, ok := img.Files["data/"]; !ok {
 		t.Error("there is no folder for the data")
+	}
+}
+
+// Docker finds each image by manifest.json, and the command kleeblatt by the image's PATH.
+func TestDockerLoadsAndRuns(t *testing.T) {
+	var b bytes.Buffer
+	if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, ""), program(elf.EM_ARM, false, "")}, options); err != nil {
+		t.Fatal(err)
+	}
+	files, err := unpack(&b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var images []dockerImage
+	if err := decode(files[dockerFile], &images); err != nil {
+		t.Fatalf("%s: %v", dockerFile, err)
+	}
+	tags := map[string]string{}
+	for _, img := range images {
+		var c configuration
+		if err := decode(files[img.Config], &c); err != nil {
+			t.Fatal(err)
+		}
+		tags[c.Architecture] = strings.Join(img.RepoTags, " ")
+		zip, err := gzip.NewReader(bytes.NewReader(files[img.Layers[0]]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		command, target := strings.TrimPrefix(strings.Join(c.Config.Env, ""), "PATH=/")+"/kleeblatt", ""
+		for layer := tar.NewReader(zip); target == ""; {
+			h, err := layer.Next()
+			if err != nil {
+				t.Fatalf("%s is not in the image: %v", command, err)
+			}
+			if h.Name == command {
+				target = path.Join("/", path.Dir(command), h.Linkname)
+			}
+		}
+		if target != c.Config.Entrypoint[0] {
+			t.Errorf("%s leads to %s", command, target)
+		}
+	}
+	if tags["amd64"] != "kleeblatt:1.2 kleeblatt:1.2-amd64" || tags["arm"] != "kleeblatt:1.2-arm" {
+		t.Errorf("tags: %q", tags)
 	}
 }
 

@@ -1,11 +1,26 @@
 # Three nodes of kleeblatt. First put the image into a registry that the cluster reads, name it below, and make
 # the secrets, which stay out of this file:
 #
-#   kubectl create secret generic kleeblatt \
+#   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 \
+#     -subj /CN=kleeblatt-nodes -addext subjectAltName=DNS:kleeblatt-nodes -keyout admin.key -out admin.crt
+#   openssl rand -base64 32 >prometheus.token
+#   kubectl create secret generic kleeblatt --from-file=admin.key --from-file=admin.crt \
+#     --from-literal=admin.tokens="prometheus read-only $(cat prometheus.token)" \
 #     --from-literal=cluster.key="$(openssl rand -base64 32)" --from-literal=app.password="$(openssl rand -base64 18)"
 #   kubectl apply -f kubernetes.yaml
 #
-# Clients connect to ws://kleeblatt:8080/ws as app.
+# Clients connect to ws://kleeblatt:8080/ws as app. Commands need no token: kubectl exec kleeblatt-0 -- kleeblatt status
+#
+# Prometheus scrapes every node, ready or not, with this job. Mount admin.crt and prometheus.token into its pod, and
+# replace "default" with the namespace of the nodes:
+#
+#   scrape_configs:
+#     - job_name: kleeblatt
+#       scheme: https
+#       tls_config: {ca_file: /etc/prometheus/kleeblatt/admin.crt, server_name: kleeblatt-nodes}
+#       authorization: {credentials_file: /etc/prometheus/kleeblatt/prometheus.token}
+#       dns_sd_configs:
+#         - {names: [kleeblatt-nodes.default.svc.cluster.local], type: A, port: 9090}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -19,17 +34,21 @@ data:
     cluster_key_file: /run/secrets/kleeblatt/cluster.key
     users:
       - {authid: app, role: app, scram: {file: /run/secrets/kleeblatt/app.password}}
-    admin: 127.0.0.1:9090
+    admin: 0.0.0.0:9090    # HTTPS, and only with a token
+    admin_token_file: /run/secrets/kleeblatt/admin.tokens
+    cert: /run/secrets/kleeblatt/admin.crt
+    key: /run/secrets/kleeblatt/admin.key
     health: 0.0.0.0:9091
     drain_delay: 5s        # of drain_timeout: until nobody is sent here any more
     drain_timeout: 30s
     limits: {outbox_total: 256MiB} # well below the memory that the container may have
 ---
-# The name behind which the nodes find each other, before they are ready.
+# The name by which the nodes find each other and Prometheus finds them, before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: kleeblatt-nodes
+  labels: {app: kleeblatt}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -38,6 +57,7 @@ spec:
     - {name: gossip, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
     - {name: links, port: 7947}
+    - {name: admin, port: 9090}
 ---
 apiVersion: v1
 kind: Service
@@ -101,6 +121,7 @@ spec:
             - {name: gossip, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: links, containerPort: 7947}
+            - {name: admin, containerPort: 9090}
             - {name: health, containerPort: 9091}
           readinessProbe:
             httpGet: {path: /readyz, port: health}

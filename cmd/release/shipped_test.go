@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/house/certs"
 )
 
 // The files that a release brings fit each other and the program.
@@ -29,7 +30,12 @@ func configured(t *testing.T, text string, words ...string) config.Config {
 	t.Helper()
 	dir := t.TempDir()
 	file, secret := filepath.Join(dir, "node.yaml"), filepath.Join(dir, "secret")
-	text = regexp.MustCompile(`/[\w/]+/[\w-]+\.(key|password)\b`).ReplaceAllString(text, secret)
+	cert, key, err := certs.Loopback().Write(dir, "admin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = regexp.MustCompile(`/[\w/]+/[\w-]+\.(key|password|tokens)\b`).ReplaceAllString(text, secret)
+	text = regexp.MustCompile(`(?m)^cert: .*\nkey: .*`).ReplaceAllString(text, "cert: "+cert+"\nkey: "+key)
 	text = regexp.MustCompile(`(?m)^data: .*`).ReplaceAllString(text, "data: "+dir)
 	for name, text := range map[string]string{file: text, secret: strings.Repeat("k", 32)} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -53,6 +59,9 @@ func configured(t *testing.T, text string, words ...string) config.Config {
 // cluster in force.
 func TestUnit(t *testing.T) {
 	line := between(t, shipped(t, "kleeblatt.service"), "\nExecStart=/usr/bin/kleeblatt serve ", "\n")
+	if strings.Contains(shipped(t, "kleeblatt.service"), "\nMemoryDenyWriteExecute=yes") {
+		t.Error("the unit forbids compiled plugins")
+	}
 	alone := shipped(t, "default.yaml")
 	if c := configured(t, alone, strings.Fields(line)...); c.Listen[0].Addr != "127.0.0.1:8080" || len(c.Join) != 0 {
 		t.Errorf("%+v, joins %q", c.Listen, c.Join)
@@ -73,6 +82,16 @@ func TestKubernetes(t *testing.T) {
 	c := configured(t, strings.ReplaceAll("\n"+text, "\n    ", "\n"), append([]string{"--config", "/etc/kleeblatt/node.yaml"}, strings.Fields(words)...)...)
 	if c.Name != "kleeblatt-0" || c.Advertise != "10.0.0.7" || len(c.ClusterKey) == 0 || len(c.Users) != 1 {
 		t.Errorf("%+v", c)
+	}
+	// Prometheus reaches the admin port of each pod, and the manifest's instructions create each secret that the nodes read.
+	port := between(t, manifest, "type: A, port: ", "}")
+	if c.Admin != "0.0.0.0:"+port || !c.AdminGuarded() || !strings.Contains(manifest, "{name: admin, containerPort: "+port+"}") {
+		t.Errorf("Prometheus scrapes port %s, and the admin address is %s", port, c.Admin)
+	}
+	for _, m := range regexp.MustCompile(`/run/secrets/kleeblatt/([\w.]+)`).FindAllStringSubmatch(text, -1) {
+		if !strings.Contains(manifest, "--from-file="+m[1]) && !strings.Contains(manifest, "--from-literal="+m[1]+"=") {
+			t.Errorf("nothing creates the secret %s", m[1])
+		}
 	}
 	grace, err := time.ParseDuration(strings.Fields(between(t, manifest, "\n      terminationGracePeriodSeconds: ", "\n"))[0] + "s")
 	if err != nil || grace < c.DrainTimeout+5*time.Second {

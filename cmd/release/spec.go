@@ -16,7 +16,7 @@ const (
 	layoutFile = "oci-layout"
 	indexFile  = "index.json"
 	blobs      = "blobs/sha256/"
-	// dockerFile lists an image for engines older than the layout.
+	// dockerFile lists the images for engines older than the layout.
 	dockerFile = "manifest.json"
 )
 
@@ -31,6 +31,7 @@ type descriptor struct {
 type platform struct {
 	Architecture string `json:"architecture"`
 	OS           string `json:"os"`
+	Variant      string `json:"variant,omitempty"`
 }
 
 type index struct {
@@ -57,6 +58,7 @@ type configuration struct {
 type execution struct {
 	User         string              `json:"User"`
 	ExposedPorts map[string]struct{} `json:"ExposedPorts"`
+	Env          []string            `json:"Env"`
 	Entrypoint   []string            `json:"Entrypoint"`
 	Volumes      map[string]struct{} `json:"Volumes"`
 	WorkingDir   string              `json:"WorkingDir"`

@@ -22,8 +22,10 @@ var nodeYAML []byte
 
 const (
 	binaryPath = "kleeblatt"
-	configPath = "etc/kleeblatt/node.yaml"
-	dataPath   = "data"
+	// commandFolder is the PATH of the image. It has a symbolic link to the binary.
+	commandFolder = "usr/local/bin"
+	configPath    = "etc/kleeblatt/node.yaml"
+	dataPath      = "data"
 	// nobody is the user of that name on all common systems. It stands as a number, as there is no passwd file in the image.
 	nobody = 65534
 )
@@ -55,8 +57,8 @@ func Write(w io.Writer, binaries [][]byte, o Options) ([]Size, error) {
 	a := archive{tar: tar.NewWriter(w), time: o.Time.UTC().Truncate(time.Second)}
 	var sizes []Size
 	var manifests []descriptor
-	docker := dockerImage{RepoTags: []string{o.Name + ":" + o.Version}}
-	for _, b := range binaries {
+	docker := make([]dockerImage, len(binaries))
+	for i, b := range binaries {
 		arch, err := archOf(b)
 		if err != nil {
 			return nil, err
@@ -66,9 +68,16 @@ func Write(w io.Writer, binaries [][]byte, o Options) ([]Size, error) {
 				return nil, fmt.Errorf("two binaries for %s", arch)
 			}
 		}
-		d, size, err := a.image(b, arch, o, &docker)
+		d, size, err := a.image(b, arch, o, &docker[i])
 		if err != nil {
 			return nil, err
+		}
+		// Docker's format has no platforms, so the plain tag means the first binary, and each of several has a tag with its architecture.
+		if i == 0 {
+			docker[i].RepoTags = []string{o.Name + ":" + o.Version}
+		}
+		if len(binaries) > 1 {
+			docker[i].RepoTags = append(docker[i].RepoTags, o.Name+":"+o.Version+"-"+arch)
 		}
 		manifests, sizes = append(manifests, d), append(sizes, size)
 	}
@@ -82,9 +91,7 @@ func Write(w io.Writer, binaries [][]byte, o Options) ([]Size, error) {
 	top.Annotations = map[string]string{annotationRef: o.Version, annotationName: o.Name + ":" + o.Version}
 	a.file(layoutFile, marshal(layout{layoutVersion}))
 	a.file(indexFile, marshal(index{2, typeIndex, []descriptor{top}}))
-	if len(manifests) == 1 {
-		a.file(dockerFile, marshal([]dockerImage{docker}))
-	}
+	a.file(dockerFile, marshal(docker))
 	return sizes, errors.Join(a.err, a.tar.Close())
 }
 
@@ -104,6 +111,8 @@ func archOf(binary []byte) (string, error) {
 		return "amd64", nil
 	case elf.EM_AARCH64:
 		return "arm64", nil
+	case elf.EM_ARM:
+		return "arm", nil
 	}
 	return "", fmt.Errorf("no image for %v", f.Machine)
 }
@@ -130,7 +139,10 @@ func (a *archive) image(binary []byte, arch string, o Options, docker *dockerIma
 		return descriptor{}, Size{}, err
 	}
 	layer := a.blob(typeLayer, packed.Bytes())
-	on := platform{arch, "linux"}
+	on := platform{Architecture: arch, OS: "linux"}
+	if arch == "arm" {
+		on.Variant = "v7" // Go's default when cross-compiling; these CPUs also run binaries for older variants
+	}
 	config, err := a.json(typeConfig, configuration{
 		Created: a.time, platform: on,
 		Config:  run(o),
@@ -155,6 +167,7 @@ func run(o Options) execution {
 	return execution{
 		User:         fmt.Sprintf("%d:%d", nobody, nobody),
 		ExposedPorts: map[string]struct{}{"8080/tcp": {}, "7946/tcp": {}, "7946/udp": {}, "7947/tcp": {}},
+		Env:          []string{"PATH=/" + commandFolder},
 		Entrypoint:   []string{"/" + binaryPath, "serve", "--config", "/" + configPath},
 		Volumes:      map[string]struct{}{"/" + dataPath: {}},
 		WorkingDir:   "/" + dataPath,
@@ -176,6 +189,10 @@ func (a *archive) layer(binary []byte) ([]byte, error) {
 	l.folder("etc/kleeblatt/", 0o755, 0)
 	l.entry(&tar.Header{Name: configPath, Mode: 0o644}, nodeYAML)
 	l.entry(&tar.Header{Name: binaryPath, Mode: 0o755}, binary)
+	for _, folder := range []string{"usr/", "usr/local/", commandFolder + "/"} {
+		l.folder(folder, 0o755, 0)
+	}
+	l.entry(&tar.Header{Name: commandFolder + "/" + binaryPath, Typeflag: tar.TypeSymlink, Linkname: "../../../" + binaryPath, Mode: 0o777}, nil)
 	err := errors.Join(l.err, l.tar.Close())
 	return b.Bytes(), err
 }

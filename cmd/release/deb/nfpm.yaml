@@ -1,6 +1,6 @@
-# The Debian package, for nfpm; make release sets ARCH and VERSION.
+# The Debian package, for nfpm; make release sets ARCH, DEB_ARCH and VERSION.
 name: kleeblatt
-arch: ${ARCH}
+arch: ${DEB_ARCH}
 version: ${VERSION}
 section: net
 maintainer: The kleeblatt authors
