@@ -37,6 +37,7 @@ func TestEachAlarm(t *testing.T) {
 		{"partition", "n3", "never been reached at 10.0.2.15:7946: if that address is wrong, set advertise on n3", func(f *Facts) {
 			f.Nodes[1].State, f.Nodes[1].NeverLinked, f.Nodes[1].Advertised = CutOff, true, "10.0.2.15:7946"
 		}},
+		{"node_lost", "n3", "set advertise on n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].NeverLinked = Crashed, true }},
 		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
 		{"seed_unreachable", "file:seeds", "the seed file:seeds is not usable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
 		{"node_lost", "n2", "the process of node n2 is gone", func(f *Facts) { f.Nodes[0].State = Crashed }},

@@ -49,12 +49,9 @@ var rules = []rule{
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == CutOff {
-					text := "node " + n.Name + " does not answer: it is cut off, or its machine is down or very busy"
+					text := "node " + n.Name + " does not answer: it is cut off, or its machine is down or very busy" + n.addressHint()
 					if n.Why != "" {
 						text = "there is no link to node " + n.Name + ": " + n.Why
-					} else if n.NeverLinked {
-						text = "node " + n.Name + " does not answer, and has never been reached at " + n.Advertised + ": if that address " +
-							"is wrong, set advertise on " + n.Name
 					}
 					found(finding{about: n.Name, since: n.Since, text: text})
 				}
@@ -66,7 +63,7 @@ var rules = []rule{
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Crashed {
-					found(finding{about: n.Name, since: n.Since, text: "the process of node " + n.Name + " is gone, and it said no goodbye"})
+					found(finding{about: n.Name, since: n.Since, text: "the process of node " + n.Name + " is gone, and it said no goodbye" + n.addressHint()})
 				}
 			}
 		},
@@ -198,6 +195,15 @@ var rules = []rule{
 			}
 		},
 	},
+}
+
+// addressHint points to advertise if the node has never been linked. A wrong address looks like a partition or,
+// if it refuses connections, like a crash.
+func (n *Node) addressHint() string {
+	if !n.NeverLinked {
+		return ""
+	}
+	return ". It has never been reached at " + n.Advertised + ": if that address is wrong, set advertise on " + n.Name
 }
 
 func ruleOf(name string) *rule {

@@ -206,7 +206,7 @@ func (o *cluster) watched(wall time.Time) (out []alarm.Node) {
 		x := alarm.Node{
 			Name: p.name, State: p.stands(now), Since: wall.Add(-time.Duration(now - since)), Why: p.unlinked,
 			Sessions: p.clients, ClockAhead: p.ahead, Differs: p.unlike,
-			Advertised: p.reach.addr, NeverProbed: p.reach.neverProbed(now, len(o.peers)), NeverLinked: p.reach.addr != "" && p.life != p.reach.life,
+			Advertised: p.reach.addr, NeverProbed: p.reach.neverProbed(now, len(o.peers)), NeverLinked: p.neverLinked(),
 		}
 		if p.asked() {
 			x.Sessions = o.directory.Of(p.slot)
@@ -228,7 +228,7 @@ func (p *peer) stands(now int64) alarm.State {
 		return alarm.Reached
 	case p.state == gossip.Buried:
 		return alarm.Left
-	case !p.cut && !p.alive:
+	case !p.cut && !p.alive && !p.mayRejoin(now):
 		return alarm.Forgotten
 	case !p.cut && now-p.stateAt < joiningTime:
 		return alarm.Joining
