@@ -25,7 +25,7 @@ type Config struct {
 	// HTTP serves the requests that are neither handshakes of WebSocket nor health checks; nil answers 426 to
 	// all of them. See [JudgePage].
 	HTTP http.Handler
-	// Disabled returns the text of a 404 response for a path whose feature is switched off, and "" for other
+	// Disabled returns the text of the error response for a path whose feature is switched off, and "" for other
 	// paths. It is called before HTTP, from any goroutine. May be nil.
 	Disabled func(path string) string
 	// Ready is what load balancers are told that ask a client port; nil: they are not answered. It is called

@@ -24,7 +24,7 @@ import (
 //	           handshake without Upgrade? ─▶ 426, with a word about the proxy
 //	           is the node well?          ─▶ 200 or 503
 //	           the client for browsers?   ─▶ transport/js
-//	           a disabled feature?        ─▶ 404, naming the setting
+//	           a disabled feature?        ─▶ 404 or 426, naming the setting
 //	           anything else              ─▶ Config.HTTP, or 426
 
 type connKey struct{}
@@ -66,15 +66,22 @@ func (s *Server) front(more http.Handler) http.Handler {
 			s.health(w)
 		case asks && js.Has(r.URL.Path):
 			js.ServeHTTP(w, r)
-		case s.cfg.Disabled != nil && s.cfg.Disabled(r.URL.Path) != "":
-			w.Header().Set("Connection", "close")
-			http.Error(w, s.cfg.Disabled(r.URL.Path), http.StatusNotFound)
+		case more != nil && s.disabled(r) != "":
+			http.Error(w, s.disabled(r), http.StatusNotFound)
 		case more != nil:
 			more.ServeHTTP(w, r)
 		default:
 			s.upgradeRequired(w, r)
 		}
 	})
+}
+
+// disabled returns the text of Config.Disabled for the request's path.
+func (s *Server) disabled(r *http.Request) string {
+	if s.cfg.Disabled == nil {
+		return ""
+	}
+	return s.cfg.Disabled(r.URL.Path)
 }
 
 // isHealthCheck includes OPTIONS, which haproxy sends if nothing else is said, but not where a browser asks
@@ -121,6 +128,9 @@ func bare(path string) string { return strings.Trim(path, "/") }
 func (s *Server) upgradeRequired(w http.ResponseWriter, r *http.Request) {
 	s.refuse(RefusedHandshake)
 	text := "this port needs a WebSocket or RawSocket, but this is a plain HTTP request"
+	if why := s.disabled(r); why != "" {
+		text = why
+	}
 	what := "a client was refused: " + text
 	if r.Header.Get("Sec-WebSocket-Key") != "" {
 		text = "the WebSocket handshake came without the header " + missing(r) + ", because a proxy " +

@@ -25,7 +25,7 @@ func TestProcessDisabledRoutes(t *testing.T) {
 			}
 			body, _ := io.ReadAll(r.Body)
 			r.Body.Close()
-			if r.StatusCode != http.StatusNotFound || !strings.Contains(string(body), setting) {
+			if r.StatusCode < http.StatusBadRequest || !strings.Contains(string(body), setting) {
 				t.Errorf("%s with %q: %s: %s", path, flags, r.Status, body)
 			}
 		}
