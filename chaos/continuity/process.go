@@ -1,6 +1,7 @@
 package continuity
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"encoding/json"
@@ -39,7 +40,7 @@ func (r *run) writeScript(ctx context.Context) error {
 
 // startProcess starts client process i and feeds its records into the ledger.
 func (r *run) startProcess(i int, p *process) error {
-	command := r.cfg.GoClients
+	command := []string{cmp.Or(r.cfg.GoClients, "kleeblatt-chaos"), ClientsCommand}
 	if p.kind == JavaScript {
 		command = []string{r.cfg.NodeJS, filepath.Join(r.dir, "clients.mjs")}
 	}

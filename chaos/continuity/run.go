@@ -18,9 +18,9 @@ import (
 // Config describes a run.
 type Config struct {
 	Nodes     int
-	Clients   int      // subscribers; 0: only the crowd runs
-	GoClients []string // the command that calls RunClients
-	NodeJS    string   // the program that runs every second client; "": all clients use Go
+	Clients   int    // subscribers; 0: only the crowd runs
+	GoClients string // a program that calls RunClients when its argument is ClientsCommand; "": kleeblatt-chaos from PATH
+	NodeJS    string // the program that runs every second client; "": all clients use Go
 	Topics    int
 	Rate      float64       // events per second, of all publishers together
 	Restarts  int           // nodes in the rolling restart at the beginning
@@ -34,6 +34,9 @@ type Config struct {
 	Logs      string // directory for the logs; "": a temporary one, which is kept only after a failure
 	Lines     io.Writer
 }
+
+// ClientsCommand is the argument with which Config.GoClients is started.
+const ClientsCommand = "continue-clients"
 
 // NodesMin is the smallest cluster in which every node has two replicas.
 const NodesMin = 3

@@ -24,7 +24,7 @@ The exit status is 0 only if there was no duplicate, no reordering and no unanno
 `
 
 // clientsCommand is the command of the Go client processes that continue starts. It is not for users.
-const clientsCommand = "continue-clients"
+const clientsCommand = continuity.ClientsCommand
 
 // continueTest tests the delivery guarantee. With --faults it runs itself again inside new namespaces.
 func continueTest(words []string, out, complaints io.Writer) int {
@@ -78,7 +78,7 @@ func continueTest(words []string, out, complaints io.Writer) int {
 		fmt.Fprintln(complaints, err)
 		return 1
 	}
-	cfg.Keep, cfg.GoClients, cfg.NodeJS = !without, []string{self, clientsCommand}, nodeJS(cfg.NodeJS, complaints)
+	cfg.Keep, cfg.GoClients, cfg.NodeJS = !without, self, nodeJS(cfg.NodeJS, complaints)
 	report, err := continuity.Run(ctx, cfg)
 	if report != nil {
 		report.Text(out)
