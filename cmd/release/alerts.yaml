@@ -57,6 +57,18 @@ groups:
         annotations:
           summary: "Gossip probes of {{ $labels.instance }} get no response from linked nodes ({{ $value }})"
           description: Set advertise on the node whose address the others cannot reach, or open the gossip port for UDP.
+      - alert: KleeblattLimitReached
+        expr: max_over_time(kleeblatt_alarm{name="limit_reached"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.instance }} has reached a limit"
+          description: The node refuses or delays requests, or does not store events. Its alarm names the limit.
+      - alert: KleeblattBudgetShort
+        expr: max_over_time(kleeblatt_alarm{name="budget_short"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A memory budget of {{ $labels.instance }} is nearly used up"
+          description: Sessions that hold much will be refused. Find the client, or raise the limit on every node.
       - alert: KleeblattSlowConsumers
         expr: max_over_time(kleeblatt_alarm{name="slow_consumers"}[5m]) > 0
         labels: {severity: warning}

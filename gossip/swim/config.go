@@ -111,6 +111,9 @@ func (c *Config) validate() error {
 	if len(c.Tags.Tables) > TablesMax {
 		errs = append(errs, fmt.Errorf("tag of the tables %q is longer than %d bytes", c.Tags.Tables, TablesMax))
 	}
+	if len(c.Tags.Traits) > traitsMax {
+		errs = append(errs, fmt.Errorf("traits %q are longer than %d bytes", c.Tags.Traits, traitsMax))
+	}
 	if len(c.Tags.Directory) > 1 {
 		errs = append(errs, fmt.Errorf("tag of the directory %q is longer than a letter", c.Tags.Directory))
 	}

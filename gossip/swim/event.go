@@ -53,6 +53,7 @@ type Event struct {
 	Tables   string // Tags.Tables
 
 	Directory string // Tags.Directory
+	Traits    string // Tags.Traits
 	Text      string
 	Life      Life
 	Version   uint64 // EvHead

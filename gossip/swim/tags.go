@@ -15,6 +15,7 @@ const (
 	linkUnixMax = 140
 	// TablesMax bounds Tags.Tables, in bytes, within the same 512.
 	TablesMax = 64
+	traitsMax = 24
 )
 
 // Tags are what a node tells about itself.
@@ -31,6 +32,8 @@ type Tags struct {
 	Tables string
 	// Directory says in one letter how this node lets others know of its sessions; "" for the first release.
 	Directory string
+	// Traits are further properties of the node, in a form that the nodes agree on; at most 24 bytes.
+	Traits string
 }
 
 // tags is Tags and what this package adds for itself.
@@ -50,6 +53,7 @@ const (
 	tagJoined = "j"
 	tagTables = "t"
 	tagDir    = "d"
+	tagTraits = "m"
 )
 
 var errTags = errors.New("not a kleeblatt node, or an incompatible version")
@@ -69,6 +73,9 @@ func (t tags) encode() map[string]string {
 	}
 	if t.Directory != "" {
 		m[tagDir] = t.Directory
+	}
+	if t.Traits != "" {
+		m[tagTraits] = t.Traits
 	}
 	if t.joined {
 		m[tagJoined] = "1"
@@ -91,7 +98,7 @@ func parseTags(m map[string]string) (tags, error) {
 		return tags{}, errTags
 	}
 	t.Proto, t.LinkAddr, t.LinkUnix, t.Tables, t.joined = uint8(v), m[tagLink], m[tagUnix], m[tagTables], m[tagJoined] != ""
-	t.Directory = m[tagDir]
+	t.Directory, t.Traits = m[tagDir], m[tagTraits]
 	return t, nil
 }
 

@@ -332,7 +332,7 @@ func TestDeriveKeyIsStable(t *testing.T) {
 }
 
 func TestTagsFit(t *testing.T) {
-	big := tags{Tags: Tags{Life: Life{1<<64 - 1, 1<<64 - 1}, LinkAddr: strings.Repeat("a", linkAddrMax), Proto: 255}, born: Life{1<<64 - 1, 1}, joined: true}
+	big := tags{Tags: Tags{Life: Life{1<<64 - 1, 1<<64 - 1}, LinkAddr: strings.Repeat("a", linkAddrMax), Proto: 255, Traits: strings.Repeat("t", traitsMax)}, born: Life{1<<64 - 1, 1}, joined: true}
 	size := 8
 	for k, v := range big.encode() {
 		size += len(k) + len(v) + 6

@@ -132,6 +132,13 @@ var metrics = []metric{
 		"Calls that sessions on this node made by realm. " + furtherRealms,
 		counts(func(c *Counters) []Count { return c.RealmCalls })},
 
+	{"kleeblatt_limit_reached_total", counter, "limit", "Times that a limit refused, delayed or dropped something.",
+		counts(func(c *Counters) []Count { return c.LimitsReached })},
+	{"kleeblatt_budget_used_bytes", gauge, "limit", "Estimated memory of the tables and of the retained events.",
+		counts(func(c *Counters) []Count { return c.BudgetUsed })},
+	{"kleeblatt_budget_limit_bytes", gauge, "limit", "The budgets for that memory: the smallest among the cluster's members.",
+		counts(func(c *Counters) []Count { return c.BudgetLimit })},
+
 	{"kleeblatt_retained_events", gauge, "", "Retained events of all realms.", number(func(c *Counters) int { return c.Retained })},
 	{"kleeblatt_retained_bytes", gauge, "", "Approximate size of all retained events, in bytes.",
 		number(func(c *Counters) int { return c.RetainedBytes })},

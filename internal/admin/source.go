@@ -118,6 +118,9 @@ type Counters struct {
 	RealmEvents   []Count
 	RealmCalls    []Count
 
+	// By configuration key.
+	LimitsReached, BudgetUsed, BudgetLimit []Count
+
 	// Retained events.
 	Retained        int    // of all realms, that this node knows
 	RetainedBytes   int    // that they take, about

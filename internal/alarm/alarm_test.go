@@ -44,6 +44,8 @@ func TestEachAlarm(t *testing.T) {
 		{"seed_unreachable", "10.0.0.9:7946", "no node answers at the seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
 		{"clients_refused", "limits.connections", "turns clients away", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
 		{"clients_refused", "file descriptors", "turns clients away", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
+		{"limit_reached", "limits.calls", "a limit is reached: limits.calls", func(f *Facts) { f.Limited = []Count{{"limits.calls", 1}} }},
+		{"budget_short", "limits.tables_total", "75 % of limits.tables_total (4.0 MiB)", func(f *Facts) { f.Budgets = []Budget{{"limits.tables_total", 3 << 20, 4 << 20, false}} }},
 		{"slow_consumers", "", "do not read fast enough", func(f *Facts) { f.Slow = 5 }},
 		{"logins_throttled", "", "logins from 192.0.2.7,", func(f *Facts) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")

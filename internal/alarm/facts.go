@@ -24,6 +24,9 @@ type Facts struct {
 	Certificates  []Certificate
 	ReloadError   string // why the last reload changed nothing; "" if it did
 
+	Limited []Count // requests refused or slowed and data dropped since the start, by limit
+	Budgets []Budget
+
 	LoginsThrottled  uint64       // logins refused since the start because too many had failed
 	ThrottledAddress netip.Prefix // of the last one
 
@@ -77,4 +80,11 @@ type Count struct {
 type Certificate struct {
 	Use  string // "cert", "link_cert" …: the key of the configuration
 	Ends time.Time
+}
+
+// Budget is a node-wide memory budget, in bytes.
+type Budget struct {
+	Name        string // the configuration key
+	Used, Limit uint64
+	OfPeer      bool // the limit is that of another node, which is lower than this node's
 }

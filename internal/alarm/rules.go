@@ -21,6 +21,8 @@ const (
 	shortHold = 10 * time.Second
 	// full is the share of descriptors or memory from which on they are short, in percent.
 	full = 90
+	// budgetFull is the same for a budget. Large sessions are refused from 75 %.
+	budgetFull = 70
 )
 
 // rule is one kind of alarm.
@@ -108,6 +110,32 @@ var rules = []rule{
 			if f.LoginsThrottled > before.LoginsThrottled {
 				found(finding{text: "the node refuses logins from " + strings.TrimSuffix(f.ThrottledAddress.String(), "/32") +
 					", because too many have failed (limits.failed_logins)"})
+			}
+		},
+	}, {
+		name: "limit_reached", severity: Warning, hold: countedHold,
+		remedy: "Find the client with: kleeblatt sessions. If its use is intended, raise the limit",
+		find: func(f, before *Facts, found func(finding)) {
+			for _, c := range f.Limited {
+				if c.Value > valueOf(before.Limited, c.Label) {
+					found(finding{about: c.Label, text: "the node refuses, delays or drops something because a limit is reached: " + c.Label})
+				}
+			}
+		},
+	}, {
+		name: "budget_short", severity: Warning, hold: shortHold,
+		remedy: "Find the client that holds too much, or raise the limit or the memory of every node",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, b := range f.Budgets {
+				if b.Limit == 0 || b.Used < b.Limit/100*budgetFull {
+					continue
+				}
+				text := fmt.Sprintf("%d %% of %s (%.1f MiB) is in use; from 75 %%, only sessions that hold little can add more",
+					b.Used*100/b.Limit, b.Name, float64(b.Limit)/(1<<20))
+				if b.OfPeer {
+					text += ". The limit is that of another node, which has a lower one than this node"
+				}
+				found(finding{about: b.Name, text: text})
 			}
 		},
 	}, {

@@ -60,6 +60,7 @@ const (
 	OptOwner
 	OptOnce
 	OptAfter
+	OptRetainRequired
 )
 
 // OptFilters are the six lists of subscriber black- and whitelisting.
@@ -74,7 +75,7 @@ type Options struct {
 
 	Acknowledge, ExcludeMe, DiscloseMe, Retain, GetRetained       bool
 	ReceiveProgress, Progress, DiscloseCaller, ForwardTimeout     bool
-	ForceReregister, Keep                                         bool
+	ForceReregister, Keep, RetainRequired                         bool
 	Retained                                                      bool
 	Match, Invoke, Mode, Reason, Topic, Procedure, Msg, PPTScheme []byte
 	PublisherAuthID, PublisherAuthRole                            []byte

@@ -7,15 +7,15 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// optionNames are the keys in the order of the bits; optionOf is its inverse. x_barrier,
-// x_keep, x_newest, x_owner, x_once and x_after are ours, force_reregister is Crossbar's, the others are the specification's.
+// optionNames are the keys in the order of the bits; optionOf is its inverse. Those that
+// begin with x_ are ours, force_reregister is Crossbar's, the others are the specification's.
 var optionNames = [...]string{
 	"acknowledge", "exclude_me", "disclose_me", "exclude", "eligible", "exclude_authid", "exclude_authrole",
 	"eligible_authid", "eligible_authrole", "retain", "get_retained", "match", "invoke", "mode", "receive_progress",
 	"progress", "timeout", "disclose_caller", "forward_timeout", "concurrency", "reason", "topic", "procedure", "caller",
 	"publisher", "x_barrier", "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
-	"x_keep", "x_newest", "x_owner", "x_once", "x_after",
+	"x_keep", "x_newest", "x_owner", "x_once", "x_after", "x_retain_required",
 }
 
 // String is the key of the lowest bit.
@@ -112,6 +112,8 @@ func optionOf(key []byte) Opt {
 		return OptOnce
 	case "x_after":
 		return OptAfter
+	case "x_retain_required":
+		return OptRetainRequired
 	case "x_newest":
 		return OptNewest
 	case "x_owner":
@@ -195,6 +197,8 @@ func (p *Parser) option(o *Options, opt Opt) {
 		o.DiscloseMe = c.boolean()
 	case OptRetain:
 		o.Retain = c.boolean()
+	case OptRetainRequired:
+		o.RetainRequired = c.boolean()
 	case OptGetRetained:
 		o.GetRetained = c.boolean()
 	case OptRetained:

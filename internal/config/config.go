@@ -236,7 +236,9 @@ type Limits struct {
 	TestamentBytes          int // of a session's together
 	RetainedEvents          int // of a realm, in the whole cluster
 	RetainedBytes           int // of them
-	KeptBytes               int // of the replay buffers
+	// The node-wide budgets. Zero stands for the default, which depends on the memory limit.
+	KeptBytes                                            int // of the replay buffers
+	RetainedTotalBytes, TablesTotalBytes, LinkTotalBytes int64
 	// messages per second from a session, and how many it may be ahead; 0: any
 	Rate, RateBurst int
 	// that a session may be held up for its rate at a stretch before it is closed; zero: never closed

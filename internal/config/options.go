@@ -301,8 +301,8 @@ var options = []option{
 			"requests at a time",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.BodyBytes }, 1<<10, 16<<20)},
 	{key: "limits.realms", arg: "N", group: groupLimits, def: "4096",
-		help: "realms that templates make on one node. A realm takes a few kilobytes and stays until the " +
-			"node ends",
+		help: "realms that templates create. A realm takes a few kilobytes, and is freed when it has no " +
+			"sessions and no retained events",
 		set: intOption(func(c *Config) *int { return &c.Limits.RealmsOnDemand }, 1, 32768)},
 	{key: "limits.calls", arg: "N", group: groupLimits, def: "16384",
 		help: "unanswered calls of one session",
@@ -323,7 +323,17 @@ var options = []option{
 	{key: "limits.retained_bytes", arg: "BYTES", group: groupLimits, def: "32MiB",
 		help: "size of all retained events of a realm together; one event has at most 28 KiB",
 		set:  bytesOption(func(c *Config) *int { return &c.Limits.RetainedBytes }, 1<<10, 1<<40)},
-	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "64MiB",
+	{key: "limits.retained_total", arg: "BYTES", group: groupLimits, def: "1/8 of the memory limit; without one 256MiB",
+		help: "memory for the retained events of all realms. The last quarter is reserved for sessions and realms that hold little",
+		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.RetainedTotalBytes }, 64<<10, 1<<40)},
+	{key: "limits.tables_total", arg: "BYTES", group: groupLimits, def: "1/6 of the memory limit; without one 1GiB",
+		help: "memory for the subscriptions, registrations, testaments and session records of the whole cluster. " +
+			"The last quarter is reserved for sessions and realms that hold little",
+		set: bytesOption(func(c *Config) *int64 { return &c.Limits.TablesTotalBytes }, 64<<10, 1<<40)},
+	{key: "limits.link_total", arg: "BYTES", group: groupLimits, def: "limits.outbox_total, at most 1/4 of the memory limit",
+		help: "bytes that wait for acknowledgement by other nodes. Past the limit, the nodes that are furthest behind lose events",
+		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.LinkTotalBytes }, 1<<20, 1<<40)},
+	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "64MiB, at most 1/16 of the memory limit",
 		help: "size of the replay buffers of this node, including its copies for other nodes; one subscription has at " +
 			"most 1MiB at each worker",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},
@@ -364,7 +374,8 @@ var formulas = map[string]bool{
 	"name": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
-	"reload_keeps_grants": true,
+	"reload_keeps_grants":   true,
+	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true,
 }
 
 var levels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/wamp"
@@ -15,6 +16,12 @@ const (
 	maxLapsing = 1 << 18
 	// lapseNotice is how long before a subscription lapses the floor is raised, so that replicas learn of it first.
 	lapseNotice = 2 * second
+	// keepOverhead and lapseBytes approximate the memory of a keep besides its element, and of a lapse.
+	keepOverhead = 384
+	lapseBytes   = 64
+	// levelBytes approximates one level of a pattern in Topics, which has at most maxLevels.
+	levelBytes = 176
+	maxLevels  = 64
 )
 
 // Subscription names what is kept.
@@ -25,6 +32,15 @@ type Subscription struct {
 }
 
 func (s *Subscription) key() uint64 { return Key(s.Realm, s.Match, wamp.Octets(s.Topic)) }
+
+// bytes approximates the memory that keeping the subscription takes.
+func (s *Subscription) bytes() int {
+	n := len(s.Realm) + len(s.Topic)
+	if n += keepOverhead + n/8; s.Match != wamp.Exact {
+		n += levelBytes * min(strings.Count(s.Topic, ".")+1, maxLevels)
+	}
+	return n
+}
 
 // keep is a kept subscription and its subscribers.
 type keep struct {
@@ -48,6 +64,7 @@ type lapse struct {
 type keeps struct {
 	grace   int64
 	all     map[uint64]*keep
+	bytes   int // of all
 	edit    Topics
 	topics  *Topics // edit as last published; nil if it is empty
 	batch   uint64
@@ -71,6 +88,7 @@ func (k *keeps) get(s Subscription, next point) *keep {
 		k.all = map[uint64]*keep{}
 	}
 	k.all[key] = x
+	k.bytes += s.bytes()
 	k.edit.byKey = k.edit.byKey.With(wamp.Exact, keyText(key), &x.Topic)
 	k.edit.newest, k.changed = next.number, true
 	if s.Match != wamp.Exact {
@@ -80,6 +98,7 @@ func (k *keeps) get(s Subscription, next point) *keep {
 }
 
 func (k *keeps) remove(x *keep) {
+	k.bytes -= x.bytes()
 	if delete(k.all, x.Topic.key); len(k.all) == 0 {
 		k.all = nil
 	}

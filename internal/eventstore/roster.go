@@ -223,6 +223,9 @@ func (r *Roster) Seal(now int64) {
 // Topics returns the number of kept subscriptions.
 func (r *Roster) Topics() int { return len(r.keeps.all) }
 
+// KeepBytes returns the approximate memory of the kept subscriptions, without their buffers.
+func (r *Roster) KeepBytes() int { return r.keeps.bytes + lapseBytes*len(r.keeps.lapsing) }
+
 // EachTopic calls f with every kept subscription.
 func (r *Roster) EachTopic(f func(Subscription)) {
 	for _, x := range r.keeps.sorted(func(*keep) bool { return true }) {

@@ -50,6 +50,7 @@ type Stats struct {
 	Unkept, CutOff uint64
 	// Repeats counts x_once publications that ordinary subscribers did not get, because a later one had arrived.
 	Repeats uint64
+	Trimmed uint64 // events that were buffered near Config.MaxBytes, where older ones are evicted early
 }
 
 // Store is one worker's part of the event store. It is a source, a replica for other sources, and the reader of all
@@ -124,6 +125,7 @@ func (s *Store) Append(now int64, frame []byte, keys []uint64) {
 func (s *Store) buffer(l *log, at point, frame []byte, keys []uint64) {
 	limit, budget := maxBufferBytes, s.config.MaxBytes
 	if s.bytes() > budget-budget/8 {
+		s.stats.Trimmed++
 		buffers := len(s.own.buffers)
 		for _, c := range s.copies {
 			buffers += len(c.buffers)

@@ -67,16 +67,18 @@ type cluster struct {
 	unmet         []swim.Event // what it said of members before
 	// when clients are served although a member is not reachable; 0: they are, or we have not joined
 	serveBy     int64
-	servingAt   int64 // since when clients are served, 0: not yet
-	stopped     bool  // the other nodes' data: a mailbox of ours is full
-	windowsFull bool  // the links' windows are over their budget
-	weighAt     int64 // when they are added up again
-	// frames that no link took: over budget, or for a node that has lost its place
-	dropped  uint64
-	lost     [link.LostKinds]uint64 // given up by links that are no more
-	warnedAt int64                  // of strangers at the link port
-	root     [16]byte               // digest of the tables that we route by, as last told
-	version  uint64                 // our own part's version, as last told to the links
+	servingAt   int64  // since when clients are served, 0: not yet
+	stopped     bool   // the other nodes' data: a mailbox of ours is full
+	weighAt     int64  // when the links' windows are added up again
+	overBudget  uint64 // events dropped because of limits.link_total
+	windowsShed uint64 // windows given up for the same reason
+	keepBytes   int    // of the roster, as last charged to the budget of the tables
+	realmSweep  realmSweep
+	dropped     uint64                 // frames for a node that has lost its place
+	lost        [link.LostKinds]uint64 // given up by links that are no more
+	warnedAt    int64                  // of strangers at the link port
+	root        [16]byte               // digest of the tables that we route by, as last told
+	version     uint64                 // our own part's version, as last told to the links
 
 	questions questions                      // to other nodes
 	barriers  map[uint64]func(acked, of int) // those that the node itself waits for
@@ -104,6 +106,8 @@ func newCluster(n *Node, h *executor) *cluster {
 	o.g = gossip.New(c)
 	o.random = n.world.random()
 	o.newRoster()
+	o.applyBudgets()
+	o.startRealmSweeps()
 	o.gossip = machine[gossip.Input, gossip.Effect]{step: o.g.Step, exec: o.execGossip}
 	return o
 }
@@ -116,6 +120,10 @@ func (o *cluster) propose(from uint8, op worker.Op, token uint64) {
 	if op.Kind == worker.OpKeepsApplied {
 		o.tfx = append(o.tfx, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
 		o.execTables()
+		return
+	}
+	if op.Kind == worker.OpRetain {
+		o.retainRequired(&op, token)
 		return
 	}
 	if op.Keep {
@@ -142,10 +150,10 @@ func (o *cluster) execTables() {
 		case tables.TxRefuse, tables.TxRevoked, tables.TxConflict, tables.TxClockAhead, tables.TxTaken:
 			o.execClaims(&e)
 		case tables.TxUnretained:
-			o.unretained(e.Realm, e.Topic)
+			o.unretained(e.Realm, e.Topic, e.Limit)
 		case tables.TxApplied:
 			o.dirty = true
-			in := worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err}
+			in := worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err, Level: uint8(e.Limit)}
 			o.commit()
 			if e.Worker == o.h.index {
 				o.h.step(in)
@@ -179,6 +187,8 @@ func (o *cluster) afterGossip() {
 
 func (o *cluster) execGossip(e *gossip.Effect) {
 	switch e.Kind {
+	case gossip.FxAdd, gossip.FxRemove, gossip.FxUnroute:
+		o.n.realms.ChargeElement(e.Element, e.Kind == gossip.FxAdd)
 	case gossip.FxApplied:
 		if tables.IsDirectoryToken(e.Token) {
 			o.tfx = o.directory.Applied(e.Token, o.tfx)
@@ -291,8 +301,10 @@ func (o *cluster) send(b *frameBatch) {
 			case event && p != nil && p.unrouted && !p.lingers: // its interest is being taken out of the tables
 			case p != nil && eventstore.Supports(frame[0]):
 				p.sendSequenced(a.Lane, frame)
-			case p == nil || event && o.windowsFull:
+			case p == nil:
 				o.dropped++
+			case event && p.overBudget:
+				o.overBudget++
 			default:
 				p.send(a.Lane, frame)
 			}
@@ -302,23 +314,6 @@ func (o *cluster) send(b *frameBatch) {
 
 // places are the nodes' slots; those that are free are nil.
 func (o *cluster) places() []*peer { return o.slots[:o.slotsEnd] }
-
-// weighWindows adds up what waits in all links, a few times per second: together they have a budget, like the
-// outboxes. Above it events for nodes that do not take them are dropped and counted; calls and answers are
-// few.
-func (o *cluster) weighWindows(now int64) {
-	if now < o.weighAt {
-		return
-	}
-	o.weighAt = now + windowsEvery
-	var bytes int64
-	for _, p := range o.places() {
-		if p != nil {
-			bytes += int64(p.l.WindowBytes())
-		}
-	}
-	o.windowsFull = bytes > o.n.cfg.Limits.OutboxTotalBytes
-}
 
 // connections is the number of link connections.
 func (o *cluster) connections() (n int64) {
@@ -351,6 +346,9 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 	o.tickEstate(now)
 	o.questionsDue(now)
 	o.directory.Tick(now)
+	if at := o.realmSweep.at; at != 0 && now >= at {
+		o.sweepRealms(now)
+	}
 	if o.look || o.serveBy != 0 && now >= o.serveBy {
 		o.look = false
 		o.checkReady()
@@ -377,13 +375,15 @@ func (o *cluster) turn(now int64) (next int64, again bool) {
 	// all have had their turn.
 	next = earlier(earlier(earlier(o.wakeAt, o.serveBy), o.greetBy()), earlier(o.tables.WakeAt(), o.questions.dueAt))
 	next = earlier(next, earlier(earlier(o.retentionWakeAt(), o.histories.wakeAt()), earlier(o.directory.WakeAt(), o.estateWakeAt(now))))
-	next = earlier(next, earlier(o.roster.WakeAt(), o.sealing.until))
+	next = earlier(next, earlier(o.roster.WakeAt(), earlier(o.sealing.until, o.realmSweep.at)))
 	if o.stopped {
 		next = earlier(next, now+mailboxRetryAfter)
 	}
 	for _, p := range o.places() {
 		if p != nil {
-			next = earlier(next, p.wake(now))
+			if next = earlier(next, p.wake(now)); p.full&controlLane != 0 {
+				next = earlier(next, o.weighAt)
+			}
 			again = again || p.fed || p.sweeps()
 		}
 	}

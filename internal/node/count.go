@@ -18,11 +18,12 @@ import (
 
 // counters are the node's own counts; the rooms keep theirs.
 type counters struct {
-	linkRefused atomic.Uint64
-	rebirths    atomic.Uint64
-	alarms      atomic.Uint64
-	probes      atomic.Uint64
-	conflicts   atomic.Uint64
+	linkRefused           atomic.Uint64
+	rebirths              atomic.Uint64
+	alarms                atomic.Uint64
+	probes                atomic.Uint64
+	conflicts             atomic.Uint64
+	tooLong, bodyTooLarge atomic.Uint64 // messages above limits.message, and HTTP requests above limits.body
 	// forward frames that a neighbour was not sent, since it speaks an older protocol version
 	withheld atomic.Uint64
 	unread   atomic.Uint64 // forward frames of a later protocol version than ours
@@ -111,11 +112,13 @@ func (n *Node) Counters() admin.Counters {
 	var failed [len(worker.FailureNames)]uint64
 	var notAuthorized [auth.ActionBound]uint64
 	var mailboxes int64
+	var limits reached
 	var realms [worker.RealmsCounted + 1]worker.RealmStats
 	for _, h := range n.executors {
 		mailboxes += h.box.bytes.Load()
 		h.ask(func() {
 			s := h.worker.Stats()
+			limits.addWorker(&s)
 			c.Sessions += s.Sessions
 			c.Subscriptions += s.Subscriptions
 			c.Registrations += s.Registrations
@@ -187,7 +190,11 @@ func (n *Node) Counters() admin.Counters {
 		c.NotAuthorized = append(c.NotAuthorized, admin.Count{Label: auth.ActionNames[i], Value: n})
 	}
 	c.QueueBytes = append(c.QueueBytes, admin.Count{Label: "mailbox", Value: uint64(mailboxes)})
-	n.executors[0].ask(func() { n.executors[0].cluster.count(&c) })
+	n.executors[0].ask(func() {
+		n.executors[0].cluster.count(&c)
+		limits.addCluster(n.executors[0].cluster)
+	})
+	limits.count(n, &c)
 	n.watch.count(&c)
 	c.Process = processNow()
 	return c
@@ -211,7 +218,10 @@ const furtherRealms = "all others"
 func countRealms(c *admin.Counters, realms []*worker.Realm, counted *[worker.RealmsCounted + 1]worker.RealmStats) {
 	for i, r := range realms {
 		at := min(i, worker.RealmsCounted)
-		if at == len(c.RealmSessions) {
+		if r.Freed() && i != worker.RealmsCounted {
+			continue
+		}
+		if i == at {
 			name := r.Name
 			if at == worker.RealmsCounted {
 				name = furtherRealms
@@ -220,7 +230,7 @@ func countRealms(c *admin.Counters, realms []*worker.Realm, counted *[worker.Rea
 			c.RealmEvents = append(c.RealmEvents, admin.Count{Label: name, Value: counted[at].Events})
 			c.RealmCalls = append(c.RealmCalls, admin.Count{Label: name, Value: counted[at].Calls})
 		}
-		c.RealmSessions[at].Value += uint64(r.Sessions())
+		c.RealmSessions[len(c.RealmSessions)-1].Value += uint64(r.Sessions())
 	}
 }
 
@@ -274,7 +284,7 @@ func (o *cluster) count(c *admin.Counters) {
 	c.QueueBytes = append(c.QueueBytes, admin.Count{Label: "window", Value: window})
 	c.Parts = o.parts()
 	c.Dropped = append(c.Dropped,
-		admin.Count{Label: "relay_over_budget", Value: o.dropped}, admin.Count{Label: "table_entry_unknown", Value: o.tables.Unknown() + o.directory.Unknown()},
+		admin.Count{Label: "relay_over_budget", Value: o.dropped + o.overBudget}, admin.Count{Label: "table_entry_unknown", Value: o.tables.Unknown() + o.directory.Unknown()},
 		admin.Count{Label: "session_id_clash", Value: o.directory.Clashes()})
 	c.DirectorySessions = o.directory.Len()
 	kept := o.retention.Stats()

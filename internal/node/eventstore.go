@@ -42,6 +42,7 @@ func (o *cluster) newRoster() {
 // flushRoster carries out what the roster has decided. Workers get the view ahead of all later frames.
 func (o *cluster) flushRoster() {
 	if v := o.roster.View(); v != nil {
+		o.chargeKeeps()
 		o.everywhere(worker.Input{Kind: worker.InView, View: v})
 	}
 	for _, m := range o.roster.Messages() {
@@ -95,7 +96,9 @@ func (p *peer) sendSequenced(lane uint64, frame []byte) {
 		return
 	}
 	dropped := p.l.Dropped()
-	if o.windowsFull || p.mayDuplicate(frame) {
+	if p.overBudget {
+		o.overBudget++
+	} else if p.mayDuplicate(frame) {
 		o.dropped++
 	} else if p.send(lane, frame); p.l.Dropped() == dropped {
 		return
@@ -188,6 +191,7 @@ func (o *cluster) seal(within time.Duration) {
 func (o *cluster) tickRoster(now int64) {
 	if at := o.roster.WakeAt(); at != 0 && now >= at {
 		o.roster.Tick(now)
+		o.chargeKeeps()
 	}
 	if o.servingAt != 0 || !o.dirty {
 		o.flushRoster()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 	"unsafe"
@@ -259,6 +260,9 @@ func (h *executor) Closed(c transport.ConnID, err error) {
 		return
 	}
 	delete(h.paused, c)
+	if errors.Is(err, transport.ErrMessageTooLarge) {
+		h.n.count.tooLong.Add(1)
+	}
 	h.step(worker.Input{Kind: worker.InClosed, Conn: worker.Conn(c), Lost: err, On: timedOut(err)})
 }
 

@@ -1,8 +1,8 @@
 package node
 
 // Each node has a row in the status, a time series and a place in the tables. They go when the node will not
-// come back: it said goodbye, was forgotten, or another node has taken its address. A node that is merely cut
-// off stays, however long, because that is what operators look for there. Without this, a cluster whose nodes
+// come back: it said goodbye, was forgotten, another node has taken its address, or it is dead and had a generated name.
+// A node that is merely cut off stays, however long, because that is what operators look for there. Without this, a cluster whose nodes
 // have new names at each start would grow without end.
 
 // dropGhosts is called now and then.
@@ -19,7 +19,8 @@ func (o *cluster) dropGhosts(now int64) {
 			p.cutOff(false)
 			p.stopLingering()
 		}
-		if !p.cut && now-p.away >= retain && (replaced || p.isAway()) { // else its link still waits for it
+		final := replaced || p.traits.ephemeral && p.isDead()
+		if now-p.away >= retain && (final || !p.cut && p.isAway()) { // else its link still waits for it
 			o.evict(p)
 		}
 	}

@@ -74,3 +74,34 @@ func (n *Node) missingSome() (some bool) {
 	n.executors[0].ask(func() { some = n.executors[0].cluster.anyMissing() })
 	return some
 }
+
+// Only a node that is known to be dead and cannot restart under its name disappears.
+func TestDeadNodeWithGeneratedNameDisappears(t *testing.T) {
+	t.Parallel()
+	w := newTenantWorld(t, nil, "a", "generated-dead", "generated-cut-off", "named")
+	for _, n := range w.nodes[1:] {
+		if n.name == "generated-cut-off" {
+			w.dead[n.name] = true
+		} else {
+			w.kill(n)
+		}
+		w.member(w.nodes[0], n, false)
+	}
+	o := w.nodes[0].executors[0].cluster
+	shown := func() (names []string) {
+		var c admin.Counters
+		o.count(&c)
+		for _, l := range c.Links {
+			names = append(names, l.Node)
+		}
+		return names
+	}
+	w.advance(w.nodes[0].cfg.Cluster.Retain - time.Minute)
+	if len(shown()) != 3 {
+		t.Errorf("before retain: %v", shown())
+	}
+	w.advance(2 * time.Minute)
+	if got := fmt.Sprint(shown(), o.cuts, len(o.parts())); got != "[generated-cut-off named] [generated-cut-off named] 1" {
+		t.Errorf("after retain: %s", got)
+	}
+}

@@ -41,6 +41,7 @@ type Node struct {
 	log       *slog.Logger
 	data      *config.Data
 	workers   int
+	budgets   budgets
 	realms    *worker.Realms
 	pool      batchPool
 	executors []*executor
@@ -167,7 +168,7 @@ func StartJudged(cfg config.Config, log *slog.Logger, own func() hook.Hook) (*No
 func startWith(cfg config.Config, log *slog.Logger, hooks hooks) (*Node, error) {
 	n := &Node{
 		plugins: plugins{own: hooks.own},
-		cfg:     cfg, name: cfg.Name, log: log, workers: cfg.Workers, hooks: hooks,
+		cfg:     cfg, name: cfg.Name, log: log, workers: cfg.Workers, hooks: hooks, budgets: newBudgets(&cfg.Limits, memoryLimit()),
 		opened: make(chan struct{}), failed: make(chan error, 1), closed: make(chan struct{}), told: make(chan struct{}),
 		watch: watch{changed: make(chan struct{}, 1)},
 	}

@@ -43,8 +43,9 @@ type peer struct {
 	linkAddr  string // as it was told to us; "" as long as we do not know how to dial it
 	linkUnix  string // a socket that we can reach; "" for none, or when a dial failed
 	directory string // what it says of its own, see sessions.go
-	alive     bool   // SWIM's word
-	away      int64  // since when it was neither a member nor linked, if it is so now
+	traits    traits
+	alive     bool  // SWIM's word
+	away      int64 // since when it was neither a member nor linked, if it is so now
 	state     gossip.PeerState
 	came      uint64 // how far its part had come when we last looked, before we took clients
 	life      gossip.Life
@@ -64,11 +65,12 @@ type peer struct {
 	conn     transport.ConnID // the direct connection, 0 where there is none
 	via      *peer            // the neighbour that carries the link, nil where it is direct
 
-	full    uint32 // lanes whose window or credit is used up
-	moved   uint64 // what was acknowledged when the workers were last told that it is full
-	movedAt int64
-	refused bool // a redial was refused since the path was lost: the process is probably gone
-	cut     bool // it was routed to and is not any more, though it has not said goodbye
+	full       uint32 // lanes whose window or credit is used up
+	moved      uint64 // what was acknowledged when the workers were last told that it is full
+	movedAt    int64
+	refused    bool // a redial was refused since the path was lost: the process is probably gone
+	cut        bool // it was routed to and is not any more, though it has not said goodbye
+	overBudget bool // its window exceeds its share of limits.link_total, so its events are dropped
 	hiding
 	reached reachedVersion // of its tables, as far as the workers route by them
 	// closedAfter is heardAt if the peer has closed a working connection and no new one is up; otherwise 0.
@@ -256,6 +258,7 @@ func (p *peer) member(life gossip.Life, e *swim.Event) {
 	p.reach.member(e, p.away)
 	if e.Alive {
 		p.linkAddr, p.linkUnix, p.directory = e.LinkAddr, "", e.Directory
+		p.traits = parseTraits(e.Traits)
 		if p.o.n.viaUnix() {
 			p.linkUnix = unixPath(e.LinkUnix)
 		}
@@ -264,6 +267,7 @@ func (p *peer) member(life gossip.Life, e *swim.Event) {
 			p.noLink(kindsDiffer)
 		}
 	}
+	p.o.applyBudgets()
 	p.maybeDead()
 	p.o.feedGossip(gossip.Input{Kind: gossip.InMember, Name: p.name, Life: life, Alive: e.Alive})
 	p.feed(link.Input{Kind: link.InMember, Alive: e.Alive})

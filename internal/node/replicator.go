@@ -97,6 +97,7 @@ func (n *Node) startReplicator() (err error) {
 
 // hand gives a change to the protocol that replicates it.
 func (o *cluster) hand(op *tables.Change, token uint64) {
+	o.chargeOwn(op.Element, op.Add)
 	if o.replicator != nil && o.replicator.Propose(op.Add, op.Element, token) {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -31,6 +32,15 @@ func (o *cluster) retain(op *worker.Op) {
 	default:
 		o.retainTestaments(0, testament)
 	}
+}
+
+// retainRequired retains a publication with x_retain_required if it fits, and notifies its worker.
+func (o *cluster) retainRequired(op *worker.Op, token uint64) {
+	o.retention.SetTime(o.h.loop.Now())
+	applied := tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token}
+	o.tfx, applied.Limit = o.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), o.tables.Stamp(o.n.world.wall()), o.tfx)
+	o.tfx = append(o.tfx, applied)
+	o.execTables()
 }
 
 // retainTestaments retains testaments whose sessions were last alive at the given time; 0 means unknown.
@@ -64,11 +74,10 @@ func (o *cluster) retained(p *peer, element string) (err error) {
 }
 
 // unretained tells a person once in a while that events are not retained; all are counted.
-func (o *cluster) unretained(realm, topic string) {
+func (o *cluster) unretained(realm, topic string, reached worker.Limit) {
 	if now := o.h.loop.Now(); o.unretainedAt == 0 || now-o.unretainedAt >= warnEvery {
 		o.unretainedAt = max(now, 1)
-		o.n.log.Warn("an event is not retained: it is too large, or its realm has too many (limits.retained_events, limits.retained_bytes)",
-			"realm", realm, "topic", topic)
+		o.n.log.Warn("an event is not retained: a limit is reached", "limit", reached.String(), "realm", realm, "topic", topic)
 	}
 }
 

@@ -70,7 +70,7 @@ func NewSim(c SimConfig) *Sim {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	n := &Node{
-		cfg: cfg, name: c.Name, log: c.Log, workers: len(c.Loops), link: c.LinkAddr,
+		cfg: cfg, name: c.Name, log: c.Log, workers: len(c.Loops), link: c.LinkAddr, budgets: newBudgets(&cfg.Limits, 0),
 		opened: make(chan struct{}), failed: make(chan error, 1), closed: make(chan struct{}),
 		hooks: hooks{worker: c.Worker, tables: c.Tables, gossip: c.Gossip, link: c.Link, noUnix: true},
 	}
@@ -119,9 +119,10 @@ func simRealms(of *SimConfig) (*worker.Realms, error) {
 	}
 	var configs []worker.RealmConfig
 	var templates []worker.RealmTemplate
+	onDemand := 0
 	for _, name := range names {
 		if wamp.IsRealmTemplate(name) {
-			templates = append(templates, worker.RealmTemplate{Pattern: name})
+			templates, onDemand = append(templates, worker.RealmTemplate{Pattern: name}), simOnDemand
 		} else {
 			c := worker.RealmConfig{Name: name, Conflict: of.Conflict, Histories: of.Histories}
 			if of.Rules != nil {
@@ -130,7 +131,7 @@ func simRealms(of *SimConfig) (*worker.Realms, error) {
 			configs = append(configs, c)
 		}
 	}
-	return worker.NewRealmsOf(configs, templates, simOnDemand)
+	return worker.NewRealmsOf(configs, templates, onDemand)
 }
 
 // stream is a small and fast generator (splitmix64). A simulation makes thousands of them, and their numbers

@@ -4,8 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"maps"
-	"math"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/history"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -45,12 +44,14 @@ type watch struct {
 }
 
 // refusedByLimit says how many clients were turned away, by the limit that was reached, in words for people.
-func refusedByLimit(t *transport.Stats, crowded uint64) []alarm.Count {
+func refusedByLimit(t *transport.Stats, crowded, realms uint64) []alarm.Count {
 	return []alarm.Count{
 		{Label: "limits.connections", Value: t.Refused[transport.RefusedConnections]},
 		{Label: "limits.connections_per_address", Value: t.Refused[transport.RefusedAddress]},
 		{Label: "the limit of open files", Value: t.Refused[transport.RefusedDescriptors]},
 		{Label: "the limit of sessions of a role or realm", Value: crowded},
+		{Label: "limits.input_total", Value: t.Refused[transport.RefusedInput]},
+		{Label: worker.LimitRealms.String(), Value: realms},
 	}
 }
 
@@ -170,20 +171,24 @@ func (w *watch) count(c *admin.Counters) {
 func (n *Node) facts() alarm.Facts {
 	f := alarm.Facts{Now: time.Now(), Name: n.name}
 	var crowded uint64
+	var limits reached
 	for i, h := range n.executors {
 		h.ask(func() {
 			s := h.worker.Stats()
 			crowded += s.Crowded
+			limits.addWorker(&s)
 			f.Slow += s.SlowClosed + s.EventsDropped
 			f.Plugins = h.countFailures(f.Plugins)
 			if i == 0 {
 				f.Nodes = h.cluster.watched(f.Now)
+				limits.addCluster(h.cluster)
 			}
 		})
 	}
 	f.Ending = n.ready.Load().leaving && n.clients() == 0
 	t := n.server.Stats()
-	f.Refused = refusedByLimit(&t, crowded)
+	f.Refused = refusedByLimit(&t, crowded, limits.counts[worker.LimitRealms])
+	f.Limited, f.Budgets = limits.list(n), n.budgetFacts()
 	f.Connections, f.ConnectionsMax = int(t.Connections), n.server.Room()
 	f.Memory, f.MemoryMax = memory()
 	f.LoginsThrottled, f.ThrottledAddress = n.throttle.Refused()
@@ -278,8 +283,8 @@ func certificatesOf(cfg *config.Config) (out []alarm.Certificate) {
 
 // memory is what the process has of the system, and what it may have; 0 if there is no limit.
 func memory() (used, limit uint64) {
-	most := debug.SetMemoryLimit(-1)
-	if most == math.MaxInt64 {
+	most := memoryLimit()
+	if most == 0 {
 		return 0, 0
 	}
 	return memoryInUse(), uint64(most)

@@ -80,7 +80,7 @@ func (n *Node) newLongPoll() *longpoll.Server {
 			_, key := transport.ClientOf(r)
 			return key
 		},
-		BodyBytes: n.cfg.Limits.BodyBytes, PerAddress: n.cfg.Limits.ConnectionsPerAddress,
+		BodyBytes: n.cfg.Limits.BodyBytes, TooLarge: n.countLargeBody, PerAddress: n.cfg.Limits.ConnectionsPerAddress,
 		Judge: transport.JudgePage, Accepted: n.cfg.LongPoll == config.LongPollAccepted,
 	})
 }
@@ -101,7 +101,7 @@ func (n *Node) newBridge() *bridge.Bridge {
 			client, _ := transport.ClientOf(r)
 			return bridge.Client{Address: client.Address, Secure: client.Secure, Network: loginNetwork(client.Address)}
 		},
-		Realm: n.cfg.Bridge, BodyBytes: n.cfg.Limits.BodyBytes, HelloTimeout: n.cfg.Limits.HelloTimeout,
+		Realm: n.cfg.Bridge, BodyBytes: n.cfg.Limits.BodyBytes, TooLarge: n.countLargeBody, HelloTimeout: n.cfg.Limits.HelloTimeout,
 		Judge: transport.JudgePage, LikeCrossbar: n.likeCrossbar,
 		Throttle: n.throttle, Genuine: n.keys.tokens.genuine,
 		Refused: func(from bridge.Client, authID, realm, reason, text string) {
@@ -123,3 +123,5 @@ func (n *Node) likeCrossbar(realm string) bool {
 	}
 	return i >= 0 && n.cfg.Realms[i].Like == config.LikeCrossbar
 }
+
+func (n *Node) countLargeBody() { n.count.bodyTooLarge.Add(1) }

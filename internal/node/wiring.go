@@ -69,7 +69,7 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 	}
 	w := worker.WorkerConfig{
 		Index: index, Count: n.workers, Node: n.name, Realms: n.realms, Rand: n.world.random(), Agent: Agent,
-		Epoch: n.world.wall() - now/1e6, KeptBytes: c.KeptBytes, OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
+		Epoch: n.world.wall() - now/1e6, KeptBytes: int(n.budgets.kept), OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
 		Throttle: n.throttle,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
@@ -202,7 +202,7 @@ func (n *Node) linkConfig(peer string) link.Config {
 }
 
 func (n *Node) tags() swim.Tags {
-	return swim.Tags{Life: swim.Life(*n.life.Load()), LinkAddr: n.link, LinkUnix: n.unix, Proto: linkProtocol, Tables: n.tables, Directory: n.directoryTag()}
+	return swim.Tags{Life: swim.Life(*n.life.Load()), LinkAddr: n.link, LinkUnix: n.unix, Proto: linkProtocol, Tables: n.tables, Directory: n.directoryTag(), Traits: n.traits().String()}
 }
 
 func (n *Node) swimConfig() swim.Config {

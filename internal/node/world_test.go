@@ -10,6 +10,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/config"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
 )
@@ -29,6 +30,8 @@ type testWorld struct {
 	refuse map[string]bool // of them those whose host says that nobody is there
 
 	gossip func(*gossip.Config) // of the nodes that are started
+	config func(*config.Config) // likewise
+	realms []string             // likewise; nil: realm1
 
 	lag   time.Duration // of the links, one way
 	later []laterBytes  // what is on the way, in order
@@ -122,7 +125,7 @@ func (w *testWorld) start(name string, workers int) *Node {
 	}
 	s := NewSim(SimConfig{
 		Name: name, Life: gossip.Life{Epoch: 1, Nonce: uint64(len(w.nodes) + 1)}, Loops: loops,
-		Rules: worldRules, Gossip: w.gossip, Rand: w.random, Wall: func() int64 { return (w.now + int64(w.skew[name])) / int64(time.Millisecond) },
+		Config: w.config, Realms: w.realms, Rules: worldRules, Gossip: w.gossip, Rand: w.random, Wall: func() int64 { return (w.now + int64(w.skew[name])) / int64(time.Millisecond) },
 	})
 	n := s.n
 	for i, l := range loops {
@@ -138,7 +141,7 @@ func (w *testWorld) start(name string, workers int) *Node {
 // member tells a node what membership thinks of another.
 func (w *testWorld) member(n, of *Node, alive bool) {
 	n.executors[0].deliver(mail{kind: mailDo, do: func() {
-		n.executors[0].cluster.swimEvent(swim.Event{Kind: swim.EvMember, Name: of.name, Life: swim.Life(*of.life.Load()), Alive: alive, LinkAddr: of.name})
+		n.executors[0].cluster.swimEvent(swim.Event{Kind: swim.EvMember, Name: of.name, Life: swim.Life(*of.life.Load()), Alive: alive, LinkAddr: of.name, Traits: of.tags().Traits})
 	}})
 }
 

@@ -129,8 +129,12 @@ func (d *Directory) realm(name string) *worker.Realm {
 // meet makes room for the realms that have come to be.
 func (d *Directory) meet() {
 	for range d.realms.All()[len(d.list):] {
-		d.list = append(d.list, realmSessions{byID: map[uint64]record{}, more: map[uint64]more{}, roles: map[string]roleSessions{}})
+		d.list = append(d.list, newRealmSessions())
 	}
+}
+
+func newRealmSessions() realmSessions {
+	return realmSessions{byID: map[uint64]record{}, more: map[uint64]more{}, roles: map[string]roleSessions{}}
 }
 
 // Clashes counts sessions of other nodes that are left out because another one has their id. Ids are random:
@@ -149,6 +153,9 @@ func (d *Directory) Propose(op *worker.Op, out []Effect) []Effect {
 	}
 	if op.Kind == worker.OpTestament || op.Kind == worker.OpTestamentOver {
 		return d.proposeTestament(op, out)
+	}
+	if op.Kind == worker.OpSessionOver {
+		r.Unpin()
 	}
 	k := sessionKey{r.Index, op.Session}
 	x, known := d.list[r.Index].byID[op.Session]

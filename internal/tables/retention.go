@@ -2,6 +2,7 @@ package tables
 
 import (
 	"cmp"
+	"math/bits"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
@@ -28,18 +29,22 @@ import (
 // has become smaller since. It learns of the dropped event again when its carrier is shown again, or when it
 // is published anew.
 //
+// The node-wide budget (worker.Realms.Retained) is enforced only where an event is published. Dropping another
+// node's event would free nothing, because this node's copy of that node's part holds the same bytes.
+//
 //	PUBLISH retain ─▶ Retain ─▶ TxPropose +element ┌─▶ RemoteAdd on the others: newer? ─▶ it counts; our own older one: TxPropose -element
 //	                                               └─▶ (…) ─▶ Away(carrier) ─▶ Tick: are we preferred? ─▶ TxPropose +element
 type Retention struct {
-	config RetentionConfig
-	kept   map[*broker.RetainedEvent]*keeping // those that count
-	byItem map[string]*broker.RetainedEvent   // the same by element
-	all    []*keeping                         // the same in an order that follows from what has happened
-	name   uint64                             // our name's hash
-	token  uint64
-	stats  RetentionStats
-	now    int64 // see SetTime
-	recent recentIDs
+	config    RetentionConfig
+	kept      map[*broker.RetainedEvent]*keeping // those that count
+	byItem    map[string]*broker.RetainedEvent   // the same by element
+	all       []*keeping                         // the same in an order that follows from what has happened
+	name      uint64                             // our name's hash
+	token     uint64
+	stats     RetentionStats
+	now       int64 // see SetTime
+	recent    recentIDs
+	bySession map[uint64]int // the bytes of each publisher's events
 
 	orphans  []*keeping // by lookAt; among them may be some that are none any more
 	urgent   []*keeping // orphans whose last carrier will not come back: they are looked at first
@@ -64,9 +69,10 @@ const (
 // RetentionStats are its counters, all since its start but for the first two.
 type RetentionStats struct {
 	Events  int
-	Bytes   int    // that they take, about
-	Refused uint64 // publications that were not retained, or are not any more: too large, or too many are
-	Adopted uint64 // events of nodes that are gone that this node carries on
+	Bytes   int                // that they take, about
+	Refused uint64             // publications that were not retained, or are not any more: too large, or too many are
+	Limited worker.LimitCounts // the same, by cause
+	Adopted uint64             // events of nodes that are gone that this node carries on
 }
 
 // keeping is what is known of one event that counts.
@@ -93,7 +99,7 @@ func NewRetention(c RetentionConfig) *Retention {
 	c.Events, c.Bytes = cmp.Or(c.Events, defaultRetainedEvents), cmp.Or(c.Bytes, defaultRetainedBytes)
 	return &Retention{
 		config: c, name: broker.Hash(c.NodeName), kept: map[*broker.RetainedEvent]*keeping{}, byItem: map[string]*broker.RetainedEvent{},
-		recent: recentIDs{first: map[uint64]uint64{}},
+		recent: recentIDs{first: map[uint64]uint64{}}, bySession: map[uint64]int{},
 	}
 }
 
@@ -118,6 +124,19 @@ func (t *Retention) Retain(realm string, publication []byte, clock uint64, out [
 	return t.store(r, &x, e, t.now, out)
 }
 
+// RetainRequired is Retain for a publication that is refused as a whole if it cannot be retained. In that case it
+// returns the limit, and the topic's older event stays.
+func (t *Retention) RetainRequired(realm string, publication []byte, clock uint64, out []Effect) ([]Effect, worker.Limit) {
+	if r, e := t.open(&wire.Element{Realm: realm, Frame: wamp.Text(publication)}); e != nil {
+		if _, repeat := t.firstSeen(r, e); !repeat {
+			if reached := t.limitFor(r, r.Retained().Get(e.Topic, &e.Filter), e); reached != worker.NoLimit {
+				return t.refuse(r, e, reached, out), reached
+			}
+		}
+	}
+	return t.Retain(realm, publication, clock, out), worker.NoLimit
+}
+
 // open returns the realm and the event of a local element. The event is nil, and counted as refused, if either
 // is invalid.
 func (t *Retention) open(x *wire.Element) (*worker.Realm, *broker.RetainedEvent) {
@@ -132,38 +151,71 @@ func (t *Retention) open(x *wire.Element) (*worker.Realm, *broker.RetainedEvent)
 
 // store retains and replicates e, the event of the local element x, at x's position.
 func (t *Retention) store(r *worker.Realm, x *wire.Element, e *broker.RetainedEvent, since int64, out []Effect) []Effect {
-	e.Clock, e.Node = x.Order, x.Node
 	old := r.Retained().Get(e.Topic, &e.Filter)
-	if !t.fits(r, old, e) {
-		out = t.refuse(r, e, out)
+	if reached := t.limitFor(r, old, e); reached != worker.NoLimit {
+		out = t.refuse(r, e, reached, out)
 		if old == nil {
 			return out
 		}
 		x.Frame = voidFrame(x.Frame)
-		var err error
-		if e, err = retainedEvent(x); err != nil {
-			panic("tables: a void event cannot be read: " + err.Error())
-		}
 	}
 	element := string(wire.AppendRetained(nil, x))
+	stored, _ := wire.ParseElement(element) // so that the event shares the element's memory
+	e, err := retainedEvent(&stored)
+	if err != nil {
+		panic("tables: cannot parse a retained event that this node wrote: " + err.Error())
+	}
 	out = t.put(r, e, element, out)
 	t.kept[e].own, t.kept[e].since = true, since
 	return t.trim(r, t.propose(true, element, out))
 }
 
-// fits says that the realm has room for the event in place of the old one, which may be nil.
-func (t *Retention) fits(r *worker.Realm, old, e *broker.RetainedEvent) bool {
+// limitFor returns the limit that keeps e from replacing old, which may be nil.
+func (t *Retention) limitFor(r *worker.Realm, old, e *broker.RetainedEvent) worker.Limit {
 	events, bytes := r.Retained().Len()+1, r.Retained().Bytes()+e.Size()
+	more := worker.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: r.Retained().Bytes(), Templated: r.Templated()}
 	if old != nil {
 		events, bytes = events-1, bytes-old.Size()
+		more.Bytes -= memoryOf(old)
 	}
-	return len(e.Body) <= retainedBytesMax && events <= t.config.Events && bytes <= t.config.Bytes
+	switch {
+	case len(e.Body) > retainedBytesMax:
+		return worker.LimitRetainedSize
+	case events > t.config.Events:
+		return worker.LimitRetainedEvents
+	case bytes > t.config.Bytes:
+		return worker.LimitRetainedBytes
+	case more.Bytes > 0 && !t.config.Realms.Retained.Admits(more):
+		return worker.LimitRetainedTotal
+	}
+	return worker.NoLimit
+}
+
+// memoryOf estimates all the memory of a retained event. Unlike Size, on which all versions have to agree, it includes
+// the element and the decoded filter. It is rounded up like an allocation, so an update of about the same size does not
+// count as growth.
+func memoryOf(e *broker.RetainedEvent) int {
+	const fixed, idBytes, nameBytes = 800, 16, 48
+	f := &e.Filter
+	names := len(f.ExcludeAuthID) + len(f.ExcludeAuthRole) + len(f.EligibleAuthID) + len(f.EligibleAuthRole)
+	step := max(256, 1<<bits.Len(uint(len(e.Body)))/16)
+	return fixed + (len(e.Body)/step+1)*step + idBytes*(len(f.Exclude)+len(f.Eligible)) + nameBytes*names
+}
+
+// charge adds an event's memory to the budget and to its publisher, or subtracts it.
+func (t *Retention) charge(e *broker.RetainedEvent, sign int) {
+	bytes := sign * memoryOf(e)
+	t.config.Realms.Retained.Add(bytes)
+	if t.bySession[e.Publisher] += bytes; t.bySession[e.Publisher] == 0 {
+		delete(t.bySession, e.Publisher)
+	}
 }
 
 // refuse counts an event that is not retained, or not any more.
-func (t *Retention) refuse(r *worker.Realm, e *broker.RetainedEvent, out []Effect) []Effect {
+func (t *Retention) refuse(r *worker.Realm, e *broker.RetainedEvent, reached worker.Limit, out []Effect) []Effect {
 	t.stats.Refused++
-	return append(out, Effect{Kind: TxUnretained, Realm: r.Name, Topic: e.Topic})
+	t.stats.Limited[reached]++
+	return append(out, Effect{Kind: TxUnretained, Realm: r.Name, Topic: e.Topic, Limit: reached})
 }
 
 // voidFrame is what is left of a publication that is not retained: enough to hide the older ones from those
@@ -190,6 +242,7 @@ func (t *Retention) put(r *worker.Realm, e *broker.RetainedEvent, element string
 	t.byItem[element] = e
 	t.stats.Events++
 	t.stats.Bytes += e.Size()
+	t.charge(e, 1)
 	return out
 }
 
@@ -204,6 +257,7 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 	k.orphan = 0
 	t.stats.Events--
 	t.stats.Bytes -= e.Size()
+	t.charge(e, -1)
 	if k.own {
 		out = t.propose(false, k.element, out)
 	}
@@ -214,9 +268,12 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 // together have retained more than each of them would. All let go of the same events.
 func (t *Retention) trim(r *worker.Realm, out []Effect) []Effect {
 	for r.Retained().Len() > t.config.Events || r.Retained().Bytes() > t.config.Bytes {
-		e := r.Retained().Last()
+		e, reached := r.Retained().Last(), worker.LimitRetainedBytes
+		if r.Retained().Len() > t.config.Events {
+			reached = worker.LimitRetainedEvents
+		}
 		r.SetRetained(r.Retained().Without(e))
-		out = t.refuse(r, e, t.forget(e, out))
+		out = t.refuse(r, e, reached, t.forget(e, out))
 	}
 	return out
 }

@@ -50,7 +50,7 @@ const (
 	TxClockAhead // Node, Wait: its clock is ahead by that; for the log
 	// Node, Op.Element: that node's session loses its registration: one of ours has taken it over
 	TxTaken
-	// Realm, Topic: an event is not retained, or not any more, for there are too many; for the log
+	// Realm, Topic, Limit: an event is not retained, or not any more; for the log
 	TxUnretained
 )
 
@@ -58,6 +58,7 @@ const (
 type Effect struct {
 	Kind     EffectKind
 	Worker   uint8
+	Limit    worker.Limit // also of TxApplied for a required retained event
 	Node     worker.NodeSlot
 	Token    uint64
 	ID       uint64

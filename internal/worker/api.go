@@ -26,7 +26,7 @@ const (
 	InPressure
 	// Node, Bytes: one frame from a worker of this node (Node 0) or of another, valid during Step
 	InFrame
-	InApplied    // Token, Err (URI of the refusal, "" if applied), ID
+	InApplied    // Token, Err (URI of the refusal, "" if applied), ID; for OpRetain, Level is the Limit that was reached
 	InNodeLost   // Node: calls to it fail now; its later answers are ignored
 	InNodePaused // Node, On: the link's lane is full: pause sessions that send to it / go on
 	InTick       // nothing but Now
@@ -46,6 +46,7 @@ const (
 	InView        // View: the next one for the event store
 	// On: a drain postpones the sessions that get no GOODBYE, see Worker.Postponed; without On it ends them now
 	InPostpone
+	InRealmsFreed // Freed
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -70,6 +71,7 @@ type Input struct {
 	Realm      string
 	History    *History
 	View       *eventstore.View
+	Freed      []*Realm
 	By         string
 	Lost       error
 }
@@ -142,7 +144,7 @@ const (
 	OpUnsubscribed  // it is no subscriber of it any more
 	OpTestament     // Session leaves something behind: Element is to be in the directory until OpTestamentOver
 	OpTestamentOver // Element has been published, or taken back
-	OpRetain        // Element is a publication's frame: to this node's Retention
+	OpRetain        // Element is a publication's frame: to this node's Retention; by FxPropose if it is required
 	OpKeep          // a session of the worker wants (Realm, Match, URI) to be kept
 	OpUnkeep        // none does any more
 	OpKeepsApplied  // answered when every OpKeep before it is in effect

@@ -57,6 +57,9 @@ func (c *matchCache) current(r *Realm) *realmCache {
 	}
 	x := &c.realms[r.Index]
 	if s := r.Cell.Load(); s != x.snapshot || c.kept != x.kept {
+		if x.realm != r.Name { // the index was reused, and other URIs may be valid in this realm
+			x.topics = nil
+		}
 		x.realm, x.snapshot, x.kept = r.Name, s, c.kept
 		x.version++
 	}

@@ -51,6 +51,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.caller.Pending(dealer.Slot(slot)) >= s.role.Calls {
+		w.stats.Limited[LimitCalls]++
 		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("", s.role.Calls, " calls of this session wait for their results, as many as may (limits.calls)"))
 		return
 	}

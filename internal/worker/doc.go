@@ -19,7 +19,7 @@
 // A session, its pending calls and its invocations belong to exactly one Worker. What all nodes know belongs
 // to package tables, which imports this one. The two meet in Realms: a Cell per realm holds the current
 // Snapshot, which nobody changes. Nothing else is shared, so nothing is locked. A realm may come to be while
-// the node runs (template.go): the set of them is exchanged as a whole.
+// the node runs (template.go), and be freed (freerealm.go): the set of them is exchanged as a whole.
 //
 // A worker is a state machine: no clock, goroutine, lock, logger or global chance inside. Effects are
 // appended to the caller's slice, alias the worker's memory and are valid until its next Step.
@@ -47,6 +47,12 @@
 // The worker hosts an eventstore.Store (storehost.go). It marks subscriptions as kept (keep.go), holds a session's
 // events back until it resumes (resume.go), delays PUBLISHED for a replica (acks.go) and stamps x_once publications
 // (once.go). Clients of release 0.2 resume by age (byage.go).
+//
+// # Budgets
+//
+// The tables and the retained events have node-wide memory budgets (budget.go). Workers refuse table entries that do not
+// fit (tablecost.go). The cluster loop decides about retained events, and a publication with x_retain_required waits for
+// that (mustretain.go).
 //
 // # Who decides
 //

@@ -94,12 +94,14 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}
 	delete(w.channels, slot)
-	if realm = w.config.Realms.admit(realm); realm == nil {
+	if realm = w.config.Realms.enter(realm); realm == nil {
+		w.stats.Limited[LimitRealms]++
 		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be opened: this node has as many as it may (limits.realms)")
 		return
 	}
 	role := realm.rights.Load().role(p.AuthRole)
 	if !role.enter(realm) {
+		realm.Unpin()
 		w.stats.Crowded++
 		w.abort(slot, wamp.ErrUnavailable, "this node has reached its limit of sessions for this realm or "+
 			"role; try another node, or later")

@@ -96,7 +96,7 @@ func (w *Worker) onHistory(in *Input) {
 		return
 	}
 	x.keeps = true
-	p := w.proposals.open(k.proposal(), Op{Kind: OpSubscribe, Realm: realm.Name, Match: h.Match, URI: h.Topic})
+	p := w.openProposal(realm, k.proposal(), Op{Kind: OpSubscribe, Realm: realm.Name, Match: h.Match, URI: h.Topic})
 	p.history = x
 	w.propose(p.op, p.token)
 }

@@ -24,6 +24,9 @@ func (w *Worker) invoke(f *wire.Frame, node NodeSlot, frame []byte) (why uint8, 
 		return wire.RefusedGone, false
 	}
 	if w.callee.Pending(dealer.Slot(slot)) >= w.sessions[slot].role.Invocations {
+		if !w.draining { // which sets the limit to 0
+			w.stats.Limited[LimitInvocations]++
+		}
 		return wire.RefusedBusy, false
 	}
 	from := dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}

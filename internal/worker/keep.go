@@ -51,6 +51,7 @@ func (w *Worker) keepTopic(slot uint32, id uint64) (first bool) {
 	}
 	first = w.addKeeper(id)
 	w.keeping.by[keeper{id, slot}] = w.topics[id].key()
+	w.chargeSubscribers()
 	return first
 }
 
@@ -95,8 +96,10 @@ func (t subscription) key() uint64 {
 // unsubscribedBy removes a session's subscription and its options.
 func (w *Worker) unsubscribedBy(slot uint32, id uint64) (last, removed bool) {
 	if last, removed = w.local.Remove(id, broker.Slot(slot)); removed {
+		w.refund(slot, id)
 		w.unkeepTopic(slot, id)
 		w.unchoose(slot, id, nil)
+		w.chargeSubscribers()
 	}
 	return last, removed
 }

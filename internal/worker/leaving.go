@@ -77,7 +77,7 @@ func (w *Worker) letLeave(slot uint32) (done bool) {
 		})
 	}
 	for s.registrations != 0 {
-		gone := w.registrations.remove(s, &w.registrations.all[s.registrations])
+		gone := w.removeRegistration(s, &w.registrations.all[s.registrations])
 		l.registrations = append(l.registrations, Op{Kind: OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id})
 	}
 	if w.leavers.queue = append(w.leavers.queue, l); len(w.leavers.queue) == 1 {
@@ -153,12 +153,16 @@ func (w *Worker) tidy() {
 
 // carriedOut says whether the tables show a change that this worker has proposed.
 func (w *Worker) carriedOut(op *Op) bool {
+	realm := w.config.Realms.Get(op.Realm)
+	if realm == nil { // freed
+		return true
+	}
 	switch op.Kind {
 	case OpUnsubscribe:
-		e := w.config.Realms.Get(op.Realm).Cell.Load().Broker.Get(broker.Key{Match: op.Match, Topic: op.URI})
+		e := realm.Cell.Load().Broker.Get(broker.Key{Match: op.Match, Topic: op.URI})
 		return e == nil || e.Workers&w.me == 0
 	case OpUnregister:
-		r := w.config.Realms.Get(op.Realm).Cell.Load().Dealer.Get(dealer.Key{Match: op.Match, Procedure: op.URI})
+		r := realm.Cell.Load().Dealer.Get(dealer.Key{Match: op.Match, Procedure: op.URI})
 		return r.Callee(0, op.Session) == nil
 	}
 	return true

@@ -44,7 +44,7 @@ func (w *Worker) callAnswered(c *dealer.Call) {
 	}
 }
 
-// RealmsCounted is how many realms of a node have counters of their own: those that came to be first. So a
+// RealmsCounted is how many realms of a node have counters of their own: those with the lowest indexes. So a
 // realm never changes its counters, and clients that open realms cannot make more of them.
 const RealmsCounted = 100
 

@@ -15,6 +15,9 @@ type proposal struct {
 	waiting []waiter     // who gets the answer; one of registrations
 	early   []*earlyCall // calls that wait for the REGISTERED
 	history *keptHistory
+	retain  *requiredRetain
+	realm   *Realm // pinned
+	bytes   int    // reserved in the budget of the tables
 }
 
 // waiter is a request that waits for the answer. The session may be gone by then.
@@ -62,6 +65,22 @@ func (p *proposals) subscription(k proposalKey) *proposal { return p.byKey[k].sh
 
 // waits says that a proposal of this subscription is unanswered.
 func (p *proposals) waits(k proposalKey) bool { return p.byKey[k].count > 0 }
+
+// openProposal makes a proposal in a realm that is pinned already, and reserves the memory of its entry until the
+// cluster loop has charged it.
+func (w *Worker) openProposal(realm *Realm, k proposalKey, op Op) *proposal {
+	p := w.proposals.open(k, op)
+	switch op.Kind {
+	case OpSubscribe:
+		p.bytes = entryCost(interestBytes, op.Realm, op.Match, op.URI)
+	case OpRegister:
+		p.bytes = entryCost(registrationBytes, op.Realm, op.Match, op.URI)
+	}
+	p.realm = realm
+	realm.pin()
+	w.config.Realms.Tables.Add(p.bytes)
+	return p
+}
 
 // open makes a proposal. k counts for subscriptions.
 func (p *proposals) open(k proposalKey, op Op) *proposal {
@@ -115,14 +134,19 @@ func (w *Worker) onApplied(in *Input) {
 	if p == nil {
 		return
 	}
-	if p.op.Kind == OpSubscribe {
+	w.config.Realms.Tables.Add(-p.bytes)
+	switch p.op.Kind {
+	case OpSubscribe:
 		w.onSubscribeApplied(p, in)
-	} else if p.op.Kind == OpKeepsApplied {
+	case OpKeepsApplied:
 		w.onKeepsApplied(&p.waiting[0])
-	} else {
+	case OpRetain:
+		w.onRetainApplied(p, Limit(in.Level))
+	default:
 		w.onRegisterApplied(p, in)
 		w.releaseEarly(p)
 	}
+	p.realm.Unpin()
 	w.proposals.reuse(p)
 }
 

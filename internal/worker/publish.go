@@ -66,6 +66,10 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	if stream != nil {
 		stream.Stamp(w.now, f, o.StreamNumber)
 	}
+	if o.RetainRequired {
+		w.retainFirst(slot, m, f, stream)
+		return
+	}
 	w.number(f, to)
 	w.stats.Published++
 	// Authorizers and hooks may decide each message anew.
@@ -75,6 +79,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	w.handOver(f, to, slot)
 	if f.Flags&wire.FlagRetain != 0 {
 		w.retain(f, s.realm)
+		w.awaitLinks(slot)
 	}
 	if acknowledge {
 		w.acknowledge(slot, m.Request, f, stream)
@@ -97,7 +102,7 @@ func publishFlags(o *codec.Options, disclose bool) (flags uint16) {
 	if disclose {
 		flags |= wire.FlagDisclose
 	}
-	if o.Has&codec.OptRetain != 0 && o.Retain {
+	if o.Has&(codec.OptRetain|codec.OptRetainRequired) != 0 && (o.Retain || o.RetainRequired) {
 		flags |= wire.FlagRetain
 	}
 	return flags

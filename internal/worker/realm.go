@@ -79,18 +79,25 @@ type Realm struct {
 	rights   atomic.Pointer[rights]
 	under    *policy // what its first rights were made of
 
-	sessions atomic.Int64 // that are open on this node
+	sessions   atomic.Int64 // that are open on this node
+	tableBytes atomic.Int64 // its part of Realms.Tables
+	pins       atomic.Int64 // see freerealm.go
+	templated  bool
 }
 
 // Sessions is how many are open on this node. Any goroutine may call it.
 func (r *Realm) Sessions() int { return int(r.sessions.Load()) }
 
-// Realms are the realms of a node, the same for all of its workers and its Tables. A realm that is there
-// stays; others may come to be (template.go), so what is indexed by realm grows when it meets a new one.
+// Realms are the realms of a node, the same for all of its workers and its Tables. Configured realms stay.
+// Templated ones are opened (template.go) and freed (freerealm.go), and a new one reuses the index of a freed one.
 type Realms struct {
-	set    atomic.Pointer[realmSet]
-	policy atomic.Pointer[policy]
-	max    int // of realms, all together
+	// The memory budgets that all realms share.
+	Tables, Retained Budget
+
+	set        atomic.Pointer[realmSet]
+	policy     atomic.Pointer[policy]
+	max        int // of realms, all together, for the clients of this node
+	configured int
 
 	route []*broker.Entry // scratch of WorkersFor, which the cluster loop alone calls
 }
@@ -101,7 +108,7 @@ func NewRealms(configs ...RealmConfig) (*Realms, error) { return NewRealmsOf(con
 // NewRealmsOf returns the realms with empty tables, and up to onDemandMax more that come to be by the
 // templates; of two that fit a name the first one counts.
 func NewRealmsOf(configs []RealmConfig, templates []RealmTemplate, onDemandMax int) (*Realms, error) {
-	r := &Realms{max: len(configs) + onDemandMax}
+	r := &Realms{max: len(configs) + onDemandMax, configured: len(configs)}
 	if len(configs)+len(templates) == 0 {
 		return nil, errors.New("no realm: nobody could join")
 	}
@@ -134,7 +141,7 @@ func newRealm(c RealmConfig, p *policy) *Realm {
 // Get returns the realm of that name, or nil.
 func (r *Realms) Get(name string) *Realm { return r.set.Load().get(wamp.Octets(name)) }
 
-// All returns the realms in the order in which they came to be. The slice is not to be changed.
+// All returns the realms by index, including freed ones. The slice is not to be changed.
 func (r *Realms) All() []*Realm { return r.set.Load().list }
 
 func (r *Realms) get(name []byte) *Realm { return r.set.Load().get(name) }
@@ -145,6 +152,7 @@ func (r *Realms) At(index int) *Realm { return r.set.Load().list[index] }
 // realmSet are the realms at one moment; it never changes.
 type realmSet struct {
 	list   []*Realm
+	free   []int // indexes of freed realms
 	byName [realmShards]map[string]*Realm
 }
 
@@ -157,7 +165,7 @@ func (s *realmSet) get(name []byte) *Realm {
 
 // with is the set with one realm more, which gets its index.
 func (s *realmSet) with(r *Realm) *realmSet {
-	out := &realmSet{list: slices.Clip(s.list), byName: s.byName}
+	out := &realmSet{list: slices.Clip(s.list), free: s.free, byName: s.byName}
 	shard := out.shard(wamp.Octets(r.Name))
 	*shard = maps.Clone(*shard)
 	out.add(r)
@@ -166,8 +174,12 @@ func (s *realmSet) with(r *Realm) *realmSet {
 
 // add is for a set that no other goroutine has seen yet.
 func (s *realmSet) add(r *Realm) {
-	r.Index = len(s.list)
-	s.list = append(s.list, r)
+	if len(s.free) > 0 {
+		r.Index, s.free, s.list = s.free[0], s.free[1:], slices.Clone(s.list)
+		s.list[r.Index] = r
+	} else {
+		r.Index, s.list = len(s.list), append(s.list, r)
+	}
 	shard := s.shard(wamp.Octets(r.Name))
 	if *shard == nil {
 		*shard = map[string]*Realm{}

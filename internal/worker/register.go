@@ -179,11 +179,16 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		return
 	}
 	if int(s.registered)+w.proposals.of[slot].registrations >= s.role.Registrations {
+		w.stats.Limited[LimitRegistrations]++
 		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, as many as it may (limits.registrations)"))
 		return
 	}
 	if !w.mayWait(slot, barrier) {
 		refuse(wamp.ErrUnavailable, unansweredText)
+		return
+	}
+	if !w.mayAddEntry(slot, entryCost(registrationBytes, s.realm.Name, match, wamp.Text(m.URI)), false) {
+		refuse(wamp.ErrUnavailable, tablesFullText)
 		return
 	}
 	op := Op{
@@ -196,7 +201,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	if o.Has&codec.OptConcurrency != 0 {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
-	p := w.proposals.open(proposalKey{}, op)
+	p := w.openProposal(s.realm, proposalKey{}, op)
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role})
 	if op.Owner != "" || op.ForceReregister {
 		w.early.expect(p)
@@ -270,6 +275,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			id: in.ID, uri: p.op.URI, slot: q.slot, match: p.op.Match,
 			concurrency: p.op.Concurrency, discloseCaller: p.op.DiscloseCaller, forwardTimeout: p.op.ForwardTimeout,
 		})
+		w.addHolding(q.slot, p.bytes)
 	}
 	at := len(w.arena)
 	w.arena = codec.AppendRegistered(w.arena, w.receivers[q.slot].serializer, q.request, in.ID)
@@ -301,7 +307,7 @@ func (w *Worker) onRevoked(in *Input) {
 	if x == nil {
 		return // the session has given it back itself
 	}
-	w.registrations.remove(&w.sessions[slot], x)
+	w.removeRegistration(&w.sessions[slot], x)
 	w.tellRevoked(slot, in.ID, in.Err)
 }
 
@@ -314,9 +320,14 @@ func (w *Worker) tellRevoked(slot uint32, registration uint64, reason string) {
 	w.send(slot, at, true)
 }
 
+func (w *Worker) removeRegistration(s *session, x *registration) registration {
+	w.addHolding(x.slot, -x.cost(s.realm))
+	return w.registrations.remove(s, x)
+}
+
 func (w *Worker) unregister(slot uint32, x *registration) {
 	s := &w.sessions[slot]
-	gone := w.registrations.remove(s, x)
+	gone := w.removeRegistration(s, x)
 	w.propose(Op{Kind: OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id}, 0)
 }
 

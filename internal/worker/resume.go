@@ -225,6 +225,10 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", why))
 		return
 	}
+	if !w.mayKeep(slot, p.listed) {
+		w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", tablesFullText))
+		return
+	}
 	w.caller.Bind(c, 0, 0, 0)
 	x.call, x.pending = c.ID, p
 	wait := w.keeping.unapplied > 0
@@ -238,7 +242,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 		return
 	}
 	w.keeping.unapplied++
-	proposal := w.proposals.open(proposalKey{}, Op{Kind: OpKeepsApplied})
+	proposal := w.openProposal(w.sessions[slot].realm, proposalKey{}, Op{Kind: OpKeepsApplied})
 	proposal.waiting = append(proposal.waiting, waiter{slot: slot, session: w.sessions[slot].id})
 	w.propose(proposal.op, proposal.token)
 }

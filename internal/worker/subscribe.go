@@ -45,6 +45,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.local.Held(broker.Slot(slot))+w.proposals.of[slot].subscriptions >= s.role.Subscriptions {
+		w.stats.Limited[LimitSubscriptions]++
 		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, as many as it may (limits.subscriptions)"))
 		return
 	}
@@ -64,6 +65,10 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
 	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role, retained: retained, keep: keep, newest: newest}
+	if !w.maySubscribe(slot, subscription{s.realm, wamp.Text(m.URI), match}, e, keep) {
+		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
+		return
+	}
 	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0
 	if held && !keep {
 		w.subscribedWith(&q, e.ID)
@@ -82,7 +87,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	p := w.proposals.subscription(k)
 	if p == nil || barrier != 0 || retained || keep {
 		k.uri = strings.Clone(k.uri)
-		p = w.proposals.open(k, Op{Kind: OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
+		p = w.openProposal(s.realm, k, Op{Kind: OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
 		w.propose(p.op, p.token)
 	}
 	p.waiting = append(p.waiting, q)
@@ -98,6 +103,8 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	w.arena = codec.AppendSubscribed(w.arena, w.receivers[slot].serializer, q.request, id)
 	w.send(slot, at, true)
 	if added {
+		w.addHolding(slot, w.topics[id].cost())
+		w.chargeSubscribers()
 		w.tellSubscriber(OpSubscribed, slot, id)
 	}
 	w.choose(slot, id, q.newest)
@@ -112,7 +119,7 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 // onSubscribeApplied answers all that waited for the subscription. If none of them is left, it is withdrawn.
 func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
-		w.topics[in.ID] = subscription{realm: w.config.Realms.At(p.key.realm), topic: p.key.uri, match: p.key.match}
+		w.topics[in.ID] = subscription{realm: p.realm, topic: p.key.uri, match: p.key.match}
 	}
 	for i := range p.waiting {
 		q := &p.waiting[i]
@@ -130,7 +137,7 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 		w.keepingApplied(p.history, in.ID)
 	}
 	if p.op.Keep && (in.Err != "" || w.keeping.count[in.ID] == 0) { // who wanted it has gone
-		w.proposeKeep(OpUnkeep, subscription{realm: w.config.Realms.At(p.key.realm), topic: p.key.uri, match: p.key.match})
+		w.proposeKeep(OpUnkeep, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
 	}
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
 		w.unsubscribed(in.ID)

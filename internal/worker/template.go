@@ -42,11 +42,13 @@ func checkTemplates(templates []RealmTemplate) error {
 // find is the realm of that name: one that is open, or one that admit may open, or nil.
 func (r *Realms) find(name []byte) *Realm {
 	p := r.policy.Load()
-	if x := r.get(name); x != nil || len(p.templates) == 0 {
+	if x := r.get(name); x != nil && !x.Freed() || len(p.templates) == 0 {
 		return x
 	}
 	if c := p.fromTemplate(string(name)); c != nil {
-		return newRealm(*c, p)
+		x := newRealm(*c, p)
+		x.templated = true
+		return x
 	}
 	return nil
 }
@@ -75,18 +77,30 @@ func (p *policy) template(name string) *RealmTemplate {
 	return nil
 }
 
-// admit opens a realm that find returned, if it is not open. Somebody else may have been faster: theirs
-// counts. It is nil where there are too many. Any goroutine may call it.
-func (r *Realms) admit(x *Realm) *Realm {
+// enter returns the pinned realm for a session that has authenticated, and opens it if necessary. x is what find returned
+// at HELLO. The result is nil if there are too many realms. Any goroutine may call it.
+func (r *Realms) enter(x *Realm) *Realm {
+	for x != nil {
+		if x = r.admit(x, r.max); x == nil || x.pin() {
+			break
+		}
+		x = r.find(wamp.Octets(x.Name)) // it was freed in the meantime
+	}
+	return x
+}
+
+// admit opens a realm that find returned, unless it or another one of its name is open. It returns nil if limit realms
+// are open.
+func (r *Realms) admit(x *Realm, limit int) *Realm {
 	if x.Index != onDemand {
 		return x
 	}
 	for {
 		set := r.set.Load()
-		if open := set.get(wamp.Octets(x.Name)); open != nil {
+		if open := set.get(wamp.Octets(x.Name)); open != nil && !open.Freed() {
 			return open
 		}
-		if len(set.list) >= r.max {
+		if len(set.list)-len(set.free) >= limit {
 			return nil
 		}
 		if r.set.CompareAndSwap(set, set.with(x)) {
@@ -99,11 +113,12 @@ func (r *Realms) admit(x *Realm) *Realm {
 	}
 }
 
-// Open returns the realm of that name, opened if a template fits, or nil. Any goroutine may call it.
+// Open returns the realm of that name, opened if a template fits, or nil. It is for state that some node has accepted,
+// so limits.realms does not apply: a realm that is opened later would lack that state. Any goroutine may call it.
 func (r *Realms) Open(name string) *Realm {
 	x := r.find(wamp.Octets(name))
 	if x == nil {
 		return nil
 	}
-	return r.admit(x)
+	return r.admit(x, realmsMax)
 }

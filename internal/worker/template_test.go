@@ -18,7 +18,7 @@ func TestTemplatesThatCannotBe(t *testing.T) {
 	}
 }
 
-// Workers and the cluster loop may open the same realm at once; they must all get the same one, and each realm
+// Workers may open the same realm at once; they must all get the same one, and each realm
 // one index.
 func TestRealmsAreOpenedOnce(t *testing.T) {
 	realms, err := NewRealmsOf(nil, []RealmTemplate{{Pattern: "t.*"}}, 100)
@@ -31,7 +31,7 @@ func TestRealmsAreOpenedOnce(t *testing.T) {
 	for w := range workers {
 		all.Go(func() {
 			for i := range names {
-				opened[w][i] = realms.Open(fmt.Sprint("t.", i))
+				opened[w][i] = realms.enter(realms.find(fmt.Append(nil, "t.", i)))
 			}
 		})
 	}

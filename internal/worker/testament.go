@@ -71,6 +71,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		l = &will{}
 	}
 	if l.count() >= w.limits.Testaments {
+		w.stats.Limited[LimitTestaments]++
 		w.endCall(c, wamp.ErrUnavailable, "too many testaments in this session")
 		return
 	}
@@ -81,7 +82,12 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	}
 	e := string(wire.AppendTestament(nil, &wire.Element{Realm: s.realm.Name, Session: s.id, Scope: scope, Place: l.places, Frame: string(b)}))
 	if l.bytes+len(e) > w.limits.TestamentBytes {
+		w.stats.Limited[LimitTestamentBytes]++
 		w.endCall(c, wamp.ErrUnavailable, "the testaments of this session are too large")
+		return
+	}
+	if !w.mayAddEntry(slot, directoryCost(e), false) {
+		w.endCall(c, wamp.ErrUnavailable, tablesFullText)
 		return
 	}
 	l.places++

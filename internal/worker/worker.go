@@ -79,7 +79,8 @@ type Stats struct {
 	// times that a node's full link did not move, and publishers stopped waiting for it
 	StuckNodes uint64
 
-	Store eventstore.Stats
+	Limited LimitCounts
+	Store   eventstore.Stats
 
 	CallTimes Durations                     // from a CALL to its RESULT or ERROR
 	JoinTimes Durations                     // from HELLO to WELCOME
@@ -117,6 +118,8 @@ type Worker struct {
 	lastTalker uint32 // the slot that the last message came from
 
 	local         broker.Local
+	holdings      map[uint32]int          // by slot, see Worker.holding
+	subscribers   int                     // as last charged to the budget of the tables
 	topics        map[uint64]subscription // by id: what is held on this worker
 	caller        *dealer.Calls
 	callee        *dealer.Invocations
@@ -346,6 +349,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onHistory(in)
 	case InView:
 		w.onView(in.View)
+	case InRealmsFreed:
+		w.onRealmsFreed(in.Freed)
 	case InAnswer:
 		w.onAnswer(in)
 	case InKill:

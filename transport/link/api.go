@@ -31,6 +31,7 @@ const (
 	// holds
 	InRelay
 	InTick
+	InShed // the node is short of memory: if there is no path, the window is given up
 )
 
 // Input is one step's input. Now is nanoseconds of a monotonic clock.

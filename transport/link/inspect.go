@@ -36,6 +36,9 @@ func (m *Machine) WindowBytes() (bytes int) {
 	return bytes
 }
 
+// ControlBytes returns the part of WindowBytes that is in the control lane.
+func (m *Machine) ControlBytes() int { return m.send[0].bytes }
+
 // Lane returns the state of lane i, 0 for control and up to Config.Lanes for data.
 func (m *Machine) Lane(i int) (s LaneStatus) {
 	out, in := &m.send[i], &m.recv[i]

@@ -148,6 +148,10 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	case InCredit:
 		m.stop = !in.On
 		return out
+	case InShed:
+		if m.state != Up && m.state < Down {
+			out = m.giveUp("the windows of all links exceed their budget", out)
+		}
 	case InCalls:
 		m.calls = in.On
 		return out

@@ -29,6 +29,8 @@ type Config struct {
 	Client    func(*http.Request) Client
 	Realm     string // of requests that name none
 	BodyBytes int    // of a request
+	// TooLarge is called for each request with a longer body; it may be nil.
+	TooLarge func()
 	// HelloTimeout is how long the router lets a client try to join.
 	HelloTimeout time.Duration
 	// Judge says why the page that a request comes from may not use the bridge, nil where it may; without it no page may.
@@ -107,7 +109,7 @@ func (b *Bridge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"the body has to have Content-Type: application/json, in UTF-8")
 	case r.ContentLength > int64(b.cfg.BodyBytes):
 		io.CopyN(io.Discard, r.Body, 2*int64(b.cfg.BodyBytes)) // many clients look for an answer only when they have written all
-		tooLarge(w, b.cfg.BodyBytes)
+		b.tooLarge(w)
 	default:
 		b.serve(w, r, verb)
 	}
@@ -193,7 +195,7 @@ func (b *Bridge) answer(w http.ResponseWriter, r *http.Request, out any, err err
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		tooLarge(w, b.cfg.BodyBytes)
+		b.tooLarge(w)
 	case errors.As(err, &e):
 		args, kwargs, perr := e.Payload.JSON()
 		if perr != nil {
@@ -233,8 +235,11 @@ func fail(w http.ResponseWriter, status int, uri, text string) {
 	writeJSON(w, status, failure{uri, args, json.RawMessage("{}")})
 }
 
-func tooLarge(w http.ResponseWriter, limit int) {
-	fail(w, http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded, "the body is longer than "+strconv.Itoa(limit)+" bytes")
+func (b *Bridge) tooLarge(w http.ResponseWriter) {
+	if b.cfg.TooLarge != nil {
+		b.cfg.TooLarge()
+	}
+	fail(w, http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded, "the body is longer than "+strconv.Itoa(b.cfg.BodyBytes)+" bytes")
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

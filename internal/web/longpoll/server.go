@@ -24,6 +24,8 @@ type Config struct {
 	// Dial opens a connection to this node on which RawSocket is spoken, for who has sent the request.
 	Dial      func(*http.Request) (net.Conn, error)
 	BodyBytes int // of a request
+	// TooLarge is called for each request with a longer body; it may be nil.
+	TooLarge func()
 	// PerAddress bounds the transports of one address; 0 for no such bound.
 	PerAddress int
 	// Key is what a client's transports are counted by; 0 for who is not counted. It is needed with PerAddress.
@@ -147,7 +149,7 @@ func (s *Server) accepted(w http.ResponseWriter) {
 func (s *Server) open(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, openBytesMax))
 	if err != nil {
-		unread(w, err)
+		s.unread(w, err)
 		return
 	}
 	var offer struct {
@@ -238,7 +240,7 @@ func (s *Server) forget(t *transport) {
 func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
 	body, done, err := s.bodies.Read(w, r, s.cfg.BodyBytes)
 	if err != nil {
-		unread(w, err)
+		s.unread(w, err)
 		return
 	}
 	defer done()
@@ -265,10 +267,13 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
 }
 
 // unread answers a request whose body could not be read. How long that may take is the transport's to say.
-func unread(w http.ResponseWriter, err error) {
+func (s *Server) unread(w http.ResponseWriter, err error) {
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
+		if s.cfg.TooLarge != nil {
+			s.cfg.TooLarge()
+		}
 		http.Error(w, "the body is longer than "+strconv.FormatInt(large.Limit, 10)+" bytes; send fewer messages at a time", http.StatusRequestEntityTooLarge)
 	case errors.Is(err, intake.ErrFull):
 		w.Header().Set("Retry-After", "1")

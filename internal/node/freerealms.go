@@ -1,0 +1,59 @@
+package node
+
+import (
+	"time"
+
+	"kleeblatt/internal/worker"
+)
+
+const (
+	// realmIdleTime is how long an unused templated realm stays, so that a client that reconnects finds its realm's
+	// counters. Near limits.realms there is no such delay.
+	realmIdleTime = int64(10 * time.Second)
+	// realmSweepEvery is how often the templated realms are checked.
+	realmSweepEvery = int64(time.Second)
+)
+
+// realmSweep is the cluster loop's state for freeing templated realms.
+type realmSweep struct {
+	at   int64                   // of the next sweep; 0: there are no templates
+	idle map[*worker.Realm]int64 // since when each has been unused
+}
+
+func (o *cluster) startRealmSweeps() {
+	if _, limit := o.n.realms.Templated(); limit > 0 {
+		o.realmSweep.at = o.h.loop.Now() + realmSweepEvery
+	}
+}
+
+// sweepRealms frees the templated realms that have neither sessions nor stored state on any node.
+func (o *cluster) sweepRealms(now int64) {
+	s := &o.realmSweep
+	s.at = now + realmSweepEvery
+	open, limit := o.n.realms.Templated()
+	if open == 0 || o.servingAt == 0 {
+		return
+	}
+	crowded := open >= limit-limit/4
+	var due []*worker.Realm
+	idle := map[*worker.Realm]int64{}
+	for _, r := range o.n.realms.All() {
+		if !r.Unused() {
+			continue
+		}
+		since, known := s.idle[r]
+		if !known {
+			since = now
+		}
+		if idle[r] = since; crowded || now-since >= realmIdleTime {
+			due = append(due, r)
+		}
+	}
+	if s.idle = idle; len(due) == 0 {
+		return
+	}
+	o.commit()
+	if freed := o.tables.FreeRealms(o.directory, due); len(freed) > 0 {
+		o.everywhere(worker.Input{Kind: worker.InRealmsFreed, Freed: freed})
+	}
+}

@@ -1,0 +1,72 @@
+package tables
+
+import (
+	"slices"
+
+	"kleeblatt/internal/worker"
+)
+
+// FreeRealms frees those of the unused realms (worker.Realm.Unused) of which neither the tables nor the directory hold
+// anything, and returns them. Their indexes can be reused at once. The caller must have committed the tables.
+func (t *Tables) FreeRealms(d *Directory, unused []*worker.Realm) []*worker.Realm {
+	t.meet()
+	d.meet()
+	// Entries of hidden nodes are not charged to a realm, but some stay in the index and the directory.
+	unused = slices.DeleteFunc(unused, func(r *worker.Realm) bool {
+		s, l := &t.edit[r.Index], &d.list[r.Index]
+		return s.Broker.Len()+s.Dealer.Len()+len(l.byID)+len(l.more) > 0
+	})
+	if len(unused) == 0 {
+		return nil
+	}
+	busy := make([]bool, len(t.edit))
+	t.markBusy(busy)
+	d.markBusy(busy)
+	freed := t.realms.Free(slices.DeleteFunc(unused, func(r *worker.Realm) bool { return busy[r.Index] }))
+	for _, r := range freed {
+		d.list[r.Index] = newRealmSessions()
+		if a := t.metaEvents; a != nil {
+			*a.realm(r.Index) = realmMetaEvents{}
+			for i := range a.nodes {
+				delete(a.nodes[i].blind, r.Index)
+			}
+		}
+	}
+	return freed
+}
+
+// markBusy marks the indexes of the realms that work in progress refers to.
+func (t *Tables) markBusy(busy []bool) {
+	markKeys(busy, t.flights)
+	markKeys(busy, t.claims)
+	for k := range t.holders {
+		busy[k.key.realm] = true
+	}
+	for _, a := range t.delayed {
+		busy[a.key.realm] = true
+	}
+	for _, v := range t.verdicts {
+		busy[v.key.realm] = true
+	}
+	if a := t.metaEvents; a != nil {
+		markKeys(busy, a.away)
+		markKeys(busy, a.pending)
+	}
+}
+
+func markKeys[V any](busy []bool, m map[tableKey]V) {
+	for k := range m {
+		busy[k.realm] = true
+	}
+}
+
+func (d *Directory) markBusy(busy []bool) {
+	for _, item := range d.news.items[d.news.head:] {
+		busy[item.realm] = true
+	}
+	for i := range d.nodes {
+		for _, j := range d.nodes[i].joins {
+			busy[j.key.realm] = true
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package worker
+
+// Limit identifies a limit that a client can reach.
+type Limit uint8
+
+// The limits. NoLimit means that none was reached.
+const (
+	NoLimit Limit = iota
+	LimitSubscriptions
+	LimitRegistrations
+	LimitCalls
+	LimitInvocations
+	LimitTestaments
+	LimitTestamentBytes
+	LimitRealms
+	LimitTables
+	LimitRetainedEvents
+	LimitRetainedBytes
+	LimitRetainedTotal
+	LimitRetainedSize // of one event; not configurable
+	limitCount
+)
+
+// LimitCounts counts how often each limit was reached.
+type LimitCounts [limitCount]uint64
+
+var limitNames = [limitCount]string{
+	"", "limits.subscriptions", "limits.registrations", "limits.calls", "limits.invocations", "limits.testaments",
+	"limits.testament_bytes", "limits.realms", "limits.tables_total", "limits.retained_events", "limits.retained_bytes",
+	"limits.retained_total", "retained event size",
+}
+
+// String returns the limit's configuration key.
+func (l Limit) String() string { return limitNames[l] }
+
+// Add adds the counts of o.
+func (c *LimitCounts) Add(o *LimitCounts) {
+	for l, n := range o {
+		c[l] += n
+	}
+}
