@@ -62,6 +62,8 @@ func (j *journal) exited(p *process) {
 	case p.site.twin:
 	case p.site.off:
 		p.site.outage = j.begin(severe)
+	case slices.ContainsFunc(j.w.sites, func(s *site) bool { return s != p.site && s.p != nil && j.pair(s, p.site).strange }):
+		j.disturbed(j.w.now) // not every node was linked with it
 	case !p.retired:
 		j.begin(witnessedCrash).until = j.w.now
 	}

@@ -284,6 +284,7 @@ func (s *session) stall(d time.Duration) {
 	s.stalled = s.now()
 	s.link.stall(true)
 	s.c.ledger.count.Stalls++
+	s.c.place.trace("session %v stalls for %v", s, d)
 	s.c.place.later(d, func() {
 		s.stalls = append(s.stalls, span{s.stalled, s.now()})
 		s.stalled, s.lately = 0, s.now()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
@@ -158,6 +159,13 @@ func (t *troupe) checkRecords() {
 		}
 		if v := c.invoked; v != nil && v.s.over == 0 && (v.answered == 0 || w.now-v.answered < l.wait.settled) {
 			invocations[v.s.node]++
+		}
+	}
+	for _, s := range l.sessions {
+		for _, q := range s.pending { // resume and flush are calls too
+			if q.kind == wamp.Call && ongoing(s.over, w.now-l.wait.settled) {
+				calls[s.node]++
+			}
 		}
 	}
 	for i, s := range w.sites {

@@ -113,6 +113,7 @@ func (w *World) push(e event) { w.heap.push(e) }
 
 // Run plays the world to its end.
 func (w *World) Run() Result {
+	w.say("drawn: %+v", w.draw)
 	w.startAll()
 	w.history.init(w)
 	w.plan.init(w)
