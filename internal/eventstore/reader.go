@@ -53,6 +53,7 @@ type cursor struct {
 	ended   bool
 	endedAt int64
 
+	resumed     bool // it dates from the resume, so the client may have seen events ahead of it
 	unconfirmed bool // the source may not have known of a subscription when it started
 	reported    bool // the reader was told that the source has ended or is out of reach
 	done        bool // the source is sealed, and the reader has got everything
@@ -189,7 +190,7 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 		if c == nil {
 			continue
 		}
-		if c.setFloor(id, f.at); r.seen.live > 0 && !f.confirms(ticket) {
+		if c.setFloor(id, f.at); c.resumed && r.seen.live > 0 && !f.confirms(ticket) {
 			c.setFloor(id, notStarted)
 		}
 		if !f.over() && !f.confirms(ticket) {

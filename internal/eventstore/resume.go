@@ -151,8 +151,8 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 			r.gapAll(Unreachable, "")
 		}
 	}
-	for _, c := range r.foreign {
-		c.reported = c.reported || p.unverified
+	for _, c := range r.cursors {
+		c.resumed, c.reported = true, c.reported || c.feed == nil && p.unverified
 	}
 	if len(r.foreign) > 0 {
 		s.remind(r, s.now+rumorTime)

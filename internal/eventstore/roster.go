@@ -48,6 +48,7 @@ type member struct {
 type link struct {
 	member   *member // nil until the peer's first status
 	life     uint64  // identifies the other end of the link; changes with the process and with its gossip epoch
+	known    bool    // member is the process behind life
 	up       bool    // and it has an event store
 	greeting bool    // our hello has no reply yet
 	// reset has the workers for which a reset was sent and no page since. Nobody there reads them live.
@@ -280,6 +281,9 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, life uint64, version
 	m := l.member
 	if l.life != life {
 		r.down(m)
+		l.known = false
+	}
+	if !l.known {
 		m = nil // until its status tells whether this is another process
 	}
 	l.life, l.up, l.greeting = life, Supports(version), true
@@ -311,7 +315,7 @@ func (r *Roster) up(slot uint8, m *member) {
 			r.end(old)
 		}
 	}
-	l.member = m
+	l.member, l.known = m, true
 	m.Slot, m.Up, m.direct = slot, true, true
 	m.Ended, m.Left, m.Witnessed, m.rumor = false, false, false, 0
 	r.changed()

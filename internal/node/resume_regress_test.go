@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/wamp"
 )
 
@@ -201,4 +202,27 @@ func TestSubscriptionStartsBehindABatchOfPublications(t *testing.T) {
 	sub.topics = append(sub.topics, "u")
 	sub.connect("a")
 	sub.has("3")
+}
+
+// Both ends dial after a restart, so the link may come up twice before the new process has sent its status.
+func TestLinkComesUpTwiceAfterARestart(t *testing.T) {
+	t.Parallel()
+	const slot, protocol, second = 1, 3, int64(time.Second)
+	roster := func(id uint64, name string) *eventstore.Roster {
+		return eventstore.NewRoster(eventstore.RosterConfig{ID: id, Name: name, Workers: 1, Now: second})
+	}
+	a, b := roster(1, "a"), roster(2, "b")
+	a.LinkUp(second, slot, "b", 100, protocol, false)
+	b.LinkUp(second, slot, "a", 200, protocol, false)
+	for _, m := range b.Messages() {
+		if err := a.Receive(second, slot, m.Bytes, 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.Ended(2*second, slot, false, 0)
+	a.LinkUp(3*second, slot, "b", 101, protocol, false)
+	a.LinkUp(3*second, slot, "b", 101, protocol, true)
+	if old := a.View().Nodes.All[1]; old.ID != 2 || old.Up || !old.Ended {
+		t.Errorf("the process that has ended: %+v", old)
+	}
 }
