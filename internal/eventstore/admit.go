@@ -84,6 +84,11 @@ func (r *Reader) Admit(f *wire.Frame, id uint64) bool {
 		r.sendSoon(positionDelay)
 		return false
 	}
+	if o.cursor != nil && f.Flags&wire.FlagVoid != 0 {
+		r.gap(Evicted, o.feed.origin.Name, id)
+		r.events = maxPositionEvents // the notice precedes the next event
+		return false
+	}
 	if o.unsequenced && f.Kind == wire.PublishTestament {
 		r.seen.add(id, f.ID, s.now) // each node publishes the testaments of a dead node, at a time of its own
 	}

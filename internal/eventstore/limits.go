@@ -15,8 +15,9 @@ const (
 	DefaultMaxBytes = 64 << 20
 	// maxBufferBytes bounds one subscription's buffer at one source, so that a busy topic cannot evict the others.
 	maxBufferBytes = 1 << 20
-	// maxEventBytes is the largest frame that is buffered. A larger one is delivered live and counts as evicted.
-	maxEventBytes = 256 << 10
+	// MaxEventBytes is the largest frame that is buffered. A larger event is delivered live, and its host appends
+	// a placeholder: the frame without its payload, with wire.FlagVoid.
+	MaxEventBytes = 256 << 10
 	// maxAge is twice the default resume_grace, because an application may take a while to come back.
 	maxAge = minute
 	// emptyBufferAge is how long a buffer without events still records its last eviction.

@@ -87,7 +87,7 @@ func (l *log) buffer(key uint64) *buffer {
 // append copies a frame into the buffers of these subscriptions. A buffer that would exceed limit evicts its oldest
 // records.
 func (l *log) append(at point, frame []byte, keys []uint64, limit int) {
-	if len(frame) > maxEventBytes {
+	if len(frame) > MaxEventBytes {
 		for _, key := range keys {
 			l.lose(l.buffer(key), at)
 		}

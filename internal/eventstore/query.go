@@ -96,15 +96,20 @@ func (q *query) note(c *cursor, p *page, result *result, direct bool) {
 
 func (q *query) collect(c *cursor, r *pageRecord) {
 	x := q.source(c)
-	id, ok := wire.Publication(r.frame)
+	var f wire.Frame
+	ok := f.Parse(r.frame) == nil
+	id, void := f.ID, f.Flags&wire.FlagVoid != 0
 	switch {
 	case ok && slices.Contains(q.had, id): // so the client has had the earlier events of this source, too
 		*x = querySource{}
 		if q.lastHad == 0 || r.at > q.lastHad {
 			q.lastHad = r.at | 1
 		}
+		if void {
+			return
+		}
 		fallthrough // the client finds its place by it
-	case ok && q.bytes < maxQueryBytes:
+	case ok && !void && q.bytes < maxQueryBytes:
 		at := r.at
 		if n := len(x.events); n > 0 { // ages are rounded, and pages take different times
 			at = max(at, x.events[n-1].At)

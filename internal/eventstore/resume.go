@@ -20,6 +20,7 @@ type Resume struct {
 	Seen     []Seen
 	Was      []uint64 // earlier sessions whose publications the client does not want back
 	Held     []Held   // they are in the node's tables
+	Unheld   []uint64 // listed subscriptions that the session does not hold
 }
 
 // Result is the outcome of a resume.
@@ -83,6 +84,9 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 		if !r.Has(id) && !renewed[id] {
 			r.gap(NotResumed, "", id)
 		}
+	}
+	if len(call.Unheld) > 0 {
+		r.gap(NotResumed, "", call.Unheld...)
 	}
 	r.resume.waiting, r.resume.resumed = len(fresh) > 0, len(r.subscriptions)
 	if len(r.subscriptions) > 0 {

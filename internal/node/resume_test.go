@@ -319,9 +319,11 @@ func TestGapsAtResume(t *testing.T) {
 			}
 		}, "0 4 5 6 7 8", []string{"evicted b t"}},
 		"an event too large to keep": {func(w *resumeWorld, _ *subscriber, pub *session) {
+			pub.publish("t", 0)
 			pub.emit("t", 1, 300<<10)
+			pub.emit("u", 1, 300<<10, codec.Pair{Key: "eligible", Value: []uint64{pub.id}})
 			pub.publish("t", 2)
-		}, "2", []string{"evicted b t"}},
+		}, "0 2", []string{"evicted b t"}},
 		"away for longer than resume_grace": {func(w *resumeWorld, _ *subscriber, pub *session) {
 			w.advance(40 * time.Second)
 			pub.publish("t", 1)
@@ -461,4 +463,28 @@ func TestPositionFollowsLateCatchUp(t *testing.T) {
 	pub.publish("t", 2)
 	sub.connect("b")
 	sub.has("1 2")
+}
+
+func TestListedSubscriptionThatIsNotHeld(t *testing.T) {
+	t.Parallel()
+	s := newResumeWorld(t, 1, "a").session("a", 0)
+	s.ask(wamp.Subscribe, codec.Dict{}, wamp.TopicPosition)
+	result := s.await(s.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{nil, nil, []uint64{7}}))
+	if all := fmt.Sprint(s.messages); !strings.Contains(all, "{reason not_resumed} {subscriptions [7]}") || lookup(result[3].([]any)[0], "complete") != false {
+		t.Errorf("messages: %s", all)
+	}
+}
+
+func TestPositionLargerThanTheClientAccepts(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	w.maxMessage = 4096
+	sub := w.subscriber("a")
+	for i := range 500 {
+		sub.ask(wamp.Subscribe, codec.Dict{{Key: "x_keep", Value: true}}, fmt.Sprint("t", i))
+	}
+	w.advance(time.Second)
+	if last := sub.messages[len(sub.messages)-1]; last[0] != uint64(wamp.Abort) || last[2] != wamp.ErrPayloadSizeExceeded {
+		t.Errorf("the last message is %v", last)
+	}
 }

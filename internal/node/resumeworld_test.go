@@ -15,11 +15,12 @@ import (
 // resumeWorld is a testWorld whose clients speak the resume protocol as docs/recovery.md describes it.
 type resumeWorld struct {
 	*testWorld
-	sessions map[*fakeLoop]map[transport.ConnID]*session
+	sessions   map[*fakeLoop]map[transport.ConnID]*session
+	maxMessage int // that new sessions accept
 }
 
 func newResumeWorld(t testing.TB, workers int, names ...string) *resumeWorld {
-	w := &resumeWorld{newWorld(t, workers, names...), map[*fakeLoop]map[transport.ConnID]*session{}}
+	w := &resumeWorld{newWorld(t, workers, names...), map[*fakeLoop]map[transport.ConnID]*session{}, 1 << 24}
 	w.advance(time.Second)
 	return w
 }
@@ -79,7 +80,7 @@ func (w *resumeWorld) session(name string, worker int) *session {
 		l.got = func(to transport.ConnID, body []byte) { w.sessions[l][to].receive(body) }
 	}
 	w.sessions[l][s.c] = s
-	l.h.Opened(s.c, &transport.Info{Framing: transport.RawSocket, Serializer: ser, MaxMessage: 1 << 24})
+	l.h.Opened(s.c, &transport.Info{Framing: transport.RawSocket, Serializer: ser, MaxMessage: w.maxMessage})
 	roles := allRoles
 	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
 	s.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: roles}))

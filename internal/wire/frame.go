@@ -53,7 +53,7 @@ const (
 	FlagFurther                          // invoke: a further part of a call that the callee has
 	FlagTakesPassthru                    // invoke: the caller understands payload passthru mode
 	FlagPassthru                         // invoke: the payload is in payload passthru mode
-	// publish, among retained events only: it was too much, and hides the older ones
+	// publish, among stored events only: it was too large. A retained one hides the older ones
 	FlagVoid
 	FlagNumbered // publish: its source has it in a replay buffer; Node, Worker and Number follow
 	FlagOnce     // publish: it belongs to an x_once stream; Once follows

@@ -117,7 +117,7 @@ func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 	}
 	frame := w.encode(f)
 	if len(to.kept) > 0 {
-		w.store.Append(w.now, frame, to.kept)
+		w.buffer(f, frame, to.kept)
 	}
 	for i := range others.Each {
 		w.post(i, frame)
@@ -133,6 +133,17 @@ func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 		}
 	}
 	w.forwardToAll(to.nodes, frame)
+}
+
+// buffer appends a publication to the replay buffers. One that is too large leaves a placeholder, so that only the
+// subscribers who miss it get a gap, and earlier events stay.
+func (w *Worker) buffer(f *wire.Frame, frame []byte, keys []uint64) {
+	if len(frame) > eventstore.MaxEventBytes {
+		void := *f
+		void.Flags, void.Pass, void.Payload = f.Flags|wire.FlagVoid, codec.Pass{}, codec.Payload{}
+		frame = w.encode(&void)
+	}
+	w.store.Append(w.now, frame, keys)
 }
 
 // failPublish answers a PUBLISH that wants an answer; others fail in silence (PUB-04).

@@ -257,7 +257,10 @@ func (w *Worker) onKeepsApplied(q *waiter) {
 func (w *Worker) readResume(slot uint32, m *codec.Message) (p *pendingResume, why string) {
 	s := &w.sessions[slot]
 	args, kwargs := codec.ReadPayload(w.receivers[slot].serializer, m.Payload)
-	args = append(args, nil, nil, nil)
+	if len(args) == 0 || len(args) > 3 || slices.ContainsFunc(kwargs, func(k codec.Pair) bool { return k.Key != "was" }) {
+		return nil, "pass position, seen and subscriptions as positional arguments; the only keyword is was"
+	}
+	args = append(args, nil, nil)
 	p = &pendingResume{Resume: eventstore.Resume{Slot: slot, Session: s.id, Scope: s.scope(true)}}
 	if args[0] != nil {
 		text, ok := args[0].(string)
@@ -288,7 +291,7 @@ func (w *Worker) readResume(slot uint32, m *codec.Message) (p *pendingResume, wh
 		return nil, "a subscription with x_newest skips events, so it cannot be resumed; leave it out of the list"
 	}
 	for _, k := range kwargs {
-		if k.Key == "was" && k.Value != nil {
+		if k.Value != nil {
 			if p.Was, ok = readIDs(k.Value, eventstore.MaxSessions); !ok {
 				return nil, "was must be a list of at most 16 session ids"
 			}
@@ -312,6 +315,7 @@ func (w *Worker) startReader(slot uint32) {
 		}
 		return true
 	})
+	p.Unheld = slices.DeleteFunc(p.listed, func(id uint64) bool { return w.isKept(slot, id) })
 	var fresh []eventstore.Held
 	x.reader, fresh = w.store.Resume(w.now, &p.Resume)
 	x.pending = nil
