@@ -117,9 +117,12 @@ func (r *Reader) restore(p *Position, seen []Seen) {
 	s := r.store
 	r.streams.all = p.streams
 	for _, x := range seen {
-		p.seen = append(p.seen, seenEntry{Seen: x, at: s.now})
+		// The events of a subscription that has ended are not replayed, but earlier ones of their streams must not follow.
+		if _, kept := slices.BinarySearch(p.subscriptions, x.Subscription); kept {
+			p.seen = append(p.seen, seenEntry{Seen: x, at: s.now})
+		}
 	}
-	r.seen.set(slices.DeleteFunc(p.seen, func(e seenEntry) bool { return !r.Has(e.Subscription) }))
+	r.seen.set(p.seen)
 	r.events = len(seen)
 
 	issued := s.now

@@ -226,3 +226,20 @@ func TestLinkComesUpTwiceAfterARestart(t *testing.T) {
 		t.Errorf("the process that has ended: %+v", old)
 	}
 }
+
+// Only seen tells that the client has had event 2, and it has had it through a subscription that it no longer holds.
+func TestStreamOrderOutlivesASubscription(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("b", "t", "u"), &oncePublisher{w: w}
+	w.dead["a"] = true
+	pub.connect("a")
+	pub.publish("t", 1)
+	pub.connect("b")
+	pub.publish("u", 2)
+	w.advance(3 * time.Second)
+	sub.topics = []string{"t"}
+	sub.connect("a")
+	w.advance(time.Second)
+	sub.has("2", "not_resumed u", "out_of_order a t")
+}
