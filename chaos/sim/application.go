@@ -42,6 +42,7 @@ type application struct {
 type keptSubscription struct {
 	pattern
 	started, ended int64
+	chain          int                     // of the connection in which it started
 	got            map[tag]int64           // when each event arrived
 	events         []received              // in order
 	latest         map[uint32]*publication // by publisher
@@ -88,9 +89,9 @@ func (a *application) active() []*keptSubscription {
 }
 
 // onStarted notes that the application's subscribe call has returned, which starts the guarantee.
-func (a *application) onStarted(k *keptSubscription) {
+func (a *application) onStarted(x *connection, k *keptSubscription) {
 	if k.started == 0 {
-		k.started = a.d.l.clock()
+		k.started, k.chain = a.d.l.clock(), x.chain
 		a.d.l.count.KeptStarted++
 	}
 }
@@ -189,9 +190,10 @@ func (a *application) owns(s *session) *connection {
 	return nil
 }
 
-// entitled reports whether a publication's options admit the application.
-func (a *application) entitled(p *publication) bool {
-	return (a.owns(p.s) == nil || p.includeMe) && a.owns(p.exclude) == nil && (p.eligible == nil || a.owns(p.eligible) != nil)
+// entitled reports whether a publication's options admit a subscription of the application.
+func (a *application) entitled(k *keptSubscription, p *publication) bool {
+	eligible := a.owns(p.eligible)
+	return (a.owns(p.s) == nil || p.includeMe) && a.owns(p.exclude) == nil && (p.eligible == nil || eligible != nil && eligible.chain >= k.chain)
 }
 
 // forbidden reports whether a publication must not arrive in a connection. Its options can only apply to earlier

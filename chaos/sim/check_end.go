@@ -224,7 +224,7 @@ func (l *ledger) read(s *session, from, until int64) int64 {
 // before that goes on.
 func (l *ledger) reached(p *publication) bool {
 	s := p.s
-	if s.broke && p.confirmed == 0 && s.stalledWithin(p.at, s.over) {
+	if s.over != 0 && p.confirmed == 0 && s.stalledWithin(p.at, s.over) {
 		return false // a node stops reading from a session whose own outbox is full
 	}
 	return p.acked != 0 || s.left || s.over == 0 || ongoing(s.over, max(p.at+l.wait.settled, l.mended(s.node, s.node, p.at)))

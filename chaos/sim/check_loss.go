@@ -40,7 +40,7 @@ func (d *deliveries) debts(yield func(debt) bool) {
 			byTopic[p.topic] = list
 		}
 		for _, x := range list {
-			if x.p = p; p.at > x.k.started && ongoing(x.k.ended, p.at) && x.a.entitled(p) && !yield(x) {
+			if x.p = p; p.at > x.k.started && ongoing(x.k.ended, p.at) && x.a.entitled(x.k, p) && !yield(x) {
 				return
 			}
 		}
@@ -159,7 +159,7 @@ func (x debt) covers(n *notice, t *attempt, until int64) bool {
 	if n.Node != "" && n.Node != nodeName(t.s.node) {
 		return false
 	}
-	source := x.a.d.faults.incarnation(t.s)
+	source := x.a.d.source(t)
 	switch {
 	case n.Complete && ongoing(source.died, n.at), n.at < source.born:
 		return false
@@ -175,7 +175,7 @@ func (x debt) covers(n *notice, t *attempt, until int64) bool {
 	// The notice for a node that is out of reach also covers its later events, until it is heard again.
 	return !slices.ContainsFunc(x.k.events, func(e received) bool {
 		return e.p.at > n.at+noticeSpread && e.at <= until &&
-			!slices.ContainsFunc(e.p.tries(), func(o *attempt) bool { return x.a.d.faults.incarnation(o.s) != source })
+			!slices.ContainsFunc(e.p.tries(), func(o *attempt) bool { return x.a.d.source(o) != source })
 	})
 }
 
@@ -192,9 +192,9 @@ func (x debt) skipped() bool {
 
 // unknownSource reports whether every node that accepted the event has died without a survivor learning of it.
 func (x debt) unknownSource() bool {
-	faults := x.a.d.faults
+	d := x.a.d
 	return !slices.ContainsFunc(x.p.tries(), func(t *attempt) bool {
-		return (t.acked != 0 || x.p.acked == 0) && !faults.forgotten(faults.incarnation(t.s))
+		return (t.acked != 0 || x.p.acked == 0) && !d.faults.forgotten(d.source(t))
 	})
 }
 
@@ -223,7 +223,7 @@ func (x debt) deadline(accepted int64) int64 {
 				end = from + calmWithin
 			}
 			if end <= until && !c.stalledWithin(from, end) && l.trouble(c.node, c.node, from, end) == calm &&
-				!slices.ContainsFunc(tries, func(t *attempt) bool { return !d.faults.knows(c.node, d.faults.incarnation(t.s), from) }) {
+				!slices.ContainsFunc(tries, func(t *attempt) bool { return !d.faults.knows(c.node, d.source(t), from) }) {
 				return end
 			}
 		}

@@ -118,9 +118,9 @@ func (a *application) explained(n *notice, from int64) bool {
 	case unreachable:
 		return worst == severe
 	case evicted:
-		return worst == severe || lapsed || d.overflows(n, from)
+		return worst == severe || lapsed || d.overflows(n, from) || a.startedInFault(from, n.at)
 	case noStart:
-		return worst == severe || lapsed || a.startedInPartition(from, n.at) || n.precedesStart()
+		return worst == severe || lapsed || a.startedInFault(from, n.at) || n.precedesStart() || a.missedJoin(n, from)
 	case outOfOrder:
 		return worst == severe || d.movedInPartition(from, n.at)
 	}
@@ -150,11 +150,24 @@ func (d *deliveries) overflows(n *notice, from int64) bool {
 	})
 }
 
-// startedInPartition reports whether one of the application's subscriptions started while a node was unreachable.
-func (a *application) startedInPartition(from, until int64) bool {
+// startedInFault reports whether one of the application's subscriptions started while a node was unreachable.
+func (a *application) startedInFault(from, until int64) bool {
+	d := a.d
 	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
-		return k.started >= from && k.started <= until+a.d.l.wait.settled && a.d.partitioned(k.started)
+		return k.started >= from && k.started <= until+d.l.wait.settled &&
+			(d.partitioned(k.started) || d.worstFault(k.started-moment, k.started) == witnessedCrash)
 	})
+}
+
+// missedJoin reports whether the notice's node joined during an absence of the application, and has ended since. Nobody
+// can confirm then that it kept the subscriptions from its first publication on.
+func (a *application) missedJoin(n *notice, from int64) bool {
+	x := a.d.faults.incarnationAt(nodeNamed(n.Node), n.at)
+	if ongoing(x.died, n.at) {
+		x = a.d.faults.incarnationAt(x.node, x.born-1)
+	}
+	served := slices.ContainsFunc(a.served(), func(s span) bool { return s.from < x.died && s.until > max(s.from, x.born+isolation) })
+	return x.died != 0 && x.died >= from && !served
 }
 
 // movedInPartition reports whether an x_once publisher changed nodes while subscribers could not reach its previous one.

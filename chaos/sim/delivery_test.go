@@ -19,8 +19,8 @@ type fakeJournal struct {
 }
 
 func (j *fakeJournal) incidents() []*incident { return j.list }
-func (j *fakeJournal) incarnation(s *session) incarnation {
-	return incarnation{node: s.node, born: 1, died: map[int]int64{1: j.died}[s.node]}
+func (j *fakeJournal) incarnationAt(node int, _ int64) incarnation {
+	return incarnation{node: node, born: -seconds(60), died: map[int]int64{1: j.died}[node]}
 }
 func (j *fakeJournal) mayHaveEnded(name string, at int64) bool {
 	return name == "n01" && !ongoing(j.died, at)
@@ -49,8 +49,8 @@ func newScene() *scene {
 	s.x = &connection{session: &session{joined: s.now}, recovered: s.now}
 	s.a.connections = []*connection{s.x}
 	s.exact, s.wide = s.a.subscribe(pattern{wamp.Exact, "t.a"}), s.a.subscribe(pattern{wamp.Prefix, "u."})
-	s.a.onStarted(s.exact)
-	s.a.onStarted(s.wide)
+	s.a.onStarted(s.x, s.exact)
+	s.a.onStarted(s.x, s.wide)
 	return s
 }
 

@@ -86,8 +86,8 @@ type incarnation struct {
 // faultJournal is what the delivery checker knows of the world.
 type faultJournal interface {
 	incidents() []*incident
-	// incarnation returns the process that served a session.
-	incarnation(s *session) incarnation
+	// incarnationAt returns the latest process that a node had started by a time.
+	incarnationAt(node int, at int64) incarnation
 	// mayHaveEnded reports whether a process with this name has ended by a time, or has been displaced by its twin.
 	mayHaveEnded(name string, at int64) bool
 	// twin returns when a second process with this name started, if it ran at about this time, and 0 otherwise.
@@ -96,6 +96,11 @@ type faultJournal interface {
 	knows(node int, source incarnation, at int64) bool
 	// forgotten reports whether no running process must have learned of an incarnation.
 	forgotten(source incarnation) bool
+}
+
+// source returns the process that received an attempt.
+func (d *deliveries) source(t *attempt) incarnation {
+	return d.faults.incarnationAt(t.s.node, t.s.joined)
 }
 
 // worstFault returns the severity of the worst fault between two times.
@@ -131,8 +136,6 @@ func (d *deliveries) longestPartition(from, until int64) (longest int64) {
 }
 
 func (t *troupe) incidents() []*incident { return t.w.journal.incidents }
-
-func (t *troupe) incarnation(s *session) incarnation { return t.incarnationAt(s.node, s.joined) }
 
 func (t *troupe) incarnationAt(node int, at int64) incarnation {
 	s, x := t.w.sites[node], incarnation{node: node}

@@ -65,7 +65,7 @@ func (r *resumer) runSubscriber() {
 		x := r.app.connections[slices.IndexFunc(r.app.connections, func(x *connection) bool { return x.machine == a.Session })]
 		switch {
 		case a.Kind == resume.Started:
-			r.app.onStarted(a.Key)
+			r.app.onStarted(x, a.Key)
 		case a.Kind == resume.ReportGap:
 			r.app.onGap(x, a.Gap)
 		case !x.isOpen():
