@@ -83,12 +83,20 @@ func (s *Store) needsCopy(c *cursor) bool {
 		r.touch()
 	case v.accounted(f.origin):
 		r.report(c, Crashed)
-	case v.ended && len(v.waiting) == 0 || f.overdue && s.now < v.due+rumorTime:
+	case v.ended && len(v.waiting) == 0 && !s.awaitsReplica(v, f.origin) || f.overdue && s.now < v.due+rumorTime:
 		r.report(c, Unreachable)
 	default:
 		s.park(c)
 	}
 	return false
+}
+
+// awaitsReplica reports whether a replica that could account for the source has not responded and may still be running.
+func (s *Store) awaitsReplica(v *survey, source *origin) bool {
+	return v.witnessed && slices.ContainsFunc(source.Replicas, func(id uint64) bool {
+		o := s.origins[id]
+		return o != nil && !o.Ended && !slices.Contains(v.answered, id)
+	})
 }
 
 func (s *Store) park(c *cursor) {

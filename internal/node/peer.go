@@ -255,7 +255,7 @@ func (p *peer) send(lane uint64, frame []byte) {
 // member takes SWIM's word.
 func (p *peer) member(life gossip.Life, e *swim.Event) {
 	p.alive, p.away = e.Alive, p.o.h.loop.Now()
-	p.reach.member(e, p.away)
+	p.reach.member(e, p.life, p.away)
 	if e.Alive {
 		p.linkAddr, p.linkUnix, p.directory = e.LinkAddr, "", e.Directory
 		p.traits = parseTraits(e.Traits)

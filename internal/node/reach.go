@@ -25,12 +25,17 @@ type reach struct {
 	since  int64
 	failed int64 // when membership last declared it dead; 0 if it is alive or has left
 	probed bool  // a probe has had a response
+	// linkedAddr is the address of the last earlier incarnation that was linked.
+	linkedAddr string
 }
 
-// member starts over when membership reports another incarnation or address.
-func (r *reach) member(e *swim.Event, now int64) {
+// member starts over when membership reports another incarnation or address. linked is the incarnation that was linked last.
+func (r *reach) member(e *swim.Event, linked gossip.Life, now int64) {
 	if life := gossip.Life(e.Life); e.Alive && (life != r.life || e.Addr != r.addr) {
-		*r = reach{life: life, addr: e.Addr, since: now}
+		if r.life == linked {
+			r.linkedAddr = r.addr
+		}
+		*r = reach{life: life, addr: e.Addr, since: now, linkedAddr: r.linkedAddr}
 	}
 	if r.failed = 0; !e.Alive && !e.Left {
 		r.failed = now
@@ -44,6 +49,9 @@ func (r *reach) neverProbed(now int64, peers int) bool {
 
 // neverLinked reports whether no link to the peer's current incarnation has been up.
 func (p *peer) neverLinked() bool { return p.reach.addr != "" && p.life != p.reach.life }
+
+// addressUntried reports whether no incarnation of the peer has been linked while it advertised its current address.
+func (p *peer) addressUntried() bool { return p.neverLinked() && p.reach.addr != p.reach.linkedAddr }
 
 // mayRejoin reports whether the peer has just failed without ever being linked.
 func (p *peer) mayRejoin(now int64) bool {

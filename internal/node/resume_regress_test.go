@@ -243,3 +243,22 @@ func TestStreamOrderOutlivesASubscription(t *testing.T) {
 	w.advance(time.Second)
 	sub.has("2", "not_resumed u", "out_of_order a t")
 }
+
+// An overloaded node drops a link for a moment. If that is the link to a replica of a crashed node, the verdict waits.
+func TestCrashVerdictWaitsForAReplicaThatIsBrieflyUnreachable(t *testing.T) {
+	t.Parallel()
+	for stall, gap := range map[time.Duration]string{8 * time.Second: "crashed a t", time.Minute: "unreachable a t"} {
+		w := newResumeWorld(t, 1, "a", "b", "c")
+		sub := w.subscriber("b", "t")
+		w.session("a", 0).publish("t", 1)
+		w.advance(time.Second)
+		w.dead["c"] = true
+		w.kill(w.node("a"))
+		w.advance(stall)
+		w.dead["c"] = false
+		w.advance(5 * time.Second)
+		if len(sub.gaps) == 0 || sub.gaps[0] != gap {
+			t.Errorf("after a stall of %v: gaps %q, want %q", stall, sub.gaps, gap)
+		}
+	}
+}

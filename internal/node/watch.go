@@ -211,7 +211,7 @@ func (o *cluster) watched(wall time.Time) (out []alarm.Node) {
 		x := alarm.Node{
 			Name: p.name, State: p.stands(now), Since: wall.Add(-time.Duration(now - since)), Why: p.unlinked,
 			Sessions: p.clients, ClockAhead: p.ahead, Differs: p.unlike,
-			Advertised: p.reach.addr, NeverProbed: p.reach.neverProbed(now, len(o.peers)), NeverLinked: p.neverLinked(),
+			Advertised: p.reach.addr, NeverProbed: p.reach.neverProbed(now, len(o.peers)), NeverLinked: p.addressUntried(),
 		}
 		if p.asked() {
 			x.Sessions = o.directory.Of(p.slot)
