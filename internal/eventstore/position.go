@@ -13,7 +13,7 @@ import (
 //
 //	version, issuing incarnation, its uptime
 //	session ids, the issuer's proof of them, unproven session ids, subscription ids
-//	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor and floors
+//	for each incarnation: id, its age if it has ended, and for each worker its flags, cursor, part read from copies and floors
 //	streams, unmatched seen pairs
 //
 // Clients keep it across upgrades of the router, so a later format needs a new version.
@@ -114,8 +114,11 @@ func (e *encoder) cursor(c *cursor, previous uint64, truncate bool) (at uint64) 
 		}
 		floors = nil
 	}
-	e.flags(c.unconfirmed, c.reported, c.done, len(floors) > 0)
-	if e.num(at ^ previous); len(floors) > 0 {
+	e.flags(c.unconfirmed, c.reported, c.done, len(floors) > 0, c.copied > 0)
+	if e.num(at ^ previous); c.copied > 0 {
+		e.num(c.copied)
+	}
+	if len(floors) > 0 {
 		e.count(len(floors))
 		for _, id := range slices.Sorted(maps.Keys(floors)) {
 			e.id(id)
@@ -204,8 +207,11 @@ func (p *Position) readCursors(d *decoder, now int64) {
 		var previous uint64
 		for w := range workers {
 			c, hasFloors := &cursor{Source: wire.Source{Node: id, Worker: uint8(first + w)}, ended: ended, endedAt: endedAt}, false
-			d.flags(&c.unconfirmed, &c.reported, &c.done, &hasFloors)
-			c.at = d.num() ^ previous
+			var copied bool
+			d.flags(&c.unconfirmed, &c.reported, &c.done, &hasFloors, &copied)
+			if c.at = d.num() ^ previous; copied {
+				c.copied = min(d.num(), c.at)
+			}
 			if previous = c.at; hasFloors {
 				for range d.upTo(maxPositionFloors - floors) {
 					c.setFloor(d.id(), c.at+d.num())

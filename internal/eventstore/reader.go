@@ -48,6 +48,9 @@ type cursor struct {
 	at     uint64
 	// floors has the subscriptions that are further: they started later, or a gap was reported up to there.
 	floors map[uint64]uint64
+	// copied is how much of at was read from copies. The source last confirmed the subscriptions at the difference,
+	// because reading a copy does not keep them from lapsing there.
+	copied uint64
 
 	// ended and endedAt are from the position. They matter only while the node is unknown.
 	ended   bool
@@ -73,6 +76,13 @@ func (c *cursor) nodeName() string {
 		return ""
 	}
 	return c.feed.origin.Name
+}
+
+func (c *cursor) advance(to uint64, direct bool) {
+	if to > c.at && !direct {
+		c.copied += to - c.at
+	}
+	c.at = max(c.at, to)
 }
 
 func (c *cursor) setFloor(id, number uint64) {
@@ -194,7 +204,7 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 			c.setFloor(id, notStarted)
 		}
 		if !f.over() && !f.confirms(ticket) {
-			c.unconfirmed = true
+			c.unconfirmed, c.warned = true, false
 			if c.reported { // the notice did not cover this subscription
 				c.reported = false
 				s.enqueue(c)
@@ -204,6 +214,10 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 	for _, c := range r.foreign {
 		if r.seen.live > 0 {
 			c.setFloor(id, notStarted)
+		}
+		if !c.ended { // a notice for this subscription has to follow its SUBSCRIBED
+			c.unconfirmed, c.reported = true, false
+			s.remind(r, now+millisecond)
 		}
 	}
 	r.changed = true
@@ -265,7 +279,13 @@ func (r *Reader) apply(c *cursor, p *page, result *result, direct bool) {
 		return
 	}
 	if direct {
-		c.unconfirmed, c.reported, c.blocked, c.warned = false, false, false, false
+		back := c.reported
+		c.unconfirmed, c.reported, c.blocked, c.warned, c.copied = false, false, false, false, 0
+		if back { // the next outage needs a notice of its own, also after a resume
+			if r.sendPosition(); r.closed {
+				return
+			}
+		}
 	}
 	budget := s.config.ReplayBytes
 	for _, i := range result.records {
@@ -290,11 +310,12 @@ func (r *Reader) apply(c *cursor, p *page, result *result, direct bool) {
 			s.delay(c)
 			return
 		}
-		c.at = rec.number
+		c.advance(rec.number, direct)
 		budget -= o.events * len(rec.frame)
 		r.sendIfDue()
 	}
-	c.at, r.moved = max(c.at, result.upTo), true
+	c.advance(result.upTo, direct)
+	r.moved = true
 	for id, floor := range c.floors {
 		if floor <= c.at {
 			delete(c.floors, id)
@@ -319,7 +340,7 @@ func (r *Reader) passLosses(c *cursor, p *page, result *result, direct bool) boo
 	losses := slices.DeleteFunc(result.losses, func(l loss) bool {
 		return l.subscription >= len(r.subscriptions) || l.number <= max(c.at, c.floors[r.subscriptions[l.subscription].id])
 	})
-	uncertain := !direct && !c.warned && (c.unconfirmed || c.at < p.floor.number)
+	uncertain := !direct && !c.warned && (c.unconfirmed || c.at-c.copied < p.floor.number)
 	for i, sub := range r.subscriptions {
 		if direct && c.floors[sub.id] == notStarted {
 			delete(c.floors, sub.id)

@@ -192,13 +192,13 @@ func (r *Reader) restoreCursor(c *cursor) {
 // to answer, or the time is over.
 func (r *Reader) maybeResumed() {
 	s, x := r.store, r.resume
-	if x == nil || r.closed {
-		return
-	}
-	if s.now-x.since >= rumorTime {
+	if x == nil || s.now-x.since >= rumorTime {
 		for _, c := range r.foreign {
 			r.report(c, Unreachable)
 		}
+	}
+	if x == nil || r.closed {
+		return
 	}
 	result := Result{Replayed: x.replayed}
 	for _, c := range r.cursors {

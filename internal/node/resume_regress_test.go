@@ -262,3 +262,50 @@ func TestCrashVerdictWaitsForAReplicaThatIsBrieflyUnreachable(t *testing.T) {
 		}
 	}
 }
+
+// c reads a's events from the copy at b, and a does not know that the subscriber is back.
+func TestSubscriptionLapsesWhileItIsReadFromACopy(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	w.subscriber("b", "u")
+	sub, pub := w.subscriber("b", "t"), w.session("a", 0)
+	sub.close()
+	w.advance(20 * time.Second)
+	w.addAlone("c")
+	w.introduce("b", "c")
+	pub.publish("t", 1)
+	sub.connect("c")
+	w.advance(15 * time.Second)
+	pub.publish("t", 2)
+	pub.publish("u", 0)
+	w.advance(3 * time.Second)
+	w.introduce("a", "c")
+	pub.publish("t", 3)
+	sub.has("1 3", "evicted a t")
+}
+
+// The client hears from a again, so the first notice no longer tells that a is unreachable.
+func TestSecondOutageGetsItsOwnNotice(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("b", "t"), w.session("a", 0)
+	w.dead["a"] = true
+	w.advance(40 * time.Second)
+	pub.publish("t", 1)
+	sub.after = func() { sub.deaf, sub.after = true, nil }
+	sub.beginResume("a")
+	sub.connect("b")
+	w.advance(5 * time.Second)
+	sub.has("1", "unreachable a t", "unreachable a t")
+}
+
+func TestNewSubscriptionHearsOfAnUnknownNode(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	sub := w.subscriber("a", "t")
+	w.addAlone("b")
+	sub.connect("b")
+	sub.subscribe("u", true)
+	w.advance(time.Second)
+	sub.has("", "unreachable t", "unreachable t,u")
+}
