@@ -98,7 +98,7 @@ func (x debt) check() {
 	if first := earliest(arrived, announced); first != 0 {
 		first = earliest(first, x.announcedAsOf(x.p.at))
 		countIf(&l.count.KeptLossesAnnounced, arrived == 0)
-		if deadline != 0 && deadline < first {
+		if deadline != 0 && deadline < first && !x.displacedSource() {
 			l.broken(ruleDeadline, "%v has neither %v nor a notice for %v from %v until %v",
 				x.a, x.p.describe(), x.k.pattern, runTime(deadline), runTime(first))
 		}
@@ -198,16 +198,10 @@ func (x debt) unknownSource() bool {
 	})
 }
 
-// displacedSource reports whether a second process had the name of the event's node, and the subscription was then told
-// that the node had ended.
+// displacedSource reports whether a second process had taken the name of the event's node.
 func (x debt) displacedSource() bool {
-	return slices.ContainsFunc(x.p.tries(), func(t *attempt) bool {
-		name := nodeName(t.s.node)
-		twin := x.a.d.faults.twin(name, t.at)
-		return twin != 0 && slices.ContainsFunc(x.a.notices, func(n *notice) bool {
-			return n.Reason == crashed && n.Node == name && n.at >= twin && slices.Contains(n.Subscriptions, x.k)
-		})
-	})
+	d := x.a.d
+	return slices.ContainsFunc(x.p.tries(), func(t *attempt) bool { return d.faults.displaced(d.source(t), t.at+moment) })
 }
 
 // deadline returns when the subscriber had waited long enough for the event or a notice, or 0. Only time counts in which

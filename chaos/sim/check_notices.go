@@ -122,7 +122,7 @@ func (a *application) explained(n *notice, from int64) bool {
 	case noStart:
 		return worst == severe || lapsed || a.startedInFault(from, n.at) || n.precedesStart() || a.missedJoin(n, from)
 	case outOfOrder:
-		return worst == severe || d.movedInPartition(from, n.at)
+		return worst == severe || lapsed || d.movedInPartition(from, n.at) || d.repeatedAcrossStart(n, from)
 	}
 	return false // every client holds its subscriptions at resume, and accepts every event
 }
@@ -168,6 +168,15 @@ func (a *application) missedJoin(n *notice, from int64) bool {
 	}
 	served := slices.ContainsFunc(a.served(), func(s span) bool { return s.from < x.died && s.until > max(s.from, x.born+isolation) })
 	return x.died != 0 && x.died >= from && !served
+}
+
+// repeatedAcrossStart reports whether a publication was first sent before a subscription of the notice had started, and
+// repeated since. A replay cannot tell that the subscription is not owed the repeat.
+func (d *deliveries) repeatedAcrossStart(n *notice, from int64) bool {
+	return slices.ContainsFunc(d.l.streamed, func(p *publication) bool {
+		return len(p.attempts) > 1 && p.acked >= from &&
+			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.matches(p.topic) && p.at <= k.started && k.started <= p.acked })
+	})
 }
 
 // movedInPartition reports whether an x_once publisher changed nodes while subscribers could not reach its previous one.

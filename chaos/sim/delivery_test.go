@@ -25,7 +25,7 @@ func (j *fakeJournal) incarnationAt(node int, _ int64) incarnation {
 func (j *fakeJournal) mayHaveEnded(name string, at int64) bool {
 	return name == "n01" && !ongoing(j.died, at)
 }
-func (j *fakeJournal) twin(string, int64) int64           { return 0 }
+func (j *fakeJournal) displaced(incarnation, int64) bool  { return false }
 func (j *fakeJournal) knows(int, incarnation, int64) bool { return !j.unknown }
 func (j *fakeJournal) forgotten(incarnation) bool         { return j.unknown }
 

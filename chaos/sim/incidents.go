@@ -62,11 +62,23 @@ func (j *journal) exited(p *process) {
 	case p.site.twin:
 	case p.site.off:
 		p.site.outage = j.begin(severe)
-	case slices.ContainsFunc(j.w.sites, func(s *site) bool { return s != p.site && s.p != nil && j.pair(s, p.site).strange }):
-		j.disturbed(j.w.now) // not every node was linked with it
+	case j.anyStrangers(p.site):
+		j.disturbed(j.w.now)
 	case !p.retired:
 		j.begin(witnessedCrash).until = j.w.now
 	}
+}
+
+// anyStrangers reports whether membership has yet to introduce two of the running nodes, or one to the site that has ended.
+func (j *journal) anyStrangers(ended *site) bool {
+	for _, a := range j.w.sites {
+		for _, b := range j.w.sites[:a.index] {
+			if (a.p != nil || a == ended) && (b.p != nil || b == ended) && j.pair(a, b).strange {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // unlinked notes that two nodes have no working link. That is a fault if both serve clients although membership has not
@@ -90,8 +102,8 @@ type faultJournal interface {
 	incarnationAt(node int, at int64) incarnation
 	// mayHaveEnded reports whether a process with this name has ended by a time, or has been displaced by its twin.
 	mayHaveEnded(name string, at int64) bool
-	// twin returns when a second process with this name started, if it ran at about this time, and 0 otherwise.
-	twin(name string, at int64) int64
+	// displaced reports whether a twin of an incarnation has run at some time until at.
+	displaced(source incarnation, at int64) bool
 	// knows reports whether the process on a node must have learned of an incarnation by a time.
 	knows(node int, source incarnation, at int64) bool
 	// forgotten reports whether no running process must have learned of an incarnation.
@@ -156,13 +168,11 @@ func (t *troupe) mayHaveEnded(name string, at int64) bool {
 	})
 }
 
-func (t *troupe) twin(name string, at int64) int64 {
-	for _, s := range t.w.sites {
-		if x := t.incarnationAt(s.index, at+moment); s.twin && s.name == name && x.born != 0 && ongoing(x.died, at-isolation) {
-			return x.born
-		}
-	}
-	return 0
+func (t *troupe) displaced(source incarnation, at int64) bool {
+	return slices.ContainsFunc(t.w.sites, func(s *site) bool {
+		twin := t.incarnationAt(s.index, at)
+		return s.twin && s.name == nodeName(source.node) && twin.born != 0 && ongoing(twin.died, source.born)
+	})
 }
 
 func (t *troupe) knows(node int, source incarnation, at int64) bool {

@@ -133,7 +133,12 @@ func (s *site) start() {
 	}
 	p.sim = node.NewSim(node.SimConfig{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
-		Ready:    func() { p.serving = true; w.journal.up(s); w.say("%v is ready", p) },
+		Ready: func() {
+			p.serving = true
+			w.journal.up(s)
+			w.say("%v is ready", p)
+			w.after(0, w.history.look)
+		},
 		Reborn:   func(l gossip.Life) { s.disk = l.Epoch; w.bornAgain(p, l) },
 		Tags:     func(swim.Tags) {}, // membership looks at the life itself
 		Conflict: map[bool]worker.ConflictPolicy{true: worker.Standby}[w.draw.standby],
