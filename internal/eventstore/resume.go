@@ -80,8 +80,9 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 	for _, h := range fresh {
 		renewed[h.ID] = true
 	}
+	outdated := false // the position would resume a new subscription from where an earlier one was
 	for _, id := range p.subscriptions {
-		if !r.Has(id) && !renewed[id] {
+		if outdated = outdated || renewed[id]; !r.Has(id) && !renewed[id] {
 			r.gap(NotResumed, "", id)
 		}
 	}
@@ -92,7 +93,7 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 	if len(r.subscriptions) > 0 {
 		r.restore(p, call.Seen)
 	}
-	if len(r.gaps) > 0 {
+	if len(r.gaps) > 0 || outdated {
 		r.sendPosition() // ahead of the replay
 	}
 	return r, fresh

@@ -52,23 +52,25 @@ func TestRenewedSubscriptionStartsAtTheHead(t *testing.T) {
 	w := newResumeWorld(t, 1, "a", "b")
 	sub, pub := w.subscriber("b", "t", "u"), w.session("a", 0)
 	sub.close()
-	pub.publish("u", 1)
+	pub.publish("u", 0)
+	w.session("b", 0).publish("t", 1)
 	s := w.session("b", 0)
 	keep := codec.Dict{{Key: "x_keep", Value: true}}
 	positions := s.await(s.ask(wamp.Subscribe, keep, wamp.TopicPosition))[2]
 	var events []any
+	position := sub.position
 	s.onEvent = func(subscription, _ uint64, args []any) {
-		if subscription != positions {
-			events = append(events, args[0])
-		} else {
-			events = append(events, args[1].([]any)...)
+		if subscription == positions {
+			position, events = args[0], append(events, args[1].([]any)...)
+		} else if events = append(events, args[0]); position == sub.position {
+			t.Error("an event precedes the position without the earlier subscription, so the next resume could replay that")
 		}
 	}
 	listed := s.await(s.ask(wamp.Subscribe, keep, "t"))[2]
 	s.await(s.ask(wamp.Subscribe, keep, "u"))
 	s.await(s.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{sub.position, []any{}, []any{listed}}))
 	pub.publish("u", 2)
-	if len(events) != 1 || events[0] != uint64(2) {
+	if !slices.Equal(events, []any{uint64(1), uint64(2)}) {
 		t.Errorf("events and gaps: %v", events)
 	}
 }
