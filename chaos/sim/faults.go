@@ -3,6 +3,9 @@ package sim
 import (
 	"slices"
 	"time"
+
+	"kleeblatt/internal/node"
+	"kleeblatt/transport/link"
 )
 
 // faults is what is done to the nodes and the network, and when. In a liveness run there comes a time from which on nothing is done to the
@@ -57,7 +60,7 @@ type fault struct {
 var kinds = []fault{
 	{6, (*faults).partition}, {4, (*faults).oneWay}, {4, (*faults).isolate}, {3, (*faults).udpOnly}, {3, (*faults).tcpOnly},
 	{3, (*faults).flap}, {3, (*faults).clog}, {4, (*faults).pairCut}, {6, (*faults).crash}, {3, (*faults).restart}, {3, (*faults).leave},
-	{4, (*faults).stop}, {2, (*faults).skew}, {2, (*faults).twin}, {3, (*faults).breakLinks},
+	{4, (*faults).stop}, {2, (*faults).skew}, {2, (*faults).twin}, {3, (*faults).breakLinks}, {3, (*faults).crashOnReturn},
 }
 
 // next does one fault and plans another.
@@ -249,6 +252,33 @@ func (f *faults) crash() string {
 	}
 	s.crash(f.w.chance(0.4), f.lasts())
 	return s.name + " crashes and is to come back " + what
+}
+
+// crashOnReturn isolates a node, which then acknowledges publications without a replica. It crashes just after it has
+// rejoined, while its new replicas catch up.
+func (f *faults) crashOnReturn() string {
+	w, s := f.w, f.site()
+	if s.p == nil || s.twin {
+		return ""
+	}
+	p, d := s.p, w.between(4*time.Second, 10*time.Second+w.draw.downAfter)
+	w.count.Partitions++
+	f.separate([]*site{s}, w.sites, d)
+	var poll func()
+	poll = func() {
+		linked := false
+		p.sim.EachPeer(func(x *node.PeerView) { linked = linked || x.Path == link.Up })
+		switch {
+		case p.dead || w.quiet:
+		case !linked:
+			w.after(w.between(time.Millisecond, time.Millisecond+4*w.draw.delayMax), poll)
+		default:
+			s.crash(false, f.lasts())
+			w.history.look()
+		}
+	}
+	w.after(d, poll)
+	return s.name + " is isolated, and is to crash when it is back"
 }
 
 // restart is too quick for membership to notice.

@@ -4,6 +4,7 @@ package sim
 // run finds changes with the source; if it finds nothing any more, others follow. Written by kleeblatt-chaos sim
 // --mutants --refresh.
 var killers = map[string]game{
+	"a publisher's previous node is not awaited":                         {5, true},
 	"a retained event comes again as a live one":                         {19, false},
 	"callees are not told that the caller has gone":                      {5, false},
 	"callees are not told that time is up":                               {2, false},
@@ -14,6 +15,7 @@ var killers = map[string]game{
 	"kept events have other ids than live ones":                          {1, false},
 	"retained events of nodes that are gone are carried by nobody":       {86, false},
 	"testaments of sessions that died with their node are not published": {25, false},
+	"the debt of a crashed node is ignored":                              {27, false},
 	"the sessions of a dead node are never said to have left":            {14, false},
 	"topics are kept for ever":                                           {3, true},
 	"topics are kept that nobody wants to be kept":                       {1, false},

@@ -40,6 +40,8 @@ type ledger struct {
 
 	// faulty reports whether any fault lasted between two times; nil: none did.
 	faulty func(from, until int64) bool
+	// twinned reports whether a second process has had this name, so that a link may have led to it.
+	twinned func(name string) bool
 	// grace is for how long events are kept for a client that has gone.
 	grace int64
 
@@ -204,6 +206,8 @@ func newLedger(clock func() int64) *ledger {
 		published: map[tag]*publication{}, called: map[tag]*call{}, byID: map[uint64]*publication{}, retained: map[string][]*publication{},
 		topicIDs: map[pattern]uint64{}, procedureIDs: map[pattern]uint64{},
 		settled: func(int, int64, int64) bool { return true },
+		late:    func(int, int, int64, int64) bool { return false },
+		twinned: func(string) bool { return false },
 		left:    func(int, int64, int64) bool { return false },
 		metaIDs: map[metaKey]uint64{}, bySessionID: map[uint64]*session{}, held: map[pattern][]*registration{},
 		keeping: map[pattern][]*subscription{}, grace: int64(defaultResumeGrace),

@@ -104,7 +104,7 @@ func (l *ledger) onGap(s *session, name string, args []any) {
 		frames, _ = args[1].(uint64)
 	}
 	now := l.clock()
-	if frames == 0 || l.trouble(s.node, nodeNamed(name), now-l.wait.recovered, now) == calm {
+	if frames == 0 || l.trouble(s.node, nodeNamed(name), now-l.wait.recovered, now) == calm && !l.twinned(name) {
 		l.broken("no loss without a fault", "session %v is told that the link to %s has given up %d frames", s, name, frames)
 	}
 }

@@ -96,6 +96,8 @@ func (l *ledger) checkLatest(sub *subscription, topic string) {
 			// It was refused or let go of. Who was cut off may since have brought an older one back.
 			l.count.RetainedExcused++
 			return
+		case sub.asked-p.at < l.wait.recovered && l.late(p.s.node, sub.s.node, p.at, sub.asked):
+			return // retransmissions may have delayed it without the link noticing
 		case got == nil || l.learnt(got, p.s.node, p.at):
 			l.broken(ruleRetained, "session %v, subscribed to %v at %v, is given %v of %s, and %v of node %d was retained at %v",
 				sub.s, sub.pattern, time.Duration(sub.since), got, topic, p.tag, p.s.node, time.Duration(p.at))

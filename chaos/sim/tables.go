@@ -319,11 +319,15 @@ func (t *tablesCheck) bequeathAll(p *process) {
 	}
 }
 
-// bequeath notes when a process would have given up who was hidden from it until now: others may have heard of that, and not of more.
+// bequeath notes when a process would have given up who was hidden or suspect until now: others may have heard of that, and not of more.
 func (t *tablesCheck) bequeath(p *process, h *heldPart) {
-	if h.hidden != 0 {
+	hidden := h.hidden
+	if hidden == 0 && h.suspect != 0 {
+		hidden = h.suspect + int64(t.w.draw.hideAfter)
+	}
+	if hidden != 0 {
 		k := givenUp{p.site.index, h.owner}
-		t.bequeathed[k] = append(t.bequeathed[k], h.hidden+int64(t.w.draw.leaveGrace))
+		t.bequeathed[k] = append(t.bequeathed[k], hidden+int64(t.w.draw.leaveGrace))
 	}
 }
 

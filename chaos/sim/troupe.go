@@ -36,6 +36,7 @@ func newTroupe(w *World) *troupe {
 	t.ledger.gone, t.ledger.heir, t.ledger.died, t.ledger.left = t.gone, t.heir, t.died, t.left
 	t.ledger.vacant, t.ledger.grace, t.ledger.drops = t.vacant, int64(w.draw.resumeGrace), w.draw.dropSlow
 	t.deliveries, t.knowledge = &deliveries{l: t.ledger, faults: t, smallBuffers: w.draw.keptBytes != 0}, map[incarnation]map[incarnation]int64{}
+	t.ledger.twinned = w.doubled
 	t.ledger.faulty = func(from, until int64) bool { return t.deliveries.worstFault(from, until) != noFault }
 	t.ledger.wait.gone = int64(w.draw.failMax + w.draw.hideAfter + w.draw.leaveGrace + goneSlack)
 	t.ledger.report = func(v violation) { w.violate("%s: %s", v.rule, v.text) }
