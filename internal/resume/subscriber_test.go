@@ -2,7 +2,9 @@ package resume
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -173,8 +175,8 @@ func (c *subscriberTest) rejoinAll(id uint64, ids map[string]uint64) *Session[st
 	s := c.Join(id, true)
 	for _, ok := c.Next(); ok; _, ok = c.Next() {
 	}
-	for key, id := range ids {
-		s.Subscribed(key, id)
+	for _, key := range slices.Sorted(maps.Keys(ids)) {
+		s.Subscribed(key, ids[key])
 	}
 	return s
 }

@@ -6,7 +6,14 @@ const [library, url, topic] = process.argv.slice(2);
 
 if (library === "autobahn") {
   // Unlike browsers, Node.js 22 reports no close event for a refused connection, so a slow restart would end the retries.
-  globalThis.WebSocket = ws;
+  // The ws package does, but it throws without an error listener, and autobahn adds none.
+  globalThis.WebSocket = class extends ws {
+    /** @param {string} address @param {string[]} protocols */
+    constructor(address, protocols) {
+      super(address, protocols);
+      this.on("error", () => {});
+    }
+  };
   const { default: autobahn } = await import("autobahn");
   const connection = new autobahn.Connection({ url, realm: "realm1", initial_retry_delay: 0.2, max_retry_delay: 0.5, max_retries: -1 });
   connection.onopen = (session) => session.subscribe(topic, ([n]) => console.log(`order ${n}`));
