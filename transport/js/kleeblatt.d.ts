@@ -1,26 +1,26 @@
-/** The WAMP client of kleeblatt. README.md beside it is the manual. */
+/** A WAMP client with automatic failover. The guide is docs/javascript.md in the kleeblatt manual. */
 
 /**
- * Joins a realm at the first URL that answers. Without a URL that is the node which has served this module.
- * URLs may begin with ws, wss, http or https, and are tried in their order.
+ * Connects to the first node that accepts the client, and joins a realm. URLs are tried in order, and may use the
+ * scheme ws, wss, http or https. The default is the node from which this module was imported.
  */
 export function connect(urls: string | URL | (string | URL)[] | undefined, options?: Options): Promise<Session>;
 export function connect(options?: Options): Promise<Session>;
 
 export interface Options {
-  /** Default: realm1. */
+  /** The realm to join. Default: "realm1". */
   realm?: string;
   /** The credentials. Without them the session is anonymous. */
   auth?: Auth;
-  /** Default: msgpack. */
+  /** The wire format. Default: "msgpack". */
   serializer?: "msgpack" | "json";
   /** Retry until a node accepts the client, instead of failing when none does. */
   wait?: boolean;
-  /** Receives connection changes, gaps, and subscriptions and registrations that the router has ended. */
+  /** Called on connection changes and gaps, and when the router ends a subscription or registration. */
   onstatus?: (status: Status) => void;
   /** Cancels `connect`. It has no effect once `connect` has resolved. */
   signal?: AbortSignal;
-  /** Milliseconds within which the client leaves a node that does not respond. Default: 10000; 0 means no limit. */
+  /** Milliseconds within which the client leaves an unresponsive node. Default: 10000; 0 means no limit. */
   silenceTimeout?: number;
   /** Milliseconds that a function in `auth` may take. Default: 10000; 0 means no limit. */
   tokenTimeout?: number;
@@ -29,48 +29,52 @@ export interface Options {
 /** A secret, or a function that returns it for each connection attempt. The function may throw `SignedOut`. */
 export type Secret = string | (() => string | Promise<string>);
 
-/** One of the methods, by the names that they have in the node's file of users. */
+/** Credentials. Set one method; the names are the same as in the node's `users` configuration. */
 export interface Auth {
+  /** The user name. Optional with a JSON Web Token or `cryptosign`. */
   authid?: string;
-  /** A ticket or a JSON Web Token. */
+  /** A ticket or a JSON Web Token. It is sent as it is, so use wss. */
   ticket?: Secret;
+  /** The secret for WAMP-CRA. */
   wampcra?: Secret;
-  /** A password. */
+  /** The password for SCRAM. */
   scram?: Secret;
-  /** The private key, as `kleeblatt user` prints it. */
+  /** The Ed25519 private key as 64 hexadecimal digits, as printed by `kleeblatt user`. */
   cryptosign?: Secret;
 }
 
 export interface Status {
-  /** While the state is "lost", the client reconnects. "closed" is final. */
+  /** While the state is "lost", the client is reconnecting. "closed" is final. */
   state: "connected" | "lost" | "closed";
-  /** A description for people. */
+  /** A human-readable description. Its wording may change between versions. */
   text: string;
-  /** The current node. */
+  /** The URL of the current node. */
   url?: string;
-  /** The previous node. Set only in the first status of a new connection. */
+  /** The URL of the previous node. Set only in the first status of a new connection. */
   from?: string;
-  /** False if events of subscriptions with `keep` may be missing. Undefined if there are none, or if resume is delayed. */
+  /** False if subscriptions with `keep` may have missed events. Undefined if there are none, or if the resume is delayed. */
   complete?: boolean;
   /** The reason of the first gap that is not complete, or else of the first gap. */
   reason?: Gap["reason"];
   /** The gaps since the previous "connected" status. */
   gaps?: Gap[];
-  /** How many events the router has replayed. */
+  /** The number of events that the router replayed. */
   events?: number;
-  /** The resume is not finished: more events or a gap may follow. */
+  /** True if the resume has not finished, so more events or a gap may follow. */
   pending?: boolean;
-  /** Why the router has ended `topic` or `procedure`, or the `SignedOut` that has closed the session. */
+  /** Why the router ended `topic` or `procedure`, or the `SignedOut` that closed the session. */
   error?: WampError;
+  /** The subscription that `error` refers to. */
   topic?: string;
+  /** The registration that `error` refers to. */
   procedure?: string;
 }
 
-/** A notice that events of subscriptions with `keep` may be missing. */
+/** A notice that subscriptions with `keep` may have missed events. */
 export interface Gap {
-  /** Later versions may add reasons, so decide by `complete`. */
+  /** The cause. Later versions may add reasons, so base decisions on `complete`. */
   reason: "evicted" | "out_of_order" | "not_resumed" | "dropped" | "no_start" | "unreachable" | "crashed" | (string & {});
-  /** True if only publications that were never acknowledged can be missing. */
+  /** True if only unacknowledged publications can be missing. If false, reload your state. */
   complete: boolean;
   /** The affected subscriptions, by the topic or pattern that was passed to `subscribe`. */
   topics: string[];
@@ -78,138 +82,163 @@ export interface Gap {
   node: string;
 }
 
-/** An error of a node, of a callee, or of this client. A callee may throw one. */
+/** An error from the router, a callee or this client. Throw one in a procedure to return an error with your own URI. */
 export class WampError extends Error {
   constructor(uri: string, args?: unknown[], kwargs?: Record<string, unknown>);
   name: "WampError";
+  /** Identifies the error, such as "wamp.error.no_such_procedure". Match on this, not on `message`. */
   uri: string;
   args: any[];
   kwargs: Record<string, any>;
 }
 
-/** A function in `auth` throws this to close the session for good. Its URI is kleeblatt.error.signed_out. */
+/** Throw this in an `auth` function to close the session permanently. Its URI is kleeblatt.error.signed_out. */
 export class SignedOut extends WampError {
   constructor(text?: string);
 }
 
-/** What a call returns that returns several values, or values by name. A callee may return one. */
+/** A call result with several values or with keyword values. A procedure can also return one. */
 export class Result {
   constructor(args?: unknown[], kwargs?: Record<string, unknown>);
   args: any[];
   kwargs: Record<string, any>;
 }
 
+/** A connection to the cluster. It reconnects and restores its subscriptions and registrations until it is closed. */
 export interface Session {
-  /** Of the present WAMP session: another node gives another one. */
+  /** The current WAMP session id. It changes with every reconnect. */
   readonly id: number;
-  /** The node that it is connected to, or was last. */
+  /** The URL of the current node, or of the last one while disconnected. */
   readonly url: string;
-  /** What the node has said: realm, authid, authrole and more. */
+  /** The details of WELCOME, including realm, authid and authrole. */
   readonly details: Record<string, any>;
+  /** The latest status. */
   readonly status: Status;
+  /** Called with each new status. Initially the `onstatus` option of `connect`. */
   onstatus?: (status: Status) => void;
 
+  /** Calls a procedure. Resolves with its value, with undefined if it has none, or with a `Result`. */
   call<T = any>(procedure: string, args?: unknown[], options?: CallOptions): Promise<T>;
-  /** Resolves with the publication id if `acknowledge` or `once` is set. */
+  /** Publishes an event. Resolves with the publication id if `acknowledge` or `once` is set. */
   publish(topic: string, args?: unknown[], options?: PublishOptions): Promise<number | undefined>;
-  /** Listens at once. `for await` takes the events, and its end unsubscribes. */
+  /** Subscribes immediately. Read the events with `for await`; leaving the loop unsubscribes. */
   subscribe(topic: string, options?: SubscribeOptions): Subscription & AsyncIterable<Event>;
-  /** Returns when the node has subscribed. */
+  /** Calls `handler` for each event. Resolves when the router has confirmed the subscription. */
   subscribe(topic: string, handler: (event: Event) => unknown, options?: SubscribeOptions): Promise<Subscription>;
+  /** Registers a procedure. The caller receives the handler's return value, or its exception as an error. */
   register(procedure: string, handler: (call: Invocation) => unknown, options?: RegisterOptions): Promise<Registration>;
+  /** Leaves the realm and releases all timers and sockets. */
   close(): Promise<void>;
 }
 
 export interface CallOptions {
+  /** Keyword arguments. */
   kwargs?: Record<string, unknown>;
-  /** Milliseconds until the call fails, whatever the connection does. */
+  /** Milliseconds until the call fails with wamp.error.timeout, including time spent reconnecting. */
   timeout?: number;
-  /** The call may run twice: it is repeated when its connection or its callee is lost. */
+  /** Retry the call if its connection or its callee is lost. Set this only if the call is safe to run twice. */
   idempotent?: boolean;
-  /** Takes progressive results. */
+  /** Called for each progressive result. */
   onprogress?: (value: any) => void;
-  /** Cancels the call. */
+  /** Cancels the call, which then rejects with the signal's reason. */
   signal?: AbortSignal;
+  /** Reveal this session's id, authid and role to the callee. */
   discloseMe?: boolean;
 }
 
 export interface PublishOptions {
+  /** Keyword arguments. */
   kwargs?: Record<string, unknown>;
-  /** Wait until the node has taken it. */
+  /** Wait until the router has accepted the event. Without this, a rejected publication is not reported. */
   acknowledge?: boolean;
-  /** Retry across reconnects until a node acknowledges it. Subscribers receive it only once. */
+  /** Retry across reconnects until a node acknowledges the event. The cluster drops the duplicates. */
   once?: boolean;
-  /** Default: true, so this session does not get its own event. */
+  /** Do not deliver the event to this session. Default: true. */
   excludeMe?: boolean;
+  /** Reveal this session's id, authid and role to the subscribers. */
   discloseMe?: boolean;
-  /** The node keeps it for those who subscribe later. */
+  /** Store the event as the topic's retained event, for later subscribers that set `getRetained`. */
   retain?: boolean;
+  /** Do not deliver to these session ids. */
   exclude?: number[];
+  /** Do not deliver to these users. */
   excludeAuthid?: string[];
+  /** Do not deliver to these roles. */
   excludeAuthrole?: string[];
+  /** Deliver only to these session ids. */
   eligible?: number[];
+  /** Deliver only to these users. */
   eligibleAuthid?: string[];
+  /** Deliver only to these roles. */
   eligibleAuthrole?: string[];
 }
 
+/** How a URI is matched. In a wildcard pattern such as "com..orders", an empty component matches any one component. */
 export type Match = "exact" | "prefix" | "wildcard";
 
 export interface SubscribeOptions {
+  /** Default: "exact". */
   match?: Match;
   /** Resume after a reconnect: the router replays missed events, or reports a gap. */
   keep?: boolean;
-  /** Receives the gaps of this subscription. Needs `keep`. */
+  /** Called for each gap of this subscription. Requires `keep`. */
   ongap?: (gap: Gap) => void;
-  /** Milliseconds in which at most one event of a topic comes, the newest. Not together with `keep`. */
+  /** Deliver only the newest event of each topic per interval of this many milliseconds. Cannot be combined with `keep`. */
   newest?: number;
-  /** Start with the event that was published with `retain`. Each listener receives it once. */
+  /** Start with the topic's retained event. Each listener receives it once. */
   getRetained?: boolean;
 }
 
 export interface RegisterOptions {
+  /** Default: "exact". */
   match?: Match;
-  /** Who is called where several have registered. Default: single. */
+  /** How the router chooses among several callees. Default: "single", which allows only one. */
   invoke?: "single" | "roundrobin" | "random" | "first" | "last";
-  /** How many calls run at a time. Default: 1024. */
+  /** The maximum number of concurrent calls. Default: 1024. */
   concurrency?: number;
-  /** Take the procedure from an old session of the same user. */
+  /** Take over the procedure from an earlier session of the same user, for example after a restart. */
   forceReregister?: boolean;
+  /** Include the caller's session id, authid and role in the details of each call. */
   discloseCaller?: boolean;
 }
 
 export interface Event {
   args: any[];
   kwargs: Record<string, any>;
+  /** The topic that the event was published to, also for a pattern subscription. */
   topic: string;
+  /** The publication id, which is the same for all subscribers. */
   publication: number;
-  /** As WAMP has them: publisher, retained, … */
+  /** The WAMP details of the event, such as `retained` and `publisher_authid`. */
   details: Record<string, any>;
 }
 
 export interface Invocation {
   args: any[];
   kwargs: Record<string, any>;
+  /** The procedure that was called, also for a pattern registration. */
   procedure: string;
-  /** As WAMP has them: caller, … */
+  /** The WAMP details of the invocation, such as `caller_authid`. */
   details: Record<string, any>;
-  /** Aborts when nobody waits for the result any more. */
+  /** Aborts when the call is canceled or the connection is lost. */
   signal: AbortSignal;
-  /** Sends a result before the last one, if the caller takes them. */
+  /** Sends a progressive result. It does nothing unless the caller has requested them. */
   progress(value: unknown): void;
 }
 
 export interface Subscription {
   readonly topic: string;
-  /** Settles when the node has subscribed, or refused. */
+  /** Resolves when the router confirms the subscription, and rejects if it refuses. */
   readonly ready: Promise<void>;
-  /** Settles when it is over: with an error if the node has ended it. */
+  /** Resolves when the subscription ends: with an error if the router ended it, otherwise with undefined. */
   readonly ended: Promise<WampError | undefined>;
+  /** Called for each gap. Initially the `ongap` option of `subscribe`. */
   ongap?: (gap: Gap) => void;
   unsubscribe(): Promise<void>;
 }
 
 export interface Registration {
-  /** Settles when it is over: with an error if the node has ended it. */
+  /** Resolves when the registration ends: with an error if the router ended it, otherwise with undefined. */
   readonly ended: Promise<WampError | undefined>;
   unregister(): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /*! kleeblatt.js, the WAMP client of kleeblatt for browsers and Node.js 22. MIT licence */
 
-// README.md is the manual, and kleeblatt.d.ts has the types for applications. Nodes serve this file without the lines
+// docs/javascript.md is the guide, and kleeblatt.d.ts has the public types. Nodes serve this file without the lines
 // that hold only a comment, so comments on their own lines cost nothing.
 //
 // A Connection is one WebSocket with one WAMP session. A Session is the object that the application holds, and it
@@ -78,7 +78,7 @@ export class WampError extends Error {
 
 /** A token function throws this to close the session for good. */
 export class SignedOut extends WampError {
-  constructor(text = "the user has signed out") {
+  constructor(text = "the user signed out") {
     super("kleeblatt.error.signed_out", [text]);
   }
 }
@@ -99,7 +99,7 @@ const resultOf = ([, , , args, kwargs]) => {
 
 /** Returns the trailing elements of a message. @param {any[]} args @param {Dict} [kwargs] */
 const payload = (args, kwargs) => {
-  if (!Array.isArray(args)) throw fault(invalidArgument, "arguments are a list: write [value]");
+  if (!Array.isArray(args)) throw fault(invalidArgument, "args must be an array: use [value]");
   return kwargs ? [args, kwargs] : args.length ? [args] : [];
 };
 
@@ -115,9 +115,9 @@ const validator = (usage, list, unchecked = routerOptions) => {
   const names = list.split(" ");
   /** @param {any} options @param {any} surplus */
   return (options, surplus) => {
-    let why = surplus !== undefined || typeof (options ??= {}) !== "object" ? "takes its arguments in this order" : "";
+    let why = surplus !== undefined || typeof (options ??= {}) !== "object" ? "expects its arguments in this order" : "";
     if (!why) for (const k in options) if (!names.includes(k) && !unchecked.test(k)) why = `has no option ${k}`;
-    if (why) throw new TypeError(`${usage}, {options}) ${why}. Its options are ${names.join(", ")}`);
+    if (why) throw new TypeError(`${usage}, {options}) ${why}. Valid options: ${names.join(", ")}`);
     return options;
   };
 };
@@ -166,7 +166,7 @@ const withDeadline = async (name, timeout, signal, action) => {
   if (signal?.aborted) throw signal.reason;
   const deadline = new AbortController();
   const abort = () => deadline.abort(signal?.reason);
-  const expire = () => deadline.abort(fault(timedOut, `${name} has not responded within ${timeout} ms`));
+  const expire = () => deadline.abort(fault(timedOut, `${name} did not respond within ${timeout} ms`));
   const timer = timeout && setTimeout(expire, timeout);
   signal?.addEventListener("abort", abort);
   try {
@@ -349,7 +349,7 @@ const pack = (v) => {
   else if (typeof v === "number") packNumber(v);
   else if (typeof v === "boolean") put(v ? 0xc3 : 0xc2);
   else if (typeof v === "bigint") {
-    if (v < -(2n ** 63n) || v >= 2n ** 64n) throw new RangeError(`MessagePack has no integer ${v}: send it as text`);
+    if (v < -(2n ** 63n) || v >= 2n ** 64n) throw new RangeError(`${v} is too large for MessagePack: send it as a string`);
     put(v < 0 ? 0xd3 : 0xcf);
     const at = room(8);
     outView.setBigInt64(at, v);
@@ -416,7 +416,7 @@ const unpackDict = (n) => {
 
 /** @returns {any} */
 const unpack = () => {
-  if (at >= input.length) throw new RangeError("it ends too early");
+  if (at >= input.length) throw new RangeError("unexpected end of data");
   const c = input[at++];
   if (c < 0x80) return c;
   if (c < 0x90) return unpackDict(c & 15);
@@ -469,7 +469,7 @@ const refuse = (why) => {
 };
 
 const subtle = () =>
-  crypto.subtle ?? refuse("only pages of https and localhost have the cryptography for it: use https, or a ticket");
+  crypto.subtle ?? refuse("Web Crypto is unavailable on this page: use https, localhost or a ticket");
 
 /** @param {Uint8Array<ArrayBuffer>} key @param {string} message */
 const hmac = async (key, message) => {
@@ -479,7 +479,7 @@ const hmac = async (key, message) => {
 
 /** @param {string} password @param {Uint8Array<ArrayBuffer>} salt @param {number} iterations @param {number} bytes */
 const derive = async (password, salt, iterations, bytes) => {
-  if (iterations > 1e7) refuse(`the router asks for ${iterations} rounds of PBKDF2, which is too much work`);
+  if (iterations > 1e7) refuse(`the router requires too many PBKDF2 iterations: ${iterations}`);
   const k = await subtle().importKey("raw", utf8.encode(password), "PBKDF2", false, ["deriveBits"]);
   const how = {name: "PBKDF2", hash: "SHA-256", salt, iterations};
   return new Uint8Array(await subtle().deriveBits(how, k, 8 * bytes));
@@ -510,8 +510,8 @@ const methods = {
     return {
       extra: {nonce: ours},
       answer: async (/** @type {Dict} */ {kdf, nonce, salt, iterations}) => {
-        if (kdf !== "pbkdf2") refuse(`browsers cannot derive keys by ${kdf}: give ${authid} the kdf pbkdf2`);
-        if (!nonce.startsWith(ours)) refuse("the router answers somebody else");
+        if (kdf !== "pbkdf2") refuse(`${kdf} is not supported: set the kdf of ${authid} to pbkdf2`);
+        if (!nonce.startsWith(ours)) refuse("the router sent the wrong nonce");
         const name = authid.replace(/=/g, "=3D").replace(/,/g, "=2C");
         const signed = `n=${name},r=${ours},r=${nonce},s=${salt},i=${iterations},c=biws,r=${nonce}`;
         const salted = await derive(secret, unbase64(salt), iterations, 32);
@@ -521,15 +521,15 @@ const methods = {
         return [base64(key.map((x, i) => x ^ mask[i])), {nonce}];
       },
       check: (/** @type {Dict} */ extra) =>
-        extra?.verifier === verifier || refuse("the router did not prove that it knows the password: is it yours?"),
+        extra?.verifier === verifier || refuse("the router did not prove that it knows the password: check the URL"),
     };
   },
 
   cryptosign: async (secret) => {
-    if (!/^[\da-f]{64}$/i.test(secret)) refuse("a private key for cryptosign has 64 hexadecimal digits");
+    if (!/^[\da-f]{64}$/i.test(secret)) refuse("the cryptosign key must have 64 hexadecimal digits");
     const key = await subtle()
       .importKey("pkcs8", unhex("302e020100300506032b657004220420" + secret), "Ed25519", true, ["sign"])
-      .catch(() => refuse("this browser has no Ed25519, which cryptosign needs: use a newer one, or scram"));
+      .catch(() => refuse("cryptosign requires Ed25519: update the browser, or use scram"));
     const {x = ""} = await subtle().exportKey("jwk", key);
     return {
       extra: {pubkey: hex(unbase64(x.replace(/-/g, "+").replace(/_/g, "/")))},
@@ -557,7 +557,7 @@ const role = {
 
 /** @param {number} count */
 const limitRequests = (count) => {
-  if (count >= maxRequests) throw fault(unavailable, `${count} requests wait for responses: await some of them first`);
+  if (count >= maxRequests) throw fault(unavailable, `${count} requests are in flight: await some of them first`);
 };
 
 /** One WebSocket with one WAMP session. Every request gets its response, or fails with ConnectionLost. */
@@ -616,21 +616,21 @@ class Connection {
     this.opened = new Promise((resolve) => (ws.onopen = resolve));
     const refused =
       globalThis.location?.protocol === "file:"
-        ? "no WebSocket: nodes refuse a page that is a file, so serve it by http"
-        : "no WebSocket: does the node run, is the URL right, do its allowed_origins name this page? See the node's log";
+        ? "cannot connect from a file:// page: serve it over HTTP"
+        : "cannot connect: check that the node is running, the URL, allowed_origins and the node's log";
     // Node.js reports a failed connection attempt only as an error.
     /** @param {any} event */
     ws.onerror = ws.onclose = (event) => {
       // 1009 means that a message was too large. The router has not read it, and a retry would fail in the same way.
       if (event.code === 1009) this.#finish(this.#largest.id)?.reject(fault(tooLarge, event.reason));
-      this.close(event.reason || (this.id ? "it broke" : refused));
+      this.close(event.reason || (this.id ? "network error" : refused));
     };
     ws.onmessage = ({data}) => {
       this.#quietTicks = this.#announcedBytes = 0;
       try {
         this.#receive(codec.decode(data));
       } catch (e) {
-        this.close(`a message could not be read: ${e}`);
+        this.close(`invalid message: ${e}`);
       }
     };
     this.#timer = silenceTimeout && setInterval(() => this.#checkLiveness(), silenceTimeout / 10);
@@ -663,7 +663,7 @@ class Connection {
     Object.assign(this, {id, details, resumable: !!details.roles?.broker?.features?.x_resume});
     // This is not an error, because an authenticator or a cookie may vouch for a name alone.
     if (authid && details.authid !== authid && details.authmethod === "anonymous") {
-      console.warn(`this session is anonymous and not ${authid}: give auth a secret, such as scram`);
+      console.warn(`the session is anonymous, not ${authid}: add a secret such as scram to auth`);
     }
     if (this.resumable) this.watch("kleeblatt.session.on_large", ([bytes]) => (this.#announcedBytes = bytes));
   }
@@ -679,7 +679,7 @@ class Connection {
     this.#buffered = bufferedAmount > chunkBytes ? bufferedAmount : 0;
     const [oldestPing] = this.#pings;
     const chunks = Math.max(1, (this.#announcedBytes + (oldestPing?.bytes ?? 0)) / chunkBytes);
-    if (++this.#quietTicks >= (readyState ? 9 * chunks : 5)) this.close("the node is silent");
+    if (++this.#quietTicks >= (readyState ? 9 * chunks : 5)) this.close("the node is not responding");
     else if (this.#quietTicks % 4 === 0 && this.id) this.ping();
   }
 
@@ -701,7 +701,7 @@ class Connection {
     const {bufferedAmount, readyState} = this.ws;
     // Control messages always pass, and `once` publications have their own limit.
     if (bufferedAmount > maxBytes && [PUBLISH, CALL, YIELD].includes(message[0]) && !message[2].x_once) {
-      throw fault(unavailable, `${bufferedAmount} bytes wait to be sent: await what you publish`);
+      throw fault(unavailable, `the send buffer is full (${bufferedAmount} bytes): await each publish`);
     }
     if (isRequest) message[1] = this.#lastRequest + 1;
     const data = this.codec.encode(message);
@@ -789,7 +789,7 @@ class Connection {
       this.notices.get(first)?.(message);
       this.subscriptions.get(first)?.(message);
     } else if (type === INVOCATION) this.registrations.get(second)?.(message);
-    else if (type === INTERRUPT) this.invocations.get(first)?.abort(fault(canceled, "the caller has gone"));
+    else if (type === INTERRUPT) this.invocations.get(first)?.abort(fault(canceled, "the call was canceled"));
     else if (type === ABORT || type === GOODBYE) {
       const reply = "wamp.close.goodbye_and_out";
       if (type === ABORT) this.#finish(0)?.reject(fault(second, first.message));
@@ -807,7 +807,7 @@ class Connection {
     const cause = `${this.url}: ${this.closeReason}`;
     for (const [id, {type, uri, reject}] of this.#pending) {
       const [outcome, remedy] =
-        type === PUBLISH ? ["been published", "To retry safely, set once"] : ["run", "If it may run twice, set idempotent"];
+        type === PUBLISH ? ["been published", "To retry safely, set once"] : ["run", "If it is safe to retry, set idempotent"];
       const text = `${uri} may have ${outcome}: the response was lost (${cause}). ${remedy}: true`;
       reject(id ? new ConnectionLost("kleeblatt.error.may_have_run", [text]) : fault(networkFailure, cause));
     }
@@ -827,7 +827,7 @@ class Connection {
       this.send([GOODBYE, {}, "wamp.close.close_realm"]);
       await this.timers.sleep(1000);
     }
-    this.close("the client has left");
+    this.close("closed by the client");
   }
 
   /** @param {string} reason */
@@ -940,7 +940,7 @@ class Subscription {
     this.hasEvents = true;
     if (this.#handler) return callApplication(this.#handler, event);
     if (this.#queue.push(event) > 2 * maxEvents) {
-      this.end(fault(unavailable, `${this.topic}: the loop over its events is too slow, and ${2 * maxEvents} wait`));
+      this.end(fault(unavailable, `${this.topic}: the loop is too slow, ${2 * maxEvents} events are queued`));
       this.unsubscribe();
     }
     this.#wakeLoop();
@@ -1055,7 +1055,7 @@ class Topics {
       if (keep) this.#resumed ??= this.#resume(connection, []);
       const resumed = keep && this.#resumed;
       await connection.retry(
-        `${topic.uri} is not subscribed yet`,
+        `still trying to subscribe to ${topic.uri}`,
         () => listener.outcome || this.#subscribe(connection, topic, keep, listener.getRetained ? [listener] : []),
         // The caller can react to an exceeded limit, but a retry cannot.
         (e) => e.uri !== unavailable && transient.includes(e.uri),
@@ -1216,7 +1216,7 @@ class Topics {
       return topic.listeners.size && this.#subscribe(connection, topic, topic.kept, retainedFor);
     };
     try {
-      await connection.retry(`${topic.uri} is not subscribed again yet`, subscribe, (e) => {
+      await connection.retry(`still trying to resubscribe to ${topic.uri}`, subscribe, (e) => {
         if (!transient.includes(e.uri)) return false;
         connection.retrying.resolve();
         return true;
@@ -1266,7 +1266,7 @@ class Topics {
     const watching = connection.resumable ? connection.watch("kleeblatt.session.on_position", onposition, {x_keep: true}) : 0;
     const watched = subscribed ? await subscribed.then(() => watching) : watching;
     if (!connection.current) return;
-    const response = watched && connection.retry("the session is not resumed yet", call).catch(ignore);
+    const response = watched && connection.retry("still trying to resume the session", call).catch(ignore);
     if (connection.resumable) {
       // From here on, the previous connection's positions and kept events are ignored. Without a position nothing is
       // replayed, so the topics are handed over like ordinary ones.
@@ -1423,7 +1423,7 @@ class Procedures {
       if (!this.#procedures.has(procedure)) await this.#unregister(procedure);
     };
     return Promise.all(
-      [...this.#procedures].map((p) => connection.retry(`${p.uri} is not registered again yet`, () => register(p), () => true)),
+      [...this.#procedures].map((p) => connection.retry(`still trying to register ${p.uri}`, () => register(p), () => true)),
     );
   }
 
@@ -1509,7 +1509,7 @@ class OnceStream {
     const data = this.#codec.encode(message);
     const {size} = this.#unacknowledged;
     if (size >= maxUnacknowledged || (size && this.#bytes + data.length > maxBytes)) {
-      throw fault(unavailable, `${size} publications of ${this.#bytes} bytes are not acknowledged yet: await some of them first`);
+      throw fault(unavailable, `${size} publications (${this.#bytes} bytes) are unacknowledged: await some of them first`);
     }
     const {promise, resolve: settle} = deferred();
     const publication = {data, settle};
@@ -1622,7 +1622,7 @@ class Testaments {
     for (const testament of this.#testaments) {
       const message = connection.codec.decode(testament.data);
       const add = () => connection.request(message, () => (testament.connection = connection));
-      await connection.retry("a testament is not added again yet", add).catch((e) => onrefusal(e, {topic: message[4][0]}));
+      await connection.retry("still trying to restore a testament", add).catch((e) => onrefusal(e, {topic: message[4][0]}));
     }
     if (!connection.current) return;
     const flushes = previous.flatMap((old) => ["detached", "destroyed"].map((scope) => old.call(flushTestaments, [], {scope})));
@@ -1660,7 +1660,7 @@ class Session {
   #requests = new RequestQueue();
   /** @param {any} error @param {Dict} subject the topic or procedure */
   #onrefusal = (error, subject) => {
-    const text = `the router has ended ${subject.topic ?? subject.procedure}: ${error.message}`;
+    const text = `the router rejected ${subject.topic ?? subject.procedure}: ${error.message}`;
     console.warn(text);
     this.#notify(this.status.state, text, {url: this.status.url, error, ...subject});
   };
@@ -1684,17 +1684,17 @@ class Session {
     let urls = rest[0]?.constructor === Object ? undefined : rest.shift();
     const options = connectOptions(rest[0], rest[1]);
     const {serializer, wait, signal} = options;
-    if (serializer && !/^(json|msgpack)$/.test(serializer)) throw new TypeError(`no serializer ${serializer}: use msgpack or json`);
+    if (serializer && !/^(json|msgpack)$/.test(serializer)) throw new TypeError(`unknown serializer ${serializer}: use msgpack or json`);
     for (const name of ["silenceTimeout", "tokenTimeout"]) {
       const ms = options[name] ?? 0;
       if (!(ms >= 0 && ms < 2 ** 31)) throw new TypeError(`${name} is ${ms}: use milliseconds, or 0 for no limit`);
     }
     // The default is the node that has served this module.
     const {url} = import.meta;
-    urls ??= /^http/.test(url) ? `${new URL("ws", url)}` : refuse('name a node: connect("ws://127.0.0.1:8080/ws")');
+    urls ??= /^http/.test(url) ? `${new URL("ws", url)}` : refuse('a URL is required: connect("ws://127.0.0.1:8080/ws")');
     /** @param {string} url */
     const absolute = (url) => {
-      if (/^[^/]+:\d+(\/|$)/.test(url)) throw new TypeError(`${url} is no URL: write ws://HOST:PORT/ws`);
+      if (/^[^/]+:\d+(\/|$)/.test(url)) throw new TypeError(`invalid URL ${url}: use ws://HOST:PORT/ws`);
       return new URL(url, globalThis.location?.href).href.replace(/^http/, "ws");
     };
     const session = new Session([urls].flat().map(absolute), options);
@@ -1737,8 +1737,8 @@ class Session {
     const complete = missing ? false : result && !delayed ? true : undefined;
     let text = `connected to ${url}`;
     if (missing) text += `: events of ${missing.topics[0]} may be missing (${missing.reason})`;
-    else if (pending) text += `: ${events} events were replayed, more may follow`;
-    else if (result) text += `: ${events} events were replayed, none is missing`;
+    else if (pending) text += `: ${events} events replayed, more may follow`;
+    else if (result) text += `: ${events} events replayed, none missing`;
     this.#notify("connected", text, {url, from, complete, events, pending, gaps, reason: (missing ?? gaps[0])?.reason});
   }
 
@@ -1753,7 +1753,7 @@ class Session {
     const logins = {};
     for (let [key, secret] of Object.entries(secrets)) {
       const name = key === "scram" ? "wamp-scram" : key;
-      if (!methods[name]) refuse(`there is no login by ${key}: use ticket, wampcra, scram or cryptosign`);
+      if (!methods[name]) refuse(`unknown auth method ${key}: use ticket, wampcra, scram or cryptosign`);
       if (typeof secret === "function") secret = await withDeadline(`the ${key} function`, tokenTimeout, signal, () => secret());
       logins[name] = await methods[name](secret, authid);
     }
@@ -1859,7 +1859,7 @@ class Session {
   async #supervise(connection) {
     connection.onrevoke = ({subscription, registration, reason = unavailable}) => {
       if (!connection.current) return;
-      const error = fault(reason, "the router has revoked it");
+      const error = fault(reason, "revoked by the router");
       this.#topics.revoke(subscription, error);
       this.#procedures.revoke(registration, error);
     };
@@ -1873,14 +1873,14 @@ class Session {
     await connection.closed.promise;
     if (connection !== this.#requests.connection || this.#requests.error) return;
     this.#shortSessions = performance.now() - joined < 3000 ? this.#shortSessions + 1 : 0;
-    this.#notify("lost", `the connection to ${connection.url} has ended (${connection.closeReason}); reconnecting`);
+    this.#notify("lost", `lost the connection to ${connection.url} (${connection.closeReason}); reconnecting`);
     this.#reconnect(backoff(this.#shortSessions, 10_000));
   }
 
   // Closing
 
   close() {
-    return this.#close(fault("kleeblatt.error.closed", "this session was closed: connect() makes another one"));
+    return this.#close(fault("kleeblatt.error.closed", "the session is closed: call connect() for a new one"));
   }
 
   /** @param {WampError} error for later requests @param {WampError} [cause] set unless the application has called close */
@@ -1889,7 +1889,7 @@ class Session {
     this.#topics.close(cause);
     this.#procedures.close(cause);
     await this.#shutDown(error);
-    this.#notify("closed", cause?.message ?? "the application has closed the session", cause && {error});
+    this.#notify("closed", cause?.message ?? "closed by the application", cause && {error});
   }
 
   /** Releases all timers and connections, and fails the requests that wait. @param {WampError} error */

@@ -72,7 +72,7 @@ const stories = {
     await assert.rejects(async () => {
       for await (const _ of a.subscribe("js..bad"));
     }, {uri: "wamp.error.invalid_uri"});
-    await assert.rejects(connect("ws://127.0.0.1:2/ws"), {uri: "wamp.error.network_failure", message: /127\.0\.0\.1:2.*does the node run/});
+    await assert.rejects(connect("ws://127.0.0.1:2/ws"), {uri: "wamp.error.network_failure", message: /127\.0\.0\.1:2.*check that the node is running/});
     await assert.rejects(connect(urls[1], {realm: "nowhere"}), {uri: "wamp.error.no_such_realm"});
     await assert.rejects(connect(), /connect\("ws:/);
   },

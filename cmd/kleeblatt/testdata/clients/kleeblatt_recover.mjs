@@ -64,7 +64,7 @@ await test("a silent node is left within 10 s, or within silenceTimeout", (c) =>
       const elapsed = await timeUntilFailure(session.call("com.any"), intervals.at(-1));
       assert(elapsed > 0.8 * limit && elapsed <= limit, `${elapsed} ms`);
       await until(() => session.url === c.urls[1], "the next node");
-      assert.match(statuses[1].text, /silent/);
+      assert.match(statuses[1].text, /not responding/);
     }
   }));
 
