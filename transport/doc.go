@@ -55,7 +55,7 @@
 // else has to be an HTTP request. The loop itself answers the handshake of a WebSocket (greeting.go). Any
 // other request goes to a net/http server, together with the bytes that were read. The connection comes back
 // if it carries a handshake later (front.go). internal/web/cors decides which pages of browsers may connect.
-// README.md is for operators.
+// docs/transports.md describes the listeners for operators.
 //
 // The package imports internal/wamp (serializer numbers), internal/gather (lines of the log) and
 // internal/web/cors of ours, gobwas/ws and quic-go.

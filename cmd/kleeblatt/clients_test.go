@@ -130,7 +130,7 @@ anonymous: anonymous
 
 func copyClients(t *testing.T, dir string) {
 	t.Helper()
-	for from, to := range map[string]string{"testdata/clients": dir, "../../transport/js": filepath.Join(dir, "kleeblatt")} {
+	for from, to := range map[string]string{"testdata/clients": dir, "../../transport/js": filepath.Join(dir, "kleeblatt"), "../../docs": filepath.Join(dir, "docs")} {
 		if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 			t.Fatal(err)
 		}

@@ -49,7 +49,7 @@ func TestManualConfig(t *testing.T) {
 
 // TestManualCommands: each command has its row, with its synopsis.
 func TestManualCommands(t *testing.T) {
-	text := strings.ReplaceAll(page(t, manual)+page(t, "../operating.md"), `\|`, "|")
+	text := strings.ReplaceAll(page(t, manual), `\|`, "|")
 	for _, c := range commands() {
 		if !strings.Contains(text, "| `"+c.name+" ") && !strings.Contains(text, "| `"+c.name+"` |") {
 			t.Errorf("the manual does not name %s", c.name)
@@ -66,7 +66,7 @@ func TestPageExamples(t *testing.T) {
 	dir := t.TempDir()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	secret, issuer := textFile(t, "secret", strings.Repeat("k", 32)), textFile(t, "issuer.json", keys)
-	for _, path := range []string{manual, "../crossbar.md", "../release/README.md", "../../internal/auth/README.md"} {
+	for _, path := range []string{manual, "../crossbar.md", "../release/README.md"} {
 		parts := strings.Split(page(t, path), "```yaml\n")
 		if len(parts) < 2 {
 			t.Errorf("%s shows no configuration", path)

@@ -1,5 +1,5 @@
 # Alert rules for Prometheus: put this file below rule_files. The scrape job has to be called kleeblatt, with
-# each node as a target (cmd/operating.md, "Prometheus and Grafana").
+# each node as a target (docs/monitoring.md, "Prometheus and Grafana").
 #
 # Severities are those of the node's own alarms. critical: clients miss something, look now. warning: today.
 groups:

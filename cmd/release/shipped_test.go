@@ -111,10 +111,10 @@ func between(t *testing.T, text, begin, end string) string {
 
 // The page says what to do for each alarm.
 func TestPageKnowsAlarms(t *testing.T) {
-	page := shipped(t, "README.md")
+	page := shipped(t, "../../docs/alarms.md")
 	for _, name := range alarm.Names() {
-		if !strings.Contains(page, "\n| `"+name+"` |") {
-			t.Errorf("README.md has no row for the alarm %s", name)
+		if !strings.Contains(page, "\n### "+name+"\n") {
+			t.Errorf("docs/alarms.md has no section for the alarm %s", name)
 		}
 	}
 }

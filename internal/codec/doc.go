@@ -13,7 +13,7 @@
 // message in the frame. It walks the payload once, and checks that it is well-formed, that its text is UTF-8,
 // and that at most DepthMax containers are nested. Some values exist in one serializer only (MessagePack
 // extensions, CBOR tags, indefinite lengths, big numbers). They pass untouched to peers of the same
-// serializer. For other peers the Transcoder writes the nearest value that they can read, as README.md lists
+// serializer. For other peers the Transcoder writes the nearest value that they can read, as docs/serialization.md lists
 // them, or says that there is none (CarryError). It never writes bytes that the other end cannot read.
 //
 // Some readings are deliberately generous:

@@ -198,7 +198,7 @@ func acrossSerializers(t *testing.T, s wamp.Serializer, m *Message) {
 	}
 }
 
-// FuzzTranscode: what is well-formed is carried, but for the few things that README.md names, and is
+// FuzzTranscode: what is well-formed is carried, but for the few things that docs/serialization.md names, and is
 // well-formed in the other serializer. What is carried exactly says the same there, and comes back the same.
 func FuzzTranscode(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) {

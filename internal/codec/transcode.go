@@ -8,7 +8,7 @@ import (
 type Care uint8
 
 const (
-	// Nearest makes of it the nearest value that the receiver can read, as README.md lists them; where there
+	// Nearest makes of it the nearest value that the receiver can read, as docs/serialization.md lists them; where there
 	// is none, a *CarryError.
 	Nearest Care = iota
 	// Forgiving does the same, and writes null where there is none.
@@ -17,7 +17,7 @@ const (
 	Exact
 )
 
-// Transcoder carries payloads from one serializer into another, as README.md says. It holds scratch memory
+// Transcoder carries payloads from one serializer into another, as docs/serialization.md says. It holds scratch memory
 // only; the zero value is ready. One worker owns it: no concurrent use.
 type Transcoder struct {
 	c       cursor

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// SER-02, SER-04, SER-05, SER-08, TRP-08, P34: value by value, as README.md lists them. "~" and a reason say
+// SER-02, SER-04, SER-05, SER-08, TRP-08, P34: value by value, as docs/serialization.md lists them. "~" and a reason say
 // that the value becomes another one, which is refused where nothing may be changed; "!" and a reason that
 // there is no word for it.
 func TestTranscode(t *testing.T) {

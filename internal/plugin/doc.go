@@ -1,4 +1,4 @@
-// Package plugin runs the plugins that operators bring: WebAssembly modules that judge messages before the router acts on them. README.md
+// Package plugin runs the plugins that operators bring: WebAssembly modules that judge messages before the router acts on them. docs/writing-plugins.md
 // says how to write one.
 //
 //	description.go   what a plugin tells of itself and counts

@@ -14,7 +14,7 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// ABI is the version of the interface between router and plugins. README.md describes it.
+// ABI is the version of the interface between router and plugins. docs/writing-plugins.md describes it.
 const ABI = 1
 
 // Bounds of an instance.

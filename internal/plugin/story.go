@@ -33,7 +33,7 @@ type Fault struct {
 	What, Expected, Got string
 }
 
-// Play lets a plugin judge the messages of a story, which is a file of YAML; README.md describes it. Each text that the plugin logs goes to log, with
+// Play lets a plugin judge the messages of a story, which is a file of YAML; docs/writing-plugins.md describes it. Each text that the plugin logs goes to log, with
 // the line of its message. An error says that the plugin cannot be loaded, or what is wrong with the story.
 func Play(name string, module, story []byte, log func(line int, text string)) (*Report, error) {
 	file, err := parser.ParseBytes(bytes.TrimPrefix(story, []byte("\ufeff")), 0) // as editors on Windows save it

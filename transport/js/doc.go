@@ -1,9 +1,11 @@
-// Package js is the client for browsers and Node.js. Each node serves it on its client ports, so that a page needs no copy:
+// Package js embeds the JavaScript client for browsers and Node.js. Every node serves it on its client ports, so a web page
+// can import it directly:
 //
 //	import {connect} from "http://HOST:PORT/kleeblatt.js"
 //
-// kleeblatt.js is the client itself, one module without dependencies; kleeblatt.d.ts has its types; package.json makes a
-// package for npm of the folder; the README is the manual. The tests that run it against real nodes are in cmd/kleeblatt.
+// kleeblatt.js is the client, a single module without dependencies. kleeblatt.d.ts has its types, and package.json makes the
+// folder an npm package. The guide is docs/javascript.md. The tests that run the client against real nodes are in
+// cmd/kleeblatt.
 //
-// Model: files that never change, used by any number of goroutines. Imports: none of ours.
+// The files are immutable and safe for concurrent use. The package imports no other package of this module.
 package js

@@ -47,11 +47,11 @@ console.warn = (text) => warned.push(text)
 await join('json')
 await join('json', {authid: 'joe', ticket: 'ticket1'})
 const unproved = await join('json', {authid: 'ann'})
-tell('warns of a name without a secret', unproved.authmethod === 'anonymous' && /^[^,]*anonymous.*ann.*secret/.test(warned) && warned.length === 1, [unproved, warned])
+tell('warns of a name without a secret', unproved.authmethod === 'anonymous' && /^[^,]*anonymous, not ann.*secret/.test(warned) && warned.length === 1, [unproved, warned])
 
 // The manual's list of who is online: joe is there before it. The user late comes later, and stays for resume_grace.
 await connect(process.argv[2], {auth: {authid: 'joe', ticket: 'ticket1'}})
-const [, recipe = 'const online = new Set()'] = readFileSync('kleeblatt/README.md', 'utf8').match(/## Who is online.*?```js\n(.*?)```/s) ?? []
+const [, recipe = 'const online = new Set()'] = readFileSync('docs/presence.md', 'utf8').match(/## Online users.*?```js\n(.*?)```/s) ?? []
 const online = await new (async () => {}).constructor('session', recipe + '; return online')(await connect(process.argv[2]))
 const before = [...online]
 await join('json', {authid: 'late', ticket: 'ticket2'})

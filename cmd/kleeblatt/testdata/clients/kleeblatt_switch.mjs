@@ -123,7 +123,7 @@ const tests = {
     assert.match((await lost).message, /com\.once may have been published.*once: true/);
     assert.doesNotMatch((await lost).message, /idempotent/);
 
-    const manual = readFileSync("kleeblatt/README.md", "utf8");
+    const manual = readFileSync("docs/javascript.md", "utf8");
     const [, recipe] = manual.match(/### Publishing without loss.*?```js\n(.*?)```/s);
     const done = new (async () => {}).constructor("session", "text", recipe)(session, "hello");
     await until(() => sent(1).length, "the first try");
@@ -197,7 +197,7 @@ const tests = {
       return warnings;
     };
     assert.deepEqual(await refused(1, 2), []);
-    assert.match((await refused(2, 5)).join("\n"), /^com\.mine is not registered again yet.*procedure_already_exists$/);
+    assert.match((await refused(2, 5)).join("\n"), /^still trying to register com\.mine.*procedure_already_exists$/);
     await session.close();
   },
 

@@ -1,4 +1,4 @@
-// Says who may call what by the arguments. README.md says how rules are written.
+// Allows or refuses requests based on their arguments. docs/plugins.md describes the rules.
 import { Message, PASS, Type, Value, read, refuse, settings, wrong } from "./kb";
 
 export { kb_abi, kb_buffer } from "./kb";

@@ -1,4 +1,4 @@
-//! Checks the arguments of messages by JSON Schema. README.md says which part of it.
+//! Validates the arguments of messages against JSON Schema. docs/plugins.md lists the supported keywords.
 mod kb;
 
 use kb::{Message, Plugin, Value, Verdict};

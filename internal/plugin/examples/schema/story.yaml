@@ -1,4 +1,4 @@
-# An order and a price, as README.md has them.
+# The order and price examples from docs/plugins.md.
 settings:
   com.example.order:
     kwargs:

@@ -1,0 +1,111 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/config"
+)
+
+// guideBlocks returns the code blocks in a language that follow a heading of a guide. An empty heading selects all of them.
+func guideBlocks(t *testing.T, name, heading, language string) []string {
+	t.Helper()
+	text := page(t, filepath.Join("../../docs", name))
+	if heading != "" {
+		_, text, _ = strings.Cut(text, "# "+heading+"\n")
+	}
+	var blocks []string
+	for _, part := range strings.Split(text, "```"+language+"\n")[1:] {
+		block, _, _ := strings.Cut(part, "```")
+		blocks = append(blocks, block)
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no %s example below %q", name, language, heading)
+	}
+	return blocks
+}
+
+// guideConfig writes a configuration example to a file, and points its paths at test files. Every password is "pencil".
+func guideConfig(t *testing.T, example string) string {
+	t.Helper()
+	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
+	plugins, err := filepath.Abs("../../internal/plugin/examples")
+	if err != nil {
+		t.Fatal(err)
+	}
+	example = strings.NewReplacer(
+		"/etc/kleeblatt/issuer.json", textFile(t, "issuer.json", keys),
+		"/etc/kleeblatt/schema.wasm", filepath.Join(plugins, "schema/schema.wasm"),
+		"/etc/kleeblatt/rules.wasm", filepath.Join(plugins, "rules/rules.wasm"),
+	).Replace(example)
+	return textFile(t, "node.yaml", secretFile.ReplaceAllString(example, textFile(t, "password", "pencil")))
+}
+
+// TestGuideConfigurations checks that each YAML example of the application guides is a valid configuration. An example
+// may show only roles or only users, so warnings about that are allowed.
+func TestGuideConfigurations(t *testing.T) {
+	for _, name := range []string{"authentication.md", "authorization.md", "retained-events.md", "presence.md", "plugins.md"} {
+		for _, example := range guideBlocks(t, name, "", "yaml") {
+			cfg, err := config.Parse([]string{"--config", guideConfig(t, example)})
+			if err != nil {
+				t.Errorf("%s: %v:\n%s", name, err, example)
+				continue
+			}
+			for _, w := range cfg.Warnings {
+				if !strings.Contains(w, "nobody has role") && !strings.Contains(w, "because roles does not list it") {
+					t.Errorf("%s: %s:\n%s", name, w, example)
+				}
+			}
+		}
+	}
+}
+
+// TestClientsGuides runs the JavaScript examples of the guides against a node with the configuration that they show.
+func TestClientsGuides(t *testing.T) {
+	t.Parallel()
+	dir, node := javaScript(t)
+	for _, e := range []struct{ mode, page, heading string }{
+		{"open", "retained-events.md", "Event history"},
+		{"authentication", "authentication.md", "Authenticators"},
+		{"authorization", "authorization.md", "Authorizers"},
+	} {
+		c := startCluster(t, 1, "--config", guideConfig(t, guideBlocks(t, e.page, e.heading, "yaml")[0]))
+		runClient(t, dir, node, "guides.mjs", e.mode, c.nodes[0].ws())
+	}
+}
+
+// TestProcessGoGuide builds the program of the Go guide as its own module, and compares its output with the guide's.
+func TestProcessGoGuide(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	program := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[0].client).Replace(guideBlocks(t, "go.md", "", "go")[0])
+	out, err := exec.CommandContext(t.Context(), buildAsTold(t, program, page(t, "../../docs/go.md"))).CombinedOutput()
+	if want := guideBlocks(t, "go.md", "", "text")[0]; err != nil || string(out) != want {
+		t.Errorf("the program ended with %v and printed\n%s\nwant\n%s", err, out, want)
+	}
+}
+
+// TestProcessGoSnippets compiles the snippets that follow the complete programs in the Go and embedding guides.
+func TestProcessGoSnippets(t *testing.T) {
+	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
+		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
+	}
+	t.Parallel()
+	program := `package main
+
+import ("context"; "errors"; "fmt"; "log"; "log/slog"; "os"; "time"; "kleeblatt/gossip/node"; "kleeblatt/transport/client")
+
+func main() {}
+`
+	for _, name := range []string{"go.md", "embedding.md"} {
+		for _, snippet := range guideBlocks(t, name, "", "go")[1:] {
+			program += "func _(ctx context.Context, c *client.Client, n *node.Node) (err error) {\n{\n" + snippet + "}\nreturn err\n}\n"
+		}
+	}
+	buildAsTold(t, program, page(t, "../../docs/go.md"))
+}

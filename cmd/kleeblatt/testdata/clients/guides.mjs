@@ -1,0 +1,117 @@
+// usage: node guides.mjs open|authentication|authorization URL
+//
+// Runs the JavaScript examples of the guides against a real node. The node has the configuration that the guide shows for
+// the history, the authenticator or the authorizer, and every password is "pencil".
+import assert from "node:assert/strict";
+import {readFileSync} from "node:fs";
+import * as kleeblatt from "./kleeblatt/kleeblatt.js";
+import {until} from "./harness.mjs";
+
+const [mode, url] = process.argv.slice(2);
+const sessions = [];
+
+/** Connects to the test's node, whatever URL the example names. */
+async function connect(_, options) {
+  sessions.push(await kleeblatt.connect(url, options));
+  return sessions.at(-1);
+}
+
+/** Runs the first example below a heading. Returns its console output, and the value of the expression `result`. */
+async function run(page, heading, variables = {}, result = "") {
+  const [, code] = readFileSync(`docs/${page}`, "utf8").match(new RegExp(`# ${heading}\n.*?\`\`\`js\n(.*?)\`\`\``, "s"));
+  const logged = [];
+  const scope = {...kleeblatt, connect, console: {log: (...values) => logged.push(values)}, ...variables};
+  const value = await new (async () => {}).constructor(...Object.keys(scope), `${code}; return ${result}`)(...Object.values(scope));
+  return {logged, value};
+}
+
+/** Waits until an example has logged exactly these lines. */
+async function expectOutput({logged}, ...lines) {
+  await until(() => logged.length >= lines.length, "the output");
+  assert.deepEqual(logged, lines);
+}
+
+const login = (authid, method = "scram", secret = "pencil") => connect("", {auth: {authid, [method]: secret}});
+
+const tests = {
+  open: {
+    async "publish and subscribe"() {
+      await expectOutput(await run("pubsub.md", "Publish and subscribe"), ["hello"]);
+      const [session, publisher] = [await connect(), await connect()];
+      const pattern = await run("pubsub.md", "Pattern subscriptions", {session});
+      const newest = await run("pubsub.md", "Rate-limited subscriptions", {session});
+      await run("pubsub.md", "Choosing the recipients", {session: publisher});
+      assert((await run("pubsub.md", "Acknowledgements", {session: publisher}, "id")).value > 0);
+      await expectOutput(pattern, ["com.shop.orders", [{item: "tea"}]]);
+      for (const price of [1, 2, 3]) publisher.publish("com.example.price", [price]);
+      await until(() => newest.logged.at(-1)?.[0] === 3, "the last price");
+    },
+
+    async "retained events and history"() {
+      const session = await connect();
+      await expectOutput(await run("retained-events.md", "Retained events", {publisher: await connect(), subscriber: session}), [21.5, true]);
+      const history = async () => (await run("retained-events.md", "Event history", {session})).logged.map(([, order]) => order.item);
+      await until(async () => `${await history()}` === "tea", "a history of one event");
+      await session.publish("com.shop.orders", [{item: "milk"}]);
+      await until(async () => `${await history()}` === "milk,tea", "a history of two events");
+    },
+
+    async presence() {
+      const [session, device] = [await connect(), await connect()];
+      const {value: members} = await run("presence.md", "Subscribers of a topic", {session}, "members");
+      assert.deepEqual(await members("com.example.room"), new Set());
+      await device.subscribe("com.example.room", () => {});
+      await until(async () => (await members("com.example.room")).has(device.details.authid), "the member");
+
+      const statuses = [];
+      await run("presence.md", "Testaments", {session: device});
+      await session.subscribe("com.example.device.42.status", ({args}) => statuses.push(args[0]), {getRetained: true});
+      await until(() => statuses.at(-1) === "online", "the retained status");
+      await device.close();
+      await until(() => statuses.includes("offline"), "the testament");
+    },
+
+    async calls() {
+      await expectOutput(await run("calls.md", "Remote procedure calls"), [5]);
+      const session = await connect();
+      await run("calls.md", "Identifying the caller", {session});
+      assert.equal(await session.call("com.example.whoami"), session.details.authid);
+      await run("javascript.md", "Registering procedures", {session, find: async (text) => [text, "leaf"]});
+      const search = await run("javascript.md", "Calling procedures", {session}, "[sum, count]");
+      assert.deepEqual(search, {logged: [["clover"], ["leaf"]], value: [5, 2]});
+    },
+
+    async serialization() {
+      await expectOutput(await run("serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
+    },
+  },
+
+  authentication: {
+    async authenticator() {
+      await run("authentication.md", "Authenticators", {session: await login("auth-service"), checkTicket: (_, ticket) => ticket === "right"});
+      assert.equal((await login("ann", "ticket", "right")).details.authrole, "customer");
+      await assert.rejects(login("ann", "ticket", "wrong"), {uri: "wamp.error.authentication_denied"});
+    },
+  },
+
+  authorization: {
+    async authorizer() {
+      await run("authorization.md", "Authorizers", {session: await login("auth-service")});
+      const ann = await login("ann");
+      await ann.subscribe("com.example.inbox.ann", () => {});
+      await assert.rejects(ann.subscribe("com.example.inbox.joe", () => {}), {uri: "wamp.error.not_authorized"});
+      await assert.rejects(ann.subscribe("com.example.inbox.ann", () => {}, {match: "prefix"}), {uri: "wamp.error.not_authorized"});
+    },
+  },
+};
+
+for (const [title, test] of Object.entries(tests[mode])) {
+  try {
+    await test();
+    console.log(`ok - ${title}`);
+  } catch (e) {
+    process.exitCode = 1;
+    console.log(`not ok - ${title}: ${e.stack}`);
+  }
+}
+await Promise.all(sessions.map((session) => session.close()));
