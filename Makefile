@@ -69,8 +69,8 @@ bench: ## all benchmarks into bin/bench.txt, beside the baseline (minutes; what 
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -count $(BENCHCOUNT) -p 1 $(BENCHED) >bin/bench.txt || { cat bin/bench.txt; exit 1; }
 	go run $(BENCHSTAT) $(BASELINE) bin/bench.txt
 
-compare: build ## write the tables of chaos/PERFORMANCE.md anew: kleeblatt beside a null router, three nodes and one, two workers and one, serializers, what a cluster costs; ROUNDS rounds (30 min; let nothing else run)
-	bin/kleeblatt-chaos compare --rounds $(ROUNDS) --cluster --workers --ways --upkeep --page chaos/PERFORMANCE.md
+compare: build ## run the benchmarks for ROUNDS rounds and update the tables of docs/performance.md (30 min; needs an idle machine)
+	bin/kleeblatt-chaos compare --rounds $(ROUNDS) --cluster --workers --ways --upkeep --page docs/performance.md
 
 price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min, whatever else runs)
 	bin/kleeblatt-chaos price --write $(PRICES)
@@ -101,7 +101,7 @@ evaluate: build slim ## short runs of the matrix that compares gossip, Raft and 
 evaluate-full: build slim ## all of it in full length, what is about speed three times (45 min); goes on where it was broken off
 	bin/kleeblatt-chaos evaluate --full --out bin/evaluate-full
 
-results: ## chaos/RESULTS.md and its raw files become those of bin/evaluate-full
+results: ## regenerate docs/evaluation.md, its figures and its raw results from bin/evaluate-full
 	rm -f $(RESULTS)/*.jsonl.gz
 	for f in bin/evaluate-full/*.jsonl; do gzip -9nc $$f >$(RESULTS)/$$(basename $$f).gz || exit 1; done
 	go test ./chaos/report -run '^TestText$$' -rewrite

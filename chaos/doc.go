@@ -1,16 +1,17 @@
-// Package chaos has no code: it is the signpost to all that puts the router to the test. Nothing of it is linked into the product;
-// the program kleeblatt-chaos runs it.
+// Package chaos contains no code. Its subpackages test and benchmark the router, and the kleeblatt-chaos command runs
+// them. None of them is linked into the product. See docs/testing.md for usage.
 //
-//	sim        whole clusters in virtual time, from a seed, with faults, and checkers that know the promises
-//	netlab     real nodes in network namespaces, which it cuts off each other
+//	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
+//	netlab     real nodes in network namespaces, with partitions between them
 //	continuity the delivery guarantee, with real nodes and clients under faults
-//	degrade    a bad link in user space, in front of any node
-//	systems    starts, kills and measures the processes of a system that is compared, as its YAML file says
-//	baseline   such a system: nodes whose tables are replicated by Raft
-//	nats       a client of nats-server, which stands beside this router where it is installed
-//	null       a router that forwards and understands nothing: the limit to measure against
-//	compare    this product beside the null router, a cluster beside one node, one serializer beside another
-//	scenario   puts load on systems while things go wrong
-//	raw        the form in which a scenario writes down what it saw
-//	report     tables, plots and verdicts of that
+//	degrade    a user-space proxy that emulates a bad network link
+//	systems    starts, kills and measures the processes of a system that a YAML file describes
+//	baseline   a variant of the router that replicates its routing table with Raft
+//	nats       a NATS client, for comparisons with nats-server if that is installed
+//	null       a minimal router that only forwards messages, as a performance baseline
+//	compare    benchmarks against the null router, and of clusters, serializers and transports
+//	price      counts the CPU instructions per message
+//	scenario   the workloads and faults of the evaluation
+//	raw        the file format of scenario results
+//	report     tables, plots and verdicts from those results
 package chaos

@@ -21,10 +21,12 @@ import (
 const usage = `usage: kleeblatt-chaos node [--tables KIND] [--voters 3|5] [--log HOST:PORT]
        [--log-advertise HOST:PORT] [--status HOST:PORT] [OPTION]…
 
-Runs one node with the options of "kleeblatt serve", but with the subscriptions and registrations replicated by another protocol.
-A node without --join founds the cluster. The log listens at --log, or at a free port of the host that --gossip names. Membership tells the others where it is:
-the bound address, or --log-advertise where a proxy stands before it.
-With Raft, --status answers at /settled?nodes=N: 200 once somebody leads and all have votes that are to have them in a cluster of N.
+Runs one node with the options of "kleeblatt serve", but replicates subscriptions and registrations with
+another protocol. A node without --join bootstraps the cluster.
+
+The Raft log listens at --log, or on a free port of the --gossip host. The node advertises that address to
+its peers, or --log-advertise if it is behind a proxy. With Raft, /settled?nodes=N on the --status address
+returns 200 once a cluster of N nodes has a leader and all of its voters.
 
 `
 
@@ -164,7 +166,7 @@ func Node(words []string, out, complaints io.Writer) int {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, usage)
 		for _, name := range styleNames() {
-			about := "the product's own tables"
+			about := "kleeblatt's own gossip replication"
 			if st, _ := styleOf(name); st != nil {
 				about = st.about
 			}

@@ -22,14 +22,14 @@ type style struct {
 
 // styles are the baselines by their names. The product's own tables are called gossip.
 var styles = map[string]style{
-	"raft":     {about: "Raft with the library's timeouts: 1 s, 1 s, 500 ms", tune: func(*raft.Config) {}},
-	"raft-lan": {about: "Raft with timeouts for a LAN: elections after 150 to 300 ms", tune: lan},
+	"raft":     {about: "Raft with the library's default timeouts: 1 s, 1 s, 500 ms", tune: func(*raft.Config) {}},
+	"raft-lan": {about: "Raft with LAN timeouts: elections after 150 to 300 ms", tune: lan},
 	"raft-etcd": {
-		about: "Raft by another library (go.etcd.io/raft), with the timeouts of raft-lan",
+		about: "Raft with go.etcd.io/raft and the timeouts of raft-lan",
 		tune:  func(*raft.Config) {}, etcd: 10 * time.Millisecond,
 	},
 	"raft-paper": {
-		about: "a re-implementation of the 2019 design: connects wait for the log, node 0 the gateway, messages flooded, no join barrier",
+		about: "a re-implementation of the 2019 design: connects wait for the log, node 0 is the gateway, messages flooded, no join barrier",
 		tune:  func(*raft.Config) {}, sessions: true, flood: true, gateway: true, impatient: true,
 	},
 }

@@ -31,7 +31,7 @@ func TestTable(t *testing.T) {
 		ran(1, "events", "ours", 1.5e6, 0), ran(1, "events", "limit", 2e6, 0),
 		{Round: 2, What: "events", Program: "ours", Error: "it has ended"},
 	})
-	want := `| what | ours | limit | ratio | goal | latency, median | other |
+	want := `| workload | ours | limit | ratio | goal | median latency ratio | other |
 | --- | --- | --- | --- | --- | --- | --- |
 | calls | 55.0k | 80.0k | 0.55 (0.50–0.60) | 0.50 | **1.50** (1.00–2.00), goal 1.35 | 5.00k, 0.05 (0.05–0.05) |
 | events | 1.50M | 2.00M | **0.75** (0.75–0.75) | 0.90 | – | –, – |
@@ -66,7 +66,7 @@ func TestSummary(t *testing.T) {
 	lost := ran(1, "calls", "ours", 1, 1)
 	lost.Report.Lost, lost.Report.Unanswered, lost.Report.Duplicates, lost.Report.OutOfOrder, lost.Error = 1, 2, 4, 5, "not all came"
 	got := summary(raw.Machine{}, Options{Rounds: 9}, []Result{lost, ran(2, "calls", "ours", 1, 1), {Error: "it has ended"}})
-	if want := "Lost: 3, doubled: 4, out of order: 5. Runs that failed: 1 of 3.\n"; !strings.HasSuffix(got, want) {
+	if want := "Lost: 3, duplicated: 4, out of order: 5. Failed runs: 1 of 3.\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("%q does not end with %q", got, want)
 	}
 }
@@ -152,7 +152,7 @@ func TestWays(t *testing.T) {
 		t.Errorf("RawSocket at %s, WebSocket at %s", got, usual)
 	}
 	x := table{programs: []program{{name: "a"}, {name: "b"}}, rows: []row{{what: "calls"}}}
-	want := "| what | a | b | ratio |\n| --- | --- | --- | --- |\n| calls | 50.0 | 100 | 0.50 (0.50–0.50) |\n"
+	want := "| workload | a | b | ratio |\n| --- | --- | --- | --- |\n| calls | 50.0 | 100 | 0.50 (0.50–0.50) |\n"
 	if got := x.text([]Result{ran(1, "calls", "a", 50, 0), ran(1, "calls", "b", 100, 0)}); got != want {
 		t.Error(got)
 	}

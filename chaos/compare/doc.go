@@ -1,16 +1,17 @@
-// Package compare measures this router beside others on the same machine, and a cluster of it beside one node: the tables in chaos/PERFORMANCE.md,
-// "Performance", behind `kleeblatt-chaos compare`.
+// Package compare benchmarks kleeblatt against other routers on the same machine, and a cluster against a single node.
+// It implements `kleeblatt-chaos compare`, which generates the tables of docs/performance.md.
 //
-//	table: programs × rows, in turn, round after round
+//	table: programs × rows, alternating in each round
 //	                 │
-//	  first processor│                      last processor
+//	        first CPU│                      last CPU
 //	  program ◀──────┴── load, payloads ─── kleeblatt bench ─▶ Result ─▶ median of the rounds' ratios
 //
-// The figure is messages per second of the program's own processor time: what else the machine does has less of a say in that than in what
-// the clock tells. Programs that are compared have the same minute for the same row, so a ratio is made within a round.
+// The metric is messages per CPU second of the router, because background load affects that less than wall-clock
+// throughput. The programs run each workload back to back, and ratios are computed within a round.
 //
-// Owner: [Run] owns the programs that it starts, one goroutine asks them, and they end with it, by their process ids. It needs Linux.
+// Owner: [Run] owns the processes that it starts, drives them from one goroutine, and stops them by process id. It
+// requires Linux.
 //
-// Imports: chaos/systems starts programs, chaos/scenario knows when a cluster is complete and what this machine is, internal/bench says what a
-// report looks like.
+// Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and describes the machine, and
+// internal/bench defines the report format.
 package compare

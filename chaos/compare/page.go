@@ -18,7 +18,7 @@ func WritePage(page, printed string) (string, error) {
 			}
 		}
 		if !found {
-			return "", fmt.Errorf("the page has no place for %q", name)
+			return "", fmt.Errorf("the page has no table or paragraph that starts with %q", name)
 		}
 	}
 	return strings.TrimSpace(strings.Join(blocks, "\n\n")) + "\n", nil

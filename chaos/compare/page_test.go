@@ -23,7 +23,7 @@ func TestPageTakesFigures(t *testing.T) {
 
 // TestPerformancePageHasPlaces: the page of the project takes all that make compare prints.
 func TestPerformancePageHasPlaces(t *testing.T) {
-	page, err := os.ReadFile("../PERFORMANCE.md")
+	page, err := os.ReadFile("../../docs/performance.md")
 	if err != nil {
 		t.Fatal(err)
 	}

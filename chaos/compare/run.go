@@ -70,9 +70,9 @@ type run struct {
 func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) {
 	switch {
 	case runtime.GOOS != "linux":
-		return false, errors.New("comparing needs Linux: it gives programs their processors and reads from /proc what they use")
+		return false, errors.New("compare requires Linux, because it pins processes to CPUs and reads their usage from /proc")
 	case runtime.NumCPU() < 2:
-		return false, errors.New("comparing needs two processors: one for the routers and one for the generator")
+		return false, errors.New("compare requires two CPUs: one for the routers and one for the load generator")
 	}
 	r := &run{Options: o}
 	kleeblatt, err := systems.Load("single")
@@ -104,7 +104,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 	case err != nil:
 		return false, err
 	case len(r.results)+r.upkept == 0:
-		return false, fmt.Errorf("no row is called %q", o.Rows)
+		return false, fmt.Errorf("no workload matches %q", o.Rows)
 	}
 	fmt.Fprint(out, summary(scenario.ThisMachine(), o, r.results))
 	return !slices.ContainsFunc(r.results, func(r Result) bool { return r.Error != "" }), nil
@@ -193,7 +193,7 @@ func (r *run) start(ctx context.Context, s *systems.System, nodes, processors in
 	}
 	if err != nil {
 		log, _ := os.ReadFile(filepath.Join(r.home, s.Name+"-0", "log"))
-		err = fmt.Errorf("%s does not start: %w\n%s", s.Name, err, log[max(0, len(log)-logBytes):])
+		err = fmt.Errorf("%s failed to start: %w\n%s", s.Name, err, log[max(0, len(log)-logBytes):])
 	}
 	return c, err
 }

@@ -132,9 +132,9 @@ func (r *row) receivers(urls []string) []string {
 func Router(words string) (*systems.System, error) {
 	f := strings.Fields(words)
 	if len(f) < 3 {
-		return nil, errors.New("a router is NAME URL COMMAND…")
+		return nil, errors.New("expected NAME URL COMMAND…")
 	}
 	return &systems.System{
-		Name: f[0], URL: f[1], Program: f[2], Command: append([]string{"{program}"}, f[3:]...), Realm: "realm1", Install: "there is no program " + f[2],
+		Name: f[0], URL: f[1], Program: f[2], Command: append([]string{"{program}"}, f[3:]...), Realm: "realm1", Install: "program not found: " + f[2],
 	}, nil
 }

@@ -14,14 +14,14 @@ import (
 // text is the table in markdown. Further programs than its own two have their columns at the end, each with its ratio to the second one.
 func (t *table) text(results []Result) string {
 	first, second := t.programs[0].name, t.programs[1].name
-	head := []string{"what", first, second, "ratio"}
+	head := []string{"workload", first, second, "ratio"}
 	goals := slices.ContainsFunc(t.rows, func(w row) bool { return w.goal > 0 })
 	if goals {
 		head = append(head, "goal")
 	}
 	latency := slices.ContainsFunc(t.rows, func(w row) bool { return w.latency > 0 })
 	if latency {
-		head = append(head, "latency, median")
+		head = append(head, "median latency ratio")
 	}
 	others := len(head)
 	for _, r := range results {
@@ -150,8 +150,8 @@ func summary(m raw.Machine, o Options, results []Result) string {
 			failed++
 		}
 	}
-	return fmt.Sprintf("Messages per second of the router's processor time; medians of %d rounds of %v, of the ratios too, with the least and the greatest.\n"+
-		"%d processors (%s), Linux %s, %s, commit %s. Load average %.1f to %.1f.\n"+
-		"Lost: %d, doubled: %d, out of order: %d. Runs that failed: %d of %d.\n",
+	return fmt.Sprintf("Messages per CPU second of the router: medians of %d rounds of %v. Ratios are medians too, with their range.\n"+
+		"%d CPUs (%s), Linux %s, %s, commit %s. Load average %.1f to %.1f.\n"+
+		"Lost: %d, duplicated: %d, out of order: %d. Failed runs: %d of %d.\n",
 		o.Rounds, o.Duration, m.Processors, m.Model, m.Kernel, m.Go, o.Commit, least, most, lost, doubled, late, failed, len(results))
 }

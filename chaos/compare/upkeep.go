@@ -38,7 +38,7 @@ const (
 )
 
 // upkeepHead begins the table.
-const upkeepHead = "| what a cluster costs | median | least to greatest | goal |\n| --- | --- | --- | --- |"
+const upkeepHead = "| overhead | median | range | goal |\n| --- | --- | --- | --- |"
 
 // upkeepRow is one figure, measured several times.
 type upkeepRow struct {
@@ -50,17 +50,17 @@ type upkeepRow struct {
 }
 
 var upkeepRows = []upkeepRow{
-	{"an idle node among 20", " % of a processor", 0.5, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 20) }},
-	{"an idle node among 40", " % of a processor", 0.8, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 40) }},
-	{"an idle session with a subscription, among 10,000", " KB", 1.2, false, func(r *run, ctx context.Context) ([]float64, error) {
+	{"CPU use of an idle node, 20 nodes", " %", 0.5, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 20) }},
+	{"CPU use of an idle node, 40 nodes", " %", 0.8, false, func(r *run, ctx context.Context) ([]float64, error) { return r.idle(ctx, 40) }},
+	{"memory per idle session with a subscription, 10,000 sessions", " KB", 1.2, false, func(r *run, ctx context.Context) ([]float64, error) {
 		return r.memory(ctx, program{name: "plain"}, 10_000)
 	}},
-	{"an idle session over TLS, among 3,000", " KB", 12, false, func(r *run, ctx context.Context) ([]float64, error) {
+	{"memory per idle TLS session, 3,000 sessions", " KB", 12, false, func(r *run, ctx context.Context) ([]float64, error) {
 		return r.memory(ctx, overTLS, 3_000)
 	}},
-	{"sessions that come, subscribe and go, 7 nodes of 1", "", 0.85, true, (*run).visits},
-	{"joining a cluster that holds 200,000 subscriptions", " s", 1.5, false, (*run).joining},
-	{"publishing while 150,000 patterns stand in the table, of an empty one", "", 0.9, true, (*run).patterns},
+	{"session churn per CPU second, 7 nodes relative to 1", "", 0.85, true, (*run).visits},
+	{"time to join a cluster with 200,000 subscriptions", " s", 1.5, false, (*run).joining},
+	{"publish throughput with 150,000 patterns, relative to none", "", 0.9, true, (*run).patterns},
 }
 
 // upkeep fills the table.
@@ -297,7 +297,7 @@ func (r *run) patterns(ctx context.Context) ([]float64, error) {
 	of := func(c contestant) map[int]float64 { return rounds(r.results[began:], w.what, c.System.Name, perSecond) }
 	shares := ratios(of(both[0]), of(both[1]))
 	if len(shares) == 0 {
-		return nil, fmt.Errorf("no run has come to its end")
+		return nil, fmt.Errorf("no run completed")
 	}
 	return shares, nil
 }

@@ -21,7 +21,7 @@ const insideVariable = "KLEEBLATT_NETLAB_INSIDE"
 func Inside() bool { return os.Getenv(insideVariable) == "1" && os.Getpid() == 1 }
 
 // ErrUnable: the machine does not let us make namespaces or rules.
-var ErrUnable = errors.New("no laboratory here")
+var ErrUnable = errors.New("cannot create the test network")
 
 // Able says why there can be no laboratory, nil where there can.
 func Able() error {
@@ -30,7 +30,7 @@ func Able() error {
 	}
 	for tool, from := range map[string]string{"ip": "iproute2", "nft": "nftables"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return fmt.Errorf("%w: there is no %s (package %s)", ErrUnable, tool, from)
+			return fmt.Errorf("%w: %s is not installed (package %s)", ErrUnable, tool, from)
 		}
 	}
 	return nil

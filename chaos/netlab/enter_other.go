@@ -13,13 +13,13 @@ import (
 )
 
 // ErrUnable: the machine does not let us make namespaces or rules.
-var ErrUnable = errors.New("no laboratory here")
+var ErrUnable = errors.New("cannot create the test network")
 
 // Inside is false: there is no inside.
 func Inside() bool { return false }
 
 // Able says why there can be no laboratory.
-func Able() error { return errors.Join(ErrUnable, errors.New("network namespaces are Linux's")) }
+func Able() error { return errors.Join(ErrUnable, errors.New("network namespaces require Linux")) }
 
 // Enter says the same.
 func Enter(context.Context, io.Writer, io.Writer) (int, error) { return 0, Able() }

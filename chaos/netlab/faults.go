@@ -27,7 +27,7 @@ const (
 
 // suffer carries out one fault and everything that is measured around it.
 func (l *lab) suffer(ctx context.Context, f Fault) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, faultTime, errors.New("the fault takes too long"))
+	ctx, cancel := context.WithTimeoutCause(ctx, faultTime, errors.New("the fault timed out"))
 	defer cancel()
 	before := len(l.report.Violations)
 	if err := l.measureVisible(ctx, f.Number); err != nil {

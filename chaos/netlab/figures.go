@@ -76,16 +76,16 @@ func (r *Report) Text(w io.Writer) {
 		fmt.Fprintf(w, "%-23s p50 %-9v p99 %-9v max %-9v of %-5d goal: %s%s <= %v: %s\n",
 			f.Name, Short(f.Of(0.5)), Short(f.Of(0.99)), Short(f.Of(1)), len(f.all), goal, upper, f.P99, verdict)
 	}
-	fmt.Fprintf(w, "%-23s p50 %-9v p99 %-9v max %-9v for want of processors, if by much\n", r.Late.Name, Short(r.Late.Of(0.5)), Short(r.Late.Of(0.99)), Short(r.Late.Of(1)))
+	fmt.Fprintf(w, "%-23s p50 %-9v p99 %-9v max %-9v (high values indicate a CPU shortage)\n", r.Late.Name, Short(r.Late.Of(0.5)), Short(r.Late.Of(0.99)), Short(r.Late.Of(1)))
 	t := r.Tally
 	fmt.Fprintf(w, "events                  %d published, %d received, %d duplicates, %d out of order, %d missing, %d counted as lost by the nodes\n",
 		t.Published, t.Received, t.Duplicates, t.Disorder, t.Missing, r.Counted)
-	fmt.Fprintf(w, "calls                   %d made, %d answered, %d failed, %d with their session, %d unanswered, %d answered twice, %d run twice, %d run out of order, %d run after their failure was told\n",
+	fmt.Fprintf(w, "calls                   %d made, %d answered, %d failed, %d ended with their session, %d unanswered, %d answered twice, %d run twice, %d run out of order, %d run after the caller got an error\n",
 		t.Calls, t.Answered, t.Failed, t.Gone, t.Unanswered, t.AnsweredTwice, t.RunTwice, t.RunDisorder, t.RunAfterFailure)
 	for _, v := range r.Violations {
-		fmt.Fprintf(w, "BROKEN (fault %d): %s\n", v.Fault, v.What)
+		fmt.Fprintf(w, "VIOLATION (fault %d): %s\n", v.Fault, v.What)
 	}
-	fmt.Fprintf(w, "broken promises: %d\n", len(r.Violations))
+	fmt.Fprintf(w, "violations: %d\n", len(r.Violations))
 }
 
 // JSON writes the summary for programs, as one line.

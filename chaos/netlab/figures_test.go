@@ -62,7 +62,7 @@ func TestReport(t *testing.T) {
 	r.Violations = []Violation{{2, "an event came twice"}}
 	var text, line strings.Builder
 	r.Text(&text)
-	for _, want := range []string{"3 faults, 5 nodes, seed 9", "each <= 1.5s: MISSED", "p99 <= 15s: reached", "p99 <= 20ms: not measured", "BROKEN (fault 2): an event came twice", "broken promises: 1"} {
+	for _, want := range []string{"3 faults, 5 nodes, seed 9", "each <= 1.5s: MISSED", "p99 <= 15s: reached", "p99 <= 20ms: not measured", "VIOLATION (fault 2): an event came twice", "violations: 1"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %q in:\n%s", want, text.String())
 		}

@@ -105,7 +105,7 @@ func (p *process) dead() error {
 	select {
 	case <-p.ended:
 		if !p.down.Load() {
-			return fmt.Errorf("%s has ended by itself: %v", p.name, p.why)
+			return fmt.Errorf("%s exited unexpectedly: %v", p.name, p.why)
 		}
 	default:
 	}

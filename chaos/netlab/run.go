@@ -60,7 +60,7 @@ type window struct {
 	ended time.Duration // when all was healed, 0 before
 }
 
-var errOutside = errors.New("a laboratory runs inside of its own namespaces only")
+var errOutside = errors.New("the test must run inside its own namespaces")
 
 // Run carries out a plan in the namespaces that this process is the first one in. The error is for what kept it from being carried out; broken
 // promises stand in the report.
@@ -162,7 +162,7 @@ func (l *lab) settleDown(ctx, living context.Context) error {
 			return err
 		}
 		if _, err := l.awaitTables(ctx); err != nil {
-			return fmt.Errorf("the nodes do not find together: %w", err)
+			return fmt.Errorf("the nodes did not form a cluster: %w", err)
 		}
 	}
 	return nil
@@ -285,6 +285,6 @@ func (l *lab) keepLogs(dir string) error {
 			return err
 		}
 	}
-	fmt.Fprintf(l.cfg.Lines, "the nodes' logs are in %s\n", to)
+	fmt.Fprintf(l.cfg.Lines, "node logs: %s\n", to)
 	return nil
 }

@@ -13,7 +13,7 @@ func address(rawURL string) (netip.AddrPort, *url.URL, error) {
 		return netip.AddrPort{}, nil, err
 	}
 	if u.Scheme != "ws" {
-		return netip.AddrPort{}, nil, fmt.Errorf("%s: the null router speaks ws:// alone", rawURL)
+		return netip.AddrPort{}, nil, fmt.Errorf("%s: the null router supports only ws://", rawURL)
 	}
 	a, err := netip.ParseAddrPort(u.Host)
 	if err != nil {

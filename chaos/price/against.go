@@ -22,15 +22,15 @@ func Against(committed string, prices []Price) error {
 	for _, p := range prices {
 		switch before, ok := was[p.Flow]; {
 		case !ok:
-			said = append(said, fmt.Sprintf("%s costs %d instructions, and there is no committed figure", p.Flow, p.Instructions))
+			said = append(said, fmt.Sprintf("%s costs %d instructions, and has no baseline", p.Flow, p.Instructions))
 		case p.Instructions*100 > before*(100+rise):
-			said = append(said, fmt.Sprintf("%s costs %d instructions, %.1f %% more than the %d that are committed", p.Flow, p.Instructions, 100*float64(p.Instructions-before)/float64(before), before))
+			said = append(said, fmt.Sprintf("%s costs %d instructions, %.1f %% more than the baseline of %d", p.Flow, p.Instructions, 100*float64(p.Instructions-before)/float64(before), before))
 		}
 	}
 	if len(said) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s\nif this is as it should be, run make price, commit what it writes, and say why in the commit", strings.Join(said, "\n"))
+	return fmt.Errorf("%s\nif this is intended, run make price and commit the new baseline with an explanation", strings.Join(said, "\n"))
 }
 
 // Text is the prices as a file keeps them.

@@ -155,7 +155,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile string, err error) {
 	program := filepath.Join(dir, "node.test")
 	if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-c", "-o", program, "./internal/node").CombinedOutput(); err != nil {
-		return 0, "", fmt.Errorf("%w (this needs the source, and runs in its folder)\n%s", err, out)
+		return 0, "", fmt.Errorf("%w (run this command in the source directory)\n%s", err, out)
 	}
 	var totals [2]int
 	for i := range totals {

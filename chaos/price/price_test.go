@@ -14,8 +14,8 @@ func TestAgainst(t *testing.T) {
 		want string
 	}{
 		{[]Price{{"call", 10_290}, {"call, one at a time", 19_500}}, ""},
-		{[]Price{{"call", 10_310}}, "call costs 10310 instructions, 3.1 % more than the 10000 that are committed"},
-		{[]Price{{"publish", 1}}, "publish costs 1 instructions, and there is no committed figure"},
+		{[]Price{{"call", 10_310}}, "call costs 10310 instructions, 3.1 % more than the baseline of 10000"},
+		{[]Price{{"publish", 1}}, "publish costs 1 instructions, and has no baseline"},
 	} {
 		err := Against(committed, c.now)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.HasPrefix(err.Error(), c.want)) {

@@ -51,7 +51,7 @@ func Load(dir string) (*Book, error) {
 		return nil, err
 	}
 	if len(runs) == 0 {
-		return nil, fmt.Errorf("there are no raw files in %s", dir)
+		return nil, fmt.Errorf("no raw result files in %s", dir)
 	}
 	return Bind(runs), nil
 }

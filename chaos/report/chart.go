@@ -24,8 +24,8 @@ func (b *Book) Chart() string {
 	s := &strings.Builder{}
 	fmt.Fprintf(s, `<svg%s viewBox="0 0 %g %g" role="img" aria-label="%s">`, standalone, chartWidth, height, html.EscapeString(b.alt()))
 	fmt.Fprintf(s, `<style>%s</style>`, chartStyle)
-	panel(s, 0, height, "What speaks for gossip", gossip)
-	panel(s, chartWidth-panelWidth, height, "What speaks for Raft", raft)
+	panel(s, 0, height, "Advantages of gossip", gossip)
+	panel(s, chartWidth-panelWidth, height, "Advantages of Raft", raft)
 	return s.String() + "</svg>\n"
 }
 
@@ -41,13 +41,13 @@ func panel(s *strings.Builder, x, height float64, head string, points []Point) {
 	fmt.Fprintf(s, `<rect class="k-ground" x="%g" y="0.5" width="%g" height="%g" rx="10"/>`, x+0.5, panelWidth-1, height-1)
 	text(s, "k-head", x+18, 28, "start", head)
 	if len(points) == 0 {
-		text(s, "k-what", x+18, headHeight+18, "start", "No figure that was measured.")
+		text(s, "k-what", x+18, headHeight+18, "start", "None measured.")
 	}
 	for i, p := range points {
 		y := headHeight + pointHeight*float64(i)
 		text(s, "k-what", x+18, y+12, "start", p.Label)
 		if !isHigher(p.Gossip.Name) && p.Gossip.Unit != "%" {
-			text(s, "k-side", x+panelWidth-18, y+12, "end", "less is better")
+			text(s, "k-side", x+panelWidth-18, y+12, "end", "lower is better")
 		}
 		most := max(p.Gossip.Median, p.Raft.Median)
 		for j, side := range []struct {
@@ -73,9 +73,9 @@ func (b *Book) alt() string {
 			all = append(all, p.String())
 		}
 		if len(all) == 0 {
-			return "no figure"
+			return "none"
 		}
 		return strings.Join(all, "; ")
 	}
-	return "What speaks for gossip: " + words(b.speaking("gossip")) + ". What speaks for Raft: " + words(b.speaking("Raft")) + "."
+	return "Advantages of gossip: " + words(b.speaking("gossip")) + ". Advantages of Raft: " + words(b.speaking("Raft")) + "."
 }

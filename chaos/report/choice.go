@@ -19,9 +19,9 @@ const (
 
 // What readers are told of these limits.
 const (
-	judged  = "by more than 10 % (shares by one point of percent, times in seconds by 0.1 s as well)"
-	ledgers = "One side is better if all of its runs are, " + judged + ". Where each side has but one run, that may still be chance. Raft is the best of its versions."
-	winners = "All figures in which each run of a Raft is better than each of gossip, " + judged + ". Latencies of who fails more are left out."
+	judged  = "by more than 10 %. Percentages must instead differ by at least one point, and times in seconds must also differ by at least 0.1 s"
+	ledgers = "A protocol counts as better if each of its runs beats each run of the other " + judged + ". With only one run per protocol, a difference can still be noise. The Raft column shows the best Raft variant."
+	winners = "This list has every figure in which each run of a Raft variant beats each gossip run " + judged + ". A lower latency is omitted if it comes with a lower success rate."
 )
 
 // What figures are better when they are higher, and when they are lower, by a part of their names. Others are not judged.
@@ -96,24 +96,24 @@ type contest struct {
 
 // contests are these figures, what weighs most first. Each stands on the side of who is better in it.
 var contests = []contest{
-	{"A2", "worst component: subscribes ok", "SUBSCRIBE accepted in the smallest part of a cut"},
-	{"A2", "accepted twice, 2 against 3", "procedures with two owners during a cut"},
-	{"A2", "registrations revoked, and their owners told", "owners that lose their procedure after a cut"},
-	{"A1", "subscribe lost per kill", "time without SUBSCRIBE after a node was killed"},
-	{"C1-80", "32 clients: SUBSCRIBED p50", "wait for SUBSCRIBED, 80 ms between nodes"},
-	{"A3", "complete after a start under load", "start of all nodes under load"},
-	{"R1", "equal again after the heal", "equal again after a cut with 100,000 changes"},
-	{"R1", "bytes between nodes for it", "bytes between nodes until they are equal"},
-	{"G1", "a new node serves after", "time until a new node serves"},
-	{"C1", "", "sessions per second of processor time"}, // with the fewest and with the most clients
+	{"A2", "worst component: subscribes ok", "SUBSCRIBE accepted on the smallest side of a partition"},
+	{"A2", "accepted twice, 2 against 3", "procedures with two owners during a partition"},
+	{"A2", "registrations revoked, and their owners told", "registrations revoked after a partition"},
+	{"A1", "subscribe lost per kill", "SUBSCRIBE downtime per killed node"},
+	{"C1-80", "32 clients: SUBSCRIBED p50", "SUBSCRIBE latency, 80 ms RTT between nodes"},
+	{"A3", "complete after a start under load", "cluster startup under load"},
+	{"R1", "equal again after the heal", "convergence after a partition with 100,000 changes"},
+	{"R1", "bytes between nodes for it", "traffic between nodes until they converge"},
+	{"G1", "a new node serves after", "time until a new node serves clients"},
+	{"C1", "", "sessions per CPU second"}, // with the fewest and with the most clients
 	{"C2", atOnce, "events missed right after SUBSCRIBED"},
 	{"C2", later, "events missed 10 ms after SUBSCRIBED"},
-	{"A2", "2 against 3: subscribes ok in the part of 3", "SUBSCRIBE accepted in the majority of a cut"},
+	{"A2", "2 against 3: subscribes ok in the part of 3", "SUBSCRIBE accepted on the majority side of a partition"},
 	{"L3", "resident, all nodes, median", "memory of all nodes"},
 	{"M2", "resident per session", "memory per idle session"},
-	{"M2", "processor time per node", "processor time with idle clients"},
-	{"H1", "pairs: events per CPU second", "events across nodes per second of processor time"},
-	{"H2", "many: calls per CPU second", "calls across nodes per second of processor time"},
+	{"M2", "processor time per node", "CPU use with idle clients"},
+	{"H1", "pairs: events per CPU second", "events across nodes per CPU second"},
+	{"H2", "many: calls per CPU second", "calls across nodes per CPU second"},
 }
 
 // Point is a figure in which one side is better, or neither.
@@ -149,7 +149,7 @@ func (b *Book) points() (all []Point) {
 			p.Better = p.better(b.margin(c.id))
 			all = append(all, p)
 			if c.figure == "worst component: subscribes ok" && p.Better == "gossip" { // the same read from the other side
-				p = Point{Label: "SUBSCRIBE refused in a part without a majority", Gossip: rest(p.Gossip), Raft: rest(p.Raft)}
+				p = Point{Label: "SUBSCRIBE rejected on the minority side of a partition", Gossip: rest(p.Gossip), Raft: rest(p.Raft)}
 				p.Better = p.better(margin)
 				all = append(all, p)
 			}
@@ -209,9 +209,9 @@ func (b *Book) answer() (lines []string) {
 	}
 	for _, side := range []string{"gossip", "Raft"} {
 		if list := does["holds for "+side]; len(list) > 0 {
-			lines = append(lines, fmt.Sprintf("**Take %s if your cluster must %s.**", side, listed(list)))
+			lines = append(lines, fmt.Sprintf("**Choose %s if your cluster must %s.**", side, listed(list)))
 		} else {
-			lines = append(lines, fmt.Sprintf("No property that was looked at holds for %s alone.", side))
+			lines = append(lines, fmt.Sprintf("None of the tested properties holds only for %s.", side))
 		}
 	}
 	if list := does["holds for both"]; len(list) > 0 {
@@ -230,7 +230,7 @@ func (b *Book) notes() (lines []string) {
 	one, ok1 := b.value("H2", "single", "many: calls per CPU second", 0)
 	many, ok2 := b.value("H2", ours, "many: calls per CPU second", 0)
 	if ok1 && ok2 && better(one, many, margin) {
-		lines = append(lines, fmt.Sprintf("If one node is enough, take one. It carries %s times as many calls per second of processor time as a cluster in which each call goes from one node to another (%s against %s).", factor(one, many), brief(one), brief(many)))
+		lines = append(lines, fmt.Sprintf("If one node is enough, use one. It handles %s times as many calls per CPU second as a cluster in which every call crosses nodes (%s vs. %s).", factor(one, many), brief(one), brief(many)))
 	}
 	return lines
 }
@@ -242,7 +242,7 @@ func (b *Book) raftWins() (lines []string) {
 			for _, system := range rivals {
 				for _, r := range b.cells(s.ID, system) {
 					if wins := r.wins(g, b.margin(s.ID)); r.Nodes == g.Nodes && g.Nodes > 1 && len(wins) > 0 {
-						lines = append(lines, fmt.Sprintf("%s with %d nodes, `%s` against gossip%s: %s.", s.ID, g.Nodes, system, doubt(s.ID, r, g), strings.Join(wins, "; ")))
+						lines = append(lines, fmt.Sprintf("%s with %d nodes, `%s` vs. gossip%s: %s.", s.ID, g.Nodes, system, doubt(s.ID, r, g), strings.Join(wins, "; ")))
 					}
 				}
 			}
@@ -258,12 +258,12 @@ func doubt(id string, r, g *Cell) string {
 		why = append(why, "single runs")
 	}
 	if slices.Contains(sameCode, id) {
-		why = append(why, "the same code runs")
+		why = append(why, "identical code")
 	}
 	if len(why) == 0 {
 		return ""
 	}
-	return " (" + strings.Join(why, ", ") + ": it may be chance)"
+	return " (" + strings.Join(why, ", ") + "; may be noise)"
 }
 
 // wins are the figures in which a cell is better than another one. Latencies are those of successes: who fails more has no better ones.
@@ -280,7 +280,7 @@ func (c *Cell) wins(o *Cell, by float64) (all []string) {
 				continue
 			}
 		}
-		all = append(all, fmt.Sprintf("%s %s against %s", name, said(v), said(w)))
+		all = append(all, fmt.Sprintf("%s: %s vs. %s", displayName(name), said(v), said(w)))
 	}
 	return all
 }

@@ -46,27 +46,27 @@ func (b *Book) service() *Verdict {
 		return has(min(s.Median, r.Median) >= servedMin)
 	}
 	v := &Verdict{
-		ID: "T1", Property: fmt.Sprintf("Every part of a cut cluster accepts SUBSCRIBE and REGISTER within 1 s (%d of 100 at least)", servedMin),
-		Does:   "serve clients in every part of a cut",
+		ID: "T1", Property: fmt.Sprintf("Every side of a partition accepts at least %d %% of SUBSCRIBE and REGISTER requests within 1 s", servedMin),
+		Does:   "serve clients on every side of a partition",
 		Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
-		Objection: "A subscription that a minority accepts is a promise without a basis. Its client believes that it hears everybody, and it hears only its own part. An error would tell it the truth.",
+		Objection: "A subscription that a minority accepts is misleading. The client expects events from the whole cluster but gets only those from its own side. An error would be more accurate.",
 	}
-	v.Sentence = beside(v.Gossip, v.Raft, "with %s every part accepts subscriptions and registrations", "with %s not every part accepts them")
+	v.Sentence = beside(v.Gossip, v.Raft, "with %s, every side accepts subscriptions and registrations", "with %s, some sides do not accept them")
 	if v.Raft == No {
-		v.Sentence += " Raft needs a majority of the nodes for them."
+		v.Sentence += " Raft needs a majority of the nodes to commit a change."
 	}
-	v.Sheet = b.sheet("within 1 s, 5 nodes (A2)", all,
-		item{"SUBSCRIBE in the part that fares worst", "A2", subs, 0}, item{"REGISTER in the part that fares worst", "A2", regs, 0},
+	v.Sheet = b.sheet("accepted within 1 s, 5 nodes (A2)", all,
+		item{"SUBSCRIBE on the worst side", "A2", subs, 0}, item{"REGISTER on the worst side", "A2", regs, 0},
 		item{"SUBSCRIBE in the majority, 3 of 5 nodes", "A2", "2 against 3: subscribes ok in the part of 3", 0},
-		item{"SUBSCRIBE at the others while one node is stopped", "A2", "one stopped: subscribes ok in the others", 0},
-		item{"the part that fares worst, 20 ms between nodes", "A2-20", subs, 0}, item{"the part that fares worst, 80 ms between nodes", "A2-80", subs, 0})
+		item{"SUBSCRIBE on the other nodes while one is suspended", "A2", "one stopped: subscribes ok in the others", 0},
+		item{"SUBSCRIBE on the worst side, 20 ms RTT", "A2-20", subs, 0}, item{"SUBSCRIBE on the worst side, 80 ms RTT", "A2-80", subs, 0})
 	if arrived, ok := b.value("A2", ours, "event within the part ok", 0); ok {
 		v.Answered = true
-		was := "The promise holds as far as the part reaches"
+		was := "The subscription works within its side"
 		if arrived.Median < servedMin {
-			was = "Not even within the part the promise holds"
+			was = "The subscription does not even work within its side"
 		}
-		v.Answer = fmt.Sprintf("%s: %s of the events from the same part arrived with gossip, in all faults of A2 together. That no error tells the client of the cut is true. Who needs that error should take Raft.", was, brief(arrived))
+		v.Answer = fmt.Sprintf("%s: across all faults of A2, gossip delivered %s of the events from the same side. It is true that SUBSCRIBE returns no error during a partition. If you need that error, choose Raft.", was, brief(arrived))
 	}
 	return v
 }
@@ -86,21 +86,21 @@ func (b *Book) owners() *Verdict {
 		return says
 	}
 	v := &Verdict{
-		ID: "T1b", Property: "A procedure never has two owners, not even while the cluster is cut",
-		Does:   "never give a procedure two owners, not even during a cut",
+		ID: "T1b", Property: "A procedure never has two owners, even during a partition",
+		Does:   "never give a procedure two owners, even during a partition",
 		Gossip: judge(ours), Raft: raftHas(judge), Side: "gossip",
-		Objection: "Two owners exist only while the cluster is cut, and each side calls its own. After the heal one owner stays and the other one is told.",
+		Objection: "Two owners exist only during the partition, and each side calls its own. When the partition heals, one owner remains and the other is notified.",
 	}
-	v.Sentence = beside(v.Gossip, v.Raft, "with %s one part at most grants a procedure", "with %s each part can grant the same procedure to a client of its own until the cut is over")
-	v.Sheet = b.sheet("5 nodes, one client in each part asks for the same procedure (A2)", all,
-		item{"granted in more than one part, 2 nodes against 3", "A2", "accepted twice, " + sides[0], 0},
-		item{"granted in more than one part, 2 against 2 against 1", "A2", "accepted twice, " + sides[1], 0},
-		item{"owners that lost a procedure after a heal, and were told", "A2", "registrations revoked, and their owners told", 0})
+	v.Sentence = beside(v.Gossip, v.Raft, "with %s, at most one side grants a registration", "with %s, each side can grant the same procedure to a different client until the partition heals")
+	v.Sheet = b.sheet("5 nodes, one client on each side registers the same procedure (A2)", all,
+		item{"procedures granted on several sides, 2/3 split", "A2", "accepted twice, " + sides[0], 0},
+		item{"procedures granted on several sides, 2/2/1 split", "A2", "accepted twice, " + sides[1], 0},
+		item{"registrations revoked after healing, with notification", "A2", "registrations revoked, and their owners told", 0})
 	if told, ok := b.value("A2", ours, "registrations revoked, and their owners told", 0); ok {
 		v.Answered = true
-		v.Answer = "A2 does not show that: no owner was told that it had lost a procedure."
+		v.Answer = "A2 does not confirm this: no owner was notified of a revoked registration."
 		if told.Median > 0 {
-			v.Answer = fmt.Sprintf("After the heal it is so: %s lost a procedure in A2 and heard of it. What both did until then is not undone, so the objection changes nothing where one owner is a must.", plural(int(told.Median), "owner"))
+			v.Answer = fmt.Sprintf("A2 confirms this: %s lost a registration and got a notification. But the work that both owners did in the meantime is not undone, so the objection does not help if you require a single owner.", plural(int(told.Median), "owner"))
 		}
 	}
 	return v
@@ -117,24 +117,24 @@ func (b *Book) locality() *Verdict {
 		return has(v.Most <= 1.05)
 	}
 	v := &Verdict{
-		ID: "T4", Property: "A publication crosses once to each node that has subscribers, not to all nodes and not once per subscriber",
-		Does: "send a message only to nodes that have subscribers for it", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
-		Objection: "This has nothing to do with consensus. Who knows where the subscribers are can send messages there, however the tables came about.",
+		ID: "T4", Property: "A publication is sent once to each node that has subscribers, not to all nodes or once per subscriber",
+		Does: "send events only to nodes that have subscribers", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
+		Objection: "This is unrelated to consensus. Any router that knows where the subscribers are can route this way, however it replicates its routing table.",
 	}
-	v.Sentence = "Where a publication crosses does not depend on how the tables are replicated."
+	v.Sentence = "The routing of publications does not depend on the replication protocol."
 	if v.Gossip != Yes || v.Raft != Yes {
-		v.Sentence = beside(v.Gossip, v.Raft, "with %s a publication crosses once to each node that has subscribers", "with %s a publication crosses more often than once to each node that has subscribers")
+		v.Sentence = beside(v.Gossip, v.Raft, "with %s, a publication is sent once to each node that has subscribers", "with %s, a publication is sent more often than that")
 	}
-	v.Sheet = b.sheet("5 subscribers, all at one other node (S1)", append(all, paper),
+	v.Sheet = b.sheet("5 subscribers, all on one other node (S1)", append(all, paper),
 		item{"frames between nodes per publication, 3 nodes", "S1", name, 3}, item{"frames between nodes per publication, 7 nodes", "S1", name, 7})
 	if v.Raft != Open {
 		v.Answered = true
-		v.Answer = "Both run the same code here, and the figures of S1 are the answer."
+		v.Answer = "Both variants run the same routing code. The table shows the results of S1."
 		if v.Raft == v.Gossip {
-			v.Answer = "That is right, and S1 shows it. Both run the same code here."
+			v.Answer = "Correct, and S1 confirms it. Both variants run the same routing code."
 		}
 		if flood, ok := b.value("S1", paper, name, 7); ok && flood.Median > 1.05 {
-			v.Answer += " Only the design of 2019 sends each message to every node; its consensus does not ask for that."
+			v.Answer += " Only the 2019 design (`raft-paper`) floods every message to all nodes, which consensus does not require."
 		}
 	}
 	return v
@@ -162,21 +162,21 @@ func (b *Book) growth() *Verdict {
 		return has(v.Most < leftMax)
 	}
 	v := &Verdict{
-		ID: "T5", Property: fmt.Sprintf("Memory does not grow with the number of subscriptions that came and went (less than %d bytes each, on all nodes together)", leftMax),
-		Does: "keep memory level while subscriptions come and go", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
-		Objection: "A log is there to be cut short. Measure for as long as that takes, and mine does not grow either.",
+		ID: "T5", Property: fmt.Sprintf("Subscription churn does not increase memory use (less than %d bytes per subscription, summed over all nodes)", leftMax),
+		Does: "keep memory use flat under subscription churn", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
+		Objection: "Raft compacts its log. In a run that is long enough to include compaction, its memory use does not grow either.",
 	}
-	v.Sentence = beside(v.Gossip, v.Raft, "with %s nothing of note is left of a subscription that came and went", "with %s something is left of each subscription that came and went")
+	v.Sentence = beside(v.Gossip, v.Raft, "with %s, ended subscriptions leave almost no memory behind", "with %s, each ended subscription leaves memory behind")
 	v.Sheet = b.sheet("resident memory of 3 nodes, second half of the churn (M1)", append(all, "single"),
-		item{"growth per subscription", "M1", name, 0}, item{"subscriptions that came and went", "M1", "cycles", 0})
+		item{"growth per subscription", "M1", name, 0}, item{"subscribe/unsubscribe cycles", "M1", "cycles", 0})
 	if g, ok := b.value("M1", lan, name, 0); ok {
 		v.Answered = true
 		if seconds, tooEarly := early(lan); tooEarly && v.Raft == Open {
-			v.Answer = fmt.Sprintf("M1 does not answer that, so it stays open for Raft. The run lasts %s s, and the library does not think of cutting its log before %d s are over.", Number(seconds), snapshotAfter)
+			v.Answer = fmt.Sprintf("M1 cannot settle this, so the verdict is open for Raft. The run lasts %s s, and the library waits at least %d s before it compacts its log.", Number(seconds), snapshotAfter)
 		} else {
 			v.Answer = fmt.Sprintf("M1 shows %s per subscription for `%s`.", brief(g), lan)
 		}
-		v.Answer += " For gossip a test of the repository repeats it a million times (`TestChurnFlat`)."
+		v.Answer += " For gossip, `TestChurnFlat` checks the property over a million cycles."
 	}
 	return v
 }
@@ -194,12 +194,12 @@ func (b *Book) crash() *Verdict {
 		}
 	})
 	v := &Verdict{
-		ID: "T5b", Property: "No operation on the tables takes down several nodes", Side: "Raft", Answered: true,
-		Objection: "Gossip brings each operation to every node as a log does. One that crashes a node can crash them all, and runs without a crash do not show that there is none.",
-		Answer:    "That is right, so it stays open for both. Against it the decoders and the operations on tables are fuzzed, and a simulator looks for it.",
-		Sentence:  "Neither side can show by measurements that this never happens.",
+		ID: "T5b", Property: "No routing table operation crashes several nodes", Side: "Raft", Answered: true,
+		Objection: "Like a log, gossip delivers every operation to every node. An operation that crashes one node can crash them all, and runs without a crash do not prove that no such operation exists.",
+		Answer:    "Correct, so the verdict is open for both. To reduce the risk, the decoders and table operations are fuzzed, and the simulator searches for such crashes.",
+		Sentence:  "Measurements cannot prove this for either protocol.",
 	}
-	v.Sheet = &Sheet{Head: []string{"all scenarios"}, Rows: [][]string{{"runs"}, {"runs in which a node ended by itself"}}}
+	v.Sheet = &Sheet{Head: []string{"all scenarios"}, Rows: [][]string{{"runs"}, {"runs in which a node exited unexpectedly"}}}
 	ended := 0
 	for _, system := range append(all, "kleeblatt") {
 		ended += crashed[system]
@@ -210,7 +210,7 @@ func (b *Book) crash() *Verdict {
 		}
 	}
 	if ended > 0 {
-		v.Sentence += " In some runs a node ended by itself, and no run tells what made it."
+		v.Sentence += " In some runs a node exited unexpectedly, and the results do not show why."
 	}
 	if len(v.Sheet.Head) == 1 {
 		v.Sheet = nil
@@ -229,35 +229,35 @@ func (b *Book) rejoin() *Verdict {
 		return has(came.Median >= connectMin && whole)
 	}
 	v := &Verdict{
-		ID: "T6", Property: fmt.Sprintf("Any node may die and come back, the first one too: %v %% of the connects succeed, and the nodes are one cluster again within %d s", connectMin, togetherMax),
-		Does: "take connects while nodes die and come back", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
-		Objection: "Connecting needs no consensus. Count what does, SUBSCRIBE and REGISTER, and count seconds: a percentage depends on how often you kill.",
+		ID: "T6", Property: fmt.Sprintf("Any node can crash and restart, including the first: %v %% of connection attempts succeed, and the cluster recovers within %d s", connectMin, togetherMax),
+		Does: "accept connections while nodes crash and restart", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
+		Objection: "Connecting needs no consensus, but SUBSCRIBE and REGISTER do. Measure those, and in seconds of downtime, because a percentage depends on how often nodes are killed.",
 	}
-	v.Sentence = beside(v.Gossip, v.Raft, "with %s clients go on connecting while one node after the other dies", "with %s too few connects succeed, or the nodes are not one cluster again in time")
-	items := []item{{"connects that succeeded, 5 nodes (L1)", "L1", "connect ok", 0}, {"one cluster again after a kill, longest (A1)", "A1", "one cluster again after a kill, longest", 0}}
+	v.Sentence = beside(v.Gossip, v.Raft, "with %s, clients can still connect while nodes are killed one at a time", "with %s, too few connections succeed or the cluster recovers too slowly")
+	items := []item{{"successful connections, 5 nodes (L1)", "L1", "connect ok", 0}, {"cluster recovery after a kill, maximum (A1)", "A1", "one cluster again after a kill, longest", 0}}
 	answered := false
 	for _, what := range []string{"subscribe", "register", "event", "call"} {
 		if _, ok := b.value("A1", ours, what+" lost per kill", 0); ok {
 			answered = true
-			items = append(items, item{"time without " + what + " per kill (A1)", "A1", what + " lost per kill", 0})
+			items = append(items, item{what + " downtime per kill (A1)", "A1", what + " lost per kill", 0})
 		} else {
-			items = append(items, item{what + "s that succeeded (A1)", "A1", what + " ok", 0})
+			items = append(items, item{what + " success rate (A1)", "A1", what + " ok", 0})
 		}
 	}
-	items = append(items, item{"time without subscribe per graceful stop (A3)", "A3", "subscribe lost per graceful stop", 0},
-		item{"complete after all nodes started under load (A3)", "A3", "complete after a start under load", 0})
-	v.Sheet = b.sheet("one node after the other is killed", append(all, paper), items...)
+	items = append(items, item{"subscribe downtime per graceful shutdown (A3)", "A3", "subscribe lost per graceful stop", 0},
+		item{"cluster startup under load (A3)", "A3", "complete after a start under load", 0})
+	v.Sheet = b.sheet("nodes killed one at a time", append(all, paper), items...)
 	g, ok1 := b.value("A1", ours, "subscribe lost per kill", 0)
 	r, ok2 := b.best("A1", "subscribe lost per kill", 0)
 	switch {
 	case answered && ok1 && ok2:
 		v.Answered = true
-		v.Answer = fmt.Sprintf("A1 counts them so. A kill kept a client from subscribing for %s with gossip and for %s with `%s`, on average over the clients.", brief(g), brief(r), r.System)
+		v.Answer = fmt.Sprintf("A1 measures this. On average, a kill prevented a client from subscribing for %s with gossip and for %s with `%s`.", brief(g), brief(r), r.System)
 	case b.chapter("A1") != nil:
 		g, ok1 = b.value("A1", ours, "subscribe ok", 0)
 		r, ok2 = b.best("A1", "subscribe ok", 0)
 		if v.Answered = ok1 && ok2; v.Answered {
-			v.Answer = fmt.Sprintf("A1 counts them, though as shares: %s of the SUBSCRIBEs succeeded with gossip, %s with `%s`.", brief(g), brief(r), r.System)
+			v.Answer = fmt.Sprintf("A1 measures these requests, but as percentages: %s of SUBSCRIBE requests succeeded with gossip, and %s with `%s`.", brief(g), brief(r), r.System)
 		}
 	}
 	return v
@@ -287,11 +287,11 @@ func beside(gossip, raft State, yes, no string) string {
 		case No:
 			return fmt.Sprintf(no, side)
 		}
-		return "for " + side + " no run tells"
+		return "for " + side + ", the runs are inconclusive"
 	}
 	said := words(gossip, "gossip") + "; " + words(raft, "Raft")
 	if gossip == raft {
-		said = words(gossip, "either")
+		said = words(gossip, "either protocol")
 	}
 	return strings.ToUpper(said[:1]) + said[1:] + "."
 }

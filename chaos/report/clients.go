@@ -93,7 +93,7 @@ func (c *crowd) says(what string) string {
 	if c.lead() < 1 {
 		more, less, who, whom = less, more, whom, who
 	}
-	return fmt.Sprintf("%s carries %s times as many%s as %s (%s against %s)", who, factor(more, less), what, whom, brief(more), brief(less))
+	return fmt.Sprintf("%s handles %s times as many%s as %s (%s vs. %s)", who, factor(more, less), what, whom, brief(more), brief(less))
 }
 
 // leads are the numbers of clients with which both sides ran.
@@ -116,12 +116,12 @@ func (b *Book) lead() string {
 		return ""
 	}
 	first, last := all[0], all[len(all)-1]
-	says := fmt.Sprintf("With %d nodes and %d clients that come and go, %s per second of processor time.", first.nodes, first.clients, first.says(" sessions"))
+	says := fmt.Sprintf("With %d nodes and %d clients that repeatedly connect, subscribe and leave, %s.", first.nodes, first.clients, first.says(" sessions per CPU second"))
 	if len(all) > 1 {
-		says += fmt.Sprintf(" With %s clients %s.", Number(float64(last.clients)), last.says(""))
+		says += fmt.Sprintf(" With %s clients, %s.", Number(float64(last.clients)), last.says(""))
 	}
 	if first.overlap() || last.overlap() {
-		says += " These are medians, and some runs of the two sides overlap."
+		says += " These are medians, and the ranges of the two protocols overlap."
 	}
 	return says
 }
@@ -139,8 +139,8 @@ func (b *Book) crowded(id string) (nodes, processors int, yes bool) {
 // scaling is T2: whether more nodes carry more sessions.
 func (b *Book) scaling() *Verdict {
 	v := &Verdict{
-		ID: "T2", Property: "More nodes carry at least as many sessions that come, subscribe and go", Does: "carry more sessions with more nodes", Side: "Raft",
-		Objection: "You count sessions, and a log is paid by the batch. With few clients a batch is small. The more clients come at once, the less a session costs.",
+		ID: "T2", Property: "More nodes handle at least as much session churn as one node", Does: "handle more session churn with more nodes", Side: "Raft",
+		Objection: "The cost of a log is per batch, not per session. Few clients make small batches, so the cost per session falls as more clients connect at once.",
 	}
 	crowds := b.crowds()
 	if len(crowds) == 0 {
@@ -158,18 +158,18 @@ func (b *Book) scaling() *Verdict {
 	}
 	nodes, processors, shared := b.crowded("C1")
 	if shared {
-		v.Sentence = fmt.Sprintf("This cannot be decided here: up to %d nodes ran on a machine with %s, so that another node brings no power of its own.", nodes, plural(processors, "processor"))
+		v.Sentence = fmt.Sprintf("This machine cannot settle the question: up to %d nodes shared %s, so additional nodes added no capacity.", nodes, plural(processors, "CPU"))
 	} else {
 		v.Gossip, v.Raft = judge(ours), raftHas(judge)
-		v.Sentence = beside(v.Gossip, v.Raft, "with %s more nodes carry as many sessions as one", "with %s more nodes carry fewer sessions than one")
+		v.Sentence = beside(v.Gossip, v.Raft, "with %s, a cluster handles as many sessions as one node", "with %s, a cluster handles fewer sessions than one node")
 	}
 	v.Sheet = b.crowdSheet(crowds)
 	if leads := b.leads(); len(leads) > 1 {
 		v.Answered = true
 		first, last := leads[0], leads[len(leads)-1]
-		was := "The runs do not bear that out."
+		was := "The runs do not confirm this."
 		if last.lead() < first.lead()*(1-margin) {
-			was = "That is right."
+			was = "Correct."
 		}
 		v.Answer = was + " " + b.lead()
 	}
@@ -179,7 +179,7 @@ func (b *Book) scaling() *Verdict {
 // crowdSheet has sessions per processor second by clients, then by nodes.
 func (b *Book) crowdSheet(crowds []int) *Sheet {
 	systems := slices.DeleteFunc(slices.Clone(all), func(system string) bool { return b.cells("C1", system) == nil })
-	s := &Sheet{Head: append([]string{"sessions per second of processor time (C1)"}, systems...)}
+	s := &Sheet{Head: append([]string{"sessions per CPU second (C1)"}, systems...)}
 	add := func(label string, of func(system string) (Value, bool)) {
 		row, any := []string{label}, false
 		for _, system := range systems {
@@ -223,7 +223,7 @@ func (b *Book) barred() string {
 	if gossip == "" {
 		return ""
 	}
-	says := "With the option `x_barrier`, SUBSCRIBED waits until all nodes know of the subscription. Right after it gossip missed " + gossip + " events"
+	says := "The option `x_barrier` delays SUBSCRIBED until all nodes know the subscription. With it, gossip missed " + gossip + " events published right after SUBSCRIBED"
 	if v, ok := b.best("C2", barrier+atOnce, 0); ok {
 		says += fmt.Sprintf(", and `%s` missed %s", v.System, b.missed(v.System))
 	}
@@ -257,30 +257,30 @@ func (b *Book) staleness() *Verdict {
 		return has(v.Median <= missedMax)
 	}
 	v := &Verdict{
-		ID: "T3", Property: fmt.Sprintf("Where nodes are near each other, an event that another one publishes 10 ms after SUBSCRIBED arrives (at most %d %% are missed)", missedMax),
-		Does: "deliver events 10 ms after SUBSCRIBED where nodes are near each other", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
-		Objection: "My log can promise more than that. If a publisher first asks how far the log has come (a linearizable read), it misses nobody.",
+		ID: "T3", Property: fmt.Sprintf("On a low-latency network, an event published on another node 10 ms after SUBSCRIBED is delivered (at most %d %% missed)", missedMax),
+		Does: "activate a subscription on all nodes within 10 ms on a low-latency network", Gossip: judge(ours), Raft: raftHas(judge), Side: "Raft",
+		Objection: "A log can guarantee more. If the publishing node first does a linearizable read, it misses no subscriber.",
 	}
-	v.Sentence = beside(v.Gossip, v.Raft, "with %s hardly an event is missed 10 ms after SUBSCRIBED", "with %s events are missed 10 ms after SUBSCRIBED")
+	v.Sentence = beside(v.Gossip, v.Raft, "with %s, almost no events are missed 10 ms after SUBSCRIBED", "with %s, events are still missed 10 ms after SUBSCRIBED")
 	g, ok1 := b.value("C2", ours, atOnce, 0)
 	r, ok2 := b.best("C2", atOnce, 0)
 	if ok1 && ok2 && min(g.Median, r.Median) > missedMax {
-		v.Sentence += " Right after SUBSCRIBED both miss some, unless SUBSCRIBED waits for all nodes."
+		v.Sentence += " Both miss some events right after SUBSCRIBED, unless the subscriber uses `x_barrier`."
 	}
-	items := []item{{"missed right after SUBSCRIBED", "C2", atOnce, 0}, {"missed 1 ms after it", "C2", "missed 1 ms after SUBSCRIBED", 0}, {"missed 10 ms after it", "C2", later, 0},
-		{"missed right after it, with `x_barrier`", "C2", barrier + atOnce, 0},
-		{"missed right after it, under load", "C2", loaded + atOnce, 0}, {"missed 10 ms after it, under load", "C2", loaded + later, 0}}
+	items := []item{{"missed right after SUBSCRIBED", "C2", atOnce, 0}, {"missed after 1 ms", "C2", "missed 1 ms after SUBSCRIBED", 0}, {"missed after 10 ms", "C2", later, 0},
+		{"missed right after SUBSCRIBED, with `x_barrier`", "C2", barrier + atOnce, 0},
+		{"missed right after SUBSCRIBED, under load", "C2", loaded + atOnce, 0}, {"missed after 10 ms, under load", "C2", loaded + later, 0}}
 	for _, ms := range []string{"20", "80"} {
-		items = append(items, item{"missed right after it, " + ms + " ms between nodes", "C2-" + ms, atOnce, 0},
-			item{"the same with `x_barrier`", "C2-" + ms, barrier + atOnce, 0},
-			item{"missed 10 ms after it, " + ms + " ms between nodes", "C2-" + ms, later, 0})
+		items = append(items, item{"missed right after SUBSCRIBED, " + ms + " ms RTT", "C2-" + ms, atOnce, 0},
+			item{"missed right after SUBSCRIBED, " + ms + " ms RTT, with `x_barrier`", "C2-" + ms, barrier + atOnce, 0},
+			item{"missed after 10 ms, " + ms + " ms RTT", "C2-" + ms, later, 0})
 	}
 	v.Sheet = b.sheet("events from another node (C2)", all, items...)
 	if said := b.barred(); said != "" {
 		v.Answered = true
-		v.Answer = "Linearizable reads were not run. What was run looks at the same gap from the other end. " + said
+		v.Answer = "Linearizable reads were not measured, but a barrier closes the same gap on the subscriber's side. " + said
 	} else if ok1 {
-		v.Answer = "No run answers this: neither linearizable reads nor a barrier were measured."
+		v.Answer = "No run addresses this objection: neither linearizable reads nor a barrier were measured."
 	}
 	return v
 }

@@ -1,13 +1,14 @@
-// Package report turns raw files into verdicts, tables and pictures: two texts, and one page for a browser.
+// Package report turns the raw result files of an evaluation into verdicts, tables and charts. It generates
+// docs/evaluation.md, docs/evaluation-figures.md and an HTML report.
 //
 //	raw files ─▶ Load ─▶ Book: cells (scenario × length × nodes × system), each with its runs
-//	                        ├─▶ Markdown: the answer, a verdict for each property, what is missing
-//	                        ├─▶ Chart: what speaks for each side
-//	                        ├─▶ Figures: how it was measured, and all tables (median, least and most)
-//	                        └─▶ HTML: all of it with plots; nothing in it comes from elsewhere
+//	                        ├─▶ Markdown: the summary, a verdict for each property, limitations
+//	                        ├─▶ Chart: the advantages of each protocol
+//	                        ├─▶ Figures: the method and all tables (median, minimum and maximum)
+//	                        └─▶ HTML: all of the above with plots, in one self-contained page
 //
-// It measures nothing and invents nothing: a number stands in a raw file, or is the median, least or greatest
-// of some that do. Runs that do not count are named and not used. The same files give the same bytes.
+// The package measures nothing. Every number is in a raw file, or is the median, minimum or maximum of such numbers.
+// Invalid runs are listed but not used. The same input always produces the same bytes.
 //
-// Imports: chaos/raw, chaos/scenario (titles), the standard library. Everything is a function of the files.
+// Imports: chaos/raw, chaos/scenario (titles), the standard library.
 package report

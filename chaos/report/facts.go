@@ -13,14 +13,14 @@ import (
 
 // rules are what holds for all scenarios.
 var rules = []string{
-	"Each system gets the same clients, the same load and the same time. Nodes are real processes on one machine, and clients come over sockets. The systems take turns, so that what changes on the machine meets all of them.",
-	"A measurement begins when the cluster is complete. Then every node is ready, with Raft every vote is given, and an event from each node has arrived at each other one.",
-	"What was due and did not happen counts as failed. Latencies are those of what succeeded, so a system that fails more can have better ones. A run in which a client did not report does not count.",
-	"Any node may be killed, and the one that founded the cluster is killed first. It starts again after 1 s. The next kill waits until the cluster is complete again, for 20 s at most, so that Raft gets its votes back.",
-	"Clients find nodes as behind a load balancer. They try them in random order, and a closed port costs nothing.",
-	"In L1 most systems run at the same time, since its clients are idle most of the time. All other runs have the machine to themselves.",
-	"The same router runs with gossip and with Raft. Only what replicates the tables of subscriptions and registrations differs, so they do the same with messages (H1, H2, L4, L5 and S1).",
-	"Raft keeps its log in memory. A log on disk would cost it more, and keep its tables when all nodes fail at once.",
+	"Every system gets the same clients, load and duration. Nodes are real processes on one machine, and clients connect over sockets. The systems alternate, so that changing conditions on the machine affect all of them.",
+	"A measurement starts when the cluster is complete: every node is ready, every Raft voter has joined, and an event from each node has reached every other node.",
+	"An operation that was due but did not happen counts as failed. Latencies cover successful operations only, so a system that fails more often can show lower latencies. A run is invalid if a client did not report its results.",
+	"Any node can be killed, starting with the one that founded the cluster. It restarts after 1 s. The next kill waits up to 20 s for the cluster to be complete again, so that Raft regains its voters.",
+	"Clients try the nodes in random order, as they would behind a load balancer. An attempt on a closed port carries no penalty.",
+	"In L1, most systems run concurrently because the clients are mostly idle. All other runs have the machine to themselves.",
+	"The gossip and Raft variants are the same router. They differ only in how they replicate subscriptions and registrations, so they run identical code in the messaging scenarios (H1, H2, L4, L5 and S1).",
+	"Raft keeps its log in memory. A log on disk would be slower, but would preserve the routing table when all nodes fail at once.",
 }
 
 // method is the rules, and how large the noise is.
@@ -29,7 +29,7 @@ func (b *Book) method() []string {
 	if !ok {
 		return rules
 	}
-	return append(slices.Clone(rules), fmt.Sprintf("With one node gossip and Raft do the very same in S1. Still the best of their runs carried %.0f %% more events per second of processor time than the worst. Among scenarios about messages, differences of that size say nothing.", 100*share))
+	return append(slices.Clone(rules), fmt.Sprintf("On a single node in S1, gossip and Raft run identical code, yet the best run handled %.0f %% more events per CPU second than the worst. In the messaging scenarios, differences of that size are noise.", 100*share))
 }
 
 // needs says what the scenarios that cut networks need.
@@ -44,7 +44,7 @@ func needs() string {
 	if len(ids) > 1 {
 		verb = "need"
 	}
-	return fmt.Sprintf("%s %s root, iproute2 and nftables, since real networks are cut. Without them this part is left out.", listed(ids), verb)
+	return fmt.Sprintf("%s %s root, iproute2 and nftables to create real network partitions. Without them, the evaluation skips these runs.", listed(ids), verb)
 }
 
 // listed are words with commas, and an "and" before the last one.
@@ -67,7 +67,7 @@ func (b *Book) origin() string {
 	if len(commits) > 1 {
 		what = "commits"
 	}
-	return fmt.Sprintf("%s of %s, %s %s", plural(runs, "run"), listed(slices.Sorted(maps.Keys(days))), what, listed(slices.Sorted(maps.Keys(commits))))
+	return fmt.Sprintf("%s on %s, %s %s", plural(runs, "run"), listed(slices.Sorted(maps.Keys(days))), what, listed(slices.Sorted(maps.Keys(commits))))
 }
 
 // each calls f for all runs that count.
@@ -97,39 +97,40 @@ func (b *Book) facts() (lines []string) {
 		machine := fmt.Sprintf("%s GiB, %s, Linux %s, %s, %s", Number(float64(m.Memory>>20)/1024), m.Model, m.Kernel, m.OS, m.Go)
 		machines[machine] = max(machines[machine], m.Processors)
 		seeds[h.Seed] = true
-		pins[h.Pinned] = true
+		pinning, _, _ := strings.Cut(h.Pinned, "; ") // the rest explains that there were too few CPUs
+		pins[displayName(pinning)] = true
 	})
 	var all, numbers []string
 	for _, m := range slices.Sorted(maps.Keys(machines)) {
-		all = append(all, plural(machines[m], "processor")+", "+m)
+		all = append(all, plural(machines[m], "CPU")+", "+m)
 	}
 	for _, n := range slices.Sorted(maps.Keys(seeds)) {
 		numbers = append(numbers, fmt.Sprint(n))
 	}
 	lines = append(lines, "Runs: "+b.origin()+"; seeds "+listed(numbers)+".", "Machine: "+strings.Join(all, "; ")+".",
-		"What was bound to which processor, in one scenario or another: "+strings.Join(slices.Sorted(maps.Keys(pins)), "; ")+".")
+		"CPU pinning, depending on the scenario: "+strings.Join(slices.Sorted(maps.Keys(pins)), "; ")+".")
 	if n := b.beside(); n > 0 {
-		lines = append(lines, fmt.Sprintf("%s took place while another one did. Their times are those of a machine that is shared.", plural(n, "run")))
+		lines = append(lines, fmt.Sprintf("%s overlapped with another run, so these timings come from a shared machine.", plural(n, "run")))
 	}
 	busy, unknown := b.busy()
 	if busy > 0 {
-		lines = append(lines, fmt.Sprintf("Before %s the machine was busy with something else (processors idle for less than %d %%).", plural(busy, "run"), idleMin))
+		lines = append(lines, fmt.Sprintf("Before %s, the machine had other load (CPUs less than %d %% idle).", plural(busy, "run"), idleMin))
 	}
 	if unknown > 0 {
-		lines = append(lines, fmt.Sprintf("Of %s it is not known what else the machine had to do.", plural(unknown, "run")))
+		lines = append(lines, fmt.Sprintf("The background load is unknown for %s.", plural(unknown, "run")))
 	}
 	return lines
 }
 
 // tested are the systems, and what their programs say of themselves.
 func (b *Book) tested() *Sheet {
-	s := &Sheet{Head: []string{"system", "what it is", "version"}}
+	s := &Sheet{Head: []string{"system", "description", "version"}}
 	seen := map[string]bool{}
 	b.each(func(r *raw.Run) {
 		h := &r.Header
 		if key := h.System + h.Version; !seen[key] {
 			seen[key] = true
-			s.Rows = append(s.Rows, []string{"`" + h.System + "`", h.About, h.Version})
+			s.Rows = append(s.Rows, []string{"`" + h.System + "`", displayName(h.About), h.Version})
 		}
 	})
 	slices.SortStableFunc(s.Rows, func(a, b []string) int { return strings.Compare(a[0], b[0]) })

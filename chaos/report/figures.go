@@ -11,10 +11,10 @@ import (
 // Figures are all tables, scenario by scenario.
 func (b *Book) Figures() []byte {
 	p := &page{}
-	p.WriteString("# Figures\n")
-	p.say(fmt.Sprintf("All figures behind [%s](%s). A figure is the median of its runs; behind it stand the least and the greatest one. Of an even number of runs the median is the lower one of the two in the middle.", TextFile, TextFile))
-	p.list([]string{"Left out: rows about the machine and the start, and nodes that ended by themselves where none did."})
-	p.head(2, "How it was measured")
+	p.WriteString("# Evaluation figures\n")
+	p.say(fmt.Sprintf("This page lists all figures of the [evaluation](%s). Each figure is the median of its runs, followed by (minimum..maximum). With an even number of runs, the median is the lower of the two middle values.", TextFile))
+	p.say("The tables omit background load and time to readiness. They list unexpected node exits only if any occurred.")
+	p.head(2, "Method")
 	p.list(b.method())
 	p.leftSheet(b.tested())
 	for _, c := range b.Chapters {
@@ -55,7 +55,7 @@ func (t *Table) table() *Sheet {
 			}
 			values = append(values, v)
 		}
-		s.Rows = append(s.Rows, row(name, values))
+		s.Rows = append(s.Rows, row(displayName(name), values))
 	}
 	return s
 }
@@ -107,5 +107,5 @@ func (t *Table) heading() string {
 	if least != most {
 		runs = fmt.Sprintf("%d to %s", least, runs)
 	}
-	return fmt.Sprintf("%s, %s of %s s each, %s", plural(t.Nodes, "node"), runs, Number(seconds), t.Length)
+	return fmt.Sprintf("%s, %s of %s s (%s length)", plural(t.Nodes, "node"), runs, Number(seconds), t.Length)
 }

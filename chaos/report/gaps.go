@@ -11,11 +11,11 @@ import (
 
 // unbuilt is what the plan of this evaluation names and no scenario does: no run can fill these gaps.
 var unbuilt = []string{
-	"Not built: A1 for `raft-paper` with more than 3 nodes; A2 with a link that flaps; L3 and L4 with 20 to 100 clients, L5 with 100.",
-	"Not built: H1 with other payloads than 64 bytes, and with publishers and subscribers at the same node of a cluster.",
-	"Not built: H2 with a procedure that several callees share, and with a callee that dies; M1 per session and per subscription.",
-	"Not built: C1 at fixed rates, from 10 to 10,000 changes a second; Q over TLS and QUIC, and with loss.",
-	"Not built: Raft with linearizable reads, and with its log on disk; the paper's Emitter as a peer.",
+	"Not covered: A1 for `raft-paper` with more than 3 nodes, A2 with a flapping link, L3 and L4 with 20 to 100 clients, and L5 with 100 clients.",
+	"Not covered: H1 with payloads other than 64 bytes, or with publishers and subscribers on the same node of a cluster.",
+	"Not covered: H2 with shared registrations or a crashing callee, and M1 per session and per subscription.",
+	"Not covered: C1 at fixed rates from 10 to 10,000 changes per second, and Q over TLS, over QUIC or with packet loss.",
+	"Not covered: Raft with linearizable reads or a log on disk, and Emitter from the 2019 paper.",
 }
 
 // apartWanted is for how long the plan wants a cluster to be cut in two, in seconds.
@@ -84,7 +84,7 @@ func (b *Book) gaps() (lines []string) {
 		}
 	}
 	if absent := b.absent(plan); len(absent) > 0 {
-		lines = append(lines, fmt.Sprintf("No run was tried of `%s`.", strings.Join(absent, "`, `")))
+		lines = append(lines, fmt.Sprintf("There are no runs for `%s`.", strings.Join(absent, "`, `")))
 		plan = slices.DeleteFunc(plan, func(w *want) bool { return slices.Contains(absent, w.system) })
 	}
 	for _, s := range scenario.All {
@@ -109,13 +109,13 @@ func (b *Book) gaps() (lines []string) {
 			lines = append(lines, fmt.Sprintf("%s (%s) was not run.", s.ID, s.Title))
 			continue
 		case len(none) > 0:
-			lines = append(lines, fmt.Sprintf("%s: no run that counts of %s.", s.ID, inWords(none)))
+			lines = append(lines, fmt.Sprintf("%s: no valid run for %s.", s.ID, inWords(none)))
 		}
 		if len(short) > 0 {
-			lines = append(lines, fmt.Sprintf("%s: no full run, only a short one, of %s.", s.ID, inWords(short)))
+			lines = append(lines, fmt.Sprintf("%s: only short runs for %s.", s.ID, inWords(short)))
 		}
 		if len(few) > 0 {
-			lines = append(lines, fmt.Sprintf("%s: fewer runs than the %d planned of %s.", s.ID, few[0].runs, inWords(few)))
+			lines = append(lines, fmt.Sprintf("%s: fewer than the %d planned runs for %s.", s.ID, few[0].runs, inWords(few)))
 		}
 	}
 	for _, r := range b.Void {
@@ -124,12 +124,12 @@ func (b *Book) gaps() (lines []string) {
 		}
 		why := r.Void
 		if !r.Done {
-			why = "it was broken off"
+			why = "it was interrupted"
 		}
-		lines = append(lines, fmt.Sprintf("`%s` does not count: %s.", r.File, why))
+		lines = append(lines, fmt.Sprintf("`%s` is invalid: %s.", r.File, why))
 	}
 	if v, ok := b.value("R1", ours, "apart for", 0); ok && v.Median < apartWanted {
-		lines = append(lines, fmt.Sprintf("R1: the cut lasted %s. One of an hour, after which other ways are taken, was not run.", brief(v)))
+		lines = append(lines, fmt.Sprintf("R1: the partition lasted %s. A one-hour partition, after which both protocols transfer full state instead of changes, was not run.", brief(v)))
 	}
 	return append(lines, unbuilt...)
 }

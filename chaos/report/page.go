@@ -28,6 +28,7 @@ func words(s string) template.HTML {
 // HTML writes the report as one page that needs nothing else.
 func (b *Book) HTML(w io.Writer) error {
 	return pageTemplate.Execute(w, map[string]any{
+		"Introduction": introduction, "Rules": verdictRules, "PaperIntroduction": paperIntroduction, "PeersIntroduction": peersIntroduction,
 		"Answer": b.answer(), "Chart": template.HTML(strings.Replace(b.Chart(), standalone, "", 1)), "Notes": b.notes(), "Behind": b.behind(), "Peers": b.peers(), "Judged": ledgers, "Ledger": b.ledger(), "Verdicts": b.Verdicts(), "Then": b.then(), "Paper": b.paperNotes(),
 		"Origin": b.origin(), "Needs": needs(), "Winners": winners, "Raft": b.raftWins(), "Method": b.method(), "Facts": b.facts(), "Tested": b.tested(), "Gaps": b.gaps(), "Chapters": b.Chapters,
 	})

@@ -30,14 +30,14 @@ func (t *Table) timelines() (all []*Plot) {
 	}
 	for _, what := range slices.Sorted(maps.Keys(kinds)) {
 		p := &Plot{
-			Title: what + ": share that succeeded", X: "time since the load began (s)", Y: "% of those due", Top: 100,
-			Note: "First run of each system. What failed or never came is red.",
+			Title: displayName(what) + ": success rate", X: "time since the load started (s)", Y: "% of attempts", Top: 100,
+			Note: "First run of each system. Failed and missing operations are red.",
 		}
 		for _, c := range t.Cells {
 			if l := timeline(c.Runs[0], what); len(l) > 1 {
 				p.Lines = append(p.Lines, Line{Name: c.label(), Class: "s-" + c.System, Points: l, Said: share(c.Runs[0], what), Marks: faults(c.Runs[0])})
 				if len(p.Lines[len(p.Lines)-1].Marks) > 0 {
-					p.Marked = "a fault begins or ends"
+					p.Marked = "start or end of a fault"
 				}
 			}
 		}
@@ -114,7 +114,7 @@ func (t *Table) curves() (all []*Plot) {
 		}
 	}
 	for _, name := range names {
-		p := &Plot{Title: name}
+		p := &Plot{Title: displayName(name)}
 		var groups []float64
 		each := func(f func(*Cell, *raw.Row)) {
 			for _, c := range t.Cells {
@@ -154,7 +154,7 @@ func (t *Table) curves() (all []*Plot) {
 
 // memory shows the sum over all nodes.
 func (t *Table) memory() *Plot {
-	p := &Plot{Title: "memory of all nodes together", X: "time since the load began (s)", Y: "resident (MiB)", Note: "First run of each system; behind it its median."}
+	p := &Plot{Title: "total memory of all nodes", X: "time since the load started (s)", Y: "resident (MiB)", Note: "First run of each system, labeled with its median."}
 	for _, c := range t.Cells {
 		var points [][2]float64
 		for _, r := range c.Runs[0].Rows {
@@ -187,7 +187,7 @@ func (c *Chapter) sweeps() (all []*Plot) {
 }
 
 func (c *Chapter) sweep(name, length string) *Plot {
-	p := &Plot{Title: name, X: "nodes", Note: fmt.Sprintf("Medians of the %s runs; the thin line goes from the least to the greatest one.", length)}
+	p := &Plot{Title: displayName(name), X: "nodes", Note: fmt.Sprintf("Medians of the %s runs. The thin line shows the range.", length)}
 	var nodes []int
 	for _, t := range c.Tables {
 		if t.Length == length && slices.ContainsFunc(t.Cells, func(x *Cell) bool { _, ok := x.Value(name); return ok && x.Nodes == t.Nodes }) {

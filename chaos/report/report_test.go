@@ -34,7 +34,7 @@ func TestText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for folder, b := range map[string]*Book{"testdata": few, "..": Bind(results(t))} {
+	for folder, b := range map[string]*Book{"testdata": few, "../../docs": Bind(results(t))} {
 		for name, text := range b.Files() {
 			stories.Golden(t, filepath.Join(folder, name), string(text))
 		}
@@ -100,7 +100,7 @@ func TestBook(t *testing.T) {
 		t.Errorf("systems %v", table.Cells)
 	}
 	text := string(b.Markdown()) + string(b.Figures())
-	for _, want := range []string{"client 1 did not report", "no run that counts of `raft` with 5 nodes", "98 (97..100)", "### T6: open"} {
+	for _, want := range []string{"client 1 did not report", "no valid run for `raft` with 5 nodes", "98 (97..100)", "### T6: open"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the text lacks %q", want)
 		}
@@ -135,7 +135,7 @@ func TestMissing(t *testing.T) {
 		t.Errorf("without Raft at 7 nodes T2 is %s: %s", v.Says(), v.Sentence)
 	}
 	if text := string(b.Markdown()); !strings.Contains(text, "`raft-lan` with 3, ") {
-		t.Errorf("the gap is not told of: %s", text[strings.Index(text, "## What is missing"):])
+		t.Errorf("the gap is not told of: %s", text[strings.Index(text, "## Limitations"):])
 	}
 }
 
@@ -192,8 +192,8 @@ func TestRaftWins(t *testing.T) {
 	})
 	got := b.raftWins()
 	want := []string{
-		"A1 with 3 nodes, `raft-lan` against gossip (single runs: it may be chance): event ok 95 % against 90 %.",
-		"C1 with 3 nodes, `raft` against gossip: sessions per second 120 (120..150) against 100.",
+		"A1 with 3 nodes, `raft-lan` vs. gossip (single runs; may be noise): event ok: 95 % vs. 90 %.",
+		"C1 with 3 nodes, `raft` vs. gossip: sessions per second: 120 (120..150) vs. 100.",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q", got)
@@ -247,7 +247,7 @@ func TestFiguresAreRaw(t *testing.T) {
 	}
 	text := string(Bind(results(t)).Markdown())
 	figures := cells(text)
-	for _, m := range regexp.MustCompile(`\((\S+) against\s+(\S+)\)`).FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile(`\((\S+)\s+vs\.\s+(\S+)\)`).FindAllStringSubmatch(text, -1) {
 		figures = append(figures, m[1], m[2])
 	}
 	if len(figures) < 50 {
@@ -295,15 +295,32 @@ func TestAgainstGossip(t *testing.T) {
 	}
 	b := Bind(runs)
 	text := string(b.Markdown())
-	for _, want := range []string{"No property that was looked at holds for gossip alone.", "**Take Raft if your cluster must serve clients in every part of a cut", "| T1 |"} {
+	for _, want := range []string{"None of the tested properties holds only for gossip.", "**Choose Raft if your cluster must serve clients on every side of a partition", "| T1 |"} {
 		if !strings.Contains(strings.ReplaceAll(text, "\n", " "), want) {
 			t.Errorf("the text lacks %q", want)
 		}
 	}
-	if v := b.staleness(); v.Sentence != "With gossip events are missed 10 ms after SUBSCRIBED; with Raft hardly an event is missed 10 ms after SUBSCRIBED." {
+	if v := b.staleness(); v.Sentence != "With gossip, events are still missed 10 ms after SUBSCRIBED; with Raft, almost no events are missed 10 ms after SUBSCRIBED." {
 		t.Error(v.Sentence)
 	}
 	if len(b.speaking("gossip")) > 0 || len(b.speaking("Raft")) < pointsMax {
 		t.Errorf("%v speaks for gossip, %v for Raft", b.speaking("gossip"), b.speaking("Raft"))
+	}
+}
+
+// Two figures must not get the same display name, because the rows of a table could not be told apart.
+func TestDisplayNamesAreUnique(t *testing.T) {
+	recorded := map[string]string{}
+	for _, r := range results(t) {
+		for _, row := range r.Rows {
+			if row.Kind != raw.Figure {
+				continue
+			}
+			shown := displayName(row.Name)
+			if other, ok := recorded[shown]; ok && other != row.Name {
+				t.Fatalf("%q and %q are both shown as %q", other, row.Name, shown)
+			}
+			recorded[shown] = row.Name
+		}
 	}
 }

@@ -6,11 +6,20 @@ import (
 	"strings"
 )
 
-// The names of what is written, beside each other.
+// The names of the generated files. They link to each other, so they belong in one directory.
 const (
-	TextFile    = "RESULTS.md"
-	FiguresFile = "FIGURES.md"
-	ChartFile   = "RESULTS.svg"
+	TextFile    = "evaluation.md"
+	FiguresFile = "evaluation-figures.md"
+	ChartFile   = "evaluation.svg"
+)
+
+// Paragraphs that the Markdown and HTML reports share.
+const (
+	introduction = "kleeblatt replicates its routing table by gossip instead of consensus. To measure that trade-off, this evaluation runs the same router with either protocol and changes nothing else. " +
+		"`raft` is a Raft library with its default timeouts, `raft-lan` the same library tuned for a LAN, and `raft-etcd` the library of etcd."
+	verdictRules      = "The same rules apply to both protocols. A property holds for Raft if it holds for any Raft variant. A verdict is open if no run addresses the strongest objection."
+	peersIntroduction = "`gossip` and `nats` are clusters, so their events and calls cross nodes. `single` is one kleeblatt node, and `crossbar` is one Crossbar process."
+	paperIntroduction = "A draft paper from June 2019 compared the Raft-based WAMP router Autobahnkreuz with Emitter and Crossbar, on different hardware. Scenarios L1 to L5 repeat its experiments."
 )
 
 // Files are the report as text, its picture, and the page with all figures.
@@ -48,14 +57,15 @@ func (p *page) sheet(s *Sheet) {
 // Markdown is the report as text: the answer, then a verdict for each property, then how it was measured.
 func (b *Book) Markdown() []byte {
 	p := &page{}
-	p.WriteString("# Gossip or Raft?\n")
+	p.WriteString("# Evaluation: gossip or Raft?\n")
+	p.say(introduction)
 	p.say(strings.Join(b.answer(), " "))
-	fmt.Fprintf(p, "\n![%s](%s)\n", "What speaks for gossip and what speaks for Raft, with the figures of the table below", ChartFile)
+	fmt.Fprintf(p, "\n![%s](%s)\n", "Bar charts of the advantages of gossip and of Raft, with the figures of the table below", ChartFile)
 	p.sheet(b.sides())
 	p.list(b.notes())
-	p.say(fmt.Sprintf("This page is made from the raw files of %s. [%s](%s) has every figure, with the least and the greatest of its runs, and says how it was measured and what each system is.", b.origin(), FiguresFile, FiguresFile))
+	p.say(fmt.Sprintf("This page is generated from the raw results of %s. The [figures page](%s) has the method, the systems, the scenarios (A2, C1 and so on) and the range of each figure.", b.origin(), FiguresFile))
 	p.head(2, "Verdicts")
-	p.say("Both sides are judged by the same rules. Raft has a property if one of its versions has it. A verdict is open where no run answers the strongest objection.")
+	p.say(verdictRules)
 	verdicts := b.Verdicts()
 	overview := &Sheet{Head: []string{"", "property", "verdict"}}
 	for _, v := range verdicts {
@@ -66,27 +76,29 @@ func (b *Book) Markdown() []byte {
 		p.head(3, v.ID+": "+v.Says())
 		p.say(v.Sentence)
 		p.sheet(v.Sheet)
-		p.say("**The strongest objection from " + v.Side + "'s side:** " + v.Objection)
-		p.say("**Answer:** " + v.Answer)
+		p.say("**Strongest objection in favor of " + v.Side + ":** " + v.Objection)
+		p.say("**Response:** " + v.Answer)
 	}
-	p.head(2, "Figures by which one may choose")
+	p.head(2, "Key figures")
 	p.say(ledgers)
 	p.sheet(b.ledger())
-	p.head(2, "Beside the routers of 2019")
+	p.head(2, "Comparison with the 2019 paper")
+	p.say(paperIntroduction)
 	if said := b.behind(); said != "" {
 		p.say(said)
 	}
 	p.sheet(b.then())
 	p.list(b.paperNotes())
 	if peers := b.peers(); peers != nil {
-		p.head(2, "Beside other routers of today")
+		p.head(2, "Comparison with NATS and Crossbar")
+		p.say(peersIntroduction)
 		p.sheet(peers)
 	}
-	p.head(2, "Where and what")
+	p.head(2, "Test environment")
 	p.list(b.facts())
-	p.head(2, "Repeat it")
-	p.say("`make evaluate` repeats it in 15 minutes, `make evaluate-full` in full length. " + needs())
-	p.head(2, "What is missing")
+	p.head(2, "Reproducing the results")
+	p.say("`make evaluate` runs a short version in about 15 minutes, and `make evaluate-full` runs the full evaluation. " + needs())
+	p.head(2, "Limitations")
 	p.list(b.gaps())
 	return []byte(p.String())
 }
@@ -111,7 +123,7 @@ func (b *Book) ledger() *Sheet {
 // sides has what speaks for each side at the same height.
 func (b *Book) sides() *Sheet {
 	gossip, raft := b.speaking("gossip"), b.speaking("Raft")
-	s := &Sheet{Head: []string{"for gossip", "gossip", "Raft", "for Raft", "gossip", "Raft"}}
+	s := &Sheet{Head: []string{"advantage of gossip", "gossip", "Raft", "advantage of Raft", "gossip", "Raft"}}
 	half := func(points []Point, i int) []string {
 		if i >= len(points) {
 			return []string{"", "", ""}

@@ -203,7 +203,7 @@ func (b *Book) Verdicts() []*Verdict {
 	all := []*Verdict{b.service(), b.owners(), b.scaling(), b.staleness(), b.locality(), b.growth(), b.crash(), b.rejoin()}
 	for _, v := range all {
 		if !v.Answered && v.Answer == "" {
-			v.Answer = "No run answers this."
+			v.Answer = "No run addresses this objection."
 		}
 	}
 	return all

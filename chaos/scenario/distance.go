@@ -17,8 +17,8 @@ var distant = map[string]struct {
 	offered string // "": as there
 }{
 	"A2": {5, 36 * time.Second, partitions, ""},
-	"C1": {3, 8 * time.Second, storm([]crowd{{32, 0.5}, {512, 0.5}}), "as in C1, 32 clients and 512"},
-	"C2": {3, 8 * time.Second, staleness(0), "as in C2, on quiet nodes, with `x_barrier` and without"},
+	"C1": {3, 8 * time.Second, storm([]crowd{{32, 0.5}, {512, 0.5}}), "as in C1, with 32 and 512 clients"},
+	"C2": {3, 8 * time.Second, staleness(0), "as in C2, on idle nodes, with and without `x_barrier`"},
 }
 
 // withDistances puts behind each of these scenarios the same with nodes that are far from each other.
@@ -32,8 +32,8 @@ func withDistances(all []*Spec) (more []*Spec) {
 		for _, d := range distances {
 			x := *s
 			x.ID = fmt.Sprintf("%s-%d", s.ID, d.Milliseconds())
-			x.Title = fmt.Sprintf("%s, with %d ms between nodes", s.Title, d.Milliseconds())
-			x.Note = "A message takes half of that time from one node to another, by a line before each node (`kleeblatt-chaos degrade`). A connection opens without it. Timeouts for a LAN do not fit, so Raft has the library's."
+			x.Title = fmt.Sprintf("%s, %d ms RTT between nodes", s.Title, d.Milliseconds())
+			x.Note = "A proxy in front of each node (`kleeblatt-chaos degrade`) delays messages by half the round-trip time (RTT) in each direction. Opening a connection is not delayed. Raft uses the library's default timeouts, because the LAN timeouts are too short."
 			x.Systems, x.Nodes, x.Few, x.Sweeps, x.Pinned = []string{"gossip", "raft"}, []int{again.nodes}, nil, nil, false
 			x.Short, x.Full, x.Repeats, x.run, x.Apart = 0, again.full, 1, again.run, d
 			if again.offered != "" {

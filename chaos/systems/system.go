@@ -93,7 +93,7 @@ func Load(name string) (*System, error) {
 	if strings.HasSuffix(name, ".yaml") {
 		text, err = os.ReadFile(name)
 	} else if text, err = known.ReadFile(name + ".yaml"); err != nil {
-		err = fmt.Errorf("there is no system %q: it is one of %s, or a .yaml file", name, strings.Join(Names(), ", "))
+		err = fmt.Errorf("unknown system %q: use one of %s, or a .yaml file", name, strings.Join(Names(), ", "))
 	}
 	if err != nil {
 		return nil, err

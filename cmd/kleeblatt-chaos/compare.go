@@ -17,34 +17,35 @@ import (
 
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 
-Measures kleeblatt beside the null router, the limit of this machine: both get the same loads from "kleeblatt bench", in turn, and what counts
-is how much they do per second of their own processor time. The routers have the first processor and the generator has the last one, so let
-nothing else run. The exit status is 1 when anything was lost, doubled or out of order.
+Benchmarks kleeblatt against the null router, which shows the limit of this machine. Both get the same
+workloads from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
+on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
+is 1 if any message was lost, duplicated or reordered.
 
   kleeblatt-chaos compare --cluster --workers
   kleeblatt-chaos compare --rows 'pairs|calls' --also "mine ws://127.0.0.1:9000/ws ./myrouter --port 9000"
 
 `
 
-// compareRouters measures the tables of chaos/PERFORMANCE.md.
+// compareRouters measures the tables of docs/performance.md.
 func compareRouters(words []string, out, complaints io.Writer) int {
 	o := compare.Options{Rows: regexp.MustCompile(""), Commit: commit(), Progress: complaints}
 	var format, page string
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
-	flags.IntVar(&o.Rounds, "rounds", 9, "each row is measured with each program once in each of `N` rounds")
-	flags.DurationVar(&o.Duration, "duration", 1500*time.Millisecond, "measure for this `TIME` in each run")
+	flags.IntVar(&o.Rounds, "rounds", 9, "run each workload `N` times with each program")
+	flags.DurationVar(&o.Duration, "duration", 1500*time.Millisecond, "`DURATION` of each run")
 	flags.BoolVar(&o.Cluster, "cluster", false, "also compare three nodes with one")
-	flags.BoolVar(&o.Workers, "workers", false, "also compare two workers on two processors with one")
+	flags.BoolVar(&o.Workers, "workers", false, "also compare two workers on two CPUs with one")
 	flags.BoolVar(&o.Ways, "ways", false, "also compare JSON, CBOR, RawSocket, Unix sockets and TLS with MessagePack over WebSocket")
-	flags.BoolVar(&o.Upkeep, "upkeep", false, "also measure what a cluster costs beside its messages: idle nodes and sessions, sessions that come and go, joining, large tables")
-	flags.StringVar(&format, "o", "text", "`FORMAT`: text, or json for each run on a line of its own (the tables go to standard error)")
-	flags.StringVar(&page, "page", "", "put the tables into this `FILE` as well, each in the place of the one before it")
-	flags.Func("rows", "only rows in which this `REGEXP` is found", func(v string) (err error) {
+	flags.BoolVar(&o.Upkeep, "upkeep", false, "also measure cluster overhead: idle nodes, idle sessions, session churn, joining and large routing tables")
+	flags.StringVar(&format, "o", "text", "output `FORMAT`: text, or json for one line per run (the tables then go to standard error)")
+	flags.StringVar(&page, "page", "", "also replace the matching tables in this Markdown `FILE`")
+	flags.Func("rows", "run only the workloads that match `REGEXP`", func(v string) (err error) {
 		o.Rows, err = regexp.Compile(v)
 		return err
 	})
-	flags.Func("also", "`\"NAME URL COMMAND…\"` of another WAMP router that lets anonymous clients into realm1; several times for several.\n"+
-		"It is started here, on the first processor. {port} in URL and COMMAND is a free port", func(v string) error {
+	flags.Func("also", "`\"NAME URL COMMAND…\"` of another WAMP router that accepts anonymous clients in realm1 (repeatable).\n"+
+		"COMMAND runs on the first CPU. {port} in URL and COMMAND is replaced with a free port", func(v string) error {
 		s, err := compare.Router(v)
 		o.Also = append(o.Also, s)
 		return err
@@ -55,13 +56,13 @@ func compareRouters(words []string, out, complaints io.Writer) int {
 	var err error
 	switch {
 	case flags.NArg() > 0:
-		err = errors.New("compare takes flags only")
+		err = errors.New("compare accepts no positional arguments")
 	case o.Rounds < 1 || o.Duration <= 0:
-		err = errors.New("--rounds and --duration are above 0")
+		err = errors.New("--rounds and --duration must be greater than 0")
 	case format != "text" && format != "json":
-		err = fmt.Errorf("-o %s is neither text nor json", format)
+		err = fmt.Errorf("unknown format -o %s: use text or json", format)
 	case page != "" && o.Rows.String() != "":
-		err = errors.New("--page needs all rows: leave --rows out")
+		err = errors.New("--page needs all workloads: remove --rows")
 	}
 	if err != nil {
 		fmt.Fprintln(complaints, err)

@@ -17,9 +17,10 @@ import (
 
 const continueUsage = `usage: kleeblatt-chaos continue [--FLAG VALUE]…
 
-Injects faults into real nodes and into Go and JavaScript clients with kept subscriptions, and checks what the applications saw.
-The exit status is 0 only if there was no duplicate, no reordering and no unannounced loss, and every scene kept its promise.
---faults needs Linux, root, iproute2, nftables and /dev/net/tun.
+Injects faults into real nodes and into Go and JavaScript clients with kept subscriptions, and checks what
+the applications received. The exit status is 0 only if there were no duplicates, reorderings or
+unannounced losses, and every scene met its requirement. --faults requires Linux, root, iproute2, nftables
+and /dev/net/tun.
 
 `
 
@@ -32,35 +33,35 @@ func continueTest(words []string, out, complaints io.Writer) int {
 	var summary string
 	var without bool
 	flags := flag.NewFlagSet("continue", flag.ContinueOnError)
-	flags.IntVar(&cfg.Nodes, "nodes", 5, "nodes")
-	flags.IntVar(&cfg.Clients, "clients", 200, "subscribers, every second one in JavaScript; 0: only the crowd")
-	flags.IntVar(&cfg.Topics, "topics", 100, "topics")
+	flags.IntVar(&cfg.Nodes, "nodes", 5, "number of nodes")
+	flags.IntVar(&cfg.Clients, "clients", 200, "number of subscribers, half of them in JavaScript; 0 runs only the --crowd test")
+	flags.IntVar(&cfg.Topics, "topics", 100, "number of topics")
 	flags.Float64Var(&cfg.Rate, "rate", 1250, "events per second")
-	flags.IntVar(&cfg.Restarts, "restarts", 5, "nodes that are restarted, one after the other")
-	flags.IntVar(&cfg.Kills, "kills", 20, "nodes that are killed after that, and started again some seconds later")
-	flags.IntVar(&cfg.Faults, "faults", 0, "scenes of mixed faults after that: partitions, black holes, suspended processes and more")
-	flags.Func("only", fmt.Sprintf("`KIND`s of those scenes, separated by commas, out of %v", continuity.SceneKinds()), func(v string) error {
+	flags.IntVar(&cfg.Restarts, "restarts", 5, "number of nodes in the initial rolling restart")
+	flags.IntVar(&cfg.Kills, "kills", 20, "number of kill -9 scenes after that; the node restarts a few seconds later")
+	flags.IntVar(&cfg.Faults, "faults", 0, "number of mixed fault scenes after that: partitions, black holes, suspended processes and more")
+	flags.Func("only", fmt.Sprintf("comma-separated `KINDS` of mixed fault scenes, from %v", continuity.SceneKinds()), func(v string) error {
 		for word := range strings.SplitSeq(v, ",") {
 			if !slices.Contains(continuity.SceneKinds(), continuity.SceneKind(word)) {
-				return fmt.Errorf("there is no scene %q: use one of %v", word, continuity.SceneKinds())
+				return fmt.Errorf("unknown scene %q: use one of %v", word, continuity.SceneKinds())
 			}
 		}
 		cfg.Only = v
 		return nil
 	})
-	flags.DurationVar(&cfg.Longest, "longest", 0, "upper limit for the duration of each fault; 0: none")
-	flags.IntVar(&cfg.Crowd, "crowd", 0, "clients that lose their node at the same time after all that")
-	flags.Uint64Var(&cfg.Seed, "seed", 1, "what the faults are drawn from")
-	flags.BoolVar(&without, "without-keep", false, "clients do not ask the nodes to keep events. Then some have to be missing: the test has to see losses")
-	flags.StringVar(&cfg.NodeJS, "node-js", "", "`PROGRAM` of Node.js 22 or newer, or none: all clients are Go's (default $KLEEBLATT_NODE, or node)")
-	flags.StringVar(&cfg.Logs, "logs", "", "folder for the nodes' logs; they are kept anyway when something is wrong")
-	flags.StringVar(&summary, "json", "", "file for the summary in JSON, instead of the last line")
+	flags.DurationVar(&cfg.Longest, "longest", 0, "maximum duration of each fault (default no limit)")
+	flags.IntVar(&cfg.Crowd, "crowd", 0, "number of clients in the final mass failover test")
+	flags.Uint64Var(&cfg.Seed, "seed", 1, "random seed for the faults")
+	flags.BoolVar(&without, "without-keep", false, "subscribe without keep, and pass only if the checker detects lost events")
+	flags.StringVar(&cfg.NodeJS, "node-js", "", "`PATH` of Node.js 22 or newer, or none to use only Go clients (default $KLEEBLATT_NODE, or node)")
+	flags.StringVar(&cfg.Logs, "logs", "", "`DIR` for the node logs (default a temporary directory that is kept only after a failure)")
+	flags.StringVar(&summary, "json", "", "write the JSON summary to `FILE` instead of the last line of output")
 	if status, ok := parseFlags(flags, words, continueUsage, out, complaints); !ok {
 		return status
 	}
 	if flags.NArg() > 0 || cfg.Nodes < continuity.NodesMin || cfg.Nodes > systems.NodesMax || cfg.Longest < 0 || cfg.Topics < 2 || cfg.Rate <= 0 ||
 		min(cfg.Clients, cfg.Restarts, cfg.Kills, cfg.Faults, cfg.Crowd) < 0 {
-		fmt.Fprintf(complaints, "continue takes flags only, %d to %d nodes, at least 2 topics, and no number below 0\n", continuity.NodesMin, systems.NodesMax)
+		fmt.Fprintf(complaints, "continue needs %d to %d nodes, at least 2 topics and a rate above 0, and accepts no negative numbers or positional arguments\n", continuity.NodesMin, systems.NodesMax)
 		return 2
 	}
 	ctx, stop := netlab.Interrupted()
@@ -106,7 +107,7 @@ func nodeJS(named string, complaints io.Writer) string {
 		named = "node"
 	}
 	if err := exec.Command(named, "--eval", "WebSocket").Run(); err != nil {
-		fmt.Fprintf(complaints, "all clients are Go's: %s is no Node.js 22 or newer (--node-js names one)\n", named)
+		fmt.Fprintf(complaints, "using only Go clients because %s is not Node.js 22 or newer; set its path with --node-js\n", named)
 		return ""
 	}
 	return named

@@ -15,15 +15,16 @@ import (
 
 const degradeUsage = `usage: kleeblatt-chaos degrade --profile NAME --listen A --to B [--listen A --to B]… [--FLAG VALUE]…
 
-Is a bad link before a node: what comes to A, TCP and UDP, goes to B and back, as late, lossy and interrupted as the profile says. All pairs
-are one link. It needs no privileges, and works for any program.
+Emulates a bad network link. It proxies TCP and UDP from A to B and back, and adds the delay, loss and
+outages of the profile. All address pairs share one link. It needs no privileges and works with any program.
 
-Before a node of a cluster, all that the others send it goes through where the node tells them the proxy's host, with the same ports:
+To degrade all traffic to a cluster node, make the node advertise the proxy's address, with the same ports:
 
   kleeblatt serve --gossip 127.0.0.1:7946 --link 127.0.0.1:7947 --advertise 127.0.0.2 --same-host tcp …
   kleeblatt-chaos degrade --profile 3g --listen 127.0.0.2:7946 --to 127.0.0.1:7946 --listen 127.0.0.2:7947 --to 127.0.0.1:7947
 
-The same profile and seed give the same weather at the same times (--plan prints it). Flags for single values change the profile.
+The same profile and seed produce the same faults at the same times, and --plan prints that schedule.
+Flags such as --delay override the profile.
 
 Profiles:
 `
@@ -43,18 +44,18 @@ func (d *degradeFlags) add(fs *flag.FlagSet) {
 		fs.Func(name, help, func(v string) error { *dst = append(*dst, v); return nil })
 	}
 	fs.StringVar(&d.profile, "profile", "none", "`NAME` of a profile")
-	list("listen", "`HOST:PORT` to listen on, several times for several", &d.listen)
-	list("to", "`HOST:PORT` behind it; as many as --listen, in the same order", &d.to)
-	fs.Uint64Var(&d.seed, "seed", 1, "what the weather and all else is drawn from")
-	fs.DurationVar(&d.length, "for", 0, "end after this `TIME`; 0: when interrupted")
-	fs.BoolVar(&d.plan, "plan", false, "print the weather until --for (a minute), and end")
-	fs.DurationVar(&d.own.Delay, "delay", 0, "`TIME` one way")
-	fs.DurationVar(&d.own.Jitter, "jitter", 0, "up to so much `TIME` more")
-	fs.Float64Var(&d.own.Loss, "loss", 0, "`SHARE` of the packets that are lost, 0 to 1; in streams they are late")
-	fs.Float64Var(&d.own.Duplicate, "duplicate", 0, "`SHARE` of the datagrams that come twice")
-	fs.Float64Var(&d.own.Reorder, "reorder", 0, "`SHARE` of the datagrams that others overtake")
-	fs.DurationVar(&d.own.ReorderBy, "reorder-by", 20*time.Millisecond, "`TIME` that those are later")
-	fs.IntVar(&d.own.Bandwidth, "bandwidth", 0, "`BYTES` per second and direction; 0: no limit")
+	list("listen", "`HOST:PORT` to listen on (repeatable)", &d.listen)
+	list("to", "`HOST:PORT` to forward to, one for each --listen and in the same order", &d.to)
+	fs.Uint64Var(&d.seed, "seed", 1, "random seed for the faults")
+	fs.DurationVar(&d.length, "for", 0, "exit after `DURATION` (default run until interrupted)")
+	fs.BoolVar(&d.plan, "plan", false, "print the fault schedule for the duration of --for (default 1m) and exit")
+	fs.DurationVar(&d.own.Delay, "delay", 0, "one-way delay, as a `DURATION`")
+	fs.DurationVar(&d.own.Jitter, "jitter", 0, "maximum extra delay, as a `DURATION`")
+	fs.Float64Var(&d.own.Loss, "loss", 0, "`FRACTION` of packets to drop, from 0 to 1; TCP data is delayed instead")
+	fs.Float64Var(&d.own.Duplicate, "duplicate", 0, "`FRACTION` of datagrams to duplicate")
+	fs.Float64Var(&d.own.Reorder, "reorder", 0, "`FRACTION` of datagrams to reorder")
+	fs.DurationVar(&d.own.ReorderBy, "reorder-by", 20*time.Millisecond, "extra delay of reordered datagrams, as a `DURATION`")
+	fs.IntVar(&d.own.Bandwidth, "bandwidth", 0, "`BYTES` per second in each direction; 0 means no limit")
 }
 
 // options puts together what was asked for.
@@ -85,11 +86,11 @@ func (d *degradeFlags) options(fs *flag.FlagSet) (degrade.Options, error) {
 	o := degrade.Options{Profile: p, Seed: d.seed}
 	switch {
 	case fs.NArg() > 0:
-		return o, errors.New("degrade takes flags only")
+		return o, errors.New("degrade accepts no positional arguments")
 	case d.length < 0:
-		return o, fmt.Errorf("--for %v is below 0", d.length)
+		return o, fmt.Errorf("--for %v must not be negative", d.length)
 	case len(d.listen) != len(d.to) || len(d.listen) == 0 && !d.plan:
-		return o, errors.New("each --listen needs its --to, and one is needed at least")
+		return o, errors.New("specify at least one --listen, and one --to for each")
 	}
 	for i := range d.listen {
 		o.Pairs = append(o.Pairs, degrade.Pair{Listen: d.listen[i], To: d.to[i]})
@@ -165,7 +166,7 @@ func tellWeather(ctx context.Context, o degrade.Options, out io.Writer) {
 
 func linkTable(out io.Writer, s degrade.Stats) {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "\tconnections\tbytes\tdatagrams\tlost\ttwice\tno room\t")
+	fmt.Fprintln(t, "\tconnections\tbytes\tdatagrams\tlost\tduplicated\tdropped by proxy\t")
 	for d, x := range s {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t\n", degrade.Direction(d), x.Connections, x.Bytes, x.Datagrams, x.Lost, x.Twice, x.Dropped)
 	}

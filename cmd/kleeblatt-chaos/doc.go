@@ -1,8 +1,7 @@
-// Kleeblatt-chaos is the command for what happens to a cluster on purpose: simulated runs from a seed,
-// scenarios and their reports, and the nodes that the product is compared with. It is a program of its own so
-// that nothing of package chaos is linked into the product.
+// Kleeblatt-chaos runs the fault tests, simulations, benchmarks and evaluation of kleeblatt, and builds release
+// artifacts. It is a separate binary so that no package under chaos is linked into the product.
 //
-//	words ─▶ command ─▶ package chaos ─▶ report
+//	arguments ─▶ command ─▶ a package under chaos ─▶ report
 //
-// It has no state: each command is a function of package chaos.
+// It has no state. Each command parses its flags and calls one of those packages. See docs/testing.md for usage.
 package main

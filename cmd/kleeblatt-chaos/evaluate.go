@@ -22,10 +22,11 @@ import (
 
 const evaluateUsage = `usage: kleeblatt-chaos evaluate --out DIR [--FLAG VALUE]…
 
-Runs the cells of the matrix and makes the report. Cells whose raw file is there and complete, and of this commit, are not run again: what
-was broken off goes on. One cell runs at a time, but for those of a scenario whose clients idle mostly: its systems run side by side.
+Runs each scenario with each system and generates the report. It skips runs that already have a complete
+result file from this commit, so an interrupted evaluation resumes where it stopped. Runs are sequential,
+except in scenarios whose clients are mostly idle.
 
-A system that is not installed is skipped. The output and the report name it, and the command that installs it.
+Systems that are not installed are skipped. The output and the report list them with their install commands.
 
 `
 
@@ -51,13 +52,13 @@ func evaluate(words []string, out, complaints io.Writer) int {
 	var repeats int
 	e := evaluation{lines: out, began: time.Now(), gone: map[string]bool{}}
 	flags := flag.NewFlagSet("evaluate", flag.ContinueOnError)
-	flags.StringVar(&e.out, "out", "", "`DIR` for raw files and report")
-	flags.BoolVar(&full, "full", false, "full length and repeats, instead of short runs")
-	flags.BoolVar(&plan, "plan", false, "tell what would be run and how long it takes, and run nothing")
-	flags.StringVar(&only, "only", "", "`ID`s of scenarios, with commas (default all)")
-	flags.StringVar(&systems, "systems", "", "`NAME`s of systems, with commas (default all)")
-	flags.IntVar(&repeats, "repeats", 0, "runs of each cell (default 1 if short, else what the scenario says)")
-	flags.DurationVar(&e.bound, "within", 0, "begin no further cell after that time (default none)")
+	flags.StringVar(&e.out, "out", "", "`DIR` for the raw results and the report")
+	flags.BoolVar(&full, "full", false, "use full-length, repeated runs instead of short ones")
+	flags.BoolVar(&plan, "plan", false, "print the planned runs and their duration, and exit")
+	flags.StringVar(&only, "only", "", "comma-separated scenario `IDS` (default all)")
+	flags.StringVar(&systems, "systems", "", "comma-separated system `NAMES` (default all)")
+	flags.IntVar(&repeats, "repeats", 0, "runs per scenario and system (default 1, or the scenario's own number with --full)")
+	flags.DurationVar(&e.bound, "within", 0, "start no new runs after this duration (default no limit)")
 	if status, ok := parseFlags(flags, words, evaluateUsage, out, complaints); !ok {
 		return status
 	}
@@ -67,16 +68,16 @@ func evaluate(words []string, out, complaints io.Writer) int {
 	}
 	cells, err := scenario.Plan(length, commit(), repeats)
 	if err == nil && (flags.NArg() > 0 || e.out == "" || repeats < 0) {
-		err = errors.New("evaluate takes flags only, --out among them")
+		err = errors.New("evaluate requires --out, and accepts no positional arguments or negative --repeats")
 	}
 	for _, id := range list(only) {
 		if scenario.Find(id) == nil {
-			err = fmt.Errorf("--only %s: there are %s", id, scenarioIDs())
+			err = fmt.Errorf("--only %s: unknown scenario; use one of %s", id, scenarioIDs())
 		}
 	}
 	for _, name := range list(systems) {
 		if !slices.ContainsFunc(cells, func(c scenario.Cell) bool { return c.System == name }) {
-			err = errors.Join(err, fmt.Errorf("--systems %s: no scenario has it", name))
+			err = errors.Join(err, fmt.Errorf("--systems %s: no scenario uses this system", name))
 		}
 	}
 	if err != nil {
@@ -117,7 +118,7 @@ func (e *evaluation) run(ctx context.Context, planned []scenario.Cell) error {
 	for range 2 {
 		cells := slices.DeleteFunc(missing(planned, e.out), func(c scenario.Cell) bool { return e.gone[c.System] })
 		e.all, e.void = len(cells), 0
-		e.say("%d runs, about %v; %d others are there or left out", e.all, scenario.Takes(cells), len(planned)-e.all)
+		e.say("%d runs, about %v; %d others are complete or skipped", e.all, scenario.Takes(cells), len(planned)-e.all)
 		for at := 0; at < len(cells); {
 			n := 1
 			for at+n < len(cells) && cells[at].RunsBeside(&cells[at+n]) {
@@ -127,7 +128,7 @@ func (e *evaluation) run(ctx context.Context, planned []scenario.Cell) error {
 			case ctx.Err() != nil:
 				return ctx.Err()
 			case e.bound > 0 && time.Since(e.began) > e.bound:
-				e.say("%s: the time is over", e.head(at, &cells[at]))
+				e.say("%s: reached the --within limit", e.head(at, &cells[at]))
 				return nil
 			}
 			e.together(ctx, at, cells[at:at+n], scenario.Takes(cells[at+n:]))
@@ -137,7 +138,7 @@ func (e *evaluation) run(ctx context.Context, planned []scenario.Cell) error {
 			return nil
 		}
 	}
-	e.say("%d runs are void twice: their files say why, and they are run again the next time", e.void)
+	e.say("%d runs were invalid twice; their result files give the reason, and the next evaluation retries them", e.void)
 	return nil
 }
 
@@ -157,7 +158,7 @@ func (e *evaluation) together(ctx context.Context, at int, cells []scenario.Cell
 		if gone {
 			continue
 		}
-		e.say("%s: %v, then about %v", head, c.For, left)
+		e.say("%s: %v, about %v remaining", head, c.For, left)
 		under.Go(func() {
 			select {
 			case <-time.After(time.Duration(i) * scenario.Stagger):
@@ -175,7 +176,7 @@ func (e *evaluation) together(ctx context.Context, at int, cells []scenario.Cell
 					e.left = append(e.left, said)
 				}
 			default:
-				said = "void: " + said
+				said = "invalid: " + said
 				e.void++
 			}
 			e.mu.Unlock()

@@ -15,14 +15,15 @@ import (
 
 const imageUsage = `usage: kleeblatt-chaos image [--binary FILE]… [--out FILE] [--FLAG VALUE]…
 
-Makes an OCI image archive of static Linux binaries of kleeblatt, one per processor, without a container engine:
+Builds an OCI image archive from static Linux binaries of kleeblatt, one per architecture, without a
+container engine:
 
   kleeblatt-chaos image --binary bin/linux-amd64/kleeblatt --binary bin/linux-arm64/kleeblatt --out bin/kleeblatt.oci.tar
   podman load -i bin/kleeblatt.oci.tar       (or docker load, skopeo copy oci-archive:…)
   podman run -p 8080:8080 kleeblatt:VERSION --insecure
 
-A container listens on all addresses, so it wants users or a cluster key, or the word --insecure, like every node. The same binaries give
-the same bytes; files have the time in SOURCE_DATE_EPOCH, if it is set.
+A container listens on all addresses, so like any such node it needs users or a cluster key, or --insecure.
+The archive is reproducible. Its file times come from SOURCE_DATE_EPOCH if that is set.
 
 `
 
@@ -32,7 +33,7 @@ func imageArchive(words []string, out, complaints io.Writer) int {
 	var o release.Options
 	var file string
 	flags := flag.NewFlagSet("image", flag.ContinueOnError)
-	flags.Func("binary", "static Linux binary `FILE` of kleeblatt; one per processor (default the one beside this program)", func(v string) error {
+	flags.Func("binary", "static Linux binary `FILE` of kleeblatt; repeat for each architecture (default the one next to this program)", func(v string) error {
 		binaries = append(binaries, v)
 		return nil
 	})
@@ -43,7 +44,7 @@ func imageArchive(words []string, out, complaints io.Writer) int {
 		return status
 	}
 	if flags.NArg() > 0 {
-		fmt.Fprintln(complaints, "image takes flags only")
+		fmt.Fprintln(complaints, "image accepts no positional arguments")
 		return 2
 	}
 	var err error
@@ -69,7 +70,7 @@ func sourceDate() (time.Time, error) {
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is no number of seconds: %q", s)
+		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH must be a number of seconds: %q", s)
 	}
 	return time.Unix(n, 0), nil
 }

@@ -17,20 +17,29 @@ var version = "0.1-dev"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 
-  sim        play whole clusters in virtual time, from seeds (sim --help)
-  partition  cut real nodes off each other, kill and stop them (Linux, root; partition --help)
-  continue   check the delivery guarantee with real nodes and clients under faults (continue --help)
-  node       run a node whose tables are replicated otherwise: by Raft (node --help)
-  degrade    be a bad link before any node: 3G, Wi-Fi, satellite, a bad plug (degrade --help)
-  null       run a router that understands nothing, the limit to measure against (Linux; null --help)
-  compare    measure the product beside the null router, a cluster beside one node (Linux; compare --help)
-  price      count the instructions that a message costs (Linux, valgrind; price --help)
-  run        run one scenario with one system, and write its raw file (run --help)
-  evaluate   run the cells of the matrix, and make the report (evaluate --help)
-  report     make a page and a text of raw files (report --help)
-  image      make a container's image of the product, without a container engine (image --help)
-  bundle     make the archives of a release (bundle --help)
-  version    what this program is
+Tests and benchmarks kleeblatt. Run "kleeblatt-chaos COMMAND --help" for details.
+
+Fault tests:
+  sim        simulate whole clusters deterministically, from seeds
+  partition  partition, kill and suspend real nodes (Linux, root)
+  continue   check the delivery guarantee with real nodes and clients under faults
+  degrade    emulate a bad network link: 3G, Wi-Fi, satellite, a loose cable
+
+Benchmarks:
+  compare    benchmark kleeblatt against the null router, and a cluster against one node (Linux)
+  null       run a minimal router as a performance baseline (Linux)
+  price      count the CPU instructions per message (Linux, valgrind)
+
+Evaluation against Raft:
+  evaluate   run all scenarios and generate the report
+  run        run one scenario with one system and write its raw results
+  report     generate the report from raw results
+  node       run a node that replicates its routing table with Raft
+
+Releases:
+  image      build a container image without a container engine
+  bundle     build the release archives
+  version    print the version
 `
 
 // commands take the words that follow theirs, and return the exit status.

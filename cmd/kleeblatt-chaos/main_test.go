@@ -26,7 +26,7 @@ func TestRun(t *testing.T) {
 		{[]string{"evaluate"}, 2, ""},
 		{[]string{"evaluate", "--out", "x", "--only", "X9"}, 2, ""},
 		{[]string{"evaluate", "--out", "x", "--systems", "nobody"}, 2, ""},
-		{[]string{"evaluate", "--out", "x", "--full", "--plan"}, 0, "scenario  runs  there  each"},
+		{[]string{"evaluate", "--out", "x", "--full", "--plan"}, 0, "scenario  runs  done  each"},
 		{[]string{"report", "--help"}, 0, "usage:"},
 		{[]string{"report"}, 2, ""},
 		{[]string{"image", "bin/kleeblatt"}, 2, ""},

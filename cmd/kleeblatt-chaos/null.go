@@ -11,8 +11,9 @@ import (
 
 const nullUsage = `usage: kleeblatt-chaos null [--listen URL]
 
-Runs a router that understands nothing: what this machine allows a router at most, for "kleeblatt bench" to load. It forwards, on one thread,
-in MessagePack over WebSocket; it checks and bounds nothing that a router has to, so let nobody else reach it.
+Runs a minimal router as a baseline for "kleeblatt bench". It forwards MessagePack over WebSocket on one
+thread, which shows the limit of this machine. It validates nothing and has no resource limits, so do not
+expose it to untrusted clients.
 
   kleeblatt-chaos null --listen ws://127.0.0.1:18080/ws &
   kleeblatt bench pubsub --url ws://127.0.0.1:18080/ws --subscribers 100 --in-flight 64 --pid $!
@@ -22,19 +23,19 @@ in MessagePack over WebSocket; it checks and bounds nothing that a router has to
 // nullRouter runs the limit that routers are measured against until it is interrupted.
 func nullRouter(words []string, out, complaints io.Writer) int {
 	flags := flag.NewFlagSet("null", flag.ContinueOnError)
-	listen := flags.String("listen", "ws://127.0.0.1:18080/ws", "`URL` to serve: an IP address and a port, 0 for any")
+	listen := flags.String("listen", "ws://127.0.0.1:18080/ws", "`URL` to listen on, with an IP address and a port; port 0 picks a free one")
 	if status, ok := parseFlags(flags, words, nullUsage, out, complaints); !ok {
 		return status
 	}
 	if flags.NArg() > 0 {
-		fmt.Fprintln(complaints, "null takes flags only")
+		fmt.Fprintln(complaints, "null accepts no positional arguments")
 		return 2
 	}
 	ctx, stop := netlab.Interrupted()
 	defer stop()
 	r, err := null.Listen(*listen)
 	if err == nil {
-		fmt.Fprintf(out, "a router that understands nothing listens on %s\n", r.URL())
+		fmt.Fprintf(out, "null router listening on %s\n", r.URL())
 		err = r.Serve(ctx)
 	}
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 
 const partitionUsage = `usage: kleeblatt-chaos partition [--FLAG VALUE]…
 
-Cuts real nodes off each other, kills and stops them, and judges what their clients saw. Needs Linux, root, iproute2 and nftables.
+Partitions, kills and suspends real nodes in network namespaces, and checks what their clients received.
+Requires Linux, root, iproute2 and nftables.
 
 `
 
@@ -26,31 +27,31 @@ func partition(words []string, out, complaints io.Writer) int {
 	var summary string
 	var strict bool
 	flags := flag.NewFlagSet("partition", flag.ContinueOnError)
-	flags.IntVar(&cfg.Cuts, "cuts", 5, "faults")
-	flags.IntVar(&cfg.Nodes, "nodes", 5, "nodes")
-	flags.Uint64Var(&cfg.Seed, "seed", 1, "what the faults are drawn from")
-	flags.Func("only", fmt.Sprintf("`KIND`s of faults, with commas, of %v", netlab.Kinds()), func(v string) error {
+	flags.IntVar(&cfg.Cuts, "cuts", 5, "number of faults")
+	flags.IntVar(&cfg.Nodes, "nodes", 5, "number of nodes")
+	flags.Uint64Var(&cfg.Seed, "seed", 1, "random seed for the faults")
+	flags.Func("only", fmt.Sprintf("comma-separated `KINDS` of faults, from %v", netlab.Kinds()), func(v string) error {
 		for _, word := range strings.Split(v, ",") {
 			if !slices.Contains(netlab.Kinds(), netlab.Kind(word)) {
-				return fmt.Errorf("there is no fault %q", word)
+				return fmt.Errorf("unknown fault %q: use one of %v", word, netlab.Kinds())
 			}
 			cfg.Only = append(cfg.Only, netlab.Kind(word))
 		}
 		return nil
 	})
-	flags.StringVar(&cfg.Bin, "bin", besides("kleeblatt"), "the program that the nodes run")
-	flags.StringVar(&cfg.Logs, "logs", "", "folder for the nodes' logs; they are kept anyway when something is wrong")
-	flags.StringVar(&summary, "json", "", "file for the summary in JSON, instead of the last line")
-	flags.BoolVar(&strict, "strict", false, "a missed goal is a failure too, like a broken promise")
+	flags.StringVar(&cfg.Bin, "bin", besides("kleeblatt"), "`PATH` of the kleeblatt binary")
+	flags.StringVar(&cfg.Logs, "logs", "", "`DIR` for the node logs (default a temporary directory that is kept only after a failure)")
+	flags.StringVar(&summary, "json", "", "write the JSON summary to `FILE` instead of the last line of output")
+	flags.BoolVar(&strict, "strict", false, "also fail on a missed performance goal, not only on a violated guarantee")
 	if status, ok := parseFlags(flags, words, partitionUsage, out, complaints); !ok {
 		return status
 	}
 	if flags.NArg() > 0 || cfg.Cuts < 1 || cfg.Nodes < netlab.NodesMin || cfg.Nodes > netlab.NodesMax {
-		fmt.Fprintf(complaints, "partition takes flags only, at least 1 cut and %d to %d nodes\n", netlab.NodesMin, netlab.NodesMax)
+		fmt.Fprintf(complaints, "partition needs --cuts of at least 1 and %d to %d nodes, and accepts no positional arguments\n", netlab.NodesMin, netlab.NodesMax)
 		return 2
 	}
 	if _, err := os.Stat(cfg.Bin); err != nil {
-		fmt.Fprintf(complaints, "no program for the nodes: %v (make build; or --bin)\n", err)
+		fmt.Fprintf(complaints, "kleeblatt binary not found: %v; run make build or set --bin\n", err)
 		return 2
 	}
 	ctx, stop := netlab.Interrupted()

@@ -14,7 +14,7 @@ import (
 // printPlan tells of each scenario what is run and how long that takes, and what of it is in the folder already.
 func printPlan(out io.Writer, cells []scenario.Cell, dir string) {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "scenario\truns\tthere\teach\tin all\tsystems\tnodes")
+	fmt.Fprintln(t, "scenario\truns\tdone\teach\ttotal\tsystems\tnodes")
 	for _, s := range scenario.All {
 		var of []scenario.Cell
 		var systems, nodes []string
@@ -35,7 +35,7 @@ func printPlan(out io.Writer, cells []scenario.Cell, dir string) {
 		}
 	}
 	t.Flush()
-	fmt.Fprintf(out, "%d runs, about %v; what is not there yet takes about %v\n", len(cells), scenario.Takes(cells).Round(time.Minute), scenario.Takes(missing(cells, dir)).Round(time.Minute))
+	fmt.Fprintf(out, "%d runs, about %v; the remaining runs take about %v\n", len(cells), scenario.Takes(cells).Round(time.Minute), scenario.Takes(missing(cells, dir)).Round(time.Minute))
 }
 
 // missing are the cells that are not in the folder.

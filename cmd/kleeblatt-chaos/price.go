@@ -13,16 +13,17 @@ import (
 
 const priceUsage = `usage: kleeblatt-chaos price [--flows REGEXP] [--profiles DIR] [--against FILE | --write FILE]
 
-Counts the instructions that nodes execute for a message, by valgrind. It takes some minutes, and a busy machine changes nothing in what comes out.
+Uses valgrind to count the CPU instructions that nodes execute per message. It takes a few minutes, and
+the result does not depend on the load of the machine.
 
 `
 
 func priceOf(words []string, out, complaints io.Writer) int {
 	flags := flag.NewFlagSet("price", flag.ContinueOnError)
-	wanted := flags.String("flows", "", "`REGEXP` of the flows that are wanted")
-	profiles := flags.String("profiles", "", "folder for callgrind's profiles, which callgrind_annotate reads")
-	against := flags.String("against", "", "`FILE` of committed prices: fail if a message costs 3 % more")
-	write := flags.String("write", "", "`FILE` to write the prices to")
+	wanted := flags.String("flows", "", "measure only the message flows that match `REGEXP`")
+	profiles := flags.String("profiles", "", "`DIR` for callgrind profiles, to be read with callgrind_annotate")
+	against := flags.String("against", "", "fail if a count is more than 3 % above the baseline in `FILE`")
+	write := flags.String("write", "", "write the counts to `FILE`")
 	if status, ok := parseFlags(flags, words, priceUsage, out, complaints); !ok {
 		return status
 	}

@@ -13,7 +13,8 @@ import (
 
 const reportUsage = `usage: kleeblatt-chaos report [--FLAG VALUE]… DIR
 
-Makes a page for a browser and a text of all raw files in DIR. Beside the text are its picture and all figures.
+Generates an HTML report and a Markdown report from the raw results in DIR. The chart and the page with
+all figures are written next to the Markdown report.
 
 `
 
@@ -21,13 +22,13 @@ Makes a page for a browser and a text of all raw files in DIR. Beside the text a
 func makeReport(words []string, out, complaints io.Writer) int {
 	var page, text string
 	flags := flag.NewFlagSet("report", flag.ContinueOnError)
-	flags.StringVar(&page, "page", "", "`FILE` for the page (default DIR/report.html)")
-	flags.StringVar(&text, "text", "", "`FILE` for the text (default DIR/RESULTS.md)")
+	flags.StringVar(&page, "page", "", "`FILE` for the HTML report (default DIR/report.html)")
+	flags.StringVar(&text, "text", "", "`FILE` for the Markdown report (default DIR/"+report.TextFile+")")
 	if status, ok := parseFlags(flags, words, reportUsage, out, complaints); !ok {
 		return status
 	}
 	if flags.NArg() != 1 {
-		fmt.Fprintln(complaints, "report takes flags, then one folder")
+		fmt.Fprintln(complaints, "report requires exactly one directory, after any flags")
 		return 2
 	}
 	if err := writeReport(flags.Arg(0), page, text, out); err != nil {
@@ -42,7 +43,7 @@ func writeReport(dir, page, text string, out io.Writer) error {
 		page = filepath.Join(dir, "report.html")
 	}
 	if text == "" {
-		text = filepath.Join(dir, "RESULTS.md")
+		text = filepath.Join(dir, report.TextFile)
 	}
 	book, err := report.Load(dir)
 	if err != nil {

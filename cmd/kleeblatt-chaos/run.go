@@ -23,7 +23,8 @@ import (
 
 const runUsage = `usage: kleeblatt-chaos run --scenario ID --system NAME [--nodes N] [--seed S] [--duration D] --out DIR [--FLAG VALUE]…
 
-Runs one cell of the matrix and writes its raw file. A system is one of those that come with this program or a .yaml file of yours.
+Runs one scenario with one system and writes the raw results. The system is a built-in one or your own
+.yaml file.
 
 `
 
@@ -41,14 +42,14 @@ func (c *cellFlags) set() *flag.FlagSet {
 	flags := flag.NewFlagSet("run", flag.ContinueOnError)
 	flags.StringVar(&c.scenario, "scenario", "", "`ID`: "+scenarioIDs())
 	flags.StringVar(&c.cell.System, "system", "", "`NAME`: "+strings.Join(systems.Names(), ", ")+", or a .yaml file")
-	flags.IntVar(&c.cell.Nodes, "nodes", 0, "nodes (default the fewest of the scenario, or the only number that the system has)")
-	flags.Uint64Var(&c.cell.Seed, "seed", 1, "what faults and the order of clients are drawn from")
-	flags.DurationVar(&c.cell.For, "duration", 0, "of the load (default that of the length)")
-	flags.StringVar(&c.out, "out", "", "`DIR` for the raw file")
-	flags.StringVar(&c.cell.Length, "length", raw.Short, "short or full: how the run is labelled, and its duration")
-	flags.IntVar(&c.cell.Repeat, "repeat", 1, "number of the run, from 1")
-	flags.StringVar(&c.cell.Commit, "commit", "", "what was built (default what this program or the folder says)")
-	flags.StringVar(&c.cell.Routers, "routers", "", "`PROCESSORS` of the nodes, or each: one for each; this program is on others already")
+	flags.IntVar(&c.cell.Nodes, "nodes", 0, "number of nodes (default the scenario's smallest, or the system's fixed number)")
+	flags.Uint64Var(&c.cell.Seed, "seed", 1, "random seed for the faults and the order of clients")
+	flags.DurationVar(&c.cell.For, "duration", 0, "duration of the load (default depends on --length)")
+	flags.StringVar(&c.out, "out", "", "`DIR` for the raw results")
+	flags.StringVar(&c.cell.Length, "length", raw.Short, "short or full; sets the label and default duration of the run")
+	flags.IntVar(&c.cell.Repeat, "repeat", 1, "number of this run, starting at 1")
+	flags.StringVar(&c.cell.Commit, "commit", "", "commit to record (default from the build information, or from git)")
+	flags.StringVar(&c.cell.Routers, "routers", "", "`CPUS` to pin the nodes to, or each for one CPU per node; this process must already be pinned to other CPUs")
 	return flags
 }
 
@@ -64,18 +65,18 @@ func scenarioIDs() string {
 func (c *cellFlags) check() error {
 	cell := &c.cell
 	if cell.Spec = scenario.Find(c.scenario); cell.Spec == nil {
-		return fmt.Errorf("--scenario %q: there are %s", c.scenario, scenarioIDs())
+		return fmt.Errorf("--scenario %q: unknown scenario; use one of %s", c.scenario, scenarioIDs())
 	}
 	s, err := systems.Load(cell.System)
 	switch {
 	case err != nil:
 		return err
 	case c.out == "":
-		return errors.New("--out names no folder")
+		return errors.New("--out is required")
 	case cell.Length != raw.Short && cell.Length != raw.Full:
-		return fmt.Errorf("--length %q: %s or %s", cell.Length, raw.Short, raw.Full)
+		return fmt.Errorf("--length %q: use %s or %s", cell.Length, raw.Short, raw.Full)
 	case cell.For < 0 || cell.Repeat < 1:
-		return errors.New("--duration and --repeat are above 0")
+		return errors.New("--duration and --repeat must be greater than 0")
 	}
 	if cell.Nodes == 0 {
 		cell.Nodes = cell.Spec.Nodes[0]
@@ -84,10 +85,10 @@ func (c *cellFlags) check() error {
 		}
 	}
 	if cell.Nodes < 1 || cell.Nodes > systems.NodesMax || s.Nodes > 0 && cell.Nodes != s.Nodes {
-		return fmt.Errorf("%s cannot have %d nodes", s.Name, cell.Nodes)
+		return fmt.Errorf("%s does not support %d nodes", s.Name, cell.Nodes)
 	}
 	if cell.Spec.Network && !slices.Contains(cell.Spec.Nodes, cell.Nodes) { // its parts are of certain sizes
-		return fmt.Errorf("%s is for %v nodes", cell.Spec.ID, cell.Spec.Nodes)
+		return fmt.Errorf("%s requires %v nodes", cell.Spec.ID, cell.Spec.Nodes)
 	}
 	if cell.For == 0 {
 		cell.For = cell.Spec.Duration(cell.Length)
@@ -107,7 +108,7 @@ func runCell(words []string, out, complaints io.Writer) int {
 	}
 	err := c.check()
 	if flags.NArg() > 0 {
-		err = errors.New("run takes flags only")
+		err = errors.New("run accepts no positional arguments")
 	}
 	if err != nil {
 		fmt.Fprintln(complaints, err)
