@@ -80,21 +80,21 @@ func TestProcessAlarms(t *testing.T) {
 		alarm, text string
 		play        func(t *testing.T, shown func(p *proc, yes bool))
 	}{
-		{"partition", "node n3 does not answer", func(t *testing.T, shown func(*proc, bool)) {
+		{"partition", "node n3 is not responding", func(t *testing.T, shown func(*proc, bool)) {
 			c := startCluster(t, 3)
 			c.nodes[2].signal(syscall.SIGSTOP)
 			shown(c.nodes[0], true)
 			c.nodes[2].signal(syscall.SIGCONT)
 			shown(c.nodes[0], false)
 		}},
-		{"node_lost", "the process of node n3 is gone", func(t *testing.T, shown func(*proc, bool)) {
+		{"node_lost", "node n3 is gone", func(t *testing.T, shown func(*proc, bool)) {
 			c := startCluster(t, 3)
 			c.nodes[2].kill()
 			shown(c.nodes[0], true)
 			c.nodes[2].start()
 			shown(c.nodes[0], false)
 		}},
-		{"seed_unreachable", "no node answers at the seed", func(t *testing.T, shown func(*proc, bool)) {
+		{"seed_unreachable", "no node responds at seed", func(t *testing.T, shown func(*proc, bool)) {
 			c := newCluster(t, 2)
 			c.nodes[0].start()
 			eventually(t, "the admin port answers", func() bool { return c.nodes[0].tells("/livez", "true") })
@@ -102,7 +102,7 @@ func TestProcessAlarms(t *testing.T) {
 			c.nodes[1].start()
 			shown(c.nodes[0], false)
 		}},
-		{"seed_unreachable", "is not usable", func(t *testing.T, shown func(*proc, bool)) {
+		{"seed_unreachable", "is unusable", func(t *testing.T, shown func(*proc, bool)) {
 			n, file := newCluster(t, 1).nodes[0], filepath.Join(t.TempDir(), "seeds")
 			n.seeds = []string{"file:" + file}
 			n.start()
@@ -124,7 +124,7 @@ func TestProcessAlarms(t *testing.T) {
 			n2.start()
 			shown(n1, false)
 		}},
-		{"clients_refused", "the node turns clients away", func(t *testing.T, shown func(*proc, bool)) {
+		{"clients_refused", "the node is rejecting clients", func(t *testing.T, shown func(*proc, bool)) {
 			n := startCluster(t, 1, "--limit-connections", "1").nodes[0]
 			connect(t, client.Config{}, n.ws())
 			if c, err := net.Dial("tcp", n.client); err == nil {
@@ -133,7 +133,7 @@ func TestProcessAlarms(t *testing.T) {
 			shown(n, true)
 			shown(n, false)
 		}},
-		{"slow_consumers", "clients do not read fast enough", func(t *testing.T, shown func(*proc, bool)) {
+		{"slow_consumers", "clients are reading too slowly", func(t *testing.T, shown func(*proc, bool)) {
 			n := startCluster(t, 1, "--limit-outbox", "64KiB").nodes[0]
 			joinRaw(t, n.client, speeches()[0], smallBuffer).subscribe("com.flood")
 			pub := connect(t, client.Config{}, n.ws())
@@ -143,7 +143,7 @@ func TestProcessAlarms(t *testing.T) {
 			shown(n, true)
 			shown(n, false)
 		}},
-		{"certificate_ends", "the certificate of cert ends on", func(t *testing.T, shown func(*proc, bool)) {
+		{"certificate_ends", "the certificate in cert expires on", func(t *testing.T, shown func(*proc, bool)) {
 			dir := t.TempDir()
 			renew := func(days int) {
 				t.Helper()
@@ -161,7 +161,7 @@ func TestProcessAlarms(t *testing.T) {
 			n.signal(syscall.SIGHUP)
 			shown(n, false)
 		}},
-		{"reload_failed", "the new configuration has a mistake", func(t *testing.T, shown func(*proc, bool)) {
+		{"reload_failed", "the new configuration is invalid", func(t *testing.T, shown func(*proc, bool)) {
 			path := textFile(t, "k.yaml", user("joe"))
 			n := startCluster(t, 1, "--config", path).nodes[0]
 			writeFile(t, path, "users: [")
@@ -171,7 +171,7 @@ func TestProcessAlarms(t *testing.T) {
 			n.signal(syscall.SIGHUP)
 			shown(n, false)
 		}},
-		{"descriptors_short", "connections are open, and there are file descriptors for", func(t *testing.T, shown func(*proc, bool)) {
+		{"descriptors_short", "connections are open, and the file descriptor limit allows", func(t *testing.T, shown func(*proc, bool)) {
 			c := newCluster(t, 1)
 			n := c.nodes[0]
 			n.within = []string{"sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"}
@@ -194,7 +194,7 @@ func TestProcessAlarms(t *testing.T) {
 			}
 			shown(n, false)
 		}},
-		{"memory_short", "MiB that it may have", func(t *testing.T, shown func(*proc, bool)) {
+		{"memory_short", "MiB memory limit", func(t *testing.T, shown func(*proc, bool)) {
 			c := newCluster(t, 1, "--limit-outbox", "64MiB")
 			n := c.nodes[0]
 			n.within = []string{"env", "GOMEMLIMIT=64MiB"}
@@ -210,7 +210,7 @@ func TestProcessAlarms(t *testing.T) {
 			deaf.conn.Close()
 			shown(n, false)
 		}},
-		{"settings_differ", "node n2 has other settings than this one: users", func(t *testing.T, shown func(*proc, bool)) {
+		{"settings_differ", "node n2 has different settings from this node: users", func(t *testing.T, shown func(*proc, bool)) {
 			path, other := textFile(t, "k.yaml", user("joe")), textFile(t, "k.yaml", user("zoe"))
 			c := newCluster(t, 2)
 			for i, path := range []string{path, other} {

@@ -19,20 +19,20 @@ import (
 var benchCommand = &command{
 	name:    "bench",
 	args:    "pubsub|rpc|connect|idle [--url URL]… [--realm REALM] [OPTION]… [-o json]",
-	summary: "put load on one or several nodes, and measure",
+	summary: "run a load test against one or more nodes",
 	help: `
 pubsub   publishers and subscribers                        --publishers --subscribers --topics --ack
 rpc      callers, and callees that echo                    --callers --callees --shared
-connect  join and leave, again and again                   --clients
-idle     join and wait, until an event reaches everybody   --sessions --clients
+connect  join and leave repeatedly                         --clients
+idle     join, wait, then deliver one event to everyone    --sessions --clients
 
-Without --rate, each publisher or caller keeps --in-flight messages under way (closed loop). It sends the next
-one when one has arrived everywhere, or with --ack, when the router has acknowledged it. That shows what the
-router can do. With --rate, messages leave on schedule, even if the router falls behind (open loop), and a
-latency begins when the message was due. That shows how long messages take.
+Without --rate, the test measures throughput (closed loop). Each publisher or caller keeps --in-flight messages
+in flight, and sends the next when one has reached all receivers or, with --ack, has been acknowledged.
+With --rate, the test measures latency (open loop). Messages are sent on schedule even if the router falls
+behind, and latency is measured from the scheduled send time.
 
-Counts are of the whole run. Rates and latencies leave out the warm-up. Sessions are spread over the URLs in
-turn. The exit status is 1 if a message was lost, doubled, out of order or refused.
+Counts cover the whole run. Rates and latencies exclude the warm-up. Sessions are distributed over the URLs in
+round-robin order. The exit status is 1 if a message was lost, duplicated, reordered or rejected.
 `,
 }
 
@@ -60,26 +60,26 @@ func (b *benchFlags) add(fs *flag.FlagSet) {
 	b.dial.add(fs)
 	c := &b.cfg
 	fs.Var(&b.receivers, "receiver-url",
-		"`URL` of a node for subscribers and callees; repeat it for several\n(default: those of --url)")
+		"`URL` of a node for subscribers and callees; repeatable\n(default: same as --url)")
 	fs.Var(&b.pids, "pid",
-		"`PID` of a router; repeat it for several. The report tells what their processes use (Linux)")
-	fs.StringVar(&b.serializer, "serializer", wamp.MsgPack.String(), "`NAME`: json, msgpack or cbor")
-	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "`TIME` to measure; idle: time to wait")
-	fs.DurationVar(&c.Warmup, "warmup", time.Second, "`TIME` before the measuring begins")
+		"`PID` of a router process whose CPU and memory usage to report; repeatable (Linux only)")
+	fs.StringVar(&b.serializer, "serializer", wamp.MsgPack.String(), "serializer `NAME`: json, msgpack or cbor")
+	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "`TIME` to measure for, or to wait in the idle test")
+	fs.DurationVar(&c.Warmup, "warmup", time.Second, "warm-up `TIME` before the measurement starts")
 	fs.Float64Var(&c.Rate, "rate", 0,
-		"open loop: `N` messages, calls or joins per second, from all senders together")
-	fs.IntVar(&b.publishers, "publishers", 1, "`N` publishers")
-	fs.IntVar(&b.subscribers, "subscribers", 10, "`N` subscribers")
-	fs.IntVar(&c.Topics, "topics", 1, "`N` topics; publisher i and subscriber i use topic i modulo N")
+		"open loop: send a total of `N` messages, calls or joins per second")
+	fs.IntVar(&b.publishers, "publishers", 1, "run `N` publishers")
+	fs.IntVar(&b.subscribers, "subscribers", 10, "run `N` subscribers")
+	fs.IntVar(&c.Topics, "topics", 1, "use `N` topics; publisher i and subscriber i use topic i modulo N")
 	fs.BoolVar(&c.Acknowledge, "ack", false,
-		"publish with acknowledgement, and measure the acknowledgements, too")
-	fs.IntVar(&b.callers, "callers", 10, "`N` callers")
-	fs.IntVar(&b.callees, "callees", 1, "`N` callees; caller i calls callee i modulo N")
-	fs.BoolVar(&c.Shared, "shared", false, "all callees share one procedure, in round robin")
-	fs.IntVar(&c.InFlight, "in-flight", 1, "closed loop: `N` messages under way per publisher or caller")
-	fs.IntVar(&c.Payload, "payload", 128, "`BYTES` of a message's argument")
-	fs.IntVar(&c.Sessions, "sessions", 1000, "`N` sessions that join and wait")
-	fs.IntVar(&c.Concurrency, "clients", 16, "`N` sessions that join at the same time")
+		"request acknowledgements and also measure their latency")
+	fs.IntVar(&b.callers, "callers", 10, "run `N` callers")
+	fs.IntVar(&b.callees, "callees", 1, "run `N` callees; caller i calls callee i modulo N")
+	fs.BoolVar(&c.Shared, "shared", false, "register one procedure that all callees share, with round-robin invocation")
+	fs.IntVar(&c.InFlight, "in-flight", 1, "closed loop: keep `N` messages in flight per publisher or caller")
+	fs.IntVar(&c.Payload, "payload", 128, "size of a message's argument in `BYTES`")
+	fs.IntVar(&c.Sessions, "sessions", 1000, "open `N` idle sessions")
+	fs.IntVar(&c.Concurrency, "clients", 16, "let `N` sessions join concurrently")
 }
 
 func runBench(ctx context.Context, words []string, io stdio) error {
@@ -104,7 +104,7 @@ func runBench(ctx context.Context, words []string, io stdio) error {
 		_, err = fmt.Fprint(io.out, benchTable(rep))
 	}
 	if err == nil && !rep.Clean() {
-		err = errors.New(strings.TrimSuffix("not every message came once and in order: "+rep.Problem, ": "))
+		err = errors.New(strings.TrimSuffix("not every message arrived exactly once and in order: "+rep.Problem, ": "))
 	}
 	return err
 }
@@ -119,7 +119,7 @@ func benchConfig(words []string, io stdio) (bench.Config, jsonFlag, error) {
 		return b.cfg, false, err
 	}
 	if len(words) != 1 {
-		return b.cfg, false, usagef("name what to measure: pubsub, rpc, connect or idle")
+		return b.cfg, false, usagef("specify a test: pubsub, rpc, connect or idle")
 	}
 	if b.cfg.Flow = words[0]; b.cfg.Flow == bench.RPC {
 		b.publishers, b.subscribers = b.callers, b.callees
@@ -168,7 +168,7 @@ func (b *benchFlags) processes() error {
 	for _, word := range splitCommas(b.pids) {
 		pid, err := strconv.Atoi(word)
 		if err != nil || pid <= 0 {
-			return usagef("--pid %s is not a process id", word)
+			return usagef("--pid %s is not a process ID", word)
 		}
 		b.cfg.PIDs = append(b.cfg.PIDs, pid)
 	}

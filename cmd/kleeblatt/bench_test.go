@@ -56,7 +56,7 @@ func TestBenchTexts(t *testing.T) {
 			Routers: &bench.Routers{CPUSeconds: 9.87, PerCPUSecond: 12508277.6, Memory: 31415926, Grown: 1000}}),
 		benchTable(&bench.Report{Flow: bench.PubSub, URLs: []string{"ws://a/ws", "rs://b"}, Serializer: "cbor", Payload: 64, Senders: 10, Receivers: 20, Rate: 500,
 			Seconds: 5, Sent: 2500, Received: 49996, Lost: 4, OutOfOrder: 3, Duplicates: 2, Unanswered: 1, LostSessions: 1, SentRate: 500, ReceivedRate: 9999, Latency: good, Second: &good,
-			Generator: bench.Generator{Processors: 2, Busy: 0.97}, Bottleneck: "the generator was the bottleneck: …"}),
+			Generator: bench.Generator{Processors: 2, Busy: 0.97}, Bottleneck: "the load generator was the bottleneck: …"}),
 		benchTable(&bench.Report{Flow: bench.RPC, URLs: []string{"ws://a/ws"}, Serializer: "json", Payload: 128, Senders: 10, Receivers: 4, InFlight: 1, Seconds: 1, Sent: 10, Received: 9, Failed: 1,
 			SentRate: 10, ReceivedRate: 9, Latency: good, Generator: bench.Generator{Processors: 2, Busy: -1}}),
 		benchTable(&bench.Report{Flow: bench.Connect, URLs: []string{"ws://a/ws"}, Serializer: "json", Seconds: 1, Sent: 10, Received: 10, SentRate: 10, ReceivedRate: 10, Latency: good, Generator: fine}),

@@ -13,10 +13,10 @@ import (
 
 // benchWords are what a flow's numbers are called.
 var benchWords = map[string]struct{ sent, received, latency, second string }{
-	bench.PubSub:  {"published", "received", "due to received", "due to acknowledged"},
-	bench.RPC:     {"called", "answered", "due to answered", ""},
-	bench.Connect: {"attempted", "welcomed", "due to welcomed", ""},
-	bench.Idle:    {"published", "reached", "dialed to welcomed", "published to received"},
+	bench.PubSub:  {"published", "received", "delivery latency", "acknowledgement latency"},
+	bench.RPC:     {"called", "completed", "call latency", ""},
+	bench.Connect: {"attempted", "joined", "join latency", ""},
+	bench.Idle:    {"published", "reached", "join latency", "delivery latency"},
 }
 
 // benchTable is a report for people.
@@ -46,7 +46,7 @@ func benchTable(r *bench.Report) string {
 	for _, x := range []struct {
 		name string
 		n    uint64
-	}{{"failed", r.Failed}, {"unanswered", r.Unanswered}, {"lost sessions", r.LostSessions}} {
+	}{{"failed", r.Failed}, {"no response", r.Unanswered}, {"lost sessions", r.LostSessions}} {
 		if x.n > 0 {
 			row(x.name, x.n, 0)
 		}
@@ -71,7 +71,7 @@ func benchHow(r *bench.Report) string {
 	}
 	switch {
 	case r.Rate > 0:
-		how = append(how, strconv.FormatFloat(r.Rate, 'f', -1, 64)+"/s asked for")
+		how = append(how, strconv.FormatFloat(r.Rate, 'f', -1, 64)+"/s target rate")
 	case r.InFlight > 0:
 		how = append(how, fmt.Sprintf("%d in flight", r.InFlight))
 	}
@@ -93,14 +93,14 @@ func routersLine(r *bench.Report) string {
 	case u == nil:
 		return ""
 	case r.Flow == bench.Idle && r.Sessions > 0:
-		return fmt.Sprintf("the router used %.2f s of processor time; its memory is %.1f MB, %.2f KB more per session\n",
+		return fmt.Sprintf("the router used %.2f s of CPU time and %.1f MB of memory, %.2f KB more per session\n",
 			u.CPUSeconds, float64(u.Memory)/1e6, float64(u.Grown)/float64(r.Sessions)/1e3)
 	}
 	what := benchWords[r.Flow].received
 	if r.Receivers == 0 && r.Flow == bench.PubSub {
 		what = "acknowledged"
 	}
-	return fmt.Sprintf("the router used %.2f s of processor time: %s %s per second of it; its memory is %.1f MB\n",
+	return fmt.Sprintf("the router used %.2f s of CPU time (%s %s per CPU second) and %.1f MB of memory\n",
 		u.CPUSeconds, thousands(uint64(u.PerCPUSecond+0.5)), what, float64(u.Memory)/1e6)
 }
 
@@ -108,7 +108,7 @@ func generatorLine(r *bench.Report) string {
 	g := &r.Generator
 	line := ""
 	if g.Busy >= 0 {
-		line = fmt.Sprintf("the generator used %.0f %% of its %d processors\n", 100*g.Busy, g.Processors)
+		line = fmt.Sprintf("the load generator used %.0f %% of its %d CPUs\n", 100*g.Busy, g.Processors)
 	}
 	if r.Bottleneck != "" {
 		line += r.Bottleneck + "\n"

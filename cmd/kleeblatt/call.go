@@ -15,10 +15,10 @@ import (
 var callCommand = &command{
 	name:    "call",
 	args:    "[--url URL]… [--realm REALM] [--timeout 5s] PROCEDURE [JSON…] [key=JSON…]",
-	summary: "call a procedure and print its result",
+	summary: "call a procedure and print the result",
 	help: valuesHelp + `
-call prints the result as {"args":[…],"kwargs":{…}}. If the call fails, it writes the error and its URI to
-standard error, and the exit status is 1.
+call prints the result as {"args":[…],"kwargs":{…}}. If the call fails, it prints the error and its URI to
+standard error and exits with status 1.
 `,
 }
 
@@ -31,13 +31,13 @@ func runCall(ctx context.Context, words []string, io stdio) error {
 	fs := callCommand.flags(io)
 	var dial dialFlags
 	dial.add(fs)
-	timeout := fs.Duration("timeout", callTimeout, "give up after this time (0: never)")
+	timeout := fs.Duration("timeout", callTimeout, "how long to wait for the result; 0 waits indefinitely")
 	words, err := parse(fs, words)
 	switch {
 	case err != nil:
 		return err
 	case len(words) == 0:
-		return usagef("name the PROCEDURE to call")
+		return usagef("specify the PROCEDURE to call")
 	case *timeout < 0:
 		return usagef("--timeout cannot be negative")
 	}
@@ -46,7 +46,7 @@ func runCall(ctx context.Context, words []string, io stdio) error {
 		return err
 	}
 	if *timeout > 0 {
-		late := fmt.Errorf("%s: no answer within %v", wamp.ErrTimeout, *timeout)
+		late := fmt.Errorf("%s: no response within %v", wamp.ErrTimeout, *timeout)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, *timeout, late)
 		defer cancel()
@@ -62,7 +62,7 @@ func runCall(ctx context.Context, words []string, io stdio) error {
 	}
 	line, err := newPayloadLine(r.Payload)
 	if err != nil {
-		return errors.Join(errors.New("the result has no form in JSON"), err)
+		return errors.Join(errors.New("the result cannot be represented in JSON"), err)
 	}
 	return printLine(io, line)
 }

@@ -13,11 +13,11 @@ import (
 var checkCommand = &command{
 	name:    "check",
 	args:    "[--show] FILE [OPTION]…",
-	summary: "find the mistakes of a configuration",
+	summary: "validate a configuration file",
 	help: `
-check reads FILE as a node does when it starts, with the files that FILE names, the environment, and any OPTION
-of serve. It opens no port and changes nothing. It prints each mistake with its line, and the exit status is 1 then.
-For a right file it prints nothing but warnings, and what each plugin is.
+check loads FILE as a node does at startup, including the files that it references, the environment and any
+OPTION of serve. It opens no ports and changes nothing. If there are errors, it prints each with its line number
+and exits with status 1. For a valid file it prints only warnings and a description of each plugin.
 `,
 }
 
@@ -25,7 +25,7 @@ func init() { checkCommand.run = runCheck }
 
 func runCheck(_ context.Context, words []string, io stdio) error {
 	fs := checkCommand.flags(io)
-	show := fs.Bool("show", false, "print all settings that are in force as a file, with dots in place of secrets")
+	show := fs.Bool("show", false, "print the effective configuration as YAML, with secrets redacted")
 	var own, options []string // the others are those of serve
 	for _, w := range words {
 		name, _, _ := strings.Cut(strings.TrimLeft(w, "-"), "=")
@@ -52,7 +52,7 @@ func runCheck(_ context.Context, words []string, io stdio) error {
 	case err != nil:
 		return err
 	case cfg.File == "":
-		return usagef("which FILE?")
+		return usagef("specify the FILE to check")
 	}
 	for _, w := range cfg.Warnings {
 		io.say("warning: %s", w)

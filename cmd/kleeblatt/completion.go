@@ -11,10 +11,10 @@ import (
 var completionCommand = &command{
 	name:    "completion",
 	args:    "bash|zsh|fish",
-	summary: "print what a shell needs to complete commands and flags",
+	summary: "print a shell completion script",
 	help: `
 bash: kleeblatt completion bash >~/.local/share/bash-completion/completions/kleeblatt
-zsh:  kleeblatt completion zsh >DIR/_kleeblatt, where DIR is one of $fpath
+zsh:  kleeblatt completion zsh >DIR/_kleeblatt, where DIR is in $fpath
 fish: kleeblatt completion fish >~/.config/fish/completions/kleeblatt.fish
 `,
 }
@@ -31,7 +31,7 @@ func runCompletion(_ context.Context, words []string, io stdio) error {
 		return err
 	}
 	if len(rest) != 1 || completions[rest[0]] == nil {
-		return usagef("say for which shell: bash, zsh or fish")
+		return usagef("specify a shell: bash, zsh or fish")
 	}
 	_, err = fmt.Fprint(io.out, completions[rest[0]](helpTexts()))
 	return err

@@ -312,11 +312,11 @@ func TestProcessCutIsTold(t *testing.T) {
 	for cut := 1; ; cut++ {
 		w.cut(2)
 		told := took("both sides tell of the cut", func(p, lost *proc) bool {
-			return p.tells("/alarms", "node "+lost.name+" does not answer") && p.tells("/", "cut off from")
+			return p.tells("/alarms", "node "+lost.name+" is not responding") && p.tells("/", "unreachable from")
 		})
 		w.heal(2)
 		over := took("both sides say that it is over", func(p, _ *proc) bool {
-			return p.tells("/alarms", `"alarms":[]`) && p.tells("/", "All 3 nodes reach each other.")
+			return p.tells("/alarms", `"alarms":[]`) && p.tells("/", "All 3 nodes are connected.")
 		})
 		t.Logf("told after %v, over after %v", told, over)
 		if told <= toldIn {

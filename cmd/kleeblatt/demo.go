@@ -32,11 +32,11 @@ const (
 var demoCommand = &command{
 	name:    "demo",
 	args:    "[--port 8080] [--gossip-port 7946] [--admin-port 9090]",
-	summary: "run three joined nodes on this machine, until Ctrl-C",
+	summary: "run a three-node cluster on this machine until Ctrl-C",
 	help: `
-The nodes listen on 127.0.0.1: for clients on three ports from --port on, for operators on three from
---admin-port on, and for each other on three pairs from --gossip-port on, ten apart. Each line of a node's log
-begins with its name. A node that you kill starts again after 5 s.
+The nodes listen on 127.0.0.1. Their client ports start at --port and their admin ports at --admin-port. Each
+node also uses a pair of cluster ports; the pairs start at --gossip-port and are ten apart. Each log line is
+prefixed with the node's name. A node that you kill restarts after 5 s.
 `,
 }
 
@@ -52,15 +52,15 @@ type demoNode struct {
 
 func runDemo(ctx context.Context, words []string, io stdio) error {
 	fs := demoCommand.flags(io)
-	port := fs.Int("port", 8080, "first port for clients")
-	gossip := fs.Int("gossip-port", 7946, "first port of the cluster")
-	admin := fs.Int("admin-port", 9090, "first port for operators")
+	port := fs.Int("port", 8080, "first client port")
+	gossip := fs.Int("gossip-port", 7946, "first gossip port")
+	admin := fs.Int("admin-port", 9090, "first admin port")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
 	}
 	if len(words) > 0 {
-		return usagef("%s is not expected: demo takes only flags", words[0])
+		return usagef("unexpected argument %s: demo takes only flags", words[0])
 	}
 	nodes := make([]*demoNode, demoNodes)
 	for i := range nodes {
@@ -93,12 +93,12 @@ func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 	if err := awaitReady(ctx, nodes, ended); err != nil || ctx.Err() != nil {
 		return err
 	}
-	io.say("\nthree nodes, one router; Ctrl-C ends it:")
+	io.say("\nthree-node cluster is running; press Ctrl-C to stop it:")
 	for _, n := range nodes {
 		io.say("  %s  %s  http://%s/  pid %d", n.name, n.url, n.admin, n.cmd.Process.Pid)
 	}
-	io.say("try, in two other terminals:\n  %s sub --keep --url %s --url %s com.example\n  %s pub --url %s com.example '\"hello\"'\n"+
-		"then kill n1, and its clients go on at n2:\n  kill -9 %d\n",
+	io.say("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example\n  %s pub --url %s "+
+		"com.example '\"hello\"'\nthen kill n1, and its clients fail over to n2:\n  kill -9 %d\n",
 		os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodes-1].url, nodes[0].cmd.Process.Pid)
 	due := make(chan *demoNode, len(nodes))
 	for {
@@ -110,19 +110,19 @@ func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 			if n.cmd.ProcessState.ExitCode() > 0 && time.Since(n.began) < demoStartTime {
 				return n.why()
 			}
-			fmt.Fprintf(lines.prefixed(""), "%v; it starts again in %v\n", n.why(), demoPause)
+			fmt.Fprintf(lines.prefixed(""), "%v; restarting it in %v\n", n.why(), demoPause)
 			time.AfterFunc(demoPause, func() { due <- n })
 		case n := <-due:
 			if err := n.start(binary, nodes, lines, ended); err != nil {
 				return err
 			}
-			fmt.Fprintf(lines.prefixed(""), "%s starts again: pid %d\n", n.name, n.cmd.Process.Pid)
+			fmt.Fprintf(lines.prefixed(""), "%s restarted: pid %d\n", n.name, n.cmd.Process.Pid)
 		}
 	}
 }
 
 // why says how the node's process has ended. The lines of its log have said more.
-func (n *demoNode) why() error { return fmt.Errorf("%s ended: %v", n.name, n.cmd.ProcessState) }
+func (n *demoNode) why() error { return fmt.Errorf("%s exited: %v", n.name, n.cmd.ProcessState) }
 
 // start runs the node; ended gets it when the process ends, whyever.
 func (n *demoNode) start(binary string, all []*demoNode, log *lineWriter, ended chan<- *demoNode) error {
@@ -148,8 +148,7 @@ func (n *demoNode) start(binary string, all []*demoNode, log *lineWriter, ended 
 
 // awaitReady waits until each node says that it is ready: it has met the others then. A node that ends before is an error.
 func awaitReady(ctx context.Context, nodes []*demoNode, ended <-chan *demoNode) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, demoReadyTimeout, errors.New("the nodes did not find each "+
-		"other in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, demoReadyTimeout, errors.New("timed out waiting for the nodes to form a cluster"))
 	defer cancel()
 	ticker := time.NewTicker(demoPoll)
 	defer ticker.Stop()

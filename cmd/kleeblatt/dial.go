@@ -37,21 +37,21 @@ type dialFlags struct {
 }
 
 func (d *dialFlags) add(fs *flag.FlagSet) {
-	fs.Var(&d.urls, "url", "`URL` of a node: ws, wss, rs (RawSocket), rss, quic or unix; repeat it to name "+
-		"other nodes\n(default "+defaultURL+")")
+	fs.Var(&d.urls, "url", "`URL` of a node: ws, wss, rs (RawSocket), rss, quic or unix; repeat it to add failover "+
+		"nodes\n(default "+defaultURL+")")
 	fs.StringVar(&d.realm, "realm", client.DefaultRealm, "`REALM` to join")
-	fs.StringVar(&d.authID, "authid", "", "`NAME` to join as; needs a secret")
+	fs.StringVar(&d.authID, "authid", "", "`NAME` to authenticate as; requires a secret")
 	fs.StringVar(&d.method, "authmethod", auth.MethodScramShort,
-		"`METHOD` of authentication: ticket, wampcra, scram or cryptosign")
-	fs.StringVar(&d.secretFile, "secret-file", "", "`FILE` with the ticket, secret, password or (hexadecimal) private key\n(default: the environment's "+secretVariable+")")
-	fs.StringVar(&d.caFile, "ca", "", "PEM `FILE` with the authorities that sign the certificates of wss "+
-		"and rss nodes\n(default: the system's)")
+		"authentication `METHOD`: ticket, wampcra, scram or cryptosign")
+	fs.StringVar(&d.secretFile, "secret-file", "", "`FILE` with the ticket, secret, password or hex-encoded private key\n(default: the environment variable "+secretVariable+")")
+	fs.StringVar(&d.caFile, "ca", "", "PEM `FILE` with the CA certificates that verify wss and rss nodes\n(default: "+
+		"the system trust store)")
 }
 
 // addStaying is add for the commands that stay connected.
 func (d *dialFlags) addStaying(fs *flag.FlagSet) {
 	d.add(fs)
-	fs.DurationVar(&d.silence, "silence-timeout", client.DefaultSilenceTimeout, "leave a node that sends nothing within this `TIME`")
+	fs.DurationVar(&d.silence, "silence-timeout", client.DefaultSilenceTimeout, "disconnect from a node that sends nothing for this `TIME`")
 }
 
 // roots are the certificates of a file, of those who sign the nodes'.
@@ -95,7 +95,7 @@ func (d *dialFlags) config() (client.Config, error) {
 	case d.authID == "" && (d.secretFile == "" || d.method != auth.MethodCryptosign && d.method != auth.MethodTicket):
 		return c, nil
 	case secret == "":
-		return c, usagef("--authid needs a secret: --secret-file FILE, or %s", secretVariable)
+		return c, usagef("--authid requires a secret: use --secret-file FILE or set %s", secretVariable)
 	}
 	c.Proof = &auth.Proof{Method: d.method, AuthID: d.authID, Secret: auth.Secret(secret)}
 	_, err := c.Proof.Hello(func() uint64 { return 0 }) // a method or key that cannot be is told before anything is dialed

@@ -36,10 +36,10 @@ const (
 type nodeFlags struct{ address, tokenFile, caFile string }
 
 func (f *nodeFlags) add(fs *flag.FlagSet, usual string) {
-	fs.StringVar(&f.address, "admin", usual, "`NODE` to ask: HOST:PORT or https://HOST:PORT of its admin address, or its name or socket "+
-		"if it runs on this machine")
-	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a token of the node's admin_token_file; of several, the first with full access is used")
-	fs.StringVar(&f.caFile, "ca", "", "PEM `FILE` with the authorities that sign the node's certificate\n(default: the system's)")
+	fs.StringVar(&f.address, "admin", usual, "`NODE` to contact: its admin address as HOST:PORT or https://HOST:PORT, "+
+		"or the name or socket path of a local node")
+	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a token from the node's admin_token_file; if it has several, the first with full access is used")
+	fs.StringVar(&f.caFile, "ca", "", "PEM `FILE` with the CA certificates that verify the node\n(default: the system trust store)")
 }
 
 // adminNode is a node as an operator reaches it.
@@ -97,7 +97,7 @@ func (n *adminNode) prove(file string) error {
 	}
 	ip, err := netip.ParseAddr(u.Hostname())
 	if local := err == nil && ip.IsLoopback() || u.Hostname() == "localhost"; u.Scheme != "https" && !local {
-		return usagef("others could read the token on its way to %s: write https://%[1]s", u.Host)
+		return usagef("the token would be sent to %s unencrypted: use https://%[1]s", u.Host)
 	}
 	token, err := config.ReadToken(file)
 	n.token = string(token)
@@ -115,11 +115,11 @@ func socketOf(name string) (string, error) {
 	case sockets[name] != "":
 		return sockets[name], nil
 	case name != "":
-		return "", fmt.Errorf("no node of this user is called %s on this machine: there is %s", name, cmp.Or(strings.Join(names, ", "), "none"))
+		return "", fmt.Errorf("this user runs no local node named %s (local nodes: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))
 	case len(names) == 0:
-		return "", errors.New("no node of this user runs on this machine: run this as the node's user, or say which one you mean by --admin")
+		return "", errors.New("this user runs no local node: run the command as the node's user, or specify a node with --admin")
 	case len(names) > 1:
-		return "", usagef("several nodes run on this machine: say which one you mean by --admin %s", strings.Join(names, ", or "))
+		return "", usagef("several local nodes are running: choose one with --admin %s", strings.Join(names, ", or "))
 	}
 	return sockets[names[0]], nil
 }
@@ -137,7 +137,7 @@ func (n *adminNode) ask(ctx context.Context, method, path string, query url.Valu
 	}
 	response, err := n.client.Do(request)
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, fmt.Errorf("the node belongs to another user: run this as that user, or as root: %w", err)
+		return nil, fmt.Errorf("the node belongs to another user: run the command as that user or as root: %w", err)
 	}
 	if err != nil {
 		return nil, err
@@ -149,9 +149,9 @@ func (n *adminNode) ask(ctx context.Context, method, path string, query url.Valu
 	case err != nil || response.StatusCode == http.StatusOK:
 		return body, err
 	case response.StatusCode == http.StatusUnauthorized && n.token == "":
-		return nil, errors.New("the node wants its token: give --token-file FILE")
+		return nil, errors.New("the node requires a token: use --token-file FILE")
 	case response.StatusCode == http.StatusUnauthorized:
-		return nil, errors.New("this is not the node's token: it has another one in admin_token_file")
+		return nil, errors.New("the node rejected the token: it does not match the node's admin_token_file")
 	case response.StatusCode == http.StatusConflict:
 		return nil, errors.New(text)
 	}

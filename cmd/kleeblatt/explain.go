@@ -15,11 +15,11 @@ import (
 var explainCommand = &command{
 	name:    "explain",
 	args:    "[--url URL]… [--realm REALM] [-o text|json] URI",
-	summary: "show who would get a publication to a topic or a call of a procedure, and why",
+	summary: "show how a publication or call would be routed, and why",
 	help: `
-explain asks a node what it would do with the URI: which subscriptions match, which of its sessions and which
-other nodes hold them, which callees a call may go to and in what order, and in what state the other nodes are.
-It does not publish or call anything.
+explain shows how a node would route the URI: the matching subscriptions, the local sessions and other nodes that
+hold them, the candidate callees in order of preference, and the state of the other nodes. It does not publish
+to the URI or call it.
 `,
 }
 
@@ -71,7 +71,7 @@ func runExplain(ctx context.Context, words []string, io stdio) error {
 	case err != nil:
 		return err
 	case len(words) != 1:
-		return usagef("give one URI")
+		return usagef("specify one URI")
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -100,10 +100,10 @@ func runExplain(ctx context.Context, words []string, io stdio) error {
 
 func printExplanation(out io.Writer, e *explanation) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "%s in %s, asked at %s\n", e.URI, e.Realm, e.Node)
+	fmt.Fprintf(w, "%s in %s, as routed by %s\n", e.URI, e.Realm, e.Node)
 	fmt.Fprint(w, "\na publication goes to\n")
 	if len(e.Publication) == 0 {
-		fmt.Fprint(w, "  nobody: no subscription matches\n")
+		fmt.Fprint(w, "  no subscriber: no subscription matches\n")
 	}
 	for i := range e.Publication {
 		s := &e.Publication[i]
@@ -121,7 +121,7 @@ func printExplanation(out io.Writer, e *explanation) error {
 	fmt.Fprint(w, "\na call goes to\n")
 	switch c := e.Call; {
 	case c == nil:
-		fmt.Fprint(w, "  nobody: no registration matches\n")
+		fmt.Fprint(w, "  no callee: no registration matches\n")
 	case len(c.Callees) == 0:
 		fmt.Fprintf(w, "  the node itself: %s\n", c.Why)
 	default:
@@ -152,7 +152,7 @@ func (x *explained) path() string {
 	case x.State == "self":
 		return "this node"
 	case x.State == "hidden", x.State == "gone", x.State == "forgotten", x.State == "buried":
-		return x.State + ": the router sends nothing there"
+		return x.State + ": not routed to"
 	case x.Link == "", x.Link == "none":
 		return x.State
 	}

@@ -27,7 +27,7 @@ func TestExplainCommand(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &e); err != nil || status != statusOK || e.URI != "nobody.there" || e.Call != nil || len(e.Publication) != 0 {
 		t.Errorf("%d %s: %v", status, out, err)
 	}
-	if _, out, _ = ask(t.Context(), "explain", "--url", url, "nobody.there"); strings.Count(out, "nobody: ") != 2 {
+	if _, out, _ = ask(t.Context(), "explain", "--url", url, "nobody.there"); !strings.Contains(out, "no subscriber: ") || !strings.Contains(out, "no callee: ") {
 		t.Errorf("said %s", out)
 	}
 	if status, _, complaints = ask(t.Context(), "explain", "--url", url, "a..b"); status != statusFailed || !strings.Contains(complaints, "wamp.error.invalid_uri") {

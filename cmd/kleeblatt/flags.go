@@ -8,7 +8,7 @@ import (
 )
 
 // flagsHeading stands above the flags in the help text of all commands but serve.
-const flagsHeading = "flags (before or after the other words):"
+const flagsHeading = "flags (before or after the arguments):"
 
 // flags returns an empty flag set for c whose help text goes to standard output.
 func (c *command) flags(io stdio) *flag.FlagSet {
@@ -82,7 +82,7 @@ func parse(fs *flag.FlagSet, words []string) ([]string, error) {
 // jsonFlag is the flag -o, which chooses between text for people and JSON.
 type jsonFlag bool
 
-func (f *jsonFlag) add(fs *flag.FlagSet) { fs.Var(f, "o", "`FORMAT`: text or json") }
+func (f *jsonFlag) add(fs *flag.FlagSet) { fs.Var(f, "o", "output `FORMAT`: text or json") }
 
 func (f *jsonFlag) String() string {
 	if *f {
@@ -93,7 +93,7 @@ func (f *jsonFlag) String() string {
 
 func (f *jsonFlag) Set(form string) error {
 	if form != "text" && form != "json" {
-		return errors.New("it is not text or json")
+		return errors.New("must be text or json")
 	}
 	*f = form == "json"
 	return nil

@@ -55,7 +55,7 @@ func TestProcessReadsItsConfigurationAgain(t *testing.T) {
 
 	write("users: [{authid: zoe, role: r, ticket: t1")
 	n.signal(syscall.SIGHUP)
-	eventually(t, "the problem is told", func() bool { return strings.Contains(n.log.String(), "the node keeps the old one") })
+	eventually(t, "the problem is told", func() bool { return strings.Contains(n.log.String(), "the node keeps the previous one") })
 	if !in("zoe") {
 		t.Error("a file that is not right has changed something")
 	}
@@ -92,7 +92,7 @@ func TestProcessClusterChangesItsKey(t *testing.T) {
 		write("k.yaml", "identity_file: "+past+"\ncluster_key_file: ["+keys+"]")
 		for _, n := range c.nodes {
 			n.signal(syscall.SIGHUP)
-			eventually(t, "it has read the keys", func() bool { return strings.Count(n.log.String(), "the node now uses the users") == i+1 })
+			eventually(t, "it has read the keys", func() bool { return strings.Count(n.log.String(), "reloaded users") == i+1 })
 		}
 	}
 	third := c.another("third", "--config", file)
@@ -156,7 +156,7 @@ func TestProcessKeepsItsUsers(t *testing.T) {
 	for i, lost := range []string{"", "\x00\x00\x00\x00", "name: " + n.name + "\n", text[:len(text)-9], "users:\n  - {authid: joe, role: r, ticket: t1}\n"} {
 		write(lost)
 		n.signal(syscall.SIGHUP)
-		eventually(t, "the problem is told", func() bool { return strings.Count(n.log.String(), "the node keeps the old one") == i+1 })
+		eventually(t, "the problem is told", func() bool { return strings.Count(n.log.String(), "the node keeps the previous one") == i+1 })
 		ctx, cancel := contextOf(t)
 		c, err := client.Dial(ctx, client.Config{URLs: []string{n.ws()}, Once: true})
 		cancel()

@@ -77,12 +77,12 @@ func run(ctx context.Context, words []string, io stdio) int {
 			return c.report(c.run(ctx, words[1:], io), io)
 		}
 	}
-	io.say("kleeblatt: there is no command %q. kleeblatt help lists the commands", name)
+	io.say("kleeblatt: unknown command %q. Run kleeblatt help to list the commands", name)
 	return statusUsage
 }
 
 // errToldAlready makes a command fail whose output says why.
-var errToldAlready = errors.New("it failed")
+var errToldAlready = errors.New("command failed")
 
 // report turns a command's error into its exit status and a line for people.
 func (c *command) report(err error, io stdio) int {
@@ -101,9 +101,9 @@ func (c *command) report(err error, io stdio) int {
 }
 
 func usage(w io.Writer) {
-	fmt.Fprint(w, "Kleeblatt is a WAMP router that runs as any number of equal nodes.\n\nusage: kleeblatt COMMAND …\n\n")
+	fmt.Fprint(w, "Kleeblatt is a clustered WAMP router in which all nodes are equal.\n\nusage: kleeblatt COMMAND …\n\n")
 	for _, c := range commands() {
 		fmt.Fprintf(w, "  %-10s %s\n", c.name, c.summary)
 	}
-	fmt.Fprint(w, "\nkleeblatt COMMAND --help explains a command.\n")
+	fmt.Fprint(w, "\nRun kleeblatt COMMAND --help for details on a command.\n")
 }

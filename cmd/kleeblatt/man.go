@@ -12,7 +12,7 @@ import (
 
 var manCommand = &command{
 	name:    "man",
-	summary: "print the manual page, which man -l - shows",
+	summary: "print the manual page (view it with man -l -)",
 }
 
 func init() { manCommand.run = runMan }
@@ -31,7 +31,7 @@ func runMan(_ context.Context, words []string, io stdio) error {
 
 const manHead = `.TH KLEEBLATT 1 "" "kleeblatt %s" "User Commands"
 .SH NAME
-kleeblatt \- WAMP router that runs as any number of equal nodes
+kleeblatt \- clustered WAMP router in which all nodes are equal
 .SH SYNOPSIS
 .B kleeblatt
 .I COMMAND
@@ -40,14 +40,14 @@ kleeblatt \- WAMP router that runs as any number of equal nodes
 `
 
 const manTail = `.SH EXIT STATUS
-0: done. 1: it failed. 2: it was asked for wrongly, or the configuration has a mistake.
+0: success. 1: failure. 2: invalid usage or invalid configuration.
 .SH FILES
 .TP
 .I /etc/kleeblatt/node.yaml
-configuration of the service
+configuration file of the service
 .TP
 .I /var/lib/kleeblatt
-what outlives the service's process
+data directory of the service
 `
 
 // manPage is the page in the language of man(7).

@@ -80,7 +80,7 @@ func limitMemory(system fs.FS, log *slog.Logger) {
 	if most := containerMemory(system); most > 0 {
 		limit := most / 10 * 9
 		debug.SetMemoryLimit(limit)
-		log.Info("the node keeps within the memory of its container", "container", most, "limit", limit)
+		log.Info("memory limit set from the container's limit", "container", most, "limit", limit)
 	}
 }
 

@@ -51,7 +51,7 @@ func reportToSystemd(ctx context.Context, n *node.Node) {
 			return
 		case <-opened:
 			opened = nil // told once
-			tellSystemd("READY=1", "STATUS=The node takes clients.")
+			tellSystemd("READY=1", "STATUS=The node is accepting clients.")
 		case <-tick.C:
 			if n.Live() == nil {
 				summary, _ := n.Alarms()

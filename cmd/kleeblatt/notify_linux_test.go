@@ -41,7 +41,7 @@ func TestProcessSystemd(t *testing.T) {
 		t.Errorf("systemd takes it for ready, and /readyz says %d, %v", status, err)
 	}
 	says("WATCHDOG=1")
-	says("STATUS=This node works alone.")
+	says("STATUS=This node is running alone.")
 	p.signal(syscall.SIGHUP)
 	says("RELOADING=1")
 	says("READY=1")

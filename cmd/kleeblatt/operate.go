@@ -23,37 +23,37 @@ import (
 // The commands by which an operator changes a node, or the cluster by way of a node.
 
 const whichNode = `
-The command finds the node by itself if one node of this user runs on this machine. The node's user and root
-need no token there.
+Without --admin, the command contacts the current user's local node, if exactly one is running. The node's OS
+user and root need no token for a local node.
 `
 
 var reloadCommand = &command{
 	name:    "reload",
 	args:    "[--admin NODE]",
-	summary: "make a node read its configuration again",
+	summary: "reload the configuration of a node",
 	help: `
-Users, roles, certificates and plugins count at once, as after kill -HUP. If the configuration has a mistake, the
-node keeps the old one, and the exit status is 1.
+Changes to users, roles, certificates and plugins take effect immediately, as with kill -HUP. If the new
+configuration is invalid, the node keeps the current one and the exit status is 1.
 ` + whichNode,
 }
 
 var drainCommand = &command{
 	name:    "drain",
 	args:    "[--admin NODE]",
-	summary: "end a node gently, as SIGTERM does",
+	summary: "shut down a node gracefully, as SIGTERM does",
 	help: `
-The node is not ready any more. Its calls come to their end, and its clients leave one after the other, within
-drain_timeout. Then its process ends. The command does not wait for that.
+The node reports not ready, lets calls in flight finish and disconnects its clients gradually, all within
+drain_timeout. Then the process exits. The command returns without waiting for the exit.
 ` + whichNode,
 }
 
 var forgetCommand = &command{
 	name:    "forget",
 	args:    "[--admin NODE] LOST",
-	summary: "tell the cluster that a node will not come back",
+	summary: "remove a permanently lost node from the cluster",
 	help: `
-All nodes that can be reached hear of it, and the lost one no longer counts as cut off. If it does come back, it
-joins like any other.
+All reachable nodes are notified and stop reporting the node LOST as unreachable. If that node does return, it
+joins like any other node.
 ` + whichNode,
 }
 
@@ -62,15 +62,15 @@ var sessionsCommand = &command{
 	args:    "[--admin NODE] [-o text|json] [WORD]…",
 	summary: "list the sessions of the cluster",
 	help: `
-Each word has to stand somewhere in the session: in its id, authid, role, realm, node, address or transport. The
-clients that read slowest come first, then the newest ones.
+A session is listed if every WORD occurs in its ID, authid, role, realm, node, address or transport. The slowest
+readers are listed first, then the newest sessions.
 ` + whichNode,
 }
 
 var endCommand = &command{
 	name:    "end",
 	args:    "[--admin NODE] [--reason TEXT] SESSION",
-	summary: "end a session, on whatever node it is",
+	summary: "end a session on any node of the cluster",
 	help:    whichNode,
 }
 
@@ -99,9 +99,9 @@ func (c *command) post(ctx context.Context, words []string, io stdio, path, abou
 	case err != nil:
 		return err
 	case about == "" && len(words) > 0:
-		return usagef("%s is not expected: %s takes only flags", words[0], c.name)
+		return usagef("unexpected argument %s: %s takes only flags", words[0], c.name)
 	case about != "" && len(words) != 1:
-		return usagef("name one %s", about)
+		return usagef("specify one %s", about)
 	case about != "":
 		query.Set(about, words[0])
 	}
@@ -112,16 +112,16 @@ func runEnd(ctx context.Context, words []string, io stdio) error {
 	fs := endCommand.flags(io)
 	var node nodeFlags
 	node.add(fs, "")
-	reason := fs.String("reason", "", "`TEXT` that the client is told")
+	reason := fs.String("reason", "", "`TEXT` to send to the client as the reason")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
 	}
 	if len(words) != 1 {
-		return usagef("name one session, by its number")
+		return usagef("specify one session ID")
 	}
 	if _, err := strconv.ParseUint(words[0], 10, 64); err != nil {
-		return usagef("%s is not the number of a session: kleeblatt sessions lists them", words[0])
+		return usagef("%s is not a session ID: run kleeblatt sessions to list them", words[0])
 	}
 	return node.tell(ctx, io.out, "/end", url.Values{"session": {words[0]}, "reason": {*reason}})
 }
@@ -160,7 +160,7 @@ func runSessions(ctx context.Context, words []string, io stdio) error {
 	}
 	var s admin.Sessions
 	if err := json.Unmarshal(answer, &s); err != nil {
-		return fmt.Errorf("the answer is not that of a node: %w", err)
+		return fmt.Errorf("the response is not from a kleeblatt node: %w", err)
 	}
 	if asJSON {
 		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(answer))
@@ -185,9 +185,9 @@ func printSessions(io stdio, s *admin.Sessions) error {
 	}
 	switch {
 	case s.More:
-		io.say("there are more: add words that stand in those that you look for")
+		io.say("the list is truncated: add search words to narrow it down")
 	case len(s.Sessions) == 0:
-		io.say("there is no such session")
+		io.say("no matching sessions")
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func TestOperateBySocket(t *testing.T) {
 	}
 	does(t, "end", "--reason", "too loud", id)
 	eventually(t, "the session ends", func() bool { return c.Session() == 0 })
-	declines(t, "there is no session "+id, "end", id)
+	declines(t, "session "+id+" does not exist", "end", id)
 
 	n.OnReload(func() ([]string, error) { return nil, errors.New("k.yaml:3: there is no key lisen") })
 	declines(t, "k.yaml:3: there is no key lisen", "reload")
@@ -91,7 +91,7 @@ func TestOperateBySocket(t *testing.T) {
 		t.Errorf("reload says %q", out)
 	}
 	declines(t, "no node of that name is cut off", "forget", "n7")
-	declines(t, "is called n7 on this machine: there is n1", "drain", "--admin", "n7")
+	declines(t, "no local node named n7 (local nodes: n1)", "drain", "--admin", "n7")
 
 	operated(t, "n2")
 	declines(t, "--admin n1, or n2", "drain")
@@ -128,12 +128,12 @@ func TestOperateByToken(t *testing.T) {
 	port := ports.Address(t)
 	operated(t, "n1", "--admin", port, "--admin-token-file", file)
 	does(t, "sessions", "--admin", port, "--token-file", file)
-	declines(t, "wants its token", "sessions", "--admin", port)
-	declines(t, "not the node's token", "drain", "--admin", port, "--token-file", other)
+	declines(t, "requires a token", "sessions", "--admin", port)
+	declines(t, "rejected the token", "drain", "--admin", port, "--token-file", other)
 	writeFile(t, file, second)
 	does(t, "sessions", "--admin", port, "--token-file", other)
 	writeFile(t, file, "short\n")
-	declines(t, "not the node's token", "sessions", "--admin", port, "--token-file", other)
+	declines(t, "rejected the token", "sessions", "--admin", port, "--token-file", other)
 	declines(t, "needs at least 16", "sessions", "--admin", port, "--token-file", file)
 	if err := (&adminNode{url: "http://192.0.2.1:9090"}).prove(other); err == nil || !strings.Contains(err.Error(), "write https://192.0.2.1:9090") {
 		t.Errorf("others could read the token on its way: %v", err)
@@ -160,7 +160,7 @@ func TestOperateOverTLS(t *testing.T) {
 	address := "https://127.0.0.1:" + number
 	does(t, "status", "--admin", address, "--ca", cert, "--token-file", token)
 	does(t, "sessions", "--admin", address, "--ca", cert, "--token-file", token)
-	declines(t, "wants its token", "status", "--admin", address, "--ca", cert)
+	declines(t, "requires a token", "status", "--admin", address, "--ca", cert)
 
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: c.Pool()}}}
 	for url, want := range map[string]int{
@@ -210,7 +210,7 @@ func TestOperateDrain(t *testing.T) {
 		result <- got
 	}()
 	<-began
-	if out := does(t, "drain"); !strings.Contains(out, "leaving") {
+	if out := does(t, "drain"); !strings.Contains(out, "draining") {
 		t.Errorf("drain says %q", out)
 	}
 	eventually(t, "it is not ready", func() bool { return !n.Status().Ready })

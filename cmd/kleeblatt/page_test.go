@@ -39,26 +39,26 @@ func TestPageInBrowser(t *testing.T) {
 		t.Logf("%s: right after %v", step, time.Since(began).Round(time.Millisecond))
 		b.picture(step)
 	}
-	shows("well", "All 3 nodes reach each other.", "self,reached,reached", 0)
+	shows("well", "All 3 nodes are connected.", "self,reached,reached", 0)
 	n3.signal(syscall.SIGSTOP)
-	shows("cut-off", "n3 has been cut off from n1 and n2 for", "self,reached,cut-off", 1)
+	shows("cut-off", "n3 has been unreachable from n1 and n2 for", "self,reached,cut-off", 1)
 	b.see(390, 800, "dark")
 	b.picture("cut-off-at-night")
 	b.see(1100, 900, "light")
 	n3.signal(syscall.SIGCONT)
-	shows("healed", "All 3 nodes reach each other.", "self,reached,reached", 0)
+	shows("healed", "All 3 nodes are connected.", "self,reached,reached", 0)
 	n3.kill()
-	shows("killed", "n3 does not answer, and its process is gone", "self,reached,crashed", 1)
+	shows("killed", "n3 exited without a graceful shutdown", "self,reached,crashed", 1)
 	n3.start()
-	shows("restarted", "All 3 nodes reach each other.", "self,reached,reached", 0)
+	shows("restarted", "All 3 nodes are connected.", "self,reached,reached", 0)
 
 	n1.signal(syscall.SIGSTOP)
 	eventually(t, "the page has lost its node", func() bool {
-		return strings.Contains(b.eval(`document.getElementById("lost").hidden || document.getElementById("lost").textContent`), "n1 has not answered")
+		return strings.Contains(b.eval(`document.getElementById("lost").hidden || document.getElementById("lost").textContent`), "n1 has not responded")
 	})
 	b.picture("lost")
 	n1.signal(syscall.SIGCONT)
-	shows("found", "All 3 nodes reach each other.", "self,reached,reached", 0)
+	shows("found", "All 3 nodes are connected.", "self,reached,reached", 0)
 }
 
 // busyCluster has clients on each node, and events and calls between them until the test ends.

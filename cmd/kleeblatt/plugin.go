@@ -16,12 +16,12 @@ import (
 var pluginCommand = &command{
 	name:    "plugin",
 	args:    "test FILE STORY… | new [--language LANGUAGE] DIR",
-	summary: "write and test plugins, which judge messages",
+	summary: "create and test plugins",
 	help: `
-plugin test lets the plugin in FILE judge the messages of each STORY, without a node. It prints what the plugin logs,
-and each message of which it says something else than the story.
+plugin test runs the plugin in FILE against each STORY, a YAML file of test messages and expected verdicts. No node
+is needed. It prints the plugin's log output and every message whose verdict differs from the expected one.
 
-plugin new makes a folder DIR with a plugin to begin with, its story, and how to build it.
+plugin new creates the directory DIR with a starter plugin, a test file and build instructions.
 `,
 }
 
@@ -39,7 +39,7 @@ func runPlugin(_ context.Context, words []string, io stdio) error {
 	case len(words) == 2 && words[0] == "new":
 		return newPlugin(words[1], *language, io)
 	}
-	return usagef("plugin takes test with a FILE and stories, or new with a folder")
+	return usagef("specify test FILE STORY… or new DIR")
 }
 
 func testPlugin(path string, stories []string, io stdio) error {
@@ -61,7 +61,7 @@ func testPlugin(path string, stories []string, io stdio) error {
 		for _, f := range report.Faults {
 			fmt.Fprintf(io.out, "%s:%d: %s\n  expected: %s\n  got:      %s\n", s, f.Line, f.What, f.Expected, f.Got)
 		}
-		fmt.Fprintf(io.out, "%s: %d messages, %d not as expected; the longest took %d of %d steps\n", s, report.Messages, len(report.Faults), report.Steps, report.StepsMax)
+		fmt.Fprintf(io.out, "%s: %d messages, %d failed; the most expensive took %d of %d steps\n", s, report.Messages, len(report.Faults), report.Steps, report.StepsMax)
 		wrong = wrong || len(report.Faults) > 0
 	}
 	if wrong {
@@ -79,12 +79,12 @@ func newPlugin(folder, language string, io stdio) error {
 		return err
 	}
 	module := strings.TrimSuffix(files[0], filepath.Ext(files[0])) + ".wasm"
-	fmt.Fprintf(io.out, `%s has %s.
+	fmt.Fprintf(io.out, `Created %s with %s.
 
-Build the plugin and play its story:
+Build and test the plugin:
   cd %[1]s && make
 
-Let a node use it, by its configuration:
+To use it, add this to the node's configuration:
   plugins:
     - file: %[3]s
       settings: {longest: 500}

@@ -11,13 +11,13 @@ const rulesExample = "../../internal/plugin/examples/rules/"
 
 func TestPluginPlaysStories(t *testing.T) {
 	status, out, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", rulesExample+"story.yaml")
-	if status != statusOK || complaints != "" || !strings.Contains(out, " messages, 0 not as expected; the longest took ") {
+	if status != statusOK || complaints != "" || !strings.Contains(out, " messages, 0 failed; the most expensive took ") {
 		t.Errorf("%d %s %s", status, out, complaints)
 	}
 	const rules = "settings: {rules: [{uri: a, allow: false}]}\r\nmessages:\r\n"
 	wrong := textFile(t, "wrong.yaml", "\ufeff"+rules+"  - {call: a, expect: refuse}\r\n  - {call: a, expect: pass}\r\n")
 	status, out, complaints = ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", wrong)
-	want := wrong + ":4: call a\n  expected: pass\n  got:      refuse wamp.error.not_authorized you may not do this with these arguments\n" + wrong + ": 2 messages, 1 not as expected;"
+	want := wrong + ":4: call a\n  expected: pass\n  got:      refuse wamp.error.not_authorized you may not do this with these arguments\n" + wrong + ": 2 messages, 1 failed;"
 	if status != statusFailed || complaints != "" || !strings.HasPrefix(out, want) {
 		t.Errorf("%d %s %s, want %s", status, out, complaints, want)
 	}

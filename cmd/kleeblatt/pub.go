@@ -18,7 +18,7 @@ var pubCommand = &command{
 	summary: "publish one event",
 	help: valuesHelp + `
 With --ack, pub waits for the router's acknowledgement and prints {"publication":…}. The acknowledgement means
-that the router has sent the event on, not that a subscriber has got it.
+that the router has forwarded the event, not that a subscriber has received it.
 `,
 }
 
@@ -32,13 +32,13 @@ func runPub(ctx context.Context, words []string, io stdio) error {
 	fs := pubCommand.flags(io)
 	var dial dialFlags
 	dial.add(fs)
-	ack := fs.Bool("ack", false, "wait for the acknowledgement and print the publication id")
+	ack := fs.Bool("ack", false, "wait for the acknowledgement and print the publication ID")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
 	}
 	if len(words) == 0 {
-		return usagef("name the TOPIC to publish to")
+		return usagef("specify the TOPIC to publish to")
 	}
 	payload, err := parsePayload(words[1:])
 	if err != nil {

@@ -25,21 +25,21 @@ const execGrace = time.Second
 var registerCommand = &command{
 	name:    "register",
 	args:    "[--url URL]… [--realm REALM] [--invoke POLICY] [--force] PROCEDURE (--echo | --exec COMMAND)",
-	summary: "register a procedure, and answer calls with their arguments or with what a command prints",
+	summary: "register a procedure that echoes its arguments or runs a command",
 	help: `
-POLICY is single, roundrobin, random, first or last. When a node goes away, register connects to the next URL
-and takes its procedure over from its own earlier session, without end. If the node announces a drain, register
-moves before the node leaves. If the router revokes the registration, register ends with status 1.
+POLICY is single, roundrobin, random, first or last. When the connection is lost, register connects to the next
+URL and takes the procedure over from its previous session. It retries indefinitely. When a node starts to drain,
+register moves before the node exits. If the router revokes the registration, register exits with status 1.
 
-When a process ends without closing its connection, the router keeps its registration until it notices. With
---force, a new process gets the procedure at once. It takes it from sessions of the same --authid, and from
-sessions of the same role that also registered with --force. A command that loses its procedure this way ends
-with status 1.
+If a process dies without closing its connection, the router keeps its registration until it detects the loss.
+With --force, a new process takes the procedure over immediately from sessions with the same --authid, and from
+sessions with the same role that also used --force. A command that loses its procedure this way exits with
+status 1.
 
---exec runs COMMAND in the shell for each call. The positional arguments are its $1, $2, … (text as it is, other
-values as JSON). Its standard input is {"procedure":…,"args":[…],"kwargs":{…}}. What it prints is the result: a
-JSON value as such, anything else as text. If the exit status is not 0, the caller gets the ERROR
-` + execError + ` with what the command wrote to standard error. When a caller cancels its call,
+--exec runs COMMAND in the shell for each call. It passes the positional arguments as $1, $2, … (strings as they
+are, other values as JSON) and {"procedure":…,"args":[…],"kwargs":{…}} on standard input. The standard output is
+the result: a JSON value if it is valid JSON, otherwise a string. If the command fails, the caller gets the error
+` + execError + ` with the command's standard error output. When the caller cancels the call,
 register kills the command.
 `,
 }
@@ -54,10 +54,10 @@ func runRegister(ctx context.Context, words []string, io stdio) error {
 	fs := registerCommand.flags(io)
 	dial := dialFlags{follow: true}
 	dial.addStaying(fs)
-	policy := fs.String("invoke", "single", "invocation `POLICY`, for several callees of one procedure")
-	force := fs.Bool("force", false, "take the procedure back from an old session of the same client")
-	echo := fs.Bool("echo", false, "answer each call with its arguments")
-	shell := fs.String("exec", "", "answer each call with what `COMMAND` prints")
+	policy := fs.String("invoke", "single", "invocation `POLICY` for a procedure with several callees")
+	force := fs.Bool("force", false, "take the procedure over from an earlier session of the same client")
+	echo := fs.Bool("echo", false, "return the arguments of each call as its result")
+	shell := fs.String("exec", "", "run `COMMAND` for each call and return its output")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
@@ -67,9 +67,9 @@ func runRegister(ctx context.Context, words []string, io stdio) error {
 	case !ok:
 		return usagef("--invoke %s is not one of single, roundrobin, random, first, last", *policy)
 	case len(words) != 1:
-		return usagef("name one PROCEDURE")
+		return usagef("specify one PROCEDURE")
 	case *echo == (*shell != ""):
-		return usagef("say how to answer: --echo or --exec COMMAND")
+		return usagef("specify --echo or --exec COMMAND")
 	}
 	handler := answerEcho
 	if !*echo {
@@ -146,7 +146,7 @@ func shellWords(list json.RawMessage) ([]string, error) {
 			words[i] = string(v)
 		}
 		if strings.ContainsRune(words[i], 0) {
-			return nil, errors.New("a command cannot take an argument with a NUL character")
+			return nil, errors.New("an argument with a NUL character cannot be passed to a command")
 		}
 	}
 	return words, nil

@@ -17,7 +17,7 @@ import (
 var serveCommand = &command{
 	name:    "serve",
 	args:    "[--config FILE] [OPTION]…",
-	summary: "run a node of the router",
+	summary: "run a node",
 }
 
 func init() { serveCommand.run = runServe }

@@ -23,10 +23,10 @@ const (
 var statusCommand = &command{
 	name:    "status",
 	args:    "[--admin NODE] [-o text|json]",
-	summary: "show what a node knows of its cluster",
+	summary: "show the status of a node and its cluster",
 	help: `
-status asks a node's admin address for /cluster. Two nodes have the same routes if their digests are equal. The
-exit status is 1 if the node is not ready, so a health check can use it.
+status queries /cluster on a node's admin port. Two nodes have the same routing table if their digests are equal.
+The exit status is 1 if the node is not ready, so you can use the command as a health check.
 `,
 }
 
@@ -43,7 +43,7 @@ func runStatus(ctx context.Context, words []string, io stdio) error {
 	case err != nil:
 		return err
 	case len(words) > 0:
-		return usagef("%s is not expected: status takes only flags", words[0])
+		return usagef("unexpected argument %s: status takes only flags", words[0])
 	}
 	given := false
 	fs.Visit(func(f *flag.Flag) { given = given || f.Name == "admin" })
@@ -53,7 +53,7 @@ func runStatus(ctx context.Context, words []string, io stdio) error {
 	}
 	var s admin.Status
 	if err := json.Unmarshal(answer, &s); err != nil {
-		return fmt.Errorf("the answer of %s is not that of a node: %w", node.address, err)
+		return fmt.Errorf("the response from %s is not from a kleeblatt node: %w", node.address, err)
 	}
 	if asJSON {
 		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(answer))

@@ -13,7 +13,7 @@ import (
 // any, is its error.
 func stay(ctx context.Context, cancel context.CancelCauseFunc, dial dialFlags, io stdio, wish func(*client.Client) error) error {
 	if dial.silence <= 0 {
-		return usagef("--silence-timeout has to be positive, such as 30s")
+		return usagef("--silence-timeout must be positive, such as 30s")
 	}
 	cfg, err := dial.config()
 	if err != nil {
@@ -53,7 +53,7 @@ func tellNotices(io stdio, cancel context.CancelCauseFunc, keep bool) func(clien
 		case client.Connected:
 			clear(told)
 		case client.Lost:
-			io.say("lost %s: %v", n.URL, n.Err)
+			io.say("lost connection to %s: %v", n.URL, n.Err)
 		case client.Unreached:
 			if text := n.Err.Error(); !told[text] {
 				told[text] = true
@@ -66,7 +66,7 @@ func tellNotices(io stdio, cancel context.CancelCauseFunc, keep bool) func(clien
 		case client.Refused:
 			if text := n.Err.Error(); !told[text] {
 				told[text] = true
-				io.say("refused %s at %s: %v; trying again", n.Name, n.URL, n.Err)
+				io.say("refused %s at %s: %v; retrying", n.Name, n.URL, n.Err)
 			}
 		case client.Revoked:
 			cancel(n.Err)
@@ -82,7 +82,7 @@ func tellNotices(io stdio, cancel context.CancelCauseFunc, keep bool) func(clien
 func describeRecovery(n client.Notice) string {
 	text := "at " + n.URL
 	if n.From != "" {
-		text = "went on from " + n.From + " to " + n.URL
+		text = "reconnected from " + n.From + " to " + n.URL
 	}
 	switch {
 	case len(n.Missing) > 0:

@@ -13,14 +13,14 @@ import (
 var subCommand = &command{
 	name:    "sub",
 	args:    "[--url URL]… [--realm REALM] [--match exact|prefix|wildcard] [--keep] TOPIC",
-	summary: "print the events of a topic, one JSON line each",
+	summary: "subscribe to a topic and print each event as a line of JSON",
 	help: `
-Each line is {"topic":…,"args":[…],"kwargs":{…},"publication":…}. When a node goes away, sub connects to the next
-URL and subscribes again, without end. It says so on standard error.
+Each line has the form {"topic":…,"args":[…],"kwargs":{…},"publication":…}. When the connection is lost, sub
+reports it on standard error, connects to the next URL and subscribes again. It retries indefinitely.
 
-Events published meanwhile are lost, unless sub was started with --keep: then the cluster replays them. After
-each reconnect sub reports on standard error whether events may be missing, and it reports every gap with its
-reason, also one without a reconnect.
+Events published while sub is disconnected are lost unless you use --keep, which makes the cluster replay them.
+With --keep, sub reports on standard error after each reconnect whether events may be missing. It also reports
+every gap with its reason, even if there was no reconnect.
 `,
 }
 
@@ -39,7 +39,7 @@ func runSub(ctx context.Context, words []string, io stdio) error {
 	fs := subCommand.flags(io)
 	var dial dialFlags
 	dial.addStaying(fs)
-	matchName := fs.String("match", "exact", "how TOPIC matches: exact, prefix or wildcard (empty parts)")
+	matchName := fs.String("match", "exact", "match policy for TOPIC: exact, prefix or wildcard (an empty component matches anything)")
 	fs.BoolVar(&dial.keep, "keep", false, "replay missed events after a reconnect, and report gaps")
 	words, err := parse(fs, words)
 	if err != nil {
@@ -50,7 +50,7 @@ func runSub(ctx context.Context, words []string, io stdio) error {
 	case !ok:
 		return usagef("--match %s is not one of exact, prefix, wildcard", *matchName)
 	case len(words) != 1:
-		return usagef("name one TOPIC")
+		return usagef("specify one TOPIC")
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -67,7 +67,7 @@ func runSub(ctx context.Context, words []string, io stdio) error {
 func printEvent(io stdio, e client.Event) error {
 	args, kwargs, err := e.Payload.JSON()
 	if err != nil {
-		io.say("an event of %s has no form in JSON: %v", e.Topic, err)
+		io.say("an event on %s cannot be represented in JSON: %v", e.Topic, err)
 		return nil
 	}
 	return printLine(io, eventLine{e.Topic, args, kwargs, e.Publication})

@@ -165,7 +165,7 @@ func TestToolsKeep(t *testing.T) {
 	sub := startTool(t, "sub", "--keep", "--url", a, "--url", b, "com.x")
 	sub.says("subscribed com.x at " + a)
 	first.Close()
-	for !strings.HasPrefix(sub.err.Text(), "went on from "+a+" to "+b+": ") {
+	for !strings.HasPrefix(sub.err.Text(), "reconnected from "+a+" to "+b+": ") {
 		if !sub.err.Scan() {
 			t.Fatal("sub has not said how it went on")
 		}

@@ -68,7 +68,7 @@ func TestProcessUnitReloads(t *testing.T) {
 			if more != nil {
 				return // the log alone says what follows
 			}
-			if said, err := reload("name: n1\n"); err == nil || !strings.Contains(said, "the users are missing") {
+			if said, err := reload("name: n1\n"); err == nil || !strings.Contains(said, "users is missing") {
 				t.Errorf("a file that the node declines: %v: %s", err, said)
 			}
 		})

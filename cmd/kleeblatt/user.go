@@ -20,11 +20,11 @@ import (
 var userCommand = &command{
 	name:    "user",
 	args:    "[--role ROLE] [--authmethod METHOD] NAME",
-	summary: "make an entry for a user of the configuration",
+	summary: "generate a user entry for the configuration file",
 	help: `
-user prints an entry for each method by which NAME can log in. Put one of them below users. It asks for the
-password on a terminal, and reads it from standard input elsewhere. The private key for cryptosign comes on
-standard error: give it to the client alone.
+user prints one entry for each authentication method. Copy one of them to the users list. The command prompts for
+the password on a terminal, and otherwise reads it from standard input. It prints the cryptosign private key to
+standard error; give that key only to the client.
 `,
 }
 
@@ -32,16 +32,16 @@ func init() { userCommand.run = runUser }
 
 // aboutMethods says what the entry of each method is good for.
 var aboutMethods = map[string]string{
-	auth.MethodScramShort: "nobody can log in by what the file holds",
-	auth.MethodCryptosign: "the client has a key instead of a password",
+	auth.MethodScramShort: "the stored keys cannot be used to log in",
+	auth.MethodCryptosign: "the client uses a private key instead of a password",
 	auth.MethodCRA:        "for older clients; the key is enough to log in, so keep the file secret",
-	auth.MethodTicket:     "the password itself, which the client sends: use TLS, and keep the file secret",
+	auth.MethodTicket:     "the client sends the plain password, so use TLS and keep the file secret",
 }
 
 func runUser(ctx context.Context, words []string, io stdio) error {
 	fs := userCommand.flags(io)
 	role := fs.String("role", "user", "`ROLE` of the user")
-	method := fs.String("authmethod", "", "make the entry for this `METHOD` alone: "+strings.Join(config.NewUserMethods, ", "))
+	method := fs.String("authmethod", "", "generate only the entry for this `METHOD`: "+strings.Join(config.NewUserMethods, ", "))
 	words, err := parse(fs, words)
 	switch {
 	case err != nil:
@@ -68,7 +68,7 @@ func runUser(ctx context.Context, words []string, io stdio) error {
 		}
 		fmt.Fprintf(io.out, "  # %s: %s\n%s", m, aboutMethods[m], entry)
 		if private != "" {
-			io.say("private key of %s for cryptosign, which the client alone needs: %s", name, private)
+			io.say("cryptosign private key of %s (give it only to the client): %s", name, private)
 		}
 	}
 	return nil
@@ -83,11 +83,11 @@ func readPassword(ctx context.Context, name string, io stdio) (auth.Secret, erro
 	var err error
 	if f, ok := io.in.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		var again string
-		if password, err = askHidden(ctx, f, io, "password of "+name+": "); err == nil {
-			again, err = askHidden(ctx, f, io, "the same again: ")
+		if password, err = askHidden(ctx, f, io, "password for "+name+": "); err == nil {
+			again, err = askHidden(ctx, f, io, "repeat the password: ")
 		}
 		if err == nil && again != password {
-			err = errors.New("the two passwords differ")
+			err = errors.New("the passwords do not match")
 		}
 	} else {
 		password, err = readLine(io.in)
@@ -96,9 +96,9 @@ func readPassword(ctx context.Context, name string, io stdio) (auth.Secret, erro
 	case err != nil:
 		return "", err
 	case password == "":
-		return "", errors.New("the password is empty: write it to standard input, or call this on a terminal")
+		return "", errors.New("the password is empty: pass it on standard input, or run the command in a terminal")
 	case len(password) > passwordMax || strings.ContainsAny(password, "\r\n"):
-		return "", fmt.Errorf("a password is one line of at most %d bytes", passwordMax)
+		return "", fmt.Errorf("the password must be one line of at most %d bytes", passwordMax)
 	}
 	return auth.Secret(password), nil
 }

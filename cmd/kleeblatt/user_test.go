@@ -33,7 +33,7 @@ func TestUserLogsIn(t *testing.T) {
 		file += entry
 		secrets[method] = password
 		if method == auth.MethodCryptosign {
-			_, key, _ := strings.Cut(strings.TrimSpace(said), "needs: ")
+			_, key, _ := strings.Cut(strings.TrimSpace(said), "client): ")
 			if secrets[method] = auth.Secret(key); key == "" || strings.Contains(entry, key) {
 				t.Fatalf("the private key is not apart: %q\n%s", said, entry)
 			}

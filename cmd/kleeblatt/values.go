@@ -12,8 +12,8 @@ import (
 )
 
 const valuesHelp = `
-Each further word is a JSON value, or key=JSON for a keyword argument. A word that is not JSON, and does not begin
-like a JSON object, array or string, is text: hello means "hello".
+Each remaining argument is a JSON value, or key=JSON for a keyword argument. An argument that is not valid JSON and
+does not start like a JSON object, array or string is treated as a string: hello means "hello".
 `
 
 var keywordWord = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_.-]*)=(.*)$`)
@@ -25,7 +25,7 @@ func parsePayload(words []string) (client.Payload, error) {
 	for _, w := range words {
 		if m := keywordWord.FindStringSubmatch(w); m != nil {
 			if _, twice := kwargs[m[1]]; twice {
-				return client.Payload{}, usagef("the keyword %s is given twice", m[1])
+				return client.Payload{}, usagef("duplicate keyword argument %s", m[1])
 			}
 			v, err := parseValue(m[2])
 			if err != nil {
@@ -49,7 +49,7 @@ func parseValue(word string) (any, error) {
 		return json.RawMessage(word), nil
 	}
 	if strings.ContainsRune(`{["`, firstRune(strings.TrimSpace(word))) {
-		return nil, usagef("%s is not JSON", word)
+		return nil, usagef("%s is not valid JSON", word)
 	}
 	return word, nil
 }

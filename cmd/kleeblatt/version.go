@@ -10,7 +10,7 @@ import (
 
 var versionCommand = &command{
 	name:    "version",
-	summary: "print the version, and the commit that it was built from",
+	summary: "print the version and the source commit",
 }
 
 func init() { versionCommand.run = runVersion }
@@ -24,7 +24,7 @@ func runVersion(_ context.Context, words []string, io stdio) error {
 	}
 	fmt.Fprintf(io.out, "kleeblatt %s (%s, %s/%s%s)\n", node.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH, kind)
 	if commit, date := node.Source(); commit != "" {
-		fmt.Fprintf(io.out, "commit %s of %s\n", commit, date)
+		fmt.Fprintf(io.out, "commit %s (%s)\n", commit, date)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func TestVersion(t *testing.T) {
 	}
 	node.Commit, node.Date = "384acc4", "2026-12-20T15:36:34Z" // as the linker sets them for a release
 	defer func() { node.Commit, node.Date = "", "" }()
-	if _, out, _ := ask(t.Context(), "version"); !strings.HasSuffix(out, ")\ncommit 384acc4 of 2026-12-20T15:36:34Z\n") {
+	if _, out, _ := ask(t.Context(), "version"); !strings.HasSuffix(out, ")\ncommit 384acc4 (2026-12-20T15:36:34Z)\n") {
 		t.Errorf("a release says %q", out)
 	}
 }

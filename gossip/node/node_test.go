@@ -138,8 +138,8 @@ func TestWhatIsWrong(t *testing.T) {
 		cfg  Config
 		says []string
 	}{
-		{Config{Listen: []string{"http://127.0.0.1:80"}}, []string{"listen: ", "has to be ws, "}},
-		{Config{Listen: []string{"ws://0.0.0.0:0/ws"}}, []string{"everybody who reaches", "insecure: true"}},
+		{Config{Listen: []string{"http://127.0.0.1:80"}}, []string{"listen: ", "must be ws, "}},
+		{Config{Listen: []string{"ws://0.0.0.0:0/ws"}}, []string{"anyone who can reach", "insecure: true"}},
 		{Config{Gossip: "0.0.0.0:0"}, []string{"gossip: ", "cluster_key_file: FILE, or allow it with insecure: true"}},
 		{Config{YAML: "slow_consumer: drop\nlimit: {outbox: 1MiB}\n"}, []string{"YAML:2: ", "did you mean limits?"}},
 		{Config{YAML: "cert: /nowhere.pem"}, []string{"key: FILE"}},

@@ -107,41 +107,41 @@ func (h *handler) act(w http.ResponseWriter, r *http.Request, do func(url.Values
 	}
 	done, err := do(r.URL.Query())
 	if err != nil {
-		log.Warn("an operator asked for what the node declines", "err", err)
+		log.Warn("admin action failed", "err", err)
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	log.Info("the node did what an operator asked for")
+	log.Info("admin action completed")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	fmt.Fprintln(w, done)
 }
 
 func (h *handler) reload(url.Values) (string, error) {
 	needRestart, err := h.operator.Reload()
-	done := "The node now uses the users, roles, certificates and plugins of its configuration."
+	done := "The node reloaded its users, roles, certificates and plugins."
 	if len(needRestart) > 0 {
-		done += " These keys have changed and need a restart: " + strings.Join(needRestart, ", ") + "."
+		done += " Changes to these keys require a restart: " + strings.Join(needRestart, ", ") + "."
 	}
 	return done, err
 }
 
 func (h *handler) drain(url.Values) (string, error) {
 	h.operator.Drain()
-	return "The node is leaving. Calls under way come to their end, its clients go one after the other, and then its process ends.", nil
+	return "The node is draining. It lets calls in flight finish, disconnects its clients gradually and then exits.", nil
 }
 
 func (h *handler) forget(words url.Values) (string, error) {
 	node := words.Get("node")
 	if node == "" {
-		return "", errors.New("no node is named: say which one will not come back")
+		return "", errors.New("specify the node to forget")
 	}
-	return "All nodes that can be reached know that " + node + " will not come back. If it does, it joins like any other.", h.operator.Forget(node)
+	return "All reachable nodes have forgotten " + node + ". If it returns, it joins like any other node.", h.operator.Forget(node)
 }
 
 func (h *handler) end(words url.Values) (string, error) {
 	session, err := strconv.ParseUint(words.Get("session"), 10, 64)
 	if err != nil {
-		return "", fmt.Errorf("%q is not the number of a session", words.Get("session"))
+		return "", fmt.Errorf("%q is not a session ID", words.Get("session"))
 	}
 	return fmt.Sprintf("Session %d has ended.", session), h.operator.End(session, words.Get("reason"))
 }

@@ -182,8 +182,8 @@ func TestSessions(t *testing.T) {
 	if len(got.Sessions) != sessionsMax || !got.More || got.Missing != "" || got.Sessions[0].ID != 3 || got.Sessions[1].ID != sessionsMax+9 {
 		t.Errorf("%d sessions, more: %v, missing: %q, the first are %v", len(got.Sessions), got.More, got.Missing, got.Sessions[:min(2, len(got.Sessions))])
 	}
-	node.sessions, node.err = nil, errors.New("n3 does not answer")
-	if ask(); got.Sessions == nil || got.More || got.Missing != "n3 does not answer" {
+	node.sessions, node.err = nil, errors.New("n3 is not responding")
+	if ask(); got.Sessions == nil || got.More || got.Missing != "n3 is not responding" {
 		t.Errorf("%+v", got)
 	}
 }
@@ -226,7 +226,7 @@ func TestReloadListsKeysThatNeedRestart(t *testing.T) {
 		t.Errorf("without such keys: %s", body)
 	}
 	node := &asked{needRestart: []string{"realms", "limits.outbox"}}
-	if _, body := tell(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body, "need a restart: realms, limits.outbox") {
+	if _, body := tell(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body, "require a restart: realms, limits.outbox") {
 		t.Error(body)
 	}
 }

@@ -111,9 +111,9 @@ func TestAnswers(t *testing.T) {
 	alone.status.Reasons = []string{"alone"}
 	alone.status.Node = `<b>"n1"</b>`
 	cut := busy()
-	cut.summary = "n3 has been cut off from n1 and n2 for 4 min 10 s."
+	cut.summary = "n3 has been unreachable from n1 and n2 for 4 min 10 s."
 	cut.alarms = []alarm.Alarm{{
-		Name: "partition", About: "n3", Severity: alarm.Critical, Since: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC), Text: "node n3 does not answer", Remedy: "Look at the network.",
+		Name: "partition", About: "n3", Severity: alarm.Critical, Since: time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC), Text: "node n3 is not responding", Remedy: "Look at the network.",
 	}}
 	for _, c := range []struct {
 		file, path string

@@ -6,10 +6,10 @@ var histograms = []struct {
 	read       func(c *Counters) *Histogram
 }{
 	{"kleeblatt_call_duration_seconds",
-		"Time from a CALL of a client on this node to its RESULT or ERROR, whichever node the callee is on.",
+		"Time from a CALL by a client of this node to its RESULT or ERROR, for callees on any node.",
 		func(c *Counters) *Histogram { return &c.CallTimes }},
 	{"kleeblatt_join_duration_seconds",
-		"Time from HELLO to WELCOME, with what clients and authenticators need for the proof.",
+		"Time from HELLO to WELCOME, including the time that clients and authenticators spend on authentication.",
 		func(c *Counters) *Histogram { return &c.JoinTimes }},
 }
 

@@ -59,7 +59,7 @@ func (l *live) tell() telling {
 func event(name string, v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("admin: an event made of plain fields cannot be encoded: " + err.Error())
+		panic("admin: cannot encode an event: " + err.Error())
 	}
 	return append(append([]byte("event: "+name+"\ndata: "), b...), "\n\n"...)
 }
@@ -84,7 +84,7 @@ func (l *live) leave() {
 // stream serves one page until it goes away.
 func (l *live) stream(w http.ResponseWriter, r *http.Request) {
 	if !l.enter() {
-		http.Error(w, "too many pages are open: close some", http.StatusServiceUnavailable)
+		http.Error(w, "too many status pages are open: close some of them", http.StatusServiceUnavailable)
 		return
 	}
 	defer l.leave()

@@ -20,9 +20,9 @@ type Look struct {
 func Readiness(ready bool, reason string) string {
 	switch {
 	case !ready:
-		return "this node takes no clients: " + reason
+		return "this node is not accepting clients: " + reason
 	case reason != "":
-		return "this node takes clients, but it is " + reason
+		return "this node is accepting clients, but its cluster state is " + reason
 	}
-	return "this node takes clients"
+	return "this node is accepting clients"
 }

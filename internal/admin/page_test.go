@@ -22,7 +22,7 @@ import (
 // Look says of the other nodes what the status says.
 func (f *fake) Look() Look {
 	at := time.Date(2026, 5, 1, 12, 4, 10, 0, time.UTC)
-	l := Look{At: at, Past: history.Past{Events: []history.Event{{At: at.UnixMilli(), Kind: history.News, Text: "node n2 is reached"}}}}
+	l := Look{At: at, Past: history.Past{Events: []history.Event{{At: at.UnixMilli(), Kind: history.News, Text: "node n2 is reachable"}}}}
 	for _, m := range f.status.Members {
 		n := alarm.Node{Name: m.Name, State: alarm.Reached, Since: at.Add(-time.Hour), Sessions: 4}
 		if m.State != "reachable" {
@@ -169,7 +169,7 @@ func (p *openPage) next(name string, into any) {
 // they end in good order.
 func TestStream(t *testing.T) {
 	node := &changing{node: busy(), next: make(chan struct{})}
-	node.node.summary = "All 3 nodes reach each other."
+	node.node.summary = "All 3 nodes are connected."
 	s, err := Start(Config{Addr: "127.0.0.1:0", Source: node})
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +193,7 @@ func TestStream(t *testing.T) {
 		var past history.Past
 		p.next("now", &now)
 		p.next("past", &past)
-		if now.Summary != "All 3 nodes reach each other." || len(now.Nodes) != 4 || len(past.Events) != 1 {
+		if now.Summary != "All 3 nodes are connected." || len(now.Nodes) != 4 || len(past.Events) != 1 {
 			t.Fatalf("%+v %+v", now, past)
 		}
 	}
@@ -252,7 +252,7 @@ func TestTraffic(t *testing.T) {
 // without it, and its page asks for it.
 func TestPageAndToken(t *testing.T) {
 	src := busy()
-	src.summary = "All 3 nodes reach each other."
+	src.summary = "All 3 nodes are connected."
 	open := port(nil, func(c *Config) { c.Source = src })
 	without := port(nil, func(c *Config) { c.Tokens = nil })
 	for _, c := range []struct {

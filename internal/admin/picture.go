@@ -76,16 +76,16 @@ func drawPlugins(all []PluginCounters) []drawnPlugin {
 // stands are the words for how a node stands to this one.
 var stands = [...]struct{ state, says string }{
 	alarm.Reached:   {"reached", "reached"},
-	alarm.Joining:   {"joining", "is joining"},
-	alarm.CutOff:    {"cut-off", "does not answer"},
-	alarm.Crashed:   {"crashed", "its process is gone"},
-	alarm.Left:      {"left", "said goodbye"},
+	alarm.Joining:   {"joining", "joining"},
+	alarm.CutOff:    {"cut-off", "not responding"},
+	alarm.Crashed:   {"crashed", "process exited"},
+	alarm.Left:      {"left", "shut down"},
 	alarm.Forgotten: {"forgotten", "forgotten"},
 }
 
 // guarded is the page of a port that other machines reach: it is the same for everybody, and asks for the token.
 var guarded = picture{
-	Node: "kleeblatt", Guarded: true, Grade: string(alarm.Warning), Summary: "This node shows itself only to those who have its token.",
+	Node: "kleeblatt", Guarded: true, Grade: string(alarm.Warning), Summary: "A token is required to view this node.",
 }
 
 // selfState is that of the node which serves the page.

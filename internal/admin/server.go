@@ -90,7 +90,7 @@ func serve(ln net.Listener, secure *tls.Config, h http.Handler, log *slog.Logger
 	go func() {
 		defer close(s.done)
 		if err := s.http.Serve(s.ln); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("the admin port has failed", "err", err)
+			log.Error("the admin port failed", "err", err)
 		}
 	}()
 	return s
@@ -165,8 +165,7 @@ func (h *handler) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !h.hosts.own(r.Host) {
 			http.Error(w,
-				"the admin port does not answer for "+hostOf(r.Host)+": ask for it by its address, or "+
-					"list the name in admin_hosts", http.StatusMisdirectedRequest)
+				"the admin port does not serve the host name "+hostOf(r.Host)+": use its IP address, or add the name to admin_hosts", http.StatusMisdirectedRequest)
 			return
 		}
 		if h.guarded && !h.trusts(r) {
@@ -235,7 +234,7 @@ func (h *handler) metrics(w http.ResponseWriter, _ *http.Request) {
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic("admin: an answer made of plain fields cannot be encoded: " + err.Error())
+		panic("admin: cannot encode a response: " + err.Error())
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

@@ -26,7 +26,7 @@ const (
 // there. data is the node's data directory, "" for none: the place of the socket where no better one is.
 func StartSocket(cfg Config, node, data string) (*Server, error) {
 	cfg.Guarded = false // other machines do not reach it
-	err := errors.New("this system has no place for it")
+	err := errors.New("no directory is available for the socket")
 	for _, folder := range socketFolders(data, true) {
 		var ln net.Listener
 		if ln, err = listenIn(folder, node); err == nil {
@@ -86,7 +86,7 @@ func (s *socket) Close() error {
 func listenIn(folder, node string) (net.Listener, error) {
 	path := filepath.Join(folder, socketPrefix+node+socketSuffix)
 	if there, _ := listens(path); there {
-		return nil, fmt.Errorf("another process listens at %s", path)
+		return nil, fmt.Errorf("another process is listening on %s", path)
 	}
 	hidden, err := os.MkdirTemp(folder, "")
 	if err != nil {

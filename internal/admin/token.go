@@ -35,14 +35,15 @@ func (h *handler) private(next http.HandlerFunc) http.HandlerFunc {
 func (h *handler) admits(w http.ResponseWriter, r *http.Request) bool {
 	switch t := h.tokenOf(r); {
 	case h.tokens == nil:
-		http.Error(w, "without admin_token_file only the node's own user may do this, and not through a port: run kleeblatt on the node's machine, with --admin NAME or without --admin", http.StatusNotFound)
+		http.Error(w, "without admin_token_file, this is available only to the node's OS user over the local socket: "+
+			"run kleeblatt on the node's machine, with --admin NAME or without --admin", http.StatusNotFound)
 	case isCrossSite(r):
-		http.Error(w, "pages of other sites may not do this", http.StatusForbidden)
+		http.Error(w, "cross-site requests are not allowed", http.StatusForbidden)
 	case t == nil:
 		h.refuse(w, r)
 	case t.ReadOnly && r.Method != http.MethodGet && r.Method != http.MethodHead:
-		h.log.Warn("an action was refused: the token is read-only", "request", r.URL.RequestURI(), "from", r.RemoteAddr, "token", t.Name)
-		http.Error(w, "the token "+t.Name+" is read-only: this action needs a token with full access", http.StatusForbidden)
+		h.log.Warn("admin action denied: the token is read-only", "request", r.URL.RequestURI(), "from", r.RemoteAddr, "token", t.Name)
+		http.Error(w, "the token "+t.Name+" is read-only: this action requires a token with full access", http.StatusForbidden)
 	default:
 		return true
 	}

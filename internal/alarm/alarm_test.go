@@ -31,34 +31,34 @@ func TestEachAlarm(t *testing.T) {
 		name, about, says string
 		cause             func(f *Facts)
 	}{
-		{"partition", "n3", "node n3 does not answer", func(f *Facts) { f.Nodes[1].State = CutOff }},
-		{"partition", "n3", "there is no link to node n3: port closed", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].Why = CutOff, "port closed" }},
-		{"partition", "n3", "node n3 does not answer", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].ClockAhead = CutOff, time.Hour }}, // its clock may be set by now
-		{"partition", "n3", "never been reached at 10.0.2.15:7946: if that address is wrong, set advertise on n3", func(f *Facts) {
+		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State = CutOff }},
+		{"partition", "n3", "no link to node n3: port closed", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].Why = CutOff, "port closed" }},
+		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].ClockAhead = CutOff, time.Hour }}, // its clock may be set by now
+		{"partition", "n3", "never been reachable at 10.0.2.15:7946: if that address is wrong, set advertise on n3", func(f *Facts) {
 			f.Nodes[1].State, f.Nodes[1].NeverLinked, f.Nodes[1].Advertised = CutOff, true, "10.0.2.15:7946"
 		}},
 		{"node_lost", "n3", "set advertise on n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].NeverLinked = Crashed, true }},
 		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
-		{"seed_unreachable", "file:seeds", "the seed file:seeds is not usable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
-		{"node_lost", "n2", "the process of node n2 is gone", func(f *Facts) { f.Nodes[0].State = Crashed }},
-		{"seed_unreachable", "10.0.0.9:7946", "no node answers at the seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
-		{"clients_refused", "limits.connections", "turns clients away", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
-		{"clients_refused", "file descriptors", "turns clients away", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
-		{"limit_reached", "limits.calls", "a limit is reached: limits.calls", func(f *Facts) { f.Limited = []Count{{"limits.calls", 1}} }},
+		{"seed_unreachable", "file:seeds", "seed file:seeds is unusable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
+		{"node_lost", "n2", "node n2 is gone", func(f *Facts) { f.Nodes[0].State = Crashed }},
+		{"seed_unreachable", "10.0.0.9:7946", "no node responds at seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
+		{"clients_refused", "limits.connections", "is rejecting clients", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
+		{"clients_refused", "file descriptors", "is rejecting clients", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
+		{"limit_reached", "limits.calls", "a limit has been reached: limits.calls", func(f *Facts) { f.Limited = []Count{{"limits.calls", 1}} }},
 		{"budget_short", "limits.tables_total", "75 % of limits.tables_total (4.0 MiB)", func(f *Facts) { f.Budgets = []Budget{{"limits.tables_total", 3 << 20, 4 << 20, false}} }},
-		{"slow_consumers", "", "do not read fast enough", func(f *Facts) { f.Slow = 5 }},
+		{"slow_consumers", "", "are reading too slowly", func(f *Facts) { f.Slow = 5 }},
 		{"logins_throttled", "", "logins from 192.0.2.7,", func(f *Facts) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
 		}},
-		{"plugin_fails", "schema", "plugin schema fails to judge messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
-		{"certificate_ends", "cert", "the certificate of cert ends on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},
-		{"certificate_ends", "cert", "has expired, on 2026-04-30", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, -1) }},
+		{"plugin_fails", "schema", "plugin schema is failing to evaluate messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
+		{"certificate_ends", "cert", "the certificate in cert expires on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},
+		{"certificate_ends", "cert", "expired on 2026-04-30", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, -1) }},
 		{"token_keys_unreadable", "k.json", "k.json is truncated", func(f *Facts) { f.TokenKeyFiles = []BadFile{{"k.json", "k.json is truncated"}} }},
 		{"reload_failed", "", "line 3: no such key", func(f *Facts) { f.ReloadError = "line 3: no such key" }},
-		{"descriptors_short", "", "950 connections are open, and there are file descriptors for 1000", func(f *Facts) { f.Connections = 950 }},
+		{"descriptors_short", "", "950 connections are open, and the file descriptor limit allows 1000", func(f *Facts) { f.Connections = 950 }},
 		{"memory_short", "", "the node uses 1000 MiB of the 1024 MiB", func(f *Facts) { f.Memory = 1000 << 20 }},
 		{"clock_ahead", "n2", "the clock of node n2 is 1 min 30 s ahead", func(f *Facts) { f.Nodes[0].ClockAhead = 90 * time.Second }},
-		{"settings_differ", "n2", "node n2 has other settings than this one: roles, users", func(f *Facts) { f.Nodes[0].Differs = []string{"roles", "users"} }},
+		{"settings_differ", "n2", "node n2 has different settings from this node: roles, users", func(f *Facts) { f.Nodes[0].Differs = []string{"roles", "users"} }},
 	}
 	tested := map[string]bool{}
 	for _, c := range causes {
@@ -140,17 +140,17 @@ func TestSummary(t *testing.T) {
 		nodes []Node
 		want  string
 	}{
-		{nil, "This node works alone."},
-		{[]Node{{Name: "n2"}}, "Both nodes reach each other."},
-		{[]Node{{Name: "n2"}, {Name: "n3"}}, "All 3 nodes reach each other."},
-		{[]Node{{Name: "n2", Apart: []string{"n3"}}, {Name: "n3", Apart: []string{"n2"}}}, "n2 and n3 do not reach each other directly: other nodes pass their messages on."},
-		{[]Node{{Name: "n2"}, {Name: "n3", State: CutOff, Since: ago(250 * time.Second), Sessions: 812}}, "n3 has been cut off from n1 and n2 for 4 min 10 s. Its 812 clients are served on its side."},
-		{[]Node{{Name: "n2", State: CutOff, Since: ago(time.Minute)}, {Name: "n3", State: CutOff, Since: ago(3 * time.Second)}}, "n1 has been cut off from n2 and n3 for 1 min. Clients here are served on this side."},
-		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Minute)}, {Name: "n3"}}, "Both nodes reach each other. n2 said goodbye 2 min ago."},
-		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Hour)}, {Name: "n3"}}, "Both nodes reach each other."},
-		{[]Node{{Name: "n2", State: Crashed, Since: ago(40 * time.Second)}, {Name: "n3"}}, "n2 does not answer, and its process is gone, for 40 s. The other nodes reach each other."},
-		{[]Node{{Name: "n2", State: Forgotten}}, "This node works alone."},
-		{[]Node{{Name: "n2"}, {Name: "n3", State: Joining}}, "Both nodes reach each other. n3 is joining."},
+		{nil, "This node is running alone."},
+		{[]Node{{Name: "n2"}}, "Both nodes are connected."},
+		{[]Node{{Name: "n2"}, {Name: "n3"}}, "All 3 nodes are connected."},
+		{[]Node{{Name: "n2", Apart: []string{"n3"}}, {Name: "n3", Apart: []string{"n2"}}}, "n2 has no direct link to n3: other nodes relay their messages."},
+		{[]Node{{Name: "n2"}, {Name: "n3", State: CutOff, Since: ago(250 * time.Second), Sessions: 812}}, "n3 has been unreachable from n1 and n2 for 4 min 10 s. It had 812 clients when last seen."},
+		{[]Node{{Name: "n2", State: CutOff, Since: ago(time.Minute)}, {Name: "n3", State: CutOff, Since: ago(3 * time.Second)}}, "n1 has been unreachable from n2 and n3 for 1 min. This side keeps serving its clients."},
+		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Minute)}, {Name: "n3"}}, "Both nodes are connected. n2 shut down 2 min ago."},
+		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Hour)}, {Name: "n3"}}, "Both nodes are connected."},
+		{[]Node{{Name: "n2", State: Crashed, Since: ago(40 * time.Second)}, {Name: "n3"}}, "n2 exited without a graceful shutdown 40 s ago. The other nodes are connected."},
+		{[]Node{{Name: "n2", State: Forgotten}}, "This node is running alone."},
+		{[]Node{{Name: "n2"}, {Name: "n3", State: Joining}}, "Both nodes are connected. n3 is joining."},
 	} {
 		f := Facts{Name: "n1", Nodes: c.nodes}
 		if got := Summary(&f, noon); got != c.want {

@@ -46,14 +46,15 @@ type finding struct {
 var rules = []rule{
 	{
 		name: "partition", severity: Critical,
-		remedy: "Clients on both sides are served, and the tables heal by themselves. Look at the network and the " +
-			"firewall between the nodes, and at the advertise setting of both. If the machine is lost for good, run: kleeblatt forget NODE",
+		remedy: "In a partition, each side keeps serving its clients, and the routing tables converge when it heals. " +
+			"Check the network and the firewall between the nodes, and the advertise setting of both. If the machine " +
+			"is permanently lost, run: kleeblatt forget NODE",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == CutOff {
-					text := "node " + n.Name + " does not answer: it is cut off, or its machine is down or very busy" + n.addressHint()
+					text := "node " + n.Name + " is not responding: the network is partitioned, or its machine is down or overloaded" + n.addressHint()
 					if n.Why != "" {
-						text = "there is no link to node " + n.Name + ": " + n.Why
+						text = "no link to node " + n.Name + ": " + n.Why
 					}
 					found(finding{about: n.Name, since: n.Since, text: text})
 				}
@@ -61,29 +62,29 @@ var rules = []rule{
 		},
 	}, {
 		name: "node_lost", severity: Critical,
-		remedy: "Start the node again, and read the end of its log. If it will not come back, run: kleeblatt forget NODE",
+		remedy: "Restart the node and check the end of its log. If it is permanently lost, run: kleeblatt forget NODE",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Crashed {
-					found(finding{about: n.Name, since: n.Since, text: "the process of node " + n.Name + " is gone, and it said no goodbye" + n.addressHint()})
+					found(finding{about: n.Name, since: n.Since, text: "node " + n.Name + " exited without a graceful shutdown" + n.addressHint()})
 				}
 			}
 		},
 	}, {
 		name: "seed_unreachable", severity: Warning, after: startTime,
-		remedy: "Nothing is lost now, but a node that starts may find nobody. Correct --join or the seed file, or start a node there",
+		remedy: "Running nodes are not affected, but a starting node may not find the cluster. Correct --join or the seed file, or start a node at that address",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, s := range f.SilentSeeds {
-				found(finding{about: s, text: "no node answers at the seed " + s})
+				found(finding{about: s, text: "no node responds at seed " + s})
 			}
 			for _, s := range slices.Sorted(maps.Keys(f.UnusableSeeds)) {
-				found(finding{about: s, text: "the seed " + s + " is not usable: " + f.UnusableSeeds[s]})
+				found(finding{about: s, text: "seed " + s + " is unusable: " + f.UnusableSeeds[s]})
 			}
 		},
 	}, {
 		name: "address_unreachable", severity: Warning,
-		remedy: "Set advertise on the node whose address the other cannot reach, and restart it. If both addresses are right, " +
-			"open the gossip port for UDP",
+		remedy: "Set advertise on the node whose address is unreachable, and restart it. If both addresses are " +
+			"correct, open the gossip port for UDP",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Reached && n.NeverProbed {
@@ -94,104 +95,104 @@ var rules = []rule{
 		},
 	}, {
 		name: "clients_refused", severity: Critical, hold: countedHold,
-		remedy: "Raise the limit if the machine can bear it, or add a node",
+		remedy: "Raise the limit if the machine has the capacity, or add a node",
 		find: func(f, before *Facts, found func(finding)) {
 			for _, c := range f.Refused {
 				if c.Value > valueOf(before.Refused, c.Label) {
-					found(finding{about: c.Label, text: "the node turns clients away, because " + c.Label + " is reached"})
+					found(finding{about: c.Label, text: "the node is rejecting clients because " + c.Label + " has been reached"})
 				}
 			}
 		},
 	}, {
 		name: "logins_throttled", severity: Warning, hold: countedHold,
-		remedy: "The log names the addresses and authids. Block an attacker at the firewall, or correct the client's " +
-			"credentials. If the address is that of a proxy, set trusted_proxies",
+		remedy: "The log lists the addresses and authids. Block an attacker at the firewall, or correct the client's " +
+			"credentials. If the address belongs to a proxy, set trusted_proxies",
 		find: func(f, before *Facts, found func(finding)) {
 			if f.LoginsThrottled > before.LoginsThrottled {
-				found(finding{text: "the node refuses logins from " + strings.TrimSuffix(f.ThrottledAddress.String(), "/32") +
-					", because too many have failed (limits.failed_logins)"})
+				found(finding{text: "the node is rejecting logins from " + strings.TrimSuffix(f.ThrottledAddress.String(), "/32") +
+					" after too many failed attempts (limits.failed_logins)"})
 			}
 		},
 	}, {
 		name: "limit_reached", severity: Warning, hold: countedHold,
-		remedy: "Find the client with: kleeblatt sessions. If its use is intended, raise the limit",
+		remedy: "Find the client with: kleeblatt sessions. If its usage is legitimate, raise the limit",
 		find: func(f, before *Facts, found func(finding)) {
 			for _, c := range f.Limited {
 				if c.Value > valueOf(before.Limited, c.Label) {
-					found(finding{about: c.Label, text: "the node refuses, delays or drops something because a limit is reached: " + c.Label})
+					found(finding{about: c.Label, text: "the node is rejecting, delaying or dropping requests because a limit has been reached: " + c.Label})
 				}
 			}
 		},
 	}, {
 		name: "budget_short", severity: Warning, hold: shortHold,
-		remedy: "Find the client that holds too much, or raise the limit or the memory of every node",
+		remedy: "Find the client with the highest usage, or raise the limit or add memory on every node",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, b := range f.Budgets {
 				if b.Limit == 0 || b.Used < b.Limit/100*budgetFull {
 					continue
 				}
-				text := fmt.Sprintf("%d %% of %s (%.1f MiB) is in use; from 75 %%, only sessions that hold little can add more",
+				text := fmt.Sprintf("%d %% of %s (%.1f MiB) is in use; above 75 %%, only sessions with low usage can add more",
 					b.Used*100/b.Limit, b.Name, float64(b.Limit)/(1<<20))
 				if b.OfPeer {
-					text += ". The limit is that of another node, which has a lower one than this node"
+					text += ". This limit comes from another node, where it is lower than on this node"
 				}
 				found(finding{about: b.Name, text: text})
 			}
 		},
 	}, {
 		name: "slow_consumers", severity: Warning, hold: countedHold,
-		remedy: "Find them with: kleeblatt sessions. Let them subscribe to less, read faster, or raise --limit-outbox",
+		remedy: "Find the clients with: kleeblatt sessions. Make them subscribe to less or read faster, or raise --limit-outbox",
 		find: func(f, before *Facts, found func(finding)) {
 			if f.Slow > before.Slow {
-				found(finding{text: "clients do not read fast enough, so the node disconnects them or drops their events"})
+				found(finding{text: "clients are reading too slowly, so the node is disconnecting them or dropping their events"})
 			}
 		},
 	}, {
 		name: "plugin_fails", severity: Warning, hold: countedHold,
-		remedy: "The log says why, and whose messages they are. Correct the plugin or its settings, and run: kleeblatt reload",
+		remedy: "The log shows the cause and the affected clients. Fix the plugin or its settings, then run: kleeblatt reload",
 		find: func(f, before *Facts, found func(finding)) {
 			for _, c := range f.Plugins {
 				if c.Value > valueOf(before.Plugins, c.Label) {
-					found(finding{about: c.Label, text: "plugin " + c.Label + " fails to judge messages"})
+					found(finding{about: c.Label, text: "plugin " + c.Label + " is failing to evaluate messages"})
 				}
 			}
 		},
 	}, {
 		name: "certificate_ends", severity: Warning,
-		remedy: "Put a new certificate into the file, and run: kleeblatt reload",
+		remedy: "Replace the certificate file, then run: kleeblatt reload",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, c := range f.Certificates {
 				left := c.Ends.Sub(f.Now)
 				switch {
 				case left <= 0:
-					found(finding{about: c.Use, text: fmt.Sprintf("the certificate of %s has expired, on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
+					found(finding{about: c.Use, text: fmt.Sprintf("the certificate in %s expired on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
 				case left < certificateWarning:
-					found(finding{about: c.Use, text: fmt.Sprintf("the certificate of %s ends on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
+					found(finding{about: c.Use, text: fmt.Sprintf("the certificate in %s expires on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
 				}
 			}
 		},
 	}, {
 		name: "token_keys_unreadable", severity: Warning,
-		remedy: "Restore the file, and check the job that downloads it. Until then, tokens signed with a new key are refused, and the node cannot restart",
+		remedy: "Restore the file and check the job that downloads it. Until then, tokens signed with a new key are rejected, and the node cannot restart",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, file := range f.TokenKeyFiles {
-				found(finding{about: file.Path, text: "the keys for JSON Web Tokens cannot be read, so the node keeps the old ones: " + file.Reason})
+				found(finding{about: file.Path, text: "cannot read the JSON Web Token keys, so the node keeps the previous ones: " + file.Reason})
 			}
 		},
 	}, {
 		name: "reload_failed", severity: Warning,
-		remedy: "The node goes on with the configuration that it had. Correct the file, and run: kleeblatt reload",
+		remedy: "The node keeps running with its previous configuration. Correct the file, then run: kleeblatt reload",
 		find: func(f, _ *Facts, found func(finding)) {
 			if f.ReloadError != "" {
-				found(finding{text: "the new configuration has a mistake: " + f.ReloadError})
+				found(finding{text: "the new configuration is invalid: " + f.ReloadError})
 			}
 		},
 	}, {
 		name: "descriptors_short", severity: Critical, hold: shortHold,
-		remedy: "Raise the limit of open files: LimitNOFILE in a unit of systemd, ulimit -n in a shell",
+		remedy: "Raise the open file limit: LimitNOFILE in a systemd unit, or ulimit -n in a shell",
 		find: func(f, _ *Facts, found func(finding)) {
 			if short(f.Connections, f.ConnectionsMax) {
-				found(finding{text: fmt.Sprintf("%d connections are open, and there are file descriptors for %d", f.Connections, f.ConnectionsMax)})
+				found(finding{text: fmt.Sprintf("%d connections are open, and the file descriptor limit allows %d", f.Connections, f.ConnectionsMax)})
 			}
 		},
 	}, {
@@ -199,26 +200,26 @@ var rules = []rule{
 		remedy: "Give the node more memory, or lower --limit-outbox-total and --limit-connections",
 		find: func(f, _ *Facts, found func(finding)) {
 			if short(f.Memory, f.MemoryMax) {
-				found(finding{text: fmt.Sprintf("the node uses %d MiB of the %d MiB that it may have", f.Memory>>20, f.MemoryMax>>20)})
+				found(finding{text: fmt.Sprintf("the node is using %d MiB of its %d MiB memory limit", f.Memory>>20, f.MemoryMax>>20)})
 			}
 		},
 	}, {
 		name: "clock_ahead", severity: Warning,
-		remedy: "Set the clock of that machine by NTP. Until then its registrations may lose against younger ones",
+		remedy: "Synchronize that machine's clock with NTP. Until then, its registrations may lose conflicts against newer ones",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Reached && n.ClockAhead > 0 {
-					found(finding{about: n.Name, text: fmt.Sprintf("the clock of node %s is %s ahead of ours", n.Name, Duration(n.ClockAhead))})
+					found(finding{about: n.Name, text: fmt.Sprintf("the clock of node %s is %s ahead of this node's", n.Name, Duration(n.ClockAhead))})
 				}
 			}
 		},
 	}, {
 		name: "settings_differ", severity: Warning, after: startTime,
-		remedy: "Give all nodes the same settings, and run on each: kleeblatt reload",
+		remedy: "Use the same settings on all nodes, then run on each: kleeblatt reload",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Reached && len(n.Differs) > 0 {
-					found(finding{about: n.Name, text: "node " + n.Name + " has other settings than this one: " + strings.Join(n.Differs, ", ")})
+					found(finding{about: n.Name, text: "node " + n.Name + " has different settings from this node: " + strings.Join(n.Differs, ", ")})
 				}
 			}
 		},
@@ -231,7 +232,7 @@ func (n *Node) addressHint() string {
 	if !n.NeverLinked {
 		return ""
 	}
-	return ". It has never been reached at " + n.Advertised + ": if that address is wrong, set advertise on " + n.Name
+	return ". It has never been reachable at " + n.Advertised + ": if that address is wrong, set advertise on " + n.Name
 }
 
 func ruleOf(name string) *rule {
@@ -240,7 +241,7 @@ func ruleOf(name string) *rule {
 			return &rules[i]
 		}
 	}
-	panic("alarm: no rule is called " + name)
+	panic("alarm: no rule named " + name)
 }
 
 func valueOf(counts []Count, label string) uint64 {

@@ -21,12 +21,12 @@ func Summary(f *Facts, now time.Time) string {
 		case CutOff:
 			away = append(away, n)
 		case Crashed:
-			first = append(first, fmt.Sprintf("%s does not answer, and its process is gone, for %s.", n.Name, Duration(now.Sub(n.Since))))
+			first = append(first, fmt.Sprintf("%s exited without a graceful shutdown %s ago.", n.Name, Duration(now.Sub(n.Since))))
 		case Joining:
 			then = append(then, n.Name+" is joining.")
 		case Left:
 			if ago := now.Sub(n.Since); ago < leftTold {
-				then = append(then, fmt.Sprintf("%s said goodbye %s ago.", n.Name, Duration(ago)))
+				then = append(then, fmt.Sprintf("%s shut down %s ago.", n.Name, Duration(ago)))
 			}
 		}
 	}
@@ -44,19 +44,19 @@ func Summary(f *Facts, now time.Time) string {
 func wholeSentence(f *Facts, here []string, others bool) string {
 	for _, n := range f.Nodes {
 		if n.State == Reached && len(n.Apart) > 0 {
-			return fmt.Sprintf("%s and %s do not reach each other directly: other nodes pass their messages on.", n.Name, And(n.Apart))
+			return fmt.Sprintf("%s has no direct link to %s: other nodes relay their messages.", n.Name, And(n.Apart))
 		}
 	}
 	if others && len(here) > 1 {
-		return "The other nodes reach each other."
+		return "The other nodes are connected."
 	}
 	switch len(here) {
 	case 1:
-		return "This node works alone."
+		return "This node is running alone."
 	case 2:
-		return "Both nodes reach each other."
+		return "Both nodes are connected."
 	}
-	return fmt.Sprintf("All %d nodes reach each other.", len(here))
+	return fmt.Sprintf("All %d nodes are connected.", len(here))
 }
 
 // cutSentence names the smaller side first: that is the one that has been cut off.
@@ -72,16 +72,16 @@ func cutSentence(here []string, away []Node, now time.Time) string {
 	}
 	ago := Duration(now.Sub(since))
 	if len(here) < len(names) {
-		return fmt.Sprintf("%s %s been cut off from %s for %s. Clients here are served on this side.", And(here), has(here), And(names), ago)
+		return fmt.Sprintf("%s %s been unreachable from %s for %s. This side keeps serving its clients.", And(here), has(here), And(names), ago)
 	}
-	text := fmt.Sprintf("%s %s been cut off from %s for %s.", And(names), has(names), And(here), ago)
+	text := fmt.Sprintf("%s %s been unreachable from %s for %s.", And(names), has(names), And(here), ago)
 	switch {
 	case sessions == 1:
-		text += " Its one client is served on its side."
+		text += " It had 1 client when last seen."
 	case sessions > 1 && len(names) == 1:
-		text += fmt.Sprintf(" Its %d clients are served on its side.", sessions)
+		text += fmt.Sprintf(" It had %d clients when last seen.", sessions)
 	case sessions > 1:
-		text += fmt.Sprintf(" Their %d clients are served on their side.", sessions)
+		text += fmt.Sprintf(" They had %d clients when last seen.", sessions)
 	}
 	return text
 }

@@ -70,17 +70,17 @@ type Progress struct {
 func (c *Config) Check() error {
 	within := func(name string, v, least, most int) error {
 		if v < least || v > most {
-			return fmt.Errorf("--%s %d is out of range: give a number from %d to %d", name, v, least, most)
+			return fmt.Errorf("--%s %d is out of range: use a number from %d to %d", name, v, least, most)
 		}
 		return nil
 	}
 	switch {
 	case c.Duration <= 0:
-		return fmt.Errorf("--duration %v has to be above 0", c.Duration)
+		return fmt.Errorf("--duration %v must be greater than 0", c.Duration)
 	case c.Warmup < 0:
 		return fmt.Errorf("--warmup %v cannot be negative", c.Warmup)
 	case c.Rate < 0 || c.Rate > RateMax || c.Rate != c.Rate:
-		return fmt.Errorf("--rate %v is out of range: give a number from 0 to %v", c.Rate, float64(RateMax))
+		return fmt.Errorf("--rate %v is out of range: use a number from 0 to %v", c.Rate, float64(RateMax))
 	}
 	if err := within("clients", c.Concurrency, 1, SessionsMax); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (c *Config) Check() error {
 	case PubSub, RPC:
 		return c.checkTraffic(within)
 	}
-	return fmt.Errorf("%q cannot be measured: name pubsub, rpc, connect or idle", c.Flow)
+	return fmt.Errorf("unknown test %q: use pubsub, rpc, connect or idle", c.Flow)
 }
 
 func (c *Config) checkTraffic(within func(string, int, int, int) error) error {
@@ -113,12 +113,12 @@ func (c *Config) checkTraffic(within func(string, int, int, int) error) error {
 	case c.Flow == PubSub && (c.Topics < 1 || c.Topics > c.Senders || c.Receivers > 0 && c.Topics > c.Receivers):
 		return fmt.Errorf("--topics %d: each topic needs a publisher and a subscriber", c.Topics)
 	case c.Flow == PubSub && c.Receivers == 0 && !c.Acknowledge && c.Rate == 0:
-		return fmt.Errorf("without subscribers, give --ack or --rate: publishers need a sign when to go on")
+		return fmt.Errorf("without subscribers, use --ack or --rate to pace the publishers")
 	case c.Flow == RPC && !c.Shared && c.Receivers > c.Senders:
-		return fmt.Errorf("--callees %d: some callees would have no caller, because each caller calls one "+
-			"of them. Use more callers, or --shared", c.Receivers)
+		return fmt.Errorf("--callees %d: some callees would be idle, because each caller calls only one callee. Use "+
+			"more callers, or --shared", c.Receivers)
 	case c.pairs() > pairsMax:
-		return fmt.Errorf("%d pairs of %s and %s are more than %d: use more topics or fewer sessions",
+		return fmt.Errorf("%d pairs of %s and %s exceed the maximum of %d: use more topics or fewer sessions",
 			c.pairs(), senders, receivers, pairsMax)
 	}
 	return nil

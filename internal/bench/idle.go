@@ -173,5 +173,5 @@ func (r *run) probeUntil(done <-chan struct{}, send func() error) error {
 		case <-time.After(readyPause):
 		}
 	}
-	return fmt.Errorf("after %v, an event has not reached a session", readyTimeout)
+	return fmt.Errorf("an event did not reach every session within %v", readyTimeout)
 }

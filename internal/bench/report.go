@@ -144,13 +144,13 @@ func bottleneck(r *Report) string {
 	g := &r.Generator
 	switch {
 	case g.Busy >= busyMax:
-		return fmt.Sprintf("the generator was the bottleneck: it used %.0f %% of its %d processors; the router may do more", 100*g.Busy, g.Processors)
+		return fmt.Sprintf("the load generator was the bottleneck: it used %.0f %% of its %d CPUs, so the router may be faster than measured", 100*g.Busy, g.Processors)
 	case g.Waiting >= micros(int64(waitingMax)):
-		return fmt.Sprintf("the generator was short of processors: 1 %% of its goroutines waited longer "+
-			"than %s for one. Part of the latency is the generator's own", Micros(g.Waiting))
+		return fmt.Sprintf("the load generator was short of CPU: 1 %% of its goroutines waited longer than %s to run. "+
+			"The measured latency includes this delay", Micros(g.Waiting))
 	case g.Late >= micros(int64(lateMax)):
-		return fmt.Sprintf("the generator was late: 1 %% of the messages left more than %s late. Part of "+
-			"the latency is the generator's own", Micros(g.Late))
+		return fmt.Sprintf("the load generator fell behind: 1 %% of the messages were sent more than %s late. The "+
+			"measured latency includes this delay", Micros(g.Late))
 	}
 	return ""
 }

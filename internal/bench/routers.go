@@ -32,7 +32,7 @@ func usageOf(pids []int) (sum usage, err error) {
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
-			return sum, fmt.Errorf("the process of a router: %w", err)
+			return sum, fmt.Errorf("router process: %w", err)
 		}
 		u, err := parseStat(text)
 		if err != nil {
@@ -50,7 +50,7 @@ func parseStat(text []byte) (u usage, err error) {
 	const thirdToUtime, thirdToRSS = 14 - 3, 24 - 3
 	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
 	if len(fields) <= thirdToRSS {
-		return u, fmt.Errorf("%d fields behind the name", len(fields))
+		return u, fmt.Errorf("only %d fields after the process name", len(fields))
 	}
 	var n [3]int64
 	for i, at := range []int{thirdToUtime, thirdToUtime + 1, thirdToRSS} {

@@ -172,7 +172,7 @@ func (s *sender) answered(request uint64) (at int64, ok bool) {
 
 // errorOf is the fault that an ERROR is.
 func errorOf(m *codec.Message) error {
-	return fmt.Errorf("the router answered %s with %s", m.RequestType, m.URI)
+	return fmt.Errorf("the router responded to %s with %s", m.RequestType, m.URI)
 }
 
 // start lets all senders write, with an alarm for those that have a time to keep, until the run stops.
@@ -235,7 +235,7 @@ func (r *run) ready(senders []*sender) error {
 		case waiting == 0:
 			return nil
 		case time.Now().After(deadline):
-			err := fmt.Errorf("after %v, %d ways from a sender to a receiver are not open", readyTimeout, waiting)
+			err := fmt.Errorf("after %v, %d routes from a sender to a receiver are still not working", readyTimeout, waiting)
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return errors.Join(err, r.problem)

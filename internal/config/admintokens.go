@@ -56,7 +56,7 @@ func ReadAdminTokens(file string) ([]AdminToken, error) {
 		tokens = append(tokens, t)
 	}
 	if len(tokens) == 0 {
-		return nil, fmt.Errorf("%s has only comments: write %s", file, adminTokenForm)
+		return nil, fmt.Errorf("%s contains only comments: write %s", file, adminTokenForm)
 	}
 	return tokens, nil
 }
@@ -70,16 +70,16 @@ func namesAccess(line string) bool {
 
 func parseAdminToken(words []string, before []AdminToken) (AdminToken, error) {
 	if len(words) != 3 || words[1] != readOnlyAccess && words[1] != fullAccess {
-		return AdminToken{}, fmt.Errorf("this is not a named token: write %s", adminTokenForm)
+		return AdminToken{}, fmt.Errorf("not a named token: write %s", adminTokenForm)
 	}
 	t := AdminToken{Name: words[0], ReadOnly: words[1] == readOnlyAccess, Secret: []byte(words[2])}
 	switch {
 	case !swim.ValidName(t.Name):
-		return t, fmt.Errorf("the name is not valid: use 1 to %d characters of A-Z a-z 0-9 . _ -", swim.NameMax)
+		return t, fmt.Errorf("invalid name: use 1 to %d characters from A-Z a-z 0-9 . _ -", swim.NameMax)
 	case len(t.Secret) < clusterKeyMin:
-		return t, fmt.Errorf("the token has %d bytes, but needs at least %d. Make one with: head -c 32 /dev/urandom | base64", len(t.Secret), clusterKeyMin)
+		return t, fmt.Errorf("the token has %d bytes, but needs at least %d. Generate one with: head -c 32 /dev/urandom | base64", len(t.Secret), clusterKeyMin)
 	case slices.ContainsFunc(before, func(b AdminToken) bool { return bytes.Equal(b.Secret, t.Secret) }):
-		return t, errors.New("an earlier line has the same token: make another with: head -c 32 /dev/urandom | base64")
+		return t, errors.New("an earlier line has the same token. Generate another with: head -c 32 /dev/urandom | base64")
 	}
 	return t, nil
 }

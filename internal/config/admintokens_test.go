@@ -16,7 +16,7 @@ func TestAdminTokenFile(t *testing.T) {
 
 		"prometheus readonly " + a:                "tokens:1: this is not a named token",
 		"anna full " + a + "\n" + b:               "tokens:2: this is not a named token",
-		"# anna full " + a:                        "has only comments",
+		"# anna full " + a:                        "contains only comments",
 		"anna full hush":                          "tokens:1: the token has 4 bytes",
 		"an/na full " + a:                         "tokens:1: the name is not valid",
 		"anna full " + a + "\nbob read-only " + a: "tokens:2: an earlier line has the same token",

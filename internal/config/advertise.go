@@ -13,13 +13,13 @@ func setAdvertise(c *Config, v string) error {
 	if err != nil {
 		host = strings.Trim(v, "[]")
 	} else if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return fmt.Errorf("%s is not an address: the port has to be a number from 1 to 65535", quote(v))
+		return fmt.Errorf("%s is not a valid address: the port must be a number from 1 to 65535", quote(v))
 	}
 	if ip, err := netip.ParseAddr(host); err == nil && ip.IsUnspecified() {
-		return fmt.Errorf("other nodes cannot reach %s: write an address or a name of this machine", quote(v))
+		return fmt.Errorf("other nodes cannot reach %s: use an IP address or host name of this machine", quote(v))
 	}
 	if !validHost(host) {
-		return fmt.Errorf("%s is neither an IP address nor a name", quote(v))
+		return fmt.Errorf("%s is neither an IP address nor a host name", quote(v))
 	}
 	if c.Advertise = v; port == "" {
 		c.Advertise = host
@@ -65,7 +65,7 @@ func (p *parser) advertiseRules() {
 		return
 	}
 	if portOf(c.Gossip) == "0" {
-		p.fail(p.where("advertise", 0), "a port cannot be forwarded to a random one: give --gossip a fixed port")
+		p.fail(p.where("advertise", 0), "an advertised port cannot map to a random port: set a fixed port in --gossip")
 	}
 	if _, err := nextPort(c.Advertise); err != nil && c.linkFollowsGossip() {
 		p.fail(p.where("advertise", 0), "%v", err)

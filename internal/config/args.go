@@ -17,11 +17,11 @@ func (p *parser) args(words []string) (file string, out []assignment, err error)
 		name, value, hasValue := strings.Cut(strings.TrimLeft(word, "-"), "=")
 		if !strings.HasPrefix(word, "-") || name == "" {
 			if ext := filepath.Ext(word); ext == ".yaml" || ext == ".yml" {
-				p.fail(place{flag: word}, "is not expected here. If it is the configuration, write --config %s", word)
+				p.fail(place{flag: word}, "unexpected argument. If this is the configuration file, use --config %s", word)
 				continue
 			}
-			p.fail(place{flag: word}, "is not expected here. Every value needs a flag in front of it; a "+
-				"switch takes its value behind =, as in --insecure=no")
+			p.fail(place{flag: word}, "unexpected argument. Every value must follow a flag; a boolean flag takes its "+
+				"value after =, as in --insecure=no")
 			continue
 		}
 		if name == "h" || name == "help" {
@@ -30,7 +30,7 @@ func (p *parser) args(words []string) (file string, out []assignment, err error)
 		at := place{flag: "--" + name}
 		opt := findFlag(name)
 		if opt == nil && name != configFlag {
-			p.fail(at, "there is no such flag%s", instead("--"+name, flagNames()))
+			p.fail(at, "unknown flag%s", instead("--"+name, flagNames()))
 			if !hasValue && len(words) > 0 && !strings.HasPrefix(words[0], "-") {
 				words = words[1:] // its value, presumably
 			}
@@ -42,14 +42,14 @@ func (p *parser) args(words []string) (file string, out []assignment, err error)
 		case isSwitch:
 			value = "true"
 		case len(words) == 0:
-			p.fail(at, "the value is missing")
+			p.fail(at, "missing value")
 			continue
 		default:
 			value, words = words[0], words[1:]
 		}
 		if opt == nil {
 			if file != "" && file != value {
-				p.warn(at, "it is given twice, so the node reads %s and not %s", value, file)
+				p.warn(at, "specified twice, so the node reads %s and ignores %s", value, file)
 			}
 			file = value
 			continue

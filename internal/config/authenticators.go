@@ -94,8 +94,8 @@ func (p *parser) authenticatorRules() {
 	for i, a := range p.config.Authenticators {
 		at := p.authenticatorsAt[i]
 		if most := p.config.Limits.HelloTimeout / 2; a.Timeout > most {
-			p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("%v: authenticator %s gets %v to "+
-				"answer, not %v, because that is half of limits.hello", at, a.Procedure, most, a.Timeout))
+			p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("%v: the timeout of authenticator %s is %v "+
+				"instead of %v, because it cannot exceed half of limits.hello", at, a.Procedure, most, a.Timeout))
 		}
 		for _, name := range append(slices.Clone(a.Realms), a.Realm) {
 			if name != "" && !p.serves(name) {
@@ -110,8 +110,7 @@ func (p *parser) authenticatorRules() {
 				}
 				k := asked{r.Name, m}
 				if first := by[k]; first != "" {
-					p.fail(at, "in realm %s both %s and %s would be asked for %s: name the method in one "+
-						"of them only", r.Name, first, a.Procedure, m)
+					p.fail(at, "in realm %s, both %s and %s handle %s: list the method in only one of them", r.Name, first, a.Procedure, m)
 				}
 				by[k] = a.Procedure
 			}

@@ -56,24 +56,23 @@ func readPEM(path string) (f pemFile, err error) {
 		}
 		switch {
 		case block.Type == "PKCS7":
-			return f, fmt.Errorf("%s has certificates as PKCS #7, which the node does not read. Convert it "+
-				"to PEM: openssl pkcs7 -print_certs -in %s -out NEW", path, path)
+			return f, fmt.Errorf("%s contains PKCS #7 certificates, which are not supported. Convert it to PEM: "+
+				"openssl pkcs7 -print_certs -in %s -out NEW", path, path)
 		case strings.HasSuffix(block.Type, "CERTIFICATE"):
 			var first asn1.RawValue // what OpenSSL calls a trusted certificate has its own notes behind it
 			if _, err := asn1.Unmarshal(block.Bytes, &first); err != nil {
-				return f, fmt.Errorf("%s: certificate %d cannot be read: %w", path, len(f.certs)+1, err)
+				return f, fmt.Errorf("%s: cannot parse certificate %d: %w", path, len(f.certs)+1, err)
 			}
 			c, err := x509.ParseCertificate(first.FullBytes)
 			if err != nil {
-				return f, fmt.Errorf("%s: certificate %d cannot be read: %w", path, len(f.certs)+1, err)
+				return f, fmt.Errorf("%s: cannot parse certificate %d: %w", path, len(f.certs)+1, err)
 			}
 			f.certs = append(f.certs, c)
 		case block.Type == "ENCRYPTED PRIVATE KEY" || strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
 			f.encrypted = true
 		case strings.HasSuffix(block.Type, "PRIVATE KEY") && f.key == nil:
 			if f.key = parseKey(block.Bytes); f.key == nil {
-				return f, fmt.Errorf("%s: the private key cannot be read: give one of type RSA, ECDSA or "+
-					"Ed25519", path)
+				return f, fmt.Errorf("%s: cannot parse the private key: use an RSA, ECDSA or Ed25519 key", path)
 			}
 		}
 	}
@@ -89,8 +88,8 @@ func (f *pemFile) der(b []byte) error {
 	if f.key = parseKey(b); f.key != nil {
 		return nil
 	}
-	return fmt.Errorf("%s has neither a certificate nor a key, in PEM or DER. Convert a .pfx or .p12 file "+
-		"to PEM: openssl pkcs12 -nodes -in FILE -out NEW", f.path)
+	return fmt.Errorf("%s contains no certificate or key in PEM or DER format. To convert a .pfx or .p12 file to PEM: "+
+		"openssl pkcs12 -nodes -in FILE -out NEW", f.path)
 }
 
 // parseKey takes PKCS #8, PKCS #1 and SEC 1, whatever the label says; nil is none of them.
@@ -123,25 +122,24 @@ func keyPair(certFile, keyFile string) (pair tls.Certificate, err error) {
 	}
 	switch {
 	case k.key == nil && k.encrypted:
-		return pair, fmt.Errorf("the key in %s needs a password, which the node cannot give. Write it "+
-			"without one: openssl pkey -in %s -out NEW", keyFile, keyFile)
+		return pair, fmt.Errorf("the key in %s is password-protected, which is not supported. Remove the password: "+
+			"openssl pkey -in %s -out NEW", keyFile, keyFile)
 	case len(c.certs) == 0 && c.key != nil && len(k.certs) > 0:
-		return pair, fmt.Errorf("%s has the key and %s the certificate: swap the two", certFile, keyFile)
+		return pair, fmt.Errorf("%s contains the key and %s the certificate: swap them", certFile, keyFile)
 	case len(c.certs) == 0:
-		return pair, fmt.Errorf("%s has no certificate", certFile)
+		return pair, fmt.Errorf("%s contains no certificate", certFile)
 	case k.key == nil:
-		return pair, fmt.Errorf("%s has no private key", keyFile)
+		return pair, fmt.Errorf("%s contains no private key", keyFile)
 	}
 	switch k.key.(type) {
 	case *rsa.PrivateKey, *ecdsa.PrivateKey, ed25519.PrivateKey:
 	default:
-		return pair, fmt.Errorf("TLS cannot use the type of the key in %s: give one of type RSA, ECDSA or "+
-			"Ed25519", keyFile)
+		return pair, fmt.Errorf("the key type in %s is not supported for TLS: use an RSA, ECDSA or Ed25519 key", keyFile)
 	}
 	chain := chainFor(k.key, c.certs)
 	if chain == nil {
-		return pair, fmt.Errorf("the key in %s does not belong to any certificate in %s: give the key that "+
-			"the certificate was made with", keyFile, certFile)
+		return pair, fmt.Errorf("the key in %s does not match any certificate in %s: use the key that the certificate "+
+			"was issued for", keyFile, certFile)
 	}
 	pair.PrivateKey, pair.Leaf = k.key, chain[0]
 	for _, c := range chain {
@@ -185,7 +183,7 @@ func ReadCertificates(path string) (*x509.CertPool, []*x509.Certificate, error) 
 		return nil, nil, err
 	}
 	if len(f.certs) == 0 {
-		return nil, nil, fmt.Errorf("%s has no certificate", path)
+		return nil, nil, fmt.Errorf("%s contains no certificate", path)
 	}
 	pool := x509.NewCertPool()
 	for _, c := range f.certs {
@@ -205,11 +203,11 @@ func (p *parser) dates(option, path string, certs ...*x509.Certificate) {
 		}
 		switch {
 		case now.After(c.NotAfter):
-			p.warn(p.where(option, 0), "the certificate of %q in %s expired on %s, and clients refuse it: "+
-				"renew it, and the node takes the new one within a minute", name, path, c.NotAfter.UTC().Format(form))
+			p.warn(p.where(option, 0), "the certificate for %q in %s expired on %s, so clients will reject it: renew "+
+				"it, and the node loads the new one within a minute", name, path, c.NotAfter.UTC().Format(form))
 		case now.Before(c.NotBefore):
-			p.warn(p.where(option, 0), "the certificate of %q in %s is not valid before %s: check this "+
-				"machine's clock, or wait", name, path, c.NotBefore.UTC().Format(form))
+			p.warn(p.where(option, 0), "the certificate for %q in %s is not valid before %s: check this machine's "+
+				"clock, or wait", name, path, c.NotBefore.UTC().Format(form))
 		}
 	}
 }

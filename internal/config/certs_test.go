@@ -87,12 +87,12 @@ func TestCertificateForms(t *testing.T) {
 
 	strangers, _ := root.PEM()
 	for _, c := range []struct{ cert, key, want string }{
-		{key, cert, "swap the two"},
-		{strangers, key, "does not belong to any certificate"},
-		{cert, cert, "has no private key"},
+		{key, cert, "swap them"},
+		{strangers, key, "does not match any certificate"},
+		{cert, cert, "contains no private key"},
 		{"", key, "is empty"},
-		{"hello", key, "neither a certificate nor a key, in PEM or DER"},
-		{cert, encode("ENCRYPTED PRIVATE KEY", []byte("x")), "needs a password, which the node cannot give. Write it without one: openssl pkey -in"},
+		{"hello", key, "no certificate or key in PEM or DER"},
+		{cert, encode("ENCRYPTED PRIVATE KEY", []byte("x")), "is password-protected, which is not supported. Remove the password: openssl pkey -in"},
 		{encode("CERTIFICATE", []byte("x")), key, "certificate 1 cannot be read"},
 	} {
 		if _, err := keyPair(write(t, "cert", c.cert), write(t, "key", c.key)); err == nil || !strings.Contains(err.Error(), c.want) {

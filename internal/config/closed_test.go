@@ -26,7 +26,7 @@ func TestStarInARule(t *testing.T) {
 		"com.*.log":       `write uri: "com..log", match: wildcard`,
 		"*.log":           `write uri: ".log", match: wildcard`,
 		"com.*.secret.*":  `write uri: "com..secret.", match: wildcard`,
-		"com.a*b.c":       "write match: wildcard, and leave the place of any word empty",
+		"com.a*b.c":       "use match: wildcard with an empty component",
 		"com.secret.list": "",
 	} {
 		for _, rule := range []string{"deny: call", "allow: call", "match: prefix, deny: call", "match: wildcard, allow: call"} {
@@ -50,10 +50,10 @@ func TestAnonymousClosed(t *testing.T) {
 		}
 	}
 	for _, word := range []string{"disable", "deny", "f", "Denied", " forbidden ", "refuse", "closed", "no one"} {
-		if got := refused(t, joe+"anonymous: '"+word+"'\n"); !strings.Contains(got, "k.yaml:2: anonymous: ") || !strings.Contains(got, "write off") {
+		if got := refused(t, joe+"anonymous: '"+word+"'\n"); !strings.Contains(got, "k.yaml:2: anonymous: ") || !strings.Contains(got, "use off") {
 			t.Errorf("%q: %q", word, got)
 		}
-		if got := refused(t, joe, "--anonymous", word); !strings.Contains(got, "--anonymous: ") || !strings.Contains(got, "write off") {
+		if got := refused(t, joe, "--anonymous", word); !strings.Contains(got, "--anonymous: ") || !strings.Contains(got, "use off") {
 			t.Errorf("--anonymous %q: %q", word, got)
 		}
 		name := trim(word)
@@ -72,7 +72,7 @@ func TestRolesThatClose(t *testing.T) {
 	for _, who := range []string{"users: [{authid: joe, ticket: x, role: 'ROLE'}]\n", "authenticator: {procedure: com.who, roles: ['ROLE']}\n"} {
 		for _, word := range []string{"none", "no", "off", "deny"} {
 			text := strings.Replace(who, "ROLE", word, 1)
-			if got := refused(t, text); !strings.Contains(got, "k.yaml:1: the name of role "+word+" says that it may do nothing") {
+			if got := refused(t, text); !strings.Contains(got, "k.yaml:1: the name of role "+word+" suggests that it has no permissions") {
 				t.Errorf("%s%q", text, got)
 			}
 			if got := refused(t, text+"roles: {'"+word+"': []}"); got != "" {
@@ -100,7 +100,7 @@ func TestOddLineEnds(t *testing.T) {
 			if end == "\x85" && strings.Count(text, "\n") > 1 {
 				continue // a letter of an old code page
 			}
-			if got := refused(t, text); !strings.Contains(got, "k.yaml:"+line+": there is an unusual end of line") {
+			if got := refused(t, text); !strings.Contains(got, "k.yaml:"+line+": this line contains an unusual line break") {
 				t.Errorf("%q: %q", text, got)
 			}
 		}
@@ -129,11 +129,11 @@ func TestOffIsNoName(t *testing.T) {
 		if c := fromText(t, joe+"authenticator: "+word+"\n"); len(c.Authenticators) != 0 || c.Anonymous != "" {
 			t.Errorf("authenticator: %s: %+v, strangers are %q", word, c.Authenticators, c.Anonymous)
 		}
-		if got := refused(t, "authenticator: "+word+"\n"); !strings.Contains(got, "nobody could join") {
+		if got := refused(t, "authenticator: "+word+"\n"); !strings.Contains(got, "no client could join") {
 			t.Errorf("authenticator: %s alone: %q", word, got)
 		}
 		for _, text := range []string{"authenticator: {procedure: " + word + "}", "roles: {r: {authorizer: " + word + "}}"} {
-			if got := refused(t, joe+text); !strings.Contains(got, "is not a procedure: write its URI") {
+			if got := refused(t, joe+text); !strings.Contains(got, "is not a valid procedure: specify its URI") {
 				t.Errorf("%s: %q", text, got)
 			}
 		}

@@ -37,8 +37,7 @@ const (
 
 // ErrEpochs means that the epoch cannot grow any further: some node announced one that no clock can have
 // made.
-var ErrEpochs = errors.New("the cluster remembers the highest possible epoch for this node's name: give " +
-	"the node another --name")
+var ErrEpochs = errors.New("the cluster has recorded the highest possible epoch for this node's name: choose another --name")
 
 // OpenData makes the directory if necessary, locks it and reads what is there. dir may be "". The directory
 // belongs to the first name that it was opened with. A person's mistake is an error: a directory of another
@@ -52,7 +51,7 @@ func OpenData(dir, name string) (*Data, error) {
 		if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, fs.ErrExist) {
 			return nil, errFile(dir)
 		}
-		d.trouble("made", err)
+		d.trouble("created", err)
 		d.dir = ""
 		return d, nil
 	}
@@ -149,7 +148,7 @@ func readLife(dir string) (name string, epoch uint64, err error) {
 		return "", 0, err
 	}
 	if len(b) == 0 {
-		return "", 0, fmt.Errorf("%s: it is empty, as a full disk or a crash may leave it", path)
+		return "", 0, fmt.Errorf("%s is empty, possibly because of a full disk or a crash", path)
 	}
 	if name, epoch, err = parseLife(string(b)); err != nil {
 		return "", 0, fmt.Errorf("%s: %w", path, err)
@@ -157,7 +156,7 @@ func readLife(dir string) (name string, epoch uint64, err error) {
 	return name, epoch, nil
 }
 
-var errLife = errors.New("this is not what a node writes there")
+var errLife = errors.New("unrecognized file format")
 
 func parseLife(s string) (name string, epoch uint64, err error) {
 	lines := strings.Split(s, "\n")
@@ -185,8 +184,7 @@ func checkData(dir, name string) error {
 }
 
 func errFile(dir string) error {
-	return fmt.Errorf("data directory %s: there is a file with this name. Give --data the name of a "+
-		"directory", dir)
+	return fmt.Errorf("data directory %s is a file: set --data to a directory", dir)
 }
 
 // ownedBy refuses the directory of another node; stored is the name that it remembers.
@@ -194,7 +192,7 @@ func ownedBy(dir, stored, name string) error {
 	if stored == "" || stored == name {
 		return nil
 	}
-	return fmt.Errorf("data directory %s belongs to node %s: give --name %s, or %s another --data", dir, stored, stored, name)
+	return fmt.Errorf("data directory %s belongs to node %s: use --name %s, or start %s with another --data", dir, stored, stored, name)
 }
 
 // storedName is the name that a data directory belongs to, "" for none yet, or where it cannot be read:

@@ -16,7 +16,7 @@ const (
 	peersBytes  = 64 << 10 // of the file: an address has 50 characters at most
 )
 
-var errPeers = errors.New("this is not what a node writes there")
+var errPeers = errors.New("unrecognized file format")
 
 // Peers are the gossip addresses that KeepPeers was last given, nil for none. After an error the node can do
 // without them.

@@ -159,7 +159,7 @@ func TestDataThatCannotBeWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := d.NextEpoch(0, at.Add(-time.Hour))
-	for _, part := range []string{"2026-05-04 02:02:01", "2026-05-04 03:02:01", "set the clock", dir} {
+	for _, part := range []string{"2026-05-04 02:02:01", "2026-05-04 03:02:01", "correct the clock", dir} {
 		if err == nil || !strings.Contains(err.Error(), part) {
 			t.Errorf("with a clock that is behind: %v, without %q", err, part)
 		}

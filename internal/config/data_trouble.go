@@ -12,14 +12,13 @@ import (
 )
 
 // errLocked means that another process holds the lock of a data directory.
-var errLocked = errors.New("another process has locked it")
+var errLocked = errors.New("locked by another process")
 
 // damagedSuffix marks a file that was found in place of a node's own.
 const damagedSuffix = ".damaged"
 
 // withoutData is what a node does without that it would otherwise read in its data directory.
-const withoutData = "the node starts, but cannot keep its name, its epoch and the addresses of the other " +
-	"nodes"
+const withoutData = "the node starts anyway, but cannot persist its name, its epoch or its peers' addresses"
 
 // Troubles are what the node's log should tell of the directory, each with its cause and what to do. The node
 // works in spite of them.
@@ -41,17 +40,17 @@ func describe(dir, what string, err error) error {
 func remedy(dir string, err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return "free some space"
+		return "free some disk space"
 	case errors.Is(err, syscall.EROFS):
-		return "mount it writable, or choose another directory with --data"
+		return "mount it read-write, or choose another directory with --data"
 	case errors.Is(err, fs.ErrPermission):
 		if owner, ok := ownerOf(dir); ok && os.Getuid() != owner {
-			return fmt.Sprintf("it belongs to user %d, and this process runs as user %d: chown -R %[2]d %s",
+			return fmt.Sprintf("it is owned by user %d, but this process runs as user %d: chown -R %[2]d %s",
 				owner, os.Getuid(), dir)
 		}
-		return fmt.Sprintf("let user %d write there, or choose another directory with --data", os.Getuid())
+		return fmt.Sprintf("grant user %d write access, or choose another directory with --data", os.Getuid())
 	}
-	return "check its disk, or choose another directory with --data"
+	return "check the disk, or choose another directory with --data"
 }
 
 // ownerOf is the user to whom a path belongs, or what is above it where it does not exist.
@@ -67,8 +66,8 @@ func ownerOf(path string) (user int, ok bool) {
 // would take the new one for old.
 func clockBehind(now time.Time, last uint64, why error) error {
 	const day = "2006-01-02 15:04:05 MST"
-	return fmt.Errorf("the clock says %s, but this node has run at %s already, and it cannot note the new "+
-		"start: set the clock, or mend this: %w",
+	return fmt.Errorf("the system time is %s, but this node already ran at %s and cannot record the new start: correct "+
+		"the clock, or fix this error: %w",
 		now.UTC().Format(day), time.UnixMilli(int64(last)).UTC().Format(day), why)
 }
 
@@ -83,10 +82,10 @@ func (d *Data) damaged(err error) (epoch uint64) {
 	}
 	aside := ""
 	if err2 == nil && st.Size() > 0 && os.Rename(path, path+damagedSuffix) == nil {
-		aside = "; the old content is now in " + path + damagedSuffix
+		aside = "; the old content was moved to " + path + damagedSuffix
 	}
-	d.troubles = append(d.troubles, fmt.Errorf("%w: node %s starts anew. If it had another name, give it "+
-		"that one with --name%s", err, d.name, aside))
+	d.troubles = append(d.troubles, fmt.Errorf("%w: node %s starts with fresh state. If it had a different name, set "+
+		"that with --name%s", err, d.name, aside))
 	return epoch
 }
 

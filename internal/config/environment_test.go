@@ -122,7 +122,7 @@ func TestVariableNamesAreFree(t *testing.T) {
 // A mistake names the variable. Nothing behind anonymous closes the node, as in the file.
 func TestVariablesWithMistakes(t *testing.T) {
 	_, err := parse(nil, withVariables(map[string]string{"KLEEBLATT_LISTEN": "ws://0.0.0.0:8080/ws", "KLEEBLATT_WORKERS": "many"}))
-	for _, want := range []string{"KLEEBLATT_LISTEN: everybody who reaches ws://0.0.0.0:8080/ws", `KLEEBLATT_WORKERS: "many" is not a number`} {
+	for _, want := range []string{"KLEEBLATT_LISTEN: anyone who can reach ws://0.0.0.0:8080/ws", `KLEEBLATT_WORKERS: "many" is not a number`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, not: %s", err, want)
 		}
@@ -137,7 +137,7 @@ func TestVariablesWithMistakes(t *testing.T) {
 func TestTwoFiles(t *testing.T) {
 	a, b := write(t, "a.yaml", "name: a\nworkers: 1\n"), write(t, "b.yaml", "name: b\n")
 	c := mustParse(t, "--config", a, "--config", b)
-	if c.Name != "b" || c.Workers != 4 || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "--config: it is given twice, so the node reads "+b) {
+	if c.Name != "b" || c.Workers != 4 || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "--config: specified twice, so the node reads "+b) {
 		t.Errorf("%s, %d workers, warnings %q", c.Name, c.Workers, c.Warnings)
 	}
 	if c := mustParse(t, "--config", b, "--config", b); len(c.Warnings) != 0 {

@@ -36,7 +36,7 @@ func (p *parser) file(name string, text []byte) (out []assignment) {
 		return nil
 	}
 	if tidy.curly > 0 {
-		p.warn(place{file: name, line: tidy.curly}, "curly quotes count as straight ones: write \"\" instead")
+		p.warn(place{file: name, line: tidy.curly}, "curly quotes are treated as straight quotes: use \"\" instead")
 	}
 	f, err := yamlparser.ParseBytes([]byte(lines), 0, yamlparser.AllowDuplicateMapKey())
 	if err != nil {
@@ -49,8 +49,7 @@ func (p *parser) file(name string, text []byte) (out []assignment) {
 				at.line = max(1, tok.Position.Line)
 			}
 		}
-		p.fail(at, "this is not YAML: %s. Check the indentation, and put text that has a colon, # or "+
-			"quotes in it into quotes", redactYAMLError(text))
+		p.fail(at, "invalid YAML: %s. Check the indentation, and quote any text that contains a colon, # or quotes", redactYAMLError(text))
 		return nil
 	}
 	r := yamlReader{p: p, name: name}
@@ -60,8 +59,7 @@ func (p *parser) file(name string, text []byte) (out []assignment) {
 			continue
 		}
 		if docs++; docs > 1 {
-			p.fail(r.at(d.Body), "a second document begins here, but the node reads only one: remove the "+
-				"line ---")
+			p.fail(r.at(d.Body), "a second YAML document starts here, but only one is allowed: remove the --- line")
 			break
 		}
 		if root := r.plain(d.Body); root != nil {
@@ -91,7 +89,7 @@ func (r *yamlReader) mapping(prefix string, n ast.Node) {
 	m, ok := n.(ast.MapNode)
 	if !ok {
 		if _, comment := n.(*ast.CommentGroupNode); !comment {
-			r.p.fail(r.at(n), "%sa key with a value is needed here: KEY: VALUE", prefix)
+			r.p.fail(r.at(n), "%sexpected a key with a value: KEY: VALUE", prefix)
 		}
 		return
 	}
@@ -102,7 +100,7 @@ func (r *yamlReader) mapping(prefix string, n ast.Node) {
 			continue
 		}
 		if first, twice := seen[k]; twice {
-			r.p.fail(at, "%s%s is given twice, first in line %d: keep one of them", prefix, cut(k), first.line)
+			r.p.fail(at, "%s%s is specified twice, first on line %d: remove one of them", prefix, cut(k), first.line)
 			continue
 		}
 		seen[k] = at
@@ -116,7 +114,7 @@ func (r *yamlReader) key(kv *ast.MappingValueNode) (string, place) {
 	if s, ok := scalar(kv.Key); ok {
 		return s, at
 	}
-	r.p.fail(at, "a key has to be a word, not a list or a mapping")
+	r.p.fail(at, "a key must be a string, not a list or a mapping")
 	return "", at
 }
 
@@ -159,7 +157,7 @@ func (r *yamlReader) entry(key string, at place, n ast.Node) {
 	}
 	opt := find(key)
 	if opt == nil {
-		r.p.fail(at, "there is no key %s%s", unknownKey(key, n, keyNames()), instead(key, keyNames()))
+		r.p.fail(at, "unknown key %s%s", unknownKey(key, n, keyNames()), instead(key, keyNames()))
 		return
 	}
 	if seq, ok := n.(*ast.SequenceNode); ok {
@@ -189,16 +187,16 @@ func (r *yamlReader) value(opt *option, at place, n ast.Node) {
 			r.out = append(r.out, assignment{opt: opt, at: at})
 			return
 		}
-		r.p.fail(at, "%s has no value: write one, or remove the key to get the default (%s)",
+		r.p.fail(at, "%s has no value: set one, or remove the key to use the default (%s)",
 			opt.key, opt.def)
 	case ast.MapNode:
 		if opt.key == "realm" {
 			r.realm("", at, n)
 			return
 		}
-		r.p.fail(at, "%s takes a value, not keys", opt.key)
+		r.p.fail(at, "%s takes a value, not a mapping", opt.key)
 	default:
-		r.p.fail(at, "%s takes one value, not a list or keys", opt.key)
+		r.p.fail(at, "%s takes one value, not a list or a mapping", opt.key)
 	}
 }
 

@@ -17,7 +17,7 @@ const (
 func parseHistory(v string) (h History, err error) {
 	parts := strings.Split(v, ",")
 	if len(parts) < 2 {
-		return h, fmt.Errorf("%s is not a history: write REALM,TOPIC", quote(v))
+		return h, fmt.Errorf("%s is not a valid history: use REALM,TOPIC", quote(v))
 	}
 	h.Realm, h.Topic = parts[0], parts[1]
 	for _, p := range parts[2:] {
@@ -39,8 +39,7 @@ func parseHistory(v string) (h History, err error) {
 				return h, fmt.Errorf("bytes: %s is not a size from 1KiB to 8MiB", quote(value))
 			}
 		default:
-			return h, fmt.Errorf("%s is unknown here: behind the topic a history takes match=, events= and "+
-				"bytes=", quote(p))
+			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events= and bytes=", quote(p))
 		}
 	}
 	if !wamp.ValidURI([]byte(h.Topic), h.Match, false) {
@@ -57,8 +56,7 @@ func (p *parser) historyRules() {
 	}
 	for i, h := range p.config.Histories {
 		if h.Topic != "" && !served[h.Realm] {
-			p.fail(p.where("history", i), "a history is for realm %s, which this node does not serve under "+
-				"that name", h.Realm)
+			p.fail(p.where("history", i), "the history is for realm %s, which this node does not serve under that name", h.Realm)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (p *parser) warnOfIgnoredVariables() {
 			continue
 		}
 		if advice := adviceFor(rest); advice != "" {
-			p.warn(place{flag: cut(name)}, "this variable is not an option, so the node ignores it; %s", advice)
+			p.warn(place{flag: cut(name)}, "unknown environment variable is ignored; %s", advice)
 		}
 	}
 }

@@ -41,7 +41,7 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 	some := func(k string, at place, n ast.Node) []string {
 		list := r.texts(k, at, n)
 		if len(list) == 0 {
-			r.p.fail(at, "%s is empty: write at least one value, or remove the key", k)
+			r.p.fail(at, "%s is empty: set at least one value, or remove the key", k)
 		}
 		return list
 	}
@@ -85,28 +85,27 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 	switch {
 	case len(r.p.problems) > before:
 	case j.Keys == nil && j.Secrets == nil:
-		r.p.fail(at, "jwt needs keys, the file with the issuer's public keys, or secret, for HS256, HS384 and HS512")
+		r.p.fail(at, "jwt requires keys (the file with the issuer's public keys) or secret (for HS256, HS384 and HS512)")
 	case j.Rules.DefaultRole != "" && j.Rules.Roles == nil:
-		r.p.fail(at, "jwt: default_role needs roles. To give all tokens the same role, use role")
+		r.p.fail(at, "jwt: default_role requires roles. To give all tokens the same role, use role")
 	case j.Rules.AudienceClaim != "" && j.Rules.Audience == nil:
-		r.p.fail(at, "jwt: claims.audience needs audience, the value that this claim has to have")
+		r.p.fail(at, "jwt: claims.audience requires audience, the value that the claim must have")
 	case (fixed == "") == (j.Rules.Roles == nil):
-		r.p.fail(at, "jwt needs either role, for the bearers of all tokens, or roles, with those that a token's "+
-			"own claim may name, and optionally default_role")
+		r.p.fail(at, "jwt requires either role (one role for all tokens) or roles (the roles that a token may claim, "+
+			"optionally with default_role)")
 	case fixed != "" && j.Rules.RoleClaim != "":
-		r.p.fail(at, "jwt: claims.role needs roles in place of role: list those that a token may give")
+		r.p.fail(at, "jwt: claims.role requires roles instead of role: list the roles that a token may claim")
 	case fixed != "":
 		j.Rules.Roles = []string{fixed}
 	case j.Rules.RoleClaim == "":
 		j.Rules.RoleClaim = "role"
 	}
 	if j.Rules.Audience == nil {
-		r.p.warn(at, "jwt has no audience, so tokens that the issuer made for other programs let their bearers "+
-			"in, too")
+		r.p.warn(at, "jwt has no audience, so it also accepts tokens that were issued for other applications")
 	}
 	if j.Rules.Issuer == "" {
-		r.p.warn(at, "jwt has no issuer, so it accepts the tokens of every tenant that is served with the same keys: "+
-			"set issuer to the iss of your tokens")
+		r.p.warn(at, "jwt has no issuer, so it accepts tokens of every tenant that shares the signing keys: set issuer "+
+			"to the iss claim of your tokens")
 	}
 }
 
@@ -117,7 +116,7 @@ func (r *yamlReader) tokenSecrets(at place, n ast.Node) (secrets []auth.Secret) 
 		values = list.Values
 	}
 	if len(values) == 0 {
-		r.p.fail(at, "secret is empty: write at least one value, or remove the key")
+		r.p.fail(at, "secret is empty: set at least one value, or remove the key")
 	}
 	for _, v := range values {
 		before := len(r.p.problems)
@@ -169,7 +168,7 @@ func (p *parser) jwtRules() {
 	}
 	for _, name := range c.JWT.Realms {
 		if name != "" && !slices.ContainsFunc(c.Realms, func(r Realm) bool { return r.Name == name }) {
-			p.fail(p.where(jwtKey, 0), "tokens count in realm %s, which the configuration does not name", cut(name))
+			p.fail(p.where(jwtKey, 0), "jwt is enabled for realm %s, which is not configured", cut(name))
 		}
 	}
 }

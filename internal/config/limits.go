@@ -66,7 +66,7 @@ func (r *yamlReader) limits(n ast.Node) (l SessionLimits) {
 		*l.field(k) = count
 	})
 	if l.Burst != 0 && l.Rate == 0 && len(r.p.problems) == before {
-		r.p.fail(r.at(n), "burst needs a rate beside it")
+		r.p.fail(r.at(n), "burst requires rate")
 	}
 	return l
 }

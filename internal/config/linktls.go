@@ -29,12 +29,12 @@ func (p *parser) linkTLS() {
 	case given == "":
 		return
 	case len(missing) > 0:
-		p.fail(p.where(given, 0), "links over TLS also need %s", strings.Join(missing, " and "))
+		p.fail(p.where(given, 0), "TLS for links also requires %s", strings.Join(missing, " and "))
 		return
 	}
 	pair, err := keyPair(c.LinkCert, c.LinkKey)
 	if err != nil {
-		p.fail(p.where("link_cert", 0), "the certificate and the key cannot be used: %v", err)
+		p.fail(p.where("link_cert", 0), "cannot use the certificate and key: %v", err)
 		return
 	}
 	roots, certs, err := ReadCertificates(c.LinkCA)
@@ -60,7 +60,7 @@ func (p *parser) ownLinkCert(pair tls.Certificate, roots *x509.CertPool) {
 		shown = append(shown, cert)
 	}
 	if err := auth.VerifyNode(shown, roots, time.Now()); err != nil {
-		p.fail(p.where("link_cert", 0), "no other node would accept %s by %s: %v", c.LinkCert, c.LinkCA, err)
+		p.fail(p.where("link_cert", 0), "other nodes would reject %s when verifying it against %s: %v", c.LinkCert, c.LinkCA, err)
 	}
 	if err := auth.NamesNode(shown[0], c.Name); err != nil {
 		p.fail(p.where("link_cert", 0), "%v: set --name to the name in %s, or get a certificate with that "+

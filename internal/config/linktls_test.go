@@ -37,7 +37,7 @@ func TestLinkCertificate(t *testing.T) {
 			t.Errorf("%v, not: %s", err, x.want)
 		}
 	}
-	if _, err := parse(append(words(own, own), "--gossip", "10.0.0.1:7946"), testEnv()); err == nil || !strings.Contains(err.Error(), "--gossip: every node that reaches 10.0.0.1:7946 could join") {
+	if _, err := parse(append(words(own, own), "--gossip", "10.0.0.1:7946"), testEnv()); err == nil || !strings.Contains(err.Error(), "--gossip: any node that can reach 10.0.0.1:7946 could join") {
 		t.Errorf("gossip without a key: %v", err)
 	}
 }

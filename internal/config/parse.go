@@ -108,8 +108,8 @@ func (p *parser) read(file string) []assignment {
 		return nil
 	}
 	if st, err := os.Stat(file); err == nil && st.Mode().IsRegular() && len(bytes.TrimSpace(text)) == 0 {
-		p.fail(place{flag: "--" + configFlag}, "%s is empty, as a full disk or a crash leaves a file: "+
-			"write it anew, or write {} to keep all defaults", file)
+		p.fail(place{flag: "--" + configFlag}, "%s is empty, possibly because of a full disk or a crash: restore it, "+
+			"or write {} to use the defaults", file)
 		return nil
 	}
 	return p.file(file, text)
@@ -123,7 +123,7 @@ func (p *parser) defaults() {
 			continue
 		}
 		if err := o.set(&p.config, o.def); err != nil {
-			panic("config: the default of " + o.key + " is refused: " + err.Error())
+			panic("config: the default of " + o.key + " is invalid: " + err.Error())
 		}
 	}
 }
@@ -232,15 +232,15 @@ func (p *parser) portTLS() {
 	case c.Cert != "" && c.Key != "":
 		pair, err := keyPair(c.Cert, c.Key)
 		if err != nil {
-			p.fail(p.where("cert", 0), "the certificate and the key cannot be used: %v", err)
+			p.fail(p.where("cert", 0), "cannot use the certificate and key: %v", err)
 			break
 		}
 		p.dates("cert", c.Cert, pair.Leaf)
 		c.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
 	case c.Cert != "":
-		p.fail(p.where("cert", 0), "the certificate needs its private key: give --key FILE")
+		p.fail(p.where("cert", 0), "the certificate requires its private key: set --key FILE")
 	case c.Key != "":
-		p.fail(p.where("key", 0), "the private key needs its certificate: give --cert FILE")
+		p.fail(p.where("key", 0), "the private key requires its certificate: set --cert FILE")
 	}
 	p.clientCA()
 }
@@ -259,9 +259,9 @@ func (p *parser) clusterKeys() {
 	case c.IdentityFile != "":
 		c.Identity = p.secretFile("identity_file", 0, c.IdentityFile)
 	case len(c.ClusterKeyFile) > 1:
-		p.fail(p.where("cluster_key_file", 1), "to change the cluster key, first give all nodes "+
-			"--identity-file FILE with a copy of the present key. The ids that clients know come from that "+
-			"file, and would change otherwise")
+		p.fail(p.where("cluster_key_file", 1), "before you rotate the cluster key, set --identity-file FILE to a copy "+
+			"of the current key on all nodes. Otherwise the IDs that clients hold, which are derived from that "+
+			"secret, would change")
 	default:
 		c.Identity = c.ClusterKey
 	}
@@ -275,8 +275,7 @@ func (p *parser) secretFile(option string, i int, file string) []byte {
 		return nil
 	}
 	if everybodyReads(file) {
-		p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("every user of this machine can read the "+
-			"cluster key: chmod o-r %s", file))
+		p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("the cluster key file is world-readable: chmod o-r %s", file))
 	}
 	return key
 }
@@ -289,8 +288,8 @@ func readRandom(what, file string) ([]byte, error) {
 	}
 	secret := bytes.TrimSpace(textfile.Secret(saved))
 	if len(secret) < clusterKeyMin {
-		return nil, fmt.Errorf("the %s in %s has %d bytes, but needs at least %d. Make a new one: "+
-			"head -c 32 /dev/urandom | base64 > %s", what, file, len(secret), clusterKeyMin, file)
+		return nil, fmt.Errorf("the %s in %s has %d bytes, but needs at least %d. Generate a new one: head -c 32 "+
+			"/dev/urandom | base64 > %s", what, file, len(secret), clusterKeyMin, file)
 	}
 	return secret, nil
 }
@@ -308,8 +307,7 @@ func (p *parser) clientCA() {
 	case c.ClientCA == "":
 		return
 	case c.TLS == nil:
-		p.fail(p.where("client_ca", 0), "clients can show certificates only over TLS: give --cert FILE and "+
-			"--key FILE as well")
+		p.fail(p.where("client_ca", 0), "client certificates require TLS: also set --cert FILE and --key FILE")
 		return
 	}
 	pool, certs, err := ReadCertificates(c.ClientCA)
@@ -363,14 +361,13 @@ func (p *parser) rules() {
 	p.closeRoles()
 	p.operateRules()
 	if c.Limits.FirstMessageBytes > c.Limits.MessageBytes {
-		p.fail(p.where("limits.first_message", 0), "%s before WELCOME is more than limits.message, %s, "+
-			"after it",
+		p.fail(p.where("limits.first_message", 0), "the limit before WELCOME (%s) exceeds limits.message (%s)",
 			formatBytes(int64(c.Limits.FirstMessageBytes)), formatBytes(int64(c.Limits.MessageBytes)))
 	}
 	for i, n := range c.TrustedProxies {
 		if n.IsValid() && n.Bits() == 0 {
-			p.warn(p.where("trusted_proxies", i), "%s is every address, so each client could claim any "+
-				"address: list only your proxies", n)
+			p.warn(p.where("trusted_proxies", i), "%s matches every address, so any client could spoof its address: "+
+				"list only your proxies", n)
 		}
 	}
 	p.realmRules()
@@ -384,13 +381,11 @@ func (p *parser) rules() {
 		if at.line == 0 && p.usersAt.line > 0 {
 			at = p.usersAt
 		}
-		p.fail(at, "nobody could join: list users in the file, or let anonymous clients in with anonymous: "+
-			"%s", auth.RoleAnonymous)
+		p.fail(at, "no client could join: define users in the configuration file, or allow anonymous clients with anonymous: %s", auth.RoleAnonymous)
 	}
 	for _, r := range c.Roles {
 		if a := r.Authorizer; a != nil && a.Realm != "" && !p.serves(a.Realm) {
-			p.fail(p.rolesAt[r.Name], "role %s asks an authorizer in realm %s, which this node does not "+
-				"serve", r.Name, a.Realm)
+			p.fail(p.rolesAt[r.Name], "role %s uses an authorizer in realm %s, which this node does not serve", r.Name, a.Realm)
 		}
 	}
 }
@@ -398,7 +393,7 @@ func (p *parser) rules() {
 func (p *parser) listenRules() {
 	c := &p.config
 	if len(c.Listen) == 0 {
-		p.fail(p.where("listen", 0), "give at least one port for clients")
+		p.fail(p.where("listen", 0), "specify at least one client listener")
 	}
 	seen := map[string]bool{}
 	for i, l := range c.Listen {
@@ -407,15 +402,15 @@ func (p *parser) listenRules() {
 			continue // reported
 		}
 		if l.TLS() && c.Cert == "" {
-			p.fail(at, "%s needs --cert FILE and --key FILE", l.URL)
+			p.fail(at, "%s requires --cert FILE and --key FILE", l.URL)
 		}
 		if l.Scheme != "unix" && !c.Insecure && !isLoopback(l.Addr) && c.Anonymous != "" {
-			p.fail(at, "everybody who reaches %s could join without authentication: use 127.0.0.1, list "+
-				"users in the file, or allow it with --insecure", l.URL)
+			p.fail(at, "anyone who can reach %s could join without authentication: use 127.0.0.1, define users in the "+
+				"configuration file, or allow it with --insecure", l.URL)
 		}
 		if _, port, _ := net.SplitHostPort(l.Addr); port != "0" {
 			if seen[l.Addr] {
-				p.fail(at, "%s is given twice", l.Addr)
+				p.fail(at, "%s is specified twice", l.Addr)
 			}
 			seen[l.Addr] = true
 		}
@@ -427,7 +422,7 @@ func (p *parser) clusterRules() {
 	if c.Gossip == "" {
 		for _, key := range append([]string{"link", "join", "advertise"}, linkKeys...) {
 			if len(p.at[key]) > 0 {
-				p.fail(p.where(key, 0), "--gossip is off, but a cluster needs an address of this node there")
+				p.fail(p.where(key, 0), "--gossip is off, but clustering requires a gossip address")
 			}
 		}
 		return
@@ -435,7 +430,7 @@ func (p *parser) clusterRules() {
 	p.advertiseRules()
 	for i, seed := range c.Join {
 		if err := swim.CheckSeedFile(seed); err != nil && swim.CheckSeed(seed) == nil { // only a warning, because the file may be written later
-			p.warn(p.where("join", i), "the seed file is not usable, so the node may not find its cluster: %v", err)
+			p.warn(p.where("join", i), "the seed file is unusable, so the node may not find its cluster: %v", err)
 		}
 	}
 	if len(c.ClusterKeyFile) > 0 || c.Insecure {
@@ -443,11 +438,11 @@ func (p *parser) clusterRules() {
 	}
 	open := func(addr string) bool { return addr != "" && checkHostPort(addr) == nil && !isLoopback(addr) }
 	if open(c.Gossip) {
-		p.fail(p.where("gossip", 0), "every node that reaches %s could join the cluster: give "+
-			"--cluster-key-file FILE, or allow it with --insecure", c.Gossip)
+		p.fail(p.where("gossip", 0), "any node that can reach %s could join the cluster: set --cluster-key-file FILE, "+
+			"or allow it with --insecure", c.Gossip)
 	}
 	if open(c.Link) && len(p.at["link"]) > 0 && c.LinkCert == "" {
-		p.fail(p.where("link", 0), "every node that reaches %s could join the cluster: give "+
-			"--cluster-key-file FILE or --link-cert FILE, or allow it with --insecure", c.Link)
+		p.fail(p.where("link", 0), "any node that can reach %s could join the cluster: set --cluster-key-file FILE or "+
+			"--link-cert FILE, or allow it with --insecure", c.Link)
 	}
 }

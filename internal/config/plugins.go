@@ -71,10 +71,10 @@ func (r *yamlReader) plugins(at place, n ast.Node) {
 	seq, ok := n.(*ast.SequenceNode)
 	switch {
 	case !ok:
-		r.p.fail(at, "plugins takes a list: - {file: PLUGIN.wasm}; [] is an empty one")
+		r.p.fail(at, "plugins takes a list: - {file: PLUGIN.wasm}; use [] for none")
 		return
 	case len(seq.Values) > pluginsMax:
-		r.p.fail(at, "there are %d plugins, and %d is the most", len(seq.Values), pluginsMax)
+		r.p.fail(at, "%d plugins are listed, but the maximum is %d", len(seq.Values), pluginsMax)
 		return
 	}
 	seen := map[string]place{}
@@ -85,7 +85,7 @@ func (r *yamlReader) plugins(at place, n ast.Node) {
 			continue
 		}
 		if first, twice := seen[x.Name]; twice {
-			r.p.fail(r.at(v), "the plugin in line %d is called %s, too: give one of them another name", first.line, cut(x.Name))
+			r.p.fail(r.at(v), "the plugin on line %d is also named %s: rename one of them", first.line, cut(x.Name))
 		}
 		seen[x.Name] = r.at(v)
 		r.p.config.Plugins = append(r.p.config.Plugins, x)
@@ -120,7 +120,7 @@ func (r *yamlReader) plugin(n ast.Node) Plugin {
 			}
 		case "realms":
 			if x.Realms = r.texts(k, at, v); len(x.Realms) == 0 {
-				r.p.fail(at, "realms is empty, so nobody would ask the plugin: name a realm, or remove the key for all")
+				r.p.fail(at, "realms is empty, so the plugin would never run: list a realm, or remove the key to match all realms")
 			}
 		case "uris":
 			x.URIs = r.patterns(at, v)
@@ -138,7 +138,7 @@ func (r *yamlReader) plugin(n ast.Node) Plugin {
 		}
 	})
 	if x.File == "" && len(r.p.problems) == before {
-		r.p.fail(r.at(n), "a plugin needs a file: {file: PLUGIN.wasm}")
+		r.p.fail(r.at(n), "a plugin requires a file: {file: PLUGIN.wasm}")
 	}
 	if x.Name == "" {
 		x.Name = strings.TrimSuffix(filepath.Base(x.File), ".wasm")
@@ -153,7 +153,7 @@ func (r *yamlReader) patterns(at place, n ast.Node) (out []Pattern) {
 		nodes = seq.Values
 	}
 	if len(nodes) == 0 || len(nodes) > patternsMax {
-		r.p.fail(at, "uris takes from 1 to %d URIs; remove the key for all", patternsMax)
+		r.p.fail(at, "uris takes 1 to %d URIs; remove the key to match all URIs", patternsMax)
 	}
 	for _, n := range nodes {
 		var x Pattern
@@ -166,17 +166,17 @@ func (r *yamlReader) patterns(at place, n ast.Node) (out []Pattern) {
 				if k == "match" {
 					x.Match = r.matchPolicy(at, v)
 				} else if x.URI, given = scalar(v); !given { // "" is a prefix
-					r.p.fail(at, "uri takes one value, not a list or keys")
+					r.p.fail(at, "uri takes one value, not a list or a mapping")
 				}
 			})
 			if !given && len(r.p.problems) == before {
-				r.p.fail(at, "uris: a uri is missing here")
+				r.p.fail(at, "uris: missing uri")
 			}
 		}
 		switch {
 		case len(r.p.problems) > before:
 		case strings.Contains(x.URI, star):
-			r.p.fail(at, "uris: a star in %s matches only a star: write {%s}", quote(x.URI), withoutStar(x.URI))
+			r.p.fail(at, "uris: * is not a wildcard in %s: use {%s}", quote(x.URI), withoutStar(x.URI))
 		case len(x.URI) > wamp.URIBytesMax || !wamp.ValidURI([]byte(x.URI), x.Match, false):
 			r.p.fail(at, "uris: %s is not valid for match: %s", quote(x.URI), x.Match)
 		}
@@ -225,7 +225,7 @@ func (r *yamlReader) json(b []byte, n ast.Node, hide bool) []byte {
 		for it := n.MapRange(); it.Next(); {
 			k, at := r.key(it.KeyValue())
 			if seen[k] {
-				r.p.fail(at, "settings: %s is given twice: keep one of them", cut(k))
+				r.p.fail(at, "settings: %s is specified twice: remove one of them", cut(k))
 			}
 			if len(seen) > 0 {
 				b = append(b, ',')
@@ -235,7 +235,7 @@ func (r *yamlReader) json(b []byte, n ast.Node, hide bool) []byte {
 		}
 		return append(b, '}')
 	}
-	r.p.fail(r.at(n), "settings: this has no form in JSON, as which the plugin reads its settings")
+	r.p.fail(r.at(n), "settings: this value cannot be represented in JSON, the format in which the plugin receives its settings")
 	return b
 }
 

@@ -86,20 +86,20 @@ func TestWrongPlugins(t *testing.T) {
 	for text, says := range map[string]string{
 		"plugins: x":                                    "takes a list",
 		"plugins:":                                      "takes a list",
-		"plugins: [{}]":                                 "needs a file",
+		"plugins: [{}]":                                 "requires a file",
 		"plugins: [{file: /nowhere/a.wasm}]":            "/nowhere/a.wasm cannot be read",
 		"plugins: [{file: F, uri: com.a}]":              "did you mean uris?",
-		"plugins: [{file: F}, {file: F}]":               "give one of them another name",
+		"plugins: [{file: F}, {file: F}]":               "rename one of them",
 		"plugins: [{file: F, realms: [b]}]":             "realm b, which this node does not serve",
-		"plugins: [{file: F, realms: []}]":              "remove the key for all",
-		"plugins: [{file: F, uris: []}]":                "remove the key for all",
+		"plugins: [{file: F, realms: []}]":              "remove the key to match all",
+		"plugins: [{file: F, uris: []}]":                "remove the key to match all",
 		"plugins: [{file: F, uris: com.*}]":             "uri: \"com.\", match: prefix",
 		"plugins: [{file: F, uris: com..a}]":            "not valid for match: exact",
-		"plugins: [{file: F, uris: [{match: prefix}]}]": "a uri is missing",
+		"plugins: [{file: F, uris: [{match: prefix}]}]": "missing uri",
 		"plugins: [{file: F, on_failure: opn}]":         "not one of closed, open",
 		"plugins: [{file: F, report_only: perhaps}]":    "report_only: ",
-		"plugins: [{file: F, settings: {a: .inf}}]":     "no form in JSON",
-		"plugins: [{file: F, settings: {a: 1, a: 2}}]":  "a is given twice",
+		"plugins: [{file: F, settings: {a: .inf}}]":     "cannot be represented in JSON",
+		"plugins: [{file: F, settings: {a: 1, a: 2}}]":  "a is specified twice",
 	} {
 		_, err := Within([]byte("# one\n"+strings.ReplaceAll(text, "F", file)), "node.yaml", nil)
 		if err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "node.yaml:2: ") {

@@ -164,9 +164,9 @@ func instead(word string, names []string) string {
 		return meant
 	}
 	if len(names) <= fewest {
-		return "; possible are " + strings.Join(names, ", ")
+		return "; expected one of " + strings.Join(names, ", ")
 	}
-	return "; kleeblatt serve --help lists all"
+	return "; see kleeblatt serve --help"
 }
 
 // distance is Levenshtein's. Words longer than any option are far from all.

@@ -33,7 +33,7 @@ func (r *yamlReader) realms(at place, n ast.Node) {
 		switch {
 		case name == "":
 		case seen[name]:
-			r.p.fail(at, "realms.%s is given twice", name)
+			r.p.fail(at, "realms.%s is specified twice", name)
 		default:
 			seen[name] = true
 			if _, null := it.Value().(*ast.NullNode); null {
@@ -41,7 +41,7 @@ func (r *yamlReader) realms(at place, n ast.Node) {
 			} else if m, ok := it.Value().(ast.MapNode); ok {
 				r.realm(name, at, m)
 			} else {
-				r.p.fail(at, "realms.%s takes keys, or {} for none", name)
+				r.p.fail(at, "realms.%s takes a mapping; use {} for no options", name)
 			}
 		}
 	}
@@ -62,11 +62,11 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 		switch {
 		case k == "":
 		case !slices.Contains(known, k):
-			r.p.fail(kat, "a realm has no key %s%s", cut(k), instead(k, known))
+			r.p.fail(kat, "unknown realm key %s%s", cut(k), instead(k, known))
 		case k == "limits":
 			limits = r.limits(it.Value())
 		case !ok:
-			r.p.fail(kat, "%s takes one value, not a list or keys", k)
+			r.p.fail(kat, "%s takes one value, not a list or a mapping", k)
 		case k == "name":
 			value = s
 		case k == "conflict":
@@ -77,14 +77,14 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 			}
 		case k == "disclose":
 			if s != string(Never) && s != string(Always) {
-				r.p.fail(kat, "disclose: %s is not %s or %s; without the key, callers and publishers who "+
-					"ask for it are named", quote(s), Never, Always)
+				r.p.fail(kat, "disclose: %s is not %s or %s; without this key, callers and publishers are disclosed at "+
+					"their own request", quote(s), Never, Always)
 			} else {
 				flags += ",disclose=" + s
 			}
 		case k == "like":
 			if s != LikeCrossbar {
-				r.p.fail(kat, "like: %s is not %s; without the key, a realm behaves like kleeblatt",
+				r.p.fail(kat, "like: %s is not %s; remove the key for the default behavior",
 					quote(s), LikeCrossbar)
 			} else {
 				flags += ",like=" + s
@@ -105,7 +105,7 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 
 func (r *yamlReader) addRealm(name string, at place, flags string) {
 	if strings.Contains(name, ",") {
-		r.p.fail(at, "%s is not a valid name for a realm", quote(name))
+		r.p.fail(at, "%s is not a valid realm name", quote(name))
 		return
 	}
 	r.out = append(r.out, assignment{opt: find("realm"), value: name + flags, at: at})
@@ -125,7 +125,7 @@ func (p *parser) realmRules() {
 	seen := map[string]bool{}
 	for i, r := range c.Realms {
 		if seen[r.Name] {
-			p.fail(p.where("realm", i), "realm %s is given twice", r.Name)
+			p.fail(p.where("realm", i), "realm %s is specified twice", r.Name)
 		}
 		seen[r.Name] = true
 	}
@@ -133,12 +133,12 @@ func (p *parser) realmRules() {
 		p.fail(p.where("realm", 0), "list at least one realm")
 	}
 	if c.Bridge != "" && (!p.serves(c.Bridge) || wamp.IsRealmTemplate(c.Bridge)) {
-		p.fail(p.where("bridge", 0), "the bridge acts in realm %s, which this node does not serve", c.Bridge)
+		p.fail(p.where("bridge", 0), "the HTTP bridge uses realm %s, which this node does not serve", c.Bridge)
 	}
 	for i, u := range c.Users {
 		for _, name := range u.Realms {
 			if !p.serves(name) {
-				p.fail(p.userAt[i], "user %s may join realm %s, which this node does not serve",
+				p.fail(p.userAt[i], "user %s lists realm %s, which this node does not serve",
 					cut(u.AuthID), cut(name))
 			}
 		}

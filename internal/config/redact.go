@@ -45,7 +45,7 @@ func unknownKey(key string, value ast.Node, known []string) string {
 	if didYouMean(key, known) != "" || !null && keyName.MatchString(key) {
 		return cut(key)
 	}
-	return "of this name (not shown: it may be part of a secret that needs quotes)"
+	return "(name not shown: it may be part of a secret that needs quotes)"
 }
 
 // shownPath returns how an error names a file that cannot be opened. Its path may be the secret itself.
@@ -58,7 +58,7 @@ func shownPath(path string) string {
 	if st, err := os.Stat(top); missing == nil || nested && top != "/" && err == nil && st.IsDir() || fileName.MatchString(path) {
 		return redact(path)
 	}
-	return "the file (its name is not shown: it may be a secret instead of a path)"
+	return "the file (name not shown: it may be a secret instead of a path)"
 }
 
 // shownVariable is shownPath for an environment variable.
@@ -66,7 +66,7 @@ func shownVariable(name string) string {
 	if variableName.MatchString(name) {
 		return name
 	}
-	return "of this name (not shown: it may be the secret itself)"
+	return "(name not shown: it may be the secret itself)"
 }
 
 // hideSettings marks the plugin settings whose keys name a secret, so that check --show hides them.
@@ -83,7 +83,7 @@ func (r *yamlReader) hideSettings(n ast.Node, secret bool) {
 		}
 	case *ast.StringNode, *ast.LiteralNode:
 		if s, _ := scalar(n); secret && s == hidden {
-			r.p.fail(r.at(n), "settings: the dots stand for a secret that kleeblatt check has hidden: write the secret itself")
+			r.p.fail(r.at(n), "settings: this value was redacted by kleeblatt check: replace the dots with the secret")
 		}
 		if secret {
 			r.p.secrets[n] = true

@@ -19,10 +19,16 @@ func TestReleasedOptions(t *testing.T) {
 	if len(lines) != 57 {
 		t.Fatalf("the first release had 57 options beside --config, not %d", len(lines))
 	}
+	// Computed defaults whose description was reworded. The formulas are unchanged.
+	reworded := strings.NewReplacer(
+		"the host's name and a suffix; with --data the same at every start", "the host name and a suffix; stable across restarts with --data",
+		"one per processor", "one per CPU",
+		"the host that is bound", "the bind address",
+	)
 	usual := mustParse(t)
 	for _, line := range lines {
 		f := strings.Split(line, "\t")
-		name, arg, many, key, def := f[0], f[1], f[2] == "many", f[3], f[4]
+		name, arg, many, key, def := f[0], f[1], f[2] == "many", f[3], reworded.Replace(f[4])
 		o := findFlag(strings.TrimPrefix(name, "--"))
 		switch {
 		case o == nil || o != find(key):

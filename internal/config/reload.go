@@ -16,11 +16,11 @@ func (c *Config) MayBecome(now *Config) error {
 		problems = append(problems, Problem{At: now.File, Text: fmt.Sprintf(format, a...)})
 	}
 	if cutOff(c.Text, now.Text) {
-		fail("has lost its end from line %d on, as a full disk or a crash leaves a file: write it anew",
+		fail("is truncated at line %d, possibly because of a full disk or a crash: restore it",
 			1+bytes.Count(now.Text, []byte("\n")))
 	}
 	if c.knowsAnybody() && !now.knowsAnybody() && !now.Guarded {
-		fail("the users are missing: write them again, or users: [] if there are none any more")
+		fail("users is missing: restore it, or set users: [] to remove all users")
 	}
 	bounds := map[string]bool{}
 	for _, u := range c.Users {
@@ -28,36 +28,34 @@ func (c *Config) MayBecome(now *Config) error {
 	}
 	for _, u := range now.Users {
 		if u.Realms == nil && bounds[u.AuthID] {
-			fail("user %s had realms and now has none, so it could join all: list its realms again, or all "+
-				"of them if you mean that", cut(u.AuthID))
+			fail("user %s no longer has realms, so it could join every realm: restore the list, or list all realms if "+
+				"that is intended", cut(u.AuthID))
 		}
 	}
 	for _, a := range now.Authenticators {
 		if a.Realms == nil && c.asksForSome(a.Procedure) {
-			fail("authenticator %s had realms and now has none, so the node would ask it for all: list its "+
-				"realms again, or all of them if you mean that", cut(a.Procedure))
+			fail("authenticator %s no longer has realms, so it would apply to every realm: restore the list, or list "+
+				"all realms if that is intended", cut(a.Procedure))
 		}
 	}
 	if len(c.Plugins) > 0 && !now.Judged {
-		fail("the plugins are missing, so nobody would judge messages: write them again, or plugins: [] if there are " +
-			"none any more")
+		fail("plugins is missing, so messages would no longer be checked: restore it, or set plugins: [] to remove all plugins")
 	}
 	for _, key := range c.JWT.loosened(now.JWT) {
-		fail("jwt had %s and now has none, so it would let in the bearers of more tokens: write it again, or "+
-			"start the node anew if you mean that", key)
+		fail("jwt no longer has %s, so it would accept more tokens: restore the key, or restart the node if that is intended", key)
 	}
 	for _, name := range c.freed(now) {
 		switch {
 		case c.bounds(name):
-			fail("role %s had rules and now has none, so it could do everything: write its rules again, or "+
-				"allow everything with %s: [%s]", cut(name), cut(name), everything)
+			fail("role %s no longer has rules, so it could do everything: restore its rules, or allow everything "+
+				"explicitly with %s: [%s]", cut(name), cut(name), everything)
 		case name == now.Anonymous && !now.AnonymousSaid:
-			fail("anonymous is missing, so everybody could join and do everything: write anonymous: %s "+
-				"again, or anonymous: %s with %s: [%s] below roles",
+			fail("anonymous is missing, so anyone could join and do everything: restore anonymous: %s, or set "+
+				"anonymous: %s and add %s: [%s] under roles",
 				cut(c.Anonymous), cut(name), cut(name), everything)
 		default:
-			fail("role %s has no rules, but those who now get it had some, or could not join: list it "+
-				"below roles, with %s: [%s] if it may do everything", cut(name), cut(name), everything)
+			fail("role %s has no rules, but is now assigned to clients that were restricted or could not join: list it "+
+				"under roles, as %s: [%s] if it may do everything", cut(name), cut(name), everything)
 		}
 	}
 	if len(problems) == 0 {

@@ -44,7 +44,7 @@ func whole(files []string) error {
 			return err
 		}
 		if f.cut {
-			return fmt.Errorf("%s has lost its end: write it anew", path)
+			return fmt.Errorf("%s is truncated: restore it", path)
 		}
 	}
 	return nil

@@ -46,8 +46,7 @@ var (
 func (r *yamlReader) roles(at place, n ast.Node) {
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		r.p.fail(at, "roles takes the names of roles as keys, each with a list of rules: NAME: [{uri: URI, "+
-			"allow: [call]}]")
+		r.p.fail(at, "roles takes a mapping from role names to lists of rules: NAME: [{uri: URI, allow: [call]}]")
 		return
 	}
 	r.p.rolesAt = map[string]place{}
@@ -55,12 +54,12 @@ func (r *yamlReader) roles(at place, n ast.Node) {
 		name, at := r.key(it.KeyValue())
 		if name = trim(name); name == "" {
 			if _, ok := scalar(it.KeyValue().Key); ok {
-				r.p.fail(at, "a role needs a name")
+				r.p.fail(at, "a role requires a name")
 			}
 			continue
 		}
 		if first, twice := r.p.rolesAt[name]; twice {
-			r.p.fail(at, "roles.%s is given twice, first in line %d", name, first.line)
+			r.p.fail(at, "roles.%s is specified twice, first on line %d", name, first.line)
 			continue
 		}
 		r.p.rolesAt[name] = at
@@ -93,7 +92,7 @@ func (r *yamlReader) trust(at place, n ast.Node) *uint32 {
 	s := r.text("trustlevel", at, n)
 	level, err := strconv.ParseUint(s, 10, 31)
 	if err != nil {
-		r.p.fail(at, "trustlevel: %s is not a whole number from 0 on", quote(s))
+		r.p.fail(at, "trustlevel: %s is not a non-negative integer", quote(s))
 	}
 	trust := uint32(level)
 	return &trust
@@ -106,7 +105,7 @@ func (r *yamlReader) rules(role string, at place, n ast.Node) []auth.Rule {
 		r.p.fail(at, "role %s takes a list of rules: - {uri: URI, allow: [call]}; [] allows nothing", role)
 		return nil
 	case len(seq.Values) > auth.RulesMax:
-		r.p.fail(at, "role %s has %d rules, but may have at most %d", role, len(seq.Values), auth.RulesMax)
+		r.p.fail(at, "role %s has %d rules, but the maximum is %d", role, len(seq.Values), auth.RulesMax)
 		return nil
 	}
 	rules := []auth.Rule{}
@@ -156,7 +155,7 @@ const (
 
 func (r *yamlReader) procedure(at place, key, uri string) {
 	if isOn(uri) || closes(uri) {
-		r.p.fail(at, "%s: %s is not a procedure: write its URI, or remove the key", key, quote(uri))
+		r.p.fail(at, "%s: %s is not a valid procedure: specify its URI, or remove the key", key, quote(uri))
 		return
 	}
 	if len(uri) > wamp.URIBytesMax || !wamp.ValidURI([]byte(uri), wamp.Exact, false) || wamp.Reserved([]byte(uri)) {
@@ -168,7 +167,7 @@ func (r *yamlReader) duration(key string, at place, n ast.Node, most time.Durati
 	s := r.text(key, at, n)
 	d, err := time.ParseDuration(s)
 	if err != nil || d < ms || d > most {
-		r.p.fail(at, "%s: %s is not a time from %s to %s, with ms, s, m or h", key, quote(s), ms, most)
+		r.p.fail(at, "%s: %s is not a duration from %s to %s (units: ms, s, m or h)", key, quote(s), ms, most)
 	}
 	return d
 }
@@ -180,7 +179,7 @@ func (r *yamlReader) rule(n ast.Node) (x auth.Rule) {
 		switch k {
 		case "uri":
 			if x.URI, given = scalar(v); !given { // "" is a prefix
-				r.p.fail(at, "uri takes one value, not a list or keys")
+				r.p.fail(at, "uri takes one value, not a list or a mapping")
 			}
 		case "match":
 			x.Match = r.matchPolicy(at, v)
@@ -198,18 +197,18 @@ func (r *yamlReader) rule(n ast.Node) (x auth.Rule) {
 	at := r.at(n)
 	switch {
 	case !given:
-		r.p.fail(at, "a rule needs a uri")
+		r.p.fail(at, "a rule requires a uri")
 	case strings.Contains(x.URI, star):
-		r.p.fail(at, "uri: a star in %s matches only a star: write %s", quote(x.URI), withoutStar(x.URI))
+		r.p.fail(at, "uri: * is not a wildcard in %s: use %s", quote(x.URI), withoutStar(x.URI))
 	case len(x.URI) > wamp.URIBytesMax || !wamp.ValidURI([]byte(x.URI), x.Match, false):
 		r.p.fail(at, "uri: %s is not valid for match: %s", quote(x.URI), x.Match)
 	case x.Allow|x.Deny == 0:
-		r.p.fail(at, "a rule has to allow or deny something. Possible are %s",
+		r.p.fail(at, "a rule must allow or deny at least one action: %s",
 			strings.Join(auth.ActionNames[:], ", "))
 	case x.Allow&x.Deny != 0:
 		r.p.fail(at, "a rule cannot both allow and deny the same action")
 	case x.Disclose&^x.Allow != 0:
-		r.p.fail(at, "disclose: caller needs allow: call, and publisher needs allow: publish")
+		r.p.fail(at, "disclose: caller requires allow: call, and publisher requires allow: publish")
 	}
 	return x
 }
@@ -231,7 +230,7 @@ func withoutStar(uri string) string {
 	if pattern := strings.Join(parts, "."); !strings.Contains(pattern, star) {
 		return "uri: " + quote(pattern) + ", match: wildcard"
 	}
-	return "match: wildcard, and leave the place of any word empty, as in com..log"
+	return "match: wildcard with an empty component for each wildcard, as in com..log"
 }
 
 func (r *yamlReader) matchPolicy(at place, n ast.Node) wamp.Match {
@@ -328,8 +327,8 @@ func (p *parser) roleRules() {
 	for _, u := range p.roleUses {
 		if !told[u.name] && closes(u.name) && c.role(u.name) == nil && c.UnlistedRoles != RefuseUnlisted {
 			told[u.name] = true
-			p.fail(u.at, "the name of role %s says that it may do nothing, but it could do everything: "+
-				"list it below roles, %s: [] for nothing", cut(u.name), cut(u.name))
+			p.fail(u.at, "the name of role %s suggests that it has no permissions, but it could do everything: list it "+
+				"under roles, as %s: [] to deny everything", cut(u.name), cut(u.name))
 		}
 	}
 	for _, u := range uses {
@@ -342,8 +341,8 @@ func (p *parser) roleRules() {
 		}
 		if i := slices.IndexFunc(listed, func(l string) bool { return free(l) && misspelt(u.name, l) }); i >= 0 {
 			meant[listed[i]] = true
-			p.fail(u.at, "roles does not list role %s, but it does list %s, which nobody has: write both "+
-				"names alike, or list the first as well: %s: [%s]",
+			p.fail(u.at, "role %s is not listed under roles, but the unused role %s is: correct the spelling, or also "+
+				"list the first role: %s: [%s]",
 				cut(u.name), cut(listed[i]), cut(u.name), everything)
 			continue
 		}
@@ -351,7 +350,7 @@ func (p *parser) roleRules() {
 		if c.UnlistedRoles == RefuseUnlisted {
 			may = "may do nothing"
 		}
-		p.warn(u.at, "role %s %s, because roles does not list it%s",
+		p.warn(u.at, "role %s %s, because it is not listed under roles%s",
 			cut(u.name), may, didYouMean(u.name, listed))
 	}
 	if len(c.Authenticators) > 0 {
@@ -359,7 +358,7 @@ func (p *parser) roleRules() {
 	}
 	for _, r := range c.Roles {
 		if !has[r.Name] && !meant[r.Name] {
-			p.warn(p.rolesAt[r.Name], "nobody has role %s, which these rules are for%s",
+			p.warn(p.rolesAt[r.Name], "role %s has rules but is not assigned to any client%s",
 				r.Name, didYouMean(r.Name, names))
 		}
 	}

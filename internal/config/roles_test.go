@@ -37,7 +37,7 @@ roles:
 	if !reflect.DeepEqual(c.Roles, want) {
 		t.Errorf("got  %+v\nwant %+v", c.Roles, want)
 	}
-	if w := file + ":11: nobody has role bakend, which these rules are for; did you mean backend?"; !reflect.DeepEqual(c.Warnings, []string{w}) {
+	if w := file + ":11: role bakend has rules but is not assigned to any client; did you mean backend?"; !reflect.DeepEqual(c.Warnings, []string{w}) {
 		t.Errorf("warned of %q, want %q", c.Warnings, w)
 	}
 	for _, r := range c.Roles {
@@ -113,7 +113,7 @@ func TestAuthenticators(t *testing.T) {
 		}
 	}
 	c := mustParse(t, "--config", write(t, "k.yaml", "authenticator: {procedure: com.who, timeout: 6s}"))
-	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "com.who gets 5s to answer, not 6s") {
+	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "com.who is 5s instead of 6s") {
 		t.Errorf("an authenticator has more time than the clients: %q", c.Warnings)
 	}
 }

@@ -100,7 +100,7 @@ func TestCheckLooksAtData(t *testing.T) {
 	if _, settings, err := check([]string{"--config", file}, testEnv()); err != nil || !strings.HasPrefix(settings, "name: n1\n") {
 		t.Errorf("%v\n%s", err, settings)
 	}
-	for words, want := range map[string]string{"--name n2": "k.yaml:2: data: data directory " + dir + " belongs to node n1", "--data " + file: "there is a file with this name"} {
+	for words, want := range map[string]string{"--name n2": "k.yaml:2: data: data directory " + dir + " belongs to node n1", "--data " + file: "is a file: set --data"} {
 		if _, _, err := check(append([]string{"--config", file}, strings.Fields(words)...), testEnv()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, not: %s", words, err, want)
 		}

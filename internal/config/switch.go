@@ -55,8 +55,7 @@ func setAnonymous(c *Config, v string) error {
 		c.Anonymous = auth.RoleAnonymous
 	case !listed && closes(v):
 		c.Anonymous = ""
-		return fmt.Errorf("roles does not list %s: write off if clients without a proof may not join, or "+
-			"list the role below roles", quote(v))
+		return fmt.Errorf("%s is not listed under roles: use off to reject unauthenticated clients, or add the role under roles", quote(v))
 	default:
 		c.Anonymous = v
 	}
@@ -71,8 +70,7 @@ func setBridge(c *Config, v string) error {
 		c.Bridge = ""
 	} else if isOn(v) {
 		c.Bridge = ""
-		return fmt.Errorf("%s is not a realm: name the realm for requests that do not name their own, %s "+
-			"or another", quote(v), defaultRealm)
+		return fmt.Errorf("%s is not a realm: specify the default realm for bridge requests, such as %s", quote(v), defaultRealm)
 	}
 	return nil
 }
@@ -94,8 +92,7 @@ func setData(dst *string, v string) error {
 		*dst = ""
 		return nil
 	case isOn(v) || closes(v):
-		return fmt.Errorf("%s is not a path: write the path of a folder, ./%s for one of that name, or off "+
-			"for none", quote(v), cut(trim(v)))
+		return fmt.Errorf("%s is not a path: specify a directory (./%s for one with that name), or off for none", quote(v), cut(trim(v)))
 	}
 	return setPath(dst, v)
 }

@@ -70,9 +70,8 @@ func (t *tidier) text(text string) (string, error) {
 // NEL, and the separators of Unicode. After a comment all that follows them would be part of it.
 const oddEnds = "\v\f\u0085\u2028\u2029"
 
-var errOddEnd = errors.New("there is an unusual end of line within this line (a form feed, vertical tab, " +
-	"NEL, U+2028 or U+2029), so YAML would ignore what follows. Save the file with the line ends of Unix " +
-	"or Windows")
+var errOddEnd = errors.New("this line contains an unusual line break (form feed, vertical tab, NEL, U+2028 or U+2029), " +
+	"so YAML would ignore the rest. Save the file with Unix or Windows line endings")
 
 // isEnd tells white space that may stand at the end of a line.
 func isEnd(r rune) bool { return isBlank(r) || strings.ContainsRune(oddEnds, r) }

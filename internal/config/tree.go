@@ -38,8 +38,7 @@ func (t *tree) plain(n ast.Node) ast.Node {
 	if t.size++; t.size > treeMax {
 		if !t.full {
 			t.full = true
-			t.r.p.fail(t.r.at(n), "the aliases up to this line expand to more than %d values: use fewer "+
-				"*NAME", treeMax)
+			t.r.p.fail(t.r.at(n), "the aliases up to this line expand to more than %d values: use fewer *NAME aliases", treeMax)
 		}
 		return n
 	}
@@ -53,16 +52,16 @@ func (t *tree) plain(n ast.Node) ast.Node {
 		name := n.Value.GetToken().Value
 		v, ok := t.anchors[name]
 		if !ok {
-			t.r.p.fail(t.r.at(n), "a value that begins with * is an alias, and no &anchor of its name comes before it. "+
-				"Put a text that begins with * into quotes")
+			t.r.p.fail(t.r.at(n), "a value that starts with * is an alias, but no &anchor with that name precedes it. "+
+				"Quote text that starts with *")
 			return n
 		}
 		t.size += t.sizes[name]
 		return v
 	case *ast.TagNode:
 		if !slices.Contains(knownTags, n.GetToken().Value) {
-			t.r.p.fail(t.r.at(n), "a value that begins with ! is a tag, and this one has no meaning here: remove it, or put "+
-				"the text into quotes")
+			t.r.p.fail(t.r.at(n), "a value that starts with ! is a YAML tag, and this tag is not supported: remove it, "+
+				"or quote the text")
 		}
 		return t.plain(n.Value)
 	case *ast.MappingValueNode:
@@ -78,7 +77,7 @@ func (t *tree) plain(n ast.Node) ast.Node {
 		return &s
 	}
 	if s, ok := scalar(n); ok && strings.ContainsRune(s, utf8.RuneError) {
-		t.r.p.fail(t.r.at(n), "this line is not UTF-8: save the file as UTF-8")
+		t.r.p.fail(t.r.at(n), "this line is not valid UTF-8: save the file as UTF-8")
 	}
 	return n
 }
@@ -112,7 +111,7 @@ func (t *tree) mapping(n *ast.MappingNode) ast.Node {
 	for _, from := range merged {
 		other, ok := from.(*ast.MappingNode)
 		if !ok {
-			t.r.p.fail(t.r.at(from), "<< takes the keys of another mapping: <<: *NAME")
+			t.r.p.fail(t.r.at(from), "<< requires a mapping to merge: <<: *NAME")
 			continue
 		}
 		for _, kv := range other.Values {

@@ -13,11 +13,11 @@ const usageWidth = 80
 func usage(w io.Writer) {
 	var b strings.Builder
 	b.WriteString("  --config FILE\n")
-	wrap(&b, "YAML file with the options below. --slow-consumer drop is slow_consumer: drop there, and "+
-		"--limit-outbox 1MiB is outbox: 1MiB below limits:. --leave-grace, --retain and --retain-bytes "+
-		"stand below cluster:. An option that may be given several times is a list. In the environment "+
-		"it is KLEEBLATT_SLOW_CONSUMER=drop. Flags win over the environment, and the environment over the "+
-		"file. After SIGHUP the node reads users, roles, certificates, cluster keys and plugins from it again")
+	wrap(&b, "YAML configuration file. Each option below is also a key: --slow-consumer drop becomes slow_consumer: "+
+		"drop, and --limit-outbox 1MiB becomes outbox: 1MiB under limits:. The keys for --leave-grace, --retain and "+
+		"--retain-bytes are under cluster:. A repeatable option is a list. Each option is also an environment "+
+		"variable, such as KLEEBLATT_SLOW_CONSUMER=drop. Flags override the environment, which overrides the file. "+
+		"On SIGHUP the node reloads users, roles, certificates, cluster keys and plugins")
 	group := ""
 	for i := range options {
 		o := &options[i]

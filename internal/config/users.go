@@ -64,7 +64,7 @@ func (r *yamlReader) users(at place, n ast.Node) {
 	seq, ok := n.(*ast.SequenceNode)
 	if !ok {
 		r.p.usersWrong = true
-		r.p.fail(at, "users takes a list: - {authid: NAME, role: ROLE, ticket: SECRET}; [] is an empty one")
+		r.p.fail(at, "users takes a list: - {authid: NAME, role: ROLE, ticket: SECRET}; use [] for none")
 		return
 	}
 	for _, v := range seq.Values {
@@ -102,15 +102,14 @@ func (r *yamlReader) user(n ast.Node) (u User, ok bool) {
 			for _, s := range r.texts(k, at, v) {
 				key, err := auth.ParsePublicKey(s)
 				if err != nil {
-					r.p.fail(at, "cryptosign: this is not a public key: write 64 hexadecimal "+
-						"digits") // it may be a private one
+					r.p.fail(at, "cryptosign: invalid public key: expected 64 hexadecimal digits") // it may be a private one
 				}
 				u.Cryptosign = append(u.Cryptosign, key)
 			}
 		}
 	})
 	if len(r.p.problems) == before && (u.AuthID == "" || u.Role == "") {
-		r.p.fail(r.at(n), "a user needs an authid and a role")
+		r.p.fail(r.at(n), "a user requires an authid and a role")
 	}
 	return u, len(r.p.problems) == before
 }
@@ -123,8 +122,7 @@ func (r *yamlReader) fingerprint(at place, s string) string {
 	}
 	plain = strings.ToLower(strings.NewReplacer(":", "", " ", "").Replace(plain))
 	if b, err := hex.DecodeString(plain); err != nil || len(b) != sha256.Size {
-		r.p.fail(at, "certificate: this is not a fingerprint: write the SHA-256 of the certificate, 64 "+
-			"hexadecimal digits") // it may be a private key
+		r.p.fail(at, "certificate: invalid fingerprint: expected the SHA-256 of the certificate as 64 hexadecimal digits") // it may be a private key
 	}
 	return plain
 }
@@ -151,9 +149,9 @@ func (r *yamlReader) cra(key string, at place, n ast.Node) *CRA {
 	})
 	switch {
 	case (c.Secret == "") == (c.Key == ""):
-		r.p.fail(at, "wampcra takes either a secret or the key that was derived from one")
+		r.p.fail(at, "wampcra takes either a secret or a derived key")
 	case c.Key != "" && (c.Salt == "" || c.Iterations == 0):
-		r.p.fail(at, "wampcra: a derived key also needs the salt and the iterations that it was derived with")
+		r.p.fail(at, "wampcra: a derived key requires the salt and iterations used to derive it")
 	}
 	return c
 }
@@ -193,17 +191,16 @@ func (r *yamlReader) scram(key string, at place, n ast.Node) *Scram {
 	c.StoredKey, c.ServerKey = auth.KeyOf(stored), auth.KeyOf(server)
 	switch {
 	case salt != "" && c.Salt == nil && c.KDF == auth.KDFArgon2Text:
-		r.p.fail(at, "scram: write the salt of %s in hexadecimal digits", c.KDF)
+		r.p.fail(at, "scram: the salt for %s must be hexadecimal", c.KDF)
 	case salt != "" && c.Salt == nil:
-		r.p.fail(at, "scram: write the salt in base64")
+		r.p.fail(at, "scram: the salt must be base64")
 	case (c.Password == "") == !derived:
-		r.p.fail(at, "scram takes either a password, or the stored_key and server_key that were derived "+
-			"from one")
+		r.p.fail(at, "scram takes either a password, or a derived stored_key and server_key")
 	case derived && (c.StoredKey == nil || c.ServerKey == nil || c.Salt == nil || c.Iterations == 0):
-		r.p.fail(at, "scram: stored_key and server_key have 32 bytes each, and need the salt and the "+
-			"iterations that they were derived with")
+		r.p.fail(at, "scram: stored_key and server_key must be 32 bytes each, and require the salt and iterations used "+
+			"to derive them")
 	case c.KDF != "" && c.KDF != auth.KDFPBKDF2 && c.KDF != auth.KDFArgon2 && c.KDF != auth.KDFArgon2Text:
-		r.p.fail(at, "scram: kdf is %s, %s or %s, not %s",
+		r.p.fail(at, "scram: kdf must be %s, %s or %s, not %s",
 			auth.KDFPBKDF2, auth.KDFArgon2, auth.KDFArgon2Text, quote(c.KDF))
 	case !derived && len(r.p.problems) == before:
 		if _, _, err := auth.ScramCost(cmp.Or(c.KDF, auth.KDFPBKDF2), c.Iterations, c.Memory); err != nil {
@@ -231,7 +228,7 @@ func hasKeys(n ast.Node) bool {
 func (r *yamlReader) keys(n ast.Node, what string, names []string, each func(k string, at place, v ast.Node)) {
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		r.p.fail(r.at(n), "%s takes keys: %s", what, strings.Join(names, ", "))
+		r.p.fail(r.at(n), "%s takes a mapping with the keys %s", what, strings.Join(names, ", "))
 		return
 	}
 	seen := map[string]bool{}
@@ -239,9 +236,9 @@ func (r *yamlReader) keys(n ast.Node, what string, names []string, each func(k s
 		switch k, at := r.key(it.KeyValue()); {
 		case k == "":
 		case !slices.Contains(names, k):
-			r.p.fail(at, "%s has no key %s%s", what, unknownKey(k, it.Value(), names), instead(k, names))
+			r.p.fail(at, "%s has an unknown key %s%s", what, unknownKey(k, it.Value(), names), instead(k, names))
 		case seen[k]:
-			r.p.fail(at, "%s is given twice: keep one of them", k)
+			r.p.fail(at, "%s is specified twice: remove one of them", k)
 		default:
 			seen[k] = true
 			each(k, at, it.Value())
@@ -255,9 +252,9 @@ func (r *yamlReader) text(key string, at place, n ast.Node) string {
 	_, keys := n.(ast.MapNode)
 	switch {
 	case list || keys:
-		r.p.fail(at, "%s takes one value, not a list or keys", key)
+		r.p.fail(at, "%s takes one value, not a list or a mapping", key)
 	case !ok || s == "":
-		r.p.fail(at, "%s is empty: give it a value, or leave it out", key)
+		r.p.fail(at, "%s is empty: set a value, or remove the key", key)
 	}
 	return s
 }
@@ -278,7 +275,7 @@ func (r *yamlReader) number(key string, at place, n ast.Node) int {
 	s := r.text(key, at, n)
 	v, err := strconv.Atoi(s)
 	if err != nil || v < 1 {
-		r.p.fail(at, "%s: %s is not a number above 0", key, quote(s))
+		r.p.fail(at, "%s: %s is not a positive number", key, quote(s))
 	}
 	return v
 }
@@ -289,8 +286,7 @@ func (r *yamlReader) secret(key string, at place, n ast.Node) (s auth.Secret) {
 		r.p.secrets[n] = true
 		text := r.text(key, at, n)
 		if text == hidden {
-			r.p.fail(at, "%s: the dots stand for a secret that kleeblatt check has hidden: write the secret "+
-				"itself, or {file: PATH}", key)
+			r.p.fail(at, "%s: this value was redacted by kleeblatt check: replace the dots with the secret, or use {file: PATH}", key)
 		}
 		return auth.Secret(text)
 	}
@@ -314,7 +310,7 @@ func kept(where, name string) (string, error) {
 		if v := strings.TrimRight(os.Getenv(name), "\r\n"); v != "" {
 			return v, nil
 		}
-		return "", errors.New("the environment has no variable " + shownVariable(name) + ", or it is empty")
+		return "", errors.New("environment variable " + shownVariable(name) + " is unset or empty")
 	}
 	return ReadSecret(name)
 }
@@ -330,8 +326,7 @@ func (p *parser) userRules() {
 			continue // it joins nowhere
 		}
 		if u.Ticket == "" && u.CRA == nil && u.Scram == nil && len(u.Cryptosign)+len(u.Certificates) == 0 {
-			p.fail(p.userAt[i], "user %s has nothing to prove itself by, so it could never join: kleeblatt "+
-				"user %s makes an entry", cut(u.AuthID), cut(u.AuthID))
+			p.fail(p.userAt[i], "user %s has no credentials, so it could never join: generate an entry with kleeblatt user %s", cut(u.AuthID), cut(u.AuthID))
 		}
 		own := []string{"authid " + u.AuthID}
 		for _, k := range u.Cryptosign {
@@ -346,7 +341,7 @@ func (p *parser) userRules() {
 				if strings.HasPrefix(what, "cryptosign") { // it may be a private key
 					shown = "cryptosign key"
 				}
-				p.fail(p.userAt[i], "the user in line %d has the same %s: give each its own",
+				p.fail(p.userAt[i], "the user on line %d has the same %s: it must be unique",
 					p.userAt[has[what][j]].line, shown)
 			}
 			has[what] = append(has[what], i)

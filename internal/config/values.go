@@ -32,7 +32,7 @@ const unixPathMax = 107
 func setName(dst *string, v string) error {
 	*dst = v
 	if !swim.ValidName(v) {
-		return fmt.Errorf("%s is not a valid name: use 1 to %d characters of A-Z a-z 0-9 . _ -",
+		return fmt.Errorf("%s is not a valid name: use 1 to %d characters from A-Z a-z 0-9 . _ -",
 			quote(v), swim.NameMax)
 	}
 	return nil
@@ -40,11 +40,11 @@ func setName(dst *string, v string) error {
 
 func setPath(dst *string, v string) error {
 	if strings.Contains(v, "-----BEGIN ") || strings.ContainsAny(v, "\r\n") { // an error must not repeat a key
-		return errors.New("this is what a file holds, not its path: write the path")
+		return errors.New("expected a path, not the content of a file")
 	}
 	*dst = v
 	if trim(v) == "" || strings.ContainsRune(v, 0) {
-		return fmt.Errorf("%s is not a path: write the path of a file or folder", quote(v))
+		return fmt.Errorf("%s is not a path: specify a file or directory", quote(v))
 	}
 	return nil
 }
@@ -70,10 +70,10 @@ func intOption(field func(*Config) *int, lo, hi int) func(*Config, string) error
 		}
 		n, err := strconv.Atoi(v)
 		if err != nil {
-			return fmt.Errorf("%s is not a number: write one from %d to %d", quote(v), lo, hi)
+			return fmt.Errorf("%s is not a number: use a number from %d to %d", quote(v), lo, hi)
 		}
 		if n < lo || n > hi {
-			return fmt.Errorf("%d is out of range: write a number from %d to %d", n, lo, hi)
+			return fmt.Errorf("%d is out of range: use a number from %d to %d", n, lo, hi)
 		}
 		*field(c) = n
 		return nil
@@ -90,7 +90,7 @@ func bytesOption[T int | int64](field func(*Config) *T, lo, hi int64) func(*Conf
 			return err
 		}
 		if n < lo || n > hi {
-			return fmt.Errorf("%s is out of range: write a size from %s to %s",
+			return fmt.Errorf("%s is out of range: use a size from %s to %s",
 				cut(v), formatBytes(lo), formatBytes(hi))
 		}
 		*field(c) = T(n)
@@ -105,10 +105,10 @@ func timeOption(field func(*Config) *dur, lo, hi dur) func(*Config, string) erro
 		}
 		d, err := time.ParseDuration(v)
 		if err != nil {
-			return fmt.Errorf("%s is not a time: write a number with ms, s, m or h", quote(v))
+			return fmt.Errorf("%s is not a duration: use a number followed by ms, s, m or h", quote(v))
 		}
 		if d < lo || d > hi {
-			return fmt.Errorf("%s is out of range: write a time from %s to %s", cut(v), lo, hi)
+			return fmt.Errorf("%s is out of range: use a duration from %s to %s", cut(v), lo, hi)
 		}
 		*field(c) = d
 		return nil
@@ -133,7 +133,7 @@ func parseBytes(v string) (int64, error) {
 		}
 		return n * u.size, nil
 	}
-	return 0, fmt.Errorf("%s is not a size: write a whole number of bytes, or one with KiB, MiB or GiB",
+	return 0, fmt.Errorf("%s is not a size: use a whole number of bytes, optionally followed by KiB, MiB or GiB",
 		quote(v))
 }
 
@@ -156,13 +156,13 @@ func setHostPort(dst *string, v string) error {
 func checkHostPort(v string) error {
 	host, port, err := net.SplitHostPort(v)
 	if err != nil {
-		return fmt.Errorf("%s is not an address: write HOST:PORT", quote(v))
+		return fmt.Errorf("%s is not a valid address: use HOST:PORT", quote(v))
 	}
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return fmt.Errorf("%s is not an address: the port has to be a number up to 65535", quote(v))
+		return fmt.Errorf("%s is not a valid address: the port must be a number up to 65535", quote(v))
 	}
 	if host != "" && !validHost(host) {
-		return fmt.Errorf("%s is not an address: %s is neither an IP address nor a name",
+		return fmt.Errorf("%s is not a valid address: %s is neither an IP address nor a host name",
 			quote(v), quote(host))
 	}
 	return nil
@@ -189,7 +189,7 @@ func checkHostName(h string) error {
 
 func checkSeed(v string) error {
 	if swim.CheckSeed(v) != nil {
-		return fmt.Errorf("%s is not a seed: write HOST:PORT, srv+NAME or file:PATH", quote(v))
+		return fmt.Errorf("%s is not a valid seed: use HOST:PORT, srv+NAME or file:PATH", quote(v))
 	}
 	return nil
 }
@@ -224,13 +224,12 @@ func parseRealm(v string) (Realm, error) {
 		case "like=" + LikeCrossbar:
 			r.Like = LikeCrossbar
 		default:
-			return r, fmt.Errorf("%s is not a realm: write NAME, and behind it strict, strict-uri, "+
+			return r, fmt.Errorf("%s is not a valid realm: use NAME, optionally followed by strict, strict-uri, "+
 				"no-passthru, conflict=standby, disclose=never, disclose=always or like=crossbar", quote(v))
 		}
 	}
 	if len(name) == 0 || len(name) > 255 || strings.ContainsAny(name, " \t\r\n\v\f#") || strings.Contains("."+name+".", "..") {
-		return r, fmt.Errorf("%s is not a valid name for a realm: write words with dots between them, "+
-			"without spaces or #", quote(name))
+		return r, fmt.Errorf("%s is not a valid realm name: use dot-separated components without spaces or #", quote(name))
 	}
 	return r, nil
 }
@@ -247,7 +246,7 @@ func parseNetwork(v string) (netip.Prefix, error) {
 		p = netip.PrefixFrom(p.Addr().Unmap(), p.Bits()-mapped)
 	}
 	if err != nil {
-		return p, fmt.Errorf("%s is neither an address nor a network: write 10.0.0.5, 10.0.0.0/8 or "+
+		return p, fmt.Errorf("%s is neither an IP address nor a network: use a form such as 10.0.0.5, 10.0.0.0/8 or "+
 			"fd00::/8, without a port", quote(v))
 	}
 	return p.Masked(), nil
@@ -269,16 +268,16 @@ func (r *Realm) flag(name string) *bool {
 func parseListener(v string) (Listener, error) {
 	u, err := url.Parse(v)
 	if err != nil || u.Scheme == "" || u.Opaque != "" {
-		return Listener{}, fmt.Errorf("%s is not a URL: write %s", quote(v), listenForms)
+		return Listener{}, fmt.Errorf("%s is not a valid URL: use %s", quote(v), listenForms)
 	}
 	if u.User != nil || u.RawQuery != "" || u.ForceQuery || u.Fragment != "" {
-		return Listener{}, fmt.Errorf("%s: the URL of a port has no user, query or fragment", quote(v))
+		return Listener{}, fmt.Errorf("%s: a listener URL cannot have a user, query or fragment", quote(v))
 	}
 	l := Listener{Scheme: u.Scheme, Addr: u.Host}
 	switch u.Scheme {
 	case "unix":
 		if u.Host != "" || !filepath.IsAbs(u.Path) || len(u.Path) > unixPathMax {
-			return l, fmt.Errorf("%s: write unix:///PATH, with at most %d bytes of path",
+			return l, fmt.Errorf("%s: use unix:///PATH, with a path of at most %d bytes",
 				quote(v), unixPathMax)
 		}
 		l.Addr = filepath.Clean(u.Path)
@@ -291,10 +290,10 @@ func parseListener(v string) (Listener, error) {
 		}
 	case "rs", "rss", "quic":
 		if u.Path != "" && u.Path != "/" {
-			return l, fmt.Errorf("%s: the URL of a RawSocket port has no path", quote(v))
+			return l, fmt.Errorf("%s: a RawSocket URL cannot have a path", quote(v))
 		}
 	default:
-		return l, fmt.Errorf("%s: the scheme has to be ws, wss, rs, rss, quic or unix", quote(v))
+		return l, fmt.Errorf("%s: the scheme must be ws, wss, rs, rss, quic or unix", quote(v))
 	}
 	if u.Port() == "" {
 		return l, fmt.Errorf("%s: the port is missing", quote(v))
@@ -333,7 +332,7 @@ func nextPort(hostport string) (string, error) {
 	switch p {
 	case 0:
 	case math.MaxUint16:
-		return "", errors.New("the next port would be above 65535: give --link HOST:PORT")
+		return "", errors.New("the default link port would be above 65535: set --link HOST:PORT")
 	default:
 		p++
 	}

@@ -22,7 +22,7 @@ const (
 	addressesMax = 1000       // how far addresses are counted
 	kindsMax     = 64
 	// others stands for all kinds above that bound.
-	others = "something else"
+	others = "other events"
 )
 
 // Log decides which events get a line of their own. nil gives one to each.
@@ -142,7 +142,7 @@ func (l *Log) sum() {
 	}
 	l.mu.Unlock()
 	for _, x := range lines { // without the lock: whoever reads the log may be slow
-		l.to.Log(context.Background(), x.level, "again: "+x.what, "times", x.times, "addresses", x.addresses)
+		l.to.Log(context.Background(), x.level, "repeated: "+x.what, "times", x.times, "addresses", x.addresses)
 	}
 }
 

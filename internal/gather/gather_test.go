@@ -48,19 +48,19 @@ func TestManyEventsOfOneKind(t *testing.T) {
 		deny(2, "joe")
 		want("at first", joe+ann+joe)
 		<-time.After(Every)
-		want("after a minute", "level=WARN msg=\"again: login refused\" times=4 addresses=1\n")
+		want("after a minute", "level=WARN msg=\"repeated: login refused\" times=4 addresses=1\n")
 		deny(1, "joe") // who has never stopped
 		deny(1, "ann")
 		want("then", ann)
 		<-time.After(Every)
-		want("after two minutes", "level=WARN msg=\"again: login refused\" times=1 addresses=1\n")
+		want("after two minutes", "level=WARN msg=\"repeated: login refused\" times=1 addresses=1\n")
 		<-time.After(2 * Every)
 		want("in silence", "")
 		deny(1, "joe")
 		want("after the silence", joe)
 		deny(1, "joe")
 		l.Close()
-		want("at the end", "level=WARN msg=\"again: login refused\" times=1 addresses=1\n")
+		want("at the end", "level=WARN msg=\"repeated: login refused\" times=1 addresses=1\n")
 	})
 }
 
@@ -103,6 +103,6 @@ func BenchmarkGathered(b *testing.B) {
 	defer l.Close()
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		l.Own(slog.LevelInfo, "session ended: its connection was lost", uint64(i%5000), "joe")
+		l.Own(slog.LevelInfo, "session ended: connection lost", uint64(i%5000), "joe")
 	}
 }

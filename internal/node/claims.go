@@ -30,15 +30,15 @@ func (o *cluster) execClaims(e *tables.Effect) {
 		c := e.Conflict
 		what := "revoked"
 		if c.Policy == worker.Standby {
-			what = "kept in reserve"
+			what = "on standby"
 		}
-		o.n.log.Info("a registration lost against an earlier one and is "+what, "realm", c.Realm, "procedure", c.URI, "session", c.Session, "winner", c.Node)
+		o.n.log.Info("a registration lost a conflict with an earlier one and is "+what, "realm", c.Realm, "procedure", c.URI, "session", c.Session, "winner", c.Node)
 		o.directory.TellConflict(c)
 	case tables.TxTaken:
 		o.take(o.slots[e.Node], e.Op.Element)
 	case tables.TxClockAhead:
 		if p := o.slots[e.Node]; p != nil {
-			o.n.log.Warn("a node's clock is ahead", "node", p.name, "by", millis(e.Wait))
+			o.n.log.Warn("a peer's clock is ahead", "node", p.name, "by", millis(e.Wait))
 		}
 	}
 }

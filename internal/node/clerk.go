@@ -94,7 +94,6 @@ func (n *Node) answerLong(asker uint8, token uint64, a worker.Answer) {
 		}
 	}
 	if !n.world.aside(do) {
-		give(worker.Answer{Err: wamp.ErrUnavailable, Text: fmt.Sprintf("%d clients wait for lists already, "+
-			"which is the limit: ask again later", clerkMax)})
+		give(worker.Answer{Err: wamp.ErrUnavailable, Text: fmt.Sprintf("too many list requests are pending (the limit is %d): retry later", clerkMax)})
 	}
 }

@@ -199,7 +199,7 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 		return
 	case gossip.FxRefused:
 		if tables.IsDirectoryToken(e.Token) {
-			o.n.log.Error("a session or testament is not in the directory: "+e.Text, "node", o.n.name)
+			o.n.log.Error("a session or testament was not added to the directory: "+e.Text, "node", o.n.name)
 			o.tfx = o.directory.Refused(e.Token, o.tfx)
 			return
 		}
@@ -220,7 +220,7 @@ func (o *cluster) execGossip(e *gossip.Effect) {
 		return
 	case gossip.FxAlarm:
 		o.n.count.alarms.Add(1)
-		o.n.log.Error("the tables disagree: " + e.Text)
+		o.n.log.Error("routing table inconsistency: " + e.Text)
 		return
 	}
 	p := o.peers[e.Name]

@@ -38,7 +38,7 @@ const liveTimeout = 5 * time.Second
 // Version is the program's version; the linker sets it for releases.
 var Version = "0.1-dev"
 
-var errStuck = errors.New("a loop has not turned for 5 s")
+var errStuck = errors.New("an event loop has been stalled for 5 s")
 
 // Live implements admin.Source.
 func (n *Node) Live() error {

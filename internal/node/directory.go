@@ -75,7 +75,7 @@ func (o *cluster) element(p *peer, e *gossip.Effect) {
 	// a later version may have many of them
 	if now := o.h.loop.Now(); err != nil && (o.unreadAt == 0 || now-o.unreadAt >= warnEvery) {
 		o.unreadAt = now
-		o.n.log.Warn("some entries of the tables cannot be read: are they of a later version?",
+		o.n.log.Warn("cannot decode some routing table entries; the peer may run a newer version",
 			"node", p.name)
 	}
 }
@@ -140,7 +140,7 @@ func (o *cluster) publishNews() {
 		}
 		workers, err := o.n.realms.WorkersFor(f, len(o.n.executors))
 		if err != nil {
-			panic("node: a meta event cannot be read: " + err.Error())
+			panic("node: cannot decode a meta event: " + err.Error())
 		}
 		o.h.fromLink(0, f, workers)
 	}

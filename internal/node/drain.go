@@ -66,7 +66,7 @@ func (n *Node) Drain() {
 	}
 	n.waitUntil(calls, func() bool { return closed(taken) && n.clients() == 0 })
 	if n.clients() > 0 {
-		n.log.Warn("drain_timeout is over, but clients are still at work: their calls fail",
+		n.log.Warn("drain_timeout expired while clients were still active: their calls will fail",
 			"clients", n.clients())
 		n.everyWorker(worker.Input{Kind: worker.InDrain})
 		n.waitUntil(end.Add(-goodbyeRest), func() bool { return n.clients() == 0 })
@@ -113,11 +113,11 @@ func (n *Node) leaveMembership(end time.Time) {
 		defer close(left)
 		defer func() {
 			if recover() != nil { // memberlist cannot bear to be closed meanwhile: then it is too late anyway
-				n.log.Debug("membership closed before the node could say goodbye")
+				n.log.Debug("membership closed before the node could announce its shutdown")
 			}
 		}()
 		if err := n.swim.Leave(); err != nil {
-			n.log.Debug("the other nodes did not get this node's goodbye", "err", err)
+			n.log.Debug("could not announce the shutdown to peers", "err", err)
 		}
 	}()
 	n.waitUntil(end, func() bool { return closed(left) || !n.heard() })
@@ -140,7 +140,7 @@ func (n *Node) endMembership() {
 	go func() {
 		defer close(over)
 		if err := n.swim.Shutdown(); err != nil {
-			n.log.Debug("membership ended with an error", "err", err)
+			n.log.Debug("membership stopped with an error", "err", err)
 		}
 	}()
 	if n.endBy.Load() == nil {

@@ -109,7 +109,7 @@ func (n *Node) ended(e *worker.End, v *visitor, now int64) {
 
 // stranger tells the log of a request to the admin port that lacked the right token, or why nobody has it.
 func (n *Node) stranger(from string, unreadable error) {
-	const lacked, unusable = "a request to the admin port lacked the right token", "nobody can use the admin port's token"
+	const lacked, unusable = "admin request rejected: missing or wrong token", "the admin token file is unusable"
 	v := newVisitor(from, false, 0)
 	address, _ := transport.AddressKey(v.ip())
 	switch {
@@ -124,11 +124,11 @@ func (n *Node) stranger(from string, unreadable error) {
 func refusal(e *worker.End) (level slog.Level, what, why string) {
 	switch {
 	case e.Cause == worker.EndGaveUp:
-		return slog.LevelWarn, "a client did not get in: it gave up", ""
+		return slog.LevelWarn, "login failed: the client aborted", ""
 	case e.Reason == wamp.CloseSystemShutdown:
-		return slog.LevelDebug, "a client did not get in: this node is shutting down", ""
+		return slog.LevelDebug, "login failed: this node is shutting down", ""
 	}
-	return slog.LevelWarn, "a client did not get in: " + words(e.Reason), e.Text
+	return slog.LevelWarn, "login failed: " + words(e.Reason), e.Text
 }
 
 // words are the last part of a URI of the router's own.
@@ -140,17 +140,17 @@ func words(uri string) string {
 func sessionEnd(e *worker.End) (level slog.Level, what, why string) {
 	switch e.Cause {
 	case worker.EndLeft:
-		return slog.LevelDebug, "session ended: the client said goodbye", ""
+		return slog.LevelDebug, "session ended: the client sent GOODBYE", ""
 	case worker.EndLost:
 		return connectionEnd(e.Lost)
 	case worker.EndGaveUp:
 		return slog.LevelInfo, "session ended: the client aborted it", ""
 	case worker.EndSlow:
-		return slog.LevelInfo, "session ended: the client does not read, and its queue is full (limits.outbox)", ""
+		return slog.LevelInfo, "session ended: the client reads too slowly and its outbox is full (limits.outbox)", ""
 	case worker.EndKilled:
-		return slog.LevelInfo, "session ended: it was killed", e.Text
+		return slog.LevelInfo, "session ended: killed", e.Text
 	case worker.EndReloaded:
-		return slog.LevelInfo, "session ended: in the new configuration its access is revoked", e.Text
+		return slog.LevelInfo, "session ended: the new configuration revokes its access", e.Text
 	}
 	if e.Reason == wamp.CloseSystemShutdown {
 		return slog.LevelDebug, "session ended: this node is shutting down", ""
@@ -160,14 +160,14 @@ func sessionEnd(e *worker.End) (level slog.Level, what, why string) {
 
 // connectionEnd is sessionEnd for a client whose connection has ended.
 func connectionEnd(err error) (level slog.Level, what, why string) {
-	const lost = "session ended: its connection was lost"
+	const lost = "session ended: connection lost"
 	switch {
 	case err == nil:
 		return slog.LevelDebug, "session ended: the client closed its connection", ""
 	case errors.Is(err, transport.ErrNoPong):
-		return slog.LevelInfo, "session ended: the client no longer answers (limits.ping, limits.pong)", ""
+		return slog.LevelInfo, "session ended: ping timeout (limits.ping, limits.pong)", ""
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return slog.LevelInfo, lost, "the client, or a proxy on the way, closed it without a word"
+		return slog.LevelInfo, lost, "the client or a proxy closed the connection unexpectedly"
 	}
 	return slog.LevelInfo, lost, strings.TrimPrefix(err.Error(), "transport: ")
 }

@@ -47,9 +47,9 @@ func TestLogSaysWhySessionsEnd(t *testing.T) {
 		want []string
 	}{
 		{"reset", func(c *client) { c.conn.(*net.TCPConn).SetLinger(0); c.conn.Close() },
-			[]string{"session ended: its connection was lost", `why="connection reset by peer"`}},
+			[]string{"session ended: connection lost", `why="connection reset by peer"`}},
 		{"killed", func(c *client) { killer.ask("wamp.session.kill", c.id) },
-			[]string{"session ended: it was killed", "reason=wamp.close.killed", fmt.Sprintf("(session %d)", killer.id)}},
+			[]string{"session ended: killed", "reason=wamp.close.killed", fmt.Sprintf("(session %d)", killer.id)}},
 		{"violation", func(c *client) { c.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles})) },
 			[]string{"session ended by this node: protocol violation", "HELLO"}},
 		{"aborted", func(c *client) { c.send(codec.AppendAbort(nil, ser, "com.app.broken", "")) },
@@ -62,7 +62,7 @@ func TestLogSaysWhySessionsEnd(t *testing.T) {
 				pub.send(codec.AppendPublish(nil, ser, pub.next(), acknowledged, "t.slow", number(1, 64<<10)))
 				pub.expect(wamp.Published)
 			}
-		}, []string{"session ended: the client does not read", "limits.outbox"}},
+		}, []string{"session ended: the client reads too slowly", "limits.outbox"}},
 	} {
 		x := join(t, n)
 		c.play(x)
@@ -97,7 +97,7 @@ func TestGoodEndsAreForDebugging(t *testing.T) {
 		loyal.conn.Close()
 		<-drained
 		for _, want := range [][]string{
-			{"the client said goodbye", "reason=wamp.close.close_realm", ofSession(polite.id)},
+			{"the client sent GOODBYE", "reason=wamp.close.close_realm", ofSession(polite.id)},
 			{"the client closed its connection", ofSession(brief.id)},
 			{"this node is shutting down", ofSession(loyal.id)},
 		} {
@@ -128,7 +128,7 @@ func TestLogSaysWhoDoesNotAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "the silent client is in the log", func() bool {
-		return log.line("the client no longer answers", "limits.ping", "address="+c.LocalAddr().String()) != ""
+		return log.line("ping timeout", "limits.ping", "address="+c.LocalAddr().String()) != ""
 	}, n)
 }
 
@@ -152,7 +152,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 			t.Fatalf("%q got in", authID)
 		}
 	}
-	const why = `msg="a client did not get in: authentication denied"`
+	const why = `msg="login failed: authentication denied"`
 	for range 20 {
 		wrong("joe")
 	}
@@ -182,7 +182,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 	if status := post("ann", "ink"); status != http.StatusOK || log.line("authid=ann") != "" {
 		t.Errorf("%d: the bridge has tried all methods, and that is told\n%s", status, log)
 	}
-	if status := post("ann", "tea"); status != http.StatusUnauthorized || log.line("did not get in", "authid=ann", "address=127.0.0.1") == "" {
+	if status := post("ann", "tea"); status != http.StatusUnauthorized || log.line("login failed", "authid=ann", "address=127.0.0.1") == "" {
 		t.Errorf("%d: a wrong password for the bridge is not told\n%s", status, log)
 	}
 
@@ -190,11 +190,11 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "joe's session ends", func() bool {
-		return log.line("level=INFO", "session ended: in the new configuration its access is revoked", "may no longer join", "authid=joe") != ""
+		return log.line("level=INFO", "session ended: the new configuration revokes its access", "may no longer join", "authid=joe") != ""
 	}, n)
 	n.Close()
 	// each login tries both ports: that makes 42 refusals, of which 2 have a line
-	if log.line("again: a client did not get in: authentication denied", "times=40 addresses=1") == "" {
+	if log.line("repeated: login failed: authentication denied", "times=40 addresses=1") == "" {
 		t.Errorf("the others are not counted\n%s", log)
 	}
 }
@@ -210,9 +210,9 @@ func TestStrangersAreGathered(t *testing.T) {
 		n.stranger("192.0.2.1:4711", errors.New("token: too short"))
 	}
 	n.gathered.Close()
-	const lacked, unusable = "a request to the admin port lacked the right token", "nobody can use the admin port's token"
-	if log.line("WARN", lacked, "address=192.0.2.2:4711") == "" || log.line("again: "+lacked, "times=48 addresses=2") == "" ||
-		log.line("ERROR", unusable, "too short") == "" || log.line("again: "+unusable, "times=49") == "" || log.count("\n") != 5 {
+	const lacked, unusable = "admin request rejected: missing or wrong token", "the admin token file is unusable"
+	if log.line("WARN", lacked, "address=192.0.2.2:4711") == "" || log.line("repeated: "+lacked, "times=48 addresses=2") == "" ||
+		log.line("ERROR", unusable, "too short") == "" || log.line("repeated: "+unusable, "times=49") == "" || log.count("\n") != 5 {
 		t.Errorf("the log says\n%s", log)
 	}
 }

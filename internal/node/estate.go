@@ -155,8 +155,8 @@ func (o *cluster) askEstate(p *peer) {
 				left++
 				o.askNode(p, tables.QuestionEstate, []byte{byte(share)}, questionWait, func(answer []byte, ok bool) {
 					if ok && !tables.ParseEstate(answer, func(b *tables.Bequest) { o.inherit(p, b) }) {
-						o.n.log.Warn("testaments or retained events of nodes that are away cannot be read: "+
-							"are they of a later version?", "node", p.name)
+						o.n.log.Warn("cannot decode the testaments or retained events of absent nodes; the peer may "+
+							"run a newer version", "node", p.name)
 					}
 					o.execTables()
 					done(ok)

@@ -10,7 +10,7 @@ import (
 // Explain implements admin.Source: it answers like the procedure kleeblatt.cluster.explain.
 func (n *Node) Explain(realm, uri string) ([]byte, error) {
 	if len(uri) > wamp.URIBytesMax || !wamp.ValidURI([]byte(uri), wamp.Exact, false) {
-		return nil, errors.New("that is no URI: it needs words with dots between them, such as com.example.greeting")
+		return nil, errors.New("invalid URI: use dot-separated components, such as com.example.greeting")
 	}
 	q := worker.Ask{Kind: worker.AskExplain, Serializer: wamp.JSON, Realm: realm, URI: uri}
 	a, err := answerOf(n, func(o *cluster, answer func(worker.Answer)) { o.explain(&q, answer) })
@@ -18,7 +18,7 @@ func (n *Node) Explain(realm, uri string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case a.Err != "":
-		return nil, errors.New("this node has no realm " + realm)
+		return nil, errors.New("this node does not serve realm " + realm)
 	}
 	return a.Payload.Raw[1 : len(a.Payload.Raw)-1], nil // without the brackets of the list of arguments
 }

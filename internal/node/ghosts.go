@@ -14,8 +14,7 @@ func (o *cluster) dropGhosts(now int64) {
 		}
 		replaced := o.isReplaced(p)
 		if p.cut && replaced {
-			o.n.log.Info("another node has taken the address of one that is gone, which will therefore not "+
-				"come back", "node", p.name)
+			o.n.log.Info("a gone node will not return, because another node now uses its address", "node", p.name)
 			p.cutOff(false)
 			p.stopLingering()
 		}

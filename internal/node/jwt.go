@@ -128,7 +128,7 @@ func (i *issuer) renew(log *slog.Logger) (changed bool) {
 	keys := i.files.keys()
 	i.signers.update(keys)
 	i.keys.Store(&keys)
-	log.Info("the node now uses new keys for JSON Web Tokens", "keys", len(keys))
+	log.Info("loaded new JSON Web Token keys", "keys", len(keys))
 	return true
 }
 

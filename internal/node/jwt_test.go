@@ -94,7 +94,7 @@ func TestTokens(t *testing.T) {
 	if err := showToken(t, n, expired); !wampclient.HasURI(err, wamp.ErrAuthenticationDenied) || strings.Contains(err.Error(), "expired") {
 		t.Errorf("an expired token: %v", err)
 	}
-	const line = `msg="a client did not get in: authentication denied"`
+	const line = `msg="login failed: authentication denied"`
 	if log.line("level=WARN", line, "token is expired", "sub zoe, iss https://login.example/", "address=127.0.0.1:") == "" || log.count("WARN") != 1 {
 		t.Errorf("the cause has not exactly one line:\n%s", log)
 	}
@@ -149,7 +149,7 @@ func TestBadTokenOverHTTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.Body.Close()
-	if log.line("a client did not get in: authentication denied", "token is expired", "address=127.0.0.1") == "" || log.count("WARN") != 1 {
+	if log.line("login failed: authentication denied", "token is expired", "address=127.0.0.1") == "" || log.count("WARN") != 1 {
 		t.Errorf("%s, and the log says\n%s", a.Status, log)
 	}
 }
@@ -179,7 +179,7 @@ func TestTokenKeysRotate(t *testing.T) {
 	if err := os.WriteFile(keys, []byte(`{"keys":[{"kty"`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the log says that the file is not whole", func() bool { return log.says("keeps the old ones") })
+	eventually(t, "the log says that the file is not whole", func() bool { return log.says("keeps the previous ones") })
 	if !in(1) || !in(2) {
 		t.Error("a file that is not whole takes keys away")
 	}

@@ -60,7 +60,7 @@ func (k *keyFiles) reread(log *slog.Logger) (changed bool) {
 		}
 		for _, w := range warnings {
 			if !slices.Contains(f.warnings, w) {
-				log.Warn("a key for JSON Web Tokens cannot be used", "file", f.path, "why", w)
+				log.Warn("ignoring an unusable JSON Web Token key", "file", f.path, "why", w)
 			}
 		}
 		changed = changed || !reflect.DeepEqual(keys, f.keys)

@@ -31,14 +31,13 @@ import (
 const tlsScheme = "tls://"
 
 // kindsDiffer is why two nodes do not even try; both say so.
-const kindsDiffer = "one of the two nodes links over TLS, the other does not: give all nodes --link-cert, " +
-	"or none"
+const kindsDiffer = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
 
 // errUntrusted: the other end of a handshake has no certificate that we take.
-var errUntrusted = errors.New("its certificate does not lead to our CA for links")
+var errUntrusted = errors.New("its certificate is not signed by this node's link CA")
 
 // takesNoCertificate is why there is no link with a node that has ended the handshake.
-const takesNoCertificate = "it does not take our certificate: "
+const takesNoCertificate = "it rejects this node's certificate: "
 
 // linkTLS is what links over TLS are accepted and dialled with, nil where they are plain. Each handshake
 // looks at the certificates of now.
@@ -98,8 +97,7 @@ func (o *cluster) untrusted(shown []*x509.Certificate, from net.Addr, err error)
 			return
 		}
 	}
-	o.stranger("a connection to the link port does not come from a node of this cluster: "+
-		""+err.Error(), from.String())
+	o.stranger("a connection to the link port is not from a node of this cluster: "+err.Error(), from.String())
 }
 
 // stranger warns of a connection to the link port that is not from a node of this cluster.
@@ -118,7 +116,7 @@ func (p *peer) noLink(why string) {
 	}
 	p.unlinked = why
 	p.o.n.count.linkRefused.Add(1)
-	p.o.n.log.Error("no link with a node: "+why, "node", p.name)
+	p.o.n.log.Error("cannot link to peer: "+why, "node", p.name)
 }
 
 // doubt says what speaks against a connection with the node, "" if nothing. state is of TLS, nil for plain
@@ -180,14 +178,14 @@ func (n *Node) listenQUIC(bound net.Addr) bool {
 	var err error
 	for _, addr := range wanted {
 		if _, p, _ := net.SplitHostPort(addr); p == port {
-			err = fmt.Errorf("it is that of %s", addr)
+			err = fmt.Errorf("it is used by %s", addr)
 		}
 	}
 	if err == nil {
 		_, err = n.server.ListenLink("quic://" + bound.String())
 	}
 	if err != nil {
-		n.log.Info("links go over TLS only, not over QUIC: the UDP port of the same number is not free",
+		n.log.Info("links use TLS over TCP only: the UDP port for QUIC is not available",
 			"port", port, "err", err)
 	}
 	return err == nil

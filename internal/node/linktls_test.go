@@ -88,7 +88,7 @@ func TestLinkTLSRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	posing := ca.node("n3")
-	const refused = "a node refuses to link with us: "
+	const refused = "a peer rejected the link: "
 	for name, c := range map[string]struct {
 		first, second     []string
 		shown             []string // what the second shows in truth
@@ -96,9 +96,9 @@ func TestLinkTLSRefusals(t *testing.T) {
 		dials             bool
 	}{
 		"another CA": {first: ca.node("n1"), second: other.node("n2"), dials: true,
-			atFirst: "its certificate does not lead to our CA for links: x509: ", atSecond: "its certificate does not lead to our CA for links: x509: "},
+			atFirst: "its certificate is not signed by this node's link CA: x509: ", atSecond: "its certificate is not signed by this node's link CA: x509: "},
 		"only one trusts the other": {first: append(ca.node("n1"), "--link-ca", both), second: other.node("n2"), dials: true,
-			atFirst: "it does not take our certificate: remote error: tls: ", atSecond: "its certificate does not lead to our CA for links: x509: "},
+			atFirst: "it rejects this node's certificate: remote error: tls: ", atSecond: "its certificate is not signed by this node's link CA: x509: "},
 		"another name": {first: ca.node("n1"), second: ca.node("n2"), shown: posing, dials: true,
 			atFirst: `the certificate is for \"n3\", not for node \"n2\"`, atSecond: refused + `the certificate is for \"n3\", not for node \"n2\"`},
 		"no TLS": {first: ca.node("n1"), second: []string{"--name", "n2"}, atFirst: kindsDiffer, atSecond: kindsDiffer},

@@ -107,11 +107,11 @@ func stateLine(s gossip.PeerState) string {
 	case gossip.Hidden:
 		return "node is hidden: nothing is routed to it"
 	case gossip.Gone:
-		return "node is gone: its sessions count as over"
+		return "node is gone: its sessions are considered ended"
 	case gossip.Forgotten:
-		return "node is forgotten: what it had in the tables is dropped"
+		return "node is forgotten: its routing table entries are dropped"
 	case gossip.Buried:
-		return "node is buried: it has said goodbye"
+		return "node is buried: it shut down gracefully"
 	}
 	return "node is " + s.String()
 }
@@ -119,7 +119,7 @@ func stateLine(s gossip.PeerState) string {
 // reborn begins anew under a higher epoch: every link is shaken anew with the new life.
 func (o *cluster) reborn(life gossip.Life) {
 	o.n.count.rebirths.Add(1)
-	o.n.log.Warn("another life of this node's name is known: going on under a higher epoch", "epoch", life.Epoch)
+	o.n.log.Warn("the cluster knows another incarnation of this node: continuing with a higher epoch", "epoch", life.Epoch)
 	o.estate.reached(o.owner())
 	o.n.setLife(life)
 	if o.swim != nil {

@@ -129,7 +129,7 @@ func (o *cluster) part(q *worker.Ask, done func(tables.PartialAnswer)) {
 // it is a node like any other.
 func (o *cluster) forget(q *worker.Ask, answer func(worker.Answer)) {
 	if p := o.peers[q.Who]; q.Who == o.n.name || p != nil && (p.alive || p.asked()) {
-		answer(worker.Answer{Err: wamp.ErrInvalidArgument, Text: "the node is there: stop it first"})
+		answer(worker.Answer{Err: wamp.ErrInvalidArgument, Text: "the node is still reachable: stop it first"})
 		return
 	}
 	o.gather(q, everyNode, answer)
@@ -170,7 +170,7 @@ func (o *cluster) killThose(q *worker.Ask, wanted func(*peer) bool, answer func(
 	o.gatherParts(q, wanted, func(p *tables.PartialAnswer, complete bool) {
 		a := p.Return(q)
 		if q.Kind == worker.AskKill && !p.Found && !complete {
-			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node does not answer"}
+			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
 		}
 		a.Incomplete = !complete || q.Kind != worker.AskKill && o.anyMissing()
 		answer(a)
@@ -328,14 +328,14 @@ func (o *cluster) removeCallee(q *worker.Ask, answer func(worker.Answer)) {
 		}
 	}
 	if !own && nodes.Empty() {
-		answer(worker.Answer{Err: wamp.ErrNoSuchSession, Text: "the session has not registered it"})
+		answer(worker.Answer{Err: wamp.ErrNoSuchSession, Text: "the session does not hold this registration"})
 		return
 	}
 	q.URI, q.Match = r.Procedure, r.Match
 	o.gatherParts(q, func(p *peer) bool { return nodes.Has(uint8(p.slot)) }, func(p *tables.PartialAnswer, complete bool) {
 		a := p.Return(q)
 		if !p.Found && !complete {
-			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node does not answer"}
+			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
 		}
 		answer(a)
 	})

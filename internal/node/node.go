@@ -92,13 +92,12 @@ type Node struct {
 }
 
 const (
-	reasonReady = "ready"
-	reasonAlone = "alone: no seed and no known node has answered. The node serves clients, and goes " +
-		"on trying"
-	reasonIncomplete = "incomplete: not all members have said which retained events and testaments there " +
-		"are. The node serves clients, and goes on trying"
+	reasonReady      = "ready"
+	reasonAlone      = "alone: no seed or known peer has responded. The node serves clients and keeps retrying"
+	reasonIncomplete = "incomplete: not all members have sent their retained events and testaments. The node serves " +
+		"clients and keeps retrying"
 
-	reasonPartial = "partial: the node does not reach all members. It serves clients, and goes on trying"
+	reasonPartial = "partial: some members are unreachable. The node serves clients and keeps retrying"
 )
 
 // readiness is whether clients are welcome, and why not.
@@ -226,7 +225,7 @@ func (n *Node) start() (err error) {
 		}
 		addr, err := n.server.ListenLink(scheme + n.cfg.Link)
 		if err != nil {
-			return fmt.Errorf("%w: stop what uses it, or choose another with --link", err)
+			return fmt.Errorf("%w: stop the process that uses the address, or choose another with --link", err)
 		}
 		n.link = n.cfg.AdvertisedLink(addr.String())
 		if n.hooks.linkAddr != nil {
@@ -291,7 +290,7 @@ func (n *Node) openPorts() {
 			n.fail(err)
 			return
 		}
-		n.log.Info("clients are welcome", "url", clientURL(l, addr))
+		n.log.Info("listening for clients", "url", clientURL(l, addr))
 	}
 	close(n.opened)
 }
@@ -311,14 +310,14 @@ func (n *Node) refused(name, text string) {
 		n.fail(errors.New(text))
 		return
 	}
-	n.log.Error("a node refuses to link with us: "+text, "node", name)
+	n.log.Error("a peer rejected the link: "+text, "node", name)
 }
 
 // setLife is called at a rebirth, on the cluster loop.
 func (n *Node) setLife(life gossip.Life) {
 	n.life.Store(&life)
 	if err := n.world.keep(life); err != nil {
-		n.log.Error("the epoch could not be saved", "err", err)
+		n.log.Error("cannot save the epoch", "err", err)
 	}
 }
 
@@ -334,7 +333,7 @@ func (n *Node) Serve(ctx context.Context) error {
 		n.Close()
 		return err
 	}
-	n.log.Info("shutting down: clients get GOODBYE")
+	n.log.Info("shutting down: draining clients")
 	n.Drain()
 	n.Close()
 	return nil

@@ -41,7 +41,7 @@ func (r *record) look(before, now *alarm.Facts, ready *readiness, began, ended [
 		note(kind, a.Text)
 	}
 	for _, a := range ended {
-		note(history.Over, "over after "+alarm.Duration(now.Now.Sub(a.Since))+": "+a.Text)
+		note(history.Over, "resolved after "+alarm.Duration(now.Now.Sub(a.Since))+": "+a.Text)
 	}
 	if r.looked != nil {
 		close(r.looked)
@@ -66,11 +66,11 @@ func nodeNews(before, now []alarm.Node) (texts []string) {
 		switch {
 		case known && old == n.State:
 		case n.State == alarm.Reached && !troubled:
-			texts = append(texts, "node "+n.Name+" is reached")
+			texts = append(texts, "node "+n.Name+" is reachable")
 		case n.State == alarm.Left && known:
-			texts = append(texts, "node "+n.Name+" said goodbye")
+			texts = append(texts, "node "+n.Name+" shut down gracefully")
 		case n.State == alarm.Forgotten && known:
-			texts = append(texts, "node "+n.Name+" is forgotten: it counts as lost for good")
+			texts = append(texts, "node "+n.Name+" is forgotten: it is considered permanently lost")
 		}
 	}
 	return texts

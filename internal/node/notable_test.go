@@ -13,7 +13,7 @@ import (
 // What has happened is told once, in words, and by an alarm where there is one.
 func TestNotable(t *testing.T) {
 	at := time.Unix(1000, 0)
-	cut := alarm.Alarm{Severity: alarm.Critical, Since: at.Add(-40 * time.Second), Text: "node n3 does not answer"}
+	cut := alarm.Alarm{Severity: alarm.Critical, Since: at.Add(-40 * time.Second), Text: "node n3 is not responding"}
 	ready := &readiness{ready: true, reason: reasonReady}
 	nodes := func(n2, n3 alarm.State) []alarm.Node {
 		return []alarm.Node{{Name: "n2", State: n2}, {Name: "n3", State: n3}}
@@ -26,13 +26,13 @@ func TestNotable(t *testing.T) {
 		began, ended []alarm.Alarm
 		want         string
 	}{
-		{nil, &readiness{reason: "starting"}, nil, nil, "news: this node takes no clients: starting"},
-		{nodes(alarm.Reached, alarm.Joining), ready, nil, nil, "news: this node takes clients, news: node n2 is reached"},
+		{nil, &readiness{reason: "starting"}, nil, nil, "news: this node is not accepting clients: starting"},
+		{nodes(alarm.Reached, alarm.Joining), ready, nil, nil, "news: this node is accepting clients, news: node n2 is reachable"},
 		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n3 is reached"},
 		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, ""},
-		{nodes(alarm.Left, alarm.CutOff), ready, []alarm.Alarm{cut}, nil, "news: node n2 said goodbye, critical: node n3 does not answer"},
-		{nodes(alarm.Left, alarm.Reached), ready, nil, []alarm.Alarm{cut}, "over: over after 40 s: node n3 does not answer"},
-		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n2 is reached"},
+		{nodes(alarm.Left, alarm.CutOff), ready, []alarm.Alarm{cut}, nil, "news: node n2 shut down gracefully, critical: node n3 is not responding"},
+		{nodes(alarm.Left, alarm.Reached), ready, nil, []alarm.Alarm{cut}, "over: resolved after 40 s: node n3 is not responding"},
+		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n2 is reachable"},
 	} {
 		told := len(r.past.Past().Events)
 		now := alarm.Facts{Now: at, Nodes: c.nodes}
@@ -60,7 +60,7 @@ func TestLook(t *testing.T) {
 		}
 		reached := func(name string) bool {
 			return slices.ContainsFunc(l.Nodes, func(x alarm.Node) bool { return x.Name == name && x.State == alarm.Reached }) &&
-				slices.ContainsFunc(l.Past.Events, func(e history.Event) bool { return e.Text == "node "+name+" is reached" })
+				slices.ContainsFunc(l.Past.Events, func(e history.Event) bool { return e.Text == "node "+name+" is reachable" })
 		}
 		return reached("n2") && reached("n3") && len(l.Past.Points) > 0 && l.Past.Points[0].Memory > 0
 	})

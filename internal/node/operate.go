@@ -42,7 +42,7 @@ func (n *Node) startAdmin() error {
 	a := admin.Config{Addr: c.Health, Source: n, Log: n.log}
 	if c.Health != "" {
 		if err := open(admin.StartHealth(a)); err != nil {
-			return fmt.Errorf("health port: %w: stop what uses it, or choose another with --health", err)
+			return fmt.Errorf("health port: %w: stop the process that uses the address, or choose another with --health", err)
 		}
 	}
 	if c.Admin == "" {
@@ -56,11 +56,11 @@ func (n *Node) startAdmin() error {
 		a.Tokens = func() ([]admin.Token, error) { return readAdminTokens(c.AdminTokenFile) }
 	}
 	if err := open(admin.Start(a)); err != nil {
-		return fmt.Errorf("admin port: %w: stop what uses it, choose another with --admin, or --admin off", err)
+		return fmt.Errorf("admin port: %w: stop the process that uses the address, choose another with --admin, or set --admin off", err)
 	}
 	n.operators = n.admin[len(n.admin)-1]
 	if err := open(admin.StartSocket(a, n.name, c.Data)); err != nil {
-		n.log.Info("commands on this machine reach the node by the admin port alone, since it has no socket", "err", err)
+		n.log.Info("no admin socket: local commands must use the admin port", "err", err)
 	}
 	return nil
 }
@@ -80,12 +80,12 @@ func (n *Node) OnReload(reload func() (needRestart []string, err error)) { n.rer
 // operator is the node as admin.Operator.
 type operator struct{ n *Node }
 
-var errEnded = errors.New("the node has ended meanwhile")
+var errEnded = errors.New("the node has shut down")
 
 func (o operator) Reload() (needRestart []string, err error) {
 	reload := o.n.reread.Load()
 	if reload == nil {
-		return nil, errors.New("the node is not able to read its configuration again: restart it")
+		return nil, errors.New("this node cannot reload its configuration: restart it")
 	}
 	return (*reload)()
 }
@@ -98,7 +98,7 @@ func (o operator) Forget(node string) error {
 		o.forget(&worker.Ask{Kind: worker.AskForget, Who: node}, answer)
 	})
 	if err == nil && a.Err != "" {
-		err = fmt.Errorf("%s is not forgotten: %s", node, a.Text)
+		err = fmt.Errorf("cannot forget %s: %s", node, a.Text)
 	}
 	return err
 }
@@ -125,7 +125,7 @@ func (o operator) Sessions(q admin.SessionQuery) ([]admin.Session, error) {
 		}
 	}
 	if err == nil && len(silent) > 0 {
-		err = fmt.Errorf("those of %s are not in the list, since there was no answer", strings.Join(silent, ", "))
+		err = fmt.Errorf("no response from %s, whose sessions are not listed", strings.Join(silent, ", "))
 	}
 	return q.Cut(found), err
 }
@@ -142,9 +142,9 @@ func (o operator) End(session uint64, reason string) error {
 	case err != nil || slices.ContainsFunc(answers, func(a []byte) bool { return string(a) == "1" }):
 		return err
 	case len(silent) > 0:
-		return fmt.Errorf("session %d is not on a node that answers, and there was no answer of %s", session, strings.Join(silent, ", "))
+		return fmt.Errorf("session %d was not found on the nodes that responded; no response from %s", session, strings.Join(silent, ", "))
 	}
-	return fmt.Errorf("there is no session %d", session)
+	return fmt.Errorf("session %d does not exist", session)
 }
 
 // askEverybody asks all nodes, this one included, and waits for them. silent are those that have not answered.

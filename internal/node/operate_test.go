@@ -64,7 +64,7 @@ func TestOperateOnSessions(t *testing.T) {
 		if string(m.URI) != wamp.CloseKilled || !strings.Contains(string(m.Dict), fmt.Sprint("reason ", i)) {
 			t.Errorf("the client is told %s %q", m.URI, m.Dict)
 		}
-		if err := op.End(c.id, ""); err == nil || !strings.Contains(err.Error(), "there is no session") {
+		if err := op.End(c.id, ""); err == nil || !strings.Contains(err.Error(), "does not exist") {
 			t.Errorf("it ends twice: %v", err)
 		}
 	}

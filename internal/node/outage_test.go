@@ -164,7 +164,7 @@ func TestOutageThatRejects(t *testing.T) {
 		if got := sub.sent - before; heard && got != 5 {
 			t.Errorf("%d events of 5", got)
 		}
-		if told := strings.Contains(log.String(), "has lived all the time"); told == heard {
+		if told := strings.Contains(log.String(), "was still running"); told == heard {
 			t.Errorf("membership has heard it: %v, the log tells of a loss: %v", heard, told)
 		}
 	}

@@ -118,7 +118,7 @@ func (o *cluster) peer(name string) *peer {
 	}
 	slot := o.freeSlot()
 	if slot == 0 {
-		o.n.log.Error("too many nodes: this one gets no link", "node", name, "max", broker.MaxNodes)
+		o.n.log.Error("too many nodes: cannot link to this peer", "node", name, "max", broker.MaxNodes)
 		return nil
 	}
 	p := &peer{o: o, name: name, slot: slot, kind: "none", state: gossip.Hidden, away: o.h.loop.Now(), stateAt: o.h.loop.Now()}
@@ -202,7 +202,7 @@ func (p *peer) tellGap(frames uint64) {
 	if p.o.n.ready.Load().leaving {
 		say = p.o.n.log.Info // whose acknowledgement has not come may be leaving as well
 	}
-	say("this node gave up frames that the other one has not taken", "node", p.name, "frames", frames)
+	say("discarded frames that the peer had not acknowledged", "node", p.name, "frames", frames)
 	p.o.directory.Tell(tables.TopicGap, p.name, frames)
 }
 
@@ -310,8 +310,7 @@ func (p *peer) exec(e *link.Effect) {
 		o.settle()
 	case link.FxUp:
 		if p.unrouted && !p.lingers && p.life == gossip.Life(e.Life) {
-			o.n.log.Warn("a node that was taken for dead has lived all the time: its subscribers missed "+
-				"events, which were not counted", "node", p.name)
+			o.n.log.Warn("a peer that was presumed dead was still running: its subscribers missed events, which were not counted", "node", p.name)
 		}
 		if p.life == gossip.Life(e.Life) {
 			p.closedAfter = 0
@@ -434,7 +433,7 @@ func (o *cluster) fromPeer(p *peer, frame []byte, stamp uint64) {
 	}
 	workers, err := o.n.realms.WorkersFor(frame, len(o.n.executors))
 	if err != nil {
-		o.n.log.Error("a forward frame cannot be read", "node", p.name, "err", err)
+		o.n.log.Error("cannot decode a forwarded frame", "node", p.name, "err", err)
 		return
 	}
 	o.h.fromLink(uint8(p.slot), frame, workers)
@@ -539,7 +538,7 @@ func (o *cluster) linkReceived(c transport.ConnID, msg []byte) {
 func (o *cluster) greet(lc *linkConn, msg []byte) bool {
 	name, _, ok := link.ParseHello(msg)
 	if !ok {
-		o.stranger("a connection to the link port is not from a router of this cluster", lc.remote)
+		o.stranger("a connection to the link port is not from a node of this cluster", lc.remote)
 		o.h.loop.Reset(lc.id)
 		return false
 	}

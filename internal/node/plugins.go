@@ -51,8 +51,9 @@ func (c wasmCode) Instance(log func(string)) (pluginInstance, error) {
 }
 
 // interpreted is the warning for a plugin that does not run as machine code.
-const interpreted = "it is interpreted, which is some 30 times slower and returns the same verdicts. Plugins are compiled only on amd64 and " +
-	"arm64, and only if the process may make code at run time (under systemd: MemoryDenyWriteExecute=no)"
+const interpreted = "running in the interpreter, which returns the same verdicts but is about 30 times slower. Plugins " +
+	"are compiled only on amd64 and arm64, and only if the process may generate code at run time (under systemd: " +
+	"MemoryDenyWriteExecute=no)"
 
 func (n *Node) compileWasm(name string, module, settings []byte) (pluginCode, error) {
 	p, err := plugin.Compile(name, module, settings)
@@ -220,14 +221,14 @@ func patternRules(patterns []config.Pattern) *auth.Rules {
 	}
 	rules, err := auth.NewRules(list)
 	if err != nil {
-		panic("node: the configuration has let a pattern pass: " + err.Error())
+		panic("node: invalid pattern in a validated configuration: " + err.Error())
 	}
 	return rules
 }
 
 // pluginSays is where the instances of a plugin write what they log.
 func (n *Node) pluginSays(name string) func(text string) {
-	what := "plugin " + name + " says"
+	what := "plugin " + name + " logged"
 	return func(text string) {
 		text = gather.Clip(text, causeMax)
 		if n.gathered.Own(slog.LevelInfo, what, 0, text) {
@@ -242,10 +243,10 @@ func (n *Node) judged(j *worker.Judgement, v *visitor) {
 	if j.Judge == ownHook {
 		who = "the hook of " + ownHook
 	}
-	level, what := slog.LevelInfo, who+" has refused a message"
+	level, what := slog.LevelInfo, who+" refused a message"
 	switch {
 	case j.Failed:
-		level, what = slog.LevelWarn, who+" has failed to judge a message"
+		level, what = slog.LevelWarn, who+" failed to evaluate a message"
 	case j.ReportOnly && j.Action == hook.Drop:
 		what = who + " would have dropped a message"
 	case j.ReportOnly && j.Action == hook.Replace:

@@ -148,7 +148,7 @@ func (o *cluster) fromCluster(p *peer, frame []byte) {
 	q, err := wire.ParseQuestion(frame)
 	switch {
 	case err != nil:
-		o.n.log.Error("a question cannot be read", "node", p.name, "err", err)
+		o.n.log.Error("cannot decode a request from a peer", "node", p.name, "err", err)
 	case q.Answer:
 		o.answered(p, &q)
 	default:

@@ -142,7 +142,7 @@ func TestCarriersTakeTurns(t *testing.T) {
 // TestQUICPortIsTaken: a node goes on without it, and says so once.
 func TestQUICPortIsTaken(t *testing.T) {
 	t.Parallel()
-	const told = "links go over TLS only"
+	const told = "links use TLS over TCP only"
 	n, says := runLogged(t, hooks{}, newAuthority(t).node("n1")...)
 	settle(t, n)
 	before := says.count(told) // another program may have had the port

@@ -77,7 +77,7 @@ func (o *cluster) retained(p *peer, element string) (err error) {
 func (o *cluster) unretained(realm, topic string, reached worker.Limit) {
 	if now := o.h.loop.Now(); o.unretainedAt == 0 || now-o.unretainedAt >= warnEvery {
 		o.unretainedAt = max(now, 1)
-		o.n.log.Warn("an event is not retained: a limit is reached", "limit", reached.String(), "realm", realm, "topic", topic)
+		o.n.log.Warn("event not retained: a limit has been reached", "limit", reached.String(), "realm", realm, "topic", topic)
 	}
 }
 

@@ -84,7 +84,7 @@ func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
 	n, log, keys, _, _ := runWithTokens(t)
 	leaked := ticketSession(t, n, "realm1", "", tokenOf(1, time.Hour))
 	showKeys(t, keys)
-	eventually(t, "the node has read the file without keys", func() bool { return log.says("keeps the old ones") })
+	eventually(t, "the node has read the file without keys", func() bool { return log.says("keeps the previous ones") })
 	leaked.publish("shop.sold", 1)
 	showKeys(t, keys, 2)
 	if m := leaked.expect(wamp.Goodbye); !strings.Contains(string(m.Options.Msg), "no longer accepts the token") {

@@ -26,7 +26,7 @@ func TestClockAhead(t *testing.T) {
 		switch {
 		case ahead == 0 && len(texts) > 0:
 			t.Errorf("the clocks agree, and there are alarms: %q", texts)
-		case ahead > 0 && (len(texts) != 1 || texts[0] != "clock_ahead: the clock of node b is 5 min ahead of ours"):
+		case ahead > 0 && (len(texts) != 1 || texts[0] != "clock_ahead: the clock of node b is 5 min ahead of this node's"):
 			t.Errorf("the clock of b is %v ahead, and the alarms are %q", ahead, texts)
 		}
 	}

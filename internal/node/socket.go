@@ -19,9 +19,9 @@ func trySocket(path string) error {
 	case err != nil:
 		return err
 	case info.Mode()&os.ModeSocket == 0:
-		return errors.New("a file that is no socket has this name")
+		return errors.New("the path exists and is not a socket")
 	case transport.SocketInUse(path):
-		return errors.New("another process listens there")
+		return errors.New("another process is listening on it")
 	}
 	return nil
 }

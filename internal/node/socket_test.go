@@ -29,8 +29,8 @@ func TestSocketThatCannotBeOpened(t *testing.T) {
 		defer ln.Close()
 	}
 	for path, want := range map[string]string{
-		file:                               "a file that is no socket has this name",
-		live:                               "another process listens there",
+		file:                               "the path exists and is not a socket",
+		live:                               "another process is listening on it",
 		filepath.Join(dir, "none", "sock"): "no such file or directory",
 		left:                               "",
 		filepath.Join(dir, "new"):          "",
@@ -38,7 +38,7 @@ func TestSocketThatCannotBeOpened(t *testing.T) {
 		n := &Node{}
 		n.cfg.Listen = []config.Listener{{URL: "unix://" + path, Scheme: "unix", Addr: path}}
 		err := n.checkPorts()
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want+": stop what uses it") {
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want+": stop the process that uses the address") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

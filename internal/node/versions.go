@@ -12,7 +12,7 @@ func (p *peer) older(frame []byte) []byte {
 		return b
 	}
 	p.o.n.count.withheld.Add(1)
-	p.mismatch("the other node speaks an older protocol version, so it does not get everything: upgrade it",
+	p.mismatch("the peer uses an older protocol version, so some messages are withheld from it: upgrade the peer",
 		frame[0], p.speaks)
 	return nil
 }
@@ -21,8 +21,7 @@ func (p *peer) older(frame []byte) []byte {
 // both ends agree on a version first.
 func (p *peer) unread(frame []byte) {
 	p.o.n.count.unread.Add(1)
-	p.mismatch("the other node speaks a later protocol version, and has sent something that this one "+
-		"cannot read: upgrade this node", frame[0], wire.Protocol)
+	p.mismatch("the peer uses a newer protocol version and sent a frame that this node cannot decode: upgrade this node", frame[0], wire.Protocol)
 }
 
 // mismatch tells the log, once a minute at most.

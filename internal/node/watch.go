@@ -120,7 +120,7 @@ func (n *Node) look() {
 		n.log.Warn(a.Text, "alarm", a.Name, "remedy", a.Remedy)
 	}
 	for _, a := range ended {
-		n.log.Info("over: "+a.Text, "alarm", a.Name, "lasted", alarm.Duration(f.Now.Sub(a.Since)))
+		n.log.Info("resolved: "+a.Text, "alarm", a.Name, "lasted", alarm.Duration(f.Now.Sub(a.Since)))
 	}
 }
 
@@ -146,7 +146,7 @@ func (n *Node) ReloadFailed(err error) {
 func (w *watch) reloaded(now *config.Config) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.record.note(time.Now(), history.News, "the configuration was read anew")
+	w.record.note(time.Now(), history.News, "configuration reloaded")
 	w.reload, w.certs, w.read = "", certificatesOf(now), time.Now()
 }
 

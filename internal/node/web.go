@@ -46,7 +46,7 @@ func (w *web) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	case w.bridge != nil:
 		w.bridge.ServeHTTP(out, r)
 	default:
-		http.Error(out, "nothing is here but "+longpoll.Prefix+"open, and WebSocket", http.StatusNotFound)
+		http.Error(out, "not found: this port serves only "+longpoll.Prefix+"open and WebSocket", http.StatusNotFound)
 	}
 }
 

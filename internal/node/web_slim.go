@@ -14,12 +14,11 @@ type web struct{}
 
 func (*web) check(c *config.Config) error {
 	if c.Bridge != "" || c.LongPoll == config.LongPollOn || c.LongPoll == config.LongPollAccepted {
-		return errors.New("this slim build has no HTTP for clients: remove --bridge and --longpoll, or use " +
-			"the full build")
+		return errors.New("the slim build has no HTTP transports: remove --bridge and --longpoll, or use the full build")
 	}
 	for _, l := range c.Listen {
 		if l.Scheme == "quic" {
-			return errors.New("this slim build has no QUIC: remove " + l.URL + " from listen, or use the full build")
+			return errors.New("the slim build has no QUIC: remove " + l.URL + " from listen, or use the full build")
 		}
 	}
 	return nil

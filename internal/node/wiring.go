@@ -125,7 +125,7 @@ func (n *Node) routerKey() ed25519.PrivateKey {
 	}
 	key := ed25519.NewKeyFromSeed(seed)
 	if len(n.cfg.Users)+len(n.cfg.Authenticators) > 0 {
-		n.log.Info("what this router proves itself by to cryptosign clients", "pubkey", hex.EncodeToString(key.Public().(ed25519.PublicKey)))
+		n.log.Info("router public key for cryptosign clients", "pubkey", hex.EncodeToString(key.Public().(ed25519.PublicKey)))
 	}
 	return key
 }
@@ -213,8 +213,7 @@ func (n *Node) swimConfig() swim.Config {
 	if n.cfg.Data != "" {
 		var err error
 		if c.Known, err = n.data.Peers(); err != nil {
-			n.log.Warn("the file with the other nodes' addresses cannot be read, so the node asks only its "+
-				"seeds", "err", err)
+			n.log.Warn("cannot read the saved peer addresses, so the node contacts only its seeds", "err", err)
 		}
 		c.Keep = n.keepPeers()
 	}
@@ -230,8 +229,7 @@ func (n *Node) keepPeers() func(known []string) {
 	return func(known []string) {
 		err := n.data.KeepPeers(known)
 		if err != nil && !failed {
-			n.log.Warn("the other nodes' addresses could not be saved, so the node will ask only its seeds "+
-				"after the next start", "err", err)
+			n.log.Warn("cannot save the peer addresses, so the node will contact only its seeds after a restart", "err", err)
 		}
 		failed = err != nil
 	}
@@ -249,7 +247,7 @@ func (n *Node) probeDigest() []byte {
 func (n *Node) checkPorts() error {
 	for _, l := range n.cfg.Listen {
 		if err := tryPort(&l); err != nil {
-			return fmt.Errorf("client port %s cannot be opened: %w: stop what uses it, or choose another with --listen", l.URL, err)
+			return fmt.Errorf("cannot listen on %s: %w: stop the process that uses the address, or choose another with --listen", l.URL, err)
 		}
 	}
 	return nil

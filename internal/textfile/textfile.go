@@ -41,8 +41,7 @@ func Decode(b []byte) ([]byte, error) {
 		}
 	}
 	if i := bytes.IndexByte(b, 0); i >= 0 {
-		return nil, fmt.Errorf("has zero bytes from line %d on, as a crash or a full disk leaves them in a "+
-			"file: write it anew", 1+bytes.Count(b[:i], []byte("\n")))
+		return nil, fmt.Errorf("contains zero bytes starting on line %d, possibly because of a crash or a full disk: restore it", 1+bytes.Count(b[:i], []byte("\n")))
 	}
 	b = bytes.ReplaceAll(b, []byte(utf8Mark), nil) // files that were put together have some in their midst
 	b = bytes.TrimSuffix(b, []byte(dosEnd))
@@ -75,8 +74,8 @@ func encodingOf(b []byte) (encoding, bool) {
 
 func (e encoding) decode(b []byte) (out []byte, err error) {
 	if len(b)%e.width != 0 {
-		return nil, fmt.Errorf("is UTF-%d and ends in the middle of a character, as a crash or a full disk "+
-			"leaves a file: write it anew", 8*e.width)
+		return nil, fmt.Errorf("is UTF-%d and ends in the middle of a character, possibly because of a crash or a full "+
+			"disk: restore it", 8*e.width)
 	}
 	if e.width == 4 {
 		for ; len(b) > 0; b = b[4:] {

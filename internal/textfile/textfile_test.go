@@ -55,12 +55,12 @@ func TestDecode(t *testing.T) {
 // What a crash cut short is not taken for the whole.
 func TestDecodeRefuses(t *testing.T) {
 	for saved, want := range map[string]string{
-		"name: n1\nusers:\n\x00\x00\x00\x00":                                                "zero bytes from line 3 on",
-		"\x00\x00\x00\x00\x00\x00":                                                          "zero bytes from line 1 on",
-		utf16As(binary.LittleEndian, "\ufeffname: n1\n") + "\x00\x00":                       "zero bytes from line 2 on",
+		"name: n1\nusers:\n\x00\x00\x00\x00":                                                "zero bytes starting on line 3",
+		"\x00\x00\x00\x00\x00\x00":                                                          "zero bytes starting on line 1",
+		utf16As(binary.LittleEndian, "\ufeffname: n1\n") + "\x00\x00":                       "zero bytes starting on line 2",
 		utf16As(binary.LittleEndian, "\ufeffname: n1")[:11]:                                 "UTF-16 and ends in the middle of a character",
 		utf32As(binary.BigEndian, "\ufeffname: n1")[:11]:                                    "UTF-32 and ends in the middle of a character",
-		"users:\n" + strings.Repeat("  - {authid: joe}\n", 9) + strings.Repeat("\x00", 999): "zero bytes from line 11 on",
+		"users:\n" + strings.Repeat("  - {authid: joe}\n", 9) + strings.Repeat("\x00", 999): "zero bytes starting on line 11",
 	} {
 		if got, err := Decode([]byte(saved)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %q, %v", saved, got, err)

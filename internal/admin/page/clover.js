@@ -75,7 +75,7 @@ function link(n, from, to, few) {
   if (n.state === "cut-off") g.append(draw("text", {class: "sign", x: middle.x, y: middle.y + 9}, "✕"));
   if (there && few) {
     const texts = [(n.rtt_us / 1000).toFixed(1) + " ms", short(n.traffic) + "/s"];
-    if (n.via) texts.unshift("over " + n.via);
+    if (n.via) texts.unshift("via " + n.via);
     if (n.lost) texts.push(short(n.lost) + " lost");
     g.append(...words(texts, middle.x, middle.y - (texts.length - 1) * lineHeight / 2 + 4));
   }

@@ -23,16 +23,16 @@ export function offer(p) {
   /** @type {Action[]} */
   const actions = [{
     name: "Reload the configuration", path: "/reload",
-    says: `${p.node} reads its configuration again. New users, roles and certificates count at once, and sessions end whose user is gone or has another role. A file with a mistake changes nothing.`,
+    says: `${p.node} will reload its configuration. Changes to users, roles and certificates take effect immediately. Sessions end if their user was removed or has a different role. An invalid file changes nothing.`,
   }, {
     name: `Drain ${p.node}`, path: "/drain",
-    says: `${p.node} takes no more clients. Calls under way come to their end, its clients go to other nodes, and then its process ends. Somebody has to start it again.`,
+    says: `${p.node} will stop accepting clients, let calls in flight finish and exit. Its clients can reconnect to other nodes. It does not restart itself.`,
   }];
   for (const n of p.nodes) {
     if (n.state !== "cut-off" && n.state !== "crashed") continue;
     actions.push({
       name: `Forget ${n.name}`, path: "/forget?node=" + encodeURIComponent(n.name),
-      says: `All nodes take ${n.name} for lost, and no alarm tells of it any more. Do this only if it will not come back. If it does, it joins like any other node.`,
+      says: `All nodes will treat ${n.name} as permanently lost and clear its alarms. Do this only if it will not return. If it does return, it joins like any other node.`,
     });
   }
   list(by("actions"), actions, (a) => ({key: a.path, class: "", cells: [a.name]}), (a) => button(a));
@@ -65,7 +65,7 @@ async function tell(id, work) {
   try {
     place.replaceChildren(...await work());
   } catch (err) {
-    say(place, err instanceof TypeError ? "The node does not answer." : String(err instanceof Error ? err.message : err));
+    say(place, err instanceof TypeError ? "The node is not responding." : String(err instanceof Error ? err.message : err));
   }
 }
 
@@ -84,21 +84,21 @@ by("sessions").addEventListener("submit", (e) => {
   tell("listed", async () => {
     const found = await get("/sessions?q=" + encodeURIComponent(input("with").value));
     const texts = [];
-    if (found.missing) texts.push(make("p", "Not complete: " + found.missing + "."));
-    if (!found.sessions.length) return [...texts, "No session has all of these words."];
-    if (found.more) texts.push(make("p", "These are the slowest readers and the newest sessions. There are more: add a word."));
+    if (found.missing) texts.push(make("p", "Incomplete list: " + found.missing + "."));
+    if (!found.sessions.length) return [...texts, "No matching sessions."];
+    if (found.more) texts.push(make("p", "Showing only the slowest readers and the newest sessions. Add search words to narrow down the list."));
     return [...texts, sessionTable(found.sessions)];
   });
 });
 
 /** @param {Session[]} sessions */
 function sessionTable(sessions) {
-  const heads = ["session", "user", "role", "realm", "node", "address", "transport", "since", "waiting", ""];
+  const heads = ["session", "user", "role", "realm", "node", "address", "transport", "since", "queued", ""];
   const rows = sessions.map((s) => {
     const who = s.authid || "session " + s.session;
     const end = button({
       name: "End", path: "/end?session=" + s.session,
-      says: `The session of ${who} on ${s.node} ends. Its client is told so, and may connect again.`,
+      says: `The session of ${who} on ${s.node} will end. The client is notified and may reconnect.`,
     });
     const cells = [String(s.session), s.authid, s.authrole, s.realm, s.node, s.address, s.transport, time(s.since), short(s.queue) + " B"];
     return make("tr", ...cells.map((text) => make("td", text)), make("td", end));
@@ -125,11 +125,11 @@ function explanation(e) {
     receivers.push(...s.nodes.map((n) => `the subscribers on ${n.node}, which is ${n.state}`));
     return receivers.map((line) => `${line} (${s.match} subscription to "${s.topic}")`);
   });
-  let calls = ["nobody: no registration matches"];
+  let calls = ["no callee: no registration matches"];
   if (e.call?.callees) calls = e.call.callees.map((c) => `${who(c)} on ${c.node}, which is ${c.state === "self" ? "this node" : c.state}: ${c.why}`);
   else if (e.call) calls = [`the node itself: ${e.call.why}`];
   return [
-    make("p", "A publication goes to"), lines(events.length ? events : ["nobody: no subscription matches"]),
+    make("p", "A publication goes to"), lines(events.length ? events : ["no subscriber: no subscription matches"]),
     make("p", "A call goes to"), lines(calls),
   ];
 }

@@ -48,7 +48,7 @@ function showNow(p) {
  * @param {Neighbour} n
  */
 function path(n) {
-  return n.via ? "over " + n.via : n.link;
+  return n.via ? "via " + n.via : n.link;
 }
 
 function showNodes() {
@@ -89,8 +89,8 @@ function judge() {
   by("lost").hidden = !lost;
   if (lost) {
     const ago = Math.round((Date.now() - heard) / 1000);
-    const what = declined ? `${name} tells this page nothing new: ${declined}.` : `${name} has not answered this page for ${ago} s. Look at the page of another node.`;
-    say(by("lost"), `${what} Below is how it was at ${time(heard)}. This page goes on trying.`);
+    const what = declined ? `${name} refused to send updates: ${declined}.` : `${name} has not responded for ${ago} s. Try the status page of another node.`;
+    say(by("lost"), `${what} Showing the state as of ${time(heard)}. Reconnecting…`);
   }
   const alarms = now ? now.alarms.length : 0;
   document.title = (lost ? "✕ " : alarms ? `(${alarms}) ` : "") + name + " – kleeblatt";

@@ -17,7 +17,7 @@ const foot = 15; // for the times
 const plots = [
   {title: "events sent to subscribers", unit: "/s", of: (p) => p.events},
   {title: "calls", unit: "/s", of: (p) => p.calls},
-  {title: "99 of 100 calls took at most", unit: " ms", of: (p) => p.p99_ms},
+  {title: "call latency (p99)", unit: " ms", of: (p) => p.p99_ms},
   {title: "sessions", unit: "", of: (p) => p.sessions},
   {title: "memory", unit: " MiB", of: (p) => p.memory / 2 ** 20},
   {title: "messages dropped", unit: "/s", of: (p) => p.dropped},
@@ -66,7 +66,7 @@ function drawPlot(svg, past, of, end) {
     if (e.kind === "critical" && e.at > end - span) parts.push(upright(x(e.at), "critical"));
   }
   svg.setAttribute("viewBox", `0 0 ${wide} ${high}`);
-  svg.replaceChildren(...parts, draw("path", {d: curve.join("")}), draw("text", {x: 3, y: 11}, top ? "at most " + short(top) : ""));
+  svg.replaceChildren(...parts, draw("path", {d: curve.join("")}), draw("text", {x: 3, y: 11}, top ? "max " + short(top) : ""));
 }
 
 /**

@@ -11,25 +11,25 @@ let token = "";
  * @returns {Promise<Response>}
  */
 export async function request(path, options, secret) {
-  if (secret && !token) await askToken("This needs the token that stands in the node's admin_token_file.");
+  if (secret && !token) await askToken("Enter a token from the node's admin_token_file.");
   for (;;) {
     // The URL is relative and Authorization stays free, because a proxy may add a path prefix and a login of its own.
     const answer = await fetch("." + path, {...options, headers: token ? {"Kleeblatt-Token": token} : {}});
     if (answer.status === 403 && options.method === "POST") {
-      await askToken("The node refused this: " + (await answer.text()).trim() + ".");
+      await askToken("The node refused the request: " + (await answer.text()).trim() + ".");
       continue;
     }
     if (answer.status !== 401) return answer;
-    await askToken(token ? "The node has another token." : "This node shows itself only to those who have the token of its admin_token_file.");
+    await askToken(token ? "The node rejected the token." : "To view this node, enter a token from its admin_token_file.");
   }
 }
 
 /** @param {string} question */
 async function askToken(question) {
-  const given = await ask(question, "Go on", true);
+  const given = await ask(question, "Continue", true);
   token = given ? input("token").value.trim() : "";
   input("token").value = "";
-  if (!token) throw new Error("Nothing was done: there is no token.");
+  if (!token) throw new Error("Cancelled: no token was entered.");
 }
 
 /** One question at a time: an answer to one must not be taken for that to another. @type {Promise<boolean>} */

@@ -100,14 +100,14 @@ func (r *Reloader) reload(read Read) (needRestart []string, err error) {
 		err = r.take(&now)
 	}
 	if r.failed = err; err != nil {
-		r.cfg.Log.Error("the new configuration has a mistake, so the node keeps the old one", "err", err)
+		r.cfg.Log.Error("reload failed: the new configuration is invalid, so the node keeps the previous one", "err", err)
 		r.cfg.Node.ReloadFailed(err)
 		return nil, err
 	}
-	r.cfg.Log.Info("the node now uses the users, roles, certificates and plugins of the new configuration",
+	r.cfg.Log.Info("reloaded users, roles, certificates and plugins",
 		"users", len(now.Users), "roles", len(now.Roles))
 	if needRestart = r.cfg.Started.ChangedForLater(&now); len(needRestart) > 0 {
-		r.cfg.Log.Warn("other changes of the configuration need a restart", "keys", needRestart)
+		r.cfg.Log.Warn("other configuration changes require a restart", "keys", needRestart)
 	}
 	return needRestart, nil
 }
@@ -124,7 +124,7 @@ func (r *Reloader) renew() {
 	if err == nil {
 		r.wrong = 0
 	} else if r.wrong++; r.wrong >= looks {
-		r.complain("the files of certificates have changed and cannot be used, so the node keeps the old certificates", err)
+		r.complain("the changed certificate files are unusable, so the node keeps the previous certificates", err)
 	}
 	switch {
 	case now.SameCertificates(r.inForce):
@@ -137,10 +137,10 @@ func (r *Reloader) renew() {
 		return
 	}
 	if err := r.take(now); err != nil {
-		r.complain("the node cannot use the renewed certificates", err)
+		r.complain("cannot use the renewed certificates", err)
 		return
 	}
-	r.cfg.Log.Info("the node now uses renewed certificates")
+	r.cfg.Log.Info("loaded renewed certificates")
 	if r.failed != nil {
 		r.cfg.Node.ReloadFailed(r.failed) // the file still has its mistake
 	}

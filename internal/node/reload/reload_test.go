@@ -112,7 +112,7 @@ func TestRenewedCertificates(t *testing.T) {
 	r.shows("third", "when it was time for two looks")
 	cancel()
 	<-ended
-	if log := r.log.String(); strings.Count(log, "keeps the old certificates") != 1 || strings.Count(log, "now uses renewed certificates") != 2 {
+	if log := r.log.String(); strings.Count(log, "keeps the previous certificates") != 1 || strings.Count(log, "loaded renewed certificates") != 2 {
 		t.Errorf("the log says\n%s", log)
 	}
 }
@@ -132,9 +132,9 @@ func TestRenewalComplainsOnce(t *testing.T) {
 	}
 	cert, key := certificate("second")
 	r.write(cert, "")
-	says("with half of a pair", "keeps the old certificates", 1)
+	says("with half of a pair", "keeps the previous certificates", 1)
 	r.write("nothing", "")
-	says("without a certificate", "keeps the old certificates", 2)
+	says("without a certificate", "keeps the previous certificates", 2)
 	r.write(cert, key)
 	for i, file := range []string{"one", "another"} { // the node refuses all of it because of the keys for tokens
 		cfg := *r.inForce
