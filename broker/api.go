@@ -2,33 +2,36 @@ package broker
 
 import "kleeblatt/internal/wamp"
 
-// Slot is a session's place in its worker's table.
+// Slot is the index of a session in its worker's session table.
 type Slot uint32
 
-// MaxNodes bounds the nodes that a node can hold in its tables at a time, itself (node 0) included.
+// MaxNodes is the maximum number of nodes in a node's routing table, including the local node (node
+// 0).
 const MaxNodes = 128
 
-// MaxWorkers bounds the workers of one node.
+// MaxWorkers is the maximum number of workers in a node.
 const MaxWorkers = 64
 
-// NodeSet is a set of nodes by this node's own numbering; 0 is this node itself and never in the set.
+// NodeSet is a set of peers, identified by the numbers that the local node assigns to them. Number
+// 0 is the local node and is never in the set.
 type NodeSet [MaxNodes / 64]uint64
 
-// WorkerSet is a set of this node's workers.
+// WorkerSet is a set of the local node's workers.
 type WorkerSet uint64
 
-// Key names a subscription within a realm.
+// Key identifies a subscription within a realm.
 type Key struct {
 	Match wamp.Match
 	Topic string
 }
 
-// Entry is one subscription of the realm, immutable once it is in an Index.
+// Entry is a subscription in an [Index]. It must not be modified once it has been added.
 type Entry struct {
 	Key
-	ID      uint64    // the subscription id, unique on this node over all realms
-	Workers WorkerSet // workers with subscribed sessions
-	Nodes   NodeSet   // other nodes with interest that are routed to
-	// when it came into the Index, wall-clock milliseconds; 0: not told. In room that the Entry takes anyway
+	ID      uint64    // the subscription ID, unique across all realms of this node
+	Workers WorkerSet // the local workers that have subscribers
+	Nodes   NodeSet   // the peers that have subscribers and are routed to
+	// Created is the Unix time in milliseconds at which the entry was added, or 0 if it is unknown.
+	// The field uses space that the allocation would take anyway.
 	Created int64
 }

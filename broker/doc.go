@@ -1,6 +1,5 @@
-// Package broker answers the two questions of publish and subscribe: which subscriptions match a topic, and
-// which sessions hold them. It is pure: no clock, goroutine, lock or chance, and no effect depends on the
-// order of a Go map.
+// Package broker implements the data structures for publish/subscribe: it finds the subscriptions
+// that match a topic and the sessions that hold them.
 //
 //	PUBLISH topic
 //	     │
@@ -11,17 +10,28 @@
 //	                         ▼
 //	   Local ── Subscribers(ID) ──▶ Slot, Slot, ...     one per worker, owned by it
 //	                                 │
-//	   Filter ── Admits ─────────────┘  of the publication
+//	   Filter ── Admits ─────────────┘  one per publication
 //
-// An Index is a persistent map (see internal/wamp/pattern): an edit returns a new one and copies O(log n).
-// The owner of the tables makes and publishes it, and everyone else loads a pointer. A Local belongs to one
-// worker alone. The two meet in the subscription id. An Entry only says which workers and nodes have
-// subscribers. Only the Local knows the subscribers themselves. So only a change from 0 to 1 or from 1 to 0
-// travels up.
+// # Subscriptions
 //
-// Two memories of published events stand beside them. Retained keeps the latest event per topic and filter.
-// Any order of the same events leads to the same value: the last writer wins, by clock and node. History
-// keeps the last events of a topic, up to a number and a size, at its keeper.
+// An [Index] holds the subscriptions of one realm. It is a persistent map (see
+// internal/wamp/pattern), so an edit copies O(log n) of it and returns a new Index. The owner of
+// the routing table builds and publishes the Index, and the workers read it through a pointer
+// without locking.
 //
-// The package imports only internal/wamp and internal/wamp/pattern of ours.
+// An [Entry] in the Index records only which workers and nodes have subscribers. The subscribers
+// themselves are in each worker's private [Local], under the same subscription ID. The Index
+// therefore changes only when a worker gains its first subscriber or loses its last one.
+//
+// # Stored events
+//
+// [Retained] holds the latest event for each topic and filter. The last writer wins, by clock and
+// then by node name, so the result does not depend on the order of arrival. [History] holds the
+// most recent events of a subscription on one replica, limited by count and by size.
+//
+// # Determinism
+//
+// The package uses no clocks, goroutines, locks or randomness, and no result depends on map
+// iteration order. From kleeblatt it imports only internal/wamp, internal/wamp/pattern and
+// internal/pages.
 package broker

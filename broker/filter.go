@@ -5,10 +5,11 @@ import (
 	"slices"
 )
 
-// Lists says which of a Filter's six lists are present. A list that is present and empty is not one that is
-// absent.
+// Lists is a bit mask of the lists that are present in a [Filter]. It distinguishes an empty list
+// from an absent one.
 type Lists uint8
 
+// The bits of [Lists], one for each list in a [Filter].
 const (
 	HasExclude Lists = 1 << iota
 	HasEligible
@@ -18,9 +19,10 @@ const (
 	HasEligibleAuthRole
 )
 
-// Filter is subscriber black- and whitelisting of one publication: the six lists of PUBLISH.Options
-// (advanced/pubsub_subscriber_blackwhite_listing.md). The zero Filter admits everybody. Whether the publisher
-// itself is excluded is the caller's business. Slices are the caller's; Sort reorders them.
+// Filter implements subscriber black- and whitelisting for one publication, using the six lists of
+// PUBLISH.Options (advanced/pubsub_subscriber_blackwhite_listing.md). The zero value admits every
+// subscriber. Excluding the publisher is left to the caller. The caller owns the slices, and Sort
+// reorders them.
 type Filter struct {
 	Has                              Lists
 	Exclude, Eligible                []uint64
@@ -33,9 +35,9 @@ type Filter struct {
 // quicker.
 const linearMax = 8
 
-// Sort puts the lists in order, in place and without allocating, so that Admits searches long ones in
-// logarithmic time. It keeps a publisher with a list of a million ids and a topic with as many subscribers
-// from costing their product.
+// Sort sorts the long lists in place, without allocating, so that Admits can use binary search.
+// Otherwise a publication with a million IDs to a topic with a million subscribers would take
+// quadratic time.
 func (f *Filter) Sort() {
 	if f.Has == 0 {
 		return
@@ -53,9 +55,9 @@ func (f *Filter) Sort() {
 	f.sorted = true
 }
 
-// Admits reports whether the subscriber may get the event: it is in each white list that is present, and in
-// no black list. A white list that is present and empty admits no subscriber. Unknown ids do no harm. Admits
-// does not allocate.
+// Admits reports whether a subscriber may receive the event: it must be in every whitelist that is
+// present and in no blacklist. An empty whitelist admits no subscriber. Unknown IDs are ignored.
+// Admits does not allocate.
 func (f *Filter) Admits(session uint64, authid, authrole string) bool {
 	if f == nil || f.Has == 0 {
 		return true

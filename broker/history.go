@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// HistoryEvent is one publication of a subscription with a history (advanced/pubsub_event_history.md).
+// HistoryEvent is a publication in an event history (advanced/pubsub_event_history.md).
 type HistoryEvent struct {
-	ID     uint64 // of the publication
-	At     int64  // when it arrived, wall-clock milliseconds
+	ID     uint64 // the publication ID
+	At     int64  // the time of arrival, in Unix milliseconds
 	Topic  string
-	Filter Filter // its lists of authids and authroles
-	Body   string // the rest of it, as the caller has encoded it
+	Filter Filter // the publication's authid and authrole lists
+	Body   string // the rest of the event, in the caller's encoding
 }
 
 // historyEventBytes is what an event takes beside its texts: the struct and its places in lists.
@@ -19,8 +19,8 @@ const historyEventBytes = 400
 
 func (e *HistoryEvent) size() int { return historyEventBytes + len(e.Topic) + len(e.Body) }
 
-// History holds the latest events of one subscription, in the order in which they arrived. Above a bound the
-// oldest go.
+// History holds the most recent events of one subscription in order of arrival. It evicts the
+// oldest events when it exceeds EventsMax or BytesMax.
 type History struct {
 	EventsMax, BytesMax int
 
@@ -29,10 +29,12 @@ type History struct {
 	bytes  int
 }
 
-// Events are the events, the oldest first. The slice is valid until the next change, the events never change.
+// Events returns the events, oldest first. The slice is valid until the history changes. The events
+// themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
-// Add appends an event, unless it is there already. It keeps e.
+// Add appends e unless the history already contains its publication ID. The history takes ownership
+// of e.
 func (h *History) Add(e *HistoryEvent) {
 	if _, known := h.known[e.ID]; known {
 		return
@@ -46,7 +48,7 @@ func (h *History) Add(e *HistoryEvent) {
 	h.shrink()
 }
 
-// Merge takes in what another keeper of the same subscription has.
+// Merge merges in the events of another replica of the same history.
 func (h *History) Merge(others []*HistoryEvent) {
 	h.events = MergeHistories(h.events, others)
 	h.bytes, h.known = 0, make(map[uint64]struct{}, len(h.events))
@@ -68,9 +70,9 @@ func (h *History) shrink() {
 	h.events = h.events[n:]
 }
 
-// MergeHistories returns what two keepers have, each event once. Events that both have stand in a's order. An
-// event that only b has stands before the next one that both have, so both orders are kept. Clocks differ, so
-// they do not count here.
+// MergeHistories returns the union of two replicas of a history, without duplicates. Events in both
+// replicas keep their order in a. An event that is only in b is placed before the next event that
+// both have, which preserves both orders. Timestamps are ignored because the nodes' clocks differ.
 func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
 	at := make(map[uint64]int, len(a))
 	for i, e := range a {
@@ -95,9 +97,9 @@ func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
 	return append(out, a[next:]...)
 }
 
-// HistoryQuery is what is asked of a history; all that is given has to hold (EVH-08). The zero HistoryQuery
-// asks for all. Times are wall-clock nanoseconds, 0 for none; ids are publications', 0 for none, and count by
-// their place in the history.
+// HistoryQuery selects events from a history. An event must meet all conditions that are set
+// (EVH-08), so the zero value selects every event. Times are Unix nanoseconds. IDs are publication
+// IDs and are compared by their position in the history. A zero time or ID means no bound.
 type HistoryQuery struct {
 	Reverse                            bool
 	Limit                              int
@@ -105,12 +107,12 @@ type HistoryQuery struct {
 	FromID, AfterID, BeforeID, UntilID uint64
 	Topic                              string
 
-	Session          uint64 // who asks
+	Session          uint64 // the requesting session, to which each event's filter is applied
 	AuthID, AuthRole string
 }
 
-// Select are the events that are asked for, in the order that is asked for. A publication that is not there
-// (any more) bounds nothing.
+// Select returns the matching events in the requested order. A bound on a publication ID that is
+// not in events, for example because it was evicted, is ignored.
 func (q *HistoryQuery) Select(events []*HistoryEvent) (out []*HistoryEvent) {
 	from, until := 0, len(events)
 	for i, e := range events {

@@ -2,18 +2,22 @@ package broker
 
 import "kleeblatt/internal/wamp/pattern"
 
-// Index holds the subscriptions of one realm: which topics they match, and where their subscribers are. nil and the
-// zero Index are empty. An edit returns another Index and leaves this one as it is, so any goroutine may read it at any
-// time. The exception is the Index that Publish was called on: it is its editor's own, and edits change it in place.
+// Index holds the subscriptions of one realm and records where their subscribers are. A nil or zero
+// Index is empty.
+//
+// An Index is immutable and safe for concurrent reads: an edit returns a new Index. The exception
+// is an Index on which [Index.Publish] has been called, which is private to its editor and is
+// edited in place.
 type Index struct {
 	entries pattern.Map[Entry]
 	edited  bool // nobody reads it but its editor, see Publish
 }
 
-// Match appends every subscription that the topic matches: the exact one, then prefixes from the shortest to
-// the longest, then wildcards. A subscription stands there once; a session that holds several gets the event
-// once for each (advanced/pubsub_pattern_based_subscription.md). The entries belong to the Index and must not
-// be changed. Nothing is allocated beyond the growth of dst.
+// Match appends the subscriptions that match topic to dst: the exact match, then prefix matches
+// from shortest to longest, then wildcard matches. Each subscription appears once, and a session
+// that holds several receives the event once for each
+// (advanced/pubsub_pattern_based_subscription.md). The entries belong to the Index and must not be
+// modified. Match allocates only to grow dst.
 func (x *Index) Match(topic []byte, dst []*Entry) []*Entry {
 	if x == nil {
 		return dst
@@ -21,7 +25,7 @@ func (x *Index) Match(topic []byte, dst []*Entry) []*Entry {
 	return x.entries.Match(topic, dst)
 }
 
-// Get is the subscription of that very key, nil if there is none.
+// Get returns the subscription with exactly the key k, or nil if there is none.
 func (x *Index) Get(k Key) *Entry {
 	if x == nil {
 		return nil
@@ -29,7 +33,7 @@ func (x *Index) Get(k Key) *Entry {
 	return x.entries.Get(k.Match, k.Topic)
 }
 
-// Len is the number of subscriptions.
+// Len returns the number of subscriptions.
 func (x *Index) Len() int {
 	if x == nil {
 		return 0
@@ -37,21 +41,22 @@ func (x *Index) Len() int {
 	return x.entries.Len()
 }
 
-// All yields all subscriptions in an order that follows from the set of keys alone. It is a range function.
+// All iterates over the subscriptions, in an order that is determined only by the set of keys.
 func (x *Index) All(yield func(*Entry) bool) {
 	if x != nil {
 		x.entries.All(yield)
 	}
 }
 
-// With is the Index in which e is the entry of its key. e needs a worker or a node, and is not to be changed afterwards.
+// With returns an Index in which e is the entry for its key. e must have at least one worker or
+// node, and must not be modified afterwards.
 func (x *Index) With(e *Entry) *Index {
 	y := x.next()
 	y.entries = y.entries.With(e.Match, e.Topic, e)
 	return y
 }
 
-// Without is the Index in which k has no entry.
+// Without returns an Index that has no entry for k.
 func (x *Index) Without(k Key) *Index {
 	y := x.next()
 	y.entries = y.entries.Without(k.Match, k.Topic)
@@ -69,12 +74,12 @@ func (x *Index) next() *Index {
 	return new(*x)
 }
 
-// Held says that the subscription has subscribers somewhere.
+// Held reports whether any worker or peer has subscribers.
 func (e *Entry) Held() bool { return e.Workers != 0 || !e.Nodes.Empty() }
 
-// WithWorker is the Index in which the worker has (on) or has no (off) subscribers of k. A subscription comes
-// with its first worker or node, under the id, and goes with its last; in between it keeps its id. k.Topic is
-// kept. An edit that changes nothing returns the Index itself.
+// WithWorker returns an Index that records whether worker has subscribers of k. The entry is
+// created with the given id for its first worker or node, keeps that ID, and is removed with its
+// last one. The Index retains k.Topic. If nothing changes, WithWorker returns x.
 func (x *Index) WithWorker(k Key, id uint64, worker int, on bool) *Index {
 	e := x.edit(k, id)
 	if e.Workers.Has(worker) == on {
@@ -88,7 +93,7 @@ func (x *Index) WithWorker(k Key, id uint64, worker int, on bool) *Index {
 	return x.put(e)
 }
 
-// WithNode is the Index in which another node has (on) or has no (off) interest in k; see WithWorker.
+// WithNode is like [Index.WithWorker], but records whether a peer has subscribers of k.
 func (x *Index) WithNode(k Key, id uint64, node uint8, on bool) *Index {
 	e := x.edit(k, id)
 	if e.Nodes.Has(node) == on {
@@ -102,7 +107,7 @@ func (x *Index) WithNode(k Key, id uint64, node uint8, on bool) *Index {
 	return x.put(e)
 }
 
-// WithoutNode is the Index in which the node has no interest in anything. It looks at every subscription.
+// WithoutNode returns an Index in which node has no subscribers. It scans all subscriptions.
 func (x *Index) WithoutNode(node uint8) *Index {
 	y := x
 	for e := range x.All {
@@ -121,8 +126,9 @@ func (x *Index) edit(k Key, id uint64) Entry {
 	return Entry{Key: k, ID: id}
 }
 
-// Publish returns the Index as it is now, for others to read. x goes on as its editor's own: each edit uses up the one
-// before. batch is a number above 0 that no Index with a common past has been given.
+// Publish returns an immutable snapshot of x for other goroutines. From then on x is private to its
+// editor, and each edit invalidates the previous version. batch must be greater than 0 and must not
+// have been used for any Index that shares history with x.
 func (x *Index) Publish(batch uint64) *Index {
 	x.edited = true
 	return &Index{entries: x.entries.Publish(batch)}

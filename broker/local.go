@@ -2,21 +2,23 @@ package broker
 
 import "kleeblatt/internal/pages"
 
-// NoSlot is no session. It stands in the slice that Subscribers returned where a session was removed since.
+// NoSlot is an invalid slot. In a slice returned by [Local.Subscribers], it marks a session that
+// has since been removed.
 const NoSlot = ^Slot(0)
 
-// Local says which sessions of one worker hold which subscription. It belongs to the worker. The zero Local
-// is empty.
+// Local maps between the sessions of one worker and their subscriptions. It is owned by that
+// worker. The zero value is empty and ready to use.
 //
-// A (session, subscription) pair is an edge: it stands in its subscription's list, at a known place, and in
-// its session's ring. So either end finds it, and removing it costs neither list a walk.
+// Each (session, subscription) pair is an edge, which is stored at a known position in the
+// subscription's list and in the session's ring. An edge can therefore be found from either end and
+// unlinked without scanning either list.
 //
-//	subscription 7:  slots  [ 3 | · | 5 | 3'... ]      · left: skipped, closed up when next read
+//	subscription 7:  slots  [ 3 | · | 5 | ... ]      · removed: compacted on the next read
 //	                 edges  [ a | - | c | ... ]
-//	session 5:       first ▶ c ⇄ f ⇄ (c)               in the order of subscription
+//	session 5:       first ▶ c ⇄ f ⇄ (c)             in subscription order
 //
-// Cost of a session with one subscription that others hold too: 32 bytes; of a subscription of its own: some
-// 100 more.
+// A session with one subscription takes 32 bytes if other sessions share the subscription, and
+// about 100 more if they do not.
 type Local struct {
 	ids  map[uint64]uint32 // subscription id → its place in subs; never ranged over
 	subs pages.Pages[subscription]
@@ -45,8 +47,8 @@ type edge struct{ sub, place uint32 }
 // small ones that come and go not to allocate.
 const keepCap = 16
 
-// Add notes that s holds subscription id. added is false if it already did. first says that s is the first
-// session of this worker to hold it.
+// Add subscribes s to the subscription id. added is false if s was already subscribed. first
+// reports whether s is the first subscriber on this worker.
 func (l *Local) Add(id uint64, s Slot) (first, added bool) {
 	i, known := l.ids[id]
 	if !known {
@@ -67,8 +69,8 @@ func (l *Local) Add(id uint64, s Slot) (first, added bool) {
 	return !known, true
 }
 
-// Remove takes subscription id from s. removed is false if s does not hold it. last says that no session of
-// this worker holds it any more.
+// Remove unsubscribes s from the subscription id. removed is false if s was not subscribed. last
+// reports whether s was the last subscriber on this worker.
 func (l *Local) Remove(id uint64, s Slot) (last, removed bool) {
 	i, known := l.ids[id]
 	if !known {
@@ -81,8 +83,8 @@ func (l *Local) Remove(id uint64, s Slot) (last, removed bool) {
 	return l.remove(e, s), true
 }
 
-// RemoveAll takes all subscriptions from s, in the order in which it got them, and says of each whether it
-// was the last of its subscription. each must not edit the Local.
+// RemoveAll removes all subscriptions of s, in subscription order. For each one it calls each, with
+// last set if s was the last subscriber on this worker. each must not modify l.
 func (l *Local) RemoveAll(s Slot, each func(id uint64, last bool)) {
 	h := l.held.MaybeAt(uint32(s))
 	for h != nil && h.First != 0 {
@@ -91,9 +93,9 @@ func (l *Local) RemoveAll(s Slot, each func(id uint64, last bool)) {
 	}
 }
 
-// Subscribers returns the sessions that hold subscription id, in the order in which they came. The slice
-// belongs to the Local and is valid until the next Add or Subscribers. A Remove meanwhile writes NoSlot in
-// place of the session that left.
+// Subscribers returns the subscribers of id in subscription order. The slice belongs to l and is
+// valid until the next call of Add or Subscribers. A Remove in the meantime replaces the removed
+// session with [NoSlot].
 func (l *Local) Subscribers(id uint64) []Slot {
 	i, known := l.ids[id]
 	if !known {
@@ -106,7 +108,7 @@ func (l *Local) Subscribers(id uint64) []Slot {
 	return sub.slots
 }
 
-// Count is the number of sessions that hold subscription id.
+// Count returns the number of subscribers of id.
 func (l *Local) Count(id uint64) int {
 	i, known := l.ids[id]
 	if !known {
@@ -116,13 +118,13 @@ func (l *Local) Count(id uint64) int {
 	return len(sub.slots) - sub.left
 }
 
-// Has reports whether s holds subscription id.
+// Has reports whether s is subscribed to id.
 func (l *Local) Has(id uint64, s Slot) bool {
 	i, known := l.ids[id]
 	return known && l.find(i, s) != 0
 }
 
-// Held is the number of subscriptions that s holds.
+// Held returns the number of subscriptions of s.
 func (l *Local) Held(s Slot) int {
 	if h := l.held.MaybeAt(uint32(s)); h != nil {
 		return int(h.N)
@@ -130,8 +132,7 @@ func (l *Local) Held(s Slot) int {
 	return 0
 }
 
-// EachHeld yields the subscriptions that s holds, in the order in which it got them. yield must not edit the
-// Local.
+// EachHeld iterates over the subscriptions of s in subscription order. yield must not modify l.
 func (l *Local) EachHeld(s Slot, yield func(id uint64) bool) {
 	h := l.held.MaybeAt(uint32(s))
 	if h == nil {
@@ -146,8 +147,10 @@ func (l *Local) EachHeld(s Slot, yield func(id uint64) bool) {
 	}
 }
 
-// Len is the number of subscriptions that anyone holds; Pairs that of (session, subscription) pairs.
-func (l *Local) Len() int   { return len(l.ids) }
+// Len returns the number of subscriptions that have at least one subscriber.
+func (l *Local) Len() int { return len(l.ids) }
+
+// Pairs returns the number of (session, subscription) pairs.
 func (l *Local) Pairs() int { return l.pairs }
 
 // scanFactor is how many places of a subscription's list are scanned in the time of one step along a

@@ -11,29 +11,31 @@ import (
 	"kleeblatt/internal/wamp/pattern"
 )
 
-// RetainedEvent is a publication that is kept for those who subscribe later
+// RetainedEvent is a publication that is stored for later subscribers
 // (advanced/pubsub_event_retention.md).
 type RetainedEvent struct {
 	Topic     string
-	ID        uint64 // of the publication
+	ID        uint64 // the publication ID
 	Publisher uint64
-	ExcludeMe bool // the publisher itself does not get it
-	// the event could not be kept. Its readers get nothing, because an older event would pass for the latest
+	ExcludeMe bool // the event is not delivered to its publisher
+	// Void marks a placeholder for an event that could not be stored. Its subscribers receive
+	// nothing, because they would mistake an older event for the latest one.
 	Void   bool
 	Filter Filter
-	Body   string // the rest of it, as the caller has encoded it
+	Body   string // the rest of the event, in the caller's encoding
 
-	// When it was retained, by a hybrid clock, and where: the greatest of both counts.
+	// Clock is the hybrid logical clock at which the event was retained, and Node is the node that
+	// retained it. The greatest (Clock, Node) pair wins.
 	Clock uint64
 	Node  string
 }
 
-// Newer says that e takes the place of x, which has the same topic and filter.
+// Newer reports whether e supersedes x, an event with the same topic and filter.
 func (e *RetainedEvent) Newer(x *RetainedEvent) bool {
 	return cmp.Or(cmp.Compare(e.Clock, x.Clock), strings.Compare(e.Node, x.Node)) > 0
 }
 
-// Admits says whether that subscriber would have got the event had it been there.
+// Admits reports whether the given subscriber would have received the event when it was published.
 func (e *RetainedEvent) Admits(session uint64, authID, authRole string) bool {
 	return !(e.ExcludeMe && session == e.Publisher) && e.Filter.Admits(session, authID, authRole)
 }
@@ -41,12 +43,15 @@ func (e *RetainedEvent) Admits(session uint64, authID, authRole string) bool {
 // retainedBytes is what an event takes beside its texts: the struct and its places in lists.
 const retainedBytes = 400
 
-// Size is what the event takes of memory, about.
+// Size returns the approximate memory usage of the event in bytes.
 func (e *RetainedEvent) Size() int { return retainedBytes + len(e.Topic) + len(e.Body) }
 
-// Retained holds the retained events of one realm: for each topic the latest event of each filter. So a
-// subscriber that may not see the latest event gets the latest one that it may see (RET-04). It is immutable;
-// nil and the zero Retained are empty. Any goroutine may read it; its edits belong to one owner.
+// Retained holds the retained events of one realm: the latest event for each topic and filter. A
+// subscriber that is excluded from the latest event therefore receives the latest one that it is
+// eligible for (RET-04).
+//
+// A Retained is immutable and safe for concurrent reads, but only one goroutine may make edits. A
+// nil or zero Retained is empty.
 type Retained struct {
 	topics pattern.Map[retainedTopic]
 	events int
@@ -59,7 +64,7 @@ type retainedTopic struct {
 	events []*RetainedEvent
 }
 
-// Len is the number of events, Bytes what they take.
+// Len returns the number of events.
 func (r *Retained) Len() int {
 	if r == nil {
 		return 0
@@ -67,7 +72,7 @@ func (r *Retained) Len() int {
 	return r.events
 }
 
-// Bytes is what the events take of memory, about.
+// Bytes returns the approximate memory usage of the events.
 func (r *Retained) Bytes() int {
 	if r == nil {
 		return 0
@@ -75,7 +80,7 @@ func (r *Retained) Bytes() int {
 	return r.bytes
 }
 
-// Get is the event of that topic with an equal filter, nil if there is none.
+// Get returns the event of topic whose filter equals f, or nil if there is none.
 func (r *Retained) Get(topic string, f *Filter) *RetainedEvent {
 	if r == nil {
 		return nil
@@ -104,8 +109,8 @@ func (r *Retained) Of(topic string) []*RetainedEvent {
 	return nil
 }
 
-// With is the Retained in which e has taken the place of the event of its topic and an equal filter. The
-// filter of e is sorted, and e kept.
+// With returns a Retained in which e replaces the event with the same topic and filter. It sorts
+// the filter of e and takes ownership of e.
 func (r *Retained) With(e *RetainedEvent) *Retained {
 	e.Filter.Sort()
 	out := &Retained{}
@@ -133,10 +138,10 @@ func (r *Retained) With(e *RetainedEvent) *Retained {
 	return out
 }
 
-// Last is the event that has to go first if there are too many, nil if there is none: the last topic in the
-// order of All, with the greatest filter. The choice between two events depends neither on other events nor
-// on clocks. So nodes that know the same topics and filters and hold equally many events hold the same ones,
-// in whatever order they came.
+// Last returns the next event to evict, or nil if r is empty. This is the event with the greatest
+// filter on the last topic in the order of All. The order of two events depends neither on other
+// events nor on clocks, so nodes that have seen the same topics and filters and hold the same
+// number of events hold the same events, regardless of arrival order.
 func (r *Retained) Last() *RetainedEvent {
 	if r.Len() == 0 {
 		return nil
@@ -144,7 +149,7 @@ func (r *Retained) Last() *RetainedEvent {
 	return slices.MaxFunc(r.topics.LastExact().events, func(a, b *RetainedEvent) int { return strings.Compare(a.Filter.key(), b.Filter.key()) })
 }
 
-// Without is the Retained without e, which is in it.
+// Without returns a Retained without e, which must be in r.
 func (r *Retained) Without(e *RetainedEvent) *Retained {
 	out := *r
 	out.events--
@@ -158,9 +163,9 @@ func (r *Retained) Without(e *RetainedEvent) *Retained {
 	return &out
 }
 
-// AppendFor appends what a new subscriber is to get: of each topic that the subscription matches the latest
-// event that it would have got, by topic. It looks at one topic for an exact subscription, and at all topics
-// for a pattern.
+// AppendFor appends the retained events for a new subscriber to dst, sorted by topic. For each
+// topic that matches k, this is the latest event that the subscriber would have received. An exact
+// subscription takes one lookup, and a pattern scans all topics.
 func (r *Retained) AppendFor(dst []*RetainedEvent, k Key, session uint64, authID, authRole string) []*RetainedEvent {
 	if r == nil {
 		return dst
@@ -196,7 +201,7 @@ func (t *retainedTopic) appendFor(dst []*RetainedEvent, session uint64, authID, 
 	return dst
 }
 
-// All yields all events, in an order that follows from them alone. It is a range function.
+// All iterates over the events, in an order that is determined only by the events themselves.
 func (r *Retained) All(yield func(*RetainedEvent) bool) {
 	if r == nil {
 		return
@@ -235,10 +240,10 @@ func (f *Filter) key() string {
 	return string(b)
 }
 
-// Prefers says how much a node is preferred to keep something: of several nodes that know of each other the
-// one with the highest number (rendezvous hashing). Each node comes to the same result by itself, and a node
-// that goes or comes changes as little as can be. node is the Hash of its name, what that of another name, or
-// a random id.
+// Prefers returns a node's rendezvous hashing score for an item. The node with the highest score
+// owns the item. Nodes with the same view of the cluster choose the same owner without
+// coordination, and a membership change moves as few items as possible. The first argument is the
+// [Hash] of the node's name, and the second is the Hash of the item's name or a random ID.
 func Prefers(node, what uint64) uint64 {
 	h := node ^ what
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9 // the finalizer of splitmix64: names differ in their last letters
@@ -246,7 +251,7 @@ func Prefers(node, what uint64) uint64 {
 	return h ^ h>>31
 }
 
-// Hash makes a number of a name, the same on all nodes.
+// Hash returns the 64-bit FNV-1a hash of name, which is the same on all nodes.
 func Hash(name string) uint64 {
 	h := uint64(14695981039346656037) // FNV-1a
 	for i := range len(name) {

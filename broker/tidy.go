@@ -3,9 +3,9 @@ package broker
 // tidyMin is how many places of subscriptions, or pairs, are not worth giving back.
 const tidyMin = 4096
 
-// Tidy packs what is left, and so gives memory back, if at least three quarters of the places that were once
-// used are free. All orders stay. It reports whether it did. For each place that it gives back it takes as
-// long as a few removals. Do not call it during a walk.
+// Tidy compacts l to release memory if at least three quarters of its peak capacity is unused, and
+// reports whether it did so. It preserves all orderings. The cost is that of a few removals for
+// each released entry. Tidy must not be called during an iteration.
 func (l *Local) Tidy() bool {
 	if !MostlyFree(l.subsUsed, len(l.ids)) && !MostlyFree(l.edgesUsed, l.pairs) {
 		return false
@@ -43,11 +43,11 @@ func (l *Local) Tidy() bool {
 	return true
 }
 
-// MostlyFree says whether so many entries of what was once used, now being left, are worth giving their
-// memory back.
+// MostlyFree reports whether a container is worth compacting, given its peak number of entries
+// (used) and its current number (now).
 func MostlyFree(used uint32, now int) bool { return used > tidyMin && now < int(used)/4 }
 
-// Packed is the same map in the memory that it needs now: a map never gives any back by itself.
+// Packed returns a copy of m that is sized for its current contents, because Go maps never shrink.
 func Packed[K comparable, V any](m map[K]V) map[K]V {
 	out := make(map[K]V, len(m))
 	for k, v := range m {

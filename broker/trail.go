@@ -5,11 +5,12 @@ import (
 	"slices"
 )
 
-// Trail holds what was published for one subscription of late, so that a subscriber that has lost its node can
-// ask elsewhere for what it has missed. A trail knows from when on it has all events: that makes its answer
-// complete, or not. Times are milliseconds of its node's clock.
+// Trail is a time-based replay buffer for one subscription, from which a subscriber that has lost
+// its node can fetch the events that it missed. It tracks the time since which it has every event,
+// which determines whether a replay is complete. Times are in milliseconds on the local node's
+// clock.
 //
-// Deprecated: nodes no longer use it; they keep numbered replay buffers.
+// Deprecated: Nodes now use replay buffers with sequence numbers instead.
 type Trail struct {
 	since  int64 // from then on all events are there
 	gap    int64 // behind the latest event that is not
@@ -17,13 +18,13 @@ type Trail struct {
 	bytes  int
 }
 
-// NewTrail returns a trail that has nothing yet, and of which nothing is certain until Certain.
+// NewTrail returns an empty buffer. It is considered incomplete until [Trail.Certain] is called.
 func NewTrail() *Trail { return &Trail{since: math.MaxInt64} }
 
-// Certain says that all events come here from now on.
+// Certain records that the buffer receives every event from now on.
 func (t *Trail) Certain(now int64) { t.since = min(t.since, max(now, t.gap)) }
 
-// Missed says that an event of this time, or an earlier one, is not here.
+// Missed records that an event published at or before the given time is missing.
 func (t *Trail) Missed(at int64) {
 	t.gap = max(t.gap, at+1)
 	if t.since != math.MaxInt64 {
@@ -31,22 +32,23 @@ func (t *Trail) Missed(at int64) {
 	}
 }
 
-// Since is from when on all events are there; math.MaxInt64 means that nothing is certain.
+// Since returns the time since which the buffer is complete, or math.MaxInt64 if there is no such
+// time.
 func (t *Trail) Since() int64 { return t.since }
 
-// Bytes is the memory that the events take.
+// Bytes returns the approximate memory usage of the events.
 func (t *Trail) Bytes() int { return t.bytes }
 
-// Len is the number of events.
+// Len returns the number of events.
 func (t *Trail) Len() int { return len(t.events) }
 
-// Add appends an event, and keeps it.
+// Add appends e and takes ownership of it.
 func (t *Trail) Add(e *HistoryEvent) {
 	t.events = append(t.events, e)
 	t.bytes += e.size()
 }
 
-// Shrink drops the oldest events until the others are not older than oldest, and take no more than that many
+// Shrink evicts the oldest events until the rest are no older than oldest and take at most bytesMax
 // bytes.
 func (t *Trail) Shrink(oldest int64, bytesMax int) {
 	n := 0
@@ -60,8 +62,9 @@ func (t *Trail) Shrink(oldest int64, bytesMax int) {
 	}
 }
 
-// Merge takes in the events of another node's trail of the same subscription. That one had all from since on,
-// up to a moment at which they came here, too. What came later is here alone, and stays behind all others.
+// Merge merges in another node's buffer for the same subscription. That buffer must be complete
+// from since up to a time at which t was also receiving events. Later events are only in t and stay
+// at the end.
 func (t *Trail) Merge(others []*HistoryEvent, since int64) {
 	t.events = MergeHistories(t.events, others)
 	t.bytes = 0
@@ -73,7 +76,7 @@ func (t *Trail) Merge(others []*HistoryEvent, since int64) {
 	}
 }
 
-// Last is the latest of these events, nil if none of them is here.
+// Last returns the latest buffered event whose ID is in ids, or nil if there is none.
 func (t *Trail) Last(ids []uint64) *HistoryEvent {
 	if len(ids) == 0 {
 		return nil
@@ -86,8 +89,8 @@ func (t *Trail) Last(ids []uint64) *HistoryEvent {
 	return nil
 }
 
-// From are the events of that time and later, in the order in which they came. What was merged may have older ones
-// between them.
+// From returns the events with a time of at or later, in order of arrival. After a merge they need
+// not be contiguous in the buffer.
 func (t *Trail) From(at int64) (list []*HistoryEvent) {
 	for _, e := range t.events {
 		if e.At >= at {
@@ -97,7 +100,8 @@ func (t *Trail) From(at int64) (list []*HistoryEvent) {
 	return list
 }
 
-// FairShare is the most that each of these may take so that all of them together take no more than total.
+// FairShare returns the largest cap on each of sizes that keeps their sum within total (max-min
+// fairness). It returns math.MaxInt if no cap is needed.
 func FairShare(sizes []int, total int) int {
 	sizes = slices.Clone(sizes)
 	slices.Sort(sizes)

@@ -4,14 +4,15 @@ import (
 	"maps"
 )
 
-// Context is a set of dots: all changes that a replica has seen. Dots without a gap are one number per life
-// (vector); the others wait in the cloud until the gap closes. The zero Context is empty and ready for use.
+// Context is a causal context: the set of dots that a replica has seen. It stores the contiguous
+// dots of each incarnation as one counter (the version vector), and keeps dots that follow a gap in
+// a dot cloud until the gap is filled. The zero value is an empty context.
 type Context struct {
 	vector map[Life]uint64  // all dots of the life with counters ≤ this one
 	cloud  map[Dot]struct{} // only dots above the vector
 }
 
-// Contains says whether d has been seen.
+// Contains reports whether d is in the context.
 func (c *Context) Contains(d Dot) bool {
 	if d.Counter <= c.vector[d.Life] {
 		return d.Counter != 0
@@ -20,14 +21,14 @@ func (c *Context) Contains(d Dot) bool {
 	return ok
 }
 
-// Next takes and returns the next dot of a life. Only the owner of the life may call it.
+// Next adds and returns the next dot of l. Only the owner of that incarnation may call it.
 func (c *Context) Next(l Life) Dot {
 	d := Dot{l, c.vector[l] + 1}
 	c.Add(d)
 	return d
 }
 
-// Add adds one dot. A dot with counter 0 names no change and is ignored.
+// Add adds d to the context. A dot with counter 0 identifies no change and is ignored.
 func (c *Context) Add(d Dot) {
 	if d.Counter == 0 || c.Contains(d) {
 		return
@@ -39,7 +40,7 @@ func (c *Context) Add(d Dot) {
 	c.compact(d.Life)
 }
 
-// Merge adds all dots of o.
+// Merge adds all dots of o to c.
 func (c *Context) Merge(o *Context) {
 	if len(o.vector) > 0 && c.vector == nil {
 		c.vector = map[Life]uint64{}
@@ -76,12 +77,12 @@ func (c *Context) compact(l Life) {
 	}
 }
 
-// Equal says whether both hold the same dots.
+// Equal reports whether c and o contain the same dots.
 func (c *Context) Equal(o *Context) bool {
 	return maps.Equal(c.vector, o.vector) && maps.Equal(c.cloud, o.cloud)
 }
 
-// Clone returns an independent copy.
+// Clone returns a deep copy of c.
 func (c *Context) Clone() Context {
 	return Context{vector: maps.Clone(c.vector), cloud: maps.Clone(c.cloud)}
 }

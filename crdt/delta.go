@@ -8,21 +8,22 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// DeltaOpsMax bounds the changes of one delta. An op takes at least 2 bytes encoded, so a frame of 64 KiB
-// holds no more.
+// DeltaOpsMax is the maximum number of operations in a delta. An encoded operation takes at least 2
+// bytes, so a 64 KiB frame cannot hold more.
 const DeltaOpsMax = 1 << 15
 
-// ErrWire: bytes that are no encoding of what they should be.
+// ErrWire is returned when the input is not a valid encoding.
 var ErrWire = errors.New("crdt: malformed bytes")
 
-// Delta is an interval of a part's versions: the changes From+1, From+2, … To.
+// Delta is a contiguous range of changes to a [Part]. Ops holds the changes with the versions
+// From+1 through To().
 type Delta struct {
 	Life Life
 	From uint64
 	Ops  []Op
 }
 
-// To is the version of a part after the delta.
+// To returns the version of a part after d has been applied.
 func (d *Delta) To() uint64 { return d.From + uint64(len(d.Ops)) }
 
 // opBytes bounds the encoded size of an op from above.
@@ -31,13 +32,13 @@ func opBytes(op Op) int { return len(op.Element) + 6 }
 // entryBytes bounds the encoded size of an entry from above.
 func entryBytes(e Entry) int { return len(e.Element) + 14 }
 
-// AppendLife appends a life: epoch and nonce.
+// AppendLife appends the encoding of l to dst: the epoch and the nonce as MessagePack integers.
 func AppendLife(dst []byte, l Life) []byte {
 	dst = msgp.AppendUint64(dst, l.Epoch)
 	return msgp.AppendUint64(dst, l.Nonce)
 }
 
-// ReadLife reads a life and returns what follows it.
+// ReadLife decodes a Life from the start of b and returns the remaining bytes.
 func ReadLife(b []byte) (l Life, rest []byte, err error) {
 	if l.Epoch, b, err = readUint(b); err != nil {
 		return Life{}, nil, err
@@ -48,8 +49,8 @@ func ReadLife(b []byte) (l Life, rest []byte, err error) {
 	return l, b, nil
 }
 
-// AppendDelta appends life, from, and an array with the elements: a string that is added, a binary that is
-// removed.
+// AppendDelta appends the MessagePack encoding of d to dst: Life, From and an array of elements. An
+// added element is encoded as a string and a removed element as a binary value.
 func AppendDelta(dst []byte, d *Delta) []byte {
 	dst = AppendLife(dst, d.Life)
 	dst = msgp.AppendUint64(dst, d.From)
@@ -65,7 +66,8 @@ func AppendDelta(dst []byte, d *Delta) []byte {
 	return dst
 }
 
-// ReadDelta reads a delta and returns what follows it. Elements are copied out of b. The error is ErrWire.
+// ReadDelta decodes a delta from the start of b and returns the remaining bytes. The elements do
+// not alias b. It returns [ErrWire] if the input is malformed.
 func ReadDelta(b []byte) (d Delta, rest []byte, err error) {
 	if d.Life, b, err = ReadLife(b); err != nil {
 		return Delta{}, nil, err
@@ -106,7 +108,8 @@ func readOp(b []byte) (op Op, rest []byte, err error) {
 	return op, b, nil
 }
 
-// AppendEntries appends an array of (element, counter) pairs, flat.
+// AppendEntries appends the encoding of entries to dst: a MessagePack array header with the number
+// of entries, followed by the element and the counter of each.
 func AppendEntries(dst []byte, entries []Entry) []byte {
 	dst = msgp.AppendArrayHeader(dst, uint32(len(entries)))
 	for _, e := range entries {
@@ -116,8 +119,8 @@ func AppendEntries(dst []byte, entries []Entry) []byte {
 	return dst
 }
 
-// ReadEntries reads what AppendEntries wrote, appends it to dst and returns what follows. Elements are copied
-// out of b. The error is ErrWire.
+// ReadEntries decodes the output of [AppendEntries], appends the entries to dst and returns the
+// remaining bytes. The elements do not alias b. It returns [ErrWire] if the input is malformed.
 func ReadEntries(b []byte, dst []Entry) (entries []Entry, rest []byte, err error) {
 	n, b, err := readCount(b, DeltaOpsMax)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// Head says how far an owner's part is at some node.
+// Head summarizes a replica of one owner's [Part]: its incarnation, version and hash.
 type Head struct {
 	Owner   string
 	Life    Life
@@ -13,11 +13,11 @@ type Head struct {
 	Hash    Hash
 }
 
-// Digest lists parts, sorted by owner, each owner at most once.
+// Digest summarizes a node's replicas. It is sorted by owner and has at most one head per owner.
 type Digest []Head
 
-// Root stands for the digest: equal exactly where the digests are equal. scratch is memory to work in and may
-// be nil.
+// Root returns a hash of the digest, so two nodes can compare their digests by comparing their
+// roots. scratch is an optional work buffer.
 func (d Digest) Root(scratch []byte) Hash {
 	b := scratch[:0]
 	for _, h := range d {

@@ -1,33 +1,47 @@
-// Package crdt holds the replicated data types of the tables. Any number of nodes can change such a value at
-// once, without asking each other. It is equal wherever the same changes have arrived.
+// Package crdt implements the conflict-free replicated data types behind kleeblatt's routing table.
+// The tables are single-writer OR-Sets (observed-remove sets), one per node, whose union is the
+// routing table. Each node updates its own set without coordination, and replicas that have
+// received the same changes are equal.
 //
-//	          general                                one writer
+//	      multiple writers                          single writer
 //	┌──────────────────────────┐         ┌─────────────────────────────────┐
 //	│ ORSet                    │         │ Part                            │
 //	│  element → {dot, …}      │  with   │  element → counter              │
 //	│  Context                 │ ──────▶ │  version (the context is        │
 //	│   vector + cloud of dots │  one    │   one number), hash, log        │
-//	└──────────────────────────┘ replica └───┬───────────────▲─────────────┘
+//	└──────────────────────────┘ writer  └───┬───────────────▲─────────────┘
 //	                                   Delta │ Snapshot      │ Apply, Builder
 //	                                         ▼               │
-//	                                     a copy of the Part elsewhere
+//	                                     a replica on another node
 //
-// A [Dot] (life, counter) names one change: the counter-th of that run of a node. The optimized OR-Set
-// ([ORSet]) keeps two things: for each element the dots of the adds that no node has removed, and a causal
-// [Context] of all dots that it has ever seen. If the other side has seen a dot and does not hold it, the dot
-// was removed there. If it has not seen the dot, the dot is new. So a remove needs no tombstone, and an add
-// at the same time wins over it.
+// # OR-Sets
 //
-// A node's [Part] is that set with one writer. Its dots come in order, so its context shrinks to one number,
-// the version: all changes with counters ≤ version are in. A change travels as a [Delta], an interval of
-// versions that applies only if it continues the copy. A copy that is too far behind for the log gets a
-// [Snapshot], which is frozen and read in chunks. The [Hash] is a sum over the entries. Each change updates
-// it, and the order of the changes does not matter. A [Digest] lists (owner, life, version, hash) and has one
-// root to compare.
+// A [Dot] identifies one change by the incarnation of the node that made it (a [Life]) and a
+// counter. The optimized OR-Set, [ORSet], stores the dots of the surviving adds of each element,
+// and a causal [Context] of all dots that it has seen. In a merge, a dot that the other side has
+// seen but does not hold was removed there, and a dot that it has not seen is new. Removals
+// therefore need no tombstones, and an add wins over a concurrent remove.
 //
-// The router's tables are Parts. ORSet and Context are the general case: the tests hold each Part against an
-// ORSet that saw the same changes. They are exported for programs that need a set with several writers.
+// # Single-writer OR-Sets
 //
-// Each value has one owner and no lock. Everything here is pure: no clock, no chance, and no effect depends
-// on the order of a map. The package imports nothing of ours.
+// A [Part] is an OR-Set with a single writer: one node's part of the routing table. Because its
+// dots are issued in order, its causal context reduces to one number, the version. A part contains
+// every change with a counter up to its version.
+//
+// Changes are replicated as a [Delta], a range of versions that applies only if it leaves no gap
+// after the replica's version. A replica that is further behind than the change log reaches
+// receives a [Snapshot] in chunks instead.
+//
+// Each part maintains a [Hash] of its entries, which is updated incrementally and does not depend
+// on the order of the changes. A [Digest] lists the owner, incarnation, version and hash of each
+// part, and reduces them to one root hash for anti-entropy.
+//
+// The router uses only Part. The tests check each Part against an ORSet that has received the same
+// changes. ORSet and Context are exported for programs that need a set with multiple writers.
+//
+// # Concurrency
+//
+// The types in this package are not safe for concurrent use. They are deterministic: they use no
+// clocks or randomness, and no result depends on map iteration order. The package imports no other
+// kleeblatt package.
 package crdt

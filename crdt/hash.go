@@ -7,16 +7,16 @@ import (
 	"math/bits"
 )
 
-// HashBytes is the size of a Hash.
+// HashBytes is the size of a [Hash] in bytes.
 const HashBytes = 16
 
-// Hash stands for the content of a set: the sum modulo 2^128 of a strong hash of each (element, dot). A sum
-// does not depend on the order in which entries came and can be kept up to date by adding and subtracting.
-// 128 bits make an accidental collision impossible in practice; a client that chooses elements cannot aim at
-// one, because the dot holds a random nonce.
+// Hash is a checksum of a set: the sum, modulo 2^128, of a cryptographic hash of each (element,
+// dot) pair. The sum does not depend on the order of insertion and can be updated incrementally.
+// With 128 bits an accidental collision is negligible, and clients cannot craft one by choosing
+// elements because each dot contains a random nonce.
 type Hash [HashBytes]byte
 
-// String is the hash in hexadecimal.
+// String returns h in hexadecimal.
 func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 
 func (h Hash) halves() (hi, lo uint64) {

@@ -5,11 +5,13 @@ import (
 	"strconv"
 )
 
-// Life is one run of a node under its name. The epoch grows with each run, and the nonce is random. The zero
-// Life belongs to no node and is older than any other.
+// Life identifies an incarnation of a node, that is, one run under its name. The epoch increases
+// with each incarnation, and the nonce is random. The zero value belongs to no node and is older
+// than every other incarnation.
 type Life struct{ Epoch, Nonce uint64 }
 
-// Compare orders lives of one name by age: negative when l is the older one.
+// Compare orders the incarnations of one node by epoch, then by nonce. The result is negative if l
+// is older than o.
 func (l Life) Compare(o Life) int {
 	if c := cmp.Compare(l.Epoch, o.Epoch); c != 0 {
 		return c
@@ -17,24 +19,25 @@ func (l Life) Compare(o Life) int {
 	return cmp.Compare(l.Nonce, o.Nonce)
 }
 
-// Less says whether l is older than o.
+// Less reports whether l is older than o.
 func (l Life) Less(o Life) bool { return l.Compare(o) < 0 }
 
-// IsZero says whether l is the zero Life, which belongs to no node.
+// IsZero reports whether l is the zero value, which belongs to no node.
 func (l Life) IsZero() bool { return l == Life{} }
 
-// String is for people: epoch, a dot, and the nonce in hexadecimal.
+// String formats l for display as the decimal epoch, a period and the hexadecimal nonce.
 func (l Life) String() string {
 	return strconv.FormatUint(l.Epoch, 10) + "." + strconv.FormatUint(l.Nonce, 16)
 }
 
-// Dot names one change: the Counter-th of a life. Counters begin at 1.
+// Dot uniquely identifies a change by its incarnation and its sequence number within that
+// incarnation. Counters start at 1.
 type Dot struct {
 	Life    Life
 	Counter uint64
 }
 
-// Compare orders dots by life, then counter.
+// Compare orders dots by incarnation, then by counter.
 func (d Dot) Compare(o Dot) int {
 	if c := d.Life.Compare(o.Life); c != 0 {
 		return c

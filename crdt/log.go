@@ -2,12 +2,14 @@ package crdt
 
 import "cmp"
 
-// The log's bounds. They decide how far a copy may be behind and still catch up by a delta; beyond, it gets a
-// snapshot.
+// The limits of a part's change log. A replica that is further behind than the log reaches must
+// catch up from a snapshot instead of a delta.
 const (
-	// LogOpsMax is a few seconds of heavy churn.
+	// LogOpsMax is the maximum number of changes in the log. It covers a few seconds of heavy
+	// churn.
 	LogOpsMax = 1 << 14
-	// LogBytesMax bounds the log of each part, elements included: 64 nodes' logs take at most 64 MiB.
+	// LogBytesMax is the maximum size of the log, including its elements. The logs of 64 nodes take
+	// at most 64 MiB.
 	LogBytesMax = 1 << 20
 	// logOpBytes is what an op takes beside its element.
 	logOpBytes = 24
@@ -29,8 +31,8 @@ func (l *opLog) len() int { return l.n }
 // at returns the i-th oldest op.
 func (l *opLog) at(i int) Op { return l.ops[(l.head+i)&(len(l.ops)-1)] }
 
-// BoundLog limits the log to that many changes, fewer than LogOpsMax, from the next change on. With it a test
-// of snapshots needs fewer changes.
+// BoundLog limits the log to ops changes, at most LogOpsMax, starting with the next change. It lets
+// tests force a snapshot with few changes.
 func (p *Part) BoundLog(ops int) { p.log.most = min(ops, LogOpsMax) }
 
 // push forgets the oldest ops until the bounds hold with op, and appends it.

@@ -5,19 +5,20 @@ import (
 	"slices"
 )
 
-// ORSet is the optimized observed-remove set: add wins over a concurrent remove, and nothing is left of a
-// removed element but its dots in the context. The zero ORSet is empty and ready for use.
+// ORSet is an optimized observed-remove set with multiple writers. An add wins over a concurrent
+// remove, and a removed element leaves no tombstone, only its dots in the causal context. The zero
+// value is an empty set.
 //
-// Add and Remove return the change as a small ORSet of its own. Merging such deltas, in any order and any
-// number of times, leads where merging the whole set leads, once all have arrived.
+// Add and Remove return a delta, which is itself a small ORSet. Merging all deltas, in any order
+// and any number of times, gives the same result as merging the whole set.
 type ORSet struct {
 	// dots are, per element, the adds that no node has removed: sorted, never empty, all in context.
 	dots    map[string][]Dot
 	context Context
 }
 
-// Add puts e into the set on behalf of a life that the caller owns, and takes the place of all adds of e seen
-// so far.
+// Add adds e on behalf of l, an incarnation that the caller owns, and returns the delta. The new
+// dot supersedes all observed adds of e.
 func (s *ORSet) Add(l Life, e string) (delta ORSet) {
 	d := s.context.Next(l)
 	for _, old := range s.dots[e] {
@@ -29,7 +30,7 @@ func (s *ORSet) Add(l Life, e string) (delta ORSet) {
 	return delta
 }
 
-// Remove takes e out of the set as far as its adds have been seen here.
+// Remove removes all observed adds of e and returns the delta.
 func (s *ORSet) Remove(e string) (delta ORSet) {
 	for _, old := range s.dots[e] {
 		delta.context.Add(old)
@@ -38,7 +39,8 @@ func (s *ORSet) Remove(e string) (delta ORSet) {
 	return delta
 }
 
-// Merge makes s the join of both: it holds what either holds and the other has not seen removed.
+// Merge sets s to the join of s and o. An add survives unless the other side has observed and
+// removed it.
 func (s *ORSet) Merge(o *ORSet) {
 	for e, mine := range s.dots {
 		s.put(e, survivors(mine, &s.context, o.dots[e], &o.context))
@@ -79,21 +81,21 @@ func (s *ORSet) put(e string, dots []Dot) {
 	s.dots[e] = dots
 }
 
-// Contains says whether e is in the set.
+// Contains reports whether e is in the set.
 func (s *ORSet) Contains(e string) bool { return len(s.dots[e]) > 0 }
 
-// Len is the number of elements.
+// Len returns the number of elements.
 func (s *ORSet) Len() int { return len(s.dots) }
 
-// Elements returns the elements, sorted.
+// Elements returns the elements in sorted order.
 func (s *ORSet) Elements() []string { return slices.Sorted(maps.Keys(s.dots)) }
 
-// Equal says whether both hold the same elements with the same dots and have seen the same changes.
+// Equal reports whether s and o have the same elements, dots and causal context.
 func (s *ORSet) Equal(o *ORSet) bool {
 	return maps.EqualFunc(s.dots, o.dots, slices.Equal) && s.context.Equal(&o.context)
 }
 
-// Clone returns an independent copy.
+// Clone returns a deep copy of s.
 func (s *ORSet) Clone() ORSet {
 	c := ORSet{context: s.context.Clone()}
 	for e, d := range s.dots {

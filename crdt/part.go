@@ -4,45 +4,48 @@ import (
 	"errors"
 )
 
-// The bounds of a part. They hold for the writer and for each copy alike, so that no copy refuses what the
-// writer accepted.
+// The limits of a [Part]. They apply to the writer and its replicas alike, so a replica never
+// rejects a change that the writer accepted.
 const (
-	// ElementBytesMax leaves room for one element in a frame of 64 KiB, whatever stands beside it. A URI is a
-	// few dozen bytes.
+	// ElementBytesMax is the maximum size of an element. It ensures that one element and its
+	// headers fit in a 64 KiB frame. A typical URI takes a few dozen bytes.
 	ElementBytesMax = 32 << 10
-	// EntriesMax is 16 times the goal of 10^6 topics per node; at about 100 bytes each a part that is full
-	// takes 1.6 GB.
+	// EntriesMax is the maximum number of entries, 16 times the design target of 10^6 topics per
+	// node. At about 100 bytes per entry, a full part takes 1.6 GB.
 	EntriesMax = 1 << 24
 )
 
 var (
-	// ErrElementSize: the element is longer than ElementBytesMax.
+	// ErrElementSize means that an element is longer than ElementBytesMax.
 	ErrElementSize = errors.New("crdt: element too long")
-	// ErrFull: the part holds EntriesMax entries.
+	// ErrFull means that the part already has EntriesMax entries.
 	ErrFull = errors.New("crdt: the part is full")
-	// ErrLife: the delta is of another life than the part.
+	// ErrLife means that the delta and the part belong to different incarnations.
 	ErrLife = errors.New("crdt: delta of another life")
-	// ErrGap: the delta begins after the part's version; what lies between has to come first.
+	// ErrGap means that the delta starts after the part's version. The changes in between must be
+	// applied first.
 	ErrGap = errors.New("crdt: delta does not continue the part")
-	// ErrDuplicate: the element is there already, or its counter is not one of the part's.
+	// ErrDuplicate means that a snapshot contains an element twice, or a counter that is 0 or
+	// greater than the snapshot's version.
 	ErrDuplicate = errors.New("crdt: entry twice in a snapshot, or ahead of its version")
 )
 
-// Entry is one element with the counter of its dot.
+// Entry is an element of a [Part] together with the counter of its dot.
 type Entry struct {
 	Element string
 	Counter uint64
 }
 
-// Op is one change of a part. Its counter is given by its place in a Delta or in the log.
+// Op adds or removes one element of a [Part]. Its counter is implied by its position in a [Delta]
+// or in the log.
 type Op struct {
 	Element string
 	Add     bool
 }
 
-// Part is an OR-Set with one writer: the entries that one life has added and not removed. The owner changes
-// it by Add and Remove, copies by Apply. Memory per entry: the element's bytes, 24 for the entry, about 16
-// for the index.
+// Part is a single-writer OR-Set: the elements that one incarnation of a node has added and not
+// removed. The owner modifies it with Add and Remove, and replicas follow with Apply. Each entry
+// takes the size of its element, plus 24 bytes for the entry and about 16 for the index.
 type Part struct {
 	life    Life
 	version uint64 // all changes with counters ≤ version are in
@@ -55,42 +58,43 @@ type Part struct {
 	scratch []byte // for hashing
 }
 
-// NewPart returns the empty part of a life, at version 0.
+// NewPart returns an empty part for the incarnation l, at version 0.
 func NewPart(l Life) *Part {
 	return &Part{life: l, index: newIndex(l)}
 }
 
-// Life is the writer.
+// Life returns the incarnation that writes the part.
 func (p *Part) Life() Life { return p.life }
 
-// Version is the counter of the last change.
+// Version returns the counter of the latest change.
 func (p *Part) Version() uint64 { return p.version }
 
-// Hash stands for the entries: equal for equal entries (dots included) of the same life, however they came.
+// Hash returns the checksum of the entries. Parts of the same incarnation that have the same
+// entries and dots have the same hash, regardless of how the entries arrived.
 func (p *Part) Hash() Hash { return p.hash }
 
-// Len is the number of entries.
+// Len returns the number of entries.
 func (p *Part) Len() int { return len(p.entries) }
 
 // entryOverhead is what an entry takes beside its element: 24 bytes in the list and about 16 in the index, the
 // list's room to grow, and what the allocator rounds the element up by.
 const entryOverhead = 64
 
-// Bytes is about how much memory the part takes, its log included.
+// Bytes returns the approximate memory usage of the part, including its log.
 func (p *Part) Bytes() int { return p.bytes + entryOverhead*len(p.entries) + p.log.bytes }
 
-// Contains says whether e is in the part.
+// Contains reports whether e is in the part.
 func (p *Part) Contains(e string) bool {
 	_, there := p.index.find(p.entries, e, p.index.hash(e))
 	return there
 }
 
-// Entries are all entries in an order that depends on the changes alone. The slice is the part's: read it
-// before the next change.
+// Entries returns all entries, in an order that is determined only by the changes. The slice
+// belongs to the part and is valid until the next change.
 func (p *Part) Entries() []Entry { return p.entries }
 
-// Add is for the owner: e is in the part from the next version on. It returns false where e was there
-// already, which takes no version. The error is ErrElementSize or ErrFull.
+// Add adds e and increments the version. If e is already present, Add returns false and leaves the
+// version unchanged. It can fail with [ErrElementSize] or [ErrFull]. Only the owner may call Add.
 func (p *Part) Add(e string) (bool, error) {
 	switch {
 	case p.Contains(e):
@@ -104,8 +108,8 @@ func (p *Part) Add(e string) (bool, error) {
 	return true, nil
 }
 
-// Remove is for the owner: e is not in the part from the next version on. It returns false where it was not
-// there.
+// Remove removes e and increments the version. If e is not present, Remove returns false and leaves
+// the version unchanged. Only the owner may call Remove.
 func (p *Part) Remove(e string) bool {
 	if !p.Contains(e) {
 		return false
@@ -114,9 +118,9 @@ func (p *Part) Remove(e string) bool {
 	return true
 }
 
-// Apply is for copies. It makes the changes of d that are not in yet, skips the others, and appends to
-// changes those that made a difference, in order. After ErrLife, ErrGap or ErrFull, nothing of d has been
-// applied.
+// Apply applies d to a replica, skipping the operations that the replica already has. It appends
+// the operations that changed the set to changes, in order. If it returns [ErrLife], [ErrGap] or
+// [ErrFull], the part is unchanged.
 func (p *Part) Apply(d *Delta, changes []Op) ([]Op, error) {
 	switch {
 	case d.Life != p.life:
@@ -221,7 +225,7 @@ func (p *Part) maybeShrink() {
 	p.peak = len(p.entries)
 }
 
-// Covers says whether the log reaches back to version from, so that a delta from there can be had.
+// Covers reports whether the log reaches back to version from, so that a delta can start there.
 func (p *Part) Covers(from uint64) bool {
 	return from <= p.version && p.version-from <= uint64(p.log.len())
 }
@@ -229,8 +233,9 @@ func (p *Part) Covers(from uint64) bool {
 // deltaOpsUsual is for how many changes a delta has room at first, if there are so many.
 const deltaOpsUsual = 1024
 
-// Delta returns the changes after version from, as many as fit in bytesMax encoded but at least one. It is
-// false when the log does not reach back that far, or there is nothing after from.
+// Delta returns the changes after version from: as many as fit in bytesMax when encoded, but at
+// least one. It returns false if the log does not reach back that far or there are no later
+// changes.
 func (p *Part) Delta(from uint64, bytesMax int) (Delta, bool) {
 	if !p.Covers(from) || from == p.version {
 		return Delta{}, false

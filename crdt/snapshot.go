@@ -2,8 +2,8 @@ package crdt
 
 import "slices"
 
-// Snapshot is a part frozen at a version. It shares the elements' bytes with the part and nothing else, so
-// the part may go on changing while the snapshot is read in chunks.
+// Snapshot is an immutable copy of a [Part] at one version. It shares only the element strings with
+// the part, so the part may change while the snapshot is read in chunks.
 type Snapshot struct {
 	life    Life
 	version uint64
@@ -11,19 +11,25 @@ type Snapshot struct {
 	entries []Entry
 }
 
-// Snapshot freezes the part: 24 bytes are copied per entry.
+// Snapshot returns a snapshot of the current version. It copies 24 bytes per entry.
 func (p *Part) Snapshot() *Snapshot {
 	return &Snapshot{p.life, p.version, p.hash, slices.Clone(p.entries)}
 }
 
-// Life, Version, Hash and Len are those of the part when it was frozen.
-func (s *Snapshot) Life() Life      { return s.life }
-func (s *Snapshot) Version() uint64 { return s.version }
-func (s *Snapshot) Hash() Hash      { return s.hash }
-func (s *Snapshot) Len() int        { return len(s.entries) }
+// Life returns the incarnation that writes the part.
+func (s *Snapshot) Life() Life { return s.life }
 
-// Chunk returns the entries from the offset-th on, as many as fit in bytesMax encoded but at least one if
-// there is one. The slice is the snapshot's and must not be changed.
+// Version returns the part's version at the time of the snapshot.
+func (s *Snapshot) Version() uint64 { return s.version }
+
+// Hash returns the part's hash at the time of the snapshot.
+func (s *Snapshot) Hash() Hash { return s.hash }
+
+// Len returns the number of entries in the snapshot.
+func (s *Snapshot) Len() int { return len(s.entries) }
+
+// Chunk returns the entries starting at offset: as many as fit in bytesMax when encoded, but at
+// least one if any remain. The slice belongs to the snapshot and must not be modified.
 func (s *Snapshot) Chunk(offset, bytesMax int) []Entry {
 	if offset < 0 || offset >= len(s.entries) {
 		return nil
@@ -39,27 +45,29 @@ func (s *Snapshot) Chunk(offset, bytesMax int) []Entry {
 	return s.entries[offset:end]
 }
 
-// Builder puts a part together from chunks, aside from the one in use.
+// Builder assembles a new [Part] from the chunks of a snapshot, so the existing replica can stay in
+// use during the transfer.
 type Builder struct {
 	part  *Part
 	hash  Hash
 	total int
 }
 
-// NewBuilder begins the part that a snapshot of this life, version, hash and number of entries makes.
+// NewBuilder returns a builder for a snapshot with the given incarnation, version, hash and number
+// of entries.
 func NewBuilder(l Life, version uint64, h Hash, total int) *Builder {
 	p := NewPart(l)
 	p.version = version
 	return &Builder{p, h, total}
 }
 
-// Version is the version of the part when it is complete.
+// Version returns the version of the snapshot.
 func (b *Builder) Version() uint64 { return b.part.version }
 
-// Len is the number of entries so far: the offset of the next chunk.
+// Len returns the number of entries received so far, which is the offset of the next chunk.
 func (b *Builder) Len() int { return b.part.Len() }
 
-// Insert adds the next chunk. After an error the builder is of no more use.
+// Insert adds the next chunk. The builder must be discarded after an error.
 func (b *Builder) Insert(entries []Entry) error {
 	// The room doubles, up to what was announced: a number alone never makes us allocate.
 	if p := b.part; p.Len()+len(entries) > cap(p.entries) {
@@ -76,11 +84,11 @@ func (b *Builder) Insert(entries []Entry) error {
 	return nil
 }
 
-// Complete says whether all entries are there.
+// Complete reports whether all entries have been received.
 func (b *Builder) Complete() bool { return b.part.Len() == b.total }
 
-// Part returns the part; it is false when entries are missing or the hash is not the one announced. The
-// builder must not be used afterwards.
+// Part returns the assembled part. It returns false if entries are missing or the hash differs from
+// the announced one. The builder must not be used afterwards.
 func (b *Builder) Part() (*Part, bool) {
 	return b.part, b.Complete() && b.part.hash == b.hash
 }

@@ -2,21 +2,21 @@ package dealer
 
 import "kleeblatt/internal/wamp"
 
-// Key names a registration within a realm.
+// Key identifies a registration within a realm.
 type Key struct {
 	Match     wamp.Match
 	Procedure string
 }
 
-// Callee is one session that registered the procedure.
+// Callee is a session that has registered a procedure.
 type Callee struct {
-	Node           uint8  // this node's numbering; 0 is this node itself
-	Session        uint64 // session id; a callee of this node is owned by worker Session % workers
-	Order          uint64 // HLC of its REGISTER: callees are kept in order of (Order, NodeName, Session)
+	Node           uint8  // the local number of the callee's node; 0 is the local node
+	Session        uint64 // the session ID; a local callee belongs to worker Session % workers
+	Order          uint64 // the hybrid logical clock of the REGISTER; callees sort by (Order, NodeName, Session)
 	NodeName       string
 	Invoke         wamp.Invoke
-	Concurrency    uint32 // 0: unlimited
+	Concurrency    uint32 // the maximum number of invocations in flight; 0 means no limit
 	DiscloseCaller bool
-	ForwardTimeout bool // it watches the caller's timeout itself
-	Superseded     bool // a later session of the same client has registered too, and gets the calls
+	ForwardTimeout bool // the callee enforces the caller's timeout itself
+	Superseded     bool // a later session of the same client has also registered and receives the calls
 }

@@ -6,47 +6,48 @@ import (
 	"kleeblatt/internal/pages"
 )
 
-// Slot is a session's place in its worker's table.
+// Slot is the index of a session in its worker's session table.
 type Slot uint32
 
-// CallState says whether the caller is still owed a result.
+// CallState is the state of a call in flight.
 type CallState uint8
 
 const (
-	Active  CallState = iota
-	Killing           // cancelled with mode kill: the callee's answer, whatever it is, ends the call
+	Active  CallState = iota // waiting for the result
+	Killing                  // canceled with mode kill; any response from the callee ends the call
 )
 
-// Call is the record of a call whose caller's session lives on this worker. It belongs to its book and is
-// good until it is closed. The exported fields without a comment that says otherwise are the router's to
-// write.
+// Call is the caller-side record of a call in flight. It belongs to a [Calls] table and is valid
+// until it is closed. The router may write the exported fields unless their comments specify
+// otherwise.
 type Call struct {
-	ID      uint64 // names the call in frames to and from the callee's side; never used again. Read only
-	Caller  Slot   // read only
-	Request uint64 // the CALL's request id. Read only
+	ID      uint64 // identifies the call in frames to and from the callee's side; never reused; read-only
+	Caller  Slot   // read-only
+	Request uint64 // the request ID of the CALL; read-only
 
-	Node         uint8  // where the callee lives; set by Bind
-	Callee       uint64 // the callee's session; set by Bind
+	Node         uint8  // the callee's node; set by Bind
+	Callee       uint64 // the callee's session ID; set by Bind
 	Registration uint64 // set by Bind
 
 	State           CallState // set by Cancel
-	ReceiveProgress bool      // the caller asked for progressive results
-	Progressive     bool      // the caller will send more CALLs under this request id
-	// the callee has not said yet that it takes this call in parts: further parts wait in the note
+	ReceiveProgress bool      // the caller requested progressive results
+	Progressive     bool      // the caller will send more CALL messages with this request ID
+	// Offered is set until the callee accepts a progressive call. Further chunks wait in the note.
 	Offered   bool
-	Continued bool   // the callee was sent more than the first part
-	Waits     bool   // the caller is not read while parts of this call wait
-	Kept      uint32 // bytes of the note, as far as the router counts them
-	Tries     uint8  // how often Bind was called
-	Timeout   int64  // ns; 0: none. Touch starts it anew
-	Deadline  int64  // on the worker's clock; 0: none. Set by SetDeadline and Touch
-	Since     int64  // when its CALL came, on the worker's clock; 0: nobody wants to know
+	Continued bool   // the callee has been sent more than the first chunk
+	Waits     bool   // reading from the caller is paused while chunks of this call wait
+	Kept      uint32 // the bytes of the note that the router accounts for
+	Tries     uint8  // the number of calls of Bind
+	Timeout   int64  // in nanoseconds, or 0 for none; Touch restarts it
+	Deadline  int64  // on the worker's clock, or 0 for none; set by SetDeadline and Touch
+	Since     int64  // when the CALL arrived, on the worker's clock, or 0 if the call is not timed
 
 	place uint32
 }
 
-// Calls is the book of one worker's calls, those of its own sessions. It belongs to the worker. In steady
-// state it allocates nothing. The zero book is empty and usable; one with a seed is better.
+// Calls is the table of calls in flight from one worker's sessions. It is owned by that worker and
+// does not allocate in steady state. The zero value is usable, but [NewCalls] is preferred because
+// it seeds the table.
 type Calls struct {
 	calls     slab[Call]
 	requests  quick // by (Caller, Request)
@@ -59,17 +60,17 @@ type Calls struct {
 	seed      uint64
 }
 
-// NewCalls returns an empty book. The seed keeps clients from choosing request ids that collide in its table.
-// It also sets where the generations in Call.ID begin, so that successive lives of a node hardly ever use the
-// same ids.
+// NewCalls returns an empty table. The seed prevents clients from choosing request IDs that collide
+// in the hash table. It also sets the initial generation of Call.ID, so successive incarnations of
+// a node are unlikely to use the same IDs.
 func NewCalls(seed uint64) *Calls {
 	b := &Calls{seed: seed}
 	b.calls.birth = uint32(seed>>33) &^ 1 // even; less than half of the generations are given away
 	return b
 }
 
-// Open makes the record of a call. dup means that the session already has a call with this request id; then
-// Open returns that one unchanged.
+// Open creates the record of a call. If the session already has a call with this request ID, Open
+// returns that call unchanged and sets dup.
 func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
 	if c := b.Find(caller, request); c != nil {
 		return c, true
@@ -83,8 +84,8 @@ func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
 	return c, false
 }
 
-// Bind says to whom the call goes. It may be called again, when a call that provably was not delivered goes
-// to another.
+// Bind assigns the call to a callee. It may be called again to reroute a call that is known not to
+// have been delivered.
 func (b *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
 	b.partNode(c)
 	if node != 0 {
@@ -102,7 +103,7 @@ func (b *Calls) partNode(c *Call) {
 	}
 }
 
-// Find is the session's call with that request id, nil if there is none under way.
+// Find returns the session's call with the given request ID, or nil if no such call is in flight.
 func (b *Calls) Find(caller Slot, request uint64) *Call {
 	if i := b.requests.at(uint64(caller), request); i != 0 {
 		if c := b.calls.at(i); c.Caller == caller && c.Request == request {
@@ -120,13 +121,14 @@ func (b *Calls) Find(caller Slot, request uint64) *Call {
 	return nil
 }
 
-// FindByID is the call with that id, nil if it is over or never was. Any number is safe.
+// FindByID returns the call with the given ID, or nil if no such call is in flight. It is safe to
+// pass any value.
 func (b *Calls) FindByID(id uint64) *Call {
 	c, _ := b.calls.byID(id)
 	return c
 }
 
-// Close ends the call's record. c must be open and is void afterwards.
+// Close removes the record of c, which must be open. c is invalid afterwards.
 func (b *Calls) Close(c *Call) {
 	place := c.place
 	if place == 0 {
@@ -141,7 +143,7 @@ func (b *Calls) Close(c *Call) {
 	b.calls.close(place)
 }
 
-// SetDeadline gives the call a deadline on the worker's clock, in ns; 0 takes it away.
+// SetDeadline sets the call's deadline, in nanoseconds on the worker's clock. Zero clears it.
 func (b *Calls) SetDeadline(c *Call, at int64) {
 	c.Deadline = at
 	if at == 0 {
@@ -151,7 +153,7 @@ func (b *Calls) SetDeadline(c *Call, at int64) {
 	}
 }
 
-// Touch starts the call's timeout anew, as each progressive result does
+// Touch restarts the call's timeout, as each progressive result must
 // (advanced/rpc_progressive_call_results.md).
 func (b *Calls) Touch(c *Call, now int64) {
 	if c.Timeout > 0 {
@@ -159,7 +161,7 @@ func (b *Calls) Touch(c *Call, now int64) {
 	}
 }
 
-// NextDeadline is the earliest deadline; ok is false if there is none.
+// NextDeadline returns the earliest deadline. ok is false if there is none.
 func (b *Calls) NextDeadline() (at int64, ok bool) {
 	if len(b.deadlines.heap) == 0 {
 		return 0, false
@@ -167,8 +169,8 @@ func (b *Calls) NextDeadline() (at int64, ok bool) {
 	return b.deadlines.heap[0].at, true
 }
 
-// Due is the call with the earliest deadline if that is not after now, else nil. Its deadline is taken away;
-// the record stays until the router closes it.
+// Due returns the call with the earliest deadline if that deadline is at or before now, and nil
+// otherwise. It clears the deadline, but the record remains until the router closes it.
 func (b *Calls) Due(now int64) *Call {
 	if at, ok := b.NextDeadline(); !ok || at > now {
 		return nil
@@ -178,29 +180,29 @@ func (b *Calls) Due(now int64) *Call {
 	return c
 }
 
-// EachOfSession yields the session's calls in the order in which they were opened. yield may close the call
-// it is given, and no other.
+// EachOfSession iterates over the session's calls in the order in which they were opened. yield may
+// close the current call, but no other.
 func (b *Calls) EachOfSession(caller Slot, yield func(*Call) bool) {
 	if r := b.sessions.MaybeAt(uint32(caller)); r != nil {
 		b.bySession.Each(r, func(i uint32) bool { return yield(b.calls.at(i)) })
 	}
 }
 
-// DropSession ends all calls of a session that is gone, in the order in which they were opened, and hands
-// each over as it was: its callee wants an interrupt.
+// DropSession closes all calls of a session that has ended, in the order in which they were opened.
+// It passes a copy of each record to each, so that the router can interrupt the callee.
 func (b *Calls) DropSession(caller Slot, each func(Call)) {
 	if r := b.sessions.MaybeAt(uint32(caller)); r != nil {
 		b.dropAll(r, each)
 	}
 }
 
-// DropNode ends all calls bound to another node that is gone, in the order in which they were bound, and
-// hands each over as it was: its caller wants an error.
+// DropNode closes all calls that are bound to a lost peer, in the order in which they were bound.
+// It passes a copy of each record to each, so that the router can send the caller an error.
 func (b *Calls) DropNode(node uint8, each func(Call)) {
 	b.dropAll(&b.nodes[node], each)
 }
 
-// OfNode is the number of calls under way at another node.
+// OfNode returns the number of calls in flight to a peer.
 func (b *Calls) OfNode(node uint8) int { return int(b.nodes[node].N) }
 
 // dropAll ends the calls of one ring. It takes the first one time and again, so each may do to the book what
@@ -214,10 +216,10 @@ func (b *Calls) dropAll(r *pages.Ring, each func(Call)) {
 	}
 }
 
-// Len is the number of calls under way; Pending that of one session.
+// Len returns the number of calls in flight.
 func (b *Calls) Len() int { return b.calls.n }
 
-// Pending is the number of calls under way of one session.
+// Pending returns the number of calls in flight from one session.
 func (b *Calls) Pending(caller Slot) int {
 	if r := b.sessions.MaybeAt(uint32(caller)); r != nil {
 		return int(r.N)
@@ -225,20 +227,25 @@ func (b *Calls) Pending(caller Slot) int {
 	return 0
 }
 
-// Cancelled says what a CANCEL has the router do on the caller's side.
+// Cancelled is the action that the router must take on the caller's side in response to a CANCEL.
 type Cancelled uint8
 
 const (
-	NotCancelled Cancelled = iota // nothing: there is no such call, or this was said before
-	// the record is gone: ERROR canceled to the caller, a cancel frame to the callee's side
+	// NotCancelled requires no action: the call does not exist, or the CANCEL is a repeat.
+	NotCancelled Cancelled = iota
+	// CancelNow means that the record has been closed. The router sends ERROR canceled to the
+	// caller and a cancel frame to the callee's side.
 	CancelNow
-	// the record waits: a cancel frame to the callee's side, whose answer is the caller's
+	// CancelWait means that the record stays open. The router sends a cancel frame to the callee's
+	// side and forwards the response to the caller.
 	CancelWait
 )
 
-// Cancel is a CANCEL by the caller (advanced/rpc_call_canceling.md). was is the call as it was before.
-// Whether the callee can be interrupted is known on its own side, which answers at once where it cannot
-// (Invocations.Cancel). After kill the caller may still lose patience: skip or killnowait then end the call.
+// Cancel handles a CANCEL from the caller (advanced/rpc_call_canceling.md). It returns a copy of
+// the record from before the cancellation, and the action to take. Only the callee's side knows
+// whether the callee can be interrupted, and it responds immediately if not (see
+// [Invocations.Cancel]). After mode kill, the caller can still end the call with skip or
+// killnowait.
 func (b *Calls) Cancel(caller Slot, request uint64, mode wamp.CancelMode) (was Call, what Cancelled) {
 	c := b.Find(caller, request)
 	if c == nil || mode == wamp.Kill && c.State == Killing {

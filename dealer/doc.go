@@ -1,40 +1,49 @@
-// Package dealer answers the questions of calls. Index knows which registration a procedure matches and which
-// of its callees is next. Calls and Invocations hold what is under way. The package is pure: no clock,
-// goroutine, lock or chance, and no effect depends on the order of a Go map. Its one atomic is the turn of a
-// round robin, which all workers of a node share.
+// Package dealer implements the data structures for remote procedure calls. An [Index] finds the
+// registration that matches a procedure and selects a callee. The [Calls] and [Invocations] tables
+// track calls in flight on the caller's and the callee's side.
 //
 //	CALL procedure                                          one per realm, immutable
 //	     │                                                      ┌─────────┐
 //	     ├───────────────── Match ─────────────────────────────▶│  Index  │
 //	     │◀──────────────── *Registration, Pick: *Callee ───────┴─────────┘
 //	     ▼
-//	Caller  ── Open, Bind ──▶ Call{ID, Node, Callee} ─ ─ frame ─ ─ ▶  Callee ── Open ──▶ Invocation{ID, Origin}
-//	(worker of the caller)        │        ▲                          (worker of the callee)   │
-//	                              │        └─ ─ ─ ─ ─ answer ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ┘
-//	                              └─ ─ ─ ─ ─ ─ ─ cancel, names Node, Worker, Call ─ ─ ─ ─ ─ ─ ▶
+//	Calls   ── Open, Bind ──▶ Call{ID, Node, Callee} ─ ─ frame ─ ─ ▶  Invocations ── Open ──▶ Invocation{ID, Origin}
+//	(caller's worker)             │        ▲                          (callee's worker)             │
+//	                              │        └─ ─ ─ ─ ─ response ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─┘
+//	                              └─ ─ ─ ─ ─ ─ ─ cancel (Node, Worker, Call) ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ─ ▶
 //
-// # Owners
+// # Ownership
 //
-// Each record has one owner: a Call belongs to the worker of the caller's session, an Invocation to the
-// worker of the callee's. Neither book knows the other. The frames between them carry Call.ID, which is never
-// used again, so a late frame finds nothing. A record ends by Close, by Cancel, or when one of the three that
-// it depends on goes: the session here (DropSession), the node there (DropNode), or the session there, whose
-// node says so in a frame. The code that ends a record also sends its final frame.
+// A [Call] belongs to the worker of the caller's session, and an [Invocation] to the worker of the
+// callee's session. The two tables share no state. The frames between them carry Call.ID, which is
+// never reused, so a late frame matches no record.
 //
-// A record is found by its ids without hashing: they count upwards, so they name a place among some thousand
-// (quick.go). That place may be taken, because more records are under way or because a client chose its ids
-// so. Then the record is in a hash table (table.go). Calls that stay inside a node are in no ring of nodes.
-//
-// The router notes with the record what it needs to go on with a call (Note). On the caller's side that is
-// the head of a progressive call, and the messages that wait until a callee takes it. On the callee's side it
-// is the whole call, while the callee may still pass it to another one. Notes end with their records and have
-// a common bound.
-//
-// # The life of a Call
+// A record ends through Close or Cancel, or when something that it depends on is lost: the local
+// session (DropSession), the remote node (DropNode), or the remote session, which its node reports
+// in a frame. The code that ends a record also sends its final frame.
 //
 //	Open ─▶ Active ──── RESULT or ERROR ────────────────────▶ Close
-//	          │ └────── Cancel skip, killnowait; Due; Drop… ─▶ gone, the caller is answered now
-//	          └── Cancel kill ─▶ Killing ── answer ──────────▶ Close
+//	          │ └────── Cancel skip, killnowait; Due; Drop… ─▶ the caller gets an error at once
+//	          └── Cancel kill ─▶ Killing ── response ────────▶ Close
 //
-// The package imports only internal/wamp and internal/wamp/pattern of ours.
+// # Lookup
+//
+// IDs are sequential, so most records are found without hashing, in a direct-mapped table of a few
+// thousand slots (quick.go). If a slot is taken, because many calls are in flight or a client chose
+// colliding IDs, the record goes into a hash table (table.go). Calls within one node are not added
+// to the per-node lists.
+//
+// # Notes
+//
+// The router can attach a buffer, called a note, to each record. On the caller's side it holds the
+// header of a progressive call and the chunks that wait for a callee to accept it. On the callee's
+// side it holds the whole call while the call may still be rerouted to another callee. A note is
+// freed with its record, and the notes of a table share one size limit.
+//
+// # Determinism
+//
+// The package uses no clocks, goroutines, locks or randomness, and no result depends on map
+// iteration order. Its only atomic variable is a registration's round-robin counter, which the
+// workers of a node share. From kleeblatt it imports only internal/wamp, internal/wamp/pattern and
+// internal/pages.
 package dealer

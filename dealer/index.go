@@ -5,16 +5,19 @@ import (
 	"kleeblatt/internal/wamp/pattern"
 )
 
-// Index holds the registrations of one realm. It is immutable, except for the turns of the round robins; nil
-// and the zero Index are empty. Any goroutine may read it at any time. Only the owner of the tables edits it,
-// and an edit that changes nothing returns the Index itself.
+// Index holds the registrations of one realm. A nil or zero Index is empty.
+//
+// An Index is immutable, apart from its round-robin counters, and is safe for concurrent reads.
+// Only the owner of the routing table may make edits. An edit returns a new Index, or the receiver
+// if nothing changes.
 type Index struct {
 	registrations pattern.Map[Registration]
 }
 
-// Match is the one registration that a call of the procedure goes to: the exact one, else the longest prefix,
-// else the wildcard that takes precedence; nil if there is none (advanced/rpc_pattern_based_registration.md:
-// the longest prefix in bytes, A-49: a prefix goes before any wildcard). Nothing is allocated.
+// Match returns the registration that handles procedure, or nil if there is none. An exact match
+// wins, then the longest prefix in bytes, then the wildcard with the highest precedence
+// (advanced/rpc_pattern_based_registration.md). A prefix always wins over a wildcard. Match
+// does not allocate.
 func (x *Index) Match(procedure []byte) *Registration {
 	if x == nil {
 		return nil
@@ -22,7 +25,7 @@ func (x *Index) Match(procedure []byte) *Registration {
 	return x.registrations.Best(procedure)
 }
 
-// Get is the registration of that very key, nil if there is none.
+// Get returns the registration with exactly the key k, or nil if there is none.
 func (x *Index) Get(k Key) *Registration {
 	if x == nil {
 		return nil
@@ -30,7 +33,7 @@ func (x *Index) Get(k Key) *Registration {
 	return x.registrations.Get(k.Match, k.Procedure)
 }
 
-// Len is the number of registrations.
+// Len returns the number of registrations.
 func (x *Index) Len() int {
 	if x == nil {
 		return 0
@@ -38,17 +41,19 @@ func (x *Index) Len() int {
 	return x.registrations.Len()
 }
 
-// All yields all registrations in an order that follows from the set of keys alone. It is a range function.
+// All iterates over the registrations, in an order that is determined only by the set of keys.
 func (x *Index) All(yield func(*Registration) bool) {
 	if x != nil {
 		x.registrations.All(yield)
 	}
 }
 
-// WithCallee is the Index in which the session c has registered k under the policy. An entry that the session
-// has already is replaced: it never has two. A registration comes with its first callee, under the id, and
-// goes with its last; in between it keeps its id. Which policies may meet is the caller's business; here the
-// first callee's holds. k.Procedure is kept. The cost grows with the number of the registration's callees.
+// WithCallee returns an Index in which c has registered k with the given invocation policy. It
+// replaces any existing entry of the same session. The registration is created with the given id
+// for its first callee, keeps that ID, and is removed with its last callee.
+//
+// The caller must check that policies are compatible; the Index applies that of the first callee.
+// The Index retains k.Procedure. The cost grows with the number of callees.
 func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Index {
 	c.Invoke = invoke
 	old := x.Get(k)
@@ -61,12 +66,12 @@ func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Inde
 	return x
 }
 
-// WithoutCallee is the Index in which the session has not registered k.
+// WithoutCallee returns an Index in which the session is not a callee of k.
 func (x *Index) WithoutCallee(k Key, node uint8, session uint64) *Index {
 	return x.without(k, func(c *Callee) bool { return c.Session == session && c.Node == node })
 }
 
-// WithoutNode is the Index without the callees of a node. It looks at every registration.
+// WithoutNode returns an Index without the callees of node. It scans all registrations.
 func (x *Index) WithoutNode(node uint8) *Index {
 	y := x
 	for r := range x.All {

@@ -6,41 +6,42 @@ import (
 	"kleeblatt/internal/pages"
 )
 
-// Origin is where an invocation comes from.
+// Origin identifies the call that caused an invocation.
 type Origin struct {
-	Node   uint8  // this node's numbering; 0 is this node itself
-	Worker uint8  // the caller's worker there
-	Call   uint64 // Call.ID on that worker
-	Caller uint64 // the caller's session
+	Node   uint8  // the local number of the caller's node; 0 is the local node
+	Worker uint8  // the caller's worker on that node
+	Call   uint64 // the Call.ID on that worker
+	Caller uint64 // the caller's session ID
 }
 
-// Invocation is the record of a call whose callee's session lives on this worker. It belongs to its book and
-// is good until it is closed.
+// Invocation is the callee-side record of a call in flight. It belongs to an [Invocations] table
+// and is valid until it is closed.
 type Invocation struct {
-	ID           uint64 // INVOCATION.Request: sequential in the callee's session, from 1. Read only
-	Callee       Slot   // read only
-	Origin              // read only
-	Registration uint64 // read only
+	ID           uint64 // INVOCATION.Request, sequential from 1 in the callee's session; read-only
+	Callee       Slot   // read-only
+	Origin              // read-only
+	Registration uint64 // read-only
 
-	Interrupted bool // cancelled with mode kill, the callee was told and may answer. Set by Cancel
-	// What INVOCATION.Details of this id say; the router writes it.
+	Interrupted bool // canceled with mode kill; the callee was interrupted and may still respond; set by Cancel
+	// These flags record the contents of INVOCATION.Details. The router sets them.
 	ReceiveProgress, Named, Disclosed, Timed bool
 
-	Progressive   bool // more INVOCATIONs under this id will come
-	TakesPassthru bool // the caller understands payload passthru mode
-	Yielded       bool // the callee has sent progress
+	Progressive   bool // more INVOCATION messages with this ID will follow
+	TakesPassthru bool // the caller supports payload passthru mode
+	Yielded       bool // the callee has sent a progressive result
 
 	place uint32
 	tally uint32 // its tally's place, 0 if it is not counted
 }
 
-// Plain says that the details of its INVOCATIONs say nothing.
+// Plain reports whether INVOCATION.Details is empty for this invocation.
 func (v *Invocation) Plain() bool {
 	return !(v.Named || v.Disclosed || v.ReceiveProgress || v.Timed || v.Progressive)
 }
 
-// Invocations is the book of one worker's invocations, those sent to its own sessions. It belongs to the
-// worker. In steady state it allocates nothing. The zero book is empty and usable; one with a seed is better.
+// Invocations is the table of invocations in flight to one worker's sessions. It is owned by that
+// worker and does not allocate in steady state. The zero value is usable, but [NewInvocations] is
+// preferred because it seeds the table.
 type Invocations struct {
 	invocations slab[Invocation]
 	ids         quick // by (Callee, ID)
@@ -67,21 +68,26 @@ type tally struct {
 	n            uint32
 }
 
-// NewInvocations is an empty book. The seed keeps clients from making keys that collide in its tables.
+// NewInvocations returns an empty table. The seed prevents clients from choosing keys that collide
+// in the hash tables.
 func NewInvocations(seed uint64) *Invocations { return &Invocations{seed: seed} }
 
-// Opening says how Open went.
+// Opening is the outcome of [Invocations.Open].
 type Opening uint8
 
 const (
-	Opened    Opening = iota + 1
-	Duplicate         // the call already has an invocation: that one is returned unchanged
-	// the callee has as many invocations of this registration under way as it allows: nil is returned
+	// Opened means that a new invocation was created.
+	Opened Opening = iota + 1
+	// Duplicate means that the call already has an invocation, which is returned unchanged.
+	Duplicate
+	// AtLimit means that the callee has reached the registration's concurrency limit. The returned
+	// invocation is nil.
 	AtLimit
 )
 
-// Open makes the record of an invocation and gives it the session's next id. limit is the registration's
-// concurrency, 0 for none; only invocations that were opened with a limit count against it.
+// Open creates the record of an invocation and assigns it the session's next ID. limit is the
+// registration's concurrency limit, or 0 for none. Only invocations that were opened with a limit
+// count toward it.
 func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit uint32) (*Invocation, Opening) {
 	if v := b.FindByOrigin(from.Node, from.Worker, from.Call); v != nil {
 		return v, Duplicate
@@ -110,7 +116,8 @@ func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit 
 	return v, Opened
 }
 
-// Find is the session's invocation with that id, nil if there is none under way.
+// Find returns the session's invocation with the given ID, or nil if no such invocation is in
+// flight.
 func (b *Invocations) Find(callee Slot, id uint64) *Invocation {
 	if i := b.ids.at(uint64(callee), id); i != 0 {
 		if v := b.invocations.at(i); v.Callee == callee && v.ID == id {
@@ -128,18 +135,18 @@ func (b *Invocations) Find(callee Slot, id uint64) *Invocation {
 	return nil
 }
 
-// Verdict says what an id in a YIELD or ERROR of a callee is.
+// Verdict classifies the request ID in a callee's YIELD or ERROR.
 type Verdict uint8
 
 const (
-	Running   Verdict = iota + 1
-	Late              // it was issued and is over: discard
-	NotIssued         // it never was: a protocol violation
+	Running   Verdict = iota + 1 // the invocation is in flight
+	Late                         // the invocation has already ended, so the response is discarded
+	NotIssued                    // the ID was never issued, which is a protocol violation
 )
 
-// Judge finds the invocation that a callee answers. If an id was issued and is no longer under way, the
-// invocation was answered before, cancelled or timed out, or its caller left. No record of that is needed,
-// because ids are sequential.
+// Judge looks up the invocation that a callee is responding to and classifies its ID. An ID that
+// was issued but is no longer in flight is [Late]: the invocation completed, was canceled, timed
+// out or lost its caller. Because IDs are sequential, this requires no record of past invocations.
 func (b *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
 	if v := b.Find(callee, id); v != nil {
 		return v, Running
@@ -150,7 +157,7 @@ func (b *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
 	return nil, NotIssued
 }
 
-// Issued is the last invocation id of the session, 0 if it had none.
+// Issued returns the session's latest invocation ID, or 0 if it has had no invocation.
 func (b *Invocations) Issued(callee Slot) uint64 {
 	if s := b.sessions.MaybeAt(uint32(callee)); s != nil {
 		return s.issued
@@ -158,7 +165,8 @@ func (b *Invocations) Issued(callee Slot) uint64 {
 	return 0
 }
 
-// FindByOrigin is the invocation of that call, nil if there is none under way. Any numbers are safe.
+// FindByOrigin returns the invocation of the given call, or nil if none is in flight. It is safe to
+// pass any values.
 func (b *Invocations) FindByOrigin(node, worker uint8, call uint64) *Invocation {
 	from := Origin{Node: node, Worker: worker, Call: call}
 	key := from.workerKey()
@@ -186,7 +194,7 @@ func (o *Origin) isOf(x *Origin) bool {
 	return o.Call == x.Call && o.Node == x.Node && o.Worker == x.Worker
 }
 
-// Close ends the invocation's record. v must be open and is void afterwards.
+// Close removes the record of v, which must be open. v is invalid afterwards.
 func (b *Invocations) Close(v *Invocation) {
 	place := v.place
 	if place == 0 {
@@ -206,28 +214,29 @@ func (b *Invocations) Close(v *Invocation) {
 	b.invocations.close(place)
 }
 
-// EachOfSession yields the session's invocations in the order of their ids. yield may close the one it is
-// given, and no other.
+// EachOfSession iterates over the session's invocations in ID order. yield may close the current
+// invocation, but no other.
 func (b *Invocations) EachOfSession(callee Slot, yield func(*Invocation) bool) {
 	if s := b.sessions.MaybeAt(uint32(callee)); s != nil {
 		b.bySession.Each(&s.Ring, func(i uint32) bool { return yield(b.invocations.at(i)) })
 	}
 }
 
-// EachOfNode yields the invocations that came from another node, in the order in which they came; there is no
-// such list of those from this one, node 0. yield may close the one it is given, and no other.
+// EachOfNode iterates over the invocations from a peer in order of arrival. Invocations from the
+// local node (node 0) are not indexed. yield may close the current invocation, but no other.
 func (b *Invocations) EachOfNode(node uint8, yield func(*Invocation) bool) {
 	b.byNode.Each(&b.nodes[node], func(i uint32) bool { return yield(b.invocations.at(i)) })
 }
 
-// EachOfOrigin yields the invocations of one caller's session on another node. It looks at all that came from
-// the node.
+// EachOfOrigin iterates over the invocations from one caller on a peer. It scans all invocations
+// from that peer.
 func (b *Invocations) EachOfOrigin(node uint8, caller uint64, yield func(*Invocation) bool) {
 	b.EachOfNode(node, func(v *Invocation) bool { return v.Caller != caller || yield(v) })
 }
 
-// DropSession ends all invocations of a session that is gone, and hands each over as it was: its caller wants
-// an error. The slot's next session begins with invocation 1.
+// DropSession closes all invocations of a session that has ended. It passes a copy of each record
+// to each, so that the router can send the caller an error. The next session in the slot starts
+// again at ID 1.
 func (b *Invocations) DropSession(callee Slot, each func(Invocation)) {
 	if s := b.sessions.MaybeAt(uint32(callee)); s != nil {
 		b.dropAll(&s.Ring, each)
@@ -235,13 +244,13 @@ func (b *Invocations) DropSession(callee Slot, each func(Invocation)) {
 	}
 }
 
-// DropNode ends all invocations from another node that is gone, and hands each over as it was: its callee
-// wants an interrupt.
+// DropNode closes all invocations from a lost peer. It passes a copy of each record to each, so
+// that the router can interrupt the callee.
 func (b *Invocations) DropNode(node uint8, each func(Invocation)) {
 	b.dropAll(&b.nodes[node], each)
 }
 
-// OfNode is the number of invocations under way that came from another node.
+// OfNode returns the number of invocations in flight from a peer.
 func (b *Invocations) OfNode(node uint8) int { return int(b.nodes[node].N) }
 
 // dropAll ends the invocations of one ring. It takes the first one time and again, so each may do to the book
@@ -255,10 +264,10 @@ func (b *Invocations) dropAll(r *pages.Ring, each func(Invocation)) {
 	}
 }
 
-// Len is the number of invocations under way.
+// Len returns the number of invocations in flight.
 func (b *Invocations) Len() int { return b.invocations.n }
 
-// Pending is the number of invocations under way of one session.
+// Pending returns the number of invocations in flight to one session.
 func (b *Invocations) Pending(callee Slot) int {
 	if s := b.sessions.MaybeAt(uint32(callee)); s != nil {
 		return int(s.N)
@@ -266,19 +275,23 @@ func (b *Invocations) Pending(callee Slot) int {
 	return 0
 }
 
-// Interruption says what a cancel frame has the router do on the callee's side.
+// Interruption is the action that the router must take on the callee's side in response to a cancel
+// frame.
 type Interruption uint8
 
 const (
-	NoInterrupt    Interruption = iota // nothing
-	Interrupt                          // INTERRUPT with the mode to the callee
-	AnswerCanceled                     // ERROR canceled to the caller's side, which waits for it
+	NoInterrupt    Interruption = iota // no action
+	Interrupt                          // send INTERRUPT with the cancel mode to the callee
+	AnswerCanceled                     // send ERROR canceled to the caller's side, which is waiting for it
 )
 
-// Cancel cancels an invocation for its caller, who cancelled, left, or ran out of time
-// (advanced/rpc_call_canceling.md). interruptible says that the callee announced call_canceling; without it
-// every mode is skip. The record stays only while a killed callee may still answer. After that v is void. was
-// is the invocation as it was.
+// Cancel cancels an invocation because its caller canceled, left or timed out
+// (advanced/rpc_call_canceling.md). It returns a copy of the record from before the cancellation,
+// and the action to take.
+//
+// interruptible specifies whether the callee announced call_canceling. If it did not, every mode
+// behaves like skip. The record stays open only if an interruptible callee is canceled with mode
+// kill, because it may still respond. Otherwise v is invalid afterwards.
 func (b *Invocations) Cancel(v *Invocation, mode wamp.CancelMode, interruptible bool) (was Invocation, what Interruption) {
 	was = *v
 	if mode == wamp.Kill && interruptible {

@@ -62,24 +62,24 @@ func (n *notes) drop(i uint32) {
 	*note = nil
 }
 
-// Note appends to the memory that goes with the call's record, in which the router keeps what it needs to go
-// on with the call; false says that the book has no room for it.
+// Note appends more to the call's note, a buffer in which the router keeps the data that it needs
+// to continue the call. It returns false if the table's notes would exceed their size limit.
 func (b *Calls) Note(c *Call, more []byte) bool { return b.notes.write(c.place, more) }
 
-// Noted is what was noted of the call, nil for nothing. It is good until the next Note or until the call is
-// closed.
+// Noted returns the call's note, or nil if it has none. The slice is valid until the next call of
+// Note or until the call is closed.
 func (b *Calls) Noted(c *Call) []byte { return b.notes.read(c.place) }
 
-// Forget keeps only the first so many bytes of what was noted of the call.
+// Forget truncates the call's note to the given length.
 func (b *Calls) Forget(c *Call, but int) { b.notes.cut(c.place, but) }
 
-// Note appends to the memory that goes with the invocation's record; false says that the book has no room for
-// it.
+// Note appends more to the invocation's note. It returns false if the table's notes would exceed
+// their size limit.
 func (b *Invocations) Note(v *Invocation, more []byte) bool { return b.notes.write(v.place, more) }
 
-// Noted is what was noted of the invocation, nil for nothing. It is good until the next Note or until the
-// invocation is closed.
+// Noted returns the invocation's note, or nil if it has none. The slice is valid until the next
+// call of Note or until the invocation is closed.
 func (b *Invocations) Noted(v *Invocation) []byte { return b.notes.read(v.place) }
 
-// Forget drops what was noted of the invocation.
+// Forget empties the invocation's note.
 func (b *Invocations) Forget(v *Invocation) { b.notes.cut(v.place, 0) }

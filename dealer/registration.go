@@ -9,18 +9,19 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Registration is one procedure, or pattern of procedures, with those who registered it. It is immutable but
-// for the round robin's turn.
+// Registration is a procedure, or a pattern of procedures, together with its callees. It is
+// immutable apart from its round-robin counter.
 type Registration struct {
 	Key
 	ID     uint64
-	Invoke wamp.Invoke // the policy of the first callee
+	Invoke wamp.Invoke // the invocation policy of the first callee
 
-	Created uint64 // the least Order of all the callees that it has had since it came into the Index
+	Created uint64 // the smallest Order of any callee since the registration was added to the Index
 
-	// Callees is in order of (Order, NodeName, Session), but that those who lost come last: after a partition
-	// two owners of a Single registration, or two policies, may meet; the first callee decides, on every node
-	// the same. Losers get no calls until they are first themselves. Superseded callees lose to all others.
+	// Callees is sorted by (Order, NodeName, Session), except that the losers of a conflict come
+	// last. A conflict arises when a partition heals and a Single registration has two owners, or
+	// the callees have different policies. The first callee wins, on every node alike, and a loser
+	// receives no calls until it becomes first. Superseded callees lose to all others.
 	Callees []Callee
 	winners int // how many of Callees are called: those of the first one's policy, and of Single only the first
 
@@ -30,7 +31,7 @@ type Registration struct {
 	base uint64
 }
 
-// Callee is the entry of one session, nil if it has none.
+// Callee returns the entry of a session, or nil if the session is not a callee.
 func (r *Registration) Callee(node uint8, session uint64) *Callee {
 	if r == nil {
 		return nil
@@ -43,14 +44,17 @@ func (r *Registration) Callee(node uint8, session uint64) *Callee {
 	return nil
 }
 
-// Called is the part of Callees that calls go to.
+// Called returns the prefix of Callees that receives calls.
 func (r *Registration) Called() []Callee { return r.Callees[:r.winners] }
 
-// Pick is the callee whose turn it is, by the policy (advanced/rpc_shared_registration.md). Those that are
-// not usable (nil: all are) are passed over as if they had not registered, in the policy's own order: round
-// robin goes on to the next, first to the one registered next, last to the one registered before
-// (advanced/rpc_call_rerouting.md). nil if none is left. random is a uniformly random number, for Random. The
-// callee belongs to the Registration. Nothing is allocated; any goroutine may call it.
+// Pick selects a callee according to the invocation policy (advanced/rpc_shared_registration.md).
+// random must be a uniformly distributed number; it is used by the random policy.
+//
+// If usable is not nil, Pick skips the callees that it rejects, in the order of the policy: round
+// robin and first move to the next callee, and last moves to the previous one
+// (advanced/rpc_call_rerouting.md). Pick returns nil if no callee is usable.
+//
+// The result belongs to the Registration. Pick does not allocate and is safe for concurrent use.
 func (r *Registration) Pick(random uint64, usable func(*Callee) bool) *Callee {
 	if r == nil {
 		return nil
@@ -184,10 +188,10 @@ func (c *Callee) compare(d *Callee) int {
 	return cmp.Or(cmp.Compare(c.Order, d.Order), cmp.Compare(c.NodeName, d.NodeName), cmp.Compare(c.Session, d.Session))
 }
 
-// Before says whether c wins where the two exclude each other.
+// Before reports whether c wins a conflict with d.
 func (c *Callee) Before(d *Callee) bool { return c.compare(d) < 0 }
 
-// Same says whether both are the same entry.
+// Same reports whether c and d are the same entry, with equal Order, NodeName and Session.
 func (c *Callee) Same(d *Callee) bool { return c.compare(d) == 0 }
 
 func first(k Key, id uint64, c Callee) *Registration {

@@ -2,54 +2,68 @@ package gossip
 
 import "kleeblatt/crdt"
 
-// Life is one run of a node under its name. It is older than another of the same name when its epoch is
-// smaller, or the epoch is equal and the nonce smaller.
+// Life identifies an incarnation of a node, that is, one run under its name. The incarnations of a
+// node are ordered by epoch, then by nonce.
 type Life = crdt.Life
 
-// PeerState is the state of another node in our tables.
+// PeerState is the state of a peer in the local routing table. The package documentation shows the
+// transitions.
 type PeerState uint8
 
 const (
-	Reachable PeerState = iota + 1
-	Suspect
-	Hidden
-	Gone      // its sessions are over for good
-	Forgotten // its part is dropped as well
-	Buried    // it has said goodbye: nothing of this life is accepted any more
+	Reachable PeerState = iota + 1 // its link is up, and it is routed to
+	Suspect                        // it has lost its path, but is still routed to
+	Hidden                         // it is not routed to, but its part is kept
+	Gone                           // hidden for longer than LeaveGrace; its sessions have ended
+	Forgotten                      // its part has been dropped as well
+	Buried                         // tombstoned after a graceful shutdown; nothing from this incarnation is accepted
 )
 
-// PeerStates are all of them, in order.
+// PeerStates lists all peer states in order.
 var PeerStates = [...]PeerState{Reachable, Suspect, Hidden, Gone, Forgotten, Buried}
 
-// InputKind says which fields of an Input count.
+// InputKind is the type of an [Input]. The comment on each constant lists the fields that it uses.
 type InputKind uint8
 
 const (
-	InPropose InputKind = iota + 1 // Add, Element, Token
-	// Name, Life, Alive: membership (SWIM) says that this life is a member (alive or suspect), or is not any
-	// more
+	// InPropose (Add, Element, Token) adds an element to the local part or removes one.
+	InPropose InputKind = iota + 1
+	// InMember (Name, Life, Alive) reports whether SWIM considers this incarnation a member. A
+	// suspect member counts as alive.
 	InMember
-	// Name, Life, Version (the head that its handshake told), Protocol, Up: an authenticated link to it came
-	// up or has no path any more
+	// InLink (Name, Life, Version, Protocol, Up) reports that an authenticated link to the peer has
+	// come up or lost its path. Version is the table version from the peer's handshake.
 	InLink
-	// Name: its link does not carry any more, or only one way; InLink tells when one does again
+	// InLinkSuspect (Name) reports that the link is silent or works in only one direction. InLink
+	// follows when it recovers.
 	InLinkSuspect
-	InControl // Name, Bytes: one control frame from that peer's link, in order
-	// Name, Bytes: a table digest that came with a probe ack (may be of an old life)
+	// InControl (Name, Bytes) delivers the next control frame from the peer's link.
+	InControl
+	// InDigest (Name, Bytes) delivers a table digest from a probe response or a heartbeat. It may
+	// come from an earlier incarnation.
 	InDigest
-	InHead   // Name, Life, Version: news of an owner's head by way of SWIM
-	InTick   // nothing but Now
-	InRetire // this node leaves: the last delta is retire(life)
-	// Name, Life, Version: every worker routes by this version of that owner's part; comes after FxReached
+	// InHead (Name, Life, Version) reports the version of an owner's part, as gossiped by SWIM.
+	InHead
+	// InTick only advances the clock.
+	InTick
+	// InRetire starts a graceful shutdown. The machine sends its remaining changes and then
+	// announces the end of this incarnation.
+	InRetire
+	// InSettled (Name, Life, Version) reports that all local workers route by this version of the
+	// owner's part. It follows FxReached.
 	InSettled
-	InBarrier // Token, Until (ns): answered by FxBarrier
-	// Name, Element: tell that owner, ahead of the ack, that we object to its element
+	// InBarrier (Token, Until) starts a barrier that times out at Until, in nanoseconds. FxBarrier
+	// reports the result.
+	InBarrier
+	// InRefuse (Name, Element) sends the owner an objection to one of its elements, ahead of the
+	// acknowledgment that covers it.
 	InRefuse
-	// Name: there is no path to it, and a redial, if any, was refused: the node has probably gone
+	// InVacant (Name) reports that the peer has no path and that a redial, if there was one, was
+	// refused. The peer has probably exited.
 	InVacant
 )
 
-// Input is one step's input. Now is nanoseconds of a monotonic clock.
+// Input is the input of one [Machine.Step]. Now is a monotonic time in nanoseconds.
 type Input struct {
 	Kind     InputKind
 	Now      int64
@@ -61,49 +75,61 @@ type Input struct {
 	Token    uint64
 	Life     Life
 	Version  uint64
-	Protocol uint8 // the protocol version that both ends have agreed on; 0: the first
+	Protocol uint8 // the negotiated protocol version; 0 means version 1
 	Until    int64
-	Bytes    []byte // valid during Step
+	Bytes    []byte // must stay valid until Step returns
 }
 
-// EffectKind says which fields of an Effect count.
+// EffectKind is the type of an [Effect]. The comment on each constant lists the fields that it
+// sets.
 type EffectKind uint8
 
 const (
-	FxApplied EffectKind = iota + 1 // Token: the proposed change is in our part
-	FxControl                       // Name, Bytes: send this control frame on the peer's link (lane 0), in order
-	FxAdd                           // Name, Element: routed element of another node appears
-	FxRemove                        // Name, Element: it disappears
-	// Name: the node is routed to from now on (its elements follow as FxAdd, a large part's over several
-	// Steps)
+	// FxApplied (Token) reports that the proposed change has been applied to the local part.
+	FxApplied EffectKind = iota + 1
+	// FxControl (Name, Bytes) is a control frame to send, in order, on lane 0 of the peer's link.
+	FxControl
+	// FxAdd (Name, Element) adds a peer's element to the routing table.
+	FxAdd
+	// FxRemove (Name, Element) removes an element that its owner has deleted.
+	FxRemove
+	// FxShow (Name) starts routing to the peer. Its elements follow as FxAdd, over several steps if
+	// its part is large.
 	FxShow
-	// Name: nothing is to be routed to it any more (its elements follow as FxUnroute, a large part's over
-	// several Steps)
+	// FxHide (Name) stops routing to the peer. Its elements follow as FxUnroute, over several steps
+	// if its part is large.
 	FxHide
-	// Name, Element: take it out of the routing; that says nothing of the node or its sessions. All are out
-	// before FxShow
+	// FxUnroute (Name, Element) withdraws an element from the routing table without implying that
+	// the peer or its sessions have ended. All withdrawals precede the peer's next FxShow.
 	FxUnroute
-	FxState // Name, State: for status and metrics
-	// Name, Version: all of that owner's changes up to this version have been emitted
+	// FxState (Name, State) reports a state change, for status and metrics.
+	FxState
+	// FxReached (Name, Life, Version) reports that all of the owner's changes up to this version
+	// have been emitted.
 	FxReached
-	// Life: this node has taken a higher epoch; its part is republished under it; shake links anew
+	// FxReborn (Life) reports that the local node has started a new incarnation with a higher epoch
+	// and republished its part. The caller must repeat the handshake on all links.
 	FxReborn
-	FxAlarm  // Text: something that must not happen did; for the log and a counter
-	FxWakeAt // At: step again (InTick) at this time at the latest
-	// Token, Acked, Of: of the Of nodes that were reachable at its start, Acked have told that our version of
-	// then is visible with them; all that are not hidden meanwhile, or time is over
+	// FxAlarm (Text) reports a violated invariant, which the caller logs and counts.
+	FxAlarm
+	// FxWakeAt (At) requests an InTick no later than At.
+	FxWakeAt
+	// FxBarrier (Token, Acked, Of) completes a barrier. Of is the number of peers that were
+	// reachable when it started, and Acked is how many of them have acknowledged the local version
+	// of that moment. The two differ only if a peer was hidden or the barrier timed out.
 	FxBarrier
-	FxRefusal // Name, Element: that node objects to an element of ours
-	// Token, Text: the proposed change is not in our part, which is full, or the element too long
-	// (crdt.ElementBytesMax)
+	// FxRefusal (Name, Element) reports that the peer objects to a local element.
+	FxRefusal
+	// FxRefused (Token, Text) reports that the proposed change was rejected because the local part
+	// is full or the element exceeds crdt.ElementBytesMax.
 	FxRefused
-	// Name, Life: the sessions of that life, which was shown, are over for good; once, until it is shown
-	// again
+	// FxGone (Name, Life) reports that the sessions of an incarnation that was routed to have
+	// ended. It is emitted at most once after each FxShow.
 	FxGone
 )
 
-// Effect is one thing that the caller of Step has to do, in order. Bytes is the caller's to keep but not to
-// write to: several effects may share it.
+// Effect is an action for the caller of [Machine.Step], which must perform effects in order. The
+// caller may keep Bytes but must not modify it, because several effects may share it.
 type Effect struct {
 	Kind    EffectKind
 	State   PeerState

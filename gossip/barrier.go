@@ -44,7 +44,7 @@ func (m *Machine) onSettled(name string, life Life, version uint64) {
 	m.ackDue = true
 }
 
-// Unsent says that Flush has something to send.
+// Unsent reports whether [Machine.Flush] has anything to send.
 func (m *Machine) Unsent() bool { return m.own.Version() != m.flushed || m.ackDue }
 
 // sendAcks tells each owner, once per turn, how far its part counts with us.
@@ -206,9 +206,9 @@ func (m *Machine) forgetAcks() {
 	}
 }
 
-// Settled says that what we route by is the whole of what the reachable nodes have, as far as anybody has
-// told us: no part is behind its head, none is being fetched, and no linked node is still to be shown or
-// late.
+// Settled reports whether the routing table is up to date with all reachable peers, as far as this
+// node knows: no replica is behind its announced version or being fetched, and no linked peer is
+// suspect or waiting to be routed to.
 func (m *Machine) Settled() bool {
 	for _, n := range m.order {
 		switch {

@@ -24,10 +24,10 @@ const (
 )
 
 const (
-	// NameBytesMax bounds a node's name: the DNS's limit, which hosts have anyway.
+	// NameBytesMax is the maximum length of a node name. It matches the DNS limit on host names.
 	NameBytesMax = 255
-	// DigestBytesMax is what AppendDigest takes at most: it has to fit into the answer to a probe beside
-	// SWIM's own data.
+	// DigestBytesMax is the maximum output of AppendDigest, which must fit in a probe response
+	// alongside SWIM's own data.
 	DigestBytesMax = 512
 	// chunksPerAsk is the window of a snapshot's transfer: 1 MiB per round trip, 12 rounds for 200,000
 	// elements.
@@ -43,30 +43,50 @@ const (
 	epochMax = 1 << 62
 )
 
-// Config is what a Machine is made with. A zero duration or bound means its default.
+// Config configures a [Machine]. A zero duration or limit selects the default.
 type Config struct {
 	Name string
 	Life Life
-	Rand func() uint64 // the caller's seeded source: nonces, jitter, whom to ask
+	// Rand is the caller's seeded source of randomness, used for nonces, jitter and peer selection.
+	Rand func() uint64
 
-	HideAfter    time.Duration // without a path to a node until it is hidden
-	CompareEvery time.Duration // between two comparisons of digests with each linked peer
-	// Told says that the heartbeats of links tell the digest, and that it comes as InDigest: then no frame of
-	// ours does
-	Told         bool
-	AskTimeout   time.Duration // until we ask another node
-	AskGrace     time.Duration // until a third party is asked for what the linked owner has probably sent already
-	RebirthEvery time.Duration // between two rebirths
-	LeaveGrace   time.Duration // from hidden to gone: its sessions are over
-	Retain       time.Duration // from hidden to forgotten: its part is dropped; LeaveGrace where that is longer
+	// HideAfter is how long a peer may be without a path before it is hidden.
+	HideAfter time.Duration
+	// CompareEvery is the interval between digest comparisons with each linked peer.
+	CompareEvery time.Duration
+	// Told specifies that link heartbeats carry the digest and that the caller passes it in as
+	// InDigest. The machine then sends no digest frames of its own.
+	Told bool
+	// AskTimeout is how long a request for missing changes may stall before it goes to another
+	// peer.
+	AskTimeout time.Duration
+	// AskGrace is how long to wait before requesting changes that the linked owner has probably
+	// sent already.
+	AskGrace time.Duration
+	// RebirthEvery is the minimum interval between new incarnations of the local node.
+	RebirthEvery time.Duration
+	// LeaveGrace is how long a peer stays hidden before it is gone and its sessions end.
+	LeaveGrace time.Duration
+	// Retain is how long after a peer is hidden its part is dropped. LeaveGrace applies instead if
+	// it is longer.
+	Retain time.Duration
 
-	FrameBytes    int // of a control frame; one that holds a single large element may be larger by that element
-	BufferedBytes int // of deltas that wait for what comes before them, per part
-	Nodes         int // other names that are remembered, their parts and buried lives included
-	Portion       int // elements that one Step tells the routing; the rest follows in the next turns
-	// changes that a part's log holds, crdt.LogOpsMax at most; a reader further behind gets a snapshot
-	LogOps      int
-	RetainBytes int // of all parts of nodes that are gone together; the oldest are forgotten first
+	// FrameBytes limits the size of a control frame. A frame with a single large element may exceed
+	// it by the size of that element.
+	FrameBytes int
+	// BufferedBytes limits the out-of-order deltas that are buffered for each part.
+	BufferedBytes int
+	// Nodes limits the number of peer names that are remembered, along with their parts and
+	// tombstones.
+	Nodes int
+	// Portion limits the number of elements that one Step emits. The rest follow in later steps.
+	Portion int
+	// LogOps limits the number of changes in each part's log, up to crdt.LogOpsMax. A replica that
+	// is further behind receives a snapshot.
+	LogOps int
+	// RetainBytes limits the total size of the parts of gone peers. The peers that have been gone
+	// longest are forgotten first.
+	RetainBytes int
 }
 
 func (c Config) withDefaults() Config {

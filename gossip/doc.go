@@ -1,96 +1,119 @@
-// Package gossip is the protocol that makes the tables equal on all nodes. It is a pure state machine, one
-// per node. Its inputs come from membership, the links and the node itself. Its effects say what to send, and
-// by what to route.
+// Package gossip replicates the routing table between nodes. The tables are single-writer OR-Sets,
+// one per node, whose union is the routing table. This package calls each node's set its part; see
+// [kleeblatt/crdt.Part].
 //
-//	own changes                InPropose ──▶ ┌───────────────────────────┐ ──▶ FxApplied
+// The protocol is a pure state machine, and each node runs one [Machine]. Its inputs come from
+// membership, the links and the local node. Its effects are frames to send and updates to the
+// routing table.
+//
+//	local changes              InPropose ──▶ ┌───────────────────────────┐ ──▶ FxApplied
 //	membership (gossip/swim)   InMember  ──▶ │ Machine                   │ ──▶ FxShow FxHide FxAdd FxRemove FxUnroute
-//	                           InHead        │  own part (one writer)    │     FxReached, FxGone, FxState to the router's tables
-//	                           InDigest      │  nodes: life, link, state │
-//	links (transport/link)     InLink    ──▶ │         copy of the part  │ ──▶ FxControl                  to the links, lane 0
-//	                           InControl     │         what is missing   │ ──▶ FxReborn, FxAlarm
-//	the clock                  InTick    ──▶ └───────────────────────────┘ ──▶ FxWakeAt
+//	                           InHead        │  local part (one writer)  │     FxReached FxGone FxState: to the router
+//	                           InDigest      │  per peer: incarnation,   │
+//	links (transport/link)     InLink    ──▶ │    link, state, replica,  │ ──▶ FxControl: to the links, lane 0
+//	                           InControl     │    missing changes        │ ──▶ FxReborn FxAlarm
+//	clock                      InTick    ──▶ └───────────────────────────┘ ──▶ FxWakeAt
 //
-// # Parts
+// # Replication
 //
-// Each node writes one part, its own ([kleeblatt/crdt.Part]). A change takes the next version at once. At the
-// end of a turn Flush sends all changes of the turn as one delta to every linked peer, ahead of the data that
-// depends on them. A delta applies only if it continues the copy. A delta beyond a gap waits, within bounds,
-// while the gap is asked for. If a reader is too far behind for the server's log, it gets a snapshot in
-// chunks. It builds the snapshot aside and swaps it in; until then the old copy routes. Every node serves
-// every part, so news also reaches nodes that cannot reach its author.
+// A node writes only its own part, and each change immediately gets the next version. At the end of
+// each iteration of the event loop, [Machine.Flush] sends the new changes to every linked peer as
+// one delta, ahead of the data that depends on them.
 //
-//	peer                                  we
-//	 │ ◀───────── ask A have 7 ──────────  │   one request per part is out at a time, with a deadline that moves
-//	 │ ─ delta A 7..9, delta A 9..12 ───▶  │   with progress; then somebody else is asked
-//	 │        or, the log too short:       │
-//	 │ ─ chunk A v90 0..16k of 200k ────▶  │   16 chunks per request, then
-//	 │ ◀──── ask A snapshot 90 at 16k ───  │   the next 16
+// A delta applies only if it leaves no gap after the replica's version. Otherwise it is buffered,
+// up to a limit, while the node requests the missing changes. If the replica is further behind than
+// the responder's log reaches, it receives a snapshot in chunks. The old replica stays in use until
+// the snapshot is complete. Every node serves every part, so changes also reach nodes that cannot
+// reach the owner.
 //
-// Deltas can still get lost. To find that, nodes compare digests: those of linked peers come with the links'
-// heartbeats (or with frames of this package, every second), those of others when SWIM probes them. Peers with
-// unequal roots tell each other all heads. Two copies that differ at the same version are a defect. The node then raises an alarm and fetches the part anew, from its
-// owner alone. The owner's deltas also bring the new copy up to the version of the old one. Until then the
-// node tells others nothing of this part.
+//	peer                              local node
+//	 │ ◀───────── ask A have 7 ──────────  │   one request per part is in flight; if it stalls,
+//	 │ ─ delta A 7..9, delta A 9..12 ───▶  │   it goes to another peer
+//	 │     or, if the log is too short:    │
+//	 │ ─ chunk A v90 0..16k of 200k ────▶  │   16 chunks per request
+//	 │ ◀──── ask A snapshot 90 at 16k ───  │   request for the next 16
 //
-// The node tells the routing about changes in portions, a bounded number of elements per Step. So a large
-// part that is shown or hidden does not hold up everything else. FxReached follows the changes that it speaks
-// of.
+// Each [Machine.Step] emits a limited number of elements, so adding or withdrawing a large part
+// does not stall the loop. FxReached always follows the changes that it covers.
 //
-// # Lives and states
+// # Anti-entropy
 //
-// A life is one run of a node. When membership or a handshake proves a newer life, it replaces every older
-// one. The older life is buried: its part is dropped, and its late deltas are refused from every node, for
-// good. That takes one line per name, and the number of names is bounded. If a node learns of another life of
-// its own name with an epoch not below its own, it is reborn: it takes a higher epoch and publishes its part
-// again.
+// Nodes detect lost deltas by comparing digests. Linked peers exchange them in link heartbeats or,
+// without [Config.Told], in a control frame every second. Other members exchange them in SWIM
+// probes. If the roots differ, the peers exchange the heads (incarnation, version and hash) of all
+// parts.
 //
-//	           link up, part at the head that the handshake told
-//	hidden ──────────────────────────────────────────────────────▶ reachable ◀──┐ bytes flow again
-//	│ ▲ ▲                                                              │ late   │
-//	│ │ │  no path, and a redial was refused, membership says          ▼        │
-//	│ │ │  failed, or 30 s are over                                    │        │
+// Two replicas that differ at the same version indicate a bug. The node raises an alarm and fetches
+// the part again, from the owner only. It also uses only the owner's deltas to bring the new
+// replica up to the version of the old one. Until then it neither advertises nor serves that part.
+//
+// # Incarnations
+//
+// An incarnation ([Life]) is one run of a node. When membership or a handshake establishes a newer
+// incarnation, all older ones are tombstoned: their parts are dropped, and their late deltas are
+// rejected permanently, from any peer. This takes one record per node name, and the number of names
+// is limited.
+//
+// If a node learns of another incarnation with its own name and an equal or higher epoch, it starts
+// a new incarnation with a higher epoch and republishes its part (FxReborn).
+//
+// # Peer states
+//
+//	           link up, replica at the version from the handshake
+//	hidden ──────────────────────────────────────────────────────▶ reachable ◀──┐ link recovers
+//	│ ▲ ▲                                                              │ silent │
+//	│ │ │  no path, and a redial was refused, SWIM reports             ▼        │
+//	│ │ │  a failure, or HideAfter (30 s) has passed                   │        │
 //	│ │ └────────────────────────────────────────────────────────── suspect ────┘
-//	│ │ link up, an empty part
+//	│ │ link up, empty replica
 //	│ └───────────────────────┐
-//	└──▶ gone ──────────▶ forgotten         buried: retired, or a newer life is known; at once, and the part is dropped
-//	leave grace     retain, in time or bytes
+//	└──▶ gone ──────────▶ forgotten
+//	LeaveGrace    Retain or RetainBytes
 //
-// Reachable and suspect nodes are shown: they are routed to, and they are in the digest. The part of a hidden
-// or gone node is kept, and takes deltas while the node is a member. From both states a link leads back to
-// reachable. FxGone ends the sessions of a life that was shown, once, when it is gone or buried. Of a
-// forgotten part only the version is remembered, in the same bounded table as the life. Only the owner can
-// begin such a part anew, by a handshake, and the part is shown when it has at least the remembered version.
-// An owner that has less than others remember runs from an old copy of its data. The others tell it so, and
-// it takes a higher epoch.
+// [Reachable] and [Suspect] peers are routed to and included in the digest. The part of a [Hidden]
+// or [Gone] peer is kept, and still accepts deltas while the peer is a member. A link makes such a
+// peer reachable again. A peer that shuts down gracefully is tombstoned ([Buried]) immediately,
+// from any state. FxGone ends the sessions of an incarnation that was routed to, once, when it is
+// gone or tombstoned.
 //
-// # Acknowledged versions
+// For a [Forgotten] peer, only the last version is stored alongside the incarnation. Only a
+// handshake with the owner recreates the part, which is not routed to until it has reached that
+// version. An owner that is behind the version that its peers remember is running from an old copy
+// of its data. The peers notify it, and it moves to a higher epoch.
 //
-// When every worker of a node routes by what FxReached told (InSettled), the node tells the owner: one
-// cumulative version per owner and peer, once per turn. A barrier is over when every node that was reachable
-// at its start has acknowledged the version of that moment. It does not wait for nodes that are hidden
-// meanwhile. A node that objects to an element says so before it sends the ack that covers the element. So an
-// owner that has all acks has also heard all objections.
+// # Acknowledgments and barriers
+//
+// When all workers of a node route by the version in an FxReached, the caller reports that with
+// InSettled, and the machine acknowledges the version to the owner. Acknowledgments are cumulative,
+// and each peer gets at most one per loop iteration.
+//
+// A barrier completes when every peer that was reachable at its start has acknowledged the local
+// version of that moment. It does not wait for peers that are hidden in the meantime. A peer that
+// objects to an element sends its objection before the acknowledgment that covers the element, so
+// an owner that has all acknowledgments also has all objections.
 //
 //	InPropose +x, InBarrier ──▶ owner ─ delta ──▶ peer ──▶ FxAdd x, FxReached
 //	                                  ◀─ refusal ──    ◀── InRefuse x   (if it objects)
 //	        FxRefusal, FxBarrier ◀──  ◀─── ack ────    ◀── InSettled
 //
-// # Versions
+// # Protocol versions
 //
-// A control frame begins with the protocol version that its reader has to speak. A link agrees on a version
-// when it comes up (InLink), and a frame that needs a later one is not sent on it. So the code that adds a
-// kind of frame also has to decide what older nodes get instead. If a frame still cannot be read, an alarm
-// names the versions. Digests that travel with probes also reach nodes without a link, so their format never
-// changes.
+// A control frame starts with the protocol version that is required to read it. A link negotiates a
+// version when it comes up (InLink), and frames that require a later version are not sent on it.
+// Code that adds a kind of frame must therefore decide how to serve older nodes. If a frame is
+// unreadable nonetheless, an alarm reports the versions. Digests in probe responses also reach
+// nodes without a link, so their format never changes.
 //
 // # Files
 //
-//	machine.go  Step, Flush, timers        member.go   lives, links, states        rebirth.go  rivals of our own life
-//	states.go   hidden, gone, forgotten    tell.go     elements told in portions
-//	tables.go   deltas and chunks taken    fetch.go    whom to ask for what        serve.go    asks answered
-//	compare.go  digests and heads          frame.go    bytes of control frames     view.go     what others may look at
-//	barrier.go  acks, barriers, refusals
+//	machine.go  Step, Flush, timers         member.go  membership and link inputs  rebirth.go  new local incarnations
+//	states.go   hidden, gone, forgotten     tell.go    batched routing updates     barrier.go  acks, barriers, objections
+//	tables.go   applying deltas and chunks  fetch.go   requesting missing changes  serve.go    serving those requests
+//	compare.go  anti-entropy                frame.go   control frame encoding      view.go     status and digests
 //
-// The caller of Step owns the machine. There is no goroutine, lock, clock or chance except Config.Rand. The
-// package imports only crdt. Membership has a package of its own, gossip/swim.
+// # Concurrency
+//
+// The caller of Step owns the machine. The package uses no goroutines, locks or clocks, and no
+// randomness except [Config.Rand]. From kleeblatt it imports only crdt. Membership is in package
+// [kleeblatt/gossip/swim].
 package gossip

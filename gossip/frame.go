@@ -9,9 +9,9 @@ import (
 	"kleeblatt/crdt"
 )
 
-// Protocol is the newest version of the protocol between nodes that control frames are written in. It counts
-// as transport/link does, which agrees on one version with each peer. It may be below link.ProtocolMax, because
-// each frame is marked with the oldest version that can read it.
+// Protocol is the latest version of the node protocol that control frames use. It has the same
+// numbering as package transport/link, which negotiates a version with each peer. It may be lower
+// than link.ProtocolMax, because each frame is marked with the oldest version that can read it.
 const Protocol = 2
 
 // digestVersion is the first byte of each digest in the answer to a probe. Any member may get it, so it stays
@@ -300,7 +300,7 @@ func (r *reader) entries() []crdt.Entry {
 	return e
 }
 
-// Describe says in one line what a control frame is, for stories and debugging.
+// Describe returns a one-line description of a control frame, for data-driven tests and debugging.
 func Describe(b []byte) string {
 	f, err := parseFrame(b)
 	if err != nil {

@@ -5,8 +5,8 @@ import "kleeblatt/crdt"
 // Functions with which tests check a whole cluster, without copying. The caller may not keep or change what
 // it gets.
 
-// EachNode calls f, in order of names, with what we have of each other node whose life we know. If its part
-// was forgotten or buried, or never came, version and entries are 0.
+// EachNode calls f, in name order, for each peer with a known incarnation. Version and Entries are
+// 0 if the peer's part has been dropped or was never received.
 func (m *Machine) EachNode(f func(PartStatus)) {
 	for _, n := range m.order {
 		switch {
@@ -18,13 +18,14 @@ func (m *Machine) EachNode(f func(PartStatus)) {
 	}
 }
 
-// OwnDelta is what our part has changed after a version, false where its log does not reach back that far, or
-// there is nothing.
+// OwnDelta returns the changes to the local part after version from. It returns false if the log
+// does not reach back that far or there are no later changes.
 func (m *Machine) OwnDelta(from uint64) (crdt.Delta, bool) {
 	return m.own.Delta(from, crdt.LogBytesMax)
 }
 
-// Elements are the entries of an owner's part, our own included, nil where we have none.
+// Elements returns the entries of an owner's part, or nil if there is no replica of it. owner may
+// be the local node. The caller must not keep or modify the slice.
 func (m *Machine) Elements(owner string) []crdt.Entry {
 	if owner == m.cfg.Name {
 		return m.own.Entries()
@@ -35,11 +36,12 @@ func (m *Machine) Elements(owner string) []crdt.Entry {
 	return nil
 }
 
-// Backlog is what is under way: unanswered requests for parts, elements that the routing has yet to be told,
-// bytes of deltas that wait for earlier ones, and bytes of parts whose nodes are gone.
+// Backlog measures outstanding work and buffered state. Fetches is the number of requests in
+// flight, Tellings the number of queued routing updates, HeldBytes the size of buffered
+// out-of-order deltas, and RetainedBytes the size of the parts of gone peers.
 type Backlog struct{ Fetches, Tellings, HeldBytes, RetainedBytes int }
 
-// Backlog adds it up.
+// Backlog returns the current backlog, summed over all peers.
 func (m *Machine) Backlog() (b Backlog) {
 	for _, n := range m.order {
 		if n.fetch.active() {

@@ -8,8 +8,9 @@ import (
 	"kleeblatt/crdt"
 )
 
-// Machine is the tables' protocol of one node: its own part, its copies of the other parts, and what keeps
-// them all equal. It has one owner, who calls Step for each input and Flush at the end of each turn.
+// Machine is one node's replication state machine. It holds the local part and the replicas of all
+// other parts. It is not safe for concurrent use. Its owner calls Step for each input and Flush at
+// the end of each loop iteration.
 type Machine struct {
 	cfg     Config
 	own     *crdt.Part
@@ -45,13 +46,14 @@ type Machine struct {
 	scratch   []byte
 }
 
-// New returns the machine of a node that knows no other node yet. Its own part is empty.
+// New returns a machine with an empty local part and no peers.
 func New(cfg Config) *Machine {
 	cfg = cfg.withDefaults()
 	return &Machine{cfg: cfg, own: cfg.newPart(cfg.Life), nodes: map[string]*node{}}
 }
 
-// Step takes one input and appends what is to be done to out. It never fails, whatever the input.
+// Step processes one input and appends the resulting effects to out. It accepts any input and never
+// fails.
 func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	m.begin(in.Now, out)
 	if in.Kind != InPropose {
@@ -96,9 +98,9 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	return m.end()
 }
 
-// Flush tells the linked peers what has changed in our part since the last Flush, however often it changed,
-// and how far theirs count with us. The caller calls it at the end of a turn, before data that depends on the
-// changes is sent.
+// Flush sends linked peers one batch with all local changes since the previous Flush, followed by
+// pending acknowledgments. Call it at the end of each loop iteration, before sending data that
+// depends on those changes.
 func (m *Machine) Flush(now int64, out []Effect) []Effect {
 	if !m.Unsent() {
 		return out

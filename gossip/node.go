@@ -4,7 +4,7 @@ import (
 	"kleeblatt/crdt"
 )
 
-// String is the state's name, as the admin server shows it.
+// String returns the name of the state, as shown on the admin port.
 func (s PeerState) String() string {
 	switch s {
 	case Reachable:

@@ -8,7 +8,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// PartStatus is one part, for status and metrics.
+// PartStatus describes one part, for status and metrics.
 type PartStatus struct {
 	Owner   string
 	Life    Life
@@ -18,35 +18,36 @@ type PartStatus struct {
 	State   PeerState
 }
 
-// Stats count what the protocol has done, for metrics.
+// Stats holds protocol counters, for metrics.
 type Stats struct {
-	DeltasOut    uint64 // frames, to each peer
-	DeltasIn     uint64 // frames, what was no news included
-	SnapshotsOut uint64 // sent to their end
-	SnapshotsIn  uint64 // received completely, and right
-	Asks         uint64 // requests for what is missing; their continuations are not counted
-	AcksOut      uint64 // frames that tell an owner how far its part counts with us
+	DeltasOut    uint64 // delta frames sent, counted per peer
+	DeltasIn     uint64 // delta frames received, including duplicates
+	SnapshotsOut uint64 // snapshots sent completely
+	SnapshotsIn  uint64 // snapshots received completely and verified
+	Asks         uint64 // requests for missing changes, excluding continuations
+	AcksOut      uint64 // acknowledgment frames sent
 	AcksIn       uint64
-	Unknown      uint64 // frames of kinds that a later version has added: skipped
-	Withheld     uint64 // frames that were not sent, since the peer speaks an older version
-	Gaps         uint64 // deltas that lie beyond something that has not come
-	Overlaps     uint64 // deltas of which a part was there already
-	LateDeltas   uint64 // deltas of a life that is over
-	Obituaries   uint64 // words of a life that is over: a handshake, or membership's
-	Recalls      uint64 // parts of forgotten lives that are had again
-	Distrusts    uint64 // parts that differed from another of their version
-	CaughtUp     uint64 // snapshots that were swapped in for a part that had gone on, or with deltas waiting
+	Unknown      uint64 // frames skipped because their kind is from a later protocol version
+	Withheld     uint64 // frames not sent because the peer uses an older protocol version
+	Gaps         uint64 // deltas that arrived ahead of missing changes
+	Overlaps     uint64 // deltas that partly repeated known changes
+	LateDeltas   uint64 // deltas from a tombstoned incarnation
+	Obituaries   uint64 // handshakes and membership reports for a tombstoned incarnation
+	Recalls      uint64 // forgotten parts that were restored
+	Distrusts    uint64 // replicas that differed from another at the same version
+	CaughtUp     uint64 // snapshots installed after the replica had advanced, or with deltas buffered
 }
 
-// Stats returns a copy.
+// Stats returns a copy of the counters.
 func (m *Machine) Stats() Stats { return m.stats }
 
-// Self is our own part. Its state is Reachable.
+// Self returns the status of the local part. Its state is always Reachable.
 func (m *Machine) Self() PartStatus {
 	return PartStatus{m.cfg.Name, m.own.Life(), m.own.Version(), m.own.Hash(), m.own.Len(), Reachable}
 }
 
-// Parts lists what we hold of the others, by owner. Nodes that have never proven a life are left out.
+// Parts returns the status of each replica, sorted by owner. It omits peers for which the machine
+// holds no part.
 func (m *Machine) Parts() []PartStatus {
 	parts := make([]PartStatus, 0, len(m.order))
 	for _, n := range m.order {
@@ -57,8 +58,8 @@ func (m *Machine) Parts() []PartStatus {
 	return parts
 }
 
-// Came is how far a node's part is on its way to being routed by: it grows as long as more of it comes, 0
-// without a path to the node.
+// Came returns a progress indicator for the transfer of a peer's part. It increases as more of the
+// part arrives, and is 0 if there is no path to the peer.
 func (m *Machine) Came(name string) (far uint64) {
 	n := m.nodes[name]
 	if n == nil || n.part == nil || !n.path() {
@@ -74,13 +75,15 @@ func (m *Machine) Came(name string) (far uint64) {
 	return far
 }
 
-// Showing says that the elements of some node's part are being told, in portions.
+// Showing reports whether the elements of any peer are still being added to the routing table in
+// batches.
 func (m *Machine) Showing() bool {
 	return slices.ContainsFunc(m.order, func(n *node) bool { return n.showing })
 }
 
-// DigestRoot stands for the tables that we route by: our own part and those that are shown. It is equal on
-// two nodes exactly when both route by the same lives' parts at the same versions.
+// DigestRoot returns a hash of the routing table, which consists of the local part and the parts of
+// reachable and suspect peers. Two nodes have the same root exactly when they route by the same
+// versions of the same incarnations.
 func (m *Machine) DigestRoot() [16]byte {
 	if !m.rootValid {
 		m.digest = m.digest[:0]
@@ -104,8 +107,9 @@ func (m *Machine) DigestRoot() [16]byte {
 	return m.root
 }
 
-// AppendDigest appends what the answer to a probe carries: a version byte, the root, our own head, and as
-// many others' as fit in DigestBytesMax. The others take turns.
+// AppendDigest appends the digest for a probe response to dst: a version byte, the root, the local
+// head, and as many other heads as fit in DigestBytesMax. Successive calls rotate through the other
+// heads.
 func (m *Machine) AppendDigest(dst []byte) []byte {
 	begin := len(dst)
 	root := m.DigestRoot()

@@ -12,8 +12,9 @@ import (
 // politeRefusals is how many connections above ConnectionsMax are still told why they are refused.
 const politeRefusals = 64
 
-// AddressKey is what [Limits.ConnectionsPerAddressMax] counts connections by: an IPv4 address or an IPv6 /64,
-// which is what one site has. Loopback addresses are local and not counted: their key is 0.
+// AddressKey returns the key by which [Limits.ConnectionsPerAddressMax] counts connections: the
+// IPv4 address, or the IPv6 /64 prefix, which typically belongs to one site. Loopback addresses are
+// local and are not counted; their key is 0.
 func AddressKey(a netip.Addr) (key uint64, local bool) {
 	a = a.Unmap()
 	if a.IsLoopback() {
@@ -128,7 +129,8 @@ func (f *files) tell(c *Config) {
 	}
 }
 
-// Room is for how many connections of clients there are file descriptors, 0 if that is not known.
+// Room returns the number of client connections that the file descriptor limit allows, or 0 if the
+// limit is unknown.
 func (s *Server) Room() int { return s.files.limit - s.files.kept }
 
 // spares says whether a new connection leaves the descriptors alone that are kept back. The kernel gives out

@@ -7,107 +7,124 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// ConnID names one connection of one loop: its slot in the low 32 bits, a generation above. An id is never
-// reused by its loop; every call with the id of a closed connection does nothing. 0 is no connection.
+// ConnID identifies a connection within its loop. The low 32 bits are its slot and the high bits
+// are a generation, so a loop never reuses an ID. Calls with the ID of a closed connection do
+// nothing. Zero is not a valid ID.
 type ConnID uint64
 
-// Slot is the connection's place in its loop's table, reused after the connection has closed.
+// Slot returns the connection's index in its loop's table. Slots are reused after a connection
+// closes.
 func (c ConnID) Slot() uint32 { return uint32(c) }
 
-// Framing is how messages are told apart on a connection.
+// Framing specifies how messages are delimited on a connection.
 type Framing uint8
 
 const (
-	WebSocket Framing = iota + 1
-	WebSocketBatched
-	RawSocket
-	Link // a router link: 4 octets big-endian length, then the frame
+	WebSocket        Framing = iota + 1 // one WAMP message per WebSocket message
+	WebSocketBatched                    // one or more WAMP messages per WebSocket message
+	RawSocket                           // WAMP RawSocket
+	Link                                // a link between nodes: a 4-byte big-endian length, then the frame
 )
 
-// Level says how full a connection's outbox is.
+// Level is a backpressure signal passed to [Handler.Pressure]. Most levels describe how full a
+// connection's outbox is.
 type Level uint8
 
 const (
-	Drained  Level = iota // empty, or below a quarter of the bound again
-	HalfFull              // above half of the bound: its publishers should not be read
-	Full                  // a message did not fit: it was not queued; slow_consumer decides
-	// the other end has read of the backlog since HalfFull, or this, was told: it is slow at most, not stuck
+	// Drained means that the outbox is empty, or back below a quarter of its limit.
+	Drained Level = iota
+	// HalfFull means that the outbox is above half of its limit. The handler should pause the
+	// connection's publishers.
+	HalfFull
+	// Full means that a message did not fit and was not queued. The slow_consumer policy applies.
+	Full
+	// Draining means that the remote end has read part of the backlog since the last HalfFull or
+	// Draining. It may be slow, but it is not stuck.
 	Draining
 )
 
-// Info describes a connection when it opens.
+// Info describes an open connection.
 type Info struct {
 	Framing    Framing
-	Serializer wamp.Serializer // of WAMP connections
+	Serializer wamp.Serializer // set for WAMP connections
 	Binary     bool
-	// where the client is: address and port, a bare address where a trusted proxy has told no port, or "unix"
+	// Peer is the client's address and port. It is only the address if a trusted proxy reported no
+	// port, and "unix" for a Unix socket.
 	Peer       string
-	Local      bool                 // over loopback or a Unix socket, and not through a proxy
-	Secure     bool                 // over TLS; of a pipe, what Client says
-	Quiet      bool                 // of a pipe: what Client says
-	TLS        *tls.ConnectionState // nil without, and for pipes
-	MaxMessage int                  // the largest message that the other end takes, in bytes
-	Tag        uint64               // of link connections: what Dial was given, 0 for accepted ones
+	Local      bool                 // connected over loopback or a Unix socket, and not through a proxy
+	Secure     bool                 // connected over TLS; for a pipe, Client.Secure
+	Quiet      bool                 // for a pipe, Client.Quiet
+	TLS        *tls.ConnectionState // nil for plain connections and pipes
+	MaxMessage int                  // the largest message that the remote end accepts, in bytes
+	Tag        uint64               // for a link, the tag passed to Dial, or 0 if it was accepted
 }
 
-// Handler is the worker as its loop sees it. Every method is called on the loop's goroutine. A handler may
-// call any method of its Loop from inside of them.
+// Handler receives the events of one loop. All methods are called on the loop's goroutine and may
+// call any method of the [Loop].
 type Handler interface {
-	// Opened: the handshake is done and messages will follow.
+	// Opened is called when a connection has completed its handshake, before its first message.
 	Opened(c ConnID, info *Info)
-	// Received hands over one message without its framing. msg lies in the loop's read buffer: it is valid
-	// until Received returns and may be overwritten.
+	// Received delivers one message without its framing. msg aliases the loop's read buffer: it is
+	// valid until Received returns, and the handler may modify it.
 	Received(c ConnID, msg []byte)
-	// Closed is called exactly once for each connection that Opened, after the last Received; err is nil for
-	// an orderly end.
+	// Closed is called exactly once for each opened connection, after its last Received. err is nil
+	// for a clean close.
 	Closed(c ConnID, err error)
-	// DialFailed: no connection came of Dial(…, tag).
+	// DialFailed is called when the Loop.Dial with the given tag has failed.
 	DialFailed(tag uint64, err error)
-	// Pressure: the outbox passed a level. Full may come from inside of Send and Fanout.
+	// Pressure is called when a connection reaches a backpressure level. Full may be reported from
+	// within Send and Fanout.
 	Pressure(c ConnID, level Level)
-	// Woken: another goroutine called Wake.
+	// Woken is called after another goroutine has called Loop.Wake.
 	Woken()
-	// Turn is called at the end of each turn, before the outboxes are flushed. now is the turn's clock
-	// reading (nanoseconds of a monotonic clock); Turn is called again at the returned time at the latest (0:
-	// only when something happens). again asks for another turn at once (work left over by the turn's bound).
+	// Turn is called at the end of each loop iteration, before the outboxes are flushed. now is the
+	// iteration's monotonic time in nanoseconds. Turn is called again no later than next or, if
+	// next is 0, when the next event occurs. again requests another iteration immediately, for work
+	// that did not fit in this one.
 	Turn(now int64) (next int64, again bool)
 }
 
-// Loop is what a Handler calls. All methods but Wake must be called on the loop's goroutine.
-// Both implementations (epoll on Linux; goroutines for TLS connections and other systems) live behind it.
+// Loop is the interface through which a [Handler] controls its connections. All methods except Wake
+// must be called on the loop's goroutine. It hides whether a connection is served by epoll or by
+// goroutines.
 type Loop interface {
-	// Now is the turn's clock reading.
+	// Now returns the time of the current loop iteration.
 	Now() int64
-	// Send queues one message, and copies msg before it returns. It reports whether the message was queued.
-	// It refuses a message that is larger than the free part of the bound (Handler.Pressure(Full)), but an
-	// outbox that is a quarter full or less takes any one message. urgent messages (replies) may use a
-	// further quarter of the bound.
+	// Send queues a copy of msg and reports whether it was queued. A message that exceeds the free
+	// space in the outbox is rejected with Handler.Pressure(Full), except that an outbox that is at
+	// most a quarter full accepts one message of any size. Urgent messages (responses) may exceed
+	// the limit by a quarter.
 	Send(c ConnID, msg []byte, urgent bool) bool
-	// Fanout queues one event for each of the connections: one copy of msg per framing among them, whatever
-	// their number.
+	// Fanout queues an event on each of the connections. It makes one copy of msg per framing,
+	// regardless of the number of connections.
 	Fanout(cs []ConnID, msg []byte)
-	// Pause stops delivering messages from c (the rest of what was read is kept) until Resume.
+	// Pause stops delivering messages from c until Resume is called. Input that has already been
+	// read is kept.
 	Pause(c ConnID)
+	// Resume continues delivering messages from c after Pause.
 	Resume(c ConnID)
-	// SetLimit bounds the size of the messages that c may send from now on.
+	// SetLimit sets the maximum size of further messages from c.
 	SetLimit(c ConnID, bytes int)
-	// Close flushes what is queued (at most for the linger time), closes with the framing's orderly close and
-	// calls Closed.
+	// Close flushes the outbox for at most linger, closes the connection cleanly as its framing
+	// requires, and calls Handler.Closed.
 	Close(c ConnID, linger time.Duration)
-	// Refuse closes c because of msg, which c has sent. why says for people what is wrong with it; the
-	// framing may know better.
+	// Refuse closes c because it sent the invalid message msg. why is a human-readable reason,
+	// which the framing may replace with a more specific one.
 	Refuse(c ConnID, linger time.Duration, msg []byte, why string)
-	// Part lets the other end close first: what is queued is written, and Close follows only if c is still
-	// open after the wait. Messages may still be received until then.
+	// Part lets the remote end close first. It flushes the outbox, and calls Close only if c is
+	// still open after wait. Messages may be received until then.
 	Part(c ConnID, wait time.Duration)
-	// Reset drops what is queued and closes at once.
+	// Reset discards the outbox and closes c immediately.
 	Reset(c ConnID)
-	// Describe says of an open connection what Opened was told, but for Tag.
+	// Describe returns the Info that was passed to Handler.Opened, without Tag. open is false if c
+	// is closed.
 	Describe(c ConnID) (info Info, open bool)
-	// Queued is the number of bytes in the outbox of c.
+	// Queued returns the number of bytes in the outbox of c.
 	Queued(c ConnID) int
-	// Dial opens a link connection; the outcome is Opened with Info.Tag == tag, or DialFailed.
+	// Dial opens a link connection. The result is either Handler.Opened with Info.Tag set to tag,
+	// or Handler.DialFailed.
 	Dial(network, address string, tag uint64, timeout time.Duration)
-	// Wake makes the loop call Handler.Woken soon. Safe from any goroutine; cheap when already woken.
+	// Wake schedules a call of Handler.Woken. It may be called from any goroutine and is cheap if a
+	// call is already pending.
 	Wake()
 }

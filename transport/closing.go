@@ -24,8 +24,8 @@ func (l *loop) Close(id ConnID, linger time.Duration) {
 	}
 }
 
-// CloseGoingAway is Loop.Close for a node that is shutting down: a WebSocket gets code 1001 instead of 1000. For a Loop
-// that is implemented outside this package it calls Close.
+// CloseGoingAway is like [Loop.Close] for a node that is shutting down: it closes a WebSocket with
+// code 1001 instead of 1000. If the Loop is implemented outside this package, it calls Close.
 func CloseGoingAway(on Loop, id ConnID, linger time.Duration) {
 	if l, ok := on.(*loop); !ok {
 		on.Close(id, linger)

@@ -14,88 +14,111 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Config is what a Server is made of. Zero fields take their defaults.
+// Config configures a [Server]. Zero fields select the defaults.
 type Config struct {
-	// Loops is the number of loops, each with a goroutine and a Handler of its own; default: GOMAXPROCS.
+	// Loops is the number of event loops, each with its own goroutine and Handler. The default is
+	// GOMAXPROCS.
 	Loops int
-	// NewHandler makes the handler of loop i. It is called by New, before any loop runs; it must not call l
-	// yet.
+	// NewHandler returns the handler for loop i. New calls it before any loop runs, so it must not
+	// call the methods of l yet.
 	NewHandler func(i int, l Loop) Handler
 	Listeners  []Listener
-	// HTTP serves the requests that are neither handshakes of WebSocket nor health checks; nil answers 426 to
-	// all of them. See [JudgePage].
+	// HTTP serves all requests other than WebSocket handshakes, health checks and requests for the
+	// JavaScript client. If it is nil, they get status 426. See also [JudgePage].
 	HTTP http.Handler
-	// Disabled returns the text of the error response for a path whose feature is switched off, and "" for other
-	// paths. It is called before HTTP, from any goroutine. May be nil.
+	// Disabled, if set, returns the error message for a path whose feature is disabled, and "" for
+	// other paths. It is called before HTTP, from any goroutine.
 	Disabled func(path string) string
-	// Ready is what load balancers are told that ask a client port; nil: they are not answered. It is called
-	// on any goroutine.
+	// Ready provides the result of health checks on client ports. If it is nil, health checks are
+	// not served. It may be called from any goroutine.
 	Ready func() bool
-	// TrustedProxy says whether a peer is a proxy whose word counts, also in headers that a page could write;
-	// nil: none is.
+	// TrustedProxy reports whether an address is a trusted proxy. The server believes the
+	// forwarding headers of such a proxy, including those that a web page could set. If it is nil,
+	// no proxy is trusted.
 	TrustedProxy func(netip.Addr) bool
-	// LinkTLS is used for link connections over the networks "tls" and "quic", both accepted and dialled.
+	// LinkTLS configures incoming and outgoing link connections on the networks "tls" and "quic".
 	LinkTLS *tls.Config
 	Limits  Limits
-	// LastWord is the message that tells a RawSocket client why its connection ends: because of a message
-	// that is longer than the limit. nil: it is not told. A WebSocket has the close frame for that.
+	// LastWord, if set, returns the final message for a RawSocket client that is disconnected for
+	// exceeding the message size limit. WebSocket clients get the reason in the close frame
+	// instead.
 	LastWord func(s wamp.Serializer, why string) []byte
-	Log      *slog.Logger // default: discard
+	// Log receives the server's log output. If it is nil, the output is discarded.
+	Log *slog.Logger
 
 	streams bool // serve plain connections by goroutines too, as other systems do; for tests
 }
 
-// Listener is one client port.
+// Listener configures a client port.
 type Listener struct {
-	// URL is ws://host:port/path, wss://host:port/path (both universal: WebSocket, RawSocket and HTTP),
-	// rs://host:port, rss://host:port (RawSocket only), quic://host:port (universal, each stream) or
-	// unix:///path/of/socket (universal). Port 0 takes a free one, see Server.Addrs.
+	// URL is the address to listen on. Port 0 selects a free port; see [Server.Addrs]. A universal
+	// port serves WebSocket, RawSocket and HTTP.
+	//
+	//	ws://host:port/path, wss://host:port/path   universal
+	//	rs://host:port, rss://host:port             RawSocket only
+	//	quic://host:port                            universal, on each stream
+	//	unix:///path/of/socket                      universal
 	URL string
-	// TLS is needed by wss, rss and quic.
+	// TLS is required for wss, rss and quic.
 	TLS *tls.Config
-	// AllowedOrigins are the pages that may connect beside those of the same site and of this machine:
-	// "https://app.example", "app.example" (any scheme), "https://*.app.example", "http://localhost:*",
-	// "app://." or "*". Requests without an Origin come from no page and are not concerned.
+	// AllowedOrigins lists the web origins that may connect in addition to the same site and the
+	// local machine. Examples are "https://app.example", "app.example" (any scheme),
+	// "https://*.app.example", "http://localhost:*", "app://." and "*". Requests without an Origin
+	// header are not checked, because they do not come from a web page.
 	AllowedOrigins []string
 }
 
-// Limits are the bounds of a Server; a zero field takes the default that is named with it.
+// Limits holds the resource limits of a [Server]. A zero field selects the constant of the same
+// name with the prefix Default.
 type Limits struct {
-	MessageBytesMax int // a message of a client may have; DefaultMessageBytesMax
-	// … until SetLimit raises it, so that unknown clients take little memory; DefaultFirstMessageBytesMax
+	// MessageBytesMax is the maximum size of a message from a client.
+	MessageBytesMax int
+	// FirstMessageBytesMax is the maximum message size until Loop.SetLimit raises it. It keeps the
+	// memory usage of unauthenticated clients low.
 	FirstMessageBytesMax int
-	HeadBytesMax         int           // an HTTP request head may have; DefaultHeadBytesMax
-	HandshakeTimeout     time.Duration // from accept to Opened; DefaultHandshakeTimeout
-	ConnectionsMax       int           // of all client ports together; DefaultConnectionsMax
-	// ConnectionsPerAddressMax of one IPv4 address or one IPv6 /64 network; loopback and Unix sockets are not
-	// counted. DefaultConnectionsPerAddressMax; negative: unlimited.
+	// HeadBytesMax is the maximum size of an HTTP request's headers.
+	HeadBytesMax int
+	// HandshakeTimeout limits the time from accepting a connection to Handler.Opened.
+	HandshakeTimeout time.Duration
+	// ConnectionsMax limits the connections on all client ports together.
+	ConnectionsMax int
+	// ConnectionsPerAddressMax limits the connections from one IPv4 address or IPv6 /64 network.
+	// Loopback and Unix socket connections are not counted. A negative value disables the limit.
 	ConnectionsPerAddressMax int
-	OutboxBytesMax           int // queued for one client; DefaultOutboxBytesMax
-	// kept for all connections whose socket is full; DefaultNodeOutboxBytesMax
+	// OutboxBytesMax limits the bytes queued for one client.
+	OutboxBytesMax int
+	// NodeOutboxBytesMax limits the total bytes buffered for connections whose socket is full.
 	NodeOutboxBytesMax int64
-	LinkFrameBytesMax  int // a link frame may have; DefaultLinkFrameBytesMax
-	LinkOutboxBytesMax int // queued for one link connection; DefaultLinkOutboxBytesMax
-	// of silence before a WebSocket ping; DefaultPingInterval, negative: never
-	PingInterval     time.Duration
-	PongTimeout      time.Duration // from ping to any sign of life; DefaultPongTimeout
-	Linger           time.Duration // for the ends that the loop begins itself; DefaultLinger
-	ReadBytesPerTurn int           // of one socket; DefaultReadBytesPerTurn
-	TurnTime         time.Duration // after which a turn stops taking messages; DefaultTurnTime
+	// LinkFrameBytesMax is the maximum size of a link frame.
+	LinkFrameBytesMax int
+	// LinkOutboxBytesMax limits the bytes queued for one link connection.
+	LinkOutboxBytesMax int
+	// PingInterval is how long a WebSocket may be idle before the server pings it. A negative value
+	// disables pings.
+	PingInterval time.Duration
+	// PongTimeout is how long the server waits for any input after a ping.
+	PongTimeout time.Duration
+	// Linger limits the time spent flushing a connection that the loop itself closes.
+	Linger time.Duration
+	// ReadBytesPerTurn limits the bytes read from one socket in a loop iteration.
+	ReadBytesPerTurn int
+	// TurnTime is the time after which a loop iteration stops delivering messages.
+	TurnTime time.Duration
 }
 
-// The defaults of Limits.
+// The default values of [Limits].
 const (
-	DefaultMessageBytesMax      = 16 << 20 // the most that RawSocket can frame
-	DefaultFirstMessageBytesMax = 64 << 10 // a HELLO with a large ticket or certificate fits
-	// what common web servers take: cookies of a site with several tokens in them
+	DefaultMessageBytesMax      = 16 << 20 // the largest RawSocket frame
+	DefaultFirstMessageBytesMax = 64 << 10 // fits a HELLO with a large ticket or certificate
+	// DefaultHeadBytesMax matches common web servers, and fits cookies with several tokens.
 	DefaultHeadBytesMax             = 32 << 10
 	DefaultHandshakeTimeout         = 10 * time.Second
 	DefaultConnectionsMax           = 1 << 20
-	DefaultConnectionsPerAddressMax = 4096 // an office behind one address, but not a flood
+	DefaultConnectionsPerAddressMax = 4096 // allows an office behind one address, but not a flood
 	DefaultOutboxBytesMax           = 8 << 20
 	DefaultNodeOutboxBytesMax       = 1 << 30
-	DefaultLinkFrameBytesMax        = 1 << 20 // above what a link writes at once
-	DefaultLinkOutboxBytesMax       = 8 << 20 // above what a link has on the wire; the rest waits in its window
+	DefaultLinkFrameBytesMax        = 1 << 20 // more than a link writes at once
+	DefaultLinkOutboxBytesMax       = 8 << 20 // more than a link has in flight; the rest waits in its window
 	DefaultPingInterval             = 30 * time.Second
 	DefaultPongTimeout              = 30 * time.Second
 	DefaultLinger                   = 2 * time.Second

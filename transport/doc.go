@@ -1,6 +1,7 @@
-// Package transport moves WAMP messages and link frames between sockets and workers. It knows framings,
-// handshakes, bounds and timers. It does not know what a message means, but calls the Handler that it was
-// given.
+// Package transport moves WAMP messages and link frames between sockets and workers. It implements
+// framing, handshakes, resource limits and timeouts, and passes each message to a [Handler] without
+// interpreting it. Applications that need a WAMP client should use [kleeblatt/transport/client]
+// instead. For operating a node, see docs/transports.md in the repository.
 //
 //	           one Server                        one goroutine per loop
 //	┌──────────┐  least    ┌──────────────────────────────────────────────────────┐
@@ -9,54 +10,70 @@
 //	  mail + wake ─────────▶  └───── flush: one write per connection ◀────┘        │
 //	                       └──────────────────────────────────────────────────────┘
 //
-// A turn of a loop has these steps: wait for events, take the mail, go on with what the last turn left, read
-// each ready socket once (at most Limits.ReadBytesPerTurn), expire timers, call Handler.Turn, flush. The
-// whole turn uses one reading of the clock.
+// # Event loops
 //
-// # Owners
+// A [Server] runs several event loops. In each iteration, which the API calls a turn, a loop waits
+// for events, reads its mailbox, resumes work left from the previous iteration, reads each ready
+// socket once (up to [Limits.ReadBytesPerTurn]), fires timers, calls Handler.Turn and flushes its
+// output. The whole iteration uses a single timestamp.
 //
-// The loop's goroutine owns its connections, buffers, timers and its Handler, so they need no lock. Other
-// goroutines reach a loop through its mail (a mutex around a slice) and Wake. A connection is a struct in a
-// table of pages; while it is idle it has no goroutine and no buffer. Input is read into the loop's one
-// buffer and unmasked there. Only a partial frame is copied to a buffer of the connection, which grows with
-// the bytes that have arrived, never with an announced length. Output is written once into the loop's arena.
-// A connection keeps ranges of the arena, merged if they touch, so a fan-out shares one copy. The flush
-// writes each connection's ranges with one system call. What the kernel does not take is copied to a buffer
-// of the connection, and freed when it has drained.
+// The loop calls Handler methods between these steps and never from within a [Loop] method, except
+// for Pressure(Full), which is called from within Send and Fanout. Closed, DialFailed and the other
+// backpressure levels are queued, and delivered after the current Handler call returns.
 //
-// A loop that has run dry keeps its processor for up to half a millisecond while it waits, unless a goroutine
-// serves one of its connections. A timer in its epoll set ends that (poll_linux.go).
+// An idle loop keeps its CPU for up to half a millisecond while it waits for events, unless one of
+// its connections is served by goroutines. A timer in its epoll set ends that wait (poll_linux.go).
 //
-// The loop calls Handler methods between two of its steps, never from inside a Loop method. The one exception
-// is Pressure(Full), which comes from inside Send and Fanout. Closed, DialFailed and the other levels are
-// queued as notes, and delivered when the current handler call has returned.
+// # Ownership and memory
 //
-// # Two kinds of connection
+// A loop's goroutine owns its connections, buffers, timers and Handler, so they need no locks.
+// Other goroutines reach a loop through its mailbox, a slice guarded by a mutex, and through Wake.
 //
-// epoll serves plain TCP and Unix sockets on Linux, level-triggered. The streams of QUIC connections (quic.go),
-// links that this node has dialled over TLS, and all connections of other systems have a reader and a writer
-// goroutine (stream.go), which exchange buffers with the loop by mail. Everything above the socket is the same
-// code. Other connections over TLS begin with goroutines, and the loop takes them over when the client is in
-// (sealed.go).
+// A connection is a struct in a paged table. While idle it has no goroutine and no buffer. Input is
+// read into the loop's shared buffer and unmasked in place. Only a partial frame is copied to a
+// per-connection buffer, which grows with the bytes received and never with an announced length.
 //
-// # Clients that are slow, gone, or take too much
+// Output is written once to the loop's arena. Each connection queues ranges of the arena and merges
+// adjacent ones, so a fan-out shares one copy. The flush makes one system call per connection. Data
+// that the kernel does not accept is copied to a per-connection buffer, which is freed once it has
+// drained.
 //
-// A client that reads slowly takes a part of its backlog again and again, and the handler is told (Draining).
-// A client that is stuck takes nothing. To make the difference visible, the kernel takes little ahead of a
-// client's window (kernel_linux.go). The goroutine that writes reports each piece, and when the socket is full
-// (stream.go). A client whose machine is gone acknowledges nothing (alive.go). Unfinished messages have one
-// common budget (intake.go), and some file descriptors are kept from clients (admission.go).
+// # Connection types
 //
-// # Framings
+// On Linux, plain TCP and Unix sockets are served by level-triggered epoll. QUIC streams (quic.go),
+// outgoing TLS links and all connections on other systems each have a reader and a writer goroutine
+// (stream.go), which exchange buffers with the loop through its mailbox. Other TLS connections
+// start with goroutines and move to the loop after the handshake (sealed.go). All code above the
+// socket is shared.
 //
-// There are three: WebSocket (RFC 6455) with the subprotocols wamp.2.{json,msgpack,cbor} and their .batched
-// variants; RawSocket (WAMP advanced profile, transport_rawsocket); and Link, four octets of big-endian
-// length and then the frame. A client port is universal: the first octet 0x7F begins RawSocket, and anything
-// else has to be an HTTP request. The loop itself answers the handshake of a WebSocket (greeting.go). Any
-// other request goes to a net/http server, together with the bytes that were read. The connection comes back
-// if it carries a handshake later (front.go). internal/web/cors decides which pages of browsers may connect.
-// docs/transports.md describes the listeners for operators.
+// # Slow, dead and greedy clients
 //
-// The package imports internal/wamp (serializer numbers), internal/gather (lines of the log) and
-// internal/web/cors of ours, gobwas/ws and quic-go.
+// A slow client keeps reading from its backlog, which is reported to the handler as [Draining],
+// whereas a stuck client reads nothing. To make the difference visible, the kernel is configured to
+// buffer little beyond the client's receive window (kernel_linux.go), and a writer goroutine
+// reports each chunk that it writes and when the socket is full (stream.go). A client whose machine
+// has died is detected by missing TCP acknowledgments (alive.go).
+//
+// Partially received messages share one memory budget (intake.go), and some file descriptors are
+// reserved for uses other than clients (admission.go).
+//
+// # Framing
+//
+// There are three framings:
+//
+//   - WebSocket (RFC 6455), with the subprotocols wamp.2.{json,msgpack,cbor} and their .batched
+//     variants.
+//   - RawSocket (WAMP advanced profile, transport_rawsocket).
+//   - Link, a 4-byte big-endian length followed by the frame.
+//
+// A universal client port detects the protocol from the first byte: 0x7F starts RawSocket, and
+// anything else must be an HTTP request. The loop handles WebSocket handshakes itself
+// (greeting.go). It passes any other request to a net/http server, along with the bytes already
+// read, and takes the connection back if a handshake arrives on it later (front.go). Package
+// internal/web/cors decides which web origins may connect.
+//
+// # Dependencies
+//
+// The package imports internal/wamp for serializer numbers, internal/gather to aggregate log lines,
+// internal/web/cors, transport/js, gobwas/ws and quic-go.
 package transport

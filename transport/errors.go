@@ -2,8 +2,8 @@ package transport
 
 import "errors"
 
-// The errors that Handler.Closed and Handler.DialFailed report, beside those of the operating system and of
-// gobwas/ws.
+// Errors reported to [Handler.Closed] and [Handler.DialFailed], in addition to those of the
+// operating system and gobwas/ws.
 var (
 	ErrMessageTooLarge = errors.New("transport: message above the limit")
 	ErrWrongOpcode     = errors.New("transport: the WebSocket opcode does not fit the serializer")

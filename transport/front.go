@@ -226,8 +226,9 @@ func (s *Server) giveBack(w http.ResponseWriter, d *detachedConn, head []byte) {
 	}
 }
 
-// JudgePage says why the page that a request comes from may not use the port that took it, nil where it may.
-// It is for the handler Config.HTTP.
+// JudgePage checks the origin of a request against the policy of the port that received it. It
+// returns nil if the origin is allowed, and the reason otherwise. It is intended for the
+// [Config.HTTP] handler.
 func JudgePage(r *http.Request) error {
 	d := connOfRequest(r)
 	if d == nil {

@@ -7,21 +7,23 @@ import "errors"
 // all of them together. When the budget is used up, the connection that takes the most of it ends, and its
 // client is told.
 
-// DefaultInputBytesMax is the budget of a node for unfinished input.
+// DefaultInputBytesMax is the default memory budget of a node for partially received messages.
 const DefaultInputBytesMax = 128 << 20
 
-// Gorged is a Level: the connection's unfinished input was dropped, for the node keeps too much of that kind.
-// The handler says so, and closes.
+// Gorged means that the connection's partial input was discarded because the node's input budget is
+// exhausted. The handler should notify the client and close the connection.
 const Gorged Level = NearlyFull + 1
 
-// ErrInputFull ends a connection that has sent more of an unfinished message than the node has room for.
+// ErrInputFull closes a connection whose partially received message does not fit in the node's
+// input budget.
 var ErrInputFull = errors.New("transport: the node has no room for more unfinished messages")
 
 // inputStepBytes is how far a loop's own count may be ahead of what the others know of it.
 const inputStepBytes = 64 << 10
 
-// BoundInput sets the budget for unfinished input. There is always room for any one legal message, whose
-// buffer has grown by doubling. Safe from any goroutine.
+// BoundInput sets the memory budget for partially received messages. The budget is at least three
+// times MessageBytesMax, so one valid message always fits while its buffer grows by doubling.
+// BoundInput may be called from any goroutine.
 func (s *Server) BoundInput(bytes int64) {
 	s.inputMax.Store(max(bytes, 3*int64(s.cfg.Limits.MessageBytesMax)))
 }

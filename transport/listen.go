@@ -5,8 +5,8 @@ import (
 	"net"
 )
 
-// Listen binds one more client port while the loops run, and returns its address: a node opens its client
-// ports once it is ready.
+// Listen binds an additional client port while the loops are running and returns its address. A
+// node uses it to open its client ports once it is ready.
 func (s *Server) Listen(cfg Listener) (net.Addr, error) {
 	n, err := s.bindURL(cfg)
 	if err != nil {

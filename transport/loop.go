@@ -28,7 +28,7 @@ const (
 // epoch is the zero of Nanotime.
 var epoch = time.Now().Add(-time.Nanosecond)
 
-// Nanotime reads the monotonic clock that all loops use, in nanoseconds; it is never 0.
+// Nanotime returns the monotonic time that all loops use, in nanoseconds. It is never 0.
 func Nanotime() int64 { return int64(time.Since(epoch)) }
 
 // loop is one worker's event loop. All fields down to the mail belong to its goroutine.

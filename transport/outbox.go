@@ -11,12 +11,12 @@ const (
 // HalfFull they would prove little: the far end's kernel takes some megabytes for a client that never reads.
 const progressBytes = 32 << 10
 
-// NearlyFull is a Level: above three quarters of the bound, and the other end has taken something since
-// HalfFull, but not enough for Draining.
+// NearlyFull means that the outbox is above three quarters of its limit, and the remote end has
+// read some data since HalfFull but not enough for Draining.
 const NearlyFull Level = Draining + 1
 
-// Sending is a Level: a goroutine writes the backlog, and the socket was not full yet. That says nothing of
-// the other end, but it is our own work that its senders wait for.
+// Sending means that a writer goroutine is sending the backlog and has not yet filled the socket.
+// Publishers are then waiting for this node, and the speed of the remote end is still unknown.
 const Sending Level = Gorged + 1
 
 // inHandBytes may be queued for a goroutine connection and its outbox still counts as empty: they are most

@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// Client is for whom a pipe speaks.
+// Client describes the client on whose behalf a pipe is opened.
 type Client struct {
-	Address string // without a port: 192.0.2.7 or 2001:db8::7; "" for a Unix socket, or Untold
-	Secure  bool   // it has come over TLS
-	// it tries one way to join after the other, and who has opened the pipe tells of the last one
+	Address string // an IP address without a port, "" for a Unix socket, or Untold
+	Secure  bool   // the client connected over TLS
+	// Quiet is set if the client tries several authentication methods in turn, and the code that
+	// opened the pipe reports the final outcome.
 	Quiet bool
 }
 
-// Untold is the address of clients that share a pipe.
+// Untold is the Client.Address of a pipe that several clients share.
 const Untold = "several clients"
 
-// PipeFor opens a connection to this server within the process, as if by RawSocket: what is not a socket
-// speaks to the loops like everybody else, under the same bounds. It counts among the connections. The caller
-// speaks first.
+// PipeFor opens an in-process RawSocket connection to the server. It lets transports without a
+// socket use the loops under the same limits as other clients, including the connection limit. The
+// caller must start the handshake.
 func (s *Server) PipeFor(client Client) (net.Conn, error) {
 	s.mu.Lock()
 	deaf := s.deaf || !s.started

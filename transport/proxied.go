@@ -277,8 +277,9 @@ func (s *Server) countRequest(w http.ResponseWriter, r *http.Request, d *detache
 	return func() { s.countAddress(key, -1) }, true
 }
 
-// ClientOf is who has sent a request. It is counted by key, see [AddressKey], or not at all where that is 0.
-// It is for the handler Config.HTTP.
+// ClientOf returns the client that sent a request and the key by which its connections are counted
+// (see [AddressKey]). A key of 0 means that they are not counted. It is intended for the
+// [Config.HTTP] handler.
 func ClientOf(r *http.Request) (c Client, key uint64) {
 	d := connOfRequest(r)
 	if d == nil {

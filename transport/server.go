@@ -18,7 +18,7 @@ import (
 	"kleeblatt/internal/web/cors"
 )
 
-// Server is the loops, their acceptor and the ports of one node.
+// Server runs the event loops and listeners of one node.
 type Server struct {
 	cfg        Config
 	loops      []*loop
@@ -59,7 +59,8 @@ type listener struct {
 	end      func() // when the loops have ended; nil: nothing is left then
 }
 
-// New makes the loops and their handlers. Nothing runs and no port is bound before Start.
+// New creates the loops and their handlers. It starts no goroutines and binds no ports; see
+// [Server.Start].
 func New(cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	if cfg.NewHandler == nil || cfg.Loops < 0 {
@@ -92,7 +93,8 @@ func (s *Server) closePolls() {
 	}
 }
 
-// Start binds the ports and runs the loops. After an error nothing runs; the Server is then of no more use.
+// Start binds the ports and starts the loops. If it fails, nothing is running and the Server must
+// be discarded.
 func (s *Server) Start() error {
 	for _, cfg := range s.cfg.Listeners {
 		n, err := s.bindURL(cfg)
@@ -119,13 +121,16 @@ func (s *Server) Start() error {
 	return nil
 }
 
-// LinkALPN is the protocol of links over QUIC, as Info.TLS tells it. Those over TLS have none.
+// LinkALPN is the ALPN protocol of links over QUIC, as reported in Info.TLS. Links over TLS do not
+// use ALPN.
 const LinkALPN = "kleeblatt-link"
 
-// ListenLink binds a port for link connections and returns its address: "tcp://host:port", "unix:///path",
-// "unix://@name", "tls://host:port", "quic://host:port" (both with Config.LinkTLS) or plain "host:port". They
-// open on loop 0 with Framing Link, those over TLS and QUIC with their first octets, when Info.TLS tells
-// whose they are. It may be called before and after Start.
+// ListenLink binds a port for link connections and returns its address. addr is "host:port",
+// "tcp://host:port", "unix:///path", "unix://@name" or, with Config.LinkTLS, "tls://host:port" or
+// "quic://host:port". It may be called before or after Start.
+//
+// Link connections open on loop 0 with the framing [Link]. TLS and QUIC connections open when their
+// first bytes arrive, so that Info.TLS identifies the peer.
 func (s *Server) ListenLink(addr string) (net.Addr, error) {
 	network, address, err := splitLinkAddress(addr)
 	if err != nil {
@@ -358,8 +363,8 @@ func (s *Server) leastLoaded(n *listener) *loop {
 	return best
 }
 
-// Addrs are the addresses of Config.Listeners, in order, with the ports that were taken for port 0. Valid
-// after Start.
+// Addrs returns the bound addresses of Config.Listeners, in order, with port 0 replaced by the
+// chosen port. It is valid after Start.
 func (s *Server) Addrs() []net.Addr {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -372,8 +377,8 @@ func (s *Server) Addrs() []net.Addr {
 	return out
 }
 
-// StopAccepting closes all ports; connections go on. It waits for loop 0, so it must not be called by a
-// Handler.
+// StopAccepting closes all listeners and leaves existing connections open. It waits for loop 0, so
+// it must not be called from a Handler.
 func (s *Server) StopAccepting() {
 	s.mu.Lock()
 	again, started := s.deaf, s.started
@@ -399,9 +404,9 @@ func (s *Server) closeListeners() {
 	}
 }
 
-// Stop stops accepting, closes all connections orderly (WebSocket code 1001) until ctx is done, then at once,
-// and ends the loops. Each Handler has seen Closed for all its connections when Stop returns. The error is
-// that of ctx if it was needed.
+// Stop closes the listeners and all connections, and stops the loops. It closes connections
+// cleanly, with WebSocket code 1001, until ctx is done. It then drops the remaining ones and
+// returns the error of ctx. When Stop returns, Handler.Closed has been called for every connection.
 func (s *Server) Stop(ctx context.Context) error {
 	s.StopAccepting()
 	s.endDials()

@@ -2,36 +2,38 @@ package transport
 
 import "sync/atomic"
 
-// Refusal is why a connection did not come to Opened, or had to go.
+// Refusal is the reason why a connection was rejected or dropped.
 type Refusal uint8
 
 const (
-	RefusedConnections Refusal = iota // ConnectionsMax
-	RefusedAddress                    // ConnectionsPerAddressMax
-	RefusedTimeout                    // handshake not done in time
-	RefusedHandshake                  // malformed, unknown path, no common subprotocol or serializer
-	RefusedOrigin                     // Origin neither same host nor allowed
-	RefusedDescriptors                // no file descriptor left but those that are kept back
-	// it had begun, but unfinished messages took too much room, and most of it was its own
+	RefusedConnections Refusal = iota // ConnectionsMax was reached
+	RefusedAddress                    // ConnectionsPerAddressMax was reached
+	RefusedTimeout                    // the handshake timed out
+	RefusedHandshake                  // malformed handshake, unknown path, or no common subprotocol or serializer
+	RefusedOrigin                     // the origin is neither the same host nor allowed
+	RefusedDescriptors                // only reserved file descriptors are left
+	// RefusedInput means that the input budget was exhausted, and this open connection was among
+	// its largest users.
 	RefusedInput
 	refusals
 )
 
-// RefusalNames are the names of the refusals for metrics, indexed by Refusal.
+// RefusalNames maps each Refusal to its label in metrics.
 var RefusalNames = [refusals]string{"connections", "address", "timeout", "handshake", "origin", "descriptors", "unfinished"}
 
-// Stats is a snapshot of a Server's counters; all but Connections and OutboxBytes only grow.
+// Stats is a snapshot of a Server's metrics. Connections, OutboxBytes and InputBytes are gauges,
+// and the other fields are counters.
 type Stats struct {
-	Connections int64  // open now, handshakes included, link connections too
-	Accepted    uint64 // connections admitted since the start
-	BytesIn     uint64 // read from sockets
-	BytesOut    uint64 // written to sockets
-	MessagesIn  uint64 // delivered by Received
-	Writes      uint64 // system calls that wrote
-	Dropped     uint64 // messages refused with Pressure(Full)
-	TooLarge    uint64 // messages not sent because they exceed what the other end takes
-	OutboxBytes int64  // kept because sockets are full, all loops
-	InputBytes  int64  // kept of unfinished messages, all loops
+	Connections int64  // open connections, including links and those in their handshake
+	Accepted    uint64 // connections admitted since startup
+	BytesIn     uint64 // bytes read from sockets
+	BytesOut    uint64 // bytes written to sockets
+	MessagesIn  uint64 // messages passed to Handler.Received
+	Writes      uint64 // write system calls
+	Dropped     uint64 // messages rejected with Pressure(Full)
+	TooLarge    uint64 // messages not sent because they exceed the remote end's size limit
+	OutboxBytes int64  // bytes buffered for full sockets
+	InputBytes  int64  // bytes buffered for partially received messages
 	Refused     [refusals]uint64
 }
 
@@ -63,7 +65,7 @@ func (p *published) publish(now, last *counters) {
 	*last = *now
 }
 
-// Stats sums up the counters of all loops. Safe from any goroutine.
+// Stats returns the metrics, summed over all loops. It may be called from any goroutine.
 func (s *Server) Stats() Stats {
 	out := Stats{
 		Connections: s.open.Load(),

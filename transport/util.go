@@ -32,8 +32,8 @@ func removeStale(path string) {
 	}
 }
 
-// SocketInUse says whether a process listens on the Unix socket at path. One that has no time (EAGAIN) or
-// does not talk to everybody counts.
+// SocketInUse reports whether a process is listening on the Unix socket at path. A socket that is
+// busy (EAGAIN) or denies permission counts as in use.
 func SocketInUse(path string) bool {
 	c, err := net.DialTimeout("unix", path, time.Second)
 	if err == nil {

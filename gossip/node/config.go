@@ -8,34 +8,39 @@ import (
 	"kleeblatt/internal/node/reload"
 )
 
-// Config says what a node is to be. The zero Config is what "kleeblatt serve" runs without any option: realm1
-// on ws://127.0.0.1:8080/ws.
+// Config configures a node. The zero value is equivalent to "kleeblatt serve" without options: it
+// serves realm1 on ws://127.0.0.1:8080/ws.
 type Config struct {
-	// Listen are the ports for clients: ws://HOST:PORT/PATH, rs://HOST:PORT or unix:///PATH, and with a
-	// certificate wss://, rss:// and quic://. Port 0 takes a free one, see [Node.URLs].
+	// Listen lists the client listeners: ws://HOST:PORT/PATH, rs://HOST:PORT or unix:///PATH and,
+	// with a certificate, wss://, rss:// or quic://. Port 0 selects a free port; see [Node.URLs].
 	Listen []string
-	// Realms are the realms to serve, "realm1" by default.
+	// Realms lists the realms to serve. The default is "realm1".
 	Realms []string
-	// Name is the node's name, unique in its cluster; by default the host's with a suffix.
+	// Name is the node's name, which must be unique in the cluster. The default is the host name
+	// with a suffix.
 	Name string
-	// Gossip is the address at which other nodes find this one, "127.0.0.1:7946" by default; links use the next
-	// port. "off" is for a node that stays alone.
+	// Gossip is the address on which other nodes contact this one. Links use the next port. The
+	// default is "127.0.0.1:7946", and "off" disables clustering.
 	Gossip string
-	// Join are gossip addresses of other nodes, see [Node.GossipAddr]. One that answers is enough.
+	// Join lists the gossip addresses of other nodes; see [Node.GossipAddr]. One reachable node is
+	// enough.
 	Join []string
-	// Admin is the address of health, metrics and a page, "127.0.0.1:9090" by default, or "off".
+	// Admin is the address of the admin port, which serves health checks, metrics and the status
+	// page. The default is "127.0.0.1:9090", and "off" disables it.
 	Admin string
 
-	// YAML has all other keys, as the file of "kleeblatt serve" has them: users, roles, limits, cert… JSON will do.
+	// YAML holds any other settings, such as users, roles, limits and certificates, in the format
+	// of the configuration file. JSON is accepted too.
 	YAML string
-	// File is the path of such a file, in place of YAML.
+	// File is the path of a configuration file. It cannot be combined with YAML.
 	File string
 
-	// Hook judges each message by which a client of this node publishes, calls or leaves something behind, ahead of
-	// all plugins. The node's event loops call it at the same time, and wait for it: it has to be fast. nil: all pass.
+	// Hook, if set, is called for each publication, call and testament of this node's clients,
+	// before any plugin. The node's event loops call it concurrently and block until it returns, so
+	// it must be fast and safe for concurrent use.
 	Hook func(*Message) Verdict
 
-	// Log gets what the node has to say; nil: nobody does.
+	// Log receives the node's log output. If it is nil, the output is discarded.
 	Log *slog.Logger
 }
 

@@ -1,5 +1,6 @@
-// Package node runs a whole kleeblatt node within another program: the router that "kleeblatt serve" is, with
-// its ports, its cluster and its limits. Nodes in one process and nodes elsewhere form clusters alike.
+// Package node embeds a kleeblatt node in a Go program. It runs the same router as "kleeblatt
+// serve", with the same listeners, clustering and limits. Embedded and standalone nodes can form
+// one cluster, and a process can run several nodes.
 //
 //	n, err := node.Start(ctx, node.Config{Listen: []string{"ws://127.0.0.1:8080/ws"}, Log: slog.Default()})
 //	if err != nil {
@@ -9,28 +10,36 @@
 //
 // # Configuration
 //
-// [Config] has fields for what most programs say, and takes all other keys as text: [Config.YAML] is what could
-// stand in the file of "kleeblatt serve", and [Config.File] is such a file. So there is one table of keys for the
-// command, the file and programs. Examples from the manual work as they stand, and an error names the line. JSON
-// is YAML, too: a program that has its users in variables writes them with encoding/json, and needs no quotes of
-// its own. The fields win over the text. Defaults and checks are those of the command, but variables such as
-// KLEEBLATT_NAME count for the command alone. log_level and log_format have no meaning here: the handler of
-// [Config.Log] decides.
+// [Config] has fields for the most common settings. All other settings are given in the format of
+// the configuration file, either inline in [Config.YAML] or as a path in [Config.File]. The
+// command, the file and this package therefore share one set of keys: examples from the manual work
+// unchanged, and errors include the line number. Because JSON is valid YAML, a program can generate
+// settings, such as a list of users, with encoding/json and avoid quoting problems.
 //
-// # What the node takes of the process
+// The fields of Config take precedence over the YAML. Defaults and validation are the same as for
+// the command, but environment variables such as KLEEBLATT_NAME are not read. The keys log_level
+// and log_format are ignored, because the handler of [Config.Log] controls the output.
 //
-// The node handles no signals, reads no flags and keeps nothing in global variables. It writes to [Config.Log] and
-// nowhere else. (The library for QUIC writes a line by the standard package log if the system's buffers for UDP
-// are too small.) How much memory the process may take is up to the program: GOMEMLIMIT or
-// [runtime/debug.SetMemoryLimit]. Texts of the log may speak of flags: what they call --link-cert is the key
-// link_cert.
+// # Process-wide effects
 //
-// # Judging messages
+// The node installs no signal handlers, parses no flags and keeps no global state. It logs only to
+// [Config.Log], with one exception: the QUIC library writes a warning to the standard log package
+// if the system's UDP buffers are too small. Log messages may mention flags, which correspond to
+// configuration keys; for example, --link-cert is link_cert.
 //
-// [Config.Hook] is a function of the program that sees what clients send, before the node acts on it. It can let a
-// message pass, refuse it, drop it, or put another payload in its place. Each node asks about its own clients, so all
-// nodes of a cluster need the same function. Plugins (the key plugins) do the same without a program.
+// The node does not set a memory limit for the process. Use GOMEMLIMIT or
+// [runtime/debug.SetMemoryLimit].
 //
-// Owner: the program that calls [Start]. Any goroutine may call the methods of a [Node]. Imports: internal/node,
-// which is the router, internal/config, and internal/hook and internal/codec for messages that are judged.
+// # Hooks
+//
+// [Config.Hook] intercepts publications, calls and testaments before the node routes them. It can
+// pass a message, refuse it, drop it or replace its payload. Each node calls the hook only for its
+// own clients, so install the same hook on every node of the cluster. Plugins (the plugins key)
+// offer the same control without embedding.
+//
+// # Implementation
+//
+// The program that calls [Start] owns the [Node], whose methods are safe for concurrent use. This
+// package wraps internal/node, the router, and internal/config. It uses internal/hook and
+// internal/codec for hooks.
 package node

@@ -9,32 +9,35 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Kind is what a client wants with its message.
+// Kind is the type of a [Message].
 type Kind uint8
 
-// The kinds of messages that a Hook sees.
+// The message types that [Config.Hook] receives.
 const (
 	Publish   = Kind(hook.Publish)
-	Call      = Kind(hook.Call) // each part of a call in parts is one
+	Call      = Kind(hook.Call) // once for each chunk of a progressive call invocation
 	Testament = Kind(hook.Testament)
 )
 
-// Message is what a client of this node sends, after the rules of its role have let it. Its bytes are valid until the
-// Hook returns: copy what you keep, and change nothing.
+// Message is a message from one of this node's clients that has passed authorization. Its byte
+// slices are valid only until the hook returns. The hook must not modify them, and must copy any
+// that it keeps.
 type Message struct {
 	Kind                Kind
 	Session             uint64
 	Realm, AuthID, Role string
 	URI                 []byte // the topic or procedure
-	Options             []byte // a MessagePack map, empty for none
-	// Payload is empty, the MessagePack array of arguments, or this array and behind it the map of keyword arguments,
-	// whatever the client speaks. If the client has encrypted it, it is one binary value.
+	Options             []byte // the options as a MessagePack map, or empty
+	// Payload is MessagePack regardless of the client's serializer. It is empty, an array of
+	// positional arguments, or that array followed by a map of keyword arguments. A payload that
+	// the client has encrypted is a single binary value.
 	Payload []byte
-	Now     int64 // milliseconds since 1970
+	Now     int64 // Unix time in milliseconds
 }
 
-// Decode stores the arguments in what the targets point to, as encoding/json does. There may be more arguments than
-// targets, and not fewer. Bytes are text that begins with \u0000, and base64 behind it.
+// Decode unmarshals the positional arguments into targets, following the rules of [encoding/json].
+// It ignores extra arguments and fails if there are fewer arguments than targets. A binary value is
+// decoded as a string that consists of \u0000 and its base64 encoding.
 func (m *Message) Decode(targets ...any) error {
 	args, _, err := m.halves()
 	if err != nil {
@@ -55,7 +58,7 @@ func (m *Message) Decode(targets ...any) error {
 	return nil
 }
 
-// DecodeKeywords stores the keyword arguments in what target points to: a struct or a map.
+// DecodeKeywords unmarshals the keyword arguments into target, a pointer to a struct or a map.
 func (m *Message) DecodeKeywords(target any) error {
 	_, keywords, err := m.halves()
 	if err == nil {
@@ -77,7 +80,8 @@ func (m *Message) halves() (args, keywords []byte, err error) {
 	return args, keywords, err
 }
 
-// Payload makes a payload of arguments and keyword arguments, as encoding/json reads them.
+// Payload encodes positional and keyword arguments for [Verdict.Payload], following the rules of
+// [encoding/json].
 func Payload(args []any, keywords map[string]any) ([]byte, error) {
 	if args == nil {
 		args = []any{}
@@ -96,23 +100,27 @@ func Payload(args []any, keywords map[string]any) ([]byte, error) {
 	return codec.FromJSON(b, wamp.MsgPack, text)
 }
 
-// Action is what becomes of a message.
+// Action specifies how the node handles a message after the hook has run.
 type Action uint8
 
 const (
-	Pass   = Action(hook.Pass) // the node goes on as if there were no Hook
+	// Pass routes the message unchanged.
+	Pass = Action(hook.Pass)
+	// Refuse rejects the message and sends Verdict.Error and Verdict.Text to the client.
 	Refuse = Action(hook.Refuse)
-	// Drop forgets the message. Its client reads what it would read if nobody had subscribed or registered.
-	Drop    = Action(hook.Drop)
-	Replace = Action(hook.Replace) // the node goes on with the Verdict's Payload
+	// Drop discards the message silently. The client gets the same response as if there were no
+	// subscriber or callee.
+	Drop = Action(hook.Drop)
+	// Replace routes the message with Verdict.Payload instead of its own payload.
+	Replace = Action(hook.Replace)
 )
 
-// Verdict is what a Hook says of a message. The zero Verdict lets it pass.
+// Verdict is the result of a hook. The zero value passes the message unchanged.
 type Verdict struct {
 	Action  Action
-	Error   string // a URI: what the client of a refused message reads
-	Text    string // the same for people
-	Payload []byte // see [Payload]; the node checks it like a client's
+	Error   string // Refuse: the error URI that the client receives
+	Text    string // Refuse: a human-readable error message
+	Payload []byte // Replace: the new payload (see [Payload]), which is validated like a client's
 }
 
 // hooks makes a hook for each worker, nil where the program has none.

@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/node/reload"
 )
 
-// Node is a running node. Any goroutine may call its methods.
+// Node is a running node. It is safe for concurrent use.
 type Node struct {
 	node     *node.Node
 	reloader *reload.Reloader
@@ -22,12 +22,15 @@ type Node struct {
 	err      error // why it has ended by itself; written before done is closed
 }
 
-// ErrNotReady is what an error wraps that says why a node takes no clients.
+// ErrNotReady is wrapped by the errors that explain why a node is not accepting clients.
 var ErrNotReady = errors.New("the node takes no clients")
 
-// Start runs a node, and returns when it takes clients. That is at once where it has nobody to join. Otherwise it
-// first learns what the others know, and waits for them for 10 s at most if none answers. If ctx is done before
-// that, the node ends. Afterwards ctx means nothing: the node runs until [Node.Drain] or [Node.Close].
+// Start starts a node and returns when it accepts clients. A node without peers to join is ready
+// immediately. Otherwise it first synchronizes with the cluster, and waits up to 10 s if no peer
+// responds.
+//
+// If ctx is done before the node is ready, Start stops the node and returns an error. After Start
+// returns, ctx has no effect: the node runs until [Node.Drain] or [Node.Close] is called.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	read := cfg.read()
 	c, err := read()
@@ -73,22 +76,22 @@ func (n *Node) serve(life context.Context) {
 	close(n.done)
 }
 
-// URLs are where clients reach the node, in the order of [Config.Listen].
+// URLs returns the URLs of the client listeners, in the order of [Config.Listen].
 func (n *Node) URLs() []string { return n.node.URLs() }
 
-// GossipAddr is what other nodes name in [Config.Join], "" for a node that stays alone.
+// GossipAddr returns the address for other nodes' [Config.Join], or "" if clustering is disabled.
 func (n *Node) GossipAddr() string { return n.node.GossipAddr() }
 
-// AdminAddr is the address for operators, "" if there is none.
+// AdminAddr returns the address of the admin port, or "" if it is disabled.
 func (n *Node) AdminAddr() string { return n.node.AdminAddr() }
 
-// Dial connects to the node without a socket, whatever ports it has. Give it to transport/client as
-// Options.Connect: the connection speaks RawSocket. To the node's rules the client is like any other that comes
-// from this machine. ctx has no meaning: nothing waits.
+// Dial opens an in-process RawSocket connection to the node, independent of its listeners. Pass
+// this method as Options.Connect to package [kleeblatt/transport/client]. The node treats the
+// client like any other local client. Dial does not block and ignores its context.
 func (n *Node) Dial(context.Context) (net.Conn, error) { return n.node.Dial() }
 
-// Ready is nil while clients are welcome, as /readyz says. Else the error says why they are not, and wraps
-// [ErrNotReady].
+// Ready returns nil while the node accepts clients, like the /readyz endpoint. Otherwise it returns
+// an error that gives the reason and wraps [ErrNotReady].
 func (n *Node) Ready() error {
 	ready, why := n.node.Ready()
 	select {
@@ -102,14 +105,15 @@ func (n *Node) Ready() error {
 	return fmt.Errorf("%w: %s", ErrNotReady, why)
 }
 
-// Reload gives the running node the users, roles, certificates and cluster keys of another configuration. What is
-// wrong changes nothing. Other changes need a new node: the log names their keys. Config.Log and Config.Hook have no
-// meaning here.
+// Reload applies the users, roles, certificates and cluster keys of cfg to the running node. An
+// invalid configuration changes nothing. Other changes require a restart, and the node logs their
+// keys. Config.Log and Config.Hook are ignored.
 func (n *Node) Reload(cfg Config) error { return byKeys(n.reloader.ReloadFrom(cfg.read())) }
 
-// Drain ends the node gently: its clients finish their calls and connect to other nodes, which take over what it
-// keeps. That takes as long as drain_timeout says (8 s) and a second more, or less if nobody is there. If ctx is
-// done before that, the node ends at once, and the error says so.
+// Drain shuts the node down gracefully: clients finish their calls and reconnect to other nodes,
+// and the node hands its state over to its peers. This takes at most drain_timeout (8 s by default)
+// plus one second, and less if no clients are connected. If ctx is done first, Drain stops the node
+// immediately and returns an error.
 func (n *Node) Drain(ctx context.Context) error {
 	n.leave()
 	select {
@@ -121,17 +125,18 @@ func (n *Node) Drain(ctx context.Context) error {
 	}
 }
 
-// Close ends the node at once. Its clients lose their connections.
+// Close stops the node immediately and drops all client connections.
 func (n *Node) Close() {
 	n.node.Close()
 	<-n.done
 }
 
-// Done is closed when the node has ended: by Drain or Close, by an operator, or by itself, see [Node.Err].
+// Done returns a channel that is closed when the node has stopped, whether through Drain, Close, an
+// operator's request or a fatal error (see [Node.Err]).
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err says why a node has ended by itself, such as another node of its name. It is nil as long as the node runs,
-// and where somebody has ended it.
+// Err returns the fatal error that stopped the node, such as a name conflict. It returns nil while
+// the node is running and after a requested shutdown.
 func (n *Node) Err() error {
 	select {
 	case <-n.done:

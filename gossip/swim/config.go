@@ -14,43 +14,48 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Config is what New needs. It is not changed and may be reused.
+// Config configures [New], which does not modify it, so it may be reused.
 type Config struct {
-	// Name is this node's name, unique in the cluster: 1 to NameMax of A-Z a-z 0-9 . _ -
+	// Name is the node's name, which must be unique in the cluster. It consists of 1 to NameMax
+	// characters from A-Z, a-z, 0-9, ".", "_" and "-".
 	Name string
-	// BindAddr is host:port of gossip, UDP and TCP alike. An unspecified host is all interfaces, port 0 any
-	// free port.
+	// BindAddr is the host:port on which gossip listens, for both UDP and TCP. An unspecified host
+	// selects all interfaces, and port 0 selects a free port.
 	BindAddr string
-	// Advertise is the host:port under which others reach us; "" is BindAddr or, where its host is unspecified,
-	// the address of this machine that routes to the seeds.
+	// Advertise is the host:port at which peers reach this node. The default is BindAddr or, if its
+	// host is unspecified, the local address of the route to the seeds.
 	Advertise string
-	// Seeds are where to find the cluster: "host:port" (a name is resolved anew at each try, to all of its
-	// addresses), "srv+name" (DNS SRV), "file:PATH" (one of these per line, read anew at each try). This node
-	// among them is passed over.
+	// Seeds lists where to find the cluster. A seed is "host:port", "srv+name" for a DNS SRV
+	// record, or "file:PATH" for a file with one seed per line. Each attempt rereads the files and
+	// resolves each name to all of its addresses. The node's own address is skipped.
 	Seeds []string
-	// Known are the addresses (host:port) of nodes that were members in an earlier run, as Keep got them.
-	// They are tried like seeds. This node's own address and malformed ones are skipped.
+	// Known lists the host:port addresses that Keep received in an earlier run. They are tried like
+	// seeds. Malformed addresses and the node's own are skipped.
 	Known []string
-	// Keep gets the addresses of the members, alive or not, at most KnownMax, when they have changed and at
-	// most once a second. It runs on a goroutine of its own, so it may block, for instance to write to a
-	// disk. It owns the slice. May be nil.
+	// Keep, if set, receives the addresses of up to KnownMax live and failed members whenever they
+	// change, at most once a second. It runs on its own goroutine, so it may block, for example to
+	// write to disk. It owns the slice.
 	Keep func(known []string)
-	// Key is the secret of 16, 24 or 32 bytes that encrypts and authenticates gossip: DeriveKey. nil:
-	// neither.
+	// Key is a secret of 16, 24 or 32 bytes that encrypts and authenticates gossip; see
+	// [DeriveKey]. If it is nil, gossip is neither encrypted nor authenticated.
 	Key []byte
-	// Accepted are further keys that others may speak with, while the cluster changes its key: SetKeys.
+	// Accepted lists additional keys that peers may use during a key rotation; see [Swim.SetKeys].
 	Accepted [][]byte
-	// Tags are what the others see of us.
+	// Tags is the metadata that the node advertises.
 	Tags Tags
-	// Digest gives the table digest for the answer to a probe, at most DigestMax bytes, not changed
-	// afterwards. It is called on any goroutine and must not block. May be nil.
+	// Digest, if set, returns the table digest for a probe response. The result must not exceed
+	// DigestMax bytes or be modified afterwards. Digest may be called from any goroutine and must
+	// not block.
 	Digest func() []byte
-	// AloneAfter is how long we wait for any answer before we are alone. 0 is the constant of that name.
+	// AloneAfter is how long to wait for a response from any seed before running alone. Zero
+	// selects the constant [AloneAfter].
 	AloneAfter time.Duration
-	// OnEvent is called with each event, in order, on one goroutine, from before New returns until Shutdown
-	// does. It must only enqueue: while it blocks, nothing more is told.
+	// OnEvent is called for each event, in order and on a single goroutine. Calls may start before
+	// New returns, and they stop before Shutdown returns. OnEvent should only enqueue the event,
+	// because delivery stalls while it blocks.
 	OnEvent func(Event)
-	// Log gets what serf and memberlist have to say, a level below what they think of it. nil: nothing.
+	// Log receives the output of serf and memberlist, lowered by one level. If it is nil, the
+	// output is discarded.
 	Log *slog.Logger
 
 	// transport replaces UDP and TCP, lookup DNS, in tests.
@@ -65,8 +70,8 @@ type Config struct {
 // keyInfo binds derived keys to this use of the cluster key.
 const keyInfo = "kleeblatt gossip v1"
 
-// DeriveKey makes Config.Key from the cluster key of any length (HKDF with SHA-256, RFC 5869). Equal cluster
-// keys give equal keys.
+// DeriveKey derives [Config.Key] from a cluster key of any length, using HKDF with SHA-256 (RFC
+// 5869). The result is deterministic.
 func DeriveKey(clusterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, clusterKey, nil, keyInfo, 32)
 	if err != nil {
@@ -75,7 +80,7 @@ func DeriveKey(clusterKey []byte) []byte {
 	return key
 }
 
-// ValidName reports whether a node may have this name.
+// ValidName reports whether name is a valid node name.
 func ValidName(name string) bool {
 	if len(name) == 0 || len(name) > NameMax {
 		return false

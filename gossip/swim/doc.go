@@ -1,33 +1,46 @@
-// Package swim knows the members of the cluster. It is the adapter over serf and memberlist (SWIM with
-// Lifeguard), and the only package that imports them.
+// Package swim provides cluster membership and failure detection. It wraps serf and memberlist
+// (SWIM with Lifeguard), and is the only package that imports them.
 //
-// It carries hints, never state: members and their failures, each member's tags (life, link address, protocol
-// version), a table digest in the answer to each probe, and the heads of tables as coalesced user events
-// within a budget. Tables travel only on the links between routers.
+// SWIM carries only hints: members and their failures, each member's tags (incarnation, link
+// address, protocol version), a table digest in each probe response, and table versions as
+// coalesced, rate-limited user events. The tables themselves are replicated only over the links
+// between nodes.
+//
+// # Goroutines
 //
 //	serf ──EventCh──► drain ──┐                                     ┌──► rejoin ──► serf.Join
-//	memberlist ──delegates────┼──► mailbox ──► deliver ──► OnEvent  │     seeds, once-known members
-//	rejoin, conflicts ────────┘   (coalesced)  (one goroutine)      └──► speak ──► tags, heads
+//	memberlist ──delegates────┼──► mailbox ──► deliver ──► OnEvent  │     seeds, former members
+//	rejoin, conflicts ────────┘   (coalesced)  (one goroutine)      └──► speak ──► tags, table versions
 //
-// drain owns the view of the members. It never waits, because serf blocks its own state when EventCh is full.
-// Delegates run with memberlist's lock held, so they only put a note into the mailbox. The mailbox holds at
-// most one probe and one head per member, so a slow reader costs memory in proportion to the cluster, and
-// never stalls it. rejoin and speak own everything that may block on the network.
+// The drain goroutine owns the member list. It never blocks, because serf stalls while EventCh is
+// full. Delegates run with memberlist's lock held, so they only enqueue an event in the mailbox.
+// The mailbox keeps at most one probe and one table version per member, so a slow consumer costs
+// memory in proportion to the cluster size and never stalls the cluster. The rejoin and speak
+// goroutines do all work that may block on the network.
 //
-// Now and then a rumour does not reach a member. So each answer to a probe also carries a sum of the members
-// that the sender holds alive. A node that keeps receiving other sums exchanges the membership with one of
-// the senders.
+// # Convergence and rejoining
 //
-// A node that was cut off for longer than serf remembers it still comes back. As long as the process lives,
-// rejoin asks the missing seeds and former members, several at a time, the likeliest first. When the
-// addresses of the members change, the caller gets them (keep), so that the node finds the others again in
-// its next run.
+// Gossip occasionally misses a member, so each probe response also carries a checksum of the
+// members that the sender considers alive. A node that repeatedly receives checksums different from
+// its own exchanges the full member list with one of the senders.
 //
-// Two processes with one name are told apart by the life that each was born with. The one that has not joined
-// yet gives way; if both have joined, the younger does. If one of them is silent and at another address, it
-// is not a rival but the ghost of a crashed process. Several such names at a time mean another cluster: its
-// gossip is refused, and both clusters go on (foreign.go).
+// A node rejoins even after a partition that outlasts serf's memory of it. For as long as the
+// process runs, it retries missing seeds and former members, several at a time, starting with those
+// most likely to respond. [Config.Keep] receives the members' addresses whenever they change, so
+// the node can also find the cluster after a restart.
 //
-// Time and chance come from the runtime here, so the package is not pure. Its tests run inside
-// testing/synctest on a network in memory.
+// # Name conflicts
+//
+// Two processes with the same name are distinguished by the incarnation with which each started.
+// The one that has not yet joined yields. If both have joined, the younger one yields. If the other
+// process has a different address and does not respond, it is treated as the stale record of a
+// crashed process.
+//
+// Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
+// clusters keep running (foreign.go).
+//
+// # Testing
+//
+// Unlike package gossip, this package uses real time and randomness. Its tests run in
+// testing/synctest on an in-memory network.
 package swim

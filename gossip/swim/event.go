@@ -2,53 +2,58 @@ package swim
 
 import "time"
 
-// Life is one run of a node under its name: crdt.Life's two numbers.
+// Life identifies an incarnation of a node. It mirrors [kleeblatt/crdt.Life].
 type Life struct{ Epoch, Nonce uint64 }
 
-// Less orders lives of one name by age: the older is less.
+// Less reports whether l is an older incarnation than o.
 func (l Life) Less(o Life) bool {
 	return l.Epoch < o.Epoch || l.Epoch == o.Epoch && l.Nonce < o.Nonce
 }
 
-// EventKind says which fields of an Event count.
+// EventKind is the type of an [Event]. The comment on each constant lists the fields that it sets.
 type EventKind uint8
 
 const (
-	// EvMember: Name, Addr, LinkAddr, Proto, Life, Alive, Left. SWIM holds this life alive (suspects count as
-	// alive), or not any more. When a node comes back under a new life, the old one's death is told first.
+	// EvMember (Name, Addr, Life, Alive, Left and the tag fields) reports whether SWIM considers
+	// this incarnation alive. A suspect member counts as alive. When a node restarts, the end of
+	// the old incarnation is reported first.
 	EvMember EventKind = iota + 1
-	// EvProbe: Name, Life, Digest, RTT. This life of the member answered a probe; EvMember may not have told
-	// of it yet.
+	// EvProbe (Name, Life, Digest, RTT) reports that this incarnation responded to a probe. It may
+	// precede the incarnation's EvMember.
 	EvProbe
-	// EvHead: Name, Life, Version: news of the version that a member's table has reached. May come late,
-	// twice or never.
+	// EvHead (Name, Life, Version) reports the version that a member's table has reached. It may be
+	// delayed, duplicated or lost.
 	EvHead
-	// EvGhost: Life, Addr. The cluster remembers another life of our name: ours must have a higher epoch. Not
-	// told of a newcomer that has not joined while we have: it gives way.
+	// EvGhost (Life, Addr) reports that the cluster remembers another incarnation with the local
+	// node's name, so the local node needs a higher epoch. If the local node has joined, this is
+	// not reported for a newcomer that has not, because the newcomer yields.
 	EvGhost
-	// EvConflict: Addr, Life, Yield, Text. A living process has our name. Yield: it was first, this process
-	// has to end; Text says what to do. It is told once.
+	// EvConflict (Addr, Life, Yield, Text) reports, once, that another running process has the
+	// local node's name. If Yield is set, the other process has precedence and this one must exit.
+	// Text gives the remedy.
 	EvConflict
-	// EvRefused: Addr, Text. A node refused to let us join, or we it: another cluster key, or another cluster
-	// with nodes of the same names. Text says what to do.
+	// EvRefused (Addr, Text) reports that either side rejected a join, because the cluster keys
+	// differ or the other node belongs to a different cluster with the same node names. Text gives
+	// the remedy.
 	EvRefused
-	// EvJoined (Alone, Text): the first exchange with a member is done, or there is no other member to wait
-	// for. With Alone, no member has let us join for AloneAfter; the event then comes again when one does.
-	// Text, if any, says that the cluster is there and refuses us, and what to do.
+	// EvJoined (Alone, Text) reports that the first exchange with a member is complete, or that
+	// there is no member to wait for. If Alone is set, no member accepted the node within
+	// AloneAfter, and the event is repeated when one does. If Text is set, the cluster is reachable
+	// but rejects the node, and Text gives the remedy.
 	EvJoined
 )
 
-// Event is one thing that the node should know. Its strings and slices are the receiver's to keep.
+// Event is a membership event. The receiver may keep its strings and slices.
 type Event struct {
 	Kind     EventKind
 	Alive    bool
-	Left     bool // it said goodbye, as opposed to having failed
+	Left     bool // the member shut down gracefully instead of failing
 	Alone    bool
 	Yield    bool
-	Proto    uint8  // EvMember: the version of the link protocol that it speaks
-	Name     string // the member, or the owner of the head
-	Addr     string // host:port of its gossip
-	LinkAddr string // Tags.LinkAddr, with a host
+	Proto    uint8  // EvMember: the member's link protocol version
+	Name     string // the member, or the owner of the table version
+	Addr     string // the member's gossip address, as host:port
+	LinkAddr string // Tags.LinkAddr, with the host filled in
 	LinkUnix string // Tags.LinkUnix
 	Tables   string // Tags.Tables
 

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// KnownMax bounds the addresses that are kept for the next run: a full mesh of 64 nodes. Living members come
-// before former ones.
+// KnownMax is the maximum number of addresses that are saved for the next run, enough for a full
+// mesh of 64 nodes. Live members take precedence over former ones.
 const KnownMax = 64
 
 // keepEvery is the time between two calls of Config.Keep: a cluster that starts or falls changes many times

@@ -8,10 +8,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// SetKeys changes the keys of a node that began with one: key is spoken with from now on, accepted are
-// understood beside it, and no other. A cluster changes its key without a break in three steps, each on all
-// nodes before the next: the new key is accepted; it is spoken with, and the old one accepted; the old one is
-// dropped. Safe from any goroutine, one at a time.
+// SetKeys replaces the keys of a node that was started with a key. The node encrypts with key, and
+// accepts only key and those in accepted.
+//
+// To rotate the key without downtime, complete each of these steps on all nodes before starting the
+// next: accept the new key; encrypt with the new key and accept the old one; drop the old key.
+//
+// SetKeys may be called from any goroutine, but not concurrently with itself.
 func (n *Swim) SetKeys(key []byte, accepted [][]byte) error {
 	if n.ring == nil {
 		return errors.New("swim: gossip began without a key: restart the node to give it one")

@@ -13,7 +13,8 @@ import (
 
 var errNoSeeds = errors.New("lists no seeds")
 
-// CheckSeedFile reads the file of a seed "file:PATH" and returns its first problem. It returns nil for other kinds of seeds.
+// CheckSeedFile reads the file of a "file:PATH" seed and returns the first problem in it. It
+// returns nil for other kinds of seeds.
 func CheckSeedFile(seed string) error {
 	path, ok := strings.CutPrefix(seed, filePrefix)
 	if !ok {

@@ -45,7 +45,7 @@ const (
 	filePrefix = "file:"
 )
 
-// CheckSeed says what is wrong with the form of a seed; whether it can be resolved shows later.
+// CheckSeed validates the syntax of a seed. It does not resolve the seed.
 func CheckSeed(seed string) error {
 	if path, ok := strings.CutPrefix(seed, filePrefix); ok {
 		if path == "" {

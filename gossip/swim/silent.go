@@ -15,8 +15,9 @@ func (n *Swim) noteSilent(missing []target) {
 	n.mu.Unlock()
 }
 
-// SilentSeeds are the addresses of seeds at which no node has answered, once this node has joined. Seeds
-// without an address are in UnusableSeeds.
+// SilentSeeds returns the seed addresses at which no node has responded. It returns nil until
+// EvJoined has been reported. For seeds that do not resolve to an address, see
+// [Swim.UnusableSeeds].
 func (n *Swim) SilentSeeds() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -26,8 +27,8 @@ func (n *Swim) SilentSeeds() []string {
 	return n.silent
 }
 
-// UnusableSeeds maps each seed that failed at the last attempt to the reason: a seed file is missing or invalid,
-// or a name does not resolve.
+// UnusableSeeds maps each seed that failed in the latest attempt to the reason: a missing or
+// invalid seed file, or a name that does not resolve.
 func (n *Swim) UnusableSeeds() map[string]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

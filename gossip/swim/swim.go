@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// Swim is this process's place in the cluster's membership. Its methods may be called from any goroutine.
+// Swim is the local node's membership agent. It is safe for concurrent use.
 type Swim struct {
 	cfg    Config
 	log    *libraryLog
@@ -86,8 +86,8 @@ type member struct {
 	back bool
 }
 
-// New starts to gossip. It returns an error when the configuration is wrong or the address is taken; all else
-// is told through OnEvent.
+// New starts gossiping. It returns an error if the configuration is invalid or the address cannot
+// be bound. All later problems are reported through [Config.OnEvent].
 func New(cfg Config) (*Swim, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("swim: %w", err)
@@ -142,10 +142,11 @@ func New(cfg Config) (*Swim, error) {
 	return n, nil
 }
 
-// Addr is the host:port under which others know us; with port 0 in BindAddr it tells the port.
+// Addr returns the advertised host:port. If BindAddr has port 0, it contains the port that was
+// chosen.
 func (n *Swim) Addr() string { return n.self.String() }
 
-// SetTags replaces what the others see of us, soon.
+// SetTags replaces the node's tags. The change is broadcast asynchronously.
 func (n *Swim) SetTags(t Tags) {
 	n.mu.Lock()
 	n.tags.Tags = t
@@ -153,7 +154,8 @@ func (n *Swim) SetTags(t Tags) {
 	poke(n.speakUp)
 }
 
-// Announce tells the others, within the budget and only the newest, that our table has reached version.
+// Announce broadcasts that the local table has reached version. Announcements are rate-limited, and
+// only the latest one is sent.
 func (n *Swim) Announce(version uint64) {
 	n.mu.Lock()
 	n.head, n.toTell = version, true
@@ -161,9 +163,9 @@ func (n *Swim) Announce(version uint64) {
 	poke(n.speakUp)
 }
 
-// Leave says goodbye, so that the others know at once. It blocks until the word is out, at most for about 2.5
-// s. Shutdown follows. After EvConflict with Yield it does nothing: the goodbye would be taken for our
-// rival's.
+// Leave announces a graceful shutdown, so peers do not have to detect a failure. It blocks for up
+// to about 2.5 s while the announcement spreads. Call Shutdown afterwards. After an EvConflict with
+// Yield, Leave does nothing, because peers would attribute the announcement to the other process.
 func (n *Swim) Leave() error {
 	n.cancel()
 	n.mu.Lock()
@@ -175,8 +177,8 @@ func (n *Swim) Leave() error {
 	return n.serf.Leave()
 }
 
-// Shutdown ends gossip and returns when everything has ended; OnEvent is not called afterwards. It may wait
-// for joins that are under way, at most 4 s. It must not be called from OnEvent.
+// Shutdown stops gossiping and waits for all goroutines to exit, which can take up to 4 s if joins
+// are in flight. OnEvent is not called after it returns. It must not be called from OnEvent.
 func (n *Swim) Shutdown() error {
 	n.mu.Lock()
 	over := n.over

@@ -8,31 +8,34 @@ import (
 	"strings"
 )
 
-// linkAddrMax and linkUnixMax keep all tags within memberlist's 512 bytes. The path of a Unix socket has 108
-// at most.
+// These limits keep the tags within memberlist's 512 bytes. A Unix socket path takes at most 108
+// bytes.
 const (
 	linkAddrMax = 200
 	linkUnixMax = 140
-	// TablesMax bounds Tags.Tables, in bytes, within the same 512.
+	// TablesMax is the maximum length of Tags.Tables in bytes.
 	TablesMax = 64
 	traitsMax = 24
 )
 
-// Tags are what a node tells about itself.
+// Tags is the metadata that a node advertises to its peers.
 type Tags struct {
 	Life Life
-	// LinkAddr is host:port of its router links, behind a scheme ("tls://") where it takes no plain ones; an
-	// unspecified or empty host means that of its gossip.
+	// LinkAddr is the host:port of the node's link listener, prefixed with a scheme such as
+	// "tls://" if it does not accept plain TCP. An empty or unspecified host means the host of the
+	// gossip address.
 	LinkAddr string
-	// LinkUnix is where nodes on the same host find our router links: a path, in whatever form the two ends
-	// agree on; "" for none.
+	// LinkUnix is the Unix socket on which the node accepts links from the same host, or "" if
+	// there is none. This package does not interpret it.
 	LinkUnix string
-	Proto    uint8 // version of the link protocol
-	// Tables is what replicates this node's tables in gossip's place says of itself; "" where gossip does it.
+	Proto    uint8 // the link protocol version
+	// Tables describes the mechanism that replicates the node's tables in place of gossip. It is ""
+	// if the node uses gossip.
 	Tables string
-	// Directory says in one letter how this node lets others know of its sessions; "" for the first release.
+	// Directory is one letter that identifies how the node shares its session directory. It is ""
+	// for version 0.1.
 	Directory string
-	// Traits are further properties of the node, in a form that the nodes agree on; at most 24 bytes.
+	// Traits holds up to 24 bytes of additional properties, which this package does not interpret.
 	Traits string
 }
 
@@ -102,12 +105,12 @@ func parseTags(m map[string]string) (tags, error) {
 	return t, nil
 }
 
-// String is epoch and nonce in hexadecimal: 18f.9ac3
+// String returns the epoch and the nonce in hexadecimal, for example "18f.9ac3".
 func (l Life) String() string {
 	return strconv.FormatUint(l.Epoch, 16) + "." + strconv.FormatUint(l.Nonce, 16)
 }
 
-// ParseLife reads what String wrote.
+// ParseLife parses the output of [Life.String].
 func ParseLife(s string) (Life, error) {
 	e, n, ok := strings.Cut(s, ".")
 	epoch, err1 := strconv.ParseUint(e, 16, 64)

@@ -41,12 +41,14 @@ const (
 )
 
 const (
-	// DigestMax bounds the digest in a probe's answer, in bytes: with a life, the key's overhead and some
-	// news that ride along it fits the 1400 bytes of a packet.
+	// DigestMax is the maximum size in bytes of the digest in a probe response. It leaves space in
+	// a 1400-byte packet for the incarnation, the encryption overhead and piggybacked gossip.
 	DigestMax = 512
-	// NameMax bounds a node's name, in bytes: head events (512 bytes) and tags carry it.
+	// NameMax is the maximum length of a node name in bytes. The name must fit in tags and in the
+	// 512-byte events that announce table versions.
 	NameMax = 64
-	// AloneAfter is how long a node waits for any answer from its seeds before it serves alone.
+	// AloneAfter is how long a node waits by default for a response from its seeds before it runs
+	// alone.
 	AloneAfter = 10 * time.Second
 )
 

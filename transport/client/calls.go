@@ -8,19 +8,24 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// CallOptions may be nil.
+// CallOptions configures [Client.Call]. A nil pointer selects the defaults.
 type CallOptions struct {
-	// Idempotent declares that the call may run more than once. The client then repeats it when it loses its node, and up
-	// to ten times with backoff when the router reports that the callee or its node was lost: wamp.error.canceled,
-	// wamp.error.network_failure, and after such a loss wamp.error.no_such_procedure. It repeats no other error.
+	// Idempotent declares that the call is safe to run more than once. The client then retries it
+	// after losing its node. It also retries up to ten times, with backoff, when the router reports
+	// the loss of the callee or of the callee's node: wamp.error.canceled,
+	// wamp.error.network_failure and, after such a loss, wamp.error.no_such_procedure. Other errors
+	// are not retried.
 	Idempotent bool
-	// Progress asks for progressive results, and gets each of them before Call returns the final one.
+	// Progress, if set, requests progressive results. It is called for each of them before Call
+	// returns the final result.
 	Progress func(Values)
-	Disclose bool // the callee is told who calls
+	// Disclose reveals the caller's identity to the callee.
+	Disclose bool
 }
 
-// Call calls a procedure with these arguments (see [Args]), and returns its result. The error is an *Error if the node or
-// the callee has answered with one. When ctx ends, the call is cancelled.
+// Call calls a procedure and returns its result. See [Args] for how args are encoded. If the node
+// or the callee responds with an error, Call returns an [*Error]. The call is canceled when ctx is
+// done.
 func (c *Client) Call(ctx context.Context, procedure string, o *CallOptions, args ...any) (Values, error) {
 	if o == nil {
 		o = &CallOptions{}
@@ -40,38 +45,42 @@ func (c *Client) Call(ctx context.Context, procedure string, o *CallOptions, arg
 	return Values{payload: r.Payload}, nil
 }
 
-// Invoke says which of several callees of a procedure is called.
+// Invoke is an invocation policy. It selects the callee when several sessions have registered the
+// same procedure.
 type Invoke uint8
 
 const (
-	Single     Invoke = iota // there is only one
-	RoundRobin               // one after the other
-	Random
-	First // that has registered first
-	Last
+	Single     Invoke = iota // only one session may register the procedure
+	RoundRobin               // the callees are called in rotation
+	Random                   // a random callee
+	First                    // the callee that registered first
+	Last                     // the callee that registered last
 )
 
 var policies = [...]wamp.Invoke{Single: wamp.Single, RoundRobin: wamp.RoundRobin, Random: wamp.Random, First: wamp.First, Last: wamp.Last}
 
-// RegisterOptions may be nil.
+// RegisterOptions configures [Client.Register]. A nil pointer selects the defaults.
 type RegisterOptions struct {
-	Match       Match
-	Invoke      Invoke
-	Concurrency int // how many calls the client takes at a time; 0: any number
-	// Force takes the procedure from an earlier run of the same program that the cluster still counts.
+	Match  Match
+	Invoke Invoke
+	// Concurrency limits the calls in flight for this registration. Zero means no limit.
+	Concurrency int
+	// Force takes the procedure over from an existing registration, typically that of an earlier
+	// run of the same program whose session has not timed out yet.
 	Force bool
 }
 
-// Invocation is one call of a procedure that the client has registered.
+// Invocation is an incoming call of a registered procedure.
 type Invocation struct {
 	Procedure string
-	Caller    uint64 // the caller's session; 0 where it is not told
+	Caller    uint64 // the caller's session ID, or 0 if it is not disclosed
 	Values
 
 	engine *engine.Invocation
 }
 
-// Progress sends a progressive result (see [Args]). It does nothing if the caller has not asked for any.
+// Progress sends a progressive result. It does nothing if the caller did not request progressive
+// results. See [Args] for how args are encoded.
 func (inv *Invocation) Progress(args ...any) error {
 	v := Args(args...)
 	if v.err != nil {
@@ -80,17 +89,22 @@ func (inv *Invocation) Progress(args ...any) error {
 	return inv.engine.Progress(v.payload)
 }
 
-// Handler answers one call. What it returns is the one argument of the result. nil stands for no result, and Args(…)
-// for any number of arguments and keyword arguments. An *Error is sent with its URI, and any other error as
-// wamp.error.runtime_error. So is the text of a panic, and the program gets the notice [Panicked]. ctx ends when the
-// caller cancels the call, or the client loses its node.
+// Handler handles a call of a registered procedure. Its return value becomes the only argument of
+// the result. Return nil for an empty result, or use [Args] to return several arguments or keyword
+// arguments.
+//
+// An [*Error] is sent to the caller with its URI. Any other error, and the value of a panic, is
+// sent as wamp.error.runtime_error. A panic also causes a [Panicked] notice.
+//
+// ctx is canceled when the caller cancels the call or the client loses its node.
 type Handler func(ctx context.Context, inv *Invocation) (any, error)
 
-// Registration ends with Unregister, and not with the loss of a node.
+// Registration is a registered procedure. It survives reconnects and lasts until
+// [Registration.Unregister] is called.
 type Registration struct{ engine *engine.Registration }
 
-// Register answers the calls of a procedure by handler, and returns when the node has agreed. Each call has a goroutine of
-// its own.
+// Register registers handler for a procedure and waits until the node confirms the registration.
+// Each call runs on its own goroutine.
 func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOptions, handler Handler) (*Registration, error) {
 	if o == nil {
 		o = &RegisterOptions{}
@@ -121,7 +135,7 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 	return &Registration{r}, nil
 }
 
-// Unregister ends the registration. Calls that have come before are still answered.
+// Unregister removes the registration. Calls that have already arrived still run to completion.
 func (r *Registration) Unregister(ctx context.Context) error {
 	return translate(r.engine.Unregister(ctx))
 }

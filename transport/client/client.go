@@ -12,39 +12,43 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Options say how a client joins. The zero value joins the realm "realm1" anonymously.
+// Options configures [Dial]. The zero value joins the realm "realm1" anonymously.
 type Options struct {
-	// Realm is where the client joins, "realm1" if it is empty.
+	// Realm is the realm to join. The default is "realm1".
 	Realm string
-	// Login is who the client is.
+	// Login holds the client's credentials. The default is anonymous.
 	Login Login
-	// TLS is for the URLs that begin with wss, rss and quic: the authorities that sign the nodes' certificates, and
-	// the client's own certificate if it has one. Without it the system's authorities count.
+	// TLS configures wss, rss and quic connections: the CAs that sign the nodes' certificates and,
+	// optionally, a client certificate. If it is nil, the system's CAs are used.
 	TLS *tls.Config
-	// Serializer is how messages are written. Programs with different ones understand each other.
+	// Serializer selects the wire format. Clients with different serializers interoperate.
 	Serializer Serializer
-	// Agent is a name for the program, which operators see.
+	// Agent identifies the program to operators. The default is "kleeblatt-go".
 	Agent string
-	// Wait lets Dial try until a node lets the client in. Without it Dial fails if none of the URLs leads to one.
+	// Wait makes Dial retry until a node accepts the client. Otherwise Dial fails if none of the
+	// URLs works.
 	Wait bool
-	// Notify is told what happens to the client. Like the handlers of events it is called for one thing after the
-	// other, in their order, and may call the client.
+	// Notify receives status changes, such as reconnects and gaps. Like event handlers, it is
+	// called sequentially and in order, and it may call the client's methods.
 	Notify func(Notice)
-	// Connect makes the connection in place of the URLs, for instance to a node in the same program.
+	// Connect, if set, opens the connection instead of dialing the URLs, for example to reach a
+	// node that is embedded in the same program.
 	Connect func(ctx context.Context) (net.Conn, error)
-	// SilenceTimeout is the time within which the client leaves a node that sends nothing and does not respond to pings.
-	// The default is 9 s. A large message that is still being transferred is not silence.
+	// SilenceTimeout bounds the time that the client takes to abandon a node that sends nothing and
+	// does not respond to pings. A large message that is still being transferred counts as
+	// activity. The default is 9 s.
 	SilenceTimeout time.Duration
-	// TokenTimeout bounds one call of the function given to [Token]. The default is 10 s, and a negative value means no
-	// limit.
+	// TokenTimeout limits each call of the function passed to [Token]. The default is 10 s. A
+	// negative value disables the limit.
 	TokenTimeout time.Duration
 }
 
 const defaultTokenTimeout = 10 * time.Second
 
-// Serializer is how messages are written.
+// Serializer is the wire format of WAMP messages.
 type Serializer uint8
 
+// The supported serializers. JSON is the default.
 const (
 	JSON Serializer = iota
 	MsgPack
@@ -53,22 +57,22 @@ const (
 
 var serializers = [...]wamp.Serializer{JSON: wamp.JSON, MsgPack: wamp.MsgPack, CBOR: wamp.CBOR}
 
-// Client is a client of a cluster. It goes on at another node when it loses its own one. Any goroutine may call its
-// methods.
+// Client is a WAMP client that fails over to another node when it loses its connection. It is safe
+// for concurrent use.
 type Client struct {
 	engine *engine.Client
 	notify func(Notice) // Options.Notify
 }
 
-// Dial connects to the first of the URLs that answers, and joins. A URL looks like one of these:
+// Dial connects to the first reachable node in urls and joins the realm. The client fails over to
+// the other URLs when it loses that node. A URL has one of these forms:
 //
 //	ws://HOST:PORT/ws     wss://HOST:PORT/ws     WebSocket
 //	rs://HOST:PORT        rss://HOST:PORT        RawSocket
 //	quic://HOST:PORT                             QUIC
-//	unix:///PATH/OF/SOCKET
+//	unix:///PATH/OF/SOCKET                       Unix socket
 //
-// The other URLs are where the client goes on when it loses its node. ctx bounds Dial alone; the client lasts until
-// Close. Options may be nil.
+// ctx applies to Dial only: the client runs until [Client.Close] is called. o may be nil.
 func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if o == nil {
 		o = &Options{}
@@ -98,18 +102,19 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	return &Client{c, o.Notify}, nil
 }
 
-// Close leaves the realm and waits until the client's handlers have ended, so no handler may call it. Events that have
-// come and were not handled are dropped.
+// Close leaves the realm and waits for running handlers to return, so it must not be called from a
+// handler. Events that were received but not yet handled are dropped.
 func (c *Client) Close() error { return c.engine.Close() }
 
-// Done returns a channel that is closed when the client has ended, by Close or by [ErrSignedOut].
+// Done returns a channel that is closed when the client stops, because of Close or [ErrSignedOut].
 func (c *Client) Done() <-chan struct{} { return c.engine.Done() }
 
-// Err returns why the client has ended, or nil while it has not.
+// Err returns the reason why the client stopped, or nil if it is still running.
 func (c *Client) Err() error { return c.engine.Err() }
 
-// URL is the URL of the node that the client is connected to, "" while it looks for one.
+// URL returns the URL of the current node, or "" while the client is reconnecting.
 func (c *Client) URL() string { return c.engine.URL() }
 
-// Session is the id of the present session, 0 while there is none. It changes when the client goes to another node.
+// Session returns the current session ID, or 0 while the client is reconnecting. The ID changes
+// with every reconnect.
 func (c *Client) Session() uint64 { return c.engine.Session() }

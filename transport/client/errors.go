@@ -7,39 +7,44 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Test for these with errors.Is.
+// Errors returned by the client. Test for them with [errors.Is].
 var (
-	// ErrClosed: the client was closed.
+	// ErrClosed means that the client has been closed.
 	ErrClosed = engine.ErrClosed
-	// ErrLost: the connection was lost before the answer came. What was asked for may have happened.
+	// ErrLost means that the connection was lost before the response arrived. The request may have
+	// taken effect.
 	ErrLost = engine.ErrLost
-	// ErrMayHaveRun is ErrLost of a call. With CallOptions.Idempotent the client repeats the call instead.
+	// ErrMayHaveRun is the ErrLost of a call: the procedure may have run. With
+	// CallOptions.Idempotent the client retries the call instead.
 	ErrMayHaveRun = engine.ErrMayHaveRun
-	// ErrTooLarge: the message is larger than the node takes, and was not sent.
+	// ErrTooLarge means that the message exceeds the node's size limit and was not sent.
 	ErrTooLarge = engine.ErrTooLarge
-	// ErrRevoked: the node has ended a subscription or registration.
+	// ErrRevoked means that the node has revoked a subscription or registration.
 	ErrRevoked = engine.ErrRevoked
-	// ErrSignedOut: a [Token] function returns it, or an error that wraps it, to end the client for good.
+	// ErrSignedOut stops the client permanently when a [Token] function returns it, or an error
+	// that wraps it.
 	ErrSignedOut = engine.ErrSignedOut
-	// ErrQueueFull: too many publications with PublishOptions.Once wait for their acknowledgement. This one was not sent.
+	// ErrQueueFull means that too many publications with PublishOptions.Once are unacknowledged.
+	// The publication was not sent.
 	ErrQueueFull = engine.ErrQueueFull
 )
 
-// Error is what a node or a callee answers in place of a result, and why a node lets nobody in. errors.As finds it, and
-// errors.Is compares the URI:
+// Error is a WAMP error: the response of a node or a callee to a failed request, or a node's reason
+// for rejecting a session. Use [errors.As] to inspect it, or [errors.Is] to compare its URI:
 //
 //	errors.Is(err, &client.Error{URI: "wamp.error.no_such_procedure"})
 //
-// A handler of calls returns an Error to answer with its URI.
+// A [Handler] returns an Error to send a specific URI to the caller.
 type Error struct {
 	URI string
 	Values
 }
 
-// NewError makes an error for a caller. The first argument should be a text for people.
+// NewError returns an error for a [Handler] to send to its caller. The first argument should be a
+// human-readable message.
 func NewError(uri string, args ...any) *Error { return &Error{uri, Args(args...)} }
 
-// Error is the URI, and the first argument where it is text.
+// Error returns the URI, followed by the first argument if that is a string.
 func (e *Error) Error() string {
 	var text string
 	if e.Decode(&text) == nil && text != "" {

@@ -9,62 +9,67 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Match says which topics or procedures a name stands for.
+// Match is a matching policy. It determines which topics or procedures a URI matches.
 type Match uint8
 
 const (
-	Exact    Match = iota // the name alone
-	Prefix                // all that begin with the name
-	Wildcard              // all that are equal to it where it has something between its dots
+	Exact    Match = iota // only the URI itself
+	Prefix                // every URI that starts with it
+	Wildcard              // an empty component matches any component, as in "com..created"
 )
 
 var matches = [...]wamp.Match{Exact: wamp.Exact, Prefix: wamp.Prefix, Wildcard: wamp.Wildcard}
 
-// Event is one that a subscriber gets.
+// Event is an event delivered to a subscriber.
 type Event struct {
 	Topic       string
-	Publication uint64 // the same number at all subscribers
-	Publisher   uint64 // the publisher's session; 0 where it is not told
+	Publication uint64 // the publication ID, which is the same for all subscribers
+	Publisher   uint64 // the publisher's session ID, or 0 if it is not disclosed
 	Values
-	Retained bool // the topic's retained event (see SubscribeOptions.GetRetained), not a live one
+	Retained bool // set for a retained event (see SubscribeOptions.GetRetained)
 }
 
-// SubscribeOptions may be nil.
+// SubscribeOptions configures [Client.Subscribe]. A nil pointer selects the defaults.
 type SubscribeOptions struct {
 	Match Match
-	// Keep resumes the subscription after a reconnect: the cluster replays the events of that time, and reports a [Gap] if
-	// it cannot. Without Keep those events are lost.
+	// Keep makes this a kept subscription. After a reconnect the cluster replays the missed events,
+	// and reports a [Gap] if it cannot. Without Keep those events are lost.
 	Keep bool
-	// Newest is for who shows a value to people: within that time at most one event of a topic comes, and always the
-	// newest. Of several subscriptions to a topic the one that wants most events counts. At most a minute, and not
-	// together with Keep.
+	// Newest rate-limits the subscription, for example for a display: at most one event per topic
+	// is delivered in each interval, and it is always the latest. If the client subscribes to a
+	// topic several times, the highest rate applies. Newest must not exceed one minute and cannot
+	// be combined with Keep.
 	Newest time.Duration
-	// GetRetained delivers the topic's retained event, once, to this handler and not to other handlers of the topic. Without
-	// Keep the client requests it again after a lost connection, and delivers it unless the handler has had it.
+	// GetRetained delivers the topic's retained event once, to this handler only. Without Keep, the
+	// client requests it again after a reconnect and delivers it unless the handler has already
+	// received it.
 	GetRetained bool
-	// OnGap is called for each gap of a subscription with Keep, like the handler and before any later event. Options.Notify
-	// gets the gaps of all subscriptions.
+	// OnGap is called for each gap in a kept subscription. It is called in sequence with the event
+	// handler, before any later event. Options.Notify receives the gaps of all subscriptions.
 	OnGap GapHandler
 }
 
 // GapHandler receives the gaps of a subscription. It is an interface so that [SubscribeOptions] stays comparable.
 type GapHandler interface{ HandleGap(Gap) }
 
-// GapFunc makes a function a [GapHandler].
+// GapFunc adapts a function to the [GapHandler] interface.
 type GapFunc func(Gap)
 
 // HandleGap calls f.
 func (f GapFunc) HandleGap(g Gap) { f(g) }
 
-// Subscription ends with Unsubscribe, and not with the loss of a node.
+// Subscription is a subscription to a topic. It survives reconnects and lasts until
+// [Subscription.Unsubscribe] is called.
 type Subscription struct{ engine *engine.Subscription }
 
-// Subscribe calls handler for each event of the topic, and returns when the node has agreed. The client calls all its
-// handlers of events one after the other, in the order in which the events have come. So a handler may call the client,
-// but those behind it wait while it runs. If it panics, the program gets the notice [Panicked], and the next event comes.
+// Subscribe subscribes handler to a topic and waits until the node confirms the subscription.
 //
-// If the node cannot decide at the moment, for example because its authorizer is restarting, Subscribe retries with backoff
-// until ctx ends.
+// The client calls all its event handlers sequentially, in the order in which the events arrived. A
+// handler may call the client's methods, but it delays all later events while it runs. If a handler
+// panics, the client reports a [Panicked] notice and continues with the next event.
+//
+// After a transient error, for example while the node's authorizer restarts, Subscribe retries with
+// backoff until ctx is done.
 func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOptions, handler func(*Event)) (*Subscription, error) {
 	if o == nil {
 		o = &SubscribeOptions{}
@@ -90,31 +95,35 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	return &Subscription{s}, nil
 }
 
-// Unsubscribe ends the subscription. The handler may still be called for events that have come before.
+// Unsubscribe removes the subscription. The handler may still be called for events that have
+// already arrived.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	return translate(s.engine.Unsubscribe(ctx))
 }
 
-// PublishOptions may be nil.
+// PublishOptions configures [Client.Publish] and [Client.PublishAcknowledged]. A nil pointer
+// selects the defaults.
 type PublishOptions struct {
-	IncludeMe bool // the client's own subscriptions get the event, too
-	Disclose  bool // subscribers are told who has published
-	Retain    bool // the event becomes the topic's retained event
-	// Once repeats the publication across reconnects until a node acknowledges it, and subscribers get it once. Publish
-	// then waits like PublishAcknowledged. If ctx ends first, the event may have been published.
+	IncludeMe bool // also deliver the event to this client's own subscriptions
+	Disclose  bool // reveal the publisher's identity to subscribers
+	Retain    bool // make the event the topic's retained event
+	// Once retries the publication across reconnects until a node acknowledges it, and the cluster
+	// drops the duplicates. Publish then waits like PublishAcknowledged. If ctx is done first, the
+	// event may have been published.
 	Once bool
 }
 
-// Publish sends an event to all subscribers of the topic, with these arguments (see [Args]). It returns when the event is
-// on its way. While the client looks for a node it waits for one.
+// Publish publishes an event to a topic. It returns once the event has been handed to the
+// connection, without waiting for an acknowledgment, and blocks while the client is reconnecting.
+// See [Args] for how args are encoded.
 func (c *Client) Publish(ctx context.Context, topic string, o *PublishOptions, args ...any) error {
 	_, err := c.publish(ctx, topic, o, false, args)
 	return err
 }
 
-// PublishAcknowledged is Publish, and waits until the node has sent the event to the subscribers. It returns the event's
-// publication id. If the connection is lost before, the error is ErrLost, and the event may have been sent;
-// [PublishOptions].Once repeats it instead.
+// PublishAcknowledged is like [Client.Publish], but waits until the node has forwarded the event to
+// the subscribers, and returns the publication ID. If the connection is lost first, it returns
+// [ErrLost], and the event may have been published. Set [PublishOptions.Once] to retry instead.
 func (c *Client) PublishAcknowledged(ctx context.Context, topic string, o *PublishOptions, args ...any) (uint64, error) {
 	return c.publish(ctx, topic, o, true, args)
 }

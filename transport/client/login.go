@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// Login is who a client is, and how it proves that. The zero value is an anonymous client.
+// Login holds an authentication method and its credentials. The zero value is an anonymous login.
 type Login struct {
 	prove func(context.Context) (*auth.Proof, error)
 }
@@ -19,17 +19,18 @@ func login(method, authID, secret string) Login {
 	return Login{func(context.Context) (*auth.Proof, error) { return p, nil }}
 }
 
-// Ticket proves the name by a secret that crosses the network as it is. Use it over TLS.
+// Ticket authenticates with a secret that is sent in plain text, so use it over TLS.
 func Ticket(authID, ticket string) Login { return login(auth.MethodTicket, authID, ticket) }
 
-// CRA proves the name by a secret that does not cross the network (wampcra).
+// CRA authenticates with WAMP challenge-response (wampcra). The secret is never sent.
 func CRA(authID, secret string) Login { return login(auth.MethodCRA, authID, secret) }
 
-// Scram proves the name by a password that does not cross the network, and has the node prove that it knows it, too.
-// The node says how keys are derived from the password: by PBKDF2 or Argon2id.
+// Scram authenticates with WAMP-SCRAM. The password is never sent, and the node must prove that it
+// has the credentials too. The node chooses the key derivation function, PBKDF2 or Argon2id.
 func Scram(authID, password string) Login { return login(auth.MethodScram, authID, password) }
 
-// Cryptosign proves the name by a private key. The node may find the name by the key, so authID may be empty.
+// Cryptosign authenticates with an Ed25519 private key. authID may be empty, because the node can
+// look up the user by the public key.
 func Cryptosign(authID string, key ed25519.PrivateKey) Login {
 	if len(key) != ed25519.PrivateKeySize {
 		return Login{func(context.Context) (*auth.Proof, error) {
@@ -39,13 +40,15 @@ func Cryptosign(authID string, key ed25519.PrivateKey) Login {
 	return login(auth.MethodCryptosign, authID, hex.EncodeToString(key.Seed()))
 }
 
-// Certificate proves who the client is by the client certificate in Options.TLS.
+// Certificate authenticates with the client certificate in [Options.TLS].
 func Certificate() Login { return login(auth.MethodCertificate, "", "") }
 
-// Token shows a JSON Web Token. It is asked for a token before each connection, because tokens expire.
+// Token authenticates with a JSON Web Token. Because tokens expire, the client calls token before
+// each connection attempt.
 //
-// If the function fails or exceeds [Options].TokenTimeout, a client that is reconnecting retries with backoff. If it returns
-// [ErrSignedOut], the client ends: Notify gets the notice [SignedOut], and all requests fail with that error.
+// If token fails or exceeds [Options.TokenTimeout] during a reconnect, the client retries with
+// backoff. If it returns [ErrSignedOut], the client stops: Notify receives a [SignedOut] notice,
+// and all requests fail with that error.
 func Token(token func(ctx context.Context) (string, error)) Login {
 	return Login{func(ctx context.Context) (*auth.Proof, error) {
 		t, err := token(ctx)

@@ -11,59 +11,60 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Notice is something that has happened to a client, which goes on by itself. Its String says it in words.
+// Notice reports a status change, such as a lost connection or a gap, to [Options.Notify]. The
+// client handles reconnects and retries on its own. Kind determines which fields are set.
 type Notice struct {
 	Kind NoticeKind
-	URL  string // of the node
-	Name string // topic or procedure
+	URL  string // the node's URL
+	Name string // the topic or procedure
 	Err  error
 
-	// Of Continued.
-	From    string   // the URL of the previous node; "" if the notice reports a gap without a reconnect
-	Late    int      // events of kept topics that were replayed
-	Missing []string // kept topics of which events may be missing; Gaps has the reasons
+	// From, Late and Missing are set for Continued.
+	From    string   // the previous node's URL, or "" for a gap without a reconnect
+	Late    int      // the number of replayed events
+	Missing []string // the kept topics that may have lost events; Gaps has the reasons
 
-	Stack string // of Panicked: where the handler was
+	Stack string // Panicked: the handler's stack trace
 
-	Gaps    []Gap // of Continued and Advisory
-	Pending bool  // of Continued: some node is not accounted for yet, so its events or a gap follow later
+	Gaps    []Gap // Continued and Advisory: the gaps
+	Pending bool  // Continued: a node is not accounted for yet, so its events or a gap will follow
 }
 
 // Gap reports that events of kept topics may be missing.
 type Gap struct {
-	// Reason is one of these, or one that a later version adds:
+	// Reason is one of the following. Later versions may add more.
 	//
 	//	evicted       the replay buffer no longer has the events
-	//	out_of_order  an event was dropped because a later one of its publisher had been delivered
-	//	not_resumed   the subscription could not be resumed, for example at a router without x_resume
-	//	dropped       the node discarded events because the client read too slowly
-	//	no_start      a node was unreachable when the subscription began
+	//	out_of_order  an event was dropped because a later one from its publisher had been delivered
+	//	not_resumed   the subscription could not be resumed, for example on a router without x_resume
+	//	dropped       an event was too large for the client, or its serializer cannot represent it
+	//	no_start      a node may have published before it learned of the subscription
 	//	unreachable   a node's events cannot be accounted for; they may still arrive
-	//	crashed       a node has crashed, and all publications that it acknowledged are accounted for
+	//	crashed       a node crashed, and all publications that it acknowledged are accounted for
 	Reason   string
-	Topics   []string // as they were subscribed
-	Node     string   // the node at which the events were published, or ""
-	Complete bool     // only unacknowledged publications can be missing
+	Topics   []string // the affected topics, as passed to Subscribe
+	Node     string   // the node on which the events were published, or ""
+	Complete bool     // set if only unacknowledged publications can be missing
 }
 
 // String returns the topics, the reason and the node.
 func (g Gap) String() string { return engine.Gap(g).String() }
 
-// NoticeKind says what a Notice is about, and which fields it has.
+// NoticeKind is the type of a [Notice]. The comment on each constant lists the fields that are set.
 type NoticeKind uint8
 
 const (
-	Connected  NoticeKind = iota + 1 // URL
-	Lost                             // URL, Err: the client looks for another node
-	Unreached                        // URL, Err: this node does not answer or lets the client not in
-	Subscribed                       // URL, Name
-	Registered                       // URL, Name
-	Refused                          // URL, Name, Err: the node has refused it; the client retries with backoff
-	Revoked                          // URL, Name, Err: the node has ended it, or refused it for good after a reconnect
-	Continued                        // URL, From, Late, Missing, Gaps, Pending: the client has reconnected, or continues after a gap
-	Panicked                         // Name, Err, Stack: a handler of this topic or procedure has panicked
-	SignedOut                        // Err: the Token function has ended the client; no notice follows
-	Advisory                         // URL, Gaps: gaps without a reconnect that are all Complete, as when another node has crashed
+	Connected  NoticeKind = iota + 1 // URL: the client has joined the realm
+	Lost                             // URL, Err: the connection was lost, and the client is reconnecting
+	Unreached                        // URL, Err: the node is unreachable or rejected the client
+	Subscribed                       // URL, Name: the node confirmed a subscription
+	Registered                       // URL, Name: the node confirmed a registration
+	Refused                          // URL, Name, Err: the node refused a subscription or registration; the client retries with backoff
+	Revoked                          // URL, Name, Err: the node revoked one, or refused it permanently after a reconnect
+	Continued                        // URL, From, Late, Missing, Gaps, Pending: the client resumed after a reconnect or a gap
+	Panicked                         // Name, Err, Stack: the handler of this topic or procedure panicked
+	SignedOut                        // Err: the Token function stopped the client; this is the last notice
+	Advisory                         // URL, Gaps: Complete gaps without a reconnect, for example after another node crashed
 )
 
 var kinds = map[engine.NoticeKind]NoticeKind{
@@ -108,9 +109,10 @@ func (c *Client) survive(name string, result *error) {
 	c.engine.InOrder(func() { c.notify(n) })
 }
 
-// Complete reports whether the notice names no topic of which events may be missing.
+// Complete reports whether n.Missing is empty, that is, whether no kept topic needs to be reloaded.
 func (n Notice) Complete() bool { return len(n.Missing) == 0 }
 
+// String returns a human-readable description of the notice.
 func (n Notice) String() string {
 	switch n.Kind {
 	case Connected:

@@ -10,21 +10,22 @@ import (
 	engine "kleeblatt/internal/client"
 )
 
-// Values are what an event, a call, a result or an error carries: arguments by position, and keyword arguments. They
-// may be kept and sent on.
+// Values holds the payload of an event, call, result or error: positional arguments and keyword
+// arguments. Values may be stored and forwarded.
 type Values struct {
 	payload engine.Payload
 	err     error // of Args
 }
 
-// Keywords are keyword arguments. Where a function takes arguments, they stand behind all others.
+// Keywords holds keyword arguments. In an argument list it must come last.
 type Keywords map[string]any
 
-// Args makes Values of Go values, as encoding/json reads them. Keywords may stand last. Values that are the only
-// argument are taken as they are. An error shows when the Values are sent or decoded.
+// Args encodes Go values as a payload, following the rules of [encoding/json]. The last argument
+// may be [Keywords]. If the only argument is a [Values], it is returned unchanged. Encoding errors
+// are reported when the result is sent or decoded.
 //
-// A []byte is a value of bytes. Inside of a struct, list or map use [Bytes] for that: encoding/json makes text of a
-// []byte there.
+// A []byte argument is sent as a binary value. Inside a struct, slice or map, use [Bytes] instead,
+// because encoding/json converts a nested []byte to a string.
 func Args(args ...any) Values {
 	if len(args) == 1 {
 		if v, ok := args[0].(Values); ok {
@@ -63,8 +64,9 @@ func bytesOf(v any) any {
 	return v
 }
 
-// Decode stores the arguments in what the targets point to, as encoding/json does. There may be more arguments than
-// targets, and not fewer. Values of bytes fit into []byte, Bytes and any.
+// Decode unmarshals the positional arguments into targets, following the rules of [encoding/json].
+// It ignores extra arguments and fails if there are fewer arguments than targets. A binary value
+// can be decoded into []byte, [Bytes] or any.
 func (v Values) Decode(targets ...any) error {
 	args, _, err := v.split()
 	if err != nil {
@@ -81,7 +83,7 @@ func (v Values) Decode(targets ...any) error {
 	return nil
 }
 
-// DecodeKeywords stores the keyword arguments in what target points to: a struct or a map.
+// DecodeKeywords unmarshals the keyword arguments into target, a pointer to a struct or a map.
 func (v Values) DecodeKeywords(target any) error {
 	_, keywords, err := v.JSON()
 	if err == nil {
@@ -93,14 +95,14 @@ func (v Values) DecodeKeywords(target any) error {
 	return nil
 }
 
-// Len is the number of arguments without the keyword arguments.
+// Len returns the number of positional arguments.
 func (v Values) Len() int {
 	args, _, _ := v.split()
 	return len(args)
 }
 
-// JSON returns the arguments as a list and the keyword arguments as an object. A value of bytes is text that begins with
-// \u0000, and base64 behind it.
+// JSON returns the positional arguments as a JSON array and the keyword arguments as a JSON object.
+// A binary value is represented as a string that consists of \u0000 and its base64 encoding.
 func (v Values) JSON() (args, keywords json.RawMessage, err error) {
 	if v.err != nil {
 		return nil, nil, v.err
@@ -108,7 +110,7 @@ func (v Values) JSON() (args, keywords json.RawMessage, err error) {
 	return v.payload.JSON()
 }
 
-// String is for people: the arguments in JSON, and the keyword arguments where there are any.
+// String returns the arguments as JSON for display, including keyword arguments if there are any.
 func (v Values) String() string {
 	if v.err != nil {
 		return v.err.Error()
@@ -123,12 +125,13 @@ func (v Values) split() ([]json.RawMessage, map[string]json.RawMessage, error) {
 	return v.payload.Split()
 }
 
-// Bytes is a value of bytes inside of structs, lists and maps.
+// Bytes marks a byte slice inside a struct, slice or map as a binary value.
 type Bytes []byte
 
 // byteMark stands in JSON in front of the base64 of bytes, which otherwise would be text.
 const byteMark = "\x00"
 
+// MarshalJSON implements [json.Marshaler] with WAMP's JSON encoding of binary values.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if b == nil {
 		return []byte("null"), nil
@@ -136,6 +139,8 @@ func (b Bytes) MarshalJSON() ([]byte, error) {
 	return json.Marshal(byteMark + base64.StdEncoding.EncodeToString(b))
 }
 
+// UnmarshalJSON implements [json.Unmarshaler]. It accepts WAMP's JSON encoding of binary values and
+// plain base64.
 func (b *Bytes) UnmarshalJSON(text []byte) error { return json.Unmarshal(unmarked(text), (*[]byte)(b)) }
 
 // decode stores a JSON value as json.Unmarshal does, and bytes as bytes.

@@ -1,100 +1,135 @@
 package link
 
-// Life is one run of a node (crdt.Life's two numbers; this package imports nothing of ours).
+// Life identifies an incarnation of a node. It mirrors [kleeblatt/crdt.Life], so that this package
+// needs no other kleeblatt package.
 type Life struct{ Epoch, Nonce uint64 }
 
-// Lanes is how many data lanes a link has by default; lane 0 is control.
+// Lanes is the default number of data lanes in a link. Lane 0, the control lane, is not counted.
 const Lanes = 4
 
-// InputKind says which fields of an Input count.
+// InputKind is the type of an [Input]. The comment on each constant lists the fields that it uses.
 type InputKind uint8
 
 const (
-	// Conn, Dialed, Relay: a new connection to (or from) this peer is open; the handshake begins on it
+	// InUp (Conn, Dialed, Relay) reports a new connection to or from the peer and starts its
+	// handshake.
 	InUp InputKind = iota + 1
-	// Conn, Refused: it closed. Conn 0: no connection came of FxDial (Refused: it was refused or failed at
-	// once), or, Relay, of FxRelayPath
+	// InDown (Conn, Refused, Relay) reports that a connection has closed. If Conn is 0, it reports
+	// the failure of an FxDial or, with Relay, of an FxRelayPath. Refused means that the dial was
+	// refused or failed immediately.
 	InDown
-	InBytes // Conn, Bytes: one link frame from it
-	// Lane (any hash; taken mod the number of lanes), Call, Event, Bytes: one forward frame to send, copied
+	// InBytes (Conn, Bytes) delivers one link frame from a connection.
+	InBytes
+	// InData (Lane, Call, Event, Bytes) queues a copy of a forward frame. Lane is any hash, and is
+	// taken modulo the number of lanes.
 	InData
-	InControl // Bytes: one control frame to send on lane 0, copied
-	InVersion // Version: our table version from now on (stamped on data frames)
-	// Version: the peer's table version that our routing has reached; Life: whose, zero for the current one
+	// InControl (Bytes) queues a copy of a control frame on lane 0.
+	InControl
+	// InVersion (Version) sets the local table version, which is stamped on later data frames.
+	InVersion
+	// InReached (Version, Life) reports the version of the peer's table that local routing has
+	// reached. A zero Life means the peer's current incarnation.
 	InReached
-	InMember // Alive: SWIM's opinion
-	InCredit // On: our workers can (not) take more from this peer
-	InCalls  // On: calls to or from the peer are under way; answers FxCalls
-	// we leave: answers are flushed (2 s at most), then the peer is told and the connection closed
+	// InMember (Alive) reports whether SWIM considers the peer alive.
+	InMember
+	// InCredit (On) reports whether the local workers can accept more frames from the peer.
+	InCredit
+	// InCalls (On) reports whether calls to or from the peer are in flight, in response to FxCalls.
+	InCalls
+	// InRetire starts a graceful shutdown. The machine flushes its responses for up to 2 s, then
+	// notifies the peer and closes the connection.
 	InRetire
-	// Bytes: one relay item (see RelayPaths) to write on the current connection, at once; only while Relays()
-	// holds
+	// InRelay (Bytes) writes a relay item (see [RelayPaths]) to the current connection immediately.
+	// It is valid only while Machine.Relays returns true.
 	InRelay
+	// InTick only advances the clock.
 	InTick
-	InShed // the node is short of memory: if there is no path, the window is given up
+	// InShed reports that the node is low on memory. If there is no path, the window is discarded.
+	InShed
 )
 
-// Input is one step's input. Now is nanoseconds of a monotonic clock.
+// Input is the input of one [Machine.Step]. Now is a monotonic time in nanoseconds.
 type Input struct {
 	Kind    InputKind
 	Now     int64
 	Conn    uint64
 	Dialed  bool
 	Refused bool
-	Relay   bool // the connection is a virtual one, over a common neighbour
+	Relay   bool // the connection is virtual, relayed by a common neighbor
 	Alive   bool
 	On      bool
-	Call    bool // the frame is a CALL: void if calls to the peer fail before it is acknowledged
-	Event   bool // the frame may be dropped (and is counted) when the window is full while a path is up
+	Call    bool // the frame is a CALL, which is voided if calls to the peer fail before it is acknowledged
+	Event   bool // the frame may be dropped, and counted, if the window is full while a path is up
 	Lane    uint64
 	Version uint64
 	Life    Life
-	Bytes   []byte // InBytes: kept as it is until the effects of the Step have been done, they may alias it
+	Bytes   []byte // for InBytes, must not change until the step's effects are done, because they may alias it
 }
 
-// EffectKind says which fields of an Effect count.
+// EffectKind is the type of an [Effect]. The comment on each constant lists the fields that it
+// sets.
 type EffectKind uint8
 
 const (
-	// Conn, Bytes: write one link frame (at most MaxFrame); valid until the next Step, from Flush until the
-	// next Flush
+	// FxWrite (Conn, Bytes) writes one link frame of at most MaxFrame bytes. Bytes is valid until
+	// the next Step or, if Flush emitted it, until the next Flush.
 	FxWrite EffectKind = iota + 1
-	FxClose            // Conn, Text: why; On: at once, what has not left must not leave any more
-	// dial the peer now (the caller knows its addresses); answered by InUp, or by InDown with Conn 0, within
-	// DialTimeout
+	// FxClose (Conn, Text, On) closes a connection for the reason in Text. If On is set, the
+	// connection must be closed immediately and unsent data discarded.
+	FxClose
+	// FxDial dials the peer at an address that the caller knows. The caller responds within
+	// DialTimeout with InUp, or with InDown and Conn 0.
 	FxDial
-	// Lane, Bytes, Version (its table stamp): one forward frame from the peer, in order per lane, exactly once;
-	// valid until the next Step
+	// FxData (Lane, Bytes, Version) delivers a forward frame from the peer, exactly once and in
+	// lane order. Version is its table version stamp. Bytes is valid until the next Step.
 	FxData
-	FxControl // Bytes: one control frame from the peer, in order; valid until the next Step
-	// Life, Version, Resumed: the peer's life and head version as last told; a path is up (again). Resumed:
-	// same life, nothing lost
+	// FxControl (Bytes) delivers the next control frame from the peer. Bytes is valid until the
+	// next Step.
+	FxControl
+	// FxUp (Conn, Life, Version, Resumed) reports that a path is up, with the peer's incarnation
+	// and its last reported table version. Resumed means that the incarnation is the same and no
+	// frames were lost.
 	FxUp
-	FxSuspect // no bytes within the dead time, or the connection broke
-	// the call grace is over: calls to the peer fail now. Again for each CALL that comes later and finds no
-	// path
+	// FxSuspect reports that the connection broke or was silent for the dead time.
+	FxSuspect
+	// FxCallsFail reports that CallGrace has expired, so calls to the peer must fail. It is
+	// repeated for each later CALL that finds no path.
 	FxCallsFail
-	// Lost: lossy reset or a new life of the peer; calls older than it end on both sides. Lost is what we
-	// gave up (an upper bound, see Stats). On: it was the peer in its same life, so something for us is lost
+	// FxLost (Lost, On) reports a lossy reset or a new incarnation of the peer. Both sides end all
+	// earlier calls. Lost is an upper bound on the frames discarded locally (see Stats). On means
+	// that the peer reset within the same incarnation, so incoming frames were lost.
 	FxLost
-	FxDown   // no path and the window's time is over, or the peer has left
-	FxPaused // Lane, On: the lane's window or credit is used up: pause its origins / go on
-	// Text: the peer refused us (other key, same name, version): what to do about it
+	// FxDown reports that the link has given up waiting for a path, or that the peer has shut down.
+	FxDown
+	// FxPaused (Lane, On) pauses the senders of a lane whose window or credit is exhausted, or
+	// resumes them if On is false.
+	FxPaused
+	// FxRefused (Text) reports that the peer rejected the handshake, for example because of a wrong
+	// key, a duplicate name or an incompatible version. Text gives the remedy.
 	FxRefused
-	FxWakeAt // At: step with InTick at this time at the latest; only Flush says so
-	// Conn (the current one, if that is a virtual one): open a virtual connection over a neighbour that has
-	// not failed yet; answered by InUp, or InDown with Conn 0, both with Relay
+	// FxWakeAt (At) requests an InTick no later than At. Only Flush emits it.
+	FxWakeAt
+	// FxRelayPath (Conn) requests a virtual connection through a neighbor that has not failed yet.
+	// Conn is the current connection if that is virtual. The caller responds with InUp, or with
+	// InDown and Conn 0, and sets Relay in both cases.
 	FxRelayPath
-	FxRelay    // Bytes: one relay item from the peer, for RelayPaths; valid until the next Step
-	FxOutlived // Life: the peer refuses us, since it knows this newer life of our name
-	// Bytes: the list of the peer's live direct neighbours, for RelayPaths; valid until the next Step
+	// FxRelay (Bytes) delivers a relay item for [RelayPaths.Item]. Bytes is valid until the next
+	// Step.
+	FxRelay
+	// FxOutlived (Life) reports that the peer rejected the local node because it knows this newer
+	// incarnation of the same name.
+	FxOutlived
+	// FxNear (Bytes) delivers the list of the peer's live direct neighbors for [RelayPaths.Near].
+	// Bytes is valid until the next Step.
 	FxNear
-	// Bytes (16), Version: the peer's heartbeat: digest of its tables and its table version
+	// FxDigest (Bytes, Version) delivers the 16-byte table digest and the table version from the
+	// peer's heartbeat.
 	FxDigest
-	FxCalls // nothing has moved for a while: InCalls says whether calls are still under way
+	// FxCalls is emitted when the link has been idle for a while. The caller responds with InCalls.
+	FxCalls
 )
 
-// Effect is one thing that the caller of Step has to do, in order.
+// Effect is an action for the caller of [Machine.Step], which must perform effects in order.
 type Effect struct {
 	Kind    EffectKind
 	On      bool
@@ -106,5 +141,5 @@ type Effect struct {
 	At      int64
 	Bytes   []byte
 	Text    string
-	Lost    uint64 // frames given up
+	Lost    uint64 // the number of discarded frames
 }

@@ -2,38 +2,44 @@ package link
 
 import "time"
 
-// The versions of the protocol between nodes that this code speaks: 1 is release 0.1, 2 is release 0.2. The
-// handshake agrees on the latest one that both ends speak, and forward frames and control frames never exceed it.
-// Raise wire.Protocol together with ProtocolMax. Raise gossip.Protocol only for a new kind of control frame.
+// The range of node protocol versions that this package supports. Protocol 1 is that of kleeblatt
+// 0.1, 2 that of 0.2, and 3 that of 0.3. The handshake selects the latest version that both ends
+// support, and forward frames and control frames never exceed it.
+//
+// Raise wire.Protocol together with ProtocolMax. Raise gossip.Protocol only for a new kind of
+// control frame.
 const (
 	ProtocolMin = 1
 	ProtocolMax = 3
 )
 
-// Defaults of Config's limits, each with its reason.
+// The default values of the limits in [Config].
 const (
-	// DefaultMaxMessage is the largest frame of InData and InControl: the largest WAMP message and room for
-	// its relay head.
+	// DefaultMaxMessage is the maximum size of an InData or InControl frame: the largest WAMP
+	// message plus its forwarding header.
 	DefaultMaxMessage = 16<<20 + 64<<10
-	// DefaultWindow bounds what a lane keeps unacknowledged: two of the largest messages and their record
-	// heads.
+	// DefaultWindow limits the unacknowledged bytes in a lane. It fits two messages of the maximum
+	// size and their record headers.
 	DefaultWindow = 2*DefaultMaxMessage + 1<<20
-	// DefaultPause is where a lane pauses its origins: twice what may be on the wire, so that the pipe never
-	// runs dry. On a fast path it is less, see Machine.pause.
+	// DefaultPause is the backlog at which a lane pauses its senders. It is twice the in-flight
+	// limit, so the connection always has data to send. The effective value is lower on a
+	// low-latency path.
 	DefaultPause = 2 * DefaultInflight
-	// DefaultInflight bounds what is written and not acknowledged, over all data lanes (and for lane 0 a
-	// quarter more): it stays below the outbox bound of a connection (8 MiB), and is 40 MB/s at 100 ms of
-	// round trip. On a fast path it is less, see Machine.inflight.
+	// DefaultInflight limits the bytes that are written but unacknowledged on all data lanes
+	// together. Lane 0 may use another quarter of it. The total stays below a connection's outbox
+	// limit of 8 MiB, and allows 40 MB/s at a round-trip time of 100 ms. The effective value is
+	// lower on a low-latency path.
 	DefaultInflight = 4 << 20
-	// DefaultHoldBytes and DefaultHoldTime bound how long a lane waits for the table version that its frames
-	// were sent with.
+	// DefaultHoldBytes and DefaultHoldTime limit how much a lane buffers, and for how long, while
+	// it waits for the table version that its frames were stamped with.
 	DefaultHoldBytes = 1 << 20
 	DefaultHoldTime  = 500 * time.Millisecond
-	// DefaultAckDelay and DefaultAckBytes: an acknowledgement is due after either; it rides along earlier
-	// when anything is written.
+	// DefaultAckDelay and DefaultAckBytes are the time and the volume after which an acknowledgment
+	// is due. It is piggybacked earlier if anything else is written.
 	DefaultAckDelay = 10 * time.Millisecond
 	DefaultAckBytes = 256 << 10
-	// DefaultCallGrace is how long calls survive without a path: a redial over a LAN succeeds within it.
+	// DefaultCallGrace is how long calls survive without a path. It is long enough for a redial on
+	// a LAN.
 	DefaultCallGrace = 250 * time.Millisecond
 	// DefaultDownAfter is how long frames wait in the window for a path.
 	DefaultDownAfter = 30 * time.Second
@@ -80,36 +86,41 @@ const (
 	digestLen    = 16
 )
 
-// MaxFrame is the largest link frame that a Machine writes or accepts; the executor limits its connections to
-// it.
+// MaxFrame is the largest link frame that a Machine writes or accepts. The caller should apply the
+// same limit to its connections.
 const MaxFrame = writeMax + 4096
 
-// DialTimeout is how long an FxDial may take. Without an answer by then it counts as failed and the next one
-// follows: when a cut heals, a dial that has lost its first packets comes later than a new one.
+// DialTimeout is the time limit for an FxDial. After that the dial counts as failed and a new one
+// starts, because when a partition heals, a new dial connects sooner than one that lost its first
+// packets.
 const DialTimeout = 2 * time.Second
 
-// Config describes a Machine. Zero limits take the defaults.
+// Config configures a [Machine]. Zero limits select the defaults.
 type Config struct {
-	Self, Peer string // node names, at most 256 bytes each, different
-	Cluster    string // clusters of different names do not link
-	Life       Life   // ours
-	// the cluster's key, by which this end proves itself to a node that dials it; nil means no secret, and
-	// counts as a key
+	Self, Peer string // the two node names, which must differ and have at most 256 bytes each
+	Cluster    string // the cluster name, which must be the same on both ends
+	Life       Life   // the local incarnation
+	// Key is the cluster key, with which this end authenticates to a node that dials it. A nil key
+	// provides no secrecy, but must match like any other.
 	Key []byte
-	// Accepted are further keys by which others may prove themselves, while the cluster changes its key.
+	// Accepted lists additional keys with which peers may authenticate during a key rotation.
 	Accepted [][]byte
-	// Nonce gives random numbers that a stranger cannot guess (challenges), and jitter. The simulator gives
-	// seeded ones.
+	// Nonce returns random numbers for challenges and jitter. They must be unpredictable, except in
+	// the simulator, which uses a seeded source.
 	Nonce func() uint64
-	// Dialer says whether we know how to dial the peer. If not, FxDial never comes and we wait to be dialed.
+	// Dialer specifies whether the caller can dial the peer. If not, the machine never emits FxDial
+	// and waits for incoming connections.
 	Dialer bool
-	// Relay says that the executor does what FxRelayPath, FxRelay and FxNear ask for, see RelayPaths. If not, they
-	// never come, the peer is told so, and sends nothing of the kind.
+	// Relay specifies whether the caller handles FxRelayPath, FxRelay and FxNear; see [RelayPaths].
+	// If not, the machine never emits them, and the handshake informs the peer, which then sends no
+	// relay traffic.
 	Relay bool
 
-	VersionMin, VersionMax uint8 // protocol versions offered; 0: ProtocolMin, ProtocolMax
-	Lanes                  int   // data lanes we send on, 1..15; 0: the default
+	VersionMin, VersionMax uint8 // the protocol versions to offer; 0 selects ProtocolMin and ProtocolMax
+	Lanes                  int   // the number of outgoing data lanes, 1 to 15; 0 selects the default
 
+	// Each of the remaining limits defaults to the constant of the same name with the prefix
+	// Default, which also describes it.
 	MaxMessage, Window, Pause, Inflight int
 	HoldBytes, AckBytes                 int
 	HoldTime, AckDelay                  time.Duration

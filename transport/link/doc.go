@@ -1,78 +1,103 @@
-// Package link is the connection between two routers as a pure state machine: input and tick in, effects out.
+// Package link implements the reliable, ordered link between two nodes as a pure state machine: it
+// takes inputs and clock ticks, and returns effects.
 //
-// A [Machine] stands for one peer during one life of ours. It owns everything that has to outlive a
-// connection: the sequence numbers, the windows of unacknowledged frames, the reassembly, and the frames that
-// wait for a version of the tables. The executor (the loop that owns the socket) moves the bytes. It reports
-// connections with InUp and InDown and frames with InBytes, and it writes what FxWrite says. At the end of
-// its turn it calls [Machine.Flush], which gathers everything of that turn into one frame, so a thousand
-// forward frames cost one write.
+// A [Machine] represents one peer for one incarnation ([Life]) of the local node. It owns all state
+// that must survive a reconnect: sequence numbers, the windows of unacknowledged frames, reassembly
+// buffers, and frames that wait for a table version.
+//
+// The caller, the event loop that owns the socket, performs the I/O. It reports connections with
+// InUp and InDown and frames with InBytes, and writes the data in each FxWrite. At the end of each
+// loop iteration it calls [Machine.Flush], which batches the output of that iteration, so a
+// thousand forward frames (WAMP messages on their way to another node) take a single write.
 //
 //	InData ──▶ lane 1..L ─┐                                        ┌─▶ reassembly ─▶ held for its table version ─▶ FxData
 //	InControl ─▶ lane 0 ──┴─▶ window (until acked) ──Flush──▶ batch ┴─▶ FxControl
 //	                              ▲                                       │
 //	                              └────────────── cumulative ack ◀────────┘
 //
-// Lanes. Lane 0 carries control and goes first. Each data lane takes the frames of certain senders,
-// chosen by a number, so the order per sender holds. A large frame is cut into records of at most 64 KiB, so it
-// does not hold up the other lanes. Each lane numbers its records from 1, and goes on counting as long as
-// both lives last.
+// # Lanes
 //
-// Connections. The state belongs to the pair of lives; a connection only carries it. Every connection begins
-// with a handshake:
+// Lane 0 carries control frames and has priority. Each sender is hashed to one data lane, which
+// preserves the order of its frames. Large frames are split into records of at most 64 KiB, so they
+// do not block the other lanes. Each lane numbers its records from 1, and the sequence continues
+// for as long as both incarnations last.
 //
-//	dialer                                acceptor
-//	  hello  {versions, cluster, name, life, challenge, generation}  ──▶
-//	  ◀──  answer {its hello, proof over both hellos}
-//	  proof  {proof over both hellos, state of the lanes}  ──▶          accepted here,
-//	  ◀──  state  {state of the lanes}                                  and here
+// # Handshake
 //
-// For each lane the state says what is kept (base), what comes next, and what is expected from the other end.
-// So both ends resume without a gap or a duplicate. A connection's generation is one more than the highest
-// that either end had accepted, and the connection with the higher generation is read. If both ends dial at
-// the same time, two connections have the same generation; then the one counts that the smaller name dialed.
-// A node that cannot prove the cluster's key changes nothing here, except for the memory of one handshake.
-// Bytes after the handshake are not authenticated; TLS links do that.
+// Link state belongs to the pair of incarnations and is independent of any connection. Each
+// connection starts with a handshake:
 //
-// Versions. The two ends use the latest protocol version that both speak (Machine.Protocol). If there is
-// none, they refuse each other and say what to do. The version is that of the two ends, also if a neighbour
-// carries their frames. It holds for the content, too: and control frames (gossip) that need a later version
-// are not sent. Within a version, items and fields are only added, and an end skips those that it does not
-// know.
+//	dialer                                                           acceptor
+//	  hello {versions, cluster, name, incarnation, challenge, generation} ──▶
+//	  ◀── answer {the acceptor's hello, proof over both hellos}
+//	  proof {proof over both hellos, lane state} ──▶                 the acceptor opens
+//	  ◀── state {lane state}                                         the dialer opens
 //
-// States of the link:
+// For each lane, the state gives the first record still buffered (the base), the next record to
+// send and the next record expected, so both ends resume without gaps or duplicates.
+//
+// A connection's generation is one more than the highest that either end has accepted, and the
+// connection with the higher generation wins. If both ends dial at once and the generations are
+// equal, the connection dialed by the node with the smaller name wins.
+//
+// A node that cannot prove that it has the cluster key affects no state beyond its own handshake.
+// Data after the handshake is not authenticated unless the link uses TLS.
+//
+// # Protocol versions
+//
+// The two ends use the latest protocol version that both support ([Machine.Protocol]). If there is
+// none, they reject each other with a message that gives the remedy. The version is negotiated end
+// to end, even on a relayed path. It also applies to the contents, so control frames of package
+// gossip that require a later version are not sent. Within a version, items and fields may only be
+// added, and a receiver skips those that it does not recognize.
+//
+// # States
 //
 //	Idle ──up──▶ Up ──silent for D, or broken──▶ Suspect ──30 s, or window full: lossy reset──▶ Down
-//	              ▲──────────bytes, or resume───────┘ └─ 250 ms, or dial refused: calls fail       │
-//	              └──────────────────────────────up again─────────────────────────────────────────┘
+//	              ▲──────────data, or resume────────┘ └─ 250 ms, or dial refused: calls fail       │
+//	              └──────────────────────────────up again──────────────────────────────────────────┘
 //
-// A lossy reset gives up what the window holds. The sequence goes on behind it: the next handshake tells the
-// new base, the receiver skips, and both ends end the older calls. The machine counts what it gave up by kind
-// (events, calls, answers and control). The count is an upper bound at first. When the same life of the peer
-// has told how much had arrived, it is exact: sent = arrived + lost (+ cancelled, for calls that were made
-// void).
+// D is the dead time: 1 s plus four round-trip times, at most 10 s.
 //
-// Rest. Heartbeats come four times a second while anything moves or calls are under way. Else the link is at
-// rest, and there is a question and its answer every two seconds (rest.go). A heartbeat that asks for an answer goes
-// with the first frame after a rest, so silence is found out as soon as on a busy link. With a node of the first
-// release both ends always beat at full rate.
+// A lossy reset discards the window but keeps the sequence numbers. The next handshake announces
+// the new base, the receiver skips ahead, and both ends fail the earlier calls. The machine counts
+// the discarded frames by kind: events, calls, and responses and control frames. The count starts
+// as an upper bound, and becomes exact when the same incarnation of the peer reports how much it
+// received. Then sent = arrived + lost + cancelled, where cancelled counts voided calls.
 //
-// Paths that carry only one way. A heartbeat says for how long its sender has not heard the other end. If an
-// end hears but is not heard for the dead time, it becomes Suspect like the end that does not hear, until a
-// heartbeat says otherwise.
+// # Heartbeats
 //
-// Relay. When the direct path is lost, the machine looks for a direct path and for one over a common
-// neighbour at the same time. To the machine such a path is a virtual connection: FxRelayPath asks for one and
-// InUp brings it, with handshake and generation. So it authenticates end to end, lanes resume over it, and a
-// later direct one replaces it. [RelayPaths] keeps the virtual connections of all machines of a node and chooses
-// the neighbour: the least sum of round trips as heartbeats list them, then the least name.
+// Heartbeats are sent four times a second while there is traffic or calls are in flight. An idle
+// link exchanges one heartbeat and its response every two seconds (rest.go). The first frame after
+// an idle period is accompanied by a heartbeat that requests a response, so a failure is detected
+// as quickly as on a busy link. If one end runs version 0.1, both always send heartbeats at the
+// full rate.
+//
+// Each heartbeat reports how long its sender has received nothing, which reveals one-way
+// partitions. An end that receives data but has not been heard for the dead time becomes Suspect,
+// like the other end, until a heartbeat reports that it is heard again.
+//
+// # Relaying
+//
+// When the direct path is lost, the machine redials and, at the same time, looks for a path through
+// a common neighbor. It treats such a path as a virtual connection, requested with FxRelayPath and
+// delivered with InUp, that has its own handshake and generation. A relayed path is therefore
+// authenticated end to end, lanes resume over it, and a later direct connection replaces it.
+//
+// [RelayPaths] manages the virtual connections of all machines of a node. It chooses the neighbor
+// with the smallest sum of round-trip times, as reported in heartbeats, and breaks ties by name.
 //
 //	A                                  C                                  B
 //	machine for B ──▶ machine for C ══▶ machine for A ─▶ machine for B ══▶ machine for C ──▶ machine for A
 //	      frame        item {from A, to B, number, frame}, outside of any lane                frame
 //
-// C passes an item on as it is, once, from the sender that it names to the receiver that it names, if both
-// are live direct neighbours. If they are not, or if B's outbox has no room, C ends the virtual connection.
-// Nothing waits in C, and C keeps nothing. A node that does not announce relay items in its hello gets none.
+// C forwards an item unchanged, once, from its stated sender to its stated receiver if both are
+// live direct neighbors. If they are not, or if the outbox for B is full, C closes the virtual
+// connection. C queues and stores nothing. Relay items are sent only to nodes that announce support
+// for them in their hello.
 //
-// The package imports nothing of ours. One goroutine owns a Machine: the loop of its socket.
+// # Concurrency
+//
+// A Machine is owned by one goroutine, the loop of its socket. The package imports no other
+// kleeblatt package.
 package link

@@ -168,10 +168,11 @@ func (m *Machine) noteUnacked(now int64, n int) {
 	m.unacked += n
 }
 
-// Flush ends a turn. Everything gathered since the last one goes out: lane 0 first, then a chunk of each data
-// lane in turn, as few FxWrites of at most 256 KiB. Their Bytes are valid until the next Flush. What exceeds
-// the turn's bound (1 MiB), the bytes in flight or the peer's credit waits. The last effect, if any, is
-// FxWakeAt.
+// Flush ends a loop iteration by writing everything that was queued since the previous Flush: first
+// lane 0, then one chunk of each data lane in rotation. It emits as few FxWrite effects as
+// possible, of at most 256 KiB each, whose Bytes are valid until the next Flush. Data beyond 1 MiB
+// per call, the in-flight limit or the peer's credit stays queued. If there is an FxWakeAt, it is
+// the last effect.
 func (m *Machine) Flush(now int64, out []Effect) []Effect {
 	again := false
 	if c := m.cur; c != nil && c.phase == open {

@@ -116,7 +116,7 @@ func (m *Machine) keyOf(shown []byte, role string, dialer, acceptor []byte) (key
 	return nil, false
 }
 
-// SetKeys replaces Config.Key and Config.Accepted for the handshakes to come. It keeps the slices.
+// SetKeys replaces Config.Key and Config.Accepted for future handshakes. It retains the slices.
 func (m *Machine) SetKeys(key []byte, accepted [][]byte) { m.cfg.Key, m.cfg.Accepted = key, accepted }
 
 // adopt makes c, whose other end is proven, the current connection: from now on only its bytes are read.

@@ -69,9 +69,9 @@ func readHello(b []byte) (h hello, ok bool) {
 	return h, true
 }
 
-// ParseHello reads the first frame of an accepted connection: the name and the life that the other end
-// claims. Nothing of it is proven yet; it says which Machine is to be given InUp and this frame. ok is false
-// if the frame is no hello.
+// ParseHello returns the name and incarnation that the remote end claims in the first frame of an
+// accepted connection. They are not yet authenticated, and serve only to select the Machine that
+// receives InUp and this frame. ok is false if the frame is not a hello.
 func ParseHello(frame []byte) (name string, life Life, ok bool) {
 	if len(frame) < 2 || frame[1] != kindHello {
 		return "", Life{}, false
@@ -230,9 +230,8 @@ func appendRefuse(dst []byte, why refusal, text string, newest Life) []byte {
 	return msgp.AppendUint64(msgp.AppendUint64(dst, newest.Epoch), newest.Nonce)
 }
 
-// AppendRefusal appends the frame by which an executor turns away who has dialled, before a Machine has been
-// given the connection: what is wrong with it shows in the connection itself. The dialler's Machine takes
-// text for its FxRefused.
+// AppendRefusal appends a frame that rejects an accepted connection before it is passed to a
+// Machine, for a fault in the connection itself. The dialer's Machine reports text in FxRefused.
 func AppendRefusal(dst []byte, text string) []byte {
 	return appendRefuse(dst, refuseIdentity, text, Life{})
 }

@@ -1,22 +1,22 @@
 package link
 
-// LaneStatus is what one lane has taken and brought, for checks of both ends against each other. All but the
-// gauges count frames since the peer's present life is known, calls that were made void included.
+// LaneStatus holds the counters of one lane, for checking the two ends of a link against each
+// other. The counters cover the peer's current incarnation and include voided calls.
 type LaneStatus struct {
-	Out  [LostKinds]uint64 // accepted for sending, by kind
-	Lost [LostKinds]uint64 // of them given up: an upper bound until the same life of the peer is back
-	In   [LostKinds]uint64 // that came, by kind
+	Out  [LostKinds]uint64 // frames accepted for sending, by kind
+	Lost [LostKinds]uint64 // of those, the discarded ones; an upper bound until the same incarnation reconnects
+	In   [LostKinds]uint64 // frames received, by kind
 
 	Waiting   int   // bytes that the peer has not acknowledged
-	HeldBytes int   // that came, and wait for our tables
-	HeldSince int64 // when the first of them came, 0: none
+	HeldBytes int   // bytes received and waiting for a table version
+	HeldSince int64 // the arrival time of the first held frame, or 0 if there is none
 }
 
-// Marks are those counters of Stats that tell whether frames were lost and paths renewed. They are cheap to
-// read.
+// Marks is a subset of [Stats] that is cheap to read. It shows whether frames were lost or the path
+// was re-established.
 type Marks struct{ Ups, Resets, Lost, Dropped uint64 }
 
-// Marks returns a copy.
+// Marks returns the current marks.
 func (m *Machine) Marks() Marks {
 	lost := m.lostFirst.lost()
 	for i := range m.send {
@@ -25,10 +25,10 @@ func (m *Machine) Marks() Marks {
 	return Marks{Ups: m.stats.Ups, Resets: m.resets, Lost: lost, Dropped: m.stats.Dropped}
 }
 
-// Dropped returns the number of events that were refused because the window was full, as in Stats.
+// Dropped returns Stats.Dropped, the number of events dropped because the window was full.
 func (m *Machine) Dropped() uint64 { return m.stats.Dropped }
 
-// WindowBytes is what is kept because the peer has not acknowledged it, as in Stats.
+// WindowBytes returns Stats.WindowBytes, the number of bytes that the peer has not acknowledged.
 func (m *Machine) WindowBytes() (bytes int) {
 	for i := range m.send {
 		bytes += m.send[i].bytes
@@ -36,10 +36,11 @@ func (m *Machine) WindowBytes() (bytes int) {
 	return bytes
 }
 
-// ControlBytes returns the part of WindowBytes that is in the control lane.
+// ControlBytes returns the share of WindowBytes that is in the control lane.
 func (m *Machine) ControlBytes() int { return m.send[0].bytes }
 
-// Lane returns the state of lane i, 0 for control and up to Config.Lanes for data.
+// Lane returns the status of lane i. Lane 0 is the control lane, and 1 to Config.Lanes are data
+// lanes.
 func (m *Machine) Lane(i int) (s LaneStatus) {
 	out, in := &m.send[i], &m.recv[i]
 	s.Out, s.Lost, s.In = out.finals.kinds(), out.lost.kinds(), in.done.kinds()
@@ -50,7 +51,7 @@ func (m *Machine) Lane(i int) (s LaneStatus) {
 	return s
 }
 
-// Lanes is the number of lanes that we send on, control included.
+// Lanes returns the number of outgoing lanes, including the control lane.
 func (m *Machine) Lanes() int { return m.cfg.Lanes + 1 }
 
 // kinds is the tally with void calls among the others.

@@ -1,14 +1,14 @@
 package link
 
-// Kinds of frames that a lossy reset may give up, as Stats.LostKinds counts them.
+// The kinds of frames that a lossy reset can discard. They index Stats.LostKinds.
 const (
 	LostEvent = iota
 	LostCall
-	LostOther // answers, cancels and control
+	LostOther // responses, cancellations and control frames
 	LostKinds
 )
 
-// LostNames are for metrics.
+// LostNames maps each kind of lost frame to its label in metrics.
 var LostNames = [LostKinds]string{"event", "call", "answer_or_control"}
 
 // tally counts frames by kind. Calls that were made void have a place of their own: what the caller was told

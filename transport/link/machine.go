@@ -1,22 +1,23 @@
 package link
 
-// State is what the link knows of its peer.
+// State is the state of a link.
 type State uint8
 
 const (
-	Idle    State = iota // never linked yet
+	Idle    State = iota // the link has never been up
 	Up                   // a path is up
-	Suspect              // it was; frames wait in the window
-	Down                 // given up after a lossy reset; frames are refused and counted until the peer is back
-	Left                 // we have left
+	Suspect              // the path was lost; frames wait in the window
+	Down                 // after a lossy reset; frames are rejected and counted until the peer is back
+	Left                 // the local node has shut the link down
 )
 
+// String returns the name of the state in lowercase.
 func (s State) String() string {
 	return [...]string{"idle", "up", "suspect", "down", "left"}[s]
 }
 
-// Machine is the link to one peer during one life of ours. It is pure: not safe for use from several
-// goroutines, never blocks, and a function of its inputs and Config.Nonce.
+// Machine is the link to one peer for one incarnation of the local node. It never blocks, and its
+// behavior depends only on its inputs and Config.Nonce. It is not safe for concurrent use.
 type Machine struct {
 	cfg  Config
 	send [allLanes]sendLane // 0..cfg.Lanes are used
@@ -104,7 +105,7 @@ type Machine struct {
 	stats       Stats
 }
 
-// New returns the machine of one peer. It does nothing before the first input.
+// New returns the machine for one peer. It is inactive until its first input.
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg.withDefaults()}
 	for i := range m.send {
@@ -114,8 +115,9 @@ func New(cfg Config) *Machine {
 	return m
 }
 
-// Step takes one input and appends what is to be done, in order. Effects' Bytes are valid until the next
-// Step, except that those of Flush are valid until the next Flush. It never panics, whatever the bytes.
+// Step processes one input and appends the resulting effects to out, in order. Their Bytes are
+// valid until the next Step; those emitted by Flush stay valid until the next Flush. Step never
+// panics on malformed input.
 func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	m.reclaim()
 	switch in.Kind {
@@ -164,14 +166,15 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	return m.maybeDial(in.Now, out)
 }
 
-// LaneOf is the data lane, 1..Lanes, of the frames with this hash; FxPaused names lanes by it.
+// LaneOf returns the data lane, from 1 to Config.Lanes, for frames with the given hash. FxPaused
+// uses the same lane numbers.
 func (m *Machine) LaneOf(hash uint64) uint8 { return uint8(1 + hash%uint64(m.cfg.Lanes)) }
 
-// State is what the link knows of its peer.
+// State returns the state of the link.
 func (m *Machine) State() State { return m.state }
 
-// Protocol is the protocol version of the current connection, 0 where there is none that both ends have
-// accepted. The two ends have agreed on it, whoever carries their frames.
+// Protocol returns the protocol version of the current connection, or 0 if no connection has
+// completed its handshake. The version is negotiated end to end, even on a relayed path.
 func (m *Machine) Protocol() uint8 {
 	if m.cur == nil || m.cur.phase != open {
 		return 0
@@ -179,11 +182,11 @@ func (m *Machine) Protocol() uint8 {
 	return m.cur.version
 }
 
-// RTT is the smoothed round trip time in nanoseconds, 0 before the first measurement.
+// RTT returns the smoothed round-trip time in nanoseconds, or 0 before the first measurement.
 func (m *Machine) RTT() int64 { return m.srtt }
 
-// Acked counts the records of the data lanes that the peer has taken in its present life: where it grows, a
-// full window moves.
+// Acked returns the number of data records that the peer's current incarnation has acknowledged. An
+// increase shows that a full window is making progress.
 func (m *Machine) Acked() (n uint64) {
 	for i := 1; i < allLanes; i++ {
 		n += m.send[i].acked
@@ -191,54 +194,56 @@ func (m *Machine) Acked() (n uint64) {
 	return n
 }
 
-// PeerLife is the peer's proven life, zero before the first handshake.
+// PeerLife returns the peer's authenticated incarnation, or the zero value before the first
+// handshake.
 func (m *Machine) PeerLife() Life { return m.peerLife }
 
-// SetDigest sets what our heartbeats carry from now on: the digest of our tables.
+// SetDigest sets the table digest that future heartbeats carry.
 func (m *Machine) SetDigest(d [16]byte) { m.digest = d }
 
-// Stats are counters over our life and gauges of now, for status and metrics.
+// Stats holds a link's counters, which cover the local incarnation, and its current gauges.
 type Stats struct {
 	DataOut, ControlOut uint64 // frames accepted for sending
 	DataIn, ControlIn   uint64 // frames delivered
-	BytesOut, BytesIn   uint64 // of batches
+	BytesOut, BytesIn   uint64 // bytes in batches
 	Writes              uint64
 
-	// frames given up by lossy resets, a peer's new life, or while it was down; exact once the same life is
-	// back
+	// Lost counts the frames discarded by lossy resets, by a restart of the peer, or while the link
+	// was down. It is an upper bound until the same incarnation of the peer reconnects.
 	Lost      uint64
-	LostKinds [LostKinds]uint64 // the same by kind
-	PeerLost  uint64            // records of the peer that it gave up, as seen in its numbers
-	Shortened uint64            // times that the link went on without some of the peer's records
-	Dropped   uint64            // events refused because the window was full while a path was up
-	TooLarge  uint64            // frames above MaxMessage, refused
-	// calls made void before they were acknowledged, or refused because calls had failed
+	LostKinds [LostKinds]uint64 // Lost, by kind
+	PeerLost  uint64            // records that the peer discarded, inferred from its sequence numbers
+	Shortened uint64            // times that the link resumed without some of the peer's records
+	Dropped   uint64            // events dropped because the window was full while a path was up
+	TooLarge  uint64            // frames rejected for exceeding MaxMessage
+	// Cancelled counts the calls that were voided before being acknowledged, or rejected after
+	// FxCallsFail.
 	Cancelled uint64
-	Voided    uint64 // void calls received
+	Voided    uint64 // voided calls received
 
-	Held        uint64 // frames that waited for our tables
-	HeldTooLong uint64 // of them delivered before the tables were there
-	HeldExpired uint64 // of those, the ones whose time was over
-	Duplicates  uint64 // records received twice and skipped
-	Faults      uint64 // connections closed because of what came over them
-	Refused     uint64 // handshakes refused by us
+	Held        uint64 // frames that waited for a table version
+	HeldTooLong uint64 // of those, frames delivered before the version arrived
+	HeldExpired uint64 // of those, frames delivered because HoldTime expired
+	Duplicates  uint64 // duplicate records skipped
+	Faults      uint64 // connections closed for protocol violations
+	Refused     uint64 // handshakes rejected by this end
 	Ups         uint64 // paths that came up
-	Resumed     uint64 // of them without loss
-	Resets      uint64 // our lossy resets
-	Rivals      uint64 // connections that were both on their way, of which one was given up
-	Superseded  uint64 // connections that a newer one has taken the place of
-	Unheard     uint64 // times that the peer did not hear us while we heard it
-	Stopped     uint64 // connections given up because this process was stopped for longer than a path may be silent
-	RelayPaths  uint64 // paths over a neighbour that came up
+	Resumed     uint64 // of those, paths that resumed without loss
+	Resets      uint64 // local lossy resets
+	Rivals      uint64 // simultaneous connection attempts, of which one was dropped
+	Superseded  uint64 // connections replaced by a newer one
+	Unheard     uint64 // times that this end received from the peer while the peer received nothing
+	Stopped     uint64 // connections dropped because this process was suspended for longer than the dead time
+	RelayPaths  uint64 // relayed paths that came up
 
-	RelayOut, RelayIn           uint64 // relay items on this connection, on their way over the peer or over us
+	RelayOut, RelayIn           uint64 // relay items on this connection, relayed by either end
 	RelayBytesOut, RelayBytesIn uint64
 
-	WindowBytes   int // kept because the peer has not acknowledged them
-	InflightBytes int // of them written on the current connection
+	WindowBytes   int // bytes kept until the peer acknowledges them
+	InflightBytes int // of those, bytes written to the current connection
 }
 
-// Stats returns a copy.
+// Stats returns a copy of the counters and gauges.
 func (m *Machine) Stats() Stats {
 	s := m.stats
 	lost := m.lostFirst

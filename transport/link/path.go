@@ -194,8 +194,8 @@ func (m *Machine) giveUp(why string, out []Effect) []Effect {
 	return append(out, Effect{Kind: FxDown, Text: why})
 }
 
-// Abandon gives up all that the peer has not acknowledged, and says how many frames that were: an upper
-// bound, as in Stats, which counts them. The Machine takes no further input.
+// Abandon discards all unacknowledged frames and returns their number, which is an upper bound on
+// the loss and is added to Stats.Lost. The Machine must not receive further input.
 func (m *Machine) Abandon() (lost uint64) { return m.dropAll() }
 
 func (m *Machine) dropAll() (lost uint64) {

@@ -12,14 +12,14 @@ type relayPath struct {
 	tries int   // times that no neighbour was left
 }
 
-// Relays says that the peer is a live direct neighbour that understands relay items: it may carry what is for
-// others.
+// Relays reports whether the peer can act as a relay: it is a live direct neighbor that supports
+// relay items.
 func (m *Machine) Relays() bool {
 	c := m.cur
 	return m.state == Up && c != nil && c.phase == open && !c.relay && m.cfg.Relay && c.peer.features&featureRelay != 0
 }
 
-// Relayed says that the path leads over a neighbour.
+// Relayed reports whether the current path goes through a neighbor.
 func (m *Machine) Relayed() bool { return m.cur != nil && m.cur.relay }
 
 // mayRelay says whether to look for a path over a neighbour. If there never was a link, a direct dial has to
@@ -89,9 +89,10 @@ func (m *Machine) notHeard(now int64, out []Effect) []Effect {
 	return m.becomeSuspect(now, out)
 }
 
-// SetNeighbours sets the list of our live direct neighbours (AppendNeighbours) that goes with the next
-// heartbeat. soon says that there are others than before, not only other round trips: then a link at rest does
-// not wait for that. The slice is kept and must not change any more.
+// SetNeighbours sets the list of live direct neighbors (see [RelayPaths.List]) to send with the
+// next heartbeat. Set soon if the neighbors have changed, not just their round-trip times, so that
+// an idle link sends the list immediately. The machine retains list, which must not be modified
+// afterwards.
 func (m *Machine) SetNeighbours(list []byte, soon bool) {
 	m.near, m.nearTold = list, false
 	m.answer = m.answer || soon && m.resting

@@ -5,16 +5,19 @@ import (
 	"strings"
 )
 
-// RelayPaths is a node's part in relaying: the virtual connections of its links, each carried by a common
-// neighbour of the two ends, and the items that it carries for others. It is pure like the machines, belongs
-// to the same goroutine, and speaks to them by feeds.
+// RelayPaths implements relaying for one node. It manages the virtual connections of the node's own
+// links, each carried by a common neighbor of the two ends, and forwards items for other nodes.
+// Like the machines it is a pure state machine, and it must be used on their goroutine. Its methods
+// return a [Feed] for each input that the caller must pass to a machine.
 //
-//	A's machine for B ─FxWrite─▶ Write ─InRelay─▶ A's machine for C ~~~ C's machine for A ─FxRelay─▶ Item ─InRelay─▶ C's machine for B ~~~ …
+//	A's machine for B ─FxWrite─▶ Write ─InRelay─▶ A's machine for C
+//	                                                      │
+//	C's machine for B ◀─InRelay─ Item ◀─FxRelay─  C's machine for A
 //
-// A relayer neither keeps nor reads what it carries. It takes items only from the node that they name as
-// their sender. It passes them only to the node that they name as their receiver, if that is a living direct
-// neighbour. So no item makes more than one hop. If the relayer cannot pass an item on, it ends the virtual
-// connection. The two ends resend whatever was lost on the way.
+// A relay neither stores nor inspects the frames that it forwards. It accepts an item only from its
+// stated sender, and forwards it only to its stated receiver if that is a live direct neighbor, so
+// an item is relayed at most once. If the relay cannot forward an item, it closes the virtual
+// connection, and the two ends retransmit the lost frames.
 type RelayPaths struct {
 	self  []byte
 	peers map[string]*relayPathPeer
@@ -26,15 +29,15 @@ type RelayPaths struct {
 	stats RelayPathStats
 }
 
-// RelayPathStats counts what was carried for others.
+// RelayPathStats counts the items relayed for other nodes.
 type RelayPathStats struct {
-	Frames, Bytes uint64 // passed on
-	Refused       uint64 // not passed on or taken: one of the ends was no live direct neighbour, or not known,
-	Crowded       uint64 // or its connection was full
-	Strange       uint64 // items that could not be read, or lied about where they come from
+	Frames, Bytes uint64 // items and bytes forwarded
+	Refused       uint64 // items rejected because one end was unknown or not a live direct neighbor
+	Crowded       uint64 // items rejected because the receiver's connection was full
+	Strange       uint64 // items that were malformed or had a false sender
 }
 
-// VirtualConn marks the ids of virtual connections. No transport gives out such ids.
+// VirtualConn is the bit that marks the ID of a virtual connection. Transports never set it.
 const VirtualConn = 1 << 63
 
 // virtualMax bounds the virtual connections of one pair: what its machine keeps, and as many that are ending.
@@ -60,20 +63,21 @@ type virtual struct {
 	via    *relayPathPeer
 }
 
-// Feed is an input for one peer's machine. In.Bytes are valid until the next call of the same RelayPaths.
+// Feed is an input for the machine of one peer. In.Bytes is valid until the next call on the same
+// RelayPaths.
 type Feed struct {
 	Peer string
 	In   Input
 }
 
-// NewRelayPaths returns the part of the node of that name. random is any number that an earlier life of ours has
-// hardly used.
+// NewRelayPaths returns the relay state for the node named self. random seeds the connection
+// numbers, and should differ from the values of earlier incarnations.
 func NewRelayPaths(self string, random uint64) *RelayPaths {
 	return &RelayPaths{self: []byte(self), peers: map[string]*relayPathPeer{}, conns: map[uint64]*virtual{}, last: random >> 8}
 }
 
-// Add makes a peer known, or its new machine. room says whether its connection takes so many more bytes at
-// once.
+// Add registers a peer or replaces its machine. room reports whether the peer's connection can
+// accept the given number of bytes immediately.
 func (d *RelayPaths) Add(name string, m *Machine, room func(bytes int) bool) {
 	p := d.peers[name]
 	if p == nil {
@@ -85,7 +89,7 @@ func (d *RelayPaths) Add(name string, m *Machine, room func(bytes int) bool) {
 	p.m, p.room = m, room
 }
 
-// Remove forgets a peer and ends what leads over it or to it.
+// Remove unregisters a peer and closes the virtual connections to it and through it.
 func (d *RelayPaths) Remove(name string, out []Feed) []Feed {
 	p := d.peers[name]
 	if p == nil {
@@ -103,8 +107,8 @@ func (d *RelayPaths) Remove(name string, out []Feed) []Feed {
 	return out
 }
 
-// Up says that the peer's machine has a path: FxUp with its Conn. Virtual connections that led over the peer
-// on another connection have ended.
+// Up handles an FxUp from the peer's machine. If conn is a new connection, Up closes the virtual
+// connections that went through the peer on the previous one.
 func (d *RelayPaths) Up(name string, conn uint64, out []Feed) []Feed {
 	p := d.peers[name]
 	if p == nil {
@@ -118,8 +122,8 @@ func (d *RelayPaths) Up(name string, conn uint64, out []Feed) []Feed {
 	return out
 }
 
-// End ends the virtual connections that lead over the peer, because its own path is lost (FxSuspect, FxDown)
-// or is another one.
+// End closes the virtual connections through a peer whose own path was lost (FxSuspect, FxDown) or
+// replaced.
 func (d *RelayPaths) End(name string, out []Feed) []Feed {
 	p := d.peers[name]
 	if p == nil {
@@ -135,7 +139,8 @@ func (d *RelayPaths) End(name string, out []Feed) []Feed {
 	return out
 }
 
-// Open looks for the best neighbour over which the peer has not been tried (FxRelayPath; avoid is its Conn).
+// Open handles an FxRelayPath by opening a virtual connection through the best neighbor that has
+// not been tried for the peer. avoid is the effect's Conn.
 func (d *RelayPaths) Open(name string, avoid uint64, out []Feed) []Feed {
 	p := d.peers[name]
 	if p == nil {
@@ -180,14 +185,15 @@ func (d *RelayPaths) best(p *relayPathPeer) (via *relayPathPeer) {
 	return via
 }
 
-// Near takes the peer's list of its live direct neighbours (FxNear).
+// Near handles an FxNear by storing the peer's list of live direct neighbors.
 func (d *RelayPaths) Near(name string, list []byte) {
 	if p := d.peers[name]; p != nil {
 		p.near, _ = readNeighbours(p.near, list)
 	}
 }
 
-// Neighbours are the names of that list. known is false if there is none, or if it has no room for all.
+// Neighbours returns the names of the peer's live direct neighbors. known is false if the list is
+// missing or may have been truncated.
 func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
 	p := d.peers[name]
 	if p == nil || len(p.near) == 0 || len(p.near) >= neighboursMax {
@@ -199,7 +205,7 @@ func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
 	return names, true
 }
 
-// List appends our own list, for Machine.SetNeighbours.
+// List appends the local node's list of neighbors to dst, for [Machine.SetNeighbours].
 func (d *RelayPaths) List(dst []byte) []byte {
 	list := make([]neighbour, 0, neighboursMax)
 	for _, p := range d.order {
@@ -210,7 +216,8 @@ func (d *RelayPaths) List(dst []byte) []byte {
 	return appendNeighbours(dst, list)
 }
 
-// Via is the name of the neighbour that carries a virtual connection, "" for another connection.
+// Via returns the name of the neighbor that relays a virtual connection, or "" for any other
+// connection.
 func (d *RelayPaths) Via(conn uint64) string {
 	if v := d.conns[conn]; v != nil {
 		return v.via.name
@@ -218,11 +225,12 @@ func (d *RelayPaths) Via(conn uint64) string {
 	return ""
 }
 
-// Stats returns a copy.
+// Stats returns a copy of the counters.
 func (d *RelayPaths) Stats() RelayPathStats { return d.stats }
 
-// Write carries one frame of a virtual connection (FxWrite). If the neighbour's connection is full, the
-// virtual one ends: it may not wait for the neighbour, nor make the neighbour wait.
+// Write handles an FxWrite on a virtual connection. If the connection to the neighbor is full,
+// Write closes the virtual connection, because relayed traffic must neither wait for the neighbor
+// nor delay it.
 func (d *RelayPaths) Write(conn uint64, frame []byte, out []Feed) []Feed {
 	v := d.conns[conn]
 	if v == nil {
@@ -236,7 +244,7 @@ func (d *RelayPaths) Write(conn uint64, frame []byte, out []Feed) []Feed {
 	return append(out, Feed{v.via.name, Input{Kind: InRelay, Bytes: d.buf}})
 }
 
-// Close ends a virtual connection for both ends (FxClose).
+// Close handles an FxClose by closing a virtual connection at both ends.
 func (d *RelayPaths) Close(conn uint64, out []Feed) []Feed {
 	v := d.conns[conn]
 	if v == nil {
@@ -246,7 +254,7 @@ func (d *RelayPaths) Close(conn uint64, out []Feed) []Feed {
 	return d.tellEnd(v, out)
 }
 
-// Item takes a relay item from the peer (FxRelay): for us, or to be passed on.
+// Item handles an FxRelay from a peer. It delivers the item locally or forwards it to its receiver.
 func (d *RelayPaths) Item(from string, body []byte, out []Feed) []Feed {
 	p := d.peers[from]
 	h, frame, ok := readRelay(body)
