@@ -182,7 +182,7 @@ func TestRefusedPagesSpeak(t *testing.T) {
 		}
 		c.wantEnd()
 	}
-	if n := strings.Count(log.String(), "https://app.example may not connect"); n != 1 {
+	if n := strings.Count(log.String(), "https://app.example is not allowed"); n != 1 {
 		t.Errorf("%d lines: %s", n, &log)
 	}
 }

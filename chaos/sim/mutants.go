@@ -42,7 +42,7 @@ var mutants = []mutant{
 	{"internal/worker/deliver.go", "	case f.Filter.Has != 0 && !w.admits(f, at):\n", "	case f.Filter.Has != 0 && w.admits(f, at):\n", "lists of receivers are read upside down"},
 	{"internal/worker/deliver.go", "	if match != wamp.Exact { // who subscribed to a pattern is told the topic (PBS-06)\n", "	if match == wamp.Prefix { // who subscribed to a pattern is told the topic (PBS-06)\n", "events for wildcards do not name their topic"},
 	{"internal/worker/call.go", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	} else {\n		w.closeCall(c)\n	}\n", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	}\n", "records outlive their calls"},
-	{"internal/worker/call.go", "		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, \"\", \"was canceled by its caller\"))\n", "", "who cancels is not answered"},
+	{"internal/worker/call.go", "		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, \"\", \"was canceled by the caller\"))\n", "", "who cancels is not answered"},
 	{"internal/worker/call.go", "func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait) }", "func (w *Worker) abandonCall(c dealer.Call) {}", "callees are not told that the caller has gone"},
 	{"internal/worker/call.go", "	w.breakCall(c, true, wamp.ErrTimeout, ", "	w.breakCall(c, false, wamp.ErrTimeout, ", "callees are not told that time is up"},
 	{"internal/worker/call.go", "	w.caller.DropNode(uint8(node), w.callLost)\n", "", "calls to a node that is lost wait"},

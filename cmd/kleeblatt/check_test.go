@@ -99,7 +99,7 @@ func TestCheckPlugins(t *testing.T) {
 		t.Errorf("%d, %q", status, said)
 	}
 	file := textFile(t, "node.yaml", plugin+"{rule: []}")
-	if status, _, said := ask(t.Context(), "check", file); status == statusOK || !strings.HasPrefix(said, file+":2: plugin rules: it refuses its settings: ") {
+	if status, _, said := ask(t.Context(), "check", file); status == statusOK || !strings.HasPrefix(said, file+":2: plugin rules: the plugin rejected its settings: ") {
 		t.Errorf("%d, %q", status, said)
 	}
 }

@@ -90,7 +90,7 @@ func TestOperateBySocket(t *testing.T) {
 	if out := does(t, "reload"); !strings.Contains(out, "now uses") {
 		t.Errorf("reload says %q", out)
 	}
-	declines(t, "no node of that name is cut off", "forget", "n7")
+	declines(t, "no unreachable node has that name", "forget", "n7")
 	declines(t, "no local node named n7 (local nodes: n1)", "drain", "--admin", "n7")
 
 	operated(t, "n2")

@@ -23,9 +23,9 @@ func TestPluginPlaysStories(t *testing.T) {
 	}
 	for story, want := range map[string]string{
 		rules + "  - {call: a}":        "line 3: a message needs publish, call or testament with a URI, and expect",
-		"messages: [{}]":               "plugin rules: it refuses its settings: there are no rules",
-		rules + " - call: a: b":        "this is not YAML",
-		rules + "  - {call: a, no: 1}": "line 3: a message has no key no",
+		"messages: [{}]":               "plugin rules: the plugin rejected its settings: there are no rules",
+		rules + " - call: a: b":        "invalid YAML",
+		rules + "  - {call: a, no: 1}": "line 3: a message has the unknown key no",
 	} {
 		file := textFile(t, "story.yaml", story)
 		if status, _, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", file); status != statusFailed || !strings.Contains(complaints, file+": ") || !strings.Contains(complaints, want) {
@@ -43,7 +43,7 @@ func TestPluginNew(t *testing.T) {
 	if _, err := os.Stat(folder + "/chat.ts"); err != nil {
 		t.Error(err)
 	}
-	if status, _, complaints := ask(t.Context(), "plugin", "new", folder); status != statusFailed || !strings.Contains(complaints, "is there already") {
+	if status, _, complaints := ask(t.Context(), "plugin", "new", folder); status != statusFailed || !strings.Contains(complaints, "already exists") {
 		t.Errorf("the second time: %d %s", status, complaints)
 	}
 }

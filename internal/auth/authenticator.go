@@ -68,10 +68,10 @@ type Vouched struct {
 
 var (
 	noSuchRole = &Refusal{wamp.ErrNoSuchRole,
-		"this user's role does not exist in this realm: the operator of the router can add it to roles"}
+		"this user's role does not exist in this realm; ask the operator to add it to roles"}
 	unanswered = &Refusal{wamp.ErrAuthenticationFailed,
-		"the procedure that decides about this did not answer"}
-	errUnusable = errors.New("auth: the authenticator's answer cannot be used")
+		"the authenticator did not respond; try again later"}
+	errUnusable = errors.New("auth: the authenticator's response is invalid")
 )
 
 const (

@@ -48,7 +48,7 @@ func NewCRAKey(secret Secret, salt string, iterations, keyLen int) (*CRAKey, err
 		keyLen = craKeyLen
 	}
 	if iterations < 1 || keyLen < 1 || keyLen > keyLenMax {
-		return nil, errors.New("auth: a salted key needs at least one iteration, and a length of 1 to 1024 " +
+		return nil, errors.New("auth: a salted key requires at least one iteration and a length of 1 to 1024 " +
 			"bytes")
 	}
 	k, err := pbkdf2.Key(sha256.New, string(secret), []byte(salt), iterations, keyLen)

@@ -12,7 +12,7 @@ import (
 type PublicKey [ed25519.PublicKeySize]byte
 
 // ErrPublicKey says that text is no key.
-var ErrPublicKey = errors.New("auth: a cryptosign key has 32 bytes, written in hex")
+var ErrPublicKey = errors.New("auth: a cryptosign key must be 32 bytes in hex")
 
 // ParsePublicKey reads a key in hex.
 func ParsePublicKey(s string) (k PublicKey, err error) {

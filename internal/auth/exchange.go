@@ -84,13 +84,13 @@ type Refusal struct{ URI, Text string }
 // The texts of refusals are the same for an unknown user, a user who does not have the method, and a wrong
 // credential.
 var (
-	denied    = &Refusal{wamp.ErrAuthenticationDenied, "the credentials are not right"}
+	denied    = &Refusal{wamp.ErrAuthenticationDenied, "invalid credentials"}
 	noBinding = &Refusal{wamp.ErrAuthenticationFailed,
-		"this connection does not support this channel_binding"}
+		"this connection does not support the requested channel_binding"}
 	tooLong = &Refusal{wamp.ErrAuthenticationFailed,
 		"authid, authrole or a value of authextra is longer than 512 bytes"}
 	unreadable = &Refusal{wamp.ErrAuthenticationFailed,
-		"authextra lacks what the method needs, or the router cannot read it"}
+		"authextra is malformed or lacks a field that the authentication method requires"}
 )
 
 // noMethod refuses what the client offers. Which methods a realm takes is no secret: anybody can try them
@@ -104,13 +104,13 @@ func (r *Realm) noMethod(offered []string, onlyAnonymous bool) *Refusal {
 	}
 	remedy := "; offer one of these in authmethods: " + strings.Join(taken, ", ")
 	if taken == nil {
-		remedy = "; its configuration does not let anybody in yet"
+		remedy = "; no authentication method is configured for it"
 	}
 	if onlyAnonymous {
 		return &Refusal{wamp.ErrAuthenticationRequired,
-			"this realm does not take anonymous sessions" + remedy}
+			"this realm does not accept anonymous sessions" + remedy}
 	}
-	return &Refusal{wamp.ErrNoMatchingAuthMethod, "this realm does not take authmethods " + wamp.Quoted(strings.Join(offered, ", ")) + remedy}
+	return &Refusal{wamp.ErrNoMatchingAuthMethod, "this realm does not accept authmethods " + wamp.Quoted(strings.Join(offered, ", ")) + remedy}
 }
 
 // textMax bounds what a client says of itself in HELLO, in bytes of each text: it is kept while the client is
@@ -160,7 +160,7 @@ func (r *Realm) Begin(a *Attempt, random func() uint64) Outcome {
 	case a.tooLong():
 		return Outcome{Refusal: tooLong}
 	case a.AuthRole != "" && !r.hasRole(a.AuthRole):
-		return Outcome{Refusal: &Refusal{wamp.ErrNoSuchRole, "this realm has no role " + wamp.Quoted(a.AuthRole) + "; leave authrole out to get your user's role"}}
+		return Outcome{Refusal: &Refusal{wamp.ErrNoSuchRole, "this realm has no role " + wamp.Quoted(a.AuthRole) + "; omit authrole to use your user's role"}}
 	}
 	for _, m := range offered {
 		onlyAnonymous = onlyAnonymous && m == MethodAnonymous
@@ -183,7 +183,7 @@ func (r *Realm) begin(method string, a *Attempt, random func() uint64) Outcome {
 	}
 	if a.AuthID == "" && (method != MethodTicket || r.tokens == nil) {
 		// only a key and a token name their user without it (TIK-02, CSG-06)
-		return Outcome{Refusal: &Refusal{wamp.ErrAuthenticationDenied, "authmethod " + method + " needs an authid in HELLO"}, noGuess: true}
+		return Outcome{Refusal: &Refusal{wamp.ErrAuthenticationDenied, "authmethod " + method + " requires an authid in HELLO"}, noGuess: true}
 	}
 	if r.asks(method) && method != MethodTicket { // a ticket is shown to it
 		return r.ask(method, a, "", r.static(a.AuthID, method), func(u *User, wrong *Refusal) Outcome { return r.challenge(method, a, u, wrong, random) })

@@ -35,7 +35,7 @@ type jwk struct {
 func (f *keyFile) parseJSON(text []byte) error {
 	var members map[string]json.RawMessage
 	if json.Unmarshal(text, &members) != nil { // its error would quote the file, which may hold a secret
-		return errors.New("is truncated or not valid JSON: write it again")
+		return errors.New("is truncated or not valid JSON: rewrite the file")
 	}
 	switch {
 	case members["keys"] != nil:
@@ -81,7 +81,7 @@ func (f *keyFile) parseSet(set []json.RawMessage) {
 		case w.Use != "" && w.Use != "sig", len(w.KeyOps) > 0 && !slices.Contains(w.KeyOps, "verify") && !slices.Contains(w.KeyOps, "sign"):
 			continue
 		case w.Kty == "oct" && published:
-			err = errors.New("it is a shared secret in a set of public keys, so it may be public too: give secrets a file of their own")
+			err = errors.New("it is a shared secret in a public key set, so it may be exposed: put secrets in a separate file")
 		default:
 			k.Key, err = w.key()
 		}

@@ -66,7 +66,7 @@ type Tokens struct {
 
 // BadToken is for whatever is wrong with a token. The client does not learn the cause, and the log does.
 var BadToken = &Refusal{wamp.ErrAuthenticationDenied,
-	"this token lets nobody in here. Get a new one, or ask the operator of the router: its log says why"}
+	"the token was rejected; get a new one, or ask the operator to look up the cause in the router's log"}
 
 // unverifiedError is returned by a Tokens.Judge for a token whose signature no key has verified.
 type unverifiedError struct{ error }
@@ -102,7 +102,7 @@ func whyNoToken(ticket string) string {
 	case strings.HasPrefix(strings.ToLower(trimmed), "bearer "):
 		return no + "it starts with Bearer; send only the token"
 	case isToken(trimmed):
-		return no + "it starts with white space or a quote; send only the token"
+		return no + "it starts with whitespace or a quote; send only the token"
 	case strings.HasPrefix(trimmed, "{"):
 		return no + "it is a JSON object; send only its access_token"
 	}
@@ -117,15 +117,15 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 	switch {
 	case err != nil:
 	case u.Realms != nil && !slices.Contains(u.Realms, a.Realm):
-		err = fmt.Errorf("the token of %.100q is for the realms %.200q, not for %.100q",
+		err = fmt.Errorf("the token of %.100q is valid for the realms %.200q, not for %.100q",
 			u.AuthID, u.Realms, a.Realm)
 	case a.AuthID != "" && a.AuthID != u.AuthID:
-		err = fmt.Errorf("the token is that of %.100q, but the client calls itself %.100q", u.AuthID, LoggedAuthID(a.AuthID))
+		err = fmt.Errorf("the token belongs to %.100q, but the client sent the authid %.100q", u.AuthID, LoggedAuthID(a.AuthID))
 	case !u.mayBe(a.AuthRole):
-		err = fmt.Errorf("the token of %.100q gives the role %.100q, but the client asks for %.100q",
+		err = fmt.Errorf("the token of %.100q grants the role %.100q, but the client requested %.100q",
 			u.AuthID, u.Role, a.AuthRole)
 	case r.users[u.AuthID] != nil:
-		err = fmt.Errorf("the configuration has a user %.100q, who has to join by what stands there, not by a "+
+		err = fmt.Errorf("user %.100q is defined in the configuration and must log in with the configured credentials, not with a "+
 			"token", u.AuthID)
 	}
 	if err != nil {

@@ -4,7 +4,7 @@ package auth
 
 import "errors"
 
-var errSlim = errors.New("is of no use, because this slim build takes no JSON Web Tokens: remove jwt, or use the full build")
+var errSlim = errors.New("cannot be used because this slim build does not support JSON Web Tokens: remove jwt, or use the full build")
 
 // ParseTokenKeys refuses all keys, and with them each configuration that has tokens.
 func ParseTokenKeys([]byte) ([]TokenKey, []string, error) { return nil, nil, errSlim }

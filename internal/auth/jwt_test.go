@@ -276,7 +276,7 @@ func TestTokenLetsNobodyIn(t *testing.T) {
 		{"for no program", with("aud", nil), nil, "aud claim is required"},
 		{"signed by nobody", tokenOf(t, "none", "", nil, claimsOfZoe(nil)), nil, "none"},
 		{"signed with the public key as a secret", tokenOf(t, "HS256", "", []byte(public), claimsOfZoe(nil)), nil, "HS256"},
-		{"signed by a stranger", tokenOf(t, "EdDSA", "", stranger, claimsOfZoe(nil)), nil, "no key for EdDSA"},
+		{"signed by a stranger", tokenOf(t, "EdDSA", "", stranger, claimsOfZoe(nil)), nil, "no key matches the token's alg EdDSA"},
 		{"of one algorithm, signed by another", tokenOf(t, "RS256", "", stranger, claimsOfZoe(nil)), nil, "signature is invalid"},
 		{"without its signature", head + "." + body + ".", nil, "signature is invalid"},
 		{"with other claims", head + "." + web(claims) + "." + signature, nil, "signature is invalid"},
@@ -297,7 +297,7 @@ func TestTokenLetsNobodyIn(t *testing.T) {
 		{"of another client", tokenOf(t, "RS256", "", key, claimsOfZoe(map[string]any{"aud": nil, "client_id": "shop"})), nil, "client_id shop"},
 		{"of our client, for another program", tokenOf(t, "RS256", "", key, claimsOfZoe(map[string]any{"aud": "shop", "client_id": "kleeblatt"})), nil, "aud shop"},
 		{"with a Bearer prefix", "Bearer " + good, nil, "starts with Bearer"},
-		{"in quotes", `"` + good + `"`, nil, "white space or a quote"},
+		{"in quotes", `"` + good + `"`, nil, "whitespace or a quote"},
 		{"inside the issuer's response", `{"access_token":"` + good + `"}`, nil, "only its access_token"},
 		{"that is opaque", "gho_16C7e42F292c6912", nil, "opaque"},
 		{"that is empty", "", nil, "it is empty"},
@@ -309,7 +309,7 @@ func TestTokenLetsNobodyIn(t *testing.T) {
 		{"for something else than realms", with("realms", 7), nil, "not for \"realm1\""},
 		{"under another name", good, func(a *Attempt) { a.AuthID = "ann" }, `calls itself "ann"`},
 		{"in another role", good, func(a *Attempt) { a.AuthRole = "backend" }, `asks for "backend"`},
-		{"of a user of the file", with("sub", "joe"), nil, `has a user "joe"`},
+		{"of a user of the file", with("sub", "joe"), nil, `user "joe" is defined in the configuration`},
 	} {
 		d := newDoor(t, usualRules(), keysOf(t, public)...)
 		var change []func(*Attempt)

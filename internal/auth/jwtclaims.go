@@ -65,7 +65,7 @@ func (r *TokenRules) bearer(claims map[string]any) (*User, error) {
 	name, _ := claimOf(claims, r.AuthIDClaim)
 	u := &User{AuthID: text(name), Role: r.DefaultRole, provider: ProviderToken}
 	if u.AuthID == "" || len(u.AuthID) > textMax {
-		return nil, fmt.Errorf("the token's claim %s has to be a string or an integer of 1 to %d bytes, because it is the authid",
+		return nil, fmt.Errorf("the token's claim %s is the authid, so it must be a string or an integer of 1 to %d bytes",
 			r.AuthIDClaim, textMax)
 	}
 	has := r.Roles[:1]
@@ -76,7 +76,7 @@ func (r *TokenRules) bearer(claims map[string]any) (*User, error) {
 	if i := slices.IndexFunc(r.Roles, func(role string) bool { return slices.Contains(has, role) }); i >= 0 {
 		u.Role = r.Roles[i]
 	} else if u.Role == "" {
-		return nil, fmt.Errorf("the token of %.100q has none of the roles %.200q in its claim %s, but %.200q",
+		return nil, fmt.Errorf("the token of %.100q has none of the roles %.200q: its claim %s contains %.200q",
 			u.AuthID, r.Roles, r.RoleClaim, has)
 	}
 	if realms, given := claimOf(claims, r.RealmsClaim); given || r.RealmsNeeded {

@@ -77,7 +77,7 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 // keysFor returns the keys that may have signed a token.
 func keysFor(t *jwt.Token, keys []TokenKey) (any, error) {
 	if _, there := t.Header["crit"]; there {
-		return nil, errors.New("the token needs an extension (crit) that the node does not support")
+		return nil, errors.New("the token requires an extension (crit) that the node does not support")
 	}
 	alg := t.Method.Alg()
 	if alg == algEd25519 { // registered by a program that embeds the node
@@ -96,7 +96,7 @@ func keysFor(t *jwt.Token, keys []TokenKey) (any, error) {
 		}
 	}
 	if len(fit.Keys) == 0 {
-		return nil, fmt.Errorf("there is no key for %s with the kid %.100q", alg, id)
+		return nil, fmt.Errorf("no key matches the token's alg %s and kid %.100q", alg, id)
 	}
 	return fit, nil
 }

@@ -63,17 +63,17 @@ func (k *TokenKey) validate() error {
 	switch key := k.Key.(type) {
 	case *rsa.PublicKey:
 		if n := key.N.BitLen(); n < rsaBitsMin || n > rsaBitsMax {
-			return fmt.Errorf("an RSA key needs %d to %d bits, not %d", rsaBitsMin, rsaBitsMax, n)
+			return fmt.Errorf("an RSA key must have %d to %d bits, not %d", rsaBitsMin, rsaBitsMax, n)
 		}
 		if key.E < 3 || key.E%2 == 0 || key.N.Bit(0) == 0 {
 			return errors.New("its RSA modulus or exponent is invalid")
 		}
 	case Secret:
 		if isPublicKey(string(key)) {
-			return errors.New("it is a public key, with which anyone could sign tokens: list its file in keys")
+			return errors.New("it is a public key, so anyone could sign tokens with it as a secret: list its file in keys instead")
 		}
 		if len(key) < minSecretBytes {
-			return fmt.Errorf("a shared secret needs at least %d bytes: openssl rand -hex 32 generates one", minSecretBytes)
+			return fmt.Errorf("a shared secret must have at least %d bytes: generate one with openssl rand -hex 32", minSecretBytes)
 		}
 	}
 	switch supported := k.algorithms(); {
@@ -148,9 +148,9 @@ func ParseTokenKeys(text []byte) (keys []TokenKey, warnings []string, err error)
 	case len(f.keys) == 0 && len(f.skipped) > 0:
 		return nil, nil, errors.New("has no usable key: " + strings.Join(f.skipped, "; "))
 	case len(f.keys) == 0:
-		return nil, nil, errors.New("has no public key: write the issuer's signing keys into it, as PEM or as a JSON Web Key Set")
+		return nil, nil, errors.New("has no public key: add the issuer's signing keys, as PEM or as a JSON Web Key Set")
 	case len(f.keys) > tokenKeysMax:
-		return nil, nil, fmt.Errorf("has %d keys, but may have at most %d: remove old ones", len(f.keys), tokenKeysMax)
+		return nil, nil, fmt.Errorf("has %d keys, but the limit is %d: remove old ones", len(f.keys), tokenKeysMax)
 	}
 	return f.keys, f.skipped, nil
 }
@@ -161,7 +161,7 @@ func (f *keyFile) parsePEM(id string, text []byte) error {
 		var block *pem.Block
 		if block, text = pem.Decode(text); block == nil {
 			if bytes.Contains(text, []byte("-----BEGIN ")) {
-				return errors.New("is truncated: write it again")
+				return errors.New("is truncated: rewrite the file")
 			}
 			return nil
 		}
@@ -184,5 +184,5 @@ func publicKey(kind string, der []byte) (any, error) {
 		}
 		return c.PublicKey, nil
 	}
-	return nil, fmt.Errorf("it is a %.40q, not a public key: openssl pkey -pubout writes one", kind)
+	return nil, fmt.Errorf("it is a %.40q, not a public key: extract the public key with openssl pkey -pubout", kind)
 }

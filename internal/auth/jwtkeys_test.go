@@ -107,9 +107,9 @@ func TestUnusableKeys(t *testing.T) {
 	good, strong := jwkOf(t, "k1", joeKey.Public()), jwkOf(t, "k2", signers()["RS256"].Public())
 	for _, c := range [][2]string{
 		{string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})), `it is a "PRIVATE KEY"`},
-		{pemOf(t, short), "needs 2048 to 8192 bits, not 1024"},
+		{pemOf(t, short), "must have 2048 to 8192 bits, not 1024"},
 		{pemOf(t, narrow.Public()), "its type is not"},
-		{jwkOf(t, "old", short), `key "old" is skipped: an RSA key needs`},
+		{jwkOf(t, "old", short), `key "old" is skipped: an RSA key must have`},
 		{strings.Replace(good, `"x"`, `"d":"AAAA","x"`, 1), "it is a private key"},
 		{strings.Replace(strong, "AQAB", "AQ", 1), "exponent is invalid"},
 		{strings.Replace(strong, "AQAB", "AQABAQAB", 1), "exponent has more than"},
@@ -150,7 +150,7 @@ func TestKeyFiles(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "has no public key", "hello": "has no public key", setOf(): "has no public key", `{"error":"try later"}`: "has no public key",
 		`{`: "not valid JSON", `{"keys":1}`: "keys is not a list", `{"jwks_uri":""}`: "download its jwks_uri", key + key[:60]: "is truncated",
-		setOf(strings.Repeat(good+",", tokenKeysMax) + good): "has 33 keys, but may have at most 32",
+		setOf(strings.Repeat(good+",", tokenKeysMax) + good): "has 33 keys, but the limit is 32",
 	} {
 		if keys, _, err := ParseTokenKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200s: %d keys, %v, want: %s", text, len(keys), err, want)

@@ -14,7 +14,7 @@ import (
 // whether it dials or is dialled, so either use of it in TLS will do.
 func VerifyNode(shown []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
 	if len(shown) == 0 {
-		return errors.New("there is no certificate")
+		return errors.New("no certificate was presented")
 	}
 	between := x509.NewCertPool()
 	for _, c := range shown[1:] {

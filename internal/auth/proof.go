@@ -51,14 +51,14 @@ func (p *Proof) Hello(random func() uint64) (Extra, error) {
 	case MethodTicket, MethodCRA, MethodCertificate:
 		return Extra{}, nil
 	}
-	return Extra{}, fmt.Errorf("auth: this program has no method %q: use %s, %s, %s, %s or %s",
+	return Extra{}, fmt.Errorf("auth: unsupported authentication method %q: use %s, %s, %s, %s or %s",
 		p.Method, MethodTicket, MethodCRA, MethodScramShort, MethodCryptosign, MethodCertificate)
 }
 
 func (p *Proof) key() (ed25519.PrivateKey, error) {
 	seed, err := hex.DecodeString(strings.TrimSpace(string(p.Secret)))
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return nil, errors.New("auth: a private key for cryptosign has 32 bytes, written in hex")
+		return nil, errors.New("auth: a cryptosign private key must be 32 bytes in hex")
 	}
 	return ed25519.NewKeyFromSeed(seed), nil
 }
@@ -99,12 +99,12 @@ func (p *Proof) answerCryptosign(c *Extra) (Answer, error) {
 	}
 	message, err := hex.DecodeString(c.Challenge)
 	if err != nil || len(message) != 32 {
-		return Answer{}, errors.New("auth: the router's challenge does not have 32 bytes in hex")
+		return Answer{}, errors.New("auth: the router's challenge is not 32 bytes in hex")
 	}
 	return Answer{Signature: hex.EncodeToString(append(ed25519.Sign(key, message), message...))}, nil
 }
 
-var errTooDear = errors.New("auth: the router asks for more work than it may")
+var errTooDear = errors.New("auth: the router's key derivation parameters are outside this client's limits")
 
 func (p *Proof) answerScram(hello, c *Extra) (a Answer, err error) {
 	salt, err := base64.StdEncoding.DecodeString(c.Salt)
@@ -112,13 +112,13 @@ func (p *Proof) answerScram(hello, c *Extra) (a Answer, err error) {
 	case err != nil:
 		return a, fmt.Errorf("auth: the router's salt is not base64: %w", err)
 	case !strings.HasPrefix(c.Nonce, hello.Nonce) || len(c.Nonce) == len(hello.Nonce):
-		return a, errors.New("auth: the router's nonce does not begin with ours")
+		return a, errors.New("auth: the router's nonce does not extend the client's nonce")
 	case c.Iterations < 1 || c.Iterations > clientIterationsMax || c.Memory > argon2MemoryMax:
 		return a, errTooDear
 	}
 	switch {
 	case c.KDF != KDFPBKDF2 && c.KDF != KDFArgon2 && c.KDF != KDFArgon2Text:
-		return a, fmt.Errorf("auth: the router derives keys by %q, which this program does not know", c.KDF)
+		return a, fmt.Errorf("auth: the router uses the unsupported key derivation function %q", c.KDF)
 	case c.KDF != KDFPBKDF2 && c.Iterations > argon2IterationsMax:
 		return a, errTooDear
 	}

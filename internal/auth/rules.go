@@ -78,7 +78,7 @@ type Verdict struct {
 // NewRules makes rules for a role; without any it may do nothing.
 func NewRules(list []Rule) (*Rules, error) {
 	if len(list) > RulesMax {
-		return nil, fmt.Errorf("auth: a role has %d rules, but may have at most %d", len(list), RulesMax)
+		return nil, fmt.Errorf("auth: a role has %d rules, but the limit is %d", len(list), RulesMax)
 	}
 	r := &Rules{list: make([]ruled, 0, len(list))}
 	for _, x := range list {

@@ -98,18 +98,18 @@ func ScramCost(kdf string, iterations, memory int) (rounds, kib int, err error) 
 	switch kdf {
 	case KDFPBKDF2:
 		if iterations = cmp.Or(iterations, pbkdf2Iterations); iterations < 1 {
-			return 0, 0, fmt.Errorf("auth: scram by %s needs at least one iteration", kdf)
+			return 0, 0, fmt.Errorf("auth: scram with %s requires at least one iteration", kdf)
 		}
 		return iterations, 0, nil
 	case KDFArgon2, KDFArgon2Text:
 		iterations, memory = cmp.Or(iterations, argon2Iterations), cmp.Or(memory, argon2MemoryKiB)
 		if memory > argon2MemoryMax || memory < 8 || iterations < 1 || iterations > argon2IterationsMax {
-			return 0, 0, fmt.Errorf("auth: scram by %s takes 1 to %d iterations and 8 to %d KiB of memory",
+			return 0, 0, fmt.Errorf("auth: scram with %s requires 1 to %d iterations and 8 to %d KiB of memory",
 				kdf, argon2IterationsMax, argon2MemoryMax)
 		}
 		return iterations, memory, nil
 	}
-	return 0, 0, fmt.Errorf("auth: scram takes the kdfs %s, %s and %s, not %q",
+	return 0, 0, fmt.Errorf("auth: the scram kdf must be %s, %s or %s, not %q",
 		KDFPBKDF2, KDFArgon2, KDFArgon2Text, kdf)
 }
 

@@ -62,7 +62,7 @@ const (
 
 // Throttled is the refusal for a login that a Throttle does not admit.
 var Throttled = &Refusal{wamp.ErrUnavailable,
-	"too many logins from this address have failed (limits.failed_logins); check the credentials, and retry in a minute"}
+	"too many failed logins from this address (limits.failed_logins); check the credentials, and retry in a minute"}
 
 // NewThrottle returns a Throttle that admits perMinute failures from an address at once, and as many per minute from
 // then on. It returns nil for 0. now is a monotonic clock that is never negative.

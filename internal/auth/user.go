@@ -157,7 +157,7 @@ func (r *Realm) addDynamic(c *RealmConfig) error {
 	for _, a := range c.Authenticators {
 		for _, m := range a.Methods {
 			if r.asks(m) {
-				return fmt.Errorf("auth: two authenticators would be asked for %s", m)
+				return fmt.Errorf("auth: two authenticators are configured for %s", m)
 			}
 			r.dynamic[canonical(m)] = a
 		}
@@ -182,10 +182,10 @@ func (r *Realm) addDynamic(c *RealmConfig) error {
 
 func (r *Realm) add(u *User) error {
 	if u.AuthID == "" || u.Role == "" {
-		return fmt.Errorf("auth: user %q needs an authid and a role", u.AuthID)
+		return fmt.Errorf("auth: user %q must have an authid and a role", u.AuthID)
 	}
 	if len(u.AuthID) > textMax {
-		return fmt.Errorf("auth: the authid %.20q… has more than %d bytes", u.AuthID, textMax)
+		return fmt.Errorf("auth: the authid %.20q… is longer than %d bytes", u.AuthID, textMax)
 	}
 	if r.users[u.AuthID] != nil {
 		return fmt.Errorf("auth: two users have the authid %q", u.AuthID)
@@ -211,7 +211,7 @@ func (r *Realm) add(u *User) error {
 		}
 	}
 	if !any {
-		return fmt.Errorf("auth: user %q has no credential, so it could never join", u.AuthID)
+		return fmt.Errorf("auth: user %q has no credentials and cannot log in", u.AuthID)
 	}
 	return nil
 }

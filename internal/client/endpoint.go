@@ -44,7 +44,7 @@ func parseEndpoint(raw string) (endpoint, error) {
 	}
 	port, known := defaultPorts[u.Scheme]
 	if !known {
-		return endpoint{}, fmt.Errorf("url %q: the scheme has to be ws, wss, rs, rss, quic or unix, as in ws://HOST:PORT/ws", raw)
+		return endpoint{}, fmt.Errorf("url %q: the scheme must be ws, wss, rs, rss, quic or unix, as in ws://HOST:PORT/ws", raw)
 	}
 	if u.Hostname() == "" {
 		return endpoint{}, fmt.Errorf("url %q: the host is missing", raw)
@@ -68,7 +68,7 @@ func parseEndpoint(raw string) (endpoint, error) {
 		e.network, e.tls = "quic", true
 	}
 	if !e.websocket && (strings.Trim(u.Path, "/") != "" || u.RawQuery != "") {
-		return endpoint{}, fmt.Errorf("url %q: RawSocket has no path: remove it", raw)
+		return endpoint{}, fmt.Errorf("url %q: a RawSocket URL has no path: remove it", raw)
 	}
 	return e, nil
 }
@@ -80,7 +80,7 @@ func unixEndpoint(raw string, u *url.URL) (endpoint, error) {
 		path = u.Opaque
 	}
 	if path == "" || u.Host != "" {
-		return endpoint{}, fmt.Errorf("url %q: write unix:///path/of/socket", raw)
+		return endpoint{}, fmt.Errorf("url %q: use the form unix:///path/to/socket", raw)
 	}
 	return endpoint{url: raw, network: "unix", address: path, host: "localhost"}, nil
 }

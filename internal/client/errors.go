@@ -13,7 +13,7 @@ var (
 	// ErrClosed: the client was closed by its user.
 	ErrClosed = errors.New("client closed")
 	// ErrLost: the connection ended before the answer came; what was asked for may have happened.
-	ErrLost = errors.New("connection lost before the answer")
+	ErrLost = errors.New("connection lost before the response")
 	// ErrMayHaveRun is ErrLost of a call.
 	ErrMayHaveRun = fmt.Errorf("%w: the call may have run", ErrLost)
 	// errUnsent is ErrLost of what was not sent.

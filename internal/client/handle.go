@@ -10,7 +10,7 @@ import (
 // GoodbyeError is a router that ended the session in good order, as it does when it shuts down.
 type GoodbyeError struct{ Reason string }
 
-func (e *GoodbyeError) Error() string { return "the router said goodbye: " + e.Reason }
+func (e *GoodbyeError) Error() string { return "the router closed the session: " + e.Reason }
 
 // handle takes one message of an established session. An error ends the session.
 func (s *session) handle(m *codec.Message) error {

@@ -17,7 +17,7 @@ import (
 )
 
 // errImpostor is what becomes of a router that cannot prove that it knows the password's verifier (SCR-04).
-var errImpostor = errors.New("the router did not prove that it knows the password: it may be another router")
+var errImpostor = errors.New("the router did not prove that it knows the password: it may be an impostor")
 
 // proof returns the credentials for the next connection.
 func (cfg *Config) proof(ctx context.Context) (*auth.Proof, error) {
@@ -88,8 +88,8 @@ func (s *session) answer(hello *auth.Extra, m *codec.Message) (verifier string, 
 	if p == nil || string(m.URI) != p.Method {
 		s.wire.write(codec.AppendAbort(nil, s.format, wamp.ErrNoMatchingAuthMethod,
 			"this client has no credentials"))
-		return "", &AbortError{Reason: wamp.ErrNoMatchingAuthMethod, Message: "the router asks for " +
-			"authentication by " + string(m.URI)}
+		return "", &AbortError{Reason: wamp.ErrNoMatchingAuthMethod, Message: "the router requires " +
+			"authentication with " + string(m.URI)}
 	}
 	var x codec.AuthExtra
 	if err := s.parser.AuthExtra(s.format, wamp.Challenge, m.Dict, &x); err != nil {
@@ -101,7 +101,7 @@ func (s *session) answer(hello *auth.Extra, m *codec.Message) (verifier string, 
 	})
 	if err != nil {
 		s.wire.write(codec.AppendAbort(nil, s.format, wamp.ErrAuthenticationFailed,
-			"this client cannot answer the challenge"))
+			"this client cannot respond to the challenge"))
 		return "", err
 	}
 	return a.Verifier, s.wire.write(codec.AppendAuthenticate(nil, s.format, a.Signature, extraFields(&a.Extra)))

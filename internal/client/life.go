@@ -87,7 +87,7 @@ func (w *watchdog) check() (ping, silent bool) {
 		w.allowed = checksPerTimeout - 1 + int(transferTime(unconfirmed)/w.interval)
 	}
 	if w.quiet > 0 && w.quiet >= w.allowed {
-		w.err = fmt.Errorf("the node has been silent for %v", time.Duration(w.quiet)*w.interval)
+		w.err = fmt.Errorf("no data received from the node for %v", time.Duration(w.quiet)*w.interval)
 		return false, true
 	}
 	w.timer.Reset(w.interval)

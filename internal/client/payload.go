@@ -125,7 +125,7 @@ func (p Payload) Decode(targets ...any) error {
 		return err
 	}
 	if len(args) < len(targets) {
-		return fmt.Errorf("%d arguments where %d were expected", len(args), len(targets))
+		return fmt.Errorf("got %d arguments, expected %d", len(args), len(targets))
 	}
 	for i, t := range targets {
 		if err := json.Unmarshal(args[i], t); err != nil {

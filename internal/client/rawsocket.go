@@ -25,9 +25,9 @@ const (
 
 // What a router may answer instead of its own handshake.
 var rawErrors = [16]string{
-	1: "the router does not speak this serializer over RawSocket",
-	2: "the router does not accept this length of messages",
-	3: "the router does not know a bit that was set",
+	1: "the router does not support this serializer over RawSocket",
+	2: "the router does not accept this maximum message length",
+	3: "the router rejected the use of reserved bits",
 	4: "the router has too many connections",
 }
 
@@ -52,13 +52,13 @@ func handshakeRaw(conn net.Conn, s wamp.Serializer) (*rawWire, error) {
 	code := answer[1] >> 4
 	switch {
 	case answer[0] != rawMagic:
-		return nil, errors.New("rawsocket handshake: the other end speaks another protocol")
+		return nil, errors.New("rawsocket handshake: the server uses a different protocol")
 	case answer[1]&0x0F == 0 && rawErrors[code] != "":
 		return nil, errors.New("rawsocket handshake: " + rawErrors[code])
 	case answer[1]&0x0F == 0:
 		return nil, fmt.Errorf("rawsocket handshake: refused with code %d", code)
 	case answer[1]&0x0F != byte(s) || answer[2]|answer[3] != 0:
-		return nil, fmt.Errorf("rawsocket handshake: bad answer % x", answer)
+		return nil, fmt.Errorf("rawsocket handshake: invalid response % x", answer)
 	}
 	w.limit = 1 << (9 + code)
 	return w, nil
@@ -111,7 +111,7 @@ func (w *rawWire) write(b []byte) error {
 
 func (w *rawWire) fits(b []byte) error {
 	if len(b) > w.limit {
-		return fmt.Errorf("%w: %d bytes, the router takes %d", ErrTooLarge, len(b), w.limit)
+		return fmt.Errorf("%w: %d bytes, but the router's limit is %d", ErrTooLarge, len(b), w.limit)
 	}
 	return nil
 }

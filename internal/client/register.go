@@ -221,7 +221,7 @@ func (s *session) invocation(m *codec.Message) {
 	case s.client.slots <- struct{}{}:
 	default:
 		s.drop(inv)
-		s.fail(m.Request, wamp.ErrUnavailable, Args("too many invocations at a time"))
+		s.fail(m.Request, wamp.ErrUnavailable, Args("too many concurrent invocations"))
 		return
 	}
 	s.client.done.Add(1)

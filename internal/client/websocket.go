@@ -108,9 +108,9 @@ type refusedUpgrade struct {
 
 func (e *refusedUpgrade) Error() string {
 	if e.reason == "" {
-		return fmt.Sprintf("websocket upgrade: the answer was %q", e.status)
+		return fmt.Sprintf("websocket upgrade: unexpected status %q", e.status)
 	}
-	return fmt.Sprintf("websocket upgrade: the answer was %q: %s", e.status, e.reason)
+	return fmt.Sprintf("websocket upgrade: unexpected status %q: %s", e.status, e.reason)
 }
 
 // reasonMax is how much of a reason is shown.
@@ -141,7 +141,7 @@ func readHead(r *bufio.Reader) ([]byte, error) {
 		case err != nil && !errors.Is(err, bufio.ErrBufferFull):
 			return nil, err
 		case err != nil || len(head) > headBytesMax:
-			return nil, errors.New("the answer's head is too long")
+			return nil, errors.New("the response headers are too long")
 		case len(bytes.TrimRight(line, "\r\n")) == 0:
 			return head, nil
 		}
@@ -169,13 +169,13 @@ func checkUpgrade(head []byte, key, protocol string) error {
 	}
 	switch {
 	case !strings.EqualFold(h.Get("Upgrade"), "websocket") || !hasToken(h.Get("Connection"), "upgrade"):
-		return errors.New("websocket upgrade: the answer does not upgrade to websocket")
+		return errors.New("websocket upgrade: the response does not upgrade to websocket")
 	case h.Get("Sec-WebSocket-Accept") != acceptKey(key):
-		return errors.New("websocket upgrade: the answer has a wrong Sec-WebSocket-Accept")
+		return errors.New("websocket upgrade: the response has an invalid Sec-WebSocket-Accept")
 	case h.Get("Sec-WebSocket-Protocol") != protocol:
-		return fmt.Errorf("websocket upgrade: asked for %s, got subprotocol %q", protocol, h.Get("Sec-WebSocket-Protocol"))
+		return fmt.Errorf("websocket upgrade: requested %s, got subprotocol %q", protocol, h.Get("Sec-WebSocket-Protocol"))
 	case h.Get("Sec-WebSocket-Extensions") != "":
-		return errors.New("websocket upgrade: an extension that nobody asked for")
+		return errors.New("websocket upgrade: the server selected an extension that was not requested")
 	}
 	return nil
 }
@@ -225,9 +225,9 @@ func (w *webWire) message() ([]byte, error) {
 		}
 		switch {
 		case begun != (h.op == opContinuation):
-			return nil, &violation{closeProtocol, "a message inside another one, or a continuation of nothing"}
+			return nil, &violation{closeProtocol, "unexpected or missing continuation frame"}
 		case h.size > messageBytesMax-uint64(len(w.msg)):
-			return nil, &violation{closeTooBig, "a message above 16 MiB"}
+			return nil, &violation{closeTooBig, "message exceeds 16 MiB"}
 		}
 		begun = true
 		if w.msg, err = appendFrom(w.msg, w.in, int(h.size)); err != nil {
@@ -257,11 +257,11 @@ func readFrameHeader(r io.Reader) (frameHeader, error) {
 	case b[0]&0x70 != 0:
 		return h, &violation{closeProtocol, "reserved bits are set"}
 	case b[1]&maskBit != 0:
-		return h, &violation{closeProtocol, "a masked frame from a server"}
+		return h, &violation{closeProtocol, "masked frame from the server"}
 	case h.op > opBinary && h.op < opClose || h.op > opPong:
 		return h, &violation{closeProtocol, "unknown opcode " + strconv.Itoa(int(h.op))}
 	case h.op >= opClose && (!h.fin || h.size > controlBytesMax):
-		return h, &violation{closeProtocol, "a control frame that is fragmented or too long"}
+		return h, &violation{closeProtocol, "control frame is fragmented or too long"}
 	case h.size < 126:
 		return h, nil
 	}
@@ -275,7 +275,7 @@ func readFrameHeader(r io.Reader) (frameHeader, error) {
 	if h.size == 126 {
 		h.size = uint64(binary.BigEndian.Uint16(wide))
 	} else if h.size = binary.BigEndian.Uint64(wide); h.size > 1<<63-1 {
-		return h, &violation{closeProtocol, "a length above 2^63"}
+		return h, &violation{closeProtocol, "frame length exceeds 63 bits"}
 	}
 	return h, nil
 }
@@ -292,7 +292,7 @@ func (w *webWire) controlFrame(h frameHeader) error {
 	case h.op == opPong:
 		w.out.pong(body)
 	case h.op == opClose && len(body) == 1:
-		return &violation{closeProtocol, "a close frame of one byte"}
+		return &violation{closeProtocol, "close frame with a 1-byte payload"}
 	case h.op == opClose && len(body) == 0:
 		return &CloseError{Code: closeNoStatus}
 	case h.op == opClose:

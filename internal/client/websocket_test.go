@@ -156,7 +156,7 @@ func TestUpgradeRefusedWithReason(t *testing.T) {
 			p.answerUpgrade(func(string) string { return answer })
 			p.Close()
 		}()
-		if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON); err == nil || err.Error() != "websocket upgrade: the answer was "+want {
+		if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON); err == nil || err.Error() != "websocket upgrade: unexpected status "+want {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}

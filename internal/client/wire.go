@@ -103,7 +103,7 @@ func dialConn(ctx context.Context, e endpoint, tc *tls.Config) (net.Conn, error)
 		conn.Close()
 		// A port without TLS answers in plain text, or hangs up.
 		if _, foreign := err.(tls.RecordHeaderError); foreign || err == io.EOF || errors.Is(err, syscall.ECONNRESET) {
-			err = fmt.Errorf("%w: if this port has no TLS, write %s://", err, e.url[:2]) // wss and rss, without the last letter
+			err = fmt.Errorf("%w: if this port does not use TLS, use %s://", err, e.url[:2]) // wss and rss, without the last letter
 		}
 		return nil, err
 	}

@@ -125,7 +125,7 @@ func (c *cursor) describe(secret bool) string {
 	case k == kBytes:
 		return "binary data"
 	case k == kText && secret:
-		return "text"
+		return "a string"
 	case k == kText:
 		text := cursor{s: c.s, b: c.b, i: at}
 		return wamp.Quoted(string(text.text()))

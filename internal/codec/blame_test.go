@@ -12,30 +12,30 @@ import (
 func TestSyntaxErrorsNameTheThing(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	for text, want := range map[string]string{
-		`{"a":1}`:               `malformed message: list expected, but a dict came`,
-		`["hello"]`:             `malformed message: message type: non-negative integer expected, but "hello" came`,
-		`[99]`:                  `malformed message type 99: WAMP has no such message type`,
-		`[8,70000,1,{},"a"]`:    `malformed ERROR: request type: WAMP has no such message type: 70000`,
-		`[32,1,{}]`:             `malformed SUBSCRIBE: too few elements; write [32, request id, options, topic]`,
-		`[34,1,2,{},1]`:         `malformed UNSUBSCRIBE: too many elements; write [34, request id, subscription id]`,
+		`{"a":1}`:               `malformed message: list expected, got a dict`,
+		`["hello"]`:             `malformed message: message type: non-negative integer expected, got "hello"`,
+		`[99]`:                  `malformed message type 99: unknown WAMP message type`,
+		`[8,70000,1,{},"a"]`:    `malformed ERROR: request type: unknown WAMP message type: 70000`,
+		`[32,1,{}]`:             `malformed SUBSCRIBE: too few elements; expected [32, request id, options, topic]`,
+		`[34,1,2,{},1]`:         `malformed UNSUBSCRIBE: too many elements; expected [34, request id, subscription id]`,
 		`[48,1,{},"a",[],{},1]`: `write [48, request id, options, procedure, Arguments, ArgumentsKw]`,
-		`[32,"1",{},"a.b"]`:     `malformed SUBSCRIBE: request id: non-negative integer expected, but "1" came`,
-		`[32,0,{},"a.b"]`:       `malformed SUBSCRIBE: request id: id in [1, 2^53] expected, but 0 came`,
-		`[32,1,{},7]`:           `malformed SUBSCRIBE: topic: string expected, but 7 came`,
-		`[64,1,{},null]`:        `malformed REGISTER: procedure: string expected, but null came`,
-		`[32,1,[1],"a.b"]`:      `malformed SUBSCRIBE: options: dict expected, but a list came`,
-		`[48,1,{"x":{"y":[1]},"timeout":"soon"},"a.b"]`:     `malformed CALL: options.timeout: non-negative integer expected, but "soon" came`,
-		`[16,1,{"acknowledge":1},"a.b"]`:                    `malformed PUBLISH: options.acknowledge: true or false expected, but 1 came`,
-		`[16,1,{"exclude":[4,5,"joe",6]},"a.b"]`:            `malformed PUBLISH: options.exclude[2]: non-negative integer expected, but "joe" came`,
-		`[16,1,{"exclude_authid":[[]]},"a.b"]`:              `malformed PUBLISH: options.exclude_authid[0]: string expected, but an empty list came`,
-		`[32,1,{"match":{"` + long + `":1}},"a.b"]`:         `malformed SUBSCRIBE: options.match: string expected, but a dict came`,
-		`[48,1,{},"a",{"a":1}]`:                             `malformed CALL: Arguments: list or one binary value expected, but a dict came`,
-		`[48,1,{},"a",[],[1]]`:                              `malformed CALL: ArgumentsKw: dict expected, but a list came`,
-		`[48,1,{},"a","my secret"]`:                         `malformed CALL: Arguments: list or one binary value expected, but text came`,
-		`[5,4711,{}]`:                                       `malformed AUTHENTICATE: signature: string expected, but another value came`,
-		`[1,5,{}]`:                                          `malformed HELLO: realm: string expected, but 5 came`,
+		`[32,"1",{},"a.b"]`:     `malformed SUBSCRIBE: request id: non-negative integer expected, got "1"`,
+		`[32,0,{},"a.b"]`:       `malformed SUBSCRIBE: request id: id in [1, 2^53] expected, got 0`,
+		`[32,1,{},7]`:           `malformed SUBSCRIBE: topic: string expected, got 7`,
+		`[64,1,{},null]`:        `malformed REGISTER: procedure: string expected, got null`,
+		`[32,1,[1],"a.b"]`:      `malformed SUBSCRIBE: options: dict expected, got a list`,
+		`[48,1,{"x":{"y":[1]},"timeout":"soon"},"a.b"]`:     `malformed CALL: options.timeout: non-negative integer expected, got "soon"`,
+		`[16,1,{"acknowledge":1},"a.b"]`:                    `malformed PUBLISH: options.acknowledge: true or false expected, got 1`,
+		`[16,1,{"exclude":[4,5,"joe",6]},"a.b"]`:            `malformed PUBLISH: options.exclude[2]: non-negative integer expected, got "joe"`,
+		`[16,1,{"exclude_authid":[[]]},"a.b"]`:              `malformed PUBLISH: options.exclude_authid[0]: string expected, got an empty list`,
+		`[32,1,{"match":{"` + long + `":1}},"a.b"]`:         `malformed SUBSCRIBE: options.match: string expected, got a dict`,
+		`[48,1,{},"a",{"a":1}]`:                             `malformed CALL: Arguments: list or one binary value expected, got a dict`,
+		`[48,1,{},"a",[],[1]]`:                              `malformed CALL: ArgumentsKw: dict expected, got a list`,
+		`[48,1,{},"a","my secret"]`:                         `malformed CALL: Arguments: list or one binary value expected, got a string`,
+		`[5,4711,{}]`:                                       `malformed AUTHENTICATE: signature: string expected, got another value`,
+		`[1,5,{}]`:                                          `malformed HELLO: realm: string expected, got 5`,
 		`[49,1,{"mode":"` + long + `","mode":1},"a"]`:       "",
-		`[64,1,{"invoke":["` + long + `"]},"` + long + `"]`: `options.invoke: string expected, but a list came`,
+		`[64,1,{"invoke":["` + long + `"]},"` + long + `"]`: `options.invoke: string expected, got a list`,
 	} {
 		for _, s := range serializers {
 			frame, err := FromJSON(nil, s, []byte(text))
@@ -53,11 +53,11 @@ func TestSyntaxErrorsNameTheThing(t *testing.T) {
 // What is said of HELLO.Details is as exact, and tells no secrets.
 func TestHelloErrorsNameTheThing(t *testing.T) {
 	for text, want := range map[string]string{
-		`{"roles":{"caller":{"features":{"call_timeout":1}}}}`: `malformed HELLO: details.roles.caller.features.call_timeout: true or false expected, but 1 came`,
-		`{"authmethods":["ticket",5]}`:                         `malformed HELLO: details.authmethods[1]: string expected, but 5 came`,
-		`{"authmethods":"ticket"}`:                             `malformed HELLO: details.authmethods: list expected, but "ticket" came`,
-		`{"authid":5}`:                                         `malformed HELLO: details.authid: string expected, but 5 came`,
-		`{"authextra":"my secret"}`:                            `malformed HELLO: details.authextra: dict expected, but text came`,
+		`{"roles":{"caller":{"features":{"call_timeout":1}}}}`: `malformed HELLO: details.roles.caller.features.call_timeout: true or false expected, got 1`,
+		`{"authmethods":["ticket",5]}`:                         `malformed HELLO: details.authmethods[1]: string expected, got 5`,
+		`{"authmethods":"ticket"}`:                             `malformed HELLO: details.authmethods: list expected, got "ticket"`,
+		`{"authid":5}`:                                         `malformed HELLO: details.authid: string expected, got 5`,
+		`{"authextra":"my secret"}`:                            `malformed HELLO: details.authextra: dict expected, got a string`,
 	} {
 		for _, s := range serializers {
 			var p Parser
@@ -67,7 +67,7 @@ func TestHelloErrorsNameTheThing(t *testing.T) {
 			}
 		}
 	}
-	if _, err := parse(wamp.JSON, []byte("GET / HTTP/1.1\r\n")); err == nil || !strings.Contains(err.Error(), `list expected, but "GET / HTTP/1.1\r\n" came`) {
+	if _, err := parse(wamp.JSON, []byte("GET / HTTP/1.1\r\n")); err == nil || !strings.Contains(err.Error(), `list expected, got "GET / HTTP/1.1\r\n"`) {
 		t.Error(err)
 	}
 }

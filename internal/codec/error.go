@@ -27,15 +27,15 @@ func (e *SyntaxError) Error() string {
 	s += ": " + e.Reason
 	switch {
 	case e.Shape != "":
-		s += "; write " + e.Shape
+		s += "; expected " + e.Shape
 	case e.Reason == whySameKey:
-		s += ": " + e.Came + "; write each key once, as text"
+		s += ": " + e.Came + "; use unique string keys"
 	case e.Reason == whyType:
 		if e.Where != "" {
 			s += ": " + e.Came
 		}
 	case e.Came != "":
-		s += ", but " + e.Came + " came"
+		s += ", got " + e.Came
 	}
 	return s + " (byte " + strconv.Itoa(e.Offset) + ")"
 }
@@ -61,7 +61,7 @@ type CarryError struct {
 }
 
 func (e *CarryError) Error() string {
-	s := "payload cannot be carried from " + e.From.String() + " to " + e.To.String() + ": "
+	s := "payload cannot be transcoded from " + e.From.String() + " to " + e.To.String() + ": "
 	if e.Where != "" {
 		s += e.Where + ": "
 	}
@@ -70,21 +70,21 @@ func (e *CarryError) Error() string {
 
 // Why reading stopped. Constants, so that the failing path is the only one that pays for its text.
 const (
-	whyShort     = "ends too early"
+	whyShort     = "unexpected end of input"
 	whyReserved  = "reserved byte"
-	whyUTF8      = "text is not UTF-8"
+	whyUTF8      = "string is not valid UTF-8"
 	whyDepth     = "nested deeper than 512 lists and dicts"
-	whyBreak     = "break outside of an indefinite length"
-	whyChunk     = "chunk of another type in a string of indefinite length"
-	whyJSON      = "not JSON"
+	whyBreak     = "break code outside an indefinite-length item"
+	whyChunk     = "chunk of the wrong type in an indefinite-length string"
+	whyJSON      = "invalid JSON"
 	whyEscape    = "unknown escape in a string"
-	whySurrogate = "half of a surrogate pair in a string"
+	whySurrogate = "unpaired surrogate in a string"
 	whyControl   = "control character in a string"
 	whyNumber    = "malformed number"
 	whyComma     = "comma or closing bracket expected"
 	whyColon     = "colon expected"
 
-	whyLoose     = "an empty list where a dict belongs, or the other way round (this realm is strict)"
+	whyLoose     = "an empty list in place of a dict, or the reverse (this realm is strict)"
 	whyUint      = "non-negative integer expected"
 	whyID        = "id in [1, 2^53] expected"
 	whyText      = "string expected"
@@ -92,16 +92,16 @@ const (
 	whyList      = "list expected"
 	whyDict      = "dict expected"
 	whyArgs      = "list or one binary value expected"
-	whyAlone     = "a binary payload stands alone"
+	whyAlone     = "a binary payload must be the last element"
 	whyKey       = "dict keys must be strings"
-	whyPassedKey = "dict keys must be strings, and the router changes nothing in payload passthru mode"
-	whyNaN       = "NaN and Infinity are not JSON (this realm is strict); write null"
-	whyPassedNaN = "NaN and Infinity are not JSON, and the router changes nothing in payload passthru mode; write null"
-	whyDuplicate = "key stands there twice"
+	whyPassedKey = "dict keys must be strings, and the router does not convert them in payload passthru mode"
+	whyNaN       = "NaN and Infinity are not valid JSON (this realm is strict); send null"
+	whyPassedNaN = "NaN and Infinity are not valid JSON, and the router does not convert them in payload passthru mode; send null"
+	whyDuplicate = "duplicate key"
 	whyManyKeys  = "too many keys"
 	whyManyItems = "too many entries"
 	whyFew       = "too few elements"
 	whyMany      = "too many elements"
-	whyType      = "WAMP has no such message type"
-	whyTrailing  = "bytes behind the message"
+	whyType      = "unknown WAMP message type"
+	whyTrailing  = "trailing bytes after the message"
 )

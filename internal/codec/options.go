@@ -286,7 +286,7 @@ func (p *Parser) option(o *Options, opt Opt) {
 }
 
 // whyOnce is the reason for an x_once that is not a pair.
-const whyOnce = "a list of a stream name and a number is needed"
+const whyOnce = "[stream name, number] expected"
 
 // once reads the value of x_once: [stream, n]. The stream is a string or binary.
 func (c *cursor) once() (stream []byte, n uint64) {

@@ -70,7 +70,7 @@ func (c *cursor) isBytes() bool {
 }
 
 // ErrPart says that a value is not of the type that its place in a payload demands.
-var ErrPart = errors.New("codec: a list and a dict are needed")
+var ErrPart = errors.New("codec: a list and a dict are required")
 
 // JoinPayload appends the payload with that Arguments list and ArgumentsKw dict, which are encoded in s; nil
 // or null stands for an empty one. Its bytes are those that were appended.

@@ -10,7 +10,7 @@ import (
 // long as it takes, and real options need less.
 const PassBytesMax = 8 << 10
 
-const whyLongPass = "options that pass through are too long"
+const whyLongPass = "passthrough options exceed 8 KiB"
 
 // Pass is what of an Options dict passes through the router to the receiver's Details, still encoded: the
 // pairs as they stood in the dict, one behind the other (for JSON with commas between). It aliases the

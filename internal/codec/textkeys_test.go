@@ -26,8 +26,8 @@ func TestKeywordsGetText(t *testing.T) {
 		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xa1\x01\x61a", "\x80\xa1\x611\x61a"},
 		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xbf\x19\x12\x67\xc1\x01\x7f\x61k\xff\x02\xff", "\x80\xbf\x644711\xc1\x01\x61k\x02\xff"},
 
-		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x90\x82\x01\x07\xa11\x08", `ArgumentsKw: two different keys become one: "1"; write each key once, as text`},
-		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xa2\x611\x07\x01\x08", `ArgumentsKw: two different keys become one: "1"`},
+		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x90\x82\x01\x07\xa11\x08", `ArgumentsKw: distinct keys collide after conversion: "1"; use unique string keys`},
+		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xa2\x611\x07\x01\x08", `ArgumentsKw: distinct keys collide after conversion: "1"`},
 		{wamp.MsgPack, "\x96\x10\x01\x81\xaappt_scheme\xa3x_a\xa1t\x90\x81\x01\x07", whyPassedKey},
 	} {
 		m, err := parse(c.s, []byte(c.frame))

@@ -184,18 +184,18 @@ func (t *Transcoder) space(i int) int {
 }
 
 const (
-	whyNotFinite = "JSON has no NaN and no infinity"
-	whyKeyText   = "in JSON, dict keys are text"
-	whyExtension = "an extension type, which only MessagePack has"
-	whyReference = "a reference to another value (CBOR tag 25 or 29)"
-	whyTag       = "a tag, which only CBOR has"
-	whySimple    = "a simple value, which only CBOR has"
-	whyBig       = "an integer that is too big"
-	whyBigFloat  = "a number beyond every float"
-	whyNUL       = "text that begins with NUL, which in JSON means bytes"
-	whyBase64    = "a string that begins like bytes but is not base64"
-	whySameKey   = "two different keys become one"
-	whyKeyInKey  = "a dict key with lists or dicts as keys in it"
+	whyNotFinite = "JSON cannot represent NaN or Infinity"
+	whyKeyText   = "JSON dict keys must be strings"
+	whyExtension = "only MessagePack supports extension types"
+	whyReference = "references to other values (CBOR tag 25 or 29) are not supported"
+	whyTag       = "only CBOR supports tags"
+	whySimple    = "only CBOR supports simple values"
+	whyBig       = "integer out of range"
+	whyBigFloat  = "number out of floating-point range"
+	whyNUL       = "string starts with NUL, which marks binary data in JSON"
+	whyBase64    = "string starts with the binary marker NUL but is not valid base64"
+	whySameKey   = "distinct keys collide after conversion"
+	whyKeyInKey  = "a dict key contains a dict with lists or dicts as keys"
 )
 
 // lose says that the present value becomes another one, which is only similar.

@@ -176,7 +176,7 @@ func (t *Transcoder) place(out []byte) string {
 		case at < end:
 			b = append(append(append(b, '['), t.show(out[t.keys[at].start:t.keys[at].end])...), ']')
 		default:
-			b = append(strconv.AppendInt(append(b, ", key "...), int64(l.m), 10), " there"...)
+			b = strconv.AppendInt(append(b, ", key number "...), int64(l.m), 10)
 		}
 	}
 	return string(b)

@@ -68,7 +68,7 @@ func appendAny(dst []byte, s wamp.Serializer, v any) []byte {
 		}
 		return shutDict(dst, s)
 	}
-	panic("codec: a value of a type that no message has")
+	panic("codec: unsupported value type")
 }
 
 func appendEach[T any](dst []byte, s wamp.Serializer, list []T, one func([]byte, wamp.Serializer, T) []byte) []byte {

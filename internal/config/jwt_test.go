@@ -92,7 +92,7 @@ func TestJWTMistakes(t *testing.T) {
 		"\n  keys: KEYS\n  role: none":                         "the name of role none suggests that it has no permissions",
 		"\n  role: a\n  keys: /nowhere/keys.json":              "k.yaml:3: keys: /nowhere/keys.json cannot be read",
 		"\n  role: a\n  keys: [KEYS, PRIVATE]":                 `key.pem has no usable key: key 1 is skipped: it is a "PRIVATE KEY"`,
-		"\n  role: a\n  secret: short":                         "k.yaml:3: secret: a shared secret needs at least 32 bytes",
+		"\n  role: a\n  secret: short":                         "k.yaml:3: secret: a shared secret must have at least 32 bytes",
 		"\n  role: a\n  secret: []":                            "k.yaml:3: secret is empty",
 		"\n  role: a\n  secret: {file: KEYS}":                  "k.yaml:3: secret: it is a public key",
 		"\n  keys: KEYS\n  role: a\n  leeway: 2h":              "k.yaml:4: leeway: 2h is out of range",

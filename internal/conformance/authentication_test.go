@@ -445,7 +445,7 @@ func TestAUT_04_CRA_05_SCR_06_NobodyIsTreatedLikeSomebody(t *testing.T) {
 				if c.method == auth.MethodTicket {
 					z.knowsNobody("")
 				}
-				m := q.expect(`[3,{"message":"the credentials are not right"},%q]`, denied)
+				m := q.expect(`[3,{"message":"invalid credentials"},%q]`, denied)
 				q.ended()
 				if keys := m[1].(map[string]any); len(keys) != 1 {
 					t.Errorf("%v tells more", m)

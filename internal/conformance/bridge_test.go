@@ -235,7 +235,7 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 			p.failed(status, badInput)(p.post(0, "/publish", body))
 		}
 		for body, text := range map[string]string{
-			`[1]`: "the body has to be a JSON object, not array", `{"topic":3}`: "topic has to be text", `{"topic":"a.b","options":7}`: "options has to be an object, not 7",
+			`[1]`: "the request body must be a JSON object, not array", `{"topic":3}`: "topic must be a string", `{"topic":"a.b","options":7}`: "options must be an object, not 7",
 		} {
 			if _, out := p.post(0, "/publish", body); fmt.Sprint(out["args"]) != "["+text+"]" {
 				p.Errorf("%s: %v", body, out["args"])
@@ -304,7 +304,7 @@ func TestHTTP_01_SessionEndsDuringCall(t *testing.T) {
 		}
 		status, out := p.answer(answer)
 		p.failed(http.StatusBadGateway, "wamp.error.network_failure")(status, out)
-		if text := fmt.Sprint(out["args"]); !strings.Contains(text, "may have been done") {
+		if text := fmt.Sprint(out["args"]); !strings.Contains(text, "may have been processed") {
 			p.Errorf("the client is told %s", text)
 		}
 	})

@@ -67,7 +67,7 @@ func TestHND_06_RealmsOnDemandAreBounded(t *testing.T) {
 		a.goodbye()
 		c := p.connect("C")
 		c.send(`[1,"tenant.c",{"roles":%s}]`, allRoles)
-		if d := c.expect(`[3,{},"wamp.error.no_such_realm"]`)[1].(map[string]any); d["message"] != `realm "tenant.c" cannot be opened: this node has as many as it may (limits.realms)` {
+		if d := c.expect(`[3,{},"wamp.error.no_such_realm"]`)[1].(map[string]any); d["message"] != `realm "tenant.c" cannot be created: this node has reached its realm limit (limits.realms)` {
 			t.Errorf("details %v", d)
 		}
 		c.ended()

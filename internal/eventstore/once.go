@@ -13,7 +13,7 @@ import (
 const maxRecentStreams = 1 << 15
 
 // ErrReceipt is returned for a receipt that this cluster has not issued for this stream.
-var ErrReceipt = errors.New("the receipt was not issued by this cluster for this stream and user, or it is damaged")
+var ErrReceipt = errors.New("the receipt is corrupt, or was not issued by this cluster for this stream and user")
 
 // Stream is a publisher's x_once stream during one session.
 type Stream struct {

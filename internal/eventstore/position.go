@@ -20,7 +20,7 @@ import (
 const positionVersion = 1
 
 // ErrPosition is returned for a position that this cluster has not issued to this user.
-var ErrPosition = errors.New("the position was not issued by this cluster for this realm, role and user, or it is damaged")
+var ErrPosition = errors.New("the position is corrupt, or was not issued by this cluster for this realm, role and user")
 
 // Position is a decoded position. Resume consumes it.
 type Position struct {

@@ -300,7 +300,7 @@ func (s *Store) send(slot uint8, lane uint64) {
 func (s *Store) deliverLoopback() {
 	for i := 0; i < len(s.loopback); i++ {
 		if err := s.receive(0, s.loopback[i]); err != nil {
-			panic("eventstore: cannot read a message of its own")
+			panic("eventstore: cannot parse a message that this store wrote")
 		}
 	}
 	s.loopback = nil

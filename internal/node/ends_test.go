@@ -156,7 +156,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 	for range 20 {
 		wrong("joe")
 	}
-	if log.line("level=WARN", why, `why="the credentials are not right"`, "authid=joe", "realm=realm1", "address=127.0.0.1:") == "" || log.count(why) != 1 {
+	if log.line("level=WARN", why, `why="invalid credentials"`, "authid=joe", "realm=realm1", "address=127.0.0.1:") == "" || log.count(why) != 1 {
 		t.Errorf("20 wrong tickets are told as\n%s", log)
 	}
 	wrong("eve\nlevel=ERROR \x1b[31m" + strings.Repeat("x", 400))
@@ -190,7 +190,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "joe's session ends", func() bool {
-		return log.line("level=INFO", "session ended: the new configuration revokes its access", "may no longer join", "authid=joe") != ""
+		return log.line("level=INFO", "session ended: the new configuration revokes its access", "is no longer allowed in this realm", "authid=joe") != ""
 	}, n)
 	n.Close()
 	// each login tries both ports: that makes 42 refusals, of which 2 have a line

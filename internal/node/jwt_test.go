@@ -271,5 +271,5 @@ func TestSessionEndsWithItsToken(t *testing.T) {
 	if err := reload(t, n, file, strings.ReplaceAll(text, "customer", "guest")); err != nil {
 		t.Fatal(err)
 	}
-	ends(stays, "may no longer join")
+	ends(stays, "is no longer allowed in this realm")
 }

@@ -77,7 +77,7 @@ func TestOperateOnSessions(t *testing.T) {
 func TestOperatorForgets(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2)
-	for node, why := range map[string]string{"n1": "stop it first", "n2": "stop it first", "n9": "no node of that name"} {
+	for node, why := range map[string]string{"n1": "stop it first", "n2": "stop it first", "n9": "no unreachable node has that name"} {
 		if err := (operator{nodes[0]}).Forget(node); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v", node, err)
 		}

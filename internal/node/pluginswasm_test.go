@@ -135,7 +135,7 @@ func TestPluginsInACluster(t *testing.T) {
 			"the own account":               {call(anna, "com.bank.account", payload([]any{"anna"}, nil)), ""},
 			"somebody else's account":       {call(anna, "com.bank.account", payload([]any{"bert"}, nil)), "ask a manager"},
 			"what no rule allows":           {call(bert, "com.bank.close", payload(nil, nil)), "ask a manager"},
-			"what no plugin is asked about": {call(bert, "com.none", payload(nil, nil)), "nobody has registered it"},
+			"what no plugin is asked about": {call(bert, "com.none", payload(nil, nil)), "the procedure is not registered"},
 		} {
 			if (x.err == nil) != (x.says == "") || x.err != nil && !strings.Contains(x.err.Error(), x.says) {
 				t.Errorf("%v at node %d: %s: %v", s, i+1, what, x.err)

@@ -101,7 +101,7 @@ func TestHostile(t *testing.T) {
 			if i.plugin.about.Compiled && best > 100*time.Millisecond {
 				t.Errorf("%s: a message takes %v", name, best)
 			}
-			if !strings.Contains(reason, "too many steps") && !strings.Contains(reason, "too deep") {
+			if !strings.Contains(reason, "step limit exceeded") && !strings.Contains(reason, "call stack limit exceeded") {
 				t.Errorf("%s: %s", name, reason)
 			}
 		}

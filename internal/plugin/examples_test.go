@@ -59,7 +59,7 @@ func TestNew(t *testing.T) {
 		if !slices.Contains(files, "story.yaml") || !strings.HasPrefix(files[0], "my-chat.") {
 			t.Errorf("%q", files)
 		}
-		if _, err := New(folder, language); err == nil || !strings.Contains(err.Error(), "is there already") {
+		if _, err := New(folder, language); err == nil || !strings.Contains(err.Error(), "already exists") {
 			t.Errorf("the second time: %v", err)
 		}
 	}

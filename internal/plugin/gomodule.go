@@ -7,8 +7,8 @@ import (
 	"errors"
 )
 
-var errBuiltByGo = errors.New("it was built by the Go toolchain, and such modules cannot run as plugins: each contains Go's runtime, which needs a " +
-	"clock, random numbers and output from WASI or JavaScript, and plugins have none of them. Use Rust, AssemblyScript or C, or try " +
+var errBuiltByGo = errors.New("the module was built by the Go toolchain and cannot run as a plugin: Go's runtime needs a " +
+	"clock, random numbers and output from WASI or JavaScript, which plugins do not have. Use Rust, AssemblyScript or C, or try " +
 	"TinyGo with -target=wasm-unknown (untested)")
 
 // builtByGo reports whether Go's linker wrote the module. It adds the custom section go:buildid unless the build ID is empty, and names itself in

@@ -61,7 +61,7 @@ func hostCount(i *Instance, stack []uint64) {
 		}
 	}
 	if len(i.counters) == countersMax || len(name) == 0 || len(name) > counterName || !utf8.Valid(name) {
-		panic(fmt.Errorf("it counts by more than %d names, or one of them is empty or longer than %d bytes", countersMax, counterName))
+		panic(fmt.Errorf("the plugin uses more than %d counters, or a counter name is empty or longer than %d bytes", countersMax, counterName))
 	}
 	i.counters = append(i.counters, Counter{string(name), stack[2]})
 }
@@ -70,7 +70,7 @@ func hostCount(i *Instance, stack []uint64) {
 func (i *Instance) text(stack []uint64) []byte {
 	b, ok := i.memory.Read(uint32(stack[0]), uint32(stack[1]))
 	if !ok {
-		panic(errors.New("a text lies outside of its memory"))
+		panic(errors.New("the plugin passed a string that is outside its memory"))
 	}
 	return b
 }

@@ -128,9 +128,9 @@ func (i *Instance) verdict(answer uint64) (hook.Verdict, error) {
 	data, ok := i.memory.Read(i.buffer.at, uint32(answer))
 	switch {
 	case answer>>32 > uint64(hook.Replace):
-		return v, fmt.Errorf("its answer was %d, which is no verdict", answer>>32)
+		return v, fmt.Errorf("the plugin returned the unknown verdict %d", answer>>32)
 	case !ok:
-		return v, fmt.Errorf("its answer has %d bytes, more than its memory", uint32(answer))
+		return v, fmt.Errorf("the plugin's response of %d bytes does not fit in its memory", uint32(answer))
 	case v.Action == hook.Refuse:
 		v.Error, v.Text, _ = strings.Cut(clean(data), " ")
 		if v.Error == "" {
@@ -170,9 +170,9 @@ var warmUpAdvice = fmt.Sprintf("The limit is %d steps per message, and a failure
 	"do one-time work there, such as compiling a Rust regex and running its first match", stepsMessage)
 
 func (i *Instance) failed(err error) hook.Verdict {
-	i.log("it could not judge a message: " + err.Error())
+	i.log("failed to process a message: " + err.Error())
 	return hook.Verdict{
-		Action: hook.Refuse, Failed: true, Error: "wamp.error.unavailable", Text: "the plugin " + i.plugin.name + " could not judge this message",
+		Action: hook.Refuse, Failed: true, Error: "wamp.error.unavailable", Text: "plugin " + i.plugin.name + " failed to process this message",
 	}
 }
 
@@ -187,8 +187,8 @@ func (i *Instance) allow(steps int) {
 }
 
 var (
-	errSteps = errors.New("it took too many steps")
-	errDeep  = errors.New("its functions called each other too deep")
+	errSteps = errors.New("step limit exceeded")
+	errDeep  = errors.New("call stack limit exceeded")
 )
 
 // more gives the code another portion, or ends it. It reads no clock, so that a verdict does not depend on the engine or on the machine's load.
@@ -227,7 +227,7 @@ func (i *Instance) room(size int) ([]byte, error) {
 			return nil, err
 		}
 		if _, ok := i.memory.Read(uint32(at), uint32(want)); !ok || at == 0 || at%8 != 0 {
-			return nil, fmt.Errorf("kb_buffer has no %d bytes for it: its answer was %d", want, uint32(at))
+			return nil, fmt.Errorf("kb_buffer did not provide a valid buffer of %d bytes: it returned %d", want, uint32(at))
 		}
 		i.buffer = buffer{uint32(at), uint32(want)}
 	}
@@ -284,37 +284,37 @@ func (i *Instance) start(settings []byte) error {
 	for _, name := range []string{startExport, "_initialize"} {
 		if f := i.module.ExportedFunction(name); f != nil {
 			if len(f.Definition().ParamTypes()) > 0 {
-				return fmt.Errorf("%s has parameters", name)
+				return fmt.Errorf("%s must not have parameters", name)
 			}
 			if _, err := i.ask(f, 0); err != nil {
-				return fmt.Errorf("it does not start: %w", err)
+				return fmt.Errorf("the module failed to start: %w", err)
 			}
 		}
 	}
 	abi, err := i.ask(i.module.ExportedFunction("kb_abi"), 0)
 	if err != nil {
-		return fmt.Errorf("kb_abi fails: %w", err)
+		return fmt.Errorf("kb_abi failed: %w", err)
 	}
 	if uint32(abi) != ABI {
-		return fmt.Errorf("it is made for version %d of the interface, and this router has version %d", uint32(abi), ABI)
+		return fmt.Errorf("the module was built for ABI version %d, but this router supports version %d", uint32(abi), ABI)
 	}
 	room, err := i.room(len(settings))
 	if err != nil {
-		return fmt.Errorf("it cannot take its settings: %w", err)
+		return fmt.Errorf("cannot pass the settings to the plugin: %w", err)
 	}
 	copy(room, settings)
 	answer, err := i.ask(i.module.ExportedFunction("kb_init"), uint64(len(settings)))
 	if err != nil {
-		return fmt.Errorf("it fails with these settings: %w", err)
+		return fmt.Errorf("kb_init failed with these settings: %w", err)
 	}
 	if answer != 0 {
 		text, _ := i.memory.Read(i.buffer.at, uint32(answer))
-		return fmt.Errorf("it refuses its settings: %s", clean(text))
+		return fmt.Errorf("the plugin rejected its settings: %s", clean(text))
 	}
 	all, _ = i.memory.Read(0, i.memory.Size())
 	ready := state{pages: i.memory.Size() / pageSize, memory: differences(before, all), buffer: i.buffer}
 	if n := len(ready.memory) * pieceSize; n > stateMax {
-		return fmt.Errorf("it has written %d KiB when it is ready, and may have %d: after a fault all of it is copied", n>>10, stateMax>>10)
+		return fmt.Errorf("the plugin wrote %d KiB of memory during initialization, but the limit is %d KiB, because that memory is restored after every failure", n>>10, stateMax>>10)
 	}
 	for _, g := range i.globals() {
 		ready.globals = append(ready.globals, g.Get())
@@ -336,7 +336,7 @@ func (i *Instance) instantiate() error {
 	i.free()
 	memory, err := allocate(pagesMax * pageSize)
 	if err != nil {
-		return fmt.Errorf("the system has no memory for it: %w", err)
+		return fmt.Errorf("cannot allocate the plugin's memory: %w", err)
 	}
 	ctx := experimental.WithMemoryAllocator(context.Background(), experimental.MemoryAllocatorFunc(func(_, _ uint64) experimental.LinearMemory { return memory }))
 	m, err := i.plugin.runtime.InstantiateModule(ctx, i.plugin.code, wazero.NewModuleConfig().WithName("").WithStartFunctions())

@@ -176,7 +176,7 @@ func (m *module) code() ([]byte, error) {
 		f := function{module: m, reader: reader{b: old}, out: body[:0]}
 		f.rewrite(m.types[m.functions[len(m.imports)+i]])
 		if work += f.branches * f.branches; f.err == nil && work > workMax {
-			f.fail("the code has too many branches to be compiled in a few seconds: this function has %d, so divide such functions", f.branches)
+			f.fail("the code has too many branches to compile in a few seconds: this function has %d; split large functions", f.branches)
 		}
 		if f.err != nil {
 			return nil, fmt.Errorf("function %d: %w", len(m.imports)+i, f.err)
@@ -202,7 +202,7 @@ type function struct {
 
 func (f *function) rewrite(t signature) {
 	if len(f.b) > bodyMax {
-		f.fail("a function has %d bytes, and may have %d", len(f.b), bodyMax)
+		f.fail("a function has %d bytes, but the limit is %d", len(f.b), bodyMax)
 		return
 	}
 	groups := f.count()
@@ -211,7 +211,7 @@ func (f *function) rewrite(t signature) {
 	for range groups {
 		n := f.u32()
 		if valueType(&f.reader); n > localsMax || f.locals+int(n) > localsMax {
-			f.fail("a function has more than %d variables", localsMax)
+			f.fail("a function has more than %d local variables", localsMax)
 			return
 		}
 		f.locals += int(n)
@@ -230,7 +230,7 @@ func (f *function) rewrite(t signature) {
 		}
 	}
 	if f.err == nil && f.left() > 0 {
-		f.fail("a function goes on behind its end")
+		f.fail("a function has code after its end")
 	}
 }
 
@@ -259,11 +259,11 @@ func (f *function) instruction() byte {
 		valueTypes(&f.reader)
 	case op == opLocalGet, op == opLocalSet, op == opLocalTee:
 		if l := f.u32(); int64(l) >= int64(f.locals) {
-			f.fail("there is no variable %d", l)
+			f.fail("unknown local variable %d", l)
 		}
 	case op == opGlobalGet, op == opGlobalSet:
 		if g := f.u32(); int64(g) >= int64(len(f.globals)) {
-			f.fail("there is no global %d", g)
+			f.fail("unknown global %d", g)
 		}
 	case op >= opI32Load && op <= opI64Store32:
 		f.u32()
@@ -284,7 +284,7 @@ func (f *function) instruction() byte {
 	case op == opMisc:
 		long = f.misc()
 	default:
-		f.fail("the instruction 0x%02x is none that plugins may use: compile without vectors, threads, exceptions, tail calls and references", op)
+		f.fail("instruction 0x%02x is not allowed in plugins: compile without SIMD, threads, exceptions, tail calls and reference types", op)
 	}
 	if f.err != nil {
 		return opEnd
@@ -336,7 +336,7 @@ func (f *function) misc() bool {
 	case sub == miscMemoryFill:
 		f.byte()
 	default:
-		f.fail("the instruction 0xfc %d is none that plugins may use: they change no tables and copy no data of the file", sub)
+		f.fail("instruction 0xfc %d is not allowed: plugins cannot modify tables or use passive data segments", sub)
 	}
 	return true
 }

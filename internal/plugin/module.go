@@ -86,7 +86,7 @@ var exported = map[string]signature{
 	"kb_message": {i32, i64},
 }
 
-var errNotWasm = errors.New("this is no WebAssembly module")
+var errNotWasm = errors.New("not a WebAssembly module")
 
 // parse reads a module as strictly as is needed to change it, and to hand it to wazero, which trusts the counts in a file.
 func parse(file []byte) (*module, error) {
@@ -94,11 +94,11 @@ func parse(file []byte) (*module, error) {
 	case builtByGo(file): // first, because such a module also fails the checks below, whose advice does not help
 		return nil, errBuiltByGo
 	case len(file) > SizeMax:
-		return nil, fmt.Errorf("the file has %d bytes, and may have %d: compile it for size and without debug information", len(file), SizeMax)
+		return nil, fmt.Errorf("the file has %d bytes, but the limit is %d: optimize for size and strip debug information", len(file), SizeMax)
 	case !bytes.HasPrefix(file, []byte("\x00asm")) || len(file) < 8:
 		return nil, errNotWasm
 	case !bytes.Equal(file[4:8], []byte{1, 0, 0, 0}):
-		return nil, errors.New("this is a component of WebAssembly, or of another version: plugins are core modules (in Rust the target wasm32-unknown-unknown)")
+		return nil, errors.New("the file is a WebAssembly component or has an unsupported version: plugins must be core modules (in Rust, use the target wasm32-unknown-unknown)")
 	}
 	m := &module{start: -1, memoryMin: -1}
 	r := &reader{b: file, at: 8}
@@ -118,14 +118,14 @@ func parse(file []byte) (*module, error) {
 			continue // of others nobody needs to know whether they are well formed
 		}
 		if id > secDataCount || rank(id) <= last {
-			r.fail("section %d is unknown, or not where it belongs", id)
+			r.fail("section %d is unknown or out of order", id)
 			break
 		}
 		last = rank(id)
 		m.sections[id] = section.b[start:]
 		m.section(id, section)
 		if section.err == nil && section.left() > 0 {
-			section.fail("section %d is longer than what it holds", id)
+			section.fail("section %d is longer than its contents", id)
 		}
 		r.err = section.err
 	}
@@ -157,7 +157,7 @@ func (m *module) section(id int, r *reader) {
 	}
 	n := r.count()
 	if id == secFunction && n > functionsMax || id == secCode && len(m.sections[id]) > codeMax {
-		r.fail("the module is too large: it may have %d functions and %d bytes of code", functionsMax, codeMax)
+		r.fail("the module is too large: the limits are %d functions and %d bytes of code", functionsMax, codeMax)
 	}
 	for i := 0; i < n && r.err == nil; i++ {
 		switch id {
@@ -185,7 +185,7 @@ func (m *module) section(id int, r *reader) {
 			if flags := r.u32(); flags == 2 {
 				r.u32()
 			} else if flags != 0 {
-				r.fail("the module has data that it copies itself: compile it without threads")
+				r.fail("the module has passive data segments: compile without threads")
 			}
 			constant(r)
 			r.take(r.number())
@@ -196,7 +196,7 @@ func (m *module) section(id int, r *reader) {
 func valueType(r *reader) byte {
 	t := r.byte()
 	if t < typeF64 || t > typeI32 {
-		r.fail("a value has the type 0x%x: compile it without vectors (SIMD) and references", t)
+		r.fail("unsupported value type 0x%x: compile without SIMD and reference types", t)
 	}
 	return t
 }
@@ -221,16 +221,16 @@ func constant(r *reader) {
 	case opF64Const:
 		r.take(8)
 	default:
-		r.fail("an initial value is no constant (0x%x): compile it without position-independent code", op)
+		r.fail("an initializer is not a constant (0x%x): compile without position-independent code", op)
 	}
 	if r.byte() != opEnd {
-		r.fail("an initial value is more than a constant")
+		r.fail("an initializer is not a single constant")
 	}
 }
 
 func (m *module) readType(r *reader) {
 	if form := r.byte(); form != 0x60 {
-		r.fail("0x%x is no type of a function", form)
+		r.fail("0x%x is not a function type", form)
 	}
 	m.types = append(m.types, signature{valueTypes(r), valueTypes(r)})
 }
@@ -238,7 +238,7 @@ func (m *module) readType(r *reader) {
 func (m *module) typeIndex(r *reader) int {
 	t := r.number()
 	if t >= len(m.types) {
-		r.fail("there is no type %d", t)
+		r.fail("unknown type %d", t)
 		return 0
 	}
 	return t
@@ -251,15 +251,15 @@ func (m *module) readImport(r *reader) {
 	case r.err != nil:
 		return
 	case strings.HasPrefix(from, "wasi"), from == "gojs":
-		r.fail("it imports %s.%s: plugins have no files, clock or network, so compile it for no system (in Rust the target wasm32-unknown-unknown, in TinyGo wasm-unknown)", from, name)
+		r.fail("the module imports %s.%s, but plugins have no access to files, clocks or the network: compile for a freestanding target (wasm32-unknown-unknown in Rust, wasm-unknown in TinyGo)", from, name)
 	case kind == kindMemory:
-		r.fail("it imports its memory: it has to export one of its own")
+		r.fail("the module imports its memory: it must export its own")
 	case from != "kb" || kind != kindFunction || !known:
-		r.fail("it imports %s.%s, and the router has only kb.log, kb.now and kb.count", from, name)
+		r.fail("the module imports %s.%s, but the router provides only kb.log, kb.now and kb.count", from, name)
 	}
 	t := m.typeIndex(r)
 	if r.err == nil && m.types[t] != want {
-		r.fail("it imports kb.%s as %v, and that is %v", name, m.types[t], want)
+		r.fail("the module imports kb.%s as %v, but its signature is %v", name, m.types[t], want)
 	}
 	m.imports = append(m.imports, name)
 	m.functions = append(m.functions, t)
@@ -273,30 +273,30 @@ func limits(r *reader) (least, most int) {
 		most = r.number()
 	}
 	if flags > 1 || most >= 0 && most < least {
-		r.fail("a memory or table is shared, larger than 32 bits can say, or its limits are wrong")
+		r.fail("a memory or table is shared, is 64-bit, or has invalid limits")
 	}
 	return least, most
 }
 
 func (m *module) readTable(r *reader) {
 	if r.byte() != typeFuncref {
-		r.fail("a table holds something else than functions")
+		r.fail("a table has an element type other than funcref")
 	}
 	if least, _ := limits(r); least > tableMax {
-		r.fail("a table has %d entries, and may have %d", least, tableMax)
+		r.fail("a table has %d entries, but the limit is %d", least, tableMax)
 	}
 }
 
 func (m *module) readMemory(r *reader) {
 	if m.memoryMin >= 0 {
-		r.fail("it has more than one memory")
+		r.fail("the module has more than one memory")
 	}
 	m.memoryMin, m.memoryMax = limits(r)
 	if m.memoryMax < 0 || m.memoryMax > pagesMax {
 		m.memoryMax = pagesMax
 	}
 	if m.memoryMin > pagesMax {
-		r.fail("it begins with %d KiB of memory, and may have %d", m.memoryMin*64, pagesMax*64)
+		r.fail("the module's initial memory is %d KiB, but the limit is %d KiB", m.memoryMin*64, pagesMax*64)
 	}
 }
 
@@ -310,7 +310,7 @@ func (m *module) readElement(r *reader) {
 		constant(r)
 		r.byte()
 	default:
-		r.fail("a table is filled in an unknown way (%d)", flags)
+		r.fail("unsupported element segment (flags %d)", flags)
 	}
 	e := element{where: r.since(start), functions: make([]int, r.count())}
 	for i := range e.functions {
@@ -342,9 +342,9 @@ func (m *module) readNames(r *reader) {
 func (m *module) complete() error {
 	switch {
 	case len(m.bodies) != len(m.functions)-len(m.imports):
-		return errors.New("its functions are not as many as their bodies")
+		return errors.New("the function and code sections have different lengths")
 	case m.start >= len(m.functions) || m.start >= 0 && m.types[m.functions[m.start]] != signature{}:
-		return errors.New("its start is no function without parameters and results")
+		return errors.New("the start function must exist and have no parameters or results")
 	}
 	var missing []string
 	for name, want := range exported {
@@ -352,7 +352,7 @@ func (m *module) complete() error {
 		if e == nil {
 			missing = append(missing, name)
 		} else if got := m.types[m.functions[e.index]]; got != want {
-			return fmt.Errorf("%s is %v, and has to be %v", name, got, want)
+			return fmt.Errorf("%s has the signature %v, but must have %v", name, got, want)
 		}
 	}
 	if m.memoryMin < 0 || m.export("memory", kindMemory) == nil {
@@ -360,7 +360,7 @@ func (m *module) complete() error {
 	}
 	if len(missing) > 0 {
 		slices.Sort(missing)
-		return fmt.Errorf("it does not export %s: a plugin exports these names", strings.Join(missing, ", "))
+		return fmt.Errorf("the module does not export %s, which every plugin must export", strings.Join(missing, ", "))
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func compile(name string, module, settings []byte, cache wazero.CompilationCache
 func (p *Plugin) compile(file, settings []byte, cache wazero.CompilationCache) (err error) {
 	defer func() { // wazero panics at what it did not expect, and where the system refuses memory
 		if r := recover(); r != nil {
-			err = fmt.Errorf("it cannot be compiled: %v", r)
+			err = fmt.Errorf("cannot compile the module: %v", r)
 		}
 	}()
 	m, err := parse(file)
@@ -114,7 +114,7 @@ func settingsOf(text []byte) ([]byte, error) {
 		d := json.NewDecoder(bytes.NewReader(text))
 		d.UseNumber()
 		if err := d.Decode(&v); err != nil {
-			return nil, fmt.Errorf("its settings are no JSON: %w", err)
+			return nil, fmt.Errorf("the settings are not valid JSON: %w", err)
 		}
 	}
 	return pack(nil, v), nil

@@ -55,7 +55,7 @@ func TestEndlessLoop(t *testing.T) {
 			t.Fatalf("%+v", v)
 		}
 	}
-	if len(*lines) != 3 || !strings.Contains((*lines)[0], "too many steps") {
+	if len(*lines) != 3 || !strings.Contains((*lines)[0], "step limit exceeded") {
 		t.Errorf("%q", *lines)
 	}
 }

@@ -24,7 +24,7 @@ func (r *reader) left() int { return len(r.b) - r.at }
 
 func (r *reader) byte() byte {
 	if r.err != nil || r.at >= len(r.b) {
-		r.fail("the file ends too early")
+		r.fail("unexpected end of file")
 		return 0
 	}
 	r.at++
@@ -34,7 +34,7 @@ func (r *reader) byte() byte {
 // take returns the next n bytes.
 func (r *reader) take(n int) []byte {
 	if r.err != nil || n < 0 || n > r.left() {
-		r.fail("the file ends too early")
+		r.fail("unexpected end of file")
 		return nil
 	}
 	r.at += n
@@ -54,7 +54,7 @@ func (r *reader) u32() uint32 {
 			return n
 		}
 	}
-	r.fail("a number is too long")
+	r.fail("integer encoding is too long")
 	return 0
 }
 
@@ -68,14 +68,14 @@ func (r *reader) skipSigned(most int) {
 			return
 		}
 	}
-	r.fail("a number is too long")
+	r.fail("integer encoding is too long")
 }
 
 // count reads how many elements follow. Each takes a byte at least, so that no file makes anybody allocate more than a multiple of its size.
 func (r *reader) count() int {
 	n := r.u32()
 	if int64(n) > int64(r.left()) {
-		r.fail("%d elements are announced, more than the file has bytes", n)
+		r.fail("element count %d exceeds the remaining bytes", n)
 		return 0
 	}
 	return int(n)

@@ -53,7 +53,7 @@ func Play(name string, module, story []byte, log func(line int, text string)) (*
 		}
 	}
 	if report.Messages == 0 && len(report.Faults) == 0 {
-		return nil, errors.New("the story has no messages")
+		return nil, errors.New("the test file has no messages")
 	}
 	return report, nil
 }
@@ -61,9 +61,9 @@ func Play(name string, module, story []byte, log func(line int, text string)) (*
 func wrongYAML(err error) error {
 	var y yaml.Error
 	if errors.As(err, &y) && y.GetToken() != nil && y.GetToken().Position != nil {
-		return fmt.Errorf("line %d: this is not YAML: %s. Put text that has a colon, # or quotes in it into quotes", y.GetToken().Position.Line, y.GetMessage())
+		return fmt.Errorf("line %d: invalid YAML: %s. Quote strings that contain a colon, # or quotes", y.GetToken().Position.Line, y.GetMessage())
 	}
-	return fmt.Errorf("this is not YAML: %w", err)
+	return fmt.Errorf("invalid YAML: %w", err)
 }
 
 // player plays one document of a story, with an instance of its own.
@@ -86,7 +86,7 @@ func lineOf(n ast.Node) int {
 func keys(n ast.Node, what, known string, f func(key string, value ast.Node) error) error {
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		return fmt.Errorf("line %d: %s has keys and values here: %s", lineOf(n), what, known)
+		return fmt.Errorf("line %d: %s must be a map with these keys: %s", lineOf(n), what, known)
 	}
 	for it := m.MapRange(); it.Next(); {
 		key := it.Key().String()
@@ -94,7 +94,7 @@ func keys(n ast.Node, what, known string, f func(key string, value ast.Node) err
 			key = text.Value // without quotes, which JSON has
 		}
 		if !strings.Contains(", "+known+",", ", "+key+",") {
-			return fmt.Errorf("line %d: %s has no key %s, but %s", lineOf(it.Key()), what, key, known)
+			return fmt.Errorf("line %d: %s has the unknown key %s; valid keys are %s", lineOf(it.Key()), what, key, known)
 		}
 		if err := f(key, it.Value()); err != nil {
 			return err
@@ -110,16 +110,16 @@ func read(key string, n ast.Node, v any) error {
 	if err != nil {
 		return err
 	}
-	ok, want := false, "a whole number"
+	ok, want := false, "an integer"
 	if key == "after" {
-		want = "milliseconds, as a whole number such as 5000"
+		want = "an integer number of milliseconds, such as 5000"
 	}
 	switch v := v.(type) {
 	case *any:
 		*v, ok = value, true
 	case *string:
 		*v, ok = value.(string)
-		want = "a text: put it into quotes"
+		want = "a string: put it in quotes"
 	case *int64:
 		*v, ok = value.(int64)
 	case *uint64:
@@ -134,7 +134,7 @@ func read(key string, n ast.Node, v any) error {
 		want = "a map, such as {key: 1}"
 	}
 	if !ok {
-		return fmt.Errorf("line %d: %s takes %s", lineOf(n), key, want)
+		return fmt.Errorf("line %d: %s must be %s", lineOf(n), key, want)
 	}
 	return nil
 }
@@ -179,14 +179,14 @@ func valueOf(n ast.Node) (any, error) {
 		}
 		return all, nil
 	}
-	return nil, fmt.Errorf("line %d: stories have plain values, without anchors and tags", lineOf(n))
+	return nil, fmt.Errorf("line %d: test files do not support YAML anchors or tags", lineOf(n))
 }
 
 func (p *player) play(name string, module []byte, n ast.Node) error {
 	var settings any
 	refused, refusedLine := "", 0
 	var messages []ast.Node
-	err := keys(n, "a story", "settings, refused, messages", func(key string, v ast.Node) error {
+	err := keys(n, "a test", "settings, refused, messages", func(key string, v ast.Node) error {
 		switch key {
 		case "settings":
 			return read(key, v, &settings)
@@ -196,7 +196,7 @@ func (p *player) play(name string, module []byte, n ast.Node) error {
 		}
 		list, ok := v.(*ast.SequenceNode)
 		if !ok {
-			return fmt.Errorf("line %d: messages takes a list", lineOf(v))
+			return fmt.Errorf("line %d: messages must be a list", lineOf(v))
 		}
 		messages = list.Values
 		return nil
@@ -207,13 +207,13 @@ func (p *player) play(name string, module []byte, n ast.Node) error {
 	var text []byte
 	if settings != nil {
 		if text, err = json.Marshal(settings); err != nil {
-			return fmt.Errorf("the settings have no form in JSON: %w", err)
+			return fmt.Errorf("the settings cannot be converted to JSON: %w", err)
 		}
 	}
 	plugin, err := compile(name, module, text, p.cache)
 	if refusedLine > 0 {
 		p.report.Messages++
-		got := "it takes them"
+		got := "the plugin accepted the settings"
 		if err != nil {
 			got = err.Error()
 		} else {
@@ -267,7 +267,7 @@ func (p *player) message(i *Instance, n ast.Node) error {
 		return err
 	}
 	if m.Kind == 0 || expect == "" {
-		return fmt.Errorf("line %d: a message needs publish, call or testament with a URI, and expect with what the plugin should say", p.line)
+		return fmt.Errorf("line %d: a message needs publish, call or testament with a URI, and expect with the expected verdict", p.line)
 	}
 	p.now += after
 	m.URI, m.Now = []byte(uri), p.now

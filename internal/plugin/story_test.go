@@ -34,17 +34,17 @@ messages:
     after: 5
     expect: refuse a.b shor
 `: "2 messages; 4: publish a.b: pass, and not refuse a.b short; 8: call c: refuse a.b shor, and not refuse a.b short",
-		"refused: no": "1 messages; 1: settings: refused: no, and not it takes them",
-		"messages: [{publish: a, expect: x, b: 1}]":            "line 1: a message has no key b",
+		"refused: no": "1 messages; 1: settings: refused: no, and not the plugin accepted the settings",
+		"messages: [{publish: a, expect: x, b: 1}]":            "line 1: a message has the unknown key b",
 		"messages: [{publish: a}]":                             "line 1: a message needs",
-		"messages:\n  - {publish: a, args: x, expect: pass}":   "line 2: args takes a list, such as [1, two]",
-		"messages: [{publish: a, after: 5s}]":                  "line 1: after takes milliseconds, as a whole number such as 5000",
-		"messages: [{publish: a, options: 1}]":                 "line 1: options takes a map",
-		"messages: [{publish: 5}]":                             "line 1: publish takes a text: put it into quotes",
+		"messages:\n  - {publish: a, args: x, expect: pass}":   "line 2: args must be a list, such as [1, two]",
+		"messages: [{publish: a, after: 5s}]":                  "line 1: after must be an integer number of milliseconds, such as 5000",
+		"messages: [{publish: a, options: 1}]":                 "line 1: options must be a map",
+		"messages: [{publish: 5}]":                             "line 1: publish must be a string: put it in quotes",
 		`{"messages": [{"publish": "a", "expect": "refuse"}]}`: "1 messages",
-		"messages: 7": "line 1: messages takes a list",
-		"- 7":         "line 1: a story has keys and values here",
-		"\n\na: b: c": "line 3: this is not YAML",
+		"messages: 7": "line 1: messages must be a list",
+		"- 7":         "line 1: a test must be a map with these keys",
+		"\n\na: b: c": "line 3: invalid YAML",
 		"":            "no messages",
 	} {
 		report, err := Play("test", atLeast128(), []byte(story), func(int, string) {})
@@ -78,7 +78,7 @@ func TestValues(t *testing.T) {
 		}
 	}
 	for _, b := range []string{"\xc1", "\x92\x01", "\xdd\xff\xff\xff\xff", "\xd9\x05ab", strings.Repeat("\x91", 200)} {
-		if got := show([]byte(b)); !strings.Contains(got, "no MessagePack") {
+		if got := show([]byte(b)); !strings.Contains(got, "invalid MessagePack") {
 			t.Errorf("%x: %s", b, got)
 		}
 	}

@@ -27,7 +27,7 @@ var pluginName = regexp.MustCompile(`^[a-z][a-z0-9_-]*$`)
 func New(folder, language string) ([]string, error) {
 	name := filepath.Base(filepath.Clean(folder))
 	if !pluginName.MatchString(name) || name == "kb" {
-		return nil, fmt.Errorf("%q is no name for a plugin: take small letters, digits, - and _", name)
+		return nil, fmt.Errorf("%q is not a valid plugin name: use lowercase letters, digits, - and _", name)
 	}
 	example, ending := "schema", ".rs"
 	if language == "assemblyscript" {
@@ -46,7 +46,7 @@ func New(folder, language string) ([]string, error) {
 	for i, f := range files {
 		names[i] = f[0]
 		if _, err := os.Lstat(filepath.Join(folder, f[0])); !errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%s is there already: take another folder", filepath.Join(folder, f[0]))
+			return nil, fmt.Errorf("%s already exists: choose another directory", filepath.Join(folder, f[0]))
 		}
 	}
 	for _, f := range files {

@@ -97,7 +97,7 @@ func show(b []byte) string {
 		s.value(0)
 	}
 	if s.err != nil {
-		fmt.Fprintf(&out, "(no MessagePack: %x)", b)
+		fmt.Fprintf(&out, "(invalid MessagePack: %x)", b)
 	}
 	return out.String()
 }
@@ -119,7 +119,7 @@ const depthMax = 100
 
 func (s *shower) value(depth int) {
 	if depth > depthMax {
-		s.fail("too deep")
+		s.fail("nested too deeply")
 	}
 	switch k := s.byte(); {
 	case s.err != nil:

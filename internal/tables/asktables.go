@@ -101,7 +101,7 @@ func subscriptionMatches(q *worker.Ask, all *broker.Index) worker.Answer {
 		return q.Return([]any{nil}, nil)
 	}
 	if tooLong(q, len(found)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more than fit in a message"}
+		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the matching subscriptions do not fit in one message"}
 	}
 	ids := make([]uint64, 0, len(found))
 	for _, e := range found {
@@ -130,7 +130,7 @@ func (t *Tables) answerRegistration(q *worker.Ask) worker.Answer {
 		return q.Return([]any{len(r.Callees)}, nil)
 	}
 	if tooLong(q, len(r.Callees)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more callees than fit in a message"}
+		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of callees does not fit in one message"}
 	}
 	return worker.Answer{Make: func() worker.Answer { // a registration never changes: a new one takes its place
 		ids := make([]uint64, 0, len(r.Callees))
@@ -173,7 +173,7 @@ func (l *idLists) add(m wamp.Match, id uint64) { l[m] = append(l[m], id) }
 
 func (l *idLists) answer(q *worker.Ask, total int) worker.Answer {
 	if tooLong(q, total) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more than fit in a message"}
+		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of ids does not fit in one message"}
 	}
 	var d codec.Dict
 	for m := range l {

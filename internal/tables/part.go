@@ -108,7 +108,7 @@ func (p *PartialAnswer) Return(q *worker.Ask) worker.Answer {
 		return worker.Answer{}
 	case worker.AskForget:
 		if !p.Found {
-			return worker.Answer{Err: wamp.ErrInvalidArgument, Text: "no node of that name is cut off"}
+			return worker.Answer{Err: wamp.ErrInvalidArgument, Text: "no unreachable node has that name"}
 		}
 		return worker.Answer{}
 	}
@@ -121,7 +121,7 @@ func (p *PartialAnswer) list(q *worker.Ask) worker.Answer {
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	if tooLong(q, len(ids)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more sessions than fit in a message"}
+		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of sessions does not fit in one message"}
 	}
 	return q.Return([]any{ids}, nil)
 }

@@ -243,7 +243,7 @@ func (d *Directory) Users(q *worker.Ask) (worker.Answer, bool) {
 			bytes += len(name)
 		}
 		if uint64(bytes) > uint64(q.BytesMax) {
-			return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more users than fit in a message"}
+			return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of users does not fit in one message"}
 		}
 		return q.Return([]any{slices.Sorted(slices.Values(all))}, nil)
 	}}, true

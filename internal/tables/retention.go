@@ -223,7 +223,7 @@ func (t *Retention) refuse(r *worker.Realm, e *broker.RetainedEvent, reached wor
 func voidFrame(publication string) string {
 	var f wire.Frame
 	if err := f.Parse(wamp.Octets(publication)); err != nil {
-		panic("tables: a publication cannot be read a second time: " + err.Error())
+		panic("tables: cannot reparse a publication: " + err.Error())
 	}
 	f.Flags |= wire.FlagVoid
 	f.From = wire.Identity{Session: f.From.Session}

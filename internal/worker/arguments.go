@@ -13,19 +13,19 @@ import (
 // wrongArgument is the error for args[i].
 func wrongArgument(args []any, i int, want string) (err, text string) {
 	if i >= len(args) {
-		return wamp.ErrInvalidArgument, fmt.Sprintf("argument %d is missing: %s", i+1, want)
+		return wamp.ErrInvalidArgument, fmt.Sprintf("argument %d is missing; it must be %s", i+1, want)
 	}
-	return wamp.ErrInvalidArgument, fmt.Sprintf("argument %d is %s; it has to be %s", i+1, cameAs(args[i]), want)
+	return wamp.ErrInvalidArgument, fmt.Sprintf("argument %d is %s; it must be %s", i+1, cameAs(args[i]), want)
 }
 
 // wrongKeyword is the error for a keyword argument, or a key of a dict.
 func wrongKeyword(key string, v any, want string) (err, text string) {
-	return wamp.ErrInvalidArgument, fmt.Sprintf("%s is %s; it has to be %s", key, cameAs(v), want)
+	return wamp.ErrInvalidArgument, fmt.Sprintf("%s is %s; it must be %s", key, cameAs(v), want)
 }
 
 // wrongURI is the error for a URI that is none.
 func wrongURI(uri string, match wamp.Match) (err, text string) {
-	return wamp.ErrInvalidURI, wamp.Quoted(uri) + " is no URI: " + whyInvalid([]byte(uri), match, false)
+	return wamp.ErrInvalidURI, wamp.Quoted(uri) + " is not a valid URI: " + whyInvalid([]byte(uri), match, false)
 }
 
 // cameAs is a value as a person is told of it.
@@ -36,13 +36,13 @@ func cameAs(v any) string {
 	case bool, uint64:
 		return fmt.Sprint(v)
 	case string:
-		return "the text " + wamp.Quoted(v)
+		return "the string " + wamp.Quoted(v)
 	case []any:
 		return "a list"
 	case codec.Dict:
 		return "a dict"
 	}
-	return "a value of another kind"
+	return "a value of another type"
 }
 
 // Missing is what a person is told of an error that has no text yet: which id or name it was. "" where that
@@ -62,7 +62,7 @@ func (q *Ask) Missing(err string) string {
 		}
 		return fmt.Sprintf("realm %s has no session %d", wamp.Quoted(q.Realm), q.Session)
 	case wamp.ErrNoSuchRealm:
-		return fmt.Sprintf("there is no realm %s any more", wamp.Quoted(q.Realm))
+		return fmt.Sprintf("realm %s no longer exists", wamp.Quoted(q.Realm))
 	}
 	return ""
 }

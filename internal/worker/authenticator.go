@@ -54,10 +54,10 @@ func (w *Worker) tellUnusable(q *auth.Inquiry, r *reply) {
 	w.unusableAt = max(w.now, 1)
 	why := r.failed
 	if why == "" {
-		why = "it has to return a role, or a dict with a role and what " + q.Method + " needs"
+		why = "it must return a role, or a dict with a role and the fields that " + q.Method + " requires"
 	}
 	w.emit(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf(
-		"the authenticator %.200q gave no answer that can be used, so clients were turned away: %s", q.Procedure, why)})
+		"the authenticator %.200q returned no usable response, so logins were rejected: %s", q.Procedure, why)})
 }
 
 // inquiryArgs are the arguments of an authenticator: the realm, the authid and details. Details without a

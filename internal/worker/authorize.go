@@ -46,7 +46,7 @@ func (v verdicts) of(k verdictKey) auth.Verdict {
 }
 
 // authorizerSilent is the reason for a denial if the authorizer did not answer.
-const authorizerSilent = "the procedure that decides about it for this role has given no answer; try again later"
+const authorizerSilent = "the authorizer of this role did not respond; try again later"
 
 // authorized says whether the session may do this with a valid URI, and whether others learn who does it. A
 // denied session gets not_authorized if it asked for an answer, and is counted. A session whose role
@@ -83,7 +83,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	if a != auth.Publish || m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge {
 		why := authorizerSilent
 		if err == wamp.ErrNotAuthorized {
-			why = w.say("the role ", wamp.Octets(s.authRole), " may not; a rule of that role can allow it", "")
+			why = w.say("role ", wamp.Octets(s.authRole), " is not authorized; add a rule to the role to allow it", "")
 		}
 		w.deny(slot, m, err, why)
 	}

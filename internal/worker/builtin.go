@@ -56,7 +56,7 @@ func (w *Worker) mayEnd(slot uint32, m *codec.Message) bool {
 }
 
 // unnamed is what a session of a role without rules is told.
-const unnamed = "only a role whose rules name this procedure may call it"
+const unnamed = "this procedure requires a role with a rule that explicitly allows it"
 
 var builtins = map[string]*builtin{}
 
@@ -110,7 +110,7 @@ func readRoles(q *Ask, args []any, _ codec.Dict) (err, text string) {
 		q.Roles = append(q.Roles, role)
 	}
 	if !ok {
-		return wrongArgument(args, 0, "a list of the names of roles, or nothing for all")
+		return wrongArgument(args, 0, "a list of role names, or omitted for all roles")
 	}
 	slices.Sort(q.Roles)
 	q.Roles = slices.Compact(q.Roles)
@@ -118,7 +118,7 @@ func readRoles(q *Ask, args []any, _ codec.Dict) (err, text string) {
 }
 
 func readSession(q *Ask, args []any, _ codec.Dict) (err, text string) {
-	return readUint(&q.Session, args, 0, "the id of a session")
+	return readUint(&q.Session, args, 0, "a session id")
 }
 
 // readUint reads args[i], which is what want says.
@@ -136,7 +136,7 @@ func readNothing(*Ask, []any, codec.Dict) (err, text string) { return "", "" }
 
 // readID reads the id of a registration or subscription.
 func readID(q *Ask, args []any, _ codec.Dict) (err, text string) {
-	return readUint(&q.ID, args, 0, "the id of a registration or subscription")
+	return readUint(&q.ID, args, 0, "a registration or subscription id")
 }
 
 // readLookup reads a URI and an optional dict with its match policy.
@@ -148,7 +148,7 @@ func readLookup(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 	options := kwargs
 	if len(args) > 1 && args[1] != nil {
 		if options, ok = args[1].(codec.Dict); !ok {
-			return wrongArgument(args, 1, "a dict of options, or nothing")
+			return wrongArgument(args, 1, "a dict of options, or omitted")
 		}
 	}
 	for i := range options {
@@ -176,11 +176,11 @@ func readKill(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 			return err, text
 		}
 		if q.Session == q.Caller {
-			return wamp.ErrNoSuchSession, "that is the session that calls; it ends itself by GOODBYE"
+			return wamp.ErrNoSuchSession, "a session cannot kill itself; send GOODBYE instead"
 		}
 	case AskKillAuthID, AskKillAuthRole:
 		if q.Who, ok = textAt(args, 0); !ok {
-			return wrongArgument(args, 0, "the authid or authrole of the sessions to end")
+			return wrongArgument(args, 0, "the authid or authrole of the sessions to kill")
 		}
 	}
 	q.Reason = wamp.CloseKilled
@@ -192,7 +192,7 @@ func readRemove(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 	if err, text = readID(q, args, nil); err != "" {
 		return err, text
 	}
-	if err, text = readUint(&q.Session, args, 1, "the id of a session"); err != "" {
+	if err, text = readUint(&q.Session, args, 1, "a session id"); err != "" {
 		return err, text
 	}
 	if len(args) > 2 && args[2] != nil {
@@ -207,7 +207,7 @@ func readReason(q *Ask, kwargs codec.Dict) (err, text string) {
 		switch {
 		case kwargs[i].Key != "reason" && kwargs[i].Key != "message" || kwargs[i].Value == nil:
 		case !isText:
-			return wrongKeyword(kwargs[i].Key, kwargs[i].Value, "a text")
+			return wrongKeyword(kwargs[i].Key, kwargs[i].Value, "a string")
 		case kwargs[i].Key == "message":
 			q.Message = v
 		case !validURI([]byte(v), wamp.Exact, false):
@@ -230,7 +230,7 @@ func textAt(args []any, i int) (string, bool) {
 func readNode(q *Ask, args []any, _ codec.Dict) (err, text string) {
 	who, ok := textAt(args, 0)
 	if !ok || who == "" {
-		return wrongArgument(args, 0, "the name of a node")
+		return wrongArgument(args, 0, "a node name")
 	}
 	q.Who = who
 	return "", ""
@@ -257,7 +257,7 @@ func readWait(q *Ask, args []any, _ codec.Dict) (err, text string) {
 	}
 	ms, ok := args[0].(uint64)
 	if !ok {
-		return wrongArgument(args, 0, "a number of milliseconds, or nothing")
+		return wrongArgument(args, 0, "a number of milliseconds, or omitted")
 	}
 	q.Wait = time.Duration(min(ms, uint64(barrierWaitMax/time.Millisecond))) * time.Millisecond
 	return "", ""
@@ -268,7 +268,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	slot := uint32(c.Caller)
 	r := &w.receivers[slot]
 	if limit := max(askBytesMax, b.maxBytes); len(m.Payload.Raw) > limit {
-		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", w.sayCount("its arguments are longer than ", limit>>10, " KiB")))
+		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", w.sayCount("the arguments exceed ", limit>>10, " KiB")))
 		return
 	}
 	if b.answer != nil {
@@ -285,7 +285,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		return
 	}
 	if q.Ago > 0 && !w.local.Has(q.ID, broker.Slot(slot)) {
-		w.endCall(c, wamp.ErrNoSuchSubscription, "only a subscriber may ask for what it has missed: subscribe first")
+		w.endCall(c, wamp.ErrNoSuchSubscription, "only subscribers can request missed events; subscribe first")
 		return
 	}
 	s := &w.sessions[slot]
@@ -331,7 +331,7 @@ func (w *Worker) onAnswer(in *Input) {
 	}
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) { // larger than the caller takes (CAL-11)
 		w.arena = w.arena[:at]
-		w.endCall(c, wamp.ErrPayloadSizeExceeded, w.sayCount("the answer is longer than the ", int(r.maxMessage), " bytes that this client takes"))
+		w.endCall(c, wamp.ErrPayloadSizeExceeded, w.sayCount("the result exceeds this client's maximum message size of ", int(r.maxMessage), " bytes"))
 		return
 	}
 	w.bill(slot, len(w.arena)-at)

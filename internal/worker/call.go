@@ -30,7 +30,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		w.violate(slot, notPassthru)
 		return
 	case inParts && s.roles.CallerFeatures&wamp.FeatureProgressiveCallInvocations == 0: // and so has this (PCI-02)
-		w.violate(slot, "progressive call without progressive_call_invocations")
+		w.violate(slot, "a progressive call requires the caller feature progressive_call_invocations; announce it in HELLO")
 		return
 	}
 	if inParts {
@@ -43,7 +43,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		w.deny(slot, m, wamp.ErrInvalidURI, whyInvalid(m.URI, wamp.Exact, s.realm.StrictURI))
 		return
 	case o.Has&codec.OptRunMode != 0 && string(o.RunMode) == "partition" && o.Has&codec.OptRKey == 0: // SHD-01: all that the specification says of it
-		w.deny(slot, m, wamp.ErrInvalidArgument, "options.runmode is partition, which needs options.rkey as well")
+		w.deny(slot, m, wamp.ErrInvalidArgument, "options.runmode partition requires options.rkey")
 		return
 	}
 	named, may := w.authorized(slot, auth.Call, wamp.Exact, m)
@@ -52,20 +52,20 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	}
 	if w.caller.Pending(dealer.Slot(slot)) >= s.role.Calls {
 		w.stats.Limited[LimitCalls]++
-		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("", s.role.Calls, " calls of this session wait for their results, as many as may (limits.calls)"))
+		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("", s.role.Calls, " calls of this session are in flight, which is the limit (limits.calls); wait for results first"))
 		return
 	}
 	if !known && wamp.Reserved(m.URI) {
 		if own = builtins[wamp.Text(m.URI)]; own == nil {
-			w.deny(slot, m, wamp.ErrNoSuchProcedure, "the router has no such procedure, and names that begin with wamp. or kleeblatt. are its own")
+			w.deny(slot, m, wamp.ErrNoSuchProcedure, "the router has no such procedure, and the prefixes wamp. and kleeblatt. are reserved for the router")
 			return
 		}
 		if own.may != nil && !own.may(w, slot, m) {
 			return
 		}
 		if inParts || passesThrough(o) {
-			w.deny(slot, m, wamp.ErrFeatureNotSupported, "a procedure of the router takes no progressive "+
-				"call, and no payload passthru")
+			w.deny(slot, m, wamp.ErrFeatureNotSupported, "meta procedures do not support progressive "+
+				"calls or payload passthru")
 			return
 		}
 	}
@@ -79,7 +79,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	}
 	c, dup := w.caller.Open(dealer.Slot(slot), m.Request)
 	if dup {
-		w.violate(slot, "request id of a call that is pending")
+		w.violate(slot, "the request id is in use by a pending call")
 		return
 	}
 	w.stats.Calls++
@@ -116,7 +116,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	if inParts {
 		f.Flags |= wire.FlagMore
 		if !w.beginProgressive(c, f) {
-			w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", "too many calls in parts of this session are under way"))
+			w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", "this session has too many progressive calls in flight, or the call's options are too large"))
 			return
 		}
 	}
@@ -232,14 +232,14 @@ func (w *Worker) noCallee(c *dealer.Call, f *wire.Frame, why uint8) {
 	switch {
 	case len(f.Tried) > 0 && why == wire.RefusedBusy:
 		w.stats.Failed[FailedBusy]++
-		w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], f.URI, ": ", "all its callees are busy, "+
-			"or their nodes are about to end; try again later"))
+		w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], f.URI, ": ", "all callees are busy, "+
+			"or their nodes are shutting down; try again later"))
 	case len(f.Tried) > 0 && why == wire.RefusedAway: // all of them were unavailable (RER-04)
 		w.stats.Failed[FailedBusy]++
-		w.endCall(c, wamp.ErrNoAvailableCallee, w.say(cannot[wamp.Call], f.URI, ": ", "its callees say that they are not available now; try again later"))
+		w.endCall(c, wamp.ErrNoAvailableCallee, w.say(cannot[wamp.Call], f.URI, ": ", "all callees report that they are unavailable; try again later"))
 	default:
 		w.stats.Failed[FailedNoProcedure]++
-		w.endCall(c, wamp.ErrNoSuchProcedure, w.say(cannot[wamp.Call], f.URI, ": ", "nobody has registered it; is the name right, and its callee connected?"))
+		w.endCall(c, wamp.ErrNoSuchProcedure, w.say(cannot[wamp.Call], f.URI, ": ", "the procedure is not registered; check its name and that its callee is connected"))
 	}
 }
 
@@ -295,7 +295,7 @@ func (w *Worker) onReply(f *wire.Frame, node NodeSlot) {
 	}
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) { // larger than the caller takes (CAL-11)
 		w.arena = w.arena[:at]
-		w.breakCall(c, progress, wamp.ErrPayloadSizeExceeded, w.ofCall(c, "", w.sayCount("has a result that is longer than the ", int(r.maxMessage), " bytes that this client takes")))
+		w.breakCall(c, progress, wamp.ErrPayloadSizeExceeded, w.ofCall(c, "", w.sayCount("returned a result that exceeds this client's maximum message size of ", int(r.maxMessage), " bytes")))
 		return
 	}
 	if progress {
@@ -329,9 +329,9 @@ func (w *Worker) onError(f *wire.Frame, node NodeSlot) {
 	// the callee's router
 	if why := reasons[wamp.Text(f.URI)]; why.text != "" && f.Serializer == wamp.MsgPack && bytes.Equal(f.Payload.Raw, why.payload.Raw) {
 		if c.State == dealer.Killing {
-			w.endPlaced(c, wamp.Text(f.URI), "was canceled by its caller")
+			w.endPlaced(c, wamp.Text(f.URI), "was canceled by the caller")
 		} else {
-			w.endCall(c, wamp.Text(f.URI), w.ofCall(c, "has failed: ", why.text))
+			w.endCall(c, wamp.Text(f.URI), w.ofCall(c, "failed: ", why.text))
 		}
 		return
 	}
@@ -359,13 +359,13 @@ func (w *Worker) onRefuse(f *wire.Frame, node NodeSlot) {
 		return
 	}
 	if c.State == dealer.Killing {
-		w.endPlaced(c, wamp.ErrCanceled, "was canceled by its caller")
+		w.endPlaced(c, wamp.ErrCanceled, "was canceled by the caller")
 		return
 	}
 	again := &w.refused
 	if again.Parse(f.Rest) != nil || again.Kind != wire.Invoke || again.Call != f.Call {
 		w.stats.BadFrames++
-		w.endPlaced(c, wamp.ErrUnavailable, "was given back by a callee, and lost")
+		w.endPlaced(c, wamp.ErrUnavailable, "was declined by a callee and could not be rerouted")
 		return
 	}
 	again.Tried = append(again.Tried, c.Callee)
@@ -391,7 +391,7 @@ func (w *Worker) onCancel(slot uint32, m *codec.Message) {
 	switch what {
 	case dealer.CancelNow:
 		w.callAnswered(&was)
-		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, "", "was canceled by its caller"))
+		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, "", "was canceled by the caller"))
 		w.cancelCallee(&was, mode)
 	case dealer.CancelWait:
 		w.cancelCallee(&was, mode)
@@ -422,7 +422,7 @@ func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait
 // callTimedOut ends a call whose deadline has passed (TMO-02, TMO-03).
 func (w *Worker) callTimedOut(c *dealer.Call) {
 	w.stats.Failed[FailedTimeout]++
-	w.breakCall(c, true, wamp.ErrTimeout, w.ofCall(c, "", w.sayNumber("has had no answer within ", c.Timeout/int64(time.Millisecond), " ms")))
+	w.breakCall(c, true, wamp.ErrTimeout, w.ofCall(c, "", w.sayNumber("timed out after ", c.Timeout/int64(time.Millisecond), " ms")))
 }
 
 // onNodeLost ends all calls between this worker and a node that cannot be reached: the callers here are told,
@@ -442,6 +442,6 @@ func (w *Worker) failLostCall(c dealer.Call) {
 	w.stats.Failed[FailedNodeLost]++
 	w.inquiryFailed(c.ID, wamp.ErrCanceled)
 	w.callAnswered(&c)
-	w.fail(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.ofCall(&c, "", "has failed: the callee's node cannot be reached. It may have run"))
+	w.fail(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.ofCall(&c, "", "failed: the callee's node is unreachable; the call may have run"))
 	w.cancelCallee(&c, wamp.KillNoWait)
 }

@@ -82,7 +82,7 @@ func (w *Worker) givenExtra(s wamp.Serializer, dict []byte) (given []byte, reaso
 		return nil, "authextra cannot be passed to the authenticator: " + err.Error()
 	}
 	if len(given) > givenExtraMax {
-		return nil, "authextra is longer than the 16 KiB that an authenticator takes"
+		return nil, "authextra exceeds the 16 KiB limit for authenticators"
 	}
 	return given, ""
 }

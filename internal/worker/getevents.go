@@ -33,9 +33,9 @@ func readEvents(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 
 // positionKinds are the keywords with which clients of release 0.2 resume.
 var positionKinds = map[string]string{
-	"ago": "a number of milliseconds above 0",
+	"ago": "a positive number of milliseconds",
 	"had": "a list of at most 16 publication ids",
-	"was": "the ids of the sessions that the client has had of late, at most 16, or the one of the last",
+	"was": "the id of the client's previous session, or a list of at most 16 recent session ids",
 }
 
 func readPosition(q *Ask, key string, v any) (ok bool) {
@@ -81,7 +81,7 @@ func eventsOptionKind(key string) string {
 	case key == "reverse":
 		return "true or false"
 	case key == "limit":
-		return "a number above 0"
+		return "a positive number"
 	}
 	return "a topic"
 }
@@ -141,7 +141,7 @@ func (q *Ask) events(h *History, events []*broker.HistoryEvent) Answer {
 	}
 	_, p := codec.AppendPayload(nil, q.Serializer, list, nil)
 	if uint64(len(p.Raw)) > uint64(q.BytesMax) {
-		return Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "there are more events than fit in a message: ask for fewer by limit"}
+		return Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the events do not fit in one message; use limit to request fewer"}
 	}
 	return Answer{Payload: p, Incomplete: left}
 }

@@ -48,11 +48,11 @@ func (w *Worker) onOpening(slot uint32, m *codec.Message) {
 	case challenged && m.Type == wamp.Authenticate:
 		w.onAuthenticate(slot, x, m)
 	case challenged:
-		w.violate(slot, m.Type.String()+" came; the answer to CHALLENGE is AUTHENTICATE")
+		w.violate(slot, m.Type.String()+" is not a valid response to CHALLENGE; send AUTHENTICATE")
 	case m.Type == wamp.Hello:
 		w.onHello(slot, m)
 	default:
-		w.violate(slot, m.Type.String()+" came before HELLO, which begins a session")
+		w.violate(slot, m.Type.String()+" received before HELLO; a session must start with HELLO")
 	}
 }
 
@@ -64,13 +64,13 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	}
 	if !validURI(m.URI, wamp.Exact, false) {
 		// and no realm is one
-		why, _, _ := strings.Cut(whyInvalid(m.URI, wamp.Exact, false), ", which only patterns")
-		w.abort(slot, wamp.ErrInvalidURI, "realm "+wamp.Quoted(string(m.URI))+" is no URI: "+why)
+		why, _, _ := strings.Cut(whyInvalid(m.URI, wamp.Exact, false), "; only patterns")
+		w.abort(slot, wamp.ErrInvalidURI, "realm "+wamp.Quoted(string(m.URI))+" is not a valid URI: "+why)
 		return
 	}
 	realm := w.config.Realms.find(m.URI)
 	if realm == nil {
-		w.abort(slot, wamp.ErrNoSuchRealm, "there is no realm "+wamp.Quoted(string(m.URI))+" here; is the name right, in upper and lower case, too?")
+		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(string(m.URI))+" does not exist; check the name, which is case-sensitive")
 		return
 	}
 	if realm.Strict {
@@ -80,7 +80,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		}
 	}
 	if !h.AnyRole {
-		w.violate(slot, "HELLO announces no role; details.roles has to have publisher, subscriber, caller or callee")
+		w.violate(slot, "HELLO announces no role; details.roles must contain publisher, subscriber, caller or callee")
 		return
 	}
 	w.receivers[slot].noGoodbye = w.config.DrainClose.applies(realm, &h)
@@ -96,15 +96,15 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 	delete(w.channels, slot)
 	if realm = w.config.Realms.enter(realm); realm == nil {
 		w.stats.Limited[LimitRealms]++
-		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be opened: this node has as many as it may (limits.realms)")
+		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be created: this node has reached its realm limit (limits.realms)")
 		return
 	}
 	role := realm.rights.Load().role(p.AuthRole)
 	if !role.enter(realm) {
 		realm.Unpin()
 		w.stats.Crowded++
-		w.abort(slot, wamp.ErrUnavailable, "this node has reached its limit of sessions for this realm or "+
-			"role; try another node, or later")
+		w.abort(slot, wamp.ErrUnavailable, "this node has reached its session limit for this realm or "+
+			"role; try another node, or try again later")
 		return
 	}
 	s := &w.sessions[slot]

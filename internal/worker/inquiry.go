@@ -113,7 +113,7 @@ func (w *Worker) inquire(slot uint32, realm *Realm, procedure string, timeout ti
 	w.pause(slot)
 	w.stats.Inquiries++
 	if realm == nil || realm.Index == onDemand || full {
-		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be asked"}})
+		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be called: its realm does not exist, or too many requests are waiting"}})
 		return x
 	}
 	q.count++
@@ -168,7 +168,7 @@ func (w *Worker) onInquiryReply(c *dealer.Call, f *wire.Frame) {
 	var r reply
 	switch {
 	case len(f.Payload.Raw) > askBytesMax:
-		r.failed = "its answer is too long"
+		r.failed = "its response is too large"
 	case f.Kind == wire.Error && isOurs(f.URI):
 		r.failed = string(f.URI)
 	default:
@@ -235,7 +235,7 @@ func (w *Worker) goOn(slot uint32, x *wait) {
 func (w *Worker) holdMessage(slot uint32, msg []byte) {
 	x := w.inquiries.waits[slot]
 	if x.bytes-len(x.msg)+len(msg) > heldBehindMax || x.opening && w.inquiries.openingBytes+len(msg) > heldBytesMax/openingShare {
-		w.because(End{Cause: EndRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "it sent too much while it had to wait"})
+		w.because(End{Cause: EndRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
 		w.close(slot)
 		return
 	}

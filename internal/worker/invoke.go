@@ -185,7 +185,7 @@ func (w *Worker) onYield(slot uint32, m *codec.Message) {
 		return
 	}
 	if passesThrough(&m.Options) && !v.TakesPassthru {
-		w.refuseYield(v, slot, m.Request, wamp.ErrFeatureNotSupported, "the caller does not know payload_passthru_mode")
+		w.refuseYield(v, slot, m.Request, wamp.ErrFeatureNotSupported, "the caller does not support payload_passthru_mode")
 		return
 	}
 	f := &w.reply
@@ -206,7 +206,7 @@ func (w *Worker) onYield(slot uint32, m *codec.Message) {
 // onInvocationError handles ERROR, which a client sends for INVOCATION only (PVI-06, CAN-12).
 func (w *Worker) onInvocationError(slot uint32, m *codec.Message) {
 	if m.RequestType != wamp.Invocation {
-		w.violate(slot, "ERROR is for INVOCATION only")
+		w.violate(slot, "a client may send ERROR only in response to INVOCATION")
 		return
 	}
 	v := w.invocationOf(slot, m)

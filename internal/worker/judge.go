@@ -220,7 +220,7 @@ func (w *Worker) show(slot uint32, kind hook.Kind, about, options []byte, p code
 }
 
 // errTwice is for a payload of which a hook might read another value than its receivers.
-var errTwice = errors.New("a dict of the payload has the same key twice; write each key once")
+var errTwice = errors.New("a dict in the payload has a duplicate key; send each key once")
 
 // isFilledMap tells options from what clients write for none: an empty map or list, or null.
 func isFilledMap(msgpack []byte) bool {
@@ -245,7 +245,7 @@ func (w *Worker) answerOf(slot uint32, j *Judge, unsayable error) (v hook.Verdic
 	if v.Action == hook.Replace && !v.Failed {
 		var err error
 		if instead, err = w.replacement(slot, v.Payload, j.ReportOnly); err != nil {
-			v = hook.Verdict{Action: hook.Refuse, Failed: true, Text: "a check of this router has put another payload in this one's place, and it cannot be sent: " + err.Error()}
+			v = hook.Verdict{Action: hook.Refuse, Failed: true, Text: "a plugin hook replaced the payload with one that cannot be sent: " + err.Error()}
 		}
 	}
 	if v.Failed {
@@ -271,7 +271,7 @@ func (w *Worker) answerOf(slot uint32, j *Judge, unsayable error) (v hook.Verdic
 // are shown it, unless it is only reported.
 func (w *Worker) replacement(slot uint32, b []byte, reported bool) (p codec.Payload, err error) {
 	if longest := w.sessions[slot].role.longest; len(b) > longest {
-		return p, errors.New("it has " + strconv.Itoa(len(b)) + " bytes, and a message of this session at most " + strconv.Itoa(longest))
+		return p, errors.New("its size of " + strconv.Itoa(len(b)) + " bytes exceeds this session's message size limit of " + strconv.Itoa(longest))
 	}
 	at := len(w.arena)
 	w.arena = append(w.arena, b...)
@@ -306,7 +306,7 @@ func (w *Worker) phrase(v *hook.Verdict) {
 		if w.shown.Kind == hook.Call {
 			what = cannot[wamp.Call]
 		}
-		v.Text = w.say(what, w.shown.URI, ": ", "a check of this router refuses it")
+		v.Text = w.say(what, w.shown.URI, ": ", "rejected by a plugin hook")
 	}
 	v.Text = strings.ToValidUTF8(v.Text, "\ufffd")
 	if n := judgedTextMax; len(v.Text) > n {
@@ -331,8 +331,8 @@ func (w *Worker) isFaulty(slot uint32) bool {
 		w.faults[slot] = f
 		return false
 	}
-	w.abort(slot, wamp.ErrUnavailable, "a check of this router has failed for "+strconv.Itoa(faultsMax)+" messages of this session within "+
-		strconv.Itoa(int(faultsTime/int64(time.Second)))+" s; the log of the router says why")
+	w.abort(slot, wamp.ErrUnavailable, "a plugin hook failed on "+strconv.Itoa(faultsMax)+" messages from this session within "+
+		strconv.Itoa(int(faultsTime/int64(time.Second)))+" s; see the router's log for the cause")
 	return true
 }
 

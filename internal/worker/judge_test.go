@@ -103,12 +103,12 @@ func TestRefusedMessages(t *testing.T) {
 		{`[16,1,{},"a.no"]`, ""},
 		{`[16,2,{"acknowledge":true},"a.no"]`, `[8,16,2,{},"com.example.error.no",["not today"]]`},
 		{`[48,3,{},"a.no"]`, `[8,48,3,{},"com.example.error.no",["not today"]]`},
-		{`[48,4,{},"a.bare"]`, `[8,48,4,{},"wamp.error.not_authorized",["cannot call \"a.bare\": a check of this router refuses it"]]`},
+		{`[48,4,{},"a.bare"]`, `[8,48,4,{},"wamp.error.not_authorized",["cannot call \"a.bare\": rejected by a plugin hook"]]`},
 		{`[48,5,{},"a.bad"]`, `[8,48,5,{},"wamp.error.not_authorized",[` + long + `]]`},
 		{`[16,6,{},"a.drop"]`, ""},
 		{`[16,7,{"acknowledge":true},"a.drop"]`, `[17,7,`},
-		{`[48,8,{},"a.drop"]`, `[8,48,8,{},"wamp.error.no_such_procedure",["cannot call \"a.drop\": nobody has registered it; is the name right, and its callee connected?"]]`},
-		{`[16,9,{"acknowledge":true},"a.strange"]`, `[8,16,9,{},"wamp.error.not_authorized",["cannot publish to \"a.strange\": a check of this router refuses it"]]`},
+		{`[48,8,{},"a.drop"]`, `[8,48,8,{},"wamp.error.no_such_procedure",["cannot call \"a.drop\": the procedure is not registered; check its name and that its callee is connected"]]`},
+		{`[16,9,{"acknowledge":true},"a.strange"]`, `[8,16,9,{},"wamp.error.not_authorized",["cannot publish to \"a.strange\": rejected by a plugin hook"]]`},
 		{`[48,10,{},"wamp.session.add_testament",["a.no"]]`, `[8,48,10,{},"com.example.error.no",["not today"]]`},
 		{`[48,11,{},"wamp.session.add_testament",["a.drop"]]`, `[50,11,{}]`},
 	} {
@@ -198,13 +198,13 @@ func TestHooksSeeEachKeyOnce(t *testing.T) {
 		}
 		a.SendRaw([]byte(head + payload))
 		c.Settle()
-		if len(a.Out) != 1 || strings.HasPrefix(a.Out[0], "[17,") != passes || !passes && !strings.Contains(a.Out[0], "same key twice") {
+		if len(a.Out) != 1 || strings.HasPrefix(a.Out[0], "[17,") != passes || !passes && !strings.Contains(a.Out[0], "duplicate key") {
 			t.Errorf("%q is answered %q", payload, a.Out)
 		}
 	}
 	a := c.Member("a", 0, 0, wamp.JSON)
 	c.Say(a, `[16,1,{"acknowledge":true},"a.b",[],{"k":[{"n":1,"n":2}]}]`)
-	if len(a.Out) != 1 || !strings.Contains(a.Out[0], "same key twice") {
+	if len(a.Out) != 1 || !strings.Contains(a.Out[0], "duplicate key") {
 		t.Errorf("answered %q", a.Out)
 	}
 }
@@ -291,7 +291,7 @@ func TestFaultySessionsEnd(t *testing.T) {
 		t.Errorf("got %q", a.Out)
 	}
 	c.Say(a, `[48,1001,{},"a.trap"]`)
-	if !a.Closed || !strings.Contains(strings.Join(a.Out, ""), "50 messages of this session within 10 s") {
+	if !a.Closed || !strings.Contains(strings.Join(a.Out, ""), "50 messages from this session within 10 s") {
 		t.Errorf("the session goes on, and reads %q", a.Out)
 	}
 	c.Say(b, `[48,1000,{},"a.other"]`)

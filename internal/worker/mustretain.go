@@ -69,11 +69,11 @@ func whyNotRetained(reached Limit) (uri, why string) {
 	const refused = "the event cannot be retained, so it was not delivered (options.x_retain_required): "
 	switch reached {
 	case LimitRetainedSize:
-		return wamp.ErrPayloadSizeExceeded, refused + "a retained event has at most 28 KiB; send less"
+		return wamp.ErrPayloadSizeExceeded, refused + "retained events are limited to 28 KiB; send a smaller event"
 	case LimitRetainedTotal:
-		why = "the cluster's memory for retained events is used up"
+		why = "the cluster's memory for retained events is exhausted"
 	default:
-		why = "the realm's retained events have reached their limit"
+		why = "the realm has reached its limit for retained events"
 	}
 	return wamp.ErrUnavailable, refused + why + " (" + reached.String() + "); retain fewer topics, or ask the operator to raise the limit"
 }

@@ -241,7 +241,7 @@ func (w *Worker) sendRipe() {
 func (w *Worker) sendWaiting(to []*latest) {
 	f := &w.last
 	if f.Parse(to[0].event.frame) != nil {
-		panic("worker: an event that waits cannot be read")
+		panic("worker: cannot parse a pending event")
 	}
 	sub, s := w.topics[to[0].id], w.receivers[to[0].slot].serializer
 	a, from := audience{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].id}, limit: math.MaxUint32, serializer: s}, len(w.conns)

@@ -23,7 +23,7 @@ type publisher struct {
 func (w *Worker) streamOf(slot uint32, o *codec.Options) (stream *eventstore.Stream, why string) {
 	switch {
 	case o.Has&codec.OptOnce == 0:
-		return nil, "options.x_after needs options.x_once"
+		return nil, "options.x_after requires options.x_once"
 	case len(o.Stream) == 0 || len(o.Stream) > maxStreamNameBytes || o.StreamNumber > wamp.MaxID:
 		return nil, "options.x_once must be [stream, n] with a random stream name of 1 to 128 bytes and n up to 2^53"
 	}
@@ -45,7 +45,7 @@ func (w *Worker) streamOf(slot uint32, o *codec.Options) (stream *eventstore.Str
 		return p.last, ""
 	}
 	if p.continued[p.name] == nil && len(p.continued) >= maxContinuedStreams {
-		return nil, "this session continues 64 streams with options.x_after, as many as it may; use one stream per client"
+		return nil, "this session has reached the limit of 64 streams with options.x_after; use one stream per client"
 	}
 	if err := w.store.Continue(w.now, p.last, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"

@@ -13,7 +13,7 @@ import (
 // fails, and the session goes on. The same holds for payloads that nest too deep, and for keyword arguments
 // whose keys cannot become text.
 
-const oversized = "the message is longer than this session may send"
+const oversized = "the message exceeds this session's size limit; send a smaller message"
 
 // refuseOversized ends what a message begins or answers, if the message is longer than its session's role
 // allows. Messages that carry nothing for others, like CANCEL or GOODBYE, count whatever their length.
@@ -81,7 +81,7 @@ func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
 		w.breakCall(c, true, uri, text)
 		return
 	} else if c != nil {
-		w.violate(slot, "request id of a call that is pending")
+		w.violate(slot, "the request id is in use by a pending call")
 		return
 	}
 	if w.furtherCall(slot, m) || !w.sequential(slot, m) {

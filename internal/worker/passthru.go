@@ -13,7 +13,7 @@ import (
 // has encoded or encrypted, and ppt_ options tell the receiver how. The router looks at nothing of it but
 // whether ppt_scheme says something.
 
-const notPassthru = "ppt_scheme without payload_passthru_mode"
+const notPassthru = "ppt_scheme requires the feature payload_passthru_mode; announce it in HELLO"
 
 // withoutPassthru is what the router announces in a realm without this mode. No client can have agreed on it
 // there, so its use is a violation (PPT-03).

@@ -345,9 +345,9 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		w.waitOn(slot, int64(w.limits.PauseMax))
 	case 5:
 		if s := w.sessions[slot].state; s != stateClosing {
-			w.abort(slot, wamp.ErrPayloadSizeExceeded, "unfinished messages have used up the memory that "+
-				"this router sets aside for them, and yours was the largest: send it again later, or in "+
-				"smaller parts")
+			w.abort(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
+				"messages, and this session's was the largest; send it again later, or split it into "+
+				"smaller messages")
 		}
 	case 2:
 		r.flags |= congested

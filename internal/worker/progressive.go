@@ -50,7 +50,7 @@ func (w *Worker) furtherCall(slot uint32, m *codec.Message) bool {
 	case c == nil:
 		w.stats.ProgressLate++
 	case !c.Progressive:
-		w.violate(slot, "request id of a call that is pending")
+		w.violate(slot, "the request id is in use by a pending call")
 	default:
 		w.continueCall(c, m)
 	}
@@ -132,7 +132,7 @@ func (w *Worker) wait(c *dealer.Call, more bool, p codec.Payload) {
 	}
 	head[noteLengthBytes+1] = p.N
 	if !w.note(c, head[:]) || !w.note(c, p.Raw) {
-		w.breakCall(c, true, wamp.ErrUnavailable, "too many parts of calls wait for callees")
+		w.breakCall(c, true, wamp.ErrUnavailable, "too many chunks of progressive calls are waiting for callees; send them more slowly")
 		return
 	}
 	if !c.Waits {

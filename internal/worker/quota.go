@@ -139,7 +139,7 @@ func (w *Worker) charge(slot uint32, t wamp.MessageType) bool {
 	}
 	if w.outlasts(slot) {
 		w.stats.RateClosed++
-		w.abort(slot, wamp.ErrUnavailable, "this session has sent more than "+strconv.Itoa(q.Rate)+" messages per second for too long (limits.rate); send less at a time")
+		w.abort(slot, wamp.ErrUnavailable, "this session exceeded "+strconv.Itoa(q.Rate)+" messages per second for too long (limits.rate); reduce the message rate")
 		return false
 	}
 	w.throttle(slot)

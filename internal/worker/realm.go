@@ -110,10 +110,10 @@ func NewRealms(configs ...RealmConfig) (*Realms, error) { return NewRealmsOf(con
 func NewRealmsOf(configs []RealmConfig, templates []RealmTemplate, onDemandMax int) (*Realms, error) {
 	r := &Realms{max: len(configs) + onDemandMax, configured: len(configs)}
 	if len(configs)+len(templates) == 0 {
-		return nil, errors.New("no realm: nobody could join")
+		return nil, errors.New("no realm is configured, so no client can join")
 	}
 	if r.max > realmsMax {
-		return nil, fmt.Errorf("%d realms are more than %d", r.max, realmsMax)
+		return nil, fmt.Errorf("%d realms exceed the limit of %d", r.max, realmsMax)
 	}
 	p := newPolicy(configs, templates)
 	r.policy.Store(p)
@@ -123,7 +123,7 @@ func NewRealmsOf(configs []RealmConfig, templates []RealmTemplate, onDemandMax i
 			return nil, fmt.Errorf("realm %q is not a valid URI", c.Name)
 		}
 		if set.get([]byte(c.Name)) != nil {
-			return nil, fmt.Errorf("realm %q is given twice", c.Name)
+			return nil, fmt.Errorf("realm %q is defined twice", c.Name)
 		}
 		set.add(newRealm(c, p))
 	}

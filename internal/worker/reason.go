@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"cmp"
+
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
@@ -8,35 +10,45 @@ import (
 // reason is what a person is told about an error that has nothing more to say.
 type reason struct {
 	text    string
-	payload codec.Payload // [text] in MessagePack, for errors that travel as frames
+	payload codec.Payload // the error's arguments in a frame, in MessagePack
 }
 
 // reasons are by the error's URI. None of them tells what the session may not know: which other sessions
 // there are, or what rules say of others.
 var reasons = explain(map[string]string{
-	wamp.ErrInvalidURI:             "the name is not a valid URI, or reserved for the router",
-	wamp.ErrNoSuchProcedure:        "nobody has registered it; is the name right, and its callee connected?",
-	wamp.ErrProcedureAlreadyExists: "another session has registered it already",
-	wamp.ErrNoSuchRegistration:     "there is no such registration",
-	wamp.ErrNoSuchSession:          "there is no such session",
-	wamp.ErrNoSuchSubscription:     "there is no such subscription",
-	wamp.ErrInvalidArgument:        "the callee's serializer cannot say one of the values",
-	wamp.ErrCanceled:               "the callee has left, or lost its connection; the call may have run",
-	wamp.ErrPayloadSizeExceeded:    "the message is longer than its receiver takes; send less at a time",
-	wamp.ErrNotAuthorized:          "the role of this session may not; a rule of that role can allow it",
-	wamp.ErrAuthorizationFailed:    "the procedure that decides about it has given no answer; try again later",
-	wamp.ErrTimeout:                "there was no answer in time",
-	wamp.ErrUnavailable:            "the router has too much to do; try again later",
-	wamp.ErrNoAvailableCallee:      "the callees are not available now; try again later",
-	wamp.ErrNetworkFailure:         "a link between routers was lost",
-	wamp.ErrFeatureNotSupported:    "the callee has not announced the feature that the options ask for",
+	wamp.ErrInvalidURI:             "the URI is invalid or reserved for the router",
+	wamp.ErrNoSuchProcedure:        "the procedure is not registered; check its name and that its callee is connected",
+	wamp.ErrProcedureAlreadyExists: "already registered by another session",
+	wamp.ErrNoSuchRegistration:     "no such registration",
+	wamp.ErrNoSuchSession:          "no such session",
+	wamp.ErrNoSuchSubscription:     "no such subscription",
+	wamp.ErrInvalidArgument:        "the callee's serializer cannot represent one of the values",
+	wamp.ErrCanceled:               "the callee left or lost its connection; the call may have run",
+	wamp.ErrPayloadSizeExceeded:    "the message exceeds the receiver's size limit; send a smaller message",
+	wamp.ErrNotAuthorized:          "this session's role is not authorized; add a rule to the role to allow it",
+	wamp.ErrAuthorizationFailed:    "the authorizer did not respond; try again later",
+	wamp.ErrTimeout:                "timed out waiting for a response",
+	wamp.ErrUnavailable:            "the router is overloaded; try again later",
+	wamp.ErrNoAvailableCallee:      "no callee is available; try again later",
+	wamp.ErrNetworkFailure:         "a link between nodes was lost",
+	wamp.ErrFeatureNotSupported:    "the callee has not announced a feature that the call's options require",
 	wamp.ErrDiscloseMeDisallowed:   noDisclosure,
 })
+
+// frameTexts are the arguments of the errors that a callee's worker sends to the caller's worker. They are part of
+// the link protocol and must not be reworded: the caller's worker, also on a node of 0.2, compares the bytes to tell
+// the router's errors from the callee's own, and then gives its client the text from reasons.
+var frameTexts = map[string]string{
+	wamp.ErrCanceled:            "the callee has left, or lost its connection; the call may have run",
+	wamp.ErrPayloadSizeExceeded: "the message is longer than its receiver takes; send less at a time",
+	wamp.ErrNoAvailableCallee:   "the callees are not available now; try again later",
+	wamp.ErrFeatureNotSupported: "the callee has not announced the feature that the options ask for",
+}
 
 func explain(texts map[string]string) map[string]reason {
 	out := make(map[string]reason, len(texts))
 	for uri, text := range texts {
-		_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{text}, nil)
+		_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{cmp.Or(frameTexts[uri], text)}, nil)
 		out[uri] = reason{text, p}
 	}
 	return out

@@ -57,16 +57,16 @@ func (w *Worker) sayNumber(before string, n int64, after string) string {
 
 // isNot says that an option has a value that it cannot have.
 func (w *Worker) isNot(option string, value []byte, choice string) string {
-	return w.say(option, value, "; it can be ", choice)
+	return w.say(option, value, "; it must be ", choice)
 }
 
 const (
-	unansweredText = "too many requests of this session wait for other nodes; wait for some answers first"
-	noDisclosure   = "this realm does not name callers and publishers; remove options.disclose_caller and " +
+	unansweredText = "too many requests of this session are waiting for other nodes; wait for responses before sending more"
+	noDisclosure   = "this realm does not disclose callers or publishers; remove options.disclose_caller and " +
 		"disclose_me"
 
 	// noNewest is why x_newest is refused. Who keeps a topic wants to miss nothing.
-	noNewest = "options.x_newest is a time of at most 60000 ms between two events, and does not go together with x_keep"
+	noNewest = "options.x_newest must be an interval of at most 60000 ms, and cannot be combined with x_keep"
 
 	matchChoice  = "exact, prefix or wildcard"
 	invokeChoice = "single, roundrobin, random, first or last"
@@ -74,7 +74,7 @@ const (
 
 // tooLate says that a barrier is too long.
 func (w *Worker) tooLate(ms uint64) string {
-	return w.sayNumber("options.x_barrier is ", int64(min(ms, 1<<53)), " ms, and "+strconv.Itoa(barrierMax)+" is the most")
+	return w.sayNumber("options.x_barrier is ", int64(min(ms, 1<<53)), " ms, but the limit is "+strconv.Itoa(barrierMax)+" ms")
 }
 
 // whyNoTopic says why no client can publish to a topic of that name.
@@ -105,7 +105,7 @@ func (w *Worker) endPlaced(c *dealer.Call, uri, why string) { w.endCall(c, uri, 
 func (w *Worker) ofCall(c *dealer.Call, what, why string) string {
 	at := len(w.arena)
 	if name := w.nameOf(c); name != nil {
-		w.say("the call of ", name, " ", what)
+		w.say("the call to ", name, " ", what)
 	} else {
 		w.sayNumber("the call with request id ", int64(c.Request), " ")
 		w.arena = append(w.arena, what...)

@@ -101,7 +101,7 @@ func (r *registrations) remove(s *session, x *registration) registration {
 }
 
 // decides is why a person may not register a procedure.
-const decides = "this procedure decides about others; a user of the configuration may register it, if a rule of its role says so"
+const decides = "this procedure is an authenticator or authorizer; only a configured user whose role explicitly allows it can register it"
 
 // parseInvoke reads Options.invoke; absent means single.
 func parseInvoke(o *codec.Options) (wamp.Invoke, bool) {
@@ -180,7 +180,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	if int(s.registered)+w.proposals.of[slot].registrations >= s.role.Registrations {
 		w.stats.Limited[LimitRegistrations]++
-		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, as many as it may (limits.registrations)"))
+		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, which is the limit (limits.registrations)"))
 		return
 	}
 	if !w.mayWait(slot, barrier) {
@@ -229,18 +229,18 @@ func (w *Worker) mayDecide(s *session, match wamp.Match, uri string) bool {
 func whyNotRegistered(op *Op, err string) string {
 	switch {
 	case err == wamp.ErrUnavailable:
-		return "too many registrations of all clients wait for other nodes; wait a second, and send fewer at a time"
+		return "too many registrations on this node are waiting for other nodes; retry in a second, and send fewer at a time"
 	case err != wamp.ErrProcedureAlreadyExists:
 		return ""
 	case op.ForceReregister:
-		return "another session has it that does not give way: force_reregister needs the same user, or the same role and the option on both sides"
+		return "already registered by a session that cannot be replaced; force_reregister requires the same user, or the same role with the option set on both registrations"
 	case op.Invoke != wamp.Single:
-		return "another session has it with another options.invoke"
+		return "already registered by another session with a different options.invoke"
 	case op.Owner != "":
-		return "another session has it that did not register with this options.x_owner; options.invoke lets several share a procedure, " +
-			"and options.force_reregister takes it from a session of the same user"
+		return "already registered by another session without this options.x_owner; use options.invoke to share the procedure, " +
+			"or options.force_reregister to take it over from a session of the same user"
 	}
-	return "another session has it; options.invoke lets several share a procedure, and options.force_reregister takes it from an old session of the same callee"
+	return "already registered by another session; use options.invoke to share the procedure, or options.force_reregister to take it over from an old session of the same callee"
 }
 
 func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
@@ -257,7 +257,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 	if in.Err != "" {
 		why := whyNotRegistered(&p.op, in.Err)
 		if w.registrations.get(q.slot, in.ID) != nil {
-			why = "this session has registered it already; to change its options, unregister it first"
+			why = "already registered by this session; to change its options, unregister it first"
 		}
 		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), in.Err, why)
 		return

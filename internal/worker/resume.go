@@ -217,7 +217,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 	case x == nil:
 		why = "subscribe to " + wamp.TopicPosition + " first"
 	case x.call != 0:
-		why = "this session has resumed already; use x_keep for further subscriptions"
+		why = "this session has already resumed; use x_keep for further subscriptions"
 	default:
 		p, why = w.readResume(slot, m)
 	}

@@ -100,7 +100,7 @@ func (w *Worker) refresh(slot uint32) {
 		x, challenged := w.exchanges[slot]
 		if challenged && x.generation != generation || s.asking && w.inquiries.waits[slot].generation != generation {
 			w.review.budget -= revokeCost
-			w.abort(slot, wamp.ErrUnavailable, "the rules about who may join have just changed: try again")
+			w.abort(slot, wamp.ErrUnavailable, "the authentication settings changed during the login; try again")
 		}
 	case stateOpen:
 		if s.role.generation != generation {
@@ -250,7 +250,7 @@ func (w *Worker) whyRevokedInFlight(q *waiter, op *Op) string {
 	return ""
 }
 
-const revokedInFlight = "the rules of this session's role have just changed, and no longer allow it"
+const revokedInFlight = "the rules of this session's role have changed and no longer allow this request"
 
 // revokeTestaments discards the testaments that the session may no longer publish.
 func (w *Worker) revokeTestaments(q *waiter) {

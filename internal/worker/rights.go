@@ -100,13 +100,13 @@ func (p *policy) guards(realm string, match wamp.Match, uri string) bool {
 func (p *policy) whyRevoked(s *session, origin auth.Origin) string {
 	switch {
 	case !p.stays(s):
-		return "this user may no longer join, or has another role now"
+		return "this user is no longer allowed in this realm, or its role has changed"
 	case s.realm.rights.Load().auth.Accepts(origin):
 		return ""
 	case s.vouched == byToken:
-		return "this realm no longer accepts the token of this session: join again with a new one"
+		return "this realm no longer accepts this session's token; log in again with a new one"
 	}
-	return "this user may no longer join: the realm has no authenticator for its method any more"
+	return "this user can no longer log in: the realm no longer has an authenticator for its method"
 }
 
 // stays reports whether the session's user and role still exist.

@@ -416,7 +416,7 @@ func TestKilledCallIsNotTriedAgainCAN02(t *testing.T) {
 	a.Send(`[48,2,{},"p.q"]`)
 	a.Send(`[49,2,{"mode":"kill"}]`)
 	c.Settle()
-	if len(d.Out) != 0 || len(a.Out) != 1 || a.Out[0] != `[8,48,2,{},"wamp.error.canceled",["the call of \"p.q\" was canceled by its caller"]]` {
+	if len(d.Out) != 0 || len(a.Out) != 1 || a.Out[0] != `[8,48,2,{},"wamp.error.canceled",["the call to \"p.q\" was canceled by the caller"]]` {
 		t.Errorf("the caller got %q, the other callee %q", a.Out, d.Out)
 	}
 	c.DropAll()
@@ -426,9 +426,9 @@ func TestKilledCallIsNotTriedAgainCAN02(t *testing.T) {
 // LEV-04, LEV-01, P3: a loss that only one of two nodes notices ends the calls on both.
 func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 	for loser, why := range []string{
-		`the callee's node cannot be reached. It may have run`, `the callee has left, or lost its connection; the call may have run`,
+		`the callee's node is unreachable; the call may have run`, `the callee left or lost its connection; the call may have run`,
 	} {
-		told := fmt.Sprintf(`[8,48,1,{},"wamp.error.canceled",["the call of \"p.q\" has failed: %s"]]`, why)
+		told := fmt.Sprintf(`[8,48,1,{},"wamp.error.canceled",["the call to \"p.q\" failed: %s"]]`, why)
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})
 		a, b := c.Member("a", 0, 0, wamp.JSON), c.Member("b", 1, 0, wamp.JSON)
 		c.Say(b, `[64,1,{},"p.q"]`)
@@ -458,7 +458,7 @@ func TestKilledInvocationIsInterruptedOnce(t *testing.T) {
 	if len(b.Out) != 1 || b.Out[0] != `[69,1,{"mode":"kill"}]` {
 		t.Errorf("the callee got %q", b.Out)
 	}
-	if len(a.Out) != 1 || a.Out[0] != `[8,48,1,{},"wamp.error.canceled",["the call of \"p.q\" was canceled by its caller"]]` || c.Pending() != 0 {
+	if len(a.Out) != 1 || a.Out[0] != `[8,48,1,{},"wamp.error.canceled",["the call to \"p.q\" was canceled by the caller"]]` || c.Pending() != 0 {
 		t.Errorf("the caller got %q, %d records are left", a.Out, c.Pending())
 	}
 }

@@ -46,7 +46,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	}
 	if w.local.Held(broker.Slot(slot))+w.proposals.of[slot].subscriptions >= s.role.Subscriptions {
 		w.stats.Limited[LimitSubscriptions]++
-		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, as many as it may (limits.subscriptions)"))
+		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, which is the limit (limits.subscriptions)"))
 		return
 	}
 	barrier, ok := parseBarrier(&m.Options)

@@ -25,7 +25,7 @@ const (
 	maxComponents  = 64
 )
 
-const tablesFullText = "the cluster's memory for subscriptions, registrations and testaments is used up (limits.tables_total); " +
+const tablesFullText = "the cluster's memory for subscriptions, registrations and testaments is exhausted (limits.tables_total); " +
 	"release some, or ask the operator to raise the limit"
 
 // entryCost estimates the memory of a table entry. The URI is held by the element and by the index.

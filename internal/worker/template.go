@@ -28,11 +28,11 @@ const onDemand = -1
 func checkTemplates(templates []RealmTemplate) error {
 	for i, t := range templates {
 		if !validURI(wamp.Octets(t.Pattern), wamp.Exact, false) || !wamp.IsRealmTemplate(t.Pattern) {
-			return fmt.Errorf("%q is no template for realms: one component at least has to be *", t.Pattern)
+			return fmt.Errorf("%q is not a realm template: at least one component must be *", t.Pattern)
 		}
 		for _, o := range templates[:i] {
 			if o.Pattern == t.Pattern {
-				return fmt.Errorf("the template %s is given twice", t.Pattern)
+				return fmt.Errorf("realm template %s is defined twice", t.Pattern)
 			}
 		}
 	}

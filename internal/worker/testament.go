@@ -72,18 +72,18 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	}
 	if l.count() >= w.limits.Testaments {
 		w.stats.Limited[LimitTestaments]++
-		w.endCall(c, wamp.ErrUnavailable, "too many testaments in this session")
+		w.endCall(c, wamp.ErrUnavailable, "this session has too many testaments (limits.testaments); remove them with wamp.session.flush_testaments")
 		return
 	}
 	b := wire.AppendFrame(nil, f)
 	if len(b) > testamentBytesMax {
-		w.endCall(c, wamp.ErrPayloadSizeExceeded, "a testament is kept by every node: it has to be small")
+		w.endCall(c, wamp.ErrPayloadSizeExceeded, "a testament is limited to 24 KiB because every node stores it; send a smaller one")
 		return
 	}
 	e := string(wire.AppendTestament(nil, &wire.Element{Realm: s.realm.Name, Session: s.id, Scope: scope, Place: l.places, Frame: string(b)}))
 	if l.bytes+len(e) > w.limits.TestamentBytes {
 		w.stats.Limited[LimitTestamentBytes]++
-		w.endCall(c, wamp.ErrUnavailable, "the testaments of this session are too large")
+		w.endCall(c, wamp.ErrUnavailable, "this session's testaments exceed their total size limit (limits.testament_bytes); add fewer or smaller ones")
 		return
 	}
 	if !w.mayAddEntry(slot, directoryCost(e), false) {
@@ -130,10 +130,10 @@ func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (sc
 		topic, ok = codec.Text(ser, values[0])
 	}
 	if !ok {
-		return 0, wamp.ErrInvalidArgument, "a topic is needed"
+		return 0, wamp.ErrInvalidArgument, "argument 1 must be a topic"
 	}
 	if scope, ok = readScope(ser, m.Payload); !ok {
-		return 0, wamp.ErrInvalidArgument, "the scope is detached or destroyed"
+		return 0, wamp.ErrInvalidArgument, "scope must be detached or destroyed"
 	}
 	if !validURI(wamp.Octets(topic), wamp.Exact, s.realm.StrictURI) || wamp.Reserved(wamp.Octets(topic)) {
 		return 0, wamp.ErrInvalidURI, ""
@@ -145,7 +145,7 @@ func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (sc
 		var p codec.Parser
 		var bad error
 		if o, pass, bad = p.PublishOptions(ser, b); bad != nil || passesThrough(&o) && s.roles.PublisherFeatures&wamp.FeaturePayloadPassthru == 0 {
-			return 0, wamp.ErrInvalidArgument, "publish_options are those of a PUBLISH"
+			return 0, wamp.ErrInvalidArgument, "publish_options must be a dict of valid PUBLISH options"
 		}
 	}
 	disclose, allowed := s.discloses(&o)
@@ -163,7 +163,7 @@ func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (sc
 	values = append(values, nil, nil)
 	var bad error
 	if _, f.Payload, bad = codec.JoinPayload(nil, ser, values[1], values[2]); bad != nil || len(values) > 5 {
-		return 0, wamp.ErrInvalidArgument, "the arguments are a topic, a list and a dict"
+		return 0, wamp.ErrInvalidArgument, "the arguments must be a topic, a list and a dict"
 	}
 	return scope, "", ""
 }
@@ -173,7 +173,7 @@ func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
 	scope, ok := readScope(w.receivers[slot].serializer, m.Payload)
 	if !ok {
-		w.endCall(c, wamp.ErrInvalidArgument, "the scope is detached or destroyed")
+		w.endCall(c, wamp.ErrInvalidArgument, "scope must be detached or destroyed")
 		return
 	}
 	if l := w.wills[slot]; l != nil {
@@ -209,7 +209,7 @@ func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 			e, _ := wire.ParseElement(element)
 			f := &w.last
 			if err := f.Parse(wamp.Octets(e.Frame)); err != nil {
-				panic("worker: a testament of our own cannot be read: " + err.Error())
+				panic("worker: cannot parse a testament that this worker wrote: " + err.Error())
 			}
 			f.Filter.Sort()
 			to := w.matchesOf(realm, f.URI)

@@ -41,7 +41,7 @@ func TestKeywordsReachEverybodyAsText(t *testing.T) {
 		}
 		say(`[48,2,{},"com.example.sum"]`, dicts[1])
 		if r := a.last(); r.kind != wamp.Error || r.uri != wamp.ErrInvalidArgument || !strings.Contains(r.payload, `cannot call "com.example.sum": `) ||
-			!strings.Contains(r.payload, `ArgumentsKw: two different keys become one: "1"; write each key once, as text`) {
+			!strings.Contains(r.payload, `ArgumentsKw: distinct keys collide after conversion: "1"; use unique string keys`) {
 			t.Errorf("%v: keys that collide are answered by %+v", s, r)
 		}
 		say(`[16,3,{"acknowledge":true},"t"]`, dicts[0])

@@ -39,7 +39,7 @@ func TestACallFindsWhoIsFree(t *testing.T) {
 					t.Fatalf("calls failed while callees were free: %q", a.Out)
 				}
 				c.Say(a, `[48,100,{},"p.busy"]`)
-				if len(a.Out) != 1 || !strings.Contains(a.Out[0], `cannot call \"p.busy\": all its callees are busy`) {
+				if len(a.Out) != 1 || !strings.Contains(a.Out[0], `cannot call \"p.busy\": all callees are busy`) {
 					t.Errorf("one call too many: %q", a.Out)
 				}
 

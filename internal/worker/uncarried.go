@@ -19,6 +19,6 @@ func (w *Worker) tellUncarried(f *wire.Frame, why error) {
 	}
 	w.uncarriedAt = max(w.now, 1)
 	w.emit(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf(
-		"an event of topic %.200q (realm %s) does not reach some of its subscribers: %v; %d were left out so far on this worker",
+		"an event on topic %.200q (realm %s) was not delivered to some subscribers: %v; deliveries skipped by this worker so far: %d",
 		f.URI, f.Realm, why, w.stats.EventsUncarriable)})
 }

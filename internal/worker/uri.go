@@ -15,25 +15,25 @@ func validURI(uri []byte, match wamp.Match, strict bool) bool {
 }
 
 // reserved is why a name is refused that is valid.
-const reserved = "names that begin with wamp. or kleeblatt. are the router's own; choose another"
+const reserved = "the prefixes wamp. and kleeblatt. are reserved for the router; choose another name"
 
 // whyInvalid says what is wrong with a URI that validURI refuses, and what would be right.
 func whyInvalid(uri []byte, match wamp.Match, strict bool) string {
 	switch {
 	case len(uri) > wamp.URIBytesMax:
-		return "it is longer than " + strconv.Itoa(wamp.URIBytesMax) + " bytes"
+		return "the URI is longer than " + strconv.Itoa(wamp.URIBytesMax) + " bytes"
 	case !utf8.Valid(uri):
-		return "it is not UTF-8"
+		return "the URI is not valid UTF-8"
 	case len(uri) == 0:
-		return "it is empty"
+		return "the URI is empty"
 	case bytes.IndexFunc(uri, unicode.IsSpace) >= 0:
-		return "it has a space, tab or line break in it"
+		return "the URI contains whitespace"
 	case bytes.IndexByte(uri, '#') >= 0:
-		return "it has a # in it"
+		return "the URI contains #"
 	case wamp.ValidURI(uri, match, false):
-		return "this realm takes only a to z, 0 to 9, _ and dots (strict_uri)"
+		return "this realm allows only a-z, 0-9, _ and dots in URIs (strict_uri)"
 	case match == wamp.Prefix:
-		return "a prefix has no two dots in a row, and none at its beginning"
+		return "a prefix must not start with a dot or contain consecutive dots"
 	}
-	return "it has two dots in a row, or one at its beginning or end, which only patterns may (options.match)"
+	return "the URI has a leading, trailing or repeated dot; only patterns allow that (options.match)"
 }

@@ -282,8 +282,8 @@ func TestUncarriedEventsAreToldOnce(t *testing.T) {
 		}
 		return text
 	}
-	const want = `an event of topic "com.orders" (realm r) does not reach some of its subscribers: payload cannot be carried from msgpack to json: ` +
-		`args[1]["k"]: two different keys become one: "1"; 1 were left out so far on this worker`
+	const want = `an event on topic "com.orders" (realm r) was not delivered to some subscribers: payload cannot be transcoded from msgpack to json: ` +
+		`args[1]["k"]: distinct keys collide after conversion: "1"; deliveries skipped by this worker so far: 1`
 	if got := told(2); got != want {
 		t.Errorf("told: %s", got)
 	}

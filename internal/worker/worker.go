@@ -508,7 +508,7 @@ func (w *Worker) onTick() {
 		switch t.kind {
 		case helloTimer:
 			if w.sessions[t.slot].state == stateOpening {
-				w.abort(t.slot, wamp.ErrTimeout, "no HELLO or AUTHENTICATE came in time")
+				w.abort(t.slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
 			}
 		case goodbyeTimer:
 			if w.sessions[t.slot].state == stateGoodbye {
@@ -639,7 +639,7 @@ func (w *Worker) sequential(slot uint32, m *codec.Message) bool {
 	s := &w.sessions[slot]
 	if s.realm.Strict && !w.isAgain {
 		if m.Request != s.lastRequest%wamp.MaxID+1 {
-			w.violate(slot, "request id is not the one before plus one")
+			w.violate(slot, "request ids must increase by 1 with each request")
 			return false
 		}
 		s.lastRequest = m.Request

@@ -1,4 +1,4 @@
-//! Bounds how long texts in a chat are, and counts those that are too long: a plugin to begin with.
+//! Starter plugin: limits the length of chat messages and counts those that are too long.
 mod kb;
 
 use kb::{Kind, Message, Plugin, Value, Verdict};
@@ -17,7 +17,7 @@ impl Plugin for Chat {
         };
         match longest {
             Some(n) if n > 0 => Ok(Chat { longest: n as usize }),
-            _ => Err("longest has to be a number of letters".into()),
+            _ => Err("longest must be a positive number of characters".into()),
         }
     }
 
@@ -31,6 +31,6 @@ impl Plugin for Chat {
             return Verdict::Pass;
         }
         kb::count("too_long", 1);
-        kb::refuse("com.example.too_long", format!("{} letters are more than {}", letters, self.longest))
+        kb::refuse("com.example.too_long", format!("{} characters exceed the limit of {}", letters, self.longest))
     }
 }

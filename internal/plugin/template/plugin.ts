@@ -1,4 +1,4 @@
-// Bounds how long texts in a chat are, and counts those that are too long: a plugin to begin with.
+// Starter plugin: limits the length of chat messages and counts those that are too long.
 import { Kind, PASS, Type, Value, count, read, refuse, settings, wrong } from "./kb";
 
 export { kb_abi, kb_buffer } from "./kb";
@@ -8,7 +8,7 @@ const tooLong = Value.text("too_long");
 
 export function kb_init(length: i32): u64 {
   longest = settings(length).get(Value.text("longest")).int;
-  return longest > 0 ? PASS : wrong("longest has to be a number of letters");
+  return longest > 0 ? PASS : wrong("longest must be a positive number of characters");
 }
 
 export function kb_message(_length: i32): u64 {
@@ -18,5 +18,5 @@ export function kb_message(_length: i32): u64 {
   const letters = text.letters;
   if (letters <= longest) return PASS;
   count(tooLong);
-  return refuse("com.example.too_long", letters.toString() + " letters are more than " + longest.toString());
+  return refuse("com.example.too_long", letters.toString() + " characters exceed the limit of " + longest.toString());
 }

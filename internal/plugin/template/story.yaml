@@ -1,4 +1,4 @@
-# Each message, and what the plugin should say of it. `kleeblatt plugin test FILE story.yaml` plays it.
+# Test messages and their expected verdicts. Run them with `kleeblatt plugin test FILE story.yaml`.
 settings: {longest: 5}
 messages:
   - publish: com.example.chat
@@ -6,10 +6,10 @@ messages:
     expect: pass
   - publish: com.example.chat
     args: [good morning]
-    expect: refuse com.example.too_long 12 letters are more than 5
+    expect: refuse com.example.too_long 12 characters exceed the limit of 5
   - call: com.example.history
     args: [good morning]
     expect: pass
 ---
 settings: {}
-refused: longest has to be a number
+refused: longest must be a positive number

@@ -69,7 +69,7 @@ func (m *Map[V]) Best(uri []byte) *V {
 // With is the map in which the pattern has the value v, which must not be nil. uri is kept.
 func (m Map[V]) With(match wamp.Match, uri string, v *V) Map[V] {
 	if v == nil {
-		panic("pattern: nil is no value")
+		panic("pattern: nil value")
 	}
 	l := leaf[*V]{uri, v}
 	switch match {
@@ -86,7 +86,7 @@ func (m Map[V]) With(match wamp.Match, uri string, v *V) Map[V] {
 		}
 		m.wild = m.wild.with(l)
 	default:
-		panic("pattern: there are three match policies")
+		panic("pattern: unknown match policy")
 	}
 	return m
 }

@@ -96,17 +96,17 @@ func (b *Bridge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case verb == nil:
-		fail(w, http.StatusNotFound, wamp.ErrInvalidURI, "there is only /publish, /call and WebSocket here")
+		fail(w, http.StatusNotFound, wamp.ErrInvalidURI, "unknown path; use /publish, /call or a WebSocket connection")
 	case refused != nil:
 		fail(w, http.StatusForbidden, wamp.ErrNotAuthorized, refused.Error())
 	case r.Method == http.MethodOptions:
 		cors.Preflight(w, "POST, PUT, OPTIONS", "Authorization, Content-Type")
 	case r.Method != http.MethodPost && r.Method != http.MethodPut:
 		w.Header().Set("Allow", "POST, PUT, OPTIONS")
-		fail(w, http.StatusMethodNotAllowed, wamp.ErrInvalidArgument, "use POST here")
+		fail(w, http.StatusMethodNotAllowed, wamp.ErrInvalidArgument, "method not allowed; use POST")
 	case !isJSON(r.Header.Get("Content-Type")):
 		fail(w, http.StatusUnsupportedMediaType, wamp.ErrInvalidArgument,
-			"the body has to have Content-Type: application/json, in UTF-8")
+			"Content-Type must be application/json, with a UTF-8 body")
 	case r.ContentLength > int64(b.cfg.BodyBytes):
 		io.CopyN(io.Discard, r.Body, 2*int64(b.cfg.BodyBytes)) // many clients look for an answer only when they have written all
 		b.tooLarge(w)
@@ -127,7 +127,7 @@ func isJSON(contentType string) bool {
 
 // errBusy is for who has come whole, and finds no place.
 var errBusy = problem{http.StatusServiceUnavailable,
-	"the node has too many requests under way: try again later"}
+	"the node has too many requests in flight; try again later"}
 
 // serve finds out who asks, then what. Until both are known the request holds nothing that others need: its body may never come.
 func (b *Bridge) serve(w http.ResponseWriter, r *http.Request, verb func(context.Context, *client.Client, *request) (any, error)) {
@@ -239,7 +239,7 @@ func (b *Bridge) tooLarge(w http.ResponseWriter) {
 	if b.cfg.TooLarge != nil {
 		b.cfg.TooLarge()
 	}
-	fail(w, http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded, "the body is longer than "+strconv.Itoa(b.cfg.BodyBytes)+" bytes")
+	fail(w, http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded, "the request body exceeds "+strconv.Itoa(b.cfg.BodyBytes)+" bytes")
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
@@ -268,7 +268,7 @@ func (b *Bridge) read(w http.ResponseWriter, r *http.Request) (q *request, done 
 	case errors.Is(err, intake.ErrFull):
 		return nil, nil, errBusy
 	case err != nil:
-		return nil, nil, problem{http.StatusRequestTimeout, "the body did not arrive in time"}
+		return nil, nil, problem{http.StatusRequestTimeout, "timed out reading the request body"}
 	}
 	if q, err = parseRequest(body, strings.TrimSuffix(r.URL.Path, "/")); err != nil {
 		done()

@@ -46,7 +46,7 @@ func parseRequest(body []byte, path string) (*request, error) {
 	}
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows begins its files so
 	if !utf8.Valid(body) {
-		return nil, bad("the body is not in UTF-8, as JSON has to be: let the program that sends it encode it so")
+		return nil, bad("the request body is not valid UTF-8; encode the JSON as UTF-8")
 	}
 	if err := json.Unmarshal(body, &text); err != nil {
 		if json.Unmarshal(codec.JSONWithNulls(body), &text) != nil {
@@ -55,22 +55,22 @@ func parseRequest(body []byte, path string) (*request, error) {
 	}
 	q := &request{}
 	if err := json.Unmarshal(orElse(whole(text.Options), "[]", "{}"), &q.Options); err != nil {
-		return nil, bad("options has to be an object, not " + came(text.Options))
+		return nil, bad("options must be an object, not " + came(text.Options))
 	}
 	uri, name := text.Topic, "topic"
 	if path == "/call" {
 		uri, name = text.Procedure, "procedure"
 	}
 	if uri == nil {
-		return nil, bad("the body lacks " + name + `; write {"` + name + `": "com.example.name", "args": [1]}`)
+		return nil, bad("the request body has no " + name + `; send {"` + name + `": "com.example.name", "args": [1]}`)
 	}
 	q.URI = *uri
 	args, kwargs := orElse(whole(text.Args), "{}", "[]"), orElse(whole(text.Kwargs), "[]", "{}")
 	switch {
 	case args[0] != '[':
-		return nil, bad("args has to be a list, not " + came(args))
+		return nil, bad("args must be a list, not " + came(args))
 	case kwargs[0] != '{':
-		return nil, bad("kwargs has to be an object, not " + came(kwargs))
+		return nil, bad("kwargs must be an object, not " + came(kwargs))
 	case string(kwargs) == "{}":
 		kwargs = nil
 	}
@@ -97,23 +97,23 @@ func unreadable(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case !errors.As(err, &kind):
-		return bad("the body has to be a JSON object: " + err.Error())
+		return bad("the request body must be a JSON object: " + err.Error())
 	case kind.Field != "":
-		return bad(kind.Field + " has to be text")
+		return bad(kind.Field + " must be a string")
 	}
-	return bad("the body has to be a JSON object, not " + kind.Value)
+	return bad("the request body must be a JSON object, not " + kind.Value)
 }
 
 // check finds what would end a session, which others use, too: what the router cannot read, and features that the session has not announced.
 func (q *request) check(path string) error {
 	for k := range q.Options {
 		if strings.HasPrefix(k, "ppt_") {
-			return problem{http.StatusNotImplemented, "options." + k + ": the bridge does not take payloads in passthru mode"}
+			return problem{http.StatusNotImplemented, "options." + k + ": the HTTP bridge does not support payload passthru mode"}
 		}
 	}
 	for _, k := range []string{"receive_progress", "progress"} {
 		if v := q.Options[k]; v != nil && string(v) != "false" {
-			return problem{http.StatusNotImplemented, "options." + k + ": a request has one answer"}
+			return problem{http.StatusNotImplemented, "options." + k + ": the HTTP bridge does not support progressive calls or results"}
 		}
 	}
 	verb := wamp.Publish
@@ -132,7 +132,7 @@ func (q *request) check(path string) error {
 		err = p.Strictly(verb)
 	}
 	if err != nil {
-		return bad("the request has no form in WAMP: " + err.Error())
+		return bad("the request cannot be converted to a WAMP message: " + err.Error())
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (q *request) dict(key string, value string) json.RawMessage {
 	}
 	b, err := json.Marshal(o)
 	if err != nil {
-		panic("bridge: pieces of JSON make no JSON: " + err.Error())
+		panic("bridge: cannot encode valid JSON fragments: " + err.Error())
 	}
 	return b
 }
@@ -184,7 +184,7 @@ func call(ctx context.Context, c *client.Client, q *request) (any, error) {
 	if t := q.Options["timeout"]; t != nil {
 		ms, err := strconv.ParseUint(string(t), 10, 32)
 		if err != nil {
-			return nil, bad("options.timeout has to be a whole number of milliseconds, not " + came(t))
+			return nil, bad("options.timeout must be an integer number of milliseconds, not " + came(t))
 		}
 		if ms > 0 {
 			limit = min(time.Duration(ms)*time.Millisecond, callTimeoutMax)
@@ -253,12 +253,12 @@ func judge(err error) (status int, uri, text string) {
 		return statusOf(a.Reason), a.Reason, a.Message
 	case errors.Is(err, client.ErrTooLarge):
 		return http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded,
-			"the request is longer than a message may be"
+			"the request exceeds the maximum message size"
 	case errors.Is(err, context.DeadlineExceeded):
-		return http.StatusGatewayTimeout, wamp.ErrTimeout, "no answer came in time"
+		return http.StatusGatewayTimeout, wamp.ErrTimeout, "timed out waiting for a response"
 	case errors.Is(err, client.ErrLost), errors.Is(err, client.ErrClosed): // no 503, which invites to repeat it
 		return http.StatusBadGateway, wamp.ErrNetworkFailure,
-			"the session ended before the answer came: what it asked for may have been done"
+			"the session ended before the response arrived; the request may have been processed"
 	}
-	return http.StatusServiceUnavailable, wamp.ErrUnavailable, "there is no session for this request"
+	return http.StatusServiceUnavailable, wamp.ErrUnavailable, "cannot open a session for this request; try again later"
 }

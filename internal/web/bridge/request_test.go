@@ -84,7 +84,7 @@ func TestBodiesAsProgramsWriteThem(t *testing.T) {
 		}
 	}
 	for _, body := range []string{"{\"topic\":\"a.gr\xfc\xdfe\"}", "{\"topic\":\"a.b\",\"args\":[\"gr\xfc\xdfe\"]}", "\xff\xfe{\x00}\x00"} {
-		if q, err := parseRequest([]byte(body), "/publish"); err == nil || !strings.Contains(err.Error(), "not in UTF-8") {
+		if q, err := parseRequest([]byte(body), "/publish"); err == nil || !strings.Contains(err.Error(), "not valid UTF-8") {
 			t.Errorf("%q: %v, %+v", body, err, q)
 		}
 	}

@@ -60,19 +60,19 @@ func credentialsOf(r *http.Request) (credentials, error) {
 	name, secret, ok := r.BasicAuth()
 	switch {
 	case bearer && token == "":
-		return credentials{}, problem{http.StatusUnauthorized, "Authorization: Bearer lacks its token"}
+		return credentials{}, problem{http.StatusUnauthorized, "the Authorization header has no token after Bearer"}
 	case bearer:
 		return credentials{secret: token}, nil
 	case ok && name == "":
-		return credentials{}, problem{http.StatusUnauthorized, "Authorization needs an authid"}
+		return credentials{}, problem{http.StatusUnauthorized, "the Authorization header has no authid"}
 	case ok:
 		return credentials{authID: name, secret: secret}, nil
 	case r.Header.Get("Authorization") != "":
 		return credentials{}, problem{http.StatusUnauthorized,
-			"Authorization has to be Basic, with authid and secret, or Bearer, with a token"}
+			"the Authorization header must be Basic with an authid and secret, or Bearer with a token"}
 	case r.URL.Query().Has("signature"):
 		return credentials{}, problem{http.StatusUnauthorized,
-			"the bridge does not take signed requests: send authid and secret as Authorization: Basic"}
+			"the HTTP bridge does not support signed requests; send the authid and secret as Authorization: Basic"}
 	}
 	return credentials{}, nil
 }
@@ -120,7 +120,7 @@ func (s *sessions) init(dial func(Client) (net.Conn, error), attempt time.Durati
 
 // errFull says that all sessions are in use.
 var errFull = problem{http.StatusServiceUnavailable,
-	"requests of too many different clients are under way: try again later"}
+	"too many different clients have requests in flight; try again later"}
 
 // join returns a session with these credentials, which the caller releases.
 func (s *sessions) join(ctx context.Context, who credentials, realm string) (*lease, error) {

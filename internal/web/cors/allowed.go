@@ -42,11 +42,11 @@ func ParseAllowed(entries []string) (*Allowed, error) {
 	return a, nil
 }
 
-const forms = "write https://app.example, https://*.app.example, http://localhost:*, capacitor://localhost " +
+const forms = "use a form such as https://app.example, https://*.app.example, http://localhost:*, capacitor://localhost " +
 	"or *"
 
 func parsePattern(v string) (p pattern, err error) {
-	bad := func(why string) (pattern, error) { return p, fmt.Errorf("%q is not an origin: %s", v, why) }
+	bad := func(why string) (pattern, error) { return p, fmt.Errorf("%q is not a valid origin: %s", v, why) }
 	rest := v
 	if scheme, after, ok := strings.Cut(v, "://"); ok {
 		p.scheme, rest = strings.ToLower(scheme), after
@@ -54,21 +54,21 @@ func parsePattern(v string) (p pattern, err error) {
 		case !isScheme(p.scheme):
 			return bad(forms)
 		case p.scheme == "ws" || p.scheme == "wss":
-			return bad("it says where the page comes from, so it begins with http:// or https://")
+			return bad("an origin is the address of the web page, so it starts with http:// or https://")
 		case p.scheme == "file" && strings.Trim(rest, "/") == "":
 			return p, nil
 		}
 	}
 	rest = strings.TrimSuffix(rest, "/") // as it stands in a browser's address line
 	if strings.ContainsAny(rest, "/?#@") {
-		return bad("write SCHEME://HOST:PORT, without a path or user")
+		return bad("use SCHEME://HOST:PORT, without a path or user")
 	}
 	p.host, p.port = splitHost(rest)
 	if err := checkHost(p.host); err != nil {
 		return bad(err.Error())
 	}
 	if n, err := strconv.ParseUint(p.port, 10, 16); p.port != "" && p.port != "*" && (err != nil || n == 0) {
-		return bad("its port has to be a number up to 65535, or *")
+		return bad("the port must be a number from 1 to 65535, or *")
 	}
 	return p, nil
 }
@@ -90,9 +90,9 @@ func checkHost(host string) error {
 	}
 	switch {
 	case strings.Contains(name, "*"):
-		return errors.New("* stands only for whole names: *.app.example, or * for every host")
+		return errors.New("* must be the whole first label, as in *.app.example, or the whole host")
 	case strings.ContainsFunc(name, func(r rune) bool { return r > 127 }):
-		return errors.New("browsers write such names in ASCII, beginning with xn--: copy the name from the " +
+		return errors.New("browsers send internationalized names in Punycode (xn--); copy the name from the " +
 			"node's log")
 	case name == "" || len(name) > 253 || strings.ContainsFunc(name, strange):
 		return errors.New(forms)

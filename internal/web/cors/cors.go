@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-var errNoPages = errors.New("this is not for pages")
+var errNoPages = errors.New("this endpoint does not accept requests from web pages")
 
 // Admits says whether the page that a request comes from may use what is served here, and tells the browser so. What
 // comes from no page is admitted. judge says why a page is not; nil: no pages at all. So does the answer, for its owner.

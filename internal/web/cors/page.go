@@ -81,20 +81,20 @@ type Refusal struct {
 func (r *Refusal) Error() string {
 	from, host := shown(r.Origin), shown(r.Host)
 	if r.Origin == "null" {
-		return "pages without an origin (files, frames in a sandbox) may not connect. Serve the page with " +
-			"a web server; "
+		return "pages without an origin (local files, sandboxed frames) are not allowed. Serve the page from " +
+			"a web server"
 	}
-	remedy := fmt.Sprintf("If this is your page, write allowed_origins: [%q] into the node's configuration "+
+	remedy := fmt.Sprintf("If this is your page, add allowed_origins: [%q] to the node's configuration "+
 		"(or --allowed-origins %s)", from, from)
 	if _, ok := parseOrigin(r.Origin); !ok {
-		remedy = "Browsers write SCHEME://HOST:PORT there"
+		remedy = "The Origin header must have the form SCHEME://HOST:PORT"
 	}
 	if r.Rebound {
-		return fmt.Sprintf("pages of %s may not connect: only this machine may use this port, and foreign "+
-			"names can lead to it. %s", from, remedy)
+		return fmt.Sprintf("origin %s is not allowed: this port is for local clients only, and an external "+
+			"name may resolve to it (DNS rebinding). %s", from, remedy)
 	}
-	return fmt.Sprintf("pages of %s may not connect: the request was sent to %s, which is another site. "+
-		"%s. A proxy in between has to pass on the header Host",
+	return fmt.Sprintf("origin %s is not allowed: the request was sent to %s, which is a different site. "+
+		"%s. A reverse proxy must forward the Host header",
 		from, host, remedy)
 }
 

@@ -55,11 +55,11 @@ func TestPages(t *testing.T) {
 		{"Apache, and a page of the visitor's machine", "http://localhost:3000", "127.0.0.1:8080", behind("app.example"), "http://localhost:3000"},
 
 		// a name of a stranger that leads to 127.0.0.1: the browser writes our port
-		{"rebound", "http://evil.example:8080", "evil.example:8080", loopback, "foreign names can lead to it"},
-		{"rebound, port 80", "http://evil.example", "evil.example", Page{Loopback: "80"}, "foreign names can lead to it"},
+		{"rebound", "http://evil.example:8080", "evil.example:8080", loopback, "an external name may resolve to it"},
+		{"rebound, port 80", "http://evil.example", "evil.example", Page{Loopback: "80"}, "an external name may resolve to it"},
 		{"not on a port for others", "http://app.example:8080", "app.example:8080", Page{}, ""},
 
-		{"a file", "null", "localhost:8080", loopback, "web server"},
+		{"a file", "null", "localhost:8080", loopback, "Serve the page from a web server"},
 		{"nonsense", "app.example", "app.example", Page{}, "SCHEME://HOST:PORT"},
 	} {
 		c.page.Origin, c.page.Host = c.origin, c.host
@@ -121,9 +121,9 @@ func TestAllowed(t *testing.T) {
 		}
 	}
 	for entry, why := range map[string]string{
-		"": "write https://app.example", "https://": "write https://app.example", "https://app.example/shop": "without a path", "wss://app.example": "http://", "https://app*.example": "whole names",
-		"https://a.*.example": "whole names", "http://localhost:port": "number", "http://localhost:0": "number", "http://joe@app.example": "without a path or user",
-		"https://café.example": "xn--", "1p://x": "write https://app.example", "a b": "write https://app.example",
+		"": "such as https://app.example", "https://": "such as https://app.example", "https://app.example/shop": "without a path", "wss://app.example": "http://", "https://app*.example": "whole first label",
+		"https://a.*.example": "whole first label", "http://localhost:port": "number", "http://localhost:0": "number", "http://joe@app.example": "without a path or user",
+		"https://café.example": "xn--", "1p://x": "such as https://app.example", "a b": "such as https://app.example",
 	} {
 		if _, err := ParseAllowed([]string{entry}); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%q: %v", entry, err)

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrFull says that a body had to be given up.
-var ErrFull = errors.New("intake: there is no room for the body")
+var ErrFull = errors.New("intake: no capacity for the request body")
 
 // Intake is the memory for bodies.
 type Intake struct {

@@ -18,9 +18,9 @@ const (
 )
 
 var (
-	errEmpty = errors.New("the body has no message")
-	errBatch = errors.New("the body is not a batch of messages")
-	errLong  = errors.New("a message is longer than 16 MiB")
+	errEmpty = errors.New("the request body contains no message")
+	errBatch = errors.New("the request body is not a valid batch of messages")
+	errLong  = errors.New("a message exceeds 16 MiB")
 )
 
 // split returns the messages of a body, one at least. They alias it.

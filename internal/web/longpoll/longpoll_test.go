@@ -254,8 +254,8 @@ func TestRefusalsNameTheThing(t *testing.T) {
 		for _, c := range []struct{ path, body, want string }{
 			{"open", `{"protocols":["wamp.2.ubjson"]}`, `none of the protocols "wamp.2.ubjson"; offer wamp.2.json`},
 			{"open", `hello`, `{"protocols": ["wamp.2.json"]}`},
-			{"lost/receive", "", `no transport "lost", or no longer; open a new one with POST /longpoll/open`},
-			{id + "/fetch", "", `"fetch" is not an operation of a transport: use receive, send or close`},
+			{"lost/receive", "", `transport "lost" does not exist or has been closed; open a new one with POST /longpoll/open`},
+			{id + "/fetch", "", `"fetch" is not a long polling operation; use receive, send or close`},
 			{id + "/send", strings.Repeat(" ", 101), "longer than 100 bytes"},
 		} {
 			if w := post(s, home, c.path, c.body); !strings.Contains(w.Body.String(), c.want) {

@@ -98,7 +98,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		cors.Preflight(w, "POST, OPTIONS", "Content-Type")
 	case r.Method != http.MethodPost:
 		w.Header().Set("Allow", "POST, OPTIONS")
-		http.Error(w, "long polling needs POST, not "+wamp.Quoted(r.Method), http.StatusMethodNotAllowed)
+		http.Error(w, "long polling requires POST, not "+wamp.Quoted(r.Method), http.StatusMethodNotAllowed)
 	case id == "open" && verb == "":
 		s.open(w, r)
 	default:
@@ -116,8 +116,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, id, verb string) 
 		s.accepted(w)
 		return
 	default:
-		http.Error(w, "there is no transport "+wamp.Quoted(id)+", or no longer; open a new one with POST "+
-			""+Prefix+"open", http.StatusNotFound)
+		http.Error(w, "transport "+wamp.Quoted(id)+" does not exist or has been closed; open a new one with POST "+
+			Prefix+"open", http.StatusNotFound)
 		return
 	}
 	t.touch(+1)
@@ -131,7 +131,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, id, verb string) 
 		t.end()
 		s.accepted(w)
 	default:
-		http.Error(w, wamp.Quoted(verb)+" is not an operation of a transport: use receive, send or close",
+		http.Error(w, wamp.Quoted(verb)+" is not a long polling operation; use receive, send or close",
 			http.StatusNotFound)
 	}
 }
@@ -156,7 +156,7 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) {
 		Protocols []string `json:"protocols"`
 	}
 	if err := json.Unmarshal(body, &offer); err != nil {
-		http.Error(w, `the body has to name the protocols that the client speaks: {"protocols": ["wamp.2.json"]}`, http.StatusBadRequest)
+		http.Error(w, `the request body must list the protocols that the client supports: {"protocols": ["wamp.2.json"]}`, http.StatusBadRequest)
 		return
 	}
 	for _, name := range offer.Protocols {
@@ -174,11 +174,11 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(map[string]string{"protocol": name, "transport": t.id})
 		return
 	}
-	http.Error(w, "this node speaks none of the protocols "+wamp.Quoted(strings.Join(offer.Protocols, ", "))+
-		"; offer wamp.2.json, wamp.2.msgpack or wamp.2.cbor, each also with .batched", http.StatusBadRequest)
+	http.Error(w, "this node supports none of the protocols "+wamp.Quoted(strings.Join(offer.Protocols, ", "))+
+		"; offer wamp.2.json, wamp.2.msgpack or wamp.2.cbor, optionally with .batched", http.StatusBadRequest)
 }
 
-var errTooMany = errors.New("this node has too many transports: try again later")
+var errTooMany = errors.New("this node has too many long polling transports; try again later")
 
 // add opens a transport and its connection.
 func (s *Server) add(p protocol, r *http.Request) (*transport, error) {
@@ -202,7 +202,7 @@ func (s *Server) add(p protocol, r *http.Request) (*transport, error) {
 		}
 		s.forget(t)
 		s.pumps.Done()
-		return nil, errors.New("this node takes no more connections: try again later")
+		return nil, errors.New("this node is not accepting more connections; try again later")
 	}
 	t.start(c)
 	return t, nil
@@ -255,7 +255,7 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
 		var parsed codec.Message
 		bad := p.Parse(t.protocol.serializer, m, &parsed)
 		if err := t.write(m); err != nil { // a bad one too: the router says what it thinks of it, and ends the session
-			http.Error(w, "the transport has ended", http.StatusNotFound)
+			http.Error(w, "the transport has been closed", http.StatusNotFound)
 			return
 		}
 		if bad != nil {
@@ -274,13 +274,13 @@ func (s *Server) unread(w http.ResponseWriter, err error) {
 		if s.cfg.TooLarge != nil {
 			s.cfg.TooLarge()
 		}
-		http.Error(w, "the body is longer than "+strconv.FormatInt(large.Limit, 10)+" bytes; send fewer messages at a time", http.StatusRequestEntityTooLarge)
+		http.Error(w, "the request body exceeds "+strconv.FormatInt(large.Limit, 10)+" bytes; send fewer messages at a time", http.StatusRequestEntityTooLarge)
 	case errors.Is(err, intake.ErrFull):
 		w.Header().Set("Retry-After", "1")
-		http.Error(w, "the node has too many requests under way: try again later",
+		http.Error(w, "the node has too many requests in flight; try again later",
 			http.StatusServiceUnavailable)
 	default:
-		http.Error(w, "the body did not arrive in time", http.StatusRequestTimeout)
+		http.Error(w, "timed out reading the request body", http.StatusRequestTimeout)
 	}
 }
 

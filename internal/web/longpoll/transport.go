@@ -230,7 +230,7 @@ func (t *transport) receive(w http.ResponseWriter, r *http.Request) {
 			return
 		case ended:
 			t.server.forget(t)
-			http.Error(w, "the transport has ended", http.StatusNotFound)
+			http.Error(w, "the transport has been closed", http.StatusNotFound)
 			return
 		}
 		select {

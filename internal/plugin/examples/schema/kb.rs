@@ -110,7 +110,7 @@ impl<'a> Payload<'a> {
 
     /// For `Verdict::Replace`: the payload with another value as argument `i`. All else is copied as it is.
     pub fn with(&self, i: usize, value: Value) -> Vec<u8> {
-        assert!(i < self.args.len, "there is no argument {}", i);
+        assert!(i < self.args.len, "argument {} is missing", i);
         let mut items = self.args.items;
         items.skip(i);
         self.put(items, value)
@@ -120,7 +120,7 @@ impl<'a> Payload<'a> {
     pub fn with_key(&self, key: &str, value: Value) -> Vec<u8> {
         match self.kwargs().find(key) {
             Some(items) => self.put(items.next, value),
-            None => panic!("there is no keyword argument {}", key),
+            None => panic!("keyword argument {} is missing", key),
         }
     }
 

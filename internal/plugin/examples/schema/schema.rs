@@ -29,7 +29,7 @@ impl Plugin for Checker {
                     "kwargs" => of.kwargs = Some(Document::new(schema, &place)?),
                     _ => {
                         return Err(format!(
-                            "{}: a URI has args and kwargs, each with a schema",
+                            "{}: unknown key; use args or kwargs, each with a schema",
                             place
                         ))
                     }
@@ -38,7 +38,7 @@ impl Plugin for Checker {
             all.push((uri, of));
         }
         if all.is_empty() {
-            return Err("there are no schemas: URI: {args: SCHEMA, kwargs: SCHEMA}".into());
+            return Err("no schemas are configured; use URI: {args: SCHEMA, kwargs: SCHEMA}".into());
         }
         all.sort_by_key(|(uri, _)| usize::MAX - uri.len()); // the longest is the most exact
         Ok(Checker(all))
@@ -57,7 +57,7 @@ impl Plugin for Checker {
         let payload = match message.payload() {
             Some(payload) => payload,
             None => {
-                return refuse("the arguments are encrypted, so that nobody can check them".into())
+                return refuse("the arguments are encrypted and cannot be validated".into())
             }
         };
         let (args, kwargs) = (Value::List(payload.args), Value::Map(payload.kwargs()));
@@ -147,7 +147,7 @@ impl Document {
         for (name, schema) in &d.definitions {
             if d.circular(schema, 0) {
                 return Err(format!(
-                    "{}: $defs.{} refers to itself without a value between",
+                    "{}: $defs.{} refers to itself without descending into a value",
                     place, name
                 ));
             }
@@ -171,28 +171,28 @@ impl Document {
 
     fn follow(&self, rule: &Rule, value: &Value) -> Result<(), Fault> {
         match (rule, value) {
-            (Rule::Never, _) => return fault("may not be there"),
+            (Rule::Never, _) => return fault("is not allowed"),
             (Rule::Types(types), _) if !types.iter().any(|t| is(value, t)) => {
-                return fault(format!("has to be {}", types.join(" or ")))
+                return fault(format!("must be {}", types.join(" or ")))
             }
             (Rule::OneOfValues(values), _) if !values.iter().any(|v| same(v, value)) => {
                 return fault(format!(
-                    "has to be {}",
+                    "must be {}",
                     values.iter().map(shown).collect::<Vec<_>>().join(" or ")
                 ))
             }
             (Rule::Limit(limit, allowed, text), _) if matches!(compare(value, limit), Some(o) if !allowed.contains(&o)) => {
-                return fault(format!("has to be {} {}", text, shown(limit)))
+                return fault(format!("must be {} {}", text, shown(limit)))
             }
             (Rule::MultipleOf(n), _) if !multiple(value, n) => {
-                return fault(format!("has to be a multiple of {}", shown(n)))
+                return fault(format!("must be a multiple of {}", shown(n)))
             }
             (Rule::Length(count, least, most, what), _) => match count(value) {
                 Some(n) if n < *least => {
-                    return fault(format!("has {} {}, and needs {}", n, what, least))
+                    return fault(format!("has {} {}, but the minimum is {}", n, what, least))
                 }
                 Some(n) if n > *most => {
-                    return fault(format!("has {} {}, and may have {}", n, what, most))
+                    return fault(format!("has {} {}, but the maximum is {}", n, what, most))
                 }
                 _ => {}
             },
@@ -202,11 +202,11 @@ impl Document {
                     .enumerate()
                     .any(|(i, v)| list.iter().take(i).any(|w| same(&v, &w))) =>
             {
-                return fault("has the same value twice")
+                return fault("has duplicate items")
             }
             (Rule::Required(keys), Value::Map(map)) => {
                 if let Some(key) = keys.iter().find(|k| map.get(k).is_none()) {
-                    return fault(format!("lacks {}", key));
+                    return fault(format!("is missing the required key {}", key));
                 }
             }
             (Rule::Properties(known, others), Value::Map(map)) => {
@@ -243,7 +243,7 @@ impl Document {
                     }
                 }
                 if hold > *most {
-                    return fault("fits a schema that it may not fit");
+                    return fault("matches a schema that it must not match");
                 }
                 if hold < *least {
                     return last; // one of the reasons is better than none
@@ -267,10 +267,10 @@ fn entries(
             .map(|(k, v)| {
                 k.text()
                     .map(|k| (k, v))
-                    .ok_or_else(|| format!("{}: a key is no text", place))
+                    .ok_or_else(|| format!("{}: keys must be strings", place))
             })
             .collect(),
-        _ => Err(format!("{}: keys with values are needed here", place)),
+        _ => Err(format!("{}: expected a map", place)),
     }
 }
 
@@ -295,11 +295,11 @@ fn parse(schema: Value<'static>, definitions: &[&str], place: &str) -> Result<Sc
             v.int()
                 .filter(|n| *n >= 0)
                 .map(|n| n as usize)
-                .ok_or_else(|| format!("{}.{} has to be a whole number", place, key))
+                .ok_or_else(|| format!("{}.{} must be an integer", place, key))
         };
         let number = |v: Value<'static>| match compare(&v, &v) {
             Some(_) => Ok(v),
-            None => Err(format!("{}.{} has to be a number", place, key)),
+            None => Err(format!("{}.{} must be a number", place, key)),
         };
         rules.push(match key {
             "$schema" | "$id" | "$comment" | "$defs" | "title" | "description" | "default"
@@ -309,13 +309,13 @@ fn parse(schema: Value<'static>, definitions: &[&str], place: &str) -> Result<Sc
             "const" => Rule::OneOfValues(vec![v]),
             "minimum" => Rule::Limit(number(v)?, [Ordering::Greater, Ordering::Equal], "at least"),
             "maximum" => Rule::Limit(number(v)?, [Ordering::Less, Ordering::Equal], "at most"),
-            "exclusiveMinimum" => Rule::Limit(number(v)?, [Ordering::Greater; 2], "above"),
-            "exclusiveMaximum" => Rule::Limit(number(v)?, [Ordering::Less; 2], "below"),
+            "exclusiveMinimum" => Rule::Limit(number(v)?, [Ordering::Greater; 2], "greater than"),
+            "exclusiveMaximum" => Rule::Limit(number(v)?, [Ordering::Less; 2], "less than"),
             "multipleOf" if compare(&v, &Value::Int(0)) == Some(Ordering::Greater) => {
                 Rule::MultipleOf(v)
             }
-            "minLength" => Rule::Length(letters, size(v)?, usize::MAX, "letters"),
-            "maxLength" => Rule::Length(letters, 0, size(v)?, "letters"),
+            "minLength" => Rule::Length(letters, size(v)?, usize::MAX, "characters"),
+            "maxLength" => Rule::Length(letters, 0, size(v)?, "characters"),
             "minItems" => Rule::Length(items, size(v)?, usize::MAX, "items"),
             "maxItems" => Rule::Length(items, 0, size(v)?, "items"),
             "minProperties" => Rule::Length(keys, size(v)?, usize::MAX, "keys"),
@@ -339,7 +339,7 @@ fn parse(schema: Value<'static>, definitions: &[&str], place: &str) -> Result<Sc
                 let n = definitions.iter().position(|d| *d == name);
                 Rule::Reference(n.ok_or_else(|| {
                     format!(
-                        "{}.$ref has to be #/$defs/NAME, with NAME below $defs of args or kwargs",
+                        "{}.$ref must be #/$defs/NAME, with NAME defined in the $defs of args or kwargs",
                         place
                     )
                 })?)
@@ -364,7 +364,7 @@ fn parse(schema: Value<'static>, definitions: &[&str], place: &str) -> Result<Sc
             }
             _ => {
                 return Err(format!(
-                    "{}.{} is not supported, or has a wrong value",
+                    "{}.{} is not supported, or has an invalid value",
                     place, key
                 ))
             }
@@ -383,7 +383,7 @@ fn list(value: Value<'static>, place: &str, key: &str) -> Result<Vec<Value<'stat
     match value {
         Value::List(l) if l.len() > 0 => Ok(l.iter().collect()),
         _ => Err(format!(
-            "{}.{} has to be a list that is not empty",
+            "{}.{} must be a non-empty list",
             place, key
         )),
     }
@@ -395,10 +395,10 @@ fn texts(value: Value<'static>, place: &str, key: &str) -> Result<Vec<&'static s
             .iter()
             .map(|v| {
                 v.text()
-                    .ok_or_else(|| format!("{}.{} has to be a list of texts", place, key))
+                    .ok_or_else(|| format!("{}.{} must be a list of strings", place, key))
             })
             .collect(),
-        _ => Err(format!("{}.{} has to be a list of texts", place, key)),
+        _ => Err(format!("{}.{} must be a list of strings", place, key)),
     }
 }
 
@@ -413,7 +413,7 @@ fn types(value: Value<'static>, place: &str) -> Result<Vec<&'static str>, String
     };
     match all.iter().find(|t| !TYPES.contains(t)) {
         Some(t) => Err(format!(
-            "{}.type: there is no type {}, but {}",
+            "{}.type: unknown type {}; valid types are {}",
             place,
             t,
             TYPES.join(", ")
@@ -514,6 +514,6 @@ fn shown(value: &Value) -> String {
         Value::Uint(n) => n.to_string(),
         Value::Float(f) => f.to_string(),
         Value::Text(t) => format!("\"{}\"", t),
-        _ => "a certain list or map".into(),
+        _ => "the specified list or map".into(),
     }
 }

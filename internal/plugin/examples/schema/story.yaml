@@ -19,36 +19,36 @@ messages:
     expect: pass
   - publish: com.example.order
     kwargs: {item: tea}
-    expect: refuse wamp.error.invalid_argument kwargs lacks price
+    expect: refuse wamp.error.invalid_argument kwargs is missing the required key price
   - publish: com.example.order
-    expect: refuse wamp.error.invalid_argument kwargs lacks item
+    expect: refuse wamp.error.invalid_argument kwargs is missing the required key item
   - call: com.example.order
     kwargs: {item: tea, price: 0}
-    expect: refuse wamp.error.invalid_argument kwargs.price has to be above 0
+    expect: refuse wamp.error.invalid_argument kwargs.price must be greater than 0
   - call: com.example.order
     kwargs: {item: tea, price: 1000.01}
-    expect: refuse wamp.error.invalid_argument kwargs.price has to be at most 1000
+    expect: refuse wamp.error.invalid_argument kwargs.price must be at most 1000
   - call: com.example.order
     kwargs: {item: tea, price: 1.001}
-    expect: refuse wamp.error.invalid_argument kwargs.price has to be a multiple of 0.01
+    expect: refuse wamp.error.invalid_argument kwargs.price must be a multiple of 0.01
   - call: com.example.order
     kwargs: {item: tea, price: "2"}
-    expect: refuse wamp.error.invalid_argument kwargs.price has to be number
+    expect: refuse wamp.error.invalid_argument kwargs.price must be number
   - call: com.example.order
     kwargs: {item: "", price: 1}
-    expect: refuse wamp.error.invalid_argument kwargs.item has 0 letters, and needs 1
+    expect: refuse wamp.error.invalid_argument kwargs.item has 0 characters, but the minimum is 1
   - call: com.example.order
     kwargs: {item: ÄÖÜäöüßéèê, price: 1}
     expect: pass
   - call: com.example.order
     kwargs: {item: tea, price: 1, tags: [fast, fast]}
-    expect: refuse wamp.error.invalid_argument kwargs.tags has the same value twice
+    expect: refuse wamp.error.invalid_argument kwargs.tags has duplicate items
   - call: com.example.order
     kwargs: {item: tea, price: 1, tags: [slow]}
-    expect: refuse wamp.error.invalid_argument kwargs.tags[0] has to be "gift" or "fast"
+    expect: refuse wamp.error.invalid_argument kwargs.tags[0] must be "gift" or "fast"
   - call: com.example.order
     kwargs: {item: tea, price: 1, colour: red}
-    expect: refuse wamp.error.invalid_argument kwargs.colour may not be there
+    expect: refuse wamp.error.invalid_argument kwargs.colour is not allowed
   - call: com.example.order
     payload: as good as encrypted
     expect: refuse wamp.error.invalid_argument the arguments are encrypted
@@ -57,13 +57,13 @@ messages:
     expect: pass
   - publish: com.example.price.tea
     args: [5.5]
-    expect: refuse wamp.error.invalid_argument args[0] has to be integer or null
+    expect: refuse wamp.error.invalid_argument args[0] must be integer or null
   - publish: com.example.price.tea
     args: [null, 1]
-    expect: refuse wamp.error.invalid_argument args[1] may not be there
+    expect: refuse wamp.error.invalid_argument args[1] is not allowed
   - publish: com.example.price.tea
     args: []
-    expect: refuse wamp.error.invalid_argument args has 0 items, and needs 1
+    expect: refuse wamp.error.invalid_argument args has 0 items, but the minimum is 1
   - publish: com.example.prices
     expect: pass
 ---
@@ -81,17 +81,17 @@ settings:
 messages:
   - {publish: a, args: [abcd, 3], expect: pass}
   - {publish: a, args: [ab], expect: refuse}
-  - {publish: a, args: [2], expect: "refuse wamp.error.invalid_argument args[0] has to be at least 3"}
-  - {publish: a, args: [abc], expect: "refuse wamp.error.invalid_argument args[0] fits a schema that it may not fit"}
+  - {publish: a, args: [2], expect: "refuse wamp.error.invalid_argument args[0] must be at least 3"}
+  - {publish: a, args: [abc], expect: "refuse wamp.error.invalid_argument args[0] matches a schema that it must not match"}
   - {publish: b, args: [3, 5, 99], expect: pass}
   - {publish: b, args: [15], expect: refuse}
   - {publish: b, args: [4], expect: refuse}
   - {publish: b, args: [0], expect: refuse}
   - {publish: b, args: [100], expect: refuse}
   - {publish: tree, args: [{children: [{a: 1}, {children: []}]}], expect: pass}
-  - {publish: tree, args: [{children: [{a: 1}, {children: [{}]}]}], expect: "refuse wamp.error.invalid_argument args[0].children[1].children[0] has 0 keys, and needs 1"}
+  - {publish: tree, args: [{children: [{a: 1}, {children: [{}]}]}], expect: "refuse wamp.error.invalid_argument args[0].children[1].children[0] has 0 keys, but the minimum is 1"}
 ---
-refused: "there are no schemas"
+refused: "no schemas are configured"
 ---
 settings: {a: {args: {type: string, pattern: "^a"}}}
 refused: "a: args.pattern is not supported"
@@ -100,13 +100,13 @@ settings: {a: {args: {properties: {b: {format: email}}}}}
 refused: "a: args.b.format is not supported"
 ---
 settings: {a: {args: {type: text}}}
-refused: "there is no type text"
+refused: "unknown type text"
 ---
 settings: {a: {args: {$ref: other.json}}}
-refused: "$ref has to be #/$defs/NAME"
+refused: "$ref must be #/$defs/NAME"
 ---
 settings: {a: {args: {$defs: {b: {anyOf: [{type: string}, {$ref: "#/$defs/b"}]}}}}}
 refused: "$defs.b refers to itself"
 ---
 settings: {a: {schema: {type: string}}}
-refused: "a URI has args and kwargs"
+refused: "unknown key; use args or kwargs"
