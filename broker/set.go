@@ -8,7 +8,7 @@ func (s NodeSet) Has(n uint8) bool { return n < MaxNodes && s[n/64]>>(n%64)&1 !=
 // Add adds node n to the set. It panics unless n is in [1, MaxNodes).
 func (s *NodeSet) Add(n uint8) {
 	if n == 0 || n >= MaxNodes {
-		panic("broker: no other node has that number")
+		panic("broker: node number out of range")
 	}
 	s[n/64] |= 1 << (n % 64)
 }
@@ -62,7 +62,7 @@ func (s WorkerSet) Has(w int) bool { return uint(w) < MaxWorkers && s>>uint(w)&1
 // Add adds worker w to the set. It panics unless w is in [0, MaxWorkers).
 func (s *WorkerSet) Add(w int) {
 	if uint(w) >= MaxWorkers {
-		panic("broker: no worker has that number")
+		panic("broker: worker number out of range")
 	}
 	*s |= 1 << uint(w)
 }

@@ -13,7 +13,7 @@ import (
 const DeltaOpsMax = 1 << 15
 
 // ErrWire is returned when the input is not a valid encoding.
-var ErrWire = errors.New("crdt: malformed bytes")
+var ErrWire = errors.New("crdt: malformed encoding")
 
 // Delta is a contiguous range of changes to a [Part]. Ops holds the changes with the versions
 // From+1 through To().

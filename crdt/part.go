@@ -21,13 +21,13 @@ var (
 	// ErrFull means that the part already has EntriesMax entries.
 	ErrFull = errors.New("crdt: the part is full")
 	// ErrLife means that the delta and the part belong to different incarnations.
-	ErrLife = errors.New("crdt: delta of another life")
+	ErrLife = errors.New("crdt: delta belongs to a different incarnation")
 	// ErrGap means that the delta starts after the part's version. The changes in between must be
 	// applied first.
-	ErrGap = errors.New("crdt: delta does not continue the part")
+	ErrGap = errors.New("crdt: delta starts after the part's version")
 	// ErrDuplicate means that a snapshot contains an element twice, or a counter that is 0 or
 	// greater than the snapshot's version.
-	ErrDuplicate = errors.New("crdt: entry twice in a snapshot, or ahead of its version")
+	ErrDuplicate = errors.New("crdt: snapshot has a duplicate entry or an invalid counter")
 )
 
 // Entry is an element of a [Part] together with the counter of its dot.

@@ -156,7 +156,7 @@ func parseFrame(b []byte) (frame, error) {
 	r := reader{b: b}
 	switch version := r.byte(); {
 	case version > Protocol:
-		return frame{}, fmt.Errorf("a control frame of protocol version %d; this node speaks 1 to %d", version, Protocol)
+		return frame{}, fmt.Errorf("control frame has protocol version %d, but this node supports 1 to %d", version, Protocol)
 	case version == 0:
 		r.bad = true
 	}

@@ -230,7 +230,7 @@ func TestDisagreement(t *testing.T) {
 	tell := func(p *crdt.Part) []byte {
 		return appendHeads(nil, []head{{Head: crdt.Head{Owner: "a", Life: life(1), Version: 2, Hash: p.Hash()}}})
 	}
-	alarm := "alarm: two copies of the part of a (life 1.1) differ at version 2: fetching the part from its owner"
+	alarm := "alarm: two replicas of the table of a (incarnation 1.1) differ at version 2: fetching the table from its owner"
 	s.want("a third party differs", s.control("b", tell(right)), alarm, "→a ask a@1.1 have 2 full")
 	s.want("again", s.control("b", tell(right)))
 	snap := right.Snapshot()
@@ -336,7 +336,7 @@ func TestChunks(t *testing.T) {
 	s.want("the same again from whoever there is", s.after(defaultAskGrace), "→a ask a@1.1 have 6")
 	s.now += int64(time.Second)
 	b = appendChunk(nil, "a", bad.Snapshot(), 0, []crdt.Entry{{Element: "z", Counter: 10}})
-	if got := lines(s.control("a", b)); !strings.HasPrefix(got, "alarm: a sends an impossible snapshot of a") {
+	if got := lines(s.control("a", b)); !strings.HasPrefix(got, "alarm: a sent an invalid snapshot of the table of a") {
 		t.Error(got)
 	}
 }
@@ -455,7 +455,7 @@ func TestRebirth(t *testing.T) {
 	}
 	s.now += int64(time.Minute)
 	fx = s.step(Input{Kind: InHead, Name: "me", Life: s.m.Self().Life, Version: 1000})
-	if got := lines(fx); !strings.HasPrefix(got, "alarm: other nodes know changes") || s.m.Self().Life.Epoch != 33 {
+	if got := lines(fx); !strings.HasPrefix(got, "alarm: peers have table changes") || s.m.Self().Life.Epoch != 33 {
 		t.Error(got)
 	}
 	s.now += int64(time.Minute)
@@ -644,7 +644,7 @@ func TestMalformed(t *testing.T) {
 	s.up("a", life(1), 0)
 	for _, b := range [][]byte{nil, {0}, {1}, {1, 0}, {1, kindHeads, 0xdd, 0xff, 0xff, 0xff, 0xff}} {
 		s.now += int64(time.Second)
-		s.want(fmt.Sprint(b), s.control("a", b), "alarm: a sends frames that cannot be read: malformed control frame")
+		s.want(fmt.Sprint(b), s.control("a", b), "alarm: a sent an unreadable frame: malformed control frame")
 		s.want("twice", s.control("a", b))
 	}
 }

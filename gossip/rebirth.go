@@ -12,8 +12,8 @@ func (m *Machine) onRival(life Life, buried bool, version uint64) {
 	case life == own && !buried && version <= m.own.Version():
 		return
 	case life == own && version > m.own.Version():
-		m.emit(Effect{Kind: FxAlarm, Text: "other nodes know changes of this node that it has not made: " +
-			"does another process use its name and data?"})
+		m.emit(Effect{Kind: FxAlarm, Text: "peers have table changes that this node never made: check whether " +
+			"another process uses the same name and data directory"})
 	}
 	m.rival = max(m.rival, life.Epoch)
 	m.maybeReborn()

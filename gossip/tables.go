@@ -21,7 +21,7 @@ func (m *Machine) onControl(name string, b []byte) {
 		return
 	}
 	if err != nil {
-		m.alarm(n, "%s sends frames that cannot be read: %v", name, err)
+		m.alarm(n, "%s sent an unreadable frame: %v", name, err)
 		return
 	}
 	switch f.kind {
@@ -99,7 +99,7 @@ func (m *Machine) apply(o *node, d *heldDelta) {
 	changes, err := o.part.Apply(&d.delta, m.changes[:0])
 	m.changes = changes[:0]
 	if err != nil {
-		m.alarm(o, "a delta of %s cannot be applied: %v", o.name, err)
+		m.alarm(o, "cannot apply a delta to the table of %s: %v", o.name, err)
 		return
 	}
 	if o.part.Version() == before {
@@ -195,7 +195,7 @@ func (m *Machine) onChunk(from *node, f *frame) {
 		return
 	}
 	if err := b.Insert(f.entries); err != nil || len(f.entries) == 0 && !b.Complete() {
-		m.alarm(o, "%s sends an impossible snapshot of %s: %v", from.name, o.name, err)
+		m.alarm(o, "%s sent an invalid snapshot of the table of %s: %v", from.name, o.name, err)
 		m.failFetch(o)
 		m.maybeAsk(o)
 		return
@@ -214,7 +214,7 @@ func (m *Machine) complete(o *node, from string) {
 	p, ok := o.fetch.builder.Part()
 	p.BoundLog(m.cfg.LogOps)
 	if !ok {
-		m.alarm(o, "the snapshot of %s that %s sends does not match its hash, %v", o.name, from, p.Hash())
+		m.alarm(o, "the snapshot of the table of %s received from %s does not match its hash (computed %v)", o.name, from, p.Hash())
 		m.failFetch(o)
 		m.maybeAsk(o)
 		return
@@ -310,7 +310,7 @@ func (m *Machine) disagree(o *node) {
 	o.distrust = true
 	o.dropFetch()
 	m.alarm(o,
-		"two copies of the part of %s (life %v) differ at version %d: fetching the part from its owner",
+		"two replicas of the table of %s (incarnation %v) differ at version %d: fetching the table from its owner",
 		o.name, o.life, o.part.Version())
 	m.maybeAsk(o)
 }

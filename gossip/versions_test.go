@@ -28,5 +28,5 @@ func TestVersionThatNobodyAgreedOn(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", life(1), 0)
 	s.want("", s.control("a", []byte{Protocol + 1, kindDigest}),
-		"alarm: a sends frames that cannot be read: a control frame of protocol version 3; this node speaks 1 to 2")
+		"alarm: a sent an unreadable frame: control frame has protocol version 3, but this node supports 1 to 2")
 }

@@ -50,7 +50,7 @@ func (l *loop) listen(n *listener) {
 	}
 	l.poll.ports = append(l.poll.ports, n)
 	if err := l.poll.add(n.fd, unix.EPOLLIN, slotPorts-uint32(len(l.poll.ports)-1), 0); err != nil {
-		l.log.Error("transport: cannot accept", "address", n.addr.String(), "error", err)
+		l.log.Error("transport: cannot accept connections", "address", n.addr.String(), "error", err)
 	}
 }
 

@@ -44,7 +44,7 @@ func (s *Server) admit(o *origin) bool {
 	if n > limit {
 		s.refuse(RefusedConnections)
 		s.notice("a client was refused: limits.connections is reached", o.from, "", func() string {
-			return fmt.Sprintf("this node refuses clients: %d connections are open, which is the limit "+
+			return fmt.Sprintf("this node is refusing clients: it has reached the limit of %d connections "+
 				"(limits.connections)", limit)
 		})
 		if o.over = true; n > limit+politeRefusals || o.listener.link {
@@ -69,9 +69,9 @@ func (s *Server) admitAddress(key uint64) bool {
 	const what = "a client was refused: limits.connections_per_address is reached"
 	if s.gathered.Own(slog.LevelWarn, what, key, "") {
 		address := addressText(key)
-		s.warn(address, fmt.Sprintf("connections from %s are refused: %d are open, which is the limit for "+
-			"one address (limits.connections_per_address). If this is a proxy, list its address in "+
-			"trusted_proxies: then its clients are counted one by one",
+		s.warn(address, fmt.Sprintf("connections from %s are refused: it has reached the limit of %d per "+
+			"address (limits.connections_per_address). If this is a proxy, add its address to "+
+			"trusted_proxies so that its clients are counted individually",
 			address, s.cfg.Limits.ConnectionsPerAddressMax))
 	}
 	return false
@@ -124,7 +124,7 @@ func filesOf(limit int) files { return files{limit, min(limit/8, filesKeptMax)} 
 // tell says once what the limit means.
 func (f *files) tell(c *Config) {
 	if most := f.limit - f.kept; f.limit > 0 && most < c.Limits.ConnectionsMax {
-		c.Log.Info(fmt.Sprintf("there is room for about %d connections, because this process may have %d "+
+		c.Log.Info(fmt.Sprintf("this node can accept about %d connections, because the process is limited to %d "+
 			"file descriptors; %s", most, f.limit, moreFiles))
 	}
 }
@@ -142,9 +142,9 @@ func (s *Server) spares(o *origin, fd int) bool {
 		return true
 	}
 	s.refuse(RefusedDescriptors)
-	s.notice("a client was refused: file descriptors are short", o.from, "", func() string {
-		return fmt.Sprintf("this node refuses clients: all but %d of %d file descriptors are in use, and "+
-			"it keeps these for other nodes, the admin port and files; %s",
+	s.notice("a client was refused: the node is running out of file descriptors", o.from, "", func() string {
+		return fmt.Sprintf("this node is refusing clients: all but %d of %d file descriptors are in use, and "+
+			"the rest are reserved for peers, the admin port and files; %s",
 			f.kept, f.limit, moreFiles)
 	})
 	o.over = true
@@ -155,7 +155,7 @@ func (s *Server) spares(o *origin, fd int) bool {
 func (s *Server) cannotAccept(err error) {
 	s.refuse(RefusedDescriptors)
 	s.notice("the node could not accept a connection", speaker{}, "", func() string {
-		return fmt.Sprintf("this node cannot accept connections, and tries again every %v: %v; %s",
+		return fmt.Sprintf("this node cannot accept connections and retries every %v: %v; %s",
 			acceptPause, err, moreFiles)
 	})
 }

@@ -68,11 +68,11 @@ func TestDescriptorsAreKeptBack(t *testing.T) {
 // Whoever is refused before it can join leaves a line with its address and the reason.
 func TestRefusedClientsAreNamed(t *testing.T) {
 	for why, say := range map[string]string{
-		"speaks a protocol that this port does not take":       "\x01\x02\x03\x04",
-		"its RawSocket handshake asks for what this node does": "\x7f\xff\x00\x00",
-		"refused a WebSocket: the WebSocket is not at this":    strings.Replace(handshake, "GET /", "GET /nowhere", 1),
-		"did not end its handshake in time":                    "GET /ws HTTP/1.1\r\n",
-		"this is a plain HTTP request":                         "GET /ws HTTP/1.1\r\nHost: x\r\n\r\n",
+		"used a protocol that this port does not support":   "\x01\x02\x03\x04",
+		"its RawSocket handshake requests an unsupported":   "\x7f\xff\x00\x00",
+		"WebSocket handshake failed: no WebSocket endpoint": strings.Replace(handshake, "GET /", "GET /nowhere", 1),
+		"its handshake timed out":                           "GET /ws HTTP/1.1\r\n",
+		"received a plain HTTP request":                     "GET /ws HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
 		var log journal
 		s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Limits: Limits{HandshakeTimeout: 300 * time.Millisecond}}, nil)
@@ -93,5 +93,5 @@ func TestRefusedCertificateIsNamed(t *testing.T) {
 	if _, err := tls.Dial("tcp", s.Addrs()[0].String(), &tls.Config{RootCAs: x509.NewCertPool()}); err == nil {
 		t.Fatal("the certificate is trusted")
 	}
-	waitFor(t, func() bool { return strings.Contains(log.String(), "TLS could not begin: remote error: tls: ") })
+	waitFor(t, func() bool { return strings.Contains(log.String(), "TLS handshake failed: remote error: tls: ") })
 }

@@ -206,7 +206,7 @@ func (l *loop) expired(c *conn) {
 		case len(c.in) >= len(textProxy) && beginsProxyHeader(c.in):
 			l.server.brokenProxy(l.speakerOf(c), errProxySlow)
 		case len(c.in) > 0: // browsers open connections ahead, and may say nothing on them
-			l.server.notice("a client was refused: it did not end its handshake in time (limits.handshake)", l.speakerOf(c), "", nil)
+			l.server.notice("a client was refused: its handshake timed out (limits.handshake)", l.speakerOf(c), "", nil)
 		}
 		l.finish(c, ErrTimeout)
 	default:

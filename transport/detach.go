@@ -182,7 +182,7 @@ func (l *loop) detach(c *conn, p []byte) {
 	l.finish(c, nil)
 	if !l.server.http.give(d) {
 		l.server.refuse(RefusedConnections)
-		l.server.notice("a client was refused: too many HTTP connections wait", speakerAt(d.RemoteAddr()), "", nil)
+		l.server.notice("a client was refused: too many HTTP connections are waiting", speakerAt(d.RemoteAddr()), "", nil)
 		l.server.goroutines.Go(func() { d.Close() }) // TLS may take a moment to say goodbye
 	}
 }

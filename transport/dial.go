@@ -102,7 +102,7 @@ func (s *Server) dialQUIC(address string, timeout time.Duration) (net.Conn, erro
 	}
 	s.mu.Unlock()
 	if port == nil {
-		return nil, errors.New("transport: no port for links over QUIC is bound")
+		return nil, errors.New("transport: no QUIC link port is bound")
 	}
 	ctx, cancel := context.WithTimeout(s.dials, timeout)
 	defer cancel()

@@ -127,16 +127,15 @@ func bare(path string) string { return strings.Trim(path, "/") }
 
 func (s *Server) upgradeRequired(w http.ResponseWriter, r *http.Request) {
 	s.refuse(RefusedHandshake)
-	text := "this port needs a WebSocket or RawSocket, but this is a plain HTTP request"
+	text := "this port expects a WebSocket or RawSocket connection, but received a plain HTTP request"
 	if why := s.disabled(r); why != "" {
 		text = why
 	}
 	what := "a client was refused: " + text
 	if r.Header.Get("Sec-WebSocket-Key") != "" {
-		text = "the WebSocket handshake came without the header " + missing(r) + ", because a proxy " +
-			"on the way dropped it. Configure the proxy " +
-			"to pass it on. nginx: proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; " +
-			"proxy_set_header Connection \"upgrade\";"
+		text = "the WebSocket handshake is missing the header " + missing(r) + ", because a proxy dropped it. " +
+			"Configure the proxy to forward it. For nginx: proxy_http_version 1.1; proxy_set_header Upgrade " +
+			"$http_upgrade; proxy_set_header Connection \"upgrade\";"
 		what = "a client was refused: a proxy dropped headers of its WebSocket handshake"
 	}
 	s.notice(what, connOfRequest(r).speakerOf(r), "", func() string { return "a client was refused: " + text })
@@ -154,7 +153,7 @@ func missing(r *http.Request) string {
 	case r.Header.Get("Upgrade") == "":
 		return "Upgrade"
 	case !r.ProtoAtLeast(1, 1):
-		return "Upgrade of HTTP/1.1 (it came as " + r.Proto + ")"
+		return "Upgrade of HTTP/1.1 (the request used " + r.Proto + ")"
 	}
 	return "Connection: Upgrade"
 }
@@ -173,8 +172,8 @@ func (s *Server) answerPlain(err error) {
 	if !speaksPlain(&e) {
 		return
 	}
-	const why = "this port speaks TLS: use wss:// or https://"
-	s.notice("a client was refused because it does not speak TLS: "+why, speakerAt(e.Conn.RemoteAddr()), "", nil)
+	const why = "this port requires TLS: use wss:// or https://"
+	s.notice("a client was refused because it did not use TLS: "+why, speakerAt(e.Conn.RemoteAddr()), "", nil)
 	e.Conn.SetWriteDeadline(time.Now().Add(time.Second))
 	e.Conn.Write(httpRefusal(http.StatusBadRequest, why))
 }
@@ -197,7 +196,7 @@ func headOf(r *http.Request) []byte {
 func (s *Server) giveBack(w http.ResponseWriter, d *detachedConn, head []byte) {
 	_, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		http.Error(w, "this connection cannot become a WebSocket", http.StatusInternalServerError)
+		http.Error(w, "this connection cannot be upgraded to a WebSocket", http.StatusInternalServerError)
 		return
 	}
 	behind, _ := buffered.Reader.Peek(buffered.Reader.Buffered())
@@ -232,7 +231,7 @@ func (s *Server) giveBack(w http.ResponseWriter, d *detachedConn, head []byte) {
 func JudgePage(r *http.Request) error {
 	d := connOfRequest(r)
 	if d == nil {
-		return fmt.Errorf("pages of %q may not connect: the request did not come through a port",
+		return fmt.Errorf("origin %q is not allowed: the request did not arrive on a client port",
 			r.Header.Get("Origin"))
 	}
 	p := d.listener.page(r.Header.Get("Origin"), r.Host)
@@ -258,8 +257,8 @@ func (n *listener) page(origin, host string) cors.Page {
 
 // pageRefused warns that a page may not connect.
 func (s *Server) pageRefused(p *cors.Page, from speaker, err error) {
-	s.notice("a page was refused: allowed_origins does not list it", from, p.Origin, func() string {
-		return "a page was refused: " + err.Error()
+	s.notice("a web page was refused: its origin is not in allowed_origins", from, p.Origin, func() string {
+		return "a web page was refused: " + err.Error()
 	})
 }
 

@@ -108,7 +108,7 @@ func TestLostUpgrade(t *testing.T) {
 			c.wantEnd()
 		}
 	}
-	if n := strings.Count(log.String(), "a proxy on the way"); n != 2 {
+	if n := strings.Count(log.String(), "a proxy dropped it"); n != 2 {
 		t.Errorf("%d lines in the logs of two servers: %s", n, &log)
 	}
 }
@@ -218,7 +218,7 @@ func TestPlainToTLS(t *testing.T) {
 	if _, err := tls.Dial("tcp", s.Addrs()[1].String(), &tls.Config{InsecureSkipVerify: true}); err == nil {
 		t.Error("TLS on a port without it")
 	}
-	for _, word := range []string{"does not speak TLS", "speaks TLS to"} {
+	for _, word := range []string{"did not use TLS", "used TLS on"} {
 		if strings.Count(log.String(), word) != 1 {
 			t.Errorf("the log has no word of a client that %s: %s", word, &log)
 		}

@@ -21,23 +21,22 @@ func (l *loop) greet(c *conn, p []byte) int {
 	case !c.listener.raw && (p[0] == '\r' || p[0] == '\n'): // some clients leave an empty line before a request (RFC 9112 section 2.2)
 		return 1
 	case p[0] == recordHandshake && c.listener.tls == nil:
-		l.server.notice("a client was refused: it speaks TLS to a port without it", l.speakerOf(c), "", func() string {
-			return "a client was refused: it speaks TLS to " + c.listener.addr.String() + ", which does " +
-				"not. Let it use ws:// or rs://, or listen on wss:// with cert and key"
+		l.server.notice("a client was refused: it used TLS on a plaintext port", l.speakerOf(c), "", func() string {
+			return "a client was refused: it used TLS on the plaintext port " + c.listener.addr.String() + ". Connect with ws:// " +
+				"or rs://, or listen on wss:// with cert and key"
 		})
 		l.refuse(c, RefusedHandshake, nil)
 		return len(p)
 	case c.listener.raw || p[0] < 'A' || p[0] > 'Z': // HTTP methods are capital letters (RFC 9110 section 9.1)
-		l.server.notice("a client was refused: it speaks a protocol that this port does not take", l.speakerOf(c), "", nil)
+		l.server.notice("a client was refused: it used a protocol that this port does not support", l.speakerOf(c), "", nil)
 		l.refuse(c, RefusedHandshake, nil)
 		return len(p)
 	}
 	end := headBytes(p)
 	if end == 0 || end > l.limits.HeadBytesMax {
 		if len(p) >= l.limits.HeadBytesMax {
-			why := fmt.Sprintf("the headers of the request are longer than %d bytes, most often because of "+
-				"cookies", l.limits.HeadBytesMax)
-			l.server.notice("a client was refused: its request has too many headers", l.speakerOf(c), "", func() string {
+			why := fmt.Sprintf("the request headers exceed %d bytes, usually because of large cookies", l.limits.HeadBytesMax)
+			l.server.notice("a client was refused: its request headers are too large", l.speakerOf(c), "", func() string {
 				return "a client was refused: " + why
 			})
 			l.refuse(c, RefusedHandshake, httpRefusal(http.StatusRequestHeaderFieldsTooLarge, why))
@@ -140,8 +139,8 @@ type upgrade struct {
 func (u *upgrade) Read(p []byte) (int, error)  { return u.in.Read(p) }
 func (u *upgrade) Write(p []byte) (int, error) { return u.out.Write(p) }
 
-var errNone = errors.New("no common subprotocol: offer wamp.2.json, wamp.2.msgpack or wamp.2.cbor, each " +
-	"also with .batched")
+var errNone = errors.New("no common subprotocol: offer wamp.2.json, wamp.2.msgpack or wamp.2.cbor, or one of " +
+	"their .batched variants")
 
 func reject(code int, why error) error {
 	return ws.RejectConnectionError(ws.RejectionStatus(code), ws.RejectionReason(why.Error()))
@@ -166,7 +165,7 @@ func (l *loop) initUpgrader() {
 				path = append([]byte("/"), path...)
 			}
 			if !u.conn.listener.isEndpoint(string(path)) {
-				return reject(http.StatusNotFound, fmt.Errorf("the WebSocket is not at this path, but at %s",
+				return reject(http.StatusNotFound, fmt.Errorf("no WebSocket endpoint at this path: use %s",
 					u.conn.listener.path))
 			}
 			return nil
@@ -251,7 +250,7 @@ func (l *loop) refuseUpgrade(c *conn, reason Refusal, err error) {
 		more = []string{"Upgrade: websocket", "Connection: Upgrade", "Sec-WebSocket-Version: 13"}
 	}
 	if reason != RefusedOrigin { // the client has spoken
-		l.server.notice("a client was refused a WebSocket: "+err.Error(), l.speakerOf(c), "", nil)
+		l.server.notice("a client was refused: WebSocket handshake failed: "+err.Error(), l.speakerOf(c), "", nil)
 	}
 	l.refuse(c, reason, httpRefusal(code, err.Error(), more...))
 }

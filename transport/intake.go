@@ -16,7 +16,7 @@ const Gorged Level = NearlyFull + 1
 
 // ErrInputFull closes a connection whose partially received message does not fit in the node's
 // input budget.
-var ErrInputFull = errors.New("transport: the node has no room for more unfinished messages")
+var ErrInputFull = errors.New("transport: the node's memory budget for partially received messages is exhausted")
 
 // inputStepBytes is how far a loop's own count may be ahead of what the others know of it.
 const inputStepBytes = 64 << 10
@@ -115,8 +115,8 @@ func (l *loop) weighAll() int64 {
 func (l *loop) gorged(c *conn) {
 	l.server.refuse(RefusedInput)
 	l.server.notice("a client was disconnected: limits.input_total is reached", l.speakerOf(c), "", func() string {
-		return "a client was disconnected: unfinished messages took all the memory set aside for them, and " +
-			"this client had sent the most (limits.input_total)"
+		return "a client was disconnected: the memory budget for partially received messages is exhausted, and " +
+			"this client was using the most (limits.input_total)"
 	})
 	l.dropIn(c)
 	if c.x != nil {

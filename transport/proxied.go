@@ -246,12 +246,12 @@ func (l *loop) whyOver(c *conn) string {
 	if key := l.server.keyOf(l.clients[c.slot]); key != 0 && c.address == 0 {
 		return l.server.crowded(key)
 	}
-	return "this node takes no more connections"
+	return "this node has reached its connection limit"
 }
 
 // crowded is what a client is told of whose address there are too many.
 func (s *Server) crowded(key uint64) string {
-	return fmt.Sprintf("%d connections from %s are open, which is the limit for one address", s.cfg.Limits.ConnectionsPerAddressMax, addressText(key))
+	return fmt.Sprintf("the limit of %d connections per address has been reached for %s", s.cfg.Limits.ConnectionsPerAddressMax, addressText(key))
 }
 
 // speakerOf is who has sent a request. A proxy sends those of many clients on one connection.

@@ -241,10 +241,10 @@ func TestBrokenProxyHeaders(t *testing.T) {
 			url = "wss://127.0.0.1:0/ws"
 		}
 		for _, x := range []struct{ header, why string }{
-			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711\r\n", "has to be PROXY TCP4"},
-			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711 70000\r\n", "has to be PROXY TCP4"},
-			{"PROXY TCP4 2001:db8::7 2001:db8::8 1 2\r\n", "has to be PROXY TCP4"},
-			{"PROXY \n", "has to be PROXY TCP4"},
+			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711\r\n", "must be PROXY TCP4"},
+			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711 70000\r\n", "must be PROXY TCP4"},
+			{"PROXY TCP4 2001:db8::7 2001:db8::8 1 2\r\n", "must be PROXY TCP4"},
+			{"PROXY \n", "must be PROXY TCP4"},
 			{"PROXY UNKNOWN " + strings.Repeat("x", 120), "too long"},
 			{string(binaryHeader(0x21, 0x11, "", 8)), "too short"},
 			{string(binaryHeader(0x31, 0x11, "203.0.113.7:1", 0)), "version or command"},
@@ -258,7 +258,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 			io.Copy(io.Discard, c)
 			c.Close()
 			waitFor(t, func() bool { return strings.Contains(log.String(), x.why) })
-			if !strings.Contains(log.String(), "trusted proxy 127.0.0.1, because") {
+			if !strings.Contains(log.String(), "trusted proxy 127.0.0.1 because") {
 				t.Errorf("%q: %s", x.header, log)
 			}
 			waitFor(t, func() bool { return s.Stats().Connections == 0 })
@@ -303,7 +303,7 @@ func TestLimitBehindProxies(t *testing.T) {
 	}
 	if c, status := join("203.0.113.7"); !strings.HasPrefix(status, "HTTP/1.1 503 ") {
 		t.Error("one too many:", status)
-	} else if body := c.wantEnd(); !bytes.Contains(body, []byte("2 connections from 203.0.113.7 are open")) {
+	} else if body := c.wantEnd(); !bytes.Contains(body, []byte("2 connections per address has been reached for 203.0.113.7")) {
 		t.Errorf("%q", body)
 	}
 	if _, status := join("203.0.113.8"); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
@@ -315,7 +315,7 @@ func TestLimitBehindProxies(t *testing.T) {
 	}
 	c := connect(t, a)
 	c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
-	if status, _, body := c.ask("GET /ws HTTP/1.1\nHost: x" + handshakeLines); status != 503 || !strings.Contains(body, "2 connections from 203.0.113.7") {
+	if status, _, body := c.ask("GET /ws HTTP/1.1\nHost: x" + handshakeLines); status != 503 || !strings.Contains(body, "2 connections per address has been reached for 203.0.113.7") {
 		t.Errorf("by the PROXY protocol: %d %q", status, body)
 	}
 	c = connect(t, a)

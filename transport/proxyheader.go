@@ -37,12 +37,12 @@ func beginsProxyHeader(p []byte) bool {
 }
 
 var (
-	errProxyText = errors.New("its line of text has to be PROXY TCP4, TCP6 or UNKNOWN, two addresses " +
-		"and two ports")
+	errProxyText = errors.New("a version 1 header must be PROXY TCP4, TCP6 or UNKNOWN, followed by two " +
+		"addresses and two ports")
 	errProxyLong    = errors.New("it is too long")
 	errProxyVersion = errors.New("its version or command is unknown")
 	errProxySlow    = errors.New("it did not arrive completely in time")
-	errProxyInside  = errors.New("it came inside TLS, where a client can write it; it has to come before")
+	errProxyInside  = errors.New("it was sent inside TLS, where a client could forge it; it must precede the TLS handshake")
 	errProxyShort   = errors.New("it is too short for its addresses")
 )
 
@@ -152,17 +152,17 @@ func (l *loop) introduceConn(c *conn, who speaker) {
 
 // strangeProxy tells whose word does not count what to write so that it does.
 func (s *Server) strangeProxy(from speaker) {
-	s.notice("a client was refused: it begins with the PROXY protocol, and is not in trusted_proxies", from, "", func() string {
-		return "a connection from " + from.host() + " was refused: it begins with the PROXY protocol, " +
-			"which the node takes only from trusted proxies. " +
-			"If this is your proxy, list its address in trusted_proxies (or --trusted-proxies)"
+	s.notice("a client was refused: it sent a PROXY protocol header but is not in trusted_proxies", from, "", func() string {
+		return "a connection from " + from.host() + " was refused: it sent a PROXY protocol header, which is " +
+			"accepted only from trusted proxies. If this is your proxy, add its address to trusted_proxies " +
+			"(or --trusted-proxies)"
 	})
 }
 
 func (s *Server) brokenProxy(from speaker, err error) {
-	s.notice("a connection of a trusted proxy was closed: its PROXY header cannot be read", from, "", func() string {
-		return "this node closed a connection of the trusted proxy " + from.host() +
-			", because it cannot read its PROXY protocol header: " + err.Error()
+	s.notice("a connection from a trusted proxy was closed: its PROXY header is invalid", from, "", func() string {
+		return "this node closed a connection from the trusted proxy " + from.host() +
+			" because its PROXY protocol header is invalid: " + err.Error()
 	})
 }
 

@@ -51,7 +51,7 @@ func (l *loop) greetRaw(c *conn, p []byte) int {
 	}
 	if code != 0 {
 		if code != rawTooManyConnections { // told already
-			l.server.notice("a client was refused: its RawSocket handshake asks for what this node does not have", l.speakerOf(c), "", nil)
+			l.server.notice("a client was refused: its RawSocket handshake requests an unsupported serializer or sets reserved bits", l.speakerOf(c), "", nil)
 		}
 		l.refuse(c, RefusedHandshake, []byte{rawMagic, code << 4, 0, 0})
 		return rawHandshakeBytes

@@ -230,7 +230,7 @@ func TestRawSocketLastWord(t *testing.T) {
 	c.want(rawMagic, 0x01, 0, 0)
 	c.put(append(rawFrame(0, []byte("[]")), 0, 0, 2, 1)...) // the second one would have 513 bytes
 	c.want(rawFrame(0, []byte("[]"))...)
-	c.want(rawFrame(0, []byte("json: the message is longer than 512 bytes, the present limit of this session"))...)
+	c.want(rawFrame(0, []byte("json: the message is longer than 512 bytes, the current limit for this session"))...)
 	if rest := c.wantEnd(); len(rest) > 0 {
 		t.Errorf("then came %q", rest)
 	}

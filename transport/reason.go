@@ -52,19 +52,19 @@ func closeCode(why error) ws.StatusCode {
 func closeReason(c *conn, why error) string {
 	switch why {
 	case nil:
-		return "the session is over"
+		return "the session has ended"
 	case ErrMessageTooLarge:
-		return fmt.Sprintf("the message is longer than %d bytes, the present limit of this session", c.limit)
+		return fmt.Sprintf("the message is longer than %d bytes, the current limit for this session", c.limit)
 	case ErrWrongOpcode:
 		if c.serializer == wamp.JSON {
-			return "JSON has to come in text frames, but this one is binary"
+			return "JSON must be sent in text frames, but this frame is binary"
 		}
-		return "MessagePack and CBOR have to come in binary frames, but this one is text"
+		return "MessagePack and CBOR must be sent in binary frames, but this frame is text"
 	case ErrBatchFraming:
 		if c.serializer == wamp.JSON {
-			return "each message of a batch needs the byte 0x1E behind it"
+			return "each message in a batch must be followed by the byte 0x1E"
 		}
-		return "each message of a batch needs its length in four bytes before it"
+		return "each message in a batch must be preceded by its length in four bytes"
 	case ErrStopped:
 		return "this node is shutting down"
 	}
@@ -89,7 +89,7 @@ func appendClose(dst []byte, code ws.StatusCode, reason string) []byte {
 // libraries and applications.
 func checkClose(payload []byte) error {
 	if len(payload) < 2 {
-		return errors.New("the code of a close frame has two bytes")
+		return errors.New("the code of a close frame must be two bytes long")
 	}
 	code := binary.BigEndian.Uint16(payload)
 	switch {
@@ -98,5 +98,5 @@ func checkClose(payload []byte) error {
 	case code >= 1000 && code <= 1003, code >= 1007 && code <= 1014, code >= 3000 && code <= 4999:
 		return nil
 	}
-	return fmt.Errorf("a close frame cannot have the code %d", code)
+	return fmt.Errorf("invalid close code %d", code)
 }

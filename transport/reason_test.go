@@ -64,7 +64,7 @@ func TestEveryCloseHasAReason(t *testing.T) {
 		code      ws.StatusCode
 		reason    string
 	}{
-		{"", "[]", ws.StatusNormalClosure, "the session is over"},
+		{"", "[]", ws.StatusNormalClosure, "the session has ended"},
 		{"no HELLO came", "[]", ws.StatusNormalClosure, "no HELLO came"},
 		{"anything", "[\"Gr\xfc\xdfe\"]", ws.StatusInvalidFramePayloadData, "UTF-8"},
 		{"", strings.Repeat("x", 1001), ws.StatusMessageTooBig, "1000 bytes"},

@@ -36,7 +36,7 @@ var errDry net.Error = dry{}
 
 type dry struct{}
 
-func (dry) Error() string   { return "transport: there is nothing to read now" }
+func (dry) Error() string   { return "transport: read would block" }
 func (dry) Timeout() bool   { return true }
 func (dry) Temporary() bool { return true }
 

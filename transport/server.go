@@ -192,7 +192,7 @@ func (s *Server) bindURL(cfg Listener) (*listener, error) {
 	case "unix":
 		network, address, conf = "unix", u.Host+u.Path, nil
 	default:
-		return nil, fmt.Errorf("unknown scheme %q: ws, wss, rs, rss, quic or unix", u.Scheme)
+		return nil, fmt.Errorf("unknown scheme %q: use ws, wss, rs, rss, quic or unix", u.Scheme)
 	}
 	allowed, err := cors.ParseAllowed(cfg.AllowedOrigins)
 	if err != nil {

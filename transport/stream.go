@@ -199,8 +199,8 @@ func (l *loop) tellTLS(c *conn, err error) {
 	if c.state != stateGreeting || c.listener.link || !strings.Contains(err.Error(), "tls: ") || errors.As(err, &e) && speaksPlain(&e) {
 		return
 	}
-	l.server.notice("a client was refused: TLS could not begin", l.speakerOf(c), "", func() string {
-		return "a client was refused: TLS could not begin: " + err.Error()
+	l.server.notice("a client was refused: TLS handshake failed", l.speakerOf(c), "", func() string {
+		return "a client was refused: TLS handshake failed: " + err.Error()
 	})
 }
 

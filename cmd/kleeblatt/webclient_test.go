@@ -112,7 +112,7 @@ connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
 	}
 	b := showPage(t, strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "typo").Replace(refused))
 	says(b, "the node's log")
-	eventually(t, "the node's log says why", func() bool { return strings.Contains(c.nodes[0].log.String(), "not at this path") })
+	eventually(t, "the node's log says why", func() bool { return strings.Contains(c.nodes[0].log.String(), "no WebSocket endpoint at this path") })
 	b.open("file://" + textFile(t, "index.html", strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "ws").Replace(refused)))
 	says(b, "serve it")
 }

@@ -67,7 +67,8 @@ func (c *Config) read() reload.Read {
 	text, both := []byte(c.YAML), c.YAML != "" && c.File != ""
 	return func() (config.Config, error) {
 		if both {
-			return config.Config{}, errors.New("YAML and File are both set: use one of them, and the other fields for what differs")
+			return config.Config{}, errors.New("YAML and File are both set: use only one of them, and override " +
+				"settings with the other fields")
 		}
 		return config.Within(text, textName, words)
 	}

@@ -45,10 +45,10 @@ func (m *Message) Decode(targets ...any) error {
 	}
 	var list []json.RawMessage
 	if err := json.Unmarshal(args, &list); err != nil {
-		return fmt.Errorf("the payload is one binary value: %w", err)
+		return fmt.Errorf("the payload is a single binary value, not an argument list: %w", err)
 	}
 	if len(list) < len(targets) {
-		return fmt.Errorf("there are %d arguments, not %d", len(list), len(targets))
+		return fmt.Errorf("got %d arguments, want at least %d", len(list), len(targets))
 	}
 	for i, t := range targets {
 		if err := json.Unmarshal(list[i], t); err != nil {

@@ -23,7 +23,7 @@ type Node struct {
 }
 
 // ErrNotReady is wrapped by the errors that explain why a node is not accepting clients.
-var ErrNotReady = errors.New("the node takes no clients")
+var ErrNotReady = errors.New("the node is not accepting clients")
 
 // Start starts a node and returns when it accepts clients. A node without peers to join is ready
 // immediately. Otherwise it first synchronizes with the cluster, and waits up to 10 s if no peer
@@ -56,7 +56,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return n, nil
 	case <-n.done:
 		if n.err == nil {
-			return nil, fmt.Errorf("%w: an operator has ended it", ErrNotReady)
+			return nil, fmt.Errorf("%w: an operator stopped it", ErrNotReady)
 		}
 		return nil, n.err
 	case <-ctx.Done():
@@ -96,7 +96,7 @@ func (n *Node) Ready() error {
 	ready, why := n.node.Ready()
 	select {
 	case <-n.done:
-		ready, why = false, "it has ended"
+		ready, why = false, "it has stopped"
 	default:
 	}
 	if ready {
@@ -121,7 +121,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		n.Close()
-		return fmt.Errorf("the node has ended before all clients had left: %w", context.Cause(ctx))
+		return fmt.Errorf("the node stopped before all clients had disconnected: %w", context.Cause(ctx))
 	}
 }
 

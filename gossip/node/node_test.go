@@ -144,7 +144,7 @@ func TestWhatIsWrong(t *testing.T) {
 		{Config{YAML: "slow_consumer: drop\nlimit: {outbox: 1MiB}\n"}, []string{"YAML:2: ", "did you mean limits?"}},
 		{Config{YAML: "cert: /nowhere.pem"}, []string{"key: FILE"}},
 		{Config{File: "/nowhere/node.yaml"}, []string{"/nowhere/node.yaml"}},
-		{Config{File: "node.yaml", YAML: "users: []"}, []string{"YAML and File", "use one of them"}},
+		{Config{File: "node.yaml", YAML: "users: []"}, []string{"YAML and File", "use only one of them"}},
 		{Config{Listen: []string{"ws://" + taken.Addr().String() + "/ws"}}, []string{taken.Addr().String(), "choose another with listen"}},
 		{Config{Admin: taken.Addr().String()}, []string{"admin port", "admin: off"}},
 	} {

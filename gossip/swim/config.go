@@ -75,7 +75,7 @@ const keyInfo = "kleeblatt gossip v1"
 func DeriveKey(clusterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, clusterKey, nil, keyInfo, 32)
 	if err != nil {
-		panic("swim: HKDF refuses 32 bytes of SHA-256, which RFC 5869 allows: " + err.Error())
+		panic("swim: HKDF-SHA-256 failed to derive a 32-byte key: " + err.Error())
 	}
 	return key
 }
@@ -105,7 +105,7 @@ func (c *Config) validate() error {
 		errs = append(errs, checkKeys(c.Key, c.Accepted))
 	}
 	if c.Tags.Life == (Life{}) {
-		errs = append(errs, errors.New("a life is needed"))
+		errs = append(errs, errors.New("Tags.Life is required"))
 	}
 	if len(c.Tags.LinkAddr) > linkAddrMax {
 		errs = append(errs, fmt.Errorf("link address %q is longer than %d bytes", c.Tags.LinkAddr, linkAddrMax))
@@ -114,16 +114,16 @@ func (c *Config) validate() error {
 		errs = append(errs, fmt.Errorf("link socket %q is longer than %d bytes", c.Tags.LinkUnix, linkUnixMax))
 	}
 	if len(c.Tags.Tables) > TablesMax {
-		errs = append(errs, fmt.Errorf("tag of the tables %q is longer than %d bytes", c.Tags.Tables, TablesMax))
+		errs = append(errs, fmt.Errorf("tables tag %q is longer than %d bytes", c.Tags.Tables, TablesMax))
 	}
 	if len(c.Tags.Traits) > traitsMax {
 		errs = append(errs, fmt.Errorf("traits %q are longer than %d bytes", c.Tags.Traits, traitsMax))
 	}
 	if len(c.Tags.Directory) > 1 {
-		errs = append(errs, fmt.Errorf("tag of the directory %q is longer than a letter", c.Tags.Directory))
+		errs = append(errs, fmt.Errorf("directory tag %q is longer than one letter", c.Tags.Directory))
 	}
 	if c.OnEvent == nil {
-		errs = append(errs, errors.New("OnEvent is needed"))
+		errs = append(errs, errors.New("OnEvent is required"))
 	}
 	for _, s := range c.Seeds {
 		if err := CheckSeed(s); err != nil {

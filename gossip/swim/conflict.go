@@ -95,11 +95,11 @@ func (n *Swim) settleRival(r rival) {
 func (n *Swim) conflict(r rival, yield bool) Event {
 	e := Event{Kind: EvConflict, Addr: r.addr.String(), Life: r.tags.Life, Yield: yield}
 	if yield {
-		e.Text = fmt.Sprintf("a node named %q already runs at %s: give this one another --name. If that is "+
-			"another cluster, remove its addresses from --join and the seed files", n.cfg.Name, r.addr)
+		e.Text = fmt.Sprintf("a node named %q is already running at %s: give this node a different --name. If "+
+			"that node belongs to another cluster, remove its addresses from --join and the seed files", n.cfg.Name, r.addr)
 	} else {
-		e.Text = fmt.Sprintf("a second node named %q started at %s, and should end by itself: give it "+
-			"another --name. If it belongs to another cluster, remove our addresses from its --join",
+		e.Text = fmt.Sprintf("a second node named %q started at %s and is expected to exit: give it a different "+
+			"--name. If it belongs to another cluster, remove this cluster's addresses from its --join",
 			n.cfg.Name, r.addr)
 	}
 	return e

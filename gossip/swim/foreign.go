@@ -29,8 +29,8 @@ const foreignFor = time.Minute
 const clashesAsked = 8
 
 var (
-	errForeign = errors.New("it belongs to another cluster, with nodes of the same names")
-	errTaken   = errors.New("a node of this name runs there already")
+	errForeign = errors.New("it belongs to another cluster that uses the same node names")
+	errTaken   = errors.New("a node with this name is already running there")
 )
 
 // clash is a name that two processes have: one that we know, perhaps ourselves, and one of whom we are told.
@@ -167,9 +167,9 @@ func (n *Swim) tellForeign(at netip.AddrPort, names, others []string) {
 	}
 	n.foreignTold = time.Now()
 	slices.Sort(names)
-	text := fmt.Sprintf("another cluster was met, at %s, whose nodes have the same names as ours (%s). "+
-		"Both clusters go on, and this node ignores the other one. Remove its addresses from --join and "+
-		"the seed files here, and ours there, and give each cluster its own --cluster-key-file",
+	text := fmt.Sprintf("found another cluster at %s that uses the same node names (%s). Both clusters keep "+
+		"running, and this node ignores the other one. In each cluster, remove the other's addresses "+
+		"from --join and the seed files, and give each cluster its own --cluster-key-file",
 		at, some3(names))
 	if len(others) > 0 {
 		slices.Sort(others)
@@ -242,9 +242,9 @@ func (n *Swim) settleDoubles() {
 		n.foreignTold = time.Now()
 		c := list[0]
 		n.box.put(Event{Kind: EvRefused, Addr: c.theirs.addr.String(), Text: fmt.Sprintf(
-			"two nodes are named %q, at %s and at %s, and this node takes in only the first. If they "+
-				"belong to two clusters, remove the other cluster's addresses from --join and the seed "+
-				"files. If not, give one of them another --name", c.name, c.ours, c.theirs.addr)})
+			"two nodes are named %q, at %s and at %s, and this node accepts only the first. If they belong "+
+				"to different clusters, remove the other cluster's addresses from --join and the seed files. "+
+				"Otherwise give one of them a different --name", c.name, c.ours, c.theirs.addr)})
 	}
 }
 

@@ -10,7 +10,7 @@ const headEvent = "h"
 
 const headVersion = 1
 
-var errHead = errors.New("a head that cannot be read")
+var errHead = errors.New("malformed table version announcement")
 
 // appendHead encodes the news that owner's table has reached version: a version octet, then unsigned varints.
 func appendHead(dst []byte, owner string, life Life, version uint64) []byte {

@@ -17,7 +17,7 @@ import (
 // SetKeys may be called from any goroutine, but not concurrently with itself.
 func (n *Swim) SetKeys(key []byte, accepted [][]byte) error {
 	if n.ring == nil {
-		return errors.New("swim: gossip began without a key: restart the node to give it one")
+		return errors.New("swim: gossip was started without a key: restart the node to add one")
 	}
 	if err := checkKeys(key, accepted); err != nil {
 		return fmt.Errorf("swim: %w", err)
@@ -47,7 +47,7 @@ func (n *Swim) SetKeys(key []byte, accepted [][]byte) error {
 func checkKeys(key []byte, accepted [][]byte) error {
 	for _, k := range append([][]byte{key}, accepted...) {
 		if err := memberlist.ValidateKey(k); err != nil {
-			return fmt.Errorf("the key has %d bytes, but needs 16, 24 or 32", len(k))
+			return fmt.Errorf("the key has %d bytes, but must have 16, 24 or 32", len(k))
 		}
 	}
 	return nil

@@ -77,7 +77,7 @@ func (l *libraryLog) Write(line []byte) (int, error) {
 	}
 	if dropped, ok := l.admit(time.Now().Unix()); ok {
 		if dropped > 0 {
-			l.to.Log(ctx, slog.LevelInfo, fmt.Sprintf("gossip: %d lines left out", dropped))
+			l.to.Log(ctx, slog.LevelInfo, fmt.Sprintf("gossip: %d log lines suppressed", dropped))
 		}
 		l.to.Log(ctx, level, string(text))
 	}

@@ -379,9 +379,9 @@ var keyErrors = []string{
 func explain(addr string, err error) (text string, refused bool) {
 	for _, k := range keyErrors {
 		if strings.Contains(err.Error(), k) {
-			return fmt.Sprintf("the node at %s has another cluster key: give all nodes the same "+
-				"--cluster-key-file. If it belongs to another cluster, remove its address from --join and "+
-				"the seed files", addr), true
+			return fmt.Sprintf("the node at %s has a different cluster key: give all nodes the same "+
+				"--cluster-key-file. If it belongs to another cluster, remove its address from --join and the "+
+				"seed files", addr), true
 		}
 	}
 	return "", false

@@ -49,22 +49,22 @@ const (
 func CheckSeed(seed string) error {
 	if path, ok := strings.CutPrefix(seed, filePrefix); ok {
 		if path == "" {
-			return fmt.Errorf("seed %q: file: needs a path behind it", seed)
+			return fmt.Errorf("seed %q: file: must be followed by a path", seed)
 		}
 		return nil
 	}
 	if name, ok := strings.CutPrefix(seed, srvPrefix); ok {
 		if name == "" {
-			return fmt.Errorf("seed %q: srv+ needs a name behind it", seed)
+			return fmt.Errorf("seed %q: srv+ must be followed by a name", seed)
 		}
 		return nil
 	}
 	host, port, err := net.SplitHostPort(seed)
 	if err != nil {
-		return fmt.Errorf("seed %q: write %s", seed, seedForms)
+		return fmt.Errorf("seed %q: expected %s", seed, seedForms)
 	}
 	if p, err := strconv.ParseUint(port, 10, 16); err != nil || p == 0 || host == "" {
-		return fmt.Errorf("seed %q: write %s", seed, seedForms)
+		return fmt.Errorf("seed %q: expected %s", seed, seedForms)
 	}
 	return nil
 }

@@ -40,7 +40,7 @@ func (n *Swim) speakTags() {
 	if err := n.serf.SetTags(t.encode()); err != nil {
 		// The new tags are in our own entry, which every exchange of the membership carries: they arrive
 		// later.
-		n.log.std.Printf("[WARN] swim: could not send the change of tags at once: %v", err)
+		n.log.std.Printf("[WARN] swim: could not broadcast the new tags immediately: %v", err)
 	}
 }
 
@@ -54,7 +54,7 @@ func (n *Swim) speakHead() bool {
 	}
 	var buf [NameMax + 64]byte
 	if err := n.serf.UserEvent(headEvent, appendHead(buf[:0], n.cfg.Name, life, version), true); err != nil {
-		n.log.std.Printf("[ERR] swim: could not send a head: %v", err)
+		n.log.std.Printf("[ERR] swim: could not announce the table version: %v", err)
 	}
 	return true
 }

@@ -125,7 +125,8 @@ func New(cfg Config) (*Swim, error) {
 		n.cancel()
 		close(serfOver)
 		<-drained
-		return nil, fmt.Errorf("swim: %s cannot be used for gossip: %w: stop what uses it, or choose another with --gossip", cfg.BindAddr, err)
+		return nil, fmt.Errorf("swim: %s cannot be used for gossip: %w: stop the process that uses it, or "+
+			"choose another address with --gossip", cfg.BindAddr, err)
 	}
 	n.list.Store(n.serf.Memberlist())
 	me := n.serf.LocalMember()

@@ -116,7 +116,7 @@ func ParseLife(s string) (Life, error) {
 	epoch, err1 := strconv.ParseUint(e, 16, 64)
 	nonce, err2 := strconv.ParseUint(n, 16, 64)
 	if !ok || err1 != nil || err2 != nil {
-		return Life{}, fmt.Errorf("%q is not a life", s)
+		return Life{}, fmt.Errorf("%q is not a valid incarnation", s)
 	}
 	return Life{epoch, nonce}, nil
 }

@@ -62,7 +62,6 @@ func (n *Swim) agree() {
 		return
 	}
 	if _, err := n.serf.Join([]string{name + "/" + addr.String()}, false); err != nil {
-		n.log.std.Printf("[INFO] swim: %s holds other nodes alive than this one, and an exchange with it "+
-			"failed: %v", name, err)
+		n.log.std.Printf("[INFO] swim: %s has a different member list, and synchronizing with it failed: %v", name, err)
 	}
 }

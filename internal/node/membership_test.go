@@ -120,7 +120,7 @@ func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	if !strings.Contains(err.Error(), "--cluster-key-file") {
 		t.Errorf("it ended with: %v", err)
 	}
-	if !log3.says("another cluster key") {
+	if !log3.says("different cluster key") {
 		t.Error("the stranger does not say why")
 	}
 	if !log1.says("key") {
@@ -157,7 +157,7 @@ func TestMembershipForeignAddressEndsNobody(t *testing.T) {
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	if !log.says("another cluster key") {
+	if !log.says("different cluster key") {
 		t.Error("it does not say who refused it")
 	}
 	select {

@@ -114,7 +114,8 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 		return nil, err
 	}
 	if int(o.Invoke) >= len(policies) || o.Concurrency < 0 {
-		return nil, fmt.Errorf("client: cannot register %s: Invoke has to be one of the constants, and Concurrency not negative", procedure)
+		return nil, fmt.Errorf("client: cannot register %s: Invoke must be one of the defined policies, and "+
+			"Concurrency must not be negative", procedure)
 	}
 	options := engine.RegisterOptions{Match: match, Invoke: policies[o.Invoke], Concurrency: uint64(o.Concurrency), Force: o.Force}
 	r, err := c.engine.Register(ctx, procedure, &options, func(ctx context.Context, inv *engine.Invocation) (_ engine.Payload, err error) {

@@ -78,10 +78,10 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		o = &Options{}
 	}
 	if int(o.Serializer) >= len(serializers) {
-		return nil, errors.New("client: Options.Serializer has to be JSON, MsgPack or CBOR")
+		return nil, errors.New("client: Options.Serializer must be JSON, MsgPack or CBOR")
 	}
 	if o.SilenceTimeout < 0 {
-		return nil, errors.New("client: Options.SilenceTimeout cannot be negative; leave it 0 for the default")
+		return nil, errors.New("client: Options.SilenceTimeout must not be negative; use 0 for the default")
 	}
 	cfg := engine.Config{
 		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent, Prove: o.Login.prove,

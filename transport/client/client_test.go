@@ -304,7 +304,7 @@ func TestWrongScheme(t *testing.T) {
 // TestRefusedNotice: the notice does not speak of an option that the program has never set.
 func TestRefusedNotice(t *testing.T) {
 	n := client.Notice{Kind: client.Refused, Name: "com.test", Err: client.NewError("wamp.error.procedure_already_exists", "force_reregister needs the same user")}
-	if text := n.String(); strings.Contains(text, "force") || !strings.Contains(text, "another session has the procedure") {
+	if text := n.String(); strings.Contains(text, "force") || !strings.Contains(text, "another session has registered the procedure") {
 		t.Error(text)
 	}
 }

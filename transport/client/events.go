@@ -144,7 +144,7 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 
 func matchOf(m Match) (wamp.Match, error) {
 	if int(m) >= len(matches) {
-		return 0, errors.New("client: Match has to be Exact, Prefix or Wildcard")
+		return 0, errors.New("client: Match must be Exact, Prefix or Wildcard")
 	}
 	return matches[m], nil
 }

@@ -34,7 +34,7 @@ func Scram(authID, password string) Login { return login(auth.MethodScram, authI
 func Cryptosign(authID string, key ed25519.PrivateKey) Login {
 	if len(key) != ed25519.PrivateKeySize {
 		return Login{func(context.Context) (*auth.Proof, error) {
-			return nil, errors.New("client: the key for Cryptosign is no Ed25519 key")
+			return nil, errors.New("client: the Cryptosign key is not an Ed25519 private key")
 		}}
 	}
 	return login(auth.MethodCryptosign, authID, hex.EncodeToString(key.Seed()))

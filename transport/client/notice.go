@@ -122,23 +122,24 @@ func (n Notice) String() string {
 	case Unreached:
 		return fmt.Sprintf("cannot reach %v", n.Err)
 	case Subscribed:
-		return fmt.Sprintf("subscribed %s at %s", n.Name, n.URL)
+		return fmt.Sprintf("subscribed to %s at %s", n.Name, n.URL)
 	case Registered:
 		return fmt.Sprintf("registered %s at %s", n.Name, n.URL)
 	case Refused:
 		if errors.Is(n.Err, &Error{URI: wamp.ErrProcedureAlreadyExists}) { // the node's words are about an option that the client has set by itself
-			return fmt.Sprintf("refused %s at %s: another session has the procedure, perhaps this client's own at the node before; trying again", n.Name, n.URL)
+			return fmt.Sprintf("refused %s at %s: another session has registered the procedure, possibly this "+
+				"client's previous session; retrying", n.Name, n.URL)
 		}
-		return fmt.Sprintf("refused %s at %s: %v; trying again", n.Name, n.URL, n.Err)
+		return fmt.Sprintf("refused %s at %s: %v; retrying", n.Name, n.URL, n.Err)
 	case Revoked:
-		return fmt.Sprintf("ended %s at %s: %v", n.Name, n.URL, n.Err)
+		return fmt.Sprintf("revoked %s at %s: %v", n.Name, n.URL, n.Err)
 	case Continued, Advisory:
 		text := "at " + n.URL
 		if n.From != "" {
-			text = fmt.Sprintf("went on from %s to %s", n.From, n.URL)
+			text = fmt.Sprintf("reconnected from %s to %s", n.From, n.URL)
 		}
 		if !n.Complete() {
-			text += "; events may be missing of " + strings.Join(n.Missing, ", ")
+			text += "; events may be missing from " + strings.Join(n.Missing, ", ")
 		}
 		for _, g := range n.Gaps {
 			text += "; " + g.String()
@@ -148,9 +149,9 @@ func (n Notice) String() string {
 		}
 		return text
 	case SignedOut:
-		return fmt.Sprintf("the client has ended: %v", n.Err)
+		return fmt.Sprintf("the client has stopped: %v", n.Err)
 	case Panicked:
-		return fmt.Sprintf("the handler of %s has panicked: %v\n%s", n.Name, n.Err, n.Stack)
+		return fmt.Sprintf("the handler of %s panicked: %v\n%s", n.Name, n.Err, n.Stack)
 	}
 	return "nothing"
 }

@@ -42,7 +42,7 @@ func Args(args ...any) Values {
 	for i, v := range args {
 		switch v.(type) {
 		case Keywords, Values:
-			return Values{err: fmt.Errorf("client: argument %d is of type %T: Keywords have to stand last, and Values alone", i, v)}
+			return Values{err: fmt.Errorf("client: argument %d has type %T: Keywords must be the last argument, and Values the only one", i, v)}
 		}
 		list[i] = bytesOf(v)
 	}
@@ -52,7 +52,7 @@ func Args(args ...any) Values {
 	}
 	p, err := engine.NewPayload(list, dict)
 	if err != nil {
-		err = fmt.Errorf("client: the arguments have no form in JSON: %w", err)
+		err = fmt.Errorf("client: cannot encode the arguments as JSON: %w", err)
 	}
 	return Values{payload: p, err: err}
 }
@@ -73,7 +73,7 @@ func (v Values) Decode(targets ...any) error {
 		return err
 	}
 	if len(args) < len(targets) {
-		return fmt.Errorf("client: there are %d arguments, not %d", len(args), len(targets))
+		return fmt.Errorf("client: got %d arguments, want at least %d", len(args), len(targets))
 	}
 	for i, t := range targets {
 		if err := decode(args[i], t); err != nil {
@@ -164,7 +164,7 @@ func decode(value json.RawMessage, target any) error {
 			withBytes(map[string]any(*t))
 		}
 	case nil:
-		return errors.New("there is nowhere to store it")
+		return errors.New("the target is nil")
 	default:
 		return json.Unmarshal(unmarked(value), target)
 	}

@@ -75,7 +75,7 @@ func (m *Machine) makeRoom(out []Effect) []Effect {
 		}
 	}
 	m.dropPending(victim.id)
-	return append(out, Effect{Kind: FxClose, Conn: victim.id, Text: "too many handshakes at once"})
+	return append(out, Effect{Kind: FxClose, Conn: victim.id, Text: "too many concurrent handshakes"})
 }
 
 // introduce makes our hello for c.
@@ -200,7 +200,7 @@ func (m *Machine) onCurrent(now int64, c *conn, b []byte, out []Effect) []Effect
 		}
 	case len(b) >= 2 && c.phase == awaitState && b[1] == kindState && b[0] == c.version:
 		s, ok := readState(b[2:])
-		fault = "state that does not parse"
+		fault = "malformed lane state"
 		if ok {
 			return m.opened(now, c, &s, out)
 		}
@@ -213,7 +213,7 @@ func (m *Machine) onCurrent(now int64, c *conn, b []byte, out []Effect) []Effect
 	}
 	if fault != "" {
 		m.stats.Faults++
-		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "protocol fault: " + fault})
+		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "protocol violation: " + fault})
 		return m.pathLost(now, out)
 	}
 	return out

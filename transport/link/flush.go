@@ -79,7 +79,7 @@ func (m *Machine) overfull(l *sendLane, flags byte, n int, out []Effect) (_ []Ef
 func (m *Machine) onAck(b []byte, out []Effect) ([]Effect, string) {
 	mask, n := uvarint(b)
 	if n <= 0 || mask >= 1<<allLanes {
-		return out, "ack that does not parse"
+		return out, "malformed ack"
 	}
 	b = b[n:]
 	for ; mask != 0; mask &= mask - 1 {
@@ -87,7 +87,7 @@ func (m *Machine) onAck(b []byte, out []Effect) ([]Effect, string) {
 		v, n := uvarint(b)
 		l := &m.send[lane]
 		if n <= 0 || v > l.sent {
-			return out, "ack of what was not sent"
+			return out, "ack of unsent records"
 		}
 		b = b[n:]
 		l.ack(&m.pool, v)
@@ -117,7 +117,7 @@ func (m *Machine) unpauseAll(out []Effect) []Effect {
 func (m *Machine) onCredit(b []byte, out []Effect) ([]Effect, string) {
 	mask, n := uvarint(b)
 	if n <= 0 {
-		return out, "credit that does not parse"
+		return out, "malformed credit"
 	}
 	return m.setStopped(mask, out), ""
 }
@@ -142,7 +142,7 @@ func (m *Machine) stopMask() uint64 { return 1<<allLanes - 2 }
 func (m *Machine) onBeat(now int64, b []byte, out []Effect) ([]Effect, string) {
 	var v beat
 	if !readBeat(b, &v) {
-		return out, "heartbeat that does not parse"
+		return out, "malformed heartbeat"
 	}
 	if m.overslept(now, &v) {
 		return out, stopped

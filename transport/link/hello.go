@@ -188,16 +188,16 @@ const (
 func refusalText(why refusal, self, other *hello) string {
 	switch why {
 	case refuseKey:
-		return fmt.Sprintf("wrong cluster key: nodes %q and %q have different ones; give all nodes the "+
-			"same --cluster-key-file", self.name, other.name)
+		return fmt.Sprintf("wrong cluster key: nodes %q and %q have different keys; give all nodes the same "+
+			"--cluster-key-file", self.name, other.name)
 	case refuseName:
-		return fmt.Sprintf("two nodes are named %q, but names are unique in a cluster: rename one of them",
+		return fmt.Sprintf("two nodes are named %q, but names must be unique in a cluster: rename one of them",
 			self.name)
 	case refuseSelf:
 		return fmt.Sprintf("node %q has dialed itself: remove its own address from the seeds", self.name)
 	case refusePeer:
-		return fmt.Sprintf("the wrong node answered: %q and %q met; one of their advertised addresses is "+
-			"wrong or old", self.name, other.name)
+		return fmt.Sprintf("reached the wrong node: %q and %q connected unexpectedly; an advertised address is "+
+			"wrong or out of date", self.name, other.name)
 	case refuseCluster:
 		return fmt.Sprintf("node %q belongs to cluster %q, node %q to cluster %q: set the same cluster name, or remove the address from the seeds",
 			self.name, self.cluster, other.name, other.cluster)
@@ -206,15 +206,16 @@ func refusalText(why refusal, self, other *hello) string {
 		if other.max < self.min {
 			old = other.name
 		}
-		return fmt.Sprintf("no common link version: node %q speaks %d to %d, node %q %d to %d; upgrade node %q (by one release at a time)",
+		return fmt.Sprintf("no common link version: node %q supports %d to %d, node %q supports %d to %d; "+
+			"upgrade node %q (one release at a time)",
 			self.name, self.min, self.max, other.name, other.min, other.max, old)
 	case refuseLife:
-		return fmt.Sprintf("a newer run of node %q is known (this one has epoch %d): if two processes use "+
-			"this name, rename one", other.name, other.life.Epoch)
+		return fmt.Sprintf("a newer incarnation of node %q is known (this one has epoch %d): if two processes "+
+			"use this name, rename one", other.name, other.life.Epoch)
 	case refuseLeaving:
-		return fmt.Sprintf("node %q is leaving", self.name)
+		return fmt.Sprintf("node %q is shutting down", self.name)
 	case refuseSuperseded:
-		return "another connection between these two nodes is newer"
+		return "a newer connection between these two nodes exists"
 	default:
 		return fmt.Sprintf("node %q did not understand the handshake: is the other end a kleeblatt link?",
 			self.name)

@@ -79,7 +79,7 @@ func (m *Machine) late(now int64, out []Effect) []Effect {
 // stoppedTooLong gives up the current connection unread.
 func (m *Machine) stoppedTooLong(now int64, out []Effect) []Effect {
 	m.stats.Stopped++
-	out = append(out, Effect{Kind: FxClose, Conn: m.cur.id, On: true, Text: "this node was stopped for too long"})
+	out = append(out, Effect{Kind: FxClose, Conn: m.cur.id, On: true, Text: "this node was suspended for too long"})
 	return m.pathLost(now, out)
 }
 
@@ -155,7 +155,7 @@ func (m *Machine) pathLost(now int64, out []Effect) []Effect {
 func (m *Machine) failCalls(now int64, out []Effect) []Effect {
 	m.callsFailed = true
 	written := m.voidCalls()
-	const why = "calls on it have failed"
+	const why = "calls on this connection have failed"
 	if written {
 		out = m.closeStale(why, out)
 	}
@@ -208,7 +208,7 @@ func (m *Machine) dropAll() (lost uint64) {
 // peerLeft: the peer said that it stops for good.
 func (m *Machine) peerLeft(out []Effect) []Effect {
 	m.gone, m.byeSeen = true, false
-	return m.giveUp("the peer has left", out)
+	return m.giveUp("the peer has shut down", out)
 }
 
 func (m *Machine) onMember(in *Input) {

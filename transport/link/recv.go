@@ -80,7 +80,7 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 		if item&itemData != 0 {
 			v, n := uvarint(b)
 			if n <= 0 {
-				return out, "data item without a number"
+				return out, "data item without a sequence number"
 			}
 			first, b = v, b[n:]
 		}
@@ -172,7 +172,7 @@ func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte,
 	}
 	if len(l.asm)+len(body) > m.cfg.MaxMessage {
 		l.abort()
-		return out, "frame larger than the bound"
+		return out, "frame exceeds the size limit"
 	}
 	if cap(l.asm) == 0 {
 		l.asm, m.spare = m.spare, nil

@@ -129,7 +129,7 @@ func (m *Machine) onRelayIn(body []byte, out []Effect) ([]Effect, string) {
 	case !m.cfg.Relay:
 		return out, ""
 	case m.cur.relay:
-		return out, "a relay item over a relay"
+		return out, "relay item on a relayed connection"
 	}
 	m.stats.RelayIn++
 	m.stats.RelayBytesIn += uint64(len(body))

@@ -1,7 +1,7 @@
 package link
 
 // stopped is the fault of a connection that is given up unread.
-const stopped = "this process was stopped for too long"
+const stopped = "this process was suspended for too long"
 
 // A link over which nothing has gone for a while is at rest: each end beats every two seconds, and asks for an
 // answer, which comes at once. With the first frame to send the link is at full rate again, and a heartbeat that

@@ -11,7 +11,7 @@ func (m *Machine) timers(now int64, out []Effect) []Effect {
 		out = m.giveUpHandshake(now, c, out)
 	}
 	if c := m.cur; c != nil && c.phase != open && now-c.since >= c.handshakeLimit() {
-		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake takes too long"})
+		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 		out = m.pathLost(now, out)
 	}
 	if m.dialing && now >= m.dialEnd {
@@ -52,7 +52,7 @@ func (m *Machine) echoDeadline() int64 {
 func (m *Machine) giveUpHandshake(now int64, c *conn, out []Effect) []Effect {
 	m.dropPending(c.id)
 	m.attemptFailed(c, now)
-	return append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake takes too long"})
+	return append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 }
 
 // deadline is when timers or flush have something to do next; 0: never.

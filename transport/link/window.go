@@ -188,7 +188,7 @@ func (l *sendLane) rewind() {
 		for n := c.first; n < l.acked; n++ {
 			_, _, _, size, ok := readRecord(c.b[l.off:])
 			if !ok {
-				panic("link: a record of our own window does not parse")
+				panic("link: malformed record in the send window")
 			}
 			l.off += size
 		}
@@ -241,7 +241,7 @@ func (l *sendLane) each(f func(c *chunk, off int, number uint64)) {
 		for n := c.first; n < c.end(); n++ {
 			_, _, _, size, ok := readRecord(c.b[off:])
 			if !ok {
-				panic("link: a record of our own window does not parse")
+				panic("link: malformed record in the send window")
 			}
 			if n >= l.acked {
 				f(c, off, n)

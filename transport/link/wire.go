@@ -99,7 +99,7 @@ func appendItem(dst []byte, item byte, write func([]byte) []byte) []byte {
 	dst = write(dst)
 	n := len(dst) - at - 3
 	if n >= 1<<14 {
-		panic("link: an item's body is too long for its length")
+		panic("link: item body overflows its length field")
 	}
 	dst[at+1], dst[at+2] = byte(n)|0x80, byte(n>>7)
 	return dst
