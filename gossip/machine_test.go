@@ -330,7 +330,7 @@ func TestChunks(t *testing.T) {
 	_, _ = bad.Add("y")
 	b := appendChunk(nil, "a", bad.Snapshot(), 0, []crdt.Entry{{Element: "z", Counter: 9}})
 	got := lines(s.control("a", b))
-	if !strings.HasPrefix(got, "alarm: the snapshot of a that a sends does not match its hash") || n.part.Version() != 6 {
+	if !strings.HasPrefix(got, "alarm: the snapshot of the table of a received from a does not match its hash") || n.part.Version() != 6 {
 		t.Error(got)
 	}
 	s.want("the same again from whoever there is", s.after(defaultAskGrace), "→a ask a@1.1 have 6")

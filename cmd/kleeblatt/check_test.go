@@ -46,7 +46,7 @@ roles:
 			"--allowed-origins capacitor://localhost --trusted-proxies 127.0.0.1 --limit-outbox-total 200MiB --limit-connections-per-address 5 --limit-ping 1s"), nil},
 		{"", nil, []string{"--config: FILE is empty"}},
 		{"listen: [ws://0.0.0.0:8080/ws, wss://127.0.0.1:8443/ws]\nlimts: {}\n" + joe + "anonymous: guest\n", nil, []string{
-			"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws", "FILE:1: listen: wss://127.0.0.1:8443/ws needs --cert", "FILE:2: there is no key limts; did you mean limits?",
+			"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws", "FILE:1: listen: wss://127.0.0.1:8443/ws requires --cert", "FILE:2: unknown key limts; did you mean limits?",
 		}},
 		// the node alone finds it
 		{"users: [{authid: " + strings.Repeat("a", 1000) + ", role: r, ticket: x}]", nil, []string{"FILE: auth: the authid"}},

@@ -57,7 +57,7 @@ func TestGuideConfigurations(t *testing.T) {
 				continue
 			}
 			for _, w := range cfg.Warnings {
-				if !strings.Contains(w, "nobody has role") && !strings.Contains(w, "because roles does not list it") {
+				if !strings.Contains(w, "has rules but is not assigned to any client") && !strings.Contains(w, "because it is not listed under roles") {
 					t.Errorf("%s: %s:\n%s", name, w, example)
 				}
 			}

@@ -84,10 +84,10 @@ func TestOperateBySocket(t *testing.T) {
 	eventually(t, "the session ends", func() bool { return c.Session() == 0 })
 	declines(t, "session "+id+" does not exist", "end", id)
 
-	n.OnReload(func() ([]string, error) { return nil, errors.New("k.yaml:3: there is no key lisen") })
-	declines(t, "k.yaml:3: there is no key lisen", "reload")
+	n.OnReload(func() ([]string, error) { return nil, errors.New("k.yaml:3: unknown key lisen") })
+	declines(t, "k.yaml:3: unknown key lisen", "reload")
 	n.OnReload(func() ([]string, error) { return nil, nil })
-	if out := does(t, "reload"); !strings.Contains(out, "now uses") {
+	if out := does(t, "reload"); !strings.Contains(out, "The node reloaded") {
 		t.Errorf("reload says %q", out)
 	}
 	declines(t, "no unreachable node has that name", "forget", "n7")
@@ -135,7 +135,7 @@ func TestOperateByToken(t *testing.T) {
 	writeFile(t, file, "short\n")
 	declines(t, "rejected the token", "sessions", "--admin", port, "--token-file", other)
 	declines(t, "needs at least 16", "sessions", "--admin", port, "--token-file", file)
-	if err := (&adminNode{url: "http://192.0.2.1:9090"}).prove(other); err == nil || !strings.Contains(err.Error(), "write https://192.0.2.1:9090") {
+	if err := (&adminNode{url: "http://192.0.2.1:9090"}).prove(other); err == nil || !strings.Contains(err.Error(), "use https://192.0.2.1:9090") {
 		t.Errorf("others could read the token on its way: %v", err)
 	}
 	if got := statusOf(t, http.DefaultClient, "http://"+port+"/cluster"); got != http.StatusOK {

@@ -148,7 +148,7 @@ func TestToolsFollow(t *testing.T) {
 	sub.says("subscribed com.x at " + a)
 	first.Drain()
 	first.Close()
-	sub.says("lost " + a)
+	sub.says("lost connection to " + a)
 	sub.says("subscribed com.x at " + b)
 	if status, _, complaints := ask(t.Context(), "pub", "--url", b, "com.x", "1"); status != statusOK {
 		t.Fatal(complaints)

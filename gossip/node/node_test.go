@@ -226,7 +226,7 @@ func TestFileOfTheCommand(t *testing.T) {
 func TestNameThatIsTaken(t *testing.T) {
 	a := start(t, Config{Name: "n1", Gossip: "127.0.0.1:0"})
 	_, err := Start(contextOf(t), free(Config{Name: "n1", Gossip: "127.0.0.1:0", Join: []string{a.GossipAddr()}}))
-	if err == nil || !strings.Contains(err.Error(), "another name") {
+	if err == nil || !strings.Contains(err.Error(), "a different name") {
 		t.Errorf("a second node of that name: %v", err)
 	}
 	if err := a.Ready(); err != nil {

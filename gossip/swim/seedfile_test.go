@@ -31,7 +31,7 @@ func TestSeedFileAsPeopleSaveIt(t *testing.T) {
 			t.Errorf("%s: %q, %v", form, got, err)
 		}
 	}
-	if got, err := read("10.0.0.2:7946\n" + strings.Repeat("\x00", 100)); err == nil || !strings.Contains(err.Error(), "zero bytes from line 2 on") {
+	if got, err := read("10.0.0.2:7946\n" + strings.Repeat("\x00", 100)); err == nil || !strings.Contains(err.Error(), "zero bytes starting on line 2") {
 		t.Errorf("%q, %v", got, err)
 	}
 }

@@ -40,14 +40,14 @@ func TestEachAlarm(t *testing.T) {
 		{"node_lost", "n3", "set advertise on n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].NeverLinked = Crashed, true }},
 		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
 		{"seed_unreachable", "file:seeds", "seed file:seeds is unusable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
-		{"node_lost", "n2", "node n2 is gone", func(f *Facts) { f.Nodes[0].State = Crashed }},
+		{"node_lost", "n2", "node n2 exited without a graceful shutdown", func(f *Facts) { f.Nodes[0].State = Crashed }},
 		{"seed_unreachable", "10.0.0.9:7946", "no node responds at seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
 		{"clients_refused", "limits.connections", "is rejecting clients", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
 		{"clients_refused", "file descriptors", "is rejecting clients", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
 		{"limit_reached", "limits.calls", "a limit has been reached: limits.calls", func(f *Facts) { f.Limited = []Count{{"limits.calls", 1}} }},
 		{"budget_short", "limits.tables_total", "75 % of limits.tables_total (4.0 MiB)", func(f *Facts) { f.Budgets = []Budget{{"limits.tables_total", 3 << 20, 4 << 20, false}} }},
 		{"slow_consumers", "", "are reading too slowly", func(f *Facts) { f.Slow = 5 }},
-		{"logins_throttled", "", "logins from 192.0.2.7,", func(f *Facts) {
+		{"logins_throttled", "", "logins from 192.0.2.7 after", func(f *Facts) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
 		}},
 		{"plugin_fails", "schema", "plugin schema is failing to evaluate messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
@@ -56,7 +56,7 @@ func TestEachAlarm(t *testing.T) {
 		{"token_keys_unreadable", "k.json", "k.json is truncated", func(f *Facts) { f.TokenKeyFiles = []BadFile{{"k.json", "k.json is truncated"}} }},
 		{"reload_failed", "", "line 3: no such key", func(f *Facts) { f.ReloadError = "line 3: no such key" }},
 		{"descriptors_short", "", "950 connections are open, and the file descriptor limit allows 1000", func(f *Facts) { f.Connections = 950 }},
-		{"memory_short", "", "the node uses 1000 MiB of the 1024 MiB", func(f *Facts) { f.Memory = 1000 << 20 }},
+		{"memory_short", "", "the node is using 1000 MiB of its 1024 MiB", func(f *Facts) { f.Memory = 1000 << 20 }},
 		{"clock_ahead", "n2", "the clock of node n2 is 1 min 30 s ahead", func(f *Facts) { f.Nodes[0].ClockAhead = 90 * time.Second }},
 		{"settings_differ", "n2", "node n2 has different settings from this node: roles, users", func(f *Facts) { f.Nodes[0].Differs = []string{"roles", "users"} }},
 	}

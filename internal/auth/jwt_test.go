@@ -307,8 +307,8 @@ func TestTokenLetsNobodyIn(t *testing.T) {
 		{"for another realm", with("realms", "realm2"), nil, "not for \"realm1\""},
 		{"for no realm", with("realms", []string{}), nil, "not for \"realm1\""},
 		{"for something else than realms", with("realms", 7), nil, "not for \"realm1\""},
-		{"under another name", good, func(a *Attempt) { a.AuthID = "ann" }, `calls itself "ann"`},
-		{"in another role", good, func(a *Attempt) { a.AuthRole = "backend" }, `asks for "backend"`},
+		{"under another name", good, func(a *Attempt) { a.AuthID = "ann" }, `sent the authid "ann"`},
+		{"in another role", good, func(a *Attempt) { a.AuthRole = "backend" }, `requested "backend"`},
 		{"of a user of the file", with("sub", "joe"), nil, `user "joe" is defined in the configuration`},
 	} {
 		d := newDoor(t, usualRules(), keysOf(t, public)...)

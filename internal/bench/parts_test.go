@@ -60,10 +60,10 @@ func FuzzStamp(f *testing.F) {
 
 func TestBottleneck(t *testing.T) {
 	for want, g := range map[string]Generator{
-		"":                                 {Processors: 2, Busy: 0.5, Waiting: 100, Late: 100},
-		"it used 92 % of its 2 processors": {Processors: 2, Busy: 0.92},
-		"waited longer than 3ms":           {Processors: 2, Busy: 0.5, Waiting: 3000},
-		"were sent more than 4ms late":          {Processors: 2, Busy: -1, Late: 4000},
+		"":                             {Processors: 2, Busy: 0.5, Waiting: 100, Late: 100},
+		"it used 92 % of its 2 CPUs":   {Processors: 2, Busy: 0.92},
+		"waited longer than 3ms":       {Processors: 2, Busy: 0.5, Waiting: 3000},
+		"were sent more than 4ms late": {Processors: 2, Busy: -1, Late: 4000},
 	} {
 		if got := bottleneck(&Report{Generator: g}); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%+v: %q", g, got)

@@ -57,7 +57,7 @@ func TestSilence(t *testing.T) {
 			go io.Copy(io.Discard, l)
 			began := time.Now()
 			n := s.notice(Lost)
-			if silent := time.Since(began); silent > cfg.SilenceTimeout || silent < cfg.SilenceTimeout/2 || !strings.Contains(n.Err.Error(), "silent") {
+			if silent := time.Since(began); silent > cfg.SilenceTimeout || silent < cfg.SilenceTimeout/2 || !strings.Contains(n.Err.Error(), "no data received") {
 				t.Errorf("left after %v: %v", silent, n.Err)
 			}
 		})

@@ -18,7 +18,7 @@ func TestSyntaxErrorsNameTheThing(t *testing.T) {
 		`[8,70000,1,{},"a"]`:    `malformed ERROR: request type: unknown WAMP message type: 70000`,
 		`[32,1,{}]`:             `malformed SUBSCRIBE: too few elements; expected [32, request id, options, topic]`,
 		`[34,1,2,{},1]`:         `malformed UNSUBSCRIBE: too many elements; expected [34, request id, subscription id]`,
-		`[48,1,{},"a",[],{},1]`: `write [48, request id, options, procedure, Arguments, ArgumentsKw]`,
+		`[48,1,{},"a",[],{},1]`: `expected [48, request id, options, procedure, Arguments, ArgumentsKw]`,
 		`[32,"1",{},"a.b"]`:     `malformed SUBSCRIBE: request id: non-negative integer expected, got "1"`,
 		`[32,0,{},"a.b"]`:       `malformed SUBSCRIBE: request id: id in [1, 2^53] expected, got 0`,
 		`[32,1,{},7]`:           `malformed SUBSCRIBE: topic: string expected, got 7`,

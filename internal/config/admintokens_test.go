@@ -14,11 +14,11 @@ func TestAdminTokenFile(t *testing.T) {
 		"\ufeff# monitoring\r\nprometheus read-only " + a + " # rack 4\r\n\r\nanna\tfull\t" + b: "[{prometheus " + a + " true} {anna " + b + " false}]",
 		"anna full " + a + "\nanna full " + b:                                                   "[{anna " + a + " false} {anna " + b + " false}]", // during a rotation
 
-		"prometheus readonly " + a:                "tokens:1: this is not a named token",
-		"anna full " + a + "\n" + b:               "tokens:2: this is not a named token",
+		"prometheus readonly " + a:                "tokens:1: not a named token",
+		"anna full " + a + "\n" + b:               "tokens:2: not a named token",
 		"# anna full " + a:                        "contains only comments",
 		"anna full hush":                          "tokens:1: the token has 4 bytes",
-		"an/na full " + a:                         "tokens:1: the name is not valid",
+		"an/na full " + a:                         "tokens:1: invalid name",
 		"anna full " + a + "\nbob read-only " + a: "tokens:2: an earlier line has the same token",
 	} {
 		tokens, err := ReadAdminTokens(write(t, "tokens", text))

@@ -93,7 +93,7 @@ func TestCertificateForms(t *testing.T) {
 		{"", key, "is empty"},
 		{"hello", key, "no certificate or key in PEM or DER"},
 		{cert, encode("ENCRYPTED PRIVATE KEY", []byte("x")), "is password-protected, which is not supported. Remove the password: openssl pkey -in"},
-		{encode("CERTIFICATE", []byte("x")), key, "certificate 1 cannot be read"},
+		{encode("CERTIFICATE", []byte("x")), key, "cannot parse certificate 1"},
 	} {
 		if _, err := keyPair(write(t, "cert", c.cert), write(t, "key", c.key)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, not: %s", err, c.want)

@@ -19,13 +19,13 @@ func refused(t *testing.T, text string, words ...string) string {
 // so.
 func TestStarInARule(t *testing.T) {
 	for uri, want := range map[string]string{
-		"com.secret.*":    `write uri: "com.secret.", match: prefix`,
-		"com.secret*":     `write uri: "com.secret", match: prefix`,
-		"com.secret.**":   `write uri: "com.secret.", match: prefix`,
-		"*":               `write uri: "", match: prefix`,
-		"com.*.log":       `write uri: "com..log", match: wildcard`,
-		"*.log":           `write uri: ".log", match: wildcard`,
-		"com.*.secret.*":  `write uri: "com..secret.", match: wildcard`,
+		"com.secret.*":    `use uri: "com.secret.", match: prefix`,
+		"com.secret*":     `use uri: "com.secret", match: prefix`,
+		"com.secret.**":   `use uri: "com.secret.", match: prefix`,
+		"*":               `use uri: "", match: prefix`,
+		"com.*.log":       `use uri: "com..log", match: wildcard`,
+		"*.log":           `use uri: ".log", match: wildcard`,
+		"com.*.secret.*":  `use uri: "com..secret.", match: wildcard`,
 		"com.a*b.c":       "use match: wildcard with an empty component",
 		"com.secret.list": "",
 	} {

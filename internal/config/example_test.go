@@ -12,7 +12,7 @@ func ExampleParse() {
 	fmt.Println(err)
 	// Output:
 	// 3 problems:
-	//   --relam: there is no such flag; did you mean --realm?
+	//   --relam: unknown flag; did you mean --realm?
 	//   --slow-consumer: "wait" is not one of disconnect, drop
-	//   --gossip: every node that reaches 10.0.0.1:7946 could join the cluster: give --cluster-key-file FILE, or allow it with --insecure
+	//   --gossip: any node that can reach 10.0.0.1:7946 could join the cluster: set --cluster-key-file FILE, or allow it with --insecure
 }

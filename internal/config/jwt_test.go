@@ -74,8 +74,8 @@ func TestJWTMistakes(t *testing.T) {
 	keys := write(t, "keys.json", issuerKey)
 	private := write(t, "key.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
 	for text, want := range map[string]string{
-		"":               "jwt takes keys: keys, issuer",
-		" off":           "jwt takes keys: keys, issuer",
+		"":               "jwt takes a mapping with these keys: keys, issuer",
+		" off":           "jwt takes a mapping with these keys: keys, issuer",
 		" {}":            "k.yaml:1: jwt requires keys",
 		"\n  keys: KEYS": "k.yaml:1: jwt requires either role",
 		"\n  keys: KEYS\n  role: a\n  roles: [b]":              "k.yaml:1: jwt requires either role",
@@ -83,12 +83,12 @@ func TestJWTMistakes(t *testing.T) {
 		"\n  keys: KEYS\n  role: a\n  audience: []":            "k.yaml:4: audience is empty",
 		"\n  keys: KEYS\n  role: a\n  audience:":               "k.yaml:4: audience is empty",
 		"\n  keys: KEYS\n  role: a\n  issuer: ''":              "k.yaml:4: issuer is empty",
-		"\n  keys: KEYS\n  role: a\n  isuer: x":                "k.yaml:4: jwt has no key isuer; did you mean issuer?",
+		"\n  keys: KEYS\n  role: a\n  isuer: x":                "k.yaml:4: jwt has an unknown key isuer; did you mean issuer?",
 		"\n  keys: KEYS\n  role: a\n  realms: [realm2]":        "jwt is enabled for realm realm2, which is not configured",
 		"\n  keys: KEYS\n  role: a\n  lifetime: 60d":           "k.yaml:4: lifetime: ",
 		"\n  keys: KEYS\n  role: a\n  lifetime: 0s":            "k.yaml:4: lifetime: ",
 		"\n  keys: KEYS\n  role: a\n  claims: {role: x}":       "claims.role requires roles",
-		"\n  keys: KEYS\n  role: a\n  claims: {sub: x}":        "k.yaml:4: claims has no key sub",
+		"\n  keys: KEYS\n  role: a\n  claims: {sub: x}":        "k.yaml:4: claims has an unknown key sub",
 		"\n  keys: KEYS\n  role: none":                         "the name of role none suggests that it has no permissions",
 		"\n  role: a\n  keys: /nowhere/keys.json":              "k.yaml:3: keys: /nowhere/keys.json cannot be read",
 		"\n  role: a\n  keys: [KEYS, PRIVATE]":                 `key.pem has no usable key: key 1 is skipped: it is a "PRIVATE KEY"`,
@@ -122,7 +122,7 @@ func TestJWTChanges(t *testing.T) {
 		{"audience: a, ", "", "jwt no longer has audience"},
 		{"realms: realm1, ", "", "jwt no longer has realms"},
 		{"claims: {realms: r}, ", "", "jwt no longer has claims.realms"},
-		{"x: [{uri: a.b, allow: call}]", "y: []", "role x had rules"},
+		{"x: [{uri: a.b, allow: call}]", "y: []", "role x no longer has rules"},
 		{was, "name: n1\n", "users is missing"},
 	} {
 		now := read(strings.Replace(was, c.old, c.now, 1))

@@ -228,7 +228,7 @@ func hasKeys(n ast.Node) bool {
 func (r *yamlReader) keys(n ast.Node, what string, names []string, each func(k string, at place, v ast.Node)) {
 	m, ok := n.(ast.MapNode)
 	if !ok {
-		r.p.fail(r.at(n), "%s takes a mapping with the keys %s", what, strings.Join(names, ", "))
+		r.p.fail(r.at(n), "%s takes a mapping with these keys: %s", what, strings.Join(names, ", "))
 		return
 	}
 	seen := map[string]bool{}

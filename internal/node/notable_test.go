@@ -28,7 +28,7 @@ func TestNotable(t *testing.T) {
 	}{
 		{nil, &readiness{reason: "starting"}, nil, nil, "news: this node is not accepting clients: starting"},
 		{nodes(alarm.Reached, alarm.Joining), ready, nil, nil, "news: this node is accepting clients, news: node n2 is reachable"},
-		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n3 is reached"},
+		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n3 is reachable"},
 		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, ""},
 		{nodes(alarm.Left, alarm.CutOff), ready, []alarm.Alarm{cut}, nil, "news: node n2 shut down gracefully, critical: node n3 is not responding"},
 		{nodes(alarm.Left, alarm.Reached), ready, nil, []alarm.Alarm{cut}, "over: resolved after 40 s: node n3 is not responding"},

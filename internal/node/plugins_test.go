@@ -135,7 +135,7 @@ func TestPluginsJudgeWhateverComesIn(t *testing.T) {
 		_, alarms := n.Alarms()
 		return len(alarms) > 0 && alarms[0].Name == "plugin_fails" && alarms[0].Severity == alarm.Warning && alarms[0].About == "actor"
 	}, n)
-	for _, want := range []string{`plugin actor refused a message" message=call uri=com.no`, "plugin actor failed to evaluate a message", "plugin tried would have refused a message", `plugin actor says" text="there it is"`} {
+	for _, want := range []string{`plugin actor refused a message" message=call uri=com.no`, "plugin actor failed to evaluate a message", "plugin tried would have refused a message", `plugin actor logged" text="there it is"`} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log does not say %q:\n%s", want, log.String())
 		}

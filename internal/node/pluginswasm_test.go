@@ -126,7 +126,7 @@ func TestPluginsInACluster(t *testing.T) {
 			err  error
 			says string
 		}{
-			"an order without a price":      {order(map[string]any{"item": "tea"}), "kwargs lacks price"},
+			"an order without a price":      {order(map[string]any{"item": "tea"}), "kwargs is missing the required key price"},
 			"a price below 0":               {order(map[string]any{"item": "tea", "price": -1}), "kwargs.price"},
 			"an order":                      {order(map[string]any{"item": "tea", "price": 2.5}), ""},
 			"a teller's transfer":           {call(anna, "com.bank.transfer", amount(1000)), ""},

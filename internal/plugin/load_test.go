@@ -32,7 +32,7 @@ func broken() map[string]string {
 		with(func(a *asm) { a.pages = 257 }):                                                     "initial memory is 16448 KiB, but the limit is 16384 KiB",
 		with(func(a *asm) { a.functions[0].results = i64 }):                                      "kb_abi has the signature () → (i64), but must have () → (i32)",
 		with(func(a *asm) { a.functions[0].code = num(2) }):                                      "ABI version 2",
-		with(func(a *asm) { a.functions[0].code = code(opUnreachable) }):                         "kb_abi fails: unreachable",
+		with(func(a *asm) { a.functions[0].code = code(opUnreachable) }):                         "kb_abi failed: unreachable",
 		with(func(a *asm) { a.functions[1].code = num(-8) }):                                     "kb_buffer did not provide a valid buffer of 4096 bytes",
 		with(func(a *asm) { a.functions[1].code = num(4097) }):                                   "kb_buffer did not provide a valid buffer of 4096 bytes",
 		with(func(a *asm) { a.functions[2].code = forever() }):                                   "failed with these settings: step limit exceeded",

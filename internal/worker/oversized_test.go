@@ -24,7 +24,7 @@ func TestRefusalsNameTheTopicOnce(t *testing.T) {
 	b := newListener(c, 0, 0, wamp.MsgPack)
 	b.SendRaw([]byte("\x96\x10\x01\x81\xabacknowledge\xc3\xa1t\x90\x82\x01\x07\xa11\x08"))
 	c.Settle()
-	if r := b.last(); r.kind != wamp.Error || !strings.Contains(r.payload, `cannot publish to "t": malformed PUBLISH: ArgumentsKw: two `) || strings.Count(r.payload, "cannot ") != 1 {
+	if r := b.last(); r.kind != wamp.Error || !strings.Contains(r.payload, `cannot publish to "t": malformed PUBLISH: ArgumentsKw: distinct keys collide `) || strings.Count(r.payload, "cannot ") != 1 {
 		t.Errorf("keys that collide are answered by %+v", r)
 	}
 }

@@ -256,7 +256,7 @@ func TestRefusalsNameTheThing(t *testing.T) {
 			{"open", `hello`, `{"protocols": ["wamp.2.json"]}`},
 			{"lost/receive", "", `transport "lost" does not exist or has been closed; open a new one with POST /longpoll/open`},
 			{id + "/fetch", "", `"fetch" is not a long polling operation; use receive, send or close`},
-			{id + "/send", strings.Repeat(" ", 101), "longer than 100 bytes"},
+			{id + "/send", strings.Repeat(" ", 101), "exceeds 100 bytes"},
 		} {
 			if w := post(s, home, c.path, c.body); !strings.Contains(w.Body.String(), c.want) {
 				t.Errorf("%s %s: %d %s, without %s", c.path, c.body, w.Code, w.Body, c.want)
