@@ -50,7 +50,7 @@ run: build ## three joined nodes on 127.0.0.1:8080, 8081, 8082, until Ctrl-C
 test: ## all tests that need nothing but Go (check vets the code)
 	go test -vet=off -p $(AT_ONCE) $(TESTFLAGS) ./...
 
-check: lint ## formatting, vet, staticcheck, then test (the house rules are among the tests)
+check: lint ## formatting, vet, staticcheck, then test (the rules of internal/lint are among the tests)
 	@$(MAKE) --no-print-directory test
 
 lint: ## formatting, vet, staticcheck

@@ -1,6 +1,6 @@
 package broker
 
-import "kleeblatt/internal/pages"
+import "kleeblatt/internal/pagedarray"
 
 // NoSlot is an invalid slot. In a slice returned by [Local.Subscribers], it marks a session that
 // has since been removed.
@@ -21,9 +21,9 @@ const NoSlot = ^Slot(0)
 // about 100 more if they do not.
 type Local struct {
 	ids  map[uint64]uint32 // subscription id → its place in subs; never ranged over
-	subs pages.Pages[subscription]
-	held pages.Pages[pages.Ring] // of edges, by Slot
-	edge pages.Rings[edge]       // place 0 is never used: it means none
+	subs pagedarray.Array[subscription]
+	held pagedarray.Array[pagedarray.Ring] // of edges, by Slot
+	edge pagedarray.Rings[edge]            // place 0 is never used: it means none
 
 	subsUsed, edgesUsed uint32   // places ever used
 	subsFree            []uint32 // places to use again, last first
@@ -64,7 +64,7 @@ func (l *Local) Add(id uint64, s Slot) (first, added bool) {
 	*l.edge.Value(e) = edge{sub: i, place: uint32(len(sub.slots))}
 	sub.slots = append(sub.slots, s)
 	sub.edges = append(sub.edges, e)
-	l.edge.Join(l.held.Make(uint32(s)), e)
+	l.edge.PushBack(l.held.Make(uint32(s)), e)
 	l.pairs++
 	return !known, true
 }
@@ -186,7 +186,7 @@ func (l *Local) find(i uint32, s Slot) uint32 {
 // remove takes the edge of s out of both its lists and reports whether its subscription went with it.
 func (l *Local) remove(e uint32, s Slot) (last bool) {
 	x := *l.edge.Value(e)
-	l.edge.Part(l.held.At(uint32(s)), e)
+	l.edge.Remove(l.held.At(uint32(s)), e)
 	l.closeEdge(e)
 	l.pairs--
 	sub := l.subs.At(x.sub)

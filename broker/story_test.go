@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 	"kleeblatt/internal/wamp"
 )
 
@@ -16,9 +16,9 @@ import (
 //	interest NODE POLICY TOPIC         lost NODE
 //	publish TOPIC                      which subscriptions get it, and who has receivers
 func TestStories(t *testing.T) {
-	stories.Play(t, "testdata/*.txt", func(_ *testing.T, told string) string {
+	golden.Run(t, "testdata/*.txt", func(_ *testing.T, told string) string {
 		var x *Index
-		return stories.Answers(told, func(words []string) (answers []string) {
+		return golden.Script(told, func(words []string) (answers []string) {
 			x, answers = act(x, words)
 			return answers
 		})

@@ -37,7 +37,7 @@ func (l *Local) Tidy() bool {
 		x := l.edge.Value(e)
 		s := uint32(l.subs.At(x.sub).slots[x.place])
 		if h := l.held.Make(s); h.N == 0 {
-			old.edge.Each(old.held.At(s), func(was uint32) bool { l.edge.Join(h, moved[was]); return true })
+			old.edge.Each(old.held.At(s), func(was uint32) bool { l.edge.PushBack(h, moved[was]); return true })
 		}
 	}
 	return true

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"kleeblatt/internal/pages"
+	"kleeblatt/internal/pagedarray"
 
 	"kleeblatt/internal/wamp"
 
@@ -150,7 +150,7 @@ func (q *quick) count() int {
 }
 
 func wantEmptyCalls(t interface{ Fatalf(string, ...any) }, b *Calls) {
-	if b.Len() != 0 || b.requests.count() != 0 || len(b.deadlines.heap) != 0 || b.nodes != [256]pages.Ring{} {
+	if b.Len() != 0 || b.requests.count() != 0 || len(b.deadlines.heap) != 0 || b.nodes != [256]pagedarray.Ring{} {
 		t.Fatalf("left over: %d records, %d keys, %d deadlines", b.Len(), b.requests.count(), len(b.deadlines.heap))
 	}
 }
@@ -280,7 +280,7 @@ func TestP27InvocationsAgainstTwin(t *testing.T) {
 }
 
 func wantEmptyInvocations(t interface{ Fatalf(string, ...any) }, b *Invocations) {
-	if b.Len() != 0 || b.ids.count() != 0 || b.origins.count() != 0 || b.counts.n != 0 || b.tallies.n != 0 || b.nodes != [256]pages.Ring{} {
+	if b.Len() != 0 || b.ids.count() != 0 || b.origins.count() != 0 || b.counts.n != 0 || b.tallies.n != 0 || b.nodes != [256]pagedarray.Ring{} {
 		t.Fatalf("left over: %d records, %d ids, %d origins, %d tallies", b.Len(), b.ids.count(), b.origins.count(), b.tallies.n)
 	}
 }

@@ -3,7 +3,7 @@ package dealer
 import (
 	"kleeblatt/internal/wamp"
 
-	"kleeblatt/internal/pages"
+	"kleeblatt/internal/pagedarray"
 )
 
 // Slot is the index of a session in its worker's session table.
@@ -51,10 +51,10 @@ type Call struct {
 type Calls struct {
 	calls     slab[Call]
 	requests  quick // by (Caller, Request)
-	sessions  pages.Pages[pages.Ring]
-	bySession pages.Rings[struct{}]
-	nodes     [256]pages.Ring
-	byNode    pages.Rings[struct{}]
+	sessions  pagedarray.Array[pagedarray.Ring]
+	bySession pagedarray.Rings[struct{}]
+	nodes     [256]pagedarray.Ring
+	byNode    pagedarray.Rings[struct{}]
 	deadlines deadlines
 	notes     notes
 	seed      uint64
@@ -80,7 +80,7 @@ func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
 	if !b.requests.enter(uint64(caller), request, place) {
 		b.requests.others.add(place, hashOf(b.seed, uint64(caller), request))
 	}
-	b.bySession.Join(b.sessions.Make(uint32(caller)), place)
+	b.bySession.PushBack(b.sessions.Make(uint32(caller)), place)
 	return c, false
 }
 
@@ -89,7 +89,7 @@ func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
 func (b *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
 	b.partNode(c)
 	if node != 0 {
-		b.byNode.Join(&b.nodes[node], c.place)
+		b.byNode.PushBack(&b.nodes[node], c.place)
 	}
 	c.Node, c.Callee, c.Registration = node, callee, registration
 	c.Tries = max(c.Tries+1, 1) // never 0 again
@@ -99,7 +99,7 @@ func (b *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
 // lost.
 func (b *Calls) partNode(c *Call) {
 	if c.Node != 0 {
-		b.byNode.Part(&b.nodes[c.Node], c.place)
+		b.byNode.Remove(&b.nodes[c.Node], c.place)
 	}
 }
 
@@ -135,7 +135,7 @@ func (b *Calls) Close(c *Call) {
 		panic("dealer: the call is closed")
 	}
 	b.requests.remove(uint64(c.Caller), c.Request, place)
-	b.bySession.Part(b.sessions.At(uint32(c.Caller)), place)
+	b.bySession.Remove(b.sessions.At(uint32(c.Caller)), place)
 	b.partNode(c)
 	b.deadlines.clear(place)
 	b.notes.drop(place)
@@ -207,7 +207,7 @@ func (b *Calls) OfNode(node uint8) int { return int(b.nodes[node].N) }
 
 // dropAll ends the calls of one ring. It takes the first one time and again, so each may do to the book what
 // it likes.
-func (b *Calls) dropAll(r *pages.Ring, each func(Call)) {
+func (b *Calls) dropAll(r *pagedarray.Ring, each func(Call)) {
 	for n := r.N; n > 0 && r.N > 0; n-- {
 		c := b.calls.at(r.First)
 		was := *c

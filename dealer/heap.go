@@ -1,12 +1,12 @@
 package dealer
 
-import "kleeblatt/internal/pages"
+import "kleeblatt/internal/pagedarray"
 
 // deadlines is a binary heap of records by deadline, then by place in the slab, so that equal deadlines have
 // an order.
 type deadlines struct {
 	heap  []due
-	where pages.Pages[uint32] // record → 1 + its place in heap, 0 if it is not in it
+	where pagedarray.Array[uint32] // record → 1 + its place in heap, 0 if it is not in it
 }
 
 type due struct {

@@ -3,7 +3,7 @@ package dealer
 import (
 	"kleeblatt/internal/wamp"
 
-	"kleeblatt/internal/pages"
+	"kleeblatt/internal/pagedarray"
 )
 
 // Origin identifies the call that caused an invocation.
@@ -46,10 +46,10 @@ type Invocations struct {
 	invocations slab[Invocation]
 	ids         quick // by (Callee, ID)
 	origins     quick // by (Node and Worker, Call)
-	sessions    pages.Pages[calleeSession]
-	bySession   pages.Rings[struct{}]
-	nodes       [256]pages.Ring
-	byNode      pages.Rings[struct{}]
+	sessions    pagedarray.Array[calleeSession]
+	bySession   pagedarray.Rings[struct{}]
+	nodes       [256]pagedarray.Ring
+	byNode      pagedarray.Rings[struct{}]
 	tallies     slab[tally]
 	counts      table // of tallies, by (Callee, Registration)
 	notes       notes
@@ -57,7 +57,7 @@ type Invocations struct {
 }
 
 type calleeSession struct {
-	pages.Ring
+	pagedarray.Ring
 	issued uint64 // the last invocation id
 }
 
@@ -109,9 +109,9 @@ func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit 
 	if worker := from.workerKey(); !b.origins.enter(worker, from.Call, place) {
 		b.origins.others.add(place, hashOf(b.seed, worker, from.Call))
 	}
-	b.bySession.Join(&s.Ring, place)
+	b.bySession.PushBack(&s.Ring, place)
 	if from.Node != 0 {
-		b.byNode.Join(&b.nodes[from.Node], place)
+		b.byNode.PushBack(&b.nodes[from.Node], place)
 	}
 	return v, Opened
 }
@@ -202,9 +202,9 @@ func (b *Invocations) Close(v *Invocation) {
 	}
 	b.ids.remove(uint64(v.Callee), v.ID, place)
 	b.origins.remove(v.workerKey(), v.Call, place)
-	b.bySession.Part(&b.sessions.At(uint32(v.Callee)).Ring, place)
+	b.bySession.Remove(&b.sessions.At(uint32(v.Callee)).Ring, place)
 	if v.Node != 0 {
-		b.byNode.Part(&b.nodes[v.Node], place)
+		b.byNode.Remove(&b.nodes[v.Node], place)
 	}
 	if v.tally != 0 {
 		b.uncount(v.tally)
@@ -255,7 +255,7 @@ func (b *Invocations) OfNode(node uint8) int { return int(b.nodes[node].N) }
 
 // dropAll ends the invocations of one ring. It takes the first one time and again, so each may do to the book
 // what it likes.
-func (b *Invocations) dropAll(r *pages.Ring, each func(Invocation)) {
+func (b *Invocations) dropAll(r *pagedarray.Ring, each func(Invocation)) {
 	for n := r.N; n > 0 && r.N > 0; n-- {
 		v := b.invocations.at(r.First)
 		was := *v

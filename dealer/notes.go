@@ -1,6 +1,6 @@
 package dealer
 
-import "kleeblatt/internal/pages"
+import "kleeblatt/internal/pagedarray"
 
 const (
 	// notesBytesMax bounds the notes of one book: what they are for (a call in parts that waits for its
@@ -14,7 +14,7 @@ const (
 
 // notes is memory for the router that belongs to records and ends with them.
 type notes struct {
-	of    pages.Pages[[]byte] // record → its note
+	of    pagedarray.Array[[]byte] // record → its note
 	spare [][]byte
 	bytes int // in notes, spare ones aside
 }

@@ -1,14 +1,14 @@
 package dealer
 
-import "kleeblatt/internal/pages"
+import "kleeblatt/internal/pagedarray"
 
 // slab keeps records of one type and uses their places again. Places do not move, so a pointer is good until
 // the record is closed. An id names a record as long as it is open and nothing ever after: it carries the
 // place's generation, and a place whose generations are used up is retired.
 type slab[T any] struct {
-	cells pages.Pages[cell[T]] // place 0 is never used: it means none
-	used  uint32               // places ever used
-	free  uint32               // a list through cell.next
+	cells pagedarray.Array[cell[T]] // place 0 is never used: it means none
+	used  uint32                    // places ever used
+	free  uint32                    // a list through cell.next
 	n     int
 	birth uint32 // the generation of a new place: even
 }

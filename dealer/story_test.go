@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 	"kleeblatt/internal/wamp"
 )
 
 // A story is a text file of commands, each followed by its answers, two spaces indented; '#' begins a
 // comment. What the commands are is said by the function that acts them.
 func runStories(t *testing.T, pattern string, actor func() func(words []string) []string) {
-	stories.Play(t, pattern, func(_ *testing.T, told string) string { return stories.Answers(told, actor()) })
+	golden.Run(t, pattern, func(_ *testing.T, told string) string { return golden.Script(told, actor()) })
 }
 
 func number(s string) (n uint64) {

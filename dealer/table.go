@@ -3,7 +3,7 @@ package dealer
 import (
 	"math/bits"
 
-	"kleeblatt/internal/pages"
+	"kleeblatt/internal/pagedarray"
 )
 
 // table finds records by the hash of their keys. Records are known by their numbers, which start at 1; the
@@ -11,8 +11,8 @@ import (
 // at most one bucket, so no turn ever pays for a whole rehash, and a steady number of records allocates
 // nothing. It does not shrink.
 type table struct {
-	heads   pages.Pages[uint32] // bucket → its first record
-	links   pages.Pages[chain]  // record → the next one of its bucket
+	heads   pagedarray.Array[uint32] // bucket → its first record
+	links   pagedarray.Array[chain]  // record → the next one of its bucket
 	buckets uint32
 	mask    uint32 // one less than the next power of two, buckets itself included
 	n       uint32

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 // TestStories plays testdata/*.txt: paragraphs of commands, each followed by ---- and what came of them. Lines with # are prose.
@@ -31,7 +31,7 @@ import (
 //
 // What is said: frames as they arrive and effects as they are carried out; comparisons of digests only where they differ.
 func TestStories(t *testing.T) {
-	stories.Play(t, "testdata/*.txt", play)
+	golden.Run(t, "testdata/*.txt", play)
 }
 
 type story struct {

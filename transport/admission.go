@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"kleeblatt/internal/gather"
+	"kleeblatt/internal/logsample"
 )
 
 // politeRefusals is how many connections above ConnectionsMax are still told why they are refused.
@@ -67,7 +67,7 @@ func (s *Server) admitAddress(key uint64) bool {
 	}
 	s.refuse(RefusedAddress)
 	const what = "a client was refused: limits.connections_per_address is reached"
-	if s.gathered.Own(slog.LevelWarn, what, key, "") {
+	if s.logSampler.Allow(slog.LevelWarn, what, key, "") {
 		address := addressText(key)
 		s.warn(address, fmt.Sprintf("connections from %s are refused: it has reached the limit of %d per "+
 			"address (limits.connections_per_address). If this is a proxy, add its address to "+
@@ -165,7 +165,7 @@ func (s *Server) cannotAccept(err error) {
 // what says it all.
 func (s *Server) notice(what string, from speaker, who string, text func() string) {
 	key, _ := AddressKey(from.Addr())
-	if !s.gathered.Own(slog.LevelWarn, what, key, who) {
+	if !s.logSampler.Allow(slog.LevelWarn, what, key, who) {
 		return
 	}
 	if text != nil {
@@ -179,5 +179,5 @@ const noticeBytesMax = 1000
 
 // warn writes a line about the client at an address.
 func (s *Server) warn(address, text string) {
-	s.cfg.Log.Warn(gather.Clip(text, noticeBytesMax), "address", address)
+	s.cfg.Log.Warn(logsample.Truncate(text, noticeBytesMax), "address", address)
 }

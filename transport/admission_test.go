@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/gather"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/logsample"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // TestRefusalsSpeak: an address at its limit is named in the log with the option, once; so are some others, and the rest is counted.
@@ -24,7 +24,7 @@ func TestRefusalsSpeak(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.closePolls()
-	defer s.gathered.Close()
+	defer s.logSampler.Close()
 	for range 3 {
 		for key := uint64(0xffff<<32 | 10<<24 | 9); key < 0xffff<<32|10<<24|109; key++ {
 			s.admit(&origin{listener: &listener{}, address: key})
@@ -33,10 +33,10 @@ func TestRefusalsSpeak(t *testing.T) {
 	if n := strings.Count(log.String(), "10.0.0.9 "); n != 1 || !strings.Contains(log.String(), "limits.connections_per_address") {
 		t.Errorf("the address is named %d times: %s", n, log.String())
 	}
-	if n := strings.Count(log.String(), "\n"); n != gather.Lines {
-		t.Errorf("%d lines, want %d", n, gather.Lines)
+	if n := strings.Count(log.String(), "\n"); n != logsample.Burst {
+		t.Errorf("%d lines, want %d", n, logsample.Burst)
 	}
-	s.gathered.Close()
+	s.logSampler.Close()
 	if !strings.Contains(log.String(), "times=190 addresses=100") {
 		t.Errorf("the others are not counted: %s", log.String())
 	}

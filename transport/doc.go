@@ -74,6 +74,6 @@
 //
 // # Dependencies
 //
-// The package imports internal/wamp for serializer numbers, internal/gather to aggregate log lines,
+// The package imports internal/wamp for serializer numbers, internal/logsample to aggregate log lines,
 // internal/web/cors, transport/js, gobwas/ws and quic-go.
 package transport

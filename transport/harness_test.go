@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 
 	"github.com/gobwas/ws"
 	"go.uber.org/goleak"

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/internal/gather"
+	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/cors"
 )
@@ -27,14 +27,14 @@ type Server struct {
 	dials      context.Context // of the dials that have a goroutine
 	endDials   context.CancelFunc
 
-	open     atomic.Int64
-	accepted atomic.Uint64
-	outbox   atomic.Int64 // bytes kept for full sockets by all loops
-	input    atomic.Int64 // bytes of unfinished input that all loops keep
-	inputMax atomic.Int64
-	refused  [refusals]atomic.Uint64
-	files    files
-	gathered *gather.Log // lines about clients that were refused
+	open       atomic.Int64
+	accepted   atomic.Uint64
+	outbox     atomic.Int64 // bytes kept for full sockets by all loops
+	input      atomic.Int64 // bytes of unfinished input that all loops keep
+	inputMax   atomic.Int64
+	refused    [refusals]atomic.Uint64
+	files      files
+	logSampler *logsample.Sampler // lines about clients that were refused
 
 	mu        sync.Mutex
 	addresses map[uint64]int32 // connections per address key
@@ -69,7 +69,7 @@ func New(cfg Config) (*Server, error) {
 	if err := cfg.Limits.validate(); err != nil {
 		return nil, fmt.Errorf("transport: limits: %w", err)
 	}
-	s := &Server{cfg: cfg, addresses: map[uint64]int32{}, files: filesOf(descriptorLimit()), gathered: gather.New(cfg.Log)}
+	s := &Server{cfg: cfg, addresses: map[uint64]int32{}, files: filesOf(descriptorLimit()), logSampler: logsample.New(cfg.Log)}
 	s.BoundInput(DefaultInputBytesMax)
 	s.dials, s.endDials = context.WithCancel(context.Background())
 	s.http = s.newBridge(cfg.HTTP)
@@ -420,7 +420,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	if !started {
 		s.closePolls()
 		s.endListeners()
-		s.gathered.Close()
+		s.logSampler.Close()
 		return nil
 	}
 	for _, l := range s.loops {
@@ -440,7 +440,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	}
 	s.goroutines.Wait()
 	s.endListeners()
-	s.gathered.Close()
+	s.logSampler.Close()
 	return err
 }
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gobwas/ws"
 
-	"kleeblatt/internal/house/certs"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // TestGoroutinePath runs what a client notices over connections that are served by goroutines.

@@ -15,8 +15,8 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/ports"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 )
 

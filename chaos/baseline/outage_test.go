@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 )
 

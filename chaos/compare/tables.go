@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/systems"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // table is programs that are given the same loads. Its ratio is that of the first one to the second, as are those of all further ones.

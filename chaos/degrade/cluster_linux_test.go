@@ -9,9 +9,9 @@ import (
 
 	"kleeblatt/internal/bench"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 )
 

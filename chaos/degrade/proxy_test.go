@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/raw"
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 // evaluated are the runs of the last full evaluation.
@@ -36,7 +36,7 @@ func TestText(t *testing.T) {
 	}
 	for folder, b := range map[string]*Book{"testdata": few, "../../docs": Bind(results(t))} {
 		for name, text := range b.Files() {
-			stories.Golden(t, filepath.Join(folder, name), string(text))
+			golden.Compare(t, filepath.Join(folder, name), string(text))
 		}
 	}
 }

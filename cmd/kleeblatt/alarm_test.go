@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/certs"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // The five places where an operator meets an alarm.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/bench"
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 // TestBench: each flow against a real node, as a user would run it.
@@ -65,7 +65,7 @@ func TestBenchTexts(t *testing.T) {
 		progressLine(bench.Progress{Phase: "opening", Elapsed: 900 * time.Millisecond, Sessions: 1234}) + "\n",
 		progressLine(bench.Progress{Phase: "measuring", Elapsed: 12 * time.Second, Sessions: 101, Sent: 123456, Received: 12345678, P50: 83 * time.Microsecond, P99: 1234 * time.Microsecond}) + "\n",
 	}
-	stories.Golden(t, filepath.Join("testdata", "bench.txt"), strings.Join(texts, "\n----\n"))
+	golden.Compare(t, filepath.Join("testdata", "bench.txt"), strings.Join(texts, "\n----\n"))
 }
 
 // withoutShared takes the flags that all tools share out of a help text.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/certs"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // TestCA: a file that cannot be read, or holds no certificate, is told before anything is dialed.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // demo is a process of "kleeblatt demo".

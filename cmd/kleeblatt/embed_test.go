@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // TestProcessOfAnotherModule: the program that the manual shows is built as a module of its own, with nothing but what the manual says and no

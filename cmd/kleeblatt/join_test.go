@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 )
 

@@ -16,10 +16,10 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/certs"
-	"kleeblatt/internal/house/ports"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // operated starts a node whose socket lies where only this test looks, so its tests do not run side by side.

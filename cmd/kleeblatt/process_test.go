@@ -20,7 +20,7 @@ import (
 
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // This file is the harness for tests with real processes: they build the program once, start nodes on free

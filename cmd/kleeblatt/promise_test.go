@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/house/ports"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 )
 

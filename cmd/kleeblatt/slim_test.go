@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/internal/wamp"
 )
 

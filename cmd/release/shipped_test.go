@@ -10,7 +10,7 @@ import (
 
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // The files that a release brings fit each other and the program.

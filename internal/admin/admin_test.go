@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 
 	"go.uber.org/goleak"
 )
@@ -139,7 +139,7 @@ func TestAnswers(t *testing.T) {
 		if resp.StatusCode != c.status {
 			t.Errorf("%s: status %d", c.file, resp.StatusCode)
 		}
-		stories.Golden(t, filepath.Join("testdata", c.file+".txt"), got)
+		golden.Compare(t, filepath.Join("testdata", c.file+".txt"), got)
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/history"
+	"kleeblatt/internal/timeline"
 )
 
 // Look is what a node found when it last looked at its cluster, which it does once a second, and as soon as
@@ -12,7 +12,7 @@ import (
 type Look struct {
 	At    time.Time
 	Nodes []alarm.Node // how the others stand to this one, in order of their names
-	Past  history.Past
+	Past  timeline.Snapshot
 	Next  <-chan struct{} // closed when the node has looked again
 }
 

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/history"
+	"kleeblatt/internal/timeline"
 )
 
 // Look says of the other nodes what the status says.
 func (f *fake) Look() Look {
 	at := time.Date(2026, 5, 1, 12, 4, 10, 0, time.UTC)
-	l := Look{At: at, Past: history.Past{Events: []history.Event{{At: at.UnixMilli(), Kind: history.News, Text: "node n2 is reachable"}}}}
+	l := Look{At: at, Past: timeline.Snapshot{Events: []timeline.Event{{At: at.UnixMilli(), Kind: timeline.Info, Text: "node n2 is reachable"}}}}
 	for _, m := range f.status.Members {
 		n := alarm.Node{Name: m.Name, State: alarm.Reached, Since: at.Add(-time.Hour), Sessions: 4}
 		if m.State != "reachable" {
@@ -190,7 +190,7 @@ func TestStream(t *testing.T) {
 		p := &openPage{t, bufio.NewReader(resp.Body)}
 		pages = append(pages, p)
 		var now picture
-		var past history.Past
+		var past timeline.Snapshot
 		p.next("now", &now)
 		p.next("past", &past)
 		if now.Summary != "All 3 nodes are connected." || len(now.Nodes) != 4 || len(past.Events) != 1 {

@@ -10,8 +10,8 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/house/certs"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/internal/wamp"
 )
 

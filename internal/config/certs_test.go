@@ -15,7 +15,7 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // A certificate and its key are taken in each form in which authorities, tools and Windows hand them out.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // nodeCert makes a certificate that signs itself, with its key behind it in the same file.

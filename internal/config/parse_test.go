@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 func testEnv() env {
@@ -217,7 +217,7 @@ func TestProblems(t *testing.T) {
 		fmt.Fprintf(&out, "%s\n---\n%s", asked, said)
 	}
 	out.WriteString("\n")
-	stories.Golden(t, filepath.Join(origin, path), out.String())
+	golden.Compare(t, filepath.Join(origin, path), out.String())
 }
 
 // unbar takes the bar off the lines of a file in a story; it lets them be empty.
@@ -240,7 +240,7 @@ func TestHelp(t *testing.T) {
 	}
 	var b bytes.Buffer
 	Usage(&b)
-	stories.Golden(t, filepath.Join("testdata", "usage.txt"), b.String())
+	golden.Compare(t, filepath.Join("testdata", "usage.txt"), b.String())
 	for _, line := range strings.Split(b.String(), "\n") {
 		if len([]rune(line)) > usageWidth {
 			t.Errorf("too long: %s", line)

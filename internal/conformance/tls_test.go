@@ -8,7 +8,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/internal/wamp"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // selfSigned makes a certificate that signs itself, and keeps it as NAME.pem and NAME.key.

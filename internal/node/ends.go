@@ -11,7 +11,7 @@ import (
 
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/gather"
+	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -81,17 +81,17 @@ func (n *Node) ended(e *worker.End, v *visitor, now int64) {
 	ctx, authID := context.Background(), auth.LoggedAuthID(e.AuthID)
 	address, _ := transport.AddressKey(v.ip())
 	// who wants to see everything gets each of them
-	if e.Session == 0 && v.quiet && !e.Untold || !n.log.Enabled(ctx, slog.LevelDebug) && !n.gathered.Own(level, what, address, authID) {
+	if e.Session == 0 && v.quiet && !e.Untold || !n.log.Enabled(ctx, slog.LevelDebug) && !n.gathered.Allow(level, what, address, authID) {
 		return
 	}
 	line := make([]slog.Attr, 0, 8)
 	add := func(key, text string) {
 		if text != "" {
-			line = append(line, slog.String(key, gather.Clip(text, textMax)))
+			line = append(line, slog.String(key, logsample.Truncate(text, textMax)))
 		}
 	}
 	if e.Untold {
-		line = append(line, slog.String("why", gather.Clip(why, causeMax)))
+		line = append(line, slog.String("why", logsample.Truncate(why, causeMax)))
 	} else {
 		add("why", why)
 	}
@@ -113,9 +113,9 @@ func (n *Node) stranger(from string, unreadable error) {
 	v := newVisitor(from, false, 0)
 	address, _ := transport.AddressKey(v.ip())
 	switch {
-	case unreadable == nil && n.gathered.Own(slog.LevelWarn, lacked, address, ""):
+	case unreadable == nil && n.gathered.Allow(slog.LevelWarn, lacked, address, ""):
 		n.log.Warn(lacked, "address", v.String())
-	case unreadable != nil && n.gathered.Own(slog.LevelError, unusable, 0, ""):
+	case unreadable != nil && n.gathered.Allow(slog.LevelError, unusable, 0, ""):
 		n.log.Error(unusable, "err", unreadable)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/gather"
+	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -204,7 +204,7 @@ func TestStrangersAreGathered(t *testing.T) {
 	t.Parallel()
 	log := &logbook{}
 	to := slog.New(slog.NewTextHandler(log, nil))
-	n := &Node{log: to, gathered: gather.New(to)}
+	n := &Node{log: to, gathered: logsample.New(to)}
 	for i := range 50 {
 		n.stranger(fmt.Sprintf("192.0.2.%d:4711", 1+i%2), nil)
 		n.stranger("192.0.2.1:4711", errors.New("token: too short"))
@@ -220,7 +220,7 @@ func TestStrangersAreGathered(t *testing.T) {
 // BenchmarkSessionEnd is what a session costs that ends in a storm.
 func BenchmarkSessionEnd(b *testing.B) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	n := &Node{log: log, gathered: gather.New(log)}
+	n := &Node{log: log, gathered: logsample.New(log)}
 	defer n.gathered.Close()
 	b.ReportAllocs()
 	for i := uint64(1); b.Loop(); i++ {

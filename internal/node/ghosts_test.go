@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/admin"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // shownNodes are the other nodes in a node's status, and those of which its metrics tell.

@@ -13,7 +13,7 @@ import (
 
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/worker"
 
 	"go.uber.org/goleak"

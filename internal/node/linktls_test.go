@@ -11,7 +11,7 @@ import (
 
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/certs"
+	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/internal/wamp"
 )
 

@@ -15,7 +15,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/ports"
+	"kleeblatt/internal/testutil/ports"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/link"
 )

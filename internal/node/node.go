@@ -19,8 +19,8 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/gather"
 	"kleeblatt/internal/hook"
+	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -57,7 +57,7 @@ type Node struct {
 	unixDir   string // removed at the end
 	tables    string // what our replicator, where there is one, says of itself
 	count     counters
-	gathered  *gather.Log // lines that clients cause
+	gathered  *logsample.Sampler // lines that clients cause
 	clerk     *clerk
 	watch     watch
 	plugins   plugins
@@ -177,7 +177,7 @@ func startWith(cfg config.Config, log *slog.Logger, hooks hooks) (*Node, error) 
 	n.clusterKeys.Store(clusterKeysOf(&n.cfg))
 	n.ready.Store(&readiness{reason: "starting"})
 	n.settings.Store(new(cfg.Shared(cfg.Identity)))
-	n.gathered = gather.New(log)
+	n.gathered = logsample.New(log)
 	if err := n.start(); err != nil {
 		n.Close()
 		return nil, err

@@ -6,7 +6,7 @@ import (
 
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/history"
+	"kleeblatt/internal/timeline"
 )
 
 // An operator who looks at the node's page wants to know what has happened before. The watch writes it down at
@@ -14,34 +14,34 @@ import (
 
 // record is what the watch has written down. The watch's lock guards it.
 type record struct {
-	past   history.History
+	past   timeline.Timeline
 	ready  string        // whether clients are welcome, as last written down
 	looked chan struct{} // closed at the next look; nil: nobody waits for it
 }
 
 // look writes down what is new since the look before, and wakes the pages.
 func (r *record) look(before, now *alarm.Facts, ready *readiness, began, ended []alarm.Alarm) {
-	note := func(kind history.Kind, text string) { r.note(now.Now, kind, text) }
+	note := func(kind timeline.Kind, text string) { r.note(now.Now, kind, text) }
 	reason := ready.reason
 	if reason == reasonReady {
 		reason = ""
 	}
 	if text := admin.Readiness(ready.ready, reason); text != r.ready {
 		r.ready = text
-		note(history.News, text)
+		note(timeline.Info, text)
 	}
 	for _, text := range nodeNews(before.Nodes, now.Nodes) {
-		note(history.News, text)
+		note(timeline.Info, text)
 	}
 	for _, a := range began {
-		kind := history.Warning
+		kind := timeline.Warning
 		if a.Severity == alarm.Critical {
-			kind = history.Critical
+			kind = timeline.Critical
 		}
 		note(kind, a.Text)
 	}
 	for _, a := range ended {
-		note(history.Over, "resolved after "+alarm.Duration(now.Now.Sub(a.Since))+": "+a.Text)
+		note(timeline.Resolved, "resolved after "+alarm.Duration(now.Now.Sub(a.Since))+": "+a.Text)
 	}
 	if r.looked != nil {
 		close(r.looked)
@@ -49,8 +49,8 @@ func (r *record) look(before, now *alarm.Facts, ready *readiness, began, ended [
 	}
 }
 
-func (r *record) note(at time.Time, kind history.Kind, text string) {
-	r.past.Note(history.Event{At: at.UnixMilli(), Kind: kind, Text: text})
+func (r *record) note(at time.Time, kind timeline.Kind, text string) {
+	r.past.AddEvent(timeline.Event{At: at.UnixMilli(), Kind: kind, Text: text})
 }
 
 // nodeNews says which nodes have come and gone, where no alarm tells of it.
@@ -79,7 +79,7 @@ func nodeNews(before, now []alarm.Node) (texts []string) {
 // measure writes down what the node has counted.
 func (n *Node) measure() {
 	c := n.Counters()
-	now := history.Counts{
+	now := timeline.Counters{
 		At: time.Now().UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
 		CallBounds: c.CallTimes.Bounds, CallTimes: c.CallTimes.Counts,
 	}
@@ -90,7 +90,7 @@ func (n *Node) measure() {
 	}
 	n.watch.mu.Lock()
 	defer n.watch.mu.Unlock()
-	n.watch.record.past.Measure(now)
+	n.watch.record.past.Sample(now)
 }
 
 // memoryInUse is what the process has of the system.
@@ -108,5 +108,5 @@ func (n *Node) Look() admin.Look {
 	if w.record.looked == nil {
 		w.record.looked = make(chan struct{})
 	}
-	return admin.Look{At: w.facts.Now, Nodes: w.facts.Nodes, Past: w.record.past.Past(), Next: w.record.looked}
+	return admin.Look{At: w.facts.Now, Nodes: w.facts.Nodes, Past: w.record.past.Snapshot(), Next: w.record.looked}
 }

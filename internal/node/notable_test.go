@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/history"
+	"kleeblatt/internal/timeline"
 )
 
 // What has happened is told once, in words, and by an alarm where there is one.
@@ -34,12 +34,12 @@ func TestNotable(t *testing.T) {
 		{nodes(alarm.Left, alarm.Reached), ready, nil, []alarm.Alarm{cut}, "over: resolved after 40 s: node n3 is not responding"},
 		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n2 is reachable"},
 	} {
-		told := len(r.past.Past().Events)
+		told := len(r.past.Snapshot().Events)
 		now := alarm.Facts{Now: at, Nodes: c.nodes}
 		r.look(&before, &now, c.ready, c.began, c.ended)
 		before = now
 		var got []string
-		for _, e := range r.past.Past().Events[told:] {
+		for _, e := range r.past.Snapshot().Events[told:] {
 			got = append(got, string(e.Kind)+": "+e.Text)
 		}
 		if text := strings.Join(got, ", "); text != c.want {
@@ -60,7 +60,7 @@ func TestLook(t *testing.T) {
 		}
 		reached := func(name string) bool {
 			return slices.ContainsFunc(l.Nodes, func(x alarm.Node) bool { return x.Name == name && x.State == alarm.Reached }) &&
-				slices.ContainsFunc(l.Past.Events, func(e history.Event) bool { return e.Text == "node "+name+" is reachable" })
+				slices.ContainsFunc(l.Past.Events, func(e timeline.Event) bool { return e.Text == "node "+name+" is reachable" })
 		}
 		return reached("n2") && reached("n3") && len(l.Past.Points) > 0 && l.Past.Points[0].Memory > 0
 	})

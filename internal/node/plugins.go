@@ -13,8 +13,8 @@ import (
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/gather"
 	"kleeblatt/internal/hook"
+	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/plugin"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -230,8 +230,8 @@ func patternRules(patterns []config.Pattern) *auth.Rules {
 func (n *Node) pluginSays(name string) func(text string) {
 	what := "plugin " + name + " logged"
 	return func(text string) {
-		text = gather.Clip(text, causeMax)
-		if n.gathered.Own(slog.LevelInfo, what, 0, text) {
+		text = logsample.Truncate(text, causeMax)
+		if n.gathered.Allow(slog.LevelInfo, what, 0, text) {
 			n.log.Info(what, "text", text)
 		}
 	}
@@ -255,16 +255,16 @@ func (n *Node) judged(j *worker.Judgement, v *visitor) {
 		what = who + " would have refused a message"
 	}
 	address, _ := transport.AddressKey(v.ip())
-	if !n.gathered.Own(level, what, address, j.AuthID) {
+	if !n.gathered.Allow(level, what, address, j.AuthID) {
 		return
 	}
-	line := []slog.Attr{slog.String("message", kindNames[j.Kind]), slog.String("uri", gather.Clip(j.URI, textMax))}
-	for _, a := range []slog.Attr{slog.String("error", j.Error), slog.String("text", gather.Clip(j.Text, causeMax))} {
+	line := []slog.Attr{slog.String("message", kindNames[j.Kind]), slog.String("uri", logsample.Truncate(j.URI, textMax))}
+	for _, a := range []slog.Attr{slog.String("error", j.Error), slog.String("text", logsample.Truncate(j.Text, causeMax))} {
 		if a.Value.String() != "" {
 			line = append(line, a)
 		}
 	}
-	line = append(line, slog.String("authid", gather.Clip(j.AuthID, textMax)), slog.String("realm", j.Realm), slog.String("address", v.String()), slog.Uint64("session", j.Session))
+	line = append(line, slog.String("authid", logsample.Truncate(j.AuthID, textMax)), slog.String("realm", j.Realm), slog.String("address", v.String()), slog.Uint64("session", j.Session))
 	n.log.LogAttrs(context.Background(), level, what, line...)
 }
 

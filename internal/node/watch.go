@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/history"
+	"kleeblatt/internal/timeline"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
@@ -83,7 +83,7 @@ func (n *Node) startWatch() {
 
 // tick does what is due only now and then, however often the watch looks.
 func (n *Node) tick(ticks int) {
-	if ticks%int(history.Every/watchEvery) == 0 {
+	if ticks%int(timeline.Interval/watchEvery) == 0 {
 		n.measure()
 	}
 	if ticks%int(settingsEvery/watchEvery) == 0 {
@@ -146,7 +146,7 @@ func (n *Node) ReloadFailed(err error) {
 func (w *watch) reloaded(now *config.Config) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.record.note(time.Now(), history.News, "configuration reloaded")
+	w.record.note(time.Now(), timeline.Info, "configuration reloaded")
 	w.reload, w.certs, w.read = "", certificatesOf(now), time.Now()
 }
 

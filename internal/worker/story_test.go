@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/stories"
 	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/testutil/golden"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -55,11 +55,11 @@ func TestStories(t *testing.T) {
 					if got == scene {
 						return
 					}
-					if *stories.Rewrite && p.first {
+					if *golden.Rewrite && p.first {
 						retold[i+1] = got
 						return
 					}
-					if !*stories.Rewrite {
+					if !*golden.Rewrite {
 						t.Errorf("%s tells another story (-rewrite to accept):\n%s", file, got)
 					} else if got != retold[i+1] {
 						t.Errorf("%s: this stage tells another story than the first:\n%s", file, got)
@@ -67,7 +67,7 @@ func TestStories(t *testing.T) {
 				})
 			}
 		}
-		if all := strings.Join(retold, "\n== "); *stories.Rewrite && all != string(told) {
+		if all := strings.Join(retold, "\n== "); *golden.Rewrite && all != string(told) {
 			if err := os.WriteFile(file, []byte(all), 0o644); err != nil {
 				t.Fatal(err)
 			}

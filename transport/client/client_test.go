@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/certs"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/transport/client"
 )
 

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 // TestRelayStories plays testdata/relay/*.txt: as TestStories, with several nodes and paths that are cut one way at a time.
 func TestRelayStories(t *testing.T) {
-	stories.Play(t, "testdata/relay/*.txt", func(t *testing.T, told string) string {
+	golden.Run(t, "testdata/relay/*.txt", func(t *testing.T, told string) string {
 		st := &meshStory{t: t}
 		for line := range strings.Lines(told) {
 			line = strings.TrimRight(line, "\n")

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/house/stories"
+	"kleeblatt/internal/testutil/golden"
 )
 
 // TestStories plays testdata/*.txt: lines with > are commands, the indented lines below are what both ends are told to do.
 func TestStories(t *testing.T) {
-	stories.Play(t, "testdata/*.txt", func(t *testing.T, told string) string { return string(playStory(t, told)) })
+	golden.Run(t, "testdata/*.txt", func(t *testing.T, told string) string { return string(playStory(t, told)) })
 }
 
 type story struct {

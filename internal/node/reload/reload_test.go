@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/house/certs"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testutil/certs"
 )
 
 // renewing is a node with a certificate, whose files a test renews.

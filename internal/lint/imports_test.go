@@ -1,0 +1,240 @@
+package lint
+
+import (
+	"go/parser"
+	"strings"
+	"testing"
+)
+
+// mayImport says which of our packages each package may import; a name stands for its folder and all below it. A package that is not listed
+// may not exist. Everything may import itself and what lies below it.
+var mayImport = map[string][]string{
+	"crdt":                  nil,
+	"internal/wamp":         nil,
+	"internal/pagedarray":   nil,
+	"internal/lint":         nil,
+	"internal/testutil":     nil,
+	"internal/hook":         nil,
+	"internal/logsample":    nil,
+	"internal/textfile":     nil,
+	"broker":                {"internal/wamp", "internal/pagedarray"},
+	"dealer":                {"internal/wamp", "internal/pagedarray"},
+	"gossip":                {"crdt"},
+	"gossip/swim":           {"internal/textfile"},                                                                    // a file of seeds, as people save it
+	"gossip/node":           {"internal/node", "internal/config", "internal/hook", "internal/codec", "internal/wamp"}, // codec: a program reads what it judges
+	"transport":             {"internal/wamp", "internal/logsample", "internal/web/cors"},
+	"transport/js":          nil,
+	"transport/link":        nil,
+	"transport/client":      {"internal/client", "internal/auth", "internal/wamp"},
+	"internal/codec":        {"internal/wamp"},
+	"internal/auth":         {"internal/wamp"},
+	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/conformance":  nil,
+	"internal/wire":         {"broker", "internal/wamp", "internal/codec", "internal/auth"},
+	"internal/eventstore":   {"broker", "internal/wire", "internal/wamp"},
+	"internal/worker":       {"broker", "dealer", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
+	"internal/tables":       {"broker", "dealer", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"}, // and no worker imports tables
+	"internal/router":       {"dealer", "internal/tables", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
+	"internal/admin":        {"internal/alarm", "internal/timeline"},
+	"internal/alarm":        nil,
+	"internal/timeline":     nil,
+	"internal/web/bridge":   {"internal/wamp", "internal/codec", "internal/auth", "internal/client", "internal/web/cors", "internal/web/intake"},
+	"internal/web/cors":     nil,
+	"internal/web/intake":   nil,
+	"internal/web/longpoll": {"internal/wamp", "internal/codec", "internal/web/cors", "internal/web/intake"},
+	"internal/resume":       {"internal/wamp", "internal/codec"},
+	"internal/client":       {"internal/wamp", "internal/codec", "internal/auth", "internal/resume"}, // auth: both halves of each method stand side by side
+	"internal/plugin":       {"internal/hook"},
+	"internal/bench":        {"internal/client", "internal/codec", "internal/wamp"},
+	"internal/node":         {"crdt", "broker", "gossip", "transport", "internal"},
+	"chaos":                 {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
+	"cmd/kleeblatt":         {"internal/node", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
+	"cmd/kleeblatt-chaos":   {"chaos", "cmd/release"},
+	"cmd/release":           nil,
+}
+
+// testsMayImport lists the additional imports of a package's tests, besides testHelpers.
+var testsMayImport = map[string][]string{
+	"transport":        {"internal/client", "internal/codec"},
+	"gossip/node":      {"transport/client", "internal/client", "internal/auth", "internal/wamp"},
+	"transport/client": {"internal/node", "internal/config"}, // a real router in process
+	"internal/node":    {"internal/client"},
+	"internal/worker":  {"internal/router/routertest"},
+	"internal/tables":  {"internal/router/routertest"},
+	// auth: the client's half of each method; admin: what a node counts
+	"internal/conformance": {"internal/node", "internal/config", "internal/client", "internal/codec", "internal/wamp", "internal/auth", "internal/admin"},
+	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
+	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
+	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
+}
+
+// testHelpers are for the tests of every package.
+var testHelpers = []string{"internal/testutil/golden", "internal/testutil/certs", "internal/testutil/ports"}
+
+// thirdParties says which packages may import which third parties. A module that is not listed may not be imported at all.
+var thirdParties = map[string][]string{
+	"github.com/hashicorp/serf":       {"gossip/swim"},
+	"github.com/hashicorp/memberlist": {"gossip/swim"},
+	"github.com/hashicorp/raft":       {"chaos/baseline"},
+	"github.com/hashicorp/go-hclog":   {"chaos/baseline"}, // what raft logs by
+	"go.etcd.io/raft/v3":              {"chaos/baseline"},
+	"google.golang.org/protobuf":      {"chaos/baseline"}, // what etcd's raft writes its messages by
+	"github.com/gobwas/ws":            {"transport"},
+	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
+	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
+	"github.com/golang-jwt/jwt/v5":    {"internal/auth"},
+	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/worker", "internal/tables", "internal/node"},
+	"github.com/tetratelabs/wazero":   {"internal/plugin"},
+	"golang.org/x/crypto":             {"internal/auth"},
+	"golang.org/x/sys":                {"transport", "internal/config", "chaos/netlab", "chaos/null"},
+	"golang.org/x/term":               {"cmd/kleeblatt"},
+}
+
+// testTools are for tests alone, in any package.
+var testTools = []string{
+	"pgregory.net/rapid", "go.uber.org/goleak", "github.com/fxamacker/cbor/v2", "github.com/vmihailenco/msgpack/v5",
+}
+
+func TestImports(t *testing.T) {
+	for _, s := range sources(t, func(string) bool { return true }, parser.ImportsOnly) {
+		for _, path := range s.imports() {
+			if why := forbidden(folderOf(s.path), path, isTest(s.path)); why != "" {
+				t.Errorf("%s imports %s: %s", s.path, path, why)
+			}
+		}
+	}
+}
+
+// forbidden says why a file of this package may not import path, "" where it may.
+func forbidden(from, path string, test bool) string {
+	if !strings.HasPrefix(path, ours) {
+		return thirdParty(from, path, test)
+	}
+	to := strings.TrimPrefix(path, ours)
+	key, known := rowOf(from)
+	switch {
+	case !known:
+		return "this package has no row in mayImport"
+	case under(to, key):
+		return ""
+	case underAny(to, []string{"internal/client", "transport/client"}) && from == "internal/node" && !test:
+		return "the router does not contain its client"
+	case underAny(to, mayImport[key]) || test && (underAny(to, testsMayImport[key]) || underAny(to, testHelpers)):
+		return ""
+	}
+	return "not in its row of mayImport"
+}
+
+func thirdParty(from, path string, test bool) string {
+	if first, _, _ := strings.Cut(path, "/"); !strings.Contains(first, ".") {
+		return "" // the standard library
+	}
+	if row, _ := rowOf(from); test && (underAny(path, testTools) || underAny(path, testsMayImport[row])) {
+		return ""
+	}
+	if underAny(path, testTools) {
+		return "for tests only"
+	}
+	packages, listed := thirdParties[moduleOf(path)]
+	switch {
+	case !listed:
+		return "a third party that is not listed"
+	case !underAny(from, packages):
+		return "only for " + strings.Join(packages, ", ")
+	}
+	return ""
+}
+
+// rowOf finds the package's row: its own, or that of the nearest folder above.
+func rowOf(folder string) (string, bool) {
+	for f := folder; f != ""; f = folderOf(f) {
+		if _, ok := mayImport[f]; ok {
+			return f, true
+		}
+	}
+	return "", false
+}
+
+// TestNothingIsAllowedInVain: an import that is allowed and that no file needs leaves the rules.
+func TestNothingIsAllowedInVain(t *testing.T) {
+	type need struct{ from, to string }
+	needed := map[need]bool{}
+	for _, s := range sources(t, func(p string) bool { return !isTest(p) }, parser.ImportsOnly) {
+		from := folderOf(s.path)
+		row, _ := rowOf(from)
+		for _, path := range s.imports() {
+			for _, to := range mayImport[row] {
+				if under(strings.TrimPrefix(path, ours), to) {
+					needed[need{row, to}] = true
+				}
+			}
+			for _, by := range thirdParties[moduleOf(path)] {
+				if under(from, by) {
+					needed[need{by, moduleOf(path)}] = true
+				}
+			}
+		}
+	}
+	for row, all := range mayImport {
+		for _, to := range all {
+			if !needed[need{row, to}] {
+				t.Errorf("%s may import %s, and does not", row, to)
+			}
+		}
+	}
+	for module, all := range thirdParties {
+		for _, by := range all {
+			if !needed[need{by, module}] {
+				t.Errorf("%s may import %s, and does not", by, module)
+			}
+		}
+	}
+}
+
+// moduleOf is the listed module that a package belongs to, "" if it is none of them.
+func moduleOf(path string) string {
+	for module := range thirdParties {
+		if under(path, module) {
+			return module
+		}
+	}
+	return ""
+}
+
+// TestForbidden keeps the judge honest.
+func TestForbidden(t *testing.T) {
+	for _, c := range []struct {
+		from, path string
+		test, ok   bool
+	}{
+		{"gossip", ours + "crdt", false, true},
+		{"broker", ours + "crdt", false, false},
+		{"broker", ours + "internal/wamp/pattern", false, true},
+		{"broker", ours + "dealer", false, false},
+		{"broker", ours + "dealer", true, false},
+		{"gossip", ours + "internal/wamp", false, false},
+		{"gossip", ours + "gossip/swim", false, true},
+		{"transport", ours + "gossip", false, false},
+		{"internal/node", ours + "transport/link", false, true},
+		{"internal/node", ours + "internal/client", false, false},
+		{"internal/node", ours + "internal/client", true, true},
+		{"internal/node", ours + "transport/client", false, false},
+		{"internal/codec", ours + "internal/worker", false, false},
+		{"internal/worker", ours + "internal/tables", false, false},
+		{"internal/wire", ours + "internal/worker", false, false},
+		{"newroom", ours + "crdt", false, false},
+		{"gossip/swim", "github.com/hashicorp/serf/serf", false, true},
+		{"gossip", "github.com/hashicorp/serf/serf", false, false},
+		{"internal/client", "github.com/gobwas/ws", false, false},
+		{"chaos", "github.com/hashicorp/raft", false, false},
+		{"chaos/baseline", "github.com/hashicorp/raft", false, true},
+		{"crdt", "pgregory.net/rapid", true, true},
+		{"crdt", "pgregory.net/rapid", false, false},
+		{"crdt", "example.org/unknown", false, false},
+		{"crdt", "slices", false, true},
+	} {
+		if why := forbidden(c.from, c.path, c.test); (why == "") != c.ok {
+			t.Errorf("%s imports %s (test %v): %q", c.from, c.path, c.test, why)
+		}
+	}
+}

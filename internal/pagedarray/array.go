@@ -1,0 +1,35 @@
+package pagedarray
+
+// PageSize is the number of elements allocated at a time. It is large enough to keep the page table small, and
+// small enough that an allocation does not delay a loop iteration.
+const PageSize = 1 << shift
+
+const shift = 10
+
+// Array is a sparse array whose pages are allocated by Make. The zero value is an empty array.
+type Array[T any] struct {
+	page []*[PageSize]T
+}
+
+// At returns element i. Its page must exist.
+func (p *Array[T]) At(i uint32) *T { return &p.page[i>>shift][i%PageSize] }
+
+// MaybeAt returns element i, or nil if its page does not exist.
+func (p *Array[T]) MaybeAt(i uint32) *T {
+	if n := i >> shift; int(n) < len(p.page) && p.page[n] != nil {
+		return &p.page[n][i%PageSize]
+	}
+	return nil
+}
+
+// Make returns element i, and allocates its page if necessary.
+func (p *Array[T]) Make(i uint32) *T {
+	n := int(i >> shift)
+	for n >= len(p.page) {
+		p.page = append(p.page, nil)
+	}
+	if p.page[n] == nil {
+		p.page[n] = new([PageSize]T)
+	}
+	return &p.page[n][i%PageSize]
+}

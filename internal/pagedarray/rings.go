@@ -1,0 +1,62 @@
+package pagedarray
+
+// Ring is the head of a circular list of records in insertion order. Records are identified by indexes from 1.
+type Ring struct {
+	First uint32 // 0 if the ring is empty; the record before it is the last
+	N     uint32
+}
+
+// Rings stores the links of many rings, and one value per record. A record is in at most one ring.
+type Rings[V any] struct{ links Array[link[V]] }
+
+type link[V any] struct {
+	value      V // first, because a zero-size last field would be padded
+	prev, next uint32
+}
+
+// Value returns the value of record i, which PushBack or Make must have allocated.
+func (s *Rings[V]) Value(i uint32) *V { return &s.links.At(i).value }
+
+// Make allocates record i.
+func (s *Rings[V]) Make(i uint32) { s.links.Make(i) }
+
+// Next returns the record after i in its ring.
+func (s *Rings[V]) Next(i uint32) uint32 { return s.links.At(i).next }
+
+// PushBack appends record i to r.
+func (s *Rings[V]) PushBack(r *Ring, i uint32) {
+	x := s.links.Make(i)
+	if r.First == 0 {
+		r.First, x.prev, x.next = i, i, i
+	} else {
+		first := s.links.At(r.First)
+		x.prev, x.next = first.prev, r.First
+		s.links.At(first.prev).next = i
+		first.prev = i
+	}
+	r.N++
+}
+
+// Remove removes record i from r.
+func (s *Rings[V]) Remove(r *Ring, i uint32) {
+	x := s.links.At(i)
+	s.links.At(x.prev).next = x.next
+	s.links.At(x.next).prev = x.prev
+	if r.N--; r.N == 0 {
+		r.First = 0
+	} else if r.First == i {
+		r.First = x.next
+	}
+}
+
+// Each calls yield for each record of r, in order. yield may remove the current record, but no other.
+func (s *Rings[V]) Each(r *Ring, yield func(i uint32) bool) {
+	i := r.First
+	for range r.N {
+		next := s.links.At(i).next
+		if !yield(i) {
+			return
+		}
+		i = next
+	}
+}

@@ -1,0 +1,151 @@
+package timeline
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// Interval is the time between two samples.
+	Interval = 5 * time.Second
+	// Span is the period that the points cover.
+	Span = 15 * time.Minute
+
+	maxPoints    = int(Span / Interval)
+	maxEvents    = 200
+	maxTextBytes = 500 // per event
+)
+
+// Counters holds the values of a node's metrics at one moment.
+type Counters struct {
+	At                     int64  // in Unix milliseconds
+	Events, Calls, Dropped uint64 // since the start
+	Sessions               int
+	Memory                 uint64 // in bytes
+
+	// The histogram of call latency since the start: CallTimes[i] counts the calls in (CallBounds[i-1],
+	// CallBounds[i]]. Its last element counts the calls above all bounds.
+	CallBounds []time.Duration
+	CallTimes  []uint64
+}
+
+// Point holds the rates and gauges for the interval between two samples.
+type Point struct {
+	At       int64   `json:"at"`      // end of the interval, in Unix milliseconds
+	Events   float64 `json:"events"`  // per second
+	Calls    float64 `json:"calls"`   // per second
+	P99      float64 `json:"p99_ms"`  // p99 call latency in milliseconds; 0 without calls
+	Dropped  float64 `json:"dropped"` // per second
+	Sessions int     `json:"sessions"`
+	Memory   uint64  `json:"memory"` // in bytes
+}
+
+// Event is a notable event, described for operators.
+type Event struct {
+	At   int64  `json:"at"` // in Unix milliseconds
+	Kind Kind   `json:"kind"`
+	Text string `json:"text"`
+}
+
+// Kind classifies an event.
+type Kind string
+
+const (
+	Critical Kind = "critical" // a critical alarm was raised
+	Warning  Kind = "warning"  // a warning was raised
+	Resolved Kind = "over"     // an alarm was resolved
+	Info     Kind = "news"     // any other event
+)
+
+// Snapshot is the content of a timeline, oldest first.
+type Snapshot struct {
+	Changes uint64  `json:"-"` // number of changes since the start
+	Points  []Point `json:"points"`
+	Events  []Event `json:"events"`
+}
+
+// Timeline holds the recent points and events of one node. The zero value is empty.
+type Timeline struct {
+	before Counters
+	data   Snapshot
+}
+
+// Sample adds a point for the interval since the previous sample. The first sample, and one taken after the clock
+// was set back, only start a new series.
+func (tl *Timeline) Sample(now Counters) {
+	before := tl.before
+	tl.before = now
+	switch {
+	case before.At == 0:
+		return
+	case now.At <= before.At: // the existing points would be in the future
+		tl.data.Points = nil
+	default:
+		seconds := float64(now.At-before.At) / 1000
+		tl.data.Points = latest(maxPoints, append(tl.data.Points, Point{
+			At: now.At, Sessions: now.Sessions, Memory: now.Memory,
+			Events:  rate(before.Events, now.Events, seconds),
+			Calls:   rate(before.Calls, now.Calls, seconds),
+			P99:     p99(&before, &now),
+			Dropped: rate(before.Dropped, now.Dropped, seconds),
+		}))
+	}
+	tl.data.Changes++
+}
+
+// rate returns a counter's increase per second, rounded to one decimal.
+func rate(before, now uint64, seconds float64) float64 {
+	if now < before {
+		return 0
+	}
+	return math.Round(float64(now-before)/seconds*10) / 10
+}
+
+// p99 returns the upper bound of the bucket that contains the 99th percentile of the calls between two samples, in
+// milliseconds. It returns the last bound if the percentile exceeds all bounds.
+func p99(before, now *Counters) float64 {
+	if len(before.CallTimes) != len(now.CallTimes) {
+		return 0
+	}
+	var all uint64
+	for i, n := range now.CallTimes {
+		all += n - before.CallTimes[i]
+	}
+	if all == 0 {
+		return 0
+	}
+	within, bound := uint64(0), time.Duration(0)
+	for i := range now.CallBounds {
+		bound = now.CallBounds[i]
+		if within += now.CallTimes[i] - before.CallTimes[i]; within*100 >= all*99 {
+			break
+		}
+	}
+	return float64(bound) / float64(time.Millisecond)
+}
+
+// AddEvent records an event, and truncates its text if necessary.
+func (tl *Timeline) AddEvent(e Event) {
+	if len(e.Text) > maxTextBytes {
+		e.Text = strings.ToValidUTF8(e.Text[:maxTextBytes], "") + "…" // truncation may split a character
+	}
+	tl.data.Events = latest(maxEvents, append(tl.data.Events, e))
+	tl.data.Changes++
+}
+
+// latest removes all but the last limit elements, in place.
+func latest[T any](limit int, s []T) []T {
+	if len(s) > limit {
+		return slices.Delete(s, 0, len(s)-limit)
+	}
+	return s
+}
+
+// Snapshot returns a copy that the caller owns.
+func (tl *Timeline) Snapshot() Snapshot {
+	p := tl.data
+	p.Points, p.Events = slices.Clone(p.Points), slices.Clone(p.Events)
+	return p
+}
