@@ -1,5 +1,4 @@
-// Package config makes the configuration of a node from words and a file. It also keeps what a node has to
-// remember between its runs.
+// Package config makes the configuration of a node from words and a file.
 //
 // There is one table of options (options.go). It is the flags of "kleeblatt serve", the keys of the YAML file
 // and the help text: flag --slow-consumer is key slow_consumer, and flag --limit-outbox is key outbox below
@@ -19,6 +18,5 @@
 // opens the node: the words for off are those of switch.go, and MayBecome judges a configuration that is read
 // while the node runs.
 //
-// A Config is made once and not changed afterwards. The package starts no goroutine; Data is used by one
-// goroutine at a time.
+// A Config is made once and not changed afterwards. The package starts no goroutine.
 package config

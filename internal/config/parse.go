@@ -15,6 +15,7 @@ import (
 
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/datadir"
 	"kleeblatt/internal/textfile"
 )
 
@@ -200,7 +201,7 @@ func (p *parser) formulas() {
 // defaultName is the name that the data directory remembers, or the host's with a suffix that tells its nodes
 // apart.
 func (p *parser) defaultName() string {
-	if name := storedName(p.config.Data); name != "" {
+	if name := datadir.StoredName(p.config.Data); name != "" {
 		return name
 	}
 	host, _ := p.env.hostname()

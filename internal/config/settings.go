@@ -10,6 +10,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/datadir"
 )
 
 // hidden stands in place of a secret. The node refuses it as a secret, so that nobody gets in by it where
@@ -31,7 +32,7 @@ func check(words []string, e env) (c Config, settings string, err error) {
 	if err := p.parse(words); errors.Is(err, flag.ErrHelp) {
 		return c, "", err
 	}
-	if err := checkData(p.config.Data, p.config.Name); err != nil {
+	if err := datadir.Check(p.config.Data, p.config.Name); err != nil {
 		p.fail(p.where("data", 0), "%v", err)
 	}
 	if err := p.verdict(); err != nil {
@@ -80,7 +81,7 @@ func (p *parser) inForce(o *option) string {
 	switch {
 	case o.key == "realm": // below realms
 		return ""
-	case o.key == "name" && !given && storedName(c.Data) != c.Name: // another one at each start
+	case o.key == "name" && !given && datadir.StoredName(c.Data) != c.Name: // another one at each start
 		return ""
 	case o.key == "name":
 		return yamlText(c.Name)

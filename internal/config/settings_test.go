@@ -6,6 +6,9 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
+
+	"kleeblatt/internal/datadir"
 )
 
 // What is in force, written as a file, means the same when it is read again.
@@ -89,12 +92,12 @@ func TestCheckLooksAtData(t *testing.T) {
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("the directory has been made")
 	}
-	d, err := OpenData(dir, "n1")
+	d, err := datadir.Open(dir, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.Close() // a node uses it all the time
-	if err := d.write(1); err != nil {
+	if _, err := d.NextEpoch(0, time.UnixMilli(1)); err != nil {
 		t.Fatal(err)
 	}
 	if _, settings, err := check([]string{"--config", file}, testEnv()); err != nil || !strings.HasPrefix(settings, "name: n1\n") {
@@ -104,5 +107,16 @@ func TestCheckLooksAtData(t *testing.T) {
 		if _, _, err := check(append([]string{"--config", file}, strings.Fields(words)...), testEnv()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, not: %s", words, err, want)
 		}
+	}
+}
+
+// The default name is the one stored in the data directory, or a generated one if the stored one is unreadable.
+func TestNameFromDataDirectory(t *testing.T) {
+	dir := filepath.Dir(write(t, "life", "kleeblatt life 1\nname n1\nepoch 1\n"))
+	if c := mustParse(t, "--data", dir); c.Name != "n1" {
+		t.Errorf("the stored name is not used: %q", c.Name)
+	}
+	if c := mustParse(t, "--data", filepath.Dir(write(t, "life", "x"))); c.Name == "" {
+		t.Error("no name with a damaged identity file")
 	}
 }

@@ -28,7 +28,8 @@ var mayImport = map[string][]string{
 	"transport/client":      {"internal/client", "internal/auth", "internal/wamp"},
 	"internal/codec":        {"internal/wamp"},
 	"internal/auth":         {"internal/wamp"},
-	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/datadir":      {"gossip/swim"},
 	"internal/conformance":  nil,
 	"internal/wire":         {"broker", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/eventstore":   {"broker", "internal/wire", "internal/wamp"},
@@ -86,7 +87,7 @@ var thirdParties = map[string][]string{
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/worker", "internal/tables", "internal/node"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth"},
-	"golang.org/x/sys":                {"transport", "internal/config", "chaos/netlab", "chaos/null"},
+	"golang.org/x/sys":                {"transport", "internal/datadir", "chaos/netlab", "chaos/null"},
 	"golang.org/x/term":               {"cmd/kleeblatt"},
 }
 

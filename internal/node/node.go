@@ -19,6 +19,7 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/datadir"
 	"kleeblatt/internal/hook"
 	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/tables"
@@ -39,7 +40,7 @@ type Node struct {
 	cfg       config.Config
 	name      string
 	log       *slog.Logger
-	data      *config.Data
+	data      *datadir.Dir
 	workers   int
 	budgets   budgets
 	realms    *worker.Realms
@@ -190,14 +191,14 @@ func (n *Node) start() (err error) {
 	for _, w := range n.cfg.Warnings {
 		n.log.Warn(w)
 	}
-	if n.data, err = config.OpenData(n.cfg.Data, n.name); err != nil {
+	if n.data, err = datadir.Open(n.cfg.Data, n.name); err != nil {
 		return err
 	}
 	epoch, err := n.data.NextEpoch(0, time.Now())
 	if err != nil {
 		return err
 	}
-	for _, trouble := range n.data.Troubles() {
+	for _, trouble := range n.data.Warnings() {
 		n.log.Warn(trouble.Error())
 	}
 	n.life.Store(&gossip.Life{Epoch: epoch, Nonce: cryptoRand()})

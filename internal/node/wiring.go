@@ -227,7 +227,7 @@ func (n *Node) swimConfig() swim.Config {
 func (n *Node) keepPeers() func(known []string) {
 	failed := false // of one goroutine of membership
 	return func(known []string) {
-		err := n.data.KeepPeers(known)
+		err := n.data.SavePeers(known)
 		if err != nil && !failed {
 			n.log.Warn("cannot save the peer addresses, so the node will contact only its seeds after a restart", "err", err)
 		}

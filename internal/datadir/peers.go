@@ -1,4 +1,4 @@
-package config
+package datadir
 
 import (
 	"errors"
@@ -10,22 +10,19 @@ import (
 )
 
 const (
-	peersFile   = "peers"
-	peersHeader = "kleeblatt peers 1"
-	peersMax    = 1024     // more than membership ever keeps
-	peersBytes  = 64 << 10 // of the file: an address has 50 characters at most
+	peersFile     = "peers"
+	peersHeader   = "kleeblatt peers 1"
+	maxPeers      = 1024     // more than the membership protocol keeps
+	maxPeersBytes = 64 << 10 // an address has at most 50 characters
 )
 
-var errPeers = errors.New("unrecognized file format")
-
-// Peers are the gossip addresses that KeepPeers was last given, nil for none. After an error the node can do
-// without them.
-func (d *Data) Peers() ([]string, error) {
+// Peers returns the gossip addresses last saved with SavePeers, or nil. An error is not fatal to the node.
+func (d *Dir) Peers() ([]string, error) {
 	if d.dir == "" {
 		return nil, nil
 	}
 	path := filepath.Join(d.dir, peersFile)
-	b, err := readBounded(path, peersBytes)
+	b, err := readFile(path, maxPeersBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -39,8 +36,8 @@ func (d *Data) Peers() ([]string, error) {
 	return peers, nil
 }
 
-// KeepPeers replaces the list. It may be called while another goroutine asks for the next epoch.
-func (d *Data) KeepPeers(peers []string) error {
+// SavePeers replaces the stored addresses. It may run concurrently with NextEpoch.
+func (d *Dir) SavePeers(peers []string) error {
 	if d.dir == "" {
 		return nil
 	}
@@ -54,13 +51,13 @@ func (d *Data) KeepPeers(peers []string) error {
 func parsePeers(s string) ([]string, error) {
 	head, rest, ok := strings.Cut(s, "\n")
 	if !ok || head != peersHeader {
-		return nil, errPeers
+		return nil, errFormat
 	}
 	var peers []string
 	for line := range strings.Lines(rest) {
 		p, whole := strings.CutSuffix(line, "\n")
-		if _, err := netip.ParseAddrPort(p); err != nil || !whole || len(peers) >= peersMax {
-			return nil, errPeers
+		if _, err := netip.ParseAddrPort(p); err != nil || !whole || len(peers) >= maxPeers {
+			return nil, errFormat
 		}
 		peers = append(peers, p)
 	}

@@ -1,15 +1,15 @@
 //go:build !(linux || darwin || freebsd || netbsd || openbsd || dragonfly)
 
-package config
+package datadir
 
 import "os"
 
-// lockDir opens the file only: where there is no flock, two processes in one directory are told apart by the
-// cluster.
+// lockDir only opens the file, because these systems have no flock. The cluster still detects two processes that
+// share a directory.
 func lockDir(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600) }
 
-// syncDir does nothing: these systems do not open directories.
+// syncDir does nothing, because these systems cannot sync a directory.
 func syncDir(string) error { return nil }
 
-// fileOwner knows no owner: on these systems owners are not numbers.
+// fileOwner reports no owner, because these systems have no numeric user ids.
 func fileOwner(os.FileInfo) (user int, ok bool) { return 0, false }

@@ -1,4 +1,4 @@
-package config
+package datadir
 
 import (
 	"os"
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Where the others were survives a restart; what is broken is told and replaced.
+// Peer addresses survive a restart. A damaged file is reported, and can be replaced.
 func TestPeers(t *testing.T) {
 	dir := t.TempDir()
 	d := open(t, dir, "n1")
@@ -21,7 +21,7 @@ func TestPeers(t *testing.T) {
 	}
 	read()
 	for _, peers := range [][]string{{"10.0.0.1:7946", "[::1]:7946"}, {"10.0.0.2:1"}, {}} {
-		if err := d.KeepPeers(peers); err != nil {
+		if err := d.SavePeers(peers); err != nil {
 			t.Fatal(err)
 		}
 		d.Close()
@@ -29,7 +29,7 @@ func TestPeers(t *testing.T) {
 		read(peers...)
 	}
 	for _, broken := range []string{"", "kleeblatt peers 1", "kleeblatt peers 2\n", "kleeblatt peers 1\n10.0.0.1:7946", "kleeblatt peers 1\nhost:1\n",
-		"kleeblatt peers 1\n\n", peersHeader + "\n" + strings.Repeat("1.1.1.1:1\n", peersMax+1), strings.Repeat("x", peersBytes+1)} {
+		"kleeblatt peers 1\n\n", peersHeader + "\n" + strings.Repeat("1.1.1.1:1\n", maxPeers+1), strings.Repeat("x", maxPeersBytes+1)} {
 		if err := os.WriteFile(filepath.Join(dir, peersFile), []byte(broken), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -40,14 +40,14 @@ func TestPeers(t *testing.T) {
 	if _, err := d.NextEpoch(0, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	d.KeepPeers([]string{"10.0.0.3:7946"})
+	d.SavePeers([]string{"10.0.0.3:7946"})
 	read("10.0.0.3:7946")
 	if files, _ := os.ReadDir(dir); len(files) != 3 {
 		t.Errorf("left in the directory: %v", files)
 	}
 }
 
-// Any bytes lead to a list of addresses or an error, and what is written can be read.
+// Any input yields an error or a list of addresses that survives a round trip.
 func FuzzPeers(f *testing.F) {
 	f.Add("kleeblatt peers 1\n10.0.0.1:7946\n[::1]:1\n")
 	f.Add("kleeblatt peers 1\n")

@@ -1,4 +1,4 @@
-package config
+package datadir
 
 import (
 	"math"
@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kleeblatt/gossip/swim"
 )
 
-func open(t *testing.T, dir, name string) *Data {
+func open(t *testing.T, dir, name string) *Dir {
 	t.Helper()
-	d, err := OpenData(dir, name)
+	d, err := Open(dir, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +21,7 @@ func open(t *testing.T, dir, name string) *Data {
 	return d
 }
 
-// Epochs grow over restarts, also when the clock goes back and when the cluster knows better.
+// Epochs increase across restarts, even if the clock goes back or the cluster knows a higher one.
 func TestEpochs(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new", "data")
 	now := time.UnixMilli(1_700_000_000_000)
@@ -43,7 +45,7 @@ func TestEpochs(t *testing.T) {
 			t.Fatalf("step %d: %d, %v; want %d", i, got, err, c.want)
 		}
 		last = got
-		if stored, err := os.ReadFile(filepath.Join(dir, dataFile)); err != nil || !strings.Contains(string(stored), "name n1\n") {
+		if stored, err := os.ReadFile(filepath.Join(dir, identityFile)); err != nil || !strings.Contains(string(stored), "name n1\n") {
 			t.Fatalf("on disk: %q, %v", stored, err)
 		}
 		if i%2 == 1 { // a restart
@@ -65,7 +67,7 @@ func TestEpochsWithoutDirectory(t *testing.T) {
 			t.Errorf("%d, %v; want %d", got, err, want)
 		}
 	}
-	if _, err := d.NextEpoch(math.MaxUint64, now); err != ErrEpochs {
+	if _, err := d.NextEpoch(math.MaxUint64, now); err != ErrEpochExhausted {
 		t.Errorf("above the highest epoch: %v", err)
 	}
 	if got, err := d.NextEpoch(0, now); got != 1003 || err != nil {
@@ -73,42 +75,42 @@ func TestEpochsWithoutDirectory(t *testing.T) {
 	}
 }
 
-// A directory has one name and one process.
-func TestDataIsForOne(t *testing.T) {
+// A directory belongs to one node name, and one process at a time can open it.
+func TestOneNameAndOneProcess(t *testing.T) {
 	dir := t.TempDir()
 	d := open(t, dir, "n1")
-	if _, err := OpenData(dir, "n1"); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := Open(dir, "n1"); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("a second process: %v", err)
 	}
 	if _, err := d.NextEpoch(0, time.UnixMilli(1)); err != nil {
 		t.Fatal(err)
 	}
 	d.Close()
-	if _, err := OpenData(dir, "n2"); err == nil || !strings.Contains(err.Error(), "belongs to node n1") {
+	if _, err := Open(dir, "n2"); err == nil || !strings.Contains(err.Error(), "belongs to node n1") {
 		t.Errorf("another name: %v", err)
 	}
 	open(t, dir, "n1")
-	if c := mustParse(t, "--data", dir); c.Name != "n1" {
-		t.Errorf("the directory's name is not taken: %q", c.Name)
+	if name := StoredName(dir); name != "n1" {
+		t.Errorf("stored name: %q", name)
 	}
 }
 
-// What a crash or a copy has left of the file keeps no node from starting. It goes on above the time at which
-// that was written, and what may be somebody else's is kept aside.
-func TestDamagedData(t *testing.T) {
+// A damaged identity file does not prevent a start. The epoch continues above the file's modification time, and
+// the file is moved aside.
+func TestDamagedIdentityFile(t *testing.T) {
 	for _, text := range []string{"", "x", "kleeblatt life 2\nname a\nepoch 1\n", "kleeblatt life 1\nname a b\nepoch 1\n", strings.Repeat("\x00", 41),
-		"kleeblatt life 1\nname a\nepoch -1\n", "kleeblatt life 1\nname a\nepoch 1", "kleeblatt life 1\nname a\nepoch 1\n\n", strings.Repeat("x", dataMax+1)} {
+		"kleeblatt life 1\nname a\nepoch -1\n", "kleeblatt life 1\nname a\nepoch 1", "kleeblatt life 1\nname a\nepoch 1\n\n", strings.Repeat("x", maxIdentityBytes+1)} {
 		dir := t.TempDir()
-		path := filepath.Join(dir, dataFile)
+		path := filepath.Join(dir, identityFile)
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if c := mustParse(t, "--data", dir); c.Name == "" {
-			t.Errorf("%q: no name", text)
+		if name := StoredName(dir); name != "" || Check(dir, "a") != nil {
+			t.Errorf("%q: stored name %q, check: %v", text, name, Check(dir, "a"))
 		}
 		d := open(t, dir, "a")
-		if got := d.Troubles(); len(got) != 1 || !strings.Contains(got[0].Error(), path) || !strings.Contains(got[0].Error(), "--name") {
-			t.Errorf("%q: the log is told %v", text, got)
+		if got := d.Warnings(); len(got) != 1 || !strings.Contains(got[0].Error(), path) || !strings.Contains(got[0].Error(), "--name") {
+			t.Errorf("%q: warnings: %v", text, got)
 		}
 		was := time.Now().Add(time.Hour) // the clock goes wrong at the same time
 		epoch, err := d.NextEpoch(0, time.UnixMilli(1000))
@@ -116,17 +118,17 @@ func TestDamagedData(t *testing.T) {
 			t.Errorf("%q: epoch %d, %v", text, epoch, err)
 		}
 		if kept, err := os.ReadFile(path + damagedSuffix); text != "" && string(kept) != text {
-			t.Errorf("%q: kept aside is %q, %v", text, kept, err)
+			t.Errorf("%q: the file moved aside has %q, %v", text, kept, err)
 		}
 		d.Close()
-		if d = open(t, dir, "a"); d.epoch != epoch || len(d.Troubles()) != 0 {
-			t.Errorf("%q: the next run finds epoch %d and %v", text, d.epoch, d.Troubles())
+		if d = open(t, dir, "a"); d.epoch != epoch || len(d.Warnings()) != 0 {
+			t.Errorf("%q: the next run finds epoch %d and %v", text, d.epoch, d.Warnings())
 		}
 	}
 }
 
-// What a crash has left of files that were being written goes; what is not a node's stays.
-func TestTidiedData(t *testing.T) {
+// Open removes leftover temporary files, and no others.
+func TestTempFilesAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"life.123456", "peers.7", "life.txt", "life.bak.1", "notes.12"} {
 		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
@@ -144,9 +146,8 @@ func TestTidiedData(t *testing.T) {
 	}
 }
 
-// A directory that does not take a new epoch keeps no node from starting as long as the clock is past the
-// last one. Where it is not, the next run might take the same one.
-func TestDataThatCannotBeWritten(t *testing.T) {
+// An unwritable directory prevents a start only if the clock is not past the last epoch.
+func TestUnwritableDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	d := open(t, dir, "n1")
 	at := time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
@@ -155,7 +156,7 @@ func TestDataThatCannotBeWritten(t *testing.T) {
 	}
 	d.Close()
 	d = open(t, dir, "n1")
-	if err := os.Rename(dir, dir+".away"); err != nil { // root may write everywhere else
+	if err := os.Rename(dir, dir+".away"); err != nil { // permissions would not stop root
 		t.Fatal(err)
 	}
 	_, err := d.NextEpoch(0, at.Add(-time.Hour))
@@ -168,38 +169,38 @@ func TestDataThatCannotBeWritten(t *testing.T) {
 	if got, err := d.NextEpoch(0, at.Add(time.Hour)); got != want || err != nil {
 		t.Errorf("%d, %v; want %d", got, err, want)
 	}
-	if got := d.Troubles(); len(got) != 1 || !strings.Contains(got[0].Error(), dir+" cannot be written") {
-		t.Errorf("the log is told %v", got)
+	if got := d.Warnings(); len(got) != 1 || !strings.Contains(got[0].Error(), dir+" cannot be written") {
+		t.Errorf("warnings: %v", got)
 	}
 	if got, err := d.NextEpoch(want+5, time.UnixMilli(0)); got != want+6 || err == nil || strings.Contains(err.Error(), "clock") {
 		t.Errorf("while it runs: %d, %v", got, err)
 	}
 	if d.epoch != want+6 {
-		t.Errorf("after that it lives under %d", d.epoch)
+		t.Errorf("the epoch is %d", d.epoch)
 	}
 }
 
-// A path that is no directory is a mistake; one that cannot be made is none.
-func TestDataThatIsNoDirectory(t *testing.T) {
+// A path that is a file is an error, whereas a directory that cannot be created is a warning.
+func TestNotADirectory(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{file, filepath.Join(file, "below")} {
-		if _, err := OpenData(path, "n1"); err == nil || !strings.Contains(err.Error(), "--data") {
+		if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), "--data") {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
 	d := open(t, "/proc/self/no/such", "n1")
-	if epoch, err := d.NextEpoch(0, time.UnixMilli(7)); epoch != 7 || err != nil || len(d.Troubles()) != 1 {
-		t.Errorf("where none can be made: %d, %v, %v", epoch, err, d.Troubles())
+	if epoch, err := d.NextEpoch(0, time.UnixMilli(7)); epoch != 7 || err != nil || len(d.Warnings()) != 1 {
+		t.Errorf("directory that cannot be created: %d, %v, %v", epoch, err, d.Warnings())
 	}
 }
 
-func FuzzLife(f *testing.F) {
+func FuzzIdentity(f *testing.F) {
 	f.Add("kleeblatt life 1\nname a\nepoch 1\n")
 	f.Fuzz(func(t *testing.T, s string) {
-		if name, _, err := parseLife(s); err == nil && setName(new(string), name) != nil {
+		if name, _, err := parseIdentity(s); err == nil && !swim.ValidName(name) {
 			t.Errorf("%q: name %q", s, name)
 		}
 	})

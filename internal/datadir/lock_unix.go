@@ -1,6 +1,6 @@
 //go:build linux || darwin || freebsd || netbsd || openbsd || dragonfly
 
-package config
+package datadir
 
 import (
 	"errors"
@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockDir holds a lock that ends with the process, however it ends. It gives errLocked where another process
-// has it.
+// lockDir takes a lock that the kernel releases when the process exits. It returns errLocked if another process
+// holds it.
 func lockDir(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		if f, err = os.Open(path); err != nil { // what is only readable can be locked, too
+		if f, err = os.Open(path); err != nil { // a read-only file can be locked too
 			return nil, err
 		}
 	}
@@ -29,7 +29,7 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// syncDir makes a rename outlive a power cut.
+// syncDir makes a rename durable.
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -39,7 +39,7 @@ func syncDir(dir string) error {
 	return d.Sync()
 }
 
-// fileOwner is the user to whom a file belongs.
+// fileOwner returns the id of the user who owns a file.
 func fileOwner(st os.FileInfo) (user int, ok bool) {
 	s, ok := st.Sys().(*syscall.Stat_t)
 	if !ok {

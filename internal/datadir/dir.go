@@ -1,0 +1,221 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"kleeblatt/gossip/swim"
+)
+
+// Dir is an open data directory, locked by this process. It is not safe for concurrent use, except that SavePeers
+// may run concurrently with NextEpoch.
+type Dir struct {
+	dir      string // "" if the node has no directory
+	name     string
+	epoch    uint64 // the latest epoch issued
+	lock     *os.File
+	warnings []error
+}
+
+const (
+	identityFile     = "life"
+	lockFile         = "lock"
+	identityHeader   = "kleeblatt life 1"
+	maxIdentityBytes = 4096 // the file has three short lines
+)
+
+// ErrEpochExhausted is returned when the epoch cannot increase, because a node announced the maximum value.
+var ErrEpochExhausted = errors.New("the cluster has recorded the highest possible epoch for this node's name: choose another --name")
+
+// Open creates the directory if necessary, locks it and reads the identity file. If dir is empty, the state is
+// kept in memory only. Open returns an error for operator mistakes: the directory belongs to a node of another
+// name, is in use, or is a file. Faults of the directory itself are reported by Warnings.
+func Open(dir, name string) (*Dir, error) {
+	d := &Dir{dir: dir, name: name}
+	if dir == "" {
+		return d, nil
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, fs.ErrExist) {
+			return nil, errNotDir(dir)
+		}
+		d.warn("created", err)
+		d.dir = ""
+		return d, nil
+	}
+	var err error
+	if d.lock, err = lockDir(filepath.Join(dir, lockFile)); errors.Is(err, errLocked) {
+		return nil, fmt.Errorf("data directory %s is in use by another process: give each node its own --data", dir)
+	}
+	// Other lock errors are ignored: the cluster detects duplicate nodes, and a write reports any other fault.
+	stored, epoch, err := readIdentity(dir)
+	if err != nil {
+		epoch = d.recoverIdentity(err)
+	}
+	if err := checkOwner(dir, stored, name); err != nil {
+		d.Close()
+		return nil, err
+	}
+	d.epoch = epoch
+	d.removeTempFiles()
+	return d, nil
+}
+
+// NextEpoch returns an epoch that is above all earlier ones and above known, the highest epoch that the cluster
+// has recorded for this name (0 if none). It is at least the Unix time in milliseconds. NextEpoch writes it to
+// disk before returning, so the caller may announce it. If the write fails at startup (known is 0), the clock must
+// be past the previous epoch, because the next run then relies on the clock. If it fails in a running node,
+// NextEpoch returns a usable epoch along with the error.
+func (d *Dir) NextEpoch(known uint64, now time.Time) (uint64, error) {
+	last, clock := max(d.epoch, known), uint64(max(0, now.UnixMilli()))
+	if last == math.MaxUint64 {
+		return 0, ErrEpochExhausted
+	}
+	epoch := max(last+1, clock)
+	if err := d.write(epoch); err != nil {
+		switch {
+		case known > 0:
+			d.epoch = epoch
+			return epoch, describe(d.dir, "written", err)
+		case clock <= last:
+			return 0, errClockBehind(now, last, describe(d.dir, "written", err))
+		}
+		d.warn("written", err)
+	}
+	d.epoch = epoch
+	return epoch, nil
+}
+
+// Close releases the lock.
+func (d *Dir) Close() error {
+	if d.lock == nil {
+		return nil
+	}
+	lock := d.lock
+	d.lock = nil
+	return lock.Close()
+}
+
+func (d *Dir) write(epoch uint64) error {
+	if d.dir == "" {
+		return nil
+	}
+	return replaceFile(d.dir, identityFile, fmt.Sprintf("%s\nname %s\nepoch %d\n", identityHeader, d.name, epoch))
+}
+
+// replaceFile replaces a file atomically: a crash leaves either the old or the new content.
+func replaceFile(dir, name, text string) error {
+	tmp, err := os.CreateTemp(dir, name+".*")
+	if err != nil {
+		return err
+	}
+	_, err = tmp.WriteString(text)
+	if err == nil {
+		err = tmp.Sync()
+	}
+	if err2 := tmp.Close(); err == nil {
+		err = err2
+	}
+	if err == nil {
+		err = os.Rename(tmp.Name(), filepath.Join(dir, name))
+	}
+	if err != nil {
+		os.Remove(tmp.Name())
+		return err
+	}
+	return syncDir(dir)
+}
+
+// readFile returns the content of a file of at most limit bytes, a multiple of 1 KiB.
+func readFile(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be read: %w", path, errors.Unwrap(err))
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, limit+1))
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot be read: %w", path, errors.Unwrap(err))
+	}
+	if int64(len(b)) > limit {
+		return nil, fmt.Errorf("%s is larger than %dKiB", path, limit>>10)
+	}
+	return b, nil
+}
+
+// readIdentity reads the identity file. It returns zero values if the file does not exist.
+func readIdentity(dir string) (name string, epoch uint64, err error) {
+	path := filepath.Join(dir, identityFile)
+	b, err := readFile(path, maxIdentityBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", 0, nil
+	}
+	if err != nil {
+		return "", 0, err
+	}
+	if len(b) == 0 {
+		return "", 0, fmt.Errorf("%s is empty, possibly because of a full disk or a crash", path)
+	}
+	if name, epoch, err = parseIdentity(string(b)); err != nil {
+		return "", 0, fmt.Errorf("%s: %w", path, err)
+	}
+	return name, epoch, nil
+}
+
+var errFormat = errors.New("unrecognized file format")
+
+func parseIdentity(s string) (name string, epoch uint64, err error) {
+	lines := strings.Split(s, "\n")
+	if len(lines) != 4 || lines[0] != identityHeader || lines[3] != "" {
+		return "", 0, errFormat
+	}
+	name, ok1 := strings.CutPrefix(lines[1], "name ")
+	number, ok2 := strings.CutPrefix(lines[2], "epoch ")
+	epoch, err = strconv.ParseUint(number, 10, 64)
+	if !ok1 || !ok2 || err != nil || !swim.ValidName(name) {
+		return "", 0, errFormat
+	}
+	return name, epoch, nil
+}
+
+// Check returns the error that Open would return, except that it accepts a directory in use. It modifies nothing.
+func Check(dir, name string) error {
+	if dir == "" {
+		return nil
+	}
+	if st, err := os.Stat(dir); errors.Is(err, syscall.ENOTDIR) || err == nil && !st.IsDir() {
+		return errNotDir(dir)
+	}
+	return checkOwner(dir, StoredName(dir), name)
+}
+
+func errNotDir(dir string) error {
+	return fmt.Errorf("data directory %s is a file: set --data to a directory", dir)
+}
+
+// checkOwner returns an error if the stored name is another node's.
+func checkOwner(dir, stored, name string) error {
+	if stored == "" || stored == name {
+		return nil
+	}
+	return fmt.Errorf("data directory %s belongs to node %s: use --name %s, or start %s with another --data", dir, stored, stored, name)
+}
+
+// StoredName returns the name of the node that owns the directory. It returns "" if there is none, or if the
+// identity file is unreadable, which Open reports.
+func StoredName(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	name, _, _ := readIdentity(dir)
+	return name
+}

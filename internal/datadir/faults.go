@@ -1,0 +1,104 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// errLocked means that another process holds the lock of a data directory.
+var errLocked = errors.New("locked by another process")
+
+// damagedSuffix is appended to the name of an unreadable identity file when it is moved aside.
+const damagedSuffix = ".damaged"
+
+// degradedNotice explains the consequence of an unusable directory.
+const degradedNotice = "the node starts anyway, but cannot persist its name, its epoch or its peers' addresses"
+
+// Warnings returns the non-fatal faults found so far, each with its cause and remedy, for the caller to log.
+func (d *Dir) Warnings() []error { return d.warnings }
+
+func (d *Dir) warn(action string, err error) {
+	d.warnings = append(d.warnings, fmt.Errorf("%w: %s", describe(d.dir, action, err), degradedNotice))
+}
+
+// describe returns an error that names the failed action, its cause and the remedy.
+func describe(dir, action string, err error) error {
+	cause := err
+	for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
+		cause = next // omit the name of the deleted temporary file
+	}
+	return fmt.Errorf("data directory %s cannot be %s: %w: %s", dir, action, cause, remedy(dir, err))
+}
+
+func remedy(dir string, err error) string {
+	switch {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return "free some disk space"
+	case errors.Is(err, syscall.EROFS):
+		return "mount it read-write, or choose another directory with --data"
+	case errors.Is(err, fs.ErrPermission):
+		if owner, ok := ownerOf(dir); ok && os.Getuid() != owner {
+			return fmt.Sprintf("it is owned by user %d, but this process runs as user %d: chown -R %[2]d %s",
+				owner, os.Getuid(), dir)
+		}
+		return fmt.Sprintf("grant user %d write access, or choose another directory with --data", os.Getuid())
+	}
+	return "check the disk, or choose another directory with --data"
+}
+
+// ownerOf returns the id of the user who owns path.
+func ownerOf(path string) (user int, ok bool) {
+	st, err := os.Stat(path)
+	if err != nil {
+		return 0, false
+	}
+	return fileOwner(st)
+}
+
+// errClockBehind returns the error that prevents a start when the epoch can be neither stored nor derived from the
+// clock. The next start could reuse the epoch, and peers would then treat that incarnation as outdated.
+func errClockBehind(now time.Time, last uint64, why error) error {
+	const day = "2006-01-02 15:04:05 MST"
+	return fmt.Errorf("the system time is %s, but this node already ran at %s and cannot record the new start: correct "+
+		"the clock, or fix this error: %w",
+		now.UTC().Format(day), time.UnixMilli(int64(last)).UTC().Format(day), why)
+}
+
+// recoverIdentity handles an unreadable identity file, which a crash, a copy or another user can leave behind. It
+// returns the file's modification time as an estimate of the lost epoch. A non-empty file is moved aside, because
+// it may belong to another program.
+func (d *Dir) recoverIdentity(err error) (epoch uint64) {
+	path := filepath.Join(d.dir, identityFile)
+	st, err2 := os.Stat(path)
+	if err2 == nil {
+		epoch = uint64(max(0, st.ModTime().UnixMilli()))
+	}
+	aside := ""
+	if err2 == nil && st.Size() > 0 && os.Rename(path, path+damagedSuffix) == nil {
+		aside = "; the old content was moved to " + path + damagedSuffix
+	}
+	d.warnings = append(d.warnings, fmt.Errorf("%w: node %s starts with fresh state. If it had a different name, set "+
+		"that with --name%s", err, d.name, aside))
+	return epoch
+}
+
+// removeTempFiles deletes the temporary files of writes that a crash interrupted. This is safe only while the
+// directory is locked.
+func (d *Dir) removeTempFiles() {
+	if d.lock == nil {
+		return
+	}
+	files, _ := os.ReadDir(d.dir)
+	for _, f := range files {
+		name, number, ok := strings.Cut(f.Name(), ".")
+		if ok && (name == identityFile || name == peersFile) && strings.Trim(number, "0123456789") == "" {
+			os.Remove(filepath.Join(d.dir, f.Name()))
+		}
+	}
+}
