@@ -23,7 +23,7 @@ func TestPoints(t *testing.T) {
 }
 
 // The p99 covers only the calls since the previous sample.
-func TestP99(t *testing.T) {
+func TestLatencyPercentile(t *testing.T) {
 	for _, c := range []struct {
 		times []uint64
 		want  float64
