@@ -13,7 +13,7 @@ KILLS       := 0
 FAULTS      := 50
 CROWD       := 10000
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
-RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)' $(SELDOM)
+RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
 # What a release is called, and what its program says of the source. Other builds inside of a clone have the commit from Go.
 VERSION      = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/node/count.go)
 COMMIT       = $(shell git describe --always --dirty --abbrev=40 --exclude='*')
@@ -30,9 +30,7 @@ PROCESSORS  := amd64 arm64
 LINUX       := $(PROCESSORS) arm
 SYSTEMS     := linux darwin windows
 RESULTS     := chaos/report/testdata/results
-# Code that runs seldom gets smaller if functions are not copied into their callers.
-SELDOM      := $(addsuffix =-l,$(addprefix -gcflags=,github.com/hashicorp/... github.com/goccy/... github.com/tetratelabs/... kleeblatt/internal/config kleeblatt/internal/admin))
-SLIM        := -tags slim,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/goccy/...=-l -gcflags=kleeblatt/internal/config=-l
+SLIM        := -tags slim,nethttpomithttp2
 
 # What build, test and vet compile is the same only if they are told the same; otherwise each compiles Go's own library anew.
 # The compiler spends a quarter of its time on collecting garbage, unless it may use more memory.

@@ -44,5 +44,3 @@ require (
 	github.com/x448/float16 v0.8.4 // indirect
 	golang.org/x/net v0.60.0 // indirect
 )
-
-replace github.com/miekg/dns => ./gossip/swim/nodns

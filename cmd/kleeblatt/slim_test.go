@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -16,16 +17,14 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-const (
-	// slimFlags are those of "make slim". The second tag is the standard library's, and leaves HTTP/2 out.
-	slimFlags = "-tags slim,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/goccy/...=-l -gcflags=kleeblatt/internal/config=-l"
-)
+// slimFlags are those of "make slim". The second tag is the standard library's, and leaves HTTP/2 out.
+const slimFlags = "-tags slim,nethttpomithttp2"
 
 // TestProcessSlim: a slim node serves clients and forms a cluster with a full one. What it does not have it
 // refuses in plain words.
 func TestProcessSlim(t *testing.T) {
 	c := newCluster(t, 2)
-	if text, err := os.ReadFile("../../Makefile"); err != nil || !strings.Contains(string(text), slimFlags) {
+	if text, err := os.ReadFile("../../Makefile"); err != nil || !strings.Contains(string(text), slimFlags+"\n") {
 		t.Errorf("make slim has other flags than %s (%v)", slimFlags, err)
 	}
 	program, err := buildSlim()
@@ -33,9 +32,11 @@ func TestProcessSlim(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(filepath.Dir(program)) })
-	if info, err := os.Stat(program); err == nil {
-		t.Logf("the slim binary has %d bytes", info.Size())
+	info, err := os.Stat(program)
+	if err != nil {
+		t.Fatal(err)
 	}
+	t.Logf("the slim binary for %s has %d bytes", runtime.GOARCH, info.Size())
 	slim, full := c.nodes[0], c.nodes[1]
 	slim.program = buildSlim
 	slim.start()

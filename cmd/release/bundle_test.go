@@ -105,18 +105,18 @@ func TestLicences(t *testing.T) {
 	if all, err := Modules(ownBinary(t)); err != nil || all[0] != "kleeblatt" {
 		t.Errorf("%q, %v", all, err)
 	}
-	b, err := Licences([]string{"kleeblatt", "github.com/miekg/dns", "github.com/goccy/go-yaml"}) // a folder of ours replaces the second
+	b, err := Licences([]string{"kleeblatt", "github.com/miekg/dns", "github.com/goccy/go-yaml"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	parts := strings.Split(string(b), "\n======== ")[1:]
-	for _, want := range []string{"kleeblatt: LICENSE\n", "github.com/goccy/go-yaml@v", "the library of Go: LICENSE\n"} {
+	for _, want := range []string{"kleeblatt: LICENSE\n", "github.com/miekg/dns@v", "github.com/goccy/go-yaml@v", "the library of Go: LICENSE\n"} {
 		if !slices.ContainsFunc(parts, func(p string) bool { return strings.HasPrefix(p, want) }) {
 			t.Errorf("there is no text of %s", want)
 		}
 	}
 	for _, p := range parts {
-		if len(p) < 200 || strings.HasPrefix(p, "github.com/miekg/") {
+		if len(p) < 200 {
 			t.Errorf("this is no licence: %s", p)
 		}
 	}

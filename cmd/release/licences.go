@@ -31,13 +31,10 @@ func Modules(binary []byte) ([]string, error) {
 	return modules, nil
 }
 
-// ownPart is a module in whose place there is a folder of ours, under the licence of the main module.
-const ownPart = "{{if and .Replace (not .Replace.Version)}}{{else}}"
-
 // Licences are the texts of these modules, and of Go's own library. It runs go in the folder of the main module,
 // to find them.
 func Licences(modules []string) ([]byte, error) {
-	words := append([]string{"list", "-m", "-f", ownPart + "{{.Path}}{{with .Version}}@{{.}}{{end}}\t{{.Dir}}{{end}}"}, modules...)
+	words := append([]string{"list", "-m", "-f", "{{.Path}}{{with .Version}}@{{.}}{{end}}\t{{.Dir}}"}, modules...)
 	folders, err := output("go", words...)
 	if err != nil {
 		return nil, err
@@ -49,9 +46,6 @@ func Licences(modules []string) ([]byte, error) {
 	text := bytes.NewBufferString(licencesHead)
 	for _, line := range append(strings.Split(folders, "\n"), "the library of Go\t"+library) {
 		name, folder, _ := strings.Cut(line, "\t")
-		if line == "" {
-			continue
-		}
 		if err := appendLicences(text, name, folder); err != nil {
 			return nil, err
 		}

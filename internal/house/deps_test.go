@@ -56,3 +56,10 @@ func stderrOf(err error) string {
 	}
 	return ""
 }
+
+// TestNoReplace checks that go.mod replaces no module. In a go.work, a replacement applies to every other project too.
+func TestNoReplace(t *testing.T) {
+	if strings.Contains(read(t, "go.mod"), "=>") {
+		t.Error("go.mod has a replace directive")
+	}
+}
