@@ -13,7 +13,7 @@ import (
 )
 
 // version is set by the linker for releases.
-var version = "0.1-dev"
+var version = "0.3"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 

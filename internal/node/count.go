@@ -36,7 +36,7 @@ var startedAt = time.Now()
 const liveTimeout = 5 * time.Second
 
 // Version is the program's version; the linker sets it for releases.
-var Version = "0.1-dev"
+var Version = "0.3"
 
 var errStuck = errors.New("an event loop has been stalled for 5 s")
 

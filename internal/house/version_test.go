@@ -1,0 +1,28 @@
+package house
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestVersion checks that every file that states the version agrees with the node.
+func TestVersion(t *testing.T) {
+	m := regexp.MustCompile(`(?m)^var Version = "(.*)"`).FindStringSubmatch(read(t, "internal/node/count.go"))
+	if m == nil {
+		t.Fatal("internal/node/count.go does not define Version, which the Makefile reads")
+	}
+	version, semver := m[1], m[1]
+	if strings.Count(version, ".") == 1 {
+		semver += ".0" // npm requires three numbers
+	}
+	for path, want := range map[string]string{
+		"cmd/kleeblatt-chaos/main.go": `var version = "` + version + `"`,
+		"cmd/release/kubernetes.yaml": "image: kleeblatt:" + version + "\n",
+		"transport/js/package.json":   `"version": "` + semver + `"`,
+	} {
+		if !strings.Contains(read(t, path), want) {
+			t.Errorf("%s lacks %q", path, want)
+		}
+	}
+}
