@@ -52,13 +52,15 @@ func TestProcessSlim(t *testing.T) {
 		return err == nil && strings.Contains(who, "slim") && len(heard) > 0
 	})
 
-	answer, err := http.Get("http://" + slim.client + "/kleeblatt.js")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer answer.Body.Close()
-	if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusNotFound || !strings.Contains(string(text), "slim build") {
-		t.Errorf("the client for pages: %d %s", answer.StatusCode, text)
+	for _, path := range []string{"/kleeblatt.js", "/kleeblatt.tgz"} {
+		answer, err := http.Get("http://" + slim.client + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusNotFound || !strings.Contains(string(text), "slim build") {
+			t.Errorf("%s: %d %s", path, answer.StatusCode, text)
+		}
 	}
 
 	cert, key, err := certs.Loopback().Write(t.TempDir(), "node")

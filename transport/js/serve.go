@@ -20,7 +20,7 @@ import (
 var sources embed.FS
 
 // types are those of the files, by the end of their names. Browsers run a module only if it is JavaScript by its type.
-var types = map[string]string{".js": "text/javascript; charset=utf-8", ".ts": "application/typescript; charset=utf-8"}
+var types = map[string]string{".js": "text/javascript; charset=utf-8", ".ts": "application/typescript; charset=utf-8", ".tgz": "application/gzip"}
 
 // comment is a line of JavaScript that has nothing else.
 var comment = regexp.MustCompile(`(?m)^ *(//.*|/\*\*.*\*/|/\*\*|\* .*|\*/)$`)
@@ -48,6 +48,9 @@ var files = sync.OnceValue(func() map[string]file {
 		sum := sha256.Sum256(plain)
 		all["/"+e.Name()] = file{plain: plain, small: small.Bytes(), tag: hex.EncodeToString(sum[:8])}
 	}
+	packed := Package()
+	sum := sha256.Sum256(packed)
+	all["/kleeblatt.tgz"] = file{plain: packed, tag: hex.EncodeToString(sum[:8])} // already compressed
 	return all
 })
 
@@ -62,7 +65,7 @@ func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-cache")
 	h.Set("Vary", "Accept-Encoding")
 	h.Set("X-TypeScript-Types", "./kleeblatt.d.ts") // Deno reads it
-	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if f.small != nil && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
 		body, f.tag = f.small, f.tag+"-gzip"
 	}
