@@ -117,14 +117,14 @@ image: build ## bin/kleeblatt.oci.tar: a container's image for the CPUs in LINUX
 release: NODE = kleeblatt/internal/node
 release: STAMP = -X $(NODE).Version=$(VERSION) -X $(NODE).Commit=$(COMMIT) -X $(NODE).Date=$(DATE) -X main.version=$(VERSION)
 release: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
-release: image ## bin/release: archives for Linux, macOS and Windows, Debian packages, the image, checksums; VERSION=1.2 names them
+release: image ## bin/release: archives, Debian packages, the image, the npm package, checksums; LINUX=amd64 SYSTEMS=linux builds one platform
 	rm -rf bin/release bin/share && mkdir -p bin/release bin/share
 	for s in $(filter-out linux,$(SYSTEMS)); do for p in $(PROCESSORS); do GOOS=$$s GOARCH=$$p $(RELEASE) -o bin/$$s-$$p/ ./cmd/kleeblatt || exit 1; done; done
 	bin/kleeblatt completion bash >bin/share/kleeblatt.bash
 	bin/kleeblatt completion zsh >bin/share/_kleeblatt
 	bin/kleeblatt completion fish >bin/share/kleeblatt.fish
 	bin/kleeblatt man | gzip -9n >bin/share/kleeblatt.1.gz
-	cp cmd/release/README.md cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
+	cp cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
 	bin/kleeblatt-chaos bundle --with bin/share --out bin/release $(LINUX:%=bin/linux-%/kleeblatt) $(foreach s,$(filter-out linux,$(SYSTEMS)),$(PROCESSORS:%=bin/$(s)-%/kleeblatt*))
 	for p in $(LINUX); do ARCH=$$p DEB_ARCH=$$(echo $$p | sed 's/^arm$$/arm7/') VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
 	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/

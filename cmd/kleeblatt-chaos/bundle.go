@@ -4,18 +4,20 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"kleeblatt/cmd/release"
+	"kleeblatt/transport/js"
 )
 
 const bundleUsage = `usage: kleeblatt-chaos bundle --with FOLDER --out FOLDER BINARY…
 
-Makes an archive of each binary of kleeblatt, with the files of a folder, for people who install it by hand. It
-also writes LICENSES into that folder: the texts of all parts that are linked into the binaries. make release
-calls it.
+Packs each kleeblatt binary into an archive, together with the files in --with. It first writes the manual (docs/)
+and the licences of all linked modules (LICENSES) into that folder. It also writes the npm package kleeblatt.tgz
+to --out. Run it in the root of the source tree, as make release does.
 
 `
 
@@ -68,20 +70,12 @@ func writeBundles(files []string, with, to string, o release.Options, out io.Wri
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(with, "LICENSES"), licences, 0o644); err != nil {
-		return err
-	}
-	entries, err := os.ReadDir(with)
+	more, err := fillShare(with, licences)
 	if err != nil {
 		return err
 	}
-	var more []release.File
-	for _, e := range entries {
-		b, err := os.ReadFile(filepath.Join(with, e.Name()))
-		if err != nil {
-			return err
-		}
-		more = append(more, release.File{Name: e.Name(), Mode: 0o644, Text: b})
+	if err := os.WriteFile(filepath.Join(to, "kleeblatt.tgz"), js.Package(), 0o644); err != nil {
+		return err
 	}
 	for i, b := range binaries {
 		platform, err := release.Platform(b)
@@ -98,4 +92,34 @@ func writeBundles(files []string, with, to string, o release.Options, out io.Wri
 		fmt.Fprintf(out, "%s: the binary has %d bytes, the archive %d\n", name, len(b), len(packed))
 	}
 	return nil
+}
+
+// fillShare writes the licences and the manual into folder, and returns all files that it then holds.
+func fillShare(folder string, licences []byte) (files []release.File, err error) {
+	if err := os.WriteFile(filepath.Join(folder, "LICENSES"), licences, 0o644); err != nil {
+		return nil, err
+	}
+	manual, err := release.Manual(os.DirFS("."))
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range manual {
+		name := filepath.Join(folder, "docs", f.Name)
+		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+			return nil, err
+		}
+		if err := os.WriteFile(name, f.Text, f.Mode); err != nil {
+			return nil, err
+		}
+	}
+	tree := os.DirFS(folder)
+	err = fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		text, err := fs.ReadFile(tree, name)
+		files = append(files, release.File{Name: name, Mode: 0o644, Text: text})
+		return err
+	})
+	return files, err
 }

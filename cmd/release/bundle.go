@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// File is a file of an archive for people.
+// File is a file in a release archive.
 type File struct {
 	Name string
 	Mode fs.FileMode
 	Text []byte
 }
 
-// Platform is the system and the processor that a binary is for, in the words of Go: "linux-amd64".
+// Platform returns the GOOS and GOARCH of a binary, such as "linux-amd64".
 func Platform(binary []byte) (string, error) {
 	info, err := buildinfo.Read(bytes.NewReader(binary))
 	if err != nil {
@@ -32,13 +32,13 @@ func Platform(binary []byte) (string, error) {
 		on[s.Key] = s.Value
 	}
 	if on["GOOS"] == "" || on["GOARCH"] == "" {
-		return "", errors.New("the binary does not say what system it is for")
+		return "", errors.New("the binary has no GOOS or GOARCH in its build information")
 	}
 	return on["GOOS"] + "-" + on["GOARCH"], nil
 }
 
-// Bundle packs the binary and the files that go with it, in a folder: as a zip for Windows, and as a tar.gz for
-// all others. The same files give the same bytes.
+// Bundle packs the binary and its accompanying files into one top-level directory of an archive: a zip file for
+// Windows, and a tar.gz file otherwise. The result is reproducible.
 func Bundle(binary []byte, platform string, with []File, o Options) (name string, packed []byte, err error) {
 	folder := fmt.Sprintf("%s-%s-%s", o.Name, o.Version, platform)
 	program, ending, pack := o.Name, ".tar.gz", packTar

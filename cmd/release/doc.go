@@ -1,21 +1,21 @@
-// Package release makes what users install. README.md beside it is their page for the first day. make release
-// also takes the files beside it: the unit for systemd, the configuration and the scripts of the Debian package,
-// the manifest for Kubernetes, and what Prometheus and Grafana need.
+// Package release builds the files that users install. docs/installation.md describes them. This directory also holds
+// the static files of a release: the systemd unit, the Debian package's configuration and scripts, the Kubernetes
+// manifest, the Prometheus alert rules and the Grafana dashboard.
 //
-// Bundle packs a binary for people, with the files that go with it, and Licences gathers the texts of all parts
-// that are linked in.
+// [Bundle] packs a binary and its accompanying files into an archive. [Manual] collects the manual, and [Licences] the
+// licences of all linked modules.
 //
-// Write makes an OCI image archive, without a container engine: a layer with the static binary and the
-// configuration of a node that listens on all addresses, nothing else.
+// [Write] builds an OCI image archive without a container engine. The image has one layer, with the static binary and
+// a configuration that listens on all addresses.
 //
-//	binary (its ELF head says for which processor) ─▶ layer ─▶ config ─▶ manifest ─▶ [index of several] ─▶ tar
+//	binary (its ELF header gives the architecture) ─▶ layer ─▶ config ─▶ manifest ─▶ [multi-platform index] ─▶ tar
 //
-// The archive is the image layout of the OCI image specification 1.1, in a tar file. All times are one, all
-// owners and orders fixed: the same binary gives the same bytes. It also holds the manifest.json
-// that docker load needs unless it uses the containerd image store.
+// The archive is a tar file in the image layout of the OCI image specification 1.1. Timestamps, owners and file order
+// are fixed, so the same binary always gives the same bytes. The archive also holds the manifest.json that docker load
+// needs unless it uses the containerd image store. [Read] parses and validates an archive, except for manifest.json.
 //
-// There are no certificates of authorities in it, as a node asks nobody over TLS; the tools take --ca FILE.
+// The image contains no CA certificates, because a node makes no TLS connections to third parties. The command-line
+// tools accept --ca FILE.
 //
-// No state: each is a function of its arguments, but for Licences, which asks go where the modules are. Read is
-// the way back of Write, and checks the layout, but not manifest.json.
+// The package has no state. Every function depends only on its arguments, except that Licences runs go to locate modules.
 package release

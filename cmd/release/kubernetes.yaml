@@ -1,5 +1,5 @@
-# Three nodes of kleeblatt. First put the image into a registry that the cluster reads, name it below, and make
-# the secrets, which stay out of this file:
+# A three-node kleeblatt cluster. Push the image to a registry that your cluster can read, and set image: below.
+# Then create the secret and apply this file:
 #
 #   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 3650 \
 #     -subj /CN=kleeblatt-nodes -addext subjectAltName=DNS:kleeblatt-nodes -keyout admin.key -out admin.crt
@@ -39,11 +39,11 @@ data:
     cert: /run/secrets/kleeblatt/admin.crt
     key: /run/secrets/kleeblatt/admin.key
     health: 0.0.0.0:9091
-    drain_delay: 5s        # of drain_timeout: until nobody is sent here any more
+    drain_delay: 5s        # part of drain_timeout; lets the Service stop sending clients
     drain_timeout: 30s
-    limits: {outbox_total: 256MiB} # well below the memory that the container may have
+    limits: {outbox_total: 256MiB} # well below the container's memory limit
 ---
-# The name by which the nodes find each other and Prometheus finds them, before they are ready.
+# Lets the nodes and Prometheus find every node, even before it is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -68,7 +68,7 @@ spec:
   ports:
     - {name: wamp, port: 8080}
 ---
-# Maintenance of machines takes one node at a time.
+# Maintenance may evict only one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -18,7 +18,7 @@ const licencesHead = `The program consists of the parts below. Each has its own 
 // licenceFile is what modules call the files that have to go with their code.
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents)`)
 
-// Modules are those that are linked into a binary, the main one first.
+// Modules returns the paths of the modules that are linked into a binary, starting with the main module.
 func Modules(binary []byte) ([]string, error) {
 	info, err := buildinfo.Read(bytes.NewReader(binary))
 	if err != nil {
@@ -31,8 +31,8 @@ func Modules(binary []byte) ([]string, error) {
 	return modules, nil
 }
 
-// Licences are the texts of these modules, and of Go's own library. It runs go in the folder of the main module,
-// to find them.
+// Licences returns the licence texts of the modules and of the Go standard library. It runs go to locate them, so the
+// working directory must be inside the main module.
 func Licences(modules []string) ([]byte, error) {
 	words := append([]string{"list", "-m", "-f", "{{.Path}}{{with .Version}}@{{.}}{{end}}\t{{.Dir}}"}, modules...)
 	folders, err := output("go", words...)

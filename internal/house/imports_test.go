@@ -48,7 +48,7 @@ var mayImport = map[string][]string{
 	"internal/node":         {"crdt", "broker", "gossip", "transport", "internal"},
 	"chaos":                 {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
 	"cmd/kleeblatt":         {"internal/node", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
-	"cmd/kleeblatt-chaos":   {"chaos", "cmd/release"},
+	"cmd/kleeblatt-chaos":   {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":           nil,
 }
 

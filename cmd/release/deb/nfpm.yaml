@@ -5,9 +5,9 @@ version: ${VERSION}
 section: net
 maintainer: The kleeblatt authors
 description: |-
-  WAMP router that runs as any number of equal nodes
-  Publish and subscribe, and remote procedure calls, over WebSocket and
-  RawSocket. There is no leader, no quorum and no database.
+  clustered WAMP router for publish/subscribe and RPC
+  Routes events and remote procedure calls over WebSocket and RawSocket.
+  The cluster needs no leader, quorum or database.
 license: MIT
 depends: [passwd]
 scripts:
@@ -23,4 +23,4 @@ contents:
   - {src: bin/share/kleeblatt.fish, dst: /usr/share/fish/vendor_completions.d/kleeblatt.fish, file_info: {mode: 0644}}
   - {src: bin/share/kleeblatt.1.gz, dst: /usr/share/man/man1/kleeblatt.1.gz, file_info: {mode: 0644}}
   - {src: bin/share/LICENSES, dst: /usr/share/doc/kleeblatt/copyright, file_info: {mode: 0644}}
-  - {src: cmd/release/README.md, dst: /usr/share/doc/kleeblatt/README.md, file_info: {mode: 0644}}
+  - {src: bin/share/docs, dst: /usr/share/doc/kleeblatt, type: tree}
