@@ -1,0 +1,161 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/node"
+)
+
+const installationPage = "../../docs/installation.md"
+
+// These programs subscribe at the URL in their argument, and print each event.
+const (
+	goSubscriber = `package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+
+	"kleeblatt/transport/client"
+)
+
+func main() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, os.Args[1:], nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if _, err := c.Subscribe(ctx, "com.example.greeting", nil, func(e *client.Event) { fmt.Println("received", e) }); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("subscribed")
+	select {}
+}
+`
+	jsSubscriber = `import {connect} from "kleeblatt";
+const session = await connect(process.argv[2]);
+await session.subscribe("com.example.greeting", ({args}) => console.log("received", JSON.stringify(args)));
+console.log("subscribed");
+`
+)
+
+// TestInstallation runs the commands of the installation page in temporary directories, against a local git repository
+// with the current source. Each installed binary and library then has to route an event.
+func TestInstallation(t *testing.T) {
+	js := os.Getenv("KLEEBLATT_NODE")
+	if js == "" {
+		t.Skip("set KLEEBLATT_NODE; the test also needs git, make, npm and dpkg-deb")
+	}
+	c := newCluster(t, 2)
+	repository, work := publishSource(t), t.TempDir()
+	shell(t, work, pageCommands(t, "git clone URL", "URL", "file://"+repository), "GOBIN="+work+"/bin")
+	shell(t, work+"/kleeblatt", "make release LINUX="+runtime.GOARCH+" SYSTEMS=linux\ncd bin/release\nsha256sum -c SHA256SUMS\n"+
+		"dpkg-deb -x kleeblatt_*.deb ../../../deb\ntar -xzf kleeblatt-*.tar.gz -C ../../..\ncp kleeblatt.tgz ../../..\ncd ../../..\nrm -rf kleeblatt")
+	installed, packaged := work+"/bin/kleeblatt", work+"/deb/usr/bin/kleeblatt"
+	for i, binary := range []string{installed, packaged} {
+		c.nodes[i].program = func() (string, error) { return binary, nil }
+		c.nodes[i].within = []string{"env", "-C", work}
+		c.nodes[i].start()
+	}
+	c.awaitMesh()
+	n1, n2 := c.nodes[0], c.nodes[1]
+
+	// routes starts a subscriber, and publishes with the given binary at the given node until the event arrives.
+	routes := func(t *testing.T, publisher string, at *proc, dir string, words ...string) {
+		s := startSubscriber(t, t.Name(), dir, words...)
+		eventually(t, "the subscription", func() bool { return strings.Contains(s.out.String(), "subscribed") })
+		eventually(t, "the event", func() bool {
+			shell(t, work, publisher+" pub --ack --url "+at.ws()+" com.example.greeting hello")
+			return strings.Contains(s.out.String(), `["hello"]`)
+		})
+		t.Log(strings.TrimSpace(s.out.String()))
+	}
+	t.Run("go install", func(t *testing.T) {
+		t.Log(shell(t, work, installed+" version"))
+		routes(t, installed, n1, work, installed, "sub", "--url", n1.ws(), "com.example.greeting")
+	})
+	t.Run("Debian package", func(t *testing.T) {
+		t.Log(shell(t, work, packaged+" version"))
+		routes(t, packaged, n2, work, packaged, "sub", "--url", n2.ws(), "com.example.greeting")
+	})
+	t.Run("manual", func(t *testing.T) {
+		// cmd/release tests the links. Here the package and the archive have to contain the same, complete folder.
+		shell(t, work, "diff -r -x copyright deb/usr/share/doc/kleeblatt kleeblatt-"+node.Version+"-linux-*/docs\n"+
+			"cd deb/usr/share/doc/kleeblatt\nls README.md installation.md files/cmd/release/kleeblatt.service")
+	})
+	t.Run("Go library", func(t *testing.T) {
+		dir := t.TempDir()
+		writeFile(t, dir+"/main.go", goSubscriber)
+		// A module cache of its own keeps this run's v0.3.0 out of the real one, which serves the dependencies.
+		proxies := shell(t, dir, `echo "file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)"`)
+		t.Log(shell(t, dir, "go mod init example.com/app\n"+pageCommands(t, "go mod edit")+"go build -o app\ngrep '^replace' go.mod",
+			"GOMODCACHE="+t.TempDir(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -modcacherw", "GOPROXY="+proxies, "GOSUMDB=off",
+			"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+filepath.Dir(repository)+"/.insteadOf",
+			"GIT_CONFIG_VALUE_0=https://git.example.com/team/", "GIT_ALLOW_PROTOCOL=file:https"))
+		routes(t, packaged, n2, dir, dir+"/app", n1.ws())
+	})
+	t.Run("npm package", func(t *testing.T) {
+		dir := t.TempDir()
+		writeFile(t, dir+"/package.json", "{}")
+		writeFile(t, dir+"/app.mjs", jsSubscriber)
+		t.Log(shell(t, dir, pageCommands(t, "npm install http", "127.0.0.1:8080", n2.client)+"npm ls --parseable --long kleeblatt | cut -d: -f2",
+			"npm_config_cache="+t.TempDir(), "npm_config_audit=false", "npm_config_fund=false", "npm_config_update_notifier=false",
+			"npm_config_loglevel=error", "npm_config_noproxy=127.0.0.1"))
+		routes(t, installed, n1, dir, js, "app.mjs", n2.ws())
+
+		for _, n := range c.nodes {
+			_, served, err := (&proc{admin: n.client}).get("/kleeblatt.tgz")
+			if err != nil || !bytes.Equal(served, []byte(page(t, work+"/kleeblatt.tgz"))) {
+				t.Errorf("%s serves a different package than make release writes (%v)", n.name, err)
+			}
+		}
+	})
+}
+
+// publishSource commits the working tree to a new bare repository, tags it, and returns the repository's path.
+func publishSource(t *testing.T) string {
+	t.Helper()
+	repository := filepath.Join(t.TempDir(), "kleeblatt.git")
+	shell(t, "../..", `git init -q --bare "$GIT_DIR"
+export GIT_WORK_TREE=.
+git -c core.compression=0 add -A
+git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false commit -q -m source
+git -c tag.gpgSign=false tag v`+node.Version+".0", "GIT_DIR="+repository)
+	return repository
+}
+
+// pageCommands returns the shell block of the installation page that contains the text, with pairs of strings replaced.
+func pageCommands(t *testing.T, containing string, replacements ...string) string {
+	t.Helper()
+	for _, rest := range strings.Split(page(t, installationPage), "```sh\n")[1:] {
+		if block, _, _ := strings.Cut(rest, "```"); strings.Contains(block, containing) {
+			return strings.NewReplacer(replacements...).Replace(block)
+		}
+	}
+	t.Fatalf("%s has no commands with %q", installationPage, containing)
+	return ""
+}
+
+// shell runs a script, stops the test if a command fails, and returns the standard output.
+func shell(t *testing.T, dir, script string, env ...string) string {
+	t.Helper()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	cmd.Dir, cmd.Stderr = dir, &stderr
+	cmd.Env = append(append(cmd.Environ(), "CGO_ENABLED=0", "GOWORK=off"), env...)
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s\n%v\n%s%s", script, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
