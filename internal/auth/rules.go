@@ -97,8 +97,8 @@ func NewRules(list []Rule) (*Rules, error) {
 // rules nor one that may call everything comes by it unawares.
 func Ends(procedure string) bool {
 	switch procedure {
-	case "wamp.session.kill", "wamp.session.kill_by_authid", "wamp.session.kill_by_authrole", "wamp.session.kill_all",
-		"wamp.registration.remove_callee", "wamp.subscription.remove_subscriber", "kleeblatt.cluster.forget":
+	case wamp.ProcedureSessionKill, wamp.ProcedureSessionKillByAuthID, wamp.ProcedureSessionKillByAuthRole, wamp.ProcedureSessionKillAll,
+		wamp.ProcedureRemoveCallee, wamp.ProcedureRemoveSubscriber, wamp.ProcedureForget:
 		return true
 	}
 	return false

@@ -81,9 +81,9 @@ func AppendSubscribeOptions(dst []byte, s wamp.Serializer, req uint64, o *Subscr
 		dst = appendKeyText(dst, s, "match", o.Match.String())
 	}
 	dst = appendKeyBool(dst, s, "get_retained", o.GetRetained)
-	dst = appendKeyBool(dst, s, "x_keep", o.Keep)
-	dst = appendKeyUint(dst, s, "x_newest", o.Newest)
-	dst = shutDict(appendKeyUint(dst, s, "x_barrier", o.Barrier), s)
+	dst = appendKeyBool(dst, s, wamp.OptionKeep, o.Keep)
+	dst = appendKeyUint(dst, s, wamp.OptionNewest, o.Newest)
+	dst = shutDict(appendKeyUint(dst, s, wamp.OptionBarrier, o.Barrier), s)
 	return shutList(appendText(dst, s, topic), s)
 }
 
@@ -134,11 +134,11 @@ func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []by
 	dst = appendKeyList(dst, s, "eligible_authid", o.EligibleAuthID, appendText[string])
 	dst = appendKeyList(dst, s, "eligible_authrole", o.EligibleAuthRole, appendText[string])
 	if o.Stream != "" {
-		dst = openList(appendKey(dst, s, "x_once"), s, 2)
+		dst = openList(appendKey(dst, s, wamp.OptionOnce), s, 2)
 		dst = shutList(appendUint(appendText(dst, s, o.Stream), s, o.StreamNumber), s)
 	}
 	if o.After != "" {
-		dst = appendKeyText(dst, s, "x_after", o.After)
+		dst = appendKeyText(dst, s, wamp.OptionAfter, o.After)
 	}
 	return shutDict(dst, s)
 }
@@ -146,7 +146,7 @@ func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []by
 // Receipt returns x_receipt from the details of PUBLISHED (Message.Dict), or "" if there is none.
 func Receipt(s wamp.Serializer, details []byte) (receipt string) {
 	EachEntry(s, details, func(key string, value []byte) {
-		if key == "x_receipt" {
+		if key == wamp.DetailReceipt {
 			receipt, _ = ReadValue(s, value).(string)
 		}
 	})
@@ -217,9 +217,9 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 	dst = appendKeyBool(dst, s, "forward_timeout", o.ForwardTimeout)
 	dst = appendKeyBool(dst, s, "force_reregister", o.ForceReregister)
 	if o.Owner != "" {
-		dst = appendKeyText(dst, s, "x_owner", o.Owner)
+		dst = appendKeyText(dst, s, wamp.OptionOwner, o.Owner)
 	}
-	dst = shutDict(appendKeyUint(dst, s, "x_barrier", o.Barrier), s)
+	dst = shutDict(appendKeyUint(dst, s, wamp.OptionBarrier, o.Barrier), s)
 	return shutList(appendText(dst, s, procedure), s)
 }
 

@@ -75,7 +75,7 @@ func AppendPublished(dst []byte, s wamp.Serializer, req, pub uint64) []byte {
 // {x_receipt: string}].
 func AppendPublishedReceipt(dst []byte, s wamp.Serializer, req, pub uint64, receipt []byte) []byte {
 	dst = appendUint(appendUint(openMessage(dst, s, 4, wamp.Published), s, req), s, pub)
-	return shutList(shutDict(appendKeyText(openDict(dst, s, 1), s, "x_receipt", receipt), s), s)
+	return shutList(shutDict(appendKeyText(openDict(dst, s, 1), s, wamp.DetailReceipt, receipt), s), s)
 }
 
 // AppendRegistered appends [REGISTERED, REGISTER.Request|id, Registration|id].

@@ -13,9 +13,9 @@ var optionNames = [...]string{
 	"acknowledge", "exclude_me", "disclose_me", "exclude", "eligible", "exclude_authid", "exclude_authrole",
 	"eligible_authid", "eligible_authrole", "retain", "get_retained", "match", "invoke", "mode", "receive_progress",
 	"progress", "timeout", "disclose_caller", "forward_timeout", "concurrency", "reason", "topic", "procedure", "caller",
-	"publisher", "x_barrier", "message", "ppt_scheme", "retained", "subscription", "registration",
+	"publisher", wamp.OptionBarrier, "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
-	"x_keep", "x_newest", "x_owner", "x_once", "x_after", "x_retain_required",
+	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter, wamp.OptionRetainRequired,
 }
 
 // String is the key of the lowest bit.
@@ -80,7 +80,7 @@ func optionOf(key []byte) Opt {
 		return OptCaller
 	case "publisher":
 		return OptPublisher
-	case "x_barrier":
+	case wamp.OptionBarrier:
 		return OptBarrier
 	case "message":
 		return OptMessage
@@ -106,17 +106,17 @@ func optionOf(key []byte) Opt {
 		return OptRKey
 	case "force_reregister":
 		return OptForceReregister
-	case "x_keep":
+	case wamp.OptionKeep:
 		return OptKeep
-	case "x_once":
+	case wamp.OptionOnce:
 		return OptOnce
-	case "x_after":
+	case wamp.OptionAfter:
 		return OptAfter
-	case "x_retain_required":
+	case wamp.OptionRetainRequired:
 		return OptRetainRequired
-	case "x_newest":
+	case wamp.OptionNewest:
 		return OptNewest
-	case "x_owner":
+	case wamp.OptionOwner:
 		return OptOwner
 	}
 	return 0

@@ -12,19 +12,19 @@ import (
 // it knows, so they never travel between nodes.
 
 const (
-	topicJoin  = "wamp.session.on_join"
-	topicLeave = "wamp.session.on_leave"
+	topicJoin  = wamp.TopicSessionJoin
+	topicLeave = wamp.TopicSessionLeave
 )
 
 // Topics of this router's own. They are told in every realm, but for TopicConflict.
 const (
-	TopicConflict  = "kleeblatt.registration.on_conflict" // in the loser's realm
-	TopicNodeUp    = "kleeblatt.node.on_up"               // [node]
-	TopicNodeDown  = "kleeblatt.node.on_down"             // [node]
-	TopicDrain     = wamp.TopicDrain                      // [node, milliseconds]: this node's clients are to go on elsewhere
-	TopicPartition = "kleeblatt.cluster.on_partition"     // [nodes that are cut off]
-	TopicHeal      = "kleeblatt.cluster.on_heal"          // []
-	TopicGap       = "kleeblatt.link.on_gap"              // [node, frames that were given up]
+	TopicConflict  = wamp.TopicConflict
+	TopicNodeUp    = wamp.TopicNodeUp
+	TopicNodeDown  = wamp.TopicNodeDown
+	TopicDrain     = wamp.TopicDrain
+	TopicPartition = wamp.TopicPartition
+	TopicHeal      = wamp.TopicHeal
+	TopicGap       = wamp.TopicLinkGap
 )
 
 // news are events that have not been published yet, in order. They leave a few at a time: the end of a node

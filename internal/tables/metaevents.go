@@ -87,10 +87,10 @@ const (
 
 var (
 	subscriptionTopics = [occasions]string{
-		"wamp.subscription.on_create", "wamp.subscription.on_subscribe", "wamp.subscription.on_unsubscribe", "wamp.subscription.on_delete",
+		wamp.TopicSubscriptionCreate, wamp.TopicSubscribe, wamp.TopicUnsubscribe, wamp.TopicSubscriptionDelete,
 	}
 	registrationTopics = [occasions]string{
-		"wamp.registration.on_create", "wamp.registration.on_register", "wamp.registration.on_unregister", "wamp.registration.on_delete",
+		wamp.TopicRegistrationCreate, wamp.TopicRegister, wamp.TopicUnregister, wamp.TopicRegistrationDelete,
 	}
 )
 

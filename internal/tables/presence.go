@@ -21,8 +21,8 @@ import (
 // nobody could tell who is back.
 
 const (
-	TopicOnline  = "kleeblatt.user.on_online"  // [authid]
-	TopicOffline = "kleeblatt.user.on_offline" // [authid]
+	TopicOnline  = wamp.TopicUserOnline
+	TopicOffline = wamp.TopicUserOffline
 )
 
 const (

@@ -7,6 +7,10 @@
 //	uri.go       which byte strings are URIs, and whose they are
 //	feature.go   what a peer announced, and what this router announces
 //	errors.go    the error and close URIs
+//	meta.go      the URIs of the meta API
+//	options.go   the x_ options
+//
+// The comments in the last three files are the source of the reference pages: run `make docs` after editing them.
 //
 // The arrows all point here:
 //

@@ -1,36 +1,216 @@
 package wamp
 
-// The error and close URIs that the router emits (basic/uri_reference.md, advanced/uris.md).
+// Error URIs (basic/uri_reference.md, advanced/uris.md). Their comments are published in docs/reference/errors.md.
 const (
-	ErrInvalidURI             = "wamp.error.invalid_uri"
-	ErrNoSuchProcedure        = "wamp.error.no_such_procedure"
-	ErrProcedureAlreadyExists = "wamp.error.procedure_already_exists"
-	ErrNoSuchRegistration     = "wamp.error.no_such_registration"
-	ErrNoSuchSession          = "wamp.error.no_such_session"
-	ErrNoSuchSubscription     = "wamp.error.no_such_subscription"
-	ErrInvalidArgument        = "wamp.error.invalid_argument"
-	ErrCanceled               = "wamp.error.canceled"
-	ErrPayloadSizeExceeded    = "wamp.error.payload_size_exceeded"
-	ErrProtocolViolation      = "wamp.error.protocol_violation"
-	ErrNotAuthorized          = "wamp.error.not_authorized"
-	ErrAuthorizationFailed    = "wamp.error.authorization_failed"
-	ErrNoSuchRealm            = "wamp.error.no_such_realm"
-	ErrNoSuchRole             = "wamp.error.no_such_role"
-	ErrNoMatchingAuthMethod   = "wamp.error.no_matching_auth_method"
-	ErrAuthenticationFailed   = "wamp.error.authentication_failed"
-	ErrAuthenticationDenied   = "wamp.error.authentication_denied"
-	ErrAuthenticationRequired = "wamp.error.authentication_required"
-	ErrTimeout                = "wamp.error.timeout"
-	ErrUnavailable            = "wamp.error.unavailable"
-	ErrNoAvailableCallee      = "wamp.error.no_available_callee"
-	ErrNetworkFailure         = "wamp.error.network_failure"
-	ErrFeatureNotSupported    = "wamp.error.feature_not_supported"
-	ErrUnregistered           = "wamp.error.unregistered" // Crossbar's word for a registration that force_reregister has ended
-	ErrDiscloseMeDisallowed   = "wamp.error.option_disallowed.disclose_me"
+	// ErrAuthenticationDenied means that the credentials are wrong, the user is unknown, a JSON Web Token was
+	// rejected, or HELLO lacks the authid that the method needs. A wrong secret and an unknown user get the same
+	// response.
+	//
+	// Remedy: Check the authid and the secret. For a token, the node's log has the reason.
+	ErrAuthenticationDenied = "wamp.error.authentication_denied"
 
+	// ErrAuthenticationFailed means that the node could not check the credentials. The authenticator is not
+	// registered or did not respond, the authentication details in HELLO are malformed or too long, or the client
+	// requested a channel binding that is not available.
+	//
+	// Remedy: If the message names the authenticator, make sure that it is running and reconnect. Otherwise correct
+	// the client's HELLO.
+	ErrAuthenticationFailed = "wamp.error.authentication_failed"
+
+	// ErrAuthenticationRequired means that the client offered no authentication method, and the node does not
+	// accept anonymous clients.
+	//
+	// Remedy: Send `authmethods` and `authid` in HELLO, or set `anonymous` in the node's configuration.
+	ErrAuthenticationRequired = "wamp.error.authentication_required"
+
+	// ErrAuthorizationFailed means that the role's authorizer returned no decision, for example because it is not
+	// registered or timed out. The request was not executed.
+	//
+	// Remedy: Make sure that the authorizer is running, then retry.
+	ErrAuthorizationFailed = "wamp.error.authorization_failed"
+
+	// ErrCanceled means that the caller canceled the call, the callee disconnected, or the callee's node became
+	// unreachable. The call may have run.
+	//
+	// Remedy: Retry only if the procedure is safe to run twice.
+	ErrCanceled = "wamp.error.canceled"
+
+	// ErrFeatureNotSupported means that the call needs progressive invocations or payload passthru mode, and the
+	// other party did not announce that feature. Meta procedures support neither.
+	//
+	// Remedy: Announce the feature in the HELLO of both clients, or call without the option.
+	ErrFeatureNotSupported = "wamp.error.feature_not_supported"
+
+	// ErrInvalidArgument means that an option or an argument of a meta procedure has an invalid value, or that the
+	// receiver's serializer cannot represent the payload of a call or result. Plugins also use it by default when
+	// they reject a message.
+	//
+	// Remedy: Correct the value that the message names.
+	ErrInvalidArgument = "wamp.error.invalid_argument"
+
+	// ErrInvalidURI means that a topic, procedure or realm name is not a valid URI, or that a client tried to
+	// publish or register under the reserved prefixes `wamp.` and `kleeblatt.`.
+	//
+	// Remedy: Use non-empty components separated by dots, without white space or `#`. A realm with `strict_uri`
+	// allows only `a-z`, `0-9` and `_`.
+	ErrInvalidURI = "wamp.error.invalid_uri"
+
+	// ErrNetworkFailure means that the HTTP bridge lost its session during a request, or that the JavaScript client
+	// could not reach a node.
+	//
+	// Remedy: Check the URLs and the network. If the node rejected the connection, its log has the reason. A request
+	// to the bridge may have been executed.
+	ErrNetworkFailure = "wamp.error.network_failure"
+
+	// ErrNoAvailableCallee means that every callee that the router tried responded with `wamp.error.unavailable`.
+	//
+	// Remedy: Retry later, or add callees to the shared registration.
+	ErrNoAvailableCallee = "wamp.error.no_available_callee"
+
+	// ErrNoMatchingAuthMethod means that the realm accepts none of the `authmethods` in HELLO.
+	//
+	// Remedy: Offer a method for which the node has users, token keys or an authenticator.
+	ErrNoMatchingAuthMethod = "wamp.error.no_matching_auth_method"
+
+	// ErrNoSuchProcedure means that the node knows no reachable callee for the procedure.
+	//
+	// Remedy: Check the URI and the realm, and that the callee is connected. `kleeblatt explain URI` shows how the
+	// node routes the call. If the call directly follows a registration on another node, register with `x_barrier`.
+	ErrNoSuchProcedure = "wamp.error.no_such_procedure"
+
+	// ErrNoSuchRealm means that the node does not serve the realm, or that templates have already created
+	// `limits.realms` realms.
+	//
+	// Remedy: Check the name, which is case-sensitive. Add the realm to the configuration or raise the limit.
+	ErrNoSuchRealm = "wamp.error.no_such_realm"
+
+	// ErrNoSuchRegistration means that the session does not hold the registration in UNREGISTER, or that a meta
+	// procedure got an unknown registration id.
+	//
+	// Remedy: Use the id from REGISTERED. The error is harmless if the router has already revoked the registration.
+	ErrNoSuchRegistration = "wamp.error.no_such_registration"
+
+	// ErrNoSuchRole means that HELLO requested an `authrole` that the client cannot have, or that an authenticator
+	// returned a role that it may not assign.
+	//
+	// Remedy: Omit `authrole` from HELLO, or add the role to the authenticator's `roles`.
+	ErrNoSuchRole = "wamp.error.no_such_role"
+
+	// ErrNoSuchSession means that the realm has no session with this id, that the session does not hold the
+	// subscription or registration to remove, or that a session tried to kill itself.
+	//
+	// Remedy: Get current ids from `wamp.session.list`. A session ends itself with GOODBYE.
+	ErrNoSuchSession = "wamp.error.no_such_session"
+
+	// ErrNoSuchSubscription means that the session does not hold the subscription in UNSUBSCRIBE, or that a meta
+	// procedure got an unknown subscription id.
+	//
+	// Remedy: Use the id from SUBSCRIBED or from `wamp.subscription.lookup`.
+	ErrNoSuchSubscription = "wamp.error.no_such_subscription"
+
+	// ErrNotAuthorized means that the role's rules or authorizer deny the request. It is also the reason given when a
+	// reload revokes a subscription or registration. The HTTP bridge returns it for an origin that is not allowed.
+	//
+	// Remedy: Add a rule that allows the action to the session's role, or add the origin to `allowed_origins`.
+	ErrNotAuthorized = "wamp.error.not_authorized"
+
+	// ErrDiscloseMeDisallowed means that the client set `disclose_me` or `disclose_caller` in a realm with
+	// `disclose: never`.
+	//
+	// Remedy: Omit the option, or change the realm's `disclose` setting.
+	ErrDiscloseMeDisallowed = "wamp.error.option_disallowed.disclose_me"
+
+	// ErrPayloadSizeExceeded means that a message is larger than the node, the role or the receiving client accepts,
+	// or that a testament or required retained event is too large. In ABORT it can also mean that incomplete messages
+	// have used up `limits.input_total`.
+	//
+	// Remedy: Send smaller messages, use progressive results, or raise the limit that the message names.
+	ErrPayloadSizeExceeded = "wamp.error.payload_size_exceeded"
+
+	// ErrProcedureAlreadyExists means that another session has registered the procedure exclusively or with a
+	// different `invoke` policy. It is also the reason given when a registration loses a conflict after a partition.
+	//
+	// Remedy: To share the procedure, register all callees with the same `invoke` policy. To replace the client's
+	// own previous session, use `x_owner` or `force_reregister`.
+	ErrProcedureAlreadyExists = "wamp.error.procedure_already_exists"
+
+	// ErrProtocolViolation means that the client sent a malformed message, or one that is not allowed in the
+	// session's current state. The node sends ABORT and closes the connection.
+	//
+	// Remedy: Fix the client. The message in ABORT describes the violation.
+	ErrProtocolViolation = "wamp.error.protocol_violation"
+
+	// ErrTimeout means that a call got no response within its `timeout`. The call may have run. In ABORT it means
+	// that the client did not send HELLO or AUTHENTICATE within `limits.hello`.
+	//
+	// Remedy: Raise the timeout, or check the callee. Retry only if the procedure is safe to run twice.
+	ErrTimeout = "wamp.error.timeout"
+
+	// ErrUnavailable means that a limit was reached, all callees are busy, a plugin failed, a peer did not respond, or
+	// the client's address has too many failed logins. The message names the cause.
+	//
+	// Remedy: Retry with backoff. If the error persists, raise the limit that the message names or add callees.
+	ErrUnavailable = "wamp.error.unavailable"
+
+	// ErrUnregistered means that another session took over the registration with `x_owner` or `force_reregister`. It
+	// appears as the reason in UNREGISTERED, as it does in Crossbar.
+	//
+	// Remedy: None is needed after a reconnect. Otherwise check for a second running instance of the callee.
+	ErrUnregistered = "wamp.error.unregistered"
+)
+
+// Close URIs: the reasons in GOODBYE.
+const (
+	// CloseRealm means that the client is ending its session. The Go and JavaScript clients send it when you close
+	// them.
+	CloseRealm = "wamp.close.close_realm"
+
+	// CloseGoodbyeAndOut means that the sender acknowledges the other side's GOODBYE.
+	CloseGoodbyeAndOut = "wamp.close.goodbye_and_out"
+
+	// CloseKilled means that an operator or the meta API ended the session, that its token expired, or that a reload
+	// removed its user or changed the user's role.
+	//
+	// Remedy: Read the message in GOODBYE. If the token expired, reconnect with a new one.
+	CloseKilled = "wamp.close.killed"
+
+	// CloseNormal means that the client is ending its session. Autobahn clients send it by default.
+	CloseNormal = "wamp.close.normal"
+
+	// CloseSystemShutdown means that the node is draining or shutting down. A client that tries to join at that time
+	// gets it in ABORT.
+	//
+	// Remedy: Reconnect to another node.
 	CloseSystemShutdown = "wamp.close.system_shutdown"
-	CloseRealm          = "wamp.close.close_realm"
-	CloseGoodbyeAndOut  = "wamp.close.goodbye_and_out"
-	CloseKilled         = "wamp.close.killed"
-	CloseNormal         = "wamp.close.normal"
+)
+
+// Error URIs that only the clients and command-line tools create.
+const (
+	// ErrClientClosed means that the application used a session of the JavaScript client after closing it.
+	//
+	// Remedy: Call `connect` to open a new session.
+	ErrClientClosed = "kleeblatt.error.closed"
+
+	// ErrExecFailed means that the command behind a procedure of `kleeblatt register` failed. The arguments are the
+	// exit status and the command's standard error.
+	//
+	// Remedy: Fix the command or its input.
+	ErrExecFailed = "kleeblatt.error.exec_failed"
+
+	// ErrMayHaveRun means that the JavaScript client lost its connection before it got the response to a call or an
+	// acknowledged publication.
+	//
+	// Remedy: Set `idempotent` on calls that may run twice, and `once` on publications. The client then retries them.
+	ErrMayHaveRun = "kleeblatt.error.may_have_run"
+
+	// ErrSignedOut means that the token function of the JavaScript client threw `SignedOut`, so the client stopped
+	// reconnecting.
+	//
+	// Remedy: Sign the user in again, then call `connect`.
+	ErrSignedOut = "kleeblatt.error.signed_out"
+
+	// ErrRuntime means that the callee's handler failed with an error that has no URI of its own.
+	//
+	// Remedy: See the first argument, which is the handler's error message.
+	ErrRuntime = "wamp.error.runtime_error"
 )

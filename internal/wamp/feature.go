@@ -15,7 +15,7 @@ func BrokerFeatures() []string {
 		"subscription_meta_api",
 		"subscription_revocation",
 		"event_history",
-		"x_resume",
+		DetailResume,
 	}
 }
 

@@ -24,9 +24,9 @@ func (w *Worker) everySessionMay(a auth.Action, match wamp.Match, uri []byte) bo
 	switch string(uri) {
 	case wamp.TopicPosition, wamp.TopicLarge, wamp.TopicDrain:
 		return a == auth.Subscribe && match == wamp.Exact
-	case wamp.ProcedureResume, wamp.ProcedureFlush, "wamp.subscription.get_events":
+	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureGetEvents:
 		return a == auth.Call
-	case "wamp.session.flush_testaments": // a client takes its testaments along when it moves
+	case wamp.ProcedureFlushTestaments: // a client takes its testaments along when it moves
 		return a == auth.Call && w.host.leaving
 	}
 	return false

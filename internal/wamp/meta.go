@@ -1,0 +1,424 @@
+package wamp
+
+// The comments of these constants are published in docs/reference/meta-api.md.
+
+// Sessions.
+const (
+	// ProcedureSessionCount counts the sessions of the realm.
+	//
+	// Arguments: `authroles`, an optional list of roles to count.
+	//
+	// Result: The number of sessions.
+	ProcedureSessionCount = "wamp.session.count"
+
+	// ProcedureSessionList lists the sessions of the realm.
+	//
+	// Arguments: `authroles`, an optional list of roles to include.
+	//
+	// Result: A sorted list of session ids.
+	ProcedureSessionList = "wamp.session.list"
+
+	// ProcedureSessionGet returns the details of a session.
+	//
+	// Arguments: `session`, a session id.
+	//
+	// Result: `{session, authid, authrole, authmethod, authprovider, transport}`. `transport` is `{peer, channel_type,
+	// channel_framing, channel_serializer, is_secure}`, if the session's node provides it. A realm with
+	// `like: crossbar` adds `authextra`, without secrets.
+	//
+	// Errors: `wamp.error.no_such_session`.
+	ProcedureSessionGet = "wamp.session.get"
+
+	// ProcedureSessionKill ends another session on any node. Restricted.
+	//
+	// Arguments: `session`, a session id.
+	//
+	// Keywords: `reason`, the URI for GOODBYE (default `wamp.close.killed`), and `message`, a string.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.no_such_session`, also for the caller's own id, and `wamp.error.unavailable` if the
+	// session's node does not respond.
+	ProcedureSessionKill = "wamp.session.kill"
+
+	// ProcedureSessionKillByAuthID ends all sessions of a user, except the caller's. Restricted.
+	//
+	// Arguments: `authid`.
+	//
+	// Keywords: `reason` and `message`, as for `wamp.session.kill`.
+	//
+	// Result: A list of the ids of the ended sessions.
+	ProcedureSessionKillByAuthID = "wamp.session.kill_by_authid"
+
+	// ProcedureSessionKillByAuthRole ends all sessions of a role, except the caller's. Restricted.
+	//
+	// Arguments: `authrole`.
+	//
+	// Keywords: `reason` and `message`, as for `wamp.session.kill`.
+	//
+	// Result: The number of ended sessions.
+	ProcedureSessionKillByAuthRole = "wamp.session.kill_by_authrole"
+
+	// ProcedureSessionKillAll ends all sessions of the realm, except the caller's. The router publishes neither
+	// `wamp.session.on_leave` nor testaments for them. Restricted.
+	//
+	// Arguments: None.
+	//
+	// Keywords: `reason` and `message`, as for `wamp.session.kill`.
+	//
+	// Result: The number of ended sessions.
+	ProcedureSessionKillAll = "wamp.session.kill_all"
+
+	// TopicSessionJoin is published when another session joins the realm.
+	//
+	// Arguments: `{session, authid, authrole, authmethod, authprovider}`. A realm with `like: crossbar` adds
+	// `authextra` and `transport`.
+	TopicSessionJoin = "wamp.session.on_join"
+
+	// TopicSessionLeave is published when a session ends. For the sessions of a crashed or partitioned node, it is
+	// published after `cluster.leave_grace`, unless the node is back by then.
+	//
+	// Arguments: `session`, `authid`, `authrole`. In a realm with `like: crossbar`, only `session`.
+	TopicSessionLeave = "wamp.session.on_leave"
+)
+
+// Presence.
+const (
+	// ProcedureUserList lists the users that are online. To miss no change, subscribe to both presence events before
+	// you call it.
+	//
+	// Arguments: None.
+	//
+	// Result: A list of authids.
+	ProcedureUserList = "kleeblatt.user.list"
+
+	// TopicUserOnline is published when a user that was offline opens a session on any node. Anonymous sessions do
+	// not count.
+	//
+	// Arguments: `authid`.
+	TopicUserOnline = "kleeblatt.user.on_online"
+
+	// TopicUserOffline is published when a user has had no session for `resume_grace`.
+	//
+	// Arguments: `authid`.
+	TopicUserOffline = "kleeblatt.user.on_offline"
+)
+
+// Testaments.
+const (
+	// ProcedureAddTestament stores an event that the router publishes when the caller's session ends. The role must be
+	// allowed to publish to the topic.
+	//
+	// Arguments: `topic`, then optionally the event's `args` (a list) and `kwargs` (a dictionary).
+	//
+	// Keywords: `publish_options`, the options of a PUBLISH, and `scope`, either `destroyed` (the default) or
+	// `detached`. Both scopes are published when the session ends, `detached` first.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.unavailable` at `limits.testaments`, `limits.testament_bytes` or `limits.tables_total`, and
+	// `wamp.error.payload_size_exceeded` if the testament is too large.
+	ProcedureAddTestament = "wamp.session.add_testament"
+
+	// ProcedureFlushTestaments removes the caller's testaments of one scope without publishing them. It needs no rule
+	// while the node is draining.
+	//
+	// Arguments: None.
+	//
+	// Keywords: `scope`, either `destroyed` (the default) or `detached`.
+	//
+	// Result: None.
+	ProcedureFlushTestaments = "wamp.session.flush_testaments"
+)
+
+// Subscriptions.
+const (
+	// ProcedureSubscriptionList lists the subscriptions of the realm by match policy.
+	//
+	// Arguments: None.
+	//
+	// Result: `{exact, prefix, wildcard}`, each a list of subscription ids.
+	ProcedureSubscriptionList = "wamp.subscription.list"
+
+	// ProcedureSubscriptionLookup finds the subscription with exactly this topic and match policy.
+	//
+	// Arguments: `topic`, then optionally `{match}`. `match` defaults to `exact` and may also be a keyword.
+	//
+	// Result: The subscription id, or null.
+	ProcedureSubscriptionLookup = "wamp.subscription.lookup"
+
+	// ProcedureSubscriptionMatch finds all subscriptions that would receive a publication to a topic.
+	//
+	// Arguments: `topic`.
+	//
+	// Result: A list of subscription ids, or null if there are none.
+	ProcedureSubscriptionMatch = "wamp.subscription.match"
+
+	// ProcedureSubscriptionGet returns the details of a subscription.
+	//
+	// Arguments: `subscription`, a subscription id.
+	//
+	// Result: `{id, created, uri, match}`.
+	//
+	// Errors: `wamp.error.no_such_subscription`.
+	ProcedureSubscriptionGet = "wamp.subscription.get"
+
+	// ProcedureListSubscribers lists the sessions that hold a subscription.
+	//
+	// Arguments: `subscription`, a subscription id.
+	//
+	// Result: A sorted list of session ids.
+	//
+	// Errors: `wamp.error.no_such_subscription`.
+	ProcedureListSubscribers = "wamp.subscription.list_subscribers"
+
+	// ProcedureCountSubscribers counts the sessions that hold a subscription.
+	//
+	// Arguments: `subscription`, a subscription id.
+	//
+	// Result: The number of subscribers.
+	//
+	// Errors: `wamp.error.no_such_subscription`.
+	ProcedureCountSubscribers = "wamp.subscription.count_subscribers"
+
+	// ProcedureRemoveSubscriber unsubscribes a session. The session gets UNSUBSCRIBED if it announced
+	// `subscription_revocation`. Restricted.
+	//
+	// Arguments: `subscription`, `session`, then optionally `reason`, a URI. `reason` may also be a keyword.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.no_such_subscription`, and `wamp.error.no_such_session` if the session is not a subscriber.
+	ProcedureRemoveSubscriber = "wamp.subscription.remove_subscriber"
+
+	// ProcedureGetEvents returns events from the history of a subscription, oldest first. It needs no rule, but the
+	// role must be allowed to subscribe to the topic. The result is empty if no `history` is configured.
+	//
+	// Arguments: `subscription`, a subscription id.
+	//
+	// Keywords: All are optional, and an event must satisfy all that you set.
+	//   - `limit`: the maximum number of events
+	//   - `reverse`: true for newest first
+	//   - `topic`: only events of this topic, for a pattern subscription
+	//   - `from_time`, `until_time` (inclusive), `after_time`, `before_time` (exclusive): a time such as
+	//     `2026-12-20T08:40:00Z`
+	//   - `from_publication`, `until_publication` (inclusive), `after_publication`, `before_publication` (exclusive):
+	//     a publication id
+	//   - `ago`, `had`, `was`: used by 0.2 clients to resume
+	//
+	// Result: One positional argument per event: `{timestamp, subscription, publication, details, args, kwargs}`.
+	//
+	// Errors: `wamp.error.no_such_subscription`, and `wamp.error.payload_size_exceeded` if the events do not fit in
+	// one message.
+	ProcedureGetEvents = "wamp.subscription.get_events"
+
+	// TopicSubscriptionCreate is published when a subscription gets its first subscriber in the cluster.
+	//
+	// Arguments: `session`, `{id, created, uri, match}`.
+	TopicSubscriptionCreate = "wamp.subscription.on_create"
+
+	// TopicSubscribe is published when a session subscribes.
+	//
+	// Arguments: `session`, `subscription`.
+	TopicSubscribe = "wamp.subscription.on_subscribe"
+
+	// TopicUnsubscribe is published when a session unsubscribes, leaves, or has its subscription revoked.
+	//
+	// Arguments: `session`, `subscription`.
+	TopicUnsubscribe = "wamp.subscription.on_unsubscribe"
+
+	// TopicSubscriptionDelete is published when a subscription loses its last subscriber.
+	//
+	// Arguments: `session` (0 if the last subscriber is not known), `subscription`.
+	TopicSubscriptionDelete = "wamp.subscription.on_delete"
+)
+
+// Registrations.
+const (
+	// ProcedureRegistrationList lists the registrations of the realm by match policy, without the meta procedures.
+	//
+	// Arguments: None.
+	//
+	// Result: `{exact, prefix, wildcard}`, each a list of registration ids.
+	ProcedureRegistrationList = "wamp.registration.list"
+
+	// ProcedureRegistrationLookup finds the registration with exactly this procedure and match policy.
+	//
+	// Arguments: `procedure`, then optionally `{match}`. `match` defaults to `exact` and may also be a keyword.
+	//
+	// Result: The registration id, or null.
+	ProcedureRegistrationLookup = "wamp.registration.lookup"
+
+	// ProcedureRegistrationMatch finds the registration that would receive a call to a procedure.
+	//
+	// Arguments: `procedure`.
+	//
+	// Result: The registration id, or null.
+	ProcedureRegistrationMatch = "wamp.registration.match"
+
+	// ProcedureRegistrationGet returns the details of a registration.
+	//
+	// Arguments: `registration`, a registration id.
+	//
+	// Result: `{id, created, uri, match, invoke}`.
+	//
+	// Errors: `wamp.error.no_such_registration`.
+	ProcedureRegistrationGet = "wamp.registration.get"
+
+	// ProcedureListCallees lists the sessions that hold a registration.
+	//
+	// Arguments: `registration`, a registration id.
+	//
+	// Result: A list of session ids.
+	//
+	// Errors: `wamp.error.no_such_registration`.
+	ProcedureListCallees = "wamp.registration.list_callees"
+
+	// ProcedureCountCallees counts the sessions that hold a registration.
+	//
+	// Arguments: `registration`, a registration id.
+	//
+	// Result: The number of callees.
+	//
+	// Errors: `wamp.error.no_such_registration`.
+	ProcedureCountCallees = "wamp.registration.count_callees"
+
+	// ProcedureRemoveCallee unregisters a session. The session gets UNREGISTERED if it announced
+	// `registration_revocation`. Restricted.
+	//
+	// Arguments: `registration`, `session`, then optionally `reason`, a URI. `reason` may also be a keyword.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.no_such_registration`, `wamp.error.no_such_session` if the session is not a callee, and
+	// `wamp.error.unavailable` if its node does not respond.
+	ProcedureRemoveCallee = "wamp.registration.remove_callee"
+
+	// TopicRegistrationCreate is published when a registration gets its first callee in the cluster.
+	//
+	// Arguments: `session`, `{id, created, uri, match, invoke}`.
+	TopicRegistrationCreate = "wamp.registration.on_create"
+
+	// TopicRegister is published when a session registers a procedure.
+	//
+	// Arguments: `session`, `registration`.
+	TopicRegister = "wamp.registration.on_register"
+
+	// TopicUnregister is published when a callee unregisters, leaves, or has its registration revoked.
+	//
+	// Arguments: `session`, `registration`.
+	TopicUnregister = "wamp.registration.on_unregister"
+
+	// TopicRegistrationDelete is published when a registration loses its last callee.
+	//
+	// Arguments: `session`, `registration`.
+	TopicRegistrationDelete = "wamp.registration.on_delete"
+
+	// TopicConflict is published when both sides of a partition registered the same procedure and one of them loses.
+	// Only subscribers on the loser's node receive it.
+	//
+	// Arguments: `{registration, match, procedure, session, outcome, winner, node}`. `session` is the loser, `winner`
+	// the session that keeps the procedure, and `node` the winner's node. `outcome` is `revoked` or `standby`.
+	TopicConflict = "kleeblatt.registration.on_conflict"
+)
+
+// Recovery.
+const (
+	// ProcedureResume starts or resumes the session's kept subscriptions. Call it once per session, after subscribing
+	// to `kleeblatt.session.on_position`. It needs no rule.
+	//
+	// Arguments: `position` (null the first time), `seen` (the `[subscription, publication]` pairs received since that
+	// position), `subscriptions` (a list of the ids to keep).
+	//
+	// Keywords: `was`, an optional list of the client's earlier session ids.
+	//
+	// Result: `{replayed, complete, pending}`.
+	//
+	// Errors: `wamp.error.invalid_argument` for a wrong call or a rejected position, and `wamp.error.unavailable` at
+	// `limits.tables_total`.
+	ProcedureResume = "kleeblatt.session.resume"
+
+	// ProcedureFlush waits until the session's earlier publications have reached every reachable node, or until the
+	// flush timeout. It needs no rule.
+	//
+	// Arguments: None.
+	//
+	// Result: None.
+	ProcedureFlush = "kleeblatt.session.flush"
+
+	// TopicPosition is sent to a session to report its position in its kept subscriptions, and any gaps. It needs no
+	// rule.
+	//
+	// Arguments: `position` (an opaque string), `gaps` (a list of `{reason, subscriptions, node, complete}`).
+	TopicPosition = "kleeblatt.session.on_position"
+
+	// TopicLarge is sent to a session before each large message, so that a browser can distinguish a slow download
+	// from a silent node. It needs no rule.
+	//
+	// Arguments: `bytes`, the size of the next message.
+	TopicLarge = "kleeblatt.session.on_large"
+
+	// TopicDrain is published when the subscriber's own node starts to drain. It needs no rule.
+	//
+	// Arguments: `node`, `milliseconds`. Open a session on another node within that time.
+	TopicDrain = "kleeblatt.node.on_drain"
+)
+
+// Cluster.
+const (
+	// ProcedureBarrier waits until all reachable peers have applied the routing changes made on this node so far.
+	//
+	// Arguments: `milliseconds`, an optional timeout.
+	//
+	// Result: `{acked, of}`: the number of peers that confirmed in time, and the number of reachable peers.
+	ProcedureBarrier = "kleeblatt.barrier"
+
+	// ProcedureExplain reports how this node would route a publication or a call to a URI. `kleeblatt explain`
+	// prints the result.
+	//
+	// Arguments: `uri`.
+	//
+	// Result: `{uri, realm, node, publication, call, nodes}`.
+	//   - `publication`: a list of `{subscription, match, topic, sessions, sessions_total, nodes}`, with the subscribers
+	//     on this node and the peers that have subscribers
+	//   - `call`: null, or `{registration, match, procedure, invoke, callees}`. Each callee is `{session, authid,
+	//     authrole, node, state, link, called, why, concurrency}`, without the keys that do not apply
+	//   - `nodes`: a list of `{node, state, link}` for all known peers
+	ProcedureExplain = "kleeblatt.cluster.explain"
+
+	// ProcedureForget notifies all nodes that a lost node will not return, so it no longer counts as partitioned. If
+	// it does return, it joins normally. Restricted.
+	//
+	// Arguments: `node`, the node's name.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.invalid_argument` if the node still counts as alive, or if no partitioned node has this name.
+	ProcedureForget = "kleeblatt.cluster.forget"
+
+	// TopicNodeUp is published when this node starts or resumes routing to a peer.
+	//
+	// Arguments: `node`, the peer's name.
+	TopicNodeUp = "kleeblatt.node.on_up"
+
+	// TopicNodeDown is published when this node stops routing to a peer.
+	//
+	// Arguments: `node`, the peer's name.
+	TopicNodeDown = "kleeblatt.node.on_down"
+
+	// TopicPartition is published when the set of partitioned peers changes and is not empty. A peer that shuts down
+	// gracefully does not count.
+	//
+	// Arguments: `nodes`, a sorted list of names.
+	TopicPartition = "kleeblatt.cluster.on_partition"
+
+	// TopicHeal is published when no peer is partitioned any more.
+	//
+	// Arguments: None.
+	TopicHeal = "kleeblatt.cluster.on_heal"
+
+	// TopicLinkGap is published when this node has discarded messages that it could not deliver to a peer.
+	//
+	// Arguments: `node` (the peer's name), `frames` (the number of lost frames).
+	TopicLinkGap = "kleeblatt.link.on_gap"
+)

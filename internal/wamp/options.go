@@ -1,0 +1,81 @@
+package wamp
+
+// The keys with which this router extends WAMP. Their comments are published in docs/reference/options.md.
+
+// Options that clients send.
+const (
+	// OptionAfter continues an `x_once` stream in a new session, so that the stream's events stay in order across the
+	// reconnect. Send it with the first PUBLISH of the new session.
+	//
+	// Message: PUBLISH, together with `x_once`.
+	//
+	// Value: The latest `x_receipt`. If the node rejects it with `wamp.error.invalid_argument`, publish without it.
+	OptionAfter = "x_after"
+
+	// OptionBarrier delays SUBSCRIBED or REGISTERED until all reachable nodes route to the new subscription or
+	// registration. If the time runs out first, the request still succeeds.
+	//
+	// Message: SUBSCRIBE, REGISTER.
+	//
+	// Value: The longest time to wait, in milliseconds.
+	OptionBarrier = "x_barrier"
+
+	// OptionKeep makes a kept subscription. The cluster buffers its events, so the subscriber can resume on any node
+	// with `kleeblatt.session.resume`. It cannot be combined with `x_newest`.
+	//
+	// Message: SUBSCRIBE.
+	//
+	// Value: `true`.
+	OptionKeep = "x_keep"
+
+	// OptionNewest limits a subscription to one event per topic and interval. The first event is delivered at once,
+	// and the newest of the following ones at the end of the interval. It cannot be combined with `x_keep`.
+	//
+	// Message: SUBSCRIBE.
+	//
+	// Value: The interval in milliseconds.
+	OptionNewest = "x_newest"
+
+	// OptionOnce numbers a publication, so that the router can discard duplicates when the publisher retries. Use it
+	// with `acknowledge: true`.
+	//
+	// Message: PUBLISH.
+	//
+	// Value: `[stream, n]`. `stream` is a random string that the client keeps secret. `n` increases with each
+	// publication, across all topics.
+	OptionOnce = "x_once"
+
+	// OptionOwner replaces the registration that another session made with the same token. A callee that reconnects
+	// uses it to take over its procedures from its previous session.
+	//
+	// Message: REGISTER.
+	//
+	// Value: A secret token of 32 hexadecimal digits, generated once per client.
+	OptionOwner = "x_owner"
+
+	// OptionRetainRequired publishes the event only if it can be retained. Otherwise no subscriber receives it, and a
+	// publisher that set `acknowledge` gets an error. It implies `retain`.
+	//
+	// Message: PUBLISH.
+	//
+	// Value: `true`.
+	OptionRetainRequired = "x_retain_required"
+)
+
+// Details that the router sends.
+const (
+	// DetailReceipt acknowledges an `x_once` publication. Store the latest one and send it as `x_after` after a
+	// reconnect.
+	//
+	// Message: PUBLISHED, in a dictionary that is added as the fourth element.
+	//
+	// Value: An opaque string that is bound to the stream and the user.
+	DetailReceipt = "x_receipt"
+
+	// DetailResume announces that the router supports kept subscriptions and `x_once`.
+	//
+	// Message: WELCOME, in `roles.broker.features`.
+	//
+	// Value: `true`.
+	DetailResume = "x_resume"
+)
