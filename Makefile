@@ -37,7 +37,7 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: build run test check lint race fuzz bench compare price conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
+.PHONY: build run test check lint race fuzz bench compare price docs conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
@@ -73,12 +73,15 @@ compare: build ## run the benchmarks for ROUNDS rounds and update the tables of 
 price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min, whatever else runs)
 	bin/kleeblatt-chaos price --write $(PRICES)
 
-conformance: ## test every row of the conformance checklist, and list what came of it in internal/conformance/conformance.md
+docs: ## regenerate docs/reference from the code (except conformance.md)
+	go test -vet=off -count=1 ./internal/reference -rewrite
+
+conformance: ## run the conformance tests and write their results to docs/reference/conformance.md
 	@mkdir -p bin; status=0; \
 	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
 	$(TABLE) && exit $$status
 
-table: ## conformance.md by TOLD, which is what go test -json wrote
+table: ## write docs/reference/conformance.md from TOLD, a file with the output of go test -json
 	@$(TABLE)
 
 processes: ## tests that start, stop and kill real nodes

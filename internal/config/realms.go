@@ -13,6 +13,8 @@ import (
 // beside the option realm.
 const realmsKey = "realms"
 
+var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "limits"}
+
 // Template says whether the realm is a template of realms.
 func (r *Realm) Template() bool { return wamp.IsRealmTemplate(r.Name) }
 
@@ -52,7 +54,7 @@ func (r *yamlReader) realms(at place, n ast.Node) {
 func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 	flags := ""
 	var limits SessionLimits
-	known := []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "limits"}
+	known := realmKeys
 	if value != "" {
 		known = known[1:]
 	}

@@ -116,9 +116,9 @@ func TestANN_01_ANN_02_ANN_03_ANN_04_ANN_05_Announcement(t *testing.T) {
 	})
 }
 
-// The table in this folder's README.md says yes where WELCOME does, and nowhere else.
-func TestANN_01_ReadmeSaysTheSame(t *testing.T) {
-	text, err := os.ReadFile("README.md")
+// The table in wamp-features.md lists exactly the features that WELCOME announces.
+func TestANN_01_FeaturePageMatchesWelcome(t *testing.T) {
+	text, err := os.ReadFile("../../docs/reference/wamp-features.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,16 +132,14 @@ func TestANN_01_ReadmeSaysTheSame(t *testing.T) {
 			want = "yes"
 		}
 		if !strings.Contains(string(text), "| `"+a.key+"` | "+want+" |") {
-			t.Errorf("README does not say %q of %s", want, a.key)
+			t.Errorf("wamp-features.md does not have %q for %s", want, a.key)
 		}
-		// The line's link leads to a file with tests of its rows.
+		// The line links to the section of conformance.md that lists the feature's rows and their tests.
 		_, line, _ := strings.Cut(string(text), "| `"+a.key+"` |")
 		line, _, _ = strings.Cut(line, "\n")
-		_, file, _ := strings.Cut(line, "["+a.rows+"](")
-		file, _, ok := strings.Cut(file, ")")
-		tests, err := os.ReadFile(file)
-		if !ok || err != nil || !strings.Contains(string(tests), "_"+a.rows+"_") && !strings.Contains(string(tests), "Test"+a.rows+"_") {
-			t.Errorf("README does not link %s to tests of %s: %q, %v", a.key, a.rows, file, err)
+		anchor := strings.ReplaceAll(strings.ToLower(headings(t, "rows.txt")[a.rows+"-01"]), " ", "-")
+		if link := "[" + a.rows + "](conformance.md#" + anchor + ")"; !strings.Contains(line, link) {
+			t.Errorf("wamp-features.md does not link %s to %s", a.key, link)
 		}
 	}
 }

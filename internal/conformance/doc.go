@@ -6,8 +6,8 @@
 //
 // A test is named after the rows that it shows: PUB_04 in a name is the row PUB-04. testdata/rows.txt says in
 // a sentence what each row asks, and testdata/rules.txt has the other rules that comments cite.
-// conformance.md shows both, with the results. TestEveryRowHasATest compares the names of the tests with the
-// rows.
+// docs/reference/conformance.md shows both, with the results. TestEveryRowHasATest compares the names of the
+// tests with the rows.
 //
 // Messages are written and expected as JSON text, whatever serializer a session speaks. The sessions of a
 // test speak different ones over different transports, so payloads are always carried from one serializer

@@ -14,20 +14,20 @@ import (
 
 // later are the rows that have no test here, and why.
 var later = map[string]string{
-	"SER-11": "UBJSON is not spoken: two encodings of that name cannot read each other",
-	"SER-12": "FlatBuffers is not spoken: the specification does not define its schema",
+	"SER-11": "UBJSON is not supported, because two incompatible encodings use that name.",
+	"SER-12": "FlatBuffers is not supported, because the specification defines no schema for it.",
 
-	"SCR-09": "allows ABORT to name scram's own reason: it would tell what a stranger guessed right",
-	"CSG-04": "allows to go on without the channel binding that was asked for: such a client is refused, and may ask again without",
-	"CSG-07": "trust roots and remote attestation are optional, and not spoken",
-	"TMO-07": "demands nothing: no configuration key overrides what callees ask for",
+	"SCR-09": "kleeblatt does not, because that would reveal which part an attacker guessed correctly.",
+	"CSG-04": "The option is not used. The client can reconnect without channel binding.",
+	"CSG-07": "Trust roots and remote attestation are optional and not supported.",
+	"TMO-07": "kleeblatt has no such setting.",
 }
 
 // unbuilt are groups of rows that belong to features which are not there yet, or not whole. A row of them that has a test is not concerned.
 var unbuilt = map[string]string{
-	"R2R": "the specification has no messages for it; links are kleeblatt's own",
-	"RSM": "session resumption is a draft, and not offered",
-	"EVR": "acknowledged events are a draft, and not offered",
+	"R2R": "Nodes use kleeblatt's own link protocol.",
+	"RSM": "Session resumption is a draft and not supported.",
+	"EVR": "Acknowledged events are a draft and not supported.",
 }
 
 // alsoHere are rooms whose tests show rows of the transports, of the router and of the methods of authentication, too.
@@ -129,6 +129,24 @@ func dataLines(t *testing.T, file string) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// headings returns the heading of each line of a file in testdata, by id.
+func headings(t *testing.T, file string) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join("testdata", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	byID, heading := map[string]string{}, ""
+	for line := range strings.Lines(string(text)) {
+		if first, rest, _ := strings.Cut(strings.TrimSpace(line), " "); first == "##" {
+			heading = rest
+		} else {
+			byID[first] = heading
+		}
+	}
+	return byID
 }
 
 // testedRows are the tests that are named after each row, as ROOM.TestName, those of this room first.

@@ -29,6 +29,7 @@ var mayImport = map[string][]string{
 	"internal/auth":         {"internal/wamp"},
 	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "gossip/swim"}, // swim: what a name and a seed look like is said once
 	"internal/conformance":  nil,
+	"internal/reference":    nil,
 	"internal/wire":         {"broker", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/eventstore":   {"broker", "internal/wire", "internal/wamp"},
 	"internal/worker":       {"broker", "dealer", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
@@ -62,6 +63,7 @@ var testsMayImport = map[string][]string{
 	"internal/tables":  {"internal/router/routertest"},
 	// auth: the client's half of each method; admin: what a node counts
 	"internal/conformance": {"internal/node", "internal/config", "internal/client", "internal/codec", "internal/wamp", "internal/auth", "internal/admin"},
+	"internal/reference":   {"internal/config"},
 	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
 	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules

@@ -1,0 +1,31 @@
+package config
+
+import "slices"
+
+// OptionInfo describes an option for the reference pages.
+type OptionInfo struct {
+	Key, Flag, Variable string
+	Arg                 string // the placeholder for the value; "" for a switch
+	List                bool
+	Group, Help         string
+	Default             string
+}
+
+// Options describes all options, in the order of the help text.
+func Options() (all []OptionInfo) {
+	for _, o := range options {
+		all = append(all, OptionInfo{o.key, "--" + o.flag(), o.variable(), o.arg, o.list, o.group, o.help, o.def})
+	}
+	return all
+}
+
+// Reloads reports whether a reload applies a new value of an option or of a top-level key of the file.
+func Reloads(key string) bool {
+	switch key {
+	case "name", "identity_file": // ChangedForLater compares these separately
+		return false
+	case authenticatorKey:
+		key = "authenticators"
+	}
+	return slices.ContainsFunc(governed, func(field string) bool { return snake(field) == key })
+}
