@@ -19,8 +19,8 @@ func page(t *testing.T, path string) string {
 	return string(b)
 }
 
-// manual is the page about running a node; what operators do has one beside it.
-const manual = "../README.md"
+// manual is the configuration guide.
+const manual = "../../docs/configuration.md"
 
 // TestManualConfig: the manual's first example is a whole configuration file.
 func TestManualConfig(t *testing.T) {
@@ -47,9 +47,9 @@ func TestManualConfig(t *testing.T) {
 	}
 }
 
-// TestManualCommands: each command has its row, with its synopsis.
+// TestManualCommands checks that the overview of commands is complete.
 func TestManualCommands(t *testing.T) {
-	text := strings.ReplaceAll(page(t, manual), `\|`, "|")
+	text := strings.ReplaceAll(page(t, "../../docs/command-line.md"), `\|`, "|")
 	for _, c := range commands() {
 		if !strings.Contains(text, "| `"+c.name+" ") && !strings.Contains(text, "| `"+c.name+"` |") {
 			t.Errorf("the manual does not name %s", c.name)
@@ -66,7 +66,7 @@ func TestPageExamples(t *testing.T) {
 	dir := t.TempDir()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	secret, issuer := textFile(t, "secret", strings.Repeat("k", 32)), textFile(t, "issuer.json", keys)
-	for _, path := range []string{manual, "../crossbar.md", "../release/README.md"} {
+	for _, path := range []string{manual, "../../docs/migrating-from-crossbar.md", "../../docs/clustering.md"} {
 		parts := strings.Split(page(t, path), "```yaml\n")
 		if len(parts) < 2 {
 			t.Errorf("%s shows no configuration", path)
