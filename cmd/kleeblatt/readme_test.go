@@ -63,6 +63,7 @@ var secretFile = regexp.MustCompile(`/etc/kleeblatt/[\w-]+\.(key|password)`)
 // TestPageExamples: each configuration that these pages show is one. An example that shows roles alone may
 // have warnings about who has them.
 func TestPageExamples(t *testing.T) {
+	t.Setenv("ANN_PASSWORD", "pencil")
 	dir := t.TempDir()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	secret, issuer := textFile(t, "secret", strings.Repeat("k", 32)), textFile(t, "issuer.json", keys)
