@@ -15,7 +15,7 @@ import (
 const Protocol = 2
 
 // digestVersion is the first byte of each digest in the answer to a probe. Any member may get it, so it stays
-// what the first release reads.
+// what version 0.1 reads.
 const digestVersion = 1
 
 // The kinds of control frames: the second byte. Add a new kind at the end; it is not sent to peers that

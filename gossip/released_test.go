@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestReleasedFrames reads the control frames that two nodes of the first release sent each other, and writes the same.
+// TestReleasedFrames reads the control frames that two nodes of version 0.1 sent each other, and writes the same.
 func TestReleasedFrames(t *testing.T) {
 	for _, b := range releasedFrames(t) {
 		f, err := parseFrame(b)
@@ -50,7 +50,7 @@ func releasedFrames(t testing.TB) (all [][]byte) {
 	return all
 }
 
-// TestDigestStays: the digest in the answer to a probe goes to any member, so the first release has to read it.
+// TestDigestStays: the digest in the answer to a probe goes to any member, so version 0.1 has to read it.
 func TestDigestStays(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", life(1), 0)

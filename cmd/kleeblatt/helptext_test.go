@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Each flag of the first release is in the manual page and in the completions of the shells, where those of its
+// Each flag of version 0.1 is in the manual page and in the completions of the shells, where those of its
 // command are.
 func TestManualsAreWhole(t *testing.T) {
 	released, err := os.ReadFile("testdata/released.txt")

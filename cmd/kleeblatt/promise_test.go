@@ -19,11 +19,11 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What clients, dashboards and scripts of the first release found goes on being there. testdata/released is
+// What clients, dashboards and scripts of version 0.1 found goes on being there. testdata/released is
 // what two of its nodes said and wrote, asked as here. More may come; what there was keeps its name, place
 // and type.
 
-// TestPromises asks two nodes that go on with the first release's data directories.
+// TestPromises asks two nodes that go on with version 0.1's data directories.
 func TestPromises(t *testing.T) {
 	var addresses []string
 	for range 8 {
@@ -121,7 +121,7 @@ func (c *askingPeer) ask(from int, format string, args ...any) (answer []any) {
 
 func (c *askingPeer) next() int { c.request++; return c.request }
 
-// checkIDs: subscriptions and registrations have the numbers that nodes of the first release give them.
+// checkIDs: subscriptions and registrations have the numbers that nodes of version 0.1 give them.
 func checkIDs(t *testing.T, c *askingPeer) {
 	t.Helper()
 	var want struct{ Subscriptions, Registrations map[string]json.Number }
@@ -134,13 +134,13 @@ func checkIDs(t *testing.T, c *askingPeer) {
 				options = `{"invoke":"roundrobin"}`
 			}
 			if got := c.ask(1, `[%s,%d,%s,%q]`, kind, c.next(), options, uri); got[2] != id {
-				t.Errorf("%s has number %v, and %v in the first release", of, got[2], id)
+				t.Errorf("%s has number %v, and %v in version 0.1", of, got[2], id)
 			}
 		}
 	}
 }
 
-// checkProcedures calls what the first release was asked: NAME or NAME[ARGUMENTS].
+// checkProcedures calls what version 0.1 was asked: NAME or NAME[ARGUMENTS].
 func checkProcedures(t *testing.T, c *askingPeer, session string) {
 	t.Helper()
 	for of, want := range fromFile(t, "meta_procedures.json").(map[string]any) {
@@ -152,7 +152,7 @@ func checkProcedures(t *testing.T, c *askingPeer, session string) {
 		got := c.ask(0, `[48,%d,{},%q,%s]`, c.next(), name, args)
 		if refusal, refused := want.(map[string]any); refused {
 			if len(got) < 5 || got[4] != refusal["error"] {
-				t.Errorf("%s is answered by %v, and by %s in the first release", of, got, refusal["error"])
+				t.Errorf("%s is answered by %v, and by %s in version 0.1", of, got, refusal["error"])
 			}
 			continue
 		}
@@ -164,11 +164,11 @@ func checkProcedures(t *testing.T, c *askingPeer, session string) {
 	}
 }
 
-// releasedSession is the session that asked the first release.
+// releasedSession is the session that asked version 0.1.
 const releasedSession = "4198879683233539"
 
-// checkData: the nodes have kept their names and taken higher epochs, and what they have written is what the
-// first release reads.
+// checkData: the nodes have kept their names and taken higher epochs, and what they have written is what version
+// 0.1 reads.
 func checkData(t *testing.T, dirs map[string]string) {
 	t.Helper()
 	form := regexp.MustCompile(`^kleeblatt life 1\nname (\S+)\nepoch (\d+)\n$`)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The commands and flags of the first release go on working, with their defaults: testdata/released.txt has a
+// The commands and flags of version 0.1 go on working, with their defaults: testdata/released.txt has a
 // command, a flag and its default in each line. Those of serve are held in internal/config.
 func TestReleasedFlags(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
@@ -35,7 +35,7 @@ func TestReleasedFlags(t *testing.T) {
 			}
 		}
 		if def, ok := has[f[0]][f[1]]; !ok || def != f[2] {
-			t.Errorf("%s %s: there %v, with the default %q; the first release had %q", f[0], f[1], ok, def, f[2])
+			t.Errorf("%s %s: there %v, with the default %q; version 0.1 had %q", f[0], f[1], ok, def, f[2])
 		}
 	}
 	if len(has) != 8 {

@@ -24,7 +24,7 @@ type town struct {
 	at    map[*proc]*client.Client
 	heard map[*proc]chan string
 	said  int
-	news  bool // the tables hold what the first release does not know
+	news  bool // the tables hold what version 0.1 does not know
 }
 
 // found returns a cluster that has not been started yet, a node for each program.
@@ -282,7 +282,7 @@ func TestReleaseAllVersions(t *testing.T) {
 	w.works("with three versions")
 }
 
-// TestReleaseSkipsNews: of what this version adds to the tables, nodes of the first release count what they
+// TestReleaseSkipsNews: of what this version adds to the tables, nodes of version 0.1 count what they
 // do not know, pass it on as it is, and go on. A realm that is like crossbar has further details of each
 // session there.
 func TestReleaseSkipsNews(t *testing.T) {

@@ -2,8 +2,8 @@ package swim
 
 import "testing"
 
-// TestWhatAnyMemberReadsStays: answers to probes and heads reach members of any version, and nobody can agree with all of them on another. The first
-// release reads these bytes.
+// TestWhatAnyMemberReadsStays: answers to probes and heads reach members of any version, and nobody can agree with all of them on another. Version
+// 0.1 reads these bytes.
 func TestWhatAnyMemberReadsStays(t *testing.T) {
 	life := Life{Epoch: 1, Nonce: 2}
 	if got := string(appendAck(nil, life, 3, []byte("digest"))); got != "\x02\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x03digest" {

@@ -20,7 +20,7 @@ func (s *Status) Print(out io.Writer) error {
 		sessions = fmt.Sprintf("%d sessions", s.Sessions)
 	}
 	fmt.Fprintf(out, "node %s: %s, %s, digest %s\n\n", s.Node, ready, sessions, s.Digest)
-	if s.Summary != "" { // nodes of the first release have none
+	if s.Summary != "" { // nodes of version 0.1 have none
 		fmt.Fprintf(out, "%s\n\n", s.Summary)
 	}
 	for _, a := range s.Alarms {

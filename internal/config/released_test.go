@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The first release's flags, keys and defaults go on working. testdata/released.txt has them: flag, argument,
+// Version 0.1's flags, keys and defaults go on working. testdata/released.txt has them: flag, argument,
 // whether it may be given many times, key, default. More may come; what stands there stays.
 func TestReleasedOptions(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
@@ -17,7 +17,7 @@ func TestReleasedOptions(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	if len(lines) != 57 {
-		t.Fatalf("the first release had 57 options beside --config, not %d", len(lines))
+		t.Fatalf("version 0.1 had 57 options beside --config, not %d", len(lines))
 	}
 	// Computed defaults whose description was reworded. The formulas are unchanged.
 	reworded := strings.NewReplacer(
@@ -57,7 +57,7 @@ func TestReleasedOptions(t *testing.T) {
 	}
 }
 
-// What the first release's file could say beside the options still stands there.
+// What version 0.1's file could say beside the options still stands there.
 func TestReleasedKeys(t *testing.T) {
 	for _, key := range []string{"limits", "cluster", "realms", "users", "roles", "authenticator"} {
 		if !slices.Contains(keyNames(), key) {

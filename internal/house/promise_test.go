@@ -14,7 +14,7 @@ import (
 )
 
 // What programs of others are built on stays: the exported names of crdt, with their types, and the URIs that
-// clients call, subscribe to and compare with. The lists are those of the first release; a later one may add
+// clients call, subscribe to and compare with. The lists are those of version 0.1; a later one may add
 // lines of its own.
 
 func TestNamesOfCRDTStay(t *testing.T) {

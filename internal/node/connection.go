@@ -11,7 +11,7 @@ import (
 // of it would cost every node memory for every session.
 
 // askConnection finds out how a session of the cluster is connected. details is a dict in MessagePack; nil
-// where the session's node does not say, as one of the first release.
+// where the session's node does not say, as one of version 0.1.
 func (o *cluster) askConnection(q *worker.Ask, done func(details []byte)) {
 	_, node, known := o.directory.Who(q.Realm, q.Session)
 	if known && node == 0 {

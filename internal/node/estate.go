@@ -19,7 +19,7 @@ const (
 	// handOverWait is how long a leaving node waits for the others to take over: they fetch a few megabytes
 	// from it.
 	handOverWait = 3 * time.Second
-	// firstReleaseWait is how long a joining node waits for nodes of the first release. They cannot be asked.
+	// firstReleaseWait is how long a joining node waits for nodes of version 0.1. They cannot be asked.
 	// They take over what its former life carried 2 s after a goodbye, and 2 s later if the joining node is
 	// preferred for it.
 	firstReleaseWait = int64(4500 * time.Millisecond)

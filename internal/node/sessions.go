@@ -13,7 +13,7 @@ import (
 // and a cluster may have both kinds, as while its owner changes from one to the other. So an answer is made
 // of all that this node knows, and of what those have who do not tell.
 
-// What membership's tag says of a node's directory. The first release has no such tag.
+// What membership's tag says of a node's directory. Version 0.1 has no such tag.
 const (
 	directoryTells   = "r"
 	directoryIsAsked = "q"
@@ -32,7 +32,7 @@ func (o *cluster) keepsSessions(p *peer) bool {
 	return p.directory == directoryIsAsked || o.isMute(p)
 }
 
-// isMute says that a node of the first release has told of no session: it may have none, or not tell of them.
+// isMute says that a node of version 0.1 has told of no session: it may have none, or not tell of them.
 func (o *cluster) isMute(p *peer) bool { return p.directory == "" && !o.directory.Tells(p.slot) }
 
 // anyKeepsSessions says that we may not know of all sessions.
@@ -74,7 +74,7 @@ func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
 	}
 	left += 2
 	o.askParts(q, func(p *peer) bool { return p.directory == directoryIsAsked }, func(p *tables.PartialAnswer) { sum.Add(p) }, over)
-	// A node of the first release also counts what others have told it. So it is asked who they are.
+	// A node of version 0.1 also counts what others have told it. So it is asked who they are.
 	who := *q
 	if q.Kind == worker.AskSessionCount {
 		who.Kind = worker.AskSessionList

@@ -5,7 +5,7 @@ import (
 	"kleeblatt/internal/worker"
 )
 
-// The names that programs of the first release use.
+// The names that programs of version 0.1 use.
 type (
 	Conn         = worker.Conn
 	Effect       = worker.Effect

@@ -25,8 +25,8 @@ const (
 	Retained  ElementKind = 6 // a retained event
 	// what session details tell beside the principal (worker/connection.go), in realms that are like crossbar
 	Client ElementKind = 8
-	// a callee that has registered with force_reregister; beside its registration, and unknown to the first
-	// release
+	// a callee that has registered with force_reregister; beside its registration, and unknown to version
+	// 0.1
 	Holder ElementKind = 9
 	// (realm, match, topic): a subscriber on the node wants its events to be kept
 	Keep ElementKind = 10

@@ -35,7 +35,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// What the first release can say, it can read from us as it was: no byte of a frame without news has changed.
+// What version 0.1 can say, it can read from us as it was: no byte of a frame without news has changed.
 func TestOlderKeepsWhatThereWas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := anyFrame.Draw(t, "frame")

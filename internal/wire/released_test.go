@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// What the first release wrote is read, and written as it was: frames between two of its nodes, and elements
+// What version 0.1 wrote is read, and written as it was: frames between two of its nodes, and elements
 // of the tables, which reach nodes of any version.
 
 func TestReleasedFrames(t *testing.T) {

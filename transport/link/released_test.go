@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestReleasedFrames reads what two nodes of the first release said to each other: a handshake, tables, an event, a call, a goodbye. Each line is
+// TestReleasedFrames reads what two nodes of version 0.1 said to each other: a handshake, tables, an event, a call, a goodbye. Each line is
 // the end that spoke, and a link frame.
 func TestReleasedFrames(t *testing.T) {
 	b, err := os.ReadFile("testdata/released/frames.txt")

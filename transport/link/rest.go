@@ -7,8 +7,8 @@ const stopped = "this process was suspended for too long"
 // answer, which comes at once. With the first frame to send the link is at full rate again, and a heartbeat that
 // asks leaves with that frame. So a peer that is silent is found out as soon after a call as on a busy link.
 
-// restVersion is the first protocol version whose speakers answer heartbeats that ask. With a node of the first
-// release both ends always beat at full rate.
+// restVersion is the first protocol version whose speakers answer heartbeats that ask. With a node of version
+// 0.1 both ends always beat at full rate.
 const restVersion = 2
 
 func (m *Machine) rests() bool { return m.cur != nil && m.cur.version >= restVersion }

@@ -35,7 +35,7 @@ func written(s *sim, a, b *simNode, d time.Duration) uint64 {
 	return a.m.Stats().Writes + b.m.Stats().Writes - before
 }
 
-// TestAQuietLinkRests: a question and its answer every two seconds. While a call is under way, and with a node of the first release, four
+// TestAQuietLinkRests: a question and its answer every two seconds. While a call is under way, and with a node of version 0.1, four
 // each way in each second.
 func TestAQuietLinkRests(t *testing.T) {
 	s, a, b, calls := atRest(t, asNow)
@@ -55,7 +55,7 @@ func TestAQuietLinkRests(t *testing.T) {
 	}
 	s, a, b, _ = atRest(t, func(a, _ *Config) { a.VersionMax = 1 })
 	if n := written(s, a, b, 10*time.Second); n < 78 {
-		t.Errorf("%d frames in 10 s with a node of the first release", n)
+		t.Errorf("%d frames in 10 s with a node of version 0.1", n)
 	}
 }
 
