@@ -9,10 +9,26 @@ import (
 )
 
 // codeWord matches a word of a help text that is code, or that Markdown would misread.
-var codeWord = regexp.MustCompile(`^--?[a-z]|^/\w|://|[_*<>\[\]\\~$]|\w=|^(limits|cluster|wamp|kleeblatt)\.\w`)
+var codeWord = regexp.MustCompile(`^--?[a-z]|^/[a-z]|^\{"|://|[_*<>\[\]\\~$]|\w=|^(limits|cluster|wamp|kleeblatt)\.\w`)
+
+// codePhrases marks the values in help texts that look like ordinary words. A phrase that no text contains has no effect.
+var codePhrases = []string{
+	"`A-Z a-z 0-9 . _ -`", "realm `tenant.a`", "`strict` enforces", "`strict-uri` allows", "`no-passthru` rejects",
+	"`{name: NAME, strict: true, conflict: standby}`", "`realms: {NAME: {strict: true}}`", "or `off` to", "`off` disables",
+	"under `users`", "under `roles`", "`match` is `exact`, `prefix` or `wildcard`", "`allow` (everything",
+	"`refuse` (nothing", "`on` returns", "`accepted` returns", "`disconnect` (close", "`drop` (drop", "`unix` uses",
+	"`tcp` uses", "`srv+NAME`", "`file:PATH`", "`#` starts", "`replicate` copies", "`query` fetches", "`NAME full TOKEN`",
+	"`NAME read-only TOKEN`", "`goodbye` sends", "`close` only", "`auto` uses `close`", "`man -l -`", "`kill -HUP`",
+	"`hello` means `\"hello\"`",
+	"`plugin test` runs", "`plugin new` creates",
+}
 
 // prose converts plain help text to one line of Markdown.
 func prose(text string) string {
+	text = strings.Join(strings.Fields(text), " ")
+	for _, phrase := range codePhrases {
+		text = strings.ReplaceAll(text, strings.ReplaceAll(phrase, "`", ""), phrase)
+	}
 	words := strings.Fields(text)
 	inCode := false
 	for i, word := range words {
@@ -96,6 +112,7 @@ func formatTime(n int64) string {
 func TestFormatting(t *testing.T) {
 	for _, c := range [][2]string{
 		{sentence("see --data (or /livez), tenant.* and `a_b c_d`"), "See `--data` (or `/livez`), `tenant.*` and `a_b c_d`."},
+		{sentence("as with kill\n-HUP"), "As with `kill -HUP`."},
 		{sentence("text or json"), "text or json."},
 		{sentence("debug, info or warn."), "debug, info or warn."},
 		{row("a|b", "c"), "| a\\|b | c |\n"},

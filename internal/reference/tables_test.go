@@ -283,13 +283,17 @@ func command(name, summary, help string) string {
 		}
 	}
 	for paragraph := range strings.SplitSeq(strings.Trim(body, "\n"), "\n\n") {
-		text += helpParagraph(paragraph)
+		paragraph = helpParagraph(paragraph)
+		if rest, ok := strings.CutPrefix(paragraph, "\n"+name+" "); ok {
+			paragraph = "\n" + code(name) + " " + rest
+		}
+		text += paragraph
 	}
-	if name == "serve" { // its other flags are the options
+	if name == "serve" { // the configuration reference describes --config and the options
 		flags = slices.DeleteFunc(flags, func(f []string) bool {
-			return slices.ContainsFunc(config.Options(), func(o config.OptionInfo) bool { return o.Flag == strings.Fields(f[1])[0] })
+			return f[1] == "--config FILE" || slices.ContainsFunc(config.Options(), func(o config.OptionInfo) bool { return o.Flag == strings.Fields(f[1])[0] })
 		})
-		text += "\nEvery option in the [configuration reference](configuration.md) is also a flag of `serve`.\n"
+		text += "\n`--config` names a YAML file. The [configuration reference](configuration.md) lists its keys and all other flags.\n"
 	}
 	if len(flags) > 0 {
 		text += "\n" + header("Flag", "Description")
