@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/x509"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/house/certs"
 )
 
 // guideBlocks returns the code blocks in a language that follow a heading of a guide. An empty heading selects all of them.
@@ -38,7 +40,20 @@ func guideConfig(t *testing.T, example string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	dir := t.TempDir()
+	cert, key, err := certs.New(x509.Certificate{DNSNames: []string{"node1"}, IsCA: true, BasicConstraintsValid: true}, nil).Write(dir, "node1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	secret := func(name string) string { return textFile(t, "secret", strings.Repeat(name, 16)) }
 	example = strings.NewReplacer(
+		"/var/lib/kleeblatt", filepath.Join(dir, "data"),
+		"/etc/kleeblatt/site.pem", cert, "/etc/kleeblatt/site.key", key,
+		"/etc/kleeblatt/node1.pem", cert, "/etc/kleeblatt/node1.key", key, "/etc/kleeblatt/ca.pem", cert,
+		"/etc/kleeblatt/cluster.key", secret("cluster"),
+		"/etc/kleeblatt/identity.key", secret("cluster"),
+		"/etc/kleeblatt/next.key", secret("next"),
+		"/etc/kleeblatt/admin.tokens", secret("token"),
 		"/etc/kleeblatt/issuer.json", textFile(t, "issuer.json", keys),
 		"/etc/kleeblatt/schema.wasm", filepath.Join(plugins, "schema/schema.wasm"),
 		"/etc/kleeblatt/rules.wasm", filepath.Join(plugins, "rules/rules.wasm"),
@@ -46,10 +61,13 @@ func guideConfig(t *testing.T, example string) string {
 	return textFile(t, "node.yaml", secretFile.ReplaceAllString(example, textFile(t, "password", "pencil")))
 }
 
-// TestGuideConfigurations checks that each YAML example of the application guides is a valid configuration. An example
+// TestGuideConfigurations checks that each YAML example of the guides is a valid configuration. An example
 // may show only roles or only users, so warnings about that are allowed.
 func TestGuideConfigurations(t *testing.T) {
-	for _, name := range []string{"authentication.md", "authorization.md", "retained-events.md", "presence.md", "plugins.md"} {
+	for _, name := range []string{
+		"authentication.md", "authorization.md", "clustering.md", "load-balancing.md", "monitoring.md", "plugins.md", "presence.md",
+		"resource-limits.md", "retained-events.md", "reverse-proxies.md", "rolling-restarts.md", "tls.md", "transports.md",
+	} {
 		for _, example := range guideBlocks(t, name, "", "yaml") {
 			cfg, err := config.Parse([]string{"--config", guideConfig(t, example)})
 			if err != nil {
