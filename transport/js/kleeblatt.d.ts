@@ -185,7 +185,7 @@ export interface SubscribeOptions {
   ongap?: (gap: Gap) => void;
   /** Deliver only the newest event of each topic per interval of this many milliseconds. Cannot be combined with `keep`. */
   newest?: number;
-  /** Start with the topic's retained event. Each listener receives it once. */
+  /** Start with the topic's retained event. Each `subscribe` call receives it once. */
   getRetained?: boolean;
 }
 

@@ -617,7 +617,7 @@ class Connection {
     const refused =
       globalThis.location?.protocol === "file:"
         ? "cannot connect from a file:// page: serve it over HTTP"
-        : "cannot connect: check that the node is running, the URL, allowed_origins and the node's log";
+        : "cannot connect: check that the node is running, then the URL, allowed_origins and the node's log";
     // Node.js reports a failed connection attempt only as an error.
     /** @param {any} event */
     ws.onerror = ws.onclose = (event) => {
