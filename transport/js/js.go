@@ -1,6 +1,6 @@
 package js
 
-// Has says whether a client port serves this path from here.
+// Has reports whether [ServeHTTP] handles the URL path.
 func Has(path string) bool {
 	return path == "/kleeblatt.js" || path == "/kleeblatt.d.ts" || path == "/kleeblatt.tgz"
 }

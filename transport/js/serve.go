@@ -19,20 +19,20 @@ import (
 //go:embed kleeblatt.js kleeblatt.d.ts
 var sources embed.FS
 
-// types are those of the files, by the end of their names. Browsers run a module only if it is JavaScript by its type.
+// types maps file extensions to content types. Browsers run a module only if it has a JavaScript content type.
 var types = map[string]string{".js": "text/javascript; charset=utf-8", ".ts": "application/typescript; charset=utf-8", ".tgz": "application/gzip"}
 
-// comment is a line of JavaScript that has nothing else.
+// comment matches a line of JavaScript that contains only a comment.
 var comment = regexp.MustCompile(`(?m)^ *(//.*|/\*\*.*\*/|/\*\*|\* .*|\*/)$`)
 
-// file is one of them as it is sent.
+// file is a response body with its ETag.
 type file struct {
-	plain, small []byte // small: by gzip
+	plain, small []byte // small is compressed with gzip
 	tag          string
 }
 
-// files are made when somebody asks for the first time. In place of comments the client has empty lines, so that it is
-// smaller by a fifth, and what a browser says of a line is true of the source.
+// files prepares the responses on first use. It blanks the client's comment lines, which makes it a fifth smaller and
+// keeps the line numbers of stack traces valid for the source.
 var files = sync.OnceValue(func() map[string]file {
 	all := map[string]file{}
 	entries, _ := sources.ReadDir(".")
@@ -54,8 +54,8 @@ var files = sync.OnceValue(func() map[string]file {
 	return all
 })
 
-// ServeHTTP answers a request for a path that [Has] knows. Any page may read the files, as anybody else may. A browser
-// keeps them, and asks each time whether they have changed: the node may have got another version.
+// ServeHTTP serves a path for which [Has] returns true. The files are public, so pages of any origin may read them.
+// Browsers cache them but revalidate on every use, because the node may have been upgraded.
 func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f := files()[r.URL.Path]
 	body := f.plain
@@ -71,7 +71,7 @@ func ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	tag := `"` + f.tag + `"`
 	h.Set("ETag", tag)
-	// http.ServeContent would link ranges and tables of types into the program, which files of this size do not need.
+	// http.ServeContent would add range requests and MIME tables to the binary, which these small files do not need.
 	if had := r.Header.Get("If-None-Match"); had == "*" || strings.Contains(had, tag) {
 		h.Del("Content-Encoding")
 		w.WriteHeader(http.StatusNotModified)

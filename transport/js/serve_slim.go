@@ -4,7 +4,7 @@ package js
 
 import "net/http"
 
-// ServeHTTP says where the files are.
+// ServeHTTP returns 404 with an explanation, because the slim build does not include the client.
 func ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	http.Error(w, "this slim build has no JavaScript client: import it from a node of the full build, or put a copy beside your page", http.StatusNotFound)
+	http.Error(w, "this slim build has no JavaScript client: import it from a node with the full build, or serve your own copy", http.StatusNotFound)
 }
