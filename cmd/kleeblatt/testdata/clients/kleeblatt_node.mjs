@@ -61,7 +61,7 @@ const stories = {
   },
 
   async "errors say what is wrong"(a, b) {
-    await assert.rejects(a.call("js.typo"), {name: "WampError", uri: "wamp.error.no_such_procedure", message: /js\.typo.*nobody has registered it/});
+    await assert.rejects(a.call("js.typo"), {name: "WampError", uri: "wamp.error.no_such_procedure", message: /js\.typo.*the procedure is not registered/});
     await assert.rejects(a.call("js.echo", "one"), {uri: "wamp.error.invalid_argument", message: /\[value\]/});
     await b.register("js.bad", ({args: [own]}) => {
       throw own ? new WampError("com.example.oops", [5], {why: "so"}) : new TypeError("a mistake");
