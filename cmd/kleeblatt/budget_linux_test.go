@@ -86,7 +86,7 @@ func TestProcessBudgets(t *testing.T) {
 			other.batch(1, "", `[16,%d,{"acknowledge":true,"x_retain_required":true},"com.example.price",[7]]`)
 		}
 		for _, alarm := range []string{
-			"is reached: limits.tables_total", "is reached: limits.retained_total", "is reached: limits.kept_bytes",
+			"has been reached: limits.tables_total", "has been reached: limits.retained_total", "has been reached: limits.kept_bytes",
 			"% of limits.tables_total (42.7 MiB)", "% of limits.retained_total (32.0 MiB)",
 		} {
 			eventually(t, p.name+" reports "+alarm, func() bool { return p.tells("/alarms", alarm) })

@@ -143,7 +143,7 @@ func TestProcessDemoCannotStart(t *testing.T) {
 	d := newDemo(t)
 	d.occupy(2)
 	d.start()
-	d.ends(statusFailed, "kleeblatt demo: n2 ended", d.address(2))
+	d.ends(statusFailed, "kleeblatt demo: n2 exited", d.address(2))
 }
 
 // TestProcessDemoCannotStartAgain: so does one that fails at a later start, or the demo would try for ever.
@@ -152,7 +152,7 @@ func TestProcessDemoCannotStartAgain(t *testing.T) {
 	d.start()
 	syscall.Kill(d.pid(2, 1), syscall.SIGKILL)
 	d.occupy(2)
-	d.ends(statusFailed, "kleeblatt demo: n2 ended: exit status")
+	d.ends(statusFailed, "kleeblatt demo: n2 exited: exit status")
 }
 
 // TestProcessDemoStopsQuietly: nodes that stop together raise no alarm about each other.

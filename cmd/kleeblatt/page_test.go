@@ -134,7 +134,7 @@ func TestPageActsInBrowser(t *testing.T) {
 	b.eval(`document.getElementById("sessions").requestSubmit()`)
 	says("listed", "websocket")
 	b.eval(`document.querySelector("#listed tbody button").click()`)
-	says("question", "on n1 ends")
+	says("question", "on n1 will end")
 	b.picture("end-a-session")
 	b.eval(`document.getElementById("yes").click()`)
 	select {

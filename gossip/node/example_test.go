@@ -108,6 +108,6 @@ limits:
 	fmt.Println(err)
 	// Output:
 	// 2 problems:
-	//   YAML:3: ticket: environment variable TICKET_OF_JOE is unset or empty
-	//   YAML:5: limits.outbox: "8 apples" is not a size: use a whole number of bytes, optionally followed by KiB, MiB or GiB
+	//   YAML:3: ticket: the environment has no variable TICKET_OF_JOE, or it is empty
+	//   YAML:5: limits.outbox: "8 apples" is not a size: write a whole number of bytes, or one with KiB, MiB or GiB
 }

@@ -75,7 +75,7 @@ func drawPlugins(all []PluginCounters) []drawnPlugin {
 
 // stands are the words for how a node stands to this one.
 var stands = [...]struct{ state, says string }{
-	alarm.Reached:   {"reached", "reached"},
+	alarm.Reached:   {"reached", "reachable"},
 	alarm.Joining:   {"joining", "joining"},
 	alarm.CutOff:    {"cut-off", "not responding"},
 	alarm.Crashed:   {"crashed", "process exited"},

@@ -310,7 +310,8 @@ func kept(where, name string) (string, error) {
 		if v := strings.TrimRight(os.Getenv(name), "\r\n"); v != "" {
 			return v, nil
 		}
-		return "", errors.New("environment variable " + shownVariable(name) + " is unset or empty")
+		// The wording is part of the output of an example in 0.2, which TestReleaseExamples runs.
+		return "", errors.New("the environment has no variable " + shownVariable(name) + ", or it is empty")
 	}
 	return ReadSecret(name)
 }

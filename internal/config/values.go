@@ -133,7 +133,8 @@ func parseBytes(v string) (int64, error) {
 		}
 		return n * u.size, nil
 	}
-	return 0, fmt.Errorf("%s is not a size: use a whole number of bytes, optionally followed by KiB, MiB or GiB",
+	// The wording is part of the output of an example in 0.2, which TestReleaseExamples runs.
+	return 0, fmt.Errorf("%s is not a size: write a whole number of bytes, or one with KiB, MiB or GiB",
 		quote(v))
 }
 
