@@ -68,20 +68,21 @@ func (r *Reader) report(c *cursor, reason Reason) {
 	r.reports = slices.DeleteFunc(r.reports, func(x report) bool {
 		return now-x.at > surveyTimeout && (x.reason != Crashed || now-x.at > unreachableAfter)
 	})
-	if slices.ContainsFunc(r.reports, func(x report) bool { return x.node == c.Node && x.reason == reason }) && r.version == r.reportVersion {
+	if slices.ContainsFunc(r.reports, func(x report) bool { return x.node == c.Node && x.reason == reason && x.version == r.version }) {
 		r.sendSoon(positionDelay)
 		return
 	}
-	r.reports, r.reportVersion = append(r.reports, report{c.Node, reason, now}), r.version
+	r.reports = append(r.reports, report{c.Node, reason, now, r.version})
 	r.gapAll(reason, c.nodeName())
 	r.sendSoon(0)
 }
 
 // report is a recent notice about a node.
 type report struct {
-	node   uint64
-	reason Reason
-	at     int64
+	node    uint64
+	reason  Reason
+	at      int64
+	version uint64 // of the subscriptions that it named
 }
 
 // Dropped notes that an admitted event of a subscription did not reach the session. An id of 0 stands for all.

@@ -30,11 +30,10 @@ type Reader struct {
 	streams streams
 	seen    seenSet
 
-	gaps          []Gap // for the next position
-	reports       []report
-	reportVersion uint64
-	resume        *resume // nil once it is complete
-	query         *query  // set if the reader serves get_events instead of a session
+	gaps    []Gap // for the next position
+	reports []report
+	resume  *resume // nil once it is complete
+	query   *query  // set if the reader serves get_events instead of a session
 	schedule
 }
 
@@ -279,6 +278,9 @@ func (r *Reader) apply(c *cursor, p *page, result *result, direct bool) {
 		return
 	}
 	if direct {
+		if c.unconfirmed { // once the source is gone, only a position can tell that it has confirmed
+			r.sendSoon(positionDelay)
+		}
 		back := c.reported
 		c.unconfirmed, c.reported, c.blocked, c.warned, c.copied = false, false, false, false, 0
 		if back { // the next outage needs a notice of its own, also after a resume

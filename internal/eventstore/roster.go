@@ -1,6 +1,7 @@
 package eventstore
 
 import (
+	"cmp"
 	"slices"
 
 	"kleeblatt/broker"
@@ -41,7 +42,9 @@ type member struct {
 	contact   int64  // when any node last had contact with it, if it is not Up
 	confirmed uint64 // the version of our status that it has
 	direct    bool   // it has had a link to this node
-	rumor     int64  // when another node reported its end while it was still Up here; 0: never
+	// staleSince is when its link lost a path, if no hello or reply has arrived since: its Status may be outdated.
+	staleSince int64
+	rumor      int64 // when another node reported its end while it was still Up here; 0: never
 }
 
 // link is what the Roster knows about the peer in one slot.
@@ -334,6 +337,7 @@ func (r *Roster) down(m *member) {
 		return
 	}
 	m.Up, m.DownSince, m.contact = false, r.now, r.now
+	m.staleSince = cmp.Or(m.staleSince, r.now)
 	if m.rumor != 0 && r.now-m.rumor < witnessTime {
 		r.end(m)
 	} else {
@@ -362,6 +366,10 @@ func (r *Roster) Ended(now int64, slot uint8, left bool, closedAfter int64) {
 	r.links[slot].up = false
 	r.end(m)
 	m.Left = m.Left || left
+	if m.staleSince != 0 && closedAfter > m.staleSince {
+		// It was heard on a new path, but its status is from the previous one, which may have been silent for a second.
+		closedAfter = max(m.staleSince-second, 1)
+	}
 	if closedAfter != 0 && now-closedAfter < witnessTime && !m.Witnessed {
 		m.Witnessed = true
 		r.news()
@@ -376,7 +384,7 @@ func (r *Roster) end(m *member) {
 	if m.Up {
 		m.Up, m.DownSince, m.contact = false, r.now, r.now
 	}
-	m.Ended, m.EndedAt = true, r.now
+	m.Ended, m.EndedAt, m.staleSince = true, r.now, cmp.Or(m.staleSince, r.now)
 	r.news()
 }
 

@@ -135,6 +135,9 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 		l.up = true
 	}
 	m, updated := r.meet(slot, &members[0], serving)
+	if kind != statusUpdate {
+		m.staleSince = 0
+	}
 	if confirmedID == r.self().ID {
 		m.confirmed = max(m.confirmed, confirmed)
 	}

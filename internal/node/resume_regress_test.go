@@ -311,3 +311,20 @@ func TestNewSubscriptionHearsOfAnUnknownNode(t *testing.T) {
 	w.advance(time.Second)
 	sub.has("", "unreachable t", "unreachable t,u")
 }
+
+// a first hears of c from b, so the subscriber's position lists c as unconfirmed until a has a link to it.
+func TestPositionFollowsALateConfirmation(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("a", "t")
+	w.addAlone("c")
+	w.introduce("b", "c")
+	w.advance(time.Second)
+	w.introduce("a", "c")
+	w.advance(time.Second)
+	sub.close()
+	w.stop("c")
+	sub.connect("b")
+	w.advance(5 * time.Second)
+	sub.has("")
+}

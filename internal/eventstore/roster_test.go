@@ -1,0 +1,66 @@
+package eventstore
+
+import (
+	"slices"
+	"testing"
+)
+
+// A node acknowledges alone during a partition. If it crashes as the link comes back, only a peer that has its
+// current status may call itself a witness: the earlier status names replicas that lack those events.
+func TestWitnessNeedsTheCurrentStatus(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		outage          int64
+		status, witness bool
+	}{
+		{"partition", 10 * second, false, false},
+		{"partition, then its status", 10 * second, true, true},
+		{"redial", 100 * millisecond, false, true},
+	} {
+		a, b := newTestNode(1, DefaultMaxBytes), newTestNode(2, DefaultMaxBytes)
+		link := func(resumed, status bool) {
+			a.roster.LinkUp(a.now, 1, "2", 2, protocol, resumed)
+			b.roster.LinkUp(b.now, 1, "1", 1, protocol, resumed)
+			for _, m := range b.roster.Messages() {
+				if status {
+					if err := a.roster.Receive(a.now, 1, m.Bytes, 0); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+		}
+		link(false, true)
+		a.run(minute)
+		a.roster.LinkDown(a.now, 1)
+		a.run(c.outage)
+		link(true, c.status)
+		a.roster.Ended(a.now+millisecond, 1, false, a.now)
+		if got := a.roster.View().Nodes.All[1].Witnessed; got != c.witness {
+			t.Errorf("%s: witnessed is %v", c.name, got)
+		}
+	}
+}
+
+// The workers of a node share one notice, but not one from before a subscription was added.
+func TestNewSubscriptionHearsOfEveryUnreachableNode(t *testing.T) {
+	n := newTestNode(1, DefaultMaxBytes)
+	nodes := *n.store.view.Nodes
+	nodes.All = append(slices.Clone(nodes.All),
+		Node{Status: Status{ID: 2, Name: "2", Workers: 1}, DownSince: n.now},
+		Node{Status: Status{ID: 3, Name: "3", Workers: 1}, DownSince: n.now})
+	n.store.SetView(n.now, &View{Base: n.store.view.Base, Topics: n.store.view.Topics, Nodes: &nodes})
+	r := n.resume(nil)
+	for i := 0; len(n.gaps) == 0 && i < 60; i++ {
+		n.run(second)
+	}
+	n.gaps = nil
+	r.Add(n.now, 2, 2, n.store.Start(n.now))
+	for range 5 {
+		n.run(100 * millisecond)
+	}
+	for _, name := range []string{"2", "3"} {
+		if !slices.ContainsFunc(n.gaps, func(g Gap) bool { return g.Node == name && slices.Contains(g.Subscriptions, 2) }) {
+			t.Errorf("no notice about node %s for the new subscription: %v", name, n.gaps)
+		}
+	}
+}
