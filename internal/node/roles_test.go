@@ -89,7 +89,7 @@ func TestRoles(t *testing.T) {
 	// The boss does it all, on the other node: its procedures are there to be called, its subscription sees what is published.
 	heard := make(chan string, 100)
 	_, err := boss.Subscribe(ctx, "", wamp.Prefix, func(e wampclient.Event) {
-		if !strings.HasPrefix(e.Topic, "wamp.") { // what is told of the subscriptions and registrations themselves
+		if !strings.HasPrefix(e.Topic, "wamp.") && !strings.HasPrefix(e.Topic, "kleeblatt.") { // meta events
 			heard <- e.Topic
 		}
 	})
