@@ -13,7 +13,7 @@ KILLS       := 0
 FAULTS      := 50
 CROWD       := 10000
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
-RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)' $(SELDOM)
+RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
 # What a release is called, and what its program says of the source. Other builds inside of a clone have the commit from Go.
 VERSION      = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/node/count.go)
 COMMIT       = $(shell git describe --always --dirty --abbrev=40 --exclude='*')
@@ -30,16 +30,14 @@ PROCESSORS  := amd64 arm64
 LINUX       := $(PROCESSORS) arm
 SYSTEMS     := linux darwin windows
 RESULTS     := chaos/report/testdata/results
-# Code that runs seldom gets smaller if functions are not copied into their callers.
-SELDOM      := $(addsuffix =-l,$(addprefix -gcflags=,github.com/hashicorp/... github.com/goccy/... github.com/tetratelabs/... kleeblatt/internal/config kleeblatt/internal/admin))
-SLIM        := -tags slim,nethttpomithttp2 -gcflags=github.com/hashicorp/...=-l -gcflags=github.com/goccy/...=-l -gcflags=kleeblatt/internal/config=-l
+SLIM        := -tags slim,nethttpomithttp2
 
 # What build, test and vet compile is the same only if they are told the same; otherwise each compiles Go's own library anew.
 # The compiler spends a quarter of its time on collecting garbage, unless it may use more memory.
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: build run test check lint race fuzz bench compare price conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
+.PHONY: build run test check lint race fuzz bench compare price docs conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
@@ -75,12 +73,15 @@ compare: build ## run the benchmarks for ROUNDS rounds and update the tables of 
 price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min, whatever else runs)
 	bin/kleeblatt-chaos price --write $(PRICES)
 
-conformance: ## test every row of the conformance checklist, and list what came of it in internal/conformance/conformance.md
+docs: ## regenerate docs/reference from the code (except conformance.md)
+	go test -vet=off -count=1 ./internal/reference -rewrite
+
+conformance: ## run the conformance tests and write their results to docs/reference/conformance.md
 	@mkdir -p bin; status=0; \
 	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
 	$(TABLE) && exit $$status
 
-table: ## conformance.md by TOLD, which is what go test -json wrote
+table: ## write docs/reference/conformance.md from TOLD, a file with the output of go test -json
 	@$(TABLE)
 
 processes: ## tests that start, stop and kill real nodes
@@ -119,14 +120,14 @@ image: build ## bin/kleeblatt.oci.tar: a container's image for the CPUs in LINUX
 release: NODE = kleeblatt/internal/node
 release: STAMP = -X $(NODE).Version=$(VERSION) -X $(NODE).Commit=$(COMMIT) -X $(NODE).Date=$(DATE) -X main.version=$(VERSION)
 release: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
-release: image ## bin/release: archives for Linux, macOS and Windows, Debian packages, the image, checksums; VERSION=1.2 names them
+release: image ## bin/release: archives, Debian packages, the image, the npm package, checksums; LINUX=amd64 SYSTEMS=linux builds one platform
 	rm -rf bin/release bin/share && mkdir -p bin/release bin/share
 	for s in $(filter-out linux,$(SYSTEMS)); do for p in $(PROCESSORS); do GOOS=$$s GOARCH=$$p $(RELEASE) -o bin/$$s-$$p/ ./cmd/kleeblatt || exit 1; done; done
 	bin/kleeblatt completion bash >bin/share/kleeblatt.bash
 	bin/kleeblatt completion zsh >bin/share/_kleeblatt
 	bin/kleeblatt completion fish >bin/share/kleeblatt.fish
 	bin/kleeblatt man | gzip -9n >bin/share/kleeblatt.1.gz
-	cp cmd/release/README.md cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
+	cp cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
 	bin/kleeblatt-chaos bundle --with bin/share --out bin/release $(LINUX:%=bin/linux-%/kleeblatt) $(foreach s,$(filter-out linux,$(SYSTEMS)),$(PROCESSORS:%=bin/$(s)-%/kleeblatt*))
 	for p in $(LINUX); do ARCH=$$p DEB_ARCH=$$(echo $$p | sed 's/^arm$$/arm7/') VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
 	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/

@@ -18,7 +18,7 @@ const licencesHead = `The program consists of the parts below. Each has its own 
 // licenceFile is what modules call the files that have to go with their code.
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|copyright|notice|patents)`)
 
-// Modules are those that are linked into a binary, the main one first.
+// Modules returns the paths of the modules that are linked into a binary, starting with the main module.
 func Modules(binary []byte) ([]string, error) {
 	info, err := buildinfo.Read(bytes.NewReader(binary))
 	if err != nil {
@@ -31,13 +31,10 @@ func Modules(binary []byte) ([]string, error) {
 	return modules, nil
 }
 
-// ownPart is a module in whose place there is a folder of ours, under the licence of the main module.
-const ownPart = "{{if and .Replace (not .Replace.Version)}}{{else}}"
-
-// Licences are the texts of these modules, and of Go's own library. It runs go in the folder of the main module,
-// to find them.
+// Licences returns the licence texts of the modules and of the Go standard library. It runs go to locate them, so the
+// working directory must be inside the main module.
 func Licences(modules []string) ([]byte, error) {
-	words := append([]string{"list", "-m", "-f", ownPart + "{{.Path}}{{with .Version}}@{{.}}{{end}}\t{{.Dir}}{{end}}"}, modules...)
+	words := append([]string{"list", "-m", "-f", "{{.Path}}{{with .Version}}@{{.}}{{end}}\t{{.Dir}}"}, modules...)
 	folders, err := output("go", words...)
 	if err != nil {
 		return nil, err
@@ -49,9 +46,6 @@ func Licences(modules []string) ([]byte, error) {
 	text := bytes.NewBufferString(licencesHead)
 	for _, line := range append(strings.Split(folders, "\n"), "the library of Go\t"+library) {
 		name, folder, _ := strings.Cut(line, "\t")
-		if line == "" {
-			continue
-		}
 		if err := appendLicences(text, name, folder); err != nil {
 			return nil, err
 		}

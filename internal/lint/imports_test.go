@@ -31,6 +31,7 @@ var mayImport = map[string][]string{
 	"internal/config":       {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "gossip/swim"}, // swim: what a name and a seed look like is said once
 	"internal/datadir":      {"gossip/swim"},
 	"internal/conformance":  nil,
+	"internal/reference":    nil,
 	"internal/wire":         {"broker", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/eventstore":   {"broker", "internal/wire", "internal/wamp"},
 	"internal/worker":       {"broker", "dealer", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
@@ -50,7 +51,7 @@ var mayImport = map[string][]string{
 	"internal/node":         {"crdt", "broker", "gossip", "transport", "internal"},
 	"chaos":                 {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
 	"cmd/kleeblatt":         {"internal/node", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
-	"cmd/kleeblatt-chaos":   {"chaos", "cmd/release"},
+	"cmd/kleeblatt-chaos":   {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":           nil,
 }
 
@@ -64,6 +65,7 @@ var testsMayImport = map[string][]string{
 	"internal/tables":  {"internal/router/routertest"},
 	// auth: the client's half of each method; admin: what a node counts
 	"internal/conformance": {"internal/node", "internal/config", "internal/client", "internal/codec", "internal/wamp", "internal/auth", "internal/admin"},
+	"internal/reference":   {"internal/config"},
 	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
 	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules

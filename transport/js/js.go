@@ -1,4 +1,6 @@
 package js
 
-// Has says whether a client port serves this path from here.
-func Has(path string) bool { return path == "/kleeblatt.js" || path == "/kleeblatt.d.ts" }
+// Has reports whether [ServeHTTP] handles the URL path.
+func Has(path string) bool {
+	return path == "/kleeblatt.js" || path == "/kleeblatt.d.ts" || path == "/kleeblatt.tgz"
+}
