@@ -57,7 +57,7 @@ var mutants = []mutant{
 	{"internal/worker/sessions.go", "	w.calleeGone(slot)\n", "", "callers wait for a callee that has left, whatever it did"},
 	{"internal/worker/sessions.go", "		if id%count != uint64(w.config.Index) {\n", "		if count == 0 {\n", "ids do not name the session's worker"},
 	{"internal/tables/tables.go", "		if left == 0 {\n", "		if left >= 0 {\n", "the first worker without subscribers takes the node's interest back"},
-	{"internal/worker/realm.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "what comes from elsewhere is for the first worker"},
+	{"internal/route/realms.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "what comes from elsewhere is for the first worker"},
 	{"internal/node/hide.go", "	if !p.sweeps() {\n", "	if !p.sweeps() || p.slot > 0 {\n", "the interest of nodes that are gone stays"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(x *record) bool { return x.round != n.round })\n", "", "who left during an outage is never said to have left"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(*record) bool { return true })\n", "", "the sessions of a dead node are never said to have left"},
@@ -65,7 +65,7 @@ var mutants = []mutant{
 
 	{"internal/tables/claims.go", "func excludes(a, b wamp.Invoke) bool { return a != b || a == wamp.Single }", "func excludes(a, b wamp.Invoke) bool { return a != b }", "two claims of one single do not exclude each other"},
 	{"internal/tables/conflicts.go", "			out = t.revoke(v.key, id, c, out)\n", "", "who loses a conflict is not told"},
-	{"internal/tables/conflicts.go", "		if realm.Conflict == worker.Standby {\n			t.stats", "		if realm.Conflict == worker.Standby && len(losers) > 1 {\n			t.stats", "who is to stand by is revoked"},
+	{"internal/tables/conflicts.go", "		if realm.Conflict == route.Standby {\n			t.stats", "		if realm.Conflict == route.Standby && len(losers) > 1 {\n			t.stats", "who is to stand by is revoked"},
 	{"internal/tables/conflicts.go", "	t.removeCallee(k, 0, c.Session)\n	t.scratch", "	t.scratch", "who lost a conflict is called by its own node"},
 
 	// broker, dealer
@@ -121,6 +121,6 @@ var mutants = []mutant{
 	{"internal/eventstore/keeps.go", "			k.remove(l.keep)\n", "", "topics are kept for ever"},
 	{"internal/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept that nobody wants to be kept"},
 	{"internal/worker/builtin.go", "	if q.Ago > 0 && !w.local", "	if q.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
-	{"internal/worker/getevents.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
+	{"internal/eventstore/history/query.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
 	{"internal/eventstore/query.go", "cmp.Compare(a.At, b.At)", "cmp.Compare(b.At, a.At)", "kept events are given the latest first"},
 }

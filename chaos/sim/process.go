@@ -10,8 +10,8 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"
 )
@@ -141,12 +141,12 @@ func (s *site) start() {
 		},
 		Reborn:   func(l gossip.Life) { s.disk = l.Epoch; w.bornAgain(p, l) },
 		Tags:     func(swim.Tags) {}, // membership looks at the life itself
-		Conflict: map[bool]worker.ConflictPolicy{true: worker.Standby}[w.draw.standby],
+		Conflict: map[bool]route.ConflictPolicy{true: route.Standby}[w.draw.standby],
 		Frame:    (&sums{w: w, p: p, came: map[cameTo]bool{}}).onFrame,
 		Announce: func(v uint64) {
 			w.members.announce(p, v)
 		},
-		Histories: []worker.History{{Match: patternKept.match, Topic: patternKept.uri, Bytes: 8 << 20}},
+		Histories: []route.HistoryConfig{{Match: patternKept.match, Topic: patternKept.uri, Bytes: 8 << 20}},
 		Config:    w.tuneConfig, Worker: w.tuneWorker, Tables: w.tuneTables, Gossip: w.tuneGossip, Link: w.tuneLink,
 	})
 	for i, l := range p.loops {

@@ -8,8 +8,8 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // routes are what a node routes by: a sum that is the same on all nodes that route alike.
@@ -135,7 +135,7 @@ type calleeOf struct {
 func (t *tablesCheck) compare(p *process, at *places) {
 	wanted := 0
 	clear(t.compared)
-	realm, s := "", (*worker.Snapshot)(nil)
+	realm, s := "", (*route.Snapshot)(nil)
 	part := func(owner string, slot uint8) {
 		for _, entry := range p.sim.Elements(owner) {
 			if !wire.IsRoute(entry.Element) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -119,7 +120,7 @@ func unbalanced(from, to []link.LaneStatus) (summed uint64, list []string) {
 }
 
 // lanesOf are the lanes of a link, in the memory of list.
-func lanesOf(p *process, slot worker.NodeSlot, list []link.LaneStatus) []link.LaneStatus {
+func lanesOf(p *process, slot route.NodeSlot, list []link.LaneStatus) []link.LaneStatus {
 	list = list[:0]
 	p.sim.EachLane(slot, func(_ int, x link.LaneStatus) { list = append(list, x) })
 	return list

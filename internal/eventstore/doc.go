@@ -1,6 +1,9 @@
 // Package eventstore implements resumable delivery: a subscriber gets each event at most once and in its publisher's
 // order, across reconnects, and a gap notice for whatever is missing. docs/recovery.md states the guarantee.
 //
+// This package stores the replay buffers, in memory (log.go, page.go). Its subpackage history stores the event histories
+// that the configuration names. A storage backend for either kind of event starts in the respective package.
+//
 // # Model
 //
 // Every worker is a source: it numbers its publications, and keeps those of kept subscriptions in replay buffers

@@ -11,7 +11,7 @@ import (
 
 // purePackages are state machines: input and tick in, effects out. What lies below one is pure too, unless it is named in impure.
 var (
-	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/timeline", "internal/resume"}
+	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/route", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/timeline", "internal/resume"}
 	impure       = []string{"gossip/swim", "gossip/node"}
 )
 
@@ -21,7 +21,7 @@ var impureImports = []string{
 }
 
 // atomicFiles may use sync/atomic: the cell that holds a realm's snapshot, and the round robin counter of a registration.
-var atomicFiles = []string{"internal/worker", "dealer"}
+var atomicFiles = []string{"internal/route", "dealer"}
 
 // pureCalls are the only names that a pure package may use of these packages: plain values and what the caller seeds.
 var pureCalls = map[string][]string{

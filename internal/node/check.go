@@ -2,7 +2,7 @@ package node
 
 import (
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/route"
 )
 
 // Check says why no node could start with the configuration, as far as that can be told without a port and
@@ -19,7 +19,7 @@ func check(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	if _, err := worker.NewRealmsOf(configs, templates, 0); err != nil {
+	if _, err := route.NewRealmsOf(configs, templates, 0); err != nil {
 		return err
 	}
 	return new(web).check(cfg)

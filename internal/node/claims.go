@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -29,7 +30,7 @@ func (o *cluster) execClaims(e *tables.Effect) {
 	case tables.TxConflict:
 		c := e.Conflict
 		what := "revoked"
-		if c.Policy == worker.Standby {
+		if c.Policy == route.Standby {
 			what = "on standby"
 		}
 		o.n.log.Info("a registration lost a conflict with an earlier one and is "+what, "realm", c.Realm, "procedure", c.URI, "session", c.Session, "winner", c.Node)
@@ -50,10 +51,10 @@ func (o *cluster) take(p *peer, element string) {
 	if err != nil || p == nil {
 		return
 	}
-	q := &worker.Ask{
-		Kind: worker.AskRemoveCallee, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: wamp.ErrUnregistered,
+	q := &route.Query{
+		Kind: route.QueryRemoveCallee, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: wamp.ErrUnregistered,
 	}
-	o.askNode(p, wire.QuestionPartial, worker.AppendAsk(nil, q), questionWait, func([]byte, bool) {})
+	o.askNode(p, wire.QuestionPartial, route.AppendQuery(nil, q), questionWait, func([]byte, bool) {})
 }
 
 // tickTables lets the tables judge what is due.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 
 	"pgregory.net/rapid"
 )
@@ -41,7 +41,7 @@ type claimNode struct {
 	w       *claimWorld
 	index   int
 	name    string
-	realms  *worker.Realms
+	realms  *route.Realms
 	tables  *tables.Tables
 	g       *gossip.Machine
 	m       machine[gossip.Input, gossip.Effect]
@@ -66,7 +66,7 @@ type claimAsk struct {
 func newClaimWorld(t *rapid.T, count int, seed uint64) *claimWorld {
 	w := &claimWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1)), now: int64(time.Hour), links: map[[2]int]*claimLink{}, calm: true}
 	for i := range count {
-		realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"})
+		realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,10 +132,10 @@ func (n *claimNode) feed(in gossip.Input) {
 }
 
 func (n *claimNode) exec(e *gossip.Effect) {
-	slot, peer := worker.NodeSlot(0), -1
+	slot, peer := route.NodeSlot(0), -1
 	for i, o := range n.w.nodes {
 		if o.name == e.Name {
-			slot, peer = worker.NodeSlot(i+1), i
+			slot, peer = route.NodeSlot(i+1), i
 		}
 	}
 	switch e.Kind {
@@ -200,7 +200,7 @@ func (n *claimNode) answered(e *tables.Effect) {
 	case e.Err != "":
 		n.refused++
 	case ask.left:
-		n.propose(worker.OpUnregister, ask, 0)
+		n.propose(route.OpUnregister, ask, 0)
 	default:
 		n.holds[ask.session] = ask
 		n.w.checkOwner(n, ask)
@@ -218,8 +218,8 @@ func (w *claimWorld) checkOwner(n *claimNode, ask claimAsk) {
 	}
 }
 
-func (n *claimNode) propose(kind worker.OpKind, ask claimAsk, token uint64) {
-	op := worker.Op{Kind: kind, Realm: "r", URI: ask.procedure, Session: ask.session, Invoke: ask.invoke}
+func (n *claimNode) propose(kind route.OpKind, ask claimAsk, token uint64) {
+	op := route.Op{Kind: kind, Realm: "r", URI: ask.procedure, Session: ask.session, Invoke: ask.invoke}
 	n.tfx = n.tables.Propose(op, token, n.w.now/int64(time.Millisecond)+n.skew, n.tfx)
 	n.execTables()
 }
@@ -229,7 +229,7 @@ func (n *claimNode) register(procedure string, invoke wamp.Invoke) {
 	n.token++
 	ask := claimAsk{session: n.w.sess, procedure: procedure, invoke: invoke}
 	n.asked[n.token] = ask
-	n.propose(worker.OpRegister, ask, n.token)
+	n.propose(route.OpRegister, ask, n.token)
 }
 
 // leave ends one of the node's sessions, the oldest first.
@@ -243,7 +243,7 @@ func (n *claimNode) leave() {
 	if least != 0 {
 		ask := n.holds[least]
 		delete(n.holds, least)
-		n.propose(worker.OpUnregister, ask, 0)
+		n.propose(route.OpUnregister, ask, 0)
 		return
 	}
 	for token := range n.asked {
@@ -254,7 +254,7 @@ func (n *claimNode) leave() {
 	if ask, ok := n.asked[least]; ok && !ask.left {
 		ask.left = true
 		n.asked[least] = ask
-		n.propose(worker.OpLeave, ask, 0)
+		n.propose(route.OpLeave, ask, 0)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -19,10 +20,10 @@ const (
 )
 
 // clerk makes long answers, lists that grow with the tables, one after another. The cluster loop only says of
-// what (worker.Answer.Make) and goes on. In production the clerk is a goroutine; a simulation runs the same
+// what (route.Response.Make) and goes on. In production the clerk is a goroutine; a simulation runs the same
 // steps in its one thread.
 type clerk struct {
-	last   worker.Answer
+	last   route.Response
 	jobs   chan func()
 	closed sync.WaitGroup
 }
@@ -45,7 +46,7 @@ func (c *clerk) run() {
 			do()
 			idle = time.After(clerkKeeps)
 		case <-idle:
-			c.last, idle = worker.Answer{}, nil
+			c.last, idle = route.Response{}, nil
 		}
 	}
 }
@@ -67,7 +68,7 @@ func (c *clerk) close() {
 }
 
 // make makes a long answer, unless it is the last one again.
-func (c *clerk) make(a worker.Answer) worker.Answer {
+func (c *clerk) make(a route.Response) route.Response {
 	if a.Same != nil && a.Same == c.last.Same {
 		incomplete := a.Incomplete
 		a = c.last
@@ -76,7 +77,7 @@ func (c *clerk) make(a worker.Answer) worker.Answer {
 	}
 	made := a.Made()
 	made.Same = a.Same
-	c.last = worker.Answer{}
+	c.last = route.Response{}
 	if a.Same != nil {
 		c.last = made
 	}
@@ -84,9 +85,9 @@ func (c *clerk) make(a worker.Answer) worker.Answer {
 }
 
 // answerLong has a long answer made and given to the worker that asked.
-func (n *Node) answerLong(asker uint8, token uint64, a worker.Answer) {
-	give := func(a worker.Answer) {
-		n.executors[asker].deliver(mail{kind: mailInput, input: worker.Input{Kind: worker.InAnswer, Token: token, Answer: &a}})
+func (n *Node) answerLong(asker uint8, token uint64, a route.Response) {
+	give := func(a route.Response) {
+		n.executors[asker].deliver(mail{kind: mailInput, input: worker.Input{Kind: worker.InResponse, Token: token, Response: &a}})
 	}
 	do := func() {
 		if !n.ending.Load() {
@@ -94,6 +95,6 @@ func (n *Node) answerLong(asker uint8, token uint64, a worker.Answer) {
 		}
 	}
 	if !n.world.aside(do) {
-		give(worker.Answer{Err: wamp.ErrUnavailable, Text: fmt.Sprintf("too many list requests are pending (the limit is %d): retry later", clerkMax)})
+		give(route.Response{Err: wamp.ErrUnavailable, Text: fmt.Sprintf("too many list requests are pending (the limit is %d): retry later", clerkMax)})
 	}
 }

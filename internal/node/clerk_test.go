@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // slowClerk keeps what the node's clerk is to make until the test does it.
@@ -151,10 +151,10 @@ func TestWhoAsksForManyListsWaits(t *testing.T) {
 func TestClerkMakesTheSameOnce(t *testing.T) {
 	t.Parallel()
 	made := 0
-	list := func(of int, incomplete bool) worker.Answer {
-		return worker.Answer{Same: of, Incomplete: incomplete, Make: func() worker.Answer {
+	list := func(of int, incomplete bool) route.Response {
+		return route.Response{Same: of, Incomplete: incomplete, Make: func() route.Response {
 			made++
-			return worker.Answer{Payload: codec.Payload{N: uint8(of)}}
+			return route.Response{Payload: codec.Payload{N: uint8(of)}}
 		}}
 	}
 	var c clerk

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -115,14 +116,14 @@ func newCluster(n *Node, h *executor) *cluster {
 // A change that a worker proposes goes to the tables, from there to the replicating protocol (see
 // Replicator), and comes back applied. From gossip it comes back at once.
 
-func (o *cluster) propose(from uint8, op worker.Op, token uint64) {
+func (o *cluster) propose(from uint8, op route.Op, token uint64) {
 	op.Worker = from
-	if op.Kind == worker.OpKeepsApplied {
+	if op.Kind == route.OpKeepsApplied {
 		o.tfx = append(o.tfx, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
 		o.execTables()
 		return
 	}
-	if op.Kind == worker.OpRetain {
+	if op.Kind == route.OpRetain {
 		o.retainRequired(&op, token)
 		return
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // callees are sessions of two nodes, alone on their workers.
@@ -187,7 +187,7 @@ func TestStandbyIsCalledWhenTheWinnerGoes(t *testing.T) {
 	t.Parallel()
 	x := newCallees(t, wamp.FeatureRegistrationRevocation)
 	for _, n := range x.w.nodes {
-		n.realms.Get("realm1").Conflict = worker.Standby
+		n.realms.Get("realm1").Conflict = route.Standby
 	}
 	x.cut()
 	x.register(x.b, "t.p", nil)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 
@@ -12,7 +13,7 @@ import (
 
 // askConnection finds out how a session of the cluster is connected. details is a dict in MessagePack; nil
 // where the session's node does not say, as one of version 0.1.
-func (o *cluster) askConnection(q *worker.Ask, done func(details []byte)) {
+func (o *cluster) askConnection(q *route.Query, done func(details []byte)) {
 	_, node, known := o.directory.Who(q.Realm, q.Session)
 	if known && node == 0 {
 		o.ownConnection(q.Session, done)

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -215,7 +216,7 @@ func addDurations(h *admin.Histogram, d *worker.Durations) {
 const furtherRealms = "all others"
 
 // countRealms names the realms of the workers' counts, and adds their sessions.
-func countRealms(c *admin.Counters, realms []*worker.Realm, counted *[worker.RealmsCounted + 1]worker.RealmStats) {
+func countRealms(c *admin.Counters, realms []*route.Realm, counted *[worker.RealmsCounted + 1]worker.RealmStats) {
 	for i, r := range realms {
 		at := min(i, worker.RealmsCounted)
 		if r.Freed() && i != worker.RealmsCounted {

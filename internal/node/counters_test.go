@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/admin"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -63,11 +64,11 @@ func TestCountersTellWhatHappened(t *testing.T) {
 // The first realms are counted by their names, the others together, under a name that no realm can have.
 func TestRealmsAreCountedToABound(t *testing.T) {
 	t.Parallel()
-	var configs []worker.RealmConfig
+	var configs []route.RealmConfig
 	for i := range worker.RealmsCounted + 7 {
-		configs = append(configs, worker.RealmConfig{Name: fmt.Sprint("realm", i+1)})
+		configs = append(configs, route.RealmConfig{Name: fmt.Sprint("realm", i+1)})
 	}
-	realms, err := worker.NewRealms(configs...)
+	realms, err := route.NewRealms(configs...)
 	if err != nil {
 		t.Fatal(err)
 	}

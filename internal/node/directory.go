@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -33,14 +34,14 @@ func (o *cluster) hear(l *mail) {
 }
 
 // sessionChanged takes a session of ours that has opened or is over, or whose subscriptions have changed.
-func (o *cluster) sessionChanged(op worker.Op) {
-	if op.Kind == worker.OpKeep || op.Kind == worker.OpUnkeep {
-		o.ownKeep(&op, op.Kind == worker.OpKeep)
-	} else if op.Kind == worker.OpSealed {
+func (o *cluster) sessionChanged(op route.Op) {
+	if op.Kind == route.OpKeep || op.Kind == route.OpUnkeep {
+		o.ownKeep(&op, op.Kind == route.OpKeep)
+	} else if op.Kind == route.OpSealed {
 		o.sealing.workers--
-	} else if op.Kind == worker.OpSubscribed || op.Kind == worker.OpUnsubscribed {
+	} else if op.Kind == route.OpSubscribed || op.Kind == route.OpUnsubscribed {
 		o.tfx = o.tables.Subscriber(&op, o.tfx)
-	} else if op.Kind == worker.OpRetain {
+	} else if op.Kind == route.OpRetain {
 		o.retain(&op)
 	} else {
 		o.tfx = o.directory.Propose(&op, o.tfx)
@@ -147,11 +148,11 @@ func (o *cluster) publishNews() {
 }
 
 // ask answers a call of one of the node's own procedures. The asking worker waits a bounded time.
-func (o *cluster) ask(asker uint8, q *worker.Ask, token uint64) {
+func (o *cluster) ask(asker uint8, q *route.Query, token uint64) {
 	switch q.Kind {
-	case worker.AskExplain:
-		o.explain(q, func(a worker.Answer) { o.answer(asker, token, a) })
-	case worker.AskBarrier:
+	case route.QueryExplain:
+		o.explain(q, func(a route.Response) { o.answer(asker, token, a) })
+	case route.QueryBarrier:
 		o.barrier(q.Wait, func(acked, of int) {
 			o.answer(asker, token, q.Return([]any{codec.Dict{{Key: "acked", Value: acked}, {Key: "of", Value: of}}}, nil))
 		})
@@ -160,12 +161,12 @@ func (o *cluster) ask(asker uint8, q *worker.Ask, token uint64) {
 	}
 }
 
-func (o *cluster) answer(asker uint8, token uint64, a worker.Answer) {
+func (o *cluster) answer(asker uint8, token uint64, a route.Response) {
 	if a.Make != nil {
 		o.n.answerLong(asker, token, a)
 		return
 	}
-	in := worker.Input{Kind: worker.InAnswer, Token: token, Answer: &a}
+	in := worker.Input{Kind: worker.InResponse, Token: token, Response: &a}
 	if asker == o.h.index {
 		o.h.step(in)
 	} else {
@@ -174,10 +175,10 @@ func (o *cluster) answer(asker uint8, token uint64, a worker.Answer) {
 }
 
 // explain asks the workers with receivers who they are, and answers when all have told.
-func (o *cluster) explain(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) explain(q *route.Query, answer func(route.Response)) {
 	x := o.explainer()
 	ids, workers := x.Subscriptions(q)
-	told := make([][]worker.Holders, len(o.n.executors))
+	told := make([][]route.Holders, len(o.n.executors))
 	left := 1
 	done := func() {
 		if left--; left == 0 {
@@ -201,16 +202,16 @@ func (o *cluster) explain(q *worker.Ask, answer func(worker.Answer)) {
 }
 
 func (o *cluster) explainer() *tables.Explainer {
-	x := &tables.Explainer{Realms: o.n.realms, Directory: o.directory, Node: o.nodeInfo}
+	x := &tables.Explainer{IsBuiltin: worker.IsBuiltin, Realms: o.n.realms, Directory: o.directory, Node: o.nodeInfo}
 	for i, p := range o.places() {
 		if p != nil {
-			x.Nodes = append(x.Nodes, o.nodeInfo(worker.NodeSlot(i)))
+			x.Nodes = append(x.Nodes, o.nodeInfo(route.NodeSlot(i)))
 		}
 	}
 	return x
 }
 
-func (o *cluster) nodeInfo(slot worker.NodeSlot) tables.NodeInfo {
+func (o *cluster) nodeInfo(slot route.NodeSlot) tables.NodeInfo {
 	p := o.slots[slot]
 	switch {
 	case slot == 0:

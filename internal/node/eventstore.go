@@ -8,6 +8,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -61,7 +62,7 @@ func (o *cluster) commit() {
 }
 
 // ownKeep notes whether a worker has x_keep subscribers, and tells the other nodes of the first and the last.
-func (o *cluster) ownKeep(op *worker.Op, on bool) {
+func (o *cluster) ownKeep(op *route.Op, on bool) {
 	s := eventstore.Subscription{Realm: op.Realm, Match: op.Match, Topic: op.URI}
 	if o.roster.KeepForWorker(o.h.loop.Now(), s, int(op.Worker), on) {
 		o.hand(&tables.Change{Add: on, Element: string(wire.AppendKey(nil, wire.Keep, op.Realm, op.Match, op.URI))}, 0)

@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
@@ -128,8 +129,8 @@ func (h *executor) exec(e *worker.Effect) {
 		h.tellCluster(mail{kind: mailPropose, op: *e.Op, token: e.Token})
 	case worker.FxSession:
 		h.tellCluster(mail{kind: mailSession, op: *e.Op})
-	case worker.FxAsk:
-		h.tellCluster(mail{kind: mailAsk, ask: e.Ask, token: e.Token})
+	case worker.FxQuery:
+		h.tellCluster(mail{kind: mailAsk, ask: e.Query, token: e.Token})
 	case worker.FxPause:
 		h.pause(transport.ConnID(e.Conn), pausedByWorker)
 	case worker.FxResume:
@@ -291,7 +292,7 @@ func (h *executor) open(l *mail) {
 	switch l.kind {
 	case mailFrames:
 		l.batch.Each(func(a *frameAddr, frame []byte) {
-			h.step(worker.Input{Kind: worker.InFrame, Node: worker.NodeSlot(a.From), Bytes: frame})
+			h.step(worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(a.From), Bytes: frame})
 		})
 		h.box.done(&h.n.pool, l.batch)
 	case mailForward:
@@ -381,7 +382,7 @@ func (h *executor) fromLink(node uint8, frame []byte, workers broker.WorkerSet) 
 			continue
 		}
 		if w == int(h.index) {
-			h.frame.Now, h.frame.Node, h.frame.Bytes = h.loop.Now(), worker.NodeSlot(node), h.m.lasting(frame)
+			h.frame.Now, h.frame.Node, h.frame.Bytes = h.loop.Now(), route.NodeSlot(node), h.m.lasting(frame)
 			h.feedOften(&h.frame)
 			continue
 		}

@@ -3,8 +3,8 @@ package node
 import (
 	"errors"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // Explain implements admin.Source: it answers like the procedure kleeblatt.cluster.explain.
@@ -12,8 +12,8 @@ func (n *Node) Explain(realm, uri string) ([]byte, error) {
 	if len(uri) > wamp.URIBytesMax || !wamp.ValidURI([]byte(uri), wamp.Exact, false) {
 		return nil, errors.New("invalid URI: use dot-separated components, such as com.example.greeting")
 	}
-	q := worker.Ask{Kind: worker.AskExplain, Serializer: wamp.JSON, Realm: realm, URI: uri}
-	a, err := answerOf(n, func(o *cluster, answer func(worker.Answer)) { o.explain(&q, answer) })
+	q := route.Query{Kind: route.QueryExplain, Serializer: wamp.JSON, Realm: realm, URI: uri}
+	a, err := answerOf(n, func(o *cluster, answer func(route.Response)) { o.explain(&q, answer) })
 	switch {
 	case err != nil:
 		return nil, err

@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 )
 
@@ -16,8 +17,8 @@ const (
 
 // realmSweep is the cluster loop's state for freeing templated realms.
 type realmSweep struct {
-	at   int64                   // of the next sweep; 0: there are no templates
-	idle map[*worker.Realm]int64 // since when each has been unused
+	at   int64                  // of the next sweep; 0: there are no templates
+	idle map[*route.Realm]int64 // since when each has been unused
 }
 
 func (o *cluster) startRealmSweeps() {
@@ -35,8 +36,8 @@ func (o *cluster) sweepRealms(now int64) {
 		return
 	}
 	crowded := open >= limit-limit/4
-	var due []*worker.Realm
-	idle := map[*worker.Realm]int64{}
+	var due []*route.Realm
+	idle := map[*route.Realm]int64{}
 	for _, r := range o.n.realms.All() {
 		if !r.Unused() {
 			continue

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -31,7 +33,7 @@ const (
 // heldHistory is one of the histories of the configuration.
 type heldHistory struct {
 	realm   string
-	h       worker.History
+	h       route.HistoryConfig
 	keeps   bool
 	catchUp int64 // when the others are asked again, 0: not any more
 	fetches int   // the requests under way for events with which a new keeper begins
@@ -56,7 +58,7 @@ func (o *cluster) newHistories() {
 }
 
 // name is what the history's keepers are chosen by.
-func (x *heldHistory) name() string { return string(worker.AppendHistoryName(nil, x.realm, &x.h)) }
+func (x *heldHistory) name() string { return string(history.AppendName(nil, x.realm, &x.h)) }
 
 // keepers are the nodes that keep a history, of this one and those others.
 func (o *cluster) keepers(name string, others []string) []string {
@@ -186,16 +188,16 @@ func (o *cluster) tellKeeper(h *heldHistory, level uint8) {
 
 // fetchHistory asks those nodes for what they have, and takes it in.
 func (o *cluster) fetchHistory(h *heldHistory, whom func(*peer) bool, done func()) {
-	o.askThose(wire.QuestionHistory, worker.AppendHistoryName(nil, h.realm, &h.h), questionWait, whom, func(answer []byte) {
+	o.askThose(wire.QuestionHistory, history.AppendName(nil, h.realm, &h.h), questionWait, whom, func(answer []byte) {
 		if h.keeps {
-			o.h.worker.MergeHistory(h.realm, &h.h, worker.ParseHistory(answer))
+			o.h.worker.MergeHistory(h.realm, &h.h, history.ParseEvents(answer))
 		}
 	}, func(bool) { done() })
 }
 
 // questionHistory answers another node with what is kept here.
 func (o *cluster) questionHistory(_ *peer, question []byte, reply func([]byte, bool)) {
-	realm, h, ok := worker.ParseHistoryName(question)
+	realm, h, ok := history.ParseName(question)
 	if !ok {
 		reply(nil, false)
 		return
@@ -205,30 +207,30 @@ func (o *cluster) questionHistory(_ *peer, question []byte, reply func([]byte, b
 
 // events answers a query of a history. It asks the keepers, and all nodes that may have been one a moment ago
 // according to the tables.
-func (o *cluster) events(q *worker.Ask, answer func(worker.Answer)) {
-	if q.Answer != nil {
-		answer(*q.Answer)
+func (o *cluster) events(q *route.Query, answer func(route.Response)) {
+	if q.Prepared != nil {
+		answer(*q.Prepared)
 		return
 	}
-	h := o.n.realms.HistoryOf(q)
+	h := history.Lookup(o.n.realms, q)
 	if h == nil {
 		if o.tables.Subscription(q.Realm, q.ID) == nil {
-			answer(worker.Answer{Err: wamp.ErrNoSuchSubscription})
+			answer(route.Response{Err: wamp.ErrNoSuchSubscription})
 			return
 		}
-		answer(q.Events(&worker.History{}, nil))
+		answer(history.Respond(q, &route.HistoryConfig{}, nil))
 		return
 	}
-	name := worker.AppendHistoryName(nil, q.Realm, h)
+	name := history.AppendName(nil, q.Realm, h)
 	keepers := o.keepers(string(name), o.histories.others)
 	nodes := o.n.realms.Get(q.Realm).Cell.Load().Broker.Get(broker.Key{Match: h.Match, Topic: h.Topic}).Nodes
-	events := worker.ParseHistory(o.h.worker.AppendHistory(nil, q.Realm, h))
+	events := history.ParseEvents(o.h.worker.AppendHistory(nil, q.Realm, h))
 	o.askThose(wire.QuestionHistory, name, questionWait, func(p *peer) bool {
 		return slices.Contains(keepers, p.name) || nodes.Has(uint8(p.slot))
 	}, func(b []byte) {
-		events = broker.MergeHistories(events, worker.ParseHistory(b))
+		events = broker.MergeHistories(events, history.ParseEvents(b))
 	}, func(complete bool) {
-		a := q.Events(h, events)
+		a := history.Respond(q, h, events)
 		a.Incomplete = a.Incomplete || !complete || o.anyMissing()
 		answer(a)
 	})

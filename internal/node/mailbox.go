@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 )
 
@@ -13,8 +14,8 @@ type mail struct {
 	from  uint8 // the worker that sent it
 	batch *frameBatch
 	input worker.Input
-	op    worker.Op
-	ask   *worker.Ask
+	op    route.Op
+	ask   *route.Query
 	token uint64
 	do    func()
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -25,27 +26,27 @@ const killsPerTurn = 256
 const silenceTime = 2*questionWait + time.Second
 
 // askMeta answers a call of a procedure of the meta API.
-func (o *cluster) askMeta(asker uint8, q *worker.Ask, token uint64) {
-	answer := func(a worker.Answer) {
+func (o *cluster) askMeta(asker uint8, q *route.Query, token uint64) {
+	answer := func(a route.Response) {
 		if a.Err != "" && a.Text == "" {
 			a.Text = q.Missing(a.Err)
 		}
 		o.answer(asker, token, a)
 	}
 	switch q.Kind {
-	case worker.AskSessionCount, worker.AskSessionList, worker.AskSession:
+	case route.QuerySessionCount, route.QuerySessionList, route.QuerySession:
 		o.askSessions(q, answer)
-	case worker.AskUsers:
+	case route.QueryUsers:
 		o.askUsers(q, answer)
-	case worker.AskKill, worker.AskKillAuthID, worker.AskKillAuthRole, worker.AskKillAll:
+	case route.QueryKill, route.QueryKillAuthID, route.QueryKillAuthRole, route.QueryKillAll:
 		o.kill(q, answer)
-	case worker.AskSubscription, worker.AskSubscribers, worker.AskSubscriberCount, worker.AskRemoveSubscriber:
+	case route.QuerySubscription, route.QuerySubscribers, route.QuerySubscriberCount, route.QueryRemoveSubscriber:
 		o.askSubscribers(q, answer)
-	case worker.AskEvents:
+	case route.QueryEvents:
 		o.events(q, answer)
-	case worker.AskRemoveCallee:
+	case route.QueryRemoveCallee:
 		o.removeCallee(q, answer)
-	case worker.AskForget:
+	case route.QueryForget:
 		o.forget(q, answer)
 	default:
 		a := o.tables.Answer(q)
@@ -65,7 +66,7 @@ func (o *cluster) anyMissing() bool {
 }
 
 // gather makes an answer of this node's part and those of the nodes that wanted says.
-func (o *cluster) gather(q *worker.Ask, wanted func(*peer) bool, answer func(worker.Answer)) {
+func (o *cluster) gather(q *route.Query, wanted func(*peer) bool, answer func(route.Response)) {
 	o.gatherParts(q, wanted, func(p *tables.PartialAnswer, complete bool) {
 		a := p.Return(q)
 		a.Incomplete = !complete
@@ -73,7 +74,7 @@ func (o *cluster) gather(q *worker.Ask, wanted func(*peer) bool, answer func(wor
 	})
 }
 
-func (o *cluster) gatherParts(q *worker.Ask, wanted func(*peer) bool, done func(p *tables.PartialAnswer, complete bool)) {
+func (o *cluster) gatherParts(q *route.Query, wanted func(*peer) bool, done func(p *tables.PartialAnswer, complete bool)) {
 	var sum tables.PartialAnswer
 	all, left := true, 2
 	over := func() {
@@ -82,7 +83,7 @@ func (o *cluster) gatherParts(q *worker.Ask, wanted func(*peer) bool, done func(
 		}
 	}
 	o.part(q, func(p tables.PartialAnswer) { sum.Add(&p); over() })
-	o.askThose(wire.QuestionPartial, worker.AppendAsk(nil, q), questionWait, wanted, func(answer []byte) {
+	o.askThose(wire.QuestionPartial, route.AppendQuery(nil, q), questionWait, wanted, func(answer []byte) {
 		p, err := tables.ParsePartialAnswer(answer)
 		if err != nil {
 			all = false
@@ -94,7 +95,7 @@ func (o *cluster) gatherParts(q *worker.Ask, wanted func(*peer) bool, done func(
 
 // questionPart answers another node's question for our part.
 func (o *cluster) questionPart(_ *peer, body []byte, reply func([]byte, bool)) {
-	q, err := worker.ParseAsk(body)
+	q, err := route.ParseQuery(body)
 	if err != nil {
 		reply(nil, false)
 		return
@@ -103,23 +104,23 @@ func (o *cluster) questionPart(_ *peer, body []byte, reply func([]byte, bool)) {
 }
 
 // part is what this node alone knows, or does to its own sessions.
-func (o *cluster) part(q *worker.Ask, done func(tables.PartialAnswer)) {
+func (o *cluster) part(q *route.Query, done func(tables.PartialAnswer)) {
 	switch q.Kind {
-	case worker.AskSessionCount, worker.AskSessionList, worker.AskSession:
+	case route.QuerySessionCount, route.QuerySessionList, route.QuerySession:
 		done(o.untold(q))
-	case worker.AskKill, worker.AskKillAuthID, worker.AskKillAuthRole, worker.AskKillAll:
+	case route.QueryKill, route.QueryKillAuthID, route.QueryKillAuthRole, route.QueryKillAll:
 		o.killOwn(q, done)
-	case worker.AskSilence:
+	case route.QuerySilence:
 		o.directory.Silence(q, o.h.loop.Now()+int64(silenceTime))
 		done(tables.PartialAnswer{})
-	case worker.AskSubscription, worker.AskSubscribers, worker.AskSubscriberCount:
+	case route.QuerySubscription, route.QuerySubscribers, route.QuerySubscriberCount:
 		o.ownSubscribers(q, done)
-	case worker.AskRemoveSubscriber:
+	case route.QueryRemoveSubscriber:
 		o.removeOwnSubscriber(q, done)
-	case worker.AskRemoveCallee:
+	case route.QueryRemoveCallee:
 		o.removeOwnCallee(q, done)
-	case worker.AskForget:
-		done(tables.PartialAnswer{Found: o.forgetOwn(q.Who)})
+	case route.QueryForget:
+		done(tables.PartialAnswer{Found: o.forgetOwn(q.Name)})
 	default:
 		done(tables.PartialAnswer{})
 	}
@@ -127,9 +128,9 @@ func (o *cluster) part(q *worker.Ask, done func(tables.PartialAnswer)) {
 
 // forget tells all nodes that one is lost for good, so that it no longer counts as cut off. If it comes back,
 // it is a node like any other.
-func (o *cluster) forget(q *worker.Ask, answer func(worker.Answer)) {
-	if p := o.peers[q.Who]; q.Who == o.n.name || p != nil && (p.alive || p.asked()) {
-		answer(worker.Answer{Err: wamp.ErrInvalidArgument, Text: "the node is still reachable: stop it first"})
+func (o *cluster) forget(q *route.Query, answer func(route.Response)) {
+	if p := o.peers[q.Name]; q.Name == o.n.name || p != nil && (p.alive || p.asked()) {
+		answer(route.Response{Err: wamp.ErrInvalidArgument, Text: "the node is still reachable: stop it first"})
 		return
 	}
 	o.gather(q, everyNode, answer)
@@ -145,43 +146,43 @@ func (o *cluster) forgetOwn(name string) (was bool) {
 }
 
 // kill ends sessions, on whatever nodes they are, and answers when they have left.
-func (o *cluster) kill(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) kill(q *route.Query, answer func(route.Response)) {
 	wanted := everyNode
 	switch q.Kind {
-	case worker.AskKill:
+	case route.QueryKill:
 		_, node, known := o.directory.Who(q.Realm, q.Session)
 		if !known && !o.anyKeepsSessions() {
-			answer(worker.Answer{Err: wamp.ErrNoSuchSession})
+			answer(route.Response{Err: wamp.ErrNoSuchSession})
 			return
 		}
 		if known {
 			wanted = func(p *peer) bool { return p.slot == node }
 		}
-	case worker.AskKillAll: // all nodes are silent before the first session ends: it may leave a node before another one is asked to kill
+	case route.QueryKillAll: // all nodes are silent before the first session ends: it may leave a node before another one is asked to kill
 		silence := *q
-		silence.Kind = worker.AskSilence
+		silence.Kind = route.QuerySilence
 		o.gatherParts(&silence, wanted, func(*tables.PartialAnswer, bool) { o.killThose(q, wanted, answer) })
 		return
 	}
 	o.killThose(q, wanted, answer)
 }
 
-func (o *cluster) killThose(q *worker.Ask, wanted func(*peer) bool, answer func(worker.Answer)) {
+func (o *cluster) killThose(q *route.Query, wanted func(*peer) bool, answer func(route.Response)) {
 	o.gatherParts(q, wanted, func(p *tables.PartialAnswer, complete bool) {
 		a := p.Return(q)
-		if q.Kind == worker.AskKill && !p.Found && !complete {
-			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
+		if q.Kind == route.QueryKill && !p.Found && !complete {
+			a = route.Response{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
 		}
-		a.Incomplete = !complete || q.Kind != worker.AskKill && o.anyMissing()
+		a.Incomplete = !complete || q.Kind != route.QueryKill && o.anyMissing()
 		answer(a)
 	})
 }
 
 // killOwn ends the sessions of this node that the question means.
-func (o *cluster) killOwn(q *worker.Ask, done func(tables.PartialAnswer)) {
+func (o *cluster) killOwn(q *route.Query, done func(tables.PartialAnswer)) {
 	p := tables.PartialAnswer{IDs: o.directory.Doomed(q)}
 	p.Found = len(p.IDs) > 0
-	in := worker.Input{Kind: worker.InKill, Err: q.Reason, Text: q.Message, On: q.Kind == worker.AskKillAll, By: o.nameOf(q)}
+	in := worker.Input{Kind: worker.InKill, Err: q.Reason, Text: q.Message, On: q.Kind == route.QueryKillAll, By: o.nameOf(q)}
 	byExecutor := make([][]uint64, len(o.n.executors))
 	for _, id := range p.IDs {
 		w := id % uint64(len(byExecutor))
@@ -203,7 +204,7 @@ func (o *cluster) killOwn(q *worker.Ask, done func(tables.PartialAnswer)) {
 }
 
 // nameOf is what the log calls the session that asks.
-func (o *cluster) nameOf(q *worker.Ask) string {
+func (o *cluster) nameOf(q *route.Query) string {
 	who, _, _ := o.directory.Who(q.Realm, q.Caller) // "" where the session's node tells of none
 	return strings.TrimSpace(fmt.Sprintf("%s (session %d)", who.AuthID, q.Caller))
 }
@@ -227,15 +228,15 @@ func (h *executor) kill(ids []uint64, in worker.Input, over func()) {
 func (h *executor) later(do func(h *executor)) { h.deliver(mail{kind: mailDo, do: func() { do(h) }}) }
 
 // askSubscribers answers what asks for the sessions that hold a subscription, of the nodes that have any.
-func (o *cluster) askSubscribers(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) askSubscribers(q *route.Query, answer func(route.Response)) {
 	e := o.tables.Subscription(q.Realm, q.ID)
 	if e == nil {
-		answer(worker.Answer{Err: wamp.ErrNoSuchSubscription})
+		answer(route.Response{Err: wamp.ErrNoSuchSubscription})
 		return
 	}
 	q.URI, q.Match = e.Topic, e.Match // ids may differ from node to node where they collide
 	nodes := e.Nodes
-	if q.Kind == worker.AskRemoveSubscriber {
+	if q.Kind == route.QueryRemoveSubscriber {
 		if _, node, known := o.directory.Who(q.Realm, q.Session); known {
 			nodes = broker.NodeSet{}
 			if node != 0 {
@@ -244,8 +245,8 @@ func (o *cluster) askSubscribers(q *worker.Ask, answer func(worker.Answer)) {
 		}
 	}
 	o.gatherParts(q, func(p *peer) bool { return nodes.Has(uint8(p.slot)) }, func(p *tables.PartialAnswer, complete bool) {
-		var a worker.Answer
-		if q.Kind == worker.AskSubscription {
+		var a route.Response
+		if q.Kind == route.QuerySubscription {
 			a = o.tables.ReturnSubscription(q, p.Created)
 		} else {
 			a = p.Return(q)
@@ -256,7 +257,7 @@ func (o *cluster) askSubscribers(q *worker.Ask, answer func(worker.Answer)) {
 }
 
 // ownSubscribers asks the workers with subscribers.
-func (o *cluster) ownSubscribers(q *worker.Ask, done func(tables.PartialAnswer)) {
+func (o *cluster) ownSubscribers(q *route.Query, done func(tables.PartialAnswer)) {
 	var p tables.PartialAnswer
 	e := o.tables.SubscriptionTo(q)
 	if e == nil {
@@ -272,13 +273,13 @@ func (o *cluster) ownSubscribers(q *worker.Ask, done func(tables.PartialAnswer))
 		}
 	}
 	for w, h := range o.n.executors {
-		if q.Kind == worker.AskSubscription || !e.Workers.Has(w) {
+		if q.Kind == route.QuerySubscription || !e.Workers.Has(w) {
 			continue
 		}
 		left++
 		h.later(func(h *executor) {
 			n, ids := uint64(h.worker.CountSubscribers(id)), []uint64(nil)
-			if q.Kind == worker.AskSubscribers {
+			if q.Kind == route.QuerySubscribers {
 				ids = h.worker.AppendSubscribers(nil, id)
 			}
 			h.tellCluster(mail{kind: mailDo, do: func() {
@@ -292,7 +293,7 @@ func (o *cluster) ownSubscribers(q *worker.Ask, done func(tables.PartialAnswer))
 }
 
 // removeOwnSubscriber takes a subscription from a session of this node.
-func (o *cluster) removeOwnSubscriber(q *worker.Ask, done func(tables.PartialAnswer)) {
+func (o *cluster) removeOwnSubscriber(q *route.Query, done func(tables.PartialAnswer)) {
 	e := o.tables.SubscriptionTo(q)
 	if e == nil {
 		done(tables.PartialAnswer{})
@@ -309,10 +310,10 @@ func (o *cluster) removeOwnSubscriber(q *worker.Ask, done func(tables.PartialAns
 }
 
 // removeCallee takes a registration from a session, on whatever node it is.
-func (o *cluster) removeCallee(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) removeCallee(q *route.Query, answer func(route.Response)) {
 	r := o.tables.Registration(q.Realm, q.ID)
 	if r == nil {
-		answer(worker.Answer{Err: wamp.ErrNoSuchRegistration})
+		answer(route.Response{Err: wamp.ErrNoSuchRegistration})
 		return
 	}
 	var nodes broker.NodeSet
@@ -328,14 +329,14 @@ func (o *cluster) removeCallee(q *worker.Ask, answer func(worker.Answer)) {
 		}
 	}
 	if !own && nodes.Empty() {
-		answer(worker.Answer{Err: wamp.ErrNoSuchSession, Text: "the session does not hold this registration"})
+		answer(route.Response{Err: wamp.ErrNoSuchSession, Text: "the session does not hold this registration"})
 		return
 	}
 	q.URI, q.Match = r.Procedure, r.Match
 	o.gatherParts(q, func(p *peer) bool { return nodes.Has(uint8(p.slot)) }, func(p *tables.PartialAnswer, complete bool) {
 		a := p.Return(q)
 		if !p.Found && !complete {
-			a = worker.Answer{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
+			a = route.Response{Err: wamp.ErrUnavailable, Text: "the session's node is not responding"}
 		}
 		answer(a)
 	})
@@ -343,11 +344,11 @@ func (o *cluster) removeCallee(q *worker.Ask, answer func(worker.Answer)) {
 
 // removeOwnCallee takes a registration from a session of this node, behind the changes of it that are under
 // way.
-func (o *cluster) removeOwnCallee(q *worker.Ask, done func(tables.PartialAnswer)) {
+func (o *cluster) removeOwnCallee(q *route.Query, done func(tables.PartialAnswer)) {
 	found := o.tables.HasCallee(q)
 	if found {
-		o.propose(o.n.executorOf(q.Session).index, worker.Op{
-			Kind: worker.OpRevoke, Realm: q.Realm, Match: q.Match, URI: q.URI, Session: q.Session, Reason: q.Reason,
+		o.propose(o.n.executorOf(q.Session).index, route.Op{
+			Kind: route.OpRevoke, Realm: q.Realm, Match: q.Match, URI: q.URI, Session: q.Session, Reason: q.Reason,
 		}, 0)
 	}
 	done(tables.PartialAnswer{Found: found})

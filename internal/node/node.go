@@ -22,6 +22,7 @@ import (
 	"kleeblatt/internal/datadir"
 	"kleeblatt/internal/hook"
 	"kleeblatt/internal/logsample"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -43,7 +44,7 @@ type Node struct {
 	data      *datadir.Dir
 	workers   int
 	budgets   budgets
-	realms    *worker.Realms
+	realms    *route.Realms
 	pool      batchPool
 	executors []*executor
 	server    *transport.Server

@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -94,8 +95,8 @@ func (o operator) Reload() (needRestart []string, err error) {
 func (o operator) Drain() { o.n.leave() }
 
 func (o operator) Forget(node string) error {
-	a, err := answerOf(o.n, func(o *cluster, answer func(worker.Answer)) {
-		o.forget(&worker.Ask{Kind: worker.AskForget, Who: node}, answer)
+	a, err := answerOf(o.n, func(o *cluster, answer func(route.Response)) {
+		o.forget(&route.Query{Kind: route.QueryForget, Name: node}, answer)
 	})
 	if err == nil && a.Err != "" {
 		err = fmt.Errorf("cannot forget %s: %s", node, a.Text)

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 const ownerToken = "0123456789abcdef0123456789abcdef"
@@ -41,7 +41,7 @@ func (x *callees) sole(c *fakeClient) {
 func TestOwnerKeepsProcedureAfterHeal(t *testing.T) {
 	t.Parallel()
 	for _, invoke := range []wamp.Invoke{wamp.Single, wamp.RoundRobin, wamp.Random, wamp.First, wamp.Last} {
-		for _, conflict := range []worker.ConflictPolicy{worker.Revoke, worker.Standby} {
+		for _, conflict := range []route.ConflictPolicy{route.Revoke, route.Standby} {
 			for _, hidden := range []bool{true, false} {
 				x := newCallees(t, wamp.FeatureRegistrationRevocation)
 				x.w.skew = map[string]time.Duration{"b": 30 * time.Second}
@@ -86,7 +86,7 @@ func TestOwnerMovesBesideStandby(t *testing.T) {
 	t.Parallel()
 	x := newCallees(t, wamp.FeatureRegistrationRevocation)
 	for _, n := range x.w.nodes {
-		n.realms.Get("realm1").Conflict = worker.Standby
+		n.realms.Get("realm1").Conflict = route.Standby
 	}
 	other := strings.Repeat("f", 32)
 	x.register(x.b, "t.p", ownedBy(ownerToken, wamp.Single))

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -37,7 +38,7 @@ const (
 type peer struct {
 	o         *cluster
 	name      string
-	slot      worker.NodeSlot
+	slot      route.NodeSlot
 	differs   bool   // one of us links over TLS and the other does not
 	unlinked  string // why there is no link, as last told to the log; "" since one was up
 	linkAddr  string // as it was told to us; "" as long as we do not know how to dial it
@@ -130,13 +131,13 @@ func (o *cluster) peer(name string) *peer {
 
 // freeSlot finds a place for a new node, 0 if there is none. When all are taken, the node that has been away
 // for longest loses its own.
-func (o *cluster) freeSlot() worker.NodeSlot {
+func (o *cluster) freeSlot() route.NodeSlot {
 	var oldest *peer
 	for i, p := range o.slots {
 		switch {
 		case i == 0:
 		case p == nil:
-			return worker.NodeSlot(i)
+			return route.NodeSlot(i)
 		case p.isAway() && (oldest == nil || p.away < oldest.away):
 			oldest = p
 		}

@@ -10,10 +10,10 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // user opens a session of somebody who has a name, as a worker tells it.
@@ -21,12 +21,12 @@ func (w *testWorld) user(n *Node, name string) (leave func()) {
 	w.t.Helper()
 	id := w.random() >> 11
 	element := string(wire.AppendSession(nil, "realm1", id, &auth.Principal{AuthID: name, AuthRole: "user", AuthMethod: "ticket"}))
-	tell := func(kind worker.OpKind) {
-		n.executors[0].deliver(mail{kind: mailSession, op: worker.Op{Kind: kind, Realm: "realm1", Session: id, Element: element}})
+	tell := func(kind route.OpKind) {
+		n.executors[0].deliver(mail{kind: mailSession, op: route.Op{Kind: kind, Realm: "realm1", Session: id, Element: element}})
 		w.run()
 	}
-	tell(worker.OpSessionOpen)
-	return func() { tell(worker.OpSessionOver) }
+	tell(route.OpSessionOpen)
+	return func() { tell(route.OpSessionOver) }
 }
 
 // users are what was heard of users since the last time.

@@ -3,12 +3,13 @@ package node
 import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 )
 
 // reached adds up how often each limit was reached, for alarms and metrics.
 type reached struct {
-	counts                     worker.LimitCounts
+	counts                     route.LimitCounts
 	rate, message, kept, links uint64
 }
 
@@ -29,7 +30,7 @@ func (r *reached) addCluster(o *cluster) {
 // refusedByLimit.
 func (r *reached) list(n *Node) (out []alarm.Count) {
 	for i, count := range r.counts {
-		if l := worker.Limit(i); l != worker.NoLimit && l != worker.LimitRealms {
+		if l := route.Limit(i); l != route.NoLimit && l != route.LimitRealms {
 			out = append(out, alarm.Count{Label: l.String(), Value: count})
 		}
 	}
@@ -43,12 +44,12 @@ func (r *reached) list(n *Node) (out []alarm.Count) {
 
 // budgetFacts returns the use of the budgets for replicated state.
 func (n *Node) budgetFacts() []alarm.Budget {
-	of := func(l worker.Limit, b *worker.Budget, own int64) alarm.Budget {
+	of := func(l route.Limit, b *route.Budget, own int64) alarm.Budget {
 		return alarm.Budget{Name: l.String(), Used: uint64(max(b.Used(), 0)), Limit: uint64(b.Limit()), OfPeer: b.Limit() <= own-traitUnit}
 	}
 	return []alarm.Budget{
-		of(worker.LimitTables, &n.realms.Tables, n.budgets.tables),
-		of(worker.LimitRetainedTotal, &n.realms.Retained, n.budgets.retained),
+		of(route.LimitTables, &n.realms.Tables, n.budgets.tables),
+		of(route.LimitRetainedTotal, &n.realms.Retained, n.budgets.retained),
 	}
 }
 
@@ -56,7 +57,7 @@ func (r *reached) count(n *Node, c *admin.Counters) {
 	for _, x := range r.list(n) {
 		c.LimitsReached = append(c.LimitsReached, admin.Count(x))
 	}
-	c.LimitsReached = append(c.LimitsReached, admin.Count{Label: worker.LimitRealms.String(), Value: r.counts[worker.LimitRealms]})
+	c.LimitsReached = append(c.LimitsReached, admin.Count{Label: route.LimitRealms.String(), Value: r.counts[route.LimitRealms]})
 	for _, b := range n.budgetFacts() {
 		c.BudgetUsed = append(c.BudgetUsed, admin.Count{Label: b.Name, Value: b.Used})
 		c.BudgetLimit = append(c.BudgetLimit, admin.Count{Label: b.Name, Value: b.Limit})

@@ -7,9 +7,9 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Replicator takes the changes of this node's subscriptions and registrations to the other nodes, and brings
@@ -144,7 +144,7 @@ func (h replicatorHost) Revoke(element, uri string) {
 	if err != nil || e.Kind != wire.Registration {
 		return
 	}
-	op := worker.Op{Kind: worker.OpRevoke, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: uri}
+	op := route.Op{Kind: route.OpRevoke, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: uri}
 	h.o.tfx = h.o.tables.Propose(op, 0, h.o.n.world.wall(), h.o.tfx)
 	h.o.dirty = true
 }

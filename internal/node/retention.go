@@ -5,9 +5,9 @@ import (
 	"net"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -18,7 +18,7 @@ const pingSlack = 2 * time.Second
 
 // retain keeps a publication or testament of this node for later subscribers. execTables does what follows for
 // the tables.
-func (o *cluster) retain(op *worker.Op) {
+func (o *cluster) retain(op *route.Op) {
 	now, frame := o.h.loop.Now(), wamp.Octets(op.Element)
 	testament := o.directory.OwnTestament(frame)
 	switch limits := &o.n.cfg.Limits; {
@@ -35,7 +35,7 @@ func (o *cluster) retain(op *worker.Op) {
 }
 
 // retainRequired retains a publication with x_retain_required if it fits, and notifies its worker.
-func (o *cluster) retainRequired(op *worker.Op, token uint64) {
+func (o *cluster) retainRequired(op *route.Op, token uint64) {
 	o.retention.SetTime(o.h.loop.Now())
 	applied := tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token}
 	o.tfx, applied.Limit = o.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), o.tables.Stamp(o.n.world.wall()), o.tfx)
@@ -74,7 +74,7 @@ func (o *cluster) retained(p *peer, element string) (err error) {
 }
 
 // unretained tells a person once in a while that events are not retained; all are counted.
-func (o *cluster) unretained(realm, topic string, reached worker.Limit) {
+func (o *cluster) unretained(realm, topic string, reached route.Limit) {
 	if now := o.h.loop.Now(); o.unretainedAt == 0 || now-o.unretainedAt >= warnEvery {
 		o.unretainedAt = max(now, 1)
 		o.n.log.Warn("event not retained: a limit has been reached", "limit", reached.String(), "realm", realm, "topic", topic)

@@ -18,6 +18,7 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -143,7 +144,7 @@ func TestRevokedSubscriptionGetsNoFurtherReplay(t *testing.T) {
 	n := w.node("b")
 	rules, _ := auth.NewRules([]auth.Rule{{URI: "shop.", Match: wamp.Prefix, Allow: auth.Of(auth.Subscribe)}})
 	c.whileResuming = func() {
-		n.realms.Reload([]worker.RealmConfig{{Name: "realm1", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: rules}}}}, nil, nil)
+		n.realms.Reload([]route.RealmConfig{{Name: "realm1", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: rules}}}}, nil, nil)
 		c.l.later(func() { n.executors[0].step(worker.Input{Kind: worker.InReloaded}) })
 	}
 	c.connect("b")

@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -18,7 +19,7 @@ import (
 // may do.
 
 // makeRealms returns the node's realms, and prepares what authenticates their clients.
-func (n *Node) makeRealms() (*worker.Realms, error) {
+func (n *Node) makeRealms() (*route.Realms, error) {
 	started := time.Now()
 	n.throttle = auth.NewThrottle(n.cfg.Limits.FailedLogins, func() time.Duration { return time.Since(started) })
 	n.keys = keys{users: n.userKey(), router: n.routerKey(), tokens: new(tokens)}
@@ -35,7 +36,7 @@ func (n *Node) makeRealms() (*worker.Realms, error) {
 	if len(templates) > 0 {
 		onDemand = n.cfg.Limits.RealmsOnDemand
 	}
-	return worker.NewRealmsOf(configs, templates, onDemand)
+	return route.NewRealmsOf(configs, templates, onDemand)
 }
 
 // Reload takes users, authenticators, tokens, roles, plugins, certificates and cluster keys from another configuration,
@@ -132,7 +133,7 @@ func (n *Node) keysFor(cfg *config.Config) (k keys, err error) {
 }
 
 // realms are the realms and templates of realms, and how clients get into each.
-func (k keys) realms(cfg *config.Config) (configs []worker.RealmConfig, templates []worker.RealmTemplate, err error) {
+func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates []route.RealmTemplate, err error) {
 	users, err := usersOf(cfg, k.users)
 	if err != nil {
 		return nil, nil, err
@@ -156,7 +157,7 @@ func (k keys) realms(cfg *config.Config) (configs []worker.RealmConfig, template
 			configs = append(configs, realm)
 			continue
 		}
-		t := worker.RealmTemplate{Pattern: r.Name, RealmConfig: realm}
+		t := route.RealmTemplate{Pattern: r.Name, RealmConfig: realm}
 		if t.AuthFor, err = ownAuth(c); err != nil {
 			return nil, nil, err
 		}
@@ -210,8 +211,8 @@ func roleNames(cfg *config.Config) []string {
 }
 
 // principalsOf are who may have a session.
-func principalsOf(cfg *config.Config) *worker.Principals {
-	who := &worker.Principals{Anonymous: cfg.Anonymous, KeepGrants: cfg.ReloadKeepsGrants}
+func principalsOf(cfg *config.Config) *route.Principals {
+	who := &route.Principals{Anonymous: cfg.Anonymous, KeepGrants: cfg.ReloadKeepsGrants}
 	anyRole := len(cfg.Authenticators) > 0 // authenticators may give any that there is
 	if anyRole {
 		who.Vouched = append(roleNames(cfg), cfg.Anonymous)
@@ -229,10 +230,10 @@ func principalsOf(cfg *config.Config) *worker.Principals {
 }
 
 // rolesOf are those of which anything is said, the same in all realms.
-func rolesOf(cfg *config.Config) (map[string]*worker.RoleConfig, error) {
-	out := map[string]*worker.RoleConfig{}
+func rolesOf(cfg *config.Config) (map[string]*route.RoleConfig, error) {
+	out := map[string]*route.RoleConfig{}
 	for _, r := range cfg.Roles {
-		c := &worker.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust}
+		c := &route.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust}
 		if r.Rules != nil {
 			var err error
 			if c.Rules, err = auth.NewRules(r.Rules); err != nil {
@@ -240,7 +241,7 @@ func rolesOf(cfg *config.Config) (map[string]*worker.RoleConfig, error) {
 			}
 		}
 		if a := r.Authorizer; a != nil {
-			c.Authorizer = &worker.Authorizer{Procedure: a.Procedure, Realm: a.Realm, Timeout: a.Timeout, Lifetime: a.Cache}
+			c.Authorizer = &route.Authorizer{Procedure: a.Procedure, Realm: a.Realm, Timeout: a.Timeout, Lifetime: a.Cache}
 		}
 		out[r.Name] = c
 	}

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Questions about sessions. Nodes tell each other of theirs, or are asked (directory: replicate or query),
@@ -41,13 +41,13 @@ func (o *cluster) anyKeepsSessions() bool {
 }
 
 // untold is our part of another node's answer.
-func (o *cluster) untold(q *worker.Ask) tables.PartialAnswer {
+func (o *cluster) untold(q *route.Query) tables.PartialAnswer {
 	mixed := slices.ContainsFunc(o.places(), func(p *peer) bool { return p != nil && p.directory != directoryIsAsked })
 	return o.directory.Untold(q, mixed)
 }
 
 // askSessions answers what asks for sessions of the whole cluster.
-func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) askSessions(q *route.Query, answer func(route.Response)) {
 	sum := o.directory.PartialAnswer(q)
 	complete, left := !o.anyMissing(), 1
 	over := func(all bool) {
@@ -58,7 +58,7 @@ func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
 				a.Incomplete = !complete
 				answer(a)
 			}
-			if q.Kind != worker.AskSession || !sum.Found || sum.More != "" {
+			if q.Kind != route.QuerySession || !sum.Found || sum.More != "" {
 				reply()
 				return
 			}
@@ -68,7 +68,7 @@ func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
 			})
 		}
 	}
-	if q.Kind == worker.AskSession && sum.Found || !o.anyKeepsSessions() {
+	if q.Kind == route.QuerySession && sum.Found || !o.anyKeepsSessions() {
 		over(true)
 		return
 	}
@@ -76,12 +76,12 @@ func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
 	o.askParts(q, func(p *peer) bool { return p.directory == directoryIsAsked }, func(p *tables.PartialAnswer) { sum.Add(p) }, over)
 	// A node of version 0.1 also counts what others have told it. So it is asked who they are.
 	who := *q
-	if q.Kind == worker.AskSessionCount {
-		who.Kind = worker.AskSessionList
+	if q.Kind == route.QuerySessionCount {
+		who.Kind = route.QuerySessionList
 	}
 	counted := map[uint64]bool{}
 	o.askParts(&who, o.isMute, func(p *tables.PartialAnswer) {
-		if q.Kind != worker.AskSessionCount {
+		if q.Kind != route.QuerySessionCount {
 			sum.Add(p)
 			return
 		}
@@ -96,7 +96,7 @@ func (o *cluster) askSessions(q *worker.Ask, answer func(worker.Answer)) {
 }
 
 // askUsers answers who is online, as soon as they have been counted.
-func (o *cluster) askUsers(q *worker.Ask, answer func(worker.Answer)) {
+func (o *cluster) askUsers(q *route.Query, answer func(route.Response)) {
 	a, counted := o.directory.Users(q)
 	if !counted {
 		o.h.later(func(*executor) { o.askUsers(q, answer) })
@@ -107,9 +107,9 @@ func (o *cluster) askUsers(q *worker.Ask, answer func(worker.Answer)) {
 }
 
 // askParts asks the nodes that wanted says for their parts.
-func (o *cluster) askParts(q *worker.Ask, wanted func(*peer) bool, each func(*tables.PartialAnswer), done func(complete bool)) {
+func (o *cluster) askParts(q *route.Query, wanted func(*peer) bool, each func(*tables.PartialAnswer), done func(complete bool)) {
 	readable := true
-	o.askThose(wire.QuestionPartial, worker.AppendAsk(nil, q), questionWait, wanted, func(answer []byte) {
+	o.askThose(wire.QuestionPartial, route.AppendQuery(nil, q), questionWait, wanted, func(answer []byte) {
 		p, err := tables.ParsePartialAnswer(answer)
 		if err != nil {
 			readable = false

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -22,8 +23,8 @@ type SimConfig struct {
 	Life      gossip.Life
 	LinkAddr  string   // what the others dial
 	Realms    []string // default: realm1
-	Conflict  worker.ConflictPolicy
-	Histories []worker.History // of each realm that is named
+	Conflict  route.ConflictPolicy
+	Histories []route.HistoryConfig // of each realm that is named
 	// of sessions that prove nothing, in realms that are named; nil: they may do all but end what others have
 	Rules *auth.Rules
 	Loops []transport.Loop // one for each worker, in order
@@ -112,26 +113,26 @@ func NewSim(c SimConfig) *Sim {
 // simOnDemand is how many realms a simulation may make by templates.
 const simOnDemand = 64
 
-func simRealms(of *SimConfig) (*worker.Realms, error) {
+func simRealms(of *SimConfig) (*route.Realms, error) {
 	names := of.Realms
 	if names == nil {
 		names = []string{"realm1"}
 	}
-	var configs []worker.RealmConfig
-	var templates []worker.RealmTemplate
+	var configs []route.RealmConfig
+	var templates []route.RealmTemplate
 	onDemand := 0
 	for _, name := range names {
 		if wamp.IsRealmTemplate(name) {
-			templates, onDemand = append(templates, worker.RealmTemplate{Pattern: name}), simOnDemand
+			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name}), simOnDemand
 		} else {
-			c := worker.RealmConfig{Name: name, Conflict: of.Conflict, Histories: of.Histories}
+			c := route.RealmConfig{Name: name, Conflict: of.Conflict, Histories: of.Histories}
 			if of.Rules != nil {
-				c.Roles = map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: of.Rules}}
+				c.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: of.Rules}}
 			}
 			configs = append(configs, c)
 		}
 	}
-	return worker.NewRealmsOf(configs, templates, onDemand)
+	return route.NewRealmsOf(configs, templates, onDemand)
 }
 
 // stream is a small and fast generator (splitmix64). A simulation makes thousands of them, and their numbers

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/crdt"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -35,7 +36,7 @@ type View struct {
 // PeerView is one other node as this one sees it.
 type PeerView struct {
 	Name      string
-	Slot      worker.NodeSlot
+	Slot      route.NodeSlot
 	State     gossip.PeerState
 	Alive     bool        // membership's word
 	Life      gossip.Life // at the other end of the link
@@ -126,7 +127,7 @@ func (s *Sim) Worker(i int) worker.Stats { return s.n.executors[i].worker.Stats(
 
 // Realm is what the workers route by in that realm, nil where there is none. Nodes are slots there, see
 // PeerView.
-func (s *Sim) Realm(name string) *worker.Snapshot {
+func (s *Sim) Realm(name string) *route.Snapshot {
 	r := s.n.realms.Get(name)
 	if r == nil {
 		return nil
@@ -140,7 +141,7 @@ func (s *Sim) EachKept(f func(match wamp.Match, topic string)) {
 }
 
 // EachLane calls f with the state of each lane to and from the peer in that slot.
-func (s *Sim) EachLane(slot worker.NodeSlot, f func(lane int, x link.LaneStatus)) {
+func (s *Sim) EachLane(slot route.NodeSlot, f func(lane int, x link.LaneStatus)) {
 	if p := s.n.executors[0].cluster.slots[slot]; p != nil {
 		for i := range p.l.Lanes() {
 			f(i, p.l.Lane(i))
@@ -151,12 +152,12 @@ func (s *Sim) EachLane(slot worker.NodeSlot, f func(lane int, x link.LaneStatus)
 // SimFrame is what came of a forward frame at a worker.
 type SimFrame struct {
 	Worker      int
-	Node        worker.NodeSlot // that it came from, 0: another worker of this node
-	Publication uint64          // 0: it is none
-	Repeater    uint64          // the publisher's session if it uses x_once, whose repeats have the same id
-	Owed        int             // EVENTs, by a walk over all sessions and what they hold
-	Optional    int             // further EVENTs that resumable sessions may get
-	Events      uint64          // handed to connections
+	Node        route.NodeSlot // that it came from, 0: another worker of this node
+	Publication uint64         // 0: it is none
+	Repeater    uint64         // the publisher's session if it uses x_once, whose repeats have the same id
+	Owed        int            // EVENTs, by a walk over all sessions and what they hold
+	Optional    int            // further EVENTs that resumable sessions may get
+	Events      uint64         // handed to connections
 	// EVENTs that were counted and not handed over: too large for the receiver, or not to be said in its
 	// serializer
 	Withheld uint64

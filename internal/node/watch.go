@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/timeline"
-	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -51,7 +51,7 @@ func refusedByLimit(t *transport.Stats, crowded, realms uint64) []alarm.Count {
 		{Label: "the limit of open files", Value: t.Refused[transport.RefusedDescriptors]},
 		{Label: "the limit of sessions of a role or realm", Value: crowded},
 		{Label: "limits.input_total", Value: t.Refused[transport.RefusedInput]},
-		{Label: worker.LimitRealms.String(), Value: realms},
+		{Label: route.LimitRealms.String(), Value: realms},
 	}
 }
 
@@ -187,7 +187,7 @@ func (n *Node) facts() alarm.Facts {
 	}
 	f.Ending = n.ready.Load().leaving && n.clients() == 0
 	t := n.server.Stats()
-	f.Refused = refusedByLimit(&t, crowded, limits.counts[worker.LimitRealms])
+	f.Refused = refusedByLimit(&t, crowded, limits.counts[route.LimitRealms])
 	f.Limited, f.Budgets = limits.list(n), n.budgetFacts()
 	f.Connections, f.ConnectionsMax = int(t.Connections), n.server.Room()
 	f.Memory, f.MemoryMax = memory()

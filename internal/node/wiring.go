@@ -15,6 +15,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -140,32 +141,32 @@ func derive(secret []byte, use string) []byte {
 	return m.Sum(nil)
 }
 
-func sessionLimits(l config.SessionLimits) worker.SessionLimits {
-	return worker.SessionLimits{
+func sessionLimits(l config.SessionLimits) route.SessionLimits {
+	return route.SessionLimits{
 		Sessions: l.Sessions, Subscriptions: l.Subscriptions, Registrations: l.Registrations, Calls: l.Calls, Invocations: l.Invocations,
 		MessageBytes: l.MessageBytes, Rate: l.Rate, Burst: l.Burst,
 	}
 }
 
-func realmConfig(r config.Realm) worker.RealmConfig {
-	c := worker.RealmConfig{Name: r.Name, Strict: r.Strict, StrictURI: r.StrictURI, NoPassthru: r.NoPassthru, LikeCrossbar: r.Like == config.LikeCrossbar, Limits: sessionLimits(r.Limits)}
+func realmConfig(r config.Realm) route.RealmConfig {
+	c := route.RealmConfig{Name: r.Name, Strict: r.Strict, StrictURI: r.StrictURI, NoPassthru: r.NoPassthru, LikeCrossbar: r.Like == config.LikeCrossbar, Limits: sessionLimits(r.Limits)}
 	switch r.Disclose {
 	case config.Never:
-		c.Disclosure = worker.DiscloseNever
+		c.Disclosure = route.DiscloseNever
 	case config.Always:
-		c.Disclosure = worker.DiscloseAlways
+		c.Disclosure = route.DiscloseAlways
 	}
 	if r.Conflict == config.Standby {
-		c.Conflict = worker.Standby
+		c.Conflict = route.Standby
 	}
 	return c
 }
 
 // historiesOf are the subscriptions of a realm whose events are kept.
-func historiesOf(cfg *config.Config, realm string) (out []worker.History) {
+func historiesOf(cfg *config.Config, realm string) (out []route.HistoryConfig) {
 	for _, h := range cfg.Histories {
 		if h.Realm == realm {
-			out = append(out, worker.History{Match: h.Match, Topic: h.Topic, Events: h.Events, Bytes: h.Bytes})
+			out = append(out, route.HistoryConfig{Match: h.Match, Topic: h.Topic, Events: h.Events, Bytes: h.Bytes})
 		}
 	}
 	return out

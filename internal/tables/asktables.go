@@ -6,8 +6,8 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // The tables' answers about registrations and subscriptions (advanced/meta_api_registrations.md,
@@ -33,7 +33,7 @@ func (t *Tables) Registration(realm string, id uint64) *dealer.Registration {
 }
 
 // SubscriptionTo is the subscription that q.Match and q.URI name, nil if there is none.
-func (t *Tables) SubscriptionTo(q *worker.Ask) *broker.Entry {
+func (t *Tables) SubscriptionTo(q *route.Query) *broker.Entry {
 	r := t.realm(q.Realm)
 	if r == nil {
 		return nil
@@ -42,66 +42,66 @@ func (t *Tables) SubscriptionTo(q *worker.Ask) *broker.Entry {
 }
 
 // HasCallee says whether q.Session of this node has registered q.URI.
-func (t *Tables) HasCallee(q *worker.Ask) bool {
+func (t *Tables) HasCallee(q *route.Query) bool {
 	r := t.realm(q.Realm)
 	return r != nil && t.edit[r.Index].Dealer.Get(dealer.Key{Match: q.Match, Procedure: q.URI}).Callee(0, q.Session) != nil
 }
 
 // Answer answers what the tables alone know: all that is asked of registrations, and of subscriptions what
 // does not ask for subscribers.
-func (t *Tables) Answer(q *worker.Ask) worker.Answer {
+func (t *Tables) Answer(q *route.Query) route.Response {
 	r := t.realm(q.Realm)
 	if r == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchRealm}
+		return route.Response{Err: wamp.ErrNoSuchRealm}
 	}
 	t.Commit() // a long answer is made on another goroutine, while the edits go on in place
 	s := r.Cell.Load()
 	switch q.Kind {
-	case worker.AskRegistrations:
+	case route.QueryRegistrations:
 		all := s.Dealer
-		return worker.Answer{Same: keyOf(q, weak.Make(all)), Make: func() worker.Answer {
+		return route.Response{Same: keyOf(q, weak.Make(all)), Make: func() route.Response {
 			var l idLists
 			for x := range all.All {
 				l.add(x.Match, x.ID)
 			}
 			return l.answer(q, all.Len())
 		}}
-	case worker.AskRegistrationLookup:
+	case route.QueryRegistrationLookup:
 		return registrationID(q, s.Dealer.Get(dealer.Key{Match: q.Match, Procedure: q.URI}))
-	case worker.AskRegistrationMatch:
+	case route.QueryRegistrationMatch:
 		return registrationID(q, s.Dealer.Match(wamp.Octets(q.URI)))
-	case worker.AskRegistration, worker.AskCallees, worker.AskCalleeCount:
+	case route.QueryRegistration, route.QueryCallees, route.QueryCalleeCount:
 		return t.answerRegistration(q)
-	case worker.AskSubscriptions:
+	case route.QuerySubscriptions:
 		all := s.Broker
-		return worker.Answer{Same: keyOf(q, weak.Make(all)), Make: func() worker.Answer {
+		return route.Response{Same: keyOf(q, weak.Make(all)), Make: func() route.Response {
 			var l idLists
 			for e := range all.All {
 				l.add(e.Match, e.ID)
 			}
 			return l.answer(q, all.Len())
 		}}
-	case worker.AskSubscriptionLookup:
+	case route.QuerySubscriptionLookup:
 		if e := s.Broker.Get(broker.Key{Match: q.Match, Topic: q.URI}); e != nil {
 			return q.Return([]any{e.ID}, nil)
 		}
 		return q.Return([]any{nil}, nil)
-	case worker.AskSubscriptionMatch:
+	case route.QuerySubscriptionMatch:
 		all := s.Broker
-		return worker.Answer{Make: func() worker.Answer { return subscriptionMatches(q, all) }}
+		return route.Response{Make: func() route.Response { return subscriptionMatches(q, all) }}
 	}
-	return worker.Answer{Err: wamp.ErrNoSuchProcedure}
+	return route.Response{Err: wamp.ErrNoSuchProcedure}
 }
 
 // subscriptionMatches answers with the subscriptions that get what is published to q.URI, null where there is
 // none.
-func subscriptionMatches(q *worker.Ask, all *broker.Index) worker.Answer {
+func subscriptionMatches(q *route.Query, all *broker.Index) route.Response {
 	found := all.Match(wamp.Octets(q.URI), nil)
 	if len(found) == 0 {
 		return q.Return([]any{nil}, nil)
 	}
 	if tooLong(q, len(found)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the matching subscriptions do not fit in one message"}
+		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the matching subscriptions do not fit in one message"}
 	}
 	ids := make([]uint64, 0, len(found))
 	for _, e := range found {
@@ -111,28 +111,28 @@ func subscriptionMatches(q *worker.Ask, all *broker.Index) worker.Answer {
 }
 
 // registrationID answers with the id of r, null where there is none.
-func registrationID(q *worker.Ask, r *dealer.Registration) worker.Answer {
+func registrationID(q *route.Query, r *dealer.Registration) route.Response {
 	if r == nil {
 		return q.Return([]any{nil}, nil)
 	}
 	return q.Return([]any{r.ID}, nil)
 }
 
-func (t *Tables) answerRegistration(q *worker.Ask) worker.Answer {
+func (t *Tables) answerRegistration(q *route.Query) route.Response {
 	r := t.Registration(q.Realm, q.ID)
 	if r == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchRegistration, Text: q.Missing(wamp.ErrNoSuchRegistration)}
+		return route.Response{Err: wamp.ErrNoSuchRegistration, Text: q.Missing(wamp.ErrNoSuchRegistration)}
 	}
 	switch q.Kind {
-	case worker.AskRegistration:
+	case route.QueryRegistration:
 		return q.Return([]any{registrationDetails(r)}, nil)
-	case worker.AskCalleeCount:
+	case route.QueryCalleeCount:
 		return q.Return([]any{len(r.Callees)}, nil)
 	}
 	if tooLong(q, len(r.Callees)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of callees does not fit in one message"}
+		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of callees does not fit in one message"}
 	}
-	return worker.Answer{Make: func() worker.Answer { // a registration never changes: a new one takes its place
+	return route.Response{Make: func() route.Response { // a registration never changes: a new one takes its place
 		ids := make([]uint64, 0, len(r.Callees))
 		for i := range r.Callees {
 			ids = append(ids, r.Callees[i].Session)
@@ -142,10 +142,10 @@ func (t *Tables) answerRegistration(q *worker.Ask) worker.Answer {
 }
 
 // ReturnSubscription is the answer to AskSubscription; created is the least of what the nodes have told.
-func (t *Tables) ReturnSubscription(q *worker.Ask, created int64) worker.Answer {
+func (t *Tables) ReturnSubscription(q *route.Query, created int64) route.Response {
 	e := t.Subscription(q.Realm, q.ID)
 	if e == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchSubscription, Text: q.Missing(wamp.ErrNoSuchSubscription)}
+		return route.Response{Err: wamp.ErrNoSuchSubscription, Text: q.Missing(wamp.ErrNoSuchSubscription)}
 	}
 	if created == 0 || e.Created < created {
 		created = e.Created
@@ -171,9 +171,9 @@ type idLists [wamp.Wildcard + 1][]uint64
 
 func (l *idLists) add(m wamp.Match, id uint64) { l[m] = append(l[m], id) }
 
-func (l *idLists) answer(q *worker.Ask, total int) worker.Answer {
+func (l *idLists) answer(q *route.Query, total int) route.Response {
 	if tooLong(q, total) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of ids does not fit in one message"}
+		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of ids does not fit in one message"}
 	}
 	var d codec.Dict
 	for m := range l {

@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // A REGISTER claims its procedure if it would be the first, or stand beside one that has lost. Its element is
@@ -39,7 +39,7 @@ const (
 
 // claim is a tentative entry of another node.
 type claim struct {
-	node     worker.NodeSlot
+	node     route.NodeSlot
 	nodeName string
 	element  string
 	session  uint64
@@ -161,12 +161,12 @@ func (t *Tables) claimOf(k tableKey) *flight {
 
 // leave takes back what a session that has ended still asks for: a claim, or a REGISTER that waits behind
 // another change.
-func (t *Tables) leave(f *flight, op *worker.Op, out []Effect) ([]Effect, bool) {
-	if f.op.Kind == worker.OpRegister && f.op.Session == op.Session && t.claimOf(f.key) == f {
+func (t *Tables) leave(f *flight, op *route.Op, out []Effect) ([]Effect, bool) {
+	if f.op.Kind == route.OpRegister && f.op.Session == op.Session && t.claimOf(f.key) == f {
 		t.stats.ClaimsWithdrawn++
 		return t.withdraw(f, wamp.ErrCanceled, out), true
 	}
-	at := slices.IndexFunc(f.queue, func(w waitingOp) bool { return w.op.Kind == worker.OpRegister && w.op.Session == op.Session })
+	at := slices.IndexFunc(f.queue, func(w waitingOp) bool { return w.op.Kind == route.OpRegister && w.op.Session == op.Session })
 	if at < 0 {
 		return out, false
 	}
@@ -240,7 +240,7 @@ func (t *Tables) dropClaim(k tableKey, gone func(c *claim) bool) {
 }
 
 // dropClaims forgets the claims of a node that is hidden.
-func (t *Tables) dropClaims(node worker.NodeSlot) {
+func (t *Tables) dropClaims(node route.NodeSlot) {
 	for k := range t.claims {
 		t.dropClaim(k, func(c *claim) bool { return c.node == node })
 	}
@@ -251,13 +251,13 @@ func (t *Tables) dropClaims(node worker.NodeSlot) {
 // delayedAnswer is an answer that waits until the other nodes have the change.
 type delayedAnswer struct {
 	key      tableKey
-	op       worker.Op
+	op       route.Op
 	token    uint64
 	takeover bool // the barrier is that of a takeover, not of x_barrier
 }
 
 // answer tells the worker that its change counts, when it wants to know.
-func (t *Tables) answer(k tableKey, op *worker.Op, token, id uint64, out []Effect) []Effect {
+func (t *Tables) answer(k tableKey, op *route.Op, token, id uint64, out []Effect) []Effect {
 	if op.Barrier == 0 {
 		return append(out, Effect{Kind: TxApplied, Worker: op.Worker, Token: token, ID: id})
 	}
@@ -269,7 +269,7 @@ func (t *Tables) answer(k tableKey, op *worker.Op, token, id uint64, out []Effec
 // undelay answers. If the change was reversed meanwhile, it is made once more, or refused.
 func (t *Tables) undelay(a *delayedAnswer, out []Effect) []Effect {
 	a.op.Barrier = 0
-	if a.op.Kind == worker.OpSubscribe {
+	if a.op.Kind == route.OpSubscribe {
 		return t.propose(a.key, waitingOp{op: a.op, token: a.token}, out)
 	}
 	x := Effect{Kind: TxApplied, Worker: a.op.Worker, Token: a.token, Err: wamp.ErrProcedureAlreadyExists}

@@ -5,17 +5,17 @@ import (
 	"testing"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 func only(fx []Effect, kind EffectKind) []Effect {
 	return slices.DeleteFunc(slices.Clone(fx), func(e Effect) bool { return e.Kind != kind })
 }
 
-func claimOp(session uint64) worker.Op {
-	return worker.Op{Kind: worker.OpRegister, Realm: "r", URI: "p", Session: session}
+func claimOp(session uint64) route.Op {
+	return route.Op{Kind: route.OpRegister, Realm: "r", URI: "p", Session: session}
 }
 
 func remoteElement(order uint64, tentative bool) string {
@@ -63,7 +63,7 @@ func TestClaimsAreRefused(t *testing.T) {
 // What is refused, or left, before the Replicator has taken it is withdrawn as soon as it has.
 func TestClaimIsWithdrawn(t *testing.T) {
 	leave := claimOp(1)
-	leave.Kind = worker.OpLeave
+	leave.Kind = route.OpLeave
 	reasons := map[string]func(a *Tables, element string, out []Effect) []Effect{
 		"refused": func(a *Tables, element string, out []Effect) []Effect { return a.RefusedBy(element, out) },
 		"left":    func(a *Tables, _ string, out []Effect) []Effect { return a.Propose(leave, 0, 1, out) },
@@ -101,7 +101,7 @@ func TestClaimsQueue(t *testing.T) {
 	a.Propose(claimOp(2), 2, 1, nil)
 	a.Propose(claimOp(3), 3, 1, nil)
 	leave := claimOp(2)
-	leave.Kind = worker.OpLeave
+	leave.Kind = route.OpLeave
 	if fx := a.Propose(leave, 0, 1, nil); len(fx) != 1 || fx[0].Token != 2 || fx[0].Err != wamp.ErrCanceled {
 		t.Errorf("the second leaves: %+v", fx)
 	}
@@ -146,13 +146,13 @@ func TestClockAhead(t *testing.T) {
 // An answer that waits for the other nodes stands for what is true when it is given.
 func TestDelayedAnswers(t *testing.T) {
 	a, _ := newTables(t)
-	sub := worker.Op{Kind: worker.OpSubscribe, Realm: "r", URI: "t", Barrier: 500}
+	sub := route.Op{Kind: route.OpSubscribe, Realm: "r", URI: "t", Barrier: 500}
 	fx := a.Applied(a.Propose(sub, 1, 1, nil)[0].Token, nil)
 	if len(fx) != 1 || fx[0].Kind != TxBarrier || fx[0].Wait != 500 {
 		t.Fatalf("not delayed: %+v", fx)
 	}
 	token := fx[0].Token
-	unsub := worker.Op{Kind: worker.OpUnsubscribe, Realm: "r", URI: "t"}
+	unsub := route.Op{Kind: route.OpUnsubscribe, Realm: "r", URI: "t"}
 	a.Applied(a.Propose(unsub, 0, 1, nil)[0].Token, nil) // another session of the worker came and went meanwhile
 	fx = a.Barrier(token, 1, 1, nil)
 	if len(fx) != 1 || fx[0].Kind != TxPropose || !fx[0].Op.Add {
@@ -173,7 +173,7 @@ func TestDelayedAnswers(t *testing.T) {
 		t.Fatalf("not delayed: %+v", fx)
 	}
 	gone := claimOp(1)
-	gone.Kind = worker.OpUnregister
+	gone.Kind = route.OpUnregister
 	a.Propose(gone, 0, 1, nil)
 	if fx = a.Barrier(waits[0].Token, 1, 1, nil); len(fx) != 1 || fx[0].Err == "" {
 		t.Errorf("a registration that is gone is confirmed: %+v", fx)
@@ -186,7 +186,7 @@ func TestDelayedAnswers(t *testing.T) {
 // What loses here may have won elsewhere: a callee that would join a policy is asked for like the first one,
 // and refused by who has a better right. Who loses has none.
 func TestJoiningBesideALoser(t *testing.T) {
-	add := func(a *Tables, node worker.NodeSlot, order uint64, invoke wamp.Invoke, tentative bool) []Effect {
+	add := func(a *Tables, node route.NodeSlot, order uint64, invoke wamp.Invoke, tentative bool) []Effect {
 		e := wire.Element{Realm: "r", URI: "p", Session: 70 + uint64(node), Order: order, Invoke: invoke, Tentative: tentative}
 		fx, err := a.RemoteAdd(node, "other", string(wire.AppendRegistration(nil, &e)), nil)
 		if err != nil {

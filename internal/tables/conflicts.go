@@ -4,9 +4,9 @@ import (
 	"slices"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Two confirmed entries that exclude each other can meet only after a partition. The index routes to the
@@ -68,7 +68,7 @@ type Conflict struct {
 	Session uint64 // the loser
 	Winner  uint64 // the session that is called
 	Node    string // its node
-	Policy  worker.ConflictPolicy
+	Policy  route.ConflictPolicy
 }
 
 // verdict is a conflict that entries of this node are about to lose.
@@ -180,7 +180,7 @@ func (t *Tables) execute(v *verdict, out []Effect) []Effect {
 			continue
 		}
 		told := &Conflict{realm.Name, v.key.match, v.key.uri, id, c.Session, v.winner.Session, v.winner.NodeName, realm.Conflict}
-		if realm.Conflict == worker.Standby {
+		if realm.Conflict == route.Standby {
 			t.stats.StoodBy++
 		} else {
 			t.stats.Revoked++
@@ -216,12 +216,12 @@ func (t *Tables) elementOf(k tableKey, c *dealer.Callee) wire.Element {
 
 // ahead is a node whose clock seems to be ahead, until the wall clock has been asked.
 type ahead struct {
-	node  worker.NodeSlot
+	node  route.NodeSlot
 	order uint64
 }
 
 // seen takes the clock of another node's entry.
-func (t *Tables) seen(node worker.NodeSlot, order uint64) {
+func (t *Tables) seen(node route.NodeSlot, order uint64) {
 	if order > t.clock && order-t.clock > clockAheadMax<<clockBits {
 		at := slices.IndexFunc(t.ahead, func(a ahead) bool { return a.node == node })
 		if at < 0 {

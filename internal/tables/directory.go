@@ -6,8 +6,8 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Directory knows the sessions of the whole cluster, as far as nodes tell of them, and what is to be told to
@@ -19,7 +19,7 @@ import (
 // again, what changed meanwhile is told as differences, leaves first. So for each session every subscriber
 // sees joins and leaves in turn.
 type Directory struct {
-	realms *worker.Realms
+	realms *route.Realms
 	local  bool
 	grace  int64
 	list   []realmSessions // by realm
@@ -39,7 +39,7 @@ type Directory struct {
 
 // DirectoryConfig is what a Directory has to know.
 type DirectoryConfig struct {
-	Realms *worker.Realms
+	Realms *route.Realms
 	Local  bool // this node's sessions are not told to the others (directory: query)
 	// ResumeGrace is how long a user without a session still counts as online.
 	ResumeGrace time.Duration
@@ -60,7 +60,7 @@ type realmSessions struct {
 // record is one session.
 type record struct {
 	element string
-	node    worker.NodeSlot // 0: ours
+	node    route.NodeSlot // 0: ours
 	state   recordState
 	round   uint8  // the round of its node's when it was last told
 	silent  bool   // its leave is not reported
@@ -118,7 +118,7 @@ func NewDirectory(c DirectoryConfig) *Directory {
 }
 
 // realm is the realm of that name, which is opened if a template fits; nil where it is not served here.
-func (d *Directory) realm(name string) *worker.Realm {
+func (d *Directory) realm(name string) *route.Realm {
 	r := d.realms.Open(name)
 	if r != nil && r.Index >= len(d.list) {
 		d.meet()
@@ -146,15 +146,15 @@ func (d *Directory) Unknown() uint64 { return d.unknown }
 
 // Propose takes the change of one of our own sessions: OpSessionOpen or OpSessionOver, OpTestament or
 // OpTestamentOver.
-func (d *Directory) Propose(op *worker.Op, out []Effect) []Effect {
+func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 	r := d.realm(op.Realm)
 	if r == nil {
 		return out
 	}
-	if op.Kind == worker.OpTestament || op.Kind == worker.OpTestamentOver {
+	if op.Kind == route.OpTestament || op.Kind == route.OpTestamentOver {
 		return d.proposeTestament(op, out)
 	}
-	if op.Kind == worker.OpSessionOver {
+	if op.Kind == route.OpSessionOver {
 		r.Unpin()
 	}
 	k := sessionKey{r.Index, op.Session}
@@ -163,11 +163,11 @@ func (d *Directory) Propose(op *worker.Op, out []Effect) []Effect {
 		out = d.openMore(k, op.More, out)
 	}
 	switch {
-	case op.Kind == worker.OpSessionOpen && known:
+	case op.Kind == route.OpSessionOpen && known:
 		d.clash++
-	case op.Kind == worker.OpSessionOpen && d.local:
+	case op.Kind == route.OpSessionOpen && d.local:
 		d.join(k, record{element: op.Element, state: private})
-	case op.Kind == worker.OpSessionOpen:
+	case op.Kind == route.OpSessionOpen:
 		d.list[r.Index].byID[op.Session] = record{element: op.Element, state: joining}
 		out = d.fly(k, true, op.Element, out)
 	case !known || x.node != 0:
@@ -296,7 +296,7 @@ func roleOf(element string) string {
 
 // RemoteAdd takes an element of another node that is routed to, a session or a testament. It keeps the string
 // as long as that is known.
-func (d *Directory) RemoteAdd(node worker.NodeSlot, element string) error {
+func (d *Directory) RemoteAdd(node route.NodeSlot, element string) error {
 	e, err := wire.ParseElement(element)
 	if err != nil {
 		d.unknown++
@@ -335,7 +335,7 @@ func (d *Directory) RemoteAdd(node worker.NodeSlot, element string) error {
 }
 
 // RemoteRemove takes back what RemoteAdd added.
-func (d *Directory) RemoteRemove(node worker.NodeSlot, element string) {
+func (d *Directory) RemoteRemove(node route.NodeSlot, element string) {
 	e, err := wire.ParseElement(element)
 	r := d.realm(e.Realm)
 	if err == nil && e.Kind == wire.Testament {
@@ -358,7 +358,7 @@ func (d *Directory) RemoteRemove(node worker.NodeSlot, element string) {
 }
 
 // Show says that the node's elements are about to be told anew: all there are, until Reached.
-func (d *Directory) Show(node worker.NodeSlot) {
+func (d *Directory) Show(node route.NodeSlot) {
 	n := &d.nodes[node]
 	n.syncing, n.joins = true, nil
 	n.round++
@@ -367,7 +367,7 @@ func (d *Directory) Show(node worker.NodeSlot) {
 
 // Reached says that they have all been told. Sessions that were not are over; they leave before new ones
 // join.
-func (d *Directory) Reached(node worker.NodeSlot) {
+func (d *Directory) Reached(node route.NodeSlot) {
 	n := &d.nodes[node]
 	if !n.syncing {
 		return
@@ -390,7 +390,7 @@ func (d *Directory) Reached(node worker.NodeSlot) {
 }
 
 // Gone says that the node's sessions are over for good: their testaments are due. It looks at all sessions.
-func (d *Directory) Gone(node worker.NodeSlot) {
+func (d *Directory) Gone(node route.NodeSlot) {
 	if node == 0 {
 		return
 	}
@@ -402,7 +402,7 @@ func (d *Directory) Gone(node worker.NodeSlot) {
 }
 
 // leaveAll ends the node's sessions that are over, in the order of their ids.
-func (d *Directory) leaveAll(node worker.NodeSlot, over func(*record) bool) {
+func (d *Directory) leaveAll(node route.NodeSlot, over func(*record) bool) {
 	for realm := range d.list {
 		var ids []uint64
 		for id, x := range d.list[realm].byID {
@@ -429,10 +429,10 @@ func (d *Directory) Len() (n int) {
 }
 
 // Of is the number of a node's sessions that are known.
-func (d *Directory) Of(node worker.NodeSlot) int { return d.nodes[node].count }
+func (d *Directory) Of(node route.NodeSlot) int { return d.nodes[node].count }
 
 // Who returns the session of that id, and its node; false if it is not known.
-func (d *Directory) Who(realm string, session uint64) (who auth.Principal, node worker.NodeSlot, ok bool) {
+func (d *Directory) Who(realm string, session uint64) (who auth.Principal, node route.NodeSlot, ok bool) {
 	r := d.realm(realm)
 	if r == nil {
 		return who, 0, false

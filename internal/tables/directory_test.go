@@ -11,9 +11,9 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"pgregory.net/rapid"
 )
@@ -35,7 +35,7 @@ func newEar(t interface {
 	Helper()
 	Fatalf(string, ...any)
 }, local bool) *ear {
-	realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"}, worker.RealmConfig{Name: "quiet"})
+	realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "quiet"})
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
@@ -44,12 +44,12 @@ func newEar(t interface {
 }
 
 // subscribe makes these the only subscriptions of realm r.
-func subscribe(realms *worker.Realms, to ...broker.Key) {
+func subscribe(realms *route.Realms, to ...broker.Key) {
 	all := new(broker.Index)
 	for i, k := range to {
 		all = all.WithWorker(k, uint64(i+1), 0, true)
 	}
-	realms.Get("r").Cell.Store(&worker.Snapshot{Broker: all, Dealer: new(dealer.Index)})
+	realms.Get("r").Cell.Store(&route.Snapshot{Broker: all, Dealer: new(dealer.Index)})
 }
 
 // listen takes all events. A session's have to be bracketed: join, leave, join, leave.
@@ -123,11 +123,11 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 		node := rapid.IntRange(1, 2)
 		tellAll := func(n int) {
 			for _, s := range slices.Sorted(maps.Keys(parts[n])) {
-				if err := e.d.RemoteAdd(worker.NodeSlot(n), testSession(s)); err != nil {
+				if err := e.d.RemoteAdd(route.NodeSlot(n), testSession(s)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			e.d.Reached(worker.NodeSlot(n))
+			e.d.Reached(route.NodeSlot(n))
 			known[n] = maps.Clone(parts[n])
 		}
 		underWay := func(s uint64) bool {
@@ -142,7 +142,7 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 			if !maps.Equal(want, e.there) {
 				t.Fatalf("a subscriber believes in %v, there are %v", e.there, want)
 			}
-			q := &worker.Ask{Kind: worker.AskSessionList, Serializer: wamp.MsgPack, Realm: "r", BytesMax: 1 << 20}
+			q := &route.Query{Kind: route.QuerySessionList, Serializer: wamp.MsgPack, Realm: "r", MaxBytes: 1 << 20}
 			args, _ := codec.ReadPayload(wamp.MsgPack, e.d.Answer(q, true).Payload)
 			if n := len(args[0].([]any)); n != len(want) || e.d.Len() != n || e.d.list[0].countOf(q) != n {
 				t.Fatalf("%d are listed, %d counted, %d there", n, e.d.Len(), len(want))
@@ -163,12 +163,12 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 			"open": func(t *rapid.T) {
 				s := id(0)
 				open = append(open, s)
-				flying = e.d.Propose(&worker.Op{Kind: worker.OpSessionOpen, Realm: "r", Session: s, Element: testSession(s)}, flying)
+				flying = e.d.Propose(&route.Op{Kind: route.OpSessionOpen, Realm: "r", Session: s, Element: testSession(s)}, flying)
 			},
 			"leave": func(t *rapid.T) {
 				if len(open) > 0 {
 					i := rapid.IntRange(0, len(open)-1).Draw(t, "which")
-					flying = e.d.Propose(&worker.Op{Kind: worker.OpSessionOver, Realm: "r", Session: open[i]}, flying)
+					flying = e.d.Propose(&route.Op{Kind: route.OpSessionOver, Realm: "r", Session: open[i]}, flying)
 					open = slices.Delete(open, i, i+1)
 				}
 			},
@@ -195,7 +195,7 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 				if s, ok := pick(parts[n]); ok && rapid.Bool().Draw(t, "leaves") {
 					delete(parts[n], s)
 					if shown[n] {
-						e.d.RemoteRemove(worker.NodeSlot(n), testSession(s))
+						e.d.RemoteRemove(route.NodeSlot(n), testSession(s))
 						delete(known[n], s)
 					}
 					return
@@ -203,7 +203,7 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 				s := id(uint64(n))
 				parts[n][s] = true
 				if shown[n] {
-					if err := e.d.RemoteAdd(worker.NodeSlot(n), testSession(s)); err != nil {
+					if err := e.d.RemoteAdd(route.NodeSlot(n), testSession(s)); err != nil {
 						t.Fatal(err)
 					}
 					known[n][s] = true
@@ -213,7 +213,7 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 			"show": func(t *rapid.T) {
 				n := node.Draw(t, "node")
 				e.listen()
-				e.d.Show(worker.NodeSlot(n)) // also a part that is replaced while it is shown
+				e.d.Show(route.NodeSlot(n)) // also a part that is replaced while it is shown
 				tellAll(n)
 				shown[n] = true
 				joined := false
@@ -228,7 +228,7 @@ func TestSessionEventsAreBracketed(t *testing.T) {
 				n := node.Draw(t, "node")
 				shown[n] = false
 				known[n] = map[uint64]bool{}
-				e.d.Gone(worker.NodeSlot(n))
+				e.d.Gone(route.NodeSlot(n))
 			},
 			"another run": func(t *rapid.T) { // the node has crashed, and comes back with other sessions
 				n := node.Draw(t, "node")
@@ -250,7 +250,7 @@ func TestDirectoryClashes(t *testing.T) {
 	e := newEar(t, false)
 	e.d.Show(1)
 	e.d.Reached(1)
-	for node := range worker.NodeSlot(3) {
+	for node := range route.NodeSlot(3) {
 		if node > 0 {
 			e.d.RemoteAdd(node, testSession(7))
 		}
@@ -275,21 +275,21 @@ func TestDirectoryClashes(t *testing.T) {
 // Where nothing is told to the others, nothing is proposed; and the answers say so.
 func TestDirectoryQuery(t *testing.T) {
 	e := newEar(t, true)
-	fx := e.d.Propose(&worker.Op{Kind: worker.OpSessionOpen, Realm: "r", Session: 5, Element: testSession(5)}, nil)
+	fx := e.d.Propose(&route.Op{Kind: route.OpSessionOpen, Realm: "r", Session: 5, Element: testSession(5)}, nil)
 	if got := fmt.Sprint(e.listen()); len(fx) != 0 || got != "[+5]" {
 		t.Errorf("%s, %d proposals", got, len(fx))
 	}
-	for _, kind := range []worker.AskKind{worker.AskSessionCount, worker.AskSessionList, worker.AskSession} {
-		a := e.d.Answer(&worker.Ask{Kind: kind, Serializer: wamp.JSON, Realm: "r", Session: 5, BytesMax: 1 << 20}, false)
+	for _, kind := range []route.QueryKind{route.QuerySessionCount, route.QuerySessionList, route.QuerySession} {
+		a := e.d.Answer(&route.Query{Kind: kind, Serializer: wamp.JSON, Realm: "r", Session: 5, MaxBytes: 1 << 20}, false)
 		if !a.Incomplete {
 			t.Errorf("%s", a.Payload.Raw)
 		}
 	}
-	if a := e.d.Answer(&worker.Ask{Kind: worker.AskSessionList, Serializer: wamp.JSON, Realm: "r", BytesMax: 8}, true); a.Err != wamp.ErrPayloadSizeExceeded {
+	if a := e.d.Answer(&route.Query{Kind: route.QuerySessionList, Serializer: wamp.JSON, Realm: "r", MaxBytes: 8}, true); a.Err != wamp.ErrPayloadSizeExceeded {
 		t.Errorf("a list that nobody takes: %s", a.Err)
 	}
-	e.d.Propose(&worker.Op{Kind: worker.OpSessionOver, Realm: "r", Session: 5}, nil)
-	e.d.Propose(&worker.Op{Kind: worker.OpSessionOver, Realm: "r", Session: 5}, nil)
+	e.d.Propose(&route.Op{Kind: route.OpSessionOver, Realm: "r", Session: 5}, nil)
+	e.d.Propose(&route.Op{Kind: route.OpSessionOver, Realm: "r", Session: 5}, nil)
 	if got := fmt.Sprint(e.listen()); got != "[-5]" || e.d.Len() != 0 {
 		t.Error(got)
 	}
@@ -350,7 +350,7 @@ func TestMemoryPerSessionInTheDirectory(t *testing.T) {
 }
 
 // Answer is what a node answers that asks nobody else.
-func (d *Directory) Answer(q *worker.Ask, complete bool) worker.Answer {
+func (d *Directory) Answer(q *route.Query, complete bool) route.Response {
 	p := d.PartialAnswer(q)
 	a := p.Return(q)
 	a.Incomplete = !complete

@@ -8,7 +8,7 @@
 //
 // All belong to one event loop, and are state machines: no clock, goroutine, lock, logger or global chance
 // inside. Effects are appended to the caller's slice. Workers know nothing of this package: they read its
-// snapshots in a worker.Cell.
+// snapshots in a route.Cell.
 //
 // # Registrations with one owner
 //
@@ -62,5 +62,5 @@
 //
 // # Imports
 //
-// Of this module: internal/worker, internal/wire and what these import. No worker imports this package.
+// Of this module: internal/route and the packages that it imports. This package and worker do not import each other.
 package tables

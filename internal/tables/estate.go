@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -151,7 +151,7 @@ type heritage struct {
 }
 
 // EachTestament calls f for the testaments of that node's sessions, ordered by id.
-func (d *Directory) EachTestament(node worker.NodeSlot, f func(id uint64, element string)) {
+func (d *Directory) EachTestament(node route.NodeSlot, f func(id uint64, element string)) {
 	d.nodes[node].testaments.each(f)
 }
 
@@ -185,7 +185,7 @@ func (d *Directory) Inherit(b *Bequest, now int64) {
 }
 
 // Is says which life is about to tell its sessions.
-func (d *Directory) Is(node worker.NodeSlot, life Owner) { d.nodes[node].life = life }
+func (d *Directory) Is(node route.NodeSlot, life Owner) { d.nodes[node].life = life }
 
 // met is called when a node has told all its sessions and testaments: nothing that was inherited of this life
 // is needed any more. Of what was inherited of an earlier one those sessions are over that are not there.

@@ -6,9 +6,9 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // testBequests are one of each kind.
@@ -26,7 +26,7 @@ func testBequests() []Bequest {
 
 // TestTestamentsAreListedByID: the response to a joining node must not depend on map iteration order.
 func TestTestamentsAreListedByID(t *testing.T) {
-	const node = worker.NodeSlot(3)
+	const node = route.NodeSlot(3)
 	d := newEar(t, false).d
 	var want, remote, inherited []uint64
 	for id := uint64(40); id > 0; id-- {
@@ -71,7 +71,7 @@ func FuzzEstate(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ParseEstateSums(b)
-		realms, err := worker.NewRealms(worker.RealmConfig{Name: "realm1"})
+		realms, err := route.NewRealms(route.RealmConfig{Name: "realm1"})
 		if err != nil {
 			t.Fatal(err)
 		}

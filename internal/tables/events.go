@@ -3,9 +3,9 @@ package tables
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Meta events: what the node itself publishes, to its own subscribers alone. Each node derives them from what
@@ -83,7 +83,7 @@ func (d *Directory) Tell(topic string, args ...any) {
 func (d *Directory) TellConflict(c *Conflict) {
 	if r := d.realm(c.Realm); r != nil {
 		outcome := "revoked"
-		if c.Policy == worker.Standby {
+		if c.Policy == route.Standby {
 			outcome = "standby"
 		}
 		d.tellArgs(r.Index, TopicConflict, []any{codec.Dict{

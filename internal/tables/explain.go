@@ -4,8 +4,8 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // NodeInfo is what an explanation tells of a node.
@@ -17,15 +17,16 @@ type NodeInfo struct {
 
 // Explainer answers who would get a publication to a topic or a call of a procedure of that URI, and why.
 type Explainer struct {
-	Realms    *worker.Realms
+	Realms    *route.Realms
 	Directory *Directory
-	Node      func(worker.NodeSlot) NodeInfo // 0 is this node
-	Nodes     []NodeInfo                     // all other nodes that are known
+	IsBuiltin func(procedure string) bool   // reports whether the router implements the procedure itself
+	Node      func(route.NodeSlot) NodeInfo // 0 is this node
+	Nodes     []NodeInfo                    // all other nodes that are known
 }
 
 // Subscriptions are those that a publication to q.URI matches, and the workers of this node that have
 // receivers: whom to ask for their Holders.
-func (x *Explainer) Subscriptions(q *worker.Ask) (ids []uint64, workers broker.WorkerSet) {
+func (x *Explainer) Subscriptions(q *route.Query) (ids []uint64, workers broker.WorkerSet) {
 	if r := x.Realms.Get(q.Realm); r != nil {
 		for _, e := range r.Cell.Load().Broker.Match(wamp.Octets(q.URI), nil) {
 			ids = append(ids, e.ID)
@@ -36,10 +37,10 @@ func (x *Explainer) Subscriptions(q *worker.Ask) (ids []uint64, workers broker.W
 }
 
 // Explain is the answer, given what the workers have told.
-func (x *Explainer) Explain(q *worker.Ask, holders []worker.Holders) worker.Answer {
+func (x *Explainer) Explain(q *route.Query, holders []route.Holders) route.Response {
 	r := x.Realms.Get(q.Realm)
 	if r == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchRealm}
+		return route.Response{Err: wamp.ErrNoSuchRealm}
 	}
 	s := r.Cell.Load()
 	subscriptions := []any{}
@@ -49,7 +50,7 @@ func (x *Explainer) Explain(q *worker.Ask, holders []worker.Holders) worker.Answ
 	var call any
 	if c := s.Dealer.Match(wamp.Octets(q.URI)); c != nil {
 		call = x.call(q, c)
-	} else if worker.IsBuiltin(q.URI) {
+	} else if x.IsBuiltin(q.URI) {
 		call = codec.Dict{{Key: "procedure", Value: q.URI}, {Key: "match", Value: wamp.Exact.String()}, {Key: "why", Value: "each node answers it itself"}}
 	}
 	nodes := []any{}
@@ -64,7 +65,7 @@ func (x *Explainer) Explain(q *worker.Ask, holders []worker.Holders) worker.Answ
 
 // subscription says who gets a publication through one subscription. Of other nodes it only knows that they
 // have subscribers.
-func (x *Explainer) subscription(q *worker.Ask, e *broker.Entry, holders []worker.Holders) codec.Dict {
+func (x *Explainer) subscription(q *route.Query, e *broker.Entry, holders []route.Holders) codec.Dict {
 	sessions, total := []any{}, 0
 	for i := range holders {
 		if h := &holders[i]; h.Subscription == e.ID {
@@ -76,7 +77,7 @@ func (x *Explainer) subscription(q *worker.Ask, e *broker.Entry, holders []worke
 	}
 	nodes := []any{}
 	for n := range e.Nodes.Each {
-		nodes = append(nodes, x.Node(worker.NodeSlot(n)).dict())
+		nodes = append(nodes, x.Node(route.NodeSlot(n)).dict())
 	}
 	return codec.Dict{
 		{Key: "subscription", Value: e.ID}, {Key: "match", Value: e.Match.String()}, {Key: "topic", Value: e.Topic},
@@ -85,11 +86,11 @@ func (x *Explainer) subscription(q *worker.Ask, e *broker.Entry, holders []worke
 }
 
 // call says which callees may get a call, in the order in which they are tried.
-func (x *Explainer) call(q *worker.Ask, r *dealer.Registration) codec.Dict {
+func (x *Explainer) call(q *route.Query, r *dealer.Registration) codec.Dict {
 	callees, called := []any{}, len(r.Called())
 	for i := range r.Callees {
 		c := &r.Callees[i]
-		d := append(x.who(q, c.Session), x.Node(worker.NodeSlot(c.Node)).dict()...)
+		d := append(x.who(q, c.Session), x.Node(route.NodeSlot(c.Node)).dict()...)
 		d = append(d, codec.Pair{Key: "called", Value: i < called}, codec.Pair{Key: "why", Value: whyCalled(r, i)})
 		if c.Concurrency > 0 {
 			d = append(d, codec.Pair{Key: "concurrency", Value: uint64(c.Concurrency)})
@@ -122,7 +123,7 @@ func whyCalled(r *dealer.Registration, i int) string {
 }
 
 // who names a session, and what the directory knows of it.
-func (x *Explainer) who(q *worker.Ask, session uint64) codec.Dict {
+func (x *Explainer) who(q *route.Query, session uint64) codec.Dict {
 	d := codec.Dict{{Key: "session", Value: session}}
 	if p, _, ok := x.Directory.Who(q.Realm, session); ok {
 		d = append(d, codec.Pair{Key: "authid", Value: p.AuthID}, codec.Pair{Key: "authrole", Value: p.AuthRole})

@@ -3,16 +3,16 @@ package tables
 import (
 	"slices"
 
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/route"
 )
 
-// FreeRealms frees those of the unused realms (worker.Realm.Unused) of which neither the tables nor the directory hold
+// FreeRealms frees those of the unused realms (route.Realm.Unused) of which neither the tables nor the directory hold
 // anything, and returns them. Their indexes can be reused at once. The caller must have committed the tables.
-func (t *Tables) FreeRealms(d *Directory, unused []*worker.Realm) []*worker.Realm {
+func (t *Tables) FreeRealms(d *Directory, unused []*route.Realm) []*route.Realm {
 	t.meet()
 	d.meet()
 	// Entries of hidden nodes are not charged to a realm, but some stay in the index and the directory.
-	unused = slices.DeleteFunc(unused, func(r *worker.Realm) bool {
+	unused = slices.DeleteFunc(unused, func(r *route.Realm) bool {
 		s, l := &t.edit[r.Index], &d.list[r.Index]
 		return s.Broker.Len()+s.Dealer.Len()+len(l.byID)+len(l.more) > 0
 	})
@@ -22,7 +22,7 @@ func (t *Tables) FreeRealms(d *Directory, unused []*worker.Realm) []*worker.Real
 	busy := make([]bool, len(t.edit))
 	t.markBusy(busy)
 	d.markBusy(busy)
-	freed := t.realms.Free(slices.DeleteFunc(unused, func(r *worker.Realm) bool { return busy[r.Index] }))
+	freed := t.realms.Free(slices.DeleteFunc(unused, func(r *route.Realm) bool { return busy[r.Index] }))
 	for _, r := range freed {
 		d.list[r.Index] = newRealmSessions()
 		if a := t.metaEvents; a != nil {

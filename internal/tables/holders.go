@@ -5,9 +5,9 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // A holder records a callee's right to take over a registration (takeover.go). Each is an element beside the
@@ -28,12 +28,12 @@ type holder struct {
 // calleeKey identifies one entry of a registration.
 type calleeKey struct {
 	key     tableKey
-	node    worker.NodeSlot
+	node    route.NodeSlot
 	session uint64
 }
 
 func keyOfCallee(k tableKey, c *dealer.Callee) calleeKey {
-	return calleeKey{k, worker.NodeSlot(c.Node), c.Session}
+	return calleeKey{k, route.NodeSlot(c.Node), c.Session}
 }
 
 // ownerKey identifies the entries that one client has for a procedure.
@@ -43,7 +43,7 @@ type ownerKey struct {
 }
 
 // holdersFor returns the holders that a REGISTER asks for.
-func (t *Tables) holdersFor(op *worker.Op, clock uint64) (all []holder) {
+func (t *Tables) holdersFor(op *route.Op, clock uint64) (all []holder) {
 	if op.Owner != "" {
 		all = append(all, holder{clock: clock, owner: op.Owner})
 	}
@@ -97,7 +97,7 @@ func (t *Tables) yieldsToForce(k tableKey, c *dealer.Callee, to *holder) bool {
 		return false
 	}
 	who, node, known := t.metaEvents.d.Who(t.realms.At(k.realm).Name, c.Session)
-	return known && node == worker.NodeSlot(c.Node) && userOf(&who) == to.authID
+	return known && node == route.NodeSlot(c.Node) && userOf(&who) == to.authID
 }
 
 // registeredBefore reports whether a's REGISTER precedes b's, with the same result on all nodes. The entries'
@@ -125,7 +125,7 @@ func (t *Tables) latestOf(k tableKey, owner string) (latest *dealer.Callee) {
 
 // hasOtherSession reports whether the owner of a pending REGISTER holds or claims the procedure in another
 // session too.
-func (t *Tables) hasOtherSession(k tableKey, op *worker.Op) bool {
+func (t *Tables) hasOtherSession(k tableKey, op *route.Op) bool {
 	return slices.ContainsFunc(t.owned[ownerKey{k, op.Owner}], func(of calleeKey) bool { return of != calleeKey{k, 0, op.Session} })
 }
 
@@ -191,7 +191,7 @@ func (t *Tables) proposeHolder(add bool, k tableKey, session uint64, h *holder) 
 func isHolder(kind wire.ElementKind) bool { return kind == wire.Holder || kind == wire.Owner }
 
 // holderIn returns the holder that an element of another node describes.
-func holderIn(k tableKey, node worker.NodeSlot, e *wire.Element) (calleeKey, holder) {
+func holderIn(k tableKey, node route.NodeSlot, e *wire.Element) (calleeKey, holder) {
 	k.kind = wire.Registration
 	return calleeKey{k, node, e.Session}, holder{e.Order, e.Owner, e.AuthID, e.AuthRole}
 }
@@ -214,7 +214,7 @@ func (t *Tables) removeHolder(of calleeKey, h holder) {
 }
 
 // dropHolders forgets the holders of a node whose entries have all been removed.
-func (t *Tables) dropHolders(node worker.NodeSlot) {
+func (t *Tables) dropHolders(node route.NodeSlot) {
 	for of, all := range t.holders {
 		if of.node == node {
 			for _, h := range all {

@@ -3,21 +3,21 @@ package tables
 import (
 	"slices"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Sessions that a client ends by the meta API, as the directory sees them. Their workers say goodbye
 // (kill.go).
 
 // Doomed are the sessions of this node that the question asks to end, without the one that asks.
-func (d *Directory) Doomed(q *worker.Ask) (ids []uint64) {
+func (d *Directory) Doomed(q *route.Query) (ids []uint64) {
 	r := d.realm(q.Realm)
 	if r == nil {
 		return nil
 	}
 	l := &d.list[r.Index]
-	if q.Kind == worker.AskKill {
+	if q.Kind == route.QueryKill {
 		if x, known := l.byID[q.Session]; known && x.node == 0 && x.counts() {
 			ids = append(ids, q.Session)
 		}
@@ -28,7 +28,7 @@ func (d *Directory) Doomed(q *worker.Ask) (ids []uint64) {
 			continue
 		}
 		e, _ := wire.ParseElement(x.element)
-		if q.Kind == worker.AskKillAll || q.Kind == worker.AskKillAuthID && e.AuthID == q.Who || q.Kind == worker.AskKillAuthRole && e.AuthRole == q.Who {
+		if q.Kind == route.QueryKillAll || q.Kind == route.QueryKillAuthID && e.AuthID == q.Name || q.Kind == route.QueryKillAuthRole && e.AuthRole == q.Name {
 			ids = append(ids, id)
 		}
 	}
@@ -39,7 +39,7 @@ func (d *Directory) Doomed(q *worker.Ask) (ids []uint64) {
 // Silence suppresses the leave events of the realm's sessions until then, on the clock of Tick, except for
 // the session that asks. All of the realm ends, so there is no one left to tell (SMA-13). If a session is
 // still there at that time, its later leave is reported.
-func (d *Directory) Silence(q *worker.Ask, until int64) {
+func (d *Directory) Silence(q *route.Query, until int64) {
 	r := d.realm(q.Realm)
 	if r == nil {
 		return

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Two kinds of retained event can arrive long after the moment that they describe: a testament, and a repeat of
@@ -107,7 +107,7 @@ func (r *recentIDs) note(e *broker.RetainedEvent) {
 func isTestament(e *broker.RetainedEvent) bool { return wire.Kind(e.Body[1]) == wire.PublishTestament }
 
 // firstSeen returns the earliest known time of e's publication.
-func (t *Retention) firstSeen(r *worker.Realm, e *broker.RetainedEvent) (at uint64, known bool) {
+func (t *Retention) firstSeen(r *route.Realm, e *broker.RetainedEvent) (at uint64, known bool) {
 	if at, known = t.recent.first[e.ID]; known {
 		return at, true
 	}
@@ -120,7 +120,7 @@ func (t *Retention) firstSeen(r *worker.Realm, e *broker.RetainedEvent) (at uint
 // retainRepeat handles a local publication whose id is known. It is ignored unless the original is still
 // retained. In that case it takes the original's place, so that the event belongs to the publisher's new session
 // and the old session's testament does not replace it.
-func (t *Retention) retainRepeat(r *worker.Realm, x *wire.Element, e *broker.RetainedEvent, out []Effect) []Effect {
+func (t *Retention) retainRepeat(r *route.Realm, x *wire.Element, e *broker.RetainedEvent, out []Effect) []Effect {
 	old := r.Retained().Get(e.Topic, &e.Filter)
 	if old == nil || old.ID != e.ID || old.Publisher == e.Publisher {
 		return out
@@ -132,7 +132,7 @@ func (t *Retention) retainRepeat(r *worker.Realm, x *wire.Element, e *broker.Ret
 // outrankRepeat handles an event from another node that turns out to be a repeat, because that node never saw
 // the original. The events published since the original are published again above the repeat, so that they win
 // on every node. A ranked event never triggers this, so nodes cannot outrank each other endlessly.
-func (t *Retention) outrankRepeat(r *worker.Realm, e *broker.RetainedEvent, out []Effect) []Effect {
+func (t *Retention) outrankRepeat(r *route.Realm, e *broker.RetainedEvent, out []Effect) []Effect {
 	original, known := t.firstSeen(r, e)
 	if !known || original >= e.Clock || isRanked(e) || isTestament(e) {
 		return out

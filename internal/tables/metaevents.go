@@ -6,9 +6,9 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // metaEvents tell this node's subscribers what becomes of registrations and subscriptions, on whatever node
@@ -51,7 +51,7 @@ type realmMetaEvents struct {
 
 type told struct {
 	session uint64
-	node    worker.NodeSlot
+	node    route.NodeSlot
 }
 
 // nodeMetaEvents are what a node is to be compared with when it is shown again.
@@ -164,7 +164,7 @@ func (a *metaEvents) live(e *broker.Entry) bool {
 
 // topicChanged is called when a node has (on) interest in a topic or none any more, which made after of
 // before.
-func (a *metaEvents) topicChanged(k tableKey, id uint64, node worker.NodeSlot, on bool, before, after *broker.Entry) {
+func (a *metaEvents) topicChanged(k tableKey, id uint64, node route.NodeSlot, on bool, before, after *broker.Entry) {
 	a.countListeners(k, before, after)
 	if wamp.Reserved(wamp.Octets(k.uri)) {
 		return
@@ -230,7 +230,7 @@ func (a *metaEvents) countListeners(k tableKey, before, after *broker.Entry) {
 }
 
 // topicLeft is called when a node has no interest in a topic any more.
-func (a *metaEvents) topicLeft(k tableKey, id uint64, node worker.NodeSlot, after *broker.Entry) {
+func (a *metaEvents) topicLeft(k tableKey, id uint64, node route.NodeSlot, after *broker.Entry) {
 	for _, x := range slices.Clone(a.realm(k.realm).byTopic[k]) {
 		if x.node == node {
 			a.lost(k, id, x.session)
@@ -256,17 +256,17 @@ func (a *metaEvents) topicOver(k tableKey, id uint64) {
 // Subscriber takes a session of this node that has subscribed (OpSubscribed) or unsubscribed
 // (OpUnsubscribed). It tells the other nodes if they have listeners. It comes behind the interest of the
 // first subscriber, and ahead of the end of the last one's.
-func (t *Tables) Subscriber(op *worker.Op, out []Effect) []Effect {
+func (t *Tables) Subscriber(op *route.Op, out []Effect) []Effect {
 	r, a := t.realm(op.Realm), t.metaEvents
 	if r == nil || a == nil {
 		return out
 	}
 	k := tableKey{realm: r.Index, kind: wire.Interest, match: op.Match, uri: op.URI}
-	a.note(k, 0, op.Session, op.Kind == worker.OpSubscribed)
+	a.note(k, 0, op.Session, op.Kind == route.OpSubscribed)
 	if !a.heardElsewhere(r.Index) {
 		return out
 	}
-	note := string(wire.AppendNote(t.scratch[:0], op.Realm, op.Match, op.URI, op.Session, op.Kind == worker.OpSubscribed))
+	note := string(wire.AppendNote(t.scratch[:0], op.Realm, op.Match, op.URI, op.Session, op.Kind == route.OpSubscribed))
 	out = append(out, Effect{Kind: TxPropose, Op: Change{Add: true, Element: note}})
 	return append(out, Effect{Kind: TxPropose, Op: Change{Element: note}})
 }
@@ -287,7 +287,7 @@ func (a *metaEvents) heardElsewhere(realm int) bool {
 }
 
 // note is called when it is known of a session that it has (on) subscribed, or is no subscriber any more.
-func (a *metaEvents) note(k tableKey, node worker.NodeSlot, session uint64, on bool) {
+func (a *metaEvents) note(k tableKey, node route.NodeSlot, session uint64, on bool) {
 	if wamp.Reserved(wamp.Octets(k.uri)) || !a.hearsSubscriptions(k.realm) {
 		return
 	}

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Events about registrations and subscriptions when a node is shown again, or has gone for good.
@@ -36,7 +36,7 @@ func inOrder(all []*holderKey) []*holderKey {
 }
 
 // shown says that the node's elements are about to be told anew.
-func (a *metaEvents) shown(node worker.NodeSlot) {
+func (a *metaEvents) shown(node route.NodeSlot) {
 	if a == nil || !a.gone.Has(uint8(node)) {
 		return
 	}
@@ -52,7 +52,7 @@ func (a *metaEvents) shown(node worker.NodeSlot) {
 }
 
 // ends tells what the node had when it was hidden and has not any more.
-func (a *metaEvents) ends(node worker.NodeSlot) {
+func (a *metaEvents) ends(node route.NodeSlot) {
 	if a == nil {
 		return
 	}
@@ -79,7 +79,7 @@ func (a *metaEvents) ends(node worker.NodeSlot) {
 }
 
 // begins tells what has come since the node is shown.
-func (a *metaEvents) begins(node worker.NodeSlot) {
+func (a *metaEvents) begins(node route.NodeSlot) {
 	if a == nil {
 		return
 	}
@@ -97,7 +97,7 @@ func (a *metaEvents) begins(node worker.NodeSlot) {
 }
 
 // over says that the node has gone for good. If there are listeners, it looks at all subscriptions.
-func (a *metaEvents) over(node worker.NodeSlot) {
+func (a *metaEvents) over(node route.NodeSlot) {
 	if a == nil {
 		return
 	}
@@ -122,7 +122,7 @@ func (a *metaEvents) over(node worker.NodeSlot) {
 }
 
 // subscribersOver tells that sessions of the node are no subscribers any more.
-func (a *metaEvents) subscribersOver(realm int, node worker.NodeSlot) {
+func (a *metaEvents) subscribersOver(realm int, node route.NodeSlot) {
 	var all []*holderKey
 	for k, of := range a.realms[realm].byTopic {
 		for _, x := range of {
@@ -138,14 +138,14 @@ func (a *metaEvents) subscribersOver(realm int, node worker.NodeSlot) {
 
 // topicsOver reports the subscriptions that have no subscriber any more, although they are still in the
 // tables.
-func (a *metaEvents) topicsOver(realm int, node worker.NodeSlot) {
+func (a *metaEvents) topicsOver(realm int, node route.NodeSlot) {
 	for _, k := range a.heldOnlyBy(realm, node) {
 		a.topicOver(k, a.t.idOf(k))
 	}
 }
 
 // heldOnlyBy returns the subscriptions that are in the tables only because of a node that has gone.
-func (a *metaEvents) heldOnlyBy(realm int, node worker.NodeSlot) (all []tableKey) {
+func (a *metaEvents) heldOnlyBy(realm int, node route.NodeSlot) (all []tableKey) {
 	for e := range a.t.edit[realm].Broker.All {
 		k := tableKey{realm, wire.Interest, e.Match, e.Topic}
 		if e.Nodes.Has(uint8(node)) && !a.live(e) && a.away[k] == 0 && !wamp.Reserved(wamp.Octets(e.Topic)) {

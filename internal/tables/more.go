@@ -4,9 +4,9 @@ import (
 	"maps"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Further details of sessions, beside who they are: what a client said of itself and how it is connected
@@ -15,7 +15,7 @@ import (
 // more are further details of a session: a dict in MessagePack.
 type more struct {
 	dict string
-	node worker.NodeSlot
+	node route.NodeSlot
 }
 
 // openMore notes the further details of one of our sessions, and tells the others ahead of the session.
@@ -43,21 +43,21 @@ func (d *Directory) flyMore(k sessionKey, add bool, dict string, out []Effect) [
 }
 
 // addMore takes the details of another node's session, which follows.
-func (d *Directory) addMore(node worker.NodeSlot, realm int, e *wire.Element) {
+func (d *Directory) addMore(node route.NodeSlot, realm int, e *wire.Element) {
 	if x, known := d.list[realm].byID[e.Session]; !known || x.node == node {
 		d.list[realm].more[e.Session] = more{e.More, node}
 	}
 }
 
 // removeMore takes back what addMore added. The end of the session has usually done so.
-func (d *Directory) removeMore(node worker.NodeSlot, realm int, e *wire.Element) {
+func (d *Directory) removeMore(node route.NodeSlot, realm int, e *wire.Element) {
 	if x := d.list[realm].more[e.Session]; x.node == node && node != 0 {
 		delete(d.list[realm].more, e.Session)
 	}
 }
 
 // forgetMore drops what is left of a node that is gone: details of sessions that never counted.
-func (d *Directory) forgetMore(node worker.NodeSlot) {
+func (d *Directory) forgetMore(node route.NodeSlot) {
 	for realm := range d.list {
 		maps.DeleteFunc(d.list[realm].more, func(_ uint64, x more) bool { return x.node == node })
 	}

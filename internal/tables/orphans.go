@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/broker"
-	"kleeblatt/internal/worker"
+	"kleeblatt/internal/route"
 )
 
 // Retained events whose carriers are gone. They wait in a queue, the longest orphaned first. So the loop,
@@ -25,7 +25,7 @@ const (
 )
 
 // drop says that the node does not carry the event any more, and with left that it will not do so again.
-func (t *Retention) drop(k *keeping, node worker.NodeSlot, now int64, left bool) {
+func (t *Retention) drop(k *keeping, node route.NodeSlot, now int64, left bool) {
 	if !k.nodes.Has(uint8(node)) {
 		return
 	}
@@ -53,13 +53,13 @@ func (t *Retention) wait(k *keeping, now int64) {
 }
 
 // Away says that what the node carries is about to be told anew. It goes over all events.
-func (t *Retention) Away(node worker.NodeSlot, now int64) { t.dropAll(node, now, false) }
+func (t *Retention) Away(node route.NodeSlot, now int64) { t.dropAll(node, now, false) }
 
 // Left says that the node will not carry anything any more: it has said goodbye or was given up. Others carry
 // on at once what it had, for they may be about to restart as well.
-func (t *Retention) Left(node worker.NodeSlot, now int64) { t.dropAll(node, now, true) }
+func (t *Retention) Left(node route.NodeSlot, now int64) { t.dropAll(node, now, true) }
 
-func (t *Retention) dropAll(node worker.NodeSlot, now int64, left bool) {
+func (t *Retention) dropAll(node route.NodeSlot, now int64, left bool) {
 	for _, k := range t.all {
 		t.drop(k, node, now, left)
 	}

@@ -5,9 +5,9 @@ import (
 	"weak"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"github.com/tinylib/msgp/msgp"
 )
@@ -15,21 +15,21 @@ import (
 // Answers of the router's own procedures are put together from parts: each node tells what only it knows.
 
 // returnPacked is the answer with one value whose parts may be encoded in MessagePack.
-func returnPacked(q *worker.Ask, value any) worker.Answer {
+func returnPacked(q *route.Query, value any) route.Response {
 	var t codec.Transcoder
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{value}, nil)
 	raw, err := t.Payload(nil, wamp.MsgPack, q.Serializer, p)
 	if err != nil {
-		return worker.Answer{Err: wamp.ErrUnavailable, Text: err.Error()}
+		return route.Response{Err: wamp.ErrUnavailable, Text: err.Error()}
 	}
-	return worker.Answer{Payload: codec.Payload{N: p.N, Raw: raw}}
+	return route.Response{Payload: codec.Payload{N: p.N, Raw: raw}}
 }
 
 // idBytes is what an id takes in a list at least, in any serializer: most are 9 bytes, in JSON 17.
 const idBytes = 9
 
 // tooLong says that a list of so many ids is more than the caller takes.
-func tooLong(q *worker.Ask, ids int) bool { return uint64(ids)*idBytes > uint64(q.BytesMax) }
+func tooLong(q *route.Query, ids int) bool { return uint64(ids)*idBytes > uint64(q.MaxBytes) }
 
 // PartialAnswer is one node's part of an answer: what it knows of its own sessions.
 type PartialAnswer struct {
@@ -62,18 +62,18 @@ func (p *PartialAnswer) Add(o *PartialAnswer) {
 
 // PartialAnswer tells of the sessions that the directory knows: of all of the cluster, or where nodes do not
 // tell each other, of this node.
-func (d *Directory) PartialAnswer(q *worker.Ask) (p PartialAnswer) {
+func (d *Directory) PartialAnswer(q *route.Query) (p PartialAnswer) {
 	r := d.realm(q.Realm)
 	if r == nil {
 		return p
 	}
 	l := &d.list[r.Index]
 	switch q.Kind {
-	case worker.AskSessionCount:
+	case route.QuerySessionCount:
 		p.Count = uint64(l.countOf(q))
-	case worker.AskSessionList:
+	case route.QuerySessionList:
 		p.known, p.roles = l.all.view(), l.numbers(q)
-	case worker.AskSession:
+	case route.QuerySession:
 		if x, known := l.byID[q.Session]; known && x.counts() {
 			p.Found, p.Element, p.More = true, x.element, l.more[q.Session].dict
 		}
@@ -82,51 +82,51 @@ func (d *Directory) PartialAnswer(q *worker.Ask) (p PartialAnswer) {
 }
 
 // Return is the answer that all parts together make.
-func (p *PartialAnswer) Return(q *worker.Ask) worker.Answer {
+func (p *PartialAnswer) Return(q *route.Query) route.Response {
 	switch q.Kind {
-	case worker.AskSessionCount, worker.AskSubscriberCount:
+	case route.QuerySessionCount, route.QuerySubscriberCount:
 		return q.Return([]any{p.Count}, nil)
-	case worker.AskSessionList, worker.AskSubscribers, worker.AskKillAuthID:
+	case route.QuerySessionList, route.QuerySubscribers, route.QueryKillAuthID:
 		of := *p
-		a := worker.Answer{Make: func() worker.Answer { return of.list(q) }}
+		a := route.Response{Make: func() route.Response { return of.list(q) }}
 		if len(p.IDs) == 0 && p.known != nil && !q.Filtered {
 			a.Same = keyOf(q, weak.Make(p.known))
 		}
 		return a
-	case worker.AskSession:
+	case route.QuerySession:
 		e, err := wire.ParseElement(p.Element)
 		if !p.Found || err != nil {
-			return worker.Answer{Err: wamp.ErrNoSuchSession}
+			return route.Response{Err: wamp.ErrNoSuchSession}
 		}
 		return returnPacked(q, with(sessionDetails(&e), p.More))
-	case worker.AskKillAuthRole, worker.AskKillAll: // a count, not a list
+	case route.QueryKillAuthRole, route.QueryKillAll: // a count, not a list
 		return q.Return([]any{len(p.IDs)}, nil)
-	case worker.AskKill, worker.AskRemoveCallee, worker.AskRemoveSubscriber:
+	case route.QueryKill, route.QueryRemoveCallee, route.QueryRemoveSubscriber:
 		if !p.Found {
-			return worker.Answer{Err: wamp.ErrNoSuchSession}
+			return route.Response{Err: wamp.ErrNoSuchSession}
 		}
-		return worker.Answer{}
-	case worker.AskForget:
+		return route.Response{}
+	case route.QueryForget:
 		if !p.Found {
-			return worker.Answer{Err: wamp.ErrInvalidArgument, Text: "no unreachable node has that name"}
+			return route.Response{Err: wamp.ErrInvalidArgument, Text: "no unreachable node has that name"}
 		}
-		return worker.Answer{}
+		return route.Response{}
 	}
-	return worker.Answer{Err: wamp.ErrNoSuchProcedure}
+	return route.Response{Err: wamp.ErrNoSuchProcedure}
 }
 
 // list is the answer with all ids.
-func (p *PartialAnswer) list(q *worker.Ask) worker.Answer {
+func (p *PartialAnswer) list(q *route.Query) route.Response {
 	ids := p.known.appendIDs(p.IDs, q.Filtered, p.roles)
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	if tooLong(q, len(ids)) {
-		return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of sessions does not fit in one message"}
+		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of sessions does not fit in one message"}
 	}
 	return q.Return([]any{ids}, nil)
 }
 
-func (l *realmSessions) countOf(q *worker.Ask) (n int) {
+func (l *realmSessions) countOf(q *route.Query) (n int) {
 	if !q.Filtered {
 		return l.all.n
 	}
@@ -137,7 +137,7 @@ func (l *realmSessions) countOf(q *worker.Ask) (n int) {
 }
 
 // numbers are those of the roles that are asked for, sorted.
-func (l *realmSessions) numbers(q *worker.Ask) (of []uint32) {
+func (l *realmSessions) numbers(q *route.Query) (of []uint32) {
 	for _, role := range q.Roles {
 		if r, known := l.roles[role]; known {
 			of = append(of, r.number)
@@ -148,7 +148,7 @@ func (l *realmSessions) numbers(q *worker.Ask) (of []uint32) {
 }
 
 // listOf looks at all sessions.
-func (l *realmSessions) listOf(q *worker.Ask) []uint64 {
+func (l *realmSessions) listOf(q *route.Query) []uint64 {
 	ids := l.all.view().appendIDs([]uint64{}, q.Filtered, l.numbers(q))
 	slices.Sort(ids)
 	return ids
@@ -180,10 +180,10 @@ func ParsePartialAnswer(b []byte) (p PartialAnswer, err error) {
 
 // answerKey is equal for two long answers that are the same.
 type answerKey struct {
-	kind       worker.AskKind
+	kind       route.QueryKind
 	serializer wamp.Serializer
 	bytesMax   uint32
 	of         any // a weak pointer to what it is made of, so that nobody keeps that for a comparison
 }
 
-func keyOf(q *worker.Ask, of any) any { return answerKey{q.Kind, q.Serializer, q.BytesMax, of} }
+func keyOf(q *route.Query, of any) any { return answerKey{q.Kind, q.Serializer, q.MaxBytes, of} }

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Who is there, for those who care for people and not for sessions: a user is online from its first session on,
@@ -222,28 +222,28 @@ func (d *Directory) tickUsers(realm int, now int64) {
 
 // Users answers who is online, as far as this node knows of sessions. It is false as long as they are being
 // counted: ask again after the next Tick.
-func (d *Directory) Users(q *worker.Ask) (worker.Answer, bool) {
+func (d *Directory) Users(q *route.Query) (route.Response, bool) {
 	r := d.realm(q.Realm)
 	if r == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchRealm}, true
+		return route.Response{Err: wamp.ErrNoSuchRealm}, true
 	}
 	u := d.usersOf(r.Index)
 	u.asked = true
 	if u.count != nil {
-		return worker.Answer{}, false
+		return route.Response{}, false
 	}
 	if u.all == nil {
 		u.all = slices.AppendSeq(make([]string, 0, len(u.sessions)+len(u.gone)), maps.Keys(u.sessions))
 		u.all = slices.AppendSeq(u.all, maps.Keys(u.gone))
 	}
 	all := u.all
-	return worker.Answer{Make: func() worker.Answer {
+	return route.Response{Make: func() route.Response {
 		bytes := 0
 		for _, name := range all {
 			bytes += len(name)
 		}
-		if uint64(bytes) > uint64(q.BytesMax) {
-			return worker.Answer{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of users does not fit in one message"}
+		if uint64(bytes) > uint64(q.MaxBytes) {
+			return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of users does not fit in one message"}
 		}
 		return q.Return([]any{slices.Sorted(slices.Values(all))}, nil)
 	}}, true

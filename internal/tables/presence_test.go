@@ -11,9 +11,9 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"pgregory.net/rapid"
 )
@@ -73,7 +73,7 @@ func (c *crowd) tells() string {
 
 // list asks who is online.
 func (c *crowd) list() (names []string) {
-	q := &worker.Ask{Kind: worker.AskUsers, Serializer: wamp.MsgPack, Realm: "r", BytesMax: 1 << 20}
+	q := &route.Query{Kind: route.QueryUsers, Serializer: wamp.MsgPack, Realm: "r", MaxBytes: 1 << 20}
 	a, counted := c.d.Users(q)
 	for !counted {
 		c.wait(0)
@@ -186,7 +186,7 @@ func TestUsersWithoutADirectory(t *testing.T) {
 	c := newCrowd(t)
 	c.d.local = true
 	for id, name := range []string{"joe", "ann"} {
-		c.d.Propose(&worker.Op{Kind: worker.OpSessionOpen, Realm: "r", Session: uint64(id + 1), Element: sessionOf(name, uint64(id+1))}, nil)
+		c.d.Propose(&route.Op{Kind: route.OpSessionOpen, Realm: "r", Session: uint64(id + 1), Element: sessionOf(name, uint64(id+1))}, nil)
 		if c.list(); len(c.d.list[0].users.sessions) != id+1 {
 			t.Errorf("%d are counted", len(c.d.list[0].users.sessions))
 		}
@@ -209,7 +209,7 @@ func TestUsersAddUp(t *testing.T) {
 				left[name] = c.now
 			}
 		}
-		node := func(id uint64) worker.NodeSlot { return worker.NodeSlot(id%2 + 1) }
+		node := func(id uint64) route.NodeSlot { return route.NodeSlot(id%2 + 1) }
 		t.Repeat(map[string]func(*rapid.T){
 			"": func(t *rapid.T) {
 				c.wait(0)
@@ -250,7 +250,7 @@ func TestUsersAddUp(t *testing.T) {
 				end(id)
 			},
 			"gone": func(t *rapid.T) {
-				n := worker.NodeSlot(rapid.IntRange(1, 2).Draw(t, "node"))
+				n := route.NodeSlot(rapid.IntRange(1, 2).Draw(t, "node"))
 				c.d.Gone(n)
 				for _, id := range slices.Sorted(maps.Keys(there)) {
 					if node(id) == n {

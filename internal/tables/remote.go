@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // What other nodes' parts contribute to the tables. gossip decides whose elements are routed to; here they
@@ -17,7 +17,7 @@ func (t *Tables) SetTime(now int64) { t.now = now }
 
 // RemoteAdd takes an element of another node that is routed to from now on. It keeps neither string's memory
 // longer than the element stays.
-func (t *Tables) RemoteAdd(node worker.NodeSlot, nodeName string, element string, out []Effect) ([]Effect, error) {
+func (t *Tables) RemoteAdd(node route.NodeSlot, nodeName string, element string, out []Effect) ([]Effect, error) {
 	e, k, err := t.parse(element)
 	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Note && !isHolder(e.Kind) {
 		return out, err
@@ -51,7 +51,7 @@ func (t *Tables) RemoteAdd(node worker.NodeSlot, nodeName string, element string
 }
 
 // RemoteRemove takes back what RemoteAdd added.
-func (t *Tables) RemoteRemove(node worker.NodeSlot, nodeName string, element string) {
+func (t *Tables) RemoteRemove(node route.NodeSlot, nodeName string, element string) {
 	e, k, err := t.parse(element)
 	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && !isHolder(e.Kind) {
 		return
@@ -97,13 +97,13 @@ func (t *Tables) parse(element string) (wire.Element, tableKey, error) {
 
 // Hidden says that a node is not routed to any more, and that its elements are being removed one by one.
 // Until they are gone, its registrations do not block others, and its claims are void.
-func (t *Tables) Hidden(node worker.NodeSlot) {
+func (t *Tables) Hidden(node route.NodeSlot) {
 	t.dropClaims(node)
 	t.hidden.Add(uint8(node))
 }
 
 // Shown says that a node is routed to again, or that all of its elements are removed.
-func (t *Tables) Shown(node worker.NodeSlot) { t.hidden.Remove(uint8(node)) }
+func (t *Tables) Shown(node route.NodeSlot) { t.hidden.Remove(uint8(node)) }
 
 // scrub removes the callees of hidden nodes from the registration that is about to change.
 func (t *Tables) scrub(k tableKey) {
@@ -121,7 +121,7 @@ func (t *Tables) scrub(k tableKey) {
 
 // HideNode removes all elements of the node. It looks at every entry of the tables, which may take long: it
 // is for a node whose place in the numbering another one gets.
-func (t *Tables) HideNode(node worker.NodeSlot) {
+func (t *Tables) HideNode(node route.NodeSlot) {
 	t.dropClaims(node)
 	for i := range t.edit {
 		t.hideInterest(i, uint8(node))

@@ -6,9 +6,9 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Retention keeps the retained events of all realms on this node, the same on every node of the cluster. For
@@ -29,7 +29,7 @@ import (
 // has become smaller since. It learns of the dropped event again when its carrier is shown again, or when it
 // is published anew.
 //
-// The node-wide budget (worker.Realms.Retained) is enforced only where an event is published. Dropping another
+// The node-wide budget (route.Realms.Retained) is enforced only where an event is published. Dropping another
 // node's event would free nothing, because this node's copy of that node's part holds the same bytes.
 //
 //	PUBLISH retain ─▶ Retain ─▶ TxPropose +element ┌─▶ RemoteAdd on the others: newer? ─▶ it counts; our own older one: TxPropose -element
@@ -54,7 +54,7 @@ type Retention struct {
 // RetentionConfig is what a Retention has to know. A zero bound means its default.
 type RetentionConfig struct {
 	NodeName string
-	Realms   *worker.Realms
+	Realms   *route.Realms
 	Events   int // of one realm
 	Bytes    int // of one realm
 }
@@ -69,10 +69,10 @@ const (
 // RetentionStats are its counters, all since its start but for the first two.
 type RetentionStats struct {
 	Events  int
-	Bytes   int                // that they take, about
-	Refused uint64             // publications that were not retained, or are not any more: too large, or too many are
-	Limited worker.LimitCounts // the same, by cause
-	Adopted uint64             // events of nodes that are gone that this node carries on
+	Bytes   int               // that they take, about
+	Refused uint64            // publications that were not retained, or are not any more: too large, or too many are
+	Limited route.LimitCounts // the same, by cause
+	Adopted uint64            // events of nodes that are gone that this node carries on
 }
 
 // keeping is what is known of one event that counts.
@@ -126,20 +126,20 @@ func (t *Retention) Retain(realm string, publication []byte, clock uint64, out [
 
 // RetainRequired is Retain for a publication that is refused as a whole if it cannot be retained. In that case it
 // returns the limit, and the topic's older event stays.
-func (t *Retention) RetainRequired(realm string, publication []byte, clock uint64, out []Effect) ([]Effect, worker.Limit) {
+func (t *Retention) RetainRequired(realm string, publication []byte, clock uint64, out []Effect) ([]Effect, route.Limit) {
 	if r, e := t.open(&wire.Element{Realm: realm, Frame: wamp.Text(publication)}); e != nil {
 		if _, repeat := t.firstSeen(r, e); !repeat {
-			if reached := t.limitFor(r, r.Retained().Get(e.Topic, &e.Filter), e); reached != worker.NoLimit {
+			if reached := t.limitFor(r, r.Retained().Get(e.Topic, &e.Filter), e); reached != route.NoLimit {
 				return t.refuse(r, e, reached, out), reached
 			}
 		}
 	}
-	return t.Retain(realm, publication, clock, out), worker.NoLimit
+	return t.Retain(realm, publication, clock, out), route.NoLimit
 }
 
 // open returns the realm and the event of a local element. The event is nil, and counted as refused, if either
 // is invalid.
-func (t *Retention) open(x *wire.Element) (*worker.Realm, *broker.RetainedEvent) {
+func (t *Retention) open(x *wire.Element) (*route.Realm, *broker.RetainedEvent) {
 	r := t.config.Realms.Open(x.Realm)
 	e, err := retainedEvent(x)
 	if r == nil || err != nil {
@@ -150,9 +150,9 @@ func (t *Retention) open(x *wire.Element) (*worker.Realm, *broker.RetainedEvent)
 }
 
 // store retains and replicates e, the event of the local element x, at x's position.
-func (t *Retention) store(r *worker.Realm, x *wire.Element, e *broker.RetainedEvent, since int64, out []Effect) []Effect {
+func (t *Retention) store(r *route.Realm, x *wire.Element, e *broker.RetainedEvent, since int64, out []Effect) []Effect {
 	old := r.Retained().Get(e.Topic, &e.Filter)
-	if reached := t.limitFor(r, old, e); reached != worker.NoLimit {
+	if reached := t.limitFor(r, old, e); reached != route.NoLimit {
 		out = t.refuse(r, e, reached, out)
 		if old == nil {
 			return out
@@ -171,24 +171,24 @@ func (t *Retention) store(r *worker.Realm, x *wire.Element, e *broker.RetainedEv
 }
 
 // limitFor returns the limit that keeps e from replacing old, which may be nil.
-func (t *Retention) limitFor(r *worker.Realm, old, e *broker.RetainedEvent) worker.Limit {
+func (t *Retention) limitFor(r *route.Realm, old, e *broker.RetainedEvent) route.Limit {
 	events, bytes := r.Retained().Len()+1, r.Retained().Bytes()+e.Size()
-	more := worker.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: r.Retained().Bytes(), Templated: r.Templated()}
+	more := route.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: r.Retained().Bytes(), Templated: r.Templated()}
 	if old != nil {
 		events, bytes = events-1, bytes-old.Size()
 		more.Bytes -= memoryOf(old)
 	}
 	switch {
 	case len(e.Body) > retainedBytesMax:
-		return worker.LimitRetainedSize
+		return route.LimitRetainedSize
 	case events > t.config.Events:
-		return worker.LimitRetainedEvents
+		return route.LimitRetainedEvents
 	case bytes > t.config.Bytes:
-		return worker.LimitRetainedBytes
+		return route.LimitRetainedBytes
 	case more.Bytes > 0 && !t.config.Realms.Retained.Admits(more):
-		return worker.LimitRetainedTotal
+		return route.LimitRetainedTotal
 	}
-	return worker.NoLimit
+	return route.NoLimit
 }
 
 // memoryOf estimates all the memory of a retained event. Unlike Size, on which all versions have to agree, it includes
@@ -212,7 +212,7 @@ func (t *Retention) charge(e *broker.RetainedEvent, sign int) {
 }
 
 // refuse counts an event that is not retained, or not any more.
-func (t *Retention) refuse(r *worker.Realm, e *broker.RetainedEvent, reached worker.Limit, out []Effect) []Effect {
+func (t *Retention) refuse(r *route.Realm, e *broker.RetainedEvent, reached route.Limit, out []Effect) []Effect {
 	t.stats.Refused++
 	t.stats.Limited[reached]++
 	return append(out, Effect{Kind: TxUnretained, Realm: r.Name, Topic: e.Topic, Limit: reached})
@@ -232,7 +232,7 @@ func voidFrame(publication string) string {
 }
 
 // put lets the event count in place of the one before it.
-func (t *Retention) put(r *worker.Realm, e *broker.RetainedEvent, element string, out []Effect) []Effect {
+func (t *Retention) put(r *route.Realm, e *broker.RetainedEvent, element string, out []Effect) []Effect {
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil {
 		out = t.forget(old, out)
 	}
@@ -266,11 +266,11 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 
 // trim holds the realm to its bounds, whoever sent what is too much: nodes that could not ask each other may
 // together have retained more than each of them would. All let go of the same events.
-func (t *Retention) trim(r *worker.Realm, out []Effect) []Effect {
+func (t *Retention) trim(r *route.Realm, out []Effect) []Effect {
 	for r.Retained().Len() > t.config.Events || r.Retained().Bytes() > t.config.Bytes {
-		e, reached := r.Retained().Last(), worker.LimitRetainedBytes
+		e, reached := r.Retained().Last(), route.LimitRetainedBytes
 		if r.Retained().Len() > t.config.Events {
-			reached = worker.LimitRetainedEvents
+			reached = route.LimitRetainedEvents
 		}
 		r.SetRetained(r.Retained().Without(e))
 		out = t.refuse(r, e, reached, t.forget(e, out))
@@ -284,7 +284,7 @@ func (t *Retention) propose(add bool, element string, out []Effect) []Effect {
 }
 
 // RemoteAdd takes an element of another node. It returns the event's clock.
-func (t *Retention) RemoteAdd(node worker.NodeSlot, element string, out []Effect) ([]Effect, uint64, error) {
+func (t *Retention) RemoteAdd(node route.NodeSlot, element string, out []Effect) ([]Effect, uint64, error) {
 	if e := t.byItem[element]; e != nil {
 		k := t.kept[e]
 		k.nodes.Add(uint8(node))
@@ -322,7 +322,7 @@ func (t *Retention) add(element string, out []Effect) ([]Effect, uint64, error) 
 
 // RemoteRemove says that the node does not carry the element any more. The event counts on until it is
 // replaced.
-func (t *Retention) RemoteRemove(node worker.NodeSlot, element string, now int64) {
+func (t *Retention) RemoteRemove(node route.NodeSlot, element string, now int64) {
 	if e := t.byItem[element]; e != nil {
 		t.drop(t.kept[e], node, now, false)
 	}

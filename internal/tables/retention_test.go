@@ -7,9 +7,9 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"pgregory.net/rapid"
 )
@@ -26,7 +26,7 @@ type retainers struct {
 
 type retainer struct {
 	r    *Retention
-	all  *worker.Realms
+	all  *route.Realms
 	part map[string]bool
 	name string
 	cut  map[int]bool // from whom
@@ -46,7 +46,7 @@ func newRetainers(t interface{ Fatal(args ...any) }, n, most int) *retainers {
 
 // join adds a node, which is told what the others carry.
 func (x *retainers) join(name string) int {
-	realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"})
+	realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -120,11 +120,11 @@ func (x *retainers) tellAll(from, to int) {
 }
 
 // slotFor is how node i numbers node j.
-func slotFor(i, j int) worker.NodeSlot {
+func slotFor(i, j int) route.NodeSlot {
 	if j < i {
-		return worker.NodeSlot(j + 1)
+		return route.NodeSlot(j + 1)
 	}
-	return worker.NodeSlot(j)
+	return route.NodeSlot(j)
 }
 
 func retainedFrame(topic string, id uint64, role string) []byte {

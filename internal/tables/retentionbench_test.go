@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // BenchmarkRetainedOrphans is what the death of a node costs each of the others that had retained as much as
@@ -36,7 +36,7 @@ func benchOrphans(b *testing.B, bytes, nodes int) {
 	for b.Loop() {
 		b.StopTimer()
 		var longest time.Duration
-		realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"})
+		realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -8,9 +8,9 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // clockBits is how many bits of a hybrid clock count events within one millisecond.
@@ -25,7 +25,7 @@ type Config struct {
 	NodeName string
 	// secret of the cluster, from which subscription and registration ids are derived; the same on all nodes
 	Key    []byte
-	Realms *worker.Realms
+	Realms *route.Realms
 	// the Replicator refuses what it finds in conflict: REGISTERs do not claim their procedure first
 	Decided bool
 	// the largest id that is derived, 0: the largest there is. A simulation makes it small, so that ids
@@ -58,8 +58,8 @@ const (
 type Effect struct {
 	Kind     EffectKind
 	Worker   uint8
-	Limit    worker.Limit // also of TxApplied for a required retained event
-	Node     worker.NodeSlot
+	Limit    route.Limit // also of TxApplied for a required retained event
+	Node     route.NodeSlot
 	Token    uint64
 	ID       uint64
 	Session  uint64
@@ -82,13 +82,13 @@ type Effect struct {
 type Tables struct {
 	name    string
 	decided bool
-	realms  *worker.Realms
+	realms  *route.Realms
 	mac     hash.Hash
 	sum     []byte
 
-	edit  []worker.Snapshot // by realm: the tables as edited so far
-	dirty []bool            // by realm: edit differs from the cell
-	batch uint64            // of edits between two commits of a realm, see broker.Index.Publish
+	edit  []route.Snapshot // by realm: the tables as edited so far
+	dirty []bool           // by realm: edit differs from the cell
+	batch uint64           // of edits between two commits of a realm, see broker.Index.Publish
 
 	flights map[tableKey]*flight
 	tokens  map[uint64]*flight
@@ -134,7 +134,7 @@ type tableKey struct {
 // flight is one change at the Replicator, and the changes of the same key behind it.
 type flight struct {
 	key     tableKey
-	op      worker.Op
+	op      route.Op
 	token   uint64 // the worker's
 	element wire.Element
 	queue   []waitingOp
@@ -150,7 +150,7 @@ type flight struct {
 }
 
 type waitingOp struct {
-	op    worker.Op
+	op    route.Op
 	token uint64
 	now   int64
 }
@@ -186,7 +186,7 @@ func New(c Config) *Tables {
 }
 
 // realm is the realm of that name, which is opened if a template fits; nil where it is not served here.
-func (t *Tables) realm(name string) *worker.Realm {
+func (t *Tables) realm(name string) *route.Realm {
 	r := t.realms.Open(name)
 	if r != nil && r.Index >= len(t.edit) {
 		t.meet()
@@ -210,7 +210,7 @@ func (t *Tables) meet() {
 func (t *Tables) Stamp(now int64) uint64 { return t.tick(now) }
 
 // Stamped says that another node has told of something with that reading of its clock.
-func (t *Tables) Stamped(node worker.NodeSlot, clock uint64) { t.seen(node, clock) }
+func (t *Tables) Stamped(node route.NodeSlot, clock uint64) { t.seen(node, clock) }
 
 // Unknown counts the elements of other nodes that could not be used: of a later version, broken, or of a
 // realm that this node does not serve.
@@ -233,14 +233,14 @@ func (t *Tables) Commit() {
 }
 
 // Propose takes a worker's change. now is wall-clock time in milliseconds.
-func (t *Tables) Propose(op worker.Op, token uint64, now int64, out []Effect) []Effect {
+func (t *Tables) Propose(op route.Op, token uint64, now int64, out []Effect) []Effect {
 	t.now = now
 	r := t.realm(op.Realm)
 	if r == nil {
 		return append(out, Effect{Kind: TxApplied, Worker: op.Worker, Token: token, Err: wamp.ErrNoSuchRealm})
 	}
 	k := tableKey{realm: r.Index, kind: wire.Interest, match: op.Match, uri: op.URI}
-	if op.Kind != worker.OpSubscribe && op.Kind != worker.OpUnsubscribe {
+	if op.Kind != route.OpSubscribe && op.Kind != route.OpUnsubscribe {
 		k.kind = wire.Registration
 	}
 	return t.propose(k, waitingOp{op, token, now}, out)
@@ -258,7 +258,7 @@ func (t *Tables) propose(k tableKey, w waitingOp, out []Effect) []Effect {
 		}
 		return out
 	}
-	if w.op.Kind == worker.OpLeave {
+	if w.op.Kind == route.OpLeave {
 		if out, done := t.leave(f, &w.op, out); done {
 			return out
 		}
@@ -281,9 +281,9 @@ func (t *Tables) Applied(token uint64, out []Effect) []Effect {
 	switch {
 	case f.phase == confirming:
 		out = t.confirmed(f, out)
-	case f.op.Kind == worker.OpSubscribe:
+	case f.op.Kind == route.OpSubscribe:
 		out = t.subscribed(f.key, &f.op, f.token, out)
-	case f.op.Kind == worker.OpRegister:
+	case f.op.Kind == route.OpRegister:
 		out = t.registered(f, out)
 	}
 	return t.nextOf(f, out)
@@ -301,7 +301,7 @@ func (t *Tables) Refused(token uint64, uri string, out []Effect) []Effect {
 	if f.phase == confirming {
 		out = t.dropTentative(f, out)
 	}
-	if f.op.Kind == worker.OpRegister {
+	if f.op.Kind == route.OpRegister {
 		out = t.letGo(f.key, f.op.Session, out)
 	}
 	out = append(out, Effect{Kind: TxApplied, Worker: f.op.Worker, Token: f.token, Err: uri})
@@ -337,12 +337,12 @@ func (t *Tables) begin(f *flight, w waitingOp, out []Effect) []Effect {
 	}
 	t.scrub(f.key)
 	switch w.op.Kind {
-	case worker.OpSubscribe:
+	case route.OpSubscribe:
 		if e := t.entry(f.key); e != nil && e.Workers != 0 {
 			return t.subscribed(f.key, &f.op, f.token, out)
 		}
 		return t.fly(f, true, out)
-	case worker.OpUnsubscribe:
+	case route.OpUnsubscribe:
 		e := t.entry(f.key)
 		if e == nil || e.Workers>>w.op.Worker&1 == 0 {
 			return out
@@ -353,11 +353,11 @@ func (t *Tables) begin(f *flight, w waitingOp, out []Effect) []Effect {
 			return t.fly(f, false, out)
 		}
 		return out
-	case worker.OpRegister:
+	case route.OpRegister:
 		return t.beginRegister(f, w.now, out)
-	case worker.OpUnregister, worker.OpLeave:
+	case route.OpUnregister, route.OpLeave:
 		return t.unregister(f, out)
-	case worker.OpRevoke:
+	case route.OpRevoke:
 		if r := t.registration(f.key); r != nil {
 			if c := r.Callee(0, f.op.Session); c != nil {
 				gone := *c
@@ -410,7 +410,7 @@ func (t *Tables) setNode(k tableKey, before *broker.Entry, node uint8, on bool) 
 	}
 	after := t.put(k, &e)
 	if t.metaEvents != nil {
-		t.metaEvents.topicChanged(k, e.ID, worker.NodeSlot(node), on, before, after)
+		t.metaEvents.topicChanged(k, e.ID, route.NodeSlot(node), on, before, after)
 	}
 }
 
@@ -457,7 +457,7 @@ func (t *Tables) edited(k tableKey, id uint64) {
 	t.judge(k)
 }
 
-func (t *Tables) subscribed(k tableKey, op *worker.Op, token uint64, out []Effect) []Effect {
+func (t *Tables) subscribed(k tableKey, op *route.Op, token uint64, out []Effect) []Effect {
 	id := t.setWorker(k, t.entry(k), op.Worker, true)
 	return t.answer(k, op, token, id, out)
 }

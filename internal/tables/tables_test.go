@@ -8,15 +8,15 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 
 	"pgregory.net/rapid"
 )
 
-func newTables(t testing.TB) (*Tables, *worker.Realms) {
-	realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"}, worker.RealmConfig{Name: "s"})
+func newTables(t testing.TB) (*Tables, *route.Realms) {
+	realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "s"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func newTables(t testing.TB) (*Tables, *worker.Realms) {
 
 // changes carries out what Tables propose, at once and with nobody else to ask, and returns the answers in
 // the order of ops.
-func (t *Tables) changes(ops ...worker.Op) (answers []Effect) {
+func (t *Tables) changes(ops ...route.Op) (answers []Effect) {
 	var fx []Effect
 	for i, op := range ops {
 		fx = t.Propose(op, uint64(i+1), 1, fx)
@@ -47,11 +47,11 @@ func (t *Tables) changes(ops ...worker.Op) (answers []Effect) {
 
 func TestRealmsRefuseWhatIsNone(t *testing.T) {
 	for _, names := range [][]string{{}, {"a..b"}, {""}, {"r", "r"}} {
-		var configs []worker.RealmConfig
+		var configs []route.RealmConfig
 		for _, n := range names {
-			configs = append(configs, worker.RealmConfig{Name: n})
+			configs = append(configs, route.RealmConfig{Name: n})
 		}
-		if _, err := worker.NewRealms(configs...); err == nil {
+		if _, err := route.NewRealms(configs...); err == nil {
 			t.Errorf("realms %q are accepted", names)
 		}
 	}
@@ -61,9 +61,9 @@ func TestRealmsRefuseWhatIsNone(t *testing.T) {
 func TestIDsAreDerivedIDS05(t *testing.T) {
 	a, _ := newTables(t)
 	b, _ := newTables(t)
-	ops := []worker.Op{
-		{Kind: worker.OpSubscribe, Realm: "r", URI: "a.b"}, {Kind: worker.OpSubscribe, Realm: "s", URI: "a.b"},
-		{Kind: worker.OpSubscribe, Realm: "r", URI: "a.b", Match: wamp.Prefix}, {Kind: worker.OpRegister, Realm: "r", URI: "a.b", Session: 1},
+	ops := []route.Op{
+		{Kind: route.OpSubscribe, Realm: "r", URI: "a.b"}, {Kind: route.OpSubscribe, Realm: "s", URI: "a.b"},
+		{Kind: route.OpSubscribe, Realm: "r", URI: "a.b", Match: wamp.Prefix}, {Kind: route.OpRegister, Realm: "r", URI: "a.b", Session: 1},
 	}
 	x, y := a.changes(ops...), b.changes(ops[3], ops[2], ops[1], ops[0])
 	seen := map[uint64]bool{}
@@ -84,15 +84,15 @@ func TestIDsDoNotCollide(t *testing.T) {
 	key := tableKey{kind: wire.Interest, uri: "x"}
 	taken := a.derive(key, 0)
 	a.subs[taken] = nil
-	id := a.changes(worker.Op{Kind: worker.OpSubscribe, Realm: "r", URI: "x"})[0].ID
+	id := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "r", URI: "x"})[0].ID
 	if id == taken || id != a.derive(key, 1) {
 		t.Errorf("id is %d, taken is %d", id, taken)
 	}
 	delete(a.subs, taken)
-	if again := a.changes(worker.Op{Kind: worker.OpSubscribe, Worker: 1, Realm: "r", URI: "x"})[0].ID; again != id {
+	if again := a.changes(route.Op{Kind: route.OpSubscribe, Worker: 1, Realm: "r", URI: "x"})[0].ID; again != id {
 		t.Errorf("the id changed from %d to %d", id, again)
 	}
-	a.changes(worker.Op{Kind: worker.OpUnsubscribe, Realm: "r", URI: "x"}, worker.Op{Kind: worker.OpUnsubscribe, Worker: 1, Realm: "r", URI: "x"})
+	a.changes(route.Op{Kind: route.OpUnsubscribe, Realm: "r", URI: "x"}, route.Op{Kind: route.OpUnsubscribe, Worker: 1, Realm: "r", URI: "x"})
 	if len(a.subs)+len(a.regs) != 0 || realms.Get("r").Cell.Load().Broker.Len() != 0 {
 		t.Error("something is left")
 	}
@@ -101,8 +101,8 @@ func TestIDsDoNotCollide(t *testing.T) {
 // Only 0→1 and 1→0 leave the node, and what waits for the Replicator is answered after it.
 func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 	a, realms := newTables(t)
-	sub := func(index uint8) worker.Op {
-		return worker.Op{Kind: worker.OpSubscribe, Worker: index, Realm: "r", URI: "a.b"}
+	sub := func(index uint8) route.Op {
+		return route.Op{Kind: route.OpSubscribe, Worker: index, Realm: "r", URI: "a.b"}
 	}
 	fx := a.Propose(sub(0), 10, 1, nil)
 	fx = a.Propose(sub(1), 11, 1, fx)
@@ -124,7 +124,7 @@ func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 		t.Errorf("entry is %+v", e)
 	}
 	unsub := sub(0)
-	unsub.Kind = worker.OpUnsubscribe
+	unsub.Kind = route.OpUnsubscribe
 	if fx = a.Propose(unsub, 0, 1, nil); len(fx) != 0 {
 		t.Errorf("one of two left: %+v", fx)
 	}
@@ -152,8 +152,8 @@ func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 // still under way.
 func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 	a, _ := newTables(t)
-	reg := func(session uint64, uri string, i wamp.Invoke) worker.Op {
-		return worker.Op{Kind: worker.OpRegister, Realm: "r", URI: uri, Session: session, Invoke: i}
+	reg := func(session uint64, uri string, i wamp.Invoke) route.Op {
+		return route.Op{Kind: route.OpRegister, Realm: "r", URI: uri, Session: session, Invoke: i}
 	}
 	fx := a.Propose(reg(1, "p", wamp.Single), 1, 1, nil)
 	fx = a.Propose(reg(2, "p", wamp.Single), 2, 1, fx)
@@ -189,7 +189,7 @@ func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 		t.Errorf("callees %+v: want the earlier first", r.Callees)
 	}
 	a.RemoteRemove(3, "other", string(wire.AppendRegistration(nil, &remote)))
-	a.changes(worker.Op{Kind: worker.OpUnregister, Realm: "r", URI: "q", Session: 3}, worker.Op{Kind: worker.OpUnregister, Realm: "r", URI: "q", Session: 3})
+	a.changes(route.Op{Kind: route.OpUnregister, Realm: "r", URI: "q", Session: 3}, route.Op{Kind: route.OpUnregister, Realm: "r", URI: "q", Session: 3})
 	if a.edit[0].Dealer.Len() != 1 {
 		t.Error("q is still there")
 	}
@@ -237,7 +237,7 @@ func TestElementsThatCannotBeUsed(t *testing.T) {
 	if a.Unknown() != 3 || a.edit[0].Dealer.Len() != 0 {
 		t.Errorf("%d unknown, %d procedures", a.Unknown(), a.edit[0].Dealer.Len())
 	}
-	if got := a.changes(worker.Op{Kind: worker.OpSubscribe, Realm: "elsewhere", URI: "a"}); got[0].Err != wamp.ErrNoSuchRealm {
+	if got := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "elsewhere", URI: "a"}); got[0].Err != wamp.ErrNoSuchRealm {
 		t.Errorf("answer %+v", got)
 	}
 }
@@ -246,18 +246,18 @@ func TestElementsThatCannotBeUsed(t *testing.T) {
 // set says.
 func TestTablesAgainstASet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		realms, err := worker.NewRealms(worker.RealmConfig{Name: "r"}, worker.RealmConfig{Name: "s"})
+		realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "s"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		a := New(Config{NodeName: "me", Key: []byte("k"), Realms: realms})
 		type own struct {
-			node worker.NodeSlot
+			node route.NodeSlot
 			e    wire.Element
 		}
 		set := map[own]bool{}
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
-			node := worker.NodeSlot(rapid.IntRange(1, 3).Draw(t, "node"))
+			node := route.NodeSlot(rapid.IntRange(1, 3).Draw(t, "node"))
 			e := wire.Element{
 				Kind:  rapid.SampledFrom([]wire.ElementKind{wire.Interest, wire.Registration}).Draw(t, "kind"),
 				Realm: rapid.SampledFrom([]string{"r", "s"}).Draw(t, "realm"), URI: rapid.SampledFrom([]string{"a", "a.b"}).Draw(t, "uri"),
@@ -319,7 +319,7 @@ func TestTablesAgainstASet(t *testing.T) {
 func TestHiddenNodesRegistrationsAreFree(t *testing.T) {
 	a, _ := newTables(t)
 	for i, uri := range []string{"p", "q"} {
-		for node := worker.NodeSlot(3); node < 5; node++ {
+		for node := route.NodeSlot(3); node < 5; node++ {
 			e := wire.Element{Realm: "r", URI: uri, Session: uint64(node), Invoke: wamp.RoundRobin, Order: uint64(i)}
 			if _, err := a.RemoteAdd(node, fmt.Sprint("n", node), string(wire.AppendRegistration(nil, &e)), nil); err != nil {
 				t.Fatal(err)
@@ -327,7 +327,7 @@ func TestHiddenNodesRegistrationsAreFree(t *testing.T) {
 		}
 	}
 	register := func(uri string, session uint64) string {
-		return a.changes(worker.Op{Kind: worker.OpRegister, Realm: "r", URI: uri, Session: session})[0].Err
+		return a.changes(route.Op{Kind: route.OpRegister, Realm: "r", URI: uri, Session: session})[0].Err
 	}
 	a.Hidden(3)
 	if err := register("p", 1); err != wamp.ErrProcedureAlreadyExists {

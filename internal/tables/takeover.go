@@ -4,9 +4,9 @@ import (
 	"math"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // A callee often reconnects while its previous session is still registered: it lost its network, or it is
@@ -29,7 +29,7 @@ import (
 
 // placeOf returns the order that a new entry inherits, or 0 if it has no predecessor. ok is false if other
 // callees block the entry. holders are those that the entry would have.
-func (t *Tables) placeOf(k tableKey, op *worker.Op, holders []holder) (order uint64, ok bool) {
+func (t *Tables) placeOf(k tableKey, op *route.Op, holders []holder) (order uint64, ok bool) {
 	r := t.registration(k)
 	if r == nil {
 		return 0, true
@@ -135,7 +135,7 @@ func (t *Tables) finishTakeover(a *delayedAnswer, out []Effect) []Effect {
 				continue
 			}
 			e := t.elementOf(a.key, &c)
-			out = append(out, Effect{Kind: TxTaken, Node: worker.NodeSlot(c.Node), Op: Change{Element: string(wire.AppendRegistration(nil, &e))}})
+			out = append(out, Effect{Kind: TxTaken, Node: route.NodeSlot(c.Node), Op: Change{Element: string(wire.AppendRegistration(nil, &e))}})
 		}
 	}
 	switch {
@@ -149,10 +149,10 @@ func (t *Tables) finishTakeover(a *delayedAnswer, out []Effect) []Effect {
 
 // retakeByOwner starts a takeover if another node's entry, which has just become visible, belongs to an
 // earlier session of a local callee.
-func (t *Tables) retakeByOwner(k tableKey, node worker.NodeSlot, session uint64, out []Effect) []Effect {
+func (t *Tables) retakeByOwner(k tableKey, node route.NodeSlot, session uint64, out []Effect) []Effect {
 	if c := t.registration(k).Callee(uint8(node), session); c != nil && c.Superseded {
 		if x := t.latestOf(k, t.ownerOf(k, c)); x != nil && x.Node == 0 {
-			return t.takeOver(delayedAnswer{key: k, op: worker.Op{Session: x.Session}}, out)
+			return t.takeOver(delayedAnswer{key: k, op: route.Op{Session: x.Session}}, out)
 		}
 	}
 	return out
@@ -164,7 +164,7 @@ func (t *Tables) retake(k tableKey, out []Effect) (_ []Effect, started bool) {
 	winner := &t.registration(k).Callees[0]
 	for _, x := range t.losers(k) {
 		if !x.Superseded && t.replaces(k, &x, winner) {
-			return t.takeOver(delayedAnswer{key: k, op: worker.Op{Session: x.Session}}, out), true
+			return t.takeOver(delayedAnswer{key: k, op: route.Op{Session: x.Session}}, out), true
 		}
 	}
 	return out, false

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // Testaments in the directory (worker/testament.go): each is an element of its node's part until its session
@@ -29,10 +29,10 @@ type sessionTopic struct {
 // proposeTestament hands a testament of ours, or its end, to the Replicator. Nothing waits for the answer:
 // this node publishes it by itself. Its place becomes the hybrid clock, which keeps the session's order and also
 // shows which retained events are older.
-func (d *Directory) proposeTestament(op *worker.Op, out []Effect) []Effect {
+func (d *Directory) proposeTestament(op *route.Op, out []Effect) []Effect {
 	e, _ := wire.ParseElement(op.Element)
 	id, _ := testamentID(wamp.Octets(e.Frame))
-	change := Change{Add: op.Kind == worker.OpTestament, Element: d.nodes[0].testaments[id].element}
+	change := Change{Add: op.Kind == route.OpTestament, Element: d.nodes[0].testaments[id].element}
 	if change.Add {
 		if m := d.metaEvents; m != nil {
 			e.Place = m.t.tick(m.t.now)
@@ -56,7 +56,7 @@ func (d *Directory) OwnTestament(frame []byte) string {
 }
 
 // addTestament records a node's testament; e is the parsed element.
-func (d *Directory) addTestament(node worker.NodeSlot, element string, e *wire.Element) error {
+func (d *Directory) addTestament(node route.NodeSlot, element string, e *wire.Element) error {
 	id, err := testamentID(wamp.Octets(e.Frame))
 	if err != nil {
 		d.unknown++
@@ -80,14 +80,14 @@ func (d *Directory) addTestament(node worker.NodeSlot, element string, e *wire.E
 }
 
 // removeTestament takes back what addTestament added.
-func (d *Directory) removeTestament(node worker.NodeSlot, element string, e *wire.Element) {
+func (d *Directory) removeTestament(node route.NodeSlot, element string, e *wire.Element) {
 	id, err := testamentID(wamp.Octets(e.Frame))
 	if err == nil && d.nodes[node].testaments[id].element == element {
 		d.forgetTestament(node, id)
 	}
 }
 
-func (d *Directory) forgetTestament(node worker.NodeSlot, id uint64) {
+func (d *Directory) forgetTestament(node route.NodeSlot, id uint64) {
 	l := d.nodes[node].testaments
 	if k := l[id].retains; d.retaining[k] > 1 {
 		d.retaining[k]--
@@ -104,7 +104,7 @@ func (d *Directory) hasRetainedTestament(session uint64, topic string) bool {
 
 // Published says that a frame has come from the node. If the frame is a testament, the other nodes need not
 // publish it, even if the node dies before it could say that the session is over.
-func (d *Directory) Published(node worker.NodeSlot, frame []byte) {
+func (d *Directory) Published(node route.NodeSlot, frame []byte) {
 	if len(frame) > 1 && wire.Kind(frame[1]) == wire.PublishTestament {
 		if id, err := testamentID(frame); err == nil {
 			d.forgetTestament(node, id)
@@ -114,7 +114,7 @@ func (d *Directory) Published(node worker.NodeSlot, frame []byte) {
 
 // forgetUntold drops the testaments that were not told anew: they were published, or taken back, while the
 // node was away.
-func (d *Directory) forgetUntold(node worker.NodeSlot) {
+func (d *Directory) forgetUntold(node route.NodeSlot) {
 	n := &d.nodes[node]
 	for id, x := range n.testaments {
 		if x.round != n.round {
@@ -125,7 +125,7 @@ func (d *Directory) forgetUntold(node worker.NodeSlot) {
 
 // publishTestaments notes the testaments of a node that is gone as events for this node's subscribers:
 // session by session, detached first, then as they were added.
-func (d *Directory) publishTestaments(node worker.NodeSlot) {
+func (d *Directory) publishTestaments(node route.NodeSlot) {
 	n := &d.nodes[node]
 	d.publish(n.testaments)
 	for id := range n.testaments {

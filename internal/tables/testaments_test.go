@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
-	"kleeblatt/internal/worker"
 )
 
 // testTestament is one that says its own name.
@@ -22,7 +22,7 @@ func testTestament(session uint64, scope wire.Scope, place uint64, id uint64) st
 // What a node that is gone leaves behind is told once, in order, ahead of the leaves; and not what was
 // published, taken back or told untrue.
 func TestTST_09_TestamentsOfANodeThatIsGone(t *testing.T) {
-	const node = worker.NodeSlot(3)
+	const node = route.NodeSlot(3)
 	add := func(e *ear, elements ...string) {
 		for _, x := range elements {
 			if err := e.d.RemoteAdd(node, x); err != nil {

@@ -1,17 +1,17 @@
 package tables
 
-import "kleeblatt/internal/worker"
+import "kleeblatt/internal/route"
 
 // Untold is this node's part of an answer about sessions: those that it does not tell the other nodes about
 // (directory: query). The node that asks knows the rest. mixed says that other nodes do tell of theirs, so
 // that not all known sessions are ours; then it looks at each.
-func (d *Directory) Untold(q *worker.Ask, mixed bool) (p PartialAnswer) {
+func (d *Directory) Untold(q *route.Query, mixed bool) (p PartialAnswer) {
 	r := d.realm(q.Realm)
 	if !d.local || r == nil {
 		return p
 	}
 	l := &d.list[r.Index]
-	if q.Kind == worker.AskSession {
+	if q.Kind == route.QuerySession {
 		if x, known := l.byID[q.Session]; known && x.state == private {
 			p.Found, p.Element = true, x.element
 		}
@@ -27,16 +27,16 @@ func (d *Directory) Untold(q *worker.Ask, mixed bool) (p PartialAnswer) {
 		l = &own
 	}
 	switch q.Kind {
-	case worker.AskSessionCount:
+	case route.QuerySessionCount:
 		p.Count = uint64(l.countOf(q))
-	case worker.AskSessionList:
+	case route.QuerySessionList:
 		p.IDs = l.listOf(q)
 	}
 	return p
 }
 
 // Tells says that the node has told of a session that it has now. It may look at all sessions.
-func (d *Directory) Tells(node worker.NodeSlot) bool {
+func (d *Directory) Tells(node route.NodeSlot) bool {
 	for i := range d.list {
 		for _, x := range d.list[i].byID {
 			if x.node == node {

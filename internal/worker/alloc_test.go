@@ -7,7 +7,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -37,9 +38,9 @@ func TestPublishLocalAllocs(t *testing.T) {
 func TestForwardOutAllocs(t *testing.T) {
 	b := routertest.NewBench(t, 2)
 	pub, _ := b.Join(wamp.MsgPack)
-	b.Tables.Propose(worker.Op{Kind: worker.OpSubscribe, Worker: 1, Realm: "r", URI: "a.b"}, 1, 1, nil)
+	b.Tables.Propose(route.Op{Kind: route.OpSubscribe, Worker: 1, Realm: "r", URI: "a.b"}, 1, 1, nil)
 	b.Tables.Applied(1, nil)
-	for _, n := range []worker.NodeSlot{1, 2, 90} {
+	for _, n := range []route.NodeSlot{1, 2, 90} {
 		if _, err := b.Tables.RemoteAdd(n, "n", string(wire.AppendInterest(nil, "r", wamp.Exact, "a.b")), nil); err != nil {
 			t.Fatal(err)
 		}

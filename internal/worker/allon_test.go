@@ -6,7 +6,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"

@@ -4,15 +4,13 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
 // Conn is a connection as its worker names it (transport.ConnID in production, any number in tests and the
 // simulator).
 type Conn uint64
-
-// NodeSlot is a node by this node's own numbering, < broker.MaxNodes; 0 is this node itself.
-type NodeSlot uint8
 
 // InputKind says which fields of an Input count.
 type InputKind uint8
@@ -35,9 +33,9 @@ const (
 	InDrain
 	// Session, ID (the registration), Err (the reason): the tables have ended a registration of it
 	InRevoked
-	InNodeUp  // Node: a path to it exists again (ends InNodeLost); new calls may go to it
-	InHistory // Realm, History, Level (HistoryKeep, …): to worker 0
-	InAnswer  // Token, Answer: what FxAsk asked for; the payload is valid during Step
+	InNodeUp   // Node: a path to it exists again (ends InNodeLost); new calls may go to it
+	InHistory  // Realm, History, Level (HistoryKeep, …): to worker 0
+	InResponse // Token, Response: the result of an FxQuery; the payload is valid during Step
 	// Session, Err (the reason), Text (for people, "" for none), On (its leave is not reported), By (who wants
 	// it, for the log): it gets GOODBYE and is over
 	InKill
@@ -58,7 +56,7 @@ type Input struct {
 	MaxMessage int
 	Channel    *auth.Channel
 	Level      uint8
-	Node       NodeSlot
+	Node       route.NodeSlot
 	On         bool
 	Token      uint64
 	ID         uint64
@@ -67,11 +65,11 @@ type Input struct {
 	Text       string
 	Within     int64 // of InDrain with On: nanoseconds in which the sessions leave, one after the other
 	Bytes      []byte
-	Answer     *Answer
+	Response   *route.Response
 	Realm      string
-	History    *History
+	History    *route.HistoryConfig
 	View       *eventstore.View
-	Freed      []*Realm
+	Freed      []*route.Realm
 	By         string
 	Lost       error
 }
@@ -95,7 +93,7 @@ const (
 	// Op (OpSessionOpen, OpSessionOver, OpTestament, OpTestamentOver, OpRetain): to this node's Directory or
 	// Retention; there is no answer
 	FxSession
-	FxAsk   // Ask, Token: to the owner of the tables; answered by InAnswer
+	FxQuery // Query, Token: to the owner of the tables; answered by InResponse
 	FxEnded // Conn, End: for the log; before the client is told
 	// Conn, N (for Worker.Judgement): for the log; a hook has refused a message or failed, or would have changed
 	// something
@@ -103,7 +101,7 @@ const (
 )
 
 // Effect is one thing that the caller of Step has to do, in order. Bytes, Conns, Op and End alias the
-// worker's memory and are valid until its next Step; Ask is the caller's.
+// worker's memory and are valid until its next Step; Query is the caller's.
 type Effect struct {
 	Kind      EffectKind
 	Urgent    bool
@@ -117,58 +115,8 @@ type Effect struct {
 	N         int64
 	Bytes     []byte
 	Conns     []Conn
-	Op        *Op
-	Ask       *Ask
+	Op        *route.Op
+	Query     *route.Query
 	End       *End
 	Text      string
-}
-
-// OpKind is a change that a worker proposes to its node's tables.
-type OpKind uint8
-
-const (
-	// the worker has its first subscriber of (Realm, Match, URI); InApplied.ID is the subscription id
-	OpSubscribe   OpKind = iota + 1
-	OpUnsubscribe        // the worker has no subscriber of it any more
-	OpRegister           // Session registers; InApplied.ID is the registration id, Err the refusal
-	OpUnregister         // Session no longer has it
-	// Session's registration is ended, and it is told why: Reason, a URI, "" for none
-	OpRevoke
-	OpLeave // Session has ended before it was told whether it has it
-	// Session is open; Element is its entry in the directory, More what further details there are ("" for
-	// none). Ahead of all else that the session changes
-	OpSessionOpen
-	OpSessionOver // Session is over. Behind all else
-	// Session has subscribed to (Realm, Match, URI): while there are listeners, behind its SUBSCRIBED
-	OpSubscribed
-	OpUnsubscribed  // it is no subscriber of it any more
-	OpTestament     // Session leaves something behind: Element is to be in the directory until OpTestamentOver
-	OpTestamentOver // Element has been published, or taken back
-	OpRetain        // Element is a publication's frame: to this node's Retention; by FxPropose if it is required
-	OpKeep          // a session of the worker wants (Realm, Match, URI) to be kept
-	OpUnkeep        // none does any more
-	OpKeepsApplied  // answered when every OpKeep before it is in effect
-	OpSealed        // the worker's event store is sealed, and its replicas have everything
-)
-
-// Op is one proposed change of the tables.
-type Op struct {
-	Kind            OpKind
-	Worker          uint8
-	Realm           string
-	Match           wamp.Match
-	URI             string
-	Session         uint64
-	Invoke          wamp.Invoke
-	Concurrency     uint32
-	DiscloseCaller  bool
-	ForwardTimeout  bool
-	ForceReregister bool // who has it already gives way, see tables/takeover.go
-	Unresponsive    bool // OpRetain of a testament: the client had stopped responding before its session ended
-	Keep            bool // of OpSubscribe: it implies OpKeep
-	// milliseconds that the answer may wait for the other nodes (options.x_barrier); 0: it does not
-	Barrier       uint32
-	Owner         string // OpRegister: the hash of options.x_owner, "" without the option
-	Element, More string
-	Reason        string
 }

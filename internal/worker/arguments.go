@@ -44,25 +44,3 @@ func cameAs(v any) string {
 	}
 	return "a value of another type"
 }
-
-// Missing is what a person is told of an error that has no text yet: which id or name it was. "" where that
-// says nothing.
-func (q *Ask) Missing(err string) string {
-	switch err {
-	case wamp.ErrNoSuchRegistration:
-		return fmt.Sprintf("realm %s has no registration %d", wamp.Quoted(q.Realm), q.ID)
-	case wamp.ErrNoSuchSubscription:
-		return fmt.Sprintf("realm %s has no subscription %d", wamp.Quoted(q.Realm), q.ID)
-	case wamp.ErrNoSuchSession:
-		switch q.Kind {
-		case AskRemoveCallee:
-			return fmt.Sprintf("session %d does not have registration %d", q.Session, q.ID)
-		case AskRemoveSubscriber:
-			return fmt.Sprintf("session %d does not have subscription %d", q.Session, q.ID)
-		}
-		return fmt.Sprintf("realm %s has no session %d", wamp.Quoted(q.Realm), q.Session)
-	case wamp.ErrNoSuchRealm:
-		return fmt.Sprintf("realm %s no longer exists", wamp.Quoted(q.Realm))
-	}
-	return ""
-}

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -10,7 +11,7 @@ import (
 type exchange struct {
 	*auth.Exchange
 	session    uint64 // the id that WELCOME will give; the challenge may name it
-	realm      *Realm
+	realm      *route.Realm
 	roles      wamp.Roles
 	login      auth.Login
 	more       []byte // further session details, a dict in MessagePack; nil: none
@@ -19,7 +20,7 @@ type exchange struct {
 }
 
 // authenticate asks the realm who this is.
-func (w *Worker) authenticate(slot uint32, realm *Realm, h *codec.Hello) {
+func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	a := auth.Attempt{
 		Realm: realm.Name, AuthID: string(h.AuthID), AuthRole: string(h.AuthRole),
 		Session: w.newSessionID(), Millis: w.config.Epoch + w.now/1e6,
@@ -36,7 +37,7 @@ func (w *Worker) authenticate(slot uint32, realm *Realm, h *codec.Hello) {
 	if a.Extra, ok = w.authExtra(slot, wamp.Hello, h.AuthExtra); !ok {
 		return
 	}
-	r := realm.rights.Load().auth
+	r := realm.CurrentAuth()
 	if r.AsksAnybody() {
 		var reason string
 		if a.Given, reason = w.givenExtra(w.receivers[slot].serializer, h.AuthExtra); reason != "" {
@@ -66,7 +67,7 @@ func (w *Worker) onAuthenticate(slot uint32, x exchange, m *codec.Message) {
 
 // authenticated does what follows: WELCOME, CHALLENGE or ABORT (AUT-02).
 func (w *Worker) authenticated(slot uint32, x exchange, o auth.Outcome) {
-	needsNoProof := o.Principal != nil && voucherOf(o.Principal) == byNobody
+	needsNoProof := o.Principal != nil && voucherOf(o.Principal) == route.AuthAnonymous
 	switch {
 	case !needsNoProof && !w.config.Throttle.Admit(x.login, o.Failure()):
 		w.abort(slot, auth.Throttled.URI, auth.Throttled.Text)

@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -54,8 +55,8 @@ const authorizerSilent = "the authorizer of this role did not respond; try again
 // is looked at again when it has answered.
 func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (disclose, ok bool) {
 	s := &w.sessions[slot]
-	if !s.role.ruled() {
-		return s.realm.LikeCrossbar && s.realm.Disclosure == DiscloseOnRequest, true
+	if !s.role.Restricted() {
+		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
 	v := auth.Verdict{Silent: true}
 	if s.role.Rules != nil {
@@ -76,7 +77,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 		}
 	}
 	if v.Allowed {
-		return v.Disclose && s.realm.Disclosure == DiscloseOnRequest, true
+		return v.Disclose && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
 	w.stats.NotAuthorized[a]++
 	// others fail in silence (PUB-04)

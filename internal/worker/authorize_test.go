@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )

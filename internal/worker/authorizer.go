@@ -1,11 +1,22 @@
 package worker
 
 import (
+	"cmp"
 	"strings"
+	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+)
+
+const (
+	// DefaultInquiryTimeout is how long an authorizer or authenticator may take: half the time allowed for a login.
+	DefaultInquiryTimeout = 5 * time.Second
+	// DefaultVerdictLifetime is how long a cacheable decision of an authorizer is valid. It bounds the delay after which
+	// a changed permission takes effect.
+	DefaultVerdictLifetime = 30 * time.Second
 )
 
 // grantsMax bounds the answers of authorizers that a worker remembers; above it all are forgotten, and asked
@@ -15,7 +26,7 @@ const grantsMax = 4096
 // grantKey is what an answer was about. An authorizer may say something else of each name, but not of each
 // session of a name.
 type grantKey struct {
-	realm        *Realm
+	realm        *route.Realm
 	role, authID string
 	action       auth.Action
 	match        wamp.Match
@@ -67,7 +78,7 @@ func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri
 		options = codec.Dict{{Key: "match", Value: match.String()}}
 	}
 	var x *wait
-	x = w.inquire(slot, realm, by.Procedure, by.timeout(), []any{who, uri, auth.ActionNames[a], options}, func(r *reply) {
+	x = w.inquire(slot, realm, by.Procedure, cmp.Or(by.Timeout, DefaultInquiryTimeout), []any{who, uri, auth.ActionNames[a], options}, func(r *reply) {
 		d := decision{action: a, match: match, uri: uri}
 		cache := d.read(r)
 		if d.failed {
@@ -92,12 +103,12 @@ func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri
 }
 
 // remember keeps what an authorizer said of the session's name, for a while.
-func (w *Worker) remember(slot uint32, by *Authorizer, d decision) {
+func (w *Worker) remember(slot uint32, by *route.Authorizer, d decision) {
 	if len(w.grants) >= grantsMax {
 		clear(w.grants)
 	}
 	s := &w.sessions[slot]
-	w.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), d.action, d.match, d.uri}] = &grant{d, w.now + int64(by.lifetime())}
+	w.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), d.action, d.match, d.uri}] = &grant{d, w.now + int64(cmp.Or(by.Lifetime, DefaultVerdictLifetime))}
 }
 
 // lookAgain handles the message that waited, and then those behind it.

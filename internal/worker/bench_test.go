@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -149,7 +150,7 @@ func subscriptionID(x *routertest.Bench, c worker.Conn, topic string) uint64 {
 func BenchmarkForward(b *testing.B) {
 	b.Run("out", func(b *testing.B) {
 		x := routertest.NewBench(b, 1)
-		for _, n := range []worker.NodeSlot{1, 2, 90} {
+		for _, n := range []route.NodeSlot{1, 2, 90} {
 			if _, err := x.Tables.RemoteAdd(n, "n", string(wire.AppendInterest(nil, "r", wamp.Exact, "a.b")), nil); err != nil {
 				b.Fatal(err)
 			}

@@ -8,6 +8,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -26,8 +27,6 @@ const (
 	// barrierWaitMax is the longest time that a client may give. A node that is silent for as long is hidden,
 	// and the barrier does not wait for it any more.
 	barrierWaitMax = time.Minute
-	// askBytesMax bounds the arguments that are decoded: a few ids and names.
-	askBytesMax = 64 << 10
 )
 
 // builtin is one of them. Either the owner of the tables answers it, and read takes the arguments into q:
@@ -36,18 +35,18 @@ const (
 // where that is all.
 type builtin struct {
 	uri      string
-	kind     AskKind
-	read     func(q *Ask, args []any, kwargs codec.Dict) (err, text string)
+	kind     route.QueryKind
+	read     func(q *route.Query, args []any, kwargs codec.Dict) (err, text string)
 	answer   func(w *Worker, c *dealer.Call, m *codec.Message)
 	may      func(w *Worker, slot uint32, m *codec.Message) bool
 	long     bool // the answer grows with the tables, see long.go
-	maxBytes int  // of the arguments, if more than askBytesMax
+	maxBytes int  // of the arguments, if more than route.MaxQueryBytes
 }
 
 // mayEnd says whether the session may end what others have. A role with rules or an authorizer has been let
 // by name (see authorized); one with neither has not.
 func (w *Worker) mayEnd(slot uint32, m *codec.Message) bool {
-	if w.sessions[slot].role.ruled() {
+	if w.sessions[slot].role.Restricted() {
 		return true
 	}
 	w.stats.NotAuthorized[auth.Call]++
@@ -62,32 +61,32 @@ var builtins = map[string]*builtin{}
 
 func init() {
 	for _, b := range []builtin{
-		{uri: wamp.ProcedureSessionCount, kind: AskSessionCount, read: readRoles},
-		{uri: wamp.ProcedureSessionList, long: true, kind: AskSessionList, read: readRoles},
-		{uri: wamp.ProcedureSessionGet, kind: AskSession, read: readSession},
-		{uri: wamp.ProcedureSessionKill, kind: AskKill, read: readKill, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureSessionKillByAuthID, kind: AskKillAuthID, read: readKill, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureSessionKillByAuthRole, kind: AskKillAuthRole, read: readKill, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureSessionKillAll, kind: AskKillAll, read: readKill, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureRegistrationList, long: true, kind: AskRegistrations, read: readNothing},
-		{uri: wamp.ProcedureRegistrationLookup, kind: AskRegistrationLookup, read: readLookup},
-		{uri: wamp.ProcedureRegistrationMatch, kind: AskRegistrationMatch, read: readURI},
-		{uri: wamp.ProcedureRegistrationGet, kind: AskRegistration, read: readID},
-		{uri: wamp.ProcedureListCallees, long: true, kind: AskCallees, read: readID},
-		{uri: wamp.ProcedureCountCallees, kind: AskCalleeCount, read: readID},
-		{uri: wamp.ProcedureRemoveCallee, kind: AskRemoveCallee, read: readRemove, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureSubscriptionList, long: true, kind: AskSubscriptions, read: readNothing},
-		{uri: wamp.ProcedureSubscriptionLookup, kind: AskSubscriptionLookup, read: readLookup},
-		{uri: wamp.ProcedureSubscriptionMatch, long: true, kind: AskSubscriptionMatch, read: readURI},
-		{uri: wamp.ProcedureSubscriptionGet, kind: AskSubscription, read: readID},
-		{uri: wamp.ProcedureListSubscribers, long: true, kind: AskSubscribers, read: readID},
-		{uri: wamp.ProcedureCountSubscribers, kind: AskSubscriberCount, read: readID},
-		{uri: wamp.ProcedureRemoveSubscriber, kind: AskRemoveSubscriber, read: readRemove, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureGetEvents, long: true, kind: AskEvents, read: readEvents, may: (*Worker).mayRead},
-		{uri: wamp.ProcedureUserList, long: true, kind: AskUsers, read: readNothing},
-		{uri: wamp.ProcedureExplain, kind: AskExplain, read: readURI},
-		{uri: wamp.ProcedureForget, kind: AskForget, read: readNode, may: (*Worker).mayEnd},
-		{uri: wamp.ProcedureBarrier, kind: AskBarrier, read: readWait},
+		{uri: wamp.ProcedureSessionCount, kind: route.QuerySessionCount, read: readRoles},
+		{uri: wamp.ProcedureSessionList, long: true, kind: route.QuerySessionList, read: readRoles},
+		{uri: wamp.ProcedureSessionGet, kind: route.QuerySession, read: readSession},
+		{uri: wamp.ProcedureSessionKill, kind: route.QueryKill, read: readKill, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureSessionKillByAuthID, kind: route.QueryKillAuthID, read: readKill, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureSessionKillByAuthRole, kind: route.QueryKillAuthRole, read: readKill, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureSessionKillAll, kind: route.QueryKillAll, read: readKill, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureRegistrationList, long: true, kind: route.QueryRegistrations, read: readNothing},
+		{uri: wamp.ProcedureRegistrationLookup, kind: route.QueryRegistrationLookup, read: readLookup},
+		{uri: wamp.ProcedureRegistrationMatch, kind: route.QueryRegistrationMatch, read: readURI},
+		{uri: wamp.ProcedureRegistrationGet, kind: route.QueryRegistration, read: readID},
+		{uri: wamp.ProcedureListCallees, long: true, kind: route.QueryCallees, read: readID},
+		{uri: wamp.ProcedureCountCallees, kind: route.QueryCalleeCount, read: readID},
+		{uri: wamp.ProcedureRemoveCallee, kind: route.QueryRemoveCallee, read: readRemove, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureSubscriptionList, long: true, kind: route.QuerySubscriptions, read: readNothing},
+		{uri: wamp.ProcedureSubscriptionLookup, kind: route.QuerySubscriptionLookup, read: readLookup},
+		{uri: wamp.ProcedureSubscriptionMatch, long: true, kind: route.QuerySubscriptionMatch, read: readURI},
+		{uri: wamp.ProcedureSubscriptionGet, kind: route.QuerySubscription, read: readID},
+		{uri: wamp.ProcedureListSubscribers, long: true, kind: route.QuerySubscribers, read: readID},
+		{uri: wamp.ProcedureCountSubscribers, kind: route.QuerySubscriberCount, read: readID},
+		{uri: wamp.ProcedureRemoveSubscriber, kind: route.QueryRemoveSubscriber, read: readRemove, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureGetEvents, long: true, kind: route.QueryEvents, read: readEvents, may: (*Worker).mayRead},
+		{uri: wamp.ProcedureUserList, long: true, kind: route.QueryUsers, read: readNothing},
+		{uri: wamp.ProcedureExplain, kind: route.QueryExplain, read: readURI},
+		{uri: wamp.ProcedureForget, kind: route.QueryForget, read: readNode, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, read: readWait},
 		{uri: wamp.ProcedureResume, answer: (*Worker).onResume, maxBytes: maxResumeBytes},
 		{uri: wamp.ProcedureFlush, answer: (*Worker).onFlush},
 		{uri: wamp.ProcedureAddTestament, answer: (*Worker).addTestament, may: (*Worker).mayAdd},
@@ -98,7 +97,7 @@ func init() {
 }
 
 // readRoles reads an optional list of roles; null is none.
-func readRoles(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readRoles(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	if len(args) == 0 || args[0] == nil {
 		return "", ""
 	}
@@ -117,7 +116,7 @@ func readRoles(q *Ask, args []any, _ codec.Dict) (err, text string) {
 	return "", ""
 }
 
-func readSession(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readSession(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	return readUint(&q.Session, args, 0, "a session id")
 }
 
@@ -132,15 +131,15 @@ func readUint(to *uint64, args []any, i int, want string) (err, text string) {
 	return wrongArgument(args, i, want)
 }
 
-func readNothing(*Ask, []any, codec.Dict) (err, text string) { return "", "" }
+func readNothing(*route.Query, []any, codec.Dict) (err, text string) { return "", "" }
 
 // readID reads the id of a registration or subscription.
-func readID(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readID(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	return readUint(&q.ID, args, 0, "a registration or subscription id")
 }
 
 // readLookup reads a URI and an optional dict with its match policy.
-func readLookup(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
+func readLookup(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
 	uri, ok := textAt(args, 0)
 	if !ok {
 		return wrongArgument(args, 0, "a URI")
@@ -168,18 +167,18 @@ func readLookup(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 }
 
 // readKill reads whom to end, and of the keywords what it is told: reason, a URI, and message, a text.
-func readKill(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
+func readKill(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
 	ok := true
 	switch q.Kind {
-	case AskKill:
+	case route.QueryKill:
 		if err, text = readSession(q, args, nil); err != "" {
 			return err, text
 		}
 		if q.Session == q.Caller {
 			return wamp.ErrNoSuchSession, "a session cannot kill itself; send GOODBYE instead"
 		}
-	case AskKillAuthID, AskKillAuthRole:
-		if q.Who, ok = textAt(args, 0); !ok {
+	case route.QueryKillAuthID, route.QueryKillAuthRole:
+		if q.Name, ok = textAt(args, 0); !ok {
 			return wrongArgument(args, 0, "the authid or authrole of the sessions to kill")
 		}
 	}
@@ -188,7 +187,7 @@ func readKill(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 }
 
 // readRemove reads an id, whose it is no longer to be, and why.
-func readRemove(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
+func readRemove(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
 	if err, text = readID(q, args, nil); err != "" {
 		return err, text
 	}
@@ -201,7 +200,7 @@ func readRemove(q *Ask, args []any, kwargs codec.Dict) (err, text string) {
 	return readReason(q, kwargs)
 }
 
-func readReason(q *Ask, kwargs codec.Dict) (err, text string) {
+func readReason(q *route.Query, kwargs codec.Dict) (err, text string) {
 	for i := range kwargs {
 		v, isText := kwargs[i].Value.(string)
 		switch {
@@ -227,16 +226,16 @@ func textAt(args []any, i int) (string, bool) {
 	return v, ok
 }
 
-func readNode(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readNode(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	who, ok := textAt(args, 0)
 	if !ok || who == "" {
 		return wrongArgument(args, 0, "a node name")
 	}
-	q.Who = who
+	q.Name = who
 	return "", ""
 }
 
-func readURI(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readURI(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	if len(args) > 0 {
 		if uri, ok := args[0].(string); ok {
 			q.URI = uri
@@ -250,7 +249,7 @@ func readURI(q *Ask, args []any, _ codec.Dict) (err, text string) {
 }
 
 // readWait reads an optional number of milliseconds.
-func readWait(q *Ask, args []any, _ codec.Dict) (err, text string) {
+func readWait(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 	q.Wait = barrierWait
 	if len(args) == 0 || args[0] == nil {
 		return "", ""
@@ -267,7 +266,7 @@ func readWait(q *Ask, args []any, _ codec.Dict) (err, text string) {
 func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	slot := uint32(c.Caller)
 	r := &w.receivers[slot]
-	if limit := max(askBytesMax, b.maxBytes); len(m.Payload.Raw) > limit {
+	if limit := max(route.MaxQueryBytes, b.maxBytes); len(m.Payload.Raw) > limit {
 		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", w.sayCount("the arguments exceed ", limit>>10, " KiB")))
 		return
 	}
@@ -276,7 +275,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		return
 	}
 	args, kwargs := codec.ReadPayload(r.serializer, m.Payload)
-	q := &Ask{Kind: b.kind, Serializer: r.serializer, BytesMax: r.maxMessage, Realm: w.sessions[slot].realm.Name, Caller: w.sessions[slot].id}
+	q := &route.Query{Kind: b.kind, Serializer: r.serializer, MaxBytes: r.maxMessage, Realm: w.sessions[slot].realm.Name, Caller: w.sessions[slot].id}
 	if err, text := b.read(q, args, kwargs); err != "" {
 		if text == "" {
 			text = reasons[err].text
@@ -303,7 +302,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		w.queryByAge(c, q)
 		return
 	}
-	w.emit(Effect{Kind: FxAsk, Ask: q, Token: c.ID})
+	w.emit(Effect{Kind: FxQuery, Query: q, Token: c.ID})
 }
 
 // onAnswer gives the caller what was asked for, if the call is not over.
@@ -313,7 +312,7 @@ func (w *Worker) onAnswer(in *Input) {
 		w.stats.RepliesLate++
 		return
 	}
-	a := in.Answer.Made()
+	a := in.Response.Made()
 	if a.Err != "" {
 		w.endCall(c, a.Err, a.Text)
 		return
@@ -324,7 +323,7 @@ func (w *Worker) onAnswer(in *Input) {
 	}
 	r := &w.receivers[slot]
 	at := len(w.arena)
-	if a.Incomplete || a.SaysSo {
+	if a.Incomplete || a.ReportComplete {
 		w.arena = codec.AppendResultComplete(w.arena, r.serializer, c.Request, !a.Incomplete, a.Payload)
 	} else {
 		w.arena = codec.AppendResult(w.arena, r.serializer, c.Request, false, a.Payload)
@@ -339,5 +338,5 @@ func (w *Worker) onAnswer(in *Input) {
 	w.send(slot, at, true)
 }
 
-// IsBuiltin says whether each node answers calls of the procedure itself.
+// IsBuiltin reports whether the router implements the procedure itself.
 func IsBuiltin(procedure string) bool { return builtins[procedure] != nil }

@@ -1,14 +1,13 @@
 package worker
 
 import (
-	"slices"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wire"
 )
 
 // Clients of release 0.2 resume by calling wamp.subscription.get_events with ago, had and was. The worker answers
@@ -19,12 +18,12 @@ const maxHad = 16
 
 // query is such a call while the store reads the sources.
 type query struct {
-	ask   *Ask
+	ask   *route.Query
 	call  uint64
 	match wamp.Match
 }
 
-func (w *Worker) queryByAge(c *dealer.Call, q *Ask) {
+func (w *Worker) queryByAge(c *dealer.Call, q *route.Query) {
 	t := w.topics[q.ID]
 	x := query{q, c.ID, t.match}
 	if !w.store.Topics().Has(t.key()) {
@@ -39,23 +38,6 @@ func (w *Worker) queryByAge(c *dealer.Call, q *Ask) {
 
 // answerQuery hands the events to the cluster loop, which has long answers encoded outside the event loops.
 func (w *Worker) answerQuery(x query, result eventstore.Result) {
-	q, epoch := x.ask, w.config.Epoch
-	q.Answer = &Answer{Incomplete: !result.Complete, SaysSo: true, Make: func() Answer {
-		var events []*broker.HistoryEvent
-		for _, e := range result.Events {
-			// As in a history, events for certain sessions are left out: was proves nothing.
-			if h := historyEvent(epoch+e.At/1e6, e.Frame); h != nil && h.Filter.Has&(broker.HasExclude|broker.HasEligible) == 0 && !q.skips(h) {
-				events = append(events, h)
-			}
-		}
-		return q.events(&History{Match: x.match}, events)
-	}}
-	w.emit(Effect{Kind: FxAsk, Ask: q, Token: x.call})
-}
-
-// skips reports whether an event is the caller's own, or belongs to another realm with the same key.
-func (q *Ask) skips(e *broker.HistoryEvent) bool {
-	var f wire.Frame
-	return f.Parse(wamp.Octets(e.Body)) != nil || wamp.Text(f.Realm) != q.Realm ||
-		f.Flags&wire.FlagExcludeMe != 0 && slices.Contains(q.Was, f.From.Session)
+	x.ask.Prepared = history.RespondFromReplay(x.ask, x.match, w.config.Epoch, result)
+	w.emit(Effect{Kind: FxQuery, Query: x.ask, Token: x.call})
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -44,14 +45,14 @@ type matchCache struct {
 
 type realmCache struct {
 	realm    string
-	snapshot *Snapshot
+	snapshot *route.Snapshot
 	kept     *eventstore.Topics
 	version  uint64
 	topics   map[string]*matches
 }
 
 // current notes the realm's snapshot and returns the realm's part of the cache.
-func (c *matchCache) current(r *Realm) *realmCache {
+func (c *matchCache) current(r *route.Realm) *realmCache {
 	for r.Index >= len(c.realms) {
 		c.realms = append(c.realms, realmCache{})
 	}
@@ -90,7 +91,7 @@ func (c *matchCache) lookup(x *realmCache, topic []byte) *matches {
 }
 
 // matchesOf are the matches of a valid topic, remembered or not.
-func (w *Worker) matchesOf(r *Realm, topic []byte) *matches {
+func (w *Worker) matchesOf(r *route.Realm, topic []byte) *matches {
 	x := w.cache.current(r)
 	if m := w.cache.cached(x, topic); m != nil {
 		return m

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -51,7 +52,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.caller.Pending(dealer.Slot(slot)) >= s.role.Calls {
-		w.stats.Limited[LimitCalls]++
+		w.stats.Limited[route.LimitCalls]++
 		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("", s.role.Calls, " calls of this session are in flight, which is the limit (limits.calls); wait for results first"))
 		return
 	}
@@ -259,7 +260,7 @@ func (w *Worker) closeCall(c *dealer.Call) {
 }
 
 // callOf is the pending call that a frame from node answers, nil if it is over.
-func (w *Worker) callOf(f *wire.Frame, node NodeSlot) *dealer.Call {
+func (w *Worker) callOf(f *wire.Frame, node route.NodeSlot) *dealer.Call {
 	c := w.caller.FindByID(f.Call)
 	if c == nil || c.Node != uint8(node) || w.sessions[c.Caller].id != f.Session {
 		w.stats.RepliesLate++
@@ -269,7 +270,7 @@ func (w *Worker) callOf(f *wire.Frame, node NodeSlot) *dealer.Call {
 }
 
 // onReply hands a RESULT to the caller. Progress that it did not ask for is dropped.
-func (w *Worker) onReply(f *wire.Frame, node NodeSlot) {
+func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 	c := w.callOf(f, node)
 	if c == nil {
 		return
@@ -317,7 +318,7 @@ func (w *Worker) breakCall(c *dealer.Call, running bool, uri, text string) {
 
 // onError hands the callee's ERROR, or its worker's, to the caller. Values that the caller's serializer
 // cannot write become null, so that the rest can be read. A payload that is too large as a whole is left out.
-func (w *Worker) onError(f *wire.Frame, node NodeSlot) {
+func (w *Worker) onError(f *wire.Frame, node route.NodeSlot) {
 	c := w.callOf(f, node)
 	if c == nil {
 		return
@@ -353,7 +354,7 @@ func (w *Worker) onError(f *wire.Frame, node NodeSlot) {
 // onRefuse tries the next callee: this one's worker says that it did not start the call, or the callee itself
 // that it is not available (RER-01). Of a progressive call the latter may have more than comes back here; it
 // cannot go to another one then (PCI-04).
-func (w *Worker) onRefuse(f *wire.Frame, node NodeSlot) {
+func (w *Worker) onRefuse(f *wire.Frame, node route.NodeSlot) {
 	c := w.callOf(f, node)
 	if c == nil {
 		return
@@ -428,7 +429,7 @@ func (w *Worker) callTimedOut(c *dealer.Call) {
 // onNodeLost ends all calls between this worker and a node that cannot be reached: the callers here are told,
 // the callees here interrupted. The other ends are told too, for when the node is alive and the loss is ours
 // alone. Until InNodeUp calls go elsewhere where they can.
-func (w *Worker) onNodeLost(node NodeSlot) {
+func (w *Worker) onNodeLost(node route.NodeSlot) {
 	if node == 0 || int(node) >= broker.MaxNodes {
 		return
 	}

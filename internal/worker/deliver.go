@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -30,7 +31,7 @@ type form struct {
 
 // deliver sends f to this worker's receivers. The publisher is this worker's session in slot, or noSlot and lives on node.
 // alike says that the next publication would have the same audiences.
-func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, node NodeSlot) (alike bool) {
+func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot uint32, node route.NodeSlot) (alike bool) {
 	w.audiences, alike = w.audiences[:0], true
 	w.repeat = f.Flags&wire.FlagOnce != 0 && w.store.Repeated(&f.Once)
 	readers := w.store.HasReaders()
@@ -61,7 +62,7 @@ func (w *Worker) deliver(f *wire.Frame, realm *Realm, to *matches, slot uint32, 
 
 // gather makes an audience of those subscribers who have that serializer and get the event. others are the further
 // serializers among them. asked says that it was in question for some.
-func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wamp.Serializer, slot uint32, node NodeSlot) (others serializers, asked bool) {
+func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wamp.Serializer, slot uint32, node route.NodeSlot) (others serializers, asked bool) {
 	skip := slot
 	if f.Flags&wire.FlagExcludeMe == 0 {
 		skip = noSlot
@@ -93,18 +94,20 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 
 // sendAll sends f to the audiences, and keeps it where that is wanted. It writes the payload once in every serializer among
 // them, and encodes each EVENT once.
-func (w *Worker) sendAll(f *wire.Frame, realm *Realm, to *matches) {
+func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches) {
 	w.formed = 0
 	for i := range w.audiences {
 		w.sendEvents(f, realm, &w.audiences[i])
 	}
-	if len(w.keptByID) > 0 && !w.repeat && to.workers&w.me != 0 {
-		w.record(f, to.entries)
+	if w.histories.Recording() > 0 && !w.repeat && to.workers&w.me != 0 {
+		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
+			w.stats.HistoryTooLarge++
+		}
 	}
 }
 
 // takes says whether a receiver gets the event now, where that is in question. If it is congested, the publisher waits.
-func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node NodeSlot) bool {
+func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node route.NodeSlot) bool {
 	flags := w.receivers[at].flags
 	if flags&resumes != 0 {
 		if takes, decided := w.resumableTakes(at, f, e.ID); decided {
@@ -160,7 +163,7 @@ func (w *Worker) carry(from, to wamp.Serializer, p codec.Payload, care codec.Car
 
 // sendEvents encodes one EVENT and fans it out. If the receivers' serializer cannot write the payload, they are left out and
 // counted. Other receivers and the publisher do not notice.
-func (w *Worker) sendEvents(f *wire.Frame, realm *Realm, a *audience) {
+func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	e, conns := a.entry, a.conns
 	p, pass := &f.Payload, &f.Pass
 	if a.serializer != f.Serializer {

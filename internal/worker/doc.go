@@ -16,10 +16,9 @@
 //
 // # Owners
 //
-// A session, its pending calls and its invocations belong to exactly one Worker. What all nodes know belongs
-// to package tables, which imports this one. The two meet in Realms: a Cell per realm holds the current
-// Snapshot, which nobody changes. Nothing else is shared, so nothing is locked. A realm may come to be while
-// the node runs (template.go), and be freed (freerealm.go): the set of them is exchanged as a whole.
+// A session, its pending calls and its invocations belong to exactly one Worker. The replicated state belongs to package
+// tables. The two share only the types of package route, such as the realms with their settings and immutable snapshots,
+// so nothing is locked. A per-realm rule is declared there and enforced here.
 //
 // A worker is a state machine: no clock, goroutine, lock, logger or global chance inside. Effects are
 // appended to the caller's slice, alias the worker's memory and are valid until its next Step.
@@ -39,8 +38,8 @@
 // # What outlives its message
 //
 // Testaments (testament.go) are kept by the session's worker and published in its lane when it ends. New
-// subscribers get retained events behind SUBSCRIBED (replay.go). Event history (history.go, getevents.go) is
-// kept by worker 0 of two nodes, which subscribes for it; a node that is asked for events asks them.
+// subscribers get retained events behind SUBSCRIBED (replay.go). The worker stores no events itself: worker 0
+// subscribes for the configured histories and passes their events to a history.Store (history.go).
 //
 // # Resumable delivery
 //
@@ -50,7 +49,7 @@
 //
 // # Budgets
 //
-// The tables and the retained events have node-wide memory budgets (budget.go). Workers refuse table entries that do not
+// The tables and the retained events have node-wide memory budgets (route.Budget). Workers refuse table entries that do not
 // fit (tablecost.go). The cluster loop decides about retained events, and a publication with x_retain_required waits for
 // that (mustretain.go).
 //
@@ -59,8 +58,8 @@
 // Roles may name a procedure that decides what no rule speaks of (authorizer.go), and realms one that says
 // who may join (authenticator.go). The worker calls it from a session without a connection (inquiry.go). What
 // the asking session sent waits, in order, and its socket is not read. All that may change while the node
-// runs (rights.go): each realm's rights are exchanged as a whole, and each worker puts its sessions under
-// them. Limits of roles and realms (quota.go) bound what a session may hold, and how fast it may speak.
+// runs: a reload replaces the route.Policy, and each worker checks its sessions against the new one
+// (review.go). Limits of roles and realms (quota.go) bound what a session may hold, and how fast it may speak.
 //
 // Hooks judge the messages themselves (judge.go): functions of an embedding program, and plugins. A worker
 // without any spends one comparison on them.
@@ -68,8 +67,8 @@
 // # The router's own procedures
 //
 // They are found by URI when a CALL names one in the reserved name spaces (builtin.go). The worker reads the
-// arguments and asks the owner of the tables (FxAsk), who answers in the caller's serializer (InAnswer).
-// Until then the call is a record like any other. A new one is a line in the table, a kind of Ask, and
+// arguments and asks the owner of the tables (FxQuery), who answers in the caller's serializer (InResponse).
+// Until then the call is a record like any other. A new one is a line in the table, a route.QueryKind, and
 // somebody who answers it.
 //
 // # What operators learn
@@ -85,6 +84,6 @@
 //
 // # Imports
 //
-// Of this module: broker, dealer, internal/eventstore, internal/wire, internal/auth, internal/codec, internal/hook and
-// internal/wamp.
+// Of this module: broker, dealer, internal/route, internal/eventstore, internal/wire, internal/auth, internal/codec,
+// internal/hook and internal/wamp.
 package worker

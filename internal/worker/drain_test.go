@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -49,7 +50,7 @@ func sumOf(features string) (sum codec.FeatureSum) {
 }
 
 // applies reports whether the client that sent this HELLO is to be disconnected without GOODBYE.
-func (d DrainClose) applies(realm *Realm, h *codec.Hello) bool {
+func (d DrainClose) applies(realm *route.Realm, h *codec.Hello) bool {
 	if d != DrainCloseKnown || realm.Strict {
 		return d == DrainCloseAll
 	}

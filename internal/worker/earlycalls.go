@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -45,7 +46,7 @@ type earlyCall struct {
 
 func (c *earlyCall) key() callKey { return callKey{c.from.Node, c.from.Worker, c.from.Call} }
 
-func pendingOf(op *Op) pendingRegistration {
+func pendingOf(op *route.Op) pendingRegistration {
 	return pendingRegistration{op.Session, dealer.Key{Match: op.Match, Procedure: op.URI}}
 }
 
@@ -59,7 +60,7 @@ func (e *earlyCalls) expect(p *proposal) {
 
 // queueEarly queues a call that invoke has refused, if its callee is about to get REGISTERED. Otherwise it
 // returns the reason to report to the caller's worker.
-func (w *Worker) queueEarly(f *wire.Frame, node NodeSlot, why uint8) (_ uint8, queued bool) {
+func (w *Worker) queueEarly(f *wire.Frame, node route.NodeSlot, why uint8) (_ uint8, queued bool) {
 	e := &w.early
 	slot, open := w.sessionByID(f.Session)
 	if why != wire.RefusedGone || !open || len(e.expected) == 0 {
@@ -84,7 +85,7 @@ func (w *Worker) queueEarly(f *wire.Frame, node NodeSlot, why uint8) (_ uint8, q
 }
 
 // cancelEarly drops a queued call that its caller has canceled.
-func (w *Worker) cancelEarly(f *wire.Frame, node NodeSlot) {
+func (w *Worker) cancelEarly(f *wire.Frame, node route.NodeSlot) {
 	c := w.early.waiting[callKey{uint8(node), f.Worker, f.Call}]
 	if c == nil {
 		return
@@ -100,7 +101,7 @@ func (w *Worker) answerEarly(c *earlyCall) {
 	f := &w.reply
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, c.from.Caller, c.from.Call, wamp.Octets(wamp.ErrCanceled)
 	f.Serializer, f.Pass, f.Payload = wamp.MsgPack, codec.Pass{}, reasons[wamp.ErrCanceled].payload
-	w.replyTo(NodeSlot(c.from.Node), c.from.Worker, f)
+	w.replyTo(route.NodeSlot(c.from.Node), c.from.Worker, f)
 }
 
 // releaseEarly handles the calls that waited for the response to p, in order. If the REGISTER failed, they are
@@ -119,7 +120,7 @@ func (w *Worker) releaseEarly(p *proposal) {
 		if w.lost.Has(c.from.Node) {
 			w.answerEarly(c)
 		} else {
-			w.onFrame(NodeSlot(c.from.Node), c.frame)
+			w.onFrame(route.NodeSlot(c.from.Node), c.frame)
 		}
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )

@@ -8,6 +8,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -64,7 +65,7 @@ func (w *Worker) HeldUp() int { return len(w.heldSince) }
 func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 	d := decision{action: action, uri: uri}
 	d.Allowed = true
-	w.remember(w.slotAt(c), &Authorizer{}, d)
+	w.remember(w.slotAt(c), &route.Authorizer{}, d)
 }
 
 // RememberedURIs are those of the verdicts by rules.
@@ -81,7 +82,7 @@ func (w *Worker) ShownExtra(s wamp.Serializer, dict []byte) codec.Encoded {
 }
 
 // KeptHistories counts the subscriptions whose events it keeps.
-func (w *Worker) KeptHistories() int { return len(w.keptByID) }
+func (w *Worker) KeptHistories() int { return w.histories.Recording() }
 
 // Asking is what is left of inquiries: those that wait, to get in or not, and the bytes that they take.
 func (w *Worker) Asking() [4]int {
@@ -153,7 +154,7 @@ func (w *Worker) Unbalanced() (faults []string) {
 
 // RoleOf counts the sessions that are under the rights that the connection's session has now.
 func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
-	return w.sessions[w.slotAt(c)].role.role.sessions.Load
+	return w.sessions[w.slotAt(c)].role.OpenSessions
 }
 
 // Quotas counts the roles that have sessions here.

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
 )
 
@@ -34,7 +35,7 @@ func (w *Worker) forwardToAll(nodes broker.NodeSet, frame []byte) {
 }
 
 // onFrame handles a frame that another worker of this node, or another node, sent.
-func (w *Worker) onFrame(node NodeSlot, frame []byte) {
+func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
 	w.streak.next()
 	f := &w.received
 	if err := f.Parse(frame); err != nil {
@@ -69,7 +70,7 @@ func (w *Worker) onFrame(node NodeSlot, frame []byte) {
 
 // onInvokeFrame starts a call, or sends it back whole, so that the caller's worker need not keep what it may
 // have to send again.
-func (w *Worker) onInvokeFrame(node NodeSlot, f *wire.Frame, frame []byte) {
+func (w *Worker) onInvokeFrame(node route.NodeSlot, f *wire.Frame, frame []byte) {
 	if node == 0 && int(f.Worker) >= w.config.Count {
 		w.stats.BadFrames++
 		return
@@ -97,7 +98,7 @@ func (w *Worker) onInvokeFrame(node NodeSlot, f *wire.Frame, frame []byte) {
 }
 
 // replyTo sends the outcome of an Invoke frame to the caller's worker.
-func (w *Worker) replyTo(node NodeSlot, worker uint8, r *wire.Frame) {
+func (w *Worker) replyTo(node route.NodeSlot, worker uint8, r *wire.Frame) {
 	switch {
 	case node != 0:
 		w.forwardTo(uint8(node), w.encode(r))

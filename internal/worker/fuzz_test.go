@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/hook"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -91,11 +92,11 @@ func playChaos(t testing.TB, script []byte) {
 		case op < 27:
 			n, w := anyWorker()
 			kind := []worker.InputKind{worker.InNodeLost, worker.InNodeUp, worker.InNodePaused, 0, 99}[next()%5]
-			n.Feed(w, worker.Input{Kind: kind, Node: worker.NodeSlot(next()), On: next()%2 == 0})
+			n.Feed(w, worker.Input{Kind: kind, Node: route.NodeSlot(next()), On: next()%2 == 0})
 		case op < 28:
 			n, w := anyWorker()
 			n.Feed(w, worker.Input{Kind: worker.InApplied, Token: uint64(next()), ID: uint64(next()), Err: []string{"", "x.y"}[next()%2]})
-			n.Feed(w, worker.Input{Kind: worker.InAnswer, Token: someCall(c, next()), Answer: &worker.Answer{Err: []string{"", "x.y"}[next()%2]}})
+			n.Feed(w, worker.Input{Kind: worker.InResponse, Token: someCall(c, next()), Response: &route.Response{Err: []string{"", "x.y"}[next()%2]}})
 		case op < 30: // a frame out of nowhere
 			n, w := anyWorker()
 			f := wire.Frame{
@@ -108,10 +109,10 @@ func playChaos(t testing.TB, script []byte) {
 			}
 			b := wire.AppendFrame(nil, &f)
 			frames = append(frames, b)
-			n.Feed(w, worker.Input{Kind: worker.InFrame, Node: worker.NodeSlot(next() % 3), Bytes: b})
+			n.Feed(w, worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(next() % 3), Bytes: b})
 		case op < 31:
 			n, w := anyWorker()
-			node, size := worker.NodeSlot(next()), next()%40
+			node, size := route.NodeSlot(next()), next()%40
 			n.Feed(w, worker.Input{Kind: worker.InFrame, Node: node, Bytes: script[:min(len(script), size)]})
 		default:
 			if next()%8 == 0 {

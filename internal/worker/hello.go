@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -68,7 +69,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		w.abort(slot, wamp.ErrInvalidURI, "realm "+wamp.Quoted(string(m.URI))+" is not a valid URI: "+why)
 		return
 	}
-	realm := w.config.Realms.find(m.URI)
+	realm := w.config.Realms.Find(m.URI)
 	if realm == nil {
 		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(string(m.URI))+" does not exist; check the name, which is case-sensitive")
 		return
@@ -94,13 +95,13 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}
 	delete(w.channels, slot)
-	if realm = w.config.Realms.enter(realm); realm == nil {
-		w.stats.Limited[LimitRealms]++
+	if realm = w.config.Realms.Enter(realm); realm == nil {
+		w.stats.Limited[route.LimitRealms]++
 		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be created: this node has reached its realm limit (limits.realms)")
 		return
 	}
-	role := realm.rights.Load().role(p.AuthRole)
-	if !role.enter(realm) {
+	role := realm.Role(p.AuthRole)
+	if !role.AddSession(realm) {
 		realm.Unpin()
 		w.stats.Crowded++
 		w.abort(slot, wamp.ErrUnavailable, "this node has reached its session limit for this realm or "+
@@ -141,7 +142,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 	if at := strings.Index(element, s.authID); at >= 0 { // the directory keeps these bytes anyway
 		s.authID = element[at : at+len(s.authID)]
 	}
-	w.proposeSession(Op{Kind: OpSessionOpen, Realm: realm.Name, Session: id, Element: element, More: string(x.more)})
+	w.proposeSession(route.Op{Kind: route.OpSessionOpen, Realm: realm.Name, Session: id, Element: element, More: string(x.more)})
 }
 
 // partingTime is how long a client that was answered GOODBYE may take to close the connection itself. Many do

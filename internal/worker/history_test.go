@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"kleeblatt/broker"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -16,13 +18,13 @@ func TestEVH_14_AHistorySubscribesForItself(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	n := c.Nodes[0]
 	a, b := c.Member("a", 0, 0, wamp.JSON), c.Member("b", 0, 0, wamp.JSON)
-	h := &worker.History{Topic: "t"}
+	h := &route.HistoryConfig{Topic: "t"}
 	tell := func(level uint8) {
 		n.Feed(0, worker.Input{Kind: worker.InHistory, Realm: "r", History: h, Level: level})
 		c.Settle()
 	}
 	entry := func() *broker.Entry { return n.Realms.Get("r").Cell.Load().Broker.Get(broker.Key{Topic: "t"}) }
-	kept := func() int { return len(worker.ParseHistory(n.Workers[0].AppendHistory(nil, "r", h))) }
+	kept := func() int { return len(history.ParseEvents(n.Workers[0].AppendHistory(nil, "r", h))) }
 	tell(worker.HistoryKeep)
 	tell(worker.HistoryKeep)
 	if entry() == nil {

@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -53,7 +54,7 @@ type wait struct {
 type inquiries struct {
 	then     map[uint64]func(*reply) // by call
 	waits    map[uint32]*wait        // by slot
-	internal map[*Realm]uint32       // the sessions in whose name is asked, by slot
+	internal map[*route.Realm]uint32 // the sessions in whose name is asked, by slot
 	// answered in this step: what follows is done at its end, when no message is under way
 	over  []overInquiry
 	count uint64 // of all that were made; their request ids
@@ -68,7 +69,7 @@ type overInquiry struct {
 }
 
 func (q *inquiries) init() {
-	q.then, q.waits, q.internal = map[uint64]func(*reply){}, map[uint32]*wait{}, map[*Realm]uint32{}
+	q.then, q.waits, q.internal = map[uint64]func(*reply){}, map[uint32]*wait{}, map[*route.Realm]uint32{}
 }
 
 // full says that there is no room for another one.
@@ -104,7 +105,7 @@ func (q *inquiries) hold(x *wait, n int) {
 // inquire calls a procedure and hands the outcome to then, once, at the end of this step or of a later one.
 // A session of that slot waits for it, and its connection is not read. If its message is to be looked at
 // again, the caller leaves it with the wait.
-func (w *Worker) inquire(slot uint32, realm *Realm, procedure string, timeout time.Duration, args []any, then func(*reply)) *wait {
+func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, timeout time.Duration, args []any, then func(*reply)) *wait {
 	q := &w.inquiries
 	x := &wait{conn: w.receivers[slot].conn, opening: w.sessions[slot].state == stateOpening, cameAt: w.cameAt, generation: w.review.generation}
 	full := q.full(x)
@@ -112,7 +113,7 @@ func (w *Worker) inquire(slot uint32, realm *Realm, procedure string, timeout ti
 	w.sessions[slot].asking = true
 	w.pause(slot)
 	w.stats.Inquiries++
-	if realm == nil || realm.Index == onDemand || full {
+	if realm == nil || !realm.Opened() || full {
 		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be called: its realm does not exist, or too many requests are waiting"}})
 		return x
 	}
@@ -134,12 +135,12 @@ func (w *Worker) inquire(slot uint32, realm *Realm, procedure string, timeout ti
 }
 
 // internalSession is the session in whose name the router calls in a realm.
-func (w *Worker) internalSession(realm *Realm) uint32 {
+func (w *Worker) internalSession(realm *route.Realm) uint32 {
 	slot, ok := w.inquiries.internal[realm]
 	if !ok {
 		slot = w.newSlot()
-		w.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, &realm.rights.Load().others), state: stateInternal}
-		w.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessage: askBytesMax}
+		w.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
+		w.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessage: route.MaxQueryBytes}
 		w.inquiries.internal[realm] = slot
 	}
 	return slot
@@ -167,7 +168,7 @@ func (w *Worker) onInquiryReply(c *dealer.Call, f *wire.Frame) {
 	w.caller.Close(c)
 	var r reply
 	switch {
-	case len(f.Payload.Raw) > askBytesMax:
+	case len(f.Payload.Raw) > route.MaxQueryBytes:
 		r.failed = "its response is too large"
 	case f.Kind == wire.Error && isOurs(f.URI):
 		r.failed = string(f.URI)

@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -40,8 +41,8 @@ func TestReloadVoidsAnswersUnderWay(t *testing.T) {
 	c.Say(z, `[1,"ruled",`+routertest.AllFeatures+`]`, `[64,1,{},"com.auth.ask"]`, `[64,2,{},"com.auth.new"]`)
 	c.Say(a, `[1,"asked",`+routertest.AllFeatures+`]`)
 	c.Say(a, `[48,1,{},"com.other"]`)
-	c.Nodes[0].Reload([]worker.RealmConfig{{Name: "asked", Roles: map[string]*worker.RoleConfig{
-		auth.RoleAnonymous: {Authorizer: &worker.Authorizer{Procedure: "com.auth.new", Realm: "ruled"}},
+	c.Nodes[0].Reload([]route.RealmConfig{{Name: "asked", Roles: map[string]*route.RoleConfig{
+		auth.RoleAnonymous: {Authorizer: &route.Authorizer{Procedure: "com.auth.new", Realm: "ruled"}},
 	}}})
 	a.Out = nil
 	c.Say(z, `[70,1,{},[{"allow":true,"cache":true}]]`, `[70,2,{},[false]]`)

@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -14,7 +15,7 @@ import (
 
 // invoke hands a call to a session of this worker. When it returns done false, nothing has happened and
 // another callee may be tried. frame is f as it came, nil if it is this worker's own.
-func (w *Worker) invoke(f *wire.Frame, node NodeSlot, frame []byte) (why uint8, done bool) {
+func (w *Worker) invoke(f *wire.Frame, node route.NodeSlot, frame []byte) (why uint8, done bool) {
 	slot, ok := w.sessionByID(f.Session)
 	if !ok {
 		return wire.RefusedGone, false
@@ -25,7 +26,7 @@ func (w *Worker) invoke(f *wire.Frame, node NodeSlot, frame []byte) (why uint8, 
 	}
 	if w.callee.Pending(dealer.Slot(slot)) >= w.sessions[slot].role.Invocations {
 		if !w.draining { // which sets the limit to 0
-			w.stats.Limited[LimitInvocations]++
+			w.stats.Limited[route.LimitInvocations]++
 		}
 		return wire.RefusedBusy, false
 	}
@@ -147,7 +148,7 @@ func (s *session) interruptible() bool {
 }
 
 // slotOf is the caller's or publisher's place on this worker, noSlot if it lives elsewhere.
-func (w *Worker) slotOf(f *wire.Frame, node NodeSlot) uint32 {
+func (w *Worker) slotOf(f *wire.Frame, node route.NodeSlot) uint32 {
 	if node == 0 {
 		if slot, ok := w.sessionByID(f.From.Session); ok {
 			return slot
@@ -262,7 +263,7 @@ func (w *Worker) sendBack(to *dealer.Origin, slot uint32, f *wire.Frame) {
 }
 
 // onCancelFrame interrupts the callee where it can be; a call that was answered meanwhile is not touched.
-func (w *Worker) onCancelFrame(f *wire.Frame, node NodeSlot) {
+func (w *Worker) onCancelFrame(f *wire.Frame, node route.NodeSlot) {
 	v := w.callee.FindByOrigin(uint8(node), f.Worker, f.Call)
 	if v == nil {
 		w.cancelEarly(f, node)

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/hook"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -166,7 +167,7 @@ func (w *Worker) weigh(slot uint32, kind hook.Kind, about, options []byte, paylo
 }
 
 // concerns says whether a hook is asked about that URI in that realm.
-func (w *Worker) concerns(j *Judge, realm *Realm, uri []byte) bool {
+func (w *Worker) concerns(j *Judge, realm *route.Realm, uri []byte) bool {
 	if j.URIs != nil && !w.verdicts.of(verdictKey{j.URIs, auth.Publish, wamp.Exact, wamp.Text(uri)}).Allowed {
 		return false
 	}

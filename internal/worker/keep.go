@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -37,7 +38,7 @@ type start struct {
 }
 
 // keeps reports whether this worker needs a subscription even without a subscriber.
-func (w *Worker) keeps(id uint64) bool { return w.keptByID[id] != nil || w.keeping.count[id] > 0 }
+func (w *Worker) keeps(id uint64) bool { return w.histories.Records(id) || w.keeping.count[id] > 0 }
 
 func (w *Worker) isKept(slot uint32, id uint64) bool {
 	_, kept := w.keeping.by[keeper{id, slot}]
@@ -74,19 +75,19 @@ func (w *Worker) addKeeper(id uint64) (first bool) {
 	if w.keeping.count[id]++; w.keeping.count[id] > 1 {
 		return false
 	}
-	w.proposeKeep(OpKeep, w.topics[id])
+	w.proposeKeep(route.OpKeep, w.topics[id])
 	return true
 }
 
 func (w *Worker) removeKeeper(id uint64) {
 	if w.keeping.count[id]--; w.keeping.count[id] == 0 {
 		delete(w.keeping.count, id)
-		w.proposeKeep(OpUnkeep, w.topics[id])
+		w.proposeKeep(route.OpUnkeep, w.topics[id])
 	}
 }
 
-func (w *Worker) proposeKeep(kind OpKind, t subscription) {
-	w.proposeSession(Op{Kind: kind, Realm: t.realm.Name, Match: t.match, URI: t.topic})
+func (w *Worker) proposeKeep(kind route.OpKind, t subscription) {
+	w.proposeSession(route.Op{Kind: kind, Realm: t.realm.Name, Match: t.match, URI: t.topic})
 }
 
 func (t subscription) key() uint64 {
@@ -112,7 +113,7 @@ func (w *Worker) grant(q *waiter, id uint64, barrier uint32) {
 		w.beginStart(start{waiter: *q, id: id, barrier: barrier})
 		return
 	}
-	w.awaited(q.slot, OpSubscribe, barrier)
+	w.awaited(q.slot, route.OpSubscribe, barrier)
 	w.subscribedWith(q, id)
 }
 
@@ -182,7 +183,7 @@ func (w *Worker) finishStart(s *start) {
 		if r := w.readerOf(s.slot); r != nil {
 			r.Announce()
 		}
-		w.awaited(s.slot, OpSubscribe, s.barrier)
+		w.awaited(s.slot, route.OpSubscribe, s.barrier)
 		w.subscribedWith(&s.waiter, s.id)
 	}
 	if w.removeKeeper(s.id); w.local.Count(s.id) == 0 {
@@ -194,7 +195,7 @@ func (w *Worker) finishStart(s *start) {
 // theirs does not count.
 func (s *session) scope(withRole bool) string {
 	parts := []string{s.realm.Name, "", ""}
-	if s.vouched != byNobody {
+	if s.vouched != route.AuthAnonymous {
 		parts[1] = s.authID
 	}
 	if withRole {

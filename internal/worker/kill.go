@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -42,7 +43,7 @@ func (w *Worker) revokeSubscription(slot uint32, id uint64, reason string) {
 		return
 	}
 	w.tellUnsubscribed(slot, id, reason)
-	w.tellSubscriber(OpUnsubscribed, slot, id)
+	w.tellSubscriber(route.OpUnsubscribed, slot, id)
 	if last {
 		w.unsubscribed(id)
 	}

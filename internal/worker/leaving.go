@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -26,10 +27,10 @@ const (
 
 // leaver is a session that has ended, and what the tables have not been told yet.
 type leaver struct {
-	realm         *Realm
+	realm         *route.Realm
 	session       uint64
 	subscriptions []heldSubscription
-	registrations []Op
+	registrations []route.Op
 }
 
 // heldSubscription is one that a session had; alone says that no other session of this worker did. Its URI is
@@ -44,8 +45,8 @@ type heldSubscription struct {
 // leavers are the sessions that are leaving, the first one first.
 type leavers struct {
 	queue []*leaver
-	last  Op    // of the last step; no Kind: there is nothing to wait for
-	since int64 // when that was proposed
+	last  route.Op // of the last step; no Kind: there is nothing to wait for
+	since int64    // when that was proposed
 }
 
 // letLeave ends what a session holds, at once or in steps. False means that the session counts until the
@@ -78,7 +79,7 @@ func (w *Worker) letLeave(slot uint32) (done bool) {
 	}
 	for s.registrations != 0 {
 		gone := w.removeRegistration(s, &w.registrations.all[s.registrations])
-		l.registrations = append(l.registrations, Op{Kind: OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id})
+		l.registrations = append(l.registrations, route.Op{Kind: route.OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id})
 	}
 	if w.leavers.queue = append(w.leavers.queue, l); len(w.leavers.queue) == 1 {
 		w.leaveIn(1)
@@ -97,7 +98,7 @@ func (w *Worker) leaveOn() {
 		w.leaveIn(leaveLook)
 		return
 	}
-	q.last, q.since = Op{}, w.now
+	q.last, q.since = route.Op{}, w.now
 	l := q.queue[0]
 	for range leaveStep {
 		if n := len(l.registrations); n > 0 {
@@ -113,7 +114,7 @@ func (w *Worker) leaveOn() {
 		l.subscriptions = l.subscriptions[1:]
 	}
 	if len(l.registrations)+len(l.subscriptions) == 0 {
-		w.proposeSession(Op{Kind: OpSessionOver, Realm: l.realm.Name, Session: l.session})
+		w.proposeSession(route.Op{Kind: route.OpSessionOver, Realm: l.realm.Name, Session: l.session})
 		q.queue[0] = nil
 		if q.queue = q.queue[1:]; len(q.queue) == 0 {
 			q.queue = nil
@@ -126,7 +127,7 @@ func (w *Worker) leaveOn() {
 
 func (w *Worker) giveBackSubscription(l *leaver, h *heldSubscription) {
 	if h.what != nil && !wamp.Reserved(wamp.Octets(h.what.topic)) {
-		w.proposeSession(Op{Kind: OpUnsubscribed, Realm: l.realm.Name, Match: h.what.match, URI: h.what.topic, Session: l.session})
+		w.proposeSession(route.Op{Kind: route.OpUnsubscribed, Realm: l.realm.Name, Match: h.what.match, URI: h.what.topic, Session: l.session})
 	}
 	t, known := w.topics[h.id]
 	if h.kept {
@@ -137,7 +138,7 @@ func (w *Worker) giveBackSubscription(l *leaver, h *heldSubscription) {
 		return
 	}
 	if w.unsubscribed(h.id); !w.keeps(h.id) {
-		w.leavers.last = Op{Kind: OpUnsubscribe, Realm: l.realm.Name, Match: t.match, URI: t.topic}
+		w.leavers.last = route.Op{Kind: route.OpUnsubscribe, Realm: l.realm.Name, Match: t.match, URI: t.topic}
 	}
 }
 
@@ -152,16 +153,16 @@ func (w *Worker) tidy() {
 }
 
 // carriedOut says whether the tables show a change that this worker has proposed.
-func (w *Worker) carriedOut(op *Op) bool {
+func (w *Worker) carriedOut(op *route.Op) bool {
 	realm := w.config.Realms.Get(op.Realm)
 	if realm == nil { // freed
 		return true
 	}
 	switch op.Kind {
-	case OpUnsubscribe:
+	case route.OpUnsubscribe:
 		e := realm.Cell.Load().Broker.Get(broker.Key{Match: op.Match, Topic: op.URI})
 		return e == nil || e.Workers&w.me == 0
-	case OpUnregister:
+	case route.OpUnregister:
 		r := realm.Cell.Load().Dealer.Get(dealer.Key{Match: op.Match, Procedure: op.URI})
 		return r.Callee(0, op.Session) == nil
 	}

@@ -21,16 +21,6 @@ const (
 	answerCostMax = int64(time.Second)
 )
 
-// Made is the answer with its payload.
-func (a Answer) Made() Answer {
-	if a.Make == nil {
-		return a
-	}
-	made := a.Make()
-	made.Incomplete, made.SaysSo = made.Incomplete || a.Incomplete, a.SaysSo
-	return made
-}
-
 // queueUp does not read a session that asks for a second long answer before it has the first: closeCall lets
 // it go on.
 func (w *Worker) queueUp(slot uint32, c *dealer.Call) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
 )
 
 // What a worker measures beside its plain counters: how long calls and joins take, and what happens in each
@@ -55,6 +56,6 @@ type RealmStats struct {
 }
 
 // countersOf are those of the realm, or those that all further realms have in common.
-func (w *Worker) countersOf(r *Realm) *RealmStats {
+func (w *Worker) countersOf(r *route.Realm) *RealmStats {
 	return &w.stats.Realms[min(uint(r.Index), RealmsCounted)]
 }

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -23,7 +24,7 @@ func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, strea
 	s := &w.sessions[slot]
 	at := len(w.arena)
 	w.arena = wire.AppendUnnumbered(w.arena, f)
-	p := w.openProposal(s.realm, proposalKey{}, Op{Kind: OpRetain, Realm: s.realm.Name, Session: s.id, Element: string(w.arena[at:])})
+	p := w.openProposal(s.realm, proposalKey{}, route.Op{Kind: route.OpRetain, Realm: s.realm.Name, Session: s.id, Element: string(w.arena[at:])})
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
 	p.retain = &requiredRetain{&wait{conn: w.receivers[slot].conn}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
 	w.inquiries.begin(slot, p.retain.wait)
@@ -33,7 +34,7 @@ func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, strea
 }
 
 // onRetainApplied delivers or refuses the publication. A retained event is delivered even if its session has ended.
-func (w *Worker) onRetainApplied(p *proposal, reached Limit) {
+func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 	q, r, f := p.waiting[0], p.retain, &w.last
 	if err := f.Parse(wamp.Octets(p.op.Element)); err != nil {
 		panic("worker: cannot parse a frame that this worker wrote: " + err.Error())
@@ -43,7 +44,7 @@ func (w *Worker) onRetainApplied(p *proposal, reached Limit) {
 		slot = noSlot
 	}
 	respond := slot != noSlot && r.acknowledge
-	if reached == NoLimit {
+	if reached == route.NoLimit {
 		if f.Filter.Sort(); r.stream != nil {
 			r.stream.Stamp(w.now, f, r.n)
 		}
@@ -65,12 +66,12 @@ func (w *Worker) onRetainApplied(p *proposal, reached Limit) {
 	}
 }
 
-func whyNotRetained(reached Limit) (uri, why string) {
+func whyNotRetained(reached route.Limit) (uri, why string) {
 	const refused = "the event cannot be retained, so it was not delivered (options.x_retain_required): "
 	switch reached {
-	case LimitRetainedSize:
+	case route.LimitRetainedSize:
 		return wamp.ErrPayloadSizeExceeded, refused + "retained events are limited to 28 KiB; send a smaller event"
-	case LimitRetainedTotal:
+	case route.LimitRetainedTotal:
 		why = "the cluster's memory for retained events is exhausted"
 	default:
 		why = "the realm has reached its limit for retained events"

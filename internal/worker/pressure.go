@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -23,7 +24,7 @@ type episode struct {
 // sender is a publisher or caller that waits; node and worker tell where it lives.
 type sender struct {
 	session uint64
-	node    NodeSlot
+	node    route.NodeSlot
 	here    bool // on this worker
 }
 
@@ -93,7 +94,7 @@ func (w *Worker) reads(slot uint32) bool {
 
 // hold makes the sender of f wait for a receiver that is congested. slot is the sender's place, noSlot if it
 // lives elsewhere.
-func (w *Worker) hold(receiver uint32, f *wire.Frame, slot uint32, node NodeSlot) {
+func (w *Worker) hold(receiver uint32, f *wire.Frame, slot uint32, node route.NodeSlot) {
 	// the node itself does not wait
 	if w.receivers[receiver].flags&(congested|slow) != congested || receiver == slot || f.From.Session == 0 {
 		return
@@ -368,7 +369,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 // onNodePaused takes a link's level; the word that it is full comes again as long as it moves. Nobody waits
 // for a node that is lost, since that may take long: what is sent to it meanwhile gathers in the link's
 // window, whose bound decides.
-func (w *Worker) onNodePaused(node NodeSlot, on bool) {
+func (w *Worker) onNodePaused(node route.NodeSlot, on bool) {
 	if node == 0 || int(node) >= broker.MaxNodes {
 		return
 	}

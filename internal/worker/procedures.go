@@ -1,6 +1,9 @@
 package worker
 
-import "kleeblatt/dealer"
+import (
+	"kleeblatt/dealer"
+	"kleeblatt/internal/route"
+)
 
 const (
 	// proceduresKept is how many procedures a worker remembers, one for each place that their names may have:
@@ -16,7 +19,7 @@ const (
 type procedures [proceduresKept]procedure
 
 type procedure struct {
-	realm   *Realm
+	realm   *route.Realm
 	version uint64 // of the realm's snapshot, see matchCache
 	uri     []byte
 	r       *dealer.Registration
@@ -28,7 +31,7 @@ func (p *procedures) at(uri []byte) *procedure {
 }
 
 // known is the registration of a procedure that is remembered, nil if it is not.
-func (w *Worker) known(realm *Realm, uri []byte) *dealer.Registration {
+func (w *Worker) known(realm *route.Realm, uri []byte) *dealer.Registration {
 	if len(uri) == 0 {
 		return nil
 	}
@@ -40,7 +43,7 @@ func (w *Worker) known(realm *Realm, uri []byte) *dealer.Registration {
 }
 
 // match finds the registration of a valid procedure that is not reserved, and remembers it.
-func (w *Worker) match(realm *Realm, uri []byte) *dealer.Registration {
+func (w *Worker) match(realm *route.Realm, uri []byte) *dealer.Registration {
 	if r := w.known(realm, uri); r != nil {
 		return r
 	}

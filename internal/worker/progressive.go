@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -181,7 +182,7 @@ func (w *Worker) sendFurther(c *dealer.Call, f *wire.Frame, more bool, p codec.P
 }
 
 // onAccept goes on with a progressive call.
-func (w *Worker) onAccept(f *wire.Frame, node NodeSlot) {
+func (w *Worker) onAccept(f *wire.Frame, node route.NodeSlot) {
 	if c := w.callOf(f, node); c != nil {
 		w.accepted(c.ID)
 	}
@@ -189,7 +190,7 @@ func (w *Worker) onAccept(f *wire.Frame, node NodeSlot) {
 
 // invokeFurther gives the callee a further part of a call, under the first one's id and with its details. The
 // call may be over here and its caller not know yet.
-func (w *Worker) invokeFurther(f *wire.Frame, node NodeSlot) {
+func (w *Worker) invokeFurther(f *wire.Frame, node route.NodeSlot) {
 	v := w.callee.FindByOrigin(uint8(node), f.Worker, f.Call)
 	if v == nil || !v.Progressive || v.Interrupted {
 		w.stats.ProgressLate++

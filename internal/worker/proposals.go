@@ -4,20 +4,22 @@ import (
 	"slices"
 
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
 // proposal is a change that the tables have not answered yet.
 type proposal struct {
 	token   uint64
-	op      Op
+	op      route.Op
 	key     proposalKey  // of subscriptions
 	waiting []waiter     // who gets the answer; one of registrations
 	early   []*earlyCall // calls that wait for the REGISTERED
-	history *keptHistory
+	history *history.Log
 	retain  *requiredRetain
-	realm   *Realm // pinned
-	bytes   int    // reserved in the budget of the tables
+	realm   *route.Realm // pinned
+	bytes   int          // reserved in the budget of the tables
 }
 
 // waiter is a request that waits for the answer. The session may be gone by then.
@@ -25,9 +27,9 @@ type waiter struct {
 	slot     uint32
 	session  uint64
 	request  uint64
-	role     *role // under which the request was authorized
-	retained bool  // it wants the retained events as well
-	keep     bool  // it wants the topic to be kept
+	role     *route.Role // under which the request was authorized
+	retained bool        // it wants the retained events as well
+	keep     bool        // it wants the topic to be kept
 	newest   uint32
 }
 
@@ -68,22 +70,22 @@ func (p *proposals) waits(k proposalKey) bool { return p.byKey[k].count > 0 }
 
 // openProposal makes a proposal in a realm that is pinned already, and reserves the memory of its entry until the
 // cluster loop has charged it.
-func (w *Worker) openProposal(realm *Realm, k proposalKey, op Op) *proposal {
+func (w *Worker) openProposal(realm *route.Realm, k proposalKey, op route.Op) *proposal {
 	p := w.proposals.open(k, op)
 	switch op.Kind {
-	case OpSubscribe:
-		p.bytes = entryCost(interestBytes, op.Realm, op.Match, op.URI)
-	case OpRegister:
-		p.bytes = entryCost(registrationBytes, op.Realm, op.Match, op.URI)
+	case route.OpSubscribe:
+		p.bytes = route.InterestCost(op.Realm, op.Match, op.URI)
+	case route.OpRegister:
+		p.bytes = route.RegistrationCost(op.Realm, op.Match, op.URI)
 	}
 	p.realm = realm
-	realm.pin()
+	realm.Pin()
 	w.config.Realms.Tables.Add(p.bytes)
 	return p
 }
 
 // open makes a proposal. k counts for subscriptions.
-func (p *proposals) open(k proposalKey, op Op) *proposal {
+func (p *proposals) open(k proposalKey, op route.Op) *proposal {
 	p.token++
 	x := p.spare
 	if p.spare = nil; x == nil {
@@ -91,7 +93,7 @@ func (p *proposals) open(k proposalKey, op Op) *proposal {
 	}
 	x.token, x.op, x.key = p.token, op, k
 	p.byToken[x.token] = x
-	if op.Kind == OpSubscribe {
+	if op.Kind == route.OpSubscribe {
 		all := p.byKey[k]
 		if all.count++; op.Barrier == 0 && !op.Keep { // others do not wait for that
 			all.shared = x
@@ -105,7 +107,7 @@ func (p *proposals) open(k proposalKey, op Op) *proposal {
 func (p *proposals) take(token uint64) *proposal {
 	x := p.byToken[token]
 	delete(p.byToken, token)
-	if x == nil || x.op.Kind != OpSubscribe {
+	if x == nil || x.op.Kind != route.OpSubscribe {
 		return x
 	}
 	all := p.byKey[x.key]
@@ -136,12 +138,12 @@ func (w *Worker) onApplied(in *Input) {
 	}
 	w.config.Realms.Tables.Add(-p.bytes)
 	switch p.op.Kind {
-	case OpSubscribe:
+	case route.OpSubscribe:
 		w.onSubscribeApplied(p, in)
-	case OpKeepsApplied:
+	case route.OpKeepsApplied:
 		w.onKeepsApplied(&p.waiting[0])
-	case OpRetain:
-		w.onRetainApplied(p, Limit(in.Level))
+	case route.OpRetain:
+		w.onRetainApplied(p, route.Limit(in.Level))
 	default:
 		w.onRegisterApplied(p, in)
 		w.releaseEarly(p)
@@ -160,14 +162,14 @@ func (w *Worker) leaveAll(slot uint32) {
 	}
 	var tokens []uint64
 	for token, p := range w.proposals.byToken {
-		if p.op.Kind == OpRegister && p.waiting[0].slot == slot && p.waiting[0].session == s.id {
+		if p.op.Kind == route.OpRegister && p.waiting[0].slot == slot && p.waiting[0].session == s.id {
 			tokens = append(tokens, token)
 		}
 	}
 	slices.Sort(tokens)
 	for _, token := range tokens {
 		op := w.proposals.byToken[token].op
-		op.Kind = OpLeave
+		op.Kind = route.OpLeave
 		w.propose(op, 0)
 	}
 }

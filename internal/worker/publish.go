@@ -5,6 +5,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -154,12 +155,12 @@ func (w *Worker) failPublish(slot uint32, m *codec.Message, acknowledge bool, ur
 }
 
 // onPublishFrame delivers to this worker's receivers what a session of another worker published.
-func (w *Worker) onPublishFrame(node NodeSlot, f *wire.Frame) {
+func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
 	if w.streak.frameGoesOn(f) {
 		w.sendAll(f, w.streak.realm, w.streak.to)
 		return
 	}
-	realm := w.config.Realms.get(f.Realm)
+	realm := w.config.Realms.Get(wamp.Text(f.Realm))
 	if realm == nil {
 		return
 	}
@@ -181,9 +182,9 @@ func (w *Worker) onPublishFrame(node NodeSlot, f *wire.Frame) {
 func (s *session) discloses(o *codec.Options) (disclose, allowed bool) {
 	asks := o.Has&codec.OptDiscloseMe != 0 && o.DiscloseMe
 	switch s.realm.Disclosure {
-	case DiscloseAlways:
+	case route.DiscloseAlways:
 		return true, true
-	case DiscloseNever:
+	case route.DiscloseNever:
 		return false, !asks
 	}
 	return asks, true

@@ -3,7 +3,7 @@ package worker_test
 import (
 	"testing"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"

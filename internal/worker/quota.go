@@ -2,27 +2,12 @@ package worker
 
 import (
 	"strconv"
-	"sync/atomic"
 	"time"
 
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
-
-// SessionLimits bounds what the sessions of a role, or of a realm, may use. If a field is zero, that of the
-// realm counts, and then that of the node.
-type SessionLimits struct {
-	Sessions      int // open on this node at a time: of the realm, or of the role in a realm
-	Subscriptions int // per session, like all that follow
-	Registrations int
-	Calls         int // pending
-	Invocations   int // pending
-	MessageBytes  int
-	// messages per second that a session may send in the long run; one that changes the tables counts for
-	// tableWeight
-	Rate  int
-	Burst int // that it may be ahead of its rate; zero: one second's
-}
 
 const (
 	// tableWeight is what a message counts for that changes the tables: every node hears of it.
@@ -34,42 +19,23 @@ const (
 
 // quota is a role, and what each of its sessions may use on this worker: all zero fields are filled in.
 type quota struct {
-	*role
-	SessionLimits        // MessageBytes is the node's, which the transport holds sessions to
-	longest       int    // message that is carried out, bytes
-	trust         uint32 // see identity
-	generation    uint32 // see review
-	cost, ahead   int64  // of a message, and what a session may be ahead; ns, 0: there is no rate
-}
-
-// or fills the zero fields in.
-func (l SessionLimits) or(d SessionLimits) SessionLimits {
-	for _, f := range [...]struct {
-		v *int
-		d int
-	}{
-		{&l.Subscriptions, d.Subscriptions}, {&l.Registrations, d.Registrations}, {&l.Calls, d.Calls}, {&l.Invocations, d.Invocations},
-		{&l.MessageBytes, d.MessageBytes},
-	} {
-		if *f.v == 0 {
-			*f.v = f.d
-		}
-	}
-	if l.Rate == 0 { // a burst goes with its rate
-		l.Rate, l.Burst = d.Rate, d.Burst
-	}
-	return l
+	*route.Role
+	route.SessionLimits        // MessageBytes is the node's, which the transport holds sessions to
+	longest             int    // message that is carried out, bytes
+	trust               uint32 // see identity
+	generation          uint32 // see review
+	cost, ahead         int64  // of a message, and what a session may be ahead; ns, 0: there is no rate
 }
 
 // quotaOf is the quota of a role, made when its first session comes.
-func (w *Worker) quotaOf(realm *Realm, r *role) *quota {
+func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *quota {
 	q := w.quotas[r]
 	if q == nil {
-		node := SessionLimits{
+		node := route.SessionLimits{
 			Subscriptions: w.limits.Subscriptions, Registrations: w.limits.Registrations, Calls: w.limits.Calls,
 			Invocations: w.limits.Invocations, MessageBytes: w.limits.MessageBytes, Rate: w.limits.Rate, Burst: w.limits.Burst,
 		}
-		q = &quota{role: r, generation: w.review.generation, SessionLimits: r.Limits.or(realm.Limits).or(node)}
+		q = &quota{Role: r, generation: w.review.generation, SessionLimits: r.Limits.Or(realm.Limits).Or(node)}
 		if r.Trust != nil {
 			q.trust = min(*r.Trust, wire.TrustMax) + 1
 		}
@@ -84,31 +50,6 @@ func (w *Worker) quotaOf(realm *Realm, r *role) *quota {
 		w.quotas[r] = q
 	}
 	return q
-}
-
-// enter counts a session in, if its realm and its role have room for it.
-func (r *role) enter(realm *Realm) bool {
-	if !countIn(&realm.sessions, realm.Limits.Sessions) {
-		return false
-	}
-	if !countIn(&r.sessions, r.Limits.Sessions) {
-		realm.sessions.Add(-1)
-		return false
-	}
-	return true
-}
-
-func (r *role) leave(realm *Realm) {
-	realm.sessions.Add(-1)
-	r.sessions.Add(-1)
-}
-
-func countIn(n *atomic.Int64, most int) bool {
-	if n.Add(1) > int64(most) && most > 0 {
-		n.Add(-1)
-		return false
-	}
-	return true
 }
 
 // charge counts a message against its session's rate: a token bucket, kept as the time at which it will be

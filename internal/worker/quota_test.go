@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -256,14 +257,14 @@ func TestLongAnswersCost(t *testing.T) {
 		in := worker.Input{Kind: worker.InMessage, Now: c.now, Conn: c.conn, Bytes: fmt.Appendf(nil, `[48,%d,{},"wamp.session.list"]`, request)}
 		for _, e := range c.Worker.Step(&in, nil) {
 			switch e.Kind {
-			case worker.FxAsk:
+			case worker.FxQuery:
 				token = e.Token
 			case worker.FxPause:
 				c.paused = true
 			}
 		}
 		raw := []byte(`"` + strings.Repeat("x", bytes) + `"`)
-		c.step(worker.Input{Kind: worker.InAnswer, Token: token, Answer: &worker.Answer{Payload: codec.Payload{N: 1, Raw: raw}}})
+		c.step(worker.Input{Kind: worker.InResponse, Token: token, Response: &route.Response{Payload: codec.Payload{N: 1, Raw: raw}}})
 	}
 	lists := 0
 	for range 100 { // ten seconds

@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -78,7 +79,7 @@ func (w *Worker) tooLate(ms uint64) string {
 }
 
 // whyNoTopic says why no client can publish to a topic of that name.
-func (w *Worker) whyNoTopic(uri []byte, realm *Realm) string {
+func (w *Worker) whyNoTopic(uri []byte, realm *route.Realm) string {
 	if validURI(uri, wamp.Exact, realm.StrictURI) {
 		return reserved
 	}

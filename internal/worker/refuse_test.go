@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -77,23 +77,6 @@ func TestAbortsNameTheThing(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s is answered by %s, without %s", c.hello, got, c.want)
-		}
-	}
-}
-
-// What the meta API does not find, it names.
-func TestMissingIsNamed(t *testing.T) {
-	for _, c := range []struct {
-		q         worker.Ask
-		err, want string
-	}{
-		{worker.Ask{Kind: worker.AskSession, Realm: "r", Session: 5}, wamp.ErrNoSuchSession, `realm "r" has no session 5`},
-		{worker.Ask{Kind: worker.AskRemoveCallee, Session: 5, ID: 7}, wamp.ErrNoSuchSession, "session 5 does not have registration 7"},
-		{worker.Ask{Kind: worker.AskRemoveSubscriber, Session: 5, ID: 7}, wamp.ErrNoSuchSession, "session 5 does not have subscription 7"},
-		{worker.Ask{Kind: worker.AskEvents, Realm: "r", ID: 7}, wamp.ErrNoSuchSubscription, `realm "r" has no subscription 7`},
-	} {
-		if got := c.q.Missing(c.err); got != c.want {
-			t.Errorf("%+v: %s, want %s", c.q, got, c.want)
 		}
 	}
 }

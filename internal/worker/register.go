@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -164,7 +165,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		return
 	}
 	disclose := o.Has&codec.OptDiscloseCaller != 0 && o.DiscloseCaller
-	if disclose && s.realm.Disclosure == DiscloseNever {
+	if disclose && s.realm.Disclosure == route.DiscloseNever {
 		refuse(wamp.ErrDiscloseMeDisallowed, noDisclosure)
 		return
 	}
@@ -179,7 +180,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		return
 	}
 	if int(s.registered)+w.proposals.of[slot].registrations >= s.role.Registrations {
-		w.stats.Limited[LimitRegistrations]++
+		w.stats.Limited[route.LimitRegistrations]++
 		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, which is the limit (limits.registrations)"))
 		return
 	}
@@ -187,12 +188,12 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		refuse(wamp.ErrUnavailable, unansweredText)
 		return
 	}
-	if !w.mayAddEntry(slot, entryCost(registrationBytes, s.realm.Name, match, wamp.Text(m.URI)), false) {
+	if !w.mayAddEntry(slot, route.RegistrationCost(s.realm.Name, match, wamp.Text(m.URI)), false) {
 		refuse(wamp.ErrUnavailable, tablesFullText)
 		return
 	}
-	op := Op{
-		Kind: OpRegister, Realm: s.realm.Name, Match: match, URI: strings.Clone(wamp.Text(m.URI)),
+	op := route.Op{
+		Kind: route.OpRegister, Realm: s.realm.Name, Match: match, URI: strings.Clone(wamp.Text(m.URI)),
 		Session: s.id, Invoke: invoke, DiscloseCaller: disclose, Barrier: barrier, Owner: owner,
 		// TMO-05: the dealer times calls of callees that have not announced call timeouts.
 		ForwardTimeout: o.Has&codec.OptForwardTimeout != 0 && o.ForwardTimeout && s.roles.CalleeFeatures&wamp.FeatureCallTimeout != 0,
@@ -202,11 +203,11 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
 	p := w.openProposal(s.realm, proposalKey{}, op)
-	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role})
+	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role})
 	if op.Owner != "" || op.ForceReregister {
 		w.early.expect(p)
 	}
-	w.await(slot, OpRegister, barrier)
+	w.await(slot, route.OpRegister, barrier)
 	w.propose(op, p.token)
 }
 
@@ -214,8 +215,8 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 // user of the configuration, and its role's rules have to allow it. An earlier answer of an authorizer does
 // not count.
 func (w *Worker) mayDecide(s *session, match wamp.Match, uri string) bool {
-	if s.vouched == byConfiguration && !s.role.ruled() ||
-		!w.config.Realms.policy.Load().guards(s.realm.Name, match, uri) {
+	if s.vouched == route.AuthStatic && !s.role.Restricted() ||
+		!w.config.Realms.Policy().Guards(s.realm.Name, match, uri) {
 		return true
 	}
 	if s.role.Rules == nil {
@@ -226,7 +227,7 @@ func (w *Worker) mayDecide(s *session, match wamp.Match, uri string) bool {
 }
 
 // whyNotRegistered says what a refusal of the tables means.
-func whyNotRegistered(op *Op, err string) string {
+func whyNotRegistered(op *route.Op, err string) string {
 	switch {
 	case err == wamp.ErrUnavailable:
 		return "too many registrations on this node are waiting for other nodes; retry in a second, and send fewer at a time"
@@ -247,13 +248,13 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 	q := &p.waiting[0]
 	if !w.stillThere(q) {
 		if in.Err == "" {
-			p.op.Kind = OpUnregister
+			p.op.Kind = route.OpUnregister
 			w.propose(p.op, 0)
 		}
 		return
 	}
 	s := &w.sessions[q.slot]
-	w.awaited(q.slot, OpRegister, p.op.Barrier)
+	w.awaited(q.slot, route.OpRegister, p.op.Barrier)
 	if in.Err != "" {
 		why := whyNotRegistered(&p.op, in.Err)
 		if w.registrations.get(q.slot, in.ID) != nil {
@@ -265,7 +266,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 	if why := w.whyRevokedInFlight(q, &p.op); why != "" {
 		w.stats.NotAuthorized[auth.Register]++
 		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), wamp.ErrNotAuthorized, why)
-		p.op.Kind = OpUnregister
+		p.op.Kind = route.OpUnregister
 		w.propose(p.op, 0)
 		return
 	}
@@ -328,7 +329,7 @@ func (w *Worker) removeRegistration(s *session, x *registration) registration {
 func (w *Worker) unregister(slot uint32, x *registration) {
 	s := &w.sessions[slot]
 	gone := w.removeRegistration(s, x)
-	w.propose(Op{Kind: OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id}, 0)
+	w.propose(route.Op{Kind: route.OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id}, 0)
 }
 
 // unregisterAll takes everything that the session registered, the newest first.

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -103,8 +104,8 @@ func (w *Worker) sendRetained(slot uint32, id uint64, match wamp.Match, e *broke
 }
 
 // retain has a publication kept for those who subscribe later.
-func (w *Worker) retain(f *wire.Frame, realm *Realm) {
+func (w *Worker) retain(f *wire.Frame, realm *route.Realm) {
 	at := len(w.arena)
 	w.arena = wire.AppendUnnumbered(w.arena, f)
-	w.proposeSession(Op{Kind: OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:])})
+	w.proposeSession(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:])})
 }

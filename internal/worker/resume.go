@@ -7,6 +7,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -242,7 +243,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 		return
 	}
 	w.keeping.unapplied++
-	proposal := w.openProposal(w.sessions[slot].realm, proposalKey{}, Op{Kind: OpKeepsApplied})
+	proposal := w.openProposal(w.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpKeepsApplied})
 	proposal.waiting = append(proposal.waiting, waiter{slot: slot, session: w.sessions[slot].id})
 	w.propose(proposal.op, proposal.token)
 }

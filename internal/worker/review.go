@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -95,7 +96,7 @@ func (w *Worker) refresh(slot uint32) {
 	s, generation := &w.sessions[slot], w.review.generation
 	switch s.state {
 	case stateInternal:
-		s.role = w.quotaOf(s.realm, &s.realm.rights.Load().others)
+		s.role = w.quotaOf(s.realm, s.realm.DefaultRole())
 	case stateOpening:
 		x, challenged := w.exchanges[slot]
 		if challenged && x.generation != generation || s.asking && w.inquiries.waits[slot].generation != generation {
@@ -110,26 +111,38 @@ func (w *Worker) refresh(slot uint32) {
 }
 
 func (w *Worker) refreshOpen(slot uint32) {
-	s, p := &w.sessions[slot], w.config.Realms.policy.Load()
+	s, p := &w.sessions[slot], w.config.Realms.Policy()
 	was := s.role
-	s.role = w.quotaOf(s.realm, s.realm.rights.Load().role(s.authRole))
-	was.sessions.Add(-1)
-	s.role.sessions.Add(1)
-	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.role}}
+	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
+	was.MoveSession(s.role.Role)
+	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.Role}}
 	w.revokeTestaments(&a.waiter)
-	if why := p.whyRevoked(s, w.originOf(slot)); why != "" {
+	if why := whyRevoked(p, s, w.originOf(slot)); why != "" {
 		w.endRevoked(slot, why)
 		return
 	}
 	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
 		a.registrations = append(a.registrations, w.registrations.all[at].id)
 	}
-	if s.role.ruled() && !p.keepsGrants() {
+	if s.role.Restricted() && !p.KeepsGrants() {
 		a.subscriptions = w.subscriptionsOf(slot)
 	}
 	if len(a.registrations)+len(a.subscriptions) > 0 {
 		w.review.audits = append(w.review.audits, a)
 	}
+}
+
+// whyRevoked returns why a session could no longer log in with its identity, or "" if it could.
+func whyRevoked(p *route.Policy, s *session, origin auth.Origin) string {
+	switch {
+	case !p.Allows(s.realm.Name, s.authID, s.authRole, s.vouched):
+		return "this user is no longer allowed in this realm, or its role has changed"
+	case s.realm.CurrentAuth().Accepts(origin):
+		return ""
+	case s.vouched == route.AuthToken:
+		return "this realm no longer accepts this session's token; log in again with a new one"
+	}
+	return "this user can no longer log in: the realm no longer has an authenticator for its method"
 }
 
 // subscriptionsOf returns the ids of a session's subscriptions, including those to session topics.
@@ -167,8 +180,8 @@ func (w *Worker) auditNext(a *audit) bool {
 // stillAllowed reports whether the current rules of a session allow what it was granted under q.role. It never calls an
 // authorizer: a grant that the rules leave to an authorizer stays if an authorizer had made it.
 func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri string) bool {
-	now := w.sessions[q.slot].role.role
-	if now == q.role || !now.ruled() || w.config.Realms.policy.Load().keepsGrants() {
+	now := w.sessions[q.slot].role.Role
+	if now == q.role || !now.Restricted() || w.config.Realms.Policy().KeepsGrants() {
 		return true
 	}
 	v := w.verdictOf(now, a, match, uri)
@@ -179,7 +192,7 @@ func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri st
 		now.Authorizer != nil && q.role.Authorizer != nil && w.verdictOf(q.role, a, match, uri).Silent
 }
 
-func (w *Worker) verdictOf(r *role, a auth.Action, match wamp.Match, uri string) auth.Verdict {
+func (w *Worker) verdictOf(r *route.Role, a auth.Action, match wamp.Match, uri string) auth.Verdict {
 	if r.Rules == nil {
 		return auth.Verdict{Silent: true}
 	}
@@ -191,7 +204,7 @@ func (w *Worker) auditRegistration(q *waiter, id uint64) {
 	if x == nil || w.mayDecide(s, x.match, x.uri) && w.stillAllowed(q, auth.Register, x.match, x.uri) {
 		return
 	}
-	if s.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && !w.config.Realms.policy.Load().keepsGrants() {
+	if s.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && !w.config.Realms.Policy().KeepsGrants() {
 		w.endRevoked(q.slot, "this session may no longer register "+wamp.Quoted(x.uri)+
 			", and its client does not support registration_revocation")
 		return
@@ -234,13 +247,13 @@ func (w *Worker) refuseRevoked(q *waiter, match wamp.Match, topic string, barrie
 		return
 	}
 	w.stats.NotAuthorized[auth.Subscribe]++
-	w.awaited(q.slot, OpSubscribe, barrier)
+	w.awaited(q.slot, route.OpSubscribe, barrier)
 	w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(topic), wamp.ErrNotAuthorized, revokedInFlight)
 	q.session = 0
 }
 
 // whyRevokedInFlight returns why a reload forbids a REGISTER that was in flight, or "" if it does not.
-func (w *Worker) whyRevokedInFlight(q *waiter, op *Op) string {
+func (w *Worker) whyRevokedInFlight(q *waiter, op *route.Op) string {
 	switch {
 	case !w.mayDecide(&w.sessions[q.slot], op.Match, op.URI):
 		return decides
@@ -270,7 +283,7 @@ func (w *Worker) revokeTestaments(q *waiter) {
 			}
 			w.review.budget -= revokeCost
 			l.bytes -= len(element)
-			w.proposeSession(Op{Kind: OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: element})
+			w.proposeSession(route.Op{Kind: route.OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: element})
 		}
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -18,16 +19,16 @@ const revocable = `[1,"r",{"roles":{"caller":{},"subscriber":{"features":{"subsc
 var allActions = auth.Of(auth.Call, auth.Register, auth.Publish, auth.Subscribe)
 
 // allowing returns a role that may do everything below these prefixes.
-func allowing(prefixes ...string) *worker.RoleConfig {
+func allowing(prefixes ...string) *route.RoleConfig {
 	var rules []auth.Rule
 	for _, p := range prefixes {
 		rules = append(rules, auth.Rule{URI: p, Match: wamp.Prefix, Allow: allActions})
 	}
-	return &worker.RoleConfig{Rules: routertest.Rules(rules...)}
+	return &route.RoleConfig{Rules: routertest.Rules(rules...)}
 }
 
-func realmWith(anonymous *worker.RoleConfig) []worker.RealmConfig {
-	return []worker.RealmConfig{{Name: "r", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: anonymous}}}
+func realmWith(anonymous *route.RoleConfig) []route.RealmConfig {
+	return []route.RealmConfig{{Name: "r", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: anonymous}}}
 }
 
 func joined(c *routertest.Cluster, msgs ...string) *routertest.Client {
@@ -76,7 +77,7 @@ func TestReloadRevokesGrants(t *testing.T) {
 func TestReloadRevokesDeniedSessionTopic(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := joined(c, revocable, `[32,1,{},"`+wamp.TopicPosition+`"]`, `[32,2,{},"`+wamp.TopicLarge+`"]`)
-	c.Nodes[0].Reload(realmWith(&worker.RoleConfig{Rules: routertest.Rules(auth.Rule{URI: wamp.TopicLarge, Deny: allActions})}))
+	c.Nodes[0].Reload(realmWith(&route.RoleConfig{Rules: routertest.Rules(auth.Rule{URI: wamp.TopicLarge, Deny: allActions})}))
 	wantOnly(t, a, `[35,0,{`, wamp.ErrNotAuthorized)
 }
 
@@ -107,18 +108,18 @@ func TestReloadDiscardsForbiddenTestaments(t *testing.T) {
 }
 
 func TestReloadDoesNotCallAuthorizers(t *testing.T) {
-	withAuthorizer := func(r *worker.RoleConfig) []worker.RealmConfig {
-		r.Authorizer = &worker.Authorizer{Procedure: "auth.may"}
+	withAuthorizer := func(r *route.RoleConfig) []route.RealmConfig {
+		r.Authorizer = &route.Authorizer{Procedure: "auth.may"}
 		return realmWith(r)
 	}
 	for name, x := range map[string]struct {
-		after   []worker.RealmConfig
+		after   []route.RealmConfig
 		revoked int
 	}{
 		"same rules":         {withAuthorizer(allowing("auth.", "shop.")), 0},
 		"rule removed":       {withAuthorizer(allowing("auth.")), 1},
 		"authorizer removed": {realmWith(allowing("auth.", "shop.")), 1},
-		"rule denies": {withAuthorizer(&worker.RoleConfig{Rules: routertest.Rules(
+		"rule denies": {withAuthorizer(&route.RoleConfig{Rules: routertest.Rules(
 			auth.Rule{Match: wamp.Prefix, Allow: allActions}, auth.Rule{URI: "hr.pay", Deny: allActions})}), 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,14 +5,15 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
 
 // whoDecides is a realm that asks com.app.who about clients, and com.app.may about what those of a role may
 // do.
-func whoDecides(t *testing.T, roles map[string]*worker.RoleConfig) []worker.RealmConfig {
+func whoDecides(t *testing.T, roles map[string]*route.RoleConfig) []route.RealmConfig {
 	t.Helper()
 	who, err := auth.NewRealm(auth.RealmConfig{
 		Name: "r", Anonymous: true, Authenticators: []*auth.Authenticator{{Procedure: "com.app.who", Methods: []string{auth.MethodTicket}}},
@@ -21,20 +22,20 @@ func whoDecides(t *testing.T, roles map[string]*worker.RoleConfig) []worker.Real
 		t.Fatal(err)
 	}
 	if roles == nil {
-		roles = map[string]*worker.RoleConfig{}
+		roles = map[string]*route.RoleConfig{}
 	}
-	roles["asked"] = &worker.RoleConfig{Authorizer: &worker.Authorizer{Procedure: "com.app.may"}}
-	return []worker.RealmConfig{{Name: "r", Auth: who, Roles: roles}}
+	roles["asked"] = &route.RoleConfig{Authorizer: &route.Authorizer{Procedure: "com.app.may"}}
+	return []route.RealmConfig{{Name: "r", Auth: who, Roles: roles}}
 }
 
 // A procedure that begins to decide about others is taken from those who could not register it now, whatever
 // the match, and they are told.
 func TestReloadTakesWhatDecides(t *testing.T) {
 	some := routertest.Rules(auth.Rule{URI: "com.app.", Match: wamp.Prefix, Allow: auth.Of(auth.Register)}, auth.Rule{URI: "com.app.who", Deny: auth.Of(auth.Register)})
-	ruled := map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: some}}
+	ruled := map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: some}}
 	for _, x := range []struct {
 		name, options, uri string
-		before, roles      map[string]*worker.RoleConfig
+		before, roles      map[string]*route.RoleConfig
 		keeps              bool
 	}{
 		{"authenticator", `{}`, "com.app.who", nil, nil, false},
@@ -47,7 +48,7 @@ func TestReloadTakesWhatDecides(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			c := routertest.New(t, 1, 1, 0, worker.Limits{})
-			c.Nodes[0].Reload([]worker.RealmConfig{{Name: "r", Roles: x.before}})
+			c.Nodes[0].Reload([]route.RealmConfig{{Name: "r", Roles: x.before}})
 			a := c.Open("a", 0, 0, wamp.JSON, 0)
 			c.Say(a, `[1,"r",{"roles":{"callee":{"features":{"registration_revocation":true}}}}]`, `[64,1,`+x.options+`,"`+x.uri+`"]`)
 			a.Out = nil
@@ -87,7 +88,7 @@ func TestReloadMovesSessions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	realms.Reload([]worker.RealmConfig{{Name: "r", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: rules, Limits: worker.SessionLimits{Sessions: 1, MessageBytes: 1000}}}}}, nil, nil)
+	realms.Reload([]route.RealmConfig{{Name: "r", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: rules, Limits: route.SessionLimits{Sessions: 1, MessageBytes: 1000}}}}}, nil, nil)
 	c.Nodes[0].Feed(0, worker.Input{Kind: worker.InReloaded})
 	now := w.RoleOf(a.ID)
 	if before() != 0 || now() != 1 || w.Quotas() != 1 {
@@ -119,7 +120,7 @@ func TestReloadEndsSessions(t *testing.T) {
 	c.Say(guest, `[1,"ruled",`+routertest.AllFeatures+`]`)
 	a.Out, b.Out, guest.Out = nil, nil, nil
 	n := c.Nodes[0]
-	n.Realms.Reload([]worker.RealmConfig{{Name: "ruled"}}, nil, &worker.Principals{Anonymous: auth.RoleAnonymous})
+	n.Realms.Reload([]route.RealmConfig{{Name: "ruled"}}, nil, &route.Principals{Anonymous: auth.RoleAnonymous})
 	n.Feed(0, worker.Input{Kind: worker.InReloaded})
 	c.Settle()
 	if len(a.Out) != 1 || !strings.HasPrefix(a.Out[0], "[6,") || !strings.Contains(a.Out[0], wamp.CloseKilled) {

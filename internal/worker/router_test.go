@@ -10,7 +10,8 @@ import (
 	"testing"
 
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -387,7 +388,7 @@ func TestAnswersFromElsewhereAreIgnored(t *testing.T) {
 		call = id
 	}
 	session := w.SessionOf(a.ID)
-	forge := func(node worker.NodeSlot, f wire.Frame) {
+	forge := func(node route.NodeSlot, f wire.Frame) {
 		f.Serializer = wamp.JSON
 		c.Nodes[0].Feed(0, worker.Input{Kind: worker.InFrame, Node: node, Bytes: wire.AppendFrame(nil, &f)})
 		c.Settle()

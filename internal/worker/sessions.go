@@ -1,9 +1,11 @@
 package worker
 
 import (
-	"kleeblatt/internal/auth"
-	"kleeblatt/internal/wamp"
 	"math"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
 )
 
 // state is where a connection's session stands (basic/sessions.md).
@@ -38,7 +40,7 @@ const (
 // calls and invocations in its dealer.Caller and Callee.
 type session struct {
 	id       uint64 // 0 before WELCOME
-	realm    *Realm
+	realm    *route.Realm
 	authID   string
 	authRole string // shared by all with the same role
 	role     *quota // what is said of that role
@@ -55,7 +57,7 @@ type session struct {
 	remotePause    uint16 // of these, receivers that live elsewhere
 	state          state
 	paused         bool // FxPause was said
-	vouched        voucher
+	vouched        route.AuthSource
 	asking         bool  // it waits for the answer to an inquiry
 	throttled      bool  // it is not read for its rate
 	lists          bool  // it got a long answer, and has not read all that waits for it since
@@ -66,26 +68,16 @@ type session struct {
 	pausedUntil    int64 // when remotePause ends at the latest
 }
 
-// voucher is what says who a session is.
-type voucher uint8
-
-const (
-	byNobody        voucher = iota // it is anonymous
-	byConfiguration                // it has proven to be a user there
-	byAuthenticator
-	byToken // a JSON Web Token
-)
-
-func voucherOf(p *auth.Principal) voucher {
+func voucherOf(p *auth.Principal) route.AuthSource {
 	switch {
 	case p.AuthProvider == auth.ProviderToken:
-		return byToken
+		return route.AuthToken
 	case p.AuthProvider != auth.ProviderStatic:
-		return byAuthenticator
+		return route.AuthDynamic
 	case p.AuthMethod != auth.MethodAnonymous:
-		return byConfiguration
+		return route.AuthStatic
 	}
-	return byNobody
+	return route.AuthAnonymous
 }
 
 // open gives a new connection a slot.
@@ -160,7 +152,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 		return
 	}
 	w.stats.Sessions--
-	s.role.leave(s.realm)
+	s.role.RemoveSession(s.realm)
 	w.setOrigin(slot, auth.Origin{})
 	delete(w.heldSince, slot)
 	delete(w.faults, slot)
@@ -179,7 +171,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	w.publishWill(slot, unresponsive)
 	w.byID.remove(slot)
 	if over {
-		w.proposeSession(Op{Kind: OpSessionOver, Realm: s.realm.Name, Session: s.id})
+		w.proposeSession(route.Op{Kind: route.OpSessionOver, Realm: s.realm.Name, Session: s.id})
 	}
 	s.id = 0
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 
 	"pgregory.net/rapid"
@@ -86,7 +87,7 @@ func TestTimersComeInOrder(t *testing.T) {
 // The match cache against the index itself, while the tables change.
 func TestMatchCacheTellsWhatTheIndexTells(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		realms, err := NewRealms(RealmConfig{Name: "r"}, RealmConfig{Name: "s"})
+		realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "s"})
 		if err != nil {
 			t.Fatal(err)
 		}

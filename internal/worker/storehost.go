@@ -6,6 +6,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -46,7 +47,7 @@ func (w *Worker) onView(v *eventstore.View) {
 	w.afterStore()
 }
 
-func (w *Worker) onStoreMessage(node NodeSlot, msg []byte) {
+func (w *Worker) onStoreMessage(node route.NodeSlot, msg []byte) {
 	if w.store.Receive(w.now, uint8(node), msg) != nil {
 		w.stats.BadFrames++
 	}
@@ -80,7 +81,7 @@ func (w *Worker) afterStore() {
 	w.releaseAcks()
 	if !h.sealed && w.store.Sealed() {
 		h.sealed = true
-		w.proposeSession(Op{Kind: OpSealed})
+		w.proposeSession(route.Op{Kind: route.OpSealed})
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/testutil/golden"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -14,8 +15,8 @@ type streak struct {
 	before bool // the one before the input under way was
 
 	slot     uint32 // of the publisher, noSlot for frames
-	realm    *Realm
-	snapshot *Snapshot
+	realm    *route.Realm
+	snapshot *route.Snapshot
 	topic    []byte
 	to       *matches
 }
@@ -27,7 +28,7 @@ func (s *streak) next() { s.before, s.open = s.open, false }
 func (s *streak) end() { s.before, s.open = false, false }
 
 // begin lets others follow a publication that was just delivered.
-func (s *streak) begin(slot uint32, realm *Realm, x *realmCache, topic []byte, to *matches) {
+func (s *streak) begin(slot uint32, realm *route.Realm, x *realmCache, topic []byte, to *matches) {
 	s.open, s.slot, s.realm, s.snapshot, s.to = true, slot, realm, x.snapshot, to
 	s.topic = append(s.topic[:0], topic...)
 }

@@ -10,7 +10,8 @@ import (
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/hook"
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -79,7 +80,7 @@ func TestStreaksChangeNothing(t *testing.T) {
 				both(worker.Input{Kind: worker.InPressure, Conn: other, Level: uint8(rapid.IntRange(0, 1).Draw(r, "level"))})
 			case 6: // which the worker is not told
 				for _, b := range twins {
-					b.Tables.RemoteAdd(worker.NodeSlot(other), "n", string(wire.AppendInterest(nil, realm, wamp.Exact, topic)), nil)
+					b.Tables.RemoteAdd(route.NodeSlot(other), "n", string(wire.AppendInterest(nil, realm, wamp.Exact, topic)), nil)
 					b.Tables.Commit()
 				}
 			case 7, 8, 9, 10:

@@ -6,12 +6,13 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
 
 // subscription is what a subscription id stands for on this worker, where at least one session holds it.
 type subscription struct {
-	realm *Realm
+	realm *route.Realm
 	topic string
 	match wamp.Match
 }
@@ -45,7 +46,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.local.Held(broker.Slot(slot))+w.proposals.of[slot].subscriptions >= s.role.Subscriptions {
-		w.stats.Limited[LimitSubscriptions]++
+		w.stats.Limited[route.LimitSubscriptions]++
 		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, which is the limit (limits.subscriptions)"))
 		return
 	}
@@ -64,7 +65,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// that this node has acknowledged before.
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.role, retained: retained, keep: keep, newest: newest}
+	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, retained: retained, keep: keep, newest: newest}
 	if !w.maySubscribe(slot, subscription{s.realm, wamp.Text(m.URI), match}, e, keep) {
 		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
 		return
@@ -79,7 +80,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		return
 	}
 	if held && w.keeping.count[e.ID] > 0 && w.keeping.unapplied == 0 {
-		w.await(slot, OpSubscribe, 0)
+		w.await(slot, route.OpSubscribe, 0)
 		w.grant(&q, e.ID, 0)
 		return
 	}
@@ -87,11 +88,11 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	p := w.proposals.subscription(k)
 	if p == nil || barrier != 0 || retained || keep {
 		k.uri = strings.Clone(k.uri)
-		p = w.openProposal(s.realm, k, Op{Kind: OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
+		p = w.openProposal(s.realm, k, route.Op{Kind: route.OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
 		w.propose(p.op, p.token)
 	}
 	p.waiting = append(p.waiting, q)
-	w.await(slot, OpSubscribe, barrier)
+	w.await(slot, route.OpSubscribe, barrier)
 }
 
 // subscribedWith makes the session a receiver, tells it, and applies the options of its request. A session that
@@ -105,7 +106,7 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	if added {
 		w.addHolding(slot, w.topics[id].cost())
 		w.chargeSubscribers()
-		w.tellSubscriber(OpSubscribed, slot, id)
+		w.tellSubscriber(route.OpSubscribed, slot, id)
 	}
 	w.choose(slot, id, q.newest)
 	if q.keep {
@@ -127,17 +128,17 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 			continue
 		}
 		if in.Err != "" {
-			w.awaited(q.slot, OpSubscribe, p.op.Barrier)
+			w.awaited(q.slot, route.OpSubscribe, p.op.Barrier)
 			w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(p.op.URI), in.Err, "")
 		} else {
 			w.grant(q, in.ID, p.op.Barrier)
 		}
 	}
 	if p.history != nil && in.Err == "" {
-		w.keepingApplied(p.history, in.ID)
+		w.histories.Bind(p.history, in.ID)
 	}
 	if p.op.Keep && (in.Err != "" || w.keeping.count[in.ID] == 0) { // who wanted it has gone
-		w.proposeKeep(OpUnkeep, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
+		w.proposeKeep(route.OpUnkeep, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
 	}
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
 		w.unsubscribed(in.ID)
@@ -152,7 +153,7 @@ func (w *Worker) withdraw(k proposalKey) {
 	realm := w.config.Realms.At(k.realm)
 	e := realm.Cell.Load().Broker.Get(broker.Key{Match: k.match, Topic: k.uri})
 	if e != nil && e.Workers&w.me != 0 && !w.keeps(e.ID) && w.local.Count(e.ID) == 0 && !w.proposals.waits(k) {
-		w.propose(Op{Kind: OpUnsubscribe, Realm: realm.Name, Match: k.match, URI: k.uri}, 0)
+		w.propose(route.Op{Kind: route.OpUnsubscribe, Realm: realm.Name, Match: k.match, URI: k.uri}, 0)
 	}
 }
 
@@ -167,7 +168,7 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 	w.arena = codec.AppendUnsubscribed(w.arena, w.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
 	if removed {
-		w.tellSubscriber(OpUnsubscribed, slot, m.ID)
+		w.tellSubscriber(route.OpUnsubscribed, slot, m.ID)
 	}
 	if last {
 		w.unsubscribed(m.ID)
@@ -176,18 +177,18 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 
 // tellSubscriber tells the owner of the tables, while there are listeners, which session has subscribed or
 // unsubscribed.
-func (w *Worker) tellSubscriber(kind OpKind, slot uint32, id uint64) {
+func (w *Worker) tellSubscriber(kind route.OpKind, slot uint32, id uint64) {
 	s := &w.sessions[slot]
 	if !s.realm.Cell.Load().Watched {
 		return
 	}
 	if t := w.topics[id]; !wamp.Reserved(wamp.Octets(t.topic)) {
-		w.proposeSession(Op{Kind: kind, Realm: s.realm.Name, Match: t.match, URI: t.topic, Session: s.id})
+		w.proposeSession(route.Op{Kind: kind, Realm: s.realm.Name, Match: t.match, URI: t.topic, Session: s.id})
 	}
 }
 
 func (w *Worker) unsubscribedGone(id uint64, last bool) {
-	w.tellSubscriber(OpUnsubscribed, w.ending, id)
+	w.tellSubscriber(route.OpUnsubscribed, w.ending, id)
 	w.unkeepTopic(w.ending, id)
 	if last {
 		w.unsubscribed(id)
@@ -206,5 +207,5 @@ func (w *Worker) unsubscribed(id uint64) {
 	if w.proposals.waits(proposalKey{t.realm.Index, t.match, t.topic}) {
 		return
 	}
-	w.propose(Op{Kind: OpUnsubscribe, Realm: t.realm.Name, Match: t.match, URI: t.topic}, 0)
+	w.propose(route.Op{Kind: route.OpUnsubscribe, Realm: t.realm.Name, Match: t.match, URI: t.topic}, 0)
 }

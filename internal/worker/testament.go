@@ -5,6 +5,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/hook"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -71,7 +72,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		l = &will{}
 	}
 	if l.count() >= w.limits.Testaments {
-		w.stats.Limited[LimitTestaments]++
+		w.stats.Limited[route.LimitTestaments]++
 		w.endCall(c, wamp.ErrUnavailable, "this session has too many testaments (limits.testaments); remove them with wamp.session.flush_testaments")
 		return
 	}
@@ -82,11 +83,11 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	}
 	e := string(wire.AppendTestament(nil, &wire.Element{Realm: s.realm.Name, Session: s.id, Scope: scope, Place: l.places, Frame: string(b)}))
 	if l.bytes+len(e) > w.limits.TestamentBytes {
-		w.stats.Limited[LimitTestamentBytes]++
+		w.stats.Limited[route.LimitTestamentBytes]++
 		w.endCall(c, wamp.ErrUnavailable, "this session's testaments exceed their total size limit (limits.testament_bytes); add fewer or smaller ones")
 		return
 	}
-	if !w.mayAddEntry(slot, directoryCost(e), false) {
+	if !w.mayAddEntry(slot, route.DirectoryCost(1, len(e)), false) {
 		w.endCall(c, wamp.ErrUnavailable, tablesFullText)
 		return
 	}
@@ -94,7 +95,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	l.bytes += len(e)
 	l.scopes[scope] = append(l.scopes[scope], e)
 	w.wills[slot] = l
-	w.proposeSession(Op{Kind: OpTestament, Realm: s.realm.Name, Session: s.id, Element: e})
+	w.proposeSession(route.Op{Kind: route.OpTestament, Realm: s.realm.Name, Session: s.id, Element: e})
 	w.returnNothing(c)
 }
 
@@ -189,7 +190,7 @@ func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 func (w *Worker) forgetTestaments(slot uint32, l *will, scope wire.Scope) {
 	s := &w.sessions[slot]
 	for _, e := range l.scopes[scope] {
-		w.proposeSession(Op{Kind: OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: e})
+		w.proposeSession(route.Op{Kind: route.OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: e})
 		l.bytes -= len(e)
 	}
 	l.scopes[scope] = nil
@@ -217,7 +218,7 @@ func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 			w.deliver(f, realm, to, noSlot, 0)
 			w.handOver(f, to, noSlot)
 			if f.Flags&wire.FlagRetain != 0 {
-				w.proposeSession(Op{Kind: OpRetain, Realm: realm.Name, Session: e.Session, Element: e.Frame, Unresponsive: unresponsive})
+				w.proposeSession(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: e.Session, Element: e.Frame, Unresponsive: unresponsive})
 			}
 			w.stats.Testaments++
 		}

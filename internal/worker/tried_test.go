@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )

@@ -1,5 +1,7 @@
 package worker
 
+import "kleeblatt/internal/route"
+
 // A client may send any number of SUBSCRIBEs and REGISTERs without waiting for the answers, and each gets its
 // own. In a cluster a REGISTER is answered after a round trip to the other nodes (tables/claims.go), so there
 // may be thousands of them. The worker notes each until then: a session that has too many is not read until
@@ -33,7 +35,7 @@ func (w *Worker) mayWait(slot uint32, barrier uint32) bool {
 }
 
 // await counts a request that the tables have to answer.
-func (w *Worker) await(slot uint32, kind OpKind, barrier uint32) {
+func (w *Worker) await(slot uint32, kind route.OpKind, barrier uint32) {
 	u := w.proposals.of[slot]
 	u.count(kind, barrier, 1)
 	n := u.all() - u.delayed
@@ -45,7 +47,7 @@ func (w *Worker) await(slot uint32, kind OpKind, barrier uint32) {
 }
 
 // awaited says that a request has been answered.
-func (w *Worker) awaited(slot uint32, kind OpKind, barrier uint32) {
+func (w *Worker) awaited(slot uint32, kind route.OpKind, barrier uint32) {
 	u := w.proposals.of[slot]
 	u.count(kind, barrier, -1)
 	n := u.all() - u.delayed
@@ -60,8 +62,8 @@ func (w *Worker) awaited(slot uint32, kind OpKind, barrier uint32) {
 	}
 }
 
-func (u *unanswered) count(kind OpKind, barrier uint32, n int) {
-	if kind == OpRegister {
+func (u *unanswered) count(kind route.OpKind, barrier uint32, n int) {
+	if kind == route.OpRegister {
 		u.registrations += n
 	} else {
 		u.subscriptions += n

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/router/routertest"
+	"kleeblatt/internal/routertest"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )

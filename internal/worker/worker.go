@@ -6,7 +6,9 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/history"
 	"kleeblatt/internal/hook"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -16,7 +18,7 @@ type WorkerConfig struct {
 	Index  int // this worker's number, < Count
 	Count  int // workers of this node, ≤ broker.MaxWorkers
 	Node   string
-	Realms *Realms
+	Realms *route.Realms
 	// Rand returns uniformly distributed bits. Session ids come from it: it must not be predictable from
 	// outside.
 	Rand     func() uint64
@@ -79,7 +81,7 @@ type Stats struct {
 	// times that a node's full link did not move, and publishers stopped waiting for it
 	StuckNodes uint64
 
-	Limited LimitCounts
+	Limited route.LimitCounts
 	Store   eventstore.Stats
 
 	CallTimes Durations                     // from a CALL to its RESULT or ERROR
@@ -129,8 +131,7 @@ type Worker struct {
 	exchanges     map[uint32]exchange      // by slot: clients that have been challenged
 	channels      map[uint32]*auth.Channel // by slot: of connections over TLS whose clients have not got in yet
 	replayed      replayed
-	histories     map[historyKey]*keptHistory
-	keptByID      map[uint64]*keptHistory // those that keep what comes, by subscription
+	histories     history.Store
 	store         *eventstore.Store
 	host          storeHost
 	resumables    []*resumable          // by slot, for receivers with the flag resumes
@@ -144,7 +145,7 @@ type Worker struct {
 	procedures    procedures
 	verdicts      verdicts
 	grants        map[grantKey]*grant
-	quotas        map[*role]*quota
+	quotas        map[*route.Role]*quota
 	heldSince     map[uint32]int64  // by slot: since when a session is held up for its rate, and has not caught up
 	asked         map[uint32]uint64 // by slot: the last call with a long answer, which may be over
 	inquiries     inquiries
@@ -172,7 +173,7 @@ type Worker struct {
 	now       int64
 	out       []Effect
 	arena     []byte
-	ops       []Op
+	ops       []route.Op
 	element   []byte     // of a session that joins
 	conns     []Conn     // receivers of events, one audience behind the other
 	able      []Conn     // those of them who take an event that is too large for others
@@ -250,11 +251,10 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.exchanges = map[uint32]exchange{}
 	w.channels = map[uint32]*auth.Channel{}
 	w.wills = map[uint32]*will{}
-	w.histories, w.keptByID = map[historyKey]*keptHistory{}, map[uint64]*keptHistory{}
 	w.newStore()
 	w.verdicts = verdicts{}
 	w.grants = map[grantKey]*grant{}
-	w.quotas = map[*role]*quota{}
+	w.quotas = map[*route.Role]*quota{}
 	w.heldSince, w.asked = map[uint32]int64{}, map[uint32]uint64{}
 	w.inquiries.init()
 	w.pauses.init()
@@ -275,7 +275,7 @@ func (w *Worker) Stats() Stats {
 func (w *Worker) Sessions() int { return w.stats.Sessions }
 
 // CallsWith says whether calls of this worker's sessions are under way at the node, or calls from there at them.
-func (w *Worker) CallsWith(node NodeSlot) bool {
+func (w *Worker) CallsWith(node route.NodeSlot) bool {
 	return w.caller.OfNode(uint8(node))+w.callee.OfNode(uint8(node)) > 0
 }
 
@@ -351,7 +351,7 @@ func (w *Worker) onOther(in *Input) {
 		w.onView(in.View)
 	case InRealmsFreed:
 		w.onRealmsFreed(in.Freed)
-	case InAnswer:
+	case InResponse:
 		w.onAnswer(in)
 	case InKill:
 		w.onKill(in)
@@ -434,14 +434,14 @@ func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
 }
 
 // propose emits a change for the tables.
-func (w *Worker) propose(op Op, token uint64) {
+func (w *Worker) propose(op route.Op, token uint64) {
 	op.Worker = uint8(w.config.Index)
 	w.ops = append(w.ops, op)
 	w.emit(Effect{Kind: FxPropose, Op: &w.ops[len(w.ops)-1], Token: token})
 }
 
 // proposeSession emits a change for the directory.
-func (w *Worker) proposeSession(op Op) {
+func (w *Worker) proposeSession(op route.Op) {
 	op.Worker = uint8(w.config.Index)
 	w.ops = append(w.ops, op)
 	w.emit(Effect{Kind: FxSession, Op: &w.ops[len(w.ops)-1]})

@@ -1,4 +1,4 @@
-package worker
+package route
 
 import "sync/atomic"
 
@@ -23,7 +23,7 @@ const (
 // limit.
 type Budget struct{ limit, used atomic.Int64 }
 
-// Request asks a Budget for more bytes.
+// Request is a request for more bytes of a Budget.
 type Request struct {
 	Bytes          int
 	Session, Realm int  // the bytes that they hold already
@@ -45,7 +45,7 @@ func (b *Budget) Add(bytes int) { b.used.Add(int64(bytes)) }
 
 // Admits reports whether the request fits.
 func (b *Budget) Admits(r Request) bool {
-	if !b.needsReserve(r.Bytes) {
+	if !b.NeedsReserve(r.Bytes) {
 		return true
 	}
 	limit := b.Limit()
@@ -62,7 +62,8 @@ func (b *Budget) Admits(r Request) bool {
 	return int64(r.Session+r.Bytes) <= free/sessionShare
 }
 
-func (b *Budget) needsReserve(bytes int) bool {
+// NeedsReserve reports whether the bytes would reach into the reserve. If not, Admits accepts any request for them.
+func (b *Budget) NeedsReserve(bytes int) bool {
 	limit := b.Limit()
 	return limit > 0 && b.Used()+int64(bytes) > limit-limit/reserveShare
 }

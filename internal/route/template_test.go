@@ -1,4 +1,4 @@
-package worker
+package route
 
 import (
 	"fmt"
@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-func TestTemplatesThatCannotBe(t *testing.T) {
+func TestInvalidTemplates(t *testing.T) {
 	for _, patterns := range [][]string{{"a"}, {"a*"}, {"a..*"}, {"a.*", "a.*"}, {""}} {
 		var ts []RealmTemplate
 		for _, p := range patterns {
 			ts = append(ts, RealmTemplate{Pattern: p})
 		}
 		if _, err := NewRealmsOf(nil, ts, 10); err == nil {
-			t.Errorf("%q is taken for templates", patterns)
+			t.Errorf("%q was accepted as templates", patterns)
 		}
 	}
 }
@@ -31,7 +31,7 @@ func TestRealmsAreOpenedOnce(t *testing.T) {
 	for w := range workers {
 		all.Go(func() {
 			for i := range names {
-				opened[w][i] = realms.enter(realms.find(fmt.Append(nil, "t.", i)))
+				opened[w][i] = realms.Enter(realms.Find(fmt.Append(nil, "t.", i)))
 			}
 		})
 	}

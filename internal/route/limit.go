@@ -1,4 +1,4 @@
-package worker
+package route
 
 // Limit identifies a limit that a client can reach.
 type Limit uint8

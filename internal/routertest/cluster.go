@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -22,7 +23,7 @@ type Cluster struct {
 	T      testing.TB
 	Nodes  []*Node
 	conns  map[worker.Conn]*Client
-	queues map[route]*testQueue
+	queues map[path]*testQueue
 	order  []*testQueue
 	shake  *rand.Rand // nil: queues are emptied in the order in which they were first used
 	Now    int64
@@ -34,7 +35,7 @@ type Cluster struct {
 type Node struct {
 	Cluster   *Cluster
 	Index     int
-	Realms    *worker.Realms
+	Realms    *route.Realms
 	Tables    *tables.Tables
 	Directory *tables.Directory
 	Retention *tables.Retention
@@ -62,8 +63,8 @@ type Client struct {
 	Got        func(kind string, msg []byte) // "" for messages
 }
 
-// route names a queue: from a node's worker (-1: its tables) to another's.
-type route struct{ fromNode, fromWorker, toNode, toWorker, lane int }
+// path names a queue: from a node's worker (-1: its tables) to another's.
+type path struct{ fromNode, fromWorker, toNode, toWorker, lane int }
 
 type testQueue struct {
 	items []testItem
@@ -74,33 +75,33 @@ type testItem struct {
 	run   func()
 }
 
-var testRealms = []worker.RealmConfig{
+var testRealms = []route.RealmConfig{
 	{Name: "r"}, {Name: "r2"}, {Name: "strict", Strict: true}, {Name: "stricturi", StrictURI: true},
-	{Name: "never", Disclosure: worker.DiscloseNever}, {Name: "always", Disclosure: worker.DiscloseAlways},
-	{Name: "ruled", Auth: withBoss("ruled"), Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
-	{Name: "ruled.never", Disclosure: worker.DiscloseNever, Auth: withBoss("ruled.never"), Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
-	{Name: "asked", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules, Authorizer: &worker.Authorizer{Procedure: "com.auth.ask", Realm: "ruled", Lifetime: 10 * time.Second}}, "other": {Authorizer: &worker.Authorizer{Procedure: "com.auth.own"}}}},
+	{Name: "never", Disclosure: route.DiscloseNever}, {Name: "always", Disclosure: route.DiscloseAlways},
+	{Name: "ruled", Auth: withBoss("ruled"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
+	{Name: "ruled.never", Disclosure: route.DiscloseNever, Auth: withBoss("ruled.never"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
+	{Name: "asked", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules, Authorizer: &route.Authorizer{Procedure: "com.auth.ask", Realm: "ruled", Lifetime: 10 * time.Second}}, "other": {Authorizer: &route.Authorizer{Procedure: "com.auth.own"}}}},
 	{Name: "dyn", Auth: withWho("dyn")},
 	{
-		Name: "small", Auth: withBoss("small"), Limits: worker.SessionLimits{Sessions: 3, Subscriptions: 1, Registrations: 1, Calls: 1, Invocations: 1},
-		Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Limits: worker.SessionLimits{Sessions: 2, Subscriptions: 2, MessageBytes: 1000}}},
+		Name: "small", Auth: withBoss("small"), Limits: route.SessionLimits{Sessions: 3, Subscriptions: 1, Registrations: 1, Calls: 1, Invocations: 1},
+		Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Limits: route.SessionLimits{Sessions: 2, Subscriptions: 2, MessageBytes: 1000}}},
 	},
-	{Name: "trusted", Auth: withBoss("trusted"), Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Trust: new(uint32)}}},
+	{Name: "trusted", Auth: withBoss("trusted"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Trust: new(uint32)}}},
 	{
-		Name: "everything", Disclosure: worker.DiscloseAlways, Limits: worker.SessionLimits{Rate: 1 << 20, Burst: 1 << 24, Sessions: 1000},
-		Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {
-			Rules: anonymousRules, Authorizer: &worker.Authorizer{Procedure: "com.auth.ask", Realm: "ruled"}, Trust: new(uint32),
-			Limits: worker.SessionLimits{Calls: 100, Invocations: 100},
+		Name: "everything", Disclosure: route.DiscloseAlways, Limits: route.SessionLimits{Rate: 1 << 20, Burst: 1 << 24, Sessions: 1000},
+		Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {
+			Rules: anonymousRules, Authorizer: &route.Authorizer{Procedure: "com.auth.ask", Realm: "ruled"}, Trust: new(uint32),
+			Limits: route.SessionLimits{Calls: 100, Invocations: 100},
 		}},
 	},
-	{Name: "ending", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: endingRules}}},
-	{Name: "everywhere", Roles: map[string]*worker.RoleConfig{auth.RoleAnonymous: {Rules: allRules}}},
+	{Name: "ending", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: endingRules}}},
+	{Name: "everywhere", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: allRules}}},
 	{Name: "like", LikeCrossbar: true},
-	{Name: "rated", Limits: worker.SessionLimits{Rate: 100, Burst: 50}},
+	{Name: "rated", Limits: route.SessionLimits{Rate: 100, Burst: 50}},
 }
 
 // testTemplates make realms on demand, at most testOnDemand.
-var testTemplates = []worker.RealmTemplate{{Pattern: "tenant.*"}, {Pattern: "closed.*", RealmConfig: worker.RealmConfig{Auth: withBoss("closed")}}}
+var testTemplates = []route.RealmTemplate{{Pattern: "tenant.*"}, {Pattern: "closed.*", RealmConfig: route.RealmConfig{Auth: withBoss("closed")}}}
 
 const testOnDemand = 4
 
@@ -165,12 +166,12 @@ func withWho(realm string) *auth.Realm {
 }
 
 func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *Cluster {
-	c := &Cluster{T: t, conns: map[worker.Conn]*Client{}, queues: map[route]*testQueue{}, Now: 1, random: rand.New(rand.NewPCG(3, seed)).Uint64}
+	c := &Cluster{T: t, conns: map[worker.Conn]*Client{}, queues: map[path]*testQueue{}, Now: 1, random: rand.New(rand.NewPCG(3, seed)).Uint64}
 	if seed != 0 {
 		c.shake = rand.New(rand.NewPCG(seed, 1))
 	}
 	for i := range nodes {
-		realms, err := worker.NewRealmsOf(testRealms, testTemplates, testOnDemand)
+		realms, err := route.NewRealmsOf(testRealms, testTemplates, testOnDemand)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,21 +192,21 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 }
 
 // slot is how node i numbers node j, and nodeAt is the reverse.
-func SlotOf(i, j int) worker.NodeSlot {
+func SlotOf(i, j int) route.NodeSlot {
 	if j < i {
-		return worker.NodeSlot(j + 1)
+		return route.NodeSlot(j + 1)
 	}
-	return worker.NodeSlot(j)
+	return route.NodeSlot(j)
 }
 
-func nodeAt(i int, s worker.NodeSlot) int {
+func nodeAt(i int, s route.NodeSlot) int {
 	if int(s) <= i {
 		return int(s) - 1
 	}
 	return int(s)
 }
 
-func (c *Cluster) push(r route, ready func() bool, run func()) {
+func (c *Cluster) push(r path, ready func() bool, run func()) {
 	q := c.queues[r]
 	if q == nil {
 		q = &testQueue{}
@@ -280,10 +281,10 @@ func (n *Node) exec(index int, e *worker.Effect) {
 		} else {
 			conn.Got("closed", nil)
 		}
-		c.push(route{n.Index, -2, n.Index, index, int(e.Conn)}, nil, func() { c.Drop(conn) })
+		c.push(path{n.Index, -2, n.Index, index, int(e.Conn)}, nil, func() { c.Drop(conn) })
 	case worker.FxWakeAt:
 		if e.N <= c.Now { // at the end of this loop iteration; later deadlines pass only when a test says so
-			c.push(route{n.Index, -3, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InTick}) })
+			c.push(path{n.Index, -3, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InTick}) })
 		}
 	case worker.FxPause:
 		c.conns[e.Conn].Paused = true
@@ -297,39 +298,39 @@ func (n *Node) exec(index int, e *worker.Effect) {
 			c.T.Error("a worker posts to itself")
 		}
 		b, to := append([]byte(nil), e.Bytes...), int(e.Worker)
-		c.push(route{n.Index, index, n.Index, to, 0}, nil, func() { n.Feed(to, worker.Input{Kind: worker.InFrame, Bytes: b}) })
+		c.push(path{n.Index, index, n.Index, to, 0}, nil, func() { n.Feed(to, worker.Input{Kind: worker.InFrame, Bytes: b}) })
 	case worker.FxForward:
 		n.Forwarded += e.Nodes.Len()
 		b, lane := append([]byte(nil), e.Bytes...), int(e.Lane%4)
 		for slot := range e.Nodes.Each {
-			at := nodeAt(n.Index, worker.NodeSlot(slot))
+			at := nodeAt(n.Index, route.NodeSlot(slot))
 			if at >= len(c.Nodes) {
 				continue // a node that was made up
 			}
-			c.push(route{n.Index, index, n.Index, -1, 0}, nil, func() { n.forward(c.Nodes[at], lane, b) })
+			c.push(path{n.Index, index, n.Index, -1, 0}, nil, func() { n.forward(c.Nodes[at], lane, b) })
 		}
 	case worker.FxPropose:
 		op, token := *e.Op, e.Token
-		c.push(route{n.Index, index, n.Index, -1, 0}, nil, func() { n.propose(op, token) })
+		c.push(path{n.Index, index, n.Index, -1, 0}, nil, func() { n.propose(op, token) })
 	case worker.FxSession:
 		op := *e.Op
-		c.push(route{n.Index, index, n.Index, -1, 0}, nil, func() {
-			if op.Kind == worker.OpSubscribed || op.Kind == worker.OpUnsubscribed {
+		c.push(path{n.Index, index, n.Index, -1, 0}, nil, func() {
+			if op.Kind == route.OpSubscribed || op.Kind == route.OpUnsubscribed {
 				n.tx = n.Tables.Subscriber(&op, n.tx)
-			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == worker.OpRetain && e != "" {
+			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == route.OpRetain && e != "" {
 				n.tx = n.Retention.RetainTestament(n.Directory, e, n.Cluster.Now, n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
-			} else if op.Kind == worker.OpRetain {
+			} else if op.Kind == route.OpRetain {
 				n.tx = n.Retention.Retain(op.Realm, []byte(op.Element), n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else {
 				n.tx = n.Directory.Propose(&op, n.tx)
 			}
 			n.execTables()
 		})
-	case worker.FxAsk:
-		q, token := e.Ask, e.Token
-		c.push(route{n.Index, index, n.Index, -1, 0}, nil, func() {
+	case worker.FxQuery:
+		q, token := e.Query, e.Token
+		c.push(path{n.Index, index, n.Index, -1, 0}, nil, func() {
 			a := n.answer(q)
-			c.push(route{n.Index, -1, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InAnswer, Token: token, Answer: &a}) })
+			c.push(path{n.Index, -1, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InResponse, Token: token, Response: &a}) })
 		})
 	}
 }
@@ -343,65 +344,9 @@ func (n *Node) sendTo(id worker.Conn, b []byte) {
 	conn.Got("", b)
 }
 
-func (n *Node) propose(op worker.Op, token uint64) {
+func (n *Node) propose(op route.Op, token uint64) {
 	n.tx = n.Tables.Propose(op, token, n.Cluster.Now/1e6, n.tx)
 	n.execTables()
-}
-
-// answer is what the home of a real node answers.
-func (n *Node) answer(q *worker.Ask) worker.Answer {
-	if q.Kind == worker.AskExplain {
-		return n.explain(q)
-	}
-	if q.Kind == worker.AskEvents { // no history is configured here
-		if n.Tables.Subscription(q.Realm, q.ID) == nil {
-			return worker.Answer{Err: wamp.ErrNoSuchSubscription}
-		}
-		return q.Events(&worker.History{}, nil)
-	}
-	switch {
-	case q.Kind == worker.AskRemoveCallee:
-		return n.removeCallee(q)
-	case q.Kind == worker.AskRemoveSubscriber:
-		return n.removeSubscriber(q)
-	case q.Kind >= worker.AskRegistrations:
-		return n.Tables.Answer(q)
-	}
-	p := n.Directory.PartialAnswer(q)
-	return p.Return(q).Made()
-}
-
-// removeCallee ends a registration, wherever it is, as the nodes do that are asked.
-func (n *Node) removeCallee(q *worker.Ask) worker.Answer {
-	r := n.Tables.Registration(q.Realm, q.ID)
-	if r == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchRegistration}
-	}
-	q.Match, q.URI = r.Match, r.Procedure
-	var p tables.PartialAnswer
-	for _, o := range n.Cluster.Nodes {
-		if o.Tables.HasCallee(q) {
-			p.Found = true
-			o.propose(worker.Op{Kind: worker.OpRevoke, Realm: q.Realm, Match: q.Match, URI: q.URI, Session: q.Session, Reason: q.Reason}, 0)
-		}
-	}
-	return p.Return(q)
-}
-
-func (n *Node) removeSubscriber(q *worker.Ask) worker.Answer {
-	if n.Tables.Subscription(q.Realm, q.ID) == nil {
-		return worker.Answer{Err: wamp.ErrNoSuchSubscription}
-	}
-	var p tables.PartialAnswer
-	for _, o := range n.Cluster.Nodes {
-		for i, w := range o.Workers {
-			if w.Holds(q.Session, q.ID) {
-				p.Found = true
-				o.Feed(i, worker.Input{Kind: worker.InUnsubscribe, Session: q.Session, ID: q.ID, Err: q.Reason})
-			}
-		}
-	}
-	return p.Return(q)
 }
 
 // execTables carries out what the tables want. A barrier is over when all nodes that were not cut off have
@@ -422,12 +367,12 @@ func (n *Node) execTables() {
 			n.sent++
 			for _, to := range n.Cluster.Nodes {
 				if to != n {
-					n.Cluster.push(route{n.Index, -1, to.Index, -1, 0}, nil, func() { to.remote(n, e.Op) })
+					n.Cluster.push(path{n.Index, -1, to.Index, -1, 0}, nil, func() { to.remote(n, e.Op) })
 				}
 			}
 		case tables.TxApplied:
 			n.Tables.Commit()
-			n.Cluster.push(route{n.Index, -1, n.Index, int(e.Worker), 0}, nil, func() {
+			n.Cluster.push(path{n.Index, -1, n.Index, int(e.Worker), 0}, nil, func() {
 				n.Feed(int(e.Worker), worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err})
 			})
 		case tables.TxBarrier:
@@ -438,7 +383,7 @@ func (n *Node) execTables() {
 					others = append(others, o)
 				}
 			}
-			n.Cluster.push(route{n.Index, -3, n.Index, -1, int(e.Token)}, func() bool {
+			n.Cluster.push(path{n.Index, -3, n.Index, -1, int(e.Token)}, func() bool {
 				return !slices.ContainsFunc(others, func(o *Node) bool { return o.reached[n.Index] < stamp })
 			}, func() {
 				n.tx = n.Tables.Barrier(e.Token, len(others), len(others), n.tx)
@@ -451,13 +396,13 @@ func (n *Node) execTables() {
 		case tables.TxTaken:
 			to := n.Cluster.Nodes[nodeAt(n.Index, e.Node)]
 			x, _ := wire.ParseElement(e.Op.Element)
-			n.Cluster.push(route{n.Index, -1, to.Index, -1, 1}, nil, func() {
-				to.propose(worker.Op{Kind: worker.OpRevoke, Realm: x.Realm, Match: x.Match, URI: x.URI, Session: x.Session, Reason: wamp.ErrUnregistered}, 0)
+			n.Cluster.push(path{n.Index, -1, to.Index, -1, 1}, nil, func() {
+				to.propose(route.Op{Kind: route.OpRevoke, Realm: x.Realm, Match: x.Match, URI: x.URI, Session: x.Session, Reason: wamp.ErrUnregistered}, 0)
 			})
 		case tables.TxRevoked:
 			n.Tables.Commit()
 			index := int(e.Session) % len(n.Workers)
-			n.Cluster.push(route{n.Index, -1, n.Index, index, 0}, nil, func() {
+			n.Cluster.push(path{n.Index, -1, n.Index, index, 0}, nil, func() {
 				n.Feed(index, worker.Input{Kind: worker.InRevoked, Session: e.Session, ID: e.ID, Err: e.Err})
 			})
 		}
@@ -480,7 +425,7 @@ func (n *Node) publishNews() {
 		}
 		b := append([]byte(nil), f...)
 		for w := range set.Each {
-			n.Cluster.push(route{n.Index, -1, n.Index, w, 0}, nil, func() { n.Feed(w, worker.Input{Kind: worker.InFrame, Bytes: b}) })
+			n.Cluster.push(path{n.Index, -1, n.Index, w, 0}, nil, func() { n.Feed(w, worker.Input{Kind: worker.InFrame, Bytes: b}) })
 		}
 	}
 }
@@ -521,7 +466,7 @@ func (n *Node) remote(from *Node, op tables.Change) {
 // forward brings a frame to another node, behind the changes that were made before it.
 func (n *Node) forward(to *Node, lane int, b []byte) {
 	stamp := n.sent
-	n.Cluster.push(route{n.Index, -1, to.Index, -1, 1 + lane}, func() bool { return to.reached[n.Index] >= stamp }, func() {
+	n.Cluster.push(path{n.Index, -1, to.Index, -1, 1 + lane}, func() bool { return to.reached[n.Index] >= stamp }, func() {
 		if n.cut || to.cut {
 			return
 		}
@@ -530,7 +475,7 @@ func (n *Node) forward(to *Node, lane int, b []byte) {
 			n.Cluster.T.Error(err)
 		}
 		for w := range set.Each {
-			n.Cluster.push(route{to.Index, -1, to.Index, w, 0}, nil, func() {
+			n.Cluster.push(path{to.Index, -1, to.Index, w, 0}, nil, func() {
 				to.Feed(w, worker.Input{Kind: worker.InFrame, Node: SlotOf(to.Index, n.Index), Bytes: b})
 			})
 		}
@@ -653,27 +598,6 @@ func (c *Cluster) DropAll() {
 	c.Settle()
 }
 
-// explain asks all workers at once, as the cluster part of a real node does by mail.
-func (n *Node) explain(q *worker.Ask) worker.Answer {
-	x := tables.Explainer{Realms: n.Realms, Directory: n.Directory, Node: func(s worker.NodeSlot) tables.NodeInfo {
-		if s == 0 {
-			return tables.NodeInfo{Name: fmt.Sprint("n", n.Index), State: "self"}
-		}
-		return tables.NodeInfo{Name: fmt.Sprint("n", nodeAt(n.Index, s)), State: "reachable", Link: "tcp"}
-	}}
-	for _, o := range n.Cluster.Nodes {
-		if o != n {
-			x.Nodes = append(x.Nodes, x.Node(SlotOf(n.Index, o.Index)))
-		}
-	}
-	ids, workers := x.Subscriptions(q)
-	var holders []worker.Holders
-	for w := range workers.Each {
-		holders = n.Workers[w].AppendHolders(holders, ids)
-	}
-	return x.Explain(q, holders)
-}
-
 func (c *Cluster) Member(name string, node, worker int, s wamp.Serializer) *Client {
 	conn := c.Open(name, node, worker, s, 0)
 	conn.Send(`[1,"r",` + AllFeatures + `]`)
@@ -690,7 +614,7 @@ func (c *Cluster) Say(conn *Client, msgs ...string) {
 }
 
 // Reload changes the rights as a node does.
-func (n *Node) Reload(configs []worker.RealmConfig) {
+func (n *Node) Reload(configs []route.RealmConfig) {
 	n.Realms.Guard(configs, nil)
 	n.Feed(0, worker.Input{Kind: worker.InReloaded})
 	n.Realms.Reload(configs, nil, nil)

@@ -1,4 +1,4 @@
-package worker
+package history
 
 import (
 	"testing"
@@ -9,25 +9,25 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestTimeText: times are told as the library tells them.
+// TestTimeText compares the timestamps of events with those of package time.
 func TestTimeText(t *testing.T) {
-	tell := func(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+	format := func(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 	leap := time.Date(2024, 2, 29, 23, 59, 59, 999e6, time.UTC).UnixMilli()
 	for _, ms := range []int64{0, 1, leap, leap + 1, time.Date(2100, 2, 28, 0, 0, 0, 0, time.UTC).UnixMilli() + 86_400_000} {
-		if got := codec.TimeText(ms); got != tell(ms) {
-			t.Errorf("%s, not %s", got, tell(ms))
+		if got := codec.TimeText(ms); got != format(ms) {
+			t.Errorf("%s, not %s", got, format(ms))
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		ms := rapid.Int64Range(0, 253_402_300_799_999).Draw(t, "ms") // to the end of 9999
-		if got := codec.TimeText(ms); got != tell(ms) {
-			t.Fatalf("%s, not %s", got, tell(ms))
+		if got := codec.TimeText(ms); got != format(ms) {
+			t.Fatalf("%s, not %s", got, format(ms))
 		}
 	})
 }
 
-// What is read is what the library reads; leap seconds and years that nanoseconds cannot count are refused.
-func TestParseTimeAgainstTheLibrary(t *testing.T) {
+// parseTime agrees with package time, and rejects malformed timestamps.
+func TestParseTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		at := time.Unix(0, rapid.Int64Range(-9_000_000_000_000_000_000, 9_000_000_000_000_000_000).Draw(t, "nanos"))
 		at = at.In(time.FixedZone("", 60*rapid.IntRange(-23*60, 23*60).Draw(t, "offset")))
@@ -46,7 +46,7 @@ func TestParseTimeAgainstTheLibrary(t *testing.T) {
 	}
 }
 
-// FuzzParseTime: times of clients are read without harm, and as the standard library reads them.
+// FuzzParseTime checks that parseTime accepts any input and agrees with package time.
 func FuzzParseTime(f *testing.F) {
 	f.Add("2026-02-28T23:59:59.999999999+14:00")
 	f.Add("2026-02-30T24:00:00Z")

@@ -1,7 +1,6 @@
-package worker
+package history
 
-// parseTime reads a point in time as RFC 3339 writes it: nanoseconds since 1970, in the range that these can
-// say.
+// parseTime parses an RFC 3339 timestamp into Unix nanoseconds. It rejects years that would overflow them.
 func parseTime(s string) (nanos int64, ok bool) {
 	const shape = "dddd-dd-ddtdd:dd:dd"
 	if len(s) <= len(shape) {
@@ -35,7 +34,7 @@ func parseTime(s string) (nanos int64, ok bool) {
 	return seconds*1_000_000_000 + fraction, ok
 }
 
-// parseOffset reads Z or ±hh:mm, in minutes.
+// parseOffset parses Z or ±hh:mm into minutes.
 func parseOffset(s string) (minutes int64, ok bool) {
 	if s == "Z" || s == "z" {
 		return 0, true
@@ -74,7 +73,7 @@ func daysIn(year, month int64) int64 {
 	return 31
 }
 
-// daysBefore are the days from 1970 to the first of the month. Years are counted from March, as in
+// daysBefore returns the days from 1970 to the first of the month. Years are counted from March, as in
 // codec.AppendTime.
 func daysBefore(year, month int64) int64 {
 	m := month - 3

@@ -1,4 +1,4 @@
-package worker
+package route
 
 import (
 	"testing"
@@ -6,8 +6,8 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// A realm on demand that is opened while the rights change gets those of now; a realm of which nothing is
-// said any more keeps its own.
+// A templated realm that is opened during a reload gets the new settings. A realm that is no longer configured keeps
+// its old ones.
 func TestReload(t *testing.T) {
 	closed, err := auth.NewRealm(auth.RealmConfig{Name: "closed", Users: []auth.User{{AuthID: "a", Role: "r", Ticket: "t"}}})
 	if err != nil {
@@ -17,16 +17,16 @@ func TestReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	early, candidate := r.Open("t.early"), r.find([]byte("t.late"))
+	early, candidate := r.Open("t.early"), r.Find([]byte("t.late"))
 	r.Reload([]RealmConfig{{Name: "one", Auth: closed}}, []RealmTemplate{{Pattern: "t.*", RealmConfig: RealmConfig{Auth: closed}}}, nil)
-	late := r.enter(candidate)
+	late := r.Enter(candidate)
 	for _, x := range []*Realm{r.Get("one"), early, late, r.Open("t.new")} {
-		if x.rights.Load().auth != closed {
-			t.Errorf("%s has the rights of before", x.Name)
+		if x.CurrentAuth() != closed {
+			t.Errorf("%s has the old settings", x.Name)
 		}
 	}
-	if r.Get("two").rights.Load().auth == closed {
-		t.Error("a realm got rights that are not its own")
+	if r.Get("two").CurrentAuth() == closed {
+		t.Error("a realm got another realm's settings")
 	}
 }
 
@@ -40,7 +40,7 @@ func TestEnterFreedRealm(t *testing.T) {
 	if len(r.Free([]*Realm{old})) != 1 {
 		t.Fatal("an unused realm was not freed")
 	}
-	entered := r.enter(old)
+	entered := r.Enter(old)
 	if entered == nil || entered == old || entered != r.Get("t.a") {
 		t.Fatal("the session is not in the open realm")
 	}

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
@@ -16,7 +17,7 @@ type Bench struct {
 	T      testing.TB
 	Worker *worker.Worker
 	Tables *tables.Tables
-	realms *worker.Realms
+	realms *route.Realms
 	Out    []worker.Effect
 	in     worker.Input
 	next   worker.Conn

@@ -1,0 +1,14 @@
+// Package history stores the configured event histories of a realm (advanced/pubsub_event_history.md) and builds the
+// responses of wamp.subscription.get_events. The replay buffers for resuming sessions are in the parent package.
+//
+// Keepers decides which nodes keep a history. On each of them, worker 0 owns a Store: it subscribes to the history's topic
+// and passes every matching publication to Store.Record. A node that receives a query fetches the events from those nodes
+// (encoding.go), merges them, and selects and encodes the result (query.go).
+//
+// # Adding a storage backend
+//
+// Store (store.go) is the only type that holds a history's events, currently in memory. Events enter through Record and
+// Merge, and leave through Events and Drop, so a backend goes behind those four methods. Its settings belong in
+// route.HistoryConfig. This package is deterministic and does no I/O: declare an interface for the backend here, implement
+// it in a separate package, and let package node connect the two.
+package history

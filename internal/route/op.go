@@ -1,0 +1,52 @@
+package route
+
+import "kleeblatt/internal/wamp"
+
+// NodeSlot is this node's local number for a node, below broker.MaxNodes. Slot 0 is this node.
+type NodeSlot uint8
+
+// OpKind is the kind of change that a worker proposes to its node's tables.
+type OpKind uint8
+
+const (
+	OpSubscribe   OpKind = iota + 1 // the worker has its first subscriber of (Realm, Match, URI); returns the subscription id
+	OpUnsubscribe                   // the worker has lost its last subscriber
+	OpRegister                      // Session registers; returns the registration id or an error
+	OpUnregister                    // Session unregisters
+	OpRevoke                        // the router ends Session's registration; Reason is a URI or ""
+	OpLeave                         // Session ended while its OpRegister was in flight
+	// OpSessionOpen precedes all other changes of Session. Element is its directory entry, More has optional details.
+	OpSessionOpen
+	OpSessionOver // follows all other changes of Session
+	// OpSubscribed follows Session's SUBSCRIBED for (Realm, Match, URI), but only while Snapshot.Watched is set.
+	OpSubscribed
+	OpUnsubscribed  // the counterpart of OpSubscribed
+	OpTestament     // adds Session's testament Element to the directory
+	OpTestamentOver // the testament Element was published or withdrawn
+	OpRetain        // retains the publication frame in Element; has a result only with x_retain_required
+	OpKeep          // the worker has its first kept subscription of (Realm, Match, URI)
+	OpUnkeep        // the worker has lost its last one
+	OpKeepsApplied  // returns when every earlier OpKeep is in effect
+	OpSealed        // the worker's event store is sealed, and its replicas are complete
+)
+
+// Op is a proposed change of the tables.
+type Op struct {
+	Kind            OpKind
+	Worker          uint8
+	Realm           string
+	Match           wamp.Match
+	URI             string
+	Session         uint64
+	Invoke          wamp.Invoke
+	Concurrency     uint32
+	DiscloseCaller  bool
+	ForwardTimeout  bool
+	ForceReregister bool   // replace the current callee
+	Unresponsive    bool   // OpRetain of a testament: the client had stopped responding before its session ended
+	Keep            bool   // OpSubscribe: implies OpKeep
+	Barrier         uint32 // milliseconds that the result may wait for the other nodes (options.x_barrier)
+	Owner           string // OpRegister: the hash of options.x_owner, "" without the option
+	Element, More   string
+	Reason          string
+}

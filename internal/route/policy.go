@@ -1,0 +1,180 @@
+package route
+
+import (
+	"maps"
+	"slices"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+// access holds a realm's authentication settings and roles. It is immutable; Reload replaces it.
+type access struct {
+	auth         *auth.Realm
+	roles        map[string]*Role
+	unrestricted Role // for role names that are not configured
+}
+
+func newAccess(c *RealmConfig) *access {
+	r := &access{auth: c.Auth, roles: make(map[string]*Role, len(c.Roles))}
+	if r.auth == nil {
+		r.auth, _ = auth.NewRealm(auth.RealmConfig{Name: c.Name, Anonymous: true})
+	}
+	for name, c := range c.Roles {
+		r.roles[name] = &Role{RoleConfig: *c}
+	}
+	return r
+}
+
+// CurrentAuth returns the realm's authentication settings as of the last reload.
+func (r *Realm) CurrentAuth() *auth.Realm { return r.access.Load().auth }
+
+// Role returns the role with that name as of the last reload, or DefaultRole.
+func (r *Realm) Role(name string) *Role {
+	a := r.access.Load()
+	if x := a.roles[name]; x != nil {
+		return x
+	}
+	return &a.unrestricted
+}
+
+// DefaultRole returns the role without rules that applies to role names that are not configured.
+func (r *Realm) DefaultRole() *Role { return &r.access.Load().unrestricted }
+
+// AuthSource specifies what established a session's identity.
+type AuthSource uint8
+
+const (
+	AuthAnonymous AuthSource = iota
+	AuthStatic               // a user in the configuration
+	AuthDynamic              // an authenticator procedure
+	AuthToken                // a JSON Web Token
+)
+
+// Principals lists the identities that may have a session. It is immutable.
+type Principals struct {
+	Users     []auth.User
+	Anonymous string   // the role of anonymous clients; "" if they may not join
+	Vouched   []string // the roles that authenticators may assign
+	Bearers   []string // the roles that JSON Web Tokens may assign
+	// KeepGrants lets sessions keep the subscriptions, registrations and testaments that the rules no longer allow.
+	KeepGrants bool
+}
+
+// Policy is the reloadable configuration of all realms. It is immutable.
+type Policy struct {
+	principals *Principals           // nil: every session may stay
+	users      map[string]*auth.User // by authid
+	configs    map[string]*RealmConfig
+	templates  []RealmTemplate
+	guarded    map[guarded]bool
+}
+
+// guarded names an authenticator or authorizer procedure. An empty realm means the realm of the session concerned.
+type guarded struct{ realm, procedure string }
+
+func newPolicy(configs []RealmConfig, templates []RealmTemplate) *Policy {
+	p := &Policy{configs: map[string]*RealmConfig{}, templates: templates, guarded: map[guarded]bool{}}
+	for i := range configs {
+		p.configs[configs[i].Name] = &configs[i]
+		p.guard(&configs[i])
+	}
+	for i := range templates {
+		p.guard(&templates[i].RealmConfig)
+	}
+	return p
+}
+
+// guard records the authenticators and authorizers of a realm.
+func (p *Policy) guard(c *RealmConfig) {
+	for _, role := range c.Roles {
+		if a := role.Authorizer; a != nil {
+			p.guarded[guarded{a.Realm, a.Procedure}] = true
+		}
+	}
+	if c.Auth == nil {
+		return
+	}
+	for _, a := range c.Auth.Authenticators() {
+		p.guarded[guarded{a.Realm, a.Procedure}] = true
+	}
+}
+
+// Guards reports whether a registration would receive the calls of an authenticator or authorizer. Only a configured
+// user, or a session with a rule that allows it, may hold such a registration.
+func (p *Policy) Guards(realm string, match wamp.Match, uri string) bool {
+	for g := range p.guarded {
+		if (g.realm == "" || g.realm == realm) && auth.Holds(match, uri, g.procedure) {
+			return true
+		}
+	}
+	return false
+}
+
+// Allows reports whether the user and role of an open session still exist.
+func (p *Policy) Allows(realm, authID, role string, source AuthSource) bool {
+	if p.principals == nil {
+		return true
+	}
+	switch source {
+	case AuthStatic:
+		u := p.users[authID]
+		return u != nil && u.Role == role && p.mayJoin(u, realm)
+	case AuthToken:
+		return slices.Contains(p.principals.Bearers, role)
+	case AuthDynamic:
+		return slices.Contains(p.principals.Vouched, role)
+	}
+	return role == p.principals.Anonymous
+}
+
+// KeepsGrants reports whether Principals.KeepGrants is set.
+func (p *Policy) KeepsGrants() bool { return p.principals != nil && p.principals.KeepGrants }
+
+// mayJoin reports whether the user may join the realm, by its name or that of its template.
+func (p *Policy) mayJoin(u *auth.User, realm string) bool {
+	if u.Realms == nil || slices.Contains(u.Realms, realm) {
+		return true
+	}
+	t := p.template(realm)
+	return p.configs[realm] == nil && t != nil && slices.Contains(u.Realms, t.Pattern)
+}
+
+// apply replaces a realm's access rules. A realm that is no longer configured keeps its current ones.
+func (p *Policy) apply(r *Realm) {
+	c := p.configs[r.Name]
+	if c == nil {
+		c = p.fromTemplate(r.Name)
+	}
+	if c != nil {
+		r.access.Store(newAccess(c))
+	}
+}
+
+// Policy returns the current policy.
+func (r *Realms) Policy() *Policy { return r.policy.Load() }
+
+// Guard adds the authenticators and authorizers of a new configuration to the guarded procedures. Before Reload, the caller
+// must let every worker review its sessions, so that no unauthorized callee is left. Calls must not overlap.
+func (r *Realms) Guard(configs []RealmConfig, templates []RealmTemplate) {
+	now, next := *r.policy.Load(), newPolicy(configs, templates)
+	maps.Copy(next.guarded, now.guarded)
+	now.guarded = next.guarded
+	r.policy.Store(&now)
+}
+
+// Reload applies Auth, AuthFor and Roles of the configs and templates. The caller must then notify every worker, which ends
+// the sessions that principals or their realm no longer allow. Calls must not overlap.
+func (r *Realms) Reload(configs []RealmConfig, templates []RealmTemplate, principals *Principals) {
+	p := newPolicy(configs, templates)
+	if p.principals = principals; principals != nil {
+		p.users = make(map[string]*auth.User, len(principals.Users))
+		for i := range principals.Users {
+			p.users[principals.Users[i].AuthID] = &principals.Users[i]
+		}
+	}
+	r.policy.Store(p)
+	for _, x := range r.All() {
+		p.apply(x)
+	}
+}

@@ -1,0 +1,129 @@
+package route
+
+import (
+	"fmt"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// QueryKind identifies a meta procedure. The comments list the fields of Query that each kind uses. The values are sent
+// between nodes, so they must not change.
+type QueryKind uint8
+
+const (
+	QuerySessionCount QueryKind = iota + 1 // Filtered, Roles
+	QuerySessionList                       // Filtered, Roles
+	QuerySession                           // Session
+	QueryExplain                           // URI
+	QueryBarrier                           // Wait
+
+	QueryKill         // Session, Reason, Message
+	QueryKillAuthID   // Name, Reason, Message
+	QueryKillAuthRole // Name, Reason, Message
+	QueryKillAll      // Reason, Message
+	QuerySilence      // between nodes: suppress the following leave events (SMA-13)
+
+	QueryRegistrations
+	QueryRegistrationLookup // URI, Match
+	QueryRegistrationMatch  // URI
+	QueryRegistration       // ID
+	QueryCallees            // ID
+	QueryCalleeCount        // ID
+	QueryRemoveCallee       // ID, Session, Reason
+
+	QuerySubscriptions
+	QuerySubscriptionLookup // URI, Match
+	QuerySubscriptionMatch  // URI
+	QuerySubscription       // ID
+	QuerySubscribers        // ID
+	QuerySubscriberCount    // ID
+	QueryRemoveSubscriber   // ID, Session, Reason
+	QueryEvents             // ID, History
+
+	QueryForget // Name: a node that is permanently lost
+	QueryUsers  // the users that are online
+)
+
+// Query is a call of a meta procedure with its parsed arguments. Its receiver owns it.
+type Query struct {
+	Kind       QueryKind
+	Serializer wamp.Serializer // of the response
+	MaxBytes   uint32          // the caller's maximum message size
+	Realm      string
+	Caller     uint64 // the calling session
+	Session    uint64
+	ID         uint64 // of a subscription or registration
+	Match      wamp.Match
+	Name       string   // an authid, an authrole or a node
+	Reason     string   // the URI sent to the affected session; may be ""
+	Message    string   // the human-readable text for Reason
+	Filtered   bool     // only sessions with one of Roles count
+	Roles      []string // sorted, without duplicates
+	URI        string
+	History    broker.HistoryQuery
+	Ago        int64         // QueryEvents: read this many milliseconds of the replay buffers instead of the history
+	Had, Was   []uint64      // with Ago: the caller's last publications, and its earlier sessions
+	Prepared   *Response     // if set, the worker has the response, and it only needs to be encoded
+	Wait       time.Duration // how long the response may wait for other nodes
+}
+
+// Response is the result of a meta procedure: a payload in the query's serializer, or an error.
+type Response struct {
+	Err     string // the error URI, "" on success
+	Text    string // the human-readable text for Err
+	Payload codec.Payload
+
+	Incomplete     bool // some nodes could not be queried
+	ReportComplete bool // send details.complete even if it is true, which older nodes do not
+
+	// Make, if set, encodes a large response from immutable data. Any goroutine may call it, once. See Made.
+	Make func() Response
+	Same any // if set, equal for large responses with the same content
+}
+
+// Made returns the response with its payload encoded.
+func (a Response) Made() Response {
+	if a.Make == nil {
+		return a
+	}
+	made := a.Make()
+	made.Incomplete, made.ReportComplete = made.Incomplete || a.Incomplete, a.ReportComplete
+	return made
+}
+
+// Return returns a response with these values.
+func (q *Query) Return(args []any, kwargs codec.Dict) Response {
+	_, p := codec.AppendPayload(nil, q.Serializer, args, kwargs)
+	return Response{Payload: p}
+}
+
+// Missing returns the text for a not-found error, naming the id or realm. It returns "" for other errors.
+func (q *Query) Missing(err string) string {
+	switch err {
+	case wamp.ErrNoSuchRegistration:
+		return fmt.Sprintf("realm %s has no registration %d", wamp.Quoted(q.Realm), q.ID)
+	case wamp.ErrNoSuchSubscription:
+		return fmt.Sprintf("realm %s has no subscription %d", wamp.Quoted(q.Realm), q.ID)
+	case wamp.ErrNoSuchSession:
+		switch q.Kind {
+		case QueryRemoveCallee:
+			return fmt.Sprintf("session %d does not have registration %d", q.Session, q.ID)
+		case QueryRemoveSubscriber:
+			return fmt.Sprintf("session %d does not have subscription %d", q.Session, q.ID)
+		}
+		return fmt.Sprintf("realm %s has no session %d", wamp.Quoted(q.Realm), q.Session)
+	case wamp.ErrNoSuchRealm:
+		return fmt.Sprintf("realm %s no longer exists", wamp.Quoted(q.Realm))
+	}
+	return ""
+}
+
+// Holders lists the sessions of one worker that hold a subscription, for QueryExplain.
+type Holders struct {
+	Subscription uint64
+	Sessions     []uint64 // may be truncated
+	Total        int
+}

@@ -1,0 +1,102 @@
+package route
+
+import (
+	"sync/atomic"
+	"time"
+
+	"kleeblatt/internal/auth"
+)
+
+// RoleConfig is the configuration of a role.
+type RoleConfig struct {
+	Rules      *auth.Rules // nil allows everything, unless there is an authorizer
+	Authorizer *Authorizer // decides if no rule does; nil denies
+	Limits     SessionLimits
+	Trust      *uint32 // the trust level of its publications and calls, at most wire.TrustMax; nil: none
+}
+
+// Authorizer is a WAMP procedure that authorizes actions. Its arguments are the session (a dict), the URI, the action's
+// name and options (a dict that has match if the URI is a pattern). It returns a bool, or a dict with allow, disclose
+// and cache.
+type Authorizer struct {
+	Procedure string
+	Realm     string        // where it is registered; "" for the realm of the session
+	Timeout   time.Duration // for its response; 0 selects the default
+	Lifetime  time.Duration // of a cached decision; 0 selects the default
+}
+
+// SessionLimits limits the sessions of a role or a realm. A zero field inherits from the realm, and then from the node.
+type SessionLimits struct {
+	Sessions      int // open on this node, in the realm or in the realm's role
+	Subscriptions int // per session, like all following fields
+	Registrations int
+	Calls         int // pending
+	Invocations   int // pending
+	MessageBytes  int
+	Rate          int // sustained messages per second; a message that changes the tables counts as several
+	Burst         int // messages that a session may be ahead of its rate; 0: one second's worth
+}
+
+// Or returns l with the zero per-session fields taken from d.
+func (l SessionLimits) Or(d SessionLimits) SessionLimits {
+	for _, f := range [...]struct {
+		v *int
+		d int
+	}{
+		{&l.Subscriptions, d.Subscriptions}, {&l.Registrations, d.Registrations}, {&l.Calls, d.Calls}, {&l.Invocations, d.Invocations},
+		{&l.MessageBytes, d.MessageBytes},
+	} {
+		if *f.v == 0 {
+			*f.v = f.d
+		}
+	}
+	if l.Rate == 0 { // a burst goes with its rate
+		l.Rate, l.Burst = d.Rate, d.Burst
+	}
+	return l
+}
+
+// Role is the state that the sessions of one role in one realm share. Reload replaces it.
+type Role struct {
+	RoleConfig
+	sessions atomic.Int64 // open on this node
+}
+
+// Restricted reports whether the role's actions need authorization.
+func (r *Role) Restricted() bool { return r.Rules != nil || r.Authorizer != nil }
+
+// OpenSessions returns the number of sessions on this node that have the role.
+func (r *Role) OpenSessions() int64 { return r.sessions.Load() }
+
+// AddSession counts a new session. It returns false if the realm or the role has reached its limit.
+func (r *Role) AddSession(realm *Realm) bool {
+	if !increment(&realm.sessions, realm.Limits.Sessions) {
+		return false
+	}
+	if !increment(&r.sessions, r.Limits.Sessions) {
+		realm.sessions.Add(-1)
+		return false
+	}
+	return true
+}
+
+// RemoveSession undoes AddSession.
+func (r *Role) RemoveSession(realm *Realm) {
+	realm.sessions.Add(-1)
+	r.sessions.Add(-1)
+}
+
+// MoveSession transfers a session to the role that replaced r, regardless of its limit.
+func (r *Role) MoveSession(to *Role) {
+	r.sessions.Add(-1)
+	to.sessions.Add(1)
+}
+
+// increment adds one to n unless that would exceed a non-zero limit.
+func increment(n *atomic.Int64, limit int) bool {
+	if n.Add(1) > int64(limit) && limit > 0 {
+		n.Add(-1)
+		return false
+	}
+	return true
+}

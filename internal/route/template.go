@@ -1,0 +1,175 @@
+package route
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+// RealmTemplate creates realms on demand, so tenants need no configuration of their own. The first session that
+// authenticates opens the realm on its node. Other nodes open it when they receive a table element that names it.
+//
+//	HELLO tenant.a ─▶ Find: a private candidate ─▶ authentication ─▶ Enter: open and pinned ─▶ WELCOME
+//	element of tenant.a from another node ─▶ Open
+//
+// A client that fails to authenticate opens no realm.
+type RealmTemplate struct {
+	Pattern     string // see wamp.RealmFits
+	RealmConfig        // Name is ignored
+	// AuthFor overrides Auth for the realms with these names.
+	AuthFor map[string]*auth.Realm
+}
+
+const (
+	notOpened = -1            // Realm.Index of a candidate
+	freed     = math.MinInt64 // Realm.pins of a freed realm
+)
+
+func checkTemplates(templates []RealmTemplate) error {
+	for i, t := range templates {
+		if !validName(t.Pattern) || !wamp.IsRealmTemplate(t.Pattern) {
+			return fmt.Errorf("%q is not a realm template: at least one component must be *", t.Pattern)
+		}
+		for _, o := range templates[:i] {
+			if o.Pattern == t.Pattern {
+				return fmt.Errorf("realm template %s is defined twice", t.Pattern)
+			}
+		}
+	}
+	return nil
+}
+
+// Find returns the open realm with that name, a candidate that Enter can open, or nil.
+func (r *Realms) Find(name []byte) *Realm {
+	p := r.policy.Load()
+	if x := r.set.Load().get(name); x != nil && !x.Freed() || len(p.templates) == 0 {
+		return x
+	}
+	if c := p.fromTemplate(string(name)); c != nil {
+		x := newRealm(*c, p)
+		x.templated = true
+		return x
+	}
+	return nil
+}
+
+// fromTemplate returns the configuration of a templated realm, or nil if no template matches.
+func (p *Policy) fromTemplate(name string) *RealmConfig {
+	t := p.template(name)
+	if t == nil {
+		return nil
+	}
+	c := t.RealmConfig
+	c.Name = name
+	if a := t.AuthFor[name]; a != nil {
+		c.Auth = a
+	}
+	return &c
+}
+
+// template returns the first template that matches the name, or nil.
+func (p *Policy) template(name string) *RealmTemplate {
+	for i := range p.templates {
+		if wamp.RealmFits(p.templates[i].Pattern, name) {
+			return &p.templates[i]
+		}
+	}
+	return nil
+}
+
+// Enter returns the pinned realm for a session that has authenticated, and opens it if necessary. x is the result of Find
+// at HELLO. Enter returns nil if there are too many realms.
+func (r *Realms) Enter(x *Realm) *Realm {
+	for x != nil {
+		if x = r.admit(x, r.max); x == nil || x.Pin() {
+			break
+		}
+		x = r.Find(wamp.Octets(x.Name)) // it was freed in the meantime
+	}
+	return x
+}
+
+// admit opens a candidate, unless a realm with its name is open. It returns nil if limit realms are open.
+func (r *Realms) admit(x *Realm, limit int) *Realm {
+	if x.Index != notOpened {
+		return x
+	}
+	for {
+		set := r.set.Load()
+		if open := set.get(wamp.Octets(x.Name)); open != nil && !open.Freed() {
+			return open
+		}
+		if len(set.list)-len(set.free) >= limit {
+			return nil
+		}
+		if r.set.CompareAndSwap(set, set.with(x)) {
+			// A concurrent Reload may have missed this realm.
+			if p := r.policy.Load(); p != x.createdBy {
+				p.apply(x)
+			}
+			return x
+		}
+	}
+}
+
+// Open returns the realm with that name, opened if a template matches, or nil. It is for state that some node has
+// accepted, so limits.realms does not apply: a realm that is opened later would lack that state.
+func (r *Realms) Open(name string) *Realm {
+	x := r.Find(wamp.Octets(name))
+	if x == nil {
+		return nil
+	}
+	return r.admit(x, maxRealms)
+}
+
+// Templated returns how many templated realms are open, and how many the clients of this node may open.
+func (r *Realms) Templated() (open, limit int) {
+	set := r.set.Load()
+	return len(set.list) - len(set.free) - r.configured, r.max - r.configured
+}
+
+// Free closes those of the realms that are still not pinned, and returns them. Only the cluster loop may call it, and it
+// must then notify every worker.
+func (r *Realms) Free(unused []*Realm) []*Realm {
+	unused = slices.DeleteFunc(unused, func(x *Realm) bool { return !x.pins.CompareAndSwap(0, freed) })
+	for len(unused) > 0 {
+		if set := r.set.Load(); r.set.CompareAndSwap(set, set.without(unused)) {
+			break
+		}
+	}
+	return unused
+}
+
+// Opened reports whether the realm has an index, which a candidate from Find does not.
+func (r *Realm) Opened() bool { return r.Index != notOpened }
+
+// Templated reports whether the realm was created from a template.
+func (r *Realm) Templated() bool { return r.templated }
+
+// Freed reports whether the realm is closed. It stays in Realms.All until another realm takes its index.
+func (r *Realm) Freed() bool { return r.pins.Load() == freed }
+
+// Unused reports whether the realm is a templated one without pins, table elements and retained events.
+func (r *Realm) Unused() bool {
+	return r.templated && r.pins.Load() == 0 && r.tableBytes.Load() == 0 && r.Retained().Len() == 0
+}
+
+// Pin prevents the realm from being freed, and returns false if it already is. Workers pin a realm while they have state
+// in it that the cluster loop may not know of: a session, until the directory has its end, or a proposal in flight.
+func (r *Realm) Pin() bool {
+	for {
+		n := r.pins.Load()
+		if n == freed {
+			return false
+		}
+		if r.pins.CompareAndSwap(n, n+1) {
+			return true
+		}
+	}
+}
+
+// Unpin releases one pin.
+func (r *Realm) Unpin() { r.pins.Add(-1) }
