@@ -15,7 +15,7 @@ CROWD       := 10000
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
 RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
 # What a release is called, and what its program says of the source. Other builds inside of a clone have the commit from Go.
-VERSION      = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/node/count.go)
+VERSION      = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/node/build.go)
 COMMIT       = $(shell git describe --always --dirty --abbrev=40 --exclude='*')
 DATE         = $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd)
 TESTFLAGS   :=

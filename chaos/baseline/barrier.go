@@ -27,7 +27,7 @@ type witness struct {
 	stop      context.CancelFunc
 }
 
-// Barrier implements node.Replicator.
+// Barrier implements cluster.Replicator.
 func (r *replicator) Barrier(token uint64, wait time.Duration) {
 	b := barrier{token: token, until: time.Now().Add(wait)}
 	if x := r.table.nodes[r.name]; x != nil && x.epoch == r.epoch {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/netlab"
-	"kleeblatt/internal/node"
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -40,7 +40,7 @@ type replicator struct {
 	epoch   uint64
 	window  int // entries under way at a time
 	batch   int // changes in one
-	host    node.ReplicatorHost
+	host    cluster.ReplicatorHost
 	log     *slog.Logger
 	bound   time.Duration // proposeTimeout
 	style   style
@@ -98,7 +98,7 @@ type member struct {
 	free  bool // it has said that it is in no cluster
 }
 
-// Propose implements node.Replicator.
+// Propose implements cluster.Replicator.
 func (r *replicator) Propose(add bool, element string, token uint64) bool {
 	taken := wire.IsRoute(element)
 	if !taken {
@@ -320,7 +320,7 @@ func (r *replicator) routed(name string) (out []string) {
 	return append(out, slices.Sorted(maps.Keys(r.flood))...)
 }
 
-// Shown implements node.Replicator.
+// Shown implements cluster.Replicator.
 func (r *replicator) Shown(name string) {
 	if r.shown[name] {
 		return
@@ -331,7 +331,7 @@ func (r *replicator) Shown(name string) {
 	}
 }
 
-// Hidden implements node.Replicator.
+// Hidden implements cluster.Replicator.
 func (r *replicator) Hidden(name string) {
 	if !r.shown[name] {
 		return
@@ -379,10 +379,10 @@ func (r *replicator) reset(t *table) {
 	}
 }
 
-// Ready implements node.Replicator: a node is caught up once the entry that it wrote itself has come back to it. The 2019 design did not wait.
+// Ready implements cluster.Replicator: a node is caught up once the entry that it wrote itself has come back to it. The 2019 design did not wait.
 func (r *replicator) Ready() bool { return r.ready || r.style.impatient }
 
-// Member implements node.Replicator.
+// Member implements cluster.Replicator.
 func (r *replicator) Member(name, tag string, alive bool) {
 	p, err := parsePlace(tag)
 	if err != nil {
@@ -400,7 +400,7 @@ func (r *replicator) Member(name, tag string, alive bool) {
 	r.tend()
 }
 
-// Close implements node.Replicator.
+// Close implements cluster.Replicator.
 func (r *replicator) Close() { r.journal.close() }
 
 // tick looks after what is due.

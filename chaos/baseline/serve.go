@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/node"
 )
@@ -69,7 +70,7 @@ func (c Config) start(st *style, cfg config.Config, log *slog.Logger, show func(
 	}
 	var r *replicator
 	n, err := node.StartWith(cfg, log, node.Options{
-		Replicator: func(rc node.ReplicatorConfig) (_ node.Replicator, tag string, err error) {
+		Replicator: func(rc cluster.ReplicatorConfig) (_ cluster.Replicator, tag string, err error) {
 			if r, tag, err = newReplicator(c, *st, rc); err != nil {
 				return nil, "", err
 			}
@@ -83,7 +84,7 @@ func (c Config) start(st *style, cfg config.Config, log *slog.Logger, show func(
 	return n, err
 }
 
-func newReplicator(c Config, st style, rc node.ReplicatorConfig) (*replicator, string, error) {
+func newReplicator(c Config, st style, rc cluster.ReplicatorConfig) (*replicator, string, error) {
 	at, err := c.logAddress(rc.Gossip)
 	if err != nil {
 		return nil, "", err

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/internal/node"
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/transport/link"
 )
 
@@ -267,7 +267,7 @@ func (f *faults) crashOnReturn() string {
 	var poll func()
 	poll = func() {
 		linked := false
-		p.sim.EachPeer(func(x *node.PeerView) { linked = linked || x.Path == link.Up })
+		p.sim.EachPeer(func(x *simnode.PeerView) { linked = linked || x.Path == link.Up })
 		switch {
 		case p.dead || w.quiet:
 		case !linked:

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/gossip"
-	"kleeblatt/internal/node"
 	"kleeblatt/transport/link"
 )
 
@@ -209,7 +209,7 @@ func (h *history) lookAtLinks(i int, a *site) {
 	if a.p == nil {
 		return
 	}
-	a.p.sim.EachPeer(func(x *node.PeerView) {
+	a.p.sim.EachPeer(func(x *simnode.PeerView) {
 		for j, b := range h.w.sites {
 			if o := &h.nodes[j]; j != i && o.process != 0 && o.life == x.Life && b.name == x.Name {
 				h.levels[i][j] = h.lookAtLink(a, b, x)
@@ -219,7 +219,7 @@ func (h *history) lookAtLinks(i int, a *site) {
 }
 
 // lookAtLink is how a sees b.
-func (h *history) lookAtLink(a, b *site, x *node.PeerView) trouble {
+func (h *history) lookAtLink(a, b *site, x *simnode.PeerView) trouble {
 	k := &h.seen[a.index][b.index]
 	before := *k
 	now := seenPair{marks: x.Marks(), suspected: x.Suspected, ends: [2]seenNode{h.nodes[a.index], h.nodes[b.index]}, up: before.up}

@@ -151,7 +151,7 @@ func (m *membership) tell(p *process, e swim.Event) {
 	w := m.w
 	w.saw(sawSwim, uint64(p.id)<<32|uint64(e.Kind), []byte(e.Name))
 	w.say("swim tells %v: kind %d %s %v alive %v", p, e.Kind, e.Name, e.Life, e.Alive)
-	p.sim.SwimEvent(e)
+	p.sim.OnMembership(e)
 }
 
 // connect finds out who can exchange datagrams.

@@ -58,7 +58,7 @@ var mutants = []mutant{
 	{"internal/worker/sessions.go", "		if id%count != uint64(w.config.Index) {\n", "		if count == 0 {\n", "ids do not name the session's worker"},
 	{"internal/tables/tables.go", "		if left == 0 {\n", "		if left >= 0 {\n", "the first worker without subscribers takes the node's interest back"},
 	{"internal/route/realms.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "what comes from elsewhere is for the first worker"},
-	{"internal/node/hide.go", "	if !p.sweeps() {\n", "	if !p.sweeps() || p.slot > 0 {\n", "the interest of nodes that are gone stays"},
+	{"internal/cluster/hiding.go", "	if m.needsSweep() {\n", "	if m.needsSweep() && m.slot == 0 {\n", "the interest of nodes that are gone stays"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(x *record) bool { return x.round != n.round })\n", "", "who left during an outage is never said to have left"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(*record) bool { return true })\n", "", "the sessions of a dead node are never said to have left"},
 	{"internal/tables/events.go", "		f.ID = publicationOf(item.topic, e.Session)\n", "", "each node gives the event of a session's end another id"},
@@ -76,10 +76,10 @@ var mutants = []mutant{
 	{"dealer/invocations.go", "	s.issued++\n", "	s.issued += 2\n", "invocations are not numbered in sequence"},
 	{"dealer/calls.go", "	if mode == wamp.Kill {\n		c.State = Killing\n", "	if mode != wamp.Kill {\n		c.State = Killing\n", "who does not want to wait for the callee does, and the other way round"},
 
-	// internal/node
-	{"internal/node/hide.go", "	p.lingers = p.l.State() != link.Left && !p.isDead()\n", "	p.lingers = p.l.State() == link.Left\n", "events are lost in an outage that fits the window"},
-	{"internal/node/cluster.go", "		r.p.reachedVersion(r.life, r.version)\n", "", "nobody learns which versions are visible"},
-	{"internal/node/executor.go", "		if workers>>w&1 == 0 {\n			continue\n		}\n		if w == int(h.index) {", "		if workers>>w&1 == 0 || w > 1 {\n			continue\n		}\n		if w == int(h.index) {", "the third worker gets nothing from elsewhere"},
+	// internal/cluster and internal/node
+	{"internal/cluster/member.go", "	h.lingers = m.link.State() != link.Left && !m.dead()\n", "	h.lingers = m.link.State() == link.Left\n", "events are lost in an outage that fits the window"},
+	{"internal/cluster/member.go", "	m.link.Reached(link.Life(v.life), v.version)\n", "", "nobody learns which versions are visible"},
+	{"internal/node/clusterloop.go", "		if to>>i&1 != 0 {\n", "		if to>>i&1 != 0 && i < 2 {\n", "the third worker gets nothing from elsewhere"},
 
 	// What nodes do when they meet again, or find another way.
 	{"transport/link/relaypath.go", "	return m.state == Suspect || m.cur == nil && m.dialTries > 0\n", "	return false\n", "nobody looks for a way around a cut"},
@@ -103,7 +103,7 @@ var mutants = []mutant{
 
 	// Resumable delivery.
 	{"internal/eventstore/feed.go", "		case lost || ended:\n", "		case ended:\n", "readers are not reset after a link has lost frames"},
-	{"internal/node/eventstore.go", "	o.roster.Dropped(uint8(p.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},
+	{"internal/cluster/forward.go", "	c.roster.Dropped(uint8(m.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},
 	{"internal/eventstore/admit.go", "	if r.seen.live > 0 && r.seen.match(", "	if r.seen.live < 0 && r.seen.match(", "seen events are replayed"},
 	{"internal/eventstore/admit.go", "		return false // a later page has it\n", "", "live events overtake the replay"},
 	{"internal/eventstore/admit.go", "	case duplicate:\n		return false\n", "", "x_once repeats are delivered again"},

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/config"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/transport"
@@ -59,7 +59,7 @@ func (s *site) stranger(other string, from, until int64) bool {
 type process struct {
 	id      int
 	site    *site
-	sim     *node.Sim
+	sim     *simnode.Node
 	loops   []*loop
 	serving bool  // its client ports are open
 	paused  bool  // SIGSTOP
@@ -131,7 +131,7 @@ func (s *site) start() {
 		p.loops = append(p.loops, l)
 		loops = append(loops, l)
 	}
-	p.sim = node.NewSim(node.SimConfig{
+	p.sim = simnode.New(simnode.Config{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
 		Ready: func() {
 			p.serving = true
@@ -198,7 +198,7 @@ func (w *World) bornAgain(p *process, l gossip.Life) {
 // afterTurn is called after each turn of a process's first loop.
 func (w *World) afterTurn(p *process) {
 	w.tables.look(p)
-	if err := p.sim.Failed(); err != nil {
+	if err := p.sim.Failure(); err != nil {
 		w.say("%v gives up: %v", p, err)
 		p.kill()
 	}
@@ -304,7 +304,7 @@ func (p *process) leave() {
 	w.count.Leaves++
 	w.say("%v leaves", p)
 	within := w.between(100*time.Millisecond, 2*time.Second)
-	p.sim.LetGoOn(within)
+	p.sim.Leave(within)
 	w.after(within+w.between(0, within), p.drain)
 }
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"kleeblatt/broker"
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/dealer"
 	"kleeblatt/gossip"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
 )
@@ -29,7 +29,7 @@ type places struct {
 	lingers [broker.MaxNodes]bool   // its interest stays in the snapshots for a while, although its part is hidden
 }
 
-func placesOf(p *process, v *node.View) *places {
+func placesOf(p *process, v *simnode.View) *places {
 	x := &places{}
 	x.name[0], x.sum[0] = p.site.name, sumText(0, p.site.name)
 	for i := range v.Peers {
@@ -48,7 +48,7 @@ func sumText(sum uint64, s string) uint64 {
 }
 
 // routes reads them from the snapshots that its workers route by, and holds them against the parts.
-func (t *tablesCheck) routes(p *process, v *node.View) routes {
+func (t *tablesCheck) routes(p *process, v *simnode.View) routes {
 	r := routes{p: p, sum: 1, places: placesOf(p, v)}
 	for i, realm := range simRealms {
 		s := p.sim.Realm(realm)

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/gossip"
-	"kleeblatt/internal/node"
 )
 
 // Counters are what a run has seen; all are numbers, summed up over runs.
@@ -156,7 +156,7 @@ func (c *Counters) gaps(reason string) *uint64 {
 }
 
 // sum adds what a process has counted.
-func (c *Counters) sum(v *node.View) {
+func (c *Counters) sum(v *simnode.View) {
 	g, t := &v.Gossip, &v.Tables
 	c.Gaps += g.Gaps
 	c.Overlaps += g.Overlaps

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/internal/node"
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -29,7 +29,7 @@ type cameTo struct {
 }
 
 // onFrame is called for each forward frame that a worker of the process has taken.
-func (s *sums) onFrame(f node.SimFrame) {
+func (s *sums) onFrame(f simnode.Frame) {
 	w := s.w
 	if f.Publication == 0 {
 		return
@@ -60,7 +60,7 @@ func (t *tablesCheck) lanes() {
 		if a.p == nil || a.p.dead {
 			continue
 		}
-		a.p.sim.EachPeer(func(x *node.PeerView) {
+		a.p.sim.EachPeer(func(x *simnode.PeerView) {
 			t.checkHolding(a.p, x)
 			if b, y := t.otherEnd(a, x); b != nil {
 				t.sumUp(a, b, x, &y)
@@ -70,7 +70,7 @@ func (t *tablesCheck) lanes() {
 }
 
 // otherEnd is the process that the link leads to, and how that sees it; nil unless both ends know each other, up.
-func (t *tablesCheck) otherEnd(a *site, x *node.PeerView) (b *process, y node.PeerView) {
+func (t *tablesCheck) otherEnd(a *site, x *simnode.PeerView) (b *process, y simnode.PeerView) {
 	if x.Path != link.Up || t.w.doubled(a.name) || t.w.doubled(x.Name) {
 		return nil, y
 	}
@@ -89,7 +89,7 @@ func (t *tablesCheck) otherEnd(a *site, x *node.PeerView) (b *process, y node.Pe
 	return b, y
 }
 
-func (t *tablesCheck) sumUp(a *site, b *process, x, y *node.PeerView) {
+func (t *tablesCheck) sumUp(a *site, b *process, x, y *simnode.PeerView) {
 	t.from, t.to = lanesOf(a.p, x.Slot, t.from), lanesOf(b, y.Slot, t.to)
 	summed, list := unbalanced(t.from, t.to)
 	t.w.count.LanesSummed += summed
@@ -127,7 +127,7 @@ func lanesOf(p *process, slot route.NodeSlot, list []link.LaneStatus) []link.Lan
 }
 
 // checkHolding: frames wait for the tables no longer, and no more of them, than they may.
-func (t *tablesCheck) checkHolding(p *process, x *node.PeerView) {
+func (t *tablesCheck) checkHolding(p *process, x *simnode.PeerView) {
 	if p.paused {
 		return
 	}
@@ -194,7 +194,7 @@ func tooMany(r worker.Stats, calls, invocations int) (list []string) {
 // records adds up what all workers remember of calls.
 func (p *process) records() (sum worker.Stats) {
 	for i := range p.loops {
-		s := p.sim.Worker(i)
+		s := p.sim.Worker(i).Stats()
 		sum.CallsPending += s.CallsPending
 		sum.InvocationsPending += s.InvocationsPending
 	}

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/dealer"
-	"kleeblatt/internal/node"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
@@ -14,18 +14,18 @@ import (
 
 // TestFramesFindEachFlaw: what a worker must not do with a publication from elsewhere is found out.
 func TestFramesFindEachFlaw(t *testing.T) {
-	good := node.SimFrame{Node: 1, Publication: 7, Owed: 3, Events: 2, Withheld: 1}
+	good := simnode.Frame{Node: 1, Publication: 7, Owed: 3, Events: 2, Withheld: 1}
 	for _, c := range []struct {
 		text   string
-		change func(f *node.SimFrame)
+		change func(f *simnode.Frame)
 	}{
-		{"", func(f *node.SimFrame) { f.Publication = 8 }},
-		{"", func(f *node.SimFrame) { f.Worker = 1 }},
-		{"", func(f *node.SimFrame) { f.Node = 0 }},
-		{"4 are owed", func(f *node.SimFrame) { f.Publication, f.Owed = 8, 4 }},
-		{"makes 3 EVENTs", func(f *node.SimFrame) { f.Publication, f.Events = 8, 3 }},
-		{"twice", func(f *node.SimFrame) {}},
-		{"passes publication 8 on", func(f *node.SimFrame) { f.Publication, f.PassedOn = 8, 1 }},
+		{"", func(f *simnode.Frame) { f.Publication = 8 }},
+		{"", func(f *simnode.Frame) { f.Worker = 1 }},
+		{"", func(f *simnode.Frame) { f.Node = 0 }},
+		{"4 are owed", func(f *simnode.Frame) { f.Publication, f.Owed = 8, 4 }},
+		{"makes 3 EVENTs", func(f *simnode.Frame) { f.Publication, f.Events = 8, 3 }},
+		{"twice", func(f *simnode.Frame) {}},
+		{"passes publication 8 on", func(f *simnode.Frame) { f.Publication, f.PassedOn = 8, 1 }},
 	} {
 		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 		s := &sums{w: w, p: &process{id: 1, site: w.sites[0]}, came: map[cameTo]bool{}}

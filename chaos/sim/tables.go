@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/crdt"
 	"kleeblatt/gossip"
-	"kleeblatt/internal/node"
 	"kleeblatt/transport/link"
 )
 
@@ -362,7 +362,7 @@ func (t *tablesCheck) scan() {
 }
 
 // lookAtMemory adds up what a node keeps.
-func (t *tablesCheck) lookAtMemory(p *process, v *node.View) {
+func (t *tablesCheck) lookAtMemory(p *process, v *simnode.View) {
 	w := t.w
 	if v.Alarms > p.alarms {
 		p.alarms = v.Alarms

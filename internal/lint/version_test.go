@@ -8,9 +8,9 @@ import (
 
 // TestVersion checks that every file that states the version agrees with the node.
 func TestVersion(t *testing.T) {
-	m := regexp.MustCompile(`(?m)^var Version = "(.*)"`).FindStringSubmatch(read(t, "internal/node/count.go"))
+	m := regexp.MustCompile(`(?m)^var Version = "(.*)"`).FindStringSubmatch(read(t, "internal/node/build.go"))
 	if m == nil {
-		t.Fatal("internal/node/count.go does not define Version, which the Makefile reads")
+		t.Fatal("internal/node/build.go does not define Version, which the Makefile reads")
 	}
 	version, semver := m[1], m[1]
 	if strings.Count(version, ".") == 1 {

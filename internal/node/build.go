@@ -2,6 +2,9 @@ package node
 
 import "runtime/debug"
 
+// Version is the program's version. The linker sets it for releases.
+var Version = "0.3"
+
 // Commit is the hash of the source's commit, and Date the time of that commit. The linker sets both for a
 // release. They are empty in all other builds, where Go may know them: see Source.
 var Commit, Date string

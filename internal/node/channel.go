@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/telemetry"
 	"kleeblatt/transport"
 )
 
@@ -42,8 +43,8 @@ func channelOf(info *transport.Info) *auth.Channel {
 // loginNetwork returns the network whose failed logins count together: an IPv4 address, or an IPv6 /64. It returns the
 // zero value for the clients that are exempt, those on loopback and Unix sockets.
 func loginNetwork(peer string) netip.Prefix {
-	v := newVisitor(peer, false, 0)
-	ip := v.ip()
+	client := telemetry.NewClient(peer, false, 0)
+	ip := client.IP()
 	if ip.IsUnspecified() || ip.IsLoopback() {
 		return netip.Prefix{}
 	}

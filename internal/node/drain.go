@@ -5,7 +5,10 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/tables"
+	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/worker"
 )
 
@@ -40,8 +43,8 @@ const (
 func (n *Node) Drain() {
 	calls := time.Now().Add(n.cfg.DrainTimeout)
 	end := calls.Add(drainRest)
-	n.endBy.Store(&end)
-	if n.ready.Swap(&readiness{leaving: true, reason: "shutting down"}).ready {
+	n.deadline.Store(&end)
+	if n.setLeaving().Ready {
 		select {
 		case <-time.After(n.cfg.DrainDelay):
 		case <-n.closed:
@@ -49,7 +52,7 @@ func (n *Node) Drain() {
 	}
 	n.server.StopAccepting()
 	taken := make(chan struct{})
-	n.executors[0].ask(func() { n.executors[0].cluster.leave(func() { close(taken) }) })
+	n.home.wait(func() { n.cluster.Leave(cmp.Or(n.hooks.leave, cluster.HandoverTimeout), func() { close(taken) }) })
 	n.letGoOn(calls)
 	in := worker.Input{Kind: worker.InDrain, On: true}
 	alone := !n.heard()
@@ -61,25 +64,30 @@ func (n *Node) Drain() {
 	n.everyWorker(worker.Input{Kind: worker.InPostpone, On: alone})
 	n.everyWorker(in)
 	if alone {
-		n.waitUntil(calls, func() bool { return n.clients() <= n.postponed() })
+		n.waitUntil(calls, func() bool { return n.openClients() <= n.postponed() })
 		n.everyWorker(worker.Input{Kind: worker.InPostpone})
 	}
-	n.waitUntil(calls, func() bool { return closed(taken) && n.clients() == 0 })
-	if n.clients() > 0 {
+	n.waitUntil(calls, func() bool { return closed(taken) && n.openClients() == 0 })
+	if n.openClients() > 0 {
 		n.log.Warn("drain_timeout expired while clients were still active: their calls will fail",
-			"clients", n.clients())
+			"clients", n.openClients())
 		n.everyWorker(worker.Input{Kind: worker.InDrain})
-		n.waitUntil(end.Add(-goodbyeRest), func() bool { return n.clients() == 0 })
+		n.waitUntil(end.Add(-goodbyeRest), func() bool { return n.openClients() == 0 })
 	}
 	for _, h := range n.executors[1:] {
-		h.ask(func() {}) // another turn: what it had for other nodes has reached the cluster loop by then
+		h.wait(func() {}) // another turn: what it had for other nodes has reached the cluster loop by then
 	}
-	n.executors[0].ask(func() { n.executors[0].cluster.seal(min(time.Until(end.Add(-retireRest))/2, sealTimeout)) })
+	n.home.wait(func() { n.cluster.Seal(min(time.Until(end.Add(-retireRest))/2, cluster.SealTimeout)) })
 	n.waitUntil(earliest(time.Now().Add(cmp.Or(n.hooks.leave, retireTimeout)), end.Add(-retireRest)), func() (done bool) {
-		n.executors[0].ask(func() { done = n.executors[0].cluster.retired() })
+		n.home.wait(func() { done = n.cluster.Retired() })
 		return done
 	})
 	n.leaveMembership(earliest(time.Now().Add(cmp.Or(n.hooks.leave, leaveTimeout)), end.Add(-leaveRest)))
+}
+
+// setLeaving makes the node unready for good, and returns its readiness before.
+func (n *Node) setLeaving() *telemetry.Readiness {
+	return n.ready.Swap(&telemetry.Readiness{Leaving: true, Reason: "shutting down"})
 }
 
 // letGoOn tells the clients that want to hear of it to go on at another node, and waits until they have. They make
@@ -90,14 +98,14 @@ func (n *Node) letGoOn(calls time.Time) {
 	}
 	within := min(time.Until(calls)/4, switchTime)
 	there := func() (some bool) {
-		n.executors[0].ask(func() { some = n.executors[0].cluster.directory.Heard(tables.TopicDrain) })
+		n.home.wait(func() { some = n.cluster.Directory().Heard(tables.TopicDrain) })
 		return some
 	}
 	if within <= 0 || !there() {
 		return
 	}
-	n.executors[0].ask(func() {
-		n.executors[0].cluster.directory.Tell(tables.TopicDrain, n.name, uint64(within/time.Millisecond))
+	n.home.wait(func() {
+		n.cluster.Directory().Tell(tables.TopicDrain, n.name, uint64(within/time.Millisecond))
 	})
 	n.waitUntil(time.Now().Add(2*within), func() bool { return !there() })
 }
@@ -125,7 +133,7 @@ func (n *Node) leaveMembership(end time.Time) {
 
 // stopTimeout is how long the loops may take to flush and close what is left.
 func (n *Node) stopTimeout() time.Duration {
-	if end := n.endBy.Load(); end != nil {
+	if end := n.deadline.Load(); end != nil {
 		return min(max(time.Until(*end), leaveRest), stopTimeout)
 	}
 	return stopTimeout
@@ -143,7 +151,7 @@ func (n *Node) endMembership() {
 			n.log.Debug("membership stopped with an error", "err", err)
 		}
 	}()
-	if n.endBy.Load() == nil {
+	if n.deadline.Load() == nil {
 		<-over
 		return
 	}
@@ -155,10 +163,8 @@ func (n *Node) endMembership() {
 
 // heard says whether another node is there that has not said goodbye.
 func (n *Node) heard() (somebody bool) {
-	n.executors[0].ask(func() {
-		for _, p := range n.executors[0].cluster.places() {
-			somebody = somebody || p != nil && p.alive && p.state != gossip.Buried
-		}
+	n.home.wait(func() {
+		somebody = peer.Any(n.cluster, func(p peer.Info) bool { return p.Alive && p.State != gossip.Buried })
 	})
 	return somebody
 }
@@ -166,22 +172,22 @@ func (n *Node) heard() (somebody bool) {
 // everyWorker feeds an input to all workers.
 func (n *Node) everyWorker(in worker.Input) {
 	for _, h := range n.executors {
-		h.deliver(mail{kind: mailInput, input: in})
+		h.post(in)
 	}
 }
 
 // postponed returns the number of sessions that wait to be disconnected last.
 func (n *Node) postponed() (sessions int64) {
 	for _, h := range n.executors {
-		h.ask(func() { sessions += int64(h.worker.Postponed()) })
+		h.wait(func() { sessions += int64(h.worker.Postponed()) })
 	}
 	return sessions
 }
 
-// clients is the number of connections that are no links.
-func (n *Node) clients() int64 {
+// openClients is the number of connections that are no links.
+func (n *Node) openClients() int64 {
 	var links int64
-	n.executors[0].ask(func() { links = n.executors[0].cluster.connections() })
+	n.home.wait(func() { links = int64(n.cluster.Mesh().Stats().Connections) })
 	return max(n.server.Stats().Connections-links, 0)
 }
 

@@ -168,7 +168,7 @@ func (t *tokens) end(n *Node) {
 	now := time.Now()
 	var stay []bearer
 	for _, h := range n.executors {
-		h.ask(func() {
+		h.wait(func() {
 			for _, b := range due {
 				if _, _, open := h.worker.Connection(b.session); open {
 					stay = append(stay, b)
@@ -183,9 +183,9 @@ func (t *tokens) end(n *Node) {
 			t.mu.Unlock()
 			continue
 		}
-		n.executorOf(b.session).deliver(mail{kind: mailInput, input: worker.Input{
+		n.executorOf(b.session).post(worker.Input{
 			Kind: worker.InKill, Session: b.session, Err: wamp.CloseKilled,
 			Text: "the token has expired: join again with a new one",
-		}})
+		})
 	}
 }

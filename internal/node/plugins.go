@@ -1,30 +1,23 @@
 package node
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"kleeblatt/internal/admin"
-	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/hook"
-	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/plugin"
+	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/worker"
-	"kleeblatt/transport"
 )
 
 // Plugins judge what clients send, and so may a function of the program around the node. Each worker has instances
 // of its own. A reload compiles new ones aside, and each worker takes them between two turns.
-
-// ownHook is what metrics and the log call the function of the program. No plugin has a name with a space.
-const ownHook = "this program"
 
 // pluginCode is a compiled plugin, and pluginInstance what one worker has of it.
 type (
@@ -118,9 +111,9 @@ func (n *Node) loadPlugins(all []config.Plugin) (next []running, err error) {
 		p := running{is, new(loaded)}
 		next = append(next, p)
 		if p.code, err = compile(is.Name, is.Module, []byte(is.Settings)); err == nil {
-			for len(p.instances) < n.workers && err == nil {
+			for len(p.instances) < n.cfg.Workers && err == nil {
 				var i pluginInstance
-				if i, err = p.code.Instance(n.pluginSays(is.Name)); err == nil {
+				if i, err = p.code.Instance(n.clients.PluginOutput(is.Name)); err == nil {
 					p.instances = append(p.instances, i)
 				}
 			}
@@ -145,7 +138,7 @@ func (n *Node) closePlugins(all, others []running) {
 // seatPlugins gives all workers other plugins, and ends those that none has any more.
 func (n *Node) seatPlugins(next []running) {
 	for _, h := range n.executors {
-		h.ask(func() { h.seat(next) })
+		h.wait(func() { h.seat(next) })
 	}
 	before := n.plugins.running
 	n.plugins.running = next
@@ -158,7 +151,7 @@ func (n *Node) reloading() (over func()) {
 	n.plugins.mu.Lock()
 	return func() {
 		n.plugins.mu.Unlock()
-		if n.ending.Load() { // Close has not waited for us
+		if n.closing.Load() { // Close has not waited for us
 			<-n.closed
 			n.endPlugins()
 		}
@@ -193,7 +186,7 @@ func (h *executor) seat(all []running) {
 		if len(was) > 0 {
 			h.seats = append(h.seats, was[0])
 		} else {
-			add(&worker.Judge{Name: ownHook, Hook: own()}, nil)
+			add(&worker.Judge{Name: telemetry.ProgramHook, Hook: own()}, nil)
 		}
 	}
 	for _, p := range all {
@@ -226,87 +219,21 @@ func patternRules(patterns []config.Pattern) *auth.Rules {
 	return rules
 }
 
-// pluginSays is where the instances of a plugin write what they log.
-func (n *Node) pluginSays(name string) func(text string) {
-	what := "plugin " + name + " logged"
-	return func(text string) {
-		text = logsample.Truncate(text, causeMax)
-		if n.gathered.Allow(slog.LevelInfo, what, 0, text) {
-			n.log.Info(what, "text", text)
-		}
-	}
-}
-
-// judged tells the log what a hook has said of a message, if something follows from it, or would.
-func (n *Node) judged(j *worker.Judgement, v *visitor) {
-	who := "plugin " + j.Judge
-	if j.Judge == ownHook {
-		who = "the hook of " + ownHook
-	}
-	level, what := slog.LevelInfo, who+" refused a message"
-	switch {
-	case j.Failed:
-		level, what = slog.LevelWarn, who+" failed to evaluate a message"
-	case j.ReportOnly && j.Action == hook.Drop:
-		what = who + " would have dropped a message"
-	case j.ReportOnly && j.Action == hook.Replace:
-		what = who + " would have changed a message"
-	case j.ReportOnly:
-		what = who + " would have refused a message"
-	}
-	address, _ := transport.AddressKey(v.ip())
-	if !n.gathered.Allow(level, what, address, j.AuthID) {
-		return
-	}
-	line := []slog.Attr{slog.String("message", kindNames[j.Kind]), slog.String("uri", logsample.Truncate(j.URI, textMax))}
-	for _, a := range []slog.Attr{slog.String("error", j.Error), slog.String("text", logsample.Truncate(j.Text, causeMax))} {
-		if a.Value.String() != "" {
-			line = append(line, a)
-		}
-	}
-	line = append(line, slog.String("authid", logsample.Truncate(j.AuthID, textMax)), slog.String("realm", j.Realm), slog.String("address", v.String()), slog.Uint64("session", j.Session))
-	n.log.LogAttrs(context.Background(), level, what, line...)
-}
-
-var kindNames = [...]string{hook.Publish: "publish", hook.Call: "call", hook.Testament: "testament"}
-
-// countPlugins adds what the plugins of this worker have counted.
-func (h *executor) countPlugins(all []admin.PluginCounters) []admin.PluginCounters {
+// pluginCounters returns the counters of the worker's plugins.
+func (h *executor) pluginCounters() (all []admin.PluginCounters) {
 	for _, s := range h.seats {
-		c := entryOf(&all, admin.PluginCounters{Name: s.judge.Name}, func(c admin.PluginCounters) string { return c.Name })
 		n := s.judge.Counts
-		c.Calls += n.Calls
-		c.Refused += n.Refused
-		c.Dropped += n.Dropped
-		c.Replaced += n.Replaced
-		c.Failed += n.Failed
-		c.Time += time.Duration(n.Time)
-		if s.instance == nil {
-			continue
+		c := admin.PluginCounters{
+			Name: s.judge.Name, Calls: n.Calls, Refused: n.Refused, Dropped: n.Dropped, Replaced: n.Replaced, Failed: n.Failed, Time: time.Duration(n.Time),
 		}
-		for _, x := range s.instance.Counters() {
-			entryOf(&c.Own, admin.Count{Label: x.Name}, func(o admin.Count) string { return o.Label }).Value += x.Value
+		if s.instance != nil {
+			for _, x := range s.instance.Counters() {
+				c.Own = append(c.Own, admin.Count{Label: x.Name, Value: x.Value})
+			}
 		}
+		all = append(all, c)
 	}
 	return all
-}
-
-// countFailures adds the messages that the plugins of this worker have failed to judge.
-func (h *executor) countFailures(all []alarm.Count) []alarm.Count {
-	for _, s := range h.seats {
-		entryOf(&all, alarm.Count{Label: s.judge.Name}, func(c alarm.Count) string { return c.Label }).Value += s.judge.Counts.Failed
-	}
-	return all
-}
-
-// entryOf finds the entry that is called like this one, and appends this one if there is none.
-func entryOf[T any](all *[]T, one T, name func(T) string) *T {
-	i := slices.IndexFunc(*all, func(x T) bool { return name(x) == name(one) })
-	if i < 0 {
-		i = len(*all)
-		*all = append(*all, one)
-	}
-	return &(*all)[i]
 }
 
 // checkPlugins says why a plugin of the configuration cannot be used, and what the others are.

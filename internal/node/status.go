@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/hex"
 	"net"
 
 	"kleeblatt/gossip"
@@ -23,21 +24,18 @@ func (n *Node) URLs() []string {
 // Unix socket.
 func (n *Node) Dial() (net.Conn, error) { return n.server.PipeFor(transport.Client{}) }
 
-// Ready says whether clients are welcome. Where they are not, or are under a reservation, why says so.
+// Ready reports whether the node serves clients. why is the reason if it does not, or a caveat.
 func (n *Node) Ready() (ready bool, why string) {
 	r := n.ready.Load()
-	if r.reason == reasonReady {
-		return r.ready, ""
-	}
-	return r.ready, r.reason
+	return r.Ready, r.Caveat()
 }
 
 // AdminAddr is the address for operators, "" if there is none.
 func (n *Node) AdminAddr() string {
-	if n.operators == nil {
+	if n.adminPort == nil {
 		return ""
 	}
-	return n.operators.Addr()
+	return n.adminPort.Addr()
 }
 
 // GossipAddr is the address that others join by.
@@ -49,16 +47,19 @@ func (n *Node) GossipAddr() string {
 }
 
 // Digest is equal on two nodes exactly when they route by equal tables.
-func (n *Node) Digest() (d string) {
-	n.executors[0].ask(func() { d = n.executors[0].cluster.digestText() })
-	return d
+func (n *Node) Digest() (digest string) {
+	n.home.wait(func() {
+		root := n.cluster.Gossip().DigestRoot()
+		digest = hex.EncodeToString(root[:])
+	})
+	return digest
 }
 
-// Reachable is the number of other nodes that this one routes to over a link that lives.
+// Reachable returns the number of peers that the node routes to over a working link.
 func (n *Node) Reachable() (count int) {
-	n.executors[0].ask(func() {
-		for _, p := range n.executors[0].cluster.places() {
-			if p != nil && p.state == gossip.Reachable {
+	n.home.wait(func() {
+		for p := range n.cluster.Peers {
+			if p.State == gossip.Reachable {
 				count++
 			}
 		}
@@ -66,5 +67,5 @@ func (n *Node) Reachable() (count int) {
 	return count
 }
 
-// WaitTurn waits until the cluster loop has had another turn.
-func (n *Node) WaitTurn() { n.executors[0].ask(func() {}) }
+// WaitTurn waits for another iteration of the cluster loop.
+func (n *Node) WaitTurn() { n.home.wait(func() {}) }

@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/bridge"
 	"kleeblatt/internal/web/longpoll"
@@ -109,8 +110,7 @@ func (n *Node) newBridge() *bridge.Bridge {
 				return
 			}
 			e := worker.End{Cause: worker.EndRouter, Realm: realm, AuthID: authID, Reason: reason, Text: text}
-			v := newVisitor(from.Address, false, 0)
-			n.ended(&e, &v, 0)
+			n.clients.Ended(&e, new(telemetry.NewClient(from.Address, false, 0)), 0)
 		},
 	})
 }
@@ -124,4 +124,4 @@ func (n *Node) likeCrossbar(realm string) bool {
 	return i >= 0 && n.cfg.Realms[i].Like == config.LikeCrossbar
 }
 
-func (n *Node) countLargeBody() { n.count.bodyTooLarge.Add(1) }
+func (n *Node) countLargeBody() { n.oversized.bodies.Add(1) }

@@ -1,20 +1,23 @@
 package node
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
-	"fmt"
-	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/mesh"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
@@ -23,7 +26,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// This file says what each room is told of the configuration.
+// This file derives the configuration of each part from that of the node.
 
 func (n *Node) transportConfig() transport.Config {
 	c := n.cfg.Limits
@@ -45,7 +48,7 @@ func (n *Node) transportConfig() transport.Config {
 	if c.PingInterval == 0 {
 		l.PingInterval = -1
 	}
-	t := transport.Config{Loops: n.workers, NewHandler: n.newHandler, Limits: l, Log: n.log, LinkTLS: n.linkTLS(), Ready: n.isReady, LastWord: lastWord}
+	t := transport.Config{Loops: n.cfg.Workers, NewHandler: n.newHandler, Limits: l, Log: n.log, LinkTLS: n.linkTLS(), Ready: n.isReady, LastWord: lastWord}
 	t.HTTP, t.Disabled = n.web.open(n), n.disabledRoute
 	if len(n.cfg.TrustedProxies) > 0 {
 		t.TrustedProxy = n.isTrustedProxy
@@ -69,8 +72,8 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 		slow = worker.Drop
 	}
 	w := worker.WorkerConfig{
-		Index: index, Count: n.workers, Node: n.name, Realms: n.realms, Rand: n.world.random(), Agent: Agent,
-		Epoch: n.world.wall() - now/1e6, KeptBytes: int(n.budgets.kept), OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
+		Index: index, Count: n.cfg.Workers, Node: n.name, Realms: n.realms, Rand: n.env.NewRandom(), Agent: Agent,
+		Epoch: n.env.Wall() - now/1e6, KeptBytes: int(n.budgets.kept), OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
 		Throttle: n.throttle,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
@@ -94,14 +97,13 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 	case config.DrainCloseOnly:
 		w.DrainClose = worker.DrainCloseAll
 	}
-	hooked(n.hooks.worker, &w)
+	override(n.hooks.Worker, &w)
 	return w
 }
 
-// hooked lets a hook, where there is one, change what a room is told.
-func hooked[C any](hook func(*C), c *C) {
-	if hook != nil {
-		hook(c)
+func override[C any](f func(*C), c *C) {
+	if f != nil {
+		f(c)
 	}
 }
 
@@ -111,7 +113,7 @@ func (n *Node) userKey() []byte {
 	if len(n.cfg.Identity) > 0 {
 		return n.secret("users")
 	}
-	random := n.world.random()
+	random := n.env.NewRandom()
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, random()), random())
 }
 
@@ -120,7 +122,7 @@ func (n *Node) userKey() []byte {
 func (n *Node) routerKey() ed25519.PrivateKey {
 	seed := n.secret("router")
 	if len(n.cfg.Identity) == 0 {
-		for i, random := 0, n.world.random(); i < len(seed); i += 8 {
+		for i, random := 0, n.env.NewRandom(); i < len(seed); i += 8 {
 			binary.BigEndian.PutUint64(seed[i:], random())
 		}
 	}
@@ -172,44 +174,61 @@ func historiesOf(cfg *config.Config, realm string) (out []route.HistoryConfig) {
 	return out
 }
 
-func (n *Node) tablesConfig() tables.Config {
-	c := tables.Config{NodeName: n.name, Key: n.secret("ids"), Realms: n.realms, Decided: n.hooks.replicator != nil}
-	hooked(n.hooks.tables, &c)
-	return c
-}
+func (n *Node) clusterConfig() cluster.Config {
+	k, l := &n.cfg.Cluster, &n.cfg.Limits
+	c := cluster.Config{
+		Name: n.name, Realms: n.realms, Loop: n.home.loop, Log: n.log, NewRandom: n.env.NewRandom, Wall: n.env.Wall,
+		Mesh: mesh.Config{
+			Link: n.linkConfig, TLS: n.cfg.LinkTLS != nil, QUIC: n.links.quic, Unix: n.usesUnixLinks(),
+			OutboxBytes: l.OutboxBytes, WindowBytes: n.budgets.links,
+		},
+		Gossip:    gossip.Config{Name: n.name, Life: *n.life.Load(), LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true},
+		Tables:    tables.Config{NodeName: n.name, Key: n.secret("ids"), Realms: n.realms, Decided: n.hooks.replicator != nil},
+		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes},
+		Traits:    n.traits(),
 
-func (n *Node) retentionConfig() tables.RetentionConfig {
-	l := n.cfg.Limits
-	return tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes}
-}
-
-func (n *Node) gossipConfig() gossip.Config {
-	k := n.cfg.Cluster
-	c := gossip.Config{
-		Name: n.name, Life: *n.life.Load(), Rand: n.world.random(),
-		LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true,
+		LocalDirectory: n.cfg.Directory == config.Query, ResumeGrace: n.cfg.ResumeGrace,
+		JoinTimeout: n.joinTimeout(), EvictAfter: max(k.Retain, k.LeaveGrace),
 	}
-	hooked(n.hooks.gossip, &c)
+	if l.PingInterval > 0 {
+		c.PingDeadline = l.PingInterval + l.PongTimeout
+	}
+	override(n.hooks.Gossip, &c.Gossip)
+	override(n.hooks.Tables, &c.Tables)
 	return c
 }
 
-func (n *Node) linkConfig(peer string) link.Config {
-	c := link.Config{Self: n.name, Peer: peer, Life: link.Life(*n.life.Load()), Nonce: n.world.random(), Dialer: true, Relay: true}
+// joinTimeout is how long a node waits for its seeds, and then for unreachable members, before it serves without them.
+func (n *Node) joinTimeout() time.Duration { return cmp.Or(n.hooks.alone, swim.AloneAfter) }
+
+func (n *Node) traits() cluster.Traits {
+	return cluster.Traits{Tables: n.budgets.tables, Retained: n.budgets.retained, Ephemeral: !n.cfg.NameSaid && n.cfg.Data == ""}
+}
+
+func (n *Node) linkConfig(name string) link.Config {
+	c := link.Config{Self: n.name, Peer: name, Life: link.Life(*n.life.Load()), Nonce: n.env.NewRandom(), Dialer: true, Relay: true}
 	if k := n.clusterKeys.Load(); k != nil {
 		c.Key, c.Accepted = k.links()
 	}
-	hooked(n.hooks.link, &c)
+	override(n.hooks.Link, &c)
 	return c
 }
 
 func (n *Node) tags() swim.Tags {
-	return swim.Tags{Life: swim.Life(*n.life.Load()), LinkAddr: n.link, LinkUnix: n.unix, Proto: linkProtocol, Tables: n.tables, Directory: n.directoryTag(), Traits: n.traits().String()}
+	t := swim.Tags{
+		Life: swim.Life(*n.life.Load()), LinkAddr: n.links.addr, LinkUnix: n.links.unix, Proto: link.ProtocolMax,
+		Tables: n.replicatorTag, Directory: peer.DirectoryReplicated, Traits: n.traits().String(),
+	}
+	if n.cfg.Directory == config.Query {
+		t.Directory = peer.DirectoryQueried
+	}
+	return t
 }
 
 func (n *Node) swimConfig() swim.Config {
 	c := swim.Config{
 		Name: n.name, BindAddr: n.cfg.Gossip, Advertise: n.cfg.AdvertisedGossip(), Seeds: n.cfg.Join, Tags: n.tags(),
-		Digest: n.probeDigest, OnEvent: n.onSwim, Log: n.log, AloneAfter: n.settleTimeout(),
+		Digest: n.probeDigest, OnEvent: n.onMembership, Log: n.log, AloneAfter: n.joinTimeout(),
 	}
 	if n.cfg.Data != "" {
 		var err error
@@ -242,40 +261,4 @@ func (n *Node) probeDigest() []byte {
 		return *d
 	}
 	return nil
-}
-
-// checkPorts finds out early that a client port is taken: it is opened only once the node is ready.
-func (n *Node) checkPorts() error {
-	for _, l := range n.cfg.Listen {
-		if err := tryPort(&l); err != nil {
-			return fmt.Errorf("cannot listen on %s: %w: stop the process that uses the address, or choose another with --listen", l.URL, err)
-		}
-	}
-	return nil
-}
-
-func tryPort(l *config.Listener) error {
-	if l.Scheme == "unix" {
-		return trySocket(l.Addr)
-	}
-	if l.Scheme == "quic" {
-		socket, err := net.ListenPacket("udp", l.Addr)
-		if err != nil {
-			return err
-		}
-		return socket.Close()
-	}
-	ln, err := net.Listen("tcp", l.Addr)
-	if err != nil {
-		return err
-	}
-	return ln.Close()
-}
-
-// clientURL is where clients reach the port that was bound.
-func clientURL(l config.Listener, addr net.Addr) string {
-	if l.Scheme == "unix" {
-		return l.URL
-	}
-	return l.Scheme + "://" + addr.String() + l.Path
 }

@@ -134,3 +134,6 @@ func (w *Worker) shownExtra(s wamp.Serializer, dict []byte) codec.Encoded {
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{shown}, nil)
 	return codec.Encoded(p.Raw[1:]) // without the list around it
 }
+
+// IndexOf returns which of a node's workers has a session of that node.
+func IndexOf(session uint64, workers int) int { return int(session % uint64(workers)) }

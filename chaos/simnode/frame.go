@@ -1,0 +1,61 @@
+package simnode
+
+import (
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+)
+
+// Frame is what a worker has done with a publication.
+type Frame struct {
+	Worker      int
+	Node        route.NodeSlot // that it came from; 0: another worker of this node
+	Publication uint64
+	Repeater    uint64 // the publisher's session if it uses x_once, whose repeats have the same id
+	Owed        int    // EVENTs, according to a walk over all sessions and their subscriptions
+	Optional    int    // further EVENTs that resumable sessions may get
+	Events      uint64 // handed to connections
+	Withheld    uint64 // too large for the receiver, or not representable in its serializer
+	PassedOn    int    // frames with the same publication that the worker has sent
+}
+
+// observed returns the worker's Step, with a report about each publication.
+func observed(w *worker.Worker, index int, report func(Frame)) func(*worker.Input, []worker.Effect) []worker.Effect {
+	var frame wire.Frame
+	return func(in *worker.Input, out []worker.Effect) []worker.Effect {
+		id, ok := uint64(0), in.Kind == worker.InFrame
+		if ok {
+			id, ok = wire.Publication(in.Bytes)
+		}
+		if !ok {
+			return w.Step(in, out)
+		}
+		f := Frame{Worker: index, Node: in.Node, Publication: id}
+		f.Owed, f.Optional = w.Owed(in.Bytes)
+		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnce != 0 {
+			f.Repeater = frame.From.Session
+		}
+		before := w.Stats()
+		at := len(out)
+		out = w.Step(in, out)
+		after := w.Stats()
+		f.Events = after.Events - before.Events
+		f.Withheld = after.EventsTooLarge + after.EventsUncarriable - before.EventsTooLarge - before.EventsUncarriable
+		for i := range out[at:] {
+			e := &out[at+i]
+			to := 1
+			switch e.Kind {
+			case worker.FxPost:
+			case worker.FxForward:
+				to = e.Nodes.Len()
+			default:
+				continue
+			}
+			if other, _ := wire.Publication(e.Bytes); other == id {
+				f.PassedOn += to
+			}
+		}
+		report(f)
+		return out
+	}
+}

@@ -1,0 +1,219 @@
+package simnode
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/config"
+	"kleeblatt/internal/node"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+	"kleeblatt/transport/link"
+)
+
+// maxOnDemand is how many realms templates may create.
+const maxOnDemand = 64
+
+// Config configures a Node. Every function but Rand and Wall may be nil.
+type Config struct {
+	Name     string
+	Life     gossip.Life
+	LinkAddr string
+	Loops    []transport.Loop // one for each worker
+	Log      *slog.Logger     // default: discard
+
+	Realms []string // default: realm1
+	// These apply to the realms that are not templates. Rules are for anonymous sessions; nil gives the defaults.
+	Conflict  route.ConflictPolicy
+	Histories []route.HistoryConfig
+	Rules     *auth.Rules
+
+	// Rand seeds each state machine's random numbers, in the order in which they are created.
+	Rand func() uint64
+	Wall func() int64 // in milliseconds
+	// Background runs the jobs that production runs outside the loops. By default they run at once.
+	Background func(job func()) bool
+
+	// These are called on the first loop.
+	Ready        func()            // the client ports would open
+	Reborn       func(gossip.Life) // a data directory would store the new epoch
+	Tags         func(swim.Tags)   // membership would advertise them
+	Announce     func(version uint64)
+	PeersChanged func()
+	// Frame is called for each publication that a worker has taken from its mailbox.
+	Frame func(Frame)
+
+	// These change the configurations before they are used.
+	Config func(*config.Config)
+	Worker func(*worker.WorkerConfig)
+	Tables func(*tables.Config)
+	Gossip func(*gossip.Config)
+	Link   func(*link.Config)
+}
+
+// Node is a node on simulated loops. Its owner calls the handlers as transport would, and may inspect it between those
+// calls.
+type Node struct {
+	node.Core
+	name    string
+	workers int
+	realms  *route.Realms
+	life    gossip.Life
+	failure error
+}
+
+// New returns a node. It panics if the configuration is invalid.
+func New(c Config) *Node {
+	cfg, err := config.Parse([]string{"--name", c.Name, "--admin", "off", "--workers", fmt.Sprint(len(c.Loops))})
+	if err != nil {
+		panic(err)
+	}
+	if c.Config != nil {
+		c.Config(&cfg)
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	n := &Node{name: c.Name, workers: len(c.Loops), life: c.Life}
+	if n.realms, err = realms(&c); err != nil {
+		panic(err)
+	}
+	p := node.Parts{
+		Config: cfg, Log: c.Log, Life: c.Life, LinkAddr: c.LinkAddr, Realms: n.realms, Loops: c.Loops,
+		Overrides: node.Overrides{Worker: c.Worker, Tables: c.Tables, Gossip: c.Gossip, Link: c.Link},
+		Environment: node.Environment{
+			NewRandom: func() func() uint64 { return Random(c.Rand()) }, Wall: c.Wall,
+			OpenPorts: orNothing(c.Ready), PeersChanged: orNothing(c.PeersChanged), Background: c.Background,
+			SaveLife: func(life gossip.Life) error {
+				if n.life = life; c.Reborn != nil {
+					c.Reborn(life)
+				}
+				return nil
+			},
+		},
+	}
+	if p.Background == nil {
+		p.Background = func(job func()) bool { job(); return true }
+	}
+	if c.Frame != nil {
+		p.Step = func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect {
+			return observed(w, index, c.Frame)
+		}
+	}
+	if n.Core = node.Assemble(p); c.Tags != nil || c.Announce != nil {
+		n.Cluster().SetAdvertiser(advertiser{c.Tags, c.Announce})
+	}
+	return n
+}
+
+func orNothing(f func()) func() {
+	if f == nil {
+		return func() {}
+	}
+	return f
+}
+
+func realms(c *Config) (*route.Realms, error) {
+	names := c.Realms
+	if names == nil {
+		names = []string{"realm1"}
+	}
+	var configs []route.RealmConfig
+	var templates []route.RealmTemplate
+	onDemand := 0
+	for _, name := range names {
+		if wamp.IsRealmTemplate(name) {
+			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name}), maxOnDemand
+			continue
+		}
+		r := route.RealmConfig{Name: name, Conflict: c.Conflict, Histories: c.Histories}
+		if c.Rules != nil {
+			r.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: c.Rules}}
+		}
+		configs = append(configs, r)
+	}
+	return route.NewRealmsOf(configs, templates, onDemand)
+}
+
+// Random returns a small and fast generator (splitmix64). A simulation creates thousands of them.
+func Random(seed uint64) func() uint64 {
+	return func() uint64 {
+		seed += 0x9e3779b97f4a7c15
+		z := seed
+		z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+		z = (z ^ z>>27) * 0x94d049bb133111eb
+		return z ^ z>>31
+	}
+}
+
+type advertiser struct {
+	tags     func(swim.Tags)
+	announce func(uint64)
+}
+
+func (a advertiser) SetTags(t swim.Tags) {
+	if a.tags != nil {
+		a.tags(t)
+	}
+}
+
+func (a advertiser) Announce(version uint64) {
+	if a.announce != nil {
+		a.announce(version)
+	}
+}
+
+// Name returns the node's name.
+func (n *Node) Name() string { return n.name }
+
+// Workers returns the number of its loops.
+func (n *Node) Workers() int { return n.workers }
+
+// Realms returns its realms.
+func (n *Node) Realms() *route.Realms { return n.realms }
+
+// Life returns its current incarnation.
+func (n *Node) Life() gossip.Life { return n.life }
+
+// Failure returns why the node has to stop by itself, or nil.
+func (n *Node) Failure() error {
+	if n.failure == nil {
+		select {
+		case n.failure = <-n.Failed():
+		default:
+		}
+	}
+	return n.failure
+}
+
+// Leave begins a graceful shutdown, as node.Node.Drain does: the peers take over the stored events, and the clients are
+// asked to move within a time. Drain follows.
+func (n *Node) Leave(within time.Duration) {
+	n.SetLeaving()
+	n.Later(0, func() {
+		n.Cluster().Leave(cluster.HandoverTimeout, func() {})
+		n.Cluster().Directory().Tell(tables.TopicDrain, n.name, uint64(within/time.Millisecond))
+	})
+}
+
+// Drain ends the sessions. Retire follows when they are closed.
+func (n *Node) Drain() {
+	n.SetLeaving()
+	for i := range n.workers {
+		n.Post(i, worker.Input{Kind: worker.InDrain})
+	}
+}
+
+// Retire makes the node say goodbye to its peers. It may exit once it is Retired.
+func (n *Node) Retire() { n.Later(0, func() { n.Cluster().Seal(cluster.SealTimeout) }) }
+
+// Retired reports whether nothing waits for a link any more.
+func (n *Node) Retired() bool { return n.Cluster().Retired() }

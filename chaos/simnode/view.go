@@ -1,0 +1,127 @@
+package simnode
+
+import (
+	"kleeblatt/crdt"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport/link"
+)
+
+// View is a snapshot of a node.
+type View struct {
+	Ready      bool
+	Reason     string // why it is not, a caveat, or cluster.ReasonReady
+	Self       gossip.PartStatus
+	Digest     [16]byte // of the tables that the node routes by
+	Peers      []PeerView
+	Gossip     gossip.Stats
+	Rebirths   uint64
+	Alarms     uint64 // inconsistencies of the tables
+	Refused    uint64 // links that could not be set up
+	Unknown    uint64 // table entries that could not be used
+	Dropped    uint64 // frames for other nodes that no link took
+	Collisions uint64 // of subscription and registration ids
+	Tables     tables.Stats
+	Retention  tables.RetentionStats
+	Waiting    int64 // bytes in the mailboxes
+	Backlog    gossip.Backlog
+	Settled    bool // the workers route by everything that gossip has delivered
+}
+
+// PeerView is a snapshot of one peer. Its Machine is the live link, for reading only.
+type PeerView struct {
+	peer.Info
+	*link.Machine
+	State     gossip.PeerState
+	Path      link.State
+	Kind      string // of the path: tcp, unix, relay or none
+	Lingers   bool   // it is hidden, but events still go to it
+	Full      bool   // a lane lacks window or credit
+	Suspected uint64 // times
+}
+
+// View returns a snapshot. It must not be called from a handler.
+func (n *Node) View() View {
+	c, ready := n.Cluster(), n.Readiness()
+	g, t, counters := c.Gossip(), c.Tables(), c.Counters()
+	v := View{
+		Ready: ready.Ready, Reason: ready.Reason, Self: g.Self(), Digest: g.DigestRoot(), Gossip: g.Stats(), Backlog: g.Backlog(),
+		Rebirths: counters.Rebirths, Alarms: counters.Inconsistencies, Dropped: counters.Dropped, Refused: counters.Rejected + c.Mesh().Stats().Refused,
+		Unknown: t.Unknown(), Collisions: t.Collisions(), Tables: t.Stats(), Retention: c.Retention().Stats(),
+	}
+	v.Settled = c.Settled() && v.Backlog.Tellings == 0
+	for i := range n.workers {
+		v.Waiting += n.Backlog(i)
+	}
+	for m := range c.Members {
+		v.Peers = append(v.Peers, viewOf(m))
+	}
+	return v
+}
+
+// EachPeer calls f with each peer, in the order of their slots. Its argument is valid during the call.
+func (n *Node) EachPeer(f func(*PeerView)) {
+	var v PeerView
+	for m := range n.Cluster().Members {
+		v = viewOf(m)
+		f(&v)
+	}
+}
+
+// Peer returns the peer with a name.
+func (n *Node) Peer(name string) (v PeerView, found bool) {
+	if m := n.Cluster().Member(name); m != nil {
+		return viewOf(m), true
+	}
+	return v, false
+}
+
+func viewOf(m *cluster.Member) PeerView {
+	l, info := m.Link(), m.Info()
+	kind, _ := l.Path()
+	return PeerView{Info: info, Machine: l.Link(), State: info.State, Path: l.State(), Kind: kind, Lingers: m.Lingers(), Full: l.Full(), Suspected: l.Suspected()}
+}
+
+// EachLane calls f with the state of each lane of the link to the peer in a slot.
+func (n *Node) EachLane(slot route.NodeSlot, f func(lane int, x link.LaneStatus)) {
+	for m := range n.Cluster().Members {
+		if l := m.Link().Link(); m.Info().Slot == slot {
+			for i := range l.Lanes() {
+				f(i, l.Lane(i))
+			}
+		}
+	}
+}
+
+// Self returns the status of the node's own table.
+func (n *Node) Self() gossip.PartStatus { return n.Cluster().Gossip().Self() }
+
+// Settled reports whether the node has everything that its reachable peers have announced.
+func (n *Node) Settled() bool { return n.Cluster().Gossip().Settled() }
+
+// OwnDelta returns the changes of its own table after a version, if its log reaches back that far.
+func (n *Node) OwnDelta(from uint64) (crdt.Delta, bool) { return n.Cluster().Gossip().OwnDelta(from) }
+
+// EachNode calls f with the status of each peer's table, in the order of their names.
+func (n *Node) EachNode(f func(gossip.PartStatus)) { n.Cluster().Gossip().EachNode(f) }
+
+// Elements returns the entries of a node's table. They must not be changed or kept.
+func (n *Node) Elements(owner string) []crdt.Entry { return n.Cluster().Gossip().Elements(owner) }
+
+// Realm returns what the workers route by in a realm, or nil.
+func (n *Node) Realm(name string) *route.Snapshot {
+	if r := n.realms.Get(name); r != nil {
+		return r.Cell.Load()
+	}
+	return nil
+}
+
+// EachKept calls f with each subscription whose events the node keeps.
+func (n *Node) EachKept(f func(match wamp.Match, topic string)) {
+	n.Cluster().Roster().EachTopic(func(s eventstore.Subscription) { f(s.Match, s.Topic) })
+}

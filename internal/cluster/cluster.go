@@ -1,0 +1,256 @@
+package cluster
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/handover"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+)
+
+const (
+	defaultLeaveGrace  = 30 * time.Second // as in gossip
+	defaultResumeGrace = 30 * time.Second
+)
+
+// Config configures a Cluster.
+type Config struct {
+	Name   string
+	Realms *route.Realms
+	Loop   transport.Loop
+	Log    *slog.Logger
+	// NewRandom returns a new stream of random numbers, and Wall the wall clock in milliseconds.
+	NewRandom func() func() uint64
+	Wall      func() int64
+
+	Mesh      mesh.Config   // New sets Name, Loop, Log and Seed
+	Gossip    gossip.Config // New sets Rand
+	Tables    tables.Config
+	Retention tables.RetentionConfig
+	Traits    Traits
+
+	LocalDirectory bool          // sessions are not replicated
+	ResumeGrace    time.Duration // how long a topic is kept after its last subscriber; 0: 30 s
+	JoinTimeout    time.Duration // how long a joining node waits for unreachable members
+	EvictAfter     time.Duration // how long a node that will not return keeps its slot
+	PingDeadline   time.Duration // how long an unresponsive client stays connected; 0: there are no pings
+}
+
+// Workers is how the cluster loop reaches the node's workers. Worker 0 shares its loop.
+type Workers interface {
+	Count() int
+	// Send feeds an input to one worker. Broadcast feeds it to all, behind the frames that were delivered before.
+	Send(index int, in worker.Input)
+	Broadcast(in worker.Input)
+	// Deliver passes on a frame from the node in a slot.
+	Deliver(from uint8, frame []byte, to broker.WorkerSet)
+	// FlushForwards calls Forward with the frames that worker 0 has for other nodes.
+	FlushForwards()
+	// Backlogged reports whether some worker's mailbox is full. With resuming it has to be half empty to count as not full.
+	Backlogged(resuming bool) bool
+	// IfIdle calls f on the cluster loop, now or later, unless a worker has calls in flight with the node in a slot.
+	IfIdle(slot route.NodeSlot, f func())
+	// Histories returns the events of the configured histories, which worker 0 holds.
+	Histories() HistoryStore
+}
+
+// Host is the process around the cluster loop.
+type Host interface {
+	// Do runs f on the cluster loop, unless the node is closing. It may be called from any goroutine.
+	Do(f func())
+	// Serve lets clients in. The reason is ReasonReady or a caveat, and may change.
+	Serve(reason string)
+	// Fail stops the node.
+	Fail(err error)
+	// Leaving reports whether a graceful shutdown has begun.
+	Leaving() bool
+	// Reborn reports that the node continues as a new incarnation.
+	Reborn(life gossip.Life)
+	// Tags returns what membership advertises about the node.
+	Tags() swim.Tags
+	// SetDigest hands over the digest of the tables, for responses to probes.
+	SetDigest(digest []byte)
+	// Settings returns a checksum of each setting that should be equal on all nodes.
+	Settings() map[string]uint64
+	// PeersChanged reports that a peer's state has changed.
+	PeersChanged()
+}
+
+// Cluster is the state of the cluster loop.
+type Cluster struct {
+	config      Config
+	loop        transport.Loop
+	log         *slog.Logger
+	host        Host
+	workers     Workers
+	workerCount int
+	realms      *route.Realms
+	life        gossip.Life
+	random      func() uint64
+
+	mesh       *mesh.Mesh
+	members    members
+	membership membership
+	readiness  readiness
+
+	tables      *tables.Tables
+	directory   *tables.Directory
+	edits       edits
+	replication replication
+	realmSweep  realmSweep
+	partition   partition
+
+	retention *tables.Retention
+	handover  *handover.Handover
+	histories histories
+	roster    *eventstore.Roster
+	keepBytes int // of the roster, as last charged to the budget of the tables
+	sealing   sealing
+
+	counters                       Counters
+	unreadableLine, unretainedLine machine.OncePerMinute
+}
+
+// New returns the cluster loop of a node that has not joined yet.
+func New(config Config, host Host, workers Workers) *Cluster {
+	config.ResumeGrace = cmp.Or(config.ResumeGrace, defaultResumeGrace)
+	c := &Cluster{config: config, loop: config.Loop, log: config.Log, host: host, workers: workers, realms: config.Realms, life: config.Gossip.Life}
+	c.members.byName = map[string]*Member{}
+	c.workerCount = workers.Count()
+
+	m := config.Mesh
+	m.Name, m.Loop, m.Log, m.Seed = config.Name, c.loop, c.log, func() uint64 { return config.NewRandom()() }
+	c.mesh = mesh.New(m)
+
+	c.tables = tables.New(config.Tables)
+	c.directory = tables.NewDirectory(tables.DirectoryConfig{Realms: c.realms, Local: config.LocalDirectory, ResumeGrace: config.ResumeGrace})
+	c.tables.TellBy(c.directory)
+	c.retention = tables.NewRetention(config.Retention)
+	c.handover = handover.New(handover.Config{
+		Directory: c.directory, Retention: c.retention, LeaveGrace: cmp.Or(config.Gossip.LeaveGrace, defaultLeaveGrace),
+	}, handoverHost{c})
+	c.histories.init(c)
+
+	config.Gossip.Rand = config.NewRandom()
+	c.replication.init(gossip.New(config.Gossip), c.execGossip)
+	c.random = config.NewRandom()
+	c.newRoster()
+	c.applyBudgets()
+	c.startRealmSweeps()
+
+	c.mesh.Handle(tables.QuestionEstate, c.handover.ServeShares)
+	c.mesh.Handle(tables.QuestionAway, c.handover.ServeAbsent)
+	c.mesh.Handle(tables.QuestionLeaving, c.serveLeaving)
+	c.mesh.Handle(requestSettings, c.serveSettings)
+	return c
+}
+
+// Mesh returns the links. The first loop's handler passes it the events of their connections.
+func (c *Cluster) Mesh() *mesh.Mesh { return c.mesh }
+
+// Tables returns the routing tables, for queries.
+func (c *Cluster) Tables() *tables.Tables { return c.tables }
+
+// Directory returns the sessions of the cluster.
+func (c *Cluster) Directory() *tables.Directory { return c.directory }
+
+// Gossip returns the replicated state, for reading only.
+func (c *Cluster) Gossip() *gossip.Machine { return c.replication.gossip }
+
+// Retention returns the retained events, for reading only.
+func (c *Cluster) Retention() *tables.Retention { return c.retention }
+
+// Roster returns the event store's roster, for reading only.
+func (c *Cluster) Roster() *eventstore.Roster { return c.roster }
+
+// Now returns the time of the loop.
+func (c *Cluster) Now() int64 { return c.loop.Now() }
+
+// Turn ends an iteration of the loop. It returns the next deadline, and whether another iteration is needed at once.
+func (c *Cluster) Turn(now int64) (next int64, again bool) {
+	c.tick(now)
+	c.flush(now)
+	// Links, gossip and worker 0 feed each other, so their deadlines are known only now.
+	return c.next(now)
+}
+
+func (c *Cluster) tick(now int64) {
+	c.tables.SetTime(c.config.Wall())
+	if r := &c.replication; machine.Due(r.wakeAt, now) {
+		r.wakeAt = 0
+		c.feedGossip(gossip.Input{Kind: gossip.InTick})
+	}
+	for m := range c.Members {
+		m.sweep()
+	}
+	c.settle()
+	c.tickTables(now)
+	c.tickRetention(now)
+	c.histories.tick(now)
+	c.tickRoster(now)
+	c.handover.CheckAbsent(now)
+	c.retainInherited()
+	c.handover.AskNext()
+	c.mesh.ExpireRequests(now)
+	c.directory.Tick(now)
+	if machine.Due(c.realmSweep.at, now) {
+		c.sweepRealms(now)
+	}
+	if r := &c.readiness; r.recheck || machine.Due(r.deadline, now) {
+		r.recheck = false
+		c.checkReadiness()
+	}
+}
+
+// flush sends what has been queued: table changes first, then the frames that may depend on them.
+func (c *Cluster) flush(now int64) {
+	c.publishMetaEvents()
+	c.flushGossip(now)
+	c.announce()
+	if c.mesh.NeighboursDue(now) {
+		c.evictDeparted(now)
+		c.mesh.AnnounceNeighbours(now)
+	}
+	c.mesh.EnforceBudget(now)
+	c.workers.FlushForwards()
+	c.mesh.SetStopped(c.workers.Backlogged(c.mesh.Stopped()))
+	c.mesh.Flush(now)
+	for m := range c.Members {
+		if m.silence.tick(now) {
+			c.host.PeersChanged()
+		}
+	}
+}
+
+// backlogRetry is how soon the loop checks again whether the workers have room for the peers' data.
+const backlogRetry = int64(time.Millisecond)
+
+func (c *Cluster) next(now int64) (next int64, again bool) {
+	next, again = c.mesh.Next(now)
+	for _, at := range [...]int64{
+		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
+		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
+	} {
+		next = machine.Earlier(next, at)
+	}
+	stopped := c.mesh.Stopped()
+	if stopped {
+		next = machine.Earlier(next, now+backlogRetry)
+	}
+	for m := range c.Members {
+		next, again = machine.Earlier(next, m.silence.next), again || m.needsSweep()
+	}
+	again = again || c.needsCommit() || c.readiness.recheck || c.replication.pending() || c.sealing.done() ||
+		c.partition.changed || c.directory.Pending() && !stopped
+	return next, again
+}

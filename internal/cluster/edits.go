@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+)
+
+// A worker's proposal goes to the tables, from there to the replicating protocol, and comes back applied. Gossip applies
+// it at once.
+
+// edits is the work in progress on the tables.
+type edits struct {
+	effects   []tables.Effect // not executed yet
+	executing bool
+	dirty     bool // the workers have not seen the latest changes
+}
+
+// Propose takes a worker's change of a subscription, registration or retained event. The worker gets InApplied with
+// the token.
+func (c *Cluster) Propose(from uint8, op route.Op, token uint64) {
+	x := &c.edits
+	switch op.Worker = from; op.Kind {
+	case route.OpKeepsApplied:
+		x.effects = append(x.effects, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
+	case route.OpRetain:
+		c.retainRequired(&op, token)
+	default:
+		if op.Keep {
+			c.keepForWorker(&op, true)
+		}
+		x.effects = c.tables.Propose(op, token, c.config.Wall(), x.effects)
+		x.dirty = true // some changes have no response: an UNREGISTER is in the tables already
+	}
+	c.execTables()
+}
+
+// Notify takes a worker's change that needs no response: a session, a testament or a subscriber has come or gone.
+func (c *Cluster) Notify(op route.Op) {
+	switch x := &c.edits; op.Kind {
+	case route.OpKeep, route.OpUnkeep:
+		c.keepForWorker(&op, op.Kind == route.OpKeep)
+	case route.OpSealed:
+		c.sealing.workers--
+	case route.OpSubscribed, route.OpUnsubscribed:
+		x.effects = c.tables.Subscriber(&op, x.effects)
+	case route.OpRetain:
+		c.retain(&op)
+	default:
+		x.effects = c.directory.Propose(&op, x.effects)
+	}
+	c.execTables()
+}
+
+// execTables executes the effects of the tables, which can add more. A nested call leaves them to the outer one.
+func (c *Cluster) execTables() {
+	x := &c.edits
+	if x.executing {
+		return
+	}
+	x.executing = true
+	for i := 0; i < len(x.effects); i++ {
+		switch e := x.effects[i]; e.Kind {
+		case tables.TxPropose:
+			c.replicate(&e.Op, e.Token)
+		case tables.TxBarrier:
+			c.startBarrier(e.Token, millis(e.Wait))
+		case tables.TxApplied:
+			x.dirty = true
+			c.commit()
+			c.workers.Send(int(e.Worker), worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err, Level: uint8(e.Limit)})
+		case tables.TxUnretained:
+			if c.unretainedLine.Allow(c.Now()) {
+				c.log.Warn("event not retained: a limit has been reached", "limit", e.Limit.String(), "realm", e.Realm, "topic", e.Topic)
+			}
+		default:
+			c.execClaim(&e)
+		}
+	}
+	clear(x.effects)
+	x.effects, x.executing = x.effects[:0], false
+}
+
+// execClaim executes an effect that concerns a registration with a single owner.
+func (c *Cluster) execClaim(e *tables.Effect) {
+	switch m := c.members.slots[e.Node]; e.Kind {
+	case tables.TxRefuse:
+		if m != nil {
+			c.feedGossip(gossip.Input{Kind: gossip.InRefuse, Name: m.name, Element: e.Op.Element})
+		}
+	case tables.TxRevoked:
+		c.edits.dirty = true
+		c.commit() // the session must get no call after the revocation
+		c.workers.Send(worker.IndexOf(e.Session, c.workerCount), worker.Input{Kind: worker.InRevoked, Session: e.Session, ID: e.ID, Err: e.Err})
+	case tables.TxConflict:
+		x, outcome := e.Conflict, "revoked"
+		if x.Policy == route.Standby {
+			outcome = "on standby"
+		}
+		c.log.Info("a registration lost a conflict with an earlier one and is "+outcome, "realm", x.Realm, "procedure", x.URI, "session", x.Session, "winner", x.Node)
+		c.directory.TellConflict(x)
+	case tables.TxTaken:
+		if m != nil {
+			c.requestRemoval(m, e.Op.Element)
+		}
+	case tables.TxClockAhead:
+		if m != nil {
+			c.log.Warn("a peer's clock is ahead", "node", m.name, "by", millis(e.Wait))
+		}
+	}
+}
+
+// requestRemoval asks a peer to end a registration that a local session has taken over. If that fails, the peer loses
+// the conflict as soon as it learns of the new entry.
+func (c *Cluster) requestRemoval(m *Member, element string) {
+	e, err := wire.ParseElement(element)
+	if err != nil {
+		return
+	}
+	q := &route.Query{Kind: route.QueryRemoveCallee, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: wamp.ErrUnregistered}
+	c.Request(m.name, wire.QuestionPartial, route.AppendQuery(nil, q), peer.RequestTimeout, func([]byte, bool) {})
+}
+
+// applyElement adds or removes an entry of a peer.
+func (c *Cluster) applyElement(m *Member, element string, add bool) {
+	var err error
+	switch x := &c.edits; {
+	case wire.IsDirectory(element) && add:
+		err = c.directory.RemoteAdd(m.slot, element)
+	case wire.IsDirectory(element):
+		c.directory.RemoteRemove(m.slot, element)
+	case wire.IsRetained(element) && add:
+		err = c.addRetained(m, element)
+	case wire.IsRetained(element):
+		c.retention.RemoteRemove(m.slot, element, c.Now())
+	case wire.IsKeep(element):
+		m.hiding.refresh(element)
+		c.keepForPeer(m, element, add)
+	case add:
+		x.dirty = true
+		m.hiding.refresh(element)
+		x.effects, err = c.tables.RemoteAdd(m.slot, m.name, element, x.effects)
+	default:
+		x.dirty = true
+		c.tables.RemoteRemove(m.slot, m.name, element)
+	}
+	if err != nil && c.unreadableLine.Allow(c.Now()) {
+		c.log.Warn("cannot decode some routing table entries; the peer may run a newer version", "node", m.name)
+	}
+}
+
+func (c *Cluster) tickTables(now int64) {
+	if at := c.tables.WakeAt(); at == 0 || now < at {
+		return
+	}
+	x := &c.edits
+	x.effects = c.tables.Tick(now, c.config.Wall(), c.Gossip().Settled(), x.effects)
+	x.dirty = true
+	c.execTables()
+	c.settle()
+}
+
+// commit publishes the edits of the tables, and the kept subscriptions among them, to the workers.
+func (c *Cluster) commit() {
+	c.tables.Commit()
+	if c.roster.Changed() {
+		c.flushRoster()
+	}
+}
+
+// needsCommit reports whether the workers have to see changes now. A node without clients waits until a peer's whole
+// table has arrived, because each commit makes the next edit copy the index.
+func (c *Cluster) needsCommit() bool {
+	return c.edits.dirty && (c.readiness.serving || len(c.replication.reached) > 0 || !c.Gossip().Showing())
+}
+
+// Settled reports whether the workers route by everything that gossip has delivered.
+func (c *Cluster) Settled() bool {
+	return !c.edits.dirty && len(c.replication.reached) == 0 && len(c.edits.effects) == 0
+}
+
+func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

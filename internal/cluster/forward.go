@@ -1,0 +1,124 @@
+package cluster
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/wire"
+	"kleeblatt/transport/link"
+)
+
+// Forward sends a worker's frame to the peers in these slots.
+func (c *Cluster) Forward(to *broker.NodeSet, lane uint64, frame []byte) {
+	event := wire.IsEvent(frame)
+	for slot := range to.Each {
+		switch m := c.members.slots[slot]; {
+		case m == nil:
+			c.counters.Dropped++
+		case event && m.hiding.unrouted && !m.hiding.lingers: // its subscriptions are being removed
+		case eventstore.Supports(frame[0]):
+			m.sendSequenced(lane, frame)
+		case event && m.link.OverBudget():
+			c.counters.OverBudget++
+		default:
+			m.link.Send(lane, frame)
+		}
+	}
+}
+
+// sendSequenced sends a numbered event or a message between event stores. If an event is dropped, the readers at the
+// peer are reset, so that none of them takes a later event for the next one.
+func (m *Member) sendSequenced(lane uint64, frame []byte) {
+	c := m.cluster
+	if wire.IsStore(frame) {
+		m.forwardStore(lane, frame)
+		return
+	}
+	dropped := m.link.Link().Dropped()
+	if m.link.OverBudget() {
+		c.counters.OverBudget++
+	} else if m.mayDuplicate(frame) {
+		c.counters.Dropped++
+	} else if m.link.Send(lane, frame); m.link.Link().Dropped() == dropped {
+		return
+	}
+	c.roster.Dropped(uint8(m.slot), uint8(lane))
+	c.flushRoster()
+}
+
+func (m *Member) forwardStore(lane uint64, msg []byte) {
+	c := m.cluster
+	if !eventstore.Supports(m.link.Protocol()) {
+		return // the link has been lost, which both stores are told
+	}
+	if eventstore.IsFetch(msg) && c.replication.unannounced() {
+		// Its stamp has to cover the subscriptions that it asks about.
+		c.flushGossip(c.Now())
+		c.announce()
+	}
+	if c.roster.Sending(uint8(m.slot), msg) {
+		c.flushRoster()
+	}
+	m.sendStore(lane, msg)
+}
+
+func (m *Member) sendStore(lane uint64, msg []byte) {
+	if m.link.Send(lane, msg); m.link.State() < link.Down {
+		m.storeOut++
+	}
+}
+
+// mayDuplicate reports whether an x_once publication or a testament would be rewritten for an older protocol only because
+// the link has yet to agree on one. Without its stream or number, the peer could deliver it a second time.
+func (m *Member) mayDuplicate(frame []byte) bool {
+	if m.link.Protocol() > 1 || m.link.State() == link.Up {
+		return false
+	}
+	var f wire.Frame
+	return f.Parse(frame) == nil && (f.Flags&wire.FlagOnce != 0 || f.Kind == wire.PublishTestament)
+}
+
+// Receive delivers a peer's frame to the workers that it is for.
+func (m linkHandler) Receive(frame []byte, version uint64) {
+	c := m.cluster
+	if wire.IsStore(frame) {
+		m.receiveStore(frame, version)
+		return
+	}
+	c.directory.Published(m.slot, frame)
+	to := broker.WorkerSet(1)
+	if c.workerCount > 1 {
+		var err error
+		if to, err = c.realms.WorkersFor(frame, c.workerCount); err != nil {
+			c.log.Error("cannot decode a forwarded frame", "node", m.name, "err", err)
+			return
+		}
+	}
+	c.workers.Deliver(uint8(m.slot), frame, to)
+}
+
+// receiveStore passes a message from the peer's event store to the roster or the workers.
+func (m *Member) receiveStore(msg []byte, version uint64) {
+	c := m.cluster
+	m.storeIn++
+	to := eventstore.Workers(msg, c.workerCount)
+	if to.Empty() {
+		greeting := c.roster.Greeting()
+		if err := c.roster.Receive(c.Now(), uint8(m.slot), msg, m.link.ClosedAfter()); err != nil {
+			c.log.Error("cannot read the status of a node's event store", "node", m.name, "err", err)
+		}
+		c.readiness.recheck = c.readiness.recheck || greeting
+		c.flushRoster()
+		return
+	}
+	if eventstore.IsFetch(msg) && !m.routesAsOf(version) {
+		msg = eventstore.Refused(msg)
+	}
+	c.workers.Deliver(uint8(m.slot), msg, to)
+}
+
+// routesAsOf reports whether the workers route by every subscription that the peer had at this version of its tables.
+func (m *Member) routesAsOf(version uint64) bool {
+	c := m.cluster
+	return m.routed() && !m.hiding.unrouted && m.reached.life == m.life() && m.reached.version >= version &&
+		(c.readiness.serving || !c.edits.dirty)
+}

@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"errors"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport/link"
+)
+
+// linkHandler is a Member as its mesh.Handler. It passes the link's events on to the workers, gossip and the roster.
+// Receive is in forward.go.
+type linkHandler struct{ *Member }
+
+func (m linkHandler) tellWorkers(kind worker.InputKind, on bool) {
+	m.cluster.workers.Broadcast(worker.Input{Kind: kind, Node: m.slot, On: on})
+}
+
+func (m linkHandler) Full(full bool) { m.tellWorkers(worker.InNodePaused, full) }
+
+func (m linkHandler) CallsFailed() { m.tellWorkers(worker.InNodeLost, false) }
+
+func (m linkHandler) IfIdle(f func()) { m.cluster.workers.IfIdle(m.slot, f) }
+
+func (m linkHandler) Control(msg []byte) {
+	c := m.cluster
+	c.feedGossip(gossip.Input{Kind: gossip.InControl, Name: m.name, Bytes: c.replication.driver.Retain(msg)})
+	c.settle()
+}
+
+func (m linkHandler) Digest(digest []byte) {
+	c := m.cluster
+	c.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: m.name, Bytes: c.replication.driver.Retain(digest)})
+}
+
+func (m linkHandler) Up(e mesh.Up) {
+	c := m.cluster
+	if m.hiding.unrouted && !m.hiding.lingers && e.SameLife {
+		c.log.Warn("a peer that was presumed dead was still running: its subscribers missed events, which were not counted", "node", m.name)
+	}
+	m.tellWorkers(worker.InNodeUp, false)
+	if m.link.Full() { // what was queued without a path has yet to leave
+		m.Full(true)
+	}
+	life := m.life()
+	c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: life, Version: e.Version, Protocol: m.link.Protocol(), Up: true})
+	c.roster.LinkUp(c.Now(), uint8(m.slot), m.name, life.Nonce, m.link.Protocol(), e.Resumed)
+	c.flushRoster()
+	c.settle()
+}
+
+func (m linkHandler) Suspect() {
+	m.reportDown()
+	m.cluster.feedGossip(gossip.Input{Kind: gossip.InLinkSuspect, Name: m.name})
+}
+
+func (m linkHandler) Down() {
+	c := m.cluster
+	m.absentSince = c.Now()
+	m.reportDown()
+	c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: m.life(), Up: false})
+	c.settle()
+}
+
+func (m linkHandler) Vacant() {
+	m.reportEnd(false)
+	if m.dead() {
+		m.stopLingering()
+	}
+	m.cluster.feedGossip(gossip.Input{Kind: gossip.InVacant, Name: m.name})
+	m.cluster.settle()
+}
+
+func (m linkHandler) Lost() {
+	m.drift.matchedAt = 0 // its next incarnation may have other settings
+	m.reportLoss()
+}
+
+func (m linkHandler) Discarded(frames uint64) {
+	c := m.cluster
+	log := c.log.Warn
+	if c.host.Leaving() {
+		log = c.log.Info // the peer may be shutting down as well
+	}
+	log("discarded frames that the peer had not acknowledged", "node", m.name, "frames", frames)
+	c.directory.Tell(tables.TopicGap, m.name, frames)
+}
+
+func (m linkHandler) Rejected(reason string) { m.cluster.rejected(m.name, reason) }
+
+func (m linkHandler) Outlived(life link.Life) { m.cluster.outlived(gossip.Life(life)) }
+
+// rejected handles a refused handshake, or the cluster's refusal of this node's name.
+func (c *Cluster) rejected(name, reason string) {
+	if c.counters.Rejected++; name == c.config.Name {
+		c.host.Fail(errors.New(reason))
+	} else {
+		c.log.Error("a peer rejected the link: "+reason, "node", name)
+	}
+}

@@ -1,0 +1,203 @@
+package cluster
+
+import (
+	"cmp"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/handover"
+	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/transport/link"
+)
+
+// Member is what the cluster loop knows about one peer.
+type Member struct {
+	cluster *Cluster
+	name    string
+	slot    route.NodeSlot
+	link    *mesh.Peer
+
+	// From membership.
+	alive       bool
+	directory   string
+	traits      Traits
+	absentSince int64 // valid while Absent
+
+	// From gossip.
+	state    gossip.PeerState
+	cutOff   bool // see peer.Info
+	hiding   hiding
+	reached  reachedVersion // of its tables, as far as the workers route by them
+	progress uint64         // how much of its table had arrived at the last readiness check
+
+	// storeOut and storeIn count the link's data frames between event stores, which are not clients' messages.
+	storeOut, storeIn uint64
+
+	// For alarms.
+	stateSince int64 // when routing to it started or stopped
+	sessions   int   // that it had when routing stopped
+	silence    silence
+	probes     probes
+	drift      drift
+}
+
+// Link returns the link to the peer.
+func (m *Member) Link() *mesh.Peer { return m.link }
+
+// Info returns the peer's state.
+func (m *Member) Info() peer.Info {
+	p := peer.Info{
+		Name: m.name, Slot: m.slot, Life: m.life(), State: m.state, Link: "none", Alive: m.alive, CutOff: m.cutOff,
+		Refusing: m.link.Refusing(), Unrouted: m.hiding.unrouted, HiddenAt: m.hiding.since, Directory: m.directory,
+	}
+	if m.link.State() == link.Up {
+		p.Link, _ = m.link.Path()
+	}
+	return p
+}
+
+// Absent reports whether neither membership, the link nor gossip considers the peer present.
+func (m *Member) Absent() bool {
+	s := m.link.State()
+	return !m.alive && s != link.Up && s != link.Suspect && !m.routed()
+}
+
+func (m *Member) life() gossip.Life { return gossip.Life(m.link.Life()) }
+
+func (m *Member) routed() bool { return m.state == gossip.Reachable || m.state == gossip.Suspect }
+
+// dead reports whether its host refuses connections and membership has given it up.
+func (m *Member) dead() bool { return m.link.Refusing() && !m.alive }
+
+func (m *Member) setReached(v reachedVersion) {
+	m.reached = v
+	m.link.Reached(link.Life(v.life), v.version)
+}
+
+// restartLink replaces the link, because this node has become a new incarnation.
+func (m *Member) restartLink() {
+	m.stopLingering()
+	m.link.Restart()
+	m.storeOut, m.storeIn, m.drift.matchedAt = 0, 0, 0
+}
+
+func (m *Member) execGossip(e *gossip.Effect) {
+	c := m.cluster
+	switch e.Kind {
+	case gossip.FxControl:
+		m.link.SendControl(e.Bytes)
+	case gossip.FxAdd, gossip.FxRemove:
+		c.applyElement(m, e.Element, e.Kind == gossip.FxAdd)
+	case gossip.FxUnroute:
+		m.unroute(e.Element)
+	case gossip.FxShow:
+		m.show()
+	case gossip.FxHide:
+		m.hide()
+	case gossip.FxGone:
+		m.endSessions()
+	case gossip.FxState:
+		m.setState(e.State)
+	case gossip.FxReached:
+		c.directory.Reached(m.slot)
+		c.handover.Met(handover.OwnerOf(m.Info()))
+		c.replication.reached = append(c.replication.reached, reachedVersion{m, e.Life, e.Version})
+	}
+}
+
+// show starts routing to the peer. Gossip delivers all of its entries next.
+func (m *Member) show() {
+	c := m.cluster
+	c.edits.dirty = true
+	c.tables.Shown(m.slot)
+	m.hiding.show()
+	c.directory.Show(m.slot)
+	c.directory.Is(m.slot, handover.OwnerOf(m.Info()))
+	c.retention.Away(m.slot, c.Now())
+	c.directory.Tell(tables.TopicNodeUp, m.name)
+	m.setCutOff(false)
+	m.stateSince = c.Now()
+	m.link.Watch()
+	if r := c.replication.replicator; r != nil {
+		r.Shown(m.name)
+	}
+}
+
+// hide stops routing calls to the peer. Unless it is known to have ended, it lingers: events still go to its link, so an
+// outage that fits the link's window loses none. After that the link only counts what its subscribers miss.
+func (m *Member) hide() {
+	c, h := m.cluster, &m.hiding
+	h.unrouted, h.since = true, c.Now()
+	c.tables.Hidden(m.slot)
+	h.lingers = m.link.State() != link.Left && !m.dead()
+	if !h.lingers {
+		m.stopForwarding()
+	}
+	h.keepStale()
+	c.directory.Tell(tables.TopicNodeDown, m.name)
+	m.setCutOff(true)
+	m.stateSince, m.sessions = cmp.Or(m.silence.since, c.Now()), c.directory.Of(m.slot)
+	if r := c.replication.replicator; r != nil {
+		r.Hidden(m.name)
+	}
+}
+
+func (m *Member) setState(state gossip.PeerState) {
+	c := m.cluster
+	if state == gossip.Reachable && m.silence.silent() {
+		m.stateSince = c.Now()
+	}
+	m.state = state
+	m.silence.reset(c.Now(), state == gossip.Suspect)
+	c.host.PeersChanged()
+	if state == gossip.Buried {
+		m.reportEnd(true)
+	}
+	if state == gossip.Forgotten || state == gossip.Buried {
+		m.stopLingering()
+	}
+	if state == gossip.Buried { // one that is only forgotten may still be cut off
+		m.setCutOff(false)
+		c.directory.Over(m.name)
+	}
+	if m.hiding.stale != nil && m.routed() { // all of its entries have been delivered again
+		m.hiding.keepStale()
+		m.sweep()
+	}
+	c.readiness.recheck = true
+	c.log.Info(stateLine(state), "node", m.name)
+}
+
+func stateLine(s gossip.PeerState) string {
+	switch s {
+	case gossip.Suspect:
+		return "node is suspect: its link is silent or broken"
+	case gossip.Hidden:
+		return "node is hidden: nothing is routed to it"
+	case gossip.Gone:
+		return "node is gone: its sessions are considered ended"
+	case gossip.Forgotten:
+		return "node is forgotten: its routing table entries are dropped"
+	case gossip.Buried:
+		return "node is buried: it shut down gracefully"
+	}
+	return "node is " + s.String()
+}
+
+// endSessions publishes the testaments of the peer's sessions, and takes over its retained events.
+func (m *Member) endSessions() {
+	c := m.cluster
+	c.retainInherited()
+	c.directory.Gone(m.slot)
+	c.retainTestaments(max(m.link.HeardAt()-1, 0), c.directory.TakeUnretained()...) // an event of the same instant counts as newer
+	c.retention.Left(m.slot, c.Now())
+	c.handover.Gone(m.name, uint8(m.slot))
+}
+
+func (m *Member) setCutOff(cutOff bool) {
+	if m.cutOff != cutOff {
+		m.cutOff, m.cluster.partition.changed = cutOff, true
+	}
+}

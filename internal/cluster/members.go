@@ -1,0 +1,148 @@
+package cluster
+
+import (
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// members are the peers. The tables and the workers refer to each by its slot.
+type members struct {
+	byName map[string]*Member
+	slots  [broker.MaxNodes]*Member // slot 0 is this node
+	used   int                      // slots from here on have never been used
+}
+
+// Members yields the peers in the order of their slots.
+func (c *Cluster) Members(yield func(*Member) bool) {
+	for _, m := range c.members.slots[:c.members.used] {
+		if m != nil && !yield(m) {
+			return
+		}
+	}
+}
+
+// Member returns a peer, or nil.
+func (c *Cluster) Member(name string) *Member { return c.members.byName[name] }
+
+// Peers implements peer.Set.
+func (c *Cluster) Peers(yield func(peer.Info) bool) {
+	for m := range c.Members {
+		if !yield(m.Info()) {
+			return
+		}
+	}
+}
+
+// Peer implements peer.Set.
+func (c *Cluster) Peer(name string) (p peer.Info, known bool) {
+	if m := c.Member(name); m != nil {
+		return m.Info(), true
+	}
+	return p, false
+}
+
+// Request implements peer.Set.
+func (c *Cluster) Request(to string, kind wire.QuestionKind, body []byte, timeout time.Duration, done func([]byte, bool)) {
+	if m := c.Member(to); m != nil && m.routed() {
+		m.link.Request(kind, body, timeout, done)
+	} else {
+		done(nil, false)
+	}
+}
+
+// admit returns a peer, and adds it if it is new. It returns nil if there is no slot for it.
+func (c *Cluster) admit(name string) *Member {
+	if m := c.Member(name); m != nil {
+		return m
+	}
+	slot := c.freeSlot()
+	if slot == 0 {
+		c.log.Error("too many nodes: cannot link to this peer", "node", name, "max", broker.MaxNodes)
+		return nil
+	}
+	m := &Member{cluster: c, name: name, slot: slot, state: gossip.Hidden, absentSince: c.Now(), stateSince: c.Now()}
+	m.link = c.mesh.Add(name, uint8(slot), linkHandler{m})
+	x := &c.members
+	x.slots[slot], x.byName[name], x.used = m, m, max(x.used, int(slot)+1)
+	return m
+}
+
+// freeSlot returns an unused slot, or 0. If all are taken, it evicts the peer that has been absent for longest.
+func (c *Cluster) freeSlot() route.NodeSlot {
+	var oldest *Member
+	for i, m := range c.members.slots {
+		switch {
+		case i == 0:
+		case m == nil:
+			return route.NodeSlot(i)
+		case m.Absent() && (oldest == nil || m.absentSince < oldest.absentSince):
+			oldest = m
+		}
+	}
+	if oldest == nil {
+		return 0
+	}
+	c.evict(oldest)
+	return oldest.slot
+}
+
+// evict frees the slot of an absent peer. Gossip still remembers it, and it gets a new slot if it returns.
+func (c *Cluster) evict(m *Member) {
+	m.link.Disconnect()
+	c.tables.HideNode(m.slot)
+	c.roster.Evict(c.Now(), uint8(m.slot))
+	c.tables.Shown(m.slot)
+	m.endSessions()
+	m.setCutOff(false)
+	c.edits.dirty = true
+	m.link.Remove()
+	c.members.slots[m.slot] = nil
+	c.histories.stale = true
+	delete(c.members.byName, m.name)
+}
+
+// evictDeparted evicts the peers that will not return: they have shut down, were forgotten, have lost their address to
+// another node, or are dead and had a generated name. Otherwise a cluster whose nodes have new names at each start would
+// grow without bound. A peer that is only cut off stays, because operators need to see it.
+func (c *Cluster) evictDeparted(now int64) {
+	for m := range c.Members {
+		if m.alive || m.routed() {
+			continue
+		}
+		replaced := c.addressReused(m)
+		if m.cutOff && replaced {
+			c.log.Info("a gone node will not return, because another node now uses its address", "node", m.name)
+			m.setCutOff(false)
+			m.stopLingering()
+		}
+		final := replaced || m.traits.Ephemeral && m.dead()
+		if now-m.absentSince >= int64(c.config.EvictAfter) && (final || !m.cutOff && m.Absent()) {
+			c.evict(m)
+		}
+	}
+}
+
+// addressReused reports whether another live member has the link address of a peer.
+func (c *Cluster) addressReused(m *Member) bool {
+	for other := range c.Members {
+		if address := m.link.Address(); other != m && other.alive && address != "" && other.link.Address() == address {
+			return true
+		}
+	}
+	return false
+}
+
+// Forget stops counting a lost peer as cut off, and reports whether it did. If the peer returns, it joins as usual.
+func (c *Cluster) Forget(name string) bool {
+	m := c.Member(name)
+	if m == nil || !m.cutOff || m.alive {
+		return false
+	}
+	m.setCutOff(false)
+	return true
+}

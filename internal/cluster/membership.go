@@ -1,0 +1,145 @@
+package cluster
+
+import (
+	"errors"
+
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport/link"
+)
+
+// Advertiser is the SWIM adapter, as far as it spreads news about this node.
+type Advertiser interface {
+	SetTags(swim.Tags)
+	Announce(version uint64)
+}
+
+// membership is the state of this node's join.
+type membership struct {
+	advertiser    Advertiser // nil without membership, or before it has started
+	joined, alone bool
+	// early are the members that were reported before the join. Until it is settled that no other node has this one's
+	// name, a handshake would make them take it for the successor of a running node.
+	early []swim.Event
+}
+
+// SetAdvertiser connects the SWIM adapter, which may have reported events already.
+func (c *Cluster) SetAdvertiser(a Advertiser) {
+	c.membership.advertiser = a
+	a.SetTags(c.host.Tags())
+	if v := c.replication.version; v > 0 {
+		a.Announce(v)
+	}
+}
+
+// OnMembership handles an event of SWIM.
+func (c *Cluster) OnMembership(e swim.Event) {
+	switch e.Kind {
+	case swim.EvMember:
+		if e.Name == c.config.Name || c.membership.joined && !e.Alive && c.Member(e.Name) == nil {
+			return
+		}
+		if !c.membership.joined {
+			c.membership.early = append(c.membership.early, e)
+			return
+		}
+		if m := c.admit(e.Name); m != nil {
+			m.update(&e)
+		}
+		c.readiness.recheck = true
+	case swim.EvProbe:
+		c.counters.Probes++
+		if m := c.Member(e.Name); m != nil {
+			m.probes.answered = true
+			c.feedGossip(gossip.Input{Kind: gossip.InDigest, Name: e.Name, Bytes: e.Digest})
+		}
+	case swim.EvHead:
+		c.feedGossip(gossip.Input{Kind: gossip.InHead, Name: e.Name, Life: gossip.Life(e.Life), Version: e.Version})
+	case swim.EvGhost:
+		c.outlived(gossip.Life(e.Life))
+	case swim.EvConflict:
+		if c.counters.NameConflicts++; e.Yield {
+			c.rejected(c.config.Name, e.Text)
+			return
+		}
+		c.log.Warn(e.Text, "addr", e.Addr)
+	case swim.EvRefused:
+		c.log.Warn(e.Text, "addr", e.Addr)
+	case swim.EvJoined:
+		if e.Text != "" { // serving clients beside a cluster that has refused this node would split it
+			c.host.Fail(errors.New(e.Text))
+			return
+		}
+		c.joined(e.Alone)
+	}
+	c.settle()
+}
+
+func (c *Cluster) joined(alone bool) {
+	x := &c.membership
+	if !x.joined {
+		c.readiness.deadline = c.Now() + int64(c.config.JoinTimeout)
+	}
+	x.joined, x.alone = true, alone
+	for _, e := range x.early {
+		c.OnMembership(e)
+	}
+	x.early, c.readiness.recheck = nil, true
+}
+
+// update applies a membership event about the peer.
+func (m *Member) update(e *swim.Event) {
+	c := m.cluster
+	m.alive, m.absentSince = e.Alive, c.Now()
+	m.probes.update(e, m.life(), c.Now())
+	if e.Alive {
+		m.directory, m.traits = e.Directory, parseTraits(e.Traits)
+		m.link.SetAddress(e.LinkAddr, e.LinkUnix)
+	}
+	c.applyBudgets()
+	if m.dead() {
+		m.stopLingering()
+	}
+	c.feedGossip(gossip.Input{Kind: gossip.InMember, Name: m.name, Life: gossip.Life(e.Life), Alive: e.Alive})
+	m.link.SetMember(e.Alive)
+	if r := c.replication.replicator; r != nil {
+		r.Member(e.Name, e.Tables, e.Alive)
+	}
+	m.link.AcceptWaiting()
+}
+
+// outlived tells gossip that the cluster knows another incarnation of this node. If that is a later one, reborn follows.
+func (c *Cluster) outlived(life gossip.Life) {
+	c.feedGossip(gossip.Input{Kind: gossip.InMember, Name: c.config.Name, Life: life})
+}
+
+// reborn continues as a new incarnation with a higher epoch, and restarts every link.
+func (c *Cluster) reborn(life gossip.Life) {
+	c.counters.Rebirths++
+	c.log.Warn("the cluster knows another incarnation of this node: continuing with a higher epoch", "epoch", life.Epoch)
+	c.handover.Met(c.owner())
+	c.life = life
+	c.host.Reborn(life)
+	if a := c.membership.advertiser; a != nil {
+		a.SetTags(c.host.Tags())
+	}
+	c.mesh.ResetConnections()
+	for m := range c.Members {
+		if m.link.State() != link.Idle {
+			c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: m.life(), Up: false})
+		}
+		c.workers.Broadcast(worker.Input{Kind: worker.InNodeLost, Node: m.slot})
+		m.restartLink()
+		m.reportLoss()
+		m.reportDown()
+		m.link.SetMember(m.alive)
+	}
+	// The new links know neither how much of the peers' tables is routed by, nor the version of this node's.
+	for _, part := range c.Gossip().Parts() {
+		if m := c.Member(part.Owner); m != nil && (part.State == gossip.Reachable || part.State == gossip.Suspect) {
+			c.replication.reached = append(c.replication.reached, reachedVersion{m, part.Life, part.Version})
+		}
+	}
+	c.announce()
+}

@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"slices"
+
+	"kleeblatt/internal/tables"
+)
+
+// maxMetaEvents bounds the meta events of one loop iteration: a few hundred microseconds of encoding, and some tens of
+// kilobytes for each subscriber.
+const maxMetaEvents = 256
+
+// partition is what subscribers have been told about the peers that are cut off.
+type partition struct {
+	names   []string // sorted
+	changed bool     // a peer has been cut off or has returned since
+}
+
+// publishMetaEvents delivers the directory's events to the workers, unless their mailboxes are full.
+func (c *Cluster) publishMetaEvents() {
+	if c.partition.changed {
+		c.publishPartition()
+	}
+	for i := 0; i < maxMetaEvents && !c.mesh.Stopped(); i++ {
+		frame, ok := c.directory.NextEvent(c.random())
+		if !ok {
+			return
+		}
+		to, err := c.realms.WorkersFor(frame, c.workerCount)
+		if err != nil {
+			panic("cluster: cannot decode a meta event: " + err.Error())
+		}
+		c.workers.Deliver(0, frame, to)
+	}
+}
+
+func (c *Cluster) publishPartition() {
+	c.partition.changed = false
+	var names []string
+	for m := range c.Members {
+		if m.cutOff {
+			names = append(names, m.name)
+		}
+	}
+	if slices.Sort(names); slices.Equal(names, c.partition.names) {
+		return // the peer has returned or said goodbye within the same iteration
+	}
+	if c.partition.names = names; len(names) > 0 {
+		c.directory.Tell(tables.TopicPartition, names)
+	} else {
+		c.directory.Tell(tables.TopicHeal)
+	}
+}

@@ -1,0 +1,120 @@
+package peer
+
+import (
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// RequestTimeout is the usual timeout of a request. Requests to a peer that loses its path fail after about a second.
+const RequestTimeout = 2 * time.Second
+
+// The values of Info.Directory. Release 0.1 advertises neither.
+const (
+	DirectoryReplicated = "r" // the peer replicates its sessions
+	DirectoryQueried    = "q" // it has to be asked for them
+)
+
+// Info is the state of a peer at one moment.
+type Info struct {
+	Name  string
+	Slot  route.NodeSlot
+	Life  gossip.Life // the incarnation that was linked last
+	State gossip.PeerState
+	Link  string // tcp, tls, quic, unix or relay while the link is up, and none otherwise
+
+	Alive    bool // according to membership
+	CutOff   bool // it was routed to and no longer is, although it has not shut down gracefully
+	Refusing bool // its host refuses connections
+	// Unrouted is set since HiddenAt if it was routed to and no longer is, for any reason.
+	Unrouted bool
+	HiddenAt int64
+
+	Directory string
+}
+
+// Routed reports whether messages and requests are sent to the peer.
+func (p Info) Routed() bool { return p.State == gossip.Reachable || p.State == gossip.Suspect }
+
+// Missing reports whether the peer may have sessions but cannot be asked: it has yet to be reached, or is cut off. If its
+// host refuses connections, it is dead and not cut off once its sessions have expired.
+func (p Info) Missing() bool {
+	dead := p.Refusing && p.State != gossip.Hidden
+	return !p.Routed() && p.State != gossip.Buried && (p.Alive || p.CutOff && !dead)
+}
+
+// StateName returns the state for the API, which knows five states and shows a buried peer as gone.
+func (p Info) StateName() string {
+	if p.State == gossip.Buried {
+		return gossip.Gone.String()
+	}
+	return p.State.String()
+}
+
+// Set is the peers of a node.
+type Set interface {
+	// Peers yields them in the order of their slots.
+	Peers(yield func(Info) bool)
+	Peer(name string) (p Info, known bool)
+	// Request calls done exactly once, possibly before it returns. The response is valid during that call. ok is false
+	// if the peer is not routed to, does not know the kind, or has not responded in time.
+	Request(to string, kind wire.QuestionKind, body []byte, timeout time.Duration, done func(response []byte, ok bool))
+}
+
+// All selects every peer.
+func All(Info) bool { return true }
+
+// Any reports whether a condition holds for some peer.
+func Any(s Set, holds func(Info) bool) bool {
+	for p := range s.Peers {
+		if holds(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// Request is a request to several peers.
+type Request struct {
+	Kind    wire.QuestionKind
+	Body    []byte
+	To      func(Info) bool
+	Timeout time.Duration // 0: RequestTimeout
+}
+
+// Gather calls each with every response, and then done. complete is false if a selected peer is Missing or has not
+// responded.
+func (r Request) Gather(s Set, each func(response []byte), done func(complete bool)) {
+	complete := true
+	r.GatherByName(s, func(_ string, response []byte, ok bool) {
+		if ok {
+			each(response)
+		}
+		complete = complete && ok
+	}, func() { done(complete) })
+}
+
+// GatherByName is Gather for a caller that needs to know which peers have failed: for those, ok is false.
+func (r Request) GatherByName(s Set, each func(name string, response []byte, ok bool), done func()) {
+	if r.Timeout == 0 {
+		r.Timeout = RequestTimeout
+	}
+	join := machine.NewJoin(done)
+	for p := range s.Peers {
+		switch {
+		case !r.To(p):
+		case p.Routed():
+			join.Add()
+			s.Request(p.Name, r.Kind, r.Body, r.Timeout, func(response []byte, ok bool) {
+				each(p.Name, response, ok)
+				join.Done()
+			})
+		case p.Missing():
+			each(p.Name, nil, false)
+		}
+	}
+	join.Done()
+}

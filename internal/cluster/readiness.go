@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"math"
+
+	"kleeblatt/gossip"
+)
+
+// The reasons for Host.Serve.
+const (
+	ReasonReady      = "ready"
+	ReasonAlone      = "alone: no seed or known peer has responded. The node serves clients and keeps retrying"
+	ReasonPartial    = "partial: some members are unreachable. The node serves clients and keeps retrying"
+	ReasonIncomplete = "incomplete: not all members have sent their retained events and testaments. The node serves " +
+		"clients and keeps retrying"
+)
+
+// readiness is the state of the wait before a node serves clients.
+type readiness struct {
+	serving  bool
+	recheck  bool  // something has changed that checkReadiness depends on
+	deadline int64 // when it serves despite unreachable members; 0: it does, or it has not joined
+}
+
+// checkReadiness lets clients in once the node has the tables of all members and what absent nodes have left behind, or
+// knows that it is alone.
+func (c *Cluster) checkReadiness() {
+	if !c.membership.joined {
+		return
+	}
+	r, now, reason := &c.readiness, c.Now(), ReasonReady
+	for m := range c.Members {
+		if m.alive && m.state != gossip.Reachable {
+			reason = ReasonPartial
+		}
+	}
+	if r.deadline != 0 && c.tablesProgressed() {
+		r.deadline = now + int64(c.config.JoinTimeout)
+	}
+	// Without a deadline the node is serving, and a member that fails later is no caveat.
+	waiting := r.deadline == 0 || now < r.deadline
+	switch {
+	case c.membership.alone:
+		reason = ReasonAlone
+	case reason == ReasonPartial && waiting:
+		return
+	case reason == ReasonReady && !c.hasStoredEvents(now):
+		if waiting {
+			return
+		}
+		reason = ReasonIncomplete
+	}
+	if x := c.replication.replicator; x != nil && !x.Ready() {
+		return
+	}
+	if r.deadline = 0; !r.serving {
+		r.serving = true
+		c.roster.SetServing()
+		c.flushRoster()
+	}
+	c.host.Serve(reason)
+}
+
+// hasStoredEvents reports whether the handover, the histories and the roster have heard from every reachable peer.
+func (c *Cluster) hasStoredEvents(now int64) bool {
+	return c.handover.Complete(now, c.histories.keepers.Behind()) && (c.readiness.serving || !c.roster.Greeting())
+}
+
+// tablesProgressed reports whether more of the members' tables has arrived since the last call. Large tables on a slow
+// network take longer than the join timeout, and a node without them would lose its clients' events.
+func (c *Cluster) tablesProgressed() (progressed bool) {
+	for m := range c.Members {
+		if !m.alive {
+			continue
+		}
+		progress := uint64(math.MaxUint64)
+		if m.state != gossip.Reachable {
+			progress = c.Gossip().Came(m.name)
+		}
+		if progress > m.progress {
+			m.progress, progressed = progress, true
+		}
+	}
+	return progressed
+}

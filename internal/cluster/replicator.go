@@ -1,0 +1,117 @@
+package cluster
+
+import (
+	"log/slog"
+	"time"
+
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// Replicator replaces gossip as the protocol that spreads subscriptions and registrations. The product has none: it
+// exists for the comparison with Raft. Sessions, retained events and membership stay with gossip, so the protocols
+// differ in nothing else.
+//
+// All methods but Close are called on the cluster loop and must not block. They may call the host, and keep strings.
+type Replicator interface {
+	// Propose adds or removes an element of this node. If it returns false, gossip takes the change. Otherwise the
+	// replicator calls the host's Applied or Refused, now or later, unless the token is 0.
+	Propose(add bool, element string, token uint64) (taken bool)
+	// Member reports a membership event. tag is what that node's replicator advertises.
+	Member(name, tag string, alive bool)
+	// Shown and Hidden report that a node is routed to, or no longer is. The replicator adds or removes all of its
+	// elements before it returns, and passes on changes only in between.
+	Shown(node string)
+	Hidden(node string)
+	// Barrier asks for the host's Reached once all shown nodes route by this node's applied changes, or after the wait.
+	Barrier(token uint64, wait time.Duration)
+	// Ready reports whether the node may serve clients. The host's Changed makes it ask again.
+	Ready() bool
+	// Close stops the replicator. The cluster loop has stopped by then.
+	Close()
+}
+
+// ReplicatorHost is the node as its Replicator sees it. All methods but Do must be called on the cluster loop.
+type ReplicatorHost interface {
+	// Do runs f on the cluster loop, in order, unless the node is closing.
+	Do(f func())
+	// Applied reports that a change has taken effect.
+	Applied(token uint64)
+	// Refused reports that it will not. The client gets the error uri.
+	Refused(token uint64, uri string)
+	// Revoke ends an applied registration of this node, with uri as the reason.
+	Revoke(element, uri string)
+	// Add and Remove change the elements of a shown node.
+	Add(node, element string)
+	Remove(node, element string)
+	// Reached ends a barrier: acked of the shown nodes have the changes.
+	Reached(token uint64, acked, of int)
+	// Changed reports that the result of Ready may have changed.
+	Changed()
+}
+
+// ReplicatorConfig configures a Replicator.
+type ReplicatorConfig struct {
+	Name   string
+	Epoch  uint64 // of the process, higher than that of earlier ones
+	Gossip string // the address of this node's membership, host:port
+	Founds bool   // there is no node to join
+	Host   ReplicatorHost
+	Log    *slog.Logger
+}
+
+// ReplicatorHost returns the host for a Replicator.
+func (c *Cluster) ReplicatorHost() ReplicatorHost { return replicatorHost{c} }
+
+// SetReplicator must be called before the loop starts.
+func (c *Cluster) SetReplicator(r Replicator) { c.replication.replicator = r }
+
+type replicatorHost struct{ c *Cluster }
+
+func (h replicatorHost) Do(f func()) {
+	h.c.host.Do(func() {
+		f()
+		h.c.execTables()
+		h.c.settle()
+	})
+}
+
+func (h replicatorHost) Applied(token uint64) {
+	x := &h.c.edits
+	x.effects, x.dirty = h.c.tables.Applied(token, x.effects), true
+}
+
+func (h replicatorHost) Refused(token uint64, uri string) {
+	x := &h.c.edits
+	x.effects, x.dirty = h.c.tables.Refused(token, uri, x.effects), true
+}
+
+func (h replicatorHost) Revoke(element, uri string) {
+	e, err := wire.ParseElement(element)
+	if err != nil || e.Kind != wire.Registration {
+		return
+	}
+	op := route.Op{Kind: route.OpRevoke, Realm: e.Realm, Match: e.Match, URI: e.URI, Session: e.Session, Reason: uri}
+	x := &h.c.edits
+	x.effects, x.dirty = h.c.tables.Propose(op, 0, h.c.config.Wall(), x.effects), true
+}
+
+func (h replicatorHost) Add(node, element string) {
+	if m := h.c.Member(node); m != nil {
+		h.c.applyElement(m, element, true)
+	}
+}
+
+func (h replicatorHost) Remove(node, element string) {
+	switch m := h.c.Member(node); {
+	case m == nil:
+	case m.hiding.unrouted:
+		m.unroute(element)
+	default:
+		h.c.applyElement(m, element, false)
+	}
+}
+
+func (h replicatorHost) Reached(token uint64, acked, of int) { h.c.endBarrier(token, acked, of) }
+
+func (h replicatorHost) Changed() { h.c.readiness.recheck = true }

@@ -1,0 +1,123 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/tables"
+	"kleeblatt/transport/link"
+)
+
+// Counters are the cluster loop's own counters.
+type Counters struct {
+	Dropped         uint64 // frames that no link could take
+	OverBudget      uint64 // events dropped because of limits.link_total
+	Rejected        uint64 // handshakes that a peer has refused
+	Rebirths        uint64
+	Inconsistencies uint64 // of the tables, as found by gossip
+	Probes          uint64 // that had a response
+	NameConflicts   uint64
+}
+
+// Counters returns the counters.
+func (c *Cluster) Counters() Counters { return c.counters }
+
+// Report is a snapshot of the cluster loop, which other goroutines may read.
+type Report struct {
+	Counters
+	Peers  []PeerReport        // in the order of their slots
+	Parts  []gossip.PartStatus // this node's first
+	Digest [16]byte
+
+	Mesh      mesh.Stats
+	Gossip    gossip.Stats
+	Tables    tables.Stats
+	Retention tables.RetentionStats
+
+	Sessions       int // in the directory
+	KeptTopics     int
+	UnknownEntries uint64 // of peers' tables, which this version cannot use
+	SessionClashes uint64
+}
+
+// PeerReport is the snapshot of one peer.
+type PeerReport struct {
+	peer.Info
+	Up        bool   // its link
+	Via       string // the neighbour that relays its link
+	Relayed   bool
+	RTT       time.Duration
+	Suspected uint64
+	// Stats are those of the link. DataOut and DataIn count only the clients' messages.
+	Stats link.Stats
+
+	Age      time.Duration // of its state, or of its silence
+	Silent   bool          // it is still routed to, but has had no path for a while
+	Sessions int           // now, or when routing to it stopped
+	Problem  string        // why no link can be set up
+	// Unlinked are the peers that this node reaches and it does not reach directly.
+	Unlinked []string
+
+	Advertised     string // its gossip address
+	NeverProbed    bool
+	AddressUntried bool // no link has been up since it has advertised that address
+	MayRejoin      bool // it has just failed without ever being linked
+
+	ClockAhead     time.Duration
+	SettingsDiffer []string
+}
+
+// Report returns a snapshot.
+func (c *Cluster) Report() Report {
+	g := c.Gossip()
+	r := Report{
+		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
+		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
+		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(),
+		UnknownEntries: c.tables.Unknown() + c.directory.Unknown(), SessionClashes: c.directory.Clashes(),
+	}
+	for m := range c.Members {
+		r.Peers = append(r.Peers, m.report())
+	}
+	return r
+}
+
+func (m *Member) report() PeerReport {
+	c, l, now := m.cluster, m.link.Link(), m.cluster.Now()
+	r := PeerReport{
+		Info: m.Info(), Up: l.State() == link.Up, Relayed: l.Relayed(), RTT: time.Duration(l.RTT()), Suspected: m.link.Suspected(), Stats: l.Stats(),
+		Age: time.Duration(now - m.stateSince), Silent: m.silence.silent(), Sessions: m.sessions, Problem: m.link.Problem(),
+		Advertised: m.probes.addr, NeverProbed: m.probes.neverAnswered(now, len(c.members.byName)),
+		AddressUntried: m.probes.addressUntried(m.life()), MayRejoin: m.probes.mayRejoin(m.life(), now),
+		ClockAhead: m.drift.clockAhead, SettingsDiffer: m.drift.settings,
+	}
+	r.Stats.DataOut -= min(m.storeOut, r.Stats.DataOut)
+	r.Stats.DataIn -= min(m.storeIn, r.Stats.DataIn)
+	if r.Up {
+		_, r.Via = m.link.Path()
+	}
+	if m.routed() {
+		r.Sessions = c.directory.Of(m.slot)
+	}
+	if r.Silent {
+		r.Age = time.Duration(now - m.silence.since)
+	} else if m.routed() {
+		r.Unlinked = m.unlinked()
+	}
+	return r
+}
+
+// unlinked leaves out suspect peers, which may be about to fail for both nodes.
+func (m *Member) unlinked() (names []string) {
+	neighbours, known := m.link.Neighbours()
+	for other := range m.cluster.Members {
+		if known && other != m && other.state == gossip.Reachable && !slices.Contains(neighbours, other.name) {
+			names = append(names, other.name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

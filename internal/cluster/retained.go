@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"time"
+
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+)
+
+// pingSlack covers the rounding of ping timers, which the kernel keeps in whole seconds.
+const pingSlack = 2 * time.Second
+
+func (c *Cluster) stamp() uint64 { return c.tables.Stamp(c.config.Wall()) }
+
+// retain stores a publication or testament of this node for later subscribers.
+func (c *Cluster) retain(op *route.Op) {
+	now, frame := c.Now(), wamp.Octets(op.Element)
+	switch testament := c.directory.OwnTestament(frame); {
+	case testament == "":
+		c.retention.SetTime(now)
+		c.edits.effects = c.retention.Retain(op.Realm, frame, c.stamp(), c.edits.effects)
+	case !op.Unresponsive:
+		c.retainTestaments(now, testament)
+	case c.config.PingDeadline > 0:
+		c.retainTestaments(max(now-int64(c.config.PingDeadline+pingSlack), 0), testament)
+	default:
+		c.retainTestaments(0, testament)
+	}
+}
+
+// retainRequired retains a publication with x_retain_required if it fits, and notifies its worker.
+func (c *Cluster) retainRequired(op *route.Op, token uint64) {
+	c.retention.SetTime(c.Now())
+	x, applied := &c.edits, tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token}
+	x.effects, applied.Limit = c.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), c.stamp(), x.effects)
+	x.effects = append(x.effects, applied)
+}
+
+// retainTestaments retains testaments whose sessions were last alive at the given time; 0 means unknown.
+func (c *Cluster) retainTestaments(alive int64, elements ...string) {
+	for _, e := range elements {
+		c.edits.effects = c.retention.RetainTestament(c.directory, e, alive, c.stamp(), c.edits.effects)
+	}
+}
+
+// retainInherited retains the due testaments of nodes that this node never had a link to.
+func (c *Cluster) retainInherited() { c.retainTestaments(0, c.directory.TakeUnretained()...) }
+
+// addRetained stores a retained event that a peer carries.
+func (c *Cluster) addRetained(m *Member, element string) (err error) {
+	c.retention.SetTime(c.Now())
+	var clock uint64
+	if c.edits.effects, clock, err = c.retention.RemoteAdd(m.slot, element, c.edits.effects); clock != 0 {
+		c.tables.Stamped(m.slot, clock)
+	}
+	return err
+}
+
+// retentionWakeAt returns when tickRetention is due. A node that is leaving takes nothing over.
+func (c *Cluster) retentionWakeAt() int64 {
+	if at := c.retention.WakeAt(); at != 0 && !c.host.Leaving() {
+		return at
+	}
+	return 0
+}
+
+// tickRetention takes over the retained events whose carriers are gone.
+func (c *Cluster) tickRetention(now int64) {
+	if !machine.Due(c.retentionWakeAt(), now) {
+		return
+	}
+	var others []string
+	for m := range c.Members {
+		if m.canStore() {
+			others = append(others, m.name)
+		}
+	}
+	c.edits.effects = c.retention.Tick(now, others, c.edits.effects)
+	c.execTables()
+}
+
+// canStore reports whether the peer can carry retained events and keep histories.
+func (m *Member) canStore() bool { return m.routed() && !m.cluster.handover.Leaving(uint8(m.slot)) }
+
+// handoverHost is a Cluster as its handover.Host.
+type handoverHost struct{ *Cluster }
+
+func (h handoverHost) Owner() tables.Owner { return h.owner() }
+
+func (h handoverHost) Progress() { h.readiness.recheck = true }
+
+func (h handoverHost) InheritRetained(from peer.Info, element string) {
+	var clock uint64
+	if h.edits.effects, clock = h.retention.Inherit(element, h.Now(), h.edits.effects); clock != 0 {
+		h.tables.Stamped(from.Slot, clock)
+	}
+}
+
+func (h handoverHost) ShareDone(from string, readable bool) {
+	if !readable {
+		h.log.Warn("cannot decode the testaments or retained events of absent nodes; the peer may run a newer version", "node", from)
+	}
+	h.execTables()
+}
+
+// owner returns this node's current incarnation.
+func (c *Cluster) owner() tables.Owner {
+	return tables.Owner{Name: c.config.Name, Epoch: c.life.Epoch, Nonce: c.life.Nonce}
+}

@@ -1,0 +1,102 @@
+package cluster
+
+import (
+	"encoding/binary"
+
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport/link"
+)
+
+// The cluster loop's part of resumable delivery: it reports links and kept subscriptions to the event store's
+// roster, and hands the roster's views to the workers.
+
+func (c *Cluster) newRoster() {
+	c.roster = eventstore.NewRoster(eventstore.RosterConfig{
+		ID: c.random() | 1, Secret: string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, c.random()), c.random())),
+		Name: c.config.Name, Workers: c.workerCount, Grace: int64(c.config.ResumeGrace), Now: c.Now(),
+	})
+}
+
+// flushRoster executes the roster's decisions. Workers get the view ahead of all later frames.
+func (c *Cluster) flushRoster() {
+	if v := c.roster.View(); v != nil {
+		c.chargeKeeps()
+		c.workers.Broadcast(worker.Input{Kind: worker.InView, View: v})
+	}
+	for _, msg := range c.roster.Messages() {
+		if m := c.members.slots[msg.Slot]; m != nil && eventstore.Supports(m.link.Protocol()) {
+			m.sendStore(msg.Lane, msg.Bytes)
+		}
+	}
+}
+
+func (c *Cluster) tickRoster(now int64) {
+	if machine.Due(c.roster.WakeAt(), now) {
+		c.roster.Tick(now)
+		c.chargeKeeps()
+	}
+	if c.readiness.serving || !c.edits.dirty {
+		c.flushRoster()
+	}
+	if c.sealing.done() || machine.Due(c.sealing.deadline, now) {
+		c.endSealing()
+	}
+}
+
+// chargeKeeps accounts for the roster's kept subscriptions, which include those whose subscribers have left.
+func (c *Cluster) chargeKeeps() {
+	if bytes := c.roster.KeepBytes(); bytes != c.keepBytes {
+		c.realms.Tables.Add(bytes - c.keepBytes)
+		c.keepBytes = bytes
+	}
+}
+
+// keepForWorker notes whether a worker has x_keep subscribers, and tells the peers of the node's first and last.
+func (c *Cluster) keepForWorker(op *route.Op, on bool) {
+	s := eventstore.Subscription{Realm: op.Realm, Match: op.Match, Topic: op.URI}
+	if c.roster.KeepForWorker(c.Now(), s, int(op.Worker), on) {
+		c.replicate(&tables.Change{Add: on, Element: string(wire.AppendKey(nil, wire.Keep, op.Realm, op.Match, op.URI))}, 0)
+	}
+}
+
+// keepForPeer notes the same for a peer.
+func (c *Cluster) keepForPeer(m *Member, element string, on bool) {
+	if e, err := wire.ParseElement(element); err == nil {
+		c.edits.dirty = true
+		c.roster.KeepForNode(c.Now(), eventstore.Subscription{Realm: e.Realm, Match: e.Match, Topic: e.URI}, uint8(m.slot), on)
+	}
+}
+
+// stopForwarding reports that events are no longer routed to the peer.
+func (m *Member) stopForwarding() {
+	m.cluster.roster.StopForwarding(uint8(m.slot))
+	m.cluster.flushRoster()
+}
+
+// reportDown reports that the link has no path.
+func (m *Member) reportDown() {
+	m.cluster.roster.LinkDown(m.cluster.Now(), uint8(m.slot))
+	m.cluster.flushRoster()
+}
+
+// reportLoss reports that frames of the link may have been lost.
+func (m *Member) reportLoss() {
+	m.cluster.roster.LinkLost(m.cluster.Now(), uint8(m.slot))
+	m.cluster.flushRoster()
+}
+
+// reportEnd reports that the peer's process is gone. buried means that it has said goodbye, or that a newer one is
+// known. Otherwise its host refuses connections.
+func (m *Member) reportEnd(buried bool) {
+	closedAfter := m.link.ClosedAfter()
+	if buried {
+		closedAfter = 0 // it may be the same process under a new epoch
+	}
+	m.cluster.roster.Ended(m.cluster.Now(), uint8(m.slot), buried && m.link.State() == link.Up, closedAfter)
+	m.cluster.flushRoster()
+}

@@ -1,0 +1,73 @@
+package cluster
+
+import (
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/tables"
+)
+
+// A graceful shutdown calls Leave while the node still serves, Seal when its clients are gone, and exits once Retired.
+
+const (
+	// HandoverTimeout is how long a leaving node waits for its peers to take over. They fetch a few megabytes from it.
+	HandoverTimeout = 3 * time.Second
+	// SealTimeout is how long it waits for its replicas at most.
+	SealTimeout = time.Second
+)
+
+// sealing is the state of a node that waits for its replicas before it retires.
+type sealing struct {
+	deadline int64 // 0: it does not wait
+	workers  int   // that have not reported yet
+}
+
+func (s *sealing) done() bool { return s.deadline != 0 && s.workers == 0 }
+
+// Leave asks the peers to take over this node's retained events, histories and copies. It calls done when they have,
+// or after the timeout.
+func (c *Cluster) Leave(timeout time.Duration, done func()) {
+	c.roster.Leave(c.Now())
+	c.flushRoster()
+	reachable := func(p peer.Info) bool { return p.State == gossip.Reachable }
+	peer.Request{Kind: tables.QuestionLeaving, To: reachable, Timeout: timeout}.Gather(c, func([]byte) {}, func(bool) { done() })
+}
+
+func (c *Cluster) serveLeaving(from string, _ []byte, respond func([]byte, bool)) {
+	m := c.Member(from)
+	c.handover.SetLeaving(uint8(m.slot))
+	if c.host.Leaving() {
+		respond(nil, true)
+		return
+	}
+	c.retention.Left(m.slot, c.Now())
+	c.histories.stale = true
+	c.histories.tick(c.Now())
+	c.histories.keepers.TakeOver(from, func() { respond(nil, true) })
+}
+
+// Seal stops publishing, and calls Retire once the replicas have everything or the timeout has passed.
+func (c *Cluster) Seal(timeout time.Duration) {
+	c.sealing = sealing{deadline: c.Now() + max(int64(timeout), 1), workers: c.workerCount}
+	c.roster.Seal(c.Now())
+	c.flushRoster()
+}
+
+func (c *Cluster) endSealing() {
+	if c.sealing.workers > 0 && c.roster.Topics() > 0 {
+		c.log.Warn("a replica has not confirmed the last kept events in time; subscribers may get a gap notice")
+	}
+	c.sealing.deadline = 0
+	c.Retire()
+}
+
+// Retire sends the last table changes, and then a goodbye on every link.
+func (c *Cluster) Retire() {
+	c.feedGossip(gossip.Input{Kind: gossip.InRetire})
+	c.flushGossip(c.Now())
+	c.mesh.Retire()
+}
+
+// Retired reports whether nothing waits for a link any more.
+func (c *Cluster) Retired() bool { return !c.mesh.AnyUp() && c.sealing.deadline == 0 }

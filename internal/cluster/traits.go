@@ -1,0 +1,53 @@
+package cluster
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// Traits are what a node announces about itself in its membership tags. Nodes of release 0.2 announce none.
+type Traits struct {
+	Tables, Retained int64 // its budgets
+	Ephemeral        bool  // its name was generated for this process, so it cannot restart under that name
+}
+
+// TraitUnit is the granularity of the budgets in the tag, which has to be short.
+const TraitUnit = 1 << 10
+
+// String returns the tag: both budgets in base 36, and the flags.
+func (t Traits) String() string {
+	flags := ""
+	if t.Ephemeral {
+		flags = "e"
+	}
+	return fmt.Sprintf("%s.%s.%s", strconv.FormatInt(t.Tables/TraitUnit, 36), strconv.FormatInt(t.Retained/TraitUnit, 36), flags)
+}
+
+// parseTraits reads a tag. It ignores further fields and flags, and budgets that it cannot read.
+func parseTraits(tag string) (t Traits) {
+	fields := strings.Split(tag, ".")
+	if len(fields) < 3 {
+		return t
+	}
+	tables, err1 := strconv.ParseUint(fields[0], 36, 48)
+	retained, err2 := strconv.ParseUint(fields[1], 36, 48)
+	if err1 == nil && err2 == nil && tables > 0 && retained > 0 {
+		t.Tables, t.Retained = int64(tables)*TraitUnit, int64(retained)*TraitUnit
+	}
+	t.Ephemeral = strings.Contains(fields[2], "e")
+	return t
+}
+
+// applyBudgets enforces the smallest budgets among the members. Every node holds all tables and retained events, and
+// only their origin can refuse them.
+func (c *Cluster) applyBudgets() {
+	tables, retained := c.config.Traits.Tables, c.config.Traits.Retained
+	for m := range c.Members {
+		if m.alive && m.traits.Tables > 0 {
+			tables, retained = min(tables, m.traits.Tables), min(retained, m.traits.Retained)
+		}
+	}
+	c.realms.Tables.SetLimit(tables)
+	c.realms.Retained.SetLimit(retained)
+}

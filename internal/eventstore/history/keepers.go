@@ -1,0 +1,165 @@
+package history
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/machine"
+)
+
+const (
+	// keeperCount is how many nodes keep a history, so that one can fail without losing events.
+	keeperCount = 2
+	// barrierTimeout is how long a new keeper waits for all peers to forward events to it, before it fetches the
+	// earlier ones.
+	barrierTimeout = time.Second
+	// refetchAfter is when a new keeper fetches a second time. By then the events that were published before all peers
+	// knew of it have reached the other keepers.
+	refetchAfter = int64(2 * time.Second)
+	// dropAfter is how long a former keeper holds on to the events, for its successors.
+	dropAfter = int64(time.Minute)
+)
+
+// Duty is what a node does with a history.
+type Duty uint8
+
+const (
+	StartKeeping Duty = iota // subscribe and record
+	StopKeeping              // unsubscribe, but keep the events
+	DropEvents
+)
+
+// KeeperHost executes the decisions of Keepers. Histories are identified by their index.
+type KeeperHost interface {
+	Assign(history int, d Duty)
+	// Barrier calls done once the peers route by this node's subscriptions, or the timeout has passed.
+	Barrier(timeout time.Duration, done func())
+	// Fetch merges the events that a peer has, or all peers if from is "", and then calls done.
+	Fetch(history int, from string, done func())
+	// CaughtUp reports that the result of Behind may have changed.
+	CaughtUp()
+}
+
+// Keepers decides which configured histories this node keeps. Every node ranks the nodes by rendezvous hashing, so they
+// agree without exchanging messages.
+type Keepers struct {
+	self  string
+	host  KeeperHost
+	all   []keeping
+	peers []string // sorted
+	known bool     // peers has been set
+}
+
+// keeping is this node's state for one history.
+type keeping struct {
+	name      string
+	keeps     bool
+	fetches   int // initial fetches in progress
+	refetchAt int64
+	dropAt    int64
+}
+
+// NewKeepers returns the keepers of histories whose names are the same on all nodes.
+func NewKeepers(self string, names []string, host KeeperHost) *Keepers {
+	k := &Keepers{self: self, host: host}
+	for _, name := range names {
+		k.all = append(k.all, keeping{name: name})
+	}
+	return k
+}
+
+// Of returns the nodes that keep the history with this name.
+func (k *Keepers) Of(name string) []string { return k.choose(name, k.peers) }
+
+// Keeps reports whether this node keeps a history.
+func (k *Keepers) Keeps(history int) bool { return k.all[history].keeps }
+
+// Behind reports whether this node keeps a history whose earlier events it has yet to fetch.
+func (k *Keepers) Behind() bool {
+	return slices.ContainsFunc(k.all, func(h keeping) bool { return h.keeps && h.fetches > 0 })
+}
+
+func (k *Keepers) choose(name string, peers []string) []string {
+	nodes, key := append([]string{k.self}, peers...), broker.Hash(name)
+	slices.SortFunc(nodes, func(a, b string) int {
+		return cmp.Or(cmp.Compare(broker.Prefers(broker.Hash(b), key), broker.Prefers(broker.Hash(a), key)), cmp.Compare(a, b))
+	})
+	return nodes[:min(len(nodes), keeperCount)]
+}
+
+// SetPeers takes over the names of the peers that can keep histories. A new keeper fetches the earlier events. So does
+// every keeper when a peer appears, because that peer may have kept the history during a partition.
+func (k *Keepers) SetPeers(now int64, peers []string) {
+	if slices.Sort(peers); k.known && slices.Equal(peers, k.peers) {
+		return
+	}
+	appeared := slices.ContainsFunc(peers, func(name string) bool { return !slices.Contains(k.peers, name) })
+	for i := range k.all {
+		h := &k.all[i]
+		keeps := slices.Contains(k.choose(h.name, peers), k.self)
+		starts := keeps && !h.keeps
+		switch {
+		case starts:
+			h.keeps, h.dropAt = true, 0
+			k.host.Assign(i, StartKeeping)
+		case !keeps && h.keeps:
+			h.keeps, h.refetchAt, h.dropAt = false, 0, now+dropAfter
+			k.host.Assign(i, StopKeeping)
+		}
+		if starts || keeps && appeared {
+			k.catchUp(now, i)
+		}
+	}
+	k.known, k.peers = true, peers
+}
+
+func (k *Keepers) catchUp(now int64, i int) {
+	h := &k.all[i]
+	h.refetchAt = now + refetchAfter
+	h.fetches++
+	k.host.Barrier(barrierTimeout, func() {
+		k.host.Fetch(i, "", func() {
+			h.fetches--
+			k.host.CaughtUp()
+		})
+	})
+}
+
+// TakeOver fetches the histories that this node keeps from a peer that is about to leave.
+func (k *Keepers) TakeOver(from string, done func()) {
+	k.host.Barrier(barrierTimeout, func() {
+		join := machine.NewJoin(done)
+		for i := range k.all {
+			if k.all[i].keeps {
+				join.Add()
+				k.host.Fetch(i, from, join.Done)
+			}
+		}
+		join.Done()
+	})
+}
+
+// Tick handles the deadlines that have passed.
+func (k *Keepers) Tick(now int64) {
+	for i := range k.all {
+		h := &k.all[i]
+		if machine.Due(h.refetchAt, now) {
+			h.refetchAt = 0
+			k.host.Fetch(i, "", func() {})
+		}
+		if machine.Due(h.dropAt, now) {
+			h.dropAt = 0
+			k.host.Assign(i, DropEvents)
+		}
+	}
+}
+
+// WakeAt returns when Tick is due, or 0.
+func (k *Keepers) WakeAt() (at int64) {
+	for i := range k.all {
+		at = machine.Earlier(at, machine.Earlier(k.all[i].refetchAt, k.all[i].dropAt))
+	}
+	return at
+}

@@ -1,0 +1,94 @@
+package machine
+
+import "slices"
+
+// Driver feeds inputs to a state machine and executes its effects. Effects alias the machine's memory, so an input
+// that arises while they are executed is queued. Such an input must not alias that memory itself: see Retain.
+type Driver[I, E any] struct {
+	Step func(in *I, out []E) []E
+	Exec func(e *E)
+
+	in      I
+	effects []E
+	queued  []I
+	busy    bool
+}
+
+// Busy reports whether effects are being executed, so that an input would be queued.
+func (d *Driver[I, E]) Busy() bool { return d.busy }
+
+// Feed steps the machine and executes the effects, including those of inputs that arise meanwhile.
+func (d *Driver[I, E]) Feed(in I) {
+	if d.busy {
+		d.queued = append(d.queued, in)
+		return
+	}
+	d.in = in
+	d.FeedAt(&d.in)
+}
+
+// FeedAt is Feed for an input that the caller reuses, which saves a copy on the hot path.
+func (d *Driver[I, E]) FeedAt(in *I) {
+	if d.busy {
+		d.queued = append(d.queued, *in)
+		return
+	}
+	d.busy = true
+	d.run(in)
+	d.drain()
+}
+
+// Begin and End are FeedAt for a caller that avoids the indirect calls. If the driver is not Busy, it calls Begin, steps
+// the machine with the returned slice, executes the effects and passes them to End.
+func (d *Driver[I, E]) Begin() (out []E) {
+	d.busy = true
+	return d.effects[:0]
+}
+
+// End completes what Begin started.
+func (d *Driver[I, E]) End(effects []E) {
+	if d.effects = effects; len(d.queued) > 0 {
+		d.drain()
+	}
+	d.busy = false
+}
+
+// Flush calls f, which appends effects as Step does, and executes them.
+func (d *Driver[I, E]) Flush(f func(out []E) []E) {
+	d.busy = true
+	d.effects = f(d.effects[:0])
+	d.execute()
+	d.drain()
+}
+
+// Retain returns bytes for the next input: a copy if that input will be queued.
+func (d *Driver[I, E]) Retain(b []byte) []byte {
+	if d.busy {
+		return slices.Clone(b)
+	}
+	return b
+}
+
+func (d *Driver[I, E]) drain() {
+	if len(d.queued) > 0 {
+		for i := 0; i < len(d.queued); i++ {
+			d.in = d.queued[i] // the queue may be reallocated
+			d.run(&d.in)
+		}
+		clear(d.queued)
+		d.queued = d.queued[:0]
+	}
+	d.busy = false
+}
+
+func (d *Driver[I, E]) run(in *I) {
+	d.effects = d.Step(in, d.effects[:0])
+	d.execute()
+}
+
+func (d *Driver[I, E]) execute() {
+	effects := d.effects
+	for i := range effects {
+		d.Exec(&effects[i])
+	}
+}

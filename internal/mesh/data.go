@@ -1,0 +1,147 @@
+package mesh
+
+import (
+	"time"
+
+	"kleeblatt/internal/wire"
+	"kleeblatt/transport/link"
+)
+
+const (
+	// controlLane is the bit of lane 0 in lanes.full.
+	controlLane = 1
+	// progressInterval is how often the handler hears that a full link still moves. Workers wait far longer before they
+	// consider it stuck.
+	progressInterval = int64(20 * time.Millisecond)
+	// weighInterval is how often the windows are added up. In between they grow by one loop iteration's input at most.
+	weighInterval = int64(10 * time.Millisecond)
+)
+
+// DataHandler receives a peer's frames and the backpressure of its lanes.
+type DataHandler interface {
+	// Receive passes on a frame that the peer sent at this version of its tables. It is valid during the call.
+	Receive(frame []byte, version uint64)
+	// Full reports that the first lane has become full, or the last one has room again. It is repeated while a full
+	// link makes progress.
+	Full(full bool)
+}
+
+// lanes is the sending state of a link's lanes.
+type lanes struct {
+	input      link.Input // reused for every frame
+	full       uint32     // the lanes without window or credit
+	acked      uint64     // when the handler last heard that they are full
+	ackedAt    int64
+	overBudget bool
+}
+
+// Send queues a frame. Frames in one lane stay in order.
+func (p *Peer) Send(lane uint64, frame []byte) {
+	if frame[0] > p.protocol {
+		if frame = p.downgrade(frame); frame == nil {
+			return
+		}
+	}
+	in := &p.lanes.input
+	in.Kind, in.Now, in.Lane, in.Call, in.Event, in.Bytes = link.InData, p.mesh.loop.Now(), lane, wire.IsCall(frame), wire.IsEvent(frame), frame
+	p.fed = true
+	p.driver.FeedAt(in)
+}
+
+// Full reports whether any lane lacks window or credit.
+func (p *Peer) Full() bool { return p.lanes.full != 0 }
+
+// OverBudget reports whether the link exceeds its share of Config.WindowBytes. It must not be sent events then.
+func (p *Peer) OverBudget() bool { return p.lanes.overBudget }
+
+func (p *Peer) receive(frame []byte, version uint64) {
+	switch {
+	case len(frame) > 0 && frame[0] > wire.Protocol: // a correct peer does not send this, because versions are negotiated
+		p.mesh.stats.Unreadable++
+		p.logMismatch("the peer uses a newer protocol version and sent a frame that this node cannot decode: upgrade this node", frame[0], wire.Protocol)
+	case wire.IsQuestion(frame):
+		p.receiveRequest(frame)
+	default:
+		p.data.Receive(frame, version)
+	}
+}
+
+// downgrade rewrites a frame for the peer's protocol version. It returns nil if that is impossible.
+func (p *Peer) downgrade(frame []byte) []byte {
+	if b := wire.Older(nil, frame, p.protocol); b != nil {
+		return b
+	}
+	p.mesh.stats.Withheld++
+	p.logMismatch("the peer uses an older protocol version, so some messages are withheld from it: upgrade the peer", frame[0], p.protocol)
+	return nil
+}
+
+func (p *Peer) logMismatch(text string, needed, spoken uint8) {
+	if p.mismatch.Allow(p.mesh.loop.Now()) {
+		p.mesh.log.Error(text, "node", p.name, "needed", needed, "spoken", spoken)
+	}
+}
+
+func (p *Peer) setFull(lane uint8, full bool) {
+	l := &p.lanes
+	before := l.full
+	if l.full &^= 1 << lane; full {
+		l.full |= 1 << lane
+	}
+	if (before != 0) != (l.full != 0) {
+		l.acked, l.ackedAt = p.link.Acked(), p.mesh.loop.Now()
+		p.data.Full(l.full != 0)
+	}
+}
+
+func (p *Peer) reportProgress(now int64) {
+	if l, acked := &p.lanes, p.link.Acked(); acked != l.acked && now-l.ackedAt >= progressInterval {
+		l.acked, l.ackedAt = acked, now
+		p.data.Full(true)
+	}
+}
+
+// Stopped reports whether the peers' data is stopped.
+func (m *Mesh) Stopped() bool { return m.stopped }
+
+// SetStopped withholds or grants the credit for more data from all peers.
+func (m *Mesh) SetStopped(stopped bool) {
+	if stopped == m.stopped {
+		return
+	}
+	m.stopped = stopped
+	for p := range m.peers {
+		p.feed(link.Input{Kind: link.InCredit, On: !stopped})
+	}
+}
+
+// EnforceBudget keeps the windows within Config.WindowBytes. Above it, only the peers with more than an equal share lose
+// events, so a stalled peer does not affect the others.
+func (m *Mesh) EnforceBudget(now int64) {
+	if now < m.weighAt {
+		return
+	}
+	m.weighAt = now + weighInterval
+	var total, waiting int64
+	for p := range m.peers {
+		if bytes := p.link.WindowBytes(); bytes > 0 {
+			total += int64(bytes)
+			waiting++
+		}
+	}
+	budget := m.config.WindowBytes
+	for p := range m.peers {
+		p.lanes.overBudget = total > budget && int64(p.link.WindowBytes())*waiting >= budget
+		// Table changes and responses cannot be dropped one by one. Without a path the whole window goes.
+		if p.lanes.overBudget && total > budget+budget/4 && p.State() != link.Up {
+			m.stats.WindowsShed++
+			p.feed(link.Input{Kind: link.InShed})
+		}
+		// The control lane carries retained events, and the link does not pause it by itself.
+		backlog, pauseAt := p.link.ControlBytes(), int(min(budget/(2*max(waiting, 1)), link.DefaultPause))
+		if p.lanes.full&controlLane != 0 {
+			pauseAt /= 2
+		}
+		p.setFull(0, backlog > pauseAt)
+	}
+}

@@ -1,0 +1,126 @@
+package mesh
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"kleeblatt/transport/link"
+)
+
+const dialTimeout = 2 * time.Second
+
+// address is where a peer is dialled.
+type address struct {
+	remote   string // as advertised; "" if it cannot be dialled
+	unix     string // its socket on this host; "" if there is none or a dial has failed
+	mismatch bool   // only one of the two nodes uses TLS
+	tryQUIC  bool   // in the next dial
+	problem  string // why there is no link, as last logged; "" since one was up
+}
+
+// dial is a dial in progress. The next one may start before it has ended.
+type dial struct {
+	peer    *Peer
+	network string
+}
+
+// SetAddress sets the link address and the Unix socket that the peer advertises.
+func (p *Peer) SetAddress(remote, unix string) {
+	a, c := &p.address, &p.mesh.config
+	if a.remote, a.unix = remote, ""; c.Unix {
+		a.unix = localSocket(unix)
+	}
+	if a.mismatch = remote != "" && strings.HasPrefix(remote, TLSScheme) != c.TLS; a.mismatch {
+		a.remote, a.unix = "", ""
+		p.cannotLink(tlsMismatch)
+	}
+}
+
+// Address returns the peer's link address, or "" if it cannot be dialled.
+func (p *Peer) Address() string { return p.address.remote }
+
+// Problem returns why no link can be set up, or "".
+func (p *Peer) Problem() string { return p.address.problem }
+
+// cannotLink logs a reason once, until it changes or a link has been up.
+func (p *Peer) cannotLink(reason string) {
+	if p.address.problem != reason {
+		p.address.problem = reason
+		p.mesh.stats.Refused++
+		p.mesh.log.Error("cannot link to peer: "+reason, "node", p.name)
+	}
+}
+
+func (p *Peer) dial() {
+	a, m := &p.address, p.mesh
+	if a.remote == "" && a.unix == "" {
+		p.feed(link.Input{Kind: link.InDown, Refused: true})
+		return
+	}
+	network, target := "unix", a.unix
+	if target == "" {
+		network, target = a.next(m.config.QUIC)
+	}
+	m.conns.lastTag++
+	m.conns.dials[m.conns.lastTag] = dial{p, network}
+	m.loop.Dial(network, target, m.conns.lastTag, dialTimeout)
+}
+
+// next returns where to dial. TLS and QUIC alternate, until the result of a TLS dial shows that QUIC would not help.
+func (a *address) next(quic bool) (network, target string) {
+	target, secure := strings.CutPrefix(a.remote, TLSScheme)
+	switch {
+	case a.tryQUIC:
+		network = "quic"
+	case secure:
+		network = "tls"
+	default:
+		network = "tcp"
+	}
+	a.tryQUIC = network == "tls" && quic
+	return network, target
+}
+
+func (c *connections) takeDial(tag uint64) dial {
+	d := c.dials[tag]
+	delete(c.dials, tag)
+	return d
+}
+
+// DialFailed is transport.Handler's method of the same name.
+func (m *Mesh) DialFailed(tag uint64, err error) {
+	d := m.conns.takeDial(tag)
+	p := d.peer
+	if p == nil {
+		return
+	}
+	m.log.Debug("link dial failed", "node", p.name, "err", err)
+	untrusted := errors.Is(err, errUntrusted) || rejectedByTLS(err)
+	switch {
+	case rejectedByTLS(err):
+		p.cannotLink(rejectsCertificate + err.Error())
+	case untrusted:
+		p.cannotLink(err.Error())
+	}
+	refused := d.network != "quic" && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist))
+	if refused || untrusted {
+		p.address.tryQUIC = false
+	}
+	if d.network == "unix" { // the socket is gone or in another namespace, so use the network from now on
+		p.address.unix = ""
+		p.dial()
+		return
+	}
+	// A relayed link proves that the process is running. Otherwise the flag is set before calls fail, which report it.
+	if refused && p.State() != link.Up {
+		p.contact.refusing = true
+	}
+	p.feed(link.Input{Kind: link.InDown, Refused: refused})
+	if refused && p.State() != link.Up {
+		p.contact.refusing = true
+		p.handler.Vacant()
+	}
+}

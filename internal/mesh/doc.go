@@ -1,0 +1,20 @@
+// Package mesh connects a node to its peers. It dials and accepts connections, checks their certificates, relays
+// through a neighbour when the direct path is down, negotiates the protocol version, and matches node-to-node requests
+// with their responses. It does not decide who is a peer or what is routed to one: internal/cluster does.
+//
+//	             Peer.Send(lane, frame)  ─▶ ┌──────────────┐ ─▶ direct connection (TCP, TLS, QUIC, Unix socket)
+//	DataHandler.Receive(frame, version)  ◀─ │ link.Machine │
+//	     Handler.Up, Suspect, Down, ...  ◀─ └──────────────┘ ─▶ or a neighbour's link (relay.go)
+//
+// Each Peer drives one link.Machine, which owns the frame format, retransmission and flow control. A new kind of link
+// frame belongs in transport/link, and its effect is handled in peer.go. A new node-to-node request needs a
+// wire.QuestionKind and a call of Handle by the package that answers it.
+//
+// The data path is confined to data.go. It is addressed by lane, and talks only to a DataHandler, so that lanes can be
+// given to other loops without touching connections and control traffic.
+//
+// Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
+//
+// Owner: the cluster loop. Only Certificates may be used from other goroutines. Imports: transport, transport/link,
+// broker (the number of slots), internal/wire, internal/auth (node certificates) and internal/machine.
+package mesh

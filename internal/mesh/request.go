@@ -1,0 +1,140 @@
+package mesh
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/wire"
+)
+
+const (
+	// maxRequests bounds the requests in flight to one peer. Each is a client's call, or a step of one. Further ones fail
+	// at once.
+	maxRequests = 4096
+	// maxResponseBytes bounds a response, so that it fits a link frame as any WAMP message does.
+	maxResponseBytes = 16 << 20
+)
+
+// RequestHandler answers a peer's request, whose body is valid during the call. It calls respond once, now or later,
+// on the cluster loop, and hands the response over. ok is false if there is none.
+type RequestHandler func(from string, body []byte, respond func(response []byte, ok bool))
+
+// requests are the handlers for peers' requests, and this node's requests in flight.
+type requests struct {
+	handlers map[wire.QuestionKind]RequestHandler
+	open     []request // by number
+	last     uint64
+	deadline int64 // the earliest in open
+}
+
+type request struct {
+	number   uint64
+	to       *Peer
+	deadline int64
+	done     func(response []byte, ok bool)
+}
+
+func (r *requests) init() {
+	r.handlers = map[wire.QuestionKind]RequestHandler{
+		wire.QuestionPing: func(_ string, body []byte, respond func([]byte, bool)) { respond(slices.Clone(body), true) },
+	}
+}
+
+// Handle registers the handler for a kind of request. Kinds 64 to 67 belong to release 0.2 and must not be reused.
+func (m *Mesh) Handle(kind wire.QuestionKind, h RequestHandler) { m.requests.handlers[kind] = h }
+
+// Request sends a request and calls done exactly once, possibly before it returns. The response is valid during that
+// call. ok is false if the link fails, the peer does not know the kind, or the timeout passes. The peer may have
+// executed the request even then.
+func (p *Peer) Request(kind wire.QuestionKind, body []byte, timeout time.Duration, done func(response []byte, ok bool)) {
+	r := &p.mesh.requests
+	if r.count(p) >= maxRequests {
+		done(nil, false)
+		return
+	}
+	r.last++
+	deadline := p.mesh.loop.Now() + int64(timeout)
+	r.open = append(r.open, request{number: r.last, to: p, deadline: deadline, done: done})
+	r.deadline = machine.Earlier(r.deadline, deadline)
+	p.Send(r.last, wire.AppendQuestion(nil, &wire.Question{Number: r.last, Kind: kind, Rest: body}))
+}
+
+// ExpireRequests fails the requests whose timeout has passed.
+func (m *Mesh) ExpireRequests(now int64) {
+	if machine.Due(m.requests.deadline, now) {
+		m.requests.fail(func(q *request) bool { return now >= q.deadline })
+	}
+}
+
+func (p *Peer) receiveRequest(frame []byte) {
+	m := p.mesh
+	q, err := wire.ParseQuestion(frame)
+	if err != nil {
+		m.log.Error("cannot decode a request from a peer", "node", p.name, "err", err)
+		return
+	}
+	if q.Answer {
+		m.requests.complete(p, &q)
+		return
+	}
+	number := q.Number
+	respond := func(response []byte, ok bool) {
+		if m.slots[p.slot] != p {
+			return // it has been removed meanwhile
+		}
+		if len(response) > maxResponseBytes {
+			response, ok = nil, false
+		}
+		p.Send(number, wire.AppendQuestion(nil, &wire.Question{Number: number, Answer: true, OK: ok, Rest: response}))
+	}
+	if h := m.requests.handlers[q.Kind]; h != nil {
+		h(p.name, q.Rest, respond)
+	} else { // it is from a newer version
+		respond(nil, false)
+	}
+}
+
+func (r *requests) count(p *Peer) (n int) {
+	for i := range r.open {
+		if r.open[i].to == p {
+			n++
+		}
+	}
+	return n
+}
+
+func (r *requests) complete(from *Peer, response *wire.Question) {
+	i, found := slices.BinarySearchFunc(r.open, response.Number, func(q request, n uint64) int { return cmp.Compare(q.number, n) })
+	if !found || r.open[i].to != from {
+		return // it has timed out
+	}
+	done := r.open[i].done
+	if r.open = slices.Delete(r.open, i, i+1); len(r.open) == 0 {
+		r.deadline = 0
+	}
+	done(response.Rest, response.OK)
+}
+
+func (r *requests) failTo(p *Peer) {
+	if len(r.open) > 0 {
+		r.fail(func(q *request) bool { return q.to == p })
+	}
+}
+
+func (r *requests) fail(which func(*request) bool) {
+	var failed []request
+	r.deadline = 0
+	r.open = slices.DeleteFunc(r.open, func(q request) bool {
+		if which(&q) {
+			failed = append(failed, q)
+			return true
+		}
+		r.deadline = machine.Earlier(r.deadline, q.deadline)
+		return false
+	})
+	for _, q := range failed {
+		q.done(nil, false)
+	}
+}

@@ -1,0 +1,112 @@
+package mesh
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"kleeblatt/internal/auth"
+)
+
+// With certificates, links use mutual TLS 1.3. The handshake checks that the other end's certificate is signed by the
+// link CA. That it names the right node is checked later, once the dial or the hello tells which node that is.
+//
+// Some networks block TCP, so the link port also accepts QUIC, on the UDP port with the same number. That is not
+// advertised, because older versions would not understand it. It is tried when a TLS dial gets no response.
+
+// TLSScheme precedes the address of a node whose links use TLS. Nodes that differ in this do not dial each other.
+const TLSScheme = "tls://"
+
+const (
+	tlsMismatch        = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
+	rejectsCertificate = "it rejects this node's certificate: "
+	// badCertificate is the alert (RFC 8446, section 6) that crypto/tls sends by itself over TCP, but not over QUIC.
+	badCertificate = tls.AlertError(42)
+)
+
+var errUntrusted = errors.New("its certificate is not signed by this node's link CA")
+
+// Certificates holds a node's link certificate and CA. It is safe for concurrent use.
+type Certificates struct{ current atomic.Pointer[tls.Config] }
+
+// Set sets the certificate and the RootCAs for later handshakes.
+func (c *Certificates) Set(config *tls.Config) { c.current.Store(config) }
+
+// Rejection describes an accepted connection whose certificate was not trusted.
+type Rejection struct {
+	Chain []*x509.Certificate
+	From  net.Addr
+	Err   error
+}
+
+// TLSConfig returns the configuration for dialling and accepting links. rejected is called on a handshake's goroutine.
+func (c *Certificates) TLSConfig(rejected func(Rejection)) *tls.Config {
+	config := &tls.Config{
+		MinVersion: tls.VersionTLS13,
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			return &c.current.Load().Certificates[0], nil
+		},
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return &c.current.Load().Certificates[0], nil
+		},
+		// Go would check the dialled host name. VerifyConnection does the verification instead, at both ends.
+		InsecureSkipVerify:     true,
+		ClientAuth:             tls.RequireAnyClientCert,
+		VerifyConnection:       c.verify,
+		SessionTicketsDisabled: true, // links are dialled rarely, and authenticate each time
+	}
+	accepting := config.Clone()
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		one := accepting.Clone()
+		one.VerifyConnection = func(s tls.ConnectionState) error {
+			err := c.verify(s)
+			if err != nil {
+				rejected(Rejection{s.PeerCertificates, hello.Conn.RemoteAddr(), err})
+			}
+			return err
+		}
+		return one, nil
+	}
+	return config
+}
+
+func (c *Certificates) verify(s tls.ConnectionState) error {
+	if err := auth.VerifyNode(s.PeerCertificates, c.current.Load().RootCAs, time.Now()); err != nil {
+		return fmt.Errorf("%w: %w%.0w", errUntrusted, err, badCertificate)
+	}
+	return nil
+}
+
+// Rejected logs a rejection, as a problem of the peer that the certificate names if there is one.
+func (m *Mesh) Rejected(r Rejection) {
+	for p := range m.peers {
+		if len(r.Chain) > 0 && auth.NamesNode(r.Chain[0], p.name) == nil {
+			p.cannotLink(r.Err.Error())
+			return
+		}
+	}
+	m.logStranger(notAPeer+": "+r.Err.Error(), r.From.String())
+}
+
+// verify returns why a connection cannot be the peer's, or "". state is nil without TLS.
+func (p *Peer) verify(state *tls.ConnectionState) (reason string) {
+	if state != nil {
+		if err := auth.NamesNode(state.PeerCertificates[0], p.name); err != nil {
+			return err.Error()
+		}
+	}
+	if p.address.mismatch {
+		return tlsMismatch
+	}
+	return ""
+}
+
+// rejectedByTLS reports whether the other end has aborted the handshake. Its alert arrives after this end has finished.
+func rejectedByTLS(err error) bool {
+	var op *net.OpError
+	return errors.As(err, &op) && op.Op == "remote error"
+}

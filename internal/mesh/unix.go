@@ -1,0 +1,65 @@
+package mesh
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+// Nodes on one host link over a Unix socket, which costs about half as much as TCP. Each node advertises its socket
+// behind a token of the host, so that nodes elsewhere do not try it. On Linux the socket is abstract: it disappears
+// with the process, and only its network namespace sees it. Elsewhere it is a file in a temporary directory.
+
+const abstractSockets = runtime.GOOS == "linux"
+
+// NewSocketPath returns an unused path for a node's socket. Unless dir is "", the caller removes it at exit.
+func NewSocketPath() (path, dir string, err error) {
+	if abstractSockets {
+		var random [16]byte
+		rand.Read(random[:])
+		return "@kleeblatt-" + hex.EncodeToString(random[:]), "", nil
+	}
+	if dir, err = os.MkdirTemp("", "kleeblatt-"); err != nil {
+		return "", "", err
+	}
+	return filepath.Join(dir, "link"), dir, nil
+}
+
+// AdvertisedSocket returns how a socket is advertised to peers.
+func AdvertisedSocket(path string) string { return hostToken() + ":" + path }
+
+// localSocket returns the path of an advertised socket, or "" if it is not visible from here.
+func localSocket(advertised string) string {
+	token, path, ok := strings.Cut(advertised, ":")
+	if !ok || token != hostToken() {
+		return ""
+	}
+	if strings.HasPrefix(path, "@") {
+		if !abstractSockets {
+			return ""
+		}
+		return path // only a dial can tell whether it is in this network namespace
+	}
+	if st, err := os.Stat(path); err != nil || st.Mode()&os.ModeSocket == 0 {
+		return ""
+	}
+	return path
+}
+
+// hostToken is the same for all processes on one host since its boot.
+func hostToken() string {
+	h := sha256.New()
+	for _, f := range []string{"/etc/machine-id", "/proc/sys/kernel/random/boot_id"} {
+		if b, err := os.ReadFile(f); err == nil {
+			h.Write(b)
+		}
+	}
+	if name, err := os.Hostname(); err == nil {
+		h.Write([]byte(name))
+	}
+	return hex.EncodeToString(h.Sum(nil)[:6])
+}

@@ -1,0 +1,18 @@
+// Package metaapi answers the queries that concern the whole cluster: the wamp.session, wamp.subscription and
+// wamp.registration procedures, event histories, the kleeblatt.cluster procedures, and the operators' session search.
+//
+// A node answers from its own tables what every node knows. For what only the owner of a session knows, it asks each
+// peer for its part (gather.go). If a peer that may have sessions does not respond, the result is marked incomplete.
+//
+// To add a meta procedure:
+//
+//  1. Add its URI to internal/wamp, and parse its arguments into an Ask in internal/worker (builtin.go there).
+//  2. Answer that kind in Service.Call. A query on the local tables alone belongs in internal/tables.
+//  3. If it needs the peers, answer their requests in Service.localPart.
+//
+// Meta events are not here: internal/tables produces them, and internal/cluster publishes them.
+//
+// Owner: the cluster loop. The package has no goroutines or clocks, and reaches the cluster and the workers through the
+// Cluster and Executor interfaces. Imports: broker, internal/tables, internal/worker, internal/cluster/peer,
+// internal/wire, internal/codec, and the session types of internal/admin.
+package metaapi

@@ -1,0 +1,140 @@
+package metaapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+)
+
+// Operators find and end sessions in all realms. Every node is asked for its own, this one in the same way as its peers.
+const (
+	// requestSearch is an admin.SessionQuery, and its response a list of admin.Session, both in JSON.
+	requestSearch wire.QuestionKind = 49 + iota
+	// requestEnd is an endRequest in JSON. Its response is 1 if the node had the session, and 0 otherwise.
+	requestEnd
+)
+
+// searchBatch is how many sessions a worker examines in one loop iteration. Each takes about a microsecond.
+const searchBatch = 256
+
+type endRequest struct {
+	Session uint64 `json:"session"`
+	Reason  string `json:"reason"` // for the client; may be empty
+}
+
+// FindSessions searches the sessions of all nodes. If some have not responded, done gets an error beside the results.
+func (s *Service) FindSessions(q admin.SessionQuery, done func([]admin.Session, error)) {
+	var found []admin.Session
+	s.askAllNodes(requestSearch, s.serveSearch, q, func(response []byte) {
+		var part []admin.Session
+		if json.Unmarshal(response, &part) == nil {
+			found = append(found, part...)
+		}
+	}, func(silent []string, err error) {
+		if len(silent) > 0 {
+			err = fmt.Errorf("no response from %s, whose sessions are not listed", strings.Join(silent, ", "))
+		}
+		done(q.Cut(found), err)
+	})
+}
+
+// EndSession ends a session on any node.
+func (s *Service) EndSession(session uint64, reason string, done func(error)) {
+	found := false
+	s.askAllNodes(requestEnd, s.serveEnd, endRequest{session, reason}, func(response []byte) {
+		found = found || string(response) == "1"
+	}, func(silent []string, err error) {
+		switch {
+		case err != nil || found:
+			done(err)
+		case len(silent) > 0:
+			done(fmt.Errorf("session %d was not found on the nodes that responded; no response from %s", session, strings.Join(silent, ", ")))
+		default:
+			done(fmt.Errorf("session %d does not exist", session))
+		}
+	})
+}
+
+func (s *Service) askAllNodes(kind wire.QuestionKind, local Handler, request any, each func(response []byte), done func(silent []string, err error)) {
+	body, err := json.Marshal(request)
+	if err != nil {
+		done(nil, err)
+		return
+	}
+	var silent []string
+	collect := func(node string, response []byte, ok bool) {
+		if ok {
+			each(response)
+		} else {
+			silent = append(silent, node)
+		}
+	}
+	join := machine.NewJoin(func() { done(silent, nil) })
+	join.Add()
+	local(s.config.Name, body, func(response []byte, ok bool) {
+		collect(s.config.Name, response, ok)
+		join.Done()
+	})
+	peer.Request{Kind: kind, Body: body, To: peer.All}.GatherByName(s.cluster, collect, join.Done)
+}
+
+func (s *Service) serveSearch(_ string, body []byte, respond func([]byte, bool)) {
+	var q admin.SessionQuery
+	if err := json.Unmarshal(body, &q); err != nil {
+		respond(nil, false)
+		return
+	}
+	var found []admin.Session
+	join := machine.NewJoin(func() {
+		b, err := json.Marshal(q.Cut(found))
+		respond(b, err == nil)
+	})
+	for _, e := range s.executors {
+		join.Add()
+		search(e, &q, 0, nil, func(part []admin.Session) {
+			found = append(found, part...)
+			join.Done()
+		})
+	}
+	join.Done()
+}
+
+// search examines a worker's sessions in batches, and calls done on the cluster loop.
+func search(e Executor, q *admin.SessionQuery, from int, found []admin.Session, done func([]admin.Session)) {
+	e.Later(func() {
+		next := e.Worker().EachSession(from, searchBatch, func(x *worker.OpenSession) {
+			if s := e.Describe(x); q.Has(&s) {
+				found = append(found, s)
+			}
+		})
+		if found = q.Cut(found); next > 0 {
+			search(e, q, next, found, done)
+		} else {
+			e.ToCluster(func() { done(found) })
+		}
+	})
+}
+
+func (s *Service) serveEnd(_ string, body []byte, respond func([]byte, bool)) {
+	var r endRequest
+	if err := json.Unmarshal(body, &r); err != nil {
+		respond(nil, false)
+		return
+	}
+	e := s.executorOf(r.Session)
+	e.Later(func() {
+		response := "0"
+		if _, _, open := e.Worker().Connection(r.Session); open {
+			e.Step(worker.Input{Kind: worker.InKill, Session: r.Session, Err: wamp.CloseKilled, Text: r.Reason, By: "an operator"})
+			response = "1"
+		}
+		e.ToCluster(func() { respond([]byte(response), true) })
+	})
+}

@@ -1,0 +1,100 @@
+package metaapi
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+)
+
+// subscribers answers the procedures about the sessions that hold a subscription. It asks only the nodes that have some.
+func (s *Service) subscribers(q *route.Query, answer func(route.Response)) {
+	e := s.tables.Subscription(q.Realm, q.ID)
+	if e == nil {
+		answer(route.Response{Err: wamp.ErrNoSuchSubscription})
+		return
+	}
+	q.URI, q.Match = e.Topic, e.Match // colliding ids can differ between nodes
+	nodes := e.Nodes
+	if _, slot, known := s.directory.Who(q.Realm, q.Session); known && q.Kind == route.QueryRemoveSubscriber {
+		if nodes = (broker.NodeSet{}); slot != 0 {
+			nodes.Add(uint8(slot))
+		}
+	}
+	s.gather(q, inSlots(nodes), func(sum *tables.PartialAnswer, complete bool) {
+		var a route.Response
+		if q.Kind == route.QuerySubscription {
+			a = s.tables.ReturnSubscription(q, sum.Created)
+		} else {
+			a = sum.Return(q)
+		}
+		a.Incomplete = !complete || s.anyMissing()
+		answer(a)
+	})
+}
+
+func (s *Service) localSubscribers(q *route.Query, done func(tables.PartialAnswer)) {
+	entry := s.tables.SubscriptionTo(q)
+	if entry == nil {
+		done(tables.PartialAnswer{})
+		return
+	}
+	id, part := entry.ID, tables.PartialAnswer{Found: entry.Workers != 0, Created: entry.Created}
+	join := machine.NewJoin(func() { done(part) })
+	for i, e := range s.executors {
+		if q.Kind == route.QuerySubscription || !entry.Workers.Has(i) {
+			continue
+		}
+		join.Add()
+		e.Later(func() {
+			count, ids := e.Worker().CountSubscribers(id), []uint64(nil)
+			if q.Kind == route.QuerySubscribers {
+				ids = e.Worker().AppendSubscribers(nil, id)
+			}
+			e.ToCluster(func() {
+				part.Count, part.IDs = part.Count+uint64(count), append(part.IDs, ids...)
+				join.Done()
+			})
+		})
+	}
+	join.Done()
+}
+
+func (s *Service) removeLocalSubscriber(q *route.Query, done func(tables.PartialAnswer)) {
+	entry := s.tables.SubscriptionTo(q)
+	if entry == nil {
+		done(tables.PartialAnswer{})
+		return
+	}
+	id, e := entry.ID, s.executorOf(q.Session)
+	e.Later(func() {
+		found := e.Worker().Holds(q.Session, id)
+		if found {
+			e.Step(worker.Input{Kind: worker.InUnsubscribe, Session: q.Session, ID: id, Err: q.Reason})
+		}
+		e.ToCluster(func() { done(tables.PartialAnswer{Found: found}) })
+	})
+}
+
+// events answers wamp.subscription.get_events. The worker has answered already if the replay buffers could.
+func (s *Service) events(q *route.Query, answer func(route.Response)) {
+	if q.Prepared != nil {
+		answer(*q.Prepared)
+		return
+	}
+	switch h := history.Lookup(s.config.Realms, q); {
+	case h != nil:
+		s.cluster.ReadHistory(q.Realm, h, func(events []*broker.HistoryEvent, complete bool) {
+			a := history.Respond(q, h, events)
+			a.Incomplete = a.Incomplete || !complete || s.anyMissing()
+			answer(a)
+		})
+	case s.tables.Subscription(q.Realm, q.ID) == nil:
+		answer(route.Response{Err: wamp.ErrNoSuchSubscription})
+	default:
+		answer(history.Respond(q, &route.HistoryConfig{}, nil))
+	}
+}

@@ -1,0 +1,125 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// startAdmin opens the health port, the admin port, and the socket for local commands.
+func (n *Node) startAdmin() error {
+	c := &n.cfg
+	open := func(s *admin.Server, err error) error {
+		if err == nil {
+			n.admin = append(n.admin, s)
+		}
+		return err
+	}
+	a := admin.Config{Addr: c.Health, Source: n, Log: n.log}
+	if c.Health != "" {
+		if err := open(admin.StartHealth(a)); err != nil {
+			return fmt.Errorf("health port: %w: stop the process that uses the address, or choose another with --health", err)
+		}
+	}
+	if c.Admin == "" {
+		return nil
+	}
+	a.Addr, a.Hosts, a.Operator, a.Guarded, a.Refused = c.Admin, c.AdminHosts, operator{n}, c.AdminGuarded(), n.clients.AdminRejected
+	if a.Guarded {
+		a.TLS = n.portTLS()
+	}
+	if c.AdminTokenFile != "" {
+		a.Tokens = func() ([]admin.Token, error) { return readAdminTokens(c.AdminTokenFile) }
+	}
+	if err := open(admin.Start(a)); err != nil {
+		return fmt.Errorf("admin port: %w: stop the process that uses the address, choose another with --admin, or set --admin off", err)
+	}
+	n.adminPort = n.admin[len(n.admin)-1]
+	if err := open(admin.StartSocket(a, n.name, c.Data)); err != nil {
+		n.log.Info("no admin socket: local commands must use the admin port", "err", err)
+	}
+	return nil
+}
+
+func readAdminTokens(file string) (tokens []admin.Token, err error) {
+	all, err := config.ReadAdminTokens(file)
+	for _, t := range all {
+		tokens = append(tokens, admin.Token(t))
+	}
+	return tokens, err
+}
+
+// OnReload sets the function that reloads the configuration when an operator asks for it. It may be called concurrently.
+func (n *Node) OnReload(reload func() (needRestart []string, err error)) { n.reread.Store(&reload) }
+
+// operator is the node as admin.Operator.
+type operator struct{ n *Node }
+
+var errClosed = errors.New("the node has shut down")
+
+func (o operator) Reload() (needRestart []string, err error) {
+	reload := o.n.reread.Load()
+	if reload == nil {
+		return nil, errors.New("this node cannot reload its configuration: restart it")
+	}
+	return (*reload)()
+}
+
+// Drain makes Serve drain the node.
+func (o operator) Drain() { o.n.requestDrain() }
+
+func (o operator) Forget(node string) error {
+	a, err := o.n.call(&route.Query{Kind: route.QueryForget, Name: node})
+	if err == nil && a.Err != "" {
+		err = fmt.Errorf("cannot forget %s: %s", node, a.Text)
+	}
+	return err
+}
+
+func (o operator) Sessions(q admin.SessionQuery) ([]admin.Session, error) {
+	return query(o.n, func(done func([]admin.Session, error)) { o.n.meta.FindSessions(q, done) })
+}
+
+func (o operator) End(session uint64, reason string) error {
+	_, err := query(o.n, func(done func(any, error)) { o.n.meta.EndSession(session, reason, func(err error) { done(nil, err) }) })
+	return err
+}
+
+// Explain implements admin.Source: it answers like the procedure kleeblatt.cluster.explain.
+func (n *Node) Explain(realm, uri string) ([]byte, error) {
+	if len(uri) > wamp.URIBytesMax || !wamp.ValidURI([]byte(uri), wamp.Exact, false) {
+		return nil, errors.New("invalid URI: use dot-separated components, such as com.example.greeting")
+	}
+	a, err := n.call(&route.Query{Kind: route.QueryExplain, Serializer: wamp.JSON, Realm: realm, URI: uri})
+	switch {
+	case err != nil:
+		return nil, err
+	case a.Err != "":
+		return nil, errors.New("this node does not serve realm " + realm)
+	}
+	return a.Payload.Raw[1 : len(a.Payload.Raw)-1], nil // without the brackets of the argument list
+}
+
+func (n *Node) call(q *route.Query) (route.Response, error) {
+	return query(n, func(done func(route.Response, error)) { n.meta.Call(q, func(a route.Response) { done(a, nil) }) })
+}
+
+// query runs start on the cluster loop and waits for its result. It must not be called on a loop.
+func query[T any](n *Node, start func(done func(T, error))) (result T, err error) {
+	type outcome struct {
+		result T
+		err    error
+	}
+	outcomes := make(chan outcome, 1)
+	n.home.Later(func() { start(func(result T, err error) { outcomes <- outcome{result, err} }) })
+	select {
+	case o := <-outcomes:
+		return o.result, o.err
+	case <-n.closed:
+		return result, errClosed
+	}
+}

@@ -1,0 +1,101 @@
+package node
+
+import (
+	"log/slog"
+
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/telemetry"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+	"kleeblatt/transport/link"
+)
+
+// Environment is what a node's loops take from outside, apart from their connections. Start fills it from the system.
+// The functions are called on the loops and must not block.
+type Environment struct {
+	NewRandom    func() func() uint64 // returns a new stream of random numbers
+	Wall         func() int64         // in milliseconds
+	OpenPorts    func()               // is called once, when the node may serve clients
+	SaveLife     func(gossip.Life) error
+	Background   func(job func()) (accepted bool) // runs jobs in order, outside the loops
+	PeersChanged func()
+}
+
+// Overrides change the configurations that a node derives for its parts. Each may be nil.
+type Overrides struct {
+	Worker func(*worker.WorkerConfig)
+	Tables func(*tables.Config)
+	Gossip func(*gossip.Config)
+	Link   func(*link.Config)
+	// Step returns the function that replaces a worker's Step for all inputs but the messages that its own loop has read.
+	Step func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect
+}
+
+// Parts are the arguments of Assemble.
+type Parts struct {
+	Config   config.Config
+	Log      *slog.Logger
+	Life     gossip.Life
+	LinkAddr string
+	Realms   *route.Realms
+	Loops    []transport.Loop // one for each of Config.Workers
+	Environment
+	Overrides
+}
+
+// Core is a node without sockets, goroutines and membership: the executors and the cluster loop. Its owner calls the
+// handlers as transport would.
+type Core struct{ n *Node }
+
+// Assemble returns the core that Start would run.
+func Assemble(p Parts) Core {
+	n := newNode(p.Config, p.Log, hooks{Overrides: p.Overrides, noUnix: true}, 0)
+	n.env, n.realms, n.links.addr = p.Environment, p.Realms, p.LinkAddr
+	n.life.Store(&p.Life)
+	for i, l := range p.Loops {
+		n.newHandler(i, l)
+	}
+	n.startClusterLoop()
+	return Core{n}
+}
+
+// Handler returns the executor of a loop.
+func (c Core) Handler(loop int) transport.Handler { return c.n.executors[loop] }
+
+// Worker returns the worker of a loop.
+func (c Core) Worker(loop int) *worker.Worker { return c.n.executors[loop].worker }
+
+// Cluster returns the cluster loop.
+func (c Core) Cluster() *cluster.Cluster { return c.n.cluster }
+
+// Post leaves an input in a worker's mailbox.
+func (c Core) Post(loop int, in worker.Input) { c.n.executors[loop].post(in) }
+
+// Later runs f on a loop, when that reads its mailbox.
+func (c Core) Later(loop int, f func()) { c.n.executors[loop].Later(f) }
+
+// Backlog returns the bytes in a loop's mailbox.
+func (c Core) Backlog(loop int) int64 { return c.n.executors[loop].box.bytes.Load() }
+
+// OnMembership passes an event to the cluster loop.
+func (c Core) OnMembership(e swim.Event) { c.n.onMembership(e) }
+
+// ProbeDigest returns what the node adds to its responses to probes.
+func (c Core) ProbeDigest() []byte { return c.n.probeDigest() }
+
+// Tags returns what membership advertises about the node.
+func (c Core) Tags() swim.Tags { return c.n.tags() }
+
+// Readiness tells whether the node serves clients.
+func (c Core) Readiness() telemetry.Readiness { return *c.n.ready.Load() }
+
+// SetLeaving marks the start of a graceful shutdown.
+func (c Core) SetLeaving() { c.n.setLeaving() }
+
+// Failed receives the reason if the node has to stop by itself.
+func (c Core) Failed() <-chan error { return c.n.failed }

@@ -1,0 +1,55 @@
+package node
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// maxJobs bounds the waiting jobs. A session has at most one.
+	maxJobs = 4096
+	// idleAfter is how long after the last job the cached answer is released.
+	idleAfter = time.Second
+)
+
+// background is the goroutine that encodes long answers, so that the cluster loop does not wait for that.
+type background struct {
+	jobs    chan func()
+	stopped sync.WaitGroup
+}
+
+// startBackground starts the goroutine, which calls onIdle whenever it has had no job for a while.
+func startBackground(onIdle func()) *background {
+	b := &background{jobs: make(chan func(), maxJobs)}
+	b.stopped.Go(func() {
+		for idle := (<-chan time.Time)(nil); ; {
+			select {
+			case job, ok := <-b.jobs:
+				if !ok {
+					return
+				}
+				job()
+				idle = time.After(idleAfter)
+			case <-idle:
+				onIdle()
+			}
+		}
+	})
+	return b
+}
+
+// submit queues a job, unless too many are waiting. It must not be called after close.
+func (b *background) submit(job func()) (accepted bool) {
+	select {
+	case b.jobs <- job:
+		return true
+	default:
+		return false
+	}
+}
+
+// close waits for the queued jobs and stops the goroutine.
+func (b *background) close() {
+	close(b.jobs)
+	b.stopped.Wait()
+}

@@ -1,0 +1,110 @@
+package node
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"os"
+	"runtime"
+
+	"kleeblatt/internal/config"
+	"kleeblatt/internal/mesh"
+)
+
+// links is where a node accepts its peers' connections.
+type links struct {
+	addr         string // as advertised
+	unix         string // likewise; "" for none
+	unixDir      string // is removed at exit
+	quic         bool
+	certificates mesh.Certificates
+}
+
+func (l *links) close() {
+	if l.unixDir != "" {
+		os.RemoveAll(l.unixDir)
+	}
+}
+
+// linkTLS returns the TLS configuration of the links, or nil if they are plain.
+func (n *Node) linkTLS() *tls.Config {
+	if n.cfg.LinkTLS == nil {
+		return nil
+	}
+	n.links.certificates.Set(n.cfg.LinkTLS)
+	return n.links.certificates.TLSConfig(func(r mesh.Rejection) {
+		n.executors[0].Later(func() { n.cluster.Mesh().Rejected(r) })
+	})
+}
+
+func (n *Node) listenForLinks() error {
+	if n.cfg.Link == "" {
+		return nil
+	}
+	scheme := ""
+	if n.cfg.LinkTLS != nil {
+		scheme = mesh.TLSScheme
+	}
+	bound, err := n.server.ListenLink(scheme + n.cfg.Link)
+	if err != nil {
+		return fmt.Errorf("%w: stop the process that uses the address, or choose another with --link", err)
+	}
+	addr := n.cfg.AdvertisedLink(bound.String())
+	if n.hooks.linkAddr != nil {
+		addr = n.hooks.linkAddr(addr)
+	}
+	n.links.addr = scheme + addr
+	n.links.quic = n.cfg.LinkTLS != nil && n.listenQUIC(bound)
+	n.links.unix = n.listenUnix()
+	return nil
+}
+
+// listenQUIC accepts links over QUIC as well, if the UDP port is free. Links work without it.
+func (n *Node) listenQUIC(bound net.Addr) bool {
+	_, port, _ := net.SplitHostPort(bound.String())
+	reserved := []string{n.cfg.Gossip} // these are bound later
+	for _, l := range n.cfg.Listen {
+		if l.Scheme == "quic" {
+			reserved = append(reserved, l.Addr)
+		}
+	}
+	var err error
+	for _, addr := range reserved {
+		if _, p, _ := net.SplitHostPort(addr); p == port {
+			err = fmt.Errorf("it is used by %s", addr)
+		}
+	}
+	if err == nil {
+		_, err = n.server.ListenLink("quic://" + bound.String())
+	}
+	if err != nil {
+		n.log.Info("links use TLS over TCP only: the UDP port for QUIC is not available", "port", port, "err", err)
+	}
+	return err == nil
+}
+
+// usesUnixLinks reports whether the node links over Unix sockets. They carry no TLS, so with certificates they need a
+// cluster key to authenticate the peer.
+func (n *Node) usesUnixLinks() bool {
+	authenticated := n.cfg.LinkTLS == nil || len(n.cfg.ClusterKey) > 0
+	return n.cfg.SameHost != config.OverTCP && !n.hooks.noUnix && authenticated
+}
+
+// listenUnix returns the socket to advertise, or "". Links work without it.
+func (n *Node) listenUnix() string {
+	if runtime.GOOS == "windows" || !n.usesUnixLinks() {
+		return ""
+	}
+	path, dir, err := mesh.NewSocketPath()
+	if n.links.unixDir = dir; err == nil {
+		_, err = n.server.ListenLink("unix://" + path)
+	}
+	if err != nil {
+		n.log.Debug("no Unix socket for links", "err", err)
+		return ""
+	}
+	if n.hooks.linkUnix != nil {
+		path = n.hooks.linkUnix(path)
+	}
+	return mesh.AdvertisedSocket(path)
+}

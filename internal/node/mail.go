@@ -1,0 +1,194 @@
+package node
+
+import (
+	"time"
+
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+)
+
+const (
+	// mailboxBytesMax is how much may wait in a mailbox before the sessions that fill it are paused: about what one loop
+	// iteration reads. A subscriber that pauses its publishers needs room for what is in the mailboxes on the way.
+	mailboxBytesMax = 1 << 20
+	// mailboxRetryAfter is how soon an executor with such sessions checks the mailboxes again.
+	mailboxRetryAfter = int64(time.Millisecond)
+)
+
+// outgoing is what an executor hands to other loops at the end of an iteration.
+type outgoing struct {
+	posts          []*frameBatch // for other workers, by index
+	forward        *frameBatch   // for other nodes
+	toCluster      []mail        // in order, and ahead of forward
+	toClusterBytes int64
+}
+
+// The reasons why a connection is not read. It is read again when none is left.
+const (
+	pausedByWorker  uint8 = 1 << iota // a receiver is behind, or a link's lane is full
+	pausedByMailbox                   // another worker's mailbox is full
+)
+
+// backpressure tracks an executor's paused connections.
+type backpressure struct {
+	paused  map[transport.ConnID]uint8
+	blocked []transport.ConnID // those with pausedByMailbox
+	retryAt int64
+}
+
+// deliver leaves mail for the executor. Any goroutine may call it, and post, Later, wait and waitFor.
+func (h *executor) deliver(l mail) {
+	h.box.put(l)
+	h.loop.Wake()
+}
+
+func (h *executor) post(in worker.Input) { h.deliver(mail{kind: mailInput, input: in}) }
+
+// Later runs f on the executor's loop, when that reads its mailbox.
+func (h *executor) Later(f func()) { h.deliver(mail{kind: mailDo, do: f}) }
+
+// wait runs f on the executor's loop and waits for it, unless the node closes. It must not be called on a loop.
+func (h *executor) wait(f func()) { h.waitFor(nil, f) }
+
+// waitFor is wait with a timeout. It reports whether f has run.
+func (h *executor) waitFor(timeout <-chan time.Time, f func()) bool {
+	done := make(chan struct{})
+	h.Later(func() { f(); close(done) })
+	select {
+	case <-done:
+		return true
+	case <-timeout:
+	case <-h.n.closed:
+	}
+	return false
+}
+
+// Woken implements transport.Handler: it reads the mailbox.
+func (h *executor) Woken() {
+	h.mails = h.box.take(h.mails[:0])
+	for i := range h.mails {
+		h.handle(&h.mails[i])
+		h.mails[i] = mail{}
+	}
+}
+
+func (h *executor) handle(l *mail) {
+	switch l.kind {
+	case mailFrames:
+		l.batch.Each(func(a *frameAddr, frame []byte) {
+			h.Step(worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(a.From), Bytes: frame})
+		})
+		h.box.done(&h.n.pool, l.batch)
+	case mailForward:
+		h.forwardAll(l.batch)
+		h.box.done(&h.n.pool, l.batch)
+	case mailInput:
+		h.Step(l.input)
+	case mailPropose, mailSession, mailAsk:
+		h.n.toClusterLoop(l)
+		h.box.bytes.Add(-l.weight())
+	case mailDo:
+		l.do()
+	}
+}
+
+func (h *executor) forwardAll(b *frameBatch) {
+	b.Each(func(a *frameAddr, frame []byte) { h.cluster.Forward(&a.To, a.Lane, frame) })
+}
+
+func (h *executor) batchFor(index int) *frameBatch {
+	if h.posts[index] == nil {
+		h.posts[index] = h.n.pool.Get()
+	}
+	return h.posts[index]
+}
+
+// ToCluster runs f on the cluster loop, behind the worker's earlier mail to it.
+func (h *executor) ToCluster(f func()) { h.sendToCluster(mail{kind: mailDo, do: f}) }
+
+// sendToCluster handles mail at once on the cluster loop, and queues it on the others.
+func (h *executor) sendToCluster(l mail) {
+	if l.from = h.index; h.cluster != nil {
+		h.n.toClusterLoop(&l)
+		return
+	}
+	h.toCluster = append(h.toCluster, l)
+	h.toClusterBytes += l.weight()
+	h.limitBacklog(h.n.home, h.toClusterBytes)
+}
+
+// handOver delivers what is outgoing. The cluster loop has forwarded its own worker's frames already.
+func (h *executor) handOver() {
+	for i := range h.posts {
+		h.handOverTo(i)
+	}
+	if h.cluster != nil {
+		return
+	}
+	for _, l := range h.toCluster {
+		h.n.home.deliver(l)
+	}
+	if h.toCluster, h.toClusterBytes = h.toCluster[:0], 0; h.forward != nil {
+		h.n.home.deliver(mail{kind: mailForward, from: h.index, batch: h.forward})
+		h.forward = nil
+	}
+}
+
+func (h *executor) handOverTo(index int) {
+	if b := h.posts[index]; b != nil {
+		h.posts[index] = nil
+		h.n.executors[index].deliver(mail{kind: mailFrames, from: h.index, batch: b})
+	}
+}
+
+// limitBacklog pauses the connection whose message is being handled, if too much is waiting for an executor.
+func (h *executor) limitBacklog(to *executor, outgoing int64) {
+	if h.source == 0 || to.box.bytes.Load()+outgoing <= mailboxBytesMax || h.paused[h.source]&pausedByMailbox != 0 {
+		return
+	}
+	h.pause(h.source, pausedByMailbox)
+	h.blocked = append(h.blocked, h.source)
+	h.retryAt = h.loop.Now() + mailboxRetryAfter
+}
+
+// resumeBlocked resumes those connections once every mailbox is half empty.
+func (h *executor) resumeBlocked(now int64) {
+	if h.n.backlogAbove(mailboxBytesMax / 2) {
+		h.retryAt = now + mailboxRetryAfter
+		return
+	}
+	for _, c := range h.blocked {
+		h.resume(c, pausedByMailbox)
+	}
+	h.blocked, h.retryAt = h.blocked[:0], 0
+}
+
+func (n *Node) backlogAbove(bytes int64) bool {
+	for _, h := range n.executors {
+		if h.box.bytes.Load() > bytes {
+			return true
+		}
+	}
+	return false
+}
+
+func (h *executor) pause(c transport.ConnID, reason uint8) {
+	if h.paused[c] == 0 {
+		h.loop.Pause(c)
+	}
+	h.paused[c] |= reason
+}
+
+func (h *executor) resume(c transport.ConnID, reason uint8) {
+	reasons, paused := h.paused[c]
+	if !paused {
+		return
+	}
+	if reasons &^= reason; reasons != 0 {
+		h.paused[c] = reasons
+		return
+	}
+	delete(h.paused, c)
+	h.loop.Resume(c)
+}

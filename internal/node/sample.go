@@ -1,0 +1,90 @@
+package node
+
+import (
+	"errors"
+	"time"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/telemetry"
+)
+
+// liveTimeout is how long a loop may take to respond before the process counts as stalled.
+const liveTimeout = 5 * time.Second
+
+var (
+	startedAt  = time.Now()
+	errStalled = errors.New("an event loop has been stalled for 5 s")
+)
+
+// sample collects the state of all loops. It must not be called on one.
+func (n *Node) sample() *telemetry.Sample {
+	s := &telemetry.Sample{At: time.Now(), Name: n.name, Version: Version, Started: startedAt, Epoch: n.life.Load().Epoch, Readiness: *n.ready.Load()}
+	for _, h := range n.executors {
+		backlog := h.box.bytes.Load()
+		h.wait(func() {
+			s.Workers = append(s.Workers, telemetry.WorkerSample{
+				Stats: h.worker.Stats(), Lateness: h.lateness.Worst(h.loop.Now()), MailboxBytes: backlog, Plugins: h.pluginCounters(),
+			})
+			if h.cluster != nil {
+				s.Cluster = h.cluster.Report()
+			}
+		})
+	}
+	s.Transport, s.MaxConnections, s.Realms = n.server.Stats(), n.server.Room(), n.realms.All()
+	s.Budgets = []alarm.Budget{
+		budgetOf(route.LimitTables, &n.realms.Tables, n.budgets.tables),
+		budgetOf(route.LimitRetainedTotal, &n.realms.Retained, n.budgets.retained),
+	}
+	s.OversizedMessages, s.OversizedBodies = n.oversized.messages.Load(), n.oversized.bodies.Load()
+	return s
+}
+
+func budgetOf(l route.Limit, b *route.Budget, own int64) alarm.Budget {
+	return alarm.Budget{Name: l.String(), Used: uint64(max(b.Used(), 0)), Limit: uint64(b.Limit()), OfPeer: b.Limit() <= own-cluster.TraitUnit}
+}
+
+// monitored is a Node as telemetry.Node.
+type monitored struct{ *Node }
+
+// Sample adds what only the alarms need. The admin port opens before n.swim is set, but the monitor starts later.
+func (n monitored) Sample() *telemetry.Sample {
+	s := n.sample()
+	s.LoginsThrottled, s.ThrottledAddress = n.throttle.Refused()
+	s.BadKeyFiles = n.keys.tokens.badKeyFiles()
+	if n.swim != nil {
+		s.SilentSeeds, s.UnusableSeeds, s.Advertised = n.swim.SilentSeeds(), n.swim.UnusableSeeds(), n.swim.Addr()
+	}
+	return s
+}
+
+func (n monitored) CompareSettings() { n.home.Later(func() { n.cluster.CompareSettings(false) }) }
+
+// Live implements admin.Source.
+func (n *Node) Live() error {
+	for _, h := range n.executors {
+		if !h.waitFor(time.After(liveTimeout), func() {}) {
+			return errStalled
+		}
+	}
+	return nil
+}
+
+// Status implements admin.Source.
+func (n *Node) Status() admin.Status { return n.sample().Status() }
+
+// Counters implements admin.Source.
+func (n *Node) Counters() admin.Counters {
+	c := n.sample().Counters()
+	n.monitor.AddCounters(&c)
+	c.Process = telemetry.ReadProcess()
+	return c
+}
+
+// Alarms implements admin.Source.
+func (n *Node) Alarms() (summary string, alarms []alarm.Alarm) { return n.monitor.Alarms() }
+
+// Look implements admin.Source.
+func (n *Node) Look() admin.Look { return n.monitor.Look() }

@@ -1,0 +1,223 @@
+package telemetry
+
+import (
+	"strings"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+	"kleeblatt/transport/link"
+)
+
+// Counters returns the metrics of the sample. Monitor.AddCounters and ReadProcess provide the rest.
+func (s *Sample) Counters() admin.Counters {
+	c := admin.Counters{Version: s.Version, Start: s.Started, Ready: s.Readiness.Ready, Plugins: s.plugins()}
+	s.countTransport(&c)
+	s.countWorkers(&c)
+	s.countRealms(&c)
+	s.countLinks(&c)
+	s.countTables(&c)
+	reached, realms := s.limitsReached()
+	for _, x := range reached {
+		c.LimitsReached = append(c.LimitsReached, admin.Count(x))
+	}
+	add(&c.LimitsReached, route.LimitRealms.String(), realms)
+	for _, b := range s.Budgets {
+		add(&c.BudgetUsed, b.Name, b.Used)
+		add(&c.BudgetLimit, b.Name, b.Limit)
+	}
+	return c
+}
+
+// add adds to the count with a label, and appends it if it is new.
+func add(counts *[]admin.Count, label string, n uint64) {
+	entry(counts, admin.Count{Label: label}, func(c admin.Count) string { return c.Label }).Value += n
+}
+
+func (s *Sample) countTransport(c *admin.Counters) {
+	t := &s.Transport
+	c.Connections, c.Accepted = int(t.Connections), t.Accepted
+	c.BytesIn, c.BytesOut, c.Writes = t.BytesIn, t.BytesOut, t.Writes
+	for i, n := range t.Refused {
+		add(&c.Refused, transport.RefusalNames[i], n)
+	}
+	add(&c.QueueBytes, "outbox", uint64(t.OutboxBytes))
+	add(&c.Dropped, "outbox_full", t.Dropped)
+	add(&c.Dropped, "message_too_large", t.TooLarge)
+}
+
+func (s *Sample) countWorkers(c *admin.Counters) {
+	var received [wamp.MessageTypeBound]uint64
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		countWorker(c, w)
+		countStore(c, &w.Store)
+		for t, n := range w.Received {
+			received[t] += n
+		}
+	}
+	add(&c.Dropped, "frame_unreadable", s.Cluster.Mesh.Unreadable)
+	add(&c.Dropped, "node_too_old", s.Cluster.Mesh.Withheld)
+	for t, n := range received {
+		if n > 0 {
+			add(&c.MessagesIn, strings.ToLower(wamp.MessageType(t).String()), n)
+		}
+	}
+}
+
+func countWorker(c *admin.Counters, w *WorkerSample) {
+	c.Sessions += w.Sessions
+	c.Subscriptions += w.Subscriptions
+	c.Registrations += w.Registrations
+	c.Testaments += w.Testaments
+	c.CallsPending += w.CallsPending
+	c.InvocationsPending += w.InvocationsPending
+	c.Published += w.Published
+	c.Events += w.Events
+	c.Calls += w.Calls
+	c.Rerouted += w.Rerouted
+	c.Violations += w.Violations
+	c.Denied += w.Denied
+	c.Inquiries += w.Inquiries
+	c.Unanswered += w.Unanswered
+	c.Crowded += w.Crowded
+	c.Throttled += w.Throttled
+	c.RateClosed += w.RateClosed
+	c.SlowClosed += w.SlowClosed
+	c.SlowSessions += w.SlowSessions
+	c.Pauses += w.Pauses
+	c.StuckNodes += w.StuckNodes
+	c.Posts += w.Posts
+	c.MessagesOut += w.Sent
+	c.Lateness = append(c.Lateness, w.Lateness)
+	addDurations(&c.CallTimes, &w.CallTimes)
+	addDurations(&c.JoinTimes, &w.JoinTimes)
+	for i, n := range w.Failed {
+		add(&c.CallsFailed, worker.FailureNames[i], n)
+	}
+	for i, n := range w.NotAuthorized {
+		add(&c.NotAuthorized, auth.ActionNames[i], n)
+	}
+	add(&c.QueueBytes, "mailbox", uint64(w.MailboxBytes))
+	add(&c.Dropped, "reply_late", w.RepliesLate)
+	add(&c.Dropped, "call_part_late", w.ProgressLate)
+	add(&c.Dropped, "event_too_large", w.EventsTooLarge)
+	add(&c.Dropped, "event_not_carried", w.EventsUncarriable)
+	add(&c.Dropped, "event_slow_consumer", w.EventsDropped)
+	add(&c.Dropped, "frame_unreadable", w.BadFrames)
+	add(&c.Dropped, "history_too_large", w.HistoryTooLarge)
+	add(&c.Dropped, "retained_too_many", w.RetainedCut)
+	add(&c.Dropped, "message_above_limit", w.Oversized)
+}
+
+func countStore(c *admin.Counters, s *eventstore.Stats) {
+	c.KeptBytes += s.Bytes
+	c.Resumed += s.Resumed
+	c.ResumedEvents += s.Replayed
+	c.RepeatsSkipped += s.Repeats
+	add(&c.ResumedIncomplete, "not_kept", s.Unkept)
+	add(&c.ResumedIncomplete, "cut_off", s.CutOff)
+	for reason, n := range s.Gaps {
+		add(&c.Gaps, eventstore.Reason(reason).String(), n)
+	}
+}
+
+func addDurations(h *admin.Histogram, d *worker.Durations) {
+	if h.Counts == nil {
+		h.Bounds, h.Counts = worker.DurationBounds[:], make([]uint64, len(d.Counts))
+	}
+	for i, n := range d.Counts {
+		h.Counts[i] += n
+	}
+	h.Seconds += float64(d.Total) / float64(time.Second)
+}
+
+// otherRealms is the label of the realms that are not counted by name. No realm can have a space in its name.
+const otherRealms = "all others"
+
+func (s *Sample) countRealms(c *admin.Counters) {
+	for i, r := range s.Realms {
+		if r.Freed() && i != worker.RealmsCounted {
+			continue
+		}
+		if i <= worker.RealmsCounted {
+			name := r.Name
+			if i == worker.RealmsCounted {
+				name = otherRealms
+			}
+			events, calls := admin.Count{Label: name}, admin.Count{Label: name}
+			for w := range s.Workers {
+				events.Value += s.Workers[w].Realms[i].Events
+				calls.Value += s.Workers[w].Realms[i].Calls
+			}
+			c.RealmEvents, c.RealmCalls = append(c.RealmEvents, events), append(c.RealmCalls, calls)
+			c.RealmSessions = append(c.RealmSessions, admin.Count{Label: name})
+		}
+		c.RealmSessions[len(c.RealmSessions)-1].Value += uint64(r.Sessions())
+	}
+}
+
+func (s *Sample) countLinks(c *admin.Counters) {
+	r := &s.Cluster
+	c.LinkRefused, c.ProbesOK, c.Conflicts = r.Rejected+r.Mesh.Refused, r.Probes, r.NameConflicts
+	states := map[gossip.PeerState]uint64{}
+	var window uint64
+	for i := range r.Peers {
+		p := &r.Peers[i]
+		l := &p.Stats
+		states[p.State]++
+		window += uint64(l.WindowBytes)
+		c.Links = append(c.Links, admin.LinkCounters{
+			Node: p.Name, Up: p.Up, RTT: p.RTT, FramesOut: l.DataOut, FramesIn: l.DataIn, ControlOut: l.ControlOut, ControlIn: l.ControlIn,
+			BytesOut: l.BytesOut, BytesIn: l.BytesIn, Ups: l.Ups, Resumed: l.Resumed, Resets: l.Resets,
+			Lost: l.Lost, Dropped: l.Dropped, Held: l.Held, HeldTooLong: l.HeldTooLong,
+			Cancelled: l.Cancelled, Faults: l.Faults, WindowBytes: l.WindowBytes, InFlightBytes: l.InflightBytes,
+			SuspectedTimes: p.Suspected, Relayed: p.Relayed, RelayPaths: l.RelayPaths, Unheard: l.Unheard, Stopped: l.Stopped,
+			CarriedOut: l.RelayOut, CarriedIn: l.RelayIn, CarriedBytesOut: l.RelayBytesOut, CarriedBytesIn: l.RelayBytesIn,
+		})
+	}
+	for _, state := range gossip.PeerStates {
+		add(&c.Nodes, state.String(), states[state])
+	}
+	for kind, n := range r.Mesh.Lost {
+		add(&c.Lost, link.LostNames[kind], n)
+	}
+	relay := &r.Mesh.Relay
+	c.Carried, c.CarriedBytes = relay.Frames, relay.Bytes
+	add(&c.CarryRefused, "no_neighbour", relay.Refused)
+	add(&c.CarryRefused, "full", relay.Crowded)
+	add(&c.CarryRefused, "unreadable", relay.Strange)
+	add(&c.QueueBytes, "window", window)
+	add(&c.Dropped, "relay_over_budget", r.Dropped+r.OverBudget)
+}
+
+func (s *Sample) countTables(c *admin.Counters) {
+	r := &s.Cluster
+	c.Parts, c.DirectorySessions, c.KeptTopics = parts(r.Parts), r.Sessions, r.KeptTopics
+	c.Retained, c.RetainedBytes, c.RetainedAdopted = r.Retention.Events, r.Retention.Bytes, r.Retention.Adopted
+	add(&c.Dropped, "table_entry_unknown", r.UnknownEntries)
+	add(&c.Dropped, "session_id_clash", r.SessionClashes)
+	add(&c.Dropped, "not_retained", r.Retention.Refused)
+	t := &r.Tables
+	add(&c.Claims, "confirmed", t.ClaimsConfirmed)
+	add(&c.Claims, "refused", t.ClaimsRefused)
+	add(&c.Claims, "timed_out", t.ClaimsTimedOut)
+	add(&c.Claims, "withdrawn", t.ClaimsWithdrawn)
+	add(&c.Claims, "objected", t.RefusalsSent)
+	add(&c.RegConflicts, "revoked", t.Revoked)
+	add(&c.RegConflicts, "standby", t.StoodBy)
+	add(&c.RegConflicts, "avoided", t.VerdictsChanged)
+	add(&c.RegConflicts, "taken", t.Taken)
+	c.RegReserves, c.ClocksAhead = t.Reserves, t.ClockAhead
+	g := &r.Gossip
+	c.Gossip = admin.GossipCounters{
+		DeltasOut: g.DeltasOut, DeltasIn: g.DeltasIn, SnapshotsOut: g.SnapshotsOut, SnapshotsIn: g.SnapshotsIn, Asks: g.Asks,
+		Alarms: r.Inconsistencies, Rebirths: r.Rebirths,
+	}
+}

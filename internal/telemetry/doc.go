@@ -1,0 +1,17 @@
+// Package telemetry turns what a node's parts report into what operators see: metrics, the status, alarms, the
+// timeline of the status page, and the log lines about clients.
+//
+// It reads no other package's state. Its inputs are a Sample, which the node collects from its loops, and typed events:
+// the methods of Monitor and ClientLog.
+//
+//	Sample ─┬─▶ Counters ─▶ /metrics (internal/admin writes them)
+//	        ├─▶ Status   ─▶ /status
+//	        └─▶ facts    ─▶ Monitor ─▶ alarms (internal/alarm has the rules), timeline, log
+//
+// To add a metric, count it where it happens, carry it in the Sample, and copy it in counters.go. To add an alarm, add
+// its rule to internal/alarm, and fill in the facts that it needs in facts.go.
+//
+// Owner: a Monitor has one goroutine, and its methods are safe for concurrent use, as are those of ClientLog. The rest are
+// functions of a Sample. Imports: internal/admin and internal/alarm, and the report types of internal/cluster,
+// internal/worker and transport.
+package telemetry

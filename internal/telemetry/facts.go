@@ -1,0 +1,98 @@
+package telemetry
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"slices"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/route"
+	"kleeblatt/transport"
+)
+
+// joinTime is how long a new member may take to be linked before that raises an alarm.
+const joinTime = 5 * time.Second
+
+// Facts returns what the alarm rules need of the sample. A Monitor adds memory, certificates and the last reload.
+func (s *Sample) Facts() alarm.Facts {
+	f := alarm.Facts{
+		Now: s.At, Name: s.Name, Budgets: s.Budgets, Connections: int(s.Transport.Connections), ConnectionsMax: s.MaxConnections,
+		Ending:          s.Readiness.Leaving && int(s.Transport.Connections) <= s.Cluster.Mesh.Connections,
+		LoginsThrottled: s.LoginsThrottled, ThrottledAddress: s.ThrottledAddress, TokenKeyFiles: s.BadKeyFiles,
+		SilentSeeds: s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
+	}
+	var crowded, realms uint64
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		crowded += w.Crowded
+		f.Slow += w.SlowClosed + w.EventsDropped
+	}
+	for _, p := range s.plugins() {
+		f.Plugins = append(f.Plugins, alarm.Count{Label: p.Name, Value: p.Failed})
+	}
+	f.Limited, realms = s.limitsReached()
+	refused := &s.Transport.Refused
+	f.Refused = []alarm.Count{
+		{Label: "limits.connections", Value: refused[transport.RefusedConnections]},
+		{Label: "limits.connections_per_address", Value: refused[transport.RefusedAddress]},
+		{Label: "the limit of open files", Value: refused[transport.RefusedDescriptors]},
+		{Label: "the limit of sessions of a role or realm", Value: crowded},
+		{Label: "limits.input_total", Value: refused[transport.RefusedInput]},
+		{Label: route.LimitRealms.String(), Value: realms},
+	}
+	for i := range s.Cluster.Peers {
+		p := &s.Cluster.Peers[i]
+		f.Nodes = append(f.Nodes, alarm.Node{
+			Name: p.Name, State: stateOf(p), Since: s.At.Add(-p.Age), Why: p.Problem, Sessions: p.Sessions, Apart: p.Unlinked,
+			ClockAhead: p.ClockAhead, Differs: p.SettingsDiffer,
+			Advertised: p.Advertised, NeverProbed: p.NeverProbed, NeverLinked: p.AddressUntried,
+		})
+	}
+	slices.SortFunc(f.Nodes, func(a, b alarm.Node) int { return cmp.Compare(a.Name, b.Name) })
+	return f
+}
+
+func stateOf(p *cluster.PeerReport) alarm.State {
+	switch {
+	case p.Silent:
+		return alarm.CutOff
+	case p.Routed():
+		return alarm.Reached
+	case p.State == gossip.Buried:
+		return alarm.Left
+	case !p.CutOff && !p.Alive && !p.MayRejoin:
+		return alarm.Forgotten
+	case !p.CutOff && p.Age < joinTime:
+		return alarm.Joining
+	case p.Refusing:
+		return alarm.Crashed
+	}
+	return alarm.CutOff
+}
+
+// Certificates returns when the certificates for clients and for links expire. Either may be nil. The first expiry in a
+// chain counts.
+func Certificates(clients, links *tls.Config) (out []alarm.Certificate) {
+	for _, c := range []struct {
+		use string
+		tls *tls.Config
+	}{{"cert", clients}, {"link_cert", links}} {
+		if c.tls == nil || len(c.tls.Certificates) == 0 {
+			continue
+		}
+		var expiry time.Time
+		for _, der := range c.tls.Certificates[0].Certificate {
+			if x, err := x509.ParseCertificate(der); err == nil && (expiry.IsZero() || x.NotAfter.Before(expiry)) {
+				expiry = x.NotAfter
+			}
+		}
+		if !expiry.IsZero() {
+			out = append(out, alarm.Certificate{Use: c.use, Ends: expiry})
+		}
+	}
+	return out
+}

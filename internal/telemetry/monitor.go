@@ -1,0 +1,175 @@
+package telemetry
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/timeline"
+)
+
+const (
+	checkInterval = time.Second
+	// settleTime is how long a check waits after a peer's change, so that it also sees the immediate consequences.
+	settleTime = 50 * time.Millisecond
+	// settingsInterval is how often peers are compared while their settings are unknown or differ.
+	settingsInterval = 10 * time.Second
+)
+
+// Node is what a Monitor watches. Its methods are called on the monitor's goroutine.
+type Node interface {
+	Sample() *Sample
+	// CompareSettings starts a comparison with the peers that are due. Later samples have the result.
+	CompareSettings()
+}
+
+// Monitor evaluates the alarms, once a second and whenever a peer changes. It also records the timeline.
+type Monitor struct {
+	log     *slog.Logger
+	changed chan struct{}
+	stop    chan struct{}
+	stopped sync.WaitGroup
+
+	mu           sync.Mutex // guards the rest
+	alarms       alarm.List
+	facts        alarm.Facts // of the last check
+	recorder     recorder
+	certificates []alarm.Certificate
+	reloadError  string
+	loadedAt     time.Time // of the configuration in force
+}
+
+// NewMonitor returns a monitor that has not started.
+func NewMonitor(log *slog.Logger, certificates []alarm.Certificate) *Monitor {
+	return &Monitor{log: log, changed: make(chan struct{}, 1), stop: make(chan struct{}), certificates: certificates, loadedAt: time.Now()}
+}
+
+// Start starts the goroutine.
+func (m *Monitor) Start(n Node) { m.stopped.Go(func() { m.run(n) }) }
+
+// Stop ends it. It must be called once, before the node's loops stop.
+func (m *Monitor) Stop() {
+	close(m.stop)
+	m.stopped.Wait()
+}
+
+func (m *Monitor) run(n Node) {
+	ticker := time.NewTicker(checkInterval)
+	defer ticker.Stop()
+	for ticks, ticked := 0, true; ; {
+		s := n.Sample()
+		if ticked && ticks%int(timeline.Interval/checkInterval) == 0 {
+			m.measure(s)
+		}
+		if ticked && ticks%int(settingsInterval/checkInterval) == 0 {
+			n.CompareSettings()
+		}
+		m.check(s)
+		select {
+		case <-ticker.C:
+			ticks, ticked = ticks+1, true
+		case <-m.changed:
+			ticked = false
+			time.Sleep(settleTime)
+		case <-m.stop:
+			return
+		}
+	}
+}
+
+func (m *Monitor) measure(s *Sample) {
+	c := s.Counters()
+	counts := timeline.Counters{
+		At: s.At.UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
+		CallBounds: c.CallTimes.Bounds, CallTimes: c.CallTimes.Counts,
+	}
+	for _, lost := range [][]admin.Count{c.Dropped, c.Lost} {
+		for _, x := range lost {
+			counts.Dropped += x.Value
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.recorder.timeline.Sample(counts)
+}
+
+// check evaluates the alarms, and logs those that begin or end.
+func (m *Monitor) check(s *Sample) {
+	f := s.Facts()
+	if limit := MemoryLimit(); limit > 0 {
+		f.Memory, f.MemoryMax = memoryInUse(), uint64(limit)
+	}
+	m.mu.Lock()
+	f.Certificates, f.ReloadError = m.certificates, m.reloadError
+	began, ended := m.alarms.Look(f)
+	m.recorder.record(&m.facts, &f, s.Readiness, began, ended)
+	m.facts = f
+	m.mu.Unlock()
+	for _, a := range began {
+		m.log.Warn(a.Text, "alarm", a.Name, "remedy", a.Remedy)
+	}
+	for _, a := range ended {
+		m.log.Info("resolved: "+a.Text, "alarm", a.Name, "lasted", alarm.Duration(f.Now.Sub(a.Since)))
+	}
+}
+
+// PeersChanged asks for a check soon. It never blocks.
+func (m *Monitor) PeersChanged() {
+	select {
+	case m.changed <- struct{}{}:
+	default:
+	}
+}
+
+// ReloadFailed raises an alarm until the next Reloaded.
+func (m *Monitor) ReloadFailed(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reloadError = err.Error()
+}
+
+// Reloaded notes that a new configuration is in force.
+func (m *Monitor) Reloaded(certificates []alarm.Certificate) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.reloadError, m.certificates, m.loadedAt = "", certificates, time.Now()
+	m.recorder.note(m.loadedAt, timeline.Info, "configuration reloaded")
+}
+
+// Alarms returns the active alarms and a summary of the node's health.
+func (m *Monitor) Alarms() (summary string, alarms []alarm.Alarm) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.facts.Name == "" {
+		return "The node is starting.", nil
+	}
+	return alarm.Summary(&m.facts, time.Now()), m.alarms.Alarms()
+}
+
+// Look returns the data of the status page.
+func (m *Monitor) Look() admin.Look {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.recorder.next == nil {
+		m.recorder.next = make(chan struct{})
+	}
+	return admin.Look{At: m.facts.Now, Nodes: m.facts.Nodes, Past: m.recorder.timeline.Snapshot(), Next: m.recorder.next}
+}
+
+// AddCounters adds the metrics of alarms, certificates and the last reload.
+func (m *Monitor) AddCounters(c *admin.Counters) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, name := range alarm.Names() {
+		add(&c.AlarmsOpen, name, 0)
+	}
+	for _, a := range m.alarms.Alarms() {
+		add(&c.AlarmsOpen, a.Name, 1)
+	}
+	for _, x := range m.certificates {
+		add(&c.Certificates, x.Use, uint64(max(0, x.Ends.Unix())))
+	}
+	c.ReloadOK, c.ReloadedAt = m.reloadError == "", m.loadedAt
+}

@@ -1,0 +1,142 @@
+package telemetry
+
+import (
+	"encoding/hex"
+	"net/netip"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+)
+
+// Sample is the state of a node at about one moment.
+type Sample struct {
+	At        time.Time
+	Name      string
+	Version   string
+	Started   time.Time
+	Epoch     uint64
+	Readiness Readiness
+
+	Workers        []WorkerSample
+	Cluster        cluster.Report
+	Transport      transport.Stats
+	MaxConnections int
+	Realms         []*route.Realm
+	Budgets        []alarm.Budget
+
+	OversizedMessages, OversizedBodies uint64 // refused because of limits.message and limits.body
+	LoginsThrottled                    uint64
+	ThrottledAddress                   netip.Prefix
+	BadKeyFiles                        []alarm.BadFile
+	SilentSeeds                        []string
+	UnusableSeeds                      map[string]string
+	Advertised                         string // the gossip address
+}
+
+// Readiness tells whether a node serves clients.
+type Readiness struct {
+	Ready   bool
+	Leaving bool
+	Reason  string // why it does not, a caveat, or cluster.ReasonReady
+}
+
+// Caveat returns Reason, or "" if the node is ready without one.
+func (r Readiness) Caveat() string {
+	if r.Reason == cluster.ReasonReady {
+		return ""
+	}
+	return r.Reason
+}
+
+// WorkerSample is the state of one worker and its loop.
+type WorkerSample struct {
+	worker.Stats
+	Lateness     time.Duration
+	MailboxBytes int64
+	Plugins      []admin.PluginCounters
+}
+
+// Status returns the node's part of /status.
+func (s *Sample) Status() admin.Status {
+	status := admin.Status{Node: s.Name, Epoch: s.Epoch, Ready: s.Readiness.Ready, Parts: parts(s.Cluster.Parts), Digest: hex.EncodeToString(s.Cluster.Digest[:])}
+	if caveat := s.Readiness.Caveat(); caveat != "" {
+		status.Reasons = []string{caveat}
+	}
+	for i := range s.Workers {
+		status.Sessions += s.Workers[i].Sessions
+	}
+	for i := range s.Cluster.Peers {
+		p := &s.Cluster.Peers[i]
+		status.Members = append(status.Members, admin.Member{
+			Name: p.Name, Epoch: p.Life.Epoch, State: p.StateName(), Link: p.Link, Via: p.Via, RTTus: p.RTT.Microseconds(),
+		})
+	}
+	return status
+}
+
+func parts(all []gossip.PartStatus) (out []admin.Part) {
+	for _, p := range all {
+		out = append(out, admin.Part{Owner: p.Owner, Epoch: p.Life.Epoch, Version: p.Version, Hash: hex.EncodeToString(p.Hash[:]), Entries: p.Entries})
+	}
+	return out
+}
+
+// limitsReached returns how often each limit has refused a request or dropped data. limits.realms refuses clients, and is
+// returned separately.
+func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
+	counts := s.Cluster.Retention.Limited
+	var rate, message, kept uint64
+	for i := range s.Workers {
+		w := &s.Workers[i]
+		counts.Add(&w.Limited)
+		rate, message, kept = rate+w.Throttled+w.RateClosed, message+w.Oversized, kept+w.Store.Trimmed
+	}
+	for i, count := range counts {
+		if l := route.Limit(i); l != route.NoLimit && l != route.LimitRealms {
+			list = append(list, alarm.Count{Label: l.String(), Value: count})
+		}
+	}
+	return append(list,
+		alarm.Count{Label: "limits.rate", Value: rate},
+		alarm.Count{Label: "limits.message", Value: message + s.OversizedMessages},
+		alarm.Count{Label: "limits.body", Value: s.OversizedBodies},
+		alarm.Count{Label: "limits.kept_bytes", Value: kept},
+		alarm.Count{Label: "limits.link_total", Value: s.Cluster.OverBudget + s.Cluster.Mesh.WindowsShed},
+	), counts[route.LimitRealms]
+}
+
+// plugins adds up the workers' counters for each plugin.
+func (s *Sample) plugins() (all []admin.PluginCounters) {
+	for i := range s.Workers {
+		for _, p := range s.Workers[i].Plugins {
+			sum := entry(&all, admin.PluginCounters{Name: p.Name}, func(c admin.PluginCounters) string { return c.Name })
+			sum.Calls += p.Calls
+			sum.Refused += p.Refused
+			sum.Dropped += p.Dropped
+			sum.Replaced += p.Replaced
+			sum.Failed += p.Failed
+			sum.Time += p.Time
+			for _, own := range p.Own {
+				entry(&sum.Own, admin.Count{Label: own.Label}, func(c admin.Count) string { return c.Label }).Value += own.Value
+			}
+		}
+	}
+	return all
+}
+
+// entry returns the element with the same name as blank, and appends blank if there is none.
+func entry[T any](all *[]T, blank T, name func(T) string) *T {
+	for i := range *all {
+		if name((*all)[i]) == name(blank) {
+			return &(*all)[i]
+		}
+	}
+	*all = append(*all, blank)
+	return &(*all)[len(*all)-1]
+}
