@@ -1,13 +1,12 @@
-// Package alarm decides what an operator has to know, and says it in words.
+// Package alarm decides what an operator has to know, and describes it.
 //
-//	facts ──► Look ──► alarms that begin and end ──► log, /alarms, page, metrics, kleeblatt status
-//	   └────► Summary ──► "n3 has been cut off from n1 and n2 for 4 min 10 s."
+//	Facts ──▶ List.Look ──▶ alarms that begin and end ──▶ log, /alarms, status page, metrics, kleeblatt status
+//	  └─────▶ Summary   ──▶ the cluster's health in one or two sentences
 //
-// facts.go says what a node knows at one moment, rules.go which of it is an alarm and what to do about it,
-// list.go which alarms there are, summary.go how the cluster is, in a sentence or two.
+// To add an alarm, add a rule to rules.go and describe it in docs/alarms.md. If it needs a new fact, add that to
+// facts.go and fill it in internal/telemetry. An alarm's name never changes, because users' alerts depend on it.
 //
-// It is a pure state machine: the node looks at least once a second, and hands in the facts and the time. A new
-// alarm is a row of rules.go. Its name is for ever, because people's alerts hang on it.
+// The package is a state machine: internal/telemetry passes it the facts and the time at least once a second.
 //
 // Imports: the standard library.
 package alarm

@@ -11,8 +11,9 @@ import (
 
 // purePackages are state machines: input and tick in, effects out. What lies below one is pure too, unless it is named in impure.
 var (
-	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/route", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/timeline", "internal/resume"}
-	impure       = []string{"gossip/swim", "gossip/node"}
+	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/route", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/timeline", "internal/resume",
+		"internal/machine", "internal/cluster/peer", "internal/metaapi"}
+	impure = []string{"gossip/swim", "gossip/node"}
 )
 
 // impureImports bring the world in. sync/atomic is a matter of its own.
