@@ -19,7 +19,7 @@ const root = "../.."
 
 // notProduct are folders with tools and test support, which the reference does not describe.
 var notProduct = []string{
-	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/bench", "internal/lint", "internal/node/nodetest", "internal/router/routertest",
+	"bin", "chaos", "cmd/kleeblatt-chaos", "cmd/release", "internal/bench", "internal/lint", "internal/node/nodetest", "internal/routertest",
 }
 
 // timeStub replaces package time. Constants need nothing else from the standard library, and loading it would take seconds.
