@@ -54,14 +54,14 @@ type acks struct {
 // acknowledge sends the PUBLISHED for the publication in f, or queues it.
 func (w *Worker) acknowledge(slot uint32, request uint64, f *wire.Frame, stream *eventstore.Stream) {
 	a := ack{request: request, publication: f.ID, number: f.Number, kept: f.Flags&wire.FlagNumbered != 0, stream: stream, n: f.Once.N - 1}
-	if w.host.leaving {
+	if w.recovery.host.leaving {
 		w.needSync(&a)
 	}
 	w.respond(slot, &a)
 }
 
 func (w *Worker) needSync(a *ack) {
-	a.sync, a.deadline = w.store.Sync(w.now), w.now+eventstore.SyncTimeout
+	a.sync, a.deadline = w.recovery.store.Sync(w.now), w.now+eventstore.SyncTimeout
 }
 
 // onFlush answers kleeblatt.session.flush.
@@ -84,21 +84,21 @@ func (w *Worker) dismiss(slot uint32) {
 }
 
 func (w *Worker) isDue(a *ack) bool {
-	return (!a.kept || w.store.Safe(a.number)) && (w.now >= a.deadline || w.store.Synced(a.sync))
+	return (!a.kept || w.recovery.store.Safe(a.number)) && (w.now >= a.deadline || w.recovery.store.Synced(a.sync))
 }
 
 func (w *Worker) respond(slot uint32, a *ack) {
-	q := w.acks.bySlot[slot]
+	q := w.recovery.acks.bySlot[slot]
 	if q == nil {
 		if w.isDue(a) {
 			w.sendAck(slot, a)
 			return
 		}
-		if w.acks.bySlot == nil {
-			w.acks.bySlot = map[uint32]*ackQueue{}
+		if w.recovery.acks.bySlot == nil {
+			w.recovery.acks.bySlot = map[uint32]*ackQueue{}
 		}
 		q = &ackQueue{slot: slot}
-		w.acks.bySlot[slot], w.acks.order = q, append(w.acks.order, q)
+		w.recovery.acks.bySlot[slot], w.recovery.acks.order = q, append(w.recovery.acks.order, q)
 	}
 	if q.list = append(q.list, *a); a.deadline != 0 {
 		w.wakeStore(a.deadline)
@@ -116,7 +116,7 @@ func (w *Worker) pauseFor(q *ackQueue) {
 }
 
 func (w *Worker) sendAck(slot uint32, a *ack) {
-	s, at := w.receivers[slot].serializer, len(w.arena)
+	s, at := w.slots.receivers[slot].serializer, len(w.arena)
 	switch {
 	case a.kind == ackGoodbye:
 		w.sayShutdown(slot)
@@ -125,7 +125,7 @@ func (w *Worker) sendAck(slot uint32, a *ack) {
 			w.returnNothing(c)
 		}
 	case a.stream != nil:
-		w.arena = codec.AppendPublishedReceipt(w.arena, s, a.request, a.publication, w.store.Receipt(a.stream, a.n, a.number))
+		w.arena = codec.AppendPublishedReceipt(w.arena, s, a.request, a.publication, w.recovery.store.Receipt(a.stream, a.n, a.number))
 		w.send(slot, at, true)
 	default:
 		w.arena = codec.AppendPublished(w.arena, s, a.request, a.publication)
@@ -135,7 +135,7 @@ func (w *Worker) sendAck(slot uint32, a *ack) {
 
 // releaseAcks sends the responses that are due.
 func (w *Worker) releaseAcks() {
-	for _, q := range w.acks.order {
+	for _, q := range w.recovery.acks.order {
 		for !q.ended && len(q.list) > 0 && w.isDue(&q.list[0]) {
 			a := q.list[0]
 			if q.list = q.list[1:]; a.kind == ackGoodbye && len(q.list) > 0 {
@@ -157,12 +157,12 @@ func (w *Worker) releaseAcks() {
 			w.wakeStore(q.list[0].deadline)
 		}
 	}
-	w.acks.order = slices.DeleteFunc(w.acks.order, func(q *ackQueue) bool { return q.ended })
+	w.recovery.acks.order = slices.DeleteFunc(w.recovery.acks.order, func(q *ackQueue) bool { return q.ended })
 }
 
 func (w *Worker) dropAcks(slot uint32) {
-	if q := w.acks.bySlot[slot]; q != nil {
+	if q := w.recovery.acks.bySlot[slot]; q != nil {
 		q.ended, q.list = true, nil
-		delete(w.acks.bySlot, slot)
+		delete(w.recovery.acks.bySlot, slot)
 	}
 }

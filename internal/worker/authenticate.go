@@ -19,16 +19,35 @@ type exchange struct {
 	generation uint32 // see review
 }
 
+// logins is the state of the sessions that have not been welcomed yet. A slot has entries only until then.
+type logins struct {
+	exchanges   map[uint32]exchange      // by slot: clients that have been challenged
+	channels    map[uint32]*auth.Channel // by slot: connections over TLS
+	unusableLog logLimiter               // for unusable responses of authenticators
+
+	brokerFeatures, dealerFeatures []string // announced in WELCOME; never modified
+}
+
+func (l *logins) init() {
+	l.exchanges, l.channels = map[uint32]exchange{}, map[uint32]*auth.Channel{}
+	l.brokerFeatures, l.dealerFeatures = wamp.BrokerFeatures(), wamp.DealerFeatures()
+}
+
+func (l *logins) forget(slot uint32) {
+	delete(l.exchanges, slot)
+	delete(l.channels, slot)
+}
+
 // authenticate asks the realm who this is.
 func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	a := auth.Attempt{
 		Realm: realm.Name, AuthID: string(h.AuthID), AuthRole: string(h.AuthRole),
 		Session: w.newSessionID(), Millis: w.config.Epoch + w.now/1e6,
 	}
-	if c := w.channels[slot]; c != nil {
+	if c := w.logins.channels[slot]; c != nil {
 		a.Channel = *c
 	}
-	s := &w.sessions[slot] // for the log, should it not get in
+	s := &w.slots.sessions[slot] // for the log, should it not get in
 	s.realm, s.authID = realm, a.AuthID
 	for _, m := range h.AuthMethods {
 		a.Methods = append(a.Methods, string(m))
@@ -40,24 +59,24 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	r := realm.CurrentAuth()
 	if r.AsksAnybody() {
 		var reason string
-		if a.Given, reason = w.givenExtra(w.receivers[slot].serializer, h.AuthExtra); reason != "" {
+		if a.Given, reason = w.givenExtra(w.slots.receivers[slot].serializer, h.AuthExtra); reason != "" {
 			w.abort(slot, wamp.ErrAuthenticationFailed, reason)
 			return
 		}
 	}
 	x := exchange{session: a.Session, realm: realm, roles: h.Roles, login: a.Login(), since: w.now, generation: w.review.generation}
 	if realm.LikeCrossbar {
-		s := w.receivers[slot].serializer
+		s := w.slots.receivers[slot].serializer
 		x.more = w.clientDetails(slot, s, w.shownExtra(s, h.AuthExtra))
 	}
-	o := r.Begin(&a, w.random)
+	o := r.Begin(&a, w.config.Rand)
 	a.Methods = nil // one is chosen, and the attempt is kept while the client is challenged
 	w.authenticated(slot, x, o)
 }
 
 // onAuthenticate takes the answer to CHALLENGE.
 func (w *Worker) onAuthenticate(slot uint32, x exchange, m *codec.Message) {
-	delete(w.exchanges, slot)
+	delete(w.logins.exchanges, slot)
 	signature := string(m.URI)
 	x.login.Token = x.Token(signature)
 	if extra, ok := w.authExtra(slot, wamp.Authenticate, m.Dict); ok {
@@ -77,9 +96,9 @@ func (w *Worker) authenticated(slot uint32, x exchange, o auth.Outcome) {
 		w.askAuthenticator(slot, x, o.Inquiry)
 	case o.Exchange != nil:
 		x.Exchange = o.Exchange
-		w.exchanges[slot] = x
+		w.logins.exchanges[slot] = x
 		at := len(w.arena)
-		w.arena = codec.AppendChallenge(w.arena, w.receivers[slot].serializer, x.Method, challengeFields(&x.Challenge))
+		w.arena = codec.AppendChallenge(w.arena, w.slots.receivers[slot].serializer, x.Method, challengeFields(&x.Challenge))
 		w.send(slot, at, true)
 	default:
 		w.stats.Denied++
@@ -93,7 +112,7 @@ func (w *Worker) authenticated(slot uint32, x exchange, o auth.Outcome) {
 // authExtra reads the dict, or ends the session.
 func (w *Worker) authExtra(slot uint32, t wamp.MessageType, dict []byte) (auth.Extra, bool) {
 	var x codec.AuthExtra
-	if err := w.parser.AuthExtra(w.receivers[slot].serializer, t, dict, &x); err != nil {
+	if err := w.input.parser.AuthExtra(w.slots.receivers[slot].serializer, t, dict, &x); err != nil {
 		w.violate(slot, err.Error())
 		return auth.Extra{}, false
 	}

@@ -22,7 +22,7 @@ func (w *Worker) askAuthenticator(slot uint32, x exchange, q *auth.Inquiry) {
 	}
 	timeout = min(timeout, w.limits.HelloTimeout/2)
 	var waiting *wait
-	waiting = w.inquire(slot, realm, q.Procedure, timeout, inquiryArgs(q, w.receivers[slot].serializer), func(r *reply) {
+	waiting = w.inquire(slot, realm, q.Procedure, timeout, inquiryArgs(q, w.slots.receivers[slot].serializer), func(r *reply) {
 		v, ok := readVouched(r)
 		if !ok {
 			w.stats.Unanswered++
@@ -48,10 +48,9 @@ const unusableLogEvery = int64(time.Minute)
 
 // tellUnusable says once in a while that an authenticator did not help, and what it has to return.
 func (w *Worker) tellUnusable(q *auth.Inquiry, r *reply) {
-	if w.unusableAt != 0 && w.now-w.unusableAt < unusableLogEvery {
+	if !w.logins.unusableLog.allow(w.now, unusableLogEvery) {
 		return
 	}
-	w.unusableAt = max(w.now, 1)
 	why := r.failed
 	if why == "" {
 		why = "it must return a role, or a dict with a role and the fields that " + q.Method + " requires"

@@ -18,6 +18,24 @@ const (
 	verdictURIMax = 256
 )
 
+// authzCache holds everything that the worker has derived from the roles. Any entry may be dropped at any time, and a
+// reload must drop all of them.
+type authzCache struct {
+	verdicts verdicts            // of rules
+	grants   map[grantKey]*grant // of authorizers
+	quotas   map[*route.Role]*quota
+}
+
+func (c *authzCache) init() {
+	c.verdicts, c.grants, c.quotas = verdicts{}, map[grantKey]*grant{}, map[*route.Role]*quota{}
+}
+
+func (c *authzCache) reset() {
+	clear(c.quotas)
+	clear(c.verdicts)
+	clear(c.grants)
+}
+
 // verdictKey is what a verdict depends on. Rules never change, so the pointer stands for them and nothing
 // that is remembered gets old.
 type verdictKey struct {
@@ -54,13 +72,13 @@ const authorizerSilent = "the authorizer of this role did not respond; try again
 // has neither rules nor an authorizer may do everything. If an authorizer has to be asked, ok is false, and m
 // is looked at again when it has answered.
 func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (disclose, ok bool) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if !s.role.Restricted() {
 		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
 	v := auth.Verdict{Silent: true}
 	if s.role.Rules != nil {
-		v = w.verdicts.of(verdictKey{s.role.Rules, a, match, wamp.Text(m.URI)})
+		v = w.authz.verdicts.of(verdictKey{s.role.Rules, a, match, wamp.Text(m.URI)})
 	}
 	if v.Silent && w.everySessionMay(a, match, m.URI) {
 		return false, true

@@ -51,13 +51,13 @@ type decision struct {
 // decided is what the authorizer of the session's role says of an action: with the message that is looked at
 // again, remembered, or nil after it was asked.
 func (w *Worker) decided(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) *decision {
-	for i := range w.again {
-		if d := &w.again[i]; d.action == a && d.match == match && d.uri == wamp.Text(m.URI) {
+	for i := range w.input.decisions {
+		if d := &w.input.decisions[i]; d.action == a && d.match == match && d.uri == wamp.Text(m.URI) {
 			return d
 		}
 	}
-	s := &w.sessions[slot]
-	if g := w.grants[grantKey{s.realm, s.authRole, s.authID, a, match, wamp.Text(m.URI)}]; g != nil && w.now < g.until {
+	s := &w.slots.sessions[slot]
+	if g := w.authz.grants[grantKey{s.realm, s.authRole, s.authID, a, match, wamp.Text(m.URI)}]; g != nil && w.now < g.until {
 		return &g.decision
 	}
 	w.askAuthorizer(slot, a, match, string(m.URI))
@@ -66,7 +66,7 @@ func (w *Worker) decided(slot uint32, a auth.Action, match wamp.Match, m *codec.
 
 // askAuthorizer asks; the message under way waits until it is answered, and all behind it.
 func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri string) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	by := s.role.Authorizer
 	realm := s.realm
 	if by.Realm != "" {
@@ -86,7 +86,7 @@ func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri
 		}
 		if w.answered(slot, x) {
 			// the rights have changed meanwhile, and the message is judged by those of now
-			if w.sessions[slot].role.Authorizer != by {
+			if w.slots.sessions[slot].role.Authorizer != by {
 				x.decided = nil
 			} else {
 				if cache && len(uri) <= verdictURIMax {
@@ -97,26 +97,26 @@ func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri
 			w.lookAgain(slot, x)
 		}
 	})
-	x.decided = append(x.decided, w.again...)
-	x.msg = append([]byte(nil), w.msg...)
+	x.decided = append(x.decided, w.input.decisions...)
+	x.msg = append([]byte(nil), w.input.raw...)
 	w.inquiries.hold(x, len(x.msg))
 }
 
 // remember keeps what an authorizer said of the session's name, for a while.
 func (w *Worker) remember(slot uint32, by *route.Authorizer, d decision) {
-	if len(w.grants) >= grantsMax {
-		clear(w.grants)
+	if len(w.authz.grants) >= grantsMax {
+		clear(w.authz.grants)
 	}
-	s := &w.sessions[slot]
-	w.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), d.action, d.match, d.uri}] = &grant{d, w.now + int64(cmp.Or(by.Lifetime, DefaultVerdictLifetime))}
+	s := &w.slots.sessions[slot]
+	w.authz.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), d.action, d.match, d.uri}] = &grant{d, w.now + int64(cmp.Or(by.Lifetime, DefaultVerdictLifetime))}
 }
 
 // lookAgain handles the message that waited, and then those behind it.
 func (w *Worker) lookAgain(slot uint32, x *wait) {
-	if m := &w.message; w.parser.Parse(w.receivers[slot].serializer, x.msg, m) == nil {
-		w.msg, w.again, w.isAgain, w.cameAt = x.msg, x.decided, true, x.cameAt
+	if m := &w.input.message; w.input.parser.Parse(w.slots.receivers[slot].serializer, x.msg, m) == nil {
+		w.input.raw, w.input.decisions, w.input.retry, w.input.receivedAt = x.msg, x.decided, true, x.cameAt
 		w.dispatch(slot, m)
-		w.msg, w.again, w.isAgain = nil, nil, false
+		w.input.raw, w.input.decisions, w.input.retry = nil, nil, false
 	}
 	w.goOn(slot, x)
 }

@@ -46,7 +46,7 @@ type builtin struct {
 // mayEnd says whether the session may end what others have. A role with rules or an authorizer has been let
 // by name (see authorized); one with neither has not.
 func (w *Worker) mayEnd(slot uint32, m *codec.Message) bool {
-	if w.sessions[slot].role.Restricted() {
+	if w.slots.sessions[slot].role.Restricted() {
 		return true
 	}
 	w.stats.NotAuthorized[auth.Call]++
@@ -265,7 +265,7 @@ func readWait(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 // ask has the owner of the tables answer the call. c is void afterwards if the arguments are wrong.
 func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	slot := uint32(c.Caller)
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	if limit := max(route.MaxQueryBytes, b.maxBytes); len(m.Payload.Raw) > limit {
 		w.endCall(c, wamp.ErrInvalidArgument, w.say(cannot[wamp.Call], m.URI, ": ", w.sayCount("the arguments exceed ", limit>>10, " KiB")))
 		return
@@ -275,7 +275,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		return
 	}
 	args, kwargs := codec.ReadPayload(r.serializer, m.Payload)
-	q := &route.Query{Kind: b.kind, Serializer: r.serializer, MaxBytes: r.maxMessage, Realm: w.sessions[slot].realm.Name, Caller: w.sessions[slot].id}
+	q := &route.Query{Kind: b.kind, Serializer: r.serializer, MaxBytes: r.maxMessage, Realm: w.slots.sessions[slot].realm.Name, Caller: w.slots.sessions[slot].id}
 	if err, text := b.read(q, args, kwargs); err != "" {
 		if text == "" {
 			text = reasons[err].text
@@ -287,7 +287,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		w.endCall(c, wamp.ErrNoSuchSubscription, "only subscribers can request missed events; subscribe first")
 		return
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	q.History.Session, q.History.AuthID, q.History.AuthRole = s.id, s.authID, s.authRole
 	w.caller.Bind(c, 0, 0, 0)
 	c.Timeout = int64(askTimeout + q.Wait)
@@ -318,10 +318,10 @@ func (w *Worker) onAnswer(in *Input) {
 		return
 	}
 	slot := uint32(c.Caller)
-	if w.asked[slot] == c.ID {
-		delete(w.asked, slot)
+	if w.usage.largeQuery[slot] == c.ID {
+		delete(w.usage.largeQuery, slot)
 	}
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	at := len(w.arena)
 	if a.Incomplete || a.ReportComplete {
 		w.arena = codec.AppendResultComplete(w.arena, r.serializer, c.Request, !a.Incomplete, a.Payload)

@@ -26,14 +26,14 @@ type query struct {
 func (w *Worker) queryByAge(c *dealer.Call, q *route.Query) {
 	t := w.topics[q.ID]
 	x := query{q, c.ID, t.match}
-	if !w.store.Topics().Has(t.key()) {
+	if !w.recovery.store.Topics().Has(t.key()) {
 		w.answerQuery(x, eventstore.Result{})
 		return
 	}
-	if w.queries == nil {
-		w.queries = map[*eventstore.Reader]query{}
+	if w.recovery.queries == nil {
+		w.recovery.queries = map[*eventstore.Reader]query{}
 	}
-	w.queries[w.store.Query(w.now, eventstore.Query{Key: t.key(), Age: q.Ago * int64(time.Millisecond), Had: q.Had})] = x
+	w.recovery.queries[w.recovery.store.Query(w.now, eventstore.Query{Key: t.key(), Age: q.Ago * int64(time.Millisecond), Had: q.Had})] = x
 }
 
 // answerQuery hands the events to the cluster loop, which has long answers encoded outside the event loops.

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"bytes"
-	"slices"
 	"time"
 
 	"kleeblatt/broker"
@@ -22,7 +21,7 @@ const timeoutMillisMax = 1 << 40
 // (CAL-04).
 
 func (w *Worker) onCall(slot uint32, m *codec.Message) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	o := &m.Options
 	inParts := o.Has&codec.OptProgress != 0 && o.Progress
 	var own *builtin
@@ -75,7 +74,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		w.deny(slot, m, wamp.ErrDiscloseMeDisallowed, noDisclosure)
 		return
 	}
-	if w.judges != nil && !w.mayCall(slot, m) {
+	if w.hooks.active != nil && !w.mayCall(slot, m) {
 		return
 	}
 	c, dup := w.caller.Open(dealer.Slot(slot), m.Request)
@@ -85,12 +84,12 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	}
 	w.stats.Calls++
 	w.countersOf(s.realm).Calls++
-	c.Since = w.cameAt
+	c.Since = w.input.receivedAt
 	if own != nil {
 		w.ask(c, own, m)
 		return
 	}
-	f := &w.request
+	f := &w.scratch.request
 	f.Kind, f.Flags = wire.Invoke, 0
 	f.Timeout = 0
 	if o.Has&codec.OptTimeout != 0 {
@@ -100,7 +99,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	f.Realm, f.URI = wamp.Octets(s.realm.Name), m.URI
 	f.From = s.identity()
 	f.Tried = f.Tried[:0]
-	f.Serializer, f.Pass, f.Payload = w.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
 	if disclose || named {
 		f.Flags |= wire.FlagDisclose
 	}
@@ -143,7 +142,7 @@ func (w *Worker) unwatch(c *dealer.Call) {
 // c is void afterwards.
 func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, why uint8) {
 	if r == nil {
-		r = w.match(w.sessions[c.Caller].realm, f.URI)
+		r = w.match(w.slots.sessions[c.Caller].realm, f.URI)
 	}
 	for {
 		callee := w.pick(r, f)
@@ -181,7 +180,7 @@ func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, wh
 // the callee is this worker's.
 func (w *Worker) forward(c *dealer.Call, f *wire.Frame) bool {
 	if c.Node != 0 {
-		if w.lagging.Has(c.Node) {
+		if w.peers.lagging.Has(c.Node) {
 			w.pauseForNode(uint32(c.Caller), c.Node)
 		}
 		w.forwardTo(c.Node, w.encode(f))
@@ -200,32 +199,12 @@ func (w *Worker) pick(r *dealer.Registration, f *wire.Frame) *dealer.Callee {
 	}
 	var random uint64
 	if r.Invoke == wamp.Random {
-		random = w.random()
+		random = w.config.Rand()
 	}
-	if len(f.Tried) == 0 && w.lost.Empty() && w.stuck.Empty() {
+	if len(f.Tried) == 0 && w.peers.allReachable() {
 		return r.Pick(random, nil)
 	}
-	w.placing, w.passedOver = f, 0
-	if c := r.Pick(random, w.reachable); c != nil {
-		return c
-	}
-	return r.Pick(random, w.untried) // its link will say at once if it has no path
-}
-
-func (w *Worker) isUntried(c *dealer.Callee) bool {
-	tried := w.placing.Tried
-	// most policies come across them in the order in which they were tried
-	if w.passedOver < len(tried) && tried[w.passedOver] == c.Session {
-		w.passedOver++
-		return false
-	}
-	return !slices.Contains(tried, c.Session)
-}
-
-// isReachable says whether calls prefer a node. A node that is lost, or whose link does not move, gets new
-// calls only if there is no other.
-func (w *Worker) isReachable(c *dealer.Callee) bool {
-	return !w.lost.Has(c.Node) && !w.stuck.Has(c.Node) && w.isUntried(c)
+	return w.peers.pick(r, random, f.Tried)
 }
 
 // noCallee ends a call that no callee takes.
@@ -262,7 +241,7 @@ func (w *Worker) closeCall(c *dealer.Call) {
 // callOf is the pending call that a frame from node answers, nil if it is over.
 func (w *Worker) callOf(f *wire.Frame, node route.NodeSlot) *dealer.Call {
 	c := w.caller.FindByID(f.Call)
-	if c == nil || c.Node != uint8(node) || w.sessions[c.Caller].id != f.Session {
+	if c == nil || c.Node != uint8(node) || w.slots.sessions[c.Caller].id != f.Session {
 		w.stats.RepliesLate++
 		return nil
 	}
@@ -284,11 +263,11 @@ func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot := uint32(c.Caller)
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	at := len(w.arena)
 	if !progress && r.takesAsItIs(f) {
 		w.arena = codec.AppendPlainResult(w.arena, c.Request, &f.Payload)
-	} else if p, pass, err := w.carryAll(f, r.serializer); err == nil {
+	} else if p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest); err == nil {
 		w.arena = codec.AppendResultPass(w.arena, r.serializer, c.Request, progress, pass, p)
 	} else {
 		w.breakCall(c, progress, wamp.ErrInvalidArgument, err.Error())
@@ -338,8 +317,8 @@ func (w *Worker) onError(f *wire.Frame, node route.NodeSlot) {
 	}
 	slot, request := uint32(c.Caller), c.Request
 	w.closeCall(c)
-	r := &w.receivers[slot]
-	p, pass, err := w.carryWith(f, r.serializer, codec.Forgiving)
+	r := &w.slots.receivers[slot]
+	p, pass, err := w.transcoding.frame(f, r.serializer, codec.Forgiving)
 	if err != nil {
 		p, pass = codec.Payload{}, codec.Pass{}
 	}
@@ -363,7 +342,7 @@ func (w *Worker) onRefuse(f *wire.Frame, node route.NodeSlot) {
 		w.endPlaced(c, wamp.ErrCanceled, "was canceled by the caller")
 		return
 	}
-	again := &w.refused
+	again := &w.scratch.refused
 	if again.Parse(f.Rest) != nil || again.Kind != wire.Invoke || again.Call != f.Call {
 		w.stats.BadFrames++
 		w.endPlaced(c, wamp.ErrUnavailable, "was declined by a callee and could not be rerouted")
@@ -404,7 +383,7 @@ func (w *Worker) cancelCallee(c *dealer.Call, mode wamp.CancelMode) {
 	if c.Callee == 0 { // the node itself
 		return
 	}
-	f := &w.request
+	f := &w.scratch.request
 	f.Kind, f.Session, f.Call, f.Worker, f.Mode = wire.Cancel, c.Callee, c.ID, uint8(w.config.Index), mode
 	if c.Node != 0 {
 		w.forwardTo(c.Node, w.encode(f))
@@ -416,7 +395,9 @@ func (w *Worker) cancelCallee(c *dealer.Call, mode wamp.CancelMode) {
 }
 
 // callerGone ends the calls of a session that leaves (LEV-01).
-func (w *Worker) callerGone(slot uint32) { w.caller.DropSession(dealer.Slot(slot), w.callGone) }
+func (w *Worker) callerGone(slot uint32) {
+	w.caller.DropSession(dealer.Slot(slot), w.callbacks.callGone)
+}
 
 func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait) }
 
@@ -433,10 +414,10 @@ func (w *Worker) onNodeLost(node route.NodeSlot) {
 	if node == 0 || int(node) >= broker.MaxNodes {
 		return
 	}
-	w.lost.Add(uint8(node))
+	w.peers.lost.Add(uint8(node))
 	w.onNodePaused(node, false)
-	w.caller.DropNode(uint8(node), w.callLost)
-	w.callee.DropNode(uint8(node), w.invocationLost)
+	w.caller.DropNode(uint8(node), w.callbacks.callLost)
+	w.callee.DropNode(uint8(node), w.callbacks.invocationLost)
 }
 
 func (w *Worker) failLostCall(c dealer.Call) {

@@ -46,10 +46,10 @@ const QuestionConnection wire.QuestionKind = 32
 // Connection is the connection of one of the worker's sessions.
 func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool) {
 	slot, ok := w.sessionByID(session)
-	if !ok || w.sessions[slot].state != stateOpen {
+	if !ok || w.slots.sessions[slot].state != stateOpen {
 		return 0, 0, false
 	}
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	return r.conn, r.serializer, true
 }
 
@@ -64,7 +64,7 @@ func ShownConnection(c auth.Channel, s wamp.Serializer) []byte {
 // packed is one value, encoded in s, in MessagePack.
 func (w *Worker) packed(s wamp.Serializer, value []byte) ([]byte, error) {
 	_, p := codec.AppendPayload(nil, s, []any{codec.Encoded(value)}, nil)
-	b, err := w.transcoder.Payload(nil, s, wamp.MsgPack, p)
+	b, err := w.transcoding.codec.Payload(nil, s, wamp.MsgPack, p)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func secret(key string, value []byte) bool {
 // clientDetails are the further details of a session in a realm that is like crossbar, a dict in MessagePack.
 func (w *Worker) clientDetails(slot uint32, s wamp.Serializer, shown codec.Encoded) []byte {
 	transport := codec.Dict{}
-	if c := w.channels[slot]; c != nil {
+	if c := w.logins.channels[slot]; c != nil {
 		transport = connectionDetails(c, s)
 	}
 	// Programs look these keys up without asking whether they are there.

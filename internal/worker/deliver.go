@@ -19,24 +19,27 @@ type audience struct {
 	serializer wamp.Serializer
 }
 
-// serializers is a set of them, a bit for each.
-type serializers uint8
-
-// form is what a publication carries, in one serializer.
-type form struct {
-	payload codec.Payload
-	pass    codec.Pass
-	err     error // why that serializer cannot say it
+// fanout is the state of delivering a publication to this worker's subscribers.
+type fanout struct {
+	conns      []Conn     // backs the audiences and the FxFanout effects of the step
+	able       []Conn     // backs the effects for events that are too large for some receivers
+	audiences  []audience // of the last publication; a streak reuses them
+	streak     streak
+	duplicate  bool // ordinary subscribers have had this publication, or a later one of its stream
+	event      codec.EventDetails
+	skippedLog logLimiter // for events that cannot be transcoded
 }
+
+func (f *fanout) reset() { f.conns, f.able = f.conns[:0], f.able[:0] }
 
 // deliver sends f to this worker's receivers. The publisher is this worker's session in slot, or noSlot and lives on node.
 // alike says that the next publication would have the same audiences.
 func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot uint32, node route.NodeSlot) (alike bool) {
-	w.audiences, alike = w.audiences[:0], true
-	w.repeat = f.Flags&wire.FlagOnce != 0 && w.store.Repeated(&f.Once)
-	readers := w.store.HasReaders()
+	w.fanout.audiences, alike = w.fanout.audiences[:0], true
+	w.fanout.duplicate = f.Flags&wire.FlagOnce != 0 && w.recovery.store.Repeated(&f.Once)
+	readers := w.recovery.store.HasReaders()
 	if readers {
-		w.store.Arrived(w.now, uint8(node), f)
+		w.recovery.store.Arrived(w.now, uint8(node), f)
 		alike = f.Flags&wire.FlagNumbered == 0 // the store has to see every number, because new subscriptions start there
 	}
 	for _, e := range to.entries {
@@ -48,14 +51,14 @@ func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot ui
 			continue
 		}
 		// Mostly all have the serializer of the first one, and one pass is enough.
-		for s, done := w.receivers[all[0]].serializer, serializers(0); s < wamp.SerializerBound; {
+		for s, done := w.slots.receivers[all[0]].serializer, serializers(0); s < wamp.SerializerBound; {
 			others, asked := w.gather(f, e, all, s, slot, node)
 			alike, done = alike && !asked, done|1<<s
 			s = wamp.Serializer(bits.TrailingZeros8(uint8(others &^ done)))
 		}
 	}
 	if w.sendAll(f, realm, to); readers {
-		w.store.Delivered()
+		w.recovery.store.Delivered()
 	}
 	return alike
 }
@@ -67,12 +70,12 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 	if f.Flags&wire.FlagExcludeMe == 0 {
 		skip = noSlot
 	}
-	conns, limit, plain := w.conns, uint32(math.MaxUint32), plainFrame(f)
+	conns, limit, plain := w.fanout.conns, uint32(math.MaxUint32), plainFrame(f)
 	for _, at := range all {
-		if uint32(at) == skip || uint(at) >= uint(len(w.receivers)) {
+		if uint32(at) == skip || uint(at) >= uint(len(w.slots.receivers)) {
 			continue
 		}
-		r := &w.receivers[at]
+		r := &w.slots.receivers[at]
 		if r.serializer != s {
 			others |= 1 << r.serializer
 			continue
@@ -85,9 +88,9 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 		conns = append(conns, r.conn)
 		limit = min(limit, r.maxMessage)
 	}
-	if len(conns) > len(w.conns) {
-		w.audiences = append(w.audiences, audience{e, conns[len(w.conns):], limit, s})
-		w.conns = conns
+	if len(conns) > len(w.fanout.conns) {
+		w.fanout.audiences = append(w.fanout.audiences, audience{e, conns[len(w.fanout.conns):], limit, s})
+		w.fanout.conns = conns
 	}
 	return others, asked
 }
@@ -95,11 +98,11 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 // sendAll sends f to the audiences, and keeps it where that is wanted. It writes the payload once in every serializer among
 // them, and encodes each EVENT once.
 func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches) {
-	w.formed = 0
-	for i := range w.audiences {
-		w.sendEvents(f, realm, &w.audiences[i])
+	w.transcoding.nextEvent()
+	for i := range w.fanout.audiences {
+		w.sendEvents(f, realm, &w.fanout.audiences[i])
 	}
-	if w.histories.Recording() > 0 && !w.repeat && to.workers&w.me != 0 {
+	if w.histories.Recording() > 0 && !w.fanout.duplicate && to.workers&w.me != 0 {
 		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
 			w.stats.HistoryTooLarge++
 		}
@@ -108,7 +111,7 @@ func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches) {
 
 // takes says whether a receiver gets the event now, where that is in question. If it is congested, the publisher waits.
 func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node route.NodeSlot) bool {
-	flags := w.receivers[at].flags
+	flags := w.slots.receivers[at].flags
 	if flags&resumes != 0 {
 		if takes, decided := w.resumableTakes(at, f, e.ID); decided {
 			if takes {
@@ -118,7 +121,7 @@ func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, n
 		}
 	}
 	switch {
-	case w.repeat:
+	case w.fanout.duplicate:
 	case f.Filter.Has != 0 && !w.admits(f, at):
 	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(at, e.ID, f.ID):
 	case flags&resumes != 0 && w.holdsBack(at, f, e.ID):
@@ -132,33 +135,8 @@ func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, n
 
 // admits applies the publication's lists where the receiver's identity is known (BWL-09).
 func (w *Worker) admits(f *wire.Frame, slot uint32) bool {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	return f.Filter.Admits(s.id, s.authID, s.authRole)
-}
-
-// formOf is what the publication under way carries, in another serializer than its own.
-func (w *Worker) formOf(f *wire.Frame, s wamp.Serializer) *form {
-	x := &w.forms[s]
-	if w.formed&(1<<s) == 0 {
-		w.formed |= 1 << s
-		x.payload, x.pass, x.err = w.carryAll(f, s)
-		w.spread = true
-	}
-	return x
-}
-
-// carry is the payload in the serializer that it is to go to; it lives until the next payload is carried
-// there.
-func (w *Worker) carry(from, to wamp.Serializer, p codec.Payload, care codec.Care) (codec.Payload, error) {
-	if from == to || p.N == 0 {
-		return p, nil
-	}
-	b, err := w.transcoder.Carry(w.transcoded[to][:0], from, to, p, care)
-	if err != nil {
-		return codec.Payload{}, err
-	}
-	w.transcoded[to], w.spread = b, true
-	return codec.Payload{N: p.N, Raw: b}, nil
 }
 
 // sendEvents encodes one EVENT and fans it out. If the receivers' serializer cannot write the payload, they are left out and
@@ -167,7 +145,7 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	e, conns := a.entry, a.conns
 	p, pass := &f.Payload, &f.Pass
 	if a.serializer != f.Serializer {
-		x := w.formOf(f, a.serializer)
+		x := w.transcoding.event(f, a.serializer)
 		if x.err != nil {
 			w.stats.EventsUncarriable += uint64(len(conns))
 			w.tellUncarried(f, x.err)
@@ -183,8 +161,8 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 		w.arena = codec.AppendPlainEvent(w.arena, e.ID, f.ID, p)
 	} else {
 		w.describeEvent(f, e.Match)
-		w.event.Pass = *pass
-		w.arena = codec.AppendEvent(w.arena, a.serializer, e.ID, f.ID, &w.event, *p)
+		w.fanout.event.Pass = *pass
+		w.arena = codec.AppendEvent(w.arena, a.serializer, e.ID, f.ID, &w.fanout.event, *p)
 	}
 	msg := w.arena[at:len(w.arena):len(w.arena)]
 	if uint64(len(msg)) > uint64(a.limit) {
@@ -199,30 +177,29 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	x.Conns, x.Bytes = conns, msg
 }
 
-// describeEvent fills w.event with what an EVENT for a subscription of that policy says of the publication.
+// describeEvent fills fanout.event with what an EVENT for a subscription of that policy says of the publication.
 func (w *Worker) describeEvent(f *wire.Frame, match wamp.Match) {
-	w.event = codec.EventDetails{Trust: uint64(f.From.Trust)}
+	w.fanout.event = codec.EventDetails{Trust: uint64(f.From.Trust)}
 	if match != wamp.Exact { // who subscribed to a pattern is told the topic (PBS-06)
-		w.event.Topic = f.URI
+		w.fanout.event.Topic = f.URI
 	}
 	if f.Flags&wire.FlagDisclose != 0 {
-		w.event.Publisher = f.From.Session
-		w.event.PublisherAuthID, w.event.PublisherAuthRole = wamp.Text(f.From.AuthID), wamp.Text(f.From.AuthRole)
+		w.fanout.event.Publisher = f.From.Session
+		w.fanout.event.PublisherAuthID, w.fanout.event.PublisherAuthRole = wamp.Text(f.From.AuthID), wamp.Text(f.From.AuthRole)
 	}
 }
 
 // ableToTake returns the connections whose other end takes a message of that size (PUB-09).
 func (w *Worker) ableToTake(conns []Conn, size int, subscription uint64) []Conn {
-	from := len(w.able)
+	from := len(w.fanout.able)
 	for _, c := range conns {
-		slot, ok := w.byConn.get(uint64(c))
-		if ok && uint64(size) <= uint64(w.receivers[slot].maxMessage) {
-			w.able = append(w.able, c)
+		slot, ok := w.slots.byConn.get(uint64(c))
+		if ok && uint64(size) <= uint64(w.slots.receivers[slot].maxMessage) {
+			w.fanout.able = append(w.fanout.able, c)
 		} else {
 			w.stats.EventsTooLarge++
 			w.notSent(c, subscription)
 		}
 	}
-	w.spread = true
-	return w.able[from:]
+	return w.fanout.able[from:]
 }

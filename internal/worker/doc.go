@@ -23,6 +23,9 @@
 // A worker is a state machine: no clock, goroutine, lock, logger or global chance inside. Effects are
 // appended to the caller's slice, alias the worker's memory and are valid until its next Step.
 //
+// Worker groups its state into parts, such as sessionTable, logins, hooks, peerStates, fanout and transcoding. Each type
+// states its invariants. New state belongs in a part, because a lint test limits Worker to 40 fields.
+//
 // # The life of a message
 //
 // Worker.Step looks up the session of a connection (sessions.go), parses (codec) and hands the message to its

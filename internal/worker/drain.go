@@ -38,27 +38,35 @@ type stayer struct {
 	calls []uint64
 }
 
+// drainState is the progress of a node's shutdown.
+type drainState struct {
+	active    bool // new sessions are refused; never reset
+	turns     turns
+	stayers   []stayer // sessions whose GOODBYE waits for calls in flight
+	postponed postponed
+}
+
 // finish lets all sessions leave within that time.
 func (w *Worker) finish(within int64) {
-	w.draining = true
-	for slot := range w.sessions {
-		if w.sessions[slot].state == stateOpening {
+	w.drain.active = true
+	for slot := range w.slots.sessions {
+		if w.slots.sessions[slot].state == stateOpening {
 			w.sayShutdown(uint32(slot))
 		}
 	}
-	w.turns = turns{since: w.now, within: max(within, 1), all: int64(w.Sessions())}
+	w.drain.turns = turns{since: w.now, within: max(within, 1), all: int64(w.Sessions())}
 	w.finishOn()
 }
 
 // takeTurns gives those their turn who have it by now: one at each look at least, so that few clients hold no
 // node up.
 func (w *Worker) takeTurns() {
-	t := &w.turns
+	t := &w.drain.turns
 	took := w.now - t.since
 	due := leaveAtOnce + max(took/drainLook, t.all*took/t.within)
-	for ; t.had < due && t.next < len(w.sessions); t.next++ {
+	for ; t.had < due && t.next < len(w.slots.sessions); t.next++ {
 		slot := uint32(t.next)
-		if w.sessions[slot].state != stateOpen {
+		if w.slots.sessions[slot].state != stateOpen {
 			continue
 		}
 		t.had++
@@ -78,44 +86,44 @@ func (w *Worker) atWork(slot uint32) bool {
 // stay lets a session finish its calls. It gets no new one to answer, but may make some: what it is at may
 // need them.
 func (w *Worker) stay(slot uint32) {
-	x := stayer{slot: slot, conn: w.receivers[slot].conn}
+	x := stayer{slot: slot, conn: w.slots.receivers[slot].conn}
 	w.caller.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 		x.calls = append(x.calls, c.ID)
 		return true
 	})
 	w.narrow(slot, func(q *quota) { q.Invocations = 0 })
-	w.stayers = append(w.stayers, x)
+	w.drain.stayers = append(w.drain.stayers, x)
 }
 
 // narrow gives one session bounds of its own.
 func (w *Worker) narrow(slot uint32, change func(*quota)) {
-	q := *w.sessions[slot].role
+	q := *w.slots.sessions[slot].role
 	change(&q)
-	w.sessions[slot].role = &q
+	w.slots.sessions[slot].role = &q
 }
 
 // finishOn says GOODBYE to those whose turn it is, and to those whose calls are over since they had theirs.
 func (w *Worker) finishOn() {
 	w.takeTurns()
-	w.stayers = slices.DeleteFunc(w.stayers, func(x stayer) bool {
-		return w.sessions[x.slot].state != stateOpen || w.receivers[x.slot].conn != x.conn
+	w.drain.stayers = slices.DeleteFunc(w.drain.stayers, func(x stayer) bool {
+		return w.slots.sessions[x.slot].state != stateOpen || w.slots.receivers[x.slot].conn != x.conn
 	})
-	left := w.stayers[:0]
-	for _, x := range w.stayers {
+	left := w.drain.stayers[:0]
+	for _, x := range w.drain.stayers {
 		x.calls = slices.DeleteFunc(x.calls, func(id uint64) bool { return w.caller.FindByID(id) == nil })
 		switch {
 		case !w.atWork(x.slot):
 			w.dismiss(x.slot)
 			continue
 		case len(x.calls) == 0 && w.callee.Pending(dealer.Slot(x.slot)) == 0:
-			if w.sessions[x.slot].role.Calls > 0 { // or who calls without a pause would stay for ever
+			if w.slots.sessions[x.slot].role.Calls > 0 { // or who calls without a pause would stay for ever
 				w.narrow(x.slot, func(q *quota) { q.Calls = 0 })
 			}
 		}
 		left = append(left, x)
 	}
-	clear(w.stayers[len(left):])
-	if w.stayers = left; len(left) > 0 || w.turns.next < len(w.sessions) {
+	clear(w.drain.stayers[len(left):])
+	if w.drain.stayers = left; len(left) > 0 || w.drain.turns.next < len(w.slots.sessions) {
 		w.timers.add(timer{at: w.now + drainLook, kind: drainTimer})
 	}
 }

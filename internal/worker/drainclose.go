@@ -71,23 +71,23 @@ type postponed struct {
 
 // postpone reports whether the close of a session without calls has to wait. The session gets no new calls meanwhile.
 func (w *Worker) postpone(slot uint32) bool {
-	r := &w.receivers[slot]
-	if !w.postponed.on || !r.noGoodbye {
+	r := &w.slots.receivers[slot]
+	if !w.drain.postponed.on || !r.noGoodbye {
 		return false
 	}
 	w.narrow(slot, func(q *quota) { q.Calls = 0 })
-	w.postponed.sessions = append(w.postponed.sessions, stayer{slot: slot, conn: r.conn})
+	w.drain.postponed.sessions = append(w.drain.postponed.sessions, stayer{slot: slot, conn: r.conn})
 	return true
 }
 
 // Postponed returns the number of sessions that a drain has postponed, including those that have left since.
-func (w *Worker) Postponed() int { return len(w.postponed.sessions) }
+func (w *Worker) Postponed() int { return len(w.drain.postponed.sessions) }
 
 func (w *Worker) onPostpone(on bool) {
-	waiting := w.postponed.sessions
-	w.postponed = postponed{on: on}
+	waiting := w.drain.postponed.sessions
+	w.drain.postponed = postponed{on: on}
 	for _, x := range waiting {
-		if w.sessions[x.slot].state == stateOpen && w.receivers[x.slot].conn == x.conn {
+		if w.slots.sessions[x.slot].state == stateOpen && w.slots.receivers[x.slot].conn == x.conn {
 			w.dismiss(x.slot)
 		}
 	}
@@ -95,12 +95,12 @@ func (w *Worker) onPostpone(on bool) {
 
 // sayShutdown ends a session, or the attempt to open one, because the node is shutting down.
 func (w *Worker) sayShutdown(slot uint32) {
-	switch r := &w.receivers[slot]; {
+	switch r := &w.slots.receivers[slot]; {
 	case r.noGoodbye:
 		w.because(End{Cause: EndRouter, Reason: wamp.CloseSystemShutdown})
 		w.terminate(slot, stateClosing)
 		w.emit(Effect{Kind: FxClose, Conn: r.conn, GoingAway: true})
-	case w.sessions[slot].state == stateOpening:
+	case w.slots.sessions[slot].state == stateOpening:
 		w.abort(slot, wamp.CloseSystemShutdown, "this router is shutting down")
 	default:
 		w.goodbye(slot, wamp.CloseSystemShutdown, stateGoodbye)

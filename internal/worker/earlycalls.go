@@ -66,7 +66,7 @@ func (w *Worker) queueEarly(f *wire.Frame, node route.NodeSlot, why uint8) (_ ui
 	if why != wire.RefusedGone || !open || len(e.expected) == 0 {
 		return why, false
 	}
-	r := w.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
+	r := w.slots.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
 	if r == nil {
 		return why, false
 	}
@@ -98,7 +98,7 @@ func (w *Worker) cancelEarly(f *wire.Frame, node route.NodeSlot) {
 
 // answerEarly ends a queued call with wamp.error.canceled. The callee's session may have ended by now.
 func (w *Worker) answerEarly(c *earlyCall) {
-	f := &w.reply
+	f := &w.scratch.reply
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, c.from.Caller, c.from.Call, wamp.Octets(wamp.ErrCanceled)
 	f.Serializer, f.Pass, f.Payload = wamp.MsgPack, codec.Pass{}, reasons[wamp.ErrCanceled].payload
 	w.replyTo(route.NodeSlot(c.from.Node), c.from.Worker, f)
@@ -117,7 +117,7 @@ func (w *Worker) releaseEarly(p *proposal) {
 			continue
 		}
 		delete(e.waiting, c.key())
-		if w.lost.Has(c.from.Node) {
+		if w.peers.lost.Has(c.from.Node) {
 			w.answerEarly(c)
 		} else {
 			w.onFrame(route.NodeSlot(c.from.Node), c.frame)

@@ -40,7 +40,7 @@ func (w *Worker) because(e End) {
 // tellEnd hands on why a session ends that is open, or why a client does not get in. A client that just goes
 // away before it has joined is not worth a word.
 func (w *Worker) tellEnd(slot uint32) {
-	s, e := &w.sessions[slot], w.end
+	s, e := &w.slots.sessions[slot], w.end
 	w.end = End{}
 	if s.state != stateOpen && (s.state != stateOpening || e.Reason == "") {
 		return
@@ -53,5 +53,5 @@ func (w *Worker) tellEnd(slot uint32) {
 		e.Realm = s.realm.Name
 	}
 	told := e // so that e itself stays off the heap
-	w.emit(Effect{Kind: FxEnded, Conn: w.receivers[slot].conn, End: &told})
+	w.emit(Effect{Kind: FxEnded, Conn: w.slots.receivers[slot].conn, End: &told})
 }

@@ -39,7 +39,7 @@ const (
 const SessionBytes = unsafe.Sizeof(session{}) + unsafe.Sizeof(receiver{})
 
 func (w *Worker) slotAt(c Conn) uint32 {
-	slot, ok := w.byConn.get(uint64(c))
+	slot, ok := w.slots.byConn.get(uint64(c))
 	if !ok {
 		panic("no such connection")
 	}
@@ -47,19 +47,19 @@ func (w *Worker) slotAt(c Conn) uint32 {
 }
 
 // SetChannel says how a connection came, as InOpened does.
-func (w *Worker) SetChannel(c Conn, to *auth.Channel) { w.channels[w.slotAt(c)] = to }
+func (w *Worker) SetChannel(c Conn, to *auth.Channel) { w.logins.channels[w.slotAt(c)] = to }
 
 // SessionOf is the id of a connection's session.
-func (w *Worker) SessionOf(c Conn) uint64 { return w.sessions[w.slotAt(c)].id }
+func (w *Worker) SessionOf(c Conn) uint64 { return w.slots.sessions[w.slotAt(c)].id }
 
 // SetLastRequest lets a session have used all request ids up to this one.
-func (w *Worker) SetLastRequest(c Conn, id uint64) { w.sessions[w.slotAt(c)].lastRequest = id }
+func (w *Worker) SetLastRequest(c Conn, id uint64) { w.slots.sessions[w.slotAt(c)].lastRequest = id }
 
 // SetRateGrace changes a limit of all sessions.
 func (w *Worker) SetRateGrace(nanoseconds int64) { w.limits.RateGrace = time.Duration(nanoseconds) }
 
 // HeldUp counts the sessions that are too fast.
-func (w *Worker) HeldUp() int { return len(w.heldSince) }
+func (w *Worker) HeldUp() int { return len(w.usage.heldSince) }
 
 // Allow remembers that an authorizer has allowed it.
 func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
@@ -70,7 +70,7 @@ func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 
 // RememberedURIs are those of the verdicts by rules.
 func (w *Worker) RememberedURIs() (uris []string) {
-	for k := range w.verdicts {
+	for k := range w.authz.verdicts {
 		uris = append(uris, k.uri)
 	}
 	return uris
@@ -92,7 +92,7 @@ func (w *Worker) Asking() [4]int {
 
 // Leaving counts the sessions that are leaving in steps, Proposed what the last step has proposed.
 func (w *Worker) Leaving() int  { return len(w.leavers.queue) }
-func (w *Worker) Proposed() int { return len(w.ops) }
+func (w *Worker) Proposed() int { return len(w.scratch.ops) }
 
 // Waiting counts the sessions that wait for the tables.
 func (w *Worker) Waiting() int { return len(w.proposals.of) }
@@ -106,8 +106,8 @@ func (w *Worker) NextTimer() int64 { return w.timers.next() }
 
 // SessionIDs are the ids of all sessions.
 func (w *Worker) SessionIDs() (ids []uint64) {
-	for i := range w.sessions {
-		if id := w.sessions[i].id; id != 0 {
+	for i := range w.slots.sessions {
+		if id := w.slots.sessions[i].id; id != 0 {
 			ids = append(ids, id)
 		}
 	}
@@ -116,7 +116,7 @@ func (w *Worker) SessionIDs() (ids []uint64) {
 
 // CallIDs are the worker's numbers of the calls under way.
 func (w *Worker) CallIDs() (ids []uint64) {
-	for slot := range w.sessions {
+	for slot := range w.slots.sessions {
 		w.caller.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 			ids = append(ids, c.ID)
 			return true
@@ -132,7 +132,7 @@ func (w *Worker) Invocations() int { return w.callee.Len() }
 // Unbalanced lists what is wrong when everything is at rest: calls that no callee has taken, and sessions
 // that are not read or are counted for more or fewer bytes than they keep.
 func (w *Worker) Unbalanced() (faults []string) {
-	for slot := range w.sessions {
+	for slot := range w.slots.sessions {
 		kept := uint32(0)
 		w.caller.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 			if c.Offered || c.Waits {
@@ -141,7 +141,7 @@ func (w *Worker) Unbalanced() (faults []string) {
 			kept += c.Kept
 			return true
 		})
-		x := &w.sessions[slot]
+		x := &w.slots.sessions[slot]
 		if x.state == stateOpen && x.kept != kept {
 			faults = append(faults, fmt.Sprintf("session %d keeps %d bytes, and is counted for %d", x.id, kept, x.kept))
 		}
@@ -154,11 +154,11 @@ func (w *Worker) Unbalanced() (faults []string) {
 
 // RoleOf counts the sessions that are under the rights that the connection's session has now.
 func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
-	return w.sessions[w.slotAt(c)].role.OpenSessions
+	return w.slots.sessions[w.slotAt(c)].role.OpenSessions
 }
 
 // Quotas counts the roles that have sessions here.
-func (w *Worker) Quotas() int { return len(w.quotas) }
+func (w *Worker) Quotas() int { return len(w.authz.quotas) }
 
 // ForgetStreak makes the next publication the first of its kind.
-func (w *Worker) ForgetStreak() { w.streak = streak{} }
+func (w *Worker) ForgetStreak() { w.fanout.streak = streak{} }

@@ -36,8 +36,8 @@ func (w *Worker) forwardToAll(nodes broker.NodeSet, frame []byte) {
 
 // onFrame handles a frame that another worker of this node, or another node, sent.
 func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
-	w.streak.next()
-	f := &w.received
+	w.fanout.streak.next()
+	f := &w.scratch.received
 	if err := f.Parse(frame); err != nil {
 		if wire.IsStore(frame) {
 			w.onStoreMessage(node, frame)
@@ -46,7 +46,7 @@ func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
 		}
 		return
 	}
-	w.lost.Remove(uint8(node)) // it speaks to us
+	w.peers.lost.Remove(uint8(node)) // it speaks to us
 	switch f.Kind {
 	case wire.Publish, wire.PublishTestament:
 		f.Filter.Sort()
@@ -85,7 +85,7 @@ func (w *Worker) onInvokeFrame(node route.NodeSlot, f *wire.Frame, frame []byte)
 			return
 		}
 	}
-	r := &w.reply
+	r := &w.scratch.reply
 	switch {
 	case !done:
 		r.Kind, r.Session, r.Call, r.Level, r.Rest = wire.Refuse, f.From.Session, f.Call, why, frame

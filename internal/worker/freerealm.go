@@ -14,7 +14,7 @@ func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 			w.stats.Realms[r.Index] = RealmStats{}
 		}
 	}
-	clear(w.quotas) // sessions keep theirs
+	clear(w.authz.quotas) // sessions keep theirs
 	var idle []uint32
 	for r, slot := range w.inquiries.internal {
 		if r.Freed() && w.caller.Pending(dealer.Slot(slot)) == 0 {
@@ -24,7 +24,6 @@ func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 	}
 	slices.Sort(idle)
 	for _, slot := range idle {
-		w.sessions[slot], w.receivers[slot] = session{}, receiver{}
-		w.free = append(w.free, slot)
+		w.slots.release(slot)
 	}
 }

@@ -12,19 +12,19 @@ import (
 )
 
 func (w *Worker) onOpened(in *Input) {
-	if slot, ok := w.byConn.get(uint64(in.Conn)); ok { // a number that was not free: what it stood for is gone
+	if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok { // a number that was not free: what it stood for is gone
 		w.terminate(slot, stateClosing)
-		w.vacate(slot)
+		w.slots.remove(slot)
 	}
-	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound || len(w.sessions)-len(w.free) >= w.limits.Sessions {
+	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound || w.slots.used() >= w.limits.Sessions {
 		w.emit(Effect{Kind: FxReset, Conn: in.Conn})
 		return
 	}
 	slot := w.open(in.Conn, in.Serializer, in.MaxMessage)
 	if in.Channel != nil {
-		w.channels[slot] = in.Channel
+		w.logins.channels[slot] = in.Channel
 	}
-	if w.draining {
+	if w.drain.active {
 		w.sayShutdown(slot)
 		return
 	}
@@ -35,13 +35,13 @@ func (w *Worker) onOpened(in *Input) {
 
 // greeted says that a timer waits for a HELLO that has come, or for a connection that is gone.
 func (w *Worker) greeted(t timer) bool {
-	return t.kind == helloTimer && (uint64(w.receivers[t.slot].conn) != t.key || w.sessions[t.slot].state != stateOpening)
+	return t.kind == helloTimer && (uint64(w.slots.receivers[t.slot].conn) != t.key || w.slots.sessions[t.slot].state != stateOpening)
 }
 
 // onOpening handles the first message of a connection: HELLO, or the session is over (HND-01, PVI-04, PVI-05,
 // PVI-07, PVI-12).
 func (w *Worker) onOpening(slot uint32, m *codec.Message) {
-	x, challenged := w.exchanges[slot]
+	x, challenged := w.logins.exchanges[slot]
 	switch {
 	case m.Type == wamp.Abort: // HND-07: no reply
 		w.because(End{Cause: EndGaveUp, Reason: string(m.URI)})
@@ -59,7 +59,7 @@ func (w *Worker) onOpening(slot uint32, m *codec.Message) {
 
 func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	var h codec.Hello
-	if err := w.parser.Hello(w.receivers[slot].serializer, m.Dict, &h); err != nil {
+	if err := w.input.parser.Hello(w.slots.receivers[slot].serializer, m.Dict, &h); err != nil {
 		w.violate(slot, err.Error())
 		return
 	}
@@ -75,7 +75,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		return
 	}
 	if realm.Strict {
-		if err := w.parser.Strictly(wamp.Hello); err != nil {
+		if err := w.input.parser.Strictly(wamp.Hello); err != nil {
 			w.violate(slot, err.Error())
 			return
 		}
@@ -84,17 +84,17 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		w.violate(slot, "HELLO announces no role; details.roles must contain publisher, subscriber, caller or callee")
 		return
 	}
-	w.receivers[slot].noGoodbye = w.config.DrainClose.applies(realm, &h)
+	w.slots.receivers[slot].noGoodbye = w.config.DrainClose.applies(realm, &h)
 	w.authenticate(slot, realm, &h)
 }
 
 // welcome opens the session. WELCOME is the first message of it (HND-02).
 func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *auth.Extra) {
 	realm, id, roles := x.realm, x.session, x.roles
-	if _, taken := w.byID.get(id); taken {
+	if _, taken := w.slots.byID.get(id); taken {
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}
-	delete(w.channels, slot)
+	delete(w.logins.channels, slot)
 	if realm = w.config.Realms.Enter(realm); realm == nil {
 		w.stats.Limited[route.LimitRealms]++
 		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be created: this node has reached its realm limit (limits.realms)")
@@ -108,7 +108,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 			"role; try another node, or try again later")
 		return
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if realm.NoPassthru {
 		roles.Forget(wamp.FeaturePayloadPassthru)
 	}
@@ -117,15 +117,16 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		role: w.quotaOf(realm, role), vouched: voucherOf(p), since: uint32(w.now / int64(time.Second)),
 	}
 	w.setOrigin(slot, p.Origin)
-	w.byID.add(slot)
+	w.slots.byID.add(slot)
 	w.stats.Sessions++
 	w.stats.JoinTimes.add(w.now - x.since)
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	w.emit(Effect{Kind: FxLimit, Conn: r.conn, N: int64(s.role.MessageBytes)})
 	at := len(w.arena)
 	d := codec.WelcomeDetails{
 		Realm: realm.Name, AuthID: p.AuthID, AuthRole: p.AuthRole, AuthMethod: p.AuthMethod, AuthProvider: p.AuthProvider,
-		Agent: w.config.Agent, Verifier: extra.Verifier, VerifierKey: extra.VerifierKey(), BrokerFeatures: w.brokerFeatures, DealerFeatures: w.dealerFeatures,
+		Agent: w.config.Agent, Verifier: extra.Verifier, VerifierKey: extra.VerifierKey(),
+		BrokerFeatures: w.logins.brokerFeatures, DealerFeatures: w.logins.dealerFeatures,
 	}
 	if realm.NoPassthru {
 		d.BrokerFeatures, d.DealerFeatures = withoutPassthru(d.BrokerFeatures), withoutPassthru(d.DealerFeatures)
@@ -137,8 +138,8 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)
 	}
 	w.send(slot, at, true)
-	w.element = wire.AppendSession(w.element[:0], realm.Name, id, p)
-	element := string(w.element)
+	w.scratch.element = wire.AppendSession(w.scratch.element[:0], realm.Name, id, p)
+	element := string(w.scratch.element)
 	if at := strings.Index(element, s.authID); at >= 0 { // the directory keeps these bytes anyway
 		s.authID = element[at : at+len(s.authID)]
 	}
@@ -152,10 +153,10 @@ const partingTime = time.Second
 // onGoodbye answers the client's GOODBYE (CLS-01) and lets it close first, but for one that this node waits
 // for to end.
 func (w *Worker) onGoodbye(slot uint32) {
-	w.because(End{Cause: EndLeft, Reason: string(w.message.URI)})
+	w.because(End{Cause: EndLeft, Reason: string(w.input.message.URI)})
 	w.goodbye(slot, wamp.CloseGoodbyeAndOut, stateClosing)
-	e := Effect{Kind: FxClose, Conn: w.receivers[slot].conn, N: int64(partingTime)}
-	if w.draining {
+	e := Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn, N: int64(partingTime)}
+	if w.drain.active {
 		e.N = 0
 	}
 	w.emit(e)
@@ -170,7 +171,7 @@ func (w *Worker) goodbyeText(slot uint32, reason, message string, next state) {
 	w.because(End{Cause: EndRouter, Reason: reason, Text: message})
 	w.terminate(slot, next)
 	at := len(w.arena)
-	w.arena = codec.AppendGoodbye(w.arena, w.receivers[slot].serializer, reason, message)
+	w.arena = codec.AppendGoodbye(w.arena, w.slots.receivers[slot].serializer, reason, message)
 	w.send(slot, at, true)
 }
 
@@ -185,7 +186,7 @@ func (w *Worker) violate(slot uint32, why string) {
 func (w *Worker) abort(slot uint32, reason, why string) {
 	w.because(End{Cause: EndRouter, Reason: reason, Text: why})
 	w.terminate(slot, stateClosing)
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	at := len(w.arena)
 	w.arena = codec.AppendAbort(w.arena, r.serializer, reason, why)
 	w.send(slot, at, true)
@@ -198,15 +199,15 @@ func (w *Worker) abort(slot uint32, reason, why string) {
 // close ends the connection without a word.
 func (w *Worker) close(slot uint32) {
 	w.terminate(slot, stateClosing)
-	w.emit(Effect{Kind: FxClose, Conn: w.receivers[slot].conn})
+	w.emit(Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn})
 }
 
 // onDrain says goodbye to all sessions and waits a bounded time for their answers (CLS-02). A session that
 // was told gets nothing more. A session that is told later may first see its calls to the others end.
 func (w *Worker) onDrain() {
-	w.draining = true
-	for slot := range w.sessions {
-		if s := w.sessions[slot].state; s == stateOpening || s == stateOpen {
+	w.drain.active = true
+	for slot := range w.slots.sessions {
+		if s := w.slots.sessions[slot].state; s == stateOpening || s == stateOpen {
 			w.sayShutdown(uint32(slot))
 		}
 	}

@@ -53,7 +53,7 @@ func (w *Worker) MergeHistory(realm string, h *route.HistoryConfig, events []*br
 
 // mayRead reports whether the session may read a history, which requires permission to subscribe to its topic (EVH-12).
 func (w *Worker) mayRead(slot uint32, m *codec.Message) bool {
-	ser := w.receivers[slot].serializer
+	ser := w.slots.receivers[slot].serializer
 	if len(m.Payload.Raw) > route.MaxQueryBytes {
 		return true // the call fails because of its size
 	}
@@ -62,7 +62,7 @@ func (w *Worker) mayRead(slot uint32, m *codec.Message) bool {
 	if err, _ := readID(&q, args, nil); err != "" {
 		return true
 	}
-	h := w.sessions[slot].realm.History(q.ID)
+	h := w.slots.sessions[slot].realm.History(q.ID)
 	if h == nil {
 		return true
 	}

@@ -14,7 +14,7 @@ func (w *Worker) AppendHolders(dst []route.Holders, subscriptions []uint64) []ro
 		h := route.Holders{Subscription: id, Total: w.local.Count(id)}
 		for _, slot := range w.local.Subscribers(id) {
 			if slot != broker.NoSlot && len(h.Sessions) < holdersMax {
-				h.Sessions = append(h.Sessions, w.sessions[slot].id)
+				h.Sessions = append(h.Sessions, w.slots.sessions[slot].id)
 			}
 		}
 		if h.Total > 0 {

@@ -107,10 +107,10 @@ func (q *inquiries) hold(x *wait, n int) {
 // again, the caller leaves it with the wait.
 func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, timeout time.Duration, args []any, then func(*reply)) *wait {
 	q := &w.inquiries
-	x := &wait{conn: w.receivers[slot].conn, opening: w.sessions[slot].state == stateOpening, cameAt: w.cameAt, generation: w.review.generation}
+	x := &wait{conn: w.slots.receivers[slot].conn, opening: w.slots.sessions[slot].state == stateOpening, cameAt: w.input.receivedAt, generation: w.review.generation}
 	full := q.full(x)
 	q.begin(slot, x)
-	w.sessions[slot].asking = true
+	w.slots.sessions[slot].asking = true
 	w.pause(slot)
 	w.stats.Inquiries++
 	if realm == nil || !realm.Opened() || full {
@@ -123,11 +123,11 @@ func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, time
 	q.then[c.ID] = then
 	c.Timeout = int64(timeout)
 	w.caller.Touch(c, w.now)
-	f := &w.request
+	f := &w.scratch.request
 	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
 	f.Kind, f.Call, f.Worker = wire.Invoke, c.ID, uint8(w.config.Index)
 	f.Realm, f.URI = wamp.Octets(realm.Name), wamp.Octets(procedure)
-	f.From.Session = w.sessions[c.Caller].id
+	f.From.Session = w.slots.sessions[c.Caller].id
 	f.Serializer = wamp.MsgPack
 	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, args, nil)
 	w.place(c, f, nil, wire.RefusedGone)
@@ -138,16 +138,18 @@ func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, time
 func (w *Worker) internalSession(realm *route.Realm) uint32 {
 	slot, ok := w.inquiries.internal[realm]
 	if !ok {
-		slot = w.newSlot()
-		w.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
-		w.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessage: route.MaxQueryBytes}
+		slot = w.slots.allocate()
+		w.slots.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
+		w.slots.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessage: route.MaxQueryBytes}
 		w.inquiries.internal[realm] = slot
 	}
 	return slot
 }
 
 // isInquiry says that the router itself made the call.
-func (w *Worker) isInquiry(c *dealer.Call) bool { return w.sessions[c.Caller].state == stateInternal }
+func (w *Worker) isInquiry(c *dealer.Call) bool {
+	return w.slots.sessions[c.Caller].state == stateInternal
+}
 
 // inquiryFailed ends an inquiry that gets no answer. Its record may be closed already.
 func (w *Worker) inquiryFailed(call uint64, why string) {
@@ -211,7 +213,7 @@ func (w *Worker) answered(slot uint32, x *wait) bool {
 		return false
 	}
 	q.end(slot, x)
-	w.sessions[slot].asking = false
+	w.slots.sessions[slot].asking = false
 	w.unpause(slot, 1)
 	return true
 }
@@ -225,7 +227,7 @@ func (w *Worker) goOn(slot uint32, x *wait) {
 			}
 			return
 		}
-		if w.receivers[slot].conn != x.conn {
+		if w.slots.receivers[slot].conn != x.conn {
 			return
 		}
 		w.onMessage(slot, b)
@@ -256,7 +258,7 @@ func (w *Worker) stopWaiting(slot uint32) {
 		return
 	}
 	q.end(slot, x)
-	w.sessions[slot].asking = false
+	w.slots.sessions[slot].asking = false
 	w.unpause(slot, 1)
 	if c := w.caller.FindByID(x.call); c != nil && q.then[x.call] != nil {
 		delete(q.then, x.call)

@@ -20,9 +20,9 @@ func (w *Worker) Owed(b []byte) (n, optional int) {
 	if !wire.IsEvent(b) || f.Parse(b) != nil {
 		return 0, 0
 	}
-	repeat := f.Flags&wire.FlagOnce != 0 && w.store.IsRepeat(&f.Once)
-	for i := range w.sessions {
-		s, slot := &w.sessions[i], uint32(i)
+	repeat := f.Flags&wire.FlagOnce != 0 && w.recovery.store.IsRepeat(&f.Once)
+	for i := range w.slots.sessions {
+		s, slot := &w.slots.sessions[i], uint32(i)
 		if s.state != stateOpen || s.realm.Name != string(f.Realm) {
 			continue
 		}
@@ -64,6 +64,6 @@ func (w *Worker) Pending() int { return w.caller.Len() + w.callee.Len() + len(w.
 
 // Empty says that nothing is left of any session.
 func (w *Worker) Empty() bool {
-	held := w.byConn.n + w.byID.n + w.local.Len() + len(w.topics) + len(w.registrations.byID) + len(w.wills) + len(w.pauses.held) + len(w.pauses.episodes)
+	held := w.slots.byConn.n + w.slots.byID.n + w.local.Len() + len(w.topics) + len(w.registrations.byID) + len(w.wills) + len(w.pauses.held) + len(w.pauses.episodes)
 	return w.Sessions() == 0 && held == 0
 }

@@ -24,14 +24,14 @@ func (w *Worker) invoke(f *wire.Frame, node route.NodeSlot, frame []byte) (why u
 	if x == nil {
 		return wire.RefusedGone, false
 	}
-	if w.callee.Pending(dealer.Slot(slot)) >= w.sessions[slot].role.Invocations {
-		if !w.draining { // which sets the limit to 0
+	if w.callee.Pending(dealer.Slot(slot)) >= w.slots.sessions[slot].role.Invocations {
+		if !w.drain.active { // which sets the limit to 0
 			w.stats.Limited[route.LimitInvocations]++
 		}
 		return wire.RefusedBusy, false
 	}
 	from := dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}
-	if !w.sessions[slot].takes(f) {
+	if !w.slots.sessions[slot].takes(f) {
 		w.answer(&from, slot, wamp.ErrFeatureNotSupported)
 		return 0, true
 	}
@@ -48,10 +48,10 @@ func (w *Worker) invoke(f *wire.Frame, node route.NodeSlot, frame []byte) (why u
 		w.answerText(&from, slot, uri, why)
 		return 0, true
 	}
-	if w.sessions[slot].roles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
+	if w.slots.sessions[slot].roles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
 		w.keep(v, f, frame)
 	}
-	if w.receivers[slot].flags != 0 {
+	if w.slots.receivers[slot].flags != 0 {
 		w.hold(slot, f, w.slotOf(f, node), node)
 	}
 	return 0, true
@@ -74,11 +74,11 @@ func (s *session) takes(f *wire.Frame) bool {
 // callee.
 func (w *Worker) sendInvocation(v *dealer.Invocation, f *wire.Frame) (uri, text string) {
 	slot := uint32(v.Callee)
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	at := len(w.arena)
 	if v.Plain() && f.From.Trust == 0 && r.takesAsItIs(f) {
 		w.arena = codec.AppendPlainInvocation(w.arena, v.ID, v.Registration, &f.Payload)
-	} else if p, pass, err := w.carryAll(f, r.serializer); err == nil {
+	} else if p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest); err == nil {
 		w.arena = codec.AppendInvocation(w.arena, r.serializer, v.ID, v.Registration, w.invocationDetails(v, f, pass), p)
 	} else {
 		return wamp.ErrInvalidArgument, err.Error()
@@ -99,7 +99,7 @@ func (w *Worker) invoked(slot uint32, f *wire.Frame) *registration {
 	if x != nil && (x.match != wamp.Exact || x.uri == wamp.Text(f.URI)) && (x.match != wamp.Prefix || strings.HasPrefix(wamp.Text(f.URI), x.uri)) {
 		return x
 	}
-	r := w.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
+	r := w.slots.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
 	if r == nil || r.ID == f.ID {
 		return nil
 	}
@@ -111,14 +111,14 @@ func (w *Worker) invoked(slot uint32, f *wire.Frame) *registration {
 func (w *Worker) describe(v *dealer.Invocation, f *wire.Frame, x *registration) {
 	v.Named = x.match != wamp.Exact // a pattern's callee is told the procedure (PBR-06)
 	v.Disclosed = f.Flags&wire.FlagDisclose != 0 || x.discloseCaller
-	v.ReceiveProgress = f.Flags&wire.FlagProgress != 0 && w.sessions[v.Callee].takesProgress()
+	v.ReceiveProgress = f.Flags&wire.FlagProgress != 0 && w.slots.sessions[v.Callee].takesProgress()
 	v.Timed = x.forwardTimeout
 	v.Progressive = f.Flags&wire.FlagMore != 0
 	v.TakesPassthru = f.Flags&wire.FlagTakesPassthru != 0
 }
 
 func (w *Worker) invocationDetails(v *dealer.Invocation, f *wire.Frame, pass codec.Pass) *codec.InvocationDetails {
-	d := &w.invocation
+	d := &w.scratch.invocation
 	*d = codec.InvocationDetails{ReceiveProgress: v.ReceiveProgress, Progress: v.Progressive, Trust: uint64(f.From.Trust), Pass: pass}
 	if v.Named {
 		d.Procedure = f.URI
@@ -173,7 +173,7 @@ func (w *Worker) judge(slot uint32, request uint64) *dealer.Invocation {
 // invocationOf finds the invocation that a YIELD or ERROR is for. A callee that passes a payload through must
 // have announced that (PPT-02).
 func (w *Worker) invocationOf(slot uint32, m *codec.Message) *dealer.Invocation {
-	if passesThrough(&m.Options) && w.sessions[slot].roles.CalleeFeatures&wamp.FeaturePayloadPassthru == 0 {
+	if passesThrough(&m.Options) && w.slots.sessions[slot].roles.CalleeFeatures&wamp.FeaturePayloadPassthru == 0 {
 		w.violate(slot, notPassthru)
 		return nil
 	}
@@ -189,10 +189,10 @@ func (w *Worker) onYield(slot uint32, m *codec.Message) {
 		w.refuseYield(v, slot, m.Request, wamp.ErrFeatureNotSupported, "the caller does not support payload_passthru_mode")
 		return
 	}
-	f := &w.reply
+	f := &w.scratch.reply
 	f.Kind, f.Flags = wire.Reply, 0
 	f.Session, f.Call = v.Caller, v.Call
-	f.Serializer, f.Pass, f.Payload = w.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
 	from := v.Origin
 	if m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
 		f.Flags = wire.FlagProgress
@@ -214,14 +214,14 @@ func (w *Worker) onInvocationError(slot uint32, m *codec.Message) {
 	if v == nil {
 		return
 	}
-	if !v.Yielded && wamp.Text(m.URI) == wamp.ErrUnavailable && w.sessions[slot].roles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
+	if !v.Yielded && wamp.Text(m.URI) == wamp.ErrUnavailable && w.slots.sessions[slot].roles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
 		w.giveBack(v, slot)
 		return
 	}
 	from := v.Origin
-	f := &w.reply
+	f := &w.scratch.reply
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, from.Caller, from.Call, m.URI
-	f.Serializer, f.Pass, f.Payload = w.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
 	if passesThrough(&m.Options) && !v.TakesPassthru { // the error is news all the same
 		f.Pass, f.Payload = codec.Pass{}, codec.Payload{}
 	}
@@ -234,7 +234,7 @@ func (w *Worker) answer(to *dealer.Origin, slot uint32, uri string) { w.answerTe
 
 // answerText is answer with a text of its own, if there is one.
 func (w *Worker) answerText(to *dealer.Origin, slot uint32, uri, text string) {
-	f := &w.reply
+	f := &w.scratch.reply
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, to.Caller, to.Call, wamp.Octets(uri)
 	f.Serializer, f.Pass, f.Payload = wamp.MsgPack, codec.Pass{}, reasons[uri].payload
 	if text != "" {
@@ -247,7 +247,7 @@ func (w *Worker) answerText(to *dealer.Origin, slot uint32, uri, text string) {
 func (w *Worker) sendBack(to *dealer.Origin, slot uint32, f *wire.Frame) {
 	switch {
 	case to.Node != 0:
-		if w.lagging.Has(to.Node) {
+		if w.peers.lagging.Has(to.Node) {
 			w.pauseForNode(slot, to.Node)
 		}
 		w.forwardTo(to.Node, w.encode(f))
@@ -270,7 +270,7 @@ func (w *Worker) onCancelFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot := uint32(v.Callee)
-	was, what := w.callee.Cancel(v, f.Mode, w.sessions[slot].interruptible())
+	was, what := w.callee.Cancel(v, f.Mode, w.slots.sessions[slot].interruptible())
 	switch what {
 	case dealer.Interrupt:
 		w.interrupt(slot, was.ID, f.Mode)
@@ -280,18 +280,18 @@ func (w *Worker) onCancelFrame(f *wire.Frame, node route.NodeSlot) {
 }
 
 func (w *Worker) interrupt(slot uint32, invocation uint64, mode wamp.CancelMode) {
-	if w.sessions[slot].state != stateOpen {
+	if w.slots.sessions[slot].state != stateOpen {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendInterrupt(w.arena, w.receivers[slot].serializer, invocation, mode)
+	w.arena = codec.AppendInterrupt(w.arena, w.slots.receivers[slot].serializer, invocation, mode)
 	w.send(slot, at, true)
 }
 
 // calleeGone tells the callers of a session that leaves (LEV-04).
 func (w *Worker) calleeGone(slot uint32) {
 	w.stats.Failed[FailedCalleeLeft] += uint64(w.callee.Pending(dealer.Slot(slot)))
-	w.callee.DropSession(dealer.Slot(slot), w.invocationGone)
+	w.callee.DropSession(dealer.Slot(slot), w.callbacks.invocationGone)
 }
 
 func (w *Worker) failInvocation(v dealer.Invocation) {
@@ -300,7 +300,7 @@ func (w *Worker) failInvocation(v dealer.Invocation) {
 
 // interruptLost ends an invocation whose caller's node is lost.
 func (w *Worker) interruptLost(v dealer.Invocation) {
-	if !v.Interrupted && w.sessions[v.Callee].interruptible() {
+	if !v.Interrupted && w.slots.sessions[v.Callee].interruptible() {
 		w.interrupt(uint32(v.Callee), v.ID, wamp.KillNoWait)
 	}
 	w.failInvocation(v)

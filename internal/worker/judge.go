@@ -81,14 +81,48 @@ type faults struct {
 	count int
 }
 
+// hooks holds the message hooks and the memory for calling them.
+type hooks struct {
+	active     []*Judge          // nil, never empty, if there are none
+	faults     map[uint32]faults // by slot: open sessions whose messages made a hook fail
+	judgements []Judgement       // that the step's FxJudged effects refer to
+
+	message          hook.Message // the current message as hooks see it
+	options, payload []byte       // back message if the client does not use MessagePack
+	keys             codec.Keys
+}
+
+// countFault records that a session's message made a hook fail, and reports whether the session has reached the limit.
+func (h *hooks) countFault(slot uint32, now int64) bool {
+	f := h.faults[slot]
+	if now-f.since >= faultsTime {
+		f = faults{since: now}
+	}
+	if f.count++; f.count >= faultsMax {
+		return true
+	}
+	if h.faults == nil {
+		h.faults = map[uint32]faults{}
+	}
+	h.faults[slot] = f
+	return false
+}
+
+func (h *hooks) reset() {
+	if len(h.judgements) > 0 {
+		clear(h.judgements)
+		h.judgements = h.judgements[:0]
+	}
+}
+
 // SetJudges gives the worker other hooks from its next message on. It does not use the old ones again. Call it
 // between two steps.
 func (w *Worker) SetJudges(all []*Judge) {
-	w.judges = nil
-	w.streak.end()
-	clear(w.verdicts) // those of the old ones' URIs
+	w.hooks.active = nil
+	w.fanout.streak.end()
+	clear(w.authz.verdicts) // those of the old ones' URIs
 	if len(all) > 0 {
-		w.judges = all
+		w.hooks.active = all
 	}
 }
 
@@ -100,7 +134,7 @@ func (w *Worker) mayPublish(slot uint32, m *codec.Message, acknowledge bool) boo
 		w.fail(slot, m.Type, m.Request, uri, text)
 	case fate == isDropped && acknowledge:
 		at := len(w.arena)
-		w.arena = codec.AppendPublished(w.arena, w.receivers[slot].serializer, m.Request, w.randomID())
+		w.arena = codec.AppendPublished(w.arena, w.slots.receivers[slot].serializer, m.Request, w.randomID())
 		w.send(slot, at, true)
 	}
 	return fate == goesOn
@@ -134,10 +168,10 @@ func (w *Worker) mayContinue(c *dealer.Call, m *codec.Message) bool {
 // and payload are in the session's serializer, and so is what a hook puts in the payload's place. uri and text are
 // what the client of a refused message is told.
 func (w *Worker) weigh(slot uint32, kind hook.Kind, about, options []byte, payload *codec.Payload) (f fate, uri, text string) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	var unsayable error
 	shown := false
-	for _, j := range w.judges {
+	for _, j := range w.hooks.active {
 		if !w.concerns(j, s.realm, about) {
 			continue
 		}
@@ -168,7 +202,7 @@ func (w *Worker) weigh(slot uint32, kind hook.Kind, about, options []byte, paylo
 
 // concerns says whether a hook is asked about that URI in that realm.
 func (w *Worker) concerns(j *Judge, realm *route.Realm, uri []byte) bool {
-	if j.URIs != nil && !w.verdicts.of(verdictKey{j.URIs, auth.Publish, wamp.Exact, wamp.Text(uri)}).Allowed {
+	if j.URIs != nil && !w.authz.verdicts.of(verdictKey{j.URIs, auth.Publish, wamp.Exact, wamp.Text(uri)}).Allowed {
 		return false
 	}
 	if j.Realms == nil {
@@ -185,33 +219,33 @@ func (w *Worker) concerns(j *Judge, realm *route.Realm, uri []byte) bool {
 // show prepares what hooks see of a message. The error says why nobody could judge it: MessagePack cannot say a
 // value, so that receivers of that serializer would not get it either, or the payload can be read in two ways.
 func (w *Worker) show(slot uint32, kind hook.Kind, about, options []byte, p codec.Payload) (err error) {
-	s := &w.sessions[slot]
-	w.shown = hook.Message{
+	s := &w.slots.sessions[slot]
+	w.hooks.message = hook.Message{
 		Kind: kind, Session: s.id, Realm: s.realm.Name, AuthID: s.authID, Role: s.authRole, URI: about,
 		Options: options, Payload: p.Raw, Now: w.config.Epoch + w.now/int64(time.Millisecond),
 	}
-	m := &w.shown
-	if cap(w.payload) > arenaKeepBytes {
-		w.payload = nil
+	m := &w.hooks.message
+	if cap(w.hooks.payload) > arenaKeepBytes {
+		w.hooks.payload = nil
 	}
-	if from := w.receivers[slot].serializer; from != wamp.MsgPack {
+	if from := w.slots.receivers[slot].serializer; from != wamp.MsgPack {
 		if len(options) > len("{}") || from == wamp.CBOR && len(options) > 1 {
-			if w.options, err = w.transcoder.Value(w.options[:0], from, wamp.MsgPack, options); err != nil {
+			if w.hooks.options, err = w.transcoding.codec.Value(w.hooks.options[:0], from, wamp.MsgPack, options); err != nil {
 				return err
 			}
-			m.Options = w.options
+			m.Options = w.hooks.options
 		}
 		if p.N > 0 {
-			if w.payload, err = w.transcoder.Payload(w.payload[:0], from, wamp.MsgPack, p); err != nil {
+			if w.hooks.payload, err = w.transcoding.codec.Payload(w.hooks.payload[:0], from, wamp.MsgPack, p); err != nil {
 				return err
 			}
-			if w.transcoder.Twice() {
+			if w.transcoding.codec.Twice() {
 				return errTwice
 			}
-			m.Payload = w.payload
+			m.Payload = w.hooks.payload
 		}
 	}
-	if w.keys.Twice(m.Payload) {
+	if w.hooks.keys.Twice(m.Payload) {
 		return errTwice
 	}
 	if !isFilledMap(m.Options) {
@@ -237,10 +271,10 @@ func (w *Worker) answerOf(slot uint32, j *Judge, unsayable error) (v hook.Verdic
 	case unsayable != nil:
 		v = hook.Verdict{Action: hook.Refuse, Error: wamp.ErrInvalidArgument, Text: unsayable.Error()}
 	case j.Clock == nil:
-		v = j.Hook.Judge(&w.shown)
+		v = j.Hook.Judge(&w.hooks.message)
 	default:
 		from := j.Clock()
-		v = j.Hook.Judge(&w.shown)
+		v = j.Hook.Judge(&w.hooks.message)
 		n.Time += j.Clock() - from
 	}
 	if v.Action == hook.Replace && !v.Failed {
@@ -271,7 +305,7 @@ func (w *Worker) answerOf(slot uint32, j *Judge, unsayable error) (v hook.Verdic
 // replacement checks a payload as if the client had sent it, and copies it: the hook may be asked again. Later hooks
 // are shown it, unless it is only reported.
 func (w *Worker) replacement(slot uint32, b []byte, reported bool) (p codec.Payload, err error) {
-	if longest := w.sessions[slot].role.longest; len(b) > longest {
+	if longest := w.slots.sessions[slot].role.longest; len(b) > longest {
 		return p, errors.New("its size of " + strconv.Itoa(len(b)) + " bytes exceeds this session's message size limit of " + strconv.Itoa(longest))
 	}
 	at := len(w.arena)
@@ -280,15 +314,15 @@ func (w *Worker) replacement(slot uint32, b []byte, reported bool) (p codec.Payl
 		return p, err
 	}
 	shown := p.Raw
-	if to := w.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
+	if to := w.slots.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
 		at = len(w.arena)
-		if w.arena, err = w.transcoder.Payload(w.arena, wamp.MsgPack, to, p); err != nil {
+		if w.arena, err = w.transcoding.codec.Payload(w.arena, wamp.MsgPack, to, p); err != nil {
 			return p, err
 		}
 		p.Raw = w.arena[at:len(w.arena):len(w.arena)]
 	}
 	if !reported {
-		w.shown.Payload = shown
+		w.hooks.message.Payload = shown
 	}
 	return p, nil
 }
@@ -304,10 +338,10 @@ func (w *Worker) phrase(v *hook.Verdict) {
 	}
 	if v.Text == "" {
 		what := cannot[wamp.Publish]
-		if w.shown.Kind == hook.Call {
+		if w.hooks.message.Kind == hook.Call {
 			what = cannot[wamp.Call]
 		}
-		v.Text = w.say(what, w.shown.URI, ": ", "rejected by a plugin hook")
+		v.Text = w.say(what, w.hooks.message.URI, ": ", "rejected by a plugin hook")
 	}
 	v.Text = strings.ToValidUTF8(v.Text, "\ufffd")
 	if n := judgedTextMax; len(v.Text) > n {
@@ -320,16 +354,7 @@ func (w *Worker) phrase(v *hook.Verdict) {
 
 // isFaulty counts a message that made a hook fail, and ends its session if there have been too many.
 func (w *Worker) isFaulty(slot uint32) bool {
-	f := w.faults[slot]
-	if w.now-f.since >= faultsTime {
-		f = faults{since: w.now}
-	}
-	f.count++
-	if f.count < faultsMax {
-		if w.faults == nil {
-			w.faults = map[uint32]faults{}
-		}
-		w.faults[slot] = f
+	if !w.hooks.countFault(slot, w.now) {
 		return false
 	}
 	w.abort(slot, wamp.ErrUnavailable, "a plugin hook failed on "+strconv.Itoa(faultsMax)+" messages from this session within "+
@@ -339,20 +364,19 @@ func (w *Worker) isFaulty(slot uint32) bool {
 
 // report tells the log what a hook has said.
 func (w *Worker) report(slot uint32, j *Judge, v *hook.Verdict) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	own := func(text string) string { // the hook's memory, or the message's
 		at := len(w.arena)
 		w.arena = append(w.arena, text...)
 		return wamp.Text(w.arena[at:len(w.arena):len(w.arena)])
 	}
-	w.spread = true
-	w.judgements = append(w.judgements, Judgement{
-		Judge: j.Name, ReportOnly: j.ReportOnly, Failed: v.Failed, Action: v.Action, Kind: w.shown.Kind, Error: own(v.Error), Text: own(v.Text),
-		URI: own(wamp.Text(w.shown.URI)), Session: s.id, Realm: s.realm.Name, AuthID: s.authID,
+	w.hooks.judgements = append(w.hooks.judgements, Judgement{
+		Judge: j.Name, ReportOnly: j.ReportOnly, Failed: v.Failed, Action: v.Action, Kind: w.hooks.message.Kind, Error: own(v.Error), Text: own(v.Text),
+		URI: own(wamp.Text(w.hooks.message.URI)), Session: s.id, Realm: s.realm.Name, AuthID: s.authID,
 	})
-	w.emit(Effect{Kind: FxJudged, Conn: w.receivers[slot].conn, N: int64(len(w.judgements) - 1)})
+	w.emit(Effect{Kind: FxJudged, Conn: w.slots.receivers[slot].conn, N: int64(len(w.hooks.judgements) - 1)})
 }
 
 // Judgement is what an FxJudged tells of, valid until the next Step. No effect has room for it, since each message
 // would pay for that.
-func (w *Worker) Judgement(e *Effect) *Judgement { return &w.judgements[e.N] }
+func (w *Worker) Judgement(e *Effect) *Judgement { return &w.hooks.judgements[e.N] }

@@ -38,10 +38,12 @@ type start struct {
 }
 
 // keeps reports whether this worker needs a subscription even without a subscriber.
-func (w *Worker) keeps(id uint64) bool { return w.histories.Records(id) || w.keeping.count[id] > 0 }
+func (w *Worker) keeps(id uint64) bool {
+	return w.histories.Records(id) || w.recovery.keeping.count[id] > 0
+}
 
 func (w *Worker) isKept(slot uint32, id uint64) bool {
-	_, kept := w.keeping.by[keeper{id, slot}]
+	_, kept := w.recovery.keeping.by[keeper{id, slot}]
 	return kept
 }
 
@@ -51,17 +53,17 @@ func (w *Worker) keepTopic(slot uint32, id uint64) (first bool) {
 		return false
 	}
 	first = w.addKeeper(id)
-	w.keeping.by[keeper{id, slot}] = w.topics[id].key()
+	w.recovery.keeping.by[keeper{id, slot}] = w.topics[id].key()
 	w.chargeSubscribers()
 	return first
 }
 
 // unkeepTopic is called when a session loses a subscription.
 func (w *Worker) unkeepTopic(slot uint32, id uint64) {
-	if len(w.keeping.by) == 0 || !w.isKept(slot, id) {
+	if len(w.recovery.keeping.by) == 0 || !w.isKept(slot, id) {
 		return
 	}
-	delete(w.keeping.by, keeper{id, slot})
+	delete(w.recovery.keeping.by, keeper{id, slot})
 	w.removeKeeper(id)
 	if r := w.readerOf(slot); r != nil {
 		r.Remove(w.now, id)
@@ -69,10 +71,10 @@ func (w *Worker) unkeepTopic(slot uint32, id uint64) {
 }
 
 func (w *Worker) addKeeper(id uint64) (first bool) {
-	if w.keeping.count == nil {
-		w.keeping.by, w.keeping.count = map[keeper]uint64{}, map[uint64]int{}
+	if w.recovery.keeping.count == nil {
+		w.recovery.keeping.by, w.recovery.keeping.count = map[keeper]uint64{}, map[uint64]int{}
 	}
-	if w.keeping.count[id]++; w.keeping.count[id] > 1 {
+	if w.recovery.keeping.count[id]++; w.recovery.keeping.count[id] > 1 {
 		return false
 	}
 	w.proposeKeep(route.OpKeep, w.topics[id])
@@ -80,8 +82,8 @@ func (w *Worker) addKeeper(id uint64) (first bool) {
 }
 
 func (w *Worker) removeKeeper(id uint64) {
-	if w.keeping.count[id]--; w.keeping.count[id] == 0 {
-		delete(w.keeping.count, id)
+	if w.recovery.keeping.count[id]--; w.recovery.keeping.count[id] == 0 {
+		delete(w.recovery.keeping.count, id)
 		w.proposeKeep(route.OpUnkeep, w.topics[id])
 	}
 }
@@ -118,8 +120,8 @@ func (w *Worker) grant(q *waiter, id uint64, barrier uint32) {
 }
 
 func (w *Worker) beginStart(s start) {
-	s.ticket, s.deadline = w.store.Start(w.now), w.now+eventstore.StartTimeout
-	if w.keeping.starts = append(w.keeping.starts, s); len(w.keeping.starts) == 1 {
+	s.ticket, s.deadline = w.recovery.store.Start(w.now), w.now+eventstore.StartTimeout
+	if w.recovery.keeping.starts = append(w.recovery.keeping.starts, s); len(w.recovery.keeping.starts) == 1 {
 		w.timers.add(timer{at: max(w.now, 1), kind: storeTimer})
 	}
 }
@@ -127,11 +129,11 @@ func (w *Worker) beginStart(s start) {
 // finishStarts completes the starts that all reachable sources have confirmed, or whose time is over. Readers get
 // their subscriptions first, so that one position ahead of the SUBSCRIBED messages covers all of them.
 func (w *Worker) finishStarts() {
-	starts, n := w.keeping.starts, 0
+	starts, n := w.recovery.keeping.starts, 0
 	for ; n < min(len(starts), maxStartsPerStep); n++ {
 		s := &starts[n]
 		sameTicket := n > 0 && s.ticket == starts[n-1].ticket && w.now < starts[n-1].deadline
-		if !sameTicket && w.now < s.deadline && !w.store.Started(s.ticket) {
+		if !sameTicket && w.now < s.deadline && !w.recovery.store.Started(s.ticket) {
 			break
 		}
 		if s.fresh == nil {
@@ -146,9 +148,9 @@ func (w *Worker) finishStarts() {
 		w.finishStart(&starts[i])
 	}
 	clear(starts[:n])
-	switch w.keeping.starts = starts[n:]; {
+	switch w.recovery.keeping.starts = starts[n:]; {
 	case n == len(starts):
-		w.keeping.starts = nil
+		w.recovery.keeping.starts = nil
 	case n == maxStartsPerStep:
 		w.wakeStore(w.now)
 	default:

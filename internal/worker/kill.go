@@ -26,7 +26,7 @@ func (w *Worker) onKill(in *Input) {
 
 // awaitGoodbye closes the connection if the client does not answer GOODBYE in time.
 func (w *Worker) awaitGoodbye(slot uint32) {
-	w.timers.add(timer{at: w.now + int64(w.limits.GoodbyeTimeout), kind: goodbyeTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+	w.timers.add(timer{at: w.now + int64(w.limits.GoodbyeTimeout), kind: goodbyeTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 }
 
 // onUnsubscribed takes a subscription from a session, which is told where it announced that it understands
@@ -50,9 +50,9 @@ func (w *Worker) revokeSubscription(slot uint32, id uint64, reason string) {
 }
 
 func (w *Worker) tellUnsubscribed(slot uint32, id uint64, reason string) {
-	if w.sessions[slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation != 0 {
+	if w.slots.sessions[slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation != 0 {
 		at := len(w.arena)
-		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.receivers[slot].serializer, id, reason)
+		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.slots.receivers[slot].serializer, id, reason)
 		w.send(slot, at, true)
 	}
 }
@@ -70,7 +70,7 @@ func (w *Worker) CountSubscribers(subscription uint64) int { return w.local.Coun
 func (w *Worker) AppendSubscribers(dst []uint64, subscription uint64) []uint64 {
 	for _, slot := range w.local.Subscribers(subscription) {
 		if slot != broker.NoSlot {
-			dst = append(dst, w.sessions[slot].id)
+			dst = append(dst, w.slots.sessions[slot].id)
 		}
 	}
 	return dst

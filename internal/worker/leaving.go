@@ -52,11 +52,11 @@ type leavers struct {
 // letLeave ends what a session holds, at once or in steps. False means that the session counts until the
 // steps are done.
 func (w *Worker) letLeave(slot uint32) (done bool) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	held := w.local.Held(broker.Slot(slot))
 	if held+int(s.registered) <= leaveStep {
-		w.ending = slot
-		w.local.RemoveAll(broker.Slot(slot), w.unsubscribeGone)
+		w.callbacks.endingSlot = slot
+		w.local.RemoveAll(broker.Slot(slot), w.callbacks.unsubscribeGone)
 		w.unregisterAll(slot)
 		w.tidy()
 		return true
@@ -66,9 +66,9 @@ func (w *Worker) letLeave(slot uint32) (done bool) {
 		l.subscriptions = make([]heldSubscription, 0, held)
 		watched := s.realm.Cell.Load().Watched
 		w.local.RemoveAll(broker.Slot(slot), func(id uint64, last bool) {
-			h := heldSubscription{id: id, alone: last, kept: len(w.keeping.by) > 0 && w.isKept(slot, id)}
+			h := heldSubscription{id: id, alone: last, kept: len(w.recovery.keeping.by) > 0 && w.isKept(slot, id)}
 			if h.kept {
-				delete(w.keeping.by, keeper{id, slot})
+				delete(w.recovery.keeping.by, keeper{id, slot})
 			}
 			if watched {
 				t := w.topics[id]

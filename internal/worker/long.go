@@ -24,11 +24,11 @@ const (
 // queueUp does not read a session that asks for a second long answer before it has the first: closeCall lets
 // it go on.
 func (w *Worker) queueUp(slot uint32, c *dealer.Call) {
-	if w.caller.FindByID(w.asked[slot]) != nil {
+	if w.caller.FindByID(w.usage.largeQuery[slot]) != nil {
 		c.Waits = true
 		w.pause(slot)
 	}
-	w.asked[slot] = c.ID
+	w.usage.largeQuery[slot] = c.ID
 }
 
 // bill counts an answer that is long against its session's rate.
@@ -36,7 +36,7 @@ func (w *Worker) bill(slot uint32, bytes int) {
 	if bytes < answerBytesPerMessage {
 		return
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	s.lists = true
 	w.holdOwn(slot)
 	q := s.role
@@ -52,7 +52,7 @@ func (w *Worker) bill(slot uint32, bytes int) {
 // holdOwn stops reading from a session while long answers fill its own outbox. If it does not read them, the
 // waiting ends after a time, as for every receiver.
 func (w *Worker) holdOwn(slot uint32) {
-	if s := &w.sessions[slot]; s.state == stateOpen && s.lists {
+	if s := &w.slots.sessions[slot]; s.state == stateOpen && s.lists {
 		w.holdSender(slot, sender{session: s.id, here: true}, slot)
 	}
 }

@@ -21,12 +21,12 @@ type requiredRetain struct {
 
 // retainFirst proposes to retain f, and suspends the session.
 func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, stream *eventstore.Stream) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	at := len(w.arena)
 	w.arena = wire.AppendUnnumbered(w.arena, f)
 	p := w.openProposal(s.realm, proposalKey{}, route.Op{Kind: route.OpRetain, Realm: s.realm.Name, Session: s.id, Element: string(w.arena[at:])})
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
-	p.retain = &requiredRetain{&wait{conn: w.receivers[slot].conn}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
+	p.retain = &requiredRetain{&wait{conn: w.slots.receivers[slot].conn}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
 	w.inquiries.begin(slot, p.retain.wait)
 	s.asking = true
 	w.pause(slot)
@@ -35,7 +35,7 @@ func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, strea
 
 // onRetainApplied delivers or refuses the publication. A retained event is delivered even if its session has ended.
 func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
-	q, r, f := p.waiting[0], p.retain, &w.last
+	q, r, f := p.waiting[0], p.retain, &w.scratch.stored
 	if err := f.Parse(wamp.Octets(p.op.Element)); err != nil {
 		panic("worker: cannot parse a frame that this worker wrote: " + err.Error())
 	}
@@ -81,7 +81,7 @@ func whyNotRetained(reached route.Limit) (uri, why string) {
 
 // awaitLinks pauses a session that has retained an event while a link is full, because every node gets a copy.
 func (w *Worker) awaitLinks(slot uint32) {
-	for n := range w.lagging.Each {
+	for n := range w.peers.lagging.Each {
 		w.pauseForNode(slot, n)
 	}
 }

@@ -92,7 +92,7 @@ func (w *Worker) choose(slot uint32, id uint64, ms uint32) {
 			x.of, x.timed = map[uint32]*choice{}, map[uint64]*latest{}
 		}
 		x.of[slot] = c
-		w.receivers[slot].flags |= choosy
+		w.slots.receivers[slot].flags |= choosy
 	}
 	c.every[id] = int64(ms) * int64(time.Millisecond)
 }
@@ -122,8 +122,8 @@ func (w *Worker) unchoose(slot uint32, id uint64, waiting func(*latest)) {
 
 // stopChoosing forgets what a session has chosen.
 func (w *Worker) stopChoosing(slot uint32) {
-	if w.receivers[slot].flags&choosy != 0 {
-		w.receivers[slot].flags &^= choosy
+	if w.slots.receivers[slot].flags&choosy != 0 {
+		w.slots.receivers[slot].flags &^= choosy
 		delete(w.newest.of, slot) // the timers find nothing
 	}
 }
@@ -151,7 +151,7 @@ func (w *Worker) putsOff(slot uint32, e *broker.Entry, f *wire.Frame) bool {
 		return false
 	}
 	c.take(l)
-	if w.receivers[slot].flags&congested == 0 && w.now >= l.next {
+	if w.slots.receivers[slot].flags&congested == 0 && w.now >= l.next {
 		l.next = w.now + every
 		return false
 	}
@@ -211,7 +211,7 @@ func (w *Worker) latestDue(key uint64) {
 		w.timeLatest(l, l.next)
 	case l.event == nil:
 		delete(c.topics, l.topicKey)
-	case w.receivers[l.slot].flags&congested != 0:
+	case w.slots.receivers[l.slot].flags&congested != 0:
 		w.timeLatest(l, w.now+every)
 	default:
 		x.ripe = append(x.ripe, l)
@@ -224,11 +224,11 @@ func (w *Worker) latestDue(key uint64) {
 func (w *Worker) sendRipe() {
 	x := &w.newest
 	slices.SortFunc(x.ripe, func(a, b *latest) int {
-		return cmp.Or(cmp.Compare(a.event.number, b.event.number), cmp.Compare(a.id, b.id), cmp.Compare(w.receivers[a.slot].serializer, w.receivers[b.slot].serializer))
+		return cmp.Or(cmp.Compare(a.event.number, b.event.number), cmp.Compare(a.id, b.id), cmp.Compare(w.slots.receivers[a.slot].serializer, w.slots.receivers[b.slot].serializer))
 	})
 	for ripe := x.ripe; len(ripe) > 0; {
 		first, n := ripe[0], 1
-		for n < len(ripe) && ripe[n].event == first.event && ripe[n].id == first.id && w.receivers[ripe[n].slot].serializer == w.receivers[first.slot].serializer {
+		for n < len(ripe) && ripe[n].event == first.event && ripe[n].id == first.id && w.slots.receivers[ripe[n].slot].serializer == w.slots.receivers[first.slot].serializer {
 			n++
 		}
 		w.sendWaiting(ripe[:n])
@@ -239,24 +239,25 @@ func (w *Worker) sendRipe() {
 }
 
 func (w *Worker) sendWaiting(to []*latest) {
-	f := &w.last
+	f := &w.scratch.stored
 	if f.Parse(to[0].event.frame) != nil {
 		panic("worker: cannot parse a pending event")
 	}
-	sub, s := w.topics[to[0].id], w.receivers[to[0].slot].serializer
-	a, from := audience{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].id}, limit: math.MaxUint32, serializer: s}, len(w.conns)
+	sub, s := w.topics[to[0].id], w.slots.receivers[to[0].slot].serializer
+	a, from := audience{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].id}, limit: math.MaxUint32, serializer: s}, len(w.fanout.conns)
 	for _, l := range to {
-		if w.sessions[l.slot].state != stateOpen { // since a moment ago
+		if w.slots.sessions[l.slot].state != stateOpen { // since a moment ago
 			continue
 		}
-		r := &w.receivers[l.slot]
-		w.conns = append(w.conns, r.conn)
+		r := &w.slots.receivers[l.slot]
+		w.fanout.conns = append(w.fanout.conns, r.conn)
 		a.limit = min(a.limit, r.maxMessage)
 		if c := w.newest.of[l.slot]; c != nil {
 			c.take(l)
 		}
 	}
-	if a.conns, w.formed = w.conns[from:], 0; len(a.conns) > 0 {
+	w.transcoding.nextEvent()
+	if a.conns = w.fanout.conns[from:]; len(a.conns) > 0 {
 		w.sendEvents(f, sub.realm, &a)
 	}
 }

@@ -27,18 +27,18 @@ func (w *Worker) streamOf(slot uint32, o *codec.Options) (stream *eventstore.Str
 	case len(o.Stream) == 0 || len(o.Stream) > maxStreamNameBytes || o.StreamNumber > wamp.MaxID:
 		return nil, "options.x_once must be [stream, n] with a random stream name of 1 to 128 bytes and n up to 2^53"
 	}
-	p := w.publishers[slot]
+	p := w.recovery.publishers[slot]
 	if p == nil {
-		if w.publishers == nil {
-			w.publishers = map[uint32]*publisher{}
+		if w.recovery.publishers == nil {
+			w.recovery.publishers = map[uint32]*publisher{}
 		}
 		p = &publisher{}
-		w.publishers[slot] = p
+		w.recovery.publishers[slot] = p
 	}
 	if p.name != string(o.Stream) {
 		p.name = string(o.Stream)
 		if p.last = p.continued[p.name]; p.last == nil {
-			p.last = w.store.Stream(w.sessions[slot].scope(false), o.Stream)
+			p.last = w.recovery.store.Stream(w.slots.sessions[slot].scope(false), o.Stream)
 		}
 	}
 	if o.Has&codec.OptAfter == 0 {
@@ -47,7 +47,7 @@ func (w *Worker) streamOf(slot uint32, o *codec.Options) (stream *eventstore.Str
 	if p.continued[p.name] == nil && len(p.continued) >= maxContinuedStreams {
 		return nil, "this session has reached the limit of 64 streams with options.x_after; use one stream per client"
 	}
-	if err := w.store.Continue(w.now, p.last, o.After); err != nil {
+	if err := w.recovery.store.Continue(w.now, p.last, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"
 	}
 	if p.continued == nil {

@@ -27,7 +27,7 @@ func (w *Worker) refuseOversized(slot uint32, m *codec.Message) {
 // on, it ends what the message begins or answers.
 func (w *Worker) onUnreadable(slot uint32, m *codec.Message, err error) {
 	var syntax *codec.SyntaxError
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if s.state != stateOpen || !errors.As(err, &syntax) || !syntax.Alone() || s.realm.Strict && !syntax.Deep() || m.Request == 0 {
 		w.violate(slot, err.Error())
 		return
@@ -62,7 +62,7 @@ func (w *Worker) refuse(slot uint32, m *codec.Message, uri, text string) bool {
 	case wamp.Error: // it is news all the same
 		m.Pass, m.Payload = codec.Pass{}, codec.Payload{}
 		if uri == wamp.ErrInvalidArgument {
-			_, m.Payload = codec.AppendPayload(nil, w.receivers[slot].serializer, []any{text}, nil)
+			_, m.Payload = codec.AppendPayload(nil, w.slots.receivers[slot].serializer, []any{text}, nil)
 		}
 		if len(m.URI) == 0 {
 			m.URI = wamp.Octets(uri)
@@ -87,7 +87,7 @@ func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
 	if w.furtherCall(slot, m) || !w.sequential(slot, m) {
 		return
 	}
-	if s := &w.sessions[slot]; m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
+	if s := &w.slots.sessions[slot]; m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
 		s.progressive = max(s.progressive, m.Request) // the parts that follow are too late
 	}
 	w.fail(slot, wamp.Call, m.Request, uri, text)

@@ -88,7 +88,7 @@ func (w *Worker) patience() int64 { return 10 * int64(w.limits.PauseMax) }
 
 // reads says that a session has read of its backlog within its patience.
 func (w *Worker) reads(slot uint32) bool {
-	at := w.sessions[slot].readAt
+	at := w.slots.sessions[slot].readAt
 	return at != 0 && w.now-at < w.patience()
 }
 
@@ -96,7 +96,7 @@ func (w *Worker) reads(slot uint32) bool {
 // lives elsewhere.
 func (w *Worker) hold(receiver uint32, f *wire.Frame, slot uint32, node route.NodeSlot) {
 	// the node itself does not wait
-	if w.receivers[receiver].flags&(congested|slow) != congested || receiver == slot || f.From.Session == 0 {
+	if w.slots.receivers[receiver].flags&(congested|slow) != congested || receiver == slot || f.From.Session == 0 {
 		return
 	}
 	w.holdSender(receiver, sender{session: f.From.Session, node: node, here: slot != noSlot}, slot)
@@ -105,7 +105,7 @@ func (w *Worker) hold(receiver uint32, f *wire.Frame, slot uint32, node route.No
 // holdSender makes a sender wait for a receiver if that is congested and not slow. slot is the sender's
 // place, noSlot if it lives elsewhere.
 func (w *Worker) holdSender(receiver uint32, from sender, slot uint32) {
-	if w.receivers[receiver].flags&(congested|slow) != congested {
+	if w.slots.receivers[receiver].flags&(congested|slow) != congested {
 		return
 	}
 	e, joined := w.pauses.join(receiverKey(receiver), from)
@@ -114,19 +114,19 @@ func (w *Worker) holdSender(receiver uint32, from sender, slot uint32) {
 	}
 	if e.until == 0 {
 		e.until = w.now + int64(w.limits.PauseMax)
-		if w.receivers[receiver].flags&nearly != 0 {
+		if w.slots.receivers[receiver].flags&nearly != 0 {
 			e.until = w.now + w.lastPatience()
 		}
 		if w.reads(receiver) {
-			e.until = max(e.until, w.sessions[receiver].readAt+w.patience())
+			e.until = max(e.until, w.slots.sessions[receiver].readAt+w.patience())
 		}
-		w.timers.add(timer{at: e.until, kind: episodeTimer, slot: receiver, key: uint64(w.receivers[receiver].conn)})
+		w.timers.add(timer{at: e.until, kind: episodeTimer, slot: receiver, key: uint64(w.slots.receivers[receiver].conn)})
 	}
 	if slot != noSlot {
 		w.pause(slot)
 	} else {
 		w.sendPressure(&e.held[len(e.held)-1], pressureOn)
-		if w.reads(receiver) || w.receivers[receiver].flags&nearly != 0 {
+		if w.reads(receiver) || w.slots.receivers[receiver].flags&nearly != 0 {
 			w.sendPressure(&e.held[len(e.held)-1], pressureStill)
 		}
 	}
@@ -135,7 +135,7 @@ func (w *Worker) holdSender(receiver uint32, from sender, slot uint32) {
 // pauseForNode makes a session wait for a node's link. While the link has a path it drains, so a full link
 // means backpressure, never loss. Without a path no session waits (onNodeLost).
 func (w *Worker) pauseForNode(slot uint32, node uint8) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if s.state != stateOpen {
 		return
 	}
@@ -157,8 +157,8 @@ func (w *Worker) linkPatience() int64 { return 2 * w.patience() }
 
 // timeNode sets the one timer that a node has: a link may be full and drain a thousand times while it runs.
 func (w *Worker) timeNode(node uint8, at int64) {
-	if !w.timed.Has(node) {
-		w.timed.Add(node)
+	if !w.peers.timed.Has(node) {
+		w.peers.timed.Add(node)
 		w.timers.add(timer{at: at, kind: nodeTimer, key: uint64(node)})
 	}
 }
@@ -166,14 +166,13 @@ func (w *Worker) timeNode(node uint8, at int64) {
 // nodeEpisodeOver ends the waiting for a node whose link has not moved for so long: events that do not fit
 // its window are dropped and counted.
 func (w *Worker) nodeEpisodeOver(node uint8) {
-	w.timed.Remove(node)
+	w.peers.timed.Remove(node)
 	switch e := w.pauses.episodes[nodeKey(node)]; {
 	case e == nil:
 	case w.now < e.until: // there was progress, or it is a later episode
 		w.timeNode(node, e.until)
 	default:
-		w.lagging.Remove(node)
-		w.stuck.Add(node)
+		w.peers.linkStuck(node)
 		w.stats.StuckNodes++
 		w.release(nodeKey(node))
 	}
@@ -196,21 +195,21 @@ func (w *Worker) release(r receiverKey) {
 }
 
 func (w *Worker) pause(slot uint32) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	s.pauses++
 	if !s.paused {
 		s.paused = true
 		w.stats.Pauses++
-		w.emit(Effect{Kind: FxPause, Conn: w.receivers[slot].conn})
+		w.emit(Effect{Kind: FxPause, Conn: w.slots.receivers[slot].conn})
 	}
 }
 
 func (w *Worker) unpause(slot uint32, n uint16) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	s.pauses -= min(n, s.pauses)
 	if s.paused && s.pauses == 0 {
 		s.paused = false
-		w.emit(Effect{Kind: FxResume, Conn: w.receivers[slot].conn})
+		w.emit(Effect{Kind: FxResume, Conn: w.slots.receivers[slot].conn})
 	}
 }
 
@@ -223,7 +222,7 @@ const (
 
 // sendPressure tells the worker of a sender to wait, to wait on or to go on.
 func (w *Worker) sendPressure(to *sender, level uint8) {
-	f := &w.reply
+	f := &w.scratch.reply
 	f.Kind, f.Session, f.Level = wire.Pressure, to.session, level
 	if to.node != 0 {
 		w.forwardTo(uint8(to.node), w.encode(f))
@@ -239,15 +238,15 @@ func (w *Worker) onPressureFrame(f *wire.Frame) {
 	if !ok {
 		return
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	switch {
 	case f.Level == pressureStill && s.remotePause > 0:
 		s.pausedUntil = w.now + w.patience()
-		w.timers.add(timer{at: s.pausedUntil, kind: pauseTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+		w.timers.add(timer{at: s.pausedUntil, kind: pauseTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 	case f.Level != pressureOff && s.remotePause < 1<<15:
 		s.remotePause++
 		s.pausedUntil = max(s.pausedUntil, w.now+int64(w.limits.PauseMax))
-		w.timers.add(timer{at: s.pausedUntil, kind: pauseTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+		w.timers.add(timer{at: s.pausedUntil, kind: pauseTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 		w.pause(slot)
 	case f.Level == pressureOff && s.remotePause > 0:
 		s.remotePause--
@@ -256,7 +255,7 @@ func (w *Worker) onPressureFrame(f *wire.Frame) {
 }
 
 func (w *Worker) remotePauseOver(slot uint32) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if n := s.remotePause; n > 0 && w.now >= s.pausedUntil {
 		s.remotePause = 0
 		w.unpause(slot, n)
@@ -265,7 +264,7 @@ func (w *Worker) remotePauseOver(slot uint32) {
 
 // progressed gives a receiver that reads, if slowly, more time: only one that is stuck is not waited for.
 func (w *Worker) progressed(slot uint32) {
-	w.sessions[slot].readAt = w.now
+	w.slots.sessions[slot].readAt = w.now
 	w.waitOn(slot, w.patience())
 }
 
@@ -292,11 +291,11 @@ func (w *Worker) waitOn(slot uint32, patience int64) {
 func (w *Worker) episodeOver(slot uint32) {
 	e := w.pauses.episodes[receiverKey(slot)]
 	if e != nil && w.now < e.until { // there was progress
-		w.timers.add(timer{at: e.until, kind: episodeTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+		w.timers.add(timer{at: e.until, kind: episodeTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 		return
 	}
 	if e != nil {
-		w.receivers[slot].flags |= slow
+		w.slots.receivers[slot].flags |= slow
 		w.stats.SlowSessions++
 		w.release(receiverKey(slot))
 	}
@@ -304,7 +303,7 @@ func (w *Worker) episodeOver(slot uint32) {
 
 // notSlow notes that a receiver is no longer slow: those who send to it wait for it again.
 func (w *Worker) notSlow(slot uint32) {
-	if r := &w.receivers[slot]; r.flags&slow != 0 {
+	if r := &w.slots.receivers[slot]; r.flags&slow != 0 {
 		r.flags &^= slow
 		w.stats.SlowSessions--
 	}
@@ -313,14 +312,14 @@ func (w *Worker) notSlow(slot uint32) {
 // recovered notes that the session does not hold up its senders any more.
 func (w *Worker) recovered(slot uint32) {
 	w.notSlow(slot)
-	w.receivers[slot].flags &= choosy | resumes
+	w.slots.receivers[slot].flags &= choosy | resumes
 }
 
 // receiverGone lets go of a session that ends, in both roles.
 func (w *Worker) receiverGone(slot uint32) {
 	w.release(receiverKey(slot))
 	w.recovered(slot)
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	s.remotePause = 0
 	w.unpause(slot, s.pauses)
 }
@@ -328,10 +327,10 @@ func (w *Worker) receiverGone(slot uint32) {
 // onPressure takes the outbox's level. At the bound the policy decides about events; a reply that does not
 // fit ends the session in any case, for replies are never dropped.
 func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
-	r := &w.receivers[slot]
+	r := &w.slots.receivers[slot]
 	switch level {
 	case 0:
-		w.sessions[slot].lists = false
+		w.slots.sessions[slot].lists = false
 		w.recovered(slot)
 		w.release(receiverKey(slot))
 	case 1:
@@ -345,14 +344,14 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 	case 6: // the node itself is still writing: whether the session reads will show
 		w.waitOn(slot, int64(w.limits.PauseMax))
 	case 5:
-		if s := w.sessions[slot].state; s != stateClosing {
+		if s := w.slots.sessions[slot].state; s != stateClosing {
 			w.abort(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
 				"messages, and this session's was the largest; send it again later, or split it into "+
 				"smaller messages")
 		}
 	case 2:
 		r.flags |= congested
-		if w.sessions[slot].state == stateClosing {
+		if w.slots.sessions[slot].state == stateClosing {
 			return // what is queued is being flushed
 		}
 		if w.limits.SlowConsumer == Drop && !urgent && !w.outboxDropped(slot) {
@@ -377,12 +376,9 @@ func (w *Worker) onNodePaused(node route.NodeSlot, on bool) {
 		if e := w.pauses.episodes[nodeKey(uint8(node))]; e != nil {
 			e.until = w.now + w.linkPatience()
 		}
-		if !w.lost.Has(uint8(node)) && !w.stuck.Has(uint8(node)) {
-			w.lagging.Add(uint8(node))
-		}
+		w.peers.linkFull(uint8(node))
 		return
 	}
-	w.lagging.Remove(uint8(node))
-	w.stuck.Remove(uint8(node))
+	w.peers.linkDrained(uint8(node))
 	w.release(nodeKey(uint8(node)))
 }

@@ -38,7 +38,7 @@ const (
 // furtherCall handles a CALL whose request id is not new (PCI-05 to PCI-08); false says that it is, as far as
 // this goes. A first part that has waited for an authorizer looks like a further one, and must not come here.
 func (w *Worker) furtherCall(slot uint32, m *codec.Message) bool {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	known := s.progressive
 	if s.realm.Strict && s.roles.CallerFeatures&wamp.FeatureProgressiveCallInvocations != 0 {
 		known = s.lastRequest
@@ -61,7 +61,7 @@ func (w *Worker) furtherCall(slot uint32, m *codec.Message) bool {
 // continueCall sends the next part of a call where the first went. Its options but for progress are not
 // looked at (PCI-09).
 func (w *Worker) continueCall(c *dealer.Call, m *codec.Message) {
-	f := &w.request
+	f := &w.scratch.request
 	if f.Parse(headOf(w.caller.Noted(c))) != nil {
 		panic("worker: a progressive call without a head")
 	}
@@ -69,7 +69,7 @@ func (w *Worker) continueCall(c *dealer.Call, m *codec.Message) {
 		w.stats.ProgressLate++ // another call's (PCI-06)
 		return
 	}
-	if w.judges != nil && !w.mayContinue(c, m) {
+	if w.hooks.active != nil && !w.mayContinue(c, m) {
 		return
 	}
 	more := m.Options.Has&codec.OptProgress != 0 && m.Options.Progress
@@ -92,7 +92,7 @@ func (w *Worker) beginProgressive(c *dealer.Call, f *wire.Frame) bool {
 	f.Payload = payload
 	head := w.arena[at:]
 	w.arena = w.arena[:at]
-	if len(head) > progressiveHeadMax || w.sessions[c.Caller].kept > progressiveSessionMax {
+	if len(head) > progressiveHeadMax || w.slots.sessions[c.Caller].kept > progressiveSessionMax {
 		return false
 	}
 	binary.LittleEndian.PutUint32(head, uint32(len(head)-noteLengthBytes))
@@ -105,14 +105,14 @@ func (w *Worker) note(c *dealer.Call, b []byte) bool {
 		return false
 	}
 	c.Kept += uint32(len(b))
-	w.sessions[c.Caller].kept += uint32(len(b))
+	w.slots.sessions[c.Caller].kept += uint32(len(b))
 	return true
 }
 
 // letGo is what follows for its caller when a call ends, or as much of it as has waited: keep is what is
 // still kept.
 func (w *Worker) letGo(c *dealer.Call, keep uint32) {
-	w.sessions[c.Caller].kept -= c.Kept - keep
+	w.slots.sessions[c.Caller].kept -= c.Kept - keep
 	c.Kept = keep
 	if c.Waits {
 		c.Waits = false
@@ -152,7 +152,7 @@ func (w *Worker) accepted(id uint64) {
 	note := w.caller.Noted(c)
 	head := headOf(note)
 	w.letGo(c, uint32(noteLengthBytes+len(head)))
-	f := &w.request
+	f := &w.scratch.request
 	for rest := note[noteLengthBytes+len(head):]; len(rest) > 0; {
 		n := int(binary.LittleEndian.Uint32(rest))
 		p := codec.Payload{N: rest[noteLengthBytes+1], Raw: rest[waitingHeadBytes : waitingHeadBytes+n]}
@@ -200,12 +200,12 @@ func (w *Worker) invokeFurther(f *wire.Frame, node route.NodeSlot) {
 	slot := uint32(v.Callee)
 	uri, why := w.sendInvocation(v, f)
 	if uri == "" {
-		if w.receivers[slot].flags != 0 {
+		if w.slots.receivers[slot].flags != 0 {
 			w.hold(slot, f, w.slotOf(f, node), node)
 		}
 		return
 	}
-	was, what := w.callee.Cancel(v, wamp.KillNoWait, w.sessions[slot].interruptible())
+	was, what := w.callee.Cancel(v, wamp.KillNoWait, w.slots.sessions[slot].interruptible())
 	if what == dealer.Interrupt {
 		w.interrupt(slot, was.ID, wamp.KillNoWait)
 	}

@@ -154,7 +154,7 @@ func (w *Worker) onApplied(in *Input) {
 
 // leaveAll takes back what a session that ends has not been told yet, the oldest first.
 func (w *Worker) leaveAll(slot uint32) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	waits := w.proposals.of[slot]
 	delete(w.proposals.of, slot)
 	if waits.registrations == 0 {
@@ -183,6 +183,6 @@ func parseBarrier(o *codec.Options) (uint32, bool) {
 }
 
 func (w *Worker) stillThere(q *waiter) bool {
-	s := &w.sessions[q.slot]
+	s := &w.slots.sessions[q.slot]
 	return s.state == stateOpen && s.id == q.session
 }

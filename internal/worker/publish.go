@@ -16,7 +16,7 @@ const noSlot = ^uint32(0)
 // onPublish routes one publication: to the receivers of this worker, once to each other worker and once to
 // each other node that has any. Nobody passes it on further.
 func (w *Worker) onPublish(slot uint32, m *codec.Message) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	o := &m.Options
 	// it has to be announced (PPT-02)
 	if passesThrough(o) && s.roles.PublisherFeatures&wamp.FeaturePayloadPassthru == 0 {
@@ -50,16 +50,16 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.failPublish(slot, m, acknowledge, wamp.ErrDiscloseMeDisallowed, "")
 		return
 	}
-	if w.judges != nil && !w.mayPublish(slot, m, acknowledge) {
+	if w.hooks.active != nil && !w.mayPublish(slot, m, acknowledge) {
 		return
 	}
-	f := &w.request
+	f := &w.scratch.request
 	f.Kind = wire.Publish
 	f.Flags = publishFlags(o, disclose || named)
 	f.Realm, f.URI = wamp.Octets(s.realm.Name), m.URI
 	f.ID = w.randomID()
 	f.From = s.publisher(f.Flags)
-	f.Serializer, f.Pass, f.Payload = w.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
 	f.Filter.Has = 0
 	if o.Has&codec.OptFilters != 0 {
 		f.Filter = filterOf(o)
@@ -74,8 +74,8 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	w.number(f, to)
 	w.stats.Published++
 	// Authorizers and hooks may decide each message anew.
-	if w.deliver(f, s.realm, to, slot, 0) && plainMessage(m) && s.role.Authorizer == nil && w.judges == nil {
-		w.streak.begin(slot, s.realm, x, m.URI, to)
+	if w.deliver(f, s.realm, to, slot, 0) && plainMessage(m) && s.role.Authorizer == nil && w.hooks.active == nil {
+		w.fanout.streak.begin(slot, s.realm, x, m.URI, to)
 	}
 	w.handOver(f, to, slot)
 	if f.Flags&wire.FlagRetain != 0 {
@@ -89,8 +89,8 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 
 // number gives a publication of this worker the next number. The frame carries it only if the topic is kept.
 func (w *Worker) number(f *wire.Frame, to *matches) {
-	if f.Number = w.store.Next(); len(to.kept) > 0 {
-		source := w.store.Source()
+	if f.Number = w.recovery.store.Next(); len(to.kept) > 0 {
+		source := w.recovery.store.Source()
 		f.Flags, f.Node, f.Worker = f.Flags|wire.FlagNumbered, source.Node, source.Worker
 	}
 }
@@ -128,7 +128,7 @@ func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 	}
 	if slot != noSlot {
 		for n := range to.nodes.Each {
-			if w.lagging.Has(n) {
+			if w.peers.lagging.Has(n) {
 				w.pauseForNode(slot, n)
 			}
 		}
@@ -144,7 +144,7 @@ func (w *Worker) buffer(f *wire.Frame, frame []byte, keys []uint64) {
 		void.Flags, void.Pass, void.Payload = f.Flags|wire.FlagVoid, codec.Pass{}, codec.Payload{}
 		frame = w.encode(&void)
 	}
-	w.store.Append(w.now, frame, keys)
+	w.recovery.store.Append(w.now, frame, keys)
 }
 
 // failPublish answers a PUBLISH that wants an answer; others fail in silence (PUB-04).
@@ -156,8 +156,8 @@ func (w *Worker) failPublish(slot uint32, m *codec.Message, acknowledge bool, ur
 
 // onPublishFrame delivers to this worker's receivers what a session of another worker published.
 func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
-	if w.streak.frameGoesOn(f) {
-		w.sendAll(f, w.streak.realm, w.streak.to)
+	if w.fanout.streak.frameGoesOn(f) {
+		w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to)
 		return
 	}
 	realm := w.config.Realms.Get(wamp.Text(f.Realm))
@@ -174,7 +174,7 @@ func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
 		to = w.cache.lookup(x, f.URI)
 	}
 	if w.deliver(f, realm, to, noSlot, node) && plainFrame(f) {
-		w.streak.begin(noSlot, realm, x, f.URI, to)
+		w.fanout.streak.begin(noSlot, realm, x, f.URI, to)
 	}
 }
 

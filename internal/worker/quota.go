@@ -27,9 +27,35 @@ type quota struct {
 	cost, ahead         int64  // of a message, and what a session may be ahead; ns, 0: there is no rate
 }
 
+// usage tracks resource use that only a few sessions need tracked, so it takes no space in session. Only open sessions
+// have entries.
+type usage struct {
+	tableBytes  map[uint32]int    // by slot; see Worker.holding
+	heldSince   map[uint32]int64  // by slot: since when the session is throttled without catching up
+	largeQuery  map[uint32]uint64 // by slot: the last call with a large response, which may have ended
+	subscribers int               // of the whole worker, as last charged to the budget of the tables
+}
+
+func (u *usage) init() {
+	u.tableBytes, u.heldSince, u.largeQuery = map[uint32]int{}, map[uint32]int64{}, map[uint32]uint64{}
+}
+
+// addTableBytes updates a session's table memory if that is being tracked.
+func (u *usage) addTableBytes(slot uint32, bytes int) {
+	if _, tracked := u.tableBytes[slot]; tracked {
+		u.tableBytes[slot] += bytes
+	}
+}
+
+func (u *usage) forget(slot uint32) {
+	delete(u.tableBytes, slot)
+	delete(u.heldSince, slot)
+	delete(u.largeQuery, slot)
+}
+
 // quotaOf is the quota of a role, made when its first session comes.
 func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *quota {
-	q := w.quotas[r]
+	q := w.authz.quotas[r]
 	if q == nil {
 		node := route.SessionLimits{
 			Subscriptions: w.limits.Subscriptions, Registrations: w.limits.Registrations, Calls: w.limits.Calls,
@@ -47,7 +73,7 @@ func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *quota {
 			q.cost = max(1, int64(time.Second)/int64(q.Rate))
 			q.ahead = q.cost * int64(max(q.Burst, 2*tableWeight))
 		}
-		w.quotas[r] = q
+		w.authz.quotas[r] = q
 	}
 	return q
 }
@@ -57,7 +83,7 @@ func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *quota {
 // buffers tell the client to be slower. If there is a grace, a session that is held up for all of it without
 // catching up once is closed, and charge returns false.
 func (w *Worker) charge(slot uint32, t wamp.MessageType) bool {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	q := s.role
 	if q.cost == 0 {
 		return true
@@ -66,7 +92,7 @@ func (w *Worker) charge(slot uint32, t wamp.MessageType) bool {
 		s.due = w.now
 		if s.behind {
 			s.behind = false
-			delete(w.heldSince, slot)
+			delete(w.usage.heldSince, slot)
 		}
 	}
 	switch t {
@@ -89,12 +115,12 @@ func (w *Worker) charge(slot uint32, t wamp.MessageType) bool {
 
 // throttle does not read a session until it is less ahead of its rate.
 func (w *Worker) throttle(slot uint32) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	ahead := s.role.ahead
 	s.throttled = true
 	w.stats.Throttled++
 	w.pause(slot)
-	w.timers.add(timer{at: s.due - ahead + min(rateSlice, ahead/2), kind: rateTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+	w.timers.add(timer{at: s.due - ahead + min(rateSlice, ahead/2), kind: rateTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 }
 
 // outlasts says whether a session that is to be held up has been held up for the whole grace.
@@ -103,17 +129,17 @@ func (w *Worker) outlasts(slot uint32) bool {
 	if grace <= 0 {
 		return false
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if !s.behind {
 		s.behind = true
-		w.heldSince[slot] = w.now
+		w.usage.heldSince[slot] = w.now
 	}
-	return w.now-w.heldSince[slot] >= grace
+	return w.now-w.usage.heldSince[slot] >= grace
 }
 
 // caughtUp reads a session again that was held up for its rate.
 func (w *Worker) caughtUp(slot uint32) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if s.state != stateOpen || !s.throttled {
 		return
 	}

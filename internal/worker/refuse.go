@@ -92,7 +92,7 @@ func (w *Worker) nameOf(c *dealer.Call) []byte {
 		return nil
 	}
 	for i := range w.procedures {
-		if p := &w.procedures[i]; p.r != nil && p.r.ID == c.Registration && p.realm == w.sessions[c.Caller].realm {
+		if p := &w.procedures[i]; p.r != nil && p.r.ID == c.Registration && p.realm == w.slots.sessions[c.Caller].realm {
 			return wamp.Octets(p.r.Procedure)
 		}
 	}

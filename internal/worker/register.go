@@ -135,7 +135,7 @@ func parseOwner(o *codec.Options) (hash string, ok bool) {
 // onRegister asks the tables. REGISTERED precedes the first INVOCATION, since the session can be called only
 // from then on (CAL-07).
 func (w *Worker) onRegister(slot uint32, m *codec.Message) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	refuse := func(uri, why string) { w.deny(slot, m, uri, why) }
 	o := &m.Options
 	match, ok := parseMatch(o)
@@ -222,7 +222,7 @@ func (w *Worker) mayDecide(s *session, match wamp.Match, uri string) bool {
 	if s.role.Rules == nil {
 		return s.role.Authorizer != nil
 	}
-	v := w.verdicts.of(verdictKey{s.role.Rules, auth.Register, match, uri})
+	v := w.authz.verdicts.of(verdictKey{s.role.Rules, auth.Register, match, uri})
 	return v.Allowed || v.Silent && s.role.Authorizer != nil
 }
 
@@ -253,7 +253,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		}
 		return
 	}
-	s := &w.sessions[q.slot]
+	s := &w.slots.sessions[q.slot]
 	w.awaited(q.slot, route.OpRegister, p.op.Barrier)
 	if in.Err != "" {
 		why := whyNotRegistered(&p.op, in.Err)
@@ -276,10 +276,10 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			id: in.ID, uri: p.op.URI, slot: q.slot, match: p.op.Match,
 			concurrency: p.op.Concurrency, discloseCaller: p.op.DiscloseCaller, forwardTimeout: p.op.ForwardTimeout,
 		})
-		w.addHolding(q.slot, p.bytes)
+		w.usage.addTableBytes(q.slot, p.bytes)
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendRegistered(w.arena, w.receivers[q.slot].serializer, q.request, in.ID)
+	w.arena = codec.AppendRegistered(w.arena, w.slots.receivers[q.slot].serializer, q.request, in.ID)
 	w.send(q.slot, at, true)
 }
 
@@ -292,7 +292,7 @@ func (w *Worker) onUnregister(slot uint32, m *codec.Message) {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnregistered(w.arena, w.receivers[slot].serializer, m.Request)
+	w.arena = codec.AppendUnregistered(w.arena, w.slots.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
 	w.unregister(slot, x)
 }
@@ -308,33 +308,33 @@ func (w *Worker) onRevoked(in *Input) {
 	if x == nil {
 		return // the session has given it back itself
 	}
-	w.removeRegistration(&w.sessions[slot], x)
+	w.removeRegistration(&w.slots.sessions[slot], x)
 	w.tellRevoked(slot, in.ID, in.Err)
 }
 
 func (w *Worker) tellRevoked(slot uint32, registration uint64, reason string) {
-	if w.sessions[slot].roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 {
+	if w.slots.sessions[slot].roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnregisteredRevoked(w.arena, w.receivers[slot].serializer, registration, reason)
+	w.arena = codec.AppendUnregisteredRevoked(w.arena, w.slots.receivers[slot].serializer, registration, reason)
 	w.send(slot, at, true)
 }
 
 func (w *Worker) removeRegistration(s *session, x *registration) registration {
-	w.addHolding(x.slot, -x.cost(s.realm))
+	w.usage.addTableBytes(x.slot, -x.cost(s.realm))
 	return w.registrations.remove(s, x)
 }
 
 func (w *Worker) unregister(slot uint32, x *registration) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	gone := w.removeRegistration(s, x)
 	w.propose(route.Op{Kind: route.OpUnregister, Realm: s.realm.Name, Match: gone.match, URI: gone.uri, Session: s.id}, 0)
 }
 
 // unregisterAll takes everything that the session registered, the newest first.
 func (w *Worker) unregisterAll(slot uint32) {
-	for w.sessions[slot].registrations != 0 {
-		w.unregister(slot, &w.registrations.all[w.sessions[slot].registrations])
+	for w.slots.sessions[slot].registrations != 0 {
+		w.unregister(slot, &w.registrations.all[w.slots.sessions[slot].registrations])
 	}
 }

@@ -50,7 +50,7 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 	if len(w.replayed.known) == 0 {
 		return false
 	}
-	_, known := w.replayed.known[replayKey{w.sessions[slot].id, subscription, publication}]
+	_, known := w.replayed.known[replayKey{w.slots.sessions[slot].id, subscription, publication}]
 	return known
 }
 
@@ -58,12 +58,12 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 // for a repeated SUBSCRIBE: the session's earlier listeners still need the live copy of an event that is on its way.
 func (w *Worker) replay(slot uint32, id uint64, added bool) {
 	sub := w.topics[id]
-	s := &w.sessions[slot]
-	w.retained = sub.realm.Retained().AppendFor(w.retained[:0], broker.Key{Match: sub.match, Topic: sub.topic}, s.id, s.authID, s.authRole)
+	s := &w.slots.sessions[slot]
+	w.scratch.retained = sub.realm.Retained().AppendFor(w.scratch.retained[:0], broker.Key{Match: sub.match, Topic: sub.topic}, s.id, s.authID, s.authRole)
 	start := len(w.arena)
-	for i, e := range w.retained {
+	for i, e := range w.scratch.retained {
 		if i >= replayMax || len(w.arena)-start > replayBytesMax {
-			w.stats.RetainedCut += uint64(len(w.retained) - i)
+			w.stats.RetainedCut += uint64(len(w.scratch.retained) - i)
 			break
 		}
 		if added {
@@ -71,32 +71,32 @@ func (w *Worker) replay(slot uint32, id uint64, added bool) {
 		}
 		w.sendRetained(slot, id, sub.match, e)
 	}
-	clear(w.retained)
+	clear(w.scratch.retained)
 }
 
 func (w *Worker) sendRetained(slot uint32, id uint64, match wamp.Match, e *broker.RetainedEvent) {
-	f, r := &w.last, &w.receivers[slot]
+	f, r := &w.scratch.stored, &w.slots.receivers[slot]
 	if f.Parse(wamp.Octets(e.Body)) != nil {
 		w.stats.BadFrames++
 		return
 	}
-	p, pass, err := w.carryAll(f, r.serializer)
+	p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest)
 	if err != nil {
 		w.stats.EventsUncarriable++
 		w.tellUncarried(f, err)
 		return
 	}
 	w.describeEvent(f, match)
-	w.event.Retained, w.event.Pass = true, pass
+	w.fanout.event.Retained, w.fanout.event.Pass = true, pass
 	at := len(w.arena)
-	w.arena = codec.AppendEvent(w.arena, r.serializer, id, f.ID, &w.event, p)
+	w.arena = codec.AppendEvent(w.arena, r.serializer, id, f.ID, &w.fanout.event, p)
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) {
 		w.arena = w.arena[:at]
 		w.stats.EventsTooLarge++
 		return
 	}
 	w.stats.Events++
-	w.countersOf(w.sessions[slot].realm).Events++
+	w.countersOf(w.slots.sessions[slot].realm).Events++
 	w.send(slot, at, false)
 	if r.flags&choosy != 0 {
 		w.sentRetained(slot, id, match, f)

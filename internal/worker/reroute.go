@@ -40,7 +40,7 @@ func (w *Worker) giveBack(v *dealer.Invocation, slot uint32) {
 		return
 	}
 	w.stats.Rerouted++
-	r := &w.reply
+	r := &w.scratch.reply
 	r.Kind, r.Session, r.Call, r.Level, r.Rest = wire.Refuse, from.Caller, from.Call, wire.RefusedAway, call
 	w.sendBack(&from, slot, r)
 }

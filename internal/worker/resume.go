@@ -56,10 +56,10 @@ type heldEvent struct {
 }
 
 func (w *Worker) resumableOf(slot uint32) *resumable {
-	if w.receivers[slot].flags&resumes == 0 {
+	if w.slots.receivers[slot].flags&resumes == 0 {
 		return nil
 	}
-	return w.resumables[slot]
+	return w.recovery.resumables[slot]
 }
 
 func (w *Worker) readerOf(slot uint32) *eventstore.Reader {
@@ -73,11 +73,11 @@ func (w *Worker) becomeResumable(slot uint32, declared bool) {
 	if w.resumableOf(slot) != nil {
 		return
 	}
-	for int(slot) >= len(w.resumables) {
-		w.resumables = append(w.resumables, nil)
+	for int(slot) >= len(w.recovery.resumables) {
+		w.recovery.resumables = append(w.recovery.resumables, nil)
 	}
-	w.resumables[slot] = &resumable{declared: declared}
-	w.receivers[slot].flags |= resumes
+	w.recovery.resumables[slot] = &resumable{declared: declared}
+	w.slots.receivers[slot].flags |= resumes
 }
 
 // endResumable makes a session an ordinary one. It reports whether it was resumable.
@@ -89,25 +89,25 @@ func (w *Worker) endResumable(slot uint32) bool {
 	if x.reader != nil {
 		x.reader.Close()
 	}
-	if w.sessions[slot].state == stateOpen {
+	if w.slots.sessions[slot].state == stateOpen {
 		if c := w.caller.FindByID(x.call); c != nil {
 			w.endCall(c, wamp.ErrCanceled, "the session has unsubscribed from "+wamp.TopicPosition)
 		}
 		w.releaseHeld(slot, x)
 		w.replayDeferred(slot)
 	}
-	w.resumables[slot] = nil
-	w.receivers[slot].flags &^= resumes
+	w.recovery.resumables[slot] = nil
+	w.slots.receivers[slot].flags &^= resumes
 	return true
 }
 
 // resumableTakes is takes for a resumable session. decided is false if the event is an ordinary one for it.
 func (w *Worker) resumableTakes(slot uint32, f *wire.Frame, id uint64) (takes, decided bool) {
-	r := w.resumables[slot].reader
+	r := w.recovery.resumables[slot].reader
 	if r == nil || !r.Has(id) {
 		return false, w.isKept(slot, id) // a fetch brings it, or the subscription has not started yet
 	}
-	if w.limits.SlowConsumer == Drop && w.receivers[slot].flags&(slow|nearly) != 0 {
+	if w.limits.SlowConsumer == Drop && w.slots.receivers[slot].flags&(slow|nearly) != 0 {
 		r.Defer()
 	}
 	return w.readerTakes(r, f, id), true
@@ -122,14 +122,14 @@ func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) boo
 	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(r.Slot, id, f.ID):
 		r.Skipped()
 	default:
-		w.resumables[r.Slot].sentAt = w.now
+		w.recovery.resumables[r.Slot].sentAt = w.now
 		return true
 	}
 	return false
 }
 
 func (w *Worker) admitsClient(f *broker.Filter, r *eventstore.Reader) bool {
-	s := &w.sessions[r.Slot]
+	s := &w.slots.sessions[r.Slot]
 	if f.Has&broker.HasExclude != 0 && r.Excluded(f.Exclude) {
 		return false
 	}
@@ -144,7 +144,7 @@ func (w *Worker) admitsClient(f *broker.Filter, r *eventstore.Reader) bool {
 
 // holdsBack queues an ordinary event until the session has resumed, if it has to.
 func (w *Worker) holdsBack(slot uint32, f *wire.Frame, id uint64) bool {
-	x := w.resumables[slot]
+	x := w.recovery.resumables[slot]
 	if x.reader != nil || x.declared {
 		return false
 	}
@@ -152,17 +152,17 @@ func (w *Worker) holdsBack(slot uint32, f *wire.Frame, id uint64) bool {
 		frame := wire.AppendUnnumbered(nil, f)
 		x.held = append(x.held, heldEvent{id, frame})
 		if x.heldBytes += len(frame); x.heldBytes > maxHeldBytes {
-			w.timers.add(timer{at: max(w.now, 1), kind: heldTimer, slot: slot, key: uint64(w.receivers[slot].conn)})
+			w.timers.add(timer{at: max(w.now, 1), kind: heldTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
 		}
 	}
 	return true
 }
 
 func (w *Worker) releaseHeld(slot uint32, x *resumable) {
-	f := &w.last
+	f := &w.scratch.stored
 	for _, h := range x.held {
 		if w.local.Has(h.id, broker.Slot(slot)) && !w.isKept(slot, h.id) && f.Parse(h.frame) == nil {
-			w.formed = 0
+			w.transcoding.nextEvent()
 			w.sendEventTo(slot, f, &broker.Entry{Key: broker.Key{Match: w.topics[h.id].match}, ID: h.id})
 		}
 	}
@@ -193,7 +193,7 @@ func (w *Worker) replayDeferred(slot uint32) {
 
 // notSent reports a gap to a session that could not be sent an event of a kept subscription.
 func (w *Worker) notSent(conn Conn, id uint64) {
-	if slot, ok := w.byConn.get(uint64(conn)); ok {
+	if slot, ok := w.slots.byConn.get(uint64(conn)); ok {
 		if r := w.readerOf(slot); r != nil && r.Has(id) {
 			r.Dropped(w.now, id)
 		}
@@ -232,7 +232,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 	}
 	w.caller.Bind(c, 0, 0, 0)
 	x.call, x.pending = c.ID, p
-	wait := w.keeping.unapplied > 0
+	wait := w.recovery.keeping.unapplied > 0
 	for _, id := range p.listed {
 		if w.local.Has(id, broker.Slot(slot)) {
 			wait = w.keepTopic(slot, id) || wait
@@ -242,22 +242,22 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 		w.startReader(slot)
 		return
 	}
-	w.keeping.unapplied++
-	proposal := w.openProposal(w.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpKeepsApplied})
-	proposal.waiting = append(proposal.waiting, waiter{slot: slot, session: w.sessions[slot].id})
+	w.recovery.keeping.unapplied++
+	proposal := w.openProposal(w.slots.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpKeepsApplied})
+	proposal.waiting = append(proposal.waiting, waiter{slot: slot, session: w.slots.sessions[slot].id})
 	w.propose(proposal.op, proposal.token)
 }
 
 func (w *Worker) onKeepsApplied(q *waiter) {
-	if w.keeping.unapplied--; w.stillThere(q) {
+	if w.recovery.keeping.unapplied--; w.stillThere(q) {
 		w.startReader(q.slot)
 	}
 }
 
 // readResume reads the arguments of resume, or returns what is wrong with them.
 func (w *Worker) readResume(slot uint32, m *codec.Message) (p *pendingResume, why string) {
-	s := &w.sessions[slot]
-	args, kwargs := codec.ReadPayload(w.receivers[slot].serializer, m.Payload)
+	s := &w.slots.sessions[slot]
+	args, kwargs := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
 	if len(args) == 0 || len(args) > 3 || slices.ContainsFunc(kwargs, func(k codec.Pair) bool { return k.Key != "was" }) {
 		return nil, "pass position, seen and subscriptions as positional arguments; the only keyword is was"
 	}
@@ -269,7 +269,7 @@ func (w *Worker) readResume(slot uint32, m *codec.Message) (p *pendingResume, wh
 			return nil, "the position must be null, or the string from the last " + wamp.TopicPosition + " event"
 		}
 		var err error
-		if p.Position, err = w.store.ParsePosition(w.now, p.Scope, wamp.Octets(text)); err != nil {
+		if p.Position, err = w.recovery.store.ParsePosition(w.now, p.Scope, wamp.Octets(text)); err != nil {
 			return nil, err.Error() + "; resume with null, and treat earlier events as missed"
 		}
 	}
@@ -310,7 +310,7 @@ func (w *Worker) startReader(slot uint32) {
 	p := x.pending
 	p.Held = make([]eventstore.Held, 0, w.local.Held(broker.Slot(slot)))
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-		if key, kept := w.keeping.by[keeper{id, slot}]; kept {
+		if key, kept := w.recovery.keeping.by[keeper{id, slot}]; kept {
 			_, listed := slices.BinarySearch(p.listed, id)
 			p.Held = append(p.Held, eventstore.Held{ID: id, Key: key, Listed: listed, New: x.declared && !listed})
 		}
@@ -318,7 +318,7 @@ func (w *Worker) startReader(slot uint32) {
 	})
 	p.Unheld = slices.DeleteFunc(p.listed, func(id uint64) bool { return w.isKept(slot, id) })
 	var fresh []eventstore.Held
-	x.reader, fresh = w.store.Resume(w.now, &p.Resume)
+	x.reader, fresh = w.recovery.store.Resume(w.now, &p.Resume)
 	x.pending = nil
 	for _, id := range x.retained {
 		if x.reader.Has(id) {
@@ -328,7 +328,7 @@ func (w *Worker) startReader(slot uint32) {
 	x.retained = slices.DeleteFunc(x.retained, x.reader.Has)
 	w.releaseHeld(slot, x)
 	if len(fresh) > 0 {
-		w.beginStart(start{waiter: waiter{slot: slot, session: w.sessions[slot].id}, fresh: fresh})
+		w.beginStart(start{waiter: waiter{slot: slot, session: w.slots.sessions[slot].id}, fresh: fresh})
 	} else {
 		w.replayDeferred(slot)
 	}
@@ -337,7 +337,7 @@ func (w *Worker) startReader(slot uint32) {
 // onResumeTimer ends a session that cannot be served.
 func (w *Worker) onResumeTimer(t timer) {
 	switch {
-	case w.sessions[t.slot].state != stateOpen:
+	case w.slots.sessions[t.slot].state != stateOpen:
 	case t.kind == heldTimer:
 		w.abort(t.slot, wamp.ErrUnavailable, "more than 1 MiB of events is waiting because this session has subscribed to "+
 			wamp.TopicPosition+" and has not called "+wamp.ProcedureResume+"; call it right after subscribing")

@@ -59,9 +59,7 @@ func (w *Worker) Reviewing() bool { return w.review.running }
 
 // onReloaded drops the cached decisions and starts a review, or restarts the one in progress.
 func (w *Worker) onReloaded() {
-	clear(w.quotas)
-	clear(w.verdicts)
-	clear(w.grants)
+	w.authz.reset()
 	r := &w.review
 	r.generation++
 	if r.next = 0; !r.running {
@@ -79,7 +77,7 @@ func (w *Worker) continueReview() {
 				r.audits[0] = audit{}
 				r.audits = r.audits[1:]
 			}
-		case r.next < len(w.sessions):
+		case r.next < len(w.slots.sessions):
 			w.refresh(uint32(r.next))
 			r.next++
 		default:
@@ -93,12 +91,12 @@ func (w *Worker) continueReview() {
 
 // refresh applies the last reload to a session, unless that has been done. It may end the session.
 func (w *Worker) refresh(slot uint32) {
-	s, generation := &w.sessions[slot], w.review.generation
+	s, generation := &w.slots.sessions[slot], w.review.generation
 	switch s.state {
 	case stateInternal:
 		s.role = w.quotaOf(s.realm, s.realm.DefaultRole())
 	case stateOpening:
-		x, challenged := w.exchanges[slot]
+		x, challenged := w.logins.exchanges[slot]
 		if challenged && x.generation != generation || s.asking && w.inquiries.waits[slot].generation != generation {
 			w.review.budget -= revokeCost
 			w.abort(slot, wamp.ErrUnavailable, "the authentication settings changed during the login; try again")
@@ -111,7 +109,7 @@ func (w *Worker) refresh(slot uint32) {
 }
 
 func (w *Worker) refreshOpen(slot uint32) {
-	s, p := &w.sessions[slot], w.config.Realms.Policy()
+	s, p := &w.slots.sessions[slot], w.config.Realms.Policy()
 	was := s.role
 	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
 	was.MoveSession(s.role.Role)
@@ -151,7 +149,7 @@ func (w *Worker) subscriptionsOf(slot uint32) (ids []uint64) {
 		ids = append(ids, id)
 		return true
 	})
-	if w.sessions[slot].announcesLarge {
+	if w.slots.sessions[slot].announcesLarge {
 		ids = append(ids, largeSubscription)
 	}
 	if w.resumableOf(slot) != nil { // last, because ending it releases the events that are held back for the others
@@ -180,7 +178,7 @@ func (w *Worker) auditNext(a *audit) bool {
 // stillAllowed reports whether the current rules of a session allow what it was granted under q.role. It never calls an
 // authorizer: a grant that the rules leave to an authorizer stays if an authorizer had made it.
 func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri string) bool {
-	now := w.sessions[q.slot].role.Role
+	now := w.slots.sessions[q.slot].role.Role
 	if now == q.role || !now.Restricted() || w.config.Realms.Policy().KeepsGrants() {
 		return true
 	}
@@ -196,11 +194,11 @@ func (w *Worker) verdictOf(r *route.Role, a auth.Action, match wamp.Match, uri s
 	if r.Rules == nil {
 		return auth.Verdict{Silent: true}
 	}
-	return w.verdicts.of(verdictKey{r.Rules, a, match, uri})
+	return w.authz.verdicts.of(verdictKey{r.Rules, a, match, uri})
 }
 
 func (w *Worker) auditRegistration(q *waiter, id uint64) {
-	s, x := &w.sessions[q.slot], w.registrations.get(q.slot, id)
+	s, x := &w.slots.sessions[q.slot], w.registrations.get(q.slot, id)
 	if x == nil || w.mayDecide(s, x.match, x.uri) && w.stillAllowed(q, auth.Register, x.match, x.uri) {
 		return
 	}
@@ -227,7 +225,7 @@ func (w *Worker) auditSubscription(q *waiter, id uint64) {
 	if w.stillAllowed(q, auth.Subscribe, t.match, t.topic) {
 		return
 	}
-	if w.sessions[q.slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
+	if w.slots.sessions[q.slot].roles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
 		w.endRevoked(q.slot, "this session may no longer subscribe to "+wamp.Quoted(t.topic)+
 			", and its client does not support subscription_revocation")
 		return
@@ -255,7 +253,7 @@ func (w *Worker) refuseRevoked(q *waiter, match wamp.Match, topic string, barrie
 // whyRevokedInFlight returns why a reload forbids a REGISTER that was in flight, or "" if it does not.
 func (w *Worker) whyRevokedInFlight(q *waiter, op *route.Op) string {
 	switch {
-	case !w.mayDecide(&w.sessions[q.slot], op.Match, op.URI):
+	case !w.mayDecide(&w.slots.sessions[q.slot], op.Match, op.URI):
 		return decides
 	case !w.stillAllowed(q, auth.Register, op.Match, op.URI):
 		return revokedInFlight
@@ -267,7 +265,7 @@ const revokedInFlight = "the rules of this session's role have changed and no lo
 
 // revokeTestaments discards the testaments that the session may no longer publish.
 func (w *Worker) revokeTestaments(q *waiter) {
-	l, s := w.wills[q.slot], &w.sessions[q.slot]
+	l, s := w.wills[q.slot], &w.slots.sessions[q.slot]
 	if l == nil {
 		return
 	}
@@ -290,7 +288,7 @@ func (w *Worker) revokeTestaments(q *waiter) {
 
 // endRevoked ends a session that the configuration no longer allows.
 func (w *Worker) endRevoked(slot uint32, why string) {
-	w.review.budget -= revokeCost * (1 + w.local.Held(broker.Slot(slot)) + int(w.sessions[slot].registered))
+	w.review.budget -= revokeCost * (1 + w.local.Held(broker.Slot(slot)) + int(w.slots.sessions[slot].registered))
 	w.because(End{Cause: EndReloaded, Text: why})
 	w.goodbyeText(slot, wamp.CloseKilled, why, stateGoodbye)
 	w.awaitGoodbye(slot)

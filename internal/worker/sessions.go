@@ -62,7 +62,7 @@ type session struct {
 	throttled      bool  // it is not read for its rate
 	lists          bool  // it got a long answer, and has not read all that waits for it since
 	announcesLarge bool  // it has subscribed to kleeblatt.session.on_large
-	behind         bool  // it has been since it had last caught up with it, see Worker.heldSince
+	behind         bool  // it has been since it had last caught up with it, see usage.heldSince
 	readAt         int64 // when it last read of a backlog, see Worker.progressed; 0: never
 	due            int64 // when it will have caught up with its rate
 	pausedUntil    int64 // when remotePause ends at the latest
@@ -82,39 +82,19 @@ func voucherOf(p *auth.Principal) route.AuthSource {
 
 // open gives a new connection a slot.
 func (w *Worker) open(c Conn, s wamp.Serializer, maxMessage int) uint32 {
-	slot := w.newSlot()
+	slot := w.slots.allocate()
 	if maxMessage <= 0 || maxMessage > math.MaxInt32 {
 		maxMessage = math.MaxInt32
 	}
-	w.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s, noGoodbye: w.config.DrainClose != DrainCloseNone}
-	w.sessions[slot] = session{state: stateOpening}
-	w.byConn.add(slot)
+	w.slots.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s, noGoodbye: w.config.DrainClose != DrainCloseNone}
+	w.slots.sessions[slot] = session{state: stateOpening}
+	w.slots.byConn.add(slot)
 	return slot
-}
-
-// newSlot returns a free place.
-func (w *Worker) newSlot() uint32 {
-	if n := len(w.free); n > 0 {
-		slot := w.free[n-1]
-		w.free = w.free[:n-1]
-		return slot
-	}
-	w.sessions = append(w.sessions, session{})
-	w.receivers = append(w.receivers, receiver{})
-	return uint32(len(w.sessions) - 1)
-}
-
-// vacate gives the slot of a connection that is gone back.
-func (w *Worker) vacate(slot uint32) {
-	w.byConn.remove(slot)
-	w.sessions[slot] = session{}
-	w.receivers[slot] = receiver{}
-	w.free = append(w.free, slot)
 }
 
 // sessionByID finds an open session of this worker.
 func (w *Worker) sessionByID(id uint64) (slot uint32, ok bool) {
-	return w.byID.get(id)
+	return w.slots.byID.get(id)
 }
 
 // newSessionID draws an id that no session on this worker has, uniform over those that name this worker
@@ -126,40 +106,37 @@ func (w *Worker) newSessionID() uint64 {
 		if id%count != uint64(w.config.Index) {
 			continue
 		}
-		if _, taken := w.byID.get(id); !taken {
+		if _, taken := w.slots.byID.get(id); !taken {
 			return id
 		}
 	}
 }
 
 // randomID draws an id, uniform over [1, 2^53].
-func (w *Worker) randomID() uint64 { return w.random()>>11 + 1 }
+func (w *Worker) randomID() uint64 { return w.config.Rand()>>11 + 1 }
 
 // terminate ends what the session holds: subscriptions, registrations, calls, invocations. The caller says
 // what the client is told, and before that nothing more reaches it (PVI-18, CLS-03, CLS-06).
 func (w *Worker) terminate(slot uint32, next state) {
 	unresponsive := w.end.TimedOut || w.end.Cause == EndSlow
 	w.tellEnd(slot)
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	was := s.state
 	s.state = next
 	if s.asking {
 		w.stopWaiting(slot)
 	}
 	if was != stateOpen {
-		delete(w.exchanges, slot)
-		delete(w.channels, slot)
+		w.logins.forget(slot)
 		return
 	}
 	w.stats.Sessions--
 	s.role.RemoveSession(s.realm)
 	w.setOrigin(slot, auth.Origin{})
-	delete(w.heldSince, slot)
-	delete(w.faults, slot)
+	w.usage.forget(slot)
+	delete(w.hooks.faults, slot)
 	w.stopChoosing(slot)
-	delete(w.asked, slot)
-	delete(w.holdings, slot)
-	delete(w.publishers, slot)
+	delete(w.recovery.publishers, slot)
 	w.dropAcks(slot)
 	w.endResumable(slot)
 	over := w.letLeave(slot)
@@ -169,7 +146,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	w.calleeGone(slot)
 	w.receiverGone(slot)
 	w.publishWill(slot, unresponsive)
-	w.byID.remove(slot)
+	w.slots.byID.remove(slot)
 	if over {
 		w.proposeSession(route.Op{Kind: route.OpSessionOver, Realm: s.realm.Name, Session: s.id})
 	}

@@ -27,7 +27,7 @@ func (w *Worker) everySessionMay(a auth.Action, match wamp.Match, uri []byte) bo
 	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureGetEvents:
 		return a == auth.Call
 	case wamp.ProcedureFlushTestaments: // a client takes its testaments along when it moves
-		return a == auth.Call && w.host.leaving
+		return a == auth.Call && w.recovery.host.leaving
 	}
 	return false
 }
@@ -40,19 +40,19 @@ func (w *Worker) subscribeSessionTopic(slot uint32, m *codec.Message) bool {
 		id = positionSubscription
 		w.becomeResumable(slot, m.Options.Keep)
 	case wamp.TopicLarge:
-		id, w.sessions[slot].announcesLarge = largeSubscription, true
+		id, w.slots.sessions[slot].announcesLarge = largeSubscription, true
 	default:
 		return false
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.receivers[slot].serializer, m.Request, id)
+	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, m.Request, id)
 	w.send(slot, at, true)
 	return true
 }
 
 // unsubscribeSessionTopic reports whether the session held a session topic with this id.
 func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
-	if s := &w.sessions[slot]; id == largeSubscription && s.announcesLarge {
+	if s := &w.slots.sessions[slot]; id == largeSubscription && s.announcesLarge {
 		s.announcesLarge = false
 		return true
 	}
@@ -61,7 +61,7 @@ func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
 
 // sessionEvent encodes an EVENT of a session topic into the arena.
 func (w *Worker) sessionEvent(slot uint32, id uint64, args ...any) []byte {
-	s := w.receivers[slot].serializer
+	s := w.slots.receivers[slot].serializer
 	var p codec.Payload
 	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
 	at := len(w.arena)
@@ -77,9 +77,9 @@ func (w *Worker) announceLarge(from int) {
 	if first < 0 {
 		return
 	}
-	w.rest = append(w.rest[:0], w.out[from+first:]...)
+	w.scratch.effects = append(w.scratch.effects[:0], w.out[from+first:]...)
 	w.out = w.out[:from+first]
-	for _, e := range w.rest {
+	for _, e := range w.scratch.effects {
 		if isLarge(e) {
 			if e.Kind == FxSend {
 				w.announce(e.Conn, len(e.Bytes))
@@ -90,11 +90,11 @@ func (w *Worker) announceLarge(from int) {
 		}
 		w.emit(e)
 	}
-	clear(w.rest)
+	clear(w.scratch.effects)
 }
 
 func (w *Worker) announce(c Conn, bytes int) {
-	if slot, ok := w.byConn.get(uint64(c)); ok && w.sessions[slot].announcesLarge {
+	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].announcesLarge {
 		w.sendBytes(slot, w.sessionEvent(slot, largeSubscription, bytes), false)
 	}
 }

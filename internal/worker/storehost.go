@@ -11,6 +11,18 @@ import (
 	"kleeblatt/internal/wire"
 )
 
+// recovery connects the sessions to the worker's event store. The store holds the events; the other fields hold the
+// sessions' options and the responses that wait for the store.
+type recovery struct {
+	store      *eventstore.Store
+	host       storeHost
+	resumables []*resumable          // by slot; not nil exactly for receivers with the flag resumes
+	publishers map[uint32]*publisher // by slot: open sessions that use x_once
+	queries    map[*eventstore.Reader]query
+	acks       acks
+	keeping    keeping
+}
+
 // storeHost is the worker as its event store sees it.
 type storeHost struct {
 	w *Worker
@@ -24,7 +36,7 @@ type storeHost struct {
 
 func (w *Worker) newStore() {
 	c := &w.config
-	w.host.w = w
+	w.recovery.host.w = w
 	bytes := c.KeptBytes
 	if bytes == 0 {
 		bytes = eventstore.DefaultMaxBytes
@@ -33,53 +45,53 @@ func (w *Worker) newStore() {
 	if c.OutboxBytes > 0 {
 		replay = min(replay, c.OutboxBytes/4)
 	}
-	w.store = eventstore.New(eventstore.Config{
+	w.recovery.store = eventstore.New(eventstore.Config{
 		Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replay, PageBytes: c.PageBytes, Key: c.Key,
-	}, &w.host)
+	}, &w.recovery.host)
 }
 
 // maxReplayBytes bounds what one page adds to a session's outbox when its subscriptions overlap.
 const maxReplayBytes = 512 << 10
 
 func (w *Worker) onView(v *eventstore.View) {
-	w.cache.kept, w.host.leaving = v.Topics, v.Nodes.All[0].Leaving
-	w.store.SetView(w.now, v)
+	w.cache.kept, w.recovery.host.leaving = v.Topics, v.Nodes.All[0].Leaving
+	w.recovery.store.SetView(w.now, v)
 	w.afterStore()
 }
 
 func (w *Worker) onStoreMessage(node route.NodeSlot, msg []byte) {
-	if w.store.Receive(w.now, uint8(node), msg) != nil {
+	if w.recovery.store.Receive(w.now, uint8(node), msg) != nil {
 		w.stats.BadFrames++
 	}
 	w.afterStore()
 }
 
 func (w *Worker) tickStore() {
-	if w.now >= w.host.wakeAt {
-		w.host.wakeAt = 0
+	if w.now >= w.recovery.host.wakeAt {
+		w.recovery.host.wakeAt = 0
 	}
-	w.host.progress = true
-	w.store.Tick(w.now)
+	w.recovery.host.progress = true
+	w.recovery.store.Tick(w.now)
 	w.afterStore()
 }
 
 // wakeStore asks for tickStore at a time.
 func (w *Worker) wakeStore(at int64) {
-	if at = max(at, 1); w.host.wakeAt == 0 || at < w.host.wakeAt {
-		w.host.wakeAt = at
+	if at = max(at, 1); w.recovery.host.wakeAt == 0 || at < w.recovery.host.wakeAt {
+		w.recovery.host.wakeAt = at
 		w.timers.add(timer{at: at, kind: storeTimer})
 	}
 }
 
 func (w *Worker) afterStore() {
-	h := &w.host
+	h := &w.recovery.host
 	if !h.progress {
 		return
 	}
 	h.progress = false
 	w.finishStarts()
 	w.releaseAcks()
-	if !h.sealed && w.store.Sealed() {
+	if !h.sealed && w.recovery.store.Sealed() {
 		h.sealed = true
 		w.proposeSession(route.Op{Kind: route.OpSealed})
 	}
@@ -107,18 +119,18 @@ func (h *storeHost) WakeAt(at int64) { h.w.timers.add(timer{at: at, kind: storeT
 func (h *storeHost) Progress() { h.progress = true }
 
 func (h *storeHost) Congested(r *eventstore.Reader) bool {
-	return h.w.receivers[r.Slot].flags&congested != 0
+	return h.w.slots.receivers[r.Slot].flags&congested != 0
 }
 
 func (h *storeHost) Replay(r *eventstore.Reader, frame []byte) {
 	w, f := h.w, &h.frame
-	realm := w.sessions[r.Slot].realm
+	realm := w.slots.sessions[r.Slot].realm
 	if f.Parse(frame) != nil || !f.Kind.Publishes() || wamp.Text(f.Realm) != realm.Name {
 		w.stats.BadFrames++
 		return
 	}
 	f.Filter.Sort()
-	w.formed = 0
+	w.transcoding.nextEvent()
 	for _, e := range w.matchesOf(realm, f.URI).entries {
 		if r.Has(e.ID) && w.readerTakes(r, f, e.ID) {
 			w.sendEventTo(r.Slot, f, e)
@@ -126,11 +138,11 @@ func (h *storeHost) Replay(r *eventstore.Reader, frame []byte) {
 	}
 }
 
-// sendEventTo sends a publication to one session. The caller resets w.formed for each publication.
+// sendEventTo sends a publication to one session. The caller calls transcoding.nextEvent for each publication.
 func (w *Worker) sendEventTo(slot uint32, f *wire.Frame, e *broker.Entry) {
-	r := &w.receivers[slot]
-	w.conns = append(w.conns, r.conn)
-	w.sendEvents(f, w.sessions[slot].realm, &audience{e, w.conns[len(w.conns)-1:], r.maxMessage, r.serializer})
+	r := &w.slots.receivers[slot]
+	w.fanout.conns = append(w.fanout.conns, r.conn)
+	w.sendEvents(f, w.slots.sessions[slot].realm, &audience{e, w.fanout.conns[len(w.fanout.conns)-1:], r.maxMessage, r.serializer})
 }
 
 func (h *storeHost) Position(r *eventstore.Reader, position []byte, gaps []eventstore.Gap) {
@@ -142,19 +154,19 @@ func (h *storeHost) Position(r *eventstore.Reader, position []byte, gaps []event
 			{Key: "node", Value: g.Node}, {Key: "complete", Value: g.Reason.Complete()},
 		}
 	}
-	if msg := w.sessionEvent(r.Slot, positionSubscription, wamp.Text(position), list); len(msg) <= int(min(w.receivers[r.Slot].maxMessage, math.MaxInt32)) {
+	if msg := w.sessionEvent(r.Slot, positionSubscription, wamp.Text(position), list); len(msg) <= int(min(w.slots.receivers[r.Slot].maxMessage, math.MaxInt32)) {
 		w.sendBytes(r.Slot, msg, true)
 	} else {
 		// Ending the session here would publish its testaments in the middle of another publication.
-		w.timers.add(timer{at: max(w.now, 1), kind: positionTimer, slot: r.Slot, key: uint64(w.receivers[r.Slot].conn)})
+		w.timers.add(timer{at: max(w.now, 1), kind: positionTimer, slot: r.Slot, key: uint64(w.slots.receivers[r.Slot].conn)})
 		r.Close()
 	}
 }
 
 func (h *storeHost) Resumed(r *eventstore.Reader, result eventstore.Result) {
 	w := h.w
-	if q, ok := w.queries[r]; ok {
-		delete(w.queries, r)
+	if q, ok := w.recovery.queries[r]; ok {
+		delete(w.recovery.queries, r)
 		w.answerQuery(q, result)
 		return
 	}

@@ -9,7 +9,7 @@ import (
 
 // streak is publications to one topic with no other input between them, as a busy publisher's are within one read.
 // Nothing in the worker can have changed since the first one. So if the tables are the same, too, what was found out for
-// it holds for the others: that the publisher may, and who gets them (Worker.audiences).
+// it holds for the others: that the publisher may, and who gets them (fanout.audiences).
 type streak struct {
 	open   bool // the last input was a publication that others may follow
 	before bool // the one before the input under way was
@@ -49,11 +49,11 @@ func plainFrame(f *wire.Frame) bool {
 
 // publishAgain routes a further publication of the streak, which differs in id, number and payload alone.
 func (w *Worker) publishAgain(slot uint32, m *codec.Message) {
-	f := &w.request
-	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.store.Next(), m.Payload
+	f := &w.scratch.request
+	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.recovery.store.Next(), m.Payload
 	w.stats.Published++
-	w.sendAll(f, w.streak.realm, w.streak.to)
-	w.handOver(f, w.streak.to, slot)
+	w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to)
+	w.handOver(f, w.fanout.streak.to, slot)
 }
 
 // frameGoesOn is goesOn for what comes from another worker.

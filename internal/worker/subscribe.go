@@ -29,7 +29,7 @@ func parseMatch(o *codec.Options) (wamp.Match, bool) {
 // otherwise. Either way SUBSCRIBED precedes the first EVENT, because the session is a receiver only from then
 // on (PUB-11).
 func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	match, ok := parseMatch(&m.Options)
 	if !ok {
 		w.deny(slot, m, wamp.ErrInvalidArgument, w.isNot("options.match is ", m.Options.Match, matchChoice))
@@ -79,7 +79,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		w.deny(slot, m, wamp.ErrUnavailable, unansweredText)
 		return
 	}
-	if held && w.keeping.count[e.ID] > 0 && w.keeping.unapplied == 0 {
+	if held && w.recovery.keeping.count[e.ID] > 0 && w.recovery.keeping.unapplied == 0 {
 		w.await(slot, route.OpSubscribe, 0)
 		w.grant(&q, e.ID, 0)
 		return
@@ -101,10 +101,10 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	slot := q.slot
 	_, added := w.local.Add(id, broker.Slot(slot))
 	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.receivers[slot].serializer, q.request, id)
+	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, q.request, id)
 	w.send(slot, at, true)
 	if added {
-		w.addHolding(slot, w.topics[id].cost())
+		w.usage.addTableBytes(slot, w.topics[id].cost())
 		w.chargeSubscribers()
 		w.tellSubscriber(route.OpSubscribed, slot, id)
 	}
@@ -137,7 +137,7 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	if p.history != nil && in.Err == "" {
 		w.histories.Bind(p.history, in.ID)
 	}
-	if p.op.Keep && (in.Err != "" || w.keeping.count[in.ID] == 0) { // who wanted it has gone
+	if p.op.Keep && (in.Err != "" || w.recovery.keeping.count[in.ID] == 0) { // who wanted it has gone
 		w.proposeKeep(route.OpUnkeep, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
 	}
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
@@ -165,7 +165,7 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnsubscribed(w.arena, w.receivers[slot].serializer, m.Request)
+	w.arena = codec.AppendUnsubscribed(w.arena, w.slots.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
 	if removed {
 		w.tellSubscriber(route.OpUnsubscribed, slot, m.ID)
@@ -178,7 +178,7 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 // tellSubscriber tells the owner of the tables, while there are listeners, which session has subscribed or
 // unsubscribed.
 func (w *Worker) tellSubscriber(kind route.OpKind, slot uint32, id uint64) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	if !s.realm.Cell.Load().Watched {
 		return
 	}
@@ -188,8 +188,8 @@ func (w *Worker) tellSubscriber(kind route.OpKind, slot uint32, id uint64) {
 }
 
 func (w *Worker) unsubscribedGone(id uint64, last bool) {
-	w.tellSubscriber(route.OpUnsubscribed, w.ending, id)
-	w.unkeepTopic(w.ending, id)
+	w.tellSubscriber(route.OpUnsubscribed, w.callbacks.endingSlot, id)
+	w.unkeepTopic(w.callbacks.endingSlot, id)
 	if last {
 		w.unsubscribed(id)
 	}

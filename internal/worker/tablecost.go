@@ -28,7 +28,7 @@ func (w *Worker) mayAddEntry(slot uint32, bytes int, lingers bool) bool {
 	if !b.NeedsReserve(bytes) {
 		return true
 	}
-	s, pending := &w.sessions[slot], w.proposals.of[slot]
+	s, pending := &w.slots.sessions[slot], w.proposals.of[slot]
 	r := route.Request{
 		Bytes: bytes, Session: w.holding(slot) + pending.all()*bytes, Realm: s.realm.TableBytes(),
 		Templated: s.realm.Templated(), Lingers: lingers,
@@ -46,11 +46,11 @@ func (w *Worker) mayAddEntry(slot uint32, bytes int, lingers bool) bool {
 // holding returns the estimated memory of a session's subscriptions and registrations. It is tracked only from the first
 // time that the session needs the reserve, so other sessions take no memory for it.
 func (w *Worker) holding(slot uint32) int {
-	bytes, tracked := w.holdings[slot]
+	bytes, tracked := w.usage.tableBytes[slot]
 	if tracked {
 		return bytes
 	}
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
 		bytes += w.topics[id].cost()
 		return true
@@ -58,23 +58,14 @@ func (w *Worker) holding(slot uint32) int {
 	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
 		bytes += w.registrations.all[at].cost(s.realm)
 	}
-	if w.holdings == nil {
-		w.holdings = map[uint32]int{}
-	}
-	w.holdings[slot] = bytes
+	w.usage.tableBytes[slot] = bytes
 	return bytes
-}
-
-func (w *Worker) addHolding(slot uint32, bytes int) {
-	if _, tracked := w.holdings[slot]; tracked {
-		w.holdings[slot] += bytes
-	}
 }
 
 // maySubscribe reports whether the budget has room for a subscription. e is its entry in the index, if any. A repeated
 // SUBSCRIBE adds nothing.
 func (w *Worker) maySubscribe(slot uint32, t subscription, e *broker.Entry, keep bool) bool {
-	bytes, lingers := 0, keep && (e == nil || w.keeping.count[e.ID] == 0)
+	bytes, lingers := 0, keep && (e == nil || w.recovery.keeping.count[e.ID] == 0)
 	switch {
 	case e == nil || e.Workers == 0:
 		bytes = t.cost()
@@ -91,7 +82,7 @@ func (w *Worker) maySubscribe(slot uint32, t subscription, e *broker.Entry, keep
 func (w *Worker) mayKeep(slot uint32, ids []uint64) bool {
 	bytes := 0
 	for _, id := range ids {
-		if t, held := w.topics[id]; held && w.keeping.count[id] == 0 {
+		if t, held := w.topics[id]; held && w.recovery.keeping.count[id] == 0 {
 			bytes += t.keepCost()
 		}
 	}
@@ -100,9 +91,9 @@ func (w *Worker) mayKeep(slot uint32, ids []uint64) bool {
 
 // chargeSubscribers brings the budget up to date with the number of (session, subscription) pairs of this worker.
 func (w *Worker) chargeSubscribers() {
-	if n := w.local.Pairs() + 2*len(w.keeping.by); n != w.subscribers {
-		w.config.Realms.Tables.Add((n - w.subscribers) * subscriberBytes)
-		w.subscribers = n
+	if n := w.local.Pairs() + 2*len(w.recovery.keeping.by); n != w.usage.subscribers {
+		w.config.Realms.Tables.Add((n - w.usage.subscribers) * subscriberBytes)
+		w.usage.subscribers = n
 	}
 }
 
@@ -110,6 +101,6 @@ func (w *Worker) chargeSubscribers() {
 // tables for resume_grace, so while the reserve is in use it still counts against the session.
 func (w *Worker) refund(slot uint32, id uint64) {
 	if !w.isKept(slot, id) || !w.config.Realms.Tables.NeedsReserve(w.topics[id].cost()+w.topics[id].keepCost()) {
-		w.addHolding(slot, -w.topics[id].cost())
+		w.usage.addTableBytes(slot, -w.topics[id].cost())
 	}
 }

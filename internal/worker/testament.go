@@ -47,15 +47,15 @@ func readScope(s wamp.Serializer, p codec.Payload) (wire.Scope, bool) {
 // addTestament answers wamp.session.add_testament(topic, args, kwargs; publish_options, scope).
 func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
-	s := &w.sessions[slot]
-	f := &w.last
+	s := &w.slots.sessions[slot]
+	f := &w.scratch.stored
 	scope, err, text := w.readTestament(f, slot, m)
 	if err != "" {
 		w.endCall(c, err, text)
 		return
 	}
-	if w.judges != nil {
-		options := codec.Keyword(w.receivers[slot].serializer, m.Payload, "publish_options")
+	if w.hooks.active != nil {
+		options := codec.Keyword(w.slots.receivers[slot].serializer, m.Payload, "publish_options")
 		switch fate, err, text := w.weigh(slot, hook.Testament, f.URI, options, &f.Payload); fate {
 		case isRefused:
 			w.endCall(c, err, text)
@@ -102,13 +102,13 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 // mayLeave says whether the session may publish what the call is to leave behind, and whether it is named
 // then, as authorized does. It says yes to arguments that are none.
 func (w *Worker) mayLeave(slot uint32, m *codec.Message) (disclose, ok bool) {
-	ser := w.receivers[slot].serializer
+	ser := w.slots.receivers[slot].serializer
 	values := codec.Arguments(ser, m.Payload)
 	if len(values) == 0 {
 		return false, true
 	}
 	topic, ok := codec.Text(ser, values[0])
-	if !ok || !validURI(wamp.Octets(topic), wamp.Exact, w.sessions[slot].realm.StrictURI) {
+	if !ok || !validURI(wamp.Octets(topic), wamp.Exact, w.slots.sessions[slot].realm.StrictURI) {
 		return false, true
 	}
 	q := codec.Message{Type: m.Type, Request: m.Request, URI: wamp.Octets(topic), Options: codec.Options{Has: codec.OptAcknowledge, Acknowledge: true}}
@@ -123,7 +123,7 @@ func (w *Worker) mayAdd(slot uint32, m *codec.Message) bool {
 
 // readTestament makes f the publication that the arguments describe, as far as the session may publish it.
 func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (scope wire.Scope, err, why string) {
-	s, ser := &w.sessions[slot], w.receivers[slot].serializer
+	s, ser := &w.slots.sessions[slot], w.slots.receivers[slot].serializer
 	values := codec.Arguments(ser, m.Payload)
 	var topic string
 	ok := len(values) > 0
@@ -172,7 +172,7 @@ func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (sc
 // flushTestaments answers wamp.session.flush_testaments(; scope): those of that scope are void (TST-06).
 func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
-	scope, ok := readScope(w.receivers[slot].serializer, m.Payload)
+	scope, ok := readScope(w.slots.receivers[slot].serializer, m.Payload)
 	if !ok {
 		w.endCall(c, wamp.ErrInvalidArgument, "scope must be detached or destroyed")
 		return
@@ -188,7 +188,7 @@ func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 
 // forgetTestaments takes those of a scope out of the directory.
 func (w *Worker) forgetTestaments(slot uint32, l *will, scope wire.Scope) {
-	s := &w.sessions[slot]
+	s := &w.slots.sessions[slot]
 	for _, e := range l.scopes[scope] {
 		w.proposeSession(route.Op{Kind: route.OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: e})
 		l.bytes -= len(e)
@@ -204,11 +204,11 @@ func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 		return
 	}
 	delete(w.wills, slot)
-	realm := w.sessions[slot].realm
+	realm := w.slots.sessions[slot].realm
 	for scope := range wire.Scopes {
 		for _, element := range l.scopes[scope] {
 			e, _ := wire.ParseElement(element)
-			f := &w.last
+			f := &w.scratch.stored
 			if err := f.Parse(wamp.Octets(e.Frame)); err != nil {
 				panic("worker: cannot parse a testament that this worker wrote: " + err.Error())
 			}
@@ -244,7 +244,7 @@ func (w *Worker) returnNothing(c *dealer.Call) { w.returnValues(c) }
 // returnValues ends a call of the router's own with a small result.
 func (w *Worker) returnValues(c *dealer.Call, args ...any) {
 	slot := uint32(c.Caller)
-	s := w.receivers[slot].serializer
+	s := w.slots.receivers[slot].serializer
 	var p codec.Payload
 	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
 	at := len(w.arena)

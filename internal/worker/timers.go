@@ -32,7 +32,8 @@ type timer struct {
 // timers is a binary heap by time.
 type timers struct {
 	heap    []timer
-	pruneAt int // how many there have to be for prune to look at them
+	wakeAt  int64 // the time of the last FxWakeAt; 0 after a tick
+	pruneAt int   // how many there have to be for prune to look at them
 }
 
 // pruneMin is how many timers are not worth looking at.

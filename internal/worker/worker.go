@@ -7,7 +7,6 @@ import (
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/eventstore/history"
-	"kleeblatt/internal/hook"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -104,124 +103,105 @@ const (
 // FailureNames are the reasons' names in metrics.
 var FailureNames = [failures]string{"no_such_procedure", "busy", "timeout", "node_lost", "callee_left"}
 
-// Worker is the router of the sessions of one loop: a state machine that is stepped by its owner.
+// Worker routes the messages of one event loop's sessions. It is a state machine that its owner drives with Step.
 type Worker struct {
 	config WorkerConfig
 	limits Limits
 	me     broker.WorkerSet // this worker alone
-	random func() uint64
 	stats  Stats
 
-	sessions   []session  // by slot
-	receivers  []receiver // by slot
-	free       []uint32
-	byConn     slotTable
-	byID       slotTable
-	lastTalker uint32 // the slot that the last message came from
+	// Sessions.
+	slots     sessionTable
+	logins    logins
+	authz     authzCache
+	inquiries inquiries
+	review    review
+	hooks     hooks
+	usage     usage
+	wills     map[uint32]*will // by slot: of sessions that have testaments
+	end       End              // why the session that is about to end does so
+	leavers   leavers
+	drain     drainState
 
-	local         broker.Local
-	holdings      map[uint32]int          // by slot, see Worker.holding
-	subscribers   int                     // as last charged to the budget of the tables
-	topics        map[uint64]subscription // by id: what is held on this worker
+	// Publish and subscribe.
+	local     broker.Local
+	topics    map[uint64]subscription // by id: the subscriptions that this worker holds
+	cache     matchCache
+	replayed  replayed
+	newest    newest
+	recovery  recovery
+	histories history.Store
+
+	// Calls.
 	caller        *dealer.Calls
 	callee        *dealer.Invocations
 	registrations registrations
-	early         earlyCalls
-	proposals     proposals
-	exchanges     map[uint32]exchange      // by slot: clients that have been challenged
-	channels      map[uint32]*auth.Channel // by slot: of connections over TLS whose clients have not got in yet
-	replayed      replayed
-	histories     history.Store
-	store         *eventstore.Store
-	host          storeHost
-	resumables    []*resumable          // by slot, for receivers with the flag resumes
-	publishers    map[uint32]*publisher // by slot: of sessions that use x_once
-	queries       map[*eventstore.Reader]query
-	acks          acks
-	keeping       keeping
-	newest        newest
-	wills         map[uint32]*will // by slot: of sessions that have testaments
-	cache         matchCache
 	procedures    procedures
-	verdicts      verdicts
-	grants        map[grantKey]*grant
-	quotas        map[*route.Role]*quota
-	heldSince     map[uint32]int64  // by slot: since when a session is held up for its rate, and has not caught up
-	asked         map[uint32]uint64 // by slot: the last call with a long answer, which may be over
-	inquiries     inquiries
-	leavers       leavers
-	review        review
-	pauses        pauses
-	timers        timers
-	lost          broker.NodeSet // nodes that calls go to only for want of others
-	lagging       broker.NodeSet // nodes whose link is full, and waited for
-	timed         broker.NodeSet // nodes that a nodeTimer is set for
-	// nodes whose link is full and does not move: no session waits for them until it has drained
-	stuck       broker.NodeSet
-	wakeAt      int64             // what the owner was last asked for
-	end         End               // why the session ends that is about to
-	uncarriedAt int64             // when a person was last told of events that some receivers cannot be sent; 0: never
-	unusableAt  int64             // when a person was last told that an authenticator gave no answer that can be used
-	judges      []*Judge          // nil: nobody judges what clients send
-	faults      map[uint32]faults // by slot: sessions whose messages made hooks fail
-	draining    bool
-	stayers     []stayer // while it drains: sessions with calls under way
-	turns       turns    // while it drains
-	postponed   postponed
+	early         earlyCalls
 
-	// Memory of the step under way and of the effects that it returned.
-	now       int64
-	out       []Effect
-	arena     []byte
-	ops       []route.Op
-	element   []byte     // of a session that joins
-	conns     []Conn     // receivers of events, one audience behind the other
-	able      []Conn     // those of them who take an event that is too large for others
-	audiences []audience // of the last publication
-	streak    streak
-	repeat    bool     // ordinary subscribers have had the publication under way, or a later one of its stream
-	rest      []Effect // scratch of announceLarge
-	forms     [wamp.SerializerBound]form
-	formed    serializers // which of them are of the publication under way
-	spread    bool        // able, forms, transcoded or judgements hold something
+	// Other nodes, the tables and time.
+	peers     peerStates
+	pauses    pauses
+	proposals proposals
+	timers    timers
 
+	// The current step. Its effects alias this memory until the next one.
+	now         int64
+	out         []Effect
+	arena       []byte // the encoded messages and frames
+	input       clientInput
+	fanout      fanout
+	transcoding transcoding
+	scratch     scratch
+
+	callbacks callbacks
+}
+
+// clientInput is the client message that the worker is handling.
+type clientInput struct {
 	parser     codec.Parser
-	transcoder codec.Transcoder
 	message    codec.Message
-	msg        []byte     // the message under way, as its client has written it
-	again      []decision // what authorizers said of it, where it is looked at again
-	isAgain    bool
-	cameAt     int64 // when the client's message under way came
-	transcoded [wamp.SerializerBound][]byte
-	passed     [wamp.SerializerBound][]byte // options that pass through, codec.PassBytesMax each or little more
-	request    wire.Frame                   // what goes from a publisher or caller
-	reply      wire.Frame                   // what goes back
-	received   wire.Frame                   // what came from elsewhere
-	refused    wire.Frame                   // a call that came back
-	last       wire.Frame                   // a testament, or a retained event
-	retained   []*broker.RetainedEvent
-	shown      hook.Message // what hooks see of the message under way
-	options    []byte       // of that, if its client does not speak MessagePack
-	payload    []byte       // likewise
-	judgements []Judgement
-	keys       codec.Keys
-	event      codec.EventDetails
-	invocation codec.InvocationDetails
+	raw        []byte // the encoded message; set only during dispatch
+	receivedAt int64
+	retry      bool       // the message waited for an authorizer, and is dispatched again
+	decisions  []decision // of the authorizers; set only with retry
+}
 
-	// Callbacks, made once so that handing them over allocates nothing.
-	unsubscribeGone func(id uint64, last bool) // of the session in ending
-	ending          uint32
+// scratch is memory that steps reuse, so that they do not allocate.
+type scratch struct {
+	request    wire.Frame // from a publisher or caller
+	reply      wire.Frame // back to the caller
+	received   wire.Frame // from another worker
+	refused    wire.Frame // a call that came back
+	stored     wire.Frame // a testament, or a retained or delayed event
+	ops        []route.Op // that the step's effects point to
+	element    []byte     // of a session that joins
+	effects    []Effect   // for announceLarge
+	retained   []*broker.RetainedEvent
+	invocation codec.InvocationDetails
+}
+
+// addOp returns a copy of op that is valid until reset.
+func (s *scratch) addOp(op route.Op) *route.Op {
+	s.ops = append(s.ops, op)
+	return &s.ops[len(s.ops)-1]
+}
+
+func (s *scratch) reset() {
+	if len(s.ops) > 0 {
+		clear(s.ops)
+		s.ops = s.ops[:0]
+	}
+}
+
+// callbacks are method values that are bound once, because binding allocates.
+type callbacks struct {
+	unsubscribeGone func(id uint64, last bool)
+	endingSlot      uint32 // the session that unsubscribeGone refers to
 	callGone        func(dealer.Call)
 	callLost        func(dealer.Call)
 	invocationGone  func(dealer.Invocation)
 	invocationLost  func(dealer.Invocation)
-	untried         func(*dealer.Callee) bool
-	reachable       func(*dealer.Callee) bool
-	placing         *wire.Frame // the call that these two judge for
-	// how many of those who refused it were passed over in this round, as they stand there
-	passedOver int
-
-	brokerFeatures, dealerFeatures []string
 }
 
 // NewWorker returns a worker without sessions.
@@ -233,29 +213,22 @@ func NewWorker(c WorkerConfig) *Worker {
 		config: c,
 		limits: c.Limits.withDefaults(),
 		me:     1 << c.Index,
-		random: c.Rand,
+		wills:  map[uint32]*will{},
 		topics: map[uint64]subscription{},
 		caller: dealer.NewCalls(c.Rand()),
 		callee: dealer.NewInvocations(c.Rand()),
 	}
-	w.byConn.key = func(slot uint32) uint64 { return uint64(w.receivers[slot].conn) }
-	w.byID.key = func(slot uint32) uint64 { return w.sessions[slot].id }
-	w.unsubscribeGone = w.unsubscribedGone
-	w.callGone = w.abandonCall
-	w.callLost = w.failLostCall
-	w.invocationGone = w.failInvocation
-	w.invocationLost = w.interruptLost
-	w.untried, w.reachable = w.isUntried, w.isReachable
-	w.brokerFeatures, w.dealerFeatures = wamp.BrokerFeatures(), wamp.DealerFeatures()
+	w.callbacks = callbacks{
+		unsubscribeGone: w.unsubscribedGone, callGone: w.abandonCall, callLost: w.failLostCall,
+		invocationGone: w.failInvocation, invocationLost: w.interruptLost,
+	}
+	w.slots.init()
+	w.logins.init()
+	w.authz.init()
+	w.usage.init()
+	w.peers.init()
 	w.proposals.init()
-	w.exchanges = map[uint32]exchange{}
-	w.channels = map[uint32]*auth.Channel{}
-	w.wills = map[uint32]*will{}
 	w.newStore()
-	w.verdicts = verdicts{}
-	w.grants = map[grantKey]*grant{}
-	w.quotas = map[*route.Role]*quota{}
-	w.heldSince, w.asked = map[uint32]int64{}, map[uint32]uint64{}
 	w.inquiries.init()
 	w.pauses.init()
 	w.SetJudges(c.Judges)
@@ -266,7 +239,7 @@ func NewWorker(c WorkerConfig) *Worker {
 func (w *Worker) Stats() Stats {
 	s := w.stats
 	s.Subscriptions, s.Registrations = len(w.topics), len(w.registrations.byID)
-	s.Store = w.store.Stats()
+	s.Store = w.recovery.store.Stats()
 	s.CallsPending, s.InvocationsPending = w.caller.Len(), w.callee.Len()
 	return s
 }
@@ -287,20 +260,20 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	w.reset()
 	switch in.Kind {
 	case InMessage:
-		if slot, ok := w.talker(in.Conn); ok {
+		if slot, ok := w.slots.sender(in.Conn); ok {
 			w.onMessage(slot, in.Bytes)
 		}
 	case InFrame:
 		w.onFrame(in.Node, in.Bytes)
 	default:
-		w.streak.end()
+		w.fanout.streak.end()
 		w.onOther(in)
-		w.streak.end() // it may have played messages that had waited
+		w.fanout.streak.end() // it may have played messages that had waited
 	}
 	if len(w.inquiries.over) > 0 {
-		w.streak.end()
+		w.fanout.streak.end()
 		w.finishInquiries()
-		w.streak.end()
+		w.fanout.streak.end()
 	}
 	if len(w.arena) > largeBytes {
 		w.announceLarge(len(out))
@@ -316,13 +289,13 @@ func (w *Worker) onOther(in *Input) {
 	case InOpened:
 		w.onOpened(in)
 	case InClosed:
-		if slot, ok := w.byConn.get(uint64(in.Conn)); ok {
+		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
 			w.because(End{Cause: EndLost, Lost: in.Lost, TimedOut: in.On})
 			w.terminate(slot, stateClosing)
-			w.vacate(slot)
+			w.slots.remove(slot)
 		}
 	case InPressure:
-		if slot, ok := w.byConn.get(uint64(in.Conn)); ok {
+		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
 			w.onPressure(slot, in.Level, in.On)
 		}
 	case InApplied:
@@ -332,7 +305,7 @@ func (w *Worker) onOther(in *Input) {
 	case InNodeLost:
 		w.onNodeLost(in.Node)
 	case InNodeUp:
-		w.lost.Remove(uint8(in.Node))
+		w.peers.lost.Remove(uint8(in.Node))
 	case InNodePaused:
 		w.onNodePaused(in.Node, in.On)
 	case InTick:
@@ -362,44 +335,17 @@ func (w *Worker) onOther(in *Input) {
 	}
 }
 
-// talker finds the session of a connection that has sent a message: most come in the wake of another from
-// there.
-func (w *Worker) talker(c Conn) (slot uint32, ok bool) {
-	if slot = w.lastTalker; int(slot) < len(w.receivers) && w.receivers[slot].conn == c && c != 0 {
-		return slot, true
-	}
-	if slot, ok = w.byConn.get(uint64(c)); ok {
-		w.lastTalker = slot
-	}
-	return slot, ok
-}
-
 // reset takes the memory of the last step's effects back.
 func (w *Worker) reset() {
 	if cap(w.arena) > arenaKeepBytes {
 		w.arena = nil
 	}
-	w.arena, w.conns = w.arena[:0], w.conns[:0]
-	if len(w.ops) > 0 {
-		clear(w.ops)
-		w.ops = w.ops[:0]
-	}
-	if w.spread {
-		w.sweep()
-	}
-}
-
-// sweep empties what most steps leave empty.
-func (w *Worker) sweep() {
-	w.spread = false
-	clear(w.judgements)
-	w.judgements = w.judgements[:0]
-	clear(w.forms[:])
-	w.able = w.able[:0]
-	for i := range w.transcoded {
-		if cap(w.transcoded[i]) > arenaKeepBytes {
-			w.transcoded[i] = nil
-		}
+	w.arena = w.arena[:0]
+	w.fanout.reset()
+	w.scratch.reset()
+	w.hooks.reset()
+	if w.transcoding.dirty {
+		w.transcoding.reset()
 	}
 }
 
@@ -423,28 +369,26 @@ func (w *Worker) effect(kind EffectKind) *Effect {
 func (w *Worker) send(slot uint32, at int, urgent bool) {
 	w.stats.Sent++
 	e := w.effect(FxSend)
-	e.Conn, e.Bytes, e.Urgent = w.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
+	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
 }
 
 // sendBytes is send for a message that is not at the end of the arena.
 func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
 	w.stats.Sent++
 	e := w.effect(FxSend)
-	e.Conn, e.Bytes, e.Urgent = w.receivers[slot].conn, msg, urgent
+	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, msg, urgent
 }
 
 // propose emits a change for the tables.
 func (w *Worker) propose(op route.Op, token uint64) {
 	op.Worker = uint8(w.config.Index)
-	w.ops = append(w.ops, op)
-	w.emit(Effect{Kind: FxPropose, Op: &w.ops[len(w.ops)-1], Token: token})
+	w.emit(Effect{Kind: FxPropose, Op: w.scratch.addOp(op), Token: token})
 }
 
 // proposeSession emits a change for the directory.
 func (w *Worker) proposeSession(op route.Op) {
 	op.Worker = uint8(w.config.Index)
-	w.ops = append(w.ops, op)
-	w.emit(Effect{Kind: FxSession, Op: &w.ops[len(w.ops)-1]})
+	w.emit(Effect{Kind: FxSession, Op: w.scratch.addOp(op)})
 }
 
 // scheduleWake asks for a step at the earliest deadline, when that is earlier than what was asked for.
@@ -453,14 +397,14 @@ func (w *Worker) scheduleWake() {
 	if at, ok := w.caller.NextDeadline(); ok && (next == 0 || at < next) {
 		next = at
 	}
-	if next != 0 && (w.wakeAt == 0 || next < w.wakeAt) {
-		w.wakeAt = next
+	if next != 0 && (w.timers.wakeAt == 0 || next < w.timers.wakeAt) {
+		w.timers.wakeAt = next
 		w.emit(Effect{Kind: FxWakeAt, N: next})
 	}
 }
 
 func (w *Worker) onTick() {
-	w.wakeAt = 0
+	w.timers.wakeAt = 0
 	for c := w.caller.Due(w.now); c != nil; c = w.caller.Due(w.now) {
 		w.callTimedOut(c)
 	}
@@ -502,16 +446,16 @@ func (w *Worker) onTick() {
 			w.leaveOn()
 			continue
 		}
-		if int(t.slot) >= len(w.sessions) || uint64(w.receivers[t.slot].conn) != t.key {
+		if int(t.slot) >= len(w.slots.sessions) || uint64(w.slots.receivers[t.slot].conn) != t.key {
 			continue // the slot has another session by now
 		}
 		switch t.kind {
 		case helloTimer:
-			if w.sessions[t.slot].state == stateOpening {
+			if w.slots.sessions[t.slot].state == stateOpening {
 				w.abort(t.slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
 			}
 		case goodbyeTimer:
-			if w.sessions[t.slot].state == stateGoodbye {
+			if w.slots.sessions[t.slot].state == stateGoodbye {
 				w.close(t.slot)
 			}
 		case episodeTimer:
@@ -528,8 +472,8 @@ func (w *Worker) onTick() {
 
 // onMessage handles one message of a client, in whatever state its session is.
 func (w *Worker) onMessage(slot uint32, msg []byte) {
-	w.streak.next()
-	s := &w.sessions[slot]
+	w.fanout.streak.next()
+	s := &w.slots.sessions[slot]
 	if w.review.running {
 		w.refresh(slot)
 	}
@@ -541,13 +485,13 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 		return
 	}
 	w.stats.Messages++
-	w.cameAt = w.now
-	m := &w.message
-	if err := w.parser.Parse(w.receivers[slot].serializer, msg, m); err != nil {
+	w.input.receivedAt = w.now
+	m := &w.input.message
+	if err := w.input.parser.Parse(w.slots.receivers[slot].serializer, msg, m); err != nil {
 		if s.state == stateGoodbye {
 			return
 		}
-		if _, challenged := w.exchanges[slot]; challenged { // err may quote the client's secret, so the log does not get it
+		if _, challenged := w.logins.exchanges[slot]; challenged { // err may quote the client's secret, so the log does not get it
 			w.because(End{Cause: EndRouter, Reason: wamp.ErrProtocolViolation, Text: "the response to CHALLENGE is malformed"})
 		}
 		w.onUnreadable(slot, m, err)
@@ -564,14 +508,14 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 			return
 		}
 		if s.realm.Strict {
-			if err := w.parser.Strictly(m.Type); err != nil {
+			if err := w.input.parser.Strictly(m.Type); err != nil {
 				w.violate(slot, err.Error())
 				return
 			}
 		}
-		w.msg = msg
+		w.input.raw = msg
 		w.dispatch(slot, m)
-		w.msg = nil
+		w.input.raw = nil
 	case stateOpening:
 		w.onOpening(slot, m)
 	case stateGoodbye:
@@ -587,13 +531,13 @@ func (w *Worker) dispatch(slot uint32, m *codec.Message) {
 	case wamp.Publish:
 		switch {
 		case !w.sequential(slot, m):
-		case plainMessage(m) && w.streak.goesOn(slot, m.URI):
+		case plainMessage(m) && w.fanout.streak.goesOn(slot, m.URI):
 			w.publishAgain(slot, m)
 		default:
 			w.onPublish(slot, m)
 		}
 	case wamp.Call:
-		if (w.isAgain || !w.furtherCall(slot, m)) && w.sequential(slot, m) {
+		if (w.input.retry || !w.furtherCall(slot, m)) && w.sequential(slot, m) {
 			w.onCall(slot, m)
 		}
 	case wamp.Yield:
@@ -623,7 +567,7 @@ func (w *Worker) dispatch(slot uint32, m *codec.Message) {
 	case wamp.Abort:
 		w.because(End{Cause: EndGaveUp, Reason: string(m.URI)})
 		w.terminate(slot, stateClosing)
-		w.emit(Effect{Kind: FxClose, Conn: w.receivers[slot].conn})
+		w.emit(Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn})
 	default:
 		w.violate(slot, m.Type.String()+" is not expected in an open session")
 	}
@@ -636,8 +580,8 @@ func (w *Worker) sequential(slot uint32, m *codec.Message) bool {
 		w.violate(slot, "request id out of range")
 		return false
 	}
-	s := &w.sessions[slot]
-	if s.realm.Strict && !w.isAgain {
+	s := &w.slots.sessions[slot]
+	if s.realm.Strict && !w.input.retry {
 		if m.Request != s.lastRequest%wamp.MaxID+1 {
 			w.violate(slot, "request ids must increase by 1 with each request")
 			return false
@@ -649,13 +593,13 @@ func (w *Worker) sequential(slot uint32, m *codec.Message) bool {
 
 // fail answers a request with ERROR. Without a text it is the one that stands for the URI.
 func (w *Worker) fail(slot uint32, typ wamp.MessageType, request uint64, uri, text string) {
-	if w.sessions[slot].state != stateOpen {
+	if w.slots.sessions[slot].state != stateOpen {
 		return
 	}
 	if text == "" {
 		text = reasons[uri].text
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendErrorText(w.arena, w.receivers[slot].serializer, typ, request, uri, text)
+	w.arena = codec.AppendErrorText(w.arena, w.slots.receivers[slot].serializer, typ, request, uri, text)
 	w.send(slot, at, true)
 }

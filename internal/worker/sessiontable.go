@@ -1,0 +1,55 @@
+package worker
+
+// sessionTable stores the sessions by slot. sessions and receivers have the same length, and a slot in free is zero in
+// both. byConn indexes the slots that have a connection, byID those with an open session.
+type sessionTable struct {
+	sessions   []session
+	receivers  []receiver
+	free       []uint32
+	byConn     slotTable
+	byID       slotTable
+	lastSender uint32 // the slot that the last message came from; may be stale
+}
+
+func (t *sessionTable) init() {
+	t.byConn.key = func(slot uint32) uint64 { return uint64(t.receivers[slot].conn) }
+	t.byID.key = func(slot uint32) uint64 { return t.sessions[slot].id }
+}
+
+// used returns the number of slots in use.
+func (t *sessionTable) used() int { return len(t.sessions) - len(t.free) }
+
+// allocate returns an unused slot.
+func (t *sessionTable) allocate() uint32 {
+	if n := len(t.free); n > 0 {
+		slot := t.free[n-1]
+		t.free = t.free[:n-1]
+		return slot
+	}
+	t.sessions = append(t.sessions, session{})
+	t.receivers = append(t.receivers, receiver{})
+	return uint32(len(t.sessions) - 1)
+}
+
+// release frees a slot that is in neither index.
+func (t *sessionTable) release(slot uint32) {
+	t.sessions[slot], t.receivers[slot] = session{}, receiver{}
+	t.free = append(t.free, slot)
+}
+
+// remove frees the slot of a closed connection.
+func (t *sessionTable) remove(slot uint32) {
+	t.byConn.remove(slot)
+	t.release(slot)
+}
+
+// sender returns the slot of a connection that has sent a message. Consecutive messages usually have the same sender.
+func (t *sessionTable) sender(c Conn) (slot uint32, ok bool) {
+	if slot = t.lastSender; int(slot) < len(t.receivers) && t.receivers[slot].conn == c && c != 0 {
+		return slot, true
+	}
+	if slot, ok = t.byConn.get(uint64(c)); ok {
+		t.lastSender = slot
+	}
+	return slot, ok
+}

@@ -1,0 +1,91 @@
+package worker
+
+import (
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// transcoding converts payloads for receivers that use another serializer than the sender. It has one buffer per target
+// serializer, so a result is valid until the next conversion to the same serializer.
+type transcoding struct {
+	codec    codec.Transcoder
+	payloads [wamp.SerializerBound][]byte
+	options  [wamp.SerializerBound][]byte // passthru options, little more than codec.PassBytesMax each
+	events   [wamp.SerializerBound]transcodedEvent
+	cached   serializers // the entries of events that belong to the current publication
+	dirty    bool        // payloads or events were used since the last reset
+}
+
+// serializers is a bit set of serializers.
+type serializers uint8
+
+// transcodedEvent is a publication's payload and passthru options in one serializer.
+type transcodedEvent struct {
+	payload codec.Payload
+	pass    codec.Pass
+	err     error // why the serializer cannot represent them
+}
+
+// nextEvent must be called before event is used for another publication.
+func (t *transcoding) nextEvent() { t.cached = 0 }
+
+// event transcodes the current publication, at most once per serializer.
+func (t *transcoding) event(f *wire.Frame, to wamp.Serializer) *transcodedEvent {
+	x := &t.events[to]
+	if t.cached&(1<<to) == 0 {
+		t.cached |= 1 << to
+		x.payload, x.pass, x.err = t.frame(f, to, codec.Nearest)
+		t.dirty = true
+	}
+	return x
+}
+
+// frame transcodes a frame's payload and passthru options. An opaque payload is converted exactly, whatever care is,
+// so that bytes stay bytes.
+func (t *transcoding) frame(f *wire.Frame, to wamp.Serializer, care codec.Care) (codec.Payload, codec.Pass, error) {
+	if f.Pass.N > 0 && f.Serializer != to && f.Pass.Sealed(f.Serializer) {
+		care = codec.Exact
+	}
+	p, err := t.payload(f.Serializer, to, f.Payload, care)
+	if err != nil || f.Pass.N == 0 {
+		return p, codec.Pass{}, err
+	}
+	pass, err := t.pass(f.Serializer, to, f.Pass)
+	return p, pass, err
+}
+
+func (t *transcoding) payload(from, to wamp.Serializer, p codec.Payload, care codec.Care) (codec.Payload, error) {
+	if from == to || p.N == 0 {
+		return p, nil
+	}
+	b, err := t.codec.Carry(t.payloads[to][:0], from, to, p, care)
+	if err != nil {
+		return codec.Payload{}, err
+	}
+	t.payloads[to], t.dirty = b, true
+	return codec.Payload{N: p.N, Raw: b}, nil
+}
+
+func (t *transcoding) pass(from, to wamp.Serializer, p codec.Pass) (codec.Pass, error) {
+	if from == to || p.N == 0 {
+		return p, nil
+	}
+	b, err := t.codec.Pass(t.options[to][:0], from, to, p)
+	if err != nil {
+		return codec.Pass{}, err
+	}
+	t.options[to] = b
+	return codec.Pass{N: p.N, Raw: b}, nil
+}
+
+// reset drops the references to the last step's input, and releases large buffers.
+func (t *transcoding) reset() {
+	t.dirty = false
+	clear(t.events[:])
+	for i := range t.payloads {
+		if cap(t.payloads[i]) > arenaKeepBytes {
+			t.payloads[i] = nil
+		}
+	}
+}
