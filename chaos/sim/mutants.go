@@ -82,8 +82,8 @@ var mutants = []mutant{
 	{"internal/node/executor.go", "		if workers>>w&1 == 0 {\n			continue\n		}\n		if w == int(h.index) {", "		if workers>>w&1 == 0 || w > 1 {\n			continue\n		}\n		if w == int(h.index) {", "the third worker gets nothing from elsewhere"},
 
 	// What nodes do when they meet again, or find another way.
-	{"transport/link/relaypath.go", "	return m.state == Suspect || m.cur == nil && m.dialTries > 0\n", "	return false\n", "nobody looks for a way around a cut"},
-	{"transport/link/conn.go", " && m.cur != nil && c.bySmaller && !m.bySmaller\n", " && m.cur != nil\n", "of two dials at one moment each end keeps its own"},
+	{"transport/link/relaypath.go", "	return m.state == Suspect || m.conns.cur == nil && m.dial.failures > 0\n", "	return false\n", "nobody looks for a way around a cut"},
+	{"transport/link/connset.go", " && s.cur != nil && c.bySmaller && !s.bySmaller\n", " && s.cur != nil\n", "of two dials at one moment each end keeps its own"},
 	{"gossip/node.go", "	return l.Less(n.life) || l == n.life && n.retired || l.IsZero()\n", "	return l == n.life && n.retired || l.IsZero()\n", "the end of a former life ends the present one"},
 	{"gossip/rebirth.go", "	m.rival = max(m.rival, life.Epoch)\n	m.maybeReborn()\n", "", "who lives and is held for dead does nothing about it"},
 	{"gossip/rebirth.go", "		_, _ = m.own.Add(e.Element) // it fitted before\n", "		_ = e\n", "who is reborn forgets what it had"},

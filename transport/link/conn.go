@@ -32,30 +32,23 @@ type conn struct {
 	bySmaller  bool   // dialed by the smaller name
 }
 
-// outranks says whether c replaces the current connection. Both ends compare the same numbers. If there is no
-// current connection, the latest handshake counts: an earlier one may have been under way for long, and what
-// it says of the lanes is out of date.
-func (m *Machine) outranks(c *conn) bool {
-	return c.generation > m.generation || c.generation == m.generation && m.cur != nil && c.bySmaller && !m.bySmaller
-}
-
 // onUp begins a handshake.
 func (m *Machine) onUp(in *Input, out []Effect) []Effect {
 	switch {
 	case in.Dialed && in.Relay:
 		m.relayPath.out = false
 	case in.Dialed:
-		m.dialing = false
+		m.dial.active = false
 	}
-	if m.cur != nil && m.cur.id == in.Conn || in.Conn == m.stale && m.stale != 0 {
+	if m.conns.cur != nil && m.conns.cur.id == in.Conn || in.Conn == m.conns.stale && m.conns.stale != 0 {
 		return out
 	}
-	m.dropPending(in.Conn)
-	if len(m.pending) == pendingMax {
-		out = m.makeRoom(out)
+	m.conns.dropPending(in.Conn)
+	if len(m.conns.pending) == pendingMax {
+		out = m.conns.evictPending(out)
 	}
 	c := &conn{id: in.Conn, dialed: in.Dialed, relay: in.Relay, since: in.Now, bySmaller: in.Dialed == (m.cfg.Self < m.cfg.Peer)}
-	m.pending = append(m.pending, c)
+	m.conns.pending = append(m.conns.pending, c)
 	if !in.Dialed {
 		return out
 	}
@@ -64,25 +57,11 @@ func (m *Machine) onUp(in *Input, out []Effect) []Effect {
 	return m.write(c, append([]byte{0, kindHello}, c.ours...), out)
 }
 
-// makeRoom closes the oldest handshake. Connections that we dialed are closed last, because others cannot use
-// them up.
-func (m *Machine) makeRoom(out []Effect) []Effect {
-	victim := m.pending[0]
-	for _, c := range m.pending {
-		if !c.dialed {
-			victim = c
-			break
-		}
-	}
-	m.dropPending(victim.id)
-	return append(out, Effect{Kind: FxClose, Conn: victim.id, Text: "too many concurrent handshakes"})
-}
-
 // introduce makes our hello for c.
 func (m *Machine) introduce(c *conn, now int64) {
 	c.us = hello{
 		min: m.cfg.VersionMin, max: m.cfg.VersionMax, cluster: m.cfg.Cluster, name: m.cfg.Self,
-		life: m.cfg.Life, have: m.generation,
+		life: m.cfg.Life, have: m.conns.generation,
 	}
 	if m.cfg.Relay {
 		c.us.features = featureRelay
@@ -95,15 +74,6 @@ func (m *Machine) introduce(c *conn, now int64) {
 
 func (m *Machine) write(c *conn, frame []byte, out []Effect) []Effect {
 	return append(out, Effect{Kind: FxWrite, Conn: c.id, Bytes: frame})
-}
-
-func (m *Machine) pendingConn(id uint64) *conn {
-	for _, c := range m.pending {
-		if c.id == id {
-			return c
-		}
-	}
-	return nil
 }
 
 // attemptFailed plans what follows a handshake that came to nothing.
@@ -124,31 +94,20 @@ func (c *conn) handshakeLimit() int64 {
 	return int64(handshakeMax)
 }
 
-// dropPending reports whether id was among the pending ones.
-func (m *Machine) dropPending(id uint64) bool {
-	for i, c := range m.pending {
-		if c.id == id {
-			m.pending = append(m.pending[:i], m.pending[i+1:]...)
-			return true
-		}
-	}
-	return false
-}
-
 // onDown takes the end of a connection, or of a dial.
 func (m *Machine) onDown(in *Input, out []Effect) []Effect {
 	switch {
-	case m.cur != nil && m.cur.id == in.Conn:
+	case m.conns.cur != nil && m.conns.cur.id == in.Conn:
 		return m.pathLost(in.Now, out)
-	case in.Conn != 0 && m.stale == in.Conn:
-		m.stale = 0
-	case m.pendingConn(in.Conn) != nil:
-		m.attemptFailed(m.pendingConn(in.Conn), in.Now)
-		m.dropPending(in.Conn)
+	case in.Conn != 0 && m.conns.stale == in.Conn:
+		m.conns.stale = 0
+	case m.conns.findPending(in.Conn) != nil:
+		m.attemptFailed(m.conns.findPending(in.Conn), in.Now)
+		m.conns.dropPending(in.Conn)
 	case in.Conn == 0 && in.Relay:
 		m.noRelayPath(in.Now)
-	case m.dialing && (in.Conn == 0 || in.Refused):
-		m.dialing = false
+	case m.dial.active && (in.Conn == 0 || in.Refused):
+		m.dial.active = false
 		m.dialFailed(in.Now)
 		if in.Refused && m.state == Suspect && !m.callsFailed { // whatever a neighbour that is being asked may find
 			out = m.failCalls(in.Now, out)
@@ -160,10 +119,10 @@ func (m *Machine) onDown(in *Input, out []Effect) []Effect {
 // onBytes takes one link frame.
 func (m *Machine) onBytes(in *Input, out []Effect) []Effect {
 	b := in.Bytes
-	if c := m.cur; c != nil && c.id == in.Conn {
+	if c := m.conns.cur; c != nil && c.id == in.Conn {
 		return m.onCurrent(in.Now, c, b, out)
 	}
-	c := m.pendingConn(in.Conn)
+	c := m.conns.findPending(in.Conn)
 	if c == nil {
 		return out // closed by us; its last frames are late
 	}
@@ -186,16 +145,16 @@ func (m *Machine) onBytes(in *Input, out []Effect) []Effect {
 
 // onCurrent takes a frame of the current connection.
 func (m *Machine) onCurrent(now int64, c *conn, b []byte, out []Effect) []Effect {
-	m.heard = now
+	m.liveness.heard = now
 	fault := "frame of an unknown kind or version"
 	switch {
 	case len(b) >= 2 && c.phase == open && b[1] == kindBatch && b[0] == c.version:
-		if m.state == Suspect && !m.unheard {
+		if m.state == Suspect && !m.liveness.unheard {
 			out = m.recovered(out)
 		}
 		m.stats.BytesIn += uint64(len(b))
 		out, fault = m.onBatch(now, b[2:], out)
-		if fault == "" && m.byeSeen {
+		if fault == "" && m.peer.byeSeen {
 			return m.peerLeft(out)
 		}
 	case len(b) >= 2 && c.phase == awaitState && b[1] == kindState && b[0] == c.version:
@@ -215,21 +174,6 @@ func (m *Machine) onCurrent(now int64, c *conn, b []byte, out []Effect) []Effect
 		m.stats.Faults++
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "protocol violation: " + fault})
 		return m.pathLost(now, out)
-	}
-	return out
-}
-
-// superseded is why a connection is closed that has a newer one beside it.
-const superseded = "superseded by a newer connection"
-
-// closeStale closes the connection that the current one has replaced. It waits until the other end has
-// accepted the current one, too: an end that sees the old one close first would take that for a lost path.
-// The frames that are still in the old connection are lost with it. They come again over the current one, or
-// have failed.
-func (m *Machine) closeStale(why string, out []Effect) []Effect {
-	if m.stale != 0 {
-		out = append(out, Effect{Kind: FxClose, Conn: m.stale, On: true, Text: why})
-		m.stale = 0
 	}
 	return out
 }

@@ -1,20 +1,49 @@
 package link
 
+// dialState schedules direct dials. At most one is outstanding.
+type dialState struct {
+	active      bool  // an FxDial awaits its InUp or InDown
+	deadline    int64 // when that dial times out
+	notBefore   int64 // the earliest time for the next dial
+	failures    int   // consecutive failed dials
+	refused     bool  // a handshake was rejected, which needs an operator, so dials are rare
+	wantedUntil int64 // until then, recent traffic justifies dialing a peer that is down
+
+	lastRefusal   string // the text of the last FxRefused
+	lastRefusalAt int64
+}
+
+// backoff counts a failure and returns the delay before the next dial. The delay doubles, up to redialEarlyMax early
+// in an outage, and is redialLateMax later.
+func (d *dialState) backoff() int64 {
+	d.failures++
+	switch {
+	case d.refused || d.failures > int(redialEarly/redialEarlyMax):
+		return int64(redialLateMax)
+	case d.failures < 6:
+		return min(int64(redialEarlyMax), int64(redialMin)<<(d.failures-1))
+	}
+	return int64(redialEarlyMax)
+}
+
+// succeeded resets the backoff when a direct connection opens.
+func (d *dialState) succeeded() { d.failures, d.refused, d.active, d.lastRefusal = 0, false, false, "" }
+
 // mayDial says whether a dial is possible, wantsPath whether one is wanted at that time.
 func (m *Machine) mayDial() bool {
-	if !m.cfg.Dialer || m.dialing || m.retiring || m.gone {
+	if !m.cfg.Dialer || m.dial.active || m.retiring || m.peer.gone {
 		return false
 	}
-	for _, c := range m.pending {
+	for _, c := range m.conns.pending {
 		if c.dialed && !c.relay { // accepted ones do not count: a stranger could keep us from dialing with them
 			return false
 		}
 	}
-	return m.cur == nil || m.cur.relay || m.cur.phase == open && m.state == Suspect
+	return m.conns.cur == nil || m.conns.cur.relay || m.conns.cur.phase == open && m.state == Suspect
 }
 
 func (m *Machine) wantsPath(now int64) bool {
-	return m.alive || m.noPathSince != 0 || now < m.askedUntil || m.cur != nil && m.cur.relay
+	return m.peer.alive || m.noPathSince != 0 || now < m.dial.wantedUntil || m.Relayed()
 }
 
 // maybeDial looks for a path: a direct one, and one over a neighbour as long as there is none at all.
@@ -23,24 +52,17 @@ func (m *Machine) maybeDial(now int64, out []Effect) []Effect {
 }
 
 func (m *Machine) maybeDialDirectly(now int64, out []Effect) []Effect {
-	if now < m.dialAt || !m.mayDial() || !m.wantsPath(now) {
+	if now < m.dial.notBefore || !m.mayDial() || !m.wantsPath(now) {
 		return out
 	}
-	m.dialing, m.dialEnd = true, now+int64(DialTimeout)
+	m.dial.active, m.dial.deadline = true, now+int64(DialTimeout)
 	return append(out, Effect{Kind: FxDial})
 }
 
-// dialFailed plans the next dial: doubling, jittered, at most a second apart while the outage is young.
+// dialFailed schedules the next dial, with jitter.
 func (m *Machine) dialFailed(now int64) {
-	m.dialTries++
-	wait := int64(redialEarlyMax)
-	switch {
-	case m.slowDial || m.dialTries > int(redialEarly/redialEarlyMax):
-		wait = int64(redialLateMax)
-	case m.dialTries < 6:
-		wait = min(wait, int64(redialMin)<<(m.dialTries-1))
-	}
-	m.dialAt = now + wait/2 + m.random(wait/2)
+	wait := m.dial.backoff()
+	m.dial.notBefore = now + wait/2 + m.random(wait/2)
 }
 
 // random is in [0, n).

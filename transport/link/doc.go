@@ -96,6 +96,32 @@
 // connection. C queues and stores nothing. Relay items are sent only to nodes that announce support
 // for them in their hello.
 //
+// # Adding a frame
+//
+// First decide which layer the frame belongs to, because this package treats the contents of its
+// lanes as opaque bytes:
+//
+//   - A message for another node's workers, or a request to another node, is a forward frame or a
+//     request kind. Add it to internal/wire (see "Versions" there). This package does not change.
+//   - A message that replicates the routing tables is a control frame of package gossip.
+//   - A signal between the two ends of the link, like an acknowledgment or a heartbeat, is an item
+//     in a batch. Items are outside the lanes, so they are not retransmitted after a reconnect.
+//   - A value that is exchanged once per connection is a field of the hello or state in hello.go.
+//
+// To add an item, define its type and encoding in wire.go, write it in Machine.flush (flush.go),
+// and handle it in Machine.onBatch (recv.go). itemCredit is a small example. If the caller is
+// involved, add an [InputKind] or [EffectKind] in api.go. Older nodes skip unknown items, so raise
+// [ProtocolMax] only if the sender must know that the peer understands it. Test it with a script in
+// testdata (story_test.go).
+//
+// # Structure
+//
+// A Machine consists of the lanes (window.go, recv.go) and of small parts that each own their
+// state: peerState (peer.go), connSet (connset.go), dialState (dial.go), relayPath (relaypath.go),
+// rttEstimator (rtt.go), and heartbeatState, liveness and activity (heartbeat.go). The parts do not
+// refer to each other. Machine's methods coordinate them, mainly in handshake.go, path.go (state
+// transitions) and timers.go.
+//
 // # Concurrency
 //
 // A Machine is owned by one goroutine, the loop of its socket. The package imports no other

@@ -54,7 +54,7 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 
 // ask notes that there is traffic for the peer although it is down.
 func (m *Machine) ask(now int64, out []Effect) []Effect {
-	m.askedUntil = now + int64(askedFor)
+	m.dial.wantedUntil = now + int64(askedFor)
 	return m.maybeDial(now, out)
 }
 
@@ -147,25 +147,19 @@ func (m *Machine) onBeat(now int64, b []byte, out []Effect) ([]Effect, string) {
 	if m.overslept(now, &v) {
 		return out, stopped
 	}
-	if v.echo != 0 && v.delay >= 0 && v.echo >= m.rttFrom {
-		m.observeRTT(now-v.echo-v.delay, v.echo == m.pinged && m.pingedIdle)
+	if v.echo != 0 && v.delay >= 0 && v.echo >= m.rtt.validFrom {
+		m.rtt.observe(now-v.echo-v.delay, v.echo == m.heartbeat.sentAt && m.heartbeat.sentIdle)
 	}
-	m.ping, m.pingAt, m.head, m.theirDigest = v.ping, now, v.version, v.digest
-	m.told(v.echo)
-	m.answer = m.answer || v.asks && m.rests()
+	m.heartbeat.peerPing, m.heartbeat.peerPingAt = v.ping, now
+	m.peer.version, m.peer.digest = v.version, v.digest
+	m.liveness.gotEcho(v.echo)
+	m.heartbeat.replyDue = m.heartbeat.replyDue || v.asks && m.rests()
 	quiet := v.quiet
-	if m.asked != 0 {
-		quiet = max(quiet, now-m.asked)
+	if m.liveness.firstUnechoed != 0 {
+		quiet = max(quiet, now-m.liveness.firstUnechoed)
 	}
 	out = m.onQuiet(now, quiet, out)
-	return append(out, Effect{Kind: FxDigest, Version: v.version, Bytes: m.theirDigest[:]}), ""
-}
-
-func (m *Machine) noteUnacked(now int64, n int) {
-	if m.unacked == 0 {
-		m.unackedAt = now
-	}
-	m.unacked += n
+	return append(out, Effect{Kind: FxDigest, Version: v.version, Bytes: m.peer.digest[:]}), ""
 }
 
 // Flush ends a loop iteration by writing everything that was queued since the previous Flush: first
@@ -175,7 +169,7 @@ func (m *Machine) noteUnacked(now int64, n int) {
 // the last effect.
 func (m *Machine) Flush(now int64, out []Effect) []Effect {
 	again := false
-	if c := m.cur; c != nil && c.phase == open {
+	if c := m.conns.cur; c != nil && c.phase == open {
 		out, again = m.flush(now, c, out)
 	}
 	if m.retiring && m.state != Left {
@@ -200,15 +194,15 @@ func (m *Machine) flush(now int64, c *conn, out []Effect) (_ []Effect, again boo
 		inflight += m.send[i].inflight
 	}
 	budget := max(m.inflight()-inflight, 0)
-	credit := m.stop != m.stopTold
+	credit := m.stop != m.stopSent
 	sending := m.sendable(budget)
-	beating := now >= m.beatAt || m.answer || sending && m.rouses(now)
-	acking := m.unacked > 0 && (sending || beating || credit ||
-		m.unacked >= m.cfg.AckBytes || now-m.unackedAt >= int64(m.cfg.AckDelay))
+	beating := now >= m.heartbeat.next || m.heartbeat.replyDue || sending && m.rouses(now)
+	acking := m.acks.bytes > 0 && (sending || beating || credit ||
+		m.acks.bytes >= m.cfg.AckBytes || now-m.acks.since >= int64(m.cfg.AckDelay))
 	if !beating && !credit && !sending && !acking {
 		return out, false
 	}
-	w := append(m.wbuf[:0], c.version, kindBatch)
+	w := append(m.batch.buf[:0], c.version, kindBatch)
 	if acking {
 		w = m.appendAck(w)
 	}
@@ -240,7 +234,7 @@ func (m *Machine) flush(now int64, c *conn, out []Effect) (_ []Effect, again boo
 		start = len(w)
 		w = append(w, c.version, kindBatch)
 	}
-	m.wbuf, m.wbufUsed = w, max(m.wbufUsed, len(w))
+	m.batch.buf, m.batch.peak = w, max(m.batch.peak, len(w))
 	start = 0
 	for _, end := range ends[:n] {
 		m.stats.Writes++
@@ -279,11 +273,11 @@ func (m *Machine) fill(w []byte, start, budget int) (_ []byte, left int, full bo
 	}
 	lanes := m.cfg.Lanes
 	for idle := 0; idle < lanes && budget > 0; {
-		i := 1 + m.turn
+		i := 1 + m.batch.nextLane
 		l := &m.send[i]
 		if !l.unsent() || l.stopped {
 			idle++
-			m.turn = (m.turn + 1) % lanes
+			m.batch.nextLane = (m.batch.nextLane + 1) % lanes
 			continue
 		}
 		seg := l.segment()
@@ -291,7 +285,7 @@ func (m *Machine) fill(w []byte, start, budget int) (_ []byte, left int, full bo
 			return w, budget, true
 		}
 		idle = 0
-		m.turn = (m.turn + 1) % lanes
+		m.batch.nextLane = (m.batch.nextLane + 1) % lanes
 		w = appendDataItem(w, i, l.sent, seg)
 		l.take(seg)
 		budget = max(budget-len(seg), 0)
@@ -300,7 +294,7 @@ func (m *Machine) fill(w []byte, start, budget int) (_ []byte, left int, full bo
 }
 
 func (m *Machine) appendAck(w []byte) []byte {
-	m.unacked = 0
+	m.acks.bytes = 0
 	return appendItem(w, itemAck, func(w []byte) []byte {
 		var mask uint64
 		for i := range m.recv {
@@ -319,7 +313,7 @@ func (m *Machine) appendAck(w []byte) []byte {
 }
 
 func (m *Machine) appendCredit(w []byte) []byte {
-	m.stopTold = m.stop
+	m.stopSent = m.stop
 	return appendItem(w, itemCredit, func(w []byte) []byte {
 		if m.stop {
 			return binary.AppendUvarint(w, m.stopMask())
@@ -333,23 +327,48 @@ func (m *Machine) appendOurBeat(now int64, w []byte) []byte {
 	m.notice(now)
 	m.pace(now)
 	m.pool.trim()
-	m.pinged, m.pingedIdle = now, m.windowBytes() < chunkBytes
-	v := beat{ping: now, version: m.version, digest: m.digest, asks: !m.answer}
-	if since := m.silentSince(); since != 0 {
+	m.heartbeat.sentAt, m.heartbeat.sentIdle = now, m.windowBytes() < chunkBytes
+	v := beat{ping: now, version: m.version, digest: m.digest, asks: !m.heartbeat.replyDue}
+	if since := m.liveness.silentSince(m.rests()); since != 0 {
 		v.quiet = max(now-since, 0)
 	}
-	if v.asks || !m.resting { // the peer tells of it at once, or with its own next one
-		m.owed(now)
+	if v.asks || !m.activity.idle { // the peer tells of it at once, or with its own next one
+		m.liveness.expectEcho(now)
 	}
-	m.answer = false
-	if m.ping != 0 {
-		v.echo, v.delay = m.ping, now-m.pingAt
+	m.heartbeat.replyDue = false
+	if m.heartbeat.peerPing != 0 {
+		v.echo, v.delay = m.heartbeat.peerPing, now-m.heartbeat.peerPingAt
 	}
 	w = appendItem(w, itemBeat, func(w []byte) []byte { return appendBeat(w, &v) })
 	w = m.appendNear(w)
-	if cap(w) > 2*chunkBytes && m.wbufUsed < cap(w)/4 {
-		w = append(make([]byte, 0, 2*m.wbufUsed+len(w)), w...)
+	return m.batch.shrink(w)
+}
+
+// pendingAcks counts the received data that has not been acknowledged yet.
+type pendingAcks struct {
+	bytes int
+	since int64 // when the first of those bytes arrived; valid only if bytes > 0
+}
+
+func (a *pendingAcks) add(now int64, n int) {
+	if a.bytes == 0 {
+		a.since = now
 	}
-	m.wbufUsed = 0
+	a.bytes += n
+}
+
+// batchBuffer holds the output of one Flush. Effects alias buf until the next Flush.
+type batchBuffer struct {
+	buf      []byte
+	peak     int // the largest output since the last heartbeat
+	nextLane int // the index of the data lane that sends next, from 0 to Config.Lanes-1
+}
+
+// shrink returns w, in a smaller buffer if most of its capacity has been unused since the previous call.
+func (b *batchBuffer) shrink(w []byte) []byte {
+	if cap(w) > 2*chunkBytes && b.peak < cap(w)/4 {
+		w = append(make([]byte, 0, 2*b.peak+len(w)), w...)
+	}
+	b.peak = 0
 	return w
 }

@@ -76,7 +76,7 @@ func inState(which byte) (m *Machine, conn uint64, now int64) {
 			m.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: appendHello([]byte{0, kindHello}, &h)}, nil)
 			return m, conn, now
 		}
-		hello := append([]byte{0, kindHello}, m.pending[0].ours...)
+		hello := append([]byte{0, kindHello}, m.conns.pending[0].ours...)
 		for _, e := range peer.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: hello}, nil) {
 			m.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: e.Bytes}, nil)
 		}
@@ -171,8 +171,8 @@ func FuzzRelayItems(f *testing.F) {
 				n.feed(f.Peer, f.In)
 			}
 			n.feed(from, Input{Kind: InTick})
-			if frame := appendDataless(body); n.m[from].cur != nil {
-				n.feed(from, Input{Kind: InBytes, Conn: n.m[from].cur.id, Bytes: frame})
+			if frame := appendDataless(body); n.m[from].conns.cur != nil {
+				n.feed(from, Input{Kind: InBytes, Conn: n.m[from].conns.cur.id, Bytes: frame})
 			}
 		}
 		for _, p := range n.d.order {

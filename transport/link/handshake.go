@@ -121,40 +121,31 @@ func (m *Machine) SetKeys(key []byte, accepted [][]byte) { m.cfg.Key, m.cfg.Acce
 
 // adopt makes c, whose other end is proven, the current connection: from now on only its bytes are read.
 func (m *Machine) adopt(now int64, c *conn, out []Effect) ([]Effect, bool) {
+	cur, sameLife := m.conns.cur, c.peer.life == m.peer.life
 	switch {
 	case m.retiring:
 		return m.refuse(now, c, refuseLeaving, out), false
-	case c.peer.life.less(m.peerLife):
+	case c.peer.life.less(m.peer.life):
 		return m.refuse(now, c, refuseLife, out), false
-	case c.peer.life == m.peerLife && m.cur != nil && m.cur.generation == c.generation && !m.outranks(c):
+	case sameLife && cur != nil && cur.generation == c.generation && !m.conns.outranks(c):
 		m.stats.Rivals++
 		return m.refuse(now, c, refuseSuperseded, out), false
-	case c.peer.life == m.peerLife && (!m.outranks(c) || c.dialed && c.relay && m.state == Up && !m.cur.relay):
+	case sameLife && (!m.conns.outranks(c) || c.dialed && c.relay && m.state == Up && !cur.relay):
 		return m.refuse(now, c, refuseSuperseded, out), false
 	}
-	m.dropPending(c.id)
-	if m.cur != nil {
+	m.conns.dropPending(c.id)
+	if cur != nil {
 		m.stats.Superseded++
-		if m.cur.dialed != c.dialed && m.cur.phase != open || m.cur.generation == c.generation {
+		if cur.dialed != c.dialed && cur.phase != open || cur.generation == c.generation {
 			m.stats.Rivals++
 		}
-		out = m.closeStale(superseded, out)
-		m.stale = m.cur.id
+		out = m.conns.closeStale(superseded, out)
+		m.conns.stale = cur.id
 	}
-	if m.relayed != c.relay {
-		m.relayed, m.srtt = c.relay, 0 // what is known of the other path says nothing of this one
-	}
-	m.cur, m.generation, m.bySmaller = c, c.generation, c.bySmaller
-	m.heard, m.pinged, m.asked, m.answer, m.unheard, m.nearTold = now, now, 0, false, false, false
-	m.rttMin = 0 // it may be another path
-	// The handshake's packets may have been sent again and again while the path was cut. So it never
-	// lengthens a known round trip, and it sets an unknown one only so high that heartbeats soon correct it.
-	known := m.srtt
-	if known == 0 {
-		known = int64(beatEvery)
-	}
-	m.observeRTT(now-c.asked, true)
-	m.srtt = min(m.srtt, known)
+	m.conns.cur, m.conns.generation, m.conns.bySmaller = c, c.generation, c.bySmaller
+	m.liveness.newConn(now)
+	m.heartbeat.sentAt, m.heartbeat.replyDue, m.nearSent = now, false, false
+	m.rtt.newConn(now-c.asked, c.relay)
 	return m.meetLife(c.peer.life, out), true
 }
 
@@ -162,15 +153,15 @@ func (m *Machine) adopt(now int64, c *conn, out []Effect) ([]Effect, bool) {
 func (m *Machine) refuse(now int64, c *conn, why refusal, out []Effect) []Effect {
 	us := hello{name: m.cfg.Self, cluster: m.cfg.Cluster, min: m.cfg.VersionMin, max: m.cfg.VersionMax}
 	text := refusalText(why, &us, &c.peer)
-	m.dropPending(c.id)
+	m.conns.dropPending(c.id)
 	if why != refuseSuperseded {
 		m.stats.Refused++
-		m.slowDial = m.slowDial || c.dialed
+		m.dial.refused = m.dial.refused || c.dialed
 	}
 	m.attemptFailed(c, now)
 	var newest Life
 	if why == refuseLife {
-		newest = m.peerLife
+		newest = m.peer.life
 	}
 	out = m.write(c, appendRefuse(nil, why, text, newest), out)
 	return append(out, Effect{Kind: FxClose, Conn: c.id, Text: text})
@@ -180,12 +171,12 @@ func (m *Machine) refuse(now int64, c *conn, why refusal, out []Effect) []Effect
 // end knows a newer life of ours, that is reported each time, because only a higher epoch gets us in again.
 func (m *Machine) onRefuse(now int64, c *conn, body []byte, out []Effect) []Effect {
 	why, text, newest, ok := readRefuse(body)
-	m.dropPending(c.id)
+	m.conns.dropPending(c.id)
 	if ok && why != refuseSuperseded {
-		m.slowDial = m.slowDial || c.dialed
-		ago := now - m.refusedAt
-		if m.refusedText == "" || ago >= int64(refusalEvery) || text != m.refusedText && ago >= int64(refusalAny) {
-			m.refusedText, m.refusedAt = text, now
+		m.dial.refused = m.dial.refused || c.dialed
+		last, ago := m.dial.lastRefusal, now-m.dial.lastRefusalAt
+		if last == "" || ago >= int64(refusalEvery) || text != last && ago >= int64(refusalAny) {
+			m.dial.lastRefusal, m.dial.lastRefusalAt = text, now
 			out = append(out, Effect{Kind: FxRefused, Conn: c.id, Text: text})
 		}
 	}

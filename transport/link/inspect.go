@@ -18,7 +18,7 @@ type Marks struct{ Ups, Resets, Lost, Dropped uint64 }
 
 // Marks returns the current marks.
 func (m *Machine) Marks() Marks {
-	lost := m.lostFirst.lost()
+	lost := m.lostEarlier.lost()
 	for i := range m.send {
 		lost += m.send[i].lost.lost()
 	}

@@ -21,88 +21,52 @@ func (s State) String() string {
 type Machine struct {
 	cfg  Config
 	send [allLanes]sendLane // 0..cfg.Lanes are used
-	recv [allLanes]recvLane // whatever the peer uses
+	recv [allLanes]recvLane // the peer chooses how many are used
 	pool chunkPool
 
-	// The pair of lives.
-	peerLife  Life   // proven; zero before the first handshake
-	fresh     bool   // no state has been exchanged with this life yet
-	reached   uint64 // the version of this life's table that our routing has
-	nextLife  Life   // InReached came for this life before its handshake,
-	nextReach uint64 // with this version
-	resets    uint64 // our lossy resets
-	resetNow  bool   // one has happened since the path was last up
-	theirs    uint64 // the peer's resets, as last told
-	head      uint64 // the peer's table version, as last told
-	lostFirst tally  // frames given up with earlier lives of the peer
+	state State
+	stats Stats
 
-	// Connections.
-	cur        *conn  // the one that is read: awaitState or open
-	stale      uint64 // superseded by cur, closed once cur is open; 0: none
-	pending    []*conn
-	generation uint64 // of cur, or of the last one
-	bySmaller  bool
-	dialing    bool // FxDial is out
-	dialEnd    int64
-	dialAt     int64 // not before
-	dialTries  int
-	slowDial   bool // refused: only a person can change that
-	askedUntil int64
-	relayPath  relayPath
+	peer      peerState
+	conns     connSet
+	dial      dialState
+	relayPath relayPath
 
-	// The path.
-	state       State
-	heard       int64 // last bytes from cur
-	unheard     bool  // the peer has to tell first that it hears us on cur, for which bytes are no proof
-	excused     int64 // until then it may say so because we were late
-	relayed     bool  // what srtt was measured on
-	noPathSince int64 // frames or calls may be waiting since then; 0: a path is up, or nothing waits
-	callsFailed bool  // since then
-	alive       bool  // SWIM's opinion
-	gone        bool  // the peer said goodbye for ever
-	byeSeen     bool
-	retiring    bool
-	retireEnd   int64
-	refusedText string
-	refusedAt   int64
-	srtt        int64
-	rttFrom     int64 // echoes of earlier heartbeats measure an outage, or our own lateness, and not the path
-	rttMin      int64 // of the path, as far as it is known; 0: unknown
-	pinged      int64 // when our last heartbeat left
-	pingedIdle  bool  // with nothing of ours queued before it
-	asked       int64 // when the first of them left that the peer should have told of and has not; 0: none
-	askedLast   int64 // when the last of those left
-	wake        int64 // the last FxWakeAt, 0 when it was answered
+	rtt       rttEstimator
+	liveness  liveness
+	heartbeat heartbeatState
+	activity  activity
+	wake      int64 // the last FxWakeAt, or 0 once its tick has arrived
 
-	// Items that travel with the data.
-	version     uint64 // ours
-	digest      [digestLen]byte
-	theirDigest [digestLen]byte
-	beatAt      int64
-	answer      bool   // the peer has asked for a heartbeat
-	resting     bool   // the link is at rest, see rest.go, where all of these are used
-	records     uint64 // sent and received, as last counted
-	movedAt     int64  // when they were last more than before
-	calls       bool   // some may be under way
-	callsSeen   uint64 // that were sent and received, as last counted
-	callsAsked  int64
-	ahead       int64
-	ping        int64 // the peer's last, and when it came
-	pingAt      int64
-	unacked     int // bytes since our last ack
-	unackedAt   int64
-	stop        bool // we take no more
-	stopTold    bool
-	near        []byte // list of our live direct neighbours
-	nearTold    bool   // on cur
-	rbuf        []byte // the last relay item written
-	turn        int    // the data lane that goes first next time
-	wbuf        []byte
-	wbufUsed    int  // most of it used since the last heartbeat
-	held        bool // a lane may hold frames
-	heldBefore  bool
-	used, spare []byte // reassembly buffers: lent to an effect, free
-	stats       Stats
+	// The current outage.
+	noPathSince int64 // since when frames or calls have been waiting for a path; 0 if one is up or nothing waits
+	callsFailed bool  // FxCallsFail was emitted since then
+
+	// Losses.
+	resets       uint64 // the number of local lossy resets
+	resetSinceUp bool   // a lossy reset has happened since the path was last up
+	lostEarlier  tally  // frames discarded with the peer's earlier incarnations
+
+	// Graceful shutdown.
+	retiring  bool
+	retireEnd int64 // when to stop waiting for acknowledgments
+
+	// Output.
+	version  uint64 // the local table version
+	digest   [digestLen]byte
+	acks     pendingAcks
+	stop     bool // the local workers accept no more frames
+	stopSent bool // the value of stop that the peer last received
+	batch    batchBuffer
+	near     []byte // the encoded list of the local node's live direct neighbors
+	nearSent bool   // near has been sent on the current connection
+	relayBuf []byte // the last relay item written
+
+	// Input.
+	held       bool   // a lane may be holding frames for a table version
+	heldBefore bool   // held at the previous Step, so the hold queues may have memory to reclaim
+	asmLent    []byte // a reassembly buffer that an effect aliases until the next Step
+	asmSpare   []byte // a free reassembly buffer
 }
 
 // New returns the machine for one peer. It is inactive until its first input.
@@ -126,7 +90,7 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 	case InBytes:
 		out = m.late(in.Now, out)
 		out = m.onBytes(in, out)
-		if m.cur != nil && m.state == Up {
+		if m.conns.cur != nil && m.state == Up {
 			return out
 		}
 	case InControl:
@@ -144,8 +108,8 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 		return m.onReached(in, out)
 	case InMember:
 		m.onMember(in)
-		if !in.Alive && m.resting {
-			m.beatAt = in.Now // the peer may be silent here, too
+		if !in.Alive && m.activity.idle {
+			m.heartbeat.next = in.Now // the peer may be silent here, too
 		}
 	case InCredit:
 		m.stop = !in.On
@@ -155,7 +119,7 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 			out = m.giveUp("the windows of all links exceed their budget", out)
 		}
 	case InCalls:
-		m.calls = in.On
+		m.activity.callsInFlight = in.On
 		return out
 	case InRetire:
 		out = m.onRetire(in.Now, out)
@@ -176,14 +140,14 @@ func (m *Machine) State() State { return m.state }
 // Protocol returns the protocol version of the current connection, or 0 if no connection has
 // completed its handshake. The version is negotiated end to end, even on a relayed path.
 func (m *Machine) Protocol() uint8 {
-	if m.cur == nil || m.cur.phase != open {
+	if !m.conns.isOpen() {
 		return 0
 	}
-	return m.cur.version
+	return m.conns.cur.version
 }
 
 // RTT returns the smoothed round-trip time in nanoseconds, or 0 before the first measurement.
-func (m *Machine) RTT() int64 { return m.srtt }
+func (m *Machine) RTT() int64 { return m.rtt.smoothed }
 
 // Acked returns the number of data records that the peer's current incarnation has acknowledged. An
 // increase shows that a full window is making progress.
@@ -196,7 +160,7 @@ func (m *Machine) Acked() (n uint64) {
 
 // PeerLife returns the peer's authenticated incarnation, or the zero value before the first
 // handshake.
-func (m *Machine) PeerLife() Life { return m.peerLife }
+func (m *Machine) PeerLife() Life { return m.peer.life }
 
 // SetDigest sets the table digest that future heartbeats carry.
 func (m *Machine) SetDigest(d [16]byte) { m.digest = d }
@@ -246,7 +210,7 @@ type Stats struct {
 // Stats returns a copy of the counters and gauges.
 func (m *Machine) Stats() Stats {
 	s := m.stats
-	lost := m.lostFirst
+	lost := m.lostEarlier
 	s.Resets = m.resets
 	for i := range m.send {
 		l := &m.send[i]

@@ -102,7 +102,7 @@ func TestAForgottenMachineIsMetAnew(t *testing.T) {
 
 func TestFlushIsBoundedAndLanesTakeTurns(t *testing.T) {
 	p := newPairUp(t)
-	p.a.rttMin = int64(10 * time.Millisecond) // a path that takes more than a turn's bound at once
+	p.a.rtt.base = int64(10 * time.Millisecond) // a path that takes more than a turn's bound at once
 	large, small := make([]byte, 3<<20), make([]byte, 100)
 	p.send(p.a, 0, large)
 	p.send(p.a, 1, small)
@@ -140,18 +140,18 @@ func TestInflightFollowsThePathNotItsQueues(t *testing.T) {
 		{50 * time.Millisecond, false, inflightMin},
 		{8 * time.Millisecond, true, inflightMin},
 	} {
-		m.observeRTT(int64(c.rtt), c.idle)
+		m.rtt.observe(int64(c.rtt), c.idle)
 		if got := m.inflight(); got != c.inflight || m.pause() != 2*got {
 			t.Errorf("after %v: %d on the wire, paused at %d, want %d", c.rtt, got, m.pause(), c.inflight)
 		}
 	}
 	for range 100 { // the path has become longer
-		m.observeRTT(int64(8*time.Millisecond), true)
+		m.rtt.observe(int64(8*time.Millisecond), true)
 	}
 	if got := m.inflight(); got < 1900<<10 || got > 2<<20 {
 		t.Errorf("%d on the wire of 8 ms", got)
 	}
-	m.rttMin = int64(time.Second)
+	m.rtt.base = int64(time.Second)
 	if m.inflight() != DefaultInflight || m.pause() != DefaultPause {
 		t.Errorf("%d on the wire of a second, paused at %d", m.inflight(), m.pause())
 	}
@@ -179,8 +179,8 @@ func TestWindowMemoryFollowsTheBytesInFlight(t *testing.T) {
 	if n := len(p.a.pool.free); n > 1 {
 		t.Fatalf("%d chunks are kept", n)
 	}
-	if cap(p.a.wbuf) > 4*chunkBytes {
-		t.Fatalf("a write buffer of %d is kept", cap(p.a.wbuf))
+	if cap(p.a.batch.buf) > 4*chunkBytes {
+		t.Fatalf("a write buffer of %d is kept", cap(p.a.batch.buf))
 	}
 }
 
@@ -213,9 +213,9 @@ func TestAfterALongStopNothingOldRuns(t *testing.T) {
 		for range 400 {
 			p.turn()
 		}
-		conn := p.a.cur.id
+		conn := p.a.conns.cur.id
 		p.now = p.a.wake + 2*int64(deadMin)
-		record := []byte{p.a.cur.version, kindBatch}
+		record := []byte{p.a.conns.cur.version, kindBatch}
 		out := p.a.Step(&Input{Kind: first, Conn: conn, Now: p.now, Bytes: record}, nil)
 		if len(out) == 0 || out[0].Kind != FxClose || !out[0].On || out[0].Conn != conn {
 			t.Fatalf("%v: %v", first, out)
@@ -252,8 +252,8 @@ func TestFailedCallsDoNotLingerOnTheConnectionBefore(t *testing.T) {
 	hello := p.a.Step(&Input{Kind: InUp, Now: p.now, Conn: 2, Dialed: true}, nil)
 	answer := p.b.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: hello[0].Bytes}, nil)
 	p.a.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: answer[0].Bytes}, nil)
-	if p.a.cur.id != 2 || p.a.stale != 1 {
-		t.Fatal(p.a.cur.id, p.a.stale)
+	if p.a.conns.cur.id != 2 || p.a.conns.stale != 1 {
+		t.Fatal(p.a.conns.cur.id, p.a.conns.stale)
 	}
 	var out []Effect
 	for range 20 {
@@ -284,7 +284,7 @@ func TestRTTIsMeasuredByHeartbeats(t *testing.T) {
 		if r := n.m.RTT(); r < 75e6 || r > 85e6 {
 			t.Errorf("%s: %d ms", n.name, r/1e6)
 		}
-		if d := n.m.deadTime(); d < 1.3e9 || d > 1.34e9 {
+		if d := n.m.rtt.deadTime(); d < 1.3e9 || d > 1.34e9 {
 			t.Errorf("%s: dead time %d ms", n.name, d/1e6)
 		}
 	}
@@ -351,8 +351,8 @@ func TestStrangersCannotKeepUsFromThePeer(t *testing.T) {
 		out = p.a.Step(&Input{Kind: InUp, Conn: 100 + i, Now: p.now}, out[:0])
 		out = p.a.Step(&Input{Kind: InBytes, Conn: 100 + i, Now: p.now, Bytes: forged}, out[:0])
 	}
-	if len(p.a.pending) != pendingMax || p.a.State() != Up || p.a.PeerLife() != (Life{1, 'b'}) {
-		t.Fatalf("%d handshakes, %v, %v", len(p.a.pending), p.a.State(), p.a.PeerLife())
+	if len(p.a.conns.pending) != pendingMax || p.a.State() != Up || p.a.PeerLife() != (Life{1, 'b'}) {
+		t.Fatalf("%d handshakes, %v, %v", len(p.a.conns.pending), p.a.State(), p.a.PeerLife())
 	}
 	p.send(p.a, 1, []byte("still here"))
 	p.turn()

@@ -326,7 +326,7 @@ func (w *mesh) links() (s string) {
 		for _, p := range n.peers() {
 			kind := n.m[p].State().String()
 			if n.m[p].Relayed() {
-				kind += fmt.Sprintf("(over %s)", n.d.Via(n.m[p].cur.id))
+				kind += fmt.Sprintf("(over %s)", n.d.Via(n.m[p].conns.cur.id))
 			}
 			s += fmt.Sprintf("%s>%s %s ", n.name, p, kind)
 		}

@@ -2,41 +2,14 @@ package link
 
 import "time"
 
-// D is the dead time: how long a path may be silent before the peer is suspect.
-func (m *Machine) deadTime() int64 {
-	return min(max(int64(deadMin), 4*m.srtt+int64(deadMin)), int64(deadMax))
-}
-
-// observeRTT takes a round trip. idle: nothing of ours was queued before it, so it is the path's own.
-func (m *Machine) observeRTT(rtt int64, idle bool) {
-	if rtt < 0 || rtt > int64(deadMax) {
-		return
-	}
-	rtt = max(rtt, 1)
-	switch {
-	case m.srtt == 0:
-		m.srtt = rtt
-	case rtt < m.srtt/2: // it was a handshake that the peer slept over, or whose packets were sent again: soon forgotten
-		m.srtt -= (m.srtt - rtt) / 2
-	default:
-		m.srtt += (rtt - m.srtt) / 8
-	}
-	switch {
-	case m.rttMin == 0 || rtt < m.rttMin:
-		m.rttMin = rtt
-	case idle:
-		m.rttMin += (rtt - m.rttMin) / 8
-	}
-}
-
 // inflight bounds what is written and not acknowledged: what the path takes within its own round trip. More
 // would only queue somewhere between a publisher and a receiver that asks it to wait, and the receiver has to
 // have room for all of it.
 func (m *Machine) inflight() int {
-	if m.cur != nil && m.cur.relay { // it lies in the queues of a neighbour, which cannot ask us to wait
+	if m.Relayed() { // it lies in the queues of a neighbour, which cannot ask us to wait
 		return min(inflightMin, m.cfg.Inflight)
 	}
-	return int(min(max(m.rttMin/int64(time.Microsecond)*inflightRate, inflightMin), int64(m.cfg.Inflight)))
+	return int(min(max(m.rtt.base/int64(time.Microsecond)*inflightRate, inflightMin), int64(m.cfg.Inflight)))
 }
 
 // pause is where a lane pauses its origins.
@@ -62,15 +35,9 @@ func (m *Machine) late(now int64, out []Effect) []Effect {
 	if by <= int64(lateMin) {
 		return out
 	}
-	m.rttFrom = now
-	m.heard = min(now, m.heard+by)
-	if m.asked != 0 {
-		m.asked = min(now, m.asked+by)
-	}
-	if by > int64(deadMin)/2 {
-		m.excused = now + int64(2*beatEvery)
-	}
-	if c := m.cur; c != nil && c.phase == open && by >= m.deadTime()+int64(m.cfg.CallGrace)-int64(beatEvery) {
+	m.rtt.validFrom = now
+	m.liveness.discount(now, by)
+	if c := m.conns.cur; c != nil && c.phase == open && by >= m.rtt.deadTime()+int64(m.cfg.CallGrace)-int64(beatEvery) {
 		out = m.stoppedTooLong(now, out)
 	}
 	return out
@@ -79,34 +46,36 @@ func (m *Machine) late(now int64, out []Effect) []Effect {
 // stoppedTooLong gives up the current connection unread.
 func (m *Machine) stoppedTooLong(now int64, out []Effect) []Effect {
 	m.stats.Stopped++
-	out = append(out, Effect{Kind: FxClose, Conn: m.cur.id, On: true, Text: "this node was suspended for too long"})
+	out = append(out, Effect{Kind: FxClose, Conn: m.conns.cur.id, On: true, Text: "this node was suspended for too long"})
 	return m.pathLost(now, out)
 }
 
 // opened: both ends have accepted the connection and know each other's state.
 func (m *Machine) opened(now int64, c *conn, s *state, out []Effect) []Effect {
 	c.phase = open
-	out = m.closeStale(superseded, out)
+	out = m.conns.closeStale(superseded, out)
 	peerLost := m.resume(s)
-	m.head, m.beatAt, m.movedAt, m.ping, m.unacked = s.version, now, now, 0, 0
+	m.peer.version = s.version
+	m.heartbeat.next, m.heartbeat.peerPing = now, 0
+	m.activity.lastAt, m.acks.bytes = now, 0
 	if c.relay {
 		m.stats.RelayPaths++
 	} else {
-		m.dialTries, m.slowDial, m.dialing, m.refusedText = 0, false, false, ""
+		m.dial.succeeded()
 	}
 	m.relayPath = relayPath{}
-	lossless := !m.fresh && !peerLost && !m.resetNow
-	if peerLost && !m.fresh {
+	lossless := !m.peer.fresh && !peerLost && !m.resetSinceUp
+	if peerLost && !m.peer.fresh {
 		m.voidCalls()
 		out = append(out, Effect{Kind: FxLost, On: true})
 	}
-	m.fresh, m.resetNow, m.theirs = false, false, s.resets
+	m.peer.fresh, m.resetSinceUp, m.peer.resets = false, false, s.resets
 	m.becomeUp()
 	m.stats.Ups++
 	if lossless {
 		m.stats.Resumed++
 	}
-	out = append(out, Effect{Kind: FxUp, Conn: c.id, Life: m.peerLife, Version: m.head, Resumed: lossless})
+	out = append(out, Effect{Kind: FxUp, Conn: c.id, Life: m.peer.life, Version: m.peer.version, Resumed: lossless})
 	return m.setStopped(s.stopped, out)
 }
 
@@ -117,26 +86,26 @@ func (m *Machine) becomeUp() {
 // recovered: the path was silent for too long, but it lives.
 func (m *Machine) recovered(out []Effect) []Effect {
 	m.becomeUp()
-	m.rttFrom = m.heard
+	m.rtt.validFrom = m.liveness.heard
 	m.stats.Ups++
 	m.stats.Resumed++
-	return append(out, Effect{Kind: FxUp, Conn: m.cur.id, Life: m.peerLife, Version: m.head, Resumed: true})
+	return append(out, Effect{Kind: FxUp, Conn: m.conns.cur.id, Life: m.peer.life, Version: m.peer.version, Resumed: true})
 }
 
 func (m *Machine) becomeSuspect(now int64, out []Effect) []Effect {
 	m.state, m.noPathSince, m.callsFailed = Suspect, now, false
-	m.dialAt, m.dialTries = now, 0
+	m.dial.notBefore, m.dial.failures = now, 0
 	m.relayPath.at, m.relayPath.tries = now, 0
-	m.beatAt = now // an end that is not heard learns so
+	m.heartbeat.next = now // an end that is not heard learns so
 	return append(out, Effect{Kind: FxSuspect})
 }
 
 // pathLost: the current connection is no more.
 func (m *Machine) pathLost(now int64, out []Effect) []Effect {
-	c := m.cur
+	c := m.conns.cur
 	handshake := c != nil && c.phase != open
-	m.cur, m.unheard = nil, false
-	out = m.closeStale(superseded, out)
+	m.conns.cur, m.liveness.unheard = nil, false
+	out = m.conns.closeStale(superseded, out)
 	switch {
 	case m.state == Up:
 		out = m.becomeSuspect(now, out)
@@ -157,9 +126,9 @@ func (m *Machine) failCalls(now int64, out []Effect) []Effect {
 	written := m.voidCalls()
 	const why = "calls on this connection have failed"
 	if written {
-		out = m.closeStale(why, out)
+		out = m.conns.closeStale(why, out)
 	}
-	if c := m.cur; written && c != nil && c.phase == open {
+	if c := m.conns.cur; written && c != nil && c.phase == open {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, On: true, Text: why})
 		out = m.pathLost(now, out)
 	}
@@ -182,12 +151,12 @@ func (m *Machine) giveUp(why string, out []Effect) []Effect {
 	out = m.releaseAll(out)
 	lost := m.dropAll()
 	m.resets++
-	m.resetNow = true
-	if m.cur != nil {
-		out = append(out, Effect{Kind: FxClose, Conn: m.cur.id, On: true, Text: why})
-		m.cur = nil
+	m.resetSinceUp = true
+	if m.conns.cur != nil {
+		out = append(out, Effect{Kind: FxClose, Conn: m.conns.cur.id, On: true, Text: why})
+		m.conns.cur = nil
 	}
-	out = m.closeStale(superseded, out)
+	out = m.conns.closeStale(superseded, out)
 	m.state, m.noPathSince, m.callsFailed = Down, 0, true
 	out = append(out, Effect{Kind: FxLost, Lost: lost})
 	out = m.unpauseAll(out)
@@ -207,28 +176,28 @@ func (m *Machine) dropAll() (lost uint64) {
 
 // peerLeft: the peer said that it stops for good.
 func (m *Machine) peerLeft(out []Effect) []Effect {
-	m.gone, m.byeSeen = true, false
+	m.peer.gone, m.peer.byeSeen = true, false
 	return m.giveUp("the peer has shut down", out)
 }
 
 func (m *Machine) onMember(in *Input) {
-	if in.Alive && !m.alive {
-		m.gone, m.slowDial, m.dialTries = false, false, 0
-		m.dialAt = in.Now
+	if in.Alive && !m.peer.alive {
+		m.peer.gone, m.dial.refused, m.dial.failures = false, false, 0
+		m.dial.notBefore = in.Now
 		if m.state == Idle && m.cfg.Self > m.cfg.Peer {
-			m.dialAt += int64(firstDialWait) + m.random(int64(firstDialWait))
+			m.dial.notBefore += int64(firstDialWait) + m.random(int64(firstDialWait))
 		}
 	}
-	m.alive = in.Alive
+	m.peer.alive = in.Alive
 }
 
 // onReached notes how far our routing knows the peer's tables, and releases what waited for it.
 func (m *Machine) onReached(in *Input, out []Effect) []Effect {
-	if in.Life != (Life{}) && in.Life != m.peerLife {
-		m.nextLife, m.nextReach = in.Life, in.Version
+	if in.Life != (Life{}) && in.Life != m.peer.life {
+		m.peer.nextLife, m.peer.nextReached = in.Life, in.Version
 		return out
 	}
-	m.reached = max(m.reached, in.Version)
+	m.peer.reached = max(m.peer.reached, in.Version)
 	return m.releaseDue(in.Now, out)
 }
 
@@ -237,16 +206,16 @@ func (m *Machine) onRetire(now int64, out []Effect) []Effect {
 		return out
 	}
 	m.retiring, m.retireEnd = true, now+int64(retireMax)
-	for _, c := range m.pending {
+	for _, c := range m.conns.pending {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "leaving"})
 	}
-	m.pending = nil
+	m.conns.pending = nil
 	return out
 }
 
 // leave says goodbye once everything is acknowledged, or the time for that is over.
 func (m *Machine) leave(now int64, out []Effect) []Effect {
-	up := m.cur != nil && m.cur.phase == open
+	up := m.conns.isOpen()
 	if up && now < m.retireEnd {
 		for i := range m.send {
 			if l := &m.send[i]; l.acked < l.next {
@@ -255,14 +224,14 @@ func (m *Machine) leave(now int64, out []Effect) []Effect {
 		}
 	}
 	if up {
-		bye := appendItem([]byte{m.cur.version, kindBatch}, itemBye, func(b []byte) []byte { return b })
-		out = m.write(m.cur, bye, out)
+		bye := appendItem([]byte{m.conns.cur.version, kindBatch}, itemBye, func(b []byte) []byte { return b })
+		out = m.write(m.conns.cur, bye, out)
 	}
-	if m.cur != nil {
-		out = append(out, Effect{Kind: FxClose, Conn: m.cur.id, Text: "leaving"})
+	if m.conns.cur != nil {
+		out = append(out, Effect{Kind: FxClose, Conn: m.conns.cur.id, Text: "leaving"})
 	}
-	out = m.closeStale(superseded, out)
+	out = m.conns.closeStale(superseded, out)
 	m.dropAll()
-	m.cur, m.state, m.noPathSince = nil, Left, 0
+	m.conns.cur, m.state, m.noPathSince = nil, Left, 0
 	return out
 }

@@ -99,7 +99,7 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 		case itemBeat:
 			out, fault = m.onBeat(now, body, out)
 		case itemBye:
-			m.byeSeen = true
+			m.peer.byeSeen = true
 		case itemRelay:
 			out, fault = m.onRelayIn(body, out)
 		case itemNear:
@@ -129,7 +129,7 @@ func (m *Machine) onData(now int64, item byte, number uint64, b []byte, out []Ef
 	if number > l.next || number == 0 {
 		return out, "gap in a lane's sequence"
 	}
-	m.noteUnacked(now, len(b))
+	m.acks.add(now, len(b))
 	for len(b) > 0 {
 		flags, stamp, body, size, ok := readRecord(b)
 		if !ok {
@@ -175,7 +175,7 @@ func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte,
 		return out, "frame exceeds the size limit"
 	}
 	if cap(l.asm) == 0 {
-		l.asm, m.spare = m.spare, nil
+		l.asm, m.asmSpare = m.asmSpare, nil
 	}
 	l.asm, l.partial = append(l.asm, body...), true
 	if !final {
@@ -183,8 +183,8 @@ func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte,
 	}
 	frame := l.asm
 	l.asm, l.partial = nil, false // the effect has it until the next Step
-	if m.used == nil && cap(frame) <= asmKeepMax {
-		m.used = frame
+	if m.asmLent == nil && cap(frame) <= asmKeepMax {
+		m.asmLent = frame
 	}
 	return m.deliver(now, lane, stamp, frame, out), ""
 }
@@ -196,7 +196,7 @@ func (m *Machine) deliver(now int64, lane byte, stamp uint64, frame []byte, out 
 		return append(out, Effect{Kind: FxControl, Bytes: frame})
 	}
 	l := &m.recv[lane]
-	if stamp > m.reached && stamp > l.passed || !l.hold.empty() {
+	if stamp > m.peer.reached && stamp > l.passed || !l.hold.empty() {
 		l.hold.push(now, stamp, frame)
 		m.held = true
 		m.stats.Held++
@@ -215,7 +215,7 @@ func (m *Machine) release(now int64, lane byte, out []Effect) []Effect {
 	l := &m.recv[lane]
 	for !l.hold.empty() {
 		at, stamp := l.hold.first()
-		if stamp > m.reached && stamp > l.passed {
+		if stamp > m.peer.reached && stamp > l.passed {
 			if now-at < int64(m.cfg.HoldTime) && l.hold.bytes() <= m.cfg.HoldBytes {
 				break
 			}
@@ -275,8 +275,8 @@ func (m *Machine) holdDeadline() (at int64) {
 
 // reclaim takes back the memory that the effects of the last Step aliased.
 func (m *Machine) reclaim() {
-	if m.used != nil {
-		m.spare, m.used = m.used[:0], nil
+	if m.asmLent != nil {
+		m.asmSpare, m.asmLent = m.asmLent[:0], nil
 	}
 	if m.held || m.heldBefore {
 		for i := range m.recv {

@@ -104,7 +104,7 @@ func TestOldBytesAreNoSignOfLife(t *testing.T) {
 		w.cutBoth("a", "b", true)
 		a.feed("b", Input{Kind: InData, Call: true, Bytes: []byte("a call")})
 		for range 15 {
-			if c := a.m["b"].cur; c != nil {
+			if c := a.m["b"].conns.cur; c != nil {
 				a.feed("b", Input{Kind: InBytes, Conn: c.id, Bytes: []byte{c.version, kindBatch}})
 			}
 			w.run(100e6)
@@ -137,7 +137,7 @@ func TestACallFindsACutOfOneWay(t *testing.T) {
 			talk(280e6)
 			w.cut(other, mute, true)
 			for range 12 {
-				if c := n.m[other].cur; c != nil {
+				if c := n.m[other].conns.cur; c != nil {
 					n.feed(other, Input{Kind: InBytes, Conn: c.id, Bytes: []byte{c.version, kindBatch}})
 				}
 				talk(100e6)
@@ -232,14 +232,14 @@ func TestAFullNeighbourEndsThePath(t *testing.T) {
 	w.cutBoth("a", "b", true)
 	w.run(3e9)
 	w.allUp(t, 2)
-	via := a.d.Via(a.m["b"].cur.id)
+	via := a.d.Via(a.m["b"].conns.cur.id)
 	w.node(via).full["b"] = true
 	for range 100 {
 		a.publish("b", 1, 1000)
 		w.run(1e7)
 	}
 	w.run(2e9)
-	if now := a.d.Via(a.m["b"].cur.id); now == via || now == "" || b.got["a"][2] != 100 {
+	if now := a.d.Via(a.m["b"].conns.cur.id); now == via || now == "" || b.got["a"][2] != 100 {
 		t.Fatalf("over %s, then %s: %d arrived", via, now, b.got["a"][2])
 	}
 	if s := w.node(via).d.Stats(); s.Crowded == 0 || a.lost+b.lost != 0 {

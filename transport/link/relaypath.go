@@ -15,25 +15,25 @@ type relayPath struct {
 // Relays reports whether the peer can act as a relay: it is a live direct neighbor that supports
 // relay items.
 func (m *Machine) Relays() bool {
-	c := m.cur
+	c := m.conns.cur
 	return m.state == Up && c != nil && c.phase == open && !c.relay && m.cfg.Relay && c.peer.features&featureRelay != 0
 }
 
 // Relayed reports whether the current path goes through a neighbor.
-func (m *Machine) Relayed() bool { return m.cur != nil && m.cur.relay }
+func (m *Machine) Relayed() bool { return m.conns.cur != nil && m.conns.cur.relay }
 
 // mayRelay says whether to look for a path over a neighbour. If there never was a link, a direct dial has to
 // fail first.
 func (m *Machine) mayRelay() bool {
-	if !m.cfg.Relay || m.retiring || m.gone || m.relayPath.out || m.Relayed() && m.cur.phase != open {
+	if !m.cfg.Relay || m.retiring || m.peer.gone || m.relayPath.out || m.Relayed() && m.conns.cur.phase != open {
 		return false
 	}
-	for _, c := range m.pending {
+	for _, c := range m.conns.pending {
 		if c.dialed && c.relay {
 			return false
 		}
 	}
-	return m.state == Suspect || m.cur == nil && m.dialTries > 0
+	return m.state == Suspect || m.conns.cur == nil && m.dial.failures > 0
 }
 
 func (m *Machine) maybeRelay(now int64, out []Effect) []Effect {
@@ -43,7 +43,7 @@ func (m *Machine) maybeRelay(now int64, out []Effect) []Effect {
 	m.relayPath.out, m.relayPath.end = true, now+int64(relayPathMax)
 	e := Effect{Kind: FxRelayPath}
 	if m.Relayed() {
-		e.Conn = m.cur.id
+		e.Conn = m.conns.cur.id
 	}
 	return append(out, e)
 }
@@ -63,28 +63,21 @@ func (m *Machine) noRelayPath(now int64) {
 // is no path, and the end that is heard can learn of it only from the other end. Frames that lay unread while
 // one of the two was late prove nothing.
 func (m *Machine) onQuiet(now, quiet int64, out []Effect) []Effect {
-	dead := m.unheardTime()
+	dead := m.rtt.unheardTime()
 	switch {
-	case m.unheard && quiet < dead:
-		m.unheard = false
+	case m.liveness.unheard && quiet < dead:
+		m.liveness.unheard = false
 		if m.state == Suspect {
 			out = m.recovered(out)
 		}
-	case m.state == Up && quiet >= dead && now >= m.excused && now-m.cur.since >= dead:
+	case m.state == Up && quiet >= dead && now >= m.liveness.graceUntil && now-m.conns.cur.since >= dead:
 		out = m.notHeard(now, out)
 	}
 	return out
 }
 
-// unheardTime is for how long a peer has not heard us when we believe it. It tells it once it has waited for
-// its own dead time, which may be a little shorter than ours: we do not wait for its next heartbeat for that.
-func (m *Machine) unheardTime() int64 {
-	d := m.deadTime()
-	return d - d/16
-}
-
 func (m *Machine) notHeard(now int64, out []Effect) []Effect {
-	m.unheard = true
+	m.liveness.unheard = true
 	m.stats.Unheard++
 	return m.becomeSuspect(now, out)
 }
@@ -94,15 +87,15 @@ func (m *Machine) notHeard(now int64, out []Effect) []Effect {
 // an idle link sends the list immediately. The machine retains list, which must not be modified
 // afterwards.
 func (m *Machine) SetNeighbours(list []byte, soon bool) {
-	m.near, m.nearTold = list, false
-	m.answer = m.answer || soon && m.resting
+	m.near, m.nearSent = list, false
+	m.heartbeat.replyDue = m.heartbeat.replyDue || soon && m.activity.idle
 }
 
 func (m *Machine) appendNear(w []byte) []byte {
-	if m.nearTold || m.near == nil || !m.Relays() {
+	if m.nearSent || m.near == nil || !m.Relays() {
 		return w
 	}
-	m.nearTold = true
+	m.nearSent = true
 	w = append(w, itemNear)
 	w = binary.AppendUvarint(w, uint64(len(m.near)))
 	return append(w, m.near...)
@@ -114,13 +107,13 @@ func (m *Machine) onRelayOut(in *Input, out []Effect) []Effect {
 	if !m.Relays() || len(in.Bytes) > relayItemMax {
 		return out
 	}
-	w := append(m.rbuf[:0], m.cur.version, kindBatch, itemRelay)
+	w := append(m.relayBuf[:0], m.conns.cur.version, kindBatch, itemRelay)
 	w = binary.AppendUvarint(w, uint64(len(in.Bytes)))
 	w = append(w, in.Bytes...)
-	m.rbuf = w
+	m.relayBuf = w
 	m.stats.RelayOut++
 	m.stats.RelayBytesOut += uint64(len(in.Bytes))
-	return m.write(m.cur, w, out)
+	return m.write(m.conns.cur, w, out)
 }
 
 // onRelayIn takes a relay item. One hop is all there is: nothing is relayed over a relay.
@@ -128,7 +121,7 @@ func (m *Machine) onRelayIn(body []byte, out []Effect) ([]Effect, string) {
 	switch {
 	case !m.cfg.Relay:
 		return out, ""
-	case m.cur.relay:
+	case m.conns.cur.relay:
 		return out, "relay item on a relayed connection"
 	}
 	m.stats.RelayIn++

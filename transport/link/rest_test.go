@@ -115,10 +115,10 @@ func TestClocksThatDriftApart(t *testing.T) {
 	s, a, b, _ := atRest(t, asNow)
 	for range 2000 {
 		s.run(int64(3 * time.Second))
-		for _, c := range b.m.pending {
+		for _, c := range b.m.conns.pending {
 			c.since += 3e6
 		}
-		b.m.ahead -= 3e6 // as if the other clock had lost a thousandth
+		b.m.heartbeat.clockOffset -= 3e6 // as if the other clock had lost a thousandth
 	}
 	if n := a.m.Stats().Stopped + b.m.Stats().Stopped; n > 0 || a.m.Stats().Ups != 1 {
 		t.Errorf("%d connections were given up", n)

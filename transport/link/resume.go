@@ -24,7 +24,7 @@ func (m *Machine) resume(s *state) (peerLost bool) {
 	if m.stats.PeerLost > before {
 		m.stats.Shortened++
 	}
-	return peerLost || s.resets != m.theirs
+	return peerLost || s.resets != m.peer.resets
 }
 
 func (m *Machine) appendOurState(dst []byte) []byte {
@@ -32,7 +32,7 @@ func (m *Machine) appendOurState(dst []byte) []byte {
 	if m.stop {
 		s.stopped = m.stopMask()
 	}
-	m.stopTold = m.stop
+	m.stopSent = m.stop
 	for i := range s.lanes {
 		in, out := &m.recv[i], &m.send[i]
 		s.lanes[i] = laneState{base: out.acked, next: out.next, expect: in.next,
@@ -44,24 +44,21 @@ func (m *Machine) appendOurState(dst []byte) []byte {
 
 // meetLife takes the proven life of the peer. A new one begins all streams anew.
 func (m *Machine) meetLife(life Life, out []Effect) []Effect {
-	if life == m.peerLife {
+	if life == m.peer.life {
 		return out
 	}
-	if m.peerLife != (Life{}) {
+	if m.peer.life != (Life{}) {
 		out = m.releaseAll(out)
 		lost := m.dropAll()
 		for i := range m.send {
-			m.lostFirst.add(&m.send[i].lost)
+			m.lostEarlier.add(&m.send[i].lost)
 			m.send[i].reset()
 			m.recv[i].reset()
 		}
 		out = append(out, Effect{Kind: FxLost, Lost: lost})
 		out = m.unpauseAll(out)
 	}
-	m.peerLife, m.fresh, m.resetNow, m.gone, m.byeSeen = life, true, false, false, false
-	m.reached = 0
-	if m.nextLife == life {
-		m.reached = m.nextReach
-	}
+	m.peer.setLife(life)
+	m.resetSinceUp = false
 	return out
 }

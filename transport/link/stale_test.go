@@ -38,7 +38,7 @@ func TestAStaleHandshakeIsNoPath(t *testing.T) {
 			high := b.m.recv[1].next
 			s.refuse = true
 			for _, c := range s.live() {
-				if c.up[0] && c.up[1] && (a.m.cur != nil && a.m.cur.id == c.id || b.m.cur != nil && b.m.cur.id == c.id) {
+				if c.up[0] && c.up[1] && (a.m.conns.cur != nil && a.m.conns.cur.id == c.id || b.m.conns.cur != nil && b.m.conns.cur.id == c.id) {
 					s.cut(c, [2]bool{true, true})
 				}
 			}

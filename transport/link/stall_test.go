@@ -21,7 +21,7 @@ func TestAStallIsNoRoundTrip(t *testing.T) {
 		b.resume()
 		s.run(int64(20 * time.Millisecond))
 		for _, n := range []*simNode{a, b} {
-			if d := time.Duration(n.m.deadTime()); n.m.State() != Up || d > 1200*time.Millisecond {
+			if d := time.Duration(n.m.rtt.deadTime()); n.m.State() != Up || d > 1200*time.Millisecond {
 				t.Errorf("after %v: %s is %v, its dead time %v", stall, n.name, n.m.State(), d)
 			}
 		}

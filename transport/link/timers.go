@@ -2,20 +2,20 @@ package link
 
 // timers does what is due. All of it is also what deadline knows of.
 func (m *Machine) timers(now int64, out []Effect) []Effect {
-	for i := 0; i < len(m.pending); {
-		c := m.pending[i]
+	for i := 0; i < len(m.conns.pending); {
+		c := m.conns.pending[i]
 		if now-c.since < c.handshakeLimit() {
 			i++
 			continue
 		}
 		out = m.giveUpHandshake(now, c, out)
 	}
-	if c := m.cur; c != nil && c.phase != open && now-c.since >= c.handshakeLimit() {
+	if c := m.conns.cur; c != nil && c.phase != open && now-c.since >= c.handshakeLimit() {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 		out = m.pathLost(now, out)
 	}
-	if m.dialing && now >= m.dialEnd {
-		m.dialing = false
+	if m.dial.active && now >= m.dial.deadline {
+		m.dial.active = false
 		m.dialFailed(now)
 	}
 	if m.relayPath.out && now >= m.relayPath.end {
@@ -23,7 +23,7 @@ func (m *Machine) timers(now int64, out []Effect) []Effect {
 		m.relayPathFailed(now)
 	}
 	if at := m.silentUntil(); m.state == Up && at != 0 && now >= at {
-		m.unheard = m.rests() // until it tells of a question: bytes alone may come from a path of one way
+		m.liveness.unheard = m.rests() // until it tells of a question: bytes alone may come from a path of one way
 		out = m.becomeSuspect(now, out)
 	}
 	if at := m.echoDeadline(); m.state == Up && at != 0 && now >= at {
@@ -43,36 +43,36 @@ func (m *Machine) timers(now int64, out []Effect) []Effect {
 // echoDeadline is when a peer that has told of none of our later heartbeats does not hear us, 0 if it has told
 // of all, or is silent. It tells of each with its own next one.
 func (m *Machine) echoDeadline() int64 {
-	if m.asked == 0 || m.rests() && m.heard <= m.asked {
+	if m.liveness.firstUnechoed == 0 || m.rests() && m.liveness.heard <= m.liveness.firstUnechoed {
 		return 0
 	}
-	return max(m.asked+m.unheardTime(), m.excused)
+	return max(m.liveness.firstUnechoed+m.rtt.unheardTime(), m.liveness.graceUntil)
 }
 
 func (m *Machine) giveUpHandshake(now int64, c *conn, out []Effect) []Effect {
-	m.dropPending(c.id)
+	m.conns.dropPending(c.id)
 	m.attemptFailed(c, now)
 	return append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 }
 
 // deadline is when timers or flush have something to do next; 0: never.
 func (m *Machine) deadline(now int64) (at int64) {
-	for _, c := range m.pending {
+	for _, c := range m.conns.pending {
 		at = earlier(at, c.since+c.handshakeLimit())
 	}
-	if c := m.cur; c != nil && c.phase != open {
+	if c := m.conns.cur; c != nil && c.phase != open {
 		at = earlier(at, c.since+c.handshakeLimit())
 	} else if c != nil {
-		at = earlier(at, m.beatAt)
-		if m.unacked > 0 {
-			at = earlier(at, m.unackedAt+int64(m.cfg.AckDelay))
+		at = earlier(at, m.heartbeat.next)
+		if m.acks.bytes > 0 {
+			at = earlier(at, m.acks.since+int64(m.cfg.AckDelay))
 		}
 		if m.retiring {
 			at = earlier(at, m.retireEnd)
 		}
 	}
-	if m.dialing {
-		at = earlier(at, m.dialEnd)
+	if m.dial.active {
+		at = earlier(at, m.dial.deadline)
 	}
 	if m.state == Up {
 		at = earlier(earlier(at, m.silentUntil()), m.echoDeadline())
@@ -83,8 +83,8 @@ func (m *Machine) deadline(now int64) (at int64) {
 		}
 		at = earlier(at, since+int64(m.cfg.DownAfter))
 	}
-	if m.mayDial() && m.wantsPath(max(m.dialAt, now)) {
-		at = earlier(at, m.dialAt)
+	if m.mayDial() && m.wantsPath(max(m.dial.notBefore, now)) {
+		at = earlier(at, m.dial.notBefore)
 	}
 	if m.relayPath.out {
 		at = earlier(at, m.relayPath.end)

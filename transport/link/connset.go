@@ -1,0 +1,67 @@
+package link
+
+// connSet holds the connections to the peer. A connection is in at most one of cur, stale and pending, and only cur
+// affects the lanes.
+type connSet struct {
+	cur        *conn   // the connection that is read, in phase awaitState or open; nil if there is none
+	stale      uint64  // the id of the connection that cur replaced, closed once cur is open; 0 if there is none
+	pending    []*conn // at most pendingMax unauthenticated connections, oldest first
+	generation uint64  // the generation of cur, or of the last one
+	bySmaller  bool    // that connection was dialed by the node with the smaller name
+}
+
+// isOpen reports whether the current connection has completed its handshake.
+func (s *connSet) isOpen() bool { return s.cur != nil && s.cur.phase == open }
+
+// outranks reports whether c replaces the current connection. Both ends compare the same numbers. Without a current
+// connection, c needs a higher generation, because an older handshake may carry outdated lane state.
+func (s *connSet) outranks(c *conn) bool {
+	return c.generation > s.generation || c.generation == s.generation && s.cur != nil && c.bySmaller && !s.bySmaller
+}
+
+func (s *connSet) findPending(id uint64) *conn {
+	for _, c := range s.pending {
+		if c.id == id {
+			return c
+		}
+	}
+	return nil
+}
+
+// dropPending removes a pending connection, and reports whether it existed.
+func (s *connSet) dropPending(id uint64) bool {
+	for i, c := range s.pending {
+		if c.id == id {
+			s.pending = append(s.pending[:i], s.pending[i+1:]...)
+			return true
+		}
+	}
+	return false
+}
+
+// evictPending closes the oldest pending connection. It prefers accepted ones, so that a flood of incoming
+// connections cannot displace a dial.
+func (s *connSet) evictPending(out []Effect) []Effect {
+	victim := s.pending[0]
+	for _, c := range s.pending {
+		if !c.dialed {
+			victim = c
+			break
+		}
+	}
+	s.dropPending(victim.id)
+	return append(out, Effect{Kind: FxClose, Conn: victim.id, Text: "too many concurrent handshakes"})
+}
+
+// superseded is the reason for closing a connection that a newer one has replaced.
+const superseded = "superseded by a newer connection"
+
+// closeStale closes the connection that cur replaced. The machine delays this until the peer has accepted cur too,
+// because the peer would otherwise see a lost path. Frames still in the old connection are sent again, or have failed.
+func (s *connSet) closeStale(why string, out []Effect) []Effect {
+	if s.stale != 0 {
+		out = append(out, Effect{Kind: FxClose, Conn: s.stale, On: true, Text: why})
+		s.stale = 0
+	}
+	return out
+}

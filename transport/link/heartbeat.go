@@ -1,0 +1,103 @@
+package link
+
+// heartbeatState schedules heartbeats, and holds the timestamps that the two ends echo to each other.
+type heartbeatState struct {
+	next     int64 // when the next heartbeat is due
+	replyDue bool  // send one with the next Flush, without requesting a response
+	sentAt   int64 // when the last one was sent
+	sentIdle bool  // no data was queued ahead of it
+
+	peerPing    int64 // the peer's clock in its last heartbeat on this connection; 0 if there was none
+	peerPingAt  int64 // when that heartbeat arrived
+	clockOffset int64 // the local clock minus the peer's, including the minimum transit time
+}
+
+// extraDelay returns how much longer than usual a heartbeat took, given the peer's clock in it. It also adjusts
+// clockOffset, which slowly follows clock drift.
+func (h *heartbeatState) extraDelay(now, ping int64) int64 {
+	offset := now - ping
+	if h.peerPing == 0 || offset < h.clockOffset {
+		h.clockOffset = offset
+	}
+	delay := offset - h.clockOffset
+	h.clockOffset += delay / 8
+	return delay
+}
+
+// liveness is the failure detector for both directions of the current connection.
+type liveness struct {
+	heard      int64 // when bytes last arrived
+	unheard    bool  // incoming bytes do not prove that the path works until the peer reports that it receives, too
+	graceUntil int64 // until then, reports of silence may be due to a local stall, and are ignored
+
+	// The send times of the oldest and newest heartbeat that the peer has yet to echo. firstUnechoed is 0 if there
+	// is none.
+	firstUnechoed, lastUnechoed int64
+}
+
+// newConn restarts detection for a connection that has just authenticated.
+func (l *liveness) newConn(now int64) { l.heard, l.firstUnechoed, l.unheard = now, 0, false }
+
+// expectEcho records a heartbeat that the peer must echo.
+func (l *liveness) expectEcho(now int64) {
+	if l.firstUnechoed == 0 {
+		l.firstUnechoed = now
+	}
+	l.lastUnechoed = now
+}
+
+// gotEcho records the send time of the newest heartbeat that the peer has received.
+func (l *liveness) gotEcho(echo int64) {
+	switch {
+	case l.firstUnechoed == 0 || echo < l.firstUnechoed:
+	case echo >= l.lastUnechoed:
+		l.firstUnechoed = 0
+	default:
+		l.firstUnechoed = min(echo+int64(beatEvery), l.lastUnechoed)
+	}
+}
+
+// discount subtracts a stall of the local process from the peer's silence.
+func (l *liveness) discount(now, stall int64) {
+	l.heard = min(now, l.heard+stall)
+	if l.firstUnechoed != 0 {
+		l.firstUnechoed = min(now, l.firstUnechoed+stall)
+	}
+	if stall > int64(deadMin)/2 {
+		l.graceUntil = now + int64(2*beatEvery)
+	}
+}
+
+// silentSince returns the time since which data from the peer has been expected, or 0 if none is. If the protocol
+// version allows idle links, the peer only has to send in response to a heartbeat.
+func (l *liveness) silentSince(mayIdle bool) int64 {
+	switch {
+	case !mayIdle:
+		return l.heard
+	case l.firstUnechoed == 0 || l.firstUnechoed < l.heard:
+		return 0
+	case l.firstUnechoed-l.heard > int64(2*beatEvery):
+		return l.firstUnechoed
+	}
+	return l.heard
+}
+
+// activity tracks whether the link is idle (see rest.go). It is updated once per heartbeat from the lanes' counters,
+// so it costs nothing per frame.
+type activity struct {
+	idle           bool
+	lastAt         int64  // when traffic was last observed
+	records, calls uint64 // sent and received, as last observed
+	callsInFlight  bool   // calls may be in flight, until InCalls reports otherwise
+	callsQueriedAt int64  // the last FxCalls
+}
+
+// observe records the lanes' totals, and whether any record is unacknowledged.
+func (a *activity) observe(now int64, records, calls uint64, unacked bool) {
+	if records != a.records || unacked {
+		a.records, a.lastAt = records, now
+	}
+	if calls != a.calls {
+		a.calls, a.callsInFlight = calls, true
+	}
+}

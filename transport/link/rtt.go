@@ -1,0 +1,59 @@
+package link
+
+// rttEstimator tracks the round-trip time of the current path, in nanoseconds.
+type rttEstimator struct {
+	smoothed  int64 // the moving average; 0 if unknown
+	base      int64 // the round-trip time without queueing; 0 if unknown
+	relayed   bool  // smoothed was measured on a relayed path
+	validFrom int64 // heartbeats sent earlier would measure an outage or a local stall, so their echoes are ignored
+}
+
+// observe adds a sample. idle means that no data was queued ahead of it, so it may raise base.
+func (r *rttEstimator) observe(rtt int64, idle bool) {
+	if rtt < 0 || rtt > int64(deadMax) {
+		return
+	}
+	rtt = max(rtt, 1)
+	switch {
+	case r.smoothed == 0:
+		r.smoothed = rtt
+	case rtt < r.smoothed/2: // recover quickly from a delayed or retransmitted handshake
+		r.smoothed -= (r.smoothed - rtt) / 2
+	default:
+		r.smoothed += (rtt - r.smoothed) / 8
+	}
+	switch {
+	case r.base == 0 || rtt < r.base:
+		r.base = rtt
+	case idle:
+		r.base += (rtt - r.base) / 8
+	}
+}
+
+// newConn starts measuring a new connection, which may take another path, with its handshake as the first sample.
+// A handshake may have been retransmitted throughout a partition. It therefore never raises a known average, and
+// sets an unknown one to at most one heartbeat interval.
+func (r *rttEstimator) newConn(handshake int64, relayed bool) {
+	if r.relayed != relayed {
+		r.relayed, r.smoothed = relayed, 0
+	}
+	r.base = 0
+	limit := r.smoothed
+	if limit == 0 {
+		limit = int64(beatEvery)
+	}
+	r.observe(handshake, true)
+	r.smoothed = min(r.smoothed, limit)
+}
+
+// deadTime returns how long a path may be silent before the peer is suspect.
+func (r *rttEstimator) deadTime() int64 {
+	return min(max(int64(deadMin), 4*r.smoothed+int64(deadMin)), int64(deadMax))
+}
+
+// unheardTime returns how long the peer must have received nothing for the path to count as one-way. The peer reports
+// this after its own dead time, which may be slightly shorter, so the margin saves waiting for another heartbeat.
+func (r *rttEstimator) unheardTime() int64 {
+	d := r.deadTime()
+	return d - d/16
+}
