@@ -19,7 +19,7 @@ import (
 
 // Close implements Loop.
 func (l *loop) Close(id ConnID, linger time.Duration) {
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		l.close(c, linger, nil)
 	}
 }
@@ -29,14 +29,14 @@ func (l *loop) Close(id ConnID, linger time.Duration) {
 func CloseGoingAway(on Loop, id ConnID, linger time.Duration) {
 	if l, ok := on.(*loop); !ok {
 		on.Close(id, linger)
-	} else if c := l.opened(id); c != nil {
+	} else if c := l.table.opened(id); c != nil {
 		l.close(c, linger, ErrStopped)
 	}
 }
 
 // Refuse implements Loop.
 func (l *loop) Refuse(id ConnID, linger time.Duration, msg []byte, why string) {
-	c := l.opened(id)
+	c := l.table.opened(id)
 	if c == nil {
 		return
 	}
@@ -53,7 +53,7 @@ const flagParting connFlags = 1 << 15
 
 // Part implements Loop.
 func (l *loop) Part(id ConnID, wait time.Duration) {
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		c.flags |= flagParting
 		l.schedule(c, l.now+int64(wait))
 	}
@@ -61,7 +61,7 @@ func (l *loop) Part(id ConnID, wait time.Duration) {
 
 // Reset implements Loop.
 func (l *loop) Reset(id ConnID) {
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		l.finish(c, ErrReset)
 	}
 }
@@ -97,7 +97,7 @@ func (l *loop) beginClosing(c *conn, linger time.Duration) {
 	c.flags &^= flagPaused | flagParked
 	l.schedule(c, l.now+int64(linger))
 	l.interest(c)
-	l.markDirty(c)
+	l.arena.markDirty(c)
 }
 
 // drainedClose is called when a closing connection has written everything.
@@ -165,13 +165,13 @@ func (l *loop) finish(c *conn, err error) {
 	l.tell(c, err)
 	l.unschedule(c)
 	c.state = stateDead
-	l.unsent -= int64(len(c.out) - c.outAt)
+	l.backlog.bytes -= int64(len(c.out) - c.outAt)
 	if s := c.seam(); s != nil {
-		l.unsent -= int64(s.counted)
+		l.backlog.bytes -= int64(s.counted)
 	}
 	c.queued = 0
 	if st := c.stream(); st != nil {
-		l.unsent -= int64(st.inFlight)
+		l.backlog.bytes -= int64(st.inFlight)
 		st.inFlight = 0
 		if !c.has(flagDetached) {
 			st.abandon()
@@ -240,7 +240,7 @@ func (l *loop) silent(c *conn) {
 func (l *loop) stop(linger time.Duration) {
 	l.stopping = true
 	l.unlisten()
-	for _, p := range l.pages {
+	for _, p := range l.table.pages {
 		for i := range p {
 			switch c := &p[i]; {
 			case c.state == stateOpen && linger > 0:

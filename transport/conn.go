@@ -25,7 +25,7 @@ const (
 type connFlags uint16
 
 const (
-	flagDirty     connFlags = 1 << iota // listed in loop.dirty
+	flagDirty     connFlags = 1 << iota // listed in arena.dirty
 	flagUnsent                          // out holds bytes; EPOLLOUT is armed, or the writer goroutine is busy
 	flagPaused                          // Pause was called
 	flagParked                          // EPOLLIN is off because input came while paused
@@ -53,7 +53,7 @@ type conn struct {
 	queued   int   // bytes in the outbox: ranges of the arena, then out
 	peerMax  int   // largest message that the other end takes
 	head     uint32
-	tail     uint32 // ranges of the arena, indices into loop.ranges, 0 is none
+	tail     uint32 // ranges of the arena, indices into arena.ranges, 0 is none
 	tailEnd  uint32 // end of the last range
 	progress uint32 // bytes of the backlog that left since HalfFull or Draining was told
 	huge     uint32 // what the outbox takes beyond the bound until it has drained, see admit
@@ -111,7 +111,7 @@ func (c *conn) stream() *stream {
 func (l *loop) serve(c *conn, s *stream) {
 	c.extra().stream = s
 	s.id = c.id()
-	l.streams++
+	l.table.streams++
 }
 
 // takes reports whether the next message may be delivered.
@@ -119,55 +119,10 @@ func (c *conn) takes() bool {
 	return (c.state == stateOpen || c.state == stateGreeting) && c.flags&(flagPaused|flagDeferred|flagGorged) == 0
 }
 
-// The table: pages never move, so a *conn stays valid while the loop grows.
-const (
-	pageBits = 8
-	pageMask = 1<<pageBits - 1
-)
+// take allocates a slot for a new connection.
+func (l *loop) take(state connState) *conn { return l.table.add(state, tickOf(l.now)) }
 
-type page [1 << pageBits]conn
-
-func (l *loop) at(slot uint32) *conn { return &l.pages[slot>>pageBits][slot&pageMask] }
-
-// find returns the connection that id names, in whatever state, or nil.
-func (l *loop) find(id ConnID) *conn {
-	slot := id.Slot()
-	if int(slot>>pageBits) >= len(l.pages) {
-		return nil
-	}
-	c := l.at(slot)
-	if c.gen != uint32(id>>32) || c.state == stateFree {
-		return nil
-	}
-	return c
-}
-
-// opened returns the connection that id names if the handler may still use it, or nil.
-func (l *loop) opened(id ConnID) *conn {
-	if c := l.find(id); c != nil && c.state == stateOpen {
-		return c
-	}
-	return nil
-}
-
-// take gives a free slot to a new connection.
-func (l *loop) take(state connState) *conn {
-	if len(l.free) == 0 {
-		first := uint32(len(l.pages)) << pageBits
-		l.pages = append(l.pages, new(page))
-		for i := uint32(1 << pageBits); i > 0; i-- {
-			l.free = append(l.free, first+i-1)
-		}
-	}
-	slot := l.free[len(l.free)-1]
-	l.free = l.free[:len(l.free)-1]
-	c := l.at(slot)
-	*c = conn{gen: c.gen + 1, slot: slot, state: state, fd: -1, seen: tickOf(l.now)}
-	l.live++
-	return c
-}
-
-// release frees the slot of a dead connection. A slot whose generations are used up is never taken again.
+// release frees the slot of a dead connection.
 func (l *loop) release(c *conn) {
 	l.unschedule(c)
 	if !c.has(flagDetached) {
@@ -176,22 +131,18 @@ func (l *loop) release(c *conn) {
 	if len(l.clients) > 0 {
 		delete(l.clients, c.slot)
 	}
-	l.live--
 	l.conns.Add(-1)
 	l.dropIn(c)
 	l.dropOut(c)
 	if c.stream() != nil {
-		l.streams--
+		l.table.streams--
 	}
 	if c.x != nil {
 		l.buffers.put(c.x.fragments)
 		l.buffers.put(c.x.replay)
 	}
-	l.input -= int64(c.kept)
-	*c = conn{gen: c.gen, slot: c.slot}
-	if c.gen != ^uint32(0) {
-		l.free = append(l.free, c.slot)
-	}
+	l.input.bytes -= int64(c.kept)
+	l.table.remove(c)
 }
 
 // origin describes where an accepted or dialled socket comes from.
@@ -296,7 +247,7 @@ func (l *loop) describe(c *conn, info *Info) {
 
 // Describe implements Loop.
 func (l *loop) Describe(id ConnID) (info Info, ok bool) {
-	c := l.opened(id)
+	c := l.table.opened(id)
 	if c == nil {
 		return info, false
 	}

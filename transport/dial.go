@@ -111,7 +111,7 @@ func (s *Server) dialQUIC(address string, timeout time.Duration) (net.Conn, erro
 
 // dialled goes on with what resolve or dialStream have found.
 func (l *loop) dialled(m *mail) {
-	c := l.find(m.id)
+	c := l.table.find(m.id)
 	switch {
 	case c == nil || c.state != stateDialing:
 		if m.stream != nil {

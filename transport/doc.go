@@ -27,16 +27,17 @@
 // # Ownership and memory
 //
 // A loop's goroutine owns its connections, buffers, timers and Handler, so they need no locks.
-// Other goroutines reach a loop through its mailbox, a slice guarded by a mutex, and through Wake.
+// Other goroutines reach a loop through its mailbox (mailbox.go) and through Wake.
 //
-// A connection is a struct in a paged table. While idle it has no goroutine and no buffer. Input is
-// read into the loop's shared buffer and unmasked in place. Only a partial frame is copied to a
-// per-connection buffer, which grows with the bytes received and never with an announced length.
+// A connection is a struct in a paged table (conntable.go). While idle it has no goroutine and no
+// buffer. Input is read into the loop's shared buffer and unmasked in place. Only a partial frame
+// is copied to a per-connection buffer, which grows with the bytes received and never with an
+// announced length.
 //
-// Output is written once to the loop's arena. Each connection queues ranges of the arena and merges
-// adjacent ones, so a fan-out shares one copy. The flush makes one system call per connection. Data
-// that the kernel does not accept is copied to a per-connection buffer, which is freed once it has
-// drained.
+// Output is written once to the loop's arena (arena.go). Each connection queues ranges of the arena
+// and merges adjacent ones, so a fan-out shares one copy. The flush makes one system call per
+// connection. Data that the kernel does not accept is copied to a per-connection buffer, which is
+// freed once it has drained.
 //
 // # Connection types
 //

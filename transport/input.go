@@ -191,7 +191,7 @@ func (l *loop) deferInput(c *conn) {
 func (l *loop) resumeDeferred() {
 	n := len(l.deferred)
 	for i := range n {
-		c := l.at(l.deferred[i])
+		c := l.table.at(l.deferred[i])
 		if !c.has(flagDeferred) {
 			continue
 		}
@@ -211,14 +211,14 @@ func (l *loop) resumeDeferred() {
 
 // Pause implements Loop.
 func (l *loop) Pause(id ConnID) {
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		c.flags |= flagPaused
 	}
 }
 
 // Resume implements Loop.
 func (l *loop) Resume(id ConnID) {
-	c := l.opened(id)
+	c := l.table.opened(id)
 	if c == nil || !c.has(flagPaused) {
 		return
 	}
@@ -235,7 +235,7 @@ func (l *loop) Resume(id ConnID) {
 
 // SetLimit implements Loop.
 func (l *loop) SetLimit(id ConnID, bytes int) {
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		c.limit = min(max(bytes, 0), l.limits.MessageBytesMax)
 		if c.framing == Link {
 			c.limit = min(max(bytes, 0), l.limits.LinkFrameBytesMax)

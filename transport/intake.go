@@ -1,6 +1,9 @@
 package transport
 
-import "errors"
+import (
+	"errors"
+	"sync/atomic"
+)
 
 // Messages that clients have begun and not ended take memory: partial frames, the fragments of a message, and
 // what waits while a connection is paused. The largest message bounds each connection, and one budget bounds
@@ -28,6 +31,15 @@ func (s *Server) BoundInput(bytes int64) {
 	s.inputMax.Store(max(bytes, 3*int64(s.cfg.Limits.MessageBytesMax)))
 }
 
+// inputUsage accounts for one loop's partially received messages. Other loops use only its atomic fields.
+type inputUsage struct {
+	sharedCounter              // the sum of conn.kept, published to Server.input
+	heaviest      atomic.Int64 // at least the largest conn.kept of a client
+	relieving     atomic.Bool  // a mailRelieve is in the mailbox
+}
+
+func (l *loop) shareInput() { l.input.publish(&l.server.input) }
+
 // weigh counts what c keeps of its input.
 func (l *loop) weigh(c *conn) {
 	if c.in != nil || c.x != nil || c.kept != 0 {
@@ -45,25 +57,18 @@ func (l *loop) weighKept(c *conn) {
 		return
 	}
 	c.kept = uint32(n)
-	l.input += int64(more)
+	l.input.bytes += int64(more)
 	if more < 0 {
 		return
 	}
-	if int64(n) > l.heaviest.Load() {
-		l.heaviest.Store(int64(n))
+	if int64(n) > l.input.heaviest.Load() {
+		l.input.heaviest.Store(int64(n))
 	}
-	if l.input-l.inputShared >= inputStepBytes {
+	if l.input.bytes-l.input.published >= inputStepBytes {
 		l.shareInput()
 	}
 	if l.server.input.Load() > l.server.inputMax.Load() {
 		l.relieve()
-	}
-}
-
-func (l *loop) shareInput() {
-	if l.input != l.inputShared {
-		l.server.input.Add(l.input - l.inputShared)
-		l.inputShared = l.input
 	}
 }
 
@@ -76,8 +81,8 @@ func (l *loop) relieve() {
 	for l.server.input.Load() > l.server.inputMax.Load() {
 		most := l.weighAll()
 		for _, o := range l.server.loops {
-			if o != l && o.heaviest.Load() > most {
-				if !o.relieving.Swap(true) {
+			if o != l && o.input.heaviest.Load() > most {
+				if !o.input.relieving.Swap(true) {
 					o.post(mail{kind: mailRelieve})
 				}
 				return
@@ -86,7 +91,7 @@ func (l *loop) relieve() {
 		if most == 0 {
 			return
 		}
-		for _, p := range l.pages {
+		for _, p := range l.table.pages {
 			for i := range p {
 				if c := &p[i]; int64(c.kept) > most/2 && l.server.input.Load() > enough && c.framing != Link {
 					l.gorged(c)
@@ -99,14 +104,14 @@ func (l *loop) relieve() {
 // weighAll finds the most that one client of this loop keeps.
 func (l *loop) weighAll() int64 {
 	most := uint32(0)
-	for _, p := range l.pages {
+	for _, p := range l.table.pages {
 		for i := range p {
 			if c := &p[i]; c.framing != Link {
 				most = max(most, c.kept)
 			}
 		}
 	}
-	l.heaviest.Store(int64(most))
+	l.input.heaviest.Store(int64(most))
 	return int64(most)
 }
 
@@ -122,7 +127,7 @@ func (l *loop) gorged(c *conn) {
 	if c.x != nil {
 		c.x.fragments, c.x.replay = nil, nil
 	}
-	l.input -= int64(c.kept)
+	l.input.bytes -= int64(c.kept)
 	c.kept = 0
 	l.shareInput()
 	switch c.state {
@@ -140,10 +145,10 @@ func (l *loop) gorged(c *conn) {
 
 // tellGorged lets the handler say why, and sees to it that c ends.
 func (l *loop) tellGorged(id ConnID) {
-	if l.opened(id) != nil {
+	if l.table.opened(id) != nil {
 		l.h.Pressure(id, Gorged)
 	}
-	if c := l.opened(id); c != nil {
+	if c := l.table.opened(id); c != nil {
 		l.fail(c, ErrInputFull)
 	}
 }

@@ -3,7 +3,6 @@ package transport
 import (
 	"log/slog"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,8 +30,11 @@ var epoch = time.Now().Add(-time.Nanosecond)
 // Nanotime returns the monotonic time that all loops use, in nanoseconds. It is never 0.
 func Nanotime() int64 { return int64(time.Since(epoch)) }
 
-// loop is one worker's event loop. All fields down to the mail belong to its goroutine.
+// loop is one worker's event loop. Its goroutine owns all fields, except for mail, published, done and those that
+// are atomic.
 type loop struct {
+	arena arena // first, because a zero offset saves an instruction per delivered message
+
 	h      Handler
 	server *Server
 	index  int
@@ -40,67 +42,50 @@ type loop struct {
 	log    *slog.Logger
 
 	poll    poller
-	pages   []*page
-	free    []uint32
-	live    int // connections in the table
-	streams int // of them those that goroutines serve
+	table   connTable
+	clients map[uint32]speaker // the clients behind trusted proxies, by slot
 	wheel   wheel
 
-	now      int64 // this turn's clock reading
-	turnEnds int64
-	yielded  int64
-	nextTurn int64 // what Handler.Turn asked for, 0 is nothing
-	acceptAt int64 // when accepting goes on after a lack of descriptors, 0 is now
-	again    bool
-	drowsy   bool // the last wait was longer than lingerTime
+	// Scheduling.
+	now      int64 // the time of this iteration
+	turnEnds int64 // when this iteration stops reading
+	yielded  int64 // the last runtime.Gosched
+	nextTurn int64 // the deadline that Handler.Turn returned, or 0
+	acceptAt int64 // when to resume accepting after running out of file descriptors, or 0
+	again    bool  // run the next iteration without waiting
+	drowsy   bool  // the last wait was longer than lingerTime
 	stopping bool
 	stopped  bool
 
+	// Input.
 	rbuf     []byte
 	buffers  buffers
-	deferred []uint32 // connections with messages left over from an earlier turn
-	notes    []note
-	noting   bool
+	deferred []uint32 // connections with messages left over from an earlier iteration
+	input    inputUsage
 	upgrader ws.Upgrader
-	upgrade  upgrade // scratch of the upgrader
+	upgrade  upgrade // scratch space of upgrader
 
-	// The outbox: see outbox.go.
-	arena  []byte
-	ranges []arenaRange
-	dirty  []uint32
-	iovs   []iovec
-	// of connections over TLS, see sealed.go
-	secret, gathered, sealed []byte
-	// queued above it takes the slow path: half of OutboxBytesMax, or 0 while the node's budget is used up
-	outMax int
-	unsent int64 // bytes in out of all connections
-	shared int64 // the part of unsent that server.outbox knows
+	// Output.
+	tls     tlsBuffers
+	backlog sharedCounter // bytes that sockets have not accepted yet, published to Server.outbox
+	outMax  int           // larger outboxes take the slow path: OutboxBytesMax/2, or 0 while the node is over budget
 
-	// Unfinished input: see intake.go.
-	input       int64        // that all connections keep
-	inputShared int64        // the part of it that server.input knows
-	heaviest    atomic.Int64 // the most that a single connection keeps, or has kept
-	relieving   atomic.Bool  // mailRelieve is on its way
+	notes  []note // notifications queued for the handler
+	noting bool   // deliver is running
 
 	counters, counted counters
 	published         published
-	conns             atomic.Int32 // for the acceptor: connections given to this loop
+	conns             atomic.Int32 // connections assigned to this loop, read by the acceptor
 
-	clients map[uint32]speaker // by slot: the clients on the connections of trusted proxies
-
-	mail     mailbox
-	sleeping atomic.Bool // the loop is in, or about to enter, a blocking wait
-	notified atomic.Bool // mail or Wake since the last turn
-	woken    atomic.Bool // Wake since the last turn
-	done     chan struct{}
+	mail mailbox
+	done chan struct{}
 }
 
 func newLoop(s *Server, index int) *loop {
 	l := &loop{
 		server: s, index: index, limits: &s.cfg.Limits, log: s.cfg.Log,
 		now:    Nanotime(),
-		arena:  make([]byte, arenaStart, arenaBytesMin),
-		ranges: make([]arenaRange, 1, 64),
+		arena:  arena{buf: make([]byte, arenaStart, arenaBytesMin), ranges: make([]arenaRange, 1, 64)},
 		outMax: s.cfg.Limits.OutboxBytesMax / 2,
 		done:   make(chan struct{}),
 	}
@@ -118,9 +103,7 @@ func (l *loop) run() {
 		l.wait()
 		l.turn()
 	}
-	l.mail.mu.Lock()
-	l.mail.closed = true
-	l.mail.mu.Unlock()
+	l.mail.close()
 	l.readMail() // what came last is closed or answered
 	l.share()
 }
@@ -130,7 +113,7 @@ func (l *loop) wait() {
 	if l.poll.pending() {
 		return
 	}
-	if l.again || l.notified.Load() || len(l.deferred) > 0 || len(l.dirty) > 0 || len(l.notes) > 0 {
+	if l.again || l.mail.notified.Load() || len(l.deferred) > 0 || len(l.arena.dirty) > 0 || len(l.notes) > 0 {
 		l.poll.poll()
 		if l.now-l.yielded > yieldEvery {
 			l.yielded = l.now
@@ -149,13 +132,13 @@ func (l *loop) wait() {
 	// scheduler notices.
 	l.yielded = l.now
 	runtime.Gosched()
-	l.sleeping.Store(true)
-	if !l.notified.Load() && l.linger(timeout) == 0 && !l.notified.Load() {
+	l.mail.sleeping.Store(true)
+	if !l.mail.notified.Load() && l.linger(timeout) == 0 && !l.mail.notified.Load() {
 		from := Nanotime()
 		l.poll.block(l.now, timeout)
 		l.drowsy = Nanotime()-from > lingerTime
 	}
-	l.sleeping.Store(false)
+	l.mail.sleeping.Store(false)
 }
 
 // lingerTime is the longest time for which a loop that has run dry keeps its processor while it waits. Any
@@ -168,7 +151,7 @@ const lingerTime = 500 * int64(time.Microsecond)
 // most likely comes from goroutines, which need the processor, or if the last wait was long, because then
 // this one will probably be long, too.
 func (l *loop) linger(timeout int64) int {
-	if l.streams > 0 || l.drowsy {
+	if l.table.streams > 0 || l.drowsy {
 		return 0
 	}
 	return l.poll.linger(l.now, timeout)
@@ -188,9 +171,9 @@ func (l *loop) nextTime() int64 {
 func (l *loop) turn() {
 	l.now = Nanotime()
 	l.turnEnds = l.now + int64(l.limits.TurnTime)
-	if l.notified.Load() && l.notified.Swap(false) {
+	if l.mail.notified.Load() && l.mail.notified.Swap(false) {
 		l.readMail()
-		if l.woken.Swap(false) {
+		if l.mail.woken.Swap(false) {
 			l.h.Woken()
 		}
 		l.deliver()
@@ -210,7 +193,7 @@ func (l *loop) turn() {
 	}
 	l.share()
 	l.published.publish(&l.counters, &l.counted)
-	if l.stopping && l.live == 0 && len(l.notes) == 0 {
+	if l.stopping && l.table.live == 0 && len(l.notes) == 0 {
 		l.stopped = true
 	}
 }
@@ -270,7 +253,7 @@ func (l *loop) deliver() {
 		n := l.notes[i]
 		switch n.kind {
 		case noteOpened:
-			if c := l.find(n.id); c != nil && c.state == stateDialing {
+			if c := l.table.find(n.id); c != nil && c.state == stateDialing {
 				l.open(c, Link, 0, &Info{Tag: n.tag})
 			}
 		case noteClosed:
@@ -278,29 +261,29 @@ func (l *loop) deliver() {
 		case noteDialFailed:
 			l.h.DialFailed(n.tag, n.err)
 		case noteHalfFull:
-			if c := l.opened(n.id); c != nil {
+			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, HalfFull)
 			}
 		case noteDrained:
-			if c := l.opened(n.id); c != nil {
+			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, Drained)
 			}
 		case noteDraining:
-			if c := l.opened(n.id); c != nil {
+			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, Draining)
 			}
 		case noteNearlyFull:
-			if c := l.opened(n.id); c != nil {
+			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, NearlyFull)
 			}
 		case noteSending:
-			if c := l.opened(n.id); c != nil {
+			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, Sending)
 			}
 		case noteGorged:
 			l.tellGorged(n.id)
 		case noteRelease:
-			if c := l.find(n.id); c != nil && c.state == stateDead {
+			if c := l.table.find(n.id); c != nil && c.state == stateDead {
 				l.release(c)
 			}
 		}
@@ -310,114 +293,5 @@ func (l *loop) deliver() {
 	l.noting = false
 }
 
-// mailKind says what another goroutine wants of the loop.
-type mailKind uint8
-
-const (
-	mailAdopt      mailKind = iota + 1 // fd or stream, origin
-	mailListen                         // listener: accept from it
-	mailUnlisten                       // ack is closed when no listener accepts any more
-	mailRead                           // stream: a chunk or the end
-	mailFull                           // stream: the writer waits for the socket
-	mailWriting                        // stream: the writer has written a piece of its buffer
-	mailWritten                        // stream: the writer has done one buffer
-	mailDialled                        // id, addrs or stream, err
-	mailIntroduced                     // stream: origin.from is whom a proxy speaks for, or err
-	mailRelieve                        // the node keeps too much unfinished input, most of it here
-	mailStop                           // linger
-)
-
-type mail struct {
-	kind     mailKind
-	fd       int
-	stream   *stream
-	origin   origin
-	listener *listener
-	id       ConnID
-	buf      []byte
-	addrs    []string
-	err      error
-	linger   time.Duration
-	ack      chan struct{}
-}
-
-type mailbox struct {
-	mu     sync.Mutex
-	items  []mail
-	spare  []mail
-	closed bool
-}
-
-// post hands m to the loop's goroutine; false means that the loop has ended. Safe from any goroutine.
-func (l *loop) post(m mail) bool {
-	l.mail.mu.Lock()
-	if l.mail.closed {
-		l.mail.mu.Unlock()
-		return false
-	}
-	l.mail.items = append(l.mail.items, m)
-	l.mail.mu.Unlock()
-	l.notify()
-	return true
-}
-
-// notify makes the loop take a turn soon. The order of the two flags matters: the loop sets sleeping, then
-// looks at notified.
-func (l *loop) notify() {
-	if !l.notified.Swap(true) && l.sleeping.Load() {
-		l.poll.wake()
-	}
-}
-
-// Wake implements Loop.
-func (l *loop) Wake() {
-	if l.woken.Load() || l.woken.Swap(true) {
-		return
-	}
-	l.notify()
-}
-
 // Now implements Loop.
 func (l *loop) Now() int64 { return l.now }
-
-func (l *loop) readMail() {
-	l.mail.mu.Lock()
-	items := l.mail.items
-	l.mail.items = l.mail.spare[:0]
-	l.mail.mu.Unlock()
-	for i := range items {
-		l.readOne(&items[i])
-		l.deliver()
-	}
-	clear(items)
-	l.mail.spare = items[:0]
-}
-
-func (l *loop) readOne(m *mail) {
-	switch m.kind {
-	case mailAdopt:
-		l.adopt(m.fd, m.stream, m.origin)
-	case mailListen:
-		l.listen(m.listener)
-	case mailUnlisten:
-		l.unlisten()
-		close(m.ack)
-	case mailRead:
-		l.streamRead(m)
-	case mailFull:
-		l.streamFull(m)
-	case mailWriting:
-		l.streamWriting(m)
-	case mailWritten:
-		l.streamWritten(m)
-	case mailDialled:
-		l.dialled(m)
-	case mailIntroduced:
-		l.introduced(m)
-	case mailRelieve:
-		l.relieving.Store(false)
-		l.relieve()
-	case mailStop:
-		l.stop(m.linger)
-	}
-}

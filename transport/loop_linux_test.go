@@ -67,7 +67,7 @@ func TestP32AnnouncedLengths(t *testing.T) {
 		all = append(all, c, w)
 	}
 	held := func() (n int) {
-		for _, p := range l.pages {
+		for _, p := range l.table.pages {
 			for i := range p {
 				if n += cap(p[i].in); p[i].x != nil {
 					n += cap(p[i].x.fragments)
@@ -119,7 +119,7 @@ func TestIdleMemory(t *testing.T) {
 	l := s.loops[0]
 	l.h.(*hooks).woken = func() {
 		buffers := 0
-		for _, p := range l.pages {
+		for _, p := range l.table.pages {
 			for i := range p {
 				if c := &p[i]; c.in != nil || c.out != nil || c.x != nil {
 					buffers++

@@ -1,12 +1,5 @@
 package transport
 
-const (
-	arenaStart      = 1        // offset 0 is no range
-	arenaBytesMin   = 64 << 10 // kept by an idle loop
-	arenaBytesFlush = 2 << 20  // flush early above this: more would only leave the processor's cache
-	arenaBytesKeep  = 4 << 20  // a larger arena (one huge message) is given back after its turn
-)
-
 // progressBytes of a backlog have to be taken by the kernel after HalfFull for Draining to be told. Before
 // HalfFull they would prove little: the far end's kernel takes some megabytes for a client that never reads.
 const progressBytes = 32 << 10
@@ -23,16 +16,9 @@ const Sending Level = Gorged + 1
 // likely what its writer has in hand, which does not mean that the socket is full.
 const inHandBytes = 128 << 10
 
-// arenaRange is a stretch of the arena that a connection still has to write. The end of a connection's last
-// range is in its tailEnd, so that a fan-out extends it without touching this slice.
-type arenaRange struct {
-	start, end uint32
-	next       uint32 // 0 is none
-}
-
 // Send implements Loop.
 func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
-	c := l.opened(id)
+	c := l.table.opened(id)
 	if c == nil {
 		return false
 	}
@@ -43,9 +29,9 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 			return false
 		}
 	}
-	start := uint32(len(l.arena))
-	l.arena = appendFrame(l.arena, c.enc, msg)
-	l.push(c, start, uint32(len(l.arena)))
+	start := uint32(len(l.arena.buf))
+	l.arena.buf = appendFrame(l.arena.buf, c.enc, msg)
+	l.arena.push(c, start, uint32(len(l.arena.buf)))
 	return true
 }
 
@@ -54,15 +40,15 @@ func (l *loop) Fanout(cs []ConnID, msg []byte) {
 	l.makeRoom(len(msg))
 	var copies [encodings]struct{ start, end uint32 }
 	for _, id := range cs {
-		c := l.opened(id)
+		c := l.table.opened(id)
 		if c == nil {
 			continue
 		}
 		r := &copies[c.enc]
 		if r.end == 0 {
-			r.start = uint32(len(l.arena))
-			l.arena = appendFrame(l.arena, c.enc, msg)
-			r.end = uint32(len(l.arena))
+			r.start = uint32(len(l.arena.buf))
+			l.arena.buf = appendFrame(l.arena.buf, c.enc, msg)
+			r.end = uint32(len(l.arena.buf))
 		}
 		n := int(r.end - r.start)
 		if c.queued+n > l.outMax || len(msg) > c.peerMax {
@@ -70,44 +56,14 @@ func (l *loop) Fanout(cs []ConnID, msg []byte) {
 				continue
 			}
 		}
-		l.push(c, r.start, r.end)
+		l.arena.push(c, r.start, r.end)
 	}
 }
 
 // makeRoom flushes early when the arena has become large.
 func (l *loop) makeRoom(n int) {
-	if len(l.arena) > arenaStart && len(l.arena)+n > arenaBytesFlush {
+	if len(l.arena.buf) > arenaStart && len(l.arena.buf)+n > arenaBytesFlush {
 		l.flush()
-	}
-}
-
-// push queues arena[start:end] for c.
-func (l *loop) push(c *conn, start, end uint32) {
-	c.queued += int(end - start)
-	if c.tailEnd == start {
-		c.tailEnd = end
-		return
-	}
-	l.pushRange(c, start, end)
-}
-
-func (l *loop) pushRange(c *conn, start, end uint32) {
-	at := uint32(len(l.ranges))
-	l.ranges = append(l.ranges, arenaRange{start: start})
-	if c.head == 0 {
-		c.head = at
-	} else {
-		t := &l.ranges[c.tail]
-		t.end, t.next = c.tailEnd, at
-	}
-	c.tail, c.tailEnd = at, end
-	l.markDirty(c)
-}
-
-func (l *loop) markDirty(c *conn) {
-	if !c.has(flagDirty) {
-		c.flags |= flagDirty
-		l.dirty = append(l.dirty, c.slot)
 	}
 }
 
@@ -166,7 +122,7 @@ func (l *loop) empty(c *conn) bool {
 
 // Queued implements Loop.
 func (l *loop) Queued(id ConnID) int {
-	if c := l.find(id); c != nil {
+	if c := l.table.find(id); c != nil {
 		return c.queued
 	}
 	return 0
@@ -174,22 +130,17 @@ func (l *loop) Queued(id ConnID) int {
 
 // flush writes what this turn has queued: one system call per connection, then the arena is empty.
 func (l *loop) flush() {
-	for i := 0; i < len(l.dirty); i++ {
-		c := l.at(l.dirty[i])
+	for i := 0; i < len(l.arena.dirty); i++ {
+		c := l.table.at(l.arena.dirty[i])
 		if c.has(flagDirty) {
 			c.flags &^= flagDirty
 			l.flushConn(c)
 		}
 	}
-	l.dirty = l.dirty[:0]
-	l.ranges = l.ranges[:1]
-	if cap(l.arena) > arenaBytesKeep {
-		l.arena = make([]byte, arenaStart, arenaBytesMin)
+	l.arena.reset()
+	if cap(l.tls.out)+cap(l.tls.plain) > 2*arenaBytesKeep {
+		l.tls.out, l.tls.plain = nil, nil
 	}
-	if cap(l.sealed)+cap(l.gathered) > 2*arenaBytesKeep {
-		l.sealed, l.gathered = nil, nil
-	}
-	l.arena = l.arena[:arenaStart]
 }
 
 // flushConn writes the ranges of c, or appends them to what the socket has not taken yet.
@@ -198,7 +149,7 @@ func (l *loop) flushConn(c *conn) {
 		return
 	}
 	if c.head != 0 {
-		l.ranges[c.tail].end = c.tailEnd
+		l.arena.ranges[c.tail].end = c.tailEnd
 		if c.framing == WebSocketBatched && !c.has(flagPlain) {
 			l.headBatch(c)
 		}
@@ -223,21 +174,21 @@ func (l *loop) flushConn(c *conn) {
 // headBatch puts one WebSocket header in front of all messages that c sends in this turn.
 func (l *loop) headBatch(c *conn) {
 	n := 0
-	for at := c.head; at != 0; at = l.ranges[at].next {
-		n += int(l.ranges[at].end - l.ranges[at].start)
+	for at := c.head; at != 0; at = l.arena.ranges[at].next {
+		n += int(l.arena.ranges[at].end - l.arena.ranges[at].start)
 	}
-	start := len(l.arena)
-	l.arena = appendHeader(l.arena, c.opcode, n)
-	l.ranges = append(l.ranges, arenaRange{start: uint32(start), end: uint32(len(l.arena)), next: c.head})
-	c.head = uint32(len(l.ranges) - 1)
-	c.queued += len(l.arena) - start
+	start := len(l.arena.buf)
+	l.arena.buf = appendHeader(l.arena.buf, c.opcode, n)
+	l.arena.ranges = append(l.arena.ranges, arenaRange{start: uint32(start), end: uint32(len(l.arena.buf)), next: c.head})
+	c.head = uint32(len(l.arena.ranges) - 1)
+	c.queued += len(l.arena.buf) - start
 }
 
 // endBatch closes the batch that c sends in this turn: what follows, to its end, is no part of one. It is not
 // written yet: what the other end is told of its end must not overtake what Turn hands over.
 func (l *loop) endBatch(c *conn) {
 	if c.head != 0 && !c.has(flagPlain) {
-		l.ranges[c.tail].end = c.tailEnd
+		l.arena.ranges[c.tail].end = c.tailEnd
 		l.headBatch(c)
 	}
 	c.flags |= flagPlain
@@ -249,12 +200,12 @@ func (l *loop) writeRanges(c *conn, head uint32) {
 		first := head
 		var total, n int
 		var err error
-		if r := l.ranges[head]; r.next == 0 {
+		if r := l.arena.ranges[head]; r.next == 0 {
 			head, total = 0, int(r.end-r.start)
-			n, err = writeFD(int(c.fd), l.arena[r.start:r.end])
+			n, err = writeFD(int(c.fd), l.arena.buf[r.start:r.end])
 		} else {
-			head, total = l.gather(head)
-			n, err = writevFD(int(c.fd), l.iovs)
+			head, total = l.arena.gather(head)
+			n, err = writevFD(int(c.fd), l.arena.iovs)
 		}
 		l.counters.writes++
 		if err != nil {
@@ -270,29 +221,15 @@ func (l *loop) writeRanges(c *conn, head uint32) {
 	}
 }
 
-// gather fills iovs from the ranges that begin at head, and returns the first one left over and the number of
-// bytes.
-func (l *loop) gather(head uint32) (uint32, int) {
-	l.iovs = l.iovs[:0]
-	total := 0
-	for head != 0 && len(l.iovs) < iovecsMax {
-		r := l.ranges[head]
-		l.iovs = append(l.iovs, iovecOf(l.arena[r.start:r.end]))
-		total += int(r.end - r.start)
-		head = r.next
-	}
-	return head, total
-}
-
 // keepUnsent copies the ranges from head on, without their first skip bytes, to the connection's own buffer.
 func (l *loop) keepUnsent(c *conn, head uint32, skip int) {
 	need := -skip
-	for at := head; at != 0; at = l.ranges[at].next {
-		need += int(l.ranges[at].end - l.ranges[at].start)
+	for at := head; at != 0; at = l.arena.ranges[at].next {
+		need += int(l.arena.ranges[at].end - l.arena.ranges[at].start)
 	}
 	l.roomForUnsent(c, need)
-	for ; head != 0; head = l.ranges[head].next {
-		b := l.arena[l.ranges[head].start:l.ranges[head].end]
+	for ; head != 0; head = l.arena.ranges[head].next {
+		b := l.arena.buf[l.arena.ranges[head].start:l.arena.ranges[head].end]
 		if skip >= len(b) {
 			skip -= len(b)
 			continue
@@ -313,7 +250,7 @@ func (l *loop) roomForUnsent(c *conn, need int) {
 		c.outAt = 0
 	}
 	c.out = l.buffers.grow(c.out, need)
-	l.unsent += int64(need)
+	l.backlog.bytes += int64(need)
 }
 
 // keptUnsent is what follows when c.out has got more.
@@ -368,7 +305,7 @@ func (l *loop) sent(c *conn, n int) {
 func (l *loop) wrote(c *conn, n int) {
 	c.left(n)
 	c.moved = tickOf(l.now)
-	l.unsent -= int64(n)
+	l.backlog.bytes -= int64(n)
 	l.counters.bytesOut += uint64(n)
 	if c.huge != 0 && c.queued <= l.boundOf(c)/4 {
 		c.huge = 0
@@ -402,10 +339,7 @@ func (l *loop) dropOut(c *conn) {
 
 // share tells the node how much this loop keeps for full sockets, and learns whether all loops keep too much.
 func (l *loop) share() {
-	if l.unsent != l.shared {
-		l.server.outbox.Add(l.unsent - l.shared)
-		l.shared = l.unsent
-	}
+	l.backlog.publish(&l.server.outbox)
 	l.shareInput()
 	if l.server.outbox.Load() > l.limits.NodeOutboxBytesMax {
 		l.outMax = 0

@@ -225,7 +225,7 @@ func (s *stream) introduction(b *belowTLS) bool {
 // introduced takes it from there.
 func (l *loop) introduced(m *mail) {
 	s := m.stream
-	c := l.find(m.id)
+	c := l.table.find(m.id)
 	switch {
 	case c == nil || c.stream() != s || s.left:
 		select {

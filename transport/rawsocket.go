@@ -123,9 +123,9 @@ func (l *loop) rawPong(c *conn, payload []byte) bool {
 		return false
 	}
 	l.makeRoom(len(payload))
-	start := uint32(len(l.arena))
-	l.arena = append(appendRawHeader(l.arena, rawPong, len(payload)), payload...)
-	l.push(c, start, uint32(len(l.arena)))
+	start := uint32(len(l.arena.buf))
+	l.arena.buf = append(appendRawHeader(l.arena.buf, rawPong, len(payload)), payload...)
+	l.arena.push(c, start, uint32(len(l.arena.buf)))
 	return c.takes()
 }
 
@@ -141,7 +141,7 @@ func (l *loop) lastWord(c *conn, why string) {
 
 // queuePlain queues bytes that belong to no message.
 func (l *loop) queuePlain(c *conn, p ...byte) {
-	start := uint32(len(l.arena))
-	l.arena = append(l.arena, p...)
-	l.push(c, start, uint32(len(l.arena)))
+	start := uint32(len(l.arena.buf))
+	l.arena.buf = append(l.arena.buf, p...)
+	l.arena.push(c, start, uint32(len(l.arena.buf)))
 }

@@ -12,8 +12,8 @@ import (
 // on crypto/tls reads from memory what the loop has read from the socket, and writes to memory what the loop
 // then writes:
 //
-//	socket ─▶ loop.secret ─▶ seam.Read ─▶ tls.Conn.Read ─▶ loop.rbuf ─▶ messages
-//	socket ◀─ loop.sealed ◀─ seam.Write ◀─ tls.Conn.Write ◀─ what the turn has queued, in one piece
+//	socket ─▶ loop.tls.in ─▶ seam.Read ─▶ tls.Conn.Read ─▶ loop.rbuf ─▶ messages
+//	socket ◀─ loop.tls.out ◀─ seam.Write ◀─ tls.Conn.Write ◀─ what the turn has queued, in one piece
 //
 // So an idle connection has no goroutine and no buffer of its own, a turn's messages share as few records as
 // possible, and clients over TLS have the bounds and the timing of all others.
@@ -58,7 +58,7 @@ func (s *seam) Write(p []byte) (int, error) {
 	if s.loop == nil {
 		return s.Conn.Write(p)
 	}
-	s.loop.sealed = append(s.loop.sealed, p...)
+	s.loop.tls.out = append(s.loop.tls.out, p...)
 	return len(p), nil
 }
 
@@ -104,17 +104,25 @@ func (l *loop) takeOver(c *conn, s *stream) bool {
 	s.raw.Close() // the connection has a descriptor more
 	below.Conn, below.loop, below.tls = nil, l, t
 	c.x.stream, c.x.seam = nil, below
-	l.streams--
+	l.table.streams--
 	l.unseal(c) // what TLS has read already
 	return true
 }
 
+// tlsBuffers is the scratch space that all TLS connections of a loop share. Its contents are valid only during one
+// read or write of one connection.
+type tlsBuffers struct {
+	in    []byte // ciphertext read from the socket
+	plain []byte // plaintext collected from several ranges of the arena
+	out   []byte // ciphertext to write to the socket
+}
+
 // readSealed reads c once and hands on what came.
 func (l *loop) readSealed(c *conn) {
-	if l.secret == nil {
-		l.secret = make([]byte, l.limits.ReadBytesPerTurn)
+	if l.tls.in == nil {
+		l.tls.in = make([]byte, l.limits.ReadBytesPerTurn)
 	}
-	n, again, err := readFD(int(c.fd), l.secret)
+	n, again, err := readFD(int(c.fd), l.tls.in)
 	switch {
 	case again:
 		return
@@ -124,7 +132,7 @@ func (l *loop) readSealed(c *conn) {
 	case n > 0:
 		l.heard(c, n)
 	}
-	c.x.seam.in, c.x.seam.eof = l.secret[:n], n == 0
+	c.x.seam.in, c.x.seam.eof = l.tls.in[:n], n == 0
 	l.unseal(c)
 }
 
@@ -184,7 +192,7 @@ func (l *loop) seal(c *conn, s *seam, head uint32) {
 		} else if c.state == stateDead {
 			return
 		} else {
-			l.unsent += int64(len(open))
+			l.backlog.bytes += int64(len(open))
 		}
 		taken += len(open)
 	}
@@ -195,29 +203,29 @@ func (l *loop) seal(c *conn, s *seam, head uint32) {
 
 // piece is what comes next in the ranges from at on, behind the first skip bytes there, and where to go on.
 func (l *loop) piece(at uint32, skip int) (p []byte, next uint32, passed int) {
-	r := l.ranges[at]
-	if p = l.arena[int(r.start)+skip : r.end]; len(p) > sealPieceBytes {
+	r := l.arena.ranges[at]
+	if p = l.arena.buf[int(r.start)+skip : r.end]; len(p) > sealPieceBytes {
 		return p[:sealPieceBytes], at, skip + sealPieceBytes
 	} else if r.next == 0 {
 		return p, 0, 0
 	}
-	l.gathered = append(l.gathered[:0], p...)
-	for at = r.next; at != 0; at = l.ranges[at].next {
-		p = l.arena[l.ranges[at].start:l.ranges[at].end]
-		if room := sealPieceBytes - len(l.gathered); len(p) > room {
-			l.gathered = append(l.gathered, p[:room]...)
-			return l.gathered, at, room
+	l.tls.plain = append(l.tls.plain[:0], p...)
+	for at = r.next; at != 0; at = l.arena.ranges[at].next {
+		p = l.arena.buf[l.arena.ranges[at].start:l.arena.ranges[at].end]
+		if room := sealPieceBytes - len(l.tls.plain); len(p) > room {
+			l.tls.plain = append(l.tls.plain, p[:room]...)
+			return l.tls.plain, at, room
 		}
-		l.gathered = append(l.gathered, p...)
+		l.tls.plain = append(l.tls.plain, p...)
 	}
-	return l.gathered, 0, 0
+	return l.tls.plain, 0, 0
 }
 
 // sealPiece encrypts and writes bytes of the outbox. It is false if the socket is full, and what is encrypted
 // waits, or if the connection has ended.
 func (l *loop) sealPiece(c *conn, s *seam, open []byte) bool {
 	if _, err := s.tls.Write(open); err != nil {
-		l.sealed = l.sealed[:0]
+		l.tls.out = l.tls.out[:0]
 		l.finish(c, err)
 		return false
 	}
@@ -226,8 +234,8 @@ func (l *loop) sealPiece(c *conn, s *seam, open []byte) bool {
 
 // sendSealed writes what TLS has written for so many bytes of the outbox.
 func (l *loop) sendSealed(c *conn, s *seam, counted int) bool {
-	b := l.sealed
-	l.sealed = l.sealed[:0]
+	b := l.tls.out
+	l.tls.out = l.tls.out[:0]
 	if len(b) == 0 {
 		return true
 	}
@@ -290,9 +298,9 @@ func (l *loop) writeRest(c *conn, s *seam) bool {
 func (l *loop) endSealed(c *conn, s *seam) {
 	s.tls.CloseWrite()
 	if s.rest == nil {
-		writeFD(int(c.fd), l.sealed)
+		writeFD(int(c.fd), l.tls.out)
 	}
-	l.sealed = l.sealed[:0]
+	l.tls.out = l.tls.out[:0]
 }
 
 // plain is the connection of the system below what reads a proxy's header.

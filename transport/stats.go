@@ -86,3 +86,17 @@ func (s *Server) Stats() Stats {
 	}
 	return out
 }
+
+// sharedCounter is one loop's share of a node-wide byte count. The loop updates it without synchronization, and adds
+// the difference to the total from time to time.
+type sharedCounter struct {
+	bytes     int64
+	published int64 // the value of bytes that the total includes
+}
+
+func (c *sharedCounter) publish(total *atomic.Int64) {
+	if c.bytes != c.published {
+		total.Add(c.bytes - c.published)
+		c.published = c.bytes
+	}
+}

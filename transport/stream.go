@@ -141,7 +141,7 @@ func (s *stream) leave() {
 // streamRead takes a chunk from a reader.
 func (l *loop) streamRead(m *mail) {
 	s := m.stream
-	c := l.find(m.id)
+	c := l.table.find(m.id)
 	if c == nil || c.stream() != s || s.left {
 		select {
 		case s.taken <- false:
@@ -219,7 +219,7 @@ func (l *loop) handOver(c *conn) {
 
 // streamFull is told when the writer waits for the socket.
 func (l *loop) streamFull(m *mail) {
-	if c := l.find(m.id); c != nil && c.stream() == m.stream {
+	if c := l.table.find(m.id); c != nil && c.stream() == m.stream {
 		m.stream.full = true
 	}
 }
@@ -227,7 +227,7 @@ func (l *loop) streamFull(m *mail) {
 // streamWriting is told when the writer has written a piece of its buffer.
 func (l *loop) streamWriting(m *mail) {
 	s := m.stream
-	if c := l.find(m.id); c != nil && c.stream() == s && !s.left {
+	if c := l.table.find(m.id); c != nil && c.stream() == s && !s.left {
 		s.inFlight -= streamPieceBytes
 		l.wrote(c, streamPieceBytes)
 	}
@@ -236,7 +236,7 @@ func (l *loop) streamWriting(m *mail) {
 // streamWritten takes a buffer back from the writer.
 func (l *loop) streamWritten(m *mail) {
 	s := m.stream
-	c := l.find(m.id)
+	c := l.table.find(m.id)
 	if c == nil || c.stream() != s || s.left {
 		return
 	}
@@ -244,7 +244,7 @@ func (l *loop) streamWritten(m *mail) {
 	s.inFlight = 0
 	l.buffers.put(m.buf)
 	if m.err != nil {
-		l.unsent -= int64(n)
+		l.backlog.bytes -= int64(n)
 		l.finish(c, m.err)
 		return
 	}

@@ -210,9 +210,9 @@ func (l *loop) control(c *conn, op ws.OpCode, payload []byte) {
 	if op == ws.OpPong && !l.admitPong(c, 2+len(payload)) {
 		return
 	}
-	start := uint32(len(l.arena))
-	l.arena = append(appendHeader(l.arena, op, len(payload)), payload...)
-	l.push(c, start, uint32(len(l.arena)))
+	start := uint32(len(l.arena.buf))
+	l.arena.buf = append(appendHeader(l.arena.buf, op, len(payload)), payload...)
+	l.arena.push(c, start, uint32(len(l.arena.buf)))
 	if c.framing == WebSocketBatched && op != ws.OpClose {
 		c.flags |= flagPlain
 		l.flushConn(c)

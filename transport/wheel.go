@@ -30,7 +30,7 @@ func (l *loop) schedule(c *conn, at int64) {
 	b := c.due % wheelBuckets
 	c.timed, c.prev, c.next = true, 0, l.wheel.heads[b]
 	if c.next != 0 {
-		l.at(c.next - 1).prev = c.slot + 1
+		l.table.at(c.next - 1).prev = c.slot + 1
 	}
 	l.wheel.heads[b] = c.slot + 1
 	l.wheel.used[b/64] |= 1 << (b % 64)
@@ -42,10 +42,10 @@ func (l *loop) unschedule(c *conn) {
 	}
 	b := c.due % wheelBuckets
 	if c.next != 0 {
-		l.at(c.next - 1).prev = c.prev
+		l.table.at(c.next - 1).prev = c.prev
 	}
 	if c.prev != 0 {
-		l.at(c.prev - 1).next = c.next
+		l.table.at(c.prev - 1).next = c.next
 	} else if l.wheel.heads[b] = c.next; c.next == 0 {
 		l.wheel.used[b/64] &^= 1 << (b % 64)
 	}
@@ -63,7 +63,7 @@ func (l *loop) expire(now int64) {
 	l.wheel.tick = to
 	for i := range min(n, wheelBuckets) {
 		for at := l.wheel.heads[(from+i)%wheelBuckets]; at != 0; {
-			c := l.at(at - 1)
+			c := l.table.at(at - 1)
 			at = c.next
 			if int32(c.due-to) <= 0 {
 				l.unschedule(c)

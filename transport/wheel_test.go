@@ -21,7 +21,7 @@ func TestWheelTwin(t *testing.T) {
 			l.take(stateLingering)
 		}
 		for range 3000 {
-			c := l.at(uint32(r.IntN(600)))
+			c := l.table.at(uint32(r.IntN(600)))
 			switch r.IntN(4) {
 			case 0:
 				l.unschedule(c)
@@ -50,7 +50,7 @@ func TestWheelTwin(t *testing.T) {
 				}
 				l.expire(l.now)
 				for slot, at := range twin {
-					switch c := l.at(slot); {
+					switch c := l.table.at(slot); {
 					case c.state == stateDead && at > l.now:
 						t.Fatalf("fired %d ns early", at-l.now)
 					case c.state == stateDead:

@@ -1,0 +1,78 @@
+package transport
+
+const (
+	arenaStart      = 1        // offset 0 means no range
+	arenaBytesMin   = 64 << 10 // the initial capacity
+	arenaBytesFlush = 2 << 20  // flush early above this size, to stay within the CPU cache
+	arenaBytesKeep  = 4 << 20  // a larger buffer, grown for one huge message, is freed after the flush
+)
+
+// arena holds the output of one loop iteration. Each connection has a linked list of ranges in it, so a fan-out
+// shares one copy of a message. Every connection with ranges is in dirty, and no range survives a flush.
+type arena struct {
+	buf    []byte
+	ranges []arenaRange // index 0 means none
+	dirty  []uint32     // the slots of the connections to flush
+	iovs   []iovec      // scratch space for writev
+}
+
+// arenaRange is a part of the arena that a connection has yet to write. The end of a connection's last range is in
+// conn.tailEnd, so that a fan-out can extend it without touching the ranges.
+type arenaRange struct {
+	start, end uint32
+	next       uint32 // 0 at the end of the list
+}
+
+// push queues buf[start:end] for c.
+func (a *arena) push(c *conn, start, end uint32) {
+	c.queued += int(end - start)
+	if c.tailEnd == start {
+		c.tailEnd = end
+		return
+	}
+	a.pushRange(c, start, end)
+}
+
+func (a *arena) pushRange(c *conn, start, end uint32) {
+	at := uint32(len(a.ranges))
+	a.ranges = append(a.ranges, arenaRange{start: start})
+	if c.head == 0 {
+		c.head = at
+	} else {
+		t := &a.ranges[c.tail]
+		t.end, t.next = c.tailEnd, at
+	}
+	c.tail, c.tailEnd = at, end
+	a.markDirty(c)
+}
+
+func (a *arena) markDirty(c *conn) {
+	if !c.has(flagDirty) {
+		c.flags |= flagDirty
+		a.dirty = append(a.dirty, c.slot)
+	}
+}
+
+// gather fills iovs from the list that starts at head. It returns the first range that did not fit, and the number
+// of bytes in iovs.
+func (a *arena) gather(head uint32) (uint32, int) {
+	a.iovs = a.iovs[:0]
+	total := 0
+	for head != 0 && len(a.iovs) < iovecsMax {
+		r := a.ranges[head]
+		a.iovs = append(a.iovs, iovecOf(a.buf[r.start:r.end]))
+		total += int(r.end - r.start)
+		head = r.next
+	}
+	return head, total
+}
+
+// reset empties the arena after all dirty connections have been flushed.
+func (a *arena) reset() {
+	a.dirty = a.dirty[:0]
+	a.ranges = a.ranges[:1]
+	if cap(a.buf) > arenaBytesKeep {
+		a.buf = make([]byte, arenaStart, arenaBytesMin)
+	}
+	a.buf = a.buf[:arenaStart]
+}

@@ -1,0 +1,66 @@
+package transport
+
+const (
+	pageBits = 8
+	pageMask = 1<<pageBits - 1
+)
+
+type page [1 << pageBits]conn
+
+// connTable holds the connections of a loop, indexed by slot. Pages never move, so a *conn stays valid while the
+// table grows. A slot's generation increases with each use, so an old ConnID never finds a new connection.
+type connTable struct {
+	pages   []*page
+	free    []uint32 // unused slots
+	live    int      // slots in use
+	streams int      // of those, the connections served by goroutines
+}
+
+func (t *connTable) at(slot uint32) *conn { return &t.pages[slot>>pageBits][slot&pageMask] }
+
+// find returns the connection with the given id in any state, or nil.
+func (t *connTable) find(id ConnID) *conn {
+	slot := id.Slot()
+	if int(slot>>pageBits) >= len(t.pages) {
+		return nil
+	}
+	c := t.at(slot)
+	if c.gen != uint32(id>>32) || c.state == stateFree {
+		return nil
+	}
+	return c
+}
+
+// opened returns the connection with the given id if the handler may still use it, or nil.
+func (t *connTable) opened(id ConnID) *conn {
+	if c := t.find(id); c != nil && c.state == stateOpen {
+		return c
+	}
+	return nil
+}
+
+// add returns a new connection in a free slot. tick is the current tick of the timer wheel.
+func (t *connTable) add(state connState, tick uint32) *conn {
+	if len(t.free) == 0 {
+		first := uint32(len(t.pages)) << pageBits
+		t.pages = append(t.pages, new(page))
+		for i := uint32(1 << pageBits); i > 0; i-- {
+			t.free = append(t.free, first+i-1)
+		}
+	}
+	slot := t.free[len(t.free)-1]
+	t.free = t.free[:len(t.free)-1]
+	c := t.at(slot)
+	*c = conn{gen: c.gen + 1, slot: slot, state: state, fd: -1, seen: tick}
+	t.live++
+	return c
+}
+
+// remove frees the slot of c. A slot that has used up its generations is never reused.
+func (t *connTable) remove(c *conn) {
+	t.live--
+	*c = conn{gen: c.gen, slot: c.slot}
+	if c.gen != ^uint32(0) {
+		t.free = append(t.free, c.slot)
+	}
+}
