@@ -109,6 +109,9 @@ func (l *ledger) checkAnswered(s *session) {
 	}
 	for id := uint64(1); id <= s.request; id++ {
 		if q := s.pending[id]; q != nil && late(q.at) {
+			if q.kind == wamp.Publish && l.flapping != nil && l.flapping(s.node, q.at) {
+				continue // it waits for a replica, as docs/recovery.md states
+			}
 			l.broken("one answer per request", "session %v waits for the answer to %v since %v", s, q.kind, runTime(q.at))
 		}
 	}

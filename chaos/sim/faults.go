@@ -217,6 +217,7 @@ func (f *faults) flap() string {
 			return
 		}
 		d := w.between(20*time.Millisecond, 2*time.Second)
+		w.journal.flappedAt = w.now
 		f.during(d, func(on bool) { f.cut(a, b, true, true, on); f.cut(b, a, true, true, on) })
 		w.after(d+w.between(20*time.Millisecond, 2*time.Second), again)
 	}

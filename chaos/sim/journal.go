@@ -8,6 +8,8 @@ import (
 // primitives of the network and of the processes write it, whoever uses them. History tells what the nodes made of it: an excuse needs both, a
 // fault that may have such consequences, and the consequences.
 type journal struct {
+	flappedAt int64 // when a flapping network last failed
+
 	w     *World
 	pairs [][]annals // by site, the smaller index second
 	sites []annals   // what happened to a site itself

@@ -42,6 +42,8 @@ type ledger struct {
 	faulty func(from, until int64) bool
 	// twinned reports whether a second process has had this name, so that a link may have led to it.
 	twinned func(name string) bool
+	// flapping reports whether the network has flapped since a time, and none of the node's links has been stable; may be nil.
+	flapping func(node int, since int64) bool
 	// grace is for how long events are kept for a client that has gone.
 	grace int64
 

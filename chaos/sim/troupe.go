@@ -30,7 +30,7 @@ func newTroupe(w *World) *troupe {
 	t := &troupe{w: w, ledger: newLedger(func() int64 { return w.now })}
 	t.ledger.count, t.ledger.collide, t.ledger.standby = &w.count, w.draw.idBits < 53, w.draw.standby
 	t.ledger.alone, t.ledger.crowded = w.draw.query, w.draw.retainedEvents != 0
-	t.ledger.settled = t.settled
+	t.ledger.settled, t.ledger.flapping = t.settled, t.flapping
 	t.ledger.trouble, t.ledger.torn = t.trouble, t.torn
 	t.ledger.late = func(a, b int, from, until int64) bool { return w.journal.trouble(a, b, from, until) != calm }
 	t.ledger.gone, t.ledger.heir, t.ledger.died, t.ledger.left = t.gone, t.heir, t.died, t.left
@@ -205,4 +205,13 @@ func (t *troupe) connect(node int, end clientSide) clientLink {
 	c := t.w.openClient(node, s)
 	c.serializer = s.serializer
 	return c
+}
+
+func (t *troupe) flapping(node int, since int64) bool {
+	for other := range t.nodes() {
+		if other != node && t.ledger.trouble(node, other, since, t.w.now) == calm {
+			return false
+		}
+	}
+	return t.w.journal.flappedAt >= since
 }
