@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A publication is matched against the index, filtered, and handed to the sessions that this worker holds.
+// This example matches a publication against the index, applies its filter and delivers it to the sessions of this worker.
 func Example() {
 	const worker, id = 0, 4711
 	key := broker.Key{Match: wamp.Prefix, Topic: "com.shop."}
@@ -15,7 +15,7 @@ func Example() {
 	var local broker.Local
 	var index *broker.Index
 	for _, slot := range []broker.Slot{7, 3, 5} {
-		if first, _ := local.Add(id, slot); first { // 0→1: this alone travels up
+		if first, _ := local.Add(id, slot); first { // only the first local subscriber changes the index
 			index = index.WithWorker(key, id, worker, true)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"kleeblatt/crdt"
 )
 
-// A node's part and its copy on another node.
+// This example replicates a node's OR-Set to another node.
 func Example() {
 	own := crdt.NewPart(crdt.Life{Epoch: 1, Nonce: 42})
 	_, _ = own.Add("com.example.a")

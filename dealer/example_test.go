@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A call finds its registration, its callee, and its way back.
+// This example routes calls to the callees of a shared registration, and their results back to the caller.
 func Example() {
 	key := dealer.Key{Match: wamp.Exact, Procedure: "com.shop.buy"}
 	var index *dealer.Index

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/gossip"
 )
 
-// A node with one peer changes its part twice in a turn: both changes count at once and leave as one delta at the end of the turn.
+// A node changes its OR-Set twice in one loop iteration. Both changes apply locally at once, and are sent to its peer as one delta.
 func Example() {
 	m := gossip.New(gossip.Config{
 		Name: "north", Life: crdt.Life{Epoch: 1, Nonce: 7},

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/transport/client"
 )
 
-// A router and a service in one program. Other programs reach both at n.URLs().
+// This example runs a router and a service in one program. Other programs connect at n.URLs().
 func Example() {
 	ctx := context.Background()
 	n, err := node.Start(ctx, node.Config{Listen: []string{"ws://127.0.0.1:0/ws"}, Gossip: "off", Admin: "off"})
@@ -61,7 +61,7 @@ func ExampleNode_GossipAddr() {
 	// Output: <nil> <nil>
 }
 
-// A program looks at what clients publish. Who is refused reads why.
+// This example validates publications with a hook. A rejected publisher receives the error and its reason.
 func ExampleConfig_hook() {
 	ctx := context.Background()
 	n, err := node.Start(ctx, node.Config{
@@ -94,7 +94,7 @@ func ExampleConfig_hook() {
 	// <nil>
 }
 
-// All keys of the manual work, and all mistakes are told at once.
+// YAML accepts every configuration key. Start reports all configuration errors together.
 func ExampleConfig() {
 	_, err := node.Start(context.Background(), node.Config{
 		Listen: []string{"ws://0.0.0.0:8080/ws"},

@@ -6,7 +6,7 @@ import (
 	"kleeblatt/gossip/swim"
 )
 
-// Two nodes on loopback: the second is told where the first is, and says when it has met it.
+// This example starts two nodes on loopback. The second uses the first as its seed, and prints it once it has joined.
 func Example() {
 	first, err := swim.New(swim.Config{
 		Name: "first", BindAddr: "127.0.0.1:0", Key: swim.DeriveKey([]byte("our secret")),

@@ -20,7 +20,7 @@ func Example() {
 	}
 	defer c.Close()
 
-	// Answer calls.
+	// Register a procedure.
 	_, err = c.Register(ctx, "com.example.add", nil, func(_ context.Context, call *client.Invocation) (any, error) {
 		var a, b int
 		err := call.Decode(&a, &b)
@@ -46,7 +46,7 @@ func Example() {
 		return
 	}
 
-	// Publish. A client does not get its own events unless it wants to.
+	// Publish. By default, a client does not receive its own events.
 	err = c.Publish(ctx, "com.example.greeting", &client.PublishOptions{IncludeMe: true}, "hello", client.Keywords{"from": "Ann"})
 	if err != nil {
 		fmt.Println(err)
@@ -58,7 +58,7 @@ func Example() {
 	// com.example.greeting ["hello"] {"from":"Ann"}
 }
 
-// Structs are sent and read as by encoding/json.
+// Structs are encoded and decoded as with encoding/json.
 func ExampleValues_Decode() {
 	type order struct {
 		Item  string `json:"item"`
@@ -76,7 +76,7 @@ func ExampleValues_Decode() {
 	// <nil> {true}
 }
 
-// A callee answers with an error of its own, and the caller tells it from others.
+// A callee returns an application error, and the caller identifies it.
 func ExampleError() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, urls, nil)
@@ -105,7 +105,7 @@ func ExampleError() {
 	// true
 }
 
-// A long call tells how far it is, and ends when nobody waits for it any more.
+// A long-running call reports its progress, and stops if the caller cancels it.
 func ExampleInvocation_Progress() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, urls, &client.Options{Serializer: client.MsgPack})
@@ -135,13 +135,13 @@ func ExampleInvocation_Progress() {
 	// ["done"] <nil>
 }
 
-// A counter that misses nothing while nodes come and go.
+// This example keeps a subscription, so that missed events are replayed after a node fails or restarts.
 func ExampleSubscribeOptions() {
 	ctx := context.Background()
 	c, err := client.Dial(ctx, urls, &client.Options{
 		Notify: func(n client.Notice) {
 			if n.Kind == client.Continued && !n.Complete() {
-				fmt.Println("count anew:", n)
+				fmt.Println("events may be missing, so reload the count:", n)
 			}
 		},
 	})

@@ -6,7 +6,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// Two machines whose executor is a loop that carries each write to the other end at once.
+// This example links two machines with an executor that delivers each write directly to the other end.
 func Example() {
 	random := uint64(0)
 	node := func(self, peer string) *link.Machine {

@@ -1,4 +1,4 @@
-# make builds the plugin and plays its story. It needs Node.js and npm, which fetch the compiler.
+# make builds the plugin and tests it with story.yaml. It needs Node.js and npm, which fetch the compiler.
 ASC       ?= npx --yes --package=assemblyscript@0.28.20 asc
 KLEEBLATT ?= kleeblatt
 

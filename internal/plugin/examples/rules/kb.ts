@@ -1,41 +1,41 @@
-// What a plugin for kleeblatt needs in AssemblyScript. Copy this file beside yours: it is the same for all plugins.
+// AssemblyScript support library for kleeblatt plugins. Copy this file next to your source.
 //
-// A plugin exports kb_abi and kb_buffer of this file, and two functions of its own: kb_init and kb_message.
+// A plugin re-exports kb_abi and kb_buffer from this file, and implements kb_init and kb_message.
 
-/** What a client wants with its message. */
+/** The type of a message. */
 export enum Kind {
   Publish = 1,
   Call = 2,
   Testament = 3,
 }
 
-/** What is to become of a message; kb_message returns one of these. Drop: the client does not learn that the message has vanished. */
+/** Verdicts that kb_message can return. A dropped message is discarded without notifying the client. */
 export const PASS: u64 = 0;
 export const DROP: u64 = 2 << 32;
 
-/** The client gets the error, which is a URI, and the text. */
+/** Rejects the message. The client receives the error URI and the text. */
 export function refuse(error: string, text: string): u64 {
   return answer(1, error + " " + text);
 }
 
-/** For kb_init: the router does not load the plugin, and shows this text. */
+/** For kb_init: rejects the settings. The router reports the text and does not load the plugin. */
 export function wrong(text: string): u64 {
   return answer(1, text);
 }
 
-/** The message goes on with another payload, which is MessagePack: a list of arguments and, if needed, a map of keyword arguments. */
+/** Forwards the message with a new MessagePack payload: a list of arguments, optionally followed by a map of keyword arguments. */
 export function replace(payload: ArrayBuffer): u64 {
   memory.copy(kb_buffer(payload.byteLength), changetype<usize>(payload), payload.byteLength);
   return (3 << 32) | <u64>payload.byteLength;
 }
 
-/** The message goes on with another text, number or truth value as argument i. All else is copied as it is. */
+/** Forwards the message with argument i replaced by a string, number or boolean. */
 export function replaceArg<T>(i: i32, value: T): u64 {
   assert(i >= 0 && i < message.args.length, "there is no such argument");
   return put(Value.behind(message.args.start, i), pack<T>(value));
 }
 
-/** The same for a keyword argument. */
+/** Like replaceArg, but replaces a keyword argument. */
 export function replaceKwarg<T>(key: Value, value: T): u64 {
   const at = message.kwargs.find(key);
   assert(at != 0, "there is no such keyword argument");
@@ -53,7 +53,7 @@ function put(at: usize, value: ArrayBuffer): u64 {
   return replace(payload);
 }
 
-/** A text, number or truth value as MessagePack. */
+/** Encodes a string, number or boolean as MessagePack. */
 export function pack<T>(value: T): ArrayBuffer {
   if (isString<T>()) {
     const utf8 = String.UTF8.encode(<string>value);
@@ -74,7 +74,7 @@ export function pack<T>(value: T): ArrayBuffer {
   return all;
 }
 
-/** A message as the client sent it. read() gives it. */
+/** A message as the client sent it, returned by read(). */
 @unmanaged
 export class Message {
   get kind(): Kind {
@@ -99,7 +99,7 @@ export class Message {
   get options(): Value {
     return Value.at(text(4).start);
   }
-  /** The arguments: a list. They are bytes if the client has encrypted them. */
+  /** The positional arguments: a list, or bytes if the client has encrypted them. */
   get args(): Value {
     const payload = text(5);
     return payload.length == 0 ? Value.none : Value.at(payload.start);
@@ -114,7 +114,7 @@ export class Message {
 
 const message = new Message();
 
-/** The message that is to be judged. All values of the one before are invalid from now on. Only for kb_message. */
+/** Returns the message to evaluate and invalidates all values of the previous one. Call it only in kb_message. */
 export function read(): Message {
   if (kept == 0) {
     kept = next;
@@ -136,31 +136,31 @@ export enum Type {
   Map,
 }
 
-/** A value of MessagePack, or a text in UTF-8, where it stands in memory. Nothing is copied but by toString. */
+/** A MessagePack value or UTF-8 string, read in place. Only toString makes a copy. */
 @unmanaged
 export class Value {
   type: Type;
-  /** A number of type Int, or 1 for true. */
+  /** The value of an Int, or 1 for true. */
   int: i64;
-  /** Where the text, the bytes, the items, or the keys and values stand. */
+  /** The address of the string, the bytes, the items, or the keys and values. */
   start: usize;
-  /** Of the text or bytes, or the number of items or keys. */
+  /** The length of the string or bytes, or the number of items or keys. */
   length: i32;
 
   static readonly none: Value = new Value();
 
-  /** A text to compare with. Make it once, in kb_init. */
+  /** Creates a string value for comparisons. Create it once, in kb_init. */
   static text(s: string): Value {
     const copy = String.UTF8.encode(s);
     return make(Type.Text, 0, __pin(changetype<usize>(copy)), copy.byteLength);
   }
 
-  /** The address behind the text or the bytes. */
+  /** The address just past the string or bytes. */
   get end(): usize {
     return this.start + this.length;
   }
 
-  /** How many letters a text has: its bytes without those that continue a letter (10xxxxxx), eight at a time. */
+  /** The number of characters in a string. Counts all but the continuation bytes (10xxxxxx), eight at a time. */
   get letters(): i32 {
     const end = this.end;
     let n = this.length;
@@ -185,24 +185,24 @@ export class Value {
     return this.type == Type.Int || this.type == Type.Float;
   }
 
-  /** A number of type Int or Float. */
+  /** The value of an Int or Float. */
   get float(): f64 {
     return this.type == Type.Float ? reinterpret<f64>(this.int) : <f64>this.int;
   }
 
-  /** An item of a list, or Value.none. */
+  /** Returns an item of a list, or Value.none. */
   item(i: i32): Value {
     if (this.type != Type.List || i < 0 || i >= this.length) return Value.none;
     return Value.at(Value.behind(this.start, i));
   }
 
-  /** What a map has under a key, or Value.none. */
+  /** Returns the value for a key of a map, or Value.none. */
   get(key: Value): Value {
     const at = this.find(key);
     return at == 0 ? Value.none : Value.at(at);
   }
 
-  /** The address of what a map has under a key, or 0. */
+  /** Returns the address of the value for a key of a map, or 0. */
   find(key: Value): usize {
     let at = this.start;
     for (let i = 0; this.type == Type.Map && i < this.length; i++) {
@@ -213,7 +213,7 @@ export class Value {
     return 0;
   }
 
-  /** The key number i of a map. */
+  /** Returns the key at index i of a map. */
   key(i: i32): Value {
     return Value.at(Value.behind(this.start, 2 * i));
   }
@@ -237,7 +237,7 @@ export class Value {
     return this.int == other.int;
   }
 
-  /** The value that begins at an address. The router has checked that it is whole. */
+  /** Returns the value at an address. The router has checked that it is complete. */
   static at(at: usize): Value {
     const kind = load<u8>(at++);
     if (kind < 0x80) return make(Type.Int, kind, 0, 0);
@@ -252,7 +252,7 @@ export class Value {
     if (kind >= 0xd9) return make(Type.Text, 0, at, <i32>n);
     const shift = 64 - 8 * <i64>size;
     if (kind >= 0xd0) return make(Type.Int, (n << shift) >> shift, 0, 0);
-    // Numbers above the largest i64 are rare; as Float they have their size.
+    // Integers above the largest i64 are rare. Reading them as Float preserves their magnitude.
     if (kind == 0xcf && n < 0) return make(Type.Float, reinterpret<i64>(<f64>(<u64>n)), 0, 0);
     if (kind >= 0xcc) return make(Type.Int, n, 0, 0);
     if (kind == 0xcb) return make(Type.Float, n, 0, 0);
@@ -261,7 +261,7 @@ export class Value {
     return kind >= 0xc2 ? make(Type.Bool, kind & 1, 0, 0) : Value.none;
   }
 
-  /** The address behind so many values, of which the first begins at an address. */
+  /** Returns the address just past the given number of consecutive values. */
   static behind(at: usize, count: i32 = 1): usize {
     while (count > 0) {
       const kind = load<u8>(at);
@@ -281,7 +281,7 @@ export class Value {
   }
 }
 
-// By the first byte of a value: how many bytes it has, and 256 for each value inside of it. 0 if a length follows.
+// Indexed by a value's first byte: its size in bytes, plus 256 for each nested value. 0 if a length follows.
 const sizes = memory.data(512);
 for (let kind = 0; kind < 256; kind++) {
   let size = 1 + sizeOf(<u8>kind);
@@ -292,15 +292,15 @@ for (let kind = 0; kind < 256; kind++) {
   store<u16>(sizes + 2 * kind, <u16>size);
 }
 
-/** Compares eight bytes at a time: memory.compare takes them one by one. */
+/** Compares eight bytes at a time, because memory.compare compares single bytes. */
 function same(a: usize, b: usize, length: i32): bool {
   for (; length >= 8; length -= 8, a += 8, b += 8) if (load<u64>(a) != load<u64>(b)) return false;
   for (; length > 0; length--, a++, b++) if (load<u8>(a) != load<u8>(b)) return false;
   return true;
 }
 
-// Values are used again for the next message, so that no garbage is to be collected. Those of kb_init are kept. They stand in blocks of 256, and behind
-// each block the address of the next one, or 0.
+// Values are reused for the next message to avoid garbage collection; those created in kb_init are kept. They are stored in blocks of 256.
+// Each block ends with the address of the next one, or 0.
 const block = 256 * offsetof<Value>();
 let end: usize = memory.data(8);
 let next = end;
@@ -328,7 +328,7 @@ function make(type: Type, int: i64, start: usize, length: i32): Value {
   return v;
 }
 
-/** How many bytes of a number or a length follow the first byte of a value. */
+/** Returns the size of the number or length that follows a value's first byte. */
 function sizeOf(kind: u8): i32 {
   if (kind < 0xc4 || kind >= 0xe0) return 0;
   if (kind >= 0xdc) return 2 << (kind & 1);
@@ -348,22 +348,22 @@ declare function kbLog(at: usize, length: i32): void;
 @external("kb", "count")
 declare function kbCount(at: usize, length: i32, n: i64): void;
 
-/** The time of the message, in milliseconds since 1970. */
+/** Returns the time of the message, in Unix milliseconds. */
 @external("kb", "now")
 export declare function now(): i64;
 
-/** Writes a line into the router's log. */
+/** Writes a line to the router's log. */
 export function log(line: string): void {
   const b = String.UTF8.encode(line);
   kbLog(changetype<usize>(b), b.byteLength);
 }
 
-/** Adds to a number among the router's metrics. There may be 32 names. */
+/** Adds to a custom counter in the router's metrics. A plugin can have up to 32 counters. */
 export function count(name: Value, n: i64 = 1): void {
   kbCount(name.start, name.length, n);
 }
 
-// From here on it is about the interface with the router.
+// The rest of this file implements the ABI.
 
 let buffer: usize = 0;
 let size: i32 = 0;
@@ -378,7 +378,7 @@ function answer(verdict: u64, line: string): u64 {
   return (verdict << 32) | <u64>b.byteLength;
 }
 
-/** The settings: a map, empty if there are none. What they hold stays valid. Only for kb_init. */
+/** Returns the settings, a map that may be empty. Its values stay valid. Call it only in kb_init. */
 export function settings(length: i32): Value {
   const copy = heap.alloc(length);
   memory.copy(copy, buffer, length);
@@ -389,7 +389,7 @@ export function kb_abi(): i32 {
   return 1;
 }
 
-/** Where messages and answers stand. What is longer than all before moves the buffer. */
+/** Returns the buffer for messages and verdicts. It is reallocated when it has to grow. */
 export function kb_buffer(wanted: i32): usize {
   if (wanted > size) {
     if (buffer) heap.free(buffer);
@@ -399,7 +399,7 @@ export function kb_buffer(wanted: i32): usize {
   return buffer;
 }
 
-/** The compiler calls this where a program cannot go on: --use abort=kb/abort */
+/** The abort handler, which the compiler calls on a fatal error: --use abort=kb/abort */
 export function abort(reason: string | null, file: string | null, line: u32, column: u32): void {
   log((reason ? reason : "it cannot go on") + ", in line " + line.toString() + " of " + (file ? file : "?"));
   unreachable();

@@ -1,4 +1,4 @@
-# make builds the plugin and plays its story. It needs rustc with the target wasm32-unknown-unknown:
+# make builds the plugin and tests it with story.yaml. It needs rustc with the target wasm32-unknown-unknown:
 # rustup target add wasm32-unknown-unknown, or Debian's packages rustc, libstd-rust-dev-wasm32 and lld.
 RUSTC     ?= rustc
 KLEEBLATT ?= kleeblatt

@@ -1,26 +1,26 @@
-//! What a plugin for kleeblatt needs in Rust. Copy this file beside yours: it is the same for all plugins, and uses no crates.
+//! Rust support library for kleeblatt plugins. Copy this file next to your source. It has no dependencies.
 //!
-//! A plugin is a type with the trait `Plugin`, and one line: `kb::export!(TYPE);`.
-#![allow(dead_code)] // nobody needs all of it
+//! To write a plugin, implement `Plugin` for a type and export it with `kb::export!(TYPE);`.
+#![allow(dead_code)] // most plugins use only a part of this file
 
 use std::cell::UnsafeCell;
 use std::marker::PhantomData;
 
-/// A plugin reads its settings once and then judges one message after the other.
+/// A plugin reads its settings once, then evaluates messages one at a time.
 pub trait Plugin: Sized {
-    /// The settings are a map, empty if there are none. An error says what is wrong with them; the router then does not load the plugin.
+    /// Creates the plugin from its settings, a map that may be empty. If it returns an error, the router reports it and does not load the plugin.
     fn new(settings: Value<'static>) -> Result<Self, String>;
     fn judge(&mut self, message: &Message) -> Verdict;
 }
 
-/// What is to become of a message.
+/// The plugin's decision on a message.
 pub enum Verdict {
     Pass,
-    /// The client gets the error, which is a URI, and the text.
+    /// Rejects the message. The client receives the error URI and the text.
     Refuse(String, String),
-    /// The message vanishes, and the client does not learn of it.
+    /// Discards the message without notifying the client.
     Drop,
-    /// The message goes on with this payload: see `Writer`.
+    /// Forwards the message with this payload. See `Writer`.
     Replace(Vec<u8>),
 }
 
@@ -54,7 +54,7 @@ pub struct Payload<'a> {
     all: &'a [u8],
 }
 
-/// A value of MessagePack, read where it stands. Whole numbers are `Int`, and `Uint` only above the largest `i64`.
+/// A MessagePack value, read in place. Integers are `Int`, or `Uint` if they exceed `i64::MAX`.
 #[derive(Clone, Copy)]
 pub enum Value<'a> {
     Nil,
@@ -75,10 +75,10 @@ pub struct List<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub struct Map<'a>(List<'a>); // of keys and values in turn
+pub struct Map<'a>(List<'a>); // alternating keys and values
 
 impl<'a> Message<'a> {
-    /// The arguments. There are none to read if the client has encrypted them.
+    /// Returns the arguments, or `None` if the client has encrypted them.
     pub fn payload(&self) -> Option<Payload<'a>> {
         let all = List {
             len: self.payload.len().min(1),
@@ -97,7 +97,7 @@ impl<'a> Message<'a> {
 }
 
 impl<'a> Payload<'a> {
-    /// The keyword arguments. They stand behind the others, which take a few steps each to pass over.
+    /// Returns the keyword arguments. They follow the positional arguments, and skipping each of those costs a few steps.
     pub fn kwargs(&self) -> Map<'a> {
         let mut items = self.args.items;
         items.skip(self.args.len);
@@ -108,7 +108,7 @@ impl<'a> Payload<'a> {
         }
     }
 
-    /// For `Verdict::Replace`: the payload with another value as argument `i`. All else is copied as it is.
+    /// Returns a copy of the payload with argument `i` replaced, for `Verdict::Replace`.
     pub fn with(&self, i: usize, value: Value) -> Vec<u8> {
         assert!(i < self.args.len, "argument {} is missing", i);
         let mut items = self.args.items;
@@ -116,7 +116,7 @@ impl<'a> Payload<'a> {
         self.put(items, value)
     }
 
-    /// The same for a keyword argument.
+    /// Like `with`, but replaces a keyword argument.
     pub fn with_key(&self, key: &str, value: Value) -> Vec<u8> {
         match self.kwargs().find(key) {
             Some(items) => self.put(items.next, value),
@@ -168,7 +168,7 @@ impl<'a> List<'a> {
         }
     }
 
-    /// All items as they are written.
+    /// Returns the encoded items.
     fn bytes(&self) -> &'a [u8] {
         let mut items = self.items;
         let len = items.skip(self.len) as usize - self.items.0 as usize;
@@ -176,11 +176,11 @@ impl<'a> List<'a> {
     }
 }
 
-/// The items of a list. What is inside of one is passed over only if the next one is wanted.
+/// An iterator over a list. It skips the contents of a nested value only when the next item is requested.
 pub struct Items<'a> {
     next: Reader<'a>,
     left: usize,
-    unread: usize, // values in front of the next item
+    unread: usize, // values to skip before the next item
 }
 
 impl<'a> Iterator for Items<'a> {
@@ -223,7 +223,7 @@ impl<'a> Map<'a> {
         self.find(key)?.next()
     }
 
-    /// What follows a key.
+    /// Returns the position of a key's value.
     fn find(&self, key: &str) -> Option<Items<'a>> {
         let mut items = self.0.iter();
         while items.next()?.text() != Some(key) {
@@ -239,7 +239,7 @@ impl<'a> Map<'a> {
     }
 }
 
-/// By the first byte of a value: how many bytes it has, and 256 for each value inside of it. 0 if a length follows.
+/// Indexed by a value's first byte: its size in bytes, plus 256 for each nested value. 0 if a length follows.
 static SIZES: [u16; 256] = {
     let mut all = [1; 256];
     let mut kind = 0x80;
@@ -261,7 +261,7 @@ static SIZES: [u16; 256] = {
     all
 };
 
-/// Reads values one after the other. The router has checked that they are whole and that texts are UTF-8, so nobody checks it again.
+/// Reads consecutive values without validation. The router has checked that they are complete and that strings are UTF-8.
 #[derive(Clone, Copy)]
 struct Reader<'a>(*const u8, PhantomData<&'a [u8]>);
 
@@ -286,7 +286,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over `n` values and all that is inside of them, and returns where it stands then.
+    /// Skips `n` values, including their contents, and returns the new position.
     fn skip(&mut self, mut n: usize) -> *const u8 {
         let mut at = self.0;
         while n > 0 {
@@ -328,8 +328,8 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// The next value. Behind a list or map, what is inside of it comes next.
-    #[inline(always)] // into Items::next, which alone calls it
+    /// Reads the next value. After a list or map, the reader is positioned at its contents.
+    #[inline(always)] // into its only caller, Items::next
     fn value(&mut self) -> Value<'a> {
         let kind = self.take(1)[0];
         let small = usize::from(kind);
@@ -369,7 +369,7 @@ impl<'a> Reader<'a> {
                 self.map(n)
             }
             0xe0..=0xff => Value::Int((kind as i8).into()),
-            _ => Value::Nil, // 0xc0; kinds of an application's own do not get here
+            _ => Value::Nil, // 0xc0; extension types never reach a plugin
         }
     }
 }
@@ -379,12 +379,12 @@ impl<'a> Reader<'a> {
 pub struct Writer(pub Vec<u8>);
 
 impl Writer {
-    /// Begins a list; its items have to follow.
+    /// Starts a list. Write its items next.
     pub fn list(&mut self, len: usize) {
         self.head(0xdd, (len as u32).to_be_bytes());
     }
 
-    /// Begins a map; its keys and values have to follow in turn.
+    /// Starts a map. Write alternating keys and values next.
     pub fn map(&mut self, len: usize) {
         self.head(0xdf, (len as u32).to_be_bytes());
     }
@@ -416,7 +416,7 @@ impl Writer {
         }
     }
 
-    /// Stores the bytes at once: to copy a few takes as many steps as to copy hundreds.
+    /// Stores the bytes directly, because copying a few bytes costs as many steps as copying hundreds.
     fn head<const N: usize>(&mut self, kind: u8, bytes: [u8; N]) {
         self.0.reserve(1 + N);
         let len = self.0.len();
@@ -439,34 +439,34 @@ extern "C" {
     fn kb_count(at: *const u8, len: usize, n: i64);
 }
 
-/// Writes a line into the router's log.
+/// Writes a line to the router's log.
 pub fn log(text: &str) {
     unsafe { kb_log(text.as_ptr(), text.len()) }
 }
 
-/// The time of the message, in milliseconds since 1970.
+/// Returns the time of the message, in Unix milliseconds.
 pub fn now() -> i64 {
     unsafe { kb_now() }
 }
 
-/// Adds to a number among the router's metrics. There may be 32 names.
+/// Adds to a custom counter in the router's metrics. A plugin can have up to 32 counters.
 pub fn count(name: &str, n: i64) {
     unsafe { kb_count(name.as_ptr(), name.len(), n) }
 }
 
-// From here on it is about the interface with the router.
+// The rest of this file implements the ABI.
 
-/// A plugin has one thread.
+/// Plugins are single-threaded.
 pub struct Only<T>(pub UnsafeCell<T>);
 unsafe impl<T> Sync for Only<T> {}
 
 static BUFFER: Only<Vec<u64>> = Only(UnsafeCell::new(Vec::new()));
 
-/// Where messages and answers stand. What is longer than all before moves the buffer.
+/// The buffer for messages and verdicts. It is reallocated when it has to grow.
 pub fn buffer(size: usize) -> *mut u8 {
     let b = unsafe { &mut *BUFFER.0.get() };
     if b.capacity() * 8 < size {
-        *b = Vec::new(); // frees the old one first: nobody needs what it holds
+        *b = Vec::new(); // free the old buffer first; its contents are not needed
         b.reserve_exact((size + 7) / 8);
     }
     b.as_mut_ptr().cast()
@@ -488,7 +488,7 @@ pub fn init<P: Plugin>(plugin: &Only<Option<P>>, len: usize) -> i64 {
     0
 }
 
-/// How the router writes a message: the texts are pairs of address and length.
+/// The layout in which the router writes a message. Strings are pairs of address and length.
 #[repr(C)]
 struct Header {
     kind: u32,
@@ -522,7 +522,7 @@ pub fn message<P: Plugin>(plugin: &Only<Option<P>>) -> i64 {
     }
 }
 
-/// Makes the functions that the router calls.
+/// Exports the functions that the router calls.
 macro_rules! export {
     ($plugin:ty) => {
         static PLUGIN: $crate::kb::Only<Option<$plugin>> =
