@@ -97,8 +97,8 @@ func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 	for _, n := range nodes {
 		io.say("  %s  %s  http://%s/  pid %d", n.name, n.url, n.admin, n.cmd.Process.Pid)
 	}
-	io.say("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example\n  %s pub --url %s "+
-		"com.example '\"hello\"'\nthen kill n1, and its clients fail over to n2:\n  kill -9 %d\n",
+	io.say("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example.greeting\n  %s pub --url %s "+
+		"com.example.greeting hello\nthen kill n1, and its clients fail over to n2:\n  kill -9 %d\n",
 		os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodes-1].url, nodes[0].cmd.Process.Pid)
 	due := make(chan *demoNode, len(nodes))
 	for {

@@ -89,7 +89,7 @@ func describeRecovery(n client.Notice) string {
 		text += ": events may be missing"
 	case n.Pending:
 		text += ": a node is not accounted for yet; its events or a gap notice will follow"
-	case n.From != "":
+	case n.From != "" && len(n.Gaps) == 0:
 		text += ": nothing is missing"
 	}
 	for _, g := range n.Gaps {

@@ -29,7 +29,7 @@ func (g Gap) String() string {
 		text += " (node " + g.Node + ")"
 	}
 	if g.Complete {
-		text += ", no acknowledged event is lost"
+		text += ", only unacknowledged publications may be lost"
 	}
 	return text
 }
