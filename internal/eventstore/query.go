@@ -43,6 +43,7 @@ type query struct {
 
 type querySource struct {
 	events []Event
+	had    bool  // events starts with one that the client has
 	lostAt int64 // the time of the last event that is missing behind the last of had; 0: none
 }
 
@@ -50,10 +51,7 @@ type querySource struct {
 func (s *Store) Query(now int64, q Query) *Reader {
 	s.now = now
 	r := s.newReader(0)
-	r.query = &query{had: q.Had, from: now - q.Age, listFrom: now - q.Age, sources: map[wire.Source]*querySource{}}
-	if len(q.Had) == 0 { // with events in hand, an older one could arrive out of order
-		r.query.listFrom -= queryTransit
-	}
+	r.query = &query{had: q.Had, from: now - q.Age, listFrom: now - q.Age - queryTransit, sources: map[wire.Source]*querySource{}}
 	r.subscriptions = []subscription{{key: q.Key}}
 	r.resume.resumed = 1
 	for _, o := range s.order {
@@ -101,7 +99,7 @@ func (q *query) collect(c *cursor, r *pageRecord) {
 	id, void := f.ID, f.Flags&wire.FlagVoid != 0
 	switch {
 	case ok && slices.Contains(q.had, id): // so the client has had the earlier events of this source, too
-		*x = querySource{}
+		*x = querySource{had: true}
 		if q.lastHad == 0 || r.at > q.lastHad {
 			q.lastHad = r.at | 1
 		}
@@ -122,11 +120,14 @@ func (q *query) collect(c *cursor, r *pageRecord) {
 }
 
 func (q *query) finish(r *Reader, result *Result) {
-	from := q.from
+	from, oldest := q.from, q.from
 	if q.lastHad != 0 {
-		from = max(from, q.lastHad-hadSpread)
+		from, oldest = max(from, q.lastHad-hadSpread), min(oldest, q.lastHad)
 	}
 	for _, x := range q.order {
+		if len(q.had) > 0 && !x.had { // an event from before the client's own would arrive out of order
+			x.events = slices.DeleteFunc(x.events, func(e Event) bool { return e.At < oldest })
+		}
 		result.Events = append(result.Events, x.events...)
 		r.resume.unkept = r.resume.unkept || x.lostAt != 0 && x.lostAt >= from
 	}

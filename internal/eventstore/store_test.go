@@ -21,13 +21,14 @@ type testNode struct {
 	position []byte
 	events   []uint64
 	gaps     []Gap
+	result   Result
 }
 
 func (n *testNode) Send(_ Address, _ uint64, msg []byte) { n.sent = append(n.sent, slices.Clone(msg)) }
 func (n *testNode) WakeAt(int64)                         {}
 func (n *testNode) Progress()                            {}
 func (n *testNode) Congested(*Reader) bool               { return false }
-func (n *testNode) Resumed(*Reader, Result)              {}
+func (n *testNode) Resumed(_ *Reader, r Result)          { n.result = r }
 
 func (n *testNode) Replay(r *Reader, frame []byte) {
 	var f wire.Frame
@@ -263,4 +264,24 @@ func FuzzToken(f *testing.F) {
 			t.Errorf("the next position cannot be read: %v", err)
 		}
 	})
+}
+
+// A client of 0.2 counts the age from when it asks, so a query that was delayed starts too late.
+func TestDelayedQueryListsTheEventsAfterTheLastOneReceived(t *testing.T) {
+	n := newTestNode(1, DefaultMaxBytes)
+	var ids []uint64
+	for range 5 {
+		n.publish(topic.key(), 10)
+		ids = append(ids, n.store.own.head%wamp.MaxID)
+	}
+	n.run(3 * second)
+	n.store.Query(n.now, Query{Key: topic.key(), Age: 3*second - 50*millisecond, Had: ids[:2]})
+	n.run(0)
+	var got []uint64
+	for _, e := range n.result.Events {
+		got = append(got, e.ID)
+	}
+	if !slices.Equal(got, ids[1:]) || !n.result.Complete {
+		t.Errorf("got %v, complete %v; want %v", got, n.result.Complete, ids[1:])
+	}
 }
