@@ -17,13 +17,13 @@ func TestPluginPlaysStories(t *testing.T) {
 	const rules = "settings: {rules: [{uri: a, allow: false}]}\r\nmessages:\r\n"
 	wrong := textFile(t, "wrong.yaml", "\ufeff"+rules+"  - {call: a, expect: refuse}\r\n  - {call: a, expect: pass}\r\n")
 	status, out, complaints = ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", wrong)
-	want := wrong + ":4: call a\n  expected: pass\n  got:      refuse wamp.error.not_authorized you may not do this with these arguments\n" + wrong + ": 2 messages, 1 failed;"
+	want := wrong + ":4: call a\n  expected: pass\n  got:      refuse wamp.error.not_authorized not authorized with these arguments\n" + wrong + ": 2 messages, 1 failed;"
 	if status != statusFailed || complaints != "" || !strings.HasPrefix(out, want) {
 		t.Errorf("%d %s %s, want %s", status, out, complaints, want)
 	}
 	for story, want := range map[string]string{
 		rules + "  - {call: a}":        "line 3: a message needs publish, call or testament with a URI, and expect",
-		"messages: [{}]":               "plugin rules: the plugin rejected its settings: there are no rules",
+		"messages: [{}]":               "plugin rules: the plugin rejected its settings: no rules are configured",
 		rules + " - call: a: b":        "invalid YAML",
 		rules + "  - {call: a, no: 1}": "line 3: a message has the unknown key no",
 	} {

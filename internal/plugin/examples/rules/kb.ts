@@ -31,14 +31,14 @@ export function replace(payload: ArrayBuffer): u64 {
 
 /** Forwards the message with argument i replaced by a string, number or boolean. */
 export function replaceArg<T>(i: i32, value: T): u64 {
-  assert(i >= 0 && i < message.args.length, "there is no such argument");
+  assert(i >= 0 && i < message.args.length, "argument index out of range");
   return put(Value.behind(message.args.start, i), pack<T>(value));
 }
 
 /** Like replaceArg, but replaces a keyword argument. */
 export function replaceKwarg<T>(key: Value, value: T): u64 {
   const at = message.kwargs.find(key);
-  assert(at != 0, "there is no such keyword argument");
+  assert(at != 0, "keyword argument is missing");
   return put(at, pack<T>(value));
 }
 
@@ -401,6 +401,6 @@ export function kb_buffer(wanted: i32): usize {
 
 /** The abort handler, which the compiler calls on a fatal error: --use abort=kb/abort */
 export function abort(reason: string | null, file: string | null, line: u32, column: u32): void {
-  log((reason ? reason : "it cannot go on") + ", in line " + line.toString() + " of " + (file ? file : "?"));
+  log((reason ? reason : "aborted") + ", in line " + line.toString() + " of " + (file ? file : "?"));
   unreachable();
 }

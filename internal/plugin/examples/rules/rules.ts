@@ -39,7 +39,7 @@ class Rule {
   roles: Value[] = [];
   where: Condition[] = [];
   allow: bool = false;
-  text: string = "you may not do this with these arguments";
+  text: string = "not authorized with these arguments";
 
   fits(message: Message): bool {
     const below = this.uri.length == 0 || load<u8>(this.uri.end - 1) == 0x2e; // a dot
@@ -59,7 +59,7 @@ let fault = "";
 
 export function kb_init(length: i32): u64 {
   const list = settings(length).get(Value.text("rules"));
-  if (list.type != Type.List || list.length == 0) return wrong("there are no rules: rules: [{uri: URI, allow: true}]");
+  if (list.type != Type.List || list.length == 0) return wrong("no rules are configured; use rules: [{uri: URI, allow: true}]");
   for (let i = 0; i < list.length && fault == ""; i++) rules.push(readRule(list.item(i)));
   return fault == "" ? PASS : wrong(fault);
 }
@@ -86,7 +86,7 @@ function position(text: Value): i32 {
 
 /** Checks the type of a setting. */
 function typed(value: Value, type: Type, key: string, what: string): Value {
-  if (value.type != type && fault == "") fault = key + " takes " + what;
+  if (value.type != type && fault == "") fault = key + " must be " + what;
   return value;
 }
 
@@ -97,7 +97,7 @@ function readRule(map: Value): Rule {
   for (let i = 0; i < map.length && fault == ""; i++) {
     const key = map.key(i).toString();
     const value = map.get(map.key(i));
-    if (key == "uri") rule.uri = typed(value, Type.Text, key, "a URI, or the beginning of one with a dot at its end");
+    if (key == "uri") rule.uri = typed(value, Type.Text, key, "a URI, or a prefix that ends with a dot");
     else if (key == "role" && value.type == Type.Text) rule.roles.push(value);
     else if (key == "role") {
       typed(value, Type.List, key, "a role, or a list of roles");
@@ -105,11 +105,11 @@ function readRule(map: Value): Rule {
     } else if (key == "allow") {
       decided = true;
       rule.allow = typed(value, Type.Bool, key, "true or false").int == 1;
-    } else if (key == "text") rule.text = typed(value, Type.Text, key, "a text").toString();
+    } else if (key == "text") rule.text = typed(value, Type.Text, key, "a string").toString();
     else if (key == "where") {
-      typed(value, Type.Map, key, "arguments with conditions");
+      typed(value, Type.Map, key, "a map of arguments to conditions");
       for (let n = 0; n < value.length && fault == ""; n++) rule.where.push(readCondition(value.key(n), value.get(value.key(n))));
-    } else fault = "a rule has no " + key + ", but uri, role, where, allow and text";
+    } else fault = "unknown rule key " + key + "; valid keys are uri, role, where, allow and text";
   }
   if (fault == "" && (!decided || rule.uri.type == Type.None)) fault = "a rule needs uri and allow";
   return rule;
@@ -129,10 +129,10 @@ function readCondition(path: Value, value: Value): Condition {
     if (key == "own") c.own = typed(v, Type.Bool, key, "true").int == 1;
     else if (key == "in") c.among = typed(v, Type.List, key, "a list of values");
     else if (key == "min" || key == "max") {
-      if (!v.isNumber) fault = key + " takes a number";
+      if (!v.isNumber) fault = key + " must be a number";
       if (key == "min") c.min = v;
       else c.max = v;
-    } else fault = "an argument has no " + key + ", but a value, own, in, min and max";
+    } else fault = "unknown condition " + key + "; use a value, own, in, min or max";
   }
   return c;
 }

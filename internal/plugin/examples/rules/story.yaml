@@ -42,7 +42,7 @@ messages:
   - call: com.bank.account.read
     authid: anna
     args: [bert]
-    expect: refuse wamp.error.not_authorized you may not do this with these arguments
+    expect: refuse wamp.error.not_authorized not authorized with these arguments
   - call: com.bank.account.read
     authid: anna
     payload: as good as encrypted
@@ -58,19 +58,19 @@ messages:
   - call: com.banking
     expect: pass
 ---
-refused: there are no rules
+refused: no rules are configured
 ---
 settings: {rules: [{uri: a, alow: true}]}
-refused: a rule has no alow
+refused: unknown rule key alow
 ---
 settings: {rules: [{uri: a}]}
 refused: a rule needs uri and allow
 ---
 settings: {rules: [{uri: a, allow: true, where: {b: {max: five}}}]}
-refused: max takes a number
+refused: max must be a number
 ---
 settings: {rules: [{uri: a, allow: true, where: {b: {above: 5}}}]}
-refused: an argument has no above
+refused: unknown condition above
 ---
 settings: {rules: [{uri: 5, allow: true}]}
-refused: uri takes a URI
+refused: uri must be a URI
