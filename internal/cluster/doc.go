@@ -8,9 +8,9 @@
 // It drives the pure state machines and connects their effects:
 //
 //	edits.go        internal/tables: proposals of the workers, claims, entries of peers
-//	replication.go  gossip, barriers, and the Replicator that can take its place in experiments
-//	membership.go   SWIM events, slots for peers, a new incarnation of this node
-//	member.go       what the link and gossip report about one peer; hiding.go: its entries while it is not routed to
+//	replication.go  gossip and barriers; replicator.go: the Replicator that replaces gossip in experiments
+//	membership.go   SWIM events, a new incarnation of this node; members.go: slots for peers
+//	member.go       one peer's state; linkhandler.go: its link's events; hiding.go: its entries while it is hidden
 //	forward.go      frames between the workers and the links
 //	roster.go       the event store's roster; retained.go and histories.go: the other stored events
 //	readiness.go    when the node may serve clients; shutdown.go: how it leaves

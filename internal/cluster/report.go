@@ -15,7 +15,7 @@ import (
 type Counters struct {
 	Dropped         uint64 // frames that no link could take
 	OverBudget      uint64 // events dropped because of limits.link_total
-	Rejected        uint64 // handshakes that a peer has refused
+	Rejected        uint64 // handshakes that a peer has refused, and name conflicts that this node has lost
 	Rebirths        uint64
 	Inconsistencies uint64 // of the tables, as found by gossip
 	Probes          uint64 // that had a response

@@ -6,7 +6,7 @@
 //
 // To add a meta procedure:
 //
-//  1. Add its URI to internal/wamp, and parse its arguments into an Ask in internal/worker (builtin.go there).
+//  1. Add its URI to internal/wamp, and parse its arguments into a route.Query in internal/worker (builtin.go there).
 //  2. Answer that kind in Service.Call. A query on the local tables alone belongs in internal/tables.
 //  3. If it needs the peers, answer their requests in Service.localPart.
 //

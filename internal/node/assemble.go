@@ -32,7 +32,7 @@ type Overrides struct {
 	Tables func(*tables.Config)
 	Gossip func(*gossip.Config)
 	Link   func(*link.Config)
-	// Step returns the function that replaces a worker's Step for all inputs but the messages that its own loop has read.
+	// Step returns the function that replaces a worker's Step for all inputs but those on the hot path (feedHot).
 	Step func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect
 }
 

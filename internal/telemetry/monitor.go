@@ -82,7 +82,7 @@ func (m *Monitor) run(n Node) {
 func (m *Monitor) measure(s *Sample) {
 	c := s.Counters()
 	counts := timeline.Counters{
-		At: s.At.UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
+		At: time.Now().UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
 		CallBounds: c.CallTimes.Bounds, CallTimes: c.CallTimes.Counts,
 	}
 	for _, lost := range [][]admin.Count{c.Dropped, c.Lost} {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"time"
 
 	"kleeblatt/gossip"
@@ -99,9 +100,7 @@ func (r Request) Gather(s Set, each func(response []byte), done func(complete bo
 
 // GatherByName is Gather for a caller that needs to know which peers have failed: for those, ok is false.
 func (r Request) GatherByName(s Set, each func(name string, response []byte, ok bool), done func()) {
-	if r.Timeout == 0 {
-		r.Timeout = RequestTimeout
-	}
+	r.Timeout = cmp.Or(r.Timeout, RequestTimeout)
 	join := machine.NewJoin(done)
 	for p := range s.Peers {
 		switch {
