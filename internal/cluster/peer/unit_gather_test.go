@@ -1,0 +1,95 @@
+package peer_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/wire"
+)
+
+// fakeSet has peers that respond with their names, except that "failing" fails at once and "silent" does not respond.
+type fakeSet struct {
+	peer.Set
+	peers   []peer.Info
+	timeout time.Duration // of the last request
+	expire  func()        // times out the request to "silent"
+}
+
+func (s *fakeSet) Peers(yield func(peer.Info) bool) { slices.Values(s.peers)(yield) }
+
+func (s *fakeSet) Request(to string, _ wire.QuestionKind, _ []byte, timeout time.Duration, done func([]byte, bool)) {
+	switch s.timeout = timeout; to {
+	case "failing":
+		done(nil, false)
+	case "silent":
+		s.expire = func() { done(nil, false) }
+	default:
+		done([]byte(to), true)
+	}
+}
+
+func TestGatherReportsIncompleteResults(t *testing.T) {
+	for _, c := range []struct {
+		other     peer.Info
+		responses string
+		complete  bool
+	}{
+		{peer.Info{Name: "reachable", State: gossip.Reachable}, "a reachable", true},
+		{peer.Info{Name: "suspect", State: gossip.Suspect}, "a suspect", true},
+		{peer.Info{Name: "failing", State: gossip.Reachable}, "a", false},
+		{peer.Info{Name: "silent", State: gossip.Reachable}, "a", false},
+		{peer.Info{Name: "joining", State: gossip.Hidden, Alive: true}, "a", false},
+		{peer.Info{Name: "partitioned", State: gossip.Gone, CutOff: true}, "a", false},
+		{peer.Info{Name: "crashed just now", State: gossip.Hidden, CutOff: true, Refusing: true}, "a", false},
+		{peer.Info{Name: "crashed and expired", State: gossip.Gone, CutOff: true, Refusing: true}, "a", true},
+		{peer.Info{Name: "shut down", State: gossip.Buried, Alive: true}, "a", true},
+		{peer.Info{Name: "unselected", State: gossip.Hidden, Alive: true}, "a", true},
+	} {
+		t.Run(c.other.Name, func(t *testing.T) {
+			s := &fakeSet{peers: []peer.Info{{Name: "a", State: gossip.Reachable}, c.other}}
+			var responses []string
+			var results []bool
+			peer.Request{To: func(p peer.Info) bool { return p.Name != "unselected" }}.Gather(s,
+				func(b []byte) { responses = append(responses, string(b)) },
+				func(complete bool) { results = append(results, complete) })
+			if s.expire != nil {
+				if len(results) > 0 {
+					t.Fatal("Gather finished while a request was in flight")
+				}
+				s.expire()
+			}
+			if got := strings.Join(responses, " "); got != c.responses || !slices.Equal(results, []bool{c.complete}) {
+				t.Errorf("responses = %q, complete = %v; want %q, [%v]", got, results, c.responses, c.complete)
+			}
+			if s.timeout != peer.RequestTimeout {
+				t.Errorf("timeout = %v, want the default", s.timeout)
+			}
+		})
+	}
+}
+
+func TestGatherByNameIdentifiesFailedPeers(t *testing.T) {
+	s := &fakeSet{peers: []peer.Info{
+		{Name: "a", State: gossip.Reachable}, {Name: "failing", State: gossip.Reachable}, {Name: "missing", State: gossip.Hidden, Alive: true},
+	}}
+	var failed []string
+	peer.Request{To: peer.All, Timeout: time.Minute}.GatherByName(s, func(name string, _ []byte, ok bool) {
+		if !ok {
+			failed = append(failed, name)
+		}
+	}, func() {})
+	if want := []string{"failing", "missing"}; !slices.Equal(failed, want) || s.timeout != time.Minute {
+		t.Errorf("failed = %v, timeout = %v; want %v, 1m", failed, s.timeout, want)
+	}
+}
+
+func TestGatherWithoutPeersFinishesAtOnce(t *testing.T) {
+	complete := false
+	if (peer.Request{To: peer.All}).Gather(&fakeSet{}, nil, func(ok bool) { complete = ok }); !complete {
+		t.Error("Gather did not report a complete result")
+	}
+}
