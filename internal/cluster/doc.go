@@ -19,6 +19,5 @@
 // The order within one loop iteration is in Turn. Table changes leave ahead of the messages that depend on them.
 //
 // Owner: the first event loop. The package has no goroutines, locks or clocks of its own: it reaches the workers and
-// the process through the Workers and Host interfaces. Imports: gossip, crdt, broker, transport/link, internal/mesh,
-// internal/tables, internal/eventstore, and the types of internal/worker and gossip/swim.
+// the process through the Workers and Host interfaces.
 package cluster

@@ -3,5 +3,5 @@
 //
 // Times are nanoseconds of a loop's monotonic clock, and 0 means never.
 //
-// Owner: one event loop for each Driver. Imports: nothing of this module.
+// Owner: one event loop for each Driver.
 package machine

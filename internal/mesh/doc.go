@@ -15,6 +15,5 @@
 //
 // Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
 //
-// Owner: the cluster loop. Only Certificates may be used from other goroutines. Imports: transport, transport/link,
-// broker (the number of slots), internal/wire, internal/auth (node certificates) and internal/machine.
+// Owner: the cluster loop. Only Certificates may be used from other goroutines.
 package mesh

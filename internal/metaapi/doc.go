@@ -13,6 +13,5 @@
 // Meta events are not here: internal/tables produces them, and internal/cluster publishes them.
 //
 // Owner: the cluster loop. The package has no goroutines or clocks, and reaches the cluster and the workers through the
-// Cluster and Executor interfaces. Imports: broker, internal/tables, internal/worker, internal/cluster/peer,
-// internal/wire, internal/codec, and the session types of internal/admin.
+// Cluster and Executor interfaces.
 package metaapi

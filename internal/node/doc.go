@@ -23,5 +23,5 @@
 //
 // A setting that reaches a worker or a realm passes through wiring.go, or through reload.go if it can change at run time.
 //
-// Owner: Start's caller, until Close. Imports: all packages of the router, and nothing of its client.
+// Owner: Start's caller, until Close.
 package node

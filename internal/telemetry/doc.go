@@ -12,6 +12,5 @@
 // its rule to internal/alarm, and fill in the facts that it needs in facts.go.
 //
 // Owner: a Monitor has one goroutine, and its methods are safe for concurrent use, as are those of ClientLog. The rest are
-// functions of a Sample. Imports: internal/admin and internal/alarm, and the report types of internal/cluster,
-// internal/worker and transport.
+// functions of a Sample.
 package telemetry

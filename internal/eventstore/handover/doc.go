@@ -5,6 +5,5 @@
 // The items are split into shares. A peer first sends a checksum of each share, and the joining node then fetches only
 // those that differ from what it has.
 //
-// Owner: the cluster loop. It is a state machine without clocks or goroutines. Imports: broker (sets), gossip (states),
-// internal/tables (the items and their format), internal/cluster/peer and internal/machine.
+// Owner: the cluster loop. It is a state machine without clocks or goroutines.
 package handover
