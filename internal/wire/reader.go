@@ -89,17 +89,6 @@ func (r *Reader) long(limit uint64) uint64 {
 	return v
 }
 
-// Signed reads a number that may be below 0.
-func (r *Reader) Signed() int64 {
-	v, rest, err := msgp.ReadInt64Bytes(r.B)
-	if err != nil {
-		r.Bad, r.B = true, nil
-		return 0
-	}
-	r.B = rest
-	return v
-}
-
 // Bool reads true or false.
 func (r *Reader) Bool() bool {
 	v, rest, err := msgp.ReadBoolBytes(r.B)
