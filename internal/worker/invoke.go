@@ -42,7 +42,7 @@ func (w *Worker) invoke(f *wire.Frame, node route.NodeSlot, frame []byte) (why u
 	case dealer.Duplicate:
 		return 0, true
 	}
-	w.describe(v, f, x)
+	describe(v, f, x, &w.slots.sessions[v.Callee])
 	if uri, why := w.sendInvocation(v, f); uri != "" {
 		w.callee.Close(v)
 		w.answerText(&from, slot, uri, why)
@@ -108,10 +108,10 @@ func (w *Worker) invoked(slot uint32, f *wire.Frame) *registration {
 
 // describe notes what all INVOCATIONs of the call say: the first CALL's options hold for all (PCI-10), and
 // the registration may be gone by the time that the others come.
-func (w *Worker) describe(v *dealer.Invocation, f *wire.Frame, x *registration) {
+func describe(v *dealer.Invocation, f *wire.Frame, x *registration, callee *session) {
 	v.Named = x.match != wamp.Exact // a pattern's callee is told the procedure (PBR-06)
 	v.Disclosed = f.Flags&wire.FlagDisclose != 0 || x.discloseCaller
-	v.ReceiveProgress = f.Flags&wire.FlagProgress != 0 && w.slots.sessions[v.Callee].takesProgress()
+	v.ReceiveProgress = f.Flags&wire.FlagProgress != 0 && callee.takesProgress()
 	v.Timed = x.forwardTimeout
 	v.Progressive = f.Flags&wire.FlagMore != 0
 	v.TakesPassthru = f.Flags&wire.FlagTakesPassthru != 0

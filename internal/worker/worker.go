@@ -108,7 +108,6 @@ type Worker struct {
 	config WorkerConfig
 	limits Limits
 	me     broker.WorkerSet // this worker alone
-	stats  Stats
 
 	// Sessions.
 	slots     sessionTable
@@ -126,7 +125,6 @@ type Worker struct {
 	// Publish and subscribe.
 	local     broker.Local
 	topics    map[uint64]subscription // by id: the subscriptions that this worker holds
-	cache     matchCache
 	replayed  replayed
 	newest    newest
 	recovery  recovery
@@ -155,6 +153,10 @@ type Worker struct {
 	scratch     scratch
 
 	callbacks callbacks
+
+	// These take several KiB and come last, because access to a field beyond the first 4 KiB needs an explicit nil check.
+	stats Stats
+	cache matchCache
 }
 
 // clientInput is the client message that the worker is handling.
