@@ -12,6 +12,8 @@ const maxFields = 40
 func TestFieldCount(t *testing.T) {
 	for _, c := range []struct{ folder, name string }{
 		{"internal/worker", "Worker"},
+		{"transport", "loop"},
+		{"transport/link", "Machine"},
 	} {
 		fields := 0
 		for _, s := range sources(t, func(p string) bool { return folderOf(p) == c.folder && !isTest(p) }, 0) {
