@@ -18,5 +18,7 @@
 // opens the node: the words for off are those of switch.go, and MayBecome judges a configuration that is read
 // while the node runs.
 //
+// A per-realm setting is parsed in realms.go. internal/route describes how it reaches the workers.
+//
 // A Config is made once and not changed afterwards. The package starts no goroutine.
 package config

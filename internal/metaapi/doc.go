@@ -8,7 +8,8 @@
 //
 //  1. Add its URI to internal/wamp, and parse its arguments into a route.Query in internal/worker/builtin.go.
 //  2. Answer that kind in Service.Call. A query on the local tables alone belongs in internal/tables.
-//  3. If it needs the peers, answer their requests in Service.localPart.
+//  3. If it needs the peers, answer their requests in Service.localPart. That needs no new kind of request.
+//  4. Run make docs.
 //
 // Meta events are not here: internal/tables produces them, and internal/cluster publishes them.
 //

@@ -55,7 +55,7 @@
 //
 // # Answers
 //
-// Procedures of the router's own are answered here: of sessions (part.go), registrations and subscriptions
+// internal/metaapi answers the meta procedures. It takes the local results from here: of sessions (part.go), registrations and subscriptions
 // (asktables.go), and why a message goes where it goes (explain.go). What a node alone knows of its sessions,
 // other nodes ask it for, and put the partial answers together. Sessions that are killed, and registrations
 // and subscriptions that are revoked, end by the same way (kill.go).

@@ -5,7 +5,7 @@
 // the methods of Monitor and ClientLog.
 //
 //	Sample ─┬─▶ Counters ─▶ /metrics (internal/admin writes them)
-//	        ├─▶ Status   ─▶ /status
+//	        ├─▶ Status   ─▶ /cluster
 //	        └─▶ facts    ─▶ Monitor ─▶ alarms (internal/alarm has the rules), timeline, log
 //
 // To add a metric, count it where it happens, carry it in the Sample, and copy it in counters.go. To add an alarm, add

@@ -62,7 +62,7 @@ type WorkerSample struct {
 	Plugins      []admin.PluginCounters
 }
 
-// Status returns the node's part of /status.
+// Status returns the node's part of /cluster.
 func (s *Sample) Status() admin.Status {
 	status := admin.Status{Node: s.Name, Epoch: s.Epoch, Ready: s.Readiness.Ready, Parts: parts(s.Cluster.Parts), Digest: hex.EncodeToString(s.Cluster.Digest[:])}
 	if caveat := s.Readiness.Caveat(); caveat != "" {

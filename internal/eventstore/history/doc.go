@@ -7,7 +7,7 @@
 //
 // # Adding a storage backend
 //
-// Store (store.go) is the only type that holds a history's events, currently in memory. Events enter through Record and
+// Store (store.go) owns the events, currently in memory, in one broker.History for each history. They enter through Record and
 // Merge, and leave through Events and Drop, so a backend goes behind those four methods. Its settings belong in
 // route.HistoryConfig. This package is deterministic and does no I/O: declare an interface for the backend here, implement
 // it in a separate package, and let package node connect the two.
