@@ -70,7 +70,7 @@ func (p *proc) alarms(shown bool, alarm, text string) {
 	}
 }
 
-// Each alarm begins with its cause and ends with it, in all places at once. (TestClockAhead has the one that
+// Each alarm begins with its cause and ends with it, in all places at once. (TestClockAheadAlarm has the one that
 // takes another clock.)
 func TestProcessAlarms(t *testing.T) {
 	user := func(name string) string {

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-// Delivery across nodes is tested on whole nodes, in internal/node and by the simulator.
+// Delivery across nodes is tested on whole nodes, in resume_test.go and by the simulator.
 
 // testNode is a node with one worker and no peers.
 type testNode struct {

@@ -69,7 +69,7 @@ var testsMayImport = map[string][]string{
 	"transport":        {"internal/client", "internal/codec"},
 	"gossip/node":      {"transport/client", "internal/client", "internal/auth", "internal/wamp"},
 	"transport/client": {"internal/node", "internal/config"}, // a real router in process
-	"internal/node":    {"internal/client"},
+	"internal/node":    {"internal/client", "github.com/tinylib/msgp"},
 	"internal/worker":  {"internal/routertest", "internal/tables"},
 	"internal/tables":  {"internal/routertest", "internal/worker"},
 	// auth: the client's half of each method; admin: what a node counts
@@ -78,10 +78,16 @@ var testsMayImport = map[string][]string{
 	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
 	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
+	// These tests run whole nodes with chaos/simnode/simtest.
+	"internal/cluster":             {"internal/auth", "internal/codec", "internal/config"},
+	"internal/mesh":                {"gossip", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
+	"internal/metaapi":             {"gossip", "internal/auth"},
+	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
+	"internal/eventstore/handover": {"internal/codec", "internal/route", "internal/wamp", "internal/wire", "transport"},
 }
 
 // testHelpers are for the tests of every package.
-var testHelpers = []string{"internal/testutil/golden", "internal/testutil/certs", "internal/testutil/ports"}
+var testHelpers = []string{"internal/testutil/golden", "internal/testutil/certs", "internal/testutil/ports", "chaos/simnode"}
 
 // thirdParties says which packages may import which third parties. A module that is not listed may not be imported at all.
 var thirdParties = map[string][]string{
@@ -95,7 +101,7 @@ var thirdParties = map[string][]string{
 	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth"},
-	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/route", "internal/eventstore/history", "internal/tables", "internal/cluster", "internal/metaapi"},
+	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/route", "internal/eventstore/history", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth"},
 	"golang.org/x/sys":                {"transport", "internal/datadir", "chaos/netlab", "chaos/null"},

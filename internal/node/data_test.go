@@ -3,6 +3,8 @@ package node
 import (
 	"log/slog"
 	"testing"
+
+	"kleeblatt/internal/cluster"
 )
 
 // TestF5RestartFromData: a node that is started again with its data alone, without a seed, finds the others where they were, and takes
@@ -26,8 +28,8 @@ func TestF5RestartFromData(t *testing.T) {
 
 	third = run(t, hooks{}, words...)
 	settle(t, append(nodes, third)...)
-	if r := third.ready.Load(); r.reason != reasonReady {
-		t.Errorf("ready with a reservation: %s", r.reason)
+	if r := third.ready.Load(); r.Reason != cluster.ReasonReady {
+		t.Errorf("ready with a reservation: %s", r.Reason)
 	}
 	if now := third.life.Load().Epoch; now <= epoch {
 		t.Errorf("epoch %d after %d", now, epoch)

@@ -1,21 +1,17 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/logsample"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 // line is the line of the log that has all these words, "" while there is none.
@@ -196,36 +192,5 @@ func TestLogNamesFailedLogins(t *testing.T) {
 	// each login tries both ports: that makes 42 refusals, of which 2 have a line
 	if log.line("repeated: login failed: authentication denied", "times=40 addresses=1") == "" {
 		t.Errorf("the others are not counted\n%s", log)
-	}
-}
-
-// Requests to the admin port without the right token leave one line for each address, and are counted then.
-func TestStrangersAreGathered(t *testing.T) {
-	t.Parallel()
-	log := &logbook{}
-	to := slog.New(slog.NewTextHandler(log, nil))
-	n := &Node{log: to, gathered: logsample.New(to)}
-	for i := range 50 {
-		n.stranger(fmt.Sprintf("192.0.2.%d:4711", 1+i%2), nil)
-		n.stranger("192.0.2.1:4711", errors.New("token: too short"))
-	}
-	n.gathered.Close()
-	const lacked, unusable = "admin request rejected: missing or wrong token", "the admin token file is unusable"
-	if log.line("WARN", lacked, "address=192.0.2.2:4711") == "" || log.line("repeated: "+lacked, "times=48 addresses=2") == "" ||
-		log.line("ERROR", unusable, "too short") == "" || log.line("repeated: "+unusable, "times=49") == "" || log.count("\n") != 5 {
-		t.Errorf("the log says\n%s", log)
-	}
-}
-
-// BenchmarkSessionEnd is what a session costs that ends in a storm.
-func BenchmarkSessionEnd(b *testing.B) {
-	log := slog.New(slog.NewTextHandler(io.Discard, nil))
-	n := &Node{log: log, gathered: logsample.New(log)}
-	defer n.gathered.Close()
-	b.ReportAllocs()
-	for i := uint64(1); b.Loop(); i++ {
-		v := newVisitor("192.0.2.7:4711", false, 1)
-		v.address[13] = byte(i)
-		n.ended(&worker.End{Cause: worker.EndLost, Session: i, Realm: "realm1", AuthID: "joe", Lost: syscall.ECONNRESET}, &v, 2)
 	}
 }

@@ -1,10 +1,11 @@
-package node
+package node_test
 
 import (
 	"fmt"
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
@@ -17,51 +18,51 @@ func BenchmarkForward(b *testing.B) {
 		name := fmt.Sprintf("%dworkers,%dothers,%dbytes", x.workers, x.others, x.size)
 		b.Run("publish,"+name, func(b *testing.B) {
 			w, pub := forwarding(b, x.workers, x.others)
-			event := codec.AppendPublish(nil, ser, 1, nil, "t.x", number(7, x.size))
+			event := codec.AppendPublish(nil, simtest.Serializer, 1, nil, "t.x", simtest.Number(7, x.size))
 			for range b.N/perTurn + 1 {
 				for range perTurn {
-					pub.l.h.Received(pub.c, event)
+					pub.Loop.Handler.Received(pub.Conn, event)
 				}
-				pub.l.due = true
-				w.advance(50 * time.Microsecond)
+				pub.Loop.Due = true
+				w.Advance(50 * time.Microsecond)
 			}
 		})
 	}
 	b.Run("call", func(b *testing.B) {
 		w, caller := forwarding(b, 1, 1)
-		callee := w.join(w.nodes[1], 0)
-		callee.send(codec.AppendRegister(nil, ser, 2, nil, "t.proc"))
-		w.advance(10 * time.Millisecond)
+		callee := w.Join(w.Nodes[1], 0)
+		callee.Send(codec.AppendRegister(nil, simtest.Serializer, 2, nil, "t.proc"))
+		w.Advance(10 * time.Millisecond)
 		var m []byte
 		request, invocation := uint64(1), uint64(0)
 		for range b.N/perTurn + 1 {
 			for range perTurn {
 				request++
-				m = codec.AppendCall(m[:0], ser, request, nil, "t.proc", number(7, 128))
-				caller.l.h.Received(caller.c, m)
+				m = codec.AppendCall(m[:0], simtest.Serializer, request, nil, "t.proc", simtest.Number(7, 128))
+				caller.Loop.Handler.Received(caller.Conn, m)
 			}
-			caller.l.due = true
-			w.advance(50 * time.Microsecond)
+			caller.Loop.Due = true
+			w.Advance(50 * time.Microsecond)
 			for range perTurn {
 				invocation++
-				m = codec.AppendYield(m[:0], ser, invocation, false, number(7, 128))
-				callee.l.h.Received(callee.c, m)
+				m = codec.AppendYield(m[:0], simtest.Serializer, invocation, false, simtest.Number(7, 128))
+				callee.Loop.Handler.Received(callee.Conn, m)
 			}
-			callee.l.due = true
-			w.advance(50 * time.Microsecond)
+			callee.Loop.Due = true
+			w.Advance(50 * time.Microsecond)
 		}
-		caller.expect(wamp.Result)
+		caller.Expect(wamp.Result)
 	})
 }
 
 // forwarding is a publisher on the last worker of one node, and a subscriber of t.x on each of the others.
-func forwarding(b *testing.B, workers, others int) (*testWorld, *fakeClient) {
-	w := newWorld(b, workers, "a", "b", "c", "d")
+func forwarding(b *testing.B, workers, others int) (*simtest.World, *simtest.Client) {
+	w := simtest.NewWorld(b, workers, "a", "b", "c", "d")
 	for i := range others {
-		sub := w.join(w.nodes[1+i], 0)
-		sub.send(codec.AppendSubscribe(nil, ser, 1, "t.x", wamp.Exact))
-		sub.expect(wamp.Subscribed)
+		sub := w.Join(w.Nodes[1+i], 0)
+		sub.Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.x", wamp.Exact))
+		sub.Expect(wamp.Subscribed)
 	}
-	w.advance(10 * time.Millisecond)
-	return w, w.join(w.nodes[0], workers-1)
+	w.Advance(10 * time.Millisecond)
+	return w, w.Join(w.Nodes[0], workers-1)
 }

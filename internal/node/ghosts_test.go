@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/admin"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/testutil/ports"
 )
 
@@ -43,11 +44,9 @@ func TestGhostsGo(t *testing.T) {
 	settle(t, stays, last)
 	defer func() {
 		if t.Failed() {
-			stays.executors[0].ask(func() {
-				for _, p := range stays.executors[0].cluster.places() {
-					if p != nil {
-						t.Logf("%s: %v, link %v, member %v, cut %v, refused %v, %s", p.name, p.state, p.l.State(), p.alive, p.cut, p.refused, p.linkAddr)
-					}
+			stays.executors[0].wait(func() {
+				for m := range stays.cluster.Members {
+					t.Logf("%+v, link %v, %s", m.Info(), m.Link().State(), m.Link().Address())
 				}
 			})
 		}
@@ -71,37 +70,6 @@ func TestGhostsGo(t *testing.T) {
 }
 
 func (n *Node) missingSome() (some bool) {
-	n.executors[0].ask(func() { some = n.executors[0].cluster.anyMissing() })
+	n.executors[0].wait(func() { some = peer.Any(n.cluster, peer.Info.Missing) })
 	return some
-}
-
-// Only a node that is known to be dead and cannot restart under its name disappears.
-func TestDeadNodeWithGeneratedNameDisappears(t *testing.T) {
-	t.Parallel()
-	w := newTenantWorld(t, nil, "a", "generated-dead", "generated-cut-off", "named")
-	for _, n := range w.nodes[1:] {
-		if n.name == "generated-cut-off" {
-			w.dead[n.name] = true
-		} else {
-			w.kill(n)
-		}
-		w.member(w.nodes[0], n, false)
-	}
-	o := w.nodes[0].executors[0].cluster
-	shown := func() (names []string) {
-		var c admin.Counters
-		o.count(&c)
-		for _, l := range c.Links {
-			names = append(names, l.Node)
-		}
-		return names
-	}
-	w.advance(w.nodes[0].cfg.Cluster.Retain - time.Minute)
-	if len(shown()) != 3 {
-		t.Errorf("before retain: %v", shown())
-	}
-	w.advance(2 * time.Minute)
-	if got := fmt.Sprint(shown(), o.cuts, len(o.parts())); got != "[generated-cut-off named] [generated-cut-off named] 1" {
-		t.Errorf("after retain: %s", got)
-	}
 }

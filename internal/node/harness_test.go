@@ -178,7 +178,7 @@ func agree(nodes ...*Node) bool {
 // stats sums up the counters of the node's workers.
 func stats(n *Node) (sum worker.Stats) {
 	for _, h := range n.executors {
-		h.ask(func() {
+		h.wait(func() {
 			s := h.worker.Stats()
 			sum.Sessions += s.Sessions
 			sum.Subscriptions += s.Subscriptions

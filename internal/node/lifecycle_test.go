@@ -55,12 +55,15 @@ func TestAskWhileTheNodeEnds(t *testing.T) {
 	}
 }
 
+// greetersMax is how many unidentified connections internal/mesh allows.
+const greetersMax = 64
+
 // TestLinkPortStrangers: connections to the link port that say nothing, nonsense, or that they are a node that nobody knows, take little,
 // are closed, and keep no node out.
 func TestLinkPortStrangers(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 1)
-	addr := nodes[0].link
+	addr := nodes[0].links.addr
 	hello := func(c net.Conn, body []byte) {
 		c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))
 	}
@@ -85,7 +88,7 @@ func TestLinkPortStrangers(t *testing.T) {
 		}
 	}
 	greeting := func() (n int) {
-		nodes[0].executors[0].ask(func() { n = len(nodes[0].executors[0].cluster.greeters) })
+		nodes[0].executors[0].wait(func() { n = nodes[0].cluster.Mesh().Stats().Handshakes })
 		return n
 	}
 	eventually(t, "nonsense is closed", func() bool { return nodes[0].server.Stats().Connections <= greetersMax }, nodes...)

@@ -15,6 +15,12 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
+// What internal/mesh logs when it cannot link.
+const (
+	kindsDiffer = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
+	untrusted   = "its certificate is not signed by this node's link CA"
+)
+
 // authority signs the certificates of nodes; its own is the file ca.
 type authority struct {
 	t    *testing.T
@@ -137,8 +143,14 @@ func TestLinkTLSRefusals(t *testing.T) {
 func TestLinkCertificatesAreRenewed(t *testing.T) {
 	t.Parallel()
 	was, is := newAuthority(t), newAuthority(t)
-	a, says := runLogged(t, hooks{}, was.node("n1")...)
-	b := run(t, hooks{}, append(was.node("n2"), "--join", a.GossipAddr())...)
+	var net network
+	h := hooks{linkAddr: func(target string) string {
+		p := newProxy(t, "tcp", target)
+		net = append(net, p)
+		return p.ln.Addr().String()
+	}}
+	a, says := runLogged(t, h, was.node("n1")...)
+	b := run(t, h, append(was.node("n2"), "--join", a.GossipAddr())...)
 	settle(t, a, b)
 	renew := func(n *Node) {
 		cfg := mustConfig(t, is.node(n.name))
@@ -148,17 +160,11 @@ func TestLinkCertificatesAreRenewed(t *testing.T) {
 	}
 	renew(a)
 	settle(t, a, b)
-	if says.says(errUntrusted.Error()) {
+	if says.says(untrusted) {
 		t.Error("the link was shaken anew")
 	}
-	a.executors[0].ask(func() {
-		for _, c := range a.executors[0].cluster.conns {
-			if c != nil {
-				a.executors[0].loop.Reset(c.id)
-			}
-		}
-	})
-	eventually(t, "the old certificate is refused", func() bool { return says.says(errUntrusted.Error()) }, a, b)
+	net.cut()
+	eventually(t, "the old certificate is refused", func() bool { return says.says(untrusted) }, a, b)
 	renew(b)
 	settle(t, a, b)
 }
@@ -183,7 +189,7 @@ func readFile(t *testing.T, file string) []byte {
 
 // dials is how often a node has dialled others.
 func dials(n *Node) (count uint64) {
-	n.executors[0].ask(func() { count = n.executors[0].cluster.tag })
+	n.executors[0].wait(func() { count = n.cluster.Mesh().Stats().Dials })
 	return count
 }
 

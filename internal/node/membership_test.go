@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/testutil/ports"
@@ -52,9 +53,9 @@ func runLogged(t *testing.T, h hooks, words ...string) (*Node, *logbook) {
 
 // stateOf is what a node thinks of another.
 func stateOf(n *Node, other string) (s gossip.PeerState) {
-	n.executors[0].ask(func() {
-		if p := n.executors[0].cluster.peers[other]; p != nil {
-			s = p.state
+	n.executors[0].wait(func() {
+		if p, known := n.cluster.Peer(other); known {
+			s = p.State
 		}
 	})
 	return s
@@ -89,8 +90,8 @@ func TestMembershipSecondNodeOfOneNameEndsItself(t *testing.T) {
 		t.Errorf("the call that was under way brought %d", got)
 	}
 	for _, other := range []*Node{nodes[0], nodes[2]} {
-		if ups := linkTo(other, nodes[1]).Ups; ups != 1 || nodes[1].count.rebirths.Load() != 0 {
-			t.Errorf("%s: link up %d times, n2 was reborn %d times", other.name, ups, nodes[1].count.rebirths.Load())
+		if ups := linkTo(other, nodes[1]).Ups; ups != 1 || nodes[1].Counters().Gossip.Rebirths != 0 {
+			t.Errorf("%s: link up %d times, n2 was reborn %d times", other.name, ups, nodes[1].Counters().Gossip.Rebirths)
 		}
 	}
 	settle(t, nodes...)
@@ -173,7 +174,7 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	t.Parallel()
 	n1, log1 := runLogged(t, soonAlone, "--name", "n1")
 	later := soonAlone
-	later.link = func(c *link.Config) { c.VersionMin, c.VersionMax = link.ProtocolMax+1, link.ProtocolMax+1 }
+	later.Link = func(c *link.Config) { c.VersionMin, c.VersionMax = link.ProtocolMax+1, link.ProtocolMax+1 }
 	n2, log2 := runLogged(t, later, "--name", "n2", "--join", n1.GossipAddr())
 	for _, l := range []*logbook{log1, log2} {
 		eventually(t, "both say why", func() bool { return l.says("no common link version") && l.says("upgrade node") }, n1, n2)
@@ -181,7 +182,7 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	if err := n2.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	if s := n2.Status(); len(s.Reasons) != 1 || s.Reasons[0] != reasonPartial {
+	if s := n2.Status(); len(s.Reasons) != 1 || s.Reasons[0] != cluster.ReasonPartial {
 		t.Errorf("it is ready: %v", s.Reasons)
 	}
 	works(t, n1)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
@@ -180,26 +179,5 @@ func TestW9_IdentityIsTheSameOverALink(t *testing.T) {
 			t.Errorf("%q", told)
 			break
 		}
-	}
-}
-
-// TestSMA_13_SilenceEndsByItself: a node asks the others to end all sessions of a realm in silence, and crashes before they do. They are told
-// of again when they leave.
-func TestSMA_13_SilenceEndsByItself(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, 2, "a", "b", "c")
-	a, b := w.nodes[0], w.nodes[1]
-	survivor := w.join(b, 0)
-	id := w.sessionID(survivor)
-	w.advance(time.Second)
-	w.dead["c"] = true // its answer is waited for
-	w.join(a, 0).send(codec.AppendCall(nil, ser, 1, nil, "wamp.session.kill_all", codec.Payload{}))
-	w.advance(100 * time.Millisecond)
-	w.dead["a"], w.dead["c"] = true, false
-	w.advance(10 * time.Second)
-	watcher := w.chronicle(b)
-	w.drop(survivor)
-	if got, want := watcher.tells(), fmt.Sprint("-", id); got != want {
-		t.Errorf("heard %q, not %q", got, want)
 	}
 }

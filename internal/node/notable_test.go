@@ -10,44 +10,6 @@ import (
 	"kleeblatt/internal/timeline"
 )
 
-// What has happened is told once, in words, and by an alarm where there is one.
-func TestNotable(t *testing.T) {
-	at := time.Unix(1000, 0)
-	cut := alarm.Alarm{Severity: alarm.Critical, Since: at.Add(-40 * time.Second), Text: "node n3 is not responding"}
-	ready := &readiness{ready: true, reason: reasonReady}
-	nodes := func(n2, n3 alarm.State) []alarm.Node {
-		return []alarm.Node{{Name: "n2", State: n2}, {Name: "n3", State: n3}}
-	}
-	var r record
-	var before alarm.Facts
-	for _, c := range []struct {
-		nodes        []alarm.Node
-		ready        *readiness
-		began, ended []alarm.Alarm
-		want         string
-	}{
-		{nil, &readiness{reason: "starting"}, nil, nil, "news: this node is not accepting clients: starting"},
-		{nodes(alarm.Reached, alarm.Joining), ready, nil, nil, "news: this node is accepting clients, news: node n2 is reachable"},
-		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n3 is reachable"},
-		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, ""},
-		{nodes(alarm.Left, alarm.CutOff), ready, []alarm.Alarm{cut}, nil, "news: node n2 shut down gracefully, critical: node n3 is not responding"},
-		{nodes(alarm.Left, alarm.Reached), ready, nil, []alarm.Alarm{cut}, "over: resolved after 40 s: node n3 is not responding"},
-		{nodes(alarm.Reached, alarm.Reached), ready, nil, nil, "news: node n2 is reachable"},
-	} {
-		told := len(r.past.Snapshot().Events)
-		now := alarm.Facts{Now: at, Nodes: c.nodes}
-		r.look(&before, &now, c.ready, c.began, c.ended)
-		before = now
-		var got []string
-		for _, e := range r.past.Snapshot().Events[told:] {
-			got = append(got, string(e.Kind)+": "+e.Text)
-		}
-		if text := strings.Join(got, ", "); text != c.want {
-			t.Errorf("got  %s\nwant %s", text, c.want)
-		}
-	}
-}
-
 // A page that waits is woken by the next look, and sees the nodes, what was measured and what has happened.
 func TestLook(t *testing.T) {
 	n := sharedCluster(t, 2)[0]

@@ -156,7 +156,7 @@ func runOverPairNet(t *testing.T, count int, grace time.Duration, words ...strin
 			w = append(w, "--join", nodes[0].GossipAddr())
 		}
 		h := hooks{noUnix: true, linkAddr: func(bound string) string { return net.before(t, name, bound) }}
-		h.link = func(c *link.Config) { c.CallGrace = grace }
+		h.Link = func(c *link.Config) { c.CallGrace = grace }
 		nodes = append(nodes, run(t, h, w...))
 	}
 	settle(t, nodes...)

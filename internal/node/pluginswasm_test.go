@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/wamp"
 )
 
@@ -39,7 +40,7 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&m)
-			heap[i/1000], mapped[i/1000] = m.HeapAlloc, processNow().VirtualBytes
+			heap[i/1000], mapped[i/1000] = m.HeapAlloc, telemetry.ReadProcess().VirtualBytes
 		}
 	}
 	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Counters().Plugins[0].Calls != 1 {

@@ -6,11 +6,12 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/mesh"
 	"kleeblatt/internal/wamp"
 )
 
@@ -100,45 +101,6 @@ func TestLinkOverQUIC(t *testing.T) {
 	}
 }
 
-// TestCarriersTakeTurns: QUIC is tried after TLS got no answer, not after a refusal, and a dial over it never says that nobody is there.
-func TestCarriersTakeTurns(t *testing.T) {
-	t.Parallel()
-	n := run(t, hooks{}, newAuthority(t).node("n1")...)
-	settle(t, n)
-	n.executors[0].ask(func() {
-		o := n.executors[0].cluster
-		p := o.peer("n2")
-		p.linkAddr = tlsScheme + "127.0.0.1:1"
-		next := func(want string) {
-			t.Helper()
-			if got, address := p.carrier(); got != want || address != "127.0.0.1:1" {
-				t.Errorf("%s %s is next, not %s", got, address, want)
-			}
-		}
-		fail := func(network string, err error) {
-			o.tags[1<<32] = dialled{p, network}
-			o.dialFailed(1<<32, err)
-		}
-		for range 2 {
-			next("tls")
-			fail("tls", syscall.ETIMEDOUT)
-			next("quic")
-			fail("quic", syscall.ECONNREFUSED)
-			if p.refused {
-				t.Error("a dial over QUIC has proved that nobody is there")
-			}
-		}
-		next("tls")
-		fail("tls", errUntrusted)
-		next("tls")
-		fail("tls", syscall.ECONNREFUSED)
-		next("tls")
-		if !p.refused {
-			t.Error("a dial over TLS that was refused proves nothing")
-		}
-	})
-}
-
 // TestQUICPortIsTaken: a node goes on without it, and says so once.
 func TestQUICPortIsTaken(t *testing.T) {
 	t.Parallel()
@@ -146,7 +108,7 @@ func TestQUICPortIsTaken(t *testing.T) {
 	n, says := runLogged(t, hooks{}, newAuthority(t).node("n1")...)
 	settle(t, n)
 	before := says.count(told) // another program may have had the port
-	_, address := linkNetwork(n.link)
+	address := strings.TrimPrefix(n.links.addr, mesh.TLSScheme)
 	bound, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		t.Fatal(err)

@@ -137,9 +137,7 @@ func TestRelayOfADeadNodeIsNone(t *testing.T) {
 		t.Errorf("the call ended with %s", m.URI)
 	}
 	eventually(t, "the node is not routed to", func() bool {
-		var s gossip.PeerState
-		o := nodes[0].executors[0].cluster
-		nodes[0].executors[0].ask(func() { s = o.peers["n2"].state })
+		s := stateOf(nodes[0], "n2")
 		return s != gossip.Reachable && s != gossip.Suspect
 	}, nodes[0])
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
@@ -56,8 +57,8 @@ func (k *keepers) replace(i int, name string) {
 	if err := n.WaitReady(patience); err != nil {
 		k.t.Error(err)
 	}
-	if r := n.ready.Load(); r.reason != reasonReady {
-		k.t.Errorf("%s is ready with a reservation: %s", name, r.reason)
+	if r := n.ready.Load(); r.Reason != cluster.ReasonReady {
+		k.t.Errorf("%s is ready with a reservation: %s", name, r.Reason)
 	}
 	k.nodes[i] = n
 }

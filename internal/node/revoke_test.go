@@ -18,9 +18,7 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/worker"
 )
 
 func ticketSession(t *testing.T, n *Node, realm, authID, ticket string) *client {
@@ -130,28 +128,6 @@ authenticator: {procedure: com.app.who, realm: realm1, realms: [shop, bank], met
 		t.Fatal(err)
 	}
 	shop.expect(wamp.Goodbye)
-}
-
-func TestRevokedSubscriptionGetsNoFurtherReplay(t *testing.T) {
-	w := newResumeWorld(t, 1, "a", "b")
-	c, p := w.subscriber("b", "hr.pay", "shop.sold"), w.session("a", 0)
-	c.close()
-	p.publish("hr.pay", 1)
-	p.publish("shop.sold", 2)
-	p.publish("hr.pay", 3)
-
-	// The node reloads while the resume waits for the replay from the other node.
-	n := w.node("b")
-	rules, _ := auth.NewRules([]auth.Rule{{URI: "shop.", Match: wamp.Prefix, Allow: auth.Of(auth.Subscribe)}})
-	c.whileResuming = func() {
-		n.realms.Reload([]route.RealmConfig{{Name: "realm1", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: rules}}}}, nil, nil)
-		c.l.later(func() { n.executors[0].step(worker.Input{Kind: worker.InReloaded}) })
-	}
-	c.connect("b")
-	p.publish("hr.pay", 4)
-	p.publish("shop.sold", 5)
-	w.advance(time.Second)
-	c.has("2 5")
 }
 
 func TestRemovedSecretEndsItsSessions(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/admin"
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
@@ -56,7 +57,7 @@ func TestP12_200000EntriesReachAJoiningNode(t *testing.T) {
 	// Where it has got nothing for 10 s, as on a machine that is busy with other things, it takes clients with a reservation, and says so.
 	eventually(t, "it takes clients without a reservation", func() bool {
 		r := joining.ready.Load()
-		return r.ready && r.reason == reasonReady
+		return r.Ready && r.Reason == cluster.ReasonReady
 	}, joining)
 	for _, p := range joining.Counters().Parts {
 		if want := map[string]int{first.name: sessions * (each + 1)}[p.Owner]; p.Entries != want { // each session is an entry, too

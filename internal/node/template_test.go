@@ -96,7 +96,7 @@ func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 
 func linkConnections(nodes []*Node) (sum int64) {
 	for _, n := range nodes {
-		n.executors[0].ask(func() { sum += n.executors[0].cluster.connections() })
+		n.executors[0].wait(func() { sum += int64(n.cluster.Mesh().Stats().Connections) })
 	}
 	return sum
 }

@@ -30,7 +30,7 @@ func TestLinkSocketsLeaveNothingBehind(t *testing.T) {
 		if kind := linkedBy(n); kind != "unix" {
 			t.Errorf("%s is linked by %q", n.name, kind)
 		}
-		if _, name, _ := strings.Cut(n.unix, ":"); !strings.HasPrefix(name, "@kleeblatt-") {
+		if _, name, _ := strings.Cut(n.links.unix, ":"); !strings.HasPrefix(name, "@kleeblatt-") {
 			t.Errorf("the socket is %q", name)
 		}
 	}
@@ -102,8 +102,9 @@ func TestLinkTLSOlderNode(t *testing.T) {
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	n.onSwim(swim.Event{Kind: swim.EvMember, Name: "n0", Life: swim.Life{Epoch: 1, Nonce: 1}, Alive: true, LinkAddr: "127.0.0.1:1"})
-	c, err := net.Dial("unix", unixPath(n.unix))
+	n.onMembership(swim.Event{Kind: swim.EvMember, Name: "n0", Life: swim.Life{Epoch: 1, Nonce: 1}, Alive: true, LinkAddr: "127.0.0.1:1"})
+	_, path, _ := strings.Cut(n.links.unix, ":")
+	c, err := net.Dial("unix", path)
 	if err != nil {
 		t.Fatal(err)
 	}

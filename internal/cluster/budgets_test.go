@@ -1,0 +1,213 @@
+package cluster_test
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/config"
+)
+
+const (
+	maxTemplated  = 64 // realms that simnode lets templates create
+	smallBudget   = 2 << 20
+	mustRetain    = `{"acknowledge":true,"x_retain_required":true}`
+	retainAndAck  = `{"acknowledge":true,"retain":true}`
+	subscribeKept = `[32,1,{"x_keep":true},"%s"]`
+)
+
+var longURI = strings.Repeat("x", 900)
+
+func smallBudgets(_ string, l *config.Limits) {
+	l.TablesTotalBytes, l.RetainedTotalBytes = smallBudget, smallBudget
+}
+
+// checkUsable checks that a client which holds little can still do everything.
+func checkUsable(c *simtest.Tenant, name string) {
+	c.World.T.Helper()
+	c.Must("[33,", `[32,1,{},"%s"]`, name)
+	c.Must("[65,", `[64,2,{},"%s"]`, name)
+	c.Must("[17,", `[16,3,%s,"%s",[1]]`, mustRetain, name)
+}
+
+func TestBudgetsRefuseLargeSessionsOnEveryNode(t *testing.T) {
+	t.Parallel()
+	for name, request := range map[string]string{
+		"subscribe": `[32,1,{},"` + longURI + `.%d"]`,
+		"wildcard":  `[32,1,{"match":"wildcard"},"%d` + strings.Repeat(".a.", 40) + `"]`,
+		"keep":      fmt.Sprintf(subscribeKept, longURI+".%d"),
+		"register":  `[64,1,{},"` + longURI + `.%d"]`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := simtest.NewTenantWorld(t, smallBudgets, "a", "b")
+			first, second := w.Join(0, "realm1"), w.Join(1, "tenant.a")
+			all := first.Fill("limits.tables_total", request)
+			if more := second.Fill("limits.tables_total", request); all < 20 || more > all/20 {
+				t.Errorf("%d entries on the first node, and %d more on the second", all, more)
+			}
+			checkUsable(w.Join(0, "realm1"), "com.a")
+			checkUsable(w.Join(1, "tenant.b"), "com.b")
+			for _, clients := range w.Clients {
+				for _, c := range clients {
+					c.Leave()
+				}
+			}
+			w.Advance(cluster.DefaultResumeGrace + 5*time.Second)
+			for _, n := range w.Nodes {
+				if used := n.Realms().Tables.Used(); used != 0 {
+					t.Errorf("%s still charges %d bytes", n.Name(), used)
+				}
+			}
+		})
+	}
+}
+
+func TestTestamentsCountAgainstTheTables(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, smallBudgets, "a")
+	for range 100 {
+		got := w.Join(0, "realm1").Request(`[48,1,{},"wamp.session.add_testament",["t",[%q],{}]]`, strings.Repeat("x", 20<<10))
+		if strings.Contains(got, "limits.tables_total") {
+			checkUsable(w.Join(0, "realm1"), "com.a")
+			return
+		}
+	}
+	t.Error("testaments are never refused")
+}
+
+// A kept subscription outlasts its subscriber, so one that is dropped at once still takes memory.
+func TestLapsingKeepsCountAgainstTheTables(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, smallBudgets, "a", "b")
+	c := w.Join(0, "realm1")
+	for i := 0; ; i++ {
+		got := c.Request(subscribeKept, fmt.Sprint(longURI, i))
+		if strings.Contains(got, "limits.tables_total") {
+			break
+		}
+		if i > smallBudget/len(longURI) {
+			t.Fatal("the kept subscriptions exceed the budget")
+		}
+		c.Must("[35,", `[34,2,%s`, strings.TrimPrefix(got, "[33,1,"))
+	}
+	w.Join(1, "realm1").Must("[33,", subscribeKept, "com.a")
+}
+
+func TestTemplatedRealmsCannotExhaustTheReserve(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, smallBudgets, "a")
+	const request = `[32,1,{},"com.%d"]`
+	w.Join(0, "realm1").Fill("limits.tables_total", request)
+	for i := 0; w.Join(0, fmt.Sprint("tenant.", i%maxTemplated)).Fill("limits.tables_total", request) > 0; i++ {
+	}
+	w.Join(0, "realm1").Must("[33,", `[32,1,{},"com.other"]`)
+}
+
+func TestSmallestBudgetOfTheClusterApplies(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, func(node string, l *config.Limits) {
+		if node == "small" {
+			smallBudgets(node, l)
+		}
+	}, "large", "small")
+	c := w.Join(0, "realm1")
+	c.Fill("limits.tables_total", `[64,1,{},"`+longURI+`.%d"]`)
+	c.Fill("limits.retained_total", `[16,1,`+mustRetain+`,"t.%d",["`+strings.Repeat("x", 20<<10)+`"]]`)
+	w.Kill(w.Nodes[1])
+	w.SetMember(w.Nodes[0], w.Nodes[1], false)
+	w.Advance(time.Minute)
+	c.Must("[65,", `[64,1,{},"%s"]`, longURI)
+}
+
+func TestRetainedBudgetSpansRealms(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, smallBudgets, "a", "b")
+	payload := strings.Repeat("x", 20<<10)
+	first := w.Join(0, "tenant.a")
+	first.Fill("limits.retained_total", `[16,1,`+mustRetain+`,"t.%d",["`+payload+`"]]`)
+	first.Must("[17,", `[16,1,%s,"t.1",["%sy"]]`, mustRetain, payload) // an update still fits
+
+	publisher, subscriber := w.Join(1, "tenant.b"), w.Join(0, "tenant.b")
+	subscriber.Must("[33,", `[32,1,{},"big"]`)
+	publisher.Must("[17,", `[16,1,%s,"big",[%q]]`, retainAndAck, payload)
+	if !strings.Contains(subscriber.Take(), payload) {
+		t.Error("an event that was not retained was not delivered either")
+	}
+	if got := w.Join(0, "tenant.b").Request(`[32,1,{"get_retained":true},"big"]`); strings.Contains(got, payload) {
+		t.Error("the event was retained above the budget")
+	}
+	checkUsable(publisher, "com.a")
+}
+
+func TestRetainRequired(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, func(_ string, l *config.Limits) { l.RetainedEvents = 1 }, "a", "b")
+	publisher, subscriber := w.Join(0, "realm1"), w.Join(1, "realm1")
+	subscriber.Must("[33,", `[32,1,{"match":"prefix"},"t."]`)
+
+	// Later messages arrive while the first one waits for the cluster loop.
+	for _, msg := range []string{`[16,1,` + mustRetain + `,"t.a",["first"]]`, `[16,2,` + mustRetain + `,"t.b",["refused"]]`, `[16,3,{"acknowledge":true},"t.a",["last"]]`} {
+		publisher.Loop.Handler.Received(publisher.Conn, []byte(msg))
+	}
+	publisher.Loop.Due = true
+	w.Run()
+	if got := publisher.Received; len(got) != 3 || !strings.HasPrefix(got[0], "[17,1,") || !strings.Contains(got[1], "limits.retained_events") || !strings.HasPrefix(got[2], "[17,3,") {
+		t.Errorf("the publisher got %q", got)
+	}
+	publisher.Must("wamp.error.payload_size_exceeded", `[16,4,%s,"t.a",[%q]]`, mustRetain, strings.Repeat("x", 30<<10))
+	if got := subscriber.Received; len(got) != 2 || !strings.Contains(got[0], "first") || !strings.Contains(got[1], "last") {
+		t.Errorf("the subscriber got %.300q", got)
+	}
+	w.Join(1, "realm1").Must("first", `[32,1,{"get_retained":true},"t.a"]`)
+
+	// What is retained is delivered, even if the publisher is gone by then.
+	subscriber.Take()
+	publisher.Loop.Handler.Received(publisher.Conn, []byte(`[16,5,{"x_retain_required":true,"x_once":["stream",1]},"t.a",["parting"]]`))
+	publisher.Leave()
+	if got := subscriber.Take(); !strings.Contains(got, "parting") {
+		t.Errorf("the subscriber got %q", got)
+	}
+}
+
+// The budgets charge at least what the heap grows by, for every shape of entry, on the node where that is most.
+func TestBudgetsCoverMemory(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	deep := strings.Repeat(".a", 70)
+	for name, request := range map[string]string{
+		"subscription":      `[32,1,{},"com.example.%d"]`,
+		"long subscription": `[32,1,{},"` + longURI + `%d"]`,
+		"prefix":            `[32,1,{"match":"prefix"},"%d` + longURI + `"]`,
+		"wildcard":          `[32,1,{"match":"wildcard"},"%d` + deep + `"]`,
+		"kept":              fmt.Sprintf(subscribeKept, "com.example.%d"),
+		"long kept":         fmt.Sprintf(subscribeKept, longURI+"%d"),
+		"kept wildcard":     `[32,1,{"match":"wildcard","x_keep":true},"%d` + deep + `"]`,
+		"registration":      `[64,1,{},"com.example.%d"]`,
+		"long registration": `[64,1,{"force_reregister":true,"x_owner":"` + strings.Repeat("a", 32) + `"},"` + longURI + `%d"]`,
+		"retained":          `[16,1,{"retain":true},"com.example.%d",[1]]`,
+		"long retained":     `[16,1,{"retain":true},"` + longURI + `%d",["` + strings.Repeat("x", 4<<10) + `"]]`,
+		"filtered retained": `[16,1,{"retain":true,"exclude_authid":["a"` + strings.Repeat(`,"a"`, 200) + `]},"com.example.%d",[1]]`,
+	} {
+		const entries = 2000
+		w := simtest.NewTenantWorld(t, nil, "a")
+		c, realms := w.Join(0, "realm1"), w.Nodes[0].Realms()
+		before := heap()
+		for i := range entries {
+			c.Request(request, i)
+		}
+		grown, charged := heap()-before, realms.Tables.Used()+realms.Retained.Used()
+		t.Logf("%s: %d bytes each, charged %d", name, grown/entries, charged/entries)
+		if grown > charged+charged/10 || charged > 3*grown {
+			t.Errorf("%s: the heap grew by %d bytes for each, and %d were charged", name, grown/entries, charged/entries)
+		}
+		runtime.KeepAlive(w)
+	}
+}

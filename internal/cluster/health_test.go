@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"testing"
+
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+)
+
+// Membership reports a restarted node a moment before its link is up, which must not raise an alarm about its address.
+func TestAddressCountsAsTriedAfterRestart(t *testing.T) {
+	t.Parallel()
+	var p probes
+	var linked gossip.Life
+	announce := func(nonce uint64, addr string) {
+		p.update(&swim.Event{Alive: true, Life: swim.Life{Nonce: nonce}, Addr: addr}, linked, 0)
+	}
+	if announce(1, "10.0.0.1:7946"); !p.addressUntried(linked) {
+		t.Error("a new node's address counts as tried")
+	}
+	linked = gossip.Life{Nonce: 1}
+	if announce(2, "10.0.0.1:7946"); p.addressUntried(linked) {
+		t.Error("the address counts as untried after a restart")
+	}
+	if announce(3, "10.0.0.2:7946"); !p.addressUntried(linked) {
+		t.Error("a changed address counts as tried")
+	}
+}

@@ -1,0 +1,9 @@
+package mesh
+
+const (
+	MaxRequests   = maxRequests
+	WeighInterval = weighInterval
+)
+
+// SetProtocol overrides the negotiated protocol version.
+func (p *Peer) SetProtocol(version uint8) { p.protocol = version }

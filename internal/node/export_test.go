@@ -1,0 +1,28 @@
+package node
+
+import "kleeblatt/internal/cluster"
+
+const (
+	Raced           = raced
+	MaxJobs         = maxJobs
+	MailboxBytesMax = mailboxBytesMax
+	MailFrames      = mailFrames
+	MailInput       = mailInput
+)
+
+// ClusterWorkers returns the workers as the cluster loop sees them.
+func ClusterWorkers(c Core) cluster.Workers { return workers{c.n.home} }
+
+// TakeMail empties a loop's mailbox, and returns the kinds of its mail.
+func TakeMail(c Core, loop int) (kinds []mailKind) {
+	for _, m := range c.n.executors[loop].box.take(nil) {
+		kinds = append(kinds, m.kind)
+	}
+	return kinds
+}
+
+// StartBackground starts the goroutine for background jobs.
+func StartBackground() (submit func(job func()) bool, stop func()) {
+	b := startBackground(func() {})
+	return b.submit, b.close
+}

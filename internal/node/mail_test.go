@@ -1,0 +1,58 @@
+package node_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/node"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
+)
+
+// A worker has to handle a peer's last responses before it learns that the peer is lost.
+func TestBroadcastFollowsDeliveredFrames(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 2, "a", "b")
+	a := w.Nodes[0]
+	slot, workers := a.Member("b").Info().Slot, node.ClusterWorkers(a.Core)
+	workers.Deliver(uint8(slot), []byte("a response"), 1<<1)
+	workers.Broadcast(worker.Input{Kind: worker.InNodeLost, Node: slot})
+	if kinds := node.TakeMail(a.Core, 1); len(kinds) != 2 || kinds[0] != node.MailFrames || kinds[1] != node.MailInput {
+		t.Errorf("the mailbox has the kinds %v", kinds)
+	}
+}
+
+// Sessions that change the tables faster than the cluster loop can follow are paused.
+func TestProposalsCountAgainstTheMailbox(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 2, "a")
+	l := w.Nodes[0].Loops[1]
+	h := l.Handler
+	var most int64
+	var clients []*simtest.Client
+	for range 12 {
+		clients = append(clients, w.Join(w.Nodes[0], 1))
+	}
+	for _, c := range clients {
+		for i := range 4000 {
+			if !l.Paused[c.Conn] {
+				h.Received(c.Conn, codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("com.example.topic.", c.Conn, ".", i), wamp.Exact))
+			}
+			h.Turn(w.Now)
+		}
+		most = max(most, w.Nodes[0].Backlog(0))
+		if l.Paused[c.Conn] {
+			break
+		}
+	}
+	if len(l.Paused) == 0 || most < node.MailboxBytesMax/2 || most > node.MailboxBytesMax+1<<20 {
+		t.Errorf("%d sessions are paused, %d bytes wait", len(l.Paused), most)
+	}
+	w.Advance(10 * time.Millisecond)
+	if n := w.Nodes[0].Backlog(0); len(l.Paused) != 0 || n != 0 {
+		t.Errorf("afterwards %d sessions are paused, %d bytes wait", len(l.Paused), n)
+	}
+}

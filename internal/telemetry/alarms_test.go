@@ -1,0 +1,96 @@
+package telemetry_test
+
+import (
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/alarm"
+)
+
+// The alarm lasts until the peer's clock is corrected.
+func TestClockAheadAlarm(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1, "a", "b")
+	a := w.Nodes[0]
+	var list alarm.List
+	for _, ahead := range []time.Duration{0, 5 * time.Minute, 0} {
+		w.Skew = map[string]time.Duration{"b": ahead}
+		a.Later(0, func() { a.Cluster().CompareSettings(true) })
+		w.Advance(time.Second)
+		list.Look(a.Sample().Facts())
+		var texts []string
+		for _, x := range list.Alarms() {
+			texts = append(texts, x.Name+": "+x.Text)
+		}
+		switch {
+		case ahead == 0 && len(texts) > 0:
+			t.Errorf("the clocks agree, and there are alarms: %q", texts)
+		case ahead > 0 && (len(texts) != 1 || texts[0] != "clock_ahead: the clock of node b is 5 min ahead of this node's"):
+			t.Errorf("the clock of b is %v ahead, and the alarms are %q", ahead, texts)
+		}
+	}
+}
+
+// A peer that acknowledges no events is reported within two seconds, long before membership declares it dead. A brief
+// silence is not reported, and neither is a pause of this node.
+func TestSilentPeerIsReportedEarly(t *testing.T) {
+	t.Parallel()
+	w, a, _, pub, _ := simtest.NewLinkedPair(t, nil)
+	w.Latency = 5 * time.Millisecond
+	w.Advance(10 * time.Second)
+	changed := make(chan struct{}, 1)
+	a.PeersChanged = func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	peer := func() alarm.Node { return a.Sample().Facts().Nodes[0] }
+	expectReached := func(after string, d time.Duration) {
+		t.Helper()
+		for range d / (50 * time.Millisecond) {
+			w.Advance(50 * time.Millisecond)
+			if x := peer(); x.State != alarm.Reached {
+				t.Fatalf("%s, b is %+v", after, x)
+			}
+		}
+	}
+	silent := func(d time.Duration) {
+		w.Isolated["b"] = true
+		for range d / (50 * time.Millisecond) {
+			pub.PublishOne()
+			w.Advance(50 * time.Millisecond)
+		}
+		w.Isolated["b"] = false
+	}
+
+	silent(1200 * time.Millisecond)
+	expectReached("after a moment of silence", 5*time.Second)
+
+	w.Now += int64(3 * time.Second) // while no loop runs
+	w.Run()
+	expectReached("after a time in which no node ran", 5*time.Second)
+
+	cut := w.Now
+	silent(1200 * time.Millisecond)
+	<-changed // because the link has become suspect
+	silent(700 * time.Millisecond)
+	x := peer()
+	if since := time.Duration(x.Since.UnixNano() - cut); x.State != alarm.CutOff || since < 0 || since > 1200*time.Millisecond {
+		t.Errorf("1.9 s after the cut b is %+v, since %v after it", x, since)
+	}
+	select {
+	case <-changed:
+	default:
+		t.Error("the monitor was not notified")
+	}
+	w.Advance(500 * time.Millisecond)
+	expectReached("after the cut", 5*time.Second)
+
+	w.Isolated["b"] = true // while the link is idle
+	w.Advance(simtest.IdleDetection)
+	if x := peer(); x.State != alarm.CutOff {
+		t.Errorf("%v after a cut at rest b is %+v", simtest.IdleDetection, x)
+	}
+}

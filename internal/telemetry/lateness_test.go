@@ -1,0 +1,23 @@
+package telemetry
+
+import (
+	"testing"
+)
+
+// The worst delay of a window is reported until the next window ends.
+func TestLatenessExpires(t *testing.T) {
+	t.Parallel()
+	var l Lateness
+	now := int64(1)
+	l.Observe(now)
+	l.Deadline = now + 5
+	now += 12
+	l.Observe(now)
+	l.Deadline = 0
+	for _, c := range []struct{ later, worst int64 }{{0, 7}, {latenessWindow, 7}, {latenessWindow, 0}} {
+		now += c.later
+		if got := int64(l.Worst(now)); got != c.worst {
+			t.Errorf("%d ns later: %d, want %d", c.later, got, c.worst)
+		}
+	}
+}
