@@ -159,6 +159,9 @@ func (x debt) covers(n *notice, t *attempt, until int64) bool {
 	if n.Node != "" && n.Node != nodeName(t.s.node) {
 		return false
 	}
+	if n.Reason == unreachable && n.Node == "" && x.p.eligible != nil && x.p.eligible.joined < n.at && n.at < t.at {
+		return true // the node could not verify the client's earlier sessions, whichever node publishes later
+	}
 	source := x.a.d.source(t)
 	switch {
 	case n.Complete && ongoing(source.died, n.at), n.at < source.born:
@@ -169,8 +172,6 @@ func (x debt) covers(n *notice, t *attempt, until int64) bool {
 		return n.Reason == outOfOrder || !slices.ContainsFunc(x.k.events, func(e received) bool { return e.at < n.at && x.follows(e.p, t) })
 	case n.Reason != unreachable && n.Reason != noStart:
 		return false
-	case n.Node == "" && x.p.eligible != nil && x.p.eligible.joined < n.at:
-		return true // the node could not verify the client's earlier sessions
 	}
 	// The notice for a node that is out of reach also covers its later events, until it is heard again.
 	return !slices.ContainsFunc(x.k.events, func(e received) bool {

@@ -124,11 +124,20 @@ func (a *application) explained(n *notice, from int64) bool {
 		stale := worst == witnessedCrash && absence > 0 && absence+positionAge > d.l.grace-graceMargin && d.faults.mayHaveEnded(n.Node, n.at)
 		return worst == severe || lapsed || stale || d.overflows(n, from) || a.startedInFault(from, n.at)
 	case noStart:
-		return worst == severe || lapsed || a.startedInFault(from, n.at) || n.precedesStart() || a.missedJoin(n, from)
+		return worst == severe || lapsed || a.startedInFault(from, n.at) || n.precedesStart() || a.missedJoin(n, from) || a.returned(n, from)
 	case outOfOrder:
 		return worst == severe || lapsed || d.movedInPartition(from, n.at) || d.repeatedAcrossStart(n, from)
 	}
 	return false // every client holds its subscriptions at resume, and accepts every event
+}
+
+// returned reports whether the notice's node had been reported as unreachable, and was not linked to the subscriber's
+// node until recently. Membership can take that long to reintroduce them.
+func (a *application) returned(n *notice, from int64) bool {
+	reported := slices.ContainsFunc(a.notices, func(o *notice) bool { return o.Reason == unreachable && o.Node == n.Node && o.at < from })
+	return reported && n.Node != "" && slices.ContainsFunc(a.connections, func(x *connection) bool {
+		return x.joined < from && ongoing(x.ending, n.at) && a.d.l.trouble(x.node, nodeNamed(n.Node), from, n.at) != calm
+	})
 }
 
 // precedesStart reports whether a notice concerns only subscriptions whose subscribe call had not returned. A position
