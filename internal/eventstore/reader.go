@@ -194,6 +194,7 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 		c := r.cursors[f.Source]
 		if c == nil && !f.over() && !f.confirms(ticket) {
 			c = r.newCursor(f, f.at)
+			c.resumed = r.resume != nil && r.resume.resumed == 0 // there was no cursor to restore
 			s.enqueue(c)
 		}
 		if c == nil {

@@ -90,8 +90,9 @@ func (s *Store) Resume(now int64, call *Resume) (r *Reader, fresh []Held) {
 		r.gap(NotResumed, "", call.Unheld...)
 	}
 	r.resume.waiting, r.resume.resumed = len(fresh) > 0, len(r.subscriptions)
+	r.restoreSeen(p, call.Seen)
 	if len(r.subscriptions) > 0 {
-		r.restore(p, call.Seen)
+		r.restore(p)
 	}
 	if len(r.gaps) > 0 || outdated {
 		r.sendPosition() // ahead of the replay
@@ -114,18 +115,26 @@ func (r *Reader) Added() {
 	}
 }
 
-func (r *Reader) restore(p *Position, seen []Seen) {
-	s := r.store
-	r.streams.all = p.streams
+// restoreSeen takes over the events that the client has. Those of a subscription that has ended are not replayed, but
+// earlier ones of their streams must not follow. Those of one that the position lacks may be ahead of this node.
+func (r *Reader) restoreSeen(p *Position, seen []Seen) {
+	unknown := r.resume.unknown
+	if slices.Sort(unknown); len(r.subscriptions) == 0 && len(unknown) == 0 {
+		return
+	}
 	for _, x := range seen {
-		// The events of a subscription that has ended are not replayed, but earlier ones of their streams must not follow.
-		if _, kept := slices.BinarySearch(p.subscriptions, x.Subscription); kept {
-			p.seen = append(p.seen, seenEntry{Seen: x, at: s.now})
+		_, kept := slices.BinarySearch(p.subscriptions, x.Subscription)
+		if _, listed := slices.BinarySearch(unknown, x.Subscription); kept || listed {
+			p.seen = append(p.seen, seenEntry{Seen: x, at: r.store.now})
 		}
 	}
 	r.seen.set(p.seen)
 	r.events = len(seen)
+}
 
+func (r *Reader) restore(p *Position) {
+	s := r.store
+	r.streams.all = p.streams
 	issued := s.now
 	if o := s.origins[p.issuer]; o != nil {
 		issued = o.Started + p.uptime

@@ -2,6 +2,7 @@ package eventstore_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -328,4 +329,26 @@ func TestPositionFollowsALateConfirmation(t *testing.T) {
 	sub.connect("b")
 	w.Advance(5 * time.Second)
 	sub.has("")
+}
+
+// The connection breaks before a position lists the new subscription, and the next node has not heard of its events.
+func TestSubscriptionThatThePositionLacksGetsNoDuplicates(t *testing.T) {
+	t.Parallel()
+	for _, earlier := range [][]string{{"t"}, nil} {
+		w := newResumeWorld(t, 1, "a", "b")
+		sub, pub := w.subscriber("a", earlier...), w.session("a", 0)
+		position := sub.position
+		sub.subscribe("u", true)
+		w.Hold("a", "b")
+		pub.emit("u", 1, 0)
+		w.Run()
+		sub.position = position
+		sub.connect("b")
+		w.Release("a", "b")
+		w.Advance(10 * time.Second)
+		pub.publish("u", 2)
+		if got := strings.Join(sub.events, " "); got != "1 2" || !slices.Contains(sub.gaps, "no_start u") {
+			t.Errorf("earlier subscriptions %v: events %q, gaps %q", earlier, got, sub.gaps)
+		}
+	}
 }

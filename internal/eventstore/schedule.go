@@ -50,7 +50,7 @@ func (r *Reader) sendIfDue() {
 // host calls it before it sends their SUBSCRIBED.
 func (r *Reader) Announce() {
 	switch {
-	case !r.changed || r.resume != nil: // the result brings one
+	case !r.changed:
 	case r.burst < positionBurst && r.size < positionBytes/16:
 		r.burst++
 		r.sendPosition()
