@@ -15,13 +15,16 @@ func (s *Service) removeCallee(q *route.Query, answer func(route.Response)) {
 		answer(route.Response{Err: wamp.ErrNoSuchRegistration})
 		return
 	}
-	var nodes broker.NodeSet // slot 0 is this node
+	var nodes broker.NodeSet
+	held := false
 	for i := range r.Callees {
 		if c := &r.Callees[i]; c.Session == q.Session {
-			nodes.Add(c.Node)
+			if held = true; c.Node != 0 {
+				nodes.Add(c.Node)
+			}
 		}
 	}
-	if nodes.Empty() {
+	if !held {
 		answer(route.Response{Err: wamp.ErrNoSuchSession, Text: "the session does not hold this registration"})
 		return
 	}
