@@ -206,7 +206,9 @@ func (x *connection) onDrain(m *codec.Message) {
 		l.broken(ruleNodeNews, "session %v gets on_drain for %q with %d ms", x, name, within)
 		return
 	}
-	l.count.DrainsHeard++
+	if l.count.DrainsHeard++; within%8 == 0 {
+		return // like a client that ignores the announcement, and gets GOODBYE
+	}
 	x.c.place.later(time.Duration(x.c.rnd.Int64N(int64(within)))*time.Millisecond, func() {
 		x.draining = true
 		x.move()
