@@ -33,7 +33,9 @@ func TestMain(m *testing.M) {
 			f.Value.Set("5") // or for the processor
 		}
 	}
-	debug.SetGCPercent(400) // what they need of memory is little
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400) // the tests need little memory
+	}
 	code := m.Run()
 	shared.Range(func(_, c any) bool {
 		for _, n := range c.(*sharedNodes).start() {
