@@ -35,7 +35,9 @@ func TestText(t *testing.T) {
 		t.Fatal(err)
 	}
 	for folder, b := range map[string]*Book{"testdata": few, "../../docs": Bind(results(t))} {
+		manual := strings.NewReplacer(TextFile, "evaluation.md", FiguresFile, "evaluation-figures.md", ChartFile, "evaluation.svg")
 		for name, text := range b.Files() {
+			name, text = manual.Replace(name), []byte(manual.Replace(string(text)))
 			golden.Compare(t, filepath.Join(folder, name), string(text))
 		}
 	}

@@ -8,9 +8,9 @@ import (
 
 // The names of the generated files. They link to each other, so they belong in one directory.
 const (
-	TextFile    = "evaluation.md"
-	FiguresFile = "evaluation-figures.md"
-	ChartFile   = "evaluation.svg"
+	TextFile    = "RESULTS.md"
+	FiguresFile = "FIGURES.md"
+	ChartFile   = "RESULTS.svg"
 )
 
 // Paragraphs that the Markdown and HTML reports share.
