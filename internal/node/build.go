@@ -5,12 +5,12 @@ import "runtime/debug"
 // Version is the program's version. The linker sets it for releases.
 var Version = "0.3"
 
-// Commit is the hash of the source's commit, and Date the time of that commit. The linker sets both for a
-// release. They are empty in all other builds, where Go may know them: see Source.
+// Commit and Date are the git revision of a release and its timestamp, set by the linker. Other builds leave them
+// empty: see Source.
 var Commit, Date string
 
-// Source returns the commit of the program's source and the time of that commit, both empty if they are not
-// known. The commit ends in -dirty if the source differs from it.
+// Source returns the git revision of the build and its timestamp, or empty strings if they are unknown. The revision
+// ends in -dirty if the working tree had uncommitted changes.
 func Source() (commit, date string) {
 	if Commit != "" {
 		return Commit, Date
