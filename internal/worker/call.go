@@ -186,7 +186,7 @@ func (w *Worker) forward(c *dealer.Call, f *wire.Frame) bool {
 		w.forwardTo(c.Node, w.encode(f))
 		return true
 	}
-	if owner := int(c.Callee % uint64(w.config.Count)); owner != w.config.Index {
+	if owner := IndexOf(c.Callee, w.config.Count); owner != w.config.Index {
 		w.post(owner, w.encode(f))
 		return true
 	}
@@ -387,7 +387,7 @@ func (w *Worker) cancelCallee(c *dealer.Call, mode wamp.CancelMode) {
 	f.Kind, f.Session, f.Call, f.Worker, f.Mode = wire.Cancel, c.Callee, c.ID, uint8(w.config.Index), mode
 	if c.Node != 0 {
 		w.forwardTo(c.Node, w.encode(f))
-	} else if owner := int(c.Callee % uint64(w.config.Count)); owner != w.config.Index {
+	} else if owner := IndexOf(c.Callee, w.config.Count); owner != w.config.Index {
 		w.post(owner, w.encode(f))
 	} else {
 		w.onCancelFrame(f, 0)

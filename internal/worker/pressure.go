@@ -226,7 +226,7 @@ func (w *Worker) sendPressure(to *sender, level uint8) {
 	f.Kind, f.Session, f.Level = wire.Pressure, to.session, level
 	if to.node != 0 {
 		w.forwardTo(uint8(to.node), w.encode(f))
-	} else if owner := int(to.session % uint64(w.config.Count)); owner != w.config.Index {
+	} else if owner := IndexOf(to.session, w.config.Count); owner != w.config.Index {
 		w.post(owner, w.encode(f))
 	}
 }
