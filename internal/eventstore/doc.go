@@ -39,5 +39,5 @@
 //
 // # Imports
 //
-// Of this module: broker (sets), internal/wire and internal/wamp.
+// Of this module: broker (sets), internal/machine, internal/wire and internal/wamp.
 package eventstore

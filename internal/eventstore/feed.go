@@ -3,6 +3,7 @@ package eventstore
 import (
 	"slices"
 
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/wire"
 )
 
@@ -287,7 +288,7 @@ func (s *Store) pump(f *feed) (wakeAt int64) {
 	default:
 		wakeAt = s.recover(f)
 	}
-	return earlier(wakeAt, f.retryAt)
+	return machine.Earlier(wakeAt, f.retryAt)
 }
 
 // nextCursors takes the cursors for one request from the queue. If want is set, it disposes of those that it rejects.

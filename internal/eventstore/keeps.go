@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/pattern"
 )
@@ -173,7 +174,7 @@ func (k *keeps) wakeAt() (at int64) {
 	case waiting > maxLapsing:
 		return 1
 	case waiting > 0:
-		at = earlier(at, k.lapsing[k.warned].due)
+		at = machine.Earlier(at, k.lapsing[k.warned].due)
 	}
 	const step = 50 * millisecond
 	return (at + step - 1) / step * step

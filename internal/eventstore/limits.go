@@ -89,11 +89,3 @@ const (
 	positionDelay = 100 * millisecond
 	positionBurst = 16
 )
-
-// earlier returns the earlier of two deadlines, where 0 means none.
-func earlier(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
-}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/machine"
 )
 
 const (
@@ -69,7 +70,7 @@ func (r *Roster) chooseReplicas() {
 			candidates = append(candidates, m)
 		case current && r.now < due:
 			candidates = append(candidates, m)
-			r.wakeAt = earlier(r.wakeAt, due)
+			r.wakeAt = machine.Earlier(r.wakeAt, due)
 		}
 	}
 	if slices.ContainsFunc(candidates, func(m *member) bool { return !m.Leaving }) {
@@ -123,7 +124,7 @@ func (r *Roster) confirmReplicas() {
 			continue
 		}
 		if version = min(version, m.confirmed); !m.Up {
-			r.wakeAt = earlier(r.wakeAt, due)
+			r.wakeAt = machine.Earlier(r.wakeAt, due)
 		}
 	}
 	if r.config.confirm(version) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/wire"
 )
 
@@ -131,7 +132,9 @@ func (r *Roster) Messages() (out []Message) {
 }
 
 // WakeAt returns when Tick is due, or 0.
-func (r *Roster) WakeAt() int64 { return earlier(earlier(r.wakeAt, r.gossipAt), r.keeps.wakeAt()) }
+func (r *Roster) WakeAt() int64 {
+	return machine.Earlier(machine.Earlier(r.wakeAt, r.gossipAt), r.keeps.wakeAt())
+}
 
 // Tick handles the deadlines that have passed.
 func (r *Roster) Tick(now int64) {
@@ -157,7 +160,7 @@ func (r *Roster) review() {
 		case r.now >= due:
 			r.forget(m)
 		default:
-			r.wakeAt = earlier(r.wakeAt, due)
+			r.wakeAt = machine.Earlier(r.wakeAt, due)
 		}
 	}
 	r.chooseReplicas()
@@ -198,7 +201,7 @@ func (r *Roster) forget(m *member) {
 // news notes a change that the other nodes have to learn of. Changes in quick succession share a message.
 func (r *Roster) news() {
 	r.changed()
-	r.gossipAt = earlier(r.gossipAt, r.now+retryInterval)
+	r.gossipAt = machine.Earlier(r.gossipAt, r.now+retryInterval)
 }
 
 // SetServing notes that this node accepts clients.

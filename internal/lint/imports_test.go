@@ -33,7 +33,7 @@ var mayImport = map[string][]string{
 	"internal/conformance":         nil,
 	"internal/reference":           nil,
 	"internal/wire":                {"broker", "internal/wamp", "internal/codec", "internal/auth"},
-	"internal/eventstore":          {"broker", "internal/wire", "internal/wamp"},
+	"internal/eventstore":          {"broker", "internal/machine", "internal/wire", "internal/wamp"},
 	"internal/eventstore/history":  {"broker", "internal/eventstore", "internal/machine", "internal/route", "internal/wire", "internal/wamp", "internal/codec"},
 	"internal/route":               {"broker", "dealer", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/worker":              {"broker", "dealer", "internal/route", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
