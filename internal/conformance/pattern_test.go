@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -104,10 +105,17 @@ func TestPBS_11_MatchEverything(t *testing.T) {
 		a, b := p.joinAs("A", otherRealm, allRoles), p.joinAs("B", otherRealm, allRoles) // where nobody else is
 		id := b.subscribe("", `{"match":"prefix"}`)
 		p.settle()
-		a.publish(p.uri("anything"), "", "")
-		b.expect(`[36,%d,"*",{"topic":%q}]`, id, p.uri("anything"))
-		a.publish("b", "", "")
-		b.expect(`[36,%d,"*",{"topic":"b"}]`, id)
+		for _, topic := range []string{p.uri("anything"), "b"} {
+			a.publish(topic, "", "")
+			m := b.recv()
+			// The subscription also matches meta events, such as A's join on another node.
+			for strings.Contains(show(m), `{"topic":"wamp.`) || strings.Contains(show(m), `{"topic":"kleeblatt.`) {
+				m = b.recv()
+			}
+			if err := matches(m, `[36,%d,"*",{"topic":%q}]`, id, topic); err != nil {
+				p.Fatal(err)
+			}
+		}
 	})
 }
 
