@@ -116,6 +116,11 @@ func run(t *testing.T, h hooks, words ...string) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.Close)
+	if len(n.cfg.Join) == 0 && n.cfg.Data == "" { // it has no peers to wait for, and its URLs are empty until it is ready
+		if err := n.WaitReady(patience); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return n
 }
 
