@@ -146,8 +146,7 @@ func runSessions(ctx context.Context, words []string, io stdio) error {
 	var asJSON jsonFlag
 	asJSON.add(fs)
 	words, err := parse(fs, words)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
 	}
 	n, err := node.node()

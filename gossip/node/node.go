@@ -41,7 +41,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	inner, err := node.StartJudged(c, log, cfg.hooks())
+	inner, err := node.StartWith(c, log, node.Options{Hook: cfg.hooks()})
 	if err != nil {
 		return nil, byKeys(err)
 	}

@@ -223,7 +223,7 @@ func TestEveryMetric(t *testing.T) {
 }
 
 func TestLabelsAreEscaped(t *testing.T) {
-	c := Counters{Dropped: []Count{{"a\"b\\c\nd", 1}}}
+	c := Counters{Dropped: []Count{{Label: "a\"b\\c\nd", Value: 1}}}
 	if text := string(appendMetrics(nil, &c)); !strings.Contains(text, `kleeblatt_dropped_total{reason="a\"b\\c\nd"} 1`+"\n") {
 		t.Error(text)
 	}
@@ -351,4 +351,10 @@ func TestServer(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
+}
+
+// Handler serves the port's paths, for tests and for callers that have a listener of their own.
+func Handler(cfg Config) http.Handler {
+	h := newHandler(&cfg)
+	return h.guard(h.paths())
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
+
+	"golang.org/x/net/netutil"
 )
 
 // Config is what a Server needs.
@@ -73,7 +75,7 @@ func StartHealth(cfg Config) (*Server, error) {
 }
 
 func serve(ln net.Listener, secure *tls.Config, h http.Handler, log *slog.Logger) *Server {
-	ln = &boundedListener{Listener: ln, slots: make(chan struct{}, connectionsMax), over: make(chan struct{})}
+	ln = netutil.LimitListener(ln, connectionsMax)
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
 	}
@@ -109,12 +111,6 @@ func (s *Server) Close() error {
 	}
 	<-s.done
 	return err
-}
-
-// Handler serves the port's paths, for tests and for callers that have a listener of their own.
-func Handler(cfg Config) http.Handler {
-	h := newHandler(&cfg)
-	return h.guard(h.paths())
 }
 
 type handler struct {

@@ -61,10 +61,7 @@ type Part struct {
 }
 
 // Count is a number under a label.
-type Count struct {
-	Label string
-	Value uint64
-}
+type Count = alarm.Count
 
 // Counters is everything that a node counts. A field whose name has no unit is a number of things. Fields
 // that the table calls counters only grow.
@@ -246,11 +243,9 @@ type LinkCounters struct {
 
 // GossipCounters are those of the tables' protocol.
 type GossipCounters struct {
-	DeltasOut    uint64
-	DeltasIn     uint64
-	SnapshotsOut uint64
-	SnapshotsIn  uint64
-	Asks         uint64 // requests for what a delta or a digest showed to be missing
-	Alarms       uint64 // equal versions with unequal hashes, and the like: never, in a cluster that is well
-	Rebirths     uint64 // of this node under a higher epoch
+	DeltasOut, DeltasIn       uint64
+	SnapshotsOut, SnapshotsIn uint64
+	Asks                      uint64 // requests for what a delta or a digest showed to be missing
+	Alarms                    uint64 // equal versions with unequal hashes, and the like: never, in a cluster that is well
+	Rebirths                  uint64 // of this node under a higher epoch
 }

@@ -7,6 +7,4 @@
 // facts.go and fill it in internal/telemetry. An alarm's name never changes, because users' alerts depend on it.
 //
 // The package is a state machine: internal/telemetry passes it the facts and the time at least once a second.
-//
-// Imports: the standard library.
 package alarm

@@ -21,6 +21,4 @@
 //
 // What a message costs on each kind of port is among the benchmarks here (BenchmarkPath); testdata/baseline.txt is what all benchmarks of the
 // module said once, and what "make bench" compares with. Whoever changes a figure on purpose commits a new one: cp bin/bench.txt over it.
-//
-// Imports: internal/client (its bare sessions), internal/codec, internal/wamp and the package's own histogram.
 package bench

@@ -279,9 +279,6 @@ func (inv *Invocation) run(h Handler) {
 	inv.session.fail(inv.request, ErrRuntime, Args(err.Error()))
 }
 
-// WantsProgress reports whether the caller takes progressive results.
-func (inv *Invocation) WantsProgress() bool { return inv.wantsUpdate }
-
 // Progress sends a progressive result; where the caller takes none it does nothing.
 func (inv *Invocation) Progress(p Payload) error {
 	if !inv.wantsUpdate {

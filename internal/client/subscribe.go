@@ -99,9 +99,6 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 	return sub, nil
 }
 
-// Topic is what was subscribed to.
-func (u *Subscription) Topic() string { return u.topic }
-
 // Unsubscribe withdraws the wish and, if this was the session's last handler of the topic, waits for the router's answer. A
 // handler may still be running or be called for events that have arrived before.
 func (u *Subscription) Unsubscribe(ctx context.Context) error {

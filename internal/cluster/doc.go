@@ -14,7 +14,7 @@
 //	forward.go      frames between the workers and the links
 //	roster.go       the event store's roster; retained.go and histories.go: the other stored events
 //	readiness.go    when the node may serve clients; shutdown.go: how it leaves
-//	report.go       the snapshot for internal/telemetry; health.go and drift.go: what is tracked only for alarms
+//	report.go       the snapshot for internal/telemetry; health.go: what is tracked only for alarms
 //
 // The order within one loop iteration is in Turn. Table changes leave ahead of the messages that depend on them.
 //

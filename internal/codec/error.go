@@ -6,7 +6,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// SyntaxError is every failure of Parser and WalkPayload. Its text suits the ABORT that answers the message.
+// SyntaxError is every failure of Parser. Its text suits the ABORT that answers the message.
 type SyntaxError struct {
 	Type   wamp.MessageType // 0 when the failure came before it was known
 	Where  string           // the element, as the specification names it; "" for the frame as a whole

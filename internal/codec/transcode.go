@@ -52,7 +52,7 @@ type key struct {
 }
 
 // Payload appends p's values, encoded in from, in the serializer to. dst is returned as it was when they
-// cannot be carried; the error is then a *CarryError. p has been walked (Parse, WalkPayload); if it has not,
+// cannot be carried; the error is then a *CarryError. p has been walked by Parse; if it has not,
 // malformed bytes are a CarryError too.
 func (t *Transcoder) Payload(dst []byte, from, to wamp.Serializer, p Payload) ([]byte, error) {
 	return t.Carry(dst, from, to, p, Nearest)

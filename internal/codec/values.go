@@ -93,7 +93,7 @@ func appendNil(dst []byte, s wamp.Serializer) []byte {
 // too deep.
 type Other struct{}
 
-// ReadPayload decodes a payload that has been walked (Parse, WalkPayload): the arguments, and the keywords in
+// ReadPayload decodes a payload that has been walked by Parse: the arguments, and the keywords in
 // their order. Values are nil, bool, string, uint64 (whole floats up to 2^53 included), []any, Dict and
 // Other; they own their memory. They take up to thirty times the payload's size, so the caller has to bound
 // that. A payload that is one binary value has the arguments [Other{}].
@@ -239,4 +239,21 @@ func (c *cursor) notText() bool {
 	k, _ := c.head()
 	c.i = at
 	return k != kText
+}
+
+// EachEntry is called with the entries of a dict that has been walked: each key, and its value as it stands
+// there, encoded. Keys own their memory, values alias the dict.
+func EachEntry(s wamp.Serializer, dict []byte, each func(key string, value []byte)) {
+	var c cursor
+	c.start(s, dict)
+	if len(dict) == 0 || c.absent() {
+		return
+	}
+	for it := c.dict(); c.ok() && c.next(&it); {
+		key := string(c.key())
+		at := c.i
+		if c.walk(1); c.ok() {
+			each(key, c.b[at:c.i:c.i])
+		}
+	}
 }

@@ -36,8 +36,4 @@
 //
 // The cluster loop owns the node's Roster. Each worker owns a Store, and is its Host. They share only the immutable
 // View. Both are state machines: they use no goroutines, locks, clocks, logging or randomness.
-//
-// # Imports
-//
-// Of this module: broker (sets), internal/machine, internal/wire and internal/wamp.
 package eventstore

@@ -95,16 +95,6 @@ func (r *Roster) chooseReplicas() {
 	r.config.add(self.Version, replicas)
 }
 
-// Replicas returns the names of the nodes that hold copies of this node's buffers.
-func (r *Roster) Replicas() (names []string) {
-	for _, m := range r.members {
-		if slices.Contains(r.self().Replicas, m.ID) {
-			names = append(names, m.Name)
-		}
-	}
-	return names
-}
-
 // announce sends a new version of this node's status to all peers.
 func (r *Roster) announce() {
 	r.self().Version++

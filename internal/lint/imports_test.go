@@ -104,6 +104,7 @@ var thirdParties = map[string][]string{
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/route", "internal/eventstore/history", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth"},
+	"golang.org/x/net":                {"internal/admin"},
 	"golang.org/x/sys":                {"transport", "internal/datadir", "chaos/netlab", "chaos/null"},
 	"golang.org/x/term":               {"cmd/kleeblatt"},
 }

@@ -52,9 +52,7 @@ func (b *frameBatch) Append(a frameAddr, frame []byte) {
 	b.bytes += (headWeight + len(frame)) * max(a.To.Len(), 1)
 }
 
-// Len is the number of frames. Bytes is what they count for in a mailbox: each frame once for each node that it
-// goes to, since each link will keep a copy.
-func (b *frameBatch) Len() int   { return len(b.heads) }
+// Bytes returns the batch's weight in a mailbox. A frame counts once for each destination node, because each link keeps a copy.
 func (b *frameBatch) Bytes() int { return b.bytes }
 
 // Each calls f with each frame in the order in which they were appended. The frame aliases the batch.

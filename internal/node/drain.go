@@ -78,11 +78,11 @@ func (n *Node) Drain() {
 		h.wait(func() {}) // another turn: what it had for other nodes has reached the cluster loop by then
 	}
 	n.home.wait(func() { n.cluster.Seal(min(time.Until(end.Add(-retireRest))/2, cluster.SealTimeout)) })
-	n.waitUntil(earliest(time.Now().Add(cmp.Or(n.hooks.leave, retireTimeout)), end.Add(-retireRest)), func() (done bool) {
+	n.waitUntil(time.Now().Add(min(cmp.Or(n.hooks.leave, retireTimeout), time.Until(end)-retireRest)), func() (done bool) {
 		n.home.wait(func() { done = n.cluster.Retired() })
 		return done
 	})
-	n.leaveMembership(earliest(time.Now().Add(cmp.Or(n.hooks.leave, leaveTimeout)), end.Add(-leaveRest)))
+	n.leaveMembership(time.Now().Add(min(cmp.Or(n.hooks.leave, leaveTimeout), time.Until(end)-leaveRest)))
 }
 
 // setLeaving makes the node unready for good, and returns its readiness before.
@@ -196,13 +196,6 @@ func (n *Node) waitUntil(end time.Time, done func() bool) {
 	for !done() && !closed(n.closed) && time.Now().Before(end) {
 		time.Sleep(5 * time.Millisecond)
 	}
-}
-
-func earliest(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
 }
 
 func closed(c <-chan struct{}) bool {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -97,7 +96,7 @@ type lifecycle struct {
 // hooks are what tests and embedding programs change about a node.
 type hooks struct {
 	Overrides
-	own        func() hook.Hook // see StartJudged
+	own        func() hook.Hook // see Options.Hook
 	replicator func(cluster.ReplicatorConfig) (cluster.Replicator, string, error)
 	compile    func(name string, module, settings []byte) (pluginCode, error)
 
@@ -113,14 +112,10 @@ type hooks struct {
 // none. It returns when everything that the node can check by itself is in order. Failed reports later errors.
 func Start(cfg config.Config, log *slog.Logger) (*Node, error) { return startWith(cfg, log, hooks{}) }
 
-// StartJudged is Start with a hook of the embedding program, which runs ahead of all plugins. own is called once for
-// each worker.
-func StartJudged(cfg config.Config, log *slog.Logger, own func() hook.Hook) (*Node, error) {
-	return startWith(cfg, log, hooks{own: own})
-}
-
 // Options are for programs that compose a node differently than the product does.
 type Options struct {
+	// Hook returns the embedding program's hook, which runs ahead of all plugins. It is called once for each worker.
+	Hook func() hook.Hook
 	// Replicator is called before the node meets any peer. The peers' replicators get the tag, which has at most
 	// swim.TablesMax bytes.
 	Replicator func(cluster.ReplicatorConfig) (r cluster.Replicator, tag string, err error)
@@ -128,7 +123,7 @@ type Options struct {
 
 // StartWith is Start with options.
 func StartWith(cfg config.Config, log *slog.Logger, o Options) (*Node, error) {
-	return startWith(cfg, log, hooks{replicator: o.Replicator})
+	return startWith(cfg, log, hooks{own: o.Hook, replicator: o.Replicator})
 }
 
 func newNode(cfg config.Config, log *slog.Logger, h hooks, memoryLimit int64) *Node {
@@ -177,7 +172,7 @@ func (n *Node) start() (err error) {
 	for _, warning := range n.data.Warnings() {
 		n.log.Warn(warning.Error())
 	}
-	n.life.Store(&gossip.Life{Epoch: epoch, Nonce: cryptoRand()})
+	n.life.Store(&gossip.Life{Epoch: epoch, Nonce: newRandom()()})
 	if n.realms, err = n.makeRealms(); err != nil {
 		return err
 	}
@@ -287,12 +282,6 @@ func (n *Node) Close() {
 	<-n.closed
 }
 
-func cryptoRand() uint64 {
-	var b [8]byte
-	rand.Read(b[:])
-	return binary.NativeEndian.Uint64(b[:])
-}
-
 // newRandom returns an unpredictable stream of random numbers.
 func newRandom() func() uint64 {
 	var seed [32]byte
@@ -316,6 +305,3 @@ func (n *Node) WaitReady(limit time.Duration) error {
 
 // Opened is closed when the client ports are open.
 func (n *Node) Opened() <-chan struct{} { return n.opened }
-
-// Failed receives the reason if the node has to stop by itself.
-func (n *Node) Failed() <-chan error { return n.failed }

@@ -23,6 +23,4 @@
 //
 // A [Publisher] is the queue of a client's x_once publications. It numbers them, keeps them until they are acknowledged, and
 // repeats them in order in the next session, the first one with the latest receipt.
-//
-// Imports: internal/wamp for error URIs, and internal/codec for the values of the protocol's messages.
 package resume

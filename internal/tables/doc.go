@@ -59,8 +59,4 @@
 // (asktables.go), and why a message goes where it goes (explain.go). What a node alone knows of its sessions,
 // other nodes ask it for, and put the partial answers together. Sessions that are killed, and registrations
 // and subscriptions that are revoked, end by the same way (kill.go).
-//
-// # Imports
-//
-// Of this module: internal/route and the packages that it imports. This package and worker do not import each other.
 package tables

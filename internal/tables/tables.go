@@ -569,3 +569,9 @@ func (t *Tables) tick(now int64) uint64 {
 	t.clock = max(t.clock+1, uint64(max(now, 0))<<clockBits)
 	return t.clock
 }
+
+// Change adds or removes one element of this node's part.
+type Change struct {
+	Add     bool
+	Element string // see wire/element.go; immutable
+}

@@ -24,10 +24,7 @@ func (s *Sample) Counters() admin.Counters {
 	s.countLinks(&c)
 	s.countTables(&c)
 	reached, realms := s.limitsReached()
-	for _, x := range reached {
-		c.LimitsReached = append(c.LimitsReached, admin.Count(x))
-	}
-	add(&c.LimitsReached, route.LimitRealms.String(), realms)
+	c.LimitsReached = append(reached, admin.Count{Label: route.LimitRealms.String(), Value: realms})
 	for _, b := range s.Budgets {
 		add(&c.BudgetUsed, b.Name, b.Used)
 		add(&c.BudgetLimit, b.Name, b.Limit)

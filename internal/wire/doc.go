@@ -27,8 +27,4 @@
 //	                 that there are never change, nor the frames in them.
 //
 // TestVersions in protocol_test.go shows a field and a kind that version 1 does not have.
-//
-// # Imports
-//
-// Of this module: broker (filters), internal/auth (who a session is), internal/codec and internal/wamp.
 package wire

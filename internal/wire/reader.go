@@ -89,17 +89,6 @@ func (r *Reader) long(limit uint64) uint64 {
 	return v
 }
 
-// Bool reads true or false.
-func (r *Reader) Bool() bool {
-	v, rest, err := msgp.ReadBoolBytes(r.B)
-	if err != nil {
-		r.Bad, r.B = true, nil
-		return false
-	}
-	r.B = rest
-	return v
-}
-
 func (r *Reader) Text() []byte {
 	if len(r.B) > 0 && r.B[0]&^fixTextMax == fixText {
 		if end := 1 + int(r.B[0]&fixTextMax); end <= len(r.B) {
@@ -108,17 +97,12 @@ func (r *Reader) Text() []byte {
 			return v
 		}
 	}
-	v, rest, err := msgp.ReadStringZC(r.B)
-	if err != nil {
-		r.Bad, r.B = true, nil
-		return nil
-	}
-	r.B = rest
-	return v
+	return r.take(msgp.ReadStringZC(r.B))
 }
 
-func (r *Reader) octets() []byte {
-	v, rest, err := msgp.ReadBytesZC(r.B)
+func (r *Reader) octets() []byte { return r.take(msgp.ReadBytesZC(r.B)) }
+
+func (r *Reader) take(v, rest []byte, err error) []byte {
 	if err != nil {
 		r.Bad, r.B = true, nil
 		return nil

@@ -84,9 +84,4 @@
 //
 // Stories (testdata, story_test.go) play whole clusters of workers and tables, by package routertest. So they
 // stand in package worker_test; export_test.go has what they look at of a worker's inside.
-//
-// # Imports
-//
-// Of this module: broker, dealer, internal/route, internal/eventstore, internal/wire, internal/auth, internal/codec,
-// internal/hook and internal/wamp.
 package worker

@@ -29,7 +29,6 @@ func (w *Worker) forwardTo(node uint8, frame []byte) {
 // forwardToAll sends the same frame to several nodes. All frames of a worker use one lane, so they stay in the order
 // of their numbers, and a session's calls stay in order with its publications.
 func (w *Worker) forwardToAll(nodes broker.NodeSet, frame []byte) {
-	w.stats.Forwarded += uint64(nodes.Len())
 	e := w.effect(FxForward)
 	e.Nodes, e.Lane, e.Bytes = nodes, uint64(w.config.Index), frame
 }

@@ -94,7 +94,7 @@ func newListener(c *routertest.Cluster, node, worker int, s wamp.Serializer) *li
 		if err := p.Parse(s, msg, &m); kind != "" || err != nil {
 			c.T.Fatalf("%s got %s%q, %v, after %+v", l.Name, kind, msg, err, l.got)
 		}
-		if err := codec.WalkPayload(s, m.Payload); err != nil {
+		if err := checkPayload(s, m.Payload); err != nil {
 			c.T.Fatalf("%s got %q: %v", l.Name, msg, err)
 		}
 		l.got = append(l.got, received{m.Type, string(m.URI) + string(m.Options.Msg), m.Payload.N, string(m.Payload.Raw), m.Request})
@@ -149,7 +149,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 				from := all[rapid.IntRange(0, 2).Draw(rt, "sender")]
 				s := from.Serializer
 				sent := codec.Payload{N: 1, Raw: []byte(clientContainer(s, []string{clientValue(rt, s, 0), clientValue(rt, s, 0)}, false))}
-				if err := codec.WalkPayload(s, sent); err != nil {
+				if err := checkPayload(s, sent); err != nil {
 					rt.Fatalf("%q: %v", sent.Raw, err)
 				}
 				want := map[wamp.Serializer]string{} // what each serializer makes of it; "": it cannot
@@ -290,4 +290,9 @@ func TestUncarriedEventsAreToldOnce(t *testing.T) {
 	if told(3) != "" || told(worker.UncarriedLogEvery) != "" || told(worker.UncarriedLogEvery+2) == "" {
 		t.Error("told too often, or not at all")
 	}
+}
+
+// checkPayload returns the error with which the router would reject a publication of p.
+func checkPayload(s wamp.Serializer, p codec.Payload) error {
+	return new(codec.Parser).Parse(s, codec.AppendPublish(nil, s, 1, &codec.PublishOptions{}, "t", p), new(codec.Message))
 }

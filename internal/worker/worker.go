@@ -43,14 +43,12 @@ type Stats struct {
 	InvocationsPending int // of callees of this worker
 	SlowSessions       int // that used up the time that publishers wait for them, and have not drained since
 
-	Messages   uint64                        // received from clients
 	Received   [wamp.MessageTypeBound]uint64 // of them those that could be read, by type
 	Sent       uint64                        // handed to connections, events included
 	Published  uint64
 	Events     uint64 // handed to connections
 	Calls      uint64
 	Posts      uint64 // frames to other workers of this node
-	Forwarded  uint64 // frames to other nodes
 	Violations uint64 // sessions ended for a protocol violation
 	// requests that the rules of a role denied, by action; a PUBLISH may not have been told
 	NotAuthorized [auth.ActionBound]uint64
@@ -486,7 +484,6 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 		w.holdMessage(slot, msg)
 		return
 	}
-	w.stats.Messages++
 	w.input.receivedAt = w.now
 	m := &w.input.message
 	if err := w.input.parser.Parse(w.slots.receivers[slot].serializer, msg, m); err != nil {

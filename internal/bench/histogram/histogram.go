@@ -32,15 +32,6 @@ func (h *Histogram) Record(v int64) {
 	h.most = max(h.most, v)
 }
 
-// Merge adds all values of o.
-func (h *Histogram) Merge(o *Histogram) {
-	for i, c := range o.counts {
-		h.counts[i] += c
-	}
-	h.n += o.n
-	h.most = max(h.most, o.most)
-}
-
 // Count is how many values there are.
 func (h *Histogram) Count() uint64 { return h.n }
 

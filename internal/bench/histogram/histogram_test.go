@@ -50,20 +50,6 @@ func TestErrorBound(t *testing.T) {
 	})
 }
 
-func TestMergeIsUnion(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		a, b := durations().Draw(t, "a"), durations().Draw(t, "b")
-		merged, other := of(a), of(b)
-		merged.Merge(other)
-		if *merged != *of(append(slices.Clone(b), a...)) {
-			t.Fatal("the merger differs from the histogram of the union")
-		}
-		if *other != *of(b) {
-			t.Fatal("what was merged has changed")
-		}
-	})
-}
-
 func TestQuantilesGrow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := of(durations().Draw(t, "values"))

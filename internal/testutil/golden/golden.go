@@ -26,15 +26,7 @@ func Run(t *testing.T, pattern string, run func(t *testing.T, text string) strin
 			if err != nil {
 				t.Fatal(err)
 			}
-			switch got := run(t, string(text)); {
-			case got == string(text):
-			case *Rewrite:
-				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-					t.Fatal(err)
-				}
-			default:
-				t.Errorf("%s differs from the output (-rewrite to accept): %s\n\n%s", file, difference(string(text), got), got)
-			}
+			Compare(t, file, run(t, string(text)))
 		})
 	}
 }
