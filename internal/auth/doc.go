@@ -24,8 +24,8 @@
 // for its answer. The methods are the same. The answer counts for users who are not in the configuration. A
 // role may name an Authorizer for actions that its rules do not name.
 //
-// Where there are [Tokens], a ticket may be a JSON Web Token, which names its bearer itself. A slim build has
-// neither their judge nor their keys.
+// Where there are [Tokens], a ticket may be a JSON Web Token, which names its bearer itself. A realm may have
+// several [Issuers]. A slim build can neither verify tokens nor parse their keys.
 //
 // The package is pure: its caller passes chance and time in, and there is no goroutine or lock. Of our
 // packages it imports only internal/wamp.

@@ -33,6 +33,7 @@ type TokenRules struct {
 	DefaultRole   string         `shared:"omitzero"` // for tokens that name none of Roles; "": they are refused
 	AudienceClaim string         `shared:"omitzero"` // "": aud, or client_id in a token without aud
 	Leeway        *time.Duration `shared:"omitzero"` // nil: DefaultLeeway
+	AuthIDPrefix  string         `shared:"omitzero"` // precedes the value of AuthIDClaim in the authid
 }
 
 // DefaultLeeway is the tolerated clock skew between an issuer and this node.
@@ -53,7 +54,7 @@ type TokenKey struct {
 	Key       any    // a public key, or a Secret
 }
 
-// Tokens are the JSON Web Tokens that let clients into a realm. Clients show them as tickets.
+// Tokens verifies the JSON Web Tokens of one issuer. Clients send them as tickets.
 type Tokens struct {
 	// Judge says whose a token is, and until when a session may last by it.
 	Judge func(token string) (*User, time.Time, error)
@@ -113,13 +114,17 @@ func whyNoToken(ticket string) string {
 // byToken lets the bearer of a token in. As for authenticators, the configuration alone decides about the
 // users that it names.
 func (r *Realm) byToken(token string, a *Attempt) Outcome {
-	u, ends, err := r.tokens.Judge(token)
+	issuer, err := r.tokens.Of(token)
+	if err != nil {
+		return Outcome{Refusal: BadToken, Cause: err.Error()}
+	}
+	u, ends, err := issuer.Judge(token)
 	switch {
 	case err != nil:
 	case u.Realms != nil && !slices.Contains(u.Realms, a.Realm):
 		err = fmt.Errorf("the token of %.100q is valid for the realms %.200q, not for %.100q",
 			u.AuthID, u.Realms, a.Realm)
-	case a.AuthID != "" && a.AuthID != u.AuthID:
+	case a.AuthID != "" && a.AuthID != u.AuthID && issuer.Rules.AuthIDPrefix+a.AuthID != u.AuthID:
 		err = fmt.Errorf("the token belongs to %.100q, but the client sent the authid %.100q", u.AuthID, LoggedAuthID(a.AuthID))
 	case !u.mayBe(a.AuthRole):
 		err = fmt.Errorf("the token of %.100q grants the role %.100q, but the client requested %.100q",
@@ -131,6 +136,6 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 	if err != nil {
 		return Outcome{Refusal: BadToken, Cause: err.Error(), noGuess: Genuine(err)}
 	}
-	r.tokens.Let(a.Session, ends)
+	issuer.Let(a.Session, ends)
 	return Outcome{Principal: u.principal(MethodTicket)}
 }

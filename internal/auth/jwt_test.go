@@ -125,10 +125,11 @@ type door struct {
 func newDoor(t *testing.T, rules TokenRules, keys ...TokenKey) *door {
 	d := &door{keys: keys}
 	d.Realm = realm(t, func(c *RealmConfig) {
-		c.Tokens = &Tokens{
+		c.Tokens = Issuers{{
+			Rules: &rules,
 			Judge: NewJudge(&rules, func() []TokenKey { return d.keys }, func() time.Time { return noon }),
 			Let:   func(_ uint64, ends time.Time) { d.ends = ends },
-		}
+		}}
 	})
 	return d
 }
@@ -364,10 +365,11 @@ func TestTokensBesideOthers(t *testing.T) {
 	key := signers()["EdDSA"]
 	rules := usualRules()
 	r := realm(t, func(c *RealmConfig) {
-		c.Tokens = &Tokens{
+		c.Tokens = Issuers{{
+			Rules: &rules,
 			Judge: NewJudge(&rules, func() []TokenKey { return keysOf(t, pemOf(t, key.Public())) }, func() time.Time { return noon }),
 			Let:   func(uint64, time.Time) {},
-		}
+		}}
 		c.Authenticators = []*Authenticator{{Procedure: "com.who", Methods: []string{MethodTicket}}}
 	})
 	show := func(authID, ticket string) Outcome {

@@ -64,10 +64,12 @@ func (r *TokenRules) audienceOf(claims map[string]any) (name string, value any, 
 func (r *TokenRules) bearer(claims map[string]any) (*User, error) {
 	name, _ := claimOf(claims, r.AuthIDClaim)
 	u := &User{AuthID: text(name), Role: r.DefaultRole, provider: ProviderToken}
-	if u.AuthID == "" || len(u.AuthID) > textMax {
+	most := textMax - len(r.AuthIDPrefix)
+	if u.AuthID == "" || len(u.AuthID) > most {
 		return nil, fmt.Errorf("the token's claim %s is the authid, so it must be a string or an integer of 1 to %d bytes",
-			r.AuthIDClaim, textMax)
+			r.AuthIDClaim, most)
 	}
+	u.AuthID = r.AuthIDPrefix + u.AuthID
 	has := r.Roles[:1]
 	if r.RoleClaim != "" {
 		given, _ := claimOf(claims, r.RoleClaim)

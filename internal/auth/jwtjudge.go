@@ -11,12 +11,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-const (
-	// tokenMax limits the size of a token, in bytes. Web servers accept as much in a header.
-	tokenMax = 16 << 10
-	// encryptedDots is the number of dots in an encrypted token (RFC 7516).
-	encryptedDots = 4
-)
+// encryptedDots is the number of dots in an encrypted token (RFC 7516).
+const encryptedDots = 4
 
 func init() {
 	if jwt.GetSigningMethod(algEd25519) == nil {
@@ -68,7 +64,7 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 			return nil, ends, err
 		}
 		if u, err = rules.bearer(claims); err == nil {
-			u.origin = rules.originOf(parsed, claims, fit.(jwt.VerificationKeySet))
+			u.origin = rules.originOf(parsed, claims, u.Role, fit.(jwt.VerificationKeySet))
 		}
 		return u, expires.Add(leeway), err
 	}

@@ -32,13 +32,13 @@ func digestOf(key any) KeyDigest {
 }
 
 // originOf returns the origin of a token that one of the candidates has verified.
-func (r *TokenRules) originOf(t *jwt.Token, claims jwt.MapClaims, candidates jwt.VerificationKeySet) Origin {
+func (r *TokenRules) originOf(t *jwt.Token, claims jwt.MapClaims, role string, candidates jwt.VerificationKeySet) Origin {
 	// The library does not report which key it used. If no other key fits, it is the last one.
 	signed, keys := t.Raw[:strings.LastIndexByte(t.Raw, '.')], candidates.Keys
 	for len(keys) > 1 && t.Method.Verify(signed, t.Signature, keys[0]) != nil {
 		keys = keys[1:]
 	}
-	o := origin{signer: digestOf(keys[0]), audienceClaim: r.AudienceClaim}
+	o := origin{signer: digestOf(keys[0]), audienceClaim: r.AudienceClaim, prefix: r.AuthIDPrefix, role: role}
 	o.issuer, _ = claims["iss"].(string)
 	_, audience, _ := r.audienceOf(claims)
 	o.audience = strings.Join(texts(audience), "\x00")

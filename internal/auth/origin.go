@@ -19,6 +19,7 @@ type origin struct {
 	audience string // the token's audiences, separated by NUL
 	// audienceClaim is the setting by which they were read. Under another one the audience is unknown, and the session stays.
 	audienceClaim string
+	prefix, role  string // the authid prefix and the role that the issuer's rules assigned
 }
 
 // KeyDigest identifies a token key by its key material, regardless of its kid and file format.
@@ -29,7 +30,7 @@ func authenticatorOrigin(method string) Origin {
 }
 
 // Accepts reports whether the realm still accepts logins of that origin: it still has an authenticator for the method,
-// or still accepts tokens with that key, issuer and audience.
+// or one of its issuers still accepts tokens with that key, iss, audience and role under the same authid prefix.
 func (r *Realm) Accepts(o Origin) bool {
 	if o == (Origin{}) {
 		return true
@@ -38,11 +39,11 @@ func (r *Realm) Accepts(o Origin) bool {
 	if v.method != "" {
 		return r.asks(v.method)
 	}
-	return r.tokens != nil && r.tokens.Trusts(v.signer) && r.tokens.Rules.accepts(&v)
+	return slices.ContainsFunc(r.tokens, func(t *Tokens) bool { return t.Trusts(v.signer) && t.Rules.accepts(&v) })
 }
 
 func (r *TokenRules) accepts(o *origin) bool {
-	if r.Issuer != "" && r.Issuer != o.issuer {
+	if !r.matchesIssuer(o.issuer) || r.AuthIDPrefix != o.prefix || !slices.Contains(r.GivenRoles(), o.role) {
 		return false
 	}
 	for audience := range strings.SplitSeq(o.audience, "\x00") {

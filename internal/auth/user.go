@@ -83,7 +83,7 @@ type Realm struct {
 	keys          map[PublicKey]*User
 	certificates  map[string]*User
 	dynamic       map[string]*Authenticator // by method, by the specification's name
-	tokens        *Tokens                   // nil: no token lets anybody in
+	tokens        Issuers                   // nil: no token lets anybody in
 	roles         map[string]bool           // all there are; nil: any
 	given         []model                   // one for each role that authenticators may give
 	routerKey     ed25519.PrivateKey
@@ -101,7 +101,7 @@ type RealmConfig struct {
 	// Authenticators are asked about those who are not in Users, for each method at most one.
 	Authenticators []*Authenticator
 	// Tokens are judged before an authenticator is asked about a ticket; nil: none lets anybody in.
-	Tokens *Tokens
+	Tokens Issuers
 	// Roles are all there are beside those of Users and AnonymousRole; nil: any role is one.
 	Roles []string
 	// Key is the secret from which the challenges for unknown users are made. It is the same on all nodes of

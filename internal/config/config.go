@@ -38,7 +38,7 @@ type Config struct {
 	// Guarded means that the file speaks of users or authenticators, were it to say that there are none.
 	Guarded        bool
 	Authenticators []Authenticator // procedures that know others who may join
-	JWT            *JWT            // whose tokens let others in; nil: nobody's
+	JWT            []JWT           // the issuers whose tokens let others in
 	Roles          []Role          // those of which anything is said
 	UnlistedRoles  UnlistedRoles   // what the others may do
 	Anonymous      string          // the role of clients that join without a proof, "" (off) if they may not

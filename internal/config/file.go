@@ -141,7 +141,7 @@ func (r *yamlReader) entry(key string, at place, n ast.Node) {
 		return
 	}
 	if key == jwtKey {
-		r.jwt(at, n)
+		r.issuers(at, n)
 		return
 	}
 	if key == pluginsKey {

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -10,7 +9,7 @@ import (
 	"kleeblatt/internal/textfile"
 )
 
-// JWT says whose JSON Web Tokens let clients in.
+// JWT is an issuer whose JSON Web Tokens let clients in.
 type JWT struct {
 	Keys   []string // files with the issuer's keys, see auth.ParseTokenKeys
 	Realms []string // in which tokens count; nil: in every realm
@@ -23,7 +22,7 @@ type JWT struct {
 const jwtKey = "jwt"
 
 var (
-	jwtKeys   = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret", "default_role", "leeway"}
+	jwtKeys   = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret", "default_role", "leeway", "authid_prefix"}
 	claimKeys = []string{"authid", "role", "realms", "audience"}
 )
 
@@ -33,10 +32,12 @@ const (
 	maxLeeway     = hour
 )
 
+// jwt reads one issuer.
 func (r *yamlReader) jwt(at place, n ast.Node) {
-	j := &JWT{Rules: auth.TokenRules{Lifetime: lifetimeUsual, AuthIDClaim: "sub", RealmsClaim: "realms"}}
-	r.p.config.Guarded, r.p.config.JWT = true, j
-	r.p.at[jwtKey] = []place{at}
+	c := &r.p.config
+	c.JWT = append(c.JWT, JWT{Rules: auth.TokenRules{Lifetime: lifetimeUsual, AuthIDClaim: "sub", RealmsClaim: "realms"}})
+	j := &c.JWT[len(c.JWT)-1]
+	r.p.at[jwtKey] = append(r.p.at[jwtKey], at)
 	before, fixed := len(r.p.problems), ""
 	some := func(k string, at place, n ast.Node) []string {
 		list := r.texts(k, at, n)
@@ -66,6 +67,8 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 			j.Rules.Leeway = r.leeway(at, v)
 		case "issuer":
 			j.Rules.Issuer = r.text(k, at, v)
+		case "authid_prefix":
+			j.Rules.AuthIDPrefix = r.authIDPrefix(at, v)
 		case "audience":
 			j.Rules.Audience = some(k, at, v)
 		case "role":
@@ -160,22 +163,6 @@ func (r *yamlReader) claims(n ast.Node, t *auth.TokenRules) {
 	})
 }
 
-// jwtRules looks for the realms in which tokens count. A realm that a template makes goes by the template.
-func (p *parser) jwtRules() {
-	c := &p.config
-	if c.JWT == nil {
-		return
-	}
-	for _, name := range c.JWT.Realms {
-		if name != "" && !slices.ContainsFunc(c.Realms, func(r Realm) bool { return r.Name == name }) {
-			p.fail(p.where(jwtKey, 0), "jwt is enabled for realm %s, which is not configured", cut(name))
-		}
-	}
-}
-
-// For says whether tokens count in the realm.
-func (j *JWT) For(realm string) bool { return j.Realms == nil || slices.Contains(j.Realms, realm) }
-
 // ReadTokenKeys reads one of the files in JWT.Keys. The warnings name the keys that it skipped.
 func ReadTokenKeys(path string) (keys []auth.TokenKey, warnings []string, err error) {
 	b, err := readBounded(path, fileMax)
@@ -193,36 +180,15 @@ func ReadTokenKeys(path string) (keys []auth.TokenKey, warnings []string, err er
 }
 
 // knowsAnybody says whether there is somebody who may join by a proof.
-func (c *Config) knowsAnybody() bool { return len(c.Users)+len(c.Authenticators) > 0 || c.JWT != nil }
+func (c *Config) knowsAnybody() bool { return len(c.Users)+len(c.Authenticators)+len(c.JWT) > 0 }
 
 // GivenRoles are those that authenticators and tokens may give by their own lists.
 func (c *Config) GivenRoles() (names []string) {
 	for _, a := range c.Authenticators {
 		names = append(names, a.Roles...)
 	}
-	if c.JWT != nil {
-		names = append(names, c.JWT.Rules.GivenRoles()...)
+	for i := range c.JWT {
+		names = append(names, c.JWT[i].Rules.GivenRoles()...)
 	}
 	return names
-}
-
-// loosened names the keys that bounded whose tokens count, and are missing now.
-func (j *JWT) loosened(now *JWT) (keys []string) {
-	if j == nil || now == nil {
-		return nil
-	}
-	for _, k := range []struct {
-		name     string
-		had, has bool
-	}{
-		{"issuer", j.Rules.Issuer != "", now.Rules.Issuer != ""},
-		{"audience", j.Rules.Audience != nil, now.Rules.Audience != nil},
-		{"realms", j.Realms != nil, now.Realms != nil},
-		{"claims.realms", j.Rules.RealmsNeeded, now.Rules.RealmsNeeded},
-	} {
-		if k.had && !k.has {
-			keys = append(keys, k.name)
-		}
-	}
-	return keys
 }

@@ -36,7 +36,7 @@ func TestJWT(t *testing.T) {
 		}},
 	} {
 		c := fromText(t, "jwt: "+strings.ReplaceAll(text, "KEYS", keys))
-		if c.JWT == nil || !reflect.DeepEqual(*c.JWT, want) {
+		if !reflect.DeepEqual(c.JWT, []JWT{want}) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, c.JWT, want)
 		}
 		if c.Anonymous != "" || len(c.Warnings) != 0 {

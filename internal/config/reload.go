@@ -41,8 +41,8 @@ func (c *Config) MayBecome(now *Config) error {
 	if len(c.Plugins) > 0 && !now.Judged {
 		fail("plugins is missing, so messages would no longer be checked: restore it, or set plugins: [] to remove all plugins")
 	}
-	for _, key := range c.JWT.loosened(now.JWT) {
-		fail("jwt no longer has %s, so it would accept more tokens: restore the key, or restart the node if that is intended", key)
+	for _, problem := range c.loosenedIssuers(now) {
+		fail("%s: restore the key, or restart the node if that is intended", problem)
 	}
 	for _, name := range c.freed(now) {
 		switch {

@@ -27,13 +27,8 @@ func (c *Config) Shared(secret []byte) map[string]uint64 {
 			}
 		case []Plugin:
 			field = withoutPlaces(f)
-		case *JWT:
-			if f != nil { // each node has the files of keys where it likes
-				j := &JWT{Realms: f.Realms, Rules: f.Rules}
-				if field = j; len(secret) > 0 {
-					j.Secrets = f.Secrets
-				}
-			}
+		case []JWT:
+			field = sharedIssuers(f, len(secret) > 0)
 		}
 		sum := func(v reflect.Value) uint64 {
 			h := hmac.New(sha256.New, secret)

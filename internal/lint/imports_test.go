@@ -29,6 +29,7 @@ var mayImport = map[string][]string{
 	"internal/codec":               {"internal/wamp"},
 	"internal/auth":                {"internal/wamp"},
 	"internal/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/issuers":             {"internal/alarm", "internal/auth", "internal/config"},
 	"internal/datadir":             {"gossip/swim"},
 	"internal/conformance":         nil,
 	"internal/reference":           nil,

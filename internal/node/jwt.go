@@ -3,14 +3,13 @@
 package node
 
 import (
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/alarm"
-	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/issuers"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
@@ -19,8 +18,8 @@ import (
 // keys again, and ends the sessions whose tokens have expired. It begins with the first configuration that has
 // tokens.
 type tokens struct {
-	begin  sync.Once
-	issuer atomic.Pointer[issuer] // of the configuration in force; nil: no token lets anybody in
+	begin   sync.Once
+	issuers atomic.Pointer[issuerSet] // of the configuration in force; nil: no token lets anybody in
 
 	mu   sync.Mutex // guards what is below
 	due  [tokenLooks][]bearer
@@ -40,60 +39,26 @@ const (
 	tokenLooks = 60
 )
 
-// issuer is who issues the tokens, with the keys of now.
-type issuer struct {
-	cfg     *config.JWT
-	keys    atomic.Pointer[[]auth.TokenKey]
-	tokens  *auth.Tokens
-	files   *keyFiles
-	signers signers
-}
+type issuerSet = issuers.Set
 
-// newIssuer reads the keys; it is nil if the configuration has no tokens.
-func (t *tokens) newIssuer(cfg *config.Config) (*issuer, error) {
-	if cfg.JWT == nil {
+// open reads the keys of a configuration's issuers. It returns nil if there are none.
+func (t *tokens) open(n *Node, cfg *config.Config) (*issuerSet, error) {
+	if len(cfg.JWT) == 0 {
 		return nil, nil
 	}
-	if i := t.issuer.Load(); i != nil && i.cfg == cfg.JWT { // only certificates are new
-		return i, nil
+	if s := t.issuers.Load(); s.OpenedFrom(cfg.JWT) {
+		return s, nil
 	}
-	files, err := openKeyFiles(cfg.JWT)
-	if err != nil {
-		return nil, err
-	}
-	i := &issuer{cfg: cfg.JWT, files: files}
-	i.signers.update(files.keys())
-	i.keys.Store(new(files.keys()))
-	i.tokens = &auth.Tokens{
-		Judge: auth.NewJudge(&i.cfg.Rules, func() []auth.TokenKey { return *i.keys.Load() }, time.Now),
-		Let:   t.let,
-		Rules: &i.cfg.Rules, Trusts: i.signers.trusts,
-	}
-	return i, nil
+	return issuers.Open(cfg.JWT, issuers.Options{Log: n.log, Let: t.let})
 }
 
-// of are the tokens that count in a realm.
-func (i *issuer) of(realm string) *auth.Tokens {
-	if i == nil || !i.cfg.For(realm) {
-		return nil
-	}
-	return i.tokens
-}
+// genuine reports whether a current issuer has signed a token.
+func (t *tokens) genuine(token string) bool { return t.issuers.Load().Signed(token) }
 
-// genuine reports whether the current issuer has signed a token.
-func (t *tokens) genuine(token string) bool {
-	i := t.issuer.Load()
-	if i == nil {
-		return false
-	}
-	_, _, err := i.tokens.Judge(token)
-	return auth.Genuine(err)
-}
-
-// take puts an issuer in force.
-func (t *tokens) take(n *Node, i *issuer) {
-	t.issuer.Store(i)
-	if i != nil {
+// take puts issuers in force.
+func (t *tokens) take(n *Node, s *issuerSet) {
+	t.issuers.Store(s)
+	if s != nil {
 		t.begin.Do(func() { go t.run(n) })
 	}
 }
@@ -107,12 +72,12 @@ func (t *tokens) run(n *Node) {
 			return
 		case <-look.C:
 		}
-		if i := t.issuer.Load(); i != nil {
-			switch changed := i.renew(n.log); {
+		if s := t.issuers.Load(); s != nil {
+			switch changed := s.Poll(); {
 			case !n.isReady():
 			case changed:
 				n.web.renew() // it keeps sessions by their tokens
-			case i.signers.confirm():
+			case s.Confirm():
 				n.reviewSessions()
 			}
 		}
@@ -120,25 +85,8 @@ func (t *tokens) run(n *Node) {
 	}
 }
 
-// renew reads the key files again and reports whether the keys have changed.
-func (i *issuer) renew(log *slog.Logger) (changed bool) {
-	if !i.files.reread(log) {
-		return false
-	}
-	keys := i.files.keys()
-	i.signers.update(keys)
-	i.keys.Store(&keys)
-	log.Info("loaded new JSON Web Token keys", "keys", len(keys))
-	return true
-}
-
 // badKeyFiles returns the key files that could not be used when they were last read.
-func (t *tokens) badKeyFiles() []alarm.BadFile {
-	if i := t.issuer.Load(); i != nil {
-		return i.files.bad()
-	}
-	return nil
-}
+func (t *tokens) badKeyFiles() []alarm.BadFile { return t.issuers.Load().BadFiles() }
 
 // let is called on the loop of the client that has shown a token.
 func (t *tokens) let(session uint64, ends time.Time) {

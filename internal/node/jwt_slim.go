@@ -8,16 +8,16 @@ import (
 	"kleeblatt/internal/config"
 )
 
-// tokens and issuer are nothing in a slim build, which takes no configuration with JSON Web Tokens.
+// tokens and issuerSet are nothing in a slim build, which takes no configuration with JSON Web Tokens.
 type (
-	tokens struct{}
-	issuer struct{}
+	tokens    struct{}
+	issuerSet struct{}
 )
 
-func (*tokens) newIssuer(*config.Config) (*issuer, error) { return nil, nil }
+func (*tokens) open(*Node, *config.Config) (*issuerSet, error) { return nil, nil }
 
-func (*issuer) of(string) *auth.Tokens { return nil }
+func (*issuerSet) For(_, _ string) auth.Issuers { return nil }
 
-func (*tokens) take(*Node, *issuer) {}
+func (*tokens) take(*Node, *issuerSet) {}
 
 func (*tokens) badKeyFiles() []alarm.BadFile { return nil }

@@ -156,7 +156,7 @@ func TestBadTokenOverHTTP(t *testing.T) {
 
 // Who has come by an authenticator stays only as long as there is one, whatever roles tokens may give.
 func TestRolesOfTokensAreTheirs(t *testing.T) {
-	cfg := config.Config{JWT: &config.JWT{Rules: auth.TokenRules{Roles: []string{"customer"}}}}
+	cfg := config.Config{JWT: []config.JWT{{Rules: auth.TokenRules{Roles: []string{"customer"}}}}}
 	if who := principalsOf(&cfg); len(who.Vouched) > 0 || len(who.Bearers) != 1 {
 		t.Errorf("without an authenticator: %+v", who)
 	}

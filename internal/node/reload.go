@@ -32,7 +32,7 @@ func (n *Node) makeRealms() (*route.Realms, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.tokens.take(n, k.issuer)
+	k.tokens.take(n, k.issuers)
 	onDemand := 0
 	if len(templates) > 0 {
 		onDemand = n.cfg.Limits.RealmsOnDemand
@@ -69,7 +69,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	n.reviewSessions()
 	n.realms.Reload(configs, templates, principalsOf(&now))
 	n.reviewSessions()
-	k.tokens.take(n, k.issuer)
+	k.tokens.take(n, k.issuers)
 	n.web.renew()
 	if cfg.TLS != nil {
 		n.tls.Store(cfg.TLS)
@@ -123,16 +123,16 @@ func (n *Node) portTLS() *tls.Config {
 // keys are the secrets by which users are made, which stay the same while the node runs, and what lets the
 // bearers of tokens in.
 type keys struct {
-	users  []byte
-	router ed25519.PrivateKey
-	tokens *tokens
-	issuer *issuer // of one configuration; nil: no token lets anybody in
+	users   []byte
+	router  ed25519.PrivateKey
+	tokens  *tokens
+	issuers *issuerSet // of one configuration; nil: no token lets anybody in
 }
 
-// keysFor are the keys with the issuer of that configuration.
+// keysFor are the keys with the issuers of that configuration.
 func (n *Node) keysFor(cfg *config.Config) (k keys, err error) {
 	k = n.keys
-	k.issuer, err = k.tokens.newIssuer(cfg)
+	k.issuers, err = k.tokens.open(n, cfg)
 	return k, err
 }
 
@@ -152,7 +152,7 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 		realm.Histories = historiesOf(cfg, r.Name)
 		c := auth.RealmConfig{
 			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Users: users, Key: k.users,
-			Authenticators: authenticatorsOf(cfg, r.Name), Tokens: k.issuer.of(r.Name), Roles: roleNames(cfg), RouterKey: k.router,
+			Authenticators: authenticatorsOf(cfg, r.Name), Tokens: k.issuers.For(r.Name, r.Name), Roles: roleNames(cfg), RouterKey: k.router,
 		}
 		if realm.Auth, err = auth.NewRealm(c); err != nil {
 			return nil, nil, err
@@ -162,7 +162,7 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 			continue
 		}
 		t := route.RealmTemplate{Pattern: r.Name, RealmConfig: realm}
-		if t.AuthFor, err = ownAuth(c); err != nil {
+		if t.AuthFor, err = k.ownAuth(cfg, c); err != nil {
 			return nil, nil, err
 		}
 		templates = append(templates, t)
@@ -170,26 +170,31 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 	return configs, templates, nil
 }
 
-// ownAuth is how clients get into those realms of a template that some users may join by name. Users that may
-// join the template may join them all.
-func ownAuth(c auth.RealmConfig) (map[string]*auth.Realm, error) {
-	own := map[string]*auth.Realm{}
+// ownAuth is how clients get into those realms of a template that users or issuers list by name. Users and issuers
+// that list the template apply to them all.
+func (k keys) ownAuth(cfg *config.Config, c auth.RealmConfig) (map[string]*auth.Realm, error) {
+	var names []string
 	for _, u := range c.Users {
-		for _, name := range u.Realms {
-			if own[name] != nil || !wamp.RealmFits(c.Name, name) {
-				continue
+		names = append(names, u.Realms...)
+	}
+	for i := range cfg.JWT {
+		names = append(names, cfg.JWT[i].Realms...)
+	}
+	own := map[string]*auth.Realm{}
+	for _, name := range names {
+		if own[name] != nil || !wamp.RealmFits(c.Name, name) {
+			continue
+		}
+		named := c
+		named.Name, named.Users, named.Tokens = name, slices.Clone(c.Users), k.issuers.For(c.Name, name)
+		for i := range named.Users {
+			if slices.Contains(named.Users[i].Realms, c.Name) {
+				named.Users[i].Realms = nil
 			}
-			k := c
-			k.Name, k.Users = name, slices.Clone(c.Users)
-			for i := range k.Users {
-				if slices.Contains(k.Users[i].Realms, c.Name) {
-					k.Users[i].Realms = nil
-				}
-			}
-			var err error
-			if own[name], err = auth.NewRealm(k); err != nil {
-				return nil, err
-			}
+		}
+		var err error
+		if own[name], err = auth.NewRealm(named); err != nil {
+			return nil, err
 		}
 	}
 	return own, nil
@@ -221,8 +226,8 @@ func principalsOf(cfg *config.Config) *route.Principals {
 	if anyRole {
 		who.Vouched = append(roleNames(cfg), cfg.Anonymous)
 	}
-	if cfg.JWT != nil {
-		who.Bearers = cfg.JWT.Rules.GivenRoles()
+	for i := range cfg.JWT {
+		who.Bearers = append(who.Bearers, cfg.JWT[i].Rules.GivenRoles()...)
 	}
 	for _, u := range cfg.Users {
 		who.Users = append(who.Users, auth.User{AuthID: u.AuthID, Role: u.Role, Realms: u.Realms})

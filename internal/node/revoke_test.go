@@ -91,19 +91,6 @@ func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
 	}
 }
 
-func TestKeyMissingFromOnePollStaysTrusted(t *testing.T) {
-	both := []auth.TokenKey{{Key: signer(1).Public()}, {Key: signer(2).Public()}}
-	var s signers
-	s.update(both)
-	s.update(both[:1])
-	if !s.trusts(both[1].Digest()) {
-		t.Error("one read of a partly written file withdrew a key")
-	}
-	if s.update(both); s.confirm() {
-		t.Error("the complete file withdrew a key")
-	}
-}
-
 func TestReloadEndsAuthenticatorSessions(t *testing.T) {
 	t.Parallel()
 	const text = `realms: {realm1: {}, shop: {}, bank: {}}

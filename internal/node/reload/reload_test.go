@@ -138,7 +138,7 @@ func TestRenewalComplainsOnce(t *testing.T) {
 	r.write(cert, key)
 	for i, file := range []string{"one", "another"} { // the node refuses all of it because of the keys for tokens
 		cfg := *r.inForce
-		cfg.JWT = &config.JWT{Keys: []string{filepath.Join(r.dir, file)}}
+		cfg.JWT = []config.JWT{{Keys: []string{filepath.Join(r.dir, file)}}}
 		r.inForce = &cfg
 		says("without "+file, "cannot use the renewed certificates", i+1)
 	}

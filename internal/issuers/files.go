@@ -1,6 +1,6 @@
 //go:build !slim
 
-package node
+package issuers
 
 import (
 	"log/slog"

@@ -1,0 +1,62 @@
+package auth
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// tokenMax limits the size of a token, in bytes. Web servers accept as much in a header.
+const tokenMax = 16 << 10
+
+// Issuers are the issuers of a realm or of a node.
+type Issuers []*Tokens
+
+// Of returns the issuer that has to verify a token. The unverified iss claim only selects among the configured issuers.
+// The selected one checks the claim again and uses only its own keys, so no issuer can sign for another.
+func (all Issuers) Of(token string) (*Tokens, error) {
+	if len(all) == 1 {
+		return all[0], nil
+	}
+	iss, readable := claimedIssuer(token)
+	if !readable {
+		return nil, unverifiedError{errors.New("the token is malformed, encrypted or too long, so its issuer is unknown")}
+	}
+	if i := slices.IndexFunc(all, func(t *Tokens) bool { return t.Rules.matchesIssuer(iss) }); i >= 0 {
+		return all[i], nil
+	}
+	return nil, unverifiedError{fmt.Errorf("the token has iss %.100q, which is not an issuer of this realm", iss)}
+}
+
+// Signed reports whether one of the issuers has signed a token, which may be invalid for other reasons.
+func (all Issuers) Signed(token string) bool {
+	iss, _ := claimedIssuer(token)
+	return slices.ContainsFunc(all, func(t *Tokens) bool {
+		if len(all) > 1 && !t.Rules.matchesIssuer(iss) {
+			return false
+		}
+		_, _, err := t.Judge(token)
+		return Genuine(err)
+	})
+}
+
+func (r *TokenRules) matchesIssuer(iss string) bool { return r.Issuer == "" || r.Issuer == iss }
+
+// claimedIssuer returns the iss claim of a token without verifying it.
+func claimedIssuer(token string) (iss string, readable bool) {
+	if len(token) > tokenMax || strings.Count(token, ".") != 2 {
+		return "", false
+	}
+	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
+	var claims map[string]json.RawMessage // a struct would also match ISS
+	if err != nil || json.Unmarshal(payload, &claims) != nil {
+		return "", false
+	}
+	if raw := claims["iss"]; raw != nil && json.Unmarshal(raw, &iss) != nil {
+		return "", false
+	}
+	return iss, true
+}

@@ -1,0 +1,204 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	maxIssuers     = 256 // a node polls the key files of each one every second
+	maxPrefixBytes = 64  // of authid_prefix
+)
+
+// issuers reads the value of jwt: one issuer, or a list of them.
+func (r *yamlReader) issuers(at place, n ast.Node) {
+	r.p.config.Guarded = true
+	list, ok := n.(*ast.SequenceNode)
+	switch {
+	case !ok:
+		r.jwt(at, n)
+	case len(list.Values) > maxIssuers:
+		r.p.fail(at, "jwt has %d issuers, but the limit is %d", len(list.Values), maxIssuers)
+	default:
+		for _, v := range list.Values {
+			r.jwt(r.at(v), v)
+		}
+	}
+}
+
+func (r *yamlReader) authIDPrefix(at place, n ast.Node) string {
+	prefix := r.text("authid_prefix", at, n)
+	if len(prefix) > maxPrefixBytes || strings.ContainsFunc(prefix, func(c rune) bool { return c == ' ' || !unicode.IsPrint(c) }) {
+		r.p.fail(at, "authid_prefix must have at most %d bytes, without white space or control characters", maxPrefixBytes)
+	}
+	return prefix
+}
+
+// For reports whether the issuer applies to a realm. configured is the realm's entry in Config.Realms: its name, or
+// the template that creates it.
+func (j *JWT) For(configured, name string) bool {
+	return j.Realms == nil || slices.Contains(j.Realms, configured) || slices.Contains(j.Realms, name)
+}
+
+// jwtRules checks the realms of all issuers.
+func (p *parser) jwtRules() {
+	all := p.config.JWT
+	for i := range all {
+		at := p.where(jwtKey, i)
+		for _, name := range all[i].Realms {
+			if name != "" && !p.serves(name) {
+				p.fail(at, "jwt is enabled for realm %s, which is not configured", cut(name))
+			}
+		}
+		for k := range i {
+			if realm := p.sharedRealm(&all[k], &all[i]); realm != "" && !p.mayShare(k, i, realm) {
+				break
+			}
+		}
+	}
+}
+
+// mayShare checks that a realm can distinguish the tokens and the users of two issuers, which are given by index.
+func (p *parser) mayShare(first, second int, realm string) bool {
+	a, b := &p.config.JWT[first].Rules, &p.config.JWT[second].Rules
+	var why string
+	switch {
+	case a.AuthIDPrefix == "" || b.AuthIDPrefix == "":
+		why = "so they would share user names, inboxes and bans: give each an authid_prefix, or separate realms"
+	case strings.HasPrefix(a.AuthIDPrefix, b.AuthIDPrefix) || strings.HasPrefix(b.AuthIDPrefix, a.AuthIDPrefix):
+		why = "and one authid_prefix starts with the other, so their user names could collide: choose distinct prefixes, " +
+			`such as "staff:" and "shop:"`
+	case a.Issuer == "" || b.Issuer == "" || a.Issuer == b.Issuer:
+		why = "and the iss claim cannot select one of them: give each a different issuer, or merge them"
+	default:
+		return true
+	}
+	p.fail(p.where(jwtKey, second), "this issuer and the one on line %d both apply to realm %s, %s",
+		p.where(jwtKey, first).line, cut(realm), why)
+	return false
+}
+
+// sharedRealm returns a realm or template to which both issuers may apply, or "".
+func (p *parser) sharedRealm(a, b *JWT) string {
+	others := p.realmsOf(b)
+	for _, x := range p.realmsOf(a) {
+		for _, y := range others {
+			if both := p.intersect(x, y); both != "" {
+				return both
+			}
+		}
+	}
+	return ""
+}
+
+func (p *parser) realmsOf(j *JWT) []string {
+	if j.Realms != nil {
+		return j.Realms
+	}
+	var all []string
+	for _, r := range p.config.Realms {
+		all = append(all, r.Name)
+	}
+	return all
+}
+
+// intersect returns the name or template that matches what x and y both match, or "". A realm with its own entry in
+// realms belongs to no template. Overlapping templates do intersect, although a node uses only the first that matches,
+// because nodes may list them in different orders.
+func (p *parser) intersect(x, y string) string {
+	if x == y {
+		return x
+	}
+	if !wamp.IsRealmTemplate(x) && !wamp.IsRealmTemplate(y) {
+		return ""
+	}
+	xs, ys := strings.Split(x, "."), strings.Split(y, ".")
+	if len(xs) != len(ys) {
+		return ""
+	}
+	for i := range xs {
+		if xs[i] == "*" {
+			xs[i] = ys[i]
+		} else if ys[i] != "*" && ys[i] != xs[i] {
+			return ""
+		}
+	}
+	both := strings.Join(xs, ".")
+	if slices.ContainsFunc(p.config.Realms, func(r Realm) bool { return r.Name == both && !r.Template() }) {
+		return ""
+	}
+	return both
+}
+
+// restrictions are the keys of an issuer that a reload must not drop, with the consequence of that.
+var restrictions = []struct {
+	key, consequence string
+	set              func(*JWT) bool
+}{
+	{key: "issuer", set: func(j *JWT) bool { return j.Rules.Issuer != "" }},
+	{key: "audience", set: func(j *JWT) bool { return j.Rules.Audience != nil }},
+	{key: "realms", set: func(j *JWT) bool { return j.Realms != nil }},
+	{key: "claims.realms", set: func(j *JWT) bool { return j.Rules.RealmsNeeded }},
+	{"authid_prefix", "its users could take the names of others", func(j *JWT) bool { return j.Rules.AuthIDPrefix != "" }},
+}
+
+// loosenedIssuers describes each restriction that an issuer has lost in the new configuration.
+func (c *Config) loosenedIssuers(now *Config) (problems []string) {
+	for i := range now.JWT {
+		j, name := &now.JWT[i], jwtKey
+		if len(now.JWT) > 1 && j.Rules.Issuer != "" {
+			name += " issuer " + cut(j.Rules.Issuer)
+		}
+		before := c.predecessors(j, now)
+		for _, r := range restrictions {
+			if !r.set(j) && len(before) > 0 && !slices.ContainsFunc(before, func(old *JWT) bool { return !r.set(old) }) {
+				problems = append(problems, name+" no longer has "+r.key+", so "+cmp.Or(r.consequence, "it would accept more tokens"))
+			}
+		}
+	}
+	return problems
+}
+
+// predecessors returns the entries of c that j, an entry of now, may replace. They have the same iss or, if there is no
+// such entry, an iss that now lacks. Entries with the same realms take precedence.
+func (c *Config) predecessors(j *JWT, now *Config) []*JWT {
+	var same, removed []*JWT
+	for i := range c.JWT {
+		switch old := &c.JWT[i]; {
+		case old.Rules.Issuer == j.Rules.Issuer:
+			same = append(same, old)
+		case !slices.ContainsFunc(now.JWT, func(n JWT) bool { return n.Rules.Issuer == old.Rules.Issuer }):
+			removed = append(removed, old)
+		}
+	}
+	if same == nil {
+		same = removed
+	}
+	if i := slices.IndexFunc(same, func(old *JWT) bool { return slices.Equal(old.Realms, j.Realms) }); i >= 0 {
+		return same[i : i+1]
+	}
+	return same
+}
+
+// sharedIssuers returns the settings of the issuers that all nodes should agree on. Each node may get its keys from a
+// different place. The result has the checksum that released nodes compute for one issuer or none.
+func sharedIssuers(all []JWT, withSecrets bool) []*JWT {
+	if len(all) == 0 {
+		return []*JWT{nil}
+	}
+	var out []*JWT
+	for i := range all {
+		j := &JWT{Realms: all[i].Realms, Rules: all[i].Rules}
+		if withSecrets {
+			j.Secrets = all[i].Secrets
+		}
+		out = append(out, j)
+	}
+	return out
+}

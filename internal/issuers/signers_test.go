@@ -1,0 +1,22 @@
+//go:build !slim
+
+package issuers
+
+import (
+	"testing"
+
+	"kleeblatt/internal/auth"
+)
+
+func TestKeyMissingFromOnePollStaysTrusted(t *testing.T) {
+	both := []auth.TokenKey{{Key: auth.Secret("first")}, {Key: auth.Secret("second")}}
+	var s signers
+	s.update(both)
+	s.update(both[:1])
+	if !s.trusts(both[1].Digest()) {
+		t.Error("one read of a partly written file withdrew a key")
+	}
+	if s.update(both); s.confirm() {
+		t.Error("the complete file withdrew a key")
+	}
+}
