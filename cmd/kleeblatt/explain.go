@@ -3,10 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 
 	"kleeblatt/internal/client"
@@ -18,8 +20,8 @@ var explainCommand = &command{
 	summary: "show how a publication or call would be routed, and why",
 	help: `
 explain shows how a node would route the URI: the matching subscriptions, the local sessions and other nodes that
-hold them, the candidate callees in order of preference, and the state of the other nodes. It does not publish
-to the URI or call it.
+hold them, the candidate callees in order of preference, what each role may do with the URI in this realm, and
+the state of the other nodes. It does not publish to the URI or call it.
 `,
 }
 
@@ -46,7 +48,27 @@ type explanation struct {
 		Callees      []explained `json:"callees"`
 		Why          string      `json:"why"`
 	} `json:"call"`
-	Nodes []explained `json:"nodes"`
+	Nodes []explained     `json:"nodes"`
+	Roles []explainedRole `json:"roles"`
+}
+
+// explainedRole is what a role may do with the URI.
+type explainedRole struct {
+	Role       string   `json:"role"`
+	Scope      string   `json:"scope"`
+	Allow      []string `json:"allow"`
+	Authorizer []string `json:"authorizer"`
+}
+
+func (r *explainedRole) rights() string {
+	var parts []string
+	if len(r.Allow) > 0 {
+		parts = append(parts, "may "+strings.Join(r.Allow, ", "))
+	}
+	if len(r.Authorizer) > 0 {
+		parts = append(parts, "its authorizer decides on "+strings.Join(r.Authorizer, ", "))
+	}
+	return cmp.Or(strings.Join(parts, "; "), "may do nothing")
 }
 
 // explained is a session, a node, or a session on a node.
@@ -130,6 +152,12 @@ func printExplanation(out io.Writer, e *explanation) error {
 			x := &c.Callees[i]
 			fmt.Fprintf(w, "    %s\t%s\t%s\t%s\n", x.Node, x.session(), x.Why, x.path())
 		}
+	}
+	if len(e.Roles) > 0 {
+		fmt.Fprint(w, "\nroles\n")
+	}
+	for _, r := range e.Roles {
+		fmt.Fprintf(w, "  %s\t%s role\t%s\n", visible(r.Role), visible(r.Scope), visible(r.rights()))
 	}
 	if len(e.Nodes) > 0 {
 		fmt.Fprint(w, "\nother nodes\n")

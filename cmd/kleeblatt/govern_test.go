@@ -44,14 +44,14 @@ func TestProcessReadsItsConfigurationAgain(t *testing.T) {
 	joe := connect(t, client.Config{Once: true, Proof: &auth.Proof{Method: auth.MethodTicket, AuthID: "joe", Secret: "t1"}}, n.ws())
 	ann := connect(t, client.Config{Once: true, Proof: &auth.Proof{Method: auth.MethodTicket, AuthID: "ann", Secret: "t1"}}, n.ws())
 
-	write("users: [{authid: zoe, role: r, ticket: t1}, {authid: ann, role: r, ticket: t1}]\nrealms: {realm1: {}, other: {}}\n")
+	write("users: [{authid: zoe, role: r, ticket: t1}, {authid: ann, role: r, ticket: t1}]\nrealms: {realm1: {strict: true}, other: {}}\n")
 	n.signal(syscall.SIGHUP)
 	eventually(t, "zoe may join", func() bool { return in("zoe") })
 	if in("joe") {
 		t.Error("joe may still join")
 	}
 	eventually(t, "joe's session ends", func() bool { return joe.Session() == 0 })
-	eventually(t, "what waits for the next start is told", func() bool { return strings.Contains(n.log.String(), "realms") })
+	eventually(t, "what waits for the next start is told", func() bool { return strings.Contains(n.log.String(), "require a restart") })
 
 	write("users: [{authid: zoe, role: r, ticket: t1")
 	n.signal(syscall.SIGHUP)

@@ -146,7 +146,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.random = config.NewRandom()
 	c.newRoster()
 	c.applyBudgets()
-	c.startRealmSweeps()
+	c.scheduleRealmSweep(c.Now())
 
 	c.mesh.Handle(tables.QuestionEstate, c.handover.ServeShares)
 	c.mesh.Handle(tables.QuestionAway, c.handover.ServeAbsent)
@@ -206,6 +206,7 @@ func (c *Cluster) tick(now int64) {
 	if machine.Due(c.realmSweep.at, now) {
 		c.sweepRealms(now)
 	}
+	c.scheduleRealmSweep(now)
 	if r := &c.readiness; r.recheck || machine.Due(r.deadline, now) {
 		r.recheck = false
 		c.checkReadiness()

@@ -22,7 +22,7 @@ type HistoryStore interface {
 type histories struct {
 	cluster *Cluster
 	keepers *history.Keepers
-	all     []realmHistory // in the order of the configuration
+	all     []realmHistory // by the keepers' index, including those that a reload has removed
 	peers   broker.NodeSet // as the keepers were last told
 	stale   bool           // a slot may have changed hands since
 }
@@ -35,15 +35,34 @@ type realmHistory struct {
 func (h *realmHistory) name() []byte { return history.AppendName(nil, h.realm, &h.HistoryConfig) }
 
 func (x *histories) init(c *Cluster) {
-	var names []string
-	for _, r := range c.realms.All() {
-		for _, config := range r.Histories {
+	x.cluster, x.keepers = c, history.NewKeepers(c.config.Name, nil, x)
+	x.configure()
+	c.mesh.Handle(wire.QuestionHistory, x.serve)
+}
+
+// configure starts and stops histories, so that they are those of the served realms.
+func (x *histories) configure() {
+	now, wanted := x.cluster.Now(), map[int]bool{}
+	for _, r := range x.cluster.realms.All() {
+		if !r.Served() || r.Templated() {
+			continue
+		}
+		for _, config := range r.Histories() {
 			h := realmHistory{r.Name, config.WithDefaults()}
-			x.all, names = append(x.all, h), append(names, string(h.name()))
+			i := x.keepers.Index(string(h.name()))
+			if i == len(x.all) {
+				x.all = append(x.all, h)
+			}
+			changed := x.all[i] != h
+			if x.all[i], wanted[i] = h, true; changed && x.keepers.Keeps(i) {
+				x.Assign(i, history.StartKeeping) // applies the new limits
+			}
 		}
 	}
-	x.cluster, x.keepers, x.stale = c, history.NewKeepers(c.config.Name, names, x), true
-	c.mesh.Handle(wire.QuestionHistory, x.serve)
+	for i := range x.all {
+		x.keepers.Enable(now, i, wanted[i])
+	}
+	x.stale = true
 }
 
 func (x *histories) tick(now int64) {

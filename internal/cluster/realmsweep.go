@@ -15,24 +15,26 @@ const (
 	realmSweepEvery = int64(time.Second)
 )
 
-// realmSweep is the cluster loop's state for freeing templated realms.
+// realmSweep is the cluster loop's state for freeing templated and unserved realms.
 type realmSweep struct {
-	at   int64                  // of the next sweep; 0: there are no templates
+	at   int64                  // of the next sweep; 0: all realms are configured
 	idle map[*route.Realm]int64 // since when each has been unused
 }
 
-func (c *Cluster) startRealmSweeps() {
-	if _, limit := c.realms.Templated(); limit > 0 {
-		c.realmSweep.at = c.Now() + realmSweepEvery
+// scheduleRealmSweep sets the next sweep, if there are realms that may become unused.
+func (c *Cluster) scheduleRealmSweep(now int64) {
+	if s := &c.realmSweep; s.at == 0 && c.realms.Transient() {
+		s.at = now + realmSweepEvery
 	}
 }
 
-// sweepRealms frees the templated realms that have neither sessions nor stored state on any node.
+// sweepRealms frees the templated and unserved realms that have neither sessions nor stored state on any node.
 func (c *Cluster) sweepRealms(now int64) {
 	s := &c.realmSweep
-	s.at = now + realmSweepEvery
+	s.at = 0
 	open, limit := c.realms.Templated()
-	if open == 0 || !c.readiness.serving {
+	if open+c.realms.Unserved() == 0 || !c.readiness.serving {
+		s.idle = nil
 		return
 	}
 	crowded := open >= limit-limit/4
@@ -46,7 +48,7 @@ func (c *Cluster) sweepRealms(now int64) {
 		if !known {
 			since = now
 		}
-		if idle[r] = since; crowded || now-since >= realmIdleTime {
+		if idle[r] = since; crowded || !r.Served() || now-since >= realmIdleTime {
 			due = append(due, r)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // governed are the fields that a node takes over while it runs, and those that say nothing of what it is to
 // do.
-var governed = []string{"Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "Guarded", "Plugins", "Judged"}
+var governed = []string{"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousSaid", "Cert", "Key", "ClientCA", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "Guarded", "Plugins", "Judged"}
 
 // ChangedForLater names the options in which another configuration differs, and which count only when the
 // node is started again.
@@ -34,11 +34,11 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 	for i := range was.NumField() {
 		name := was.Type().Field(i).Name
 		switch key := snake(name); {
+		case name == "Realms" && c.changesRealmOptions(other):
+			keys = append(keys, key)
 		case slices.Contains(governed, name) || reflect.DeepEqual(was.Field(i).Interface(), is.Field(i).Interface()):
 		case slices.Contains(sections, key):
 			keys = append(keys, changedInSection(*c, *other, i, key)...)
-		case name == "Histories":
-			keys = append(keys, "history")
 		default:
 			keys = append(keys, key)
 		}

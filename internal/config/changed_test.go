@@ -24,8 +24,10 @@ func TestChangedForLater(t *testing.T) {
 	was := read("users: [{authid: joe, role: r, ticket: x}]")
 	for text, want := range map[string]string{
 		"users: [{authid: ann, role: s, ticket: y}]\nroles: {s: []}\nanonymous: guest":                  "[]",
-		"realms: {a: {}}\nallowed_origins: [x.example]\nlimits: {outbox: 9MiB}":                         "[allowed_origins realms limits.outbox]",
-		"name: n2\nhistory: ['realm1,com.a']\ncluster: {retain: 1h}\nlimits: {calls: 5, rate_burst: 7}": "[name history cluster.retain limits.calls limits.rate_burst]",
+		"realms: {a: {}}\nallowed_origins: [x.example]\nlimits: {outbox: 9MiB}":                         "[allowed_origins limits.outbox]",
+		"realms: {realm1: {strict: true}}":                                                              "[realms]",
+		"realms: {realm1: {roles: {r: []}}}":                                                            "[]",
+		"name: n2\nhistory: ['realm1,com.a']\ncluster: {retain: 1h}\nlimits: {calls: 5, rate_burst: 7}": "[name cluster.retain limits.calls limits.rate_burst]",
 	} {
 		if got := fmt.Sprint(was.ChangedForLater(read(text))); got != want {
 			t.Errorf("%s: %s, not %s", text, got, want)

@@ -31,6 +31,7 @@ type Config struct {
 	ClientCA       string   // PEM file with those who sign clients' certificates, "" for none
 	TLS            *tls.Config
 	Realms         []Realm
+	RealmsSaid     bool      // the file has the key realms
 	Histories      []History // subscriptions whose events are kept
 	// ResumeGrace is how long a client may take to continue on another node.
 	ResumeGrace time.Duration
@@ -114,6 +115,7 @@ type Realm struct {
 	// Like is the router whose ways clients of the realm know: LikeCrossbar, or "" for none.
 	Like   string
 	Limits SessionLimits
+	Roles  []Role `shared:"omitzero"` // replace the global roles of the same names
 }
 
 // LikeCrossbar is for clients that were written for crossbar.

@@ -24,6 +24,10 @@ func Reloads(key string) bool {
 	switch key {
 	case "name", "identity_file": // ChangedForLater compares these separately
 		return false
+	case "realm":
+		key = realmsKey
+	case "history":
+		key = "histories"
 	case authenticatorKey:
 		key = "authenticators"
 	}

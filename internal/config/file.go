@@ -126,6 +126,7 @@ func (r *yamlReader) entry(key string, at place, n ast.Node) {
 		return
 	}
 	if key == realmsKey {
+		r.p.config.RealmsSaid = true
 		r.realms(at, n)
 		return
 	}
@@ -149,7 +150,7 @@ func (r *yamlReader) entry(key string, at place, n ast.Node) {
 		return
 	}
 	if key == rolesKey {
-		r.roles(at, n)
+		r.p.config.Roles, r.p.rolesAt = r.roles(at, n)
 		return
 	}
 	if strings.HasPrefix(key, ownPrefix) {

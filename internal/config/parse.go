@@ -358,6 +358,7 @@ func (p *parser) rules() {
 	c := &p.config
 	p.listenRules()
 	p.clusterRules()
+	p.assignRealmRoles()
 	p.roleRules()
 	p.closeRoles()
 	p.operateRules()

@@ -93,6 +93,7 @@ type parser struct {
 	userAt           []place // where each user is
 	usersWrong       bool    // some were not taken
 	realmLimits      map[string]SessionLimits
+	realmRoles       []*realmRoles
 
 	parts       []part            // what stands in the file alone
 	secrets     map[ast.Node]bool // the values among them that nobody is to see
@@ -102,6 +103,7 @@ type parser struct {
 func newParser(e env) *parser {
 	return &parser{
 		env: e, at: map[string][]place{}, said: map[string][]string{}, realmLimits: map[string]SessionLimits{},
+		rolesAt: map[string]place{},
 		secrets: map[ast.Node]bool{}, secretsFrom: map[string]bool{},
 	}
 }

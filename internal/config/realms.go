@@ -13,7 +13,7 @@ import (
 // beside the option realm.
 const realmsKey = "realms"
 
-var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "limits"}
+var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "limits", "roles"}
 
 // Template says whether the realm is a template of realms.
 func (r *Realm) Template() bool { return wamp.IsRealmTemplate(r.Name) }
@@ -54,6 +54,7 @@ func (r *yamlReader) realms(at place, n ast.Node) {
 func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 	flags := ""
 	var limits SessionLimits
+	var roles *realmRoles
 	known := realmKeys
 	if value != "" {
 		known = known[1:]
@@ -67,6 +68,10 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 			r.p.fail(kat, "unknown realm key %s%s", cut(k), instead(k, known))
 		case k == "limits":
 			limits = r.limits(it.Value())
+		case k == rolesKey && roles != nil:
+			r.p.fail(kat, "roles is specified twice in this realm: merge them")
+		case k == rolesKey:
+			roles = r.realmRoles(kat, it.Value())
 		case !ok:
 			r.p.fail(kat, "%s takes one value, not a list or a mapping", k)
 		case k == "name":
@@ -102,6 +107,9 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 		}
 	}
 	r.p.realmLimits[value] = limits
+	if roles != nil {
+		roles.realm, r.p.realmRoles = value, append(r.p.realmRoles, roles)
+	}
 	r.addRealm(value, at, flags)
 }
 
@@ -148,8 +156,4 @@ func (p *parser) realmRules() {
 }
 
 // serves says whether there is such a realm, or template, or a template that makes one.
-func (p *parser) serves(name string) bool {
-	return slices.ContainsFunc(p.config.Realms, func(r Realm) bool {
-		return r.Name == name || r.Template() && wamp.RealmFits(r.Name, name)
-	})
-}
+func (p *parser) serves(name string) bool { return p.config.realmFor(name) != nil }

@@ -58,6 +58,7 @@ func (c *Config) MayBecome(now *Config) error {
 				"under roles, as %s: [%s] if it may do everything", cut(name), cut(name), everything)
 		}
 	}
+	c.realmsMayBecome(now, fail)
 	if len(problems) == 0 {
 		return nil
 	}

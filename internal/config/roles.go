@@ -42,14 +42,14 @@ var (
 	discloseFor    = []auth.Action{auth.Call, auth.Publish}
 )
 
-// roles reads the mapping of roles to their rules.
-func (r *yamlReader) roles(at place, n ast.Node) {
+// roles reads a mapping of roles to their rules, and returns the roles and their places by name.
+func (r *yamlReader) roles(at place, n ast.Node) (roles []Role, places map[string]place) {
+	places = map[string]place{}
 	m, ok := n.(ast.MapNode)
 	if !ok {
 		r.p.fail(at, "roles takes a mapping from role names to lists of rules: NAME: [{uri: URI, allow: [call]}]")
-		return
+		return nil, places
 	}
-	r.p.rolesAt = map[string]place{}
 	for it := m.MapRange(); it.Next(); {
 		name, at := r.key(it.KeyValue())
 		if name = trim(name); name == "" {
@@ -58,16 +58,17 @@ func (r *yamlReader) roles(at place, n ast.Node) {
 			}
 			continue
 		}
-		if first, twice := r.p.rolesAt[name]; twice {
+		if first, twice := places[name]; twice {
 			r.p.fail(at, "roles.%s is specified twice, first on line %d", name, first.line)
 			continue
 		}
-		r.p.rolesAt[name] = at
-		r.role(name, at, it.Value())
+		places[name] = at
+		roles = append(roles, r.role(name, at, it.Value()))
 	}
+	return roles, places
 }
 
-func (r *yamlReader) role(name string, at place, n ast.Node) {
+func (r *yamlReader) role(name string, at place, n ast.Node) Role {
 	role := Role{Name: name}
 	if _, ok := n.(ast.MapNode); ok {
 		r.keys(n, "a role", roleKeys, func(k string, at place, v ast.Node) {
@@ -85,7 +86,7 @@ func (r *yamlReader) role(name string, at place, n ast.Node) {
 	} else {
 		role.Rules = r.rules(name, at, n)
 	}
-	r.p.config.Roles = append(r.p.config.Roles, role)
+	return role
 }
 
 func (r *yamlReader) trust(at place, n ast.Node) *uint32 {

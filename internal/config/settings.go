@@ -66,7 +66,7 @@ func (p *parser) settings() string {
 	b.WriteString(realmsKey + ":\n")
 	for i := range p.config.Realms {
 		r := &p.config.Realms[i]
-		b.WriteString("  " + yamlText(r.Name) + ": " + r.settings() + "\n")
+		b.WriteString("  " + yamlText(r.Name) + ": " + p.realmSettings(r) + "\n")
 	}
 	for _, part := range p.parts {
 		p.write(&b, "", part.key, part.node)
@@ -109,8 +109,8 @@ func (p *parser) inForce(o *option) string {
 	return "[" + strings.Join(texts, ", ") + "]"
 }
 
-// settings are what is said of the realm.
-func (r *Realm) settings() string {
+// realmSettings returns the options and roles of a realm in one line.
+func (p *parser) realmSettings(r *Realm) string {
 	var keys []string
 	for _, k := range []struct {
 		key, value string
@@ -123,6 +123,9 @@ func (r *Realm) settings() string {
 		if k.said {
 			keys = append(keys, k.key+": "+k.value)
 		}
+	}
+	if x := p.rolesOf(r.Name); x != nil {
+		keys = append(keys, rolesKey+": "+p.inline(x.node))
 	}
 	return "{" + strings.Join(keys, ", ") + "}"
 }

@@ -19,7 +19,7 @@ func check(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	if _, err := route.NewRealmsOf(configs, templates, 0); err != nil {
+	if err := route.Validate(configs, templates, cfg.Limits.RealmsOnDemand); err != nil {
 		return err
 	}
 	return new(web).check(cfg)

@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -33,27 +34,26 @@ func (n *Node) makeRealms() (*route.Realms, error) {
 		return nil, err
 	}
 	k.tokens.take(n, k.issuers)
-	onDemand := 0
-	if len(templates) > 0 {
-		onDemand = n.cfg.Limits.RealmsOnDemand
-	}
-	return route.NewRealmsOf(configs, templates, onDemand)
+	n.realmsInForce.Store(new(n.cfg.Realms))
+	return route.NewRealmsOf(configs, templates, n.cfg.Limits.RealmsOnDemand)
 }
 
-// Reload takes users, authenticators, tokens, roles, plugins, certificates and cluster keys from another configuration,
-// and nothing else of it. It returns when the sessions and grants that it no longer allows have ended. After an error
-// nothing has changed. One goroutine at a time may call it.
+// Reload takes realms, histories, users, authenticators, tokens, roles, plugins, certificates and cluster keys from another
+// configuration, and nothing else of it. It returns when the sessions and grants that it no longer allows have ended.
+// After an error nothing has changed. One goroutine at a time may call it.
 func (n *Node) Reload(cfg *config.Config) error {
 	defer n.reloading()()
 	now := *cfg
-	// which realms there are is settled when the node starts: each of them gets the users of now
-	now.Realms = n.cfg.Realms
+	now.Realms = cfg.RealmsAfterReload(n.Realms())
 	k, err := n.keysFor(&now)
 	if err != nil {
 		return err
 	}
 	configs, templates, err := k.realms(&now)
 	if err != nil {
+		return err
+	}
+	if err := route.Validate(configs, templates, n.cfg.Limits.RealmsOnDemand); err != nil {
 		return err
 	}
 	plugins, err := n.loadPlugins(cfg.Plugins)
@@ -67,7 +67,9 @@ func (n *Node) Reload(cfg *config.Config) error {
 	n.seatPlugins(plugins)
 	n.realms.Guard(configs, templates)
 	n.reviewSessions()
-	n.realms.Reload(configs, templates, principalsOf(&now))
+	principals := principalsOf(&now)
+	n.home.wait(func() { n.cluster.ReloadRealms(configs, templates, principals) })
+	n.realmsInForce.Store(&now.Realms)
 	n.reviewSessions()
 	k.tokens.take(n, k.issuers)
 	n.web.renew()
@@ -78,6 +80,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 		n.links.certificates.Set(cfg.LinkTLS)
 	}
 	inForce := n.cfg
+	inForce.Realms, inForce.Histories = now.Realms, now.Histories
 	inForce.Users, inForce.Authenticators, inForce.Roles = cfg.Users, cfg.Authenticators, cfg.Roles
 	inForce.JWT, inForce.UnlistedRoles, inForce.Anonymous, inForce.Plugins = cfg.JWT, cfg.UnlistedRoles, cfg.Anonymous, cfg.Plugins
 	n.settings.Store(new(inForce.Shared(n.cfg.Identity)))
@@ -85,6 +88,9 @@ func (n *Node) Reload(cfg *config.Config) error {
 	n.monitor.Reloaded(telemetry.Certificates(cfg.TLS, cfg.LinkTLS))
 	return nil
 }
+
+// Realms returns the configuration of the realms that are in force. The caller must not modify it.
+func (n *Node) Realms() []config.Realm { return *n.realmsInForce.Load() }
 
 // ReloadFailed raises an alarm until the next successful Reload.
 func (n *Node) ReloadFailed(err error) { n.monitor.ReloadFailed(err) }
@@ -142,13 +148,15 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 	if err != nil {
 		return nil, nil, err
 	}
-	roles, err := rolesOf(cfg)
+	roles, err := rolesOf(cfg.Roles, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, r := range cfg.Realms {
 		realm := realmConfig(r)
-		realm.Roles = roles
+		if realm.Roles, err = rolesOf(r.Roles, roles); err != nil {
+			return nil, nil, fmt.Errorf("realm %s: %w", r.Name, err)
+		}
 		realm.Histories = historiesOf(cfg, r.Name)
 		c := auth.RealmConfig{
 			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Users: users, Key: k.users,
@@ -238,11 +246,12 @@ func principalsOf(cfg *config.Config) *route.Principals {
 	return who
 }
 
-// rolesOf are those of which anything is said, the same in all realms.
-func rolesOf(cfg *config.Config) (map[string]*route.RoleConfig, error) {
+// rolesOf returns the global roles if global is nil, and otherwise those of a realm that lists these roles.
+func rolesOf(roles []config.Role, global map[string]*route.RoleConfig) (map[string]*route.RoleConfig, error) {
 	out := map[string]*route.RoleConfig{}
-	for _, r := range cfg.Roles {
-		c := &route.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust}
+	maps.Copy(out, global)
+	for _, r := range roles {
+		c := &route.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust, OfRealm: global != nil}
 		if r.Rules != nil {
 			var err error
 			if c.Rules, err = auth.NewRules(r.Rules); err != nil {

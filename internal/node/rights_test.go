@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -192,27 +191,6 @@ func TestStrangersDoNotDecideAfterAReload(t *testing.T) {
 	}
 	if login(t, n, "realm1", wamp.JSON, &auth.Proof{AuthID: "friend", Method: auth.MethodTicket, Secret: "x"}) == nil {
 		t.Error("a friend of the stranger got in")
-	}
-}
-
-// Which realms there are changes at the next start: until then all those of before are there, for the users of now, and no others.
-func TestRealmsStayWhileTheNodeRuns(t *testing.T) {
-	t.Parallel()
-	file := configFile(t, "realms: {realm1: {}, two: {}, \"a.*\": {}}\nusers: [{authid: joe, role: r, ticket: t1}]\n")
-	n := runCluster(t, 1, "--config", file)[0]
-	if err := reload(t, n, file, "realms: {realm1: {}, \"b.*\": {}}\nusers: [{authid: zoe, role: r, ticket: t1}]\n"); err != nil {
-		t.Fatal(err)
-	}
-	for realm, want := range map[string][2]string{ // for joe, who is gone, and for zoe
-		"realm1": {wamp.ErrAuthenticationDenied, ""}, "two": {wamp.ErrAuthenticationDenied, ""}, "a.x": {wamp.ErrAuthenticationDenied, ""},
-		"b.x": {wamp.ErrNoSuchRealm, wamp.ErrNoSuchRealm},
-	} {
-		for i, who := range []string{"joe", "zoe"} {
-			err := login(t, n, realm, wamp.JSON, &auth.Proof{AuthID: who, Method: auth.MethodTicket, Secret: "t1"})
-			if a := new(wampclient.AbortError); want[i] == "" && err != nil || want[i] != "" && (!errors.As(err, &a) || a.Reason != want[i]) {
-				t.Errorf("%s joins %s: %v, not %q", who, realm, err, want[i])
-			}
-		}
 	}
 }
 

@@ -117,11 +117,12 @@ func (n *Node) newBridge() *bridge.Bridge {
 
 // likeCrossbar says whether clients of a realm were written for crossbar.
 func (n *Node) likeCrossbar(realm string) bool {
-	i := slices.IndexFunc(n.cfg.Realms, func(r config.Realm) bool { return r.Name == realm })
+	realms := n.Realms()
+	i := slices.IndexFunc(realms, func(r config.Realm) bool { return r.Name == realm })
 	if i < 0 {
-		i = slices.IndexFunc(n.cfg.Realms, func(r config.Realm) bool { return wamp.RealmFits(r.Name, realm) })
+		i = slices.IndexFunc(realms, func(r config.Realm) bool { return wamp.RealmFits(r.Name, realm) })
 	}
-	return i >= 0 && n.cfg.Realms[i].Like == config.LikeCrossbar
+	return i >= 0 && realms[i].Like == config.LikeCrossbar
 }
 
 func (n *Node) countLargeBody() { n.oversized.bodies.Add(1) }

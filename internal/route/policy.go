@@ -8,15 +8,16 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// access holds a realm's authentication settings and roles. It is immutable; Reload replaces it.
+// access holds a realm's authentication settings, roles and histories. It is immutable; Reload replaces it.
 type access struct {
 	auth         *auth.Realm
 	roles        map[string]*Role
+	histories    []HistoryConfig
 	unrestricted Role // for role names that are not configured
 }
 
 func newAccess(c *RealmConfig) *access {
-	r := &access{auth: c.Auth, roles: make(map[string]*Role, len(c.Roles))}
+	r := &access{auth: c.Auth, histories: c.Histories, roles: make(map[string]*Role, len(c.Roles))}
 	if r.auth == nil {
 		r.auth, _ = auth.NewRealm(auth.RealmConfig{Name: c.Name, Anonymous: true})
 	}
@@ -38,8 +39,14 @@ func (r *Realm) Role(name string) *Role {
 	return &a.unrestricted
 }
 
+// RoleNames returns the sorted names of the configured roles.
+func (r *Realm) RoleNames() []string { return slices.Sorted(maps.Keys(r.access.Load().roles)) }
+
 // DefaultRole returns the role without rules that applies to role names that are not configured.
 func (r *Realm) DefaultRole() *Role { return &r.access.Load().unrestricted }
+
+// Histories returns the realm's histories as of the last reload. The caller must not modify them.
+func (r *Realm) Histories() []HistoryConfig { return r.access.Load().histories }
 
 // AuthSource specifies what established a session's identity.
 type AuthSource uint8
@@ -68,6 +75,7 @@ type Policy struct {
 	configs    map[string]*RealmConfig
 	templates  []RealmTemplate
 	guarded    map[guarded]bool
+	next       *Policy // set between Guard and Reload
 }
 
 // guarded names an authenticator or authorizer procedure. An empty realm means the realm of the session concerned.
@@ -140,41 +148,5 @@ func (p *Policy) mayJoin(u *auth.User, realm string) bool {
 	return p.configs[realm] == nil && t != nil && slices.Contains(u.Realms, t.Pattern)
 }
 
-// apply replaces a realm's access rules. A realm that is no longer configured keeps its current ones.
-func (p *Policy) apply(r *Realm) {
-	c := p.configs[r.Name]
-	if c == nil {
-		c = p.fromTemplate(r.Name)
-	}
-	if c != nil {
-		r.access.Store(newAccess(c))
-	}
-}
-
 // Policy returns the current policy.
 func (r *Realms) Policy() *Policy { return r.policy.Load() }
-
-// Guard adds the authenticators and authorizers of a new configuration to the guarded procedures. Before Reload, the caller
-// must let every worker review its sessions, so that no unauthorized callee is left. Calls must not overlap.
-func (r *Realms) Guard(configs []RealmConfig, templates []RealmTemplate) {
-	now, next := *r.policy.Load(), newPolicy(configs, templates)
-	maps.Copy(next.guarded, now.guarded)
-	now.guarded = next.guarded
-	r.policy.Store(&now)
-}
-
-// Reload applies Auth, AuthFor and Roles of the configs and templates. The caller must then notify every worker, which ends
-// the sessions that principals or their realm no longer allow. Calls must not overlap.
-func (r *Realms) Reload(configs []RealmConfig, templates []RealmTemplate, principals *Principals) {
-	p := newPolicy(configs, templates)
-	if p.principals = principals; principals != nil {
-		p.users = make(map[string]*auth.User, len(principals.Users))
-		for i := range principals.Users {
-			p.users[principals.Users[i].AuthID] = &principals.Users[i]
-		}
-	}
-	r.policy.Store(p)
-	for _, x := range r.All() {
-		p.apply(x)
-	}
-}

@@ -6,8 +6,8 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// A templated realm that is opened during a reload gets the new settings. A realm that is no longer configured keeps
-// its old ones.
+// A templated realm that is opened during a reload gets the new settings. A realm that is no longer configured admits
+// no session, even if the client's HELLO preceded the reload.
 func TestReload(t *testing.T) {
 	closed, err := auth.NewRealm(auth.RealmConfig{Name: "closed", Users: []auth.User{{AuthID: "a", Role: "r", Ticket: "t"}}})
 	if err != nil {
@@ -19,14 +19,14 @@ func TestReload(t *testing.T) {
 	}
 	early, candidate := r.Open("t.early"), r.Find([]byte("t.late"))
 	r.Reload([]RealmConfig{{Name: "one", Auth: closed}}, []RealmTemplate{{Pattern: "t.*", RealmConfig: RealmConfig{Auth: closed}}}, nil)
-	late := r.Enter(candidate)
+	late, _ := r.Enter(candidate)
 	for _, x := range []*Realm{r.Get("one"), early, late, r.Open("t.new")} {
 		if x.CurrentAuth() != closed {
 			t.Errorf("%s has the old settings", x.Name)
 		}
 	}
-	if r.Get("two").CurrentAuth() == closed {
-		t.Error("a realm got another realm's settings")
+	if entered, _ := r.Enter(r.Get("two")); entered != nil || r.Find([]byte("two")) != nil {
+		t.Error("a removed realm admits sessions")
 	}
 }
 
@@ -40,7 +40,7 @@ func TestEnterFreedRealm(t *testing.T) {
 	if len(r.Free([]*Realm{old})) != 1 {
 		t.Fatal("an unused realm was not freed")
 	}
-	entered := r.Enter(old)
+	entered, _ := r.Enter(old)
 	if entered == nil || entered == old || entered != r.Get("t.a") {
 		t.Fatal("the session is not in the open realm")
 	}

@@ -26,7 +26,8 @@ const (
 	Standby                       // the callee gets calls again when the winner is gone
 )
 
-// RealmConfig is the configuration of a realm. Realms.Reload changes only Auth and Roles.
+// RealmConfig is the configuration of a realm. While the realm is served, Realms.Reload changes only Auth,
+// Roles and Histories.
 type RealmConfig struct {
 	Name string
 	// Strict enforces the specification where the default is lenient: request ids must be sequential (PVI-10), and
@@ -93,20 +94,22 @@ func (c *Cell) Store(s *Snapshot) { c.p.Store(s) }
 // Realm is the state of one realm that a node's workers and tables share.
 type Realm struct {
 	RealmConfig
+	Name      string // unlike RealmConfig, it may be read while the realm is not served
 	Cell      Cell
 	retained  atomic.Pointer[broker.Retained]
 	Index     int // in Realms.All; see Opened
 	access    atomic.Pointer[access]
 	createdBy *Policy // the source of its first access rules
 
-	sessions   atomic.Int64 // open on this node
-	tableBytes atomic.Int64 // its share of Realms.Tables
-	pins       atomic.Int64 // see Pin
-	templated  bool
+	sessions   atomic.Int64  // open on this node
+	tableBytes atomic.Int64  // its share of Realms.Tables
+	pins       atomic.Int64  // see Pin
+	state      atomic.Uint32 // a realmState
 }
 
-func newRealm(c RealmConfig, p *Policy) *Realm {
-	r := &Realm{RealmConfig: c, Index: notOpened, createdBy: p}
+func newRealm(c RealmConfig, state realmState, p *Policy) *Realm {
+	r := &Realm{RealmConfig: c, Name: c.Name, Index: notOpened, createdBy: p}
+	r.state.Store(uint32(state))
 	r.access.Store(newAccess(&c))
 	r.Cell.Store(&Snapshot{Broker: new(broker.Index), Dealer: new(dealer.Index)})
 	return r
@@ -126,9 +129,9 @@ func (r *Realm) SetRetained(e *broker.Retained) { r.retained.Store(e) }
 
 // History returns the configured history of a subscription, or nil.
 func (r *Realm) History(subscription uint64) *HistoryConfig {
-	index := r.Cell.Load().Broker
-	for i := range r.Histories {
-		h := &r.Histories[i]
+	index, histories := r.Cell.Load().Broker, r.Histories()
+	for i := range histories {
+		h := &histories[i]
 		if e := index.Get(broker.Key{Match: h.Match, Topic: h.Topic}); e != nil && e.ID == subscription {
 			return h
 		}

@@ -1,8 +1,6 @@
 package route
 
 import (
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -15,16 +13,16 @@ import (
 // maxRealms limits the realms of a node, because each worker has slices that are indexed by realm.
 const maxRealms = 1 << 16
 
-// Realms is the set of a node's realms. Configured realms are permanent. Templated realms are opened on demand and
-// freed when unused, and a new realm reuses the index of a freed one.
+// Realms is the set of a node's realms. Configured realms stay open. Templated and unserved realms (reload.go) are opened
+// on demand and freed when unused, and a new realm reuses the index of a freed one.
 type Realms struct {
 	// The memory budgets that all realms share.
 	Tables, Retained Budget
 
-	set        atomic.Pointer[realmSet]
-	policy     atomic.Pointer[Policy]
-	max        int // configured realms plus those that this node's clients may open
-	configured int
+	set          atomic.Pointer[realmSet]
+	policy       atomic.Pointer[Policy]
+	maxTemplated int                       // that this node's clients may open
+	counts       [realmStates]atomic.Int64 // of the open realms
 
 	matched []*broker.Entry // scratch space of WorkersFor
 }
@@ -35,30 +33,20 @@ func NewRealms(configs ...RealmConfig) (*Realms, error) { return NewRealmsOf(con
 // NewRealmsOf is like NewRealms, but clients can open up to maxTemplated more realms from the templates. The first
 // template that matches a name applies.
 func NewRealmsOf(configs []RealmConfig, templates []RealmTemplate, maxTemplated int) (*Realms, error) {
-	r := &Realms{max: len(configs) + maxTemplated, configured: len(configs)}
-	if len(configs)+len(templates) == 0 {
-		return nil, errors.New("no realm is configured, so no client can join")
+	if err := Validate(configs, templates, maxTemplated); err != nil {
+		return nil, err
 	}
-	if r.max > maxRealms {
-		return nil, fmt.Errorf("%d realms exceed the limit of %d", r.max, maxRealms)
-	}
-	p := newPolicy(configs, templates)
-	r.policy.Store(p)
-	set := new(realmSet)
+	r, p, set := &Realms{maxTemplated: maxTemplated}, newPolicy(configs, templates), new(realmSet)
 	for _, c := range configs {
-		if !validName(c.Name) {
-			return nil, fmt.Errorf("realm %q is not a valid URI", c.Name)
-		}
-		if set.get([]byte(c.Name)) != nil {
-			return nil, fmt.Errorf("realm %q is defined twice", c.Name)
-		}
-		set.add(newRealm(c, p))
+		set.add(newRealm(c, configured, p))
 	}
+	r.counts[configured].Store(int64(len(configs)))
+	r.policy.Store(p)
 	r.set.Store(set)
-	return r, checkTemplates(templates)
+	return r, nil
 }
 
-// Get returns the realm with that name, or nil.
+// Get returns the open realm with that name, which may be unserved, or nil.
 func (r *Realms) Get(name string) *Realm { return r.set.Load().get(wamp.Octets(name)) }
 
 // All returns the realms by index, including freed ones. The caller must not modify the slice.
@@ -79,7 +67,7 @@ func (r *Realms) WorkersFor(frame []byte, count int) (broker.WorkerSet, error) {
 	}
 	in := r.set.Load().get(realm)
 	if in == nil {
-		return 0, nil // a realm that this node does not serve
+		return 0, nil // no node has subscribers in it
 	}
 	r.matched = in.Cell.Load().Broker.Match(topic, r.matched[:0])
 	var set broker.WorkerSet

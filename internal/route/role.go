@@ -13,6 +13,7 @@ type RoleConfig struct {
 	Authorizer *Authorizer // decides if no rule does; nil denies
 	Limits     SessionLimits
 	Trust      *uint32 // the trust level of its publications and calls, at most wire.TrustMax; nil: none
+	OfRealm    bool    // it is defined under its realm, not globally
 }
 
 // Authorizer is a WAMP procedure that authorizes actions. Its arguments are the session (a dict), the URI, the action's

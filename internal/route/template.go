@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
@@ -42,16 +43,17 @@ func checkTemplates(templates []RealmTemplate) error {
 	return nil
 }
 
-// Find returns the open realm with that name, a candidate that Enter can open, or nil.
+// Find returns the served realm with that name, a candidate that Enter can open, or nil.
 func (r *Realms) Find(name []byte) *Realm {
 	p := r.policy.Load()
-	if x := r.set.Load().get(name); x != nil && !x.Freed() || len(p.templates) == 0 {
+	if x := r.set.Load().get(name); x != nil && !x.Freed() {
+		if !x.Served() {
+			return nil
+		}
 		return x
 	}
-	if c := p.fromTemplate(string(name)); c != nil {
-		x := newRealm(*c, p)
-		x.templated = true
-		return x
+	if c, state := p.configOf(string(name)); c != nil {
+		return newRealm(*c, state, p)
 	}
 	return nil
 }
@@ -81,64 +83,93 @@ func (p *Policy) template(name string) *RealmTemplate {
 }
 
 // Enter returns the pinned realm for a session that has authenticated, and opens it if necessary. x is the result of Find
-// at HELLO. Enter returns nil if there are too many realms.
-func (r *Realms) Enter(x *Realm) *Realm {
+// at HELLO. Enter returns nil if there are too many realms, which full reports, or if a reload has removed the realm.
+func (r *Realms) Enter(x *Realm) (_ *Realm, full bool) {
 	for x != nil {
-		if x = r.admit(x, r.max); x == nil || x.Pin() {
-			break
+		switch x = r.admit(x, r.maxTemplated); {
+		case x == nil:
+			return nil, true
+		case !x.Served():
+			return nil, false
+		case x.Pin():
+			return x, false
 		}
 		x = r.Find(wamp.Octets(x.Name)) // it was freed in the meantime
 	}
-	return x
+	return nil, false
 }
 
-// admit opens a candidate, unless a realm with its name is open. It returns nil if limit realms are open.
+// admit opens a candidate, unless a realm with its name is open. It returns nil if the node has no capacity for it, or if it
+// is templated and limit such realms are open.
 func (r *Realms) admit(x *Realm, limit int) *Realm {
 	if x.Index != notOpened {
 		return x
 	}
-	for {
+	for state := x.currentState(); ; {
 		set := r.set.Load()
 		if open := set.get(wamp.Octets(x.Name)); open != nil && !open.Freed() {
 			return open
 		}
-		if len(set.list)-len(set.free) >= limit {
+		if len(set.list)-len(set.free) >= maxRealms || state == templated && r.templatedIn(set) >= limit {
 			return nil
 		}
 		if r.set.CompareAndSwap(set, set.with(x)) {
-			// A concurrent Reload may have missed this realm.
+			r.counts[state].Add(1)
+			// A concurrent reload may have missed this realm.
 			if p := r.policy.Load(); p != x.createdBy {
-				p.apply(x)
+				r.apply(p, x)
 			}
 			return x
 		}
 	}
 }
 
-// Open returns the realm with that name, opened if a template matches, or nil. It is for state that some node has
-// accepted, so limits.realms does not apply: a realm that is opened later would lack that state.
+// Open returns the realm with that name, served or not, and opens it if necessary. It is for state that some node has
+// accepted, so limits.realms does not apply: a realm that is opened later would lack that state. Open returns nil if the
+// name is invalid or the node has maxRealms. Only the cluster loop may call it.
 func (r *Realms) Open(name string) *Realm {
-	x := r.Find(wamp.Octets(name))
-	if x == nil {
+	if x := r.Get(name); x != nil && !x.Freed() {
+		return x
+	}
+	if !validName(name) {
 		return nil
 	}
-	return r.admit(x, maxRealms)
+	name = strings.Clone(name) // it may be part of a large element
+	p := r.policy.Load()
+	c, state := p.configOf(name)
+	if c == nil {
+		c = &RealmConfig{Name: name}
+	}
+	return r.admit(newRealm(*c, state, p), maxRealms)
 }
 
 // Templated returns how many templated realms are open, and how many the clients of this node may open.
 func (r *Realms) Templated() (open, limit int) {
-	set := r.set.Load()
-	return len(set.list) - len(set.free) - r.configured, r.max - r.configured
+	if len(r.policy.Load().templates) > 0 {
+		limit = r.maxTemplated
+	}
+	return r.templatedIn(r.set.Load()), limit
 }
 
-// Free closes those of the realms that are still not pinned, and returns them. Only the cluster loop may call it, and it
-// must then notify every worker.
+// templatedIn counts by subtraction, so that the limit is exact when several workers open realms at once.
+func (r *Realms) templatedIn(set *realmSet) int {
+	return len(set.list) - len(set.free) - int(r.counts[configured].Load()+r.counts[unserved].Load())
+}
+
+// Free closes those of the realms that are still not pinned, and returns them. It closes none during a reload. Only the
+// cluster loop may call it, and it must then notify every worker.
 func (r *Realms) Free(unused []*Realm) []*Realm {
+	if r.policy.Load().next != nil {
+		return nil
+	}
 	unused = slices.DeleteFunc(unused, func(x *Realm) bool { return !x.pins.CompareAndSwap(0, freed) })
 	for len(unused) > 0 {
 		if set := r.set.Load(); r.set.CompareAndSwap(set, set.without(unused)) {
 			break
 		}
+	}
+	for _, x := range unused {
+		r.counts[x.currentState()].Add(-1)
 	}
 	return unused
 }
@@ -146,15 +177,12 @@ func (r *Realms) Free(unused []*Realm) []*Realm {
 // Opened reports whether the realm has an index, which a candidate from Find does not.
 func (r *Realm) Opened() bool { return r.Index != notOpened }
 
-// Templated reports whether the realm was created from a template.
-func (r *Realm) Templated() bool { return r.templated }
-
 // Freed reports whether the realm is closed. It stays in Realms.All until another realm takes its index.
 func (r *Realm) Freed() bool { return r.pins.Load() == freed }
 
-// Unused reports whether the realm is a templated one without pins, table elements and retained events.
+// Unused reports whether the realm is a templated or unserved one without pins, table elements and retained events.
 func (r *Realm) Unused() bool {
-	return r.templated && r.pins.Load() == 0 && r.tableBytes.Load() == 0 && r.Retained().Len() == 0
+	return r.currentState() != configured && r.pins.Load() == 0 && r.tableBytes.Load() == 0 && r.Retained().Len() == 0
 }
 
 // Pin prevents the realm from being freed, and returns false if it already is. Workers pin a realm while they have state

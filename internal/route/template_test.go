@@ -31,7 +31,7 @@ func TestRealmsAreOpenedOnce(t *testing.T) {
 	for w := range workers {
 		all.Go(func() {
 			for i := range names {
-				opened[w][i] = realms.Enter(realms.Find(fmt.Append(nil, "t.", i)))
+				opened[w][i], _ = realms.Enter(realms.Find(fmt.Append(nil, "t.", i)))
 			}
 		})
 	}

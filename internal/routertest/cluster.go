@@ -613,11 +613,16 @@ func (c *Cluster) Say(conn *Client, msgs ...string) {
 	c.Settle()
 }
 
-// Reload changes the rights as a node does.
+// Reload changes these realms as a node does. The other test realms stay.
 func (n *Node) Reload(configs []route.RealmConfig) {
-	n.Realms.Guard(configs, nil)
+	for _, r := range testRealms {
+		if !slices.ContainsFunc(configs, func(c route.RealmConfig) bool { return c.Name == r.Name }) {
+			configs = append(slices.Clip(configs), r)
+		}
+	}
+	n.Realms.Guard(configs, testTemplates)
 	n.Feed(0, worker.Input{Kind: worker.InReloaded})
-	n.Realms.Reload(configs, nil, nil)
+	n.Realms.Reload(configs, testTemplates, nil)
 	n.Feed(0, worker.Input{Kind: worker.InReloaded})
 	n.Cluster.Settle()
 }

@@ -117,7 +117,7 @@ func NewDirectory(c DirectoryConfig) *Directory {
 	return d
 }
 
-// realm is the realm of that name, which is opened if a template fits; nil where it is not served here.
+// realm is the realm of that name, opened if necessary; see route.Realms.Open.
 func (d *Directory) realm(name string) *route.Realm {
 	r := d.realms.Open(name)
 	if r != nil && r.Index >= len(d.list) {
@@ -305,7 +305,10 @@ func (d *Directory) RemoteAdd(node route.NodeSlot, element string) error {
 	r := d.realm(e.Realm)
 	if r == nil || e.Kind != wire.Session && e.Kind != wire.Testament && e.Kind != wire.Client || node == 0 {
 		d.unknown++
-		return nil // a realm that this node does not serve
+		return nil
+	}
+	if !r.Served() {
+		d.unknown++
 	}
 	switch e.Kind {
 	case wire.Testament:
@@ -420,10 +423,12 @@ func (d *Directory) leaveAll(node route.NodeSlot, over func(*record) bool) {
 // counts says whether a session is to be seen by others.
 func (x *record) counts() bool { return x.state != joining && x.state != joiningLeft }
 
-// Len is the number of sessions that are known, in all realms.
+// Len is the number of sessions that are known, in all served realms.
 func (d *Directory) Len() (n int) {
 	for i := range d.list {
-		n += d.list[i].all.n
+		if d.realms.At(i).Served() {
+			n += d.list[i].all.n
+		}
 	}
 	return n
 }

@@ -3,6 +3,7 @@ package tables
 import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
@@ -60,7 +61,36 @@ func (x *Explainer) Explain(q *route.Query, holders []route.Holders) route.Respo
 	return q.Return([]any{codec.Dict{
 		{Key: "uri", Value: q.URI}, {Key: "realm", Value: q.Realm}, {Key: "node", Value: x.Node(0).Name},
 		{Key: "publication", Value: subscriptions}, {Key: "call", Value: call}, {Key: "nodes", Value: nodes},
+		{Key: "roles", Value: explainRoles(r, q.URI)},
 	}}, nil)
+}
+
+// explainRoles lists what each configured role of the realm may do with a URI, and where the role is defined.
+func explainRoles(r *route.Realm, uri string) []any {
+	roles := []any{}
+	for _, name := range r.RoleNames() {
+		role, allowed, asked := r.Role(name), []any{}, []any{}
+		for a, action := range auth.ActionNames {
+			v := auth.Verdict{Silent: true}
+			if role.Rules != nil {
+				v = role.Rules.Decide(auth.Action(a), wamp.Exact, uri)
+			}
+			switch {
+			case v.Allowed || !role.Restricted() && (auth.Action(a) != auth.Call || !auth.Ends(uri)):
+				allowed = append(allowed, action)
+			case v.Silent && role.Authorizer != nil:
+				asked = append(asked, action)
+			}
+		}
+		scope := "global"
+		if role.OfRealm {
+			scope = "realm"
+		}
+		roles = append(roles, codec.Dict{
+			{Key: "role", Value: name}, {Key: "scope", Value: scope}, {Key: "allow", Value: allowed}, {Key: "authorizer", Value: asked},
+		})
+	}
+	return roles
 }
 
 // subscription says who gets a publication through one subscription. Of other nodes it only knows that they

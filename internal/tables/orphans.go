@@ -39,12 +39,42 @@ func (t *Retention) drop(k *keeping, node route.NodeSlot, now int64, left bool) 
 func (t *Retention) orphan(k *keeping, now int64, left bool) {
 	k.orphan, k.left = max(now, 1), left
 	switch {
-	case left && !k.hurries:
-		k.hurries = true
-		t.urgent = append(t.urgent, k)
-	case !left && !k.waits:
+	case left || !k.realm.Served():
+		t.hurry(k)
+	case !k.waits:
 		t.wait(k, now)
 	}
+}
+
+func (t *Retention) hurry(k *keeping) {
+	if !k.hurries {
+		k.hurries = true
+		t.urgent = append(t.urgent, k)
+	}
+}
+
+// ReleaseUnserved lets the following Ticks release the events of the realms that a reload has removed.
+func (t *Retention) ReleaseUnserved() {
+	for _, k := range t.all {
+		if !k.realm.Served() {
+			t.hurry(k)
+		}
+	}
+}
+
+// release stops carrying an event of an unserved realm, and discards it unless another node carries it. So the nodes that
+// still serve the realm take its events over, and the events disappear with the last such node.
+func (t *Retention) release(k *keeping, out []Effect) []Effect {
+	switch e := t.byItem[k.element]; {
+	case t.kept[e] != k: // it has been replaced
+	case k.nodes.Empty():
+		k.realm.SetRetained(k.realm.Retained().Without(e))
+		out = t.forget(e, out)
+	case k.own:
+		k.own = false
+		out = t.propose(false, k.element, out)
+	}
+	return out
 }
 
 func (t *Retention) wait(k *keeping, now int64) {
@@ -92,6 +122,11 @@ func (t *Retention) Tick(now int64, others []string, out []Effect) []Effect {
 		k := t.next(now)
 		if k == nil {
 			break
+		}
+		if !k.realm.Served() {
+			bytes += orphanCost + len(k.element)
+			out = t.release(k, out)
+			continue
 		}
 		if k.orphan == 0 { // it has a carrier again, or another event has taken its place
 			continue

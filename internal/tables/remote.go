@@ -87,9 +87,11 @@ func (t *Tables) parse(element string) (wire.Element, tableKey, error) {
 		return e, tableKey{}, err
 	}
 	k := tableKey{realm: -1, kind: e.Kind, match: e.Match, uri: e.URI}
-	if r := t.realm(e.Realm); r != nil {
+	r := t.realm(e.Realm)
+	if r != nil {
 		k.realm = r.Index
-	} else {
+	}
+	if r == nil || !r.Served() {
 		t.unknown++
 	}
 	return e, k, nil

@@ -77,6 +77,7 @@ type RetentionStats struct {
 
 // keeping is what is known of one event that counts.
 type keeping struct {
+	realm   *route.Realm
 	element string
 	id      uint64         // of the publication
 	at      int            // in all
@@ -138,11 +139,11 @@ func (t *Retention) RetainRequired(realm string, publication []byte, clock uint6
 }
 
 // open returns the realm and the event of a local element. The event is nil, and counted as refused, if either
-// is invalid.
+// is invalid or the realm is no longer served.
 func (t *Retention) open(x *wire.Element) (*route.Realm, *broker.RetainedEvent) {
 	r := t.config.Realms.Open(x.Realm)
 	e, err := retainedEvent(x)
-	if r == nil || err != nil {
+	if r == nil || !r.Served() || err != nil {
 		t.stats.Refused++
 		return nil, nil
 	}
@@ -237,7 +238,7 @@ func (t *Retention) put(r *route.Realm, e *broker.RetainedEvent, element string,
 		out = t.forget(old, out)
 	}
 	r.SetRetained(r.Retained().With(e))
-	k := &keeping{element: element, id: e.ID, at: len(t.all), since: t.now}
+	k := &keeping{realm: r, element: element, id: e.ID, at: len(t.all), since: t.now}
 	t.kept[e], t.all = k, append(t.all, k)
 	t.byItem[element] = e
 	t.stats.Events++
@@ -310,9 +311,11 @@ func (t *Retention) add(element string, out []Effect) ([]Effect, uint64, error) 
 	}
 	r := t.config.Realms.Open(x.Realm)
 	if r == nil {
-		return out, e.Clock, nil // a realm that this node does not serve
+		return out, e.Clock, nil
 	}
-	out = t.outrankRepeat(r, e, out)
+	if r.Served() {
+		out = t.outrankRepeat(r, e, out)
+	}
 	t.recent.note(e)
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && !e.Newer(old) {
 		return out, e.Clock, nil // its carrier is about to learn of it

@@ -185,7 +185,7 @@ func New(c Config) *Tables {
 	return t
 }
 
-// realm is the realm of that name, which is opened if a template fits; nil where it is not served here.
+// realm is the realm of that name, opened if necessary; see route.Realms.Open.
 func (t *Tables) realm(name string) *route.Realm {
 	r := t.realms.Open(name)
 	if r != nil && r.Index >= len(t.edit) {
@@ -212,8 +212,8 @@ func (t *Tables) Stamp(now int64) uint64 { return t.tick(now) }
 // Stamped says that another node has told of something with that reading of its clock.
 func (t *Tables) Stamped(node route.NodeSlot, clock uint64) { t.seen(node, clock) }
 
-// Unknown counts the elements of other nodes that could not be used: of a later version, broken, or of a
-// realm that this node does not serve.
+// Unknown counts the elements of other nodes that this node's clients cannot use: of a later version,
+// broken, or of a realm that this node does not serve.
 func (t *Tables) Unknown() uint64 { return t.unknown }
 
 // Collisions counts the ids that were taken when they were derived for another subscription or registration.

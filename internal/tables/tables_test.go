@@ -237,7 +237,7 @@ func TestElementsThatCannotBeUsed(t *testing.T) {
 	if a.Unknown() != 3 || a.edit[0].Dealer.Len() != 0 {
 		t.Errorf("%d unknown, %d procedures", a.Unknown(), a.edit[0].Dealer.Len())
 	}
-	if got := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "elsewhere", URI: "a"}); got[0].Err != wamp.ErrNoSuchRealm {
+	if got := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "not a realm", URI: "a"}); got[0].Err != wamp.ErrNoSuchRealm {
 		t.Errorf("answer %+v", got)
 	}
 }

@@ -141,7 +141,7 @@ const otherRealms = "all others"
 
 func (s *Sample) countRealms(c *admin.Counters) {
 	for i, r := range s.Realms {
-		if r.Freed() && i != worker.RealmsCounted {
+		if (r.Freed() || !r.Served()) && i != worker.RealmsCounted {
 			continue
 		}
 		if i <= worker.RealmsCounted {

@@ -169,7 +169,7 @@ const (
 	CloseGoodbyeAndOut = "wamp.close.goodbye_and_out"
 
 	// CloseKilled means that an operator or the meta API ended the session, that its token expired, or that a reload
-	// removed its user or changed the user's role.
+	// removed its realm or its user, or changed the user's role.
 	//
 	// Remedy: Read the message in GOODBYE. If the token expired, reconnect with a new one.
 	CloseKilled = "wamp.close.killed"

@@ -101,10 +101,7 @@ func (w *Worker) matchesOf(r *route.Realm, topic []byte) *matches {
 
 func (c *matchCache) admit(x *realmCache, topic []byte) *matches {
 	if c.size >= matchCacheMax {
-		c.size = 0
-		for i := range c.realms {
-			c.realms[i].topics = nil
-		}
+		c.clear()
 	}
 	if x.topics == nil {
 		x.topics = map[string]*matches{}
@@ -113,6 +110,13 @@ func (c *matchCache) admit(x *realmCache, topic []byte) *matches {
 	m := &matches{}
 	x.topics[string(topic)] = m
 	return m
+}
+
+func (c *matchCache) clear() {
+	c.size = 0
+	for i := range c.realms {
+		c.realms[i].topics = nil
+	}
 }
 
 // fingerprint is FNV-1a, never 0.

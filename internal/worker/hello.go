@@ -71,7 +71,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	}
 	realm := w.config.Realms.Find(m.URI)
 	if realm == nil {
-		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(string(m.URI))+" does not exist; check the name, which is case-sensitive")
+		w.refuseRealm(slot, string(m.URI))
 		return
 	}
 	if realm.Strict {
@@ -88,6 +88,15 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	w.authenticate(slot, realm, &h)
 }
 
+// refuseRealm aborts a login to a realm that this node does not serve.
+func (w *Worker) refuseRealm(slot uint32, name string) {
+	if w.config.Realms.Policy().ServesNext(name) {
+		w.abort(slot, wamp.ErrUnavailable, "realm "+wamp.Quoted(name)+" is being reloaded; try again")
+		return
+	}
+	w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(name)+" does not exist; check the name, which is case-sensitive")
+}
+
 // welcome opens the session. WELCOME is the first message of it (HND-02).
 func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *auth.Extra) {
 	realm, id, roles := x.realm, x.session, x.roles
@@ -95,9 +104,14 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}
 	delete(w.logins.channels, slot)
-	if realm = w.config.Realms.Enter(realm); realm == nil {
+	realm, full := w.config.Realms.Enter(realm)
+	if full {
 		w.stats.Limited[route.LimitRealms]++
 		w.abort(slot, wamp.ErrNoSuchRealm, "realm "+wamp.Quoted(x.realm.Name)+" cannot be created: this node has reached its realm limit (limits.realms)")
+		return
+	}
+	if realm == nil {
+		w.refuseRealm(slot, x.realm.Name)
 		return
 	}
 	role := realm.Role(p.AuthRole)

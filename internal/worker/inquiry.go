@@ -113,7 +113,7 @@ func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, time
 	w.slots.sessions[slot].asking = true
 	w.pause(slot)
 	w.stats.Inquiries++
-	if realm == nil || !realm.Opened() || full {
+	if realm == nil || !realm.Opened() || !realm.Served() || full {
 		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be called: its realm does not exist, or too many requests are waiting"}})
 		return x
 	}

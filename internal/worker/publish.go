@@ -167,6 +167,9 @@ func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
 	x := w.cache.current(realm)
 	to := w.cache.cached(x, f.URI)
 	if to == nil {
+		if !realm.Served() {
+			return
+		}
 		if !validURI(f.URI, wamp.Exact, realm.StrictURI) {
 			w.stats.BadFrames++
 			return

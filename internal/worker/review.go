@@ -60,6 +60,7 @@ func (w *Worker) Reviewing() bool { return w.review.running }
 // onReloaded drops the cached decisions and starts a review, or restarts the one in progress.
 func (w *Worker) onReloaded() {
 	w.authz.reset()
+	w.cache.clear() // a realm that was added again may accept other URIs
 	r := &w.review
 	r.generation++
 	if r.next = 0; !r.running {
@@ -133,6 +134,10 @@ func (w *Worker) refreshOpen(slot uint32) {
 // whyRevoked returns why a session could no longer log in with its identity, or "" if it could.
 func whyRevoked(p *route.Policy, s *session, origin auth.Origin) string {
 	switch {
+	case !s.realm.Served() && p.ServesNext(s.realm.Name):
+		return "the options of realm " + wamp.Quoted(s.realm.Name) + " have changed; join it again"
+	case !s.realm.Served():
+		return "realm " + wamp.Quoted(s.realm.Name) + " was removed from this node's configuration"
 	case !p.Allows(s.realm.Name, s.authID, s.authRole, s.vouched):
 		return "this user is no longer allowed in this realm, or its role has changed"
 	case s.realm.CurrentAuth().Accepts(origin):

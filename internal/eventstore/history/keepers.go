@@ -28,7 +28,7 @@ type Duty uint8
 const (
 	StartKeeping Duty = iota // subscribe and record
 	StopKeeping              // unsubscribe, but keep the events
-	DropEvents
+	DropEvents               // unsubscribe if necessary, and discard the events
 )
 
 // KeeperHost executes the decisions of Keepers. Histories are identified by their index.
@@ -47,14 +47,16 @@ type KeeperHost interface {
 type Keepers struct {
 	self  string
 	host  KeeperHost
-	all   []keeping
-	peers []string // sorted
-	known bool     // peers has been set
+	all   []*keeping
+	index map[string]int // by name
+	peers []string       // sorted
+	known bool           // peers has been set
 }
 
 // keeping is this node's state for one history.
 type keeping struct {
 	name      string
+	enabled   bool
 	keeps     bool
 	fetches   int // initial fetches in progress
 	refetchAt int64
@@ -63,11 +65,35 @@ type keeping struct {
 
 // NewKeepers returns the keepers of histories whose names are the same on all nodes.
 func NewKeepers(self string, names []string, host KeeperHost) *Keepers {
-	k := &Keepers{self: self, host: host}
+	k := &Keepers{self: self, host: host, index: map[string]int{}}
 	for _, name := range names {
-		k.all = append(k.all, keeping{name: name})
+		k.Enable(0, k.Index(name), true)
 	}
 	return k
+}
+
+// Index returns the index of a history, which never changes. A new name gets the next index, and is disabled.
+func (k *Keepers) Index(name string) int {
+	i, known := k.index[name]
+	if !known {
+		i = len(k.all)
+		k.index[name], k.all = i, append(k.all, &keeping{name: name})
+	}
+	return i
+}
+
+// Enable specifies whether a history is configured. Disabling it discards this node's events at once.
+func (k *Keepers) Enable(now int64, i int, on bool) {
+	h := k.all[i]
+	if h.enabled == on {
+		return
+	}
+	if h.enabled = on; !on {
+		h.keeps, h.refetchAt, h.dropAt = false, 0, 0
+		k.host.Assign(i, DropEvents)
+	} else if k.known {
+		k.decide(now, i, k.peers, false)
+	}
 }
 
 // Of returns the nodes that keep the history with this name.
@@ -78,7 +104,7 @@ func (k *Keepers) Keeps(history int) bool { return k.all[history].keeps }
 
 // Behind reports whether this node keeps a history whose earlier events it has yet to fetch.
 func (k *Keepers) Behind() bool {
-	return slices.ContainsFunc(k.all, func(h keeping) bool { return h.keeps && h.fetches > 0 })
+	return slices.ContainsFunc(k.all, func(h *keeping) bool { return h.keeps && h.fetches > 0 })
 }
 
 func (k *Keepers) choose(name string, peers []string) []string {
@@ -97,26 +123,31 @@ func (k *Keepers) SetPeers(now int64, peers []string) {
 	}
 	appeared := slices.ContainsFunc(peers, func(name string) bool { return !slices.Contains(k.peers, name) })
 	for i := range k.all {
-		h := &k.all[i]
-		keeps := slices.Contains(k.choose(h.name, peers), k.self)
-		starts := keeps && !h.keeps
-		switch {
-		case starts:
-			h.keeps, h.dropAt = true, 0
-			k.host.Assign(i, StartKeeping)
-		case !keeps && h.keeps:
-			h.keeps, h.refetchAt, h.dropAt = false, 0, now+dropAfter
-			k.host.Assign(i, StopKeeping)
-		}
-		if starts || keeps && appeared {
-			k.catchUp(now, i)
-		}
+		k.decide(now, i, peers, appeared)
 	}
 	k.known, k.peers = true, peers
 }
 
+// decide starts or stops keeping a history.
+func (k *Keepers) decide(now int64, i int, peers []string, appeared bool) {
+	h := k.all[i]
+	keeps := h.enabled && slices.Contains(k.choose(h.name, peers), k.self)
+	starts := keeps && !h.keeps
+	switch {
+	case starts:
+		h.keeps, h.dropAt = true, 0
+		k.host.Assign(i, StartKeeping)
+	case !keeps && h.keeps:
+		h.keeps, h.refetchAt, h.dropAt = false, 0, now+dropAfter
+		k.host.Assign(i, StopKeeping)
+	}
+	if starts || keeps && appeared {
+		k.catchUp(now, i)
+	}
+}
+
 func (k *Keepers) catchUp(now int64, i int) {
-	h := &k.all[i]
+	h := k.all[i]
 	h.refetchAt = now + refetchAfter
 	h.fetches++
 	k.host.Barrier(barrierTimeout, func() {
@@ -144,7 +175,7 @@ func (k *Keepers) TakeOver(from string, done func()) {
 // Tick handles the deadlines that have passed.
 func (k *Keepers) Tick(now int64) {
 	for i := range k.all {
-		h := &k.all[i]
+		h := k.all[i]
 		if machine.Due(h.refetchAt, now) {
 			h.refetchAt = 0
 			k.host.Fetch(i, "", func() {})

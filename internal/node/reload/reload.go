@@ -69,7 +69,7 @@ func (r *Reloader) follow(ctx context.Context, again <-chan os.Signal, looks <-c
 	}
 }
 
-// Reload takes users, roles, certificates and cluster keys from where the configuration comes from, and from
+// Reload takes realms, users, roles, certificates and cluster keys from where the configuration comes from, and from
 // the files that it names. It returns the changed keys that need a restart. The error has been logged.
 func (r *Reloader) Reload() (needRestart []string, err error) {
 	r.mu.Lock()
@@ -105,8 +105,10 @@ func (r *Reloader) reload(read Read) (needRestart []string, err error) {
 		return nil, err
 	}
 	r.cfg.Log.Info("reloaded users, roles, certificates and plugins",
-		"users", len(now.Users), "roles", len(now.Roles))
-	if needRestart = r.cfg.Started.ChangedForLater(&now); len(needRestart) > 0 {
+		"users", len(now.Users), "roles", len(now.Roles), "realms", len(now.Realms))
+	running := *r.cfg.Started
+	running.Realms = r.cfg.Node.Realms()
+	if needRestart = running.ChangedForLater(&now); len(needRestart) > 0 {
 		r.cfg.Log.Warn("other configuration changes require a restart", "keys", needRestart)
 	}
 	return needRestart, nil

@@ -1,0 +1,68 @@
+package config
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"kleeblatt/internal/auth"
+)
+
+// realmRoles is the value of realms.NAME.roles.
+type realmRoles struct {
+	realm string
+	roles []Role
+	at    map[string]place // by role
+	node  ast.Node
+}
+
+// realmRoles reads the roles of a realm. They are sorted, so that their order does not affect Shared.
+func (r *yamlReader) realmRoles(at place, n ast.Node) *realmRoles {
+	x := &realmRoles{node: n}
+	x.roles, x.at = r.roles(at, n)
+	slices.SortFunc(x.roles, func(a, b Role) int { return cmp.Compare(a.Name, b.Name) })
+	return x
+}
+
+// rolesOf returns the roles that the file has for a realm, or nil.
+func (p *parser) rolesOf(realm string) *realmRoles {
+	if i := slices.IndexFunc(p.realmRoles, func(x *realmRoles) bool { return x.realm == realm }); i >= 0 {
+		return p.realmRoles[i]
+	}
+	return nil
+}
+
+// assignRealmRoles gives the realms their roles. A role that only realms list becomes a global role that may do nothing,
+// because an unlisted one could do everything in the other realms. That also holds if a flag replaces the file's realms.
+func (p *parser) assignRealmRoles() {
+	c := &p.config
+	for _, x := range p.realmRoles {
+		if r := findRealm(c.Realms, x.realm); r != nil {
+			r.Roles = x.roles
+		}
+		for _, role := range x.roles {
+			at := x.at[role.Name]
+			if a := role.Authorizer; a != nil && a.Realm != "" && !p.serves(a.Realm) {
+				p.fail(at, "role %s uses an authorizer in realm %s, which this node does not serve", cut(role.Name), cut(a.Realm))
+			}
+			if c.role(role.Name) == nil {
+				c.Roles, p.rolesAt[role.Name] = append(c.Roles, Role{Name: role.Name, Rules: []auth.Rule{}}), at
+			}
+			if !role.ruled() && c.bounds(role.Name) {
+				p.warn(at, "role %s may do everything in realm %s, because its entry there has no rules and inherits none: "+
+					"add its rules", cut(role.Name), cut(x.realm))
+			}
+		}
+	}
+}
+
+// within returns the configuration as it applies to a realm, whose roles replace the global ones. r may be nil.
+func (c *Config) within(r *Realm) *Config {
+	if r == nil {
+		return c
+	}
+	in := *c
+	in.Roles = slices.Concat(r.Roles, c.Roles) // role returns the first match
+	return &in
+}

@@ -1,0 +1,157 @@
+package route
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+
+	"kleeblatt/internal/auth"
+)
+
+// A node tracks the replicated state of every realm that some node serves, even if it does not serve the realm itself.
+// It holds copies of its peers' elements in any case, and with this a reload only has to change whether clients may
+// join. So nodes can reload in any order, and a realm that is added later is complete at once.
+//
+//	            element of a peer                 Reload adds it
+//	(closed) ──────────────────────▶ unserved ─────────────────────▶ configured or templated
+//	         ◀──────────────────────          ◀─────────────────────
+//	          no node has state in it              Guard removes it
+
+// realmState specifies whether clients may join a realm, and why.
+type realmState uint32
+
+const (
+	unserved realmState = iota
+	configured
+	templated
+	realmStates
+)
+
+// Served reports whether clients may join the realm on this node. A worker may read the RealmConfig of a realm in which it
+// has no session only after Served has returned true.
+func (r *Realm) Served() bool { return r.currentState() != unserved }
+
+// Templated reports whether the realm is served because it matches a template.
+func (r *Realm) Templated() bool { return r.currentState() == templated }
+
+func (r *Realm) currentState() realmState { return realmState(r.state.Load()) }
+
+// setState changes the state of an open realm.
+func (r *Realms) setState(x *Realm, s realmState) {
+	r.counts[s].Add(1)
+	r.counts[x.state.Swap(uint32(s))].Add(-1)
+}
+
+// Unserved returns how many realms are open only because some node has state in them.
+func (r *Realms) Unserved() int { return int(r.counts[unserved].Load()) }
+
+// Transient reports whether there are templates or unserved realms, so that realms may become unused.
+func (r *Realms) Transient() bool { return len(r.policy.Load().templates) > 0 || r.Unserved() > 0 }
+
+// Validate returns an error if a node cannot serve these realms.
+func Validate(configs []RealmConfig, templates []RealmTemplate, maxTemplated int) error {
+	if len(configs)+len(templates) == 0 {
+		return errors.New("no realm is configured, so no client can join")
+	}
+	if len(templates) == 0 {
+		maxTemplated = 0
+	}
+	if n := len(configs) + maxTemplated; n > maxRealms {
+		return fmt.Errorf("%d realms exceed the limit of %d", n, maxRealms)
+	}
+	seen := make(map[string]bool, len(configs))
+	for i := range configs {
+		name := configs[i].Name
+		if !validName(name) {
+			return fmt.Errorf("realm %q is not a valid URI", name)
+		}
+		if seen[name] {
+			return fmt.Errorf("realm %q is defined twice", name)
+		}
+		seen[name] = true
+	}
+	return checkTemplates(templates)
+}
+
+// Guard is the first step of a reload, for a configuration that has passed Validate. It adds the new authenticators and
+// authorizers to the guarded procedures, and stops serving the realms that are removed or get other options. Before Reload,
+// the caller must let every worker review its sessions, so that no unauthorized callee and no session of those realms is
+// left. Calls must not overlap.
+func (r *Realms) Guard(configs []RealmConfig, templates []RealmTemplate) {
+	p := *r.policy.Load()
+	p.next = newPolicy(configs, templates)
+	maps.Copy(p.next.guarded, p.guarded)
+	p.guarded = p.next.guarded
+	r.policy.Store(&p)
+	for _, x := range r.All() {
+		if c, _ := p.configOf(x.Name); c == nil && !x.Freed() {
+			r.setState(x, unserved)
+		}
+	}
+}
+
+// Reload is the second step. It starts serving the new realms, and applies Auth, AuthFor, Roles and Histories to the others.
+// Only the cluster loop may call it. The caller must then notify every worker, which ends the sessions that principals or
+// their realm no longer allow.
+func (r *Realms) Reload(configs []RealmConfig, templates []RealmTemplate, principals *Principals) {
+	p := newPolicy(configs, templates)
+	if p.principals = principals; principals != nil {
+		p.users = make(map[string]*auth.User, len(principals.Users))
+		for i := range principals.Users {
+			p.users[principals.Users[i].AuthID] = &principals.Users[i]
+		}
+	}
+	r.policy.Store(p)
+	for _, x := range r.All() {
+		if !x.Freed() {
+			r.apply(p, x)
+		}
+	}
+	for i := range configs {
+		r.Open(configs[i].Name)
+	}
+}
+
+// apply makes an open realm follow a policy.
+func (r *Realms) apply(p *Policy, x *Realm) {
+	c, state := p.configOf(x.Name)
+	if c != nil {
+		if !x.Served() {
+			x.RealmConfig = *c // no worker reads it before the state changes
+		}
+		x.access.Store(newAccess(c))
+	}
+	r.setState(x, state)
+}
+
+// configOf returns the configuration of a realm, or nil if it is not served.
+func (p *Policy) configOf(name string) (*RealmConfig, realmState) {
+	c, state := p.configs[name], configured
+	if c == nil {
+		c, state = p.fromTemplate(name), templated
+	}
+	if c == nil {
+		return nil, unserved
+	}
+	if p.next != nil {
+		if next, _ := p.next.configOf(name); next == nil || !sameOptions(c, next) {
+			return nil, unserved
+		}
+	}
+	return c, state
+}
+
+// ServesNext reports whether a reload is in progress after which the realm is served.
+func (p *Policy) ServesNext(name string) bool {
+	if p.next == nil {
+		return false
+	}
+	c, _ := p.next.configOf(name)
+	return c != nil
+}
+
+// sameOptions compares the settings that are fixed while a realm is served.
+func sameOptions(a, b *RealmConfig) bool {
+	return a.Strict == b.Strict && a.StrictURI == b.StrictURI && a.Disclosure == b.Disclosure && a.NoPassthru == b.NoPassthru &&
+		a.LikeCrossbar == b.LikeCrossbar && a.Conflict == b.Conflict && a.Limits == b.Limits
+}
