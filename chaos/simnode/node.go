@@ -35,6 +35,8 @@ type Config struct {
 	Conflict  route.ConflictPolicy
 	Histories []route.HistoryConfig
 	Rules     *auth.Rules
+	// TokenLifetimes has those of Realms that accept the results of Token, each with its jwt.lifetime.
+	TokenLifetimes map[string]time.Duration
 
 	// Rand seeds each state machine's random numbers, in the order in which they are created.
 	Rand func() uint64
@@ -130,12 +132,18 @@ func realms(c *Config) (*route.Realms, error) {
 	var templates []route.RealmTemplate
 	onDemand := 0
 	for _, name := range names {
+		r := route.RealmConfig{Name: name}
+		if lifetime := c.TokenLifetimes[name]; lifetime > 0 {
+			if err := acceptTokens(&r, lifetime, c.Wall); err != nil {
+				return nil, err
+			}
+		}
 		if wamp.IsRealmTemplate(name) {
-			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name}), maxOnDemand
+			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name, RealmConfig: r}), maxOnDemand
 			continue
 		}
-		r := route.RealmConfig{Name: name, Conflict: c.Conflict, Histories: c.Histories}
-		if c.Rules != nil {
+		r.Conflict, r.Histories = c.Conflict, c.Histories
+		if c.Rules != nil && r.Roles == nil {
 			r.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: c.Rules}}
 		}
 		configs = append(configs, r)

@@ -65,6 +65,7 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		}
 		if u, err = rules.bearer(claims); err == nil {
 			u.origin = rules.originOf(parsed, claims, u.Role, fit.(jwt.VerificationKeySet))
+			u.origin.Token, err = rules.stampOf(claims, expires.Add(leeway))
 		}
 		return u, expires.Add(leeway), err
 	}

@@ -42,5 +42,5 @@ func (r *TokenRules) originOf(t *jwt.Token, claims jwt.MapClaims, role string, c
 	o.issuer, _ = claims["iss"].(string)
 	_, audience, _ := r.audienceOf(claims)
 	o.audience = strings.Join(texts(audience), "\x00")
-	return Origin{unique.Make(o)}
+	return Origin{h: unique.Make(o)}
 }

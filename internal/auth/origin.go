@@ -8,8 +8,11 @@ import (
 )
 
 // Origin records how a session authenticated, so that a new configuration can be checked against it. Sessions with the
-// same origin share its memory. The zero Origin stands for the configuration itself: a user of it, or an anonymous client.
-type Origin struct{ h unique.Handle[origin] }
+// same origin share most of its memory. The zero Origin stands for the configuration itself: a user of it, or an anonymous client.
+type Origin struct {
+	h     unique.Handle[origin]
+	Token TokenStamp // zero without a token
+}
 
 type origin struct {
 	method string // for which an authenticator was called; "" for a token
@@ -26,7 +29,7 @@ type origin struct {
 type KeyDigest [sha256.Size]byte
 
 func authenticatorOrigin(method string) Origin {
-	return Origin{unique.Make(origin{method: canonical(method)})}
+	return Origin{h: unique.Make(origin{method: canonical(method)})}
 }
 
 // Accepts reports whether the realm still accepts logins of that origin: it still has an authenticator for the method,

@@ -98,7 +98,8 @@ func NewRules(list []Rule) (*Rules, error) {
 func Ends(procedure string) bool {
 	switch procedure {
 	case wamp.ProcedureSessionKill, wamp.ProcedureSessionKillByAuthID, wamp.ProcedureSessionKillByAuthRole, wamp.ProcedureSessionKillAll,
-		wamp.ProcedureRemoveCallee, wamp.ProcedureRemoveSubscriber, wamp.ProcedureForget:
+		wamp.ProcedureRemoveCallee, wamp.ProcedureRemoveSubscriber, wamp.ProcedureForget,
+		wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken:
 		return true
 	}
 	return false

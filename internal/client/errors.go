@@ -24,7 +24,7 @@ var (
 	ErrTooLarge = errors.New("message too large")
 	// ErrRevoked: the router took the subscription or registration back.
 	ErrRevoked = errors.New("revoked by the router")
-	// ErrSignedOut: Config.Prove has ended the client.
+	// ErrSignedOut: Config.Prove has ended the client, or the token in Config.Proof has been revoked.
 	ErrSignedOut = errors.New("signed out")
 	// ErrQueueFull: too many publications with Once wait for their acknowledgement; this one was not sent.
 	ErrQueueFull = resume.ErrQueueFull
@@ -87,6 +87,7 @@ var hopeless = map[string]bool{
 	wamp.ErrNotAuthorized:        true,
 	wamp.ErrProtocolViolation:    true,
 	wamp.ErrInvalidURI:           true,
+	wamp.ErrRevoked:              true,
 }
 
 // permanent reports whether dialing again is of no use.

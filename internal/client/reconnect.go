@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"kleeblatt/internal/wamp"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	// maxRejoinBackoff, because each of them costs the cluster a login and a restore.
 	stableSession    = 3 * time.Second
 	maxRejoinBackoff = 10 * time.Second
+	// maxRevokedBackoff bounds the pause while the tokens of Config.Prove are refused as revoked.
+	maxRevokedBackoff = 30 * time.Second
 )
 
 // backoff returns the pause after the given number of earlier failures. It doubles up to limit, and half of it is random.
@@ -119,12 +123,17 @@ func (c *Client) connect(ctx context.Context, at int, patient bool) (*session, e
 	defer stop()
 	for round := 0; ; round++ {
 		var firstErr error
+		limit := maxBackoff
 		for k := range c.endpoints {
 			i := (at + k) % len(c.endpoints)
 			if c.leaves(i) {
 				continue
 			}
 			s, err := c.open(ctx, i)
+			revoked := HasURI(err, wamp.ErrRevoked)
+			if revoked && c.cfg.Prove == nil { // the same token will never be accepted
+				err = fmt.Errorf("%w: %w", ErrSignedOut, err)
+			}
 			switch {
 			case err == nil:
 				return s, nil
@@ -141,13 +150,17 @@ func (c *Client) connect(ctx context.Context, at int, patient bool) (*session, e
 			if firstErr == nil || permanent(err) {
 				firstErr = err
 			}
+			if revoked { // the other nodes would refuse it too
+				limit = maxRevokedBackoff
+				break
+			}
 		}
 		// A realm that an established client had may be missing for a moment where a node starts; one that a new client
 		// asks for is more likely a mistake.
 		if !patient || permanent(firstErr) && !c.established() {
 			return nil, firstErr
 		}
-		if err := c.sleep(ctx, backoff(round, maxBackoff)); err != nil {
+		if err := c.sleep(ctx, backoff(round, limit)); err != nil {
 			return nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/eventstore/handover"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/revocation/replica"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/worker"
@@ -52,6 +53,9 @@ type Workers interface {
 	// Send feeds an input to one worker. Broadcast feeds it to all, behind the frames that were delivered before.
 	Send(index int, in worker.Input)
 	Broadcast(in worker.Input)
+	// Repeat feeds an input to one worker in each of its loop iterations until done, which runs on that loop, returns
+	// true. It then calls then on the cluster loop.
+	Repeat(index int, in worker.Input, done func() bool, then func())
 	// Deliver passes on a frame from the node in a slot.
 	Deliver(from uint8, frame []byte, to broker.WorkerSet)
 	// FlushForwards calls Forward with the frames that worker 0 has for other nodes.
@@ -117,6 +121,8 @@ type Cluster struct {
 	keepBytes int // of the roster, as last charged to the budget of the tables
 	sealing   sealing
 
+	revocations *replica.Replica
+
 	counters                       Counters
 	unreadableLine, unretainedLine machine.OncePerMinute
 }
@@ -147,6 +153,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.newRoster()
 	c.applyBudgets()
 	c.scheduleRealmSweep(c.Now())
+	c.newRevocations()
 
 	c.mesh.Handle(tables.QuestionEstate, c.handover.ServeShares)
 	c.mesh.Handle(tables.QuestionAway, c.handover.ServeAbsent)
@@ -201,6 +208,7 @@ func (c *Cluster) tick(now int64) {
 	c.handover.CheckAbsent(now)
 	c.retainInherited()
 	c.handover.AskNext()
+	c.revocations.Tick(now)
 	c.mesh.ExpireRequests(now)
 	c.directory.Tick(now)
 	if machine.Due(c.realmSweep.at, now) {
@@ -241,6 +249,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
+		c.revocations.WakeAt(),
 	} {
 		next = machine.Earlier(next, at)
 	}

@@ -48,6 +48,7 @@ func (m linkHandler) Up(e mesh.Up) {
 	c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: life, Version: e.Version, Protocol: m.link.Protocol(), Up: true})
 	c.roster.LinkUp(c.Now(), uint8(m.slot), m.name, life.Nonce, m.link.Protocol(), e.Resumed)
 	c.flushRoster()
+	c.revocations.Reachable(uint8(m.slot))
 	c.settle()
 }
 

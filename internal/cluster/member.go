@@ -149,7 +149,9 @@ func (m *Member) setState(state gossip.PeerState) {
 	if state == gossip.Reachable && m.silence.silent() {
 		m.stateSince = c.Now()
 	}
-	m.state = state
+	if m.state = state; state == gossip.Reachable {
+		c.revocations.Reachable(uint8(m.slot))
+	}
 	m.silence.reset(c.Now(), state == gossip.Suspect)
 	c.host.PeersChanged()
 	if state == gossip.Buried {

@@ -11,8 +11,8 @@ const (
 	ReasonReady      = "ready"
 	ReasonAlone      = "alone: no seed or known peer has responded. The node serves clients and keeps retrying"
 	ReasonPartial    = "partial: some members are unreachable. The node serves clients and keeps retrying"
-	ReasonIncomplete = "incomplete: not all members have sent their retained events and testaments. The node serves " +
-		"clients and keeps retrying"
+	ReasonIncomplete = "incomplete: not all members have sent their retained events, testaments and revocations. The node " +
+		"serves clients and keeps retrying"
 )
 
 // readiness is the state of the wait before a node serves clients.
@@ -44,7 +44,7 @@ func (c *Cluster) checkReadiness() {
 		reason = ReasonAlone
 	case reason == ReasonPartial && waiting:
 		return
-	case reason == ReasonReady && !c.hasStoredEvents(now):
+	case reason == ReasonReady && !(c.hasStoredEvents(now) && c.revocations.Synced()):
 		if waiting {
 			return
 		}
@@ -55,6 +55,7 @@ func (c *Cluster) checkReadiness() {
 	}
 	if r.deadline = 0; !r.serving {
 		r.serving = true
+		c.revocations.SetServing()
 		c.roster.SetServing()
 		c.flushRoster()
 	}

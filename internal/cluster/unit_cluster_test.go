@@ -50,14 +50,16 @@ type fakeWorkers struct {
 	onSend func(index int, in worker.Input)
 }
 
-func (w *fakeWorkers) Count() int                              { return 2 }
-func (w *fakeWorkers) Send(index int, in worker.Input)         { w.onSend(index, in) }
-func (w *fakeWorkers) Broadcast(worker.Input)                  {}
-func (w *fakeWorkers) Deliver(uint8, []byte, broker.WorkerSet) {}
-func (w *fakeWorkers) FlushForwards()                          {}
-func (w *fakeWorkers) Backlogged(bool) bool                    { return false }
-func (w *fakeWorkers) IfIdle(route.NodeSlot, func())           {}
-func (w *fakeWorkers) Histories() cluster.HistoryStore         { return nil }
+func (w *fakeWorkers) Count() int                                    { return 2 }
+func (w *fakeWorkers) Send(index int, in worker.Input)               { w.onSend(index, in) }
+func (w *fakeWorkers) Broadcast(worker.Input)                        {}
+func (w *fakeWorkers) Deliver(uint8, []byte, broker.WorkerSet)       {}
+func (w *fakeWorkers) FlushForwards()                                {}
+func (w *fakeWorkers) Backlogged(bool) bool                          { return false }
+func (w *fakeWorkers) Repeat(int, worker.Input, func() bool, func()) {}
+
+func (w *fakeWorkers) IfIdle(route.NodeSlot, func())   {}
+func (w *fakeWorkers) Histories() cluster.HistoryStore { return nil }
 
 // fakeNode is the cluster loop of node "a", with a join timeout of 3 s.
 type fakeNode struct {

@@ -7,6 +7,8 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/revocation/replica"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
@@ -24,6 +26,7 @@ type Cluster interface {
 	Barrier(timeout time.Duration, done func(acked, of int))
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	Forget(name string) bool
+	Revoke(k revocation.Key, done func(replica.Result)) error
 }
 
 // Executor runs one worker. That of worker 0 shares the cluster loop.
@@ -92,6 +95,8 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.users(q, answer)
 	case route.QueryKill, route.QueryKillAuthID, route.QueryKillAuthRole, route.QueryKillAll:
 		s.kill(q, answer)
+	case route.QueryRevokeUser, route.QueryRevokeToken:
+		s.revoke(q, answer)
 	case route.QuerySubscription, route.QuerySubscribers, route.QuerySubscriberCount, route.QueryRemoveSubscriber:
 		s.subscribers(q, answer)
 	case route.QueryEvents:

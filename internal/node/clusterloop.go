@@ -135,6 +135,17 @@ func (w workers) Broadcast(in worker.Input) {
 	}
 }
 
+func (w workers) Repeat(index int, in worker.Input, done func() bool, then func()) {
+	h := w.home.n.executors[index]
+	h.Later(func() {
+		if h.Step(in); done() {
+			h.ToCluster(then)
+		} else {
+			w.Repeat(index, in, done, then)
+		}
+	})
+}
+
 func (w workers) Deliver(from uint8, frame []byte, to broker.WorkerSet) {
 	h := w.home
 	if to&1 != 0 {

@@ -45,6 +45,9 @@ const (
 
 	QueryForget // Name: a node that is permanently lost
 	QueryUsers  // the users that are online
+
+	QueryRevokeUser  // Name: an authid
+	QueryRevokeToken // Name: a jti
 )
 
 // Query is a call of a meta procedure with its parsed arguments. Its receiver owns it.

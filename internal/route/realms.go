@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/revocation"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -23,6 +24,8 @@ type Realms struct {
 	policy       atomic.Pointer[Policy]
 	maxTemplated int                       // that this node's clients may open
 	counts       [realmStates]atomic.Int64 // of the open realms
+
+	revocations atomic.Pointer[revocation.Snapshot]
 
 	matched []*broker.Entry // scratch space of WorkersFor
 }

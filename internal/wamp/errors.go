@@ -29,6 +29,12 @@ const (
 	// Remedy: Make sure that the authorizer is running, then retry.
 	ErrAuthorizationFailed = "wamp.error.authorization_failed"
 
+	// ErrRevoked means that `kleeblatt.user.revoke` or `kleeblatt.token.revoke` has revoked the client's user or token.
+	// It is the reason in GOODBYE for an open session, and in ABORT for a login.
+	//
+	// Remedy: Get a new token. Retrying with the same one never succeeds.
+	ErrRevoked = "kleeblatt.error.revoked"
+
 	// ErrCanceled means that the caller canceled the call, the callee disconnected, or the callee's node became
 	// unreachable. The call may have run.
 	//

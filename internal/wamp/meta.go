@@ -82,6 +82,30 @@ const (
 	TopicSessionLeave = "wamp.session.on_leave"
 )
 
+// Revocation.
+const (
+	// ProcedureRevokeUser ends a user's sessions in the realm on all nodes, and refuses the tokens that were issued to
+	// the user so far. Restricted.
+	//
+	// Arguments: `authid`.
+	//
+	// Result: `{confirmed, of, unconfirmed}`. `confirmed` of the `of` nodes have stored the revocation and ended its
+	// sessions. `unconfirmed` lists the names of the others.
+	//
+	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
+	ProcedureRevokeUser = "kleeblatt.user.revoke"
+
+	// ProcedureRevokeToken ends the sessions that use one token in the realm on all nodes, and refuses that token.
+	// Restricted.
+	//
+	// Arguments: `jti`, the token's id. If its issuer has an `authid_prefix`, put that in front of it.
+	//
+	// Result: As for `kleeblatt.user.revoke`.
+	//
+	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
+	ProcedureRevokeToken = "kleeblatt.token.revoke"
+)
+
 // Presence.
 const (
 	// ProcedureUserList lists the users that are online. To miss no change, subscribe to both presence events before

@@ -45,6 +45,7 @@ const (
 	// On: a drain postpones the sessions that get no GOODBYE, see Worker.Postponed; without On it ends them now
 	InPostpone
 	InRealmsFreed // Freed
+	InSweep       // Sweep: its next step
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -70,6 +71,7 @@ type Input struct {
 	History    *route.HistoryConfig
 	View       *eventstore.View
 	Freed      []*route.Realm
+	Sweep      *Sweep
 	By         string
 	Lost       error
 }

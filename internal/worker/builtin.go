@@ -68,6 +68,8 @@ func init() {
 		{uri: wamp.ProcedureSessionKillByAuthID, kind: route.QueryKillAuthID, read: readKill, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureSessionKillByAuthRole, kind: route.QueryKillAuthRole, read: readKill, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureSessionKillAll, kind: route.QueryKillAll, read: readKill, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureRevokeUser, kind: route.QueryRevokeUser, read: readRevoke, may: (*Worker).mayEnd},
+		{uri: wamp.ProcedureRevokeToken, kind: route.QueryRevokeToken, read: readRevoke, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureRegistrationList, long: true, kind: route.QueryRegistrations, read: readNothing},
 		{uri: wamp.ProcedureRegistrationLookup, kind: route.QueryRegistrationLookup, read: readLookup},
 		{uri: wamp.ProcedureRegistrationMatch, kind: route.QueryRegistrationMatch, read: readURI},

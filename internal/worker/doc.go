@@ -64,6 +64,8 @@
 // runs: a reload replaces the route.Policy, and each worker checks its sessions against the new one
 // (review.go). Limits of roles and realms (quota.go) bound what a session may hold, and how fast it may speak.
 //
+// Revoked tokens are refused at WELCOME, and a sweep ends the sessions that a new revocation covers (revocation.go).
+//
 // Hooks judge the messages themselves (judge.go): functions of an embedding program, and plugins. A worker
 // without any spends one comparison on them.
 //

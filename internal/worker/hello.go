@@ -100,6 +100,9 @@ func (w *Worker) refuseRealm(slot uint32, name string) {
 // welcome opens the session. WELCOME is the first message of it (HND-02).
 func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *auth.Extra) {
 	realm, id, roles := x.realm, x.session, x.roles
+	if w.refuseRevokedLogin(slot, realm, p) {
+		return
+	}
 	if _, taken := w.slots.byID.get(id); taken {
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}

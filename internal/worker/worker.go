@@ -328,6 +328,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onAnswer(in)
 	case InKill:
 		w.onKill(in)
+	case InSweep:
+		w.onSweep(in.Sweep)
 	case InUnsubscribe:
 		w.onUnsubscribed(in)
 	case InReloaded:

@@ -85,7 +85,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	}
 	cfg := engine.Config{
 		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent, Prove: o.Login.prove,
-		Dial: o.Connect, Wait: o.Wait, Continue: true, InOrder: true,
+		Proof: o.Login.fixed, Dial: o.Connect, Wait: o.Wait, Continue: true, InOrder: true,
 		SilenceTimeout: cmp.Or(o.SilenceTimeout, engine.DefaultSilenceTimeout), ProveTimeout: cmp.Or(o.TokenTimeout, defaultTokenTimeout),
 	}
 	if cfg.Agent == "" {

@@ -22,7 +22,8 @@ var (
 	// ErrRevoked means that the node has revoked a subscription or registration.
 	ErrRevoked = engine.ErrRevoked
 	// ErrSignedOut stops the client permanently when a [Token] function returns it, or an error
-	// that wraps it.
+	// that wraps it. The client also stops with it when the node refuses the token in a [Ticket] as
+	// revoked.
 	ErrSignedOut = engine.ErrSignedOut
 	// ErrQueueFull means that too many publications with PublishOptions.Once are unacknowledged.
 	// The publication was not sent.

@@ -63,7 +63,7 @@ const (
 	Revoked                          // URL, Name, Err: the node revoked one, or refused it permanently after a reconnect
 	Continued                        // URL, From, Late, Missing, Gaps, Pending: the client resumed after a reconnect or a gap
 	Panicked                         // Name, Err, Stack: the handler of this topic or procedure panicked
-	SignedOut                        // Err: the Token function stopped the client; this is the last notice
+	SignedOut                        // Err: the client stopped with ErrSignedOut; this is the last notice
 	Advisory                         // URL, Gaps: Complete gaps without a reconnect, for example after another node crashed
 )
 

@@ -57,6 +57,7 @@ const tooLarge = "wamp.error.payload_size_exceeded";
 // The router's errors for a call whose callee, or the callee's node, was lost.
 const calleeLost = [canceled, networkFailure];
 // Errors after which the same request may succeed later.
+const revoked = "kleeblatt.error.revoked";
 const transient = [...calleeLost, unavailable, timedOut, "wamp.error.authorization_failed"];
 
 export class Result {
@@ -1778,8 +1779,8 @@ class Session {
     for (const _ of this.#urls) {
       try {
         return await this.#dial(this.#urls[this.#nextUrl++ % this.#urls.length]);
-      } catch (e) {
-        if (e instanceof SignedOut || this.#requests.error) throw e;
+      } catch (/** @type {any} */ e) {
+        if (e instanceof SignedOut || e?.uri === revoked || this.#requests.error) throw e;
         if (!error || error.uri === networkFailure) error = e;
       }
     }
@@ -1793,6 +1794,8 @@ class Session {
         return await this.#dialAny();
       } catch (/** @type {any} */ e) {
         if (e instanceof SignedOut || this.#requests.error) throw e;
+        // Only a function can provide another token.
+        if (e?.uri === revoked && typeof this.#options.auth?.ticket !== "function") throw e;
         if (!this.#requests.connection?.current) this.#notify("lost", `not connected yet: ${e?.message}`);
         await this.#timers.sleep(backoff(failures, e?.uri === networkFailure ? 2000 : 30_000));
       }

@@ -219,6 +219,7 @@ var statuses = map[string]int{
 	wamp.ErrDiscloseMeDisallowed:   http.StatusBadRequest,
 	wamp.ErrAuthenticationRequired: http.StatusUnauthorized,
 	wamp.ErrAuthenticationDenied:   http.StatusUnauthorized,
+	wamp.ErrRevoked:                http.StatusUnauthorized,
 	wamp.ErrNoMatchingAuthMethod:   http.StatusUnauthorized,
 	wamp.ErrNotAuthorized:          http.StatusForbidden,
 	wamp.ErrNoSuchRole:             http.StatusForbidden,

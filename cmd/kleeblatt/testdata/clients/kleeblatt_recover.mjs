@@ -110,6 +110,21 @@ await test("a token function that hangs is called again, and one that signs out 
   await assert.rejects(connect(c.urls, {tokenTimeout: 1, auth: {ticket: () => new Promise(() => {})}}), /ticket function.*1 ms/);
 });
 
+await test("a revoked token closes the session, unless a function provides another one", async (c) => {
+  const uri = "kleeblatt.error.revoked";
+  const logins = () => c.nodes.flatMap((n) => heard(n, 1)).length;
+  const refuseLogins = (count) => c.nodes.forEach((n) => (n.intercept = (s, m) => m[0] === 1 && count-- > 0 && (s.send(3, {}, uri), true)));
+  const fixed = await open(c, {auth: {ticket: "a"}});
+  refuseLogins(Infinity);
+  c.cut(c.nodes[0]);
+  await until(() => fixed.session.status.state === "closed", "the end");
+  assert.deepEqual([fixed.session.status.error.uri, logins()], [uri, 2]);
+
+  refuseLogins(2);
+  const {statuses} = await open(c, {wait: true, auth: {ticket: () => "b"}});
+  assert.deepEqual(statuses.map(({state, text}) => text.includes(uri) || state), [true, true, "connected"]);
+});
+
 await test("close releases every timer, whatever the client is waiting for", (c) =>
   withTimers(async ({active}) => {
     let hang = false;

@@ -1,0 +1,46 @@
+package auth
+
+import (
+	"strings"
+	"time"
+)
+
+// maxBackdating is how much earlier than its real time of issue a token's iat may be. Entra ID subtracts five minutes.
+const maxBackdating = 10 * time.Minute
+
+// TokenStamp is what a revocation needs to know of a token, besides its user.
+type TokenStamp struct {
+	ID     string // its jti behind the issuer's authid prefix, because issuers may use the same ones; "" if it has none
+	Issued int64  // its iat, in milliseconds since 1970; 0 if it has none
+}
+
+// maxValidity returns the longest time from a token's iat to the end of its last session.
+func (r *TokenRules) maxValidity() time.Duration {
+	leeway := DefaultLeeway
+	if r.Leeway != nil {
+		leeway = *r.Leeway
+	}
+	return r.Lifetime + 2*leeway + maxBackdating
+}
+
+// TokenRetention returns how long a revocation in this realm has to last, so that every token that it covers has expired.
+// It is not 0 in a realm without tokens, because a revocation also ends other sessions when a partition heals.
+func (r *Realm) TokenRetention() time.Duration {
+	retention := maxBackdating
+	for _, t := range r.tokens {
+		retention = max(retention, t.Rules.maxValidity())
+	}
+	return retention
+}
+
+// MissingTokenPrefixes returns the authid prefixes of the realm's issuers if id starts with none of them, and so cannot
+// be the TokenStamp.ID of any token.
+func (r *Realm) MissingTokenPrefixes(id string) (prefixes []string) {
+	for _, t := range r.tokens {
+		if strings.HasPrefix(id, t.Rules.AuthIDPrefix) {
+			return nil
+		}
+		prefixes = append(prefixes, t.Rules.AuthIDPrefix)
+	}
+	return prefixes
+}

@@ -1,0 +1,75 @@
+package cluster
+
+import (
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/revocation/replica"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
+)
+
+// revocationProtocol is the first link protocol whose nodes know revocations.
+const revocationProtocol = 3
+
+func (c *Cluster) newRevocations() {
+	c.revocations = replica.New(&revocationHost{Cluster: c}, c.config.Tables.Key)
+	c.revocations.Register(func(kind wire.QuestionKind, h func(string, []byte, func([]byte, bool))) { c.mesh.Handle(kind, h) })
+}
+
+// Revocations returns the revoked users and tokens, for reading only.
+func (c *Cluster) Revocations() *revocation.Set { return c.revocations.Set() }
+
+// Revoke revokes a user or token on all nodes. Unless it returns an error, it calls done with the confirmations.
+func (c *Cluster) Revoke(k revocation.Key, done func(replica.Result)) error {
+	return c.revocations.Revoke(k, func(r replica.Result) {
+		what, name := "revoked a user", "authid"
+		if k.Kind == revocation.Token {
+			what, name = "revoked a token", "jti"
+		}
+		c.log.Info(what, "realm", k.Realm, name, k.ID, "confirmed", r.Confirmed, "unconfirmed", r.Unconfirmed)
+		done(r)
+	})
+}
+
+// revocationHost is a Cluster as its replica.Host.
+type revocationHost struct {
+	*Cluster
+	droppedLine machine.OncePerMinute
+}
+
+func (h *revocationHost) Wall() int64 { return h.config.Wall() }
+
+func (h *revocationHost) Progress() { h.readiness.recheck = true }
+
+func (h *revocationHost) Publish(s *revocation.Snapshot) { h.realms.SetRevocations(s) }
+
+func (h *revocationHost) Replicates(name string) bool {
+	return h.Member(name).link.Protocol() >= revocationProtocol
+}
+
+func (h *revocationHost) TokenRetention(realm string) int64 {
+	if r := h.realms.Find(wamp.Octets(realm)); r != nil {
+		return r.CurrentAuth().TokenRetention().Milliseconds()
+	}
+	return 0
+}
+
+func (h *revocationHost) Dropped(from string, err error) {
+	if h.droppedLine.Allow(h.Now()) {
+		h.log.Error("cannot store revocations from a peer, so this node may accept revoked tokens", "node", from, "err", err)
+	}
+}
+
+func (h *revocationHost) EndSessions(entries []revocation.Entry, done func(latest int64)) {
+	var latest int64
+	join := machine.NewJoin(func() { done(latest) })
+	for i, sweep := range worker.NewSweeps(entries, h.workerCount) {
+		join.Add()
+		h.workers.Repeat(i, worker.Input{Kind: worker.InSweep, Sweep: sweep}, sweep.Done, func() {
+			latest = max(latest, sweep.Latest())
+			join.Done()
+		})
+	}
+	join.Done()
+}

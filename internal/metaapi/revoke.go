@@ -1,0 +1,46 @@
+package metaapi
+
+import (
+	"fmt"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/revocation/replica"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// revoke revokes a user or token, and responds with the confirmations.
+func (s *Service) revoke(q *route.Query, answer func(route.Response)) {
+	key := revocation.Key{Realm: q.Realm, Kind: revocation.User, ID: q.Name}
+	if q.Kind == route.QueryRevokeToken {
+		key.Kind = revocation.Token
+		if prefixes := s.missingPrefixes(q); prefixes != nil {
+			answer(route.Response{Err: wamp.ErrInvalidArgument, Text: fmt.Sprintf("nothing was revoked because the jti does not "+
+				"name its issuer: put the issuer's authid_prefix, one of %q, in front of it", prefixes)})
+			return
+		}
+	}
+	err := s.cluster.Revoke(key, func(r replica.Result) {
+		unconfirmed := make([]any, len(r.Unconfirmed))
+		for i, name := range r.Unconfirmed {
+			unconfirmed[i] = name
+		}
+		a := q.Return([]any{codec.Dict{
+			{Key: "confirmed", Value: r.Confirmed}, {Key: "of", Value: r.Confirmed + len(unconfirmed)}, {Key: "unconfirmed", Value: unconfirmed},
+		}}, nil)
+		a.Incomplete = len(unconfirmed) > 0
+		answer(a)
+	})
+	if err != nil {
+		answer(route.Response{Err: wamp.ErrUnavailable, Text: "nothing was revoked because " + err.Error() +
+			": retry when some have expired, and lower jwt.lifetime so that they expire sooner"})
+	}
+}
+
+func (s *Service) missingPrefixes(q *route.Query) []string {
+	if realm := s.config.Realms.Get(q.Realm); realm != nil {
+		return realm.CurrentAuth().MissingTokenPrefixes(q.Name)
+	}
+	return nil
+}

@@ -1,0 +1,188 @@
+//go:build !slim
+
+package node
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/auth"
+	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+const revocationSecret = "a secret of at least thirty-two bytes"
+
+const revocationConfig = `
+jwt: {secret: "` + revocationSecret + `", role: customer}
+users: [{authid: backend, role: backend, ticket: sesame}]
+roles:
+  customer: [{uri: shop., match: prefix, allow: publish}]
+  backend: [{uri: kleeblatt.user.revoke, allow: call}, {uri: kleeblatt.token.revoke, allow: call}]
+`
+
+// issueToken returns a token for revocationConfig.
+func issueToken(user, jti string) string { return issueTokenOf("", user, jti) }
+
+func issueTokenOf(issuer, user, jti string) string {
+	now := time.Now().Unix()
+	text := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"iss":%q,"sub":%q,"jti":%q,"iat":%d,"exp":%d}`, issuer, user, jti, now, now+3600))
+	mac := hmac.New(sha256.New, []byte(revocationSecret))
+	mac.Write([]byte(text))
+	return text + "." + web64(mac.Sum(nil))
+}
+
+// postTo sends a request to a node's WebSocket port. authorize may be nil.
+func postTo(t *testing.T, n *Node, path, body string, authorize func(*http.Request)) (status int, response string) {
+	t.Helper()
+	at, err := url.Parse(n.URLs()[len(n.URLs())-1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+at.Host+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Close = true; authorize != nil {
+		authorize(r)
+	}
+	a, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Body.Close()
+	text, err := io.ReadAll(a.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a.StatusCode, string(text)
+}
+
+func asBackend(r *http.Request) { r.SetBasicAuth("backend", "sesame") }
+
+// revokeByBridge expects all nodes to confirm.
+func revokeByBridge(t *testing.T, nodes []*Node, procedure, id string) {
+	t.Helper()
+	_, got := postTo(t, nodes[0], "/call", fmt.Sprintf(`{"procedure":%q,"args":[%q]}`, procedure, id), asBackend)
+	if !strings.Contains(got, fmt.Sprintf(`{"confirmed":%d,"of":%[1]d,"unconfirmed":[]}`, len(nodes))) {
+		t.Fatal(got)
+	}
+}
+
+func runForRevocation(t *testing.T, count int) []*Node {
+	t.Helper()
+	return runCluster(t, count, "--config", configFile(t, revocationConfig), "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1", "--longpoll", "on")
+}
+
+func TestRevocationOverHTTP(t *testing.T) {
+	t.Parallel()
+	nodes := runForRevocation(t, 2)
+	n, token := nodes[1], issueToken("zoe", "1")
+	publish := func() (int, string) {
+		return postTo(t, n, "/publish", `{"topic":"shop.sold"}`, func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+token) })
+	}
+	// pollLogin returns a function that receives the next message, starting with the response to AUTHENTICATE.
+	pollLogin := func() (receive func() string) {
+		var opened struct{ Transport string }
+		if _, response := postTo(t, n, "/longpoll/open", `{"protocols":["wamp.2.json"]}`, nil); json.Unmarshal([]byte(response), &opened) != nil {
+			t.Fatal(response)
+		}
+		base := "/longpoll/" + opened.Transport
+		receive = func() string {
+			_, message := postTo(t, n, base+"/receive", "", nil)
+			return message
+		}
+		postTo(t, n, base+"/send", `[1,"realm1",{"authmethods":["ticket"],"roles":{"publisher":{}}}]`, nil)
+		receive()
+		postTo(t, n, base+"/send", fmt.Sprintf(`[5,%q,{}]`, token), nil)
+		return receive
+	}
+	receive := pollLogin()
+	if status, response := publish(); status != http.StatusOK || !strings.HasPrefix(receive(), "[2,") {
+		t.Fatalf("the token is refused: %d %s", status, response)
+	}
+
+	revokeByBridge(t, nodes, wamp.ProcedureRevokeUser, "zoe")
+	if got := receive(); !strings.HasPrefix(got, "[6,") || !strings.Contains(got, wamp.ErrRevoked) {
+		t.Errorf("the polling session got %s", got)
+	}
+	if got := pollLogin()(); !strings.HasPrefix(got, "[3,") || !strings.Contains(got, wamp.ErrRevoked) {
+		t.Errorf("the polling login got %s", got)
+	}
+	eventually(t, "the bridge responds with 401", func() bool { // a request fails differently while its cached session closes
+		status, response := publish()
+		if status == http.StatusOK {
+			t.Fatal("the bridge accepts the revoked token")
+		}
+		return status == http.StatusUnauthorized && strings.Contains(response, wamp.ErrRevoked)
+	})
+}
+
+func TestRevokedClientStopsOrFetchesAnotherToken(t *testing.T) {
+	t.Parallel()
+	nodes := runForRevocation(t, 1)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	proof := func(jti string) *auth.Proof {
+		return &auth.Proof{Method: auth.MethodTicket, Secret: auth.Secret(issueToken("zoe", jti))}
+	}
+	dial := func(cfg wampclient.Config) *wampclient.Client {
+		cfg.URLs, cfg.Serializer = nodes[0].URLs(), wamp.JSON
+		c, err := wampclient.Dial(ctx, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	var fetched atomic.Int32
+	fixed := dial(wampclient.Config{Proof: proof("old")})
+	fetching := dial(wampclient.Config{Prove: func(context.Context) (*auth.Proof, error) {
+		if fetched.Add(1) <= 2 { // for the first login, and once more from a cache
+			return proof("old"), nil
+		}
+		return proof("new"), nil
+	}})
+	revokeByBridge(t, nodes, wamp.ProcedureRevokeToken, "old")
+	eventually(t, "the fixed client has stopped", func() bool { return fixed.Err() != nil })
+	if err := fixed.Err(); !errors.Is(err, wampclient.ErrSignedOut) || !wampclient.HasURI(err, wamp.ErrRevoked) {
+		t.Errorf("the fixed client has stopped with %v", err)
+	}
+	eventually(t, "the other client is back", func() bool { return fetched.Load() >= 3 && fetching.Session() != 0 })
+}
+
+func TestIssuersDoNotShareRevocations(t *testing.T) {
+	t.Parallel()
+	issuer := func(name string) string {
+		return fmt.Sprintf(`{issuer: %s, authid_prefix: "%[1]s:", secret: %q, role: customer}`, name, revocationSecret)
+	}
+	_, rest, _ := strings.Cut(revocationConfig, "\nusers:")
+	file := configFile(t, "jwt: ["+issuer("a")+", "+issuer("b")+"]\nusers:"+rest)
+	nodes := runCluster(t, 1, "--config", file, "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1")
+	tokens := map[string]bool{
+		issueTokenOf("a", "zoe", "1"): true, issueTokenOf("b", "zoe", "1"): false,
+		issueTokenOf("a", "joe", "2"): false, issueTokenOf("b", "joe", "2"): true,
+	}
+	revokeByBridge(t, nodes, wamp.ProcedureRevokeToken, "a:1")
+	revokeByBridge(t, nodes, wamp.ProcedureRevokeUser, "b:joe")
+	for token, revoked := range tokens {
+		if err := showToken(t, nodes[0], token); (err != nil) != revoked || wampclient.HasURI(err, wamp.ErrRevoked) != revoked {
+			t.Errorf("got %v, want revoked %v", err, revoked)
+		}
+	}
+	status, got := postTo(t, nodes[0], "/call", `{"procedure":"kleeblatt.token.revoke","args":["1"]}`, asBackend)
+	if status != http.StatusBadRequest || !strings.Contains(got, "authid_prefix") {
+		t.Errorf("a jti without a prefix: %d %s", status, got)
+	}
+}

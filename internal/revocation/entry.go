@@ -1,0 +1,93 @@
+package revocation
+
+import (
+	"errors"
+	"math"
+
+	"github.com/tinylib/msgp/msgp"
+)
+
+// Kind specifies what the id of a Key names. The values are encoded, so they must not change. Entries of an unknown kind
+// are stored and passed on, but cover nothing.
+type Kind uint8
+
+const (
+	User  Kind = iota + 1 // an authid
+	Token                 // a jti, behind its issuer's authid prefix
+)
+
+const (
+	// MaxIDBytes limits the id of a key. It is enough for any authid.
+	MaxIDBytes = 512
+	// maxTime keeps sums of times from overflowing.
+	maxTime = 1 << 53
+	// entryFields is the number of encoded fields. A later version may append more.
+	entryFields = 5
+)
+
+// Key names a revoked user or token.
+type Key struct {
+	Realm string
+	Kind  Kind
+	ID    string
+}
+
+// Entry is one revocation.
+type Entry struct {
+	Key
+	At    int64 // a user's tokens are revoked if they were issued at or before this time
+	Until int64 // all covered tokens have expired by then
+}
+
+// Covers reports whether the entry revokes a token with its key that was issued at that time. 0 stands for an unknown
+// time, which may be any.
+func (e Entry) Covers(issued int64) bool {
+	return e.Kind == Token || e.Kind == User && issued <= e.At
+}
+
+// Includes reports whether merging other, an entry with the same key, would change nothing.
+func (e Entry) Includes(other Entry) bool { return e.At >= other.At && e.Until >= other.Until }
+
+// ErrMalformed is the error of ParseEntries.
+var ErrMalformed = errors.New("malformed revocation entry")
+
+// AppendEntry appends the MessagePack array [kind, realm, id, at, until].
+func AppendEntry(dst []byte, e Entry) []byte {
+	dst = msgp.AppendUint8(msgp.AppendArrayHeader(dst, entryFields), uint8(e.Kind))
+	dst = msgp.AppendString(msgp.AppendString(dst, e.Realm), e.ID)
+	return msgp.AppendInt64(msgp.AppendInt64(dst, e.At), e.Until)
+}
+
+// ParseEntries decodes a sequence of entries, which do not alias b. With ErrMalformed, it returns those before the
+// malformed one.
+func ParseEntries(b []byte) (entries []Entry, err error) {
+	for len(b) > 0 {
+		var e Entry
+		var ok bool
+		if e, b, ok = parseEntry(b); !ok {
+			return entries, ErrMalformed
+		}
+		entries = append(entries, e)
+	}
+	return entries, nil
+}
+
+func parseEntry(b []byte) (e Entry, rest []byte, ok bool) {
+	var errs [1 + entryFields]error
+	var fields uint32
+	var kind uint64
+	fields, b, errs[0] = msgp.ReadArrayHeaderBytes(b)
+	kind, b, errs[1] = msgp.ReadUint64Bytes(b)
+	e.Realm, b, errs[2] = msgp.ReadStringBytes(b)
+	e.ID, b, errs[3] = msgp.ReadStringBytes(b)
+	e.At, b, errs[4] = msgp.ReadInt64Bytes(b)
+	e.Until, b, errs[5] = msgp.ReadInt64Bytes(b)
+	err := errors.Join(errs[:]...)
+	for ; err == nil && fields > entryFields; fields-- {
+		b, err = msgp.Skip(b)
+	}
+	e.Kind = Kind(kind)
+	ok = err == nil && fields == entryFields && kind <= math.MaxUint8 && len(e.ID) <= MaxIDBytes &&
+		0 <= e.At && e.At <= e.Until && e.Until <= maxTime
+	return e, b, ok
+}

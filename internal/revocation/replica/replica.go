@@ -1,0 +1,199 @@
+package replica
+
+import (
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/wire"
+)
+
+// The requests between nodes. Entries are encoded by revocation.AppendEntry.
+const (
+	// requestPush has one entry. The response has whether the peer now holds it, and the result of Host.EndSessions.
+	requestPush wire.QuestionKind = 80 + iota
+	// requestCompare has the digest of a set. The response is empty if the peer's is equal, and else has the digest and
+	// size of each shard.
+	requestCompare
+	// requestSwap has a list of shards and their entries. The response has the peer's entries in those shards that the
+	// request did not include.
+	requestSwap
+)
+
+const (
+	// exchangeDelay separates a change, or a failed exchange, from the next exchange. Pushes have usually arrived by then,
+	// so the digests are equal.
+	exchangeDelay = int64(500 * time.Millisecond)
+	// maintainEvery is the interval at which entries expire and all peers are compared.
+	maintainEvery = int64(time.Minute)
+)
+
+// Host is the cluster loop.
+type Host interface {
+	peer.Set
+	Now() int64
+	// Wall returns the wall clock in milliseconds.
+	Wall() int64
+	// Replicates reports whether a peer's version knows revocations.
+	Replicates(name string) bool
+	// TokenRetention returns for how many milliseconds a token that a realm accepts can be valid after it was issued.
+	TokenRetention(realm string) int64
+	// Publish makes the workers check logins against a snapshot.
+	Publish(*revocation.Snapshot)
+	// EndSessions ends the local sessions that the entries cover. It then calls done with the latest issue time among the
+	// tokens of all sessions that had one of their keys, whether covered or not.
+	EndSessions(entries []revocation.Entry, done func(latest int64))
+	// Dropped reports that entries from a peer could not be decoded or stored.
+	Dropped(from string, err error)
+	// Progress reports that the result of Synced may have changed.
+	Progress()
+}
+
+// Replica is one node's revocations, and its side of the protocol.
+type Replica struct {
+	host    Host
+	set     *revocation.Set
+	peers   [broker.MaxNodes]peerState // by slot
+	serving bool
+
+	exchangeAt int64 // the earliest due time in peers
+	maintainAt int64 // 0 while the set is empty
+}
+
+type peerState struct {
+	due    int64 // when the next exchange starts; 0: none is needed
+	busy   bool  // one is in flight
+	synced bool  // one has completed since the peer became reachable
+}
+
+// New returns the replica of a node that is about to join. All nodes should use the same salt.
+func New(host Host, salt []byte) *Replica { return &Replica{host: host, set: revocation.NewSet(salt)} }
+
+// Set returns the revocations, for reading only.
+func (r *Replica) Set() *revocation.Set { return r.set }
+
+// Register passes the handlers for the peers' requests to handle.
+func (r *Replica) Register(handle func(wire.QuestionKind, func(from string, body []byte, respond func([]byte, bool)))) {
+	handle(requestPush, r.servePush)
+	handle(requestCompare, r.serveCompare)
+	handle(requestSwap, r.serveSwap)
+}
+
+// Reachable notes that the peer in a slot has become reachable, and may have missed changes or made some.
+func (r *Replica) Reachable(slot uint8) {
+	r.peers[slot].synced = false
+	r.schedule(slot, max(r.host.Now(), 1))
+}
+
+// Synced reports whether this node has the revocations of every reachable peer, or has stopped waiting for them.
+func (r *Replica) Synced() bool {
+	return r.serving || !peer.Any(r.host, func(p peer.Info) bool { return r.canExchange(p) && !r.peers[p.Slot].synced })
+}
+
+// SetServing notes that the node serves clients.
+func (r *Replica) SetServing() { r.serving = true }
+
+// WakeAt returns when Tick is due, or 0.
+func (r *Replica) WakeAt() int64 { return machine.Earlier(r.exchangeAt, r.maintainAt) }
+
+// Tick expires entries and starts the exchanges that are due.
+func (r *Replica) Tick(now int64) {
+	if machine.Due(r.maintainAt, now) {
+		r.maintainAt = 0
+		r.expire()
+		r.spread()
+	}
+	if !machine.Due(r.exchangeAt, now) {
+		return
+	}
+	r.exchangeAt = 0
+	for p := range r.host.Peers {
+		switch s := &r.peers[p.Slot]; {
+		case s.busy: // finish schedules it
+		case !machine.Due(s.due, now):
+			r.exchangeAt = machine.Earlier(r.exchangeAt, s.due)
+		case r.canExchange(p):
+			s.due, s.busy = 0, true
+			r.compare(p)
+		default: // Reachable schedules it
+			s.due = 0
+		}
+	}
+}
+
+func (r *Replica) canExchange(p peer.Info) bool {
+	return p.State == gossip.Reachable && r.host.Replicates(p.Name)
+}
+
+// schedule plans an exchange. A serving node without entries needs none, because a peer that has some starts it.
+func (r *Replica) schedule(slot uint8, at int64) {
+	if !r.serving || r.set.Len() > 0 {
+		s := &r.peers[slot]
+		s.due = machine.Earlier(s.due, at)
+		r.exchangeAt = machine.Earlier(r.exchangeAt, s.due)
+	}
+}
+
+// finish ends the exchange with a peer.
+func (r *Replica) finish(p peer.Info, ok bool) {
+	s := &r.peers[p.Slot]
+	s.busy = false
+	r.exchangeAt = machine.Earlier(r.exchangeAt, s.due)
+	if ok {
+		s.synced = true
+		r.host.Progress()
+	} else {
+		r.schedule(uint8(p.Slot), r.host.Now()+exchangeDelay)
+	}
+}
+
+// spread plans an exchange with every peer, and the next maintenance.
+func (r *Replica) spread() {
+	if r.set.Len() == 0 {
+		return
+	}
+	now := r.host.Now()
+	r.maintainAt = machine.Earlier(r.maintainAt, now+maintainEvery)
+	for p := range r.host.Peers {
+		r.schedule(uint8(p.Slot), now+exchangeDelay)
+	}
+}
+
+// expire precedes every comparison, so that nodes with equal clocks have equal digests.
+func (r *Replica) expire() {
+	if r.set.Expire(r.host.Wall(), r.host.TokenRetention) {
+		r.host.Publish(r.set.Snapshot())
+	}
+}
+
+// changed follows a merge that has changed the set. It must precede Host.EndSessions: a login then either sees the new
+// snapshot, or has completed before its worker looks for revoked sessions.
+func (r *Replica) changed() {
+	r.host.Publish(r.set.Snapshot())
+	r.spread()
+}
+
+// merge applies a peer's entries, and ends the sessions that they cover.
+func (r *Replica) merge(from string, entries []revocation.Entry) {
+	var news []revocation.Entry
+	wall, changed := r.host.Wall(), false
+	for _, e := range entries {
+		old, known := r.set.Get(e.Key)
+		merged, err := r.set.Merge(e, wall)
+		if err != nil {
+			r.host.Dropped(from, err)
+		}
+		if changed = changed || merged; merged && (!known || e.At > old.At) {
+			news = append(news, e)
+		}
+	}
+	if changed {
+		r.changed()
+	}
+	if len(news) > 0 {
+		r.host.EndSessions(news, func(int64) {})
+	}
+}
