@@ -41,6 +41,8 @@
 //
 // An epilogue repairs all faults before the last two run, so that a late event can be told from a lost one.
 //
+// A moderator revokes users and tokens while their bearers keep logging in (revocations.go).
+//
 // Mutants are planted bugs, kept as data: Plant builds the simulator with one at a time and looks whether it is found. A toy router with
 // flaws to choose holds the ledger itself to account.
 //

@@ -27,6 +27,7 @@ var rare = []string{
 	"Hidden", "Gone", "Forgotten", "Buried", "ReturnedHidden", "ReturnedGone", "ReturnedForgotten", "NewLives",
 	"RefusalsSent", "Revoked", "VerdictsChanged", "ClaimsRefused", "ClaimsTimedOut", "ClaimsWithdrawn", "UnequalGrace",
 	"EventsRemote", "EventsByPattern", "ResultsRemote", "Progress", "Cancels", "Interrupts", "Timeouts", "Busy", "Conflicts", "Revocations", "StoodBy", "TookOver",
+	"BansPartial", "BansHandedOver", "BansProbed", "BannedLogins", "BannedSessions", "BannedSessionsLate",
 	"Stalls", "CutOff", "JoinsHeard", "LeavesHeard", "LeavesWhileAlive", "Rejoins",
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",

@@ -101,6 +101,12 @@ var mutants = []mutant{
 	{"internal/worker/testament.go", "			w.handOver(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
 	{"internal/tables/directory.go", "	d.publishTestaments(node)\n", "", "testaments of sessions that died with their node are not published"},
 
+	// Revoked users and tokens.
+	{"internal/revocation/replica/replica.go", "	if len(news) > 0 {\n", "	if len(news) < 0 {\n", "a revocation that arrives late ends no session"},
+	{"internal/revocation/replica/replica.go", "	if !r.serving || r.set.Len() > 0 {\n", "	if !r.serving {\n", "a revocation does not heal after a partition"},
+	{"internal/revocation/replica/replica.go", "	return r.serving || !peer.Any(", "	return true || !peer.Any(", "a node is ready before it has the revocations"},
+	{"internal/worker/revocation.go", "	if !w.config.Realms.Revoked(realm.Name, p) {\n", "	if !w.config.Realms.Revoked(\"\", p) {\n", "a revocation refuses no login"},
+
 	// Resumable delivery.
 	{"internal/eventstore/feed.go", "		case lost || ended:\n", "		case ended:\n", "readers are not reset after a link has lost frames"},
 	{"internal/cluster/forward.go", "	c.roster.Dropped(uint8(m.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},

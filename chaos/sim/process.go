@@ -133,10 +133,12 @@ func (s *site) start() {
 	}
 	p.sim = simnode.New(simnode.Config{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
+		Realms: append([]string{tokenTemplate}, simRealms...), TokenLifetimes: map[string]time.Duration{tokenTemplate: tokenLifetime},
 		Ready: func() {
 			p.serving = true
 			w.journal.up(s)
 			w.say("%v is ready", p)
+			w.bans.ready(p)
 			w.after(0, w.history.look)
 		},
 		Reborn:   func(l gossip.Life) { s.disk = l.Epoch; w.bornAgain(p, l) },

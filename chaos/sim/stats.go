@@ -62,6 +62,15 @@ type Counters struct {
 	ReturnedForgotten               uint64
 	NewLives                        uint64
 
+	// Revoked users and tokens.
+	BansConfirmed      uint64 // revocations that had a result
+	BansPartial        uint64 // those that not all nodes confirmed
+	BansHandedOver     uint64 // that a process had to have when it became ready
+	BansProbed         uint64 // logins after the healing that had to be refused
+	BannedLogins       uint64
+	BannedSessions     uint64
+	BannedSessionsLate uint64 // that a node had admitted after the result, before it learned of the revocation
+
 	// What clients did and saw.
 	Operations            uint64
 	Joined                uint64 // sessions that were welcomed

@@ -154,6 +154,7 @@ func (t *troupe) start() {
 		t.w.after(delay, func() { t.crowd.addResumer(t.deliveries, t.heavy) })
 	}
 	t.checkKeptTopics()
+	t.w.bans.start()
 	t.crowd.retainOnce()
 }
 
@@ -167,6 +168,7 @@ func (t *troupe) rest() {
 			t.core = append(t.core, node)
 		}
 	}
+	t.w.bans.rest(t.core)
 	if len(t.core) > 0 {
 		t.w.after(probeAfter, func() { t.crowd.probe(t.core) })
 	}
@@ -183,6 +185,7 @@ func (t *troupe) finish() {
 	t.ledger.checkEnd()
 	t.checkRecords()
 	t.checkHeldByOwners()
+	t.w.bans.finish()
 	if len(t.core) > 0 {
 		t.crowd.checkProbes()
 	}

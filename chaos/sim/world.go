@@ -54,6 +54,7 @@ type World struct {
 	history history
 	traffic traffic
 	journal journal
+	bans    revocations
 	buffers buffers
 
 	quiet      bool // faults are over for the core
@@ -86,7 +87,7 @@ func NewWorld(o Options) *World {
 	w.begun, w.end = w.now, w.now+int64(o.Duration)
 	w.trace = newTracer(o.Trace)
 	w.draw = w.drawAll()
-	w.journal.w = w
+	w.journal.w, w.bans.w = w, w
 	w.net.init(w)
 	w.members.init(w)
 	w.tables.init(w)

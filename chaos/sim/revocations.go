@@ -1,0 +1,339 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/wamp"
+)
+
+// A moderator revokes users and tokens on any node, while bearers log in with these tokens. They use a templated realm of
+// their own, which the ledger does not see. The rules:
+//
+//   - As many processes have a revocation as its result counts, and none of them loses it.
+//   - A process that has a revocation refuses its token, and ends its sessions.
+//   - No other token is refused.
+//   - A process that becomes ready has the earlier revocations of the peers that it reaches.
+//   - After the healing the core has equal revocations, and no session with a revoked token exists or is admitted.
+
+const (
+	tokenTemplate = "vault.*"
+	tokenRealm    = "vault.a"
+	tokenLifetime = 72 * time.Hour
+	// beyondSkew is further from the true time than any node's clock. Tokens are issued this long before or after it.
+	beyondSkew = 13 * time.Hour
+
+	bearers     = 3
+	revokeEvery = 12 * time.Second
+	// revokeUntil before the end of a run the last revocation starts.
+	revokeUntil = 20 * time.Second
+	// sweepChecks is for how many checks, one a second, a session may outlast its node's knowledge of the revocation.
+	sweepChecks = 4
+)
+
+// revocations plays the moderator and the bearers, and checks the nodes.
+type revocations struct {
+	w       *World
+	bans    []*ban // the last one has not been requested yet
+	open    []*tokenClient
+	stopped bool
+}
+
+// ban is the revocation of one user or token.
+type ban struct {
+	key       revocation.Key
+	revoked   string // a token that it covers
+	spared    string // a token of the same user that it does not cover
+	requested bool
+	resultAt  int64      // 0: there is no result
+	witnesses []*process // that had it then
+}
+
+func (b *ban) String() string { return "the revocation of " + b.key.ID }
+
+func (b *ban) heldBy(p *process) bool {
+	_, found := p.sim.Cluster().Revocations().Get(b.key)
+	return found
+}
+
+func (r *revocations) start() {
+	r.addBan()
+	r.w.after(settleIn, r.revokeNext)
+	for range bearers {
+		r.bear()
+	}
+}
+
+func (r *revocations) addBan() {
+	user := fmt.Sprint("user", len(r.bans))
+	token := func(jti string, issued time.Duration) string {
+		const zero = epochZero / 1000
+		return simnode.Token(fmt.Sprintf(`{"sub":%q,"jti":%q,"iat":%d,"exp":%d}`, user, jti, zero+int64(issued/time.Second), zero+int64(2*beyondSkew/time.Second)))
+	}
+	b := &ban{key: revocation.Key{Realm: tokenRealm, Kind: revocation.User, ID: user}, revoked: token(user+"-phone", -beyondSkew)}
+	if b.spared = token(user+"-laptop", beyondSkew); len(r.bans)%2 == 1 {
+		b.key.Kind, b.key.ID, b.spared = revocation.Token, user+"-phone", token(user+"-laptop", -beyondSkew)
+	}
+	r.bans = append(r.bans, b)
+}
+
+// revokeNext requests the next revocation on a random node.
+func (r *revocations) revokeNext() {
+	w := r.w
+	if w.now > w.end-int64(revokeUntil) {
+		return
+	}
+	w.after(w.between(revokeEvery/2, 3*revokeEvery/2), r.revokeNext)
+	b, c := r.bans[len(r.bans)-1], r.connect(w.rnd.IntN(w.draw.nodes), nil, "")
+	r.addBan()
+	c.welcomed = func() {
+		procedure := map[revocation.Kind]string{revocation.User: wamp.ProcedureRevokeUser, revocation.Token: wamp.ProcedureRevokeToken}[b.key.Kind]
+		_, payload := codec.AppendPayload(nil, c.conn.serializer, []any{b.key.ID}, nil)
+		c.conn.send(codec.AppendCall(nil, c.conn.serializer, 1, nil, procedure, payload))
+		w.say("%v is requested on %v", b, c.conn.p)
+		b.requested = true
+		var running []*process
+		for _, s := range w.sites {
+			running = append(running, s.p)
+		}
+		c.result = func(args []any) { r.checkResult(b, running, args[0]) }
+	}
+}
+
+// checkResult compares a result with the processes that have run since the request.
+func (r *revocations) checkResult(b *ban, running []*process, result any) {
+	w := r.w
+	for _, s := range w.sites {
+		running = append(running, s.p)
+	}
+	for _, p := range running {
+		if p != nil && !slices.Contains(b.witnesses, p) && b.heldBy(p) {
+			b.witnesses = append(b.witnesses, p)
+		}
+	}
+	b.resultAt = w.now
+	confirmed, _ := fieldOf(result, "confirmed").(uint64)
+	if confirmed == 0 || int(confirmed) > len(b.witnesses) {
+		w.violate("revocation: %v has the result %v, but only %v have it", b, result, b.witnesses)
+	}
+	if w.count.BansConfirmed++; int(confirmed) < w.draw.nodes {
+		w.count.BansPartial++
+	}
+	for _, s := range w.sites { // the banned user finds the nodes that have missed it
+		if s.p != nil && s.p.serving && !r.stopped && !b.heldBy(s.p) {
+			r.connect(s.index, b, b.revoked)
+		}
+	}
+}
+
+// bear is one bearer's next session, with the token of a recent ban.
+func (r *revocations) bear() {
+	w := r.w
+	if r.stopped {
+		return
+	}
+	b := r.bans[max(0, len(r.bans)-1-w.rnd.IntN(3))]
+	token := b.revoked
+	if b.resultAt != 0 && w.chance(0.2) { // an earlier session would make the revocation cover it
+		token = b.spared
+	}
+	c := r.connect(w.rnd.IntN(w.draw.nodes), b, token)
+	c.ended = func() { w.after(w.between(time.Second, 5*time.Second), r.bear) }
+	w.after(w.between(5*time.Second, 40*time.Second), func() {
+		if !r.stopped {
+			c.leave()
+		}
+	})
+}
+
+// ready checks a process that opens its client ports.
+func (r *revocations) ready(p *process) {
+	if p.sim.Readiness().Reason != cluster.ReasonReady {
+		return
+	}
+	for _, b := range r.bans {
+		if b.resultAt == 0 || b.resultAt > p.born || !slices.ContainsFunc(b.witnesses, func(q *process) bool {
+			peer, known := p.sim.Cluster().Peer(q.site.name)
+			return known && peer.State == gossip.Reachable && peer.Life == q.sim.Life()
+		}) {
+			continue
+		}
+		if r.w.count.BansHandedOver++; !b.heldBy(p) {
+			r.w.violate("revocation: %v is ready without %v", p, b)
+		}
+	}
+}
+
+// surviving returns the bans that a process of the core has.
+func (r *revocations) surviving(core []int) []*ban {
+	return slices.DeleteFunc(slices.Clone(r.bans), func(b *ban) bool {
+		return !slices.ContainsFunc(core, func(i int) bool { return b.heldBy(r.w.sites[i].p) })
+	})
+}
+
+// rest stops the bearers, whose sessions stay, and tries every surviving ban's token on every node of the core.
+func (r *revocations) rest(core []int) {
+	w := r.w
+	if r.stopped = true; len(core) == 0 {
+		return
+	}
+	w.after(probeAfter, func() {
+		bans := r.surviving(core)
+		for _, b := range bans {
+			for _, i := range core {
+				w.count.BansProbed++
+				r.connect(i, b, b.revoked).mustRefuse = true
+			}
+		}
+		w.at(w.end-1, func() { r.checkConverged(core, bans) })
+	})
+}
+
+func (r *revocations) checkConverged(core []int, bans []*ban) {
+	w := r.w
+	first := w.sites[core[0]].p
+	for _, i := range core[1:] {
+		if p := w.sites[i].p; p.sim.Cluster().Revocations().Digest() != first.sim.Cluster().Revocations().Digest() {
+			w.violate("revocation: after the healing %v and %v have different revocations", first, p)
+		}
+	}
+	for _, c := range r.open {
+		if slices.Contains(bans, c.ban) && c.token == c.ban.revoked && slices.Contains(core, c.conn.site.index) {
+			w.violate("revocation: after the healing %v has a session despite %v", c.conn.p, c.ban)
+		}
+	}
+}
+
+func (r *revocations) finish() {
+	for _, b := range r.bans {
+		for _, p := range b.witnesses {
+			if !b.heldBy(p) {
+				r.w.violate("revocation: %v has lost %v", p, b)
+			}
+		}
+	}
+}
+
+// tokenClient is one connection of the moderator or a bearer.
+type tokenClient struct {
+	r          *revocations
+	conn       *clientConn
+	ban        *ban // nil for the moderator, who is anonymous
+	token      string
+	mustRefuse bool
+	late       bool // it was admitted after the result of its ban
+	over       bool
+
+	// These may be nil.
+	welcomed, ended func()
+	result          func(args []any)
+}
+
+func (r *revocations) connect(node int, b *ban, token string) *tokenClient {
+	c := &tokenClient{r: r, ban: b, token: token}
+	c.conn = r.w.openClient(node, c)
+	return c
+}
+
+func (c *tokenClient) opened() {
+	hello := codec.HelloDetails{Roles: wamp.Roles{Caller: true}}
+	if c.ban != nil {
+		hello.AuthMethods = []string{"ticket"}
+	}
+	c.conn.send(codec.AppendHello(nil, c.conn.serializer, tokenRealm, &hello))
+}
+
+// isRevoked reports whether its node knows that its token is revoked.
+func (c *tokenClient) isRevoked() bool {
+	return c.ban != nil && c.token == c.ban.revoked && c.ban.heldBy(c.conn.p)
+}
+
+func (c *tokenClient) received(msg []byte) {
+	w := c.r.w
+	var parser codec.Parser
+	var m codec.Message
+	if err := parser.Parse(c.conn.serializer, msg, &m); err != nil {
+		w.violate("revocation: %v sent an unreadable message: %v", c.conn.p, err)
+		return
+	}
+	switch m.Type {
+	case wamp.Challenge:
+		c.mustRefuse = c.mustRefuse || c.isRevoked()
+		c.conn.send(codec.AppendAuthenticate(nil, c.conn.serializer, c.token, nil))
+	case wamp.Welcome:
+		c.onWelcome()
+	case wamp.Result:
+		args, _ := codec.ReadPayload(c.conn.serializer, m.Payload)
+		c.result(args)
+		c.leave()
+	default:
+		c.onRefusal(m.Type, string(m.URI))
+		c.leave()
+	}
+}
+
+func (c *tokenClient) onWelcome() {
+	if c.welcomed != nil {
+		c.welcomed()
+		return
+	}
+	if c.mustRefuse {
+		c.r.w.violate("revocation: %v has admitted a token despite %v", c.conn.p, c.ban)
+	}
+	c.late, c.r.open = c.ban.resultAt != 0, append(c.r.open, c)
+	c.watch(0)
+}
+
+// onRefusal handles ABORT, GOODBYE and ERROR.
+func (c *tokenClient) onRefusal(t wamp.MessageType, reason string) {
+	w := c.r.w
+	switch {
+	case reason == wamp.CloseSystemShutdown || reason == wamp.ErrTimeout: // its node was leaving, or stopped
+	case reason != wamp.ErrRevoked || c.ban == nil || !c.ban.requested || c.token != c.ban.revoked:
+		w.violate("revocation: %v has sent %v %s to a client that is not revoked", c.conn.p, t, reason)
+	case t == wamp.Abort:
+		w.count.BannedLogins++
+	case c.late:
+		w.count.BannedSessionsLate++
+	default:
+		w.count.BannedSessions++
+	}
+}
+
+// watch checks that the session ends once its node has the revocation. overdue counts the checks in a row that it has not.
+func (c *tokenClient) watch(overdue int) {
+	switch {
+	case c.over:
+		return
+	case c.conn.p.paused || c.conn.p.dead || !c.isRevoked():
+		overdue = 0
+	case overdue == sweepChecks:
+		c.r.w.violate("revocation: %v keeps a session despite %v", c.conn.p, c.ban)
+		return
+	default:
+		overdue++
+	}
+	c.r.w.after(time.Second, func() { c.watch(overdue) })
+}
+
+func (c *tokenClient) leave() {
+	c.conn.close()
+	c.closed()
+}
+
+func (c *tokenClient) closed() {
+	if c.over {
+		return
+	}
+	c.over = true
+	c.r.open = slices.DeleteFunc(c.r.open, func(x *tokenClient) bool { return x == c })
+	if c.ended != nil {
+		c.ended()
+	}
+}
