@@ -107,7 +107,7 @@ func (u *Subscription) bring(s *session, e Event) {
 	switch {
 	case u.ended.Load():
 	case s == f.next:
-		n := eventBytes + len(e.Payload.Raw)
+		n := e.size()
 		f.held = append(f.held, e)
 		f.bytes += n
 		if u.client.held.Add(int64(n)) > maxHeldBytes {

@@ -1,9 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"kleeblatt/internal/codec"
@@ -24,7 +27,39 @@ type PublishOptions struct {
 	IncludeMe   bool // exclude_me = false
 	DiscloseMe  bool
 	Retain      bool
+	Eligible    Receivers       // a subscriber must be in each of its lists that is not nil
+	Exclude     Receivers       // and in none of these
+	Custom      map[string]any  // x_ options, which the subscribers receive
 	Raw         json.RawMessage // of a client in JSON: the dict as it is, in place of all but Acknowledge, which it has to say too
+}
+
+// Receivers selects subscribers. A nil list is not sent.
+type Receivers struct {
+	Sessions  []uint64
+	AuthIDs   []string
+	AuthRoles []string
+}
+
+// check rejects lists that the router could not parse.
+func (r *Receivers) check() error {
+	if n := max(len(r.Sessions), len(r.AuthIDs), len(r.AuthRoles)); n > codec.FilterEntriesMax {
+		return fmt.Errorf("a list of receivers has %d entries, and the limit is %d", n, codec.FilterEntriesMax)
+	}
+	if i := slices.IndexFunc(r.Sessions, func(id uint64) bool { return !wamp.ValidID(id) }); i >= 0 {
+		return fmt.Errorf("a list of receivers contains %d, which is not a session ID", r.Sessions[i])
+	}
+	return nil
+}
+
+// encode returns the options of PUBLISH in serializer s. It copies the lists, because a retry can outlive the call of Publish.
+func (o *PublishOptions) encode(s wamp.Serializer) (codec.PublishOptions, error) {
+	custom, err := encodeCustom(s, wamp.Publish, o.Custom)
+	return codec.PublishOptions{
+		Acknowledge: o.Acknowledge || o.Once, IncludeMe: o.IncludeMe, DiscloseMe: o.DiscloseMe, Retain: o.Retain, Custom: custom.pass,
+		Eligible: slices.Clone(o.Eligible.Sessions), Exclude: slices.Clone(o.Exclude.Sessions),
+		EligibleAuthID: slices.Clone(o.Eligible.AuthIDs), ExcludeAuthID: slices.Clone(o.Exclude.AuthIDs),
+		EligibleAuthRole: slices.Clone(o.Eligible.AuthRoles), ExcludeAuthRole: slices.Clone(o.Exclude.AuthRoles),
+	}, cmp.Or(err, o.Eligible.check(), o.Exclude.check())
 }
 
 // Publish sends one event. With Acknowledge or Once it waits for the router and returns the publication id; without, it
@@ -37,7 +72,10 @@ func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *Publis
 	if err != nil {
 		return 0, err
 	}
-	options := codec.PublishOptions{Acknowledge: o.Acknowledge || o.Once, IncludeMe: o.IncludeMe, DiscloseMe: o.DiscloseMe, Retain: o.Retain}
+	options, err := o.encode(c.cfg.Serializer)
+	if err != nil {
+		return 0, err
+	}
 	if o.Once {
 		return c.publishOnce(ctx, &oncePublication{topic: topic, payload: payload, options: options, response: newResponse()})
 	}
@@ -144,7 +182,7 @@ func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (uint64,
 		return 0, context.Cause(ctx)
 	}
 	c.mu.Lock()
-	err := c.once.Add(pub, len(pub.topic)+len(pub.payload.Raw))
+	err := c.once.Add(pub, len(pub.topic)+len(pub.payload.Raw)+len(pub.options.Custom.Raw))
 	c.sendOnce()
 	c.mu.Unlock()
 	if err != nil {

@@ -28,6 +28,9 @@ type RegisterOptions struct {
 	Concurrency uint64 // invocations that the router may have open with this callee; 0: no limit
 	Force       bool   // take the procedure from a session of the same client that the router still counts, as after a lost connection
 	Inline      bool   // run the handler on the dispatcher: one after the other, in the order of arrival
+
+	DiscloseCaller bool           // request the identity of each caller
+	Custom         map[string]any // x_ options
 }
 
 // Handler answers one invocation. The payload is its result; an *[Error] is sent with its URI and payload, any other error as
@@ -39,6 +42,7 @@ type Registration struct {
 	client    *Client
 	procedure string
 	options   RegisterOptions
+	custom    customOptions
 	handler   Handler
 	first     chan error
 	refusals  atomic.Int32 // after the first grant
@@ -56,6 +60,9 @@ type Invocation struct {
 	Procedure string // of pattern registrations the called procedure, else the registered one
 	Caller    uint64 // 0 where it is not disclosed
 	Payload   Payload
+	Passed    Passed
+
+	CallerAuthID, CallerAuthRole string // "" unless disclosed
 
 	session     *session
 	request     uint64
@@ -69,7 +76,11 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 	if o == nil {
 		o = &RegisterOptions{}
 	}
-	reg := &Registration{client: c, procedure: procedure, options: *o, handler: handler, first: make(chan error, 1)}
+	custom, err := encodeCustom(c.cfg.Serializer, wamp.Register, o.Custom)
+	if err != nil {
+		return nil, err
+	}
+	reg := &Registration{client: c, procedure: procedure, options: *o, custom: custom, handler: handler, first: make(chan error, 1)}
 	c.mu.Lock()
 	c.regs = append(c.regs, reg)
 	s := c.cur
@@ -112,7 +123,7 @@ func (c *Client) dropRegistration(r *Registration) (*session, uint64) {
 func (s *session) register(reg *Registration) {
 	c := s.client
 	o := codec.RegisterOptions{Match: reg.options.Match, Invoke: reg.options.Invoke, Concurrency: reg.options.Concurrency,
-		ForceReregister: reg.options.Force}
+		ForceReregister: reg.options.Force, DiscloseCaller: reg.options.DiscloseCaller, Custom: reg.custom.pass, Barrier: reg.custom.barrier}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s.replaced { // it would take the procedure from the later session
@@ -125,7 +136,7 @@ func (s *session) register(reg *Registration) {
 			o.ForceReregister = true
 		}
 		if reg.at != nil && !reg.at.ended() { // the old session unregisters only when all nodes know of the new one
-			o.Barrier = uint64(handoverBarrier.Milliseconds())
+			o.Barrier = max(o.Barrier, uint64(handoverBarrier.Milliseconds()))
 		}
 	}
 	s.enqueue(func(m *codec.Message, err error) bool {
@@ -202,9 +213,12 @@ func (s *session) invocation(m *codec.Message) {
 		Procedure:   reg.procedure,
 		Caller:      m.Options.Caller,
 		Payload:     own(s.format, m.Payload),
+		Passed:      ownPassed(s.format, m.Pass),
 		session:     s,
 		request:     m.Request,
 		wantsUpdate: m.Options.ReceiveProgress,
+
+		CallerAuthID: string(m.Options.CallerAuthID), CallerAuthRole: string(m.Options.CallerAuthRole),
 	}
 	if m.Options.Has&codec.OptProcedure != 0 {
 		inv.Procedure = string(m.Options.Procedure)
@@ -214,7 +228,7 @@ func (s *session) invocation(m *codec.Message) {
 	s.invocations[m.Request] = inv
 	s.mu.Unlock()
 	if reg.options.Inline {
-		s.client.queue.put(job{func() { inv.run(reg.handler) }, eventBytes + len(inv.Payload.Raw)})
+		s.client.queue.put(job{func() { inv.run(reg.handler) }, eventBytes + len(inv.Payload.Raw) + len(m.Pass.Raw)})
 		return
 	}
 	select {

@@ -20,7 +20,13 @@ type Event struct {
 	Publisher    uint64 // 0 where it is not disclosed
 	Retained     bool   // the topic's retained event, not a live one
 	Payload      Payload
+	Passed       Passed
+
+	PublisherAuthID, PublisherAuthRole string // "" unless disclosed
 }
+
+// size returns the approximate memory that the event takes.
+func (e *Event) size() int { return eventBytes + len(e.Payload.Raw) + len(e.Passed.pass.Raw) }
 
 // Subscription is one handler of a topic. It lasts until Unsubscribe, across reconnects.
 type Subscription struct {
@@ -29,6 +35,7 @@ type Subscription struct {
 	match    wamp.Match
 	keep     bool
 	newest   time.Duration
+	custom   customOptions
 	handler  func(Event)
 	onGap    func(Gap)
 	first    chan error      // the first verdict, for Subscribe
@@ -56,6 +63,7 @@ type SubscribeOptions struct {
 	// Newest is a time in which at most one event comes, the newest; 0: all. Of several subscriptions to one topic the
 	// one that wants most events counts.
 	Newest time.Duration
+	Custom map[string]any // x_ options
 }
 
 // Subscribe is SubscribeWith for a topic that is not kept.
@@ -69,9 +77,13 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 	if o == nil {
 		o = &SubscribeOptions{}
 	}
+	custom, err := encodeCustom(c.cfg.Serializer, wamp.Subscribe, o.Custom)
+	if err != nil {
+		return nil, err
+	}
 	sub := &Subscription{
 		client: c, topic: topic, match: o.Match, keep: o.Keep, newest: o.Newest, handler: handler, onGap: o.OnGap,
-		first: make(chan error, 1),
+		first: make(chan error, 1), custom: custom,
 	}
 	if c.cfg.Continue {
 		sub.flow = &flow{}
@@ -188,8 +200,8 @@ func (s *session) subscribe(sub *Subscription) {
 		barrier = max(barrier, handoverBarrier)
 	}
 	opt := codec.SubscribeOptions{
-		Match: sub.match, Keep: sub.keep, Barrier: uint64(barrier.Milliseconds()), Newest: c.newestOf(sub),
-		GetRetained: sub.wantsRetained(s),
+		Match: sub.match, Keep: sub.keep, Barrier: max(uint64(barrier.Milliseconds()), sub.custom.barrier), Newest: c.newestOf(sub),
+		GetRetained: sub.wantsRetained(s), Custom: sub.custom.pass,
 	}
 	s.enqueue(func(m *codec.Message, err error) bool {
 		switch err {
@@ -300,7 +312,8 @@ func (s *session) event(m *codec.Message) {
 	}
 	e := Event{
 		Topic: subs[0].topic, Subscription: m.Request, Publication: m.ID, Publisher: m.Options.Publisher,
-		Retained: m.Options.Retained, Payload: own(s.format, m.Payload),
+		Retained: m.Options.Retained, Payload: own(s.format, m.Payload), Passed: ownPassed(s.format, m.Pass),
+		PublisherAuthID: string(m.Options.PublisherAuthID), PublisherAuthRole: string(m.Options.PublisherAuthRole),
 	}
 	if m.Options.Has&codec.OptTopic != 0 {
 		e.Topic = string(m.Options.Topic)
@@ -325,5 +338,5 @@ func (s *session) event(m *codec.Message) {
 
 // deliver queues an event for the handler. It waits while the dispatcher's queue is full.
 func (u *Subscription) deliver(e Event) {
-	u.client.queue.put(job{func() { u.handler(e) }, eventBytes + len(e.Payload.Raw)})
+	u.client.queue.put(job{func() { u.handler(e) }, e.size()})
 }

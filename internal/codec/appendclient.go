@@ -71,12 +71,14 @@ type SubscribeOptions struct {
 	Keep        bool   // x_keep: the topic's latest events are buffered
 	Barrier     uint64 // x_barrier, milliseconds; 0: none
 	Newest      uint64 // x_newest: at most one event in so many milliseconds; 0: all
+	Custom      Pass   // further options, in the message's serializer
 }
 
 // AppendSubscribeOptions is AppendSubscribe with every option.
 func AppendSubscribeOptions(dst []byte, s wamp.Serializer, req uint64, o *SubscribeOptions, topic string) []byte {
 	dst = appendUint(openMessage(dst, s, 4, wamp.Subscribe), s, req)
-	dst = openDict(dst, s, count(o.Match != wamp.Exact, o.GetRetained, o.Keep, o.Barrier != 0, o.Newest != 0))
+	dst = openDict(dst, s, int(o.Custom.N)+count(o.Match != wamp.Exact, o.GetRetained, o.Keep, o.Barrier != 0, o.Newest != 0))
+	dst = appendPass(dst, s, o.Custom)
 	if o.Match != wamp.Exact {
 		dst = appendKeyText(dst, s, "match", o.Match.String())
 	}
@@ -103,6 +105,7 @@ type PublishOptions struct {
 	Stream                           string // x_once is [Stream, StreamNumber]; "": none
 	StreamNumber                     uint64
 	After                            string // x_after: the receipt of an earlier session; "": none
+	Custom                           Pass   // further options, in the message's serializer
 }
 
 // AppendPublish appends [PUBLISH, Request|id, Options|dict, Topic|uri, Arguments|list, ArgumentsKw|dict]. o
@@ -118,9 +121,10 @@ func AppendPublish(dst []byte, s wamp.Serializer, req uint64, o *PublishOptions,
 }
 
 func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []byte {
-	dst = openDict(dst, s, count(o.Acknowledge, o.DiscloseMe, o.Retain, o.IncludeMe, o.Exclude != nil, o.Eligible != nil,
+	dst = openDict(dst, s, int(o.Custom.N)+count(o.Acknowledge, o.DiscloseMe, o.Retain, o.IncludeMe, o.Exclude != nil, o.Eligible != nil,
 		o.ExcludeAuthID != nil, o.ExcludeAuthRole != nil, o.EligibleAuthID != nil, o.EligibleAuthRole != nil,
 		o.Stream != "", o.After != ""))
+	dst = appendPass(dst, s, o.Custom)
 	dst = appendKeyBool(dst, s, "acknowledge", o.Acknowledge)
 	dst = appendKeyBool(dst, s, "disclose_me", o.DiscloseMe)
 	dst = appendKeyBool(dst, s, "retain", o.Retain)
@@ -165,6 +169,7 @@ func appendKeyList[T any](dst []byte, s wamp.Serializer, key string, list []T, o
 type CallOptions struct {
 	ReceiveProgress, Progress, DiscloseMe bool
 	Timeout                               uint64 // milliseconds; 0: none
+	Custom                                Pass   // further options, in the message's serializer
 }
 
 // AppendCall appends [CALL, Request|id, Options|dict, Procedure|uri, Arguments|list, ArgumentsKw|dict]. o may
@@ -174,7 +179,8 @@ func AppendCall(dst []byte, s wamp.Serializer, req uint64, o *CallOptions, proce
 	if o == nil {
 		o = &CallOptions{}
 	}
-	dst = openDict(dst, s, count(o.ReceiveProgress, o.Progress, o.DiscloseMe, o.Timeout != 0))
+	dst = openDict(dst, s, int(o.Custom.N)+count(o.ReceiveProgress, o.Progress, o.DiscloseMe, o.Timeout != 0))
+	dst = appendPass(dst, s, o.Custom)
 	dst = appendKeyBool(dst, s, "receive_progress", o.ReceiveProgress)
 	dst = appendKeyBool(dst, s, "progress", o.Progress)
 	dst = appendKeyBool(dst, s, "disclose_me", o.DiscloseMe)
@@ -196,6 +202,7 @@ type RegisterOptions struct {
 	Barrier                        uint64 // x_barrier, milliseconds; 0: none
 	ForceReregister                bool   // take the procedure from an old session of the same client
 	Owner                          string // x_owner: the secret token of the client; "": none
+	Custom                         Pass   // further options, in the message's serializer
 }
 
 // AppendRegister appends [REGISTER, Request|id, Options|dict, Procedure|uri]. o may be nil.
@@ -204,8 +211,9 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 	if o == nil {
 		o = &RegisterOptions{}
 	}
-	dst = openDict(dst, s, count(o.Match != wamp.Exact, o.Invoke != wamp.Single, o.Concurrency != 0, o.DiscloseCaller, o.ForwardTimeout, o.Barrier != 0,
+	dst = openDict(dst, s, int(o.Custom.N)+count(o.Match != wamp.Exact, o.Invoke != wamp.Single, o.Concurrency != 0, o.DiscloseCaller, o.ForwardTimeout, o.Barrier != 0,
 		o.ForceReregister, o.Owner != ""))
+	dst = appendPass(dst, s, o.Custom)
 	if o.Match != wamp.Exact {
 		dst = appendKeyText(dst, s, "match", o.Match.String())
 	}

@@ -62,6 +62,22 @@ func appendPass(dst []byte, s wamp.Serializer, p Pass) []byte {
 	return append(dst, p.Raw...)
 }
 
+// Each calls f with the key and the encoded value of each pair. p is encoded in s.
+func (p Pass) Each(s wamp.Serializer, f func(key string, value []byte)) {
+	var c cursor
+	c.start(s, p.Raw)
+	for i := 0; i < int(p.N) && c.ok(); i++ {
+		if i > 0 {
+			c.separator()
+		}
+		key := string(c.key())
+		at := c.i
+		if c.walk(1); c.ok() {
+			f(key, c.b[at:c.i:c.i])
+		}
+	}
+}
+
 // Sealed says that the payload of a message with these options is in payload passthru mode, or in the older
 // form of autobahn and crossbar: only its receivers know what it says. p is encoded in s.
 func (p Pass) Sealed(s wamp.Serializer) bool {

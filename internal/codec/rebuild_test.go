@@ -78,13 +78,16 @@ func typed(s wamp.Serializer, m *Message) []byte {
 		d := EventDetails{o.Topic, o.Publisher, string(o.PublisherAuthID), string(o.PublisherAuthRole), o.Retained, 0, m.Pass}
 		return AppendEvent(nil, s, m.Request, m.ID, &d, m.Payload)
 	case wamp.Call:
-		return AppendCall(nil, s, m.Request, &CallOptions{o.ReceiveProgress, o.Progress, o.DiscloseMe, o.Timeout}, uri, m.Payload)
+		return AppendCall(nil, s, m.Request, &CallOptions{ReceiveProgress: o.ReceiveProgress, Progress: o.Progress, DiscloseMe: o.DiscloseMe, Timeout: o.Timeout}, uri, m.Payload)
 	case wamp.Cancel:
 		return AppendCancel(nil, s, m.Request, mode)
 	case wamp.Result:
 		return AppendResultPass(nil, s, m.Request, o.Progress, m.Pass, m.Payload)
 	case wamp.Register:
-		r := RegisterOptions{match, invoke, o.Concurrency, o.DiscloseCaller, o.ForwardTimeout, o.Barrier, o.ForceReregister, string(o.Owner)}
+		r := RegisterOptions{
+			Match: match, Invoke: invoke, Concurrency: o.Concurrency, DiscloseCaller: o.DiscloseCaller, ForwardTimeout: o.ForwardTimeout,
+			Barrier: o.Barrier, ForceReregister: o.ForceReregister, Owner: string(o.Owner),
+		}
 		return AppendRegister(nil, s, m.Request, &r, uri)
 	case wamp.Registered:
 		return AppendRegistered(nil, s, m.Request, m.ID)

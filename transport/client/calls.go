@@ -21,6 +21,8 @@ type CallOptions struct {
 	Progress func(Values)
 	// Disclose reveals the caller's identity to the callee.
 	Disclose bool
+	// Custom holds x_ options, which the callee receives in [Invocation.Custom].
+	Custom *Custom
 }
 
 // Call calls a procedure and returns its result. See [Args] for how args are encoded. If the node
@@ -34,7 +36,7 @@ func (c *Client) Call(ctx context.Context, procedure string, o *CallOptions, arg
 	if v.err != nil {
 		return Values{}, v.err
 	}
-	options := engine.CallOptions{Idempotent: o.Idempotent, DiscloseMe: o.Disclose}
+	options := engine.CallOptions{Idempotent: o.Idempotent, DiscloseMe: o.Disclose, Custom: o.Custom.encodable()}
 	if o.Progress != nil {
 		options.Progress = func(r engine.Result) { o.Progress(Values{payload: r.Payload}) }
 	}
@@ -68,6 +70,10 @@ type RegisterOptions struct {
 	// Force takes the procedure over from an existing registration, typically that of an earlier
 	// run of the same program whose session has not timed out yet.
 	Force bool
+	// DiscloseCaller requests the identity of each caller, which then appears in [Invocation].
+	DiscloseCaller bool
+	// Custom holds x_ options for the router.
+	Custom *Custom
 }
 
 // Invocation is an incoming call of a registered procedure.
@@ -75,6 +81,9 @@ type Invocation struct {
 	Procedure string
 	Caller    uint64 // the caller's session ID, or 0 if it is not disclosed
 	Values
+	CallerAuthID   string // the caller's user name, or "" if it is not disclosed
+	CallerAuthRole string // the caller's role, or "" if it is not disclosed
+	Custom         Custom // the caller's x_ options, or nil
 
 	engine *engine.Invocation
 }
@@ -118,9 +127,13 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 			"Concurrency must not be negative", procedure)
 	}
 	options := engine.RegisterOptions{Match: match, Invoke: policies[o.Invoke], Concurrency: uint64(o.Concurrency), Force: o.Force}
+	options.DiscloseCaller, options.Custom = o.DiscloseCaller, o.Custom.encodable()
 	r, err := c.engine.Register(ctx, procedure, &options, func(ctx context.Context, inv *engine.Invocation) (_ engine.Payload, err error) {
 		defer c.survive(inv.Procedure, &err)
-		result, err := handler(ctx, &Invocation{inv.Procedure, inv.Caller, Values{payload: inv.Payload}, inv})
+		result, err := handler(ctx, &Invocation{
+			Procedure: inv.Procedure, Values: Values{payload: inv.Payload}, Custom: customOf(inv.Passed), engine: inv,
+			Caller: inv.Caller, CallerAuthID: inv.CallerAuthID, CallerAuthRole: inv.CallerAuthRole,
+		})
 		if err != nil {
 			return engine.Payload{}, engineError(err)
 		}

@@ -27,6 +27,10 @@ type Event struct {
 	Publisher   uint64 // the publisher's session ID, or 0 if it is not disclosed
 	Values
 	Retained bool // set for a retained event (see SubscribeOptions.GetRetained)
+
+	PublisherAuthID   string // the publisher's user name, or "" if it is not disclosed
+	PublisherAuthRole string // the publisher's role, or "" if it is not disclosed
+	Custom            Custom // the publisher's x_ options, or nil
 }
 
 // SubscribeOptions configures [Client.Subscribe]. A nil pointer selects the defaults.
@@ -47,6 +51,8 @@ type SubscribeOptions struct {
 	// OnGap is called for each gap in a kept subscription. It is called in sequence with the event
 	// handler, before any later event. Options.Notify receives the gaps of all subscriptions.
 	OnGap GapHandler
+	// Custom holds x_ options for the router.
+	Custom *Custom
 }
 
 // GapHandler receives the gaps of a subscription. It is an interface so that [SubscribeOptions] stays comparable.
@@ -78,7 +84,7 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	if err != nil {
 		return nil, err
 	}
-	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained}
+	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained, Custom: o.Custom.encodable()}
 	if onGap := o.OnGap; onGap != nil {
 		options.OnGap = func(g engine.Gap) {
 			defer c.survive(topic, nil)
@@ -87,7 +93,10 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
 		defer c.survive(e.Topic, nil)
-		handler(&Event{e.Topic, e.Publication, e.Publisher, Values{payload: e.Payload}, e.Retained})
+		handler(&Event{
+			Topic: e.Topic, Publication: e.Publication, Values: Values{payload: e.Payload}, Retained: e.Retained, Custom: customOf(e.Passed),
+			Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole,
+		})
 	})
 	if err != nil {
 		return nil, translate(err)
@@ -111,6 +120,13 @@ type PublishOptions struct {
 	// drops the duplicates. Publish then waits like PublishAcknowledged. If ctx is done first, the
 	// event may have been published.
 	Once bool
+	// Eligible, if set, limits the event to the subscribers that are in each of its non-nil lists.
+	// If one of these is empty, or if all are nil, no subscriber receives the event.
+	Eligible *Receivers
+	// Exclude withholds the event from the subscribers that are in any of its lists.
+	Exclude *Receivers
+	// Custom holds x_ options, which the subscribers receive in [Event.Custom].
+	Custom *Custom
 }
 
 // Publish publishes an event to a topic. It returns once the event has been handed to the
@@ -138,6 +154,7 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 	}
 	id, err := c.engine.Publish(ctx, topic, v.payload, &engine.PublishOptions{
 		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, Once: o.Once,
+		Eligible: o.Eligible.eligible(), Exclude: o.Exclude.lists(), Custom: o.Custom.encodable(),
 	})
 	return id, translate(err)
 }

@@ -118,18 +118,29 @@ export interface Session {
   onstatus?: (status: Status) => void;
 
   /** Calls a procedure. Resolves with its value, with undefined if it has none, or with a `Result`. */
-  call<T = any>(procedure: string, args?: unknown[], options?: CallOptions): Promise<T>;
+  call<T = any>(procedure: string, args?: unknown[], options?: WithCustom<CallOptions>): Promise<T>;
   /** Publishes an event. Resolves with the publication id if `acknowledge` or `once` is set. */
-  publish(topic: string, args?: unknown[], options?: PublishOptions): Promise<number | undefined>;
+  publish(topic: string, args?: unknown[], options?: WithCustom<PublishOptions>): Promise<number | undefined>;
   /** Subscribes immediately. Read the events with `for await`; leaving the loop unsubscribes. */
-  subscribe(topic: string, options?: SubscribeOptions): Subscription & AsyncIterable<Event>;
+  subscribe(topic: string, options?: WithCustom<SubscribeOptions>): Subscription & AsyncIterable<Event>;
   /** Calls `handler` for each event. Resolves when the router has confirmed the subscription. */
-  subscribe(topic: string, handler: (event: Event) => unknown, options?: SubscribeOptions): Promise<Subscription>;
+  subscribe(topic: string, handler: (event: Event) => unknown, options?: WithCustom<SubscribeOptions>): Promise<Subscription>;
   /** Registers a procedure. The caller receives the handler's return value, or its exception as an error. */
-  register(procedure: string, handler: (call: Invocation) => unknown, options?: RegisterOptions): Promise<Registration>;
+  register(procedure: string, handler: (call: Invocation) => unknown, options?: WithCustom<RegisterOptions>): Promise<Registration>;
   /** Leaves the realm and releases all timers and sockets. */
   close(): Promise<void>;
 }
+
+/**
+ * Custom options, such as `x_traceparent`. Those of a call or publication appear in the receiver's `details`, up to 8 KiB
+ * per message. Write the names in lower case, because the client converts capital letters to snake case.
+ */
+export interface CustomOptions {
+  [name: `x_${Lowercase<string>}`]: unknown;
+}
+
+/** The options T, with or without custom ones. The union also accepts interfaces, which have no index signature. */
+export type WithCustom<T> = T | (T & CustomOptions);
 
 export interface CallOptions {
   /** Keyword arguments. */
@@ -209,7 +220,7 @@ export interface Event {
   topic: string;
   /** The publication id, which is the same for all subscribers. */
   publication: number;
-  /** The WAMP details of the event, such as `retained` and `publisher_authid`. */
+  /** The WAMP details of the event, such as `retained`, `publisher_authid` and the publisher's `x_` options. */
   details: Record<string, any>;
 }
 
@@ -218,7 +229,7 @@ export interface Invocation {
   kwargs: Record<string, any>;
   /** The procedure that was called, also for a pattern registration. */
   procedure: string;
-  /** The WAMP details of the invocation, such as `caller_authid`. */
+  /** The WAMP details of the invocation, such as `caller_authid` and the caller's `x_` options. */
   details: Record<string, any>;
   /** Aborts when the call is canceled or the connection is lost. */
   signal: AbortSignal;

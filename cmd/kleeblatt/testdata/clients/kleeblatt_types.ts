@@ -16,10 +16,16 @@ await session.register("com.add", ({args: [a, b], progress}) => (progress(a), ne
 for await (const {args, topic} of session.subscribe("com.", {match: "prefix", keep: true})) console.log(topic.length, args[0]);
 const subscription = await session.subscribe("com.sum", ({kwargs}) => kwargs.unit);
 const why: WampError | undefined = await subscription.ended;
+await session.register("com.traced", ({details}) => session.call("com.add", [1, 2], {x_traceparent: details.x_traceparent}), {x_barrier: 500});
+await session.subscribe("com.traced", ({details}) => session.publish("com.sum", [], {x_hops: [details.x_hops]}), {x_barrier: 500});
+interface Mine { timeout: number }
+await session.call("com.add", [], {timeout: 1} as Mine);
 
 // @ts-expect-error: there is no such policy
 await session.register("com.add", () => why, {invoke: "all"});
 // @ts-expect-error: arguments are a list
 await session.call("com.add", 1);
+// @ts-expect-error: it would arrive as x_request_id
+await session.call("com.add", [], {x_requestId: 1});
 // @ts-expect-error: a misspelt option
 await session.subscribe("com.sum", () => {}, {kept: true});

@@ -1,0 +1,99 @@
+package client
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// customPrefix starts the name of every custom option.
+const customPrefix = "x_"
+
+// managedOptions maps the x_ options that the client sets itself to the field that controls each.
+var managedOptions = map[string]string{
+	wamp.OptionOnce:   "Once",
+	wamp.OptionAfter:  "Once",
+	wamp.OptionKeep:   "Keep",
+	wamp.OptionNewest: "Newest",
+	wamp.OptionOwner:  "Force",
+}
+
+// customOptions are the encoded custom options of one request.
+type customOptions struct {
+	pass codec.Pass
+	// barrier is x_barrier, in milliseconds. It is not in pass, because the client raises it during a planned move.
+	barrier uint64
+}
+
+// encodeCustom encodes the custom options of a request of type t. It rejects any that the router could not parse, because
+// a malformed message can end the session.
+func encodeCustom(s wamp.Serializer, t wamp.MessageType, options map[string]any) (customOptions, error) {
+	if len(options) == 0 {
+		return customOptions{}, nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		if !strings.HasPrefix(name, customPrefix) {
+			return customOptions{}, fmt.Errorf("custom option %q: the name must start with %s", name, customPrefix)
+		}
+		if field := managedOptions[name]; field != "" {
+			return customOptions{}, fmt.Errorf("custom option %s: the client sets it itself; use the option %s", name, field)
+		}
+	}
+	dict, err := json.Marshal(options)
+	if err != nil {
+		return customOptions{}, fmt.Errorf("cannot encode the custom options as JSON: %w", err)
+	}
+	var parser codec.Parser
+	var m codec.Message
+	if err := parser.Parse(wamp.JSON, appendRawRequest(nil, t, 1, dict, "uri", codec.Payload{}), &m); err != nil {
+		return customOptions{}, fmt.Errorf("invalid custom options: %w", err)
+	}
+	if m.Options.Has&codec.OptBarrier != 0 {
+		options = maps.Clone(options)
+		delete(options, wamp.OptionBarrier)
+		dict, _ = json.Marshal(options)
+	}
+	pass := codec.Pass{N: uint8(len(options)), Raw: dict[1 : len(dict)-1]}
+	if pass.Raw, err = new(codec.Transcoder).Pass(nil, wamp.JSON, s, pass); err != nil {
+		return customOptions{}, fmt.Errorf("invalid custom options: %w", err)
+	}
+	return customOptions{pass, m.Options.Barrier}, nil
+}
+
+// Passed holds the options that the router has passed on from a publisher or caller (see [codec.Pass]), still encoded. It
+// owns its memory.
+type Passed struct {
+	serializer wamp.Serializer
+	pass       codec.Pass
+}
+
+func ownPassed(s wamp.Serializer, p codec.Pass) Passed {
+	return Passed{s, codec.Pass{N: p.N, Raw: bytes.Clone(p.Raw)}}
+}
+
+// Custom returns the x_ options as JSON values, or nil if there are none. It omits an option that JSON cannot represent.
+func (p Passed) Custom() (options map[string]json.RawMessage) {
+	if p.pass.N == 0 {
+		return nil
+	}
+	p.pass.Each(p.serializer, func(name string, value []byte) {
+		if !strings.HasPrefix(name, customPrefix) {
+			return
+		}
+		text, err := new(codec.Transcoder).Value(nil, p.serializer, wamp.JSON, value)
+		if err != nil {
+			return
+		}
+		if options == nil {
+			options = map[string]json.RawMessage{}
+		}
+		options[name] = text
+	})
+	return options
+}

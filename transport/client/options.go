@@ -1,0 +1,70 @@
+package client
+
+import engine "kleeblatt/internal/client"
+
+// Custom holds custom options, whose names start with "x_". Values are encoded as in [Args].
+//
+// The router passes the custom options of a publication or call on to the receivers, up to 8 KiB per
+// message. Use them for metadata such as a trace context:
+//
+//	c.Call(ctx, "com.example.add", &client.CallOptions{Custom: &client.Custom{"x_traceparent": parent}}, 2, 3)
+//
+// Only the router and its authorizer see those of a subscription or registration. A request fails if
+// it names an option that the client sets itself, such as x_once or x_keep.
+//
+// Received values have the types that [Values.Decode] stores in an any. The option structs refer to a
+// Custom by pointer, so that they stay comparable.
+type Custom map[string]any
+
+// encodable returns the options in the form that the engine encodes. c may be nil.
+func (c *Custom) encodable() map[string]any {
+	if c == nil {
+		return nil
+	}
+	options := make(map[string]any, len(*c))
+	for name, v := range *c {
+		options[name] = bytesOf(v)
+	}
+	return options
+}
+
+// customOf decodes the custom options of an event or invocation. It returns nil if there are none.
+func customOf(p engine.Passed) Custom {
+	encoded := p.Custom()
+	if encoded == nil {
+		return nil
+	}
+	c := make(Custom, len(encoded))
+	for name, text := range encoded {
+		var v any
+		if decode(text, &v) == nil {
+			c[name] = v
+		}
+	}
+	return c
+}
+
+// Receivers selects subscribers by session, user or role, for [PublishOptions.Eligible] and
+// [PublishOptions.Exclude].
+type Receivers struct {
+	Sessions  []uint64
+	AuthIDs   []string
+	AuthRoles []string
+}
+
+// eligible returns the lists of PUBLISH for r, which may be nil. Without any list it admits no
+// subscriber, so that an audience that turns out empty does not become a broadcast.
+func (r *Receivers) eligible() engine.Receivers {
+	if r != nil && r.Sessions == nil && r.AuthIDs == nil && r.AuthRoles == nil {
+		return engine.Receivers{Sessions: []uint64{}}
+	}
+	return r.lists()
+}
+
+// lists returns the lists of r, which may be nil.
+func (r *Receivers) lists() engine.Receivers {
+	if r == nil {
+		return engine.Receivers{}
+	}
+	return engine.Receivers(*r)
+}

@@ -1,0 +1,155 @@
+package client_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/transport/client"
+)
+
+// dialUsers starts a node and connects the users ann and bob, who are staff, and eve, who is a guest.
+func dialUsers(t *testing.T) (ann, bob, eve *client.Client) {
+	file := filepath.Join(t.TempDir(), "k.yaml")
+	text := `users: [{authid: ann, role: staff, ticket: secret}, {authid: bob, role: staff, ticket: secret}, {authid: eve, role: guest, ticket: secret}]`
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	url := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]
+	as := func(name string, s client.Serializer) *client.Client {
+		return dial(t, url, &client.Options{Login: client.Ticket(name, "secret"), Serializer: s})
+	}
+	return as("ann", client.JSON), as("bob", client.MsgPack), as("eve", client.CBOR)
+}
+
+func subscribe(t *testing.T, c *client.Client, topic string, o *client.SubscribeOptions) (next func() *client.Event) {
+	t.Helper()
+	events := make(chan *client.Event, 64)
+	if _, err := c.Subscribe(patient(t), topic, o, func(e *client.Event) { events <- e }); err != nil {
+		t.Fatal(err)
+	}
+	return func() *client.Event {
+		t.Helper()
+		select {
+		case e := <-events:
+			return e
+		case <-patient(t).Done():
+			t.Fatal("no event on", topic)
+			return nil
+		}
+	}
+}
+
+func TestIdentityAndCustomOptionsReachTheReceiver(t *testing.T) {
+	ann, bob, eve := dialUsers(t)
+	custom := client.Custom{"x_trace": "a\"\n", "x_hops": []any{1.0, nil}, "x_key": []byte{0, 255}, "x_more": map[string]any{"a": true}}
+	own := &client.Custom{"x_barrier": 500, "x_team": "blue"}
+	for _, c := range []struct {
+		sender, receiver *client.Client
+		name, role       string
+	}{{ann, bob, "ann", "staff"}, {bob, eve, "bob", "staff"}, {eve, ann, "eve", "guest"}} {
+		uri := "com.test." + c.name
+		calls := make(chan *client.Invocation, 1)
+		_, err := c.receiver.Register(patient(t), uri, &client.RegisterOptions{DiscloseCaller: true, Custom: own},
+			func(_ context.Context, inv *client.Invocation) (any, error) { calls <- inv; return nil, nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.sender.Call(patient(t), uri, &client.CallOptions{Custom: &custom}); err != nil {
+			t.Fatal(err)
+		}
+		if inv := <-calls; inv.Caller != c.sender.Session() || inv.CallerAuthID != c.name || inv.CallerAuthRole != c.role ||
+			!reflect.DeepEqual(inv.Custom, custom) {
+			t.Errorf("call by %s: %#v", c.name, inv)
+		}
+
+		next := subscribe(t, c.receiver, uri, &client.SubscribeOptions{Custom: own})
+		for _, o := range []*client.PublishOptions{{Disclose: true, Once: true, Custom: &custom}, nil} {
+			if _, err := c.sender.PublishAcknowledged(patient(t), uri, o); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if e := next(); e.Publisher != c.sender.Session() || e.PublisherAuthID != c.name || e.PublisherAuthRole != c.role ||
+			!reflect.DeepEqual(e.Custom, custom) {
+			t.Errorf("event by %s: %#v", c.name, e)
+		}
+		if e := next(); e.PublisherAuthID != "" || e.PublisherAuthRole != "" || e.Custom != nil {
+			t.Errorf("plain event by %s: %#v", c.name, e)
+		}
+	}
+}
+
+func TestEligibleAndExclude(t *testing.T) {
+	ann, bob, eve := dialUsers(t)
+	type to = client.Receivers
+	cases := []struct {
+		eligible, exclude *to
+		want              string
+	}{
+		{nil, &to{}, "ann bob eve"},
+		{&to{Sessions: []uint64{bob.Session()}}, nil, "bob"},
+		{&to{AuthIDs: []string{"ann", "eve"}}, nil, "ann eve"},
+		{&to{AuthRoles: []string{"staff"}}, nil, "ann bob"},
+		{&to{AuthIDs: []string{"ann", "eve"}, AuthRoles: []string{"staff"}}, nil, "ann"},
+		{nil, &to{Sessions: []uint64{bob.Session()}}, "ann eve"},
+		{nil, &to{AuthIDs: []string{"ann"}, AuthRoles: []string{"guest"}}, "bob"},
+		{&to{AuthRoles: []string{"staff"}}, &to{AuthIDs: []string{"bob"}}, "ann"},
+		{&to{AuthIDs: []string{}, AuthRoles: []string{"staff"}}, nil, ""},
+		{&to{}, nil, ""},
+	}
+	names := []string{"ann", "bob", "eve"}
+	var streams []func() *client.Event
+	for _, c := range []*client.Client{ann, bob, eve} {
+		streams = append(streams, subscribe(t, c, "com.test.to", nil))
+	}
+	for i, c := range cases {
+		for _, o := range []client.PublishOptions{{Eligible: c.eligible, Exclude: c.exclude}, {Disclose: true}} { // the second one ends the case
+			o.IncludeMe = true
+			if err := bob.Publish(patient(t), "com.test.to", &o); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var got []string
+		for k, next := range streams {
+			for next().Publisher == 0 {
+				got = append(got, names[k])
+			}
+		}
+		if !slices.Equal(got, strings.Fields(c.want)) {
+			t.Errorf("case %d reached %v, want %s", i, got, c.want)
+		}
+	}
+}
+
+func TestInvalidOptionsFailWithoutEndingTheSession(t *testing.T) {
+	c := dial(t, urls[0], nil)
+	session := c.Session()
+	for want, o := range map[string]client.PublishOptions{
+		"must start with x_":  {Custom: &client.Custom{"acknowledge": true}},
+		"use the option Once": {Custom: &client.Custom{"x_once": 1}},
+		"as JSON":             {Custom: &client.Custom{"x_f": func() {}}},
+		"8 KiB":               {Custom: &client.Custom{"x_long": strings.Repeat("a", 8<<10)}},
+		"x_retain_required":   {Custom: &client.Custom{"x_retain_required": "yes"}},
+		"not a session ID":    {Exclude: &client.Receivers{Sessions: []uint64{0}}},
+		"the limit is 65536":  {Eligible: &client.Receivers{AuthIDs: make([]string, 1<<16+1)}},
+	} {
+		if err := c.Publish(patient(t), "com.test", &o); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+	bad := &client.Custom{"trace": 1}
+	_, call := c.Call(patient(t), "wamp.session.count", &client.CallOptions{Custom: bad})
+	_, sub := c.Subscribe(patient(t), "com.test", &client.SubscribeOptions{Custom: bad}, nil)
+	_, reg := c.Register(patient(t), "com.test", &client.RegisterOptions{Custom: bad}, nil)
+	if call == nil || sub == nil || reg == nil {
+		t.Error(call, sub, reg)
+	}
+	if _, err := c.Call(patient(t), "wamp.session.count", nil); err != nil || c.Session() != session {
+		t.Error("the session has ended:", err)
+	}
+}
