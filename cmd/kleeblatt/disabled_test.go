@@ -14,7 +14,7 @@ func TestProcessDisabledRoutes(t *testing.T) {
 	t.Parallel()
 	for flags, paths := range map[string]map[string]string{
 		"":                {"/publish": "bridge: REALM", "/call/": "bridge: REALM", "/longpoll/open": "longpoll: on"},
-		"--longpoll on":   {"/publish": "bridge: REALM"},
+		"--longpoll on":   {"/publish": "bridge: REALM", "/subscribe": "bridge: REALM"},
 		"--bridge realm1": {"/longpoll/open": "longpoll: on"},
 	} {
 		n := startCluster(t, 1, strings.Fields(flags)...).nodes[0]

@@ -68,13 +68,30 @@ func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *Publis
 	if o == nil {
 		o = &PublishOptions{}
 	}
+	ack, err := c.StartPublish(ctx, topic, p, o)
+	if ack == nil {
+		return 0, err
+	}
+	return ack.Wait(ctx)
+}
+
+// Acknowledgement is the pending response to a publication.
+type Acknowledgement struct {
+	client   *Client
+	response *response
+	once     *oncePublication // nil without Once
+}
+
+// StartPublish is Publish without waiting for the router, so that one goroutine can have many publications in flight. If it
+// returns an Acknowledgement, as it does with Acknowledge or Once, the caller must call its Wait.
+func (c *Client) StartPublish(ctx context.Context, topic string, p Payload, o *PublishOptions) (*Acknowledgement, error) {
 	payload, err := p.in(c.cfg.Serializer)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	options, err := o.encode(c.cfg.Serializer)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	if o.Once {
 		return c.publishOnce(ctx, &oncePublication{topic: topic, payload: payload, options: options, response: newResponse()})
@@ -86,13 +103,25 @@ func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *Publis
 		return codec.AppendPublish(dst, c.cfg.Serializer, request, &options, topic, payload)
 	}
 	if !o.Acknowledge {
-		return 0, c.publish(ctx, nil, build)
+		return nil, c.publish(ctx, nil, build)
 	}
 	r := newResponse()
 	if err := c.publish(ctx, r.answer, build); err != nil {
-		return 0, err
+		return nil, err
 	}
-	return c.wait(ctx, r)
+	return &Acknowledgement{client: c, response: r}, nil
+}
+
+// Wait returns the publication ID or the router's error. If it fails, a publication with Once is no longer retried.
+func (a *Acknowledgement) Wait(ctx context.Context) (uint64, error) {
+	c := a.client
+	id, err := c.wait(ctx, a.response)
+	if err != nil && a.once != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.once.Remove(a.once)
+	}
+	return id, err
 }
 
 // publish sends a PUBLISH as soon as a session may take it.
@@ -177,24 +206,18 @@ type oncePublication struct {
 	response *response
 }
 
-func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (uint64, error) {
+func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (*Acknowledgement, error) {
 	if ctx.Err() != nil {
-		return 0, context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
 	c.mu.Lock()
 	err := c.once.Add(pub, len(pub.topic)+len(pub.payload.Raw)+len(pub.options.Custom.Raw))
 	c.sendOnce()
 	c.mu.Unlock()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	id, err := c.wait(ctx, pub.response)
-	if err != nil {
-		c.mu.Lock()
-		c.once.Remove(pub)
-		c.mu.Unlock()
-	}
-	return id, err
+	return &Acknowledgement{c, pub.response, pub}, nil
 }
 
 // openPublisher continues the Once publications in the current session, unless a flush is in progress. c.mu is held.

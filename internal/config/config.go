@@ -26,7 +26,7 @@ type Config struct {
 	// none.
 	TrustedProxies []netip.Prefix
 	LongPoll       LongPoll // whether WAMP is carried in HTTP requests
-	Bridge         string   // the realm in which POST /publish and /call act, "" for none
+	Bridge         string   // the realm of HTTP bridge requests, "" for none
 	Cert, Key      string   // PEM files for wss and rss
 	ClientCA       string   // PEM file with those who sign clients' certificates, "" for none
 	TLS            *tls.Config

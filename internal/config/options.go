@@ -123,7 +123,7 @@ var options = []option{
 			"the certificate specified in its entry",
 		set: func(c *Config, v string) error { return setPath(&c.ClientCA, v) }},
 	{key: "bridge", arg: "REALM", group: groupClients, def: "off",
-		help: "enable the HTTP bridge: POST /publish and POST /call with JSON on the ws, wss and unix listeners, for " +
+		help: "enable the HTTP bridge: POST /publish, POST /call and GET /subscribe on the ws, wss and unix listeners, for " +
 			"every client that may join. Requests use REALM unless they specify ?realm=NAME",
 		set: setBridge},
 	{key: "longpoll", arg: "HOW", group: groupClients, def: off,

@@ -226,7 +226,7 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 		w := p.join("W")
 		w.subscribe(topic, `{}`)
 		for body, status := range map[string]int{
-			``: 400, `[]`: 400, `{`: 400, `{}`: 400, `{"topic":1}`: 400, `{"procedure":"a.b"}`: 400, `{"topic":null}`: 400, `{"topic":"a.b"} x`: 400,
+			``: 400, `[`: 400, `{`: 400, `{}`: 400, `{"topic":1}`: 400, `{"procedure":"a.b"}`: 400, `{"topic":null}`: 400, `{"topic":"a.b"} x`: 400,
 			`{"topic":"a.b","args":{"a":1}}`: 400, `{"topic":"a.b","kwargs":[1]}`: 400, `{"topic":"a.b","args":"x"}`: 400, `{"topic":"a.b","options":[1]}`: 400,
 			`{"topic":"a.b","options":{"exclude_me":1}}`: 400, `{"topic":"a.b","options":{"exclude":["x"]}}`: 400,
 			`{"topic":"a.b","args":["` + "\xff" + `"]}`: 400, `{"topic":"a.b","args":` + strings.Repeat("[", 600) + strings.Repeat("]", 600) + `}`: 400,
@@ -235,7 +235,7 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 			p.failed(status, badInput)(p.post(0, "/publish", body))
 		}
 		for body, text := range map[string]string{
-			`[1]`: "the request body must be a JSON object, not array", `{"topic":3}`: "topic must be a string", `{"topic":"a.b","options":7}`: "options must be an object, not 7",
+			`1`: "the request body must be a JSON object, not number", `{"topic":3}`: "topic must be a string", `{"topic":"a.b","options":7}`: "options must be an object, not 7",
 		} {
 			if _, out := p.post(0, "/publish", body); fmt.Sprint(out["args"]) != "["+text+"]" {
 				p.Errorf("%s: %v", body, out["args"])

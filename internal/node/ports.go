@@ -86,7 +86,7 @@ func (n *Node) disabledRoute(path string) string {
 	path = strings.TrimSuffix(path, "/")
 	longPoll := n.cfg.LongPoll == config.LongPollOn || n.cfg.LongPoll == config.LongPollAccepted
 	switch {
-	case n.cfg.Bridge == "" && (path == "/publish" || path == "/call"):
+	case n.cfg.Bridge == "" && (path == "/publish" || path == "/call" || path == "/subscribe"):
 		return "the HTTP bridge is disabled on this node: enable it with the setting bridge: REALM (--bridge REALM)"
 	case !longPoll && strings.HasPrefix(path+"/", "/longpoll/"):
 		return "long polling is disabled on this node: enable it with the setting longpoll: on (--longpoll on)"

@@ -49,6 +49,9 @@ const SerializerBound = 4
 // ALPN is how a connection that has to name its protocol (RFC 7301), as one over QUIC, says that it carries WAMP. None is registered.
 const ALPN = "wamp"
 
+// BridgeAgent is the agent in the HELLO of the HTTP bridge's sessions.
+const BridgeAgent = "kleeblatt-http"
+
 // MaxID is the largest WAMP id; ids lie in [1, MaxID] (basic/building_blocks.md, IDs).
 const MaxID = 1 << 53
 

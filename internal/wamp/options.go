@@ -60,6 +60,14 @@ const (
 	//
 	// Value: `true`.
 	OptionRetainRequired = "x_retain_required"
+
+	// OptionTraceparent carries a trace context to the callee or the subscribers, who find it in their details. The
+	// router passes it on like any custom `x_` option. The HTTP bridge sets it from the `traceparent` header.
+	//
+	// Message: PUBLISH, CALL.
+	//
+	// Value: A `traceparent` string as defined by W3C Trace Context.
+	OptionTraceparent = "x_traceparent"
 )
 
 // Details that the router sends.

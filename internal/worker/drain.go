@@ -176,7 +176,7 @@ func sumOf(features string) (sum codec.FeatureSum) {
 // applies reports whether the client that sent this HELLO is to be disconnected without GOODBYE.
 func (d DrainClose) applies(realm *route.Realm, h *codec.Hello) bool {
 	if d != DrainCloseKnown || realm.Strict {
-		return d == DrainCloseAll
+		return d == DrainCloseAll && string(h.Agent) != wamp.BridgeAgent // the bridge reports GOODBYE to its event streams
 	}
 	for _, library := range finalGoodbye {
 		n := len(library.agent)

@@ -56,12 +56,24 @@ const (
 	callTimeoutMax = 5 * time.Minute
 )
 
-// Bridge is an http.Handler for POST /publish and POST /call.
+const (
+	publishPath   = "/publish"
+	callPath      = "/call"
+	subscribePath = "/subscribe"
+
+	// traceHeaders are the headers that the tracing libraries of browsers add to requests.
+	traceHeaders = "Traceparent, Tracestate"
+)
+
+// Bridge is an http.Handler for POST /publish, POST /call and GET /subscribe.
 type Bridge struct {
 	cfg      Config
 	bodies   *intake.Intake
 	slots    chan struct{} // taken by those that are carried out
 	sessions sessions
+
+	streams      chan struct{} // one slot for each event stream
+	streamLogins chan struct{} // one slot for each stream that is logging in
 }
 
 // New returns a bridge. It opens its first session when somebody asks for something.
@@ -70,6 +82,7 @@ func New(cfg Config) *Bridge {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	b := &Bridge{cfg: cfg, bodies: intake.New(requestsMax * cfg.BodyBytes), slots: make(chan struct{}, requestsMax)}
+	b.streams, b.streamLogins = make(chan struct{}, maxStreams), make(chan struct{}, maxStreamLogins)
 	b.sessions.init(cfg.Dial, cfg.HelloTimeout)
 	return b
 }
@@ -77,30 +90,35 @@ func New(cfg Config) *Bridge {
 // Renew makes each request that comes from now on prove itself, whatever proved those before it: who may join has changed.
 func (b *Bridge) Renew() { b.sessions.renew() }
 
-// Close ends all sessions; requests that are under way fail.
+// Close ends the shared sessions, so requests in flight fail. Streams end when the router closes their sessions.
 func (b *Bridge) Close() { b.sessions.close() }
 
-// verbs are what can be asked for, by path.
-var verbs = map[string]func(ctx context.Context, c *client.Client, q *request) (any, error){
-	"/publish": publish,
-	"/call":    call,
-}
+// operation executes a parsed POST request and returns the body of the response.
+type operation func(context.Context, *client.Client) (any, error)
+
+// pathOf returns the request's path without a trailing slash.
+func pathOf(r *http.Request) string { return strings.TrimSuffix(r.URL.Path, "/") }
 
 // ServeHTTP implements http.Handler.
 func (b *Bridge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
-	verb := verbs[strings.TrimSuffix(r.URL.Path, "/")]
-	var refused error
-	if verb != nil {
-		refused = cors.Admits(w, r, b.cfg.Judge)
+	switch pathOf(r) {
+	case publishPath, callPath:
+		b.servePost(w, r)
+	case subscribePath:
+		b.serveSubscribe(w, r)
+	default:
+		fail(w, http.StatusNotFound, wamp.ErrInvalidURI, "unknown path; use /publish, /call, /subscribe or a WebSocket connection")
 	}
-	switch {
-	case verb == nil:
-		fail(w, http.StatusNotFound, wamp.ErrInvalidURI, "unknown path; use /publish, /call or a WebSocket connection")
+}
+
+// servePost handles every request for /publish and /call.
+func (b *Bridge) servePost(w http.ResponseWriter, r *http.Request) {
+	switch refused := cors.Admits(w, r, b.cfg.Judge); {
 	case refused != nil:
 		fail(w, http.StatusForbidden, wamp.ErrNotAuthorized, refused.Error())
 	case r.Method == http.MethodOptions:
-		cors.Preflight(w, "POST, PUT, OPTIONS", "Authorization, Content-Type")
+		cors.Preflight(w, "POST, PUT, OPTIONS", "Authorization, Content-Type, "+traceHeaders)
 	case r.Method != http.MethodPost && r.Method != http.MethodPut:
 		w.Header().Set("Allow", "POST, PUT, OPTIONS")
 		fail(w, http.StatusMethodNotAllowed, wamp.ErrInvalidArgument, "method not allowed; use POST")
@@ -111,7 +129,7 @@ func (b *Bridge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		io.CopyN(io.Discard, r.Body, 2*int64(b.cfg.BodyBytes)) // many clients look for an answer only when they have written all
 		b.tooLarge(w)
 	default:
-		b.serve(w, r, verb)
+		b.serve(w, r)
 	}
 }
 
@@ -130,13 +148,21 @@ var errBusy = problem{http.StatusServiceUnavailable,
 	"the node has too many requests in flight; try again later"}
 
 // serve finds out who asks, then what. Until both are known the request holds nothing that others need: its body may never come.
-func (b *Bridge) serve(w http.ResponseWriter, r *http.Request, verb func(context.Context, *client.Client, *request) (any, error)) {
-	join, err := b.admit(r)
+func (b *Bridge) serve(w http.ResponseWriter, r *http.Request) {
+	var join func() (*lease, error) // returns the session of the login, or a new one if that has ended meanwhile
+	err := b.admit(r, func(who credentials, realm string) error {
+		join = func() (*lease, error) { return b.sessions.join(r.Context(), who, realm) }
+		s, err := join()
+		if err == nil {
+			s.release()
+		}
+		return err
+	})
 	if err != nil {
 		b.answer(w, r, nil, err)
 		return
 	}
-	q, done, err := b.read(w, r)
+	execute, done, err := b.read(w, r)
 	if err != nil {
 		b.answer(w, r, nil, err)
 		return
@@ -155,26 +181,26 @@ func (b *Bridge) serve(w http.ResponseWriter, r *http.Request, verb func(context
 		return
 	}
 	defer s.release()
-	out, err := verb(r.Context(), s.client, q)
+	out, err := execute(r.Context(), s.client)
 	b.answer(w, r, out, err)
 }
 
-// admit has the router judge who asks. join returns the session that this has opened, or another where it has ended meanwhile.
-func (b *Bridge) admit(r *http.Request) (join func() (*lease, error), err error) {
+// admit authenticates a request by calling join with its credentials and realm, and reports a refusal.
+func (b *Bridge) admit(r *http.Request, join func(who credentials, realm string) error) error {
 	who, err := credentialsOf(r)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if b.cfg.Client != nil {
 		who.from = b.cfg.Client(r)
 	}
 	realm := b.realmOf(r)
-	join = func() (*lease, error) { return b.sessions.join(r.Context(), who, realm) }
+	err = b.authenticate(who, func() error { return join(who, realm) })
 	var a *client.AbortError
-	if err = b.authenticate(who, join); errors.As(err, &a) && b.cfg.Refused != nil {
+	if errors.As(err, &a) && b.cfg.Refused != nil {
 		b.cfg.Refused(who.from, who.authID, realm, a.Reason, a.Message)
 	}
-	return join, err
+	return err
 }
 
 // realmOf is the realm that a request names, or the configured one.
@@ -191,37 +217,29 @@ func (b *Bridge) answer(w http.ResponseWriter, r *http.Request, out any, err err
 		writeJSON(w, http.StatusOK, out)
 		return
 	}
-	var e *client.Error
-	var large *http.MaxBytesError
-	switch {
-	case errors.As(err, &large):
+	if errors.As(err, new(*http.MaxBytesError)) {
 		b.tooLarge(w)
-	case errors.As(err, &e):
-		args, kwargs, perr := e.Payload.JSON()
-		if perr != nil {
-			args, kwargs = json.RawMessage("[]"), json.RawMessage("{}")
-		}
-		status := statusOf(e.URI)
-		if b.cfg.LikeCrossbar != nil && b.cfg.LikeCrossbar(b.realmOf(r)) {
+		return
+	}
+	status, body := describe(err)
+	switch {
+	case errors.As(err, new(*client.Error)):
+		// Crossbar has no /subscribe, and the client of a stream expects events after status 200.
+		if b.cfg.LikeCrossbar != nil && pathOf(r) != subscribePath && b.cfg.LikeCrossbar(b.realmOf(r)) {
 			status = http.StatusOK
 		}
-		writeJSON(w, status, failure{e.URI, args, kwargs})
-	default:
-		status, uri, text := judge(err)
-		switch {
-		case status == http.StatusUnauthorized:
-			scheme := `Basic realm="WAMP", charset="UTF-8"`
-			if _, bearer := bearerOf(r); bearer {
-				scheme = `Bearer realm="WAMP", error="invalid_token"`
-			}
-			w.Header().Set("WWW-Authenticate", scheme)
-		case status == http.StatusTooManyRequests:
-			w.Header().Set("Retry-After", throttledRetryAfter)
-		case status == http.StatusServiceUnavailable:
-			w.Header().Set("Retry-After", strconv.Itoa(1))
+	case status == http.StatusUnauthorized:
+		scheme := `Basic realm="WAMP", charset="UTF-8"`
+		if _, bearer := bearerOf(r); bearer {
+			scheme = `Bearer realm="WAMP", error="invalid_token"`
 		}
-		fail(w, status, uri, text)
+		w.Header().Set("WWW-Authenticate", scheme)
+	case status == http.StatusTooManyRequests:
+		w.Header().Set("Retry-After", throttledRetryAfter)
+	case status == http.StatusServiceUnavailable:
+		w.Header().Set("Retry-After", strconv.Itoa(1))
 	}
+	writeJSON(w, status, body)
 }
 
 type failure struct {
@@ -230,9 +248,27 @@ type failure struct {
 	Kwargs json.RawMessage `json:"kwargs"`
 }
 
-func fail(w http.ResponseWriter, status int, uri, text string) {
+// describe returns the HTTP status and the response body for an error.
+func describe(err error) (status int, body failure) {
+	var e *client.Error
+	if !errors.As(err, &e) {
+		status, uri, text := judge(err)
+		return status, textFailure(uri, text)
+	}
+	args, kwargs, err := e.Payload.JSON()
+	if err != nil {
+		args, kwargs = json.RawMessage("[]"), json.RawMessage("{}")
+	}
+	return statusOf(e.URI), failure{e.URI, args, kwargs}
+}
+
+func textFailure(uri, text string) failure {
 	args, _ := json.Marshal([]string{text})
-	writeJSON(w, status, failure{uri, args, json.RawMessage("{}")})
+	return failure{uri, args, json.RawMessage("{}")}
+}
+
+func fail(w http.ResponseWriter, status int, uri, text string) {
+	writeJSON(w, status, textFailure(uri, text))
 }
 
 func (b *Bridge) tooLarge(w http.ResponseWriter) {
@@ -242,11 +278,16 @@ func (b *Bridge) tooLarge(w http.ResponseWriter) {
 	fail(w, http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded, "the request body exceeds "+strconv.Itoa(b.cfg.BodyBytes)+" bytes")
 }
 
+// encodeJSON appends v as one line.
+func encodeJSON(text *bytes.Buffer, v any) error {
+	e := json.NewEncoder(text)
+	e.SetEscapeHTML(false)
+	return e.Encode(v)
+}
+
 func writeJSON(w http.ResponseWriter, status int, v any) {
 	var text bytes.Buffer
-	e := json.NewEncoder(&text)
-	e.SetEscapeHTML(false)
-	e.Encode(v) // nothing in it is unknown to JSON
+	encodeJSON(&text, v) // nothing in it is unknown to JSON
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(text.Len()))
 	w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -259,7 +300,7 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 }
 
 // read reads the body. How long that may take is the transport's to say. The caller calls done when it needs the request no more.
-func (b *Bridge) read(w http.ResponseWriter, r *http.Request) (q *request, done func(), err error) {
+func (b *Bridge) read(w http.ResponseWriter, r *http.Request) (execute operation, done func(), err error) {
 	body, done, err := b.bodies.Read(w, r, b.cfg.BodyBytes)
 	var large *http.MaxBytesError
 	switch {
@@ -270,8 +311,8 @@ func (b *Bridge) read(w http.ResponseWriter, r *http.Request) (q *request, done 
 	case err != nil:
 		return nil, nil, problem{http.StatusRequestTimeout, "timed out reading the request body"}
 	}
-	if q, err = parseRequest(body, strings.TrimSuffix(r.URL.Path, "/")); err != nil {
+	if execute, err = parseOperation(body, pathOf(r), traceparentOf(r.Header)); err != nil {
 		done()
 	}
-	return q, done, err
+	return execute, done, err
 }

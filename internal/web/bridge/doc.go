@@ -1,8 +1,9 @@
-// Package bridge lets programs that speak no WAMP publish and call by HTTP:
+// Package bridge lets programs that speak no WAMP publish, call and subscribe by HTTP:
 //
 //	curl -u joe:secret -H 'Content-Type: application/json' -d '{"topic": "com.app.news", "args": ["hello"]}' http://HOST:PORT/publish
 //	curl -H 'Authorization: Bearer TOKEN' -H 'Content-Type: application/json' -d '{"topic": "com.app.news"}' http://HOST:PORT/publish
 //	curl -H 'Content-Type: application/json' -d '{"procedure": "com.app.add2", "args": [1, 2]}' http://HOST:PORT/call?realm=REALM
+//	curl -N 'http://HOST:PORT/subscribe?topic=com.app.&match=prefix'
 //
 // Each request is carried out by a session like any other, which joins by what the request's Authorization proves; so roles, limits,
 // disclosure and counters hold, and nothing else lets anybody in. Sessions are kept for a while and used again by requests with the same
@@ -18,5 +19,12 @@
 // A body is read only once its sender is known, and the session is free for others until it has come. Requests, sessions, bytes and time are
 // bounded; a request that its client gives up cancels its call. A page of another site gets nowhere: its Origin has to be allowed, like those of WebSocket.
 //
-// The package has no state but the sessions (sessions.go), which a mutex guards. A Bridge is used by any number of goroutines.
+// An array of publications is pipelined through one session and gets an array of results (batch.go). A valid traceparent header becomes
+// the option x_traceparent (trace.go).
+//
+// GET /subscribe streams server-sent events (subscribe.go, eventstream.go). Each stream has its own session and no queue: the handler
+// reads a message from the router and writes it to the response. The router therefore decides about slow clients, token expiry,
+// reloads and drains as it does for any subscriber, and the stream's last event reports its reason.
+//
+// The only shared state is the pool of sessions (sessions.go), which a mutex guards. A Bridge is used by any number of goroutines.
 package bridge

@@ -34,6 +34,26 @@ func (p problem) Error() string { return p.text }
 
 func bad(text string) error { return problem{http.StatusBadRequest, text} }
 
+// byteOrderMark starts the files of many Windows programs.
+var byteOrderMark = []byte("\ufeff")
+
+// parseOperation parses the body of a POST request. traceparent may be empty.
+func parseOperation(body []byte, path, traceparent string) (operation, error) {
+	if path == publishPath && isBatch(body) {
+		b, err := parseBatch(body, traceparent)
+		return b.publish, err
+	}
+	q, err := parseRequest(body, path)
+	if err != nil {
+		return nil, err
+	}
+	q.trace(traceparent, path)
+	if path == callPath {
+		return q.call, nil
+	}
+	return q.publish, nil
+}
+
 // parseRequest reads {"topic" or "procedure", "args", "kwargs", "options"}; other keys are passed over, null stands for nothing.
 // It keeps pieces of body.
 func parseRequest(body []byte, path string) (*request, error) {
@@ -44,7 +64,7 @@ func parseRequest(body []byte, path string) (*request, error) {
 		Kwargs    json.RawMessage `json:"kwargs"`
 		Options   json.RawMessage `json:"options"`
 	}
-	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows begins its files so
+	body = bytes.TrimPrefix(body, byteOrderMark)
 	if !utf8.Valid(body) {
 		return nil, bad("the request body is not valid UTF-8; encode the JSON as UTF-8")
 	}
@@ -58,7 +78,7 @@ func parseRequest(body []byte, path string) (*request, error) {
 		return nil, bad("options must be an object, not " + came(text.Options))
 	}
 	uri, name := text.Topic, "topic"
-	if path == "/call" {
+	if path == callPath {
 		uri, name = text.Procedure, "procedure"
 	}
 	if uri == nil {
@@ -117,7 +137,7 @@ func (q *request) check(path string) error {
 		}
 	}
 	verb := wamp.Publish
-	if path == "/call" {
+	if path == callPath {
 		verb = wamp.Call
 	}
 	uri, _ := json.Marshal(q.URI)
@@ -169,17 +189,28 @@ func (q *request) dict(key string, value string) json.RawMessage {
 	return b
 }
 
-// publish always asks for an acknowledgement: only so a refusal is told.
-func publish(ctx context.Context, c *client.Client, q *request) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	id, err := c.Publish(ctx, q.URI, q.Payload, &client.PublishOptions{Acknowledge: true, Raw: q.dict("acknowledge", "true")})
-	return struct {
-		ID uint64 `json:"id"`
-	}{id}, err
+// published is the response to a publication.
+type published struct {
+	ID uint64 `json:"id"`
 }
 
-func call(ctx context.Context, c *client.Client, q *request) (any, error) {
+// startPublish always requests an acknowledgement, because the router does not report a refusal otherwise.
+func (q *request) startPublish(ctx context.Context, c *client.Client) (*client.Acknowledgement, error) {
+	return c.StartPublish(ctx, q.URI, q.Payload, &client.PublishOptions{Acknowledge: true, Raw: q.dict("acknowledge", "true")})
+}
+
+func (q *request) publish(ctx context.Context, c *client.Client) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	ack, err := q.startPublish(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	id, err := ack.Wait(ctx)
+	return published{id}, err
+}
+
+func (q *request) call(ctx context.Context, c *client.Client) (any, error) {
 	limit := callTimeout
 	if t := q.Options["timeout"]; t != nil {
 		ms, err := strconv.ParseUint(string(t), 10, 32)
@@ -233,6 +264,7 @@ var statuses = map[string]int{
 	wamp.ErrCanceled:               http.StatusBadGateway, // the callee is gone
 	wamp.ErrNetworkFailure:         http.StatusBadGateway,
 	wamp.ErrUnavailable:            http.StatusServiceUnavailable,
+	wamp.CloseSystemShutdown:       http.StatusServiceUnavailable,
 	wamp.ErrNoAvailableCallee:      http.StatusServiceUnavailable,
 	wamp.ErrAuthenticationFailed:   http.StatusServiceUnavailable, // who knows the client, or what it may do, could not be asked
 	wamp.ErrAuthorizationFailed:    http.StatusServiceUnavailable,
@@ -246,6 +278,8 @@ func judge(err error) (status int, uri, text string) {
 	switch {
 	case errors.As(err, &p) && p.status == http.StatusServiceUnavailable:
 		return p.status, wamp.ErrUnavailable, p.text
+	case errors.As(err, &p) && p.status == http.StatusRequestEntityTooLarge:
+		return p.status, wamp.ErrPayloadSizeExceeded, p.text
 	case errors.As(err, &p):
 		return p.status, wamp.ErrInvalidArgument, p.text
 	case errors.Is(err, errThrottled):

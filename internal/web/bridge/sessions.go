@@ -132,7 +132,7 @@ func (s *sessions) join(ctx context.Context, who credentials, realm string) (*le
 		}
 		if mine {
 			who.from = x.key.from
-			x.client, x.err = s.login(who, realm)
+			x.client, x.err = login(s, who, realm, client.Dial)
 			close(x.ready)
 		}
 		select {
@@ -280,14 +280,14 @@ func (l *lease) release() {
 
 // login opens a session by whatever method lets the credentials in. Each has its time: an authenticator that does not answer uses up half of it.
 // Others may wait for the session: it goes on when the first who wanted it is gone.
-func (s *sessions) login(who credentials, realm string) (*client.Client, error) {
-	join := func(cfg client.Config) (*client.Client, error) {
+func login[S any](s *sessions, who credentials, realm string, open func(context.Context, client.Config) (*S, error)) (*S, error) {
+	join := func(cfg client.Config) (*S, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), s.time)
 		defer cancel()
-		return client.Dial(ctx, cfg)
+		return open(ctx, cfg)
 	}
 	dial := func(context.Context) (net.Conn, error) { return s.dial(who.from) }
-	cfg := client.Config{Dial: dial, Realm: realm, Serializer: wamp.JSON, Agent: "kleeblatt-http", Once: true}
+	cfg := client.Config{Dial: dial, Realm: realm, Serializer: wamp.JSON, Agent: wamp.BridgeAgent, Once: true}
 	ways := methods
 	switch {
 	case who.secret == "" && who.authID == "":

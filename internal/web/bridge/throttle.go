@@ -13,7 +13,7 @@ const throttledRetryAfter = "6"
 
 // authenticate checks a request's credentials by joining with them, unless its address is throttled. That includes
 // credentials with an open session, which would otherwise confirm a guess.
-func (b *Bridge) authenticate(who credentials, join func() (*lease, error)) error {
+func (b *Bridge) authenticate(who credentials, join func() error) error {
 	login := auth.Login{From: who.from.Network, Name: who.authID}
 	if who.authID == "" {
 		login.Token = who.secret
@@ -22,10 +22,7 @@ func (b *Bridge) authenticate(who credentials, join func() (*lease, error)) erro
 	if counts && !b.cfg.Throttle.Admit(login, auth.NoFailure) {
 		return errThrottled
 	}
-	s, err := join()
-	if err == nil {
-		s.release()
-	}
+	err := join()
 	if counts && !b.cfg.Throttle.Admit(login, b.failureOf(who, err)) {
 		return errThrottled
 	}

@@ -26,6 +26,17 @@ func Admits(w http.ResponseWriter, r *http.Request, judge func(*http.Request) er
 	return nil
 }
 
+// AdmitsGet is Admits for a GET request with a private response. Browsers send no Origin with a same-origin GET, so a page that
+// has reached a loopback port through DNS rebinding would pass as a program. The request's Host is that page's origin.
+func AdmitsGet(w http.ResponseWriter, r *http.Request, judge func(*http.Request) error) error {
+	if r.Host == "" || judge == nil || r.Header.Get("Origin") != "" {
+		return Admits(w, r, judge)
+	}
+	r = r.Clone(r.Context())
+	r.Header.Set("Origin", "http://"+r.Host)
+	return judge(r)
+}
+
 // Preflight answers OPTIONS: which methods and headers a page may use.
 func Preflight(w http.ResponseWriter, methods, headers string) {
 	w.Header().Set("Access-Control-Allow-Methods", methods)

@@ -1,0 +1,83 @@
+package bridge
+
+import (
+	"bufio"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// oneConnection is a listener that accepts the connections in its channel.
+type oneConnection chan net.Conn
+
+func (l oneConnection) Accept() (net.Conn, error) {
+	if c, ok := <-l; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+func (l oneConnection) Close() error   { return nil }
+func (l oneConnection) Addr() net.Addr { return &net.TCPAddr{} }
+
+// An idle stream gets heartbeats, and ends when its client no longer accepts them.
+func TestStreamHeartbeatsAndStuckClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer client.Close()
+		listener, broken := make(oneConnection, 1), make(chan struct{})
+		listener <- server
+		close(listener)
+		http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			out := startEventStream(w, func() { close(broken) })
+			out.flush()
+			<-broken
+			out.end(streamEnd{})
+		}))
+		client.Write([]byte("GET /subscribe HTTP/1.1\r\nHost: x\r\n\r\n"))
+		response, err := http.ReadResponse(bufio.NewReader(client), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		start, text := time.Now(), make([]byte, 100)
+		for i, want := range []string{": subscribed\n\n", ": heartbeat\n\n", ": heartbeat\n\n"} {
+			n, err := response.Body.Read(text)
+			if string(text[:n]) != want || time.Since(start) != time.Duration(i)*heartbeatInterval {
+				t.Fatalf("read %q after %v: %v", text[:n], time.Since(start), err)
+			}
+		}
+		start = time.Now()
+		if <-broken; time.Since(start) != heartbeatInterval+answerTimeout {
+			t.Errorf("the stream ended after %v", time.Since(start))
+		}
+	})
+}
+
+func TestStreamsAreLimited(t *testing.T) {
+	dials := 0
+	b := New(Config{Realm: "r", HelloTimeout: time.Minute, Dial: func(Client) (net.Conn, error) {
+		dials++
+		return nil, net.ErrClosed
+	}})
+	defer b.Close()
+	get := func() *httptest.ResponseRecorder {
+		w := httptest.NewRecorder()
+		b.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/subscribe?topic=a.b", nil))
+		return w
+	}
+	for range maxStreams - 1 {
+		b.streams <- struct{}{}
+	}
+	get()
+	if get(); dials != 2 {
+		t.Errorf("%d logins: the last slot is unused, or was not returned", dials)
+	}
+	b.streams <- struct{}{}
+	if w := get(); dials != 2 || w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" ||
+		!strings.Contains(w.Body.String(), "limit of 10000 event streams") {
+		t.Errorf("over the limit: %d %v %s", w.Code, w.Header(), w.Body)
+	}
+}
