@@ -81,6 +81,16 @@ const tests = {
       assert.deepEqual(search, {logged: [["clover"], ["leaf"]], value: [5, 2]});
     },
 
+    async "custom options and tracing"() {
+      const session = await connect();
+      await expectOutput(await run("javascript.md", "Custom options", {session}), ["r-17"]);
+      const service = await run("tracing.md", "Custom options", {session});
+      const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+      await session.call("com.shop.order", [], {x_traceparent: parent});
+      await session.call("com.shop.order");
+      await expectOutput(service, [parent], [undefined]);
+    },
+
     async serialization() {
       await expectOutput(await run("serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
     },
