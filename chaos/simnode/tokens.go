@@ -23,14 +23,14 @@ func Token(claims string) string {
 	return signed + "." + encode(mac.Sum(nil))
 }
 
-// acceptTokens makes a realm accept tokens, and lets its anonymous sessions revoke them. The node verifies a token at
-// login by its simulated clock, but does not end a session when its token expires.
+// acceptTokens makes a realm accept tokens, and lets its anonymous sessions revoke them. The node verifies a token by
+// its simulated clock.
 func acceptTokens(r *route.RealmConfig, lifetime time.Duration, wall func() int64) error {
 	rules := &auth.TokenRules{Lifetime: lifetime, AuthIDClaim: "sub", RealmsClaim: "realms", Roles: []string{"user"}}
 	keys := []auth.TokenKey{{Key: auth.Secret(tokenSecret)}}
 	tokens := &auth.Tokens{
 		Judge: auth.NewJudge(rules, func() []auth.TokenKey { return keys }, func() time.Time { return time.UnixMilli(wall()) }),
-		Let:   func(uint64, time.Time) {}, Rules: rules, Trusts: func(auth.KeyDigest) bool { return true },
+		Rules: rules, Trusts: func(auth.KeyDigest) bool { return true },
 	}
 	call := auth.Of(auth.Call)
 	revoke, err := auth.NewRules([]auth.Rule{{URI: wamp.ProcedureRevokeUser, Allow: call}, {URI: wamp.ProcedureRevokeToken, Allow: call}})

@@ -56,6 +56,7 @@ type Inquiry struct {
 type Vouched struct {
 	AuthID string // needed where the client does not name itself
 	Role   string
+	Claims Claims
 	Secret Secret // wampcra: what the client signs with; with a salt base64 of the derived bytes
 	Salt   string // wampcra: text; scram: base64
 
@@ -138,7 +139,7 @@ var noKey = hex.EncodeToString(make([]byte, keyBytes))
 
 // user makes a user of what was said.
 func (v *Vouched) user(q *Inquiry) (*User, error) {
-	u := &User{AuthID: v.AuthID, Role: v.Role, provider: ProviderDynamic}
+	u := &User{AuthID: v.AuthID, Role: v.Role, provider: ProviderDynamic, claims: v.Claims}
 	if asked := q.Attempt.AuthID; u.AuthID == "" {
 		u.AuthID = asked
 	} else if asked != "" && asked != u.AuthID {

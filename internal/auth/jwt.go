@@ -58,8 +58,6 @@ type TokenKey struct {
 type Tokens struct {
 	// Judge says whose a token is, and until when a session may last by it.
 	Judge func(token string) (*User, time.Time, error)
-	// Let is told of each client that a token lets in, and until when its session may last.
-	Let func(session uint64, ends time.Time)
 	// Rules and Trusts decide whether a session that was opened with a token may stay, see Realm.Accepts.
 	Rules  *TokenRules
 	Trusts func(signer KeyDigest) bool
@@ -118,7 +116,7 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 	if err != nil {
 		return Outcome{Refusal: BadToken, Cause: err.Error()}
 	}
-	u, ends, err := issuer.Judge(token)
+	u, _, err := issuer.Judge(token)
 	switch {
 	case err != nil:
 	case u.Realms != nil && !slices.Contains(u.Realms, a.Realm):
@@ -136,6 +134,5 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 	if err != nil {
 		return Outcome{Refusal: BadToken, Cause: err.Error(), noGuess: Genuine(err)}
 	}
-	issuer.Let(a.Session, ends)
 	return Outcome{Principal: u.principal(MethodTicket)}
 }

@@ -128,7 +128,6 @@ func newDoor(t *testing.T, rules TokenRules, keys ...TokenKey) *door {
 		c.Tokens = Issuers{{
 			Rules: &rules,
 			Judge: NewJudge(&rules, func() []TokenKey { return d.keys }, func() time.Time { return noon }),
-			Let:   func(_ uint64, ends time.Time) { d.ends = ends },
 		}}
 	})
 	return d
@@ -141,7 +140,9 @@ func (d *door) show(t *testing.T, token string, change ...func(*Attempt)) Outcom
 		f(a)
 	}
 	o := challenged(t, d.Begin(a, chance()), MethodTicket).Answer(token, &Extra{})
-	d.err = o.Cause
+	if d.err = o.Cause; o.Principal != nil {
+		d.ends = noon.Add(o.Principal.ValidFor)
+	}
 	return o
 }
 
@@ -188,7 +189,7 @@ func TestTokenLetsItsBearerIn(t *testing.T) {
 			o := d.show(t, tokenOf(t, alg, "k1", key, claimsOfZoe(nil)))
 			want := Principal{AuthID: "zoe", AuthRole: "customer", AuthMethod: MethodTicket, AuthProvider: ProviderToken}
 			if o.Principal != nil {
-				want.Origin = o.Principal.Origin
+				want.Origin, want.Claims, want.ValidFor = o.Principal.Origin, o.Principal.Claims, o.Principal.ValidFor
 			}
 			if o.Principal == nil || *o.Principal != want {
 				t.Errorf("%s: %+v (%v) with\n%s", alg, o, d.err, text)
@@ -368,7 +369,6 @@ func TestTokensBesideOthers(t *testing.T) {
 		c.Tokens = Issuers{{
 			Rules: &rules,
 			Judge: NewJudge(&rules, func() []TokenKey { return keysOf(t, pemOf(t, key.Public())) }, func() time.Time { return noon }),
-			Let:   func(uint64, time.Time) {},
 		}}
 		c.Authenticators = []*Authenticator{{Procedure: "com.who", Methods: []string{MethodTicket}}}
 	})

@@ -4,9 +4,7 @@ package auth
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 )
@@ -85,80 +83,4 @@ func (r *TokenRules) bearer(claims map[string]any) (*User, error) {
 		u.Realms = names(r.RealmsClaim, realms)
 	}
 	return u, nil
-}
-
-// claimOf finds a claim by its name or by a dotted path such as realm_access.roles. Names may contain dots too, so it
-// tries every split.
-func claimOf(claims map[string]any, name string) (value any, found bool) {
-	if value, found = claims[name]; found {
-		return value, true
-	}
-	for i, c := range name {
-		if c != '.' {
-			continue
-		}
-		if inner, ok := claims[name[:i]].(map[string]any); ok {
-			if value, found = claimOf(inner, name[i+1:]); found {
-				return value, true
-			}
-		}
-	}
-	return nil, false
-}
-
-// names returns the roles or realms in a claim, never nil. Only OAuth 2 scopes are split at spaces, because the
-// group "former admin" must not grant the role admin.
-func names(claim string, value any) []string {
-	switch value := value.(type) {
-	case string:
-		if last := claim[strings.LastIndexAny(claim, "./")+1:]; last == "scope" || last == "scp" {
-			return strings.Split(value, " ")
-		}
-	case map[string]any:
-		keys := slices.AppendSeq([]string{}, maps.Keys(value))
-		slices.Sort(keys)
-		return slices.DeleteFunc(keys, func(key string) bool { return !granted(value[key]) })
-	}
-	return texts(value)
-}
-
-// granted reports whether an object's member with this value counts: {"admin": false} does not grant admin.
-func granted(value any) bool {
-	switch value := value.(type) {
-	case bool:
-		return value
-	case string:
-		return value != "" && value != "0" && !strings.EqualFold(value, "false")
-	case json.Number:
-		n, _ := value.Float64()
-		return n != 0
-	case []any:
-		return len(value) > 0
-	}
-	return value != nil
-}
-
-// texts returns the strings and integers of a claim that is a single value or a list, never nil.
-func texts(value any) []string {
-	list, ok := value.([]any)
-	if !ok {
-		list = []any{value}
-	}
-	out := []string{}
-	for _, v := range list {
-		if s := text(v); s != "" {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-// text returns a string, or the digits of an integer. Other values give "": 1e21 may be a rounded id that several
-// users share.
-func text(value any) string {
-	if n, ok := value.(json.Number); ok && !strings.ContainsAny(string(n), ".eE") {
-		return string(n)
-	}
-	s, _ := value.(string)
-	return s
 }

@@ -65,7 +65,10 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		}
 		if u, err = rules.bearer(claims); err == nil {
 			u.origin = rules.originOf(parsed, claims, u.Role, fit.(jwt.VerificationKeySet))
-			u.origin.Token, err = rules.stampOf(claims, expires.Add(leeway))
+			u.validFor = max(expires.Add(leeway).Sub(now()), 1)
+			if u.origin.Token, err = rules.stampOf(claims, expires.Add(leeway)); err == nil {
+				u.claims, err = newClaims(claims)
+			}
 		}
 		return u, expires.Add(leeway), err
 	}

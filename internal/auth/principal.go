@@ -1,5 +1,7 @@
 package auth
 
+import "time"
+
 // RoleAnonymous is the role of sessions that proved nothing.
 const RoleAnonymous = "anonymous"
 
@@ -14,7 +16,10 @@ type Principal struct {
 	AuthRole     string // what authorization rules and role filters look at
 	AuthMethod   string // how the identity was proven
 	AuthProvider string // who vouched for it
-	Origin       Origin // known only on the session's own node
+	Origin       Origin // known only on the session's own node, like the following fields
+	Claims       Claims
+	// ValidFor is how long the session may last from the verification of its token; 0: it has no token.
+	ValidFor time.Duration
 }
 
 // authIDAlphabet has 32 letters, so that 5 bits choose one without bias; i, l, o and u are left out because

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // User is a user of the configuration, with its credentials. A zero credential is none.
@@ -24,7 +25,9 @@ type User struct {
 
 	provider string // "" for ProviderStatic
 	origin   Origin // of a token's bearer
-	nobody   bool   // made up
+	claims   Claims
+	validFor time.Duration // see Principal
+	nobody   bool          // made up
 }
 
 // Secret is text that must not be printed: it formats as dots.
@@ -43,6 +46,7 @@ func (u *User) mayBe(role string) bool { return role == "" || role == u.Role }
 
 func (u *User) principal(method string) *Principal {
 	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.vouchedBy(), Origin: u.origin}
+	p.Claims, p.ValidFor = u.claims, u.validFor
 	if u.provider == ProviderDynamic {
 		p.Origin = authenticatorOrigin(method)
 	}

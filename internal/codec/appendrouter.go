@@ -13,13 +13,16 @@ import (
 // AppendWelcome appends [WELCOME, Session|id, Details|dict].
 func AppendWelcome(dst []byte, s wamp.Serializer, session uint64, w *WelcomeDetails) []byte {
 	dst = appendUint(openMessage(dst, s, 3, wamp.Welcome), s, session)
-	dst = openDict(dst, s, 1+count(w.Realm != "", w.AuthID != "", w.AuthRole != "", w.AuthMethod != "", w.AuthProvider != "", w.Agent != "", w.Verifier != ""))
+	dst = openDict(dst, s, 1+count(w.Realm != "", w.AuthID != "", w.AuthRole != "", w.AuthMethod != "", w.AuthProvider != "", w.Agent != "", w.Verifier != "", w.ExpiresIn != 0))
 	dst = appendKeyText(dst, s, "realm", w.Realm)
 	dst = appendKeyText(dst, s, "authid", w.AuthID)
 	dst = appendKeyText(dst, s, "authrole", w.AuthRole)
 	dst = appendKeyText(dst, s, "authmethod", w.AuthMethod)
 	dst = appendKeyText(dst, s, "authprovider", w.AuthProvider)
 	dst = appendKeyText(dst, s, "agent", w.Agent)
+	if w.ExpiresIn != 0 {
+		dst = appendUint(appendKey(dst, s, "x_expires_in"), s, w.ExpiresIn)
+	}
 	if w.Verifier != "" {
 		dst = shutDict(appendKeyText(openDict(appendKey(dst, s, "authextra"), s, 1), s, w.VerifierKey, w.Verifier), s)
 	}

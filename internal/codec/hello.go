@@ -169,6 +169,7 @@ type WelcomeDetails struct {
 	// of authextra: the router's own proof (SCR-04), and its key there
 	Verifier, VerifierKey          string
 	BrokerFeatures, DealerFeatures []string // those that are true
+	ExpiresIn                      uint64   // x_expires_in: the milliseconds until the session's token expires; 0: left out
 }
 
 // Welcome reads WELCOME.Details, which is Message.Dict of the message that p has parsed last. It copies what
@@ -190,6 +191,8 @@ func (p *Parser) Welcome(s wamp.Serializer, dict []byte, w *WelcomeDetails) erro
 			w.AuthProvider = string(c.text())
 		case "agent":
 			w.Agent = string(c.text())
+		case "x_expires_in":
+			w.ExpiresIn = c.uint()
 		case "authextra":
 			w.Verifier = c.verifier()
 		case "roles":

@@ -36,7 +36,7 @@ const rolesKey = "roles"
 var (
 	roleKeys       = []string{"rules", "authorizer", "limits", "trustlevel"}
 	authorizerKeys = []string{"procedure", "realm", "timeout", "cache"}
-	ruleKeys       = []string{"uri", "match", "allow", "deny", "disclose"}
+	ruleKeys       = []string{"uri", "template", "match", "allow", "deny", "disclose"}
 	matchNames     = []string{wamp.Exact.String(), wamp.Prefix.String(), wamp.Wildcard.String()}
 	discloseNames  = []string{"caller", "publisher"}
 	discloseFor    = []auth.Action{auth.Call, auth.Publish}
@@ -109,9 +109,12 @@ func (r *yamlReader) rules(role string, at place, n ast.Node) []auth.Rule {
 		r.p.fail(at, "role %s has %d rules, but the maximum is %d", role, len(seq.Values), auth.RulesMax)
 		return nil
 	}
-	rules := []auth.Rule{}
+	rules, before := []auth.Rule{}, len(r.p.problems)
 	for _, v := range seq.Values {
 		rules = append(rules, r.rule(v))
+	}
+	if _, err := auth.NewRules(rules); err != nil && len(r.p.problems) == before {
+		r.p.fail(at, "role %s: %s", role, strings.TrimPrefix(err.Error(), "auth: "))
 	}
 	return rules
 }
@@ -175,13 +178,15 @@ func (r *yamlReader) duration(key string, at place, n ast.Node, most time.Durati
 
 func (r *yamlReader) rule(n ast.Node) (x auth.Rule) {
 	before := len(r.p.problems)
-	given := false
+	given, template := false, ""
 	r.keys(n, "a rule", ruleKeys, func(k string, at place, v ast.Node) {
 		switch k {
 		case "uri":
 			if x.URI, given = scalar(v); !given { // "" is a prefix
 				r.p.fail(at, "uri takes one value, not a list or a mapping")
 			}
+		case "template":
+			template, x.Template = r.text(k, at, v), true
 		case "match":
 			x.Match = r.matchPolicy(at, v)
 		case "allow":
@@ -196,12 +201,22 @@ func (r *yamlReader) rule(n ast.Node) (x auth.Rule) {
 		return x
 	}
 	at := r.at(n)
+	var invalid error
+	if x.Template {
+		x.URI, invalid = template, auth.CheckTemplate(x.Match, template)
+	} else if strings.ContainsAny(x.URI, "{}") {
+		r.p.warn(at, "uri: the braces in %s are literal characters: for placeholders such as {authid}, use the key template instead of uri", quote(x.URI))
+	}
 	switch {
-	case !given:
-		r.p.fail(at, "a rule requires a uri")
-	case strings.Contains(x.URI, star):
+	case !given && !x.Template:
+		r.p.fail(at, "a rule requires a uri or a template")
+	case given && x.Template:
+		r.p.fail(at, "a rule cannot have both a uri and a template: write two rules")
+	case invalid != nil:
+		r.p.fail(at, "template: %s is not valid: %v", quote(x.URI), invalid)
+	case given && strings.Contains(x.URI, star):
 		r.p.fail(at, "uri: * is not a wildcard in %s: use %s", quote(x.URI), withoutStar(x.URI))
-	case len(x.URI) > wamp.URIBytesMax || !wamp.ValidURI([]byte(x.URI), x.Match, false):
+	case given && (len(x.URI) > wamp.URIBytesMax || !wamp.ValidURI([]byte(x.URI), x.Match, false)):
 		r.p.fail(at, "uri: %s is not valid for match: %s", quote(x.URI), x.Match)
 	case x.Allow|x.Deny == 0:
 		r.p.fail(at, "a rule must allow or deny at least one action: %s",

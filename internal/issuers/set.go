@@ -16,7 +16,6 @@ import (
 // Options connect a Set to its node.
 type Options struct {
 	Log *slog.Logger
-	Let func(session uint64, ends time.Time) // see auth.Tokens
 }
 
 // Set is the issuers of one configuration. A nil Set has none. Poll and Confirm belong to one goroutine; the other
@@ -47,7 +46,6 @@ func Open(all []config.JWT, o Options) (*Set, error) {
 		s.issuers = append(s.issuers, i)
 		s.tokens = append(s.tokens, &auth.Tokens{
 			Judge: auth.NewJudge(&i.cfg.Rules, func() []auth.TokenKey { return *i.keys.Load() }, time.Now),
-			Let:   o.Let,
 			Rules: &i.cfg.Rules, Trusts: i.signers.trusts,
 		})
 	}

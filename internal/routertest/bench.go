@@ -63,6 +63,12 @@ func (b *Bench) Message(c worker.Conn, msg []byte) []worker.Effect {
 	return b.Step(worker.Input{Kind: worker.InMessage, Conn: c, Bytes: msg})
 }
 
+// Reload replaces the settings of the realms.
+func (b *Bench) Reload(configs []route.RealmConfig) {
+	b.realms.Reload(configs, nil, nil)
+	b.Step(worker.Input{Kind: worker.InReloaded})
+}
+
 func Encoded(t testing.TB, s wamp.Serializer, json string) []byte {
 	m, err := codec.FromJSON(nil, s, []byte(json))
 	if err != nil {

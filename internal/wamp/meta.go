@@ -370,6 +370,19 @@ const (
 	// Result: None.
 	ProcedureFlush = "kleeblatt.session.flush"
 
+	// ProcedureRenew replaces the JSON Web Token of the session with a new one of the same issuer, user and role. It
+	// revokes the subscriptions, registrations and testaments that the new claims do not allow. It needs no rule.
+	//
+	// Arguments: `token`.
+	//
+	// Result: `{expires_in}`, the milliseconds until the node closes the session unless it renews again.
+	//
+	// Errors: `wamp.error.authentication_denied` for a refused token, `kleeblatt.error.revoked` for a revoked one,
+	// `wamp.error.not_authorized` if the session did not
+	// log in with a token, `wamp.error.authorization_failed` if the role's authorizer does not respond, and
+	// `wamp.error.unavailable` for too many renewals. The session keeps its current token in each case.
+	ProcedureRenew = "kleeblatt.session.renew"
+
 	// TopicPosition is sent to a session to report its position in its kept subscriptions, and any gaps. It needs no
 	// rule.
 	//

@@ -24,6 +24,7 @@ type logins struct {
 	exchanges   map[uint32]exchange      // by slot: clients that have been challenged
 	channels    map[uint32]*auth.Channel // by slot: connections over TLS
 	unusableLog logLimiter               // for unusable responses of authenticators
+	renewLog    logLimiter               // for refused renewals
 
 	brokerFeatures, dealerFeatures []string // announced in WELCOME; never modified
 }

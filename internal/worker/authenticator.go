@@ -2,11 +2,13 @@ package worker
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 )
 
 // askAuthenticator asks about a client that the configuration does not know. The client waits, within the
@@ -52,7 +54,9 @@ func (w *Worker) tellUnusable(q *auth.Inquiry, r *reply) {
 		return
 	}
 	why := r.failed
-	if why == "" {
+	if r.badClaims != nil {
+		why = r.badClaims.Error()
+	} else if why == "" {
 		why = "it must return a role, or a dict with a role and the fields that " + q.Method + " requires"
 	}
 	w.emit(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf(
@@ -88,16 +92,35 @@ func readVouched(r *reply) (v *auth.Vouched, ok bool) {
 		return nil, false
 	case r.err != "":
 		return nil, true
-	case len(r.args) != 1:
+	case len(r.args) != 1, r.badClaims != nil:
 		return nil, false
 	}
 	switch x := r.args[0].(type) {
 	case string:
 		return &auth.Vouched{Role: x}, true
 	case codec.Dict:
-		return vouchedDict(x)
+		if v, ok = vouchedDict(x); ok {
+			v.Claims = r.claims
+		}
+		return v, ok
 	}
 	return nil, false
+}
+
+// readClaims returns the claims in a response. It reads the encoded payload, because args lacks fractions and negative numbers.
+func readClaims(f *wire.Frame, args []any) (auth.Claims, error) {
+	var response codec.Dict
+	if len(args) == 1 {
+		response, _ = args[0].(codec.Dict)
+	}
+	if !slices.ContainsFunc(response, func(p codec.Pair) bool { return p.Key == "claims" && p.Value != nil }) {
+		return auth.Claims{}, nil
+	}
+	text, err := codec.ToJSON(nil, f.Serializer, codec.Arguments(f.Serializer, f.Payload)[0])
+	if err != nil {
+		return auth.Claims{}, fmt.Errorf("the claims cannot be represented as JSON: %w", err)
+	}
+	return auth.ClaimsIn(wamp.Text(text))
 }
 
 // vouchedDict reads the dict in the spelling of this router's own configuration, and in that of crossbar's.

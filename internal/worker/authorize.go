@@ -45,7 +45,7 @@ type verdictKey struct {
 	uri    string
 }
 
-// verdicts remembers what the rules of roles say of the URIs that are in use.
+// verdicts remembers what the rules of roles say of the URIs that are in use, if that is the same for all sessions.
 type verdicts map[verdictKey]auth.Verdict
 
 // of asks the rules, or remembers what they said.
@@ -64,6 +64,31 @@ func (v verdicts) of(k verdictKey) auth.Verdict {
 	return said
 }
 
+// verdictOf returns the verdict of a session's rules. One that depends on the session's values is computed each time, so it
+// cannot serve another session, and private topics do not crowd the cache.
+func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
+	s := &w.slots.sessions[slot]
+	rules := s.role.Rules
+	if rules == nil {
+		return auth.Verdict{Silent: true}
+	}
+	if rules.Personal(a) {
+		var who auth.Subject
+		who.AuthID, who.Realm = s.authID, s.realm.Name
+		if int(slot) < len(w.review.credentials) {
+			c := &w.review.credentials[slot]
+			if !c.values.BoundTo(rules) {
+				c.values = rules.Bind(c.claims)
+			}
+			who.Values = c.values
+		}
+		if v, personal := rules.DecidePersonal(&who, a, match, uri); personal {
+			return v
+		}
+	}
+	return w.authz.verdicts.of(verdictKey{rules, a, match, uri})
+}
+
 // authorizerSilent is the reason for a denial if the authorizer did not answer.
 const authorizerSilent = "the authorizer of this role did not respond; try again later"
 
@@ -76,10 +101,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	if !s.role.Restricted() {
 		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
-	v := auth.Verdict{Silent: true}
-	if s.role.Rules != nil {
-		v = w.authz.verdicts.of(verdictKey{s.role.Rules, a, match, wamp.Text(m.URI)})
-	}
+	v := w.verdictOf(slot, a, match, wamp.Text(m.URI))
 	if v.Silent && w.everySessionMay(a, match, m.URI) {
 		return false, true
 	}

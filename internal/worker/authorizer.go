@@ -23,11 +23,11 @@ const (
 // for again as they are needed.
 const grantsMax = 4096
 
-// grantKey is what an answer was about. An authorizer may say something else of each name, but not of each
-// session of a name.
+// grantKey is what an answer was about. Sessions share it if they have the same name and the same claims.
 type grantKey struct {
 	realm        *route.Realm
 	role, authID string
+	claims       auth.Claims
 	action       auth.Action
 	match        wamp.Match
 	uri          string
@@ -57,7 +57,7 @@ func (w *Worker) decided(slot uint32, a auth.Action, match wamp.Match, m *codec.
 		}
 	}
 	s := &w.slots.sessions[slot]
-	if g := w.authz.grants[grantKey{s.realm, s.authRole, s.authID, a, match, wamp.Text(m.URI)}]; g != nil && w.now < g.until {
+	if g := w.authz.grants[grantKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), a, match, wamp.Text(m.URI)}]; g != nil && w.now < g.until {
 		return &g.decision
 	}
 	w.askAuthorizer(slot, a, match, string(m.URI))
@@ -66,24 +66,9 @@ func (w *Worker) decided(slot uint32, a auth.Action, match wamp.Match, m *codec.
 
 // askAuthorizer asks; the message under way waits until it is answered, and all behind it.
 func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri string) {
-	s := &w.slots.sessions[slot]
-	by := s.role.Authorizer
-	realm := s.realm
-	if by.Realm != "" {
-		realm = w.config.Realms.Get(by.Realm)
-	}
-	who := codec.Dict{{Key: "session", Value: s.id}, {Key: "realm", Value: s.realm.Name}, {Key: "authid", Value: s.authID}, {Key: "authrole", Value: s.authRole}}
-	options := codec.Dict{}
-	if match != wamp.Exact {
-		options = codec.Dict{{Key: "match", Value: match.String()}}
-	}
+	by := w.slots.sessions[slot].role.Authorizer
 	var x *wait
-	x = w.inquire(slot, realm, by.Procedure, cmp.Or(by.Timeout, DefaultInquiryTimeout), []any{who, uri, auth.ActionNames[a], options}, func(r *reply) {
-		d := decision{action: a, match: match, uri: uri}
-		cache := d.read(r)
-		if d.failed {
-			w.stats.Unanswered++
-		}
+	x = w.callAuthorizer(slot, w.claimsOf(slot), permission{a, match, uri}, func(d decision, cache bool) {
 		if w.answered(slot, x) {
 			// the rights have changed meanwhile, and the message is judged by those of now
 			if w.slots.sessions[slot].role.Authorizer != by {
@@ -102,13 +87,44 @@ func (w *Worker) askAuthorizer(slot uint32, a auth.Action, match wamp.Match, uri
 	w.inquiries.hold(x, len(x.msg))
 }
 
+// callAuthorizer calls the authorizer of a session's role, as inquire does.
+func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, then func(d decision, cache bool)) *wait {
+	s := &w.slots.sessions[slot]
+	by := s.role.Authorizer
+	realm := s.realm
+	if by.Realm != "" {
+		realm = w.config.Realms.Get(by.Realm)
+	}
+	who := codec.Dict{{Key: "session", Value: s.id}, {Key: "realm", Value: s.realm.Name}, {Key: "authid", Value: s.authID}, {Key: "authrole", Value: s.authRole}}
+	if text := claims.JSON(); text != "" {
+		encoded, err := w.transcoding.codec.Value(nil, wamp.JSON, wamp.MsgPack, wamp.Octets(text))
+		if err != nil {
+			realm = nil // fails the call, because the authorizer must not decide without the claims
+		}
+		who = append(who, codec.Pair{Key: "claims", Value: codec.Encoded(encoded)})
+	}
+	options := codec.Dict{}
+	if p.match != wamp.Exact {
+		options = codec.Dict{{Key: "match", Value: p.match.String()}}
+	}
+	args := []any{who, p.uri, auth.ActionNames[p.action], options}
+	return w.inquire(slot, realm, by.Procedure, cmp.Or(by.Timeout, DefaultInquiryTimeout), args, func(r *reply) {
+		d := decision{action: p.action, match: p.match, uri: p.uri}
+		cache := d.read(r)
+		if d.failed {
+			w.stats.Unanswered++
+		}
+		then(d, cache)
+	})
+}
+
 // remember keeps what an authorizer said of the session's name, for a while.
 func (w *Worker) remember(slot uint32, by *route.Authorizer, d decision) {
 	if len(w.authz.grants) >= grantsMax {
 		clear(w.authz.grants)
 	}
 	s := &w.slots.sessions[slot]
-	w.authz.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), d.action, d.match, d.uri}] = &grant{d, w.now + int64(cmp.Or(by.Lifetime, DefaultVerdictLifetime))}
+	w.authz.grants[grantKey{s.realm, s.authRole, strings.Clone(s.authID), w.claimsOf(slot), d.action, d.match, d.uri}] = &grant{d, w.now + int64(cmp.Or(by.Lifetime, DefaultVerdictLifetime))}
 }
 
 // lookAgain handles the message that waited, and then those behind it.

@@ -91,6 +91,7 @@ func init() {
 		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, read: readWait},
 		{uri: wamp.ProcedureResume, answer: (*Worker).onResume, maxBytes: maxResumeBytes},
 		{uri: wamp.ProcedureFlush, answer: (*Worker).onFlush},
+		{uri: wamp.ProcedureRenew, answer: (*Worker).onRenew},
 		{uri: wamp.ProcedureAddTestament, answer: (*Worker).addTestament, may: (*Worker).mayAdd},
 		{uri: wamp.ProcedureFlushTestaments, answer: (*Worker).flushTestaments},
 	} {

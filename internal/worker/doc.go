@@ -62,7 +62,8 @@
 // who may join (authenticator.go). The worker calls it from a session without a connection (inquiry.go). What
 // the asking session sent waits, in order, and its socket is not read. All that may change while the node
 // runs: a reload replaces the route.Policy, and each worker checks its sessions against the new one
-// (review.go). Limits of roles and realms (quota.go) bound what a session may hold, and how fast it may speak.
+// (review.go). A session keeps the claims and the expiry of its token (credentials.go), and is checked in the same way when
+// it renews the token (renew.go). Limits of roles and realms (quota.go) bound what a session may hold, and how fast it may speak.
 //
 // Revoked tokens are refused at WELCOME, and a sweep ends the sessions that a new revocation covers (revocation.go).
 //

@@ -29,7 +29,7 @@ func (w *Worker) onOpened(in *Input) {
 		return
 	}
 	w.emit(Effect{Kind: FxLimit, Conn: in.Conn, N: int64(w.limits.HelloBytes)})
-	w.timers.prune(w.greeted)
+	w.timers.prune(w.obsolete)
 	w.timers.add(timer{at: w.now + int64(w.limits.HelloTimeout), kind: helloTimer, slot: slot, key: uint64(in.Conn)})
 }
 
@@ -133,7 +133,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		id: id, realm: realm, state: stateOpen, roles: roles, authID: p.AuthID, authRole: p.AuthRole,
 		role: w.quotaOf(realm, role), vouched: voucherOf(p), since: uint32(w.now / int64(time.Second)),
 	}
-	w.setOrigin(slot, p.Origin)
+	w.setCredential(slot, p)
 	w.slots.byID.add(slot)
 	w.stats.Sessions++
 	w.stats.JoinTimes.add(w.now - x.since)
@@ -142,7 +142,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 	at := len(w.arena)
 	d := codec.WelcomeDetails{
 		Realm: realm.Name, AuthID: p.AuthID, AuthRole: p.AuthRole, AuthMethod: p.AuthMethod, AuthProvider: p.AuthProvider,
-		Agent: w.config.Agent, Verifier: extra.Verifier, VerifierKey: extra.VerifierKey(),
+		Agent: w.config.Agent, Verifier: extra.Verifier, VerifierKey: extra.VerifierKey(), ExpiresIn: w.expiresIn(slot),
 		BrokerFeatures: w.logins.brokerFeatures, DealerFeatures: w.logins.dealerFeatures,
 	}
 	if realm.NoPassthru {

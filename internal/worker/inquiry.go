@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
@@ -34,6 +35,9 @@ type reply struct {
 	err    string // the URI of the error that was answered; "" for a result
 	args   []any
 	kwargs codec.Dict
+	claims auth.Claims // of an authenticator
+	// badClaims is why the claims in the response cannot be used.
+	badClaims error
 }
 
 // wait is a session that waits for the answer to an inquiry. Its connection is not read meanwhile, so that
@@ -178,6 +182,8 @@ func (w *Worker) onInquiryReply(c *dealer.Call, f *wire.Frame) {
 		r.args, r.kwargs = codec.ReadPayload(f.Serializer, f.Payload)
 		if f.Kind == wire.Error {
 			r.err = string(f.URI)
+		} else {
+			r.claims, r.badClaims = readClaims(f, r.args)
 		}
 	}
 	w.inquiryOver(id, r)

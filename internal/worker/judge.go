@@ -142,6 +142,9 @@ func (w *Worker) mayPublish(slot uint32, m *codec.Message, acknowledge bool) boo
 
 // mayCall says whether a CALL goes on. If not, it has been answered.
 func (w *Worker) mayCall(slot uint32, m *codec.Message) bool {
+	if string(m.URI) == wamp.ProcedureRenew { // hooks never see credentials
+		return true
+	}
 	fate, uri, text := w.weigh(slot, hook.Call, m.URI, m.Dict, &m.Payload)
 	switch fate {
 	case isRefused:

@@ -3,6 +3,7 @@ package worker
 import (
 	"slices"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore/history"
 	"kleeblatt/internal/route"
@@ -28,6 +29,8 @@ type waiter struct {
 	session  uint64
 	request  uint64
 	role     *route.Role // under which the request was authorized
+	claims   auth.Claims // that the session had then
+	renewal  *renewal    // that is replacing these claims; set only for its audit
 	retained bool        // it wants the retained events as well
 	keep     bool        // it wants the topic to be kept
 	newest   uint32

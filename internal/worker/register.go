@@ -159,7 +159,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	if _, may := w.authorized(slot, auth.Register, match, m); !may {
 		return
 	}
-	if !w.mayDecide(s, match, wamp.Text(m.URI)) {
+	if !w.mayDecide(slot, match, wamp.Text(m.URI)) {
 		w.stats.NotAuthorized[auth.Register]++
 		refuse(wamp.ErrNotAuthorized, decides)
 		return
@@ -203,7 +203,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
 	p := w.openProposal(s.realm, proposalKey{}, op)
-	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role})
+	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, claims: w.claimsOf(slot)})
 	if op.Owner != "" || op.ForceReregister {
 		w.early.expect(p)
 	}
@@ -214,15 +214,13 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 // mayDecide says whether a session may answer for the procedure, if that decides about others. It has to be a
 // user of the configuration, and its role's rules have to allow it. An earlier answer of an authorizer does
 // not count.
-func (w *Worker) mayDecide(s *session, match wamp.Match, uri string) bool {
+func (w *Worker) mayDecide(slot uint32, match wamp.Match, uri string) bool {
+	s := &w.slots.sessions[slot]
 	if s.vouched == route.AuthStatic && !s.role.Restricted() ||
 		!w.config.Realms.Policy().Guards(s.realm.Name, match, uri) {
 		return true
 	}
-	if s.role.Rules == nil {
-		return s.role.Authorizer != nil
-	}
-	v := w.authz.verdicts.of(verdictKey{s.role.Rules, auth.Register, match, uri})
+	v := w.verdictOf(slot, auth.Register, match, uri)
 	return v.Allowed || v.Silent && s.role.Authorizer != nil
 }
 

@@ -27,25 +27,7 @@ type review struct {
 	audits     []audit
 	budget     int // left in this step
 
-	origins []auth.Origin // by slot; it grows only for sessions that have one
-}
-
-func (w *Worker) setOrigin(slot uint32, o auth.Origin) {
-	r := &w.review
-	if o == w.originOf(slot) {
-		return
-	}
-	for int(slot) >= len(r.origins) {
-		r.origins = append(r.origins, auth.Origin{})
-	}
-	r.origins[slot] = o
-}
-
-func (w *Worker) originOf(slot uint32) (o auth.Origin) {
-	if int(slot) < len(w.review.origins) {
-		o = w.review.origins[slot]
-	}
-	return o
+	credentials []credential // by slot; it grows only for sessions that have one
 }
 
 // audit lists the subscriptions and registrations of a refreshed session that have yet to be checked.
@@ -74,6 +56,7 @@ func (w *Worker) continueReview() {
 	for r.budget = reviewBudget; r.budget > 0; r.budget -= checkCost {
 		switch {
 		case len(r.audits) > 0:
+			r.audits[0].claims = w.claimsOf(r.audits[0].slot) // a renewal in the meantime has made its own audit
 			if !w.auditNext(&r.audits[0]) {
 				r.audits[0] = audit{}
 				r.audits = r.audits[1:]
@@ -114,15 +97,13 @@ func (w *Worker) refreshOpen(slot uint32) {
 	was := s.role
 	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
 	was.MoveSession(s.role.Role)
-	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.Role}}
+	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.Role, claims: w.claimsOf(slot)}}
 	w.revokeTestaments(&a.waiter)
 	if why := whyRevoked(p, s, w.originOf(slot)); why != "" {
 		w.endRevoked(slot, why)
 		return
 	}
-	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
-		a.registrations = append(a.registrations, w.registrations.all[at].id)
-	}
+	a.registrations = w.registrationsOf(slot)
 	if s.role.Restricted() && !p.KeepsGrants() {
 		a.subscriptions = w.subscriptionsOf(slot)
 	}
@@ -146,6 +127,13 @@ func whyRevoked(p *route.Policy, s *session, origin auth.Origin) string {
 		return "this realm no longer accepts this session's token; log in again with a new one"
 	}
 	return "this user can no longer log in: the realm no longer has an authenticator for its method"
+}
+
+func (w *Worker) registrationsOf(slot uint32) (ids []uint64) {
+	for at := w.slots.sessions[slot].registrations; at != 0; at = w.registrations.all[at].next {
+		ids = append(ids, w.registrations.all[at].id)
+	}
+	return ids
 }
 
 // subscriptionsOf returns the ids of a session's subscriptions, including those to session topics.
@@ -180,34 +168,35 @@ func (w *Worker) auditNext(a *audit) bool {
 	return true
 }
 
-// stillAllowed reports whether the current rules of a session allow what it was granted under q.role. It never calls an
-// authorizer: a grant that the rules leave to an authorizer stays if an authorizer had made it.
+// stillAllowed reports whether the current rules and claims of a session allow what it was granted under q.role and q.claims.
+// It never calls an authorizer: a grant that the rules leave to an authorizer stays if an authorizer had made it for the
+// same claims, or has confirmed it during the renewal.
 func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri string) bool {
-	now := w.slots.sessions[q.slot].role.Role
-	if now == q.role || !now.Restricted() || w.config.Realms.Policy().KeepsGrants() {
+	s := &w.slots.sessions[q.slot]
+	now, sameClaims := s.role.Role, q.claims == w.claimsOf(q.slot)
+	if !now.Restricted() || sameClaims && (now == q.role || w.config.Realms.Policy().KeepsGrants()) {
 		return true
 	}
-	v := w.verdictOf(now, a, match, uri)
-	if !v.Silent {
+	switch v := w.verdictOf(q.slot, a, match, uri); {
+	case !v.Silent:
 		return v.Allowed
+	case w.everySessionMay(a, match, wamp.Octets(uri)):
+		return true
+	case now.Authorizer == nil || q.role.Authorizer == nil:
+		return false
+	case !sameClaims:
+		return q.renewal != nil && q.renewal.decided[permission{a, match, uri}]
 	}
-	return w.everySessionMay(a, match, wamp.Octets(uri)) ||
-		now.Authorizer != nil && q.role.Authorizer != nil && w.verdictOf(q.role, a, match, uri).Silent
-}
-
-func (w *Worker) verdictOf(r *route.Role, a auth.Action, match wamp.Match, uri string) auth.Verdict {
-	if r.Rules == nil {
-		return auth.Verdict{Silent: true}
-	}
-	return w.authz.verdicts.of(verdictKey{r.Rules, a, match, uri})
+	was := q.role.Rules
+	return was == nil || was.DecideFor(&auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: was.Bind(q.claims)}, a, match, uri).Silent
 }
 
 func (w *Worker) auditRegistration(q *waiter, id uint64) {
 	s, x := &w.slots.sessions[q.slot], w.registrations.get(q.slot, id)
-	if x == nil || w.mayDecide(s, x.match, x.uri) && w.stillAllowed(q, auth.Register, x.match, x.uri) {
+	if x == nil || w.mayDecide(q.slot, x.match, x.uri) && w.stillAllowed(q, auth.Register, x.match, x.uri) {
 		return
 	}
-	if s.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && !w.config.Realms.Policy().KeepsGrants() {
+	if s.roles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && (q.renewal != nil || !w.config.Realms.Policy().KeepsGrants()) {
 		w.endRevoked(q.slot, "this session may no longer register "+wamp.Quoted(x.uri)+
 			", and its client does not support registration_revocation")
 		return
@@ -258,7 +247,7 @@ func (w *Worker) refuseRevoked(q *waiter, match wamp.Match, topic string, barrie
 // whyRevokedInFlight returns why a reload forbids a REGISTER that was in flight, or "" if it does not.
 func (w *Worker) whyRevokedInFlight(q *waiter, op *route.Op) string {
 	switch {
-	case !w.mayDecide(&w.slots.sessions[q.slot], op.Match, op.URI):
+	case !w.mayDecide(q.slot, op.Match, op.URI):
 		return decides
 	case !w.stillAllowed(q, auth.Register, op.Match, op.URI):
 		return revokedInFlight
@@ -266,7 +255,7 @@ func (w *Worker) whyRevokedInFlight(q *waiter, op *route.Op) string {
 	return ""
 }
 
-const revokedInFlight = "the rules of this session's role have changed and no longer allow this request"
+const revokedInFlight = "the rules of this session's role or its claims have changed and no longer allow this request"
 
 // revokeTestaments discards the testaments that the session may no longer publish.
 func (w *Worker) revokeTestaments(q *waiter) {
@@ -278,9 +267,7 @@ func (w *Worker) revokeTestaments(q *waiter) {
 	for scope, elements := range l.scopes {
 		l.scopes[scope] = elements[:0]
 		for _, element := range elements {
-			e, _ := wire.ParseElement(element)
-			var f wire.Frame
-			if f.Parse(wamp.Octets(e.Frame)) == nil && w.stillAllowed(q, auth.Publish, wamp.Exact, wamp.Text(f.URI)) {
+			if w.stillAllowed(q, auth.Publish, wamp.Exact, testamentTopic(element)) {
 				l.scopes[scope] = append(l.scopes[scope], element)
 				continue
 			}
@@ -291,7 +278,16 @@ func (w *Worker) revokeTestaments(q *waiter) {
 	}
 }
 
-// endRevoked ends a session that the configuration no longer allows.
+func testamentTopic(element string) string {
+	e, _ := wire.ParseElement(element)
+	var f wire.Frame
+	if err := f.Parse(wamp.Octets(e.Frame)); err != nil {
+		panic("worker: cannot parse a testament that this worker wrote: " + err.Error())
+	}
+	return wamp.Text(f.URI)
+}
+
+// endRevoked ends a session that the configuration or its new token no longer allows.
 func (w *Worker) endRevoked(slot uint32, why string) {
 	w.review.budget -= revokeCost * (1 + w.local.Held(broker.Slot(slot)) + int(w.slots.sessions[slot].registered))
 	w.because(End{Cause: EndReloaded, Text: why})

@@ -132,7 +132,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	}
 	w.stats.Sessions--
 	s.role.RemoveSession(s.realm)
-	w.setOrigin(slot, auth.Origin{})
+	w.dropCredential(slot)
 	w.usage.forget(slot)
 	delete(w.hooks.faults, slot)
 	w.stopChoosing(slot)

@@ -65,7 +65,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// that this node has acknowledged before.
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, retained: retained, keep: keep, newest: newest}
+	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, claims: w.claimsOf(slot), retained: retained, keep: keep, newest: newest}
 	if !w.maySubscribe(slot, subscription{s.realm, wamp.Text(m.URI), match}, e, keep) {
 		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
 		return

@@ -460,6 +460,8 @@ func (w *Worker) onTick() {
 			if w.slots.sessions[t.slot].state == stateGoodbye {
 				w.close(t.slot)
 			}
+		case expiryTimer:
+			w.onExpiry(t)
 		case episodeTimer:
 			w.episodeOver(t.slot)
 		case rateTimer:

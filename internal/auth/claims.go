@@ -1,0 +1,148 @@
+package auth
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unique"
+)
+
+// maxClaimsBytes limits the claims that a session keeps, as JSON. Those of the largest token fit.
+const maxClaimsBytes = 16 << 10
+
+// tokenOnlyClaims differ in every token. Sessions do not keep them, so a renewal usually leaves the claims unchanged.
+var tokenOnlyClaims = []string{"exp", "iat", "nbf", "jti"}
+
+// Claims are what a token or an authenticator states about a user. Equal claims compare equal and share their memory.
+// The zero value has none.
+type Claims struct{ h unique.Handle[string] }
+
+// newClaims makes Claims of a decoded JSON object.
+func newClaims(object map[string]any) (Claims, error) {
+	object = maps.Clone(object)
+	for _, name := range tokenOnlyClaims {
+		delete(object, name)
+	}
+	if len(object) == 0 {
+		return Claims{}, nil
+	}
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(object); err != nil {
+		return Claims{}, err
+	}
+	text := strings.TrimSuffix(b.String(), "\n")
+	if len(text) > maxClaimsBytes {
+		return Claims{}, fmt.Errorf("the claims take %d bytes as JSON, but the limit is %d", len(text), maxClaimsBytes)
+	}
+	return Claims{unique.Make(text)}, nil
+}
+
+// ClaimsIn returns the member claims of a JSON object, which is the response of an authenticator.
+func ClaimsIn(response string) (Claims, error) {
+	claims := decodeObject(response)["claims"]
+	object, ok := claims.(map[string]any)
+	if list, isList := claims.([]any); !ok && !(isList && len(list) == 0) { // PHP encodes an empty dict as a list
+		return Claims{}, errors.New("claims must be a dict")
+	}
+	return newClaims(object)
+}
+
+// JSON returns the claims as an object, or "" if there are none.
+func (c Claims) JSON() string {
+	if c == (Claims{}) {
+		return ""
+	}
+	return c.h.Value()
+}
+
+func (c Claims) decode() map[string]any { return decodeObject(c.JSON()) }
+
+// decodeObject returns nil for anything but a JSON object.
+func decodeObject(text string) (object map[string]any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	if d.UseNumber(); d.Decode(&object) != nil {
+		return nil
+	}
+	return object
+}
+
+// claimOf finds a claim by its name or by a dotted path such as realm_access.roles. Names may contain dots too, so it
+// tries every split.
+func claimOf(claims map[string]any, name string) (value any, found bool) {
+	if value, found = claims[name]; found {
+		return value, true
+	}
+	for i, c := range name {
+		if c != '.' {
+			continue
+		}
+		if inner, ok := claims[name[:i]].(map[string]any); ok {
+			if value, found = claimOf(inner, name[i+1:]); found {
+				return value, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// names returns the roles or realms in a claim, never nil. Only OAuth 2 scopes are split at spaces, because the
+// group "former admin" must not grant the role admin.
+func names(claim string, value any) []string {
+	switch value := value.(type) {
+	case string:
+		if last := claim[strings.LastIndexAny(claim, "./")+1:]; last == "scope" || last == "scp" {
+			return strings.Split(value, " ")
+		}
+	case map[string]any:
+		keys := slices.AppendSeq([]string{}, maps.Keys(value))
+		slices.Sort(keys)
+		return slices.DeleteFunc(keys, func(key string) bool { return !granted(value[key]) })
+	}
+	return texts(value)
+}
+
+// granted reports whether an object's member with this value counts: {"admin": false} does not grant admin.
+func granted(value any) bool {
+	switch value := value.(type) {
+	case bool:
+		return value
+	case string:
+		return value != "" && value != "0" && !strings.EqualFold(value, "false")
+	case json.Number:
+		n, _ := value.Float64()
+		return n != 0
+	case []any:
+		return len(value) > 0
+	}
+	return value != nil
+}
+
+// texts returns the strings and integers of a claim that is a single value or a list, never nil.
+func texts(value any) []string {
+	list, ok := value.([]any)
+	if !ok {
+		list = []any{value}
+	}
+	out := []string{}
+	for _, v := range list {
+		if s := text(v); s != "" {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
+// text returns a string, or the digits of an integer. Other values give "": 1e21 may be a rounded id that several
+// users share.
+func text(value any) string {
+	if n, ok := value.(json.Number); ok && !strings.ContainsAny(string(n), ".eE") {
+		return string(n)
+	}
+	s, _ := value.(string)
+	return s
+}

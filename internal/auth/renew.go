@@ -1,0 +1,37 @@
+package auth
+
+import (
+	"fmt"
+
+	"kleeblatt/internal/wamp"
+)
+
+// otherBearer refuses a valid token that cannot renew the session.
+var otherBearer = &Refusal{wamp.ErrAuthenticationDenied,
+	"the token has a different issuer, user or role than this session; log in again to use it"}
+
+// Renew verifies the new token of an open session with the checks of a login. The token must have the issuer, the user
+// and the role of the session's current one. The outcome has a Principal or a Refusal.
+func (r *Realm) Renew(token, realm string, current *Principal) Outcome {
+	switch {
+	case len(r.tokens) == 0:
+		return Outcome{Refusal: BadToken, Cause: "the realm no longer accepts tokens"}
+	case !isToken(token):
+		return Outcome{Refusal: BadToken, Cause: whyNoToken(token)}
+	}
+	o := r.byToken(token, &Attempt{Realm: realm})
+	p := o.Principal
+	if p == nil || p.AuthID == current.AuthID && p.AuthRole == current.AuthRole && p.Origin.issuer() == current.Origin.issuer() {
+		return o
+	}
+	return Outcome{Refusal: otherBearer, Cause: fmt.Sprintf("the token is for %.100q with the role %.100q from %.200q, but the session has the role %.100q from %.200q",
+		p.AuthID, p.AuthRole, p.Origin.issuer(), current.AuthRole, current.Origin.issuer())}
+}
+
+// issuer returns the iss claim of a token.
+func (o Origin) issuer() string {
+	if o == (Origin{}) {
+		return ""
+	}
+	return o.h.Value().issuer
+}

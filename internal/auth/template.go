@@ -1,0 +1,162 @@
+package auth
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kleeblatt/internal/wamp"
+)
+
+// template is a URI pattern in which some components are placeholders for a session's values. It is matched component
+// by component against the URI, so it is never expanded for a session.
+type template struct {
+	parts []part
+	match wamp.Match
+	head  string // the text before the first placeholder or wildcard, with which all of its URIs start
+	fixed int    // the number of parts in head
+}
+
+// part is one component of a template.
+type part struct {
+	kind  partKind
+	text  string // of a literal, or the name of a claim
+	claim int    // the index of that name in Rules.claims
+}
+
+type partKind uint8
+
+const (
+	literalPart partKind = iota // empty in a wildcard template: any component
+	authIDPart
+	realmPart
+	claimPart
+)
+
+// CheckTemplate returns why a text is not a valid template for the match policy, or nil.
+func CheckTemplate(m wamp.Match, text string) error {
+	_, err := parseTemplate(m, text)
+	return err
+}
+
+var errPartialPlaceholder = errors.New("a placeholder must be a whole component between dots, as in app.user.{authid}.inbox")
+
+func parseTemplate(m wamp.Match, text string) (*template, error) {
+	t := &template{match: m}
+	var sample []string
+	for rest, more := text, true; more; {
+		var p part
+		var err error
+		if p, rest, more, err = cutPart(rest); err != nil {
+			return nil, err
+		}
+		if t.parts = append(t.parts, p); p.kind == literalPart {
+			sample = append(sample, p.text)
+		} else {
+			sample = append(sample, "x")
+		}
+	}
+	switch uri := strings.Join(sample, "."); {
+	case !slices.ContainsFunc(t.parts, func(p part) bool { return p.kind != literalPart }):
+		return nil, errors.New("it has no placeholder; add {authid}, {realm} or {claim.NAME}, or use the key uri")
+	case strings.Contains(uri, "*"):
+		return nil, errors.New("* is not a wildcard; use match: prefix, or match: wildcard with an empty component")
+	case len(text) > wamp.URIBytesMax || !wamp.ValidURI([]byte(uri), m, false):
+		return nil, fmt.Errorf("it is not a valid URI for match: %s", m)
+	case m == wamp.Wildcard && !blank(uri):
+		t.match = wamp.Exact
+	}
+	for ; t.parts[t.fixed].kind == literalPart && t.parts[t.fixed].text != ""; t.fixed++ {
+		t.head += t.parts[t.fixed].text + "."
+	}
+	return t, nil
+}
+
+// cutPart reads the first component of a template. The name of a claim may contain dots.
+func cutPart(text string) (p part, rest string, more bool, err error) {
+	if !strings.HasPrefix(text, "{") {
+		if p.text, rest, more = strings.Cut(text, "."); strings.ContainsAny(p.text, "{}") {
+			err = errPartialPlaceholder
+		}
+		return p, rest, more, err
+	}
+	name, rest, closed := strings.Cut(text[1:], "}")
+	if !closed || strings.Contains(name, "{") {
+		return p, "", false, errors.New("a placeholder has no closing brace")
+	}
+	if rest, more = strings.CutPrefix(rest, "."); !more && rest != "" {
+		return p, "", false, errPartialPlaceholder
+	}
+	switch claim, isClaim := strings.CutPrefix(name, "claim."); {
+	case name == "authid":
+		p.kind = authIDPart
+	case name == "realm":
+		p.kind = realmPart
+	case isClaim && slices.Contains(tokenOnlyClaims, claim):
+		err = fmt.Errorf("sessions do not keep the claim %s, because it describes the token and not its user", claim)
+	case isClaim && claim != "":
+		p.kind, p.text = claimPart, claim
+	default:
+		err = fmt.Errorf("%.100q is not a placeholder; use {authid}, {realm} or {claim.NAME}", "{"+name+"}")
+	}
+	return p, rest, more, err
+}
+
+// covers reports whether every URI of q is in the template for the subject's values. A placeholder without a value
+// covers nothing. length is that of the matching prefix of an exact URI.
+func (t *template) covers(who *Subject, q pattern) (length int, ok bool) {
+	// Otherwise a user called wamp would get the meta API through "{authid}.".
+	if !strings.HasPrefix(q.uri, t.head) || t.parts[0].kind != literalPart && wamp.Reserved(wamp.Octets(q.uri)) {
+		return 0, false
+	}
+	for i, at := t.fixed, len(t.head); ; i++ {
+		p, last := &t.parts[i], i == len(t.parts)-1
+		c, more := firstComponent(q.uri[at:])
+		switch {
+		case last && t.match == wamp.Prefix && p.kind == literalPart:
+			return at + len(p.text), strings.HasPrefix(c, p.text)
+		case q.match == wamp.Prefix && !more: // c is only the start of a component
+			return 0, false
+		case p.kind == literalPart && p.text != "" && p.text != c, p.kind != literalPart && !who.has(p, c):
+			return 0, false
+		case last:
+			return at + len(c), t.match == wamp.Prefix || !more
+		case !more:
+			return 0, false
+		}
+		at += len(c) + 1
+	}
+}
+
+// meets reports whether some URI of q is in the template for the subject's values. A placeholder whose value is
+// missing or empty stands for every value. length is that of the matching prefix of an exact URI.
+func (t *template) meets(who *Subject, q pattern) (length int, ok bool) {
+	for i, at := 0, 0; ; i++ {
+		p, last := &t.parts[i], i == len(t.parts)-1
+		c, more := firstComponent(q.uri[at:])
+		wild, partial := q.match == wamp.Wildcard && c == "", q.match == wamp.Prefix && !more
+		switch {
+		case last && t.match == wamp.Prefix && p.kind == literalPart:
+			return at + len(p.text), wild || strings.HasPrefix(c, p.text) || partial && strings.HasPrefix(p.text, c)
+		case partial && p.kind == literalPart:
+			return 0, p.text == "" || strings.HasPrefix(p.text, c)
+		case partial:
+			return 0, who.lacks(p) || who.hasPrefix(p, c)
+		case wild:
+		case p.kind == literalPart && p.text != "" && p.text != c, p.kind != literalPart && !who.lacks(p) && !who.has(p, c):
+			return 0, false
+		}
+		if last || !more {
+			return at + len(c), last && (t.match == wamp.Prefix || !more)
+		}
+		at += len(c) + 1
+	}
+}
+
+func firstComponent(uri string) (component string, more bool) {
+	if i := strings.IndexByte(uri, '.'); i >= 0 {
+		return uri[:i], true
+	}
+	return uri, false
+}

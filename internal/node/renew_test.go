@@ -1,0 +1,83 @@
+//go:build !slim
+
+package node
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/broker"
+	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+func runWithTemplates(t *testing.T) *Node {
+	keys := filepath.Join(t.TempDir(), "keys.json")
+	showKeys(t, keys, 1)
+	n, _ := runLogged(t, hooks{}, "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1", "--history", "realm1,room.red", "--config", configFile(t, `
+jwt: {keys: `+keys+`, issuer: shop, audience: kleeblatt, role: customer}
+roles: {customer: [{template: "room.{claim.room}", allow: [publish, subscribe]}]}
+`))
+	if err := n.WaitReady(patience); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func roomToken(room string) string {
+	text := web64([]byte(`{"alg":"EdDSA","kid":"k1"}`)) + "." + web64(fmt.Appendf(nil,
+		`{"iss":"shop","aud":"kleeblatt","sub":"zoe","room":%q,"exp":%d}`, room, time.Now().Add(time.Hour).Unix()))
+	return text + "." + web64(ed25519.Sign(signer(1), []byte(text)))
+}
+
+// The bridge reuses sessions, but never for another token of the same user.
+func TestBridgeAppliesTheClaimsOfEachToken(t *testing.T) {
+	t.Parallel()
+	n := runWithTemplates(t)
+	red, blue := roomToken("red"), roomToken("blue")
+	for _, token := range []string{red, blue, red} {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+"/publish", strings.NewReader(`{"topic":"room.red"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Authorization", "Bearer "+token)
+		a, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.Body.Close()
+		if want := map[string]int{red: http.StatusOK, blue: http.StatusForbidden}[token]; a.StatusCode != want {
+			t.Errorf("got %s, want %d", a.Status, want)
+		}
+	}
+}
+
+func TestHistoryFollowsTheLatestToken(t *testing.T) {
+	t.Parallel()
+	n := runWithTemplates(t)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	zoe := joinAs(t, n, "zoe", roomToken("red"))
+	var id uint64
+	eventually(t, "the history has a subscription", func() bool {
+		if e := n.realms.Get("realm1").Cell.Load().Broker.Get(broker.Key{Topic: "room.red"}); e != nil {
+			id = e.ID
+		}
+		return id != 0
+	})
+	for _, room := range []string{"blue", "red"} {
+		if _, err := zoe.Call(ctx, wamp.ProcedureRenew, wampclient.Args(roomToken(room)), nil); err != nil {
+			t.Fatal(err)
+		}
+		_, err := zoe.Call(ctx, wamp.ProcedureGetEvents, wampclient.Args(id), nil)
+		if wampclient.HasURI(err, wamp.ErrNotAuthorized) != (room == "blue") {
+			t.Errorf("the history of room.red with a token for %s: %v", room, err)
+		}
+	}
+}

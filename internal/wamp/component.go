@@ -1,0 +1,24 @@
+package wamp
+
+import (
+	"unicode"
+	"unicode/utf8"
+)
+
+// AppendComponent appends a value as one URI component. Dots, #, %, white space and invalid UTF-8 are percent-encoded
+// with upper-case digits, so different values give different components.
+func AppendComponent(dst []byte, value string) []byte {
+	const digits = "0123456789ABCDEF"
+	for len(value) > 0 {
+		r, n := utf8.DecodeRuneInString(value)
+		if r == '.' || r == '#' || r == '%' || unicode.IsSpace(r) || r == utf8.RuneError && n == 1 {
+			for i := range n {
+				dst = append(dst, '%', digits[value[i]>>4], digits[value[i]&15])
+			}
+		} else {
+			dst = append(dst, value[:n]...)
+		}
+		value = value[n:]
+	}
+	return dst
+}

@@ -1,0 +1,75 @@
+package worker
+
+import (
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+// credential is what a session keeps of its token or of its authenticator's response. Other sessions have none.
+type credential struct {
+	values  auth.Values // of claims, for the rules of the session's role; bound on first use
+	claims  auth.Claims
+	origin  auth.Origin
+	endsAt  int64 // when its token expires, on the worker's clock; 0: never
+	renewAt int64 // when it will have caught up with the rate of renewals
+}
+
+// credentialOf returns a copy of a session's credential.
+func (w *Worker) credentialOf(slot uint32) (c credential) {
+	if int(slot) < len(w.review.credentials) {
+		c = w.review.credentials[slot]
+	}
+	return c
+}
+
+func (w *Worker) originOf(slot uint32) auth.Origin { return w.credentialOf(slot).origin }
+
+func (w *Worker) claimsOf(slot uint32) auth.Claims { return w.credentialOf(slot).claims }
+
+// setCredential stores the credential of a login or a renewal that was verified in this step.
+func (w *Worker) setCredential(slot uint32, p *auth.Principal) {
+	if p.Origin == (auth.Origin{}) {
+		return
+	}
+	for int(slot) >= len(w.review.credentials) {
+		w.review.credentials = append(w.review.credentials, credential{})
+	}
+	c := &w.review.credentials[slot]
+	if c.origin = p.Origin; c.claims != p.Claims {
+		c.claims, c.values = p.Claims, auth.Values{}
+	}
+	if p.ValidFor > 0 {
+		c.endsAt = w.now + int64(p.ValidFor)
+		w.timers.prune(w.obsolete)
+		w.timers.add(timer{at: c.endsAt, kind: expiryTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+	}
+}
+
+func (w *Worker) dropCredential(slot uint32) {
+	if int(slot) < len(w.review.credentials) {
+		w.review.credentials[slot] = credential{}
+	}
+}
+
+// obsolete reports whether a timer of a login or a token is no longer needed.
+func (w *Worker) obsolete(t timer) bool {
+	return w.greeted(t) || t.kind == expiryTimer && w.credentialOf(t.slot).endsAt != t.at
+}
+
+// expiresIn returns the milliseconds after which a session's token expires, at least 1, or 0 if it has no token.
+func (w *Worker) expiresIn(slot uint32) uint64 {
+	endsAt := w.credentialOf(slot).endsAt
+	if endsAt == 0 {
+		return 0
+	}
+	return uint64(max((endsAt-w.now)/int64(time.Millisecond), 1))
+}
+
+// onExpiry ends a session unless it has renewed its token.
+func (w *Worker) onExpiry(t timer) {
+	if !w.obsolete(t) {
+		w.onKill(&Input{Session: w.slots.sessions[t.slot].id, Err: wamp.CloseKilled, Text: "the token has expired: join again with a new one"})
+	}
+}
