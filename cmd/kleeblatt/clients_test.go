@@ -55,7 +55,7 @@ func TestClientsJS(t *testing.T) {
 func TestClientsScripted(t *testing.T) {
 	t.Parallel()
 	dir, node := javaScript(t)
-	for _, script := range []string{"kleeblatt_switch.mjs", "kleeblatt_recover.mjs", "kleeblatt_resume.mjs"} {
+	for _, script := range []string{"kleeblatt_switch.mjs", "kleeblatt_renew.mjs", "kleeblatt_recover.mjs", "kleeblatt_resume.mjs"} {
 		t.Run(script, func(t *testing.T) {
 			t.Parallel()
 			runClient(t, dir, node, script)

@@ -112,6 +112,9 @@ func (s *session) welcomed(m *codec.Message, verifier string) error {
 	var w codec.WelcomeDetails
 	err := s.parser.Welcome(s.format, m.Dict, &w)
 	s.resumable = slices.Contains(w.BrokerFeatures, resume.Feature)
+	if w.ExpiresIn > 0 {
+		s.expires = s.client.now() + milliseconds(w.ExpiresIn)
+	}
 	if verifier == "" { // details that another vendor's router writes differently are no reason to leave
 		return nil
 	}

@@ -37,6 +37,7 @@ type session struct {
 	resumable bool          // the router announces x_resume
 	ordinal   uint64        // counts the client's sessions, from 1
 	began     time.Duration // of the client's clock
+	expires   time.Duration // when the token of the login expires, on the same clock; 0: never
 	positions atomic.Uint64 // the subscription of resume.PositionTopic
 
 	passage           *passage                       // of the wishes of an earlier session; nil: there was none
@@ -135,7 +136,9 @@ func (s *session) receive(m *codec.Message) error {
 func (s *session) run() error {
 	stopped := context.AfterFunc(s.client.ctx, s.wire.shut)
 	w := s.watch()
+	stopRenewing := s.startRenewing()
 	err := s.readAll()
+	stopRenewing()
 	stopped()
 	if silence := w.stop(); silence != nil {
 		err = silence

@@ -44,10 +44,10 @@ func Cryptosign(authID string, key ed25519.PrivateKey) Login {
 func Certificate() Login { return login(auth.MethodCertificate, "", "") }
 
 // Token authenticates with a JSON Web Token. Because tokens expire, the client calls token before
-// each connection attempt.
+// each connection attempt, and renews the open session with a new token shortly before it expires.
 //
-// If token fails or exceeds [Options.TokenTimeout] during a reconnect, the client retries with
-// backoff. If it returns [ErrSignedOut], the client stops: Notify receives a [SignedOut] notice,
+// If token fails or exceeds [Options.TokenTimeout] during a reconnect or a renewal, the client
+// retries. If it returns [ErrSignedOut], the client stops: Notify receives a [SignedOut] notice,
 // and all requests fail with that error.
 func Token(token func(ctx context.Context) (string, error)) Login {
 	return Login{prove: func(ctx context.Context) (*auth.Proof, error) {

@@ -59,7 +59,7 @@ const (
 	Unreached                        // URL, Err: the node is unreachable or rejected the client
 	Subscribed                       // URL, Name: the node confirmed a subscription
 	Registered                       // URL, Name: the node confirmed a registration
-	Refused                          // URL, Name, Err: the node refused a subscription or registration; the client retries with backoff
+	Refused                          // URL, Name, Err: the node refused a subscription or registration, or a token renewal failed; the client retries
 	Revoked                          // URL, Name, Err: the node revoked one, or refused it permanently after a reconnect
 	Continued                        // URL, From, Late, Missing, Gaps, Pending: the client resumed after a reconnect or a gap
 	Panicked                         // Name, Err, Stack: the handler of this topic or procedure panicked

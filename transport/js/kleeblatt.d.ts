@@ -7,6 +7,12 @@
 export function connect(urls: string | URL | (string | URL)[] | undefined, options?: Options): Promise<Session>;
 export function connect(options?: Options): Promise<Session>;
 
+/**
+ * Encodes a user name, a realm or the value of a claim as one URI component, as the node does for the placeholders of
+ * template rules: "joe.smith" becomes "joe%2Esmith".
+ */
+export function uriComponent(value: string | number | bigint): string;
+
 export interface Options {
   /** The realm to join. Default: "realm1". */
   realm?: string;
@@ -33,7 +39,7 @@ export type Secret = string | (() => string | Promise<string>);
 export interface Auth {
   /** The user name. Optional with a JSON Web Token or `cryptosign`. */
   authid?: string;
-  /** A ticket or a JSON Web Token. It is sent as it is, so use wss. */
+  /** A ticket or a JSON Web Token. It is sent as it is, so use wss. With a function, the client renews a token before it expires. */
   ticket?: Secret;
   /** The secret for WAMP-CRA. */
   wampcra?: Secret;

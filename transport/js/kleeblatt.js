@@ -1631,6 +1631,10 @@ class Testaments {
   }
 }
 
+/** Encodes a value as the node does for the placeholders of template rules. @param {string | number | bigint} value */
+export const uriComponent = (value) =>
+  `${value}`.replace(/[.#%\p{White_Space}]/gu, (c) => (c === "." ? "%2E" : encodeURIComponent(c)));
+
 // Sessions
 
 class Session {
@@ -1747,7 +1751,7 @@ class Session {
 
   /** Opens a connection and joins the realm. @param {string} url */
   async #dial(url) {
-    const {realm = "realm1", auth = {}, silenceTimeout = 10_000, tokenTimeout = 10_000} = this.#options;
+    const {realm = "realm1", auth = {}, silenceTimeout = 10_000} = this.#options;
     const {authid, ...secrets} = auth;
     const {signal} = this.#closing;
     /** @type {Dict} */
@@ -1755,7 +1759,7 @@ class Session {
     for (let [key, secret] of Object.entries(secrets)) {
       const name = key === "scram" ? "wamp-scram" : key;
       if (!methods[name]) refuse(`unknown auth method ${key}: use ticket, wampcra, scram or cryptosign`);
-      if (typeof secret === "function") secret = await withDeadline(`the ${key} function`, tokenTimeout, signal, () => secret());
+      if (typeof secret === "function") secret = await this.#fetchSecret(key, secret);
       logins[name] = await methods[name](secret, authid);
     }
     signal.throwIfAborted();
@@ -1765,10 +1769,41 @@ class Session {
     try {
       await connection.join(realm, authid, logins);
       signal.throwIfAborted();
+      if (typeof auth.ticket === "function") this.#keepRenewing(connection, auth.ticket, logins.ticket.answer()[0]);
       return connection;
     } catch (e) {
       connection.close(`${e}`);
       throw e;
+    }
+  }
+
+  /** Calls a function in `auth`. @param {string} key @param {() => any} get */
+  #fetchSecret(key, get) {
+    return withDeadline(`the ${key} function`, this.#options.tokenTimeout ?? 10_000, this.#closing.signal, () => get());
+  }
+
+  /**
+   * Renews a connection's token a minute before the node would close it. From then on, each attempt waits for half of
+   * the remaining time, which suits short-lived tokens and limits the retries. A node that announces no expiry cannot renew.
+   * @param {Connection} connection
+   * @param {() => any} ticket
+   * @param {string} token the current one
+   */
+  async #keepRenewing(connection, ticket, token) {
+    let expires = performance.now() + (connection.details.x_expires_in ?? 0);
+    for (let left; (left = expires - performance.now()) > 0; ) {
+      await connection.timers.sleep(Math.min(Math.max(left - 60_000, left / 2, 100), 2 ** 31 - 1));
+      if (connection.closeReason) return;
+      try {
+        const next = await this.#fetchSecret("ticket", ticket);
+        if (next === token) continue;
+        const sent = performance.now();
+        const [, , , [result]] = await connection.request([CALL, 0, {}, "kleeblatt.session.renew", [next]]);
+        [token, expires] = [next, sent + result.expires_in];
+      } catch (/** @type {any} */ e) {
+        if (e instanceof SignedOut) return this.#close(e, e);
+        if (connection.current) console.warn(`cannot renew the token: ${e?.message}`);
+      }
     }
   }
 

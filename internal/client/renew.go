@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// renewMargin is how long before the end of its session the client starts to renew a long-lived token.
+	renewMargin = time.Minute
+	// minRenewDelay keeps the client within the router's rate of renewals.
+	minRenewDelay = 100 * time.Millisecond
+)
+
+// renewDelay returns the pause before the next attempt. Within the margin it is half of the remaining time, which suits
+// short-lived tokens and allows about ten attempts.
+func renewDelay(remaining time.Duration) time.Duration {
+	return max(remaining-renewMargin, remaining/2, minRenewDelay)
+}
+
+func milliseconds(n uint64) time.Duration {
+	return time.Duration(min(n, math.MaxUint32)) * time.Millisecond
+}
+
+// startRenewing renews the session's token in the background until stop is called. It does nothing unless WELCOME
+// has announced an expiry.
+func (s *session) startRenewing() (stop func()) {
+	c := s.client
+	if s.expires == 0 || c.cfg.Prove == nil || s.proof == nil {
+		return func() {}
+	}
+	ctx, stop := context.WithCancel(c.ctx)
+	c.done.Go(func() { s.keepRenewing(ctx) })
+	return stop
+}
+
+func (s *session) keepRenewing(ctx context.Context) {
+	c, token, expires := s.client, s.proof.Secret, s.expires
+	for c.now() < expires && c.sleep(ctx, renewDelay(expires-c.now())) == nil {
+		proof, err := c.cfg.proof(ctx)
+		if err == nil && proof != nil && proof.Secret != token {
+			var until time.Duration
+			if until, err = s.renew(ctx, proof.Secret); err == nil {
+				token, expires = proof.Secret, until
+			}
+		}
+		switch {
+		case ctx.Err() != nil || s.ended():
+			return
+		case errors.Is(err, ErrSignedOut):
+			c.cancel(err)
+			return
+		case err != nil:
+			c.notify(Notice{Kind: Refused, URL: s.url, Name: wamp.ProcedureRenew, Err: err})
+		}
+	}
+}
+
+// renew sends a new token, and returns the new expiry on the client's clock.
+func (s *session) renew(ctx context.Context, token auth.Secret) (expires time.Duration, err error) {
+	sent, r := s.client.now(), newResponse()
+	var result any
+	_, p := codec.AppendPayload(nil, s.format, []any{string(token)}, nil)
+	_, err = s.ask(func(m *codec.Message, err error) bool {
+		if err == nil {
+			if args, _ := codec.ReadPayload(s.format, m.Payload); len(args) > 0 {
+				result = args[0]
+			}
+		}
+		return r.answer(m, err)
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, s.format, request, &codec.CallOptions{}, wamp.ProcedureRenew, p)
+	})
+	if err == nil {
+		_, err = s.client.wait(ctx, r)
+	}
+	if err != nil {
+		return 0, err
+	}
+	dict, _ := result.(codec.Dict)
+	for _, pair := range dict {
+		if ms, ok := pair.Value.(uint64); ok && pair.Key == "expires_in" {
+			return sent + milliseconds(ms), nil
+		}
+	}
+	return 0, fmt.Errorf("the result of %s has no expires_in", wamp.ProcedureRenew)
+}
