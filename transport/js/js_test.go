@@ -40,7 +40,7 @@ func TestSmall(t *testing.T) {
 	source, _ := sources.ReadFile("kleeblatt.js")
 	lines := strings.Split(string(source), "\n")
 	for i, line := range strings.Split(string(text), "\n") {
-		if was := strings.TrimSpace(lines[i]); line != lines[i] && (line != "" || !strings.ContainsAny(was[:1], "/*")) {
+		if was := strings.TrimSpace(lines[i]); line != was && (line != "" || !strings.ContainsAny(was[:1], "/*")) {
 			t.Errorf("line %d is %q, and %q in the source", i+1, line, was)
 		}
 	}

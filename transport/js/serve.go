@@ -22,8 +22,8 @@ var sources embed.FS
 // types maps file extensions to content types. Browsers run a module only if it has a JavaScript content type.
 var types = map[string]string{".js": "text/javascript; charset=utf-8", ".ts": "application/typescript; charset=utf-8", ".tgz": "application/gzip"}
 
-// comment matches a line of JavaScript that contains only a comment.
-var comment = regexp.MustCompile(`(?m)^ *(//.*|/\*\*.*\*/|/\*\*|\* .*|\*/)$`)
+// comment matches a line of JavaScript that contains only a comment, or else its indentation.
+var comment = regexp.MustCompile(`(?m)^ *(//.*|/\*\*.*\*/|/\*\*|\* .*|\*/)$|^ +`)
 
 // file is a response body with its ETag.
 type file struct {
@@ -31,8 +31,8 @@ type file struct {
 	tag          string
 }
 
-// files prepares the responses on first use. It blanks the client's comment lines, which makes it a fifth smaller and
-// keeps the line numbers of stack traces valid for the source.
+// files prepares the responses on first use. It blanks the client's comment lines and indentation, which makes it
+// a quarter smaller and keeps the line numbers of stack traces valid for the source.
 var files = sync.OnceValue(func() map[string]file {
 	all := map[string]file{}
 	entries, _ := sources.ReadDir(".")
