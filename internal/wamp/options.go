@@ -72,6 +72,14 @@ const (
 
 // Details that the router sends.
 const (
+	// DetailExpiresIn is the time until the node closes a session that has logged in with a JSON Web Token. Call
+	// `kleeblatt.session.renew` with a new token before then.
+	//
+	// Message: WELCOME.
+	//
+	// Value: Milliseconds, including `jwt.leeway`.
+	DetailExpiresIn = "x_expires_in"
+
 	// DetailReceipt acknowledges an `x_once` publication. Store the latest one and send it as `x_after` after a
 	// reconnect.
 	//
