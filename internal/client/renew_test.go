@@ -108,7 +108,7 @@ func TestRenewal(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				time.Sleep(x.observe)
+				<-time.After(x.observe)
 				if got, want := errors.Is(c.Err(), ErrSignedOut), slices.Contains(x.results, "out"); got != want {
 					t.Errorf("the client's error is %v", c.Err())
 				}
