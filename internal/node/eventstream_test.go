@@ -257,6 +257,19 @@ func TestStreamEndsWithItsToken(t *testing.T) {
 	readEvents(t, response).expectEnd(wamp.CloseKilled, "the token has expired")
 }
 
+func TestStreamEndsWhenItsUserIsRevoked(t *testing.T) {
+	t.Parallel()
+	file := configFile(t, strings.Replace(revocationConfig, "allow: publish", "allow: subscribe", 1))
+	nodes := runCluster(t, 2, "--config", file, "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1")
+	bearer := "Bearer " + issueToken("zoe", "1")
+	stream := readEvents(t, requestStream(t, nodes[1], http.MethodGet, "topic=shop.sold", "Authorization", bearer))
+	revokeByBridge(t, nodes, wamp.ProcedureRevokeUser, "zoe")
+	stream.expectEnd(wamp.ErrRevoked, "")
+	if again := requestStream(t, nodes[1], http.MethodGet, "topic=shop.sold", "Authorization", bearer); again.StatusCode != http.StatusUnauthorized {
+		t.Errorf("the revoked token gets %s", again.Status)
+	}
+}
+
 // A client that stops reading is dropped like any slow subscriber. It then finds the events without a gap, and the reason.
 func TestStreamOfSlowReader(t *testing.T) {
 	t.Parallel()
