@@ -89,10 +89,12 @@ type Client struct {
 	deferred []func() // run by unlock
 	subs     []*Subscription
 	regs     []*Registration
+	rooms    []*Room
 	closing  bool   // Close was called: the present session is the last
 	joins    uint64 // sessions so far
 
-	shortSessions int // in a row
+	shortSessions int    // in a row
+	roomJoins     uint64 // SUBSCRIBEs with x_member so far
 
 	once     resume.Publisher[*oncePublication]
 	flushing chan struct{} // closed when publishing may continue after a planned move; nil: it may

@@ -29,6 +29,8 @@
 // Subscriptions with [SubscribeOptions].Keep are resumed: the router replays what the client has missed, and reports gaps. The
 // state machines for this and for Once are in internal/resume; keep.go and publish.go connect them to the sessions.
 //
+// A [Room] joins its topic again in each session, and reports only the differences from its earlier list (presence.go).
+//
 // # A planned move
 //
 // With [Config].Continue the client subscribes to its node's drain notice and joins another node while the old session still

@@ -86,6 +86,7 @@ func (s *session) revoked(m *codec.Message) {
 		s.positionsDenied()
 		return
 	}
+	s.roomRevoked(id, string(m.Options.Reason))
 	s.mu.Lock()
 	subs := s.topics[id]
 	delete(s.topics, id)

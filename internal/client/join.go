@@ -112,6 +112,7 @@ func (s *session) welcomed(m *codec.Message, verifier string) error {
 	var w codec.WelcomeDetails
 	err := s.parser.Welcome(s.format, m.Dict, &w)
 	s.resumable = slices.Contains(w.BrokerFeatures, resume.Feature)
+	s.hasPresence = slices.Contains(w.BrokerFeatures, wamp.OptionPresence)
 	if w.ExpiresIn > 0 {
 		s.expires = s.client.now() + milliseconds(w.ExpiresIn)
 	}

@@ -201,6 +201,9 @@ func (c *Client) enter(s *session) []*Registration {
 	c.sessions = append(c.sessions, s)
 	s.heed()
 	s.kept = c.kept.Join(s.id, s.resumable)
+	for _, r := range slices.Clone(c.rooms) {
+		s.joinRoom(r)
+	}
 	c.openPublisher()
 	return slices.Clone(c.regs)
 }

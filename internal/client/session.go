@@ -40,6 +40,8 @@ type session struct {
 	expires   time.Duration // when the token of the login expires, on the same clock; 0: never
 	positions atomic.Uint64 // the subscription of resume.PositionTopic
 
+	hasPresence bool // the router announces x_presence
+
 	passage           *passage                       // of the wishes of an earlier session; nil: there was none
 	leaving, replaced bool                           // the node is about to leave; a later session has taken its place. Under client.mu
 	kept              *resume.Session[*Subscription] // under client.mu

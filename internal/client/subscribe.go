@@ -307,8 +307,9 @@ func (s *session) event(m *codec.Message) {
 	s.mu.Lock()
 	subs := s.topics[m.Request] // never changed in place
 	s.mu.Unlock()
-	if len(subs) == 0 {
-		return // unsubscribed, and not yet known to the router (PUB-13)
+	if len(subs) == 0 { // a room's, or unsubscribed and not yet known to the router (PUB-13)
+		s.presenceEvent(m)
+		return
 	}
 	e := Event{
 		Topic: subs[0].topic, Subscription: m.Request, Publication: m.ID, Publisher: m.Options.Publisher,

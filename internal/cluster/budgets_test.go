@@ -190,6 +190,8 @@ func TestBudgetsCoverMemory(t *testing.T) {
 		"kept":              fmt.Sprintf(subscribeKept, "com.example.%d"),
 		"long kept":         fmt.Sprintf(subscribeKept, longURI+"%d"),
 		"kept wildcard":     `[32,1,{"match":"wildcard","x_keep":true},"%d` + deep + `"]`,
+		"member":            `[32,1,{"x_presence":true},"com.example.%d"]`,
+		"long member":       `[32,1,{"x_presence":{"a":"` + strings.Repeat("x", 1000) + `"},"x_member":["0123456789abcdef",1]},"` + longURI + `%d"]`,
 		"registration":      `[64,1,{},"com.example.%d"]`,
 		"long registration": `[64,1,{"force_reregister":true,"x_owner":"` + strings.Repeat("a", 32) + `"},"` + longURI + `%d"]`,
 		"retained":          `[16,1,{"retain":true},"com.example.%d",[1]]`,

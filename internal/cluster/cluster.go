@@ -109,6 +109,7 @@ type Cluster struct {
 
 	tables      *tables.Tables
 	directory   *tables.Directory
+	rooms       *tables.Rooms
 	edits       edits
 	replication replication
 	realmSweep  realmSweep
@@ -141,6 +142,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.tables = tables.New(config.Tables)
 	c.directory = tables.NewDirectory(tables.DirectoryConfig{Realms: c.realms, Local: config.LocalDirectory, ResumeGrace: config.ResumeGrace})
 	c.tables.TellBy(c.directory)
+	c.rooms = tables.NewRooms(c.realms, config.ResumeGrace, c.Now())
 	c.retention = tables.NewRetention(config.Retention)
 	c.handover = handover.New(handover.Config{
 		Directory: c.directory, Retention: c.retention, LeaveGrace: cmp.Or(config.Gossip.LeaveGrace, defaultLeaveGrace),
@@ -224,6 +226,7 @@ func (c *Cluster) tick(now int64) {
 // flush sends what has been queued: table changes first, then the frames that may depend on them.
 func (c *Cluster) flush(now int64) {
 	c.publishMetaEvents()
+	c.flushRooms(now)
 	c.flushGossip(now)
 	c.announce()
 	if c.mesh.NeighboursDue(now) {
@@ -249,7 +252,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.revocations.WakeAt(),
+		c.revocations.WakeAt(), c.roomsWakeAt(),
 	} {
 		next = machine.Earlier(next, at)
 	}

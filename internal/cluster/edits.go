@@ -29,6 +29,8 @@ func (c *Cluster) Propose(from uint8, op route.Op, token uint64) {
 	switch op.Worker = from; op.Kind {
 	case route.OpKeepsApplied:
 		x.effects = append(x.effects, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
+	case route.OpJoinRoom, route.OpSetState:
+		x.effects = c.rooms.Propose(&op, token, c.Now(), x.effects)
 	case route.OpRetain:
 		c.retainRequired(&op, token)
 	default:
@@ -46,6 +48,8 @@ func (c *Cluster) Notify(op route.Op) {
 	switch x := &c.edits; op.Kind {
 	case route.OpKeep, route.OpUnkeep:
 		c.keepForWorker(&op, op.Kind == route.OpKeep)
+	case route.OpLeaveRoom, route.OpLoseRoom, route.OpListRoom, route.OpUnwatchRoom:
+		x.effects = c.rooms.Notify(&op, c.Now(), x.effects)
 	case route.OpSealed:
 		c.sealing.workers--
 	case route.OpSubscribed, route.OpUnsubscribed:
@@ -139,6 +143,10 @@ func (c *Cluster) applyElement(m *Member, element string, add bool) {
 		err = c.addRetained(m, element)
 	case wire.IsRetained(element):
 		c.retention.RemoteRemove(m.slot, element, c.Now())
+	case wire.IsMember(element) && add:
+		x.effects, err = c.rooms.RemoteAdd(element, c.Now(), x.effects)
+	case wire.IsMember(element):
+		c.rooms.RemoteRemove(element, c.Now(), c.Now())
 	case wire.IsKeep(element):
 		m.hiding.refresh(element)
 		c.keepForPeer(m, element, add)

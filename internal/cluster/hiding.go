@@ -59,6 +59,8 @@ func (m *Member) Lingers() bool { return m.hiding.lingers }
 func (m *Member) unroute(element string) {
 	switch h := &m.hiding; {
 	case wire.IsDirectory(element) || wire.IsRetained(element):
+	case wire.IsMember(element):
+		m.cluster.rooms.RemoteRemove(element, h.since, m.cluster.Now())
 	case h.lingers && (wire.IsInterest(element) || wire.IsKeep(element)):
 		h.kept = append(h.kept, element)
 	default:

@@ -77,7 +77,7 @@ func (c *Cluster) Report() Report {
 		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
 		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(),
-		UnknownEntries: c.tables.Unknown() + c.directory.Unknown(), SessionClashes: c.directory.Clashes(),
+		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
 	}
 	for m := range c.Members {
 		r.Peers = append(r.Peers, m.report())

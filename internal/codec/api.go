@@ -57,6 +57,7 @@ const (
 	OptForceReregister
 	OptKeep
 	OptNewest
+	OptPresence // its value stays in Message.Dict
 	OptOwner
 	OptOnce
 	OptAfter

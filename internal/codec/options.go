@@ -15,7 +15,7 @@ var optionNames = [...]string{
 	"progress", "timeout", "disclose_caller", "forward_timeout", "concurrency", "reason", "topic", "procedure", "caller",
 	"publisher", wamp.OptionBarrier, "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
-	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter, wamp.OptionRetainRequired,
+	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter, wamp.OptionRetainRequired,
 }
 
 // String is the key of the lowest bit.
@@ -116,6 +116,8 @@ func optionOf(key []byte) Opt {
 		return OptRetainRequired
 	case wamp.OptionNewest:
 		return OptNewest
+	case wamp.OptionPresence:
+		return OptPresence
 	case wamp.OptionOwner:
 		return OptOwner
 	}
@@ -213,6 +215,8 @@ func (p *Parser) option(o *Options, opt Opt) {
 		o.ForwardTimeout = c.boolean()
 	case OptForceReregister:
 		o.ForceReregister = c.boolean()
+	case OptPresence:
+		c.walk(1)
 	case OptKeep:
 		o.Keep = c.boolean()
 

@@ -46,7 +46,7 @@ var forms = [wamp.Yield + 1]form{
 	wamp.Publish: {elements: []element{elRequest, elDict, elURI}, payload: true,
 		options: OptAcknowledge | OptExcludeMe | OptDiscloseMe | OptFilters | OptRetain | OptPPTScheme | OptOnce | OptAfter | OptRetainRequired},
 	wamp.Published:    {elements: []element{elRequest, elID, elMaybeDict}},
-	wamp.Subscribe:    {elements: []element{elRequest, elDict, elURI}, options: OptMatch | OptGetRetained | OptBarrier | OptKeep | OptNewest},
+	wamp.Subscribe:    {elements: []element{elRequest, elDict, elURI}, options: OptMatch | OptGetRetained | OptBarrier | OptKeep | OptNewest | OptPresence},
 	wamp.Subscribed:   {elements: []element{elRequest, elID}},
 	wamp.Unsubscribe:  {elements: []element{elRequest, elID, elMaybeDict}},
 	wamp.Unsubscribed: {elements: []element{elRequestZero, elMaybeDict}, options: OptSubscription | OptReason},

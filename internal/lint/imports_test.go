@@ -82,7 +82,7 @@ var testsMayImport = map[string][]string{
 	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
-	"internal/cluster":             {"internal/auth", "internal/codec", "internal/config"},
+	"internal/cluster":             {"internal/auth", "internal/codec", "internal/config", "internal/resume"},
 	"internal/mesh":                {"gossip", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
 	"internal/metaapi":             {"gossip", "internal/auth"},
 	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},

@@ -22,6 +22,7 @@ type Cluster interface {
 	Now() int64
 	Tables() *tables.Tables
 	Directory() *tables.Directory
+	Rooms() *tables.Rooms
 	Propose(from uint8, op route.Op, token uint64)
 	Barrier(timeout time.Duration, done func(acked, of int))
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
@@ -93,6 +94,10 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.sessions(q, answer)
 	case route.QueryUsers:
 		s.users(q, answer)
+	case route.QueryMembers:
+		a := s.cluster.Rooms().List(q)
+		a.Incomplete = s.anyMissing()
+		answer(a)
 	case route.QueryKill, route.QueryKillAuthID, route.QueryKillAuthRole, route.QueryKillAll:
 		s.kill(q, answer)
 	case route.QueryRevokeUser, route.QueryRevokeToken:

@@ -1,4 +1,4 @@
-// Package resume is the client side of resumable delivery, as two pure state machines. The Go client (internal/client) and
+// Package resume is the client side of resumable delivery, as pure state machines. The Go client (internal/client) and
 // the simulator both run them. They use no goroutines, locks, clocks, I/O or randomness; the caller serializes all calls.
 //
 // # Subscriber
@@ -23,4 +23,8 @@
 //
 // A [Publisher] is the queue of a client's x_once publications. It numbers them, keeps them until they are acknowledged, and
 // repeats them in order in the next session, the first one with the latest receipt.
+//
+// # Members
+//
+// [Members] is a client's list of the members of a topic. It turns the list that follows each reconnect into differences.
 package resume

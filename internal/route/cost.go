@@ -57,13 +57,15 @@ func (r *Realms) ChargeElement(element string, add bool) {
 	if wire.IsRetained(element) || element == "" {
 		return
 	}
-	e, _ := wire.ParseElement(element) // one of a later version still takes memory
+	e, _ := wire.ParseElement(element) // it returns the kind and realm even of a member, or of a later version's element
 	cost := DirectoryCost(1, len(element))
 	switch e.Kind {
 	case wire.Interest:
 		cost = InterestCost(e.Realm, e.Match, e.URI)
 	case wire.Registration:
 		cost = RegistrationCost(e.Realm, e.Match, e.URI)
+	case wire.Presence:
+		cost = MemberCost(len(element))
 	case wire.Keep:
 		cost = KeepCost(e.Realm, e.Match, e.URI)
 	}

@@ -28,6 +28,13 @@ const (
 	OpUnkeep        // the worker has lost its last one
 	OpKeepsApplied  // returns when every earlier OpKeep is in effect
 	OpSealed        // the worker's event store is sealed, and its replicas are complete
+
+	OpJoinRoom    // adds the wire.Member in Element, and requests the list of members; returns an error or nothing
+	OpSetState    // changes the state of the wire.Member in Element; returns an error or nothing
+	OpLeaveRoom   // Session has left the room (Realm, URI)
+	OpLoseRoom    // Session has ended, and its client may return to the room
+	OpListRoom    // the worker needs the list of members again
+	OpUnwatchRoom // the worker has lost its last member
 )
 
 // Op is a proposed change of the tables.

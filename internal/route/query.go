@@ -48,6 +48,8 @@ const (
 
 	QueryRevokeUser  // Name: an authid
 	QueryRevokeToken // Name: a jti
+
+	QueryMembers // URI: the members of a topic
 )
 
 // Query is a call of a meta procedure with its parsed arguments. Its receiver owns it.

@@ -33,6 +33,11 @@
 //
 // Who is online follows from the sessions of each user, and outlasts them by a while (presence.go).
 //
+// # Members of topics
+//
+// Rooms (rooms.go) derives the users of each topic from the elements of sessions that have subscribed with x_presence.
+// It sends their changes in batches to this node's workers (roomupdates.go).
+//
 // # Meta events
 //
 // What becomes of registrations and subscriptions is derived from the tables in the same way (metaevents.go),

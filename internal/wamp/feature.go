@@ -16,6 +16,7 @@ func BrokerFeatures() []string {
 		"subscription_revocation",
 		"event_history",
 		DetailResume,
+		OptionPresence,
 	}
 }
 

@@ -108,6 +108,24 @@ const (
 
 // Presence.
 const (
+	// ProcedurePresenceList lists the members of a topic, who have subscribed to it with `x_presence`. It needs no
+	// rule of its own, but the role must be allowed to subscribe to the topic.
+	//
+	// Arguments: `topic`.
+	//
+	// Result: A list of `{authid, state}`, sorted by authid.
+	ProcedurePresenceList = "kleeblatt.presence.list"
+
+	// ProcedurePresenceUpdate replaces the caller's state in a topic of which it is a member. It needs no rule.
+	//
+	// Arguments: `topic`, and `state`, a dictionary.
+	//
+	// Result: None.
+	//
+	// Errors: `wamp.error.no_such_subscription` if the caller is not a member, `wamp.error.payload_size_exceeded` if
+	// the state is too large, and `wamp.error.unavailable` if the list of members or `limits.tables_total` is full.
+	ProcedurePresenceUpdate = "kleeblatt.presence.update"
+
 	// ProcedureUserList lists the users that are online. To miss no change, subscribe to both presence events before
 	// you call it.
 	//

@@ -28,6 +28,15 @@ const (
 	// Value: `true`.
 	OptionKeep = "x_keep"
 
+	// OptionMember identifies a member of a topic across reconnects. The join replaces the client's earlier
+	// membership, even if the router has not noticed yet that its session is lost.
+	//
+	// Message: SUBSCRIBE, together with `x_presence`.
+	//
+	// Value: `[token, n]`. `token` is a secret random string of at least 16 characters. `n` is 1 for the first join,
+	// and increases with each further one.
+	OptionMember = "x_member"
+
 	// OptionNewest limits a subscription to one event per topic and interval. The first event is delivered at once,
 	// and the newest of the following ones at the end of the interval. It cannot be combined with `x_keep`.
 	//
@@ -52,6 +61,15 @@ const (
 	//
 	// Value: A secret token of 32 hexadecimal digits, generated once per client.
 	OptionOwner = "x_owner"
+
+	// OptionPresence makes the subscriber a member of the topic. The subscription has its own id, and delivers the
+	// list of members and its changes instead of the topic's events. Routers that support it announce the broker
+	// feature `x_presence`.
+	//
+	// Message: SUBSCRIBE, for an exact topic.
+	//
+	// Value: `true`, or a dictionary with the member's state.
+	OptionPresence = "x_presence"
 
 	// OptionRetainRequired publishes the event only if it can be retained. Otherwise no subscriber receives it, and a
 	// publisher that set `acknowledge` gets an error. It implies `retain`.

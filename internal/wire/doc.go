@@ -4,6 +4,7 @@
 //	frame.go      a message on its way to another worker, of this node or of another: the same bytes for both
 //	sequence.go   the number and the x_once stream of a publication
 //	element.go    one entry of a node's part of the tables
+//	member.go     the entry of a session that is a member of a topic
 //	question.go   what one node asks another, and its answer
 //	protocol.go   which version of a node reads what
 //	reader.go     numbers and texts, as frames have them

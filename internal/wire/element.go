@@ -32,6 +32,8 @@ const (
 	Keep ElementKind = 10
 	// a callee that has registered with x_owner; beside its registration, and unknown to 0.2
 	Owner ElementKind = 12
+	// a session is a member of a topic; see Member. Unknown to 0.2
+	Presence ElementKind = 13
 )
 
 // OwnerBytes is the size of the token hash in an Owner element.

@@ -46,6 +46,7 @@ const (
 	InPostpone
 	InRealmsFreed // Freed
 	InSweep       // Sweep: its next step
+	InPresence    // Presence
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -70,6 +71,7 @@ type Input struct {
 	Realm      string
 	History    *route.HistoryConfig
 	View       *eventstore.View
+	Presence   *route.PresenceUpdate
 	Freed      []*route.Realm
 	Sweep      *Sweep
 	By         string

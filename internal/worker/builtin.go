@@ -86,6 +86,8 @@ func init() {
 		{uri: wamp.ProcedureRemoveSubscriber, kind: route.QueryRemoveSubscriber, read: readRemove, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureGetEvents, long: true, kind: route.QueryEvents, read: readEvents, may: (*Worker).mayRead},
 		{uri: wamp.ProcedureUserList, long: true, kind: route.QueryUsers, read: readNothing},
+		{uri: wamp.ProcedurePresenceList, long: true, kind: route.QueryMembers, read: readURI, may: (*Worker).mayListMembers},
+		{uri: wamp.ProcedurePresenceUpdate, answer: (*Worker).updatePresence},
 		{uri: wamp.ProcedureExplain, kind: route.QueryExplain, read: readURI},
 		{uri: wamp.ProcedureForget, kind: route.QueryForget, read: readNode, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, read: readWait},

@@ -67,9 +67,11 @@ func (w *Worker) expiresIn(slot uint32) uint64 {
 	return uint64(max((endsAt-w.now)/int64(time.Millisecond), 1))
 }
 
+const expiredText = "the token has expired: join again with a new one"
+
 // onExpiry ends a session unless it has renewed its token.
 func (w *Worker) onExpiry(t timer) {
 	if !w.obsolete(t) {
-		w.onKill(&Input{Session: w.slots.sessions[t.slot].id, Err: wamp.CloseKilled, Text: "the token has expired: join again with a new one"})
+		w.onKill(&Input{Session: w.slots.sessions[t.slot].id, Err: wamp.CloseKilled, Text: expiredText})
 	}
 }

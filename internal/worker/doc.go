@@ -44,6 +44,11 @@
 // subscribers get retained events behind SUBSCRIBED (replay.go). The worker stores no events itself: worker 0
 // subscribes for the configured histories and passes their events to a history.Store (history.go).
 //
+// # Presence
+//
+// A subscription with x_presence is a membership of a topic (presence.go). It is not routed: the cluster loop sends the
+// list of members and its changes (InPresence), and the worker fans them out (presenceupdates.go).
+//
 // # Resumable delivery
 //
 // The worker hosts an eventstore.Store (storehost.go). It marks subscriptions as kept (keep.go), holds a session's

@@ -333,6 +333,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		w.slots.sessions[slot].lists = false
 		w.recovered(slot)
 		w.release(receiverKey(slot))
+		w.presenceDrained(slot)
 	case 1:
 		r.flags |= congested
 		w.holdOwn(slot)
@@ -356,6 +357,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		}
 		if w.limits.SlowConsumer == Drop && !urgent && !w.outboxDropped(slot) {
 			w.stats.EventsDropped++
+			w.presenceDropped(slot)
 			return
 		}
 		w.stats.SlowClosed++

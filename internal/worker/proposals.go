@@ -78,6 +78,8 @@ func (w *Worker) openProposal(realm *route.Realm, k proposalKey, op route.Op) *p
 	switch op.Kind {
 	case route.OpSubscribe:
 		p.bytes = route.InterestCost(op.Realm, op.Match, op.URI)
+	case route.OpJoinRoom:
+		p.bytes = memberCost(roomName{op.Realm, op.URI}, op.Element)
 	case route.OpRegister:
 		p.bytes = route.RegistrationCost(op.Realm, op.Match, op.URI)
 	}
@@ -143,6 +145,10 @@ func (w *Worker) onApplied(in *Input) {
 	switch p.op.Kind {
 	case route.OpSubscribe:
 		w.onSubscribeApplied(p, in)
+	case route.OpJoinRoom:
+		w.onJoinApplied(p, in.Err)
+	case route.OpSetState:
+		w.onStateApplied(p, in.Err)
 	case route.OpKeepsApplied:
 		w.onKeepsApplied(&p.waiting[0])
 	case route.OpRetain:

@@ -134,7 +134,7 @@ func (w *Worker) undecided(r *renewal, claims auth.Claims) []permission {
 // permissionsOf returns what a session's subscriptions, registrations and testaments need.
 func (w *Worker) permissionsOf(slot uint32) (all []permission) {
 	for _, id := range w.subscriptionsOf(slot) {
-		if t, ok := w.topics[id]; ok {
+		if t, ok := w.topicOf(id); ok {
 			all = append(all, permission{auth.Subscribe, t.match, t.topic})
 		}
 	}

@@ -142,6 +142,9 @@ func (w *Worker) subscriptionsOf(slot uint32) (ids []uint64) {
 		ids = append(ids, id)
 		return true
 	})
+	for _, m := range w.slots.rooms.sorted(slot) {
+		ids = append(ids, m.room.id)
+	}
 	if w.slots.sessions[slot].announcesLarge {
 		ids = append(ids, largeSubscription)
 	}
@@ -207,13 +210,13 @@ func (w *Worker) auditRegistration(q *waiter, id uint64) {
 }
 
 func (w *Worker) auditSubscription(q *waiter, id uint64) {
-	t := w.topics[id]
+	t, _ := w.topicOf(id)
 	switch {
 	case id == positionSubscription:
 		t.topic = wamp.TopicPosition
 	case id == largeSubscription:
 		t.topic = wamp.TopicLarge
-	case !w.local.Has(id, broker.Slot(q.slot)):
+	case !w.local.Has(id, broker.Slot(q.slot)) && !w.slots.rooms.holds(q.slot, id):
 		return
 	}
 	if w.stillAllowed(q, auth.Subscribe, t.match, t.topic) {

@@ -119,6 +119,9 @@ func (w *Worker) randomID() uint64 { return w.config.Rand()>>11 + 1 }
 // what the client is told, and before that nothing more reaches it (PVI-18, CLS-03, CLS-06).
 func (w *Worker) terminate(slot uint32, next state) {
 	unresponsive := w.end.TimedOut || w.end.Cause == EndSlow
+	if w.slots.rooms.of != nil {
+		w.leaveRooms(slot)
+	}
 	w.tellEnd(slot)
 	s := &w.slots.sessions[slot]
 	was := s.state

@@ -9,6 +9,7 @@ type sessionTable struct {
 	byConn     slotTable
 	byID       slotTable
 	lastSender uint32 // the slot that the last message came from; may be stale
+	rooms      rooms
 }
 
 func (t *sessionTable) init() {

@@ -26,6 +26,8 @@ func (w *Worker) everySessionMay(a auth.Action, match wamp.Match, uri []byte) bo
 		return a == auth.Subscribe && match == wamp.Exact
 	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureRenew, wamp.ProcedureGetEvents:
 		return a == auth.Call
+	case wamp.ProcedurePresenceList, wamp.ProcedurePresenceUpdate: // the right to subscribe to the topic is checked instead
+		return a == auth.Call
 	case wamp.ProcedureFlushTestaments: // a client takes its testaments along when it moves
 		return a == auth.Call && w.recovery.host.leaving
 	}
@@ -50,13 +52,13 @@ func (w *Worker) subscribeSessionTopic(slot uint32, m *codec.Message) bool {
 	return true
 }
 
-// unsubscribeSessionTopic reports whether the session held a session topic with this id.
+// unsubscribeSessionTopic reports whether the session held a session topic, or a membership, with this id.
 func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
 	if s := &w.slots.sessions[slot]; id == largeSubscription && s.announcesLarge {
 		s.announcesLarge = false
 		return true
 	}
-	return id == positionSubscription && w.endResumable(slot)
+	return id == positionSubscription && w.endResumable(slot) || w.leaveRoom(slot, id)
 }
 
 // sessionEvent encodes an EVENT of a session topic into the arena.

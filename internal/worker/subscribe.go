@@ -42,12 +42,14 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	if _, may := w.authorized(slot, auth.Subscribe, match, m); !may {
 		return
 	}
+	if m.Options.Has&codec.OptPresence != 0 && w.subscribePresence(slot, match, m) {
+		return
+	}
 	if match == wamp.Exact && w.subscribeSessionTopic(slot, m) {
 		return
 	}
-	if w.local.Held(broker.Slot(slot))+w.proposals.of[slot].subscriptions >= s.role.Subscriptions {
-		w.stats.Limited[route.LimitSubscriptions]++
-		w.deny(slot, m, wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Subscriptions, " subscriptions, which is the limit (limits.subscriptions)"))
+	if w.subscriptionCount(slot) >= s.role.Subscriptions {
+		w.refuseSubscriptionLimit(slot, m)
 		return
 	}
 	barrier, ok := parseBarrier(&m.Options)

@@ -58,6 +58,9 @@ func (w *Worker) holding(slot uint32) int {
 	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
 		bytes += w.registrations.all[at].cost(s.realm)
 	}
+	for _, m := range w.slots.rooms.of[slot] {
+		bytes += m.bytes
+	}
 	w.usage.tableBytes[slot] = bytes
 	return bytes
 }

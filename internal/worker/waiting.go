@@ -21,11 +21,12 @@ const (
 // unanswered counts the requests of a session that the tables have not answered yet.
 type unanswered struct {
 	subscriptions, registrations int
+	joins                        int  // SUBSCRIBEs with x_presence, whose memberships exist already
 	delayed                      int  // of them, those that wait for other nodes because the client wants it
 	stops                        bool // the session is not read, for it has too many
 }
 
-func (u *unanswered) all() int { return u.subscriptions + u.registrations }
+func (u *unanswered) all() int { return u.subscriptions + u.registrations + u.joins }
 
 // mayWait says whether the session may have one more. One with a barrier waits as long as the client says.
 // Nothing else of the session is held up for such requests, so those past the bound are refused.
@@ -63,9 +64,12 @@ func (w *Worker) awaited(slot uint32, kind route.OpKind, barrier uint32) {
 }
 
 func (u *unanswered) count(kind route.OpKind, barrier uint32, n int) {
-	if kind == route.OpRegister {
+	switch kind {
+	case route.OpRegister:
 		u.registrations += n
-	} else {
+	case route.OpJoinRoom:
+		u.joins += n
+	default:
 		u.subscriptions += n
 	}
 	if barrier != 0 {

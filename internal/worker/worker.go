@@ -320,6 +320,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onPostpone(in.On)
 	case InHistory:
 		w.onHistory(in)
+	case InPresence:
+		w.onPresence(in.Presence)
 	case InView:
 		w.onView(in.View)
 	case InRealmsFreed:

@@ -23,10 +23,10 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestSmall: a page gets the client in at most 16 KB, without comments, and with each line where the source has it.
+// TestSmall: a page gets the client in at most 20 KB, without comments, and with each line where the source has it.
 func TestSmall(t *testing.T) {
 	plain, small := ask("/kleeblatt.js"), ask("/kleeblatt.js", "Accept-Encoding: br, gzip")
-	if n := small.Body.Len(); n > 16<<10 || small.Header().Get("Content-Encoding") != "gzip" {
+	if n := small.Body.Len(); n > 20<<10 || small.Header().Get("Content-Encoding") != "gzip" {
 		t.Errorf("%d bytes, %v", n, small.Header())
 	}
 	z, err := gzip.NewReader(small.Body)

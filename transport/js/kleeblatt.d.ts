@@ -131,6 +131,15 @@ export interface Session {
   subscribe(topic: string, options?: WithCustom<SubscribeOptions>): Subscription & AsyncIterable<Event>;
   /** Calls `handler` for each event. Resolves when the router has confirmed the subscription. */
   subscribe(topic: string, handler: (event: Event) => unknown, options?: WithCustom<SubscribeOptions>): Promise<Subscription>;
+  /**
+   * Makes this user a member of a topic. `handler` is called with the first list of members, and after each change.
+   * Resolves when the first list has arrived. The topic's events need a separate `subscribe`.
+   */
+  presence<State extends object = Record<string, any>>(
+    topic: string,
+    handler?: (members: Member<State>[], change: PresenceChange<State>) => unknown,
+    options?: PresenceOptions<State>,
+  ): Promise<Room<State>>;
   /** Registers a procedure. The caller receives the handler's return value, or its exception as an error. */
   register(procedure: string, handler: (call: Invocation) => unknown, options?: WithCustom<RegisterOptions>): Promise<Registration>;
   /** Leaves the realm and releases all timers and sockets. */
@@ -252,6 +261,38 @@ export interface Subscription {
   /** Called for each gap. Initially the `ongap` option of `subscribe`. */
   ongap?: (gap: Gap) => void;
   unsubscribe(): Promise<void>;
+}
+
+export interface PresenceOptions<State = Record<string, any>> {
+  /** What the other members see of this user, such as a name or a status. At most 1 KiB. Default: {}. */
+  state?: State;
+}
+
+/** A user who is a member of a topic, with any number of sessions. */
+export interface Member<State = Record<string, any>> {
+  authid: string;
+  /** The state that the user has set last. The user chooses it, so treat it as untrusted input. */
+  state: State;
+}
+
+/** The difference from the previous list. In the first call of the handler, all members have joined. */
+export interface PresenceChange<State = Record<string, any>> {
+  joined: Member<State>[];
+  updated: Member<State>[];
+  left: Member<State>[];
+}
+
+/** A membership of a topic. It survives reconnects. */
+export interface Room<State = Record<string, any>> {
+  readonly topic: string;
+  /** The current members, including this user, sorted by authid. Each change replaces the array. */
+  readonly members: Member<State>[];
+  /** Resolves when the membership ends: with an error if the router ended it, otherwise with undefined. */
+  readonly ended: Promise<WampError | undefined>;
+  /** Replaces this user's state. While the client is reconnecting, it waits for the new connection. */
+  update(state: State): Promise<void>;
+  /** Ends the membership. Subscriptions to the same topic continue. */
+  leave(): Promise<void>;
 }
 
 export interface Registration {

@@ -4,10 +4,11 @@
 // that hold only a comment, so comments on their own lines cost nothing.
 //
 // A Connection is one WebSocket with one WAMP session. A Session is the object that the application holds, and it
-// outlives its connections: when one fails or its node drains, the Session opens the next one. Four parts keep the
+// outlives its connections: when one fails or its node drains, the Session opens the next one. Five parts keep the
 // state that has to be restored there:
 //
 //   Topics       subscriptions, and the position from which the router resumes the kept ones
+//   Rooms        memberships of topics, and their lists of members
 //   Procedures   registrations
 //   OnceStream   publications that are retried until they are acknowledged
 //   Testaments   testaments, which follow the client in a planned move
@@ -128,6 +129,7 @@ const connectOptions = validator(
   /^$/,
 );
 const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained ongap");
+const presenceOptions = validator("presence(topic, handler", "state", /^$/);
 const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
 const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
 const publishOptions = validator(
@@ -1347,6 +1349,174 @@ class Topics {
   }
 }
 
+// Presence
+
+/**
+ * One membership at the router, shared by all `presence` calls for its topic.
+ * @typedef {object} Membership
+ * @property {string} topic
+ * @property {string} token identifies it across reconnects
+ * @property {Dict} state the latest one that the router has accepted
+ * @property {Set<Dict>} handles
+ * @property {Map<string, Dict>} members by authid
+ * @property {number} joins SUBSCRIBEs so far
+ * @property {number} updates state changes so far
+ * @property {number} requests SUBSCRIBEs in flight
+ * @property {number} [id] the subscription id
+ * @property {Connection} [connection] the latest connection that has joined
+ */
+
+/** The topics of which a session is a member. The router sends the list after each join, and then its changes. */
+class Rooms {
+  /** @type {Map<string, Membership>} */
+  #rooms = new Map();
+  #requests;
+  #onrefusal;
+
+  /** @param {RequestQueue} requests @param {(error: any, more: Dict) => void} onrefusal */
+  constructor(requests, onrefusal) {
+    this.#requests = requests;
+    this.#onrefusal = onrefusal;
+  }
+
+  /** Resolves when the first list has arrived. @param {string} topic @param {any} handler @param {Dict} options */
+  async add(topic, handler, {state}) {
+    /** @type {Membership} */
+    const room = this.#rooms.get(topic) ??
+      {topic, token: randomToken(), state: {}, handles: new Set(), members: new Map(), joins: 0, updates: 0, requests: 0};
+    this.#rooms.set(topic, room);
+    const {promise: ended, resolve: end} = deferred();
+    const listed = deferred();
+    const leave = () => (end(), room.handles.delete(handle), this.#release(room));
+    const update = async (/** @type {Dict} */ state) => this.#update(room, handle, state);
+    const result = {topic, members: [], ended, update, leave};
+    /** @type {Dict} */
+    const handle = {result, handler, end};
+    room.handles.add(handle);
+    /** @param {Connection} connection */
+    const join = async (connection) => {
+      await this.#join(connection, room, state, (e) => e.uri !== unavailable);
+      return connection.current;
+    };
+    try {
+      handle.onlist = listed.resolve;
+      while (!(await this.#requests.run(join)));
+      const error = await Promise.race([listed.promise, ended.then((error) => error ?? this.#requests.error)]);
+      if (error) throw error;
+    } catch (e) {
+      leave();
+      throw e;
+    }
+    return result;
+  }
+
+  /**
+   * Sends SUBSCRIBE, and repeats it after transient errors.
+   * @param {Connection} connection
+   * @param {Membership} room
+   * @param {Dict} [state]
+   * @param {(error: any) => boolean} [retryable]
+   */
+  async #join(connection, room, state, retryable = () => true) {
+    if (!connection.details.roles?.broker?.features?.x_presence) {
+      throw fault("wamp.error.feature_not_supported", `${connection.url} does not support presence: upgrade the node`);
+    }
+    const subscribe = () => {
+      const sent = state ?? room.state;
+      const options = {x_presence: sent, x_member: [room.token, ++room.joins]};
+      return connection.request([SUBSCRIBE, 0, options, room.topic], ([, , id]) => {
+        if (!connection.current) return;
+        Object.assign(room, {connection, id}, state && {state});
+        connection.subscriptions.set(id, (event) => room.connection === connection && this.#apply(room, event[4][0]));
+      });
+    };
+    room.requests++;
+    try {
+      await connection.retry(`still trying to join ${room.topic}`, subscribe, (e) => transient.includes(e.uri) && retryable(e));
+    } finally {
+      room.requests--;
+      this.#release(room);
+      this.#requests.flush();
+    }
+  }
+
+  /** Applies a list or a batch of changes, and reports the difference. @param {Membership} room @param {Dict} update */
+  #apply({members, handles}, {members: list, partial, joined = [], updated = [], left = []}) {
+    // A partial list comes from a node that has just started, and does not know who is about to reconnect.
+    if (list && !partial) {
+      const listed = new Set(list.map((/** @type {Dict} */ member) => member.authid));
+      left = [...members.keys()].filter((authid) => !listed.has(authid));
+    }
+    /** @type {Record<string, any[]>} */
+    const change = {joined: [], updated: [], left: left.flatMap((/** @type {string} */ authid) => members.get(authid) ?? [])};
+    for (const authid of left) members.delete(authid);
+    for (const member of list ?? [...joined, ...updated]) {
+      const known = members.get(member.authid);
+      if (known && json.encode([known.state]) === json.encode([member.state])) continue;
+      change[known ? "updated" : "joined"].push(member);
+      members.set(member.authid, member);
+    }
+    const changed = Object.values(change).some((some) => some.length);
+    for (const handle of [...handles]) {
+      const {result, handler, onlist} = handle;
+      if (!handles.has(handle) || !(onlist ? list : changed)) continue;
+      const all = (result.members = [...members.values()].sort((a, b) => (a.authid < b.authid ? -1 : 1)));
+      handle.onlist = onlist?.();
+      callApplication(() => handler?.(all, onlist ? {joined: all, updated: [], left: []} : change), null);
+    }
+  }
+
+  /** Sets the state, and again after a reconnect until that has succeeded. @param {Membership} room @param {Dict} handle @param {Dict} state */
+  async #update(room, handle, state) {
+    const n = ++room.updates;
+    /** @param {Connection} connection */
+    const send = async (connection) => {
+      if (!room.handles.has(handle)) throw fault("wamp.error.no_such_subscription", `not a member of ${room.topic} any more`);
+      const call = () => connection.request([CALL, 0, {}, "kleeblatt.presence.update", [room.topic, state]], () => (room.state = state));
+      await connection.retry("", call, () => false);
+      // A retry must not overwrite a later update.
+      return connection.current || n < room.updates;
+    };
+    while (!(await this.#requests.run(send, (connection) => room.connection === connection || !room.handles.has(handle))));
+  }
+
+  /** Leaves a topic that has no handles left. @param {Membership} room */
+  async #release(room) {
+    const {topic, connection, id = 0} = room;
+    if (room.handles.size || room.requests || this.#rooms.get(topic) !== room) return;
+    this.#rooms.delete(topic);
+    this.#requests.flush();
+    connection?.subscriptions.delete(id);
+    await connection?.request([UNSUBSCRIBE, 0, id]).catch(ignore);
+  }
+
+  /** Joins all topics on a new connection. @param {Connection} connection */
+  restore(connection) {
+    const joined = [...this.#rooms.values()].filter((room) => room.id);
+    return Promise.all(joined.map((room) => this.#join(connection, room).catch((e) => this.#end(room, e))));
+  }
+
+  /** Ends a membership that the router has refused or revoked. @param {Membership} room @param {any} error */
+  #end(room, error) {
+    if (!room.handles.size) return;
+    for (const handle of room.handles) handle.end(error);
+    room.handles.clear();
+    this.#release(room);
+    this.#onrefusal(error, {topic: room.topic});
+  }
+
+  /** @param {number} id @param {WampError} error */
+  revoke(id, error) {
+    for (const room of this.#rooms.values()) if (room.id && room.id === id) this.#end(room, error);
+  }
+
+  /** @param {WampError} [error] */
+  close(error) {
+    for (const room of this.#rooms.values()) for (const handle of room.handles) handle.end(error);
+    this.#rooms.clear();
+  }
+}
+
 // Registrations
 
 /**
@@ -1671,6 +1841,7 @@ class Session {
   };
   #topics = new Topics(this.#requests, (gap) => this.#ongap(gap), this.#onrefusal);
   #procedures = new Procedures(this.#requests, this.#onrefusal);
+  #rooms = new Rooms(this.#requests, this.#onrefusal);
   #testaments = new Testaments();
   #once;
   #mayPublish = () => this.#publisher === this.#requests.connection && !this.#once.blocked;
@@ -1866,6 +2037,7 @@ class Session {
     const start = previous.length ? Promise.race([flushed, connection.timers.sleep(500)]) : undefined;
     const restored = this.#topics.restore(connection, start);
     const registered = this.#procedures.restore(connection);
+    const joined = this.#rooms.restore(connection);
     const subscribed = restored.then((topics) => topics?.subscribed);
     const subscribedOrRetrying = Promise.race([subscribed, connection.retrying.promise]);
     // Publications also wait until the old sessions have stopped delivering, because these would receive them as events.
@@ -1879,7 +2051,7 @@ class Session {
     });
     this.#requests.flush();
 
-    Promise.all([subscribed, registered, handedOver]).then(() => {
+    Promise.all([subscribed, registered, joined, handedOver]).then(() => {
       if (connection.current) for (const old of previous) old.retire();
     });
 
@@ -1899,6 +2071,7 @@ class Session {
       if (!connection.current) return;
       const error = fault(reason, "revoked by the router");
       this.#topics.revoke(subscription, error);
+      this.#rooms.revoke(subscription, error);
       this.#procedures.revoke(registration, error);
     };
     connection.watch("kleeblatt.node.on_drain", async ([, within = 0]) => {
@@ -1925,6 +2098,7 @@ class Session {
   async #close(error, cause) {
     if (this.#requests.error) return;
     this.#topics.close(cause);
+    this.#rooms.close(cause);
     this.#procedures.close(cause);
     await this.#shutDown(error);
     this.#notify("closed", cause?.message ?? "closed by the application", cause && {error});
@@ -1948,6 +2122,11 @@ class Session {
     const handler = typeof rest[0] === "function" && rest.shift();
     const subscription = this.#topics.add(uri, handler, subscribeOptions(rest[0], rest[1]));
     return handler ? subscription.ready.then(() => subscription) : subscription;
+  }
+
+  /** @param {string} topic @param {any} [handler] @param {any} [options] @returns {Promise<any>} */
+  async presence(topic, handler, options) {
+    return this.#rooms.add(topic, handler, presenceOptions(options, handler && typeof handler !== "function" ? true : undefined));
   }
 
   /** @param {string} uri @param {any} handler @param {any} [options] */

@@ -58,10 +58,10 @@ const tests = {
 
     async presence() {
       const [session, device] = [await connect(), await connect()];
-      const {value: members} = await run("presence.md", "Subscribers of a topic", {session}, "members");
-      assert.deepEqual(await members("com.example.room"), new Set());
-      await device.subscribe("com.example.room", () => {});
-      await until(async () => (await members("com.example.room")).has(device.details.authid), "the member");
+      const lobby = await run("presence.md", "Members of a topic", {session}, "room");
+      await expectOutput(lobby, [["Ann"]], [["Ann"]]);
+      await run("javascript.md", "Presence", {session: device, render() {}});
+      await lobby.value.leave();
 
       const statuses = [];
       await run("presence.md", "Testaments", {session: device});

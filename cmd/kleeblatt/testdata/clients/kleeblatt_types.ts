@@ -20,6 +20,10 @@ await session.register("com.traced", ({details}) => session.call("com.add", [1, 
 await session.subscribe("com.traced", ({details}) => session.publish("com.sum", [], {x_hops: [details.x_hops]}), {x_barrier: 500});
 interface Mine { timeout: number }
 await session.call("com.add", [], {timeout: 1} as Mine);
+const room = await session.presence("com.room", (members, {left}) => members[0].state.name + left[0].authid, {state: {name: "Joe"}});
+await room.update({name: room.members[0].state.name});
+// @ts-expect-error: the state has another type
+await room.update({name: 1});
 
 // @ts-expect-error: there is no such policy
 await session.register("com.add", () => why, {invoke: "all"});

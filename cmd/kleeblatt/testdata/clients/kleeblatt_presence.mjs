@@ -1,0 +1,122 @@
+// usage: node kleeblatt_presence.mjs URL URL URL PID PID
+// Tests session.presence against real nodes. At the end it kills the first node and drains the second; the PIDs are theirs.
+import assert from "node:assert/strict";
+import {connect} from "./kleeblatt/kleeblatt.js";
+import {heard, open, test as scripted, until} from "./harness.mjs";
+
+const urls = process.argv.slice(2, 5);
+const [killed, drained] = process.argv.slice(5).map(Number);
+
+let sessions = [];
+async function login(authid, at, serializer = "msgpack") {
+  sessions.push(await connect(at, {serializer, auth: {authid, ticket: "pencil"}}));
+  return sessions.at(-1);
+}
+
+/** Joins a topic, and records each change as text such as "+ann ~bob -cy". */
+async function join(session, topic, state) {
+  const changes = [];
+  const record = (_, {joined, updated, left}) =>
+    changes.push([["+", joined], ["~", updated], ["-", left]].flatMap(([sign, some]) => some.map((m) => sign + m.authid)).join(" "));
+  return Object.assign(await session.presence(topic, record, {state}), {changes});
+}
+const lists = (room, names) => until(() => room.members.map((m) => m.authid).join() === names, `the members ${names}`);
+const stateOf = (room, authid) => room.members.find((m) => m.authid === authid)?.state;
+
+const tests = {
+  async "members see joins, updates and leaves, in any serializer"() {
+    const ann = await join(await login("ann", urls[0], "json"), "room.a");
+    assert.deepEqual(ann.members, [{authid: "ann", state: {}}]);
+    const state = {name: "Bob 🍀", avatar: new Uint8Array([0, 255]), id: 2n ** 60n};
+    const session = await login("bob", urls[1]);
+    const bob = await join(session, "room.a", state);
+    await lists(ann, "ann,bob");
+    assert.deepEqual(stateOf(ann, "bob"), state);
+    assert.deepEqual(await sessions[0].call("kleeblatt.presence.list", ["room.a"]), ann.members);
+    await assert.rejects(bob.update("away"), {uri: "wamp.error.invalid_argument", message: /dictionary/});
+    await assert.rejects(bob.update({name: "x".repeat(2000)}), {uri: "wamp.error.payload_size_exceeded"});
+    await bob.update({status: "away"});
+    await until(() => stateOf(ann, "bob").status === "away", "the update");
+    await bob.leave();
+    await lists(ann, "ann");
+    assert.deepEqual(ann.changes, ["+ann", "+bob", "~bob", "-bob"]);
+    assert.equal(await bob.ended, undefined);
+    await assert.rejects(bob.update({}), {uri: "wamp.error.no_such_subscription"});
+    await assert.rejects(session.presence("secret.room", () => {}), {uri: "wamp.error.not_authorized"});
+    await assert.rejects(session.presence("room.a", {state}), TypeError);
+  },
+
+  async "presence and events of one topic are independent, in either order"() {
+    const other = await login("cy", urls[2]);
+    for (const presenceFirst of [true, false]) {
+      const [topic, events, session] = [`room.b${presenceFirst}`, [], await login("ann", urls[2])];
+      const subscribe = () => session.subscribe(topic, ({args}) => events.push(args[0]), {keep: true});
+      let subscription = presenceFirst || (await subscribe());
+      const room = await join(session, topic);
+      if (presenceFirst) subscription = await subscribe();
+      const cy = await join(other, topic);
+      await lists(room, "ann,cy");
+      const forged = {left: ["cy"]};
+      await other.publish(topic, [forged], {acknowledge: true, x_presence: true});
+      await until(() => events.length, "the event");
+      if (presenceFirst) {
+        await room.leave();
+        await other.publish(topic, [2]);
+        await until(() => events.length === 2, "the event after the leave");
+      } else {
+        await subscription.unsubscribe();
+        await cy.update({n: 1});
+        await until(() => stateOf(room, "cy").n, "the update after the unsubscribe");
+      }
+      assert.deepEqual(events, presenceFirst ? [forged, 2] : [forged]);
+      assert.deepEqual(room.changes, presenceFirst ? ["+ann", "+cy"] : ["+ann", "+cy", "~cy"]);
+    }
+  },
+
+  async "two calls share a membership, and close leaves at once"() {
+    const [session, bob] = [await login("ann", urls[2]), await join(await login("bob", urls[2]), "room.c")];
+    const [first, second] = await Promise.all([join(session, "room.c", {n: 1}), join(session, "room.c")]);
+    await first.leave();
+    await second.update({n: 2});
+    await until(() => stateOf(bob, "ann")?.n === 2 && stateOf(second, "ann").n === 2, "the update");
+    second.leave();
+    await lists(await join(session, "room.c"), "ann,bob");
+    await session.close();
+    await lists(bob, "bob");
+  },
+
+  async "nothing flickers while one node is killed and another drained"() {
+    const [session, bob] = [await login("ann", urls), await join(await login("bob", urls[2]), "room.d")];
+    const ann = await join(session, "room.d", {n: 0});
+    await lists(bob, "ann,bob");
+    await lists(ann, "ann,bob");
+    ann.changes.length = bob.changes.length = 0;
+    for (const [n, pid, signal] of [[1, killed, "SIGKILL"], [2, drained, "SIGTERM"]]) {
+      process.kill(pid, signal);
+      await until(() => session.url === urls[n], "the next node");
+      await ann.update({n});
+      await until(() => stateOf(bob, "ann").n === n && stateOf(ann, "ann").n === n, "the update");
+    }
+    assert.deepEqual([ann.changes, bob.changes], [["~ann", "~ann"], ["~ann", "~ann"]]);
+    await ann.leave();
+    await lists(bob, "bob");
+  },
+};
+
+for (const [title, test] of Object.entries(tests)) {
+  try {
+    await test();
+    console.log(`ok - ${title}`);
+  } catch (e) {
+    process.exitCode = 1;
+    console.log(`not ok - ${title}: ${e.stack}`);
+  }
+  await Promise.all(sessions.map((session) => session.close()));
+  sessions = [];
+}
+
+await scripted("a node without x_presence gets no SUBSCRIBE", async (c) => {
+  const {session} = await open(c);
+  await assert.rejects(session.presence("room.a"), {uri: "wamp.error.feature_not_supported"});
+  assert.deepEqual(heard(c.nodes[0], 32, "room.a"), []);
+});

@@ -1,0 +1,288 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
+)
+
+// Member is a user who is a member of a topic. State has one argument, a dict.
+type Member struct {
+	AuthID string
+	State  Payload
+}
+
+// Change is the difference between two lists of members.
+type Change struct{ Joined, Updated, Left []Member }
+
+// Room is the client's membership of a topic. Each session joins again, and the router then sends the whole list.
+type Room struct {
+	client   *Client
+	topic    string
+	handler  func([]Member, Change)
+	first    chan error    // the first list or refusal
+	updating chan struct{} // held by Update, so that a retry cannot overwrite a later state
+	refusals atomic.Int32  // in a row
+
+	// listMu keeps the calls of the handler in the order of the changes. It is locked before client.mu.
+	listMu  sync.Mutex
+	view    resume.Members
+	members atomic.Pointer[[]Member] // nil before the first list
+
+	// under client.mu
+	state   codec.Encoded // the latest one that the router has accepted
+	at      *session      // the latest session that has joined, or nil
+	id      uint64        // of its subscription
+	dropped bool
+}
+
+// Join makes the client a member of a topic, and returns when it has the list of members. state has one argument, or none.
+// handler runs on the dispatcher, for the first list and for each change.
+func (c *Client) Join(ctx context.Context, topic string, state Payload, handler func([]Member, Change)) (*Room, error) {
+	r := &Room{client: c, topic: topic, handler: handler, first: make(chan error, 1), updating: make(chan struct{}, 1)}
+	var err error
+	if r.state, err = c.encodeState(state); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	if c.room(topic) != nil {
+		c.mu.Unlock()
+		return nil, fmt.Errorf("this client is already a member of %s; use its Room, or leave first", topic)
+	}
+	if c.rooms = append(c.rooms, r); c.cur != nil {
+		c.cur.joinRoom(r)
+	}
+	c.unlock()
+	if err := c.verdict(ctx, r.first); err != nil {
+		r.drop()
+		return nil, err
+	}
+	return r, nil
+}
+
+func (c *Client) encodeState(state Payload) (codec.Encoded, error) {
+	p, err := state.in(c.cfg.Serializer)
+	if err != nil || p.N == 0 {
+		return nil, err
+	}
+	args := codec.Arguments(c.cfg.Serializer, p)
+	if len(args) != 1 || p.N != 1 {
+		return nil, errors.New("a presence state must be one struct or map")
+	}
+	return args[0], nil
+}
+
+// room returns the membership of a topic, or nil. c.mu is held.
+func (c *Client) room(topic string) *Room {
+	if i := slices.IndexFunc(c.rooms, func(r *Room) bool { return r.topic == topic }); i >= 0 {
+		return c.rooms[i]
+	}
+	return nil
+}
+
+// Members returns the current members, sorted by authid. The caller must not modify the slice.
+func (r *Room) Members() []Member { return *r.members.Load() }
+
+// Update replaces the user's state. It repeats the request until the current session has the state.
+func (r *Room) Update(ctx context.Context, state Payload) error {
+	c := r.client
+	encoded, err := c.encodeState(state)
+	if err != nil {
+		return err
+	}
+	defer c.queue.asking()()
+	select {
+	case r.updating <- struct{}{}:
+		defer func() { <-r.updating }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	var value any = encoded
+	if encoded == nil {
+		value = codec.Dict{}
+	}
+	_, p := codec.AppendPayload(nil, c.cfg.Serializer, []any{r.topic, value}, nil)
+	for failures := 0; ; failures++ {
+		s, err := c.await(ctx)
+		if err != nil {
+			return err
+		}
+		c.mu.Lock()
+		joined, dropped := r.at == s, r.dropped
+		c.mu.Unlock()
+		if dropped {
+			return fmt.Errorf("this client is no longer a member of %s", r.topic)
+		}
+		if joined {
+			err := s.await(ctx, func(dst []byte, request uint64) []byte {
+				return codec.AppendCall(dst, s.format, request, nil, wamp.ProcedurePresenceUpdate, p)
+			})
+			c.mu.Lock()
+			if err == nil {
+				r.state = encoded
+			}
+			current := c.cur == s
+			c.mu.Unlock()
+			if current && !errors.Is(err, ErrLost) {
+				return err
+			}
+		}
+		if err := c.sleep(ctx, backoff(failures, maxBackoff)); err != nil {
+			return err
+		}
+	}
+}
+
+// Leave ends the membership, and waits for the router's response if a session has joined.
+func (r *Room) Leave(ctx context.Context) error {
+	response := r.drop()
+	if response == nil {
+		return nil
+	}
+	// A session that has been replaced or lost is no member either.
+	if _, err := r.client.wait(ctx, response); !errors.Is(err, ErrLost) {
+		return err
+	}
+	return nil
+}
+
+func (r *Room) drop() *response {
+	r.client.mu.Lock()
+	defer r.client.unlock()
+	return r.dropLocked()
+}
+
+// dropLocked removes the room from the client, and returns the response to UNSUBSCRIBE, or nil. client.mu is held.
+func (r *Room) dropLocked() *response {
+	c, s := r.client, r.at
+	c.rooms = slices.DeleteFunc(c.rooms, func(o *Room) bool { return o == r })
+	if r.dropped, r.at = true, nil; s == nil {
+		return nil
+	}
+	return s.leaveRoom(r.id)
+}
+
+func (s *session) leaveRoom(id uint64) *response {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.pending == nil {
+		return nil
+	}
+	response := newResponse()
+	s.enqueueLocked(response.answer, func(dst []byte, request uint64) []byte { return codec.AppendUnsubscribe(dst, s.format, request, id) })
+	return response
+}
+
+// end removes a room that the router has refused or revoked. client.mu is held.
+func (r *Room) end(s *session, err error) {
+	if r.dropLocked(); r.members.Load() == nil {
+		resolve(r.first, err)
+		return
+	}
+	r.client.notifyLater(Notice{Kind: Revoked, Name: r.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
+}
+
+// joinRoom sends SUBSCRIBE; the reader handles the response. client.mu is held.
+func (s *session) joinRoom(r *Room) {
+	c := s.client
+	if !s.hasPresence {
+		r.end(s, &Error{Type: wamp.Subscribe, URI: wamp.ErrFeatureNotSupported, Payload: Args(s.url + " does not support presence; upgrade the node")})
+		return
+	}
+	c.roomJoins++
+	state, joins := r.state, c.roomJoins
+	s.enqueue(func(m *codec.Message, err error) bool {
+		c.mu.Lock()
+		defer c.unlock()
+		switch {
+		case err == ErrLost || s.replaced: // the next session joins
+		case err == nil && !r.dropped:
+			r.at, r.id = s, m.ID
+			r.refusals.Store(0)
+		case err == nil && c.room(r.topic) == nil: // otherwise a later Join takes the subscription over
+			s.leaveRoom(m.ID)
+		case r.dropped:
+		// A first attempt that exceeds a limit (wamp.error.unavailable) fails, because waiting is unlikely to help.
+		case resume.Transient(uriOf(err)) && (r.members.Load() != nil || !HasURI(err, wamp.ErrUnavailable)):
+			c.notifyLater(Notice{Kind: Refused, Name: r.topic, URL: s.url, Err: err})
+			s.retry(&r.refusals, maxBackoff, func() {
+				c.mu.Lock()
+				defer c.unlock()
+				if !r.dropped && c.cur == s {
+					s.joinRoom(r)
+				}
+			})
+		default:
+			r.end(s, err)
+		}
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendSubscribePresence(dst, s.format, request, r.topic, state, c.owner, joins)
+	})
+}
+
+// roomOf returns the room that s has joined with this subscription, or nil. client.mu is held.
+func (s *session) roomOf(id uint64) *Room {
+	rooms := s.client.rooms
+	if i := slices.IndexFunc(rooms, func(r *Room) bool { return r.at == s && r.id == id }); i >= 0 {
+		return rooms[i]
+	}
+	return nil
+}
+
+// roomRevoked handles the revocation of a subscription, if it is a room's.
+func (s *session) roomRevoked(id uint64, reason string) {
+	s.client.mu.Lock()
+	defer s.client.unlock()
+	if r := s.roomOf(id); r != nil && !s.replaced {
+		r.at = nil
+		r.end(s, &Error{Type: wamp.Subscribe, URI: reason})
+	}
+}
+
+// presenceEvent handles an EVENT, if it is a room's.
+func (s *session) presenceEvent(m *codec.Message) {
+	c := s.client
+	c.mu.Lock()
+	r := s.roomOf(m.Request)
+	c.mu.Unlock()
+	if r == nil {
+		return
+	}
+	r.listMu.Lock()
+	defer r.listMu.Unlock()
+	c.mu.Lock()
+	current := r.at == s // a later session may have delivered its list meanwhile
+	c.mu.Unlock()
+	if !current {
+		return
+	}
+	change, isList := r.view.Apply(s.format, m.Payload)
+	first := r.members.Load() == nil
+	if first && !isList || !first && change.Empty() {
+		return
+	}
+	members := s.members(r.view.All())
+	r.members.Store(&members)
+	resolve(r.first, nil)
+	if r.handler != nil {
+		x := Change{s.members(change.Joined), s.members(change.Updated), s.members(change.Left)}
+		c.queue.put(job{func() { r.handler(members, x) }, eventBytes * (1 + len(members))})
+	}
+}
+
+func (s *session) members(list []resume.Member) []Member {
+	members := make([]Member, len(list))
+	for i, m := range list {
+		_, state := codec.AppendPayload(nil, s.format, []any{codec.Encoded(m.State)}, nil)
+		members[i] = Member{m.AuthID, Payload{s.format, state}}
+	}
+	return members
+}

@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/worker"
+)
+
+// Rooms returns the members of the topics, for queries.
+func (c *Cluster) Rooms() *tables.Rooms { return c.rooms }
+
+// roomsWakeAt returns when flushRooms has work. While the workers' mailboxes are full, changes keep accumulating.
+func (c *Cluster) roomsWakeAt() int64 {
+	if at := c.rooms.WakeAt(); at != 0 && !c.mesh.Stopped() {
+		return at
+	}
+	return 0
+}
+
+// flushRooms sends the presence updates that are due to the workers.
+func (c *Cluster) flushRooms(now int64) {
+	if !machine.Due(c.roomsWakeAt(), now) {
+		return
+	}
+	c.rooms.Flush(now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
+		for i := range to.Each {
+			c.workers.Send(i, worker.Input{Kind: worker.InPresence, Presence: update})
+		}
+	})
+}

@@ -1,0 +1,13 @@
+package codec
+
+import "kleeblatt/internal/wamp"
+
+// AppendSubscribePresence appends a SUBSCRIBE with x_presence and x_member. state is a dict in s, or nil.
+func AppendSubscribePresence(dst []byte, s wamp.Serializer, req uint64, topic string, state Encoded, token string, joins uint64) []byte {
+	options := Dict{{Key: wamp.OptionPresence, Value: true}, {Key: wamp.OptionMember, Value: []any{token, joins}}}
+	if state != nil {
+		options[0].Value = state
+	}
+	dst = appendAny(appendUint(openMessage(dst, s, 4, wamp.Subscribe), s, req), s, options)
+	return shutList(appendText(dst, s, topic), s)
+}

@@ -1,0 +1,387 @@
+package tables
+
+import (
+	"container/heap"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// Presence per topic. A room is a topic that has members. Each membership of a session is an element of its node's set,
+// and every node derives the users of each room from the elements of the nodes that it routes to.
+//
+//	element added ─▶ connected ─▶ element removed, or its node hidden ─▶ away ─▶ resume_grace ─▶ dropped
+//	                     └─▶ element with Left ─▶ dropped                  └─▶ its client joins again ─▶ dropped
+//
+// Only an explicit leave needs a message of its own. A node that misses it sees the removal, so it is late by
+// resume_grace at most. roomupdates.go turns the changes into batches for the workers.
+
+const (
+	// maxRoomBytes bounds the encoded list of a room's members, so that it fits in a client's outbox.
+	maxRoomBytes = 4 << 20
+	// listEntryBytes is the size of an entry of that list without its authid and state.
+	listEntryBytes = 16
+)
+
+// Rooms holds the members of all topics. It belongs to the cluster loop.
+type Rooms struct {
+	realms  *route.Realms
+	grace   int64
+	version uint64 // of the last local element
+	unknown uint64
+
+	rooms map[roomKey]*room
+	most  int                    // rooms, since the map was last rebuilt
+	away  deadlines[*membership] // by the end of their grace
+	due   deadlines[*room]       // those with changes or list requests, by the time of their next update
+
+	// Until completeAt, this node may not know all users that are away. It is 0 afterwards.
+	completeAt int64
+}
+
+type roomKey struct{ realm, topic string }
+
+type room struct {
+	deadline
+	key      roomKey
+	users    map[string]*roomUser
+	sessions map[uint64]*membership
+	clients  map[string][]*membership // by Member.Client; there are several only while a client moves
+	bytes    int                      // the sum of its users' bytes
+
+	watchers  broker.WorkerSet // the workers that have members
+	wantsList bool
+	partial   bool // a list was sent before Rooms.completeAt
+	changed   []*roomUser
+	list      []byte // the encoded members; nil if they have changed since
+	quietAt   int64  // the earliest time of the next update
+}
+
+// roomUser is a user with at least one membership, or one whose leave has not been announced yet.
+type roomUser struct {
+	authID      string
+	memberships []*membership
+	connected   int    // how many of them are not away
+	order       uint64 // the highest Member.Order so far
+	bytes       int    // its largest entry in the list so far
+	announced   string // its state in the last update; "" if it was no member then
+	changed     bool   // it is in room.changed
+}
+
+// membership is one element of the kind Presence. It is away while it has a deadline.
+type membership struct {
+	deadline
+	wire.Member
+	element string
+	local   bool
+	room    *room
+	user    *roomUser
+	place   int // in user.memberships
+}
+
+func (m *membership) isAway() bool { return m.at != 0 }
+
+// follows reports whether m is a later join of the same client than o.
+func follows(m, o *wire.Member) bool {
+	return m.Joins > o.Joins || m.Joins == o.Joins && m.Session > o.Session
+}
+
+// NewRooms returns the rooms of a node that starts now.
+func NewRooms(realms *route.Realms, grace time.Duration, now int64) *Rooms {
+	return &Rooms{realms: realms, grace: int64(grace), rooms: map[roomKey]*room{}, completeAt: now + int64(grace)}
+}
+
+// Unknown counts the elements of other nodes that could not be decoded.
+func (t *Rooms) Unknown() uint64 { return t.unknown }
+
+// Propose takes a worker's OpJoinRoom or OpSetState. It responds with TxApplied, whose error is unavailable if the room is
+// full, and no_such_subscription for the state of a membership that has been replaced.
+func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []Effect {
+	m, _ := wire.ParseMember(op.Element) // the worker wrote it
+	r := t.open(roomKey{m.Realm, m.Topic}, now)
+	response := Effect{Kind: TxApplied, Worker: op.Worker, Token: token}
+	switch old := r.local(m.Session); {
+	case old == nil && op.Kind == route.OpSetState:
+		response.Err = wamp.ErrNoSuchSubscription
+	case !r.fits(&m):
+		response.Err = wamp.ErrUnavailable
+	case old == nil:
+		out = t.join(r, &m, now, out)
+	case old.State != m.State || old.Order < old.user.order:
+		m.Client, m.Joins, m.Order = old.Client, old.Joins, old.user.order+1
+		removal := proposeMember(false, old.element)
+		out = append(t.publish(r, &m, now, out), removal) // last, so that other nodes never see the session as away
+	}
+	if op.Kind == route.OpJoinRoom && response.Err == "" {
+		r.watchers.Add(int(op.Worker))
+		r.wantsList = true
+	}
+	return append(out, response)
+}
+
+// Notify takes a worker's OpLeaveRoom, OpLoseRoom, OpListRoom or OpUnwatchRoom.
+func (t *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
+	r := t.rooms[roomKey{op.Realm, op.URI}]
+	if r == nil {
+		return out
+	}
+	switch m := r.local(op.Session); {
+	case op.Kind == route.OpListRoom:
+		r.wantsList = true
+	case op.Kind == route.OpUnwatchRoom:
+		r.watchers.Remove(int(op.Worker))
+	case m == nil:
+	case op.Kind == route.OpLoseRoom:
+		out = append(out, proposeMember(false, m.element))
+		t.lose(m, now, now)
+	default:
+		t.version++
+		left := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyState, Version: t.version, Left: true}
+		marker := left.Encode()
+		out = append(out, proposeMember(true, marker), proposeMember(false, m.element), proposeMember(false, marker))
+		t.leave(m, now)
+	}
+	t.schedule(r, now)
+	return out
+}
+
+// RemoteAdd takes an element of a node that is routed to.
+func (t *Rooms) RemoteAdd(element string, now int64, out []Effect) ([]Effect, error) {
+	m, err := wire.ParseMember(element)
+	if err != nil {
+		t.unknown++
+		return out, err
+	}
+	r := t.open(roomKey{m.Realm, m.Topic}, now)
+	switch old := r.sessions[m.Session]; {
+	case old != nil && (old.local && !old.isAway() || old.Version > m.Version): // a whole set arrives in any order
+	case !m.Left:
+		out = t.add(r, &membership{Member: m, element: element}, now, out)
+	case old != nil:
+		t.leave(old, now)
+	}
+	return out, nil
+}
+
+// RemoteRemove takes back what RemoteAdd added. The grace begins at since. That is the same for all elements of a
+// hidden node, so its users leave in one update.
+func (t *Rooms) RemoteRemove(element string, since, now int64) {
+	x, err := wire.ParseMember(element)
+	r := t.rooms[roomKey{x.Realm, x.Topic}]
+	if err != nil || r == nil {
+		return
+	}
+	if m := r.sessions[x.Session]; m != nil && m.element == element && !m.isAway() {
+		t.lose(m, since, now)
+	}
+}
+
+func proposeMember(add bool, element string) Effect {
+	return Effect{Kind: TxPropose, Op: Change{Add: add, Element: element}}
+}
+
+// open returns a room and schedules its update, which also deletes it if it stays empty.
+func (t *Rooms) open(k roomKey, now int64) *room {
+	r := t.rooms[k]
+	if r == nil {
+		k = roomKey{strings.Clone(k.realm), strings.Clone(k.topic)}
+		r = &room{key: k, users: map[string]*roomUser{}, sessions: map[uint64]*membership{}, clients: map[string][]*membership{}}
+		t.rooms[k] = r
+		t.realms.Tables.Add(route.RoomCost(k.realm, k.topic))
+	}
+	t.schedule(r, now)
+	return r
+}
+
+func (t *Rooms) close(r *room) {
+	delete(t.rooms, r.key)
+	t.realms.Tables.Add(-route.RoomCost(r.key.realm, r.key.topic))
+	if t.most = max(t.most, len(t.rooms)); broker.MostlyFree(uint32(t.most), len(t.rooms)) {
+		t.rooms, t.most = broker.Packed(t.rooms), len(t.rooms)
+	}
+}
+
+// local returns the membership of a connected session of this node, or nil.
+func (r *room) local(session uint64) *membership {
+	if m := r.sessions[session]; m != nil && m.local && !m.isAway() {
+		return m
+	}
+	return nil
+}
+
+func entryBytes(m *wire.Member) int { return listEntryBytes + len(m.AuthID) + len(m.State) }
+
+// fits reports whether the list has space for m. It always has for a user who returns with the same state.
+func (r *room) fits(m *wire.Member) bool {
+	more := entryBytes(m)
+	if u := r.users[m.AuthID]; u != nil {
+		more -= u.bytes
+	} else if earlier := r.clients[m.Client]; len(earlier) > 0 { // an anonymous client has a new authid in each session
+		more -= earlier[0].user.bytes
+	}
+	return more <= 0 || r.bytes+more <= maxRoomBytes
+}
+
+// join adds a session of this node, unless its client has moved on to a later session.
+func (t *Rooms) join(r *room, m *wire.Member, now int64, out []Effect) []Effect {
+	if r.replaced(m) {
+		return out
+	}
+	if u := r.users[m.AuthID]; m.State != route.EmptyState { // a tab without a state does not hide that of another
+		if m.Order = 1; u != nil {
+			m.Order = u.order + 1
+		}
+	}
+	for _, earlier := range r.clients[m.Client] {
+		if earlier.State == m.State { // a reconnect is no update, so it must not override the state of another tab
+			m.Order = earlier.Order
+		}
+	}
+	return t.publish(r, m, now, out)
+}
+
+// replaced reports whether the client of m is connected in a later session.
+func (r *room) replaced(m *wire.Member) bool {
+	return slices.ContainsFunc(r.clients[m.Client], func(o *membership) bool { return !o.isAway() && follows(&o.Member, m) })
+}
+
+// publish adds an element to this node's set.
+func (t *Rooms) publish(r *room, m *wire.Member, now int64, out []Effect) []Effect {
+	t.version++
+	m.Version = t.version
+	x := &membership{element: m.Encode(), local: true}
+	x.Member, _ = wire.ParseMember(x.element) // so that its strings share the element's memory
+	return t.add(r, x, now, append(out, proposeMember(true, x.element)))
+}
+
+// add replaces the earlier membership of m's session, and those of its client's earlier sessions. Such a session can
+// look alive for a minute after its client has left it. Only its own node may remove its element.
+func (t *Rooms) add(r *room, m *membership, now int64, out []Effect) []Effect {
+	if old := r.sessions[m.Session]; old != nil {
+		t.drop(old, now)
+	}
+	for _, o := range slices.Clone(r.clients[m.Client]) {
+		if !follows(&m.Member, &o.Member) || !o.isAway() && !o.local {
+			continue
+		}
+		if !o.isAway() {
+			out = append(out, proposeMember(false, o.element))
+		}
+		t.drop(o, now)
+	}
+	u := r.users[m.AuthID]
+	if u == nil {
+		u = &roomUser{authID: strings.Clone(m.AuthID)}
+		r.users[u.authID] = u
+	}
+	m.room, m.user, m.place = r, u, len(u.memberships)
+	u.memberships = append(u.memberships, m)
+	u.connected++
+	u.order = max(u.order, m.Order)
+	if more := entryBytes(&m.Member) - u.bytes; more > 0 {
+		u.bytes, r.bytes = u.bytes+more, r.bytes+more
+	}
+	r.sessions[m.Session] = m
+	if m.Client != "" {
+		r.clients[strings.Clone(m.Client)] = append(r.clients[m.Client], m)
+	}
+	t.touch(r, u, now)
+	return out
+}
+
+// lose starts the grace of a membership whose element is gone.
+func (t *Rooms) lose(m *membership, since, now int64) {
+	if m.room.replaced(&m.Member) {
+		t.drop(m, now)
+		return
+	}
+	m.user.connected--
+	t.away.add(m, since+t.grace)
+	t.realms.Tables.Add(route.MemberCost(len(m.element))) // in place of the element
+}
+
+// leave ends a membership at once. If it was its user's last connected one, the user's closed tabs are not waited for.
+func (t *Rooms) leave(m *membership, now int64) {
+	u := m.user
+	for t.drop(m, now); u.connected == 0 && len(u.memberships) > 0; {
+		t.drop(u.memberships[0], now)
+	}
+}
+
+func (t *Rooms) drop(m *membership, now int64) {
+	r, u := m.room, m.user
+	if m.isAway() {
+		t.away.remove(m)
+		t.realms.Tables.Add(-route.MemberCost(len(m.element)))
+	} else {
+		u.connected--
+	}
+	last := len(u.memberships) - 1
+	u.memberships[m.place], u.memberships[last].place = u.memberships[last], m.place
+	u.memberships[last], u.memberships = nil, u.memberships[:last]
+	delete(r.sessions, m.Session)
+	if rest := slices.DeleteFunc(r.clients[m.Client], func(o *membership) bool { return o == m }); len(rest) > 0 {
+		r.clients[strings.Clone(m.Client)] = rest
+	} else {
+		delete(r.clients, m.Client)
+	}
+	t.touch(r, u, now)
+}
+
+// deadline is an item's place in a deadlines heap. at is 0 while it is in none.
+type deadline struct {
+	at    int64
+	index int
+}
+
+func (d *deadline) timing() *deadline { return d }
+
+// deadlines is a heap with the earliest item first.
+type deadlines[T interface{ timing() *deadline }] []T
+
+func (h *deadlines[T]) add(x T, at int64) {
+	x.timing().at = max(at, 1)
+	heap.Push(h, x)
+}
+
+func (h *deadlines[T]) remove(x T) {
+	heap.Remove(h, x.timing().index)
+	x.timing().at = 0
+}
+
+// next returns the earliest deadline, or 0.
+func (h *deadlines[T]) next() int64 {
+	if len(*h) == 0 {
+		return 0
+	}
+	return (*h)[0].timing().at
+}
+
+func (h *deadlines[T]) Len() int { return len(*h) }
+
+func (h *deadlines[T]) Less(i, j int) bool { return (*h)[i].timing().at < (*h)[j].timing().at }
+
+func (h *deadlines[T]) Swap(i, j int) {
+	s := *h
+	s[i], s[j] = s[j], s[i]
+	s[i].timing().index, s[j].timing().index = i, j
+}
+
+func (h *deadlines[T]) Push(x any) {
+	x.(T).timing().index = len(*h)
+	*h = append(*h, x.(T))
+}
+
+func (h *deadlines[T]) Pop() any {
+	last := len(*h) - 1
+	clear((*h)[last:])
+	if *h = (*h)[:last]; last == 0 {
+		*h = nil
+	}
+	return nil
+}

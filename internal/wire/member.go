@@ -1,0 +1,62 @@
+package wire
+
+import (
+	"encoding/binary"
+	"math"
+
+	"kleeblatt/internal/wamp"
+)
+
+// Member is an element of the kind Presence: one session's membership of a topic. It is not an Element, which is
+// copied for every entry of the tables and should stay small.
+type Member struct {
+	Realm, Topic string
+	Session      uint64
+	AuthID       string
+	State        string // a dict in MessagePack
+	// Client is the hash of the token in x_member, or "". Joins counts that client's joins.
+	Client string
+	Joins  uint64
+	// Version orders the elements of one session, and Order the states of one user.
+	Version, Order uint64
+	// Left marks an explicit leave. Such an element is removed as soon as it has been added.
+	Left bool
+}
+
+// IsMember reports whether an encoded element has the kind Presence.
+func IsMember(element string) bool {
+	return len(element) > 1 && element[0] == elementVersion && ElementKind(element[1]) == Presence
+}
+
+// Encode returns the encoded element.
+func (m *Member) Encode() string {
+	b := make([]byte, 0, 64+len(m.Realm)+len(m.Topic)+len(m.AuthID)+len(m.State))
+	b = append(b, elementVersion, byte(Presence))
+	for _, text := range [...]string{m.Realm, m.Topic, m.AuthID, m.State, m.Client} {
+		b = appendElementText(b, text)
+	}
+	for _, n := range [...]uint64{m.Session, m.Joins, m.Version, m.Order} {
+		b = binary.AppendUvarint(b, n)
+	}
+	if m.Left {
+		return string(append(b, 1))
+	}
+	return string(append(b, 0))
+}
+
+// ParseMember decodes exactly what Encode writes. The strings of the result alias the element.
+func ParseMember(element string) (m Member, err error) {
+	if !IsMember(element) {
+		return m, ErrElement
+	}
+	r := elementReader{s: element[2:]}
+	m.Realm, m.Topic, m.AuthID, m.State, m.Client = r.text(), r.text(), r.text(), r.text(), r.text()
+	m.Session, m.Joins = r.uvarint(wamp.MaxID), r.uvarint(math.MaxUint64)
+	m.Version, m.Order = r.uvarint(math.MaxUint64), r.uvarint(math.MaxUint64)
+	left := r.byte()
+	m.Left = left == 1
+	if r.bad || r.s != "" || left > 1 || m.Session == 0 || m.State == "" {
+		return m, ErrElement
+	}
+	return m, nil
+}
