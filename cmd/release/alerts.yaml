@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days or has expired"
           description: Replace the certificate and key files. The node loads them within a minute.
+      - alert: KleeblattTokenKeysUnreachable
+        expr: kleeblatt_alarm{name="token_keys_unreachable"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot fetch the keys of a token issuer"
+          description: The node keeps the keys that it has, and rejects tokens with other keys. Check the issuer and the network path to it.
       - alert: KleeblattTokenKeysUnreadable
         expr: kleeblatt_alarm{name="token_keys_unreadable"} > 0
         for: 5m

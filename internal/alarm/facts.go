@@ -34,10 +34,17 @@ type Facts struct {
 	Memory, MemoryMax           uint64
 
 	TokenKeyFiles []BadFile // files of jwt.keys that cannot be used
+	TokenKeyURLs  []BadURL  // key and discovery URLs whose last fetch failed
 }
 
 // BadFile is a file that the node cannot use.
 type BadFile struct{ Path, Reason string }
+
+// BadURL is a URL from which the node cannot fetch keys.
+type BadURL struct {
+	URL, Reason string
+	HasKeys     bool // from an earlier fetch
+}
 
 // Node is another node of the cluster.
 type Node struct {

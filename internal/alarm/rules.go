@@ -180,6 +180,18 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "token_keys_unreachable", severity: Warning,
+		remedy: "Check the issuer, the network path to it, and keys, discovery and ca in jwt. The node retries at least once a minute",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, u := range f.TokenKeyURLs {
+				effect := "has none from this URL and rejects the tokens that need them"
+				if u.HasKeys {
+					effect = "keeps the previous ones"
+				}
+				found(finding{about: u.URL, text: "cannot fetch the JSON Web Token keys, so the node " + effect + ": " + u.Reason})
+			}
+		},
+	}, {
 		name: "reload_failed", severity: Warning,
 		remedy: "The node keeps running with its previous configuration. Correct the file, then run: kleeblatt reload",
 		find: func(f, _ *Facts, found func(finding)) {

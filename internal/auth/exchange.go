@@ -131,6 +131,7 @@ type Outcome struct {
 	Cause     string     // of Refusal, for operators alone; "": what it says itself
 	Exchange  *Exchange  // CHALLENGE: method and extra of it; kept until AUTHENTICATE comes or the time is over
 	Inquiry   *Inquiry   // an authenticator is to be asked first
+	KeyWait   *KeyWait   // the keys of the token's issuer are being fetched
 	Welcome   Extra
 
 	noGuess bool // of Refusal: it does not tell the client that a credential was wrong

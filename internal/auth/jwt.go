@@ -61,6 +61,9 @@ type Tokens struct {
 	// Rules and Trusts decide whether a session that was opened with a token may stay, see Realm.Accepts.
 	Rules  *TokenRules
 	Trusts func(signer KeyDigest) bool
+	// Refresh requests the issuer's current keys without waiting for them, and returns a function that reports the state
+	// of the request. It is nil if the issuer has no key URL.
+	Refresh func() func() RefreshState
 }
 
 // BadToken is for whatever is wrong with a token. The client does not learn the cause, and the log does.
@@ -117,6 +120,9 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 		return Outcome{Refusal: BadToken, Cause: err.Error()}
 	}
 	u, _, err := issuer.Judge(token)
+	if wait := issuer.awaitKey(err, token, func() Outcome { return r.byToken(token, a) }); wait != nil {
+		return Outcome{KeyWait: wait}
+	}
 	switch {
 	case err != nil:
 	case u.Realms != nil && !slices.Contains(u.Realms, a.Realm):

@@ -6,6 +6,9 @@ import "errors"
 
 var errSlim = errors.New("cannot be used because this slim build does not support JSON Web Tokens: remove jwt, or use the full build")
 
+// TokenSupport returns an error, because this build cannot verify tokens.
+func TokenSupport() error { return errSlim }
+
 // ParseTokenKeys refuses all keys, and with them each configuration that has tokens.
 func ParseTokenKeys([]byte) ([]TokenKey, []string, error) { return nil, nil, errSlim }
 

@@ -5,6 +5,7 @@ package auth
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +47,10 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		expires, _ := claims.GetExpirationTime()
 		switch {
 		case noKey != nil:
-			return nil, ends, unverifiedError{noKey}
+			if err = (unverifiedError{noKey}); rules.mayHaveNewKey(parsed, expires, now().Add(-leeway)) {
+				err = unknownKeyError{err, func() bool { _, err := keysFor(parsed, keys()); return err == nil }}
+			}
+			return nil, ends, err
 		case errors.Is(err, jwt.ErrTokenInvalidClaims): // the signature is valid, so the claims may be logged
 			return nil, ends, fmt.Errorf("%w: sub %.100v, iss %.100v, aud %.200v, exp %v",
 				err, claims["sub"], claims["iss"], claims["aud"], expires)
@@ -72,6 +76,18 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		}
 		return u, expires.Add(leeway), err
 	}
+}
+
+// TokenSupport returns an error if this build cannot verify tokens.
+func TokenSupport() error { return nil }
+
+// mayHaveNewKey reports whether fetching the issuer's public keys could make an unverified token valid.
+func (r *TokenRules) mayHaveNewKey(t *jwt.Token, expires *jwt.NumericDate, earliest time.Time) bool {
+	alg := t.Method.Alg()
+	_, crit := t.Header["crit"]
+	iss, _ := t.Claims.GetIssuer()
+	return !crit && alg != "none" && !slices.Contains(secretAlgorithms, alg) && r.matchesIssuer(iss) &&
+		expires != nil && expires.After(earliest)
 }
 
 // keysFor returns the keys that may have signed a token.

@@ -20,6 +20,9 @@ func (r *Realm) Renew(token, realm string, current *Principal) Outcome {
 		return Outcome{Refusal: BadToken, Cause: whyNoToken(token)}
 	}
 	o := r.byToken(token, &Attempt{Realm: realm})
+	if o.KeyWait != nil { // waiting would pause the open session, which can retry with its current token still valid
+		return Outcome{Refusal: keysRequested, Cause: o.KeyWait.cause.Error() + ", so the issuer's keys are fetched again"}
+	}
 	p := o.Principal
 	if p == nil || p.AuthID == current.AuthID && p.AuthRole == current.AuthRole && p.Origin.issuer() == current.Origin.issuer() {
 		return o

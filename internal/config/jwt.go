@@ -16,13 +16,15 @@ type JWT struct {
 	Rules  auth.TokenRules
 
 	Secrets []auth.Secret `shared:"omitzero"` // for HS256, HS384 and HS512
+	URLs    KeyURLs       `shared:"omitzero"`
 }
 
 // jwtKey is the key of the tokens; they stand in the file alone.
 const jwtKey = "jwt"
 
 var (
-	jwtKeys   = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret", "default_role", "leeway", "authid_prefix"}
+	jwtKeys = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret", "default_role", "leeway", "authid_prefix",
+		"discovery", "ca", "refresh"}
 	claimKeys = []string{"authid", "role", "realms", "audience"}
 )
 
@@ -38,7 +40,7 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 	c.JWT = append(c.JWT, JWT{Rules: auth.TokenRules{Lifetime: lifetimeUsual, AuthIDClaim: "sub", RealmsClaim: "realms"}})
 	j := &c.JWT[len(c.JWT)-1]
 	r.p.at[jwtKey] = append(r.p.at[jwtKey], at)
-	before, fixed := len(r.p.problems), ""
+	before, fixed, discovery := len(r.p.problems), "", ""
 	some := func(k string, at place, n ast.Node) []string {
 		list := r.texts(k, at, n)
 		if len(list) == 0 {
@@ -49,16 +51,15 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 	r.keys(n, jwtKey, jwtKeys, func(k string, at place, v ast.Node) {
 		switch k {
 		case "keys":
-			j.Keys = some(k, at, v)
-			for _, path := range j.Keys {
-				_, warnings, err := ReadTokenKeys(path)
-				if err != nil && path != "" {
-					r.p.fail(at, "keys: %v", err)
-				}
-				for _, w := range warnings {
-					r.p.warn(at, "keys: %s: %s", path, w)
-				}
+			for _, value := range some(k, at, v) {
+				r.tokenKeys(at, j, value)
 			}
+		case "discovery":
+			discovery = r.text(k, at, v)
+		case "ca":
+			r.keyCA(at, v, &j.URLs)
+		case "refresh":
+			r.keyRefresh(at, v, &j.URLs)
 		case "secret":
 			j.Secrets = r.tokenSecrets(at, v)
 		case "default_role":
@@ -85,10 +86,14 @@ func (r *yamlReader) jwt(at place, n ast.Node) {
 			j.Rules.Lifetime = r.duration(k, at, v, lifetimeMax)
 		}
 	})
+	if len(r.p.problems) == before {
+		r.completeURLs(at, j, discovery)
+	}
 	switch {
 	case len(r.p.problems) > before:
-	case j.Keys == nil && j.Secrets == nil:
-		r.p.fail(at, "jwt requires keys (the file with the issuer's public keys) or secret (for HS256, HS384 and HS512)")
+	case !j.hasKeys():
+		r.p.fail(at, "jwt requires keys (a file or URL with the issuer's public keys), secret (for HS256, HS384 and HS512), "+
+			"or an issuer URL for OpenID Connect discovery")
 	case j.Rules.DefaultRole != "" && j.Rules.Roles == nil:
 		r.p.fail(at, "jwt: default_role requires roles. To give all tokens the same role, use role")
 	case j.Rules.AudienceClaim != "" && j.Rules.Audience == nil:

@@ -17,7 +17,7 @@ import (
 )
 
 // Dir is an open data directory, locked by this process. It is not safe for concurrent use, except that SavePeers
-// may run concurrently with NextEpoch.
+// and the methods for key sets may run concurrently with each other and with NextEpoch.
 type Dir struct {
 	dir      string // "" if the node has no directory
 	name     string

@@ -2,9 +2,10 @@
 //
 //	life   the identity file: the node's name and the epoch of its latest incarnation
 //	peers  the gossip addresses of the other nodes, used to rejoin the cluster
+//	jwks-* the last keys fetched from each URL of a token issuer, see keysets.go
 //	lock   an empty file that the running process locks with flock
 //
-// The first two are text files that start with a versioned header, and are replaced atomically. Their formats are
+// All but the last are text files that start with a versioned header, and are replaced atomically. Their formats are
 // released: later versions must be able to read them.
 //
 // The directory is optional. Without it, only the wall clock makes epochs increase across restarts. A directory

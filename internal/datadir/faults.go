@@ -97,7 +97,7 @@ func (d *Dir) removeTempFiles() {
 	files, _ := os.ReadDir(d.dir)
 	for _, f := range files {
 		name, number, ok := strings.Cut(f.Name(), ".")
-		if ok && (name == identityFile || name == peersFile) && strings.Trim(number, "0123456789") == "" {
+		if ok && (name == identityFile || name == peersFile || keySetFile.MatchString(name)) && strings.Trim(number, "0123456789") == "" {
 			os.Remove(filepath.Join(d.dir, f.Name()))
 		}
 	}

@@ -5,64 +5,95 @@ package issuers
 import (
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/datadir"
+	"kleeblatt/internal/jwks"
 )
 
 // Options connect a Set to its node.
 type Options struct {
-	Log *slog.Logger
+	Log  *slog.Logger
+	Data *datadir.Dir // nil: fetched keys are not saved
 }
 
-// Set is the issuers of one configuration. A nil Set has none. Poll and Confirm belong to one goroutine; the other
+// Set is the issuers of one configuration. A nil Set has none. Poll belongs to one goroutine; the other
 // methods are safe for concurrent use.
 type Set struct {
 	Options
 	issuers []*issuer
 	tokens  auth.Issuers // by the same index
+	sources []*jwks.Source
 }
 
 type issuer struct {
 	cfg     *config.JWT
 	keys    atomic.Pointer[[]auth.TokenKey]
-	files   *keyFiles
+	files   *keyFiles // belongs to Poll
+	sources []*jwks.Source
+
+	mu      sync.Mutex      // guards the rest, because sources publish from their own goroutines
+	local   []auth.TokenKey // the latest keys of files
 	signers signers
+	changed bool // since the last Poll
 }
 
-// Open reads the keys of all issuers.
-func Open(all []config.JWT, o Options) (*Set, error) {
+func open(all []config.JWT, o Options, previous *Set) (*Set, error) {
+	if o.Data == nil {
+		o.Data = new(datadir.Dir)
+	}
 	s := &Set{Options: o}
 	for n := range all {
 		files, err := openKeyFiles(&all[n])
 		if err != nil {
 			return nil, err
 		}
-		i := &issuer{cfg: &all[n], files: files}
+		i := &issuer{cfg: &all[n], files: files, local: files.keys()}
+		for _, url := range i.cfg.URLs.Keys {
+			s.addSource(i, url, false, previous)
+		}
+		if url := i.cfg.URLs.Discovery; url != "" {
+			s.addSource(i, url, true, previous)
+		}
 		i.publish()
-		s.issuers = append(s.issuers, i)
-		s.tokens = append(s.tokens, &auth.Tokens{
+		i.changed = false
+		t := &auth.Tokens{
 			Judge: auth.NewJudge(&i.cfg.Rules, func() []auth.TokenKey { return *i.keys.Load() }, time.Now),
 			Rules: &i.cfg.Rules, Trusts: i.signers.trusts,
-		})
+		}
+		if i.sources != nil {
+			t.Refresh = i.refresh
+		}
+		s.issuers, s.tokens = append(s.issuers, i), append(s.tokens, t)
 	}
 	return s, nil
 }
 
 // publish makes the issuer's latest keys available to logins.
 func (i *issuer) publish() {
-	keys := i.files.keys()
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	keys := slices.Clone(i.local)
+	for _, source := range i.sources {
+		keys = append(keys, source.Keys()...)
+	}
 	i.signers.update(keys)
 	i.keys.Store(&keys)
+	i.changed = true
 }
 
-// OpenedFrom reports whether s was opened from this very slice. That is so when a reload renews only certificates.
-func (s *Set) OpenedFrom(all []config.JWT) bool {
+// openedFrom reports whether s was opened from this very slice. That is so when a reload renews only certificates.
+func (s *Set) openedFrom(all []config.JWT) bool {
 	return s != nil && len(all) > 0 && len(all) == len(s.issuers) && &all[0] == s.issuers[0].cfg
 }
+
+// Empty reports whether there are no issuers.
+func (s *Set) Empty() bool { return s == nil || len(s.issuers) == 0 }
 
 // For returns the issuers of a realm, see config.JWT.For.
 func (s *Set) For(configured, name string) (out auth.Issuers) {
@@ -80,25 +111,26 @@ func (s *Set) For(configured, name string) (out auth.Issuers) {
 // Signed reports whether one of the issuers has signed a token.
 func (s *Set) Signed(token string) bool { return s != nil && s.tokens.Signed(token) }
 
-// Poll reads the key files again, and reports whether any keys have changed.
-func (s *Set) Poll() (changed bool) {
+// Poll reads the key files again. changed reports that an issuer has other keys than at the last Poll. withdrawn reports
+// that a key has been missing since then, so the caller has to end the sessions whose tokens it signed.
+func (s *Set) Poll() (changed, withdrawn bool) {
 	for _, i := range s.issuers {
 		if i.files.reread(s.Log) {
+			i.mu.Lock()
+			i.local = i.files.keys()
+			i.mu.Unlock()
 			i.publish()
 			s.Log.Info("loaded new JSON Web Token keys", "issuer", i.cfg.Rules.Issuer, "keys", len(*i.keys.Load()))
-			changed = true
 		}
+		i.mu.Lock()
+		if i.changed {
+			changed, i.changed = true, false
+		} else if i.signers.confirm() {
+			withdrawn = true
+		}
+		i.mu.Unlock()
 	}
-	return changed
-}
-
-// Confirm stops trusting the keys that were already missing before the last Poll. It reports whether there were any, in
-// which case the caller has to end the sessions whose tokens they signed.
-func (s *Set) Confirm() (withdrawn bool) {
-	for _, i := range s.issuers {
-		withdrawn = i.signers.confirm() || withdrawn
-	}
-	return withdrawn
+	return changed, withdrawn
 }
 
 // BadFiles returns the key files that could not be used when they were last read.

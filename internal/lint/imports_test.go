@@ -28,8 +28,9 @@ var mayImport = map[string][]string{
 	"transport/client":             {"internal/client", "internal/auth", "internal/wamp"},
 	"internal/codec":               {"internal/wamp"},
 	"internal/auth":                {"internal/wamp"},
-	"internal/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "gossip/swim"}, // swim: what a name and a seed look like is said once
-	"internal/issuers":             {"internal/alarm", "internal/auth", "internal/config"},
+	"internal/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "internal/jwks", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/issuers":             {"internal/alarm", "internal/auth", "internal/config", "internal/datadir", "internal/jwks"},
+	"internal/jwks":                {"internal/auth", "internal/datadir"},
 	"internal/datadir":             {"gossip/swim"},
 	"internal/conformance":         nil,
 	"internal/reference":           nil,

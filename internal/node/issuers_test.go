@@ -54,6 +54,7 @@ func runWithIssuers(t *testing.T) (n *Node, file, text string) {
 func tokenLogin(t *testing.T, n *Node, realm, authID, token string) string {
 	t.Helper()
 	c := dial(t, n)
+	defer c.conn.Close() // a node waits for open connections when it closes
 	c.send(codec.AppendHello(nil, ser, realm, &codec.HelloDetails{Roles: allRoles, AuthID: authID, AuthMethods: []string{auth.MethodTicket}}))
 	m, err := c.read()
 	if err == nil && m.Type == wamp.Challenge {

@@ -4,7 +4,6 @@ package node
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/alarm"
@@ -16,22 +15,22 @@ import (
 // keys again. It begins with the first configuration that has tokens.
 type tokens struct {
 	begin   sync.Once
-	issuers atomic.Pointer[issuerSet] // of the configuration in force; nil: no token lets anybody in
+	issuers issuers.Current
 }
 
 const tokensEvery = time.Second
 
 type issuerSet = issuers.Set
 
-// open reads the keys of a configuration's issuers. It returns nil if there are none.
+// open reads the keys of a configuration's issuers.
 func (t *tokens) open(n *Node, cfg *config.Config) (*issuerSet, error) {
-	if len(cfg.JWT) == 0 {
-		return nil, nil
+	return t.issuers.Open(cfg.JWT, issuers.Options{Log: n.log, Data: n.data})
+}
+
+func (t *tokens) close() {
+	if t != nil { // nil if the node failed to start
+		t.issuers.Close()
 	}
-	if s := t.issuers.Load(); s.OpenedFrom(cfg.JWT) {
-		return s, nil
-	}
-	return issuers.Open(cfg.JWT, issuers.Options{Log: n.log})
 }
 
 // genuine reports whether a current issuer has signed a token.
@@ -39,8 +38,8 @@ func (t *tokens) genuine(token string) bool { return t.issuers.Load().Signed(tok
 
 // take puts issuers in force.
 func (t *tokens) take(n *Node, s *issuerSet) {
-	t.issuers.Store(s)
-	if s != nil {
+	t.issuers.Replace(s)
+	if !s.Empty() {
 		t.begin.Do(func() { go t.run(n) })
 	}
 }
@@ -54,17 +53,18 @@ func (t *tokens) run(n *Node) {
 			return
 		case <-look.C:
 		}
-		if s := t.issuers.Load(); s != nil {
-			switch changed := s.Poll(); {
-			case !n.isReady():
-			case changed:
-				n.web.renew() // it keeps sessions by their tokens
-			case s.Confirm():
-				n.reviewSessions()
-			}
+		changed, withdrawn := t.issuers.Load().Poll()
+		if changed && n.isReady() {
+			n.web.renew() // it keeps sessions by their tokens
+		}
+		if withdrawn && n.isReady() {
+			n.reviewSessions()
 		}
 	}
 }
 
 // badKeyFiles returns the key files that could not be used when they were last read.
 func (t *tokens) badKeyFiles() []alarm.BadFile { return t.issuers.Load().BadFiles() }
+
+// badKeyURLs returns the key URLs whose last fetch failed.
+func (t *tokens) badKeyURLs() []alarm.BadURL { return t.issuers.Load().BadURLs() }

@@ -21,3 +21,7 @@ func (*issuerSet) For(_, _ string) auth.Issuers { return nil }
 func (*tokens) take(*Node, *issuerSet) {}
 
 func (*tokens) badKeyFiles() []alarm.BadFile { return nil }
+
+func (*tokens) badKeyURLs() []alarm.BadURL { return nil }
+
+func (*tokens) close() {}

@@ -275,6 +275,7 @@ func (n *Node) Close() {
 		n.web.close()
 		n.clients.Sampler.Close()
 		n.links.close()
+		n.keys.tokens.close()
 		if n.data != nil {
 			n.data.Close()
 		}

@@ -53,7 +53,7 @@ type monitored struct{ *Node }
 func (n monitored) Sample() *telemetry.Sample {
 	s := n.sample()
 	s.LoginsThrottled, s.ThrottledAddress = n.throttle.Refused()
-	s.BadKeyFiles = n.keys.tokens.badKeyFiles()
+	s.BadKeyFiles, s.BadKeyURLs = n.keys.tokens.badKeyFiles(), n.keys.tokens.badKeyURLs()
 	if n.swim != nil {
 		s.SilentSeeds, s.UnusableSeeds, s.Advertised = n.swim.SilentSeeds(), n.swim.UnusableSeeds(), n.swim.Addr()
 	}

@@ -34,6 +34,7 @@ type Sample struct {
 	LoginsThrottled                    uint64
 	ThrottledAddress                   netip.Prefix
 	BadKeyFiles                        []alarm.BadFile
+	BadKeyURLs                         []alarm.BadURL
 	SilentSeeds                        []string
 	UnusableSeeds                      map[string]string
 	Advertised                         string // the gossip address

@@ -23,6 +23,7 @@ type exchange struct {
 type logins struct {
 	exchanges   map[uint32]exchange      // by slot: clients that have been challenged
 	channels    map[uint32]*auth.Channel // by slot: connections over TLS
+	keyWaits    map[uint32]*keyWait      // by slot: logins that wait for an issuer's keys
 	unusableLog logLimiter               // for unusable responses of authenticators
 	renewLog    logLimiter               // for refused renewals
 
@@ -31,12 +32,14 @@ type logins struct {
 
 func (l *logins) init() {
 	l.exchanges, l.channels = map[uint32]exchange{}, map[uint32]*auth.Channel{}
+	l.keyWaits = map[uint32]*keyWait{}
 	l.brokerFeatures, l.dealerFeatures = wamp.BrokerFeatures(), wamp.DealerFeatures()
 }
 
 func (l *logins) forget(slot uint32) {
 	delete(l.exchanges, slot)
 	delete(l.channels, slot)
+	delete(l.keyWaits, slot)
 }
 
 // authenticate asks the realm who this is.
@@ -95,6 +98,8 @@ func (w *Worker) authenticated(slot uint32, x exchange, o auth.Outcome) {
 		w.welcome(slot, &x, o.Principal, &o.Welcome)
 	case o.Inquiry != nil:
 		w.askAuthenticator(slot, x, o.Inquiry)
+	case o.KeyWait != nil:
+		w.awaitKey(slot, x, o.KeyWait)
 	case o.Exchange != nil:
 		x.Exchange = o.Exchange
 		w.logins.exchanges[slot] = x

@@ -7,6 +7,7 @@ type timerKind uint8
 
 const (
 	helloTimer    timerKind = iota + 1 // slot, key: its connection
+	keyTimer                           // slot, key: its connection; the keys that its login waits for may have arrived
 	goodbyeTimer                       // slot, key: its connection
 	episodeTimer                       // slot, key: its connection; publishers have waited long enough for it
 	expiryTimer                        // slot, key: its connection; its token has expired

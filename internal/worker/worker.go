@@ -458,6 +458,8 @@ func (w *Worker) onTick() {
 			if w.slots.sessions[t.slot].state == stateOpening {
 				w.abort(t.slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
 			}
+		case keyTimer:
+			w.onKeyTimer(t)
 		case goodbyeTimer:
 			if w.slots.sessions[t.slot].state == stateGoodbye {
 				w.close(t.slot)

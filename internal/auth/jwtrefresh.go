@@ -1,0 +1,67 @@
+package auth
+
+import (
+	"errors"
+
+	"kleeblatt/internal/wamp"
+)
+
+// RefreshState is the state of a request for an issuer's current keys. The state of several requests is their maximum.
+type RefreshState uint8
+
+const (
+	RefreshDone RefreshState = iota
+	RefreshFailed
+	RefreshPending
+)
+
+// unknownKeyError is returned by a Tokens.Judge for a token that newer keys of its issuer might verify.
+type unknownKeyError struct {
+	error
+	known func() bool // reports whether the issuer has a matching key by now, much faster than Judge
+}
+
+func (e unknownKeyError) Unwrap() error { return e.error }
+
+// keysUnavailable does not count as a failed login, and clients retry after it.
+var keysUnavailable = &Refusal{wamp.ErrUnavailable,
+	"the router does not have the key of this token, and cannot fetch the issuer's keys at the moment; try again later"}
+
+var keysRequested = &Refusal{wamp.ErrUnavailable,
+	"the router does not have the key of this token, and is fetching the issuer's keys; try again in a few seconds"}
+
+// KeyWait is a login that waits while the keys of its token's issuer are fetched.
+type KeyWait struct {
+	Bytes int // of the token that it holds
+
+	cause unknownKeyError
+	state func() RefreshState
+	retry func() Outcome
+}
+
+// awaitKey requests the issuer's keys if that may resolve an error of Judge. Otherwise it returns nil.
+func (t *Tokens) awaitKey(err error, token string, retry func() Outcome) *KeyWait {
+	cause, unknown := errors.AsType[unknownKeyError](err)
+	if !unknown || t.Refresh == nil {
+		return nil
+	}
+	return &KeyWait{Bytes: len(token), cause: cause, state: t.Refresh(), retry: retry}
+}
+
+// Poll returns the outcome of the login, once there is one. It is cheap until then.
+func (w *KeyWait) Poll() (o Outcome, done bool) {
+	switch state := w.state(); { // read first, because a fetch publishes its keys before it is done
+	case w.cause.known():
+		return w.retry(), true
+	case state == RefreshDone:
+		return Outcome{Refusal: BadToken, Cause: w.cause.Error() + ", even after fetching the issuer's keys again"}, true
+	case state == RefreshFailed:
+		return w.Failed(), true
+	}
+	return Outcome{}, false
+}
+
+// Failed returns the outcome of a login that cannot wait any longer.
+func (w *KeyWait) Failed() Outcome {
+	return Outcome{Refusal: keysUnavailable, Cause: w.cause.Error() + ", and the issuer's keys could not be fetched in time"}
+}

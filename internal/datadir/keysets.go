@@ -1,0 +1,92 @@
+package datadir
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+)
+
+// A key set file has four lines, followed by the document as the issuer served it:
+//
+//	kleeblatt jwks 1
+//	issuer "https://login.example"
+//	url "https://login.example/keys"
+//	sha256 CHECKSUM-OF-THE-DOCUMENT
+const (
+	keySetHeader   = "kleeblatt jwks 1"
+	maxKeySetBytes = 2 << 20 // a fetched document has at most half of that
+)
+
+var keySetFile = regexp.MustCompile(`^jwks-[0-9a-f]{16}$`)
+
+// KeySetID names the configured issuer and URL for which a key set was fetched.
+type KeySetID struct{ Issuer, URL string }
+
+func (id KeySetID) lines() string { return fmt.Sprintf("issuer %+q\nurl %+q\n", id.Issuer, id.URL) }
+
+func (id KeySetID) file() string {
+	sum := sha256.Sum256([]byte(id.lines()))
+	return fmt.Sprintf("jwks-%x", sum[:8])
+}
+
+func (id KeySetID) encode(document []byte) string {
+	return fmt.Sprintf("%s\n%ssha256 %x\n%s", keySetHeader, id.lines(), sha256.Sum256(document), document)
+}
+
+func (id KeySetID) decode(file []byte) ([]byte, error) {
+	parts := bytes.SplitN(file, []byte("\n"), 5)
+	document := parts[len(parts)-1]
+	if string(file) != id.encode(document) {
+		return nil, errors.New("it is damaged, has an unknown format, or belongs to another issuer or URL")
+	}
+	return document, nil
+}
+
+// KeySet returns the document that was last saved with SaveKeySet, or nil. An error is not fatal to the node.
+func (d *Dir) KeySet(id KeySetID) ([]byte, error) {
+	if d.dir == "" {
+		return nil, nil
+	}
+	path := filepath.Join(d.dir, id.file())
+	b, err := readFile(path, maxKeySetBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if b, err = id.decode(b); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return b, nil
+}
+
+// SaveKeySet replaces the stored document.
+func (d *Dir) SaveKeySet(id KeySetID, document []byte) error {
+	if d.dir == "" {
+		return nil
+	}
+	if err := replaceFile(d.dir, id.file(), id.encode(document)); err != nil {
+		return describe(d.dir, "written", err)
+	}
+	return nil
+}
+
+// KeepKeySets deletes all other key sets, so that an issuer that is configured again later does not start with outdated keys.
+func (d *Dir) KeepKeySets(ids []KeySetID) {
+	if d.dir == "" {
+		return
+	}
+	files, _ := os.ReadDir(d.dir)
+	for _, f := range files {
+		if keySetFile.MatchString(f.Name()) && !slices.ContainsFunc(ids, func(id KeySetID) bool { return id.file() == f.Name() }) {
+			os.Remove(filepath.Join(d.dir, f.Name()))
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package worker
+
+import (
+	"time"
+
+	"kleeblatt/internal/auth"
+)
+
+// A login whose token has an unknown key waits while the node fetches the issuer's keys, so the first login after a key
+// rotation succeeds. It counts against the limits of the logins that wait for an authenticator.
+
+const (
+	keyPollInterval = int64(25 * time.Millisecond)
+	maxKeyWait      = 5 * time.Second // and at most half of the time for HELLO
+)
+
+type keyWait struct {
+	*auth.KeyWait
+	login    exchange
+	wait     *wait
+	deadline int64
+}
+
+func (w *Worker) awaitKey(slot uint32, login exchange, k *auth.KeyWait) {
+	x := &wait{conn: w.slots.receivers[slot].conn, opening: true, generation: w.review.generation}
+	if w.inquiries.full(x) {
+		w.authenticated(slot, login, k.Failed())
+		return
+	}
+	w.inquiries.begin(slot, x)
+	w.inquiries.hold(x, k.Bytes)
+	w.slots.sessions[slot].asking = true
+	w.pause(slot)
+	w.logins.keyWaits[slot] = &keyWait{k, login, x, w.now + int64(min(maxKeyWait, w.limits.HelloTimeout/2))}
+	w.timers.add(timer{at: w.now + keyPollInterval, kind: keyTimer, slot: slot, key: uint64(x.conn)})
+}
+
+func (w *Worker) onKeyTimer(t timer) {
+	w.refresh(t.slot) // a reload ends the login before the previous configuration can accept its token
+	k := w.logins.keyWaits[t.slot]
+	if k == nil {
+		return
+	}
+	o, done := k.Poll()
+	if !done && w.now < k.deadline {
+		t.at = w.now + keyPollInterval
+		w.timers.add(t)
+		return
+	}
+	if !done {
+		o = k.Failed()
+	}
+	delete(w.logins.keyWaits, t.slot)
+	if w.answered(t.slot, k.wait) {
+		w.authenticated(t.slot, k.login, o)
+		w.goOn(t.slot, k.wait)
+	}
+}
