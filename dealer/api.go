@@ -14,6 +14,7 @@ type Callee struct {
 	Session        uint64 // the session ID; a local callee belongs to worker Session % workers
 	Order          uint64 // the hybrid logical clock of the REGISTER; callees sort by (Order, NodeName, Session)
 	NodeName       string
+	Shard          uint64 // the hash of the name by which it owns keys, or 0; see Registration.PickByKey
 	Invoke         wamp.Invoke
 	Concurrency    uint32 // the maximum number of invocations in flight; 0 means no limit
 	DiscloseCaller bool

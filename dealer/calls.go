@@ -28,6 +28,7 @@ type Call struct {
 	Node         uint8  // the callee's node; set by Bind
 	Callee       uint64 // the callee's session ID; set by Bind
 	Registration uint64 // set by Bind
+	Key          uint64 // the hash of the routing key, or 0 for none
 
 	State           CallState // set by Cancel
 	ReceiveProgress bool      // the caller requested progressive results

@@ -62,6 +62,7 @@ const (
 	OptOnce
 	OptAfter
 	OptRetainRequired
+	OptShard
 )
 
 // OptFilters are the six lists of subscriber black- and whitelisting.
@@ -84,6 +85,8 @@ type Options struct {
 	Timeout, Concurrency, Caller, Publisher, Barrier, Newest      uint64 // Timeout, Barrier and Newest in milliseconds
 	Subscription, Registration                                    uint64 // what a revocation revokes
 	Stream, After                                                 []byte // of x_once, and x_after
+	Shard                                                         []byte
+	RKey                                                          uint64 // the hash of the value, which is never 0
 	StreamNumber                                                  uint64 // of x_once
 	Exclude, Eligible                                             []uint64
 	ExcludeAuthID, ExcludeAuthRole                                [][]byte

@@ -16,6 +16,7 @@ var optionNames = [...]string{
 	"publisher", wamp.OptionBarrier, "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter, wamp.OptionRetainRequired,
+	wamp.OptionShard,
 }
 
 // String is the key of the lowest bit.
@@ -120,6 +121,8 @@ func optionOf(key []byte) Opt {
 		return OptPresence
 	case wamp.OptionOwner:
 		return OptOwner
+	case wamp.OptionShard:
+		return OptShard
 	}
 	return 0
 }
@@ -254,8 +257,10 @@ func (p *Parser) option(o *Options, opt Opt) {
 
 	case OptRunMode:
 		o.RunMode = c.text()
-	case OptRKey: // of any type: the router does not use it
-		c.walk(1)
+	case OptRKey:
+		o.RKey = c.routingKey()
+	case OptShard:
+		o.Shard = c.text()
 
 	case OptTimeout:
 		o.Timeout = c.uint()

@@ -58,7 +58,7 @@ var forms = [wamp.Yield + 1]form{
 	wamp.Cancel: {elements: []element{elRequest, elDict}, options: OptMode},
 	wamp.Result: {elements: []element{elRequest, elDict}, payload: true, options: OptProgress | OptPPTScheme},
 	wamp.Register: {elements: []element{elRequest, elDict, elURI},
-		options: OptMatch | OptInvoke | OptConcurrency | OptDiscloseCaller | OptForwardTimeout | OptBarrier | OptForceReregister | OptOwner},
+		options: OptMatch | OptInvoke | OptConcurrency | OptDiscloseCaller | OptForwardTimeout | OptBarrier | OptForceReregister | OptOwner | OptShard},
 	wamp.Registered:   {elements: []element{elRequest, elID}},
 	wamp.Unregister:   {elements: []element{elRequest, elID, elMaybeDict}},
 	wamp.Unregistered: {elements: []element{elRequestZero, elMaybeDict}, options: OptRegistration | OptReason},

@@ -153,7 +153,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Publisher, o.Barrier, o.Msg, o.PPTScheme, o.Retained, o.Subscription, o.Registration,
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
 		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Owner,
-		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired}
+		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.Shard}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -266,7 +266,7 @@ func TestOptionTable(t *testing.T) {
 			t.Error(name)
 		}
 	}
-	if OptRetainRequired != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
+	if OptShard != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0

@@ -42,7 +42,7 @@ var announcements = []struct{ role, key, rows string }{
 }
 
 // tolerated are features whose rows demand no more than that their options do no harm: the specification does not say what they do.
-var tolerated = []string{"SHS", "SHD"}
+var tolerated = []string{"SHS"}
 
 // whole says whether the rows of a feature are kept: each has a test, or a reason of its own for having none, and one at least has a test.
 func whole(feature string, all map[string]string, tested map[string][]string) bool {

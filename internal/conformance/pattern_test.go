@@ -119,6 +119,23 @@ func TestPBS_11_MatchEverything(t *testing.T) {
 	})
 }
 
+func TestSHD_01_EqualKeysReachOneCallee(t *testing.T) {
+	everywhere(t, func(p *place) {
+		a, b, c := p.join("A"), p.join("B"), p.join("C")
+		uri := p.uri("uri")
+		b.register(uri, `{"invoke":"roundrobin","x_shard":"b"}`)
+		c.register(uri, `{"invoke":"roundrobin","x_shard":"c"}`)
+		p.settle()
+		for i := 1; i <= 3; i++ {
+			a.call(uri, `{"rkey":"order-1"}`, "")
+			b.expect(`[68,%d,"*",{}]`, i)
+		}
+		a.call(uri, `{"rkey":"order-3"}`, "")
+		c.expect(`[68,1,"*",{}]`)
+		b.quiet()
+	})
+}
+
 func TestSHS_01_SHD_01_ShardingOptionsAreTolerated(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")

@@ -54,6 +54,7 @@ type Op struct {
 	Keep            bool   // OpSubscribe: implies OpKeep
 	Barrier         uint32 // milliseconds that the result may wait for the other nodes (options.x_barrier)
 	Owner           string // OpRegister: the hash of options.x_owner, "" without the option
+	Shard           uint64 // OpRegister: the hash of options.x_shard, 0 without the option
 	Element, More   string
 	Reason          string
 }

@@ -39,6 +39,9 @@ func (t *Tables) FreeRealms(d *Directory, unused []*route.Realm) []*route.Realm 
 func (t *Tables) markBusy(busy []bool) {
 	markKeys(busy, t.flights)
 	markKeys(busy, t.claims)
+	for k := range t.shards {
+		busy[k.key.realm] = true
+	}
 	for k := range t.holders {
 		busy[k.key.realm] = true
 	}

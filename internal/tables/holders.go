@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"maps"
 	"slices"
 
 	"kleeblatt/dealer"
@@ -167,14 +168,14 @@ func (t *Tables) hold(k tableKey, session uint64, holders []holder, out []Effect
 	return out
 }
 
-// letGo withdraws the holders of a local session.
+// letGo withdraws the holders and the shard of a local session.
 func (t *Tables) letGo(k tableKey, session uint64, out []Effect) []Effect {
 	of := calleeKey{k, 0, session}
 	for _, h := range slices.Clone(t.holders[of]) {
 		t.removeHolder(of, h)
 		out = append(out, t.proposeHolder(false, k, session, &h))
 	}
-	return out
+	return t.publishShard(k, session, 0, out)
 }
 
 func (t *Tables) proposeHolder(add bool, k tableKey, session uint64, h *holder) Effect {
@@ -190,10 +191,15 @@ func (t *Tables) proposeHolder(add bool, k tableKey, session uint64, h *holder) 
 
 func isHolder(kind wire.ElementKind) bool { return kind == wire.Holder || kind == wire.Owner }
 
+// calleeIn returns the entry that an element of another node belongs to.
+func calleeIn(k tableKey, node route.NodeSlot, e *wire.Element) calleeKey {
+	k.kind = wire.Registration
+	return calleeKey{k, node, e.Session}
+}
+
 // holderIn returns the holder that an element of another node describes.
 func holderIn(k tableKey, node route.NodeSlot, e *wire.Element) (calleeKey, holder) {
-	k.kind = wire.Registration
-	return calleeKey{k, node, e.Session}, holder{e.Order, e.Owner, e.AuthID, e.AuthRole}
+	return calleeIn(k, node, e), holder{e.Order, e.Owner, e.AuthID, e.AuthRole}
 }
 
 func (t *Tables) addHolder(of calleeKey, h holder) {
@@ -213,8 +219,9 @@ func (t *Tables) removeHolder(of calleeKey, h holder) {
 	}
 }
 
-// dropHolders forgets the holders of a node whose entries have all been removed.
+// dropHolders forgets the holders and shards of a node whose entries have all been removed.
 func (t *Tables) dropHolders(node route.NodeSlot) {
+	maps.DeleteFunc(t.shards, func(of calleeKey, _ uint64) bool { return of.node == node })
 	for of, all := range t.holders {
 		if of.node == node {
 			for _, h := range all {

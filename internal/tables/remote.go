@@ -19,7 +19,7 @@ func (t *Tables) SetTime(now int64) { t.now = now }
 // longer than the element stays.
 func (t *Tables) RemoteAdd(node route.NodeSlot, nodeName string, element string, out []Effect) ([]Effect, error) {
 	e, k, err := t.parse(element)
-	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Note && !isHolder(e.Kind) {
+	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Note && e.Kind != wire.Shard && !isHolder(e.Kind) {
 		return out, err
 	}
 	switch e.Kind {
@@ -28,6 +28,9 @@ func (t *Tables) RemoteAdd(node route.NodeSlot, nodeName string, element string,
 		of, h := holderIn(k, node, &e)
 		t.addHolder(of, h)
 		return t.retakeByOwner(of.key, node, e.Session, out), nil
+	case wire.Shard:
+		t.addShard(calleeIn(k, node, &e), e.Shard)
+		return out, nil
 	case wire.Interest:
 		t.setNode(k, t.entry(k), uint8(node), true)
 		return out, nil
@@ -53,7 +56,11 @@ func (t *Tables) RemoteAdd(node route.NodeSlot, nodeName string, element string,
 // RemoteRemove takes back what RemoteAdd added.
 func (t *Tables) RemoteRemove(node route.NodeSlot, nodeName string, element string) {
 	e, k, err := t.parse(element)
-	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && !isHolder(e.Kind) {
+	if err != nil || k.realm < 0 || e.Kind != wire.Interest && e.Kind != wire.Registration && e.Kind != wire.Shard && !isHolder(e.Kind) {
+		return
+	}
+	if e.Kind == wire.Shard {
+		t.removeShard(calleeIn(k, node, &e), e.Shard)
 		return
 	}
 	if isHolder(e.Kind) {

@@ -108,6 +108,7 @@ type Tables struct {
 	claims   map[tableKey][]claim // of other nodes
 	holders  map[calleeKey][]holder
 	owned    map[ownerKey][]calleeKey // the callees with an x_owner holder
+	shards   map[calleeKey]uint64     // see shards.go
 	delayed  map[uint64]delayedAnswer
 	verdicts []*verdict // in the order in which they arose
 	ahead    []ahead
@@ -175,6 +176,7 @@ func New(c Config) *Tables {
 		claims:  map[tableKey][]claim{},
 		holders: map[calleeKey][]holder{},
 		owned:   map[ownerKey][]calleeKey{},
+		shards:  map[calleeKey]uint64{},
 		delayed: map[uint64]delayedAnswer{},
 		idMax:   c.IDMax,
 	}
@@ -495,7 +497,8 @@ func (t *Tables) beginRegister(f *flight, now int64, out []Effect) []Effect {
 		Concurrency: op.Concurrency, Order: cmp.Or(inherited, t.clock), Tentative: f.phase == claiming, DiscloseCaller: op.DiscloseCaller,
 		ForwardTimeout: op.ForwardTimeout,
 	}
-	out = t.fly(f, true, t.hold(f.key, op.Session, holders, out))
+	out = t.hold(f.key, op.Session, holders, out)
+	out = t.fly(f, true, t.publishShard(f.key, op.Session, op.Shard, out))
 	for i := range t.claims[f.key] { // of later ones: a clock that cannot be followed
 		out = t.maybeRefuse(f.key, &t.claims[f.key][i], out)
 	}
@@ -519,7 +522,7 @@ func (t *Tables) registered(f *flight, out []Effect) []Effect {
 }
 
 func (t *Tables) addCallee(k tableKey, invoke wamp.Invoke, c dealer.Callee) (id uint64) {
-	id = t.idOf(k)
+	id, c.Shard = t.idOf(k), t.shards[keyOfCallee(k, &c)]
 	s := &t.edit[k.realm]
 	before := t.registration(k)
 	s.Dealer = s.Dealer.WithCallee(dealer.Key{Match: k.match, Procedure: k.uri}, id, invoke, c)

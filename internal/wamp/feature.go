@@ -32,6 +32,7 @@ func DealerFeatures() []string {
 		"call_trustlevels",
 		"pattern_based_registration",
 		"shared_registration",
+		"sharded_registration",
 		"testament_meta_api",
 		"payload_passthru_mode",
 		"session_meta_api",

@@ -86,6 +86,14 @@ const (
 	//
 	// Value: A `traceparent` string as defined by W3C Trace Context.
 	OptionTraceparent = "x_traceparent"
+
+	// OptionShard names a callee of a shared registration. Calls with `rkey` are assigned to callees by name, so a callee
+	// that registers again with the same name gets the same keys. Without the option, the name is the session id.
+	//
+	// Message: REGISTER.
+	//
+	// Value: A non-empty string.
+	OptionShard = "x_shard"
 )
 
 // Details that the router sends.

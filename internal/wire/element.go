@@ -34,6 +34,8 @@ const (
 	Owner ElementKind = 12
 	// a session is a member of a topic; see Member. Unknown to 0.2
 	Presence ElementKind = 13
+	// a callee that has registered with x_shard; beside its registration, and unknown to 0.2
+	Shard ElementKind = 14
 )
 
 // OwnerBytes is the size of the token hash in an Owner element.
@@ -58,6 +60,7 @@ type Element struct {
 	ForwardTimeout bool // the callee watches CALL.timeout itself
 
 	Owner string // of owners only: the hash of the client's token
+	Shard uint64 // of shards only: the hash of the callee's name, never 0
 
 	On bool // of notes only: it has subscribed
 
@@ -106,6 +109,8 @@ func AppendElement(dst []byte, e *Element) []byte {
 		return AppendHolder(dst, e)
 	case Owner:
 		return AppendOwner(dst, e)
+	case Shard:
+		return binary.AppendUvarint(binary.AppendUvarint(AppendKey(dst, Shard, e.Realm, e.Match, e.URI), e.Session), e.Shard)
 	case Keep:
 		return AppendKey(dst, Keep, e.Realm, e.Match, e.URI)
 	}
@@ -255,7 +260,7 @@ func ParseElement(s string) (Element, error) {
 	}
 	e.Kind = ElementKind(r.byte())
 	e.Realm = r.text()
-	if e.Kind == Interest || e.Kind == Registration || e.Kind == Note || e.Kind == Holder || e.Kind == Owner || e.Kind == Keep {
+	if e.Kind == Interest || e.Kind == Registration || e.Kind == Note || e.Kind == Holder || e.Kind == Owner || e.Kind == Shard || e.Kind == Keep {
 		e.Match = wamp.Match(r.byte())
 		e.URI = r.text()
 	}
@@ -306,6 +311,11 @@ func ParseElement(s string) (Element, error) {
 		e.Order = r.uvarint(math.MaxUint64)
 		e.Owner = r.text()
 		if e.Session == 0 || len(e.Owner) != OwnerBytes {
+			return e, ErrElement
+		}
+	case Shard:
+		e.Session, e.Shard = r.uvarint(wamp.MaxID), r.uvarint(math.MaxUint64)
+		if e.Session == 0 || e.Shard == 0 {
 			return e, ErrElement
 		}
 	case Testament:

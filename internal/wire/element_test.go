@@ -12,7 +12,7 @@ import (
 var anyElement = rapid.Custom(func(t *rapid.T) Element {
 	text := rapid.StringN(0, 20, 40)
 	e := Element{
-		Kind:  rapid.SampledFrom([]ElementKind{Interest, Registration, Session, Testament, Retained, Note, Owner}).Draw(t, "kind"),
+		Kind:  rapid.SampledFrom([]ElementKind{Interest, Registration, Session, Testament, Retained, Note, Owner, Shard}).Draw(t, "kind"),
 		Realm: text.Draw(t, "realm"),
 	}
 	if e.Kind == Session {
@@ -35,6 +35,9 @@ var anyElement = rapid.Custom(func(t *rapid.T) Element {
 	if e.Kind == Owner {
 		e.Session, e.Order = rapid.Uint64Range(1, wamp.MaxID).Draw(t, "session"), rapid.Uint64().Draw(t, "order")
 		e.Owner = string(rapid.SliceOfN(rapid.Byte(), OwnerBytes, OwnerBytes).Draw(t, "owner"))
+	}
+	if e.Kind == Shard {
+		e.Session, e.Shard = rapid.Uint64Range(1, wamp.MaxID).Draw(t, "session"), rapid.Uint64Min(1).Draw(t, "shard")
 	}
 	if e.Kind == Note {
 		e.Session, e.On = rapid.Uint64Range(1, wamp.MaxID).Draw(t, "session"), rapid.Bool().Draw(t, "on")

@@ -42,7 +42,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	case !known && !validURI(m.URI, wamp.Exact, s.realm.StrictURI):
 		w.deny(slot, m, wamp.ErrInvalidURI, whyInvalid(m.URI, wamp.Exact, s.realm.StrictURI))
 		return
-	case o.Has&codec.OptRunMode != 0 && string(o.RunMode) == "partition" && o.Has&codec.OptRKey == 0: // SHD-01: all that the specification says of it
+	case o.Has&codec.OptRunMode != 0 && string(o.RunMode) == "partition" && o.Has&codec.OptRKey == 0: // SHD-01
 		w.deny(slot, m, wamp.ErrInvalidArgument, "options.runmode partition requires options.rkey")
 		return
 	}
@@ -84,7 +84,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	}
 	w.stats.Calls++
 	w.countersOf(s.realm).Calls++
-	c.Since = w.input.receivedAt
+	c.Since, c.Key = w.input.receivedAt, o.RKey
 	if own != nil {
 		w.ask(c, own, m)
 		return
@@ -137,7 +137,7 @@ func (w *Worker) unwatch(c *dealer.Call) {
 	w.caller.SetDeadline(c, 0)
 }
 
-// place sends the call to the callee whose turn it is. r is the procedure's registration, nil if that is yet
+// place sends the call to the callee whose turn it is, or that owns its key. r is the procedure's registration, nil if that is yet
 // to be found. Those that refused the call before, on whatever node, are passed over; why is why the last did.
 // c is void afterwards.
 func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, why uint8) {
@@ -145,8 +145,12 @@ func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, wh
 		r = w.match(w.slots.sessions[c.Caller].realm, f.URI)
 	}
 	for {
-		callee := w.pick(r, f)
-		if callee == nil {
+		var callee *dealer.Callee
+		if c.Key != 0 && r != nil && r.Invoke != wamp.Single {
+			if callee = w.pickByKey(c, r, f, why); callee == nil {
+				return
+			}
+		} else if callee = w.pick(r, f); callee == nil {
 			w.noCallee(c, f, why)
 			return
 		}
@@ -193,8 +197,13 @@ func (w *Worker) forward(c *dealer.Call, f *wire.Frame) bool {
 	return false
 }
 
+// mayTryAgain reports whether a call may be sent to one more callee.
+func mayTryAgain(f *wire.Frame) bool {
+	return len(f.Tried) < wire.TriedMax && len(f.Tried)*len(f.Payload.Raw) <= wire.TriedBytesMax
+}
+
 func (w *Worker) pick(r *dealer.Registration, f *wire.Frame) *dealer.Callee {
-	if r == nil || len(f.Tried) >= wire.TriedMax || len(f.Tried)*len(f.Payload.Raw) > wire.TriedBytesMax {
+	if r == nil || !mayTryAgain(f) {
 		return nil
 	}
 	var random uint64

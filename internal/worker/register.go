@@ -179,6 +179,11 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		refuse(wamp.ErrInvalidArgument, "options.x_owner must be a string of 32 hexadecimal digits; generate 128 random bits once per client")
 		return
 	}
+	shard, ok := parseShard(o)
+	if !ok {
+		refuse(wamp.ErrInvalidArgument, "options.x_shard is empty; use a name that stays the same when this callee restarts, or omit the option")
+		return
+	}
 	if int(s.registered)+w.proposals.of[slot].registrations >= s.role.Registrations {
 		w.stats.Limited[route.LimitRegistrations]++
 		refuse(wamp.ErrUnavailable, w.sayCount("this session has ", s.role.Registrations, " registrations, which is the limit (limits.registrations)"))
@@ -194,7 +199,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	op := route.Op{
 		Kind: route.OpRegister, Realm: s.realm.Name, Match: match, URI: strings.Clone(wamp.Text(m.URI)),
-		Session: s.id, Invoke: invoke, DiscloseCaller: disclose, Barrier: barrier, Owner: owner,
+		Session: s.id, Invoke: invoke, DiscloseCaller: disclose, Barrier: barrier, Owner: owner, Shard: shard,
 		// TMO-05: the dealer times calls of callees that have not announced call timeouts.
 		ForwardTimeout: o.Has&codec.OptForwardTimeout != 0 && o.ForwardTimeout && s.roles.CalleeFeatures&wamp.FeatureCallTimeout != 0,
 	}
@@ -204,7 +209,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	p := w.openProposal(s.realm, proposalKey{}, op)
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, claims: w.claimsOf(slot)})
-	if op.Owner != "" || op.ForceReregister {
+	if op.Owner != "" || op.ForceReregister || op.Shard != 0 {
 		w.early.expect(p)
 	}
 	w.await(slot, route.OpRegister, barrier)

@@ -170,6 +170,8 @@ export interface CallOptions {
   signal?: AbortSignal;
   /** Reveal this session's id, authid and role to the callee. */
   discloseMe?: boolean;
+  /** A routing key. Calls with the same key go to the same callee of a shared registration. */
+  rkey?: string | number;
 }
 
 export interface PublishOptions {
@@ -224,6 +226,8 @@ export interface RegisterOptions {
   concurrency?: number;
   /** Take over the procedure from an earlier session of the same user, for example after a restart. */
   forceReregister?: boolean;
+  /** The name by which this callee owns keys (see `rkey`). Keep it across restarts. Default: the session id. */
+  shard?: string;
   /** Include the caller's session id, authid and role in the details of each call. */
   discloseCaller?: boolean;
 }

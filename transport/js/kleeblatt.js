@@ -130,8 +130,8 @@ const connectOptions = validator(
 );
 const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained ongap");
 const presenceOptions = validator("presence(topic, handler", "state", /^$/);
-const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe");
-const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller");
+const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe rkey");
+const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller shard");
 const publishOptions = validator(
   "publish(topic, args",
   "kwargs acknowledge once excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
@@ -1545,7 +1545,8 @@ class Procedures {
   }
 
   /** @param {string} uri @param {any} handler @param {Dict} options */
-  async add(uri, handler, options) {
+  async add(uri, handler, {shard, ...options}) {
+    if (shard !== undefined) options.x_shard = shard;
     const {promise: ended, resolve: end} = deferred();
     /** @type {Procedure} */
     const procedure = {uri, handler, end, options: {concurrency: 1024, ...snakeCase(options), x_owner: this.#owner}};

@@ -1,0 +1,165 @@
+package codec
+
+import (
+	"encoding/base64"
+	"math"
+	"strconv"
+
+	"kleeblatt/internal/wamp"
+)
+
+// All nodes must compute the same hash for an rkey, so the results of this file must never change.
+
+// The seeds keep values of different types apart. Integers use seedText.
+const (
+	seedText uint64 = 14695981039346656037 + iota // the offset basis of FNV-1a
+	seedBinary
+	seedFloat
+	seedList
+	seedDict
+	seedFalse
+	seedTrue
+	seedNull
+	seedOther
+)
+
+// routingKey reads a value of any type and returns its hash, which is never 0 and does not depend on the serializer.
+func (c *cursor) routingKey() uint64 {
+	start := c.i
+	if c.walk(1); !c.ok() { // this also bounds the depth
+		return 0
+	}
+	end := c.i
+	c.i = start
+	h := c.hashValue()
+	c.i, c.why = end, ""
+	return max(h, 1)
+}
+
+// hashValue hashes a value that has been walked.
+func (c *cursor) hashValue() uint64 {
+	if c.absent() {
+		return seedNull
+	}
+	if c.s == wamp.JSON {
+		return c.hashJSON()
+	}
+	start := c.i
+	switch k, n := c.head(); k {
+	case kText:
+		return hashBytes(seedText, c.content(k, n))
+	case kBytes:
+		return hashBytes(seedBinary, c.content(k, n))
+	case kBool:
+		return seedFalse + n
+	case kUint:
+		return hashInteger(false, n)
+	case kNeg:
+		if n == math.MaxUint64 {
+			return hashFloat(-(1 << 64))
+		}
+		return hashInteger(true, n+1)
+	case kFloat16, kFloat32, kFloat64:
+		return hashFloat(toFloat64(k, n))
+	case kList:
+		return c.hashList(c.entries(n))
+	case kDict:
+		return c.hashDict(c.entries(n))
+	}
+	c.i = start
+	c.walk(1)
+	return hashBytes(seedOther, c.b[start:c.i]) // an extension or a tag, which only this serializer has
+}
+
+func (c *cursor) hashJSON() uint64 {
+	switch c.b[c.i] {
+	case '"':
+		text := c.jsonText()
+		if len(text) > 0 && text[0] == 0 { // binary data
+			from := len(c.scratch)
+			if b, err := base64.StdEncoding.AppendDecode(c.scratch, text[1:]); err == nil {
+				c.scratch = b[:from]
+				return hashBytes(seedBinary, b[from:])
+			}
+		}
+		return hashBytes(seedText, text)
+	case '[':
+		return c.hashList(c.list())
+	case '{':
+		return c.hashDict(c.dict())
+	case 't', 'f':
+		if c.boolean() {
+			return seedTrue
+		}
+		return seedFalse
+	}
+	start := c.i
+	end, whole, why := jsonNumber(c.b, start)
+	if why != "" {
+		c.fail(why)
+		return seedOther
+	}
+	c.i = end
+	number := c.b[start:end]
+	if whole && string(number) != "-0" {
+		return hashBytes(seedText, number)
+	}
+	f, _ := strconv.ParseFloat(wamp.Text(number), 64) // infinite if it is out of range
+	return hashFloat(f)
+}
+
+func (c *cursor) hashList(it iter) uint64 {
+	h := seedList
+	for c.ok() && c.next(&it) {
+		h = combine(h, c.hashValue())
+	}
+	return h
+}
+
+// hashDict does not depend on the order of the entries.
+func (c *cursor) hashDict(it iter) uint64 {
+	h := seedDict
+	for c.ok() && c.next(&it) {
+		var key uint64
+		if c.s == wamp.JSON {
+			key = hashBytes(seedText, c.key())
+		} else {
+			key = c.hashValue()
+		}
+		if c.ok() {
+			h += combine(key, c.hashValue())
+		}
+	}
+	return h
+}
+
+// hashInteger hashes the decimal digits, so 42 and "42" are the same key.
+func hashInteger(negative bool, magnitude uint64) uint64 {
+	b := make([]byte, 0, len("-18446744073709551615"))
+	if negative {
+		b = append(b, '-')
+	}
+	return hashBytes(seedText, strconv.AppendUint(b, magnitude, 10))
+}
+
+// hashFloat treats a whole number as an integer, because some encoders write large integers as floats.
+func hashFloat(f float64) uint64 {
+	if f == math.Trunc(f) && math.Abs(f) < 1<<64 {
+		return hashInteger(f < 0, uint64(math.Abs(f)))
+	}
+	return combine(seedFloat, math.Float64bits(f))
+}
+
+// hashBytes is FNV-1a.
+func hashBytes(h uint64, b []byte) uint64 {
+	for _, x := range b {
+		h = (h ^ uint64(x)) * 1099511628211
+	}
+	return h
+}
+
+// combine hashes an ordered pair.
+func combine(a, b uint64) uint64 {
+	h := (a*0x9e3779b97f4a7c15 ^ b) * 0xbf58476d1ce4e5b9
+	return h ^ h>>31
+}
