@@ -24,6 +24,7 @@ type CallOptions struct {
 	CancelMode wamp.CancelMode // what Call sends when its context ends
 	DiscloseMe bool
 	Idempotent bool            // to call twice does no harm: Call repeats a call whose node or callee was lost
+	Key        string          // rkey; "": none
 	Custom     map[string]any  // x_ options, which the callee receives
 	Raw        json.RawMessage // of a client in JSON: the dict as it is, in place of the other options of CALL
 }
@@ -126,6 +127,7 @@ func (s *session) call(procedure string, p Payload, o *CallOptions) (*Pending, e
 	}
 	options := codec.CallOptions{
 		Custom:          custom.pass,
+		RKey:            o.Key,
 		ReceiveProgress: o.Progress != nil || o.Streaming,
 		Timeout:         uint64(o.Timeout.Milliseconds()),
 		DiscloseMe:      o.DiscloseMe,

@@ -22,6 +22,7 @@ var managedOptions = map[string]string{
 	wamp.OptionKeep:   "Keep",
 	wamp.OptionNewest: "Newest",
 	wamp.OptionOwner:  "Force",
+	wamp.OptionShard:  "Shard",
 }
 
 // customOptions are the encoded custom options of one request.

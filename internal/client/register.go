@@ -29,6 +29,7 @@ type RegisterOptions struct {
 	Force       bool   // take the procedure from a session of the same client that the router still counts, as after a lost connection
 	Inline      bool   // run the handler on the dispatcher: one after the other, in the order of arrival
 
+	Shard          string         // x_shard; "": none
 	DiscloseCaller bool           // request the identity of each caller
 	Custom         map[string]any // x_ options
 }
@@ -122,7 +123,7 @@ func (c *Client) dropRegistration(r *Registration) (*session, uint64) {
 
 func (s *session) register(reg *Registration) {
 	c := s.client
-	o := codec.RegisterOptions{Match: reg.options.Match, Invoke: reg.options.Invoke, Concurrency: reg.options.Concurrency,
+	o := codec.RegisterOptions{Match: reg.options.Match, Invoke: reg.options.Invoke, Concurrency: reg.options.Concurrency, Shard: reg.options.Shard,
 		ForceReregister: reg.options.Force, DiscloseCaller: reg.options.DiscloseCaller, Custom: reg.custom.pass, Barrier: reg.custom.barrier}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -169,6 +169,7 @@ func appendKeyList[T any](dst []byte, s wamp.Serializer, key string, list []T, o
 type CallOptions struct {
 	ReceiveProgress, Progress, DiscloseMe bool
 	Timeout                               uint64 // milliseconds; 0: none
+	RKey                                  string // "": none
 	Custom                                Pass   // further options, in the message's serializer
 }
 
@@ -179,8 +180,11 @@ func AppendCall(dst []byte, s wamp.Serializer, req uint64, o *CallOptions, proce
 	if o == nil {
 		o = &CallOptions{}
 	}
-	dst = openDict(dst, s, int(o.Custom.N)+count(o.ReceiveProgress, o.Progress, o.DiscloseMe, o.Timeout != 0))
+	dst = openDict(dst, s, int(o.Custom.N)+count(o.ReceiveProgress, o.Progress, o.DiscloseMe, o.Timeout != 0, o.RKey != ""))
 	dst = appendPass(dst, s, o.Custom)
+	if o.RKey != "" {
+		dst = appendKeyText(dst, s, "rkey", o.RKey)
+	}
 	dst = appendKeyBool(dst, s, "receive_progress", o.ReceiveProgress)
 	dst = appendKeyBool(dst, s, "progress", o.Progress)
 	dst = appendKeyBool(dst, s, "disclose_me", o.DiscloseMe)
@@ -202,6 +206,7 @@ type RegisterOptions struct {
 	Barrier                        uint64 // x_barrier, milliseconds; 0: none
 	ForceReregister                bool   // take the procedure from an old session of the same client
 	Owner                          string // x_owner: the secret token of the client; "": none
+	Shard                          string // x_shard; "": none
 	Custom                         Pass   // further options, in the message's serializer
 }
 
@@ -212,7 +217,7 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 		o = &RegisterOptions{}
 	}
 	dst = openDict(dst, s, int(o.Custom.N)+count(o.Match != wamp.Exact, o.Invoke != wamp.Single, o.Concurrency != 0, o.DiscloseCaller, o.ForwardTimeout, o.Barrier != 0,
-		o.ForceReregister, o.Owner != ""))
+		o.ForceReregister, o.Owner != "", o.Shard != ""))
 	dst = appendPass(dst, s, o.Custom)
 	if o.Match != wamp.Exact {
 		dst = appendKeyText(dst, s, "match", o.Match.String())
@@ -226,6 +231,9 @@ func AppendRegister(dst []byte, s wamp.Serializer, req uint64, o *RegisterOption
 	dst = appendKeyBool(dst, s, "force_reregister", o.ForceReregister)
 	if o.Owner != "" {
 		dst = appendKeyText(dst, s, wamp.OptionOwner, o.Owner)
+	}
+	if o.Shard != "" {
+		dst = appendKeyText(dst, s, wamp.OptionShard, o.Shard)
 	}
 	dst = shutDict(appendKeyUint(dst, s, wamp.OptionBarrier, o.Barrier), s)
 	return shutList(appendText(dst, s, procedure), s)

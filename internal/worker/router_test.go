@@ -241,6 +241,7 @@ func TestAnnouncedFeaturesHaveStoriesP26(t *testing.T) {
 		"call_reroute":                  {"RER-01", "RER-02", "RER-03", "RER-04", "RER-05"},
 		"payload_passthru_mode":         {"PPT-01", "PPT-02", "PPT-04", "PPT-05", "PPT-06", "PPT-07", "PPT-08", "PPT-09", "PPT-10"},
 		"shared_registration":           {"SHR-01", "SHR-03", "SHR-04", "SHR-05", "SHR-07", "SHR-08", "SHR-09", "SHR-11"},
+		"sharded_registration":          {"SHD-01"},
 		"registration_meta_api":         {"RMA-01", "RMA-02", "RMA-03", "RMA-05", "RMA-06", "RMA-07", "RMA-08", "RMA-09"},
 		// who subscribes: internal/conformance
 		"subscription_meta_api":   {"UMA-01", "UMA-02", "UMA-03", "UMA-04", "UMA-05", "UMA-07"},

@@ -21,6 +21,9 @@ type CallOptions struct {
 	Progress func(Values)
 	// Disclose reveals the caller's identity to the callee.
 	Disclose bool
+	// Key, if not empty, is the routing key (rkey). Calls with the same key go to the same callee of
+	// a shared registration, and fail with wamp.error.unavailable while that callee is busy.
+	Key string
 	// Custom holds x_ options, which the callee receives in [Invocation.Custom].
 	Custom *Custom
 }
@@ -36,7 +39,7 @@ func (c *Client) Call(ctx context.Context, procedure string, o *CallOptions, arg
 	if v.err != nil {
 		return Values{}, v.err
 	}
-	options := engine.CallOptions{Idempotent: o.Idempotent, DiscloseMe: o.Disclose, Custom: o.Custom.encodable()}
+	options := engine.CallOptions{Idempotent: o.Idempotent, DiscloseMe: o.Disclose, Key: o.Key, Custom: o.Custom.encodable()}
 	if o.Progress != nil {
 		options.Progress = func(r engine.Result) { o.Progress(Values{payload: r.Payload}) }
 	}
@@ -70,6 +73,9 @@ type RegisterOptions struct {
 	// Force takes the procedure over from an existing registration, typically that of an earlier
 	// run of the same program whose session has not timed out yet.
 	Force bool
+	// Shard is the name by which this callee owns keys; see [CallOptions.Key]. A callee that restarts
+	// with the same name gets the same keys. The default is the session ID.
+	Shard string
 	// DiscloseCaller requests the identity of each caller, which then appears in [Invocation].
 	DiscloseCaller bool
 	// Custom holds x_ options for the router.
@@ -126,7 +132,7 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 		return nil, fmt.Errorf("client: cannot register %s: Invoke must be one of the defined policies, and "+
 			"Concurrency must not be negative", procedure)
 	}
-	options := engine.RegisterOptions{Match: match, Invoke: policies[o.Invoke], Concurrency: uint64(o.Concurrency), Force: o.Force}
+	options := engine.RegisterOptions{Match: match, Invoke: policies[o.Invoke], Concurrency: uint64(o.Concurrency), Force: o.Force, Shard: o.Shard}
 	options.DiscloseCaller, options.Custom = o.DiscloseCaller, o.Custom.encodable()
 	r, err := c.engine.Register(ctx, procedure, &options, func(ctx context.Context, inv *engine.Invocation) (_ engine.Payload, err error) {
 		defer c.survive(inv.Procedure, &err)

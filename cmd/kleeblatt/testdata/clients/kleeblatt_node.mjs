@@ -84,6 +84,15 @@ const stories = {
     assert.equal(await settled(a, "js.taken"), "b");
   },
 
+  async "calls with one key reach one shard"(a, b) {
+    await a.register("js.keyed", () => "b", {invoke: "roundrobin", shard: "b", x_barrier: 10000});
+    await b.register("js.keyed", () => "c", {invoke: "roundrobin", shard: "c", x_barrier: 10000});
+    for (const caller of [a, b]) {
+      const owners = await Promise.all([0, 1, "1", 4, 5, "5"].map((rkey) => caller.call("js.keyed", [], {rkey})));
+      assert.equal(owners.join(""), "bbbccc");
+    }
+  },
+
   async "a loop takes events, and its end unsubscribes"(a) {
     const events = a.subscribe("js.loop", {match: "prefix"});
     await events.ready;

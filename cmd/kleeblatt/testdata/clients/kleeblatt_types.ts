@@ -16,6 +16,7 @@ await session.register("com.add", ({args: [a, b], progress}) => (progress(a), ne
 for await (const {args, topic} of session.subscribe("com.", {match: "prefix", keep: true})) console.log(topic.length, args[0]);
 const subscription = await session.subscribe("com.sum", ({kwargs}) => kwargs.unit);
 const why: WampError | undefined = await subscription.ended;
+await session.register("com.keyed", () => session.call("com.add", [1, 2], {rkey: 7}), {invoke: "random", shard: "a"});
 await session.register("com.traced", ({details}) => session.call("com.add", [1, 2], {x_traceparent: details.x_traceparent}), {x_barrier: 500});
 await session.subscribe("com.traced", ({details}) => session.publish("com.sum", [], {x_hops: [details.x_hops]}), {x_barrier: 500});
 interface Mine { timeout: number }
