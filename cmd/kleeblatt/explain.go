@@ -57,6 +57,7 @@ type explainedRole struct {
 	Role       string   `json:"role"`
 	Scope      string   `json:"scope"`
 	Allow      []string `json:"allow"`
+	PerUser    []string `json:"per_user"`
 	Authorizer []string `json:"authorizer"`
 }
 
@@ -64,6 +65,9 @@ func (r *explainedRole) rights() string {
 	var parts []string
 	if len(r.Allow) > 0 {
 		parts = append(parts, "may "+strings.Join(r.Allow, ", "))
+	}
+	if len(r.PerUser) > 0 {
+		parts = append(parts, "depending on the user, may "+strings.Join(r.PerUser, ", "))
 	}
 	if len(r.Authorizer) > 0 {
 		parts = append(parts, "its authorizer decides on "+strings.Join(r.Authorizer, ", "))

@@ -2,8 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/node/nodetest"
 )
 
 func TestExplainCommand(t *testing.T) {
@@ -35,5 +39,30 @@ func TestExplainCommand(t *testing.T) {
 	}
 	if status, _, _ = ask(t.Context(), "explain"); status != statusUsage {
 		t.Errorf("%d without a URI", status)
+	}
+}
+
+func TestExplainShowsTheRolesOfTheRealm(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "k.yaml")
+	text := `
+roles: {clerk: [{uri: inbox.ann, allow: call}], guest: {authorizer: com.ask}, teller: [{uri: inbox.ann, allow: call}]}
+realms:
+  bank: {roles: {teller: [{template: "inbox.{authid}", allow: subscribe}, {uri: inbox., match: prefix, allow: publish}]}}
+  shop: {roles: {seller: [{uri: inbox.ann, allow: call}]}}
+`
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	url := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]
+	_, out, complaints := ask(t.Context(), "explain", "--url", url, "--realm", "bank", "inbox.ann")
+	const want = `
+roles
+  clerk   global role  may call
+  guest   global role  its authorizer decides on call, register, publish, subscribe
+  seller  global role  may do nothing
+  teller  realm role   may publish; depending on the user, may subscribe
+`
+	if !strings.Contains(out, want) {
+		t.Errorf("got\n%s%s\nwant%s", out, complaints, want)
 	}
 }

@@ -69,13 +69,16 @@ func (x *Explainer) Explain(q *route.Query, holders []route.Holders) route.Respo
 func explainRoles(r *route.Realm, uri string) []any {
 	roles := []any{}
 	for _, name := range r.RoleNames() {
-		role, allowed, asked := r.Role(name), []any{}, []any{}
+		role, allowed, perUser, asked := r.Role(name), []any{}, []any{}, []any{}
 		for a, action := range auth.ActionNames {
-			v := auth.Verdict{Silent: true}
+			v, personal := auth.Verdict{Silent: true}, false
 			if role.Rules != nil {
 				v = role.Rules.Decide(auth.Action(a), wamp.Exact, uri)
+				_, personal = role.Rules.DecidePersonal(&auth.Subject{}, auth.Action(a), wamp.Exact, uri)
 			}
 			switch {
+			case personal:
+				perUser = append(perUser, action)
 			case v.Allowed || !role.Restricted() && (auth.Action(a) != auth.Call || !auth.Ends(uri)):
 				allowed = append(allowed, action)
 			case v.Silent && role.Authorizer != nil:
@@ -87,7 +90,8 @@ func explainRoles(r *route.Realm, uri string) []any {
 			scope = "realm"
 		}
 		roles = append(roles, codec.Dict{
-			{Key: "role", Value: name}, {Key: "scope", Value: scope}, {Key: "allow", Value: allowed}, {Key: "authorizer", Value: asked},
+			{Key: "role", Value: name}, {Key: "scope", Value: scope}, {Key: "allow", Value: allowed},
+			{Key: "per_user", Value: perUser}, {Key: "authorizer", Value: asked},
 		})
 	}
 	return roles

@@ -439,8 +439,9 @@ const (
 	//   - `call`: null, or `{registration, match, procedure, invoke, callees}`. Each callee is `{session, authid,
 	//     authrole, node, state, link, called, why, concurrency}`, without the keys that do not apply
 	//   - `nodes`: a list of `{node, state, link}` for all known peers
-	//   - `roles`: a list of `{role, scope, allow, authorizer}` for the roles that the configuration lists. `scope` is
-	//     `realm` or `global`. `allow` has the actions that the rules allow, and `authorizer` those that an authorizer decides
+	//   - `roles`: a list of `{role, scope, allow, per_user, authorizer}` for the roles that the configuration lists. `scope` is
+	//     `realm` or `global`. `allow` has the actions that the rules allow, `per_user` those to which a template rule
+	//     may apply, and `authorizer` those that an authorizer decides
 	ProcedureExplain = "kleeblatt.cluster.explain"
 
 	// ProcedureForget notifies all nodes that a lost node will not return, so it no longer counts as partitioned. If
