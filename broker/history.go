@@ -72,11 +72,20 @@ func (h *History) shrink() {
 
 // MergeHistories returns the union of two replicas of a history, without duplicates. Events in both
 // replicas keep their order in a. An event that is only in b is placed before the next event that
-// both have, which preserves both orders. Timestamps are ignored because the nodes' clocks differ.
-func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
+// both have, which preserves both orders. The nodes' clocks differ, so timestamps decide only where
+// neither replica orders two events.
+func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent { return mergeHistories(a, b, true) }
+
+// mergeHistories is MergeHistories. Without byTime, b's event comes first where neither replica
+// orders two events.
+func mergeHistories(a, b []*HistoryEvent, byTime bool) []*HistoryEvent {
 	at := make(map[uint64]int, len(a))
 	for i, e := range a {
 		at[e.ID] = i
+	}
+	inB := make(map[uint64]bool, len(b))
+	for _, e := range b {
+		inB[e.ID] = true
 	}
 	out := make([]*HistoryEvent, 0, max(len(a), len(b)))
 	next, seen := 0, map[uint64]struct{}{} // a[:next] is in out
@@ -88,6 +97,9 @@ func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
 		seen[e.ID] = struct{}{}
 		switch {
 		case !both:
+			for ; byTime && next < len(a) && !inB[a[next].ID] && a[next].At < e.At; next++ {
+				out = append(out, a[next])
+			}
 			out = append(out, e)
 		case i >= next:
 			out = append(out, a[next:i+1]...)

@@ -151,3 +151,22 @@ func TestHistoryQueries(t *testing.T) {
 		}
 	}
 }
+
+func TestMergeKeepsTheNewestEvents(t *testing.T) {
+	events := func(ids ...uint64) (list []*HistoryEvent) {
+		for _, id := range ids {
+			list = append(list, &HistoryEvent{ID: id, At: int64(id)})
+		}
+		return list
+	}
+	for _, c := range [][3][]uint64{{{1, 2, 3}, {7, 8, 9}, {7, 8, 9}}, {{1, 4, 6}, {1, 5, 7}, {5, 6, 7}}} {
+		for i := range 2 {
+			h := History{EventsMax: 3, BytesMax: 1 << 20}
+			h.Merge(events(c[i]...))
+			h.Merge(events(c[1-i]...))
+			if !slices.EqualFunc(h.Events(), c[2], func(e *HistoryEvent, id uint64) bool { return e.ID == id }) {
+				t.Errorf("%v and %v became %s", c[i], c[1-i], namesOf(h.Events()))
+			}
+		}
+	}
+}

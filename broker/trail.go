@@ -66,7 +66,7 @@ func (t *Trail) Shrink(oldest int64, bytesMax int) {
 // from since up to a time at which t was also receiving events. Later events are only in t and stay
 // at the end.
 func (t *Trail) Merge(others []*HistoryEvent, since int64) {
-	t.events = MergeHistories(t.events, others)
+	t.events = mergeHistories(t.events, others, false)
 	t.bytes = 0
 	for _, e := range t.events {
 		t.bytes += e.size()
