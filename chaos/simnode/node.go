@@ -38,6 +38,9 @@ type Config struct {
 	// TokenLifetimes has those of Realms that accept the results of Token, each with its jwt.lifetime.
 	TokenLifetimes map[string]time.Duration
 
+	// TopicHistories apply to templates too.
+	TopicHistories route.TopicHistories
+
 	// Rand seeds each state machine's random numbers, in the order in which they are created.
 	Rand func() uint64
 	Wall func() int64 // in milliseconds
@@ -132,7 +135,7 @@ func realms(c *Config) (*route.Realms, error) {
 	var templates []route.RealmTemplate
 	onDemand := 0
 	for _, name := range names {
-		r := route.RealmConfig{Name: name}
+		r := route.RealmConfig{Name: name, TopicHistories: c.TopicHistories}
 		if lifetime := c.TokenLifetimes[name]; lifetime > 0 {
 			if err := acceptTokens(&r, lifetime, c.Wall); err != nil {
 				return nil, err

@@ -146,6 +146,11 @@ var metrics = []metric{
 		"Retained events that this node took over from gone nodes.",
 		count(func(c *Counters) uint64 { return c.RetainedAdopted })},
 
+	{"kleeblatt_history_topics", gauge, "", "Topics whose per_topic history this node holds.",
+		number(func(c *Counters) int { return c.HistoryTopics })},
+	{"kleeblatt_history_bytes", gauge, "", "Approximate size of those histories in bytes, which limits.history_bytes bounds.",
+		number(func(c *Counters) int { return c.HistoryBytes })},
+
 	{"kleeblatt_kept_topics", gauge, "", "Subscriptions whose events this node buffers for subscribers that resume.",
 		number(func(c *Counters) int { return c.KeptTopics })},
 	{"kleeblatt_kept_bytes", gauge, "", "Approximate size of the replay buffers, including copies for other nodes, in bytes.",

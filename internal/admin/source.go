@@ -123,6 +123,8 @@ type Counters struct {
 	RetainedBytes   int    // that they take, about
 	RetainedAdopted uint64 // of nodes that are gone, which this one carries on
 
+	HistoryTopics, HistoryBytes int // of the per-topic histories
+
 	// Replay buffers, and the subscribers that have resumed on this node.
 	KeptTopics, KeptBytes   int
 	Resumed, ResumedEvents  uint64

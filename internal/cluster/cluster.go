@@ -40,6 +40,8 @@ type Config struct {
 	Retention tables.RetentionConfig
 	Traits    Traits
 
+	HistoryBytes int // the budget of the per-topic histories; 0: DefaultHistoryBytes
+
 	LocalDirectory bool          // sessions are not replicated
 	ResumeGrace    time.Duration // how long a topic is kept after its last subscriber; 0: 30 s
 	JoinTimeout    time.Duration // how long a joining node waits for unreachable members
@@ -122,7 +124,8 @@ type Cluster struct {
 	keepBytes int // of the roster, as last charged to the budget of the tables
 	sealing   sealing
 
-	revocations *replica.Replica
+	revocations    *replica.Replica
+	topicHistories topicHistories
 
 	counters                       Counters
 	unreadableLine, unretainedLine machine.OncePerMinute
@@ -153,6 +156,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.replication.init(gossip.New(config.Gossip), c.execGossip)
 	c.random = config.NewRandom()
 	c.newRoster()
+	c.newTopicHistories()
 	c.applyBudgets()
 	c.scheduleRealmSweep(c.Now())
 	c.newRevocations()
@@ -235,6 +239,7 @@ func (c *Cluster) flush(now int64) {
 	}
 	c.mesh.EnforceBudget(now)
 	c.workers.FlushForwards()
+	c.tickTopicHistories()
 	c.mesh.SetStopped(c.workers.Backlogged(c.mesh.Stopped()))
 	c.mesh.Flush(now)
 	for m := range c.Members {
@@ -252,7 +257,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.revocations.WakeAt(), c.roomsWakeAt(),
+		c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(),
 	} {
 		next = machine.Earlier(next, at)
 	}
@@ -263,7 +268,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for m := range c.Members {
 		next, again = machine.Earlier(next, m.silence.next), again || m.needsSweep()
 	}
-	again = again || c.needsCommit() || c.readiness.recheck || c.replication.pending() || c.sealing.done() ||
+	again = again || c.needsCommit() || c.readiness.recheck || c.replication.pending() || c.sealed() ||
 		c.partition.changed || c.directory.Pending() && !stopped
 	return next, again
 }

@@ -48,6 +48,8 @@ func (c *Cluster) Notify(op route.Op) {
 	switch x := &c.edits; op.Kind {
 	case route.OpKeep, route.OpUnkeep:
 		c.keepForWorker(&op, op.Kind == route.OpKeep)
+	case route.OpRecord:
+		c.recordForTopic(op.Element)
 	case route.OpLeaveRoom, route.OpLoseRoom, route.OpListRoom, route.OpUnwatchRoom:
 		x.effects = c.rooms.Notify(&op, c.Now(), x.effects)
 	case route.OpSealed:

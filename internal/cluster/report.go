@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/mesh"
 	"kleeblatt/internal/tables"
 	"kleeblatt/transport/link"
@@ -36,6 +37,7 @@ type Report struct {
 	Gossip    gossip.Stats
 	Tables    tables.Stats
 	Retention tables.RetentionStats
+	Histories pertopic.Stats
 
 	Sessions       int // in the directory
 	KeptTopics     int
@@ -76,7 +78,7 @@ func (c *Cluster) Report() Report {
 	r := Report{
 		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
-		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(),
+		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
 	}
 	for m := range c.Members {

@@ -43,7 +43,7 @@ func (c *Cluster) tickRoster(now int64) {
 	if c.readiness.serving || !c.edits.dirty {
 		c.flushRoster()
 	}
-	if c.sealing.done() || machine.Due(c.sealing.deadline, now) {
+	if c.sealed() || machine.Due(c.sealing.deadline, now) {
 		c.endSealing()
 	}
 }

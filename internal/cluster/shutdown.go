@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/tables"
 )
 
@@ -23,7 +24,10 @@ type sealing struct {
 	workers  int   // that have not reported yet
 }
 
-func (s *sealing) done() bool { return s.deadline != 0 && s.workers == 0 }
+// sealed reports whether the node waits to retire, and other nodes have its last events.
+func (c *Cluster) sealed() bool {
+	return c.sealing.deadline != 0 && c.sealing.workers == 0 && c.topicHistories.Confirmed()
+}
 
 // Leave asks the peers to take over this node's retained events, histories and copies. It calls done when they have,
 // or after the timeout.
@@ -31,7 +35,10 @@ func (c *Cluster) Leave(timeout time.Duration, done func()) {
 	c.roster.Leave(c.Now())
 	c.flushRoster()
 	reachable := func(p peer.Info) bool { return p.State == gossip.Reachable }
-	peer.Request{Kind: tables.QuestionLeaving, To: reachable, Timeout: timeout}.Gather(c, func([]byte) {}, func(bool) { done() })
+	join := machine.NewJoin(done)
+	join.Add()
+	peer.Request{Kind: tables.QuestionLeaving, To: reachable, Timeout: timeout}.Gather(c, func([]byte) {}, func(bool) { join.Done() })
+	c.topicHistories.Leave(timeout, join.Done)
 }
 
 func (c *Cluster) serveLeaving(from string, _ []byte, respond func([]byte, bool)) {

@@ -154,6 +154,9 @@ type History struct {
 	Topic  string
 	Events int
 	Bytes  int
+	// PerTopic, if not 0, gives each matching topic a history of its own with that many events. Bytes then applies to each.
+	PerTopic int           `shared:"omitzero"`
+	MaxAge   time.Duration `shared:"omitzero"` // with PerTopic; 0: none
 }
 
 // Conflict is what becomes of a registration that loses against an earlier one.
@@ -240,6 +243,7 @@ type Limits struct {
 	RetainedBytes           int // of them
 	// The node-wide budgets. Zero stands for the default, which depends on the memory limit.
 	KeptBytes                                            int // of the replay buffers
+	HistoryBytes                                         int // of the per-topic histories
 	RetainedTotalBytes, TablesTotalBytes, LinkTotalBytes int64
 	// messages per second from a session, and how many it may be ahead; 0: any
 	Rate, RateBurst int

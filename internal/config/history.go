@@ -1,9 +1,11 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"kleeblatt/internal/wamp"
 )
@@ -11,6 +13,8 @@ import (
 const (
 	historyEventsMax = 1 << 20
 	historyBytesMax  = 8 << 20 // an answer of a keeper fits a frame of the link
+	maxPerTopic      = 1000    // route.MaxTopicEvents
+	maxHistoryAge    = 365 * 24 * time.Hour
 )
 
 // parseHistory reads REALM,TOPIC and what may follow.
@@ -38,9 +42,23 @@ func parseHistory(v string) (h History, err error) {
 			if h.Bytes = int(n); bad != nil || n < 1<<10 || n > historyBytesMax {
 				return h, fmt.Errorf("bytes: %s is not a size from 1KiB to 8MiB", quote(value))
 			}
+		case "per_topic":
+			if h.PerTopic, err = strconv.Atoi(value); err != nil || h.PerTopic < 1 || h.PerTopic > maxPerTopic {
+				return h, fmt.Errorf("per_topic: %s is not a number from 1 to %d", quote(value), maxPerTopic)
+			}
+		case "max_age":
+			if h.MaxAge, err = time.ParseDuration(value); err != nil || h.MaxAge < time.Second || h.MaxAge > maxHistoryAge {
+				return h, fmt.Errorf("max_age: %s is not a time from 1s to 8760h", quote(value))
+			}
 		default:
-			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events= and bytes=", quote(p))
+			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events=, bytes=, per_topic= and max_age=", quote(p))
 		}
+	}
+	if h.PerTopic != 0 && h.Events != 0 {
+		return h, errors.New("events= limits one history for all matching topics, and per_topic= one for each: set only one of them")
+	}
+	if h.PerTopic == 0 && h.MaxAge != 0 {
+		return h, errors.New("max_age= requires per_topic=")
 	}
 	if !wamp.ValidURI([]byte(h.Topic), h.Match, false) {
 		return h, fmt.Errorf("%s is not a valid topic for match=%s", quote(h.Topic), h.Match)
@@ -50,13 +68,17 @@ func parseHistory(v string) (h History, err error) {
 
 // historyRules looks for the realms of histories.
 func (p *parser) historyRules() {
-	served := map[string]bool{}
+	template := map[string]bool{}
 	for _, r := range p.config.Realms {
-		served[r.Name] = !r.Template()
+		template[r.Name] = r.Template()
 	}
 	for i, h := range p.config.Histories {
-		if h.Topic != "" && !served[h.Realm] {
+		switch isTemplate, served := template[h.Realm]; {
+		case h.Topic == "" && h.PerTopic == 0:
+		case !served:
 			p.fail(p.where("history", i), "the history is for realm %s, which this node does not serve under that name", h.Realm)
+		case isTemplate && h.PerTopic == 0:
+			p.fail(p.where("history", i), "the history is for the realm template %s, which requires per_topic=", h.Realm)
 		}
 	}
 }

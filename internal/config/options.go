@@ -77,7 +77,9 @@ var options = []option{
 		set: setAnonymous},
 	{key: "history", arg: "REALM,TOPIC[,match=POLICY][,events=N][,bytes=BYTES]", list: true, group: groupClients, def: "none",
 		help: "subscription with an event history, which two nodes store for wamp.subscription.get_events. match is " +
-			"exact, prefix or wildcard. A history holds 1000 events and 1MiB unless you set events= or bytes=, and at most 8MiB",
+			"exact, prefix or wildcard. A history holds 1000 events and 1MiB unless you set events= or bytes=, and at most 8MiB. " +
+			"With per_topic=N in place of events=, each matching topic keeps its own last N events, for at most max_age=TIME if " +
+			"that is set, and REALM may be a template",
 		set: func(c *Config, v string) error {
 			h, err := parseHistory(v)
 			c.Histories = append(c.Histories, h)
@@ -327,6 +329,10 @@ var options = []option{
 	{key: "limits.link_total", arg: "BYTES", group: groupLimits, def: "limits.outbox_total, at most 1/4 of the memory limit",
 		help: "maximum bytes awaiting acknowledgement from other nodes. Above the limit, events are dropped for the nodes that are furthest behind",
 		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.LinkTotalBytes }, 1<<20, 1<<40)},
+	{key: "limits.history_bytes", arg: "BYTES", group: groupLimits, def: "256MiB, at most 1/16 of the memory limit",
+		help: "maximum size of the histories with per_topic on this node. Above the limit, the largest topic of the largest realm " +
+			"loses its oldest events",
+		set: bytesOption(func(c *Config) *int { return &c.Limits.HistoryBytes }, 64<<10, 1<<40)},
 	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "64MiB, at most 1/16 of the memory limit",
 		help: "maximum size of this node's replay buffers, including its copies for other nodes. One subscription uses " +
 			"at most 1MiB per worker",
@@ -369,7 +375,7 @@ var formulas = map[string]bool{
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
 	"reload_keeps_grants":   true,
-	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true,
+	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true, "limits.history_bytes": true,
 }
 
 var levels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}

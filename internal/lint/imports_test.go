@@ -36,6 +36,7 @@ var mayImport = map[string][]string{
 	"internal/reference":           nil,
 	"internal/wire":                {"broker", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/eventstore":          {"broker", "internal/machine", "internal/wire", "internal/wamp"},
+	"internal/eventstore/pertopic": {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/route", "internal/wire", "internal/wamp"},
 	"internal/eventstore/history":  {"broker", "internal/eventstore", "internal/machine", "internal/route", "internal/wire", "internal/wamp", "internal/codec"},
 	"internal/revocation":          nil,
 	"internal/revocation/replica":  {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/revocation", "internal/wire"},
@@ -59,7 +60,7 @@ var mayImport = map[string][]string{
 	"internal/cluster":             {"broker", "crdt", "gossip", "transport", "internal/eventstore", "internal/machine", "internal/mesh", "internal/revocation", "internal/route", "internal/tables", "internal/wamp", "internal/wire", "internal/worker"},
 	"internal/cluster/peer":        {"gossip", "internal/machine", "internal/route", "internal/wire"},
 	"internal/eventstore/handover": {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/tables"},
-	"internal/metaapi":             {"broker", "internal/admin", "internal/cluster/peer", "internal/codec", "internal/eventstore/history", "internal/machine", "internal/revocation", "internal/route", "internal/tables", "internal/wamp", "internal/wire", "internal/worker"},
+	"internal/metaapi":             {"broker", "internal/admin", "internal/cluster/peer", "internal/codec", "internal/eventstore/history", "internal/eventstore/pertopic", "internal/machine", "internal/revocation", "internal/route", "internal/tables", "internal/wamp", "internal/wire", "internal/worker"},
 	"internal/telemetry":           {"gossip", "transport", "internal/admin", "internal/alarm", "internal/auth", "internal/cluster", "internal/eventstore", "internal/hook", "internal/logsample", "internal/route", "internal/timeline", "internal/wamp", "internal/worker"},
 	"internal/node":                {"broker", "gossip", "transport", "internal"},
 	"chaos":                        {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
@@ -88,6 +89,7 @@ var testsMayImport = map[string][]string{
 	"internal/metaapi":             {"gossip", "internal/auth"},
 	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
 	"internal/revocation/replica":  {"internal/tables", "internal/wamp", "transport"},
+	"internal/eventstore/pertopic": {"internal/cluster", "internal/codec", "internal/config", "internal/worker", "transport"},
 	"internal/eventstore/handover": {"internal/codec", "internal/route", "internal/wamp", "internal/wire", "transport"},
 }
 
@@ -106,7 +108,7 @@ var thirdParties = map[string][]string{
 	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth"},
-	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/revocation", "internal/route", "internal/eventstore/history", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
+	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/revocation", "internal/route", "internal/eventstore/history", "internal/eventstore/pertopic", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth"},
 	"golang.org/x/net":                {"internal/admin"},

@@ -7,6 +7,7 @@ import (
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/revocation"
 	"kleeblatt/internal/revocation/replica"
 	"kleeblatt/internal/route"
@@ -26,6 +27,7 @@ type Cluster interface {
 	Propose(from uint8, op route.Op, token uint64)
 	Barrier(timeout time.Duration, done func(acked, of int))
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
+	ReadTopicHistory(realm, topic string, done func(pertopic.Result))
 	Forget(name string) bool
 	Revoke(k revocation.Key, done func(replica.Result)) error
 }
@@ -106,6 +108,8 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.subscribers(q, answer)
 	case route.QueryEvents:
 		s.events(q, answer)
+	case route.QueryLast:
+		s.topicEvents(q, answer)
 	case route.QueryRemoveCallee:
 		s.removeCallee(q, answer)
 	case route.QueryForget:

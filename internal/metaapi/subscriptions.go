@@ -92,6 +92,8 @@ func (s *Service) events(q *route.Query, answer func(route.Response)) {
 			a.Incomplete = a.Incomplete || !complete || s.anyMissing()
 			answer(a)
 		})
+	case s.hasTopicHistory(q):
+		s.topicEvents(q, answer)
 	case s.tables.Subscription(q.Realm, q.ID) == nil:
 		answer(route.Response{Err: wamp.ErrNoSuchSubscription})
 	default:

@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/eventstore"
 )
@@ -14,25 +15,26 @@ const (
 )
 
 // With a memory limit the defaults are these fractions of it. The collector lets the heap grow to twice the live data, so
-// the three that a client can fill at will add up to well under half.
+// the four that a client can fill at will add up to under half.
 const (
 	tablesShare   = 6
 	retainedShare = 8
 	keptShare     = 16
+	historyShare  = 16
 	linksShare    = 4
 )
 
 // budgets are the node-wide limits in bytes, with the defaults filled in.
-type budgets struct{ tables, retained, kept, links int64 }
+type budgets struct{ tables, retained, kept, links, history int64 }
 
 // newBudgets computes the budgets for a memory limit, which is 0 if there is none.
 func newBudgets(l *config.Limits, memory int64) budgets {
-	d := budgets{defaultTablesTotal, defaultRetainedTotal, eventstore.DefaultMaxBytes, l.OutboxTotalBytes}
+	d := budgets{defaultTablesTotal, defaultRetainedTotal, eventstore.DefaultMaxBytes, l.OutboxTotalBytes, cluster.DefaultHistoryBytes}
 	if memory > 0 {
-		d = budgets{memory / tablesShare, memory / retainedShare, min(d.kept, memory/keptShare), min(d.links, memory/linksShare)}
+		d = budgets{memory / tablesShare, memory / retainedShare, min(d.kept, memory/keptShare), min(d.links, memory/linksShare), min(d.history, memory/historyShare)}
 	}
 	return budgets{
 		cmp.Or(l.TablesTotalBytes, d.tables), cmp.Or(l.RetainedTotalBytes, d.retained),
-		cmp.Or(int64(l.KeptBytes), d.kept), cmp.Or(l.LinkTotalBytes, d.links),
+		cmp.Or(int64(l.KeptBytes), d.kept), cmp.Or(l.LinkTotalBytes, d.links), cmp.Or(int64(l.HistoryBytes), d.history),
 	}
 }

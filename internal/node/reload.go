@@ -158,6 +158,7 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 			return nil, nil, fmt.Errorf("realm %s: %w", r.Name, err)
 		}
 		realm.Histories = historiesOf(cfg, r.Name)
+		realm.TopicHistories = topicHistoriesOf(cfg, r.Name)
 		c := auth.RealmConfig{
 			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Users: users, Key: k.users,
 			Authenticators: authenticatorsOf(cfg, r.Name), Tokens: k.issuers.For(r.Name, r.Name), Roles: roleNames(cfg), RouterKey: k.router,

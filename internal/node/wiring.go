@@ -167,8 +167,17 @@ func realmConfig(r config.Realm) route.RealmConfig {
 // historiesOf are the subscriptions of a realm whose events are kept.
 func historiesOf(cfg *config.Config, realm string) (out []route.HistoryConfig) {
 	for _, h := range cfg.Histories {
-		if h.Realm == realm {
+		if h.Realm == realm && h.PerTopic == 0 {
 			out = append(out, route.HistoryConfig{Match: h.Match, Topic: h.Topic, Events: h.Events, Bytes: h.Bytes})
+		}
+	}
+	return out
+}
+
+func topicHistoriesOf(cfg *config.Config, realm string) (out route.TopicHistories) {
+	for _, h := range cfg.Histories {
+		if h.Realm == realm && h.PerTopic != 0 {
+			out = append(out, route.TopicHistory{Match: h.Match, Pattern: h.Topic, TopicLimits: route.TopicLimits{Events: h.PerTopic, Bytes: h.Bytes, MaxAge: h.MaxAge}})
 		}
 	}
 	return out
@@ -185,7 +194,7 @@ func (n *Node) clusterConfig() cluster.Config {
 		Gossip:    gossip.Config{Name: n.name, Life: *n.life.Load(), LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true},
 		Tables:    tables.Config{NodeName: n.name, Key: n.secret("ids"), Realms: n.realms, Decided: n.hooks.replicator != nil},
 		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes},
-		Traits:    n.traits(),
+		Traits:    n.traits(), HistoryBytes: int(n.budgets.history),
 
 		LocalDirectory: n.cfg.Directory == config.Query, ResumeGrace: n.cfg.ResumeGrace,
 		JoinTimeout: n.joinTimeout(), EvictAfter: max(k.Retain, k.LeaveGrace),

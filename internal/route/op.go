@@ -28,6 +28,7 @@ const (
 	OpUnkeep        // the worker has lost its last one
 	OpKeepsApplied  // returns when every earlier OpKeep is in effect
 	OpSealed        // the worker's event store is sealed, and its replicas are complete
+	OpRecord        // Element: the frame of a publication, for the history of its topic
 
 	OpJoinRoom    // adds the wire.Member in Element, and requests the list of members; returns an error or nothing
 	OpSetState    // changes the state of the wire.Member in Element; returns an error or nothing

@@ -70,6 +70,8 @@ type Principals struct {
 
 // Policy is the reloadable configuration of all realms. It is immutable.
 type Policy struct {
+	topicHistories bool // some realm or template has any
+
 	principals *Principals           // nil: every session may stay
 	users      map[string]*auth.User // by authid
 	configs    map[string]*RealmConfig
@@ -83,6 +85,7 @@ type guarded struct{ realm, procedure string }
 
 func newPolicy(configs []RealmConfig, templates []RealmTemplate) *Policy {
 	p := &Policy{configs: map[string]*RealmConfig{}, templates: templates, guarded: map[guarded]bool{}}
+	p.topicHistories = anyTopicHistories(configs, templates)
 	for i := range configs {
 		p.configs[configs[i].Name] = &configs[i]
 		p.guard(&configs[i])

@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 )
 
 // QueryKind identifies a meta procedure. The comments list the fields of Query that each kind uses. The values are sent
@@ -48,6 +49,7 @@ const (
 
 	QueryRevokeUser  // Name: an authid
 	QueryRevokeToken // Name: a jti
+	QueryLast        // ID, URI, History; never sent between nodes
 
 	QueryMembers // URI: the members of a topic
 )
@@ -80,6 +82,7 @@ type Response struct {
 	Err     string // the error URI, "" on success
 	Text    string // the human-readable text for Err
 	Payload codec.Payload
+	Records []wire.Record // QueryLast: the history, from which the worker makes the payload
 
 	Incomplete     bool // some nodes could not be queried
 	ReportComplete bool // send details.complete even if it is true, which older nodes do not

@@ -46,6 +46,9 @@ type RealmConfig struct {
 	Auth         *auth.Realm            // nil allows anonymous clients
 	Roles        map[string]*RoleConfig // roles that are not listed are unrestricted
 	Limits       SessionLimits          // defaults for roles that set none
+
+	// TopicHistories can change on reload, so read them with Policy.TopicHistories.
+	TopicHistories TopicHistories
 }
 
 // HistoryConfig names a subscription whose events are stored. A zero limit selects the default.
@@ -59,7 +62,7 @@ type HistoryConfig struct {
 const (
 	defaultHistoryEvents = 1000
 	defaultHistoryBytes  = 1 << 20
-	maxHistoryBytes      = 8 << 20 // a whole history must fit in one link frame
+	MaxHistoryBytes      = 8 << 20 // a whole history must fit in one link frame
 )
 
 // WithDefaults returns h with its effective limits.
@@ -70,7 +73,7 @@ func (h HistoryConfig) WithDefaults() HistoryConfig {
 	if h.Bytes == 0 {
 		h.Bytes = defaultHistoryBytes
 	}
-	h.Bytes = min(h.Bytes, maxHistoryBytes)
+	h.Bytes = min(h.Bytes, MaxHistoryBytes)
 	return h
 }
 

@@ -61,6 +61,8 @@ func (s *Sample) countWorkers(c *admin.Counters) {
 	}
 	add(&c.Dropped, "frame_unreadable", s.Cluster.Mesh.Unreadable)
 	add(&c.Dropped, "node_too_old", s.Cluster.Mesh.Withheld)
+	add(&c.Dropped, "history_too_large", s.Cluster.Histories.TooLarge)
+	c.HistoryTopics, c.HistoryBytes = s.Cluster.Histories.Topics, s.Cluster.Histories.Bytes
 	for t, n := range received {
 		if n > 0 {
 			add(&c.MessagesIn, strings.ToLower(wamp.MessageType(t).String()), n)

@@ -108,6 +108,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.message", Value: message + s.OversizedMessages},
 		alarm.Count{Label: "limits.body", Value: s.OversizedBodies},
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
+		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
 		alarm.Count{Label: "limits.link_total", Value: s.Cluster.OverBudget + s.Cluster.Mesh.WindowsShed},
 	), counts[route.LimitRealms]
 }

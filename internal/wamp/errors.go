@@ -158,6 +158,11 @@ const (
 	// Remedy: Retry with backoff. If the error persists, raise the limit that the message names or add callees.
 	ErrUnavailable = "wamp.error.unavailable"
 
+	// ErrNoHistory means that a subscriber requested the last events of a topic that has no history of its own.
+	//
+	// Remedy: Add an entry with `per_topic` that matches the realm and the topic to the setting `history`.
+	ErrNoHistory = "kleeblatt.error.no_history"
+
 	// ErrUnregistered means that another session took over the registration with `x_owner` or `force_reregister`. It
 	// appears as the reason in UNREGISTERED, as it does in Crossbar.
 	//

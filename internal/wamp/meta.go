@@ -234,7 +234,8 @@ const (
 	ProcedureRemoveSubscriber = "wamp.subscription.remove_subscriber"
 
 	// ProcedureGetEvents returns events from the history of a subscription, oldest first. It needs no rule, but the
-	// role must be allowed to subscribe to the topic. The result is empty if no `history` is configured.
+	// role must be allowed to subscribe to the topic. With `per_topic`, the session must hold the subscription. The result
+	// is empty if no `history` is configured.
 	//
 	// Arguments: `subscription`, a subscription id.
 	//
@@ -379,6 +380,18 @@ const (
 	// Errors: `wamp.error.invalid_argument` for a wrong call or a rejected position, and `wamp.error.unavailable` at
 	// `limits.tables_total`.
 	ProcedureResume = "kleeblatt.session.resume"
+
+	// ProcedureLast returns the latest events of a topic that has a `history` with `per_topic`, oldest first. The result
+	// ends exactly where the subscription's next event begins, so discard the events that arrive before it. It needs no
+	// rule, but the session must hold the subscription.
+	//
+	// Arguments: `subscription`, the id of an exact subscription, and `count`, the maximum number of events.
+	//
+	// Result: One positional argument per event, as for `wamp.subscription.get_events`.
+	//
+	// Errors: `wamp.error.no_such_subscription`, `kleeblatt.error.no_history`, and `wamp.error.unavailable` if the nodes that
+	// keep the history are unreachable or the session has not resumed yet.
+	ProcedureLast = "kleeblatt.session.last"
 
 	// ProcedureFlush waits until the session's earlier publications have reached every reachable node, or until the
 	// flush timeout. It needs no rule.

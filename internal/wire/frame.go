@@ -57,6 +57,7 @@ const (
 	FlagVoid
 	FlagNumbered // publish: its source has it in a replay buffer; Node, Worker and Number follow
 	FlagOnce     // publish: it belongs to an x_once stream; Once follows
+	FlagRecorded // publish: the history of its topic records it; Node, Worker and Number follow
 )
 
 // Why a callee's worker refused an invocation that it provably did not start.
@@ -91,7 +92,7 @@ type Frame struct {
 	Filter  broker.Filter
 	Tried   []uint64
 
-	Node, Number uint64 // with FlagNumbered: the source's incarnation, and its number for the publication
+	Node, Number uint64 // with FlagNumbered or FlagRecorded: the source's incarnation, and its number for the publication
 	Once         Once   // with FlagOnce
 
 	Serializer wamp.Serializer // of pass and payload

@@ -3,7 +3,7 @@ package wire
 import "kleeblatt/broker"
 
 // flagsOfSequence are the flags whose fields order a publication among others.
-const flagsOfSequence = FlagNumbered | FlagOnce
+const flagsOfSequence = FlagNumbered | FlagOnce | FlagRecorded
 
 // MaxDependencies is how many earlier sources of its stream a publication names.
 const MaxDependencies = 3
@@ -28,6 +28,14 @@ type Once struct {
 	Older  uint64       // the highest N at sources that After does not name
 }
 
+// Record is a publication in the history of its topic.
+type Record struct {
+	Stamp int64 // orders the topic's events; see package pertopic
+	At    int64 // the wall clock of the publisher's node, in Unix milliseconds
+	ID    uint64
+	Frame string // with FlagRecorded
+}
+
 // Source returns the source of a numbered frame.
 func (f *Frame) Source() Source { return Source{f.Node, f.Worker} }
 
@@ -42,7 +50,7 @@ func AppendUnnumbered(dst []byte, f *Frame) []byte {
 }
 
 func appendSequence(dst []byte, f *Frame) []byte {
-	if f.Flags&FlagNumbered != 0 {
+	if f.Flags&(FlagNumbered|FlagRecorded) != 0 {
 		dst = appendNum(append(appendNum(dst, f.Node), f.Worker), f.Number)
 	}
 	if o := &f.Once; f.Flags&FlagOnce != 0 {
@@ -56,7 +64,7 @@ func appendSequence(dst []byte, f *Frame) []byte {
 
 func (r *Reader) sequence(f *Frame) {
 	const any = 1<<64 - 1
-	if f.Flags&FlagNumbered != 0 {
+	if f.Flags&(FlagNumbered|FlagRecorded) != 0 {
 		f.Node, f.Worker, f.Number = r.Num(any), uint8(r.Num(broker.MaxWorkers-1)), r.Num(any)
 	}
 	if o := &f.Once; f.Flags&FlagOnce != 0 {

@@ -92,6 +92,7 @@ func init() {
 		{uri: wamp.ProcedureForget, kind: route.QueryForget, read: readNode, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, read: readWait},
 		{uri: wamp.ProcedureResume, answer: (*Worker).onResume, maxBytes: maxResumeBytes},
+		{uri: wamp.ProcedureLast, long: true, kind: route.QueryLast, read: readLast},
 		{uri: wamp.ProcedureFlush, answer: (*Worker).onFlush},
 		{uri: wamp.ProcedureRenew, answer: (*Worker).onRenew},
 		{uri: wamp.ProcedureAddTestament, answer: (*Worker).addTestament, may: (*Worker).mayAdd},
@@ -307,17 +308,27 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 		w.queryByAge(c, q)
 		return
 	}
+	if q.Kind == route.QueryEvents || q.Kind == route.QueryLast {
+		q.URI = w.heldTopic(slot, q.ID)
+	}
+	if q.Kind == route.QueryLast {
+		w.beginLast(c, q)
+		return
+	}
 	w.emit(Effect{Kind: FxQuery, Query: q, Token: c.ID})
 }
 
 // onAnswer gives the caller what was asked for, if the call is not over.
 func (w *Worker) onAnswer(in *Input) {
-	c := w.caller.FindByID(in.Token)
+	c, response := w.caller.FindByID(in.Token), in.Response
+	if call := w.recovery.lasts.calls[in.Token]; call != nil {
+		response = w.finishLast(call, c, response)
+	}
 	if c == nil || c.Callee != 0 || c.Tries == 0 {
 		w.stats.RepliesLate++
 		return
 	}
-	a := in.Response.Made()
+	a := response.Made()
 	if a.Err != "" {
 		w.endCall(c, a.Err, a.Text)
 		return

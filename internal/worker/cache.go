@@ -9,11 +9,12 @@ import (
 
 // matches is who gets the events of a topic, as far as the tables say.
 type matches struct {
-	entries []*broker.Entry
-	workers broker.WorkerSet // all workers of this node with receivers
-	nodes   broker.NodeSet   // all other nodes with receivers
-	kept    []uint64         // the keys of the kept subscriptions, with or without subscribers
-	version uint64           // of the realm's snapshot
+	entries  []*broker.Entry
+	workers  broker.WorkerSet // all workers of this node with receivers
+	nodes    broker.NodeSet   // all other nodes with receivers
+	kept     []uint64         // the keys of the kept subscriptions, with or without subscribers
+	version  uint64           // of the realm's snapshot
+	recorded bool             // the topic has a history of its own
 }
 
 func (m *matches) fill(x *realmCache, topic []byte) {
@@ -26,6 +27,9 @@ func (m *matches) fill(x *realmCache, topic []byte) {
 		m.workers |= e.Workers
 		m.nodes.Or(e.Nodes)
 	}
+	if m.recorded = false; x.histories != nil {
+		_, m.recorded = x.histories.Limits(wamp.Text(topic))
+	}
 }
 
 // doorSize is how many topics are remembered as seen once. A topic is cached when it is seen again soon, so
@@ -37,6 +41,7 @@ const doorSize = 1024
 // client publish. The node's own events have none here.
 type matchCache struct {
 	realms []realmCache
+	policy *route.Policy      // as of the last reload
 	kept   *eventstore.Topics // as in the last view
 	size   int                // topics in all realms
 	door   [doorSize]uint32
@@ -49,6 +54,16 @@ type realmCache struct {
 	kept     *eventstore.Topics
 	version  uint64
 	topics   map[string]*matches
+
+	histories route.TopicHistories
+}
+
+// setPolicy forgets the matches if a reload may have changed which topics have a history.
+func (c *matchCache) setPolicy(p *route.Policy) {
+	if c.policy != nil && (c.policy.HasTopicHistories() || p.HasTopicHistories()) {
+		c.realms, c.size = nil, 0
+	}
+	c.policy = p
 }
 
 // current notes the realm's snapshot and returns the realm's part of the cache.
@@ -59,7 +74,7 @@ func (c *matchCache) current(r *route.Realm) *realmCache {
 	x := &c.realms[r.Index]
 	if s := r.Cell.Load(); s != x.snapshot || c.kept != x.kept {
 		if x.realm != r.Name { // the index was reused, and other URIs may be valid in this realm
-			x.topics = nil
+			x.topics, x.histories = nil, c.policy.TopicHistories(r.Name)
 		}
 		x.realm, x.snapshot, x.kept = r.Name, s, c.kept
 		x.version++

@@ -36,11 +36,17 @@ func (f *fanout) reset() { f.conns, f.able = f.conns[:0], f.able[:0] }
 // alike says that the next publication would have the same audiences.
 func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot uint32, node route.NodeSlot) (alike bool) {
 	w.fanout.audiences, alike = w.fanout.audiences[:0], true
-	w.fanout.duplicate = f.Flags&wire.FlagOnce != 0 && w.recovery.store.Repeated(&f.Once)
+	if w.fanout.duplicate = false; f.Flags&(wire.FlagOnce|wire.FlagRecorded) != 0 {
+		w.fanout.duplicate = f.Flags&wire.FlagOnce != 0 && w.recovery.store.Repeated(&f.Once)
+		if f.Flags&wire.FlagRecorded != 0 {
+			alike = false
+			w.noteRecorded(f, to)
+		}
+	}
 	readers := w.recovery.store.HasReaders()
 	if readers {
 		w.recovery.store.Arrived(w.now, uint8(node), f)
-		alike = f.Flags&wire.FlagNumbered == 0 // the store has to see every number, because new subscriptions start there
+		alike = alike && f.Flags&wire.FlagNumbered == 0 // the store has to see every number, because new subscriptions start there
 	}
 	for _, e := range to.entries {
 		if e.Workers&w.me == 0 {
@@ -123,7 +129,7 @@ func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, n
 	switch {
 	case w.fanout.duplicate:
 	case f.Filter.Has != 0 && !w.admits(f, at):
-	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(at, e.ID, f.ID):
+	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(at, e.ID, f):
 	case flags&resumes != 0 && w.holdsBack(at, f, e.ID):
 	case flags&choosy != 0 && w.putsOff(at, e, f):
 	default:

@@ -42,7 +42,8 @@
 //
 // Testaments (testament.go) are kept by the session's worker and published in its lane when it ends. New
 // subscribers get retained events behind SUBSCRIBED (replay.go). The worker stores no events itself: worker 0
-// subscribes for the configured histories and passes their events to a history.Store (history.go).
+// subscribes for the configured histories and passes their events to a history.Store (history.go). Publications to
+// a topic with a history of its own go to the cluster loop, and last.go joins that history to a subscriber's live events.
 //
 // # Presence
 //

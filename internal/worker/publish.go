@@ -5,6 +5,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/history"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -87,11 +88,22 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	}
 }
 
-// number gives a publication of this worker the next number. The frame carries it only if the topic is kept.
+// number gives a publication of this worker the next number. The frame carries it only if the topic is kept or has a
+// history of its own, to which it is then added.
 func (w *Worker) number(f *wire.Frame, to *matches) {
-	if f.Number = w.recovery.store.Next(); len(to.kept) > 0 {
-		source := w.recovery.store.Source()
-		f.Flags, f.Node, f.Worker = f.Flags|wire.FlagNumbered, source.Node, source.Worker
+	if f.Number = w.recovery.store.Next(); len(to.kept) > 0 || to.recorded {
+		w.sequence(f, to)
+	}
+}
+
+func (w *Worker) sequence(f *wire.Frame, to *matches) {
+	source := w.recovery.store.Source()
+	if f.Node, f.Worker = source.Node, source.Worker; len(to.kept) > 0 {
+		f.Flags |= wire.FlagNumbered
+	}
+	if to.recorded && !history.NamesSessions(&f.Filter) {
+		f.Flags |= wire.FlagRecorded
+		w.proposeSession(route.Op{Kind: route.OpRecord, Element: string(w.encode(f))})
 	}
 }
 

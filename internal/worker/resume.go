@@ -119,7 +119,7 @@ func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) boo
 	case f.Flags&wire.FlagExcludeMe != 0 && r.Published(f.From.Session):
 	case f.Filter.Has != 0 && !w.admitsClient(&f.Filter, r):
 	case !r.Admit(f, id):
-	case f.Flags&wire.FlagRetain != 0 && w.wasReplayed(r.Slot, id, f.ID):
+	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(r.Slot, id, f):
 		r.Skipped()
 	default:
 		w.recovery.resumables[r.Slot].sentAt = w.now

@@ -24,7 +24,7 @@ func (w *Worker) everySessionMay(a auth.Action, match wamp.Match, uri []byte) bo
 	switch string(uri) {
 	case wamp.TopicPosition, wamp.TopicLarge, wamp.TopicDrain:
 		return a == auth.Subscribe && match == wamp.Exact
-	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureRenew, wamp.ProcedureGetEvents:
+	case wamp.ProcedureResume, wamp.ProcedureFlush, wamp.ProcedureLast, wamp.ProcedureRenew, wamp.ProcedureGetEvents:
 		return a == auth.Call
 	case wamp.ProcedurePresenceList, wamp.ProcedurePresenceUpdate: // the right to subscribe to the topic is checked instead
 		return a == auth.Call

@@ -21,6 +21,7 @@ type recovery struct {
 	queries    map[*eventstore.Reader]query
 	acks       acks
 	keeping    keeping
+	lasts      lasts
 }
 
 // storeHost is the worker as its event store sees it.
@@ -90,6 +91,7 @@ func (w *Worker) afterStore() {
 	}
 	h.progress = false
 	w.finishStarts()
+	w.advanceLasts()
 	w.releaseAcks()
 	if !h.sealed && w.recovery.store.Sealed() {
 		h.sealed = true

@@ -44,7 +44,7 @@ func plainMessage(m *codec.Message) bool { return m.Options.Has == 0 && m.Pass.N
 
 // plainFrame says that all subscribers get a publication.
 func plainFrame(f *wire.Frame) bool {
-	return f.Filter.Has == 0 && f.Flags&(wire.FlagRetain|wire.FlagOnce) == 0
+	return f.Filter.Has == 0 && f.Flags&(wire.FlagRetain|wire.FlagOnce|wire.FlagRecorded) == 0
 }
 
 // publishAgain routes a further publication of the streak, which differs in id, number and payload alone.

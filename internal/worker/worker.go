@@ -229,6 +229,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.peers.init()
 	w.proposals.init()
 	w.newStore()
+	w.cache.setPolicy(c.Realms.Policy())
 	w.inquiries.init()
 	w.pauses.init()
 	w.SetJudges(c.Judges)
@@ -335,6 +336,7 @@ func (w *Worker) onOther(in *Input) {
 	case InUnsubscribe:
 		w.onUnsubscribed(in)
 	case InReloaded:
+		w.cache.setPolicy(w.config.Realms.Policy())
 		w.onReloaded()
 	}
 }

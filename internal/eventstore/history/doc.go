@@ -5,6 +5,9 @@
 // and passes every matching publication to Store.Record. A node that receives a query fetches the events from those nodes
 // (encoding.go), merges them, and selects and encodes the result (query.go).
 //
+// Histories with per_topic are stored by package pertopic. This package encodes their events too, and joins them to a
+// subscriber's live events (last.go).
+//
 // # Adding a storage backend
 //
 // Store (store.go) owns the events, currently in memory, in one broker.History for each history. They enter through Record and

@@ -77,7 +77,7 @@ func RespondFromReplay(q *route.Query, match wamp.Match, epoch int64, result eve
 		var events []*broker.HistoryEvent
 		for _, e := range result.Events {
 			// q.Was is not authenticated, so it does not give access to events for those sessions.
-			if h := parseEvent(epoch+e.At/1e6, e.Frame); h != nil && !namesSessions(&h.Filter) && !skips(q, h) {
+			if h := parseEvent(epoch+e.At/1e6, e.Frame); h != nil && !NamesSessions(&h.Filter) && !skips(q, h) {
 				events = append(events, h)
 			}
 		}
@@ -128,13 +128,9 @@ func eventDict(q *route.Query, match wamp.Match, e *broker.HistoryEvent, t *code
 		}
 		p = codec.Payload{N: p.N, Raw: b}
 	}
-	details := codec.Dict{}
-	if match != wamp.Exact {
-		details = append(details, codec.Pair{Key: "topic", Value: e.Topic})
-	}
-	if f.Flags&wire.FlagDisclose != 0 {
-		details = append(details, codec.Pair{Key: "publisher", Value: f.From.Session},
-			codec.Pair{Key: "publisher_authid", Value: string(f.From.AuthID)}, codec.Pair{Key: "publisher_authrole", Value: string(f.From.AuthRole)})
+	details := detailsOf(&f, q.Serializer, match, t)
+	if details == nil {
+		return nil
 	}
 	d := codec.Dict{
 		{Key: "timestamp", Value: codec.TimeText(e.At)}, {Key: "subscription", Value: q.ID}, {Key: "publication", Value: e.ID}, {Key: "details", Value: details},
@@ -147,4 +143,26 @@ func eventDict(q *route.Query, match wamp.Match, e *broker.HistoryEvent, t *code
 		d = append(d, codec.Pair{Key: "kwargs", Value: kwargs})
 	}
 	return d
+}
+
+// detailsOf returns the details that the live EVENT has, or nil if the serializer cannot represent them.
+func detailsOf(f *wire.Frame, s wamp.Serializer, match wamp.Match, t *codec.Transcoder) codec.Encoded {
+	d := codec.EventDetails{Trust: uint64(f.From.Trust), Pass: f.Pass}
+	if f.Pass.N > 0 && f.Serializer != s {
+		var err error
+		if d.Pass.Raw, err = t.Pass(nil, f.Serializer, s, f.Pass); err != nil {
+			return nil
+		}
+	}
+	if match != wamp.Exact {
+		d.Topic = f.URI
+	}
+	if f.Flags&wire.FlagDisclose != 0 {
+		d.Publisher, d.PublisherAuthID, d.PublisherAuthRole = f.From.Session, wamp.Text(f.From.AuthID), wamp.Text(f.From.AuthRole)
+	}
+	event := codec.Arguments(s, codec.Payload{N: 1, Raw: codec.AppendEvent(nil, s, 1, 1, &d, codec.Payload{})})
+	if len(event) < 4 {
+		return nil
+	}
+	return event[3]
 }

@@ -7,9 +7,6 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-// maxEventBytes limits one encoded event. A larger event is delivered but not stored.
-const maxEventBytes = 256 << 10
-
 // Store holds the histories that one node keeps, in memory. The zero Store is empty and ready to use.
 type Store struct {
 	logs      map[key]*Log
@@ -80,7 +77,7 @@ func (s *Store) Records(subscription uint64) bool { return s.recording[subscript
 // Record adds a publication to the histories of the subscriptions that it matches. at is in Unix milliseconds. Record
 // returns false if a history needed the publication but it is too large.
 func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
-	if namesSessions(&f.Filter) {
+	if NamesSessions(&f.Filter) {
 		return true
 	}
 	var e *broker.HistoryEvent
@@ -91,7 +88,7 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 		}
 		if e == nil {
 			body := wire.AppendUnnumbered(nil, f)
-			if len(body) > maxEventBytes {
+			if len(body) > route.MaxHistoryEventBytes {
 				return false
 			}
 			e = parseEvent(at, string(body))
@@ -101,9 +98,9 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 	return true
 }
 
-// namesSessions reports whether a publication includes or excludes sessions by id. Such events are never returned
+// NamesSessions reports whether a publication includes or excludes sessions by id. Such events are never returned
 // (EVH-10), because the sessions may be gone by then.
-func namesSessions(f *broker.Filter) bool { return f.Has&(broker.HasExclude|broker.HasEligible) != 0 }
+func NamesSessions(f *broker.Filter) bool { return f.Has&(broker.HasExclude|broker.HasEligible) != 0 }
 
 // Events returns a history's events, oldest first. The slice is valid until the store changes.
 func (s *Store) Events(realm *route.Realm, c *route.HistoryConfig) []*broker.HistoryEvent {

@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"cmp"
+
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/pertopic"
+)
+
+// DefaultHistoryBytes is the budget of the per-topic histories without a memory limit.
+const DefaultHistoryBytes = 256 << 20
+
+// topicHistories connects the per-topic histories with the peers.
+type topicHistories struct {
+	*pertopic.Histories
+	peers []pertopic.Peer // scratch space
+}
+
+// topicHistoriesHost is a Cluster as its pertopic.Host.
+type topicHistoriesHost struct{ *Cluster }
+
+func (h topicHistoriesHost) Wall() int64 { return h.config.Wall() }
+
+func (c *Cluster) newTopicHistories() {
+	h := pertopic.New(c.config.Name, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
+	c.topicHistories.Histories = h
+	c.mesh.Handle(pertopic.QuestionPush, func(_ string, body []byte, respond func([]byte, bool)) {
+		c.updateTopicKeepers()
+		respond(h.ServePush(body))
+	})
+	c.mesh.Handle(pertopic.QuestionRead, func(_ string, body []byte, respond func([]byte, bool)) { respond(h.ServeRead(body)) })
+}
+
+// updateTopicKeepers reports the peers that can keep topics, which excludes nodes of release 0.2.
+func (c *Cluster) updateTopicKeepers() {
+	x := &c.topicHistories
+	x.peers = x.peers[:0]
+	for m := range c.Members {
+		if m.canStore() && eventstore.Supports(m.link.Protocol()) {
+			x.peers = append(x.peers, pertopic.Peer{Name: m.name, Life: m.life()})
+		}
+	}
+	x.SetPeers(x.peers)
+}
+
+// recordForTopic takes a worker's publication to a topic that has a history.
+func (c *Cluster) recordForTopic(frame string) {
+	c.topicHistories.SetPolicy(c.realms.Policy())
+	c.topicHistories.Record(frame)
+}
+
+func (c *Cluster) tickTopicHistories() {
+	if c.topicHistories.SetPolicy(c.realms.Policy()); c.topicHistories.InUse() {
+		c.updateTopicKeepers()
+		c.topicHistories.Tick()
+	}
+}
+
+// ReadTopicHistory collects the history of one topic.
+func (c *Cluster) ReadTopicHistory(realm, topic string, done func(pertopic.Result)) {
+	c.topicHistories.Read(pertopic.Key{Realm: realm, Topic: topic}, done)
+}

@@ -1,0 +1,20 @@
+package pertopic
+
+// clock orders the events of all nodes. It runs at the rate of the local monotonic clock, and is never behind the local wall
+// clock or a peer's clock as last observed. Its unit is the microsecond.
+type clock struct {
+	offset int64
+	last   int64 // the latest stamp
+}
+
+// at returns the time for a reading of the monotonic clock in nanoseconds.
+func (c *clock) at(now int64) int64 { return max(now/1e3+c.offset, c.last) }
+
+// observe advances the clock to a time of another one.
+func (c *clock) observe(now, other int64) { c.offset = max(c.offset, other-now/1e3) }
+
+// stamp returns a time that is later than every earlier stamp.
+func (c *clock) stamp(now int64) int64 {
+	c.last = max(c.at(now), c.last+1)
+	return c.last
+}

@@ -1,0 +1,27 @@
+// Package pertopic keeps the latest events of each topic that a history with per_topic matches, on two nodes per topic.
+//
+// # Model
+//
+// The publisher's node records: its worker marks the frame with wire.FlagRecorded and passes it to the cluster loop. No
+// subscription is involved, so a history needs neither sessions nor an open realm on the nodes that keep it.
+//
+// Rendezvous hashing of realm and topic selects two keepers. One rule covers publishing, failures, joins and shutdowns
+// (replicate.go): a node holds a topic until the keepers have confirmed it, and drops it then unless it is one of them.
+//
+//	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each keeper
+//
+// A read (read.go) therefore asks the other nodes first and the keepers afterwards. An event that the first round does not
+// return was confirmed before the second round began.
+//
+// Events are ordered by a stamp from the publisher's node. Each message between nodes advances the receiver's clock to the
+// sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted union that
+// keeps the newest events, and gives the same result in any order.
+//
+// # Adding a storage backend
+//
+// Store (store.go) owns the events and the memory budget. They enter through Add, and leave through Read, Trim and Remove.
+// This package is deterministic and does no I/O, so declare an interface for the backend here and let package node
+// connect it.
+//
+// Owner: the cluster loop.
+package pertopic

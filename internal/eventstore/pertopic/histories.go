@@ -1,0 +1,164 @@
+package pertopic
+
+import (
+	"time"
+
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+const (
+	// scanInterval is how often all topics are checked for expired events. Reads never return those.
+	scanInterval = int64(time.Minute)
+	// maxScan bounds the topics that one loop iteration checks.
+	maxScan = 1024
+	// unconfiguredAge is how long a node keeps an idle topic that only its peers have a history for. That lets the nodes
+	// reload a new history one after the other.
+	unconfiguredAge = 10 * time.Minute
+)
+
+// Host is the cluster loop.
+type Host interface {
+	peer.Set
+	Now() int64  // monotonic, in nanoseconds
+	Wall() int64 // in Unix milliseconds
+}
+
+// Stats describe the per-topic histories of one node.
+type Stats struct {
+	Topics, Bytes int
+	Evicted       uint64 // events, because of the budget
+	TooLarge      uint64 // events that were not recorded
+}
+
+// Histories is one node's part of the per-topic histories.
+type Histories struct {
+	host     Host
+	policy   *route.Policy
+	store    Store
+	clock    clock
+	tooLarge uint64
+	frame    wire.Frame
+
+	replication
+	reads reads
+
+	unscanned int   // the topics below this index have yet to be checked
+	scanAt    int64 // of the next periodic scan; 0: none is scheduled
+}
+
+// New returns the histories of a node without peers. budget is in bytes.
+func New(name string, budget int, policy *route.Policy, host Host) *Histories {
+	h := &Histories{host: host, policy: policy, store: Store{Budget: budget}}
+	h.self, h.epoch = newKeeper(Peer{Name: name}), 1
+	return h
+}
+
+// Stats returns the counters.
+func (h *Histories) Stats() Stats {
+	return Stats{h.store.Len(), h.store.Bytes(), h.store.Evicted(), h.tooLarge}
+}
+
+// InUse reports whether the node has any history, or events of one. If not, Tick has no work.
+func (h *Histories) InUse() bool {
+	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queue) > 0 || len(h.waiters) > 0
+}
+
+// SetPolicy applies the current configuration. The events of histories that it has removed are dropped.
+func (h *Histories) SetPolicy(p *route.Policy) {
+	if p != h.policy {
+		h.policy, h.unscanned = p, h.store.Len()
+	}
+}
+
+// now returns the time of the clock that orders events.
+func (h *Histories) now() int64 {
+	h.clock.observe(h.host.Now(), h.host.Wall()*1e3)
+	return h.clock.at(h.host.Now())
+}
+
+// Record adds a publication of one of this node's workers to the history of its topic.
+func (h *Histories) Record(frame string) {
+	f := &h.frame
+	if f.Parse(wamp.Octets(frame)) != nil {
+		return
+	}
+	k := Key{wamp.Text(f.Realm), wamp.Text(f.URI)}
+	limits, ok := h.policy.TopicHistories(k.Realm).Limits(k.Topic)
+	if !ok {
+		return // a reload has just removed it
+	}
+	if !limits.Fits(len(frame)) {
+		h.tooLarge++
+		return
+	}
+	now, known := h.now(), h.store.Get(k) != nil
+	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Frame: frame}
+	t := h.store.Add(now, k, limits, r)
+	if t.configured = true; !t.Removed() {
+		h.place(t, known)
+		h.push(t, r.Stamp)
+	}
+}
+
+// Tick does a bounded amount of the pending work. The host calls it at the end of each loop iteration.
+func (h *Histories) Tick() {
+	now := h.host.Now()
+	if machine.Due(h.scanAt, now) {
+		h.scanAt, h.unscanned = 0, h.store.Len()
+	}
+	for n := 0; n < maxScan; n++ {
+		if h.unscanned = min(h.unscanned, h.store.Len()); h.unscanned == 0 {
+			break
+		}
+		h.unscanned--
+		h.check(h.store.At(h.unscanned))
+	}
+	if h.scanAt == 0 && h.store.Len() > 0 {
+		h.scanAt = now + scanInterval
+	}
+	for _, k := range h.peers {
+		h.send(k)
+	}
+	h.startReads()
+	h.wakeWaiters()
+}
+
+// check applies the configuration, the maximum age and the current keepers to a topic.
+func (h *Histories) check(t *Topic) {
+	now := h.now()
+	limits, ok := h.policy.TopicHistories(t.realm.name).Limits(t.name)
+	switch {
+	case ok:
+		t.configured = true
+		h.store.Trim(now, t, limits)
+	case t.configured || now-t.newest > unconfiguredAge.Microseconds():
+		h.store.Remove(t)
+	default:
+		h.store.Trim(now, t, t.limits)
+	}
+	h.settle(t)
+}
+
+// WakeAt returns when Tick is due, or 0.
+func (h *Histories) WakeAt() int64 {
+	if !h.InUse() {
+		return 0
+	}
+	now, at := max(h.host.Now(), 1), h.scanAt
+	if h.unscanned > 0 || h.reads.canStart() || len(h.waiters) > 0 && h.Confirmed() {
+		return now
+	}
+	for _, k := range h.peers {
+		if k.canSend() {
+			at = machine.Earlier(at, max(k.retryAt, now))
+		}
+	}
+	for _, w := range h.waiters {
+		at = machine.Earlier(at, w.deadline)
+	}
+	return at
+}

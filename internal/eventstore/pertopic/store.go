@@ -1,0 +1,258 @@
+package pertopic
+
+import (
+	"cmp"
+	"container/heap"
+	"slices"
+	"strings"
+
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+const (
+	// These approximate the memory of the structs and their entries in maps and lists.
+	realmOverhead = 512
+	topicOverhead = 256
+	recordBytes   = 40
+	// smallTopicBytes is the size up to which topics count as equal in eviction. Otherwise abandoned topics would displace
+	// every new one whose first event is slightly larger.
+	smallTopicBytes = 2 << 10
+)
+
+// Key names a topic.
+type Key struct{ Realm, Topic string }
+
+// Store holds events in memory, within a budget. Past the budget it evicts the oldest event of the largest topic in the
+// largest realm. The zero Store is empty and has no budget to spend.
+type Store struct {
+	Budget int // in bytes
+
+	bytes   int
+	evicted uint64
+	realms  map[string]*realm
+	largest ranking[*realm]
+	all     []*Topic
+}
+
+type realm struct {
+	rank
+	name    string
+	topics  map[string]*Topic
+	largest ranking[*Topic]
+}
+
+// Topic is the history of one topic. It has at least one event until it is removed.
+type Topic struct {
+	rank
+	realm   *realm
+	name    string
+	limits  route.TopicLimits
+	records []wire.Record // ordered by compareRecords
+	payload int           // the sum of the frames' lengths
+	at      int           // the index in Store.all; -1 once it is removed
+	placement
+}
+
+// Key returns the topic's name.
+func (t *Topic) Key() Key { return Key{t.realm.name, t.name} }
+
+// Removed reports whether the store no longer has t. It may have a new Topic with the same key.
+func (t *Topic) Removed() bool { return t.at < 0 }
+
+// Len returns the number of topics.
+func (s *Store) Len() int { return len(s.all) }
+
+// At returns a topic by its index. Removing a topic moves the last one, so a loop that counts down misses none.
+func (s *Store) At(i int) *Topic { return s.all[i] }
+
+// Bytes returns the approximate memory in use, which does not exceed the budget.
+func (s *Store) Bytes() int { return s.bytes }
+
+// Evicted returns the number of events that were evicted because of the budget.
+func (s *Store) Evicted() uint64 { return s.evicted }
+
+// Get returns a topic, or nil.
+func (s *Store) Get(k Key) *Topic {
+	if r := s.realms[k.Realm]; r != nil {
+		return r.topics[k.Topic]
+	}
+	return nil
+}
+
+// Add merges records into a topic, and returns it. The result is Removed if no event is left. limits apply to a new topic.
+func (s *Store) Add(now int64, k Key, limits route.TopicLimits, records ...wire.Record) *Topic {
+	t := s.Get(k)
+	if t == nil {
+		t = s.create(k, limits)
+	}
+	for _, r := range records {
+		t.records, t.payload = insert(t.records, t.payload, r)
+	}
+	s.Trim(now, t, t.limits)
+	for s.bytes > s.Budget {
+		victim := s.largest[0].largest[0]
+		victim.dropOldest(1)
+		s.evicted++
+		s.account(victim)
+	}
+	return t
+}
+
+// Read returns the events of t from a stamp on that have not expired, oldest first. The slice is valid until the store
+// changes.
+func (s *Store) Read(now int64, t *Topic, from int64) []wire.Record {
+	i, _ := slices.BinarySearchFunc(t.records, wire.Record{Stamp: max(from, oldestStamp(now, t.limits))}, compareRecords)
+	return t.records[i:]
+}
+
+// Trim sets the limits of t, and drops the events that exceed them.
+func (s *Store) Trim(now int64, t *Topic, limits route.TopicLimits) {
+	t.limits = limits
+	t.dropOldest(excess(now, t.records, t.payload, limits))
+	s.account(t)
+}
+
+// Remove drops a topic.
+func (s *Store) Remove(t *Topic) {
+	t.dropOldest(len(t.records))
+	s.account(t)
+}
+
+func (s *Store) create(k Key, limits route.TopicLimits) *Topic {
+	r := s.realms[k.Realm]
+	if r == nil {
+		if s.realms == nil {
+			s.realms = map[string]*realm{}
+		}
+		r = &realm{name: strings.Clone(k.Realm), topics: map[string]*Topic{}}
+		r.bytes = realmOverhead + allocated(len(r.name))
+		s.realms[r.name], s.bytes = r, s.bytes+r.bytes
+		heap.Push(&s.largest, r)
+	}
+	t := &Topic{realm: r, name: strings.Clone(k.Topic), limits: limits, at: len(s.all)}
+	r.topics[t.name], s.all = t, append(s.all, t)
+	heap.Push(&r.largest, t)
+	return t
+}
+
+// account updates the sizes and rankings after t has changed, and removes it if it is empty.
+func (s *Store) account(t *Topic) {
+	r, bytes := t.realm, 0
+	if n := len(t.records); n > 0 {
+		bytes = topicOverhead + allocated(len(t.name)) + allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*n
+		t.newest = t.records[n-1].Stamp
+		r.newest = max(r.newest, t.newest)
+	}
+	r.bytes, s.bytes, t.bytes = r.bytes+bytes-t.bytes, s.bytes+bytes-t.bytes, bytes
+	if bytes > 0 {
+		heap.Fix(&r.largest, t.index)
+	} else {
+		s.unlink(t)
+	}
+	if len(r.topics) > 0 {
+		heap.Fix(&s.largest, r.index)
+		return
+	}
+	heap.Remove(&s.largest, r.index)
+	delete(s.realms, r.name)
+	s.bytes -= r.bytes
+}
+
+func (s *Store) unlink(t *Topic) {
+	r, last := t.realm, len(s.all)-1
+	heap.Remove(&r.largest, t.index)
+	delete(r.topics, t.name)
+	s.all[t.at], s.all[last].at = s.all[last], t.at
+	s.all[last], s.all, t.at = nil, s.all[:last], -1
+	if len(r.largest) < cap(r.largest)/4 { // a map does not shrink, and each realm in turn could fill the budget
+		r.largest, r.topics = slices.Clone(r.largest), make(map[string]*Topic, len(r.largest))
+		for _, x := range r.largest {
+			r.topics[x.name] = x
+		}
+	}
+}
+
+// allocated approximates what the allocator reserves for n bytes.
+func allocated(n int) int { return n + n/8 + 8 }
+
+func (t *Topic) dropOldest(n int) {
+	for _, r := range t.records[:n] {
+		t.payload -= len(r.Frame)
+	}
+	if t.records = slices.Delete(t.records, 0, n); len(t.records) <= cap(t.records)/3 {
+		t.records = append([]wire.Record(nil), t.records...)
+	}
+}
+
+func compareRecords(a, b wire.Record) int {
+	return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), cmp.Compare(a.ID, b.ID))
+}
+
+// insert adds r to sorted records whose frames have payload bytes. A retried x_once publication has the id of the original
+// and a later stamp, and the original wins.
+func insert(records []wire.Record, payload int, r wire.Record) ([]wire.Record, int) {
+	i, found := slices.BinarySearchFunc(records, r, compareRecords)
+	if found {
+		return records, payload
+	}
+	switch same := slices.IndexFunc(records, func(x wire.Record) bool { return x.ID == r.ID }); {
+	case same >= i:
+		payload -= len(records[same].Frame)
+		records = slices.Delete(records, same, same+1)
+	case same >= 0:
+		return records, payload
+	}
+	return slices.Insert(records, i, r), payload + len(r.Frame)
+}
+
+// excess returns how many of the oldest records exceed the limits.
+func excess(now int64, records []wire.Record, payload int, l route.TopicLimits) (n int) {
+	for oldest := oldestStamp(now, l); n < len(records) && (len(records)-n > l.Events || payload > l.Bytes || records[n].Stamp < oldest); n++ {
+		payload -= len(records[n].Frame)
+	}
+	return n
+}
+
+func oldestStamp(now int64, l route.TopicLimits) int64 {
+	if l.MaxAge == 0 {
+		return 0
+	}
+	return now - l.MaxAge.Microseconds()
+}
+
+// rank is the place of a realm or topic in a ranking.
+type rank struct {
+	bytes  int
+	newest int64 // the stamp of the latest event
+	index  int
+}
+
+func (r *rank) ranked() *rank { return r }
+
+// ranking is a heap with the next victim of eviction first: the largest, and among equals the one that has been idle longest.
+type ranking[T interface{ ranked() *rank }] []T
+
+func (h ranking[T]) Len() int { return len(h) }
+
+func (h ranking[T]) Less(i, j int) bool {
+	a, b := h[i].ranked(), h[j].ranked()
+	return cmp.Or(cmp.Compare(max(b.bytes, smallTopicBytes), max(a.bytes, smallTopicBytes)), cmp.Compare(a.newest, b.newest)) < 0
+}
+
+func (h ranking[T]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].ranked().index, h[j].ranked().index = i, j
+}
+
+func (h *ranking[T]) Push(x any) {
+	x.(T).ranked().index = len(*h)
+	*h = append(*h, x.(T))
+}
+
+func (h *ranking[T]) Pop() any {
+	last := len(*h) - 1
+	x := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return x
+}

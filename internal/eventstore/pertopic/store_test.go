@@ -1,0 +1,216 @@
+package pertopic
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+var fifty = route.TopicLimits{Events: 50, Bytes: 1 << 20}
+
+func record(n, bytes int) wire.Record {
+	return wire.Record{Stamp: int64(n), ID: uint64(n), Frame: strings.Repeat("x", bytes)}
+}
+
+func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 200 {
+		s := Store{Budget: 1 << 20}
+		retry := wire.Record{Stamp: 10, ID: 9}
+		copies := [][]wire.Record{{record(1, 1), record(2, 1), record(3, 1)}, {record(7, 1), record(8, 1), record(9, 1)}, {record(3, 1), record(8, 1)}}
+		copies = append(copies, []wire.Record{retry})
+		var topic *Topic
+		for _, i := range random.Perm(len(copies)) {
+			topic = s.Add(0, Key{"r", "t"}, route.TopicLimits{Events: 3, Bytes: 100}, copies[i]...)
+		}
+		if got := s.Read(0, topic, 0); !slices.Equal(got, copies[1]) {
+			t.Fatalf("got %v", got)
+		}
+	}
+}
+
+func TestEvictionIsFair(t *testing.T) {
+	s, n := Store{Budget: 1 << 20}, 0
+	add := func(realm, topic string, events, bytes int) {
+		for range events {
+			n++
+			if s.Add(0, Key{realm, topic}, fifty, record(n, bytes)); s.Bytes() > s.Budget {
+				t.Fatalf("%d bytes are in use", s.Bytes())
+			}
+		}
+	}
+	events := func(realm, topic string) int {
+		if x := s.Get(Key{realm, topic}); x != nil {
+			return len(x.records)
+		}
+		return 0
+	}
+	add("a", "quiet", 10, 100)
+	add("b", "full", 50, 1000)
+	if add("a", "loud", 10_000, 1000); s.Evicted() != 0 || events("a", "quiet") != 10 || events("a", "loud") != 50 {
+		t.Fatal("a loud topic has evicted events within the budget")
+	}
+	for i := range 40 {
+		add("a", fmt.Sprint("loud", i), 50, 1000)
+	}
+	first, last := events("a", "loud0"), events("a", "loud39")
+	if s.Evicted() == 0 || events("a", "quiet") != 10 || first < last-2 || first > last+2 {
+		t.Fatalf("the quiet topic has %d events, and two loud ones have %d and %d", events("a", "quiet"), first, last)
+	}
+	for i := range 5000 {
+		add("a", fmt.Sprint("flood", i), 1, 100+i/10)
+	}
+	if events("b", "full") != 50 || events("a", "flood0") != 0 || events("a", "flood4999") != 1 {
+		t.Fatal("a flood of topics must displace the idle topics of its own realm")
+	}
+	for s.Len() > 0 {
+		s.Remove(s.At(0))
+	}
+	if s.Bytes() != 0 || len(s.realms) != 0 {
+		t.Errorf("the empty store has %d bytes", s.Bytes())
+	}
+}
+
+// pair is the Host of a node with one peer. Its requests wait until deliver.
+type pair struct {
+	*Histories
+	other    *pair
+	name     string
+	requests []func()
+	inFlight int // bytes
+	largest  int
+}
+
+func newPair(budget int) (a, b *pair) {
+	realms, err := route.NewRealms(route.RealmConfig{Name: "tenant", TopicHistories: route.TopicHistories{{Match: wamp.Prefix, TopicLimits: fifty}}})
+	if err != nil {
+		panic(err)
+	}
+	a, b = &pair{name: "a"}, &pair{name: "b"}
+	a.other, b.other = b, a
+	a.Histories, b.Histories = New("a", budget, realms.Policy(), a), New("b", budget, realms.Policy(), b)
+	return a, b
+}
+
+func (p *pair) Now() int64  { return 1 }
+func (p *pair) Wall() int64 { return 1 }
+func (p *pair) Peers(yield func(peer.Info) bool) {
+	yield(peer.Info{Name: p.other.name, State: gossip.Reachable})
+}
+func (p *pair) Peer(name string) (peer.Info, bool) {
+	return peer.Info{Name: name, State: gossip.Reachable}, true
+}
+
+func (p *pair) Request(_ string, _ wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {
+	p.inFlight, p.largest = p.inFlight+len(body), max(p.largest, len(body))
+	p.requests = append(p.requests, func() { done(p.other.ServePush(body)) })
+}
+
+// leave hands everything to the other node, and checks the size of the pieces.
+func (p *pair) leave(t *testing.T) (rounds int) {
+	left := false
+	p.SetPeers([]Peer{{Name: p.other.name}})
+	p.Leave(time.Second, func() { left = true })
+	for ; !left; rounds++ {
+		if p.Tick(); p.inFlight > 2<<20 || p.largest > 512<<10 || rounds > 1000 {
+			t.Fatalf("round %d has %d bytes in flight, and the largest request had %d", rounds, p.inFlight, p.largest)
+		}
+		for _, deliver := range p.requests {
+			deliver()
+		}
+		p.requests, p.inFlight = nil, 0
+	}
+	return rounds
+}
+
+func publication(dst []byte, topic string, id uint64, payload []byte) []byte {
+	f := wire.Frame{Kind: wire.Publish, Flags: wire.FlagRecorded, Realm: []byte("tenant"), URI: []byte(topic), ID: id, Number: id, Serializer: wamp.JSON}
+	f.Payload.N, f.Payload.Raw = 1, payload
+	return wire.AppendFrame(dst, &f)
+}
+
+func heapBytes() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+func TestHundredThousandRooms(t *testing.T) {
+	const rooms, budget = 100_000, 56 << 20
+	before := heapBytes()
+	a, b := newPair(budget)
+	payload, frame := []byte(`["`+strings.Repeat("x", 80)+`"]`), []byte(nil)
+	for i := range rooms + 60_000 { // every room has an event, and 1,200 are full
+		room := i
+		if i >= rooms {
+			room = i % 1200
+		}
+		frame = publication(frame[:0], fmt.Sprint("app.room.", room), uint64(i+1), payload)
+		a.Record(string(frame))
+	}
+	s, heap := a.Stats(), heapBytes()-before
+	t.Logf("%+v take %d bytes of heap, %.2f of the accounted size", s, heap, float64(heap)/float64(s.Bytes))
+	if s.Topics != rooms || s.Evicted == 0 || s.Bytes > budget || heap > budget || heap < budget/2 {
+		t.Errorf("%+v take %d bytes of heap, with a budget of %d", s, heap, budget)
+	}
+	b.store.Budget *= 2
+	if rounds := a.leave(t); rounds < rooms/maxScan || a.Stats().Bytes != 0 || b.Stats().Topics != rooms {
+		t.Errorf("after %d rounds the nodes have %+v and %+v", rounds, a.Stats(), b.Stats())
+	}
+}
+
+func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
+	a, b := newPair(8 << 20)
+	for i := range 50 {
+		a.Record(string(publication(nil, "t", uint64(i+1), make([]byte, 20_000))))
+	}
+	want := slices.Clone(a.local(Key{"tenant", "t"}))
+	if a.leave(t); len(want) != 50 || !slices.Equal(b.local(Key{"tenant", "t"}), want) {
+		t.Errorf("%d of %d events have arrived", len(b.local(Key{"tenant", "t"})), len(want))
+	}
+}
+
+// FuzzRequests checks that no request of a peer can crash a node or exceed its budget.
+func FuzzRequests(f *testing.F) {
+	r := wire.Record{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
+	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r, r}}))
+	f.Add(appendSection(appendClock(nil, maxNumber), section{Key: Key{"other", "t"}}))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		a, _ := newPair(2 << 10)
+		a.ServePush(body)
+		a.Tick()
+		if response, ok := a.ServeRead(body); ok {
+			if _, _, ok := parseMessage(response); !ok {
+				t.Errorf("cannot parse the response %x", response)
+			}
+		}
+		if a.Stats().Bytes > 2<<10 {
+			t.Errorf("%+v", a.Stats())
+		}
+	})
+}
+
+func BenchmarkRecord(b *testing.B) {
+	a, _ := newPair(256 << 20)
+	payload, frame, id := []byte(`["`+strings.Repeat("x", 80)+`"]`), []byte(nil), uint64(0)
+	var topics []string
+	for i := range 1000 {
+		topics = append(topics, fmt.Sprint("app.room.", i))
+	}
+	for b.Loop() {
+		id++
+		frame = publication(frame[:0], topics[id%1000], id, payload)
+		a.Record(string(frame))
+	}
+}

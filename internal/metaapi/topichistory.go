@@ -1,0 +1,47 @@
+package metaapi
+
+import (
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// hasTopicHistory reports whether the subscription of a query is an exact one whose topic has a history of its own.
+func (s *Service) hasTopicHistory(q *route.Query) bool {
+	e := s.tables.Subscription(q.Realm, q.ID)
+	if e == nil || e.Match != wamp.Exact {
+		return false
+	}
+	_, ok := s.config.Realms.Policy().TopicHistories(q.Realm).Limits(e.Topic)
+	return ok
+}
+
+// topicEvents answers wamp.subscription.get_events from the history of one topic, or fetches it for kleeblatt.session.last.
+// The worker sets q.URI only if the caller holds the subscription, which is the permission to read.
+func (s *Service) topicEvents(q *route.Query, answer func(route.Response)) {
+	if q.URI == "" {
+		answer(route.Response{Err: wamp.ErrNotAuthorized, Text: "only subscribers can read a history with per_topic; subscribe first"})
+		return
+	}
+	// Another worker may have acknowledged a publication that it has not handed to the cluster loop yet.
+	join := machine.NewJoin(func() {
+		s.cluster.ReadTopicHistory(q.Realm, q.URI, func(r pertopic.Result) {
+			a := route.Response{Records: r.Records}
+			switch {
+			case !r.Available:
+				a = route.Response{Err: wamp.ErrUnavailable, Text: "the nodes that keep the history of " + wamp.Quoted(q.URI) + " are unreachable or busy; retry later"}
+			case q.Kind == route.QueryEvents:
+				a = history.RespondWithRecords(q, r.Records)
+			}
+			a.Incomplete = !r.Complete
+			answer(a)
+		})
+	})
+	for _, e := range s.executors {
+		join.Add()
+		e.Later(func() { e.ToCluster(join.Done) })
+	}
+	join.Done()
+}

@@ -1,0 +1,69 @@
+package route
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// MaxTopicEvents bounds per_topic. Recording an event takes time in proportion to it.
+	MaxTopicEvents = 1000
+	// MaxHistoryEventBytes limits one encoded event in any history. A larger event is delivered but not stored.
+	MaxHistoryEventBytes = 256 << 10
+)
+
+// TopicLimits bound the history of one topic.
+type TopicLimits struct {
+	Events int
+	Bytes  int           // 0 in a configuration: the default
+	MaxAge time.Duration // 0: none
+}
+
+// Fits reports whether a frame of this size is recorded.
+func (l TopicLimits) Fits(bytes int) bool { return bytes <= min(l.Bytes, MaxHistoryEventBytes) }
+
+// TopicHistory gives each topic that matches a pattern a history of its own.
+type TopicHistory struct {
+	Match   wamp.Match
+	Pattern string
+	TopicLimits
+}
+
+// TopicHistories are the per-topic histories of a realm. The first one that matches a topic applies.
+type TopicHistories []TopicHistory
+
+// Limits returns the effective limits of a topic's history, or false if it has none.
+func (list TopicHistories) Limits(topic string) (TopicLimits, bool) {
+	for i := range list {
+		if h := &list[i]; auth.Holds(h.Match, h.Pattern, topic) && !wamp.Reserved(wamp.Octets(topic)) {
+			return TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}, true
+		}
+	}
+	return TopicLimits{}, false
+}
+
+// HasTopicHistories reports whether any realm or template has per-topic histories.
+func (p *Policy) HasTopicHistories() bool { return p.topicHistories }
+
+// TopicHistories returns the per-topic histories of a realm, which need not be open. p may be nil.
+func (p *Policy) TopicHistories(realm string) TopicHistories {
+	if p == nil || !p.topicHistories {
+		return nil
+	}
+	if c := p.configs[realm]; c != nil {
+		return c.TopicHistories
+	}
+	if t := p.template(realm); t != nil {
+		return t.TopicHistories
+	}
+	return nil
+}
+
+func anyTopicHistories(configs []RealmConfig, templates []RealmTemplate) bool {
+	return slices.ContainsFunc(configs, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 }) ||
+		slices.ContainsFunc(templates, func(t RealmTemplate) bool { return len(t.TopicHistories) > 0 })
+}

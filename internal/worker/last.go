@@ -1,0 +1,230 @@
+package worker
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/dealer"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// kleeblatt.session.last returns the events of a subscription that precede its RESULT in the session's stream. Live
+// delivery is never held back or rewound for it:
+//
+//  1. The worker starts to collect the topic's live publications in a tail.
+//  2. Every source confirms the subscription, which tells the number from which its publications arrive here.
+//  3. The cluster loop fetches the topic's history, which then has every earlier publication.
+//  4. In one step the worker joins history and tail, leaves out what is still in flight, and sends the RESULT.
+
+const (
+	// repeatTime is how long a session is protected from a second copy of an event in such a result. It exceeds the time
+	// for which a link keeps its frames.
+	repeatTime = int64(time.Minute)
+	// maxRepeatable bounds the publication ids that a worker remembers for that.
+	maxRepeatable = 1 << 20
+)
+
+// lasts is the state of the calls of kleeblatt.session.last.
+type lasts struct {
+	calls    map[uint64]*lastCall // by call id, until the cluster loop has responded
+	starting []*lastCall          // those in step 2, in the order of their tickets and deadlines
+	tails    map[uint64]*tail     // by subscription id
+
+	given      map[subscriber]*given
+	givenOrder []*given // by expiry
+	givenIDs   int
+}
+
+type lastCall struct {
+	id       uint64
+	query    *route.Query
+	mark     int // in the tail
+	ticket   eventstore.Ticket
+	deadline int64
+	started  bool // every reachable source has confirmed in time
+}
+
+type tail struct {
+	history.Tail
+	limits route.TopicLimits
+	calls  int
+}
+
+type subscriber struct{ session, subscription uint64 }
+
+// given has the publications in a result that may arrive again.
+type given struct {
+	subscriber
+	ids   []uint64 // sorted
+	until int64
+}
+
+// delivery is a session's subscription as a history.Subscriber.
+type delivery struct {
+	store  *eventstore.Store
+	reader *eventstore.Reader // nil unless the subscription is kept
+	id     uint64
+	ticket eventstore.Ticket
+}
+
+func (d delivery) Progress(source wire.Source) eventstore.Progress {
+	return d.store.ProgressOf(d.reader, d.id, source, d.ticket)
+}
+
+func (d delivery) Seen(publication uint64) bool {
+	return d.reader != nil && d.reader.Seen(d.id, publication)
+}
+
+func readLast(q *route.Query, args []any, _ codec.Dict) (err, text string) {
+	if err, text = readID(q, args, nil); err != "" {
+		return err, text
+	}
+	var n uint64
+	if err, _ = readUint(&n, args, 1, ""); err != "" || n == 0 {
+		return wrongArgument(args, 1, "a positive number of events")
+	}
+	q.History.Limit = int(min(n, route.MaxTopicEvents))
+	return "", ""
+}
+
+// heldTopic returns the topic of an exact subscription that the session holds, or "".
+func (w *Worker) heldTopic(slot uint32, id uint64) string {
+	if t := w.topics[id]; t.match == wamp.Exact && w.local.Has(id, broker.Slot(slot)) {
+		return t.topic
+	}
+	return ""
+}
+
+// checkLast returns the limits of the history that a call reads, or why it cannot be served now.
+func (w *Worker) checkLast(slot uint32, id uint64) (limits route.TopicLimits, err, text string) {
+	if !w.local.Has(id, broker.Slot(slot)) {
+		return limits, wamp.ErrNoSuchSubscription, w.sayNumber("this session has no subscription ", int64(id), "; subscribe first")
+	}
+	t, x, choice := w.topics[id], w.resumableOf(slot), w.newest.of[slot]
+	limits, ok := w.config.Realms.Policy().TopicHistories(t.realm.Name).Limits(t.topic)
+	switch {
+	case t.match != wamp.Exact:
+		return limits, wamp.ErrInvalidArgument, "the last events can be read for one topic, but not for the pattern " + wamp.Quoted(t.topic)
+	case !ok:
+		return limits, wamp.ErrNoHistory, "topic " + wamp.Quoted(t.topic) + " has no history in realm " + wamp.Quoted(t.realm.Name) +
+			"; add an entry with per_topic to the setting history"
+	case choice != nil && choice.every[id] != 0:
+		return limits, wamp.ErrInvalidArgument, "a subscription with x_newest skips events, so they cannot be joined to its history"
+	case x != nil && (x.reader == nil && !x.declared || w.isKept(slot, id) && (x.reader == nil || !x.reader.Has(id))):
+		return limits, wamp.ErrUnavailable, "the session has not resumed yet; wait for the result of " + wamp.ProcedureResume
+	}
+	return limits, "", ""
+}
+
+func (w *Worker) beginLast(c *dealer.Call, q *route.Query) {
+	limits, err, text := w.checkLast(uint32(c.Caller), q.ID)
+	if err != "" {
+		w.endCall(c, err, text)
+		return
+	}
+	x := &w.recovery.lasts
+	if x.calls == nil {
+		x.calls, x.tails, x.given = map[uint64]*lastCall{}, map[uint64]*tail{}, map[subscriber]*given{}
+	}
+	t := x.tails[q.ID]
+	if t == nil {
+		t = &tail{limits: limits}
+		x.tails[q.ID] = t
+	}
+	t.calls++
+	call := &lastCall{id: c.ID, query: q, mark: t.Mark(), ticket: w.recovery.store.Start(w.now), deadline: w.now + eventstore.StartTimeout}
+	x.calls[c.ID], x.starting = call, append(x.starting, call)
+	w.wakeStore(w.now)
+}
+
+// noteRecorded adds a publication to the tail of its topic, if there is one.
+func (w *Worker) noteRecorded(f *wire.Frame, to *matches) {
+	for _, e := range to.entries {
+		if t := w.recovery.lasts.tails[e.ID]; t != nil {
+			t.Add(w.config.Epoch+w.now/1e6, f, t.limits)
+		}
+	}
+}
+
+// advanceLasts fetches the histories for the calls whose sources have confirmed, or whose time for that is over.
+func (w *Worker) advanceLasts() {
+	x := &w.recovery.lasts
+	for len(x.starting) > 0 {
+		call := x.starting[0]
+		if call.started = w.recovery.store.Started(call.ticket); !call.started && w.now < call.deadline {
+			w.wakeStore(call.deadline)
+			break
+		}
+		x.starting[0], x.starting = nil, x.starting[1:]
+		w.emit(Effect{Kind: FxQuery, Query: call.query, Token: call.id})
+	}
+	for len(x.givenOrder) > 0 {
+		g := x.givenOrder[0]
+		if w.now < g.until && x.givenIDs <= maxRepeatable {
+			w.wakeStore(g.until)
+			break
+		}
+		if x.given[g.subscriber] == g {
+			delete(x.given, g.subscriber)
+		}
+		x.givenOrder[0], x.givenOrder, x.givenIDs = nil, x.givenOrder[1:], x.givenIDs-len(g.ids)
+	}
+}
+
+// finishLast turns the fetched history into the result of a call. c is nil if the call has ended.
+func (w *Worker) finishLast(call *lastCall, c *dealer.Call, fetched *route.Response) *route.Response {
+	x, q := &w.recovery.lasts, call.query
+	t := x.tails[q.ID]
+	delete(x.calls, call.id)
+	if t.calls--; t.calls == 0 {
+		delete(x.tails, q.ID)
+	}
+	if c == nil || fetched.Err != "" {
+		return fetched
+	}
+	slot := uint32(c.Caller)
+	if _, err, text := w.checkLast(slot, q.ID); err != "" {
+		return &route.Response{Err: err, Text: text}
+	}
+	r := w.readerOf(slot)
+	if r != nil && !r.Has(q.ID) {
+		r = nil
+	}
+	past := t.Join(call.mark, fetched.Records, &q.History, delivery{w.recovery.store, r, q.ID, call.ticket})
+	a := past.Respond(q)
+	if a.Incomplete = a.Incomplete || fetched.Incomplete || !call.started; a.Err != "" {
+		return &a
+	}
+	for _, d := range past.Ahead {
+		if r != nil {
+			r.Skip(w.now, q.ID, d.Source, d.Number)
+		}
+	}
+	if len(past.Repeatable) > 0 {
+		slices.Sort(past.Repeatable)
+		g := &given{subscriber{q.Caller, q.ID}, past.Repeatable, w.now + repeatTime}
+		x.given[g.subscriber], x.givenOrder, x.givenIDs = g, append(x.givenOrder, g), x.givenIDs+len(g.ids)
+		w.wakeStore(w.now)
+	}
+	return &a
+}
+
+// hasHad reports whether the session has received a publication ahead of its live copy: as a retained event, or in the
+// result of kleeblatt.session.last.
+func (w *Worker) hasHad(slot uint32, subscription uint64, f *wire.Frame) bool {
+	if f.Flags&wire.FlagRetain != 0 && w.wasReplayed(slot, subscription, f.ID) {
+		return true
+	}
+	g := w.recovery.lasts.given[subscriber{w.slots.sessions[slot].id, subscription}]
+	if g == nil {
+		return false
+	}
+	_, found := slices.BinarySearch(g.ids, f.ID)
+	return found
+}
