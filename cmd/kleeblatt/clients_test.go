@@ -72,6 +72,14 @@ func TestClientsFailOver(t *testing.T) {
 		strconv.Itoa(c.nodes[0].cmd.Process.Pid), strconv.Itoa(c.nodes[1].cmd.Process.Pid))
 }
 
+// TestClientsLast runs the option last of kleeblatt.js against real nodes, one of which is killed.
+func TestClientsLast(t *testing.T) {
+	t.Parallel()
+	dir, node := javaScript(t)
+	c := startCluster(t, 3, "--realm", "realm1", "--realm", "tenant.*", "--history", "tenant.*,app.room.,match=prefix,per_topic=50")
+	runClient(t, dir, node, "kleeblatt_last.mjs", c.nodes[0].ws(), c.nodes[1].ws(), c.nodes[2].ws(), strconv.Itoa(c.nodes[0].cmd.Process.Pid))
+}
+
 // javaScript is a folder with the clients' scripts and packages, and the Node.js that runs them.
 func javaScript(t *testing.T) (dir, node string) {
 	t.Helper()

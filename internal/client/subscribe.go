@@ -23,6 +23,9 @@ type Event struct {
 	Passed       Passed
 
 	PublisherAuthID, PublisherAuthRole string // "" unless disclosed
+
+	Past bool      // from the topic's history
+	Time time.Time // when a past event was published
 }
 
 // size returns the approximate memory that the event takes.
@@ -42,7 +45,8 @@ type Subscription struct {
 	flow     *flow           // nil: sessions never overlap
 	retained *retainedFilter // nil without GetRetained
 	ended    atomic.Bool
-	refusals atomic.Int32 // in a row
+	last     atomic.Uint64 // how many past events the handler waits for
+	refusals atomic.Int32  // in a row
 
 	// under client.mu
 	granted bool // Subscribe has succeeded
@@ -64,6 +68,7 @@ type SubscribeOptions struct {
 	// one that wants most events counts.
 	Newest time.Duration
 	Custom map[string]any // x_ options
+	Last   int            // start with up to this many events from the topic's history
 }
 
 // Subscribe is SubscribeWith for a topic that is not kept.
@@ -77,6 +82,9 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 	if o == nil {
 		o = &SubscribeOptions{}
 	}
+	if o.Last > 0 && o.GetRetained {
+		return nil, errLastAndRetained
+	}
 	custom, err := encodeCustom(c.cfg.Serializer, wamp.Subscribe, o.Custom)
 	if err != nil {
 		return nil, err
@@ -85,6 +93,7 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 		client: c, topic: topic, match: o.Match, keep: o.Keep, newest: o.Newest, handler: handler, onGap: o.OnGap,
 		first: make(chan error, 1), custom: custom,
 	}
+	sub.last.Store(uint64(max(o.Last, 0)))
 	if c.cfg.Continue {
 		sub.flow = &flow{}
 	}
@@ -236,7 +245,7 @@ func (s *session) subscribeFailed(sub *Subscription, err error) {
 				s.subscribe(sub)
 			}
 		})
-	case sub.granted:
+	case sub.granted && !sub.awaitsPast():
 		c.notifyLater(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
 		if sub.keep {
 			c.reportGap(&resume.Gap[*Subscription]{Reason: resume.NotResumed, Subscriptions: []*Subscription{sub}})
@@ -290,8 +299,12 @@ func (s *session) started(sub *Subscription) {
 	sub.granted = true
 	c.later(func() {
 		c.notify(Notice{Kind: Subscribed, Name: sub.topic, URL: s.url})
-		resolve(sub.first, nil)
-		s.takeOver(sub)
+		if !sub.awaitsPast() {
+			resolve(sub.first, nil)
+		}
+		if s.takeOver(sub); sub.awaitsPast() {
+			s.fetchPast(sub)
+		}
 	})
 }
 
@@ -311,14 +324,7 @@ func (s *session) event(m *codec.Message) {
 		s.presenceEvent(m)
 		return
 	}
-	e := Event{
-		Topic: subs[0].topic, Subscription: m.Request, Publication: m.ID, Publisher: m.Options.Publisher,
-		Retained: m.Options.Retained, Payload: own(s.format, m.Payload), Passed: ownPassed(s.format, m.Pass),
-		PublisherAuthID: string(m.Options.PublisherAuthID), PublisherAuthRole: string(m.Options.PublisherAuthRole),
-	}
-	if m.Options.Has&codec.OptTopic != 0 {
-		e.Topic = string(m.Options.Topic)
-	}
+	e := s.eventOf(subs[0].topic, m)
 	accepted := false
 	if slices.ContainsFunc(subs, func(sub *Subscription) bool { return sub.keep }) {
 		s.client.keptOrder.Lock()
@@ -327,7 +333,7 @@ func (s *session) event(m *codec.Message) {
 	}
 	for _, sub := range subs {
 		switch {
-		case sub.keep && !accepted:
+		case sub.keep && !accepted, sub.awaitsPast():
 		case !sub.retained.admit(&e):
 		case sub.flow != nil:
 			sub.bring(s, e)
@@ -335,6 +341,19 @@ func (s *session) event(m *codec.Message) {
 			sub.deliver(e)
 		}
 	}
+}
+
+// eventOf copies an EVENT of a subscription to topic.
+func (s *session) eventOf(topic string, m *codec.Message) Event {
+	e := Event{
+		Topic: topic, Subscription: m.Request, Publication: m.ID, Publisher: m.Options.Publisher,
+		Retained: m.Options.Retained, Payload: own(s.format, m.Payload), Passed: ownPassed(s.format, m.Pass),
+		PublisherAuthID: string(m.Options.PublisherAuthID), PublisherAuthRole: string(m.Options.PublisherAuthRole),
+	}
+	if m.Options.Has&codec.OptTopic != 0 {
+		e.Topic = string(m.Options.Topic)
+	}
+	return e
 }
 
 // deliver queues an event for the handler. It waits while the dispatcher's queue is full.

@@ -31,6 +31,9 @@ type Event struct {
 	PublisherAuthID   string // the publisher's user name, or "" if it is not disclosed
 	PublisherAuthRole string // the publisher's role, or "" if it is not disclosed
 	Custom            Custom // the publisher's x_ options, or nil
+
+	Past bool      // set for an event from the topic's history (see SubscribeOptions.Last)
+	Time time.Time // when a past event was published; zero for other events
 }
 
 // SubscribeOptions configures [Client.Subscribe]. A nil pointer selects the defaults.
@@ -48,6 +51,11 @@ type SubscribeOptions struct {
 	// client requests it again after a reconnect and delivers it unless the handler has already
 	// received it.
 	GetRetained bool
+	// Last starts the handler with up to this many past events, which live events follow without a
+	// gap or duplicate. They are not delivered again after a reconnect. The topic needs a history with
+	// per_topic. If the past may be incomplete, OnGap is called first. Last requires an exact match, and
+	// cannot be combined with Newest or GetRetained.
+	Last int
 	// OnGap is called for each gap in a kept subscription. It is called in sequence with the event
 	// handler, before any later event. Options.Notify receives the gaps of all subscriptions.
 	OnGap GapHandler
@@ -84,7 +92,7 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	if err != nil {
 		return nil, err
 	}
-	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained, Custom: o.Custom.encodable()}
+	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, Newest: o.Newest, GetRetained: o.GetRetained, Last: o.Last, Custom: o.Custom.encodable()}
 	if onGap := o.OnGap; onGap != nil {
 		options.OnGap = func(g engine.Gap) {
 			defer c.survive(topic, nil)
@@ -95,7 +103,7 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 		defer c.survive(e.Topic, nil)
 		handler(&Event{
 			Topic: e.Topic, Publication: e.Publication, Values: Values{payload: e.Payload}, Retained: e.Retained, Custom: customOf(e.Passed),
-			Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole,
+			Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole, Past: e.Past, Time: e.Time,
 		})
 	})
 	if err != nil {

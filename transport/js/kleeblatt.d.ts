@@ -209,7 +209,12 @@ export interface SubscribeOptions {
   match?: Match;
   /** Resume after a reconnect: the router replays missed events, or reports a gap. */
   keep?: boolean;
-  /** Called for each gap of this subscription. Requires `keep`. */
+  /**
+   * Start with up to this many past events, which live events follow without a gap or duplicate. The topic needs a
+   * `history` with `per_topic`. Cannot be combined with `newest`, `getRetained` or a pattern.
+   */
+  last?: number;
+  /** Called for each gap of this subscription. Requires `keep` or `last`. */
   ongap?: (gap: Gap) => void;
   /** Deliver only the newest event of each topic per interval of this many milliseconds. Cannot be combined with `keep`. */
   newest?: number;
@@ -239,7 +244,7 @@ export interface Event {
   topic: string;
   /** The publication id, which is the same for all subscribers. */
   publication: number;
-  /** The WAMP details of the event, such as `retained`, `publisher_authid` and the publisher's `x_` options. */
+  /** The WAMP details of the event, such as `retained`, `publisher_authid` and the publisher's `x_` options. Past events also have `past` and `timestamp`. */
   details: Record<string, any>;
 }
 

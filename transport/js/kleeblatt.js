@@ -128,7 +128,7 @@ const connectOptions = validator(
   "realm auth serializer wait onstatus signal silenceTimeout tokenTimeout",
   /^$/,
 );
-const subscribeOptions = validator("subscribe(topic, handler", "match keep newest getRetained ongap");
+const subscribeOptions = validator("subscribe(topic, handler", "match keep last newest getRetained ongap");
 const presenceOptions = validator("presence(topic, handler", "state", /^$/);
 const callOptions = validator("call(procedure, args", "kwargs timeout idempotent onprogress signal discloseMe rkey");
 const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller shard");
@@ -911,10 +911,13 @@ class Subscription {
   started = false;
   awaitsRetained = false;
   hasEvents = false;
+  // The number of past events that the listener waits for. Until then it gets no live events, because the past has them.
+  last = 0;
 
   /** @param {string} topic @param {any} handler @param {Dict} options @param {() => any} release */
-  constructor(topic, handler, {keep, newest = 0, get_retained, ongap, match}, release) {
+  constructor(topic, handler, {keep, last = 0, newest = 0, get_retained, ongap, match}, release) {
     this.topic = topic;
+    this.last = last;
     this.#handler = handler;
     this.keep = keep;
     this.newest = newest;
@@ -935,7 +938,7 @@ class Subscription {
   /** @param {any} event */
   deliver(event) {
     const {publication, details} = event;
-    if (this.outcome || (details.retained && !this.awaitsRetained)) return;
+    if (this.outcome || this.last || (details.retained && !this.awaitsRetained)) return;
     if (this.#delivered) {
       if (!this.started || this.#delivered.some((set) => set.has(publication))) return;
       this.#delivered[details.retained ? 1 : 0].add(publication);
@@ -1016,13 +1019,14 @@ class Topics {
   }
 
   /** Adds a listener. @param {string} uri @param {any} handler @param {Dict} options */
-  add(uri, handler, {keep, newest, ongap, match = "exact", ...rest}) {
+  add(uri, handler, {keep, last, newest, ongap, match = "exact", ...rest}) {
     const {get_retained, ...options} = snakeCase(rest);
+    if (last && get_retained) throw new TypeError("subscribe: last cannot be combined with getRetained");
     const key = `${match} ${uri}`;
     const topic = this.#topics.get(key) ?? {key, uri, options: {match}, listeners: new Set(), requests: 0, id: 0};
     this.#topics.set(key, topic);
     Object.assign(topic.options, options);
-    const listener = new Subscription(uri, handler, {keep, newest, get_retained, ongap, match}, () => {
+    const listener = new Subscription(uri, handler, {keep, last, newest, get_retained, ongap, match}, () => {
       topic.listeners.delete(listener);
       return this.#release(topic);
     });
@@ -1064,6 +1068,7 @@ class Topics {
         (e) => e.uri !== unavailable && transient.includes(e.uri),
       );
       await resumed;
+      while (listener.last && !listener.outcome && connection.current) await this.#fetchPast(connection, topic, listener);
       if (listener.outcome?.error) throw listener.outcome.error;
       if (!connection.current) return false;
       onready();
@@ -1071,6 +1076,30 @@ class Topics {
       return !listener.getRetained || connection.ping();
     };
     while (!(await this.#requests.run(subscribe, isReady)));
+  }
+
+  /**
+   * Starts a listener with the last events. The router's result ends where the connection's next event begins.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   * @param {Subscription} listener
+   */
+  #fetchPast(connection, topic, listener) {
+    // In a planned move the previous connection has to deliver its last events first.
+    if (topic.source !== connection) return connection.timers.sleep(20);
+    /** @type {Handler} */
+    const onresult = ([, , {complete}, events]) => {
+      if (!connection.current) return;
+      listener.last = 0;
+      if (complete === false) callApplication(listener.ongap, {reason: "unreachable", node: "", complete, topics: [topic.uri]});
+      for (const {args = [], kwargs = {}, publication, details, timestamp} of events ?? []) {
+        listener.deliver({args, kwargs, topic: topic.uri, publication, details: {...details, past: true, timestamp}});
+      }
+    };
+    return connection.retry(
+      `still trying to read the history of ${topic.uri}`,
+      () => listener.outcome || connection.request([CALL, 0, {}, "kleeblatt.session.last", [topic.id, listener.last]], onresult),
+    );
   }
 
   /**

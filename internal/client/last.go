@@ -1,0 +1,109 @@
+package client
+
+import (
+	"errors"
+	"time"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
+)
+
+// A handler with SubscribeOptions.Last starts with the result of kleeblatt.session.last, which ends where the session's next
+// event begins. It gets none of the events that arrive before that result, because the result has them.
+
+var errLastAndRetained = errors.New("client: Last cannot be combined with GetRetained")
+
+// awaitsPast reports whether the handler has not started yet.
+func (u *Subscription) awaitsPast() bool { return u.last.Load() != 0 }
+
+// fetchPast requests the past events of a subscription that s has started. The next session repeats that if s ends first.
+func (s *session) fetchPast(sub *Subscription) {
+	c := s.client
+	again := func() { s.retry(&sub.refusals, maxBackoff, func() { s.fetchPast(sub) }) }
+	if sub.flow.handingOver() { // the previous session has to deliver its last events first
+		again()
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if sub.dropped {
+		resolve(sub.first, ErrRevoked)
+		return
+	}
+	_, args := codec.AppendPayload(nil, s.format, []any{sub.id, sub.last.Load()}, nil)
+	s.enqueue(func(m *codec.Message, err error) bool {
+		switch {
+		case err == nil:
+			s.deliverPast(sub, m)
+		case err == ErrLost:
+		case resume.Transient(uriOf(err)):
+			again()
+		default:
+			resolve(sub.first, err)
+		}
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendCall(dst, s.format, request, nil, wamp.ProcedureLast, args)
+	})
+}
+
+// handingOver reports whether a new session's events are held back. f may be nil.
+func (f *flow) handingOver() bool {
+	if f == nil {
+		return false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.next != nil
+}
+
+// deliverPast starts the handler. It runs on the reader of s, ahead of that session's later events.
+func (s *session) deliverPast(sub *Subscription, result *codec.Message) {
+	c := s.client
+	c.keptOrder.Lock() // a later session's kept events wait
+	defer c.keptOrder.Unlock()
+	c.mu.Lock()
+	current := !s.replaced && sub.last.Swap(0) != 0
+	c.mu.Unlock()
+	if !current {
+		return
+	}
+	codec.EachEntry(s.format, result.Dict, func(key string, value []byte) {
+		if key == "complete" && codec.ReadValue(s.format, value) == false && sub.onGap != nil {
+			c.queue.note(func() { sub.onGap(Gap{Reason: "unreachable", Topics: []string{sub.topic}}) })
+		}
+	})
+	for _, entry := range codec.Arguments(s.format, result.Payload) {
+		e, err := s.pastEvent(sub.topic, entry)
+		if err != nil {
+			resolve(sub.first, err)
+			return
+		}
+		sub.deliver(e)
+	}
+	resolve(sub.first, nil)
+}
+
+// pastEvent decodes an entry of a history by rewriting it as the EVENT that it stands for.
+func (s *session) pastEvent(topic string, entry []byte) (Event, error) {
+	fields := map[string]codec.Encoded{}
+	codec.EachEntry(s.format, entry, func(key string, value []byte) { fields[key] = value })
+	event := []any{int(wamp.Event)}
+	for _, key := range [...]string{"subscription", "publication", "details", "args", "kwargs"} {
+		if value := fields[key]; value != nil {
+			event = append(event, value)
+		}
+	}
+	var p codec.Parser
+	var m codec.Message
+	raw, _ := codec.AppendPayload(nil, s.format, event, nil)
+	if err := p.Parse(s.format, raw, &m); err != nil {
+		return Event{}, err
+	}
+	e := s.eventOf(topic, &m)
+	timestamp, _ := codec.Text(s.format, fields["timestamp"])
+	e.Past = true
+	e.Time, _ = time.Parse(time.RFC3339, timestamp)
+	return e, nil
+}
