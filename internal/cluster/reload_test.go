@@ -104,10 +104,12 @@ func TestNodeThatAddsARealmLaterHasItsEntries(t *testing.T) {
 		w := simtest.NewTenantWorld(t, nil, "a", "b")
 		reloadRealms(w, 0, route.RealmConfig{Name: entry})
 		owner := fillRealm(w, 0, realm)
+		owner.Must("[33,", `[32,4,{"x_presence":{"status":"here"}},"room"]`)
 		w.Advance(15 * time.Second)
 		expectNoRealm(w, 1, realm)
 		reloadRealms(w, 1, route.RealmConfig{Name: entry})
 		expectFilled(t, w, 1, realm, owner)
+		w.Join(1, realm).Must("here", `[48,1,{},"kleeblatt.presence.list",["room"]]`)
 	}
 }
 

@@ -152,7 +152,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Progress, o.Timeout, o.DiscloseCaller, o.ForwardTimeout, o.Concurrency, o.Reason, o.Topic, o.Procedure, o.Caller,
 		o.Publisher, o.Barrier, o.Msg, o.PPTScheme, o.Retained, o.Subscription, o.Registration,
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
-		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Owner,
+		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Has&OptPresence != 0, o.Owner,
 		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.Shard}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
