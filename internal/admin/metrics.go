@@ -151,6 +151,9 @@ var metrics = []metric{
 	{"kleeblatt_history_bytes", gauge, "", "Approximate size of those histories in bytes, which limits.history_bytes bounds.",
 		number(func(c *Counters) int { return c.HistoryBytes })},
 
+	{"kleeblatt_revocations", gauge, "", "Revoked users and tokens in all realms whose revocation has not expired.",
+		number(func(c *Counters) int { return c.Revocations })},
+
 	{"kleeblatt_kept_topics", gauge, "", "Subscriptions whose events this node buffers for subscribers that resume.",
 		number(func(c *Counters) int { return c.KeptTopics })},
 	{"kleeblatt_kept_bytes", gauge, "", "Approximate size of the replay buffers, including copies for other nodes, in bytes.",

@@ -125,6 +125,8 @@ type Counters struct {
 
 	HistoryTopics, HistoryBytes int // of the per-topic histories
 
+	Revocations int // of users and tokens, in all realms
+
 	// Replay buffers, and the subscribers that have resumed on this node.
 	KeptTopics, KeptBytes   int
 	Resumed, ResumedEvents  uint64

@@ -41,6 +41,7 @@ type Report struct {
 
 	Sessions       int // in the directory
 	KeptTopics     int
+	Revocations    int
 	UnknownEntries uint64 // of peers' tables, which this version cannot use
 	SessionClashes uint64
 }
@@ -78,7 +79,7 @@ func (c *Cluster) Report() Report {
 	r := Report{
 		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
-		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Histories: c.topicHistories.Stats(),
+		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
 	}
 	for m := range c.Members {

@@ -200,6 +200,7 @@ func (s *Sample) countLinks(c *admin.Counters) {
 func (s *Sample) countTables(c *admin.Counters) {
 	r := &s.Cluster
 	c.Parts, c.DirectorySessions, c.KeptTopics = parts(r.Parts), r.Sessions, r.KeptTopics
+	c.Revocations = r.Revocations
 	c.Retained, c.RetainedBytes, c.RetainedAdopted = r.Retention.Events, r.Retention.Bytes, r.Retention.Adopted
 	add(&c.Dropped, "table_entry_unknown", r.UnknownEntries)
 	add(&c.Dropped, "session_id_clash", r.SessionClashes)

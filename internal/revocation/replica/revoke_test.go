@@ -24,6 +24,9 @@ func TestRevokeUser(t *testing.T) {
 	others = append(others, w.admitted("c", shop, w.token("joe", "4")))
 	w.Advance(2 * time.Minute)
 	w.open(others...)
+	if n := w.running["c"].Sample().Counters().Revocations; n != 1 {
+		t.Errorf("the metrics count %d revocations", n)
+	}
 }
 
 func TestRevokeToken(t *testing.T) {
@@ -114,7 +117,7 @@ func TestTokenWithExpFarBeyondLifetimeStaysRefused(t *testing.T) {
 		}
 		w.Advance(time.Minute)
 	}
-	if n := w.running["a"].Cluster().Revocations().Len(); n != 0 {
+	if n := w.running["a"].Sample().Counters().Revocations; n != 0 {
 		t.Errorf("%d revocations have not expired", n)
 	}
 	w.admitted("a", shop, simnode.Token(fmt.Sprintf(`{"sub":"joe","iat":%d,"exp":%d}`, w.seconds(-5*time.Minute), w.seconds(lifetime))))
