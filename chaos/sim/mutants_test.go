@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"errors"
+	"go/build"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,6 +32,22 @@ func TestMutantsCanBePlanted(t *testing.T) {
 	for breaks := range killers {
 		if !named[breaks] {
 			t.Errorf("seeds are known for %q, which nobody plants", breaks)
+		}
+	}
+}
+
+// The mutants are built in a copy of the module, which has only some of the folders in chaos.
+func TestCopyHasThePackagesOfTheSimulator(t *testing.T) {
+	own, err := build.ImportDir(".", 0)
+	tree := t.TempDir()
+	if err = errors.Join(err, copyModule(filepath.Join("..", ".."), tree)); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range own.Imports {
+		if folder, ours := strings.CutPrefix(path, "kleeblatt/"); ours {
+			if _, err := os.Stat(filepath.Join(tree, folder, "doc.go")); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

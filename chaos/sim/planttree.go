@@ -30,8 +30,9 @@ func main() { os.Exit(sim.Command(os.Args[1:], os.Stdout, os.Stderr)) }
 `
 
 const (
-	simFolder = "sim"       // where that program stands in a copy
-	ownFolder = "chaos/sim" // of this package
+	simFolder  = "sim"           // where that program stands in a copy
+	ownFolder  = "chaos/sim"     // of this package
+	nodeFolder = "chaos/simnode" // of the nodes that it runs
 )
 
 // buildSim builds the simulator of a copy. Its paths are trimmed, so that all copies share what the build cache has: a planted bug costs its own
@@ -58,7 +59,7 @@ func copyModule(from, to string) error {
 			return err
 		}
 		if d.IsDir() {
-			if rel != "." && strings.HasPrefix(d.Name(), ".") || rel == "bin" || rel == "cmd" || filepath.Dir(rel) == "chaos" && rel != ownFolder {
+			if rel != "." && strings.HasPrefix(d.Name(), ".") || rel == "bin" || rel == "cmd" || filepath.Dir(rel) == "chaos" && rel != ownFolder && rel != nodeFolder {
 				return filepath.SkipDir
 			}
 			return os.MkdirAll(filepath.Join(to, rel), 0o755)
