@@ -193,3 +193,45 @@ func TestTemplatedRealmKeepsRevocationsWhileFreed(t *testing.T) {
 	w.admitted("a", "tenant.y", token) // it takes the freed realm's index
 	w.refused("tenant.x", token, "a", "b", "c")
 }
+
+func renew(c *simtest.Tenant, want, token string) {
+	c.World.T.Helper()
+	c.Must(want, `[48,1,{},%q,[%q]]`, wamp.ProcedureRenew, token)
+}
+
+func TestRenewRefusesRevokedTokens(t *testing.T) {
+	w := newWorld(t, "a", "b")
+	old := w.token("joe", "old")
+	w.revokeUser("a", shop, "joe")
+	w.Advance(time.Second)
+	c := w.admitted("b", shop, w.token("joe", "current"))
+	w.expectResult(w.call("a", shop, wamp.ProcedureRevokeToken, `["stolen"]`))
+	renew(c, wamp.ErrRevoked, old)
+	renew(c, wamp.ErrRevoked, w.token("joe", "stolen"))
+	w.expectResult(w.call("a", shop, wamp.ProcedureRevokeToken, `["current"]`))
+	w.ended(c)
+}
+
+func TestSessionFollowsItsLatestToken(t *testing.T) {
+	w := newWorld(t, "a", "b")
+	c := w.admitted("b", shop, w.token("joe", "first"))
+	renew(c, "expires_in", w.token("joe", "second"))
+	w.expectResult(w.call("a", shop, wamp.ProcedureRevokeToken, `["first"]`))
+	w.open(c)
+	w.expectResult(w.call("a", shop, wamp.ProcedureRevokeToken, `["second"]`))
+	w.ended(c)
+
+	// During a partition, one session changes to a token that is not revoked, and another to one that is.
+	old := w.token("ann", "old")
+	forward := w.admitted("b", shop, old)
+	w.SetPartitioned(w.running["b"], true)
+	w.revokeUser("a", shop, "ann", "b")
+	w.Advance(time.Second)
+	back := w.admitted("b", shop, w.token("ann", "new"))
+	renew(forward, "expires_in", w.token("ann", "new"))
+	renew(back, "expires_in", old)
+	w.SetPartitioned(w.running["b"], false)
+	w.Advance(5 * time.Second)
+	w.open(forward)
+	w.ended(back)
+}
