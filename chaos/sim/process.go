@@ -155,6 +155,7 @@ func (s *site) start() {
 		l.h = p.sim.Handler(i)
 	}
 	w.say("%v starts with life %v", p, life)
+	w.bans.processes = append(w.bans.processes, p)
 	w.tables.born(p, life)
 	w.members.started(p)
 	p.loops[0].plan(w.now)

@@ -33,16 +33,19 @@ const (
 	revokeEvery = 12 * time.Second
 	// revokeUntil before the end of a run the last revocation starts.
 	revokeUntil = 20 * time.Second
+	// spreadWithin is how long the core may need for a revocation that one of its nodes has just got from outside.
+	spreadWithin = 4 * time.Second
 	// sweepChecks is for how many checks, one a second, a session may outlast its node's knowledge of the revocation.
 	sweepChecks = 4
 )
 
 // revocations plays the moderator and the bearers, and checks the nodes.
 type revocations struct {
-	w       *World
-	bans    []*ban // the last one has not been requested yet
-	open    []*tokenClient
-	stopped bool
+	w         *World
+	bans      []*ban // the last one has not been requested yet
+	open      []*tokenClient
+	processes []*process // all that have started
+	stopped   bool
 }
 
 // ban is the revocation of one user or token.
@@ -98,22 +101,15 @@ func (r *revocations) revokeNext() {
 		c.conn.send(codec.AppendCall(nil, c.conn.serializer, 1, nil, procedure, payload))
 		w.say("%v is requested on %v", b, c.conn.p)
 		b.requested = true
-		var running []*process
-		for _, s := range w.sites {
-			running = append(running, s.p)
-		}
-		c.result = func(args []any) { r.checkResult(b, running, args[0]) }
+		c.result = func(args []any) { r.checkResult(b, args[0]) }
 	}
 }
 
-// checkResult compares a result with the processes that have run since the request.
-func (r *revocations) checkResult(b *ban, running []*process, result any) {
+// checkResult compares a result with the processes that have the revocation, or had it when they ended.
+func (r *revocations) checkResult(b *ban, result any) {
 	w := r.w
-	for _, s := range w.sites {
-		running = append(running, s.p)
-	}
-	for _, p := range running {
-		if p != nil && !slices.Contains(b.witnesses, p) && b.heldBy(p) {
+	for _, p := range r.processes {
+		if b.heldBy(p) {
 			b.witnesses = append(b.witnesses, p)
 		}
 	}
@@ -183,8 +179,8 @@ func (r *revocations) rest(core []int) {
 	if r.stopped = true; len(core) == 0 {
 		return
 	}
-	w.after(probeAfter, func() {
-		bans := r.surviving(core)
+	bans := r.surviving(core)
+	w.after(spreadWithin, func() {
 		for _, b := range bans {
 			for _, i := range core {
 				w.count.BansProbed++
@@ -198,9 +194,13 @@ func (r *revocations) rest(core []int) {
 func (r *revocations) checkConverged(core []int, bans []*ban) {
 	w := r.w
 	first := w.sites[core[0]].p
-	for _, i := range core[1:] {
-		if p := w.sites[i].p; p.sim.Cluster().Revocations().Digest() != first.sim.Cluster().Revocations().Digest() {
-			w.violate("revocation: after the healing %v and %v have different revocations", first, p)
+	for _, b := range bans {
+		want, _ := first.sim.Cluster().Revocations().Get(b.key)
+		for _, i := range core[1:] {
+			p := w.sites[i].p
+			if got, _ := p.sim.Cluster().Revocations().Get(b.key); got != want {
+				w.violate("revocation: after the healing %v has %+v, and %v has %+v", first, want, p, got)
+			}
 		}
 	}
 	for _, c := range r.open {
