@@ -41,7 +41,8 @@
 //
 // An epilogue repairs all faults before the last two run, so that a late event can be told from a lost one.
 //
-// A moderator revokes users and tokens while their bearers keep logging in (revocations.go).
+// A moderator revokes users and tokens while their bearers keep logging in (revocations.go). Visitors join and leave a
+// room, and every node's list of members is compared with the true one (presence.go).
 //
 // Mutants are planted bugs, kept as data: Plant builds the simulator with one at a time and looks whether it is found. A toy router with
 // flaws to choose holds the ledger itself to account.

@@ -28,6 +28,7 @@ var rare = []string{
 	"RefusalsSent", "Revoked", "VerdictsChanged", "ClaimsRefused", "ClaimsTimedOut", "ClaimsWithdrawn", "UnequalGrace",
 	"EventsRemote", "EventsByPattern", "ResultsRemote", "Progress", "Cancels", "Interrupts", "Timeouts", "Busy", "Conflicts", "Revocations", "StoodBy", "TookOver",
 	"BansPartial", "BansHandedOver", "BansProbed", "BannedLogins", "BannedSessions", "BannedSessionsLate",
+	"MembersAbsent", "MembersInGrace", "MemberStates", "MembersHealed", "MemberViews",
 	"Stalls", "CutOff", "JoinsHeard", "LeavesHeard", "LeavesWhileAlive", "Rejoins",
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",

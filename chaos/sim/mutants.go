@@ -107,6 +107,13 @@ var mutants = []mutant{
 	{"internal/revocation/replica/replica.go", "	return r.serving || !peer.Any(", "	return true || !peer.Any(", "a node is ready before it has the revocations"},
 	{"internal/worker/revocation.go", "	if !w.config.Realms.Revoked(realm.Name, p) {\n", "	if !w.config.Realms.Revoked(\"\", p) {\n", "a revocation refuses no login"},
 
+	// Members of topics.
+	{"internal/cluster/hiding.go", "		m.cluster.rooms.RemoteRemove(element, h.since, m.cluster.Now())\n", "", "presence: the members on a hidden node stay listed"},
+	{"internal/tables/rooms.go", "	t.away.add(m, since+t.grace)\n", "	t.away.add(m, since)\n", "presence: members have no grace"},
+	{"internal/tables/rooms.go", "old.Version > m.Version):", "old.Version >= m.Version):", "presence: members are not restored when a partition heals"},
+	{"internal/tables/rooms.go", "	case old != nil:\n		t.leave(old, now)\n", "", "presence: other nodes miss an explicit leave"},
+	{"internal/tables/roomupdates.go", "			updated = append(updated, u)\n", "", "presence: members are not sent new states"},
+
 	// Resumable delivery.
 	{"internal/eventstore/feed.go", "		case lost || ended:\n", "		case ended:\n", "readers are not reset after a link has lost frames"},
 	{"internal/cluster/forward.go", "	c.roster.Dropped(uint8(m.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},

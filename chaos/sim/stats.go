@@ -71,6 +71,13 @@ type Counters struct {
 	BannedSessions     uint64
 	BannedSessionsLate uint64 // that a node had admitted after the result, before it learned of the revocation
 
+	// Checks of a node's list of members.
+	MembersAbsent  uint64 // a user was not listed
+	MembersInGrace uint64 // a user was listed although its connection was lost
+	MemberStates   uint64 // a listed state was compared with the true one
+	MembersHealed  uint64 // the same, after a fault between the two nodes during that membership
+	MemberViews    uint64 // a member's view was compared with the list
+
 	// What clients did and saw.
 	Operations            uint64
 	Joined                uint64 // sessions that were welcomed

@@ -155,6 +155,7 @@ func (t *troupe) start() {
 	}
 	t.checkKeptTopics()
 	t.w.bans.start()
+	t.startPresence()
 	t.crowd.retainOnce()
 }
 

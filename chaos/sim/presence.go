@@ -1,0 +1,383 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// Visitors are members of one topic, in a realm that the ledger does not see. They update their state, leave, lose their
+// connections and fail over. Once a second, every node's list and every visitor's view is checked:
+//
+//   - A node lists a user who is a member, with its state.
+//   - It keeps listing a user for resume_grace after the connection or the node was lost, so nothing flickers.
+//   - It does not list a user who has left, or whose grace is over.
+//   - A visitor's view equals the list of its node.
+//
+// A fault between two nodes suspends the first three rules for that pair, until it has had time to recover. So after
+// each healing, the lists and views must converge to the true membership.
+
+const (
+	roomRealm = "vault.rooms" // matches tokenTemplate
+	roomTopic = "room"
+
+	roomUsers = 5
+	visitors  = 6 // so the first user has two tabs
+	// viewChecks is for how many checks in a row a view may differ from a list that does not change.
+	viewChecks = 3
+)
+
+// The actions of a visitor.
+const (
+	actUpdate = iota
+	actUnsubscribe
+	actGoodbye
+	actFailOver   // the old node notices only later
+	actDisconnect // the grace may end before it is back
+	actNothing
+)
+
+// habits are the actions of each user. The last two keep their sessions, so that memberships outlast partitions.
+var habits = [roomUsers][]int{
+	{actUpdate, actUnsubscribe, actGoodbye, actFailOver, actDisconnect},
+	{actUpdate, actUnsubscribe, actGoodbye, actNothing},
+	{actFailOver, actDisconnect, actNothing},
+	{actUpdate, actNothing},
+	{actNothing},
+}
+
+// presence plays the visitors and checks the nodes.
+type presence struct {
+	t        *troupe
+	visitors []*visitor
+	stays    [roomUsers][]*stay
+	calms    map[calmKey]bool // caches calm during one check
+}
+
+type calmKey struct {
+	a, b        int
+	from, until int64
+}
+
+// stay is the membership of one session, as its client knows it.
+type stay struct {
+	p         *process
+	granted   int64 // SUBSCRIBED has arrived; 0: it may or may not be a member
+	state     string
+	confirmed int64 // when the router accepted that state; 0: it has not
+	left      int64 // UNSUBSCRIBE or GOODBYE was sent
+	goodbye   bool  // which a draining node takes for a move
+	lost      int64 // the client has lost or abandoned the connection
+	over      int64 // the connection has closed, or the router has confirmed the leave
+	leftAt    int64 // the router has confirmed the leave
+}
+
+// visitor is one client. It keeps its token, state and view across sessions.
+type visitor struct {
+	*presence
+	index, user int
+	state       uint64
+	joins       uint64
+	view        resume.Members
+	serializer  wamp.Serializer
+	session     *visit // nil while it is away
+
+	stale     int    // checks in a row in which its view has differed
+	staleFrom string // from this list
+}
+
+// visit is one connection of a visitor.
+type visit struct {
+	v            *visitor
+	conn         *clientConn
+	stay         *stay // nil while it is not a member
+	subscription uint64
+	waiting      bool // for a response
+}
+
+func userName(user int) string { return fmt.Sprint("visitor", user) }
+
+func (t *troupe) startPresence() {
+	r := &presence{t: t, calms: map[calmKey]bool{}}
+	for i := range visitors {
+		v := &visitor{presence: r, index: i, user: i % roomUsers, serializer: [...]wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]}
+		r.visitors = append(r.visitors, v)
+		r.t.w.after(r.t.w.between(time.Second, 5*time.Second), v.connect)
+		r.t.w.after(5*time.Second, v.act)
+	}
+	r.check()
+}
+
+func (v *visitor) connect() {
+	if w := v.t.w; v.session == nil && w.now < w.end {
+		v.session = &visit{v: v, waiting: true}
+		v.session.conn = w.openClient(w.rnd.IntN(w.draw.nodes), v.session)
+		v.session.conn.serializer = v.serializer
+	}
+}
+
+// act does one random thing.
+func (v *visitor) act() {
+	w, s := v.t.w, v.session
+	if v.t.crowd.stopped {
+		return
+	}
+	w.after(w.between(2*time.Second, 16*time.Second), v.act)
+	switch action := habits[v.user][w.rnd.IntN(len(habits[v.user]))]; {
+	case s == nil:
+	case s.waiting || action == actFailOver:
+		s.abandon(w.between(0, 10*time.Second), 0)
+	case s.stay == nil:
+		s.join()
+	case action == actUpdate:
+		v.state = uint64(v.index)<<32 | uint64(w.now/int64(time.Millisecond))
+		s.stay.state, s.stay.confirmed = fmt.Sprint(v.state), 0
+		_, p := codec.AppendPayload(nil, v.serializer, []any{roomTopic, codec.Dict{{Key: "n", Value: v.state}}}, nil)
+		s.request(codec.AppendCall(nil, v.serializer, 1, nil, wamp.ProcedurePresenceUpdate, p))
+	case action == actUnsubscribe:
+		s.stay.left = w.now
+		s.request(codec.AppendUnsubscribe(nil, v.serializer, 1, s.subscription))
+	case action == actGoodbye:
+		s.stay.left, s.stay.goodbye = w.now, true
+		s.request(codec.AppendGoodbye(nil, v.serializer, wamp.CloseRealm, ""))
+	case action == actDisconnect:
+		s.abandon(0, w.between(0, 2*w.draw.resumeGrace))
+	}
+}
+
+func (s *visit) request(msg []byte) {
+	s.waiting = true
+	s.conn.send(msg)
+}
+
+func (s *visit) join() {
+	v := s.v
+	s.stay = &stay{p: s.conn.p, state: fmt.Sprint(v.state)}
+	v.stays[v.user] = append(v.stays[v.user], s.stay)
+	v.joins++
+	_, p := codec.AppendPayload(nil, v.serializer, []any{codec.Dict{{Key: "n", Value: v.state}}}, nil)
+	s.request(codec.AppendSubscribePresence(nil, v.serializer, 1, roomTopic, codec.Arguments(v.serializer, p)[0], fmt.Sprintf("%016d", v.index), v.joins))
+}
+
+// abandon closes the connection after one delay, and opens the next after another.
+func (s *visit) abandon(closeAfter, backAfter time.Duration) {
+	w := s.v.t.w
+	if s.v.session != s {
+		return
+	}
+	if s.v.session = nil; s.stay != nil {
+		s.stay.lost = w.now
+	}
+	w.after(backAfter, s.v.connect)
+	w.after(closeAfter, func() {
+		if s.conn.close(); s.stay != nil && s.stay.over == 0 {
+			s.stay.over = w.now
+		}
+	})
+}
+
+func (s *visit) opened() {
+	hello := codec.HelloDetails{Roles: wamp.Roles{Caller: true, Subscriber: true}, AuthMethods: []string{"ticket"}}
+	s.conn.send(codec.AppendHello(nil, s.conn.serializer, roomRealm, &hello))
+}
+
+func (s *visit) closed() { s.abandon(0, s.v.t.w.between(100*time.Millisecond, 2*time.Second)) }
+
+func (s *visit) received(msg []byte) {
+	v, w := s.v, s.v.t.w
+	var parser codec.Parser
+	var m codec.Message
+	if err := parser.Parse(v.serializer, msg, &m); err != nil {
+		w.violate("presence: %v sent an unreadable message: %v", s.conn.p, err)
+		return
+	}
+	if v.session != s {
+		return
+	}
+	switch m.Type {
+	case wamp.Challenge:
+		const issued, expires = epochZero/1000 - int64(beyondSkew/time.Second), epochZero/1000 + int64(2*beyondSkew/time.Second)
+		token := simnode.Token(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, userName(v.user), issued, expires))
+		s.conn.send(codec.AppendAuthenticate(nil, v.serializer, token, nil))
+	case wamp.Welcome:
+		s.join()
+	case wamp.Subscribed:
+		s.subscription, s.stay.granted, s.stay.confirmed, s.waiting = m.ID, w.now, w.now, false
+	case wamp.Result:
+		s.stay.confirmed, s.waiting = w.now, false
+	case wamp.Unsubscribed:
+		s.stay.over, s.stay.leftAt = w.now, w.now
+		s.stay, s.waiting = nil, false
+	case wamp.Event:
+		if s.stay == nil || m.Request != s.subscription {
+			w.violate("presence: %v sent an update to %s, who is not a member", s.conn.p, userName(v.user))
+		}
+		v.view.Apply(v.serializer, m.Payload)
+	case wamp.Goodbye, wamp.Abort:
+		if s.stay != nil && s.stay.goodbye && string(m.URI) == wamp.CloseGoodbyeAndOut && !s.conn.p.leaving {
+			s.stay.leftAt = w.now
+		}
+		s.closed()
+	default:
+		w.violate("presence: %v sent %v %s to %s", s.conn.p, m.Type, m.URI, userName(v.user))
+	}
+}
+
+// statesOf returns the state of each user in a list, or "" for a user who is not in it.
+func statesOf(s wamp.Serializer, members []resume.Member) (states [roomUsers]string) {
+	for _, m := range members {
+		for user := range states {
+			if m.AuthID == userName(user) {
+				states[user] = fmt.Sprint(fieldOf(codec.ReadValue(s, m.State), "n"))
+			}
+		}
+	}
+	return states
+}
+
+func (r *presence) check() {
+	w := r.t.w
+	if w.now > w.end {
+		return
+	}
+	w.after(time.Second, r.check)
+	clear(r.calms)
+	for _, s := range w.sites {
+		p := s.p
+		if p == nil || !p.serving || p.paused || w.doubled(s.name) {
+			continue
+		}
+		response := p.sim.Cluster().Rooms().List(&route.Query{Realm: roomRealm, URI: roomTopic, Serializer: wamp.MsgPack}).Made()
+		states := statesOf(wamp.MsgPack, resume.ParseMembers(wamp.MsgPack, codec.Arguments(wamp.MsgPack, response.Payload)[0]))
+		for user, state := range states {
+			if state == "" {
+				r.checkAbsent(p, user)
+			} else {
+				r.checkListed(p, user, state)
+			}
+		}
+		for _, v := range r.visitors {
+			if v.session != nil && v.session.conn.p == p {
+				v.checkView(p, states)
+			}
+		}
+	}
+}
+
+// calm reports whether a process has been in touch with that of a stay between two times.
+func (r *presence) calm(p *process, s *stay, from, until int64) bool {
+	w, a, b := r.t.w, p.site.index, s.p.site.index
+	from -= r.t.ledger.wait.recovered
+	if p.born > from || w.doubled(s.p.site.name) {
+		return false
+	}
+	k := calmKey{a, b, from, until}
+	is, known := r.calms[k]
+	if !known {
+		if is = w.journal.trouble(a, b, from, until) == calm; is && a != b {
+			w.history.upTo(until)
+			is = w.history.worst(a, b, from, until) == calm
+		}
+		r.calms[k] = is
+	}
+	return is
+}
+
+// checkAbsent checks that a user who is not listed is neither a member nor within the grace.
+func (r *presence) checkAbsent(p *process, user int) {
+	w, wait, grace := r.t.w, &r.t.ledger.wait, int64(r.t.w.draw.resumeGrace)
+	w.count.MembersAbsent++
+	stays := r.stays[user]
+	for _, s := range stays {
+		if s.granted == 0 || s.left != 0 {
+			continue
+		}
+		if s.lost == 0 && w.now-s.granted > wait.visible && r.calm(p, s, w.now-wait.visible, w.now) {
+			w.violate("presence: %v does not list %s, who is a member on %v", p, userName(user), s.p)
+		}
+		// The client notices a crash a moment late. A leave in any session ends the grace of the others.
+		before := s.lost - moment
+		if s.lost == 0 || before-s.granted <= wait.visible || w.now-before >= grace ||
+			slices.ContainsFunc(stays, func(o *stay) bool { return o.left != 0 && (o.left > s.granted || o.left > w.now-wait.gone) }) {
+			continue
+		}
+		if r.calm(p, s, before-wait.visible, before) {
+			w.violate("presence: %v has dropped %s, whose session on %v was lost only at %v", p, userName(user), s.p, runTime(s.lost))
+		}
+	}
+}
+
+// checkListed checks that a listed user may be a member, and has its latest state.
+func (r *presence) checkListed(p *process, user int, state string) {
+	w, wait := r.t.w, &r.t.ledger.wait
+	var possible []*stay
+	for _, s := range slices.Backward(r.stays[user]) {
+		if !r.ended(p, s) {
+			if possible = append(possible, s); len(possible) == 2 {
+				break
+			}
+		}
+	}
+	if len(possible) == 0 {
+		w.violate("presence: %v lists %s, who has no session in the room", p, userName(user))
+		return
+	}
+	s := possible[0]
+	if s.lost != 0 && s.left == 0 {
+		w.count.MembersInGrace++
+	}
+	if len(possible) > 1 || s.confirmed == 0 || s.lost != 0 || w.now-s.confirmed <= wait.visible || !r.calm(p, s, w.now-wait.visible, w.now) {
+		return
+	}
+	w.count.MemberStates++
+	countIf(&w.count.MembersHealed, p.born > s.granted || !r.calm(p, s, s.granted+wait.recovered, w.now))
+	if state != s.state {
+		w.violate("presence: %v lists %s with the state %s, but it is %s on %v", p, userName(user), state, s.state, s.p)
+	}
+}
+
+// ended reports whether a process must have dropped a stay by now.
+func (r *presence) ended(p *process, s *stay) bool {
+	w, wait, grace := r.t.w, &r.t.ledger.wait, int64(r.t.w.draw.resumeGrace)
+	switch since := w.now - s.over; {
+	case s.over == 0 || since <= wait.visible:
+		return false
+	case since <= grace+wait.visible:
+		return s.leftAt != 0 && r.calm(p, s, w.now-grace-wait.visible, w.now)
+	case r.calm(p, s, w.now-grace-wait.visible, w.now):
+		return true
+	}
+	// A crashed node is hidden sooner or later, even if it never returns.
+	deaths := s.p.site.deaths
+	return s.p.dead && !w.doubled(s.p.site.name) && w.now-deaths[len(deaths)-1] > wait.gone+grace &&
+		w.journal.trouble(p.site.index, p.site.index, w.now-wait.gone-grace, w.now) == calm
+}
+
+// checkView compares a member's view with the list of its node.
+func (v *visitor) checkView(p *process, list [roomUsers]string) {
+	w, s := v.t.w, v.session.stay
+	view := statesOf(v.serializer, v.view.All())
+	if w.now-p.born <= int64(w.draw.resumeGrace)+moment { // its lists are partial
+		for user, state := range list {
+			if state == "" {
+				view[user] = ""
+			}
+		}
+	}
+	if s == nil || s.granted == 0 || s.left != 0 || p.resumed > w.now-viewChecks*moment {
+		v.stale = 0
+		return
+	}
+	if text := fmt.Sprint(list); view == list || text != v.staleFrom {
+		w.count.MemberViews++
+		v.stale, v.staleFrom = 0, text
+	} else if v.stale++; v.stale == viewChecks {
+		w.violate("presence: %s sees %q, but its node %v lists %q", userName(v.user), view, p, list)
+	}
+}
