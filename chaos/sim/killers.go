@@ -13,6 +13,7 @@ var killers = map[string]game{
 	"kept events are given the latest first":                             {1, false},
 	"kept events are given to who has not subscribed":                    {1, true},
 	"kept events have other ids than live ones":                          {1, false},
+	"presence: members are not restored when a partition heals":          {5, false},
 	"retained events of nodes that are gone are carried by nobody":       {86, false},
 	"testaments of sessions that died with their node are not published": {25, false},
 	"the debt of a crashed node is ignored":                              {27, false},

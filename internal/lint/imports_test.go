@@ -43,7 +43,7 @@ var mayImport = map[string][]string{
 	"internal/route":               {"broker", "dealer", "internal/revocation", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/worker":              {"broker", "dealer", "internal/revocation", "internal/route", "internal/eventstore", "internal/wire", "internal/wamp", "internal/codec", "internal/auth", "internal/hook"},
 	"internal/tables":              {"broker", "dealer", "internal/route", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
-	"internal/routertest":          {"dealer", "internal/route", "internal/eventstore/history", "internal/tables", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
+	"internal/routertest":          {"broker", "dealer", "internal/route", "internal/eventstore/history", "internal/tables", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/admin":               {"internal/alarm", "internal/timeline"},
 	"internal/alarm":               nil,
 	"internal/timeline":            nil,

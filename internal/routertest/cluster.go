@@ -39,6 +39,7 @@ type Node struct {
 	Tables    *tables.Tables
 	Directory *tables.Directory
 	Retention *tables.Retention
+	Rooms     *tables.Rooms
 	Workers   []*worker.Worker
 	tx        []tables.Effect
 	sent      int   // changes of our part
@@ -179,6 +180,7 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 		n.Tables = tables.New(tables.Config{NodeName: fmt.Sprint("n", i), Key: []byte("key"), Realms: realms})
 		n.Directory = tables.NewDirectory(tables.DirectoryConfig{Realms: realms})
 		n.Retention = tables.NewRetention(tables.RetentionConfig{NodeName: fmt.Sprint("n", i), Realms: realms, Events: 8})
+		n.Rooms = tables.NewRooms(realms, ResumeGrace, c.Now)
 		n.Tables.TellBy(n.Directory)
 		for w := range workers {
 			random := rand.New(rand.NewPCG(uint64(i)<<8|uint64(w), seed))
@@ -317,6 +319,8 @@ func (n *Node) exec(index int, e *worker.Effect) {
 		c.push(path{n.Index, index, n.Index, -1, 0}, nil, func() {
 			if op.Kind == route.OpSubscribed || op.Kind == route.OpUnsubscribed {
 				n.tx = n.Tables.Subscriber(&op, n.tx)
+			} else if op.Kind >= route.OpLeaveRoom && op.Kind <= route.OpUnwatchRoom {
+				n.tx = n.Rooms.Notify(&op, c.Now, n.tx)
 			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == route.OpRetain && e != "" {
 				n.tx = n.Retention.RetainTestament(n.Directory, e, n.Cluster.Now, n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else if op.Kind == route.OpRetain {
@@ -345,7 +349,11 @@ func (n *Node) sendTo(id worker.Conn, b []byte) {
 }
 
 func (n *Node) propose(op route.Op, token uint64) {
-	n.tx = n.Tables.Propose(op, token, n.Cluster.Now/1e6, n.tx)
+	if op.Kind == route.OpJoinRoom || op.Kind == route.OpSetState {
+		n.tx = n.Rooms.Propose(&op, token, n.Cluster.Now, n.tx)
+	} else {
+		n.tx = n.Tables.Propose(op, token, n.Cluster.Now/1e6, n.tx)
+	}
 	n.execTables()
 }
 
@@ -444,6 +452,14 @@ func (n *Node) remote(from *Node, op tables.Change) {
 		n.execTables()
 	case wire.IsRetained(op.Element):
 		n.Retention.RemoteRemove(slot, op.Element, n.Cluster.Now)
+	case wire.IsMember(op.Element) && op.Add:
+		var err error
+		if n.tx, err = n.Rooms.RemoteAdd(op.Element, n.Cluster.Now, n.tx); err != nil {
+			n.Cluster.T.Error(err)
+		}
+		n.execTables()
+	case wire.IsMember(op.Element):
+		n.Rooms.RemoteRemove(op.Element, n.Cluster.Now, n.Cluster.Now)
 	case wire.IsDirectory(op.Element) && op.Add:
 		if err := n.Directory.RemoteAdd(slot, op.Element); err != nil {
 			n.Cluster.T.Error(err)

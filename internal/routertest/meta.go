@@ -22,6 +22,8 @@ func (n *Node) answer(q *route.Query) route.Response {
 		return history.Respond(q, &route.HistoryConfig{}, nil)
 	}
 	switch {
+	case q.Kind == route.QueryMembers:
+		return n.Rooms.List(q)
 	case q.Kind == route.QueryRemoveCallee:
 		return n.removeCallee(q)
 	case q.Kind == route.QueryRemoveSubscriber:

@@ -252,6 +252,7 @@ func TestAnnouncedFeaturesHaveStoriesP26(t *testing.T) {
 		// the others take keepers: internal/conformance
 		"event_history":      {"EVH-04", "EVH-13"},
 		"x_resume":           {"X1"}, // delivery itself takes a cluster: internal/eventstore
+		"x_presence":         {"x_presence"},
 		"event_retention":    {"RET-01", "RET-02", "RET-03", "RET-04", "RET-05", "RET-06", "RET-07"},
 		"testament_meta_api": {"TST-01", "TST-02", "TST-03", "TST-04", "TST-05", "TST-06", "TST-07"},
 	}

@@ -176,6 +176,7 @@ func (x *player) act(line string) (answer string) {
 		}
 		x.Now += int64(d)
 		x.EveryWorker(worker.Input{Kind: worker.InTick})
+		x.FlushRooms()
 		return ""
 	case "drain":
 		x.EveryWorker(worker.Input{Kind: worker.InDrain})

@@ -1,0 +1,23 @@
+package routertest
+
+import (
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/worker"
+)
+
+// ResumeGrace is how long a member whose session was lost stays listed.
+const ResumeGrace = 30 * time.Second
+
+// FlushRooms queues the presence updates that are due. Nothing else does, so a test decides what a batch contains.
+func (c *Cluster) FlushRooms() {
+	for _, n := range c.Nodes {
+		n.Rooms.Flush(c.Now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
+			for w := range to.Each {
+				c.push(path{n.Index, -1, n.Index, w, 0}, nil, func() { n.Feed(w, worker.Input{Kind: worker.InPresence, Presence: update}) })
+			}
+		})
+	}
+}

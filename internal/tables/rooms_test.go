@@ -1,0 +1,48 @@
+package tables_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wire"
+)
+
+// BenchmarkRoomOfFailedNode measures the cluster loop's work when 10,000 members of another node join and are lost.
+func BenchmarkRoomOfFailedNode(b *testing.B) {
+	realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
+	if err != nil {
+		b.Fatal(err)
+	}
+	member := func(i int) string {
+		return (&wire.Member{Realm: "r", Topic: "room", Session: uint64(i + 1), AuthID: fmt.Sprint("user", i), State: route.EmptyState}).Encode()
+	}
+	elements := make([]string, 10_000)
+	for i := range elements {
+		elements[i] = member(i)
+	}
+	now := int64(1)
+	rooms := tables.NewRooms(realms, time.Second, now)
+	rooms.Propose(&route.Op{Kind: route.OpJoinRoom, Element: member(len(elements))}, 1, now, nil)
+	flush := func() {
+		for rooms.WakeAt() != 0 {
+			now = max(now, rooms.WakeAt())
+			rooms.Flush(now, func(broker.WorkerSet, *route.PresenceUpdate) {})
+		}
+	}
+	for b.Loop() {
+		for _, e := range elements {
+			if _, err := rooms.RemoteAdd(e, now, nil); err != nil {
+				b.Fatal(err)
+			}
+		}
+		flush()
+		for _, e := range elements {
+			rooms.RemoteRemove(e, now, now)
+		}
+		flush()
+	}
+}
