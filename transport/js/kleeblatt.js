@@ -1908,6 +1908,8 @@ class Session {
       await withDeadline("", 0, signal, async () => session.#adopt(await (wait ? session.#redial() : session.#dialAny())));
     } catch (/** @type {any} */ e) {
       session.#shutDown(e);
+      // The handler that shows the login page also has to run if the user was signed out from the start.
+      if (e instanceof SignedOut) session.#notify("closed", e.message, {error: e});
       throw e;
     }
     return session;

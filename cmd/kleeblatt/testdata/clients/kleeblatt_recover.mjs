@@ -110,6 +110,15 @@ await test("a token function that hangs is called again, and one that signs out 
   await assert.rejects(connect(c.urls, {tokenTimeout: 1, auth: {ticket: () => new Promise(() => {})}}), /ticket function.*1 ms/);
 });
 
+await test("SignedOut in the first attempt reaches onstatus too", async (c) => {
+  for (const wait of [false, true]) {
+    const statuses = [];
+    const error = new SignedOut();
+    await assert.rejects(connect(c.urls, {wait, auth: {ticket: () => Promise.reject(error)}, onstatus: (s) => statuses.push(s)}), error);
+    assert.deepEqual(statuses.map((s) => [s.state, s.error]), [["closed", error]]);
+  }
+});
+
 await test("a revoked token closes the session, unless a function provides another one", async (c) => {
   const uri = "kleeblatt.error.revoked";
   const logins = () => c.nodes.flatMap((n) => heard(n, 1)).length;
