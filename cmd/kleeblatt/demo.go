@@ -31,12 +31,16 @@ const (
 
 var demoCommand = &command{
 	name:    "demo",
-	args:    "[--port 8080] [--gossip-port 7946] [--admin-port 9090]",
+	args:    "[--port 8080] [--gossip-port 7946] [--admin-port 9090] [--config FILE] [--exec COMMAND]",
 	summary: "run a three-node cluster on this machine until Ctrl-C",
 	help: `
 The nodes listen on 127.0.0.1. Their client ports start at --port and their admin ports at --admin-port. Each
 node also uses a pair of cluster ports; the pairs start at --gossip-port and are ten apart. Each log line is
 prefixed with the node's name. A node that you kill restarts after 5 s.
+
+To develop an application against the cluster, pass its node configuration with --config and start it with
+--exec. The demo overrides the name and the addresses in that file. It runs the command when the nodes are ready,
+stops it before the nodes, and ends when the command does.
 `,
 }
 
@@ -45,6 +49,7 @@ func init() { demoCommand.run = runDemo }
 // demoNode is one node, and its latest process.
 type demoNode struct {
 	name, url, admin, gossip string
+	config                   string // the configuration file, or ""
 	cmd                      *exec.Cmd
 	began                    time.Time
 	ended                    chan struct{} // closed when cmd has ended
@@ -55,6 +60,8 @@ func runDemo(ctx context.Context, words []string, io stdio) error {
 	port := fs.Int("port", 8080, "first client port")
 	gossip := fs.Int("gossip-port", 7946, "first gossip port")
 	admin := fs.Int("admin-port", 9090, "first admin port")
+	config := fs.String("config", "", "configuration `FILE` for all three nodes")
+	app := fs.String("exec", "", "shell `COMMAND` to run while the cluster is up")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
@@ -69,13 +76,15 @@ func runDemo(ctx context.Context, words []string, io stdio) error {
 			url:    fmt.Sprintf("ws://127.0.0.1:%d/ws", *port+i),
 			admin:  fmt.Sprintf("127.0.0.1:%d", *admin+i),
 			gossip: fmt.Sprintf("127.0.0.1:%d", *gossip+10*i),
+			config: *config,
 		}
 	}
-	return runNodes(ctx, nodes, io)
+	return runNodes(ctx, nodes, *app, io)
 }
 
-// runNodes starts the nodes and keeps them until ctx ends or one of them cannot start.
-func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
+// runNodes starts the nodes and then the shell command app, if there is one. It returns when ctx ends, when a node
+// cannot start, or when app exits.
+func runNodes(ctx context.Context, nodes []*demoNode, app string, io stdio) error {
 	binary, err := os.Executable()
 	if err != nil {
 		return err
@@ -97,14 +106,27 @@ func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 	for _, n := range nodes {
 		io.say("  %s  %s  http://%s/  pid %d", n.name, n.url, n.admin, n.cmd.Process.Pid)
 	}
-	io.say("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example.greeting\n  %s pub --url %s "+
-		"com.example.greeting hello\nthen kill n1, and its clients fail over to n2:\n  kill -9 %d\n",
-		os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodes-1].url, nodes[0].cmd.Process.Pid)
+	// A configuration may require a login or have other realms, so these commands would fail.
+	if nodes[0].config == "" {
+		io.say("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example.greeting\n  %s pub --url %s "+
+			"com.example.greeting hello", os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodes-1].url)
+	}
+	io.say("kill n1, and its clients fail over to another node:\n  kill -9 %d\n", nodes[0].cmd.Process.Pid)
+	var exited <-chan error
+	if app != "" {
+		var stop func()
+		if exited, stop, err = startApp(app, lines.prefixed("app | ")); err != nil {
+			return err
+		}
+		defer stop()
+	}
 	due := make(chan *demoNode, len(nodes))
 	for {
 		select {
 		case <-ctx.Done():
 			return whyEnded(ctx)
+		case err := <-exited:
+			return err
 		case n := <-ended:
 			// A node that a signal has ended has no exit status, or 0.
 			if n.cmd.ProcessState.ExitCode() > 0 && time.Since(n.began) < demoStartTime {
@@ -121,6 +143,31 @@ func runNodes(ctx context.Context, nodes []*demoNode, io stdio) error {
 	}
 }
 
+// startApp runs a shell command. exited receives its outcome. stop ends the command and its child processes, and waits
+// for them.
+func startApp(line string, log io.Writer) (exited <-chan error, stop func(), err error) {
+	ctx, kill := context.WithCancel(context.Background())
+	cmd := shellCommand(ctx, line)
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := cmd.Start(); err != nil {
+		kill()
+		return nil, nil, fmt.Errorf("cannot run the command of --exec: %w", err)
+	}
+	outcome := make(chan error, 1)
+	go func() {
+		defer close(outcome)
+		if err := cmd.Wait(); err != nil {
+			outcome <- fmt.Errorf("the command of --exec failed: %w", err)
+		}
+	}()
+	return outcome, func() {
+		defer kill()
+		askGroupToEnd(cmd.Process)
+		defer time.AfterFunc(demoStopTimeout, kill).Stop()
+		<-outcome
+	}, nil
+}
+
 // why says how the node's process has ended. The lines of its log have said more.
 func (n *demoNode) why() error { return fmt.Errorf("%s exited: %v", n.name, n.cmd.ProcessState) }
 
@@ -129,6 +176,9 @@ func (n *demoNode) start(binary string, all []*demoNode, log *lineWriter, ended 
 	args := []string{"serve", "--name", n.name, "--listen", n.url, "--gossip", n.gossip, "--admin", n.admin, "--log-format", "text"}
 	for _, other := range all {
 		args = append(args, "--join", other.gossip)
+	}
+	if n.config != "" {
+		args = append(args, "--config", n.config)
 	}
 	cmd := exec.Command(binary, args...)
 	cmd.Stdout = log.prefixed(n.name + " | ")

@@ -22,6 +22,7 @@ import (
 type demo struct {
 	t     *testing.T
 	port  int // the first one for clients
+	env   []string
 	cmd   *exec.Cmd
 	said  *output
 	ended chan struct{}
@@ -46,14 +47,16 @@ func newDemo(t *testing.T) *demo {
 	return d
 }
 
-func (d *demo) start() {
+func (d *demo) start(more ...string) {
 	d.t.Helper()
 	binary, err := build()
 	if err != nil {
 		d.t.Fatal(err)
 	}
 	d.cmd = exec.Command(binary, "demo", "--port", strconv.Itoa(d.port), "--admin-port", strconv.Itoa(d.port+3), "--gossip-port", strconv.Itoa(d.port+6))
+	d.cmd.Args = append(d.cmd.Args, more...)
 	d.cmd.Env = append(os.Environ(), "TMPDIR="+d.t.TempDir(), "XDG_RUNTIME_DIR=")
+	d.cmd.Env = append(d.cmd.Env, d.env...)
 	d.cmd.Stdout, d.cmd.Stderr = d.said, d.said
 	if err := d.cmd.Start(); err != nil {
 		d.t.Fatal(err)
@@ -164,5 +167,27 @@ func TestProcessDemoStopsQuietly(t *testing.T) {
 	d.ends(0)
 	if _, after, _ := strings.Cut(d.said.String(), "shutting down"); strings.Contains(after, "alarm=") {
 		t.Error("stopping the demo raised an alarm")
+	}
+}
+
+// TestProcessDemoEndsWithItsCommand checks that the command of --exec finds a ready cluster with the given
+// configuration, and that its outcome is the demo's.
+func TestProcessDemoEndsWithItsCommand(t *testing.T) {
+	for realm, status := range map[string]int{"shop": statusOK, "realm1": statusFailed} {
+		t.Run(realm, func(t *testing.T) {
+			d := newDemo(t)
+			binary, err := build()
+			if err != nil {
+				t.Fatal(err)
+			}
+			d.start("--config", textFile(t, "node.yaml", "realms: [shop]\n"),
+				"--exec", fmt.Sprintf("%q call --url ws://%s/ws --realm %s wamp.session.count", binary, d.address(3), realm))
+			d.ends(status, "app | ")
+			for node := 1; node <= demoNodes; node++ {
+				if syscall.Kill(d.pid(node, 1), 0) == nil {
+					t.Errorf("n%d has outlived the demo", node)
+				}
+			}
+		})
 	}
 }

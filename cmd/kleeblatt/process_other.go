@@ -13,6 +13,9 @@ func ownGroup(*exec.Cmd) {}
 // askToEnd kills: there is no signal that asks.
 func askToEnd(p *os.Process) { p.Kill() }
 
+// askGroupToEnd kills only the process, because there are no process groups.
+func askGroupToEnd(p *os.Process) { p.Kill() }
+
 // killGroup leaves the default, which kills the shell.
 func killGroup(*exec.Cmd) {}
 

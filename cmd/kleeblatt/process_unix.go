@@ -14,6 +14,9 @@ func ownGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: t
 // askToEnd asks a process to end in good order.
 func askToEnd(p *os.Process) { p.Signal(syscall.SIGTERM) }
 
+// askGroupToEnd sends SIGTERM to a process that has its own group, and to its children.
+func askGroupToEnd(p *os.Process) { syscall.Kill(-p.Pid, syscall.SIGTERM) }
+
 // killGroup makes the end of the command's context kill its children too.
 func killGroup(cmd *exec.Cmd) {
 	ownGroup(cmd)

@@ -122,16 +122,22 @@ func prepareExec(ctx context.Context, line string, inv *client.Invocation) (*exe
 	if err != nil {
 		return nil, err
 	}
+	cmd := shellCommand(ctx, line, args...)
+	cmd.Stdin = bytes.NewReader(append(input, '\n'))
+	return cmd, nil
+}
+
+// shellCommand runs line in the system's shell. When ctx ends, it kills the shell and its child processes.
+func shellCommand(ctx context.Context, line string, args ...string) *exec.Cmd {
 	var cmd *exec.Cmd
 	if runtime.GOOS == "windows" {
 		cmd = exec.CommandContext(ctx, "cmd", "/C", line)
 	} else {
 		cmd = exec.CommandContext(ctx, "sh", append([]string{"-c", line, "sh"}, args...)...)
 	}
-	cmd.Stdin = bytes.NewReader(append(input, '\n'))
 	cmd.WaitDelay = execGrace
 	killGroup(cmd)
-	return cmd, nil
+	return cmd
 }
 
 // shellWords are the values of a JSON array as words: text without its quotes, all else as JSON.
