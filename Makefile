@@ -37,13 +37,18 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: build run test check lint race fuzz bench compare price docs conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
+.PHONY: build run example test check lint race fuzz bench compare price docs conformance table processes partition-test continue-test sim evaluate evaluate-full results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
 
 run: build ## three joined nodes on 127.0.0.1:8080, 8081, 8082, until Ctrl-C
 	@exec bin/kleeblatt demo
+
+example: ## three nodes and the chat of docs/examples/chat on http://127.0.0.1:8000/, until Ctrl-C
+	$(RELEASE) -o bin/ ./cmd/kleeblatt ./docs/examples/chat
+	@export CHAT_SECRET=$$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n'); \
+	exec bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat
 
 test: ## all tests that need nothing but Go (check vets the code)
 	go test -vet=off -p $(AT_ONCE) $(TESTFLAGS) ./...

@@ -67,6 +67,7 @@ var mayImport = map[string][]string{
 	"cmd/kleeblatt":                {"internal/node", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
 	"cmd/kleeblatt-chaos":          {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                  nil,
+	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import
 }
 
 // testsMayImport lists the additional imports of a package's tests, besides testHelpers.
@@ -81,7 +82,7 @@ var testsMayImport = map[string][]string{
 	"internal/conformance": {"internal/node", "internal/config", "internal/client", "internal/codec", "internal/wamp", "internal/auth", "internal/admin"},
 	"internal/reference":   {"internal/config"},
 	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
-	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys"},
+	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":             {"internal/auth", "internal/codec", "internal/config", "internal/resume"},
@@ -107,7 +108,7 @@ var thirdParties = map[string][]string{
 	"github.com/gobwas/ws":            {"transport"},
 	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
-	"github.com/golang-jwt/jwt/v5":    {"internal/auth"},
+	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "docs/examples/chat"},
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/revocation", "internal/route", "internal/eventstore/history", "internal/eventstore/pertopic", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth"},

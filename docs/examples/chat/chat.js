@@ -1,0 +1,59 @@
+import {connect, SignedOut, uriComponent} from "kleeblatt";
+import * as view from "./view.js";
+
+const users = await (await fetch("/users")).json();
+const me = await view.signIn(users);
+
+async function ticket() {
+  const response = await fetch("/token", {method: "POST", body: new URLSearchParams({id: me.id})});
+  if (response.status === 401) throw new SignedOut(await response.text());
+  if (!response.ok) throw new Error(`the backend responded with status ${response.status}`);
+  return response.text();
+}
+
+// Each tab starts at a random node, which spreads the load.
+const first = Math.floor(Math.random() * me.nodes.length);
+const session = await connect([...me.nodes.slice(first), ...me.nodes.slice(0, first)], {
+  realm: `tenant.${me.tenant}`,
+  auth: {ticket},
+  wait: true,
+  onstatus: (status) => (status.error instanceof SignedOut ? view.signOut(status.error.args[0]) : view.showStatus(status)),
+});
+
+/** Shows the last 50 messages of a topic, and then the new ones. @param {string} topic @param {view.Panel} panel */
+function follow(topic, panel) {
+  return session.subscribe(topic, ({args, details}) => panel.addMessage(details.publisher_authid, args[0], details.timestamp), {
+    last: 50,
+    keep: true,
+    ongap: ({complete}) => complete || panel.addNotice("Some messages may be missing here."),
+  });
+}
+
+/** @param {string} topic @param {string} text */
+function send(topic, text) {
+  return session.publish(topic, [text], {once: true, excludeMe: false});
+}
+
+/** @param {string} name */
+async function ban(name) {
+  const {confirmed, of} = await session.call("chat.ban", [name], {idempotent: true});
+  view.notify(`${name} is banned. ${confirmed} of ${of} nodes have confirmed.`);
+}
+
+/** @param {string} name */
+async function joinRoom(name) {
+  const topic = `chat.room.${uriComponent(name)}`;
+  const panel = view.addRoom(name, {onsend: (text) => send(topic, text), onban: ban});
+  await follow(topic, panel);
+  return session.presence(topic, (members) => panel.showMembers(members), {state: {away: false}});
+}
+
+const inboxOf = (/** @type {string} */ name) => `chat.inbox.${uriComponent(name)}`;
+const inbox = view.addInbox({onsend: (text, to) => send(inboxOf(to), text)});
+await follow(inboxOf(me.name), inbox);
+
+const rooms = await Promise.all(me.rooms.map(joinRoom));
+view.ready({
+  onaway: (away) => Promise.all(rooms.map((room) => room.update({away}))),
+  onsignout: () => session.close(),
+});
