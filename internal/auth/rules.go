@@ -125,6 +125,7 @@ func (r *Rules) add(rule Rule) (err error) {
 		if p.kind != claimPart {
 			continue
 		}
+		p.rules = r
 		if p.claim = slices.Index(r.claims, p.text); p.claim < 0 {
 			p.claim, r.claims = len(r.claims), append(r.claims, p.text)
 		}
@@ -183,8 +184,8 @@ func (r *Rules) Decide(a Action, m wamp.Match, uri string) Verdict {
 	return r.DecideFor(&Subject{}, a, m, uri)
 }
 
-// DecideFor says whether the action is granted for a valid URI or pattern. The subject's Values must come from r.Bind.
-// It keeps nothing, and allocates nothing for a URI.
+// DecideFor says whether the action is granted for a valid URI or pattern. It allocates nothing for a URI, except
+// when it first uses the subject's Values.
 func (r *Rules) DecideFor(who *Subject, a Action, m wamp.Match, uri string) Verdict {
 	p := patternOf(m, uri)
 	if p.match != wamp.Exact {

@@ -11,26 +11,38 @@ import (
 // Subject has the values that a session gives to the placeholders of templates. In the zero Subject all are missing.
 type Subject struct {
 	AuthID, Realm string
-	Values        Values
+	Values        *Values
 }
 
-// Values are the values of the claims that the templates of one Rules use, encoded as URI components. They are
-// packed into one string, so that a session needs one allocation and a lookup touches little memory.
+// Values indexes a session's claims for the templates of its rules. It builds the index on first use, and again when it is
+// used with other rules. Claims must not change after that.
 type Values struct {
-	rules *Rules
-	// packed has n+1 offsets of four bytes, followed by n sorted entries. An entry is the claim's index and a value.
+	// recent is the entry that was last found, so that a session that stays in one room does not have to load packed.
+	recent    [recentBytes]byte
+	recentLen uint8
+	rules     *Rules
+	// packed has n+1 offsets of four bytes, followed by n sorted entries. An entry is the claim's index and a value, encoded as a
+	// URI component.
 	packed string
 	// complete has a bit for each claim that has values, none of which is empty or of an unusable type.
 	complete uint64
+
+	Claims Claims
 }
 
-// Bind extracts the values that the templates need.
-func (r *Rules) Bind(c Claims) Values {
-	v := Values{rules: r}
-	if len(r.claims) == 0 {
-		return v
+// recentBytes fits an entry with a UUID.
+const recentBytes = 39
+
+// indexFor makes sure that v has the index for the rules.
+func (v *Values) indexFor(r *Rules) {
+	if v.rules != r {
+		v.build(r)
 	}
-	all := c.decode()
+}
+
+func (v *Values) build(r *Rules) {
+	*v = Values{Claims: v.Claims, rules: r}
+	all := v.Claims.decode()
 	var entries []string
 	for i, name := range r.claims {
 		claim, _ := claimOf(all, name)
@@ -51,11 +63,7 @@ func (r *Rules) Bind(c Claims) Values {
 		offsets = binary.LittleEndian.AppendUint32(offsets, at)
 	}
 	v.packed = string(offsets) + strings.Join(entries, "")
-	return v
 }
-
-// BoundTo reports whether v came from r.Bind.
-func (v *Values) BoundTo(r *Rules) bool { return v.rules == r }
 
 const offsetBytes = 4
 
@@ -63,11 +71,21 @@ func (v *Values) offset(i int) int {
 	return int(binary.LittleEndian.Uint32(wamp.Octets(v.packed[offsetBytes*i:])))
 }
 
+// has reports whether c, which is not empty, is a value of the placeholder's claim.
+func (v *Values) has(p *part, c string) bool {
+	v.indexFor(p.rules)
+	if int(v.recentLen) == 1+len(c) && v.recent[0] == byte(p.claim) && string(v.recent[1:v.recentLen]) == c {
+		return true
+	}
+	found := v.search(p.claim, c) == c
+	if found && len(c) < recentBytes {
+		v.recent[0], v.recentLen = byte(p.claim), uint8(1+copy(v.recent[1:], c))
+	}
+	return found
+}
+
 // search returns the claim's least value that is not less than c, or "".
 func (v *Values) search(claim int, c string) (value string) {
-	if v.packed == "" {
-		return ""
-	}
 	for low, high := 0, v.offset(0)/offsetBytes-1; low < high; {
 		middle := int(uint(low+high) >> 1)
 		e := v.packed[v.offset(middle):v.offset(middle+1)]
@@ -98,10 +116,14 @@ func (s *Subject) text(p *part) string {
 
 // lacks reports whether a placeholder's value is missing or empty, or is a list with such an entry.
 func (s *Subject) lacks(p *part) bool {
-	if p.kind == claimPart {
-		return s.Values.complete&(1<<p.claim) == 0
+	switch {
+	case p.kind != claimPart:
+		return s.text(p) == ""
+	case s.Values == nil:
+		return true
 	}
-	return s.text(p) == ""
+	s.Values.indexFor(p.rules)
+	return s.Values.complete&(1<<p.claim) == 0
 }
 
 // has reports whether a component of a valid URI is one of the placeholder's values.
@@ -110,7 +132,7 @@ func (s *Subject) has(p *part, c string) bool {
 	case c == "":
 		return false
 	case p.kind == claimPart:
-		return s.Values.search(p.claim, c) == c
+		return s.Values != nil && s.Values.has(p, c)
 	}
 	text := s.text(p)
 	if len(c) <= len(text) { // encoding makes a value longer
@@ -120,7 +142,8 @@ func (s *Subject) has(p *part, c string) bool {
 	return string(wamp.AppendComponent(buffer[:0], text)) == c
 }
 
-// hasPrefix reports whether one of the placeholder's values starts with c.
+// hasPrefix reports whether one of the placeholder's values starts with c. It may be called only after lacks has
+// returned false.
 func (s *Subject) hasPrefix(p *part, c string) bool {
 	if p.kind == claimPart {
 		return strings.HasPrefix(s.Values.search(p.claim, c), c)

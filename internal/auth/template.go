@@ -22,7 +22,8 @@ type template struct {
 type part struct {
 	kind  partKind
 	text  string // of a literal, or the name of a claim
-	claim int    // the index of that name in Rules.claims
+	rules *Rules // that contain a claim's placeholder
+	claim int    // the index of its name in rules.claims
 }
 
 type partKind uint8

@@ -24,13 +24,13 @@ func templateRules(t testing.TB, list ...Rule) *Rules {
 	return r
 }
 
-func subjectOf(t testing.TB, r *Rules, authID, claims string) *Subject {
+func subjectOf(t testing.TB, authID, claims string) *Subject {
 	t.Helper()
 	c, err := ClaimsIn(`{"claims":` + claims + `}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &Subject{AuthID: authID, Realm: "tenant.a", Values: r.Bind(c)}
+	return &Subject{AuthID: authID, Realm: "tenant.a", Values: &Values{Claims: c}}
 }
 
 // patternIn reads "a.b", the prefix "a.b*" or the wildcard "a..b?".
@@ -80,7 +80,7 @@ func TestTemplates(t *testing.T) {
 				list = append(list, rule)
 			}
 			r := templateRules(t, list...)
-			who := subjectOf(t, r, x.authID, x.claims)
+			who := subjectOf(t, x.authID, x.claims)
 			for want, texts := range map[bool]string{true: x.allowed, false: x.denied} {
 				for _, text := range strings.Fields(texts) {
 					if m, uri := patternIn(text); r.DecideFor(who, Subscribe, m, uri).Allowed != want {
@@ -130,7 +130,7 @@ func TestTemplatesEqualTheirExpansion(t *testing.T) {
 			}
 		}
 		r, fixed := templateRules(t, list...), templateRules(t, expanded...)
-		who := subjectOf(t, r, authID, fmt.Sprintf(`{"rooms":[%q,%q]}`, rooms[0], rooms[1]))
+		who := subjectOf(t, authID, fmt.Sprintf(`{"rooms":[%q,%q]}`, rooms[0], rooms[1]))
 		for range 30 {
 			m, uri := draw("a", "ab", "b", "c", "a%2Eb")
 			got, personal := r.DecidePersonal(who, Publish, m, uri)
@@ -146,7 +146,7 @@ func TestTemplatesEqualTheirExpansion(t *testing.T) {
 
 func TestTemplatesDoNotAllowActingOnOthers(t *testing.T) {
 	r := templateRules(t, Rule{URI: ".{claim.a}.{claim.b}", Match: wamp.Wildcard, Allow: Of(Call)})
-	if r.DecideFor(subjectOf(t, r, "joe", `{"a":"session","b":"kill"}`), Call, wamp.Exact, wamp.ProcedureSessionKill).Allowed {
+	if r.DecideFor(subjectOf(t, "joe", `{"a":"session","b":"kill"}`), Call, wamp.Exact, wamp.ProcedureSessionKill).Allowed {
 		t.Error("a template outside of the reserved prefixes allows wamp.session.kill")
 	}
 }
@@ -176,7 +176,7 @@ func FuzzTemplate(f *testing.F) {
 			return
 		}
 		if r, err := NewRules([]Rule{{URI: text, Match: wamp.Match(match % 3), Template: true, Allow: Of(Call), Deny: Of(Publish)}}); err == nil {
-			who := subjectOf(t, r, value, string(claims))
+			who := subjectOf(t, value, string(claims))
 			for _, m := range []wamp.Match{wamp.Exact, wamp.Prefix, wamp.Wildcard} {
 				if wamp.ValidURI([]byte(uri), m, false) && r.DecideFor(who, Call, m, uri).Allowed && r.DecideFor(who, Publish, m, uri).Silent {
 					t.Errorf("%q covers %s %q but does not meet it", text, m, uri)

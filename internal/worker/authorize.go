@@ -73,14 +73,9 @@ func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri str
 		return auth.Verdict{Silent: true}
 	}
 	if rules.Personal(a) {
-		var who auth.Subject
-		who.AuthID, who.Realm = s.authID, s.realm.Name
+		who := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
 		if int(slot) < len(w.review.credentials) {
-			c := &w.review.credentials[slot]
-			if !c.values.BoundTo(rules) {
-				c.values = rules.Bind(c.claims)
-			}
-			who.Values = c.values
+			who.Values = &w.review.credentials[slot].values
 		}
 		if v, personal := rules.DecidePersonal(&who, a, match, uri); personal {
 			return v

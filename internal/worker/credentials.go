@@ -9,8 +9,7 @@ import (
 
 // credential is what a session keeps of its token or of its authenticator's response. Other sessions have none.
 type credential struct {
-	values  auth.Values // of claims, for the rules of the session's role; bound on first use
-	claims  auth.Claims
+	values  auth.Values // with its claims
 	origin  auth.Origin
 	endsAt  int64 // when its token expires, on the worker's clock; 0: never
 	renewAt int64 // when it will have caught up with the rate of renewals
@@ -26,7 +25,7 @@ func (w *Worker) credentialOf(slot uint32) (c credential) {
 
 func (w *Worker) originOf(slot uint32) auth.Origin { return w.credentialOf(slot).origin }
 
-func (w *Worker) claimsOf(slot uint32) auth.Claims { return w.credentialOf(slot).claims }
+func (w *Worker) claimsOf(slot uint32) auth.Claims { return w.credentialOf(slot).values.Claims }
 
 // setCredential stores the credential of a login or a renewal that was verified in this step.
 func (w *Worker) setCredential(slot uint32, p *auth.Principal) {
@@ -37,8 +36,8 @@ func (w *Worker) setCredential(slot uint32, p *auth.Principal) {
 		w.review.credentials = append(w.review.credentials, credential{})
 	}
 	c := &w.review.credentials[slot]
-	if c.origin = p.Origin; c.claims != p.Claims {
-		c.claims, c.values = p.Claims, auth.Values{}
+	if c.origin = p.Origin; c.values.Claims != p.Claims {
+		c.values = auth.Values{Claims: p.Claims}
 	}
 	if p.ValidFor > 0 {
 		c.endsAt = w.now + int64(p.ValidFor)

@@ -98,7 +98,7 @@ func (w *Worker) tryRenewal(r *renewal) {
 		w.failRenewal(c, wamp.ErrRevoked, tokenRevoked)
 		return
 	}
-	changed := o.Principal.Claims != was.claims
+	changed := o.Principal.Claims != was.values.Claims
 	if changed && s.role.Authorizer != nil {
 		if r.by != s.role.Authorizer { // the first attempt, or a reload has replaced it
 			r.by, r.decided = s.role.Authorizer, map[permission]bool{}
@@ -110,7 +110,7 @@ func (w *Worker) tryRenewal(r *renewal) {
 	}
 	w.setCredential(r.slot, o.Principal)
 	if changed && s.role.Restricted() {
-		w.auditNow(waiter{slot: r.slot, session: s.id, role: s.role.Role, claims: was.claims, renewal: r})
+		w.auditNow(waiter{slot: r.slot, session: s.id, role: s.role.Role, claims: was.values.Claims, renewal: r})
 	}
 	if c = w.caller.FindByID(r.call); c != nil { // the audit may have ended the session
 		w.returnValues(c, codec.Dict{{Key: "expires_in", Value: w.expiresIn(r.slot)}})
@@ -120,10 +120,7 @@ func (w *Worker) tryRenewal(r *renewal) {
 // undecided returns the session's grants about which the authorizer has yet to decide for the new claims.
 func (w *Worker) undecided(r *renewal, claims auth.Claims) []permission {
 	s := &w.slots.sessions[r.slot]
-	var who auth.Subject
-	if s.role.Rules != nil {
-		who = auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: s.role.Rules.Bind(claims)}
-	}
+	who := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.Values{Claims: claims}}
 	return slices.DeleteFunc(w.permissionsOf(r.slot), func(p permission) bool {
 		_, decided := r.decided[p]
 		return decided || w.everySessionMay(p.action, p.match, wamp.Octets(p.uri)) ||

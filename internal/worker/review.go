@@ -191,7 +191,7 @@ func (w *Worker) stillAllowed(q *waiter, a auth.Action, match wamp.Match, uri st
 		return q.renewal != nil && q.renewal.decided[permission{a, match, uri}]
 	}
 	was := q.role.Rules
-	return was == nil || was.DecideFor(&auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: was.Bind(q.claims)}, a, match, uri).Silent
+	return was == nil || was.DecideFor(&auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.Values{Claims: q.claims}}, a, match, uri).Silent
 }
 
 func (w *Worker) auditRegistration(q *waiter, id uint64) {
