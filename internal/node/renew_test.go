@@ -81,3 +81,20 @@ func TestHistoryFollowsTheLatestToken(t *testing.T) {
 		}
 	}
 }
+
+func TestRevokedTokenCannotRenew(t *testing.T) {
+	t.Parallel()
+	n := runCluster(t, 1, "--config", configFile(t, revocationConfig))[0]
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	ann := joinAs(t, n, "ann", issueToken("ann", "first"))
+	if _, err := joinAs(t, n, "backend", "sesame").Call(ctx, wamp.ProcedureRevokeToken, wampclient.Args("stolen"), nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ann.Call(ctx, wamp.ProcedureRenew, wampclient.Args(issueToken("ann", "stolen")), nil); !wampclient.HasURI(err, wamp.ErrRevoked) {
+		t.Errorf("a renewal with a revoked token: %v", err)
+	}
+	if _, err := ann.Call(ctx, wamp.ProcedureRenew, wampclient.Args(issueToken("ann", "second")), nil); err != nil {
+		t.Errorf("a renewal with another token: %v", err)
+	}
+}
