@@ -21,6 +21,9 @@ func (t *troupe) checkKeptTopics() {
 			continue
 		}
 		s.p.sim.EachKept(func(match wamp.Match, topic string) {
+			if isChatTopic(topic) { // of a realm that the ledger does not see
+				return
+			}
 			t.w.count.KeptTopicsSeen++
 			if p := (pattern{match, topic}); !t.ledger.wanted(p, t.w.now) {
 				t.ledger.broken(ruleKeptWanted, "%v keeps events of %v", s.p, p)

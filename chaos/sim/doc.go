@@ -43,6 +43,8 @@
 //
 // A moderator revokes users and tokens while their bearers keep logging in (revocations.go). Visitors join and leave a
 // room, and every node's list of members is compared with the true one (presence.go).
+// Chatters renew their tokens with
+// other claims, and must never receive an event that their latest token forbids (renewals.go).
 //
 // Mutants are planted bugs, kept as data: Plant builds the simulator with one at a time and looks whether it is found. A toy router with
 // flaws to choose holds the ledger itself to account.

@@ -33,6 +33,7 @@ var rare = []string{
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",
 	"NodeNews", "PartitionsHeard", "HealsHeard", "GapsHeard", "ConflictsToldOf", "HealedJudged",
+	"Renewals", "RenewalRevocations", "TokensExpired", "ResumesNarrowed", "TokenEvents", "TokenEventsReplayed",
 	"KeptTopicsSeen", "SnoopsRefused", "EventsByAge", "DrainsHeard", "PlannedMoves", "ResumersDismissed", "KeptRemoved", "OnceRepeated",
 	"ResumesPending", "ResumesWithoutFault", "ResumesAfterRestart", "ResumesAfterPartition", "ResumesAfterCrash",
 	"ReplayedEvents", "FlushesChecked", "KeptOwedArrived", "KeptLossesAnnounced",

@@ -130,6 +130,13 @@ var mutants = []mutant{
 	{"internal/eventstore/feed.go", "		f.overdue = true\n", "", "an unreachable node is never reported"},
 	{"internal/worker/resume.go", " && r.Published(f.From.Session):\n", " && r.Published(0):\n", "kept events are replayed to their own publisher"},
 
+	// Template rules and token renewal.
+	{"internal/worker/renew.go", "	if changed && s.role.Restricted() {\n", "	if changed && !s.role.Restricted() {\n", "a renewal revokes nothing"},
+	{"internal/worker/credentials.go", "c.values = auth.Values{Claims: p.Claims}", "c.values.Claims = p.Claims", "templates keep the values of the first token"},
+	{"internal/worker/keep.go", "			w.refuseRevoked(&s.waiter, t.match, t.topic, s.barrier)\n", "			_ = t\n", "a kept subscription starts although a renewal has forbidden it meanwhile"},
+	{"internal/worker/keep.go", "		r.Remove(w.now, id)\n", "", "a reader keeps replaying a revoked subscription"},
+	{"internal/worker/worker.go", "			w.onExpiry(t)\n", "", "sessions outlive their tokens"},
+
 	// Kept subscriptions, and get_events with ago.
 	{"internal/eventstore/keeps.go", "			k.remove(l.keep)\n", "", "topics are kept for ever"},
 	{"internal/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept that nobody wants to be kept"},

@@ -134,6 +134,7 @@ func (s *site) start() {
 	p.sim = simnode.New(simnode.Config{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
 		Realms: append([]string{tokenTemplate}, simRealms...), TokenLifetimes: map[string]time.Duration{tokenTemplate: tokenLifetime},
+		TokenRules: chatRules,
 		Ready: func() {
 			p.serving = true
 			w.journal.up(s)

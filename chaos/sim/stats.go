@@ -137,6 +137,12 @@ type Counters struct {
 	RoamersCrashed, CrashesOfRoamers, RoamersDismissed, Switches, SwitchesAhead, CaughtUpEvents, TrailsSeen,
 	KeptComplete, KeptJudged, KeptLate, KeptBehind, KeptGivenUp, PartialLate, PartialFull, PartialFault uint64 `print:"no"`
 
+	// What chatters did and saw.
+	Renewals, RenewalRevocations, TokensExpired uint64
+	ResumesNarrowed                             uint64 // that listed a subscription which the session did not hold
+	TokenEvents                                 uint64 // checked against the latest token
+	TokenEventsReplayed                         uint64 // of those, the ones that were published before the session began
+
 	// What resumers did.
 	DrainsHeard                 uint64
 	PlannedMoves                uint64 // in which the new session had recovered before the old one ended

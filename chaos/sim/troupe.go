@@ -11,6 +11,7 @@ type troupe struct {
 	crowd      *crowd
 	ledger     *ledger
 	deliveries *deliveries
+	chat       chat
 	knowledge  map[incarnation]map[incarnation]int64 // caches learned
 	core       []int                                 // the nodes that were healed for good
 	heavy      bool                                  // what is published fills windows, so that frames may be lost in any outage
@@ -156,6 +157,7 @@ func (t *troupe) start() {
 	t.checkKeptTopics()
 	t.w.bans.start()
 	t.startPresence()
+	t.chat.start(t.w)
 	t.crowd.retainOnce()
 }
 
@@ -164,6 +166,7 @@ func (t *troupe) healed(core []int) { t.core = core }
 // rest: clients start nothing new; probes try out what is believed where all is healed.
 func (t *troupe) rest() {
 	t.crowd.stop()
+	t.chat.rest()
 	if t.w.opts.Calm && t.w.opts.Duration >= t.w.draw.aliveRun+meetWithin { // there was nothing to heal
 		for node := range t.nodes() {
 			t.core = append(t.core, node)

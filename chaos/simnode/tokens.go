@@ -25,7 +25,7 @@ func Token(claims string) string {
 
 // acceptTokens makes a realm accept tokens, and lets its anonymous sessions revoke them. The node verifies a token by
 // its simulated clock.
-func acceptTokens(r *route.RealmConfig, lifetime time.Duration, wall func() int64) error {
+func acceptTokens(r *route.RealmConfig, lifetime time.Duration, bearers *auth.Rules, wall func() int64) error {
 	rules := &auth.TokenRules{Lifetime: lifetime, AuthIDClaim: "sub", RealmsClaim: "realms", Roles: []string{"user"}}
 	keys := []auth.TokenKey{{Key: auth.Secret(tokenSecret)}}
 	tokens := &auth.Tokens{
@@ -37,7 +37,7 @@ func acceptTokens(r *route.RealmConfig, lifetime time.Duration, wall func() int6
 	if err != nil {
 		return err
 	}
-	r.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: revoke}}
+	r.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: revoke}, "user": {Rules: bearers}}
 	r.Auth, err = auth.NewRealm(auth.RealmConfig{Name: r.Name, Anonymous: true, Tokens: auth.Issuers{tokens}})
 	return err
 }

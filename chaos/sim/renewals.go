@@ -1,0 +1,318 @@
+package sim
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/resume"
+	"kleeblatt/internal/wamp"
+)
+
+// Chatters log in with short-lived tokens whose claim lists their rooms, renew them with other rooms, and resume on any node.
+// They try to subscribe to every room and inbox, and to resume every subscription that they have ever held. They use a realm
+// of their own, which the ledger does not see. A session's latest token is the last one that its node has confirmed, in the
+// order of the node's messages. The rules:
+//
+//   - No session receives an event that its latest token forbids, whether live or replayed, or one that was published after
+//     the token had expired.
+//   - A SUBSCRIBE succeeds only if the latest token allows it, and a subscription is refused or revoked only if a token
+//     forbids it.
+
+const (
+	chatRealm = "vault.chat"
+	// chatWorlds is the share of worlds with chatters, whose subscriptions and resumes make a run up to half as long again.
+	chatWorlds   = 0.2
+	chatterEvery = 1500 * time.Millisecond
+	// expirySlack covers the rounding of exp, and a message's way between a client and its node.
+	expirySlack = int64(2 * time.Second)
+)
+
+// chatRules are those of the bearers of tokens. All may publish anywhere, so forbidden topics have events too.
+var chatRules = func() *auth.Rules {
+	subscribe := auth.Of(auth.Subscribe)
+	r, err := auth.NewRules([]auth.Rule{
+		{URI: "chat.", Match: wamp.Prefix, Allow: auth.Of(auth.Publish)},
+		{URI: "chat.room.{claim.rooms}", Template: true, Allow: subscribe},
+		{URI: "chat.user.{authid}.", Template: true, Match: wamp.Prefix, Allow: subscribe},
+	})
+	if err != nil {
+		panic(err)
+	}
+	return r
+}()
+
+// chatTopic is a topic with the user or the room that may subscribe to it. No token allows one that has neither.
+type chatTopic struct{ uri, user, room string }
+
+var (
+	chatUsers  = []string{"joe", "joe.smith", "joe"}
+	chatRooms  = []string{"a", "a.b", "b", ""}
+	chatTopics = []chatTopic{
+		{uri: "chat.room.a", room: "a"}, {uri: "chat.room.a%2Eb", room: "a.b"}, {uri: "chat.room.b", room: "b"}, {uri: "chat.room.a.b"},
+		{uri: "chat.user.joe.inbox", user: "joe"}, {uri: "chat.user.joe%2Esmith.inbox", user: "joe.smith"},
+	}
+)
+
+func isChatTopic(uri string) bool { return strings.HasPrefix(uri, "chat.") }
+
+// chatToken is what the checker knows of a token.
+type chatToken struct {
+	user     string
+	rooms    []string
+	lifetime time.Duration
+	skew     time.Duration // of its node's clock when it was issued
+	expired  int64         // the time at which its session must have ended
+}
+
+func (t *chatToken) allows(topic chatTopic) bool {
+	return topic.user == t.user || topic.room != "" && slices.Contains(t.rooms, topic.room)
+}
+
+// chatter is one device of a user.
+type chatter struct {
+	w        *World
+	user     string
+	session  *chatSession // nil: it has none
+	position string
+	ids      []uint64 // of all its subscriptions so far
+}
+
+// chatSession is one connection of a chatter.
+type chatSession struct {
+	*chatter
+	conn     *clientConn
+	latest   *chatToken   // nil before WELCOME
+	tokens   []*chatToken // all that it has sent
+	answered int          // how many of them the node has confirmed or refused
+	joined   int64
+	request  uint64
+	pending  map[uint64]func(*codec.Message)
+	held     map[uint64]chatTopic
+	waiting  int // SUBSCRIBE requests in flight
+	resumed  bool
+}
+
+// chat plays the chatters.
+type chat struct {
+	all     []*chatter
+	stopped bool
+}
+
+func (c *chat) start(w *World) {
+	if !w.chance(chatWorlds) {
+		return
+	}
+	for _, user := range chatUsers {
+		x := &chatter{w: w, user: user}
+		c.all = append(c.all, x)
+		var next func()
+		next = func() {
+			if !c.stopped {
+				x.act()
+				w.after(w.between(0, 2*chatterEvery), next)
+			}
+		}
+		w.after(w.between(0, chatterEvery), next)
+	}
+}
+
+// rest ends all sessions, because the ledger does not know their calls.
+func (c *chat) rest() {
+	c.stopped = true
+	for _, x := range c.all {
+		if x.session != nil {
+			x.session.drop()
+		}
+	}
+}
+
+func (x *chatter) act() {
+	w, s := x.w, x.session
+	switch n := w.rnd.IntN(10); {
+	case s == nil:
+		s = &chatSession{chatter: x, pending: map[uint64]func(*codec.Message){}, held: map[uint64]chatTopic{}}
+		x.session, s.conn = s, w.openClient(w.rnd.IntN(w.draw.nodes), s)
+	case n < 2:
+		s.drop()
+	case s.latest == nil:
+	case n < 4:
+		s.renew()
+		s.subscribeAll()
+		if n == 2 { // while some of these subscriptions are starting
+			w.after(w.between(0, 2*w.draw.clientLag), s.renew)
+		}
+	default:
+		for range 2 {
+			topic := w.rnd.IntN(len(chatTopics))
+			_, p := codec.AppendPayload(nil, s.conn.serializer, []any{topic, uint64(w.now)}, nil)
+			s.conn.send(codec.AppendPublish(nil, s.conn.serializer, s.next(nil), &codec.PublishOptions{}, chatTopics[topic].uri, p))
+		}
+	}
+}
+
+// next returns a request id, and stores the handler of its response.
+func (s *chatSession) next(response func(*codec.Message)) uint64 {
+	if s.request++; response != nil {
+		s.pending[s.request] = response
+	}
+	return s.request
+}
+
+// issue returns a new token with random rooms, by the clock of the session's node.
+func (s *chatSession) issue() string {
+	w, site := s.w, s.conn.site
+	t := &chatToken{user: s.user, lifetime: w.between(2*time.Second, 20*time.Second), skew: site.skew}
+	t.rooms = slices.DeleteFunc(slices.Clone(chatRooms), func(string) bool { return w.chance(0.4) })
+	s.tokens = append(s.tokens, t)
+	rooms, _ := json.Marshal(t.rooms)
+	exp := (site.wall() + (t.lifetime - auth.DefaultLeeway).Milliseconds()) / 1000
+	return simnode.Token(fmt.Sprintf(`{"sub":%q,"rooms":%s,"exp":%d}`, t.user, rooms, exp))
+}
+
+// confirm makes the oldest token in flight the latest one.
+func (s *chatSession) confirm() {
+	s.latest = s.tokens[s.answered]
+	s.answered++
+	s.latest.expired = s.w.now + int64(s.latest.lifetime+(s.latest.skew-s.conn.site.skew).Abs()) + expirySlack
+}
+
+func (s *chatSession) call(procedure string, p codec.Payload, response func(*codec.Message)) {
+	s.conn.send(codec.AppendCall(nil, s.conn.serializer, s.next(response), nil, procedure, p))
+}
+
+func (s *chatSession) renew() {
+	_, p := codec.AppendPayload(nil, s.conn.serializer, []any{s.issue()}, nil)
+	s.call(wamp.ProcedureRenew, p, func(m *codec.Message) {
+		if m.Type != wamp.Result { // the token has expired on its way, or the node is leaving
+			s.answered++
+			return
+		}
+		s.confirm()
+		s.w.count.Renewals++
+		for _, topic := range s.held {
+			if !s.latest.allows(topic) {
+				s.w.violate("tokens: %v leaves %s a subscription that the renewed token with %q forbids", s.conn.p, s.user, s.latest.rooms)
+			}
+		}
+	})
+}
+
+// subscribeAll subscribes to every topic, whether it is allowed or not.
+func (s *chatSession) subscribeAll() {
+	from := slices.Index(s.tokens, s.latest) // this token or any later one may decide
+	for _, topic := range chatTopics {
+		s.waiting++
+		s.conn.send(codec.AppendSubscribeOptions(nil, s.conn.serializer, s.next(func(m *codec.Message) {
+			s.onSubscribed(topic, s.tokens[from:], m)
+		}), &codec.SubscribeOptions{Keep: true}, topic.uri))
+	}
+}
+
+func (s *chatSession) onSubscribed(topic chatTopic, tokens []*chatToken, m *codec.Message) {
+	switch {
+	case m.Type == wamp.Subscribed && !s.latest.allows(topic):
+		s.w.violate("tokens: %v lets %s with %q subscribe to %s", s.conn.p, s.user, s.latest.rooms, topic.uri)
+	case m.Type == wamp.Subscribed:
+		if s.held[m.ID] = topic; !slices.Contains(s.ids, m.ID) {
+			s.ids = append(s.ids, m.ID)
+		}
+	case string(m.URI) == wamp.ErrNotAuthorized:
+		s.checkRefusal(topic, tokens)
+	}
+	if s.waiting--; s.waiting == 0 && !s.resumed {
+		s.resume()
+	}
+}
+
+func (s *chatSession) checkRefusal(topic chatTopic, tokens []*chatToken) {
+	if !slices.ContainsFunc(tokens, func(t *chatToken) bool { return !t.allows(topic) }) {
+		s.w.violate("tokens: %v refuses %s to %s with %q", s.conn.p, topic.uri, s.user, s.latest.rooms)
+	}
+}
+
+// resume asks for the events of all subscriptions that the chatter has ever held. A renewal may race with the replay.
+func (s *chatSession) resume() {
+	s.resumed = true
+	if s.position != "" && len(s.ids) > len(s.held) {
+		s.w.count.ResumesNarrowed++
+	}
+	r := resume.Request{Position: s.position, Subscriptions: s.ids}
+	s.call(resume.Procedure, r.Payload(s.conn.serializer), nil)
+	if s.w.chance(0.5) {
+		s.renew()
+	}
+}
+
+func (s *chatSession) opened() {
+	roles := wamp.Roles{Publisher: true, Caller: true, Subscriber: true, SubscriberFeatures: wamp.FeatureSubscriptionRevocation}
+	s.conn.send(codec.AppendHello(nil, s.conn.serializer, chatRealm, &codec.HelloDetails{Roles: roles, AuthMethods: []string{auth.MethodTicket}}))
+}
+
+func (s *chatSession) received(msg []byte) {
+	var parser codec.Parser
+	var m codec.Message
+	if err := parser.Parse(s.conn.serializer, msg, &m); err != nil {
+		s.w.violate("tokens: %v sent an unreadable message: %v", s.conn.p, err)
+		return
+	}
+	switch m.Type {
+	case wamp.Challenge:
+		s.conn.send(codec.AppendAuthenticate(nil, s.conn.serializer, s.issue(), nil))
+	case wamp.Welcome:
+		s.confirm()
+		s.joined = s.w.now
+		s.conn.send(codec.AppendSubscribeOptions(nil, s.conn.serializer, s.next(nil), &codec.SubscribeOptions{}, resume.PositionTopic))
+		s.subscribeAll()
+	case wamp.Event:
+		s.onEvent(&m)
+	case wamp.Unsubscribed:
+		s.w.count.RenewalRevocations++
+		if topic, ok := s.held[m.Options.Subscription]; ok {
+			s.checkRefusal(topic, s.tokens[s.answered:])
+		}
+		delete(s.held, m.Options.Subscription)
+	case wamp.Goodbye, wamp.Abort:
+		countIf(&s.w.count.TokensExpired, string(m.URI) == wamp.CloseKilled)
+		s.drop()
+	default:
+		if response := s.pending[m.Request]; response != nil {
+			delete(s.pending, m.Request)
+			response(&m)
+		}
+	}
+}
+
+func (s *chatSession) onEvent(m *codec.Message) {
+	args, _ := codec.ReadPayload(s.conn.serializer, m.Payload)
+	if position, ok := args[0].(string); ok {
+		s.position = position
+		return
+	}
+	w, topic, published := s.w, chatTopics[args[0].(uint64)], int64(args[1].(uint64))
+	w.count.TokenEvents++
+	countIf(&w.count.TokenEventsReplayed, published < s.joined)
+	switch {
+	case !s.latest.allows(topic):
+		w.violate("tokens: %v sends an event of %s to %s, whose latest token has %q", s.conn.p, topic.uri, s.user, s.latest.rooms)
+	case s.w.now-s.conn.p.resumed < expirySlack: // a process that was stopped reads its sockets before it runs its timers
+	case published > s.latest.expired:
+		w.violate("tokens: %v sends an event of %s to %s, whose token had expired before its publication", s.conn.p, topic.uri, s.user)
+	}
+}
+
+func (s *chatSession) drop() {
+	s.conn.close()
+	s.closed()
+}
+
+func (s *chatSession) closed() {
+	if s.session == s {
+		s.session = nil
+	}
+}
