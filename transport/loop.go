@@ -75,6 +75,7 @@ type loop struct {
 
 	counters, counted counters
 	published         published
+	busy              atomic.Int64 // nanoseconds spent in iterations
 	conns             atomic.Int32 // connections assigned to this loop, read by the acceptor
 
 	mail mailbox
@@ -102,6 +103,7 @@ func (l *loop) run() {
 	for !l.stopped {
 		l.wait()
 		l.turn()
+		l.busy.Add(Nanotime() - l.now)
 	}
 	l.mail.close()
 	l.readMail() // what came last is closed or answered

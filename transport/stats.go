@@ -1,6 +1,9 @@
 package transport
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // Refusal is the reason why a connection was rejected or dropped.
 type Refusal uint8
@@ -86,6 +89,11 @@ func (s *Server) Stats() Stats {
 	}
 	return out
 }
+
+// Busy returns the time that loop i has spent in its completed iterations, which excludes waiting
+// for events. It is elapsed time, so it includes any time for which the loop was preempted. It may
+// be called from any goroutine.
+func (s *Server) Busy(i int) time.Duration { return time.Duration(s.loops[i].busy.Load()) }
 
 // sharedCounter is one loop's share of a node-wide byte count. The loop updates it without synchronization, and adds
 // the difference to the total from time to time.

@@ -207,6 +207,13 @@ var metrics = []metric{
 
 	{"kleeblatt_posts_total", counter, "", "Frames passed between the workers of this node.",
 		count(func(c *Counters) uint64 { return c.Posts })},
+	{"kleeblatt_loop_busy_seconds_total", counter, "loop",
+		"Time that the event loop has spent working instead of waiting for events. A rate near 1 means that the loop is saturated.",
+		func(c *Counters, emit func(string, float64)) {
+			for i, d := range c.Busy {
+				emit(strconv.Itoa(i), d.Seconds())
+			}
+		}},
 	{"kleeblatt_loop_lateness_seconds", gauge, "loop",
 		"Maximum scheduling delay of the event loop in the last few seconds.",
 		func(c *Counters, emit func(string, float64)) {

@@ -154,6 +154,7 @@ type Counters struct {
 	// Loops.
 	Posts    uint64          // frames between workers of this node
 	Lateness []time.Duration // by loop: how late its last turns came, the worst of the last seconds
+	Busy     []time.Duration // by loop: the time spent working
 
 	// Links, one for each other node that was met.
 	Links       []LinkCounters

@@ -53,6 +53,14 @@ func TestCountersTellWhatHappened(t *testing.T) {
 			t.Errorf("%s: %d before, %d after", c.what, c.before, c.after)
 		}
 	}
+	if len(after.Busy) != len(n.executors) {
+		t.Fatalf("the busy time of %d loops is reported, want %d", len(after.Busy), len(n.executors))
+	}
+	for i, busy := range after.Busy { // each loop has at least run the first sample
+		if busy <= before.Busy[i] {
+			t.Errorf("the busy time of loop %d went from %v to %v", i, before.Busy[i], busy)
+		}
+	}
 	if len(after.Lateness) != len(n.executors) {
 		t.Errorf("the lateness of %d loops is told, of %d", len(after.Lateness), len(n.executors))
 	}

@@ -22,11 +22,12 @@ var (
 // sample collects the state of all loops. It must not be called on one.
 func (n *Node) sample() *telemetry.Sample {
 	s := &telemetry.Sample{At: time.Now(), Name: n.name, Version: Version, Started: startedAt, Epoch: n.life.Load().Epoch, Readiness: *n.ready.Load()}
-	for _, h := range n.executors {
+	for i, h := range n.executors {
 		backlog := h.box.bytes.Load()
 		h.wait(func() {
 			s.Workers = append(s.Workers, telemetry.WorkerSample{
-				Stats: h.worker.Stats(), Lateness: h.lateness.Worst(h.loop.Now()), MailboxBytes: backlog, Plugins: h.pluginCounters(),
+				Stats: h.worker.Stats(), Lateness: h.lateness.Worst(h.loop.Now()), Busy: n.server.Busy(i),
+				MailboxBytes: backlog, Plugins: h.pluginCounters(),
 			})
 			if h.cluster != nil {
 				s.Cluster = h.cluster.Report()

@@ -95,6 +95,7 @@ func countWorker(c *admin.Counters, w *WorkerSample) {
 	c.Posts += w.Posts
 	c.MessagesOut += w.Sent
 	c.Lateness = append(c.Lateness, w.Lateness)
+	c.Busy = append(c.Busy, w.Busy)
 	addDurations(&c.CallTimes, &w.CallTimes)
 	addDurations(&c.JoinTimes, &w.JoinTimes)
 	for i, n := range w.Failed {

@@ -59,6 +59,7 @@ func (r Readiness) Caveat() string {
 type WorkerSample struct {
 	worker.Stats
 	Lateness     time.Duration
+	Busy         time.Duration
 	MailboxBytes int64
 	Plugins      []admin.PluginCounters
 }
