@@ -16,21 +16,22 @@ import (
 var joinSeeds = flag.Uint64("join.seeds", 8, "how many seeds TestJoinHasNoGapOrDuplicate runs")
 
 // Publishers on all workers of four nodes run while subscribers join. Links stall at random, and loops run in random order.
+// With odd seeds one node is killed on the way, and its subscribers resume on other nodes.
 func TestJoinHasNoGapOrDuplicate(t *testing.T) {
 	for seed := range *joinSeeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkJoins(t, rand.New(rand.NewPCG(seed, 1))) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkJoins(t, rand.New(rand.NewPCG(seed, 1)), seed%2 == 1) })
 	}
 }
 
 // joiner is a subscriber that is on its way through SUBSCRIBE and kleeblatt.session.last.
 type joiner struct {
 	*client
-	count      int
-	subscribed int   // the request
-	before     []int // how many events of each publisher were acknowledged before the call
+	count  int
+	kept   bool
+	before []int // how many events of each publisher were acknowledged before the call
 }
 
-func checkJoins(t *testing.T, random *rand.Rand) {
+func checkJoins(t *testing.T, random *rand.Rand, crash bool) {
 	capacity := []int{3, 20, 1000}[random.IntN(3)]
 	names := []string{"a", "b", "c", "d"}
 	w := newWorld(t, route.TopicLimits{Events: capacity}, 0, names...)
@@ -39,10 +40,12 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 	for i := range 8 {
 		publishers = append(publishers, w.join(w.live[i/2], i%2, tenant))
 	}
+	victim, crashAt := w.live[3], 200+random.IntN(800)
 	var waiting, joiners []*joiner
 	for i := range 12 {
-		j := &joiner{client: w.join(w.live[random.IntN(4)], random.IntN(2), tenant), count: 1 + random.IntN(min(2*capacity, 300))}
-		if waiting = append(waiting, j); i%2 == 0 {
+		n := w.live[random.IntN(4)]
+		j := &joiner{client: w.join(n, random.IntN(2), tenant), count: 1 + random.IntN(min(2*capacity, 300)), kept: i%2 == 0 || crash && n == victim}
+		if waiting = append(waiting, j); j.kept {
 			j.await(j.send(wamp.Subscribe, dict{"x_keep": true}, wamp.TopicPosition))
 			j.await(j.send(wamp.Call, dict{}, wamp.ProcedureResume, []any{nil}))
 		}
@@ -63,6 +66,15 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 			t.Fatal("a join does not finish")
 		}
 		switch x := random.IntN(100); {
+		case crash && step == crashAt:
+			w.kill(victim)
+			publishers = publishers[:6]
+			release(true)
+			for _, j := range slices.Concat(joiners, waiting) {
+				if j.Loop.Node == victim {
+					j.move(w.live[random.IntN(3)])
+				}
+			}
 		case x < 20:
 			i := random.IntN(len(publishers))
 			p, options := publishers[i], dict{"acknowledge": true}
@@ -73,7 +85,7 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 		case x < 21 && len(waiting) > 0:
 			j := waiting[0]
 			waiting, joiners = waiting[1:], append(joiners, j)
-			j.subscribed = j.sendSubscribe(room, dict{"x_keep": j.requests > 0})
+			j.sendSubscribe(room, dict{"x_keep": j.kept})
 		case x < 26 && w.Latency == 0: // a stall would let later packets overtake those in flight
 			link := [2]string{names[random.IntN(4)], names[random.IntN(4)]}
 			if _, stalled := stalls[link]; !stalled {
@@ -87,7 +99,7 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 			w.Loops[random.IntN(len(w.Loops))].Turn()
 		}
 		for _, j := range joiners {
-			if j.before == nil && j.responses[j.subscribed] != nil {
+			if j.before == nil && j.subscription != 0 {
 				for _, p := range publishers {
 					j.before = append(j.before, len(p.responses))
 				}
@@ -96,7 +108,9 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 		}
 	}
 	release(true)
-	w.Advance(time.Second)
+	if w.Advance(time.Second); crash {
+		w.declareDead(victim)
+	}
 	for _, j := range joiners {
 		j.check(t, publishers, capacity)
 	}
@@ -109,14 +123,23 @@ func checkJoins(t *testing.T, random *rand.Rand) {
 	}
 }
 
+// move resumes on another node. An unfinished join starts again there, as it does in the clients.
+func (j *joiner) move(n *simtest.Node) {
+	if j.connect(n, 0, tenant); j.past == nil {
+		j.before = nil
+	}
+	j.keep()
+}
+
 // check requires an unbroken run of each publisher's events up to its last one. The run includes everything published since
 // the result, and the whole stream is at least as long as the past that was available at the call.
 func (j *joiner) check(t *testing.T, publishers []*client, capacity int) {
 	t.Helper()
-	if !j.past.complete() || len(j.gaps) > 0 || len(j.past.texts()) > j.count {
+	lost := slices.ContainsFunc(j.gaps, func(gap any) bool { return gap.(dict)["node"] != "d" && gap.(dict)["node"] != "" })
+	if len(publishers) == 8 && len(j.gaps) > 0 || lost || !j.past.complete() || len(j.past.texts()) > j.count {
 		t.Fatalf("asked for %d events and got %v, with the gaps %v", j.count, j.past, j.gaps)
 	}
-	runs := make([][]int, len(publishers))
+	runs := make([][]int, 8)
 	for _, text := range j.got {
 		var publisher, n int
 		fmt.Sscan(text, &publisher, &n)
@@ -124,6 +147,12 @@ func (j *joiner) check(t *testing.T, publishers []*client, capacity int) {
 	}
 	available, missing := 0, 0
 	for i, run := range runs {
+		if i >= len(publishers) { // its node has died, perhaps with events that only it had
+			if !slices.IsSorted(run) || len(slices.Compact(slices.Clone(run))) != len(run) {
+				t.Fatalf("the subscriber got %v of publisher %d", run, i)
+			}
+			continue
+		}
 		published := publishers[i].requests
 		for k, n := range run {
 			if n != published-len(run)+1+k {
@@ -269,6 +298,20 @@ func TestJoinDuringAPartition(t *testing.T) {
 	w.SetPartitioned(w.live[0], false)
 	w.Advance(simtest.IdleDetection)
 	expect(t, c.got, "1", "2")
+}
+
+// Presence subscribes to the same topic with a subscription of its own.
+func TestMemberOfTheRoom(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 5}, 0, "a", "b")
+	p, c := w.join(w.live[0], 0, tenant), w.join(w.live[1], 1, tenant)
+	c.await(c.send(wamp.Subscribe, dict{"x_presence": dict{}}, room))
+	p.publish(room, "1", nil)
+	c.keep().last(5)
+	p.await(p.send(wamp.Subscribe, dict{"x_presence": dict{}}, room))
+	p.publish(room, "2", nil)
+	w.Advance(time.Second)
+	expect(t, c.got, "1", "2")
+	expect(t, w.read(w.live[0], tenant, room), "1", "2")
 }
 
 func TestRefusals(t *testing.T) {

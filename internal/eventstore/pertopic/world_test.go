@@ -180,8 +180,9 @@ func (c *client) receive(body []byte) {
 			c.got = append(c.got, m[4].([]any)[0].(string))
 		}
 	case m.is(wamp.Event):
-		args := m[4].([]any)
-		c.position, c.seen, c.gaps = args[0], nil, append(c.gaps, args[1].([]any)...)
+		if args := m[4].([]any); len(args) == 2 { // a position, not an update of presence
+			c.position, c.seen, c.gaps = args[0], nil, append(c.gaps, args[1].([]any)...)
+		}
 	default:
 		request := int(m[1].(float64))
 		if c.responses[request] = m; request == c.lastCall {

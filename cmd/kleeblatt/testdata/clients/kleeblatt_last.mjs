@@ -24,12 +24,13 @@ const listen = async (options) => {
 };
 const numbers = (events) => events.map(({args}) => args[0]);
 
+await reader.presence(room, () => {});
 const live = await listen({});
 const early = await listen({last: 3, keep: true});
 assert.deepEqual(numbers(early), [5, 6, 7]);
 assert(early.every(({details}) => details.past && Date.parse(details.timestamp) && details.publisher_authid));
 assert.deepEqual(live, []);
-console.log("ok - only the new handler gets the past");
+console.log("ok - only the new handler gets the past, also in a member of the room");
 
 // More handlers join while events flow, and the node dies under the last of them.
 let stop = false;

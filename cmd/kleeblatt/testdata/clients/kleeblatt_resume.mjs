@@ -276,3 +276,31 @@ await test("after resume at the new node, events and positions of the old one ar
 });
 
 process.exit();
+
+await test("last is fetched again after a drain and a refusal, and not once it has succeeded", async (c) => {
+  const {session} = await open(c);
+  const procedure = "kleeblatt.session.last";
+  const past = [1, 2].map((n) => ({publication: n, details: {}, args: [n]}));
+  let respondLate;
+  c.nodes[0].intercept = (s, m) => m[3] === procedure && (respondLate = () => s.send(50, m[1], {}, past.slice(0, 1)));
+  c.nodes[1].intercept = (s, m) => {
+    if (m[3] !== procedure) return false;
+    if (heard(c.nodes[1], 48, procedure).length === 1) return respondLate(), s.refuse(m, "wamp.error.unavailable");
+    s.send(36, idOf("com.a"), 2, {}, [2]);
+    s.send(50, m[1], {complete: false}, past);
+    s.send(36, idOf("com.a"), 3, {}, [3]);
+    return true;
+  };
+  const got = [];
+  const subscribed = session.subscribe("com.a", ({args}) => got.push(args[0]), {last: 5, ongap: (gap) => got.push(gap.reason)});
+  await until(() => respondLate, "the first call");
+  c.drain(c.nodes[0]);
+  await subscribed;
+  await until(() => got.includes(3), "the live event");
+  c.cut(c.nodes[1], true);
+  await until(() => [...c.nodes[2].sessions].some((s) => s.topics.has("com.a")), "the subscription on the third node");
+  c.publish("com.a", [4]);
+  await until(() => got.includes(4), "the event on the third node");
+  assert.deepEqual(got, ["unreachable", 1, 2, 3, 4]);
+  assert.deepEqual(heard(c.nodes[2], 48, procedure), []);
+});
