@@ -9,6 +9,7 @@ import (
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
@@ -133,8 +134,9 @@ func (s *site) start() {
 	}
 	p.sim = simnode.New(simnode.Config{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
-		Realms: append([]string{tokenTemplate}, simRealms...), TokenLifetimes: map[string]time.Duration{tokenTemplate: tokenLifetime},
-		TokenRules: chatRules,
+		Realms:         append([]string{tokenTemplate, chatTemplate}, simRealms...),
+		TokenLifetimes: map[string]time.Duration{tokenTemplate: tokenLifetime, chatTemplate: tokenLifetime},
+		TokenRules:     map[string]*auth.Rules{chatTemplate: chatRules},
 		Ready: func() {
 			p.serving = true
 			w.journal.up(s)

@@ -25,7 +25,8 @@ import (
 //     forbids it.
 
 const (
-	chatRealm = "vault.chat"
+	chatTemplate = "chat.*"
+	chatRealm    = "chat.a"
 	// chatWorlds is the share of worlds with chatters, whose subscriptions and resumes make a run up to half as long again.
 	chatWorlds   = 0.2
 	chatterEvery = 1500 * time.Millisecond

@@ -37,7 +37,7 @@ type Config struct {
 	Rules     *auth.Rules
 	// TokenLifetimes has those of Realms that accept the results of Token, each with its jwt.lifetime.
 	TokenLifetimes map[string]time.Duration
-	TokenRules     *auth.Rules // for the bearers of these tokens; nil allows everything
+	TokenRules     map[string]*auth.Rules // by realm, for the bearers of these tokens; none allows everything
 
 	// TopicHistories apply to templates too.
 	TopicHistories route.TopicHistories
@@ -138,7 +138,7 @@ func realms(c *Config) (*route.Realms, error) {
 	for _, name := range names {
 		r := route.RealmConfig{Name: name, TopicHistories: c.TopicHistories}
 		if lifetime := c.TokenLifetimes[name]; lifetime > 0 {
-			if err := acceptTokens(&r, lifetime, c.TokenRules, c.Wall); err != nil {
+			if err := acceptTokens(&r, lifetime, c.TokenRules[name], c.Wall); err != nil {
 				return nil, err
 			}
 		}
