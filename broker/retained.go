@@ -18,8 +18,8 @@ type RetainedEvent struct {
 	ID        uint64 // the publication ID
 	Publisher uint64
 	ExcludeMe bool // the event is not delivered to its publisher
-	// Void marks a placeholder for an event that could not be stored. Its subscribers receive
-	// nothing, because they would mistake an older event for the latest one.
+	// Void marks a tombstone: a placeholder for an event that was deleted or could not be stored. Its
+	// subscribers receive nothing, because they would mistake an older event for the latest one.
 	Void   bool
 	Filter Filter
 	Body   string // the rest of the event, in the caller's encoding
@@ -34,6 +34,9 @@ type RetainedEvent struct {
 func (e *RetainedEvent) Newer(x *RetainedEvent) bool {
 	return cmp.Or(cmp.Compare(e.Clock, x.Clock), strings.Compare(e.Node, x.Node)) > 0
 }
+
+// Key identifies the event's topic and filter. An event replaces the one with the same key.
+func (e *RetainedEvent) Key() string { return e.Topic + " " + e.Filter.key() }
 
 // Admits reports whether the given subscriber would have received the event when it was published.
 func (e *RetainedEvent) Admits(session uint64, authID, authRole string) bool {
@@ -54,8 +57,10 @@ func (e *RetainedEvent) Size() int { return retainedBytes + len(e.Topic) + len(e
 // nil or zero Retained is empty.
 type Retained struct {
 	topics pattern.Map[retainedTopic]
-	events int
-	bytes  int
+	voided pattern.Map[retainedTopic] // the topics that have only void events, which scans skip
+
+	events, bytes    int
+	voids, voidBytes int // their share of events and bytes
 }
 
 // retainedTopic are the events of one topic, the latest first.
@@ -80,17 +85,22 @@ func (r *Retained) Bytes() int {
 	return r.bytes
 }
 
+// Live returns Len and Bytes without the void events.
+func (r *Retained) Live() (events, bytes int) {
+	if r == nil {
+		return 0, 0
+	}
+	return r.events - r.voids, r.bytes - r.voidBytes
+}
+
 // Get returns the event of topic whose filter equals f, or nil if there is none.
 func (r *Retained) Get(topic string, f *Filter) *RetainedEvent {
-	if r == nil {
-		return nil
-	}
-	t := r.topics.Get(wamp.Exact, topic)
-	if t == nil {
+	events := r.Of(topic)
+	if len(events) == 0 {
 		return nil
 	}
 	key := f.key()
-	for _, e := range t.events {
+	for _, e := range events {
 		if e.Filter.key() == key {
 			return e
 		}
@@ -106,6 +116,9 @@ func (r *Retained) Of(topic string) []*RetainedEvent {
 	if t := r.topics.Get(wamp.Exact, topic); t != nil {
 		return t.events
 	}
+	if t := r.voided.Get(wamp.Exact, topic); t != nil {
+		return t.events
+	}
 	return nil
 }
 
@@ -117,49 +130,80 @@ func (r *Retained) With(e *RetainedEvent) *Retained {
 	if r != nil {
 		*out = *r
 	}
-	next := &retainedTopic{topic: e.Topic}
-	old := r.Get(e.Topic, &e.Filter)
-	if t := out.topics.Get(wamp.Exact, e.Topic); t != nil {
-		next.events = slices.Clone(t.events)
+	before := r.Of(e.Topic)
+	events := slices.Clone(before)
+	if old := r.Get(e.Topic, &e.Filter); old != nil {
+		events = slices.DeleteFunc(events, func(x *RetainedEvent) bool { return x == old })
+		out.count(old, -1)
 	}
-	if old != nil {
-		next.events = slices.DeleteFunc(next.events, func(x *RetainedEvent) bool { return x == old })
-		out.events--
-		out.bytes -= old.Size()
-	}
-	at := slices.IndexFunc(next.events, e.Newer)
+	at := slices.IndexFunc(events, e.Newer)
 	if at < 0 {
-		at = len(next.events)
+		at = len(events)
 	}
-	next.events = slices.Insert(next.events, at, e)
-	out.events++
-	out.bytes += e.Size()
-	out.topics = out.topics.With(wamp.Exact, e.Topic, next)
+	out.count(e, 1)
+	out.set(e.Topic, before, slices.Insert(events, at, e))
 	return out
 }
 
+func (r *Retained) count(e *RetainedEvent, sign int) {
+	r.events += sign
+	r.bytes += sign * e.Size()
+	if e.Void {
+		r.voids += sign
+		r.voidBytes += sign * e.Size()
+	}
+}
+
+// set replaces the events of a topic.
+func (r *Retained) set(topic string, before, after []*RetainedEvent) {
+	from, to := r.mapFor(before), r.mapFor(after)
+	if from != nil && from != to {
+		*from = from.Without(wamp.Exact, topic)
+	}
+	if to != nil {
+		*to = to.With(wamp.Exact, topic, &retainedTopic{topic: topic, events: after})
+	}
+}
+
+// mapFor returns the map that holds a topic with these events, or nil if there are none.
+func (r *Retained) mapFor(events []*RetainedEvent) *pattern.Map[retainedTopic] {
+	switch {
+	case len(events) == 0:
+		return nil
+	case slices.ContainsFunc(events, func(e *RetainedEvent) bool { return !e.Void }):
+		return &r.topics
+	}
+	return &r.voided
+}
+
 // Last returns the next event to evict, or nil if r is empty. This is the event with the greatest
-// filter on the last topic in the order of All. The order of two events depends neither on other
-// events nor on clocks, so nodes that have seen the same topics and filters and hold the same
-// number of events hold the same events, regardless of arrival order.
+// filter on the last topic in the order of All, and it is void only if all events are. The order of
+// two events depends neither on other events nor on clocks, so nodes that have seen the same topics
+// and filters and hold the same number of events hold the same events, regardless of arrival order.
 func (r *Retained) Last() *RetainedEvent {
 	if r.Len() == 0 {
 		return nil
 	}
-	return slices.MaxFunc(r.topics.LastExact().events, func(a, b *RetainedEvent) int { return strings.Compare(a.Filter.key(), b.Filter.key()) })
+	topics := &r.topics
+	if r.voids == r.events {
+		topics = &r.voided
+	}
+	return slices.MaxFunc(topics.LastExact().events, func(a, b *RetainedEvent) int {
+		switch {
+		case a.Void == b.Void:
+			return strings.Compare(a.Filter.key(), b.Filter.key())
+		case a.Void:
+			return -1
+		}
+		return 1
+	})
 }
 
 // Without returns a Retained without e, which must be in r.
 func (r *Retained) Without(e *RetainedEvent) *Retained {
-	out := *r
-	out.events--
-	out.bytes -= e.Size()
-	left := slices.DeleteFunc(slices.Clone(r.topics.Get(wamp.Exact, e.Topic).events), func(x *RetainedEvent) bool { return x == e })
-	if len(left) == 0 {
-		out.topics = out.topics.Without(wamp.Exact, e.Topic)
-	} else {
-		out.topics = out.topics.With(wamp.Exact, e.Topic, &retainedTopic{topic: e.Topic, events: left})
-	}
+	out, before := *r, r.Of(e.Topic)
+	out.count(e, -1)
+	out.set(e.Topic, before, slices.DeleteFunc(slices.Clone(before), func(x *RetainedEvent) bool { return x == e }))
 	return &out
 }
 
@@ -206,11 +250,26 @@ func (r *Retained) All(yield func(*RetainedEvent) bool) {
 	if r == nil {
 		return
 	}
-	for t := range r.topics.All {
-		for _, e := range t.events {
-			if !yield(e) {
-				return
+	for _, topics := range [...]*pattern.Map[retainedTopic]{&r.voided, &r.topics} {
+		for t := range topics.All {
+			for _, e := range t.events {
+				if !yield(e) {
+					return
+				}
 			}
+		}
+	}
+}
+
+// Topics iterates in no particular order over the topics that have an event which is not void. It
+// yields the events of each, as Of does.
+func (r *Retained) Topics(yield func(topic string, events []*RetainedEvent) bool) {
+	if r == nil {
+		return
+	}
+	for t := range r.topics.All {
+		if !yield(t.topic, t.events) {
+			return
 		}
 	}
 }

@@ -69,6 +69,7 @@ type crowd struct {
 	padMax   int // of a large event
 	clients  []*client
 	resumers []*resumer
+	expiry   *expiry // nil if that workload does not run
 	stopped  bool
 	probes   []*session
 	healed   []int // the nodes that they are on

@@ -28,7 +28,7 @@
 //	                               ▲
 //	             troupe: journal of faults ∧ history of links and states
 //
-// Clients also use what nodes keep and say. Each has its rule, and a counter of how often that has judged: retained events (retained.go), testaments,
+// Clients also use what nodes keep and say. Each has its rule, and a counter of how often that has judged: retained events (retained.go, expiry.go), testaments,
 // barriers, explanations (explain.go); and the sessions of the whole cluster and the events that two nodes keep, for which one node asks others
 // (questions.go). A watcher on each node hears who comes and goes (watch.go), and what becomes of nodes, links and conflicts (nodenews.go).
 //

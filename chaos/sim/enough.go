@@ -30,7 +30,7 @@ var rare = []string{
 	"BansPartial", "BansHandedOver", "BansProbed", "BannedLogins", "BannedSessions", "BannedSessionsLate",
 	"MembersAbsent", "MembersInGrace", "MemberStates", "MembersHealed", "MemberViews",
 	"Stalls", "CutOff", "JoinsHeard", "LeavesHeard", "LeavesWhileAlive", "Rejoins",
-	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted",
+	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted", "ClearsJudged", "ExpiriesJudged", "RetainedGone",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",
 	"NodeNews", "PartitionsHeard", "HealsHeard", "GapsHeard", "ConflictsToldOf", "HealedJudged",
 	"Renewals", "RenewalRevocations", "TokensExpired", "ResumesNarrowed", "TokenEvents", "TokenEventsReplayed",

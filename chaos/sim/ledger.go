@@ -157,6 +157,7 @@ type publication struct {
 	eligible    *session
 	confirmed   int64 // when the first PUBLISHED or EVENT for it arrived anywhere
 	retain      bool
+	retainFor   time.Duration
 	testament   bool         // at is when the session began to end
 	explained   *explanation // what its publisher was told before
 	probe       bool

@@ -31,6 +31,9 @@ func (c *crowd) ask(s *session) {
 	}
 	s.subscribe(subscription{pattern: pattern{wamp.Prefix, "t"}, getRetained: true})
 	c.callRoll(s)
+	if c.expiry != nil {
+		c.expiry.list(s)
+	}
 	c.readBack(s)
 	for _, topic := range topics {
 		s.publish(topic, 0, publication{acknowledge: true})

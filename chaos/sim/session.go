@@ -228,7 +228,7 @@ func (s *session) unregister(reg *registration) {
 }
 
 // publish publishes the session's next number.
-func (s *session) publish(topic string, pad int, p publication) {
+func (s *session) publish(topic string, pad int, p publication) *publication {
 	s.publishedNumber++
 	x := &p
 	x.tag, x.s, x.topic, x.pad, x.at, x.probe = tag{s.serial, s.publishedNumber}, s, topic, pad, s.now(), s.probe
@@ -242,10 +242,11 @@ func (s *session) publish(topic string, pad int, p publication) {
 		s.ask(id, request{kind: wamp.Publish, pub: x})
 	}
 	s.link.send(codec.AppendPublish(nil, s.serializer, id, x.options(), topic, payloadOf(s.serializer, x.tag, pad)))
+	return x
 }
 
 func (p *publication) options() *codec.PublishOptions {
-	o := &codec.PublishOptions{Acknowledge: p.acknowledge, IncludeMe: p.includeMe, Retain: p.retain}
+	o := &codec.PublishOptions{Acknowledge: p.acknowledge, IncludeMe: p.includeMe, Retain: p.retain, RetainFor: uint64(p.retainFor.Milliseconds())}
 	if p.exclude != nil {
 		o.Exclude = []uint64{p.exclude.id}
 	}

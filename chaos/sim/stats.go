@@ -93,6 +93,9 @@ type Counters struct {
 	RetainedSame          uint64 // of which two nodes handed out the same one after the heal
 	RetainedRefused       uint64 // events that nodes did not retain, or not any more, where only few may be
 	RetainedExcused       uint64 // topics of which a subscriber was given nothing, or an older one, for that sake
+	ClearsJudged          uint64 // cleared or replaced events that a node had to omit from a list
+	ExpiriesJudged        uint64 // expired events that it had to omit
+	RetainedGone          uint64 // events that a node had listed and then omitted, so that they must not come back
 	RetainedAdopted       uint64 // events of nodes that were gone that another carried on
 	Barred                uint64 // events and calls from another node that came so early that only a barrier made sure of them
 	Inquiries             uint64 // answers of the nodes' own procedures

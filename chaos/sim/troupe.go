@@ -159,6 +159,7 @@ func (t *troupe) start() {
 	t.startPresence()
 	t.chat.start(t.w)
 	t.crowd.retainOnce()
+	t.startExpiry()
 }
 
 func (t *troupe) healed(core []int) { t.core = core }

@@ -34,6 +34,7 @@ type Config struct {
 	// These apply to the realms that are not templates. Rules are for anonymous sessions; nil gives the defaults.
 	Conflict  route.ConflictPolicy
 	Histories []route.HistoryConfig
+	RetainFor time.Duration
 	Rules     *auth.Rules
 	// TokenLifetimes has those of Realms that accept the results of Token, each with its jwt.lifetime.
 	TokenLifetimes map[string]time.Duration
@@ -146,7 +147,7 @@ func realms(c *Config) (*route.Realms, error) {
 			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name, RealmConfig: r}), maxOnDemand
 			continue
 		}
-		r.Conflict, r.Histories = c.Conflict, c.Histories
+		r.Conflict, r.Histories, r.RetainFor = c.Conflict, c.Histories, c.RetainFor
 		if c.Rules != nil && r.Roles == nil {
 			r.Roles = map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: c.Rules}}
 		}

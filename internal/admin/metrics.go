@@ -142,6 +142,8 @@ var metrics = []metric{
 	{"kleeblatt_retained_events", gauge, "", "Retained events in all realms.", number(func(c *Counters) int { return c.Retained })},
 	{"kleeblatt_retained_bytes", gauge, "", "Approximate size of all retained events, in bytes.",
 		number(func(c *Counters) int { return c.RetainedBytes })},
+	{"kleeblatt_retained_tombstones", gauge, "", "Tombstones of cleared, expired and refused retained events in all realms.",
+		number(func(c *Counters) int { return c.RetainedTombstones })},
 	{"kleeblatt_retained_adopted_total", counter, "",
 		"Retained events that this node took over from gone nodes.",
 		count(func(c *Counters) uint64 { return c.RetainedAdopted })},

@@ -24,7 +24,8 @@ type Config struct {
 	Hosts    []string    // further names under which it may be asked
 	TLS      *tls.Config // nil: HTTP
 	Source   Source
-	Operator Operator // does what operators ask for; nil: there is nobody to do it
+	Operator Operator       // does what operators ask for; nil: there is nobody to do it
+	Retained RetainedEvents // nil: the routes for retained events do not exist
 	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
 	Tokens func() ([]Token, error)
 	// Refused is told of each request without the right token: where it came from and, if there is no right one,
@@ -117,6 +118,7 @@ type handler struct {
 	src      Source
 	hosts    hosts
 	operator Operator
+	retained RetainedEvents
 	tokens   func() ([]Token, error)
 	refused  func(from string, unreadable error)
 	guarded  bool
@@ -126,7 +128,8 @@ type handler struct {
 
 func newHandler(cfg *Config) *handler {
 	h := &handler{
-		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
+		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, retained: cfg.Retained,
+		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -146,6 +149,9 @@ func (h *handler) paths() *http.ServeMux {
 	h.addPage(mux)
 	if h.operator != nil {
 		h.addActions(mux)
+	}
+	if h.retained != nil {
+		h.addRetained(mux)
 	}
 	return mux
 }

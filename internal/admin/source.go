@@ -119,9 +119,10 @@ type Counters struct {
 	LimitsReached, BudgetUsed, BudgetLimit []Count
 
 	// Retained events.
-	Retained        int    // of all realms, that this node knows
-	RetainedBytes   int    // that they take, about
-	RetainedAdopted uint64 // of nodes that are gone, which this one carries on
+	Retained           int // of all realms, that this node knows
+	RetainedBytes      int // that they take, about
+	RetainedTombstones int
+	RetainedAdopted    uint64 // of nodes that are gone, which this one carries on
 
 	HistoryTopics, HistoryBytes int // of the per-topic histories
 

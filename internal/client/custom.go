@@ -23,6 +23,8 @@ var managedOptions = map[string]string{
 	wamp.OptionNewest: "Newest",
 	wamp.OptionOwner:  "Force",
 	wamp.OptionShard:  "Shard",
+
+	wamp.OptionRetainFor: "RetainFor",
 }
 
 // customOptions are the encoded custom options of one request.

@@ -27,6 +27,7 @@ type PublishOptions struct {
 	IncludeMe   bool // exclude_me = false
 	DiscloseMe  bool
 	Retain      bool
+	RetainFor   time.Duration   // x_retain_for, rounded up to milliseconds; implies Retain
 	Eligible    Receivers       // a subscriber must be in each of its lists that is not nil
 	Exclude     Receivers       // and in none of these
 	Custom      map[string]any  // x_ options, which the subscribers receive
@@ -54,8 +55,15 @@ func (r *Receivers) check() error {
 // encode returns the options of PUBLISH in serializer s. It copies the lists, because a retry can outlive the call of Publish.
 func (o *PublishOptions) encode(s wamp.Serializer) (codec.PublishOptions, error) {
 	custom, err := encodeCustom(s, wamp.Publish, o.Custom)
+	var retainFor uint64
+	if o.RetainFor > 0 {
+		retainFor = uint64((o.RetainFor-1)/time.Millisecond) + 1
+	} else if o.RetainFor < 0 {
+		err = errors.New("RetainFor must not be negative")
+	}
 	return codec.PublishOptions{
-		Acknowledge: o.Acknowledge || o.Once, IncludeMe: o.IncludeMe, DiscloseMe: o.DiscloseMe, Retain: o.Retain, Custom: custom.pass,
+		Acknowledge: o.Acknowledge || o.Once, IncludeMe: o.IncludeMe, DiscloseMe: o.DiscloseMe, Custom: custom.pass,
+		Retain: o.Retain || retainFor > 0, RetainFor: retainFor, // other routers know only retain
 		Eligible: slices.Clone(o.Eligible.Sessions), Exclude: slices.Clone(o.Exclude.Sessions),
 		EligibleAuthID: slices.Clone(o.Eligible.AuthIDs), ExcludeAuthID: slices.Clone(o.Exclude.AuthIDs),
 		EligibleAuthRole: slices.Clone(o.Eligible.AuthRoles), ExcludeAuthRole: slices.Clone(o.Exclude.AuthRoles),

@@ -118,6 +118,7 @@ type Cluster struct {
 	partition   partition
 
 	retention *tables.Retention
+	clock     expiryClock
 	handover  *handover.Handover
 	histories histories
 	roster    *eventstore.Roster
@@ -198,7 +199,9 @@ func (c *Cluster) Turn(now int64) (next int64, again bool) {
 }
 
 func (c *Cluster) tick(now int64) {
-	c.tables.SetTime(c.config.Wall())
+	wall := c.config.Wall()
+	c.tables.SetTime(wall)
+	c.clock.observe(now, wall)
 	if r := &c.replication; machine.Due(r.wakeAt, now) {
 		r.wakeAt = 0
 		c.feedGossip(gossip.Input{Kind: gossip.InTick})
@@ -257,7 +260,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(),
+		c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
 	} {
 		next = machine.Earlier(next, at)
 	}

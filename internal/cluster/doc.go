@@ -13,6 +13,7 @@
 //	member.go       one peer's state; linkhandler.go: its link's events; hiding.go: its entries while it is hidden
 //	forward.go      frames between the workers and the links
 //	roster.go       the event store's roster; retained.go and histories.go: the other stored events
+//	expiry.go       the time by which retained events expire
 //	revocations.go  revoked users and tokens
 //	readiness.go    when the node may serve clients; shutdown.go: how it leaves
 //	report.go       the snapshot for internal/telemetry; health.go: what is tracked only for alarms

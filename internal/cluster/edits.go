@@ -82,9 +82,7 @@ func (c *Cluster) execTables() {
 			c.commit()
 			c.workers.Send(int(e.Worker), worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err, Level: uint8(e.Limit)})
 		case tables.TxUnretained:
-			if c.unretainedLine.Allow(c.Now()) {
-				c.log.Warn("event not retained: a limit has been reached", "limit", e.Limit.String(), "realm", e.Realm, "topic", e.Topic)
-			}
+			c.logUnretained(&e)
 		default:
 			c.execClaim(&e)
 		}

@@ -7,7 +7,6 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
-	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/wire"
 
 	"github.com/tinylib/msgp/msgp"
@@ -130,11 +129,7 @@ func (c *Cluster) CompareSettings(all bool) {
 		if m.state != gossip.Reachable || !all && now-m.drift.matchedAt < matchValidity {
 			continue
 		}
-		m.link.Request(requestSettings, nil, peer.RequestTimeout, func(response []byte, ok bool) {
-			if ok {
-				m.drift.update(response, c.host.Settings(), c.Now(), c.config.Wall())
-			}
-		})
+		m.readClock(func(response []byte) { m.drift.update(response, c.host.Settings(), c.Now(), c.config.Wall()) })
 	}
 }
 

@@ -41,6 +41,8 @@ type Member struct {
 	silence    silence
 	probes     probes
 	drift      drift
+
+	clock clockReading
 }
 
 // Link returns the link to the peer.
@@ -150,6 +152,7 @@ func (m *Member) setState(state gossip.PeerState) {
 		m.stateSince = c.Now()
 	}
 	if m.state = state; state == gossip.Reachable {
+		m.readClock(nil)
 		c.revocations.Reachable(uint8(m.slot))
 	}
 	m.silence.reset(c.Now(), state == gossip.Suspect)

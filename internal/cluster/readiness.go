@@ -55,6 +55,7 @@ func (c *Cluster) checkReadiness() {
 	}
 	if r.deadline = 0; !r.serving {
 		r.serving = true
+		c.startExpiry()
 		c.revocations.SetServing()
 		c.roster.SetServing()
 		c.flushRoster()

@@ -13,7 +13,8 @@ import (
 // pingSlack covers the rounding of ping timers, which the kernel keeps in whole seconds.
 const pingSlack = 2 * time.Second
 
-func (c *Cluster) stamp() uint64 { return c.tables.Stamp(c.config.Wall()) }
+// stamp returns the hybrid clock for a local retained event or tombstone, and updates the time that its expiry counts from.
+func (c *Cluster) stamp() uint64 { return c.tables.Stamp(max(c.config.Wall(), c.syncClock())) }
 
 // retain stores a publication or testament of this node for later subscribers.
 func (c *Cluster) retain(op *route.Op) {
@@ -21,7 +22,7 @@ func (c *Cluster) retain(op *route.Op) {
 	switch testament := c.directory.OwnTestament(frame); {
 	case testament == "":
 		c.retention.SetTime(now)
-		c.edits.effects = c.retention.Retain(op.Realm, frame, c.stamp(), c.edits.effects)
+		c.edits.effects = c.retention.Retain(op.Realm, frame, op.RetainFor, c.stamp(), c.edits.effects)
 	case !op.Unresponsive:
 		c.retainTestaments(now, testament)
 	case c.config.PingDeadline > 0:
@@ -35,8 +36,24 @@ func (c *Cluster) retain(op *route.Op) {
 func (c *Cluster) retainRequired(op *route.Op, token uint64) {
 	c.retention.SetTime(c.Now())
 	x, applied := &c.edits, tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token}
-	x.effects, applied.Limit = c.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), c.stamp(), x.effects)
+	x.effects, applied.Limit = c.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), op.RetainFor, c.stamp(), x.effects)
 	x.effects = append(x.effects, applied)
+}
+
+// ClearRetained deletes the retained events of a topic on all nodes. If it returns a limit, nothing has changed.
+func (c *Cluster) ClearRetained(realm, topic string) (reached route.Limit) {
+	c.retention.SetTime(c.Now())
+	c.edits.effects, reached = c.retention.Clear(realm, topic, c.stamp(), c.edits.effects)
+	c.execTables()
+	return reached
+}
+
+// MergeRetained takes an event or tombstone of any age from a source other than a peer, and reports whether it is now
+// current. If so, it is replicated unless a peer already carries it.
+func (c *Cluster) MergeRetained(element string) bool {
+	handoverHost{c}.InheritRetained(peer.Info{}, element)
+	c.execTables()
+	return c.retention.Holds(element)
 }
 
 // retainTestaments retains testaments whose sessions were last alive at the given time; 0 means unknown.
@@ -44,6 +61,17 @@ func (c *Cluster) retainTestaments(alive int64, elements ...string) {
 	for _, e := range elements {
 		c.edits.effects = c.retention.RetainTestament(c.directory, e, alive, c.stamp(), c.edits.effects)
 	}
+}
+
+func (c *Cluster) logUnretained(e *tables.Effect) {
+	if !c.unretainedLine.Allow(c.Now()) {
+		return
+	}
+	message := "event not retained: a limit has been reached"
+	if e.Limit == route.LimitRetainedTombstones {
+		message = "tombstone dropped early, so an absent node can bring back an outdated event: raise the limit, or shorten retain_for"
+	}
+	c.log.Warn(message, "limit", e.Limit.String(), "realm", e.Realm, "topic", e.Topic)
 }
 
 // retainInherited retains the due testaments of nodes that this node never had a link to.
@@ -67,8 +95,9 @@ func (c *Cluster) retentionWakeAt() int64 {
 	return 0
 }
 
-// tickRetention takes over the retained events whose carriers are gone.
+// tickRetention expires retained events, and takes over those whose carriers are gone.
 func (c *Cluster) tickRetention(now int64) {
+	c.tickExpiry(now)
 	if !machine.Due(c.retentionWakeAt(), now) {
 		return
 	}

@@ -62,6 +62,7 @@ const (
 	OptOnce
 	OptAfter
 	OptRetainRequired
+	OptRetainFor
 	OptShard
 )
 
@@ -83,6 +84,7 @@ type Options struct {
 	PublisherAuthID, PublisherAuthRole                            []byte
 	CallerAuthID, CallerAuthRole, RunMode, Owner                  []byte
 	Timeout, Concurrency, Caller, Publisher, Barrier, Newest      uint64 // Timeout, Barrier and Newest in milliseconds
+	RetainFor                                                     uint64 // in milliseconds
 	Subscription, Registration                                    uint64 // what a revocation revokes
 	Stream, After                                                 []byte // of x_once, and x_after
 	Shard                                                         []byte

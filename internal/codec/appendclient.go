@@ -98,7 +98,8 @@ func AppendUnsubscribe(dst []byte, s wamp.Serializer, req, sub uint64) []byte {
 // One that is empty but not nil is written: an empty eligible list admits no subscriber.
 type PublishOptions struct {
 	Acknowledge, DiscloseMe, Retain  bool
-	IncludeMe                        bool // exclude_me: false
+	RetainFor                        uint64 // x_retain_for, in milliseconds; 0: none
+	IncludeMe                        bool   // exclude_me: false
 	Exclude, Eligible                []uint64
 	ExcludeAuthID, ExcludeAuthRole   []string
 	EligibleAuthID, EligibleAuthRole []string
@@ -123,11 +124,14 @@ func AppendPublish(dst []byte, s wamp.Serializer, req uint64, o *PublishOptions,
 func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []byte {
 	dst = openDict(dst, s, int(o.Custom.N)+count(o.Acknowledge, o.DiscloseMe, o.Retain, o.IncludeMe, o.Exclude != nil, o.Eligible != nil,
 		o.ExcludeAuthID != nil, o.ExcludeAuthRole != nil, o.EligibleAuthID != nil, o.EligibleAuthRole != nil,
-		o.Stream != "", o.After != ""))
+		o.Stream != "", o.After != "", o.RetainFor != 0))
 	dst = appendPass(dst, s, o.Custom)
 	dst = appendKeyBool(dst, s, "acknowledge", o.Acknowledge)
 	dst = appendKeyBool(dst, s, "disclose_me", o.DiscloseMe)
 	dst = appendKeyBool(dst, s, "retain", o.Retain)
+	if o.RetainFor != 0 {
+		dst = appendUint(appendKey(dst, s, wamp.OptionRetainFor), s, o.RetainFor)
+	}
 	if o.IncludeMe {
 		dst = appendBool(appendKey(dst, s, "exclude_me"), s, false)
 	}

@@ -16,7 +16,7 @@ var optionNames = [...]string{
 	"publisher", wamp.OptionBarrier, "message", "ppt_scheme", "retained", "subscription", "registration",
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter, wamp.OptionRetainRequired,
-	wamp.OptionShard,
+	wamp.OptionRetainFor, wamp.OptionShard,
 }
 
 // String is the key of the lowest bit.
@@ -115,6 +115,8 @@ func optionOf(key []byte) Opt {
 		return OptAfter
 	case wamp.OptionRetainRequired:
 		return OptRetainRequired
+	case wamp.OptionRetainFor:
+		return OptRetainFor
 	case wamp.OptionNewest:
 		return OptNewest
 	case wamp.OptionPresence:
@@ -204,6 +206,8 @@ func (p *Parser) option(o *Options, opt Opt) {
 		o.Retain = c.boolean()
 	case OptRetainRequired:
 		o.RetainRequired = c.boolean()
+	case OptRetainFor:
+		o.RetainFor = c.uint()
 	case OptGetRetained:
 		o.GetRetained = c.boolean()
 	case OptRetained:

@@ -44,7 +44,7 @@ var forms = [wamp.Yield + 1]form{
 	wamp.Error:        {elements: []element{elRequestType, elRequest, elDict, elURI}, payload: true, options: OptPPTScheme},
 
 	wamp.Publish: {elements: []element{elRequest, elDict, elURI}, payload: true,
-		options: OptAcknowledge | OptExcludeMe | OptDiscloseMe | OptFilters | OptRetain | OptPPTScheme | OptOnce | OptAfter | OptRetainRequired},
+		options: OptAcknowledge | OptExcludeMe | OptDiscloseMe | OptFilters | OptRetain | OptPPTScheme | OptOnce | OptAfter | OptRetainRequired | OptRetainFor},
 	wamp.Published:    {elements: []element{elRequest, elID, elMaybeDict}},
 	wamp.Subscribe:    {elements: []element{elRequest, elDict, elURI}, options: OptMatch | OptGetRetained | OptBarrier | OptKeep | OptNewest | OptPresence},
 	wamp.Subscribed:   {elements: []element{elRequest, elID}},

@@ -56,7 +56,7 @@ func typed(s wamp.Serializer, m *Message) []byte {
 	case wamp.Error:
 		return AppendErrorPass(nil, s, m.RequestType, m.Request, m.URI, m.Pass, m.Payload)
 	case wamp.Publish:
-		p := PublishOptions{Acknowledge: o.Acknowledge, DiscloseMe: o.DiscloseMe, Retain: o.Retain,
+		p := PublishOptions{Acknowledge: o.Acknowledge, DiscloseMe: o.DiscloseMe, Retain: o.Retain, RetainFor: o.RetainFor,
 			IncludeMe: o.Has&OptExcludeMe != 0 && !o.ExcludeMe, Exclude: o.Exclude, Eligible: o.Eligible,
 			ExcludeAuthID: stringsOf(o.ExcludeAuthID), ExcludeAuthRole: stringsOf(o.ExcludeAuthRole),
 			EligibleAuthID: stringsOf(o.EligibleAuthID), EligibleAuthRole: stringsOf(o.EligibleAuthRole)}
@@ -153,7 +153,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Publisher, o.Barrier, o.Msg, o.PPTScheme, o.Retained, o.Subscription, o.Registration,
 		o.PublisherAuthID, o.PublisherAuthRole, o.CallerAuthID, o.CallerAuthRole, o.RunMode,
 		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Has&OptPresence != 0, o.Owner,
-		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.Shard}
+		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.RetainFor, o.Shard}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {

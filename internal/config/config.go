@@ -116,6 +116,8 @@ type Realm struct {
 	Like   string
 	Limits SessionLimits
 	Roles  []Role `shared:"omitzero"` // replace the global roles of the same names
+	// RetainFor is how long retained events last: 0 if it is not set, or Forever.
+	RetainFor time.Duration `shared:"omitzero"`
 }
 
 // LikeCrossbar is for clients that were written for crossbar.
@@ -241,6 +243,7 @@ type Limits struct {
 	TestamentBytes          int // of a session's together
 	RetainedEvents          int // of a realm, in the whole cluster
 	RetainedBytes           int // of them
+	RetainedTombstones      int // of a realm
 	// The node-wide budgets. Zero stands for the default, which depends on the memory limit.
 	KeptBytes                                            int // of the replay buffers
 	HistoryBytes                                         int // of the per-topic histories

@@ -63,7 +63,7 @@ var options = []option{
 			"every payload. conflict=standby keeps a registration on standby, instead of revoking it, when it loses " +
 			"to an earlier one after a partition. disclose=never hides the identity of all callers and publishers, " +
 			"and disclose=always discloses it. like=crossbar enables compatibility with clients written for " +
-			"Crossbar. The configuration file also accepts {name: NAME, strict: true, conflict: standby}, or realms: " +
+			"Crossbar. retain-for=30d makes retained events expire. The configuration file also accepts {name: NAME, strict: true, conflict: standby}, or realms: " +
 			"{NAME: {strict: true}}",
 		set: func(c *Config, v string) error {
 			r, err := parseRealm(v)
@@ -319,6 +319,10 @@ var options = []option{
 	{key: "limits.retained_bytes", arg: "BYTES", group: groupLimits, def: "32MiB",
 		help: "maximum total size of the retained events of a realm. A single retained event is limited to 28 KiB",
 		set:  bytesOption(func(c *Config) *int { return &c.Limits.RetainedBytes }, 1<<10, 1<<40)},
+	{key: "limits.retained_tombstones", arg: "N", group: groupLimits, def: "65536",
+		help: "maximum number of tombstones per realm. A cleared or expired retained event leaves one until the realm's " +
+			"retain_for has passed",
+		set: intOption(func(c *Config) *int { return &c.Limits.RetainedTombstones }, 1, 1<<24)},
 	{key: "limits.retained_total", arg: "BYTES", group: groupLimits, def: "1/8 of the memory limit, or 256MiB if there is none",
 		help: "memory budget for the retained events of all realms. The last quarter is reserved for sessions and realms with low usage",
 		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.RetainedTotalBytes }, 64<<10, 1<<40)},

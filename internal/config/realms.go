@@ -13,7 +13,7 @@ import (
 // beside the option realm.
 const realmsKey = "realms"
 
-var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "limits", "roles"}
+var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "retain_for", "limits", "roles"}
 
 // Template says whether the realm is a template of realms.
 func (r *Realm) Template() bool { return wamp.IsRealmTemplate(r.Name) }
@@ -88,6 +88,12 @@ func (r *yamlReader) realm(value string, at place, m ast.MapNode) {
 					"their own request", quote(s), Never, Always)
 			} else {
 				flags += ",disclose=" + s
+			}
+		case k == "retain_for":
+			if _, err := parseRetainFor(s); err != nil {
+				r.p.fail(kat, "retain_for: %v", err)
+			} else {
+				flags += ",retain-for=" + s
 			}
 		case k == "like":
 			if s != LikeCrossbar {

@@ -217,6 +217,13 @@ func parseRealm(v string) (Realm, error) {
 			}
 			continue
 		}
+		if key == "retain-for" {
+			var err error
+			if r.RetainFor, err = parseRetainFor(value); err != nil {
+				return r, fmt.Errorf("%s: %w", key, err)
+			}
+			continue
+		}
 		switch flag {
 		case "disclose=" + string(Never), "disclose=" + string(Always):
 			r.Disclose = Disclose(strings.TrimPrefix(flag, "disclose="))
@@ -226,7 +233,7 @@ func parseRealm(v string) (Realm, error) {
 			r.Like = LikeCrossbar
 		default:
 			return r, fmt.Errorf("%s is not a valid realm: use NAME, optionally followed by strict, strict-uri, "+
-				"no-passthru, conflict=standby, disclose=never, disclose=always or like=crossbar", quote(v))
+				"no-passthru, conflict=standby, disclose=never, disclose=always, like=crossbar or retain-for=TIME", quote(v))
 		}
 	}
 	if len(name) == 0 || len(name) > 255 || strings.ContainsAny(name, " \t\r\n\v\f#") || strings.Contains("."+name+".", "..") {

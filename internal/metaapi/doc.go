@@ -1,5 +1,5 @@
 // Package metaapi answers the queries that concern the whole cluster: the wamp.session, wamp.subscription and
-// wamp.registration procedures, event histories, the kleeblatt.cluster procedures, and the operators' session search.
+// wamp.registration procedures, event histories, the kleeblatt.cluster procedures, retained events, and the operators' session search.
 //
 // A node answers from its own tables what every node knows. For what only the owner of a session knows, it asks each
 // peer for its part (gather.go). If a peer that may have sessions does not respond, the result is marked incomplete.

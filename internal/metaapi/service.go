@@ -29,6 +29,7 @@ type Cluster interface {
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	ReadTopicHistory(realm, topic string, done func(pertopic.Result))
 	Forget(name string) bool
+	ClearRetained(realm, topic string) route.Limit
 	Revoke(k revocation.Key, done func(replica.Result)) error
 }
 
@@ -110,6 +111,10 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.events(q, answer)
 	case route.QueryLast:
 		s.topicEvents(q, answer)
+	case route.QueryRetainedClear:
+		s.clearRetained(q, answer)
+	case route.QueryRetainedList:
+		s.listRetained(q, answer)
 	case route.QueryRemoveCallee:
 		s.removeCallee(q, answer)
 	case route.QueryForget:

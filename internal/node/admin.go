@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/internal/admin"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/metaapi"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
@@ -29,6 +30,7 @@ func (n *Node) startAdmin() error {
 		return nil
 	}
 	a.Addr, a.Hosts, a.Operator, a.Guarded, a.Refused = c.Admin, c.AdminHosts, operator{n}, c.AdminGuarded(), n.clients.AdminRejected
+	a.Retained = metaapi.RetainedAdmin{Realms: n.realms, OnLoop: n.onMeta}
 	if a.Guarded {
 		a.TLS = n.portTLS()
 	}
@@ -106,6 +108,10 @@ func (n *Node) Explain(realm, uri string) ([]byte, error) {
 
 func (n *Node) call(q *route.Query) (route.Response, error) {
 	return query(n, func(done func(route.Response, error)) { n.meta.Call(q, func(a route.Response) { done(a, nil) }) })
+}
+
+func (n *Node) onMeta(start func(*metaapi.Service, func(int, error))) (int, error) {
+	return query(n, func(done func(int, error)) { start(n.meta, done) })
 }
 
 // query runs start on the cluster loop and waits for its result. It must not be called on a loop.

@@ -158,6 +158,7 @@ func realmConfig(r config.Realm) route.RealmConfig {
 	case config.Always:
 		c.Disclosure = route.DiscloseAlways
 	}
+	c.RetainFor = max(r.RetainFor, 0)
 	if r.Conflict == config.Standby {
 		c.Conflict = route.Standby
 	}
@@ -193,7 +194,7 @@ func (n *Node) clusterConfig() cluster.Config {
 		},
 		Gossip:    gossip.Config{Name: n.name, Life: *n.life.Load(), LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true},
 		Tables:    tables.Config{NodeName: n.name, Key: n.secret("ids"), Realms: n.realms, Decided: n.hooks.replicator != nil},
-		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes},
+		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes, Tombstones: l.RetainedTombstones},
 		Traits:    n.traits(), HistoryBytes: int(n.budgets.history),
 
 		LocalDirectory: n.cfg.Directory == config.Query, ResumeGrace: n.cfg.ResumeGrace,

@@ -17,6 +17,7 @@ const (
 	LimitRetainedEvents
 	LimitRetainedBytes
 	LimitRetainedTotal
+	LimitRetainedTombstones
 	LimitRetainedSize // of one event; not configurable
 	limitCount
 )
@@ -27,7 +28,7 @@ type LimitCounts [limitCount]uint64
 var limitNames = [limitCount]string{
 	"", "limits.subscriptions", "limits.registrations", "limits.calls", "limits.invocations", "limits.testaments",
 	"limits.testament_bytes", "limits.realms", "limits.tables_total", "limits.retained_events", "limits.retained_bytes",
-	"limits.retained_total", "retained event size",
+	"limits.retained_total", "limits.retained_tombstones", "retained event size",
 }
 
 // String returns the limit's configuration key.

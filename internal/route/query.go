@@ -52,6 +52,9 @@ const (
 	QueryLast        // ID, URI, History; never sent between nodes
 
 	QueryMembers // URI: the members of a topic
+
+	QueryRetainedClear // URI
+	QueryRetainedList  // Retained
 )
 
 // Query is a call of a meta procedure with its parsed arguments. Its receiver owns it.
@@ -70,11 +73,23 @@ type Query struct {
 	Filtered   bool     // only sessions with one of Roles count
 	Roles      []string // sorted, without duplicates
 	URI        string
+	Retained   *RetainedQuery
 	History    broker.HistoryQuery
 	Ago        int64         // QueryEvents: read this many milliseconds of the replay buffers instead of the history
 	Had, Was   []uint64      // with Ago: the caller's last publications, and its earlier sessions
 	Prepared   *Response     // if set, the worker has the response, and it only needs to be encoded
 	Wait       time.Duration // how long the response may wait for other nodes
+}
+
+// RetainedQuery selects a page of a realm's retained events.
+type RetainedQuery struct {
+	Prefix string
+	After  string // only topics that sort after this one
+	Limit  int
+	// Visible, if set, reports whether the caller may subscribe to a topic, and Admits whether it passes an event's
+	// filter. One goroutine at a time may call them.
+	Visible func(topic string) bool
+	Admits  func(*broker.Filter) bool
 }
 
 // Response is the result of a meta procedure: a payload in the query's serializer, or an error.

@@ -2,6 +2,7 @@ package route
 
 import (
 	"sync/atomic"
+	"time"
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
@@ -42,6 +43,7 @@ type RealmConfig struct {
 	// the session id, and callers and publishers are disclosed unless a rule applies.
 	LikeCrossbar bool
 	Histories    []HistoryConfig
+	RetainFor    time.Duration // how long retained events last; 0: until they are replaced or cleared
 	Conflict     ConflictPolicy
 	Auth         *auth.Realm            // nil allows anonymous clients
 	Roles        map[string]*RoleConfig // roles that are not listed are unrestricted

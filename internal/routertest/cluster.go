@@ -324,7 +324,7 @@ func (n *Node) exec(index int, e *worker.Effect) {
 			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == route.OpRetain && e != "" {
 				n.tx = n.Retention.RetainTestament(n.Directory, e, n.Cluster.Now, n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else if op.Kind == route.OpRetain {
-				n.tx = n.Retention.Retain(op.Realm, []byte(op.Element), n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
+				n.tx = n.Retention.Retain(op.Realm, []byte(op.Element), op.RetainFor, n.Tables.Stamp(n.Cluster.Now/1e6), n.tx)
 			} else {
 				n.tx = n.Directory.Propose(&op, n.tx)
 			}

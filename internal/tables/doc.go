@@ -56,7 +56,8 @@
 // node carries each. Each node holds to their bounds, whoever sends. What is too much is refused, and hides
 // the older event of its topic. If nodes that did not see each other have too much together, all let go of
 // the same events, by topic. A node that joins asks the others for what absent nodes left behind (estate.go).
-// Late testaments and repeated publications do not replace newer events (lateevents.go).
+// Late testaments and repeated publications do not replace newer events (lateevents.go). Events expire
+// (expiry.go) and can be cleared (tombstones.go). A tombstone then hides the older events that other nodes may still have.
 //
 // # Answers
 //

@@ -129,7 +129,8 @@ func (t *Retention) EachUncarried(carriers broker.NodeSet, f func(*Bequest)) {
 }
 
 // Inherit takes a retained event that no node carries, and returns its clock. This one carries it on if it is
-// preferred, see Tick.
+// preferred, see Tick. Events and tombstones may be of any age and come in any order, because they are merged like those
+// of peers. The caller must advance the hybrid clock past the result.
 func (t *Retention) Inherit(element string, now int64, out []Effect) (_ []Effect, clock uint64) {
 	if e := t.byItem[element]; e != nil {
 		return out, e.Clock

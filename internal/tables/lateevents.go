@@ -17,7 +17,7 @@ import (
 // Such an event is instead ranked directly above an existing one. It takes that event's clock and extends its
 // node name, which only breaks ties:
 //
-//	node name | 0x00 | own time, 16 hex digits | name of the node that ranked it
+//	node name | 0x00 | own time, 16 hex digits | name of the node that ranked it | lifetime (expiry.go), if any
 //
 // It then beats that event and loses to every later one, including those that this node has not received yet.
 // The order is still that of broker.RetainedEvent.Newer, so nodes of all versions converge.
@@ -30,12 +30,12 @@ const (
 )
 
 // rankAbove gives x the position directly above e. at is x's own time by the hybrid clock.
-func (t *Retention) rankAbove(x *wire.Element, e *broker.RetainedEvent, at uint64) {
+func (t *Retention) rankAbove(x *wire.Element, e *broker.RetainedEvent, at uint64, l lifetime) {
 	if isRanked(e) {
 		at = max(at, timeOf(e)+1)
 	}
 	base, _, _ := strings.Cut(e.Node, rankMark)
-	x.Order, x.Node = e.Clock, fmt.Sprintf("%s%s%0*x%s", base, rankMark, rankDigits, at, t.config.NodeName)
+	x.Order, x.Node = e.Clock, l.appendTo(fmt.Sprintf("%s%s%0*x%s", base, rankMark, rankDigits, at, t.config.NodeName))
 }
 
 func isRanked(e *broker.RetainedEvent) bool { return strings.Contains(e.Node, rankMark) }
@@ -75,7 +75,7 @@ func (t *Retention) RetainTestament(d *Directory, element string, alive int64, c
 	if at := slices.IndexFunc(events, older); at >= 0 {
 		below = events[at]
 	}
-	t.rankAbove(&x, below, clock)
+	t.rankAbove(&x, below, clock, t.newLifetime(r, 0, clock))
 	return t.store(r, &x, e, alive, out)
 }
 
@@ -122,10 +122,10 @@ func (t *Retention) firstSeen(r *route.Realm, e *broker.RetainedEvent) (at uint6
 // and the old session's testament does not replace it.
 func (t *Retention) retainRepeat(r *route.Realm, x *wire.Element, e *broker.RetainedEvent, out []Effect) []Effect {
 	old := r.Retained().Get(e.Topic, &e.Filter)
-	if old == nil || old.ID != e.ID || old.Publisher == e.Publisher {
+	if old == nil || old.ID != e.ID || old.Publisher == e.Publisher || hasExpired(old) {
 		return out
 	}
-	t.rankAbove(x, old, e.Clock)
+	t.rankAbove(x, old, e.Clock, lifetimeOf(old))
 	return t.store(r, x, e, t.now, out)
 }
 
@@ -137,14 +137,22 @@ func (t *Retention) outrankRepeat(r *route.Realm, e *broker.RetainedEvent, out [
 	if !known || original >= e.Clock || isRanked(e) || isTestament(e) {
 		return out
 	}
-	below := e
+	var later []*keeping // collected first, because a clear that is ranked anew removes those that follow it
 	for _, old := range slices.Backward(r.Retained().Of(e.Topic)) {
-		if at, _ := t.firstSeen(r, old); t.kept[old] != nil && old.ID != e.ID && at > original && e.Newer(old) {
-			x := wire.Element{Realm: r.Name, Frame: old.Body}
-			t.rankAbove(&x, below, at)
-			below, _ = retainedEvent(&x) // a fresh copy, because workers may be reading old
-			out = t.store(r, &x, below, t.kept[old].since, out)
+		if at, _ := t.firstSeen(r, old); old.ID != e.ID && at > original && e.Newer(old) {
+			later = append(later, t.kept[old])
 		}
+	}
+	below := e
+	for _, k := range later {
+		at, _ := t.firstSeen(r, k.event)
+		x := wire.Element{Realm: r.Name, Frame: k.event.Body}
+		t.rankAbove(&x, below, at, lifetimeOf(k.event))
+		if hasExpired(k.event) {
+			x.Node += rankMark
+		}
+		below, _ = retainedEvent(&x) // a fresh copy, because workers may be reading the event
+		out = t.store(r, &x, below, k.since, out)
 	}
 	return out
 }

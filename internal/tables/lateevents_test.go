@@ -117,9 +117,9 @@ func TestRepeatBelongsToNewSession(t *testing.T) {
 	}
 	x := newRetainers(t, 1, 0)
 	r := x.nodes[0].r
-	r.Retain("r", frame(wire.Publish, 1, oldSession), 10, nil)
+	r.Retain("r", frame(wire.Publish, 1, oldSession), 0, 10, nil)
 	r.SetTime(200)
-	r.Retain("r", frame(wire.Publish, 1, newSession), 20, nil)
+	r.Retain("r", frame(wire.Publish, 1, newSession), 0, 20, nil)
 	will := wire.AppendTestament(nil, &wire.Element{Realm: "r", Session: oldSession, Place: 15, Frame: string(frame(wire.PublishTestament, 2, oldSession))})
 	r.RetainTestament(NewDirectory(DirectoryConfig{Realms: x.nodes[0].all}), string(will), 100, 30, nil)
 	x.expectLatest(1)

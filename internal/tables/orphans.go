@@ -53,11 +53,14 @@ func (t *Retention) hurry(k *keeping) {
 	}
 }
 
-// ReleaseUnserved lets the following Ticks release the events of the realms that a reload has removed.
-func (t *Retention) ReleaseUnserved() {
+// RealmsReloaded lets the following Ticks release the events of the realms that a reload has removed, and applies the
+// retain_for of those that it has added.
+func (t *Retention) RealmsReloaded() {
 	for _, k := range t.all {
 		if !k.realm.Served() {
 			t.hurry(k)
+		} else if k.due != deadlineOf(k) {
+			t.schedule(k)
 		}
 	}
 }
@@ -65,11 +68,10 @@ func (t *Retention) ReleaseUnserved() {
 // release stops carrying an event of an unserved realm, and discards it unless another node carries it. So the nodes that
 // still serve the realm take its events over, and the events disappear with the last such node.
 func (t *Retention) release(k *keeping, out []Effect) []Effect {
-	switch e := t.byItem[k.element]; {
-	case t.kept[e] != k: // it has been replaced
+	switch {
+	case t.kept[k.event] != k: // it has been replaced
 	case k.nodes.Empty():
-		k.realm.SetRetained(k.realm.Retained().Without(e))
-		out = t.forget(e, out)
+		out = t.remove(k, out)
 	case k.own:
 		k.own = false
 		out = t.propose(false, k.element, out)

@@ -16,18 +16,20 @@ import (
 // like the Tables. Workers read a realm's Retained, which never changes.
 //
 // An event travels as an element in the part of the node that carries it, at first the publisher's node. But
-// it counts whatever becomes of that node: events are only replaced, never taken back. When an event is
+// it counts whatever becomes of that node: only a newer event, a tombstone or its own expiry ends it. When an event is
 // replaced, its carrier removes the element. When a carrier is gone for good, the preferred one of the
 // remaining nodes takes the event over (broker.Prefers), so that nodes that join learn of it.
 //
 // A realm's bounds hold on each node, whoever sends. An event that would break them is refused where it is
 // published, and the other events stay. The event that the refused one would have replaced is out of date and
-// must not pass for the latest. So a void event takes its place, of which subscribers get nothing. Only nodes
+// must not pass for the latest. So a tombstone takes its place, of which subscribers get nothing. Only nodes
 // that did not know of each other's events can have too many together. Then all of them drop the same ones,
 // by an order of topics and filters that depends neither on clocks nor on arrival. The number of events
 // becomes exactly equal. For the bytes that is not quite so: a node may have dropped an event for one that
 // has become smaller since. It learns of the dropped event again when its carrier is shown again, or when it
 // is published anew.
+//
+// Expiry is in expiry.go, and clearing and the budget of tombstones are in tombstones.go.
 //
 // The node-wide budget (route.Realms.Retained) is enforced only where an event is published. Dropping another
 // node's event would free nothing, because this node's copy of that node's part holds the same bytes.
@@ -46,6 +48,10 @@ type Retention struct {
 	recent    recentIDs
 	bySession map[uint64]int // the bytes of each publisher's events
 
+	wall       int64       // see SetWall
+	expiries   keepingHeap // the events and tombstones that expire, the earliest first
+	tombstones tombstones
+
 	orphans  []*keeping // by lookAt; among them may be some that are none any more
 	urgent   []*keeping // orphans whose last carrier will not come back: they are looked at first
 	resumeAt int64      // when the next Tick may go on with them
@@ -57,6 +63,19 @@ type RetentionConfig struct {
 	Realms   *route.Realms
 	Events   int // of one realm
 	Bytes    int // of one realm
+
+	Tombstones int // of one realm
+
+	// Changed, if set, is called with each event or tombstone that begins or ceases to be the current one of its key, whatever
+	// the cause. A replaced one is not reported, only its successor. It must not call the Retention.
+	Changed func(RetainedChange)
+}
+
+// RetainedChange is a change to the current event or tombstone of a topic and filter. Retention.Inherit accepts the element back.
+type RetainedChange struct {
+	Realm   *route.Realm
+	Key     string // broker.RetainedEvent.Key
+	Element string // "" if the key has nothing now
 }
 
 const (
@@ -66,18 +85,20 @@ const (
 	retainedBytesMax = 28 << 10
 )
 
-// RetentionStats are its counters, all since its start but for the first two.
+// RetentionStats are its counters, all since its start but for the first three.
 type RetentionStats struct {
-	Events  int
-	Bytes   int               // that they take, about
-	Refused uint64            // publications that were not retained, or are not any more: too large, or too many are
-	Limited route.LimitCounts // the same, by cause
-	Adopted uint64            // events of nodes that are gone that this node carries on
+	Events     int
+	Bytes      int // that they take, about
+	Tombstones int
+	Refused    uint64            // publications that were not retained, or are not any more: too large, or too many are
+	Limited    route.LimitCounts // the same, by cause
+	Adopted    uint64            // events of nodes that are gone that this node carries on
 }
 
 // keeping is what is known of one event that counts.
 type keeping struct {
 	realm   *route.Realm
+	event   *broker.RetainedEvent
 	element string
 	id      uint64         // of the publication
 	at      int            // in all
@@ -89,6 +110,9 @@ type keeping struct {
 	left    bool           // its last carrier will not come back
 	orphan  int64          // since when it has no carrier; 0: it has one, or does not count any more
 	lookAt  int64          // when it is looked at, while it waits
+
+	due    int64      // when it expires, in wall-clock milliseconds; 0: never
+	places [heaps]int // its index in each heap, plus 1
 }
 
 // retentionToken marks tokens of changes without a waiting client. They are among the Directory's, which
@@ -98,9 +122,11 @@ const retentionToken = directoryToken | 1<<62
 // NewRetention returns an empty one.
 func NewRetention(c RetentionConfig) *Retention {
 	c.Events, c.Bytes = cmp.Or(c.Events, defaultRetainedEvents), cmp.Or(c.Bytes, defaultRetainedBytes)
+	c.Tombstones = cmp.Or(c.Tombstones, defaultTombstones)
 	return &Retention{
 		config: c, name: broker.Hash(c.NodeName), kept: map[*broker.RetainedEvent]*keeping{}, byItem: map[string]*broker.RetainedEvent{},
 		recent: recentIDs{first: map[uint64]uint64{}}, bySession: map[uint64]int{},
+		expiries: keepingHeap{by: byExpiry}, tombstones: tombstones{realms: map[*route.Realm]*realmTombstones{}},
 	}
 }
 
@@ -112,7 +138,8 @@ func (t *Retention) SetTime(now int64) { t.now = now }
 
 // Retain takes a publication of this node that is to be kept, as a frame. clock is later than everything that
 // this node has seen. A repeat of a recent publication never replaces another event (lateevents.go).
-func (t *Retention) Retain(realm string, publication []byte, clock uint64, out []Effect) []Effect {
+// retainFor is its x_retain_for in milliseconds, or 0.
+func (t *Retention) Retain(realm string, publication []byte, retainFor int64, clock uint64, out []Effect) []Effect {
 	x := wire.Element{Realm: realm, Order: clock, Node: t.config.NodeName, Frame: string(publication)}
 	r, e := t.open(&x)
 	if e == nil {
@@ -122,12 +149,13 @@ func (t *Retention) Retain(realm string, publication []byte, clock uint64, out [
 		return t.retainRepeat(r, &x, e, out)
 	}
 	t.recent.note(e)
+	x.Node = t.newLifetime(r, retainFor, clock).appendTo(x.Node)
 	return t.store(r, &x, e, t.now, out)
 }
 
 // RetainRequired is Retain for a publication that is refused as a whole if it cannot be retained. In that case it
 // returns the limit, and the topic's older event stays.
-func (t *Retention) RetainRequired(realm string, publication []byte, clock uint64, out []Effect) ([]Effect, route.Limit) {
+func (t *Retention) RetainRequired(realm string, publication []byte, retainFor int64, clock uint64, out []Effect) ([]Effect, route.Limit) {
 	if r, e := t.open(&wire.Element{Realm: realm, Frame: wamp.Text(publication)}); e != nil {
 		if _, repeat := t.firstSeen(r, e); !repeat {
 			if reached := t.limitFor(r, r.Retained().Get(e.Topic, &e.Filter), e); reached != route.NoLimit {
@@ -135,7 +163,7 @@ func (t *Retention) RetainRequired(realm string, publication []byte, clock uint6
 			}
 		}
 	}
-	return t.Retain(realm, publication, clock, out), route.NoLimit
+	return t.Retain(realm, publication, retainFor, clock, out), route.NoLimit
 }
 
 // open returns the realm and the event of a local element. The event is nil, and counted as refused, if either
@@ -150,8 +178,11 @@ func (t *Retention) open(x *wire.Element) (*route.Realm, *broker.RetainedEvent) 
 	return r, e
 }
 
-// store retains and replicates e, the event of the local element x, at x's position.
+// store retains and replicates e, the event of the local element x, at x's position, unless the topic was cleared later.
 func (t *Retention) store(r *route.Realm, x *wire.Element, e *broker.RetainedEvent, since int64, out []Effect) []Effect {
+	if isCleared(r, e.Topic, &broker.RetainedEvent{Clock: x.Order, Node: x.Node}) {
+		return out
+	}
 	old := r.Retained().Get(e.Topic, &e.Filter)
 	if reached := t.limitFor(r, old, e); reached != route.NoLimit {
 		out = t.refuse(r, e, reached, out)
@@ -161,21 +192,31 @@ func (t *Retention) store(r *route.Realm, x *wire.Element, e *broker.RetainedEve
 		x.Frame = voidFrame(x.Frame)
 	}
 	element := string(wire.AppendRetained(nil, x))
-	stored, _ := wire.ParseElement(element) // so that the event shares the element's memory
-	e, err := retainedEvent(&stored)
-	if err != nil {
-		panic("tables: cannot parse a retained event that this node wrote: " + err.Error())
-	}
+	e = eventOf(element)
 	out = t.put(r, e, element, out)
 	t.kept[e].own, t.kept[e].since = true, since
 	return t.trim(r, t.propose(true, element, out))
 }
 
+// eventOf parses an element that this node has written. The event shares its memory.
+func eventOf(element string) *broker.RetainedEvent {
+	x, _ := wire.ParseElement(element)
+	e, err := retainedEvent(&x)
+	if err != nil {
+		panic("tables: cannot parse a retained event that this node wrote: " + err.Error())
+	}
+	return e
+}
+
 // limitFor returns the limit that keeps e from replacing old, which may be nil.
 func (t *Retention) limitFor(r *route.Realm, old, e *broker.RetainedEvent) route.Limit {
-	events, bytes := r.Retained().Len()+1, r.Retained().Bytes()+e.Size()
-	more := route.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: r.Retained().Bytes(), Templated: r.Templated()}
-	if old != nil {
+	if e.Void {
+		return route.NoLimit
+	}
+	events, bytes := r.Retained().Live()
+	more := route.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: bytes, Templated: r.Templated()}
+	events, bytes = events+1, bytes+e.Size()
+	if old != nil && !old.Void {
 		events, bytes = events-1, bytes-old.Size()
 		more.Bytes -= memoryOf(old)
 	}
@@ -203,8 +244,10 @@ func memoryOf(e *broker.RetainedEvent) int {
 	return fixed + (len(e.Body)/step+1)*step + idBytes*(len(f.Exclude)+len(f.Eligible)) + nameBytes*names
 }
 
-// charge adds an event's memory to the budget and to its publisher, or subtracts it.
+// charge adds an event to the counters, the budget and its publisher's share, or subtracts it.
 func (t *Retention) charge(e *broker.RetainedEvent, sign int) {
+	t.stats.Events += sign
+	t.stats.Bytes += sign * e.Size()
 	bytes := sign * memoryOf(e)
 	t.config.Realms.Retained.Add(bytes)
 	if t.bySession[e.Publisher] += bytes; t.bySession[e.Publisher] == 0 {
@@ -219,7 +262,7 @@ func (t *Retention) refuse(r *route.Realm, e *broker.RetainedEvent, reached rout
 	return append(out, Effect{Kind: TxUnretained, Realm: r.Name, Topic: e.Topic, Limit: reached})
 }
 
-// voidFrame is what is left of a publication that is not retained: enough to hide the older ones from those
+// voidFrame is what is left of a publication that is not retained or has expired: enough to hide the older ones from those
 // who would have got it. It is not larger than any of those in whose place it comes.
 func voidFrame(publication string) string {
 	var f wire.Frame
@@ -238,14 +281,37 @@ func (t *Retention) put(r *route.Realm, e *broker.RetainedEvent, element string,
 		out = t.forget(old, out)
 	}
 	r.SetRetained(r.Retained().With(e))
-	k := &keeping{realm: r, element: element, id: e.ID, at: len(t.all), since: t.now}
+	k := &keeping{realm: r, event: e, element: element, id: e.ID, at: len(t.all), since: t.now}
 	t.kept[e], t.all = k, append(t.all, k)
 	t.byItem[element] = e
-	t.stats.Events++
-	t.stats.Bytes += e.Size()
-	t.charge(e, 1)
+	if e.Void {
+		t.addTombstone(k)
+	} else {
+		t.charge(e, 1)
+	}
+	t.schedule(k)
+	t.report(r, e, element)
+	if isClear(e) {
+		out = t.removeCleared(r, e, out)
+	}
 	return out
 }
+
+// remove discards an event or tombstone without a successor.
+func (t *Retention) remove(k *keeping, out []Effect) []Effect {
+	k.realm.SetRetained(k.realm.Retained().Without(k.event))
+	t.report(k.realm, k.event, "")
+	return t.forget(k.event, out)
+}
+
+func (t *Retention) report(r *route.Realm, e *broker.RetainedEvent, element string) {
+	if t.config.Changed != nil {
+		t.config.Changed(RetainedChange{Realm: r, Key: e.Key(), Element: element})
+	}
+}
+
+// Holds reports whether the element is a current event or tombstone.
+func (t *Retention) Holds(element string) bool { return t.byItem[element] != nil }
 
 // forget takes an event out of what is known, but for the realm's Retained.
 func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
@@ -256,9 +322,12 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 	t.all[k.at], t.all[last].at = t.all[last], k.at
 	t.all[last], t.all = nil, t.all[:last]
 	k.orphan = 0
-	t.stats.Events--
-	t.stats.Bytes -= e.Size()
-	t.charge(e, -1)
+	if e.Void {
+		t.removeTombstone(k)
+	} else {
+		t.charge(e, -1)
+	}
+	t.expiries.remove(k)
 	if k.own {
 		out = t.propose(false, k.element, out)
 	}
@@ -268,15 +337,17 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 // trim holds the realm to its bounds, whoever sent what is too much: nodes that could not ask each other may
 // together have retained more than each of them would. All let go of the same events.
 func (t *Retention) trim(r *route.Realm, out []Effect) []Effect {
-	for r.Retained().Len() > t.config.Events || r.Retained().Bytes() > t.config.Bytes {
-		e, reached := r.Retained().Last(), route.LimitRetainedBytes
-		if r.Retained().Len() > t.config.Events {
-			reached = route.LimitRetainedEvents
+	for {
+		events, bytes := r.Retained().Live()
+		reached := route.LimitRetainedEvents
+		if events <= t.config.Events {
+			if reached = route.LimitRetainedBytes; bytes <= t.config.Bytes {
+				return t.trimTombstones(r, out)
+			}
 		}
-		r.SetRetained(r.Retained().Without(e))
-		out = t.refuse(r, e, reached, t.forget(e, out))
+		e := r.Retained().Last()
+		out = t.refuse(r, e, reached, t.remove(t.kept[e], out))
 	}
-	return out
 }
 
 func (t *Retention) propose(add bool, element string, out []Effect) []Effect {
@@ -320,7 +391,14 @@ func (t *Retention) add(element string, out []Effect) ([]Effect, uint64, error) 
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && !e.Newer(old) {
 		return out, e.Clock, nil // its carrier is about to learn of it
 	}
-	return t.trim(r, t.put(r, e, element, out)), e.Clock, nil
+	if isCleared(r, e.Topic, e) {
+		return out, e.Clock, nil
+	}
+	out = t.put(r, e, element, out)
+	if k := t.kept[e]; t.isDue(k) {
+		out = t.expire(k, out)
+	}
+	return t.trim(r, out), e.Clock, nil
 }
 
 // RemoteRemove says that the node does not carry the element any more. The event counts on until it is

@@ -139,7 +139,7 @@ func retainedFrame(topic string, id uint64, role string) []byte {
 func (x *retainers) retain(i int, topic string, id uint64, role string) {
 	x.clock++
 	n := x.nodes[i]
-	n.tx = n.r.Retain("r", retainedFrame(topic, id, role), x.clock, n.tx)
+	n.tx = n.r.Retain("r", retainedFrame(topic, id, role), 0, x.clock, n.tx)
 	x.run(i)
 }
 
@@ -279,12 +279,12 @@ func TestRetentionIsBounded(t *testing.T) {
 	}
 	x.retain(0, "t0", 9, "")
 	big := wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: []byte("t1"), Serializer: wamp.MsgPack, Payload: codec.Payload{N: 1, Raw: make([]byte, 3000)}}
-	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 1000, n.tx)
+	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 0, 1000, n.tx)
 	big.ID, big.Payload.Raw = 10, make([]byte, retainedBytesMax)
-	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 1001, n.tx)
-	n.tx = n.r.Retain("none", retainedFrame("t", 1, ""), 1002, n.tx)
-	n.tx = n.r.Retain("r", []byte("what"), 1003, n.tx)
-	if got := fmt.Sprint(x.holds(0)); got != "[t0 0 9 t1 void t2 0 3]" || n.r.Stats().Refused != 5 || n.r.Stats().Events != 3 {
+	n.tx = n.r.Retain("r", wire.AppendFrame(nil, &big), 0, 1001, n.tx)
+	n.tx = n.r.Retain("none", retainedFrame("t", 1, ""), 0, 1002, n.tx)
+	n.tx = n.r.Retain("r", []byte("what"), 0, 1003, n.tx)
+	if got := fmt.Sprint(x.holds(0)); got != "[t0 0 9 t1 void t2 0 3]" || n.r.Stats().Refused != 5 || n.r.Stats().Events != 2 || n.r.Stats().Tombstones != 1 {
 		t.Errorf("%s, %+v", got, n.r.Stats())
 	}
 	for _, e := range []string{"", "x", string(wire.AppendInterest(nil, "r", 0, "t")), string(wire.AppendRetained(nil, &wire.Element{Realm: "r", Frame: "x"})),
@@ -326,7 +326,7 @@ func TestARefusedEventLeavesNoOutdatedOne(t *testing.T) {
 			given("[a 1 b 2]")
 			big := wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: []byte("a"), ID: 3, Serializer: wamp.MsgPack, Payload: codec.Payload{N: 1, Raw: make([]byte, c.size)}}
 			x.clock++
-			x.nodes[1].tx = x.nodes[1].r.Retain("r", wire.AppendFrame(nil, &big), x.clock, nil)
+			x.nodes[1].tx = x.nodes[1].r.Retain("r", wire.AppendFrame(nil, &big), 0, x.clock, nil)
 			x.run(1)
 			given("[b 2]")
 			if got := x.nodes[1].unretained; !slices.Equal(got, []string{"a"}) {
@@ -364,7 +364,7 @@ func TestOrphansAreCarriedOnInManyTurns(t *testing.T) {
 	pad := make([]byte, 20<<10)
 	for i := range uint64(events) {
 		f := wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: fmt.Append(nil, "t", i), ID: i + 1, Serializer: wamp.MsgPack, Payload: codec.Payload{N: 1, Raw: pad}}
-		x.nodes[0].tx = x.nodes[0].r.Retain("r", wire.AppendFrame(nil, &f), i+1, nil)
+		x.nodes[0].tx = x.nodes[0].r.Retain("r", wire.AppendFrame(nil, &f), 0, i+1, nil)
 		x.run(0)
 	}
 	x.die(0)

@@ -203,6 +203,7 @@ func (s *Sample) countTables(c *admin.Counters) {
 	c.Parts, c.DirectorySessions, c.KeptTopics = parts(r.Parts), r.Sessions, r.KeptTopics
 	c.Revocations = r.Revocations
 	c.Retained, c.RetainedBytes, c.RetainedAdopted = r.Retention.Events, r.Retention.Bytes, r.Retention.Adopted
+	c.RetainedTombstones = r.Retention.Tombstones
 	add(&c.Dropped, "table_entry_unknown", r.UnknownEntries)
 	add(&c.Dropped, "session_id_clash", r.SessionClashes)
 	add(&c.Dropped, "not_retained", r.Retention.Refused)

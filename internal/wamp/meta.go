@@ -173,6 +173,30 @@ const (
 	ProcedureFlushTestaments = "wamp.session.flush_testaments"
 )
 
+// Retained events.
+const (
+	// ProcedureRetainedClear deletes the retained events of a topic on all nodes, whatever their recipient filters.
+	// Subscribers are not notified. It needs the right to publish to the topic, and no rule of its own.
+	//
+	// Arguments: `topic`.
+	//
+	// Result: None. It is sent when all reachable nodes have applied the change, or after one second.
+	//
+	// Errors: `wamp.error.unavailable` at `limits.retained_tombstones`.
+	ProcedureRetainedClear = "kleeblatt.retained.clear"
+
+	// ProcedureRetainedList lists the retained events that the caller could receive by subscribing, sorted by topic. It
+	// needs no rule of its own.
+	//
+	// Arguments: `prefix`, optional.
+	//
+	// Keywords: `limit`, from 1 to 1,000 with a default of 100, and `after`, the `next` of the previous page.
+	//
+	// Result: `{events, next}`. Each event is `{topic, publication, timestamp, expires, size}`, where `expires` is null
+	// if it does not expire. `next` is null on the last page.
+	ProcedureRetainedList = "kleeblatt.retained.list"
+)
+
 // Subscriptions.
 const (
 	// ProcedureSubscriptionList lists the subscriptions of the realm by match policy.

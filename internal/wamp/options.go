@@ -71,6 +71,14 @@ const (
 	// Value: `true`, or a dictionary with the member's state.
 	OptionPresence = "x_presence"
 
+	// OptionRetainFor makes a retained event expire after this time, or after the realm's `retain_for` if that is
+	// shorter. It implies `retain`. Testaments cannot have it.
+	//
+	// Message: PUBLISH.
+	//
+	// Value: A number of milliseconds. 0 is the same as omitting the option.
+	OptionRetainFor = "x_retain_for"
+
 	// OptionRetainRequired publishes the event only if it can be retained. Otherwise no subscriber receives it, and a
 	// publisher that set `acknowledge` gets an error. It implies `retain`.
 	//

@@ -85,6 +85,8 @@ func init() {
 		{uri: wamp.ProcedureCountSubscribers, kind: route.QuerySubscriberCount, read: readID},
 		{uri: wamp.ProcedureRemoveSubscriber, kind: route.QueryRemoveSubscriber, read: readRemove, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureGetEvents, long: true, kind: route.QueryEvents, read: readEvents, may: (*Worker).mayRead},
+		{uri: wamp.ProcedureRetainedClear, kind: route.QueryRetainedClear, read: readURI, may: (*Worker).mayClear},
+		{uri: wamp.ProcedureRetainedList, long: true, kind: route.QueryRetainedList, read: readRetainedList, may: (*Worker).mayList},
 		{uri: wamp.ProcedureUserList, long: true, kind: route.QueryUsers, read: readNothing},
 		{uri: wamp.ProcedurePresenceList, long: true, kind: route.QueryMembers, read: readURI, may: (*Worker).mayListMembers},
 		{uri: wamp.ProcedurePresenceUpdate, answer: (*Worker).updatePresence},
@@ -295,6 +297,9 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	}
 	s := &w.slots.sessions[slot]
 	q.History.Session, q.History.AuthID, q.History.AuthRole = s.id, s.authID, s.authRole
+	if q.Retained != nil {
+		w.restrictList(slot, q.Retained)
+	}
 	w.caller.Bind(c, 0, 0, 0)
 	c.Timeout = int64(askTimeout + q.Wait)
 	if o := &m.Options; o.Has&codec.OptTimeout != 0 && o.Timeout > 0 {

@@ -60,7 +60,7 @@
 //
 // The tables and the retained events have node-wide memory budgets (route.Budget). Workers refuse table entries that do not
 // fit (tablecost.go). The cluster loop decides about retained events, and a publication with x_retain_required waits for
-// that (mustretain.go).
+// that (mustretain.go). It also clears and lists them, with the rights that the worker has checked (retainedcalls.go).
 //
 // # Who decides
 //

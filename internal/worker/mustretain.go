@@ -22,9 +22,7 @@ type requiredRetain struct {
 // retainFirst proposes to retain f, and suspends the session.
 func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, stream *eventstore.Stream) {
 	s := &w.slots.sessions[slot]
-	at := len(w.arena)
-	w.arena = wire.AppendUnnumbered(w.arena, f)
-	p := w.openProposal(s.realm, proposalKey{}, route.Op{Kind: route.OpRetain, Realm: s.realm.Name, Session: s.id, Element: string(w.arena[at:])})
+	p := w.openProposal(s.realm, proposalKey{}, w.retainOp(f, s.realm, &m.Options))
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
 	p.retain = &requiredRetain{&wait{conn: w.slots.receivers[slot].conn}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
 	w.inquiries.begin(slot, p.retain.wait)

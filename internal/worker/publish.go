@@ -80,7 +80,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	}
 	w.handOver(f, to, slot)
 	if f.Flags&wire.FlagRetain != 0 {
-		w.retain(f, s.realm)
+		w.retain(f, s.realm, o)
 		w.awaitLinks(slot)
 	}
 	if acknowledge {
@@ -115,7 +115,7 @@ func publishFlags(o *codec.Options, disclose bool) (flags uint16) {
 	if disclose {
 		flags |= wire.FlagDisclose
 	}
-	if o.Has&(codec.OptRetain|codec.OptRetainRequired) != 0 && (o.Retain || o.RetainRequired) {
+	if o.Has&(codec.OptRetain|codec.OptRetainRequired|codec.OptRetainFor) != 0 && (o.Retain || o.RetainRequired || o.RetainFor != 0) {
 		flags |= wire.FlagRetain
 	}
 	return flags

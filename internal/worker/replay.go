@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"math"
+
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
@@ -104,8 +106,14 @@ func (w *Worker) sendRetained(slot uint32, id uint64, match wamp.Match, e *broke
 }
 
 // retain has a publication kept for those who subscribe later.
-func (w *Worker) retain(f *wire.Frame, realm *route.Realm) {
+func (w *Worker) retain(f *wire.Frame, realm *route.Realm, o *codec.Options) {
+	w.proposeSession(w.retainOp(f, realm, o))
+}
+
+func (w *Worker) retainOp(f *wire.Frame, realm *route.Realm, o *codec.Options) route.Op {
 	at := len(w.arena)
 	w.arena = wire.AppendUnnumbered(w.arena, f)
-	w.proposeSession(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:])})
+	return route.Op{
+		Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:]), RetainFor: int64(min(o.RetainFor, math.MaxInt64)),
+	}
 }

@@ -28,6 +28,8 @@ func (w *Worker) everySessionMay(a auth.Action, match wamp.Match, uri []byte) bo
 		return a == auth.Call
 	case wamp.ProcedurePresenceList, wamp.ProcedurePresenceUpdate: // the right to subscribe to the topic is checked instead
 		return a == auth.Call
+	case wamp.ProcedureRetainedClear, wamp.ProcedureRetainedList: // they check the rights for the topics
+		return a == auth.Call
 	case wamp.ProcedureFlushTestaments: // a client takes its testaments along when it moves
 		return a == auth.Call && w.recovery.host.leaving
 	}

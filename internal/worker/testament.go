@@ -149,6 +149,9 @@ func (w *Worker) readTestament(f *wire.Frame, slot uint32, m *codec.Message) (sc
 			return 0, wamp.ErrInvalidArgument, "publish_options must be a dict of valid PUBLISH options"
 		}
 	}
+	if o.RetainFor != 0 {
+		return 0, wamp.ErrInvalidArgument, "a testament cannot have x_retain_for; use retain, and the realm's retain_for applies"
+	}
 	disclose, allowed := s.discloses(&o)
 	if !allowed {
 		return 0, wamp.ErrDiscloseMeDisallowed, ""

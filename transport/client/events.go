@@ -124,6 +124,9 @@ type PublishOptions struct {
 	IncludeMe bool // also deliver the event to this client's own subscriptions
 	Disclose  bool // reveal the publisher's identity to subscribers
 	Retain    bool // make the event the topic's retained event
+	// RetainFor makes the retained event expire after this time, or after the realm's retain_for if
+	// that is shorter. It implies Retain.
+	RetainFor time.Duration
 	// Once retries the publication across reconnects until a node acknowledges it, and the cluster
 	// drops the duplicates. Publish then waits like PublishAcknowledged. If ctx is done first, the
 	// event may have been published.
@@ -161,7 +164,7 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 		return 0, v.err
 	}
 	id, err := c.engine.Publish(ctx, topic, v.payload, &engine.PublishOptions{
-		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, Once: o.Once,
+		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, RetainFor: o.RetainFor, Once: o.Once,
 		Eligible: o.Eligible.eligible(), Exclude: o.Exclude.lists(), Custom: o.Custom.encodable(),
 	})
 	return id, translate(err)

@@ -39,6 +39,26 @@ func TestGetRetained(t *testing.T) {
 	}
 }
 
+func TestRetainFor(t *testing.T) {
+	c, topic := dial(t, urls[0], nil), "com.test.expiring"
+	if err := c.Publish(patient(t), topic, &client.PublishOptions{RetainFor: -time.Second}); err == nil {
+		t.Error("a negative RetainFor is accepted")
+	}
+	if _, err := c.PublishAcknowledged(patient(t), topic, &client.PublishOptions{RetainFor: time.Hour}); err != nil {
+		t.Fatal(err)
+	}
+	var page struct {
+		Events []struct{ Timestamp, Expires time.Time }
+	}
+	result, err := c.Call(patient(t), "kleeblatt.retained.list", nil, topic)
+	if err == nil {
+		err = result.Decode(&page)
+	}
+	if err != nil || len(page.Events) != 1 || page.Events[0].Expires.Sub(page.Events[0].Timestamp) != time.Hour {
+		t.Errorf("got %+v, %v", page, err)
+	}
+}
+
 func expect(t *testing.T, got <-chan string, want string) {
 	t.Helper()
 	select {

@@ -187,6 +187,8 @@ export interface PublishOptions {
   discloseMe?: boolean;
   /** Store the event as the topic's retained event, for later subscribers that set `getRetained`. */
   retain?: boolean;
+  /** Retain the event for this many milliseconds, or for the realm's `retain_for` if that is shorter. Implies `retain`. */
+  retainFor?: number;
   /** Do not deliver to these session ids. */
   exclude?: number[];
   /** Do not deliver to these users. */

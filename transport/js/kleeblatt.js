@@ -134,7 +134,7 @@ const callOptions = validator("call(procedure, args", "kwargs timeout idempotent
 const registerOptions = validator("register(procedure, handler", "match invoke concurrency forceReregister discloseCaller shard");
 const publishOptions = validator(
   "publish(topic, args",
-  "kwargs acknowledge once excludeMe discloseMe retain exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
+  "kwargs acknowledge once excludeMe discloseMe retain retainFor exclude excludeAuthid excludeAuthrole eligible eligibleAuthid eligibleAuthrole",
 );
 
 /**
@@ -2168,7 +2168,11 @@ class Session {
 
   /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
   async publish(topic, args = [], ...rest) {
-    const {kwargs, once, ...options} = publishOptions(rest[0], rest[1]);
+    const {kwargs, once, retainFor, ...options} = publishOptions(rest[0], rest[1]);
+    if (retainFor !== undefined) {
+      if (!Number.isSafeInteger(retainFor) || retainFor < 1) throw new TypeError("retainFor must be a positive whole number of milliseconds");
+      Object.assign(options, {retain: true, x_retain_for: retainFor});
+    }
     const message = [PUBLISH, 0, snakeCase(options), topic, ...payload(args, kwargs)];
     if (once) return this.#once.publish(message, this.#mayPublish);
     return this.#requests.run(async (connection) => {

@@ -120,6 +120,16 @@ const stories = {
     await assert.rejects(a.subscribe("js.both", () => {}, {newest: 300, keep: true}), {uri: "wamp.error.invalid_argument"});
   },
 
+  async "retainFor sets the expiry, and a retained event can be cleared"(a) {
+    const topic = `js.expiring.${a.id}`;
+    const list = async () => (await a.call("kleeblatt.retained.list", [topic])).events;
+    await assert.rejects(a.publish(topic, [], {retainFor: 0.5}), TypeError);
+    await a.publish(topic, [], {retainFor: 3600000, acknowledge: true});
+    assert.deepEqual((await list()).map((e) => Date.parse(e.expires) - Date.parse(e.timestamp)), [3600000]);
+    await a.call("kleeblatt.retained.clear", [topic]);
+    assert.deepEqual(await list(), []);
+  },
+
   async "each listener gets the retained event once"(a, b) {
     for (const keep of [false, true]) {
       const topic = `js.retained.${a.id}.${keep}`;

@@ -1,0 +1,172 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// The workload for expiry and clear. It uses topics of its own, without subscribers, and reads them with kleeblatt.retained.list.
+
+const (
+	ruleDeleted = "a cleared or expired event never comes back"
+
+	expiryPrefix   = "x."
+	expiryInterval = 700 * time.Millisecond // on average, between two operations
+	longestLife    = 20 * time.Second
+)
+
+var expiryTopics = []string{expiryPrefix + "1", expiryPrefix + "2", expiryPrefix + "3"}
+
+type expiry struct {
+	c   *crowd
+	rnd *rand.Rand
+	// trueClocks reports whether all wall clocks have been correct so far.
+	trueClocks func() bool
+
+	writes    []*publication // in order; one without retain is a clear
+	sightings []*sighting
+}
+
+// sighting records that a node has listed an event.
+type sighting struct {
+	p               *publication
+	node            int
+	asked, answered int64
+	gone            int64 // when a later list without the event arrived; 0: none has
+}
+
+// startExpiry starts the workload, unless its topics would compete with the others for a small limit.
+func (t *troupe) startExpiry() {
+	if t.ledger.crowded {
+		return
+	}
+	w := t.w
+	t.crowd.expiry = &expiry{c: t.crowd, rnd: rand.New(rand.NewPCG(w.opts.Seed, 0x657870697279)), trueClocks: func() bool {
+		return w.count.Skews == 0 && !slices.ContainsFunc(w.sites, func(s *site) bool { return s.skew != 0 })
+	}}
+	t.crowd.expiry.act()
+}
+
+func (x *expiry) act() {
+	if x.c.stopped {
+		return
+	}
+	x.c.place.later(time.Duration(x.rnd.Int64N(int64(2*expiryInterval))), x.act)
+	s, topic := pick(x.rnd, x.c.clients).s, pick(x.rnd, expiryTopics)
+	if s == nil || s.state != sessionOpen || s.stalled != 0 {
+		return
+	}
+	switch n := x.rnd.IntN(12); {
+	case n < 3:
+		p := publication{retain: true, acknowledge: true}
+		if n > 0 {
+			p.retainFor = time.Duration(1+x.rnd.Int64N(longestLife.Milliseconds())) * time.Millisecond
+		}
+		x.writes = append(x.writes, s.publish(topic, 0, p))
+	case n == 3:
+		p := &publication{s: s, topic: topic, at: s.now()}
+		x.writes = append(x.writes, p)
+		s.inquire(wamp.ProcedureRetainedClear, []any{topic}, nil, func(r reply) {
+			if r.err == "" {
+				p.acked = s.now()
+			}
+		})
+	default:
+		x.list(s)
+	}
+}
+
+func (x *expiry) list(s *session) {
+	asked := s.now()
+	s.inquire(wamp.ProcedureRetainedList, []any{expiryPrefix}, nil, func(r reply) {
+		if len(r.args) == 0 { // the node was paused for longer than the timeout
+			return
+		}
+		var listed []*publication
+		itemsOf(fieldOf(r.args[0], "events"), func(e any) {
+			id, _ := fieldOf(e, "publication").(uint64)
+			if p := x.c.ledger.byID[id]; p != nil { // otherwise its PUBLISHED has not arrived
+				listed = append(listed, p)
+			}
+		})
+		x.checkStaysGone(s, asked, listed)
+		x.checkDeleted(s, asked, listed)
+	})
+}
+
+// checkStaysGone checks that a process never lists an event again once it has omitted it. This holds whatever the faults and clocks.
+func (x *expiry) checkStaysGone(s *session, asked int64, listed []*publication) {
+	l, now, fresh := x.c.ledger, s.now(), slices.Clone(listed)
+	x.sightings = slices.DeleteFunc(x.sightings, func(v *sighting) bool { return v.node == s.node && l.died(v.node, v.asked, now) })
+	for _, v := range x.sightings {
+		if v.node != s.node {
+			continue
+		}
+		fresh = without(fresh, v.p)
+		switch there := slices.Contains(listed, v.p); {
+		case there && v.gone != 0 && v.gone < asked:
+			l.broken(ruleDeleted, "node %d lists %v (%s) again, which was gone at %v", s.node, v.p, v.p.topic, time.Duration(v.gone))
+		case !there && v.gone == 0 && v.answered < asked:
+			v.gone = now
+			l.count.RetainedGone++
+		}
+	}
+	for _, p := range fresh {
+		x.sightings = append(x.sightings, &sighting{p: p, node: s.node, asked: asked, answered: now})
+	}
+}
+
+// checkDeleted checks that a node lists no event that has expired, or whose successor or clear it must know.
+func (x *expiry) checkDeleted(s *session, asked int64, listed []*publication) {
+	l := x.c.ledger
+	for _, topic := range expiryTopics {
+		at := slices.IndexFunc(listed, func(p *publication) bool { return p.topic == topic })
+		for _, w := range slices.Backward(x.writes) {
+			if w.topic != topic {
+				continue
+			}
+			if at >= 0 && w == listed[at] {
+				break
+			}
+			if !x.knows(s, w, asked) {
+				continue
+			}
+			if at < 0 {
+				countIf(&l.count.ClearsJudged, !w.retain)
+				countIf(&l.count.ExpiriesJudged, x.expired(w, s, asked))
+				break
+			}
+			if p := listed[at]; x.arrived(p, w.s.node, w.at) {
+				l.broken(ruleDeleted, "session %v lists %v (%s) at %v, after %v (a clear: %v)", s, p, topic, time.Duration(asked), w, !w.retain)
+				break
+			}
+		}
+		if at >= 0 && x.expired(listed[at], s, asked) {
+			l.broken(ruleDeleted, "session %v lists %v (%s) at %v, which expires after %v", s, listed[at], topic, time.Duration(asked), listed[at].retainFor)
+		}
+	}
+}
+
+// arrived reports whether a node has certainly had a write since before a time.
+func (x *expiry) arrived(w *publication, node int, at int64) bool {
+	l := x.c.ledger
+	return w.acked != 0 && w.acked < w.at+l.wait.visible && l.learnt(w, node, at) &&
+		(at-w.at >= l.wait.recovered || !l.late(w.s.node, node, w.at, at))
+}
+
+// knows is arrived for a session's node. After the heal, that includes a node which was away when the write was made.
+func (x *expiry) knows(s *session, w *publication, at int64) bool {
+	c := x.c
+	return x.arrived(w, s.node, at) || s.probe && c.place.nodes() <= onceNodes && !c.fresh(w) &&
+		slices.ContainsFunc(c.healed, func(node int) bool { return x.arrived(w, node, at) })
+}
+
+func (x *expiry) expired(p *publication, s *session, at int64) bool {
+	l := x.c.ledger
+	end := p.acked + int64(p.retainFor) + l.wait.visible
+	return p.retainFor != 0 && p.acked != 0 && end < at && x.trueClocks() &&
+		l.trouble(p.s.node, p.s.node, p.at, p.acked+l.wait.visible) == calm && l.trouble(s.node, s.node, at-l.wait.visible, s.now()) == calm
+}

@@ -1,0 +1,125 @@
+//go:build !slim
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"text/tabwriter"
+
+	"kleeblatt/internal/admin"
+)
+
+var retainedCommand = &command{
+	name:    "retained",
+	args:    "[--admin NODE] [--realm REALM] list [PREFIX] | get TOPIC | clear TOPIC|--prefix PREFIX|--all",
+	summary: "list, show or delete retained events",
+	help: `
+list prints the topics that have a retained event, sorted by name. get prints a topic's event as one line of JSON,
+or several lines if it has events for different recipients. clear deletes events on all nodes, without notifying
+subscribers.
+` + whichNode,
+}
+
+func init() { retainedCommand.run = runRetained }
+
+func runRetained(ctx context.Context, words []string, io stdio) error {
+	fs := retainedCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	realm := fs.String("realm", "realm1", "`REALM` of the events")
+	prefix := fs.String("prefix", "", "list or clear all topics that begin with `PREFIX`")
+	all := fs.Bool("all", false, "clear all topics of the realm")
+	var asJSON jsonFlag
+	asJSON.add(fs)
+	words, err := parse(fs, words)
+	if err != nil {
+		return err
+	}
+	if len(words) > 2 {
+		return usagef("unexpected argument %s", words[2])
+	}
+	words = append(words, "", "")
+	action, topic, targets := words[0], words[1], 0
+	for _, given := range []bool{topic != "", *prefix != "", *all} {
+		if given {
+			targets++
+		}
+	}
+	query := url.Values{"realm": {*realm}}
+	switch {
+	case action != "list" && action != "get" && action != "clear":
+		return usagef("specify list, get or clear")
+	case action == "get" && (topic == "" || targets > 1):
+		return usagef("specify one TOPIC")
+	case targets > 1 || action == "clear" && targets == 0:
+		return usagef("specify exactly one of TOPIC, --prefix and --all")
+	case action == "list":
+		query.Set("prefix", topic+*prefix)
+	case *all:
+		query.Set("all", "true")
+	case topic == "":
+		query.Set("prefix", *prefix)
+	default:
+		query.Set("topic", topic)
+	}
+	if action == "clear" {
+		return node.tell(ctx, io.out, "/retained/clear", query)
+	}
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	if action == "get" {
+		return n.eachRetained(ctx, http.MethodPost, "/retained/get", query, func(e admin.RetainedEvent) error { return printLine(io, e) })
+	}
+	if asJSON {
+		return n.eachRetained(ctx, http.MethodGet, "/retained", query, func(e admin.RetainedEvent) error { return printLine(io, e) })
+	}
+	return n.printRetained(ctx, io, query)
+}
+
+func (n *adminNode) printRetained(ctx context.Context, io stdio, query url.Values) error {
+	w, empty := tabwriter.NewWriter(io.out, 0, 0, 2, ' ', 0), true
+	fmt.Fprintln(w, "TOPIC\tSIZE\tPUBLISHED\tEXPIRES")
+	err := n.eachRetained(ctx, http.MethodGet, "/retained", query, func(e admin.RetainedEvent) error {
+		empty = false
+		_, err := fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", visible(e.Topic), e.Size, e.Timestamp, cmp.Or(e.Expires, "never"))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if empty {
+		io.say("no matching retained events")
+		return nil
+	}
+	return w.Flush()
+}
+
+// eachRetained requests one page after the other.
+func (n *adminNode) eachRetained(ctx context.Context, method, path string, query url.Values, each func(admin.RetainedEvent) error) error {
+	for {
+		response, err := n.ask(ctx, method, path, query)
+		if err != nil {
+			return err
+		}
+		var page admin.RetainedList
+		if err := json.Unmarshal(response, &page); err != nil {
+			return fmt.Errorf("the response is not from a kleeblatt node: %w", err)
+		}
+		for _, e := range page.Events {
+			if err := each(e); err != nil {
+				return err
+			}
+		}
+		if page.Next <= query.Get("after") {
+			return nil
+		}
+		query.Set("after", page.Next)
+	}
+}

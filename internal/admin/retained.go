@@ -1,0 +1,85 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+)
+
+// RetainedEvents gives operators access to the retained events. Its methods are called from any goroutine.
+type RetainedEvents interface {
+	// List returns the latest event of up to limit topics that have the prefix and sort after another topic.
+	List(realm, prefix, after string, limit int) (RetainedList, error)
+	// Get returns a topic's events with their payloads, the latest first. There are several if their recipient filters differ.
+	Get(realm, topic string) ([]RetainedEvent, error)
+	// Clear deletes the events of a topic or prefix. It returns how many topics had one, and whether all nodes have confirmed.
+	Clear(realm, topic string, isPrefix bool) (cleared int, complete bool, err error)
+}
+
+// retainedPageSize is the number of events in a response of /retained.
+const retainedPageSize = 500
+
+// RetainedEvent is a retained event as operators see it.
+type RetainedEvent struct {
+	Topic       string          `json:"topic"`
+	Publication uint64          `json:"publication"`
+	Timestamp   string          `json:"timestamp"`
+	Expires     string          `json:"expires,omitempty"`
+	Size        int             `json:"size"`
+	Filtered    bool            `json:"filtered,omitempty"` // only some subscribers receive it
+	Args        json.RawMessage `json:"args,omitempty"`
+	Kwargs      json.RawMessage `json:"kwargs,omitempty"`
+}
+
+// RetainedList is the response of /retained and /retained/get.
+type RetainedList struct {
+	Events []RetainedEvent `json:"events"`
+	Next   string          `json:"next,omitempty"` // the value of after for the next page
+}
+
+// addRetained adds the routes for retained events. /retained/get is a POST, so that a read-only token cannot read payloads.
+func (h *handler) addRetained(mux *http.ServeMux) {
+	mux.HandleFunc("GET /retained", h.private(func(w http.ResponseWriter, r *http.Request) {
+		q := r.URL.Query()
+		list, err := h.retained.List(q.Get("realm"), q.Get("prefix"), q.Get("after"), retainedPageSize)
+		writeRetained(w, list, err)
+	}))
+	mux.HandleFunc("POST /retained/get", h.private(func(w http.ResponseWriter, r *http.Request) {
+		q := r.URL.Query()
+		events, err := h.retained.Get(q.Get("realm"), q.Get("topic"))
+		writeRetained(w, RetainedList{Events: events}, err)
+	}))
+	mux.HandleFunc("POST /retained/clear", h.private(func(w http.ResponseWriter, r *http.Request) { h.act(w, r, h.clearRetained) }))
+}
+
+func writeRetained(w http.ResponseWriter, list RetainedList, err error) {
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	list.Events = orEmpty(list.Events)
+	writeJSON(w, http.StatusOK, list)
+}
+
+func (h *handler) clearRetained(q url.Values) (string, error) {
+	topic, prefix, all := q.Get("topic"), q.Get("prefix"), q.Get("all") == "true"
+	if (topic != "") == (prefix != "" || all) || prefix != "" && all {
+		return "", errors.New("specify exactly one of topic, prefix and all=true")
+	}
+	cleared, complete, err := h.retained.Clear(q.Get("realm"), topic+prefix, topic == "")
+	done := fmt.Sprintf("Cleared the retained events of %d topics.", cleared)
+	if cleared == 1 {
+		done = "Cleared the retained event of 1 topic."
+	}
+	switch {
+	case err != nil && cleared > 0:
+		err = fmt.Errorf("%w (topics cleared before that: %d)", err, cleared)
+	case !complete && topic == "":
+		done += " Some nodes have not confirmed. Repeat the command when they are back, because they may have other topics."
+	case !complete:
+		done += " Some nodes have not confirmed. They apply the change when they are back."
+	}
+	return done, err
+}

@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wire"
+
+	"github.com/tinylib/msgp/msgp"
+)
+
+// Retained events expire by the median of the members' wall clocks, so that one wrong clock neither deletes events nor stamps them
+// with a wrong time. With an even number of clocks the earlier median applies, because a late expiry does less harm. Clocks before
+// tables.EarliestWall do not count.
+//
+// Times in this file are in milliseconds, and an offset is a wall clock minus the loop's monotonic clock.
+
+const (
+	// clockStep is the smallest change of an offset that counts as a jump.
+	clockStep = int64(time.Minute / time.Millisecond)
+	// jumpDelay is how long a forward jump of the local clock has to last before events expire by it.
+	jumpDelay = int64(10 * time.Minute / time.Millisecond)
+	// longestExpiryWait is the longest timer. It prevents an overflow.
+	longestExpiryWait = int64(time.Hour / time.Millisecond)
+)
+
+// clockReading bounds a peer's offset. It is zero if the peer's clock is unknown or not set.
+type clockReading struct{ low, high int64 }
+
+// expiryClock is the time by which retained events expire.
+type expiryClock struct {
+	own      int64 // the local offset, without a recent forward jump
+	set      bool  // own is of a clock that has been set
+	jumpedAt int64 // when that jump was noticed; 0: there is none
+
+	// The median of all offsets is own, limited to this range. The zero range does not limit it.
+	peers clockReading
+	alone clockReading // the same if the local clock has not been set
+
+	used int64 // the offset that the Retention was last given
+}
+
+func toMillis(now int64) int64 { return now / int64(time.Millisecond) }
+
+// observe notes the local wall clock.
+func (k *expiryClock) observe(now, wall int64) {
+	now = toMillis(now)
+	if k.set && wall-now-k.own > clockStep {
+		if k.jumpedAt == 0 {
+			k.jumpedAt = max(now, 1)
+		}
+		if now-k.jumpedAt < jumpDelay {
+			return
+		}
+	}
+	k.own, k.set, k.jumpedAt = wall-now, wall >= tables.EarliestWall, 0
+}
+
+// setPeers takes the bounds of the peers' offsets, and sorts them.
+func (k *expiryClock) setPeers(lows, highs []int64) {
+	n := len(lows)
+	if k.peers, k.alone = (clockReading{}), (clockReading{}); n == 0 {
+		return
+	}
+	slices.Sort(lows)
+	slices.Sort(highs)
+	k.alone, k.peers = clockReading{lows[(n-1)/2], highs[(n-1)/2]}, clockReading{math.MinInt64, highs[n/2]}
+	if n > 1 {
+		k.peers.low = lows[n/2-1]
+	}
+}
+
+func (k *expiryClock) offset() int64 {
+	r := k.peers
+	if !k.set {
+		r = k.alone
+	}
+	if r == (clockReading{}) {
+		return k.own
+	}
+	return min(max(k.own, r.low), r.high)
+}
+
+// readClock requests the peer's clock and settings, and passes the response to then, which may be nil. A reading stays valid while the
+// peer is unreachable.
+func (m *Member) readClock(then func(response []byte)) {
+	c := m.cluster
+	sent := toMillis(c.Now())
+	m.link.Request(requestSettings, nil, peer.RequestTimeout, func(response []byte, ok bool) {
+		wall, _, err := msgp.ReadInt64Bytes(response)
+		if !ok || err != nil {
+			return
+		}
+		if m.clock = (clockReading{}); wall >= tables.EarliestWall && wall < 1<<47 {
+			m.clock = clockReading{wall - toMillis(c.Now()) - 1, wall - sent + 1}
+		}
+		var lows, highs []int64
+		for p := range c.Members {
+			if p.clock != (clockReading{}) {
+				lows, highs = append(lows, p.clock.low), append(highs, p.clock.high)
+			}
+		}
+		c.clock.setPeers(lows, highs)
+		if then != nil {
+			then(response)
+		}
+	})
+}
+
+// syncClock passes the time to the Retention and returns it. Until the node serves clients, its peers may not have responded, so
+// nothing expires.
+func (c *Cluster) syncClock() int64 {
+	now := c.Now()
+	c.clock.observe(now, c.config.Wall())
+	wall := toMillis(now) + c.clock.offset()
+	if c.readiness.serving {
+		c.retention.SetWall(wall)
+	}
+	return wall
+}
+
+// startExpiry drops everything that has expired, before the first client can get it.
+func (c *Cluster) startExpiry() {
+	c.syncClock()
+	c.clock.used = c.clock.offset()
+	for c.expire() {
+	}
+}
+
+func (c *Cluster) expire() (more bool) {
+	c.retention.SetTime(c.Now())
+	c.edits.effects, more = c.retention.Expire(c.edits.effects)
+	c.execTables()
+	return more
+}
+
+func (c *Cluster) tickExpiry(now int64) {
+	if !c.readiness.serving {
+		return
+	}
+	before, offset := c.clock.used, c.clock.offset()
+	c.clock.used = offset
+	wall := toMillis(now) + offset
+	if c.retention.SetWall(wall); before-offset > clockStep {
+		c.rereadRetained()
+	}
+	if at := c.retention.ExpiresAt(); at != 0 && at <= wall {
+		c.expire()
+	}
+}
+
+// rereadRetained recovers the peers' events that this node dropped or refused while its clock was ahead.
+func (c *Cluster) rereadRetained() {
+	for m := range c.Members {
+		if !m.routed() {
+			continue
+		}
+		for _, e := range c.Gossip().Elements(m.name) {
+			if wire.IsRetained(e.Element) {
+				c.applyElement(m, e.Element, true)
+			}
+		}
+	}
+	c.execTables()
+}
+
+// expiryWakeAt returns when tickExpiry is due, or 0.
+func (c *Cluster) expiryWakeAt(now int64) int64 {
+	at := c.retention.ExpiresAt()
+	if at == 0 || !c.readiness.serving {
+		return 0
+	}
+	return now + int64(millis(min(max(at-toMillis(now)-c.clock.offset(), 1), longestExpiryWait)))
+}

@@ -1,0 +1,47 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Forever is Realm.RetainFor for retain_for: never.
+const Forever time.Duration = -1
+
+const longestRetainFor = 36500 * day
+
+// parseRetainFor reads never, or a duration that may begin with a whole number of days.
+func parseRetainFor(v string) (time.Duration, error) {
+	if v == "never" {
+		return Forever, nil
+	}
+	days, rest, found := strings.Cut(v, "d")
+	if !found {
+		days, rest = "0", v
+	} else if rest == "" {
+		rest = "0"
+	}
+	n, badDays := strconv.ParseUint(days, 10, 64)
+	d, badRest := time.ParseDuration(rest)
+	if badDays != nil || badRest != nil || d < 0 {
+		return 0, fmt.Errorf("%s is not a duration: use a form such as 30d, 1d12h or 90m, or never", quote(v))
+	}
+	if n <= uint64(longestRetainFor/day) && d <= longestRetainFor {
+		if d += time.Duration(n) * day; d >= time.Second && d <= longestRetainFor {
+			return d, nil
+		}
+	}
+	return 0, fmt.Errorf("%s is out of range: use a duration from 1s to %s, or never", cut(v), formatRetainFor(longestRetainFor))
+}
+
+func formatRetainFor(d time.Duration) string {
+	switch {
+	case d == Forever:
+		return "never"
+	case d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	}
+	return d.String()
+}
