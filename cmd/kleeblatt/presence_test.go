@@ -64,7 +64,7 @@ func TestReleasePresence(t *testing.T) {
 // The Go client takes its membership along when its node drains.
 func TestPresenceMovesWithTheClient(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2, "--resume-grace", "10m")
+	c := startCluster(t, 2, "--resume-grace", "1m")
 	c.awaitMesh()
 	ctx, cancel := contextOf(t)
 	defer cancel()
