@@ -366,6 +366,17 @@ func TestRoomDoesNotFlickerOnNewNode(t *testing.T) {
 	ann.sees(roomGrace, "-cy")
 }
 
+// An anonymous client has a new authid after a reconnect. A partial list would leave the old one in its view.
+func TestRoomListsAnonymousClientOnceOnNewNode(t *testing.T) {
+	w := newRoomWorld(t, nil, "a")
+	guest := w.client("", 0).join("true")
+	w.start("b")
+	guest.Disconnect()
+	if n := len(guest.connect(1).join("true").view.All()); n != 1 {
+		t.Errorf("the client sees %d members, want 1", n)
+	}
+}
+
 func TestRoomOfTenThousandIsBatched(t *testing.T) {
 	w := newRoomWorld(t, nil, "a", "b")
 	ann := w.client("ann", 0).join("true")

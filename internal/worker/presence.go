@@ -57,7 +57,7 @@ type member struct {
 
 	pending int  // SUBSCRIBEs without a response
 	granted bool // SUBSCRIBED has been sent
-	rejoins bool // its client has a list from an earlier session
+	rejoins bool // its client has a list from an earlier session, in which it had the same authid
 	synced  bool // it has a list and all changes since
 	partial bool // that list was partial
 }
@@ -124,7 +124,7 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
 	if joined == nil {
 		joined = w.addMember(slot, name)
-		joined.since, joined.rejoins = p.token, x.Joins > 1
+		joined.since, joined.rejoins = p.token, x.Joins > 1 && s.vouched != route.AuthAnonymous
 	}
 	joined.pending++
 	w.propose(p.op, p.token)
