@@ -24,6 +24,7 @@ type seam struct {
 	loop     *loop     // that serves it
 	tls      *tls.Conn // above it; nil while goroutines serve it
 	in       []byte    // what the loop has read and TLS has not
+	partial  []byte    // an incomplete record between two reads, see tlsinput.go
 	eof      bool      // the socket has nothing more
 	over     error     // how the input has ended, behind messages that still wait
 	rest     []byte    // encrypted, from restAt on; the socket did not take it yet. nil: nothing
@@ -112,9 +113,10 @@ func (l *loop) takeOver(c *conn, s *stream) bool {
 // tlsBuffers is the scratch space that all TLS connections of a loop share. Its contents are valid only during one
 // read or write of one connection.
 type tlsBuffers struct {
-	in    []byte // ciphertext read from the socket
-	plain []byte // plaintext collected from several ranges of the arena
-	out   []byte // ciphertext to write to the socket
+	in      []byte // ciphertext read from the socket
+	records []byte // lent to crypto/tls, which decrypts in it
+	plain   []byte // plaintext collected from several ranges of the arena
+	out     []byte // ciphertext to write to the socket
 }
 
 // readSealed reads c once and hands on what came.
@@ -139,6 +141,8 @@ func (l *loop) readSealed(c *conn) {
 // unseal hands on all that TLS can decrypt now.
 func (l *loop) unseal(c *conn) {
 	s := c.x.seam
+	l.lendRecordBuffer(s)
+	defer l.reclaimRecordBuffer(s)
 	for err := error(nil); err == nil; {
 		n := 0
 		for n < len(l.rbuf) && err == nil {

@@ -1,0 +1,71 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"reflect"
+	"unsafe"
+)
+
+// A tls.Conn reads records into a buffer of its own, which grows to about 40 KB with the first full-sized records and
+// never shrinks. crypto/tls has no API to release or replace it, so this file accesses the unexported fields: the loop
+// lends one buffer to each connection while it decrypts, and between reads a connection keeps only an incomplete record.
+//
+// The fields are located by name and type. If a Go release changes them, connections keep their own buffers, and
+// TestIdleTLSConnectionKeepsNoBuffer fails.
+
+// recordBufferBytes is the size of the buffer that a loop lends. bytes.Buffer reuses its space instead of growing as
+// long as the contents fit in one half, and crypto/tls asks for at most 19 KB.
+const recordBufferBytes = 64 << 10
+
+// tlsField is the offset of a field of type T in tls.Conn, or -1 if there is no such field.
+type tlsField[T any] int
+
+func findTLSField[T any](name string) tlsField[T] {
+	f, ok := reflect.TypeFor[tls.Conn]().FieldByName(name)
+	if !ok || len(f.Index) != 1 || f.Type != reflect.TypeFor[T]() {
+		return -1
+	}
+	return tlsField[T](f.Offset)
+}
+
+func (f tlsField[T]) of(c *tls.Conn) *T { return (*T)(unsafe.Add(unsafe.Pointer(c), f)) }
+
+var (
+	tlsRecords   = findTLSField[bytes.Buffer]("rawInput") // records that are not decrypted yet
+	tlsPlaintext = findTLSField[bytes.Reader]("input")    // the unread part of the last record, which aliases rawInput
+	tlsMessages  = findTLSField[bytes.Buffer]("hand")     // handshake messages, including key updates
+
+	tlsFieldsFound = tlsRecords >= 0 && tlsPlaintext >= 0 && tlsMessages >= 0
+)
+
+// lendRecordBuffer makes s decrypt in the loop's buffer until reclaimRecordBuffer.
+func (l *loop) lendRecordBuffer(s *seam) {
+	if !tlsFieldsFound {
+		return
+	}
+	if l.tls.records == nil {
+		l.tls.records = make([]byte, 0, recordBufferBytes)
+	}
+	records := tlsRecords.of(s.tls)
+	*records = *bytes.NewBuffer(append(l.tls.records, records.Bytes()...))
+	l.buffers.put(s.partial)
+	s.partial = nil
+}
+
+// reclaimRecordBuffer removes all references of s to the loop's buffer, which the next connection overwrites. Unread
+// plaintext is discarded, so the caller must have read until an error, or have closed the connection.
+func (l *loop) reclaimRecordBuffer(s *seam) {
+	if !tlsFieldsFound {
+		return
+	}
+	records := tlsRecords.of(s.tls)
+	if records.Len() > 0 {
+		s.partial = append(l.buffers.get(records.Len()), records.Bytes()...)
+	}
+	*records = *bytes.NewBuffer(s.partial)
+	tlsPlaintext.of(s.tls).Reset(nil)
+	if messages := tlsMessages.of(s.tls); messages.Len() == 0 {
+		*messages = bytes.Buffer{}
+	}
+}
