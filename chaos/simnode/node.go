@@ -10,6 +10,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
@@ -42,6 +43,15 @@ type Config struct {
 
 	// TopicHistories apply to templates too.
 	TopicHistories route.TopicHistories
+
+	// Durable makes all realms and templates durable. The node loads Storage in New, and commits to it until it crashes. For an orderly
+	// stop, call Cluster().FlushStorage() after the last loop iteration.
+	Durable bool
+	Storage eventstore.Storage
+	// Commit runs the jobs of the committing goroutine. By default they run at once, and delaying one simulates a slow disk.
+	Commit func(job func())
+	// ExpectedPeers is how many peers a node with an empty or damaged Storage waits for, up to the join timeout.
+	ExpectedPeers int
 
 	// Rand seeds each state machine's random numbers, in the order in which they are created.
 	Rand func() uint64
@@ -107,6 +117,10 @@ func New(c Config) *Node {
 			},
 		},
 	}
+	p.StorageConfig = cluster.StorageConfig{Storage: c.Storage, Commit: c.Commit, ExpectedPeers: func() int { return c.ExpectedPeers }}
+	if p.Commit == nil {
+		p.Commit = func(job func()) { job() }
+	}
 	if p.Background == nil {
 		p.Background = func(job func()) bool { job(); return true }
 	}
@@ -137,7 +151,7 @@ func realms(c *Config) (*route.Realms, error) {
 	var templates []route.RealmTemplate
 	onDemand := 0
 	for _, name := range names {
-		r := route.RealmConfig{Name: name, TopicHistories: c.TopicHistories}
+		r := route.RealmConfig{Name: name, Durable: c.Durable, TopicHistories: c.TopicHistories}
 		if lifetime := c.TokenLifetimes[name]; lifetime > 0 {
 			if err := acceptTokens(&r, lifetime, c.TokenRules[name], c.Wall); err != nil {
 				return nil, err

@@ -126,9 +126,24 @@ func socketOf(name string) (string, error) {
 
 // ask sends a request. What the node declines is an error in its own words.
 func (n *adminNode) ask(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
+	return n.askWith(ctx, method, path, query, nil)
+}
+
+// askWith is ask with a request body.
+func (n *adminNode) askWith(ctx context.Context, method, path string, query url.Values, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(n.url+path+"?"+query.Encode(), "?"), nil)
+	response, err := n.send(ctx, method, path, query, body)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
+}
+
+// send returns the response to a request if its status is 200.
+func (n *adminNode) send(ctx context.Context, method, path string, query url.Values, content []byte) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(n.url+path+"?"+query.Encode(), "?"), bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}
@@ -139,15 +154,15 @@ func (n *adminNode) ask(ctx context.Context, method, path string, query url.Valu
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, fmt.Errorf("the node belongs to another user: run the command as that user or as root: %w", err)
 	}
-	if err != nil {
-		return nil, err
+	if err != nil || response.StatusCode == http.StatusOK {
+		return response, err
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, answerBytesMax))
 	text := string(bytes.TrimSpace(body))
 	switch {
-	case err != nil || response.StatusCode == http.StatusOK:
-		return body, err
+	case err != nil:
+		return nil, err
 	case response.StatusCode == http.StatusUnauthorized && n.token == "":
 		return nil, errors.New("the node requires a token: use --token-file FILE")
 	case response.StatusCode == http.StatusUnauthorized:

@@ -93,6 +93,20 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days or has expired"
           description: Replace the certificate and key files. The node loads them within a minute.
+      - alert: KleeblattDiskBehind
+        expr: kleeblatt_alarm{name="disk_behind"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot store its durable realms in time"
+          description: The disk is full, slow or failing. The node serves from memory, and catches up when the disk allows it.
+      - alert: KleeblattStoreSetAside
+        expr: kleeblatt_alarm{name="store_set_aside"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has set its store aside"
+          description: The node could not use all of the file, and gets the missing data from its peers. The node's log has the cause.
       - alert: KleeblattTokenKeysUnreachable
         expr: kleeblatt_alarm{name="token_keys_unreachable"} > 0
         for: 5m

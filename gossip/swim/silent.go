@@ -11,7 +11,7 @@ func (n *Swim) noteSilent(missing []target) {
 		}
 	}
 	n.mu.Lock()
-	n.silent = silent
+	n.silent, n.away = silent, missing
 	n.mu.Unlock()
 }
 

@@ -61,6 +61,7 @@ type Swim struct {
 	// who had our name in the cluster that we asked, before we have joined any
 	taken       *rival
 	foreignTold time.Time
+	away        []target          // seeds and former members that were not alive at the last attempt
 	silent      []string          // seeds without a node, see silent.go
 	unusable    map[string]string // why a seed did not resolve
 

@@ -156,6 +156,18 @@ var metrics = []metric{
 	{"kleeblatt_revocations", gauge, "", "Revoked users and tokens in all realms whose revocation has not expired.",
 		number(func(c *Counters) int { return c.Revocations })},
 
+	{"kleeblatt_store_bytes", gauge, "", "Size of the file that stores the durable realms.",
+		one(func(c *Counters) float64 { return float64(c.StoreBytes) })},
+	{"kleeblatt_store_pending_bytes", gauge, "", "Approximate size of the changes that are waiting for the next commit.",
+		number(func(c *Counters) int { return c.StorePendingBytes })},
+	{"kleeblatt_store_lag_seconds", gauge, "", "Age of the oldest change that is not on disk yet.",
+		one(func(c *Counters) float64 { return c.StoreLag.Seconds() })},
+	{"kleeblatt_store_commits_total", counter, "", "Successful commits to the store.", count(func(c *Counters) uint64 { return c.StoreCommits })},
+	{"kleeblatt_store_failures_total", counter, "", "Failed commits to the store. The node retries them.",
+		count(func(c *Counters) uint64 { return c.StoreFailures })},
+	{"kleeblatt_store_set_aside_total", counter, "", "Times that the node could not use all of its store and has set it aside.",
+		count(func(c *Counters) uint64 { return c.StoreSetAside })},
+
 	{"kleeblatt_kept_topics", gauge, "", "Subscriptions whose events this node buffers for subscribers that resume.",
 		number(func(c *Counters) int { return c.KeptTopics })},
 	{"kleeblatt_kept_bytes", gauge, "", "Approximate size of the replay buffers, including copies for other nodes, in bytes.",

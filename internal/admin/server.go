@@ -26,6 +26,7 @@ type Config struct {
 	Source   Source
 	Operator Operator       // does what operators ask for; nil: there is nobody to do it
 	Retained RetainedEvents // nil: the routes for retained events do not exist
+	Backups  Backups        // nil: the routes for backups do not exist
 	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
 	Tokens func() ([]Token, error)
 	// Refused is told of each request without the right token: where it came from and, if there is no right one,
@@ -118,6 +119,7 @@ type handler struct {
 	src      Source
 	hosts    hosts
 	operator Operator
+	backups  Backups
 	retained RetainedEvents
 	tokens   func() ([]Token, error)
 	refused  func(from string, unreadable error)
@@ -128,7 +130,7 @@ type handler struct {
 
 func newHandler(cfg *Config) *handler {
 	h := &handler{
-		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, retained: cfg.Retained,
+		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retained: cfg.Retained,
 		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
 	}
 	if h.log == nil {
@@ -149,6 +151,9 @@ func (h *handler) paths() *http.ServeMux {
 	h.addPage(mux)
 	if h.operator != nil {
 		h.addActions(mux)
+	}
+	if h.backups != nil {
+		h.addBackups(mux)
 	}
 	if h.retained != nil {
 		h.addRetained(mux)

@@ -128,6 +128,12 @@ type Counters struct {
 
 	Revocations int // of users and tokens, in all realms
 
+	// The store of the durable realms.
+	StoreBytes                                 int64
+	StorePendingBytes                          int
+	StoreLag                                   time.Duration
+	StoreCommits, StoreFailures, StoreSetAside uint64
+
 	// Replay buffers, and the subscribers that have resumed on this node.
 	KeptTopics, KeptBytes   int
 	Resumed, ResumedEvents  uint64

@@ -33,6 +33,11 @@ type Facts struct {
 	Connections, ConnectionsMax int // open ones, and for how many there are file descriptors; 0: not known
 	Memory, MemoryMax           uint64
 
+	DiskLag       time.Duration // the age of the oldest uncommitted change, if the disk is behind; else 0
+	DiskError     string        // why the last commit has failed
+	DiskDelays    uint64        // how often the disk has fallen behind since the start
+	StoreSetAside string        // why the store was set aside, if that was recently
+
 	TokenKeyFiles []BadFile // files of jwt.keys that cannot be used
 	TokenKeyURLs  []BadURL  // key and discovery URLs whose last fetch failed
 }

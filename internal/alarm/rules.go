@@ -71,6 +71,29 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "disk_behind", severity: Critical, hold: countedHold,
+		remedy: "The node keeps serving from memory, and catches up when the disk allows it. Free space in the data directory, or check " +
+			"the disk. Do not stop all nodes in the meantime, or run kleeblatt backup first",
+		find: func(f, before *Facts, found func(finding)) {
+			switch {
+			case f.DiskError != "":
+				found(finding{text: "cannot store the durable realms: " + f.DiskError})
+			case f.DiskLag > 0:
+				found(finding{text: "the disk is too slow: changes to durable realms have been waiting for " + f.DiskLag.Round(time.Second).String()})
+			case f.DiskDelays > before.DiskDelays:
+				found(finding{text: "the disk was too slow or failing for a moment, and has caught up"})
+			}
+		},
+	}, {
+		name: "store_set_aside", severity: Warning,
+		remedy: "The node has kept what it could use, and gets the rest from its peers. The old file is store.db.aside-N in the data " +
+			"directory. If data is missing, run kleeblatt restore with that file or a backup",
+		find: func(f, _ *Facts, found func(finding)) {
+			if f.StoreSetAside != "" {
+				found(finding{text: "the node has set its store aside: " + f.StoreSetAside})
+			}
+		},
+	}, {
 		name: "seed_unreachable", severity: Warning, after: startTime,
 		remedy: "Running nodes are not affected, but a starting node may not find the cluster. Correct --join or the seed file, or start a node at that address",
 		find: func(f, _ *Facts, found func(finding)) {

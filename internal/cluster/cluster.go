@@ -39,6 +39,7 @@ type Config struct {
 	Tables    tables.Config
 	Retention tables.RetentionConfig
 	Traits    Traits
+	StorageConfig
 
 	HistoryBytes int // the budget of the per-topic histories; 0: DefaultHistoryBytes
 
@@ -126,6 +127,7 @@ type Cluster struct {
 	sealing   sealing
 
 	revocations    *replica.Replica
+	storage        storage
 	topicHistories topicHistories
 
 	counters                       Counters
@@ -147,6 +149,9 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.directory = tables.NewDirectory(tables.DirectoryConfig{Realms: c.realms, Local: config.LocalDirectory, ResumeGrace: config.ResumeGrace})
 	c.tables.TellBy(c.directory)
 	c.rooms = tables.NewRooms(c.realms, config.ResumeGrace, c.Now())
+	if config.Storage != nil {
+		config.Retention.Changed = c.storage.retainedChanged
+	}
 	c.retention = tables.NewRetention(config.Retention)
 	c.handover = handover.New(handover.Config{
 		Directory: c.directory, Retention: c.retention, LeaveGrace: cmp.Or(config.Gossip.LeaveGrace, defaultLeaveGrace),
@@ -166,6 +171,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.mesh.Handle(tables.QuestionAway, c.handover.ServeAbsent)
 	c.mesh.Handle(tables.QuestionLeaving, c.serveLeaving)
 	c.mesh.Handle(requestSettings, c.serveSettings)
+	c.mesh.Handle(requestFetchHistories, c.serveFetchHistories)
 	return c
 }
 
@@ -218,6 +224,7 @@ func (c *Cluster) tick(now int64) {
 	c.retainInherited()
 	c.handover.AskNext()
 	c.revocations.Tick(now)
+	c.tickStorage(now)
 	c.mesh.ExpireRequests(now)
 	c.directory.Tick(now)
 	if machine.Due(c.realmSweep.at, now) {
@@ -260,7 +267,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
+		c.storageWakeAt(), c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
 	} {
 		next = machine.Earlier(next, at)
 	}

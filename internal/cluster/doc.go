@@ -15,6 +15,7 @@
 //	roster.go       the event store's roster; retained.go and histories.go: the other stored events
 //	expiry.go       the time by which retained events expire
 //	revocations.go  revoked users and tokens
+//	storage.go      the durable realms on disk; storedrecords.go and storedhistories.go: each kind of record
 //	readiness.go    when the node may serve clients; shutdown.go: how it leaves
 //	report.go       the snapshot for internal/telemetry; health.go: what is tracked only for alarms
 //

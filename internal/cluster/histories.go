@@ -14,6 +14,7 @@ import (
 
 // HistoryStore holds the events of the histories that this node keeps.
 type HistoryStore interface {
+	HistoryStore() *history.Store
 	AppendHistory(b []byte, realm string, h *route.HistoryConfig) []byte
 	MergeHistory(realm string, h *route.HistoryConfig, events []*broker.HistoryEvent)
 }

@@ -34,6 +34,9 @@ func (c *Cluster) checkReadiness() {
 			reason = ReasonPartial
 		}
 	}
+	if c.awaitsStoredData(now) {
+		reason = ReasonPartial
+	}
 	if r.deadline != 0 && c.tablesProgressed() {
 		r.deadline = now + int64(c.config.JoinTimeout)
 	}
@@ -54,6 +57,9 @@ func (c *Cluster) checkReadiness() {
 		return
 	}
 	if r.deadline = 0; !r.serving {
+		if c.defersAdoption() {
+			c.retention.RestartAdoption(now)
+		}
 		r.serving = true
 		c.startExpiry()
 		c.revocations.SetServing()

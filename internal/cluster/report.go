@@ -37,6 +37,7 @@ type Report struct {
 	Gossip    gossip.Stats
 	Tables    tables.Stats
 	Retention tables.RetentionStats
+	Storage   StorageReport
 	Histories pertopic.Stats
 
 	Sessions       int // in the directory
@@ -79,7 +80,7 @@ func (c *Cluster) Report() Report {
 	r := Report{
 		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
-		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
+		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Storage: c.storageReport(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
 	}
 	for m := range c.Members {

@@ -89,7 +89,7 @@ func (c *Cluster) addRetained(m *Member, element string) (err error) {
 
 // retentionWakeAt returns when tickRetention is due. A node that is leaving takes nothing over.
 func (c *Cluster) retentionWakeAt() int64 {
-	if at := c.retention.WakeAt(); at != 0 && !c.host.Leaving() {
+	if at := c.retention.WakeAt(); at != 0 && !c.host.Leaving() && !c.defersAdoption() {
 		return at
 	}
 	return 0

@@ -118,6 +118,7 @@ type Realm struct {
 	Roles  []Role `shared:"omitzero"` // replace the global roles of the same names
 	// RetainFor is how long retained events last: 0 if it is not set, or Forever.
 	RetainFor time.Duration `shared:"omitzero"`
+	Durable   bool          `shared:"omitzero"`
 }
 
 // LikeCrossbar is for clients that were written for crossbar.

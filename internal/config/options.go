@@ -42,8 +42,9 @@ var options = []option{
 		help: "name of this node, unique in the cluster: 1 to 64 characters from A-Z a-z 0-9 . _ -",
 		set:  func(c *Config, v string) error { return setName(&c.Name, v) }},
 	{key: "data", arg: "DIR", group: groupNode, def: "none",
-		help: "directory for state that survives a restart: the node's name, its epoch and the addresses of its peers",
-		set:  func(c *Config, v string) error { return setData(&c.Data, v) }},
+		help: "directory for state that survives a restart: the node's name, its epoch, the addresses of its peers, " +
+			"and the durable realms",
+		set: func(c *Config, v string) error { return setData(&c.Data, v) }},
 	{key: "workers", arg: "N", group: groupNode, def: "one per CPU",
 		help: "number of event loops. Each serves a share of the sessions",
 		set:  intOption(func(c *Config) *int { return &c.Workers }, 1, workersMax)},
@@ -63,7 +64,8 @@ var options = []option{
 			"every payload. conflict=standby keeps a registration on standby, instead of revoking it, when it loses " +
 			"to an earlier one after a partition. disclose=never hides the identity of all callers and publishers, " +
 			"and disclose=always discloses it. like=crossbar enables compatibility with clients written for " +
-			"Crossbar. retain-for=30d makes retained events expire. The configuration file also accepts {name: NAME, strict: true, conflict: standby}, or realms: " +
+			"Crossbar. retain-for=30d makes retained events expire. durable stores the retained events, histories and " +
+			"revocations in the data directory, and needs retain-for. The configuration file also accepts {name: NAME, strict: true, conflict: standby}, or realms: " +
 			"{NAME: {strict: true}}",
 		set: func(c *Config, v string) error {
 			r, err := parseRealm(v)

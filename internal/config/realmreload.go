@@ -52,6 +52,11 @@ func (c *Config) realmsMayBecome(now *Config, fail func(format string, a ...any)
 		fail("realms is missing, so all realms but %s would be removed: restore it, or set realms: [%[1]s]", defaultRealm)
 		return
 	}
+	for _, r := range now.Realms {
+		if r.Durable && c.Data == "" {
+			fail("realm %s is durable, but the node was started without a data directory: restart it", cut(r.Name))
+		}
+	}
 	reported := c.freed(now)
 	for _, r := range slices.Concat(now.Realms, c.Realms) {
 		was, is := c.realmFor(r.Name), now.realmFor(r.Name)

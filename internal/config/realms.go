@@ -13,7 +13,7 @@ import (
 // beside the option realm.
 const realmsKey = "realms"
 
-var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "retain_for", "limits", "roles"}
+var realmKeys = []string{"name", "strict", "strict_uri", "no_passthru", "conflict", "disclose", "like", "retain_for", "durable", "limits", "roles"}
 
 // Template says whether the realm is a template of realms.
 func (r *Realm) Template() bool { return wamp.IsRealmTemplate(r.Name) }
@@ -144,6 +144,12 @@ func (p *parser) realmRules() {
 			p.fail(p.where("realm", i), "realm %s is specified twice", r.Name)
 		}
 		seen[r.Name] = true
+		if r.Durable && r.RetainFor == 0 {
+			p.fail(p.where("realm", i), "realm %s is durable, so it needs retain_for: set a duration such as 30d, or never", r.Name)
+		}
+		if r.Durable && c.Data == "" {
+			p.fail(p.where("realm", i), "realm %s is durable, so the node needs a data directory: set data", r.Name)
+		}
 	}
 	if len(c.Realms) == 0 {
 		p.fail(p.where("realm", 0), "list at least one realm")

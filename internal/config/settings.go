@@ -119,7 +119,7 @@ func (p *parser) realmSettings(r *Realm) string {
 		{"strict", "true", r.Strict}, {"strict_uri", "true", r.StrictURI}, {"no_passthru", "true", r.NoPassthru},
 		{"conflict", string(r.Conflict), r.Conflict != Revoke}, {"disclose", string(r.Disclose), r.Disclose != OnRequest},
 		{"like", r.Like, r.Like != ""}, {"retain_for", formatRetainFor(r.RetainFor), r.RetainFor != 0},
-		{"limits", r.Limits.settings(), r.Limits != SessionLimits{}},
+		{"durable", "true", r.Durable}, {"limits", r.Limits.settings(), r.Limits != SessionLimits{}},
 	} {
 		if k.said {
 			keys = append(keys, k.key+": "+k.value)

@@ -233,7 +233,8 @@ func parseRealm(v string) (Realm, error) {
 			r.Like = LikeCrossbar
 		default:
 			return r, fmt.Errorf("%s is not a valid realm: use NAME, optionally followed by strict, strict-uri, "+
-				"no-passthru, conflict=standby, disclose=never, disclose=always, like=crossbar or retain-for=TIME", quote(v))
+				"no-passthru, conflict=standby, disclose=never, disclose=always, like=crossbar, "+
+				"retain-for=TIME or durable", quote(v))
 		}
 	}
 	if len(name) == 0 || len(name) > 255 || strings.ContainsAny(name, " \t\r\n\v\f#") || strings.Contains("."+name+".", "..") {
@@ -267,6 +268,8 @@ func (r *Realm) flag(name string) *bool {
 		return &r.Strict
 	case "strict-uri":
 		return &r.StrictURI
+	case "durable":
+		return &r.Durable
 	case "no-passthru":
 		return &r.NoPassthru
 	}

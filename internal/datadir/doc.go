@@ -8,6 +8,8 @@
 // All but the last are text files that start with a versioned header, and are replaced atomically. Their formats are
 // released: later versions must be able to read them.
 //
+// Package boltstore owns the files whose names begin with store.db.
+//
 // The directory is optional. Without it, only the wall clock makes epochs increase across restarts. A directory
 // that is unusable therefore causes warnings ([Dir.Warnings]) instead of a failed start, as long as the clock is
 // correct.

@@ -2,7 +2,7 @@
 // order, across reconnects, and a gap notice for whatever is missing. docs/recovery.md states the guarantee.
 //
 // This package stores the replay buffers, in memory (log.go, page.go). Its subpackage history stores the event histories
-// that the configuration names. A storage backend for either kind of event starts in the respective package.
+// that the configuration names. It also declares the Storage of durable realms (storage.go), to which package durable writes.
 //
 // # Model
 //

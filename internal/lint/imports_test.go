@@ -38,6 +38,8 @@ var mayImport = map[string][]string{
 	"internal/eventstore":          {"broker", "internal/machine", "internal/wire", "internal/wamp"},
 	"internal/eventstore/pertopic": {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/route", "internal/wire", "internal/wamp"},
 	"internal/eventstore/history":  {"broker", "internal/eventstore", "internal/machine", "internal/route", "internal/wire", "internal/wamp", "internal/codec"},
+	"internal/eventstore/durable":  {"internal/eventstore", "internal/machine", "internal/wire"},
+	"internal/boltstore":           {"internal/eventstore"},
 	"internal/revocation":          nil,
 	"internal/revocation/replica":  {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/revocation", "internal/wire"},
 	"internal/route":               {"broker", "dealer", "internal/revocation", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
@@ -64,7 +66,7 @@ var mayImport = map[string][]string{
 	"internal/telemetry":           {"gossip", "transport", "internal/admin", "internal/alarm", "internal/auth", "internal/cluster", "internal/eventstore", "internal/hook", "internal/logsample", "internal/route", "internal/timeline", "internal/wamp", "internal/worker"},
 	"internal/node":                {"broker", "gossip", "transport", "internal"},
 	"chaos":                        {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
-	"cmd/kleeblatt":                {"internal/node", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
+	"cmd/kleeblatt":                {"internal/node", "internal/boltstore", "internal/eventstore", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
 	"cmd/kleeblatt-chaos":          {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                  nil,
 	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import
@@ -85,7 +87,7 @@ var testsMayImport = map[string][]string{
 	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
-	"internal/cluster":             {"internal/auth", "internal/codec", "internal/config", "internal/resume"},
+	"internal/cluster":             {"internal/alarm", "internal/auth", "internal/boltstore", "internal/codec", "internal/config", "internal/resume"},
 	"internal/mesh":                {"gossip", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
 	"internal/metaapi":             {"gossip", "internal/auth"},
 	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
@@ -105,6 +107,7 @@ var thirdParties = map[string][]string{
 	"github.com/hashicorp/go-hclog":   {"chaos/baseline"}, // what raft logs by
 	"go.etcd.io/raft/v3":              {"chaos/baseline"},
 	"google.golang.org/protobuf":      {"chaos/baseline"}, // what etcd's raft writes its messages by
+	"go.etcd.io/bbolt":                {"internal/boltstore"},
 	"github.com/gobwas/ws":            {"transport"},
 	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},

@@ -31,6 +31,7 @@ func (n *Node) startAdmin() error {
 	}
 	a.Addr, a.Hosts, a.Operator, a.Guarded, a.Refused = c.Admin, c.AdminHosts, operator{n}, c.AdminGuarded(), n.clients.AdminRejected
 	a.Retained = metaapi.RetainedAdmin{Realms: n.realms, OnLoop: n.onMeta}
+	a.Backups = backups{n}
 	if a.Guarded {
 		a.TLS = n.portTLS()
 	}

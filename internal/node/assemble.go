@@ -24,6 +24,7 @@ type Environment struct {
 	SaveLife     func(gossip.Life) error
 	Background   func(job func()) (accepted bool) // runs jobs in order, outside the loops
 	PeersChanged func()
+	cluster.StorageConfig
 }
 
 // Overrides change the configurations that a node derives for its parts. Each may be nil.

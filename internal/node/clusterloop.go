@@ -28,6 +28,7 @@ func (n *Node) startClusterLoop() {
 	for kind, handler := range n.meta.Handlers() {
 		n.home.mesh.Handle(kind, handler)
 	}
+	n.cluster.LoadStorage()
 }
 
 // onMembership may be called from any goroutine.

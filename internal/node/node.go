@@ -49,6 +49,7 @@ type Node struct {
 	lists     metaapi.Lists // belongs to the jobs of env.Background
 
 	data       *datadir.Dir
+	disk       *disk // nil without a data directory
 	server     *transport.Server
 	swim       *swim.Swim
 	links      links
@@ -193,6 +194,7 @@ func (n *Node) start() (err error) {
 	if err := n.listenForLinks(); err != nil {
 		return err
 	}
+	n.openDisk()
 	n.startClusterLoop()
 	if err := n.startReplicator(); err != nil {
 		return err
@@ -209,6 +211,9 @@ func (n *Node) start() (err error) {
 	}
 	if n.swim, err = swim.New(n.swimConfig()); err != nil {
 		return err
+	}
+	if n.disk != nil {
+		n.disk.swim.Store(n.swim)
 	}
 	n.home.Later(func() { n.cluster.SetAdvertiser(n.swim) })
 	return nil
@@ -267,6 +272,7 @@ func (n *Node) Close() {
 			n.server.Stop(ctx)
 			cancel()
 		}
+		n.closeDisk()
 		n.endPlugins()
 		n.background.close()
 		if n.replicator != nil {

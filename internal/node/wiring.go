@@ -159,6 +159,7 @@ func realmConfig(r config.Realm) route.RealmConfig {
 		c.Disclosure = route.DiscloseAlways
 	}
 	c.RetainFor = max(r.RetainFor, 0)
+	c.Durable = r.Durable
 	if r.Conflict == config.Standby {
 		c.Conflict = route.Standby
 	}
@@ -195,7 +196,7 @@ func (n *Node) clusterConfig() cluster.Config {
 		Gossip:    gossip.Config{Name: n.name, Life: *n.life.Load(), LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true},
 		Tables:    tables.Config{NodeName: n.name, Key: n.secret("ids"), Realms: n.realms, Decided: n.hooks.replicator != nil},
 		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, Events: l.RetainedEvents, Bytes: l.RetainedBytes, Tombstones: l.RetainedTombstones},
-		Traits:    n.traits(), HistoryBytes: int(n.budgets.history),
+		Traits:    n.traits(), HistoryBytes: int(n.budgets.history), StorageConfig: n.env.StorageConfig,
 
 		LocalDirectory: n.cfg.Directory == config.Query, ResumeGrace: n.cfg.ResumeGrace,
 		JoinTimeout: n.joinTimeout(), EvictAfter: max(k.Retain, k.LeaveGrace),

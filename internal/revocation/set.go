@@ -46,6 +46,17 @@ func (s *Snapshot) Get(k Key) (e Entry, found bool) {
 	return Entry{k, t.at, t.until}, found
 }
 
+// All yields the entries in no particular order.
+func (s *Snapshot) All(yield func(Entry) bool) {
+	for i := 0; s != nil && i < Shards; i++ {
+		for k, t := range s.shards[i] {
+			if !yield(Entry{k, t.at, t.until}) {
+				return
+			}
+		}
+	}
+}
+
 // Revoked reports whether a token is revoked. id is "" and issued is 0 if the token has none.
 func (s *Snapshot) Revoked(realm, authID, id string, issued int64) bool {
 	for _, k := range [...]Key{{realm, User, authID}, {realm, Token, id}} {
@@ -79,6 +90,9 @@ type shard struct {
 
 // Set is the revocations that one node knows. It has one owner.
 type Set struct {
+	// Changed, if set, is called with each entry that is added or removed. An update is a removal and an addition.
+	Changed func(e Entry, present bool)
+
 	current  Snapshot
 	shards   [Shards]shard
 	perRealm map[string]int
@@ -185,6 +199,9 @@ func (s *Set) account(e Entry, sign int) uint8 {
 	x.Bytes += sign * bytesOf(e)
 	s.bytes += sign * bytesOf(e)
 	s.len += sign
+	if s.Changed != nil {
+		s.Changed(e, sign > 0)
+	}
 	if s.perRealm[e.Realm] += sign; s.perRealm[e.Realm] == 0 {
 		delete(s.perRealm, e.Realm)
 	}

@@ -44,6 +44,7 @@ type RealmConfig struct {
 	LikeCrossbar bool
 	Histories    []HistoryConfig
 	RetainFor    time.Duration // how long retained events last; 0: until they are replaced or cleared
+	Durable      bool          // nodes with a data directory store its retained events, histories and revocations
 	Conflict     ConflictPolicy
 	Auth         *auth.Realm            // nil allows anonymous clients
 	Roles        map[string]*RoleConfig // roles that are not listed are unrestricted

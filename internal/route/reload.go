@@ -153,5 +153,5 @@ func (p *Policy) ServesNext(name string) bool {
 // sameOptions compares the settings that are fixed while a realm is served.
 func sameOptions(a, b *RealmConfig) bool {
 	return a.Strict == b.Strict && a.StrictURI == b.StrictURI && a.Disclosure == b.Disclosure && a.NoPassthru == b.NoPassthru &&
-		a.LikeCrossbar == b.LikeCrossbar && a.Conflict == b.Conflict && a.Limits == b.Limits && a.RetainFor == b.RetainFor
+		a.LikeCrossbar == b.LikeCrossbar && a.Conflict == b.Conflict && a.Limits == b.Limits && a.Durable == b.Durable && a.RetainFor == b.RetainFor
 }

@@ -204,6 +204,8 @@ func (s *Sample) countTables(c *admin.Counters) {
 	c.Revocations = r.Revocations
 	c.Retained, c.RetainedBytes, c.RetainedAdopted = r.Retention.Events, r.Retention.Bytes, r.Retention.Adopted
 	c.RetainedTombstones = r.Retention.Tombstones
+	c.StoreBytes, c.StorePendingBytes, c.StoreLag = r.Storage.Bytes, r.Storage.PendingBytes, r.Storage.Lag
+	c.StoreCommits, c.StoreFailures, c.StoreSetAside = r.Storage.Commits, r.Storage.Failures, r.Storage.SetAside
 	add(&c.Dropped, "table_entry_unknown", r.UnknownEntries)
 	add(&c.Dropped, "session_id_clash", r.SessionClashes)
 	add(&c.Dropped, "not_retained", r.Retention.Refused)

@@ -26,6 +26,12 @@ func (s *Sample) Facts() alarm.Facts {
 		TokenKeyURLs: s.BadKeyURLs,
 		SilentSeeds:  s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
 	}
+	disk := &s.Cluster.Storage
+	if f.DiskDelays, f.StoreSetAside = disk.Delays, disk.SetAsideCause; disk.Err != nil {
+		f.DiskError = disk.Err.Error()
+	} else if disk.Behind {
+		f.DiskLag = disk.Lag
+	}
 	var crowded, realms uint64
 	for i := range s.Workers {
 		w := &s.Workers[i]

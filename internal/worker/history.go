@@ -41,6 +41,9 @@ func (w *Worker) onHistory(in *Input) {
 	}
 }
 
+// HistoryStore returns this worker's histories, for a caller on the same event loop.
+func (w *Worker) HistoryStore() *history.Store { return &w.histories }
+
 // AppendHistory appends this worker's events of a history in the format of history.AppendEvents.
 func (w *Worker) AppendHistory(dst []byte, realm string, h *route.HistoryConfig) []byte {
 	return history.AppendEvents(dst, w.histories.Events(w.config.Realms.Get(realm), h))

@@ -8,10 +8,5 @@
 // Histories with per_topic are stored by package pertopic. This package encodes their events too, and joins them to a
 // subscriber's live events (last.go).
 //
-// # Adding a storage backend
-//
-// Store (store.go) owns the events, currently in memory, in one broker.History for each history. They enter through Record and
-// Merge, and leave through Events and Drop, so a backend goes behind those four methods. Its settings belong in
-// route.HistoryConfig. This package is deterministic and does no I/O: declare an interface for the backend here, implement
-// it in a separate package, and let package node connect the two.
+// Store (store.go) owns the events, in one broker.History for each history. In a durable realm, the cluster loop writes them to disk.
 package history

@@ -82,6 +82,19 @@ func (k *Keepers) Index(name string) int {
 	return i
 }
 
+// Find returns the index of a history, and whether it is enabled.
+func (k *Keepers) Find(name string) (i int, enabled bool) {
+	i, known := k.index[name]
+	return i, known && k.all[i].enabled
+}
+
+// Hold notes that this node has restored events of a history. Unless it keeps that, it drops them once the keepers have had time to fetch.
+func (k *Keepers) Hold(now int64, i int) {
+	if h := k.all[i]; !h.keeps {
+		h.dropAt = now + dropAfter
+	}
+}
+
 // Enable specifies whether a history is configured. Disabling it discards this node's events at once.
 func (k *Keepers) Enable(now int64, i int, on bool) {
 	h := k.all[i]

@@ -11,6 +11,8 @@ import (
 type Store struct {
 	logs      map[key]*Log
 	recording map[uint64]*Log // by subscription id; exactly the logs whose subscription is not 0
+
+	durableChanges uint64
 }
 
 type key struct {
@@ -26,26 +28,47 @@ type Log struct {
 	events       broker.History
 	subscription uint64 // 0 unless it is recording
 	started      bool
+	durable      bool
 }
 
 // Start creates the history if necessary and applies its limits. It returns nil if the history is already started.
 // Otherwise the caller must subscribe to the topic and pass the result to Bind.
 func (s *Store) Start(realm *route.Realm, c *route.HistoryConfig) *Log {
-	if s.logs == nil {
-		s.logs, s.recording = map[key]*Log{}, map[uint64]*Log{}
-	}
-	l := s.logs[keyOf(realm, c)]
-	if l == nil {
-		l = &Log{}
-		s.logs[keyOf(realm, c)] = l
-	}
-	limits := c.WithDefaults()
-	l.events.EventsMax, l.events.BytesMax = limits.Events, limits.Bytes
+	l := s.open(realm, c)
 	if l.started {
 		return nil
 	}
 	l.started = true
 	return l
+}
+
+func (s *Store) open(realm *route.Realm, c *route.HistoryConfig) *Log {
+	if s.logs == nil {
+		s.logs, s.recording = map[key]*Log{}, map[uint64]*Log{}
+	}
+	l := s.logs[keyOf(realm, c)]
+	if l == nil {
+		l = &Log{durable: realm.Durable}
+		s.logs[keyOf(realm, c)] = l
+	}
+	limits := c.WithDefaults()
+	l.events.EventsMax, l.events.BytesMax = limits.Events, limits.Bytes
+	return l
+}
+
+// Restore is Merge for events from a disk or backup. It creates the history if necessary.
+func (s *Store) Restore(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
+	s.open(realm, c)
+	s.Merge(realm, c, events)
+}
+
+// DurableChanges returns a number that grows whenever a history of a durable realm may have changed.
+func (s *Store) DurableChanges() uint64 { return s.durableChanges }
+
+func (s *Store) changed(l *Log) {
+	if l != nil && l.durable {
+		s.durableChanges++
+	}
 }
 
 // Bind makes l record the events of a subscription, unless l was stopped in the meantime.
@@ -66,7 +89,10 @@ func (s *Store) Stop(realm *route.Realm, c *route.HistoryConfig) (subscription u
 }
 
 // Drop discards the events of a stopped history.
-func (s *Store) Drop(realm *route.Realm, c *route.HistoryConfig) { delete(s.logs, keyOf(realm, c)) }
+func (s *Store) Drop(realm *route.Realm, c *route.HistoryConfig) {
+	s.changed(s.logs[keyOf(realm, c)])
+	delete(s.logs, keyOf(realm, c))
+}
 
 // Recording returns the number of histories that are recording.
 func (s *Store) Recording() int { return len(s.recording) }
@@ -94,6 +120,7 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 			e = parseEvent(at, string(body))
 		}
 		l.events.Add(e)
+		s.changed(l)
 	}
 	return true
 }
@@ -114,5 +141,6 @@ func (s *Store) Events(realm *route.Realm, c *route.HistoryConfig) []*broker.His
 func (s *Store) Merge(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
 	if l := s.logs[keyOf(realm, c)]; l != nil {
 		l.events.Merge(events)
+		s.changed(l)
 	}
 }

@@ -17,11 +17,7 @@
 // sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted union that
 // keeps the newest events, and gives the same result in any order.
 //
-// # Adding a storage backend
-//
-// Store (store.go) owns the events and the memory budget. They enter through Add, and leave through Read, Trim and Remove.
-// This package is deterministic and does no I/O, so declare an interface for the backend here and let package node
-// connect it.
+// Store (store.go) owns the events and the memory budget. In a durable realm, an Observer writes its changes to disk (stored.go).
 //
 // Owner: the cluster loop.
 package pertopic

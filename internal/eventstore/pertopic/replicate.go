@@ -160,7 +160,7 @@ func (h *Histories) settle(t *Topic) {
 		return
 	}
 	if h.place(t, true); t.pending == 0 && !h.keeps(t) {
-		h.store.Remove(t)
+		h.store.remove(t, true)
 	}
 }
 

@@ -33,6 +33,8 @@ type Store struct {
 	realms  map[string]*realm
 	largest ranking[*realm]
 	all     []*Topic
+
+	observer Observer // may be nil
 }
 
 type realm struct {
@@ -87,12 +89,15 @@ func (s *Store) Add(now int64, k Key, limits route.TopicLimits, records ...wire.
 		t = s.create(k, limits)
 	}
 	for _, r := range records {
+		if s.observer != nil {
+			s.reportInsert(t, r)
+		}
 		t.records, t.payload = insert(t.records, t.payload, r)
 	}
 	s.Trim(now, t, t.limits)
 	for s.bytes > s.Budget {
 		victim := s.largest[0].largest[0]
-		victim.dropOldest(1)
+		s.dropOldest(victim, 1, false)
 		s.evicted++
 		s.account(victim)
 	}
@@ -109,13 +114,15 @@ func (s *Store) Read(now int64, t *Topic, from int64) []wire.Record {
 // Trim sets the limits of t, and drops the events that exceed them.
 func (s *Store) Trim(now int64, t *Topic, limits route.TopicLimits) {
 	t.limits = limits
-	t.dropOldest(excess(now, t.records, t.payload, limits))
+	s.dropOldest(t, excess(now, t.records, t.payload, limits), false)
 	s.account(t)
 }
 
 // Remove drops a topic.
-func (s *Store) Remove(t *Topic) {
-	t.dropOldest(len(t.records))
+func (s *Store) Remove(t *Topic) { s.remove(t, false) }
+
+func (s *Store) remove(t *Topic, handedOver bool) {
+	s.dropOldest(t, len(t.records), handedOver)
 	s.account(t)
 }
 
@@ -176,9 +183,11 @@ func (s *Store) unlink(t *Topic) {
 // allocated approximates what the allocator reserves for n bytes.
 func allocated(n int) int { return n + n/8 + 8 }
 
-func (t *Topic) dropOldest(n int) {
+func (s *Store) dropOldest(t *Topic, n int, handedOver bool) {
 	for _, r := range t.records[:n] {
-		t.payload -= len(r.Frame)
+		if t.payload -= len(r.Frame); s.observer != nil {
+			s.observer.Dropped(t.Key(), r, handedOver)
+		}
 	}
 	if t.records = slices.Delete(t.records, 0, n); len(t.records) <= cap(t.records)/3 {
 		t.records = append([]wire.Record(nil), t.records...)

@@ -37,6 +37,8 @@ type Host interface {
 	Now() int64
 	// Wall returns the wall clock in milliseconds.
 	Wall() int64
+	// ExpiryWall returns the time by which entries expire. It is earlier than Wall while that is implausible.
+	ExpiryWall() int64
 	// Replicates reports whether a peer's version knows revocations.
 	Replicates(name string) bool
 	// TokenRetention returns for how many milliseconds a token that a realm accepts can be valid after it was issued.
@@ -164,7 +166,7 @@ func (r *Replica) spread() {
 
 // expire precedes every comparison, so that nodes with equal clocks have equal digests.
 func (r *Replica) expire() {
-	if r.set.Expire(r.host.Wall(), r.host.TokenRetention) {
+	if r.set.Expire(r.host.ExpiryWall(), r.host.TokenRetention) {
 		r.host.Publish(r.set.Snapshot())
 	}
 }
@@ -176,10 +178,20 @@ func (r *Replica) changed() {
 	r.spread()
 }
 
+// Restore merges entries from a disk or backup. Like expiry, it extends those that were made under a shorter token lifetime.
+func (r *Replica) Restore(entries []revocation.Entry) {
+	for i := range entries {
+		if e := &entries[i]; e.Until <= r.host.ExpiryWall() {
+			e.Until = max(e.Until, e.At+r.host.TokenRetention(e.Realm))
+		}
+	}
+	r.merge("storage", entries)
+}
+
 // merge applies a peer's entries, and ends the sessions that they cover.
 func (r *Replica) merge(from string, entries []revocation.Entry) {
 	var news []revocation.Entry
-	wall, changed := r.host.Wall(), false
+	wall, changed := r.host.ExpiryWall(), false
 	for _, e := range entries {
 		old, known := r.set.Get(e.Key)
 		merged, err := r.set.Merge(e, wall)

@@ -87,7 +87,7 @@ func (r *Replica) servePush(from string, body []byte, respond func([]byte, bool)
 
 // store merges one entry without checking the sessions.
 func (r *Replica) store(e revocation.Entry) error {
-	changed, err := r.set.Merge(e, r.host.Wall())
+	changed, err := r.set.Merge(e, r.host.ExpiryWall())
 	if changed {
 		r.changed()
 	}

@@ -1,0 +1,182 @@
+//go:build !slim
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/boltstore"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/durable"
+)
+
+var backupCommand = &command{
+	name:    "backup",
+	args:    "[--admin NODE] FILE",
+	summary: "write the durable realms of a running node to a file",
+	help: `
+FILE gets a consistent copy of all retained events and revocations of the durable realms, and of the histories that
+this node holds. An existing FILE is replaced once the new one is complete.
+` + whichNode,
+}
+
+var restoreCommand = &command{
+	name:    "restore",
+	args:    "[--admin NODE] [--salvage] FILE",
+	summary: "merge a backup into a running cluster",
+	help: `
+FILE is a backup, or a store that a node has set aside. The node passes its content on to the other nodes. Newer events
+and deletions win over those in FILE, so it is safe to repeat the command.
+` + whichNode,
+}
+
+func init() { backupCommand.run, restoreCommand.run = runBackup, runRestore }
+
+// A request of restore has about this much, so that the node's event loop is not held up.
+const (
+	restoreBytes   = admin.MaxRestoreBytes / 4
+	restoreRecords = 1024
+)
+
+// progress prints at most one line a second, so a short command prints none.
+type progress struct {
+	io   stdio
+	last time.Time
+}
+
+func (p *progress) report(what string, done, total int64) {
+	if time.Since(p.last) >= time.Second && total > 0 {
+		p.last = time.Now()
+		p.io.say("%s: %d%%", what, done*100/total)
+	}
+}
+
+func runBackup(ctx context.Context, words []string, io stdio) error {
+	fs := backupCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	words, err := parse(fs, words)
+	if err != nil {
+		return err
+	}
+	if len(words) != 1 {
+		return usagef("specify one FILE")
+	}
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	p := &progress{io, time.Now()}
+	body, err := n.download(ctx, p)
+	if err != nil {
+		return err
+	}
+	cluster, records, err := durable.ParseTransfer(body)
+	if err != nil {
+		return err
+	}
+	err = boltstore.Write(words[0], cluster, durable.Sort(records), func(written int) { p.report("writing", int64(written), int64(len(records))) })
+	if err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	_, err = fmt.Fprintf(io.out, "Wrote %d records to %s.\n", len(records), words[0])
+	return err
+}
+
+// download fetches a backup. It may take any time, as long as data keeps arriving.
+func (n *adminNode) download(ctx context.Context, p *progress) ([]byte, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(answerTime, func() { cancel(errors.New("the node has stopped responding")) })
+	defer stalled.Stop()
+	response, err := n.send(ctx, http.MethodPost, "/backup", nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	var body bytes.Buffer
+	for int64(body.Len()) != response.ContentLength {
+		stalled.Reset(answerTime)
+		read, err := body.ReadFrom(io.LimitReader(response.Body, 256<<10))
+		if err != nil {
+			return nil, fmt.Errorf("the backup is incomplete: %w", err)
+		}
+		if read == 0 {
+			break
+		}
+		p.report("receiving", int64(body.Len()), response.ContentLength)
+	}
+	return body.Bytes(), nil
+}
+
+func runRestore(ctx context.Context, words []string, io stdio) error {
+	fs := restoreCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	salvage := fs.Bool("salvage", false, "restore the intact records of a damaged file")
+	words, err := parse(fs, words)
+	if err != nil {
+		return err
+	}
+	if len(words) != 1 {
+		return usagef("specify one FILE")
+	}
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	var records []durable.Record
+	err = boltstore.Read(words[0], func(string) error { return nil }, func(r durable.Record) { records = append(records, r) })
+	switch partial := errors.Is(err, eventstore.ErrStorageDamaged) && len(records) > 0; {
+	case partial && *salvage:
+		io.say("%s: %v", words[0], err)
+	case partial:
+		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records", words[0], err, len(records))
+	case err != nil:
+		return fmt.Errorf("%s is not a usable backup: %w", words[0], err)
+	}
+	total, err := n.upload(ctx, records, &progress{io, time.Now()})
+	if err != nil {
+		return err
+	}
+	if _, err = fmt.Fprintf(io.out, "Merged %d records.\n", total.Merged); total.Skipped > 0 {
+		return fmt.Errorf("skipped %d records whose realm is not durable on this node or whose history is not configured, for example in realm %s",
+			total.Skipped, visible(total.SkippedRealm))
+	}
+	return err
+}
+
+// upload sends the records in parts, and adds up the results.
+func (n *adminNode) upload(ctx context.Context, records []durable.Record, p *progress) (total admin.Restored, err error) {
+	for done := 0; done < len(records); {
+		from := done
+		for size := 0; done < len(records) && done-from < restoreRecords && size < restoreBytes; done++ {
+			size += len(records[done].Key) + len(records[done].Value)
+		}
+		var part admin.Restored
+		response, err := n.askWith(ctx, http.MethodPost, "/restore", nil, durable.Transfer("", records[from:done]))
+		if err == nil {
+			err = json.Unmarshal(response, &part)
+		}
+		if err != nil && from > 0 {
+			err = fmt.Errorf("%w (after %d of %d records: repeat the command)", err, from, len(records))
+		}
+		if err != nil {
+			return total, err
+		}
+		if total.Skipped == 0 {
+			total.SkippedRealm = part.SkippedRealm
+		}
+		total.Merged, total.Skipped = total.Merged+part.Merged, total.Skipped+part.Skipped
+		p.report("restoring", int64(done), int64(len(records)))
+	}
+	return total, nil
+}

@@ -1,0 +1,118 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+const durableRealm = "realm1,durable,retain-for=never"
+
+func TestBackupAndRestore(t *testing.T) {
+	sockets(t)
+	data, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
+	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
+	c := connect(t, client.Config{Once: true}, n.URLs()[0])
+	const many = restoreRecords + 10
+	for i := range many {
+		if _, err := c.Publish(t.Context(), fmt.Sprint("com.t", i), client.Args("tea"), &client.PublishOptions{Retain: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // it follows the publications
+		t.Fatal(err)
+	}
+	expect := func(want int) {
+		t.Helper()
+		if got := strings.Count(does(t, "retained", "list", "-o", "json"), "\n"); got != want {
+			t.Errorf("the node has %d retained events, want %d", got, want)
+		}
+	}
+	if out := does(t, "backup", file); !strings.HasPrefix(out, fmt.Sprintf("Wrote %d records", many)) {
+		t.Errorf("backup prints %q", out)
+	}
+	declines(t, "cannot write the backup", "backup", filepath.Join(file, "below"))
+	does(t, "retained", "clear", "com.t0")
+	n.Close()
+
+	n = operated(t, "n1", "--data", data, "--realm", durableRealm)
+	does(t, "restore", file)
+	expect(many - 1)
+	n.Close()
+
+	n = operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	content, _ := os.ReadFile(file)
+	damaged := textFile(t, "damaged.db", string(bytes.ReplaceAll(content, []byte("com.t77 "), []byte("com.t78 "))))
+	declines(t, "use --salvage", "restore", damaged)
+	declines(t, "not a usable backup", "restore", textFile(t, "text.db", "text"))
+	expect(0)
+	does(t, "restore", "--salvage", damaged)
+	does(t, "restore", file)
+	expect(many)
+	n.Close()
+
+	operated(t, "n3")
+	declines(t, "no durable realm", "backup", file)
+	declines(t, "no durable realm", "restore", file)
+	declines(t, "needs retain_for", "check", "--data", data, "--name", "n1", "--realm", "realm1,durable")
+	declines(t, "needs a data directory", "check", "--realm", "tenant.*,durable,retain-for=1d")
+}
+
+// testdata/store-1.db was written by the first commit with format 1, and must stay readable.
+func TestStoreOfFormat1(t *testing.T) {
+	sockets(t)
+	data := t.TempDir()
+	content, err := os.ReadFile("testdata/store-1.db")
+	if err != nil || os.WriteFile(filepath.Join(data, "store.db"), content, 0o600) != nil {
+		t.Fatal(err)
+	}
+	n := operated(t, "n1", "--data", data, "--realm", durableRealm, "--history", "realm1,com.log", "--history", "realm1,com.room.,match=prefix,per_topic=5")
+	if out := does(t, "retained", "get", "com.kept"); !strings.Contains(out, `"args":["tea"]`) {
+		t.Errorf("the retained event is %s", out)
+	}
+	c := connect(t, client.Config{Once: true}, n.URLs()[0])
+	for _, topic := range []string{"com.log", "com.room.1"} {
+		subscribe(t, c, topic)
+		found, _ := call(t, c, "wamp.subscription.lookup", topic)
+		id, _ := strconv.ParseUint(strings.Trim(found, "[]"), 10, 64)
+		got, err := call(t, c, wamp.ProcedureGetEvents, id)
+		if _, rest, _ := strings.Cut(got, `["first"]`); err != nil || !strings.Contains(rest, `["second"]`) {
+			t.Errorf("the history of %s is %s, %v", topic, got, err)
+		}
+	}
+	if k := n.Counters(); k.RetainedTombstones != 1 || k.Revocations != 1 {
+		t.Errorf("%d tombstones and %d revocations", k.RetainedTombstones, k.Revocations)
+	}
+}
+
+func TestReleaseLeavesTheStoreAlone(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	p := c.nodes[0]
+	common := p.more
+	run := func(program func() (string, error), realm string) *client.Client {
+		p.program, p.more = program, append(common[:len(common):len(common)], "--realm", realm)
+		p.start()
+		c.awaitMesh()
+		return connect(t, client.Config{Once: true}, p.ws())
+	}
+	retainFor(t, run(build, durableRealm), "com.stored", 0)
+	p.stop()
+	retainFor(t, run(secondReleaseBinary, "realm1"), "com.volatile", 0)
+	p.stop()
+	run(build, "realm1") // the upgrade, with the old configuration
+	p.stop()
+	list, err := call(t, run(build, durableRealm), wamp.ProcedureRetainedList)
+	if err != nil || !strings.Contains(list, "com.stored") || strings.Contains(list, "com.volatile") || p.metric("kleeblatt_store_set_aside_total", "") != 0 {
+		t.Errorf("the retained events are %s, %v", list, err)
+	}
+}

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Backups gives operators access to the durable realms. Its methods are called from any goroutine.
+type Backups interface {
+	// Backup returns a consistent copy of their records.
+	Backup() ([]byte, error)
+	// Restore merges some records of a backup.
+	Restore(body []byte) (Restored, error)
+}
+
+// Restored is the response of /restore.
+type Restored struct {
+	Merged       int    `json:"merged"`
+	Skipped      int    `json:"skipped"`
+	SkippedRealm string `json:"skipped_realm,omitempty"`
+}
+
+// MaxRestoreBytes limits the body of /restore, which the node merges in one loop iteration.
+const MaxRestoreBytes = 1 << 20
+
+// addBackups adds the routes of kleeblatt backup and kleeblatt restore. /backup is a POST, so that a read-only token cannot read payloads.
+func (h *handler) addBackups(mux *http.ServeMux) {
+	mux.HandleFunc("POST /backup", h.private(h.backup))
+	mux.HandleFunc("POST /restore", h.private(h.restore))
+}
+
+func (h *handler) backup(w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	control.SetWriteDeadline(time.Now().Add(actionTime))
+	body, err := h.backups.Backup()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	h.log.Info("sending a backup", "to", r.RemoteAddr, "bytes", len(body))
+	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	for chunk := range slices.Chunk(body, 256<<10) { // only a reader that stalls times out
+		control.SetWriteDeadline(time.Now().Add(actionTime))
+		if _, err := w.Write(chunk); err != nil {
+			return
+		}
+	}
+}
+
+func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTime))
+	var result Restored
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxRestoreBytes))
+	if err == nil {
+		result, err = h.backups.Restore(body)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	h.log.Info("restored records of a backup", "from", r.RemoteAddr, "merged", result.Merged, "skipped", result.Skipped)
+	writeJSON(w, http.StatusOK, result)
+}

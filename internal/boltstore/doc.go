@@ -1,0 +1,23 @@
+// Package boltstore is the eventstore.Storage in a bbolt file. Backups are files of the same format.
+//
+// # Format
+//
+// The file has pages of 4 KiB and two buckets. Each value begins with a CRC-32C of its key and its remainder, in 4 bytes.
+//
+//	meta      header: the format in 4 bytes, and the cluster's identity
+//	records   the records of package durable
+//
+// Later formats must keep the header, so that this version recognizes them.
+//
+// # Damage
+//
+// bbolt trusts every page but its two meta pages. On a damaged file it can panic or fault, which a process can recover from. It can
+// also follow a cycle or allocate by a corrupt length until the process is killed, or overwrite live pages because of a corrupt free
+// list. So read.go loads the file without bbolt, checks all of its structure, and returns the intact records even if others are lost.
+// bbolt gets to write only to a file that has passed that check. Commits also recover from panics and faults, because the file can be
+// damaged while it is open.
+//
+// A damaged file is never repaired. Replace writes a new one, and keeps the old one under another name.
+//
+// Owner: the committing goroutine, and before it the one that starts the node.
+package boltstore

@@ -1,0 +1,245 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
+)
+
+const (
+	// implausibleDowntime is the distance between the wall clock and the last commit from which a starting node distrusts its clock.
+	implausibleDowntime = 180 * 24 * time.Hour
+	// clockInterval is how often an idle node records the time.
+	clockInterval = int64(time.Hour)
+	// setAsideNotice is how long Report mentions that the store was set aside.
+	setAsideNotice = int64(time.Hour)
+	// missingPoll is how often a node without stored data checks whether its peers are back.
+	missingPoll = int64(100 * time.Millisecond)
+)
+
+// StorageConfig connects the cluster loop with the disk.
+type StorageConfig struct {
+	Storage eventstore.Storage // nil: nothing is stored
+	// Commit runs a job on the committing goroutine, and must not block. At most one job is pending.
+	Commit func(job func())
+	// ExpectedPeers returns the number of live members, plus the seeds and previously known nodes that are not among them. It may be nil.
+	ExpectedPeers func() int
+}
+
+// StorageReport describes the storage of a node. It is zero unless a realm is or was durable.
+type StorageReport struct {
+	durable.Stats
+	SetAside      uint64 // how often the store was set aside
+	SetAsideCause string // if that was recently
+}
+
+// storage is the state of storing the durable realms.
+type storage struct {
+	writer *durable.Writer // nil until a realm is durable
+	policy *route.Policy   // decides which realms are stored
+
+	// What is being loaded need not be written again.
+	loading bool
+	loaded  string // the value of the current record
+
+	incomplete   bool  // the disk was empty or damaged
+	suspectClock bool  // the node has started with a wall clock far ahead of its last commit
+	lastWall     int64 // of the last commit
+	clockAt      int64 // when the time is recorded next
+	pollAt       int64 // when readiness is checked again
+
+	histories storedHistories
+
+	setAside   uint64
+	asideCause string
+	asideAt    int64
+}
+
+// LoadStorage merges the stored records. It blocks, so it must be called before the loops start. A node without durable realms leaves
+// its store alone, so that a start with an older configuration loses nothing.
+func (c *Cluster) LoadStorage() {
+	s := &c.storage
+	if s.policy = c.realms.Policy(); c.config.Storage == nil || len(s.policy.DurableRealms()) == 0 {
+		return
+	}
+	c.startWriter()
+	m := merger{Cluster: c, fromDisk: true}
+	err := c.config.Storage.Load(func(r durable.Record) {
+		s.loading, s.loaded = true, r.Value
+		m.merge(r)
+	})
+	m.finish()
+	s.loading, s.loaded, s.incomplete = false, "", err != nil || m.Merged == 0
+	switch {
+	case err != nil:
+		c.setStoreAside(err)
+	case m.Skipped > 0:
+		c.setStoreAside(fmt.Errorf("%d stored records belong to realms that are no longer durable or to histories that are no longer "+
+			"configured, for example in realm %q", m.Skipped, m.SkippedRealm))
+	case s.suspectClock:
+		c.setStoreAside(errors.New("the system time is more than 180 days after the last commit, so stored events may expire by mistake"))
+	}
+	c.log.Info("loaded the durable realms", "records", m.Merged)
+}
+
+func (c *Cluster) startWriter() {
+	s := &c.storage
+	s.writer = durable.NewWriter(c.config.Storage, storageHost{c})
+	s.writer.Touch() // an unusable disk raises the alarm at once
+	c.topicHistories.SetObserver(topicObserver{s})
+	c.revocations.Set().Changed = s.revocationChanged
+}
+
+// stores reports whether the changes of a realm are written.
+func (s *storage) stores(realm string) bool { return s.writer != nil && s.policy.Durable(realm) }
+
+// setStoreAside replaces the store by the content of memory, and keeps the old one for the operator.
+func (c *Cluster) setStoreAside(cause error) {
+	s := &c.storage
+	s.writer.Rewrite(true)
+	s.setAside, s.asideCause, s.asideAt = s.setAside+1, cause.Error(), c.Now()
+	c.log.Warn("setting the store aside and writing a new one from memory", "cause", cause)
+}
+
+// reloadStorage follows a reload that may have added or removed durable realms.
+func (c *Cluster) reloadStorage() {
+	s := &c.storage
+	before, after := s.policy, c.realms.Policy()
+	if s.policy = after; c.config.Storage == nil {
+		return
+	}
+	was, is := before.DurableRealms(), after.DurableRealms()
+	added, removed := !slices.Equal(was, is), slices.ContainsFunc(was, func(name string) bool { return !slices.Contains(is, name) })
+	for _, r := range c.realms.All() { // a realm's own configuration overrides its template
+		added = added || !before.Durable(r.Name) && after.Durable(r.Name)
+		removed = removed || before.Durable(r.Name) && !after.Durable(r.Name)
+	}
+	switch {
+	case removed:
+		s.writer.Rewrite(true)
+		c.log.Info("a durable realm was removed: setting the store aside and writing a new one")
+	case added && s.writer == nil:
+		c.startWriter()
+		s.writer.Rewrite(true) // a store of an earlier run has not been loaded
+	case added:
+		s.writer.Rewrite(false)
+	}
+}
+
+func (c *Cluster) tickStorage(now int64) {
+	s := &c.storage
+	if s.writer == nil {
+		return
+	}
+	if machine.Due(s.pollAt, now) {
+		s.pollAt, c.readiness.recheck = 0, true
+	}
+	if machine.Due(s.clockAt, now) {
+		s.clockAt = 0
+		s.writer.Touch()
+	}
+	s.writer.Tick(now)
+}
+
+// storageWakeAt returns when tickStorage is due, or 0.
+func (c *Cluster) storageWakeAt() int64 {
+	s := &c.storage
+	if s.writer == nil {
+		return 0
+	}
+	if c.workers.Histories().HistoryStore().DurableChanges() != s.histories.changes {
+		s.writer.Touch()
+	}
+	return machine.Earlier(s.writer.WakeAt(), machine.Earlier(s.clockAt, s.pollAt))
+}
+
+// awaitsStoredData reports whether a starting node has no complete store, while nodes that may have one are missing.
+func (c *Cluster) awaitsStoredData(now int64) bool {
+	s := &c.storage
+	if c.readiness.serving || !s.incomplete || c.config.ExpectedPeers == nil {
+		return false
+	}
+	missing := c.config.ExpectedPeers()
+	for m := range c.Members {
+		if m.alive {
+			missing--
+		}
+	}
+	if missing > 0 {
+		s.pollAt = now + missingPoll
+	}
+	return missing > 0
+}
+
+// defersAdoption reports whether it is too early to replicate the stored retained events, because peers may already do so.
+func (c *Cluster) defersAdoption() bool { return c.storage.writer != nil && !c.readiness.serving }
+
+// loadClock compares the wall clock with the time of the last commit. If it is implausibly far ahead, that counts as a jump (expiry.go).
+func (c *Cluster) loadClock(lastWall int64) {
+	s := &c.storage
+	if s.lastWall = lastWall; lastWall >= tables.EarliestWall && c.config.Wall()-lastWall > implausibleDowntime.Milliseconds() {
+		s.suspectClock = true
+		c.clock.own, c.clock.set = lastWall-toMillis(c.Now()), true
+	}
+}
+
+// expiryWall returns the wall-clock time by which revocations and per-topic histories expire.
+func (c *Cluster) expiryWall() int64 {
+	if !c.storage.suspectClock {
+		return c.config.Wall()
+	}
+	return min(c.config.Wall(), toMillis(c.Now())+c.clock.offset())
+}
+
+// FlushStorage commits the remaining changes at shutdown. It blocks. The loops must have stopped, and no job of StorageConfig.Commit may
+// be running.
+func (c *Cluster) FlushStorage() error {
+	if c.storage.writer == nil {
+		return nil
+	}
+	return c.storage.writer.Flush()
+}
+
+func (c *Cluster) storageReport() (r StorageReport) {
+	s := &c.storage
+	if s.writer == nil {
+		return r
+	}
+	if r.Stats, r.SetAside = s.writer.Stats(), s.setAside; c.Now()-s.asideAt < setAsideNotice {
+		r.SetAsideCause = s.asideCause
+	}
+	return r
+}
+
+// storageHost is a Cluster as its durable.Host.
+type storageHost struct{ *Cluster }
+
+func (h storageHost) Submit(job, done func()) {
+	h.config.Commit(func() {
+		job()
+		h.host.Do(done)
+	})
+}
+
+func (h storageHost) Collect() durable.Record {
+	s := &h.storage
+	h.collectHistories()
+	if wall := toMillis(h.Now()) + h.clock.offset(); wall >= tables.EarliestWall {
+		s.lastWall = wall
+	}
+	s.clockAt = h.Now() + clockInterval
+	return durable.Record{Key: durable.Key(durable.Clock, "", ""), Value: durable.Number(uint64(s.lastWall))}
+}
+
+func (h storageHost) Snapshot() durable.Snapshot { return h.snapshot() }
+
+func (h storageHost) Damaged(err error) { h.setStoreAside(err) }
+
+func (h storageHost) HealthChanged() { h.host.PeersChanged() }

@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"slices"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// The events of a history without per_topic are ordered by arrival, so they are stored under consecutive numbers. Worker 0 records them on
+// the hot path, so the differences are found only once per commit.
+
+// requestFetchHistories asks a peer to fetch the histories that it keeps from the sender. It has no body. Nodes of release 0.2 refuse it.
+const requestFetchHistories wire.QuestionKind = 96
+
+// storedHistories is what the writer has been given of each history.
+type storedHistories struct {
+	all     []storedHistory // by the keepers' index
+	changes uint64          // history.Store.DurableChanges at that time
+}
+
+type storedHistory struct {
+	first  uint64 // the number of events[0]
+	events []*broker.HistoryEvent
+}
+
+func (x *storedHistories) at(i int) *storedHistory {
+	for len(x.all) <= i {
+		x.all = append(x.all, storedHistory{})
+	}
+	return &x.all[i]
+}
+
+func (h *realmHistory) key(number uint64) string {
+	return durable.Key(durable.History, h.realm, string(h.name())+durable.Number(number))
+}
+
+func (h *realmHistory) record(number uint64, e *broker.HistoryEvent) durable.Record {
+	return durable.Record{Key: h.key(number), Value: string(history.AppendEvents(nil, []*broker.HistoryEvent{e}))}
+}
+
+// collectHistories passes the changes of the durable histories to the writer.
+func (c *Cluster) collectHistories() {
+	s, store := &c.storage, c.workers.Histories().HistoryStore()
+	s.histories.changes = store.DurableChanges()
+	for i := range c.histories.all {
+		h, stored := &c.histories.all[i], s.histories.at(i)
+		if !s.stores(h.realm) {
+			*stored = storedHistory{} // the reload has caused a rewrite
+			continue
+		}
+		events := store.Events(c.realms.Get(h.realm), &h.HistoryConfig)
+		if slices.Equal(events, stored.events) {
+			continue
+		}
+		dropped := len(stored.events) // all of them, unless the history has only moved on
+		if len(events) > 0 {
+			at := slices.Index(stored.events, events[0])
+			if rest := stored.events[max(at, 0):]; at >= 0 && len(rest) <= len(events) && slices.Equal(rest, events[:len(rest)]) {
+				dropped = at
+			}
+		}
+		for range dropped {
+			s.writer.Delete(h.key(stored.first))
+			stored.first++
+		}
+		for n := len(stored.events) - dropped; n < len(events); n++ {
+			r := h.record(stored.first+uint64(n), events[n])
+			s.writer.Insert(r.Key, r.Value)
+		}
+		stored.events = slices.Clone(events)
+	}
+}
+
+// snapshotHistories must follow collectHistories.
+func (c *Cluster) snapshotHistories() durable.Snapshot {
+	configs, all := slices.Clone(c.histories.all), slices.Clone(c.storage.histories.all)
+	return func() (records []durable.Record) {
+		for i, stored := range all {
+			for n, e := range stored.events {
+				records = append(records, configs[i].record(stored.first+uint64(n), e))
+			}
+		}
+		return records
+	}
+}
+
+func (m *merger) mergeHistoryEvent(realm, id, value string) bool {
+	name := id[:max(len(id)-8, 0)]
+	number, ok := durable.ParseNumber(id[len(name):])
+	i, configured := m.histories.keepers.Find(name)
+	events := history.ParseEvents(wamp.Octets(value))
+	if !ok || !configured || m.histories.all[i].realm != realm || len(events) != 1 {
+		return false
+	}
+	if i != m.history {
+		m.finishHistory()
+	}
+	if m.history, m.events = i, append(m.events, events[0]); m.fromDisk {
+		// Numbers are consecutive unless the store is damaged, and then it is rewritten.
+		stored := m.storage.histories.at(i)
+		stored.first, stored.events = number-uint64(len(stored.events)), append(stored.events, events[0])
+	}
+	return true
+}
+
+func (m *merger) finishHistory() {
+	if len(m.events) > 0 {
+		h := &m.histories.all[m.history]
+		m.workers.Histories().HistoryStore().Restore(m.realms.Get(h.realm), &h.HistoryConfig, m.events)
+		m.histories.keepers.Hold(m.Now(), m.history)
+		m.events, m.restoredHistory = nil, true
+	}
+}
+
+// offerHistories makes the keepers fetch the events that this node has restored.
+func (c *Cluster) offerHistories(done func()) {
+	peer.Request{Kind: requestFetchHistories, To: peer.All}.Gather(c, func([]byte) {}, func(bool) { done() })
+}
+
+func (c *Cluster) serveFetchHistories(from string, _ []byte, respond func([]byte, bool)) {
+	c.histories.keepers.TakeOver(from, func() { respond(nil, true) })
+}

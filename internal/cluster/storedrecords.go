@@ -1,0 +1,197 @@
+package cluster
+
+import (
+	"errors"
+	"slices"
+
+	"kleeblatt/broker"
+	"kleeblatt/crdt"
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// Each kind of durable state has three paths: its changes go to the writer, a snapshot lists it, and a merger takes it back.
+
+func (s *storage) retainedChanged(c tables.RetainedChange) {
+	if s.stores(c.Realm.Name) && (c.Element == "" || c.Element != s.loaded) {
+		s.writer.Put(durable.Key(durable.Retained, c.Realm.Name, c.Key), c.Element)
+	}
+}
+
+func revocationKey(k revocation.Key) string {
+	return durable.Key(durable.Revocation, k.Realm, string([]byte{byte(k.Kind)})+k.ID)
+}
+
+func (s *storage) revocationChanged(e revocation.Entry, present bool) {
+	switch {
+	case !s.stores(e.Realm):
+	case !present:
+		s.writer.Delete(revocationKey(e.Key))
+	case !s.loading:
+		s.writer.Put(revocationKey(e.Key), string(revocation.AppendEntry(nil, e)))
+	}
+}
+
+// topicObserver is the storage as the pertopic.Observer.
+type topicObserver struct{ *storage }
+
+func (o topicObserver) Added(k pertopic.Key, e wire.Record) {
+	if !o.loading && o.stores(k.Realm) {
+		o.writer.Insert(durable.TopicEventKey(k.Realm, k.Topic, e), durable.TopicEventValue(e))
+	}
+}
+
+func (o topicObserver) Dropped(k pertopic.Key, e wire.Record, handedOver bool) {
+	switch {
+	case !o.stores(k.Realm):
+	case handedOver:
+		o.writer.Release(durable.TopicEventKey(k.Realm, k.Topic, e))
+	default:
+		o.writer.Delete(durable.TopicEventKey(k.Realm, k.Topic, e))
+	}
+}
+
+// snapshot copies references to the state of the durable realms. Encoding it is left to the caller's goroutine.
+func (c *Cluster) snapshot() durable.Snapshot {
+	type topic struct {
+		pertopic.Key
+		events []wire.Record
+	}
+	policy := c.storage.policy
+	retained, revocations, histories := c.retention.Current(policy.Durable), c.Revocations().Snapshot(), c.snapshotHistories()
+	var topics []topic
+	for k, events := range c.topicHistories.All {
+		if policy.Durable(k.Realm) {
+			topics = append(topics, topic{k, slices.Clone(events)})
+		}
+	}
+	return func() []durable.Record {
+		records := histories()
+		for _, element := range retained {
+			realm, key, _ := tables.RetainedKey(element)
+			records = append(records, durable.Record{Key: durable.Key(durable.Retained, realm, key), Value: element})
+		}
+		for _, t := range topics {
+			for _, e := range t.events {
+				records = append(records, durable.Record{Key: durable.TopicEventKey(t.Realm, t.Topic, e), Value: durable.TopicEventValue(e)})
+			}
+		}
+		for e := range revocations.All {
+			if policy.Durable(e.Realm) {
+				records = append(records, durable.Record{Key: revocationKey(e.Key), Value: string(revocation.AppendEntry(nil, e))})
+			}
+		}
+		return records
+	}
+}
+
+// ErrNotDurable is the error of Backup and Restore on a node that stores nothing.
+var ErrNotDurable = errors.New("this node has no durable realm: set durable and retain_for for a realm, and restart the node")
+
+// Backup returns the state of the durable realms at this moment. It does not depend on the disk.
+func (c *Cluster) Backup() (durable.Snapshot, error) {
+	if c.storage.writer == nil {
+		return nil, ErrNotDurable
+	}
+	c.collectHistories()
+	return c.snapshot(), nil
+}
+
+// Restore merges the records of a backup as if they came from another node's disk, and replicates those that are new. Unless it returns
+// an error, it calls done when the keepers of histories have fetched their events.
+func (c *Cluster) Restore(records []durable.Record, done func(MergeResult)) error {
+	if c.storage.writer == nil {
+		return ErrNotDurable
+	}
+	m := merger{Cluster: c}
+	for _, r := range records {
+		m.merge(r)
+	}
+	m.finish()
+	if m.restoredHistory {
+		c.offerHistories(func() { done(m.MergeResult) })
+	} else {
+		done(m.MergeResult)
+	}
+	return nil
+}
+
+// MergeResult counts the records of a disk or backup.
+type MergeResult struct {
+	Merged       int    // including those that were outdated or known already
+	Skipped      int    // because they are invalid, their realm is not durable, or their history is not configured
+	SkippedRealm string // of the first of those
+}
+
+// merger merges records that are sorted by key.
+type merger struct {
+	*Cluster
+	MergeResult
+	fromDisk bool
+
+	// These are merged in bulk.
+	revoked         []revocation.Entry
+	history         int // the index of the history that events belong to
+	events          []*broker.HistoryEvent
+	restoredHistory bool
+}
+
+func (m *merger) merge(r durable.Record) {
+	kind, realm, id := durable.ParseKey(r.Key)
+	ok := false
+	switch {
+	case kind == durable.Clock:
+		if wall, ok := durable.ParseNumber(r.Value); ok && m.fromDisk {
+			m.loadClock(int64(wall))
+		}
+		return
+	case !m.storage.stores(realm):
+	case kind == durable.Retained:
+		ok = m.mergeRetained(realm, r)
+	case kind == durable.TopicEvent:
+		e, valid := durable.ParseTopicEvent(r.Value)
+		ok = valid && m.topicHistories.Restore(realm, e)
+	case kind == durable.History:
+		ok = m.mergeHistoryEvent(realm, id, r.Value)
+	case kind == durable.Revocation:
+		entries, err := revocation.ParseEntries(wamp.Octets(r.Value))
+		if ok = err == nil && len(entries) == 1 && entries[0].Realm == realm; ok {
+			m.revoked = append(m.revoked, entries[0])
+		}
+	}
+	if ok {
+		m.Merged++
+	} else if m.Skipped++; m.Skipped == 1 {
+		m.SkippedRealm = realm
+	}
+}
+
+func (m *merger) mergeRetained(realm string, r durable.Record) bool {
+	if !m.fromDisk {
+		if of, _, ok := tables.RetainedKey(r.Value); !ok || of != realm || len(r.Value) > crdt.ElementBytesMax {
+			return false
+		}
+	}
+	switch current := m.MergeRetained(r.Value); {
+	case current && !m.fromDisk:
+		m.edits.effects = m.retention.Adopt(r.Value, m.edits.effects)
+		m.execTables()
+	case !current && m.fromDisk:
+		m.storage.writer.Delete(r.Key)
+	}
+	return true
+}
+
+func (m *merger) finish() {
+	m.finishHistory()
+	m.revocations.Restore(m.revoked)
+	for _, e := range m.revoked {
+		if _, current := m.Revocations().Get(e.Key); !current && m.fromDisk {
+			m.storage.writer.Delete(revocationKey(e.Key))
+		}
+	}
+}

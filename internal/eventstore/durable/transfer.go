@@ -1,0 +1,56 @@
+package durable
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+)
+
+// The bodies of /backup and /restore have one encoding: the Format in one byte, the cluster's identity, and then the key and value of
+// each record. Each string follows its length as a varint. HTTP detects truncation.
+
+var errTransfer = errors.New("the records are malformed")
+
+// Transfer encodes records.
+func Transfer(cluster string, records []Record) []byte {
+	size := 2 + len(cluster)
+	for _, r := range records {
+		size += len(r.Key) + len(r.Value) + 5
+	}
+	b := appendString(append(make([]byte, 0, size), Format), cluster)
+	for _, r := range records {
+		b = appendString(appendString(b, r.Key), r.Value)
+	}
+	return b
+}
+
+func appendString(dst []byte, s string) []byte {
+	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
+}
+
+// ParseTransfer decodes a transfer. The results do not alias b.
+func ParseTransfer(b []byte) (cluster string, records []Record, err error) {
+	if len(b) == 0 {
+		return "", nil, errTransfer
+	}
+	if b[0] != Format {
+		return "", nil, fmt.Errorf("the records have format %d instead of %d: use the same version of kleeblatt as the node", b[0], Format)
+	}
+	b = b[1:]
+	next := func() (s string) {
+		n, size := binary.Uvarint(b)
+		if size <= 0 || n > uint64(len(b)-size) {
+			b, err = nil, errTransfer
+			return ""
+		}
+		s, b = string(b[size:size+int(n)]), b[size+int(n):]
+		return s
+	}
+	for cluster = next(); len(b) > 0; {
+		records = append(records, Record{Key: next(), Value: next()})
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	return cluster, records, nil
+}

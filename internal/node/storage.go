@@ -1,0 +1,107 @@
+package node
+
+import (
+	"encoding/hex"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/boltstore"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/eventstore/durable"
+)
+
+// flushTimeout is how long a stopping node waits for its last commit.
+const flushTimeout = 20 * time.Second
+
+// disk is the store of the data directory and the goroutine that commits to it.
+type disk struct {
+	store *boltstore.Store
+	jobs  chan func() // has room for one commit and the flush
+	swim  atomic.Pointer[swim.Swim]
+}
+
+// openDisk provides the storage of a node with a data directory. It does no I/O.
+func (n *Node) openDisk() {
+	if n.cfg.Data == "" {
+		return
+	}
+	d := &disk{store: boltstore.New(n.cfg.Data, n.clusterID()), jobs: make(chan func(), 2)}
+	go func() {
+		for job := range d.jobs {
+			job()
+		}
+	}()
+	n.disk = d
+	n.env.StorageConfig = cluster.StorageConfig{Storage: d.store, Commit: func(job func()) { d.jobs <- job }, ExpectedPeers: n.expectedPeers}
+}
+
+// expectedPeers is called on the cluster loop, possibly before swim.New has returned.
+func (n *Node) expectedPeers() int {
+	if s := n.disk.swim.Load(); s != nil {
+		return s.ExpectedPeers()
+	} else if n.cfg.Gossip != "" {
+		return math.MaxInt
+	}
+	return 0
+}
+
+// clusterID identifies the cluster in stores and backups. It is "" without a secret.
+func (n *Node) clusterID() string {
+	if len(n.cfg.Identity) == 0 {
+		return ""
+	}
+	return hex.EncodeToString(n.secret("store")[:16])
+}
+
+// closeDisk commits the remaining changes. The loops have stopped.
+func (n *Node) closeDisk() {
+	if n.disk == nil {
+		return
+	}
+	flushed := make(chan error, 1)
+	n.disk.jobs <- func() {
+		var err error
+		if n.cluster != nil {
+			err = n.cluster.FlushStorage()
+		}
+		n.disk.store.Close()
+		flushed <- err
+	}
+	close(n.disk.jobs)
+	select {
+	case err := <-flushed:
+		if err != nil {
+			n.log.Error("cannot store the last changes of the durable realms", "err", err)
+		}
+	case <-time.After(flushTimeout):
+		n.log.Error("stopping without the last changes of the durable realms, because the disk does not respond", "waited", flushTimeout)
+	}
+}
+
+// backups is the node as admin.Backups.
+type backups struct{ n *Node }
+
+func (b backups) Backup() ([]byte, error) {
+	snapshot, err := query(b.n, func(done func(durable.Snapshot, error)) { done(b.n.cluster.Backup()) })
+	if err != nil {
+		return nil, err
+	}
+	return durable.Transfer(b.n.clusterID(), snapshot()), nil
+}
+
+func (b backups) Restore(body []byte) (admin.Restored, error) {
+	_, records, err := durable.ParseTransfer(body)
+	if err != nil {
+		return admin.Restored{}, err
+	}
+	return query(b.n, func(done func(admin.Restored, error)) {
+		if !b.n.isReady() {
+			done(admin.Restored{}, errNotReady)
+		} else if err := b.n.cluster.Restore(records, func(r cluster.MergeResult) { done(admin.Restored(r), nil) }); err != nil {
+			done(admin.Restored{}, err)
+		}
+	})
+}
