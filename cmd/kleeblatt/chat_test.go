@@ -53,9 +53,8 @@ func TestChatInBrowser(t *testing.T) {
 	ann.picture("chat", 1000, 440, "light")
 	refusals := c.checkPrivacy(bob)
 
-	// The backend becomes unreachable for bob, so his token expires. Then n1 dies with messages in flight: it is
-	// suspended first, so that its users are certain to have unacknowledged publications and missed events.
-	bob.eval("probe.offline = true")
+	// n1 dies with messages in flight. It is suspended first, so that its users are certain to have unacknowledged
+	// publications and missed events.
 	c.talk()
 	victim := c.pid(1, 1)
 	onVictim := fmt.Sprintf(`$("#status").textContent.endsWith(%q)`, c.address(1))
@@ -85,6 +84,8 @@ func TestChatInBrowser(t *testing.T) {
 	ann.eval(`$('#room-random [aria-label="Ban eve"]').click()`)
 	ann.await("the result of the ban", `probe.toasts.some((text) => text.startsWith("eve is banned"))`)
 
+	// The backend becomes unreachable for bob, so his token expires. He keeps writing while he is disconnected.
+	bob.eval("probe.offline = true")
 	c.talkUntil("bob's session has expired", func() bool { return bob.shows(`$("#status.lost")`) })
 	c.talk()
 	bob.eval("probe.offline = false")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -83,6 +84,7 @@ func startChat(t *testing.T) *chatApp {
 	c.url, c.env = "http://"+listen+"/", []string{"CHAT_SECRET=" + chatSecret}
 	c.start("--config", filepath.Join(chatDir, "node.yaml"), "--exec",
 		fmt.Sprintf("%q -listen %s -lifetime %v -nodes %s,%s,%s", backend, listen, chatLifetime, c.ws(1), c.ws(2), c.ws(3)))
+	c.pid(demoNodes, 1) // the cluster is ready
 	eventually(t, "the backend serves the page", c.serving)
 	return c
 }
@@ -145,6 +147,9 @@ func (p *chatPage) await(what, condition string) {
 }
 
 func (p *chatPage) picture(name string, width, height int, scheme string) {
+	if os.Getenv("KLEEBLATT_PICTURES") == "" {
+		return
+	}
 	p.browser.session = p.session
 	p.browser.see(width, height, scheme)
 	p.browser.picture(name)
