@@ -21,6 +21,7 @@ func TestClientsPresence(t *testing.T) {
 	dir, node := javaScript(t)
 	file := filepath.Join(dir, "presence.yaml")
 	const config = `resume_grace: 1m
+history: ["realm1,room.,match=prefix,per_topic=50"]
 users:
   - {authid: ann, role: member, ticket: pencil}
   - {authid: bob, role: member, ticket: pencil}

@@ -50,7 +50,8 @@ const tests = {
     const other = await login("cy", urls[2]);
     for (const presenceFirst of [true, false]) {
       const [topic, events, session] = [`room.b${presenceFirst}`, [], await login("ann", urls[2])];
-      const subscribe = () => session.subscribe(topic, ({args}) => events.push(args[0]), {keep: true});
+      await session.publish(topic, ["past"], {acknowledge: true, excludeMe: false});
+      const subscribe = () => session.subscribe(topic, ({args}) => events.push(args[0]), {keep: true, last: 50});
       let subscription = presenceFirst || (await subscribe());
       const room = await join(session, topic);
       if (presenceFirst) subscription = await subscribe();
@@ -58,17 +59,17 @@ const tests = {
       await lists(room, "ann,cy");
       const forged = {left: ["cy"]};
       await other.publish(topic, [forged], {acknowledge: true, x_presence: true});
-      await until(() => events.length, "the event");
+      await until(() => events.length === 2, "the event");
       if (presenceFirst) {
         await room.leave();
         await other.publish(topic, [2]);
-        await until(() => events.length === 2, "the event after the leave");
+        await until(() => events.length === 3, "the event after the leave");
       } else {
         await subscription.unsubscribe();
         await cy.update({n: 1});
         await until(() => stateOf(room, "cy").n, "the update after the unsubscribe");
       }
-      assert.deepEqual(events, presenceFirst ? [forged, 2] : [forged]);
+      assert.deepEqual(events, presenceFirst ? ["past", forged, 2] : ["past", forged]);
       assert.deepEqual(room.changes, presenceFirst ? ["+ann", "+cy"] : ["+ann", "+cy", "~cy"]);
     }
   },
