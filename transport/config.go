@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"time"
 
+	"kleeblatt/internal/deflate"
 	"kleeblatt/internal/wamp"
 )
 
@@ -89,6 +90,10 @@ type Limits struct {
 	OutboxBytesMax int
 	// NodeOutboxBytesMax limits the total bytes buffered for connections whose socket is full.
 	NodeOutboxBytesMax int64
+	// CompressThreshold is the size from which a message is compressed without context.
+	CompressThreshold int
+	// CompressorsMax limits the connections that are compressed with context. Each takes about 1 MB.
+	CompressorsMax int
 	// LinkFrameBytesMax is the maximum size of a link frame.
 	LinkFrameBytesMax int
 	// LinkOutboxBytesMax limits the bytes queued for one link connection.
@@ -117,6 +122,8 @@ const (
 	DefaultConnectionsPerAddressMax = 4096 // allows an office behind one address, but not a flood
 	DefaultOutboxBytesMax           = 8 << 20
 	DefaultNodeOutboxBytesMax       = 1 << 30
+	DefaultCompressThreshold        = deflate.DefaultThreshold
+	DefaultCompressorsMax           = 128
 	DefaultLinkFrameBytesMax        = 1 << 20 // more than a link writes at once
 	DefaultLinkOutboxBytesMax       = 8 << 20 // more than a link has in flight; the rest waits in its window
 	DefaultPingInterval             = 30 * time.Second
@@ -150,6 +157,8 @@ func (l Limits) withDefaults() Limits {
 	l.ConnectionsPerAddressMax = or(l.ConnectionsPerAddressMax, DefaultConnectionsPerAddressMax)
 	l.OutboxBytesMax = or(l.OutboxBytesMax, DefaultOutboxBytesMax)
 	l.NodeOutboxBytesMax = or(l.NodeOutboxBytesMax, DefaultNodeOutboxBytesMax)
+	l.CompressThreshold = or(l.CompressThreshold, DefaultCompressThreshold)
+	l.CompressorsMax = or(l.CompressorsMax, DefaultCompressorsMax)
 	l.LinkFrameBytesMax = or(l.LinkFrameBytesMax, DefaultLinkFrameBytesMax)
 	l.LinkOutboxBytesMax = or(l.LinkOutboxBytesMax, DefaultLinkOutboxBytesMax)
 	l.PingInterval = or(l.PingInterval, DefaultPingInterval)
@@ -173,6 +182,8 @@ func (l Limits) validate() error {
 	check("HeadBytesMax", l.HeadBytesMax, messageBytesMin, 64<<10)
 	check("ConnectionsMax", l.ConnectionsMax, 1, boundMax)
 	check("OutboxBytesMax", l.OutboxBytesMax, messageBytesMin, boundMax)
+	check("CompressThreshold", l.CompressThreshold, 1, boundMax)
+	check("CompressorsMax", l.CompressorsMax, 1, boundMax)
 	check("LinkFrameBytesMax", l.LinkFrameBytesMax, messageBytesMin, boundMax)
 	check("LinkOutboxBytesMax", l.LinkOutboxBytesMax, messageBytesMin, boundMax)
 	check("ReadBytesPerTurn", l.ReadBytesPerTurn, messageBytesMin, readBufferBytes-leftoverCopyMax)

@@ -51,7 +51,7 @@ type conn struct {
 	flags    connFlags
 	fd       int32 // -1 for goroutine connections
 	queued   int   // bytes in the outbox: ranges of the arena, then out
-	peerMax  int   // largest message that the other end takes
+	peerMax  int   // largest message that the other end takes, or viaCompression
 	head     uint32
 	tail     uint32 // ranges of the arena, indices into arena.ranges, 0 is none
 	tailEnd  uint32 // end of the last range
@@ -87,6 +87,7 @@ type extra struct {
 	dial      *dial
 	stream    *stream
 	seam      *seam
+	extension *extension
 }
 
 func (c *conn) id() ConnID { return ConnID(uint64(c.gen)<<32 | uint64(c.slot)) }
@@ -140,6 +141,7 @@ func (l *loop) release(c *conn) {
 	if c.x != nil {
 		l.buffers.put(c.x.fragments)
 		l.buffers.put(c.x.replay)
+		l.releaseCompressor(c.x.extension)
 	}
 	l.input.bytes -= int64(c.kept)
 	l.table.remove(c)
@@ -242,7 +244,7 @@ func (l *loop) describe(c *conn, info *Info) {
 		state := s.tls.ConnectionState()
 		info.TLS, info.Secure = &state, true
 	}
-	info.MaxMessage = c.peerMax
+	info.MaxMessage = c.maxMessage()
 }
 
 // Describe implements Loop.

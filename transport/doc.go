@@ -73,8 +73,14 @@
 // read, and takes the connection back if a handshake arrives on it later (front.go). Package
 // internal/web/cors decides which web origins may connect.
 //
+// # Compression
+//
+// WebSocket connections can negotiate permessage-deflate (RFC 7692); see [Server.OfferCompression]
+// and [SetCompression]. A loop has one decompressor and one compressor per window size for all its
+// connections. Only a connection in the mode [CompressContext] owns a compressor (compress.go).
+//
 // # Dependencies
 //
 // The package imports internal/wamp for serializer numbers, internal/logsample to aggregate log lines,
-// internal/web/cors, transport/js, gobwas/ws and quic-go.
+// internal/deflate, internal/web/cors, transport/js, gobwas/ws and quic-go.
 package transport

@@ -131,6 +131,8 @@ type upgrade struct {
 	hops      hops     // for whom it speaks
 	forwarded []string // hosts that a proxy was asked for
 	proxied   bool     // a proxy has written something
+	offered   Compression
+	extension *extension // the accepted offer
 	reason    Refusal
 	in        bytes.Reader
 	out       bytes.Buffer
@@ -208,6 +210,10 @@ func (l *loop) upgradeTo(c *conn, head []byte) {
 	u := &l.upgrade
 	u.conn, u.protocol, u.host, u.origin, u.reason = c, "", "", "", RefusedHandshake
 	u.forwarded, u.proxied, u.hops = nil, false, hops{}
+	u.offered, u.extension, l.upgrader.Negotiate = Compression(l.server.offered.Load()), nil, nil
+	if u.offered != CompressOff {
+		l.upgrader.Negotiate = u.negotiate
+	}
 	who, proxied := l.clients[c.slot]
 	if proxied {
 		u.proxied = who.told
@@ -235,6 +241,9 @@ func (l *loop) upgradeTo(c *conn, head []byte) {
 		if c.state != stateGreeting {
 			return
 		}
+	}
+	if u.extension != nil {
+		c.extra().extension, u.extension = u.extension, nil
 	}
 	l.open(c, p.framing, p.serializer, &Info{})
 }

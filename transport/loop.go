@@ -70,6 +70,8 @@ type loop struct {
 	backlog sharedCounter // bytes that sockets have not accepted yet, published to Server.outbox
 	outMax  int           // larger outboxes take the slow path: OutboxBytesMax/2, or 0 while the node is over budget
 
+	compression compression
+
 	notes  []note // notifications queued for the handler
 	noting bool   // deliver is running
 

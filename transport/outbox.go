@@ -25,6 +25,9 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	l.makeRoom(len(msg))
 	n := encodedLen(c.enc, len(msg))
 	if c.queued+n > l.outMax || len(msg) > c.peerMax {
+		if c.peerMax == viaCompression {
+			return l.sendCompressing(c, msg, urgent)
+		}
 		if !l.admit(c, n, len(msg), urgent) {
 			return false
 		}
@@ -39,7 +42,7 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 func (l *loop) Fanout(cs []ConnID, msg []byte) {
 	l.makeRoom(len(msg))
 	var copies [encodings]struct{ start, end uint32 }
-	for _, id := range cs {
+	for i, id := range cs {
 		c := l.table.opened(id)
 		if c == nil {
 			continue
@@ -52,6 +55,10 @@ func (l *loop) Fanout(cs []ConnID, msg []byte) {
 		}
 		n := int(r.end - r.start)
 		if c.queued+n > l.outMax || len(msg) > c.peerMax {
+			if c.peerMax == viaCompression {
+				l.fanoutCompressing(cs[i:], msg, &copies)
+				return
+			}
 			if !l.admit(c, n, len(msg), false) {
 				continue
 			}
@@ -83,6 +90,11 @@ func (l *loop) admit(c *conn, n, size int, urgent bool) bool {
 		l.counters.tooLarge++
 		return false
 	}
+	return l.accepts(c, n, urgent)
+}
+
+// accepts is the part of admit that concerns the outbox.
+func (l *loop) accepts(c *conn, n int, urgent bool) bool {
 	bound := l.boundOf(c)
 	if l.empty(c) || n > bound/2 && c.queued <= bound/4 {
 		if n > bound/2 {

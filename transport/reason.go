@@ -35,7 +35,7 @@ func closeCode(why error) ws.StatusCode {
 		return ws.StatusUnsupportedData
 	case ErrMessageTooLarge:
 		return ws.StatusMessageTooBig
-	case ErrEmptyBatch, ErrBatchFraming, ErrNoText, ws.ErrProtocolInvalidUTF8:
+	case ErrEmptyBatch, ErrBatchFraming, ErrNoText, ErrCompressedData, ws.ErrProtocolInvalidUTF8:
 		return ws.StatusInvalidFramePayloadData
 	case ErrStopped:
 		return ws.StatusGoingAway

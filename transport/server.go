@@ -36,6 +36,9 @@ type Server struct {
 	files      files
 	logSampler *logsample.Sampler // lines about clients that were refused
 
+	offered     atomic.Uint32 // see OfferCompression
+	compressors atomic.Int64  // that connections own
+
 	mu        sync.Mutex
 	addresses map[uint64]int32 // connections per address key
 	listeners []*listener

@@ -38,6 +38,7 @@ type Stats struct {
 	OutboxBytes int64  // bytes buffered for full sockets
 	InputBytes  int64  // bytes buffered for partially received messages
 	Refused     [refusals]uint64
+	Compression CompressionStats
 }
 
 // counters are a loop's own plain counters; published copies them once per turn.
@@ -79,7 +80,9 @@ func (s *Server) Stats() Stats {
 	for i := range s.refused {
 		out.Refused[i] = s.refused[i].Load()
 	}
+	out.Compression.Compressors = s.compressors.Load()
 	for _, l := range s.loops {
+		l.compression.addTo(&out.Compression)
 		out.BytesIn += l.published.bytesIn.Load()
 		out.BytesOut += l.published.bytesOut.Load()
 		out.MessagesIn += l.published.messagesIn.Load()

@@ -102,6 +102,10 @@ func (l *loop) checkHeader(c *conn, h ws.Header) error {
 	if c.x != nil && c.x.fragments != nil {
 		state, had = state.Set(ws.StateFragmented), len(c.x.fragments)
 	}
+	limit := c.limit
+	if x := c.extension(); x != nil {
+		h, limit = x.checkCompressed(h, state.Fragmented(), limit)
+	}
 	if err := ws.CheckHeader(h, state); err != nil {
 		return err
 	}
@@ -111,7 +115,7 @@ func (l *loop) checkHeader(c *conn, h ws.Header) error {
 	if h.OpCode != c.opcode && h.OpCode != ws.OpContinuation {
 		return ErrWrongOpcode
 	}
-	if h.Length > int64(c.limit-had) {
+	if h.Length > int64(limit-had) {
 		return ErrMessageTooLarge
 	}
 	return nil
@@ -122,12 +126,17 @@ func (l *loop) frame(c *conn, h ws.Header, payload []byte) bool {
 	switch {
 	case h.OpCode.IsControl():
 		return l.controlFrame(c, h.OpCode, payload)
+	case h.Fin && h.Rsv != 0:
+		return l.compressedMessage(c, payload)
 	case h.Fin && h.OpCode != ws.OpContinuation:
 		return l.webSocketMessage(c, payload)
 	}
 	x := c.extra()
 	if x.fragments == nil {
 		x.fragments = l.buffers.get(len(payload)) // not nil from now on: a message has begun
+		if x.extension != nil {
+			x.extension.compressed = h.Rsv != 0
+		}
 	}
 	x.fragments = append(l.buffers.grow(x.fragments, len(payload)), payload...)
 	if !h.Fin {
@@ -135,9 +144,11 @@ func (l *loop) frame(c *conn, h ws.Header, payload []byte) bool {
 	}
 	whole := x.fragments
 	x.fragments = nil
-	more := l.webSocketMessage(c, whole)
-	l.buffers.put(whole)
-	return more
+	defer l.buffers.put(whole)
+	if x.extension != nil && x.extension.compressed {
+		return l.compressedMessage(c, whole)
+	}
+	return l.webSocketMessage(c, whole)
 }
 
 func (l *loop) webSocketMessage(c *conn, payload []byte) bool {
@@ -199,9 +210,10 @@ func (l *loop) control(c *conn, op ws.OpCode, payload []byte) {
 	if c.state == stateDead || c.state == stateFree {
 		return
 	}
-	if c.framing == WebSocketBatched && op == ws.OpClose {
+	batched := c.framing == WebSocketBatched && c.peerMax != viaCompression
+	if batched && op == ws.OpClose {
 		l.endBatch(c)
-	} else if c.framing == WebSocketBatched {
+	} else if batched {
 		l.flushConn(c) // the batch ends here
 		if c.state == stateDead {
 			return
@@ -213,7 +225,7 @@ func (l *loop) control(c *conn, op ws.OpCode, payload []byte) {
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = append(appendHeader(l.arena.buf, op, len(payload)), payload...)
 	l.arena.push(c, start, uint32(len(l.arena.buf)))
-	if c.framing == WebSocketBatched && op != ws.OpClose {
+	if batched && op != ws.OpClose {
 		c.flags |= flagPlain
 		l.flushConn(c)
 		c.flags &^= flagPlain

@@ -158,6 +158,11 @@ type Counters struct {
 	BytesOut    uint64
 	Writes      uint64 // system calls that wrote
 
+	// WebSocket compression.
+	UncompressedBytes, CompressedBytes []Count // by direction
+	Compressions                       uint64
+	Compressors                        int
+
 	// Loops.
 	Posts    uint64          // frames between workers of this node
 	Lateness []time.Duration // by loop: how late its last turns came, the worst of the last seconds

@@ -38,6 +38,8 @@ type Config struct {
 	Agent      string          // HELLO.Details.agent
 	AuthID     string          // HELLO.Details.authid
 	Proof      *auth.Proof     // how it proves who it is; nil: not at all
+	// Compression is offered on WebSocket connections.
+	Compression Compression
 	// Prove, if set, takes the place of Proof. It is called for each connection, and before a token expires (renew.go).
 	Prove func(ctx context.Context) (*auth.Proof, error)
 	// ProveTimeout bounds one call of Prove; 0: no limit. An error that wraps ErrSignedOut ends the client.

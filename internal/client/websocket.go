@@ -17,6 +17,7 @@ import (
 	"strings"
 	"unicode"
 
+	"kleeblatt/internal/deflate"
 	"kleeblatt/internal/wamp"
 )
 
@@ -37,10 +38,11 @@ const (
 	readBufferBytes = 16 << 10
 	acceptGUID      = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" // RFC 6455, 1.3
 
-	closeNormal   = 1000
-	closeProtocol = 1002
-	closeTooBig   = 1009
-	closeNoStatus = 1005 // never on the wire: a close frame without a status
+	closeNormal      = 1000
+	closeProtocol    = 1002
+	closeInvalidData = 1007
+	closeTooBig      = 1009
+	closeNoStatus    = 1005 // never on the wire: a close frame without a status
 )
 
 var subprotocols = [wamp.SerializerBound]string{wamp.JSON: "wamp.2.json", wamp.MsgPack: "wamp.2.msgpack", wamp.CBOR: "wamp.2.cbor"}
@@ -69,17 +71,18 @@ type webWire struct {
 	op   byte          // opcode of our messages
 	keys *rand.ChaCha8 // owned by the holder of out.mu
 	msg  []byte
+	ext  *extension // nil without compression
 }
 
 // upgrade turns conn into a WebSocket with the subprotocol of s.
-func upgrade(conn net.Conn, e endpoint, s wamp.Serializer) (*webWire, error) {
+func upgrade(conn net.Conn, e endpoint, s wamp.Serializer, compress Compression) (*webWire, error) {
 	var nonce [16]byte
 	var seed [32]byte
 	crand.Read(nonce[:])
 	crand.Read(seed[:])
 	key := base64.StdEncoding.EncodeToString(nonce[:])
 	request := "GET " + e.path + " HTTP/1.1\r\nHost: " + e.host + "\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
-		"Sec-WebSocket-Key: " + key + "\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: " + subprotocols[s] + "\r\n\r\n"
+		"Sec-WebSocket-Key: " + key + "\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: " + subprotocols[s] + "\r\n" + offers[compress] + "\r\n"
 	if _, err := io.WriteString(conn, request); err != nil {
 		return nil, err
 	}
@@ -92,7 +95,10 @@ func upgrade(conn net.Conn, e endpoint, s wamp.Serializer) (*webWire, error) {
 	if err != nil {
 		return nil, fmt.Errorf("websocket upgrade: %w", err)
 	}
-	err = checkUpgrade(head, key, subprotocols[s])
+	extensions, err := checkUpgrade(head, key, subprotocols[s])
+	if err == nil {
+		w.ext, err = acceptExtension(compress, extensions)
+	}
 	var refused *refusedUpgrade
 	if errors.As(err, &refused) {
 		refused.readReason(w.in)
@@ -148,12 +154,12 @@ func readHead(r *bufio.Reader) ([]byte, error) {
 	}
 }
 
-// checkUpgrade applies RFC 6455, 4.1 to the router's answer.
-func checkUpgrade(head []byte, key, protocol string) error {
+// checkUpgrade applies RFC 6455, 4.1 to the router's response, and returns the extensions that it selects.
+func checkUpgrade(head []byte, key, protocol string) (extensions []string, err error) {
 	r := textproto.NewReader(bufio.NewReader(bytes.NewReader(head)))
 	status, err := r.ReadLine()
 	if err != nil {
-		return fmt.Errorf("websocket upgrade: %w", err)
+		return nil, fmt.Errorf("websocket upgrade: %w", err)
 	}
 	version, rest, _ := strings.Cut(status, " ")
 	if !strings.HasPrefix(version, "HTTP/1.1") || !strings.HasPrefix(rest, "101") {
@@ -161,23 +167,21 @@ func checkUpgrade(head []byte, key, protocol string) error {
 		if h, err := r.ReadMIMEHeader(); err == nil && strings.HasPrefix(h.Get("Content-Type"), "text/plain") {
 			e.reasonBytes, _ = strconv.Atoi(h.Get("Content-Length"))
 		}
-		return e
+		return nil, e
 	}
 	h, err := r.ReadMIMEHeader()
 	if err != nil {
-		return fmt.Errorf("websocket upgrade: %w", err)
+		return nil, fmt.Errorf("websocket upgrade: %w", err)
 	}
 	switch {
 	case !strings.EqualFold(h.Get("Upgrade"), "websocket") || !hasToken(h.Get("Connection"), "upgrade"):
-		return errors.New("websocket upgrade: the response does not upgrade to websocket")
+		return nil, errors.New("websocket upgrade: the response does not upgrade to websocket")
 	case h.Get("Sec-WebSocket-Accept") != acceptKey(key):
-		return errors.New("websocket upgrade: the response has an invalid Sec-WebSocket-Accept")
+		return nil, errors.New("websocket upgrade: the response has an invalid Sec-WebSocket-Accept")
 	case h.Get("Sec-WebSocket-Protocol") != protocol:
-		return fmt.Errorf("websocket upgrade: requested %s, got subprotocol %q", protocol, h.Get("Sec-WebSocket-Protocol"))
-	case h.Get("Sec-WebSocket-Extensions") != "":
-		return errors.New("websocket upgrade: the server selected an extension that was not requested")
+		return nil, fmt.Errorf("websocket upgrade: requested %s, got subprotocol %q", protocol, h.Get("Sec-WebSocket-Protocol"))
 	}
-	return nil
+	return h.Values("Sec-WebSocket-Extensions"), nil
 }
 
 func acceptKey(key string) string {
@@ -212,10 +216,16 @@ func (w *webWire) read() ([]byte, error) {
 
 func (w *webWire) message() ([]byte, error) {
 	w.msg = w.msg[:0]
-	for begun := false; ; {
+	for begun, compressed, limit := false, false, uint64(messageBytesMax); ; {
 		h, err := readFrameHeader(w.in)
 		if err != nil {
 			return nil, err
+		}
+		if h.compressed {
+			if w.ext == nil || h.op == opContinuation || h.op >= opClose {
+				return nil, &violation{closeProtocol, "reserved bits are set"}
+			}
+			compressed, limit = true, uint64(deflate.WireLimit(messageBytesMax))
 		}
 		if h.op >= opClose {
 			if err := w.controlFrame(h); err != nil {
@@ -226,12 +236,15 @@ func (w *webWire) message() ([]byte, error) {
 		switch {
 		case begun != (h.op == opContinuation):
 			return nil, &violation{closeProtocol, "unexpected or missing continuation frame"}
-		case h.size > messageBytesMax-uint64(len(w.msg)):
+		case h.size > limit-uint64(len(w.msg)):
 			return nil, &violation{closeTooBig, "message exceeds 16 MiB"}
 		}
 		begun = true
 		if w.msg, err = appendFrom(w.msg, w.in, int(h.size)); err != nil {
 			return nil, err
+		}
+		if h.fin && compressed {
+			return w.ext.inflate(w.msg)
 		}
 		if h.fin {
 			return w.msg, nil
@@ -241,9 +254,10 @@ func (w *webWire) message() ([]byte, error) {
 
 // frameHeader is one frame's header as the router sent it.
 type frameHeader struct {
-	fin  bool
-	op   byte
-	size uint64
+	fin        bool
+	compressed bool
+	op         byte
+	size       uint64
 }
 
 // readFrameHeader reads and checks one header (RFC 6455, 5.2, and 5.1: a server's frames are not masked).
@@ -252,9 +266,9 @@ func readFrameHeader(r io.Reader) (frameHeader, error) {
 	if _, err := io.ReadFull(r, b[:2]); err != nil {
 		return frameHeader{}, err
 	}
-	h := frameHeader{fin: b[0]&finBit != 0, op: b[0] & 0x0F, size: uint64(b[1] &^ maskBit)}
+	h := frameHeader{fin: b[0]&finBit != 0, compressed: b[0]&compressedBit != 0, op: b[0] & 0x0F, size: uint64(b[1] &^ maskBit)}
 	switch {
-	case b[0]&0x70 != 0:
+	case b[0]&0x30 != 0:
 		return h, &violation{closeProtocol, "reserved bits are set"}
 	case b[1]&maskBit != 0:
 		return h, &violation{closeProtocol, "masked frame from the server"}
@@ -305,8 +319,9 @@ func (w *webWire) write(b []byte) error {
 	if err := fits(b); err != nil {
 		return err
 	}
+	b, bit := w.ext.compress(b)
 	return w.out.frame(func(dst []byte) []byte {
-		return appendClientFrame(dst, w.op, w.keys.Uint64(), b)
+		return appendClientFrame(dst, w.op|bit, w.keys.Uint64(), b)
 	})
 }
 
@@ -321,7 +336,8 @@ func (w *webWire) append(dst, b []byte, random uint64) ([]byte, error) {
 	if err := fits(b); err != nil {
 		return dst, err
 	}
-	return appendClientFrame(dst, w.op, random, b), nil
+	b, bit := w.ext.compress(b)
+	return appendClientFrame(dst, w.op|bit, random, b), nil
 }
 
 func (w *webWire) ends() (*outlet, **bufio.Reader) { return &w.out, &w.in }

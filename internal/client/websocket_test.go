@@ -38,7 +38,7 @@ func upgraded(t *testing.T, s wamp.Serializer) (*webWire, *peer) {
 		return "HTTP/1.1 101 Switching Protocols\r\nupgrade: WebSocket\r\nConnection: keep-alive, Upgrade\r\nSec-WebSocket-Accept: " +
 			acceptKey(key) + "\r\nSec-WebSocket-Protocol: " + subprotocols[s] + "\r\n\r\n"
 	})
-	w, err := upgrade(conn, endpoint{path: "/ws", host: "example"}, s)
+	w, err := upgrade(conn, endpoint{path: "/ws", host: "example"}, s, CompressOff)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestUpgradeRefused(t *testing.T) {
 				p.answerUpgrade(func(key string) string { return change(good(key)) })
 				p.Close()
 			}()
-			if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON); err == nil {
+			if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON, CompressOff); err == nil {
 				t.Error("the upgrade was taken")
 			}
 		})
@@ -156,7 +156,7 @@ func TestUpgradeRefusedWithReason(t *testing.T) {
 			p.answerUpgrade(func(string) string { return answer })
 			p.Close()
 		}()
-		if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON); err == nil || err.Error() != "websocket upgrade: unexpected status "+want {
+		if _, err := upgrade(conn, endpoint{path: "/", host: "h"}, wamp.JSON, CompressOff); err == nil || err.Error() != "websocket upgrade: unexpected status "+want {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
@@ -337,7 +337,7 @@ func FuzzUpgradeAnswer(f *testing.F) {
 		if len(head) > headBytesMax+readBufferBytes {
 			t.Errorf("a head of %d bytes", len(head))
 		}
-		if err == nil && checkUpgrade(head, "key", "wamp.2.json") == nil && !bytes.Contains(head, []byte(acceptKey("key"))) {
+		if _, refused := checkUpgrade(head, "key", "wamp.2.json"); err == nil && refused == nil && !bytes.Contains(head, []byte(acceptKey("key"))) {
 			t.Error("an upgrade without the key was taken")
 		}
 	})

@@ -33,7 +33,8 @@ const (
 	controlsMax = 16
 )
 
-// wire carries whole WAMP messages over one connection.
+// wire carries whole WAMP messages over one connection. Because of compression, write and append must not run concurrently,
+// except for ABORT, and messages must be written in the order of these calls.
 type wire interface {
 	// read returns the next message; it is valid until the next read. One goroutine reads.
 	read() ([]byte, error)
@@ -62,7 +63,7 @@ func dialWire(ctx context.Context, e endpoint, cfg *Config) (wire, error) {
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	var w wire
 	if e.websocket {
-		w, err = upgrade(conn, e, s)
+		w, err = upgrade(conn, e, s, cfg.Compression)
 	} else {
 		w, err = handshakeRaw(conn, s)
 	}

@@ -50,6 +50,9 @@ type Config struct {
 	// Judged means that the file speaks of plugins, were it to say that there are none.
 	Judged       bool
 	SlowConsumer SlowConsumer
+	// Compress applies to the roles that specify no mode.
+	Compress          Compression
+	CompressThreshold int // bytes
 
 	Gossip string // host:port of membership, "" (off) for a node that stays alone
 	Link   string // host:port of router links, "" likewise
@@ -233,6 +236,7 @@ type Limits struct {
 	OutboxBytes             int           // queued for one client
 	OutboxTotalBytes        int64         // queued for all of them
 	InputTotalBytes         int64         // of unfinished messages of all clients
+	Compressors             int           // sessions that are compressed with context
 	PauseTime               time.Duration // that a publisher waits for one slow receiver
 	SubscriptionsPerSession int
 	RegistrationsPerSession int

@@ -135,6 +135,13 @@ var options = []option{
 			"network blocks WebSocket. The value selects the HTTP status of a send request: on returns 204, which " +
 			"autobahn-js expects, and accepted returns 202, as in the specification",
 		set: setLongPoll},
+	{key: "compress", arg: "MODE", group: groupClients, def: off,
+		help: "on compresses messages to WebSocket clients that offer permessage-deflate. A role in the configuration " +
+			"file can override this with compress: off, on or context",
+		set: setCompress},
+	{key: "compress_threshold", arg: "BYTES", group: groupClients, def: "512",
+		help: "minimum size of a message that is compressed without context",
+		set:  bytesOption(func(c *Config) *int { return &c.CompressThreshold }, 32, 16<<20)},
 	{key: "slow_consumer", arg: "POLICY", group: groupClients, def: string(Disconnect),
 		help: "action when a client reads too slowly and its outbox is full: disconnect (close the connection) or drop " +
 			"(drop events and count them)",
@@ -252,7 +259,7 @@ var options = []option{
 		set:  func(c *Config, v string) error { return setOneOf(&c.LogFormat, v, Auto, Text, JSON) }},
 
 	{key: "limits.message", arg: "BYTES", group: groupLimits, def: "16MiB",
-		help: "maximum size of a message from a client. RawSocket cannot announce more than 16MiB",
+		help: "maximum size of a message from a client, after decompression. RawSocket cannot announce more than 16MiB",
 		set:  bytesOption(func(c *Config) *int { return &c.Limits.MessageBytes }, 512, 16<<20)},
 	{key: "limits.first_message", arg: "BYTES", group: groupLimits, def: "64KiB",
 		help: "maximum size of a message before WELCOME, which limits the memory that unauthenticated clients can use",
@@ -285,6 +292,10 @@ var options = []option{
 	{key: "limits.input_total", arg: "BYTES", group: groupLimits, def: "128MiB",
 		help: "maximum total size of partially received messages from all clients of this node",
 		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.InputTotalBytes }, 1<<20, 1<<40)},
+	{key: "limits.compressors", arg: "N", group: groupLimits, def: "128",
+		help: "maximum number of sessions on this node that are compressed with context. Each takes about 1MiB. Further " +
+			"sessions are compressed without context",
+		set: intOption(func(c *Config) *int { return &c.Limits.Compressors }, 1, 1<<20)},
 	{key: "limits.pause", arg: "TIME", group: groupLimits, def: "50ms",
 		help: "maximum time for which a receiver that has stopped reading pauses a publisher. The pause happens only once",
 		set:  timeOption(func(c *Config) *dur { return &c.Limits.PauseTime }, ms, minute)},

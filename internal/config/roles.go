@@ -18,7 +18,8 @@ type Role struct {
 	Rules      []auth.Rule // empty: nothing; nil: everything, or what the authorizer says
 	Authorizer *Authorizer // the procedure to ask if no rule decides; nil: none
 	Limits     SessionLimits
-	Trust      *uint32 // the trust level of what it publishes and calls; nil: none is told
+	Trust      *uint32     // the trust level of what it publishes and calls; nil: none is told
+	Compress   Compression `shared:"omitzero"` // "": that of the node
 }
 
 // Authorizer is a WAMP procedure that says what a role may do. Zero times are the defaults of package router.
@@ -34,7 +35,7 @@ const rolesKey = "roles"
 
 // ruleKeys are those of a rule, discloseNames what its disclose names, and for which action.
 var (
-	roleKeys       = []string{"rules", "authorizer", "limits", "trustlevel"}
+	roleKeys       = []string{"rules", "authorizer", "limits", "trustlevel", "compress"}
 	authorizerKeys = []string{"procedure", "realm", "timeout", "cache"}
 	ruleKeys       = []string{"uri", "template", "match", "allow", "deny", "disclose"}
 	matchNames     = []string{wamp.Exact.String(), wamp.Prefix.String(), wamp.Wildcard.String()}
@@ -79,6 +80,8 @@ func (r *yamlReader) role(name string, at place, n ast.Node) Role {
 				role.Authorizer = r.authorizer(at, v)
 			case "limits":
 				role.Limits = r.limits(v)
+			case "compress":
+				role.Compress = r.compression(at, v)
 			case "trustlevel":
 				role.Trust = r.trust(at, v)
 			}

@@ -16,13 +16,14 @@ var mayImport = map[string][]string{
 	"internal/testutil":            nil,
 	"internal/hook":                nil,
 	"internal/logsample":           nil,
+	"internal/deflate":             nil,
 	"internal/textfile":            nil,
 	"broker":                       {"internal/wamp", "internal/pagedarray"},
 	"dealer":                       {"internal/wamp", "internal/pagedarray"},
 	"gossip":                       {"crdt"},
 	"gossip/swim":                  {"internal/textfile"},                                                                    // a file of seeds, as people save it
 	"gossip/node":                  {"internal/node", "internal/config", "internal/hook", "internal/codec", "internal/wamp"}, // codec: a program reads what it judges
-	"transport":                    {"internal/wamp", "internal/logsample", "internal/web/cors"},
+	"transport":                    {"internal/wamp", "internal/deflate", "internal/logsample", "internal/web/cors"},
 	"transport/js":                 nil,
 	"transport/link":               nil,
 	"transport/client":             {"internal/client", "internal/auth", "internal/wamp"},
@@ -54,7 +55,7 @@ var mayImport = map[string][]string{
 	"internal/web/intake":          nil,
 	"internal/web/longpoll":        {"internal/wamp", "internal/codec", "internal/web/cors", "internal/web/intake"},
 	"internal/resume":              {"internal/wamp", "internal/codec"},
-	"internal/client":              {"internal/wamp", "internal/codec", "internal/auth", "internal/resume"}, // auth: both halves of each method stand side by side
+	"internal/client":              {"internal/wamp", "internal/codec", "internal/auth", "internal/deflate", "internal/resume"}, // auth: both halves of each method stand side by side
 	"internal/plugin":              {"internal/hook"},
 	"internal/bench":               {"internal/client", "internal/codec", "internal/wamp"},
 	"internal/machine":             nil,
@@ -109,6 +110,8 @@ var thirdParties = map[string][]string{
 	"google.golang.org/protobuf":      {"chaos/baseline"}, // what etcd's raft writes its messages by
 	"go.etcd.io/bbolt":                {"internal/boltstore"},
 	"github.com/gobwas/ws":            {"transport"},
+	"github.com/gobwas/httphead":      {"transport"}, // the type of an extension in gobwas/ws
+	"github.com/klauspost/compress":   {"internal/deflate"},
 	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "docs/examples/chat"},

@@ -122,6 +122,10 @@ func (h *executor) exec(e *worker.Effect) {
 		h.loop.Reset(c)
 	case worker.FxLimit:
 		h.loop.SetLimit(c, int(e.N))
+	case worker.FxCompress:
+		transport.SetCompression(h.loop, c, transportCompression[e.N])
+	case worker.FxPauseCompression:
+		transport.PauseCompression(h.loop, c, e.N != 0)
 	case worker.FxWakeAt:
 		h.wakeAt = machine.Earlier(h.wakeAt, e.N)
 	case worker.FxEnded:

@@ -191,6 +191,7 @@ func (n *Node) start() (err error) {
 		return err
 	}
 	n.server.BoundInput(n.cfg.Limits.InputTotalBytes)
+	n.offerCompression(&n.cfg)
 	if err := n.listenForLinks(); err != nil {
 		return err
 	}

@@ -83,6 +83,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	inForce.Realms, inForce.Histories = now.Realms, now.Histories
 	inForce.Users, inForce.Authenticators, inForce.Roles = cfg.Users, cfg.Authenticators, cfg.Roles
 	inForce.JWT, inForce.UnlistedRoles, inForce.Anonymous, inForce.Plugins = cfg.JWT, cfg.UnlistedRoles, cfg.Anonymous, cfg.Plugins
+	n.offerCompression(&inForce)
 	n.settings.Store(new(inForce.Shared(n.cfg.Identity)))
 	n.home.Later(func() { n.cluster.CompareSettings(true) })
 	n.monitor.Reloaded(telemetry.Certificates(cfg.TLS, cfg.LinkTLS))
@@ -252,7 +253,7 @@ func rolesOf(roles []config.Role, global map[string]*route.RoleConfig) (map[stri
 	out := map[string]*route.RoleConfig{}
 	maps.Copy(out, global)
 	for _, r := range roles {
-		c := &route.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust, OfRealm: global != nil}
+		c := &route.RoleConfig{Limits: sessionLimits(r.Limits), Trust: r.Trust, Compress: workerCompression[r.Compress], OfRealm: global != nil}
 		if r.Rules != nil {
 			var err error
 			if c.Rules, err = auth.NewRules(r.Rules); err != nil {

@@ -13,8 +13,19 @@ type RoleConfig struct {
 	Authorizer *Authorizer // decides if no rule does; nil denies
 	Limits     SessionLimits
 	Trust      *uint32 // the trust level of its publications and calls, at most wire.TrustMax; nil: none
-	OfRealm    bool    // it is defined under its realm, not globally
+	Compress   Compression
+	OfRealm    bool // it is defined under its realm, not globally
 }
+
+// Compression is how the messages to a session are compressed, if its connection has negotiated that. The zero value
+// inherits the mode of the node.
+type Compression uint8
+
+const (
+	CompressOff Compression = iota + 1
+	CompressOn
+	CompressContext
+)
 
 // Authorizer is a WAMP procedure that authorizes actions. Its arguments are the session (a dict), the URI, the action's
 // name and options (a dict that has match if the URI is a pattern). It returns a bool, or a dict with allow, disclose

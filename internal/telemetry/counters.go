@@ -44,6 +44,12 @@ func (s *Sample) countTransport(c *admin.Counters) {
 	for i, n := range t.Refused {
 		add(&c.Refused, transport.RefusalNames[i], n)
 	}
+	z := &t.Compression
+	add(&c.UncompressedBytes, "sent", z.SentUncompressed)
+	add(&c.UncompressedBytes, "received", z.ReceivedUncompressed)
+	add(&c.CompressedBytes, "sent", z.SentCompressed)
+	add(&c.CompressedBytes, "received", z.ReceivedCompressed)
+	c.Compressions, c.Compressors = z.Compressions, int(z.Compressors)
 	add(&c.QueueBytes, "outbox", uint64(t.OutboxBytes))
 	add(&c.Dropped, "outbox_full", t.Dropped)
 	add(&c.Dropped, "message_too_large", t.TooLarge)

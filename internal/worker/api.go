@@ -102,6 +102,8 @@ const (
 	// Conn, N (for Worker.Judgement): for the log; a hook has refused a message or failed, or would have changed
 	// something
 	FxJudged
+	FxCompress         // Conn, N (a route.Compression): for the messages that follow
+	FxPauseCompression // Conn, N: 1 pauses it without losing the context, 0 resumes it
 )
 
 // Effect is one thing that the caller of Step has to do, in order. Bytes, Conns, Op and End alias the

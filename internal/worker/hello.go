@@ -155,6 +155,7 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)
 	}
 	w.send(slot, at, true)
+	w.setCompression(slot, route.CompressOff)
 	w.scratch.element = wire.AppendSession(w.scratch.element[:0], realm.Name, id, p)
 	element := string(w.scratch.element)
 	if at := strings.Index(element, s.authID); at >= 0 { // the directory keeps these bytes anyway

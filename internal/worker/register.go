@@ -280,6 +280,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			concurrency: p.op.Concurrency, discloseCaller: p.op.DiscloseCaller, forwardTimeout: p.op.ForwardTimeout,
 		})
 		w.usage.addTableBytes(q.slot, p.bytes)
+		w.protectCredentials(q.slot, in.ID)
 	}
 	at := len(w.arena)
 	w.arena = codec.AppendRegistered(w.arena, w.slots.receivers[q.slot].serializer, q.request, in.ID)

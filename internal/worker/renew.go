@@ -61,7 +61,9 @@ func (w *Worker) onRenew(c *dealer.Call, m *codec.Message) {
 }
 
 func (w *Worker) failRenewal(c *dealer.Call, uri, text string) {
-	w.endCall(c, uri, w.say(cannot[wamp.Call], wamp.Octets(wamp.ProcedureRenew), ": ", text))
+	w.uncompressed(uint32(c.Caller), func() {
+		w.endCall(c, uri, w.say(cannot[wamp.Call], wamp.Octets(wamp.ProcedureRenew), ": ", text))
+	})
 }
 
 // mayRenew counts a renewal against the session's rate.
@@ -113,7 +115,7 @@ func (w *Worker) tryRenewal(r *renewal) {
 		w.auditNow(waiter{slot: r.slot, session: s.id, role: s.role.Role, claims: was.values.Claims, renewal: r})
 	}
 	if c = w.caller.FindByID(r.call); c != nil { // the audit may have ended the session
-		w.returnValues(c, codec.Dict{{Key: "expires_in", Value: w.expiresIn(r.slot)}})
+		w.uncompressed(r.slot, func() { w.returnValues(c, codec.Dict{{Key: "expires_in", Value: w.expiresIn(r.slot)}}) })
 	}
 }
 

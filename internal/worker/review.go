@@ -97,6 +97,7 @@ func (w *Worker) refreshOpen(slot uint32) {
 	was := s.role
 	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
 	was.MoveSession(s.role.Role)
+	w.setCompression(slot, w.compressionOf(was))
 	a := audit{waiter: waiter{slot: slot, session: s.id, role: was.Role, claims: w.claimsOf(slot)}}
 	w.revokeTestaments(&a.waiter)
 	if why := whyRevoked(p, s, w.originOf(slot)); why != "" {

@@ -32,6 +32,7 @@ type WorkerConfig struct {
 	OutboxBytes int    // of a connection; 0: unknown
 	Key         []byte // authenticates positions and receipts; the same on all nodes
 	DrainClose  DrainClose
+	Compress    route.Compression // of the roles that specify none; 0: off
 }
 
 // Stats are a worker's counters, all since its start but for the first, which tell how many there are now.

@@ -23,6 +23,9 @@ type Options struct {
 	TLS *tls.Config
 	// Serializer selects the wire format. Clients with different serializers interoperate.
 	Serializer Serializer
+	// Compression selects whether ws and wss connections offer compression. The default is off. If
+	// the node declines, the connection is uncompressed.
+	Compression Compression
 	// Agent identifies the program to operators. The default is "kleeblatt-go".
 	Agent string
 	// Wait makes Dial retry until a node accepts the client. Otherwise Dial fails if none of the
@@ -57,6 +60,21 @@ const (
 
 var serializers = [...]wamp.Serializer{JSON: wamp.JSON, MsgPack: wamp.MsgPack, CBOR: wamp.CBOR}
 
+// Compression is a mode of WebSocket compression (permessage-deflate). The client never compresses
+// the messages of a login or of a token renewal.
+type Compression uint8
+
+const (
+	// CompressOff offers no compression.
+	CompressOff = Compression(engine.CompressOff)
+	// CompressOn compresses each message of at least 512 bytes by itself.
+	CompressOn = Compression(engine.CompressOn)
+	// CompressContext also lets messages refer to earlier ones, which shrinks small, similar
+	// messages. It takes about 1 MB per connection. If the node has no role with
+	// "compress: context", it acts like CompressOn.
+	CompressContext = Compression(engine.CompressContext)
+)
+
 // Client is a WAMP client that fails over to another node when it loses its connection. It is safe
 // for concurrent use.
 type Client struct {
@@ -80,12 +98,15 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if int(o.Serializer) >= len(serializers) {
 		return nil, errors.New("client: Options.Serializer must be JSON, MsgPack or CBOR")
 	}
+	if o.Compression > CompressContext {
+		return nil, errors.New("client: Options.Compression must be CompressOff, CompressOn or CompressContext")
+	}
 	if o.SilenceTimeout < 0 {
 		return nil, errors.New("client: Options.SilenceTimeout must not be negative; use 0 for the default")
 	}
 	cfg := engine.Config{
 		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent, Prove: o.Login.prove,
-		Proof: o.Login.fixed, Dial: o.Connect, Wait: o.Wait, Continue: true, InOrder: true,
+		Proof: o.Login.fixed, Dial: o.Connect, Wait: o.Wait, Continue: true, InOrder: true, Compression: engine.Compression(o.Compression),
 		SilenceTimeout: cmp.Or(o.SilenceTimeout, engine.DefaultSilenceTimeout), ProveTimeout: cmp.Or(o.TokenTimeout, defaultTokenTimeout),
 	}
 	if cfg.Agent == "" {

@@ -1,0 +1,142 @@
+package client
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+
+	"kleeblatt/internal/deflate"
+	"kleeblatt/internal/wamp"
+)
+
+// Compression selects what the client offers of permessage-deflate (RFC 7692). It applies to WebSocket connections only.
+type Compression uint8
+
+const (
+	CompressOff     Compression = iota
+	CompressOn                  // each large message by itself
+	CompressContext             // with context, in the directions in which the router allows it
+)
+
+// offers are the header lines of the handshake.
+var offers = [...]string{
+	CompressOn:      "Sec-WebSocket-Extensions: permessage-deflate; server_no_context_takeover; client_no_context_takeover\r\n",
+	CompressContext: "Sec-WebSocket-Extensions: permessage-deflate; client_max_window_bits\r\n",
+}
+
+// compressedBit is RSV1 in the first byte of a frame.
+const compressedBit = 0x40
+
+// compressors holds idle compressors by window, for the connections that compress without context.
+var compressors [deflate.LargestWindow + 1]sync.Pool
+
+// extension is the negotiated permessage-deflate of one connection.
+type extension struct {
+	window                       uint8 // of the client's messages, as a power of two
+	clientContext, serverContext bool
+
+	// The session writes its messages one at a time, in the order in which it frames them. Only ABORT may come in between.
+	own     *deflate.Compressor // with clientContext
+	payload []byte
+
+	// Owned by the reader.
+	decompressor deflate.Decompressor
+	history      deflate.History // with serverContext
+	inflated     []byte
+}
+
+// acceptExtension validates the Sec-WebSocket-Extensions headers of the response. It returns nil if there are none.
+func acceptExtension(offered Compression, headers []string) (*extension, error) {
+	response := strings.Join(headers, ",")
+	if response == "" {
+		return nil, nil
+	}
+	parts := strings.Split(response, ";")
+	if offered == CompressOff || strings.TrimSpace(parts[0]) != "permessage-deflate" {
+		return nil, fmt.Errorf("websocket upgrade: the server selected an extension that was not requested: %.100q", response)
+	}
+	x := &extension{window: deflate.LargestWindow, clientContext: offered == CompressContext, serverContext: true}
+	seen := map[string]bool{}
+	for _, part := range parts[1:] {
+		name, value, hasValue := strings.Cut(part, "=")
+		name = strings.TrimSpace(name)
+		bits, _ := strconv.Atoi(strings.Trim(value, " \t\""))
+		valid := bits >= deflate.SmallestWindow && bits <= deflate.LargestWindow
+		switch name {
+		case "server_no_context_takeover":
+			x.serverContext, valid = false, !hasValue
+		case "client_no_context_takeover":
+			x.clientContext, valid = false, !hasValue
+		case "client_max_window_bits":
+			x.window = uint8(bits)
+		case "server_max_window_bits": // the history is large enough for any
+		default:
+			valid = false
+		}
+		if !valid || seen[name] {
+			return nil, fmt.Errorf("websocket upgrade: the response has an invalid parameter of permessage-deflate: %.100q", part)
+		}
+		seen[name] = true
+	}
+	return x, nil
+}
+
+// confidential reports whether an encoded message belongs to a login or may renew a token. The compressed size of such a
+// message, or of later ones that share its context, would reveal something about the credentials.
+func confidential(msg []byte) bool {
+	// In MessagePack and CBOR, the message type is the byte after the list's header.
+	t := wamp.MessageType(msg[1])
+	if msg[0] == '[' && msg[2] == ',' {
+		t = wamp.MessageType(msg[1] - '0')
+	}
+	return t == wamp.Hello || t == wamp.Authenticate || t == wamp.Abort || bytes.Contains(msg, []byte(wamp.ProcedureRenew))
+}
+
+// compress returns the payload of the frame for msg, valid until the next call, and the bit to set in the frame's header.
+func (x *extension) compress(msg []byte) (payload []byte, bit byte) {
+	if x == nil || len(msg) < deflate.ContextThreshold || !x.clientContext && len(msg) < deflate.DefaultThreshold || confidential(msg) {
+		return msg, 0
+	}
+	if x.clientContext {
+		if x.own == nil {
+			x.own = deflate.NewCompressor(x.window)
+		}
+		x.payload = x.own.Append(reusable(x.payload), msg)
+		return x.payload, compressedBit
+	}
+	z, _ := compressors[x.window].Get().(*deflate.Compressor)
+	if z == nil {
+		z = deflate.NewCompressor(x.window)
+	}
+	x.payload = z.Append(reusable(x.payload), msg)
+	z.Reset()
+	compressors[x.window].Put(z)
+	if len(x.payload) >= len(msg) {
+		return msg, 0
+	}
+	return x.payload, compressedBit
+}
+
+// inflate returns the message in a compressed payload. It is valid until the next call.
+func (x *extension) inflate(payload []byte) (msg []byte, err error) {
+	x.inflated, err = x.decompressor.Inflate(reusable(x.inflated), payload, x.history, messageBytesMax)
+	switch {
+	case err == deflate.ErrTooLarge:
+		return nil, &violation{closeTooBig, "message exceeds 16 MiB"}
+	case err != nil:
+		return nil, &violation{closeInvalidData, err.Error()}
+	case x.serverContext:
+		x.history.Add(x.inflated, deflate.LargestWindow)
+	}
+	return x.inflated, nil
+}
+
+// reusable empties a buffer, or drops it if one large message has enlarged it.
+func reusable(buf []byte) []byte {
+	if cap(buf) > 1<<20 {
+		return nil
+	}
+	return buf[:0]
+}

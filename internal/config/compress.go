@@ -1,0 +1,69 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+)
+
+// Compression is how messages to WebSocket clients are compressed.
+type Compression string
+
+const (
+	CompressOff     Compression = off
+	CompressOn      Compression = "on"      // each message by itself
+	CompressContext Compression = "context" // with a compressor for each session; for roles only
+)
+
+func parseCompression(v string) (mode Compression, err error) {
+	switch {
+	case isOff(v):
+		return CompressOff, nil
+	case isOn(v):
+		return CompressOn, nil
+	}
+	err = setOneOf(&mode, v, CompressOff, CompressOn, CompressContext)
+	return mode, err
+}
+
+func setCompress(c *Config, v string) (err error) {
+	if strings.EqualFold(v, string(CompressContext)) {
+		return fmt.Errorf("%s applies to roles only: set it as roles: {NAME: {compress: context}}", quote(v))
+	}
+	var on bool
+	c.Compress, err = CompressOff, setBool(&on, v)
+	if on {
+		c.Compress = CompressOn
+	}
+	return err
+}
+
+// compression reads the key compress of a role.
+func (r *yamlReader) compression(at place, n ast.Node) Compression {
+	s := r.text("compress", at, n)
+	mode, err := parseCompression(s)
+	if err != nil && s != "" {
+		r.p.fail(at, "compress: %v", err)
+	}
+	return mode
+}
+
+// HighestCompression returns the highest mode that a session can have.
+func (c *Config) HighestCompression() Compression {
+	modes := []Compression{c.Compress}
+	roles := slices.Clone(c.Roles)
+	for i := range c.Realms {
+		roles = append(roles, c.Realms[i].Roles...)
+	}
+	for i := range roles {
+		modes = append(modes, roles[i].Compress)
+	}
+	for _, mode := range []Compression{CompressContext, CompressOn} {
+		if slices.Contains(modes, mode) {
+			return mode
+		}
+	}
+	return CompressOff
+}

@@ -1,0 +1,161 @@
+package deflate
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"slices"
+
+	"github.com/klauspost/compress/flate"
+)
+
+const (
+	// SmallestWindow and LargestWindow are the range of window sizes, as powers of two (RFC 7692 section 7.1.2).
+	SmallestWindow = 8
+	LargestWindow  = 15
+
+	// DefaultThreshold is the size from which a message is worth compressing without context.
+	DefaultThreshold = 512
+	// ContextThreshold is the same with context.
+	ContextThreshold = 32
+
+	// maxFinalBlocks bounds the DEFLATE streams within one message, because each of them costs a copy of the window.
+	maxFinalBlocks = 16
+)
+
+// Errors of [Decompressor.Inflate].
+var (
+	ErrTooLarge = errors.New("the inflated message exceeds the size limit")
+	ErrCorrupt  = errors.New("a compressed message is not valid DEFLATE data")
+)
+
+const (
+	// flushMarker ends each message, and is not transmitted (RFC 7692 section 7.2.1).
+	flushMarker = "\x00\x00\xff\xff"
+	// trailer restores the marker and adds an empty final block, so that a complete message ends with io.EOF.
+	trailer = flushMarker + "\x01" + flushMarker
+)
+
+// WireLimit returns how large a message of at most limit bytes may be when it is compressed. DEFLATE enlarges random data.
+func WireLimit(limit int) int { return limit + limit/256 + 64 }
+
+// Compressor compresses messages.
+type Compressor struct {
+	writer *flate.Writer
+	out    appender
+}
+
+type appender struct{ buf []byte }
+
+func (a *appender) Write(p []byte) (int, error) {
+	a.buf = append(a.buf, p...)
+	return len(p), nil
+}
+
+// NewCompressor returns a Compressor that refers back at most 2^window bytes.
+func NewCompressor(window uint8) *Compressor {
+	c := &Compressor{}
+	// Both constructors fail only for arguments out of range.
+	if window >= LargestWindow {
+		c.writer, _ = flate.NewWriter(&c.out, flate.BestSpeed)
+	} else {
+		c.writer, _ = flate.NewWriterWindow(&c.out, 1<<max(window, SmallestWindow))
+	}
+	return c
+}
+
+// Reset discards the context. The next message is then valid whatever the receiver has inflated before.
+func (c *Compressor) Reset() { c.writer.Reset(&c.out) }
+
+// Append appends the compressed form of msg to dst, and adds msg to the context. The receiver must get the result, unless
+// Reset is called before the next Append.
+func (c *Compressor) Append(dst, msg []byte) []byte {
+	c.out.buf = dst
+	c.writer.Write(msg) // an appender never fails
+	c.writer.Flush()
+	dst, c.out.buf = c.out.buf, nil
+	return dst[:len(dst)-len(flushMarker)]
+}
+
+// History is the context of a sender: the end of the messages that it has compressed. The zero value is empty.
+type History []byte
+
+// Add appends an inflated message and keeps the last 2^window bytes. It never takes more memory than that.
+func (h *History) Add(msg []byte, window uint8) {
+	size := 1 << window
+	msg = msg[max(len(msg)-size, 0):]
+	kept := (*h)[max(len(*h)+len(msg)-size, 0):]
+	if n := len(kept) + len(msg); n > cap(*h) {
+		*h = make([]byte, 0, min(2*n, size))
+	}
+	*h = append(append((*h)[:0], kept...), msg...)
+}
+
+// Decompressor inflates messages. The zero value is ready for use.
+type Decompressor struct {
+	reader io.ReadCloser
+	in     bytes.Reader
+	input  []byte // a copy of the payload, and the trailer
+	probe  [1]byte
+}
+
+// keptInputBytes is the largest input buffer that a Decompressor keeps for the next message.
+const keptInputBytes = 256 << 10
+
+// Inflate returns the message that payload holds, in the memory of buf if that is large enough. It stops with ErrTooLarge
+// as soon as the message exceeds limit bytes. context is nil for a sender that uses none.
+func (d *Decompressor) Inflate(buf, payload []byte, context History, limit int) ([]byte, error) {
+	d.input = append(append(d.input[:0], payload...), trailer...)
+	d.in.Reset(d.input)
+	msg, err := d.streams(buf[:0], context, limit)
+	if cap(d.input) > keptInputBytes {
+		d.input = nil
+		d.in.Reset(nil)
+	}
+	return msg, err
+}
+
+// streams inflates the input. A sender may flush with a final block and then begin another stream (RFC 7692 section 7.2.3.4).
+func (d *Decompressor) streams(msg []byte, context History, limit int) ([]byte, error) {
+	if d.reader == nil {
+		d.reader = flate.NewReader(&d.in)
+	}
+	window := context
+	for range maxFinalBlocks {
+		err := d.reader.(flate.Resetter).Reset(&d.in, window)
+		if err == nil {
+			msg, err = d.stream(msg, limit)
+		}
+		if err != nil || d.in.Len() <= 1+len(trailer) { // one byte is the header of the marker's block
+			return msg, err
+		}
+		window = slices.Clone(context)
+		window.Add(msg, LargestWindow)
+	}
+	return msg, ErrCorrupt
+}
+
+// stream appends the output up to the end of the next final block.
+func (d *Decompressor) stream(msg []byte, limit int) ([]byte, error) {
+	for {
+		var n int
+		var err error
+		if len(msg) >= limit {
+			if n, err = d.reader.Read(d.probe[:]); n > 0 {
+				return msg, ErrTooLarge
+			}
+		} else {
+			if len(msg) == cap(msg) {
+				msg = append(make([]byte, 0, min(max(2*len(msg), 4<<10), limit)), msg...)
+			}
+			n, err = d.reader.Read(msg[len(msg):min(cap(msg), limit)])
+			msg = msg[:len(msg)+n]
+		}
+		if err == io.EOF {
+			return msg, nil
+		}
+		if err != nil {
+			return msg, ErrCorrupt
+		}
+	}
+}

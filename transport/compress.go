@@ -1,0 +1,360 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"sync/atomic"
+
+	"github.com/gobwas/httphead"
+	"github.com/gobwas/ws"
+	"github.com/gobwas/ws/wsflate"
+
+	"kleeblatt/internal/deflate"
+)
+
+// This file implements permessage-deflate (RFC 7692).
+//
+// The handshake comes before the handler knows who the client is, so it only establishes what is possible. The extension
+// lets a sender leave any message uncompressed, and a message compressed without context is valid for a receiver that keeps
+// one. A connection therefore starts uncompressed, and SetCompression selects the mode later.
+
+// Compression is how the messages to a WebSocket client are compressed.
+type Compression uint8
+
+const (
+	// CompressOff sends messages uncompressed.
+	CompressOff Compression = iota
+	// CompressOn compresses each message of at least Limits.CompressThreshold bytes by itself. The connections of a fan-out
+	// share the result.
+	CompressOn
+	// CompressContext gives the connection a compressor of its own, so that a message can refer to earlier ones. It acts
+	// like CompressOn if the handshake has ruled that out, and while Limits.CompressorsMax is reached.
+	CompressContext
+)
+
+// ErrCompressedData closes a connection that has sent a compressed message which cannot be inflated.
+var ErrCompressedData = errors.New("transport: a compressed message is not valid DEFLATE data")
+
+const (
+	// clientWindow is the window of a client that compresses with context, as a power of two. Any client may do so, whatever
+	// its role turns out to be, so the 4 KiB must be affordable for all connections.
+	clientWindow = 12
+	// contextBytes is the size from which a message gains too little from a context to be compressed once per connection.
+	contextBytes = 16 << 10
+	// viaCompression in conn.peerMax makes every message fail the size check that Send and Fanout make anyway. Other
+	// connections thus pay nothing for compression.
+	viaCompression = -1
+
+	rsvCompressed = 4    // RSV1 in ws.Header.Rsv
+	bitCompressed = 0x40 // RSV1 in the first byte of a frame
+)
+
+// extension is the state of a connection that has negotiated permessage-deflate.
+type extension struct {
+	mode          Compression
+	paused        bool
+	window        uint8 // of messages to the client, as a power of two
+	serverContext bool  // messages to the client may refer to earlier ones
+	clientContext bool  // messages from the client may
+	compressed    bool  // the fragmented message that is being received
+	warned        bool  // the log has reported that it got no compressor
+
+	own     *deflate.Compressor // counted in Server.compressors
+	history deflate.History     // with clientContext
+}
+
+func (c *conn) extension() *extension {
+	if c.x == nil {
+		return nil
+	}
+	return c.x.extension
+}
+
+// maxMessage returns the size of the largest message that the other end accepts.
+func (c *conn) maxMessage() int {
+	if c.peerMax == viaCompression {
+		return boundMax
+	}
+	return c.peerMax
+}
+
+// compression is what the connections of a loop share. Other goroutines read only the counters.
+type compression struct {
+	compressors        [deflate.LargestWindow + 1]*deflate.Compressor // by window; reset for each message
+	decompressor       deflate.Decompressor
+	inflated, deflated []byte // scratch space
+
+	compressions                    atomic.Uint64
+	sentPlain, sentDeflated         atomic.Uint64
+	receivedPlain, receivedDeflated atomic.Uint64
+}
+
+// keepScratch keeps the memory of a result for the next message, unless a large message has enlarged it.
+func keepScratch(scratch *[]byte, result []byte) {
+	if cap(result) <= bufferBytesMax {
+		*scratch = result[:0]
+	}
+}
+
+// OfferCompression sets the highest mode that new WebSocket connections negotiate: CompressOff, which is the default,
+// CompressOn or CompressContext. It may be called from any goroutine.
+func (s *Server) OfferCompression(highest Compression) { s.offered.Store(uint32(highest)) }
+
+// negotiate accepts the first valid offer of permessage-deflate, and declines all other offers (RFC 7692 section 5).
+func (u *upgrade) negotiate(o httphead.Option) (httphead.Option, error) {
+	var offer wsflate.Parameters
+	if u.extension != nil || !bytes.Equal(o.Name, wsflate.ExtensionNameBytes) || offer.Parse(o) != nil {
+		return httphead.Option{}, nil
+	}
+	context := u.offered == CompressContext
+	x := &extension{
+		window:        or(uint8(offer.ServerMaxWindowBits), deflate.LargestWindow),
+		serverContext: context && !offer.ServerNoContextTakeover,
+		clientContext: context && !offer.ClientNoContextTakeover && offer.ClientMaxWindowBits.Defined(),
+	}
+	response := wsflate.Parameters{
+		ServerNoContextTakeover: !x.serverContext, ClientNoContextTakeover: !x.clientContext, ServerMaxWindowBits: offer.ServerMaxWindowBits,
+	}
+	if x.clientContext {
+		response.ClientMaxWindowBits = clientWindow
+		if offer.ClientMaxWindowBits >= deflate.SmallestWindow { // 1 means that the offer has no value
+			response.ClientMaxWindowBits = min(offer.ClientMaxWindowBits, clientWindow)
+		}
+	}
+	u.extension = x
+	return response.Option(), nil
+}
+
+// SetCompression selects how further messages to a connection are compressed. It does nothing if the connection has not
+// negotiated compression, or if the Loop is implemented outside this package.
+func SetCompression(on Loop, id ConnID, mode Compression) {
+	l, c := negotiated(on, id)
+	if c == nil {
+		return
+	}
+	c.x.extension.mode = mode
+	if mode != CompressContext {
+		l.releaseCompressor(c.x.extension)
+	}
+	if mode != CompressOff {
+		c.peerMax = viaCompression
+		if c.framing == WebSocketBatched { // from now on each message is a batch of its own, which a fan-out can share
+			l.endBatch(c)
+		}
+	}
+}
+
+// PauseCompression leaves the messages to a connection uncompressed while paused is true. The connection keeps its context.
+func PauseCompression(on Loop, id ConnID, paused bool) {
+	if _, c := negotiated(on, id); c != nil {
+		c.x.extension.paused = paused
+	}
+}
+
+// negotiated returns a connection if it is open and has negotiated compression.
+func negotiated(on Loop, id ConnID) (*loop, *conn) {
+	if l, ok := on.(*loop); ok {
+		if c := l.table.opened(id); c != nil && c.extension() != nil {
+			return l, c
+		}
+	}
+	return nil, nil
+}
+
+// hasCompressor reports whether c compresses with context, and gives it a compressor if it should and one is available.
+func (l *loop) hasCompressor(c *conn, x *extension) bool {
+	if x.own != nil || x.mode != CompressContext || !x.serverContext {
+		return x.own != nil
+	}
+	for used := &l.server.compressors; ; {
+		n := used.Load()
+		if n >= int64(l.limits.CompressorsMax) {
+			break
+		}
+		if used.CompareAndSwap(n, n+1) {
+			x.own = deflate.NewCompressor(x.window)
+			return true
+		}
+	}
+	if !x.warned {
+		x.warned = true
+		l.server.notice("a client's messages are compressed without context, because all compressors are in use: "+
+			"raise limits.compressors", l.speakerOf(c), "", nil)
+	}
+	return false
+}
+
+func (l *loop) releaseCompressor(x *extension) {
+	if x != nil && x.own != nil {
+		x.own = nil
+		l.server.compressors.Add(-1)
+	}
+}
+
+// framed is a WebSocket frame in the arena.
+type framed struct {
+	start, end      uint32
+	plain, deflated uint32 // the size of its payload before and after compression; 0 if it is not compressed
+}
+
+// frames holds the frames of one message that connections can share, by encoding and window. Window 0 is uncompressed.
+type frames [encPrefixed + 1][deflate.LargestWindow + 1]framed
+
+// sendCompressing is Send for a connection with viaCompression.
+func (l *loop) sendCompressing(c *conn, msg []byte, urgent bool) bool {
+	var shared frames
+	return l.queueCompressing(c, msg, urgent, &shared)
+}
+
+// fanoutCompressing is the rest of a Fanout, from its first connection with viaCompression.
+func (l *loop) fanoutCompressing(cs []ConnID, msg []byte, copies *[encodings]struct{ start, end uint32 }) {
+	var shared frames
+	for _, id := range cs {
+		c := l.table.opened(id)
+		if c == nil {
+			continue
+		}
+		if c.peerMax == viaCompression {
+			l.queueCompressing(c, msg, false, &shared)
+			continue
+		}
+		r := &copies[c.enc]
+		if r.end == 0 {
+			r.start = uint32(len(l.arena.buf))
+			l.arena.buf = appendFrame(l.arena.buf, c.enc, msg)
+			r.end = uint32(len(l.arena.buf))
+		}
+		if n := int(r.end - r.start); c.queued+n <= l.outMax && len(msg) <= c.peerMax || l.admit(c, n, len(msg), false) {
+			l.arena.push(c, r.start, r.end)
+		}
+	}
+}
+
+// queueCompressing queues one message as the mode of c requires, and reports whether the outbox has accepted it.
+func (l *loop) queueCompressing(c *conn, msg []byte, urgent bool, shared *frames) bool {
+	x := c.x.extension
+	active := x.mode != CompressOff && !x.paused
+	if active && len(msg) >= deflate.ContextThreshold && len(msg) < contextBytes && l.hasCompressor(c, x) {
+		// The outbox decides first, by the uncompressed size, because a dropped message must not enter the context.
+		if n := maxHeader + encodedLen(c.enc, len(msg)); c.queued+n > l.outMax && !l.accepts(c, n, urgent) {
+			return false
+		}
+		l.pushFrame(c, l.appendMessage(c, msg, x.own))
+		return true
+	}
+	window := uint8(0)
+	if active && len(msg) >= l.limits.CompressThreshold {
+		if window = x.window; len(msg)+4 <= 1<<window { // no reference can leave the window, so the fastest compressor will do
+			window = deflate.LargestWindow
+		}
+	}
+	f := &shared[c.enc][window]
+	if f.end == 0 {
+		*f = l.appendShared(c, msg, window)
+	}
+	if n := int(f.end - f.start); c.queued+n > l.outMax && !l.accepts(c, n, urgent) {
+		return false
+	}
+	if f.deflated != 0 && x.own != nil { // the client's window now holds a message that the compressor has not seen
+		x.own.Reset()
+	}
+	l.pushFrame(c, *f)
+	return true
+}
+
+func (l *loop) pushFrame(c *conn, f framed) {
+	l.arena.push(c, f.start, f.end)
+	if f.deflated != 0 {
+		l.compression.sentPlain.Add(uint64(f.plain))
+		l.compression.sentDeflated.Add(uint64(f.deflated))
+	}
+}
+
+// appendShared appends a frame that needs no context. It is uncompressed if window is 0 or compression gains nothing.
+func (l *loop) appendShared(c *conn, msg []byte, window uint8) framed {
+	if window != 0 {
+		z := l.compression.compressors[window]
+		if z == nil {
+			z = deflate.NewCompressor(window)
+			l.compression.compressors[window] = z
+		}
+		z.Reset()
+		f := l.appendMessage(c, msg, z)
+		if f.deflated < f.plain {
+			return f
+		}
+		l.arena.buf = l.arena.buf[:f.start]
+	}
+	return l.appendMessage(c, msg, nil)
+}
+
+// appendMessage appends msg to the arena as one WebSocket message, compressed unless z is nil.
+func (l *loop) appendMessage(c *conn, msg []byte, z *deflate.Compressor) framed {
+	f := framed{start: uint32(len(l.arena.buf))}
+	if c.framing == WebSocketBatched {
+		msg = appendFrame(l.buffers.get(encodedLen(c.enc, len(msg))), c.enc, msg)
+		defer l.buffers.put(msg)
+	}
+	if z == nil {
+		l.arena.buf = append(appendHeader(l.arena.buf, c.opcode, len(msg)), msg...)
+	} else {
+		payload := z.Append(l.compression.deflated, msg)
+		keepScratch(&l.compression.deflated, payload)
+		l.arena.buf = append(appendHeader(l.arena.buf, c.opcode, len(payload)), payload...)
+		l.arena.buf[f.start] |= bitCompressed
+		f.plain, f.deflated = uint32(len(msg)), uint32(len(payload))
+		l.compression.compressions.Add(1)
+	}
+	f.end = uint32(len(l.arena.buf))
+	return f
+}
+
+// checkCompressed clears RSV1 in a header where it is valid, which is in the first frame of a message (RFC 7692 section 6).
+// It also returns the limit for the payload of that message.
+func (x *extension) checkCompressed(h ws.Header, fragmented bool, limit int) (ws.Header, int) {
+	first := h.Rsv == rsvCompressed && !h.OpCode.IsControl() && h.OpCode != ws.OpContinuation
+	if first {
+		h.Rsv = 0
+	}
+	if first || fragmented && x.compressed {
+		limit = deflate.WireLimit(limit)
+	}
+	return h, limit
+}
+
+// compressedMessage inflates and delivers a message, and reports whether c takes another one in this loop iteration.
+func (l *loop) compressedMessage(c *conn, payload []byte) bool {
+	x, z := c.x.extension, &l.compression
+	msg, err := z.decompressor.Inflate(z.inflated, payload, x.history, c.limit)
+	keepScratch(&z.inflated, msg)
+	switch {
+	case err == deflate.ErrTooLarge:
+		l.fail(c, ErrMessageTooLarge)
+		return false
+	case err != nil:
+		l.fail(c, ErrCompressedData)
+		return false
+	}
+	z.receivedDeflated.Add(uint64(len(payload)))
+	z.receivedPlain.Add(uint64(len(msg)))
+	if x.clientContext { // before the handler, which may modify msg
+		x.history.Add(msg, clientWindow)
+	}
+	return l.webSocketMessage(c, msg)
+}
+
+// CompressionStats counts the messages that were sent or received compressed. Sizes exclude the frame headers.
+type CompressionStats struct {
+	SentUncompressed, SentCompressed         uint64 // bytes before and after compression, counted for each receiver
+	ReceivedUncompressed, ReceivedCompressed uint64 // bytes after and before inflation
+	Compressions                             uint64 // messages compressed; the receivers of a fan-out share one
+	Compressors                              int64  // connections that have a compressor of their own now
+}
+
+func (z *compression) addTo(s *CompressionStats) {
+	s.SentUncompressed += z.sentPlain.Load()
+	s.SentCompressed += z.sentDeflated.Load()
+	s.ReceivedUncompressed += z.receivedPlain.Load()
+	s.ReceivedCompressed += z.receivedDeflated.Load()
+	s.Compressions += z.compressions.Load()
+}

@@ -1,0 +1,31 @@
+package transport
+
+import (
+	"testing"
+
+	"github.com/gobwas/ws"
+
+	"kleeblatt/internal/deflate"
+	"kleeblatt/internal/wamp"
+)
+
+func TestAllocCompression(t *testing.T) {
+	for _, mode := range []Compression{CompressOn, CompressContext} {
+		l := bareLoop(t, &hooks{})
+		c := l.sink(devNull(t), WebSocket, wamp.MsgPack)
+		c.extra().extension = &extension{window: deflate.LargestWindow, serverContext: true, clientContext: true}
+		SetCompression(l, c.id(), mode)
+		msg, ids := prose(5000), []ConnID{c.id(), c.id()}
+		in := compressedFrame(ws.OpBinary, true, deflated(msg))
+		var buf []byte
+		step := func() {
+			buf = append(buf[:0], in...)
+			l.feed(c, buf)
+			l.Fanout(ids, msg)
+			l.flush()
+		}
+		if n := testing.AllocsPerRun(100, step); n != 0 || l.counters.messagesIn < 100 {
+			t.Errorf("mode %d: %v allocations, %d messages", mode, n, l.counters.messagesIn)
+		}
+	}
+}

@@ -1,0 +1,415 @@
+package transport
+
+import (
+	"bytes"
+	"compress/flate"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gobwas/ws"
+
+	"kleeblatt/internal/deflate"
+)
+
+const browserOffer = "permessage-deflate; client_max_window_bits"
+
+// compressingServer echoes. A test reaches its loop through do.
+type compressingServer struct {
+	*Server
+	t      *testing.T
+	h      *hooks
+	q      commands
+	opened chan ConnID
+}
+
+func serveCompressing(t *testing.T, limits Limits, offered Compression, h *hooks) *compressingServer {
+	s := &compressingServer{t: t, h: h, opened: make(chan ConnID, 1)}
+	h.woken = s.q.run
+	h.opened = func(c ConnID, _ *Info) {
+		h.l.SetLimit(c, boundMax)
+		s.opened <- c
+	}
+	s.Server = serve(t, Config{Limits: limits}, h)
+	s.q.l = h.l
+	s.OfferCompression(offered)
+	return s
+}
+
+// do runs f on the loop and waits for it.
+func (s *compressingServer) do(f func(l Loop)) {
+	done := make(chan struct{})
+	s.q.do(func() { f(s.h.l); close(done) })
+	recv(s.t, done)
+}
+
+// inflatingClient decodes with the standard library, and keeps a context only if the handshake allows one.
+type inflatingClient struct {
+	*client
+	id       ConnID
+	response string
+	history  []byte
+}
+
+func (s *compressingServer) join(protocol, offer string, mode Compression) *inflatingClient {
+	s.t.Helper()
+	c := &inflatingClient{client: connect(s.t, s.Addrs()[0])}
+	var extra []string
+	if offer != "" {
+		extra = []string{"Sec-WebSocket-Extensions: " + offer}
+	}
+	status, head := c.request("/ws", protocol, extra...)
+	if !strings.HasPrefix(status, "HTTP/1.1 101 ") {
+		s.t.Fatalf("offer %q: %s", offer, status)
+	}
+	for _, line := range head {
+		if v, ok := strings.CutPrefix(line, "Sec-WebSocket-Extensions: "); ok {
+			c.response += strings.ReplaceAll(v, " ", "")
+		}
+	}
+	c.id = recv(s.t, s.opened)
+	s.do(func(l Loop) { SetCompression(l, c.id, mode) })
+	return c
+}
+
+// message returns the next message, and its compressed size or 0.
+func (c *inflatingClient) message() (msg []byte, compressed int) {
+	c.t.Helper()
+	h, err := ws.ReadHeader(c.r)
+	if err != nil || !h.Fin || !h.OpCode.IsData() || h.Rsv != 0 && (h.Rsv != rsvCompressed || c.response == "") {
+		c.t.Fatalf("header %+v: %v", h, err)
+	}
+	payload := c.get(int(h.Length))
+	if h.Rsv == 0 {
+		return payload, 0
+	}
+	msg, err = io.ReadAll(flate.NewReaderDict(bytes.NewReader(append(payload, 0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff)), c.history))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if !strings.Contains(c.response, "server_no_context_takeover") {
+		c.history = append(c.history, msg...)
+		c.history = c.history[max(len(c.history)-32<<10, 0):]
+	}
+	return msg, len(payload)
+}
+
+// expect reads a message, and returns its compressed size or 0.
+func (c *inflatingClient) expect(want []byte) int {
+	c.t.Helper()
+	got, size := c.message()
+	if !bytes.Equal(got, want) {
+		c.t.Fatalf("got %.60q (%d bytes), want %.60q (%d bytes)", got, len(got), want, len(want))
+	}
+	return size
+}
+
+func (c *inflatingClient) echo(msg []byte) int {
+	c.t.Helper()
+	c.frame(ws.OpBinary, true, msg)
+	return c.expect(msg)
+}
+
+func compressedFrame(op ws.OpCode, fin bool, payload []byte) []byte {
+	f := clientFrame(op, fin, payload)
+	f[0] |= bitCompressed
+	return f
+}
+
+func deflated(msg []byte) []byte { return deflate.NewCompressor(clientWindow).Append(nil, msg) }
+
+// noise returns bytes that shrink only by referring to a copy of themselves.
+func noise(seed byte, n int) []byte {
+	b := make([]byte, n)
+	rand.NewChaCha8([32]byte{seed}).Read(b)
+	return b
+}
+
+func prose(n int) []byte { return bytes.Repeat([]byte("kleeblatt "), n/10+1)[:n] }
+
+func TestCompressionNegotiation(t *testing.T) {
+	const name, noServer, noClient = "permessage-deflate", ";server_no_context_takeover", ";client_no_context_takeover"
+	s := serveCompressing(t, Limits{}, CompressOff, &hooks{})
+	for _, c := range []struct {
+		offered     Compression
+		offer, want string
+	}{
+		{CompressOff, browserOffer, ""},
+		{CompressOff, `;"`, ""},
+		{CompressOn, "", ""},
+		{CompressOn, browserOffer, name + noServer + noClient},
+		{CompressOn, name + "; server_max_window_bits=8", name + noServer + noClient + ";server_max_window_bits=8"},
+		{CompressOn, name + `; server_max_window_bits="15"`, name + noServer + noClient + ";server_max_window_bits=15"},
+		{CompressOn, name + "; server_max_window_bits=7", ""},
+		{CompressOn, name + "; server_max_window_bits", ""},
+		{CompressOn, name + noServer + noServer, ""},
+		{CompressOn, "x-webkit-deflate-frame, " + name + "; unknown, " + name + ", " + name + "; server_max_window_bits=9", name + noServer + noClient},
+		{CompressContext, browserOffer, name + ";client_max_window_bits=12"},
+		{CompressContext, browserOffer + "=10", name + ";client_max_window_bits=10"},
+		{CompressContext, browserOffer + "=15" + noServer, name + noServer + ";client_max_window_bits=12"},
+		{CompressContext, browserOffer + noClient, name + noClient},
+		{CompressContext, name, name + noClient},
+	} {
+		s.OfferCompression(c.offered)
+		client := s.join("wamp.2.cbor", c.offer, CompressContext)
+		if client.response != c.want {
+			t.Errorf("mode %d, offer %q: got %q, want %q", c.offered, c.offer, client.response, c.want)
+		}
+		for range 2 {
+			if size := client.echo(prose(1000)); (size > 0) != (c.want != "") {
+				t.Errorf("mode %d, offer %q: compressed size %d", c.offered, c.offer, size)
+			}
+		}
+	}
+}
+
+func TestCompressionModes(t *testing.T) {
+	s := serveCompressing(t, Limits{}, CompressContext, &hooks{})
+	c := s.join("wamp.2.cbor", browserOffer, CompressOff)
+	reading, large := noise(1, 200), bytes.Repeat(noise(2, 100), contextBytes/100+1)
+	const paused = CompressContext + 1
+	const plain, whole, tiny = "uncompressed", "compressed", "a reference"
+	for i, step := range []struct {
+		mode Compression
+		msg  []byte
+		want string
+	}{
+		{CompressOff, large, plain},
+		{CompressOn, prose(DefaultCompressThreshold - 1), plain},
+		{CompressOn, prose(DefaultCompressThreshold), whole},
+		{CompressOn, noise(3, 2000), plain},
+		{CompressOn, nil, plain},
+		{CompressContext, reading, whole},
+		{CompressContext, reading, tiny},
+		{paused, noise(4, 300), plain},
+		{paused, large, plain},
+		{CompressContext, reading, tiny},
+		{CompressContext, noise(4, 300), whole}, // it was kept out of the context
+		{CompressContext, large, whole},
+		{CompressContext, reading, whole},
+		{CompressContext, noise(5, contextBytes), plain},
+		{CompressContext, reading, tiny},
+		{CompressOff, large, plain},
+		{CompressContext, reading, whole},
+	} {
+		s.do(func(l Loop) {
+			SetCompression(l, c.id, min(step.mode, CompressContext))
+			PauseCompression(l, c.id, step.mode == paused)
+		})
+		got := whole
+		if size := c.echo(step.msg); size == 0 {
+			got = plain
+		} else if size < 16 {
+			got = tiny
+		}
+		if got != step.want {
+			t.Errorf("step %d: the message is %s, want %s", i, got, step.want)
+		}
+	}
+	s.do(func(l Loop) {
+		if info, _ := l.Describe(c.id); info.MaxMessage != boundMax {
+			t.Errorf("MaxMessage is %d", info.MaxMessage)
+		}
+	})
+}
+
+// A fan-out compresses once per window size, and leaves the other connections alone.
+func TestCompressionFanout(t *testing.T) {
+	s := serveCompressing(t, Limits{}, CompressOn, &hooks{})
+	const small = "permessage-deflate; server_max_window_bits=9"
+	offers := []string{"", browserOffer, small, "", browserOffer, small, browserOffer}
+	var clients []*inflatingClient
+	var ids []ConnID
+	for _, offer := range offers {
+		c := s.join("wamp.2.cbor", offer, CompressOn)
+		clients, ids = append(clients, c), append(ids, c.id)
+	}
+	msg := append(bytes.Repeat(noise(1, 600), 4), make([]byte, 2000)...)
+	s.do(func(l Loop) { l.Fanout(append(ids, 0), msg) })
+	want := CompressionStats{Compressions: 2}
+	for i, c := range clients {
+		size := c.expect(msg)
+		if offers[i] == small && size < 2000 || offers[i] == browserOffer && (size == 0 || size > 1000) {
+			t.Errorf("offer %q: compressed size %d", offers[i], size)
+		}
+		if size > 0 {
+			want.SentUncompressed, want.SentCompressed = want.SentUncompressed+uint64(len(msg)), want.SentCompressed+uint64(size)
+		}
+	}
+	if got := s.Stats().Compression; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestCompressorsAreBounded(t *testing.T) {
+	s := serveCompressing(t, Limits{CompressorsMax: 1}, CompressContext, &hooks{})
+	first, second := s.join("wamp.2.cbor", browserOffer, CompressContext), s.join("wamp.2.cbor", browserOffer, CompressContext)
+	if first.echo(prose(100)) == 0 || second.echo(prose(100)) != 0 || second.echo(prose(1000)) == 0 || s.Stats().Compression.Compressors != 1 {
+		t.Fatalf("the first client should have a context, and the second none: %+v", s.Stats().Compression)
+	}
+	first.Close()
+	waitFor(t, func() bool { return s.Stats().Compression.Compressors == 0 })
+	if second.echo(prose(100)) == 0 {
+		t.Error("the second client did not get the free compressor")
+	}
+}
+
+func TestCompressedInput(t *testing.T) {
+	s := serveCompressing(t, Limits{}, CompressContext, &hooks{})
+	var clients [2]*inflatingClient
+	var compressors [2]*deflate.Compressor
+	for i := range clients {
+		clients[i], compressors[i] = s.join("wamp.2.cbor", browserOffer, CompressOff), deflate.NewCompressor(clientWindow)
+	}
+	for round := range 12 {
+		i := round % 2
+		c, msg := clients[i], append(noise(byte(i), 1500), prose(round*round*1000%2500)...)
+		if round >= 10 {
+			msg = append(msg, prose(600<<10)...)
+		}
+		p := compressors[i].Append(nil, msg)
+		if round%3 == 0 {
+			c.put(compressedFrame(ws.OpBinary, true, p)...)
+		} else {
+			c.put(slices.Concat(compressedFrame(ws.OpBinary, false, p[:3]), clientFrame(ws.OpPing, true, []byte("ping")),
+				clientFrame(ws.OpContinuation, false, p[3:]), clientFrame(ws.OpContinuation, true, nil))...)
+			c.wantFrame(ws.OpPong, []byte("ping"))
+		}
+		c.expect(msg)
+		// Uncompressed fragments are no part of the context.
+		c.put(slices.Concat(clientFrame(ws.OpBinary, false, []byte("pla")), clientFrame(ws.OpContinuation, true, []byte("in")))...)
+		c.expect([]byte("plain"))
+	}
+}
+
+func TestCompressedInputViolations(t *testing.T) {
+	const limit = 64 << 10
+	s := serveCompressing(t, Limits{MessageBytesMax: limit}, CompressOn, &hooks{})
+	p, bomb := deflated(prose(1000)), deflated(make([]byte, 4<<20))
+	z := deflate.NewCompressor(clientWindow)
+	rsv2 := compressedFrame(ws.OpBinary, true, p)
+	rsv2[0] |= 0x20
+	for _, c := range []struct {
+		name, offer string
+		frames      []byte
+		code        ws.StatusCode
+	}{
+		{"not negotiated", "", compressedFrame(ws.OpBinary, true, p), ws.StatusProtocolError},
+		{"compressed ping", browserOffer, compressedFrame(ws.OpPing, true, nil), ws.StatusProtocolError},
+		{"bit in a continuation", browserOffer, append(compressedFrame(ws.OpBinary, false, p), compressedFrame(ws.OpContinuation, true, nil)...), ws.StatusProtocolError},
+		{"other reserved bit", browserOffer, rsv2, ws.StatusProtocolError},
+		{"wrong opcode", browserOffer, compressedFrame(ws.OpText, true, p), ws.StatusUnsupportedData},
+		{"corrupt", browserOffer, compressedFrame(ws.OpBinary, true, []byte{6}), ws.StatusInvalidFramePayloadData},
+		{"context that was declined", browserOffer, append(compressedFrame(ws.OpBinary, true, z.Append(nil, noise(1, 99))),
+			compressedFrame(ws.OpBinary, true, z.Append(nil, noise(1, 99)))...), ws.StatusInvalidFramePayloadData},
+		{"one byte too large", browserOffer, compressedFrame(ws.OpBinary, true, deflated(prose(limit+1))), ws.StatusMessageTooBig},
+		{"far too large, in fragments", browserOffer, append(compressedFrame(ws.OpBinary, false, bomb[:9]), clientFrame(ws.OpContinuation, true, bomb[9:])...), ws.StatusMessageTooBig},
+		{"too large before inflation", browserOffer, compressedFrame(ws.OpBinary, true, make([]byte, 2*limit))[:14], ws.StatusMessageTooBig},
+		{"too large and uncompressed", browserOffer, clientFrame(ws.OpBinary, true, make([]byte, limit+1))[:14], ws.StatusMessageTooBig},
+	} {
+		t.Log(c.name)
+		client := s.join("wamp.2.cbor", c.offer, CompressOff)
+		client.put(c.frames...)
+		client.wantClose(c.code)
+	}
+	c := s.join("wamp.2.cbor", browserOffer, CompressOff)
+	c.put(compressedFrame(ws.OpBinary, true, deflated(noise(1, limit)))...) // larger than the limit until it is inflated
+	c.expect(noise(1, limit))
+}
+
+func TestCompressedBatches(t *testing.T) {
+	for protocol, enc := range map[string]encoding{"wamp.2.json.batched": encSeparated, "wamp.2.cbor.batched": encPrefixed} {
+		h := &hooks{}
+		h.received = func(c ConnID, msg []byte) {
+			h.l.Send(c, msg, false)
+			if string(msg) == "login" { // within a batch in both directions
+				SetCompression(h.l, c, CompressContext)
+				h.l.Pause(c)
+			}
+		}
+		s := serveCompressing(t, Limits{}, CompressContext, h)
+		c := s.join(protocol, browserOffer, CompressOff)
+		msgs := [][]byte{[]byte("login"), prose(100), []byte("short"), prose(contextBytes), prose(100)}
+		var batch []byte
+		for _, msg := range msgs {
+			batch = appendFrame(batch, enc, msg)
+		}
+		op := opcodeOf(subprotocols[protocol].serializer)
+		c.put(compressedFrame(op, true, deflated(batch))...)
+		for i, msg := range msgs {
+			if size := c.expect(appendFrame(nil, enc, msg)); (size > 0) != (len(msg) >= 100) {
+				t.Errorf("%s, message %d: compressed size %d", protocol, i, size)
+			}
+			s.do(func(l Loop) { l.Resume(c.id) })
+		}
+		c.frame(ws.OpPing, true, nil)
+		c.wantFrame(ws.OpPong, nil)
+		s.do(func(l Loop) {
+			SetCompression(l, c.id, CompressOff)
+			l.Fanout([]ConnID{c.id}, prose(1000))
+			l.Close(c.id, patience)
+		})
+		c.expect(appendFrame(nil, enc, prose(1000)))
+		c.wantClose(ws.StatusNormalClosure)
+	}
+}
+
+// The outbox counts compressed bytes, and the messages after a dropped one do not refer to it.
+func TestCompressionWithDrops(t *testing.T) {
+	const bound = 64 << 10
+	for _, mode := range []Compression{CompressOn, CompressContext} {
+		full := 0
+		h := &hooks{pressure: func(_ ConnID, level Level) {
+			if level == Full {
+				full++
+			}
+		}}
+		s := serveCompressing(t, Limits{OutboxBytesMax: bound}, CompressContext, h)
+		c := s.join("wamp.2.cbor", browserOffer, mode)
+		c.narrow()
+		random := rand.NewChaCha8([32]byte{})
+		var accepted [][]byte
+		var dropped []byte
+		s.do(func(l Loop) {
+			for full < 3 && len(accepted) < 10_000 {
+				msg := make([]byte, 8000)
+				random.Read(msg[:4000])
+				before := full
+				if l.Fanout([]ConnID{c.id}, msg); full == before {
+					accepted = append(accepted, msg)
+				} else {
+					dropped = msg
+				}
+			}
+			// TLS and goroutines hold some more bytes for a moment.
+			if n := l.Queued(c.id); full == 0 || n < bound/2 || n > bound+inHandBytes+8000 {
+				t.Errorf("mode %d: %d drops with %d bytes queued", mode, full, n)
+			}
+		})
+		for _, msg := range accepted {
+			c.expect(msg)
+		}
+		waitFor(t, func() (empty bool) {
+			s.do(func(l Loop) { empty = l.Queued(c.id) == 0 })
+			return empty && s.Stats().OutboxBytes == 0
+		})
+		c.echo(dropped)
+		c.echo(accepted[len(accepted)-1])
+		if got := s.Stats().Compression.SentUncompressed; got != uint64(8000*(len(accepted)+2)) {
+			t.Errorf("mode %d: %d bytes counted for %d messages", mode, got, len(accepted)+2)
+		}
+	}
+}
+
+func TestCompressionOnOtherPaths(t *testing.T) {
+	for name, path := range map[string]*bool{"TLS": &onTLS, "goroutines": &onStreams} {
+		*path = true
+		for i, f := range []func(*testing.T){TestCompressionModes, TestCompressedInput, TestCompressedBatches, TestCompressionWithDrops} {
+			t.Run(fmt.Sprint(name, i), f)
+		}
+		*path = false
+	}
+}
