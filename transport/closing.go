@@ -201,6 +201,9 @@ func (l *loop) expired(c *conn) {
 		}
 		l.silent(c)
 	case stateGreeting:
+		if l.postponeTimeout(c) {
+			return
+		}
 		l.server.refuse(RefusedTimeout)
 		switch {
 		case len(c.in) >= len(textProxy) && beginsProxyHeader(c.in):

@@ -60,7 +60,8 @@ type Listener struct {
 	//	quic://host:port                            universal, on each stream
 	//	unix:///path/of/socket                      universal
 	URL string
-	// TLS is required for wss, rss and quic.
+	// TLS is required for wss, rss and quic. Its callbacks should not block, because only a few
+	// handshakes compute at a time.
 	TLS *tls.Config
 	// AllowedOrigins lists the web origins that may connect in addition to the same site and the
 	// local machine. Examples are "https://app.example", "app.example" (any scheme),
@@ -79,7 +80,8 @@ type Limits struct {
 	FirstMessageBytesMax int
 	// HeadBytesMax is the maximum size of an HTTP request's headers.
 	HeadBytesMax int
-	// HandshakeTimeout limits the time from accepting a connection to Handler.Opened.
+	// HandshakeTimeout limits the time from accepting a connection to Handler.Opened. The time for
+	// which a TLS handshake waits for a CPU does not count.
 	HandshakeTimeout time.Duration
 	// ConnectionsMax limits the connections on all client ports together.
 	ConnectionsMax int

@@ -260,7 +260,7 @@ func (l *loop) Describe(id ConnID) (info Info, ok bool) {
 // peerOf is the address of the connection's other end as text.
 func (l *loop) peerOf(c *conn) string {
 	if st := c.stream(); st != nil {
-		return addrText(st.nc.RemoteAddr())
+		return addrText(st.raw.RemoteAddr())
 	}
 	return speaker{AddrPort: peerOfFD(int(c.fd))}.String()
 }

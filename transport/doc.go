@@ -47,6 +47,10 @@
 // start with goroutines and move to the loop after the handshake (sealed.go). All code above the
 // socket is shared.
 //
+// The TLS handshakes of clients compute on at most half of the CPUs, and the others wait in a queue
+// (handshake.go, handshakequeue.go). After the handshake, the connections of a loop decrypt in one
+// shared buffer (tlsinput.go).
+//
 // # Slow, dead and greedy clients
 //
 // A slow client keeps reading from its backlog, which is reported to the handler as [Draining],

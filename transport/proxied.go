@@ -212,7 +212,7 @@ func (l *loop) speakerOf(c *conn) speaker {
 		}
 	}
 	if st := c.stream(); st != nil {
-		return speakerAt(st.nc.RemoteAddr())
+		return speakerAt(st.raw.RemoteAddr())
 	}
 	return speaker{AddrPort: peerOfFD(int(c.fd))}
 }

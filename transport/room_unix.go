@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"net"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -31,4 +32,21 @@ func (s *stream) awaitRoom() {
 		}
 		return false
 	})
+}
+
+// peerHasClosed reports whether the next read of nc would find the end of the stream or a reset. It does not block.
+func peerHasClosed(nc net.Conn) (closed bool) {
+	c, ok := nc.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return false
+	}
+	raw.Control(func(fd uintptr) {
+		n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK)
+		closed = n == 0 && err == nil || err == unix.ECONNRESET
+	})
+	return closed
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +35,7 @@ type Server struct {
 	inputMax   atomic.Int64
 	refused    [refusals]atomic.Uint64
 	files      files
+	handshakes *handshakeQueue
 	logSampler *logsample.Sampler // lines about clients that were refused
 
 	offered     atomic.Uint32 // see OfferCompression
@@ -73,6 +75,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("transport: limits: %w", err)
 	}
 	s := &Server{cfg: cfg, addresses: map[uint64]int32{}, files: filesOf(descriptorLimit()), logSampler: logsample.New(cfg.Log)}
+	s.handshakes = newHandshakeQueue(runtime.GOMAXPROCS(0))
 	s.BoundInput(DefaultInputBytesMax)
 	s.dials, s.endDials = context.WithCancel(context.Background())
 	s.http = s.newBridge(cfg.HTTP)
@@ -342,6 +345,9 @@ func (s *Server) adoptStream(n *listener, nc net.Conn) {
 		nc = tls.Server(&seam{Conn: nc}, n.tls)
 	}
 	st := newStream(nc)
+	if n.tls != nil && !n.link { // links must not wait behind clients
+		s.queueHandshake(st)
+	}
 	l := s.leastLoaded(n)
 	st.loop = l
 	l.conns.Add(1)

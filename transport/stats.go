@@ -18,14 +18,15 @@ const (
 	// RefusedInput means that the input budget was exhausted, and this open connection was among
 	// its largest users.
 	RefusedInput
+	RefusedTLSQueue // too many TLS handshakes were waiting for a CPU
 	refusals
 )
 
 // RefusalNames maps each Refusal to its label in metrics.
-var RefusalNames = [refusals]string{"connections", "address", "timeout", "handshake", "origin", "descriptors", "unfinished"}
+var RefusalNames = [refusals]string{"connections", "address", "timeout", "handshake", "origin", "descriptors", "unfinished", "tls_queue"}
 
-// Stats is a snapshot of a Server's metrics. Connections, OutboxBytes and InputBytes are gauges,
-// and the other fields are counters.
+// Stats is a snapshot of a Server's metrics. Connections, OutboxBytes, InputBytes and
+// HandshakesWaiting are gauges, and the other fields are counters.
 type Stats struct {
 	Connections int64  // open connections, including links and those in their handshake
 	Accepted    uint64 // connections admitted since startup
@@ -39,6 +40,8 @@ type Stats struct {
 	InputBytes  int64  // bytes buffered for partially received messages
 	Refused     [refusals]uint64
 	Compression CompressionStats
+
+	HandshakesWaiting int // TLS handshakes of clients that wait for a CPU
 }
 
 // counters are a loop's own plain counters; published copies them once per turn.
@@ -76,6 +79,8 @@ func (s *Server) Stats() Stats {
 		Accepted:    s.accepted.Load(),
 		OutboxBytes: s.outbox.Load(),
 		InputBytes:  s.input.Load(),
+
+		HandshakesWaiting: s.handshakes.len(),
 	}
 	for i := range s.refused {
 		out.Refused[i] = s.refused[i].Load()

@@ -29,6 +29,8 @@ type stream struct {
 	taken chan bool   // loop to reader: read on (true) or leave (false)
 	write chan []byte // loop to writer: a buffer, or an empty one to shut the sending side; closed at the end
 
+	handshake *tlsHandshake // set for clients over TLS
+
 	// Of the loop:
 	chunk    []byte // read, not yet taken
 	err      error  // how the input ended, behind chunk
@@ -54,12 +56,18 @@ func newStream(nc net.Conn) *stream {
 // start begins reading and writing for s.loop.
 func (s *stream) start() {
 	s.loop.server.goroutines.Go(s.reader)
-	s.loop.server.goroutines.Go(s.writer)
+	if s.handshake == nil {
+		s.loop.server.goroutines.Go(s.writer)
+	}
 }
 
 func (s *stream) reader() {
 	if b, ok := s.raw.(*belowTLS); ok && !s.introduction(b) {
 		return
+	}
+	if s.handshake != nil { // the writer starts later, because it must not use the connection meanwhile
+		s.handshake.run(s.nc.(*tls.Conn))
+		s.loop.server.goroutines.Go(s.writer)
 	}
 	buf := make([]byte, streamBufferBytesMin)
 	for {

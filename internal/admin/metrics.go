@@ -213,6 +213,8 @@ var metrics = []metric{
 	{"kleeblatt_connections_refused_total", counter, "reason",
 		"Connections closed before a session was established, by reason.",
 		counts(func(c *Counters) []Count { return c.Refused })},
+	{"kleeblatt_tls_handshakes_waiting", gauge, "", "TLS handshakes of clients that are waiting for a CPU.",
+		number(func(c *Counters) int { return c.HandshakesWaiting })},
 	{"kleeblatt_read_bytes_total", counter, "", "Bytes read from sockets.", count(func(c *Counters) uint64 { return c.BytesIn })},
 	{"kleeblatt_written_bytes_total", counter, "", "Bytes written to sockets.", count(func(c *Counters) uint64 { return c.BytesOut })},
 	{"kleeblatt_uncompressed_bytes_total", counter, "direction", "Original size of the messages that were sent or received compressed.",

@@ -158,6 +158,8 @@ type Counters struct {
 	BytesOut    uint64
 	Writes      uint64 // system calls that wrote
 
+	HandshakesWaiting int // TLS handshakes of clients that wait for a CPU
+
 	// WebSocket compression.
 	UncompressedBytes, CompressedBytes []Count // by direction
 	Compressions                       uint64

@@ -265,7 +265,7 @@ var options = []option{
 		help: "maximum size of a message before WELCOME, which limits the memory that unauthenticated clients can use",
 		set:  bytesOption(func(c *Config) *int { return &c.Limits.FirstMessageBytes }, 512, 16<<20)},
 	{key: "limits.handshake", arg: "TIME", group: groupLimits, def: "10s",
-		help: "timeout for the transport handshake, measured from when the connection is accepted",
+		help: "timeout for the transport handshake, measured from when the connection is accepted, without the time in the TLS handshake queue",
 		set:  timeOption(func(c *Config) *dur { return &c.Limits.HandshakeTimeout }, ms, hour)},
 	{key: "limits.hello", arg: "TIME", group: groupLimits, def: "10s",
 		help: "timeout for HELLO, measured from the end of the transport handshake",

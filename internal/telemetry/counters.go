@@ -39,7 +39,7 @@ func add(counts *[]admin.Count, label string, n uint64) {
 
 func (s *Sample) countTransport(c *admin.Counters) {
 	t := &s.Transport
-	c.Connections, c.Accepted = int(t.Connections), t.Accepted
+	c.Connections, c.Accepted, c.HandshakesWaiting = int(t.Connections), t.Accepted, t.HandshakesWaiting
 	c.BytesIn, c.BytesOut, c.Writes = t.BytesIn, t.BytesOut, t.Writes
 	for i, n := range t.Refused {
 		add(&c.Refused, transport.RefusalNames[i], n)

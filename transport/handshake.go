@@ -1,0 +1,162 @@
+package transport
+
+import (
+	"crypto/tls"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"runtime"
+	"sync/atomic"
+)
+
+// tlsHandshake is the connection below TLS while a client's handshake runs. It holds a slot of the handshakeQueue only
+// while crypto/tls computes: from the arrival of a complete record until the next read. Output is buffered until the slot
+// is released, so a client that stops sending or reading never holds one.
+//
+// The stream's reader owns all fields except deadline.
+type tlsHandshake struct {
+	net.Conn
+	server *Server
+	cancel <-chan bool // receives when the loop has closed the connection
+
+	records   recordScanner
+	out       []byte
+	holdsSlot bool
+	started   bool // the server has responded
+
+	// deadline is the Nanotime at which the handshake times out. While the handshake waits for a slot, the timeout is
+	// suspended, and deadline is the remaining time, negated.
+	deadline atomic.Int64
+}
+
+// queueHandshake makes the TLS handshake of st, which must not have started, go through the server's queue.
+func (s *Server) queueHandshake(st *stream) {
+	st.handshake = &tlsHandshake{Conn: st.raw, server: s, cancel: st.taken}
+	st.handshake.deadline.Store(Nanotime() + int64(s.cfg.Limits.HandshakeTimeout))
+}
+
+// run performs the handshake of t. If it fails, the next Read of t returns the error.
+func (h *tlsHandshake) run(t *tls.Conn) {
+	below := t.NetConn().(*seam)
+	below.Conn = h
+	t.Handshake()
+	h.flush() // if the socket has failed, so does the next read
+	below.Conn = h.Conn
+}
+
+func (h *tlsHandshake) Write(p []byte) (int, error) {
+	h.out = append(h.out, p...)
+	return len(p), nil
+}
+
+func (h *tlsHandshake) Read(p []byte) (int, error) {
+	if err := h.flush(); err != nil {
+		return 0, err
+	}
+	n, err := h.Conn.Read(p)
+	if h.records.scan(p[:n]) {
+		if err := h.acquire(); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}
+
+// flush releases the slot and writes the buffered output.
+func (h *tlsHandshake) flush() error {
+	if h.holdsSlot {
+		h.holdsSlot = false
+		h.server.handshakes.release()
+	}
+	if len(h.out) == 0 {
+		return nil
+	}
+	_, err := h.Conn.Write(h.out)
+	h.out, h.started = nil, true
+	return err
+}
+
+// acquire waits for a slot with the timeout suspended.
+func (h *tlsHandshake) acquire() error {
+	remaining := h.deadline.Load() - Nanotime()
+	if remaining <= 0 { // the loop is about to close the connection, and counts the timeout
+		<-h.cancel
+		return ErrTimeout
+	}
+	h.deadline.Store(-remaining)
+	waited, err := h.server.handshakes.acquire(h.started, h.cancel)
+	h.deadline.Store(Nanotime() + remaining)
+	if err == errHandshakeQueueFull {
+		h.server.refuseHandshake(speakerAt(h.RemoteAddr()))
+	}
+	if err != nil {
+		return err
+	}
+	h.holdsSlot = true
+	if !waited || h.started {
+		return nil
+	}
+	// Clients that give up and retry would otherwise keep the slots busy with handshakes that cannot complete.
+	if peerHasClosed(plain(h.Conn)) {
+		return io.ErrUnexpectedEOF
+	}
+	// A goroutine inherits the time slice of the one that woke it, so a chain of handshakes would not let a loop run.
+	runtime.Gosched()
+	return nil
+}
+
+// expiresAt returns the earliest time at which the handshake can time out. It may be called from any goroutine.
+func (h *tlsHandshake) expiresAt(now int64) int64 {
+	at := h.deadline.Load()
+	if at < 0 {
+		return now - at
+	}
+	return at
+}
+
+// postponeTimeout restarts the handshake timer of c and returns true if c has time left because it waited for a slot.
+func (l *loop) postponeTimeout(c *conn) bool {
+	s := c.stream()
+	if s == nil || s.handshake == nil {
+		return false
+	}
+	at := s.handshake.expiresAt(l.now)
+	if at > l.now {
+		l.schedule(c, at)
+	}
+	return at > l.now
+}
+
+func (s *Server) refuseHandshake(from speaker) {
+	s.refuse(RefusedTLSQueue)
+	s.notice("a client was refused: too many TLS handshakes are waiting", from, "", func() string {
+		return fmt.Sprintf("this node is refusing clients: %d TLS handshakes are waiting for a CPU; add CPUs or nodes, "+
+			"or use an ECDSA certificate instead of RSA", s.handshakes.maxWaiting)
+	})
+}
+
+// recordScanner finds the ends of TLS records (RFC 8446 section 5.1) in a byte stream.
+type recordScanner struct {
+	header  [5]byte // type, version and length
+	have    int     // bytes of header
+	missing int     // bytes of the body, once header is complete
+}
+
+// scan consumes the next bytes of the stream, and reports whether a record ends in them.
+func (r *recordScanner) scan(p []byte) (ended bool) {
+	for len(p) > 0 {
+		if r.have < len(r.header) {
+			n := copy(r.header[r.have:], p)
+			if r.have, p = r.have+n, p[n:]; r.have < len(r.header) {
+				break
+			}
+			r.missing = int(binary.BigEndian.Uint16(r.header[3:]))
+		}
+		n := min(r.missing, len(p))
+		if r.missing, p = r.missing-n, p[n:]; r.missing == 0 {
+			r.have, ended = 0, true
+		}
+	}
+	return ended
+}

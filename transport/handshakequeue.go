@@ -1,0 +1,91 @@
+package transport
+
+import (
+	"container/list"
+	"errors"
+	"sync"
+)
+
+// handshakesWaitingMax is the number of new TLS handshakes that may wait, per slot. A slot completes that many in about
+// 20 s with an RSA key, and few clients wait longer.
+const handshakesWaitingMax = 10_000
+
+var errHandshakeQueueFull = errors.New("transport: too many TLS handshakes are waiting")
+
+// handshakeQueue limits how many TLS handshakes of clients compute at a time. Without it, a reconnect storm makes
+// thousands of goroutines runnable, and the event loops wait behind all of them. It is safe for concurrent use.
+type handshakeQueue struct {
+	mu         sync.Mutex
+	free       int // slots; 0 while any handshake waits
+	maxWaiting int // limits fresh
+
+	// The waiting handshakes in arrival order, each as a channel that is closed when it gets a slot. Those that the
+	// server has already responded to go first, so that a client waits for the queue only once.
+	started, fresh list.List
+}
+
+// newHandshakeQueue returns a queue with a slot for every second CPU.
+func newHandshakeQueue(cpus int) *handshakeQueue {
+	slots := max(cpus/2, 1)
+	return &handshakeQueue{free: slots, maxWaiting: slots * handshakesWaitingMax}
+}
+
+// acquire waits for a slot, which the caller must release. It fails without a slot if cancel receives first, or if
+// the handshake is new and the queue is full. waited reports whether there was no free slot.
+func (q *handshakeQueue) acquire(started bool, cancel <-chan bool) (waited bool, err error) {
+	q.mu.Lock()
+	waiting := &q.fresh
+	switch {
+	case q.free > 0:
+		q.free--
+		q.mu.Unlock()
+		return false, nil
+	case started:
+		waiting = &q.started
+	case waiting.Len() >= q.maxWaiting:
+		q.mu.Unlock()
+		return false, errHandshakeQueueFull
+	}
+	granted := make(chan struct{})
+	entry := waiting.PushBack(granted)
+	q.mu.Unlock()
+
+	select {
+	case <-granted:
+		return true, nil
+	case <-cancel:
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	select {
+	case <-granted:
+		q.releaseLocked()
+	default:
+		waiting.Remove(entry)
+	}
+	return true, ErrStopped
+}
+
+// release passes the caller's slot to the next handshake.
+func (q *handshakeQueue) release() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.releaseLocked()
+}
+
+func (q *handshakeQueue) releaseLocked() {
+	for _, waiting := range [...]*list.List{&q.started, &q.fresh} {
+		if next := waiting.Front(); next != nil {
+			close(waiting.Remove(next).(chan struct{}))
+			return
+		}
+	}
+	q.free++
+}
+
+// len returns the number of waiting handshakes.
+func (q *handshakeQueue) len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.started.Len() + q.fresh.Len()
+}
