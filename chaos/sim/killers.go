@@ -4,8 +4,10 @@ package sim
 // run finds changes with the source; if it finds nothing any more, others follow. Written by kleeblatt-chaos sim
 // --mutants --refresh.
 var killers = map[string]game{
+	"a clear leaves no tombstone":                                        {1, false},
 	"a publisher's previous node is not awaited":                         {5, true},
 	"a retained event comes again as a live one":                         {19, false},
+	"an expired event leaves no tombstone":                               {12, false},
 	"callees are not told that the caller has gone":                      {5, false},
 	"callees are not told that time is up":                               {2, false},
 	"calls of a node that is lost go on":                                 {15, false},

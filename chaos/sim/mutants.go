@@ -97,7 +97,7 @@ var mutants = []mutant{
 	// What nodes keep.
 	{"internal/tables/retention.go", "old != nil && !e.Newer(old) {\n", "old != nil && e.Newer(old) {\n", "older retained events take the place of newer ones"},
 	{"internal/tables/expiry.go", "if horizon != 0 && horizon <= t.wall {", "if horizon <= t.wall {", "an expired event leaves no tombstone"},
-	{"internal/tables/retention.go", "	if isCleared(r, e.Topic, e) {", "	if false {", "a tombstone does not stop the event of a stale node"},
+	{"internal/tables/tombstones.go", "return t.store(r, &x, e, t.now, out),", "return t.removeCleared(r, e, out),", "a clear leaves no tombstone"},
 	{"internal/tables/orphans.go", "names)) >= rounds {", "names)) >= 0*rounds {", "retained events of nodes that are gone are carried by nobody"},
 	{"internal/worker/replay.go", "		w.replayed.note(replayKey{s.id, id, e.ID})\n", "", "a retained event comes again as a live one"},
 	{"internal/worker/testament.go", "			w.handOver(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
