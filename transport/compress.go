@@ -200,14 +200,17 @@ type framed struct {
 // frames holds the frames of one message that connections can share, by encoding and window. Window 0 is uncompressed.
 type frames [encPrefixed + 1][deflate.LargestWindow + 1]framed
 
-// sendCompressing is Send for a connection with viaCompression.
+// sendCompressing is Send for a connection with viaCompression. Inlined, it would enlarge the stack frame of Send.
+//
+//go:noinline
 func (l *loop) sendCompressing(c *conn, msg []byte, urgent bool) bool {
 	var shared frames
 	return l.queueCompressing(c, msg, urgent, &shared)
 }
 
 // fanoutCompressing is the rest of a Fanout, from its first connection with viaCompression.
-func (l *loop) fanoutCompressing(cs []ConnID, msg []byte, copies *[encodings]struct{ start, end uint32 }) {
+func (l *loop) fanoutCompressing(cs []ConnID, msg []byte) {
+	var copies [encodings]framed
 	var shared frames
 	for _, id := range cs {
 		c := l.table.opened(id)

@@ -56,7 +56,7 @@ func (l *loop) Fanout(cs []ConnID, msg []byte) {
 		n := int(r.end - r.start)
 		if c.queued+n > l.outMax || len(msg) > c.peerMax {
 			if c.peerMax == viaCompression {
-				l.fanoutCompressing(cs[i:], msg, &copies)
+				l.fanoutCompressing(cs[i:len(cs):len(cs)], msg) // keeping cap(cs) costs an instruction per connection
 				return
 			}
 			if !l.admit(c, n, len(msg), false) {
@@ -85,6 +85,8 @@ func (l *loop) boundOf(c *conn) int {
 // any one message. A huge message, of more than half of the bound, does not count against the messages behind
 // it, because the client has had no time to read it. A client that reads of its backlog has twice the bound
 // until that has drained, see wrote.
+//
+//go:noinline
 func (l *loop) admit(c *conn, n, size int, urgent bool) bool {
 	if size > c.peerMax {
 		l.counters.tooLarge++
