@@ -41,6 +41,7 @@ func TestIdleTLSConnectionKeepsNoBuffer(t *testing.T) {
 	if growth := (liveHeapBytes() - before) / clients; growth > maxGrowth {
 		t.Errorf("a connection keeps %d bytes after a large message (fields of tls.Conn found: %v)", growth, tlsFieldsFound)
 	}
+	runtime.KeepAlive(all) // freeing the clients' buffers would hide the growth
 	runtime.KeepAlive(large)
 }
 
