@@ -115,4 +115,14 @@ func TestReleaseLeavesTheStoreAlone(t *testing.T) {
 	if err != nil || !strings.Contains(list, "com.stored") || strings.Contains(list, "com.volatile") || p.metric("kleeblatt_store_set_aside_total", "") != 0 {
 		t.Errorf("the retained events are %s, %v", list, err)
 	}
+
+	old := newCluster(t, 1).nodes[0]
+	old.name, old.program, old.seeds = "old", secondReleaseBinary, p.seeds
+	old.start()
+	topics := make(chan string, 1)
+	_, err = connect(t, client.Config{}, old.ws()).SubscribeWith(t.Context(), "com.", &client.SubscribeOptions{Match: wamp.Prefix, GetRetained: true},
+		func(e client.Event) { topics <- e.Topic })
+	if err != nil || next(t, topics) != "com.stored" {
+		t.Errorf("a node of 0.2 does not get the stored event: %v", err)
+	}
 }

@@ -40,8 +40,6 @@ type revocationHost struct {
 
 func (h *revocationHost) Wall() int64 { return h.config.Wall() }
 
-func (h *revocationHost) ExpiryWall() int64 { return h.expiryWall() }
-
 func (h *revocationHost) Progress() { h.readiness.recheck = true }
 
 func (h *revocationHost) Publish(s *revocation.Snapshot) { h.realms.SetRevocations(s) }

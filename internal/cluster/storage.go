@@ -190,12 +190,17 @@ func (c *Cluster) loadClock(lastWall int64) {
 	}
 }
 
-// expiryWall returns the wall-clock time by which revocations and per-topic histories expire.
-func (c *Cluster) expiryWall() int64 {
-	if !c.storage.suspectClock {
-		return c.config.Wall()
+// ExpiryWall returns the wall-clock time by which revocations and per-topic histories expire. With durable realms it is not ahead of the
+// time for retained events, so that one wrong clock deletes nothing.
+func (c *Cluster) ExpiryWall() int64 {
+	switch s, wall := &c.storage, c.config.Wall(); {
+	case s.writer == nil:
+		return wall
+	case !c.readiness.serving: // the peers' clocks may be unknown
+		return min(wall, s.lastWall)
+	default:
+		return min(wall, toMillis(c.Now())+c.clock.offset())
 	}
-	return min(c.config.Wall(), toMillis(c.Now())+c.clock.offset())
 }
 
 // FlushStorage commits the remaining changes at shutdown. It blocks. The loops must have stopped, and no job of StorageConfig.Commit may
@@ -231,7 +236,7 @@ func (h storageHost) Submit(job, done func()) {
 func (h storageHost) Collect() durable.Record {
 	s := &h.storage
 	h.collectHistories()
-	if wall := toMillis(h.Now()) + h.clock.offset(); wall >= tables.EarliestWall {
+	if wall := toMillis(h.Now()) + h.clock.offset(); wall >= tables.EarliestWall && h.readiness.serving {
 		s.lastWall = wall
 	}
 	s.clockAt = h.Now() + clockInterval

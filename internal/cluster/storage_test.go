@@ -331,7 +331,8 @@ func TestEventsExpireWhileAllNodesAreOff(t *testing.T) {
 	w.Advance(25 * time.Hour)
 	w.boot("a")
 	w.expect("")
-	w.Advance(time.Second)
+	w.expectHistory("room.1", "")
+	w.Advance(61 * time.Second)
 	if left := w.disks["a"].Records(); len(left) != 1+3 { // the clock, and the history without max_age
 		t.Errorf("the disk still has %q", left)
 	}
@@ -367,6 +368,17 @@ func TestBootWithAWrongClock(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestEmptyNodeWithAClockAheadDeletesNothing(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t, "a", "b")
+	w.fill("a")
+	w.Skew["c"], w.Latency = yearsAhead, 5*time.Millisecond
+	w.start("c")
+	w.Latency = 0
+	w.Advance(2 * time.Minute)
+	w.expectFilled()
 }
 
 func TestFirstNodeWithoutDataWaitsForItsPeers(t *testing.T) {
@@ -476,6 +488,25 @@ func TestRealmStopsBeingDurable(t *testing.T) {
 	if w.Advance(time.Second); len(w.disks["a"].Records()) != 1 || w.disks["a"].SetAside != 2 {
 		t.Errorf("after a reload without the realm, the disk has %q", w.disks["a"].Records())
 	}
+}
+
+func TestReloadAddsADurableRealm(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t, "a")
+	w.retain("a", "t.1", "earlier")
+	w.change = func(c *simnode.Config) { c.Realms, c.Durable = []string{"other"}, false }
+	w.start("b")
+	w.node("b").Later(0, func() {
+		w.node("b").Cluster().ReloadRealms([]route.RealmConfig{{Name: "realm1", Durable: true, RetainFor: 24 * time.Hour}}, nil, nil)
+	})
+	w.Run()
+	w.Advance(time.Second)
+	w.retain("a", "t.2", "later")
+	w.Advance(time.Second)
+	w.crash()
+	w.change = nil
+	w.start("b")
+	w.expect("earlier later")
 }
 
 func TestRestoreReachesAllNodes(t *testing.T) {

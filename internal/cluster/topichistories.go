@@ -19,7 +19,7 @@ type topicHistories struct {
 // topicHistoriesHost is a Cluster as its pertopic.Host.
 type topicHistoriesHost struct{ *Cluster }
 
-func (h topicHistoriesHost) Wall() int64 { return h.expiryWall() }
+func (h topicHistoriesHost) Wall() int64 { return h.config.Wall() }
 
 func (c *Cluster) newTopicHistories() {
 	h := pertopic.New(c.config.Name, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})

@@ -66,6 +66,7 @@ type Writer struct {
 	current *batch // in flight, or failed
 	retryAt int64  // when current is submitted again; 0: it is in flight
 	backoff int64
+	started bool // Tick has been called
 
 	released  map[string]int64 // when each key is deleted
 	releasing []release        // in that order; outdated if released differs
@@ -197,6 +198,10 @@ func (w *Writer) WakeAt() (at int64) {
 
 // Tick submits the next batch when it is due.
 func (w *Writer) Tick(now int64) {
+	if !w.started && w.next.since != 0 {
+		w.next.since = max(now, 1) // the time for loading is no lag
+	}
+	w.started = true
 	for n := 0; n < releaseBatch && len(w.releasing) > 0 && w.releasing[0].due <= now; n++ {
 		if r := w.releasing[0]; w.released[r.key] == r.due {
 			delete(w.released, r.key)

@@ -25,6 +25,7 @@ var clock = Record{Key: "clock", Value: "1"}
 func newHost() *host {
 	h := &host{now: 1}
 	h.Writer = NewWriter(&h.disk, h)
+	h.Tick(h.now)
 	return h
 }
 
@@ -123,6 +124,16 @@ func TestReleasedRecordOutlastsAShutdown(t *testing.T) {
 	h.Release("k")
 	if h.advance(3*time.Second, false); h.Flush() != nil || !h.stored() {
 		t.Errorf("the disk has %v", h.disk.Records())
+	}
+}
+
+func TestSlowLoadIsNoLag(t *testing.T) {
+	h := &host{now: 1}
+	h.Writer = NewWriter(&h.disk, h)
+	h.Touch()
+	h.now += int64(time.Minute)
+	if h.advance(time.Second, false); h.Stats().Delays != 0 || !h.stored() {
+		t.Errorf("%+v", h.Stats())
 	}
 }
 

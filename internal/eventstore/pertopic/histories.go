@@ -25,6 +25,8 @@ type Host interface {
 	peer.Set
 	Now() int64  // monotonic, in nanoseconds
 	Wall() int64 // in Unix milliseconds
+	// ExpiryWall is Wall, or an earlier time while that is in doubt. It advances the clock that orders events, which cannot go back.
+	ExpiryWall() int64
 }
 
 // Stats describe the per-topic histories of one node.
@@ -76,7 +78,7 @@ func (h *Histories) SetPolicy(p *route.Policy) {
 
 // now returns the time of the clock that orders events.
 func (h *Histories) now() int64 {
-	h.clock.observe(h.host.Now(), h.host.Wall()*1e3)
+	h.clock.observe(h.host.Now(), h.host.ExpiryWall()*1e3)
 	return h.clock.at(h.host.Now())
 }
 

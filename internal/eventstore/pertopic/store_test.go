@@ -104,6 +104,8 @@ func newPair(budget int) (a, b *pair) {
 
 func (p *pair) Now() int64  { return 1 }
 func (p *pair) Wall() int64 { return 1 }
+
+func (p *pair) ExpiryWall() int64 { return 1 }
 func (p *pair) Peers(yield func(peer.Info) bool) {
 	yield(peer.Info{Name: p.other.name, State: gossip.Reachable})
 }
