@@ -129,6 +129,12 @@ func optionOf(key []byte) Opt {
 	return 0
 }
 
+// IsOption reports whether the router reads or passes on an option of a request.
+func IsOption(t wamp.MessageType, key string) bool {
+	allowed := forms[t].options
+	return optionOf([]byte(key))&allowed != 0 || allowed&OptPPTScheme != 0 && passes([]byte(key))
+}
+
 // options reads a dict. The values of keys in allowed go into o; all others are walked. If the message may
 // carry a payload in passthru mode, its options may pass through as well, and go into pass.
 func (p *Parser) options(o *Options, pass *Pass, allowed Opt) {

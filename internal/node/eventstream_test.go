@@ -168,6 +168,7 @@ func TestStreamRequests(t *testing.T) {
 		{"GET", "topic=news..a", nil, 400, nil},
 		{"GET", "topic=news.%ff", nil, 400, nil},
 		{"GET", "topic=news.a&topic=news.b", nil, 400, nil},
+		{"GET", "topic=news.a&last=5", nil, 400, nil},
 		{"GET", "topic=news.a&match=regex", nil, 400, nil},
 		{"GET", "topic=news.a&get_retained", nil, 400, nil},
 		{"GET", "", nil, 400, nil},

@@ -5,10 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
 )
 
 // maxBatch limits the publications in one request.
@@ -35,7 +38,7 @@ func isBatch(body []byte) bool {
 	return bytes.HasPrefix(bytes.TrimLeft(bytes.TrimPrefix(body, byteOrderMark), " \t\r\n"), []byte("["))
 }
 
-// parseBatch parses each element of an array like the body of a single publication. It fails only if the array as a whole is
+// parseBatch parses each element of an array. It fails only if the array as a whole is
 // malformed or too long.
 func parseBatch(body []byte, traceparent string) (batch, error) {
 	body = bytes.TrimPrefix(body, byteOrderMark)
@@ -56,13 +59,44 @@ func parseBatch(body []byte, traceparent string) (batch, error) {
 		if err := d.Decode(&element); err != nil {
 			return nil, unreadable(err)
 		}
-		q, err := parseRequest(element, publishPath)
+		q, err := parseItem(element)
 		if err == nil {
 			q.trace(traceparent, publishPath)
 		}
 		items = append(items, batchItem{q, err})
 	}
 	return items, nil
+}
+
+// parseItem parses an element of an array. Unlike a single publication, it must not have unknown keys or options, because
+// an ignored realm or filter would send the event to the wrong subscribers.
+func parseItem(element []byte) (*request, error) {
+	q, err := parseRequest(element, publishPath)
+	if err != nil {
+		return nil, err
+	}
+	var keys map[string]json.RawMessage
+	if err := json.Unmarshal(element, &keys); err != nil {
+		return nil, unreadable(err)
+	}
+	for _, k := range slices.Sorted(maps.Keys(keys)) {
+		advice := "a publication has only topic, args, kwargs and options"
+		switch {
+		case k == "topic", k == "args", k == "kwargs", k == "options":
+			continue
+		case k == "realm":
+			advice = "send one request for each realm, to /publish?realm=NAME"
+		case codec.IsOption(wamp.Publish, k):
+			advice = "move it into options"
+		}
+		return nil, bad(fmt.Sprintf("unknown key %q; %s", came([]byte(k)), advice))
+	}
+	for _, k := range slices.Sorted(maps.Keys(q.Options)) {
+		if !codec.IsOption(wamp.Publish, k) {
+			return nil, bad(fmt.Sprintf("unknown option %q; use WAMP's spelling, such as eligible_authid, or the prefix x_ for a custom option", came([]byte(k))))
+		}
+	}
+	return q, nil
 }
 
 // publish returns, for each item, the response that it would get as a request of its own. It sends all publications before it

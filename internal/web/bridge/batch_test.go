@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Each element of an array is parsed exactly like a body of its own.
+// Each element of an array is parsed independently of the others.
 func FuzzBatch(f *testing.F) {
 	for _, body := range []string{
 		`[]`, `[`, `[,]`, `[{}] x`, "\ufeff [null, 1, [], {}]", `[{"topic":"a.b","args":[NaN]}]`, "[{\"topic\":\"\xff\"}]",
@@ -29,11 +29,35 @@ func FuzzBatch(f *testing.F) {
 			t.Fatalf("%d items of %d elements: %v", len(items), len(elements), err)
 		}
 		for i, element := range elements {
-			if q, err := parseRequest(element, publishPath); !reflect.DeepEqual(items[i], batchItem{q, err}) {
+			if q, err := parseItem(element); !reflect.DeepEqual(items[i], batchItem{q, err}) {
 				t.Errorf("element %d: got %+v, want %+v, %v", i, items[i], q, err)
 			}
 		}
 	})
+}
+
+func TestArrayItemsRefuseUnknownKeys(t *testing.T) {
+	for keys, want := range map[string]string{
+		`"realm":"tenant.b"`:                   "/publish?realm=NAME",
+		`"eligible_authid":["bob"]`:            "move it into options",
+		`"arguments":[1]`:                      `unknown key "arguments"`,
+		`"procedure":"a.b"`:                    `unknown key "procedure"`,
+		`"options":{"eligibleAuthid":["bob"]}`: `unknown option "eligibleAuthid"`,
+		`"options":{"timeout":5}`:              `unknown option "timeout"`,
+		`"args":[NaN],"kwargs":null,"options":{"eligible_authid":["bob"],"retain":true,"acknowledge":true,"x_own":1}`: "",
+	} {
+		body := `{"topic":"a.b",` + keys + `}`
+		if _, err := parseOperation([]byte(body), publishPath, ""); err != nil {
+			t.Errorf("%s alone: %v", body, err)
+		}
+		items, err := parseBatch([]byte("["+body+"]"), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := items[0].err; (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s in an array: got %v, want %q", body, err, want)
+		}
+	}
 }
 
 func TestTraceparentValidation(t *testing.T) {

@@ -3,8 +3,10 @@ package bridge
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -33,13 +35,16 @@ type subscription struct {
 	options codec.SubscribeOptions
 }
 
-// parseSubscription parses topic, match and get_retained, and ignores other parameters. The router validates the topic.
+// parseSubscription parses topic, match and get_retained, and refuses unknown parameters. The router validates the topic.
 func parseSubscription(rawQuery string) (*subscription, error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil {
 		return nil, bad("the query is malformed: " + err.Error())
 	}
-	for _, name := range []string{"topic", "match", "get_retained"} {
+	for _, name := range slices.Sorted(maps.Keys(query)) {
+		if !slices.Contains([]string{"topic", "match", "get_retained", "realm"}, name) {
+			return nil, bad(fmt.Sprintf("unknown query parameter %q; /subscribe takes only topic, match, get_retained and realm", came([]byte(name))))
+		}
 		if len(query[name]) > 1 {
 			return nil, bad("the query has more than one " + name + "; use a pattern, or open one stream for each topic")
 		}
