@@ -112,7 +112,21 @@ const snakeCase = (options) =>
 // Options that only the router can validate.
 const routerOptions = /_|^(x|ppt|enc)[A-Z]|^(forwardTimeout|runmode|rkey)$/;
 
-/** Returns a function that rejects unknown options and surplus arguments. @param {string} usage @param {string} list */
+/** @typedef {[string, (value: any) => boolean]} OptionType a description and a test */
+/** @type {OptionType} */
+const shardType = ["a string", (v) => typeof v === "string"];
+/** @type {OptionType} */
+const retainForType = ["a positive whole number of milliseconds", (v) => Number.isSafeInteger(v) && v > 0];
+/** The router aborts a session that sends an option of the wrong type. @type {Record<string, OptionType | undefined>} */
+const optionTypes = {
+  shard: shardType, xShard: shardType, x_shard: shardType,
+  retainFor: retainForType, xRetainFor: retainForType, x_retain_for: retainForType,
+  rkey: ["a string or a number", (v) => /string|bigint/.test(typeof v) || Number.isFinite(v)],
+  last: ["a whole number", (v) => Number.isSafeInteger(v) && v >= 0],
+  state: ["an object", (v) => ({}).toString.call(v) === "[object Object]"],
+};
+
+/** Returns a function that rejects unknown or mistyped options and surplus arguments. @param {string} usage @param {string} list */
 const validator = (usage, list, unchecked = routerOptions) => {
   const names = list.split(" ");
   /** @param {any} options @param {any} surplus */
@@ -120,6 +134,10 @@ const validator = (usage, list, unchecked = routerOptions) => {
     let why = surplus !== undefined || typeof (options ??= {}) !== "object" ? "expects its arguments in this order" : "";
     if (!why) for (const k in options) if (!names.includes(k) && !unchecked.test(k)) why = `has no option ${k}`;
     if (why) throw new TypeError(`${usage}, {options}) ${why}. Valid options: ${names.join(", ")}`);
+    for (const k in options) {
+      const type = optionTypes[k];
+      if (type && options[k] !== undefined && !type[1](options[k])) throw new TypeError(`${k} must be ${type[0]}`);
+    }
     return options;
   };
 };
@@ -2169,10 +2187,7 @@ class Session {
   /** @param {string} topic @param {any[]} [args] @param {any[]} rest @returns {Promise<any>} */
   async publish(topic, args = [], ...rest) {
     const {kwargs, once, retainFor, ...options} = publishOptions(rest[0], rest[1]);
-    if (retainFor !== undefined) {
-      if (!Number.isSafeInteger(retainFor) || retainFor < 1) throw new TypeError("retainFor must be a positive whole number of milliseconds");
-      Object.assign(options, {retain: true, x_retain_for: retainFor});
-    }
+    if (retainFor) Object.assign(options, {retain: true, x_retain_for: retainFor});
     const message = [PUBLISH, 0, snakeCase(options), topic, ...payload(args, kwargs)];
     if (once) return this.#once.publish(message, this.#mayPublish);
     return this.#requests.run(async (connection) => {

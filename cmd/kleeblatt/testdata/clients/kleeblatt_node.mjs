@@ -84,6 +84,23 @@ const stories = {
     assert.equal(await settled(a, "js.taken"), "b");
   },
 
+  async "an option of the wrong type fails only its own request"(a, b) {
+    await a.register("js.typed", () => 1, {x_barrier: 10000});
+    const mistakes = {
+      shard: () => a.register("js.mistyped", () => 1, {invoke: "roundrobin", shard: 1}),
+      x_shard: () => a.register("js.mistyped", () => 1, {invoke: "roundrobin", x_shard: 1}),
+      rkey: () => a.call("js.typed", [], {rkey: {}}),
+      last: () => a.subscribe("js.mistyped", () => {}, {last: "5"}),
+      retainFor: () => a.publish("js.mistyped", [], {retainFor: "5"}),
+      x_retain_for: () => a.publish("js.mistyped", [], {x_retain_for: -1}),
+      state: () => a.presence("js.mistyped", () => {}, {state: ["away"]}),
+    };
+    for (const [option, mistake] of Object.entries(mistakes)) {
+      await assert.rejects(async () => mistake(), {name: "TypeError", message: new RegExp(`^${option} must be`)});
+    }
+    assert.equal(await b.call("js.typed"), 1);
+  },
+
   async "calls with one key reach one shard"(a, b) {
     await a.register("js.keyed", () => "b", {invoke: "roundrobin", shard: "b", x_barrier: 10000});
     await b.register("js.keyed", () => "c", {invoke: "roundrobin", shard: "c", x_barrier: 10000});
