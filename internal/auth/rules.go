@@ -61,7 +61,7 @@ type Rule struct {
 // no rule denies any. So a pattern never gives more than its URIs would give one by one.
 //
 // Calls that end what others have (see Ends) need a rule whose own URI is in a reserved name space. A rule
-// for "everything" does not allow them, but it may deny them.
+// for "everything" does not allow them, but it may deny them. Revocations (see NeedsExactRule) need an exact rule.
 //
 // A template counts like the rules that result from inserting each of the session's values.
 type Rules struct {
@@ -165,6 +165,17 @@ func Ends(procedure string) bool {
 	return false
 }
 
+// NeedsExactRule reports whether only a rule with exactly this URI can allow an action. The revoke procedures share their
+// prefix with kleeblatt.user.list, which existing rules and authorizers grant to ordinary users.
+func NeedsExactRule(a Action, uri string) bool {
+	return a == Call && (uri == wamp.ProcedureRevokeUser || uri == wamp.ProcedureRevokeToken)
+}
+
+// AllowsExactly reports whether an exact rule without placeholders allows the action for the URI.
+func (r *Rules) AllowsExactly(a Action, uri string) bool {
+	return slices.ContainsFunc(r.list, func(x *ruled) bool { return x.Allow.Has(a) && x.Match == wamp.Exact && !x.Template && x.URI == uri })
+}
+
 // rank is higher for what is more specific. length is that of a prefix.
 func rank(m wamp.Match, length int) int {
 	switch m {
@@ -211,9 +222,10 @@ func (r *Rules) DecidePersonal(who *Subject, a Action, m wamp.Match, uri string)
 func decideURI(list []*ruled, who *Subject, a Action, uri string) Verdict {
 	allow, deny, disclose := -1, -1, -1 // the highest rank of each
 	byName := a == Call && Ends(uri)
+	exactly := byName && NeedsExactRule(a, uri)
 	for _, x := range list {
 		denies := x.Deny.Has(a)
-		if !denies && (!x.Allow.Has(a) || byName && !x.reserved) {
+		if !denies && (!x.Allow.Has(a) || byName && !x.reserved || exactly && (x.Template || x.Match != wamp.Exact)) {
 			continue
 		}
 		switch n := x.rankFor(who, denies, uri); {

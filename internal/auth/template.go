@@ -96,6 +96,8 @@ func cutPart(text string) (p part, rest string, more bool, err error) {
 		p.kind = realmPart
 	case isClaim && slices.Contains(tokenOnlyClaims, claim):
 		err = fmt.Errorf("sessions do not keep the claim %s, because it describes the token and not its user", claim)
+	case isClaim && claim != "" && slices.ContainsFunc(strings.Split(claim, "."), func(s string) bool { return s == "" || s != strings.TrimSpace(s) }):
+		err = fmt.Errorf("%.100q has stray white space or a stray dot; write {claim.NAME}", "{"+name+"}")
 	case isClaim && claim != "":
 		p.kind, p.text = claimPart, claim
 	default:

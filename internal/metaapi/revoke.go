@@ -12,14 +12,14 @@ import (
 
 // revoke revokes a user or token, and responds with the confirmations.
 func (s *Service) revoke(q *route.Query, answer func(route.Response)) {
-	key := revocation.Key{Realm: q.Realm, Kind: revocation.User, ID: q.Name}
+	key, what := revocation.Key{Realm: q.Realm, Kind: revocation.User, ID: q.Name}, "authid"
 	if q.Kind == route.QueryRevokeToken {
-		key.Kind = revocation.Token
-		if prefixes := s.missingPrefixes(q); prefixes != nil {
-			answer(route.Response{Err: wamp.ErrInvalidArgument, Text: fmt.Sprintf("nothing was revoked because the jti does not "+
-				"name its issuer: put the issuer's authid_prefix, one of %q, in front of it", prefixes)})
-			return
-		}
+		key.Kind, what = revocation.Token, "jti"
+	}
+	if prefixes := s.missingPrefixes(q); prefixes != nil {
+		answer(route.Response{Err: wamp.ErrInvalidArgument, Text: fmt.Sprintf("nothing was revoked because the %s does not "+
+			"name its issuer: put the issuer's authid_prefix, one of %q, in front of it", what, prefixes)})
+		return
 	}
 	err := s.cluster.Revoke(key, func(r replica.Result) {
 		unconfirmed := make([]any, len(r.Unconfirmed))
@@ -39,8 +39,12 @@ func (s *Service) revoke(q *route.Query, answer func(route.Response)) {
 }
 
 func (s *Service) missingPrefixes(q *route.Query) []string {
-	if realm := s.config.Realms.Get(q.Realm); realm != nil {
+	switch realm := s.config.Realms.Get(q.Realm); {
+	case realm == nil:
+		return nil
+	case q.Kind == route.QueryRevokeToken:
 		return realm.CurrentAuth().MissingTokenPrefixes(q.Name)
+	default:
+		return realm.CurrentAuth().MissingUserPrefixes(q.Name)
 	}
-	return nil
 }

@@ -185,4 +185,8 @@ func TestIssuersDoNotShareRevocations(t *testing.T) {
 	if status != http.StatusBadRequest || !strings.Contains(got, "authid_prefix") {
 		t.Errorf("a jti without a prefix: %d %s", status, got)
 	}
+	status, got = postTo(t, nodes[0], "/call", `{"procedure":"kleeblatt.user.revoke","args":["joe"]}`, asBackend)
+	if status != http.StatusBadRequest || !strings.Contains(got, "authid_prefix") {
+		t.Errorf("an authid without a prefix: %d %s", status, got)
+	}
 }

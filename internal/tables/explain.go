@@ -77,7 +77,8 @@ func explainRoles(r *route.Realm, uri string) []any {
 				_, personal = role.Rules.DecidePersonal(&auth.Subject{}, auth.Action(a), wamp.Exact, uri)
 			}
 			switch {
-			case personal:
+			case auth.NeedsExactRule(auth.Action(a), uri) && (role.Rules == nil || !role.Rules.AllowsExactly(auth.Action(a), uri)):
+			case personal && !(v.Allowed && auth.NeedsExactRule(auth.Action(a), uri)):
 				perUser = append(perUser, action)
 			case v.Allowed || !role.Restricted() && (auth.Action(a) != auth.Call || !auth.Ends(uri)):
 				allowed = append(allowed, action)

@@ -85,9 +85,9 @@ const (
 // Revocation.
 const (
 	// ProcedureRevokeUser ends a user's sessions in the realm on all nodes, and refuses the tokens that were issued to
-	// the user so far. Restricted.
+	// the user so far. It needs a rule with exactly this URI.
 	//
-	// Arguments: `authid`.
+	// Arguments: `authid`, including its issuer's `authid_prefix`.
 	//
 	// Result: `{confirmed, of, unconfirmed}`. `confirmed` of the `of` nodes have stored the revocation and ended its
 	// sessions. `unconfirmed` lists the names of the others.
@@ -96,7 +96,7 @@ const (
 	ProcedureRevokeUser = "kleeblatt.user.revoke"
 
 	// ProcedureRevokeToken ends the sessions that use one token in the realm on all nodes, and refuses that token.
-	// Restricted.
+	// It needs a rule with exactly this URI.
 	//
 	// Arguments: `jti`, the token's id. If its issuer has an `authid_prefix`, put that in front of it.
 	//

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"strings"
 
 	"kleeblatt/internal/auth"
@@ -73,15 +74,22 @@ func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri str
 		return auth.Verdict{Silent: true}
 	}
 	if rules.Personal(a) {
-		who := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
-		if int(slot) < len(w.review.credentials) {
-			who.Values = &w.review.credentials[slot].values
-		}
+		who := w.subjectOf(slot)
 		if v, personal := rules.DecidePersonal(&who, a, match, uri); personal {
 			return v
 		}
 	}
 	return w.authz.verdicts.of(verdictKey{rules, a, match, uri})
+}
+
+// subjectOf returns a session's values for the placeholders of templates.
+func (w *Worker) subjectOf(slot uint32) auth.Subject {
+	s := &w.slots.sessions[slot]
+	who := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
+	if int(slot) < len(w.review.credentials) {
+		who.Values = &w.review.credentials[slot].values
+	}
+	return who
 }
 
 // authorizerSilent is the reason for a denial if the authorizer did not answer.
@@ -101,7 +109,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 		return false, true
 	}
 	err := wamp.ErrNotAuthorized
-	if v.Silent && s.role.Authorizer != nil {
+	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.Text(m.URI)) {
 		d := w.decided(slot, a, match, m)
 		if d == nil {
 			return false, false
@@ -119,9 +127,31 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	if a != auth.Publish || m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge {
 		why := authorizerSilent
 		if err == wamp.ErrNotAuthorized {
-			why = w.say("role ", wamp.Octets(s.authRole), " is not authorized; add a rule to the role to allow it", "")
+			why = w.whyRefused(slot, a, match, wamp.Text(m.URI))
 		}
-		w.deny(slot, m, err, why)
+		if m.Type == wamp.Call && a != auth.Call { // a meta procedure, and m.URI is the topic in its arguments
+			w.fail(slot, m.Type, m.Request, err, w.say(needsRight[a], m.URI, ": ", why))
+		} else {
+			w.deny(slot, m, err, why)
+		}
 	}
 	return false, false
+}
+
+var needsRight = [auth.ActionBound]string{
+	auth.Publish: "this call needs the right to publish to ", auth.Subscribe: "this call needs the right to subscribe to ",
+}
+
+// whyRefused returns the cause and the remedy of a refusal. The text is valid until the end of the step.
+func (w *Worker) whyRefused(slot uint32, a auth.Action, match wamp.Match, uri string) string {
+	s := &w.slots.sessions[slot]
+	rules, why := s.role.Rules, ""
+	switch {
+	case auth.NeedsExactRule(a, uri) && (rules == nil || !rules.AllowsExactly(a, uri)):
+		why = "add the rule {uri: " + uri + ", allow: call} to the role, because only an exact rule can allow this procedure"
+	case rules != nil && rules.Personal(a):
+		who := w.subjectOf(slot)
+		why = rules.Diagnose(&who, a, match, uri)
+	}
+	return w.say("role ", wamp.Octets(s.authRole), " is not authorized; ", cmp.Or(why, "add a rule to the role to allow it"))
 }

@@ -50,7 +50,11 @@ func (w *Worker) mayEnd(slot uint32, m *codec.Message) bool {
 		return true
 	}
 	w.stats.NotAuthorized[auth.Call]++
-	w.deny(slot, m, wamp.ErrNotAuthorized, unnamed)
+	why := unnamed
+	if auth.NeedsExactRule(auth.Call, wamp.Text(m.URI)) {
+		why = w.whyRefused(slot, auth.Call, wamp.Exact, wamp.Text(m.URI))
+	}
+	w.deny(slot, m, wamp.ErrNotAuthorized, why)
 	return false
 }
 
