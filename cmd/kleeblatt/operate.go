@@ -32,8 +32,8 @@ var reloadCommand = &command{
 	args:    "[--admin NODE]",
 	summary: "reload the configuration of a node",
 	help: `
-Changes to users, roles, certificates and plugins take effect immediately, as with kill -HUP. If the new
-configuration is invalid, the node keeps the current one and the exit status is 1.
+Changes to realms, history, users, roles, jwt, certificates and plugins take effect immediately, as with
+kill -HUP. If the new configuration is invalid, the node keeps the current one and the exit status is 1.
 ` + whichNode,
 }
 

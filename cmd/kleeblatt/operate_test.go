@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/config"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testutil/certs"
@@ -89,6 +90,16 @@ func TestOperateBySocket(t *testing.T) {
 	n.OnReload(func() ([]string, error) { return nil, nil })
 	if out := does(t, "reload"); !strings.Contains(out, "The node reloaded") {
 		t.Errorf("reload says %q", out)
+	}
+	n.OnReload(func() ([]string, error) {
+		cfg, err := config.Parse([]string{"--history", "realm1,room.*"})
+		if err != nil {
+			return nil, err
+		}
+		return nil, n.Reload(&cfg)
+	})
+	if out := does(t, "reload"); !strings.Contains(out, "realms, history") || !strings.Contains(out, "\nwarning: ") {
+		t.Errorf("a reload with a warning prints %q", out)
 	}
 	declines(t, "no unreachable node has that name", "forget", "n7")
 	declines(t, "no local node named n7 (local nodes: n1)", "drain", "--admin", "n7")

@@ -17,6 +17,8 @@ import (
 type Operator interface {
 	// Reload reads the configuration again, and returns the changed keys that need a restart.
 	Reload() (needRestart []string, err error)
+	// Warnings returns the warnings about the configuration that was last reloaded.
+	Warnings() []string
 	// Drain ends the node as SIGTERM does. It returns at once.
 	Drain()
 	// Forget tells all nodes that one of them will not come back.
@@ -118,9 +120,12 @@ func (h *handler) act(w http.ResponseWriter, r *http.Request, do func(url.Values
 
 func (h *handler) reload(url.Values) (string, error) {
 	needRestart, err := h.operator.Reload()
-	done := "The node reloaded its users, roles, certificates and plugins."
+	done := "The node reloaded its realms, history, users, roles, jwt, certificates and plugins."
 	if len(needRestart) > 0 {
 		done += " Changes to these keys require a restart: " + strings.Join(needRestart, ", ") + "."
+	}
+	for _, w := range h.operator.Warnings() {
+		done += "\nwarning: " + w
 	}
 	return done, err
 }

@@ -29,6 +29,7 @@ func (a *asked) note(format string, args ...any) error {
 }
 
 func (a *asked) Reload() ([]string, error)          { return a.needRestart, a.note("reload") }
+func (a *asked) Warnings() []string                 { return nil }
 func (a *asked) Drain()                             { a.note("drain") }
 func (a *asked) Forget(node string) error           { return a.note("forget %s", node) }
 func (a *asked) End(session uint64, r string) error { return a.note("end %d %s", session, r) }

@@ -47,8 +47,8 @@ func parseHistory(v string) (h History, err error) {
 				return h, fmt.Errorf("per_topic: %s is not a number from 1 to %d", quote(value), maxPerTopic)
 			}
 		case "max_age":
-			if h.MaxAge, err = time.ParseDuration(value); err != nil || h.MaxAge < time.Second || h.MaxAge > maxHistoryAge {
-				return h, fmt.Errorf("max_age: %s is not a time from 1s to 8760h", quote(value))
+			if h.MaxAge, err = parseRetainFor(value); err != nil || h.MaxAge < time.Second || h.MaxAge > maxHistoryAge {
+				return h, fmt.Errorf("max_age: %s is not a time from 1s to 365d, such as 90m or 7d", quote(value))
 			}
 		default:
 			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events=, bytes=, per_topic= and max_age=", quote(p))
@@ -73,6 +73,10 @@ func (p *parser) historyRules() {
 		template[r.Name] = r.Template()
 	}
 	for i, h := range p.config.Histories {
+		if strings.ContainsAny(h.Topic, "*{}") {
+			p.warn(p.where("history", i), "* and braces in the history topic %s are literal characters: to match several topics, "+
+				"use match=prefix, or match=wildcard with an empty component", quote(h.Topic))
+		}
 		switch isTemplate, served := template[h.Realm]; {
 		case h.Topic == "" && h.PerTopic == 0:
 		case !served:
@@ -81,4 +85,21 @@ func (p *parser) historyRules() {
 			p.fail(p.where("history", i), "the history is for the realm template %s, which requires per_topic=", h.Realm)
 		}
 	}
+}
+
+// TopicHistoriesOf returns the per-topic histories of an entry in Realms, in their order of precedence. A listed realm has
+// its own, followed by those of the template that would otherwise create it.
+func (c *Config) TopicHistoriesOf(realm string) (out []History) {
+	names := []string{realm}
+	if t := c.templateFor(realm); t != nil && !wamp.IsRealmTemplate(realm) {
+		names = append(names, t.Name)
+	}
+	for _, name := range names {
+		for _, h := range c.Histories {
+			if h.Realm == name && h.PerTopic != 0 {
+				out = append(out, h)
+			}
+		}
+	}
+	return out
 }

@@ -9,22 +9,61 @@ import (
 )
 
 func TestHistoryPerTopic(t *testing.T) {
-	c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,app.room.,match=prefix,per_topic=50,max_age=24h")
+	c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,app.room.,match=prefix,per_topic=50,max_age=1d")
 	if want := (History{Realm: "tenant.*", Match: wamp.Prefix, Topic: "app.room.", PerTopic: 50, MaxAge: 24 * time.Hour}); c.Histories[0] != want {
 		t.Errorf("got %+v", c.Histories)
 	}
 	for history, want := range map[string]string{
-		"tenant.*,a":                        "requires per_topic=",
-		"tenant.a,a,per_topic=5":            "does not serve under that name",
-		"other,,match=prefix,per_topic=5":   "does not serve under that name",
-		"tenant.*,a,per_topic=0":            "from 1 to 1000",
-		"tenant.*,a,per_topic=1001":         "from 1 to 1000",
-		"tenant.*,a,per_topic=5,events=5":   "set only one",
-		"tenant.*,a,max_age=1h":             "max_age= requires per_topic=",
-		"tenant.*,a,per_topic=5,max_age=1d": "is not a time",
+		"tenant.*,a":                           "requires per_topic=",
+		"tenant.a,a,per_topic=5":               "does not serve under that name",
+		"other,,match=prefix,per_topic=5":      "does not serve under that name",
+		"tenant.*,a,per_topic=0":               "from 1 to 1000",
+		"tenant.*,a,per_topic=1001":            "from 1 to 1000",
+		"tenant.*,a,per_topic=5,events=5":      "set only one",
+		"tenant.*,a,max_age=1h":                "max_age= requires per_topic=",
+		"tenant.*,a,per_topic=5,max_age=366d":  "is not a time",
+		"tenant.*,a,per_topic=5,max_age=never": "is not a time",
 	} {
 		if _, err := parse([]string{"--realm", "tenant.*", "--history", history}, testEnv()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %s", history, err, want)
+		}
+	}
+}
+
+func TestHistoryTopicThatLooksLikeAPatternIsWarnedAbout(t *testing.T) {
+	for topic, want := range map[string]bool{"app.room.*": true, "app.{authid}.inbox": true, "app.room.,match=prefix": false} {
+		c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,"+topic+",per_topic=5")
+		if strings.Contains(strings.Join(c.Warnings, "\n"), "literal characters") != want {
+			t.Errorf("%s: got the warnings %q", topic, c.Warnings)
+		}
+	}
+}
+
+func TestListedRealmKeepsTheHistoriesOfItsTemplate(t *testing.T) {
+	c := mustParse(t, "--realm", "tenant.*", "--realm", "tenant.a", "--realm", "shop",
+		"--history", "tenant.*,a,per_topic=5", "--history", "tenant.a,a,per_topic=9")
+	if got := c.TopicHistoriesOf("tenant.a"); len(got) != 2 || got[0].PerTopic != 9 || got[1].PerTopic != 5 {
+		t.Errorf("tenant.a has %+v", got)
+	}
+	if len(c.TopicHistoriesOf("tenant.*")) != 1 || len(c.TopicHistoriesOf("shop")) != 0 {
+		t.Errorf("the template has %+v, and shop %+v", c.TopicHistoriesOf("tenant.*"), c.TopicHistoriesOf("shop"))
+	}
+}
+
+func TestListedRealmThatLosesLoginsIsWarnedAbout(t *testing.T) {
+	for _, entry := range []string{
+		`jwt: {secret: "a secret of at least thirty-two bytes", role: user, realms: REALMS}`,
+		`users: [{authid: joe, role: user, ticket: sesame, realms: REALMS}]`,
+	} {
+		for realms, want := range map[string]bool{`["tenant.*"]`: true, `["tenant.*", tenant.a]`: false} {
+			text := `realms: {"tenant.*": {}, tenant.a: {}, shop: {}}` + "\n" + strings.Replace(entry, "REALMS", realms, 1)
+			c := mustParse(t, "--config", write(t, "k.yaml", text))
+			if got := strings.Join(c.Warnings, "\n"); strings.Contains(got, "add tenant.a to their realms") != want || strings.Contains(got, "shop") {
+				t.Errorf("%s: got the warnings %q", text, got)
+			}
+			if len(c.JWT) > 0 && c.JWT[0].For("tenant.a", "tenant.a") == want {
+				t.Errorf("%s: the issuer applies to tenant.a: %v", text, want)
+			}
 		}
 	}
 }

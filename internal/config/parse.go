@@ -377,6 +377,7 @@ func (p *parser) rules() {
 	p.authenticatorRules()
 	p.historyRules()
 	p.jwtRules()
+	p.warnOfLostLogins()
 	p.pluginRules()
 	if c.Anonymous == "" && !c.knowsAnybody() && !p.usersWrong {
 		at := p.where("anonymous", 0)

@@ -21,6 +21,11 @@ func (c *Config) realmFor(name string) *Realm {
 	if r := findRealm(c.Realms, name); r != nil {
 		return r
 	}
+	return c.templateFor(name)
+}
+
+// templateFor returns the first template that matches a name, or nil.
+func (c *Config) templateFor(name string) *Realm {
 	if i := slices.IndexFunc(c.Realms, func(r Realm) bool { return r.Template() && wamp.RealmFits(r.Name, name) }); i >= 0 {
 		return &c.Realms[i]
 	}

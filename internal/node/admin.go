@@ -72,6 +72,13 @@ func (o operator) Reload() (needRestart []string, err error) {
 	return (*reload)()
 }
 
+func (o operator) Warnings() []string {
+	if w := o.n.reloadWarnings.Load(); w != nil {
+		return *w
+	}
+	return nil
+}
+
 // Drain makes Serve drain the node.
 func (o operator) Drain() { o.n.requestDrain() }
 

@@ -179,10 +179,8 @@ func historiesOf(cfg *config.Config, realm string) (out []route.HistoryConfig) {
 }
 
 func topicHistoriesOf(cfg *config.Config, realm string) (out route.TopicHistories) {
-	for _, h := range cfg.Histories {
-		if h.Realm == realm && h.PerTopic != 0 {
-			out = append(out, route.TopicHistory{Match: h.Match, Pattern: h.Topic, TopicLimits: route.TopicLimits{Events: h.PerTopic, Bytes: h.Bytes, MaxAge: h.MaxAge}})
-		}
+	for _, h := range cfg.TopicHistoriesOf(realm) {
+		out = append(out, route.TopicHistory{Match: h.Match, Pattern: h.Topic, TopicLimits: route.TopicLimits{Events: h.PerTopic, Bytes: h.Bytes, MaxAge: h.MaxAge}})
 	}
 	return out
 }

@@ -23,7 +23,7 @@ export function offer(p) {
   /** @type {Action[]} */
   const actions = [{
     name: "Reload the configuration", path: "/reload",
-    says: `${p.node} will reload its configuration. Changes to users, roles and certificates take effect immediately. Sessions end if their user was removed or has a different role. An invalid file changes nothing.`,
+    says: `${p.node} will reload its configuration. Changes to realms, users, roles and certificates take effect immediately. Sessions end if their user was removed or has a different role. An invalid file changes nothing.`,
   }, {
     name: `Drain ${p.node}`, path: "/drain",
     says: `${p.node} will stop accepting clients, let calls in flight finish and exit. Its clients can reconnect to other nodes. It does not restart itself.`,

@@ -104,7 +104,7 @@ func (r *Reloader) reload(read Read) (needRestart []string, err error) {
 		r.cfg.Node.ReloadFailed(err)
 		return nil, err
 	}
-	r.cfg.Log.Info("reloaded users, roles, certificates and plugins",
+	r.cfg.Log.Info("reloaded users, roles, realms, history, jwt, certificates and plugins",
 		"users", len(now.Users), "roles", len(now.Roles), "realms", len(now.Realms))
 	running := *r.cfg.Started
 	running.Realms = r.cfg.Node.Realms()

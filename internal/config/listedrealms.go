@@ -1,0 +1,34 @@
+package config
+
+import "slices"
+
+// warnOfLostLogins warns if a realm has its own entry, and the issuers, users or authenticators name only its template.
+// They do not apply to the realm, because configurations of release 0.2 rely on that to keep clients out.
+func (p *parser) warnOfLostLogins() {
+	c := &p.config
+	var issuers, users, authenticators []string
+	for i := range c.JWT {
+		issuers = append(issuers, c.JWT[i].Realms...)
+	}
+	for i := range c.Users {
+		users = append(users, c.Users[i].Realms...)
+	}
+	for i := range c.Authenticators {
+		authenticators = append(authenticators, c.Authenticators[i].Realms...)
+	}
+	for i, r := range c.Realms {
+		t := c.templateFor(r.Name)
+		if t == nil || r.Template() {
+			continue
+		}
+		warn := func(who string, realms []string) {
+			if slices.Contains(realms, t.Name) && !slices.Contains(realms, r.Name) {
+				p.warn(p.where("realm", i), "realm %s has its own entry, so the %s that list only its template %s do not apply to it: "+
+					"to let their clients in, add %[1]s to their realms", cut(r.Name), who, cut(t.Name))
+			}
+		}
+		warn("jwt issuers", issuers)
+		warn("users", users)
+		warn("authenticators", authenticators)
+	}
+}
