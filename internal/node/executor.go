@@ -63,11 +63,6 @@ func (n *Node) newHandler(index int, loop transport.Loop) transport.Handler {
 	return h
 }
 
-// executorOf returns the executor of a session of this node.
-func (n *Node) executorOf(session uint64) *executor {
-	return n.executors[worker.IndexOf(session, len(n.executors))]
-}
-
 // Step feeds an input to the worker.
 func (h *executor) Step(in worker.Input) {
 	in.Now = h.loop.Now()
