@@ -41,13 +41,15 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 // Fanout implements Loop.
 func (l *loop) Fanout(cs []ConnID, msg []byte) {
 	l.makeRoom(len(msg))
-	var copies [encodings]struct{ start, end uint32 }
+	const slots = 8 // a power of two, so that the index needs no bounds check
+	const _ = uint(slots - encodings)
+	var copies [slots]struct{ start, end uint32 }
 	for i, id := range cs {
 		c := l.table.opened(id)
 		if c == nil {
 			continue
 		}
-		r := &copies[c.enc]
+		r := &copies[c.enc%slots]
 		if r.end == 0 {
 			r.start = uint32(len(l.arena.buf))
 			l.arena.buf = appendFrame(l.arena.buf, c.enc, msg)

@@ -24,8 +24,8 @@ const (
 	counted = 10_000
 	// startTime bounds the start of the nodes, which are some 50 times slower under valgrind.
 	startTime = 90 * time.Second
-	// flowTime bounds a flow.
-	flowTime = 3 * time.Minute
+	// flowTime bounds a flow, which may have to compile a benchmark at low priority first.
+	flowTime = 6 * time.Minute
 )
 
 // Options say what is counted.

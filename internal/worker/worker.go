@@ -280,7 +280,9 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	if len(w.arena) > largeBytes {
 		w.announceLarge(len(out))
 	}
-	w.scheduleWake()
+	if _, callsDue := w.caller.NextDeadline(); callsDue || w.timers.next() != w.timers.wakeAt { // saves a call for most messages
+		w.scheduleWake()
+	}
 	out, w.out = w.out, nil
 	return out
 }
