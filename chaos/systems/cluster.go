@@ -266,6 +266,22 @@ func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 	}
 }
 
+// Kill sends SIGKILL to all nodes without delay, and waits until they have ended. Unlike End, it does not first read their CPU time.
+func (c *Cluster) Kill() {
+	var killed []*life
+	c.mu.Lock()
+	for _, p := range c.nodes {
+		if l := p.life; l != nil && !l.hasEnded() {
+			l.asked, killed = true, append(killed, l)
+			l.cmd.Process.Kill()
+		}
+	}
+	c.mu.Unlock()
+	for _, l := range killed {
+		<-l.ended
+	}
+}
+
 // Anew kills all nodes at the same time and starts them as those of a cluster that has never been.
 func (c *Cluster) Anew() error {
 	var all sync.WaitGroup

@@ -23,6 +23,7 @@ Fault tests:
   sim        simulate whole clusters deterministically, from seeds
   partition  partition, kill and suspend real nodes (Linux, root)
   continue   check the delivery guarantee with real nodes and clients under faults
+  durable    kill all nodes or damage their files, and check durable realms; also their benchmarks
   degrade    emulate a bad network link: 3G, Wi-Fi, satellite, a loose cable
 
 Benchmarks:
@@ -46,7 +47,7 @@ Releases:
 var commands = map[string]func(words []string, out, complaints io.Writer) int{
 	"sim": sim.Command, "partition": partition, "continue": continueTest, "node": baseline.Node, "degrade": degradeLink, "null": nullRouter,
 	"compare": compareRouters, "price": priceOf, "run": runCell, "evaluate": evaluate, "report": makeReport, "image": imageArchive,
-	"bundle": bundle, clientsCommand: continueClients,
+	"bundle": bundle, "durable": durableTest, clientsCommand: continueClients,
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

@@ -1,0 +1,156 @@
+package durability
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/systems"
+	"kleeblatt/transport/client"
+)
+
+const (
+	// patience bounds each wait for a node.
+	patience = 30 * time.Second
+	// stopTimeout is longer than an orderly stop may take.
+	stopTimeout  = 40 * time.Second
+	pollInterval = 50 * time.Millisecond
+
+	durableRealm = "plant"
+	tokenSecret  = "the secret of the durability test's issuer"
+)
+
+// MaxNodes keeps the retained events of a test within what one subscription receives.
+const MaxNodes = 20
+
+// Config configures a test or benchmark.
+type Config struct {
+	Nodes  int
+	Rounds int
+	Seed   uint64
+	Dir    string // for the data directories and logs of the nodes
+	Out    io.Writer
+}
+
+// cluster is the node processes of a run.
+type cluster struct{ *systems.Cluster }
+
+// startCluster starts nodes with a data directory and further settings, and waits until they are ready. The caller must stop the
+// cluster, unless there is an error.
+func startCluster(ctx context.Context, cfg Config, settings string) (cluster, error) {
+	system, err := systems.Load("kleeblatt")
+	if err == nil {
+		err = system.Find()
+	}
+	if err != nil {
+		return cluster{}, err
+	}
+	system.Files = map[string]string{"node.yaml": "data: \"{dir}/data\"\n" + settings}
+	system.Command = append(system.Command, "--config", "{dir}/node.yaml")
+	started, err := systems.Start(system, cfg.Nodes, cfg.Dir)
+	c := cluster{started}
+	if err == nil {
+		err = c.awaitReady(ctx)
+	}
+	if err != nil {
+		c.Stop()
+	}
+	return c, err
+}
+
+// each calls f for all nodes concurrently.
+func (c cluster) each(f func(node int) error) error {
+	errs := make([]error, len(c.URLs))
+	var all sync.WaitGroup
+	for node := range errs {
+		all.Go(func() { errs[node] = f(node) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+func (c cluster) awaitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return c.each(func(node int) error { return c.Ready(ctx, node) })
+}
+
+// shutDown stops all nodes in good order, and waits until they have exited.
+func (c cluster) shutDown() {
+	c.each(func(node int) error { c.End(node, syscall.SIGTERM, stopTimeout); return nil })
+}
+
+// restart starts all nodes at once, and waits until they are ready.
+func (c cluster) restart(ctx context.Context) error {
+	if node := c.Crashed(); node >= 0 {
+		return fmt.Errorf("node %d has exited by itself", node)
+	}
+	if err := c.each(c.Restart); err != nil {
+		return err
+	}
+	return c.awaitReady(ctx)
+}
+
+func (c cluster) dial(ctx context.Context, node int, realm string, login client.Login) (*client.Client, error) {
+	return client.Dial(ctx, c.URLs[node:node+1], &client.Options{Realm: realm, Login: login, Serializer: client.MsgPack, SilenceTimeout: patience})
+}
+
+// metric returns the value of a metric without labels.
+func (c cluster) metric(ctx context.Context, node int, name string) (float64, error) {
+	body, err := c.Get(ctx, node, c.System.Metrics)
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(body)) {
+		if value, found := strings.CutPrefix(line, name+" "); found {
+			return strconv.ParseFloat(strings.TrimSpace(value), 64)
+		}
+	}
+	return 0, fmt.Errorf("node %d has no metric %s", node, name)
+}
+
+// awaitMetric waits until a metric is between two bounds, inclusive.
+func (c cluster) awaitMetric(ctx context.Context, node int, name string, low, high float64) error {
+	return eventually(ctx, func(ctx context.Context) error {
+		value, err := c.metric(ctx, node, name)
+		if err == nil && (value < low || value > high) {
+			err = fmt.Errorf("%s of node %d is %v, want %v to %v", name, node, value, low, high)
+		}
+		return err
+	})
+}
+
+// awaitCommitted waits until no node has uncommitted changes.
+func (c cluster) awaitCommitted(ctx context.Context) error {
+	return c.each(func(node int) error { return c.awaitMetric(ctx, node, "kleeblatt_store_lag_seconds", 0, 0) })
+}
+
+// diskAlarms counts the mentions of the disk alarm in the logs of all nodes.
+func (c cluster) diskAlarms() (n int) {
+	for node := range c.URLs {
+		log, _ := os.ReadFile(c.Fill(node, "{dir}/log")) // without a log, no loss is excused
+		n += bytes.Count(log, []byte("disk_behind"))
+	}
+	return n
+}
+
+// eventually retries f until it succeeds, and returns its last error when patience has run out.
+func eventually(ctx context.Context, f func(context.Context) error) error {
+	deadline := time.Now().Add(patience)
+	for {
+		attempt, cancel := context.WithTimeout(ctx, patience)
+		err := f(attempt)
+		if cancel(); err == nil || time.Now().After(deadline) || netlab.Pause(ctx, pollInterval) != nil {
+			return err
+		}
+	}
+}

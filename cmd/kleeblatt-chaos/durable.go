@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+
+	"kleeblatt/chaos/durability"
+	"kleeblatt/chaos/netlab"
+)
+
+const durableUsage = `usage: kleeblatt-chaos durable kill|damage|startup|speed [--FLAG VALUE]…
+
+Tests and measures durable realms with real nodes on the loopback interface.
+
+  kill     kill all nodes at once under load, and check that at most the last 2 s are lost
+  damage   start a node with truncated files and flipped bits, and as root on a full file system
+  startup  measure the time until a node with 65,536 retained events and 100,000 topic histories is ready
+  speed    compare retaining in a durable realm with a realm that is not durable
+
+`
+
+var durableTests = map[string]struct {
+	run                     func(context.Context, durability.Config) error
+	nodes, minNodes, rounds int
+}{
+	"kill": {durability.Kill, 3, 1, 200}, "damage": {durability.Damage, 3, 3, 70},
+	"startup": {durability.Startup, 1, 1, 5}, "speed": {durability.Speed, 1, 1, 3},
+}
+
+func durableTest(words []string, out, complaints io.Writer) int {
+	name := ""
+	if len(words) > 0 && durableTests[words[0]].run != nil {
+		name, words = words[0], words[1:]
+	}
+	test, cfg := durableTests[name], durability.Config{Out: out}
+	flags := flag.NewFlagSet("durable", flag.ContinueOnError)
+	flags.IntVar(&cfg.Nodes, "nodes", test.nodes, "number of nodes")
+	flags.IntVar(&cfg.Rounds, "rounds", test.rounds, "number of kills, damaged files or measurements")
+	flags.Uint64Var(&cfg.Seed, "seed", 1, "random seed for the writes, the times of the kills and the damage")
+	parent := flags.String("dir", "", "`DIR` on the disk to test. The data and logs go into a new directory there, which is kept only after a failure (default $TMPDIR)")
+	if status, ok := parseFlags(flags, words, durableUsage, out, complaints); !ok {
+		return status
+	}
+	if test.run == nil || flags.NArg() > 0 {
+		fmt.Fprint(complaints, durableUsage)
+		return 2
+	}
+	if cfg.Nodes < test.minNodes || cfg.Nodes > durability.MaxNodes || cfg.Rounds < 1 {
+		fmt.Fprintf(complaints, "durable %s needs %d to %d nodes and at least one round\n", name, test.minNodes, durability.MaxNodes)
+		return 2
+	}
+	var err error
+	if cfg.Dir, err = os.MkdirTemp(*parent, "kleeblatt-durable"); err != nil {
+		fmt.Fprintln(complaints, err)
+		return 1
+	}
+	ctx, stop := netlab.Interrupted()
+	defer stop()
+	if err := test.run(ctx, cfg); err != nil {
+		fmt.Fprintf(complaints, "%v\nThe data and logs of the nodes are in %s\n", err, cfg.Dir)
+		return 1
+	}
+	os.RemoveAll(cfg.Dir)
+	return 0
+}
