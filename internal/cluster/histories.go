@@ -118,14 +118,20 @@ func (x *histories) serve(_ string, body []byte, respond func([]byte, bool)) {
 }
 
 // ReadHistory collects the events of a configured history from its keepers, and from the peers that the tables still
-// list as keepers. complete is false if one of them has not responded.
+// list as keepers. complete is false if one of them has not responded. The limits of the history apply to the result,
+// because a former keeper still has events that the keepers have dropped.
 func (c *Cluster) ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool)) {
 	name := history.AppendName(nil, realm, h)
 	keepers := c.histories.keepers.Of(string(name))
 	subscribed := c.realms.Get(realm).Cell.Load().Broker.Get(broker.Key{Match: h.Match, Topic: h.Topic}).Nodes
 	to := func(p peer.Info) bool { return slices.Contains(keepers, p.Name) || subscribed.Has(uint8(p.Slot)) }
+	limits := h.WithDefaults()
+	merged := broker.History{EventsMax: limits.Events, BytesMax: limits.Bytes}
 	events := history.ParseEvents(c.workers.Histories().AppendHistory(nil, realm, h))
 	peer.Request{Kind: wire.QuestionHistory, Body: name, To: to}.Gather(c, func(response []byte) {
 		events = broker.MergeHistories(events, history.ParseEvents(response))
-	}, func(complete bool) { done(events, complete) })
+	}, func(complete bool) {
+		merged.Merge(events)
+		done(merged.Events(), complete)
+	})
 }
