@@ -154,12 +154,13 @@ func (h *Histories) place(t *Topic, handOver bool) {
 
 func (h *Histories) keeps(t *Topic) bool { return slices.Contains(t.keepers[:], h.self) }
 
-// settle drops a topic that other nodes keep, once they have confirmed it.
+// settle drops a topic that other nodes keep, once they have confirmed it. A leaving node with a disk drops nothing, because its
+// successors may be leaving too, and each would rely on the other to store the topic.
 func (h *Histories) settle(t *Topic) {
 	if t.Removed() {
 		return
 	}
-	if h.place(t, true); t.pending == 0 && !h.keeps(t) {
+	if h.place(t, true); t.pending == 0 && !h.keeps(t) && !(h.leaving && h.store.observer != nil) {
 		h.store.remove(t, true)
 	}
 }
