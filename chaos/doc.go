@@ -4,6 +4,7 @@
 //	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
 //	netlab     real nodes in network namespaces, with partitions between them
 //	continuity the delivery guarantee, with real nodes and clients under faults
+//	durability durable realms, with real nodes that are killed or get damaged files; also their benchmarks
 //	degrade    a user-space proxy that emulates a bad network link
 //	systems    starts, kills and measures the processes of a system that a YAML file describes
 //	baseline   a variant of the router that replicates its routing table with Raft

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -35,8 +34,12 @@ func (c cluster) verify(ctx context.Context, b *bank) (oldestLost time.Time, err
 			if lost, err = b.check(got); err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}
-			if !maps.EqualFunc(got, contents[0], slices.Equal) {
-				return fmt.Errorf("nodes 0 and %d have different events below %s", node, b.prefix)
+			for _, topics := range []content{got, contents[0]} {
+				for topic := range topics {
+					if !slices.Equal(got[topic], contents[0][topic]) {
+						return fmt.Errorf("%s has %v on node 0, and %v on node %d", topic, contents[0][topic], got[topic], node)
+					}
+				}
 			}
 		}
 		return c.checkRevoked(ctx, b)

@@ -132,7 +132,7 @@ func (s *site) start() {
 		p.loops = append(p.loops, l)
 		loops = append(loops, l)
 	}
-	p.sim = simnode.New(simnode.Config{
+	c := simnode.Config{
 		Name: s.name, Life: life, LinkAddr: s.addr, Loops: loops, Rand: w.rnd.Uint64, Wall: s.wall,
 		Realms:         append([]string{tokenTemplate, chatTemplate}, simRealms...),
 		TokenLifetimes: map[string]time.Duration{tokenTemplate: tokenLifetime, chatTemplate: tokenLifetime},
@@ -153,7 +153,11 @@ func (s *site) start() {
 		},
 		Histories: []route.HistoryConfig{{Match: patternKept.match, Topic: patternKept.uri, Bytes: 8 << 20}},
 		Config:    w.tuneConfig, Worker: w.tuneWorker, Tables: w.tuneTables, Gossip: w.tuneGossip, Link: w.tuneLink,
-	})
+	}
+	if w.outages != nil {
+		w.outages.configure(p, &c)
+	}
+	p.sim = simnode.New(c)
 	for i, l := range p.loops {
 		l.h = p.sim.Handler(i)
 	}
@@ -217,6 +221,9 @@ func (p *process) kill() {
 		return
 	}
 	w.say("%v ends", p)
+	if w.outages != nil {
+		w.outages.ended(p)
+	}
 	if p.serving {
 		w.journal.down(p.site)
 	}

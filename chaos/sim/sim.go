@@ -13,6 +13,7 @@ import (
 
 // simUsage explains the words of Command.
 const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] [--duration D] [--mode safety|liveness|both] [--calm] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
+       kleeblatt-chaos sim --durable [--seed N] [--seeds K] [--nodes N] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [-v]
        kleeblatt-chaos sim --mutants [--refresh] [--seed N] [--workers W] [--for D] [PART]
 
 Plays whole clusters in virtual time, one per seed, and prints a line for each seed whose run broke a promise. Ctrl-C begins no
@@ -23,6 +24,7 @@ further run; a second one ends at once.
   --duration D  simulated time of a run (default 2m30s)
   --mode M      safety, liveness or both: drawn (default both)
   --calm        no faults
+  --durable     restart the whole cluster with stale, empty and failing disks, and check durable realms (default duration 15m)
   --workers W   runs at a time (default 2)
   --for D       begin no run after this time
   --first       end with the first broken promise
@@ -66,11 +68,12 @@ func Command(words []string, out, complaints io.Writer) int {
 	seed := f.Uint64("seed", 1, "")
 	seeds := f.Uint64("seeds", 0, "")
 	nodes := f.Int("nodes", 0, "")
-	duration := f.Duration("duration", DefaultDuration, "")
+	duration := f.Duration("duration", 0, "")
 	mode := f.String("mode", "both", "")
 	workers := f.Int("workers", 2, "")
 	limit := f.Duration("for", 0, "")
 	calm := f.Bool("calm", false, "")
+	durable := f.Bool("durable", false, "")
 	f.Bool("roamers", true, "") // accepted for compatibility: every run has resuming clients
 	stats := f.Bool("stats", false, "")
 	enough := f.Bool("enough", false, "")
@@ -95,10 +98,13 @@ func Command(words []string, out, complaints io.Writer) int {
 	context.AfterFunc(ctx, stop)
 	now := time.Now()
 	b := &batch{out: out, progress: complaints, ctx: ctx, began: now, said: now, next: *seed, seeds: *seeds, twice: *twice, results: map[uint64]Result{}}
-	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *calm, First: *first}
+	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *calm, First: *first, Durable: *durable}
 	switch {
-	case f.NArg() > 0 || *workers < 1 || *duration < time.Second || *nodes != 0 && (*nodes < 3 || *nodes > nodesMax):
+	case f.NArg() > 0 || *workers < 1 || *duration != 0 && *duration < time.Second || *nodes != 0 && (*nodes < 3 || *nodes > nodesMax):
 		fmt.Fprint(complaints, simUsage)
+		return 2
+	case *durable && (*calm || *enough || *mode != "both"):
+		fmt.Fprintln(complaints, "--durable cannot be combined with --calm, --enough or --mode")
 		return 2
 	case *mode == "both":
 		b.options.Mode = ""
@@ -115,7 +121,7 @@ func Command(words []string, out, complaints io.Writer) int {
 		b.options.Trace, b.seeds, *workers = out, 1, 1
 	}
 	b.command = "kleeblatt-chaos sim"
-	for _, name := range []string{"nodes", "duration", "mode", "calm", "twice"} {
+	for _, name := range []string{"durable", "nodes", "duration", "mode", "calm", "twice"} {
 		f.Visit(func(x *flag.Flag) {
 			if x.Name == name {
 				b.command += fmt.Sprintf(" --%s=%s", x.Name, x.Value)
@@ -219,6 +225,12 @@ func (b *batch) tell() {
 func (b *batch) summary(stats bool) {
 	if stats {
 		b.total.print(b.out)
+	}
+	if c := &b.total; b.options.Durable {
+		fmt.Fprintf(b.out, "%d power cuts, %d orderly stops; %d stale, %d empty, %d damaged and %d failing disks; %d writes\n",
+			c.PowerCuts, c.OrderlyStops, c.StaleDisks, c.EmptyDisks, c.DamagedDisks, c.DiskFaults, c.DurableWrites)
+		fmt.Fprintf(b.out, "checked after %d restarts: %d retained events, %d deletions, %d revocations, %d events of histories\n",
+			c.RestartsChecked, c.StoredEventsChecked, c.StoredDeletionsChecked, c.StoredRevocationsChecked, c.StoredHistoryChecked)
 	}
 	fmt.Fprintf(b.out, "%d runs, %d violations, %.1f simulated hours, %d partitions, %d crashes, %d events, digest %016x\n",
 		b.total.Runs, b.violations, b.simulated.Hours(), b.total.Partitions, b.total.Crashes, b.total.Events, b.digest)

@@ -71,6 +71,13 @@ type Counters struct {
 	BannedSessions     uint64
 	BannedSessionsLate uint64 // that a node had admitted after the result, before it learned of the revocation
 
+	// Durable runs.
+	PowerCuts, OrderlyStops, RestartsChecked         uint64 // of the whole cluster
+	StaleDisks, EmptyDisks, DamagedDisks, DiskFaults uint64
+	DurableWrites                                    uint64 // that were acknowledged
+	// What a node had to have after a restart, and had.
+	StoredEventsChecked, StoredDeletionsChecked, StoredRevocationsChecked, StoredHistoryChecked uint64
+
 	// Checks of a node's list of members.
 	MembersAbsent  uint64 // a user was not listed
 	MembersInGrace uint64 // a user was listed although its connection was lost

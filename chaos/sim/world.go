@@ -26,6 +26,7 @@ type Options struct {
 	Calm     bool          // no faults, a good network
 	First    bool          // it ends with the first violation
 	Deserted bool          // without the world's own clients
+	Durable  bool          // restart the whole cluster, and check durable realms
 	Trace    io.Writer     // what happens, line by line; nil for none
 }
 
@@ -56,6 +57,7 @@ type World struct {
 	journal journal
 	bans    revocations
 	buffers buffers
+	outages *outages // nil unless the run is Durable
 
 	quiet      bool // faults are over for the core
 	trace      tracer
@@ -80,13 +82,17 @@ var newTraffic func(*World) traffic
 
 // NewWorld draws a world from its seed.
 func NewWorld(o Options) *World {
-	if o.Duration == 0 {
+	if o.Duration == 0 && o.Durable {
+		o.Duration = durableDuration
+	} else if o.Duration == 0 {
 		o.Duration = DefaultDuration
 	}
 	w := &World{opts: o, now: int64(time.Second), rnd: rand.New(rand.NewPCG(o.Seed, 0x6b6c656562))}
 	w.begun, w.end = w.now, w.now+int64(o.Duration)
 	w.trace = newTracer(o.Trace)
-	w.draw = w.drawAll()
+	if w.draw = w.drawAll(); o.Durable {
+		w.drawDurable(&w.draw)
+	}
 	w.journal.w, w.bans.w = w, w
 	w.net.init(w)
 	w.members.init(w)
@@ -115,6 +121,9 @@ func (w *World) push(e event) { w.heap.push(e) }
 // Run plays the world to its end.
 func (w *World) Run() Result {
 	w.say("drawn: %+v", w.draw)
+	if w.opts.Durable {
+		return w.runDurable()
+	}
 	w.startAll()
 	w.history.init(w)
 	w.plan.init(w)

@@ -31,6 +31,17 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 }
 
+func TestDurableRun(t *testing.T) {
+	o := Options{Seed: 1, Nodes: 3, Durable: true, Duration: 5 * time.Minute}
+	a, b := run(t, o), run(t, o)
+	if a.compareReplay(b); len(a.Violations) > 0 {
+		t.Error(a.Violations)
+	}
+	if c := a.Count; c.StoredEventsChecked == 0 || c.StoredDeletionsChecked == 0 || c.StoredRevocationsChecked == 0 || c.StoredHistoryChecked == 0 {
+		t.Errorf("the run has not checked every kind of state: %+v", c)
+	}
+}
+
 // TestReplayThatDiffersIsAViolation covers the comparison behind --twice.
 func TestReplayThatDiffersIsAViolation(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -1,0 +1,272 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/auth"
+)
+
+// The checker of durable runs holds the nodes to docs/durability.md. A disk covers a write once its node has had that for 2 s without
+// the disk alarm, or has stopped in good order. A copy of a disk covers what the disk did, and a damaged or empty disk nothing.
+//
+//   - A node that becomes ready has the retained events, clears and revocations that its own disk covers, or later ones.
+//   - When all nodes are back, each has what any disk covers, and all return the same.
+//   - No node returns an event that has expired, or that a covered write has replaced or cleared.
+//   - A history has its latest events in order, unless more than one disk fails to cover them.
+
+const (
+	maxLoss = 2 * time.Second
+	// flightTime covers the time that a write or read is in flight.
+	flightTime = int64(200 * time.Millisecond)
+)
+
+// durableItem is a topic or a user.
+type durableItem struct {
+	name     string
+	capacity int // of its history
+	writes   []*durableWrite
+}
+
+// durableWrite is a publication, a clear or a revocation.
+type durableWrite struct {
+	item  *durableItem
+	value int
+	at    int64
+	clear bool
+	life  time.Duration // of a retained event; 0: unlimited
+
+	reached []*durableHost
+	stable  bool // its node knew which nodes were running
+}
+
+func (x *durableWrite) String() string { return fmt.Sprintf("write %d to %s", x.value, x.item.name) }
+
+func (x *durableWrite) expiredAt(at int64) bool { return x.life != 0 && x.at+int64(x.life) <= at }
+
+// receipt is a write that a process has had since a time.
+type receipt struct {
+	*durableWrite
+	since int64
+}
+
+// cover notes that the disk has the writes that its process has had since a time.
+func (h *durableHost) cover(since int64) {
+	h.uncommitted = slices.DeleteFunc(h.uncommitted, func(r receipt) bool {
+		if r.since <= since {
+			h.disk.covers[r.durableWrite] = true
+		}
+		return r.since <= since
+	})
+}
+
+// commitDue applies the guarantee to a running node.
+func (o *outages) commitDue(h *durableHost) {
+	switch {
+	case h.p == nil:
+	case h.p.sim.Cluster().Report().Storage.Behind:
+		h.troubled = o.w.now
+	default:
+		h.cover(o.w.now - int64(maxLoss))
+	}
+}
+
+func (d *disk) clone() *disk {
+	c := &disk{d.Clone(), maps.Clone(d.covers)}
+	c.Err = nil
+	return c
+}
+
+func (h *durableHost) copyDisk(o *outages) {
+	o.commitDue(h)
+	h.copies = append(h.copies, h.disk.clone())
+}
+
+type durableLedger struct {
+	o                        *outages
+	writes                   int
+	states, histories, users []*durableItem
+}
+
+func (l *durableLedger) init(o *outages) {
+	l.o, l.histories = o, []*durableItem{{name: logTopic, capacity: logEvents}}
+	for i := range stateTopics {
+		l.states = append(l.states, &durableItem{name: fmt.Sprint(statePrefix, i)})
+	}
+	for i := range roomTopics {
+		l.histories = append(l.histories, &durableItem{name: fmt.Sprint(roomPrefix, i), capacity: roomEvents})
+	}
+}
+
+// checkStart checks a node that has just become ready against its own disk.
+func (l *durableLedger) checkStart(h *durableHost) {
+	p, covers, asked := h.p, maps.Clone(h.disk.covers), l.o.w.now
+	if p == nil {
+		return
+	}
+	covered := func(x *durableWrite) bool { return covers[x] }
+	l.checkRevoked(p, covered)
+	c := l.o.connect(h, durableRealm)
+	c.readRetained(func(got map[string]int) {
+		c.conn.close()
+		l.checkRetained(p, got, asked, covered)
+	})
+}
+
+// nodeContent is what a node has returned.
+type nodeContent struct {
+	retained  map[string]int
+	histories map[string][]int
+}
+
+// checkAll reads everything on all nodes. What they return counts as received by all of them from then on.
+func (l *durableLedger) checkAll() {
+	o, w := l.o, l.o.w
+	if w.aborted() {
+		return
+	}
+	contents, asked, pending := make([]nodeContent, len(o.hosts)), w.now, len(o.hosts)*(1+len(l.histories))
+	for i, h := range o.hosts {
+		c, got := o.connect(h, durableRealm), &contents[i]
+		defer c.conn.close()
+		got.histories = map[string][]int{}
+		c.readRetained(func(values map[string]int) { got.retained = values; pending-- })
+		for _, item := range l.histories {
+			c.readHistory(item.name, func(values []int) { got.histories[item.name] = values; pending-- })
+		}
+	}
+	if !o.waitFor(time.Second, func() bool { return pending == 0 }) {
+		w.violate("%d reads have no response", pending)
+		return
+	}
+	w.count.RestartsChecked++
+	covered := func(x *durableWrite) bool {
+		return slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.disk.covers[x] })
+	}
+	var agreed []*durableWrite
+	for i, h := range o.hosts {
+		seen := slices.Concat(l.checkRetained(h.p, contents[i].retained, asked, covered), l.checkRevoked(h.p, covered))
+		for _, item := range l.histories {
+			seen = append(seen, l.checkHistory(h.p, item, contents[i].histories[item.name])...)
+		}
+		if i == 0 {
+			agreed = seen
+		} else if !slices.Equal(seen, agreed) {
+			only := func(a, b []*durableWrite) []*durableWrite {
+				return slices.DeleteFunc(slices.Clone(a), func(x *durableWrite) bool {
+					return slices.Contains(b, x) || x.expiredAt(w.now+flightTime) && !x.expiredAt(asked-flightTime)
+				})
+			}
+			if a, b := only(agreed, seen), only(seen, agreed); len(a)+len(b) > 0 {
+				w.violate("the nodes have not converged: only %v has %v, and only %v has %v", o.hosts[0].p, a, h.p, b)
+			}
+		}
+	}
+	for _, x := range agreed {
+		x.reached, x.stable = slices.Clone(o.hosts), true
+		for _, h := range o.hosts {
+			h.uncommitted = append(h.uncommitted, receipt{x, w.now})
+		}
+	}
+}
+
+// checkRetained returns for each topic the write that the node has, or the earliest one that explains why it has no event.
+func (l *durableLedger) checkRetained(p *process, got map[string]int, asked int64, covered func(*durableWrite) bool) (seen []*durableWrite) {
+	w := l.o.w
+	for _, item := range l.states {
+		floor := len(item.writes) - 1
+		for floor >= 0 && !covered(item.writes[floor]) {
+			floor--
+		}
+		value, present := got[item.name]
+		at := slices.IndexFunc(item.writes, func(x *durableWrite) bool { return x.value == value && !x.clear })
+		switch {
+		case present && at < 0:
+			w.violate("%v has the value %d for %s, which was not written to it", p, value, item.name)
+		case present && at < floor:
+			w.violate("%v has %v, although a disk covers the later %v (clear: %v)", p, item.writes[at], item.writes[floor], item.writes[floor].clear)
+		case present && item.writes[at].expiredAt(asked-flightTime):
+			w.violate("%v has %v, which has expired", p, item.writes[at])
+		case present:
+			countIf(&w.count.StoredEventsChecked, floor >= 0)
+			seen = append(seen, item.writes[at])
+		case floor >= 0:
+			at = slices.IndexFunc(item.writes[floor:], func(x *durableWrite) bool { return x.clear || x.expiredAt(w.now+flightTime) })
+			if at < 0 {
+				w.violate("%v has lost %v", p, item.writes[floor])
+				continue
+			}
+			w.count.StoredDeletionsChecked++
+			seen = append(seen, item.writes[floor+at])
+		}
+	}
+	return seen
+}
+
+// checkRevoked returns the revocations that the node enforces.
+func (l *durableLedger) checkRevoked(p *process, covered func(*durableWrite) bool) (seen []*durableWrite) {
+	w := l.o.w
+	for _, user := range l.users {
+		x := user.writes[0]
+		if p.sim.Realms().Revoked(tokenRealm, &auth.Principal{AuthID: user.name, AuthProvider: auth.ProviderToken}) {
+			countIf(&w.count.StoredRevocationsChecked, covered(x))
+			seen = append(seen, x)
+		} else if covered(x) {
+			w.violate("%v has lost the revocation of %s", p, user.name)
+		}
+	}
+	return seen
+}
+
+// checkHistory returns the events that the node has returned.
+func (l *durableLedger) checkHistory(p *process, item *durableItem, got []int) (seen []*durableWrite) {
+	w, rest := l.o.w, got
+	if len(got) > item.capacity {
+		w.violate("%v returns more than %d events of %s: %v", p, item.capacity, item.name, got)
+		return nil
+	}
+	if !slices.IsSorted(got) {
+		w.violate("%v returns the history of %s out of order: %v", p, item.name, got)
+		return nil
+	}
+	for i, x := range item.writes {
+		switch {
+		case len(rest) > 0 && rest[0] == x.value:
+			countIf(&w.count.StoredHistoryChecked, l.mustKeep(x))
+			rest, seen = rest[1:], append(seen, x)
+		case len(seen) == 0 && len(item.writes)-i > item.capacity && (len(got) == item.capacity || l.displaced(item, i)):
+		case l.mustKeep(x):
+			w.violate("%v lacks %v in its history: %v", p, x, got)
+			return seen
+		}
+	}
+	if len(rest) > 0 {
+		w.violate("%v returns %d twice or without a publication in the history of %s: %v", p, rest[0], item.name, got)
+	}
+	return seen
+}
+
+// displaced reports whether a later event is no longer guaranteed. It may have displaced event i before it was lost itself.
+func (l *durableLedger) displaced(item *durableItem, i int) bool {
+	return slices.ContainsFunc(item.writes[i+1:], func(x *durableWrite) bool { return !l.mustKeep(x) })
+}
+
+// mustKeep reports whether the guarantee covers an event of a history. The checker does not know which two nodes keep it, so either all
+// disks but one cover it, or those of all nodes that it has reached do and no disk has had trouble since.
+func (l *durableLedger) mustKeep(x *durableWrite) bool {
+	covering, troubled := 0, false
+	for _, h := range l.o.hosts {
+		if h.disk.covers[x] {
+			covering++
+		} else if slices.Contains(x.reached, h) {
+			troubled = true
+		}
+		troubled = troubled || h.troubled >= x.at
+	}
+	if x.item.name == logTopic && !x.stable { // only its keepers record it, and they may have been down
+		return false
+	}
+	return covering > 0 && (covering >= len(l.o.hosts)-1 || !troubled)
+}

@@ -1,0 +1,325 @@
+package sim
+
+import (
+	"slices"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// A durable run restarts the whole cluster again and again, under a light load (durable_load.go):
+//
+//	start in any order ─▶ settle, check ─▶ write, with faults ─▶ stop or cut the power ─▶ swap or damage disks ─▶ …
+//
+// Some restarts are interrupted by the next outage. The checker (check_durable.go) never reads a store.
+
+const (
+	// durableDuration is the default length of a durable run.
+	durableDuration = 15 * time.Minute
+	// settleTime is how long the nodes have for merging, once all serve clients and all disks work.
+	settleTime = 12 * time.Second
+	// readyWithin bounds the wait for that.
+	readyWithin = time.Minute
+
+	roomEvents = 6
+	logEvents  = 12
+)
+
+// outages is the scenario of a durable run.
+type outages struct {
+	w         *World
+	retainFor time.Duration // 0: never
+	hosts     []*durableHost
+	writing   bool
+	ledger    durableLedger
+
+	split     []*site // one side of the partition; nil: there is none
+	disturbed int64   // the last time that a node started or ended, or a partition did
+}
+
+// durableHost is a site's disk and what its process knows.
+type durableHost struct {
+	*site
+	disk   *disk
+	copies []*disk // earlier states of it
+
+	latency      time.Duration // the longest time that a commit takes
+	stalledUntil int64
+
+	client      *durableClient
+	uncommitted []receipt
+	troubled    int64 // the last time that the alarm was raised, or the disk was swapped or damaged
+}
+
+// disk is a store, and the writes that the guarantee says it covers.
+type disk struct {
+	*eventstore.MemoryStorage
+	covers map[*durableWrite]bool
+}
+
+func newDisk() *disk { return &disk{new(eventstore.MemoryStorage), map[*durableWrite]bool{}} }
+
+const healthyLatency = 30 * time.Millisecond
+
+// drawDurable makes the network fast and reliable, so that a write reaches the connected nodes within spreadTime.
+func (w *World) drawDurable(d *draws) {
+	if d.mode = Safety; w.opts.Nodes == 0 {
+		d.nodes = min(d.nodes, []int{1, 2, 3, 3, 3, 3, 4, 5}[w.rnd.IntN(8)])
+	}
+	d.workerLag, d.homeLag, d.mailLag = min(d.workerLag, time.Millisecond), min(d.homeLag, time.Millisecond), min(d.mailLag, time.Millisecond)
+	d.delayMin, d.delayMax, d.jitter = 50*time.Microsecond, w.between(100*time.Microsecond, 5*time.Millisecond), 100*time.Microsecond
+	d.loss, d.falseDeaths, d.aliveMax, d.aliveRun = 0, 0, time.Second, 3*time.Second
+	d.retainedEvents, d.idBits = 0, 53
+}
+
+func (w *World) runDurable() Result {
+	o := &outages{w: w, retainFor: pick(w.rnd, []time.Duration{0, 2 * time.Minute, 5 * time.Minute, time.Hour})}
+	w.outages, w.history.w = o, w
+	for _, s := range w.sites {
+		s.skew = 0 // the checker orders writes by the true time
+		o.hosts = append(o.hosts, &durableHost{site: s, disk: newDisk(), latency: healthyLatency})
+	}
+	o.ledger.init(o)
+	o.writeNext()
+	for !w.aborted() {
+		o.startAll()
+		if w.now >= w.end || !w.chance(0.2) {
+			if o.settle(); w.now >= w.end {
+				break
+			}
+			o.work()
+		}
+		o.stopAll()
+		o.tamper()
+		if o.wait(0, 10*time.Second); w.chance(0.05) {
+			o.wait(0, 3*time.Minute)
+		}
+	}
+	return w.result()
+}
+
+// wait runs the world for a random time.
+func (o *outages) wait(least, most time.Duration) {
+	w := o.w
+	end := w.now + int64(w.between(least, most))
+	if w.runUntil(end) {
+		w.now = end
+	}
+}
+
+// waitFor runs the world until a condition holds, and reports whether it did in time.
+func (o *outages) waitFor(limit time.Duration, ok func() bool) bool {
+	for deadline := o.w.now + int64(limit); !ok(); o.wait(50*time.Millisecond, 50*time.Millisecond) {
+		if o.w.now >= deadline || o.w.aborted() {
+			return false
+		}
+	}
+	return true
+}
+
+func (o *outages) shuffled() []*durableHost {
+	hosts := slices.Clone(o.hosts)
+	o.w.rnd.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts
+}
+
+// configure is called for each process before it starts.
+func (o *outages) configure(p *process, c *simnode.Config) {
+	w, h := o.w, o.hosts[p.site.index]
+	o.disturbed = w.now
+	c.RetainFor, c.Rules = o.retainFor, durableRules
+	c.Durable, c.Storage, c.ExpectedPeers = true, h.disk.MemoryStorage, len(o.hosts)-1
+	c.Histories = []route.HistoryConfig{{Topic: logTopic, Events: logEvents}}
+	c.TopicHistories = route.TopicHistories{{Match: wamp.Prefix, Pattern: roomPrefix, TopicLimits: route.TopicLimits{Events: roomEvents}}}
+	c.Frame = nil
+	c.Commit = func(job func()) {
+		w.at(max(h.stalledUntil, w.now+int64(w.between(h.latency/4, h.latency))), func() {
+			if !p.dead {
+				job()
+			}
+		})
+	}
+	ready := c.Ready
+	c.Ready = func() {
+		ready()
+		w.after(0, func() {
+			o.ledger.checkStart(h)
+			h.client = o.connect(h, durableRealm)
+		})
+	}
+}
+
+// ended is called when a process ends.
+func (o *outages) ended(p *process) {
+	h := o.hosts[p.site.index]
+	if err := p.sim.Failure(); err != nil {
+		o.w.violate("%v has exited: %v", p, err)
+	}
+	o.commitDue(h)
+	if p.retired {
+		if err := p.sim.Cluster().FlushStorage(); err == nil {
+			h.cover(o.w.now)
+		} else if h.troubled = o.w.now; h.disk.Err == nil {
+			o.w.violate("%v cannot flush to a working disk: %v", p, err)
+		}
+	}
+	h.uncommitted, h.client, o.disturbed = nil, nil, o.w.now
+}
+
+// startAll starts the nodes in a random order. The pauses may exceed the times for which nodes wait for each other.
+func (o *outages) startAll() {
+	w := o.w
+	o.writing = w.chance(0.7)
+	pause := pick(w.rnd, []time.Duration{0, 300 * time.Millisecond, 3 * time.Second, 15 * time.Second, 15 * time.Second, 80 * time.Second})
+	for _, h := range o.shuffled() {
+		if w.chance(0.15) {
+			o.breakDisk(h)
+		}
+		h.powerOn()
+		h.start()
+		o.wait(0, pause)
+	}
+}
+
+// settle waits until all nodes serve clients and have had time to merge and commit, and checks them.
+func (o *outages) settle() {
+	w := o.w
+	o.writing = false
+	if !o.waitFor(readyWithin, func() bool {
+		return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool {
+			return h.p == nil || !h.p.serving || h.disk.Err != nil || h.stalledUntil > w.now || h.latency > healthyLatency
+		})
+	}) {
+		w.violate("%v after the last start, not all nodes serve clients", readyWithin)
+		return
+	}
+	o.wait(settleTime, settleTime)
+	for _, h := range o.hosts {
+		if o.commitDue(h); h.troubled == w.now {
+			w.violate("%v still has the disk alarm, %v after its disk has recovered", h.p, settleTime)
+		}
+	}
+	o.ledger.checkAll()
+}
+
+// work writes for a while, during which disks fail, nodes end early and the network may split.
+func (o *outages) work() {
+	w := o.w
+	o.writing = true
+	for range 1 + w.rnd.IntN(4) {
+		o.wait(0, pick(w.rnd, []time.Duration{3 * time.Second, 10 * time.Second, 40 * time.Second}))
+		switch h, n := pick(w.rnd, o.hosts), w.rnd.IntN(10); {
+		case h.p == nil || h.p.leaving:
+		case n < 3:
+			h.copyDisk(o)
+		case n < 6:
+			o.breakDisk(h)
+		case n == 6:
+			o.cutPower(h)
+		case n == 7:
+			h.p.leave()
+		case n == 8 && o.split == nil && len(o.hosts) > 1:
+			o.split, _ = (&faults{w: w}).halves()
+			w.count.Partitions++
+			o.setPartition(true)
+		}
+	}
+	o.wait(0, 6*time.Second)
+}
+
+func (o *outages) setPartition(on bool) {
+	o.disturbed = o.w.now
+	o.w.say("partition of %d nodes, including %s: %v", len(o.split), o.split[0].name, on)
+	for _, a := range o.split {
+		for _, b := range o.w.sites {
+			if !slices.Contains(o.split, b) {
+				o.w.net.cut(a, b, true, true, on)
+				o.w.net.cut(b, a, true, true, on)
+			}
+		}
+	}
+}
+
+// breakDisk makes a disk fail, stall or slow down for a while.
+func (o *outages) breakDisk(h *durableHost) {
+	w, store, lasts := o.w, h.disk.MemoryStorage, o.w.between(500*time.Millisecond, 45*time.Second)
+	w.count.DiskFaults++
+	switch w.rnd.IntN(3) {
+	case 0:
+		w.say("the disk of %s is full for %v", h.name, lasts)
+		store.Err = syscall.ENOSPC
+		w.after(lasts, func() { store.Err = nil })
+	case 1:
+		w.say("the disk of %s stalls for %v", h.name, lasts/4)
+		h.stalledUntil = w.now + int64(lasts/4)
+	default:
+		h.latency = w.between(300*time.Millisecond, 2*time.Second)
+		w.say("commits on %s take up to %v for %v", h.name, h.latency, lasts)
+		w.after(lasts, func() { h.latency = healthyLatency })
+	}
+}
+
+func (o *outages) cutPower(h *durableHost) {
+	if h.p != nil {
+		o.w.count.Crashes++
+		h.off = o.w.chance(0.7) // otherwise only the process is killed
+		h.p.kill()
+	}
+}
+
+// stopAll ends all processes: by a power cut, or in good order, together or in turn.
+func (o *outages) stopAll() {
+	w := o.w
+	if w.chance(0.6) {
+		w.say("power cut")
+		w.count.PowerCuts++
+		for _, h := range o.hosts {
+			o.cutPower(h)
+		}
+	} else {
+		w.count.OrderlyStops++
+		pause := pick(w.rnd, []time.Duration{0, time.Second, 10 * time.Second})
+		for _, h := range o.shuffled() {
+			if h.p != nil {
+				h.p.leave()
+			}
+			o.wait(0, pause)
+		}
+		o.waitFor(leaveMax, func() bool { return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.p != nil }) })
+	}
+	if o.split != nil {
+		o.setPartition(false)
+		o.split = nil
+	}
+}
+
+// tamper replaces the disks of none, one or all but one of the nodes by stale, empty or damaged ones.
+func (o *outages) tamper() {
+	w := o.w
+	for _, h := range o.shuffled()[:pick(w.rnd, []int{0, 0, 1, 1, 1, len(o.hosts) - 1})] {
+		h.troubled = w.now
+		switch n := w.rnd.IntN(4); {
+		case n < 2 && len(h.copies) > 0:
+			w.say("%s gets a stale disk", h.name)
+			w.count.StaleDisks++
+			h.disk = pick(w.rnd, h.copies).clone()
+		case n == 2:
+			w.say("the disk of %s is damaged", h.name)
+			w.count.DamagedDisks++
+			share := w.rnd.Float64()
+			h.disk.Damage(func(eventstore.StoredRecord) bool { return w.chance(share) })
+			clear(h.disk.covers)
+		default:
+			w.say("%s gets an empty disk", h.name)
+			w.count.EmptyDisks++
+			h.disk = newDisk()
+		}
+	}
+	if h := pick(w.rnd, o.hosts); w.chance(0.5) {
+		h.copyDisk(o)
+	}
+}
