@@ -2,11 +2,13 @@ package codec
 
 // jsonSpace skips white space (RFC 8259, 2).
 func jsonSpace(b []byte, i int) int {
-	for i < len(b) && b[i] <= ' ' && (b[i] == ' ' || b[i] == '\n' || b[i] == '\r' || b[i] == '\t') {
+	for uint(i) < uint(len(b)) && isSpace(b[i]) {
 		i++
 	}
 	return i
 }
+
+func isSpace(c byte) bool { return c <= ' ' && (c == ' ' || c == '\n' || c == '\r' || c == '\t') }
 
 // jsonLiteral walks true, false or null at b[i].
 func jsonLiteral(b []byte, i int) (k kind, n uint64, end int, why string) {
@@ -25,7 +27,7 @@ func isDigit(c byte) bool { return c-'0' <= 9 }
 
 // jsonDigits skips digits.
 func jsonDigits(b []byte, i int) int {
-	for i < len(b) && isDigit(b[i]) {
+	for uint(i) < uint(len(b)) && isDigit(b[i]) {
 		i++
 	}
 	return i
@@ -62,47 +64,39 @@ func jsonNumber(b []byte, i int) (end int, whole bool, why string) {
 	return i, whole, ""
 }
 
-// jsonScalar walks the string, number or literal at b[i], i < len(b).
-func jsonScalar(b []byte, i int) (end int, why string) {
-	switch c := b[i]; {
-	case c == '"':
-		end, _, why = jsonString(b, i)
-	case c == '-' || isDigit(c):
-		end, _, why = jsonNumber(b, i)
-	default:
-		_, _, end, why = jsonLiteral(b, i)
-	}
-	return end, why
-}
-
-// jsonWalk walks one value from b[i] on, white space before it included, which lies inside of depth
-// containers. It returns where it ends, or why it does not.
+// jsonWalk validates one value from b[i] on, including the white space before it. The value is nested in depth
+// containers. jsonWalk returns the end of the value, or the offset of an error and its reason.
+//
+// Most JSON consists of short ASCII strings without white space between them, so the loop handles that case
+// without calls, and checks for white space only after the expected byte is not found.
 func jsonWalk(b []byte, i, depth int) (int, string) {
 	var (
-		dicts uint64   // a bit for each container around here, lowest is innermost: 1 is a dict
-		open  int      // how many they are
-		outer []uint64 // the bits of kinds that cannot stand in dicts
+		dicts uint64                // one bit per open container, the innermost lowest: 1 is a dict
+		open  int                   // the number of open containers
+		outer [DepthMax / 64]uint64 // earlier values of dicts, one for every 64 open containers
 		why   string
 	)
+	b = b[:len(b):len(b)] // frees the register of the capacity
 value:
-	if i = jsonSpace(b, i); i >= len(b) {
+	if uint(i) >= uint(len(b)) {
 		return i, whyShort
 	}
-	switch c := b[i]; c {
-	case '[', '{':
+	if c := b[i]; c == '"' {
+		if i = jsonPlainEnd(b, i+1); uint(i) < uint(len(b)) && b[i] == '"' {
+			i++
+		} else if i, _, why = jsonStringRest(b, i); why != "" {
+			return i, why
+		}
+	} else if c|0x20 == '{' { // or '['
 		if depth+open >= DepthMax {
 			return i, whyDepth
 		}
-		if open&63 == 0 && open > 0 {
-			outer = append(outer, dicts)
+		if open&63 == 0 {
+			outer[open>>6] = dicts
 		}
 		open++
 		dicts <<= 1
-		i = jsonSpace(b, i+1)
-		if i < len(b) && b[i] == c+2 { // in ASCII each closing bracket is its opening one plus two
-			if c == '{' {
-				dicts |= 1
-			}
+		if i = jsonSpace(b, i+1); i < len(b) && b[i] == c+2 { // in ASCII each closing bracket is its opening one plus two
 			goto closed
 		}
 		if c == '[' {
@@ -110,60 +104,65 @@ value:
 		}
 		dicts |= 1
 		goto key
-	case '"':
-		i, _, why = jsonString(b, i)
-	default:
-		i, why = jsonScalar(b, i)
-	}
-	if why != "" {
+	} else if isDigit(c) || c == '-' {
+		if i, _, why = jsonNumber(b, i); why != "" {
+			return i, why
+		}
+	} else if isSpace(c) {
+		i = jsonSpace(b, i+1)
+		goto value
+	} else if _, _, i, why = jsonLiteral(b, i); why != "" {
 		return i, why
 	}
 after:
 	if open == 0 {
 		return i, ""
 	}
-	if i = jsonSpace(b, i); i >= len(b) {
+	if uint(i) >= uint(len(b)) {
 		return i, whyShort
 	}
-	switch c := b[i]; {
-	case c == ',' && dicts&1 == 0:
-		i++
+	if c := b[i]; c != ',' {
+		if c == ']'|byte(dicts&1)<<5 { // '}' in a dict
+			goto closed
+		}
+		if !isSpace(c) {
+			return i, whyComma
+		}
+		i = jsonSpace(b, i+1)
+		goto after
+	}
+	if i++; dicts&1 == 0 {
 		goto value
-	case c == ',':
-		i++
-		goto key
-	case c == ']' && dicts&1 == 0, c == '}' && dicts&1 == 1:
-		goto closed
 	}
-	return i, whyComma
-closed:
-	i++
-	open--
-	if dicts >>= 1; open&63 == 0 && open > 0 {
-		dicts = outer[len(outer)-1]
-		outer = outer[:len(outer)-1]
-	}
-	goto after
 key:
-	if i, why = jsonKey(b, i); why != "" {
-		return i, why
-	}
-	goto value
-}
-
-// jsonKey walks the key of a pair and the colon behind it.
-func jsonKey(b []byte, i int) (int, string) {
-	if i = jsonSpace(b, i); i >= len(b) {
+	if uint(i) >= uint(len(b)) {
 		return i, whyShort
 	}
 	if b[i] != '"' {
-		return i, whyKey
+		if !isSpace(b[i]) {
+			return i, whyKey
+		}
+		i = jsonSpace(b, i+1)
+		goto key
 	}
-	i, _, why := jsonString(b, i)
-	if why != "" {
+	if i = jsonPlainEnd(b, i+1); i <= len(b)-2 && string(b[i:i+2:i+2]) == `":` {
+		i += 2
+		goto value
+	}
+	if i, _, why = jsonStringRest(b, i); why != "" {
 		return i, why
 	}
-	return jsonColon(b, i)
+	if i, why = jsonColon(b, i); why != "" {
+		return i, why
+	}
+	goto value
+closed:
+	i++
+	open--
+	if dicts >>= 1; open&63 == 0 {
+		dicts = outer[open>>6]
+	}
+	goto after
 }
 
 // jsonColon walks the colon behind a key.

@@ -2,6 +2,7 @@ package codec
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -25,56 +26,75 @@ var jsonStringBytes = func() (t [256]uint8) {
 // Eight bytes at a time: each constant holds its byte eight times.
 const (
 	eight01 = 0x0101010101010101
-	eight20 = 0x2020202020202020
+	eight02 = 0x0202020202020202
+	eight21 = 0x2121212121212121
 	eight80 = 0x8080808080808080
-	eight22 = 0x2222222222222222 // '"'
 	eight5c = 0x5c5c5c5c5c5c5c5c // '\\'
 )
+
+// jsonSpecial sets bit 7 of the lowest byte of x that is a quote, a backslash, a control character or not ASCII.
+// It returns 0 if there is no such byte. Higher bytes of the result have no meaning, because of borrows.
+//
+// Flipping bit 1 turns the quote into 0x20 and keeps the control characters below it, so one subtraction finds
+// both. The other finds the backslash. A byte above 0x7f keeps bit 7 in at least one of the two.
+func jsonSpecial(x uint64) uint64 {
+	return (((x ^ eight02) - eight21) | ((x ^ eight5c) - eight01)) & eight80
+}
+
+// jsonPlainEnd skips ASCII characters that need no escape in a string. It may stop early within the last seven
+// bytes of b.
+func jsonPlainEnd(b []byte, i int) int {
+	for ; i <= len(b)-8; i += 8 {
+		if m := jsonSpecial(binary.LittleEndian.Uint64(b[i : i+8 : i+8])); m != 0 {
+			return i + bits.TrailingZeros64(m)>>3
+		}
+	}
+	return i
+}
 
 // jsonString walks the string whose opening quote is b[i]. end is behind its closing quote; escaped says
 // whether it holds escapes. Escapes are well-formed, but surrogates not necessarily paired: jsonUnescape
 // tells.
 func jsonString(b []byte, i int) (end int, escaped bool, why string) {
-	i++
+	return jsonStringRest(b, i+1)
+}
+
+// jsonStringRest is jsonString for a string that is plain ASCII up to b[i].
+func jsonStringRest(b []byte, i int) (end int, escaped bool, why string) {
 	start := i
 	var high uint64 // bit 7 of any byte is set: the text is not only ASCII
 	for {
-		for len(b)-i >= 8 {
-			x := binary.LittleEndian.Uint64(b[i:])
-			quote, escape := x^eight22, x^eight5c
-			// Bit 7 of a byte of v-0x01 &^ v is set where that byte of v is zero (and perhaps above one),
-			// alike for less than 0x20.
-			if ((x-eight20)&^x|(quote-eight01)&^quote|(escape-eight01)&^escape)&eight80 != 0 {
+		for ; i <= len(b)-8; i += 8 {
+			x := binary.LittleEndian.Uint64(b[i : i+8 : i+8])
+			// Bytes above 0x7f cause no borrow, so they can be masked out.
+			if m := jsonSpecial(x) &^ x; m != 0 {
+				high |= x & (m ^ (m - 1))
+				i += bits.TrailingZeros64(m) >> 3
 				break
 			}
 			high |= x
-			i += 8
-		}
-		for stop := min(i+8, len(b)); i < stop; i++ {
-			c := b[i]
-			if jsonStringBytes[c] == jsonPlain {
-				high |= uint64(c)
-				continue
-			}
-			switch {
-			case c == '"':
-				if high&eight80 != 0 && !utf8.Valid(b[start:i]) {
-					return i, escaped, whyUTF8
-				}
-				return i + 1, escaped, ""
-			case c == '\\':
-				n := jsonEscapeLen(b[i:])
-				if n == 0 {
-					return i, true, whyEscape
-				}
-				escaped = true
-				i += n - 1
-			default:
-				return i, escaped, whyControl
-			}
 		}
 		if i >= len(b) {
 			return len(b), escaped, whyShort
+		}
+		switch c := b[i]; jsonStringBytes[c] {
+		case jsonPlain:
+			high |= uint64(c)
+			i++
+		case jsonQuote:
+			if high&eight80 != 0 && !utf8.Valid(b[start:i]) {
+				return i, escaped, whyUTF8
+			}
+			return i + 1, escaped, ""
+		case jsonEscape:
+			n := jsonEscapeLen(b[i:])
+			if n == 0 {
+				return i, true, whyEscape
+			}
+			escaped = true
+			i += n
+		default:
+			return i, escaped, whyControl
 		}
 	}
 }
