@@ -41,7 +41,7 @@
 //	halves.go, textkeys.go, nulls.go    messages that many clients write, and others could not read, written anew
 //	append.go    one writer over the three; appendrouter.go, appendclient.go the messages
 //	transcode.go the payload from one serializer into another; transcodein.go and transcodeout.go its two sides, transcodekey.go
-//	             dict keys; natural.go long integers; timestamp.go points in time
+//	             dict keys; transcodejson.go the fast path from JSON; natural.go long integers; timestamp.go points in time
 //
 // The package imports internal/wamp and the standard library.
 //

@@ -217,6 +217,16 @@ func (t *Transcoder) cannot(dst []byte, why string) []byte {
 
 // value reads one value and appends it.
 func (t *Transcoder) value(dst []byte) []byte {
+	if t.c.s == wamp.JSON && t.c.ok() {
+		if out, ok := t.plainJSON(dst); ok {
+			return out
+		}
+	}
+	return t.anyValue(dst)
+}
+
+// anyValue is value for all serializers and all values. It also reports the errors.
+func (t *Transcoder) anyValue(dst []byte) []byte {
 	c, base := &t.c, len(t.open)
 	dst = t.begin(dst, 0)
 	for c.ok() && len(t.open) > base {

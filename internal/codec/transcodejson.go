@@ -1,0 +1,221 @@
+package codec
+
+import (
+	"kleeblatt/internal/wamp"
+)
+
+// plainDepthMax is the nesting that plainJSON handles. Deeper values take the general path.
+const plainDepthMax = 32
+
+// plainLevel is a list or dict that plainJSON has opened.
+type plainLevel struct {
+	at      int    // offset of its head in the output
+	n       int    // number of entries so far
+	keys    int    // index of its first key in Transcoder.keys
+	hashes  uint64 // one bit per key, chosen by a hash
+	closer  byte   // ']' or '}'
+	suspect bool   // it may have a duplicate key
+}
+
+// plainJSON is the fast path of value from JSON to MessagePack or CBOR. It writes the same bytes as anyValue, in one
+// loop that keeps its position in local variables. It returns false and leaves the Transcoder unchanged if the value
+// has an error, a duplicate key or deep nesting.
+func (t *Transcoder) plainJSON(dst []byte) (out []byte, ok bool) {
+	c := &t.c
+	i, halves, lost, keys := c.i, c.halves, t.lost, len(t.keys)
+	if out, ok = t.plainValue(dst); !ok {
+		c.i, c.why, c.halves, t.lost, t.keys = i, "", halves, lost, t.keys[:keys]
+	}
+	return out, ok
+}
+
+func (t *Transcoder) plainValue(dst []byte) ([]byte, bool) {
+	var (
+		levels [plainDepthMax + 1]plainLevel // levels[0] stands for the top level
+		depth  int
+		l      = &levels[0]
+		c      = &t.c
+		b, i   = c.b, c.i
+		start  int
+	)
+	// The first byte of a short text, list and dict, and the length below which it holds the length as well.
+	text, list, dict, shortText, shortList := byte(0xa0), byte(0x90), byte(0x80), 32, 16
+	if t.to == wamp.CBOR {
+		text, list, dict, shortText, shortList = 0x60, 0x80, 0xa0, 24, 24
+	}
+value:
+	if uint(i) >= uint(len(b)) {
+		return nil, false
+	}
+	switch first := b[i]; {
+	case first == '"':
+		end := jsonPlainEnd(b, i+1)
+		if uint(end) >= uint(len(b)) || b[end] != '"' {
+			goto scalar
+		}
+		if n := end - i - 1; n < shortText && hasRoom(dst, b, i) {
+			dst = putShort(dst, b, i, n, text)
+		} else {
+			dst = append(appendValueHead(dst, t.to, kText, uint64(n)), b[i+1:end]...)
+		}
+		i = end + 1
+		goto after
+	case first|0x20 == '{': // or '['
+		if depth == plainDepthMax {
+			return nil, false
+		}
+		depth++
+		l = &levels[depth]
+		*l = plainLevel{at: len(dst), keys: len(t.keys), closer: first + 2}
+		dst = append(dst, 0)
+		if i = jsonSpace(b, i+1); i < len(b) && b[i] == first+2 {
+			goto closed
+		}
+		goto entry
+	case isDigit(first):
+		if out, end := t.shortNumber(dst, b, i); end > 0 {
+			dst, i = out, end
+			goto after
+		}
+	case first == 't' || first == 'f' || first == 'n':
+		if k, n, end, why := jsonLiteral(b, i); why == "" {
+			dst, i = t.scalar(dst, k, n), end
+			goto after
+		}
+	case isSpace(first):
+		i = jsonSpace(b, i+1)
+		goto value
+	}
+scalar:
+	c.i, c.scratch = i, c.scratch[:0]
+	if dst = t.fromJSON(dst); !c.ok() {
+		return nil, false
+	}
+	i = c.i
+after:
+	if depth == 0 {
+		c.i = i
+		return dst, true
+	}
+	if uint(i) >= uint(len(b)) {
+		return nil, false
+	}
+	if b[i] != ',' {
+		if b[i] == l.closer {
+			goto closed
+		}
+		if !isSpace(b[i]) {
+			return nil, false
+		}
+		i = jsonSpace(b, i+1)
+		goto after
+	}
+	i++
+entry:
+	if l.n++; l.closer == ']' {
+		goto value
+	}
+	if i = jsonSpace(b, i); uint(i) >= uint(len(b)) || b[i] != '"' {
+		return nil, false
+	}
+	start = len(dst)
+	if end := jsonPlainEnd(b, i+1); end-i-1 < shortText && hasRoom(dst, b, i) && b[end] == '"' && b[end+1] == ':' {
+		dst, i = putShort(dst, b, i, end-i-1, text), end+2
+	} else {
+		c.i, c.scratch = i, c.scratch[:0]
+		name := c.key()
+		if !c.ok() {
+			return nil, false
+		}
+		dst, i = append(appendValueHead(dst, t.to, kText, uint64(len(name))), name...), c.i
+	}
+	// Only keys with the same hash can be equal, so most keys are never compared.
+	if bit := keyBit(dst[start:]); l.hashes&bit == 0 {
+		l.hashes |= bit
+	} else if l.n > 2*pairwiseMax {
+		l.suspect = true
+	} else if hasKey(dst, t.keys[l.keys:], dst[start:]) {
+		return nil, false
+	}
+	t.keys = append(t.keys, key{start: start, end: len(dst)})
+	goto value
+closed:
+	i++
+	if l.suspect && sameKey(dst, t.keys[l.keys:]) {
+		return nil, false
+	}
+	t.keys = t.keys[:l.keys]
+	switch {
+	case l.n < shortList && l.closer == ']':
+		dst[l.at] = list | byte(l.n)
+	case l.n < shortList:
+		dst[l.at] = dict | byte(l.n)
+	case l.closer == ']':
+		dst = t.shutValue(dst, l.at, kList, indefinite, l.n)
+	default:
+		dst = t.shutValue(dst, l.at, kDict, indefinite, l.n)
+	}
+	depth--
+	l = &levels[depth]
+	goto after
+}
+
+// hasRoom reports whether putShort can be used at b[i], and the two bytes after its text can be read.
+func hasRoom(dst, b []byte, i int) bool { return cap(dst)-len(dst) >= 32 && len(b)-i >= 34 }
+
+// putShort appends the n < 32 bytes after the quote at b[i], preceded by the head code|n. It copies a fixed 32 bytes,
+// which is faster than a call of memmove.
+func putShort(dst, b []byte, i, n int, code byte) []byte {
+	at := len(dst)
+	to, from := dst[at:at+32:at+32], b[i:i+32:i+32]
+	*(*[16]byte)(to) = [16]byte(from)
+	*(*[16]byte)(to[16:]) = [16]byte(from[16:])
+	to[0] = code | byte(n)
+	return dst[:at+1+n]
+}
+
+// keyBit hashes an encoded key to one of 64 bits.
+func keyBit(k []byte) uint64 {
+	return 1 << ((uint32(k[0]) | uint32(k[len(k)>>1])<<8 | uint32(k[len(k)-1])<<16) * 0x9e3779b1 >> 26)
+}
+
+// hasKey reports whether one of the keys in out was written as k.
+func hasKey(out []byte, keys []key, k []byte) bool {
+	for _, other := range keys {
+		if other.end-other.start == len(k) && string(out[other.start:other.end]) == string(k) {
+			return true
+		}
+	}
+	return false
+}
+
+// exactDigits is the number of decimal digits that a float64 always holds exactly.
+const exactDigits = 15
+
+var powersOfTen = [exactDigits]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14}
+
+// shortNumber appends the number that starts with the digit b[i] if it has at most exactDigits digits and no
+// exponent. Otherwise end is 0. The digits and the power of ten are exact floats, so their quotient is correctly
+// rounded, as in strconv.ParseFloat.
+func (t *Transcoder) shortNumber(dst, b []byte, i int) (out []byte, end int) {
+	var n uint64
+	start := i
+	for ; uint(i) < uint(len(b)) && isDigit(b[i]); i++ {
+		n = n*10 + uint64(b[i]-'0')
+	}
+	if i >= len(b) || i-start > exactDigits || b[start] == '0' && i > start+1 || b[i]|0x20 == 'e' {
+		return nil, 0
+	}
+	if b[i] != '.' {
+		return t.scalar(dst, kUint, n), i
+	}
+	i++
+	fraction := i
+	for ; uint(i) < uint(len(b)) && isDigit(b[i]); i++ {
+		n = n*10 + uint64(b[i]-'0')
+	}
+	if i >= len(b) || i == fraction || i-start-1 > exactDigits || b[i]|0x20 == 'e' {
+		return nil, 0
+	}
+	return t.float64(dst, float64(int64(n))/powersOfTen[i-fraction]), i
+}
