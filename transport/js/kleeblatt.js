@@ -408,12 +408,47 @@ const size = (i) => {
 /** @param {number} n */
 const bytes = (n) => input.slice(at, (at += n));
 
-/** @param {number} n */
+const chars = String.fromCharCode;
+
+/** One array of character codes for each length of a short text. */
+const codes = Array.from({length: 65}, (_, n) => Array(n).fill(0));
+
+/** Builds a short ASCII text in one call, which is faster than TextDecoder or concatenation. @param {number} n */
 const unpackText = (n) => {
-  let s = "";
-  if (n < 32) for (let i = at; i < at + n && input[i] < 128; i++) s += String.fromCharCode(input[i]);
+  const b = input;
+  const from = at;
   at += n;
-  return s.length === n ? s : text.decode(input.subarray(at - n, at));
+  if (n < codes.length && at <= b.length) {
+    const list = codes[n];
+    let all = 0;
+    for (let i = 0; i < n; i++) all |= list[i] = b[from + i];
+    if (all < 128) return chars.apply(null, list);
+  }
+  return text.decode(b.subarray(from, at));
+};
+
+/**
+ * Recent short keys by hash. Keys repeat, and a string that has been a property name is much faster to use as one.
+ * @type {string[]}
+ */
+const knownKeys = Array(1024).fill("");
+
+const unpackKey = () => {
+  const b = input;
+  const n = b[at] - 0xa0;
+  const from = at + 1;
+  if (!(n > 0 && n < 32 && from + n <= b.length)) return unpack();
+  const slot = (n * 961 + b[from] * 131 + b[from + (n >> 1)] * 31 + b[at + n]) & 1023;
+  const known = knownKeys[slot];
+  let i = 0;
+  if (known.length === n) while (i < n && known.charCodeAt(i) === b[from + i]) i++;
+  if (i === n) {
+    at = from + n;
+    return known;
+  }
+  const key = unpack();
+  if (key.length === n) knownKeys[slot] = key;
+  return key;
 };
 
 /** @param {number} n */
@@ -427,7 +462,7 @@ const unpackList = (n) => {
 const unpackDict = (n) => {
   /** @type {Dict} */ const dict = {};
   while (n--) {
-    const key = unpack();
+    const key = unpackKey();
     const value = unpack();
     if (key === "__proto__") Object.defineProperty(dict, key, {value, enumerable: true}); // no assignment makes it
     else dict[key] = value;
