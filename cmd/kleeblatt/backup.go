@@ -24,7 +24,8 @@ var backupCommand = &command{
 	summary: "write the durable realms of a running node to a file",
 	help: `
 FILE gets a consistent copy of all retained events and revocations of the durable realms, and of the histories that
-this node holds. An existing FILE is replaced once the new one is complete.
+this node holds. An existing FILE is replaced once the new one is complete, but only if it is a backup, and not by an
+empty one.
 ` + whichNode,
 }
 
@@ -83,9 +84,14 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	err = boltstore.Write(words[0], cluster, durable.Sort(records), func(written int) { p.report("writing", int64(written), int64(len(records))) })
+	if err = boltstore.CheckReplace(words[0], len(records)); err == nil {
+		err = boltstore.Write(words[0], cluster, durable.Sort(records), func(written int) { p.report("writing", int64(written), int64(len(records))) })
+	}
 	if err != nil {
 		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	if len(records) == 0 {
+		io.say("warning: the backup is empty, because the durable realms of this node have no data")
 	}
 	_, err = fmt.Fprintf(io.out, "Wrote %d records to %s.\n", len(records), words[0])
 	return err
@@ -121,7 +127,7 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 	fs := restoreCommand.flags(io)
 	var node nodeFlags
 	node.add(fs, "")
-	salvage := fs.Bool("salvage", false, "restore the intact records of a damaged file")
+	salvage := fs.Bool("salvage", false, "restore the intact records of a damaged file, even if they may be outdated")
 	words, err := parse(fs, words)
 	if err != nil {
 		return err
@@ -133,13 +139,15 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	var records []durable.Record
-	err = boltstore.Read(words[0], func(string) error { return nil }, func(r durable.Record) { records = append(records, r) })
-	switch partial := errors.Is(err, eventstore.ErrStorageDamaged) && len(records) > 0; {
-	case partial && *salvage:
-		io.say("%s: %v", words[0], err)
-	case partial:
-		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records", words[0], err, len(records))
+	file, err := boltstore.Inspect(words[0])
+	records := durable.Sort(append(file.Records, file.Unlinked...))
+	switch damaged := errors.Is(err, eventstore.ErrStorageDamaged); {
+	case damaged && len(records) == 0:
+		return fmt.Errorf("%s is not a usable backup: %w, and no intact record is left", words[0], err)
+	case damaged && !*salvage:
+		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records%s", words[0], err, len(records), salvageRisk(file))
+	case damaged:
+		io.say("warning: %s: %v: restoring its %d intact records%s", words[0], err, len(records), salvageRisk(file))
 	case err != nil:
 		return fmt.Errorf("%s is not a usable backup: %w", words[0], err)
 	}
@@ -147,11 +155,32 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	if _, err = fmt.Fprintf(io.out, "Merged %d records.\n", total.Merged); total.Skipped > 0 {
+	if _, err = fmt.Fprint(io.out, restoreSummary(total)); total.Skipped > 0 {
 		return fmt.Errorf("skipped %d records whose realm is not durable on this node or whose history is not configured, for example in realm %s",
 			total.Skipped, visible(total.SkippedRealm))
 	}
 	return err
+}
+
+func salvageRisk(file boltstore.Content) string {
+	if len(file.Unlinked) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(". Of these, %d may be old versions, which can bring back events that were replaced or cleared", len(file.Unlinked))
+}
+
+func restoreSummary(r admin.Restored) string {
+	text := fmt.Sprintf("Merged %d records.\n", max(r.Merged-r.Expired-r.Outdated-r.OverLimit, 0))
+	if r.Expired > 0 {
+		text += fmt.Sprintf("Dropped %d that have expired. If that is unexpected, check retain_for, max_age and the node's clock.\n", r.Expired)
+	}
+	if r.Outdated > 0 {
+		text += fmt.Sprintf("Dropped %d that were replaced or cleared later.\n", r.Outdated)
+	}
+	if r.OverLimit > 0 {
+		text += fmt.Sprintf("Dropped %d over a limit. To keep them, raise limits.retained_* or the size of the history, and repeat the command.\n", r.OverLimit)
+	}
+	return text
 }
 
 // upload sends the records in parts, and adds up the results.
@@ -176,6 +205,7 @@ func (n *adminNode) upload(ctx context.Context, records []durable.Record, p *pro
 			total.SkippedRealm = part.SkippedRealm
 		}
 		total.Merged, total.Skipped = total.Merged+part.Merged, total.Skipped+part.Skipped
+		total.Expired, total.Outdated, total.OverLimit = total.Expired+part.Expired, total.Outdated+part.Outdated, total.OverLimit+part.OverLimit
 		p.report("restoring", int64(done), int64(len(records)))
 	}
 	return total, nil

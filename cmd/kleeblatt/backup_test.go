@@ -4,9 +4,11 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -45,7 +47,9 @@ func TestBackupAndRestore(t *testing.T) {
 	n.Close()
 
 	n = operated(t, "n1", "--data", data, "--realm", durableRealm)
-	does(t, "restore", file)
+	if out := does(t, "restore", file); !strings.Contains(out, "Dropped 1 that were replaced or cleared") {
+		t.Errorf("restore prints %q", out)
+	}
 	expect(many - 1)
 	n.Close()
 
@@ -53,8 +57,13 @@ func TestBackupAndRestore(t *testing.T) {
 	content, _ := os.ReadFile(file)
 	damaged := textFile(t, "damaged.db", string(bytes.ReplaceAll(content, []byte("com.t77 "), []byte("com.t78 "))))
 	declines(t, "use --salvage", "restore", damaged)
-	declines(t, "not a usable backup", "restore", textFile(t, "text.db", "text"))
+	declines(t, "neither a backup nor a store", "restore", textFile(t, "text.db", "text"))
+	truncated := textFile(t, "truncated.db", string(content[:len(bytes.TrimRight(content, "\x00"))/2]))
+	declines(t, "may be old versions", "restore", truncated)
 	expect(0)
+	if _, out, warning := ask(t.Context(), "restore", "--salvage", truncated); !regexp.MustCompile(`^Merged \d{3} `).MatchString(out) || !strings.Contains(warning, "can bring back") {
+		t.Errorf("restore prints %q and %q", out, warning)
+	}
 	does(t, "restore", "--salvage", damaged)
 	does(t, "restore", file)
 	expect(many)
@@ -65,6 +74,80 @@ func TestBackupAndRestore(t *testing.T) {
 	declines(t, "no durable realm", "restore", file)
 	declines(t, "needs retain_for", "check", "--data", data, "--name", "n1", "--realm", "realm1,durable")
 	declines(t, "needs a data directory", "check", "--realm", "tenant.*,durable,retain-for=1d")
+}
+
+func TestBackupReplacesOnlyBackups(t *testing.T) {
+	sockets(t)
+	data, file := t.TempDir(), textFile(t, "backup.db", "")
+	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
+	if status, _, warning := ask(t.Context(), "backup", file); status != statusOK || !strings.Contains(warning, "the backup is empty") {
+		t.Errorf("status %d, %q", status, warning)
+	}
+	retainAll(t, n.URLs()[0], "com.a")
+	does(t, "backup", file)
+	does(t, "backup", file)
+	declines(t, "reserved for the store", "backup", filepath.Join(data, "store.db"))
+	n.Close()
+
+	operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	store, _ := os.ReadFile(filepath.Join(data, "store.db"))
+	for path, why := range map[string]string{
+		file: "the node has no records", textFile(t, "node.yaml", "name: n1"): "not a backup", t.TempDir(): "not a backup",
+		textFile(t, "moved.db", string(store)): "the store of a node",
+	} {
+		before, _ := os.ReadFile(path)
+		declines(t, why, "backup", path)
+		if after, _ := os.ReadFile(path); !bytes.Equal(before, after) {
+			t.Errorf("%s has changed", path)
+		}
+	}
+}
+
+func retainAll(t *testing.T, url string, topics ...string) {
+	t.Helper()
+	c := connect(t, client.Config{Once: true}, url)
+	for _, topic := range topics {
+		if _, err := c.Publish(t.Context(), topic, client.Args("tea"), &client.PublishOptions{Retain: true}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // it follows the publications
+		t.Fatal(err)
+	}
+	c.Close()
+}
+
+func TestLoweredLimitKeepsACopy(t *testing.T) {
+	sockets(t)
+	data := t.TempDir()
+	aside := filepath.Join(data, "store.db.aside-1")
+	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
+	retainAll(t, n.URLs()[0], "com.a", "com.b", "com.c")
+	n.Close()
+	low := []string{"--data", data, "--realm", durableRealm, "--config", textFile(t, "low.yaml", "limits: {retained_events: 1}")}
+	operated(t, "n1", low...).Close()
+	n = operated(t, "n1", low...)
+	if out := does(t, "restore", aside); !strings.HasPrefix(out, "Merged 1 records.\nDropped 2 over a limit") {
+		t.Errorf("restore prints %q", out)
+	}
+	n.Close()
+	operated(t, "n1", "--data", data, "--realm", durableRealm)
+	if out := does(t, "restore", aside); out != "Merged 3 records.\n" {
+		t.Errorf("restore prints %q", out)
+	}
+}
+
+func TestFailedLastCommitIsAnError(t *testing.T) {
+	sockets(t)
+	data := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(data, "store.db.new", "obstacle"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := operated(t, "n1", "--data", data, "--realm", durableRealm).Serve(ctx); err == nil || !strings.Contains(err.Error(), "were not stored") {
+		t.Errorf("Serve returns %v", err)
+	}
 }
 
 // testdata/store-1.db was written by the first commit with format 1, and must stay readable.
@@ -109,8 +192,24 @@ func TestReleaseLeavesTheStoreAlone(t *testing.T) {
 	p.stop()
 	retainFor(t, run(secondReleaseBinary, "realm1"), "com.volatile", 0)
 	p.stop()
+	warns := func(text string) {
+		t.Helper()
+		if !strings.Contains(p.log.String(), text) {
+			t.Errorf("the log lacks %q", text)
+		}
+	}
+	run(build, durableRealm)
+	p.stop()
+	warns("the store may have missed changes")
+	run(build, durableRealm)
+	if p.stop(); strings.Contains(p.log.String(), "missed changes") {
+		t.Error("an ordinary restart warns")
+	}
+	run(secondReleaseBinary, "realm1")
+	p.stop()
 	run(build, "realm1") // the upgrade, with the old configuration
 	p.stop()
+	warns("the store is neither loaded nor updated")
 	list, err := call(t, run(build, durableRealm), wamp.ProcedureRetainedList)
 	if err != nil || !strings.Contains(list, "com.stored") || strings.Contains(list, "com.volatile") || p.metric("kleeblatt_store_set_aside_total", "") != 0 {
 		t.Errorf("the retained events are %s, %v", list, err)
@@ -125,4 +224,6 @@ func TestReleaseLeavesTheStoreAlone(t *testing.T) {
 	if err != nil || next(t, topics) != "com.stored" {
 		t.Errorf("a node of 0.2 does not get the stored event: %v", err)
 	}
+	p.stop()
+	warns("the store may have missed changes")
 }

@@ -19,6 +19,9 @@ type Backups interface {
 // Restored is the response of /restore.
 type Restored struct {
 	Merged       int    `json:"merged"`
+	Expired      int    `json:"expired,omitempty"` // Merged includes this and the next two
+	Outdated     int    `json:"outdated,omitempty"`
+	OverLimit    int    `json:"over_limit,omitempty"`
 	Skipped      int    `json:"skipped"`
 	SkippedRealm string `json:"skipped_realm,omitempty"`
 }
@@ -62,6 +65,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	h.log.Info("restored records of a backup", "from", r.RemoteAddr, "merged", result.Merged, "skipped", result.Skipped)
+	h.log.Info("restored records of a backup", "from", r.RemoteAddr, "merged", result.Merged, "expired", result.Expired,
+		"outdated", result.Outdated, "over_limit", result.OverLimit, "skipped", result.Skipped)
 	writeJSON(w, http.StatusOK, result)
 }

@@ -72,7 +72,7 @@ var rules = []rule{
 		},
 	}, {
 		name: "disk_behind", severity: Critical, hold: countedHold,
-		remedy: "The node keeps serving from memory, and catches up when the disk allows it. Free space in the data directory, or check " +
+		remedy: "The node keeps serving from memory, and catches up when the disk allows it. Correct the cause, or check " +
 			"the disk. Do not stop all nodes in the meantime, or run kleeblatt backup first",
 		find: func(f, before *Facts, found func(finding)) {
 			switch {
@@ -86,8 +86,9 @@ var rules = []rule{
 		},
 	}, {
 		name: "store_set_aside", severity: Warning,
-		remedy: "The node has kept what it could use, and gets the rest from its peers. The old file is store.db.aside-N in the data " +
-			"directory. If data is missing, run kleeblatt restore with that file or a backup",
+		remedy: "The node has kept what it could use, which may be nothing, and gets the rest from its peers. If data is missing, correct " +
+			"the cause, and run kleeblatt restore with a backup or with store.db.aside-N in the data directory. A damaged file needs " +
+			"--salvage, which can bring back replaced or cleared events",
 		find: func(f, _ *Facts, found func(finding)) {
 			if f.StoreSetAside != "" {
 				found(finding{text: "the node has set its store aside: " + f.StoreSetAside})

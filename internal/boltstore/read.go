@@ -54,6 +54,7 @@ type reader struct {
 	file   io.ReaderAt
 	used   []bool // by page
 	damage error
+	ours   bool // the file is recognizable as a store
 }
 
 func (r *reader) damaged(format string, a ...any) {
@@ -63,13 +64,17 @@ func (r *reader) damaged(format string, a ...any) {
 }
 
 func read(file io.ReaderAt, size int64, accept func(string) error, each func(durable.Record)) error {
-	r := &reader{file: file}
+	return (&reader{file: file}).read(size, accept, each)
+}
+
+func (r *reader) read(size int64, accept func(string) error, each func(durable.Record)) error {
 	root, freelist := r.meta(uint64(size) / pageSize)
 	if r.used == nil {
 		return r.damage
 	}
 	buckets := map[string][]byte{}
 	r.tree(r.page(root), bucketFlag, func(name, bucket []byte) { buckets[string(name)] = bucket })
+	r.ours = r.damage != nil || buckets[recordsBucket] != nil // an intact file of another program has other buckets
 	var header []byte
 	r.bucket(buckets[metaBucket], func(key, value []byte) {
 		if string(key) == headerKey {
@@ -78,6 +83,7 @@ func read(file io.ReaderAt, size int64, accept func(string) error, each func(dur
 	})
 	if len(header) < 4 {
 		r.damaged("it has no header")
+		r.freelist(r.page(freelist))
 		return r.damage
 	}
 	if format := binary.BigEndian.Uint32(header); format != durable.Format {

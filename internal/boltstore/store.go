@@ -174,11 +174,20 @@ func (s *Store) setAside() error {
 	return nil
 }
 
+// describe adds the path and the remedy to the error of a write.
 func (s *Store) describe(err error) error {
-	if err == nil || strings.Contains(err.Error(), s.path) {
-		return err
+	if err != nil && !strings.Contains(err.Error(), s.path) {
+		err = fmt.Errorf("%s: %w", s.path, err)
 	}
-	return fmt.Errorf("%s: %w", s.path, err)
+	switch {
+	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
+		return fmt.Errorf("%w: free space in the data directory", err)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w: let the node's user read and write the data directory and %s", err, FileName)
+	case errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("%w: mount the data directory for writing", err)
+	}
+	return err
 }
 
 // Size implements eventstore.Storage.

@@ -16,6 +16,7 @@
 //	expiry.go       the time by which retained events expire
 //	revocations.go  revoked users and tokens
 //	storage.go      the durable realms on disk; storedrecords.go and storedhistories.go: each kind of record
+//	storedsettings.go  what a change of the configuration discards
 //	readiness.go    when the node may serve clients; shutdown.go: how it leaves
 //	report.go       the snapshot for internal/telemetry; health.go: what is tracked only for alarms
 //

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,6 +32,8 @@ type StorageConfig struct {
 	Commit func(job func())
 	// ExpectedPeers returns the number of live members, plus the seeds and previously known nodes that are not among them. It may be nil.
 	ExpectedPeers func() int
+	// PreviousEpoch is the epoch of the last run on the data directory, or 0 if that is unknown.
+	PreviousEpoch uint64
 }
 
 // StorageReport describes the storage of a node. It is zero unless a realm is or was durable.
@@ -44,6 +47,10 @@ type StorageReport struct {
 type storage struct {
 	writer *durable.Writer // nil until a realm is durable
 	policy *route.Policy   // decides which realms are stored
+
+	settings settings // as last passed to the writer
+	unused   int      // the records of a store that was not loaded, because no realm was durable
+	merging  *merger  // nil except while records are loaded or restored
 
 	// What is being loaded need not be written again.
 	loading bool
@@ -66,27 +73,57 @@ type storage struct {
 // its store alone, so that a start with an older configuration loses nothing.
 func (c *Cluster) LoadStorage() {
 	s := &c.storage
-	if s.policy = c.realms.Policy(); c.config.Storage == nil || len(s.policy.DurableRealms()) == 0 {
+	if s.policy = c.realms.Policy(); c.config.Storage == nil {
+		return
+	}
+	if len(s.policy.DurableRealms()) == 0 {
+		c.warnOfUnusedStore()
 		return
 	}
 	c.startWriter()
-	m := merger{Cluster: c, fromDisk: true}
+	m := c.newMerger(true)
 	err := c.config.Storage.Load(func(r durable.Record) {
 		s.loading, s.loaded = true, r.Value
 		m.merge(r)
 	})
 	m.finish()
 	s.loading, s.loaded, s.incomplete = false, "", err != nil || m.Merged == 0
-	switch {
-	case err != nil:
-		c.setStoreAside(err)
-	case m.Skipped > 0:
-		c.setStoreAside(fmt.Errorf("%d stored records belong to realms that are no longer durable or to histories that are no longer "+
-			"configured, for example in realm %q", m.Skipped, m.SkippedRealm))
+	c.storeSettings()
+	c.countLosses(m.lost, &m.settings, s.policy)
+	if m.settings.limits != s.settings.limits { // otherwise, these are events that had been handed over
+		for realm, n := range m.displaced {
+			m.lost.add(n, lowerHistoryLimit, realm)
+		}
+	}
+	switch lost := m.lost.err(); {
+	case err != nil && lost != nil:
+		c.setStoreAside(fmt.Errorf("%w, and %w", err, lost))
+	case err != nil || lost != nil:
+		c.setStoreAside(cmp.Or(err, lost))
 	case s.suspectClock:
 		c.setStoreAside(errors.New("the system time is more than 180 days after the last commit, so stored events may expire by mistake"))
 	}
+	if m.Merged > 0 && m.settings.epoch != 0 && m.settings.epoch < c.config.PreviousEpoch {
+		c.log.Warn("the store may have missed changes, because the node has run without writing to it: events that were replaced or cleared "+
+			"in that run are back unless a peer knows better", "records", m.Merged,
+			"remedy", "clear them again, or stop the node and move store.db out of the data directory")
+	}
 	c.log.Info("loaded the durable realms", "records", m.Merged)
+}
+
+// warnOfUnusedStore tells the operator that the store is going to miss the changes of this run.
+func (c *Cluster) warnOfUnusedStore() {
+	s := &c.storage
+	c.config.Storage.Load(func(r durable.Record) { // damage is reported when the store is used
+		if kind, _, _ := durable.ParseKey(r.Key); kind != durable.Clock {
+			s.unused++
+		}
+	})
+	if s.unused > 0 {
+		c.log.Warn("no realm is durable, so the store is neither loaded nor updated: a later start with a durable realm brings its records "+
+			"back, even those that are replaced or cleared until then", "records", s.unused,
+			"remedy", "set durable for the realms again, or move store.db out of the data directory")
+	}
 }
 
 func (c *Cluster) startWriter() {
@@ -95,6 +132,14 @@ func (c *Cluster) startWriter() {
 	s.writer.Touch() // an unusable disk raises the alarm at once
 	c.topicHistories.SetObserver(topicObserver{s})
 	c.revocations.Set().Changed = s.revocationChanged
+}
+
+// storeSettings records the current settings in the store.
+func (c *Cluster) storeSettings() {
+	s := &c.storage
+	s.settings = c.currentSettings()
+	r := s.settings.record()
+	s.writer.Put(r.Key, r.Value)
 }
 
 // stores reports whether the changes of a realm are written.
@@ -108,29 +153,40 @@ func (c *Cluster) setStoreAside(cause error) {
 	c.log.Warn("setting the store aside and writing a new one from memory", "cause", cause)
 }
 
-// reloadStorage follows a reload that may have added or removed durable realms.
+// reloadStorage follows a reload, before the other parts discard anything.
 func (c *Cluster) reloadStorage() {
 	s := &c.storage
 	before, after := s.policy, c.realms.Policy()
+	if s.writer != nil {
+		c.collectHistories()
+	}
 	if s.policy = after; c.config.Storage == nil {
 		return
 	}
-	was, is := before.DurableRealms(), after.DurableRealms()
-	added, removed := !slices.Equal(was, is), slices.ContainsFunc(was, func(name string) bool { return !slices.Contains(is, name) })
+	changed := !slices.Equal(before.DurableRealms(), after.DurableRealms())
 	for _, r := range c.realms.All() { // a realm's own configuration overrides its template
-		added = added || !before.Durable(r.Name) && after.Durable(r.Name)
-		removed = removed || before.Durable(r.Name) && !after.Durable(r.Name)
+		changed = changed || before.Durable(r.Name) != after.Durable(r.Name)
 	}
+	lost := losses{}
 	switch {
-	case removed:
-		s.writer.Rewrite(true)
-		c.log.Info("a durable realm was removed: setting the store aside and writing a new one")
-	case added && s.writer == nil:
+	case s.writer != nil:
+		c.countLosses(lost, &s.settings, before)
+	case changed:
 		c.startWriter()
-		s.writer.Rewrite(true) // a store of an earlier run has not been loaded
-	case added:
+		s.writer.Rewrite(true)
+		if s.unused > 0 {
+			c.setStoreAside(fmt.Errorf("its %d records were not loaded, because no realm was durable at the start", s.unused))
+		}
+	default:
+		return
+	}
+	if err := lost.err(); err != nil {
+		s.writer.Archive()
+		c.setStoreAside(err)
+	} else if changed {
 		s.writer.Rewrite(false)
 	}
+	c.storeSettings()
 }
 
 func (c *Cluster) tickStorage(now int64) {
@@ -236,6 +292,9 @@ func (h storageHost) Submit(job, done func()) {
 func (h storageHost) Collect() durable.Record {
 	s := &h.storage
 	h.collectHistories()
+	if s.settings.epoch != h.life.Epoch {
+		h.storeSettings()
+	}
 	if wall := toMillis(h.Now()) + h.clock.offset(); wall >= tables.EarliestWall && h.readiness.serving {
 		s.lastWall = wall
 	}
@@ -243,7 +302,10 @@ func (h storageHost) Collect() durable.Record {
 	return durable.Record{Key: durable.Key(durable.Clock, "", ""), Value: durable.Number(uint64(s.lastWall))}
 }
 
-func (h storageHost) Snapshot() durable.Snapshot { return h.snapshot() }
+func (h storageHost) Snapshot() durable.Snapshot {
+	snapshot, settings := h.snapshot(), h.storage.settings.record()
+	return func() []durable.Record { return append(snapshot(), settings) }
+}
 
 func (h storageHost) Damaged(err error) { h.setStoreAside(err) }
 

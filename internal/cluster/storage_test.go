@@ -333,7 +333,7 @@ func TestEventsExpireWhileAllNodesAreOff(t *testing.T) {
 	w.expect("")
 	w.expectHistory("room.1", "")
 	w.Advance(61 * time.Second)
-	if left := w.disks["a"].Records(); len(left) != 1+3 { // the clock, and the history without max_age
+	if left := w.disks["a"].Records(); len(left) != 2+3 { // the clock, the settings, and the history without max_age
 		t.Errorf("the disk still has %q", left)
 	}
 }
@@ -485,7 +485,7 @@ func TestRealmStopsBeingDurable(t *testing.T) {
 
 	w.node("a").Later(0, func() { w.node("a").Cluster().ReloadRealms([]route.RealmConfig{{Name: "other"}}, nil, nil) })
 	w.Run()
-	if w.Advance(time.Second); len(w.disks["a"].Records()) != 1 || w.disks["a"].SetAside != 2 {
+	if w.Advance(time.Second); len(w.disks["a"].Records()) != 2 || w.disks["a"].SetAside != 2 {
 		t.Errorf("after a reload without the realm, the disk has %q", w.disks["a"].Records())
 	}
 }

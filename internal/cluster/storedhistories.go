@@ -111,7 +111,17 @@ func (m *merger) mergeHistoryEvent(realm, id, value string) bool {
 func (m *merger) finishHistory() {
 	if len(m.events) > 0 {
 		h := &m.histories.all[m.history]
-		m.workers.Histories().HistoryStore().Restore(m.realms.Get(h.realm), &h.HistoryConfig, m.events)
+		store, realm := m.workers.Histories().HistoryStore(), m.realms.Get(h.realm)
+		store.Restore(realm, &h.HistoryConfig, m.events)
+		dropped := map[uint64]bool{}
+		for _, e := range m.events {
+			dropped[e.ID] = true
+		}
+		for _, e := range store.Events(realm, &h.HistoryConfig) {
+			delete(dropped, e.ID)
+		}
+		m.OverLimit += len(dropped)
+		m.displaced[h.realm] += len(dropped)
 		m.histories.keepers.Hold(m.Now(), m.history)
 		m.events, m.restoredHistory = nil, true
 	}

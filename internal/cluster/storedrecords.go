@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/eventstore/durable"
 	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -52,6 +53,9 @@ func (o topicObserver) Dropped(k pertopic.Key, e wire.Record, handedOver bool) {
 		o.writer.Release(durable.TopicEventKey(k.Realm, k.Topic, e))
 	default:
 		o.writer.Delete(durable.TopicEventKey(k.Realm, k.Topic, e))
+		if o.merging != nil {
+			o.merging.droppedTopicEvent(k, e)
+		}
 	}
 }
 
@@ -107,7 +111,7 @@ func (c *Cluster) Restore(records []durable.Record, done func(MergeResult)) erro
 	if c.storage.writer == nil {
 		return ErrNotDurable
 	}
-	m := merger{Cluster: c}
+	m := c.newMerger(false)
 	for _, r := range records {
 		m.merge(r)
 	}
@@ -122,7 +126,10 @@ func (c *Cluster) Restore(records []durable.Record, done func(MergeResult)) erro
 
 // MergeResult counts the records of a disk or backup.
 type MergeResult struct {
-	Merged       int    // including those that were outdated or known already
+	Merged       int // including those that were known already, and the following three
+	Expired      int
+	Outdated     int    // retained events that were replaced or cleared later
+	OverLimit    int    // events that a limit has displaced, which may be others than the merged ones
 	Skipped      int    // because they are invalid, their realm is not durable, or their history is not configured
 	SkippedRealm string // of the first of those
 }
@@ -133,6 +140,12 @@ type merger struct {
 	MergeResult
 	fromDisk bool
 
+	settings  settings          // of the disk
+	lost      losses            // by the configuration
+	displaced map[string]int    // the events of histories that OverLimit counts, by realm
+	dropped   map[uint64]bool   // the events of per-topic histories that were counted
+	limited   route.LimitCounts // of the Retention at the beginning
+
 	// These are merged in bulk.
 	revoked         []revocation.Entry
 	history         int // the index of the history that events belong to
@@ -140,10 +153,24 @@ type merger struct {
 	restoredHistory bool
 }
 
+// newMerger begins a merge, which must end with finish.
+func (c *Cluster) newMerger(fromDisk bool) *merger {
+	c.storage.merging = &merger{
+		Cluster: c, fromDisk: fromDisk, lost: losses{}, displaced: map[string]int{}, dropped: map[uint64]bool{},
+		limited: c.retention.Stats().Limited,
+	}
+	return c.storage.merging
+}
+
 func (m *merger) merge(r durable.Record) {
 	kind, realm, id := durable.ParseKey(r.Key)
 	ok := false
 	switch {
+	case r.Key == durable.SettingsKey:
+		if m.fromDisk {
+			m.settings = parseSettings(r.Value)
+		}
+		return
 	case kind == durable.Clock:
 		if wall, ok := durable.ParseNumber(r.Value); ok && m.fromDisk {
 			m.loadClock(int64(wall))
@@ -165,8 +192,34 @@ func (m *merger) merge(r durable.Record) {
 	}
 	if ok {
 		m.Merged++
-	} else if m.Skipped++; m.Skipped == 1 {
+		return
+	}
+	if m.Skipped++; m.Skipped == 1 {
 		m.SkippedRealm = realm
+	}
+	if m.storage.stores(realm) {
+		m.lost.add(1, "a history of realm %q is no longer configured", realm)
+	} else {
+		m.lost.add(1, notDurable, realm)
+	}
+}
+
+// droppedTopicEvent counts an event that the merge has pushed out of a history. That of a disk has expired only if it has by the
+// settings of the disk.
+func (m *merger) droppedTopicEvent(k pertopic.Key, e wire.Record) {
+	if m.dropped[e.ID] {
+		return // both the node and the backup had it
+	}
+	m.dropped[e.ID] = true
+	histories := m.storage.policy.TopicHistories(k.Realm)
+	if was := m.settings.of(k.Realm); was != nil {
+		histories = was.TopicHistories
+	}
+	if limits, _ := histories.Limits(k.Topic); limits.MaxAge != 0 && e.At+limits.MaxAge.Milliseconds() <= m.ExpiryWall() {
+		m.Expired++
+	} else {
+		m.OverLimit++
+		m.displaced[k.Realm]++
 	}
 }
 
@@ -176,12 +229,18 @@ func (m *merger) mergeRetained(realm string, r durable.Record) bool {
 			return false
 		}
 	}
+	refused := m.retention.Stats().Limited
 	switch current := m.MergeRetained(r.Value); {
 	case current && !m.fromDisk:
 		m.edits.effects = m.retention.Adopt(r.Value, m.edits.effects)
 		m.execTables()
 	case !current && m.fromDisk:
 		m.storage.writer.Delete(r.Key)
+	case current || m.retention.Stats().Limited != refused: // finish counts those
+	case m.retention.Expired(r.Value):
+		m.Expired++
+	default:
+		m.Outdated++
 	}
 	return true
 }
@@ -192,6 +251,16 @@ func (m *merger) finish() {
 	for _, e := range m.revoked {
 		if _, current := m.Revocations().Get(e.Key); !current && m.fromDisk {
 			m.storage.writer.Delete(revocationKey(e.Key))
+		} else if e.Until <= m.ExpiryWall() {
+			m.Expired++
+		} else if !current {
+			m.OverLimit++
 		}
 	}
+	for limit, total := range m.retention.Stats().Limited {
+		n := int(total - m.limited[limit])
+		m.OverLimit += n
+		m.lost.add(n, "%v is exceeded", route.Limit(limit))
+	}
+	m.storage.merging = nil
 }

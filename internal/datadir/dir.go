@@ -22,6 +22,7 @@ type Dir struct {
 	dir      string // "" if the node has no directory
 	name     string
 	epoch    uint64 // the latest epoch issued
+	previous uint64 // the epoch in the identity file at Open
 	lock     *os.File
 	warnings []error
 }
@@ -60,6 +61,8 @@ func Open(dir, name string) (*Dir, error) {
 	stored, epoch, err := readIdentity(dir)
 	if err != nil {
 		epoch = d.recoverIdentity(err)
+	} else {
+		d.previous = epoch
 	}
 	if err := checkOwner(dir, stored, name); err != nil {
 		d.Close()
@@ -69,6 +72,9 @@ func Open(dir, name string) (*Dir, error) {
 	d.removeTempFiles()
 	return d, nil
 }
+
+// PreviousEpoch returns the last epoch of the previous run, or 0 if it is unknown.
+func (d *Dir) PreviousEpoch() uint64 { return d.previous }
 
 // NextEpoch returns an epoch that is above all earlier ones and above known, the highest epoch that the cluster
 // has recorded for this name (0 if none). It is at least the Unix time in milliseconds. NextEpoch writes it to

@@ -243,11 +243,11 @@ func (n *Node) fail(err error) {
 }
 
 // Serve blocks until the node fails, or until ctx is done or an operator requests a drain, in which case it drains the
-// node. The node is closed when it returns.
+// node. The node is closed when it returns. A failure of the last commit to disk is an error.
 func (n *Node) Serve(ctx context.Context) error {
 	select {
 	case <-n.closed:
-		return nil
+		return n.flushError()
 	case <-ctx.Done():
 	case <-n.drainRequested:
 	case err := <-n.failed:
@@ -257,7 +257,7 @@ func (n *Node) Serve(ctx context.Context) error {
 	n.log.Info("shutting down: draining clients")
 	n.Drain()
 	n.Close()
-	return nil
+	return n.flushError()
 }
 
 // Close stops the node at once. It may be called more than once.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/hex"
+	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ const flushTimeout = 20 * time.Second
 type disk struct {
 	store *boltstore.Store
 	jobs  chan func() // has room for one commit and the flush
+	err   error       // of the last commit, once the node is closed
 	swim  atomic.Pointer[swim.Swim]
 }
 
@@ -36,6 +38,7 @@ func (n *Node) openDisk() {
 	}()
 	n.disk = d
 	n.env.StorageConfig = cluster.StorageConfig{Storage: d.store, Commit: func(job func()) { d.jobs <- job }, ExpectedPeers: n.expectedPeers}
+	n.env.PreviousEpoch = n.data.PreviousEpoch()
 }
 
 // expectedPeers is called on the cluster loop, possibly before swim.New has returned.
@@ -72,13 +75,21 @@ func (n *Node) closeDisk() {
 	}
 	close(n.disk.jobs)
 	select {
-	case err := <-flushed:
-		if err != nil {
-			n.log.Error("cannot store the last changes of the durable realms", "err", err)
-		}
+	case n.disk.err = <-flushed:
 	case <-time.After(flushTimeout):
-		n.log.Error("stopping without the last changes of the durable realms, because the disk does not respond", "waited", flushTimeout)
+		n.disk.err = fmt.Errorf("the disk has not responded for %v", flushTimeout)
 	}
+	if n.disk.err != nil {
+		n.log.Error("cannot store the last changes of the durable realms", "err", n.disk.err)
+	}
+}
+
+// flushError returns an error if a closed node has not stored all changes.
+func (n *Node) flushError() error {
+	if n.disk == nil || n.disk.err == nil {
+		return nil
+	}
+	return fmt.Errorf("the last changes of the durable realms were not stored: %w", n.disk.err)
 }
 
 // backups is the node as admin.Backups.

@@ -11,18 +11,32 @@ func (p *Policy) Durable(realm string) bool {
 	return t != nil && t.Durable
 }
 
-// DurableRealms returns the sorted names of the durable realms and templates.
+// DurableConfig returns the configuration of a durable realm, or of an entry of DurableRealms. It is nil for other names.
+func (p *Policy) DurableConfig(name string) *RealmConfig {
+	c := p.configs[name]
+	if at := slices.IndexFunc(p.templates, func(t RealmTemplate) bool { return t.Pattern == name }); c == nil && at >= 0 {
+		c = &p.templates[at].RealmConfig
+	} else if t := p.template(name); c == nil && t != nil {
+		c = &t.RealmConfig
+	}
+	if c == nil || !c.Durable {
+		return nil
+	}
+	return c
+}
+
+// DurableRealms returns the sorted names of the durable realms, followed by the durable templates in the order in which they apply.
 func (p *Policy) DurableRealms() (names []string) {
 	for name, c := range p.configs {
 		if c.Durable {
 			names = append(names, name)
 		}
 	}
+	slices.Sort(names)
 	for i := range p.templates {
 		if t := &p.templates[i]; t.Durable {
 			names = append(names, t.Pattern)
 		}
 	}
-	slices.Sort(names)
 	return names
 }

@@ -45,3 +45,20 @@ func (t *Retention) RestartAdoption(now int64) {
 		}
 	}
 }
+
+// Expired reports whether an element is past its expiry or, for a tombstone, its horizon.
+func (t *Retention) Expired(element string) bool {
+	x, _ := wire.ParseElement(element)
+	e, err := retainedEvent(&x)
+	r := t.config.Realms.Get(x.Realm)
+	return err == nil && r != nil && t.isDue(&keeping{due: deadlineOf(&keeping{realm: r, event: e})})
+}
+
+// CountByRealm returns the number of events and tombstones of each realm that has any.
+func (t *Retention) CountByRealm() map[string]int {
+	counts := map[string]int{}
+	for _, k := range t.all {
+		counts[k.realm.Name]++
+	}
+	return counts
+}

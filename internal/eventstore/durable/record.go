@@ -21,7 +21,8 @@ type Record = eventstore.StoredRecord
 type Kind byte
 
 const (
-	// Clock has no realm and no id. Its value is the wall-clock time of the commit in milliseconds, in 8 bytes.
+	// Clock has no realm and no id. Its value is the wall-clock time of the commit in milliseconds, in 8 bytes. Records of
+	// this kind describe the store, and are not part of a backup. Readers ignore one whose value has another length, see SettingsKey.
 	Clock Kind = 'c'
 	// History is an event of a history without per_topic. The id is history.AppendName and a sequence number in 8 bytes, and the value
 	// is history.AppendEvents.
@@ -34,6 +35,9 @@ const (
 	// Revocation has the kind and id of a revocation.Key as its id, and revocation.AppendEntry as its value.
 	Revocation Kind = 'v'
 )
+
+// SettingsKey is the key of the record that describes the run that wrote the store. It is optional, and package cluster defines its value.
+const SettingsKey = string(rune(Clock)) + "\x00\x00settings"
 
 // maxIDBytes is the length beyond which an id is replaced by its hash. Only long recipient filters reach it.
 const maxIDBytes = 8 << 10

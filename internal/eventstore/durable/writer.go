@@ -89,6 +89,7 @@ type batch struct {
 	bytes    int
 	rewrite  bool // a snapshot takes the place of changes
 	setAside bool
+	last     map[string]change // is committed before the storage is set aside
 	snapshot Snapshot
 	clock    Record
 
@@ -179,7 +180,15 @@ func (w *Writer) Touch() {
 // Rewrite makes the next batch replace the content of the storage by a snapshot.
 func (w *Writer) Rewrite(setAside bool) {
 	w.Touch()
-	w.next = batch{since: w.next.since, rewrite: true, setAside: setAside || w.next.setAside}
+	w.next = batch{since: w.next.since, rewrite: true, setAside: setAside || w.next.setAside, last: w.next.last}
+}
+
+// Archive is Rewrite for an intact storage. What it sets aside includes the pending changes.
+func (w *Writer) Archive() {
+	if !w.next.rewrite {
+		w.next.last = w.next.changes
+	}
+	w.Rewrite(true)
 }
 
 // WakeAt returns when Tick is due, or 0.
@@ -245,16 +254,23 @@ func (b *batch) write(s eventstore.Storage) {
 	if b.written {
 		return
 	}
+	if len(b.last) > 0 && b.commit(s, b.last) == nil { // a failure must not prevent the rewrite
+		b.last = nil
+	}
 	if b.rewrite {
 		b.err = s.Replace(Sort(append(b.snapshot(), b.clock)), b.setAside)
 	} else {
-		records := append(make([]Record, 0, len(b.changes)+1), b.clock)
-		for key, c := range b.changes {
-			records = append(records, Record{Key: key, Value: c.value})
-		}
-		b.err = s.Commit(Sort(records))
+		b.err = b.commit(s, b.changes)
 	}
 	b.written, b.size = true, s.Size()
+}
+
+func (b *batch) commit(s eventstore.Storage, changes map[string]change) error {
+	records := append(make([]Record, 0, len(changes)+1), b.clock)
+	for key, c := range changes {
+		records = append(records, Record{Key: key, Value: c.value})
+	}
+	return s.Commit(Sort(records))
 }
 
 // finish takes the result of the current batch.

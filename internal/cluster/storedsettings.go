@@ -1,0 +1,200 @@
+package cluster
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+
+	"github.com/tinylib/msgp/msgp"
+)
+
+// A mistake in the configuration must not erase stored data. So each start and reload counts the records that the new configuration
+// discards or lets expire earlier, and sets the store aside if there are any. To tell that from ordinary expiry, the store records the
+// settings under which it was written. The value of durable.SettingsKey is a sequence of MessagePack values:
+//
+//	epoch, hash of the histories' limits (a string of 8 bytes, so that the value is longer than a clock), and for each durable realm or
+//	template: name, retain_for, number of per-topic histories, and for each of those: match, pattern, max_age
+
+// settings are the parts of the configuration that decide how long records stay. They are zero for a store that has none.
+type settings struct {
+	epoch  uint64 // of the run that wrote them
+	limits string // changes with the limits of any history
+	realms []route.RealmConfig
+}
+
+func (c *Cluster) currentSettings() (s settings) {
+	policy := c.storage.policy
+	limits := fmt.Append(nil, c.config.HistoryBytes)
+	for _, name := range policy.DurableRealms() {
+		if r := policy.DurableConfig(name); r != nil {
+			limits = fmt.Append(limits, name, r.Histories, r.TopicHistories)
+			s.realms = append(s.realms, route.RealmConfig{Name: name, RetainFor: r.RetainFor, TopicHistories: r.TopicHistories})
+		}
+	}
+	s.epoch, s.limits = c.life.Epoch, durable.Number(broker.Hash(string(limits)))
+	return s
+}
+
+func (s *settings) record() durable.Record {
+	b := msgp.AppendString(msgp.AppendUint64(nil, s.epoch), s.limits)
+	for i := range s.realms {
+		r := &s.realms[i]
+		b = msgp.AppendUint64(msgp.AppendUint64(msgp.AppendString(b, r.Name), uint64(r.RetainFor)), uint64(len(r.TopicHistories)))
+		for _, h := range r.TopicHistories {
+			b = msgp.AppendUint64(msgp.AppendString(msgp.AppendUint64(b, uint64(h.Match)), h.Pattern), uint64(h.MaxAge))
+		}
+	}
+	return durable.Record{Key: durable.SettingsKey, Value: string(b)}
+}
+
+func parseSettings(value string) settings {
+	r := wire.Reader{B: []byte(value)}
+	s := settings{epoch: r.Num(math.MaxUint64), limits: string(r.Text())}
+	for len(r.B) > 0 && !r.Bad {
+		realm := route.RealmConfig{Name: string(r.Text()), RetainFor: time.Duration(r.Num(math.MaxInt64))}
+		for n := r.Num(uint64(len(value))); n > 0 && !r.Bad; n-- {
+			h := route.TopicHistory{Match: wamp.Match(r.Num(uint64(wamp.Wildcard))), Pattern: string(r.Text())}
+			h.MaxAge = time.Duration(r.Num(math.MaxInt64))
+			realm.TopicHistories = append(realm.TopicHistories, h)
+		}
+		s.realms = append(s.realms, realm)
+	}
+	if r.Bad {
+		return settings{}
+	}
+	return s
+}
+
+// of returns the settings of a realm, or nil.
+func (s *settings) of(realm string) *route.RealmConfig {
+	for i := range s.realms {
+		if name := s.realms[i].Name; name == realm || wamp.IsRealmTemplate(name) && wamp.RealmFits(name, realm) {
+			return &s.realms[i]
+		}
+	}
+	return nil
+}
+
+// losses counts, by cause, the stored records that the configuration discards or lets expire earlier.
+type losses map[string]int
+
+func (l losses) add(records int, format string, a ...any) {
+	if records > 0 {
+		l[fmt.Sprintf(format, a...)] += records
+	}
+}
+
+// err describes the losses, or is nil if there are none.
+func (l losses) err() error {
+	const shown = 4
+	var causes []string
+	total := 0
+	for i, cause := range slices.Sorted(maps.Keys(l)) {
+		if total += l[cause]; i < shown {
+			causes = append(causes, fmt.Sprintf("%s: %d", cause, l[cause]))
+		} else if i == shown {
+			causes = append(causes, "and others")
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	return fmt.Errorf("the configuration discards up to %d stored records, now or by earlier expiry (%s). If that is a mistake, correct it, and "+
+		"run kleeblatt restore with the latest store.db.aside-N in the data directory", total, strings.Join(causes, "; "))
+}
+
+// shorter compares two lifetimes, of which 0 is unlimited.
+func shorter(is, was time.Duration) bool { return is != 0 && (was == 0 || is < was) }
+
+// countLosses adds the records in memory that were stored under the old settings, and that the current policy does not keep as long.
+// previous is the policy that they were loaded or stored under.
+func (c *Cluster) countLosses(l losses, old *settings, previous *route.Policy) {
+	policy := c.storage.policy
+	cache := map[string][2]*route.RealmConfig{}
+	configs := func(realm string) (was, is *route.RealmConfig) {
+		pair, found := cache[realm]
+		if !found {
+			pair = [2]*route.RealmConfig{old.of(realm), policy.DurableConfig(realm)}
+			cache[realm] = pair
+		}
+		return pair[0], pair[1]
+	}
+	for realm, n := range c.retention.CountByRealm() {
+		if !previous.Durable(realm) {
+			continue
+		}
+		if was, is := configs(realm); is == nil {
+			l.add(n, notDurable, realm)
+		} else if was != nil && shorter(is.RetainFor, was.RetainFor) {
+			l.add(n, "retain_for of realm %q is shorter", realm)
+		}
+	}
+	for e := range c.Revocations().Snapshot().All {
+		if previous.Durable(e.Realm) && !policy.Durable(e.Realm) {
+			l.add(1, notDurable, e.Realm)
+		}
+	}
+	for k, events := range c.topicHistories.All {
+		if !previous.Durable(k.Realm) {
+			continue
+		}
+		was, is := configs(k.Realm)
+		if is == nil {
+			l.add(len(events), notDurable, k.Realm)
+			continue
+		}
+		limits, configured := is.TopicHistories.Limits(k.Topic)
+		before, known := limits, false
+		if was != nil {
+			before, known = was.TopicHistories.Limits(k.Topic)
+		}
+		kept := 0
+		for bytes := 0; kept < min(len(events), limits.Events); kept++ {
+			if bytes += len(events[len(events)-1-kept].Frame); bytes > limits.Bytes {
+				break
+			}
+		}
+		switch {
+		case was != nil && !known: // an earlier reload has removed it
+		case !configured:
+			l.add(len(events), "a history with per_topic of realm %q is no longer configured", k.Realm)
+		case shorter(limits.MaxAge, before.MaxAge):
+			l.add(len(events), "max_age of a history of realm %q is shorter", k.Realm)
+		case kept < len(events):
+			l.add(len(events)-kept, lowerHistoryLimit, k.Realm)
+		}
+	}
+	for i, stored := range c.storage.histories.all {
+		h, n := &c.histories.all[i], len(stored.events)
+		is := policy.DurableConfig(h.realm)
+		if is == nil {
+			l.add(n, notDurable, h.realm)
+			continue
+		}
+		same := func(x route.HistoryConfig) bool { return x.Match == h.Match && x.Topic == h.Topic }
+		if at := slices.IndexFunc(is.Histories, same); at < 0 {
+			if was := previous.DurableConfig(h.realm); was != nil && slices.ContainsFunc(was.Histories, same) {
+				l.add(n, "history %q of realm %q is no longer configured", h.Topic, h.realm)
+			}
+		} else if limits := is.Histories[at].WithDefaults(); limits.Bytes < h.Bytes {
+			l.add(n, lowerHistoryLimit, h.realm)
+		} else if limits.Events < h.Events {
+			l.add(n-limits.Events, lowerHistoryLimit, h.realm)
+		}
+	}
+}
+
+// These causes are found both while loading and in memory.
+const (
+	notDurable        = "realm %q is no longer durable"
+	lowerHistoryLimit = "a limit of the histories of realm %q is lower"
+)
