@@ -5,19 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kleeblatt/chaos/netlab"
-	"kleeblatt/internal/wamp"
-	"kleeblatt/transport/client"
 )
 
 const (
 	storedRetained = 65536
 	storedRooms    = 100_000
 
-	payloadBytes = 64
 	// batchSize publications are sent before the publisher waits for the node.
 	batchSize = 1000
 
@@ -34,36 +30,6 @@ limits: {rate: 0}
 `
 )
 
-// publisher publishes to a number of topics in turn.
-type publisher struct {
-	*client.Client
-	topics []string
-	retain bool
-	sent   int
-}
-
-func (c cluster) newPublisher(ctx context.Context, realm, prefix string, topics int, retain bool) (p *publisher, err error) {
-	p = &publisher{retain: retain}
-	for i := range topics {
-		p.topics = append(p.topics, fmt.Sprint(prefix, i))
-	}
-	p.Client, err = c.dial(ctx, 0, realm, client.Login{})
-	return p, err
-}
-
-// batch publishes n events, and waits until the node has applied them.
-func (p *publisher) batch(ctx context.Context, n int) error {
-	options, payload := &client.PublishOptions{Retain: p.retain}, strings.Repeat("x", payloadBytes)
-	for range n {
-		if err := p.Publish(ctx, p.topics[p.sent%len(p.topics)], options, payload); err != nil {
-			return err
-		}
-		p.sent++
-	}
-	_, err := p.Call(ctx, wamp.ProcedureRetainedClear, nil, "barrier") // PUBLISHED would not wait for the cluster loop
-	return err
-}
-
 // populate publishes one event to each topic.
 func (c cluster) populate(ctx context.Context, realm, prefix string, topics int, retain bool) error {
 	p, err := c.newPublisher(ctx, realm, prefix, topics, retain)
@@ -72,7 +38,7 @@ func (c cluster) populate(ctx context.Context, realm, prefix string, topics int,
 	}
 	defer p.Close()
 	for err == nil && p.sent < topics {
-		err = p.batch(ctx, min(batchSize, topics-p.sent))
+		err = p.batch(min(batchSize, topics-p.sent))
 	}
 	return err
 }
@@ -180,8 +146,8 @@ func (c cluster) measure(ctx context.Context, realm string, topics int, done fun
 	}
 	defer p.Close()
 	began, used := time.Now(), c.CPUs()
-	for err == nil && time.Since(began) < speedTime {
-		err = p.batch(ctx, batchSize)
+	for err == nil && ctx.Err() == nil && time.Since(began) < speedTime {
+		err = p.batch(batchSize)
 	}
 	rate = float64(p.sent) / time.Since(began).Seconds()
 	err = errors.Join(err, done(), c.awaitCommitted(ctx))
@@ -199,7 +165,7 @@ func (c cluster) startNeighbor(ctx context.Context, realm string, topics int) (s
 	go func() {
 		var err error
 		for next := time.Now(); err == nil && netlab.Pause(running, time.Until(next)) == nil; next = next.Add(neighborInterval) {
-			err = p.batch(ctx, batchSize)
+			err = p.batch(batchSize)
 		}
 		p.Close()
 		result <- err
