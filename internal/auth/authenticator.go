@@ -111,7 +111,7 @@ func (q *Inquiry) Answered(v *Vouched) Outcome {
 // would otherwise tell that the name is unknown. An authenticator cannot let a client in under a name of the
 // configuration.
 func (q *Inquiry) over(u *User, wrong *Refusal) Outcome {
-	taken := u != nil && !u.nobody && q.realm.users[u.AuthID] != nil
+	taken := u != nil && !u.nobody && q.realm.user(u.AuthID) != nil
 	switch {
 	case q.static != nil:
 		u = q.static
@@ -248,4 +248,6 @@ func (r *Realm) let(u *User, method string, a *Attempt, wrong *Refusal) Outcome 
 }
 
 // hasRole says whether a role is one of the realm's; where they are not told, any is.
-func (r *Realm) hasRole(role string) bool { return r.roles == nil || r.roles[role] }
+func (r *Realm) hasRole(role string) bool {
+	return r.roles == nil || r.roles[role] || r.base != nil && r.base.hasRole(role)
+}

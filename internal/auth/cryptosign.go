@@ -44,7 +44,7 @@ func (r *Realm) beginCryptosign(a *Attempt, random func() uint64) Outcome {
 	if !ok {
 		return Outcome{Refusal: unreadable}
 	}
-	u := r.keys[key]
+	u := r.userWithKey(key)
 	if r.asks(MethodCryptosign) {
 		return r.ask(MethodCryptosign, a, "", u, func(u *User, wrong *Refusal) Outcome { return r.challengeKey(key, u, a, channels, mine, wrong, random) })
 	}

@@ -225,7 +225,7 @@ func (x *Exchange) Answer(signature string, extra *Extra) Outcome {
 		return x.realm.byToken(signature, x.attempt)
 	case x.Method == MethodTicket && x.realm.asks(MethodTicket) && x.attempt.AuthID != "":
 		// these values may be the user's secret for another method, so they are not shown
-		if x.realm.users[x.attempt.AuthID] != nil {
+		if x.realm.user(x.attempt.AuthID) != nil {
 			signature = ""
 		}
 		return x.realm.ask(x.Method, x.attempt, Secret(signature), nil, func(vouched *User, wrong *Refusal) Outcome {
@@ -233,7 +233,7 @@ func (x *Exchange) Answer(signature string, extra *Extra) Outcome {
 		})
 	case x.Method == MethodTicket && x.realm.tokens != nil && x.attempt.AuthID == "":
 		return Outcome{Refusal: BadToken, Cause: whyNoToken(signature)}
-	case x.Method == MethodTicket && x.realm.tokens != nil && x.realm.users[x.attempt.AuthID] == nil && !x.realm.AsksAnybody():
+	case x.Method == MethodTicket && x.realm.tokens != nil && x.realm.user(x.attempt.AuthID) == nil && !x.realm.AsksAnybody():
 		// The client gets the same refusal as for a wrong password, so it cannot find out which users exist.
 		return Outcome{Refusal: x.wrong, Cause: "the authid is not in users, and " + whyNoToken(signature)}
 	}
@@ -256,7 +256,7 @@ func (r *Realm) beginAnonymous(a *Attempt, random func() uint64) Outcome {
 }
 
 func (r *Realm) byCertificate(a *Attempt) Outcome {
-	u := r.certificates[a.Certificate]
+	u := r.userWithCertificate(a.Certificate)
 	if u == nil && r.asks(MethodCertificate) {
 		return r.ask(MethodCertificate, a, "", nil, func(u *User, wrong *Refusal) Outcome { return r.let(u, MethodCertificate, a, wrong) })
 	}

@@ -133,7 +133,7 @@ func (r *Realm) byToken(token string, a *Attempt) Outcome {
 	case !u.mayBe(a.AuthRole):
 		err = fmt.Errorf("the token of %.100q grants the role %.100q, but the client requested %.100q",
 			u.AuthID, u.Role, a.AuthRole)
-	case r.users[u.AuthID] != nil:
+	case r.user(u.AuthID) != nil:
 		err = fmt.Errorf("user %.100q is defined in the configuration and must log in with the configured credentials, not with a "+
 			"token", u.AuthID)
 	}

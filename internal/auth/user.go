@@ -80,6 +80,7 @@ func (u *User) has(method string) bool {
 
 // Realm is how one realm lets clients in. It is immutable.
 type Realm struct {
+	base          *Realm // see RealmConfig.Base; users, models, keys, certificates and roles hold only what this realm adds
 	anonymous     bool
 	anonymousRole string
 	users         map[string]*User
@@ -101,7 +102,10 @@ type RealmConfig struct {
 	Name          string
 	Anonymous     bool   // whoever connects is let in,
 	AnonymousRole string // in this role; "" for RoleAnonymous
-	Users         []User // of all realms
+	Users         []User // those that list only other realms are ignored
+	// Base, if not nil, is a realm whose users may join this one too. They are shared rather than copied, so they cost
+	// nothing per realm. Base must have the same Key and Roles.
+	Base *Realm
 	// Authenticators are asked about those who are not in Users, for each method at most one.
 	Authenticators []*Authenticator
 	// Tokens are judged before an authenticator is asked about a ticket; nil: none lets anybody in.
@@ -119,7 +123,7 @@ type RealmConfig struct {
 // could not get in.
 func NewRealm(c RealmConfig) (*Realm, error) {
 	r := &Realm{
-		anonymous: c.Anonymous, anonymousRole: c.AnonymousRole,
+		base: c.Base, anonymous: c.Anonymous, anonymousRole: c.AnonymousRole,
 		dynamic: map[string]*Authenticator{}, tokens: c.Tokens,
 		users: map[string]*User{}, models: map[string][]model{}, keys: map[PublicKey]*User{}, certificates: map[string]*User{},
 		routerKey: c.RouterKey, saltKey: c.Key,
@@ -170,11 +174,15 @@ func (r *Realm) addDynamic(c *RealmConfig) error {
 		return nil
 	}
 	r.roles = map[string]bool{}
-	for _, role := range c.Roles {
-		r.roles[role] = true
-		r.given = append(r.given, r.modelOf(role, &User{Role: role}))
+	if r.base != nil {
+		r.given = r.base.given
+	} else {
+		for _, role := range c.Roles {
+			r.roles[role] = true
+			r.given = append(r.given, r.modelOf(role, &User{Role: role}))
+		}
+		r.given = distinct(r.given)
 	}
-	r.given = distinct(r.given)
 	for _, u := range r.users {
 		r.roles[u.Role] = true
 	}
@@ -191,18 +199,18 @@ func (r *Realm) add(u *User) error {
 	if len(u.AuthID) > textMax {
 		return fmt.Errorf("auth: the authid %.20q… is longer than %d bytes", u.AuthID, textMax)
 	}
-	if r.users[u.AuthID] != nil {
+	if r.user(u.AuthID) != nil {
 		return fmt.Errorf("auth: two users have the authid %q", u.AuthID)
 	}
 	r.users[u.AuthID] = u
 	for _, k := range u.Keys {
-		if o := r.keys[k]; o != nil {
+		if o := r.userWithKey(k); o != nil {
 			return fmt.Errorf("auth: %q and %q have the same cryptosign key", o.AuthID, u.AuthID)
 		}
 		r.keys[k] = u
 	}
 	for _, c := range u.Certificates {
-		if o := r.certificates[c]; o != nil {
+		if o := r.userWithCertificate(c); o != nil {
 			return fmt.Errorf("auth: %q and %q have the same certificate", o.AuthID, u.AuthID)
 		}
 		r.certificates[c] = u
@@ -228,12 +236,12 @@ func (r *Realm) speaks(method string) bool {
 	if method == MethodAnonymous {
 		return r.anonymous
 	}
-	return len(r.models[canonical(method)]) > 0
+	return r.hasUsersWith(canonical(method))
 }
 
 // static is the user of the configuration who has the method, nil if there is none.
 func (r *Realm) static(authID, method string) *User {
-	if u := r.users[authID]; u != nil && u.has(method) {
+	if u := r.user(authID); u != nil && u.has(method) {
 		return u
 	}
 	return nil
@@ -244,7 +252,7 @@ func (r *Realm) static(authID, method string) *User {
 // tell which names exist (CRA-05, SCR-06), and answers cost the same. If authenticators vouch for users, a
 // made-up user is as often like one of theirs.
 func (r *Realm) madeUp(authID, method string, vouched *User) *User {
-	models, which := r.models[canonical(method)], binary.BigEndian.Uint64(r.derive("model", authID, 8))
+	models, which := r.modelsOf(canonical(method)), binary.BigEndian.Uint64(r.derive("model", authID, 8))
 	switch {
 	case vouched != nil && (which&1 == 0 || len(models) == 0):
 		return r.after(vouched, authID)

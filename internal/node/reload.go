@@ -154,6 +154,12 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 	if err != nil {
 		return nil, nil, err
 	}
+	global, listed := groupUsers(users)
+	names := roleNames(cfg)
+	base, err := auth.NewRealm(auth.RealmConfig{Users: global, Key: k.users, Roles: names})
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, r := range cfg.Realms {
 		realm := realmConfig(r)
 		if realm.Roles, err = rolesOf(r.Roles, roles); err != nil {
@@ -162,8 +168,8 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 		realm.Histories = historiesOf(cfg, r.Name)
 		realm.TopicHistories = topicHistoriesOf(cfg, r.Name)
 		c := auth.RealmConfig{
-			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Users: users, Key: k.users,
-			Authenticators: authenticatorsOf(cfg, r.Name), Tokens: k.issuers.For(r.Name, r.Name), Roles: roleNames(cfg), RouterKey: k.router,
+			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Base: base, Users: listed[r.Name], Key: k.users,
+			Authenticators: authenticatorsOf(cfg, r.Name), Tokens: k.issuers.For(r.Name, r.Name), Roles: names, RouterKey: k.router,
 		}
 		if realm.Auth, err = auth.NewRealm(c); err != nil {
 			return nil, nil, err
@@ -173,7 +179,8 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 			continue
 		}
 		t := route.RealmTemplate{Pattern: r.Name, RealmConfig: realm}
-		if t.AuthFor, err = k.ownAuth(cfg, c); err != nil {
+		c.Base = realm.Auth
+		if t.AuthFor, err = k.ownAuth(cfg, c, listed); err != nil {
 			return nil, nil, err
 		}
 		templates = append(templates, t)
@@ -182,12 +189,9 @@ func (k keys) realms(cfg *config.Config) (configs []route.RealmConfig, templates
 }
 
 // ownAuth is how clients get into those realms of a template that users or issuers list by name. Users and issuers
-// that list the template apply to them all.
-func (k keys) ownAuth(cfg *config.Config, c auth.RealmConfig) (map[string]*auth.Realm, error) {
-	var names []string
-	for _, u := range c.Users {
-		names = append(names, u.Realms...)
-	}
+// that list the template apply to them all. c is the template's configuration, with the template as its Base.
+func (k keys) ownAuth(cfg *config.Config, c auth.RealmConfig, listed map[string][]auth.User) (map[string]*auth.Realm, error) {
+	names := slices.Sorted(maps.Keys(listed))
 	for i := range cfg.JWT {
 		names = append(names, cfg.JWT[i].Realms...)
 	}
@@ -197,18 +201,28 @@ func (k keys) ownAuth(cfg *config.Config, c auth.RealmConfig) (map[string]*auth.
 			continue
 		}
 		named := c
-		named.Name, named.Users, named.Tokens = name, slices.Clone(c.Users), k.issuers.For(c.Name, name)
-		for i := range named.Users {
-			if slices.Contains(named.Users[i].Realms, c.Name) {
-				named.Users[i].Realms = nil
-			}
-		}
+		named.Name, named.Tokens = name, k.issuers.For(c.Name, name)
+		named.Users = slices.DeleteFunc(slices.Clone(listed[name]), func(u auth.User) bool { return slices.Contains(u.Realms, c.Name) })
 		var err error
 		if own[name], err = auth.NewRealm(named); err != nil {
 			return nil, err
 		}
 	}
 	return own, nil
+}
+
+// groupUsers returns the users that may join every realm, and the others by each realm or template that they list.
+func groupUsers(users []auth.User) (global []auth.User, listed map[string][]auth.User) {
+	listed = map[string][]auth.User{}
+	for _, u := range users {
+		if u.Realms == nil {
+			global = append(global, u)
+		}
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(u.Realms))) {
+			listed[name] = append(listed[name], u)
+		}
+	}
+	return global, listed
 }
 
 // authenticatorsOf are those who are asked about clients of a realm.

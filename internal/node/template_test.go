@@ -19,6 +19,8 @@ users:
   - {authid: all, role: tenant, realms: ["tenant.*"], ticket: t1}
   - {authid: joe, role: tenant, realms: [tenant.a, realm1], ticket: t2}
   - {authid: joe, role: tenant, realms: [tenant.b], ticket: t3}
+  - {authid: ann, role: tenant, realms: [tenant.a, "tenant.*"], ticket: t4}
+  - {authid: bob, role: tenant, realms: [tenant.b, realm1, tenant.b], ticket: t5}
 `
 
 // Users may be let into all realms of a template, or into some of them by name.
@@ -34,6 +36,8 @@ func TestWhoMayJoinRealmsOnDemand(t *testing.T) {
 		{"tenant.a", "all", "t1", true}, {"tenant.z", "all", "t1", true}, {"realm1", "all", "t1", false},
 		{"tenant.a", "joe", "t2", true}, {"tenant.a", "joe", "t3", false}, {"realm1", "joe", "t2", true},
 		{"tenant.b", "joe", "t3", true}, {"tenant.b", "joe", "t2", false}, {"tenant.c", "joe", "t2", false}, {"tenant.c", "joe", "t3", false},
+		{"tenant.a", "ann", "t4", true}, {"tenant.b", "ann", "t4", true}, {"realm1", "ann", "t4", false},
+		{"tenant.b", "bob", "t5", true}, {"realm1", "bob", "t5", true}, {"tenant.a", "bob", "t5", false},
 		{"tenant.never", "joe", "t1", false},
 	} {
 		err := login(t, n, c.realm, wamp.JSON, &auth.Proof{AuthID: c.authID, Method: auth.MethodTicket, Secret: auth.Secret(c.ticket)})

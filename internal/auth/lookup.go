@@ -1,0 +1,43 @@
+package auth
+
+import "slices"
+
+// The functions in this file search a realm and its bases. Those that find a user always visit every base, so that
+// the number of lookups does not reveal whether a user exists.
+
+func findUser[K comparable](r *Realm, key K, index func(*Realm) map[K]*User) (found *User) {
+	for ; r != nil; r = r.base {
+		if u := index(r)[key]; u != nil {
+			found = u
+		}
+	}
+	return found
+}
+
+func (r *Realm) user(authID string) *User {
+	return findUser(r, authID, func(r *Realm) map[string]*User { return r.users })
+}
+
+func (r *Realm) userWithKey(key PublicKey) *User {
+	return findUser(r, key, func(r *Realm) map[PublicKey]*User { return r.keys })
+}
+
+func (r *Realm) userWithCertificate(digest string) *User {
+	return findUser(r, digest, func(r *Realm) map[string]*User { return r.certificates })
+}
+
+func (r *Realm) hasUsersWith(method string) bool {
+	return r != nil && (len(r.models[method]) > 0 || r.base.hasUsersWith(method))
+}
+
+// modelsOf returns the kinds of users that have the method. A kind may occur twice, which does not affect choose.
+func (r *Realm) modelsOf(method string) []model {
+	own := r.models[method]
+	switch {
+	case !r.base.hasUsersWith(method):
+		return own
+	case len(own) == 0:
+		return r.base.modelsOf(method)
+	}
+	return slices.Concat(r.base.modelsOf(method), own)
+}
