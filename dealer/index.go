@@ -53,7 +53,8 @@ func (x *Index) All(yield func(*Registration) bool) {
 // for its first callee, keeps that ID, and is removed with its last callee.
 //
 // The caller must check that policies are compatible; the Index applies that of the first callee.
-// The Index retains k.Procedure. The cost grows with the number of callees.
+// The Index retains k.Procedure. The cost grows with the number of callees: the list is
+// searched, and it is copied unless c joins the end of a shared registration.
 func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Index {
 	c.Invoke = invoke
 	old := x.Get(k)
@@ -68,7 +69,11 @@ func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Inde
 
 // WithoutCallee returns an Index in which the session is not a callee of k.
 func (x *Index) WithoutCallee(k Key, node uint8, session uint64) *Index {
-	return x.without(k, func(c *Callee) bool { return c.Session == session && c.Node == node })
+	old := x.Get(k)
+	if r := old.withoutSession(node, session); r != old {
+		return x.put(k, r)
+	}
+	return x
 }
 
 // WithoutNode returns an Index without the callees of node. It scans all registrations.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+	"sort"
 	"sync/atomic"
 
 	"kleeblatt/internal/wamp"
@@ -29,19 +30,30 @@ type Registration struct {
 	// base makes the turn go on with the same callee over a change of the list.
 	next *atomic.Uint64
 	base uint64
+
+	array *calleeArray // the storage of Callees, if later versions may share it
 }
 
 // Callee returns the entry of a session, or nil if the session is not a callee.
 func (r *Registration) Callee(node uint8, session uint64) *Callee {
-	if r == nil {
-		return nil
-	}
-	for i := range r.Callees {
-		if c := &r.Callees[i]; c.Session == session && c.Node == node {
-			return c
-		}
+	if at := r.indexOf(node, session); at >= 0 {
+		return &r.Callees[at]
 	}
 	return nil
+}
+
+// indexOf returns the position of a session in Callees, or -1.
+func (r *Registration) indexOf(node uint8, session uint64) int {
+	if r == nil {
+		return -1
+	}
+	callees := r.Callees
+	for i := range callees {
+		if c := &callees[i]; c.Session == session && c.Node == node {
+			return i
+		}
+	}
+	return -1
 }
 
 // Called returns the prefix of Callees that receives calls.
@@ -95,6 +107,9 @@ func (r *Registration) with(c Callee) *Registration {
 	if old != nil && *old == c {
 		return r
 	}
+	if old == nil && r.uniform() && c.Invoke == r.Invoke && c.Superseded == r.Callees[0].Superseded {
+		return r.inserted(c)
+	}
 	callees := make([]Callee, 0, len(r.Callees)+1)
 	for i := range r.Callees {
 		if &r.Callees[i] != old {
@@ -102,6 +117,44 @@ func (r *Registration) with(c Callee) *Registration {
 		}
 	}
 	return r.successor(append(callees, c))
+}
+
+// uniform reports whether the registration is shared and has no conflict. Callees is then simply sorted.
+func (r *Registration) uniform() bool { return r.Invoke != wamp.Single && r.winners == len(r.Callees) }
+
+// inserted returns the next version of a uniform registration, with a new callee that conflicts with none.
+func (r *Registration) inserted(c Callee) *Registration {
+	at := sort.Search(len(r.Callees), func(i int) bool { return c.Before(&r.Callees[i]) })
+	array, callees := r.array.insert(r.Callees, at, c)
+	return r.shifted(array, callees, at, 1)
+}
+
+// withoutSession returns the registration without a session: r itself if it is not a callee, and nil if it is the last.
+func (r *Registration) withoutSession(node uint8, session uint64) *Registration {
+	at := r.indexOf(node, session)
+	switch {
+	case at < 0:
+		return r
+	case r.uniform() && len(r.Callees) > 1:
+		array, callees := r.array.remove(r.Callees, at)
+		return r.shifted(array, callees, at+1, -1)
+	}
+	return r.without(func(c *Callee) bool { return c == &r.Callees[at] })
+}
+
+// shifted returns the next version of a uniform registration. In callees, the entries at position from and
+// later have moved by the given distance.
+func (r *Registration) shifted(array *calleeArray, callees []Callee, from, by int) *Registration {
+	s := *r
+	s.array, s.Callees, s.winners = array, slices.Clip(callees), len(callees)
+	s.Created = min(r.Created, s.Callees[0].Order)
+	turn := r.next.Load()
+	due := int((turn + r.base) % uint64(r.winners))
+	if due >= from {
+		due += by
+	}
+	s.base = uint64(due%s.winners) - turn
+	return &s
 }
 
 // without is the registration without the callees that gone names; r itself if there is none, nil if no one

@@ -365,7 +365,7 @@ func (a *metaEvents) sessionOver(realm int, session uint64) {
 
 // calleeCame is called when a session has registered, before which there was before.
 func (a *metaEvents) calleeCame(k tableKey, id uint64, c *dealer.Callee, before *dealer.Registration) {
-	if before.Callee(c.Node, c.Session) != nil {
+	if before != nil && len(before.Callees) == len(a.t.registration(k).Callees) { // c has replaced its session's entry
 		return
 	}
 	n, key := &a.nodes[c.Node], holderKey{k, c.Session}

@@ -1,0 +1,41 @@
+package dealer
+
+// calleeArray is storage that successive versions of a registration share: the Callees of each is a range of it. An
+// element is written only once, before any version includes it, so readers of earlier versions see no change. Only the
+// editor of the Index uses the struct itself.
+//
+// Appending a callee, and removing the first or the last one, take amortized constant time. Other changes copy the list.
+type calleeArray struct {
+	written []Callee // its spare capacity is for appending
+}
+
+// newCalleeArray returns an empty array for n callees and some more.
+func newCalleeArray(n int) *calleeArray { return &calleeArray{make([]Callee, 0, n+n/8)} }
+
+// insert returns list with c at position at, and the array that holds the result. list is not empty, and is a range
+// of a unless a is nil.
+func (a *calleeArray) insert(list []Callee, at int, c Callee) (*calleeArray, []Callee) {
+	if a != nil && at == len(list) && len(a.written) < cap(a.written) && &list[at-1] == &a.written[len(a.written)-1] {
+		a.written = append(a.written, c)
+		return a, a.written[len(a.written)-len(list)-1:]
+	}
+	b := newCalleeArray(len(list) + 1)
+	b.written = append(append(append(b.written, list[:at]...), c), list[at:]...)
+	return b, b.written
+}
+
+// remove returns list without position at, and the array that holds the result. It replaces an array that is less
+// than half used, to free its memory.
+func (a *calleeArray) remove(list []Callee, at int) (*calleeArray, []Callee) {
+	if a != nil && len(list) > cap(a.written)/2 {
+		switch at {
+		case 0:
+			return a, list[1:]
+		case len(list) - 1:
+			return a, list[:at]
+		}
+	}
+	b := newCalleeArray(len(list) - 1)
+	b.written = append(append(b.written, list[:at]...), list[at+1:]...)
+	return b, b.written
+}
