@@ -42,6 +42,7 @@ type executor struct {
 	outgoing
 	backpressure
 	mails    []mail // swapped with the mailbox
+	unread   []mail // the end of mails that has not been handled yet
 	lateness telemetry.Lateness
 	clients  []telemetry.Client // by the connection's slot
 	seats    []seat

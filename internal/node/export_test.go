@@ -3,11 +3,12 @@ package node
 import "kleeblatt/internal/cluster"
 
 const (
-	Raced           = raced
-	MaxJobs         = maxJobs
-	MailboxBytesMax = mailboxBytesMax
-	MailFrames      = mailFrames
-	MailInput       = mailInput
+	Raced             = raced
+	MaxJobs           = maxJobs
+	MailboxBytesMax   = mailboxBytesMax
+	MailsPerIteration = mailsPerIteration
+	MailFrames        = mailFrames
+	MailInput         = mailInput
 )
 
 // ClusterWorkers returns the workers as the cluster loop sees them.

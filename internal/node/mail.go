@@ -16,6 +16,10 @@ const (
 	mailboxBytesMax = 1 << 20
 	// mailboxRetryAfter is how soon an executor with such sessions checks the mailboxes again.
 	mailboxRetryAfter = int64(time.Millisecond)
+	// mailsPerIteration is how many mails a loop handles before it serves its connections and timers again. Large mails
+	// count for more, so that an iteration also ends after mailboxBytesMax. The bound is work rather than time, which
+	// keeps the simulator deterministic.
+	mailsPerIteration = 128
 )
 
 // outgoing is what an executor hands to other loops at the end of an iteration.
@@ -66,12 +70,22 @@ func (h *executor) waitFor(timeout <-chan time.Time, f func()) bool {
 	return false
 }
 
-// Woken implements transport.Handler: it reads the mailbox.
+// Woken implements transport.Handler: it reads the mailbox. Mail beyond mailsPerIteration waits for the next
+// iteration, ahead of all newer mail.
 func (h *executor) Woken() {
-	h.mails = h.box.take(h.mails[:0])
-	for i := range h.mails {
-		h.handle(&h.mails[i])
-		h.mails[i] = mail{}
+	resumed := len(h.unread) > 0
+	if !resumed {
+		h.mails = h.box.take(h.mails[:0])
+		h.unread = h.mails
+	}
+	for work := int64(0); work < mailsPerIteration && len(h.unread) > 0; h.unread = h.unread[1:] {
+		l := &h.unread[0]
+		work += 1 + l.weight()/(mailboxBytesMax/mailsPerIteration)
+		h.handle(l)
+		*l = mail{}
+	}
+	if resumed || len(h.unread) > 0 { // a resumed call may have consumed the wakeup for newer mail
+		h.loop.Wake()
 	}
 }
 

@@ -41,7 +41,7 @@ func TestProposalsCountAgainstTheMailbox(t *testing.T) {
 			if !l.Paused[c.Conn] {
 				h.Received(c.Conn, codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("com.example.topic.", c.Conn, ".", i), wamp.Exact))
 			}
-			h.Turn(w.Now)
+			l.Deadline, _ = h.Turn(w.Now)
 		}
 		most = max(most, w.Nodes[0].Backlog(0))
 		if l.Paused[c.Conn] {
@@ -54,5 +54,41 @@ func TestProposalsCountAgainstTheMailbox(t *testing.T) {
 	w.Advance(10 * time.Millisecond)
 	if n := w.Nodes[0].Backlog(0); len(l.Paused) != 0 || n != 0 {
 		t.Errorf("afterwards %d sessions are paused, %d bytes wait", len(l.Paused), n)
+	}
+}
+
+// A full mailbox does not hold up a loop's connections. Its mail is handled in order, including mail that arrives meanwhile.
+func TestMailboxIsReadInBoundedSteps(t *testing.T) {
+	t.Parallel()
+	for _, backlog := range []int{node.MailsPerIteration, node.MailsPerIteration + 1, 2 * node.MailsPerIteration, 5000} {
+		w := simtest.NewWorld(t, 2, "a")
+		n := w.Nodes[0]
+		sent, handled := 0, 0
+		send := func() {
+			want := sent
+			sent++
+			n.Core.Later(1, func() {
+				if handled != want {
+					t.Fatalf("mail %d was handled at position %d", want, handled)
+				}
+				handled++
+			})
+		}
+		for range backlog {
+			send()
+		}
+		w.AroundTurn = func(turn func()) {
+			before := handled
+			if turn(); handled-before > node.MailsPerIteration {
+				t.Fatalf("one iteration handled %d mails", handled-before)
+			}
+			if handled > 0 && sent == backlog {
+				send()
+			}
+		}
+		w.Run()
+		if handled != sent {
+			t.Errorf("the loop sleeps after %d of %d mails", handled, sent)
+		}
 	}
 }
