@@ -48,7 +48,7 @@ func (r *Realm) MissingTokenPrefixes(id string) (prefixes []string) {
 // MissingUserPrefixes is MissingTokenPrefixes for an authid. It returns nil if a client could have that name without a token.
 func (r *Realm) MissingUserPrefixes(authID string) []string {
 	anonymous := r.anonymous && len(authID) == authIDLen && strings.Trim(authID, authIDAlphabet) == ""
-	if anonymous || r.users[authID] != nil || len(r.dynamic) > 0 {
+	if anonymous || r.user(authID) != nil || len(r.dynamic) > 0 {
 		return nil
 	}
 	return r.MissingTokenPrefixes(authID)
