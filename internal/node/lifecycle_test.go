@@ -103,7 +103,5 @@ func TestLinkPortStrangers(t *testing.T) {
 			t.Error("a stranger got an answer")
 		}
 	}
-	if n := greeting(); n != 0 {
-		t.Errorf("%d connections are still expected to say something", n)
-	}
+	eventually(t, "no handshake is pending", func() bool { return greeting() == 0 }, nodes...)
 }

@@ -71,6 +71,8 @@ func TestMembershipSecondNodeOfOneNameEndsItself(t *testing.T) {
 	settle(t, nodes...)
 	caller.send(codec.AppendCall(nil, ser, caller.next(), nil, "com.slow", number(7, 0)))
 	inv := callee.expect(wamp.Invocation).Request
+	// A link comes up twice at the start if both of its nodes dial.
+	before := map[*Node]uint64{nodes[0]: linkTo(nodes[0], nodes[1]).Ups, nodes[2]: linkTo(nodes[2], nodes[1]).Ups}
 	cfg, err := config.Parse([]string{"--listen", "rs://127.0.0.1:0", "--admin", "off", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0",
 		"--name", "n2", "--join", nodes[0].GossipAddr()})
 	if err != nil {
@@ -90,8 +92,8 @@ func TestMembershipSecondNodeOfOneNameEndsItself(t *testing.T) {
 		t.Errorf("the call that was under way brought %d", got)
 	}
 	for _, other := range []*Node{nodes[0], nodes[2]} {
-		if ups := linkTo(other, nodes[1]).Ups; ups != 1 || nodes[1].Counters().Gossip.Rebirths != 0 {
-			t.Errorf("%s: link up %d times, n2 was reborn %d times", other.name, ups, nodes[1].Counters().Gossip.Rebirths)
+		if ups := linkTo(other, nodes[1]).Ups - before[other]; ups != 0 || nodes[1].Counters().Gossip.Rebirths != 0 {
+			t.Errorf("%s: link up %d more times, n2 was reborn %d times", other.name, ups, nodes[1].Counters().Gossip.Rebirths)
 		}
 	}
 	settle(t, nodes...)
