@@ -129,7 +129,7 @@ func (l *loop) postponeTimeout(c *conn) bool {
 }
 
 func (s *Server) refuseHandshake(from speaker) {
-	s.refuse(RefusedTLSQueue)
+	s.handshakesRefused.Add(1)
 	s.notice("a client was refused: too many TLS handshakes are waiting", from, "", func() string {
 		return fmt.Sprintf("this node is refusing clients: %d TLS handshakes are waiting for a CPU; add CPUs or nodes, "+
 			"or use an ECDSA certificate instead of RSA", s.handshakes.maxWaiting)

@@ -99,7 +99,7 @@ func TestFullHandshakeQueueRefusesOnlyNewClients(t *testing.T) {
 	for range 3 {
 		results = append(results, x.enqueue(x.dial()))
 	}
-	if recv(t, x.join(x.dial())) == nil || x.Stats().Refused[RefusedTLSQueue] != 1 || x.computed.Load() != 1 {
+	if recv(t, x.join(x.dial())) == nil || x.Stats().HandshakesRefused != 1 || x.computed.Load() != 1 {
 		t.Errorf("with a full queue: %+v, %d handshakes computed", x.Stats(), x.computed.Load())
 	}
 	close(started.resume)

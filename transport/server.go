@@ -28,15 +28,16 @@ type Server struct {
 	dials      context.Context // of the dials that have a goroutine
 	endDials   context.CancelFunc
 
-	open       atomic.Int64
-	accepted   atomic.Uint64
-	outbox     atomic.Int64 // bytes kept for full sockets by all loops
-	input      atomic.Int64 // bytes of unfinished input that all loops keep
-	inputMax   atomic.Int64
-	refused    [refusals]atomic.Uint64
-	files      files
-	handshakes *handshakeQueue
-	logSampler *logsample.Sampler // lines about clients that were refused
+	open              atomic.Int64
+	accepted          atomic.Uint64
+	outbox            atomic.Int64 // bytes kept for full sockets by all loops
+	input             atomic.Int64 // bytes of unfinished input that all loops keep
+	inputMax          atomic.Int64
+	refused           [refusals]atomic.Uint64
+	handshakesRefused atomic.Uint64
+	files             files
+	handshakes        *handshakeQueue
+	logSampler        *logsample.Sampler // lines about clients that were refused
 
 	offered     atomic.Uint32 // see OfferCompression
 	compressors atomic.Int64  // that connections own

@@ -18,12 +18,11 @@ const (
 	// RefusedInput means that the input budget was exhausted, and this open connection was among
 	// its largest users.
 	RefusedInput
-	RefusedTLSQueue // too many TLS handshakes were waiting for a CPU
 	refusals
 )
 
 // RefusalNames maps each Refusal to its label in metrics.
-var RefusalNames = [refusals]string{"connections", "address", "timeout", "handshake", "origin", "descriptors", "unfinished", "tls_queue"}
+var RefusalNames = [refusals]string{"connections", "address", "timeout", "handshake", "origin", "descriptors", "unfinished"}
 
 // Stats is a snapshot of a Server's metrics. Connections, OutboxBytes, InputBytes and
 // HandshakesWaiting are gauges, and the other fields are counters.
@@ -41,7 +40,8 @@ type Stats struct {
 	Refused     [refusals]uint64
 	Compression CompressionStats
 
-	HandshakesWaiting int // TLS handshakes of clients that wait for a CPU
+	HandshakesWaiting int    // TLS handshakes of clients that wait for a CPU
+	HandshakesRefused uint64 // connections closed because too many were waiting
 }
 
 // counters are a loop's own plain counters; published copies them once per turn.
@@ -81,6 +81,7 @@ func (s *Server) Stats() Stats {
 		InputBytes:  s.input.Load(),
 
 		HandshakesWaiting: s.handshakes.len(),
+		HandshakesRefused: s.handshakesRefused.Load(),
 	}
 	for i := range s.refused {
 		out.Refused[i] = s.refused[i].Load()

@@ -50,6 +50,7 @@ func (s *Sample) countTransport(c *admin.Counters) {
 	add(&c.CompressedBytes, "sent", z.SentCompressed)
 	add(&c.CompressedBytes, "received", z.ReceivedCompressed)
 	c.Compressions, c.Compressors = z.Compressions, int(z.Compressors)
+	add(&c.Refused, "tls_queue", t.HandshakesRefused)
 	add(&c.QueueBytes, "outbox", uint64(t.OutboxBytes))
 	add(&c.Dropped, "outbox_full", t.Dropped)
 	add(&c.Dropped, "message_too_large", t.TooLarge)
