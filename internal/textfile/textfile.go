@@ -43,7 +43,10 @@ func Decode(b []byte) ([]byte, error) {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		return nil, fmt.Errorf("contains zero bytes starting on line %d, possibly because of a crash or a full disk: restore it", 1+bytes.Count(b[:i], []byte("\n")))
 	}
-	b = bytes.ReplaceAll(b, []byte(utf8Mark), nil) // files that were put together have some in their midst
+	// Concatenated files have marks in the middle. In invalid text, removing one could join the bytes around it.
+	if b = bytes.TrimPrefix(b, []byte(utf8Mark)); utf8.Valid(b) {
+		b = bytes.ReplaceAll(b, []byte(utf8Mark), nil)
+	}
 	b = bytes.TrimSuffix(b, []byte(dosEnd))
 	b = bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
 	return bytes.ReplaceAll(b, []byte("\r"), []byte("\n")), nil

@@ -79,6 +79,7 @@ func TestSecretOfAnyBytes(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte("\xff\xfea\x00"))
+	f.Add([]byte("\xef\ufeff\xbb\xbf"))
 	f.Add([]byte("\xef\xbb\xbfa\r\n\x1a"))
 	f.Add([]byte("\x00\x00\xfe\xff\x00\x00\x00a"))
 	f.Fuzz(func(t *testing.T, b []byte) {
