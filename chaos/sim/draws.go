@@ -129,7 +129,11 @@ func (w *World) drawAll() draws {
 			d.mode = Safety
 		}
 	}
-	d.pageBytes = d.window / 8 >> (mix(w.opts.Seed^0x70616765) % 8)
+	pageShift := mix(w.opts.Seed^0x70616765) % 8
+	if d.mode == Liveness { // at one event per round trip a subscriber never catches up, and no healing would end that fault
+		pageShift = min(pageShift, 2)
+	}
+	d.pageBytes = d.window / 8 >> pageShift
 	if x := mix(w.opts.Seed ^ 0x6b657074); x%smallBuffersOf == 0 {
 		d.keptBytes = 16 << 10 << (x >> 32 % 6)
 	}
