@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
-	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/wamp"
 )
 
@@ -40,7 +40,7 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&m)
-			heap[i/1000], mapped[i/1000] = m.HeapAlloc, telemetry.ReadProcess().VirtualBytes
+			heap[i/1000], mapped[i/1000] = m.HeapAlloc, mappedOutsideRuntime(&m)
 		}
 	}
 	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Counters().Plugins[0].Calls != 1 {
@@ -53,6 +53,23 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 	if grown := int64(mapped[1] - mapped[0]); grown > mappedMax {
 		t.Errorf("%d reloads have left %d bytes mapped", 900, grown)
 	}
+}
+
+// mappedOutsideRuntime returns the accessible memory of the process that the Go runtime has not mapped, or 0 without /proc.
+// The virtual size would also count the runtime's reservations, which grow in steps of 64 MiB.
+func mappedOutsideRuntime(m *runtime.MemStats) (bytes uint64) {
+	maps, err := os.ReadFile("/proc/self/maps")
+	if err != nil {
+		return 0
+	}
+	for line := range strings.Lines(string(maps)) {
+		var start, end uint64
+		var permissions string
+		if _, err := fmt.Sscanf(line, "%x-%x %s", &start, &end, &permissions); err == nil && !strings.HasPrefix(permissions, "---") {
+			bytes += end - start
+		}
+	}
+	return bytes - m.Sys
 }
 
 const shopAndBank = `
