@@ -17,7 +17,7 @@ import (
 // flushTimeout is how long a stopping node waits for its last commit.
 const flushTimeout = 20 * time.Second
 
-// disk is the store of the data directory and the goroutine that commits to it.
+// disk holds the node's store file and the job queue of the goroutine that writes it.
 type disk struct {
 	store *boltstore.Store
 	jobs  chan func() // has room for one commit and the flush
