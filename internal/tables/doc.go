@@ -6,6 +6,8 @@
 //	        ◀─ InApplied ─── │ Tables │ ◀────────────────────▶ │ Replicator │ ◀─────────────────────── other nodes' parts
 //	        ◀─ Cell ──────── └────────┘                        └────────────┘
 //
+// The Replicator is the protocol that package cluster passes the changes to: gossip, or Raft in the evaluation.
+//
 // All belong to one event loop, and are state machines: no clock, goroutine, lock, logger or global chance
 // inside. Effects are appended to the caller's slice. Workers know nothing of this package: they read its
 // snapshots in a route.Cell.
