@@ -1,0 +1,118 @@
+package admin
+
+import "time"
+
+// Traffic is the response of /traffic: one sample of the whole cluster. Rates are per second, averaged over the window.
+// URIs and user names come from clients and may contain any text. Lists are never null.
+type Traffic struct {
+	TrafficSummary
+	Findings   []Finding          `json:"findings"`   // the worst first
+	Procedures []ProcedureTraffic `json:"procedures"` // the most calls first
+	Topics     []TopicTraffic     `json:"topics"`     // the most publications first
+	Sessions   []SessionTraffic   `json:"sessions"`   // the most messages first
+	Realms     []RealmTraffic     `json:"realms"`     // by name
+}
+
+// TrafficSummary is the response of /traffic/nodes. It contains no names of realms, URIs or users.
+type TrafficSummary struct {
+	At            time.Time     `json:"at"`             // when the sample was taken
+	WindowSeconds float64       `json:"window_seconds"` // the longest period that a node has averaged over
+	Nodes         []NodeTraffic `json:"nodes"`          // by name, including the node that responds
+	Total         TrafficRates  `json:"total"`          // the sum of the nodes that have responded
+}
+
+// NodeTraffic is the traffic of one node's clients, in all realms.
+type NodeTraffic struct {
+	Name    string `json:"name"`
+	Missing string `json:"missing"` // why the node's figures are absent, or ""
+	TrafficRates
+}
+
+// TrafficRates are the totals of a node or of the cluster. They are counted exactly.
+type TrafficRates struct {
+	Sessions     int     `json:"sessions"`           // open now
+	Publications float64 `json:"publications_per_s"` // accepted from publishers
+	Deliveries   float64 `json:"deliveries_per_s"`   // events sent to subscribers
+	Calls        float64 `json:"calls_per_s"`        // accepted from callers
+	Errors       float64 `json:"errors_per_s"`       // calls that ended in an error, of the callee or the router
+	Denials      float64 `json:"denials_per_s"`      // requests that a role's rules or an authorizer denied
+	Dropped      float64 `json:"dropped_per_s"`      // events dropped because a subscriber's queue was full
+}
+
+// The kinds of findings.
+const (
+	FindingFailingProcedure = "failing_procedure"
+	FindingSlowConsumer     = "slow_consumer"
+	FindingSlowProcedure    = "slow_procedure"
+	FindingDenied           = "denied"
+	FindingHotTopic         = "hot_topic"
+)
+
+// Finding is a procedure, topic or session that an operator should look at. Its row is in the lists of the same response.
+type Finding struct {
+	Kind    string `json:"kind"`
+	Text    string `json:"text"` // one sentence that names the subject and the figures
+	Realm   string `json:"realm"`
+	URI     string `json:"uri"`     // of the procedure or topic, or ""
+	Session string `json:"session"` // the session's ID, or ""
+}
+
+// ProcedureTraffic describes the calls of one procedure URI, measured at the callers' nodes.
+type ProcedureTraffic struct {
+	Realm     string      `json:"realm"`
+	URI       string      `json:"uri"`
+	Calls     float64     `json:"calls_per_s"`
+	Errors    float64     `json:"errors_per_s"`   // including timeouts
+	Timeouts  float64     `json:"timeouts_per_s"` // calls that ended in wamp.error.timeout
+	ErrorURIs []ErrorRate `json:"errors"`         // the most frequent first
+	P50       float64     `json:"p50_ms"`         // from CALL to the final response; 0 if no call has ended
+	P99       float64     `json:"p99_ms"`
+	Callees   int         `json:"callees"`   // in the cluster, of the registration that the URI matches
+	InFlight  int         `json:"in_flight"` // calls that wait for their response now
+	Estimated bool        `json:"estimated"` // the figures are extrapolated from a sample
+}
+
+// ErrorRate is the rate of calls that ended in one error.
+type ErrorRate struct {
+	URI  string  `json:"uri"` // "" for all errors that are not listed
+	Rate float64 `json:"per_s"`
+}
+
+// TopicTraffic describes the publications to one topic.
+type TopicTraffic struct {
+	Realm        string  `json:"realm"`
+	URI          string  `json:"uri"`
+	Publications float64 `json:"publications_per_s"`
+	Deliveries   float64 `json:"deliveries_per_s"`
+	Bytes        float64 `json:"bytes_per_s"` // of the published payloads, each counted once
+	Subscribers  int     `json:"subscribers"` // in the cluster, including those of matching patterns
+	Estimated    bool    `json:"estimated"`   // the figures are extrapolated from a sample
+}
+
+// SessionTraffic describes one open session. "In" is from the client to the router.
+type SessionTraffic struct {
+	ID          uint64  `json:"id,string"`
+	Node        string  `json:"node"`
+	Realm       string  `json:"realm"`
+	AuthID      string  `json:"authid"`
+	AuthRole    string  `json:"authrole"`
+	MessagesIn  float64 `json:"messages_in_per_s"`
+	MessagesOut float64 `json:"messages_out_per_s"`
+	BytesIn     float64 `json:"bytes_in_per_s"`
+	BytesOut    float64 `json:"bytes_out_per_s"`
+	QueueBytes  int     `json:"queue_bytes"` // waiting for the client to read them
+	Slow        bool    `json:"slow"`        // the client does not keep up with its messages
+	Dropped     uint64  `json:"dropped"`     // events dropped since the session opened
+	Denials     uint64  `json:"denials"`     // requests denied since the session opened
+	Estimated   bool    `json:"estimated"`   // the rates are extrapolated from a sample
+}
+
+// RealmTraffic is the traffic of one realm in the cluster.
+type RealmTraffic struct {
+	Name         string  `json:"name"`
+	Sessions     int     `json:"sessions"`
+	Publications float64 `json:"publications_per_s"`
+	Deliveries   float64 `json:"deliveries_per_s"`
+	Calls        float64 `json:"calls_per_s"`
+	Errors       float64 `json:"errors_per_s"`
+}
