@@ -128,6 +128,8 @@ func (h *executor) exec(e *worker.Effect) {
 		h.n.clients.Ended(e.End, &h.clients[c.Slot()], h.loop.Now())
 	case worker.FxJudged:
 		h.n.clients.Verdict(h.worker.Judgement(e), &h.clients[c.Slot()])
+	case worker.FxDenied:
+		h.n.clients.Denied(h.worker.Denial(e), &h.clients[c.Slot()])
 	case worker.FxLog:
 		h.n.log.Log(context.Background(), slog.Level(e.Level), e.Text, "worker", h.index)
 	}

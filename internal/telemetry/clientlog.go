@@ -66,6 +66,20 @@ func (l ClientLog) Ended(e *worker.End, c *Client, now int64) {
 	l.Log.LogAttrs(ctx, level, what, line...)
 }
 
+var deniedMessages = [auth.ActionBound]string{
+	auth.Call: "call denied", auth.Register: "register denied", auth.Publish: "publish denied", auth.Subscribe: "subscribe denied",
+}
+
+// Denied logs a request that a session is not authorized to make.
+func (l ClientLog) Denied(d worker.Denial, c *Client) {
+	what := deniedMessages[d.Action]
+	if !l.Log.Enabled(context.Background(), slog.LevelDebug) && !l.Sampler.Allow(slog.LevelWarn, what, c.key(), d.AuthID) {
+		return
+	}
+	l.Log.Warn(what, "uri", logsample.Truncate(d.URI, maxClientText), "why", logsample.Truncate(d.Rule, maxCauseText),
+		"authid", logsample.Truncate(auth.LoggedAuthID(d.AuthID), maxClientText), "realm", d.Realm, "address", c.String(), "session", d.Session)
+}
+
 // AdminRejected logs a request to the admin port that had no valid token. unreadable is set if nobody can have one.
 func (l ClientLog) AdminRejected(from string, unreadable error) {
 	const rejected, unusable = "admin request rejected: missing or wrong token", "the admin token file is unusable"

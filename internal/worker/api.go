@@ -102,6 +102,7 @@ const (
 	// Conn, N (for Worker.Judgement): for the log; a hook has refused a message or failed, or would have changed
 	// something
 	FxJudged
+	FxDenied           // Conn, and the fields that Worker.Denial reads: for the log
 	FxCompress         // Conn, N (a route.Compression): for the messages that follow
 	FxPauseCompression // Conn, N: 1 pauses it without losing the context, 0 resumes it
 )

@@ -108,21 +108,21 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	if v.Silent && w.everySessionMay(a, match, m.URI) {
 		return false, true
 	}
-	err := wamp.ErrNotAuthorized
+	err, by := wamp.ErrNotAuthorized, deniedByRules
 	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.Text(m.URI)) {
 		d := w.decided(slot, a, match, m)
 		if d == nil {
 			return false, false
 		}
-		v = d.Verdict
+		v, by = d.Verdict, deniedByAuthorizer
 		if d.failed {
-			err = wamp.ErrAuthorizationFailed // there is no decision yet
+			err, by = wamp.ErrAuthorizationFailed, deniedByAuthorizerFailure // there is no decision yet
 		}
 	}
 	if v.Allowed {
 		return v.Disclose && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
-	w.stats.NotAuthorized[a]++
+	w.countDenial(slot, a, match, wamp.Text(m.URI), by, "")
 	// others fail in silence (PUB-04)
 	if a != auth.Publish || m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge {
 		why := authorizerSilent

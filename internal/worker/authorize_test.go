@@ -24,10 +24,10 @@ func TestAuthorizedAllocs(t *testing.T) {
 		refused := routertest.Encoded(t, s, `[48,1,{},"com.closed"]`)
 		pattern := routertest.Encoded(t, s, `[32,1,{"match":"prefix"},""]`)
 		b.Want(b.Message(c, granted), worker.FxFanout, worker.FxSend)
-		b.Want(b.Message(c, denied))
-		b.Want(b.Message(c, told), worker.FxSend)
-		b.Want(b.Message(c, refused), worker.FxSend)
-		b.Want(b.Message(c, pattern), worker.FxSend)
+		b.Want(b.Message(c, denied), worker.FxDenied)
+		b.Want(b.Message(c, told), worker.FxDenied, worker.FxSend)
+		b.Want(b.Message(c, refused), worker.FxDenied, worker.FxSend)
+		b.Want(b.Message(c, pattern), worker.FxDenied, worker.FxSend)
 		for what, m := range map[string][]byte{"a granted publish": granted, "one denied in silence": denied, "a denied publish": told, "a denied call": refused, "a denied subscribe": pattern} {
 			b.NoAllocs(what, func() { b.Message(c, m) })
 		}
@@ -45,11 +45,11 @@ func TestVerdictsAreBounded(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	c, _ := b.JoinRealm("ruled", wamp.JSON)
 	for i := range worker.VerdictsMax + 100 {
-		b.Want(b.Message(c, fmt.Appendf(nil, `[16,%d,{"acknowledge":true},"com.closed.%d"]`, i+1, i)), worker.FxSend)
+		b.Want(b.Message(c, fmt.Appendf(nil, `[16,%d,{"acknowledge":true},"com.closed.%d"]`, i+1, i)), worker.FxDenied, worker.FxSend)
 	}
 	long := strings.Repeat("x", worker.VerdictURIMax)
-	b.Want(b.Message(c, []byte(`[16,1,{},"com.closed.`+long+`"]`)))
-	b.Want(b.Message(c, []byte(`[48,2,{},"com.closed.`+long+`"]`)), worker.FxSend)
+	b.Want(b.Message(c, []byte(`[16,1,{},"com.closed.`+long+`"]`)), worker.FxDenied)
+	b.Want(b.Message(c, []byte(`[48,2,{},"com.closed.`+long+`"]`)), worker.FxDenied, worker.FxSend)
 	remembered := b.Worker.RememberedURIs()
 	if n := len(remembered); n > worker.VerdictsMax || n < 100 {
 		t.Errorf("%d verdicts are remembered, of %d at most", n, worker.VerdictsMax)

@@ -49,7 +49,7 @@ func (w *Worker) mayEnd(slot uint32, m *codec.Message) bool {
 	if w.slots.sessions[slot].role.Restricted() {
 		return true
 	}
-	w.stats.NotAuthorized[auth.Call]++
+	w.countDenial(slot, auth.Call, wamp.Exact, wamp.Text(m.URI), deniedByRules, "")
 	why := unnamed
 	if auth.NeedsExactRule(auth.Call, wamp.Text(m.URI)) {
 		why = w.whyRefused(slot, auth.Call, wamp.Exact, wamp.Text(m.URI))

@@ -78,7 +78,11 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 	}
 	conns, limit, plain := w.fanout.conns, uint32(math.MaxUint32), plainFrame(f)
 	for _, at := range all {
-		if uint32(at) == skip || uint(at) >= uint(len(w.slots.receivers)) {
+		if uint(at) >= uint(len(w.slots.receivers)) {
+			continue
+		}
+		if uint32(at) == skip {
+			w.recordEventMiss(skip, e, f, MissOwn)
 			continue
 		}
 		r := &w.slots.receivers[at]
@@ -129,6 +133,7 @@ func (w *Worker) takes(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, n
 	switch {
 	case w.fanout.duplicate:
 	case f.Filter.Has != 0 && !w.admits(f, at):
+		w.recordEventMiss(at, e, f, MissLists)
 	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(at, e.ID, f):
 	case flags&resumes != 0 && w.holdsBack(at, f, e.ID):
 	case flags&choosy != 0 && w.putsOff(at, e, f):
@@ -156,7 +161,7 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 			w.stats.EventsUncarriable += uint64(len(conns))
 			w.tellUncarried(f, x.err)
 			for _, c := range conns {
-				w.notSent(c, e.ID)
+				w.notSent(c, e, f, MissSerializer)
 			}
 			return
 		}
@@ -172,7 +177,7 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	}
 	msg := w.arena[at:len(w.arena):len(w.arena)]
 	if uint64(len(msg)) > uint64(a.limit) {
-		if conns = w.ableToTake(conns, len(msg), e.ID); len(conns) == 0 {
+		if conns = w.ableToTake(conns, len(msg), e, f); len(conns) == 0 {
 			return
 		}
 	}
@@ -196,7 +201,7 @@ func (w *Worker) describeEvent(f *wire.Frame, match wamp.Match) {
 }
 
 // ableToTake returns the connections whose other end takes a message of that size (PUB-09).
-func (w *Worker) ableToTake(conns []Conn, size int, subscription uint64) []Conn {
+func (w *Worker) ableToTake(conns []Conn, size int, e *broker.Entry, f *wire.Frame) []Conn {
 	from := len(w.fanout.able)
 	for _, c := range conns {
 		slot, ok := w.slots.byConn.get(uint64(c))
@@ -204,7 +209,7 @@ func (w *Worker) ableToTake(conns []Conn, size int, subscription uint64) []Conn 
 			w.fanout.able = append(w.fanout.able, c)
 		} else {
 			w.stats.EventsTooLarge++
-			w.notSent(c, subscription)
+			w.notSent(c, e, f, MissTooLarge)
 		}
 	}
 	return w.fanout.able[from:]

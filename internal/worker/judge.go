@@ -193,8 +193,10 @@ func (w *Worker) weigh(slot uint32, kind hook.Kind, about, options []byte, paylo
 		}
 		switch v.Action {
 		case hook.Refuse:
+			w.recordHookDenial(slot, kind, about, deniedByHook, j.Name)
 			return isRefused, v.Error, v.Text
 		case hook.Drop:
+			w.recordHookDenial(slot, kind, about, droppedByHook, j.Name)
 			return isDropped, "", ""
 		case hook.Replace:
 			*payload = instead

@@ -150,7 +150,9 @@ func (w *Worker) putsOff(slot uint32, e *broker.Entry, f *wire.Frame) bool {
 	if l == nil {
 		return false
 	}
-	c.take(l)
+	if c.take(l) != nil {
+		w.recordEventMiss(slot, e, f, MissNewest)
+	}
 	if w.slots.receivers[slot].flags&congested == 0 && w.now >= l.next {
 		l.next = w.now + every
 		return false

@@ -160,7 +160,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		return
 	}
 	if !w.mayDecide(slot, match, wamp.Text(m.URI)) {
-		w.stats.NotAuthorized[auth.Register]++
+		w.countDenial(slot, auth.Register, match, wamp.Text(m.URI), deniedByRouter, decides)
 		refuse(wamp.ErrNotAuthorized, decides)
 		return
 	}
@@ -267,7 +267,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		return
 	}
 	if why := w.whyRevokedInFlight(q, &p.op); why != "" {
-		w.stats.NotAuthorized[auth.Register]++
+		w.countDenial(q.slot, auth.Register, p.op.Match, p.op.URI, deniedByRouter, why)
 		w.denyNamed(q.slot, wamp.Register, q.request, wamp.Octets(p.op.URI), wamp.ErrNotAuthorized, why)
 		p.op.Kind = route.OpUnregister
 		w.propose(p.op, 0)

@@ -117,7 +117,9 @@ func (w *Worker) resumableTakes(slot uint32, f *wire.Frame, id uint64) (takes, d
 func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) bool {
 	switch {
 	case f.Flags&wire.FlagExcludeMe != 0 && r.Published(f.From.Session):
+		w.recordMiss(r.Slot, missKey(id, w.topics[id].match, f.URI), MissOwn)
 	case f.Filter.Has != 0 && !w.admitsClient(&f.Filter, r):
+		w.recordMiss(r.Slot, missKey(id, w.topics[id].match, f.URI), MissLists)
 	case !r.Admit(f, id):
 	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(r.Slot, id, f):
 		r.Skipped()
@@ -192,10 +194,11 @@ func (w *Worker) replayDeferred(slot uint32) {
 }
 
 // notSent reports a gap to a session that could not be sent an event of a kept subscription.
-func (w *Worker) notSent(conn Conn, id uint64) {
+func (w *Worker) notSent(conn Conn, e *broker.Entry, f *wire.Frame, cause MissCause) {
 	if slot, ok := w.slots.byConn.get(uint64(conn)); ok {
-		if r := w.readerOf(slot); r != nil && r.Has(id) {
-			r.Dropped(w.now, id)
+		w.recordEventMiss(slot, e, f, cause)
+		if r := w.readerOf(slot); r != nil && r.Has(e.ID) {
+			r.Dropped(w.now, e.ID)
 		}
 	}
 }

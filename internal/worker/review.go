@@ -242,7 +242,7 @@ func (w *Worker) refuseRevoked(q *waiter, match wamp.Match, topic string, barrie
 	if !w.stillThere(q) || w.stillAllowed(q, auth.Subscribe, match, topic) {
 		return
 	}
-	w.stats.NotAuthorized[auth.Subscribe]++
+	w.countDenial(q.slot, auth.Subscribe, match, topic, deniedByRouter, revokedInFlight)
 	w.awaited(q.slot, route.OpSubscribe, barrier)
 	w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(topic), wamp.ErrNotAuthorized, revokedInFlight)
 	q.session = 0

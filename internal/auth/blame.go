@@ -1,0 +1,28 @@
+package auth
+
+import (
+	"slices"
+
+	"kleeblatt/internal/wamp"
+)
+
+// DenyRule returns the deny rule that decides about an action that the rules do not allow, or nil if there is none.
+func (r *Rules) DenyRule(who *Subject, a Action, m wamp.Match, uri string) *Rule {
+	if p := patternOf(m, uri); p.match != wamp.Exact {
+		if i := slices.IndexFunc(r.list, func(x *ruled) bool { return x.Deny.Has(a) && x.meets(who, p) }); i >= 0 {
+			return &r.list[i].Rule
+		}
+		return nil
+	}
+	var found *Rule
+	best := -1
+	for _, x := range r.list {
+		if !x.Deny.Has(a) {
+			continue
+		}
+		if n := x.rankFor(who, true, uri); n > best {
+			found, best = &x.Rule, n
+		}
+	}
+	return found
+}
