@@ -34,7 +34,7 @@ func TestTable(t *testing.T) {
 	want := `| workload | ours | limit | ratio | goal | median latency ratio | other |
 | --- | --- | --- | --- | --- | --- | --- |
 | calls | 55.0k | 80.0k | 0.55 (0.50–0.60) | 0.50 | **1.50** (1.00–2.00), goal 1.35 | 5.00k, 0.05 (0.05–0.05) |
-| events | 1.50M | 2.00M | **0.75** (0.75–0.75) | 0.90 | – | –, – |
+| events | 1.50M | 2.00M | **0.75** (0.75–0.75) | 0.90 | – | – |
 `
 	if got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)

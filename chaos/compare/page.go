@@ -2,24 +2,25 @@ package compare
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
-// WritePage puts what Run has printed into a page: each table takes the place of the one with the same two
-// programs, and the summary that of the paragraph with the same first words. The rest stays as it is.
+// WritePage puts the output of Run into a page. Each table replaces the one with the same first three columns, and its
+// summary replaces the summary below that table. The rest of the page stays as it is.
 func WritePage(page, printed string) (string, error) {
 	blocks := strings.Split(page, "\n\n")
+	at := -1 // the block that was replaced last
 	for block := range strings.SplitSeq(strings.TrimSpace(printed), "\n\n") {
 		name := nameOf(block)
-		found := false
-		for i, old := range blocks {
-			if nameOf(old) == name {
-				blocks[i], found = strings.TrimSpace(block), true
+		if strings.HasPrefix(block, summaryStart) {
+			if at++; at == 0 || at == len(blocks) || !strings.HasPrefix(blocks[at], summaryStart) {
+				return "", fmt.Errorf("each table of the page needs a paragraph below it that starts with %q", summaryStart)
 			}
-		}
-		if !found {
+		} else if at = slices.IndexFunc(blocks, func(old string) bool { return nameOf(old) == name }); at < 0 {
 			return "", fmt.Errorf("the page has no table or paragraph that starts with %q", name)
 		}
+		blocks[at] = strings.TrimSpace(block)
 	}
 	return strings.TrimSpace(strings.Join(blocks, "\n\n")) + "\n", nil
 }

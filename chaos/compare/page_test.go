@@ -27,12 +27,27 @@ func TestPerformancePageHasPlaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	printed := summary(raw.Machine{}, Options{}, nil)
-	for _, x := range []*table{&againstNull, &againstOneNode, &againstOneWorker, &againstMsgPack} {
-		printed = x.text(nil) + "\n" + printed
+	var printed string
+	for _, x := range []string{
+		againstNull.text(nil), againstOneNode.text(nil), againstOneWorker.text(nil), againstMsgPack.text(nil), upkeepHead + "\n", realHead + "\n",
+	} {
+		printed += x + "\n" + summary(raw.Machine{}, Options{}, nil) + "\n"
 	}
-	printed = upkeepHead + "\n\n" + printed
 	if _, err := WritePage(string(page), printed); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.
+func TestSectionKeepsOtherSummaries(t *testing.T) {
+	section := func(program, commit string) string {
+		return "| what | " + program + " | b | ratio |\n\n" + summaryStart + commit + ".\n\n"
+	}
+	got, err := WritePage(section("x", "old")+section("y", "old")+section("z", "old"), section("y", "new"))
+	if want := section("x", "old") + section("y", "new") + section("z", "old"); err != nil || got+"\n" != want {
+		t.Errorf("%v\n%s", err, got)
+	}
+	if _, err := WritePage("| what | y | b | ratio |\n\nWords.\n", section("y", "new")); err == nil {
+		t.Error("a summary has replaced another paragraph")
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/bench"
 	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/internal/wamp"
 )
 
 // table is programs that are given the same loads. Its ratio is that of the first one to the second, as are those of all further ones.
@@ -19,44 +21,44 @@ type program struct {
 	name       string // in the table
 	system     string // of package systems
 	nodes      int
-	processors int    // all nodes share them; a node has a worker for each
-	words      string // further ones of kleeblatt bench; these and what follows as a [systems.System] writes them
-	listen     string // a further port
-	url        string // where the generator goes; "": to the usual port
+	processors int             // all nodes share them; a node has a worker for each
+	serializer wamp.Serializer // of the clients, if the workload names none; 0: MessagePack
+	listen     string          // an additional listener; this and url may contain the placeholders of a [systems.System]
+	url        string          // where the generator connects; "": to the usual port
 }
 
 type row struct {
 	what    string
-	load    string  // the words of kleeblatt bench
+	load    load
 	goal    float64 // of the ratio; 0: none
 	latency float64 // the goal for the median latency, as a multiple of the second program's; 0: none
-	timed   bool    // the load says itself how long it takes
 	across  bool    // receivers are at the other nodes only, where there are others; else at all
+	tls     bool    // clients use TLS with the programs that support it
 }
 
-const (
-	fanOut = "pubsub --subscribers 100 --in-flight 64"
-	pairs  = "pubsub --publishers 100 --subscribers 100 --topics 100 --in-flight "
-	calls  = "rpc --callers 10 --callees 4 --in-flight 32"
-	call   = "rpc --callers 1 --callees 1"
+const secure = "wss://{host}:{status}/ws"
 
-	secure = "wss://{host}:{status}/ws"
+var (
+	fanOut = subscribers(100, 64)
+	calls  = rpc(10, 4, 32)
+	call   = rpc(1, 1, 1)
 )
 
 var againstNull = table{
 	programs: []program{{name: "kleeblatt", system: "single", nodes: 1, processors: 1}, {name: "null router", system: "null", nodes: 1, processors: 1}},
 	rows: []row{
 		{what: "1 publisher, 100 subscribers, 64 in flight", load: fanOut, goal: 0.50},
-		{what: "1 publisher, 1000 subscribers, 16 in flight", load: "pubsub --subscribers 1000 --in-flight 16", goal: 0.65},
-		{what: "1 publisher, 100 subscribers, 64 in flight, 1 KiB", load: fanOut + " --payload 1024", goal: 0.60},
-		{what: "1 publisher, 100 subscribers, 1 in flight", load: "pubsub --subscribers 100", goal: 0.90},
-		{what: "100 pairs, 16 in flight each", load: pairs + "16", goal: 0.75},
-		{what: "100 pairs, 1 in flight each", load: pairs + "1", goal: 0.85},
+		{what: "1 publisher, 1000 subscribers, 16 in flight", load: subscribers(1000, 16), goal: 0.65},
+		{what: "1 publisher, 100 subscribers, 64 in flight, 1 KiB", load: fanOut.with(func(l *load) { l.Payload = 1024 }), goal: 0.60},
+		{what: "1 publisher, 100 subscribers, 1 in flight", load: subscribers(100, 1), goal: 0.90},
+		{what: "100 pairs, 16 in flight each", load: pairs(100, 16), goal: 0.75},
+		{what: "100 pairs, 1 in flight each", load: pairs(100, 1), goal: 0.85},
+		{what: "100 pairs, 16 in flight each, 1 KB of JSON table rows over TLS", load: pairs(100, 16).ofJSON(rows1KB), tls: true},
 		{what: "10 callers, 4 callees, 32 calls in flight each", load: calls, goal: 0.60},
-		{what: "100 callers, 10 callees, 1 call each", load: "rpc --callers 100 --callees 10", goal: 0.80},
+		{what: "100 callers, 10 callees, 1 call each", load: rpc(100, 10, 1), goal: 0.80},
 		{what: "1 caller, 1 callee, 1 call", load: call, goal: 0.85},
-		{what: "10 publishers, acknowledged, 1 in flight each, 10 subscribers", load: "pubsub --publishers 10 --subscribers 10 --ack", goal: 0.80},
-		{what: "TCP connection to WELCOME", load: "connect --clients 32", goal: 0.75},
+		{what: "10 publishers, acknowledged, 1 in flight each, 10 subscribers", load: subscribers(10, 1).with(func(l *load) { l.Senders, l.Acknowledge = 10, true }), goal: 0.80},
+		{what: "TCP connection to WELCOME", load: load{Flow: bench.Connect, Concurrency: 32}, goal: 0.75},
 	},
 }
 
@@ -64,8 +66,8 @@ var againstOneNode = table{
 	programs: []program{{name: "three nodes", system: "kleeblatt", nodes: 3, processors: 1}, {name: "one node", system: "single", nodes: 1, processors: 1}},
 	rows: []row{
 		{what: "100 subscribers on three nodes, 64 in flight", load: fanOut, goal: 0.90},
-		{what: "100 pairs, all across nodes, 16 in flight each", load: pairs + "16", goal: 0.60, across: true},
-		{what: "100 pairs, all across nodes, 1 in flight each", load: pairs + "1", goal: 0.70, across: true},
+		{what: "100 pairs, all across nodes, 16 in flight each", load: pairs(100, 16), goal: 0.60, across: true},
+		{what: "100 pairs, all across nodes, 1 in flight each", load: pairs(100, 1), goal: 0.70, across: true},
 		{what: "10 callers, 4 callees, across nodes, 32 calls each", load: calls, goal: 0.60, latency: 1.35, across: true},
 		{what: "1 caller, 1 callee, across nodes, 1 call", load: call, goal: 0.60, latency: 1.35, across: true},
 	},
@@ -79,20 +81,20 @@ var againstOneWorker = table{
 	},
 }
 
-var overTLS = program{name: "TLS", system: "single", nodes: 1, processors: 1, listen: secure, url: secure, words: "--ca {dir}/cert.pem"}
+var overTLS = program{name: "TLS", system: "single", nodes: 1, processors: 1, listen: secure, url: secure}
 
 var againstMsgPack = table{
 	programs: []program{
-		{name: "JSON", system: "single", nodes: 1, processors: 1, words: "--serializer json"},
+		{name: "JSON", system: "single", nodes: 1, processors: 1, serializer: wamp.JSON},
 		{name: "MessagePack", system: "single", nodes: 1, processors: 1},
-		{name: "CBOR", system: "single", nodes: 1, processors: 1, words: "--serializer cbor"},
+		{name: "CBOR", system: "single", nodes: 1, processors: 1, serializer: wamp.CBOR},
 		{name: "RawSocket", system: "single", nodes: 1, processors: 1, url: "rs://{host}:{port}"},
 		{name: "Unix", system: "single", nodes: 1, processors: 1, listen: "unix://{dir}/socket", url: "unix://{dir}/socket"},
 		overTLS,
 	},
 	rows: []row{
 		{what: "1 publisher, 100 subscribers, 64 in flight", load: fanOut},
-		{what: "100 pairs, 16 in flight each", load: pairs + "16"},
+		{what: "100 pairs, 16 in flight each", load: pairs(100, 16)},
 		{what: "10 callers, 4 callees, 32 calls in flight each", load: calls},
 		{what: "1 caller, 1 callee, 1 call", load: call},
 	},
@@ -104,11 +106,18 @@ func (p *program) open(s *systems.System) {
 		return
 	}
 	s.Command = append(slices.Clone(s.Command), "--listen", p.listen)
-	if p.listen != secure {
-		return
+	if p.listen == secure {
+		cert, key := certs.Loopback().PEM()
+		addCertificate(s, "--cert", cert, "--key", key)
 	}
-	s.Command = append(s.Command, "--cert", "{dir}/cert.pem", "--key", "{dir}/cert.key")
-	cert, key := certs.Loopback().PEM()
+}
+
+// certFile is the server certificate of a node, which its clients also use as their CA.
+const certFile = "{dir}/cert.pem"
+
+// addCertificate gives a system a server certificate, with the flags that its program uses for it.
+func addCertificate(s *systems.System, certFlag, cert, keyFlag, key string) {
+	s.Command = append(s.Command, certFlag, certFile, keyFlag, "{dir}/cert.key")
 	s.Files = map[string]string{"cert.pem": cert, "cert.key": key}
 }
 

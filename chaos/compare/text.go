@@ -39,8 +39,11 @@ func (t *table) text(results []Result) string {
 			continue
 		}
 		line := []string{w.what, short(own), short(limit), spread(ratios(own, limit), w.goal, 0)}
-		if goals {
+		switch {
+		case w.goal > 0:
 			line = append(line, fmt.Sprintf("%.2f", w.goal))
+		case goals:
+			line = append(line, "–")
 		}
 		if latency {
 			line = append(line, spread(ratios(of(first, delay), of(second, delay)), 0, w.latency))
@@ -50,7 +53,11 @@ func (t *table) text(results []Result) string {
 		}
 		for _, program := range head[others:] {
 			f := of(program, perSecond)
-			line = append(line, short(f)+", "+spread(ratios(f, limit), 0, 0))
+			cell := short(f)
+			if len(f) > 0 {
+				cell += ", " + spread(ratios(f, limit), 0, 0)
+			}
+			line = append(line, cell)
 		}
 		lines = append(lines, line)
 	}
@@ -132,6 +139,9 @@ func short(rounds map[int]float64) string {
 	return fmt.Sprintf("%.*f%s", decimals, v, unit)
 }
 
+// summaryStart begins the paragraph that follows each table.
+const summaryStart = "Measured at commit "
+
 // summary says where and how it was measured, and what did not arrive as it should.
 func summary(m raw.Machine, o Options, results []Result) string {
 	var lost, doubled, late, failed uint64
@@ -142,7 +152,9 @@ func summary(m raw.Machine, o Options, results []Result) string {
 	for _, r := range results {
 		least, most = min(least, r.Load), max(most, r.Load)
 		if r.Report == nil {
-			failed++
+			if r.Error != "" {
+				failed++
+			}
 			continue
 		}
 		lost, doubled, late = lost+r.Report.Lost+r.Report.Unanswered, doubled+r.Report.Duplicates, late+r.Report.OutOfOrder
@@ -150,8 +162,8 @@ func summary(m raw.Machine, o Options, results []Result) string {
 			failed++
 		}
 	}
-	return fmt.Sprintf("Messages per CPU second of the router: medians of %d rounds of %v. Ratios are medians too, with their range.\n"+
-		"%d CPUs (%s), Linux %s, %s, commit %s. Load average %.1f to %.1f.\n"+
+	return fmt.Sprintf(summaryStart+"%s. Rounds: %d, with loads of %v. Load average %.1f to %.1f.\n"+
+		"%d CPUs (%s), Linux %s, %s.\n"+
 		"Lost: %d, duplicated: %d, out of order: %d. Failed runs: %d of %d.\n",
-		o.Rounds, o.Duration, m.Processors, m.Model, m.Kernel, m.Go, o.Commit, least, most, lost, doubled, late, failed, len(results))
+		o.Commit, o.Rounds, o.Duration, least, most, m.Processors, m.Model, m.Kernel, m.Go, lost, doubled, late, failed, len(results))
 }

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/bench"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
@@ -65,7 +66,7 @@ var upkeepRows = []upkeepRow{
 
 // upkeep fills the table.
 func (r *run) upkeep(ctx context.Context, out io.Writer) error {
-	lines := []string{upkeepHead}
+	lines, began := []string{upkeepHead}, len(r.results)
 	for _, w := range upkeepRows {
 		if !r.Rows.MatchString(w.what) {
 			continue
@@ -76,17 +77,17 @@ func (r *run) upkeep(ctx context.Context, out io.Writer) error {
 			return context.Cause(ctx)
 		}
 		if err != nil { // the other figures are worth having
-			fmt.Fprintf(r.Progress, "%s: %v\n", w.what, err)
-			r.results, values = append(r.results, Result{What: w.what, Load: loadAverage(), Error: err.Error()}), nil
+			r.record(Result{What: w.what, Program: "kleeblatt", Error: err.Error()})
+			values = nil
+		} else {
+			r.record(Result{What: w.what, Program: "kleeblatt"})
 		}
-		r.upkept++
 		lines = append(lines, w.line(values))
 	}
 	if len(lines) == 1 {
 		return nil
 	}
-	_, err := fmt.Fprintln(out, strings.Join(lines, "\n")+"\n")
-	return err
+	return r.write(out, strings.Join(lines, "\n")+"\n", began)
 }
 
 // line is in bold where the goal is missed by more than a tenth.
@@ -142,7 +143,7 @@ func (r *run) idle(ctx context.Context, n int) (each []float64, err error) {
 
 // memory is by how much the resident memory of a fresh node grows for each of n sessions that wait.
 func (r *run) memory(ctx context.Context, p program, n int) (each []float64, err error) {
-	w := row{what: "idle sessions", load: fmt.Sprint("idle --sessions ", n, " --duration ", idleSettle), timed: true}
+	w := row{what: "idle sessions", load: load{Flow: bench.Idle, Sessions: n, Duration: idleSettle}}
 	for round := range repeats {
 		s, err := systems.Load("single")
 		if err != nil {
@@ -151,14 +152,15 @@ func (r *run) memory(ctx context.Context, p program, n int) (each []float64, err
 		s.Name = fmt.Sprint("idle-", p.name, round)
 		p.open(s)
 		c, err := r.start(ctx, s, 1, 1)
+		var x Result
 		if err == nil {
-			err = r.measure(ctx, round+1, &w, contestant{c, &p})
+			x, err = r.measure(ctx, round+1, &w, contestant{c, &p})
 		}
 		c.Stop()
 		if err != nil {
 			return nil, err
 		}
-		if x := r.results[len(r.results)-1]; x.Error == "" {
+		if x.Error == "" {
 			each = append(each, float64(x.Report.Routers.Grown)/float64(n)/1000)
 		}
 	}
@@ -289,7 +291,7 @@ func (r *run) patterns(ctx context.Context) ([]float64, error) {
 	}
 	for round := range r.Rounds {
 		for _, c := range both {
-			if err := r.measure(ctx, round+1, &w, c); err != nil {
+			if _, err := r.measure(ctx, round+1, &w, c); err != nil {
 				return nil, err
 			}
 		}

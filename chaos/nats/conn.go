@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -75,7 +76,10 @@ func CheckURL(at string) (host string, err error) {
 }
 
 // dial connects to a server, and returns when it answers.
-func dial(ctx context.Context, at string) (*conn, error) {
+func dial(ctx context.Context, at string) (*conn, error) { return dialTLS(ctx, at, nil) }
+
+// dialTLS is dial with TLS, unless secure is nil.
+func dialTLS(ctx context.Context, at string, secure *tls.Config) (*conn, error) {
 	host, err := CheckURL(at)
 	if err != nil {
 		return nil, err
@@ -89,7 +93,7 @@ func dial(ctx context.Context, at string) (*conn, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { n.Close() }) // that wakes the reads below
 	c := &conn{url: at, net: n, in: bufio.NewReaderSize(n, readBytes)}
-	err = c.greet()
+	err = c.greet(secure)
 	if !stop() && err == nil {
 		err = context.Cause(ctx)
 	}
@@ -103,13 +107,17 @@ func dial(ctx context.Context, at string) (*conn, error) {
 	return c, nil
 }
 
-func (c *conn) greet() error {
+func (c *conn) greet(secure *tls.Config) error {
 	line, err := c.line()
 	if err != nil {
 		return err
 	}
 	if !bytes.HasPrefix(line, []byte("INFO ")) {
 		return fmt.Errorf("a NATS server begins with INFO, not with %q", cut(line))
+	}
+	if secure != nil { // NATS starts TLS after INFO
+		c.net = tls.Client(c.net, secure)
+		c.in.Reset(c.net)
 	}
 	c.gather(func(dst []byte) []byte { return append(dst, hello...) })
 	if err := c.flush(); err != nil {

@@ -2,6 +2,7 @@ package nats
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -33,8 +34,11 @@ type session struct {
 }
 
 // Dial opens a session of a load: it is a [bench.Config]'s Dial.
-func Dial(ctx context.Context, url string) (bench.Session, error) {
-	c, err := dial(ctx, url)
+func Dial(ctx context.Context, url string) (bench.Session, error) { return DialTLS(ctx, url, nil) }
+
+// DialTLS is like [Dial], but uses TLS unless secure is nil. secure must have a ServerName.
+func DialTLS(ctx context.Context, url string, secure *tls.Config) (bench.Session, error) {
+	c, err := dialTLS(ctx, url, secure)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -129,7 +130,7 @@ func StartIn(net Net, s *System, n int, dir string) (*Cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	next := portFirst + os.Getpid()*portStride%(portLast-portFirst)/2
+	next := cmp.Or(s.FirstPort, portFirst+os.Getpid()*portStride%(portLast-portFirst)/2)
 	for i := range n {
 		if err := c.place(i, n, dir, &next); err != nil {
 			return c, err

@@ -70,6 +70,9 @@ type System struct {
 	// Apart is how long a message takes from one node to another and back, beside what the machine needs; 0: there are no lines.
 	Apart time.Duration `yaml:"-"`
 
+	// FirstPort is where the search for free ports starts; 0: at a port derived from the process id.
+	FirstPort int `yaml:"-"`
+
 	path string         // of Program
 	what *regexp.Regexp // Pattern
 }

@@ -18,10 +18,11 @@ import (
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 
 Benchmarks kleeblatt against the null router, which shows the limit of this machine. Both get the same
-workloads from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
+workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
-is 1 if any message was lost, duplicated or reordered.
+is 1 if any message was lost, duplicated or reordered. If nats-server is installed, it is measured too.
 
+  kleeblatt-chaos compare --real --no-main --rows busiest --rounds 1
   kleeblatt-chaos compare --cluster --workers
   kleeblatt-chaos compare --rows 'pairs|calls' --also "mine ws://127.0.0.1:9000/ws ./myrouter --port 9000"
 
@@ -38,6 +39,11 @@ func compareRouters(words []string, out, complaints io.Writer) int {
 	flags.BoolVar(&o.Workers, "workers", false, "also compare two workers on two CPUs with one")
 	flags.BoolVar(&o.Ways, "ways", false, "also compare JSON, CBOR, RawSocket, Unix sockets and TLS with MessagePack over WebSocket")
 	flags.BoolVar(&o.Upkeep, "upkeep", false, "also measure cluster overhead: idle nodes, idle sessions, session churn, joining and large routing tables")
+	flags.BoolVar(&o.Real, "real", false, "also measure real traffic: reconnect storms, many workers, large tables and JSON documents")
+	flags.BoolVar(&o.NoMain, "no-main", false, "omit the comparison with the null router")
+	flags.Float64Var(&o.Scale, "scale", 1, "multiply the client and subscription counts of --real by `FACTOR`, for a quick trial")
+	flags.StringVar(&o.Program, "program", "", "`PATH` of the kleeblatt to measure (default: the one beside this program)")
+	flags.IntVar(&o.Port, "port", 0, "use free ports from `PORT` upwards, below 31000 (default: derived from the process id)")
 	flags.StringVar(&format, "o", "text", "output `FORMAT`: text, or json for one line per run (the tables then go to standard error)")
 	flags.StringVar(&page, "page", "", "also replace the matching tables in this Markdown `FILE`")
 	flags.Func("rows", "run only the workloads that match `REGEXP`", func(v string) (err error) {
@@ -59,6 +65,10 @@ func compareRouters(words []string, out, complaints io.Writer) int {
 		err = errors.New("compare accepts no positional arguments")
 	case o.Rounds < 1 || o.Duration <= 0:
 		err = errors.New("--rounds and --duration must be greater than 0")
+	case !(o.Scale > 0 && o.Scale <= 1):
+		err = errors.New("--scale must be greater than 0 and at most 1")
+	case page != "" && (o.Scale != 1 || o.Program != ""):
+		err = errors.New("--page needs full-size runs of this commit: remove --scale and --program")
 	case format != "text" && format != "json":
 		err = fmt.Errorf("unknown format -o %s: use text or json", format)
 	case page != "" && o.Rows.String() != "":
@@ -85,6 +95,17 @@ func compareRouters(words []string, out, complaints io.Writer) int {
 		fmt.Fprintln(complaints, err)
 	}
 	if err != nil || !clean {
+		return 1
+	}
+	return 0
+}
+
+// compareLoad runs the load generator of compareRouters, in a process of its own.
+func compareLoad(_ []string, out, complaints io.Writer) int {
+	ctx, stop := netlab.Interrupted()
+	defer stop()
+	if err := compare.Generate(ctx, os.Stdin, out); err != nil {
+		fmt.Fprintln(complaints, err)
 		return 1
 	}
 	return 0

@@ -9,6 +9,7 @@ import (
 	"runtime"
 
 	"kleeblatt/chaos/baseline"
+	"kleeblatt/chaos/compare"
 	"kleeblatt/chaos/sim"
 )
 
@@ -47,7 +48,7 @@ Releases:
 var commands = map[string]func(words []string, out, complaints io.Writer) int{
 	"sim": sim.Command, "partition": partition, "continue": continueTest, "node": baseline.Node, "degrade": degradeLink, "null": nullRouter,
 	"compare": compareRouters, "price": priceOf, "run": runCell, "evaluate": evaluate, "report": makeReport, "image": imageArchive,
-	"bundle": bundle, "durable": durableTest, clientsCommand: continueClients,
+	"bundle": bundle, "durable": durableTest, clientsCommand: continueClients, compare.GeneratorCommand: compareLoad,
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

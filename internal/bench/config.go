@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
 )
 
 // The flows.
@@ -48,8 +49,13 @@ type Config struct {
 	InFlight     int           // closed loop: messages per sender that are under way at a time
 	Acknowledge  bool          // pubsub: under way until acknowledged, instead of until all subscribers have it
 	Shared       bool          // rpc: one procedure with round robin, instead of one per callee
+	Keep         bool          // pubsub: subscribers set x_keep
+	// TableRows, if above 0, replaces the string of Payload bytes with a document that has this many rows: see [Document].
+	TableRows int
+	// ReceiverSerializer is the serializer of subscribers and callees; 0: Client's.
+	ReceiverSerializer wamp.Serializer
 	// Dial opens a session at one of the URLs that speaks another protocol than WAMP, for pubsub and rpc; nil: WAMP, by
-	// Client, of which nothing but the URLs counts otherwise.
+	// Client, of which only the URLs and the serializer of TableRows count otherwise.
 	Dial     func(ctx context.Context, url string) (Session, error)
 	PIDs     []int          // processes of the routers, to tell what they use; nil: none. Linux
 	Progress func(Progress) // told every Tick, on a goroutine of its own; nil: nobody

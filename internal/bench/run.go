@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -118,9 +119,12 @@ func newRun(ctx context.Context, cfg Config) (*run, error) {
 		if r.opener, err = client.NewOpener(cfg.Client); err != nil {
 			return nil, err
 		}
-		r.catcher = r.opener
 		if len(cfg.ReceiverURLs) > 0 {
 			cfg.Client.URLs = cfg.ReceiverURLs
+		}
+		cfg.Client.Serializer = cmp.Or(cfg.ReceiverSerializer, cfg.Client.Serializer)
+		r.catcher = r.opener
+		if len(cfg.ReceiverURLs) > 0 || cfg.ReceiverSerializer != 0 {
 			if r.catcher, err = client.NewOpener(cfg.Client); err != nil {
 				return nil, err
 			}

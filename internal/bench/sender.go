@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,11 @@ func (r *run) newSender(ctx context.Context, i int, uri string, need int) (*send
 		slots = InFlightMax
 	}
 	s := &sender{run: r, b: b, index: i, uri: uri, need: need, gate: newGate(slots), wake: make(chan struct{}, 1)}
-	s.body = stampable(b.Encode(blank(r.cfg.Payload)))
+	if r.cfg.TableRows > 0 {
+		s.body = stampable(Document(cmp.Or(r.cfg.Client.Serializer, wamp.JSON), blank(stampBytes), r.cfg.TableRows))
+	} else {
+		s.body = stampable(b.Encode(blank(r.cfg.Payload)))
+	}
 	return s, nil
 }
 

@@ -51,7 +51,7 @@ func (r *run) dial(ctx context.Context, receiver bool, i int) (Session, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &wampSession{Bare: b}, nil
+		return &wampSession{Bare: b, keep: r.cfg.Keep}, nil
 	}
 	ctx, cancel := openWithin(ctx)
 	defer cancel()
@@ -65,6 +65,7 @@ func (r *run) dial(ctx context.Context, receiver bool, i int) (Session, error) {
 // wampSession speaks WAMP.
 type wampSession struct {
 	*client.Bare
+	keep    bool
 	options codec.PublishOptions // of the next publication; the sender's
 }
 
@@ -72,7 +73,7 @@ func (w *wampSession) Encode(text string) codec.Payload { return encode(w.Serial
 
 func (w *wampSession) Subscribe(topic string) error {
 	w.Ask(func(dst []byte, request uint64) []byte {
-		return codec.AppendSubscribe(dst, w.Serializer(), request, topic, wamp.Exact)
+		return codec.AppendSubscribeOptions(dst, w.Serializer(), request, &codec.SubscribeOptions{Match: wamp.Exact, Keep: w.keep}, topic)
 	})
 	return await(w.Bare, wamp.Subscribed)
 }

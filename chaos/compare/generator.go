@@ -1,0 +1,87 @@
+package compare
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"time"
+
+	"kleeblatt/chaos/nats"
+	"kleeblatt/internal/bench"
+	"kleeblatt/internal/client"
+)
+
+// GeneratorCommand is the subcommand of kleeblatt-chaos that calls [Generate].
+const GeneratorCommand = "compare-load"
+
+// generatorGrace is the time that an interrupted generator has to wait for its messages in flight and to report.
+const generatorGrace = 30 * time.Second
+
+// Generate is the main function of the generator process. It reads a load from in, runs it until it ends or ctx does, and
+// writes the report to out.
+func Generate(ctx context.Context, in io.Reader, out io.Writer) error {
+	var l load
+	if err := json.NewDecoder(in).Decode(&l); err != nil {
+		return fmt.Errorf("reading the load: %w", err)
+	}
+	cfg := bench.Config{
+		Flow: l.Flow, Client: client.Config{URLs: l.URLs, Realm: l.Realm, Serializer: l.Serializer},
+		ReceiverURLs: l.ReceiverURLs, ReceiverSerializer: l.ReceiverSerializer, PIDs: l.PIDs,
+		Duration: l.Duration, Warmup: warmup, Rate: l.Rate,
+		Senders: l.Senders, Receivers: l.Receivers, Topics: l.Topics, InFlight: l.InFlight,
+		Sessions: l.Sessions, Concurrency: cmp.Or(l.Concurrency, 16),
+		Payload: cmp.Or(l.Payload, 128), TableRows: l.TableRows, Acknowledge: l.Acknowledge, Keep: l.Keep,
+	}
+	if l.CA != "" {
+		cert, err := os.ReadFile(l.CA)
+		if err != nil {
+			return err
+		}
+		cfg.Client.TLS = trust(string(cert))
+	}
+	if len(l.URLs) > 0 && strings.HasPrefix(l.URLs[0], "nats:") {
+		cfg.Dial = func(ctx context.Context, url string) (bench.Session, error) {
+			return nats.DialTLS(ctx, url, cfg.Client.TLS)
+		}
+	}
+	report, err := bench.Run(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	return json.NewEncoder(out).Encode(report)
+}
+
+// trust returns the TLS configuration for clients of a node with this certificate.
+func trust(cert string) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(cert))
+	return &tls.Config{RootCAs: roots, ServerName: "localhost"}
+}
+
+// generate runs a load in a process on the last CPU. If ctx ends first, the report covers the time until then.
+func (r *run) generate(ctx context.Context, l load) (*bench.Report, error) {
+	l.Duration = cmp.Or(l.Duration, r.Duration)
+	input, err := json.Marshal(l)
+	if err != nil {
+		return nil, err
+	}
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, "taskset", "-c", fmt.Sprint(runtime.NumCPU()-1), r.generator, GeneratorCommand)
+	cmd.Env, cmd.Stdin, cmd.Stderr = append(os.Environ(), "GOMAXPROCS=1"), bytes.NewReader(input), &stderr
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, generatorGrace
+	output, err := cmd.Output()
+	var report bench.Report
+	if unreadable := json.Unmarshal(output, &report); unreadable != nil {
+		return nil, fmt.Errorf("the load generator failed: %s (%w)", strings.TrimSpace(stderr.String()), cmp.Or(err, unreadable))
+	}
+	return &report, nil
+}

@@ -1,0 +1,76 @@
+package compare
+
+import (
+	"cmp"
+	"time"
+
+	"kleeblatt/internal/bench"
+	"kleeblatt/internal/wamp"
+)
+
+// The number of table rows in a [bench.Document] of 1 KB and of 10 KB.
+const rows1KB, rows10KB = 5, 48
+
+// load is the input of the generator process. Except for CA, its fields are those of [bench.Config].
+type load struct {
+	Flow                                 string
+	Senders, Receivers, Topics, InFlight int
+	Sessions, Concurrency                int
+	Payload, TableRows                   int
+	Acknowledge, Keep                    bool
+	Rate                                 float64
+	Serializer, ReceiverSerializer       wamp.Serializer
+	Duration                             time.Duration // 0: that of the run's options
+
+	// Set by contestant.aim.
+	URLs, ReceiverURLs []string
+	Realm              string
+	CA                 string // the certificate file; "": no TLS
+	PIDs               []int
+}
+
+// subscribers is one publisher with n subscribers.
+func subscribers(n, inFlight int) load {
+	return load{Flow: bench.PubSub, Senders: 1, Receivers: n, Topics: 1, InFlight: inFlight}
+}
+
+// pairs is n topics, each with one publisher and one subscriber.
+func pairs(n, inFlight int) load {
+	return load{Flow: bench.PubSub, Senders: n, Receivers: n, Topics: n, InFlight: inFlight}
+}
+
+func rpc(callers, callees, inFlight int) load {
+	return load{Flow: bench.RPC, Senders: callers, Receivers: callees, InFlight: inFlight}
+}
+
+// with returns a modified copy.
+func (l load) with(change func(*load)) load {
+	change(&l)
+	return l
+}
+
+// ofJSON returns a copy whose payload is a JSON document with that many rows.
+func (l load) ofJSON(rows int) load {
+	l.Serializer, l.TableRows = wamp.JSON, rows
+	return l
+}
+
+// aim returns a row's load, directed at this program. Addresses that the row has set are kept.
+func (c contestant) aim(w *row) load {
+	l := w.load
+	l.Realm, l.PIDs = c.System.Realm, c.PIDs()
+	if l.URLs == nil {
+		l.URLs = []string{c.url()}
+		if len(c.URLs) > 1 {
+			l.ReceiverURLs = w.receivers(c.URLs)
+		}
+	}
+	if c.System.Files["cert.pem"] != "" {
+		l.CA = c.Fill(0, certFile)
+	}
+	l.Serializer = cmp.Or(l.Serializer, c.serializer, wamp.MsgPack)
+	if c.system == nullSystem { // it supports only MessagePack, and does not read the payload
+		l.Serializer, l.ReceiverSerializer = wamp.MsgPack, 0
+	}
+	return l
+}

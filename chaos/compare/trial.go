@@ -1,0 +1,119 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime"
+	"slices"
+
+	"kleeblatt/chaos/scenario"
+	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testutil/certs"
+)
+
+// trial is one round of an experiment. It owns the nodes and clients that the round starts.
+type trial struct {
+	*run
+	what     string
+	round    int
+	cleanUps []func()
+}
+
+// atEnd registers a function for cleanUp.
+func (t *trial) atEnd(f func()) { t.cleanUps = append(t.cleanUps, f) }
+
+// cleanUp closes the clients and stops the nodes.
+func (t *trial) cleanUp() {
+	for _, f := range slices.Backward(t.cleanUps) {
+		f()
+	}
+}
+
+// setup describes the nodes of a trial. The zero value is one node with one worker.
+type setup struct {
+	name           string
+	nodes, workers int
+	linkTLS        bool
+	clientTLS      func() (cert, key string) // if set, nodes also listen at secure, with this certificate
+	flags          []string
+	files          map[string]string
+	apart          bool // the nodes do not join each other
+}
+
+// launch starts nodes without a rate limit, and waits until they are ready. Their links use TCP. They share all CPUs but
+// the generator's, and each has one thread for each worker.
+func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
+	nodes, workers, system := cmp.Or(u.nodes, 1), cmp.Or(u.workers, 1), "single"
+	if nodes > 1 {
+		system = "kleeblatt"
+	}
+	s, err := systems.Load(system)
+	if err != nil {
+		return contestant{}, err
+	}
+	s.Name, s.Files = cmp.Or(u.name, "kleeblatt"), map[string]string{}
+	s.Command = slices.Concat(s.Command, []string{"--limit-rate", "0", "--same-host", "tcp", "--workers", fmt.Sprint(workers)}, u.flags)
+	if u.clientTLS != nil {
+		cert, key := u.clientTLS()
+		s.Command = append(s.Command, "--listen", secure)
+		addCertificate(s, "--cert", cert, "--key", key)
+	}
+	if u.linkTLS {
+		addLinkCertificates(s, nodes)
+	}
+	maps.Copy(s.Files, u.files)
+	await := scenario.Complete
+	if u.apart || nodes == 1 {
+		s.Join, await = nil, scenario.Settled
+	}
+	c, err := t.startIn(ctx, firstCPUs(min(workers, runtime.NumCPU()-1), workers), s, nodes, await)
+	t.own(c)
+	return contestant{c, &program{}}, err
+}
+
+// own makes cleanUp stop a cluster, without waiting for its nodes to drain.
+func (t *trial) own(c *systems.Cluster) {
+	t.atEnd(func() {
+		c.Kill()
+		c.Stop()
+	})
+}
+
+// addLinkCertificates makes the links of a system use mutual TLS.
+func addLinkCertificates(s *systems.System, nodes int) {
+	ca := certs.New(x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, Subject: pkix.Name{CommonName: "links"}}, nil)
+	s.Files["ca.pem"], _ = ca.PEM()
+	for i := range nodes {
+		name := fmt.Sprint("n", i)
+		s.Files[name+".pem"], s.Files[name+".key"] = certs.New(x509.Certificate{DNSNames: []string{name}, Subject: pkix.Name{CommonName: name}}, ca).PEM()
+	}
+	s.Command = append(s.Command, "--link-ca", "{dir}/ca.pem", "--link-cert", "{dir}/n{i}.pem", "--link-key", "{dir}/n{i}.key")
+}
+
+// throughput runs a load and returns its messages per CPU second of the router. It fails unless every message arrived
+// exactly once and in order.
+func (t *trial) throughput(ctx context.Context, c contestant, l load) (float64, error) {
+	result, err := t.measure(ctx, t.round, &row{what: t.what, load: l, across: true}, c)
+	switch {
+	case err != nil:
+		return 0, err
+	case result.Error != "":
+		return 0, errors.New("a load failed")
+	}
+	return perSecond(result.Report), nil
+}
+
+// relative runs a load against two programs, and returns the throughput of the first relative to the second.
+func (t *trial) relative(ctx context.Context, a, b contestant, l load) ([]float64, error) {
+	first, err := t.throughput(ctx, a, l)
+	if err != nil {
+		return nil, err
+	}
+	second, err := t.throughput(ctx, b, l)
+	return []float64{first / second}, err
+}
