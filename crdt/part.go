@@ -45,22 +45,21 @@ type Op struct {
 
 // Part is a single-writer OR-Set: the elements that one incarnation of a node has added and not
 // removed. The owner modifies it with Add and Remove, and replicas follow with Apply. Each entry
-// takes the size of its element, plus 24 bytes for the entry and about 16 for the index.
+// takes the size of its element, plus 32 bytes. Adding or removing one takes constant time, even when the
+// part grows or shrinks.
 type Part struct {
 	life    Life
 	version uint64 // all changes with counters ≤ version are in
 	hash    Hash   // over entries, see Hash
-	entries []Entry
-	index   index
+	entries table
 	log     opLog  // the latest changes, up to version
-	peak    int    // most entries since the index was last made
 	bytes   int    // of the entries' elements
 	scratch []byte // for hashing
 }
 
 // NewPart returns an empty part for the incarnation l, at version 0.
 func NewPart(l Life) *Part {
-	return &Part{life: l, index: newIndex(l)}
+	return &Part{life: l, entries: newTable(l)}
 }
 
 // Life returns the incarnation that writes the part.
@@ -74,24 +73,26 @@ func (p *Part) Version() uint64 { return p.version }
 func (p *Part) Hash() Hash { return p.hash }
 
 // Len returns the number of entries.
-func (p *Part) Len() int { return len(p.entries) }
+func (p *Part) Len() int { return p.entries.len() }
 
-// entryOverhead is what an entry takes beside its element: 24 bytes in the list and about 16 in the index, the
-// list's room to grow, and what the allocator rounds the element up by.
+// entryOverhead is an upper estimate of what an entry takes besides its element: its slot, and what the allocator rounds
+// the element up by.
 const entryOverhead = 64
 
 // Bytes returns the approximate memory usage of the part, including its log.
-func (p *Part) Bytes() int { return p.bytes + entryOverhead*len(p.entries) + p.log.bytes }
+func (p *Part) Bytes() int { return p.bytes + entryOverhead*p.entries.len() + p.log.bytes }
 
 // Contains reports whether e is in the part.
 func (p *Part) Contains(e string) bool {
-	_, there := p.index.find(p.entries, e, p.index.hash(e))
+	_, there := p.entries.find(e)
 	return there
 }
 
-// Entries returns all entries, in an order that is determined only by the changes. The slice
-// belongs to the part and is valid until the next change.
-func (p *Part) Entries() []Entry { return p.entries }
+// Entries returns a copy of all entries, in an order that is determined only by the changes.
+func (p *Part) Entries() []Entry { return p.entries.entries(0, p.Len()) }
+
+// At returns entry i in the order of Entries. It panics unless i is in [0, Len).
+func (p *Part) At(i int) Entry { return p.entries.entry(i) }
 
 // Add adds e and increments the version. If e is already present, Add returns false and leaves the
 // version unchanged. It can fail with [ErrElementSize] or [ErrFull]. Only the owner may call Add.
@@ -101,7 +102,7 @@ func (p *Part) Add(e string) (bool, error) {
 		return false, nil
 	case len(e) > ElementBytesMax:
 		return false, ErrElementSize
-	case len(p.entries) >= EntriesMax:
+	case p.entries.len() >= EntriesMax:
 		return false, ErrFull
 	}
 	p.step(Op{e, true})
@@ -129,7 +130,7 @@ func (p *Part) Apply(d *Delta, changes []Op) ([]Op, error) {
 		return changes, ErrGap
 	case d.To() <= p.version:
 		return changes, nil
-	case len(p.entries)+len(d.Ops) > EntriesMax+DeltaOpsMax:
+	case p.entries.len()+len(d.Ops) > EntriesMax+DeltaOpsMax:
 		return changes, ErrFull
 	}
 	for _, op := range d.Ops[p.version-d.From:] {
@@ -146,15 +147,13 @@ func (p *Part) insert(e Entry) error {
 	switch {
 	case len(e.Element) > ElementBytesMax:
 		return ErrElementSize
-	case len(p.entries) >= EntriesMax:
+	case p.entries.len() >= EntriesMax:
 		return ErrFull
 	}
-	hash := p.index.hash(e.Element)
-	at, there := p.index.find(p.entries, e.Element, hash)
-	if e.Counter == 0 || e.Counter > p.version || there {
+	if e.Counter == 0 || e.Counter > p.version || p.Contains(e.Element) {
 		return ErrDuplicate
 	}
-	p.put(e, at, hash)
+	p.put(e)
 	return nil
 }
 
@@ -162,67 +161,36 @@ func (p *Part) insert(e Entry) error {
 // is there moves the dot, removing what is not there only takes the version.
 func (p *Part) step(op Op) (changed bool) {
 	p.version++
-	hash := p.index.hash(op.Element)
-	at, there := p.index.find(p.entries, op.Element, hash)
+	at, there := p.entries.find(op.Element)
 	if there {
 		op.Element = p.drop(at) // one copy of the bytes, for the entry and the log
 	}
-	if there && op.Add {
-		at, _ = p.index.find(p.entries, op.Element, hash)
-	}
 	if op.Add {
-		p.put(Entry{op.Element, p.version}, at, hash)
+		p.put(Entry{op.Element, p.version})
 	}
 	p.log.push(op)
 	return op.Add != there
 }
 
-// put adds an entry, with the empty cell that the index has found for its hash.
-func (p *Part) put(e Entry, at, hash uint32) {
+// put adds an entry whose element is not in the part.
+func (p *Part) put(e Entry) {
 	p.hash = p.hash.plus(p.hashOf(e.Element, e.Counter))
-	p.entries = append(p.entries, e)
-	p.index.cells[at] = cell{hash, uint32(len(p.entries))}
-	if p.index.crowded(len(p.entries)) {
-		p.index.resize(len(p.entries))
-	}
-	p.peak = max(p.peak, len(p.entries))
+	p.entries.add(e)
 	p.bytes += len(e.Element)
 }
 
-// drop removes the entry of a cell, and returns its element. The last entry takes its place.
-func (p *Part) drop(at uint32) string {
-	place := p.index.cells[at].place
-	e := p.entries[place-1]
+// drop removes entry i and returns its element.
+func (p *Part) drop(i uint32) string {
+	e := p.entries.at(i).Entry
 	p.hash = p.hash.minus(p.hashOf(e.Element, e.Counter))
-	p.index.remove(at)
-	last := len(p.entries) - 1
-	if moved := p.entries[last]; int(place) <= last {
-		at, _ = p.index.find(p.entries, moved.Element, p.index.hash(moved.Element))
-		p.entries[place-1], p.index.cells[at].place = moved, place
-	}
-	p.entries[last] = Entry{}
-	p.entries = p.entries[:last]
+	p.entries.remove(i)
 	p.bytes -= len(e.Element)
-	p.maybeShrink()
 	return e.Element
 }
 
 func (p *Part) hashOf(e string, counter uint64) (h Hash) {
 	h, p.scratch = entryHash(p.life, counter, e, p.scratch)
 	return h
-}
-
-// shrinkMin is the number of entries below which the memory of a former peak is not worth giving back.
-const shrinkMin = 4096
-
-// maybeShrink gives memory back after most entries have gone.
-func (p *Part) maybeShrink() {
-	if p.peak < shrinkMin || len(p.entries) > p.peak/4 {
-		return
-	}
-	p.entries = append(make([]Entry, 0, 2*len(p.entries)), p.entries...)
-	p.index.resize(len(p.entries))
-	p.peak = len(p.entries)
 }
 
 // Covers reports whether the log reaches back to version from, so that a delta can start there.

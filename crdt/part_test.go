@@ -32,20 +32,22 @@ type failer interface {
 func check(t failer, p *Part) {
 	t.Helper()
 	var sum Hash
-	for i, e := range p.entries {
+	for i, e := range p.Entries() {
 		h, _ := entryHash(p.life, e.Counter, e.Element, nil)
 		sum = sum.plus(h)
-		at, there := p.index.find(p.entries, e.Element, p.index.hash(e.Element))
-		if !there || p.index.cells[at].place != uint32(i+1) || e.Counter == 0 || e.Counter > p.version {
-			t.Fatalf("entry %d %+v: index %v, version %d", i, e, p.index.cells[at], p.version)
+		at, there := p.entries.find(e.Element)
+		if !there || at != uint32(i) || e.Counter == 0 || e.Counter > p.version {
+			t.Fatalf("entry %d %+v: found %v at %d, version %d", i, e, there, at, p.version)
 		}
 	}
 	indexed := 0
-	for _, c := range p.index.cells {
-		indexed += int(min(c.place, 1))
+	for b := range p.entries.n {
+		for link := p.entries.at(b).head; link != 0; link = p.entries.at(link - 1).next {
+			indexed++
+		}
 	}
-	if indexed != len(p.entries) || p.index.crowded(indexed) || sum != p.hash {
-		t.Fatalf("%d entries, %d indexed in %d cells, hash %v, computed %v", len(p.entries), indexed, len(p.index.cells), p.hash, sum)
+	if indexed != p.Len() || sum != p.hash {
+		t.Fatalf("%d entries, %d indexed, hash %v, computed %v", p.Len(), indexed, p.hash, sum)
 	}
 	if p.log.len() > LogOpsMax || p.log.bytes > LogBytesMax || uint64(p.log.len()) > p.version {
 		t.Fatalf("log of %d ops, %d bytes at version %d", p.log.len(), p.log.bytes, p.version)

@@ -1,19 +1,18 @@
 package crdt
 
-import "slices"
-
-// Snapshot is an immutable copy of a [Part] at one version. It shares only the element strings with
-// the part, so the part may change while the snapshot is read in chunks.
+// Snapshot is an immutable copy of a [Part] at one version. The part may change while the snapshot
+// is read. The zero Snapshot is empty.
 type Snapshot struct {
 	life    Life
 	version uint64
 	hash    Hash
-	entries []Entry
+	entries table
 }
 
-// Snapshot returns a snapshot of the current version. It copies 24 bytes per entry.
+// Snapshot returns a snapshot of the current version. It shares the part's memory, and copies
+// only one pointer for about 60 entries. Later changes of the part copy the pages that they touch.
 func (p *Part) Snapshot() *Snapshot {
-	return &Snapshot{p.life, p.version, p.hash, slices.Clone(p.entries)}
+	return &Snapshot{p.life, p.version, p.hash, p.entries.fork()}
 }
 
 // Life returns the incarnation that writes the part.
@@ -26,23 +25,32 @@ func (s *Snapshot) Version() uint64 { return s.version }
 func (s *Snapshot) Hash() Hash { return s.hash }
 
 // Len returns the number of entries in the snapshot.
-func (s *Snapshot) Len() int { return len(s.entries) }
+func (s *Snapshot) Len() int { return s.entries.len() }
+
+// At returns entry i in the order of [Part.Entries]. It panics unless i is in [0, Len).
+func (s *Snapshot) At(i int) Entry { return s.entries.entry(i) }
+
+// Contains reports whether e is in the snapshot.
+func (s *Snapshot) Contains(e string) bool {
+	_, found := s.entries.find(e)
+	return found
+}
 
 // Chunk returns the entries starting at offset: as many as fit in bytesMax when encoded, but at
-// least one if any remain. The slice belongs to the snapshot and must not be modified.
+// least one if any remain.
 func (s *Snapshot) Chunk(offset, bytesMax int) []Entry {
-	if offset < 0 || offset >= len(s.entries) {
+	if offset < 0 || offset >= s.entries.len() {
 		return nil
 	}
 	size, end := 0, offset
-	for end < len(s.entries) && end-offset < DeltaOpsMax {
-		size += entryBytes(s.entries[end])
+	for end < s.entries.len() && end-offset < DeltaOpsMax {
+		size += entryBytes(s.At(end))
 		if size > bytesMax && end > offset {
 			break
 		}
 		end++
 	}
-	return s.entries[offset:end]
+	return s.entries.entries(offset, end)
 }
 
 // Builder assembles a new [Part] from the chunks of a snapshot, so the existing replica can stay in
@@ -69,10 +77,6 @@ func (b *Builder) Len() int { return b.part.Len() }
 
 // Insert adds the next chunk. The builder must be discarded after an error.
 func (b *Builder) Insert(entries []Entry) error {
-	// The room doubles, up to what was announced: a number alone never makes us allocate.
-	if p := b.part; p.Len()+len(entries) > cap(p.entries) {
-		p.entries = slices.Grow(p.entries, max(min(p.Len()+len(entries), b.total-p.Len()), 0))
-	}
 	for _, e := range entries {
 		if b.part.Len() >= b.total {
 			return ErrFull

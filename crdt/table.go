@@ -1,0 +1,190 @@
+package crdt
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+)
+
+// table holds the entries of a part in a dense list, and finds them by element. No operation takes time in proportion to
+// the number of entries:
+//
+//   - It uses linear hashing with exactly one bucket per entry, so an insertion splits one bucket and a removal merges two.
+//   - The list consists of pages that are copied on write, so fork copies only the pointers to them.
+type table struct {
+	pages      []*page
+	n          uint32
+	generation uint64 // pages of an earlier generation are shared with a fork
+	key        [2]uint64
+}
+
+// pageSlots makes a page fit a 2 KiB allocation.
+const pageSlots = 63
+
+type page struct {
+	slots      [pageSlots]slot
+	generation uint64
+}
+
+// slot i holds entry i and the head of bucket i. A link is the index of an entry plus 1, or 0 at the end of a chain.
+type slot struct {
+	Entry
+	next uint32 // link to the next entry in this entry's bucket
+	head uint32 // link to the first entry in bucket i
+}
+
+// newTable derives the hash key from the incarnation. Its nonce is random, so a client cannot choose elements that collide.
+func newTable(l Life) table {
+	return table{key: [2]uint64{fold(l.Nonce^0x9e3779b97f4a7c15, 0xd1b54a32d192ed03), fold(l.Nonce^0xaef17502b3a1d6c9, l.Epoch^0x8ebc6af09c88c6e3)}}
+}
+
+// fold mixes two numbers by combining the halves of their product.
+func fold(a, b uint64) uint64 {
+	hi, lo := bits.Mul64(a, b)
+	return hi ^ lo
+}
+
+func (t *table) hash(e string) uint32 {
+	var block [16]byte
+	h := t.key[0] ^ uint64(len(e))
+	for len(e) > 0 {
+		if len(e) >= len(block) {
+			block, e = [16]byte([]byte(e[:16])), e[16:]
+		} else {
+			e = e[copy(block[:], e):]
+		}
+		h = fold(binary.LittleEndian.Uint64(block[:])^t.key[1], binary.LittleEndian.Uint64(block[8:])^h)
+	}
+	return uint32(fold(h, t.key[0]|1))
+}
+
+func (t *table) len() int { return int(t.n) }
+
+// at returns slot i for reading.
+func (t *table) at(i uint32) *slot { return &t.pages[i/pageSlots].slots[i%pageSlots] }
+
+// edit returns slot i for writing.
+func (t *table) edit(i uint32) *slot {
+	p := t.pages[i/pageSlots]
+	if p.generation != t.generation {
+		p = &page{p.slots, t.generation}
+		t.pages[i/pageSlots] = p
+	}
+	return &p.slots[i%pageSlots]
+}
+
+// fork returns a read-only copy that later changes of t do not affect.
+func (t *table) fork() table {
+	c := *t
+	c.pages = slices.Clone(t.pages)
+	t.generation++
+	return c
+}
+
+// bucket returns the bucket of an element. The table must not be empty.
+func (t *table) bucket(e string) uint32 {
+	mask := uint32(1)<<bits.Len32(t.n-1) - 1
+	b := t.hash(e) & mask
+	if b >= t.n {
+		b &= mask >> 1
+	}
+	return b
+}
+
+// parent returns the bucket that bucket b > 0 was split from.
+func parent(b uint32) uint32 { return b &^ (1 << (bits.Len32(b) - 1)) }
+
+// find returns the index of an element's entry.
+func (t *table) find(e string) (i uint32, found bool) {
+	if t.n == 0 {
+		return 0, false
+	}
+	for link := t.at(t.bucket(e)).head; link != 0; link = t.at(link - 1).next {
+		if t.at(link-1).Element == e {
+			return link - 1, true
+		}
+	}
+	return 0, false
+}
+
+// add appends an entry whose element is not in the table.
+func (t *table) add(e Entry) {
+	i := t.n
+	if t.n++; int(i/pageSlots) == len(t.pages) {
+		t.pages = append(t.pages, &page{generation: t.generation})
+	}
+	t.edit(i).Entry = e
+	if i > 0 {
+		t.rehash(parent(i))
+	}
+	t.link(i)
+}
+
+// remove deletes entry i. The last entry takes its place.
+func (t *table) remove(i uint32) {
+	last := t.n - 1
+	if t.unlink(i); i != last {
+		t.unlink(last)
+		t.edit(i).Entry = t.at(last).Entry
+		t.link(i)
+	}
+	t.n--
+	t.rehash(last)
+	*t.edit(last) = slot{}
+	// One empty page stays, so that a size that oscillates does not allocate.
+	if used := int(t.n/pageSlots) + 2; used < len(t.pages) {
+		t.pages[used] = nil
+		if t.pages = t.pages[:used]; used < cap(t.pages)/4 {
+			t.pages = slices.Clone(t.pages)
+		}
+	}
+}
+
+// rehash moves the entries of bucket b to the buckets that they belong in at the current size.
+func (t *table) rehash(b uint32) {
+	link := t.at(b).head
+	if link != 0 {
+		t.edit(b).head = 0
+	}
+	for link != 0 {
+		i := link - 1
+		link = t.at(i).next
+		t.link(i)
+	}
+}
+
+func (t *table) link(i uint32) {
+	s := t.edit(i)
+	b := t.edit(t.bucket(s.Element))
+	s.next, b.head = b.head, i+1
+}
+
+func (t *table) unlink(i uint32) {
+	b, next := t.bucket(t.at(i).Element), t.at(i).next
+	link := t.at(b).head
+	if link == i+1 {
+		t.edit(b).head = next
+		return
+	}
+	for t.at(link-1).next != i+1 {
+		link = t.at(link - 1).next
+	}
+	t.edit(link - 1).next = next
+}
+
+// entry returns entry i, and panics if there is none.
+func (t *table) entry(i int) Entry {
+	if i < 0 || i >= t.len() {
+		panic("crdt: entry index out of range")
+	}
+	return t.at(uint32(i)).Entry
+}
+
+// entries returns a copy of the entries in [from, to).
+func (t *table) entries(from, to int) []Entry {
+	out := make([]Entry, to-from)
+	for i := range out {
+		out[i] = t.at(uint32(from + i)).Entry
+	}
+	return out
+}

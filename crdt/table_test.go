@@ -1,0 +1,40 @@
+package crdt
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// Snapshots share pages with their part, and must not change while it grows, shrinks and grows again.
+func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
+	const elements = 1000
+	random, p := rand.New(rand.NewPCG(3, 4)), NewPart(testLife)
+	var snapshots []*Snapshot
+	var want [][]Entry
+	for _, addPercent := range []int{90, 0, 60} {
+		for i := range 5 * elements {
+			if e := fmt.Sprint("e", random.IntN(elements)); random.IntN(100) < addPercent {
+				_, _ = p.Add(e)
+			} else {
+				p.Remove(e)
+			}
+			if i%250 == 0 {
+				check(t, p)
+				snapshots, want = append(snapshots, p.Snapshot()), append(want, p.Entries())
+			}
+		}
+	}
+	for i, s := range snapshots {
+		found := 0
+		for k := range elements {
+			if s.Contains(fmt.Sprint("e", k)) {
+				found++
+			}
+		}
+		if got := s.Chunk(0, 1<<20); !slices.Equal(got, want[i]) || found != len(got) {
+			t.Fatalf("snapshot %d has %d entries and finds %d, want %d", i, len(got), found, len(want[i]))
+		}
+	}
+}
