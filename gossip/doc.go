@@ -110,6 +110,7 @@
 //	states.go   hidden, gone, forgotten     tell.go    batched routing updates     barrier.go  acks, barriers, objections
 //	tables.go   applying deltas and chunks  fetch.go   requesting missing changes  serve.go    serving those requests
 //	compare.go  anti-entropy                frame.go   control frame encoding      view.go     status and digests
+//	diff.go     the updates between two snapshots, computed incrementally
 //
 // # Concurrency
 //

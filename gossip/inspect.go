@@ -2,8 +2,7 @@ package gossip
 
 import "kleeblatt/crdt"
 
-// Functions with which tests check a whole cluster, without copying. The caller may not keep or change what
-// it gets.
+// Functions with which tests check a whole cluster.
 
 // EachNode calls f, in name order, for each peer with a known incarnation. Version and Entries are
 // 0 if the peer's part has been dropped or was never received.
@@ -24,8 +23,8 @@ func (m *Machine) OwnDelta(from uint64) (crdt.Delta, bool) {
 	return m.own.Delta(from, crdt.LogBytesMax)
 }
 
-// Elements returns the entries of an owner's part, or nil if there is no replica of it. owner may
-// be the local node. The caller must not keep or modify the slice.
+// Elements returns a copy of the entries of an owner's part, or nil if there is no replica of it.
+// owner may be the local node.
 func (m *Machine) Elements(owner string) []crdt.Entry {
 	if owner == m.cfg.Name {
 		return m.own.Entries()
@@ -47,7 +46,7 @@ func (m *Machine) Backlog() (b Backlog) {
 		if n.fetch.active() {
 			b.Fetches++
 		}
-		b.Tellings += len(n.tellings)
+		b.Tellings += n.untold()
 		b.HeldBytes += n.heldBytes
 		if n.part != nil && n.away() && m.now >= n.hiddenAt+int64(m.cfg.LeaveGrace) {
 			b.RetainedBytes += n.part.Bytes()

@@ -229,7 +229,7 @@ func (m *Machine) evict() bool {
 	if oldest == nil {
 		return false
 	}
-	m.portion += len(oldest.tellings)
+	m.portion += oldest.untold()
 	m.tellOn(oldest) // the routing has to take back the rest now, because after this no record of it is left
 	m.endSessions(oldest)
 	m.becomeState(oldest, Forgotten)

@@ -287,16 +287,7 @@ func (m *Machine) swap(o *node, p *crdt.Part, from string) {
 		m.heavier = true
 		return
 	}
-	for _, e := range old.Entries() {
-		if !p.Contains(e.Element) {
-			m.tell(o, telling{kind: FxRemove, element: e.Element})
-		}
-	}
-	for _, e := range p.Entries() {
-		if !old.Contains(e.Element) {
-			m.tell(o, telling{kind: FxAdd, element: e.Element})
-		}
-	}
+	m.tell(o, telling{diff: newDiff(old.Snapshot(), p.Snapshot())})
 	m.reached(o)
 }
 

@@ -1,25 +1,48 @@
 package gossip
 
-import "slices"
+import (
+	"slices"
 
-// This file tells a part's elements to the routing in portions. So a node with a large part does not hold up
-// everything else while all of it is being routed.
+	"kleeblatt/crdt"
+)
 
-// telling is one effect that waits for its turn. Kind 0 stands for the end of showing.
+// This file passes a part's elements to the routing table in batches, so that a large part does not stall the loop.
+
+// telling is a queued effect, or a diff that stands for many. With neither, it marks the end of showing.
 type telling struct {
 	kind    EffectKind
 	element string
 	version uint64
+	diff    *diff
 }
 
-// tell emits an effect about a node's part, behind those that wait.
+// tell emits an effect about a node's part, behind those that are queued.
 func (m *Machine) tell(n *node, t telling) {
-	if len(n.tellings) == 0 && m.portion > 0 {
-		m.tellNow(n, &t)
-		return
+	if len(n.tellings) > 0 || !m.tellSome(n, &t) {
+		n.tellings = append(n.tellings, t)
+		m.touched = true
 	}
-	n.tellings = append(n.tellings, t)
-	m.touched = true
+}
+
+// comparesPerEffect is how many unchanged entries a diff can pass in the time that one effect takes.
+const comparesPerEffect = 8
+
+// tellSome emits as much of t as this Step's portion allows, and reports whether that was all of it.
+func (m *Machine) tellSome(n *node, t *telling) (done bool) {
+	if t.diff == nil {
+		if done = m.portion > 0; done {
+			m.tellNow(n, t)
+		}
+		return done
+	}
+	for unchanged := 0; m.portion > 0 && t.diff.remaining() > 0; {
+		if kind, element := t.diff.next(); kind != 0 {
+			m.tellNow(n, &telling{kind: kind, element: element})
+		} else if unchanged++; unchanged%comparesPerEffect == 0 {
+			m.portion--
+		}
+	}
+	return t.diff.remaining() == 0
 }
 
 func (m *Machine) tellNow(n *node, t *telling) {
@@ -48,81 +71,65 @@ func (n *node) lifeOf(k EffectKind) Life {
 	return Life{}
 }
 
-// tellOn goes on with what waits, as far as this Step's portion reaches.
+// tellOn continues with the queue, as far as this Step's portion allows.
 func (m *Machine) tellOn(n *node) {
-	i := 0
-	for ; i < len(n.tellings) && m.portion > 0; i++ {
-		m.tellNow(n, &n.tellings[i])
-		n.tellings[i] = telling{}
+	for len(n.tellings) > 0 && m.tellSome(n, &n.tellings[0]) {
+		n.tellings[0] = telling{}
+		n.tellings = n.tellings[1:]
 	}
-	if n.tellings = n.tellings[i:]; len(n.tellings) == 0 {
+	if len(n.tellings) == 0 {
 		n.tellings = nil
 	}
 }
 
-// dropTellings is called where nothing of the node is routed any more.
-func (n *node) dropTellings() { n.tellings, n.showing = nil, false }
+// untold returns an upper bound of the number of queued effects.
+func (n *node) untold() (count int) {
+	for i := range n.tellings {
+		if d := n.tellings[i].diff; d != nil {
+			count += d.remaining()
+		} else {
+			count++
+		}
+	}
+	return count
+}
 
-// show begins to route to a node, behind what is still to be taken back: all of its part, then the state.
+// show starts routing to a node, behind any queued withdrawals: first its elements, then its state.
 func (m *Machine) show(n *node) {
 	n.showing = true
 	m.tell(n, telling{kind: FxShow})
-	if more := n.part.Len() - m.portion; more > 0 {
-		n.tellings = slices.Grow(n.tellings, more+2)
-	}
-	for _, e := range n.part.Entries() {
-		m.tell(n, telling{kind: FxAdd, element: e.Element})
-	}
+	m.tell(n, telling{diff: newDiff(new(crdt.Snapshot), n.part.Snapshot())})
 	m.tell(n, telling{})
 	m.reached(n)
 }
 
-// unroute takes back what the routing has been told of a node.
+// unroute withdraws the elements of a node that the routing table has, and drops the queued changes.
 func (m *Machine) unroute(n *node) {
-	elements, shown := n.routedElements()
-	n.dropTellings()
-	if shown {
-		m.emit(Effect{Kind: FxHide, Name: n.name})
+	queued := n.tellings
+	n.tellings, n.showing = nil, false
+	if i := slices.IndexFunc(queued, func(t telling) bool { return t.kind == FxShow }); i >= 0 {
+		clear(queued[i:])
+		n.tellings = queued[:i] // the rest of the previous withdrawal
+		return
 	}
-	n.tellings = slices.Grow(n.tellings, max(len(elements)-m.portion, 0))
-	for _, e := range elements {
-		m.tell(n, telling{kind: FxUnroute, element: e})
-	}
-}
+	m.emit(Effect{Kind: FxHide, Name: n.name})
 
-// routedElements are those that the routing has: the part, but for what has not been told yet. shown is false
-// where FxShow is among that.
-func (n *node) routedElements() (elements []string, shown bool) {
-	shown = true
-	var differs map[string]bool // element → the routing has it; only where that is not what the part says
-	var extra []string
-	if len(n.tellings) > 0 {
-		differs = map[string]bool{}
+	// The routing table has the state of the first queued diff, or else of the part, without the changes ahead of that.
+	var d *diff
+	if i := slices.IndexFunc(queued, func(t telling) bool { return t.diff != nil }); i >= 0 {
+		d, queued = queued[i].diff, queued[:i]
+	} else {
+		d = newDiff(n.part.Snapshot(), new(crdt.Snapshot))
 	}
-	// the first change that was not told counts: what was before it is what the routing has
-	for i := len(n.tellings) - 1; i >= 0; i-- {
-		switch t := &n.tellings[i]; t.kind {
-		case FxShow:
-			shown = false
-		case FxAdd:
-			differs[t.element] = false
-		case FxRemove, FxUnroute:
-			differs[t.element] = true
-			extra = append(extra, t.element)
+	changed := map[string]bool{}
+	for _, t := range queued {
+		if t.kind != FxAdd && t.kind != FxRemove || changed[t.element] {
+			continue
+		}
+		if changed[t.element] = true; t.kind == FxRemove { // an element's first change shows whether it is routed
+			m.tell(n, telling{kind: FxUnroute, element: t.element})
 		}
 	}
-	elements = make([]string, 0, n.part.Len())
-	for _, e := range n.part.Entries() {
-		if has, told := differs[e.Element]; !told || has {
-			elements = append(elements, e.Element)
-			delete(differs, e.Element)
-		}
-	}
-	for _, e := range extra {
-		if differs[e] && !n.part.Contains(e) {
-			elements = append(elements, e)
-			delete(differs, e)
-		}
-	}
-	return elements, shown
+	d.withdraw(changed)
+	m.tell(n, telling{diff: d})
 }

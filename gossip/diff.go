@@ -1,0 +1,52 @@
+package gossip
+
+import "kleeblatt/crdt"
+
+// diff yields the effects that take the routing table from one snapshot of a part to another, removals first. It
+// computes them one at a time, by visiting the entries of from and then those of to.
+type diff struct {
+	from, to *crdt.Snapshot
+	pos, end int
+
+	// Set by withdraw.
+	withdrawing bool
+	applied     int // the position that the routing table had reached
+	except      map[string]bool
+}
+
+func newDiff(from, to *crdt.Snapshot) *diff {
+	return &diff{from: from, to: to, end: from.Len() + to.Len()}
+}
+
+// remaining returns the number of entries that are still to be visited.
+func (d *diff) remaining() int { return d.end - d.pos }
+
+// withdraw abandons the diff where it is. From now on it yields FxUnroute for each element that the routing table has at
+// this point, other than those in except.
+func (d *diff) withdraw(except map[string]bool) {
+	d.withdrawing, d.applied, d.except = true, d.pos, except
+	d.pos, d.end = 0, max(d.pos, d.from.Len())
+}
+
+// next visits one entry and returns its effect, or kind 0 if it has none.
+func (d *diff) next() (kind EffectKind, element string) {
+	i := d.pos
+	d.pos++
+	if i < d.from.Len() {
+		if element = d.from.At(i).Element; !d.to.Contains(element) {
+			kind = FxRemove
+		}
+	} else {
+		if element = d.to.At(i - d.from.Len()).Element; d.from.Contains(element) {
+			return 0, ""
+		}
+		kind = FxAdd
+	}
+	switch {
+	case !d.withdrawing:
+		return kind, element
+	case kind == FxRemove && i < d.applied, d.except[element]:
+		return 0, ""
+	}
+	return FxUnroute, element
+}

@@ -1,0 +1,88 @@
+package gossip
+
+import (
+	"fmt"
+	"maps"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"kleeblatt/crdt"
+)
+
+// A peer is shown, changed, replaced by a snapshot and hidden while earlier updates are still queued. Each element is
+// added and withdrawn exactly once, no step exceeds the portion, and the routing table ends up with the part or with nothing.
+func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		life, portion := Life{Epoch: 1, Nonce: 1}, rapid.IntRange(1, 6).Draw(t, "portion")
+		m := New(Config{Name: "a", Life: life, Portion: portion})
+		n := m.node("b")
+		n.life, n.part = life, crdt.NewPart(life)
+		routed, shown := map[string]bool{}, false
+		step := func(f func()) {
+			m.begin(1, nil)
+			f()
+			count := 0
+			for _, e := range m.end() {
+				switch e.Kind {
+				case FxShow, FxHide:
+					if shown == (e.Kind == FxShow) || !shown && len(routed) > 0 {
+						t.Fatalf("effect %d while shown is %v, with %v", e.Kind, shown, routed)
+					}
+					shown = !shown
+				case FxAdd, FxRemove, FxUnroute:
+					if routed[e.Element] == (e.Kind == FxAdd) || shown == (e.Kind == FxUnroute) {
+						t.Fatalf("effect %d of %s while shown is %v, with %v", e.Kind, e.Element, shown, routed)
+					}
+					if count++; e.Kind == FxAdd {
+						routed[e.Element] = true
+					} else {
+						delete(routed, e.Element)
+					}
+				}
+			}
+			if count > portion {
+				t.Fatalf("%d elements in one step", count)
+			}
+		}
+		element := rapid.Map(rapid.IntRange(0, 19), func(i int) string { return fmt.Sprint(i) })
+		for range rapid.IntRange(1, 60).Draw(t, "steps") {
+			switch rapid.IntRange(0, 5).Draw(t, "action") {
+			case 0:
+				step(func() {
+					if n.routed() {
+						m.hide(n)
+					} else {
+						m.show(n)
+					}
+				})
+			case 1:
+				d := crdt.Delta{Life: life, From: n.part.Version()}
+				for _, e := range rapid.SliceOfN(element, 1, 12).Draw(t, "changed") {
+					d.Ops = append(d.Ops, crdt.Op{Element: e, Add: rapid.Bool().Draw(t, "add")})
+				}
+				step(func() { m.apply(n, &heldDelta{delta: d}) })
+			case 2:
+				p := crdt.NewPart(life)
+				for _, e := range rapid.SliceOfN(element, 0, 30).Draw(t, "snapshot") {
+					_, _ = p.Add(e)
+				}
+				step(func() { m.swap(n, p, "b") })
+			default:
+				step(func() { m.tellOn(n) })
+			}
+		}
+		for m.Backlog().Tellings > 0 {
+			step(func() { m.tellOn(n) })
+		}
+		want := map[string]bool{}
+		if n.routed() {
+			for _, e := range n.part.Entries() {
+				want[e.Element] = true
+			}
+		}
+		if !maps.Equal(routed, want) || len(n.tellings) > 0 {
+			t.Fatalf("the routing table has %v, want %v; %d updates are queued", routed, want, len(n.tellings))
+		}
+	})
+}
