@@ -148,11 +148,11 @@ func (c *Cluster) applyElement(m *Member, element string, add bool) {
 	case wire.IsMember(element):
 		c.rooms.RemoteRemove(element, c.Now(), c.Now())
 	case wire.IsKeep(element):
-		m.hiding.refresh(element)
+		m.hiding.release(element)
 		c.keepForPeer(m, element, add)
 	case add:
 		x.dirty = true
-		m.hiding.refresh(element)
+		m.hiding.release(element)
 		x.effects, err = c.tables.RemoteAdd(m.slot, m.name, element, x.effects)
 	default:
 		x.dirty = true

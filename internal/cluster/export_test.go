@@ -12,8 +12,10 @@ const (
 // Partitioned returns the peers that were last published as cut off.
 func (c *Cluster) Partitioned() []string { return c.partition.names }
 
-// Kept returns the entries that stay in the tables while the peer is hidden.
-func (m *Member) Kept() []string { return m.hiding.kept }
-
-// Stale returns those of them that the peer has not sent again.
-func (m *Member) Stale() map[string]struct{} { return m.hiding.stale }
+// Kept returns the number of entries that stay in the tables although gossip has withdrawn them.
+func (m *Member) Kept() int {
+	if m.hiding.kept == nil {
+		return 0
+	}
+	return m.hiding.kept.Len()
+}

@@ -1,8 +1,7 @@
 package cluster
 
 import (
-	"slices"
-
+	"kleeblatt/crdt"
 	"kleeblatt/internal/wire"
 )
 
@@ -14,40 +13,26 @@ type hiding struct {
 	unrouted bool  // gossip has hidden the peer
 	since    int64 // when it did
 	lingers  bool  // events still go to its link
-	kept     []string
-	// stale has the entries of kept that it has not sent again since it was shown. It is nil otherwise.
-	stale map[string]struct{}
+	// kept has the entries that are in the tables, but that gossip has withdrawn and not delivered again. They stay until all
+	// new ones have arrived, so that no event is missed in between. It is nil if there are none. A Part serves as the set
+	// because it has a deterministic order and never pauses to grow.
+	kept *crdt.Part
 }
 
-// show keeps the old subscriptions until all new ones have arrived, so that no event is missed in between.
-func (h *hiding) show() {
-	if h.unrouted, h.lingers = false, false; len(h.kept) == 0 {
-		return
+// keep adds an entry to kept, and reports whether there was room.
+func (h *hiding) keep(element string, hashKey crdt.Life) bool {
+	if h.kept == nil {
+		h.kept = crdt.NewPart(hashKey)
+		h.kept.BoundLog(1)
 	}
-	h.stale = make(map[string]struct{}, len(h.kept))
-	for _, e := range h.kept {
-		h.stale[e] = struct{}{}
-	}
+	_, err := h.kept.Add(element)
+	return err == nil
 }
 
-// refresh notes that the peer has sent an entry.
-func (h *hiding) refresh(element string) {
-	if h.stale != nil {
-		delete(h.stale, element)
-	}
-}
-
-// keepStale drops the refreshed entries from kept.
-func (h *hiding) keepStale() {
-	if h.stale == nil {
-		return
-	}
-	h.kept = slices.DeleteFunc(h.kept, func(e string) bool {
-		_, stale := h.stale[e]
-		return !stale
-	})
-	if h.unrouted || len(h.kept) == 0 {
-		h.stale = nil
+// release removes an entry from kept, if it is there.
+func (h *hiding) release(element string) {
+	if h.kept != nil && h.kept.Remove(element) && h.kept.Len() == 0 {
+		h.kept = nil
 	}
 }
 
@@ -61,8 +46,7 @@ func (m *Member) unroute(element string) {
 	case wire.IsDirectory(element) || wire.IsRetained(element):
 	case wire.IsMember(element):
 		m.cluster.rooms.RemoteRemove(element, h.since, m.cluster.Now())
-	case h.lingers && (wire.IsInterest(element) || wire.IsKeep(element)):
-		h.kept = append(h.kept, element)
+	case h.lingers && (wire.IsInterest(element) || wire.IsKeep(element)) && h.keep(element, m.cluster.life):
 	default:
 		m.remove(element)
 	}
@@ -88,30 +72,15 @@ func (m *Member) stopLingering() {
 
 func (m *Member) needsSweep() bool {
 	h := &m.hiding
-	return len(h.kept) > 0 && !h.lingers && (h.unrouted || m.routed())
+	return h.kept != nil && !h.lingers && (h.unrouted || m.routed())
 }
 
 // sweep removes a batch of the kept entries that are no longer needed.
 func (m *Member) sweep() {
-	if m.needsSweep() {
-		m.sweepBatch()
-	}
-}
-
-func (m *Member) sweepBatch() {
-	h := &m.hiding
-	n := min(len(h.kept), maxSweep)
-	for i, e := range h.kept[:n] {
-		h.kept[i] = ""
-		if h.stale != nil {
-			if _, stale := h.stale[e]; !stale {
-				continue
-			}
-			delete(h.stale, e)
-		}
+	for i := 0; i < maxSweep && m.needsSweep(); i++ {
+		h := &m.hiding
+		e := h.kept.At(h.kept.Len() - 1).Element
+		h.release(e)
 		m.remove(e)
-	}
-	if h.kept = h.kept[n:]; len(h.kept) == 0 {
-		h.kept, h.stale = nil, nil
 	}
 }

@@ -66,7 +66,7 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 	w.Isolated["b"] = false
 	w.SetMember(a, b, true)
 	for range 10_000 {
-		if p.State() == gossip.Reachable && len(p.Kept()) == 0 {
+		if p.State() == gossip.Reachable && p.Kept() == 0 {
 			break
 		}
 		w.Advance(time.Millisecond)
@@ -78,8 +78,8 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 	if n := routes(a); n != topics || routesTopic(a, "t.0") || !routesTopic(a, fmt.Sprint("t.", topics)) {
 		t.Fatalf("%d of %d topics are routed; t.0 %v, the new one %v", n, topics, routesTopic(a, "t.0"), routesTopic(a, fmt.Sprint("t.", topics)))
 	}
-	if p.Stale() != nil || p.Kept() != nil {
-		t.Errorf("%d kept, %d stale", len(p.Kept()), len(p.Stale()))
+	if p.Kept() != 0 {
+		t.Errorf("%d kept", p.Kept())
 	}
 
 	// The peer returns a few times before all its entries are removed, and then stays away until it is forgotten.
@@ -103,8 +103,8 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 		t.Errorf("b is %v, lingers %v", p.State(), p.Lingers())
 	}
 	w.Advance(10 * time.Minute)
-	if n := routes(a); n != 0 || p.Kept() != nil || p.State() != gossip.Forgotten || len(a.Cluster().Gossip().Parts()) != 0 {
-		t.Errorf("%d topics are routed to b, which is %v; %d kept, parts %v", n, p.State(), len(p.Kept()), a.Cluster().Gossip().Parts())
+	if n := routes(a); n != 0 || p.Kept() != 0 || p.State() != gossip.Forgotten || len(a.Cluster().Gossip().Parts()) != 0 {
+		t.Errorf("%d topics are routed to b, which is %v; %d kept, parts %v", n, p.State(), p.Kept(), a.Cluster().Gossip().Parts())
 	}
 }
 

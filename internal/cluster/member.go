@@ -114,7 +114,7 @@ func (m *Member) show() {
 	c := m.cluster
 	c.edits.dirty = true
 	c.tables.Shown(m.slot)
-	m.hiding.show()
+	m.hiding.unrouted, m.hiding.lingers = false, false
 	c.directory.Show(m.slot)
 	c.directory.Is(m.slot, handover.OwnerOf(m.Info()))
 	c.retention.Away(m.slot, c.Now())
@@ -137,7 +137,6 @@ func (m *Member) hide() {
 	if !h.lingers {
 		m.stopForwarding()
 	}
-	h.keepStale()
 	c.directory.Tell(tables.TopicNodeDown, m.name)
 	m.setCutOff(true)
 	m.stateSince, m.sessions = cmp.Or(m.silence.since, c.Now()), c.directory.Of(m.slot)
@@ -167,8 +166,7 @@ func (m *Member) setState(state gossip.PeerState) {
 		m.setCutOff(false)
 		c.directory.Over(m.name)
 	}
-	if m.hiding.stale != nil && m.routed() { // all of its entries have been delivered again
-		m.hiding.keepStale()
+	if m.routed() { // all of its entries have been delivered again
 		m.sweep()
 	}
 	c.readiness.recheck = true
