@@ -34,7 +34,8 @@
 //	 │ ◀──── ask A snapshot 90 at 16k ───  │   request for the next 16
 //
 // Each [Machine.Step] emits a limited number of elements, so adding or withdrawing a large part
-// does not stall the loop. FxReached always follows the changes that it covers.
+// does not stall the loop. FxReached always follows the changes that it covers. Chunks that arrive
+// together are likewise inserted over several steps.
 //
 // # Anti-entropy
 //

@@ -37,6 +37,7 @@ type Machine struct {
 	turn      int // AppendDigest: whose heads come first
 	armed     int64
 	portion   int  // elements that this Step may still tell
+	inserted  int  // snapshot entries, since the clock last advanced
 	heavier   bool // parts that are kept for nodes that are away have grown
 	touched   bool // deadlines may have changed
 	now       int64
@@ -114,7 +115,9 @@ func (m *Machine) Flush(now int64, out []Effect) []Effect {
 }
 
 func (m *Machine) begin(now int64, out []Effect) {
-	m.now = max(m.now, now)
+	if now > m.now {
+		m.now, m.inserted = now, 0
+	}
 	m.out = out
 	m.portion = m.cfg.Portion
 }
@@ -250,6 +253,7 @@ func (m *Machine) tick() {
 		m.maybeHide(n)
 		m.maybeGone(n)
 		m.tellOn(n)
+		m.insertQueued(n)
 		m.expireFetch(n)
 		m.maybeAsk(n)
 	}
@@ -286,7 +290,7 @@ func (m *Machine) deadline() (next int64) {
 		if at := m.dueStates(n); at != 0 {
 			due(at)
 		}
-		if len(n.tellings) > 0 {
+		if len(n.tellings) > 0 || len(n.fetch.chunks) > 0 {
 			due(m.now + 1) // the next turn
 		}
 		if n.fetch.active() {

@@ -82,7 +82,8 @@ type fetch struct {
 	builder  *crdt.Builder
 	// with full: the owner's snapshot, which its deltas bring on until it may take the place of ours
 	aside  *crdt.Part
-	credit int // chunks that the peer may still send before it is asked on
+	chunks []frame // received, but not inserted into builder yet
+	credit int     // chunks that the peer may still send before it is asked on
 }
 
 type heldDelta struct {

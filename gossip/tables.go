@@ -179,6 +179,33 @@ func (m *Machine) onChunk(from *node, f *frame) {
 	if o == nil || o.fetch.peer != from.name || f.life != o.life || !o.member() {
 		return
 	}
+	switch queued := len(o.fetch.chunks); {
+	case queued == 0 && m.mayInsert():
+		m.insertChunk(o, from, f)
+	case queued < 2*chunksPerAsk: // a repeated request can be answered twice
+		o.fetch.chunks = append(o.fetch.chunks, *f)
+	}
+}
+
+// insertsPerEffect is how many entries can be inserted into a part in the time that one effect takes.
+const insertsPerEffect = 4
+
+// mayInsert reports whether another chunk fits in this loop iteration. A whole window of them would stall the loop.
+func (m *Machine) mayInsert() bool { return m.inserted < insertsPerEffect*m.cfg.Portion }
+
+// insertQueued continues with the chunks that did not fit in an earlier iteration.
+func (m *Machine) insertQueued(o *node) {
+	for len(o.fetch.chunks) > 0 && m.mayInsert() {
+		f := o.fetch.chunks[0]
+		o.fetch.chunks[0] = frame{}
+		if o.fetch.chunks = o.fetch.chunks[1:]; o.member() {
+			m.insertChunk(o, m.nodes[o.fetch.peer], &f)
+		}
+	}
+}
+
+func (m *Machine) insertChunk(o, from *node, f *frame) {
+	m.inserted += len(f.entries)
 	b := o.fetch.builder
 	if b == nil || b.Version() != f.version {
 		if f.offset != 0 {
