@@ -2,7 +2,6 @@ package pattern
 
 import (
 	"math/bits"
-	"slices"
 	"unsafe"
 )
 
@@ -28,15 +27,35 @@ type hamt[P any] struct {
 }
 
 // hnode is immutable once its batch is over, see Map.Publish. Exactly one of two: leaves and kids, or, at level
-// hashLevels, clash.
+// hashLevels, clash. A large trie has a node for every third key, so the lists are stored without a length and a capacity.
 type hnode[P any] struct {
-	batch             uint64      // in which it was made
-	ownLeaves         bool        // they were made in its batch, too
-	ownKids           bool        // likewise
-	leafBits, kidBits uint32      // which of the 32 places hold a leaf, which a kid: disjoint
-	leaves            []leaf[P]   // in order of place
-	kids              []*hnode[P] // in order of place
-	clash             *rnode[P]   // keys whose hashes are equal
+	batch             uint64     // in which it was made
+	ownLeaves         bool       // they were made in its batch, too
+	ownKids           bool       // likewise
+	leafBits, kidBits uint32     // which of the 32 places hold a leaf, which a kid: disjoint
+	leaves            *leaf[P]   // the first of one per bit in leafBits, in order of place
+	kids              **hnode[P] // likewise for kidBits
+	clash             *rnode[P]  // keys whose hashes are equal
+}
+
+// leaf returns the leaf at a place. bit must be set in leafBits.
+func (n *hnode[P]) leaf(bit uint32) *leaf[P] {
+	return (*leaf[P])(unsafe.Add(unsafe.Pointer(n.leaves), uintptr(rank(n.leafBits, bit))*unsafe.Sizeof(*n.leaves)))
+}
+
+// kid returns the kid at a place. bit must be set in kidBits.
+func (n *hnode[P]) kid(bit uint32) *hnode[P] {
+	return *(**hnode[P])(unsafe.Add(unsafe.Pointer(n.kids), uintptr(rank(n.kidBits, bit))*unsafe.Sizeof(n)))
+}
+
+// setLeaf sets the leaf at a place of an edited node, or removes it if none is given.
+func (n *hnode[P]) setLeaf(bit uint32, l ...leaf[P]) {
+	n.leaves = splice(n.leaves, &n.leafBits, &n.ownLeaves, n.batch, bit, l)
+}
+
+// setKid is like setLeaf for a kid.
+func (n *hnode[P]) setKid(bit uint32, kid ...*hnode[P]) {
+	n.kids = splice(n.kids, &n.kidBits, &n.ownKids, n.batch, bit, kid)
 }
 
 // leaf is one key with its value, which is never nil.
@@ -58,12 +77,12 @@ func (t *hamt[P]) get(key []byte) (none P) {
 		bit := uint32(1) << (h & levelMask)
 		switch {
 		case n.leafBits&bit != 0:
-			if l := &n.leaves[rank(n.leafBits, bit)]; l.key == string(key) {
+			if l := n.leaf(bit); l.key == string(key) {
 				return l.val
 			}
 			return none
 		case n.kidBits&bit != 0:
-			n = n.kids[rank(n.kidBits, bit)]
+			n = n.kid(bit)
 		default: // a clash node has no bits
 			return n.clash.get(key)
 		}
@@ -106,10 +125,10 @@ func (n *hnode[P]) each(yield func(leaf[P]) bool) bool {
 	for rest := n.leafBits | n.kidBits; rest != 0; rest &= rest - 1 {
 		bit := rest & -rest
 		if n.leafBits&bit != 0 {
-			if !yield(n.leaves[rank(n.leafBits, bit)]) {
+			if !yield(*n.leaf(bit)) {
 				return false
 			}
-		} else if !n.kids[rank(n.kidBits, bit)].each(yield) {
+		} else if !n.kid(bit).each(yield) {
 			return false
 		}
 	}
@@ -121,16 +140,16 @@ func (n *hnode[P]) last() P {
 	for n.clash == nil {
 		bit := uint32(1) << (bits.Len32(n.leafBits|n.kidBits) - 1)
 		if n.leafBits&bit != 0 {
-			return n.leaves[len(n.leaves)-1].val
+			return n.leaf(bit).val
 		}
-		n = n.kids[len(n.kids)-1]
+		n = n.kid(bit)
 	}
 	return n.clash.last()
 }
 
 // lone is a node with one leaf; h is what is left of its hash at this level.
 func lone[P any](l leaf[P], h uint64) *hnode[P] {
-	return &hnode[P]{leafBits: 1 << (h & levelMask), leaves: []leaf[P]{l}}
+	return &hnode[P]{leafBits: 1 << (h & levelMask), leaves: &l}
 }
 
 // pair is the node at the given level with two leaves of different keys; ha and hb are what is left of their hashes.
@@ -142,11 +161,11 @@ func pair[P any](a, b leaf[P], ha, hb uint64, level int, batch uint64) *hnode[P]
 	bitA, bitB := uint32(1)<<(ha&levelMask), uint32(1)<<(hb&levelMask)
 	switch {
 	case bitA == bitB:
-		n.kidBits, n.kids = bitA, []*hnode[P]{pair(a, b, ha>>levelBits, hb>>levelBits, level+1, batch)}
+		n.kidBits, n.kids = bitA, new(pair(a, b, ha>>levelBits, hb>>levelBits, level+1, batch))
 	case bitA < bitB:
-		n.leafBits, n.leaves = bitA|bitB, []leaf[P]{a, b}
+		n.leafBits, n.leaves = bitA|bitB, &[]leaf[P]{a, b}[0]
 	default:
-		n.leafBits, n.leaves = bitA|bitB, []leaf[P]{b, a}
+		n.leafBits, n.leaves = bitA|bitB, &[]leaf[P]{b, a}[0]
 	}
 	return n
 }
@@ -159,30 +178,36 @@ func (n *hnode[P]) edited(batch uint64) *hnode[P] {
 	return &hnode[P]{batch: batch, leafBits: n.leafBits, kidBits: n.kidBits, leaves: n.leaves, kids: n.kids}
 }
 
-// splice puts with in the place of s[i:j], a list of an edited node. It changes s itself only if that is the node's own.
-func splice[T any](s []T, own *bool, batch uint64, i, j int, with ...T) []T {
-	n := len(s) - (j - i) + len(with)
-	switch {
-	case n == 0:
-		return nil
-	case *own:
-		return slices.Replace(s, i, j, with...)
+// splice replaces the item at the place bit, if any, by the one in with, if any. The list starts at first and has one item
+// per bit in set. splice updates set and returns the new list. It changes the list in place only if the node owns it and it
+// does not grow.
+func splice[T any](first *T, set *uint32, own *bool, batch uint64, bit uint32, with []T) *T {
+	s := unsafe.Slice(first, bits.OnesCount32(*set))
+	i, tail := rank(*set, bit), s[rank(*set, bit)+bits.OnesCount32(*set&bit):]
+	if *set &^= bit; len(with) > 0 {
+		*set |= bit
 	}
-	*own = batch != 0
-	c := make([]T, n)
-	copy(c, s[:i])
+	n, c := i+len(with)+len(tail), s
+	if n == 0 {
+		return nil
+	}
+	if !*own || n > len(s) {
+		c, *own = make([]T, n), batch != 0
+		copy(c, s[:i])
+	}
+	copy(c[i+len(with):], tail)
 	copy(c[i:], with)
-	copy(c[i+len(with):], s[j:])
-	return c
+	clear(c[n:])
+	return &c[0]
 }
 
-// withKid is n with another kid at i.
-func (n *hnode[P]) withKid(i int, kid *hnode[P], batch uint64) *hnode[P] {
-	if n.kids[i] == kid { // which is of the batch then, as are all above it
+// withKid is n with another kid at the place bit.
+func (n *hnode[P]) withKid(bit uint32, kid *hnode[P], batch uint64) *hnode[P] {
+	if n.kid(bit) == kid { // which is of the batch then, as are all above it
 		return n
 	}
 	c := n.edited(batch)
-	c.kids = splice(c.kids, &c.ownKids, batch, i, i+1, kid)
+	c.setKid(bit, kid)
 	return c
 }
 
@@ -193,25 +218,21 @@ func (n *hnode[P]) with(l leaf[P], h uint64, level int, batch uint64) (m *hnode[
 		return &hnode[P]{clash: n.clash.with(l)}, !exists(&old)
 	}
 	bit := uint32(1) << (h & levelMask)
-	i, k := rank(n.leafBits, bit), rank(n.kidBits, bit)
 	if n.kidBits&bit != 0 {
-		kid, added := n.kids[k].with(l, h>>levelBits, level+1, batch)
-		return n.withKid(k, kid, batch), added
+		kid, added := n.kid(bit).with(l, h>>levelBits, level+1, batch)
+		return n.withKid(bit, kid, batch), added
 	}
 	c := n.edited(batch)
 	switch {
 	case c.leafBits&bit == 0:
-		c.leafBits |= bit
-		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i, l)
-	case c.leaves[i].key == l.key:
-		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1, l)
+		c.setLeaf(bit, l)
+	case c.leaf(bit).key == l.key:
+		c.setLeaf(bit, l)
 		return c, false
 	default:
-		old := c.leaves[i]
-		kid := pair(old, l, hashOf([]byte(old.key))>>(levelBits*(level+1)), h>>levelBits, level+1, batch)
-		c.leafBits, c.kidBits = c.leafBits&^bit, c.kidBits|bit
-		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1)
-		c.kids = splice(c.kids, &c.ownKids, batch, k, k, kid)
+		old := *c.leaf(bit)
+		c.setLeaf(bit)
+		c.setKid(bit, pair(old, l, hashOf([]byte(old.key))>>(levelBits*(level+1)), h>>levelBits, level+1, batch))
 	}
 	return c, true
 }
@@ -226,31 +247,28 @@ func (n *hnode[P]) without(key string, h, batch uint64) (m *hnode[P], found bool
 		return &hnode[P]{clash: rest}, true
 	}
 	bit := uint32(1) << (h & levelMask)
-	i, k := rank(n.leafBits, bit), rank(n.kidBits, bit)
 	switch {
-	case n.leafBits&bit != 0 && n.leaves[i].key == key:
+	case n.leafBits&bit != 0 && n.leaf(bit).key == key:
 		if n.leafBits|n.kidBits == bit {
 			return nil, true
 		}
 		c := n.edited(batch)
-		c.leafBits &^= bit
-		c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i+1)
+		c.setLeaf(bit)
 		return c, true
 	case n.kidBits&bit == 0:
 		return n, false
 	}
-	kid, found := n.kids[k].without(key, h>>levelBits, batch)
+	kid, found := n.kid(bit).without(key, h>>levelBits, batch)
 	if !found {
 		return n, false
 	}
 	l, alone := kid.only()
 	if !alone {
-		return n.withKid(k, kid, batch), true
+		return n.withKid(bit, kid, batch), true
 	}
 	c := n.edited(batch)
-	c.leafBits, c.kidBits = c.leafBits|bit, c.kidBits&^bit
-	c.kids = splice(c.kids, &c.ownKids, batch, k, k+1)
-	c.leaves = splice(c.leaves, &c.ownLeaves, batch, i, i, l)
+	c.setKid(bit)
+	c.setLeaf(bit, l)
 	return c, true
 }
 
@@ -259,8 +277,8 @@ func (n *hnode[P]) only() (l leaf[P], ok bool) {
 	switch {
 	case n.clash != nil:
 		return n.clash.leaf, len(n.clash.kids) == 0
-	case len(n.kids) == 0 && len(n.leaves) == 1:
-		return n.leaves[0], true
+	case n.kidBits == 0 && bits.OnesCount32(n.leafBits) == 1:
+		return *n.leaves, true
 	}
 	return l, false
 }
