@@ -11,72 +11,89 @@ const NoSlot = ^Slot(0)
 //
 // Each (session, subscription) pair is an edge, which is stored at a known position in the
 // subscription's list and in the session's ring. An edge can therefore be found from either end and
-// unlinked without scanning either list.
+// unlinked without scanning either list. A subscription has no list until it gets a second
+// subscriber: its only edge holds the session.
 //
 //	subscription 7:  slots  [ 3 | · | 5 | ... ]      · removed: compacted on the next read
 //	                 edges  [ a | - | c | ... ]
 //	session 5:       first ▶ c ⇄ f ⇄ (c)             in subscription order
 //
-// A session with one subscription takes 32 bytes if other sessions share the subscription, and
-// about 100 more if they do not.
+// A pair takes 28 bytes if other sessions share the subscription, and 40 bytes if they do not.
 type Local struct {
-	ids  map[uint64]uint32 // subscription id → its place in subs; never ranged over
-	subs pagedarray.Array[subscription]
-	held pagedarray.Array[pagedarray.Ring] // of edges, by Slot
-	edge pagedarray.Rings[edge]            // place 0 is never used: it means none
+	subs  pagedarray.Map[ref]
+	lists pagedarray.Array[list]
+	held  pagedarray.Array[pagedarray.Ring] // of edges, by Slot
+	edge  pagedarray.Rings[edge]            // index 0 is never used: it means none
 
-	subsUsed, edgesUsed uint32   // places ever used
-	subsFree            []uint32 // places to use again, last first
-	edgesFree           uint32   // a list through edge.sub
-	pairs               int
+	listsUsed, edgesUsed uint32   // indexes ever used
+	listsFree            []uint32 // indexes to use again, last first
+	edgesFree            uint32   // a linked list through edge.id
+	pairs                int
 }
 
-// subscription is the list of those who hold it. slots and edges are parallel; where someone left, slots has
-// NoSlot.
-type subscription struct {
-	id    uint64
+// ref is the index of a subscription's only edge, or listRef plus the index of its list.
+type ref uint32
+
+const listRef ref = 1 << 31
+
+// list holds the subscribers of a subscription. slots and edges are parallel, and a removed session leaves NoSlot.
+type list struct {
 	slots []Slot
 	edges []uint32
-	left  int // how many left since the list was last closed up
+	left  int // removals since the last compaction
 }
 
-// edge: subs.At(sub).edges[place] is this one. Those that are free are a list through sub.
-type edge struct{ sub, place uint32 }
+type edge struct {
+	id pagedarray.ID // of the subscription
+	at [1]Slot       // the edge's position in the list, or the subscriber if there is no list
+}
 
-// keepCap is up to which capacity the lists of a subscription that went are kept for the next: enough for
-// small ones that come and go not to allocate.
+// keepCap is the largest capacity of an empty list that is kept for reuse, so that small subscriptions come and go
+// without allocating.
 const keepCap = 16
+
+func (l *Local) list(r ref) *list { return l.lists.At(uint32(r - listRef)) }
 
 // Add subscribes s to the subscription id. added is false if s was already subscribed. first
 // reports whether s is the first subscriber on this worker.
 func (l *Local) Add(id uint64, s Slot) (first, added bool) {
-	i, known := l.ids[id]
-	if !known {
-		i = l.openSub(id)
-	} else if l.find(i, s) != 0 {
+	r := l.subs.Find(id)
+	if r != nil && l.find(id, *r, s) != 0 {
 		return false, false
 	}
-	sub := l.subs.At(i)
+	e := l.openEdge(id, s)
+	l.edge.PushBack(l.held.Make(uint32(s)), e)
+	l.pairs++
+	if r == nil {
+		l.subs.Put(id, ref(e))
+		return true, true
+	}
+	if only := *r; only < listRef {
+		*r = l.openList()
+		l.push(l.list(*r), uint32(only))
+	}
+	l.push(l.list(*r), e)
+	return false, true
+}
+
+// push appends an edge that holds its subscriber to a list.
+func (l *Local) push(sub *list, e uint32) {
 	if sub.left > 0 && len(sub.slots) == cap(sub.slots) {
 		l.closeUp(sub)
 	}
-	e := l.openEdge()
-	*l.edge.Value(e) = edge{sub: i, place: uint32(len(sub.slots))}
-	sub.slots = append(sub.slots, s)
-	sub.edges = append(sub.edges, e)
-	l.edge.PushBack(l.held.Make(uint32(s)), e)
-	l.pairs++
-	return !known, true
+	x := l.edge.Value(e)
+	sub.slots, sub.edges = append(sub.slots, x.at[0]), append(sub.edges, e)
+	x.at[0] = Slot(len(sub.slots) - 1)
 }
 
 // Remove unsubscribes s from the subscription id. removed is false if s was not subscribed. last
 // reports whether s was the last subscriber on this worker.
 func (l *Local) Remove(id uint64, s Slot) (last, removed bool) {
-	i, known := l.ids[id]
-	if !known {
+	r := l.subs.Find(id)
+	if r == nil {
 		return false, false
 	}
-	e := l.find(i, s)
+	e := l.find(id, *r, s)
 	if e == 0 {
 		return false, false
 	}
@@ -88,7 +105,7 @@ func (l *Local) Remove(id uint64, s Slot) (last, removed bool) {
 func (l *Local) RemoveAll(s Slot, each func(id uint64, last bool)) {
 	h := l.held.MaybeAt(uint32(s))
 	for h != nil && h.First != 0 {
-		id := l.subs.At(l.edge.Value(h.First).sub).id
+		id := l.edge.Value(h.First).id.Get()
 		each(id, l.remove(h.First, s))
 	}
 }
@@ -97,31 +114,37 @@ func (l *Local) RemoveAll(s Slot, each func(id uint64, last bool)) {
 // valid until the next call of Add or Subscribers. A Remove in the meantime replaces the removed
 // session with [NoSlot].
 func (l *Local) Subscribers(id uint64) []Slot {
-	i, known := l.ids[id]
-	if !known {
+	r := l.subs.Find(id)
+	if r == nil {
 		return nil
 	}
-	sub := l.subs.At(i)
+	if *r < listRef {
+		return l.edge.Value(uint32(*r)).at[:]
+	}
+	sub := l.list(*r)
 	if sub.left > 0 {
-		l.closeUp(sub) // never dearer than the walk over the list for which it was asked
+		l.closeUp(sub) // costs no more than the caller's pass over the list
 	}
 	return sub.slots
 }
 
 // Count returns the number of subscribers of id.
 func (l *Local) Count(id uint64) int {
-	i, known := l.ids[id]
-	if !known {
+	r := l.subs.Find(id)
+	if r == nil {
 		return 0
 	}
-	sub := l.subs.At(i)
+	if *r < listRef {
+		return 1
+	}
+	sub := l.list(*r)
 	return len(sub.slots) - sub.left
 }
 
 // Has reports whether s is subscribed to id.
 func (l *Local) Has(id uint64, s Slot) bool {
-	i, known := l.ids[id]
-	return known && l.find(i, s) != 0
+	r := l.subs.Find(id)
+	return r != nil && l.find(id, *r, s) != 0
 }
 
 // Held returns the number of subscriptions of s.
@@ -140,7 +163,7 @@ func (l *Local) EachHeld(s Slot, yield func(id uint64) bool) {
 	}
 	e := h.First
 	for range h.N {
-		if !yield(l.subs.At(l.edge.Value(e).sub).id) {
+		if !yield(l.edge.Value(e).id.Get()) {
 			return
 		}
 		e = l.edge.Next(e)
@@ -148,7 +171,7 @@ func (l *Local) EachHeld(s Slot, yield func(id uint64) bool) {
 }
 
 // Len returns the number of subscriptions that have at least one subscriber.
-func (l *Local) Len() int { return len(l.ids) }
+func (l *Local) Len() int { return l.subs.Len() }
 
 // Pairs returns the number of (session, subscription) pairs.
 func (l *Local) Pairs() int { return l.pairs }
@@ -157,14 +180,20 @@ func (l *Local) Pairs() int { return l.pairs }
 // session's ring.
 const scanFactor = 8
 
-// find is the edge between the subscription at i and s, 0 if there is none. It walks the shorter of the two
-// lists, which over all m pairs has at most √2m steps on average.
-func (l *Local) find(i uint32, s Slot) uint32 {
+// find returns the edge between a subscription and s, or 0. It scans the shorter of the two lists, which over all m
+// pairs takes at most √2m steps on average.
+func (l *Local) find(id uint64, r ref, s Slot) uint32 {
+	if r < listRef {
+		if l.edge.Value(uint32(r)).at[0] == s {
+			return uint32(r)
+		}
+		return 0
+	}
 	h := l.held.MaybeAt(uint32(s))
 	if h == nil || h.N == 0 {
 		return 0
 	}
-	sub := l.subs.At(i)
+	sub := l.list(r)
 	if len(sub.slots) <= scanFactor*int(h.N) {
 		for place, other := range sub.slots {
 			if other == s {
@@ -175,7 +204,7 @@ func (l *Local) find(i uint32, s Slot) uint32 {
 	}
 	e := h.First
 	for range h.N {
-		if l.edge.Value(e).sub == i {
+		if l.edge.Value(e).id.Get() == id {
 			return e
 		}
 		e = l.edge.Next(e)
@@ -189,22 +218,26 @@ func (l *Local) remove(e uint32, s Slot) (last bool) {
 	l.edge.Remove(l.held.At(uint32(s)), e)
 	l.closeEdge(e)
 	l.pairs--
-	sub := l.subs.At(x.sub)
-	sub.slots[x.place] = NoSlot
-	sub.left++
-	if last = sub.left == len(sub.slots); last {
-		l.closeSub(x.sub)
+	id := x.id.Get()
+	if r := *l.subs.Find(id); r >= listRef {
+		sub := l.list(r)
+		sub.slots[x.at[0]] = NoSlot
+		if sub.left++; sub.left < len(sub.slots) {
+			return false
+		}
+		l.closeList(r)
 	}
-	return last
+	l.subs.Delete(id)
+	return true
 }
 
 // closeUp takes the gaps out of the list and gives memory back when three quarters of it are unused.
-func (l *Local) closeUp(sub *subscription) {
+func (l *Local) closeUp(sub *list) {
 	n := 0
 	for place, s := range sub.slots {
 		if s != NoSlot {
 			e := sub.edges[place]
-			l.edge.Value(e).place = uint32(n)
+			l.edge.Value(e).at[0] = Slot(n)
 			sub.slots[n], sub.edges[n] = s, e
 			n++
 		}
@@ -216,45 +249,45 @@ func (l *Local) closeUp(sub *subscription) {
 	}
 }
 
-func (l *Local) openSub(id uint64) uint32 {
-	if l.ids == nil {
-		l.ids = make(map[uint64]uint32)
-	}
-	var i uint32
-	if n := len(l.subsFree); n > 0 {
-		i, l.subsFree = l.subsFree[n-1], l.subsFree[:n-1]
+func (l *Local) openList() ref {
+	i := l.listsUsed
+	if n := len(l.listsFree); n > 0 {
+		i, l.listsFree = l.listsFree[n-1], l.listsFree[:n-1]
 	} else {
-		i = l.subsUsed
-		l.subsUsed++
+		l.lists.Make(i)
+		l.listsUsed++
 	}
-	l.subs.Make(i).id = id
-	l.ids[id] = i
-	return i
+	return listRef + ref(i)
 }
 
-func (l *Local) closeSub(i uint32) {
-	sub := l.subs.At(i)
-	delete(l.ids, sub.id)
-	if cap(sub.slots) > keepCap {
-		*sub = subscription{}
+func (l *Local) closeList(r ref) {
+	if sub := l.list(r); cap(sub.slots) > keepCap {
+		*sub = list{}
 	} else {
-		*sub = subscription{slots: sub.slots[:0], edges: sub.edges[:0]}
+		*sub = list{slots: sub.slots[:0], edges: sub.edges[:0]}
 	}
-	l.subsFree = append(l.subsFree, i)
+	l.listsFree = append(l.listsFree, uint32(r-listRef))
 }
 
-func (l *Local) openEdge() uint32 {
+// openEdge returns a new edge that holds its subscriber.
+func (l *Local) openEdge(id uint64, s Slot) uint32 {
 	e := l.edgesFree
 	if e != 0 {
-		l.edgesFree = l.edge.Value(e).sub
-		return e
+		l.edgesFree = uint32(l.edge.Value(e).id.Get())
+	} else {
+		l.edgesUsed++
+		e = l.edgesUsed
+		l.edge.Make(e)
 	}
-	l.edgesUsed++
-	l.edge.Make(l.edgesUsed)
-	return l.edgesUsed
+	x := l.edge.Value(e)
+	x.id.Set(id)
+	x.at[0] = s
+	return e
 }
 
 func (l *Local) closeEdge(e uint32) {
-	*l.edge.Value(e) = edge{sub: l.edgesFree}
+	x := l.edge.Value(e)
+	x.id.Set(uint64(l.edgesFree))
+	x.at[0] = NoSlot // for a caller that is reading the result of Subscribers
 	l.edgesFree = e
 }

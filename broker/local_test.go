@@ -132,6 +132,17 @@ func TestRemoveDuringAWalk(t *testing.T) {
 	}
 }
 
+func TestRemoveOfTheOnlySubscriberDuringAWalk(t *testing.T) {
+	var l Local
+	l.Add(1, 4)
+	l.Add(2, 5)
+	walk := l.Subscribers(1)
+	l.Remove(1, 4)
+	if !slices.Equal(walk, []Slot{NoSlot}) {
+		t.Fatal(walk)
+	}
+}
+
 func TestChurnAllocatesNothing(t *testing.T) {
 	var l Local
 	l.Add(1, 3)
@@ -167,8 +178,8 @@ func TestP10ChurnStaysFlat(t *testing.T) {
 		l.Add(uint64(i), s)
 		l.Add(uint64(i%7), s)
 	}
-	if l.subsUsed > 1000+7+1 || l.edgesUsed > 2*1000 {
-		t.Fatalf("%d subscription and %d pair places for 1000 sessions", l.subsUsed, l.edgesUsed)
+	if l.listsUsed > 7+1 || l.Len() > 1000+7 || l.edgesUsed > 2*1000 {
+		t.Fatalf("%d subscriptions, %d lists and %d edges for 1000 sessions", l.Len(), l.listsUsed, l.edgesUsed)
 	}
 }
 

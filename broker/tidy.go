@@ -7,7 +7,7 @@ const tidyMin = 4096
 // reports whether it did so. It preserves all orderings. The cost is that of a few removals for
 // each released entry. Tidy must not be called during an iteration.
 func (l *Local) Tidy() bool {
-	if !MostlyFree(l.subsUsed, len(l.ids)) && !MostlyFree(l.edgesUsed, l.pairs) {
+	if !MostlyFree(l.listsUsed, int(l.listsUsed)-len(l.listsFree)) && !MostlyFree(l.edgesUsed, l.pairs) {
 		return false
 	}
 	old := *l
@@ -15,29 +15,30 @@ func (l *Local) Tidy() bool {
 	if old.pairs == 0 {
 		return true
 	}
-	l.ids = make(map[uint64]uint32, len(old.ids))
-	moved := make([]uint32, old.edgesUsed+1) // edge → its new place
-	for i := range old.subsUsed {
-		from := old.subs.At(i)
-		if at, known := old.ids[from.id]; !known || at != i {
-			continue // a free place
-		}
-		old.closeUp(from)
-		l.ids[from.id] = l.subsUsed
-		*l.subs.Make(l.subsUsed) = *from
-		for place, e := range from.edges {
-			l.edgesUsed++
-			l.edge.Make(l.edgesUsed)
-			*l.edge.Value(l.edgesUsed) = edge{sub: l.subsUsed, place: uint32(place)}
-			moved[e], from.edges[place] = l.edgesUsed, l.edgesUsed
-		}
-		l.subsUsed++
+	l.subs = old.subs
+	moved := make([]uint32, old.edgesUsed+1) // edge → its new index
+	sessions := make([]Slot, 0, old.pairs)
+	move := func(e uint32, id uint64, s Slot) uint32 {
+		moved[e], sessions = l.openEdge(id, s), append(sessions, s)
+		return moved[e]
 	}
-	for e := uint32(1); e <= l.edgesUsed; e++ {
-		x := l.edge.Value(e)
-		s := uint32(l.subs.At(x.sub).slots[x.place])
-		if h := l.held.Make(s); h.N == 0 {
-			old.edge.Each(old.held.At(s), func(was uint32) bool { l.edge.PushBack(h, moved[was]); return true })
+	for i := range l.subs.Len() {
+		id, r := l.subs.At(i)
+		if e := uint32(*r); *r < listRef {
+			*r = ref(move(e, id, old.edge.Value(e).at[0]))
+			continue
+		}
+		from := old.list(*r)
+		*r = l.openList()
+		for place, s := range from.slots {
+			if s != NoSlot {
+				l.push(l.list(*r), move(from.edges[place], id, s))
+			}
+		}
+	}
+	for _, s := range sessions {
+		if h := l.held.Make(uint32(s)); h.N == 0 {
+			old.edge.Each(old.held.At(uint32(s)), func(was uint32) bool { l.edge.PushBack(h, moved[was]); return true })
 		}
 	}
 	return true

@@ -33,3 +33,11 @@ func (p *Array[T]) Make(i uint32) *T {
 	}
 	return &p.page[n][i%PageSize]
 }
+
+// truncate releases the pages after that of element i.
+func (p *Array[T]) truncate(i uint32) {
+	if n := int(i>>shift) + 1; n < len(p.page) {
+		clear(p.page[n:])
+		p.page = p.page[:n]
+	}
+}

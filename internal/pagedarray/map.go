@@ -1,0 +1,133 @@
+package pagedarray
+
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
+// Map maps 64-bit IDs to values. The zero value is an empty map.
+//
+// An entry takes 16 bytes besides its value, which is about half of what a large Go map needs. Unlike a Go map, it
+// also releases memory as entries are deleted, without ever copying them all. It uses linear hashing with exactly one
+// bucket per entry, so an insertion splits one bucket and a deletion merges two. The hash has no seed, because
+// the IDs are themselves keyed hashes.
+type Map[V any] struct {
+	slots Array[slot[V]]
+	n     uint32
+	mask  uint32 // the smallest power of two that is at least n, minus 1
+}
+
+// slot i holds entry i and the head of bucket i. A link is the index of an entry plus 1, or 0 at the end of a chain.
+type slot[V any] struct {
+	value V
+	id    ID
+	next  uint32 // link to the next entry in this entry's bucket
+	head  uint32 // link to the first entry in bucket i
+}
+
+// ID is a uint64 without alignment, for records that would otherwise be padded.
+type ID [8]byte
+
+// Get returns the value.
+func (id *ID) Get() uint64 { return binary.LittleEndian.Uint64(id[:]) }
+
+// Set stores a value.
+func (id *ID) Set(v uint64) { binary.LittleEndian.PutUint64(id[:], v) }
+
+// Len returns the number of entries.
+func (m *Map[V]) Len() int { return int(m.n) }
+
+// At returns entry i, which must be below Len. The order is determined only by the sequence of changes.
+func (m *Map[V]) At(i int) (id uint64, value *V) {
+	s := m.slots.At(uint32(i))
+	return s.id.Get(), &s.value
+}
+
+// Find returns the value of id, or nil. The pointer is valid until the next Delete.
+func (m *Map[V]) Find(id uint64) *V {
+	if m.n == 0 {
+		return nil
+	}
+	for link := m.slots.At(m.bucket(id)).head; link != 0; {
+		s := m.slots.At(link - 1)
+		if s.id.Get() == id {
+			return &s.value
+		}
+		link = s.next
+	}
+	return nil
+}
+
+// Put sets the value of id.
+func (m *Map[V]) Put(id uint64, value V) {
+	if v := m.Find(id); v != nil {
+		*v = value
+		return
+	}
+	i := m.n
+	m.resize(i + 1)
+	s := m.slots.Make(i)
+	s.value = value
+	s.id.Set(id)
+	if i > 0 {
+		m.rehash(i &^ (1 << (bits.Len32(i) - 1))) // the bucket that i splits from
+	}
+	m.link(i)
+}
+
+// Delete removes id, if it is present.
+func (m *Map[V]) Delete(id uint64) {
+	if m.n == 0 {
+		return
+	}
+	ref := m.linkTo(id)
+	if *ref == 0 {
+		return
+	}
+	i, last := *ref-1, m.n-1
+	s, moved := m.slots.At(i), m.slots.At(last)
+	if *ref = s.next; i != last {
+		*m.linkTo(moved.id.Get()) = i + 1
+		s.value, s.id, s.next = moved.value, moved.id, moved.next
+	}
+	m.resize(last)
+	m.rehash(last)
+	*moved = slot[V]{}
+	m.slots.truncate(last + PageSize) // one empty page stays, so that a size that oscillates does not allocate
+}
+
+func (m *Map[V]) resize(n uint32) { m.n, m.mask = n, 1<<bits.Len32(max(n, 1)-1)-1 }
+
+func (m *Map[V]) bucket(id uint64) uint32 {
+	b := uint32(id*0x9e3779b97f4a7c15>>32) & m.mask
+	if b >= m.n {
+		b &= m.mask >> 1
+	}
+	return b
+}
+
+// linkTo returns the link that leads to the entry of id, or else the end of its chain.
+func (m *Map[V]) linkTo(id uint64) *uint32 {
+	ref := &m.slots.At(m.bucket(id)).head
+	for *ref != 0 && m.slots.At(*ref-1).id.Get() != id {
+		ref = &m.slots.At(*ref - 1).next
+	}
+	return ref
+}
+
+// rehash moves the entries of bucket b to the buckets that they belong in at the current size.
+func (m *Map[V]) rehash(b uint32) {
+	head := &m.slots.At(b).head
+	link := *head
+	for *head = 0; link != 0; {
+		i := link - 1
+		link = m.slots.At(i).next
+		m.link(i)
+	}
+}
+
+func (m *Map[V]) link(i uint32) {
+	s := m.slots.At(i)
+	b := m.slots.At(m.bucket(s.id.Get()))
+	s.next, b.head = b.head, i+1
+}
