@@ -122,7 +122,9 @@ func (c *Cluster) evictDeparted(now int64) {
 		}
 		final := replaced || m.traits.Ephemeral && m.dead()
 		if now-m.absentSince >= int64(c.config.EvictAfter) && (final || !m.cutOff && m.Absent()) {
-			c.evict(m)
+			if m.stopLingering(); !m.needsSweep() { // evict would remove the rest in one iteration
+				c.evict(m)
+			}
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 // The memory of an entry besides its strings, on the node where it originates. TestBudgetsCoverMemory compares
 // these with the heap.
 const (
-	interestBytes     = 560
+	interestBytes     = 384
 	registrationBytes = 720
 	keepBytes         = 256 // the element and the worker's records; the roster reports its own entry
 	directoryBytes    = 256 // a session, a testament, or an element beside a registration

@@ -57,6 +57,6 @@ type Op struct {
 	RetainFor       int64  // OpRetain: options.x_retain_for in milliseconds, 0 without the option
 	Owner           string // OpRegister: the hash of options.x_owner, "" without the option
 	Shard           uint64 // OpRegister: the hash of options.x_shard, 0 without the option
-	Element, More   string
+	Element, More   string // OpSubscribe may have the encoded interest in Element, which then shares its memory with URI
 	Reason          string
 }

@@ -16,11 +16,11 @@ import (
 
 // Subscription is the subscription of that id in the realm, nil if there is none.
 func (t *Tables) Subscription(realm string, id uint64) *broker.Entry {
-	r, e := t.realm(realm), t.subs[id]
-	if r == nil || e == nil || t.edit[r.Index].Broker.Get(e.Key) != e {
+	r, e := t.realm(realm), t.subs.Find(id)
+	if r == nil || e == nil || t.edit[r.Index].Broker.Get((*e).Key) != *e {
 		return nil
 	}
-	return e
+	return *e
 }
 
 // Registration is the registration of that id in the realm, nil if there is none.

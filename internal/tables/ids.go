@@ -24,9 +24,8 @@ func (t *Tables) idOf(k tableKey) uint64 {
 func (t *Tables) newID(k tableKey) uint64 {
 	for salt := uint64(0); ; salt++ {
 		id := t.derive(k, salt)
-		_, subscribed := t.subs[id]
 		_, registered := t.regs[id]
-		if !subscribed && !registered {
+		if !registered && t.subs.Find(id) == nil {
 			return id
 		}
 		t.collisions++

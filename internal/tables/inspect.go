@@ -6,7 +6,7 @@ package tables
 func (t *Tables) Pending() int { return len(t.flights) }
 
 // IDs counts the ids of subscriptions and registrations that are taken.
-func (t *Tables) IDs() int { return len(t.subs) + len(t.regs) }
+func (t *Tables) IDs() int { return t.subs.Len() + len(t.regs) }
 
 // Empty says that nothing is left of any session, of this node or another.
 func (d *Directory) Empty() bool {

@@ -128,8 +128,8 @@ func (t *Tables) scrub(k tableKey) {
 	}
 }
 
-// HideNode removes all elements of the node. It looks at every entry of the tables, which may take long: it
-// is for a node whose place in the numbering another one gets.
+// HideNode removes all elements of a node whose slot is to be reused. It scans all registrations, and all subscriptions
+// if the node still has any.
 func (t *Tables) HideNode(node route.NodeSlot) {
 	t.dropClaims(node)
 	for i := range t.edit {
@@ -140,6 +140,9 @@ func (t *Tables) HideNode(node route.NodeSlot) {
 }
 
 func (t *Tables) hideInterest(realm int, node uint8) {
+	if t.interests[node] == 0 {
+		return
+	}
 	t.gone = t.gone[:0]
 	for e := range t.edit[realm].Broker.All {
 		if e.Nodes.Has(node) {

@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/pagedarray"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -96,12 +97,13 @@ type Tables struct {
 	token   uint64
 	clock   uint64 // hybrid: wall milliseconds << clockBits | counter; never goes back
 
-	hidden broker.NodeSet // nodes whose elements are being removed
+	hidden    broker.NodeSet       // nodes whose elements are being removed
+	interests [broker.MaxNodes]int // by node: the subscriptions in which it has subscribers
 
 	// The owner of each id, for questions that name one. Ids are unique over both kinds and all realms.
-	subs       map[uint64]*broker.Entry
+	subs       pagedarray.Map[*broker.Entry]
 	regs       map[uint64]*dealer.Registration
-	most       int         // of both, since their memory was last given back
+	most       int         // the peak size of regs since it was last compacted
 	metaEvents *metaEvents // may be nil
 	now        int64       // wall-clock milliseconds, as last told: the time at which what comes is created
 
@@ -171,7 +173,6 @@ func New(c Config) *Tables {
 		mac:     hmac.New(sha256.New, c.Key),
 		flights: map[tableKey]*flight{},
 		tokens:  map[uint64]*flight{},
-		subs:    map[uint64]*broker.Entry{},
 		regs:    map[uint64]*dealer.Registration{},
 		claims:  map[tableKey][]claim{},
 		holders: map[calleeKey][]holder{},
@@ -375,12 +376,20 @@ func (t *Tables) fly(f *flight, add bool, out []Effect) []Effect {
 	t.token++
 	t.tokens[t.token] = f
 	t.flights[f.key] = f
-	if f.key.kind == wire.Interest {
-		t.scratch = wire.AppendInterest(t.scratch[:0], f.op.Realm, f.op.Match, f.op.URI)
-	} else {
+	return append(out, Effect{Kind: TxPropose, Token: t.token, Op: Change{Add: add, Element: t.encode(f)}})
+}
+
+// encode returns the encoded element of f.
+func (t *Tables) encode(f *flight) string {
+	switch {
+	case f.key.kind != wire.Interest:
 		t.scratch = wire.AppendRegistration(t.scratch[:0], &f.element)
+	case f.op.Element != "":
+		return f.op.Element
+	default:
+		t.scratch = wire.AppendInterest(t.scratch[:0], f.op.Realm, f.op.Match, f.op.URI)
 	}
-	return append(out, Effect{Kind: TxPropose, Token: t.token, Op: Change{Add: add, Element: string(t.scratch)}})
+	return string(t.scratch)
 }
 
 func (t *Tables) entry(k tableKey) *broker.Entry {
@@ -407,8 +416,12 @@ func (t *Tables) setWorker(k tableKey, before *broker.Entry, worker uint8, on bo
 // setNode adds or removes the interest of another node.
 func (t *Tables) setNode(k tableKey, before *broker.Entry, node uint8, on bool) {
 	e := t.draft(k, before)
+	if e.Nodes.Has(node) {
+		t.interests[node]--
+	}
 	if e.Nodes.Remove(node); on {
 		e.Nodes.Add(node)
+		t.interests[node]++
 	}
 	after := t.put(k, &e)
 	if t.metaEvents != nil {
@@ -430,20 +443,20 @@ func (t *Tables) put(k tableKey, e *broker.Entry) *broker.Entry {
 	t.dirty[k.realm] = true
 	if !e.Held() {
 		s.Broker = s.Broker.Without(e.Key)
-		delete(t.subs, e.ID)
-		t.tidy()
+		t.subs.Delete(e.ID)
 		return nil
 	}
 	after := new(*e)
-	s.Broker, t.subs[e.ID] = s.Broker.With(after), after
+	s.Broker = s.Broker.With(after)
+	t.subs.Put(e.ID, after)
 	return after
 }
 
-// tidy gives the memory of subs and regs back after most of them have gone.
+// tidy gives the memory of regs back after most of them have gone.
 func (t *Tables) tidy() {
-	n := len(t.subs) + len(t.regs)
+	n := len(t.regs)
 	if t.most = max(t.most, n); broker.MostlyFree(uint32(t.most), n) {
-		t.subs, t.regs, t.most = broker.Packed(t.subs), broker.Packed(t.regs), n
+		t.regs, t.most = broker.Packed(t.regs), n
 	}
 }
 

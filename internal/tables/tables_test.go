@@ -83,17 +83,17 @@ func TestIDsDoNotCollide(t *testing.T) {
 	a, realms := newTables(t)
 	key := tableKey{kind: wire.Interest, uri: "x"}
 	taken := a.derive(key, 0)
-	a.subs[taken] = nil
+	a.subs.Put(taken, nil)
 	id := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "r", URI: "x"})[0].ID
 	if id == taken || id != a.derive(key, 1) {
 		t.Errorf("id is %d, taken is %d", id, taken)
 	}
-	delete(a.subs, taken)
+	a.subs.Delete(taken)
 	if again := a.changes(route.Op{Kind: route.OpSubscribe, Worker: 1, Realm: "r", URI: "x"})[0].ID; again != id {
 		t.Errorf("the id changed from %d to %d", id, again)
 	}
 	a.changes(route.Op{Kind: route.OpUnsubscribe, Realm: "r", URI: "x"}, route.Op{Kind: route.OpUnsubscribe, Worker: 1, Realm: "r", URI: "x"})
-	if len(a.subs)+len(a.regs) != 0 || realms.Get("r").Cell.Load().Broker.Len() != 0 {
+	if a.subs.Len()+len(a.regs) != 0 || realms.Get("r").Cell.Load().Broker.Len() != 0 {
 		t.Error("something is left")
 	}
 }
@@ -308,8 +308,8 @@ func TestTablesAgainstASet(t *testing.T) {
 			t.Fatalf("routed: %v\nset:    %v", got, want)
 		}
 		if n := realms.At(0).Cell.Load().Broker.Len() + realms.At(0).Cell.Load().Dealer.Len() +
-			realms.At(1).Cell.Load().Broker.Len() + realms.At(1).Cell.Load().Dealer.Len(); n != len(a.subs)+len(a.regs) {
-			t.Fatalf("%d entries, %d ids", n, len(a.subs)+len(a.regs))
+			realms.At(1).Cell.Load().Broker.Len() + realms.At(1).Cell.Load().Dealer.Len(); n != a.subs.Len()+len(a.regs) {
+			t.Fatalf("%d entries, %d ids", n, a.subs.Len()+len(a.regs))
 		}
 	})
 }

@@ -117,7 +117,7 @@ func AppendElement(dst []byte, e *Element) []byte {
 	return AppendInterest(dst, e.Realm, e.Match, e.URI)
 }
 
-// AppendInterest appends the encoded interest in a topic.
+// AppendInterest appends the encoded interest in a topic. The encoding ends with the topic.
 func AppendInterest(dst []byte, realm string, match wamp.Match, topic string) []byte {
 	return AppendKey(dst, Interest, realm, match, topic)
 }

@@ -24,7 +24,7 @@ type query struct {
 }
 
 func (w *Worker) queryByAge(c *dealer.Call, q *route.Query) {
-	t := w.topics[q.ID]
+	t := w.topics.get(q.ID)
 	x := query{q, c.ID, t.match}
 	if !w.recovery.store.Topics().Has(t.key()) {
 		w.answerQuery(x, eventstore.Result{})

@@ -28,7 +28,7 @@ func (w *Worker) Owed(b []byte) (n, optional int) {
 		}
 		x := w.resumableOf(slot)
 		w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-			switch t := w.topics[id]; {
+			switch t := w.topics.get(id); {
 			case !t.covers(f.URI):
 			case x != nil && (w.isKept(slot, id) || x.reader == nil && !x.declared):
 				optional++
@@ -64,6 +64,6 @@ func (w *Worker) Pending() int { return w.caller.Len() + w.callee.Len() + len(w.
 
 // Empty says that nothing is left of any session.
 func (w *Worker) Empty() bool {
-	held := w.slots.byConn.n + w.slots.byID.n + w.local.Len() + len(w.topics) + len(w.registrations.byID) + len(w.wills) + len(w.pauses.held) + len(w.pauses.episodes)
+	held := w.slots.byConn.n + w.slots.byID.n + w.local.Len() + w.topics.len() + len(w.registrations.byID) + len(w.wills) + len(w.pauses.held) + len(w.pauses.episodes)
 	return w.Sessions() == 0 && held == 0 && w.slots.rooms.of == nil
 }

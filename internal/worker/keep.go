@@ -53,7 +53,7 @@ func (w *Worker) keepTopic(slot uint32, id uint64) (first bool) {
 		return false
 	}
 	first = w.addKeeper(id)
-	w.recovery.keeping.by[keeper{id, slot}] = w.topics[id].key()
+	w.recovery.keeping.by[keeper{id, slot}] = w.topics.get(id).key()
 	w.chargeSubscribers()
 	return first
 }
@@ -77,14 +77,14 @@ func (w *Worker) addKeeper(id uint64) (first bool) {
 	if w.recovery.keeping.count[id]++; w.recovery.keeping.count[id] > 1 {
 		return false
 	}
-	w.proposeKeep(route.OpKeep, w.topics[id])
+	w.proposeKeep(route.OpKeep, w.topics.get(id))
 	return true
 }
 
 func (w *Worker) removeKeeper(id uint64) {
 	if w.recovery.keeping.count[id]--; w.recovery.keeping.count[id] == 0 {
 		delete(w.recovery.keeping.count, id)
-		w.proposeKeep(route.OpUnkeep, w.topics[id])
+		w.proposeKeep(route.OpUnkeep, w.topics.get(id))
 	}
 }
 
@@ -137,7 +137,7 @@ func (w *Worker) finishStarts() {
 			break
 		}
 		if s.fresh == nil {
-			t := w.topics[s.id]
+			t := w.topics.get(s.id)
 			w.refuseRevoked(&s.waiter, t.match, t.topic, s.barrier)
 		}
 		if r := w.readerOf(s.slot); r != nil && w.stillThere(&s.waiter) {
@@ -163,7 +163,7 @@ const maxStartsPerStep = 1024
 
 func (w *Worker) addToReader(r *eventstore.Reader, s *start) {
 	if s.fresh == nil {
-		r.Add(w.now, s.id, w.topics[s.id].key(), s.ticket)
+		r.Add(w.now, s.id, w.topics.get(s.id).key(), s.ticket)
 		return
 	}
 	for _, h := range s.fresh {

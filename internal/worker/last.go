@@ -95,7 +95,7 @@ func readLast(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 
 // heldTopic returns the topic of an exact subscription that the session holds, or "".
 func (w *Worker) heldTopic(slot uint32, id uint64) string {
-	if t := w.topics[id]; t.match == wamp.Exact && w.local.Has(id, broker.Slot(slot)) {
+	if t := w.topics.get(id); t.match == wamp.Exact && w.local.Has(id, broker.Slot(slot)) {
 		return t.topic
 	}
 	return ""
@@ -106,7 +106,7 @@ func (w *Worker) checkLast(slot uint32, id uint64) (limits route.TopicLimits, er
 	if !w.local.Has(id, broker.Slot(slot)) {
 		return limits, wamp.ErrNoSuchSubscription, w.sayNumber("this session has no subscription ", int64(id), "; subscribe first")
 	}
-	t, x, choice := w.topics[id], w.resumableOf(slot), w.newest.of[slot]
+	t, x, choice := w.topics.get(id), w.resumableOf(slot), w.newest.of[slot]
 	limits, ok := w.config.Realms.Policy().TopicHistories(t.realm.Name).Limits(t.topic)
 	switch {
 	case t.match != wamp.Exact:

@@ -71,7 +71,7 @@ func (w *Worker) letLeave(slot uint32) (done bool) {
 				delete(w.recovery.keeping.by, keeper{id, slot})
 			}
 			if watched {
-				t := w.topics[id]
+				t := w.topics.get(id)
 				h.what = &t
 			}
 			l.subscriptions = append(l.subscriptions, h)
@@ -129,7 +129,7 @@ func (w *Worker) giveBackSubscription(l *leaver, h *heldSubscription) {
 	if h.what != nil && !wamp.Reserved(wamp.Octets(h.what.topic)) {
 		w.proposeSession(route.Op{Kind: route.OpUnsubscribed, Realm: l.realm.Name, Match: h.what.match, URI: h.what.topic, Session: l.session})
 	}
-	t, known := w.topics[h.id]
+	t, known := w.topics.lookup(h.id)
 	if h.kept {
 		w.removeKeeper(h.id)
 	}
@@ -144,9 +144,7 @@ func (w *Worker) giveBackSubscription(l *leaver, h *heldSubscription) {
 
 // tidy gives memory back after most subscriptions or registrations have gone: a map never does by itself.
 func (w *Worker) tidy() {
-	if w.local.Tidy() {
-		w.topics = broker.Packed(w.topics)
-	}
+	w.local.Tidy()
 	if r := &w.registrations; len(r.byID) == 0 && broker.MostlyFree(uint32(len(r.all)), 0) {
 		*r = registrations{}
 	}

@@ -245,7 +245,7 @@ func (w *Worker) sendWaiting(to []*latest) {
 	if f.Parse(to[0].event.frame) != nil {
 		panic("worker: cannot parse a pending event")
 	}
-	sub, s := w.topics[to[0].id], w.slots.receivers[to[0].slot].serializer
+	sub, s := w.topics.get(to[0].id), w.slots.receivers[to[0].slot].serializer
 	a, from := audience{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].id}, limit: math.MaxUint32, serializer: s}, len(w.fanout.conns)
 	for _, l := range to {
 		if w.slots.sessions[l.slot].state != stateOpen { // since a moment ago

@@ -211,7 +211,7 @@ func (w *Worker) addMember(slot uint32, name roomName) *member {
 	r := all.byName[name]
 	if r == nil {
 		r = &room{roomName: name}
-		for r.id == 0 || all.byID[r.id] != nil || w.topics[r.id].realm != nil {
+		for r.id == 0 || all.byID[r.id] != nil || w.topics.get(r.id).realm != nil {
 			r.id = w.randomID()
 		}
 		all.byName[name], all.byID[r.id] = r, r
@@ -368,7 +368,7 @@ func (w *Worker) topicOf(id uint64) (t subscription, ok bool) {
 	if r := w.slots.rooms.byID[id]; r != nil {
 		return subscription{topic: r.topic, match: wamp.Exact}, true
 	}
-	t, ok = w.topics[id]
+	t, ok = w.topics.lookup(id)
 	return t, ok
 }
 

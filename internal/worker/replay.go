@@ -59,7 +59,7 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 // replay gives a new subscriber the retained events that it would have got, behind SUBSCRIBED (RET-07). added is false
 // for a repeated SUBSCRIBE: the session's earlier listeners still need the live copy of an event that is on its way.
 func (w *Worker) replay(slot uint32, id uint64, added bool) {
-	sub := w.topics[id]
+	sub := w.topics.get(id)
 	s := &w.slots.sessions[slot]
 	w.scratch.retained = sub.realm.Retained().AppendFor(w.scratch.retained[:0], broker.Key{Match: sub.match, Topic: sub.topic}, s.id, s.authID, s.authRole)
 	start := len(w.arena)

@@ -117,9 +117,9 @@ func (w *Worker) resumableTakes(slot uint32, f *wire.Frame, id uint64) (takes, d
 func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) bool {
 	switch {
 	case f.Flags&wire.FlagExcludeMe != 0 && r.Published(f.From.Session):
-		w.recordMiss(r.Slot, missKey(id, w.topics[id].match, f.URI), MissOwn)
+		w.recordMiss(r.Slot, missKey(id, w.topics.get(id).match, f.URI), MissOwn)
 	case f.Filter.Has != 0 && !w.admitsClient(&f.Filter, r):
-		w.recordMiss(r.Slot, missKey(id, w.topics[id].match, f.URI), MissLists)
+		w.recordMiss(r.Slot, missKey(id, w.topics.get(id).match, f.URI), MissLists)
 	case !r.Admit(f, id):
 	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(r.Slot, id, f):
 		r.Skipped()
@@ -165,7 +165,7 @@ func (w *Worker) releaseHeld(slot uint32, x *resumable) {
 	for _, h := range x.held {
 		if w.local.Has(h.id, broker.Slot(slot)) && !w.isKept(slot, h.id) && f.Parse(h.frame) == nil {
 			w.transcoding.nextEvent()
-			w.sendEventTo(slot, f, &broker.Entry{Key: broker.Key{Match: w.topics[h.id].match}, ID: h.id})
+			w.sendEventTo(slot, f, &broker.Entry{Key: broker.Key{Match: w.topics.get(h.id).match}, ID: h.id})
 		}
 	}
 	x.held = nil

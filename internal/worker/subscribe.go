@@ -1,13 +1,12 @@
 package worker
 
 import (
-	"strings"
-
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 )
 
 // subscription is what a subscription id stands for on this worker, where at least one session holds it.
@@ -89,12 +88,25 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	k := proposalKey{realm: s.realm.Index, match: match, uri: wamp.Text(m.URI)}
 	p := w.proposals.subscription(k)
 	if p == nil || barrier != 0 || retained || keep {
-		k.uri = strings.Clone(k.uri)
-		p = w.openProposal(s.realm, k, route.Op{Kind: route.OpSubscribe, Realm: s.realm.Name, Match: match, URI: k.uri, Barrier: barrier, Keep: keep})
+		op := route.Op{Kind: route.OpSubscribe, Realm: s.realm.Name, Match: match, Barrier: barrier, Keep: keep}
+		op.URI, op.Element = w.ownTopic(s.realm, k, e)
+		k.uri = op.URI
+		p = w.openProposal(s.realm, k, op)
 		w.propose(p.op, p.token)
 	}
 	p.waiting = append(p.waiting, q)
 	w.await(slot, route.OpSubscribe, barrier)
+}
+
+// ownTopic returns a copy of a request's topic that shares its memory with the tables. That is the topic of the index entry e,
+// or without one the end of a new table element, which it returns too.
+func (w *Worker) ownTopic(realm *route.Realm, k proposalKey, e *broker.Entry) (topic, element string) {
+	if e != nil {
+		return e.Topic, ""
+	}
+	w.scratch.element = wire.AppendInterest(w.scratch.element[:0], realm.Name, k.match, k.uri)
+	element = string(w.scratch.element)
+	return element[len(element)-len(k.uri):], element
 }
 
 // subscribedWith makes the session a receiver, tells it, and applies the options of its request. A session that
@@ -106,7 +118,7 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, q.request, id)
 	w.send(slot, at, true)
 	if added {
-		w.usage.addTableBytes(slot, w.topics[id].cost())
+		w.usage.addTableBytes(slot, w.topics.get(id).cost())
 		w.chargeSubscribers()
 		w.tellSubscriber(route.OpSubscribed, slot, id)
 	}
@@ -122,7 +134,7 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 // onSubscribeApplied answers all that waited for the subscription. If none of them is left, it is withdrawn.
 func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	if in.Err == "" && w.local.Count(in.ID) == 0 {
-		w.topics[in.ID] = subscription{realm: p.realm, topic: p.key.uri, match: p.key.match}
+		w.topics.put(in.ID, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
 	}
 	for i := range p.waiting {
 		q := &p.waiting[i]
@@ -184,7 +196,7 @@ func (w *Worker) tellSubscriber(kind route.OpKind, slot uint32, id uint64) {
 	if !s.realm.Cell.Load().Watched {
 		return
 	}
-	if t := w.topics[id]; !wamp.Reserved(wamp.Octets(t.topic)) {
+	if t := w.topics.get(id); !wamp.Reserved(wamp.Octets(t.topic)) {
 		w.proposeSession(route.Op{Kind: kind, Realm: s.realm.Name, Match: t.match, URI: t.topic, Session: s.id})
 	}
 }
@@ -204,8 +216,8 @@ func (w *Worker) unsubscribed(id uint64) {
 	if w.keeps(id) {
 		return // its events are kept here
 	}
-	t := w.topics[id]
-	delete(w.topics, id)
+	t := w.topics.get(id)
+	w.topics.remove(id)
 	if w.proposals.waits(proposalKey{t.realm.Index, t.match, t.topic}) {
 		return
 	}

@@ -52,7 +52,7 @@ func (w *Worker) holding(slot uint32) int {
 	}
 	s := &w.slots.sessions[slot]
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-		bytes += w.topics[id].cost()
+		bytes += w.topics.get(id).cost()
 		return true
 	})
 	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
@@ -85,7 +85,7 @@ func (w *Worker) maySubscribe(slot uint32, t subscription, e *broker.Entry, keep
 func (w *Worker) mayKeep(slot uint32, ids []uint64) bool {
 	bytes := 0
 	for _, id := range ids {
-		if t, held := w.topics[id]; held && w.recovery.keeping.count[id] == 0 {
+		if t, held := w.topics.lookup(id); held && w.recovery.keeping.count[id] == 0 {
 			bytes += t.keepCost()
 		}
 	}
@@ -103,7 +103,7 @@ func (w *Worker) chargeSubscribers() {
 // refund reduces what the session holds by a subscription that it has given up. A kept subscription stays in the
 // tables for resume_grace, so while the reserve is in use it still counts against the session.
 func (w *Worker) refund(slot uint32, id uint64) {
-	if !w.isKept(slot, id) || !w.config.Realms.Tables.NeedsReserve(w.topics[id].cost()+w.topics[id].keepCost()) {
-		w.usage.addTableBytes(slot, -w.topics[id].cost())
+	if !w.isKept(slot, id) || !w.config.Realms.Tables.NeedsReserve(w.topics.get(id).cost()+w.topics.get(id).keepCost()) {
+		w.usage.addTableBytes(slot, -w.topics.get(id).cost())
 	}
 }

@@ -123,7 +123,7 @@ type Worker struct {
 
 	// Publish and subscribe.
 	local     broker.Local
-	topics    map[uint64]subscription // by id: the subscriptions that this worker holds
+	topics    subscriptions
 	replayed  replayed
 	newest    newest
 	recovery  recovery
@@ -176,7 +176,7 @@ type scratch struct {
 	refused    wire.Frame // a call that came back
 	stored     wire.Frame // a testament, or a retained or delayed event
 	ops        []route.Op // that the step's effects point to
-	element    []byte     // of a session that joins
+	element    []byte     // a table element that is being encoded
 	effects    []Effect   // for announceLarge
 	retained   []*broker.RetainedEvent
 	invocation codec.InvocationDetails
@@ -215,7 +215,6 @@ func NewWorker(c WorkerConfig) *Worker {
 		limits: c.Limits.withDefaults(),
 		me:     1 << c.Index,
 		wills:  map[uint32]*will{},
-		topics: map[uint64]subscription{},
 		caller: dealer.NewCalls(c.Rand()),
 		callee: dealer.NewInvocations(c.Rand()),
 	}
@@ -240,7 +239,7 @@ func NewWorker(c WorkerConfig) *Worker {
 // Stats returns the counters.
 func (w *Worker) Stats() Stats {
 	s := w.stats
-	s.Subscriptions, s.Registrations = len(w.topics), len(w.registrations.byID)
+	s.Subscriptions, s.Registrations = w.topics.len(), len(w.registrations.byID)
 	s.Store = w.recovery.store.Stats()
 	s.CallsPending, s.InvocationsPending = w.caller.Len(), w.callee.Len()
 	return s
