@@ -58,7 +58,7 @@ var mutants = []mutant{
 	{"internal/worker/sessions.go", "		if id%count != uint64(w.config.Index) {\n", "		if count == 0 {\n", "ids do not name the session's worker"},
 	{"internal/tables/tables.go", "		if left == 0 {\n", "		if left >= 0 {\n", "the first worker without subscribers takes the node's interest back"},
 	{"internal/route/realms.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "what comes from elsewhere is for the first worker"},
-	{"internal/cluster/hiding.go", "	if m.needsSweep() {\n", "	if m.needsSweep() && m.slot == 0 {\n", "the interest of nodes that are gone stays"},
+	{"internal/cluster/hiding.go", "i < maxSweep && m.needsSweep();", "i < maxSweep && m.needsSweep() && m.slot == 0;", "the interest of nodes that are gone stays"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(x *record) bool { return x.round != n.round })\n", "", "who left during an outage is never said to have left"},
 	{"internal/tables/directory.go", "	d.leaveAll(node, func(*record) bool { return true })\n", "", "the sessions of a dead node are never said to have left"},
 	{"internal/tables/events.go", "		f.ID = publicationOf(item.topic, e.Session)\n", "", "each node gives the event of a session's end another id"},
@@ -71,7 +71,7 @@ var mutants = []mutant{
 	// broker, dealer
 	{"broker/index.go", "{ return e.Workers != 0 || !e.Nodes.Empty() }", "{ return e.Workers != 0 }", "the interest of other nodes counts only beside our own"},
 	{"internal/tables/tables.go", "	if e.Workers.Remove(int(worker)); on {\n", "	if !on {\n		e.Workers = 0\n	} else {\n", "one worker without subscribers ends the others'"},
-	{"broker/local.go", "	if last = sub.left == len(sub.slots); last {\n", "	if last = sub.left > 0; last {\n", "the first subscriber who leaves takes all with it"},
+	{"broker/local.go", "		if sub.left++; sub.left < len(sub.slots) {\n", "		if sub.left++; sub.left < 1 {\n", "the first subscriber who leaves takes all with it"},
 	{"dealer/registration.go", "		at = (r.next.Add(1) - 1 + r.base) % n\n", "		at = 0\n", "nobody takes turns"},
 	{"dealer/invocations.go", "	s.issued++\n", "	s.issued += 2\n", "invocations are not numbered in sequence"},
 	{"dealer/calls.go", "	if mode == wamp.Kill {\n		c.State = Killing\n", "	if mode != wamp.Kill {\n		c.State = Killing\n", "who does not want to wait for the callee does, and the other way round"},
@@ -88,11 +88,11 @@ var mutants = []mutant{
 	{"gossip/rebirth.go", "	m.rival = max(m.rival, life.Epoch)\n	m.maybeReborn()\n", "", "who lives and is held for dead does nothing about it"},
 	{"gossip/rebirth.go", "		_, _ = m.own.Add(e.Element) // it fitted before\n", "		_ = e\n", "who is reborn forgets what it had"},
 	{"gossip/member.go", " || n.part.Version() < max(n.head, n.floor) {\n", " {\n", "who is back after it was forgotten is routed to before its part is there"},
-	{"gossip/tables.go", "		if !p.Contains(e.Element) {\n", "		if !p.Contains(e.Element) && e.Element == \"\" {\n", "what has gone meanwhile stays when a snapshot replaces a part"},
+	{"gossip/diff.go", "!d.to.Contains(element) {\n", "!d.to.Contains(element) && element == \"\" {\n", "what has gone meanwhile stays when a snapshot replaces a part"},
 	{"gossip/tables.go", "	for p.Version() < old.Version() {\n", "	for p.Version() < 0 {\n", "a snapshot takes a part back to when it was frozen"},
 	{"gossip/barrier.go", "		if awaited(n) {\n", "		if awaited(n) && n == c.nodes[0] {\n", "a barrier waits for one node alone"},
 	{"gossip/barrier.go", "barrier{token, m.own.Version(), until}", "barrier{token, m.flushed, until}", "a barrier does not cover the change that it is for"},
-	{"internal/tables/ids.go", "		if !subscribed && !registered {\n", "		if !subscribed || !registered {\n", "ids that collide are given twice"},
+	{"internal/tables/ids.go", "		if !registered && t.subs.Find(id) == nil {\n", "		if !registered || t.subs.Find(id) == nil {\n", "ids that collide are given twice"},
 
 	// What nodes keep.
 	{"internal/tables/retention.go", "old != nil && !e.Newer(old) {\n", "old != nil && e.Newer(old) {\n", "older retained events take the place of newer ones"},

@@ -63,6 +63,19 @@ func largeTable(b *testing.B, n int) {
 		w.SetMember(w.Nodes[1], large, false)
 	})
 	phase("heal", n, func() { w.SetPartitioned(large, false) })
+	phase("evict", n, func() { // another node shuts down, and later loses its slot
+		w.StartCluster(1, "c")
+		w.Advance(5 * time.Second)
+		c := w.Nodes[2]
+		c.Cluster().Retire()
+		c.Loops[0].Due = true
+		w.Advance(time.Second)
+		kill(c)
+		w.Advance(15 * time.Minute)
+		if large.Member("c") != nil {
+			b.Fatal("c was not evicted")
+		}
+	})
 	phase("die", 0, func() { kill(large) })
 	phase("forget", 0, func() { w.Advance(15 * time.Minute) })
 }
