@@ -36,10 +36,15 @@ const (
 type nodeFlags struct{ address, tokenFile, caFile string }
 
 func (f *nodeFlags) add(fs *flag.FlagSet, usual string) {
+	f.addWithoutCA(fs, usual)
+	fs.StringVar(&f.caFile, "ca", "", "PEM `FILE` with the CA certificates that verify the node\n(default: the system trust store)")
+}
+
+// addWithoutCA is add for a command that has its own --ca.
+func (f *nodeFlags) addWithoutCA(fs *flag.FlagSet, usual string) {
 	fs.StringVar(&f.address, "admin", usual, "`NODE` to contact: its admin address as HOST:PORT or https://HOST:PORT, "+
 		"or the name or socket path of a local node")
 	fs.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a token from the node's admin_token_file; if it has several, the first with full access is used")
-	fs.StringVar(&f.caFile, "ca", "", "PEM `FILE` with the CA certificates that verify the node\n(default: the system trust store)")
 }
 
 // adminNode is a node as an operator reaches it.

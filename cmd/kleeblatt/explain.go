@@ -6,8 +6,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
+	"net/url"
 	"strings"
 	"text/tabwriter"
 
@@ -16,13 +18,17 @@ import (
 
 var explainCommand = &command{
 	name:    "explain",
-	args:    "[--url URL]… [--realm REALM] [-o text|json] URI",
-	summary: "show how a publication or call would be routed, and why",
+	args:    "[--url URL]… [--realm REALM] [--user NAME | --session ID] [-o text|json] URI",
+	summary: "show how a URI is routed, or why a client misses its events",
 	help: `
 explain shows how a node would route the URI: the matching subscriptions, the local sessions and other nodes that
 hold them, the candidate callees in order of preference, what each role may do with the URI in this realm, and
 the state of the other nodes. It does not publish to the URI or call it.
-`,
+
+With --user or --session, it checks the whole cluster and reports why that client does not receive the topic's
+events: not connected, not subscribed, denied, filtered, slow or partitioned. Without --realm, each session is
+checked in its own realm. This form uses the admin API instead of --url.
+` + whichNode,
 }
 
 func init() { explainCommand.run = runExplain }
@@ -92,12 +98,32 @@ func runExplain(ctx context.Context, words []string, io stdio) error {
 	dial.add(fs)
 	var asJSON jsonFlag
 	asJSON.add(fs)
+	user := fs.String("user", "", "check the sessions of the user with this `NAME` (authid)")
+	session := fs.String("session", "", "check the session with this `ID`")
+	var node nodeFlags
+	node.addWithoutCA(fs, "")
 	words, err := parse(fs, words)
 	switch {
 	case err != nil:
 		return err
 	case len(words) != 1:
 		return usagef("specify one URI")
+	}
+	given := map[string]bool{}
+	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	switch forClient := given["user"] || given["session"]; {
+	case forClient && (*user == "") == (*session == ""):
+		return usagef("specify either --user NAME or --session ID")
+	case forClient && (given["url"] || given["authid"]):
+		return usagef("--user and --session use the admin API: replace --url and --authid with --admin and --token-file")
+	case forClient:
+		query := url.Values{"uri": {words[0]}, "user": {*user}, "session": {*session}}
+		if node.caFile = dial.caFile; given["realm"] {
+			query.Set("realm", dial.realm)
+		}
+		return explainClient(ctx, io, node, query, bool(asJSON))
+	case given["admin"] || given["token-file"]:
+		return usagef("--admin and --token-file require --user or --session")
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -29,11 +29,14 @@ user and root need no token for a local node.
 
 var reloadCommand = &command{
 	name:    "reload",
-	args:    "[--admin NODE]",
-	summary: "reload the configuration of a node",
+	args:    "[--admin NODE] [--all [-o text|json]]",
+	summary: "reload the configuration of a node, or of all nodes",
 	help: `
 Changes to realms, history, users, roles, jwt, certificates and plugins take effect immediately, as with
 kill -HUP. If the new configuration is invalid, the node keeps the current one and the exit status is 1.
+
+With --all, every node reads its own file. The command lists each node's result and the settings that then differ
+between nodes. The exit status is 1 if any node failed or did not respond.
 ` + whichNode,
 }
 
@@ -63,7 +66,8 @@ var sessionsCommand = &command{
 	summary: "list the sessions of the cluster",
 	help: `
 A session is listed if every WORD occurs in its ID, authid, role, realm, node, address or transport. The slowest
-readers are listed first, then the newest sessions.
+readers are listed first, then the newest sessions. If the only WORD is a session's ID, its subscriptions,
+registrations and last denials follow.
 ` + whichNode,
 }
 
@@ -75,9 +79,7 @@ var endCommand = &command{
 }
 
 func init() {
-	reloadCommand.run = func(ctx context.Context, words []string, io stdio) error {
-		return reloadCommand.post(ctx, words, io, "/reload", "")
-	}
+	reloadCommand.run = runReload
 	drainCommand.run = func(ctx context.Context, words []string, io stdio) error {
 		return drainCommand.post(ctx, words, io, "/drain", "")
 	}
@@ -161,10 +163,24 @@ func runSessions(ctx context.Context, words []string, io stdio) error {
 	if err := json.Unmarshal(answer, &s); err != nil {
 		return fmt.Errorf("the response is not from a kleeblatt node: %w", err)
 	}
-	if asJSON {
+	var detail *admin.SessionDetail
+	if len(words) == 1 && len(s.Sessions) == 1 && words[0] == fmt.Sprint(s.Sessions[0].ID) {
+		if detail, err = n.sessionDetail(ctx, words[0]); err != nil {
+			io.say("cannot show the session's details: %v", err)
+		}
+	}
+	switch {
+	case bool(asJSON) && detail != nil:
+		err = json.NewEncoder(io.out).Encode(struct {
+			admin.Sessions
+			Detail *admin.SessionDetail `json:"detail"`
+		}{s, detail})
+	case bool(asJSON):
 		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(answer))
-	} else {
-		err = printSessions(io, &s)
+	default:
+		if err = printSessions(io, &s); err == nil && detail != nil {
+			err = printSessionDetail(io.out, detail)
+		}
 	}
 	if err == nil && s.Missing != "" {
 		return errors.New(s.Missing)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -15,10 +16,12 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/admin"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/node/reload"
 	"kleeblatt/internal/testutil/certs"
 	"kleeblatt/internal/testutil/ports"
 )
@@ -73,7 +76,7 @@ func TestOperateBySocket(t *testing.T) {
 	}
 	c := connect(t, client.Config{Once: true}, n.URLs()[0])
 	id := strconv.FormatUint(c.Session(), 10)
-	for _, words := range [][]string{{"sessions"}, {"sessions", "n1", "websocket"}, {"sessions", "--admin", "n1", id}, {"sessions", "--admin", socket}} {
+	for _, words := range [][]string{{"sessions"}, {"sessions", "n1", "websocket"}, {"sessions", "--admin", "n1", id, "n1"}, {"sessions", "--admin", socket}} {
 		if out := does(t, words...); !strings.Contains(out, id+"  ") || strings.Count(out, "\n") != 2 {
 			t.Errorf("%q prints\n%s", words, out)
 		}
@@ -85,19 +88,19 @@ func TestOperateBySocket(t *testing.T) {
 	eventually(t, "the session ends", func() bool { return c.Session() == 0 })
 	declines(t, "session "+id+" does not exist", "end", id)
 
-	n.OnReload(func() ([]string, error) { return nil, errors.New("k.yaml:3: unknown key lisen") })
+	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, errors.New("k.yaml:3: unknown key lisen") })
 	declines(t, "k.yaml:3: unknown key lisen", "reload")
-	n.OnReload(func() ([]string, error) { return nil, nil })
+	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, nil })
 	if out := does(t, "reload"); !strings.Contains(out, "The node reloaded") {
 		t.Errorf("reload says %q", out)
 	}
-	n.OnReload(func() ([]string, error) {
-		cfg, err := config.Parse([]string{"--history", "realm1,room.*"})
-		if err != nil {
-			return nil, err
-		}
-		return nil, n.Reload(&cfg)
-	})
+	started, err := config.Parse(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reload.New(reload.Config{Node: n, Started: &started, Log: slog.New(slog.DiscardHandler), Read: func() (config.Config, error) {
+		return config.Parse([]string{"--history", "realm1,room.*"})
+	}})
 	if out := does(t, "reload"); !strings.Contains(out, "realms, history") || !strings.Contains(out, "\nwarning: ") {
 		t.Errorf("a reload with a warning prints %q", out)
 	}

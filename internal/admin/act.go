@@ -15,10 +15,8 @@ import (
 // Operator is the node as an operator changes it. All methods are called from any goroutine. An error says in
 // words for people why nothing has changed.
 type Operator interface {
-	// Reload reads the configuration again, and returns the changed keys that need a restart.
-	Reload() (needRestart []string, err error)
-	// Warnings returns the warnings about the configuration that was last reloaded.
-	Warnings() []string
+	// Reload reads the configuration again.
+	Reload() (Reloaded, error)
 	// Drain ends the node as SIGTERM does. It returns at once.
 	Drain()
 	// Forget tells all nodes that one of them will not come back.
@@ -90,8 +88,12 @@ type Sessions struct {
 // which are answered by a sentence, and GET /sessions?q=WORDS.
 func (h *handler) addActions(mux *http.ServeMux) {
 	mux.HandleFunc("GET /sessions", h.private(h.sessions))
+	if h.nodes != nil {
+		mux.HandleFunc("GET /session", h.private(h.session))
+	}
+	mux.HandleFunc("POST /reload", h.private(h.reload))
 	for path, do := range map[string]func(url.Values) (string, error){
-		"/reload": h.reload, "/drain": h.drain, "/forget": h.forget, "/end": h.end,
+		"/drain": h.drain, "/forget": h.forget, "/end": h.end,
 	} {
 		mux.HandleFunc("POST "+path, h.private(func(w http.ResponseWriter, r *http.Request) { h.act(w, r, do) }))
 	}
@@ -100,34 +102,16 @@ func (h *handler) addActions(mux *http.ServeMux) {
 // actionTime is how long an action may take: a reload derives the keys of all users.
 const actionTime = time.Minute
 
-// act does what an operator asks for, and notes it in the log. What the node declines is answered 409.
+// act does what an operator asks for. What the node declines is answered 409.
 func (h *handler) act(w http.ResponseWriter, r *http.Request, do func(url.Values) (string, error)) {
 	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTime))
-	log := h.log.With("request", r.URL.RequestURI(), "from", r.RemoteAddr)
-	if t := h.tokenOf(r); t != nil && t.Name != "" {
-		log = log.With("token", t.Name)
-	}
 	done, err := do(r.URL.Query())
 	if err != nil {
-		log.Warn("admin action failed", "err", err)
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	log.Info("admin action completed")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	fmt.Fprintln(w, done)
-}
-
-func (h *handler) reload(url.Values) (string, error) {
-	needRestart, err := h.operator.Reload()
-	done := "The node reloaded its realms, history, users, roles, jwt, certificates and plugins."
-	if len(needRestart) > 0 {
-		done += " Changes to these keys require a restart: " + strings.Join(needRestart, ", ") + "."
-	}
-	for _, w := range h.operator.Warnings() {
-		done += "\nwarning: " + w
-	}
-	return done, err
 }
 
 func (h *handler) drain(url.Values) (string, error) {
@@ -144,9 +128,9 @@ func (h *handler) forget(words url.Values) (string, error) {
 }
 
 func (h *handler) end(words url.Values) (string, error) {
-	session, err := strconv.ParseUint(words.Get("session"), 10, 64)
+	session, err := parseSessionID(words.Get("session"))
 	if err != nil {
-		return "", fmt.Errorf("%q is not a session ID", words.Get("session"))
+		return "", err
 	}
 	return fmt.Sprintf("Session %d has ended.", session), h.operator.End(session, words.Get("reason"))
 }

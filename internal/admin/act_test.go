@@ -28,8 +28,9 @@ func (a *asked) note(format string, args ...any) error {
 	return a.err
 }
 
-func (a *asked) Reload() ([]string, error)          { return a.needRestart, a.note("reload") }
-func (a *asked) Warnings() []string                 { return nil }
+func (a *asked) Reload() (Reloaded, error) {
+	return Reloaded{Changed: []string{"roles", "users"}, NeedRestart: a.needRestart}, a.note("reload")
+}
 func (a *asked) Drain()                             { a.note("drain") }
 func (a *asked) Forget(node string) error           { return a.note("forget %s", node) }
 func (a *asked) End(session uint64, r string) error { return a.note("end %d %s", session, r) }

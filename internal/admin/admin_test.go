@@ -356,5 +356,5 @@ func TestServer(t *testing.T) {
 // Handler serves the port's paths, for tests and for callers that have a listener of their own.
 func Handler(cfg Config) http.Handler {
 	h := newHandler(&cfg)
-	return h.guard(h.paths())
+	return h.routes()
 }

@@ -43,12 +43,13 @@ func (h *handler) backup(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	h.log.Info("sending a backup", "to", r.RemoteAddr, "bytes", len(body))
+	actionOf(r).add("bytes", len(body))
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	for chunk := range slices.Chunk(body, 256<<10) { // only a reader that stalls times out
 		control.SetWriteDeadline(time.Now().Add(actionTime))
 		if _, err := w.Write(chunk); err != nil {
+			actionOf(r).err = "the backup was not sent completely: " + err.Error()
 			return
 		}
 	}
@@ -65,7 +66,7 @@ func (h *handler) restore(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	h.log.Info("restored records of a backup", "from", r.RemoteAddr, "merged", result.Merged, "expired", result.Expired,
+	actionOf(r).add("merged", result.Merged, "expired", result.Expired,
 		"outdated", result.Outdated, "over_limit", result.OverLimit, "skipped", result.Skipped)
 	writeJSON(w, http.StatusOK, result)
 }

@@ -16,6 +16,9 @@
 // are distributions have a table beside it (histogram.go). A test checks that every count that the node keeps
 // is in them.
 //
+// /session, /explain for a user and /reload?all=true go to every node (inspect.go, reload.go). One wrapper around all
+// routes writes the audit log, so a new POST route is logged without further code (audit.go).
+//
 // On loopback everybody may read. What changes the node, or tells of its clients, needs a token (token.go), or
 // the Unix socket of the node's own user (socket.go). A port that other machines reach wants the token for all
 // but health, and speaks TLS, unless the operator insists (internal/config). The port refuses requests whose

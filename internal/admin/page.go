@@ -42,7 +42,6 @@ func (h *handler) addPage(mux *http.ServeMux) {
 	mux.HandleFunc("GET /{$}", l.page)
 	mux.HandleFunc("GET /page/{file}", pageFile)
 	mux.HandleFunc("GET /live", l.stream)
-	mux.HandleFunc("GET /explain", h.private(h.explain))
 }
 
 func (l *live) page(w http.ResponseWriter, r *http.Request) {
@@ -69,16 +68,4 @@ func pageFile(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", kind)
 	w.Write(b)
-}
-
-// explain answers who would get a message. It names sessions.
-func (h *handler) explain(w http.ResponseWriter, r *http.Request) {
-	q := r.URL.Query()
-	answer, err := h.src.Explain(q.Get("realm"), q.Get("uri"))
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Write(answer)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/logsample"
 
 	"golang.org/x/net/netutil"
 )
@@ -27,6 +28,7 @@ type Config struct {
 	Operator Operator       // does what operators ask for; nil: there is nobody to do it
 	Retained RetainedEvents // nil: the routes for retained events do not exist
 	Backups  Backups        // nil: the routes for backups do not exist
+	Cluster  Cluster        // nil: requests cannot be sent to all nodes
 	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
 	Tokens func() ([]Token, error)
 	// Refused is told of each request without the right token: where it came from and, if there is no right one,
@@ -34,7 +36,8 @@ type Config struct {
 	Refused func(from string, unreadable error)
 	// Guarded says that other machines reach the port. Then all but openPaths needs the token.
 	Guarded bool
-	Log     *slog.Logger // nil: nothing
+	Log     *slog.Logger       // nil: nothing
+	Sampler *logsample.Sampler // limits the log lines of actions without a valid token; nil: all are logged
 }
 
 // The port's bounds. It serves a handful of programs and people.
@@ -60,7 +63,7 @@ func Start(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	h := newHandler(&cfg)
-	return serve(ln, cfg.TLS, h.guard(h.paths()), h.log), nil
+	return serve(ln, cfg.TLS, h.routes(), h.log), nil
 }
 
 // StartHealth serves /livez and /readyz alone, to everybody and under any name.
@@ -119,6 +122,8 @@ type handler struct {
 	src      Source
 	hosts    hosts
 	operator Operator
+	nodes    Cluster
+	sampler  *logsample.Sampler
 	backups  Backups
 	retained RetainedEvents
 	tokens   func() ([]Token, error)
@@ -131,7 +136,7 @@ type handler struct {
 func newHandler(cfg *Config) *handler {
 	h := &handler{
 		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retained: cfg.Retained,
-		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log,
+		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log, sampler: cfg.Sampler, nodes: cfg.Cluster,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -142,12 +147,22 @@ func newHandler(cfg *Config) *handler {
 	return h
 }
 
+// routes returns the handler of the port or the local socket.
+func (h *handler) routes() http.Handler {
+	mux := h.paths()
+	if h.own {
+		return h.audit(mux, mux)
+	}
+	return h.audit(mux, h.guard(mux))
+}
+
 func (h *handler) paths() *http.ServeMux {
 	mux := http.NewServeMux()
 	h.addHealth(mux)
 	mux.HandleFunc("GET /metrics", h.metrics)
 	mux.HandleFunc("GET /cluster", h.cluster)
 	mux.HandleFunc("GET /alarms", h.alarms)
+	mux.HandleFunc("GET /explain", h.private(h.explain))
 	h.addPage(mux)
 	if h.operator != nil {
 		h.addActions(mux)

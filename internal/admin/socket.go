@@ -32,7 +32,7 @@ func StartSocket(cfg Config, node, data string) (*Server, error) {
 		if ln, err = listenIn(folder, node); err == nil {
 			h := newHandler(&cfg)
 			h.own = true
-			return serve(ln, nil, h.paths(), h.log), nil
+			return serve(ln, nil, h.routes(), h.log), nil
 		}
 	}
 	return nil, err

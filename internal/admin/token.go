@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
 	"net/http"
@@ -42,7 +43,6 @@ func (h *handler) admits(w http.ResponseWriter, r *http.Request) bool {
 	case t == nil:
 		h.refuse(w, r)
 	case t.ReadOnly && r.Method != http.MethodGet && r.Method != http.MethodHead:
-		h.log.Warn("admin action denied: the token is read-only", "request", r.URL.RequestURI(), "from", r.RemoteAddr, "token", t.Name)
 		http.Error(w, "the token "+t.Name+" is read-only: this action requires a token with full access", http.StatusForbidden)
 	default:
 		return true
@@ -86,6 +86,9 @@ func (h *handler) tokenOf(r *http.Request) (found *Token) {
 		if want := sha256.Sum256(tokens[i].Secret); subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
 			found = &tokens[i]
 		}
+	}
+	if found != nil {
+		actionOf(r).Token = cmp.Or(found.Name, "(unnamed)")
 	}
 	return found
 }

@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/wire"
 
 	"github.com/tinylib/msgp/msgp"
@@ -142,27 +143,48 @@ func (c *Cluster) serveSettings(_ string, _ []byte, respond func([]byte, bool)) 
 	respond(b, true)
 }
 
-// update compares a response with this node's settings and wall clock. An unreadable one changes no finding.
-func (d *drift) update(response []byte, own map[string]uint64, now, wall int64) {
-	peerWall, b, err := msgp.ReadInt64Bytes(response)
+// GatherSettings calls done with the checksums of this node and of each peer that responds, by node and key.
+func (c *Cluster) GatherSettings(done func(sums map[string]map[string]uint64)) {
+	all := map[string]map[string]uint64{c.config.Name: c.host.Settings()}
+	peer.Request{Kind: requestSettings, To: peer.All}.GatherByName(c, func(name string, response []byte, _ bool) {
+		if _, sums := parseChecksums(response); sums != nil {
+			all[name] = sums
+		}
+	}, func() { done(all) })
+}
+
+// parseChecksums decodes the response to requestSettings. sums is nil if it is malformed.
+func parseChecksums(response []byte) (wall int64, sums map[string]uint64) {
+	wall, b, err := msgp.ReadInt64Bytes(response)
 	if err != nil {
-		return
+		return 0, nil
 	}
 	n, b, err := msgp.ReadMapHeaderBytes(b)
 	if err != nil || n > maxSettings {
+		return 0, nil
+	}
+	sums = map[string]uint64{}
+	for range n {
+		var key string
+		if key, b, err = msgp.ReadStringBytes(b); err != nil {
+			return 0, nil
+		}
+		if sums[key], b, err = msgp.ReadUint64Bytes(b); err != nil {
+			return 0, nil
+		}
+	}
+	return wall, sums
+}
+
+// update compares a response with this node's settings and wall clock. An unreadable one changes no finding.
+func (d *drift) update(response []byte, own map[string]uint64, now, wall int64) {
+	peerWall, sums := parseChecksums(response)
+	if sums == nil {
 		return
 	}
 	d.matchedAt = now
 	var differs []string
-	for range n {
-		var key string
-		var sum uint64
-		if key, b, err = msgp.ReadStringBytes(b); err != nil {
-			return
-		}
-		if sum, b, err = msgp.ReadUint64Bytes(b); err != nil {
-			return
-		}
+	for key, sum := range sums {
 		if ours, known := own[key]; known && ours != sum {
 			differs = append(differs, key)
 		}

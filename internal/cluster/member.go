@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/mesh"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
+	"kleeblatt/internal/wire"
 	"kleeblatt/transport/link"
 )
 
@@ -56,6 +57,7 @@ func (m *Member) Info() peer.Info {
 	}
 	if m.link.State() == link.Up {
 		p.Link, _ = m.link.Path()
+		p.Outdated = m.link.Protocol() < wire.Protocol
 	}
 	return p
 }

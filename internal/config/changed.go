@@ -46,6 +46,32 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 	return keys
 }
 
+// ChangedByReload returns the sorted keys of the options that a reload applies and in which another configuration differs.
+func (c *Config) ChangedByReload(other *Config) (keys []string) {
+	local := []byte("local") // any key includes the credentials, and these checksums are never shown
+	was := c.Shared(local)
+	for key, sum := range other.Shared(local) {
+		if key == "histories" && sum != was[key] {
+			keys = append(keys, "history")
+		} else if Reloads(key) && sum != was[key] {
+			keys = append(keys, key)
+		}
+	}
+	for key, changed := range map[string]bool{
+		"cert":                c.TLS != nil && other.TLS != nil && !sameTLS(c.TLS, other.TLS),
+		"link_cert":           c.LinkTLS != nil && other.LinkTLS != nil && !sameTLS(c.LinkTLS, other.LinkTLS),
+		"reload_keeps_grants": c.ReloadKeepsGrants != other.ReloadKeepsGrants,
+		"cluster_key_file": c.ClusterKey != nil && other.ClusterKey != nil &&
+			(!bytes.Equal(c.ClusterKey, other.ClusterKey) || !slices.EqualFunc(c.AcceptedKeys, other.AcceptedKeys, bytes.Equal)),
+	} {
+		if changed {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
 // changedInSection returns the keys of a section, such as limits.outbox, whose values differ. field is the section's index in Config. An option
 // is the cause of a difference if setting it to its default in both configurations removes that difference.
 func changedInSection(a, b Config, field int, section string) (keys []string) {

@@ -29,6 +29,7 @@ type Cluster interface {
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	ReadTopicHistory(realm, topic string, done func(pertopic.Result))
 	Forget(name string) bool
+	GatherSettings(done func(sums map[string]map[string]uint64))
 	ClearRetained(realm, topic string) route.Limit
 	Revoke(k revocation.Key, done func(replica.Result)) error
 }
@@ -54,6 +55,8 @@ type Config struct {
 	LocalDirectory bool // this node does not replicate its sessions
 	Cluster        Cluster
 	Executors      []Executor
+	// Reload reloads the node's configuration outside the loops, logs the action, and calls done on the cluster loop.
+	Reload func(a *admin.Action, done func(admin.Reloaded, error))
 }
 
 // Service answers the queries of one node.
@@ -63,6 +66,7 @@ type Service struct {
 	tables    *tables.Tables
 	directory *tables.Directory
 	executors []Executor
+	reloads   int // in flight
 }
 
 // New returns a service. Its owner passes it the peers' requests, see Handlers.
@@ -78,6 +82,9 @@ func (s *Service) Handlers() map[wire.QuestionKind]Handler {
 	return map[wire.QuestionKind]Handler{
 		wire.QuestionPartial:      s.servePart,
 		worker.QuestionConnection: s.serveConnection,
+		requestDetail:             jsonHandler(s.serveDetail),
+		requestVerdicts:           jsonHandler(s.serveVerdicts),
+		requestReload:             jsonHandler(s.serveReload),
 		requestSearch:             s.serveSearch,
 		requestEnd:                s.serveEnd,
 	}

@@ -31,7 +31,7 @@ func (n *Node) startAdmin() error {
 	}
 	a.Addr, a.Hosts, a.Operator, a.Guarded, a.Refused = c.Admin, c.AdminHosts, operator{n}, c.AdminGuarded(), n.clients.AdminRejected
 	a.Retained = metaapi.RetainedAdmin{Realms: n.realms, OnLoop: n.onMeta}
-	a.Backups = backups{n}
+	a.Backups, a.Cluster, a.Sampler = backups{n}, metaapi.ClusterAdmin{OnLoop: n.onMeta}, n.clients.Sampler
 	if a.Guarded {
 		a.TLS = n.portTLS()
 	}
@@ -57,26 +57,29 @@ func readAdminTokens(file string) (tokens []admin.Token, err error) {
 }
 
 // OnReload sets the function that reloads the configuration when an operator asks for it. It may be called concurrently.
-func (n *Node) OnReload(reload func() (needRestart []string, err error)) { n.reread.Store(&reload) }
+func (n *Node) OnReload(reload func() (admin.Reloaded, error)) { n.reread.Store(&reload) }
 
 // operator is the node as admin.Operator.
 type operator struct{ n *Node }
 
 var errClosed = errors.New("the node has shut down")
 
-func (o operator) Reload() (needRestart []string, err error) {
+func (o operator) Reload() (admin.Reloaded, error) {
 	reload := o.n.reread.Load()
 	if reload == nil {
-		return nil, errors.New("this node cannot reload its configuration: restart it")
+		return admin.Reloaded{}, errors.New("this node cannot reload its configuration: restart it")
 	}
 	return (*reload)()
 }
 
-func (o operator) Warnings() []string {
-	if w := o.n.reloadWarnings.Load(); w != nil {
-		return *w
-	}
-	return nil
+// reloadForCluster implements metaapi.Config.Reload.
+func (n *Node) reloadForCluster(a *admin.Action, done func(admin.Reloaded, error)) {
+	go func() {
+		result, err := operator{n}.Reload()
+		a.SetReload(result, err)
+		a.Log(n.log)
+		n.home.Later(func() { done(result, err) })
+	}()
 }
 
 // Drain makes Serve drain the node.

@@ -7,6 +7,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/metaapi"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/telemetry"
@@ -73,6 +74,9 @@ func (c Core) Worker(loop int) *worker.Worker { return c.n.executors[loop].worke
 
 // Cluster returns the cluster loop.
 func (c Core) Cluster() *cluster.Cluster { return c.n.cluster }
+
+// Meta returns the meta API, which belongs to the cluster loop.
+func (c Core) Meta() *metaapi.Service { return c.n.meta }
 
 // Post leaves an input in a worker's mailbox.
 func (c Core) Post(loop int, in worker.Input) { c.n.executors[loop].post(in) }

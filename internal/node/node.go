@@ -73,14 +73,13 @@ type Node struct {
 
 // current is what changes at run time and is read by several goroutines.
 type current struct {
-	life           atomic.Pointer[gossip.Life]
-	digest         atomic.Pointer[[]byte]     // of the tables, for responses to probes
-	tls            atomic.Pointer[tls.Config] // of the client ports
-	clusterKeys    atomic.Pointer[clusterKeys]
-	settings       atomic.Pointer[map[string]uint64] // checksums of those that should be equal on all nodes
-	realmsInForce  atomic.Pointer[[]config.Realm]
-	reloadWarnings atomic.Pointer[[]string]
-	reread         atomic.Pointer[func() ([]string, error)]
+	life          atomic.Pointer[gossip.Life]
+	digest        atomic.Pointer[[]byte]     // of the tables, for responses to probes
+	tls           atomic.Pointer[tls.Config] // of the client ports
+	clusterKeys   atomic.Pointer[clusterKeys]
+	settings      atomic.Pointer[map[string]uint64] // checksums of those that should be equal on all nodes
+	realmsInForce atomic.Pointer[[]config.Realm]
+	reread        atomic.Pointer[func() (admin.Reloaded, error)]
 }
 
 // lifecycle is how far a node has got between Start and Close.

@@ -97,7 +97,7 @@ func TestOperatorReloads(t *testing.T) {
 		t.Error("nothing is registered, and it is done")
 	}
 	wrong := errors.New("line 3: there is no key lisen")
-	n.OnReload(func() ([]string, error) { return nil, wrong })
+	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, wrong })
 	if _, err := (operator{n}).Reload(); err != wrong {
 		t.Error(err)
 	}

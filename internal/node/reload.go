@@ -70,7 +70,6 @@ func (n *Node) Reload(cfg *config.Config) error {
 	principals := principalsOf(&now)
 	n.home.wait(func() { n.cluster.ReloadRealms(configs, templates, principals) })
 	n.realmsInForce.Store(&now.Realms)
-	n.reloadWarnings.Store(&now.Warnings)
 	n.reviewSessions()
 	k.tokens.take(n, k.issuers)
 	n.web.renew()

@@ -35,6 +35,7 @@ type Info struct {
 	HiddenAt int64
 
 	Directory string
+	Outdated  bool // its link is up, with an older protocol version than this node's
 }
 
 // Routed reports whether messages and requests are sent to the peer.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/admin"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/node"
 )
@@ -62,7 +63,8 @@ func (r *Reloader) follow(ctx context.Context, again <-chan os.Signal, looks <-c
 		case <-ctx.Done():
 			return
 		case <-again:
-			r.Reload()
+			result, err := r.Reload()
+			r.audit("signal", result, err)
 		case <-looks:
 			r.renew()
 		}
@@ -70,8 +72,8 @@ func (r *Reloader) follow(ctx context.Context, again <-chan os.Signal, looks <-c
 }
 
 // Reload takes realms, users, roles, certificates and cluster keys from where the configuration comes from, and from
-// the files that it names. It returns the changed keys that need a restart. The error has been logged.
-func (r *Reloader) Reload() (needRestart []string, err error) {
+// the files that it names. The error has been logged.
+func (r *Reloader) Reload() (admin.Reloaded, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.reload(r.read)
@@ -81,17 +83,27 @@ func (r *Reloader) Reload() (needRestart []string, err error) {
 func (r *Reloader) ReloadFrom(read Read) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, err := r.reload(read)
+	result, err := r.reload(read)
+	r.audit("program", result, err)
 	if err == nil {
 		r.read = read
 	}
 	return err
 }
 
-func (r *Reloader) reload(read Read) (needRestart []string, err error) {
+// audit logs a reload that was not requested through the admin API.
+func (r *Reloader) audit(from string, result admin.Reloaded, err error) {
+	a := admin.Action{Request: "reload", From: from}
+	a.SetReload(result, err)
+	a.Log(r.cfg.Log)
+}
+
+func (r *Reloader) reload(read Read) (result admin.Reloaded, err error) {
 	if r.cfg.Around != nil {
 		defer r.cfg.Around()()
 	}
+	before := *r.inForce
+	before.Realms = r.cfg.Node.Realms()
 	now, err := read()
 	if err == nil {
 		err = r.inForce.MayBecome(&now)
@@ -102,16 +114,17 @@ func (r *Reloader) reload(read Read) (needRestart []string, err error) {
 	if r.failed = err; err != nil {
 		r.cfg.Log.Error("reload failed: the new configuration is invalid, so the node keeps the previous one", "err", err)
 		r.cfg.Node.ReloadFailed(err)
-		return nil, err
+		return result, err
 	}
 	r.cfg.Log.Info("reloaded users, roles, realms, history, jwt, certificates and plugins",
 		"users", len(now.Users), "roles", len(now.Roles), "realms", len(now.Realms))
-	running := *r.cfg.Started
-	running.Realms = r.cfg.Node.Realms()
-	if needRestart = running.ChangedForLater(&now); len(needRestart) > 0 {
-		r.cfg.Log.Warn("other configuration changes require a restart", "keys", needRestart)
+	running, applied := *r.cfg.Started, now
+	running.Realms, applied.Realms = r.cfg.Node.Realms(), r.cfg.Node.Realms()
+	result = admin.Reloaded{Changed: before.ChangedByReload(&applied), NeedRestart: running.ChangedForLater(&now), Warnings: now.Warnings}
+	if len(result.NeedRestart) > 0 {
+		r.cfg.Log.Warn("other configuration changes require a restart", "keys", result.NeedRestart)
 	}
-	return needRestart, nil
+	return result, nil
 }
 
 // renew takes new certificates from the files that are in force, and nothing else. It waits until two looks

@@ -1,0 +1,92 @@
+//go:build !slim
+
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"kleeblatt/internal/admin"
+)
+
+func runReload(ctx context.Context, words []string, io stdio) error {
+	fs := reloadCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	all := fs.Bool("all", false, "reload every node of the cluster, each from its own file")
+	var asJSON jsonFlag
+	asJSON.add(fs)
+	switch words, err := parse(fs, words); {
+	case err != nil:
+		return err
+	case len(words) > 0:
+		return usagef("unexpected argument %s: reload takes only flags", words[0])
+	case !*all && bool(asJSON):
+		return usagef("-o json requires --all")
+	case !*all:
+		return node.tell(ctx, io.out, "/reload", nil)
+	}
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	response, err := n.ask(ctx, http.MethodPost, "/reload", url.Values{"all": {"true"}})
+	if err != nil {
+		return err
+	}
+	var result admin.ClusterReload
+	if json.Unmarshal(response, &result) != nil {
+		return errors.New("the node runs an older version and has reloaded only itself: choose another node with --admin, or reload each node")
+	}
+	if asJSON {
+		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(response))
+	} else {
+		err = printReload(io.out, &result)
+	}
+	if failed := result.NotReloaded(); err == nil && len(failed) > 0 {
+		return fmt.Errorf("the reload failed or was not confirmed on %d of %d nodes: %s", len(failed), len(result.Nodes), strings.Join(failed, ", "))
+	}
+	return err
+}
+
+func printReload(out io.Writer, r *admin.ClusterReload) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "NODE\tRESULT\tDETAILS")
+	for _, n := range r.Nodes {
+		details := strings.Split(n.Error, "\n")
+		if n.Result == admin.ReloadDone {
+			details = []string{"changed: " + cmp.Or(strings.Join(n.Changed, ", "), "nothing")}
+		}
+		if len(n.NeedRestart) > 0 {
+			details = append(details, "restart required for: "+strings.Join(n.NeedRestart, ", "))
+		}
+		for _, warning := range n.Warnings {
+			details = append(details, "warning: "+warning)
+		}
+		head := visible(n.Node) + "\t" + visible(n.Result)
+		for _, line := range details {
+			fmt.Fprintf(w, "%s\t%s\n", head, visible(line))
+			head = "\t"
+		}
+	}
+	if len(r.Differences) > 0 {
+		fmt.Fprintln(w, "\nThese settings differ between nodes. The nodes in one pair of brackets have the same value.")
+	}
+	for _, d := range r.Differences {
+		var groups []string
+		for _, nodes := range d.Groups {
+			groups = append(groups, "["+strings.Join(nodes, ", ")+"]")
+		}
+		fmt.Fprintf(w, "  %s\t%s\n", visible(d.Key), visible(strings.Join(groups, " ")))
+	}
+	return w.Flush()
+}

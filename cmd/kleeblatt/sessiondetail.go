@@ -1,0 +1,55 @@
+//go:build !slim
+
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"text/tabwriter"
+	"time"
+
+	"kleeblatt/internal/admin"
+)
+
+func (n *adminNode) sessionDetail(ctx context.Context, id string) (d *admin.SessionDetail, err error) {
+	response, err := n.ask(ctx, http.MethodGet, "/session", url.Values{"id": {id}})
+	if err == nil {
+		err = json.Unmarshal(response, &d)
+	}
+	return d, err
+}
+
+// printSessionDetail prints the subscriptions, registrations and denials of a session.
+func printSessionDetail(out io.Writer, d *admin.SessionDetail) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	heading := func(name string, listed, total int) {
+		if fmt.Fprintf(w, "\n%s: %d", name, total); listed < total {
+			fmt.Fprintf(w, ", of which %d are listed", listed)
+		}
+		fmt.Fprintln(w)
+	}
+	heading("subscriptions", len(d.Subscriptions), d.SubscriptionsTotal)
+	for _, s := range d.Subscriptions {
+		options := s.Match
+		if s.NewestMS > 0 {
+			options += fmt.Sprintf(", x_newest %d ms", s.NewestMS)
+		}
+		if s.Presence {
+			options += ", x_presence"
+		}
+		fmt.Fprintf(w, "  %s\t%s\n", visible(quoted(s.URI)), options)
+	}
+	heading("registrations", len(d.Registrations), d.RegistrationsTotal)
+	for _, r := range d.Registrations {
+		fmt.Fprintf(w, "  %s\t%s, invoke %s\n", visible(quoted(r.URI)), r.Match, r.Invoke)
+	}
+	fmt.Fprintf(w, "\ndenials: %d\n", d.DenialsTotal)
+	for _, x := range d.Denials {
+		fmt.Fprintf(w, "  %s\t%d×\t%s %s\t%s\n", x.At.Local().Format(time.DateTime), x.Count, x.Action, visible(quoted(x.URI)), visible(x.Rule))
+	}
+	return w.Flush()
+}

@@ -1,0 +1,85 @@
+//go:build !slim
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"kleeblatt/internal/admin"
+)
+
+// explainClient prints why the user or session in the query does or does not receive a topic's events.
+func explainClient(ctx context.Context, io stdio, node nodeFlags, query url.Values, asJSON bool) error {
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	response, err := n.ask(ctx, http.MethodGet, "/explain", query)
+	if err != nil {
+		return err
+	}
+	var v admin.Verdicts
+	if err := json.Unmarshal(response, &v); err != nil || len(v.Verdicts) == 0 {
+		return errors.New("the node runs an older version, which cannot explain a user or session: choose another node with --admin")
+	}
+	if asJSON {
+		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(response))
+		return err
+	}
+	return printVerdicts(io.out, &v)
+}
+
+func printVerdicts(out io.Writer, all *admin.Verdicts) error {
+	var b strings.Builder
+	for i, v := range all.Verdicts {
+		if i > 0 {
+			b.WriteString("\n")
+		}
+		var who []string
+		if v.Session != 0 {
+			who = append(who, fmt.Sprint("session ", v.Session))
+		}
+		for _, part := range [][2]string{{"user ", v.AuthID}, {"realm ", v.Realm}, {"node ", v.Node}} {
+			if part[1] != "" {
+				who = append(who, part[0]+visible(part[1]))
+			}
+		}
+		fmt.Fprintf(&b, "%s: %s\n", visible(strings.ReplaceAll(v.Verdict, "_", " ")), strings.Join(who, ", "))
+		for _, text := range append([]string{v.Text}, v.Notes...) {
+			writeWrapped(&b, visible(text))
+		}
+	}
+	if all.More {
+		b.WriteString("\nThe user has more sessions than are listed. Choose one with --session.\n")
+	}
+	for i, m := range all.Missing {
+		if i == 0 {
+			b.WriteString("\n")
+		}
+		fmt.Fprintf(&b, "Node %s was not checked, because %s.\n", visible(m.Node), visible(m.Reason))
+	}
+	_, err := io.WriteString(out, b.String())
+	return err
+}
+
+// writeWrapped writes an indented paragraph.
+func writeWrapped(b *strings.Builder, text string) {
+	const width = 100
+	line := " "
+	for word := range strings.SplitSeq(text, " ") {
+		if len(line)+1+len(word) > width && line != " " {
+			b.WriteString(line + "\n")
+			line = " "
+		}
+		line += " " + word
+	}
+	b.WriteString(line + "\n")
+}

@@ -1,0 +1,101 @@
+package admin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+)
+
+// Cluster answers the requests that go to every node. Its methods are called from any goroutine.
+type Cluster interface {
+	// Session finds a session on any node.
+	Session(id uint64) (FoundSession, error)
+	// Verdicts explains whether a client receives the events of a topic.
+	Verdicts(VerdictQuery) (Verdicts, error)
+	// ReloadAll makes every node read its own configuration.
+	ReloadAll(by Actor) (ClusterReload, error)
+}
+
+// FoundSession is the result of a search for one session.
+type FoundSession struct {
+	Detail  *SessionDetail // nil if no node that responded has it
+	Missing []MissingPeer  // set only without Detail
+}
+
+// VerdictQuery selects a topic, and either the sessions of a user or one session.
+type VerdictQuery struct {
+	Realm   string `json:"realm"` // "" for each session's own
+	Topic   string `json:"topic"`
+	User    string `json:"user"`
+	Session uint64 `json:"session"`
+}
+
+func parseSessionID(text string) (uint64, error) {
+	id, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || id == 0 {
+		return 0, fmt.Errorf("%q is not a session ID", text)
+	}
+	return id, nil
+}
+
+func (h *handler) session(w http.ResponseWriter, r *http.Request) {
+	id, err := parseSessionID(r.URL.Query().Get("id"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	switch found, err := h.nodes.Session(id); {
+	case err != nil:
+		http.Error(w, err.Error(), http.StatusConflict)
+	case found.Detail != nil:
+		writeJSON(w, http.StatusOK, found.Detail)
+	case len(found.Missing) == 0:
+		http.Error(w, fmt.Sprintf("session %d does not exist", id), http.StatusNotFound)
+	default:
+		text := fmt.Sprintf("session %d was not found on the nodes that responded", id)
+		for _, m := range found.Missing {
+			text += "; " + m.Node + " was not searched, because " + m.Reason
+		}
+		http.Error(w, text, http.StatusNotFound)
+	}
+}
+
+// explain describes how a message would be routed. With user or session, it adds the verdicts for that client.
+func (h *handler) explain(w http.ResponseWriter, r *http.Request) {
+	params := r.URL.Query()
+	q := VerdictQuery{Realm: params.Get("realm"), Topic: params.Get("uri"), User: params.Get("user")}
+	response, err := h.src.Explain(q.Realm, q.Topic)
+	if session := params.Get("session"); h.nodes != nil && (q.User != "" || session != "") {
+		response, err = h.withVerdicts(response, q, session) // other nodes may serve a realm that this one does not
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Write(response)
+}
+
+// withVerdicts returns a JSON object with the verdicts and the fields of routing, which may be nil.
+func (h *handler) withVerdicts(routing []byte, q VerdictQuery, session string) (response []byte, err error) {
+	switch {
+	case session != "" && q.User != "":
+		err = errors.New("specify either user or session")
+	case session != "":
+		q.Session, err = parseSessionID(session)
+	}
+	if err != nil {
+		return nil, err
+	}
+	verdicts, err := h.nodes.Verdicts(q)
+	if err != nil {
+		return nil, err
+	}
+	if response, err = json.Marshal(verdicts); err != nil || len(routing) <= len("{}") {
+		return response, err
+	}
+	response[len(response)-1] = ','
+	return append(response, routing[1:]...), nil
+}

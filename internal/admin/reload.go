@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Reloaded is the result of a successful reload. It names settings, and never has their values.
+type Reloaded struct {
+	Changed     []string `json:"changed,omitempty"`      // the keys whose new values are in effect
+	NeedRestart []string `json:"need_restart,omitempty"` // the changed keys that need a restart
+	Warnings    []string `json:"warnings,omitempty"`     // about the new configuration
+}
+
+// ClusterReload is the response of POST /reload?all=true. The status is 200 even if nodes have failed.
+type ClusterReload struct {
+	OK          bool         `json:"ok"`          // every node has reloaded
+	Nodes       []NodeReload `json:"nodes"`       // by name
+	Differences []Difference `json:"differences"` // between the nodes that responded, after the reload
+}
+
+// NodeReload is the result of one node.
+type NodeReload struct {
+	Node   string `json:"node"`
+	Result string `json:"result"`          // one of the Reload constants
+	Error  string `json:"error,omitempty"` // why it has failed or is missing
+	Reloaded
+}
+
+// The values of NodeReload.Result.
+const (
+	ReloadDone    = "reloaded"
+	ReloadFailed  = "failed"  // the node keeps its previous configuration
+	ReloadMissing = "missing" // it is unreachable, has not responded, or is too old
+)
+
+// Difference is a setting that should be equal on all nodes and is not.
+type Difference struct {
+	Key    string     `json:"key"`    // in the configuration file
+	Groups [][]string `json:"groups"` // the nodes that share a value, the largest group first
+}
+
+// NotReloaded returns the nodes that have failed or are missing.
+func (c *ClusterReload) NotReloaded() (nodes []string) {
+	for _, n := range c.Nodes {
+		if n.Result != ReloadDone {
+			nodes = append(nodes, n.Node)
+		}
+	}
+	return nodes
+}
+
+func (h *handler) reload(w http.ResponseWriter, r *http.Request) {
+	if all := r.URL.Query().Get("all"); all == "true" && h.nodes != nil {
+		h.reloadAll(w, r)
+		return
+	}
+	h.act(w, r, func(params url.Values) (string, error) {
+		if params.Has("all") && params.Get("all") != "false" {
+			return "", errors.New("all must be true or false")
+		}
+		result, err := h.operator.Reload()
+		actionOf(r).SetReload(result, err)
+		done := "The node reloaded its realms, history, users, roles, jwt, certificates and plugins."
+		if len(result.NeedRestart) > 0 {
+			done += " Changes to these keys require a restart: " + strings.Join(result.NeedRestart, ", ") + "."
+		}
+		for _, w := range result.Warnings {
+			done += "\nwarning: " + w
+		}
+		return done, err
+	})
+}
+
+func (h *handler) reloadAll(w http.ResponseWriter, r *http.Request) {
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTime))
+	action := actionOf(r)
+	result, err := h.nodes.ReloadAll(action.Actor)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	if action.add("nodes", len(result.Nodes)); !result.OK {
+		action.err = "not reloaded: " + strings.Join(result.NotReloaded(), ", ")
+	}
+	writeJSON(w, http.StatusOK, result)
+}

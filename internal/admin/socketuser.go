@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"net"
+	"os/user"
+	"strings"
+)
+
+// uidPrefix starts the remote address of a connection to the local socket, if the system reports the peer's user.
+const uidPrefix = "uid "
+
+// userConn is a connection to the local socket whose remote address names the peer's user.
+type userConn struct {
+	net.Conn
+	uid string
+}
+
+func (c userConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: uidPrefix + c.uid, Net: "unix"} }
+
+func (s *socket) Accept() (net.Conn, error) {
+	c, err := s.AcceptUnix()
+	if err != nil {
+		return nil, err
+	}
+	if uid := peerUID(c); uid != "" {
+		return userConn{c, uid}, nil
+	}
+	return c, nil
+}
+
+// socketUser returns the OS user of a request's remote address.
+func socketUser(address string) string {
+	uid, known := strings.CutPrefix(address, uidPrefix)
+	if !known {
+		return "the node's user or root" // no other can open the socket
+	}
+	if u, err := user.LookupId(uid); err == nil {
+		return u.Username
+	}
+	return address
+}
