@@ -14,7 +14,7 @@ type Frame struct {
 	Repeater    uint64 // the publisher's session if it uses x_once, whose repeats have the same id
 	Owed        int    // EVENTs, according to a walk over all sessions and their subscriptions
 	Optional    int    // further EVENTs that resumable sessions may get
-	Events      uint64 // handed to connections
+	Events      uint64 // handed to connections, or waiting for a conversion
 	Withheld    uint64 // too large for the receiver, or not representable in its serializer
 	PassedOn    int    // frames with the same publication that the worker has sent
 }
@@ -39,7 +39,7 @@ func observed(w *worker.Worker, index int, report func(Frame)) func(*worker.Inpu
 		at := len(out)
 		out = w.Step(in, out)
 		after := w.Stats()
-		f.Events = after.Events - before.Events
+		f.Events = after.Events + after.EventsDeferred - before.Events - before.EventsDeferred
 		f.Withheld = after.EventsTooLarge + after.EventsUncarriable - before.EventsTooLarge - before.EventsUncarriable
 		for i := range out[at:] {
 			e := &out[at+i]

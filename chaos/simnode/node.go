@@ -124,6 +124,11 @@ func New(c Config) *Node {
 	if p.Background == nil {
 		p.Background = func(job func()) bool { job(); return true }
 	}
+	p.Convert = func(job func()) {
+		if !p.Background(job) {
+			job()
+		}
+	}
 	if c.Frame != nil {
 		p.Step = func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect {
 			return observed(w, index, c.Frame)

@@ -24,6 +24,7 @@ type Environment struct {
 	OpenPorts    func()               // is called once, when the node may serve clients
 	SaveLife     func(gossip.Life) error
 	Background   func(job func()) (accepted bool) // runs jobs in order, outside the loops
+	Convert      func(job func())                 // runs a job outside the loops; each worker has at most one
 	PeersChanged func()
 	cluster.StorageConfig
 }

@@ -1,8 +1,11 @@
 package node
 
 import (
+	"runtime"
 	"sync"
 	"time"
+
+	"kleeblatt/internal/worker"
 )
 
 const (
@@ -12,15 +15,17 @@ const (
 	idleAfter = time.Second
 )
 
-// background is the goroutine that encodes long answers, so that the cluster loop does not wait for that.
+// background is the goroutine that encodes long answers, so that the cluster loop does not wait for that. It also
+// runs the workers' large conversions.
 type background struct {
-	jobs    chan func()
-	stopped sync.WaitGroup
+	jobs       chan func()
+	converters chan struct{} // a semaphore that leaves half of the CPUs to the loops
+	stopped    sync.WaitGroup
 }
 
 // startBackground starts the goroutine, which calls onIdle whenever it has had no job for a while.
 func startBackground(onIdle func()) *background {
-	b := &background{jobs: make(chan func(), maxJobs)}
+	b := &background{jobs: make(chan func(), maxJobs), converters: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1))}
 	b.stopped.Go(func() {
 		for idle := (<-chan time.Time)(nil); ; {
 			select {
@@ -46,6 +51,25 @@ func (b *background) submit(job func()) (accepted bool) {
 	default:
 		return false
 	}
+}
+
+// convert runs a job on its own goroutine. It must not be called after close.
+func (b *background) convert(job func()) {
+	b.stopped.Go(func() {
+		b.converters <- struct{}{}
+		job()
+		<-b.converters
+	})
+}
+
+// convert runs a conversion outside the loop, and reports its completion to the worker.
+func (h *executor) convert(c *worker.Conversion) {
+	h.n.env.Convert(func() {
+		if !h.n.closing.Load() {
+			c.Run()
+			h.post(worker.Input{Kind: worker.InConverted})
+		}
+	})
 }
 
 // close waits for the queued jobs and stops the goroutine.

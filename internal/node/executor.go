@@ -122,6 +122,8 @@ func (h *executor) exec(e *worker.Effect) {
 		transport.SetCompression(h.loop, c, transportCompression[e.N])
 	case worker.FxPauseCompression:
 		transport.PauseCompression(h.loop, c, e.N != 0)
+	case worker.FxConvert:
+		h.convert(h.worker.Conversion())
 	case worker.FxWakeAt:
 		h.wakeAt = machine.Earlier(h.wakeAt, e.N)
 	case worker.FxEnded:

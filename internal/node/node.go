@@ -144,7 +144,7 @@ func startWith(cfg config.Config, log *slog.Logger, h hooks) (*Node, error) {
 	n.background = startBackground(func() { n.lists = metaapi.Lists{} })
 	n.env = Environment{
 		NewRandom: newRandom, Wall: func() int64 { return time.Now().UnixMilli() },
-		OpenPorts: func() { go n.openPorts() }, Background: n.background.submit, PeersChanged: n.monitor.PeersChanged,
+		OpenPorts: func() { go n.openPorts() }, Background: n.background.submit, Convert: n.background.convert, PeersChanged: n.monitor.PeersChanged,
 		SaveLife: func(life gossip.Life) error {
 			_, err := n.data.NextEpoch(life.Epoch-1, time.UnixMilli(0))
 			return err

@@ -29,25 +29,28 @@ type Cluster struct {
 	Now    int64
 	next   worker.Conn
 	random func() uint64 // publication ids
+
+	HoldConversions bool // conversions outside the loop do not complete
 }
 
 // Node has the workers and tables of one node.
 type Node struct {
-	Cluster   *Cluster
-	Index     int
-	Realms    *route.Realms
-	Tables    *tables.Tables
-	Directory *tables.Directory
-	Retention *tables.Retention
-	Rooms     *tables.Rooms
-	Workers   []*worker.Worker
-	tx        []tables.Effect
-	sent      int   // changes of our part
-	reached   []int // by node: how many of its changes our tables have
-	part      map[string]bool
-	Forwarded int
-	Posts     int
-	cut       bool // nothing reaches or leaves it
+	Cluster     *Cluster
+	Index       int
+	Realms      *route.Realms
+	Tables      *tables.Tables
+	Directory   *tables.Directory
+	Retention   *tables.Retention
+	Rooms       *tables.Rooms
+	Workers     []*worker.Worker
+	tx          []tables.Effect
+	sent        int   // changes of our part
+	reached     []int // by node: how many of its changes our tables have
+	part        map[string]bool
+	Forwarded   int
+	Posts       int
+	Conversions int  // that ran outside the loop
+	cut         bool // nothing reaches or leaves it
 }
 
 // Client is a session, or a connection without one, and what it got.
@@ -288,6 +291,13 @@ func (n *Node) exec(index int, e *worker.Effect) {
 		if e.N <= c.Now { // at the end of this loop iteration; later deadlines pass only when a test says so
 			c.push(path{n.Index, -3, n.Index, index, 0}, nil, func() { n.Feed(index, worker.Input{Kind: worker.InTick}) })
 		}
+	case worker.FxConvert:
+		job := n.Workers[index].Conversion()
+		c.push(path{n.Index, -4, n.Index, index, 0}, func() bool { return !c.HoldConversions }, func() {
+			job.Run()
+			n.Conversions++
+			n.Feed(index, worker.Input{Kind: worker.InConverted})
+		})
 	case worker.FxPause:
 		c.conns[e.Conn].Paused = true
 		c.conns[e.Conn].Got("paused", nil)

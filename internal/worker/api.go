@@ -47,6 +47,7 @@ const (
 	InRealmsFreed // Freed
 	InSweep       // Sweep: its next step
 	InPresence    // Presence
+	InConverted   // the Conversion of the last FxConvert has run
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -105,6 +106,7 @@ const (
 	FxDenied           // Conn, and the fields that Worker.Denial reads: for the log
 	FxCompress         // Conn, N (a route.Compression): for the messages that follow
 	FxPauseCompression // Conn, N: 1 pauses it without losing the context, 0 resumes it
+	FxConvert          // run Worker.Conversion outside the loop; InConverted follows
 )
 
 // Effect is one thing that the caller of Step has to do, in order. Bytes, Conns, Op and End alias the

@@ -276,6 +276,9 @@ func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 	at := len(w.arena)
 	if !progress && r.takesAsItIs(f) {
 		w.arena = codec.AppendPlainResult(w.arena, c.Request, &f.Payload)
+	} else if w.convertsLater(f, r.serializer) {
+		w.sendResultLater(c, f, progress)
+		return
 	} else if p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest); err == nil {
 		w.arena = codec.AppendResultPass(w.arena, r.serializer, c.Request, progress, pass, p)
 	} else {
@@ -284,7 +287,7 @@ func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 	}
 	if uint64(len(w.arena)-at) > uint64(r.maxMessage) { // larger than the caller takes (CAL-11)
 		w.arena = w.arena[:at]
-		w.breakCall(c, progress, wamp.ErrPayloadSizeExceeded, w.ofCall(c, "", w.sayCount("returned a result that exceeds this client's maximum message size of ", int(r.maxMessage), " bytes")))
+		w.breakCall(c, progress, wamp.ErrPayloadSizeExceeded, w.sayResultTooLarge(c, r))
 		return
 	}
 	if progress {
@@ -293,6 +296,10 @@ func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 		w.closeCall(c)
 	}
 	w.send(slot, at, true)
+}
+
+func (w *Worker) sayResultTooLarge(c *dealer.Call, r *receiver) string {
+	return w.ofCall(c, "", w.sayCount("returned a result that exceeds this client's maximum message size of ", int(r.maxMessage), " bytes"))
 }
 
 // breakCall ends a call whose result the caller cannot take; running says that the callee is still at it.
@@ -326,15 +333,24 @@ func (w *Worker) onError(f *wire.Frame, node route.NodeSlot) {
 	}
 	slot, request := uint32(c.Caller), c.Request
 	w.closeCall(c)
-	r := &w.slots.receivers[slot]
-	p, pass, err := w.transcoding.frame(f, r.serializer, codec.Forgiving)
-	if err != nil {
-		p, pass = codec.Payload{}, codec.Pass{}
+	to := w.slots.receivers[slot].serializer
+	if w.convertsLater(f, to) {
+		w.sendErrorLater(slot, request, f)
+		return
 	}
-	at := len(w.arena)
-	w.arena = codec.AppendErrorPass(w.arena, r.serializer, wamp.Call, request, f.URI, pass, p)
-	if uint64(len(w.arena)-at) > uint64(r.maxMessage) {
-		w.arena = codec.AppendError(w.arena[:at], r.serializer, wamp.Call, request, f.URI, codec.Payload{})
+	var x transcodedEvent
+	x.payload, x.pass, x.err = w.transcoding.frame(f, to, codec.Forgiving)
+	w.sendError(slot, request, f.URI, &x)
+}
+
+// sendError sends the ERROR of a call, without its payload if that could not be converted or is too large.
+func (w *Worker) sendError(slot uint32, request uint64, uri []byte, x *transcodedEvent) {
+	r, at := &w.slots.receivers[slot], len(w.arena)
+	if x.err == nil {
+		w.arena = codec.AppendErrorPass(w.arena, r.serializer, wamp.Call, request, uri, x.pass, x.payload)
+	}
+	if x.err != nil || w.exceeds(r, at) {
+		w.arena = codec.AppendError(w.arena, r.serializer, wamp.Call, request, uri, codec.Payload{})
 	}
 	w.send(slot, at, true)
 }

@@ -156,7 +156,14 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	e, conns := a.entry, a.conns
 	p, pass := &f.Payload, &f.Pass
 	if a.serializer != f.Serializer {
-		x := w.transcoding.event(f, a.serializer)
+		x := w.transcoding.converted
+		if x == nil {
+			if w.convertsLater(f, a.serializer) {
+				w.sendEventsLater(f, realm, a)
+				return
+			}
+			x = w.transcoding.event(f, a.serializer)
+		}
 		if x.err != nil {
 			w.stats.EventsUncarriable += uint64(len(conns))
 			w.tellUncarried(f, x.err)

@@ -38,6 +38,9 @@
 // Progressive calls (progressive.go), calls that their callee gives back for another (reroute.go) and
 // payloads that nobody looks at (passthru.go) go the same ways.
 //
+// A payload is converted for receivers with another serializer (transcode.go). Large ones are converted outside the loop
+// (conversion.go, FxConvert), while the later output for their receivers waits (heldoutput.go).
+//
 // # What outlives its message
 //
 // Testaments (testament.go) are kept by the session's worker and published in its lane when it ends. New

@@ -83,9 +83,9 @@ func (w *Worker) takeTurns() {
 	}
 }
 
-// atWork says whether the session has a call under way.
+// atWork says whether the session has a call in flight, or output that waits for a conversion.
 func (w *Worker) atWork(slot uint32) bool {
-	return w.caller.Pending(dealer.Slot(slot))+w.callee.Pending(dealer.Slot(slot)) > 0
+	return w.caller.Pending(dealer.Slot(slot))+w.callee.Pending(dealer.Slot(slot)) > 0 || w.transcoding.held.holds(w.slots.receivers[slot].conn)
 }
 
 // stay lets a session finish its calls. It gets no new one to answer, but may make some: what it is at may

@@ -25,6 +25,7 @@ const (
 	InquiriesMax          = inquiriesMax
 	LeaveLook             = leaveLook
 	LeaveStep             = leaveStep
+	MaxHeldOutputBytes    = maxHeldOutputBytes
 	NewestBytesMax        = newestBytesMax
 	NewestTopicsMax       = newestTopicsMax
 	ProgressiveHeadMax    = progressiveHeadMax

@@ -223,6 +223,7 @@ func (w *Worker) close(slot uint32) {
 // onDrain says goodbye to all sessions and waits a bounded time for their answers (CLS-02). A session that
 // was told gets nothing more. A session that is told later may first see its calls to the others end.
 func (w *Worker) onDrain() {
+	w.transcoding.held.flush = len(w.transcoding.held.conversions) > 0 // the node may stop before a result arrives
 	w.drain.active = true
 	for slot := range w.slots.sessions {
 		if s := w.slots.sessions[slot].state; s == stateOpening || s == stateOpen {

@@ -78,6 +78,9 @@ func (w *Worker) sendInvocation(v *dealer.Invocation, f *wire.Frame) (uri, text 
 	at := len(w.arena)
 	if v.Plain() && f.From.Trust == 0 && r.takesAsItIs(f) {
 		w.arena = codec.AppendPlainInvocation(w.arena, v.ID, v.Registration, &f.Payload)
+	} else if w.convertsLater(f, r.serializer) {
+		w.sendInvocationLater(v, f)
+		return "", ""
 	} else if p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest); err == nil {
 		w.arena = codec.AppendInvocation(w.arena, r.serializer, v.ID, v.Registration, w.invocationDetails(v, f, pass), p)
 	} else {

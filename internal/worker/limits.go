@@ -17,6 +17,9 @@ const (
 	defaultWaiting        = 1 << 12  // SUBSCRIBEs and REGISTERs of a session that the tables have not answered yet
 	defaultTestaments     = 16       // per session: one for each thing that others have to know of its end
 	defaultTestamentBytes = 64 << 10 // of a session together: every node keeps them
+
+	// defaultInlineConversionBytes takes about 3 ms to convert. No event in a replay buffer is larger.
+	defaultInlineConversionBytes = 256 << 10
 )
 
 const (
@@ -62,6 +65,8 @@ type Limits struct {
 	// closed
 	RateGrace    time.Duration
 	SlowConsumer SlowConsumer
+	// InlineConversionBytes is the largest payload that is converted on the loop.
+	InlineConversionBytes int
 }
 
 func (l Limits) withDefaults() Limits {
@@ -88,5 +93,6 @@ func (l Limits) withDefaults() Limits {
 	orInt(&l.Waiting, defaultWaiting)
 	orInt(&l.Testaments, defaultTestaments)
 	orInt(&l.TestamentBytes, defaultTestamentBytes)
+	orInt(&l.InlineConversionBytes, defaultInlineConversionBytes)
 	return l
 }

@@ -205,6 +205,12 @@ func (w *Worker) invokeFurther(f *wire.Frame, node route.NodeSlot) {
 		}
 		return
 	}
+	w.breakInvocation(v, uri, why)
+}
+
+// breakInvocation ends a progressive call of which the callee cannot get a further part.
+func (w *Worker) breakInvocation(v *dealer.Invocation, uri, why string) {
+	slot := uint32(v.Callee)
 	was, what := w.callee.Cancel(v, wamp.KillNoWait, w.slots.sessions[slot].interruptible())
 	if what == dealer.Interrupt {
 		w.interrupt(slot, was.ID, wamp.KillNoWait)

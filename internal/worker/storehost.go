@@ -121,7 +121,7 @@ func (h *storeHost) WakeAt(at int64) { h.w.timers.add(timer{at: at, kind: storeT
 func (h *storeHost) Progress() { h.progress = true }
 
 func (h *storeHost) Congested(r *eventstore.Reader) bool {
-	return h.w.slots.receivers[r.Slot].flags&congested != 0
+	return h.w.slots.receivers[r.Slot].flags&congested != 0 || h.w.heldTooMuch(r.Slot)
 }
 
 func (h *storeHost) Replay(r *eventstore.Reader, frame []byte) {

@@ -15,6 +15,18 @@ type transcoding struct {
 	events   [wamp.SerializerBound]transcodedEvent
 	cached   serializers // the entries of events that belong to the current publication
 	dirty    bool        // payloads or events were used since the last reset
+	// inspectAbove is the size of the arena above which a step ends with inspectOutput: largeBytes, or -1 while there
+	// are conversions. Ordinary steps need one comparison for both.
+	inspectAbove int
+	large        largeEvent
+	converted    *transcodedEvent // set while sendEvents sends the result of a Conversion
+	held         heldOutput
+}
+
+// largeEvent replaces transcoding.events for a publication that is converted outside the loop.
+type largeEvent struct {
+	frame       *wire.Frame
+	conversions [wamp.SerializerBound]*Conversion
 }
 
 // serializers is a bit set of serializers.
@@ -83,6 +95,9 @@ func (t *transcoding) pass(from, to wamp.Serializer, p codec.Pass) (codec.Pass, 
 func (t *transcoding) reset() {
 	t.dirty = false
 	clear(t.events[:])
+	if t.large.frame != nil {
+		t.large = largeEvent{}
+	}
 	for i := range t.payloads {
 		if cap(t.payloads[i]) > arenaKeepBytes {
 			t.payloads[i] = nil

@@ -65,6 +65,7 @@ type Stats struct {
 	Oversized         uint64
 	EventsTooLarge    uint64           // not sent: larger than the receiver takes
 	EventsUncarriable uint64           // not sent: the receiver's serializer cannot say it
+	EventsDeferred    uint64           // waited for a conversion outside the loop; also counted by their outcome
 	EventsDropped     uint64           // not queued: the receiver's outbox was full (policy drop)
 	SlowClosed        uint64           // sessions closed for a full outbox
 	RepliesLate       uint64           // of calls that are over
@@ -177,7 +178,7 @@ type scratch struct {
 	stored     wire.Frame // a testament, or a retained or delayed event
 	ops        []route.Op // that the step's effects point to
 	element    []byte     // a table element that is being encoded
-	effects    []Effect   // for announceLarge
+	effects    []Effect   // for announceLarge and holdOutput
 	retained   []*broker.RetainedEvent
 	invocation codec.InvocationDetails
 }
@@ -222,6 +223,7 @@ func NewWorker(c WorkerConfig) *Worker {
 		unsubscribeGone: w.unsubscribedGone, callGone: w.abandonCall, callLost: w.failLostCall,
 		invocationGone: w.failInvocation, invocationLost: w.interruptLost,
 	}
+	w.transcoding.inspectAbove = largeBytes
 	w.slots.init()
 	w.logins.init()
 	w.authz.init()
@@ -276,8 +278,8 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 		w.finishInquiries()
 		w.fanout.streak.end()
 	}
-	if len(w.arena) > largeBytes {
-		w.announceLarge(len(out))
+	if len(w.arena) > w.transcoding.inspectAbove {
+		w.inspectOutput(in, len(out))
 	}
 	if _, callsDue := w.caller.NextDeadline(); callsDue || w.timers.next() != w.timers.wakeAt { // saves a call for most messages
 		w.scheduleWake()
@@ -295,6 +297,7 @@ func (w *Worker) onOther(in *Input) {
 		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
 			w.because(End{Cause: EndLost, Lost: in.Lost, TimedOut: in.On})
 			w.terminate(slot, stateClosing)
+			w.forgetHeld(in.Conn)
 			w.slots.remove(slot)
 		}
 	case InPressure:
@@ -331,6 +334,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onRealmsFreed(in.Freed)
 	case InResponse:
 		w.onAnswer(in)
+	case InConverted:
+		w.onConverted()
 	case InKill:
 		w.onKill(in)
 	case InSweep:
