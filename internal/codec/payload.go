@@ -46,7 +46,7 @@ func (c *cursor) arguments() (empty, binary bool) {
 	c.none = false
 	if c.s == wamp.JSON {
 		at := c.i
-		c.walk(0)
+		c.walkJSONPayload()
 		switch {
 		case !c.ok():
 		case c.b[at] == '[':
@@ -94,7 +94,7 @@ func (c *cursor) argumentsKw() (empty bool) {
 			c.instead(at, kDict, whyDict)
 			return c.none
 		}
-		c.walk(0)
+		c.walkJSONPayload()
 		return c.ok() && jsonSpace(c.b, at+1) == c.i-1
 	}
 	empty = true
@@ -115,6 +115,14 @@ func (c *cursor) argumentsKw() (empty bool) {
 		}
 	}
 	return empty
+}
+
+// walkJSONPayload is walk for Arguments or ArgumentsKw in JSON.
+func (c *cursor) walkJSONPayload() {
+	var why string
+	if c.i, why = jsonWalkPayload(c.b, c.i); why != "" {
+		c.fail(why)
+	}
 }
 
 // jsonBinary begins every string that stands for bytes (advanced/serialization_binary_json.md).

@@ -115,10 +115,12 @@ func BenchmarkRows(b *testing.B) {
 		name string
 		raw  []byte
 	}{
+		{"250B", tableRows(1, "Anna Weber")},
 		{"1KB", tableRows(5, "Anna Weber")},
 		{"10KB", tableRows(48, "Anna Weber")},
 		{"escapes", tableRows(5, `Jürgen \"M\u00fcller\"`)},
 		{"indented", indented.Bytes()},
+		{"numbers", []byte("[" + strings.Repeat("17,1790000000123,-0.25,", 45) + "0]")},
 		{"string", args(b, wamp.JSON, 1000).Raw},
 	} {
 		p := Payload{N: 1, Raw: c.raw}

@@ -1,0 +1,139 @@
+//go:build amd64 && !purego
+
+package codec
+
+import (
+	"math/bits"
+	"unicode/utf8"
+
+	"golang.org/x/sys/cpu"
+)
+
+// Payloads are validated in blocks of 64 bytes, with one bit per byte, as in simdjson (Langdale and Lemire, "Parsing
+// Gigabytes of JSON per Second"). Strings, keys, colons and commas cost no branch each. Only brackets, numbers, literals
+// and escapes are visited one by one. jsonWalk handles whatever this path declines, and reports all errors.
+
+const (
+	blockBytes = 64
+	// batchBlocks is how many blocks one call of scanBlocks takes.
+	batchBlocks = 32
+	// minBlockwiseBytes is the length below which jsonWalk is faster.
+	minBlockwiseBytes = 4 * blockBytes
+)
+
+var hasScanBlocks = cpu.X86.HasAVX2 && cpu.X86.HasBMI1 && cpu.X86.HasBMI2 && cpu.X86.HasPCLMULQDQ
+
+// blockScan is the state of scanBlocks. Bit i of a mask describes byte i of a block.
+//
+//lint:ignore U1000 most fields are used only in assembly
+type blockScan struct {
+	// stack has one bit for each open container, below a leading 1. The innermost is the lowest, and 1 is a dict.
+	stack uint64
+	// These describe the start of the next block. inString and inKey are all ones or 0, and escaped is 1 or 0.
+	inString, inKey, escaped uint64
+	// These are masks of the previous block.
+	opener, beforeItem, beforeKey, keyEnd, scalar uint64
+
+	control uint64 // the control characters of the current block
+	high    uint64 // not 0 after a byte above 0x7f
+	escapes uint64 // not 0 after a backslash in this batch
+
+	// What the caller has to validate in each block of the batch.
+	scalarStarts, escapeStarts [batchBlocks]uint64
+}
+
+// scanBlocks validates the structure of the next n blocks of a list or dict, where 0 < n <= batchBlocks. It returns the
+// number of bytes that belong to the value, or 0 if it declines the value. The value is complete when s.stack is 1.
+// It writes escapeStarts only for blocks that need it.
+//
+//go:noescape
+func scanBlocks(s *blockScan, text *byte, n int) int
+
+// jsonWalkPayload is jsonWalk for Arguments and ArgumentsKw.
+func jsonWalkPayload(b []byte, i int) (int, string) {
+	if len(b)-i >= minBlockwiseBytes && hasScanBlocks && b[i]|0x20 == '{' && b[i+1] != b[i]+2 {
+		if n := compactJSON(b[i:]); n > 0 {
+			return i + n, ""
+		}
+	}
+	return jsonWalk(b, i, 0)
+}
+
+// compactJSON returns the length of the list or dict whose opening bracket is b[0]. It returns 0 if the value is invalid,
+// has white space outside its strings, or is nested more than 63 levels deep.
+func compactJSON(b []byte) int {
+	var s blockScan
+	s.stack, s.beforeItem = 1, 1<<63
+	at := 0
+	for at == 0 || s.stack != 1 {
+		var n int
+		if blocks := min((len(b)-at)/blockBytes, batchBlocks); blocks > 0 {
+			n = scanBlocks(&s, &b[at], blocks)
+		} else {
+			var last [blockBytes]byte // padded with control characters, so a value that is still open fails
+			copy(last[:], b[at:])
+			n = scanBlocks(&s, &last[0], 1)
+		}
+		if n == 0 {
+			return 0
+		}
+		blocks := (n + blockBytes - 1) / blockBytes
+		for k, mask := range s.scalarStarts[:blocks] {
+			if mask != 0 && !validScalars(b[at+k*blockBytes:], mask) {
+				return 0
+			}
+		}
+		if s.escapes != 0 {
+			for k, mask := range s.escapeStarts[:blocks] {
+				for ; mask != 0; mask &= mask - 1 {
+					if i := k*blockBytes + bits.TrailingZeros64(mask); i < n && jsonEscapeLen(b[at+i:]) == 0 {
+						return 0
+					}
+				}
+			}
+			s.escapes, s.escapeStarts = 0, [batchBlocks]uint64{}
+		}
+		at += n
+	}
+	if s.high != 0 && !utf8.Valid(b[:at]) {
+		return 0
+	}
+	return at
+}
+
+// validScalars reports whether a number or literal starts at each offset in starts, followed by a comma or a closing
+// bracket. Numbers without an exponent need no call.
+func validScalars(b []byte, starts uint64) bool {
+	for ; starts != 0; starts &= starts - 1 {
+		start := bits.TrailingZeros64(starts)
+		i := start
+		if b[i] == '-' {
+			i++
+		}
+		if uint(i) < uint(len(b)) && isDigit(b[i]) {
+			if i++; b[i-1] != '0' {
+				i = jsonDigits(b, i)
+			}
+			if i < len(b)-1 && b[i] == '.' && isDigit(b[i+1]) {
+				i = jsonDigits(b, i+2)
+			}
+			if endsScalar(b, i) {
+				continue
+			}
+		}
+		var why string
+		if b[start] <= '9' {
+			i, _, why = jsonNumber(b, start)
+		} else {
+			_, _, i, why = jsonLiteral(b, start)
+		}
+		if why != "" || !endsScalar(b, i) {
+			return false
+		}
+	}
+	return true
+}
+
+func endsScalar(b []byte, i int) bool {
+	return uint(i) < uint(len(b)) && (b[i] == ',' || b[i]|0x20 == '}')
+}
