@@ -43,6 +43,7 @@ func newExplained(t *testing.T, configure func(*simnode.Config)) *explained {
 	all, subscribe := auth.Of(auth.Subscribe, auth.Publish, auth.Register), auth.Of(auth.Subscribe)
 	rules, err := auth.NewRules([]auth.Rule{
 		{URI: "app.", Match: wamp.Prefix, Allow: all},
+		{URI: "auth.decide", Allow: auth.Of(auth.Register)},
 		{URI: "app.secret.", Match: wamp.Prefix, Deny: all},
 		{URI: "team.{claim.team}.", Match: wamp.Prefix, Allow: subscribe, Template: true},
 	})
@@ -171,7 +172,16 @@ func TestVerdicts(t *testing.T) {
 			play:  func(w *explained) { w.bob().send(`[32,1,{},"team.red.news"]`) },
 			topic: "team.red.news", want: "denied", text: `claim "team" is missing`,
 		},
-		"authorizer": {
+		"authorizer denies": {
+			play: func(w *explained) {
+				authorizer := w.ann().send(`[64,1,{},"auth.decide"]`)
+				w.Advance(time.Second)
+				w.login(1, "realm1", "eve", "pencil").send(`[32,1,{},"app.news"]`)
+				authorizer.send(`[70,1,{},[false]]`)
+			},
+			user: "eve", want: "denied", text: `the authorizer auth.decide of role "guest" denied it`,
+		},
+		"authorizer is not registered": {
 			play: func(w *explained) { w.login(1, "realm1", "eve", "pencil").send(`[32,1,{},"app.news"]`) },
 			user: "eve", want: "denied", text: `the authorizer auth.decide of role "guest" gave no valid response`,
 		},

@@ -95,8 +95,9 @@ func TestTokens(t *testing.T) {
 		t.Errorf("an expired token: %v", err)
 	}
 	const line = `msg="login failed: authentication denied"`
-	if log.line("level=WARN", line, "token is expired", "sub zoe, iss https://login.example/", "address=127.0.0.1:") == "" || log.count("WARN") != 1 {
-		t.Errorf("the cause has not exactly one line:\n%s", log)
+	if log.line("level=WARN", line, "token is expired", "sub zoe, iss https://login.example/", "address=127.0.0.1:") == "" ||
+		log.count("publish denied") != 1 || log.count("WARN") != 2 {
+		t.Errorf("the denied publication and the failed login do not have one line each:\n%s", log)
 	}
 
 	at, err := url.Parse(n.URLs()[len(n.URLs())-1])
