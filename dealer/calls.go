@@ -42,6 +42,7 @@ type Call struct {
 	Timeout   int64  // in nanoseconds, or 0 for none; Touch restarts it
 	Deadline  int64  // on the worker's clock, or 0 for none; set by SetDeadline and Touch
 	Since     int64  // when the CALL arrived, on the worker's clock, or 0 if the call is not timed
+	Tag       uint64 // for the router's own use
 
 	place uint32
 }

@@ -74,6 +74,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has slow consumers"
           description: Clients that read too slowly are disconnected or lose events. kleeblatt sessions lists them first.
+      - alert: KleeblattCallsFailing
+        expr: kleeblatt_alarm{name="calls_failing"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "At least 10% of the calls to a procedure fail on {{ $labels.instance }}"
+          description: kleeblatt top names the procedure and its errors. Check its callees.
       - alert: KleeblattLoginsThrottled
         expr: max_over_time(kleeblatt_alarm{name="logins_throttled"}[5m]) > 0
         labels: {severity: warning}
@@ -144,6 +151,27 @@ groups:
           description: Give all nodes the same settings, and reload them.
 
   # Conditions that a node cannot report itself.
+  - name: kleeblatt-calls
+    rules:
+      - alert: KleeblattCallErrors
+        expr: >-
+          sum(rate(kleeblatt_call_errors_total[5m])) / sum(rate(kleeblatt_calls_total[5m])) > 0.05
+          and sum(increase(kleeblatt_call_errors_total[5m])) >= 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the cluster's calls end in an error"
+          description: kleeblatt top names the procedures and their errors.
+      # This rule has data only for the procedures that metrics_prefixes selects.
+      - alert: KleeblattProcedureErrors
+        expr: >-
+          sum by (realm, uri) (rate(kleeblatt_procedure_errors_total[5m])) / sum by (realm, uri) (rate(kleeblatt_procedure_calls_total[5m])) > 0.05
+          and sum by (realm, uri) (increase(kleeblatt_procedure_errors_total[5m])) >= 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.uri }} in {{ $labels.realm }} end in an error"
+          description: kleeblatt top names the errors. Check the procedure's callees.
   - name: kleeblatt-monitoring
     rules:
       - alert: KleeblattDown

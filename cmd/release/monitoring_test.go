@@ -62,8 +62,11 @@ func told(t *testing.T) map[string][]string {
 		t.Fatal(err)
 	}
 	metrics := map[string][]string{"up": nil} // of Prometheus itself
-	for _, m := range regexp.MustCompile(`(?m)^([a-z_]+)(?:\{([a-z]+)=.*\})? \S+$`).FindAllStringSubmatch(string(b), -1) {
-		metrics[m[1]] = []string{m[2]}
+	for _, m := range regexp.MustCompile(`(?m)^([a-z_]+)(?:\{(.*)\})? \S+$`).FindAllStringSubmatch(string(b), -1) {
+		metrics[m[1]] = nil
+		for _, label := range matcher.FindAllStringSubmatch(m[2], -1) {
+			metrics[m[1]] = append(metrics[m[1]], label[1])
+		}
 	}
 	if len(metrics) < 100 {
 		t.Fatalf("%d metrics were found: the test looks in the wrong place", len(metrics))

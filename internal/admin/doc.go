@@ -5,6 +5,7 @@
 //	/cluster  this node's view, as JSON
 //	/alarms   what an operator should look at, with severity, since when, and what to do (package alarm)
 //	/live     the same and more for open pages, at each look of the node, as server-sent events (live.go)
+//	/traffic/nodes  the rates of all nodes; /traffic adds procedures, topics and sessions, and needs a token (traffic.go)
 //
 //	for operators: /sessions, /explain, and POST /reload, /drain, /forget and /end (act.go, page.go)
 //

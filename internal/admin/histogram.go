@@ -1,5 +1,7 @@
 package admin
 
+import "slices"
+
 // histograms is the table of all distributions that /metrics tells, behind the other metrics.
 var histograms = []struct {
 	name, help string
@@ -14,7 +16,7 @@ var histograms = []struct {
 }
 
 // appendHistogram writes how many took no longer than each bound, then the sum and the number of all.
-func appendHistogram(dst []byte, name string, h *Histogram) []byte {
+func appendHistogram(dst []byte, name string, h *Histogram, labels ...string) []byte {
 	if len(h.Counts) == 0 {
 		return dst
 	}
@@ -25,8 +27,8 @@ func appendHistogram(dst []byte, name string, h *Histogram) []byte {
 		if i < len(h.Bounds) {
 			bound = string(appendValue(nil, h.Bounds[i].Seconds()))
 		}
-		dst = appendSample(dst, name+"_bucket", "le", bound, float64(n))
+		dst = appendSample(dst, name+"_bucket", float64(n), append(slices.Clip(labels), "le", bound)...)
 	}
-	dst = appendSample(dst, name+"_sum", "", "", h.Seconds)
-	return appendSample(dst, name+"_count", "", "", float64(n))
+	dst = appendSample(dst, name+"_sum", h.Seconds, labels...)
+	return appendSample(dst, name+"_count", float64(n), labels...)
 }

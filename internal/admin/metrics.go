@@ -78,6 +78,9 @@ var metrics = []metric{
 		count(func(c *Counters) uint64 { return c.Rerouted })},
 	{"kleeblatt_calls_failed_total", counter, "reason", "Calls that the router ended with an error, by reason.",
 		counts(func(c *Counters) []Count { return c.CallsFailed })},
+	{"kleeblatt_call_errors_total", counter, "source",
+		"Calls by sessions on this node that ended in an error, by its source: callee or router. Calls that the caller canceled do not count.",
+		counts(func(c *Counters) []Count { return c.CallErrors })},
 	{"kleeblatt_protocol_violations_total", counter, "",
 		"Sessions closed because of a protocol violation.",
 		count(func(c *Counters) uint64 { return c.Violations })},
@@ -471,27 +474,29 @@ func appendMetrics(dst []byte, c *Counters) []byte {
 	for i := range metrics {
 		m := &metrics[i]
 		dst = appendHead(dst, m.name, m.kind, m.help)
-		m.read(c, func(label string, value float64) { dst = appendSample(dst, m.name, m.label, label, value) })
+		m.read(c, func(label string, value float64) { dst = appendSample(dst, m.name, value, m.label, label) })
 	}
 	for i := range histograms {
 		h := &histograms[i]
 		dst = appendHead(dst, h.name, "histogram", h.help)
 		dst = appendHistogram(dst, h.name, h.read(c))
 	}
-	return dst
+	return appendSeries(dst, c)
 }
 
 func appendHead(dst []byte, name string, is kind, help string) []byte {
 	return append(dst, "# HELP "+name+" "+help+"\n# TYPE "+name+" "+string(is)+"\n"...)
 }
 
-// appendSample writes one value. key is the name of its label, "" for none.
-func appendSample(dst []byte, name, key, label string, value float64) []byte {
+// appendSample writes one value. labels alternates names and values, and a first name of "" means none.
+func appendSample(dst []byte, name string, value float64, labels ...string) []byte {
 	dst = append(dst, name...)
-	if key != "" {
-		dst = append(dst, "{"+key+`="`...)
-		dst = appendLabel(dst, label)
-		dst = append(dst, `"}`...)
+	if len(labels) > 0 && labels[0] != "" {
+		separator := "{"
+		for i := 0; i < len(labels); i, separator = i+2, "," {
+			dst = append(appendLabel(append(dst, separator+labels[i]+`="`...), labels[i+1]), '"')
+		}
+		dst = append(dst, '}')
 	}
 	dst = append(dst, ' ')
 	dst = appendValue(dst, value)

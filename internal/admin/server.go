@@ -27,6 +27,7 @@ type Config struct {
 	Source   Source
 	Operator Operator       // does what operators ask for; nil: there is nobody to do it
 	Retained RetainedEvents // nil: the routes for retained events do not exist
+	Traffic  TrafficSource  // nil: the routes for traffic do not exist
 	Backups  Backups        // nil: the routes for backups do not exist
 	Cluster  Cluster        // nil: requests cannot be sent to all nodes
 	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
@@ -125,6 +126,7 @@ type handler struct {
 	nodes    Cluster
 	sampler  *logsample.Sampler
 	backups  Backups
+	traffic  TrafficSource
 	retained RetainedEvents
 	tokens   func() ([]Token, error)
 	refused  func(from string, unreadable error)
@@ -137,6 +139,7 @@ func newHandler(cfg *Config) *handler {
 	h := &handler{
 		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retained: cfg.Retained,
 		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log, sampler: cfg.Sampler, nodes: cfg.Cluster,
+		traffic: cfg.Traffic,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -166,6 +169,9 @@ func (h *handler) paths() *http.ServeMux {
 	h.addPage(mux)
 	if h.operator != nil {
 		h.addActions(mux)
+	}
+	if h.traffic != nil {
+		h.addTraffic(mux)
 	}
 	if h.backups != nil {
 		h.addBackups(mux)

@@ -96,6 +96,7 @@ type Counters struct {
 	// calls that went to another callee, or to none, because the first said that it is unavailable
 	Rerouted      uint64
 	CallsFailed   []Count // by reason: node_lost, callee_left, timeout, no_such_procedure, busy
+	CallErrors    []Count // by source: callee, router
 	Violations    uint64  // sessions ended for a protocol violation
 	Denied        uint64  // clients that did not get in
 	Inquiries     uint64  // questions to authenticators and authorizers
@@ -114,6 +115,10 @@ type Counters struct {
 	RealmSessions []Count
 	RealmEvents   []Count
 	RealmCalls    []Count
+
+	// By URI, for the configured prefixes.
+	Procedures []ProcedureCounters
+	Topics     []TopicCounters
 
 	// By configuration key.
 	LimitsReached, BudgetUsed, BudgetLimit []Count

@@ -69,7 +69,7 @@ type ProcedureTraffic struct {
 	P99       float64     `json:"p99_ms"`
 	Callees   int         `json:"callees"`   // in the cluster, of the registration that the URI matches
 	InFlight  int         `json:"in_flight"` // calls that wait for their response now
-	Estimated bool        `json:"estimated"` // the figures are extrapolated from a sample
+	Estimated bool        `json:"estimated"` // the figures may be incomplete or extrapolated
 }
 
 // ErrorRate is the rate of calls that ended in one error.
@@ -86,10 +86,10 @@ type TopicTraffic struct {
 	Deliveries   float64 `json:"deliveries_per_s"`
 	Bytes        float64 `json:"bytes_per_s"` // of the published payloads, each counted once
 	Subscribers  int     `json:"subscribers"` // in the cluster, including those of matching patterns
-	Estimated    bool    `json:"estimated"`   // the figures are extrapolated from a sample
+	Estimated    bool    `json:"estimated"`   // the figures may be incomplete or extrapolated
 }
 
-// SessionTraffic describes one open session. "In" is from the client to the router.
+// SessionTraffic describes one session. "In" is from the client to the router.
 type SessionTraffic struct {
 	ID          uint64  `json:"id,string"`
 	Node        string  `json:"node"`
@@ -104,6 +104,7 @@ type SessionTraffic struct {
 	Slow        bool    `json:"slow"`        // the client does not keep up with its messages
 	Dropped     uint64  `json:"dropped"`     // events dropped since the session opened
 	Denials     uint64  `json:"denials"`     // requests denied since the session opened
+	Closed      bool    `json:"closed"`      // it was slow or denied, and has ended in the last five minutes
 	Estimated   bool    `json:"estimated"`   // the rates are extrapolated from a sample
 }
 

@@ -47,6 +47,7 @@ func TestEachAlarm(t *testing.T) {
 		{"limit_reached", "limits.calls", "a limit has been reached: limits.calls", func(f *Facts) { f.Limited = []Count{{"limits.calls", 1}} }},
 		{"budget_short", "limits.tables_total", "75 % of limits.tables_total (4.0 MiB)", func(f *Facts) { f.Budgets = []Budget{{"limits.tables_total", 3 << 20, 4 << 20, false}} }},
 		{"slow_consumers", "", "are reading too slowly", func(f *Facts) { f.Slow = 5 }},
+		{"calls_failing", "", "16 % of the calls", func(f *Facts) { f.FailingCalls, f.FailingOf = 10, 60 }},
 		{"logins_throttled", "", "logins from 192.0.2.7 after", func(f *Facts) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
 		}},

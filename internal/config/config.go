@@ -74,6 +74,8 @@ type Config struct {
 
 	Admin      string   // host:port of health, metrics and status, "" for none
 	AdminHosts []string // further names under which it may be asked
+	// MetricsPrefixes selects the procedures and topics that get series of their own in /metrics.
+	MetricsPrefixes []string
 	// AdminTokenFile has what operators show there, "" if they use the node's socket alone.
 	AdminTokenFile string
 	Health         string // host:port of health alone, "" for none

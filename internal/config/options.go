@@ -230,6 +230,13 @@ var options = []option{
 			"Without this file, only the node's OS user has that access, from the same machine. An admin port that " +
 			"other machines can reach requires a token and --cert, and uses HTTPS",
 		set: func(c *Config, v string) error { return setPath(&c.AdminTokenFile, v) }},
+	{key: "metrics_prefixes", arg: "PREFIX", list: true, group: groupAdmin, def: "none",
+		help: "URI prefix, such as com.example.billing., whose procedures and topics get their own series in /metrics, in all " +
+			"realms. Each worker keeps series for the first 250 procedures and 250 topics, and counts further ones together",
+		set: func(c *Config, v string) error {
+			c.MetricsPrefixes = append(c.MetricsPrefixes, v)
+			return checkMetricsPrefix(v)
+		}},
 	{key: "health", arg: "HOST:PORT", group: groupAdmin, def: off,
 		help: "address of an additional port that serves only /livez and /readyz, without authentication",
 		set:  func(c *Config, v string) error { return setPort(&c.Health, v) }},
@@ -391,7 +398,7 @@ var formulas = map[string]bool{
 	"name": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
-	"reload_keeps_grants":   true,
+	"reload_keeps_grants": true, "metrics_prefixes": true,
 	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true, "limits.history_bytes": true,
 }
 

@@ -173,6 +173,8 @@ func (p *parser) clear(key string) {
 		c.ClusterKeyFile = nil
 	case "admin_hosts":
 		c.AdminHosts = nil
+	case "metrics_prefixes":
+		c.MetricsPrefixes = nil
 	}
 }
 

@@ -42,6 +42,9 @@ type Executor interface {
 	ToCluster(f func())
 	Worker() *worker.Worker
 	Step(in worker.Input)
+	Now() int64
+	// Queued returns the bytes in a connection's outbox.
+	Queued(worker.Conn) int
 	// Describe returns a session as operators see it.
 	Describe(s *worker.OpenSession) admin.Session
 	// ConnectionDetails returns the transport details of a session as a MessagePack dict, or nil.
@@ -81,6 +84,7 @@ type Handler = func(from string, body []byte, respond func(response []byte, ok b
 func (s *Service) Handlers() map[wire.QuestionKind]Handler {
 	return map[wire.QuestionKind]Handler{
 		wire.QuestionPartial:      s.servePart,
+		requestTraffic:            s.serveTraffic,
 		worker.QuestionConnection: s.serveConnection,
 		requestDetail:             jsonHandler(s.serveDetail),
 		requestVerdicts:           jsonHandler(s.serveVerdicts),

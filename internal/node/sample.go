@@ -27,7 +27,7 @@ func (n *Node) sample() *telemetry.Sample {
 		h.wait(func() {
 			s.Workers = append(s.Workers, telemetry.WorkerSample{
 				Stats: h.worker.Stats(), Lateness: h.lateness.Worst(h.loop.Now()), Busy: n.server.Busy(i),
-				MailboxBytes: backlog, Plugins: h.pluginCounters(),
+				MailboxBytes: backlog, Plugins: h.pluginCounters(), Traffic: h.worker.SampleTraffic(h.loop.Now()),
 			})
 			if h.cluster != nil {
 				s.Cluster = h.cluster.Report()

@@ -162,6 +162,14 @@ func (g *generator) metrics(prefixes ...string) string {
 		f := e.(*ast.CompositeLit).Elts
 		add(g.text(f[0]), "histogram", "le", g.text(f[1]))
 	}
+	for _, t := range []struct{ table, kind, labels string }{
+		{"procedureMetrics", "counter", "realm, uri"}, {"procedureHistograms", "histogram", "realm, uri, le"}, {"topicMetrics", "counter", "realm, uri"},
+	} {
+		for _, e := range g.elements("internal/admin", t.table) {
+			f := e.(*ast.CompositeLit).Elts
+			add(g.text(f[0]), t.kind, t.labels, g.text(f[1]))
+		}
+	}
 	return strings.TrimSpace(table)
 }
 

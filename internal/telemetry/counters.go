@@ -21,6 +21,7 @@ func (s *Sample) Counters() admin.Counters {
 	s.countTransport(&c)
 	s.countWorkers(&c)
 	s.countRealms(&c)
+	s.countSeries(&c)
 	s.countLinks(&c)
 	s.countTables(&c)
 	reached, realms := s.limitsReached()
@@ -107,6 +108,9 @@ func countWorker(c *admin.Counters, w *WorkerSample) {
 	addDurations(&c.JoinTimes, &w.JoinTimes)
 	for i, n := range w.Failed {
 		add(&c.CallsFailed, worker.FailureNames[i], n)
+	}
+	for i, n := range w.CallErrors {
+		add(&c.CallErrors, worker.ErrorSourceNames[i], n)
 	}
 	for i, n := range w.NotAuthorized {
 		add(&c.NotAuthorized, auth.ActionNames[i], n)

@@ -8,6 +8,8 @@
 //	        ├─▶ Status   ─▶ /cluster
 //	        └─▶ facts    ─▶ Monitor ─▶ alarms (internal/alarm has the rules), timeline, log
 //
+// TrafficSource serves /traffic from the reports of all nodes, and findings.go points out the problems in them.
+//
 // To add a metric, count it where it happens, carry it in the Sample, and copy it in counters.go. To add an alarm, add
 // its rule to internal/alarm, and fill in the facts that it needs in facts.go.
 //

@@ -37,6 +37,7 @@ func (s *Sample) Facts() alarm.Facts {
 		w := &s.Workers[i]
 		crowded += w.Crowded
 		f.Slow += w.SlowClosed + w.EventsDropped
+		f.FailingCalls, f.FailingOf = f.FailingCalls+w.Traffic.Failing, f.FailingOf+w.Traffic.Of
 	}
 	for _, p := range s.plugins() {
 		f.Plugins = append(f.Plugins, alarm.Count{Label: p.Name, Value: p.Failed})

@@ -62,6 +62,7 @@ type WorkerSample struct {
 	Busy         time.Duration
 	MailboxBytes int64
 	Plugins      []admin.PluginCounters
+	Traffic      worker.TrafficSample
 }
 
 // Status returns the node's part of /cluster.

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
 )
 
@@ -14,7 +15,8 @@ type matches struct {
 	nodes    broker.NodeSet   // all other nodes with receivers
 	kept     []uint64         // the keys of the kept subscriptions, with or without subscribers
 	version  uint64           // of the realm's snapshot
-	recorded bool             // the topic has a history of its own
+	meter    traffic.Handle
+	recorded bool // the topic has a history of its own
 }
 
 func (m *matches) fill(x *realmCache, topic []byte) {
@@ -94,6 +96,7 @@ func (c *matchCache) cached(x *realmCache, topic []byte) *matches {
 // lookup computes the matches of a valid topic that is not cached. They are valid until the next lookup.
 func (c *matchCache) lookup(x *realmCache, topic []byte) *matches {
 	m := &c.single
+	m.meter = 0
 	h := fingerprint(topic)
 	if c.door[h%doorSize] != h {
 		c.door[h%doorSize] = h

@@ -36,8 +36,8 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	if inParts {
 		s.progressive = max(s.progressive, m.Request)
 	}
-	r := w.known(s.realm, m.URI)
-	known := r != nil
+	cached := w.known(s.realm, m.URI)
+	known := cached != nil
 	switch {
 	case !known && !validURI(m.URI, wamp.Exact, s.realm.StrictURI):
 		w.deny(slot, m, wamp.ErrInvalidURI, whyInvalid(m.URI, wamp.Exact, s.realm.StrictURI))
@@ -85,6 +85,13 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	w.stats.Calls++
 	w.countersOf(s.realm).Calls++
 	c.Since, c.Key = w.input.receivedAt, o.RKey
+	var r *dealer.Registration
+	if known {
+		r, c.Tag = cached.r, w.meter.BeginCall(cached.meter)
+	}
+	if c.Tag == 0 {
+		c.Tag = w.beginCall(s.realm, m.URI, cached)
+	}
 	if own != nil {
 		w.ask(c, own, m)
 		return
@@ -238,6 +245,7 @@ func (w *Worker) endCall(c *dealer.Call, uri, text string) {
 		w.inquiryFailed(c.ID, uri)
 	}
 	slot, request := uint32(c.Caller), c.Request
+	w.callFailed(c, uri, FromRouter)
 	w.closeCall(c)
 	w.fail(slot, wamp.Call, request, uri, text)
 }
@@ -332,6 +340,7 @@ func (w *Worker) onError(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot, request := uint32(c.Caller), c.Request
+	w.callFailed(c, wamp.Text(f.URI), FromCallee)
 	w.closeCall(c)
 	to := w.slots.receivers[slot].serializer
 	if w.convertsLater(f, to) {
@@ -424,7 +433,10 @@ func (w *Worker) callerGone(slot uint32) {
 	w.caller.DropSession(dealer.Slot(slot), w.callbacks.callGone)
 }
 
-func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait) }
+func (w *Worker) abandonCall(c dealer.Call) {
+	w.meter.AbandonCall(c.Tag)
+	w.cancelCallee(&c, wamp.KillNoWait)
+}
 
 // callTimedOut ends a call whose deadline has passed (TMO-02, TMO-03).
 func (w *Worker) callTimedOut(c *dealer.Call) {
@@ -448,6 +460,7 @@ func (w *Worker) onNodeLost(node route.NodeSlot) {
 func (w *Worker) failLostCall(c dealer.Call) {
 	w.stats.Failed[FailedNodeLost]++
 	w.inquiryFailed(c.ID, wamp.ErrCanceled)
+	w.callFailed(&c, wamp.ErrCanceled, FromRouter)
 	w.callAnswered(&c)
 	w.fail(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.ofCall(&c, "", "failed: the callee's node is unreachable; the call may have run"))
 	w.cancelCallee(&c, wamp.KillNoWait)

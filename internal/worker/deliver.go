@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -63,7 +64,7 @@ func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot ui
 			s = wamp.Serializer(bits.TrailingZeros8(uint8(others &^ done)))
 		}
 	}
-	if w.sendAll(f, realm, to); readers {
+	if w.sendAll(f, realm, to, slot != noSlot); readers {
 		w.recovery.store.Delivered()
 	}
 	return alike
@@ -106,11 +107,15 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 }
 
 // sendAll sends f to the audiences, and keeps it where that is wanted. It writes the payload once in every serializer among
-// them, and encodes each EVENT once.
-func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches) {
+// them, and encodes each EVENT once. published says that the publisher is a session of this worker.
+func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches, published bool) {
 	w.transcoding.nextEvent()
+	before := w.stats.Events
 	for i := range w.fanout.audiences {
 		w.sendEvents(f, realm, &w.fanout.audiences[i])
+	}
+	if x := (traffic.Event{Published: published, Bytes: len(f.Payload.Raw), Deliveries: w.stats.Events - before}); !w.meter.CountEvent(to.meter, x) {
+		to.meter = w.meter.FindAndCountEvent(realmOf(realm), f.URI, x)
 	}
 	if w.histories.Recording() > 0 && !w.fanout.duplicate && to.workers&w.me != 0 {
 		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
@@ -193,6 +198,9 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	w.countersOf(realm).Events += uint64(len(conns))
 	x := w.effect(FxFanout)
 	x.Conns, x.Bytes = conns, msg
+	if !w.meter.SkipsEvent() {
+		w.sampleEvent(conns, len(msg))
+	}
 }
 
 // describeEvent fills fanout.event with what an EVENT for a subscription of that policy says of the publication.

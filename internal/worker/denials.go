@@ -69,6 +69,7 @@ func (w *Worker) denialsOf(slot uint32) uint64 {
 // countDenial counts, records and logs a request that the session is not authorized to make.
 func (w *Worker) countDenial(slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) {
 	w.stats.NotAuthorized[a]++
+	w.meter.Denied()
 	d := w.recordDenial(slot, a, match, uri, kind, detail)
 	w.emit(Effect{Kind: FxDenied, Conn: w.slots.receivers[slot].conn, Token: d.Session, Level: int8(a), Bytes: wamp.Octets(d.URI), Text: d.Rule})
 }

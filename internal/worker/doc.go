@@ -91,7 +91,7 @@
 // Each session that ends says why (end.go, FxEnded). Calls, joins and realms are measured (measure.go), and
 // the open sessions can be listed (list.go). Denied requests (denials.go), skipped receivers and ended sessions
 // (incidents.go) leave bounded records, from which report.go explains a missed event. While the node ends, its sessions leave one after the other
-// (drain.go).
+// (drain.go). A traffic.Meter counts by procedure, topic and session (traffic.go).
 //
 // # Tests
 //

@@ -40,6 +40,7 @@ func (d *Durations) add(ns int64) {
 // callAnswered is what follows for the caller's side when a call gets its final answer.
 func (w *Worker) callAnswered(c *dealer.Call) {
 	w.letGo(c, 0)
+	w.meter.EndCall(c.Tag, w.now-c.Since)
 	if c.Since != 0 {
 		w.stats.CallTimes.add(w.now - c.Since)
 	}

@@ -96,6 +96,9 @@ func (w *Worker) sendPresence(r *room, members []*member, s wamp.Serializer, val
 	if len(conns) > 0 {
 		w.stats.Sent += uint64(len(conns))
 		w.emit(Effect{Kind: FxFanout, Conns: conns, Bytes: msg})
+		if !w.meter.SkipsEvent() {
+			w.sampleEvent(conns, len(msg))
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 )
 
 const (
@@ -23,6 +24,7 @@ type procedure struct {
 	version uint64 // of the realm's snapshot, see matchCache
 	uri     []byte
 	r       *dealer.Registration
+	meter   traffic.Handle
 }
 
 func (p *procedures) at(uri []byte) *procedure {
@@ -30,28 +32,28 @@ func (p *procedures) at(uri []byte) *procedure {
 	return &p[(uint(n)+31*uint(uri[n-1])+7*uint(uri[n/2]))%proceduresKept]
 }
 
-// known is the registration of a procedure that is remembered, nil if it is not.
-func (w *Worker) known(realm *route.Realm, uri []byte) *dealer.Registration {
+// known returns a procedure that is remembered, nil if it is not.
+func (w *Worker) known(realm *route.Realm, uri []byte) *procedure {
 	if len(uri) == 0 {
 		return nil
 	}
 	p := w.procedures.at(uri)
 	if p.realm == realm && string(p.uri) == string(uri) && p.version == w.cache.current(realm).version {
-		return p.r
+		return p
 	}
 	return nil
 }
 
 // match finds the registration of a valid procedure that is not reserved, and remembers it.
 func (w *Worker) match(realm *route.Realm, uri []byte) *dealer.Registration {
-	if r := w.known(realm, uri); r != nil {
-		return r
+	if p := w.known(realm, uri); p != nil {
+		return p.r
 	}
 	x := w.cache.current(realm)
 	r := x.snapshot.Dealer.Match(uri)
 	if r != nil && len(uri) > 0 && len(uri) <= procedureBytesMax {
 		p := w.procedures.at(uri)
-		p.realm, p.version, p.r = realm, x.version, r
+		p.realm, p.version, p.r, p.meter = realm, x.version, r, 0
 		p.uri = append(p.uri[:0], uri...)
 	}
 	return r

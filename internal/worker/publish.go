@@ -169,7 +169,7 @@ func (w *Worker) failPublish(slot uint32, m *codec.Message, acknowledge bool, ur
 // onPublishFrame delivers to this worker's receivers what a session of another worker published.
 func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
 	if w.fanout.streak.frameGoesOn(f) {
-		w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to)
+		w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to, false)
 		return
 	}
 	realm := w.config.Realms.Get(wamp.Text(f.Realm))

@@ -89,6 +89,7 @@ func (w *Worker) open(c Conn, s wamp.Serializer, maxMessage int) uint32 {
 	w.slots.receivers[slot] = receiver{conn: c, maxMessage: uint32(maxMessage), serializer: s, noGoodbye: w.config.DrainClose != DrainCloseNone}
 	w.slots.sessions[slot] = session{state: stateOpening}
 	w.slots.byConn.add(slot)
+	w.meter.Forget(slot)
 	return slot
 }
 
@@ -119,6 +120,7 @@ func (w *Worker) randomID() uint64 { return w.config.Rand()>>11 + 1 }
 // what the client is told, and before that nothing more reaches it (PVI-18, CLS-03, CLS-06).
 func (w *Worker) terminate(slot uint32, next state) {
 	unresponsive := w.end.TimedOut || w.end.Cause == EndSlow
+	w.closeTraffic(slot)
 	if w.slots.rooms.of != nil {
 		w.leaveRooms(slot)
 	}
@@ -150,6 +152,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	w.receiverGone(slot)
 	w.publishWill(slot, unresponsive)
 	w.slots.byID.remove(slot)
+	w.meter.Forget(slot)
 	if over {
 		w.proposeSession(route.Op{Kind: route.OpSessionOver, Realm: s.realm.Name, Session: s.id})
 	}

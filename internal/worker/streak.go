@@ -52,7 +52,7 @@ func (w *Worker) publishAgain(slot uint32, m *codec.Message) {
 	f := &w.scratch.request
 	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.recovery.store.Next(), m.Payload
 	w.stats.Published++
-	w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to)
+	w.sendAll(f, w.fanout.streak.realm, w.fanout.streak.to, true)
 	w.handOver(f, w.fanout.streak.to, slot)
 }
 

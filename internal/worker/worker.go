@@ -8,6 +8,7 @@ import (
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/eventstore/history"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -32,7 +33,10 @@ type WorkerConfig struct {
 	OutboxBytes int    // of a connection; 0: unknown
 	Key         []byte // authenticates positions and receipts; the same on all nodes
 	DrainClose  DrainClose
-	Compress    route.Compression // of the roles that specify none; 0: off
+	Started     int64 // Input.Now at the worker's creation
+	// MetricsPrefixes selects the procedures and topics that are counted exactly since the start.
+	MetricsPrefixes []string
+	Compress        route.Compression // of the roles that specify none; 0: off
 }
 
 // Stats are a worker's counters, all since its start but for the first, which tell how many there are now.
@@ -79,6 +83,8 @@ type Stats struct {
 	Pauses            uint64           // episodes in which a publisher was not read
 	// times that a node's full link did not move, and publishers stopped waiting for it
 	StuckNodes uint64
+
+	CallErrors [errorSources]uint64 // calls of this worker's sessions that ended in an error
 
 	Limited route.LimitCounts
 	Store   eventstore.Stats
@@ -155,7 +161,7 @@ type Worker struct {
 	callbacks callbacks
 
 	// These take several KiB and come last, because access to a field beyond the first 4 KiB needs an explicit nil check.
-	stats Stats
+	measurements
 	cache matchCache
 }
 
@@ -224,6 +230,7 @@ func NewWorker(c WorkerConfig) *Worker {
 		invocationGone: w.failInvocation, invocationLost: w.interruptLost,
 	}
 	w.transcoding.inspectAbove = largeBytes
+	w.meter = traffic.NewMeter(traffic.Config{Now: c.Started, Seed: uint64(c.Epoch)<<8 + uint64(c.Index), Prefixes: c.MetricsPrefixes})
 	w.slots.init()
 	w.logins.init()
 	w.authz.init()
@@ -381,6 +388,9 @@ func (w *Worker) effect(kind EffectKind) *Effect {
 // send emits what was appended to the arena since at as one message for the session's connection.
 func (w *Worker) send(slot uint32, at int, urgent bool) {
 	w.stats.Sent++
+	if !w.meter.Sent(slot, 1, len(w.arena)-at) {
+		w.sentToIdle(slot, len(w.arena)-at)
+	}
 	e := w.effect(FxSend)
 	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
 }
@@ -388,6 +398,9 @@ func (w *Worker) send(slot uint32, at int, urgent bool) {
 // sendBytes is send for a message that is not at the end of the arena.
 func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
 	w.stats.Sent++
+	if !w.meter.Sent(slot, 1, len(msg)) {
+		w.sentToIdle(slot, len(msg))
+	}
 	e := w.effect(FxSend)
 	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, msg, urgent
 }
@@ -516,6 +529,9 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 	w.stats.Received[m.Type]++
 	switch s.state {
 	case stateOpen:
+		if !w.meter.Received(slot, len(msg)) {
+			w.receivedFromIdle(slot, m.Type, len(msg))
+		}
 		if !w.charge(slot, m.Type) {
 			return
 		}

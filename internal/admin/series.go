@@ -1,0 +1,76 @@
+package admin
+
+// ProcedureCounters are those of a procedure that has a configured prefix.
+type ProcedureCounters struct {
+	Realm, URI    string
+	Calls, Errors uint64
+	Times         Histogram
+}
+
+// TopicCounters are those of a topic that has a configured prefix.
+type TopicCounters struct {
+	Realm, URI               string
+	Published, Events, Bytes uint64
+}
+
+// The metrics by URI have the labels realm and uri.
+const selectedURIs = " Only for URIs that match metrics_prefixes."
+
+var procedureHistograms = []struct {
+	name, help string
+	read       func(*ProcedureCounters) *Histogram
+}{
+	{"kleeblatt_procedure_call_duration_seconds",
+		"Time from a CALL by a client of this node to its RESULT or ERROR, by procedure." + selectedURIs,
+		func(p *ProcedureCounters) *Histogram { return &p.Times }},
+}
+
+var procedureMetrics = []struct {
+	name, help string
+	read       func(*ProcedureCounters) uint64
+}{
+	{"kleeblatt_procedure_calls_total", "Calls made by sessions on this node, by procedure." + selectedURIs,
+		func(p *ProcedureCounters) uint64 { return p.Calls }},
+	{"kleeblatt_procedure_errors_total", "Calls by sessions on this node that ended in an error, by procedure." + selectedURIs,
+		func(p *ProcedureCounters) uint64 { return p.Errors }},
+}
+
+var topicMetrics = []struct {
+	name, help string
+	read       func(*TopicCounters) uint64
+}{
+	{"kleeblatt_topic_published_total", "Events published by sessions on this node, by topic." + selectedURIs,
+		func(t *TopicCounters) uint64 { return t.Published }},
+	{"kleeblatt_topic_published_bytes_total", "Payload bytes published by sessions on this node, by topic." + selectedURIs,
+		func(t *TopicCounters) uint64 { return t.Bytes }},
+	{"kleeblatt_topic_events_total", "Events sent to subscribers on this node, by topic." + selectedURIs,
+		func(t *TopicCounters) uint64 { return t.Events }},
+}
+
+func uriLabels(realm, uri string) []string { return []string{"realm", realm, "uri", uri} }
+
+// appendSeries writes the metrics by URI.
+func appendSeries(dst []byte, c *Counters) []byte {
+	for _, m := range procedureMetrics {
+		dst = appendHead(dst, m.name, counter, m.help)
+		for i := range c.Procedures {
+			p := &c.Procedures[i]
+			dst = appendSample(dst, m.name, float64(m.read(p)), uriLabels(p.Realm, p.URI)...)
+		}
+	}
+	for _, m := range procedureHistograms {
+		dst = appendHead(dst, m.name, "histogram", m.help)
+		for i := range c.Procedures {
+			p := &c.Procedures[i]
+			dst = appendHistogram(dst, m.name, m.read(p), uriLabels(p.Realm, p.URI)...)
+		}
+	}
+	for _, m := range topicMetrics {
+		dst = appendHead(dst, m.name, counter, m.help)
+		for i := range c.Topics {
+			t := &c.Topics[i]
+			dst = appendSample(dst, m.name, float64(m.read(t)), uriLabels(t.Realm, t.URI)...)
+		}
+	}
+	return dst
+}

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+)
+
+// The number of rows that /traffic returns for each ranking.
+const (
+	DefaultTrafficLimit = 50
+	MaxTrafficLimit     = 200
+)
+
+// TrafficSource samples the traffic of the cluster. It is called from any goroutine, and returns within about 1.5 s.
+type TrafficSource interface {
+	Traffic(TrafficQuery) (Traffic, error)
+}
+
+// TrafficQuery selects the rows of a sample.
+type TrafficQuery struct {
+	Limit   int    // for each ranking; 0 requests only the summary
+	Realm   string // "" for all
+	Session uint64 // 0 for the highest-ranking ones
+}
+
+// addTraffic adds GET /traffic?realm=&session=&limit=, which needs a token, and GET /traffic/nodes, which does not.
+func (h *handler) addTraffic(mux *http.ServeMux) {
+	mux.HandleFunc("GET /traffic", h.private(func(w http.ResponseWriter, r *http.Request) {
+		if q, err := parseTrafficQuery(r.URL.Query()); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+		} else if t, ok := h.sampleTraffic(w, q); ok {
+			t.Findings, t.Procedures, t.Topics = orEmpty(t.Findings), orEmpty(t.Procedures), orEmpty(t.Topics)
+			t.Sessions, t.Realms = orEmpty(t.Sessions), orEmpty(t.Realms)
+			writeJSON(w, http.StatusOK, t)
+		}
+	}))
+	mux.HandleFunc("GET /traffic/nodes", func(w http.ResponseWriter, _ *http.Request) {
+		if t, ok := h.sampleTraffic(w, TrafficQuery{}); ok {
+			writeJSON(w, http.StatusOK, t.TrafficSummary)
+		}
+	})
+}
+
+func (h *handler) sampleTraffic(w http.ResponseWriter, q TrafficQuery) (_ Traffic, ok bool) {
+	t, err := h.traffic.Traffic(q)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
+	return t, err == nil
+}
+
+func parseTrafficQuery(v url.Values) (q TrafficQuery, err error) {
+	q.Limit, q.Realm = DefaultTrafficLimit, v.Get("realm")
+	if text := v.Get("limit"); text != "" {
+		if q.Limit, err = strconv.Atoi(text); err != nil || q.Limit < 1 || q.Limit > MaxTrafficLimit {
+			return q, fmt.Errorf("limit is %q, but must be a number from 1 to %d", text, MaxTrafficLimit)
+		}
+	}
+	if text := v.Get("session"); text != "" {
+		if q.Session, err = strconv.ParseUint(text, 10, 64); err != nil || q.Session == 0 {
+			return q, fmt.Errorf("%q is not a session ID", text)
+		}
+	}
+	return q, nil
+}

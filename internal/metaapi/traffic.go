@@ -1,0 +1,97 @@
+package metaapi
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/traffic"
+	"kleeblatt/internal/wire"
+)
+
+// requestTraffic is a traffic.Query, and its response a traffic.Report, both in JSON.
+const requestTraffic wire.QuestionKind = 112
+
+const (
+	// trafficTimeout is how long a peer may take to report its traffic.
+	trafficTimeout = time.Second
+	// trafficBatch is how many sessions a worker examines in one loop iteration.
+	trafficBatch = 512
+)
+
+// GatherTraffic requests the traffic of all nodes. It calls each once for every node, with the encoded report or the reason
+// why there is none, and then done. Decoding is left to the caller, because a large cluster's reports would stall the loop.
+func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report []byte, missing string), done func()) {
+	body, _ := json.Marshal(q) // cannot fail
+	began := s.cluster.Now()
+	collect := func(node string, response []byte, ok bool) {
+		switch p, _ := s.cluster.Peer(node); {
+		case ok:
+			each(node, slices.Clone(response), "")
+		case !p.Routed():
+			each(node, nil, "not reachable")
+		case p.State == gossip.Reachable && s.cluster.Now()-began < int64(trafficTimeout):
+			each(node, nil, "its version does not report traffic")
+		default:
+			each(node, nil, "not responding")
+		}
+	}
+	join := machine.NewJoin(done)
+	join.Add()
+	s.serveTraffic(s.config.Name, body, func(response []byte, ok bool) {
+		collect(s.config.Name, response, ok)
+		join.Done()
+	})
+	peer.Request{Kind: requestTraffic, Body: body, To: peer.All, Timeout: trafficTimeout}.GatherByName(s.cluster, collect, join.Done)
+}
+
+func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)) {
+	q, err := traffic.ParseQuery(body)
+	if err != nil {
+		respond(nil, false)
+		return
+	}
+	var sum traffic.Report
+	for _, r := range s.config.Realms.All() {
+		if r.Sessions() > 0 && q.Wants(r.Name) {
+			sum.Realms = append(sum.Realms, traffic.RealmRow{Name: r.Name, Totals: traffic.Totals{Sessions: r.Sessions()}})
+		}
+	}
+	join := machine.NewJoin(func() {
+		sum.Trim(q.Limit)
+		b, err := json.Marshal(&sum)
+		respond(b, err == nil)
+	})
+	for _, e := range s.executors {
+		join.Add()
+		reportTraffic(e, &q, func(r traffic.Report) {
+			sum = traffic.Merge([]traffic.Report{sum, r})
+			join.Done()
+		})
+	}
+	join.Done()
+}
+
+// reportTraffic collects a worker's report, the sessions in batches, and calls done on the cluster loop.
+func reportTraffic(e Executor, q *traffic.Query, done func(traffic.Report)) {
+	var r traffic.Report
+	var scan func(from int)
+	scan = func(from int) {
+		if q.Limit > 0 {
+			r.Sessions, from = e.Worker().AppendSessionTraffic(r.Sessions, q, from, trafficBatch, e.Now(), e.Queued)
+			r.Trim(q.Limit)
+		}
+		if from > 0 {
+			e.Later(func() { scan(from) })
+		} else {
+			e.ToCluster(func() { done(r) })
+		}
+	}
+	e.Later(func() {
+		r = e.Worker().TrafficReport(q, e.Now())
+		scan(0)
+	})
+}

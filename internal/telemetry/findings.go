@@ -1,0 +1,214 @@
+package telemetry
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/traffic"
+	"kleeblatt/internal/wamp"
+)
+
+// The thresholds of the findings. docs/monitoring.md lists them.
+const (
+	findingsPerKind = 3
+
+	failingShare = 0.05 // of a procedure's calls
+	minEvidence  = 2    // failed or slow calls in the window
+
+	slowMedian   = 500 * time.Millisecond // slow in any case
+	slowRelative = 100 * time.Millisecond // slow if it is also outlierFactor times the other procedures
+	slowTail     = 2 * time.Second        // of p99
+	stuckCalls   = 5                      // in flight while none has ended
+
+	outlierFactor = 10   // times the median of the others
+	hotShare      = 0.25 // of all publications or bytes
+	hotRate       = 50   // publications per second
+	hotBytes      = 1 << 20
+)
+
+// candidate is a finding with its rank among those of its kind.
+type candidate struct {
+	admin.Finding
+	rank float64
+}
+
+// findings returns what deserves an operator's attention, the worst first.
+func findings(r *traffic.Report) (all []admin.Finding) {
+	for _, kind := range []struct {
+		name string
+		find func(*traffic.Report) []candidate
+	}{
+		{admin.FindingFailingProcedure, failingProcedures},
+		{admin.FindingSlowConsumer, slowConsumers},
+		{admin.FindingSlowProcedure, slowProcedures},
+		{admin.FindingDenied, deniedSessions},
+		{admin.FindingHotTopic, hotTopics},
+	} {
+		found := kind.find(r)
+		slices.SortStableFunc(found, func(a, b candidate) int { return cmp.Compare(b.rank, a.rank) })
+		if more := len(found) - findingsPerKind; more > 0 {
+			found = found[:findingsPerKind]
+			found[findingsPerKind-1].Text += fmt.Sprintf(" (and %d more of this kind)", more)
+		}
+		for _, c := range found {
+			c.Kind = kind.name
+			all = append(all, c.Finding)
+		}
+	}
+	return all
+}
+
+func aboutURI(k traffic.Key, rank float64, format string, args ...any) candidate {
+	return candidate{admin.Finding{Realm: k.Realm, URI: k.URI, Text: k.URI + " " + fmt.Sprintf(format, args...)}, rank}
+}
+
+func aboutSession(s *traffic.SessionRow, rank float64, text string) candidate {
+	id := strconv.FormatUint(s.ID, 10)
+	return candidate{admin.Finding{Realm: s.Realm, Session: id, Text: fmt.Sprintf("%s %s (session %s on %s)", s.AuthID, text, id, s.Node)}, rank}
+}
+
+func failingProcedures(r *traffic.Report) (found []candidate) {
+	for i := range r.Procedures {
+		p := &r.Procedures[i]
+		share := float64(p.Failed) / float64(max(p.Latency.Count(), p.Failed, 1))
+		if p.Failed < minEvidence || share < failingShare {
+			continue
+		}
+		cause := ""
+		if len(p.ByError) > 0 {
+			if cause = " with "; p.ByError[0].Rate < 0.99*p.Errors {
+				cause = ", most often with "
+			}
+			cause += p.ByError[0].URI
+		}
+		found = append(found, aboutURI(p.Key, p.Errors, "fails %.0f %% of its calls%s", 100*share, cause))
+	}
+	return found
+}
+
+func slowProcedures(r *traffic.Report) (found []candidate) {
+	var medians []float64
+	for i := range r.Procedures {
+		if d := r.Procedures[i].Latency.Quantile(0.5); d > 0 {
+			medians = append(medians, float64(d))
+		}
+	}
+	typical := lowerMedian(medians)
+	for i := range r.Procedures {
+		p := &r.Procedures[i]
+		ended, p50, p99 := p.Latency.Count(), p.Latency.Quantile(0.5), p.Latency.Quantile(0.99)
+		switch {
+		case wamp.Reserved(wamp.Octets(p.URI)): // some of the router's procedures wait by design
+		case ended == 0 && p.InFlight >= stuckCalls:
+			found = append(found, aboutURI(p.Key, float64(time.Hour), "has %d calls in flight, and none has ended in %.0f s", p.InFlight, r.Seconds))
+		case ended < minEvidence:
+		case p50 >= slowMedian, p99 >= slowTail, p50 >= slowRelative && float64(p50) >= outlierFactor*typical:
+			found = append(found, aboutURI(p.Key, float64(p50+p99), "is slow: p50 %s, p99 %s", admin.FormatDuration(p50), admin.FormatDuration(p99)))
+		}
+	}
+	return found
+}
+
+// lowerMedian returns the smaller of two middle values, so that one outlier among two does not hide itself.
+func lowerMedian(values []float64) float64 {
+	if len(values) == 0 {
+		return 0
+	}
+	slices.Sort(values)
+	return values[(len(values)-1)/2]
+}
+
+func hotTopics(r *traffic.Report) (found []candidate) {
+	var rates, volumes []float64
+	var allPublications, allBytes float64
+	for _, t := range r.Topics {
+		if t.Publications > 0 {
+			rates, volumes, allBytes = append(rates, t.Publications), append(volumes, t.Bytes), allBytes+t.Bytes
+		}
+	}
+	for _, x := range r.Realms {
+		allPublications += x.Publications
+	}
+	typicalRate, typicalBytes := lowerMedian(rates), lowerMedian(volumes)
+	for _, t := range r.Topics {
+		share := t.Publications / max(allPublications, t.Publications)
+		switch {
+		case t.Publications >= max(hotRate, outlierFactor*typicalRate) && share >= hotShare:
+			found = append(found, aboutURI(t.Key, share, "has %.0f %% of all publications: %s/s, with %s deliveries/s",
+				100*share, admin.FormatRate(t.Publications), admin.FormatRate(t.Deliveries)))
+		case t.Bytes >= max(hotBytes, outlierFactor*typicalBytes, hotShare*allBytes):
+			found = append(found, aboutURI(t.Key, t.Bytes/allBytes, "has %.0f %% of all published bytes: %s/s", 100*t.Bytes/allBytes, admin.FormatBytes(t.Bytes)))
+		}
+	}
+	return found
+}
+
+// bySession returns a finding for each session that describe has a text for. Of the sessions with the same key, only the
+// first in rank is kept.
+func bySession(r *traffic.Report, describe func(*traffic.SessionRow) (key, text string, rank float64)) (found []candidate) {
+	seen := map[[2]string]int{}
+	var others []int
+	for i := range r.Sessions {
+		s := &r.Sessions[i]
+		key, text, rank := describe(s)
+		if text == "" {
+			continue
+		}
+		c := aboutSession(s, rank, text)
+		if at, known := seen[[2]string{s.Realm, key}]; !known {
+			seen[[2]string{s.Realm, key}] = len(found)
+			found, others = append(found, c), append(others, 0)
+		} else if others[at]++; rank > found[at].rank {
+			found[at] = c
+		}
+	}
+	for i, n := range others {
+		if n == 1 {
+			found[i].Text += ", like 1 other session"
+		} else if n > 1 {
+			found[i].Text += fmt.Sprintf(", like %d other sessions", n)
+		}
+	}
+	return found
+}
+
+func ago(s *traffic.SessionRow) string {
+	return alarm.Duration(time.Duration(s.ClosedFor)*time.Second) + " ago"
+}
+
+func slowConsumers(r *traffic.Report) []candidate {
+	return bySession(r, func(s *traffic.SessionRow) (key, text string, rank float64) {
+		switch {
+		case !s.Slow:
+			return "", "", 0
+		case s.ClosedFor > 0:
+			return s.AuthID, "was disconnected " + ago(s) + " for reading too slowly", -float64(s.ClosedFor)
+		}
+		text = "reads too slowly: " + admin.FormatBytes(float64(s.Queue)) + " queued"
+		if s.Dropped > 0 {
+			text += fmt.Sprintf(", %d events dropped", s.Dropped)
+		}
+		return s.AuthID, text, float64(s.Queue)
+	})
+}
+
+func deniedSessions(r *traffic.Report) []candidate {
+	return bySession(r, func(s *traffic.SessionRow) (key, text string, rank float64) {
+		if s.Denials == 0 {
+			return "", "", 0
+		}
+		text, rank = "was denied: "+s.DeniedAction+" "+s.DeniedURI, float64(s.Denials)
+		if s.Denials > 1 {
+			text += fmt.Sprintf(", the last of %d denials", s.Denials)
+		}
+		if s.ClosedFor > 0 {
+			text, rank = text+", and left "+ago(s), -float64(s.ClosedFor)
+		}
+		return s.AuthRole + " " + s.DeniedAction + " " + s.DeniedURI, text, rank
+	})
+}

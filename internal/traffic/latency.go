@@ -1,0 +1,75 @@
+package traffic
+
+import (
+	"math/bits"
+	"time"
+)
+
+// Durations are counted in four buckets per power of two, from 16 µs to about 9 minutes. A quantile is therefore within 25 % of
+// the true value, and typically within 10 %.
+const (
+	latencyUnitBits = 14
+	latencyBuckets  = 96
+)
+
+func bucketOf(ns int64) uint {
+	v := uint64(ns) >> latencyUnitBits
+	shift := uint(bits.Len64(v|4) - 3)
+	return min(4*shift+uint(v>>(shift&63)), latencyBuckets-1)
+}
+
+// bucketStart returns the shortest duration in a bucket.
+func bucketStart(i int) time.Duration {
+	shift := max(i/4-1, 0)
+	return time.Duration(i-4*shift) << shift << latencyUnitBits
+}
+
+// Latency is the distribution of the durations of calls.
+type Latency struct {
+	First   int           `json:"first,omitempty"` // the bucket of Counts[0]
+	Counts  []uint64      `json:"counts,omitempty"`
+	Longest time.Duration `json:"longest,omitempty"`
+}
+
+func (l *Latency) addBucket(bucket int, n uint64) {
+	switch {
+	case n == 0:
+		return
+	case len(l.Counts) == 0:
+		l.First = bucket
+	case bucket < l.First:
+		l.Counts, l.First = append(make([]uint64, l.First-bucket), l.Counts...), bucket
+	}
+	for bucket >= l.First+len(l.Counts) {
+		l.Counts = append(l.Counts, 0)
+	}
+	l.Counts[bucket-l.First] += n
+}
+
+func (l *Latency) add(other *Latency) {
+	for i, n := range other.Counts {
+		l.addBucket(other.First+i, n)
+	}
+	l.Longest = max(l.Longest, other.Longest)
+}
+
+// Count returns the number of calls that have ended.
+func (l *Latency) Count() (total uint64) {
+	for _, n := range l.Counts {
+		total += n
+	}
+	return total
+}
+
+// Quantile returns the duration that the fraction q of the calls did not exceed, or 0 if there were none.
+func (l *Latency) Quantile(q float64) time.Duration {
+	rank := q * float64(l.Count())
+	for i, n := range l.Counts {
+		if n > 0 && rank <= float64(n) {
+			from, to := bucketStart(l.First+i), min(bucketStart(l.First+i+1), l.Longest)
+			return max(from+time.Duration(float64(max(to-from, 0))*rank/float64(n)), time.Microsecond)
+		}
+		rank -= float64(n)
+	}
+	return 0
+}

@@ -1,0 +1,180 @@
+package traffic
+
+import (
+	"cmp"
+	"slices"
+)
+
+func (t *Totals) add(x *Totals) {
+	t.Sessions += x.Sessions
+	t.Publications += x.Publications
+	t.Deliveries += x.Deliveries
+	t.Calls += x.Calls
+	t.Errors += x.Errors
+	t.Denials += x.Denials
+	t.Dropped += x.Dropped
+}
+
+func (p *ProcedureRow) add(x *ProcedureRow) {
+	p.Key, p.Callees, p.Estimated = x.Key, max(p.Callees, x.Callees), p.Estimated || x.Estimated // every node knows all callees
+	p.Calls += x.Calls
+	p.Errors += x.Errors
+	p.Timeouts += x.Timeouts
+	p.Failed += x.Failed
+	p.InFlight += x.InFlight
+	p.Latency.add(&x.Latency)
+	for _, e := range x.ByError {
+		if i := slices.IndexFunc(p.ByError, func(known ErrorRate) bool { return known.URI == e.URI }); i >= 0 {
+			p.ByError[i].Rate += e.Rate
+		} else {
+			p.ByError = append(p.ByError, e)
+		}
+	}
+}
+
+func (t *TopicRow) add(x *TopicRow) {
+	t.Key, t.Estimated = x.Key, t.Estimated || x.Estimated
+	t.Publications += x.Publications
+	t.Deliveries += x.Deliveries
+	t.Bytes += x.Bytes
+	t.Subscribers += x.Subscribers
+}
+
+// merger adds up the rows that have the same key.
+type merger[K comparable, R any] struct {
+	rows    []R
+	index   map[K]int
+	listed  []int // for each row: how many of the partial lists had it
+	partial int   // lists that may lack rows
+}
+
+func (m *merger[K, R]) merge(rows []R, partial bool, key func(*R) K, add func(sum, x *R)) {
+	if m.index == nil {
+		m.index = map[K]int{}
+	}
+	if partial {
+		m.partial++
+	}
+	for i := range rows {
+		k := key(&rows[i])
+		at, known := m.index[k]
+		if !known {
+			var zero R
+			at, m.index[k] = len(m.rows), len(m.rows)
+			m.rows, m.listed = append(m.rows, zero), append(m.listed, 0)
+		}
+		if add(&m.rows[at], &rows[i]); partial {
+			m.listed[at]++
+		}
+	}
+}
+
+// incomplete reports whether a list may have omitted its share of a row.
+func (m *merger[K, R]) incomplete(row int) bool { return m.listed[row] < m.partial }
+
+// Merge adds up the reports of different workers or nodes. A row that one of them may have omitted is marked as estimated.
+func Merge(reports []Report) (sum Report) {
+	var (
+		realms     merger[string, RealmRow]
+		procedures merger[Key, ProcedureRow]
+		topics     merger[Key, TopicRow]
+	)
+	for i := range reports {
+		r := &reports[i]
+		sum.Seconds = max(sum.Seconds, r.Seconds)
+		sum.Totals.add(&r.Totals)
+		sum.Sessions = append(sum.Sessions, r.Sessions...)
+		realms.merge(r.Realms, false, func(x *RealmRow) string { return x.Name }, func(sum, x *RealmRow) {
+			sum.Name = x.Name
+			sum.add(&x.Totals)
+		})
+		procedures.merge(r.Procedures, r.MoreProcedures, func(x *ProcedureRow) Key { return x.Key }, (*ProcedureRow).add)
+		topics.merge(r.Topics, r.MoreTopics, func(x *TopicRow) Key { return x.Key }, (*TopicRow).add)
+	}
+	sum.Realms, sum.Procedures, sum.Topics = realms.rows, procedures.rows, topics.rows
+	sum.MoreProcedures, sum.MoreTopics = procedures.partial > 0, topics.partial > 0
+	for i := range sum.Procedures {
+		p := &sum.Procedures[i]
+		slices.SortFunc(p.ByError, func(a, b ErrorRate) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.URI, b.URI)) })
+		p.ByError, p.Estimated = p.ByError[:min(len(p.ByError), MaxErrorURIs)], p.Estimated || procedures.incomplete(i)
+	}
+	for i := range sum.Topics {
+		sum.Topics[i].Estimated = sum.Topics[i].Estimated || topics.incomplete(i)
+	}
+	return sum
+}
+
+// The rankings by which rows are kept.
+var (
+	realmRankings = []func(*RealmRow) float64{
+		func(r *RealmRow) float64 { return r.Publications + r.Deliveries + r.Calls },
+		func(r *RealmRow) float64 { return r.Errors },
+		func(r *RealmRow) float64 { return float64(r.Sessions) },
+	}
+	procedureRankings = []func(*ProcedureRow) float64{
+		func(p *ProcedureRow) float64 { return p.Calls },
+		func(p *ProcedureRow) float64 { return p.Errors },
+		func(p *ProcedureRow) float64 { return float64(p.Latency.Quantile(0.99)) },
+		func(p *ProcedureRow) float64 { return float64(p.InFlight) },
+	}
+	topicRankings = []func(*TopicRow) float64{
+		func(t *TopicRow) float64 { return t.Publications },
+		func(t *TopicRow) float64 { return t.Deliveries },
+		func(t *TopicRow) float64 { return t.Bytes },
+	}
+	sessionRankings = []func(*SessionRow) float64{
+		func(s *SessionRow) float64 { return s.MessagesIn + s.MessagesOut },
+		func(s *SessionRow) float64 { return s.MessagesIn },
+		func(s *SessionRow) float64 { return s.BytesIn },
+		func(s *SessionRow) float64 { return s.BytesOut },
+		func(s *SessionRow) float64 {
+			if s.Slow {
+				return float64(s.Queue) + 1<<40
+			}
+			return float64(s.Queue)
+		},
+		func(s *SessionRow) float64 { return float64(s.Dropped) },
+		func(s *SessionRow) float64 { return float64(s.Denials) },
+	}
+)
+
+// Trim keeps the rows that are among the first limit of any ranking, such as calls, errors or latency.
+func (r *Report) Trim(limit int) {
+	procedures, topics := len(r.Procedures), len(r.Topics)
+	r.Realms, r.Sessions = top(r.Realms, limit, realmRankings), top(r.Sessions, limit, sessionRankings)
+	r.Procedures, r.Topics = top(r.Procedures, limit, procedureRankings), top(r.Topics, limit, topicRankings)
+	r.MoreProcedures, r.MoreTopics = r.MoreProcedures || len(r.Procedures) < procedures, r.MoreTopics || len(r.Topics) < topics
+}
+
+// top filters rows in place. Only the first ranking admits rows whose value is 0.
+func top[R any](rows []R, limit int, rankings []func(*R) float64) []R {
+	if len(rows) <= limit {
+		return rows
+	}
+	type ranked struct {
+		value float64
+		row   int
+	}
+	keep, order := make([]bool, len(rows)), make([]ranked, 0, len(rows))
+	for n, value := range rankings {
+		order = order[:0]
+		for i := range rows {
+			if v := value(&rows[i]); v > 0 || n == 0 {
+				order = append(order, ranked{v, i})
+			}
+		}
+		if len(order) > limit {
+			slices.SortFunc(order, func(a, b ranked) int { return cmp.Or(cmp.Compare(b.value, a.value), a.row-b.row) })
+		}
+		for _, x := range order[:min(len(order), limit)] {
+			keep[x.row] = true
+		}
+	}
+	kept := rows[:0]
+	for i := range rows {
+		if keep[i] {
+			kept = append(kept, rows[i])
+		}
+	}
+	return kept
+}

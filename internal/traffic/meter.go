@@ -1,0 +1,104 @@
+package traffic
+
+import "kleeblatt/internal/traffic/sketch"
+
+const (
+	// MaxProcedures and MaxTopics are how many URIs a worker tracks.
+	MaxProcedures = 512
+	MaxTopics     = 1024
+)
+
+// Handle caches the lookup of a URI. The zero value is valid, and so is an outdated one.
+type Handle = sketch.Handle
+
+// Realm identifies a realm. Its index may be reused for another name.
+type Realm struct {
+	Index int
+	Name  string
+}
+
+// Config configures a Meter.
+type Config struct {
+	Now      int64 // in nanoseconds of the clock that Rotate gets
+	Seed     uint64
+	Prefixes []string // URIs with one of them get a Series
+}
+
+// Meter measures one worker. It allocates only until its tables are full.
+type Meter struct {
+	topics     sketch.Table[topic]
+	procedures sketch.Table[procedure]
+	events     eventSampler
+	clock      clock
+	sessions   sessionTable
+	random     uint64
+
+	lostTopics, lostProcedures losses
+
+	realms        []*realmWindow // by index
+	denied, drops window[uint64]
+	closed        []closedSession // the oldest first
+	series        seriesTable
+}
+
+type realmCounts struct{ publications, deliveries, calls, errors uint64 }
+
+type realmWindow struct {
+	counts window[realmCounts]
+	name   string
+}
+
+func (r *realmWindow) total() (sum realmCounts) {
+	for _, c := range r.counts {
+		sum = realmCounts{sum.publications + c.publications, sum.deliveries + c.deliveries, sum.calls + c.calls, sum.errors + c.errors}
+	}
+	return sum
+}
+
+// NewMeter returns a meter whose first period starts now.
+func NewMeter(c Config) Meter {
+	return Meter{
+		topics: sketch.New[topic](MaxTopics, c.Seed), procedures: sketch.New[procedure](MaxProcedures, c.Seed),
+		clock: clock{starts: [4]int64{c.Now, c.Now, c.Now, c.Now}}, random: c.Seed, series: seriesTable{prefixes: c.Prefixes},
+	}
+}
+
+// Rotate starts a new period if the current one is over. If it is called late, the window is longer.
+func (m *Meter) Rotate(now int64) {
+	if !m.clock.rotate(now) {
+		return
+	}
+	if m.clock.period%2 == 0 {
+		m.sessions.nextEpoch()
+	}
+	m.topics.Age(func(t *topic) bool { return t.counts.rotate() })
+	m.procedures.Age((*procedure).rotate)
+	m.topics.Replaced, m.procedures.Replaced = 0, 0
+	m.events.rotate()
+	m.denied.rotate()
+	m.drops.rotate()
+	for _, r := range m.realms {
+		if r != nil {
+			r.counts.rotate()
+		}
+	}
+}
+
+// Denied counts a request that was not authorized.
+func (m *Meter) Denied() { m.denied[0]++ }
+
+func (m *Meter) realm(r Realm) *realmWindow {
+	for r.Index >= len(m.realms) {
+		m.realms = append(m.realms, nil)
+	}
+	if w := m.realms[r.Index]; w == nil || w.name != r.Name {
+		m.realms[r.Index] = &realmWindow{name: r.Name}
+	}
+	return m.realms[r.Index]
+}
+
+// draw returns a pseudo-random number below n.
+func (m *Meter) draw(n uint64) uint64 {
+	m.random = m.random*6364136223846793005 + 1442695040888963407
+	return m.random >> 32 * n >> 32
+}

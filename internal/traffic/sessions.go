@@ -1,0 +1,191 @@
+package traffic
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// A count packs messages and bytes into one word, so that a message takes one addition.
+	bytesBits  = 37
+	oneMessage = 1 << bytesBits
+
+	keptSessions = 4096 // capacity that the table keeps when sessions become idle
+
+	// Every event is attributed to its receivers while a period has fewer than exactEvents events and exactDeliveries
+	// deliveries. Beyond that the stride between samples grows in proportion, up to maxStride.
+	exactEvents     = 128
+	exactDeliveries = 1 << 16
+	maxStride       = 64
+
+	// A session that ends with a problem is listed for ClosedTime, so that an operator can still find it. A worker
+	// remembers maxClosed of them.
+	ClosedTime = 5 * time.Minute
+	maxClosed  = 32
+)
+
+// sessionCounts are those of one active session. To stay small they have two epochs of two periods each.
+type sessionCounts struct {
+	slot    uint32
+	dropped uint32
+	in, out [2]uint64 // of the current epoch and the one before
+}
+
+// sessionTable holds the counts of the sessions that have been active in the last two epochs, or have lost events. So an idle
+// session takes four bytes at most.
+type sessionTable struct {
+	index  []int32 // by slot: the position in active, or -1
+	active []sessionCounts
+}
+
+func (t *sessionTable) get(slot uint32) *sessionCounts {
+	if int(slot) < len(t.index) {
+		if i := uint(t.index[slot]); i < uint(len(t.active)) {
+			return &t.active[i]
+		}
+	}
+	return nil
+}
+
+func (t *sessionTable) remove(slot uint32) {
+	i, last := t.index[slot], len(t.active)-1
+	t.active[i] = t.active[last]
+	t.index[t.active[i].slot], t.index[slot] = i, -1
+	t.active = t.active[:last]
+}
+
+func (t *sessionTable) nextEpoch() {
+	for i := len(t.active) - 1; i >= 0; i-- {
+		if s := &t.active[i]; s.in[0] == 0 && s.out[0] == 0 && s.dropped == 0 {
+			t.remove(s.slot)
+		} else {
+			s.in, s.out = [2]uint64{1: s.in[0]}, [2]uint64{1: s.out[0]}
+		}
+	}
+	if cap(t.active) > 4*len(t.active)+keptSessions {
+		t.active = slices.Clone(t.active)
+	}
+}
+
+// Activate starts counting a session's messages, if they are not counted yet.
+func (m *Meter) Activate(slot uint32) {
+	t := &m.sessions
+	if t.get(slot) != nil {
+		return
+	}
+	for int(slot) >= len(t.index) {
+		t.index = append(t.index, -1)
+	}
+	t.index[slot], t.active = int32(len(t.active)), append(t.active, sessionCounts{slot: slot})
+}
+
+// Forget drops the counts of a session that has ended.
+func (m *Meter) Forget(slot uint32) {
+	if m.sessions.get(slot) != nil {
+		m.sessions.remove(slot)
+	}
+}
+
+// Received counts a message from a session's client, if the session is active.
+func (m *Meter) Received(slot uint32, bytes int) (active bool) {
+	s := m.sessions.get(slot)
+	if s != nil {
+		s.in[0] += oneMessage + uint64(bytes)
+	}
+	return s != nil
+}
+
+// Sent counts n messages of the same size to a session's client, if the session is active.
+func (m *Meter) Sent(slot uint32, n uint64, bytes int) (active bool) {
+	s := m.sessions.get(slot)
+	if s != nil {
+		s.out[0] += n * (oneMessage + uint64(bytes))
+	}
+	return s != nil
+}
+
+// Dropped counts an event that did not fit a session's queue.
+func (m *Meter) Dropped(slot uint32) {
+	m.drops[0]++
+	m.Activate(slot)
+	s := m.sessions.get(slot)
+	s.dropped = max(s.dropped, s.dropped+1)
+}
+
+// eventSampler selects the events that are attributed to their receivers.
+type eventSampler struct {
+	skip               int
+	weight             uint64 // of the next sample, minus 1
+	events, deliveries uint64 // estimated, in this period
+	previous           uint64 // the stride that the previous period called for, minus 1
+	sampled            losses
+}
+
+func (s *eventSampler) load() uint64 {
+	return min(max(s.events/exactEvents, s.deliveries/exactDeliveries), maxStride-1)
+}
+
+func (s *eventSampler) rotate() {
+	if s.previous, s.events, s.deliveries = s.load(), 0, 0; s.previous == 0 {
+		s.skip, s.weight = 0, 0
+	}
+}
+
+// SkipsEvent reports whether the next event is left out of the sample. If not, the caller must use SampleEvent.
+func (m *Meter) SkipsEvent() bool {
+	m.events.skip--
+	return m.events.skip >= 0
+}
+
+// SampleEvent returns how many events this one stands for. The caller passes that to Sent for each receiver.
+func (m *Meter) SampleEvent(receivers int) (n uint64) {
+	s := &m.events
+	n = s.weight + 1
+	s.events += n
+	s.deliveries += n * uint64(receivers)
+	s.skip = 0
+	if s.weight = max(s.load(), s.previous); s.weight > 0 {
+		half := (s.weight + 1) / 2 // a varying stride cannot fall in step with a cycle of topics
+		s.skip = int(s.weight - half + m.draw(2*half+1))
+		s.sampled.note(&m.clock)
+	}
+	return n
+}
+
+// SessionRates fills in the rates of a session that was opened at since. subscribes says that it may receive events.
+func (m *Meter) SessionRates(row *SessionRow, slot uint32, subscribes bool, since, now int64) {
+	row.Estimated = subscribes && m.events.sampled.recent(&m.clock)
+	s := m.sessions.get(slot)
+	if s == nil {
+		return
+	}
+	seconds := secondsSince(max(m.clock.starts[2+m.clock.period%2], since), now)
+	rates := func(counts [2]uint64) (messages, bytes float64) {
+		return float64(counts[0]/oneMessage+counts[1]/oneMessage) / seconds, float64(counts[0]%oneMessage+counts[1]%oneMessage) / seconds
+	}
+	row.MessagesIn, row.BytesIn = rates(s.in)
+	row.MessagesOut, row.BytesOut = rates(s.out)
+	row.Dropped = uint64(s.dropped)
+}
+
+type closedSession struct {
+	row SessionRow
+	at  int64
+}
+
+// Closed remembers a session that has ended, if it was slow or had a request denied. It replaces an earlier session of the
+// same user with the same problem, so that a client that keeps reconnecting does not displace the others.
+func (m *Meter) Closed(row SessionRow, now int64) {
+	if !row.Slow && row.Denials == 0 {
+		return
+	}
+	row.MessagesIn, row.MessagesOut, row.BytesIn, row.BytesOut, row.Estimated = 0, 0, 0, 0, false
+	m.closed = slices.DeleteFunc(m.closed, func(c closedSession) bool {
+		return c.row.Realm == row.Realm && c.row.AuthID == row.AuthID && c.row.Slow == row.Slow
+	})
+	if len(m.closed) == maxClosed { // slow sessions are rarer than denied ones, so they stay longer
+		i := max(slices.IndexFunc(m.closed, func(c closedSession) bool { return !c.row.Slow }), 0)
+		m.closed = slices.Delete(m.closed, i, i+1)
+	}
+	m.closed = append(m.closed, closedSession{row, now})
+}

@@ -1,0 +1,152 @@
+package sketch
+
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
+const (
+	// Ways is the number of entries that compete for one set.
+	Ways = 8
+	// MaxNameBytes bounds a stored name. Longer names that share this prefix count as one.
+	MaxNameBytes = 256
+
+	slabEntries = 16 // allocated at a time
+	indexBits   = 12
+	// HandleBits is the number of bits that a Handle uses.
+	HandleBits = 48
+	unused     = ^Handle(0)
+)
+
+// Handle identifies an entry until it is replaced or freed. The zero Handle identifies none.
+type Handle uint64
+
+// Entry is a name and the value that the table's owner keeps for it.
+type Entry[T any] struct {
+	handle    Handle
+	Weight    uint64 // the owner adds to it
+	Value     T
+	Inherited uint64 // the part of Weight that came from replaced entries
+	scope     string
+	length    int
+	name      [MaxNameBytes]byte
+}
+
+// Handle returns the entry's current handle.
+func (e *Entry[T]) Handle() Handle { return e.handle }
+
+// Scope returns the namespace of the entry's name.
+func (e *Entry[T]) Scope() string { return e.scope }
+
+// Name returns at most MaxNameBytes of the name. It is valid until the entry is replaced.
+func (e *Entry[T]) Name() []byte { return e.name[:e.length] }
+
+// Table holds the heaviest names. It allocates entries as they are first needed, and reuses them afterwards.
+type Table[T any] struct {
+	entries  []*Entry[T]
+	hashes   []uint32 // of the entries; 0 if unused
+	spare    []Entry[T]
+	capacity int
+	seed     uint64
+	admitted uint64
+	// Replaced counts the entries that had to make way for another name. The owner may reset it.
+	Replaced uint64
+}
+
+// New returns an empty table. The capacity must be a power of two from Ways to 4096. The seed keeps clients from choosing names
+// that compete for the same set.
+func New[T any](capacity int, seed uint64) Table[T] {
+	if capacity < Ways || capacity > 1<<indexBits || capacity&(capacity-1) != 0 {
+		panic("sketch: invalid capacity")
+	}
+	return Table[T]{capacity: capacity, seed: seed}
+}
+
+// Get returns the entry of a handle, or nil if it has been replaced or freed.
+func (t *Table[T]) Get(h Handle) *Entry[T] {
+	if i := int(h % (1 << indexBits)); i < len(t.entries) {
+		if e := t.entries[i]; e != nil && e.handle == h {
+			return e
+		}
+	}
+	return nil
+}
+
+// Find returns the entry of a name, and admits the name if it has none. The caller must then reset the Value, which
+// may be that of a former name. scopeID stands for the scope in the hash, so the same scope must come with the same ID.
+func (t *Table[T]) Find(scope string, scopeID uint64, name []byte) (e *Entry[T], admitted bool) {
+	if t.entries == nil {
+		t.entries, t.hashes = make([]*Entry[T], t.capacity), make([]uint32, t.capacity)
+	}
+	name = name[:min(len(name), MaxNameBytes)]
+	h := hash(t.seed+scopeID, name)
+	first, tag := int(h>>40)*Ways&(t.capacity-1), uint32(h)|1
+	hashes, set := (*[Ways]uint32)(t.hashes[first:]), (*[Ways]*Entry[T])(t.entries[first:])
+	for i := range hashes {
+		if hashes[i] == tag && set[i].scope == scope && string(set[i].Name()) == string(name) {
+			return set[i], false
+		}
+	}
+	way, least := 0, ^uint64(0)
+	for i, e := range set {
+		if hashes[i] == 0 {
+			way, least = i, 0
+			break
+		}
+		if e.Weight < least {
+			way, least = i, e.Weight
+		}
+	}
+	if hashes[way] != 0 {
+		t.Replaced++
+	} else if set[way] == nil {
+		if len(t.spare) == 0 {
+			t.spare = make([]Entry[T], min(slabEntries, t.capacity))
+		}
+		set[way], t.spare = &t.spare[0], t.spare[1:]
+	}
+	t.admitted++
+	e, hashes[way] = set[way], tag
+	e.handle = Handle(t.admitted<<indexBits|uint64(first+way)) % (1 << HandleBits)
+	e.Weight, e.Inherited, e.scope, e.length = least, least, scope, copy(e.name[:], name)
+	return e, true
+}
+
+// All yields the entries that are in use.
+func (t *Table[T]) All(yield func(*Entry[T]) bool) {
+	for i, tag := range t.hashes {
+		if tag != 0 && !yield(t.entries[i]) {
+			return
+		}
+	}
+}
+
+// Age halves all weights, so that recent names outweigh old ones, and frees the entries for which keep returns false.
+func (t *Table[T]) Age(keep func(*T) bool) {
+	for e := range t.All {
+		if e.Weight, e.Inherited = e.Weight/2, e.Inherited/2; !keep(&e.Value) {
+			t.hashes[e.handle%(1<<indexBits)], e.handle, e.scope = 0, unused, ""
+		}
+	}
+}
+
+// hash mixes eight bytes at a time with a 128-bit multiplication.
+func hash(seed uint64, b []byte) uint64 {
+	mix := func(x uint64) uint64 {
+		hi, lo := bits.Mul64(x, 0x9e3779b97f4a7c15)
+		return hi ^ lo
+	}
+	h := mix(seed ^ uint64(len(b))<<48 ^ 0xa0761d6478bd642f)
+	if len(b) < 8 {
+		var word uint64
+		for _, c := range b {
+			word = word<<8 | uint64(c)
+		}
+		return mix(mix(h ^ word))
+	}
+	last := binary.LittleEndian.Uint64(b[len(b)-8:])
+	for ; len(b) > 8; b = b[8:] {
+		h = mix(h ^ binary.LittleEndian.Uint64(b))
+	}
+	return mix(mix(h ^ last))
+}

@@ -1,0 +1,43 @@
+package traffic
+
+import "time"
+
+// Period is the time between two rotations. Rates cover the current period and the two before it.
+const Period = 5 * time.Second
+
+// window holds the counts of the current period, at index 0, and of the two before it.
+type window[T comparable] [3]T
+
+// rotate starts a new period, and reports whether any counts remain.
+func (w *window[T]) rotate() bool {
+	var zero T
+	w[0], w[1], w[2] = zero, w[0], w[1]
+	return w[1] != zero || w[2] != zero
+}
+
+// clock numbers the periods.
+type clock struct {
+	period uint32
+	starts [4]int64 // of the current period and those before it, in nanoseconds
+}
+
+func (c *clock) rotate(now int64) bool {
+	if now-c.starts[0] < int64(Period-Period/50) { // a tick that comes a little early must not extend the period
+		return false
+	}
+	c.period++
+	c.starts = [4]int64{now, c.starts[0], c.starts[1], c.starts[2]}
+	return true
+}
+
+// seconds returns the length of the window.
+func (c *clock) seconds(now int64) float64 { return secondsSince(c.starts[2], now) }
+
+// secondsSince returns at least 1, so that a single message does not look like a high rate.
+func secondsSince(start, now int64) float64 { return max(time.Duration(now-start).Seconds(), 1) }
+
+// losses remembers whether an approximation has affected the current window.
+type losses struct{ until uint32 }
+
+func (l *losses) note(c *clock)        { l.until = c.period + 3 }
+func (l *losses) recent(c *clock) bool { return c.period < l.until }

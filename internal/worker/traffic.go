@@ -1,0 +1,168 @@
+package worker
+
+import (
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/dealer"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
+	"kleeblatt/internal/wamp"
+)
+
+// A session counts as slow if it is congested, or if its queue holds at least slowQueueBytes and a second of its messages.
+const slowQueueBytes = 64 << 10
+
+// ErrorSource is the origin of a call's error.
+type ErrorSource uint8
+
+const (
+	FromCallee ErrorSource = iota
+	FromRouter
+	errorSources
+)
+
+// ErrorSourceNames are the sources' names in metrics.
+var ErrorSourceNames = [errorSources]string{"callee", "router"}
+
+// measurements is everything that a worker counts.
+type measurements struct {
+	meter traffic.Meter
+	stats Stats
+}
+
+func realmOf(r *route.Realm) traffic.Realm { return traffic.Realm{Index: r.Index, Name: r.Name} }
+
+// beginCall counts a call whose procedure has no current handle. p is its place in the cache, or nil.
+func (w *Worker) beginCall(realm *route.Realm, uri []byte, p *procedure) traffic.Ticket {
+	h := w.meter.FindProcedure(realmOf(realm), uri)
+	if p != nil {
+		p.meter = h
+	}
+	return w.meter.BeginCall(h)
+}
+
+// callFailed counts a call that is about to end in an error. A cancellation by the caller is not a failure.
+func (w *Worker) callFailed(c *dealer.Call, uri string, source ErrorSource) {
+	if c.Tag != 0 && c.State != dealer.Killing {
+		w.stats.CallErrors[source]++
+		w.meter.FailCall(c.Tag, realmOf(w.slots.sessions[c.Caller].realm), uri)
+	}
+}
+
+// receivedFromIdle starts counting a session's messages. Subscribing and registering do not, so that a crowd of
+// clients that connect and then wait takes no memory for counters.
+func (w *Worker) receivedFromIdle(slot uint32, t wamp.MessageType, bytes int) {
+	if t != wamp.Subscribe && t != wamp.Register {
+		w.meter.Activate(slot)
+		w.meter.Received(slot, bytes)
+	}
+}
+
+// sentToIdle starts counting a session's messages if it takes part in a call.
+func (w *Worker) sentToIdle(slot uint32, bytes int) {
+	if w.callee.Pending(dealer.Slot(slot)) > 0 || w.caller.Pending(dealer.Slot(slot)) > 0 {
+		w.meter.Activate(slot)
+		w.meter.Sent(slot, 1, bytes)
+	}
+}
+
+// sampleEvent attributes an event of the sample to its receivers.
+func (w *Worker) sampleEvent(conns []Conn, bytes int) {
+	n := w.meter.SampleEvent(len(conns))
+	for _, c := range conns {
+		if slot, ok := w.slots.byConn.get(uint64(c)); ok && !w.meter.Sent(slot, n, bytes) {
+			w.meter.Activate(slot)
+			w.meter.Sent(slot, n, bytes)
+		}
+	}
+}
+
+// closeTraffic remembers a session that ends with a problem.
+func (w *Worker) closeTraffic(slot uint32) {
+	if isSlow := w.end.Cause == EndSlow; w.slots.sessions[slot].state == stateOpen && (isSlow || w.denialsOf(slot) > 0) {
+		row := w.sessionRow(slot, 0, w.now)
+		row.Slow = isSlow
+		w.meter.Closed(row, w.now)
+	}
+}
+
+func (w *Worker) sessionRow(slot uint32, queued int, now int64) traffic.SessionRow {
+	s := &w.slots.sessions[slot]
+	row := traffic.SessionRow{
+		ID: s.id, Node: w.config.Node, Realm: s.realm.Name, AuthID: traffic.Clip(s.authID), AuthRole: traffic.Clip(s.authRole),
+		Queue: queued, Denials: w.denialsOf(slot),
+	}
+	w.meter.SessionRates(&row, slot, w.local.Held(broker.Slot(slot)) > 0, int64(s.since)*int64(time.Second), now)
+	row.Slow = w.slots.receivers[slot].flags&(congested|slow) != 0 || queued >= slowQueueBytes && float64(queued) >= row.BytesOut
+	if row.Denials > 0 {
+		last := w.slots.incidents.denials[slot].last
+		d := last[len(last)-1]
+		row.DeniedAction, row.DeniedURI = auth.ActionNames[d.Action], traffic.Clip(d.URI)
+	}
+	return row
+}
+
+// TrafficSample is a worker's traffic as metrics and alarms need it.
+type TrafficSample struct {
+	Procedures  []traffic.ProcedureSeries
+	Topics      []traffic.TopicSeries
+	Failing, Of uint64 // see traffic.Meter.FailingCalls
+}
+
+// SampleTraffic also advances the window of the rates, so the worker's owner should call it about once a second.
+func (w *Worker) SampleTraffic(now int64) (s TrafficSample) {
+	w.meter.Rotate(now)
+	s.Procedures, s.Topics = w.meter.Series()
+	s.Failing, s.Of = w.meter.FailingCalls()
+	return s
+}
+
+// TrafficReport returns the worker's traffic without the open sessions, which AppendSessionTraffic adds.
+func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
+	r := w.meter.Report(q, now)
+	r.Totals.Sessions = w.stats.Sessions
+	r.Trim(q.Limit)
+	for i := range r.Procedures {
+		p := &r.Procedures[i]
+		if realm := w.config.Realms.Get(p.Realm); realm != nil {
+			if x := realm.Cell.Load().Dealer.Match(wamp.Octets(p.URI)); x != nil {
+				p.Callees = len(x.Called())
+			}
+		}
+	}
+	var entries []*broker.Entry
+	for i := range r.Topics {
+		t := &r.Topics[i]
+		if realm := w.config.Realms.Get(t.Realm); realm != nil {
+			entries = realm.Cell.Load().Broker.Match(wamp.Octets(t.URI), entries[:0])
+			for _, e := range entries {
+				t.Subscribers += w.local.Count(e.ID)
+			}
+		}
+	}
+	return r
+}
+
+// AppendSessionTraffic appends the requested sessions in n slots, starting at from. queued returns the bytes in a
+// connection's outbox. next is the slot at which to continue, or 0 at the end.
+func (w *Worker) AppendSessionTraffic(dst []traffic.SessionRow, q *traffic.Query, from, n int, now int64, queued func(Conn) int) (_ []traffic.SessionRow, next int) {
+	end := min(from+n, len(w.slots.sessions))
+	if next = end; end == len(w.slots.sessions) {
+		next = 0
+	}
+	if q.Session != 0 {
+		slot, ok := w.sessionByID(q.Session)
+		if !ok {
+			return dst, 0
+		}
+		from, end, next = int(slot), int(slot)+1, 0
+	}
+	for slot := from; slot < end; slot++ {
+		if s := &w.slots.sessions[slot]; s.state == stateOpen && q.Wants(s.realm.Name) {
+			dst = append(dst, w.sessionRow(uint32(slot), queued(w.slots.receivers[slot].conn), now))
+		}
+	}
+	return dst, next
+}
