@@ -49,6 +49,7 @@ var mayImport = map[string][]string{
 	"internal/tables":              {"broker", "dealer", "internal/pagedarray", "internal/route", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/routertest":          {"broker", "dealer", "internal/route", "internal/eventstore/history", "internal/tables", "internal/worker", "internal/wire", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/admin":               {"internal/alarm", "internal/logsample", "internal/timeline"},
+	"internal/top":                 {"internal/admin"},
 	"internal/alarm":               nil,
 	"internal/timeline":            nil,
 	"internal/web/bridge":          {"internal/wamp", "internal/codec", "internal/auth", "internal/client", "internal/web/cors", "internal/web/intake"},
@@ -68,7 +69,7 @@ var mayImport = map[string][]string{
 	"internal/telemetry":           {"gossip", "transport", "internal/admin", "internal/alarm", "internal/auth", "internal/cluster", "internal/eventstore", "internal/hook", "internal/logsample", "internal/route", "internal/timeline", "internal/traffic", "internal/wamp", "internal/worker"},
 	"internal/node":                {"broker", "gossip", "transport", "internal"},
 	"chaos":                        {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
-	"cmd/kleeblatt":                {"internal/node", "internal/boltstore", "internal/eventstore", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/bench"},
+	"cmd/kleeblatt":                {"internal/node", "internal/boltstore", "internal/eventstore", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/top", "internal/bench"},
 	"cmd/kleeblatt-chaos":          {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                  nil,
 	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import

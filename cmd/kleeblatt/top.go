@@ -1,0 +1,206 @@
+//go:build !slim
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"kleeblatt/internal/admin"
+	"kleeblatt/internal/top"
+
+	"golang.org/x/term"
+)
+
+const (
+	// resizePoll is how often top checks the size of the terminal, which works on all systems.
+	resizePoll = 200 * time.Millisecond
+
+	enterScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l" // the alternate screen, without cursor and line wrapping
+	leaveScreen = "\x1b[0m\x1b[?7h\x1b[?25h\x1b[?1049l"
+)
+
+var topCommand = &command{
+	name:    "top",
+	args:    "[--admin NODE] [--view VIEW] [--sort COLUMN] [--realm REALM] [--once] [-o text|json]",
+	summary: "watch the procedures, topics and sessions of the cluster",
+	help: `
+top shows the traffic of all nodes, below a list of findings such as failing procedures and slow consumers. Press
+1 to 5 to switch views, left and right to sort, f to read all findings, and q to quit.
+
+With --once or -o json, or without a terminal, top prints one sample. The exit status is then 1 if a node is missing.
+
+The views and their columns for --sort are:
+
+` + top.SortKeys() + whichNode,
+}
+
+func init() { topCommand.run = runTop }
+
+func runTop(ctx context.Context, words []string, io stdio) error {
+	fs := topCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	var asJSON jsonFlag
+	asJSON.add(fs)
+	view := fs.String("view", "", "`VIEW` to show: procedures, topics, sessions, realms or nodes")
+	order := fs.String("sort", "", "`COLUMN` to sort by")
+	realm := fs.String("realm", "", "show only the procedures, topics and sessions of `REALM`")
+	once := fs.Bool("once", false, "print one sample and exit")
+	interval := fs.Duration("interval", time.Second, "`TIME` between samples")
+	words, err := parse(fs, words)
+	switch {
+	case err != nil:
+		return err
+	case len(words) > 0:
+		return usagef("unexpected argument %s: top takes only flags, such as --view %[1]s", words[0])
+	case *interval < resizePoll:
+		return usagef("--interval must be at least %s", resizePoll)
+	}
+	screen, err := top.NewScreen(*view, *order)
+	if err != nil {
+		return usagef("%v", err)
+	}
+	screen.Realm, screen.NoColor = *realm, os.Getenv("NO_COLOR") != ""
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	sample := fetchTraffic(ctx, n, *realm)
+	keyboard, isFile := io.in.(*os.File)
+	switch {
+	case sample.err != nil:
+		return sample.err
+	case bool(asJSON):
+		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(sample.raw))
+	case *once || !isTerminal(io.out) || !isFile || !isTerminal(keyboard) || os.Getenv("TERM") == "dumb":
+		_, err = fmt.Fprint(io.out, screen.Plain(&sample.Traffic))
+	default:
+		live := liveTop{screen: screen, keyboard: keyboard, display: unescaped(io.out).(*os.File), interval: *interval}
+		return live.run(ctx, sample, func(ctx context.Context) trafficSample { return fetchTraffic(ctx, n, *realm) })
+	}
+	if missing := top.Missing(&sample.Traffic); err == nil && missing != "" {
+		return errors.New("the sample lacks the traffic of " + missing)
+	}
+	return err
+}
+
+type trafficSample struct {
+	admin.Traffic
+	raw []byte
+	err error
+}
+
+func fetchTraffic(ctx context.Context, n *adminNode, realm string) (s trafficSample) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	switch s.raw, s.err = n.ask(ctx, http.MethodGet, "/traffic", url.Values{"realm": {realm}}); {
+	case errors.Is(s.err, context.DeadlineExceeded):
+		s.err = fmt.Errorf("the node has not responded for %s: try another one with --admin", statusTimeout)
+	case s.err != nil && strings.HasSuffix(s.err.Error(), "404 page not found"):
+		s.err = errors.New("this node's version does not report traffic: upgrade it, or choose another one with --admin")
+	case s.err == nil:
+		if err := json.Unmarshal(s.raw, &s.Traffic); err != nil {
+			s.err = fmt.Errorf("the response is not from a kleeblatt node: %w", err)
+		}
+	}
+	return s
+}
+
+// liveTop is the full-screen display.
+type liveTop struct {
+	screen            *top.Screen
+	keyboard, display *os.File
+	interval          time.Duration
+	drawn             string // the last frame
+}
+
+// run shows samples until the user quits or a signal arrives, and then restores the terminal.
+func (l *liveTop) run(ctx context.Context, shown trafficSample, fetch func(context.Context) trafficSample) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	defer stop()
+	saved, err := term.MakeRaw(int(l.keyboard.Fd()))
+	if err != nil {
+		return fmt.Errorf("cannot control the terminal: %w: use --once", err)
+	}
+	defer term.Restore(int(l.keyboard.Fd()), saved)
+	l.display.WriteString(enterScreen)
+	defer l.display.WriteString(leaveScreen)
+
+	keys, samples := make(chan string), make(chan trafficSample, 1)
+	go readKeys(ctx, l.keyboard, keys)
+	resize, due := time.NewTicker(resizePoll), time.NewTimer(l.interval)
+	defer resize.Stop()
+	for {
+		if err := l.draw(&shown.Traffic); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case input, open := <-keys:
+			if !open || l.screen.Keys(input) {
+				return nil
+			}
+		case <-resize.C:
+		case <-due.C:
+			go func() { samples <- fetch(ctx) }()
+		case s := <-samples:
+			if due.Reset(l.interval); s.err != nil {
+				l.screen.Problem = "retrying: " + causeOf(s.err)
+			} else if l.screen.Problem = ""; !l.screen.Paused {
+				shown = s
+			}
+		}
+	}
+}
+
+// causeOf leaves out the URL of a failed request, which would fill the line.
+func causeOf(err error) string {
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		return "cannot reach the node: " + request.Err.Error()
+	}
+	return err.Error()
+}
+
+func (l *liveTop) draw(t *admin.Traffic) error {
+	width, height, err := term.GetSize(int(l.display.Fd()))
+	if err != nil || width <= 0 || height <= 0 {
+		width, height = 80, 24
+	}
+	// Each line is erased before it is written, because erasing after a full line would remove its last character.
+	frame := "\x1b[H\x1b[2K" + strings.Join(l.screen.Frame(t, width, height), "\r\n\x1b[2K")
+	if frame == l.drawn {
+		return nil
+	}
+	l.drawn = frame
+	_, err = l.display.WriteString(frame)
+	return err
+}
+
+// readKeys closes keys when the terminal is gone. Its last Read may outlast the command.
+func readKeys(ctx context.Context, keyboard io.Reader, keys chan<- string) {
+	defer close(keys)
+	for buf := make([]byte, 256); ; {
+		n, err := keyboard.Read(buf)
+		if err != nil {
+			return
+		}
+		select {
+		case keys <- string(buf[:n]):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

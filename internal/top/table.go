@@ -1,0 +1,81 @@
+package top
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	columnGap = 2
+	markWidth = 3 // "!~ "
+	// On a terminal, optional columns give way until the first one has this many cells, and other texts are limited to textWidth.
+	nameWidth = 24
+	textWidth = 32
+)
+
+// table formats a heading and the rows. width is that of the terminal, or 0 if the lines may be of any length.
+func (v *view) table(rows []row, by, width int) (lines []string) {
+	heading := row{cells: make([]cell, len(v.columns))}
+	for i, c := range v.columns {
+		heading.cells[i].text = c.title
+	}
+	if heading.cells[by].text += "▼"; v.columns[by].text {
+		heading.cells[by].text = v.columns[by].title + "▲"
+	}
+	rows = append([]row{heading}, rows...)
+	widths := make([]int, len(v.columns))
+	for _, r := range rows {
+		for i, c := range r.cells {
+			widths[i] = max(widths[i], widthOf(c.text))
+		}
+	}
+	if width > 0 {
+		v.fit(widths, by, width)
+	}
+	for _, r := range rows {
+		line := []byte("   ")
+		if r.finding {
+			line[0] = '!'
+		}
+		if r.estimated {
+			line[1] = '~'
+		}
+		for i, c := range r.cells {
+			if widths[i] == 0 {
+				continue
+			}
+			text := abbreviate(c.text, widths[i])
+			if pad := strings.Repeat(" ", max(widths[i]-widthOf(text), 0)); v.columns[i].text {
+				text += pad
+			} else {
+				text = pad + text
+			}
+			line = append(line, text+strings.Repeat(" ", columnGap)...)
+		}
+		lines = append(lines, strings.TrimRight(string(line), " "))
+	}
+	return lines
+}
+
+// fit narrows the first column, and sets the widths of optional ones to 0, until the table fits. The sorted column stays.
+func (v *view) fit(widths []int, by, width int) {
+	var order []int
+	free := width - markWidth
+	for i := 1; i < len(widths); i++ {
+		widths[i] = min(widths[i], textWidth)
+		if free -= columnGap + widths[i]; i != by && v.columns[i].optional > 0 {
+			order = append(order, i)
+		}
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return v.columns[b].optional - v.columns[a].optional })
+	for _, i := range order {
+		needed := min(widths[0], nameWidth)
+		if v.columns[i].optional <= 2 { // the main figures are worth a shorter name
+			needed = min(needed, nameWidth/2)
+		}
+		if free < needed {
+			free, widths[i] = free+columnGap+widths[i], 0
+		}
+	}
+	widths[0] = min(widths[0], max(free, nameWidth/2))
+}

@@ -1,0 +1,94 @@
+package top
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+)
+
+// escape replaces the characters that could move the cursor, reverse a line or hide text.
+func escape(s string) string {
+	var b strings.Builder
+	for _, r := range s {
+		if unicode.IsGraphic(r) {
+			b.WriteRune(r)
+		} else {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		}
+	}
+	return b.String()
+}
+
+// wide are the main blocks of characters that take two cells.
+var wide = &unicode.RangeTable{
+	R16: []unicode.Range16{
+		{Lo: 0x1100, Hi: 0x115f, Stride: 1}, {Lo: 0x2e80, Hi: 0xa4cf, Stride: 1}, {Lo: 0xac00, Hi: 0xd7a3, Stride: 1},
+		{Lo: 0xf900, Hi: 0xfaff, Stride: 1}, {Lo: 0xfe30, Hi: 0xfe6f, Stride: 1}, {Lo: 0xff00, Hi: 0xff60, Stride: 1},
+	},
+	R32: []unicode.Range32{{Lo: 0x1f300, Hi: 0x1faff, Stride: 1}, {Lo: 0x20000, Hi: 0x3fffd, Stride: 1}},
+}
+
+func runeWidth(r rune) int {
+	switch {
+	case r < 0x300:
+		return 1
+	case unicode.In(r, unicode.Mn, unicode.Me):
+		return 0
+	case unicode.Is(wide, r):
+		return 2
+	}
+	return 1
+}
+
+func widthOf(s string) (cells int) {
+	for _, r := range s {
+		cells += runeWidth(r)
+	}
+	return cells
+}
+
+// prefix returns the longest beginning of s that fits into width cells.
+func prefix(s string, width int) string {
+	for i, r := range s {
+		if width -= runeWidth(r); width < 0 {
+			return s[:i]
+		}
+	}
+	return s
+}
+
+// truncate shortens a line at its end.
+func truncate(s string, width int) string {
+	if widthOf(s) <= width {
+		return s
+	}
+	return prefix(prefix(s, width-1)+"…", width)
+}
+
+// abbreviate shortens a name in the middle, because URIs and node names tend to differ at the end.
+func abbreviate(s string, width int) string {
+	rest := widthOf(s)
+	if rest <= width {
+		return s
+	}
+	head := prefix(s, (width-1)/3) + "…"
+	for i, r := range s {
+		if widthOf(head)+rest <= width {
+			return head + s[i:]
+		}
+		rest -= runeWidth(r)
+	}
+	return head
+}
+
+// wrap breaks a text into lines, at spaces if possible, and indents all but the first.
+func wrap(s string, width, indent int) (lines []string) {
+	for width > indent+2 && widthOf(s) > width {
+		line := prefix(s, width)
+		if at := strings.LastIndexByte(line, ' '); at > indent {
+			line = line[:at]
+		}
+		lines, s = append(lines, line), strings.Repeat(" ", indent)+strings.TrimPrefix(s[len(line):], " ")
+	}
+	return append(lines, s)
+}

@@ -1,0 +1,160 @@
+package top
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"kleeblatt/internal/admin"
+)
+
+// view is one table of a sample.
+type view struct {
+	name    string
+	columns []column // the first one names the row, and the first numeric one is the default order
+	rows    func(*admin.Traffic) []row
+}
+
+type column struct {
+	title string
+	key   string // for --sort; "" if the column does not sort
+	text  bool   // it is left-aligned, and sorts in ascending order
+	// On a narrow terminal, the columns with the highest optional are left out first.
+	optional int
+}
+
+type cell struct {
+	text  string
+	value float64
+}
+
+type row struct {
+	cells              []cell
+	finding, estimated bool
+}
+
+func name(s string) cell  { return cell{text: escape(s)} }
+func rate(x float64) cell { return cell{admin.FormatRate(x), x} }
+func size(x float64) cell { return cell{admin.FormatBytes(x), x} }
+
+func count[T int | uint64](n T) cell { return cell{strconv.FormatUint(uint64(n), 10), float64(n)} }
+
+func latency(ms float64) cell {
+	if ms == 0 {
+		return cell{text: "-"}
+	}
+	return cell{admin.FormatDuration(time.Duration(ms * float64(time.Millisecond))), ms}
+}
+
+func rowsOf[T any](list []T, f func(*T) row) []row {
+	rows := make([]row, len(list))
+	for i := range list {
+		rows[i] = f(&list[i])
+	}
+	return rows
+}
+
+func hasFinding(t *admin.Traffic, realm, uri string, kinds ...string) bool {
+	return slices.ContainsFunc(t.Findings, func(f admin.Finding) bool {
+		return f.Realm == realm && f.URI == uri && slices.Contains(kinds, f.Kind)
+	})
+}
+
+var views = []view{
+	{"procedures", []column{
+		{"PROCEDURE", "name", true, 0}, {"REALM", "", true, 3}, {"CALLS/s", "calls", false, 0}, {"ERR/s", "errors", false, 0},
+		{"TIMEOUT/s", "timeouts", false, 5}, {"P50", "p50", false, 1}, {"P99", "p99", false, 0}, {"CALLEES", "callees", false, 2},
+		{"PENDING", "pending", false, 1}, {"MOST FREQUENT ERROR", "", true, 4},
+	}, func(t *admin.Traffic) []row {
+		return rowsOf(t.Procedures, func(p *admin.ProcedureTraffic) row {
+			frequent := ""
+			if len(p.ErrorURIs) > 0 {
+				frequent = p.ErrorURIs[0].URI
+			}
+			return row{[]cell{
+				name(p.URI), name(p.Realm), rate(p.Calls), rate(p.Errors), rate(p.Timeouts), latency(p.P50), latency(p.P99),
+				count(p.Callees), count(p.InFlight), name(frequent),
+			}, hasFinding(t, p.Realm, p.URI, admin.FindingFailingProcedure, admin.FindingSlowProcedure), p.Estimated}
+		})
+	}},
+	{"topics", []column{
+		{"TOPIC", "name", true, 0}, {"REALM", "", true, 2}, {"PUB/s", "publications", false, 0}, {"DELIV/s", "deliveries", false, 0},
+		{"BYTES/s", "bytes", false, 1}, {"SUBSCRIBERS", "subscribers", false, 1},
+	}, func(t *admin.Traffic) []row {
+		return rowsOf(t.Topics, func(x *admin.TopicTraffic) row {
+			return row{
+				[]cell{name(x.URI), name(x.Realm), rate(x.Publications), rate(x.Deliveries), size(x.Bytes), count(x.Subscribers)},
+				hasFinding(t, x.Realm, x.URI, admin.FindingHotTopic), x.Estimated,
+			}
+		})
+	}},
+	{"sessions", []column{
+		{"AUTHID", "name", true, 0}, {"SESSION", "", true, 1}, {"ROLE", "", true, 8}, {"REALM", "", true, 7}, {"NODE", "", true, 4},
+		{"MSG/s", "messages", false, 9}, {"IN/s", "in", false, 0}, {"OUT/s", "out", false, 0}, {"BYTES IN/s", "bytes-in", false, 6},
+		{"BYTES OUT/s", "bytes-out", false, 6}, {"QUEUE", "queue", false, 2}, {"DROPPED", "dropped", false, 5},
+		{"DENIED", "denials", false, 2}, {"STATE", "", true, 3},
+	}, func(t *admin.Traffic) []row {
+		return rowsOf(t.Sessions, func(s *admin.SessionTraffic) row {
+			state, queue := "", size(float64(s.QueueBytes))
+			if s.Slow {
+				state, queue.value = "slow", queue.value+1<<40
+			}
+			if s.Closed {
+				state = "closed"
+			}
+			return row{[]cell{
+				name(s.AuthID), count(s.ID), name(s.AuthRole), name(s.Realm), name(s.Node), rate(s.MessagesIn + s.MessagesOut),
+				rate(s.MessagesIn), rate(s.MessagesOut), size(s.BytesIn), size(s.BytesOut), queue, count(s.Dropped), count(s.Denials), name(state),
+			}, s.Slow || s.Denials > 0, s.Estimated}
+		})
+	}},
+	{"realms", []column{
+		{"REALM", "name", true, 0}, {"SESSIONS", "sessions", false, 0}, {"PUB/s", "publications", false, 0},
+		{"DELIV/s", "deliveries", false, 1}, {"CALLS/s", "calls", false, 0}, {"ERR/s", "errors", false, 0},
+	}, func(t *admin.Traffic) []row {
+		return rowsOf(t.Realms, func(r *admin.RealmTraffic) row {
+			return row{cells: []cell{name(r.Name), count(r.Sessions), rate(r.Publications), rate(r.Deliveries), rate(r.Calls), rate(r.Errors)}}
+		})
+	}},
+	{"nodes", []column{
+		{"NODE", "name", true, 0}, {"SESSIONS", "sessions", false, 0}, {"PUB/s", "publications", false, 0},
+		{"DELIV/s", "deliveries", false, 1}, {"CALLS/s", "calls", false, 0}, {"ERR/s", "errors", false, 0},
+		{"DENIED/s", "denials", false, 2}, {"DROPPED/s", "dropped", false, 2}, {"MISSING", "", true, 3},
+	}, func(t *admin.Traffic) []row {
+		return rowsOf(t.Nodes, func(n *admin.NodeTraffic) row {
+			r := row{cells: []cell{
+				name(n.Name), count(n.Sessions), rate(n.Publications), rate(n.Deliveries), rate(n.Calls), rate(n.Errors),
+				rate(n.Denials), rate(n.Dropped), name(n.Missing),
+			}, finding: n.Missing != ""}
+			for i := 1; r.finding && i < len(r.cells)-1; i++ {
+				r.cells[i] = cell{"-", 1 << 60} // sorts first
+			}
+			return r
+		})
+	}},
+}
+
+func (v *view) defaultOrder() int {
+	return slices.IndexFunc(v.columns, func(c column) bool { return !c.text })
+}
+
+func (v *view) sortKeys() (keys []string) {
+	for _, c := range v.columns {
+		if c.key != "" {
+			keys = append(keys, c.key)
+		}
+	}
+	return keys
+}
+
+func (v *view) sorted(t *admin.Traffic, by int) []row {
+	rows := v.rows(t)
+	slices.SortStableFunc(rows, func(a, b row) int {
+		if v.columns[by].text {
+			return cmp.Compare(a.cells[by].text, b.cells[by].text)
+		}
+		return cmp.Or(cmp.Compare(b.cells[by].value, a.cells[by].value), cmp.Compare(a.cells[0].text, b.cells[0].text))
+	})
+	return rows
+}
