@@ -94,14 +94,16 @@ func (h *tlsHandshake) acquire() error {
 		return err
 	}
 	h.holdsSlot = true
-	if !waited || h.started {
+	if h.started {
 		return nil
 	}
 	// Clients that give up and retry would otherwise keep the slots busy with handshakes that cannot complete.
-	if peerHasClosed(plain(h.Conn)) {
+	if waited && peerHasClosed(plain(h.Conn)) {
 		return io.ErrUnexpectedEOF
 	}
-	// A goroutine inherits the time slice of the one that woke it, so a chain of handshakes would not let a loop run.
+	// Yield while holding the slot, so that the other runnable handshakes join the queue. On one CPU, each would otherwise
+	// find the slot free, and all would run before a loop does. A goroutine that has waited also inherits the time slice of
+	// the one that woke it, so a chain of handshakes would not let a loop run either.
 	runtime.Gosched()
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -241,4 +242,30 @@ func FuzzRecordScanner(f *testing.F) {
 			}
 		}
 	})
+}
+
+// TestHandshakesQueueOnOneCPU: handshakes that become runnable together wait in the queue, although none is preempted
+// while it holds the slot. Otherwise they would all stay ahead of the loops in the scheduler's run queue.
+func TestHandshakesQueueOnOneCPU(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	s := &Server{handshakes: newHandshakeQueue(1)}
+	var all sync.WaitGroup
+	var queued atomic.Bool
+	for range 100 {
+		h := &tlsHandshake{server: s}
+		h.deadline.Store(Nanotime() + int64(time.Hour))
+		all.Go(func() {
+			if err := h.acquire(); err != nil {
+				t.Error(err)
+			}
+			if s.handshakes.len() > 0 {
+				queued.Store(true)
+			}
+			h.flush()
+		})
+	}
+	all.Wait()
+	if !queued.Load() {
+		t.Error("all handshakes bypassed the queue")
+	}
 }
