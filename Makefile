@@ -72,8 +72,9 @@ bench: ## all benchmarks into bin/bench.txt, beside the baseline (minutes; what 
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -count $(BENCHCOUNT) -p 1 $(BENCHED) >bin/bench.txt || { cat bin/bench.txt; exit 1; }
 	go run $(BENCHSTAT) $(BASELINE) bin/bench.txt
 
-compare: build ## run the benchmarks for ROUNDS rounds and update the tables of docs/performance.md (30 min; needs an idle machine)
+compare: build ## run the benchmarks for ROUNDS rounds and update the tables of docs/performance.md (45 min; needs an idle machine)
 	bin/kleeblatt-chaos compare --rounds $(ROUNDS) --cluster --workers --ways --upkeep --page docs/performance.md
+	bin/kleeblatt-chaos compare --rounds 3 --duration 1s --real --no-main --page docs/performance.md
 
 price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min, whatever else runs)
 	bin/kleeblatt-chaos price --write $(PRICES)

@@ -4,14 +4,19 @@
 //	table: programs × rows, alternating in each round
 //	                 │
 //	        first CPU│                      last CPU
-//	  program ◀──────┴── load, payloads ─── kleeblatt bench ─▶ Result ─▶ median of the rounds' ratios
+//	  program ◀──────┴── load, payloads ─── generator ─▶ Result ─▶ median of the rounds' ratios
 //
 // The metric is messages per CPU second of the router, because background load affects that less than wall-clock
-// throughput. The programs run each workload back to back, and ratios are computed within a round.
+// throughput. The programs run each workload back to back, and ratios are computed within a round. The generator is a
+// process of kleeblatt-chaos that runs internal/bench ([Generate]).
 //
-// Owner: [Run] owns the processes that it starts, drives them from one goroutine, and stops them by process id. It
+// The real-traffic table consists of experiments, which experiments.go lists. Each round of an experiment is a trial with
+// its own nodes. A trial uses the generator for throughput, and a stream where it needs single events or fixed batches.
+// Both check that every message arrives once and in order.
+//
+// Owner: [Run] owns the processes that it starts, runs one measurement at a time, and stops them by process id. It
 // requires Linux.
 //
-// Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and describes the machine, and
-// internal/bench defines the report format.
+// Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and describes the machine,
+// internal/bench generates the load, and chaos/nats is its client for nats-server.
 package compare

@@ -25,10 +25,13 @@ var errUnavailable = errors.New("not measured")
 // experiment fills one or more rows of the real-traffic table. Each round starts new nodes.
 type experiment struct {
 	figures []figure
-	once    bool // it is slow and varies little, so it runs only in the first round
+	once    bool // it is slow, so it runs only in the first round
 	// measure runs one round and returns a value for each figure.
 	measure func(*trial, context.Context) ([]float64, error)
 }
+
+// noGoal is the goal of a figure that is only reported.
+const noGoal = math.MaxFloat64
 
 // figure is one row of the real-traffic table.
 type figure struct {
@@ -66,8 +69,8 @@ func (r *run) repeat(ctx context.Context, e *experiment) (values [][]float64, ab
 		t, began := &trial{run: r, what: e.figures[0].what, round: round}, time.Now()
 		bounded, cancel := context.WithTimeout(ctx, experimentTime)
 		measured, err := e.measure(t, bounded)
-		cancel()
 		t.cleanUp()
+		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return values, ""
@@ -97,6 +100,8 @@ func (f figure) line(values []float64, absent string) string {
 		goal = fmt.Sprintf("at least %g%s", f.goal, f.unit)
 	case f.goal == 0:
 		goal = "0"
+	case f.goal == noGoal:
+		goal = "–"
 	}
 	if len(values) == 0 {
 		return fmt.Sprintf("| %s | %s | – | %s |", f.what, absent, goal)

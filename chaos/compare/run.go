@@ -269,12 +269,17 @@ func (r *run) measure(ctx context.Context, round int, w *row, c contestant) (Res
 	case err != nil:
 		result.Error = err.Error()
 	case !report.Clean():
-		result.Error = strings.TrimSuffix("not every message arrived exactly once and in order: "+report.Problem, ": ")
+		result.Error = notClean(report)
 	case report.Routers == nil:
 		result.Error = "the router has exited"
 	}
 	r.record(result)
 	return result, nil
+}
+
+// notClean describes a report that is not clean.
+func notClean(report *bench.Report) string {
+	return strings.TrimSuffix("not every message arrived exactly once and in order: "+report.Problem, ": ")
 }
 
 // record adds a result to those of the run.

@@ -16,21 +16,25 @@ import (
 	"kleeblatt/internal/testutil/certs"
 )
 
-// trial is one round of an experiment. It owns the nodes and clients that the round starts.
+// errLoadFailed ends a trial whose load has failed. The load's own result has the reason.
+var errLoadFailed = errors.New("a load failed")
+
+// trial is one round of an experiment. It owns the nodes that the round starts. Clients end with the round's context.
 type trial struct {
 	*run
 	what     string
 	round    int
-	cleanUps []func()
+	clusters []*systems.Cluster
 }
 
-// atEnd registers a function for cleanUp.
-func (t *trial) atEnd(f func()) { t.cleanUps = append(t.cleanUps, f) }
+// own makes cleanUp stop a cluster.
+func (t *trial) own(c *systems.Cluster) { t.clusters = append(t.clusters, c) }
 
-// cleanUp closes the clients and stops the nodes.
+// cleanUp stops the nodes without waiting for them to drain.
 func (t *trial) cleanUp() {
-	for _, f := range slices.Backward(t.cleanUps) {
-		f()
+	for _, c := range t.clusters {
+		c.Kill()
+		c.Stop()
 	}
 }
 
@@ -45,7 +49,7 @@ type setup struct {
 	apart          bool // the nodes do not join each other
 }
 
-// launch starts nodes without a rate limit, and waits until they are ready. Their links use TCP. They share all CPUs but
+// launch starts nodes without a rate limit or pings, and waits until they are ready. Their links use TCP. They share all CPUs but
 // the generator's, and each has one thread for each worker.
 func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
 	nodes, workers, system := cmp.Or(u.nodes, 1), cmp.Or(u.workers, 1), "single"
@@ -57,7 +61,7 @@ func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
 		return contestant{}, err
 	}
 	s.Name, s.Files = cmp.Or(u.name, "kleeblatt"), map[string]string{}
-	s.Command = slices.Concat(s.Command, []string{"--limit-rate", "0", "--same-host", "tcp", "--workers", fmt.Sprint(workers)}, u.flags)
+	s.Command = slices.Concat(s.Command, []string{"--limit-rate", "0", "--limit-ping", "0", "--same-host", "tcp", "--workers", fmt.Sprint(workers)}, u.flags)
 	if u.clientTLS != nil {
 		cert, key := u.clientTLS()
 		s.Command = append(s.Command, "--listen", secure)
@@ -74,14 +78,6 @@ func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
 	c, err := t.startIn(ctx, firstCPUs(min(workers, runtime.NumCPU()-1), workers), s, nodes, await)
 	t.own(c)
 	return contestant{c, &program{}}, err
-}
-
-// own makes cleanUp stop a cluster, without waiting for its nodes to drain.
-func (t *trial) own(c *systems.Cluster) {
-	t.atEnd(func() {
-		c.Kill()
-		c.Stop()
-	})
 }
 
 // addLinkCertificates makes the links of a system use mutual TLS.
@@ -103,7 +99,7 @@ func (t *trial) throughput(ctx context.Context, c contestant, l load) (float64, 
 	case err != nil:
 		return 0, err
 	case result.Error != "":
-		return 0, errors.New("a load failed")
+		return 0, errLoadFailed
 	}
 	return perSecond(result.Report), nil
 }

@@ -47,6 +47,8 @@ func TestRun(t *testing.T) {
 		{[]string{"compare", "--rounds", "0"}, 2, ""},
 		{[]string{"compare", "--rows", "("}, 2, ""},
 		{[]string{"compare", "--also", "mine ws://127.0.0.1:9000/ws"}, 2, ""},
+		{[]string{"compare", "--scale", "0"}, 2, ""},
+		{[]string{"compare", "--real", "--scale", "0.1", "--page", "performance.md"}, 2, ""},
 		{[]string{"compare", "-o", "yaml"}, 2, ""},
 		{[]string{"partition", "--frob"}, 2, ""},
 		{[]string{"partition", "--cuts", "0"}, 2, ""},

@@ -1,0 +1,98 @@
+package compare
+
+import (
+	"context"
+	"time"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// idleCallees starts a node with n sessions that have not registered yet.
+func (t *trial) idleCallees(ctx context.Context, n int) (contestant, []*client.Bare, error) {
+	c, err := t.launch(ctx, setup{})
+	if err != nil {
+		return c, nil, err
+	}
+	at, err := c.clientsAt(0, wamp.MsgPack, false)
+	if err != nil {
+		return c, nil, err
+	}
+	callees, err := at.openMany(ctx, n, func(int, *client.Bare) error { return nil })
+	return c, callees, err
+}
+
+// registerAll lets the first callee create a shared registration, and then all others join it at once.
+func registerAll(callees []*client.Bare) error {
+	var m codec.Message
+	for _, group := range [][]*client.Bare{callees[:1], callees[1:]} {
+		for _, b := range group {
+			b.Ask(func(dst []byte, request uint64) []byte {
+				return codec.AppendRegister(dst, b.Serializer(), request, &codec.RegisterOptions{Invoke: wamp.RoundRobin}, "compare.work")
+			})
+			if err := b.Flush(); err != nil {
+				return err
+			}
+		}
+		for _, b := range group {
+			if err := expect(b, wamp.Registered, &m); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// awaitUnregistered waits until the first node has no registration.
+func (c contestant) awaitUnregistered(ctx context.Context) error {
+	return c.awaitMetric(ctx, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
+}
+
+// calleeGrowth measures the CPU time for a callee to register and leave among 8,000, relative to that among 2,000.
+func (t *trial) calleeGrowth(ctx context.Context) ([]float64, error) {
+	var used [2]time.Duration
+	for i, n := range []int{t.scaled(2000), 4 * t.scaled(2000)} {
+		c, callees, err := t.idleCallees(ctx, n)
+		if err != nil {
+			return nil, err
+		}
+		used[i], err = c.process(0).cost(func() error {
+			if err := registerAll(callees); err != nil {
+				return err
+			}
+			leave(callees)
+			return c.awaitUnregistered(ctx)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return []float64{used[1].Seconds() / used[0].Seconds() / 4}, nil
+}
+
+// calleesLeave measures the delay of events while the 5,000 callees of one procedure disconnect. The node is suspended
+// meanwhile, so that it finds all connections closed at once.
+func (t *trial) calleesLeave(ctx context.Context) ([]float64, error) {
+	c, callees, err := t.idleCallees(ctx, t.scaled(5000))
+	if err == nil {
+		err = registerAll(callees)
+	}
+	if err != nil {
+		return nil, err
+	}
+	delay, err := c.longestDelay(ctx, func() error {
+		if err := c.Pause(0); err != nil {
+			return err
+		}
+		leave(callees)
+		if err := c.Resume(0); err != nil {
+			return err
+		}
+		if err := c.awaitUnregistered(ctx); err != nil {
+			return err
+		}
+		return c.process(0).awaitIdle(ctx)
+	})
+	return []float64{delay}, err
+}

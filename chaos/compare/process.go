@@ -1,0 +1,70 @@
+package compare
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+)
+
+// A process is idle if it uses less than idleShare of a CPU during idleWindow.
+const (
+	idleWindow = 300 * time.Millisecond
+	idleShare  = 0.25
+)
+
+// process is the id of a router's process.
+type process int
+
+// process returns the process of a node. That node and those before it must be running.
+func (c contestant) process(node int) process {
+	if pids := c.PIDs(); node < len(pids) {
+		return process(pids[node])
+	}
+	return -1 // reading its usage fails
+}
+
+// cost returns the CPU time that the process uses while f runs.
+func (p process) cost(f func() error) (time.Duration, error) {
+	if p < 0 {
+		return 0, errors.New("the router has exited")
+	}
+	before, err := cpuTime(int(p))
+	if err == nil {
+		err = f()
+	}
+	if err != nil {
+		return 0, err
+	}
+	after, err := cpuTime(int(p))
+	return after - before, err
+}
+
+// awaitIdle waits until the process has finished its background work.
+func (p process) awaitIdle(ctx context.Context) error {
+	for {
+		used, err := p.cost(func() error { return netlab.Pause(ctx, idleWindow) })
+		if err != nil || used.Seconds() < idleShare*idleWindow.Seconds() {
+			return err
+		}
+	}
+}
+
+// The fields of /proc/PID/status for memory.
+const residentMemory, peakMemory = "VmRSS:", "VmHWM:"
+
+// memory returns a field of the process's status in bytes.
+func (p process) memory(field string) (float64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p))
+	if err != nil {
+		return 0, err
+	}
+	var kib float64
+	_, value, _ := strings.Cut(string(status), field)
+	_, err = fmt.Sscan(value, &kib)
+	return kib * 1024, err
+}

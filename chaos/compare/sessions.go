@@ -1,0 +1,70 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// joinConcurrency is how many sessions join at a time, except in a storm.
+const joinConcurrency = 32
+
+// clients opens sessions at one node.
+type clients struct{ opener *client.Opener }
+
+// clientsAt returns the clients of a node. They use its TLS listener if withTLS is set.
+func (c contestant) clientsAt(node int, s wamp.Serializer, withTLS bool) (clients, error) {
+	cfg := client.Config{URLs: []string{c.URLs[node]}, Realm: c.System.Realm, Serializer: s}
+	if withTLS {
+		cfg.URLs[0], cfg.TLS = c.Fill(node, secure), trust(c.System.Files["cert.pem"])
+	}
+	o, err := client.NewOpener(cfg)
+	return clients{o}, err
+}
+
+// open opens a session. It is closed when ctx ends, which also interrupts its reads.
+func (c clients) open(ctx context.Context, readBytes int) (*client.Bare, error) {
+	b, err := c.opener.Open(ctx, 0, client.BareOptions{ReadBytes: readBytes})
+	if err == nil {
+		context.AfterFunc(ctx, b.Reset)
+	}
+	return b, err
+}
+
+// openMany opens n sessions and calls prepare for each, on several goroutines.
+func (c clients) openMany(ctx context.Context, n int, prepare func(i int, b *client.Bare) error) ([]*client.Bare, error) {
+	sessions, errs := make([]*client.Bare, n), make([]error, joinConcurrency)
+	var all sync.WaitGroup
+	for k := range errs {
+		all.Go(func() {
+			for i := k; i < n && errs[k] == nil; i += len(errs) {
+				if sessions[i], errs[k] = c.open(ctx, 1<<10); errs[k] == nil {
+					errs[k] = prepare(i, sessions[i])
+				}
+			}
+		})
+	}
+	all.Wait()
+	return sessions, cmp.Or(errs...)
+}
+
+// expect flushes a session and receives its next message, which must have the given type.
+func expect(b *client.Bare, want wamp.MessageType, m *codec.Message) error {
+	if err := b.Next(m); err != nil {
+		return err
+	}
+	if m.Type != want {
+		return fmt.Errorf("expected %s, but received %s %s", want, m.Type, m.URI)
+	}
+	return nil
+}
+
+// subscribe subscribes a session to one topic.
+func subscribe(b *client.Bare, topic string) error {
+	return hold(b, 1, func(int) (string, wamp.Match) { return topic, wamp.Exact })
+}
