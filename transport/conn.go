@@ -36,7 +36,7 @@ const (
 	flagLocal                           // loopback or Unix socket
 	flagTold                            // Closed or DialFailed is noted, or the handler never knew the connection
 	flagOverLimit                       // admitted only to be refused politely
-	flagDetached                        // the descriptor went to the HTTP server
+	flagDetached                        // the descriptor went to the HTTP server or to another loop
 	flagGone                            // the other end has sent all it will send
 	flagNearly                          // NearlyFull was reported and Drained was not
 	flagGorged                          // its unfinished input was dropped, and what follows is, too

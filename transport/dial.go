@@ -79,7 +79,7 @@ func (l *loop) dialStream(network, address string, id ConnID, timeout time.Durat
 	case "quic":
 		nc, m.err = l.server.dialQUIC(address, timeout)
 	case "tls":
-		nc, m.err = (&tls.Dialer{NetDialer: &d, Config: l.server.cfg.LinkTLS}).DialContext(l.server.dials, "tcp", address)
+		nc, m.err = l.server.dialTLS(&d, address)
 	default:
 		nc, m.err = d.DialContext(l.server.dials, network, address)
 	}
@@ -90,6 +90,27 @@ func (l *loop) dialStream(network, address string, id ConnID, timeout time.Durat
 	if !l.post(m) && m.err == nil {
 		m.stream.raw.Close()
 	}
+}
+
+// dialTLS returns a connection that the loop can take over from its goroutines.
+func (s *Server) dialTLS(d *net.Dialer, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.dials, d.Timeout)
+	defer cancel()
+	nc, err := d.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	config := s.cfg.LinkTLS
+	if config.ServerName == "" { // as tls.Dialer does
+		config = config.Clone()
+		config.ServerName, _, _ = net.SplitHostPort(address)
+	}
+	secured := tls.Client(&seam{Conn: nc}, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		nc.Close()
+		return nil, err
+	}
+	return secured, nil
 }
 
 func (s *Server) dialQUIC(address string, timeout time.Duration) (net.Conn, error) {

@@ -41,11 +41,12 @@
 //
 // # Connection types
 //
-// On Linux, plain TCP and Unix sockets are served by level-triggered epoll. QUIC streams (quic.go),
-// outgoing TLS links and all connections on other systems each have a reader and a writer goroutine
-// (stream.go), which exchange buffers with the loop through its mailbox. Other TLS connections
-// start with goroutines and move to the loop after the handshake (sealed.go). All code above the
-// socket is shared.
+// On Linux, plain TCP and Unix sockets are served by level-triggered epoll. QUIC streams (quic.go)
+// and all connections on other systems each have a reader and a writer goroutine (stream.go), which
+// exchange buffers with the loop through its mailbox. TLS connections start with goroutines and
+// move to the loop after the handshake (sealed.go). All code above the socket is shared.
+//
+// Link connections are accepted on loop 0, whose handler can pass them on (see [Mover]).
 //
 // The TLS handshakes of clients compute on at most half of the CPUs, and the others wait in a queue
 // (handshake.go, handshakequeue.go). After the handshake, the connections of a loop decrypt in one

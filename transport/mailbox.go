@@ -20,6 +20,7 @@ const (
 	mailDialled                        // id, addrs or stream, err
 	mailIntroduced                     // stream: origin.from is the client behind a proxy, or err
 	mailRelieve                        // the input budget is exceeded, and this loop has the largest user
+	mailMoved                          // fd, seam, origin, tag: a link connection from another loop
 	mailStop                           // linger
 )
 
@@ -27,6 +28,8 @@ type mail struct {
 	kind     mailKind
 	fd       int
 	stream   *stream
+	seam     *seam
+	tag      uint64
 	origin   origin
 	listener *listener
 	id       ConnID
@@ -136,6 +139,8 @@ func (l *loop) handleMail(m *mail) {
 	case mailRelieve:
 		l.input.relieving.Store(false)
 		l.relieve()
+	case mailMoved:
+		l.adoptMoved(m)
 	case mailStop:
 		l.stop(m.linger)
 	}

@@ -39,6 +39,8 @@ type Server struct {
 	handshakes        *handshakeQueue
 	logSampler        *logsample.Sampler // lines about clients that were refused
 
+	firstReserved atomic.Bool // see ReserveFirstLoop
+
 	offered     atomic.Uint32 // see OfferCompression
 	compressors atomic.Int64  // that connections own
 
@@ -364,6 +366,9 @@ func (s *Server) leastLoaded(n *listener) *loop {
 	best := s.loops[0]
 	if n.link {
 		return best
+	}
+	if len(s.loops) > 1 && s.firstReserved.Load() {
+		best = s.loops[1]
 	}
 	for _, l := range s.loops[1:] {
 		if l.conns.Load() < best.conns.Load() {

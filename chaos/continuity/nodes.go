@@ -26,7 +26,10 @@ type nodes struct {
 	joiner  *systems.Cluster // nil before the first join
 }
 
-func startNodes(ctx context.Context, network systems.Net, count int, dir string) (*nodes, error) {
+// severalConnections are the flags with which faults also hit links that have several connections.
+var severalConnections = []string{"--workers", "3", "--lane-connections", "always"}
+
+func startNodes(ctx context.Context, network systems.Net, count int, dir string, flags ...string) (*nodes, error) {
 	system, err := systems.Load("kleeblatt")
 	if err == nil {
 		err = system.Find()
@@ -34,6 +37,7 @@ func startNodes(ctx context.Context, network systems.Net, count int, dir string)
 	if err != nil {
 		return nil, err
 	}
+	system.Command = append(system.Command, flags...)
 	n := new(nodes)
 	if n.cluster, err = systems.StartIn(&joinNet{Net: network, joiner: count}, system, count, dir); err == nil {
 		err = n.formed(ctx)

@@ -115,7 +115,7 @@ func (r *run) playScenes(ctx context.Context, report *Report) (err error) {
 		}
 		network = r.network
 	}
-	if r.nodes, err = startNodes(ctx, network, r.cfg.Nodes, r.dir); err != nil {
+	if r.nodes, err = startNodes(ctx, network, r.cfg.Nodes, r.dir, severalConnections...); err != nil {
 		return err
 	}
 	defer r.nodes.stop()

@@ -50,6 +50,7 @@ func newProcess(node, nodes int, bin, dir, key string) (*process, error) {
 	p.words = []string{
 		bin, "serve", "--insecure", "--name", p.name, "--data", filepath.Join(dir, p.name), "--cluster-key-file", key,
 		"--listen", fmt.Sprintf("ws://%s/ws", at(clientPort)), "--gossip", at(gossipPort), "--link", at(linkPort), "--admin", at(adminPort),
+		"--workers", "3", "--lane-connections", "always", // faults must also hit links with several connections
 	}
 	for i := range nodes {
 		p.words = append(p.words, "--join", fmt.Sprintf("%s:%d", host(i), gossipPort))

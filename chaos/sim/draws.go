@@ -40,6 +40,8 @@ type draws struct {
 	regime      regime
 	keptBytes   int  // limits.kept_bytes; 0: the default
 	pageBytes   int  // of the event store's messages, which must fit the small windows of links
+	detachLanes bool // lane_connections: always
+	dropForLink bool // slow_link: drop
 	dropSlow    bool // slow_consumer: drop
 	resumeGrace time.Duration
 	faultEvery  time.Duration
@@ -52,6 +54,9 @@ const standbyOf = 5
 
 // queryOf: in one of so many worlds nodes ask each other for their sessions.
 const queryOf = 4
+
+// attachedOf: in all but one of so many worlds, every lane with traffic gets a connection of its own.
+const attachedOf = 3
 
 // fewRetainedOf: in one of so many worlds there are more topics than retained events.
 const fewRetainedOf = 6
@@ -73,7 +78,7 @@ const promptMembership = 200 * time.Millisecond
 // regimes are drawn with equal probability.
 var regimes = [16]regime{losses, losses, losses, restarts, partitions}
 
-// One in so many worlds has small replay buffers, and one in so many drops the events of slow consumers.
+// One in so many worlds has small replay buffers, and one in so many drops the events of slow consumers, or of slow links.
 const smallBuffersOf, dropSlowOf = 6, 6
 
 // drawAll draws them. Times are short, so that a run of two and a half minutes sees what takes an hour in production.
@@ -144,6 +149,8 @@ func (w *World) drawAll() draws {
 	if d.regime == partitions {
 		d.hideAfter, d.downAfter, d.resumeGrace = 30*time.Second, 30*time.Second, defaultResumeGrace
 	}
+	d.detachLanes = mix(w.opts.Seed^0x6c616e6573)%attachedOf != 0
+	d.dropForLink = d.regime == anyFaults && mix(w.opts.Seed^0x73686564)%dropSlowOf == 0
 	d.query = mix(w.opts.Seed^0x7175657279)%queryOf == 0
 	if x := mix(w.opts.Seed ^ 0x72657461696e); x%fewRetainedOf == 0 {
 		d.retainedEvents = 2 + int(x>>32%3)

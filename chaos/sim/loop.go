@@ -314,6 +314,20 @@ func (l *loop) Queued(c transport.ConnID) int {
 	return 0
 }
 
+// Move implements transport.Mover.
+func (l *loop) Move(c transport.ConnID, to transport.Loop, tag uint64) bool {
+	e, target := l.end(c), to.(*loop)
+	if e == nil {
+		return false
+	}
+	moved := target.connect()
+	l.ends[c.Slot()], l.free = nil, append(l.free, c.Slot())
+	e.id, e.l, e.open, target.ends[moved.id.Slot()] = moved.id, target, false, e
+	target.arrive(arrival{kind: arrivedOpened, end: e, info: &transport.Info{Framing: transport.Link, Tag: tag}})
+	l.w.count.LanesDetached++
+	return true
+}
+
 // Dial implements transport.Loop.
 func (l *loop) Dial(_, address string, tag uint64, timeout time.Duration) {
 	l.w.net.dial(l, address, tag, timeout)

@@ -175,6 +175,12 @@ func (w *World) tuneConfig(c *config.Config) {
 	if w.draw.dropSlow {
 		c.SlowConsumer = config.Drop
 	}
+	if w.draw.detachLanes {
+		c.LaneConnections = config.LanesAlways
+	}
+	if w.draw.dropForLink {
+		c.SlowLink = config.DropEvents
+	}
 	c.ResumeGrace = w.draw.resumeGrace
 	c.Limits.KeptBytes = cmp.Or(w.draw.keptBytes, c.Limits.KeptBytes)
 	c.Limits.RetainedEvents = cmp.Or(w.draw.retainedEvents, c.Limits.RetainedEvents)

@@ -38,6 +38,7 @@ type Counters struct {
 	Scans          uint64
 	FramesIn       uint64 // publications that came to a worker from elsewhere
 	LanesSummed    uint64 // times that the two ends of a link's lane were held against each other
+	LanesDetached  uint64 // times that a lane moved to a connection of its own
 	RoutesCompared uint64 // times that nodes with one digest were held against each other
 	DetoursDue     uint64 // times that two nodes without a direct path had to have one over a neighbour
 	RecordsChecked uint64 // nodes whose records were held against what their clients wait for

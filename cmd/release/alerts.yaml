@@ -81,6 +81,12 @@ groups:
         annotations:
           summary: "At least 10% of the calls to a procedure fail on {{ $labels.instance }}"
           description: kleeblatt top names the procedure and its errors. Check its callees.
+      - alert: KleeblattSlowLink
+        expr: max_over_time(kleeblatt_alarm{name="slow_link"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A link of {{ $labels.instance }} cannot keep up"
+          description: Messages for a peer are delayed or dropped. kleeblatt status names the link.
       - alert: KleeblattLoginsThrottled
         expr: max_over_time(kleeblatt_alarm{name="logins_throttled"}[5m]) > 0
         labels: {severity: warning}

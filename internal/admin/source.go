@@ -234,27 +234,28 @@ type Process struct {
 
 // LinkCounters are those of the link to one node.
 type LinkCounters struct {
-	Node           string
-	Up             bool
-	RTT            time.Duration // smoothed
-	FramesOut      uint64        // of data, accepted for sending
-	FramesIn       uint64
-	ControlOut     uint64
-	ControlIn      uint64
-	BytesOut       uint64
-	BytesIn        uint64
-	Ups            uint64 // paths that came up
-	Resumed        uint64 // of them without loss
-	Resets         uint64 // lossy ones
-	Lost           uint64 // frames given up by them
-	Dropped        uint64 // events refused because the window was full
-	Held           uint64 // frames that waited for our tables
-	HeldTooLong    uint64 // of them delivered before the tables were there
-	Cancelled      uint64 // calls made void
-	Faults         uint64 // connections closed for what came over them
-	WindowBytes    int    // not acknowledged yet
-	InFlightBytes  int    // of them written
-	SuspectedTimes uint64
+	Node            string
+	Up              bool
+	RTT             time.Duration // smoothed
+	FramesOut       uint64        // of data, accepted for sending
+	FramesIn        uint64
+	ControlOut      uint64
+	ControlIn       uint64
+	BytesOut        uint64
+	BytesIn         uint64
+	Ups             uint64 // paths that came up
+	Resumed         uint64 // of them without loss
+	Resets          uint64 // lossy ones
+	Lost            uint64 // frames given up by them
+	Dropped         uint64 // events refused because the window was full
+	Held            uint64 // frames that waited for our tables
+	HeldTooLong     uint64 // of them delivered before the tables were there
+	Cancelled       uint64 // calls made void
+	Faults          uint64 // connections closed for what came over them
+	WindowBytes     int    // not acknowledged yet
+	InFlightBytes   int    // of them written
+	SuspectedTimes  uint64
+	LaneConnections int // of single workers, in both directions
 
 	Relayed    bool   // the path leads over a neighbour
 	RelayPaths uint64 // such paths that came up

@@ -69,6 +69,9 @@ type Node struct {
 	NeverProbed bool
 	NeverLinked bool // no link to its current incarnation has been up
 
+	SlowLink bool   // the link to it has been full for most of the last seconds
+	Dropped  uint64 // events for it, because its link was full
+
 	ClockAhead time.Duration // how far its clock is ahead of ours, if that matters; else 0
 	Differs    []string      // settings that should be equal on all nodes and are not
 }

@@ -185,6 +185,21 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "slow_link", severity: Warning, hold: countedHold,
+		remedy: "Check the bandwidth to that node and its CPU load, or send it fewer events. With slow_link: drop, " +
+			"publishers keep their pace and only that node's subscribers miss events",
+		find: func(f, before *Facts, found func(finding)) {
+			for _, n := range f.Nodes {
+				i := slices.IndexFunc(before.Nodes, func(b Node) bool { return b.Name == n.Name })
+				text := "the link from " + f.Name + " to " + n.Name + " cannot keep up, so "
+				if i >= 0 && n.Dropped > before.Nodes[i].Dropped {
+					found(finding{about: n.Name, text: text + "events for that node are being dropped"})
+				} else if n.SlowLink {
+					found(finding{about: n.Name, text: text + "messages for that node are delayed"})
+				}
+			}
+		},
+	}, {
 		name: "plugin_fails", severity: Warning, hold: countedHold,
 		remedy: "The log shows the cause and the affected clients. Fix the plugin or its settings, then run: kleeblatt reload",
 		find: func(f, before *Facts, found func(finding)) {

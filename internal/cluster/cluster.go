@@ -61,6 +61,13 @@ type Workers interface {
 	Repeat(index int, in worker.Input, done func() bool, then func())
 	// Deliver passes on a frame from the node in a slot.
 	Deliver(from uint8, frame []byte, to broker.WorkerSet)
+	// HandOver passes the delivered frames to their workers now, rather than at the end of the loop iteration.
+	HandOver()
+	// CatchUp feeds worker 0 the frames that other loops have received for it on detached lanes.
+	CatchUp()
+	// Editing reports a change of this node's tables. Frames that are sent from now on must be stamped with its version,
+	// which is announced before the next FlushForwards.
+	Editing()
 	// FlushForwards calls Forward with the frames that worker 0 has for other nodes.
 	FlushForwards()
 	// Backlogged reports whether some worker's mailbox is full. With resuming it has to be half empty to count as not full.

@@ -11,7 +11,7 @@
 //	replication.go  gossip and barriers; replicator.go: the Replicator that replaces gossip in experiments
 //	membership.go   SWIM events, a new incarnation of this node; members.go: slots for peers
 //	member.go       one peer's state; linkhandler.go: its link's events; hiding.go: its entries while it is hidden
-//	forward.go      frames between the workers and the links
+//	forward.go      frames between the workers and the links; detached.go: those that bypass this loop
 //	roster.go       the event store's roster; retained.go and histories.go: the other stored events
 //	expiry.go       the time by which retained events expire
 //	revocations.go  revoked users and tokens

@@ -41,7 +41,11 @@ func (m *Member) sendSequenced(lane uint64, frame []byte) {
 	} else if m.link.Send(lane, frame); m.link.Link().Dropped() == dropped {
 		return
 	}
-	c.roster.Dropped(uint8(m.slot), uint8(lane))
+	for w := range c.workerCount {
+		if wire.LaneOf(w) == lane { // on a large machine, several workers share it
+			c.roster.Dropped(uint8(m.slot), uint8(w))
+		}
+	}
 	c.flushRoster()
 }
 
@@ -58,13 +62,7 @@ func (m *Member) forwardStore(lane uint64, msg []byte) {
 	if c.roster.Sending(uint8(m.slot), msg) {
 		c.flushRoster()
 	}
-	m.sendStore(lane, msg)
-}
-
-func (m *Member) sendStore(lane uint64, msg []byte) {
-	if m.link.Send(lane, msg); m.link.State() < link.Down {
-		m.storeOut++
-	}
+	m.link.SendStore(lane, msg)
 }
 
 // mayDuplicate reports whether an x_once publication or a testament would be rewritten for an older protocol only because
@@ -99,7 +97,7 @@ func (m linkHandler) Receive(frame []byte, version uint64) {
 // receiveStore passes a message from the peer's event store to the roster or the workers.
 func (m *Member) receiveStore(msg []byte, version uint64) {
 	c := m.cluster
-	m.storeIn++
+	m.link.ReceivedStore()
 	to := eventstore.Workers(msg, c.workerCount)
 	if to.Empty() {
 		greeting := c.roster.Greeting()

@@ -33,9 +33,6 @@ type Member struct {
 	reached  reachedVersion // of its tables, as far as the workers route by them
 	progress uint64         // how much of its table had arrived at the last readiness check
 
-	// storeOut and storeIn count the link's data frames between event stores, which are not clients' messages.
-	storeOut, storeIn uint64
-
 	// For alarms.
 	stateSince int64 // when routing to it started or stopped
 	sessions   int   // that it had when routing stopped
@@ -84,7 +81,7 @@ func (m *Member) setReached(v reachedVersion) {
 func (m *Member) restartLink() {
 	m.stopLingering()
 	m.link.Restart()
-	m.storeOut, m.storeIn, m.drift.matchedAt = 0, 0, 0
+	m.drift.matchedAt = 0
 }
 
 func (m *Member) execGossip(e *gossip.Effect) {
@@ -133,6 +130,7 @@ func (m *Member) show() {
 // outage that fits the link's window loses none. After that the link only counts what its subscribers miss.
 func (m *Member) hide() {
 	c, h := m.cluster, &m.hiding
+	m.link.AttachLanes()
 	h.unrouted, h.since = true, c.Now()
 	c.tables.Hidden(m.slot)
 	h.lingers = m.link.State() != link.Left && !m.dead()

@@ -73,6 +73,7 @@ func (c *Cluster) replicate(op *tables.Change, token uint64) {
 	if len(op.Element) <= crdt.ElementBytesMax { // gossip refuses a longer one
 		c.realms.ChargeElement(op.Element, op.Add)
 	}
+	c.workers.Editing()
 	if r := c.replication.replicator; r == nil || !r.Propose(op.Add, op.Element, token) {
 		c.feedGossip(gossip.Input{Kind: gossip.InPropose, Add: op.Add, Element: op.Element, Token: token})
 	}

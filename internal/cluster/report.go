@@ -53,6 +53,7 @@ type PeerReport struct {
 	Up        bool   // its link
 	Via       string // the neighbour that relays its link
 	Relayed   bool
+	Slow      bool // its link has been full for most of the last seconds
 	RTT       time.Duration
 	Suspected uint64
 	// Stats are those of the link. DataOut and DataIn count only the clients' messages.
@@ -92,14 +93,12 @@ func (c *Cluster) Report() Report {
 func (m *Member) report() PeerReport {
 	c, l, now := m.cluster, m.link.Link(), m.cluster.Now()
 	r := PeerReport{
-		Info: m.Info(), Up: l.State() == link.Up, Relayed: l.Relayed(), RTT: time.Duration(l.RTT()), Suspected: m.link.Suspected(), Stats: l.Stats(),
-		Age: time.Duration(now - m.stateSince), Silent: m.silence.silent(), Sessions: m.sessions, Problem: m.link.Problem(),
+		Info: m.Info(), Up: l.State() == link.Up, Relayed: l.Relayed(), RTT: time.Duration(l.RTT()), Suspected: m.link.Suspected(), Stats: m.link.Stats(),
+		Age: time.Duration(now - m.stateSince), Silent: m.silence.silent(), Sessions: m.sessions, Problem: m.link.Problem(), Slow: m.link.Slow(),
 		Advertised: m.probes.addr, NeverProbed: m.probes.neverAnswered(now, len(c.members.byName)),
 		AddressUntried: m.probes.addressUntried(m.life()), MayRejoin: m.probes.mayRejoin(m.life(), now),
 		ClockAhead: m.drift.clockAhead, SettingsDiffer: m.drift.settings,
 	}
-	r.Stats.DataOut -= min(m.storeOut, r.Stats.DataOut)
-	r.Stats.DataIn -= min(m.storeIn, r.Stats.DataIn)
 	if r.Up {
 		_, r.Via = m.link.Path()
 	}

@@ -30,7 +30,7 @@ func (c *Cluster) flushRoster() {
 	}
 	for _, msg := range c.roster.Messages() {
 		if m := c.members.slots[msg.Slot]; m != nil && eventstore.Supports(m.link.Protocol()) {
-			m.sendStore(msg.Lane, msg.Bytes)
+			m.link.SendStore(msg.Lane, msg.Bytes)
 		}
 	}
 }

@@ -56,6 +56,7 @@ func (c *Cluster) serveLeaving(from string, _ []byte, respond func([]byte, bool)
 
 // Seal stops publishing, and calls Retire once the replicas have everything or the timeout has passed.
 func (c *Cluster) Seal(timeout time.Duration) {
+	c.mesh.StopDetaching() // so that the last frames of the workers are ahead of the goodbye
 	c.sealing = sealing{deadline: c.Now() + max(int64(timeout), 1), workers: c.workerCount}
 	c.roster.Seal(c.Now())
 	c.flushRoster()

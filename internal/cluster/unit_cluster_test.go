@@ -54,6 +54,9 @@ func (w *fakeWorkers) Count() int                                    { return 2 
 func (w *fakeWorkers) Send(index int, in worker.Input)               { w.onSend(index, in) }
 func (w *fakeWorkers) Broadcast(worker.Input)                        {}
 func (w *fakeWorkers) Deliver(uint8, []byte, broker.WorkerSet)       {}
+func (w *fakeWorkers) HandOver()                                     {}
+func (w *fakeWorkers) CatchUp()                                      {}
+func (w *fakeWorkers) Editing()                                      {}
 func (w *fakeWorkers) FlushForwards()                                {}
 func (w *fakeWorkers) Backlogged(bool) bool                          { return false }
 func (w *fakeWorkers) Repeat(int, worker.Input, func() bool, func()) {}

@@ -60,17 +60,19 @@ type Config struct {
 	// sign those of all nodes; "" if links are not encrypted.
 	LinkCert, LinkKey, LinkCA string
 	// what they hold: one of Certificates, and RootCAs; nil where links are plain
-	LinkTLS        *tls.Config
-	Advertise      string // host or host:port at which the other nodes reach this one, "" for the bound address
-	SameHost       SameHost
-	Join           []string // seeds, as gossip/swim takes them
-	Cluster        Cluster
-	Directory      Directory
-	ClusterKeyFile []string
-	ClusterKey     []byte   // what the first holds, nil for none
-	AcceptedKeys   [][]byte // what the others hold
-	IdentityFile   string
-	Identity       []byte // what it holds; without it ClusterKey
+	LinkTLS         *tls.Config
+	Advertise       string // host or host:port at which the other nodes reach this one, "" for the bound address
+	SameHost        SameHost
+	LaneConnections LaneConnections
+	SlowLink        SlowLink
+	Join            []string // seeds, as gossip/swim takes them
+	Cluster         Cluster
+	Directory       Directory
+	ClusterKeyFile  []string
+	ClusterKey      []byte   // what the first holds, nil for none
+	AcceptedKeys    [][]byte // what the others hold
+	IdentityFile    string
+	Identity        []byte // what it holds; without it ClusterKey
 
 	Admin      string   // host:port of health, metrics and status, "" for none
 	AdminHosts []string // further names under which it may be asked
@@ -199,6 +201,23 @@ const (
 	// who is there: each node answers for the cluster, and tells of joins and leaves everywhere
 	Replicate Directory = "replicate"
 	Query     Directory = "query" // nothing: each node knows and tells of its own sessions alone
+)
+
+// LaneConnections is when the lanes of a link get connections of their own.
+type LaneConnections string
+
+const (
+	LanesAuto   LaneConnections = "auto"   // while they are busy
+	LanesAlways LaneConnections = "always" // while they have any traffic
+	LanesOff    LaneConnections = "off"
+)
+
+// SlowLink is what happens when a link cannot keep up with the events for its peer.
+type SlowLink string
+
+const (
+	PausePublishers SlowLink = "wait"
+	DropEvents      SlowLink = "drop"
 )
 
 // SameHost is how nodes of one host link.

@@ -174,6 +174,16 @@ var options = []option{
 		help: "transport for links between nodes on the same host. unix uses an unencrypted Unix socket where " +
 			"available; with --link-cert, only if a cluster key is also set. tcp uses --link, as for remote nodes",
 		set: func(c *Config, v string) error { return setOneOf(&c.SameHost, v, OverUnix, OverTCP) }},
+	{key: "lane_connections", arg: "MODE", group: groupCluster, def: string(LanesAuto),
+		help: "when a worker gets its own connection to a peer, which spreads the work of links over the CPUs: auto " +
+			"(from 1,000 messages per second), always (with any traffic) or off (one connection per peer)",
+		set: func(c *Config, v string) error {
+			return setOneOf(&c.LaneConnections, v, LanesAuto, LanesAlways, LanesOff)
+		}},
+	{key: "slow_link", arg: "POLICY", group: groupCluster, def: string(PausePublishers),
+		help: "action when the link to a peer cannot keep up with its events: wait (slow the publishers down) or drop " +
+			"(drop events for that peer and count them; kept subscriptions catch up)",
+		set: func(c *Config, v string) error { return setOneOf(&c.SlowLink, v, PausePublishers, DropEvents) }},
 	{key: "join", arg: "SEED", list: true, group: groupCluster, def: "none",
 		help: "gossip address of a seed node: HOST:PORT (a host name expands to all of its addresses), srv+NAME (DNS " +
 			"SRV) or file:PATH (one address per line, # starts a comment; reread on every attempt). The list may " +

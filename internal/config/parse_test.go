@@ -52,6 +52,7 @@ func TestDefaults(t *testing.T) {
 		Realms: []Realm{{Name: "realm1", Conflict: Revoke}}, Anonymous: "anonymous", SlowConsumer: Disconnect, LongPoll: LongPollOff, UnlistedRoles: AllowUnlisted,
 		ResumeGrace: 30 * time.Second,
 		Gossip:      "127.0.0.1:7946", Link: "127.0.0.1:7947", SameHost: OverUnix, Directory: Replicate,
+		LaneConnections: LanesAuto, SlowLink: PausePublishers,
 		Admin: "127.0.0.1:9090", Workers: 4, LogLevel: slog.LevelInfo, LogFormat: Auto, DrainTimeout: 8 * time.Second,
 		DrainClose: DrainAuto,
 		Compress:   CompressOff, CompressThreshold: 512,

@@ -423,9 +423,12 @@ func (r *Roster) Dropped(slot, worker uint8) {
 		l.reset.Add(int(worker))
 		var e encoder
 		e.begin(msgReset, wire.Source{Node: r.self().ID, Worker: worker}, AllWorkers)
-		r.out = append(r.out, Message{slot, uint64(worker), e.b})
+		r.out = append(r.out, Message{slot, wire.LaneOf(int(worker)), e.b})
 	}
 }
+
+// Bypassed notes that workers have sent messages to the peer in slot without a call of Sending.
+func (r *Roster) Bypassed(slot uint8) { r.links[slot].reset = 0 }
 
 // Sending notes a message of a worker on its way to the peer in slot. It reports whether Messages have to be sent
 // ahead of it.

@@ -270,10 +270,16 @@ func (s *Store) mark() {
 }
 
 // sourceLane carries this worker's publications, and whatever has to stay in order with them.
-func (s *Store) sourceLane() uint64 { return uint64(s.config.Worker) }
+func (s *Store) sourceLane() uint64 { return wire.LaneOf(int(s.config.Worker)) }
 
-// sideLane carries requests and replication, so that they do not wait behind this worker's publications.
-func (s *Store) sideLane() uint64 { return uint64(s.config.Worker) + 2 }
+// sideLane carries requests and replication. On worker 0 they do not wait behind its publications. The other workers
+// have only one lane.
+func (s *Store) sideLane() uint64 {
+	if s.config.Worker == 0 {
+		return 2
+	}
+	return s.sourceLane()
+}
 
 // begin starts a message to a worker, which send sends.
 func (s *Store) begin(t messageType, worker uint8) *encoder {

@@ -91,7 +91,7 @@ var testsMayImport = map[string][]string{
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":             {"internal/alarm", "internal/auth", "internal/boltstore", "internal/codec", "internal/config", "internal/resume"},
-	"internal/mesh":                {"gossip", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
+	"internal/mesh":                {"gossip", "internal/alarm", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
 	"internal/metaapi":             {"internal/config", "internal/hook", "transport"},
 	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
 	"internal/revocation/replica":  {"internal/tables", "internal/wamp", "transport"},

@@ -42,6 +42,8 @@ type connection struct {
 	// name and hello are from its first frame, while membership has not reported that node.
 	name  string
 	hello []byte
+	// lane is its first frame if it belongs to a detached lane, until the link has announced it.
+	lane *link.LaneHello
 }
 
 // Owns reports whether a connection is a link.
@@ -142,8 +144,12 @@ func (m *Mesh) Pressure(id transport.ConnID, level transport.Level) {
 
 // identify assigns an accepted connection to the peer that its first frame names.
 func (m *Mesh) identify(c *connection, msg []byte) bool {
+	if hello, ok := link.ParseLaneHello(msg); ok && c.lane == nil && c.hello == nil {
+		c.lane = &hello
+		return false
+	}
 	name, _, ok := link.ParseHello(msg)
-	if !ok {
+	if !ok || c.lane != nil {
 		m.logStranger(notAPeer, c.remote)
 		m.loop.Reset(c.id)
 		return false

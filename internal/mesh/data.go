@@ -15,6 +15,8 @@ const (
 	progressInterval = int64(20 * time.Millisecond)
 	// weighInterval is how often the windows are added up. In between they grow by one loop iteration's input at most.
 	weighInterval = int64(10 * time.Millisecond)
+	// slowAfter is how much longer a link must have been full than not, to count as slow.
+	slowAfter = int64(3 * time.Second)
 )
 
 // DataHandler receives a peer's frames and the backpressure of its lanes.
@@ -24,6 +26,16 @@ type DataHandler interface {
 	// Full reports that the first lane has become full, or the last one has room again. It is repeated while a full
 	// link makes progress.
 	Full(full bool)
+
+	// MayDetach reports whether the peer's frames may bypass the cluster loop now. If that changes, the handler calls
+	// Peer.AttachLanes.
+	MayDetach() bool
+	// Detaching precedes the move of an incoming lane to another loop. The handler passes on all frames that it has
+	// received, so that they stay ahead of the later ones.
+	Detaching()
+	// Attached reports that a lane is back on the cluster loop, an outgoing one if sending is set. For an incoming one,
+	// the handler passes on the frames that the other loop has left for this one.
+	Attached(sending bool)
 }
 
 // lanes is the sending state of a link's lanes.
@@ -33,6 +45,10 @@ type lanes struct {
 	acked      uint64     // when the handler last heard that they are full
 	ackedAt    int64
 	overBudget bool
+	// congestion rises while a lane is full and falls otherwise, at the speed of the clock. It was updated at congestionAt.
+	congestion, congestionAt int64
+	// storeOut and storeIn count the frames between event stores, apart from those of lanes that are detached now.
+	storeOut, storeIn uint64
 }
 
 // Send queues a frame. Frames in one lane stay in order.
@@ -46,6 +62,38 @@ func (p *Peer) Send(lane uint64, frame []byte) {
 	in.Kind, in.Now, in.Lane, in.Call, in.Event, in.Bytes = link.InData, p.mesh.loop.Now(), lane, wire.IsCall(frame), wire.IsEvent(frame), frame
 	p.fed = true
 	p.driver.FeedAt(in)
+}
+
+// SendStore is Send for a message between event stores, which Stats does not count as data.
+func (p *Peer) SendStore(lane uint64, msg []byte) {
+	if p.Send(lane, msg); p.State() < link.Down {
+		p.lanes.storeOut++
+	}
+}
+
+// ReceivedStore excludes a frame that was passed to Receive from the data in Stats.
+func (p *Peer) ReceivedStore() { p.lanes.storeIn++ }
+
+// Stats returns the counters of the link.
+func (p *Peer) Stats() link.Stats {
+	defer p.unlock(p.lock())
+	s, out, in := p.link.Stats(), p.lanes.storeOut, p.lanes.storeIn
+	for i := range p.detached.out {
+		out, in = out+p.detached.out[i].storeFrames(), in+p.detached.in[i].storeFrames()
+	}
+	s.DataOut -= min(out, s.DataOut)
+	s.DataIn -= min(in, s.DataIn)
+	return s
+}
+
+func (p *Peer) acked() uint64 {
+	defer p.unlock(p.lock())
+	return p.link.Acked()
+}
+
+func (p *Peer) windowBytes() int64 {
+	defer p.unlock(p.lock())
+	return int64(p.link.WindowBytes())
 }
 
 // Full reports whether any lane lacks window or credit.
@@ -84,19 +132,35 @@ func (p *Peer) logMismatch(text string, needed, spoken uint8) {
 
 func (p *Peer) setFull(lane uint8, full bool) {
 	l := &p.lanes
-	before := l.full
-	if l.full &^= 1 << lane; full {
-		l.full |= 1 << lane
+	before, after := l.full, l.full&^(1<<lane)
+	if full {
+		after |= 1 << lane
 	}
-	if (before != 0) != (l.full != 0) {
-		l.acked, l.ackedAt = p.link.Acked(), p.mesh.loop.Now()
+	if before == after {
+		return
+	}
+	l.congestion, l.congestionAt = p.congestion(), p.mesh.loop.Now()
+	if l.full = after; (before != 0) != (after != 0) {
+		l.acked, l.ackedAt = p.acked(), p.mesh.loop.Now()
 		p.data.Full(l.full != 0)
 	}
 }
 
+func (p *Peer) congestion() int64 {
+	l := &p.lanes
+	elapsed := p.mesh.loop.Now() - l.congestionAt
+	if l.full == 0 {
+		elapsed = -elapsed
+	}
+	return min(max(l.congestion+elapsed, 0), 2*slowAfter)
+}
+
+// Slow reports whether the link is up, but has been full for most of the last seconds.
+func (p *Peer) Slow() bool { return p.State() == link.Up && p.congestion() >= slowAfter }
+
 func (p *Peer) reportProgress(now int64) {
-	if l, acked := &p.lanes, p.link.Acked(); acked != l.acked && now-l.ackedAt >= progressInterval {
-		l.acked, l.ackedAt = acked, now
+	if l := &p.lanes; now-l.ackedAt >= progressInterval && p.acked() != l.acked {
+		l.acked, l.ackedAt = p.acked(), now
 		p.data.Full(true)
 	}
 }
@@ -124,14 +188,16 @@ func (m *Mesh) EnforceBudget(now int64) {
 	m.weighAt = now + weighInterval
 	var total, waiting int64
 	for p := range m.peers {
-		if bytes := p.link.WindowBytes(); bytes > 0 {
-			total += int64(bytes)
+		if bytes := p.windowBytes(); bytes > 0 {
+			total += bytes
 			waiting++
 		}
 	}
 	budget := m.config.WindowBytes
 	for p := range m.peers {
-		p.lanes.overBudget = total > budget && int64(p.link.WindowBytes())*waiting >= budget
+		if p.lanes.overBudget = total > budget && p.windowBytes()*waiting >= budget; p.lanes.overBudget {
+			p.AttachLanes() // only the cluster loop drops events
+		}
 		// Table changes and responses cannot be dropped one by one. Without a path the whole window goes.
 		if p.lanes.overBudget && total > budget+budget/4 && p.State() != link.Up {
 			m.stats.WindowsShed++

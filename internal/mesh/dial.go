@@ -71,17 +71,19 @@ func (p *Peer) dial() {
 
 // next returns where to dial. TLS and QUIC alternate, until the result of a TLS dial shows that QUIC would not help.
 func (a *address) next(quic bool) (network, target string) {
-	target, secure := strings.CutPrefix(a.remote, TLSScheme)
-	switch {
-	case a.tryQUIC:
+	if network, target = a.tcp(); a.tryQUIC {
 		network = "quic"
-	case secure:
-		network = "tls"
-	default:
-		network = "tcp"
 	}
 	a.tryQUIC = network == "tls" && quic
 	return network, target
+}
+
+// tcp returns where to dial over TCP, with or without TLS.
+func (a *address) tcp() (network, target string) {
+	if target, secure := strings.CutPrefix(a.remote, TLSScheme); secure {
+		return "tls", target
+	}
+	return "tcp", a.remote
 }
 
 func (c *connections) takeDial(tag uint64) dial {

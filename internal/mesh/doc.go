@@ -10,10 +10,10 @@
 // frame belongs in transport/link, and its effect is handled in peer.go. A new node-to-node request needs a
 // wire.QuestionKind and a call of Handle by the package that answers it.
 //
-// The data path is confined to data.go. It is addressed by lane, and talks only to a DataHandler, so that lanes can be
-// given to other loops without touching connections and control traffic.
+// The data path is in data.go. A busy lane is detached: it gets a connection of its own, which a LaneHost serves on a
+// worker's loop (lanehost.go). The cluster loop decides when, and takes the lane back on any fault (detach.go).
 //
 // Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
 //
-// Owner: the cluster loop. Only Certificates may be used from other goroutines.
+// Owner: the cluster loop. A LaneHost belongs to its own loop, and Certificates may be used from any goroutine.
 package mesh

@@ -25,6 +25,8 @@ type Config struct {
 
 	OutboxBytes int   // of one connection
 	WindowBytes int64 // of all links together
+
+	Detach DetachConfig
 }
 
 // Mesh is a node's links to its peers.
@@ -45,6 +47,8 @@ type Mesh struct {
 	digest  [16]byte
 	version uint64
 	stopped bool // peers get no credit for more data
+
+	detaching detaching
 
 	weighAt int64 // when the windows are added up next
 	stats   Stats
@@ -72,6 +76,7 @@ func (m *Mesh) Add(name string, slot uint8, h Handler) *Peer {
 // to it.
 func (p *Peer) Disconnect() {
 	m := p.mesh
+	p.AttachLanes()
 	for _, c := range m.conns.bySlot {
 		if c != nil && c.peer == p {
 			m.loop.Reset(c.id)
@@ -155,6 +160,7 @@ func (m *Mesh) AnyUp() bool {
 // Flush handles the deadlines of connections and links, and writes what has been queued in this loop iteration.
 func (m *Mesh) Flush(now int64) {
 	m.expireHandshakes(now)
+	m.acceptLanes(now)
 	for p := range m.peers {
 		p.flush(now)
 	}
@@ -169,6 +175,9 @@ func (m *Mesh) Next(now int64) (deadline int64, again bool) {
 		}
 		if p.lanes.full&controlLane != 0 {
 			deadline = machine.Earlier(deadline, m.weighAt)
+		}
+		if p.lanes.full != 0 && p.detached.count > 0 { // their acknowledgements do not wake this loop
+			deadline = machine.Earlier(deadline, now+progressInterval)
 		}
 		again = again || p.fed
 	}
@@ -185,7 +194,7 @@ type Stats struct {
 	// Lost counts the frames that were discarded unacknowledged, also by links that no longer exist.
 	Lost [link.LostKinds]uint64
 
-	Connections int // open now
+	Connections int // open now, including those of detached lanes
 	Handshakes  int // those of them whose peer is not known yet
 	Requests    int // in flight
 	Relay       link.RelayPathStats
@@ -195,7 +204,7 @@ type Stats struct {
 func (m *Mesh) Stats() Stats {
 	s := m.stats
 	for p := range m.peers {
-		for kind, n := range p.link.Stats().LostKinds {
+		for kind, n := range p.Stats().LostKinds {
 			s.Lost[kind] += n
 		}
 	}
@@ -203,6 +212,9 @@ func (m *Mesh) Stats() Stats {
 		if c != nil {
 			s.Connections++
 		}
+	}
+	for _, h := range m.config.Detach.Hosts {
+		s.Connections += int(h.open.Load())
 	}
 	s.Dials, s.Handshakes, s.Requests, s.Relay = m.conns.lastTag, len(m.conns.unidentified), len(m.requests.open), m.relay.paths.Stats()
 	return s

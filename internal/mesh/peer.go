@@ -64,6 +64,8 @@ type Peer struct {
 	lanes   lanes
 	contact contact
 
+	detached detachedLanes
+
 	wakeAt    int64
 	fed       bool // since the last flush, so there may be something to write
 	postponed bool // the last flush, because the connection was clogged
@@ -95,7 +97,8 @@ func (p *Peer) State() link.State { return p.link.State() }
 // Protocol returns the negotiated protocol version, which is 1 until there is one.
 func (p *Peer) Protocol() uint8 { return p.protocol }
 
-// Link returns the link's state machine, for reading only. Restart replaces it.
+// Link returns the link's state machine, for reading only. Restart replaces it. Its lanes may be in use on other
+// loops, so their counters must be read through Stats.
 func (p *Peer) Link() *link.Machine { return p.link }
 
 // Path returns the kind of the last path (tcp, tls, quic, unix, relay or none), and the neighbour that relays it.
@@ -135,10 +138,11 @@ func (p *Peer) Reached(life link.Life, version uint64) {
 // Restart replaces the link with a new one.
 func (p *Peer) Restart() {
 	m := p.mesh
+	p.abandon()
 	for lane := range uint8(32) {
 		p.setFull(lane, false)
 	}
-	p.abandon()
+	p.lanes.storeOut, p.lanes.storeIn = 0, 0
 	p.link = link.New(m.config.Link(p.name))
 	p.driver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.exec}
 	p.path.conn, p.path.via, p.protocol = 0, nil, 1
@@ -156,7 +160,11 @@ func (p *Peer) abandon() {
 	if p.link == nil {
 		return
 	}
-	p.discarded(p.link.Abandon())
+	p.detached.mu.Lock()
+	lost := p.link.Abandon()
+	p.detached.mu.Unlock()
+	p.forgetLanes()
+	p.discarded(lost)
 	for kind, n := range p.link.Stats().LostKinds {
 		p.mesh.stats.Lost[kind] += n
 	}
@@ -201,6 +209,10 @@ func (p *Peer) exec(e *link.Effect) {
 		p.handler.Digest(e.Bytes)
 	case link.FxCalls:
 		p.checkIdle()
+	case link.FxAttached:
+		p.attached(e.Lane, e.On)
+	case link.FxRelease:
+		p.detached.in[e.Lane].wake()
 
 	case link.FxDial:
 		p.dial()
@@ -245,6 +257,7 @@ func (p *Peer) up(e *link.Effect) {
 		p.contact.closedAfter = 0
 	}
 	p.life, p.contact.refusing, p.address.problem, p.protocol = e.Life, false, "", max(p.link.Protocol(), 1)
+	p.lanes.congestion, p.lanes.congestionAt = 0, p.mesh.loop.Now() // an outage is not a slow link
 	p.pathUp(e.Conn)
 	p.mesh.log.Info("link is up", "node", p.name, "by", p.path.kind, "resumed", e.Resumed, "protocol", p.protocol)
 	p.handler.Up(Up{Version: e.Version, SameLife: same, Resumed: e.Resumed})
@@ -285,13 +298,19 @@ func (p *Peer) flush(now int64) {
 	if due || clogged {
 		p.feed(link.Input{Kind: link.InTick})
 	}
+	if due {
+		p.detachBusyLanes(now)
+	}
 	if p.lanes.full != 0 {
 		p.reportProgress(now)
 	}
 	idle := !p.fed && !due && !p.postponed && p.path.via == nil && p.State() == link.Up
 	p.fed, p.postponed = false, clogged
 	if !clogged && !idle {
-		p.driver.Flush(func(out []link.Effect) []link.Effect { return p.link.Flush(now, out) })
+		p.driver.Flush(func(out []link.Effect) []link.Effect {
+			defer p.unlock(p.lock())
+			return p.link.Flush(now, out)
+		})
 	}
 }
 

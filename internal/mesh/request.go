@@ -58,7 +58,7 @@ func (p *Peer) Request(kind wire.QuestionKind, body []byte, timeout time.Duratio
 	deadline := p.mesh.loop.Now() + int64(timeout)
 	r.open = append(r.open, request{number: r.last, to: p, deadline: deadline, done: done})
 	r.deadline = machine.Earlier(r.deadline, deadline)
-	p.Send(r.last, wire.AppendQuestion(nil, &wire.Question{Number: r.last, Kind: kind, Rest: body}))
+	p.Send(r.last%wire.SharedLanes, wire.AppendQuestion(nil, &wire.Question{Number: r.last, Kind: kind, Rest: body}))
 }
 
 // ExpireRequests fails the requests whose timeout has passed.
@@ -87,7 +87,7 @@ func (p *Peer) receiveRequest(frame []byte) {
 		if len(response) > maxResponseBytes {
 			response, ok = nil, false
 		}
-		p.Send(number, wire.AppendQuestion(nil, &wire.Question{Number: number, Answer: true, OK: ok, Rest: response}))
+		p.Send(number%wire.SharedLanes, wire.AppendQuestion(nil, &wire.Question{Number: number, Answer: true, OK: ok, Rest: response}))
 	}
 	if h := m.requests.handlers[q.Kind]; h != nil {
 		h(p.name, q.Rest, respond)

@@ -141,6 +141,9 @@ func (h *fakeHandler) Receive(frame []byte, _ uint64) {
 
 func (h *fakeHandler) Vacant()            { h.vacant = true }
 func (h *fakeHandler) Full(bool)          {}
+func (h *fakeHandler) MayDetach() bool    { return false }
+func (h *fakeHandler) Detaching()         {}
+func (h *fakeHandler) Attached(bool)      {}
 func (h *fakeHandler) Control([]byte)     {}
 func (h *fakeHandler) Digest([]byte)      {}
 func (h *fakeHandler) Suspect()           {}

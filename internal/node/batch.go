@@ -18,9 +18,11 @@ import (
 
 // frameAddr says where a frame comes from or goes to.
 type frameAddr struct {
-	From uint8          // the node that it comes from, by this node's numbering; 0: this one
-	To   broker.NodeSet // the nodes that it goes to, if it is for others
-	Lane uint64         // of the link, if it is for others
+	From uint8 // the node that it comes from, by this node's numbering; 0: this one
+	// Testament marks a copy for the session directory, among the frames for worker 0.
+	Testament bool
+	To        broker.NodeSet // the nodes that it goes to, if it is for others
+	Lane      uint64         // of the link, if it is for others
 }
 
 // frameBatch is a sequence of frames with their addresses. The zero value is empty and usable.

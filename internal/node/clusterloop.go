@@ -18,7 +18,9 @@ import (
 // startClusterLoop adds the cluster loop and the meta API to the first executor. The loops are not running yet.
 func (n *Node) startClusterLoop() {
 	n.home = n.executors[0]
-	n.cluster = cluster.New(n.clusterConfig(), clusterHost{n}, workers{n.home})
+	settings := n.clusterConfig()
+	settings.Mesh.Detach = n.connectLanes()
+	n.cluster = cluster.New(settings, clusterHost{n}, workers{n.home})
 	n.home.cluster, n.home.mesh = n.cluster, n.cluster.Mesh()
 	c := metaapi.Config{Name: n.name, Realms: n.realms, LocalDirectory: n.cfg.Directory == config.Query, Cluster: n.cluster}
 	c.Reload = n.reloadForCluster
@@ -45,7 +47,7 @@ func (n *Node) toClusterLoop(l *mail) {
 	case mailAsk:
 		caller, token := n.executors[l.from], l.token
 		n.meta.Call(l.ask, func(a route.Response) { n.answer(caller, token, a) })
-	case mailDo:
+	case mailClusterDo:
 		l.do()
 	}
 }
@@ -111,7 +113,11 @@ func (n clusterHost) Fail(err error)          { n.fail(err) }
 func (n clusterHost) Leaving() bool           { return n.ready.Load().Leaving }
 func (n clusterHost) Tags() swim.Tags         { return n.tags() }
 func (n clusterHost) SetDigest(digest []byte) { n.digest.Store(&digest) }
-func (n clusterHost) PeersChanged()           { n.env.PeersChanged() }
+
+func (n clusterHost) PeersChanged() {
+	n.reserveClusterLoop()
+	n.env.PeersChanged()
+}
 
 // workers is the first executor as cluster.Workers.
 type workers struct{ home *executor }
@@ -161,7 +167,18 @@ func (w workers) Deliver(from uint8, frame []byte, to broker.WorkerSet) {
 	}
 }
 
+func (w workers) HandOver() { w.home.handOverPosts() }
+func (w workers) CatchUp()  { w.home.catchUp() }
+
+func (w workers) Editing() {
+	if a := &w.home.announcements; a.edits == 0 {
+		a.edits = 1
+		w.home.n.unannounced.Add(1)
+	}
+}
+
 func (w workers) FlushForwards() {
+	w.home.announced()
 	if h, b := w.home, w.home.forward; b != nil {
 		h.forward = nil
 		h.forwardAll(b)

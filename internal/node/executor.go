@@ -30,8 +30,12 @@ type executor struct {
 	worker *worker.Worker
 	box    mailbox
 	// Only the first executor has these.
-	cluster *cluster.Cluster
-	mesh    *mesh.Mesh
+	cluster       *cluster.Cluster
+	mesh          *mesh.Mesh
+	announcements announcements
+	// The others have this one, unless lanes are never detached.
+	lanes *mesh.LaneHost
+	down  downlink
 
 	driver         machine.Driver[worker.Input, worker.Effect]
 	message, frame worker.Input     // reused for each message of a client, and each frame of a peer
@@ -100,7 +104,7 @@ func (h *executor) exec(e *worker.Effect) {
 			h.forward = h.n.pool.Get()
 		}
 		if h.forward.Append(frameAddr{To: e.Nodes, Lane: e.Lane}, e.Bytes); h.cluster == nil {
-			h.limitBacklog(h.n.home, int64(h.forward.Bytes()))
+			h.limitBacklog(h.up.upstream, h.up.bytes+int64(h.forward.Bytes()))
 		}
 	case worker.FxPropose: // Op is the worker's memory, so it is copied; its strings are immutable
 		h.sendToCluster(mail{kind: mailPropose, op: *e.Op, token: e.Token})
@@ -161,10 +165,16 @@ func connIDs(cs []worker.Conn) []transport.ConnID {
 
 func (h *executor) isLink(c transport.ConnID) bool { return h.mesh != nil && h.mesh.Owns(c) }
 
+func (h *executor) isLane(c transport.ConnID) bool { return h.lanes != nil && h.lanes.Owns(c) }
+
 // Opened implements transport.Handler.
 func (h *executor) Opened(c transport.ConnID, info *transport.Info) {
-	if info.Framing == transport.Link {
+	if info.Framing == transport.Link && h.mesh != nil {
 		h.mesh.Opened(c, info)
+		return
+	}
+	if info.Framing == transport.Link {
+		h.lanes.Opened(c, info)
 		return
 	}
 	if more := int(c.Slot()) + 1 - len(h.clients); more > 0 {
@@ -180,9 +190,12 @@ func (h *executor) Received(c transport.ConnID, msg []byte) {
 		h.mesh.Received(c, msg)
 		return
 	}
-	h.source = c
-	h.message.Now, h.message.Conn, h.message.Bytes = h.loop.Now(), worker.Conn(c), msg
-	h.feedHot(&h.message)
+	if h.source = c; h.isLane(c) {
+		h.lanes.Received(c, msg)
+	} else {
+		h.message.Now, h.message.Conn, h.message.Bytes = h.loop.Now(), worker.Conn(c), msg
+		h.feedHot(&h.message)
+	}
 	h.source = 0
 }
 
@@ -192,10 +205,13 @@ func (h *executor) Closed(c transport.ConnID, err error) {
 		h.mesh.Closed(c, err)
 		return
 	}
+	if delete(h.paused, c); h.isLane(c) {
+		h.lanes.Closed(c, err)
+		return
+	}
 	if h.n.closing.Load() { // what the session held no longer matters
 		return
 	}
-	delete(h.paused, c)
 	if errors.Is(err, transport.ErrMessageTooLarge) {
 		h.n.oversized.messages.Add(1)
 	}
@@ -212,12 +228,21 @@ func timedOut(err error) bool {
 }
 
 // DialFailed implements transport.Handler.
-func (h *executor) DialFailed(tag uint64, err error) { h.mesh.DialFailed(tag, err) }
+func (h *executor) DialFailed(tag uint64, err error) {
+	if h.mesh != nil {
+		h.mesh.DialFailed(tag, err)
+	} else {
+		h.lanes.DialFailed(tag, err)
+	}
+}
 
 // Pressure implements transport.Handler.
 func (h *executor) Pressure(c transport.ConnID, level transport.Level) {
 	if h.isLink(c) {
 		h.mesh.Pressure(c, level)
+		return
+	}
+	if h.isLane(c) { // its in-flight limit bounds the outbox
 		return
 	}
 	h.Step(worker.Input{Kind: worker.InPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.urgent})
@@ -237,7 +262,7 @@ func (h *executor) Turn(now int64) (next int64, again bool) {
 		next, again = h.cluster.Turn(now) // this may step the worker, so its deadline is read afterwards
 		again = again || h.forward != nil
 	}
-	h.handOver()
+	next = machine.Earlier(next, h.handOver(now))
 	h.lateness.Deadline = machine.Earlier(next, machine.Earlier(h.wakeAt, h.retryAt))
 	return h.lateness.Deadline, again
 }

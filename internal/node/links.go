@@ -7,8 +7,12 @@ import (
 	"os"
 	"runtime"
 
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/wire"
+	"kleeblatt/transport"
 )
 
 // links is where a node accepts its peers' connections.
@@ -107,4 +111,48 @@ func (n *Node) listenUnix() string {
 		path = n.hooks.linkUnix(path)
 	}
 	return mesh.AdvertisedSocket(path)
+}
+
+const (
+	// reserveFrom is the number of workers from which the cluster loop of a node with peers takes no new clients.
+	reserveFrom = 8
+	// maxLaneConnections bounds the connections of detached lanes in each direction. A low limit of file descriptors
+	// lowers it. Further lanes stay on their link's connection.
+	maxLaneConnections = 1024
+)
+
+// detachesLanes reports whether busy lanes move to connections of their own.
+func (n *Node) detachesLanes() bool {
+	_, movable := n.executors[0].loop.(transport.Mover)
+	return movable && len(n.executors) > 1 && n.cfg.LaneConnections != config.LanesOff
+}
+
+// connectLanes sets up each executor's way to the peers.
+func (n *Node) connectLanes() (c mesh.DetachConfig) {
+	for i, h := range n.executors[1:] {
+		if h.up.upstream = n.home; !n.detachesLanes() {
+			continue
+		}
+		if owner := wire.LaneOwner(i + 1); owner != i+1 {
+			h.up.upstream = n.executors[owner]
+		}
+		h.lanes = mesh.NewLaneHost(h.loop, h)
+		h.down.dispatcher = cluster.Dispatcher{Realms: n.realms, Workers: len(n.executors)}
+		h.down.received = make([]*frameBatch, len(n.executors))
+		c.Hosts = append(c.Hosts, h.lanes)
+	}
+	if c.Max = maxLaneConnections; n.server != nil && n.server.Room() > 0 {
+		c.Max = min(c.Max, n.server.Room()/32)
+	}
+	if n.cfg.LaneConnections == config.LanesAuto {
+		c.Rate = mesh.BusyRate
+	}
+	return c
+}
+
+// reserveClusterLoop keeps new clients off the cluster loop of a large node while it has peers.
+func (n *Node) reserveClusterLoop() {
+	if n.server != nil && len(n.executors) >= reserveFrom && n.cfg.LaneConnections != config.LanesOff {
+		n.server.ReserveFirstLoop(peer.Any(n.cluster, peer.Info.Routed))
+	}
 }

@@ -24,10 +24,9 @@ const (
 
 // outgoing is what an executor hands to other loops at the end of an iteration.
 type outgoing struct {
-	posts          []*frameBatch // for other workers, by index
-	forward        *frameBatch   // for other nodes
-	toCluster      []mail        // in order, and ahead of forward
-	toClusterBytes int64
+	posts   []*frameBatch // for other workers, by index
+	forward *frameBatch   // for other nodes
+	up      uplink
 }
 
 // The reasons why a connection is not read. It is read again when none is left.
@@ -73,6 +72,7 @@ func (h *executor) waitFor(timeout <-chan time.Time, f func()) bool {
 // Woken implements transport.Handler: it reads the mailbox. Mail beyond mailsPerIteration waits for the next
 // iteration, ahead of all newer mail.
 func (h *executor) Woken() {
+	h.catchUp()
 	resumed := len(h.unread) > 0
 	if !resumed {
 		h.mails = h.box.take(h.mails[:0])
@@ -90,6 +90,11 @@ func (h *executor) Woken() {
 }
 
 func (h *executor) handle(l *mail) {
+	if l.kind >= mailForward && h.cluster == nil { // from a worker that shares this one's lane
+		h.up.add(*l)
+		h.box.bytes.Add(-l.weight())
+		return
+	}
 	switch l.kind {
 	case mailFrames:
 		l.batch.Each(func(a *frameAddr, frame []byte) {
@@ -104,8 +109,13 @@ func (h *executor) handle(l *mail) {
 	case mailPropose, mailSession, mailAsk:
 		h.n.toClusterLoop(l)
 		h.box.bytes.Add(-l.weight())
-	case mailDo:
+		if l.edits() {
+			h.announcements.edits++
+		}
+	case mailDo, mailClusterDo:
 		l.do()
+	case mailBarrier:
+		h.announcements.barriers = append(h.announcements.barriers, l.do)
 	}
 }
 
@@ -121,7 +131,7 @@ func (h *executor) batchFor(index int) *frameBatch {
 }
 
 // ToCluster runs f on the cluster loop, behind the worker's earlier mail to it.
-func (h *executor) ToCluster(f func()) { h.sendToCluster(mail{kind: mailDo, do: f}) }
+func (h *executor) ToCluster(f func()) { h.sendToCluster(mail{kind: mailClusterDo, do: f}) }
 
 // sendToCluster handles mail at once on the cluster loop, and queues it on the others.
 func (h *executor) sendToCluster(l mail) {
@@ -129,25 +139,27 @@ func (h *executor) sendToCluster(l mail) {
 		h.n.toClusterLoop(&l)
 		return
 	}
-	h.toCluster = append(h.toCluster, l)
-	h.toClusterBytes += l.weight()
-	h.limitBacklog(h.n.home, h.toClusterBytes)
+	h.up.add(l)
+	h.limitBacklog(h.up.upstream, h.up.bytes)
 }
 
-// handOver delivers what is outgoing. The cluster loop has forwarded its own worker's frames already.
-func (h *executor) handOver() {
+// handOver delivers what is outgoing, and returns the deadline of the detached lanes. The cluster loop has forwarded its
+// own worker's frames already.
+func (h *executor) handOver(now int64) (deadline int64) {
+	h.handOverPosts()
+	if h.cluster != nil {
+		return 0
+	}
+	if h.sendUp(); h.lanes != nil {
+		deadline = h.lanes.Flush(now)
+		h.startBarrier()
+	}
+	return deadline
+}
+
+func (h *executor) handOverPosts() {
 	for i := range h.posts {
 		h.handOverTo(i)
-	}
-	if h.cluster != nil {
-		return
-	}
-	for _, l := range h.toCluster {
-		h.n.home.deliver(l)
-	}
-	if h.toCluster, h.toClusterBytes = h.toCluster[:0], 0; h.forward != nil {
-		h.n.home.deliver(mail{kind: mailForward, from: h.index, batch: h.forward})
-		h.forward = nil
 	}
 }
 
@@ -225,14 +237,20 @@ type mailKind uint8
 
 const (
 	mailFrames mailKind = iota + 1 // batch: frames for the worker; frameAddr.From is the node that they come from
-	// batch: frames for other nodes (to the cluster loop only); frameAddr.To has the destinations
-	mailForward
-	mailInput   // input: one input for the worker
-	mailPropose // op, token: a proposal of worker from (to the cluster loop only)
-	mailSession // op: a session of worker from opens or is over (to the cluster loop only)
-	mailAsk     // ask, token: a question of worker from (to the cluster loop only)
-	mailDo      // do: run on the loop
+	mailInput                      // input: one input for the worker
+	mailDo                         // do: run on the loop
+
+	// The rest are for the cluster loop.
+	mailForward   // batch: frames for other nodes; frameAddr.To has the destinations
+	mailPropose   // op, token: a proposal of worker from
+	mailSession   // op: a session of worker from opens or is over
+	mailAsk       // ask, token: a question of worker from
+	mailClusterDo // do: run there
+	mailBarrier   // do: run there, once the changes of the tables so far have been announced
 )
+
+// edits reports whether the mail may change this node's tables.
+func (l *mail) edits() bool { return l.kind == mailPropose || l.kind == mailSession }
 
 // proposalBytes is what a waiting proposal counts for in addition to its URI: the mail, the worker's note
 // of who waits, and the answer.

@@ -43,10 +43,12 @@ type Node struct {
 
 	executors []*executor
 	pool      batchPool
-	home      *executor // the first one; it owns the next two fields
-	cluster   *cluster.Cluster
-	meta      *metaapi.Service
-	lists     metaapi.Lists // belongs to the jobs of env.Background
+	// unannounced is not 0 while changes of the tables are on their way to the links (uplink.go).
+	unannounced atomic.Int64
+	home        *executor // the first one; it owns the next two fields
+	cluster     *cluster.Cluster
+	meta        *metaapi.Service
+	lists       metaapi.Lists // belongs to the jobs of env.Background
 
 	data       *datadir.Dir
 	disk       *disk // nil without a data directory

@@ -21,6 +21,7 @@ import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 	"kleeblatt/transport/link"
@@ -87,10 +88,10 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 			Calls:         c.CallsPerSession,
 			Invocations:   c.InvocationsPerSession,
 			Testaments:    c.TestamentsPerSession, TestamentBytes: c.TestamentBytes,
-			SlowConsumer: slow,
-			Rate:         c.Rate,
-			Burst:        c.RateBurst,
-			RateGrace:    c.RateGrace,
+			SlowConsumer: slow, SkipSlowLinks: n.cfg.SlowLink == config.DropEvents,
+			Rate:      c.Rate,
+			Burst:     c.RateBurst,
+			RateGrace: c.RateGrace,
 		},
 	}
 	switch n.cfg.DrainClose {
@@ -218,6 +219,7 @@ func (n *Node) traits() cluster.Traits {
 
 func (n *Node) linkConfig(name string) link.Config {
 	c := link.Config{Self: n.name, Peer: name, Life: link.Life(*n.life.Load()), Nonce: n.env.NewRandom(), Dialer: true, Relay: true}
+	c.Lanes, c.Detach, c.ShedEvents = wire.Lanes(len(n.executors)), n.detachesLanes(), n.cfg.SlowLink == config.DropEvents
 	if k := n.clusterKeys.Load(); k != nil {
 		c.Key, c.Accepted = k.links()
 	}

@@ -61,6 +61,11 @@ func (r *Realms) At(index int) *Realm { return r.set.Load().list[index] }
 // WorkersFor returns which of this node's count workers need a frame from another node: the owner of the session that it
 // names, or the workers with subscribers of its topic. Only the cluster loop may call it.
 func (r *Realms) WorkersFor(frame []byte, count int) (broker.WorkerSet, error) {
+	return r.WorkersWith(&r.matched, frame, count)
+}
+
+// WorkersWith is WorkersFor for any loop, which supplies its own scratch space.
+func (r *Realms) WorkersWith(matched *[]*broker.Entry, frame []byte, count int) (broker.WorkerSet, error) {
 	session, publish, realm, topic, err := wire.Route(frame)
 	if err != nil {
 		return 0, err
@@ -72,9 +77,9 @@ func (r *Realms) WorkersFor(frame []byte, count int) (broker.WorkerSet, error) {
 	if in == nil {
 		return 0, nil // no node has subscribers in it
 	}
-	r.matched = in.Cell.Load().Broker.Match(topic, r.matched[:0])
+	*matched = in.Cell.Load().Broker.Match(topic, (*matched)[:0])
 	var set broker.WorkerSet
-	for _, e := range r.matched {
+	for _, e := range *matched {
 		set |= e.Workers
 	}
 	return set, nil

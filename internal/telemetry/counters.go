@@ -189,7 +189,7 @@ func (s *Sample) countLinks(c *admin.Counters) {
 			Node: p.Name, Up: p.Up, RTT: p.RTT, FramesOut: l.DataOut, FramesIn: l.DataIn, ControlOut: l.ControlOut, ControlIn: l.ControlIn,
 			BytesOut: l.BytesOut, BytesIn: l.BytesIn, Ups: l.Ups, Resumed: l.Resumed, Resets: l.Resets,
 			Lost: l.Lost, Dropped: l.Dropped, Held: l.Held, HeldTooLong: l.HeldTooLong,
-			Cancelled: l.Cancelled, Faults: l.Faults, WindowBytes: l.WindowBytes, InFlightBytes: l.InflightBytes,
+			Cancelled: l.Cancelled, Faults: l.Faults, WindowBytes: l.WindowBytes, InFlightBytes: l.InflightBytes, LaneConnections: l.Detached,
 			SuspectedTimes: p.Suspected, Relayed: p.Relayed, RelayPaths: l.RelayPaths, Unheard: l.Unheard, Stopped: l.Stopped,
 			CarriedOut: l.RelayOut, CarriedIn: l.RelayIn, CarriedBytesOut: l.RelayBytesOut, CarriedBytesIn: l.RelayBytesIn,
 		})

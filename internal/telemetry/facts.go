@@ -57,7 +57,7 @@ func (s *Sample) Facts() alarm.Facts {
 		p := &s.Cluster.Peers[i]
 		f.Nodes = append(f.Nodes, alarm.Node{
 			Name: p.Name, State: stateOf(p), Since: s.At.Add(-p.Age), Why: p.Problem, Sessions: p.Sessions, Apart: p.Unlinked,
-			ClockAhead: p.ClockAhead, Differs: p.SettingsDiffer,
+			ClockAhead: p.ClockAhead, Differs: p.SettingsDiffer, SlowLink: p.Slow, Dropped: p.Stats.Dropped,
 			Advertised: p.Advertised, NeverProbed: p.NeverProbed, NeverLinked: p.AddressUntried,
 		})
 	}

@@ -30,7 +30,7 @@ func (w *Worker) forwardTo(node uint8, frame []byte) {
 // of their numbers, and a session's calls stay in order with its publications.
 func (w *Worker) forwardToAll(nodes broker.NodeSet, frame []byte) {
 	e := w.effect(FxForward)
-	e.Nodes, e.Lane, e.Bytes = nodes, uint64(w.config.Index), frame
+	e.Nodes, e.Lane, e.Bytes = nodes, wire.LaneOf(w.config.Index), frame
 }
 
 // onFrame handles a frame that another worker of this node, or another node, sent.

@@ -67,6 +67,8 @@ type Limits struct {
 	SlowConsumer SlowConsumer
 	// InlineConversionBytes is the largest payload that is converted on the loop.
 	InlineConversionBytes int
+	// SkipSlowLinks makes publishers keep their pace when a link is full. The link then drops events.
+	SkipSlowLinks bool
 }
 
 func (l Limits) withDefaults() Limits {

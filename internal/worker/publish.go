@@ -138,7 +138,7 @@ func (w *Worker) handOver(f *wire.Frame, to *matches, slot uint32) {
 	if to.nodes.Empty() {
 		return
 	}
-	if slot != noSlot {
+	if slot != noSlot && !w.limits.SkipSlowLinks {
 		for n := range to.nodes.Each {
 			if w.peers.lagging.Has(n) {
 				w.pauseForNode(slot, n)

@@ -46,6 +46,9 @@ const (
 	InTick
 	// InShed reports that the node is low on memory. If there is no path, the window is discarded.
 	InShed
+	// InAttach (Lane, On) takes back a detached lane: the outgoing one if On is set, and otherwise
+	// the incoming one. Lane is the lane's number. 0 takes back all lanes.
+	InAttach
 )
 
 // Input is the input of one [Machine.Step]. Now is a monotonic time in nanoseconds.
@@ -127,6 +130,12 @@ const (
 	FxDigest
 	// FxCalls is emitted when the link has been idle for a while. The caller responds with InCalls.
 	FxCalls
+	// FxAttached (Lane, On) reports that the machine has taken back a detached lane, the outgoing one
+	// if On is set. The caller resets the lane's connection. It precedes all later frames of the lane
+	// and any report that the path has failed.
+	FxAttached
+	// FxRelease (Lane) reports that the lane's [Receiver] needs a Flush, which delivers held frames.
+	FxRelease
 )
 
 // Effect is an action for the caller of [Machine.Step], which must perform effects in order.

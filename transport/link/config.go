@@ -77,6 +77,7 @@ const (
 	textMax      = 400       // bytes of a refusal's text
 	inflightMin  = 512 << 10 // what may be on the wire of the fastest path: two acknowledgements' worth
 	inflightRate = 256       // bytes that a path is expected to take in a microsecond of its round trip
+	shedFactor   = 4         // see Config.ShedEvents
 	writeMax     = 256 << 10 // one FxWrite: small enough to interleave and to parse from cache
 	flushMax     = 1 << 20   // all FxWrites of one Flush; the rest follows in the next turn
 	asmKeepMax   = 1 << 20   // a reassembly or hold buffer above this is not kept for reuse
@@ -115,6 +116,9 @@ type Config struct {
 	// If not, the machine never emits them, and the handshake informs the peer, which then sends no
 	// relay traffic.
 	Relay bool
+	// Detach specifies whether the caller can serve lanes on connections of their own; see [Sender].
+	// Lanes are detached only if both ends can.
+	Detach bool
 
 	VersionMin, VersionMax uint8 // the protocol versions to offer; 0 selects ProtocolMin and ProtocolMax
 	Lanes                  int   // the number of outgoing data lanes, 1 to 15; 0 selects the default
@@ -125,6 +129,10 @@ type Config struct {
 	HoldBytes, AckBytes                 int
 	HoldTime, AckDelay                  time.Duration
 	CallGrace, DownAfter                time.Duration
+
+	// ShedEvents makes a lane drop events, while a path is up, once its backlog is four times the one
+	// at which it pauses its senders. It is for callers whose publishers do not pause.
+	ShedEvents bool
 }
 
 func or[T comparable](v, def T) T {

@@ -64,7 +64,10 @@ func (m *Machine) introduce(c *conn, now int64) {
 		life: m.cfg.Life, have: m.conns.generation,
 	}
 	if m.cfg.Relay {
-		c.us.features = featureRelay
+		c.us.features |= featureRelay
+	}
+	if m.cfg.Detach {
+		c.us.features |= featureDetach
 	}
 	c.us.challenge = binary.BigEndian.AppendUint64(nil, m.cfg.Nonce())
 	c.us.challenge = binary.BigEndian.AppendUint64(c.us.challenge, m.cfg.Nonce())
@@ -155,7 +158,7 @@ func (m *Machine) onCurrent(now int64, c *conn, b []byte, out []Effect) []Effect
 		m.stats.BytesIn += uint64(len(b))
 		out, fault = m.onBatch(now, b[2:], out)
 		if fault == "" && m.peer.byeSeen {
-			return m.peerLeft(out)
+			return m.peerLeft(now, out)
 		}
 	case len(b) >= 2 && c.phase == awaitState && b[1] == kindState && b[0] == c.version:
 		s, ok := readState(b[2:])

@@ -22,6 +22,20 @@
 // do not block the other lanes. Each lane numbers its records from 1, and the sequence continues
 // for as long as both incarnations last.
 //
+// # Detached lanes
+//
+// A data lane can move to a connection of its own, which carries records one way and acknowledgments
+// the other way. A [Sender] and a [Receiver] serve it, possibly on other goroutines:
+//
+//	sending node                                       receiving node
+//	  ticket {lane, secret}, on the link's connection ──▶  behind the lane's last record there
+//	  lane hello {lane, secret, name}, on the new one ──▶  the two are matched
+//	  ◀── ack                                              the Sender starts
+//
+// Either machine can take the lane back at any time, and does so before it leaves the state Up. The
+// sending machine then continues on the link's connection from the first unacknowledged record, and
+// the receiving one skips what it already has. The ticket is as confidential as the link's connection.
+//
 // # Handshake
 //
 // Link state belongs to the pair of incarnations and is independent of any connection. Each
@@ -124,6 +138,7 @@
 //
 // # Concurrency
 //
-// A Machine is owned by one goroutine, the loop of its socket. The package imports no other
-// kleeblatt package.
+// A Machine is owned by one goroutine, the loop of its socket. A caller that detaches lanes must keep
+// that goroutine and those of the lanes apart; see [Sender]. The package imports no other kleeblatt
+// package.
 package link

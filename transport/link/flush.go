@@ -9,13 +9,7 @@ import (
 func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 	l := &m.send[lane]
 	n := len(in.Bytes)
-	var flags byte
-	switch {
-	case in.Call:
-		flags = flagCall
-	case in.Event:
-		flags = flagEvent
-	}
+	flags := flagsOf(in.Call, in.Event)
 	switch {
 	case n > m.cfg.MaxMessage:
 		m.stats.TooLarge++
@@ -29,9 +23,12 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 		return m.ask(in.Now, out)
 	case l.bytes > 0 && l.bytes+n > m.cfg.Window:
 		var ok bool
-		if out, ok = m.overfull(l, flags, n, out); !ok {
+		if out, ok = m.overfull(in.Now, l, flags, n, out); !ok {
 			return m.ask(in.Now, out)
 		}
+	case l.paused && m.sheds(l, flags):
+		m.stats.Dropped++
+		return out
 	}
 	if lane == 0 {
 		m.stats.ControlOut++
@@ -52,6 +49,21 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 	return m.maybeDial(in.Now, out)
 }
 
+func flagsOf(call, event bool) byte {
+	switch {
+	case call:
+		return flagCall
+	case event:
+		return flagEvent
+	}
+	return 0
+}
+
+// sheds reports whether Config.ShedEvents applies to a frame.
+func (m *Machine) sheds(l *sendLane, flags byte) bool {
+	return m.cfg.ShedEvents && flags&flagEvent != 0 && m.state == Up && l.bytes > shedFactor*m.pause()
+}
+
 // ask notes that there is traffic for the peer although it is down.
 func (m *Machine) ask(now int64, out []Effect) []Effect {
 	m.dial.wantedUntil = now + int64(askedFor)
@@ -61,7 +73,7 @@ func (m *Machine) ask(now int64, out []Effect) []Effect {
 // overfull decides about a frame that does not fit the window; ok: it is taken all the same. While a path is
 // up a full window is backpressure: the lane's origins have been paused long ago, so only answers and calls
 // under way still come, and get as much again. Without a path, or above even that, the window is given up.
-func (m *Machine) overfull(l *sendLane, flags byte, n int, out []Effect) (_ []Effect, ok bool) {
+func (m *Machine) overfull(now int64, l *sendLane, flags byte, n int, out []Effect) (_ []Effect, ok bool) {
 	if m.state == Up {
 		if flags&flagEvent != 0 {
 			m.stats.Dropped++
@@ -71,7 +83,7 @@ func (m *Machine) overfull(l *sendLane, flags byte, n int, out []Effect) (_ []Ef
 			return out, true
 		}
 	}
-	out = m.giveUp("the window is full", out)
+	out = m.giveUp(now, "the window is full", out)
 	l.refuse(flags)
 	return out, false
 }
@@ -85,13 +97,14 @@ func (m *Machine) onAck(b []byte, out []Effect) ([]Effect, string) {
 	for ; mask != 0; mask &= mask - 1 {
 		lane := uint8(bits.TrailingZeros64(mask))
 		v, n := uvarint(b)
-		l := &m.send[lane]
-		if n <= 0 || v > l.sent {
+		switch {
+		case n > 0 && m.detached.sending.has(lane): // its own connection brings a later one
+		case n > 0 && m.send[lane].acknowledge(&m.pool, v):
+			out = m.unpause(lane, out)
+		default:
 			return out, "ack of unsent records"
 		}
 		b = b[n:]
-		l.ack(&m.pool, v)
-		out = m.unpause(lane, out)
 	}
 	return out, ""
 }
@@ -126,7 +139,9 @@ func (m *Machine) onCredit(b []byte, out []Effect) ([]Effect, string) {
 func (m *Machine) setStopped(mask uint64, out []Effect) []Effect {
 	for i := 1; i <= m.cfg.Lanes; i++ {
 		l := &m.send[i]
-		l.stopped = mask>>i&1 == 1
+		if l.stopped = mask>>i&1 == 1; m.detached.sending.has(uint8(i)) {
+			continue // its receiver stops reading instead
+		}
 		if l.stopped && !l.paused {
 			l.paused = true
 			out = append(out, Effect{Kind: FxPaused, Lane: uint8(i), On: true})
@@ -191,26 +206,28 @@ func (m *Machine) Flush(now int64, out []Effect) []Effect {
 func (m *Machine) flush(now int64, c *conn, out []Effect) (_ []Effect, again bool) {
 	inflight := 0
 	for i := 1; i <= m.cfg.Lanes; i++ {
-		inflight += m.send[i].inflight
+		if !m.detached.sending.has(uint8(i)) {
+			inflight += m.send[i].inflight
+		}
 	}
 	budget := max(m.inflight()-inflight, 0)
 	credit := m.stop != m.stopSent
 	sending := m.sendable(budget)
 	beating := now >= m.heartbeat.next || m.heartbeat.replyDue || sending && m.rouses(now)
-	acking := m.acks.bytes > 0 && (sending || beating || credit ||
-		m.acks.bytes >= m.cfg.AckBytes || now-m.acks.since >= int64(m.cfg.AckDelay))
+	acking := m.in.acks.bytes > 0 && (sending || beating || credit ||
+		m.in.acks.bytes >= m.cfg.AckBytes || now-m.in.acks.since >= int64(m.cfg.AckDelay))
 	if !beating && !credit && !sending && !acking {
 		return out, false
 	}
 	w := append(m.batch.buf[:0], c.version, kindBatch)
 	if acking {
-		w = m.appendAck(w)
+		w = m.in.appendAck(w)
 	}
 	if credit {
 		w = m.appendCredit(w)
 	}
 	if beating {
-		w = m.appendOurBeat(now, w)
+		w = m.appendTickets(m.appendOurBeat(now, w))
 		out = m.askCalls(now, out)
 	}
 	var ends [flushMax/writeMax + 1]int
@@ -254,7 +271,7 @@ func (m *Machine) sendable(budget int) bool {
 		return false
 	}
 	for i := 1; i <= m.cfg.Lanes; i++ {
-		if l := &m.send[i]; l.unsent() && !l.stopped {
+		if l := &m.send[i]; l.unsent() && !l.stopped && !m.detached.sending.has(uint8(i)) {
 			return true
 		}
 	}
@@ -275,7 +292,7 @@ func (m *Machine) fill(w []byte, start, budget int) (_ []byte, left int, full bo
 	for idle := 0; idle < lanes && budget > 0; {
 		i := 1 + m.batch.nextLane
 		l := &m.send[i]
-		if !l.unsent() || l.stopped {
+		if !l.unsent() || l.stopped || m.detached.sending.has(uint8(i)) {
 			idle++
 			m.batch.nextLane = (m.batch.nextLane + 1) % lanes
 			continue
@@ -293,18 +310,18 @@ func (m *Machine) fill(w []byte, start, budget int) (_ []byte, left int, full bo
 	return w, budget, false
 }
 
-func (m *Machine) appendAck(w []byte) []byte {
-	m.acks.bytes = 0
+func (in *inbound) appendAck(w []byte) []byte {
+	in.acks.bytes = 0
 	return appendItem(w, itemAck, func(w []byte) []byte {
 		var mask uint64
-		for i := range m.recv {
-			if l := &m.recv[i]; l.next != l.acked {
+		for i := range in.lanes.each {
+			if l := &in.m.recv[i]; l.next != l.acked {
 				mask |= 1 << i
 			}
 		}
 		w = binary.AppendUvarint(w, mask)
 		for ; mask != 0; mask &= mask - 1 {
-			l := &m.recv[bits.TrailingZeros64(mask)]
+			l := &in.m.recv[bits.TrailingZeros64(mask)]
 			l.acked = l.next
 			w = binary.AppendUvarint(w, l.next)
 		}

@@ -134,6 +134,7 @@ func (m *Machine) adopt(now int64, c *conn, out []Effect) ([]Effect, bool) {
 		return m.refuse(now, c, refuseSuperseded, out), false
 	}
 	m.conns.dropPending(c.id)
+	out = m.attachAll(now, out)
 	if cur != nil {
 		m.stats.Superseded++
 		if cur.dialed != c.dialed && cur.phase != open || cur.generation == c.generation {

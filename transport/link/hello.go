@@ -25,8 +25,10 @@ type hello struct {
 	features  uint64 // what the end understands beyond its version's first release
 }
 
-// featureRelay: the end takes relay items and lists of neighbours.
-const featureRelay = 1
+const (
+	featureRelay  = 1 // the end takes relay items and lists of neighbours
+	featureDetach = 2 // it accepts lanes on connections of their own
+)
 
 const (
 	helloFieldsMin = 9

@@ -51,6 +51,13 @@ func (m *Machine) Lane(i int) (s LaneStatus) {
 	return s
 }
 
+// Paused reports whether an outgoing lane has paused its senders.
+func (m *Machine) Paused(lane uint8) bool { return m.send[lane].paused }
+
+// Records returns the number of records that an outgoing lane has accepted for the peer's current
+// incarnation. A frame takes one record for each 64 KiB.
+func (m *Machine) Records(lane uint8) uint64 { return m.send[lane].next - 1 }
+
 // Lanes returns the number of outgoing lanes, including the control lane.
 func (m *Machine) Lanes() int { return m.cfg.Lanes + 1 }
 

@@ -17,7 +17,8 @@ func (s State) String() string {
 }
 
 // Machine is the link to one peer for one incarnation of the local node. It never blocks, and its
-// behavior depends only on its inputs and Config.Nonce. It is not safe for concurrent use.
+// behavior depends only on its inputs and Config.Nonce. It is not safe for concurrent use; see
+// [Sender] for lanes that other goroutines serve.
 type Machine struct {
 	cfg  Config
 	send [allLanes]sendLane // 0..cfg.Lanes are used
@@ -54,7 +55,6 @@ type Machine struct {
 	// Output.
 	version  uint64 // the local table version
 	digest   [digestLen]byte
-	acks     pendingAcks
 	stop     bool // the local workers accept no more frames
 	stopSent bool // the value of stop that the peer last received
 	batch    batchBuffer
@@ -62,16 +62,14 @@ type Machine struct {
 	nearSent bool   // near has been sent on the current connection
 	relayBuf []byte // the last relay item written
 
-	// Input.
-	held       bool   // a lane may be holding frames for a table version
-	heldBefore bool   // held at the previous Step, so the hold queues may have memory to reclaim
-	asmLent    []byte // a reassembly buffer that an effect aliases until the next Step
-	asmSpare   []byte // a free reassembly buffer
+	in       inbound
+	detached detached
 }
 
 // New returns the machine for one peer. It is inactive until its first input.
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg.withDefaults()}
+	m.in = inbound{m: m, lanes: everyLane, stats: &m.stats, holdBytes: m.cfg.HoldBytes}
 	for i := range m.send {
 		m.send[i].reset()
 		m.recv[i].reset()
@@ -83,10 +81,14 @@ func New(cfg Config) *Machine {
 // valid until the next Step; those emitted by Flush stay valid until the next Flush. Step never
 // panics on malformed input.
 func (m *Machine) Step(in *Input, out []Effect) []Effect {
-	m.reclaim()
+	m.in.reclaim()
 	switch in.Kind {
 	case InData:
-		return m.onSend(in, m.LaneOf(in.Lane), out)
+		lane := m.LaneOf(in.Lane)
+		if m.detached.sending.has(lane) {
+			out = m.attachSender(lane, out)
+		}
+		return m.onSend(in, lane, out)
 	case InBytes:
 		out = m.late(in.Now, out)
 		out = m.onBytes(in, out)
@@ -116,8 +118,10 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 		return out
 	case InShed:
 		if m.state != Up && m.state < Down {
-			out = m.giveUp("the windows of all links exceed their budget", out)
+			out = m.giveUp(in.Now, "the windows of all links exceed their budget", out)
 		}
+	case InAttach:
+		return m.onAttach(in, out)
 	case InCalls:
 		m.activity.callsInFlight = in.On
 		return out
@@ -203,6 +207,9 @@ type Stats struct {
 	RelayOut, RelayIn           uint64 // relay items on this connection, relayed by either end
 	RelayBytesOut, RelayBytesIn uint64
 
+	Detachments uint64 // times that a lane moved to a connection of its own, in either direction
+	Detached    int    // such lanes now
+
 	WindowBytes   int // bytes kept until the peer acknowledges them
 	InflightBytes int // of those, bytes written to the current connection
 }
@@ -210,6 +217,7 @@ type Stats struct {
 // Stats returns a copy of the counters and gauges.
 func (m *Machine) Stats() Stats {
 	s := m.stats
+	m.detached.addStats(&s)
 	lost := m.lostEarlier
 	s.Resets = m.resets
 	for i := range m.send {

@@ -57,7 +57,7 @@ func (m *Machine) opened(now int64, c *conn, s *state, out []Effect) []Effect {
 	peerLost := m.resume(s)
 	m.peer.version = s.version
 	m.heartbeat.next, m.heartbeat.peerPing = now, 0
-	m.activity.lastAt, m.acks.bytes = now, 0
+	m.activity.lastAt, m.in.acks.bytes = now, 0
 	if c.relay {
 		m.stats.RelayPaths++
 	} else {
@@ -93,6 +93,7 @@ func (m *Machine) recovered(out []Effect) []Effect {
 }
 
 func (m *Machine) becomeSuspect(now int64, out []Effect) []Effect {
+	out = m.attachAll(now, out)
 	m.state, m.noPathSince, m.callsFailed = Suspect, now, false
 	m.dial.notBefore, m.dial.failures = now, 0
 	m.relayPath.at, m.relayPath.tries = now, 0
@@ -147,8 +148,8 @@ func (m *Machine) voidCalls() (written bool) {
 }
 
 // giveUp is the lossy reset.
-func (m *Machine) giveUp(why string, out []Effect) []Effect {
-	out = m.releaseAll(out)
+func (m *Machine) giveUp(now int64, why string, out []Effect) []Effect {
+	out = m.in.releaseAll(m.attachAll(now, out))
 	lost := m.dropAll()
 	m.resets++
 	m.resetSinceUp = true
@@ -165,7 +166,10 @@ func (m *Machine) giveUp(why string, out []Effect) []Effect {
 
 // Abandon discards all unacknowledged frames and returns their number, which is an upper bound on
 // the loss and is added to Stats.Lost. The Machine must not receive further input.
-func (m *Machine) Abandon() (lost uint64) { return m.dropAll() }
+func (m *Machine) Abandon() (lost uint64) {
+	m.attachAll(0, nil)
+	return m.dropAll()
+}
 
 func (m *Machine) dropAll() (lost uint64) {
 	for i := range m.send {
@@ -175,9 +179,9 @@ func (m *Machine) dropAll() (lost uint64) {
 }
 
 // peerLeft: the peer said that it stops for good.
-func (m *Machine) peerLeft(out []Effect) []Effect {
+func (m *Machine) peerLeft(now int64, out []Effect) []Effect {
 	m.peer.gone, m.peer.byeSeen = true, false
-	return m.giveUp("the peer has shut down", out)
+	return m.giveUp(now, "the peer has shut down", out)
 }
 
 func (m *Machine) onMember(in *Input) {
@@ -198,7 +202,12 @@ func (m *Machine) onReached(in *Input, out []Effect) []Effect {
 		return out
 	}
 	m.peer.reached = max(m.peer.reached, in.Version)
-	return m.releaseDue(in.Now, out)
+	for lane := range m.detached.receiving.each {
+		if !m.recv[lane].hold.empty() {
+			out = append(out, Effect{Kind: FxRelease, Lane: lane})
+		}
+	}
+	return m.in.releaseDue(in.Now, out)
 }
 
 func (m *Machine) onRetire(now int64, out []Effect) []Effect {
@@ -210,7 +219,7 @@ func (m *Machine) onRetire(now int64, out []Effect) []Effect {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "leaving"})
 	}
 	m.conns.pending = nil
-	return out
+	return m.attachAll(now, out)
 }
 
 // leave says goodbye once everything is acknowledged, or the time for that is over.

@@ -70,27 +70,29 @@ func (h *holdQueue) reclaim() {
 	}
 }
 
+// inbound is the receiving state of one connection: the machine's own, or that of a detached lane.
+type inbound struct {
+	m         *Machine
+	lanes     laneSet // that arrive on the connection
+	stats     *Stats
+	holdBytes int
+	acks      pendingAcks
+
+	held       bool   // a lane may be holding frames for a table version
+	heldBefore bool   // held at the previous Step, so the hold queues may have memory to reclaim
+	asmLent    []byte // a reassembly buffer that an effect aliases until the next Step
+	asmSpare   []byte // a free reassembly buffer
+}
+
 // onBatch takes the items of one frame of the current connection. It reports what is wrong with it, "" if
 // nothing: what came before the fault counts, and the connection is closed.
 func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) {
 	for len(b) > 0 {
-		item := b[0]
-		b = b[1:]
-		var first uint64
-		if item&itemData != 0 {
-			v, n := uvarint(b)
-			if n <= 0 {
-				return out, "data item without a sequence number"
-			}
-			first, b = v, b[n:]
+		item, first, body, rest, fault := readItem(b)
+		if fault != "" {
+			return out, fault
 		}
-		size, n := uvarint(b)
-		if n <= 0 || size > uint64(len(b)-n) {
-			return out, "item longer than its frame"
-		}
-		body := b[n : n+int(size)]
-		b = b[n+int(size):]
-		var fault string
+		b = rest
 		switch item {
 		case itemAck:
 			out, fault = m.onAck(body, out)
@@ -98,6 +100,8 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 			out, fault = m.onCredit(body, out)
 		case itemBeat:
 			out, fault = m.onBeat(now, body, out)
+		case itemTicket:
+			out, fault = m.onTicket(now, body, out)
 		case itemBye:
 			m.peer.byeSeen = true
 		case itemRelay:
@@ -107,9 +111,13 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 				out = append(out, Effect{Kind: FxNear, Bytes: body})
 			}
 		default:
-			if item&itemData != 0 {
-				out, fault = m.onData(now, item, first, body, out)
+			if item&itemData == 0 {
+				break
 			}
+			if lane := item & itemLane; m.detached.inUse.has(lane) { // the peer has gone back to this connection
+				out = m.attachReceiver(now, lane, out)
+			}
+			out, fault = m.in.onData(now, item, first, body, out)
 		}
 		if fault != "" {
 			return out, fault
@@ -120,16 +128,16 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 
 // onData takes one lane's run of records. Records that came before are skipped: after a reconnect the peer
 // begins where we were when we told it, and we may have read on.
-func (m *Machine) onData(now int64, item byte, number uint64, b []byte, out []Effect) ([]Effect, string) {
+func (in *inbound) onData(now int64, item byte, number uint64, b []byte, out []Effect) ([]Effect, string) {
 	if item&^(itemData|itemLane) != 0 {
 		return out, "unknown data item"
 	}
 	lane := item & itemLane
-	l := &m.recv[lane]
+	l := &in.m.recv[lane]
 	if number > l.next || number == 0 {
 		return out, "gap in a lane's sequence"
 	}
-	m.acks.add(now, len(b))
+	in.acks.add(now, len(b))
 	for len(b) > 0 {
 		flags, stamp, body, size, ok := readRecord(b)
 		if !ok {
@@ -138,18 +146,19 @@ func (m *Machine) onData(now int64, item byte, number uint64, b []byte, out []Ef
 		b = b[size:]
 		if number < l.next {
 			number++
-			m.stats.Duplicates++
+			in.stats.Duplicates++
+			l.acked = 0 // the sender has missed an acknowledgment
 			continue
 		}
 		number++
 		l.next = number
 		if flags&(flagFinal|flagVoid) == flagFinal && !l.partial {
 			l.done[kindOf(flags)]++
-			out = m.deliver(now, lane, stamp, body, out)
+			out = in.deliver(now, lane, stamp, body, out)
 			continue
 		}
 		var fault string
-		if out, fault = m.gather(now, lane, flags, stamp, body, out); fault != "" {
+		if out, fault = in.gather(now, lane, flags, stamp, body, out); fault != "" {
 			return out, fault
 		}
 	}
@@ -157,8 +166,8 @@ func (m *Machine) onData(now int64, item byte, number uint64, b []byte, out []Ef
 }
 
 // gather takes a record that is not a frame by itself.
-func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte, out []Effect) ([]Effect, string) {
-	l := &m.recv[lane]
+func (in *inbound) gather(now int64, lane, flags byte, stamp uint64, body []byte, out []Effect) ([]Effect, string) {
+	l := &in.m.recv[lane]
 	final := flags&flagFinal != 0
 	if final {
 		l.done[kindOf(flags)]++
@@ -166,16 +175,16 @@ func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte,
 	if flags&flagVoid != 0 {
 		l.abort()
 		if final {
-			m.stats.Voided++
+			in.stats.Voided++
 		}
 		return out, ""
 	}
-	if len(l.asm)+len(body) > m.cfg.MaxMessage {
+	if len(l.asm)+len(body) > in.m.cfg.MaxMessage {
 		l.abort()
 		return out, "frame exceeds the size limit"
 	}
 	if cap(l.asm) == 0 {
-		l.asm, m.asmSpare = m.asmSpare, nil
+		l.asm, in.asmSpare = in.asmSpare, nil
 	}
 	l.asm, l.partial = append(l.asm, body...), true
 	if !final {
@@ -183,105 +192,105 @@ func (m *Machine) gather(now int64, lane, flags byte, stamp uint64, body []byte,
 	}
 	frame := l.asm
 	l.asm, l.partial = nil, false // the effect has it until the next Step
-	if m.asmLent == nil && cap(frame) <= asmKeepMax {
-		m.asmLent = frame
+	if in.asmLent == nil && cap(frame) <= asmKeepMax {
+		in.asmLent = frame
 	}
-	return m.deliver(now, lane, stamp, frame, out), ""
+	return in.deliver(now, lane, stamp, frame, out), ""
 }
 
 // deliver hands over one frame, or holds it until our tables have reached its stamp.
-func (m *Machine) deliver(now int64, lane byte, stamp uint64, frame []byte, out []Effect) []Effect {
+func (in *inbound) deliver(now int64, lane byte, stamp uint64, frame []byte, out []Effect) []Effect {
 	if lane == 0 {
-		m.stats.ControlIn++
+		in.stats.ControlIn++
 		return append(out, Effect{Kind: FxControl, Bytes: frame})
 	}
-	l := &m.recv[lane]
-	if stamp > m.peer.reached && stamp > l.passed || !l.hold.empty() {
+	l := &in.m.recv[lane]
+	if stamp > in.m.peer.reached && stamp > l.passed || !l.hold.empty() {
 		l.hold.push(now, stamp, frame)
-		m.held = true
-		m.stats.Held++
-		if l.hold.bytes() > m.cfg.HoldBytes {
-			out = m.release(now, lane, out)
+		in.held = true
+		in.stats.Held++
+		if l.hold.bytes() > in.holdBytes {
+			out = in.release(now, lane, out)
 		}
 		return out
 	}
-	m.stats.DataIn++
+	in.stats.DataIn++
 	return append(out, Effect{Kind: FxData, Lane: lane, Version: stamp, Bytes: frame})
 }
 
 // release delivers what a lane holds and need not hold any more: its stamp is reached, its time is over, or
 // it is too much.
-func (m *Machine) release(now int64, lane byte, out []Effect) []Effect {
-	l := &m.recv[lane]
+func (in *inbound) release(now int64, lane byte, out []Effect) []Effect {
+	l := &in.m.recv[lane]
 	for !l.hold.empty() {
 		at, stamp := l.hold.first()
-		if stamp > m.peer.reached && stamp > l.passed {
-			if now-at < int64(m.cfg.HoldTime) && l.hold.bytes() <= m.cfg.HoldBytes {
+		if stamp > in.m.peer.reached && stamp > l.passed {
+			if now-at < int64(in.m.cfg.HoldTime) && l.hold.bytes() <= in.holdBytes {
 				break
 			}
-			if now-at >= int64(m.cfg.HoldTime) {
-				m.stats.HeldExpired++
+			if now-at >= int64(in.m.cfg.HoldTime) {
+				in.stats.HeldExpired++
 			}
 			l.passed = stamp
-			m.stats.HeldTooLong++
+			in.stats.HeldTooLong++
 		}
-		m.stats.DataIn++
+		in.stats.DataIn++
 		out = append(out, Effect{Kind: FxData, Lane: lane, Version: stamp, Bytes: l.hold.pop()})
 	}
 	return out
 }
 
 // releaseDue does it for all lanes.
-func (m *Machine) releaseDue(now int64, out []Effect) []Effect {
-	if !m.held {
+func (in *inbound) releaseDue(now int64, out []Effect) []Effect {
+	if !in.held {
 		return out
 	}
-	m.held = false
-	for i := 1; i < allLanes; i++ {
-		out = m.release(now, byte(i), out)
-		m.held = m.held || !m.recv[i].hold.empty()
+	in.held = false
+	for i := range in.lanes.data().each {
+		out = in.release(now, i, out)
+		in.held = in.held || !in.m.recv[i].hold.empty()
 	}
 	return out
 }
 
 // releaseAll delivers everything that is held: the life that sent it is over.
-func (m *Machine) releaseAll(out []Effect) []Effect {
-	for i := 1; i < allLanes; i++ {
-		l := &m.recv[i]
+func (in *inbound) releaseAll(out []Effect) []Effect {
+	for i := range in.lanes.data().each {
+		l := &in.m.recv[i]
 		for !l.hold.empty() {
 			_, stamp := l.hold.first()
-			m.stats.DataIn++
-			m.stats.HeldTooLong++
-			out = append(out, Effect{Kind: FxData, Lane: byte(i), Version: stamp, Bytes: l.hold.pop()})
+			in.stats.DataIn++
+			in.stats.HeldTooLong++
+			out = append(out, Effect{Kind: FxData, Lane: i, Version: stamp, Bytes: l.hold.pop()})
 		}
 	}
-	m.held = false
+	in.held = false
 	return out
 }
 
 // holdDeadline is when the first held frame's time is over, 0 if none is held.
-func (m *Machine) holdDeadline() (at int64) {
-	if !m.held {
+func (in *inbound) holdDeadline() (at int64) {
+	if !in.held {
 		return 0
 	}
-	for i := 1; i < allLanes; i++ {
-		if h := &m.recv[i].hold; !h.empty() {
+	for i := range in.lanes.data().each {
+		if h := &in.m.recv[i].hold; !h.empty() {
 			since, _ := h.first()
-			at = earlier(at, since+int64(m.cfg.HoldTime))
+			at = earlier(at, since+int64(in.m.cfg.HoldTime))
 		}
 	}
 	return at
 }
 
 // reclaim takes back the memory that the effects of the last Step aliased.
-func (m *Machine) reclaim() {
-	if m.asmLent != nil {
-		m.asmSpare, m.asmLent = m.asmLent[:0], nil
+func (in *inbound) reclaim() {
+	if in.asmLent != nil {
+		in.asmSpare, in.asmLent = in.asmLent[:0], nil
 	}
-	if m.held || m.heldBefore {
-		for i := range m.recv {
-			m.recv[i].hold.reclaim()
+	if in.held || in.heldBefore {
+		for i := range in.lanes.each {
+			in.m.recv[i].hold.reclaim()
 		}
-		m.heldBefore = m.held
+		in.heldBefore = in.held
 	}
 }

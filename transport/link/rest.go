@@ -31,7 +31,7 @@ func (m *Machine) notice(now int64) {
 // at the same time. All links of a node whose turn it is to ask do so in the same turn of its loop.
 func (m *Machine) pace(now int64) {
 	asks := m.cfg.Self < m.cfg.Peer
-	m.activity.idle = m.rests() && m.state == Up && !m.activity.callsInFlight && now-m.activity.lastAt >= int64(restAfter)
+	m.activity.idle = m.rests() && m.state == Up && !m.activity.callsInFlight && !m.detached.any() && now-m.activity.lastAt >= int64(restAfter)
 	switch {
 	case m.activity.idle && asks:
 		m.heartbeat.next = (now + int64(restEvery+beatEvery)) / int64(restEvery) * int64(restEvery)

@@ -18,6 +18,7 @@ func (m *Machine) resume(s *state) (peerLost bool) {
 			out.ack(&m.pool, told.expect)
 		}
 		out.rewind()
+		out.written = 0
 		// What a lossy reset gave up may have arrived after all. Now that is known (machine.go, Stats.Lost).
 		out.learn(told)
 	}
@@ -48,7 +49,7 @@ func (m *Machine) meetLife(life Life, out []Effect) []Effect {
 		return out
 	}
 	if m.peer.life != (Life{}) {
-		out = m.releaseAll(out)
+		out = m.in.releaseAll(out)
 		lost := m.dropAll()
 		for i := range m.send {
 			m.lostEarlier.add(&m.send[i].lost)

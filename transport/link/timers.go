@@ -34,10 +34,10 @@ func (m *Machine) timers(now int64, out []Effect) []Effect {
 			out = m.failCalls(now, out)
 		}
 		if now-since >= int64(m.cfg.DownAfter) {
-			out = m.giveUp("no path for too long", out)
+			out = m.giveUp(now, "no path for too long", out)
 		}
 	}
-	return m.releaseDue(now, out)
+	return m.in.releaseDue(now, out)
 }
 
 // echoDeadline is when a peer that has told of none of our later heartbeats does not hear us, 0 if it has told
@@ -64,8 +64,8 @@ func (m *Machine) deadline(now int64) (at int64) {
 		at = earlier(at, c.since+c.handshakeLimit())
 	} else if c != nil {
 		at = earlier(at, m.heartbeat.next)
-		if m.acks.bytes > 0 {
-			at = earlier(at, m.acks.since+int64(m.cfg.AckDelay))
+		if m.in.acks.bytes > 0 {
+			at = earlier(at, m.in.acks.since+int64(m.cfg.AckDelay))
 		}
 		if m.retiring {
 			at = earlier(at, m.retireEnd)
@@ -92,7 +92,7 @@ func (m *Machine) deadline(now int64) (at int64) {
 	if m.mayRelay() && m.wantsPath(max(m.relayPath.at, now)) {
 		at = earlier(at, m.relayPath.at)
 	}
-	return earlier(at, m.holdDeadline())
+	return earlier(at, m.in.holdDeadline())
 }
 
 // earlier is the earlier of two times, where 0 is never.

@@ -58,6 +58,10 @@ type sendLane struct {
 	acked uint64 // the peer has everything below; acked <= sent <= next
 	sent  uint64 // everything below has been written on the current connection, or the peer had it
 
+	// written is the highest value of sent before the lane went back from a connection of its own. The peer may have
+	// received everything below it.
+	written uint64
+
 	at  int // q[at] holds record sent (or is behind the last chunk)
 	off int // offset of record sent in it
 
@@ -166,6 +170,17 @@ func (l *sendLane) ack(p *chunkPool, n uint64) {
 	l.shift()
 }
 
+// acknowledge is ack for a number that the peer has sent. It returns false if the peer cannot have received that much.
+func (l *sendLane) acknowledge(p *chunkPool, n uint64) bool {
+	if n > max(l.sent, l.written) {
+		return false
+	}
+	if l.ack(p, n); n > l.sent {
+		l.rewind()
+	}
+	return true
+}
+
 // shift moves q down when its dead front has become the larger part.
 func (l *sendLane) shift() {
 	if l.head == len(l.q) {
@@ -215,7 +230,7 @@ func (l *sendLane) voidCalls() (n uint64, written bool) {
 	l.each(func(c *chunk, off int, number uint64) {
 		if f := c.b[off]; f&flagCall != 0 && f&flagVoid == 0 {
 			c.b[off] |= flagVoid
-			written = written || number < l.sent
+			written = written || number < max(l.sent, l.written)
 			if f&flagFinal != 0 {
 				n++
 			}

@@ -15,6 +15,7 @@ const (
 	kindState
 	kindRefuse
 	kindBatch
+	kindLaneHello // opens the connection of a detached lane: the lane, its ticket and the sender's name
 )
 
 // A batch is a sequence of items. A data item is 0x80|lane, the number of its first record, its length,
@@ -27,6 +28,7 @@ const (
 	itemBye    byte = 0x04 // the sender leaves for good
 	itemRelay  byte = 0x05 // see relayHead: a frame of two other nodes' virtual connection, or of ours
 	itemNear   byte = 0x06 // see appendNeighbours
+	itemTicket byte = 0x07 // a lane and its ticket: the lane continues on the connection that shows the ticket
 	itemData   byte = 0x80
 	itemLane   byte = 0x0f
 )
@@ -89,6 +91,23 @@ func appendDataItem(dst []byte, lane int, first uint64, records []byte) []byte {
 	dst = binary.AppendUvarint(dst, first)
 	dst = binary.AppendUvarint(dst, uint64(len(records)))
 	return append(dst, records...)
+}
+
+// readItem reads the item at the start of b, which must not be empty. first is set for a data item.
+func readItem(b []byte) (item byte, first uint64, body, rest []byte, fault string) {
+	item, b = b[0], b[1:]
+	if item&itemData != 0 {
+		v, n := uvarint(b)
+		if n <= 0 {
+			return 0, 0, nil, nil, "data item without a sequence number"
+		}
+		first, b = v, b[n:]
+	}
+	size, n := uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) {
+		return 0, 0, nil, nil, "item longer than its frame"
+	}
+	return item, first, b[n : n+int(size)], b[n+int(size):], ""
 }
 
 // appendItem frames the body that write appends. The length is a varint of always two bytes, filled in

@@ -38,6 +38,7 @@ type Conn struct {
 	ID     transport.ConnID
 	Remote *Conn // the other end of a link; nil for a client
 	Closed bool
+	Silent bool // what is sent on it never arrives
 	loop   *Loop
 }
 
@@ -132,7 +133,7 @@ func (l *Loop) Send(id transport.ConnID, body []byte, _ bool) bool {
 		l.Last = append(l.Last[:0], body...)
 		return true
 	}
-	if w.Isolated[l.name] {
+	if w.Isolated[l.name] || c.Silent {
 		return true
 	}
 	direction := [2]string{l.name, c.Remote.loop.name}
@@ -197,6 +198,18 @@ func (l *Loop) Reset(id transport.ConnID) {
 			}
 		})
 	}
+}
+
+// Move implements transport.Mover.
+func (l *Loop) Move(id transport.ConnID, to transport.Loop, tag uint64) bool {
+	c, target := l.conn(id), to.(*Loop)
+	if c == nil || c.Remote.Closed {
+		return false
+	}
+	moved := target.Open()
+	c.Closed, moved.Remote, c.Remote.Remote = true, c.Remote, moved
+	target.Later(func() { target.Handler.Opened(moved.ID, &transport.Info{Framing: transport.Link, Tag: tag}) })
+	return true
 }
 
 // Dial implements transport.Loop.

@@ -194,10 +194,11 @@ func (w *World) Kill(n *Node) {
 // Reject resets the links of a running node and refuses new ones until Restore, as a firewall does.
 func (w *World) Reject(n *Node) {
 	w.Isolated[n.Name()], w.Refusing[n.Name()] = true, true
-	l := n.Loops[0]
-	for _, c := range l.Conns {
-		if c.Remote != nil {
-			l.Reset(c.ID)
+	for _, l := range n.Loops {
+		for _, c := range l.Conns {
+			if c.Remote != nil {
+				l.Reset(c.ID)
+			}
 		}
 	}
 	w.Run()

@@ -1,0 +1,51 @@
+package cluster
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// The frames of a detached lane bypass Forward and Receive. Lanes are therefore detached only while those would pass
+// every frame on unchanged, apart from the two cases that Dispatcher covers.
+
+func (m linkHandler) MayDetach() bool {
+	return m.state == gossip.Reachable && !m.hiding.unrouted && m.reached.life == m.life() && m.cluster.readiness.serving
+}
+
+func (m linkHandler) Detaching() { m.cluster.workers.HandOver() }
+
+func (m linkHandler) Attached(sending bool) {
+	if sending {
+		m.cluster.roster.Bypassed(uint8(m.slot))
+	} else {
+		m.cluster.workers.CatchUp()
+	}
+}
+
+// Dispatcher finds the workers for the frames of detached lanes. Each loop has its own.
+type Dispatcher struct {
+	Realms  *route.Realms
+	Workers int
+	matched []*broker.Entry
+}
+
+// Dispatch returns the frame to deliver and the workers that it is for. early reports that the frame is ahead of the
+// peer's tables on this node. A testament must also be passed to Cluster.TestamentPublished.
+func (d *Dispatcher) Dispatch(frame []byte, early bool) (deliver []byte, to broker.WorkerSet, err error) {
+	if !wire.IsStore(frame) {
+		to, err = d.Realms.WorkersWith(&d.matched, frame, d.Workers)
+		return frame, to, err
+	}
+	if early && eventstore.IsFetch(frame) {
+		frame = eventstore.Refused(frame)
+	}
+	return frame, eventstore.Workers(frame, d.Workers), nil
+}
+
+// TestamentPublished notes a testament that the peer in a slot has sent on a detached lane.
+func (c *Cluster) TestamentPublished(from uint8, frame []byte) {
+	c.directory.Published(route.NodeSlot(from), frame)
+}

@@ -1,0 +1,227 @@
+package link
+
+import (
+	"crypto/hmac"
+	"encoding/binary"
+	"math/bits"
+)
+
+// detachVersion is the first protocol version in which lanes are detached.
+const detachVersion = 3
+
+// ticket is the secret that ties a lane's connection to the link's connection.
+type ticket [16]byte
+
+// laneSet is a set of lane numbers.
+type laneSet uint16
+
+const everyLane = ^laneSet(0)
+
+func (s laneSet) has(lane uint8) bool { return s>>(lane&itemLane)&1 != 0 }
+
+// data returns the set without the control lane.
+func (s laneSet) data() laneSet { return s &^ 1 }
+
+func (s laneSet) each(yield func(lane uint8) bool) {
+	for ; s != 0 && yield(uint8(bits.TrailingZeros16(uint16(s)))); s &= s - 1 {
+	}
+}
+
+// detached is the machine's record of the lanes that have connections of their own. It is empty unless the link is Up.
+type detached struct {
+	sending   laneSet
+	receiving laneSet
+	inUse     laneSet // receiving, or with a ticket whose connection has yet to arrive
+	untold    laneSet // sending, and the ticket has yet to be written
+
+	senders   [allLanes]*Sender
+	receivers [allLanes]*Receiver
+	tickets   [allLanes]ticket // from the peer
+}
+
+func (d *detached) any() bool { return d.sending|d.receiving != 0 }
+
+func (d *detached) addStats(s *Stats) {
+	for lane := range d.sending.each {
+		s.add(&d.senders[lane].stats)
+		s.Detached++
+	}
+	for lane := range d.receiving.each {
+		s.add(&d.receivers[lane].stats)
+		s.Detached++
+	}
+}
+
+// add adds the counters that a detached lane keeps for itself.
+func (s *Stats) add(o *Stats) {
+	s.DataOut += o.DataOut
+	s.DataIn += o.DataIn
+	s.BytesOut += o.BytesOut
+	s.BytesIn += o.BytesIn
+	s.Writes += o.Writes
+	s.Voided += o.Voided
+	s.Held += o.Held
+	s.HeldTooLong += o.HeldTooLong
+	s.HeldExpired += o.HeldExpired
+	s.Duplicates += o.Duplicates
+	s.Faults += o.Faults
+}
+
+// CanDetach reports whether lanes can move to connections of their own: the link is up on a direct
+// path, and both ends have set Config.Detach.
+func (m *Machine) CanDetach() bool {
+	c := m.conns.cur
+	return m.cfg.Detach && m.state == Up && !m.retiring && m.conns.isOpen() && !c.relay &&
+		c.version >= detachVersion && c.peer.features&featureDetach != 0
+}
+
+// Independent reports whether a Step with this input leaves the detached lanes alone, so that it may
+// run concurrently with their methods.
+func (m *Machine) Independent(in *Input) bool {
+	lane := m.LaneOf(in.Lane)
+	return in.Kind == InData && m.state == Up && !m.detached.sending.has(lane) && m.send[lane].bytes+len(in.Bytes) <= m.cfg.Window
+}
+
+// DetachSender moves an outgoing data lane to a new connection that the caller has dialed to the
+// peer. It returns nil if that is not possible now. The caller flushes the machine and the Sender next.
+func (m *Machine) DetachSender(now int64, lane uint8) *Sender {
+	d := &m.detached
+	if !m.CanDetach() || lane == 0 || int(lane) > m.cfg.Lanes || d.sending.has(lane) {
+		return nil
+	}
+	s := &Sender{m: m, lane: lane, version: m.conns.cur.version, movedAt: now}
+	binary.BigEndian.PutUint64(s.ticket[:], m.cfg.Nonce())
+	binary.BigEndian.PutUint64(s.ticket[8:], m.cfg.Nonce())
+	d.senders[lane] = s
+	d.sending |= 1 << lane
+	d.untold |= 1 << lane
+	m.detaching(now)
+	return s
+}
+
+// detaching ends an idle period. The heartbeat carries the ticket, and renews the lease of a Receiver.
+func (m *Machine) detaching(now int64) {
+	m.stats.Detachments++
+	m.heartbeat.next = now
+}
+
+func (m *Machine) appendTickets(w []byte) []byte {
+	for lane := range m.detached.untold.each {
+		w = appendItem(w, itemTicket, func(w []byte) []byte { return append(append(w, lane), m.detached.senders[lane].ticket[:]...) })
+	}
+	m.detached.untold = 0
+	return w
+}
+
+// onTicket notes that the peer has sent the last record of a lane on this connection.
+func (m *Machine) onTicket(now int64, b []byte, out []Effect) ([]Effect, string) {
+	if len(b) < 1+len(ticket{}) || b[0] == 0 || b[0] > maxLanes {
+		return out, "malformed lane ticket"
+	}
+	lane := b[0]
+	if out = m.attachReceiver(now, lane, out); m.CanDetach() {
+		m.detached.tickets[lane] = ticket(b[1:])
+		m.detached.inUse |= 1 << lane
+	}
+	return out, ""
+}
+
+// LaneHello is the first frame on the connection of a detached lane.
+type LaneHello struct {
+	Name   string // of the node that claims to have dialed
+	Lane   uint8
+	ticket ticket
+}
+
+// ParseLaneHello reads the first frame of an accepted connection. ok is false if it does not belong to
+// a detached lane.
+func ParseLaneHello(frame []byte) (h LaneHello, ok bool) {
+	const name = 3 + len(ticket{})
+	if len(frame) <= name || len(frame) > name+nameMax || frame[1] != kindLaneHello || frame[2] == 0 || frame[2] > maxLanes {
+		return h, false
+	}
+	return LaneHello{Name: string(frame[name:]), Lane: frame[2], ticket: ticket(frame[3:])}, true
+}
+
+// Expects reports whether the peer has announced the connection that began with this hello. The
+// announcement travels on the link's connection, so it may arrive later than the hello.
+func (m *Machine) Expects(h *LaneHello) bool {
+	d := &m.detached
+	return (d.inUse &^ d.receiving).has(h.Lane) && hmac.Equal(h.ticket[:], d.tickets[h.Lane][:])
+}
+
+// DetachReceiver moves an incoming data lane to the connection that began with this hello. It returns
+// nil unless the machine Expects it. The caller flushes the machine and the Receiver next.
+func (m *Machine) DetachReceiver(now int64, h *LaneHello) *Receiver {
+	if !m.Expects(h) {
+		return nil
+	}
+	lane := h.Lane
+	r := &Receiver{lane: lane, version: m.conns.cur.version, since: now}
+	// The sender gets no acknowledgment for held frames, so its in-flight limit bounds them.
+	r.in = inbound{m: m, lanes: 1 << lane, stats: &r.stats, holdBytes: m.cfg.HoldBytes + m.cfg.Inflight, held: true}
+	m.in.lanes &^= 1 << lane
+	m.recv[lane].acked = 0
+	m.detached.receivers[lane] = r
+	m.detached.receiving |= 1 << lane
+	m.detaching(now)
+	return r
+}
+
+func (m *Machine) onAttach(in *Input, out []Effect) []Effect {
+	switch lane := uint8(in.Lane & uint64(itemLane)); {
+	case lane == 0:
+		return m.attachAll(in.Now, out)
+	case in.On:
+		return m.attachSender(lane, out)
+	default:
+		return m.attachReceiver(in.Now, lane, out)
+	}
+}
+
+func (m *Machine) attachAll(now int64, out []Effect) []Effect {
+	for lane := range m.detached.inUse.each {
+		out = m.attachReceiver(now, lane, out)
+	}
+	for lane := range m.detached.sending.each {
+		out = m.attachSender(lane, out)
+	}
+	return out
+}
+
+// attachSender continues a lane on the link's connection, from its first unacknowledged record.
+func (m *Machine) attachSender(lane uint8, out []Effect) []Effect {
+	d, l := &m.detached, &m.send[lane]
+	s := d.senders[lane]
+	if s == nil {
+		return out
+	}
+	s.attached, d.senders[lane] = true, nil
+	d.sending &^= 1 << lane
+	d.untold &^= 1 << lane
+	m.stats.add(&s.stats)
+	l.written = max(l.written, l.sent)
+	l.rewind()
+	l.paused = l.stopped || m.backlogged(l)
+	return append(out, Effect{Kind: FxAttached, Lane: lane, On: true}, Effect{Kind: FxPaused, Lane: lane, On: l.paused})
+}
+
+// backlogged reports whether a lane's window requires its senders to pause, or to stay paused.
+func (m *Machine) backlogged(l *sendLane) bool {
+	return l.bytes > m.pause() || l.paused && l.bytes > m.pause()/2
+}
+
+func (m *Machine) attachReceiver(now int64, lane uint8, out []Effect) []Effect {
+	d := &m.detached
+	d.inUse &^= 1 << lane
+	r := d.receivers[lane]
+	if r == nil {
+		return out
+	}
+	r.attached, d.receivers[lane] = true, nil
+	d.receiving &^= 1 << lane
+	m.stats.add(&r.stats)
+	m.in.lanes |= 1 << lane
+	m.in.held = true
+	return m.in.release(now, lane, append(out, Effect{Kind: FxAttached, Lane: lane}))
+}

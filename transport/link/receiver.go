@@ -1,0 +1,72 @@
+package link
+
+// Receiver is the receiving end of a detached lane. See [Sender] for the rules that apply to both.
+//
+// The Bytes of its FxData effects may alias the machine's memory. The caller must pass them on before
+// the machine takes its next Step, which also keeps them ahead of the frames that the machine delivers
+// once it has taken the lane back.
+type Receiver struct {
+	in       inbound
+	lane     uint8
+	version  uint8
+	attached bool  // the machine has taken the lane back
+	since    int64 // when it was detached
+	greeted  bool  // the first acknowledgment, which starts the Sender, has been written
+	ack      []byte
+	stats    Stats
+}
+
+// Reached returns the version of the peer's table that local routing has. It may only be called while
+// FxData effects are passed on.
+func (r *Receiver) Reached() uint64 { return r.in.m.peer.reached }
+
+// Receive handles a link frame from the lane's connection. It emits FxData and FxClose.
+func (r *Receiver) Receive(now int64, frame []byte, out []Effect) []Effect {
+	if r.attached {
+		return out
+	}
+	// Without heartbeats from this node, the peer may have failed the calls that wait in the socket.
+	if m := r.in.m; now-max(m.heartbeat.sentAt, r.since) >= m.rtt.deadTime() {
+		return append(out, Effect{Kind: FxClose, Text: stopped})
+	}
+	r.in.reclaim()
+	r.stats.BytesIn += uint64(len(frame))
+	b, fault := batchOf(frame, r.version)
+	for len(b) > 0 && fault == "" {
+		var item byte
+		var first uint64
+		var body []byte
+		switch item, first, body, b, fault = readItem(b); {
+		case item == itemData|r.lane:
+			out, fault = r.in.onData(now, item, first, body, out)
+		case item&itemData != 0:
+			fault = "data of another lane"
+		}
+	}
+	return closeOnFault(fault, &r.stats, out)
+}
+
+// Flush ends a loop iteration. It emits FxData, FxWrite (without Conn), FxClose and, last, FxWakeAt.
+func (r *Receiver) Flush(now int64, out []Effect) []Effect {
+	if r.attached {
+		return append(out, Effect{Kind: FxClose, Text: "the link has taken the lane back"})
+	}
+	in, cfg := &r.in, &r.in.m.cfg
+	in.reclaim()
+	out = in.releaseDue(now, out)
+	at := in.holdDeadline()
+	// A lane that holds many frames withholds its acknowledgment, which stops the sender until the tables have caught up.
+	acking := in.acks.bytes > 0 && in.m.recv[r.lane].hold.bytes() <= cfg.AckBytes
+	ackAt := in.acks.since + int64(cfg.AckDelay)
+	switch {
+	case !r.greeted || acking && (now >= ackAt || in.acks.bytes >= cfg.AckBytes/2):
+		r.greeted, in.m.recv[r.lane].acked = true, 0
+		r.ack = in.appendAck(append(r.ack[:0], r.version, kindBatch))
+		r.stats.Writes++
+		r.stats.BytesOut += uint64(len(r.ack))
+		out = append(out, Effect{Kind: FxWrite, Bytes: r.ack})
+	case acking:
+		at = earlier(at, ackAt)
+	}
+	return append(out, Effect{Kind: FxWakeAt, At: at})
+}

@@ -1,0 +1,34 @@
+package transport
+
+// Mover is implemented by a [Loop] that can hand a link connection to another loop. The loops of a [Server] implement
+// it on Linux.
+type Mover interface {
+	// Move hands an idle link connection to another loop of the same server. That loop's handler gets
+	// Opened with Info.Tag set to tag, and this one gets no Closed. Move returns false, and changes
+	// nothing, if the connection has buffered data or uses QUIC. It may only be called from Handler.Turn.
+	Move(c ConnID, to Loop, tag uint64) bool
+}
+
+// adoptMoved takes over a connection from another loop.
+func (l *loop) adoptMoved(m *mail) {
+	c := l.take(stateGreeting)
+	c.fd, c.address, c.listener = int32(m.fd), m.origin.address, m.origin.listener
+	if c.flags |= flagTold; m.origin.local {
+		c.flags |= flagLocal
+	}
+	if m.seam != nil {
+		c.extra().seam, m.seam.loop = m.seam, l
+	}
+	err := l.arm(c)
+	l.open(c, Link, 0, &Info{Tag: m.tag}) // even if it has failed, because the handler expects the tag
+	switch {
+	case err != nil:
+		l.finish(c, err)
+	case l.stopping:
+		l.finish(c, ErrStopped)
+	}
+}
+
+// ReserveFirstLoop sets whether new clients avoid loop 0, which leaves that loop to the links. It has no effect on a
+// server with one loop.
+func (s *Server) ReserveFirstLoop(reserved bool) { s.firstReserved.Store(reserved) }

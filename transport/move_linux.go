@@ -1,0 +1,29 @@
+package transport
+
+var _ Mover = (*loop)(nil)
+
+// Move implements Mover.
+func (l *loop) Move(id ConnID, to Loop, tag uint64) bool {
+	c := l.table.opened(id)
+	target, ok := to.(*loop)
+	if c == nil || !ok || c.framing != Link || c.fd < 0 || c.queued > 0 || len(c.in) > 0 || c.has(flagUnsent|flagDeferred) {
+		return false
+	}
+	m := mail{kind: mailMoved, fd: int(c.fd), seam: c.seam(), tag: tag, origin: origin{listener: c.listener, address: c.address, local: c.has(flagLocal)}}
+	if m.seam != nil {
+		if m.seam.over != nil || m.seam.rest != nil {
+			return false
+		}
+		c.x.seam = nil
+	}
+	l.poll.remove(m.fd)
+	c.flags |= flagDetached | flagTold // the descriptor stays open, and stays counted
+	l.finish(c, nil)
+	target.conns.Add(1)
+	if !target.post(m) {
+		target.conns.Add(-1)
+		l.server.left(m.origin.address)
+		closeFD(m.fd)
+	}
+	return true
+}
