@@ -87,7 +87,7 @@ func TestProcessAlarms(t *testing.T) {
 			c.nodes[2].signal(syscall.SIGCONT)
 			shown(c.nodes[0], false)
 		}},
-		{"node_lost", "node n3 exited without a graceful shutdown", func(t *testing.T, shown func(*proc, bool)) {
+		{"node_lost", "node n3 has probably crashed", func(t *testing.T, shown func(*proc, bool)) {
 			c := startCluster(t, 3)
 			c.nodes[2].kill()
 			shown(c.nodes[0], true)

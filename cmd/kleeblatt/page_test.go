@@ -41,14 +41,14 @@ func TestPageInBrowser(t *testing.T) {
 	}
 	shows("well", "All 3 nodes are connected.", "self,reached,reached", 0)
 	n3.signal(syscall.SIGSTOP)
-	shows("cut-off", "n3 has been unreachable from n1 and n2 for", "self,reached,cut-off", 1)
+	shows("cut-off", "n3 has been unreachable from this node for", "self,reached,cut-off", 1)
 	b.see(390, 800, "dark")
 	b.picture("cut-off-at-night")
 	b.see(1100, 900, "light")
 	n3.signal(syscall.SIGCONT)
 	shows("healed", "All 3 nodes are connected.", "self,reached,reached", 0)
 	n3.kill()
-	shows("killed", "n3 exited without a graceful shutdown", "self,reached,crashed", 1)
+	shows("killed", "n3 probably crashed", "self,reached,crashed", 1)
 	n3.start()
 	shows("restarted", "All 3 nodes are connected.", "self,reached,reached", 0)
 

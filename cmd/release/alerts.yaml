@@ -20,7 +20,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $value }} peer(s) that exited without a graceful shutdown"
+          summary: "{{ $labels.instance }} reports {{ $value }} peer(s) that have probably crashed"
           description: Read the end of their logs, and restart them.
       - alert: KleeblattClientsRefused
         expr: max_over_time(kleeblatt_alarm{name="clients_refused"}[5m]) > 0

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Print writes for people what the node says of itself, its alarms, and a line for each other node.
+// Print writes the node's state, its alarms and a table of its peers as text.
 func (s *Status) Print(out io.Writer) error {
 	ready := "ready"
 	if !s.Ready {
@@ -23,8 +23,11 @@ func (s *Status) Print(out io.Writer) error {
 	if s.Summary != "" { // nodes of version 0.1 have none
 		fmt.Fprintf(out, "%s\n\n", s.Summary)
 	}
-	for _, a := range s.Alarms {
-		fmt.Fprintf(out, "%s since %s: %s\n  %s\n\n", a.Severity, a.Since.Local().Format(time.DateTime), a.Text, a.Remedy)
+	for i, a := range s.Alarms {
+		fmt.Fprintf(out, "%s since %s: %s\n", a.Severity, a.Since.Local().Format(time.DateTime), a.Text)
+		if i+1 == len(s.Alarms) || s.Alarms[i+1].Remedy != a.Remedy { // once for alarms of the same kind
+			fmt.Fprintf(out, "  %s\n\n", a.Remedy)
+		}
 	}
 	parts := map[string]Part{}
 	for _, p := range s.Parts {

@@ -1,6 +1,7 @@
 package alarm
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -40,7 +41,7 @@ func TestEachAlarm(t *testing.T) {
 		{"node_lost", "n3", "set advertise on n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].NeverLinked = Crashed, true }},
 		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
 		{"seed_unreachable", "file:seeds", "seed file:seeds is unusable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
-		{"node_lost", "n2", "node n2 exited without a graceful shutdown", func(f *Facts) { f.Nodes[0].State = Crashed }},
+		{"node_lost", "n2", "node n2 has probably crashed", func(f *Facts) { f.Nodes[0].State = Crashed }},
 		{"seed_unreachable", "10.0.0.9:7946", "no node responds at seed 10.0.0.9:7946", func(f *Facts) { f.SilentSeeds = []string{"10.0.0.9:7946"} }},
 		{"clients_refused", "limits.connections", "is rejecting clients", func(f *Facts) { f.Refused = []Count{{"limits.connections", 8}} }},
 		{"clients_refused", "file descriptors", "is rejecting clients", func(f *Facts) { f.Refused = append(f.Refused, Count{"file descriptors", 1}) }},
@@ -151,18 +152,35 @@ func TestSummary(t *testing.T) {
 		{nil, "This node is running alone."},
 		{[]Node{{Name: "n2"}}, "Both nodes are connected."},
 		{[]Node{{Name: "n2"}, {Name: "n3"}}, "All 3 nodes are connected."},
-		{[]Node{{Name: "n2", Apart: []string{"n3"}}, {Name: "n3", Apart: []string{"n2"}}}, "n2 has no direct link to n3: other nodes relay their messages."},
-		{[]Node{{Name: "n2"}, {Name: "n3", State: CutOff, Since: ago(250 * time.Second), Sessions: 812}}, "n3 has been unreachable from n1 and n2 for 4 min 10 s. It had 812 clients when last seen."},
-		{[]Node{{Name: "n2", State: CutOff, Since: ago(time.Minute)}, {Name: "n3", State: CutOff, Since: ago(3 * time.Second)}}, "n1 has been unreachable from n2 and n3 for 1 min. This side keeps serving its clients."},
+		{[]Node{{Name: "n2", Apart: []string{"n3"}}, {Name: "n3", Apart: []string{"n2"}}}, "n2 reports no direct link to n3."},
+		{[]Node{{Name: "n2"}, {Name: "n3", State: CutOff, Since: ago(250 * time.Second), Sessions: 812}}, "n3 has been unreachable from this node for 4 min 10 s. It had 812 clients when last seen. This node reaches 1 other node."},
+		{[]Node{{Name: "n2", State: CutOff, Since: ago(time.Minute)}, {Name: "n3", State: CutOff, Since: ago(3 * time.Second)}}, "n2 and n3 have been unreachable from this node for up to 1 min. This node reaches no other node."},
 		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Minute)}, {Name: "n3"}}, "Both nodes are connected. n2 shut down 2 min ago."},
 		{[]Node{{Name: "n2", State: Left, Since: ago(2 * time.Hour)}, {Name: "n3"}}, "Both nodes are connected."},
-		{[]Node{{Name: "n2", State: Crashed, Since: ago(40 * time.Second)}, {Name: "n3"}}, "n2 exited without a graceful shutdown 40 s ago. The other nodes are connected."},
+		{[]Node{{Name: "n2", State: Crashed, Since: ago(40 * time.Second)}, {Name: "n3"}}, "n2 probably crashed 40 s ago. This node reaches 1 other node."},
 		{[]Node{{Name: "n2", State: Forgotten}}, "This node is running alone."},
 		{[]Node{{Name: "n2"}, {Name: "n3", State: Joining}}, "Both nodes are connected. n3 is joining."},
 	} {
 		f := Facts{Name: "n1", Nodes: c.nodes}
 		if got := Summary(&f, noon); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)
+		}
+	}
+}
+
+// The summary stays short in a large cluster with long names, whichever states the peers are in.
+func TestSummaryOfLargeCluster(t *testing.T) {
+	for _, size := range []int{3, 12, 64} {
+		for states := 1; states <= int(Forgotten); states++ {
+			f := Facts{Name: "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p"}
+			for i := range size - 1 {
+				name := fmt.Sprintf("kleeblatt-prod-eu-central-1-7d9f8b6c5-%05d", i)
+				f.Nodes = append(f.Nodes, Node{Name: name, State: State((i + 2) % (states + 1)), Since: noon.Add(-time.Duration(i) * time.Minute), Sessions: 900})
+			}
+			summary := Summary(&f, noon)
+			if headline, _, _ := strings.Cut(summary, ". "); len(headline) > 100 || len(summary) > 260 {
+				t.Errorf("%d nodes: %s", size, summary)
+			}
 		}
 	}
 }

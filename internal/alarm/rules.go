@@ -50,13 +50,13 @@ type finding struct {
 var rules = []rule{
 	{
 		name: "partition", severity: Critical,
-		remedy: "In a partition, each side keeps serving its clients, and the routing tables converge when it heals. " +
-			"Check the network and the firewall between the nodes, and the advertise setting of both. If the machine " +
+		remedy: "This node cannot tell whether the peer is serving its clients. Check that the peer is running, the network " +
+			"and the firewall between the nodes, and the advertise setting of both. If the machine " +
 			"is permanently lost, run: kleeblatt forget NODE",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == CutOff {
-					text := "node " + n.Name + " is not responding: the network is partitioned, or its machine is down or overloaded" + n.addressHint()
+					text := "node " + n.Name + " is not responding: it may be down, frozen or overloaded, or the network may be partitioned" + n.addressHint()
 					if n.Why != "" {
 						text = "no link to node " + n.Name + ": " + n.Why
 					}
@@ -66,11 +66,12 @@ var rules = []rule{
 		},
 	}, {
 		name: "node_lost", severity: Critical,
-		remedy: "Restart the node and check the end of its log. If it is permanently lost, run: kleeblatt forget NODE",
+		remedy: "Check the end of its log and restart it. If it is running, look for a firewall that rejects connections. " +
+			"If it is permanently lost, run: kleeblatt forget NODE",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, n := range f.Nodes {
 				if n.State == Crashed {
-					found(finding{about: n.Name, since: n.Since, text: "node " + n.Name + " exited without a graceful shutdown" + n.addressHint()})
+					found(finding{about: n.Name, since: n.Since, text: "node " + n.Name + " has probably crashed: it refuses connections and announced no shutdown" + n.addressHint()})
 				}
 			}
 		},
@@ -100,7 +101,7 @@ var rules = []rule{
 		},
 	}, {
 		name: "seed_unreachable", severity: Warning, after: startTime,
-		remedy: "Running nodes are not affected, but a starting node may not find the cluster. Correct --join or the seed file, or start a node at that address",
+		remedy: "A starting node may not find the cluster. Correct --join or the seed file, or start a node at that address",
 		find: func(f, _ *Facts, found func(finding)) {
 			for _, s := range f.SilentSeeds {
 				found(finding{about: s, text: "no node responds at seed " + s})

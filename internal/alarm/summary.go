@@ -2,104 +2,126 @@ package alarm
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
 
-// leftTold is how long the summary mentions a node that said goodbye.
-const leftTold = time.Hour
+const (
+	// shutdownMention is how long the summary mentions a node that has shut down gracefully.
+	shutdownMention = time.Hour
+	// maxSubjectBytes is the longest list of names in a summary. A longer list is replaced by a count.
+	maxSubjectBytes = 24
+)
 
-// Summary says how the cluster is: the sentence that an operator reads first.
+// Summary describes the cluster in a few short sentences, the most important first. It states only what this node has
+// observed, or what a reachable peer has reported: the state of an unreachable peer and its clients is unknown.
 func Summary(f *Facts, now time.Time) string {
-	here, away := []string{f.Name}, []Node(nil)
-	var first, then []string
+	peers := map[State]group{}
 	for _, n := range f.Nodes {
-		switch n.State {
-		case Reached:
-			here = append(here, n.Name)
-		case CutOff:
-			away = append(away, n)
-		case Crashed:
-			first = append(first, fmt.Sprintf("%s exited without a graceful shutdown %s ago.", n.Name, Duration(now.Sub(n.Since))))
-		case Joining:
-			then = append(then, n.Name+" is joining.")
-		case Left:
-			if ago := now.Sub(n.Since); ago < leftTold {
-				then = append(then, fmt.Sprintf("%s shut down %s ago.", n.Name, Duration(ago)))
-			}
+		if n.State != Left || now.Sub(n.Since) < shutdownMention {
+			peers[n.State] = append(peers[n.State], n)
 		}
 	}
-	slices.Sort(here)
-	if len(away) > 0 {
-		first = append([]string{cutSentence(here, away, now)}, first...)
-	} else {
-		first = append(first, wholeSentence(f, here, len(first) > 0))
+	var sentences []string
+	add := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
+	if g := peers[CutOff]; len(g) > 0 {
+		add("%s %s been unreachable from this node for %s.", g.subject(), g.verb("has", "have"), g.age(now))
+		if n := g.sessions(); n > 0 {
+			add("%s had %s when last seen.", g.verb("It", "They"), plural(n, "client"))
+		}
 	}
-	return strings.Join(append(first, then...), " ")
+	if g := peers[Crashed]; len(g) > 0 {
+		add("%s probably crashed %s ago.", g.subject(), g.age(now))
+	}
+	add("%s", connectivity(peers[Reached], len(sentences) > 0))
+	if g := peers[Joining]; len(g) > 0 {
+		add("%s %s joining.", g.subject(), g.verb("is", "are"))
+	}
+	if g := peers[Left]; len(g) > 0 {
+		add("%s shut down %s ago.", g.subject(), g.age(now))
+	}
+	return strings.Join(sentences, " ")
 }
 
-// wholeSentence tells of the nodes that this one reaches. others says that a node has been named before that it
-// does not reach.
-func wholeSentence(f *Facts, here []string, others bool) string {
-	for _, n := range f.Nodes {
-		if n.State == Reached && len(n.Apart) > 0 {
-			return fmt.Sprintf("%s has no direct link to %s: other nodes relay their messages.", n.Name, And(n.Apart))
+// connectivity describes the reachable peers. degraded means that there are also unreachable ones.
+func connectivity(reachable group, degraded bool) string {
+	for _, n := range reachable {
+		if len(n.Apart) > 0 {
+			return fmt.Sprintf("%s reports no direct link to %s.", n.Name, namesOrCount(n.Apart))
 		}
 	}
-	if others && len(here) > 1 {
-		return "The other nodes are connected."
-	}
-	switch len(here) {
-	case 1:
+	switch {
+	case degraded && len(reachable) == 0:
+		return "This node reaches no other node."
+	case degraded:
+		return fmt.Sprintf("This node reaches %s.", plural(len(reachable), "other node"))
+	case len(reachable) == 0:
 		return "This node is running alone."
-	case 2:
+	case len(reachable) == 1:
 		return "Both nodes are connected."
 	}
-	return fmt.Sprintf("All %d nodes are connected.", len(here))
+	return fmt.Sprintf("All %d nodes are connected.", len(reachable)+1)
 }
 
-// cutSentence names the smaller side first: that is the one that has been cut off.
-func cutSentence(here []string, away []Node, now time.Time) string {
+// group is the peers that are in the same state.
+type group []Node
+
+func (g group) subject() string {
 	var names []string
-	since, sessions := away[0].Since, 0
-	for _, n := range away {
+	for _, n := range g {
 		names = append(names, n.Name)
-		sessions += n.Sessions
-		if n.Since.Before(since) {
-			since = n.Since
-		}
 	}
-	ago := Duration(now.Sub(since))
-	if len(here) < len(names) {
-		return fmt.Sprintf("%s %s been unreachable from %s for %s. This side keeps serving its clients.", And(here), has(here), And(names), ago)
-	}
-	text := fmt.Sprintf("%s %s been unreachable from %s for %s.", And(names), has(names), And(here), ago)
-	switch {
-	case sessions == 1:
-		text += " It had 1 client when last seen."
-	case sessions > 1 && len(names) == 1:
-		text += fmt.Sprintf(" It had %d clients when last seen.", sessions)
-	case sessions > 1:
-		text += fmt.Sprintf(" They had %d clients when last seen.", sessions)
-	}
-	return text
+	return namesOrCount(names)
 }
 
-func has(names []string) string {
-	if len(names) == 1 {
-		return "has"
+func (g group) verb(singular, plural string) string {
+	if len(g) == 1 {
+		return singular
 	}
-	return "have"
+	return plural
 }
 
-// namesMax is how many names a sentence bears.
-const namesMax = 5
+// age returns how long the state has lasted, as an upper bound if it differs between the peers.
+func (g group) age(now time.Time) string {
+	shortest, longest := now.Sub(g[0].Since), now.Sub(g[0].Since)
+	for _, n := range g {
+		shortest, longest = min(shortest, now.Sub(n.Since)), max(longest, now.Sub(n.Since))
+	}
+	if longest-shortest >= time.Second {
+		return "up to " + Duration(longest)
+	}
+	return Duration(longest)
+}
+
+func (g group) sessions() (sum int) {
+	for _, n := range g {
+		sum += n.Sessions
+	}
+	return sum
+}
+
+// namesOrCount names one node or a few with short names, and counts any others. The alarms have all names.
+func namesOrCount(names []string) string {
+	if list := And(names); len(names) == 1 || len(names) <= maxNames && len(list) <= maxSubjectBytes {
+		return list
+	}
+	return plural(len(names), "node")
+}
+
+func plural(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
+// maxNames is the longest list that And writes in full.
+const maxNames = 5
 
 // And lists names: "n1", "n1 and n2", "n1, n2 and n3", "n1, n2, n3, n4 and 9 others".
 func And(names []string) string {
-	if len(names) > namesMax {
-		return fmt.Sprintf("%s and %d others", strings.Join(names[:namesMax-1], ", "), len(names)-namesMax+1)
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d others", strings.Join(names[:maxNames-1], ", "), len(names)-maxNames+1)
 	}
 	if len(names) < 2 {
 		return strings.Join(names, "")
@@ -107,7 +129,7 @@ func And(names []string) string {
 	return strings.Join(names[:len(names)-1], ", ") + " and " + names[len(names)-1]
 }
 
-// Duration is d as people say it: "40 s", "4 min 10 s", "3 h 5 min", "2 d 4 h".
+// Duration formats d with at most two units: "40 s", "4 min 10 s", "3 h 5 min", "2 d 4 h".
 func Duration(d time.Duration) string {
 	s := int64(max(d, 0) / time.Second)
 	units := []struct {
