@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -138,6 +139,24 @@ func (b *browser) eval(expression string) string {
 	}
 	text, _ := answer.Result.Value.(string)
 	return text
+}
+
+// await waits until an expression is truthy.
+func (b *browser) await(expression string) {
+	b.t.Helper()
+	eventually(b.t, expression, func() bool { return b.eval("!!("+expression+")") == "true" })
+}
+
+// awaitText waits until the element is visible and contains the text.
+func (b *browser) awaitText(selector, text string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf(`[document.querySelector(%q)].some((e) => e?.checkVisibility() && e.innerText.includes(%q))`, selector, text))
+}
+
+// click waits until the element is visible, and clicks it.
+func (b *browser) click(selector string) {
+	b.t.Helper()
+	b.await(fmt.Sprintf(`[document.querySelector(%q)].some((e) => e?.checkVisibility() && !e.click())`, selector))
 }
 
 // picture keeps what the page looks like in the folder KLEEBLATT_PICTURES, where there is one: for people who

@@ -17,8 +17,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestPageInBrowser: an operator looks at the page of n1 while n3 is cut off, healed, killed and started again. The
-// sentence, the picture and the alarms are right each time. When n1 itself does not answer, the page says so.
+// TestPageInBrowser: an operator looks at the page of n1 while n3 is frozen, resumed, killed and restarted. The
+// summary, the nodes and the alarms are correct each time. When n1 itself does not respond, the page reports that.
 func TestPageInBrowser(t *testing.T) {
 	c := startCluster(t, 3)
 	b := startBrowser(t)
@@ -27,13 +27,13 @@ func TestPageInBrowser(t *testing.T) {
 	b.open("http://" + n1.admin + "/")
 	b.see(1100, 900, "light")
 
-	shows := func(step, summary, leaves string, alarms int) {
+	shows := func(step, summary, states string, alarms int) {
 		t.Helper()
 		began := time.Now()
 		eventually(t, step+": "+summary, func() bool {
-			return strings.Contains(b.eval(`document.getElementById("summary").textContent`), summary) &&
-				b.eval(`[...document.querySelectorAll("#clover > g:not(.others):has(circle)")].map(g => g.getAttribute("class"))`) == leaves &&
-				b.eval(`document.querySelectorAll("#alarms li").length`) == fmt.Sprint(alarms) &&
+			return strings.Contains(b.eval(`document.getElementById("state").textContent`), summary) &&
+				b.eval(`[...document.querySelectorAll("#tiles a")].map(a => a.classList[2])`) == states &&
+				b.eval(`document.querySelectorAll("#attention li.critical").length`) == fmt.Sprint(alarms) &&
 				b.eval(`document.getElementById("lost").hidden`) == "true"
 		})
 		t.Logf("%s: right after %v", step, time.Since(began).Round(time.Millisecond))
@@ -54,7 +54,7 @@ func TestPageInBrowser(t *testing.T) {
 
 	n1.signal(syscall.SIGSTOP)
 	eventually(t, "the page has lost its node", func() bool {
-		return strings.Contains(b.eval(`document.getElementById("lost").hidden || document.getElementById("lost").textContent`), "n1 has not responded")
+		return strings.Contains(b.eval(`document.getElementById("lost").hidden || document.getElementById("lost").textContent`), "No updates from n1")
 	})
 	b.picture("lost")
 	n1.signal(syscall.SIGCONT)
@@ -77,24 +77,15 @@ func busyCluster(t *testing.T, c *cluster) {
 	register(t, clients[1], "com.who", wamp.Single, "n2")
 	c.awaitMesh()
 	for _, x := range clients[:3] {
-		go func() {
-			beat := time.NewTicker(10 * time.Millisecond)
-			defer beat.Stop()
-			for {
-				select {
-				case <-beat.C:
-				case <-t.Context().Done():
-					return
-				}
-				x.Publish(t.Context(), "com.news", client.Args("hello"), nil)
-				x.Call(t.Context(), "com.who", client.Payload{}, nil)
-			}
-		}()
+		repeat(t, func() {
+			x.Publish(t.Context(), "com.news", client.Args("hello"), nil)
+			x.Call(t.Context(), "com.who", client.Payload{}, nil)
+		})
 	}
 }
 
-// TestPageActsInBrowser: with the token the page explains, lists and ends sessions. Each action says first what it
-// will do. What a client has named is text. The page is behind a proxy that adds a path prefix and rewrites Host.
+// TestPageActsInBrowser: with the token the page explains, reloads and ends sessions. Each action asks for a
+// confirmation. The page is behind a proxy that adds a path prefix and rewrites Host.
 func TestPageActsInBrowser(t *testing.T) {
 	const token, topic = "a token of sixteen", "com.<svg/onload=alert(1)>"
 	n := startCluster(t, 1, "--admin-token-file", textFile(t, "token", token+"\n")).nodes[0]
@@ -113,35 +104,55 @@ func TestPageActsInBrowser(t *testing.T) {
 	defer proxy.Config.Close() // proxy.Close would wait for the page's stream
 	b.open(proxy.URL + "/node1/")
 	b.see(1100, 900, "light")
-	says := func(id, text string) {
-		t.Helper()
-		eventually(t, id+" says "+text, func() bool {
-			return strings.Contains(b.eval(`document.getElementById("`+id+`").textContent`), text)
-		})
-	}
-	eventually(t, "the page offers actions", func() bool { return b.eval(`document.getElementById("private").hidden`) == "false" })
+	b.eval(`location.hash = "#explain"`)
+	b.login(token)
+	b.awaitText("#explain", "Realm")
+	b.eval(`Object.assign(document.forms.explain.uri, {value: "` + topic + `"}).form.realm.value = "realm1"`)
+	b.click("#explain button")
+	b.awaitText("#explanation", `exact subscription to "`+topic+`"`)
+	b.await(`!document.querySelector("#explanation svg")`)
 
-	b.eval(`document.getElementById("uri").value = "` + topic + `"`)
-	b.eval(`document.getElementById("explain").requestSubmit()`)
-	says("question", "token")
-	b.eval(`document.getElementById("token").value = "` + token + `"`)
-	b.eval(`document.getElementById("yes").click()`)
-	says("explained", `exact subscription to "`+topic+`"`)
-	if n := b.eval(`document.querySelectorAll("#explained svg").length`); n != "0" {
-		t.Errorf("a topic has become markup: %s", b.eval(`document.getElementById("explained").innerHTML`))
-	}
+	b.eval(`location.hash = "#nodes"`)
+	b.click("#actions button")
+	b.awaitText("#question", "n1 will reload")
+	b.click("#confirm")
+	b.awaitText("#result", "The node reloaded")
 
-	b.eval(`document.getElementById("sessions").requestSubmit()`)
-	says("listed", "websocket")
-	b.eval(`document.querySelector("#listed tbody button").click()`)
-	says("question", "on n1 will end")
+	b.eval(`location.hash = "#sessions?q=websocket"`)
+	b.click("#sessions tbody a")
+	b.awaitText("#detail", topic)
+	b.click("#detail-links button")
+	b.awaitText("#question", "on n1 will end")
 	b.picture("end-a-session")
-	b.eval(`document.getElementById("yes").click()`)
+	b.click("#confirm")
 	select {
 	case <-ended:
 	case <-time.After(patience):
-		t.Error("the session goes on")
+		t.Error("the session is still open")
 	}
-	says("done", "has ended")
-	b.picture("acted")
+	b.awaitText("#result", "has ended")
+}
+
+// login enters a token when the page asks for one.
+func (b *browser) login(token string) {
+	b.t.Helper()
+	b.awaitText("#login", "Admin token")
+	b.eval(fmt.Sprintf(`document.getElementById("token").value = %q`, token))
+	b.click("#login button")
+}
+
+// repeat calls f every 10 ms until the test ends.
+func repeat(t *testing.T, f func()) {
+	go func() {
+		ticker := time.NewTicker(10 * time.Millisecond)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ticker.C:
+				f()
+			case <-t.Context().Done():
+				return
+			}
+		}
+	}()
 }

@@ -9,50 +9,49 @@ import (
 	"time"
 )
 
-// Open pages are told what is new by server-sent events: "now" at each look of the node, and "past" when there
-// is another measurement or event. What they are told is made once for all of them, and only while there are
-// some.
+// Open pages receive server-sent events: "now" whenever the node has checked its cluster, and "past" when the timeline
+// has a new point or event. Each update is encoded once for all pages, and only while a page is open.
 
 // pagesMax leaves most of the port's connections to programs.
 const pagesMax = 32
 
-// live is what open pages get.
+// live streams updates to the open pages.
 type live struct {
 	h     *handler
-	mu    sync.Mutex // guards what is below
+	mu    sync.Mutex // guards the rest
 	pages int
-	told  telling
-	traffic
+	last  update
+	meter linkMeter
 }
 
-// telling is what all pages are told at one look. It never changes.
-type telling struct {
+// update is what all pages receive after one check. It is immutable.
+type update struct {
 	picture picture
-	now     []byte // both as they are sent
+	now     []byte // the encoded events
 	past    []byte
-	changes uint64          // of the past
-	next    <-chan struct{} // closed when there is something new
+	changes uint64          // of the timeline
+	next    <-chan struct{} // closed at the next check
 }
 
-// tell looks at the node if it has looked again since the last time.
-func (l *live) tell() telling {
+// current returns the latest update, and builds it if the node has checked its cluster since the last call.
+func (l *live) current() update {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.told.next != nil {
+	if l.last.next != nil {
 		select {
-		case <-l.told.next:
+		case <-l.last.next:
 		default:
-			return l.told
+			return l.last
 		}
 	}
 	look := l.h.src.Look()
-	t := telling{picture: l.picture(l.h, &look), past: l.told.past, changes: look.Past.Changes, next: look.Next}
+	t := update{picture: newPicture(l.h, &look, &l.meter), past: l.last.past, changes: look.Past.Changes, next: look.Next}
 	t.now = event("now", t.picture)
-	if t.past == nil || t.changes != l.told.changes {
+	if t.past == nil || t.changes != l.last.changes {
 		look.Past.Points, look.Past.Events = orEmpty(look.Past.Points), orEmpty(look.Past.Events)
 		t.past = event("past", look.Past)
 	}
-	l.told = t
+	l.last = t
 	return t
 }
 
@@ -64,7 +63,7 @@ func event(name string, v any) []byte {
 	return append(append([]byte("event: "+name+"\ndata: "), b...), "\n\n"...)
 }
 
-// enter says whether there is room for another page; leave gives it back.
+// enter reserves capacity for another page, if there is any. leave releases it.
 func (l *live) enter() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,7 +80,7 @@ func (l *live) leave() {
 	l.pages--
 }
 
-// stream serves one page until it goes away.
+// stream serves one page until it disconnects.
 func (l *live) stream(w http.ResponseWriter, r *http.Request) {
 	if !l.enter() {
 		http.Error(w, "too many status pages are open: close some of them", http.StatusServiceUnavailable)
@@ -91,9 +90,9 @@ func (l *live) stream(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
 	c := http.NewResponseController(w)
-	c.SetReadDeadline(time.Time{}) // the port's own is for requests, and this one has been read
+	c.SetReadDeadline(time.Time{}) // the request has been read, and the response is endless
 	for changes, first := uint64(0), true; ; first = false {
-		t := l.tell()
+		t := l.current()
 		c.SetWriteDeadline(time.Now().Add(requestTime))
 		w.Write(t.now)
 		if first || t.changes != changes {

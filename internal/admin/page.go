@@ -9,23 +9,23 @@ import (
 	"path"
 )
 
-// The page is HTML, CSS and JavaScript as they stand in the folder page. index.html is a template, so that the
-// page has something to tell without JavaScript, too.
+// The status page is served from the directory page, without a build step. index.html is a template, so that the page
+// shows the alarms and nodes even without JavaScript.
 
 //go:embed page
 var pageFiles embed.FS
 
 var pageTemplate = template.Must(template.ParseFS(pageFiles, "page/index.html"))
 
-// pageTypes are the files that a browser may ask for, by the end of their names.
+// pageTypes maps the extensions of the files that browsers may request to their content types.
 var pageTypes = map[string]string{
 	".css": "text/css; charset=utf-8",
 	".js":  "text/javascript; charset=utf-8",
 	".svg": "image/svg+xml",
 }
 
-// pagePolicy allows the node's own files and nothing else. Names and URIs come from strangers: no browser makes
-// markup of a text here, even if the page's script told it to.
+// pagePolicy allows the node's own files and nothing else. Names and URIs come from clients, so Trusted Types
+// prevent even the page's own script from turning text into markup.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -51,10 +51,10 @@ func (l *live) page(w http.ResponseWriter, r *http.Request) {
 	head.Set("Referrer-Policy", "no-referrer")
 	p := guarded
 	if !l.h.guarded || l.h.trusts(r) {
-		p = l.tell().picture
+		p = l.current().picture
 	}
 	if err := pageTemplate.Execute(w, p); err != nil {
-		return // the reader is gone
+		return // the client has disconnected
 	}
 }
 

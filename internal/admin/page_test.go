@@ -232,9 +232,9 @@ func TestTooManyPages(t *testing.T) {
 	}
 }
 
-// What the links carry is told for a second, and not for the time in which no page was open, nor for a moment.
-func TestTraffic(t *testing.T) {
-	var tr traffic
+// Link rates ignore very short intervals, and the time in which no page was open.
+func TestLinkMeter(t *testing.T) {
+	var meter linkMeter
 	at := time.Unix(1000, 0)
 	for i, c := range []struct {
 		after time.Duration
@@ -242,7 +242,7 @@ func TestTraffic(t *testing.T) {
 		want  int
 	}{{0, 5000, 0}, {time.Second, 5300, 300}, {time.Second / 20, 5301, 300}, {2 * time.Second, 5303, 2}, {time.Hour, 9999, 0}, {time.Second, 7, 0}} {
 		at = at.Add(c.after)
-		if got := tr.rates(at, []LinkCounters{{Node: "n2", FramesIn: c.sum / 2, FramesOut: c.sum - c.sum/2}})["n2"]; got != c.want {
+		if got := meter.update(at, []LinkCounters{{Node: "n2", FramesIn: c.sum / 2, FramesOut: c.sum - c.sum/2}})["n2"]; got != c.want {
 			t.Errorf("%d: %d, want %d", i, got, c.want)
 		}
 	}

@@ -4,7 +4,6 @@ package admin
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -13,108 +12,89 @@ import (
 	"kleeblatt/internal/alarm"
 )
 
-// picture is what the page shows of this moment. Its times are in words, so that no page has to compute with
-// a clock of its own.
+// picture is this node's current view of the cluster, as the page shows it. Durations are formatted here, so that
+// they do not depend on the browser's clock.
 type picture struct {
-	Node    string      `json:"node"`
-	Version string      `json:"version"`
-	Token   bool        `json:"token"`   // operators can act by a token
-	Guarded bool        `json:"-"`       // the page is for somebody who has yet to show it
-	Grade   string      `json:"grade"`   // critical, warning or well: how soon somebody has to look
-	Summary string      `json:"summary"` // of the cluster
-	About   string      `json:"about"`   // this node
-	Alarms  []openAlarm `json:"alarms"`
-	Nodes   []drawnNode `json:"nodes"` // this one, too, in order of their names
-
-	Plugins []drawnPlugin `json:"plugins"`
+	Node    string       `json:"node"`
+	Version string       `json:"version"`
+	Token   bool         `json:"token"`   // the port accepts admin tokens
+	Guarded bool         `json:"-"`       // the page must ask for a token before it can show anything
+	Grade   string       `json:"grade"`   // critical, warning or noAlarms
+	Summary string       `json:"summary"` // of the cluster
+	About   string       `json:"about"`   // this node's readiness
+	Alarms  []pageAlarm  `json:"alarms"`
+	Nodes   []pageNode   `json:"nodes"` // including this one, sorted by name
+	Plugins []pagePlugin `json:"plugins"`
 }
 
-type openAlarm struct {
+// noAlarms is the grade of a ready node without alarms. It is shown in a neutral colour: the page turns green only
+// after it has checked the traffic as well.
+const noAlarms = "idle"
+
+type pageAlarm struct {
 	alarm.Alarm
 	Lasts string `json:"lasts"`
 }
 
-// drawnNode is a node and the link that leads there.
-type drawnNode struct {
+// pageNode is a node and this node's link to it.
+type pageNode struct {
 	Name     string   `json:"name"`
-	State    string   `json:"state"` // one of stands, for a style
-	Says     string   `json:"says"`  // the same for people
-	Lasts    string   `json:"lasts"`
-	Sessions int      `json:"sessions"`
-	Apart    []string `json:"apart"` // nodes that it does not reach directly
-	Link     string   `json:"link"`  // Member.Link; "" for this node itself
+	State    string   `json:"state"`    // from nodeStates, or "self"
+	Label    string   `json:"label"`    // the state for display
+	Lasts    string   `json:"lasts"`    // the time in that state
+	Sessions int      `json:"sessions"` // as last reported
+	Apart    []string `json:"apart"`    // the nodes to which it reports no direct link
+	Link     string   `json:"link"`     // Member.Link; "" for this node
 	Via      string   `json:"via"`
 	RTTus    int64    `json:"rtt_us"`
-	Traffic  int      `json:"traffic"` // messages of clients in a second, both ways
-	Lost     uint64   `json:"lost"`    // messages given up since the start
+	Traffic  int      `json:"traffic"` // client messages per second, in both directions
+	Lost     uint64   `json:"lost"`    // messages discarded since the start
 }
 
-// drawnPlugin is what came of the messages that a plugin judged.
-type drawnPlugin struct {
-	Name    string `json:"name"`
-	Judged  uint64 `json:"judged"`
-	Takes   string `json:"takes"` // for a message, on average
-	Refused uint64 `json:"refused"`
-	Dropped uint64 `json:"dropped"`
-	Changed uint64 `json:"changed"`
-	Failed  uint64 `json:"failed"`
+// pagePlugin counts the messages that a plugin has evaluated, by outcome.
+type pagePlugin struct {
+	Name      string  `json:"name"`
+	Evaluated uint64  `json:"evaluated"`
+	AverageUS float64 `json:"average_us"` // per message
+	Refused   uint64  `json:"refused"`
+	Dropped   uint64  `json:"dropped"`
+	Changed   uint64  `json:"changed"`
+	Failed    uint64  `json:"failed"`
 }
 
-func drawPlugins(all []PluginCounters) []drawnPlugin {
-	out := []drawnPlugin{}
+func pagePlugins(all []PluginCounters) []pagePlugin {
+	out := []pagePlugin{}
 	for i := range all {
 		c := &all[i]
-		takes := time.Duration(0)
-		if c.Calls > 0 {
-			takes = c.Time / time.Duration(c.Calls)
-		}
-		out = append(out, drawnPlugin{c.Name, c.Calls, fmt.Sprintf("%.1f µs", float64(takes)/1000), c.Refused, c.Dropped, c.Replaced, c.Failed})
+		average := float64(c.Time) / float64(time.Microsecond) / float64(max(c.Calls, 1))
+		out = append(out, pagePlugin{c.Name, c.Calls, average, c.Refused, c.Dropped, c.Replaced, c.Failed})
 	}
 	return out
 }
 
-// stands are the words for how a node stands to this one.
-var stands = [...]struct{ state, says string }{
+var nodeStates = [...]struct{ state, label string }{
 	alarm.Reached:   {"reached", "reachable"},
 	alarm.Joining:   {"joining", "joining"},
 	alarm.CutOff:    {"cut-off", "not responding"},
-	alarm.Crashed:   {"crashed", "process exited"},
+	alarm.Crashed:   {"crashed", "probably crashed"},
 	alarm.Left:      {"left", "shut down"},
 	alarm.Forgotten: {"forgotten", "forgotten"},
 }
 
-// guarded is the page of a port that other machines reach: it is the same for everybody, and asks for the token.
+// guarded is what a request without a token gets from a port that other machines can reach.
 var guarded = picture{
 	Node: "kleeblatt", Guarded: true, Grade: string(alarm.Warning), Summary: "A token is required to view this node.",
 }
 
-// selfState is that of the node which serves the page.
-const selfState = "self"
-
-// traffic remembers what the links had carried, to tell how much that is in a second.
-type traffic struct {
-	at    time.Time
-	links map[string]uint64
-	told  map[string]int // the rates of then
-}
-
-const (
-	// trafficSpan is the longest time over which an average tells something of now.
-	trafficSpan = 10 * time.Second
-	// trafficSpanMin is the shortest: a node that finds a change looks again at once.
-	trafficSpanMin = trafficSpan / 20
-)
-
-// picture draws what the node says now.
-func (t *traffic) picture(h *handler, look *Look) picture {
+// newPicture combines the node's status with the message rates of its links.
+func newPicture(h *handler, look *Look, meter *linkMeter) picture {
 	s, c := h.src.Status(), h.src.Counters()
 	summary, alarms := h.src.Alarms()
 	p := picture{
 		Node: s.Node, Version: c.Version, Token: h.tokens != nil && h.operator != nil,
-		Grade: "well", Summary: summary, About: about(&s, c.DirectorySessions), Alarms: []openAlarm{},
-		Nodes: []drawnNode{{Name: s.Node, State: selfState, Says: "this node", Sessions: s.Sessions, Apart: []string{}}},
-
-		Plugins: drawPlugins(c.Plugins),
+		Grade: noAlarms, Summary: summary, About: about(&s), Alarms: []pageAlarm{},
+		Nodes:   []pageNode{{Name: s.Node, State: "self", Label: "this node", Sessions: s.Sessions, Apart: []string{}}},
+		Plugins: pagePlugins(c.Plugins),
 	}
 	switch {
 	case len(alarms) > 0: // the most urgent comes first
@@ -123,12 +103,12 @@ func (t *traffic) picture(h *handler, look *Look) picture {
 		p.Grade = string(alarm.Warning)
 	}
 	for _, a := range alarms {
-		p.Alarms = append(p.Alarms, openAlarm{a, alarm.Duration(look.At.Sub(a.Since))})
+		p.Alarms = append(p.Alarms, pageAlarm{a, alarm.Duration(look.At.Sub(a.Since))})
 	}
-	rates := t.rates(look.At, c.Links)
+	rates := meter.update(look.At, c.Links)
 	for _, n := range look.Nodes {
-		d := drawnNode{
-			Name: n.Name, State: stands[n.State].state, Says: stands[n.State].says, Lasts: alarm.Duration(look.At.Sub(n.Since)),
+		d := pageNode{
+			Name: n.Name, State: nodeStates[n.State].state, Label: nodeStates[n.State].label, Lasts: alarm.Duration(look.At.Sub(n.Since)),
 			Sessions: n.Sessions, Apart: orEmpty(n.Apart), Link: "none", Traffic: rates[n.Name],
 		}
 		if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.Name == n.Name }); i >= 0 {
@@ -139,32 +119,44 @@ func (t *traffic) picture(h *handler, look *Look) picture {
 		}
 		p.Nodes = append(p.Nodes, d)
 	}
-	slices.SortFunc(p.Nodes, func(a, b drawnNode) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(p.Nodes, func(a, b pageNode) int { return cmp.Compare(a.Name, b.Name) })
 	return p
 }
 
-// about says whether the node takes clients, and how many it has.
-func about(s *Status, all int) string {
-	text := Readiness(s.Ready, strings.Join(s.Reasons, ", "))
-	return fmt.Sprintf("T%s. It has %d of the cluster's %d sessions.", text[1:], s.Sessions, max(all, s.Sessions))
+// about returns the node's readiness as a sentence.
+func about(s *Status) string {
+	return "T" + Readiness(s.Ready, strings.Join(s.Reasons, ", "))[1:] + "."
 }
 
-// rates are how many messages of clients each link has carried in a second since this was last asked for. After
-// a long time there are none.
-func (t *traffic) rates(now time.Time, links []LinkCounters) map[string]int {
-	rates, carried := map[string]int{}, map[string]uint64{}
-	span := now.Sub(t.at)
-	if span < trafficSpanMin {
-		return t.told
+// linkMeter computes the links' message rates from their counters.
+type linkMeter struct {
+	at     time.Time
+	frames map[string]uint64
+	rates  map[string]int
+}
+
+const (
+	// maxMeterInterval is the longest interval whose average counts as current.
+	maxMeterInterval = 10 * time.Second
+	// minMeterInterval avoids noisy rates when a change makes the node check its cluster twice in quick succession.
+	minMeterInterval = maxMeterInterval / 20
+)
+
+// update returns each link's client messages per second since the previous call, or no rates if that was long ago.
+func (m *linkMeter) update(now time.Time, links []LinkCounters) map[string]int {
+	interval := now.Sub(m.at)
+	if interval < minMeterInterval {
+		return m.rates
 	}
+	rates, frames := map[string]int{}, map[string]uint64{}
 	for i := range links {
 		l := &links[i]
 		sum := l.FramesOut + l.FramesIn
-		carried[l.Node] = sum
-		if before, known := t.links[l.Node]; known && sum > before && span <= trafficSpan {
-			rates[l.Node] = int(math.Ceil(float64(sum-before) / span.Seconds()))
+		frames[l.Node] = sum
+		if before, known := m.frames[l.Node]; known && sum > before && interval <= maxMeterInterval {
+			rates[l.Node] = int(math.Ceil(float64(sum-before) / interval.Seconds()))
 		}
 	}
-	t.at, t.links, t.told = now, carried, rates
+	m.at, m.frames, m.rates = now, frames, rates
 	return rates
 }

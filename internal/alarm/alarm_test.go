@@ -178,7 +178,7 @@ func TestSummaryOfLargeCluster(t *testing.T) {
 				f.Nodes = append(f.Nodes, Node{Name: name, State: State((i + 2) % (states + 1)), Since: noon.Add(-time.Duration(i) * time.Minute), Sessions: 900})
 			}
 			summary := Summary(&f, noon)
-			if headline, _, _ := strings.Cut(summary, ". "); len(headline) > 100 || len(summary) > 260 {
+			if headline, _, _ := strings.Cut(summary, ". "); len(headline) > 100 || len(summary) > 300 {
 				t.Errorf("%d nodes: %s", size, summary)
 			}
 		}

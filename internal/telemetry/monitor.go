@@ -85,6 +85,9 @@ func (m *Monitor) measure(s *Sample) {
 		At: time.Now().UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
 		CallBounds: c.CallTimes.Bounds, CallTimes: c.CallTimes.Counts,
 	}
+	for _, x := range c.CallErrors {
+		counts.Failed += x.Value
+	}
 	for _, lost := range [][]admin.Count{c.Dropped, c.Lost} {
 		for _, x := range lost {
 			counts.Dropped += x.Value

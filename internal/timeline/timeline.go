@@ -22,6 +22,7 @@ const (
 type Counters struct {
 	At                     int64  // in Unix milliseconds
 	Events, Calls, Dropped uint64 // since the start
+	Failed                 uint64 // calls that ended in an error, since the start
 	Sessions               int
 	Memory                 uint64 // in bytes
 
@@ -36,6 +37,7 @@ type Point struct {
 	At       int64   `json:"at"`      // end of the interval, in Unix milliseconds
 	Events   float64 `json:"events"`  // per second
 	Calls    float64 `json:"calls"`   // per second
+	Failed   float64 `json:"failed"`  // calls that ended in an error, per second
 	P99      float64 `json:"p99_ms"`  // p99 call latency in milliseconds; 0 without calls
 	Dropped  float64 `json:"dropped"` // per second
 	Sessions int     `json:"sessions"`
@@ -88,6 +90,7 @@ func (tl *Timeline) Sample(now Counters) {
 			At: now.At, Sessions: now.Sessions, Memory: now.Memory,
 			Events:  rate(before.Events, now.Events, seconds),
 			Calls:   rate(before.Calls, now.Calls, seconds),
+			Failed:  rate(before.Failed, now.Failed, seconds),
 			P99:     p99(&before, &now),
 			Dropped: rate(before.Dropped, now.Dropped, seconds),
 		}))

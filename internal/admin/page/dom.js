@@ -1,45 +1,44 @@
-// Elements of the page. What strangers have named is text here, never markup.
+// DOM helpers. Names, URIs and error texts come from clients, so they only ever become text nodes.
 
 /**
- * The element of the page that has this id.
+ * Returns the element with this id.
  * @param {string} id
- * @returns {HTMLElement}
  */
-export function by(id) {
+export function byId(id) {
   const e = document.getElementById(id);
   if (!e) throw new Error("the page has no element " + id);
   return e;
 }
 
 /**
- * @param {string} id
- * @returns {HTMLInputElement}
+ * Replaces control characters and invisible formatting with escapes, so that one name cannot pose as another.
+ * @param {string} text
  */
-export function input(id) {
-  return /** @type {HTMLInputElement} */ (by(id));
+export function printable(text) {
+  return text.replace(/(?!\n)[\p{Cc}\p{Cf}]/gu, (c) => `\\u{${c.codePointAt(0)?.toString(16)}}`);
 }
 
 /**
- * A new element. Strings become text.
+ * Creates an element.
  * @template {keyof HTMLElementTagNameMap} K
  * @param {K} name
+ * @param {string} className
  * @param {...(Node | string)} children
- * @returns {HTMLElementTagNameMap[K]}
  */
-export function make(name, ...children) {
+export function element(name, className = "", ...children) {
   const e = document.createElement(name);
-  e.append(...children);
+  if (className) e.className = className;
+  e.append(...children.map((c) => typeof c === "string" ? printable(c) : c));
   return e;
 }
 
 /**
- * A new element of a drawing.
+ * Creates an SVG element.
  * @param {string} name
  * @param {Record<string, string | number>} attributes
  * @param {...(Node | string)} children
- * @returns {SVGElement}
  */
-export function draw(name, attributes, ...children) {
+export function svgElement(name, attributes, ...children) {
   const e = document.createElementNS("http://www.w3.org/2000/svg", name);
   for (const key in attributes) e.setAttribute(key, String(attributes[key]));
   e.append(...children);
@@ -47,72 +46,61 @@ export function draw(name, attributes, ...children) {
 }
 
 /**
- * Changes a text only if it has to change: a selection in it stays.
+ * Sets an element's text only if it differs, which preserves a selection in it.
  * @param {Element} e
  * @param {string} text
  */
-export function say(e, text) {
+export function setText(e, text) {
+  text = printable(text);
   if (e.textContent !== text) e.textContent = text;
 }
 
 /**
- * Gives the parent one child for each item, with a text in each of its cells. A child stays as long as its item
- * does, and with it what somebody has selected there.
+ * Sets an attribute, or removes it if the value is empty.
+ * @param {Element} e
+ * @param {string} name
+ * @param {string | undefined} value
+ */
+export function setAttribute(e, name, value) {
+  if (!value) e.removeAttribute(name);
+  else if (e.getAttribute(name) !== value) e.setAttribute(name, value);
+}
+
+/**
+ * Shows a text, or hides the element if the text is empty.
+ * @param {HTMLElement} e
+ * @param {string} text
+ */
+export function setNote(e, text) {
+  setText(e, text);
+  e.hidden = !text;
+}
+
+/**
+ * Gives the parent one child per item. A child lives as long as its key, so it keeps its focus and selection.
  * @template T
  * @param {Element} parent
  * @param {T[]} items
- * @param {(item: T) => {key: string, class: string, cells: string[]}} show
- * @param {(item: T) => HTMLElement} create makes an element with all of its cells
+ * @param {(item: T) => string} keyOf
+ * @param {(item: T) => HTMLElement} create
+ * @param {(child: HTMLElement, item: T) => void} update
  */
-export function list(parent, items, show, create) {
-  const shown = items.map(show);
-  const keys = new Set(shown.map((s) => s.key));
-  /** @type {Map<string, Element>} */
-  const there = new Map();
-  for (const child of Array.from(parent.children)) {
-    const key = child.getAttribute("data-key");
-    if (key !== null && keys.has(key)) there.set(key, child);
+export function syncChildren(parent, items, keyOf, create, update) {
+  const focused = document.activeElement;
+  const wanted = new Map(items.map((item) => [keyOf(item), item]));
+  /** @type {Map<string, HTMLElement>} */
+  const existing = new Map();
+  for (const child of /** @type {HTMLElement[]} */ (Array.from(parent.children))) {
+    if (child.dataset.key !== undefined && wanted.has(child.dataset.key)) existing.set(child.dataset.key, child);
     else child.remove();
   }
-  shown.forEach((s, i) => {
-    let child = there.get(s.key);
-    if (!child) {
-      child = create(items[i]);
-      child.setAttribute("data-key", s.key);
-    }
-    const cells = child.children;
-    s.cells.forEach((text, n) => say(cells[n], text));
-    if (child.className !== s.class) child.className = s.class;
-    if (parent.children[i] !== child) parent.insertBefore(child, parent.children[i] || null);
-  });
-}
-
-/**
- * Whether the text has all words of a search.
- * @param {string} search
- * @param {string} text
- */
-export function finds(search, text) {
-  const lower = text.toLowerCase();
-  return search.toLowerCase().split(/\s+/).every((word) => lower.includes(word));
-}
-
-const digits = new Intl.NumberFormat("en", {notation: "compact", maximumSignificantDigits: 3});
-
-/**
- * A number as people read it: 1234567 is 1.23M.
- * @param {number} n
- */
-export function short(n) {
-  return digits.format(n);
-}
-
-/**
- * The time of day, and the date if it is not today's.
- * @param {number | string} at
- */
-export function time(at) {
-  const t = new Date(at);
-  const clock = t.toLocaleTimeString("en-GB");
-  return t.toDateString() === new Date().toDateString() ? clock : t.toLocaleDateString("en-GB", {day: "numeric", month: "short"}) + ", " + clock;
+  let next = parent.firstElementChild;
+  for (const [key, item] of wanted) {
+    const child = existing.get(key) ?? create(item);
+    child.dataset.key = key;
+    update(child, item);
+    if (child === next) next = child.nextElementSibling;
+    else parent.insertBefore(child, next);
+  }
+  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({preventScroll: true}); // it was moved
 }

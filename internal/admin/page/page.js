@@ -1,120 +1,202 @@
-// The page of a node, for the person who is called at night. The node tells it what is new: "now" at each look,
-// and "past" when there is another measurement or event.
-import {by, finds, input, list, make, say, short, time} from "./dom.js";
-import {drawClover} from "./clover.js";
-import {drawPlots} from "./plots.js";
-import {offer} from "./operate.js";
-import {listen} from "./stream.js";
+// The status page. The node pushes its own view over /live, and the page polls /traffic for the cluster's traffic.
+import {auth, get, hasToken, reason, rejected, setToken, subscribe} from "./api.js";
+import {renderDetail} from "./detail.js";
+import {byId, setAttribute, setNote, setText} from "./dom.js";
+import {openExplain, renderExplain} from "./explain.js";
+import {nodeName, plural, setNodeNames, time} from "./format.js";
+import {renderEvents, renderNodes} from "./nodes.js";
+import {attentionItems, renderOverview} from "./overview.js";
+import {maxSpan} from "./plots.js";
+import {params, view} from "./route.js";
+import {refreshSessions, renderSessions} from "./sessions.js";
+import {state} from "./state.js";
+import {renderProcedures, renderRealms, renderTopics} from "./traffic.js";
 
 /**
- * @typedef {{name: string, about?: string, severity: string, since: string, text: string, remedy: string, lasts: string}} Alarm
- * @typedef {{name: string, state: string, says: string, lasts: string, sessions: number, apart: string[], link: string,
- *   via: string, rtt_us: number, traffic: number, lost: number}} Neighbour
- * @typedef {{name: string, judged: number, takes: string, refused: number, dropped: number, changed: number, failed: number}} Plugin
- * @typedef {{node: string, version: string, token: boolean, grade: string, summary: string, about: string, alarms: Alarm[],
- *   nodes: Neighbour[], plugins: Plugin[]}} Picture
- * @typedef {{at: number, events: number, calls: number, p99_ms: number, dropped: number, sessions: number, memory: number}} Point
- * @typedef {{at: number, kind: string, text: string}} Happening
- * @typedef {{points: Point[], events: Happening[]}} Past
+ * @typedef {object} View
+ * @property {string} purpose what the token is needed for in this view; "" if it is not
+ * @property {(status: import("./types.js").Status) => void} [render] for a view that works without the token
+ * @property {(traffic: import("./types.js").Traffic) => import("./detail.js").Detail | void} [renderNames] for one that does not
  */
 
-/** @type {Picture | undefined} */
-let now;
-/** @type {Past} */
-let past = {points: [], events: []};
+/** @type {Map<string, View>} */
+const views = new Map(Object.entries({
+  overview: {purpose: "see which procedures, topics and sessions need attention", render: renderOverview},
+  nodes: {purpose: "reload, drain or forget a node", render: renderNodes},
+  procedures: {purpose: "see procedures", renderNames: renderProcedures},
+  topics: {purpose: "see topics", renderNames: renderTopics},
+  sessions: {purpose: "see sessions", renderNames: renderSessions},
+  realms: {purpose: "see realms", renderNames: renderRealms},
+  events: {purpose: "", render: renderEvents},
+  explain: {purpose: "explain routing", renderNames: renderExplain},
+}));
 
-/** @param {Picture} p */
-function showNow(p) {
-  if (now && now.version !== p.version) location.reload(); // the node has been upgraded, and its page as well
-  now = p;
-  say(by("name"), p.node);
-  by("state").className = p.grade;
-  say(by("summary"), p.summary);
-  say(by("about"), p.about);
-  list(by("alarms"), p.alarms, (a) => ({
-    key: a.name + " " + (a.about || ""), class: a.severity, cells: [a.text, `for ${a.lasts}, since ${time(a.since)}`, a.remedy],
-  }), () => make("li", make("p"), make("p"), make("p")));
-  drawClover(by("clover"), p.nodes);
-  showNodes();
-  by("judges").hidden = p.plugins.length === 0;
-  list(by("plugins"), p.plugins, (x) => ({
-    key: x.name, class: x.failed ? "failed" : "", cells: [x.name, short(x.judged), x.takes, ...[x.refused, x.dropped, x.changed, x.failed].map(short)],
-  }), () => make("tr", ...Array.from({length: 7}, () => make("td"))));
-  offer(p);
+const pollInterval = 2000;
+/** The delay between a change of the URL, such as a keystroke in a filter, and the next request. */
+const debounce = 150;
+/** A frozen or partitioned node does not close the stream, so the page counts as stale after this much silence. */
+const maxSilence = 3000;
+/** How many rows /traffic returns for each sort criterion. */
+const rowLimit = "100";
+
+/** On a port that other machines can reach, even the overview needs the token. */
+const guarded = document.body.classList.contains("guarded");
+const locked = () => guarded && !hasToken();
+let lastEvent = Date.now();
+let streamError = "";
+
+function render() {
+  const name = view(), current = views.get(name), {status} = state;
+  if (!current) return location.replace("#overview");
+  const visible = !!status && !locked() && (!!current.render || hasToken());
+  for (const other of views.keys()) byId(other + "-view").hidden = other !== name || !visible;
+  renderNavigation(name);
+  renderLogin(current, visible);
+  setNote(byId("missing"), visible && name !== "events" ? missingNote() : "");
+  const traffic = params().realm && name !== "explain" ? state.realmTraffic : state.traffic;
+  if (visible && status) current.render?.(status);
+  renderDetail(visible && traffic && current.renderNames?.(traffic) || undefined);
 }
 
-/**
- * The path to a node, in words.
- * @param {Neighbour} n
- */
-function path(n) {
-  return n.via ? "via " + n.via : n.link;
-}
-
-function showNodes() {
-  const search = input("find-nodes").value;
-  const cells = (/** @type {Neighbour} */ n) => [
-    n.name, n.says, n.lasts, String(n.sessions), path(n), n.state === "reached" ? (n.rtt_us / 1000).toFixed(1) + " ms" : "",
-    n.state === "self" ? "" : short(n.traffic), n.state === "self" ? "" : short(n.lost),
-  ];
-  const found = now ? now.nodes.filter((n) => finds(search, cells(n).join(" "))) : [];
-  list(by("nodes"), found, (n) => ({key: n.name, class: n.state, cells: cells(n)}), (n) => make("tr", ...cells(n).map(() => make("td"))));
-}
-
-/** @param {Past} p */
-function showPast(p) {
-  past = p;
-  drawPlots(by("plots"), p);
-  showEvents();
-}
-
-function showEvents() {
-  const search = input("find-events").value;
-  const found = past.events.filter((e) => finds(search, time(e.at) + " " + e.text)).reverse();
-  list(by("events"), found, (e) => ({key: e.at + " " + e.text, class: e.kind, cells: [time(e.at), e.text]}), () => make("li", make("time"), make("span")));
-}
-
-// A node that is stopped or cut off from this browser sends nothing, and closes nothing either.
-const silence = 3000;
-let heard = Date.now();
-let closed = false;
-let declined = ""; // why the node does not tell this page anything, in its words
-
-// judge says so when the node does not answer: what stands here is old then.
-function judge() {
-  const name = by("name").textContent;
-  const waits = !now && document.body.classList.contains("guarded"); // for the token
-  const lost = !waits && (closed || Date.now() - heard > silence);
-  document.body.classList.toggle("old", lost);
-  by("lost").hidden = !lost;
-  if (lost) {
-    const ago = Math.round((Date.now() - heard) / 1000);
-    const what = declined ? `${name} refused to send updates: ${declined}.` : `${name} has not responded for ${ago} s. Try the status page of another node.`;
-    say(by("lost"), `${what} Showing the state as of ${time(heard)}. Reconnecting…`);
+/** @param {string} name of the current view */
+function renderNavigation(name) {
+  const items = attentionItems();
+  for (const a of byId("views").querySelectorAll("a")) {
+    const target = a.hash.slice(1), problems = items.filter((item) => item.tone !== "info" && (target === "overview" || item.view === target));
+    setAttribute(a, "aria-current", target === name ? "page" : "");
+    setAttribute(a, "data-count", problems.length ? String(problems.length) : "");
+    if (target === name) setText(byId("title"), a.textContent ?? "");
   }
-  const alarms = now ? now.alarms.length : 0;
-  document.title = (lost ? "✕ " : alarms ? `(${alarms}) ` : "") + name + " – kleeblatt";
 }
 
-setInterval(() => document.hidden || judge(), 500);
+/**
+ * Asks for the token: in place of a view that needs it, or inside one that shows more with it.
+ * @param {View} current
+ * @param {boolean} visible
+ */
+function renderLogin(current, visible) {
+  const form = byId("login"), possible = locked() || !!state.status?.token;
+  byId("logout").hidden = !hasToken();
+  form.hidden = hasToken() || !locked() && (!state.status || !current.purpose);
+  if (form.hidden) return;
+  const anchor = visible && document.querySelector("section:not([hidden]) .login-slot") || byId("heading");
+  if (anchor.nextElementSibling !== form) anchor.after(form);
+  byId("login-fields").hidden = !possible;
+  setText(byId("login-reason"), possible
+    ? `Enter a token from the node's admin_token_file to ${locked() ? "view this node" : current.purpose}.`
+    : `To ${current.purpose} on this page, set admin_token_file and restart the node. On the node's machine, kleeblatt top and the other admin commands need no token.`);
+  setText(byId("login-error"), rejected ? "The node rejected the token." : "");
+}
+
+/** Describes what the traffic figures lack. */
+function missingNote() {
+  if (state.trafficError) return `The traffic figures are not current: ${state.trafficError}.`;
+  const missing = state.summary?.nodes.filter((n) => n.missing) ?? [];
+  if (!missing.length) return "";
+  const named = missing.length > 3 ? "" : ": " + missing.map((n) => nodeName(n.name)).join(", ");
+  return `The traffic figures exclude ${plural(missing.length, "node")}${named} (${[...new Set(missing.map((n) => n.missing))].join("; ")}).`;
+}
+
+/** Marks the page as stale while its node does not respond. */
+function renderConnection() {
+  const name = state.status?.node ?? byId("name").textContent ?? "";
+  const silence = Date.now() - lastEvent, stale = !locked() && (streamError !== "" || silence > maxSilence);
+  const cause = streamError && `: ${streamError}`;
+  document.body.classList.toggle("stale", stale);
+  setNote(byId("lost"), !stale ? "" : `No updates from ${name} for ${Math.round(silence / 1000)} s${cause}. Showing the state as of ${time(lastEvent)}. Try the status page of another node. Reconnecting…`);
+  const problems = attentionItems().filter((item) => item.tone !== "info").length;
+  document.title = `${stale ? "✕ " : problems ? `(${problems}) ` : ""}${nodeName(name)} – kleeblatt`;
+}
+
+async function fetchTraffic() {
+  const {realm = ""} = view() === "explain" ? {} : params();
+  const named = hasToken();
+  try {
+    const [sample, realmSample] = await Promise.all([
+      named ? get("/traffic", {limit: rowLimit}) : get("/traffic/nodes"),
+      named && realm ? get("/traffic", {limit: rowLimit, realm}) : undefined,
+      named && view() === "sessions" ? refreshSessions() : undefined,
+    ]);
+    if (named !== hasToken()) return;
+    /** @type {import("./types.js").Summary} */
+    const summary = sample, at = Date.parse(summary.at);
+    const history = state.history.filter((p) => p.at > at - maxSpan && p.at < at);
+    history.push({...summary.total, at, missing: summary.nodes.filter((n) => n.missing).length});
+    Object.assign(state, {summary, history, traffic: named ? sample : undefined, trafficError: ""});
+    state.realmTraffic = realm === params().realm ? realmSample : undefined;
+  } catch (err) {
+    if (named === hasToken()) Object.assign(state, {summary: undefined, trafficError: reason(err)});
+  }
+}
+
+let pollTimer = 0, polling = false, pollAgain = false;
+
+/** Fetches the traffic and schedules the next poll. At most one poll is in flight. */
+async function poll() {
+  polling = true;
+  pollAgain = false;
+  if (!document.hidden && !locked()) await fetchTraffic();
+  polling = false;
+  pollTimer = setTimeout(poll, pollAgain ? debounce : pollInterval);
+  render();
+}
+
+function pollSoon() {
+  pollAgain = true;
+  if (polling) return;
+  clearTimeout(pollTimer);
+  pollTimer = setTimeout(poll, debounce);
+}
+
+let shown = {view: view(), realm: params().realm};
+
+/** Handles a change of the URL or the token. */
+function navigate() {
+  if (view() !== shown.view) scrollTo(0, 0);
+  if (params().realm !== shown.realm || !hasToken()) state.realmTraffic = undefined;
+  if (!hasToken()) state.traffic = undefined;
+  shown = {view: view(), realm: params().realm};
+  if (view() === "explain" && hasToken()) openExplain();
+  render();
+  pollSoon();
+}
+
+addEventListener("hashchange", navigate);
+addEventListener("resize", render);
+auth.addEventListener("change", () => {
+  if (guarded) lastEvent = Date.now(); // the stream waits for the token
+  navigate();
+});
 document.addEventListener("visibilitychange", () => {
-  heard = Date.now(); // nothing was asked while nobody saw the page
+  lastEvent = Date.now(); // a hidden page receives nothing
+  pollSoon();
 });
-input("find-nodes").addEventListener("input", showNodes);
-input("find-events").addEventListener("input", showEvents);
-for (const e of document.querySelectorAll(".live")) e.removeAttribute("hidden");
-listen("/live", document.body.classList.contains("guarded"), (name, data) => {
+byId("login").addEventListener("submit", (e) => {
+  e.preventDefault();
+  const input = /** @type {HTMLInputElement} */ (byId("token"));
+  setToken(input.value.trim());
+  input.value = "";
+  byId("title").focus({preventScroll: true}); // the form is hidden now
+});
+byId("logout").addEventListener("click", () => setToken(""));
+byId("views").hidden = false;
+setInterval(() => document.hidden || renderConnection(), 500);
+
+subscribe("/live", () => !locked(), (name, data) => {
   if (name === "past") {
-    showPast(data);
-    return;
+    state.timeline = data;
+  } else {
+    if (state.status && state.status.version !== data.version) location.reload(); // the page was upgraded with the node
+    state.status = data;
+    setNodeNames(data.nodes.map((/** @type {{name: string}} */ n) => n.name));
+    setText(byId("name"), data.node);
   }
-  heard = Date.now();
-  closed = false;
-  declined = "";
-  showNow(data);
-  judge();
+  lastEvent = Date.now();
+  streamError = "";
+  render();
+  renderConnection();
 }, (why) => {
-  closed = true;
-  declined = why.trim();
-  judge();
+  streamError = why;
+  renderConnection();
 });
+poll();

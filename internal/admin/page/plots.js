@@ -1,78 +1,82 @@
-// What the node has measured in the last 15 minutes, one small plot for each number.
-import {draw, make, say, short} from "./dom.js";
+// Small time series plots, with the latest values as their captions.
+import {element, setText, svgElement} from "./dom.js";
+import {time} from "./format.js";
 
 /**
- * @typedef {import("./page.js").Past} Past
- * @typedef {import("./page.js").Point} Point
+ * @template P
+ * @typedef {{title: string, tone: string, format: (n: number) => string, value: (point: P) => number}} Series
  */
+/** @typedef {{at: number, tone: string}} Marker a vertical line */
 
 const minute = 60 * 1000;
-const span = 15 * minute;
-/** Measurements that are further apart than this have a gap between them: the node was stopped. */
-const gap = 12 * 1000;
-const high = 90;
-const foot = 15; // for the times
-
-/** @type {{title: string, unit: string, of: (p: Point) => number}[]} */
-const plots = [
-  {title: "events sent to subscribers", unit: "/s", of: (p) => p.events},
-  {title: "calls", unit: "/s", of: (p) => p.calls},
-  {title: "call latency (p99)", unit: " ms", of: (p) => p.p99_ms},
-  {title: "sessions", unit: "", of: (p) => p.sessions},
-  {title: "memory", unit: " MiB", of: (p) => p.memory / 2 ** 20},
-  {title: "messages dropped", unit: "/s", of: (p) => p.dropped},
-];
+/** The longest period that a plot shows. */
+export const maxSpan = 15 * minute;
+/** Points that are further apart are not connected. */
+const maxGap = 12 * 1000;
+const height = 88, top = 16, bottom = 73;
 
 /**
+ * @template {{at: number}} P
  * @param {Element} parent
- * @param {Past} past
+ * @param {Series<P>[][]} plots the series of each plot, which share its scale
+ * @param {P[]} points
+ * @param {Marker[]} markers
  */
-export function drawPlots(parent, past) {
+export function drawPlots(parent, plots, points, markers) {
   if (!parent.firstChild) {
-    parent.append(...plots.map((p) => make("figure", make("figcaption", make("span", p.title), make("b")), draw("svg", {role: "img", "aria-label": p.title}))));
+    parent.append(...plots.map((plot) => element("figure", "card",
+      element("figcaption", "", ...plot.map((s) => element("p", s.tone, element("small", "", s.title), element("b")))),
+      svgElement("svg", {role: "img", "aria-label": "Plot: " + plot.map((s) => s.title).join(", ")}))));
   }
-  const last = past.points.at(-1);
+  const last = points.at(-1);
   plots.forEach((plot, i) => {
     const [caption, svg] = parent.children[i].children;
-    const value = last ? plot.of(last) : 0;
-    say(caption.children[1], value || plot.unit !== " ms" ? short(value) + plot.unit : "no calls");
-    if (last) drawPlot(svg, past, plot.of, last.at);
+    plot.forEach((s, n) => setText(caption.children[n].children[1], last ? s.format(s.value(last)) : "–"));
+    if (last) drawPlot(svg, plot, points, markers, last.at);
   });
 }
 
 /**
+ * @template {{at: number}} P
  * @param {Element} svg
- * @param {Past} past
- * @param {(p: Point) => number} of
+ * @param {Series<P>[]} plot
+ * @param {P[]} points
+ * @param {Marker[]} markers
  * @param {number} end
  */
-function drawPlot(svg, past, of, end) {
-  const wide = svg.clientWidth || 300;
-  const top = Math.max(...past.points.map(of));
-  const x = (/** @type {number} */ at) => wide * (1 - (end - at) / span);
-  const y = (/** @type {number} */ value) => high - foot - (high - foot - 14) * value / (top || 1);
-  let before = 0;
-  const curve = past.points.map((p) => {
-    const step = `${p.at - before > gap ? "M" : "L"}${x(p.at).toFixed(1)} ${y(of(p)).toFixed(1)}`;
-    before = p.at;
-    return step;
+function drawPlot(svg, plot, points, markers, end) {
+  const width = svg.clientWidth || 300;
+  const span = Math.min(maxSpan, Math.max(minute, end - points[0].at));
+  const max = Math.max(...plot.flatMap((s) => points.map(s.value)));
+  const x = (/** @type {number} */ at) => Math.round(10 * (width - 1) * (1 - (end - at) / span)) / 10;
+  const y = (/** @type {number} */ value) => (bottom - (bottom - top) * value / (max || 1)).toFixed(1);
+  const runs = splitAtGaps(points);
+  const curves = plot.map((s, i) => {
+    const lines = runs.map((run) => "M" + run.map((p) => `${x(p.at)} ${y(s.value(p))}`).join("L") + "h0");
+    const areas = runs.map((run, n) => `${lines[n]}V${bottom}H${x(run[0].at)}Z`);
+    return svgElement("g", {class: s.tone + (i ? " second" : "")}, svgElement("path", {class: "area", d: areas.join("")}), svgElement("path", {d: lines.join("")}));
   });
-  const parts = [];
-  for (let at = Math.ceil((end - span) / (5 * minute)) * 5 * minute; at <= end; at += 5 * minute) {
-    const clock = new Date(at).toLocaleTimeString("en-GB", {hour: "2-digit", minute: "2-digit"});
-    parts.push(upright(x(at), ""), draw("text", {x: Math.min(x(at) + 3, wide - 30), y: high - 4}, clock));
-  }
-  for (const e of past.events) {
-    if (e.kind === "critical" && e.at > end - span) parts.push(upright(x(e.at), "critical"));
-  }
-  svg.setAttribute("viewBox", `0 0 ${wide} ${high}`);
-  svg.replaceChildren(...parts, draw("path", {d: curve.join("")}), draw("text", {x: 3, y: 11}, top ? "max " + short(top) : ""));
+  svg.setAttribute("viewBox", `0 0 ${width} ${height}`);
+  svg.replaceChildren(
+    ...[top, bottom].map((at) => svgElement("line", {x1: 0, x2: width, y1: at, y2: at})),
+    ...markers.filter((m) => m.at > end - span).map((m) => svgElement("line", {class: m.tone, x1: x(m.at), x2: x(m.at), y1: top, y2: bottom})),
+    ...curves,
+    svgElement("text", {x: 0, y: top - 4}, max ? "max " + plot[0].format(max) : ""),
+    svgElement("text", {x: 0, y: height - 3}, time(end - span)),
+    svgElement("text", {x: width, y: height - 3, "text-anchor": "end"}, time(end)),
+  );
 }
 
 /**
- * @param {number} x
- * @param {string} kind
+ * @template {{at: number}} P
+ * @param {P[]} points
  */
-function upright(x, kind) {
-  return draw("line", {class: kind, x1: x, y1: 0, x2: x, y2: high - foot});
+function splitAtGaps(points) {
+  /** @type {P[][]} */
+  const runs = [];
+  points.forEach((p, i) => {
+    if (i === 0 || p.at - points[i - 1].at > maxGap) runs.push([]);
+    runs[runs.length - 1].push(p);
+  });
+  return runs;
 }

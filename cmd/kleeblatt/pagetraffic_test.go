@@ -1,0 +1,139 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+// An operator on n1 finds a failing procedure and a denied subscriber on n2, whose names are all markup.
+func TestPageTrafficInBrowser(t *testing.T) {
+	const (
+		token, markup              = "a token of sixteen", `<svg/onload=alert(1)>"&x=`
+		procedure, failure, secret = "com.call" + markup, "com.error" + markup, "com.secret" + markup
+		topic, user                = "com.news\u202e" + markup, "eve" + markup
+	)
+	config := fmt.Sprintf("users: [{authid: %q, role: app, ticket: secret}]\n"+
+		"roles: {app: [{uri: com., match: prefix, allow: [call, register, publish, subscribe]}, {uri: %q, deny: subscribe}]}\n", user, secret)
+	c := startCluster(t, 2, "--admin-token-file", textFile(t, "token", token+"\n"), "--config", textFile(t, "node.yaml", config))
+	b := startBrowser(t)
+	ctx, cancel := contextOf(t)
+	defer cancel()
+	eve := connect(t, client.Config{Proof: &auth.Proof{Method: auth.MethodTicket, AuthID: user, Secret: "secret"}}, c.nodes[1].ws())
+	session := strconv.FormatUint(eve.Session(), 10)
+	var calls atomic.Int64
+	if _, err := eve.Register(ctx, procedure, nil, func(context.Context, *client.Invocation) (client.Payload, error) {
+		if calls.Add(1)%6 == 0 {
+			return client.Payload{}, &client.Error{URI: failure}
+		}
+		return client.Payload{}, nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	subscribe(t, eve, "com.quiet"+markup)
+	repeat(t, func() {
+		eve.Call(t.Context(), procedure, client.Payload{}, nil)
+		eve.Publish(t.Context(), topic, client.Payload{}, nil)
+		eve.Subscribe(t.Context(), secret, wamp.Exact, func(client.Event) {})
+	})
+	shows := func(selector, text string) {
+		t.Helper()
+		b.awaitText(selector, text)
+		b.await(`!document.querySelector("[onload]")`)
+	}
+
+	// Without the token, the page shows that calls fail, but no names.
+	b.open("http://" + c.nodes[0].admin + "/")
+	b.see(1360, 900, "light")
+	shows("#state.warning", "of all calls are failing")
+	b.eval(`location.hash = "#procedures"`)
+	shows("#login", "Enter a token")
+	b.await(`!document.body.textContent.includes("com.call")`)
+	b.login("the wrong token, too")
+	shows("#login", "rejected")
+	b.login(token)
+	shows("#procedures tbody", procedure)
+
+	// A finding links to its row.
+	b.eval(`location.hash = "#overview"`)
+	shows("#attention", procedure)
+	b.click(`#attention a[href^="#procedures"]`)
+	shows("#procedures tr[aria-current]", procedure)
+	shows("#detail", failure)
+	b.picture("failing-procedure")
+
+	b.eval(`location.hash = "#topics"`)
+	shows("#topics tbody", `com.news\u{202e}`+markup)
+	b.eval(`location.hash = "#realms"`)
+	shows("#realms tbody", "realm1")
+
+	// The URL restores the view in a new page, which asks for the token again.
+	b.eval(`location.hash = "#sessions"`)
+	shows("#sessions tbody", user)
+	b.click("#sessions th:last-child button")
+	b.await(`location.hash === "#sessions?sort=-denials"`)
+	b.eval(`Object.assign(document.querySelector("#sessions input"), {value: "eve"}).dispatchEvent(new Event("input"))`)
+	b.await(`document.querySelector("#sessions tbody a").hash.includes("q=eve")`)
+	b.click("#sessions tbody a")
+	b.await(`location.hash === "#sessions?sort=-denials&q=eve&select=` + session + `" && localStorage.length + sessionStorage.length === 0`)
+	b.open(b.eval("location.href"))
+	b.see(1360, 900, "dark")
+	b.login(token)
+	shows("#sessions th[aria-sort=descending]", "Denied")
+	for _, text := range []string{user, "subscribe " + secret, "com.quiet" + markup, procedure, "Bytes in/s"} {
+		shows("#detail", text)
+	}
+	b.picture("denied-session")
+	b.click(`#detail dt a[href*="com.secret"]`)
+	shows("#explanation", "Denied")
+
+	// A frozen node is marked as missing, and the views keep working.
+	b.eval(`location.hash = "#nodes"`)
+	c.nodes[1].signal(syscall.SIGSTOP)
+	defer c.nodes[1].signal(syscall.SIGCONT)
+	shows("#missing", "exclude 1 node: n2")
+	shows("#nodes tbody", "not responding")
+}
+
+// The page's table and name abbreviation work on any data, so these cases feed them directly.
+func TestPageTableInBrowser(t *testing.T) {
+	n := startCluster(t, 1).nodes[0]
+	b := startBrowser(t)
+	b.open("http://" + n.admin + "/")
+	b.eval(`Promise.all(["table", "format"].map((m) => import("./page/" + m + ".js"))).then((m) => window.modules = Object.assign({}, ...m))`)
+	b.await("window.modules")
+	b.eval(`(() => {
+		const box = document.body.appendChild(Object.assign(document.createElement("div"), {id: "test"}));
+		const table = new modules.Table("test", {key: (r) => r[0], sort: "-rate", selectable: true, estimated: (r) => r[0] === "d",
+			columns: [{key: "name", title: "", value: (r) => r[0]}, {key: "rate", title: "", value: (r) => r[1], format: String}]});
+		window.update = (rates) => (table.update(Object.entries(rates)), [...box.querySelectorAll("tbody tr")].map((tr) => tr.textContent).join(" "));
+		window.abbreviate = (...names) => (modules.setNodeNames(names), names.map(modules.nodeName).join(" "));
+	})()`)
+	for _, c := range []struct{ what, script, want string }{
+		{"sorted", `update({a: 10, b: 100, c: 95})`, "b100 c95 a10"},
+		{"similar rows stay in place", `update({a: 10, b: 95, c: 100})`, "b95 c100 a10"},
+		{"a clear change moves a row", `update({a: 500, b: 95, c: 100})`, "a500 b95 c100"},
+		{"a moved row keeps the focus", `(window.first = document.querySelector("#test tbody a"), first.focus({focusVisible: false}),
+			update({a: 1, b: 95, c: 100}), document.activeElement === first)`, "true"},
+		{"a selection holds the order", `(first.blur(), update({a: 500, b: 95, c: 100}), getSelection().selectAllChildren(first),
+			update({b: 1, c: 900, d: 7}) + " " + getSelection())`, "a500 b1 c900 d~7 a"},
+		{"until it ends", `(getSelection().removeAllRanges(), update({b: 1, c: 900, d: 7}))`, "c900 d~7 b1"},
+		{"pods", `abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1")`, "…x2k4p …x2k9z n1"},
+		{"a rollout", `abbreviate("kleeblatt-prod-7d9f8b6c5-x2k4p", "kleeblatt-prod-55c8d7f9b-x2k4p")`, "…7d9f8b6c5… …55c8d7f9b…"},
+		{"host names", `abbreviate("wamp1.prod.example.com", "wamp12.prod.example.com")`, "wamp1… wamp12…"},
+		{"names stay distinct", `abbreviate("routernumber1ofthecluster", "routernumber2ofthecluster")`, "routernumber1ofthecluster routernumber2ofthecluster"},
+	} {
+		if got := b.eval(c.script); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.what, got, c.want)
+		}
+	}
+}

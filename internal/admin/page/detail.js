@@ -1,0 +1,46 @@
+// The panel with the details of the selected row.
+import {actionButton} from "./actions.js";
+import {byId, element, setAttribute, setNote, setText, syncChildren} from "./dom.js";
+import {replace} from "./route.js";
+
+/**
+ * @typedef {{title: string, rows: string[][]}} Section each row is a term, its value and optionally a link for the term
+ * @typedef {{title: string, note: string, links: ({name: string, href: string} | import("./actions.js").Action)[], sections: Section[]}} Detail
+ */
+
+const panel = byId("detail");
+/** @type {Element | null} the element that had the focus before the panel opened */
+let opener = null;
+
+/** @param {Detail | undefined} detail undefined closes the panel */
+export function renderDetail(detail) {
+  const wasOpen = !panel.hidden, hadFocus = panel.contains(document.activeElement);
+  panel.hidden = !detail;
+  if (!detail) {
+    if (hadFocus && opener instanceof HTMLElement) opener.focus();
+    return;
+  }
+  if (!wasOpen) {
+    opener = document.activeElement;
+    panel.focus();
+  }
+  setText(byId("detail-title"), detail.title);
+  setNote(byId("detail-note"), detail.note);
+  syncChildren(byId("detail-links"), detail.links, (l) => "href" in l ? l.href : l.path,
+    (l) => "href" in l ? Object.assign(element("a", "", l.name), {href: l.href}) : actionButton(l), () => {});
+  syncChildren(byId("detail-body"), detail.sections, (s) => s.title, (s) => element("div", "", element("h3", "", s.title), element("dl")), (div, s) => {
+    const rows = s.rows.length ? s.rows : [["none", ""]];
+    syncChildren(div.children[1], [...rows.entries()], ([i]) => String(i),
+      () => element("div", "", element("dt", "", element("a")), element("dd")),
+      (row, [, [term, value, href]]) => {
+        setText(row.children[0].children[0], term);
+        setAttribute(row.children[0].children[0], "href", href);
+        setText(row.children[1], value);
+      });
+  });
+}
+
+byId("detail-close").addEventListener("click", () => replace({select: ""}));
+document.addEventListener("keydown", (e) => {
+  if (e.key === "Escape" && !panel.hidden && !document.querySelector("dialog[open]")) replace({select: ""});
+});

@@ -1,0 +1,143 @@
+// The views of procedures, topics and realms.
+import {element, syncChildren} from "./dom.js";
+import {bytes, count, duration, failureShare, percent} from "./format.js";
+import {link, params, replace} from "./route.js";
+import {state} from "./state.js";
+import {Table} from "./table.js";
+
+/**
+ * @typedef {import("./types.js").Traffic} Traffic
+ * @typedef {import("./detail.js").Detail} Detail
+ * @typedef {{realm: string, uri: string}} Named
+ */
+
+/**
+ * Identifies a procedure or topic in the URL.
+ * @param {Named} row
+ */
+export function uriKey(row) {
+  return row.realm + " " + row.uri;
+}
+
+/**
+ * Returns the findings about a row.
+ * @param {string} key
+ * @param {string[]} kinds
+ */
+export function findingsOf(key, ...kinds) {
+  return (state.traffic?.findings ?? []).filter((f) => kinds.includes(f.kind) && (f.session === key || uriKey(f) === key));
+}
+
+/**
+ * Adds a realm selector to a table's toolbar, and returns a function that updates it.
+ * @param {HTMLElement} toolbar
+ */
+export function addRealmSelector(toolbar) {
+  const select = element("select");
+  select.ariaLabel = "Realm";
+  select.addEventListener("change", () => replace({realm: select.value, select: ""}));
+  toolbar.children[0].after(select);
+  return () => {
+    const {realm = ""} = params();
+    const names = ["", ...(state.traffic?.realms ?? []).map((r) => r.name), realm];
+    syncChildren(select, names, (name) => name, (name) => Object.assign(element("option", "", name || "All realms"), {value: name}), () => {});
+    if (select.value !== realm) select.value = realm;
+  };
+}
+
+/** @param {Traffic} traffic */
+export function windowNote(traffic) {
+  return `Rates are averages over the last ${Math.round(traffic.window_seconds)} s.`;
+}
+
+/** @param {{errors_per_s: number}} row */
+const errorTone = (row) => row.errors_per_s ? "critical" : "";
+
+/** @type {Table<import("./types.js").Procedure>} */
+const procedures = new Table("procedures", {
+  key: (p) => uriKey(p), sort: "-calls", filter: "Filter by URI or realm", selectable: true, estimated: (p) => p.estimated,
+  columns: [
+    {key: "uri", title: "Procedure", value: (p) => p.uri},
+    {key: "realm", title: "Realm", value: (p) => p.realm, width: 7, class: "minor"},
+    {key: "calls", title: "Calls/s", value: (p) => p.calls_per_s, format: count},
+    {key: "errors", title: "Failed/s", value: (p) => p.errors_per_s, format: count, tone: (row) => errorTone(row), class: "medium", width: 5.8},
+    {key: "share", title: "Failed", value: (p) => failureShare(p), format: percent, tone: (row) => errorTone(row), width: 5},
+    {key: "timeouts", title: "Timeouts/s", value: (p) => p.timeouts_per_s, format: count, class: "minor", width: 6.6},
+    {key: "p50", title: "p50", value: (p) => p.p50_ms || undefined, format: duration, class: "medium", width: 6},
+    {key: "p99", title: "p99", value: (p) => p.p99_ms || undefined, format: duration, width: 6, tone: (p) => findingsOf(uriKey(p), "slow_procedure").length ? "warning" : ""},
+    {key: "inflight", title: "In flight", value: (p) => p.in_flight, format: count, exact: true, class: "medium", width: 4.4},
+    {key: "callees", title: "Callees", value: (p) => p.callees, format: count, exact: true, class: "medium", width: 5},
+  ],
+});
+
+/** @type {Table<import("./types.js").Topic>} */
+const topics = new Table("topics", {
+  key: (t) => uriKey(t), sort: "-publications", filter: "Filter by URI or realm", selectable: true, estimated: (t) => t.estimated,
+  columns: [
+    {key: "uri", title: "Topic", value: (t) => t.uri},
+    {key: "realm", title: "Realm", value: (t) => t.realm, width: 9, class: "medium"},
+    {key: "publications", title: "Published/s", value: (t) => t.publications_per_s, format: count, width: 8},
+    {key: "deliveries", title: "Delivered/s", value: (t) => t.deliveries_per_s, format: count, width: 8},
+    {key: "bytes", title: "Payload/s", value: (t) => t.bytes_per_s, format: bytes, width: 7.5},
+    {key: "subscribers", title: "Subscribers", value: (t) => t.subscribers, format: count, exact: true, width: 7.5, class: "medium"},
+  ],
+});
+
+/** @type {Table<import("./types.js").Realm>} */
+const realms = new Table("realms", {
+  key: (r) => r.name, sort: "-sessions", filter: "Filter by name",
+  columns: [
+    {key: "name", title: "Realm", value: (r) => r.name},
+    {key: "sessions", title: "Sessions", value: (r) => r.sessions, format: count, width: 7, link: (r) => link("sessions", {realm: r.name})},
+    {key: "publications", title: "Published/s", value: (r) => r.publications_per_s, format: count, width: 8, link: (r) => link("topics", {realm: r.name})},
+    {key: "deliveries", title: "Delivered/s", value: (r) => r.deliveries_per_s, format: count, width: 8, class: "medium"},
+    {key: "calls", title: "Calls/s", value: (r) => r.calls_per_s, format: count, width: 7, link: (r) => link("procedures", {realm: r.name})},
+    {key: "errors", title: "Failed/s", value: (r) => r.errors_per_s, format: count, width: 7, tone: (row) => errorTone(row)},
+  ],
+});
+
+const updateProcedureRealms = addRealmSelector(procedures.toolbar);
+const updateTopicRealms = addRealmSelector(topics.toolbar);
+
+/** @param {Traffic} traffic */
+export function renderProcedures(traffic) {
+  updateProcedureRealms();
+  procedures.update(traffic.procedures, "The top procedures by calls, failures and latency. " + windowNote(traffic));
+  return uriDetail(traffic.procedures, ["failing_procedure", "slow_procedure"], (p) => [
+    {title: "Errors", rows: p.errors.map((e) => [e.uri || "other errors", (p.estimated ? "~" : "") + count(e.per_s) + "/s"])},
+    {title: "Traffic in realm " + p.realm, rows: procedures.figures(p)},
+  ]);
+}
+
+/** @param {Traffic} traffic */
+export function renderTopics(traffic) {
+  updateTopicRealms();
+  topics.update(traffic.topics, "The busiest topics. " + windowNote(traffic));
+  return uriDetail(traffic.topics, ["hot_topic"], (t) => [{title: "Traffic in realm " + t.realm, rows: topics.figures(t)}]);
+}
+
+/** @param {Traffic} traffic */
+export function renderRealms(traffic) {
+  realms.update(traffic.realms, windowNote(traffic));
+}
+
+/**
+ * Returns the details of the selected procedure or topic.
+ * @template {Named} T
+ * @param {T[]} rows
+ * @param {string[]} kinds of the findings that apply
+ * @param {(row: T) => Detail["sections"]} sections
+ * @returns {Detail | undefined}
+ */
+function uriDetail(rows, kinds, sections) {
+  const {select} = params();
+  if (!select) return undefined;
+  const row = rows.find((r) => uriKey(r) === select), space = select.indexOf(" ");
+  const {realm, uri} = row ?? {realm: select.slice(0, Math.max(0, space)), uri: select.slice(space + 1)};
+  return {
+    title: uri,
+    note: row ? findingsOf(select, ...kinds).map((f) => f.text + ".").join(" ") : "This URI is not in the current sample: it has little or no traffic.",
+    links: [{name: "Show its receivers", href: link("explain", {realm, uri})}],
+    sections: row ? sections(row) : [],
+  };
+}
