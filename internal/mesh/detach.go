@@ -90,9 +90,6 @@ func (p *Peer) mayDetach() bool {
 func (p *Peer) detachBusyLanes(now int64) {
 	m, d := p.mesh, &p.detached
 	config, elapsed := &m.config.Detach, now-d.measuredAt
-	if len(config.Hosts) == 0 || elapsed < rateInterval {
-		return
-	}
 	d.measuredAt = now
 	for i, host := range config.Hosts[:min(len(config.Hosts), wire.WorkerLanes)] {
 		number := p.link.LaneOf(wire.LaneOf(i + 1))

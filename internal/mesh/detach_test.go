@@ -115,6 +115,24 @@ func TestOnlyBusyLanesGetConnections(t *testing.T) {
 	}
 }
 
+// The node that only responds to heartbeats has no deadline of its own while calls arrive.
+func TestCallsDetachLanesInBothDirections(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 2, "a", "b")
+	caller, callee := w.Join(w.Nodes[0], 1), w.Join(w.Nodes[1], 1)
+	callee.Send(codec.AppendRegister(nil, simtest.Serializer, 1, nil, "t.proc"))
+	w.Advance(time.Second)
+	for n := uint64(1); n <= 2000; n++ {
+		caller.Send(codec.AppendCall(nil, simtest.Serializer, n, nil, "t.proc", simtest.Number(n, 0)))
+		callee.Send(codec.AppendYield(nil, simtest.Serializer, n, false, simtest.Number(n, 0)))
+		caller.Expect(wamp.Result)
+		w.Advance(500 * time.Microsecond)
+	}
+	if got := w.Nodes[0].Member("b").Link().Stats().Detached; got != 2 {
+		t.Errorf("%d lanes are detached", got)
+	}
+}
+
 func TestDetachedLanesBypassTheClusterLoops(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, 14, config.LanesAlways)

@@ -298,7 +298,7 @@ func (p *Peer) flush(now int64) {
 	if due || clogged {
 		p.feed(link.Input{Kind: link.InTick})
 	}
-	if due {
+	if len(p.mesh.config.Detach.Hosts) > 0 && now-p.detached.measuredAt >= rateInterval {
 		p.detachBusyLanes(now)
 	}
 	if p.lanes.full != 0 {
