@@ -48,7 +48,19 @@ func (m *Map[V]) Find(id uint64) *V {
 	if m.n == 0 {
 		return nil
 	}
-	for link := m.slots.At(m.bucket(id)).head; link != 0; {
+	b := m.bucket(id)
+	if m.n <= PageSize { // this runs for every event, and most maps are small enough to skip the page table
+		page := m.slots.page[0]
+		for link := page[b%PageSize].head; link != 0; {
+			s := &page[(link-1)%PageSize]
+			if s.id.Get() == id {
+				return &s.value
+			}
+			link = s.next
+		}
+		return nil
+	}
+	for link := m.slots.At(b).head; link != 0; {
 		s := m.slots.At(link - 1)
 		if s.id.Get() == id {
 			return &s.value
