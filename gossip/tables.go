@@ -188,7 +188,7 @@ func (m *Machine) onChunk(from *node, f *frame) {
 }
 
 // insertsPerEffect is how many entries can be inserted into a part in the time that one effect takes.
-const insertsPerEffect = 4
+const insertsPerEffect = 2
 
 // mayInsert reports whether another chunk fits in this loop iteration. A whole window of them would stall the loop.
 func (m *Machine) mayInsert() bool { return m.inserted < insertsPerEffect*m.cfg.Portion }

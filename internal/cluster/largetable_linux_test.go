@@ -63,9 +63,9 @@ func largeTable(b *testing.B, n int) {
 		w.SetMember(w.Nodes[1], large, false)
 	})
 	phase("heal", n, func() { w.SetPartitioned(large, false) })
+	w.StartCluster(1, "c")
+	w.Advance(5 * time.Second)
 	phase("evict", n, func() { // another node shuts down, and later loses its slot
-		w.StartCluster(1, "c")
-		w.Advance(5 * time.Second)
 		c := w.Nodes[2]
 		c.Cluster().Retire()
 		c.Loops[0].Due = true
