@@ -24,7 +24,7 @@ type Facts struct {
 	Certificates  []Certificate
 	ReloadError   string // why the last reload changed nothing; "" if it did
 
-	// Of the recent calls to procedures with a high share of errors: those that failed, and all.
+	// The failed calls and all recent calls of the worst procedure, if a high share of them fail.
 	FailingCalls, FailingOf uint64
 
 	Limited []Count // requests refused or slowed and data dropped since the start, by limit

@@ -20,9 +20,8 @@ const (
 	// shortHold keeps an alarm from coming and going while a value moves about its limit.
 	shortHold = 10 * time.Second
 	// failingTime is longer than the window in which calls are counted, so that a single burst of errors
-	// raises no alarm. failingCalls is how many errors that window must have.
-	failingTime  = 20 * time.Second
-	failingCalls = 3
+	// raises no alarm.
+	failingTime = 20 * time.Second
 	// full is the share of descriptors or memory from which on they are short, in percent.
 	full = 90
 	// budgetFull is the same for a budget. Large sessions are refused from 75 %.
@@ -180,8 +179,8 @@ var rules = []rule{
 		name: "calls_failing", severity: Warning, after: failingTime, hold: shortHold,
 		remedy: "Find the procedures and their errors with: kleeblatt top. Then check their callees",
 		find: func(f, _ *Facts, found func(finding)) {
-			if f.FailingCalls >= failingCalls {
-				found(finding{text: fmt.Sprintf("%d %% of the calls to one or more procedures are ending in an error",
+			if f.FailingCalls > 0 {
+				found(finding{text: fmt.Sprintf("%d %% of the calls to a procedure are ending in an error",
 					100*f.FailingCalls/max(f.FailingOf, f.FailingCalls))})
 			}
 		},

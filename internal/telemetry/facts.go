@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 	"kleeblatt/transport"
 )
 
@@ -33,12 +34,15 @@ func (s *Sample) Facts() alarm.Facts {
 		f.DiskLag = disk.Lag
 	}
 	var crowded, realms uint64
+	var outcomes []traffic.CallOutcomes
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		crowded += w.Crowded
 		f.Slow += w.SlowClosed + w.EventsDropped
-		f.FailingCalls, f.FailingOf = f.FailingCalls+w.Traffic.Failing, f.FailingOf+w.Traffic.Of
+		outcomes = append(outcomes, w.Traffic.Outcomes...)
 	}
+	worst := traffic.WorstOutcomes(outcomes)
+	f.FailingCalls, f.FailingOf = worst.Errors, worst.Calls
 	for _, p := range s.plugins() {
 		f.Plugins = append(f.Plugins, alarm.Count{Label: p.Name, Value: p.Failed})
 	}

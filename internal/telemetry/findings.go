@@ -21,9 +21,10 @@ const (
 	minEvidence  = 2    // failed or slow calls in the window
 
 	slowMedian   = 500 * time.Millisecond // slow in any case
-	slowRelative = 100 * time.Millisecond // slow if it is also outlierFactor times the other procedures
-	slowTail     = 2 * time.Second        // of p99
-	stuckCalls   = 5                      // in flight while none has ended
+	slowRelative = 100 * time.Millisecond // slow if it is also slowFactor times the median procedure
+	slowFactor   = 5
+	slowTail     = 2 * time.Second // of p99
+	stuckCalls   = 5               // in flight while none has ended
 
 	outlierFactor = 10   // times the median of the others
 	hotShare      = 0.25 // of all publications or bytes
@@ -107,7 +108,7 @@ func slowProcedures(r *traffic.Report) (found []candidate) {
 		case ended == 0 && p.InFlight >= stuckCalls:
 			found = append(found, aboutURI(p.Key, float64(time.Hour), "has %d calls in flight, and none has ended in %.0f s", p.InFlight, r.Seconds))
 		case ended < minEvidence:
-		case p50 >= slowMedian, p99 >= slowTail, p50 >= slowRelative && float64(p50) >= outlierFactor*typical:
+		case p50 >= slowMedian, p99 >= slowTail, p50 >= slowRelative && float64(p50) >= slowFactor*typical:
 			found = append(found, aboutURI(p.Key, float64(p50+p99), "is slow: p50 %s, p99 %s", admin.FormatDuration(p50), admin.FormatDuration(p99)))
 		}
 	}

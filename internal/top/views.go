@@ -154,7 +154,7 @@ func (v *view) sorted(t *admin.Traffic, by int) []row {
 		if v.columns[by].text {
 			return cmp.Compare(a.cells[by].text, b.cells[by].text)
 		}
-		return cmp.Or(cmp.Compare(b.cells[by].value, a.cells[by].value), cmp.Compare(a.cells[0].text, b.cells[0].text))
+		return cmp.Compare(b.cells[by].value, a.cells[by].value)
 	})
 	return rows
 }

@@ -3,7 +3,7 @@
 //	messages ─▶ Meter ─▶ Report ─▶ Merge (workers) ─▶ link ─▶ Merge (nodes) ─▶ /traffic
 //	              └────▶ Series ─▶ /metrics
 //
-// A Meter keeps the heaviest procedures and topics in fixed-size tables (package sketch). The worker stores an entry's handle
+// A Meter keeps the heaviest procedures and topics in fixed-size tables (package sketch). The worker stores a reference to the entry
 // beside the routing result that it caches for the URI, so counting a message needs no lookup, and is exact while the URI
 // stays in the table. Errors and long calls add extra weight, so a rare procedure with a problem outlasts healthy ones.
 //

@@ -1,34 +1,37 @@
 package traffic
 
 import (
-	"math/bits"
+	"math"
 	"time"
 )
 
-// Durations are counted in four buckets per power of two, from 16 µs to about 9 minutes. A quantile is therefore within 25 % of
+// Durations are counted in four buckets per power of two, from 16 µs to about 4 minutes. A quantile is therefore within 25 % of
 // the true value, and typically within 10 %.
 const (
-	latencyUnitBits = 14
-	latencyBuckets  = 96
+	latencyOffset  = 1 << 14 // nanoseconds
+	latencyBuckets = 96
+	shortBuckets   = 64 // cover longCall
+
+	// The exponent and the first two fraction bits of a float32 are a bucket. This is that of latencyOffset.
+	bucketShift = 21
+	firstBucket = (127 + 14) << 2
 )
 
-func bucketOf(ns int64) uint {
-	v := uint64(ns) >> latencyUnitBits
-	shift := uint(bits.Len64(v|4) - 3)
-	return min(4*shift+uint(v>>(shift&63)), latencyBuckets-1)
+// bucketOf may return more than there are buckets.
+func bucketOf(ns int64) uint32 {
+	return math.Float32bits(float32(ns+latencyOffset))>>bucketShift - firstBucket
 }
 
 // bucketStart returns the shortest duration in a bucket.
 func bucketStart(i int) time.Duration {
-	shift := max(i/4-1, 0)
-	return time.Duration(i-4*shift) << shift << latencyUnitBits
+	return time.Duration(math.Float32frombits(uint32(i+firstBucket)<<bucketShift)) - latencyOffset
 }
 
 // Latency is the distribution of the durations of calls.
 type Latency struct {
 	First   int           `json:"first,omitempty"` // the bucket of Counts[0]
 	Counts  []uint64      `json:"counts,omitempty"`
-	Longest time.Duration `json:"longest,omitempty"`
+	Longest time.Duration `json:"longest,omitempty"` // 0 if no call was long
 }
 
 func (l *Latency) addBucket(bucket int, n uint64) {
@@ -66,7 +69,10 @@ func (l *Latency) Quantile(q float64) time.Duration {
 	rank := q * float64(l.Count())
 	for i, n := range l.Counts {
 		if n > 0 && rank <= float64(n) {
-			from, to := bucketStart(l.First+i), min(bucketStart(l.First+i+1), l.Longest)
+			from, to := bucketStart(l.First+i), bucketStart(l.First+i+1)
+			if l.Longest > 0 {
+				to = min(to, l.Longest)
+			}
 			return max(from+time.Duration(float64(max(to-from, 0))*rank/float64(n)), time.Microsecond)
 		}
 		rank -= float64(n)

@@ -8,9 +8,6 @@ const (
 	MaxTopics     = 1024
 )
 
-// Handle caches the lookup of a URI. The zero value is valid, and so is an outdated one.
-type Handle = sketch.Handle
-
 // Realm identifies a realm. Its index may be reused for another name.
 type Realm struct {
 	Index int
@@ -26,11 +23,11 @@ type Config struct {
 
 // Meter measures one worker. It allocates only until its tables are full.
 type Meter struct {
-	topics     sketch.Table[topic]
-	procedures sketch.Table[procedure]
-	events     eventSampler
-	clock      clock
 	sessions   sessionTable
+	events     eventSampler
+	procedures sketch.Table[procedure]
+	topics     sketch.Table[topic]
+	clock      clock
 	random     uint64
 
 	lostTopics, lostProcedures losses
@@ -46,6 +43,11 @@ type realmCounts struct{ publications, deliveries, calls, errors uint64 }
 type realmWindow struct {
 	counts window[realmCounts]
 	name   string
+}
+
+func (r *realmWindow) addEvents(c TopicCounts) {
+	r.counts[0].publications += c.Publications
+	r.counts[0].deliveries += c.Deliveries
 }
 
 func (r *realmWindow) total() (sum realmCounts) {
@@ -68,6 +70,7 @@ func (m *Meter) Rotate(now int64) {
 	if !m.clock.rotate(now) {
 		return
 	}
+	m.settleAll()
 	if m.clock.period%2 == 0 {
 		m.sessions.nextEpoch()
 	}
@@ -81,6 +84,15 @@ func (m *Meter) Rotate(now int64) {
 		if r != nil {
 			r.counts.rotate()
 		}
+	}
+}
+
+func (m *Meter) settleAll() {
+	for e := range m.topics.All {
+		e.Value.settle()
+	}
+	for e := range m.procedures.All {
+		m.settle(&e.Value)
 	}
 }
 

@@ -14,82 +14,117 @@ const (
 	problemWeight = 64
 	longCall      = 100 * time.Millisecond
 
-	// A procedure is failing if at least 1 in failingShare of its calls end in an error.
+	// A procedure is failing if at least 1 in failingShare of its calls, and failingCalls in the window, end in an error.
 	failingShare = 10
+	failingCalls = 3
 )
 
 type callCounts struct {
 	calls, errors, timeouts uint64
-	longest                 int64
+	longest                 int64 // if it exceeds longCall
 	byError                 [MaxErrorURIs]uint32
 	durations               [latencyBuckets]uint32
 }
 
 type procedure struct {
-	realm     *realmWindow
-	inFlight  int
-	series    uint16 // see seriesTable.procedures
-	estimated losses
+	pending   uint64 // calls that have begun; see settle
+	ticket    Ticket
+	inFlight  int // without the pending calls, so it may be negative
 	counts    window[callCounts]
+	realm     *realmWindow
+	estimated losses
 	errorURIs [MaxErrorURIs][]byte // of callCounts.byError
 }
 
 func (p *procedure) rotate() bool { return p.counts.rotate() || p.inFlight > 0 }
 
-// Ticket identifies the counters of a call in flight. The zero Ticket is a call that is not measured.
-type Ticket = uint64
-
-// BeginCall counts a call if the procedure's handle is current. Otherwise it returns 0, and the caller must use FindProcedure first.
-func (m *Meter) BeginCall(h Handle) Ticket {
-	e := m.procedures.Get(h)
-	if e == nil {
-		return 0
+// settle moves the pending calls to the window, the realm and the series.
+func (m *Meter) settle(p *procedure) {
+	if p.pending == 0 {
+		return
 	}
-	e.Weight++
-	p := &e.Value
-	p.inFlight++
-	p.counts[0].calls++
-	p.realm.counts[0].calls++
-	if p.series == 0 {
-		return Ticket(h)
+	p.inFlight += int(p.pending)
+	p.counts[0].calls += p.pending
+	p.realm.counts[0].calls += p.pending
+	if s := m.seriesOf(p.ticket); s != nil {
+		s.Calls += p.pending
 	}
-	m.series.procedures[p.series-1].Calls++
-	return Ticket(h) | Ticket(p.series)<<sketch.HandleBits
+	p.pending = 0
 }
 
-// FindProcedure returns the current handle of a procedure.
-func (m *Meter) FindProcedure(r Realm, uri []byte) Handle {
+// Ticket identifies the counters of a call in flight: it has the entry's handle, and above that the number of the series. The
+// zero Ticket is a call that is not measured.
+type Ticket = uint64
+
+func (m *Meter) entryOf(t Ticket) *sketch.Entry[procedure] {
+	return m.procedures.Get(sketch.Handle(t % (1 << sketch.HandleBits)))
+}
+
+func (m *Meter) seriesOf(t Ticket) *ProcedureSeries {
+	if n := t >> sketch.HandleBits; n != 0 {
+		return &m.series.procedures[n-1]
+	}
+	return nil
+}
+
+// ProcedureRef caches the lookup of a procedure. The zero value is valid, and so is an outdated one.
+type ProcedureRef struct {
+	entry  *sketch.Entry[procedure]
+	handle sketch.Handle
+}
+
+// Current reports whether BeginCall may be used. Otherwise the call needs Meter.FindProcedure first.
+func (r *ProcedureRef) Current() bool { return r.entry != nil && r.entry.Handle() == r.handle }
+
+// BeginCall counts a call.
+func (r *ProcedureRef) BeginCall() Ticket {
+	e := r.entry
+	e.Weight++
+	e.Value.pending++
+	return e.Value.ticket
+}
+
+// FindProcedure returns a current reference to a procedure.
+func (m *Meter) FindProcedure(r Realm, uri []byte) ProcedureRef {
 	replaced := m.procedures.Replaced
 	e, admitted := m.procedures.Find(r.Name, uint64(r.Index), uri)
 	if m.procedures.Replaced != replaced {
 		m.lostProcedures.note(&m.clock)
 	}
 	p := &e.Value
-	if p.realm = m.realm(r); admitted {
-		p.inFlight, p.series, p.estimated = 0, m.series.procedure(r.Name, uri), losses{}
+	if admitted {
+		m.settle(p) // of the replaced procedure
+		p.ticket = Ticket(e.Handle()) | Ticket(m.series.procedure(r.Name, uri))<<sketch.HandleBits
+		p.inFlight, p.estimated = 0, losses{}
 		if clear(p.counts[:]); m.lostProcedures.recent(&m.clock) {
 			p.estimated.note(&m.clock)
 		}
 	}
-	return e.Handle()
-}
-
-func (m *Meter) entryOf(t Ticket) *sketch.Entry[procedure] {
-	return m.procedures.Get(Handle(t % (1 << sketch.HandleBits)))
+	p.realm = m.realm(r)
+	return ProcedureRef{e, e.Handle()}
 }
 
 // EndCall records a call's final response, ns after it began.
 func (m *Meter) EndCall(t Ticket, ns int64) {
+	// A ticket with a series is no handle, so it takes the slow path too.
+	if e := m.procedures.Get(sketch.Handle(t)); e != nil && uint64(ns) <= uint64(longCall) {
+		e.Value.inFlight--
+		e.Value.counts[0].durations[bucketOf(ns)%shortBuckets]++
+		return
+	}
+	m.endOtherCall(t, max(ns, 0))
+}
+
+func (m *Meter) endOtherCall(t Ticket, ns int64) {
 	if e := m.entryOf(t); e != nil {
 		c := &e.Value.counts[0]
 		e.Value.inFlight--
-		c.durations[bucketOf(ns)]++
-		if c.longest = max(c.longest, ns); ns > int64(longCall) {
-			e.Weight += problemWeight
+		if c.durations[min(bucketOf(ns), latencyBuckets-1)]++; ns > int64(longCall) {
+			e.Weight, c.longest = e.Weight+problemWeight, max(c.longest, ns)
 		}
 	}
-	if series := t >> sketch.HandleBits; series != 0 {
-		m.series.procedures[series-1].observe(ns)
+	if s := m.seriesOf(t); s != nil {
+		s.observe(ns)
 	}
 }
 
@@ -103,8 +138,8 @@ func (m *Meter) AbandonCall(t Ticket) {
 // FailCall records that a call's final response is an error. The call still needs EndCall.
 func (m *Meter) FailCall(t Ticket, r Realm, uri string) {
 	m.realm(r).counts[0].errors++
-	if series := t >> sketch.HandleBits; series != 0 {
-		m.series.procedures[series-1].Errors++
+	if s := m.seriesOf(t); s != nil {
+		s.Errors++
 	}
 	e := m.entryOf(t)
 	if e == nil {
@@ -165,28 +200,52 @@ func (m *Meter) procedureRow(e *sketch.Entry[procedure], seconds float64) Proced
 	return row
 }
 
-// FailingCalls returns how many calls of the window have failed, out of how many. It considers all calls if a tenth of them
-// fail, and otherwise those of the procedures for which that is true.
-func (m *Meter) FailingCalls() (failed, of uint64) {
+// CallOutcomes are the calls of one procedure in the window.
+type CallOutcomes struct {
+	ID            uint64 // a hash of the realm and URI, which is the same on all workers; 0 for the sum of all procedures
+	Calls, Errors uint64
+}
+
+// Outcomes returns the calls of the tracked procedures, and their sum with the untracked ones.
+func (m *Meter) Outcomes() (all []CallOutcomes) {
+	m.settleAll()
+	var sum CallOutcomes
 	for _, r := range m.realms {
 		if r != nil {
 			c := r.total()
-			failed, of = failed+c.errors, of+c.calls
+			sum.Calls, sum.Errors = sum.Calls+c.calls, sum.Errors+c.errors
 		}
 	}
-	if failed == 0 {
-		return 0, 0
-	}
-	if failed*failingShare >= of {
-		return failed, max(of, failed)
-	}
-	failed, of = 0, 0
 	for e := range m.procedures.All {
 		c := &e.Value.counts
-		errors, calls := c[0].errors+c[1].errors+c[2].errors, c[0].calls+c[1].calls+c[2].calls
-		if errors > 1 && errors*failingShare >= calls {
-			failed, of = failed+errors, of+max(calls, errors)
+		id := sketch.Hash(sketch.Hash(0, wamp.Octets(e.Scope())), e.Name()) | 1
+		all = append(all, CallOutcomes{id, c[0].calls + c[1].calls + c[2].calls, c[0].errors + c[1].errors + c[2].errors})
+	}
+	return append(all, sum)
+}
+
+// WorstOutcomes adds up the outcomes of several workers. Among the procedures of which at least a tenth of the calls have
+// failed, it returns the one with the most errors. The sum of all procedures counts only if there is none.
+func WorstOutcomes(outcomes []CallOutcomes) (worst CallOutcomes) {
+	sums := map[uint64]CallOutcomes{}
+	for _, x := range outcomes {
+		if x.Errors > 0 {
+			sums[x.ID] = CallOutcomes{ID: x.ID}
 		}
 	}
-	return failed, of
+	for _, x := range outcomes {
+		if s, failed := sums[x.ID]; failed {
+			sums[x.ID] = CallOutcomes{x.ID, s.Calls + x.Calls, s.Errors + x.Errors}
+		}
+	}
+	failing := func(s CallOutcomes) bool { return s.Errors >= failingCalls && s.Errors*failingShare >= s.Calls }
+	for _, x := range outcomes {
+		if s := sums[x.ID]; s.ID != 0 && failing(s) && s.Errors > worst.Errors {
+			worst = s
+		}
+	}
+	if worst.Errors == 0 && failing(sums[0]) {
+		return sums[0]
+	}
+	return worst
 }

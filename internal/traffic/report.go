@@ -132,6 +132,7 @@ type SessionRow struct {
 // does not know: open sessions, callees and subscribers.
 func (m *Meter) Report(q *Query, now int64) Report {
 	m.Rotate(now)
+	m.settleAll()
 	seconds := m.clock.seconds(now)
 	rate := func(n uint64) float64 { return float64(n) / seconds }
 	r := Report{
@@ -154,7 +155,7 @@ func (m *Meter) Report(q *Query, now int64) Report {
 		}
 	}
 	for e := range m.topics.All {
-		if q.Wants(e.Scope()) && e.Value.counts != (window[topicCounts]{}) {
+		if q.Wants(e.Scope()) && e.Value.counts != (window[TopicCounts]{}) {
 			r.Topics = append(r.Topics, m.topicRow(e, seconds))
 		}
 	}

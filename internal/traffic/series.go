@@ -38,14 +38,7 @@ func (s *ProcedureSeries) observe(ns int64) {
 // TopicSeries are the exact counts of a topic since the worker started.
 type TopicSeries struct {
 	Key
-	Publications, Deliveries, Bytes uint64
-}
-
-func (s *TopicSeries) add(x Event) {
-	if s.Deliveries += x.Deliveries; x.Published {
-		s.Publications++
-		s.Bytes += uint64(x.Bytes)
-	}
+	TopicCounts
 }
 
 // seriesTable holds the series of the URIs that have a configured prefix. Series are never removed, so they only grow.
@@ -111,6 +104,7 @@ func (t *seriesTable) topic(realm string, uri []byte) *TopicSeries {
 
 // Series returns a copy of all series.
 func (m *Meter) Series() (procedures []ProcedureSeries, topics []TopicSeries) {
+	m.settleAll()
 	for _, t := range m.series.topics {
 		topics = append(topics, *t)
 	}

@@ -34,9 +34,19 @@ type sessionCounts struct {
 // sessionTable holds the counts of the sessions that have been active in the last two epochs, or have lost events. So an idle
 // session takes four bytes at most.
 type sessionTable struct {
-	index  []int32 // by slot: the position in active, or -1
-	active []sessionCounts
+	in, out recentCount
+	index   []int32 // by slot: the position in active, or -1
+	active  []sessionCounts
 }
+
+// recentCount points into sessionTable.active, at the count that the last message in one direction has used.
+type recentCount struct {
+	slot  uint64 // plus 1, so that the zero value matches none
+	count *uint64
+}
+
+// moved must be called when the entries of active change their places.
+func (t *sessionTable) moved() { t.in, t.out = recentCount{}, recentCount{} }
 
 func (t *sessionTable) get(slot uint32) *sessionCounts {
 	if int(slot) < len(t.index) {
@@ -52,6 +62,7 @@ func (t *sessionTable) remove(slot uint32) {
 	t.active[i] = t.active[last]
 	t.index[t.active[i].slot], t.index[slot] = i, -1
 	t.active = t.active[:last]
+	t.moved()
 }
 
 func (t *sessionTable) nextEpoch() {
@@ -64,19 +75,21 @@ func (t *sessionTable) nextEpoch() {
 	}
 	if cap(t.active) > 4*len(t.active)+keptSessions {
 		t.active = slices.Clone(t.active)
+		t.moved()
 	}
 }
 
-// Activate starts counting a session's messages, if they are not counted yet.
-func (m *Meter) Activate(slot uint32) {
-	t := &m.sessions
-	if t.get(slot) != nil {
-		return
+// use returns a session's counts. If it has none, they are created if activate is set, and nil otherwise.
+func (t *sessionTable) use(slot uint32, activate bool) *sessionCounts {
+	if s := t.get(slot); s != nil || !activate {
+		return s
 	}
 	for int(slot) >= len(t.index) {
 		t.index = append(t.index, -1)
 	}
 	t.index[slot], t.active = int32(len(t.active)), append(t.active, sessionCounts{slot: slot})
+	t.moved()
+	return &t.active[len(t.active)-1]
 }
 
 // Forget drops the counts of a session that has ended.
@@ -86,29 +99,47 @@ func (m *Meter) Forget(slot uint32) {
 	}
 }
 
-// Received counts a message from a session's client, if the session is active.
-func (m *Meter) Received(slot uint32, bytes int) (active bool) {
-	s := m.sessions.get(slot)
-	if s != nil {
-		s.in[0] += oneMessage + uint64(bytes)
+// RepeatsSender reports whether ReceivedAgain may count the next message from a session. Otherwise it needs Received.
+func (m *Meter) RepeatsSender(slot uint32) bool { return m.sessions.in.slot == uint64(slot)+1 }
+
+// ReceivedAgain is Received for the same session as before.
+func (m *Meter) ReceivedAgain(bytes int) { *m.sessions.in.count += oneMessage + uint64(bytes) }
+
+// Received counts a message from a session's client. The message of an idle session counts only if activate is set.
+func (m *Meter) Received(slot uint32, bytes int, activate bool) {
+	if s := m.sessions.use(slot, activate); s != nil {
+		m.sessions.in = recentCount{uint64(slot) + 1, &s.in[0]}
+		m.ReceivedAgain(bytes)
 	}
-	return s != nil
 }
 
-// Sent counts n messages of the same size to a session's client, if the session is active.
-func (m *Meter) Sent(slot uint32, n uint64, bytes int) (active bool) {
-	s := m.sessions.get(slot)
-	if s != nil {
-		s.out[0] += n * (oneMessage + uint64(bytes))
+// RepeatsReceiver reports whether SentAgain may count the next message to a session. Otherwise it needs Sent.
+func (m *Meter) RepeatsReceiver(slot uint32) bool { return m.sessions.out.slot == uint64(slot)+1 }
+
+// SentAgain is Sent for the same session as before.
+func (m *Meter) SentAgain(bytes int) { *m.sessions.out.count += oneMessage + uint64(bytes) }
+
+// Sent is Received for a message to the client.
+func (m *Meter) Sent(slot uint32, bytes int, activate bool) {
+	if s := m.sessions.use(slot, activate); s != nil {
+		m.sessions.out = recentCount{uint64(slot) + 1, &s.out[0]}
+		m.SentAgain(bytes)
 	}
-	return s != nil
+}
+
+// SentEvents counts n events of the same size to a session's client.
+func (m *Meter) SentEvents(slot uint32, n uint64, bytes int) {
+	s := m.sessions.get(slot)
+	if s == nil {
+		s = m.sessions.use(slot, true)
+	}
+	s.out[0] += n * (oneMessage + uint64(bytes))
 }
 
 // Dropped counts an event that did not fit a session's queue.
 func (m *Meter) Dropped(slot uint32) {
 	m.drops[0]++
-	m.Activate(slot)
-	s := m.sessions.get(slot)
+	s := m.sessions.use(slot, true)
 	s.dropped = max(s.dropped, s.dropped+1)
 }
 
@@ -137,7 +168,7 @@ func (m *Meter) SkipsEvent() bool {
 	return m.events.skip >= 0
 }
 
-// SampleEvent returns how many events this one stands for. The caller passes that to Sent for each receiver.
+// SampleEvent returns how many events this one stands for. The caller passes that to SentEvents for each receiver.
 func (m *Meter) SampleEvent(receivers int) (n uint64) {
 	s := &m.events
 	n = s.weight + 1

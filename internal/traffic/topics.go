@@ -3,58 +3,69 @@ package traffic
 import "kleeblatt/internal/traffic/sketch"
 
 const (
-	// floodReplacements is how many topics may be replaced in a period before those without a handle are sampled.
+	// floodReplacements is how many topics may be replaced in a period before those without a current TopicRef are sampled.
 	floodReplacements = 2 * MaxTopics
 	floodStride       = 16
 )
 
-type topicCounts struct{ publications, deliveries, bytes uint64 }
+// TopicCounts are the counts of a topic.
+type TopicCounts struct{ Publications, Deliveries, Bytes uint64 }
+
+// Published counts a publication by a session of this worker.
+func (c *TopicCounts) Published(payloadBytes int) {
+	c.Publications++
+	c.Bytes += uint64(payloadBytes)
+}
+
+func (c *TopicCounts) add(x TopicCounts, times uint64) {
+	c.Publications += times * x.Publications
+	c.Deliveries += times * x.Deliveries
+	c.Bytes += times * x.Bytes
+}
 
 type topic struct {
-	counts    window[topicCounts]
+	pending   TopicCounts // the only counts that an event touches; see settle
+	counts    window[TopicCounts]
 	realm     *realmWindow
 	series    *TopicSeries
 	estimated losses
 }
 
-// Event is a publication as one worker handles it.
-type Event struct {
-	Published  bool // by a session of this worker
-	Bytes      int  // of the payload
-	Deliveries uint64
+// settle moves the pending counts to the window, the realm and the series.
+func (t *topic) settle() {
+	if t.pending == (TopicCounts{}) {
+		return
+	}
+	t.counts[0].add(t.pending, 1)
+	if t.realm.addEvents(t.pending); t.series != nil {
+		t.series.add(t.pending, 1)
+	}
+	t.pending = TopicCounts{}
 }
 
-// CountEvent counts an event if the topic's handle is current. Otherwise the caller must use FindAndCountEvent.
-func (m *Meter) CountEvent(h Handle, x Event) (counted bool) {
-	e := m.topics.Get(h)
-	if e == nil {
-		return false
-	}
+// TopicRef caches the lookup of a topic. The zero value is valid, and so is an outdated one.
+type TopicRef struct {
+	entry  *sketch.Entry[topic]
+	handle sketch.Handle
+}
+
+// Current reports whether Event may be used. Otherwise the event needs Meter.CountEvent.
+func (r *TopicRef) Current() bool { return r.entry != nil && r.entry.Handle() == r.handle }
+
+// Event returns the counts to which the caller adds an event.
+func (r *TopicRef) Event() *TopicCounts {
+	e := r.entry
 	e.Weight++
-	t := &e.Value
-	realm := &t.realm.counts[0]
-	t.counts[0].deliveries += x.Deliveries
-	realm.deliveries += x.Deliveries
-	if x.Published {
-		t.counts[0].publications++
-		t.counts[0].bytes += uint64(x.Bytes)
-		realm.publications++
-	}
-	if t.series != nil {
-		t.series.add(x)
-	}
-	return true
+	return &e.Value.pending
 }
 
-// FindAndCountEvent counts an event, and returns the handle for the next one.
-func (m *Meter) FindAndCountEvent(r Realm, uri []byte, x Event) Handle {
+// CountEvent counts one event, and returns the reference for the next one.
+func (m *Meter) CountEvent(r Realm, uri []byte, event TopicCounts) TopicRef {
 	realm, scale := m.realm(r), uint64(1)
 	if m.topics.Replaced > floodReplacements && !m.series.selects(uri) {
 		if scale = floodStride; m.draw(floodStride) != 0 {
-			if realm.counts[0].deliveries += x.Deliveries; x.Published {
-				realm.counts[0].publications++
-			}
-			return 0
+			realm.addEvents(event)
+			return TopicRef{}
 		}
 	}
 	replaced := m.topics.Replaced
@@ -64,28 +75,25 @@ func (m *Meter) FindAndCountEvent(r Realm, uri []byte, x Event) Handle {
 		m.lostTopics.note(&m.clock)
 	}
 	if admitted {
+		t.settle() // of the replaced topic
 		*t = topic{series: m.series.topic(r.Name, uri)}
 	}
 	if t.realm = realm; scale > 1 || admitted && m.lostTopics.recent(&m.clock) {
 		t.estimated.note(&m.clock)
 	}
-	m.CountEvent(e.Handle(), x)
-	if skipped := scale - 1; skipped > 0 {
-		e.Weight += skipped
-		if t.counts[0].deliveries += skipped * x.Deliveries; x.Published {
-			t.counts[0].publications += skipped
-			t.counts[0].bytes += skipped * uint64(x.Bytes)
-		}
-	}
-	return e.Handle()
+	e.Weight += scale
+	t.pending.add(event, 1)
+	t.counts[0].add(event, scale-1) // the realm has counted the skipped events
+	return TopicRef{e, e.Handle()}
 }
 
 func (m *Meter) topicRow(e *sketch.Entry[topic], seconds float64) TopicRow {
-	row := TopicRow{Key: keyOf(e.Scope(), e.Name()), Estimated: e.Value.estimated.recent(&m.clock)}
+	var sum TopicCounts
 	for _, c := range e.Value.counts {
-		row.Publications += float64(c.publications) / seconds
-		row.Deliveries += float64(c.deliveries) / seconds
-		row.Bytes += float64(c.bytes) / seconds
+		sum.add(c, 1)
 	}
-	return row
+	return TopicRow{
+		Key: keyOf(e.Scope(), e.Name()), Estimated: e.Value.estimated.recent(&m.clock),
+		Publications: float64(sum.Publications) / seconds, Deliveries: float64(sum.Deliveries) / seconds, Bytes: float64(sum.Bytes) / seconds,
+	}
 }

@@ -15,7 +15,7 @@ type matches struct {
 	nodes    broker.NodeSet   // all other nodes with receivers
 	kept     []uint64         // the keys of the kept subscriptions, with or without subscribers
 	version  uint64           // of the realm's snapshot
-	meter    traffic.Handle
+	meter    traffic.TopicRef
 	recorded bool // the topic has a history of its own
 }
 
@@ -96,7 +96,7 @@ func (c *matchCache) cached(x *realmCache, topic []byte) *matches {
 // lookup computes the matches of a valid topic that is not cached. They are valid until the next lookup.
 func (c *matchCache) lookup(x *realmCache, topic []byte) *matches {
 	m := &c.single
-	m.meter = 0
+	m.meter = traffic.TopicRef{}
 	h := fingerprint(topic)
 	if c.door[h%doorSize] != h {
 		c.door[h%doorSize] = h

@@ -85,11 +85,9 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	w.stats.Calls++
 	w.countersOf(s.realm).Calls++
 	c.Since, c.Key = w.input.receivedAt, o.RKey
-	var r *dealer.Registration
-	if known {
-		r, c.Tag = cached.r, w.meter.BeginCall(cached.meter)
-	}
-	if c.Tag == 0 {
+	if known && cached.meter.Current() {
+		c.Tag = cached.meter.BeginCall()
+	} else {
 		c.Tag = w.beginCall(s.realm, m.URI, cached)
 	}
 	if own != nil {
@@ -126,6 +124,10 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 			w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", "this session has too many progressive calls in flight, or the call's options are too large"))
 			return
 		}
+	}
+	var r *dealer.Registration
+	if known {
+		r = cached.r
 	}
 	w.place(c, f, r, wire.RefusedGone)
 }

@@ -92,7 +92,9 @@ func (w *Worker) sendEventsLater(f *wire.Frame, realm *route.Realm, a *audience)
 	w.stats.EventsDeferred += uint64(len(a.conns))
 	w.emitPlaceholder(a.conns, &placeholder{conversion: c, send: func(conns []Conn, x *transcodedEvent) func() {
 		later.entry, later.conns, t.converted = &entry, conns, x
+		before := w.stats.Events
 		w.sendEvents(c.frame, realm, &later)
+		w.countEvent(c.frame, realm, false, w.stats.Events-before)
 		t.converted = nil
 		return nil
 	}})

@@ -7,7 +7,6 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
-	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -114,8 +113,13 @@ func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches, publish
 	for i := range w.fanout.audiences {
 		w.sendEvents(f, realm, &w.fanout.audiences[i])
 	}
-	if x := (traffic.Event{Published: published, Bytes: len(f.Payload.Raw), Deliveries: w.stats.Events - before}); !w.meter.CountEvent(to.meter, x) {
-		to.meter = w.meter.FindAndCountEvent(realmOf(realm), f.URI, x)
+	if deliveries := w.stats.Events - before; to.meter.Current() {
+		c := to.meter.Event()
+		if c.Deliveries += deliveries; published {
+			c.Published(len(f.Payload.Raw))
+		}
+	} else {
+		to.meter = w.countEvent(f, realm, published, deliveries)
 	}
 	if w.histories.Recording() > 0 && !w.fanout.duplicate && to.workers&w.me != 0 {
 		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
@@ -199,7 +203,7 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 	x := w.effect(FxFanout)
 	x.Conns, x.Bytes = conns, msg
 	if !w.meter.SkipsEvent() {
-		w.sampleEvent(conns, len(msg))
+		w.sampleEvent(conns, w.local.Subscribers(e.ID), len(msg))
 	}
 }
 

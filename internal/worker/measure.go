@@ -40,10 +40,10 @@ func (d *Durations) add(ns int64) {
 // callAnswered is what follows for the caller's side when a call gets its final answer.
 func (w *Worker) callAnswered(c *dealer.Call) {
 	w.letGo(c, 0)
-	w.meter.EndCall(c.Tag, w.now-c.Since)
 	if c.Since != 0 {
 		w.stats.CallTimes.add(w.now - c.Since)
 	}
+	w.meter.EndCall(c.Tag, w.now-c.Since)
 }
 
 // RealmsCounted is how many realms of a node have counters of their own: those with the lowest indexes. So a

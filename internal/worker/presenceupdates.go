@@ -97,7 +97,7 @@ func (w *Worker) sendPresence(r *room, members []*member, s wamp.Serializer, val
 		w.stats.Sent += uint64(len(conns))
 		w.emit(Effect{Kind: FxFanout, Conns: conns, Bytes: msg})
 		if !w.meter.SkipsEvent() {
-			w.sampleEvent(conns, len(msg))
+			w.sampleEvent(conns, nil, len(msg))
 		}
 	}
 }

@@ -24,7 +24,7 @@ type procedure struct {
 	version uint64 // of the realm's snapshot, see matchCache
 	uri     []byte
 	r       *dealer.Registration
-	meter   traffic.Handle
+	meter   traffic.ProcedureRef
 }
 
 func (p *procedures) at(uri []byte) *procedure {
@@ -53,7 +53,7 @@ func (w *Worker) match(realm *route.Realm, uri []byte) *dealer.Registration {
 	r := x.snapshot.Dealer.Match(uri)
 	if r != nil && len(uri) > 0 && len(uri) <= procedureBytesMax {
 		p := w.procedures.at(uri)
-		p.realm, p.version, p.r, p.meter = realm, x.version, r, 0
+		p.realm, p.version, p.r, p.meter = realm, x.version, r, traffic.ProcedureRef{}
 		p.uri = append(p.uri[:0], uri...)
 	}
 	return r

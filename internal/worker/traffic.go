@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
 )
 
 // A session counts as slow if it is congested, or if its queue holds at least slowQueueBytes and a second of its messages.
@@ -34,13 +35,22 @@ type measurements struct {
 
 func realmOf(r *route.Realm) traffic.Realm { return traffic.Realm{Index: r.Index, Name: r.Name} }
 
-// beginCall counts a call whose procedure has no current handle. p is its place in the cache, or nil.
+// beginCall counts a call whose procedure has no current reference. p is its place in the cache, or nil.
 func (w *Worker) beginCall(realm *route.Realm, uri []byte, p *procedure) traffic.Ticket {
-	h := w.meter.FindProcedure(realmOf(realm), uri)
+	ref := w.meter.FindProcedure(realmOf(realm), uri)
 	if p != nil {
-		p.meter = h
+		p.meter = ref
 	}
-	return w.meter.BeginCall(h)
+	return ref.BeginCall()
+}
+
+// countEvent counts an event whose topic has no current reference.
+func (w *Worker) countEvent(f *wire.Frame, realm *route.Realm, published bool, deliveries uint64) traffic.TopicRef {
+	event := traffic.TopicCounts{Deliveries: deliveries}
+	if published {
+		event.Published(len(f.Payload.Raw))
+	}
+	return w.meter.CountEvent(realmOf(realm), f.URI, event)
 }
 
 // callFailed counts a call that is about to end in an error. A cancellation by the caller is not a failure.
@@ -51,30 +61,32 @@ func (w *Worker) callFailed(c *dealer.Call, uri string, source ErrorSource) {
 	}
 }
 
-// receivedFromIdle starts counting a session's messages. Subscribing and registering do not, so that a crowd of
+// countReceived counts a session's message. Subscribing and registering do not start the counting, so that a crowd of
 // clients that connect and then wait takes no memory for counters.
-func (w *Worker) receivedFromIdle(slot uint32, t wamp.MessageType, bytes int) {
-	if t != wamp.Subscribe && t != wamp.Register {
-		w.meter.Activate(slot)
-		w.meter.Received(slot, bytes)
-	}
+//
+//go:noinline
+func (w *Worker) countReceived(slot uint32, t wamp.MessageType, bytes int) {
+	w.meter.Received(slot, bytes, t != wamp.Subscribe && t != wamp.Register)
 }
 
-// sentToIdle starts counting a session's messages if it takes part in a call.
-func (w *Worker) sentToIdle(slot uint32, bytes int) {
-	if w.callee.Pending(dealer.Slot(slot)) > 0 || w.caller.Pending(dealer.Slot(slot)) > 0 {
-		w.meter.Activate(slot)
-		w.meter.Sent(slot, 1, bytes)
-	}
+// countSent counts a message to a session. It starts the counting if the session takes part in a call.
+func (w *Worker) countSent(slot uint32, bytes int) {
+	w.meter.Sent(slot, bytes, w.callee.Pending(dealer.Slot(slot)) > 0 || w.caller.Pending(dealer.Slot(slot)) > 0)
 }
 
-// sampleEvent attributes an event of the sample to its receivers.
-func (w *Worker) sampleEvent(conns []Conn, bytes int) {
-	n := w.meter.SampleEvent(len(conns))
-	for _, c := range conns {
-		if slot, ok := w.slots.byConn.get(uint64(c)); ok && !w.meter.Sent(slot, n, bytes) {
-			w.meter.Activate(slot)
-			w.meter.Sent(slot, n, bytes)
+// sampleEvent attributes an event of the sample to its receivers. These are usually in the order of the subscribers,
+// which saves looking them up.
+func (w *Worker) sampleEvent(conns []Conn, subscribers []broker.Slot, bytes int) {
+	n, next := w.meter.SampleEvent(len(conns)), 0
+	for _, slot := range subscribers {
+		if next < len(conns) && uint(slot) < uint(len(w.slots.receivers)) && w.slots.receivers[slot].conn == conns[next] {
+			w.meter.SentEvents(uint32(slot), n, bytes)
+			next++
+		}
+	}
+	for _, c := range conns[next:] {
+		if slot, ok := w.slots.byConn.get(uint64(c)); ok {
+			w.meter.SentEvents(slot, n, bytes)
 		}
 	}
 }
@@ -106,16 +118,16 @@ func (w *Worker) sessionRow(slot uint32, queued int, now int64) traffic.SessionR
 
 // TrafficSample is a worker's traffic as metrics and alarms need it.
 type TrafficSample struct {
-	Procedures  []traffic.ProcedureSeries
-	Topics      []traffic.TopicSeries
-	Failing, Of uint64 // see traffic.Meter.FailingCalls
+	Procedures []traffic.ProcedureSeries
+	Topics     []traffic.TopicSeries
+	Outcomes   []traffic.CallOutcomes
 }
 
 // SampleTraffic also advances the window of the rates, so the worker's owner should call it about once a second.
 func (w *Worker) SampleTraffic(now int64) (s TrafficSample) {
 	w.meter.Rotate(now)
 	s.Procedures, s.Topics = w.meter.Series()
-	s.Failing, s.Of = w.meter.FailingCalls()
+	s.Outcomes = w.meter.Outcomes()
 	return s
 }
 

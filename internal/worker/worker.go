@@ -140,7 +140,6 @@ type Worker struct {
 	caller        *dealer.Calls
 	callee        *dealer.Invocations
 	registrations registrations
-	procedures    procedures
 	early         earlyCalls
 
 	// Other nodes, the tables and time.
@@ -162,7 +161,8 @@ type Worker struct {
 
 	// These take several KiB and come last, because access to a field beyond the first 4 KiB needs an explicit nil check.
 	measurements
-	cache matchCache
+	procedures procedures
+	cache      matchCache
 }
 
 // clientInput is the client message that the worker is handling.
@@ -388,19 +388,19 @@ func (w *Worker) effect(kind EffectKind) *Effect {
 // send emits what was appended to the arena since at as one message for the session's connection.
 func (w *Worker) send(slot uint32, at int, urgent bool) {
 	w.stats.Sent++
-	if !w.meter.Sent(slot, 1, len(w.arena)-at) {
-		w.sentToIdle(slot, len(w.arena)-at)
-	}
 	e := w.effect(FxSend)
 	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
+	if w.meter.RepeatsReceiver(slot) {
+		w.meter.SentAgain(len(e.Bytes))
+	} else {
+		w.countSent(slot, len(e.Bytes))
+	}
 }
 
 // sendBytes is send for a message that is not at the end of the arena.
 func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
 	w.stats.Sent++
-	if !w.meter.Sent(slot, 1, len(msg)) {
-		w.sentToIdle(slot, len(msg))
-	}
+	w.countSent(slot, len(msg))
 	e := w.effect(FxSend)
 	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, msg, urgent
 }
@@ -529,8 +529,10 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 	w.stats.Received[m.Type]++
 	switch s.state {
 	case stateOpen:
-		if !w.meter.Received(slot, len(msg)) {
-			w.receivedFromIdle(slot, m.Type, len(msg))
+		if w.meter.RepeatsSender(slot) {
+			w.meter.ReceivedAgain(len(msg))
+		} else {
+			w.countReceived(slot, m.Type, len(msg))
 		}
 		if !w.charge(slot, m.Type) {
 			return

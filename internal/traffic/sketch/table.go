@@ -79,7 +79,7 @@ func (t *Table[T]) Find(scope string, scopeID uint64, name []byte) (e *Entry[T],
 		t.entries, t.hashes = make([]*Entry[T], t.capacity), make([]uint32, t.capacity)
 	}
 	name = name[:min(len(name), MaxNameBytes)]
-	h := hash(t.seed+scopeID, name)
+	h := Hash(t.seed+scopeID, name)
 	first, tag := int(h>>40)*Ways&(t.capacity-1), uint32(h)|1
 	hashes, set := (*[Ways]uint32)(t.hashes[first:]), (*[Ways]*Entry[T])(t.entries[first:])
 	for i := range hashes {
@@ -130,8 +130,8 @@ func (t *Table[T]) Age(keep func(*T) bool) {
 	}
 }
 
-// hash mixes eight bytes at a time with a 128-bit multiplication.
-func hash(seed uint64, b []byte) uint64 {
+// Hash mixes eight bytes at a time with a 128-bit multiplication.
+func Hash(seed uint64, b []byte) uint64 {
 	mix := func(x uint64) uint64 {
 		hi, lo := bits.Mul64(x, 0x9e3779b97f4a7c15)
 		return hi ^ lo
