@@ -1,0 +1,52 @@
+//go:build !slim
+
+package main
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/admin"
+)
+
+func TestTopPrintsOneSample(t *testing.T) {
+	sockets(t)
+	n := operated(t, "n1", "--metrics-prefixes", "com.shop.")
+	const hostile = "com.shop.\x1b[2J\"x"
+	for range 3 {
+		declines(t, "no_such_procedure", "call", "--url", n.URLs()[0], hostile)
+	}
+	out := does(t, "top")
+	if strings.Contains(out, "\x1b") || !strings.Contains(out, `FAILING com.shop.\u001b[2J"x fails 100 % of its calls with wamp.error.no_such_procedure`) {
+		t.Errorf("top prints\n%s", out)
+	}
+	if out := does(t, "top", "--view", "nodes", "--realm", "other"); !strings.Contains(out, "   n1  ") || strings.Contains(out, "com.shop") {
+		t.Errorf("the nodes, in another realm, are\n%s", out)
+	}
+	var sample admin.Traffic
+	if err := json.Unmarshal([]byte(does(t, "top", "-o", "json")), &sample); err != nil || len(sample.Procedures) != 1 || sample.Procedures[0].URI != hostile {
+		t.Errorf("%+v, %v", sample, err)
+	}
+	declines(t, "use procedures, topics", "top", "--view", "queues")
+	declines(t, "cannot sort topics by \"p99\"", "top", "--view", "topics", "--sort", "p99")
+
+	// Names need the token or the socket. The summary and the selected series do not.
+	declines(t, "admin_token_file", "top", "--admin", n.AdminAddr())
+	for path, want := range map[string]string{
+		"/traffic/nodes": `"name":"n1","missing":""`,
+		"/metrics":       `kleeblatt_procedure_errors_total{realm="realm1",uri="com.shop.#1b[2J\"x"} 3` + "\n",
+	} {
+		response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get("http://" + n.AdminAddr() + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		response.Body.Close()
+		if !strings.Contains(string(body), want) || path != "/metrics" && strings.Contains(string(body), "com.shop") {
+			t.Errorf("%s lacks %s, or names a procedure: %.300s", path, want, body)
+		}
+	}
+}

@@ -1,0 +1,299 @@
+package traffic
+
+import (
+	"encoding/json"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"kleeblatt/internal/wamp"
+
+	"pgregory.net/rapid"
+)
+
+const second = int64(time.Second)
+
+var (
+	shop       = Realm{0, "shop"}
+	everything = &Query{Limit: MaxLimit}
+)
+
+func call(m *Meter, uri string, took time.Duration, err string) {
+	ref := m.FindProcedure(shop, wamp.Octets(uri))
+	ticket := ref.BeginCall()
+	if err != "" {
+		m.FailCall(ticket, shop, err)
+	}
+	m.EndCall(ticket, int64(took))
+}
+
+func procedureIn(t *testing.T, r *Report, uri string) ProcedureRow {
+	t.Helper()
+	i := slices.IndexFunc(r.Procedures, func(p ProcedureRow) bool { return p.URI == uri })
+	if i < 0 {
+		t.Fatalf("%s is not among %d procedures", uri, len(r.Procedures))
+	}
+	return r.Procedures[i]
+}
+
+func near(got, want, tolerance float64) bool { return math.Abs(got-want) <= want*tolerance+1e-9 }
+
+func TestRareProceduresAreExactBesideBusyOnes(t *testing.T) {
+	m := NewMeter(Config{})
+	for s := range 12 {
+		m.Rotate(int64(s) * second)
+		for i := range 5000 {
+			call(&m, "busy."+strconv.Itoa(i%100), time.Millisecond, "")
+		}
+		call(&m, "slow", 800*time.Millisecond, "")
+		call(&m, "failing", time.Millisecond, map[int]string{0: "app.error", 6: wamp.ErrTimeout}[s])
+	}
+	r := m.Report(everything, 12*second)
+	r.Trim(3)
+	if p := procedureIn(t, &r, "failing"); !near(p.Calls, 1, 0) || !near(p.Errors, 2./12, 0) || !near(p.Timeouts, 1./12, 0) || len(p.ByError) != 2 || p.Estimated {
+		t.Errorf("%+v", p)
+	}
+	if p := procedureIn(t, &r, "slow"); !near(p.Latency.Quantile(0.5).Seconds(), 0.8, 0.25) || p.InFlight != 0 {
+		t.Errorf("p50 is %v in %+v", p.Latency.Quantile(0.5), p)
+	}
+	if !r.MoreProcedures || len(r.Procedures) > 3*len(procedureRankings) {
+		t.Errorf("%d procedures remain, more: %v", len(r.Procedures), r.MoreProcedures)
+	}
+}
+
+func TestFailingProcedureOutlastsDistinctURIs(t *testing.T) {
+	m := NewMeter(Config{})
+	for i := range 50_000 {
+		if call(&m, "user."+strconv.Itoa(i), 0, wamp.ErrNoSuchProcedure); i%5000 == 0 {
+			call(&m, "failing", 0, "app.error")
+		}
+	}
+	r := m.Report(everything, second)
+	if p := procedureIn(t, &r, "failing"); p.Failed != 10 || r.Totals.Calls != 50_010 || len(r.Procedures) > MaxProcedures || !r.MoreProcedures {
+		t.Errorf("%+v, totals %+v, %d rows", p, r.Totals, len(r.Procedures))
+	}
+}
+
+func TestAMillionTopicsDoNotGrowMemory(t *testing.T) {
+	m, name, n := NewMeter(Config{Prefixes: []string{"selected."}}), make([]byte, 0, 64), int64(0)
+	event := TopicCounts{1, 2, 10}
+	flood := func() {
+		for range 500_000 {
+			m.CountEvent(shop, strconv.AppendInt(append(name, "user."...), n, 10), event)
+			if n++; n%20 == 0 {
+				m.CountEvent(shop, append(name, "hot"...), event)
+			}
+			if n%10_000 == 0 {
+				m.CountEvent(shop, append(name, "selected.rare"...), event)
+			}
+		}
+	}
+	if allocations := testing.AllocsPerRun(1, flood); allocations > 0 {
+		t.Errorf("half a million new topics made %v allocations", allocations)
+	}
+	r := m.Report(everything, second)
+	if r.Trim(1); r.Topics[0].URI != "hot" || !r.Topics[0].Estimated || !near(r.Topics[0].Publications, 50_000, 0.1) {
+		t.Errorf("the busiest topic is %+v", r.Topics[0])
+	}
+	if r.Totals.Publications != 1_050_100 || r.Totals.Deliveries != 2_100_200 {
+		t.Errorf("the totals are not exact: %+v", r.Totals)
+	}
+	if _, topics := m.Series(); len(topics) != 1 || topics[0].TopicCounts != (TopicCounts{100, 200, 1000}) {
+		t.Errorf("the selected topic is not exact: %+v", topics)
+	}
+}
+
+func TestSeriesAreBoundedAndLoseNoCall(t *testing.T) {
+	const calls = 20 * MaxProcedures
+	m := NewMeter(Config{Prefixes: []string{"a."}})
+	ref := m.FindProcedure(shop, []byte("a.first"))
+	outlasting := ref.BeginCall()
+	for i := range calls {
+		call(&m, "a."+strconv.Itoa(i), 0, "")
+		call(&m, "b."+strconv.Itoa(i), 0, "")
+	}
+	m.FailCall(outlasting, shop, "app.error")
+	m.EndCall(outlasting, 3*second)
+	series, _ := m.Series()
+	if first := series[0]; ref.Current() || first.Calls != 1 || first.Errors != 1 || first.Seconds != 3 {
+		t.Errorf("a call that outlasts its entry gives %+v", first)
+	}
+	if last := series[len(series)-1]; len(series) != MaxSeries+1 || last.Key != Others || last.Calls != calls-(MaxSeries-1) {
+		t.Errorf("%d series, the last is %+v", len(series), last)
+	}
+}
+
+func TestLongURIsAreTruncatedAndMarked(t *testing.T) {
+	m, long := NewMeter(Config{}), "a"+strings.Repeat("é", 10_000)
+	call(&m, long, 0, long)
+	p := m.Report(everything, second).Procedures[0]
+	for _, uri := range []string{p.URI, p.ByError[0].URI} {
+		if len(uri) > 260 || !utf8.ValidString(uri) || !strings.HasSuffix(uri, "é…") {
+			t.Errorf("%q", uri)
+		}
+	}
+}
+
+func TestQuantilesAreWithinAQuarter(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		times := rapid.SliceOfN(rapid.Int64Range(100e3, 200e9), 1, 50).Draw(t, "times")
+		meters := [2]Meter{NewMeter(Config{}), NewMeter(Config{})}
+		for i, ns := range times {
+			call(&meters[i%2], "p", time.Duration(ns), "")
+		}
+		sum := Merge([]Report{meters[0].Report(everything, second), meters[1].Report(everything, second)})
+		slices.Sort(times)
+		for _, q := range []float64{0.5, 0.99} {
+			want := times[int(math.Ceil(q*float64(len(times))))-1]
+			if got := sum.Procedures[0].Latency.Quantile(q); !near(float64(got+latencyOffset), float64(want+latencyOffset), 0.2501) {
+				t.Fatalf("quantile %v is %v, want %v", q, got, time.Duration(want))
+			}
+		}
+	})
+}
+
+func TestIdleEntriesExpire(t *testing.T) {
+	m := NewMeter(Config{})
+	call(&m, "p", 0, "app.error")
+	waiting := m.FindProcedure(shop, []byte("waiting"))
+	waiting.BeginCall()
+	m.CountEvent(shop, []byte("t"), TopicCounts{1, 1, 1})
+	for slot := range uint32(4 * keptSessions) {
+		m.Received(slot, 10, true)
+	}
+	for s := range int64(21) {
+		m.Rotate(s * second)
+	}
+	r := m.Report(everything, 21*second)
+	if r.Totals != (Totals{}) || len(r.Topics)+len(r.Realms) > 0 || len(r.Procedures) != 1 || r.Procedures[0].InFlight != 1 {
+		t.Errorf("%+v", r)
+	}
+	if n := cap(m.sessions.active); n > 0 {
+		t.Errorf("idle sessions keep %d counters", n)
+	}
+}
+
+// The model counts each session's messages by second, while sessions come, go and fall idle.
+func TestSessionRatesMatchAModel(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m, now := NewMeter(Config{}), int64(0)
+		var in, out [4][]int64
+		for _, x := range rapid.SliceOfN(rapid.IntRange(0, 23), 20, 100).Draw(t, "steps") {
+			switch slot := uint32(x % 4); x / 4 {
+			case 0, 1:
+				if in[slot] = append(in[slot], now); m.RepeatsSender(slot) {
+					m.ReceivedAgain(100)
+				} else {
+					m.Received(slot, 100, true)
+				}
+			case 2, 3:
+				if out[slot] = append(out[slot], now); m.RepeatsReceiver(slot) {
+					m.SentAgain(10)
+				} else {
+					m.Sent(slot, 10, true)
+				}
+			case 4:
+				now += int64(Period)
+				m.Rotate(now)
+			default:
+				m.Forget(slot)
+				in[slot], out[slot] = nil, nil
+			}
+		}
+		epoch := 2 * int64(Period)
+		start := max(now/epoch-1, 0) * epoch
+		rate := func(times []int64) float64 {
+			return float64(len(slices.DeleteFunc(times, func(at int64) bool { return at < start }))) / secondsSince(start, now)
+		}
+		for slot := range in {
+			var row SessionRow
+			m.SessionRates(&row, uint32(slot), false, 0, now)
+			if in, out := rate(in[slot]), rate(out[slot]); !near(row.MessagesIn, in, 0) || !near(row.BytesIn, 100*in, 0) || !near(row.BytesOut, 10*out, 0) {
+				t.Fatalf("session %d has %+v, want %v in and %v out", slot, row, in, out)
+			}
+		}
+	})
+}
+
+// The cycle of receivers has the length of the mean stride.
+func TestSampledEventsAreUnbiased(t *testing.T) {
+	const each = 10_000
+	m := NewMeter(Config{Seed: 1})
+	for i := range each * maxStride {
+		if !m.SkipsEvent() {
+			m.SentEvents(uint32(i%maxStride), m.SampleEvent(1), 10)
+		}
+	}
+	for slot := range uint32(maxStride) {
+		var row SessionRow
+		if m.SessionRates(&row, slot, true, 0, second); !near(row.MessagesOut, each, 0.3) || !row.Estimated {
+			t.Errorf("session %d has %+v, want about %d events", slot, row, each)
+		}
+	}
+}
+
+func TestRowThatAReportMayLackIsAnEstimate(t *testing.T) {
+	both, one := TopicRow{Key: Key{URI: "both"}, Publications: 1}, TopicRow{Key: Key{URI: "one"}, Publications: 1}
+	for _, more := range []bool{false, true} {
+		sum := Merge([]Report{{Topics: []TopicRow{both, one}}, {Topics: []TopicRow{both}, MoreTopics: more}})
+		if x := sum.Topics; x[0].Publications != 2 || x[0].Estimated || x[1].Estimated != more {
+			t.Errorf("more: %v: %+v", more, x)
+		}
+	}
+}
+
+func TestWorstOutcomesAddsUpTheWorkers(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		outcomes []CallOutcomes
+		want     CallOutcomes
+	}{
+		{"errors that meet on one worker", []CallOutcomes{{1, 10, 4}, {1, 90, 0}}, CallOutcomes{}},
+		{"too few errors", []CallOutcomes{{1, 2, 2}, {0, 2, 2}}, CallOutcomes{}},
+		{"beside a busy procedure", []CallOutcomes{{1, 12, 2}, {3, 9000, 5}, {1, 12, 2}, {0, 9024, 9}}, CallOutcomes{1, 24, 4}},
+		{"distinct URIs", []CallOutcomes{{1, 1, 1}, {3, 1, 1}, {0, 50, 40}}, CallOutcomes{0, 50, 40}},
+	} {
+		if got := WorstOutcomes(c.outcomes); got != c.want {
+			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+// Whatever a peer sends, a report that is accepted can be merged, ranked and encoded.
+func FuzzParseReport(f *testing.F) {
+	m := NewMeter(Config{})
+	call(&m, "p", time.Second, "app.error")
+	m.CountEvent(shop, []byte("t"), TopicCounts{1, 1, 1})
+	m.Closed(SessionRow{ID: 1, Slow: true}, 0)
+	valid, _ := json.Marshal(m.Report(everything, second))
+	if _, err := ParseReport(valid); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(valid)
+	f.Add([]byte(`{"totals":{"calls":1e308},"limit":-1}`))
+	f.Add([]byte(`{"procedures":[{"latency":{"counts":[1]}},{"latency":{"first":1000000000000,"counts":[1]}}]}`))
+	f.Add([]byte(`{"procedures":[{"latency":{"first":-1,"counts":[1]}}]}`))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if q, _ := ParseQuery(b); q.Limit < 0 || q.Limit > MaxLimit {
+			t.Errorf("limit %d", q.Limit)
+		}
+		r, err := ParseReport(b)
+		if err != nil {
+			return
+		}
+		sum := Merge([]Report{r, r})
+		for _, p := range sum.Procedures {
+			if len(p.Latency.Counts) > latencyBuckets || p.Latency.Quantile(0.99) < 0 {
+				t.Errorf("%+v", p)
+			}
+		}
+		sum.Trim(1)
+		if _, err := json.Marshal(sum); err != nil {
+			t.Error(err)
+		}
+	})
+}
