@@ -64,7 +64,7 @@ func hasFinding(t *admin.Traffic, realm, uri string, kinds ...string) bool {
 var views = []view{
 	{"procedures", []column{
 		{"PROCEDURE", "name", true, 0}, {"REALM", "", true, 3}, {"CALLS/s", "calls", false, 0}, {"ERR/s", "errors", false, 0},
-		{"TIMEOUT/s", "timeouts", false, 5}, {"P50", "p50", false, 1}, {"P99", "p99", false, 0}, {"CALLEES", "callees", false, 2},
+		{"TIMEOUT/s", "timeouts", false, 5}, {"p50", "p50", false, 1}, {"p99", "p99", false, 0}, {"CALLEES", "callees", false, 2},
 		{"PENDING", "pending", false, 1}, {"MOST FREQUENT ERROR", "", true, 4},
 	}, func(t *admin.Traffic) []row {
 		return rowsOf(t.Procedures, func(p *admin.ProcedureTraffic) row {
