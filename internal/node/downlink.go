@@ -1,6 +1,7 @@
 package node
 
 import (
+	"kleeblatt/broker"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
@@ -10,7 +11,8 @@ import (
 // downlink is an executor's state for the frames that arrive on detached lanes.
 type downlink struct {
 	dispatcher cluster.Dispatcher
-	received   []*frameBatch // by worker
+	received   []*frameBatch    // by worker
+	toWake     broker.WorkerSet // at the end of the iteration, because Dispatched is called with a link locked
 
 	// Worker 0 gets them through a mailbox of their own, which the cluster loop can read ahead of its other mail.
 	box      mailbox
@@ -49,14 +51,21 @@ func (h *executor) Dispatched() {
 		h.down.received[i] = nil
 		to, l := h.n.executors[i], mail{kind: mailFrames, batch: b}
 		if i > 0 {
-			to.deliver(l)
+			to.box.put(l)
 		} else {
 			to.box.bytes.Add(l.weight())
 			to.down.box.put(l)
-			to.loop.Wake()
 		}
+		h.down.toWake.Add(i)
 		h.limitBacklog(to, 0) // the lane's connection is the source
 	}
+}
+
+func (h *executor) wakeReceivers() {
+	for i := range h.down.toWake.Each {
+		h.n.executors[i].loop.Wake()
+	}
+	h.down.toWake = 0
 }
 
 // catchUp feeds worker 0 what the other loops have received for it.

@@ -98,7 +98,8 @@ func (h *executor) handle(l *mail) {
 	switch l.kind {
 	case mailFrames:
 		l.batch.Each(func(a *frameAddr, frame []byte) {
-			h.Step(worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(a.From), Bytes: frame})
+			h.frame.Now, h.frame.Node, h.frame.Bytes = h.loop.Now(), route.NodeSlot(a.From), frame
+			h.driver.FeedAt(&h.frame)
 		})
 		h.box.done(&h.n.pool, l.batch)
 	case mailForward:
@@ -152,6 +153,7 @@ func (h *executor) handOver(now int64) (deadline int64) {
 	}
 	if h.sendUp(); h.lanes != nil {
 		deadline = h.lanes.Flush(now)
+		h.wakeReceivers()
 		h.startBarrier()
 	}
 	return deadline
