@@ -33,7 +33,7 @@ var mutants = []mutant{
 	{"transport/link/resume.go", "			m.recv[i].reset()\n", "", "a new life of the peer is expected to go on with the old numbers"},
 	{"transport/link/window.go", "	l.lost.add(&given)\n", "", "what a link gives up is not counted"},
 	{"transport/link/window.go", "	l.lost[kindOf(flags)]++\n", "", "what a link refuses is not counted"},
-	{"transport/link/recv.go", "			if now-at < int64(m.cfg.HoldTime) && l.hold.bytes() <= m.cfg.HoldBytes {\n", "			if at >= 0 {\n", "frames wait for the tables for ever"},
+	{"transport/link/recv.go", "			if now-at < int64(in.m.cfg.HoldTime) && l.hold.bytes() <= in.holdBytes {\n", "			if at >= 0 {\n", "frames wait for the tables for ever"},
 
 	// internal/worker, internal/tables
 	{"internal/worker/publish.go", "	others := to.workers &^ w.me\n", "	others := to.workers\n", "a worker posts to itself what it has delivered"},
@@ -43,7 +43,7 @@ var mutants = []mutant{
 	{"internal/worker/deliver.go", "	if match != wamp.Exact { // who subscribed to a pattern is told the topic (PBS-06)\n", "	if match == wamp.Prefix { // who subscribed to a pattern is told the topic (PBS-06)\n", "events for wildcards do not name their topic"},
 	{"internal/worker/call.go", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	} else {\n		w.closeCall(c)\n	}\n", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	}\n", "records outlive their calls"},
 	{"internal/worker/call.go", "		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, \"\", \"was canceled by the caller\"))\n", "", "who cancels is not answered"},
-	{"internal/worker/call.go", "func (w *Worker) abandonCall(c dealer.Call) { w.cancelCallee(&c, wamp.KillNoWait) }", "func (w *Worker) abandonCall(c dealer.Call) {}", "callees are not told that the caller has gone"},
+	{"internal/worker/call.go", "	w.meter.AbandonCall(c.Tag)\n	w.cancelCallee(&c, wamp.KillNoWait)\n", "	w.meter.AbandonCall(c.Tag)\n", "callees are not told that the caller has gone"},
 	{"internal/worker/call.go", "	w.breakCall(c, true, wamp.ErrTimeout, ", "	w.breakCall(c, false, wamp.ErrTimeout, ", "callees are not told that time is up"},
 	{"internal/worker/call.go", "	w.caller.DropNode(uint8(node), w.callbacks.callLost)\n", "", "calls to a node that is lost wait"},
 	{"internal/worker/call.go", "	w.callee.DropNode(uint8(node), w.callbacks.invocationLost)\n", "", "calls of a node that is lost go on"},
@@ -118,7 +118,7 @@ var mutants = []mutant{
 
 	// Resumable delivery.
 	{"internal/eventstore/feed.go", "		case lost || ended:\n", "		case ended:\n", "readers are not reset after a link has lost frames"},
-	{"internal/cluster/forward.go", "	c.roster.Dropped(uint8(m.slot), uint8(lane))\n", "", "readers are not reset after a full link has dropped an event"},
+	{"internal/cluster/forward.go", "			c.roster.Dropped(uint8(m.slot), uint8(w))\n", "", "readers are not reset after a full link has dropped an event"},
 	{"internal/eventstore/admit.go", "	if r.seen.live > 0 && r.seen.match(", "	if r.seen.live < 0 && r.seen.match(", "seen events are replayed"},
 	{"internal/eventstore/admit.go", "		return false // a later page has it\n", "", "live events overtake the replay"},
 	{"internal/eventstore/admit.go", "	case duplicate:\n		return false\n", "", "x_once repeats are delivered again"},

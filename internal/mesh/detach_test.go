@@ -182,25 +182,35 @@ func TestEventsSurviveFaultsOfLaneConnections(t *testing.T) {
 	}
 }
 
-// A client subscribes and then calls. The callee must not get the call before its node knows the subscription, although
-// the two travel on different connections.
+// A client changes the tables and then calls. The callee must not get the call before its node knows of the change,
+// although the two travel on different connections.
 func TestDetachedFramesWaitForTheTables(t *testing.T) {
 	t.Parallel()
-	p := newPair(t, 3, config.LanesAlways)
-	callee, caller := p.Join(p.b, 1), p.Join(p.a, 1)
-	callee.Send(codec.AppendRegister(nil, simtest.Serializer, 1, nil, "t.proc"))
-	p.load(10, time.Second)
-	main := linkConns(p.a.Loops[0])[0]
-	main.Silent = true
-	caller.Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.progress", wamp.Exact))
-	sent := callee.Loop.Sent
-	caller.Send(codec.AppendCall(nil, simtest.Serializer, 2, nil, "t.proc", simtest.Number(1, 0)))
-	if p.Advance(200 * time.Millisecond); callee.Loop.Sent != sent || p.b.Member("a").Link().Stats().Held == 0 {
-		t.Fatal("the call has overtaken the subscription")
+	for name, change := range map[string]func(p *pair) *simtest.Client{
+		"a confirmed subscription": func(p *pair) *simtest.Client {
+			p.publishers[1].Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.progress", wamp.Exact))
+			return p.publishers[1]
+		},
+		"a session that the cluster loop has yet to hear of": func(p *pair) *simtest.Client {
+			c := p.a.Loops[1].Connect(simtest.Serializer, 1<<20)
+			c.Loop.Handler.Received(c.Conn, codec.AppendHello(nil, simtest.Serializer, "realm1", &codec.HelloDetails{Roles: simtest.Roles}))
+			return c
+		},
+	} {
+		p := newPair(t, 3, config.LanesAlways)
+		callee := p.Join(p.b, 1)
+		callee.Send(codec.AppendRegister(nil, simtest.Serializer, 1, nil, "t.proc"))
+		p.load(10, time.Second)
+		main, sent := linkConns(p.a.Loops[0])[0], callee.Loop.Sent
+		main.Silent = true
+		change(p).Send(codec.AppendCall(nil, simtest.Serializer, 2, nil, "t.proc", simtest.Number(1, 0)))
+		if p.Advance(200 * time.Millisecond); callee.Loop.Sent != sent || p.b.Member("a").Link().Stats().Held == 0 {
+			t.Fatalf("the call has overtaken %s", name)
+		}
+		p.a.Loops[0].Reset(main.ID)
+		p.Advance(100 * time.Millisecond)
+		callee.Expect(wamp.Invocation)
 	}
-	p.a.Loops[0].Reset(main.ID)
-	p.Advance(100 * time.Millisecond)
-	callee.Expect(wamp.Invocation)
 }
 
 // A call waits in the socket of a frozen node until its caller has been told that it failed.
