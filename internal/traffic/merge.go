@@ -3,6 +3,7 @@ package traffic
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
 func (t *Totals) add(x *Totals) {
@@ -155,18 +156,19 @@ func top[R any](rows []R, limit int, rankings []func(*R) float64) []R {
 		value float64
 		row   int
 	}
-	keep, order := make([]bool, len(rows)), make([]ranked, 0, len(rows))
+	keep, best := make([]bool, len(rows)), make([]ranked, 0, limit+1)
 	for n, value := range rankings {
-		order = order[:0]
+		best = best[:0]
 		for i := range rows {
-			if v := value(&rows[i]); v > 0 || n == 0 {
-				order = append(order, ranked{v, i})
+			v := value(&rows[i])
+			if v <= 0 && n > 0 || len(best) == limit && (limit == 0 || v <= best[limit-1].value) {
+				continue
 			}
+			at := sort.Search(len(best), func(k int) bool { return best[k].value < v })
+			best = slices.Insert(best, at, ranked{v, i})
+			best = best[:min(len(best), limit)]
 		}
-		if len(order) > limit {
-			slices.SortFunc(order, func(a, b ranked) int { return cmp.Or(cmp.Compare(b.value, a.value), a.row-b.row) })
-		}
-		for _, x := range order[:min(len(order), limit)] {
+		for _, x := range best {
 			keep[x.row] = true
 		}
 	}

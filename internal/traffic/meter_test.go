@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"math"
 	"slices"
@@ -296,4 +297,40 @@ func FuzzParseReport(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+// A worker trims after each batch of sessions.
+func TestTrimmingInBatchesKeepsTheTopOfEachRanking(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		limit, values := rapid.IntRange(1, 5).Draw(t, "limit"), rapid.SliceOfN(rapid.IntRange(0, 999), 10, 60).Draw(t, "values")
+		var r Report
+		var all []SessionRow
+		for i, x := range values {
+			all = append(all, SessionRow{MessagesIn: float64(x % 10), MessagesOut: float64(x / 100), Denials: uint64(x / 10 % 10), Slow: x%97 == 0})
+			if r.Sessions = append(r.Sessions, all[i]); i%7 == 0 {
+				r.Trim(limit)
+			}
+		}
+		r.Trim(limit)
+		for n, value := range sessionRankings {
+			highest := func(rows []SessionRow) (values []float64) {
+				for i := range rows {
+					values = append(values, value(&rows[i]))
+				}
+				slices.Sort(values)
+				return values[len(values)-limit:]
+			}
+			if got, want := highest(r.Sessions), highest(all); !slices.Equal(got, want) {
+				t.Fatalf("ranking %d has %v, want %v", n, got, want)
+			}
+		}
+	})
+}
+
+func BenchmarkDistinctTopics(b *testing.B) {
+	m, name := NewMeter(Config{}), []byte("com.example.user.00000000")
+	for i := uint64(0); b.Loop(); i++ {
+		binary.LittleEndian.PutUint64(name[len(name)-8:], i)
+		m.CountEvent(shop, name, TopicCounts{1, 1, 128})
+	}
 }
