@@ -106,9 +106,9 @@ func TestPageActsInBrowser(t *testing.T) {
 	b.see(1100, 900, "light")
 	b.eval(`location.hash = "#explain"`)
 	b.login(token)
-	b.awaitText("#explain", "Realm")
-	b.eval(`Object.assign(document.forms.explain.uri, {value: "` + topic + `"}).form.realm.value = "realm1"`)
-	b.click("#explain button")
+	b.awaitText("#explain-form", "Realm")
+	b.eval(`Object.assign(document.forms["explain-form"].uri, {value: "` + topic + `"}).form.realm.value = "realm1"`)
+	b.click("#explain-form button")
 	b.awaitText("#explanation", `exact subscription to "`+topic+`"`)
 	b.await(`!document.querySelector("#explanation svg")`)
 
@@ -119,7 +119,7 @@ func TestPageActsInBrowser(t *testing.T) {
 	b.awaitText("#result", "The node reloaded")
 
 	b.eval(`location.hash = "#sessions?q=websocket"`)
-	b.click("#sessions tbody a")
+	b.click("#sessions-table tbody a")
 	b.awaitText("#detail", topic)
 	b.click("#detail-links button")
 	b.awaitText("#question", "on n1 will end")

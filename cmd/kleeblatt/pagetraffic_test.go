@@ -61,34 +61,34 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	b.login("the wrong token, too")
 	shows("#login", "rejected")
 	b.login(token)
-	shows("#procedures tbody", procedure)
+	shows("#procedures-table tbody", procedure)
 
 	// A finding links to its row.
 	b.eval(`location.hash = "#overview"`)
 	shows("#attention", procedure)
 	b.click(`#attention a[href^="#procedures"]`)
-	shows("#procedures tr[aria-current]", procedure)
+	shows("#procedures-table tr[aria-current]", procedure)
 	shows("#detail", failure)
 	b.picture("failing-procedure")
 
 	b.eval(`location.hash = "#topics"`)
-	shows("#topics tbody", `com.news\u{202e}`+markup)
+	shows("#topics-table tbody", `com.news\u{202e}`+markup)
 	b.eval(`location.hash = "#realms"`)
-	shows("#realms tbody", "realm1")
+	shows("#realms-table tbody", "realm1")
 
 	// The URL restores the view in a new page, which asks for the token again.
 	b.eval(`location.hash = "#sessions"`)
-	shows("#sessions tbody", user)
-	b.click("#sessions th:last-child button")
+	shows("#sessions-table tbody", user)
+	b.click("#sessions-table th:last-child button")
 	b.await(`location.hash === "#sessions?sort=-denials"`)
-	b.eval(`Object.assign(document.querySelector("#sessions input"), {value: "eve"}).dispatchEvent(new Event("input"))`)
-	b.await(`document.querySelector("#sessions tbody a").hash.includes("q=eve")`)
-	b.click("#sessions tbody a")
+	b.eval(`Object.assign(document.querySelector("#sessions-table input"), {value: "eve"}).dispatchEvent(new Event("input"))`)
+	b.await(`document.querySelector("#sessions-table tbody a").hash.includes("q=eve")`)
+	b.click("#sessions-table tbody a")
 	b.await(`location.hash === "#sessions?sort=-denials&q=eve&select=` + session + `" && localStorage.length + sessionStorage.length === 0`)
 	b.open(b.eval("location.href"))
 	b.see(1360, 900, "dark")
 	b.login(token)
-	shows("#sessions th[aria-sort=descending]", "Denied")
+	shows("#sessions-table th[aria-sort=descending]", "Denied")
 	for _, text := range []string{user, "subscribe " + secret, "com.quiet" + markup, procedure, "Bytes in/s"} {
 		shows("#detail", text)
 	}
@@ -101,7 +101,7 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	c.nodes[1].signal(syscall.SIGSTOP)
 	defer c.nodes[1].signal(syscall.SIGCONT)
 	shows("#missing", "exclude 1 node: n2")
-	shows("#nodes tbody", "not responding")
+	shows("#nodes-table tbody", "not responding")
 }
 
 // The page's table and name abbreviation work on any data, so these cases feed them directly.
@@ -112,7 +112,7 @@ func TestPageTableInBrowser(t *testing.T) {
 	b.eval(`Promise.all(["table", "format"].map((m) => import("./page/" + m + ".js"))).then((m) => window.modules = Object.assign({}, ...m))`)
 	b.await("window.modules")
 	b.eval(`(() => {
-		const box = document.body.appendChild(Object.assign(document.createElement("div"), {id: "test"}));
+		const box = document.body.appendChild(Object.assign(document.createElement("div"), {id: "test-table"}));
 		const table = new modules.Table("test", {key: (r) => r[0], sort: "-rate", selectable: true, estimated: (r) => r[0] === "d",
 			columns: [{key: "name", title: "", value: (r) => r[0]}, {key: "rate", title: "", value: (r) => r[1], format: String}]});
 		window.update = (rates) => (table.update(Object.entries(rates)), [...box.querySelectorAll("tbody tr")].map((tr) => tr.textContent).join(" "));
@@ -122,12 +122,13 @@ func TestPageTableInBrowser(t *testing.T) {
 		{"sorted", `update({a: 10, b: 100, c: 95})`, "b100 c95 a10"},
 		{"similar rows stay in place", `update({a: 10, b: 95, c: 100})`, "b95 c100 a10"},
 		{"a clear change moves a row", `update({a: 500, b: 95, c: 100})`, "a500 b95 c100"},
-		{"a moved row keeps the focus", `(window.first = document.querySelector("#test tbody a"), first.focus({focusVisible: false}),
+		{"a moved row keeps the focus", `(window.first = document.querySelector("#test-table tbody a"), first.focus({focusVisible: false}),
 			update({a: 1, b: 95, c: 100}), document.activeElement === first)`, "true"},
 		{"a selection holds the order", `(first.blur(), update({a: 500, b: 95, c: 100}), getSelection().selectAllChildren(first),
 			update({b: 1, c: 900, d: 7}) + " " + getSelection())`, "a500 b1 c900 d~7 a"},
 		{"until it ends", `(getSelection().removeAllRanges(), update({b: 1, c: 900, d: 7}))`, "c900 d~7 b1"},
 		{"pods", `abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1")`, "…x2k4p …x2k9z n1"},
+		{"in a sentence", `modules.withNodeNames("(on kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p).")`, "(on …x2k4p)."},
 		{"a rollout", `abbreviate("kleeblatt-prod-7d9f8b6c5-x2k4p", "kleeblatt-prod-55c8d7f9b-x2k4p")`, "…7d9f8b6c5… …55c8d7f9b…"},
 		{"host names", `abbreviate("wamp1.prod.example.com", "wamp12.prod.example.com")`, "wamp1… wamp12…"},
 		{"names stay distinct", `abbreviate("routernumber1ofthecluster", "routernumber2ofthecluster")`, "routernumber1ofthecluster routernumber2ofthecluster"},

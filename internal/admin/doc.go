@@ -1,10 +1,10 @@
 // Package admin is the port for operators and monitoring.
 //
-//	/         a page for people            /livez    200 while the loops turn, else 503: restart me
+//	/         the status page              /livez    200 while the loops turn, else 503: restart me
 //	/metrics  Prometheus text               /readyz   200 when clients are welcome, else 503 with the reasons: send them elsewhere
 //	/cluster  this node's view, as JSON
 //	/alarms   what an operator should look at, with severity, since when, and what to do (package alarm)
-//	/live     the same and more for open pages, at each look of the node, as server-sent events (live.go)
+//	/live     updates for open status pages, as server-sent events (live.go)
 //	/traffic/nodes  the rates of all nodes; /traffic adds procedures, topics and sessions, and needs a token (traffic.go)
 //
 //	for operators: /sessions, /explain, and POST /reload, /drain, /forget and /end (act.go, page.go)

@@ -10,7 +10,7 @@ import {state} from "./state.js";
  * @typedef {import("./types.js").Receiver} Receiver
  */
 
-const form = /** @type {HTMLFormElement} */ (byId("explain"));
+const form = /** @type {HTMLFormElement} */ (byId("explain-form"));
 const inputs = [...form.querySelectorAll("input")];
 const query = () => Object.fromEntries(inputs.map((input) => [input.name, input.value.trim()]));
 let requests = 0;

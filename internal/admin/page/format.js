@@ -87,5 +87,5 @@ export function nodeName(name) {
  * @param {string} text
  */
 export function withNodeNames(text) {
-  return text.replace(/[^\s,]*[^\s,.:]/g, nodeName);
+  return text.replace(/[^\s,()]*[^\s,().:]/g, nodeName);
 }

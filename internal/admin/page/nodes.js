@@ -48,8 +48,8 @@ const isUp = (n) => n.state === "self" || n.state === "reached";
 const nodes = new Table("nodes", {
   key: (n) => n.name, sort: "state", filter: "Filter by name, state or link",
   columns: [
-    {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), link: (n) => isUp(n) ? link("sessions", {q: n.name}) : ""},
-    {key: "state", title: "State", value: (n) => stateOf(n).rank + 1, tone: (n) => "sign " + stateOf(n).tone,
+    {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), width: 10.5, link: (n) => isUp(n) ? link("sessions", {q: n.name}) : ""},
+    {key: "state", title: "State", value: (n) => stateOf(n).rank + 1, tone: (n) => "wrap sign " + stateOf(n).tone,
       text: (n) => stateOf(n).label + (isUp(n) ? "" : ` (${n.lasts})`)},
     {key: "sessions", title: "Sessions", value: (n) => isUp(n) ? n.sessions : undefined, format: count, width: 5.4},
     {key: "events", title: "Delivered/s", value: (n) => n.rates?.deliveries_per_s, format: count, class: "medium", width: 6.6},

@@ -4,7 +4,7 @@ import {bytes, count, duration, failureShare, nodeName, percent, plural, time, w
 import {nodeRows, stateOf} from "./nodes.js";
 import {drawPlots} from "./plots.js";
 import {link} from "./route.js";
-import {state} from "./state.js";
+import {missingNodes, state} from "./state.js";
 import {uriKey} from "./traffic.js";
 
 /**
@@ -83,7 +83,7 @@ function statements(status) {
   const alarms = separateAlarms().filter((a) => a.name !== "partition" && a.name !== "node_lost"); // the summary covers these
   if (alarms.length) add(alarms[0].severity, `This node has ${plural(alarms.length, "alarm")}.`);
   if (!total) add("info", state.trafficError ? "The traffic is unknown." : "Checking the traffic…");
-  else if (!lost && state.summary?.nodes.some((n) => n.missing)) add("info", "The traffic of some nodes is unknown.");
+  else if (!lost && missingNodes().length) add("info", "The traffic of some nodes is unknown.");
   add(status.grade === "warning" && !status.alarms.length ? "warning" : "well", status.about); // not ready
   const tones = ["critical", "warning", "info", "well"];
   return list.sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
@@ -118,6 +118,7 @@ export function renderOverview(status) {
 function renderTiles(status) {
   const rows = nodeRows(status);
   byId("tiles").className = rows.length > 16 ? "dense" : "";
+  byId("tiles").style.setProperty("--label-width", Math.min(32, 5 + 1.15 * Math.max(...rows.map((n) => nodeName(n.name).length))) + "ch");
   setText(byId("tiles-note"), `${rows.length} known; this node is ${nodeName(status.node)}`);
   syncChildren(byId("tiles"), rows, (n) => n.name, () => element("a", "", element("b", "sign"), element("small")), (tile, n) => {
     const {tone, label} = stateOf(n);

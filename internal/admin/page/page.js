@@ -9,7 +9,7 @@ import {attentionItems, renderOverview} from "./overview.js";
 import {maxSpan} from "./plots.js";
 import {params, view} from "./route.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
-import {state} from "./state.js";
+import {missingNodes, state} from "./state.js";
 import {renderProcedures, renderRealms, renderTopics} from "./traffic.js";
 
 /**
@@ -91,7 +91,7 @@ function renderLogin(current, visible) {
 /** Describes what the traffic figures lack. */
 function missingNote() {
   if (state.trafficError) return `The traffic figures are not current: ${state.trafficError}.`;
-  const missing = state.summary?.nodes.filter((n) => n.missing) ?? [];
+  const missing = missingNodes();
   if (!missing.length) return "";
   const named = missing.length > 3 ? "" : ": " + missing.map((n) => nodeName(n.name)).join(", ");
   return `The traffic figures exclude ${plural(missing.length, "node")}${named} (${[...new Set(missing.map((n) => n.missing))].join("; ")}).`;

@@ -16,3 +16,9 @@ export const state = {
   /** Why the last sample could not be fetched. */
   trafficError: "",
 };
+
+/** Returns the nodes whose traffic is unknown, except those that have left the cluster. */
+export function missingNodes() {
+  const gone = state.status?.nodes.filter((n) => n.state === "left" || n.state === "forgotten") ?? [];
+  return state.summary?.nodes.filter((n) => n.missing && !gone.some((g) => g.name === n.name)) ?? [];
+}

@@ -50,10 +50,10 @@ export class Table {
   #empty = element("p", "soft empty");
 
   /**
-   * @param {string} id of the container
+   * @param {string} name the container is NAME-table, because an id that equals the URL fragment would scroll the page
    * @param {Options<T>} options
    */
-  constructor(id, options) {
+  constructor(name, options) {
     this.#options = options;
     this.#headers = options.columns.map((column) => this.#header(column));
     Object.assign(this.#filter, {type: "search", placeholder: options.filter, ariaLabel: options.filter});
@@ -61,8 +61,8 @@ export class Table {
     this.toolbar = element("div", "toolbar", this.#filter, this.#total);
     this.toolbar.hidden = !options.filter;
     const table = element("table", "", element("thead", "", element("tr", "", ...this.#headers)), this.#body);
-    table.ariaLabel = id;
-    byId(id).append(this.toolbar, this.#note, element("div", "card table", table, this.#empty));
+    table.ariaLabel = name;
+    byId(name + "-table").append(this.toolbar, this.#note, element("div", "card table", table, this.#empty));
   }
 
   /** @param {Column<T>} column */
