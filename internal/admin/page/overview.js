@@ -71,15 +71,15 @@ function statements(status) {
   /** @type {{tone: string, text: string}[]} */
   const list = [{tone: lost ? "critical" : status.nodes.some((n) => n.apart.length) ? "info" : "well", text: withNodeNames(status.summary)}];
   const add = (/** @type {string} */ tone, /** @type {string} */ text) => list.push({tone, text});
+  const findings = state.traffic?.findings.filter((f) => findingKinds[f.kind]?.tone === "warning").length;
+  if (findings) add("warning", `${plural(findings, "traffic problem")} ${findings === 1 ? "needs" : "need"} attention.`);
   const total = state.summary?.total;
   if (total?.errors_per_s) {
     const share = failureShare(total);
     add(share >= criticalShare ? "critical" : share >= warningShare ? "warning" : "info", `${percent(share)} of all calls are failing.`);
   }
-  const findings = state.traffic?.findings.filter((f) => findingKinds[f.kind]?.tone === "warning").length;
-  if (findings) add("warning", `${plural(findings, "traffic problem")} ${findings === 1 ? "needs" : "need"} attention.`);
-  else if (total?.dropped_per_s) add("warning", "Slow clients are losing events.");
-  else if (total?.denials_per_s) add("info", "Some requests are being denied.");
+  if (!findings && total?.dropped_per_s) add("warning", "Slow clients are losing events.");
+  if (!findings && total?.denials_per_s) add("info", "Some requests are being denied.");
   const alarms = separateAlarms().filter((a) => a.name !== "partition" && a.name !== "node_lost"); // the summary covers these
   if (alarms.length) add(alarms[0].severity, `This node has ${plural(alarms.length, "alarm")}.`);
   if (!total) add("info", state.trafficError ? "The traffic is unknown." : "Checking the traffic…");
