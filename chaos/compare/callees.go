@@ -2,6 +2,8 @@ package compare
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"kleeblatt/internal/client"
@@ -71,8 +73,15 @@ func (t *trial) calleeGrowth(ctx context.Context) ([]float64, error) {
 	return []float64{used[1].Seconds() / used[0].Seconds() / 4}, nil
 }
 
-// calleesLeave measures the delay of events while the 5,000 callees of one procedure disconnect. The node is suspended
-// meanwhile, so that it finds all connections closed at once.
+// calleesPerMarker is how many callees disconnect between two markers. A loop iteration handles more than that.
+const calleesPerMarker = 50
+
+// calleesLeave disconnects the 5,000 callees of one procedure while the node is suspended, so that it finds all connections
+// closed at once. It returns the longest loop iteration, and the delay of an event that is published after the last disconnect.
+//
+// A loop serves sockets in the order in which they became ready, so a single probe would wait for all callees, however short
+// the iterations are. Separate publishers therefore send markers between the disconnects. The node writes to their subscriber
+// once per iteration, so the CPU time between two markers is an upper bound of an iteration.
 func (t *trial) calleesLeave(ctx context.Context) ([]float64, error) {
 	c, callees, err := t.idleCallees(ctx, t.scaled(5000))
 	if err == nil {
@@ -81,18 +90,42 @@ func (t *trial) calleesLeave(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	delay, err := c.longestDelay(ctx, func() error {
-		if err := c.Pause(0); err != nil {
-			return err
+	probe, err := c.openProbe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	at, err := c.clientsAt(0, wamp.MsgPack, false)
+	if err != nil {
+		return nil, err
+	}
+	groups := slices.Collect(slices.Chunk(callees, calleesPerMarker))
+	publishers, err := at.openMany(ctx, len(groups), func(int, *client.Bare) error { return nil })
+	if err == nil {
+		err = c.Pause(0)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, group := range groups {
+		leave(group)
+		if err := newStream(publishers[i], nil, probe.topic, 0).publish(1); err != nil {
+			return nil, errors.Join(err, c.Resume(0))
 		}
-		leave(callees)
-		if err := c.Resume(0); err != nil {
-			return err
-		}
+	}
+	node := c.process(0)
+	var longest time.Duration
+	delay, err := node.cost(func() (err error) {
+		longest, err = node.longestInterval(func() error { return c.Resume(0) }, probe.subscriber, len(groups))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	afterwards, err := node.longestDelay(probe, func() error {
 		if err := c.awaitUnregistered(ctx); err != nil {
 			return err
 		}
-		return c.process(0).awaitIdle(ctx)
+		return node.awaitIdle(ctx)
 	})
-	return []float64{delay}, err
+	return []float64{max(1000*longest.Seconds(), afterwards), 1000 * delay.Seconds()}, err
 }

@@ -32,7 +32,10 @@ var experiments = []experiment{
 		{what: "10,000 users in 1,000 realms: peak memory", unit: " MB", goal: 200},
 		{what: "10,000 users in 1,000 realms: startup time", unit: " s", goal: 2},
 	}},
-	{measure: (*trial).calleesLeave, figures: []figure{{what: "event delay while 5,000 callees leave", unit: " ms", goal: 20}}},
+	{measure: (*trial).calleesLeave, figures: []figure{
+		{what: "5,000 callees leave: longest loop iteration", unit: " ms", goal: 20},
+		{what: "5,000 callees leave: delay of an event behind all of them", unit: " ms", goal: noGoal},
+	}},
 	{measure: (*trial).largePeer, once: true, figures: []figure{
 		{what: "event delay while a node with 1M subscriptions joins", unit: " ms", goal: 20},
 		{what: "event delay while a node with 1M subscriptions dies", unit: " ms", goal: 20},

@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
 
@@ -15,15 +17,24 @@ const probePause = time.Millisecond
 // milliseconds, that the node used while one event was in flight. With one worker, that is an upper bound of the longest
 // loop iteration, and other load on the machine hardly changes it.
 func (c contestant) longestDelay(ctx context.Context, f func() error) (float64, error) {
-	probe, err := c.openStream(ctx, "compare.probe", 0, wamp.MsgPack, wamp.MsgPack)
+	probe, err := c.openProbe(ctx)
 	if err != nil {
 		return 0, err
 	}
-	node, done := c.process(0), make(chan error, 1)
+	return c.process(0).longestDelay(probe, f)
+}
+
+func (c contestant) openProbe(ctx context.Context) (*stream, error) {
+	return c.openStream(ctx, "compare.probe", 0, wamp.MsgPack, wamp.MsgPack)
+}
+
+// longestDelay is contestant.longestDelay with a probe that is already open.
+func (p process) longestDelay(probe *stream, f func() error) (float64, error) {
+	done := make(chan error, 1)
 	go func() { done <- f() }()
 	var longest time.Duration
 	for {
-		delay, err := node.cost(probe.roundTrip)
+		delay, err := p.cost(probe.roundTrip)
 		if err != nil {
 			return 0, cmp.Or(<-done, err)
 		}
@@ -34,4 +45,23 @@ func (c contestant) longestDelay(ctx context.Context, f func() error) (float64, 
 		case <-time.After(probePause):
 		}
 	}
+}
+
+// longestInterval calls start and receives n events. It returns the most CPU time that the process used between two of them,
+// or before the first.
+func (p process) longestInterval(start func() error, subscriber *client.Bare, n int) (longest time.Duration, err error) {
+	previous, err := cpuTime(int(p))
+	if err == nil {
+		err = start()
+	}
+	var m codec.Message
+	for ; n > 0 && err == nil; n-- {
+		if err := expect(subscriber, wamp.Event, &m); err != nil {
+			return 0, err
+		}
+		var now time.Duration
+		now, err = cpuTime(int(p))
+		longest, previous = max(longest, now-previous), now
+	}
+	return longest, err
 }
