@@ -94,3 +94,11 @@ func (r *Reader) Dropped(now int64, id uint64) {
 	}
 	r.sendSoon(positionDelay)
 }
+
+// ReportedDropped replaces Dropped if the host has added the notice to a position that it had not sent yet.
+func (r *Reader) ReportedDropped() {
+	r.store.stats.Gaps[Dropped]++
+	if r.resume != nil {
+		r.resume.unkept = true
+	}
+}

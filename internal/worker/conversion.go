@@ -88,7 +88,7 @@ func (w *Worker) sendEventsLater(f *wire.Frame, realm *route.Realm, a *audience)
 		t.cached, t.dirty = t.cached|1<<a.serializer, true
 		t.large.conversions[a.serializer] = t.held.add(t.large.frame, a.serializer, codec.Nearest)
 	}
-	c := t.large.conversions[a.serializer]
+	c, kept := t.large.conversions[a.serializer], w.keptReceivers(a)
 	w.stats.EventsDeferred += uint64(len(a.conns))
 	w.emitPlaceholder(a.conns, &placeholder{conversion: c, send: func(conns []Conn, x *transcodedEvent) func() {
 		later.entry, later.conns, t.converted = &entry, conns, x
@@ -96,6 +96,7 @@ func (w *Worker) sendEventsLater(f *wire.Frame, realm *route.Realm, a *audience)
 		w.sendEvents(c.frame, realm, &later)
 		w.countEvent(c.frame, realm, false, w.stats.Events-before)
 		t.converted = nil
+		t.held.noteDropped(kept, entry.ID)
 		return nil
 	}})
 }

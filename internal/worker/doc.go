@@ -39,7 +39,8 @@
 // payloads that nobody looks at (passthru.go) go the same ways.
 //
 // A payload is converted for receivers with another serializer (transcode.go). Large ones are converted outside the loop
-// (conversion.go, FxConvert), while the later output for their receivers waits (heldoutput.go).
+// (conversion.go, FxConvert), while the later output for their receivers waits (heldoutput.go). If a kept event is
+// dropped after its conversion, the first position behind it gets the gap notice (heldgaps.go).
 //
 // # What outlives its message
 //

@@ -38,6 +38,10 @@ type heldOutput struct {
 	placeholders []*placeholder
 	flush        bool // complete all conversions now
 	crowded      Conn // a receiver whose senders have to pause; 0: none
+
+	// Of the conversion whose output is being released: see heldgaps.go.
+	unsent  []Conn
+	dropped map[Conn]droppedEvent
 }
 
 // heldEffect is an effect that waits. It owns its memory, and always lists its connections in Conns.
@@ -275,7 +279,9 @@ func (w *Worker) releaseOutput(c *Conversion, result *transcodedEvent) (waited [
 			if e.Kind != FxFanout {
 				e.Conns = nil
 			}
-			w.emitOrHold(e.Effect, true)
+			if len(h.dropped) == 0 || w.amendPosition(&e.Effect) {
+				w.emitOrHold(e.Effect, true)
+			}
 		case e.placeholder.conversion != c:
 			w.holdEffect(e)
 		default:
@@ -287,6 +293,7 @@ func (w *Worker) releaseOutput(c *Conversion, result *transcodedEvent) (waited [
 		}
 	}
 	h.effects = slices.Delete(h.effects, 0, n)
+	w.reportDropped()
 	return slices.Sorted(maps.Keys(connected)), notifications
 }
 

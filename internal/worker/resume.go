@@ -195,9 +195,13 @@ func (w *Worker) replayDeferred(slot uint32) {
 
 // notSent reports a gap to a session that could not be sent an event of a kept subscription.
 func (w *Worker) notSent(conn Conn, e *broker.Entry, f *wire.Frame, cause MissCause) {
+	late := w.transcoding.converted != nil // a position may have passed the event: see heldgaps.go
+	if h := &w.transcoding.held; late {
+		h.unsent = append(h.unsent, conn)
+	}
 	if slot, ok := w.slots.byConn.get(uint64(conn)); ok {
 		w.recordEventMiss(slot, e, f, cause)
-		if r := w.readerOf(slot); r != nil && r.Has(e.ID) {
+		if r := w.readerOf(slot); !late && r != nil && r.Has(e.ID) {
 			r.Dropped(w.now, e.ID)
 		}
 	}

@@ -147,22 +147,31 @@ func (w *Worker) sendEventTo(slot uint32, f *wire.Frame, e *broker.Entry) {
 	w.sendEvents(f, w.slots.sessions[slot].realm, &audience{e, w.fanout.conns[len(w.fanout.conns)-1:], r.maxMessage, r.serializer})
 }
 
+func gapNotice(g eventstore.Gap) codec.Dict {
+	return codec.Dict{
+		{Key: "reason", Value: g.Reason.String()}, {Key: "subscriptions", Value: g.Subscriptions},
+		{Key: "node", Value: g.Node}, {Key: "complete", Value: g.Reason.Complete()},
+	}
+}
+
 func (h *storeHost) Position(r *eventstore.Reader, position []byte, gaps []eventstore.Gap) {
 	w := h.w
 	list := make([]any, len(gaps))
 	for i, g := range gaps {
-		list[i] = codec.Dict{
-			{Key: "reason", Value: g.Reason.String()}, {Key: "subscriptions", Value: g.Subscriptions},
-			{Key: "node", Value: g.Node}, {Key: "complete", Value: g.Reason.Complete()},
-		}
+		list[i] = gapNotice(g)
 	}
 	if msg := w.sessionEvent(r.Slot, positionSubscription, wamp.Text(position), list); len(msg) <= int(min(w.slots.receivers[r.Slot].maxMessage, math.MaxInt32)) {
 		w.sendBytes(r.Slot, msg, true)
 	} else {
-		// Ending the session here would publish its testaments in the middle of another publication.
-		w.timers.add(timer{at: max(w.now, 1), kind: positionTimer, slot: r.Slot, key: uint64(w.slots.receivers[r.Slot].conn)})
-		r.Close()
+		w.positionTooLarge(r)
 	}
+}
+
+// positionTooLarge stops a reader, and ends its session in a later step. Ending it now would publish its testaments in the
+// middle of another publication.
+func (w *Worker) positionTooLarge(r *eventstore.Reader) {
+	w.timers.add(timer{at: max(w.now, 1), kind: positionTimer, slot: r.Slot, key: uint64(w.slots.receivers[r.Slot].conn)})
+	r.Close()
 }
 
 func (h *storeHost) Resumed(r *eventstore.Reader, result eventstore.Result) {
