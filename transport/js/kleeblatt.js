@@ -413,11 +413,10 @@ const chars = String.fromCharCode;
 /** One array of character codes for each length of a short text. */
 const codes = Array.from({length: 65}, (_, n) => Array(n).fill(0));
 
-/** Builds a short ASCII text in one call, which is faster than TextDecoder or concatenation. @param {number} n */
-const unpackText = (n) => {
+/** Decodes the last n bytes. One call builds a short ASCII text faster than TextDecoder or concatenation. @param {number} n */
+const buildText = (n) => {
   const b = input;
-  const from = at;
-  at += n;
+  const from = at - n;
   if (n < codes.length && at <= b.length) {
     const list = codes[n];
     let all = 0;
@@ -428,27 +427,33 @@ const unpackText = (n) => {
 };
 
 /**
- * Recent short keys by hash. Keys repeat, and a string that has been a property name is much faster to use as one.
+ * Recent short texts by hash. Keys and short values repeat, and a string that has been a property name is much faster to use
+ * as one.
  * @type {string[]}
  */
-const knownKeys = Array(1024).fill("");
+const known = Array(1024).fill("");
 
-const unpackKey = () => {
-  const b = input;
-  const n = b[at] - 0xa0;
-  const from = at + 1;
-  if (!(n > 0 && n < 32 && from + n <= b.length)) return unpack();
-  const slot = (n * 961 + b[from] * 131 + b[from + (n >> 1)] * 31 + b[at + n]) & 1023;
-  const known = knownKeys[slot];
-  let i = 0;
-  if (known.length === n) while (i < n && known.charCodeAt(i) === b[from + i]) i++;
-  if (i === n) {
-    at = from + n;
-    return known;
-  }
-  const key = unpack();
-  if (key.length === n) knownKeys[slot] = key;
-  return key;
+/** Eight words for each of them: its length and the up to three bytes behind its last whole word, and then its whole words. */
+const knownWords = new Int32Array(8 * 1024);
+
+/** @param {number} n @param {number} longest the longest text to look up, at most 31 */
+const unpackText = (n, longest) => {
+  const view = inputView;
+  const from = at;
+  const tail = from + (n & ~3);
+  at += n;
+  if (n > longest || tail + 4 > input.length) return buildText(n);
+  const rest = (view.getInt32(tail, true) & ((1 << (8 * (n & 3))) - 1)) | (n << 24);
+  let hash = rest;
+  for (let i = from; i < tail; i += 4) hash = Math.imul(hash, 31) ^ view.getInt32(i, true);
+  const slot = Math.imul(hash, 0x9e3779b1) >>> 22;
+  const words = knownWords;
+  let differs = words[8 * slot] ^ rest;
+  for (let i = from, k = 8 * slot; i < tail; i += 4) differs |= words[++k] ^ view.getInt32(i, true);
+  if (!differs) return known[slot];
+  words[8 * slot] = rest;
+  for (let i = from, k = 8 * slot; i < tail; i += 4) words[++k] = view.getInt32(i, true);
+  return (known[slot] = buildText(n));
 };
 
 /** @param {number} n */
@@ -462,7 +467,7 @@ const unpackList = (n) => {
 const unpackDict = (n) => {
   /** @type {Dict} */ const dict = {};
   while (n--) {
-    const key = unpackKey();
+    const key = input[at] >> 5 === 5 ? unpackText(input[at++] & 31, 31) : unpack();
     const value = unpack();
     if (key === "__proto__") Object.defineProperty(dict, key, {value, enumerable: true}); // no assignment makes it
     else dict[key] = value;
@@ -477,7 +482,7 @@ const unpack = () => {
   if (c < 0x80) return c;
   if (c < 0x90) return unpackDict(c & 15);
   if (c < 0xa0) return unpackList(c & 15);
-  if (c < 0xc0) return unpackText(c & 31);
+  if (c < 0xc0) return unpackText(c & 31, 15);
   if (c >= 0xe0) return c - 256;
   if (c < 0xc4) return c === 0xc0 ? null : c === 0xc3;
   if (c < 0xc7) return bytes(size(c - 0xc4));
@@ -494,7 +499,7 @@ const unpack = () => {
   if (c === 0xd2) return inputView.getInt32((at += 4) - 4);
   if (c === 0xd3) return whole(inputView.getBigInt64((at += 8) - 8));
   if (c < 0xd9) return bytes((1 << (c - 0xd4)) + 1).slice(1);
-  if (c < 0xdc) return unpackText(size(c - 0xd9));
+  if (c < 0xdc) return unpackText(size(c - 0xd9), 15);
   return c < 0xde ? unpackList(size(c - 0xdb)) : unpackDict(size(c - 0xdd));
 };
 
@@ -2265,3 +2270,4 @@ class Session {
 
 /** @param {any} [urls] @param {Dict} [options] @returns {Promise<import("./kleeblatt.js").Session>} */
 export const connect = (urls, options) => Session.open(urls, options);
+

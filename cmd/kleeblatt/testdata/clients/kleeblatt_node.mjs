@@ -33,7 +33,12 @@ const values = {
   many: Array.from({length: 3000}, (_, i) => [i / 7, i * 2 ** 33, -i, 2n ** 60n + BigInt(i)][i % 4]),
   names: Object.fromEntries(Array.from({length: 20}, (_, i) => ["ü".repeat(i), i])),
   lengths: Array.from({length: 70}, (_, i) => ["a".repeat(i), "b".repeat(i) + "é", {["k".repeat(i)]: i}]),
-  similarKeys: [{a1bcd: 1, a2bcd: 2}, {a2bcd: 3, a1bcd: 4}, {"é": 5, "Ã©": 6}], // the first two share a slot of the key cache
+  similarKeys: [{a1bcd: 1, a2bcd: 2}, {a2bcd: 3, a1bcd: 4}, {"é": 5, "Ã©": 6}],
+  // More texts than the decoder's cache has slots. They differ in one byte, or only in their length.
+  similarTexts: Array.from({length: 32 * 32 * 3}, (_, i) => {
+    const text = "x" + "\0".repeat(i % 32) + "\0ab"[i >> 10] + "\0".repeat((i >> 5) % 32); // a leading NUL would mean bytes in JSON
+    return {[text]: text};
+  }),
 };
 
 const stories = {
