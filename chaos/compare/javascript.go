@@ -47,45 +47,90 @@ func (t *trial) javaScript(ctx context.Context) ([]float64, error) {
 	); err != nil {
 		return nil, err
 	}
-	var cost [2]float64
-	for i, library := range []string{"kleeblatt", "autobahn"} {
+	ctx, cancel := context.WithCancel(ctx)
+	var subscribers []*scriptSubscriber
+	defer func() {
+		cancel()
+		for _, s := range subscribers {
+			s.cmd.Wait() // does nothing after result
+		}
+	}()
+	for _, library := range []string{"kleeblatt", "autobahn"} {
 		topic := "compare.script." + library
 		cmd := exec.CommandContext(ctx, nodeJS, script, library, c.URLs[0], c.System.Realm, topic, fmt.Sprint(scriptBatch), fmt.Sprint(max(2, t.scaled(scriptBatches))))
-		if cost[i], err = c.feed(ctx, cmd, topic); err != nil {
+		s, err := c.startScript(ctx, cmd, topic)
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", library, err)
 		}
+		subscribers = append(subscribers, s)
 	}
-	return []float64{cost[0] / cost[1]}, nil
+	// The clients take turns, so a change in the machine's speed affects both.
+	for subscribers[0].ready || subscribers[1].ready {
+		for _, s := range subscribers {
+			if err := s.feed(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	ours, err := subscribers[0].result()
+	if err != nil {
+		return nil, err
+	}
+	theirs, err := subscribers[1].result()
+	return []float64{ours / theirs}, err
 }
 
-// feed runs the subscriber script, publishes a batch whenever it asks for one, and returns its CPU time per event.
-func (c contestant) feed(ctx context.Context, cmd *exec.Cmd, topic string) (cost float64, err error) {
+// scriptSubscriber is a running subscriber script, and the publisher of its events.
+type scriptSubscriber struct {
+	cmd       *exec.Cmd
+	lines     *bufio.Scanner
+	stderr    strings.Builder
+	documents *stream
+	ready     bool // it has requested a batch
+}
+
+// startScript starts the script and waits until it has subscribed or failed.
+func (c contestant) startScript(ctx context.Context, cmd *exec.Cmd, topic string) (*scriptSubscriber, error) {
 	at, err := c.clientsAt(0, wamp.JSON, false)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	publisher, err := at.open(ctx, 0)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	var stderr strings.Builder
-	cmd.Stderr = &stderr
+	s := &scriptSubscriber{cmd: cmd, documents: newStream(publisher, nil, topic, rows10KB)}
+	cmd.Stderr = &s.stderr
 	stdout, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	documents, lines := newStream(publisher, nil, topic, rows10KB), bufio.NewScanner(stdout)
-	for lines.Scan() && lines.Text() == "next" {
-		if err = documents.publish(scriptBatch); err != nil {
-			cmd.Process.Kill()
-			break
-		}
+	s.lines = bufio.NewScanner(stdout)
+	s.await()
+	return s, nil
+}
+
+func (s *scriptSubscriber) await() { s.ready = s.lines.Scan() && s.lines.Text() == "next" }
+
+// feed publishes a batch if the script has requested one, and waits until the script has received it.
+func (s *scriptSubscriber) feed() error {
+	if !s.ready {
+		return nil
 	}
-	if err = cmp.Or(err, cmd.Wait()); err != nil {
-		return 0, fmt.Errorf("%w: %s", err, strings.TrimSpace(stderr.String()))
+	if err := s.documents.publish(scriptBatch); err != nil {
+		return err
 	}
-	return strconv.ParseFloat(lines.Text(), 64)
+	s.await()
+	return nil
+}
+
+// result waits until the script has exited, and returns its CPU time per event.
+func (s *scriptSubscriber) result() (float64, error) {
+	if err := s.cmd.Wait(); err != nil {
+		return 0, fmt.Errorf("%s: %w: %s", s.documents.topic, err, strings.TrimSpace(s.stderr.String()))
+	}
+	return strconv.ParseFloat(s.lines.Text(), 64)
 }
