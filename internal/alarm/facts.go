@@ -26,6 +26,7 @@ type Facts struct {
 
 	// The failed calls and all recent calls of the worst procedure, if a high share of them fail.
 	FailingCalls, FailingOf uint64
+	SomeCallsFail           bool // a procedure fails at least half that share, however few calls that is
 
 	Limited []Count // requests refused or slowed and data dropped since the start, by limit
 	Budgets []Budget

@@ -22,6 +22,7 @@ type Alarm struct {
 	Since    time.Time `json:"since"`
 	Text     string    `json:"text"`
 	Remedy   string    `json:"remedy"`
+	Raised   time.Time `json:"-"` // later than Since if the condition has to last first
 }
 
 // List are the alarms of a node. The zero value has none.
@@ -53,13 +54,17 @@ func (l *List) Look(f Facts) (began, ended []Alarm) {
 				return
 			}
 			if e := l.found(r, &x, f.Now); !e.told && !f.Ending && f.Now.Sub(e.first) >= r.after {
-				e.told = true
+				e.told, e.Raised = true, f.Now
 				began = append(began, e.Alarm)
 			}
 		})
 	}
 	l.open = slices.DeleteFunc(l.open, func(e *entry) bool {
-		if f.Now.Sub(e.seen) <= ruleOf(e.Name).hold {
+		r := ruleOf(e.Name)
+		if e.told && r.persists != nil && r.persists(&f) {
+			e.seen = f.Now
+		}
+		if f.Now.Sub(e.seen) <= r.hold {
 			return false
 		}
 		if e.told {

@@ -22,6 +22,8 @@ const (
 	// failingTime is longer than the window in which calls are counted, so that a single burst of errors
 	// raises no alarm.
 	failingTime = 20 * time.Second
+	// failingHold bridges the pauses between the errors of a procedure that is rarely called.
+	failingHold = time.Minute
 	// full is the share of descriptors or memory from which on they are short, in percent.
 	full = 90
 	// budgetFull is the same for a budget. Large sessions are refused from 75 %.
@@ -36,6 +38,8 @@ type rule struct {
 	hold     time.Duration // how long it stays after it was last found
 	remedy   string
 	find     func(f, before *Facts, found func(finding))
+	// persists, if set, is a weaker condition that keeps a raised alarm active.
+	persists func(f *Facts) bool
 }
 
 // finding is a condition that holds at this moment.
@@ -176,8 +180,9 @@ var rules = []rule{
 			}
 		},
 	}, {
-		name: "calls_failing", severity: Warning, after: failingTime, hold: shortHold,
-		remedy: "Find the procedures and their errors with: kleeblatt top. Then check their callees",
+		name: "calls_failing", severity: Warning, after: failingTime, hold: failingHold,
+		persists: func(f *Facts) bool { return f.SomeCallsFail },
+		remedy:   "Find the procedures and their errors with: kleeblatt top. Then check their callees",
 		find: func(f, _ *Facts, found func(finding)) {
 			if f.FailingCalls > 0 {
 				found(finding{text: fmt.Sprintf("%d %% of the calls to a procedure are ending in an error",

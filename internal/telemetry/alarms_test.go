@@ -1,11 +1,14 @@
 package telemetry_test
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/telemetry"
+	"kleeblatt/internal/traffic"
 )
 
 // The alarm lasts until the peer's clock is corrected.
@@ -92,5 +95,40 @@ func TestSilentPeerIsReportedEarly(t *testing.T) {
 	w.Advance(simtest.IdleDetection)
 	if x := peer(); x.State != alarm.CutOff {
 		t.Errorf("%v after a cut at rest b is %+v", simtest.IdleDetection, x)
+	}
+}
+
+// One call in six fails, about every 10 s, so the number of errors in the window keeps crossing the threshold.
+func TestCallsFailingIsStableAtALowRate(t *testing.T) {
+	t.Parallel()
+	const failingSeconds = 1800
+	meter, random, realm := traffic.NewMeter(traffic.Config{}), rand.New(rand.NewPCG(1, 2)), traffic.Realm{Name: "realm1"}
+	var list alarm.List
+	var raised, resolved []int64
+	for second := range int64(failingSeconds + 90) {
+		if meter.Rotate(second * int64(time.Second)); random.IntN(10) < 6 {
+			ref := meter.FindProcedure(realm, []byte("charge"))
+			ticket := ref.BeginCall()
+			if second < failingSeconds && random.IntN(6) == 0 {
+				meter.FailCall(ticket, realm, "app.declined")
+			}
+			meter.EndCall(ticket, 0)
+		}
+		s := telemetry.Sample{Workers: make([]telemetry.WorkerSample, 1)}
+		s.Workers[0].Traffic.Outcomes = meter.Outcomes()
+		f := s.Facts()
+		f.Now = time.Unix(second, 0)
+		began, ended := list.Look(f)
+		if len(began) > 0 {
+			raised = append(raised, second)
+		}
+		for _, a := range ended {
+			if resolved = append(resolved, second); a.Raised.Unix() != raised[0] {
+				t.Errorf("the alarm was raised at %v s, but its duration counts from %d s", raised, a.Raised.Unix())
+			}
+		}
+	}
+	if len(raised) != 1 || len(resolved) != 1 || resolved[0] < failingSeconds {
+		t.Errorf("raised at %v s, resolved at %v s", raised, resolved)
 	}
 }

@@ -42,7 +42,7 @@ func (s *Sample) Facts() alarm.Facts {
 		outcomes = append(outcomes, w.Traffic.Outcomes...)
 	}
 	worst := traffic.WorstOutcomes(outcomes)
-	f.FailingCalls, f.FailingOf = worst.Errors, worst.Calls
+	f.FailingCalls, f.FailingOf, f.SomeCallsFail = worst.Errors, worst.Calls, traffic.SomeFail(outcomes)
 	for _, p := range s.plugins() {
 		f.Plugins = append(f.Plugins, alarm.Count{Label: p.Name, Value: p.Failed})
 	}

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"time"
 
 	"kleeblatt/internal/admin"
@@ -33,7 +34,7 @@ func (r *recorder) record(before, now *alarm.Facts, ready Readiness, began, ende
 		note(kind, a.Text)
 	}
 	for _, a := range ended {
-		note(timeline.Resolved, "resolved after "+alarm.Duration(now.Now.Sub(a.Since))+": "+a.Text)
+		note(timeline.Resolved, "resolved after "+alarm.Duration(now.Now.Sub(cmp.Or(a.Raised, a.Since)))+": "+a.Text)
 	}
 	if r.next != nil {
 		close(r.next)

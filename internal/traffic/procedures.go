@@ -226,7 +226,16 @@ func (m *Meter) Outcomes() (all []CallOutcomes) {
 
 // WorstOutcomes adds up the outcomes of several workers. Among the procedures of which at least a tenth of the calls have
 // failed, it returns the one with the most errors. The sum of all procedures counts only if there is none.
-func WorstOutcomes(outcomes []CallOutcomes) (worst CallOutcomes) {
+func WorstOutcomes(outcomes []CallOutcomes) CallOutcomes {
+	return worstOutcomes(outcomes, failingCalls, failingShare)
+}
+
+// SomeFail is the lower threshold of WorstOutcomes: half the share, and any number of errors.
+func SomeFail(outcomes []CallOutcomes) bool {
+	return worstOutcomes(outcomes, 1, 2*failingShare).Errors > 0
+}
+
+func worstOutcomes(outcomes []CallOutcomes, minErrors, oneIn uint64) (worst CallOutcomes) {
 	sums := map[uint64]CallOutcomes{}
 	for _, x := range outcomes {
 		if x.Errors > 0 {
@@ -238,7 +247,7 @@ func WorstOutcomes(outcomes []CallOutcomes) (worst CallOutcomes) {
 			sums[x.ID] = CallOutcomes{x.ID, s.Calls + x.Calls, s.Errors + x.Errors}
 		}
 	}
-	failing := func(s CallOutcomes) bool { return s.Errors >= failingCalls && s.Errors*failingShare >= s.Calls }
+	failing := func(s CallOutcomes) bool { return s.Errors >= minErrors && s.Errors*oneIn >= s.Calls }
 	for _, x := range outcomes {
 		if s := sums[x.ID]; s.ID != 0 && failing(s) && s.Errors > worst.Errors {
 			worst = s
