@@ -105,8 +105,8 @@ func (p *probes) mayRejoin(linked gossip.Life, now int64) bool {
 }
 
 const (
-	// requestSettings has no body. The response, about 200 bytes, has the wall clock in milliseconds and a checksum for
-	// each setting that should be equal on all nodes.
+	// requestSettings has no body, or one byte that makes the receiver compare its own settings with all peers. The response,
+	// about 200 bytes, has the wall clock in milliseconds and a checksum for each setting that should be equal on all nodes.
 	requestSettings wire.QuestionKind = 48
 	// matchValidity is how long a peer that has matched is not asked again, because a request keeps its link from idling.
 	matchValidity = int64(time.Minute)
@@ -134,19 +134,23 @@ func (c *Cluster) CompareSettings(all bool) {
 	}
 }
 
-func (c *Cluster) serveSettings(_ string, _ []byte, respond func([]byte, bool)) {
+func (c *Cluster) serveSettings(_ string, body []byte, respond func([]byte, bool)) {
 	sums := c.host.Settings()
 	b := msgp.AppendMapHeader(msgp.AppendInt64(nil, c.config.Wall()), uint32(len(sums)))
 	for _, key := range slices.Sorted(maps.Keys(sums)) {
 		b = msgp.AppendUint64(msgp.AppendString(b, key), sums[key])
 	}
-	respond(b, true)
+	if respond(b, true); len(body) > 0 {
+		c.CompareSettings(true)
+	}
 }
 
-// GatherSettings calls done with the checksums of this node and of each peer that responds, by node and key.
+// GatherSettings calls done with the checksums of this node and of each peer that responds, by node and key. Every
+// node also repeats its own comparison, because the one after its reload may have preceded the reloads of its peers.
 func (c *Cluster) GatherSettings(done func(sums map[string]map[string]uint64)) {
 	all := map[string]map[string]uint64{c.config.Name: c.host.Settings()}
-	peer.Request{Kind: requestSettings, To: peer.All}.GatherByName(c, func(name string, response []byte, _ bool) {
+	c.CompareSettings(true)
+	peer.Request{Kind: requestSettings, Body: []byte{1}, To: peer.All}.GatherByName(c, func(name string, response []byte, _ bool) {
 		if _, sums := parseChecksums(response); sums != nil {
 			all[name] = sums
 		}

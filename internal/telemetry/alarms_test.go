@@ -132,3 +132,21 @@ func TestCallsFailingIsStableAtALowRate(t *testing.T) {
 		t.Errorf("raised at %v s, resolved at %v s", raised, resolved)
 	}
 }
+
+// reload --all ends with GatherSettings. The same comparison covers settings and clocks.
+func TestGatherSettingsMakesEveryNodeCompareAgain(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1, "a", "b", "c")
+	for _, n := range w.Nodes {
+		n.Later(0, func() { n.Cluster().CompareSettings(true) })
+	}
+	w.Advance(time.Second)
+	w.Skew = map[string]time.Duration{"c": 5 * time.Minute}
+	w.Nodes[0].Later(0, func() { w.Nodes[0].Cluster().GatherSettings(func(map[string]map[string]uint64) {}) })
+	w.Advance(time.Second)
+	for _, n := range w.Nodes[:2] {
+		if f := n.Sample().Facts(); f.Nodes[0].ClockAhead+f.Nodes[1].ClockAhead == 0 {
+			t.Errorf("%s has not compared again: %+v", f.Name, f.Nodes)
+		}
+	}
+}
