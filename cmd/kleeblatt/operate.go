@@ -178,7 +178,7 @@ func runSessions(ctx context.Context, words []string, io stdio) error {
 	case bool(asJSON):
 		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(answer))
 	default:
-		if err = printSessions(io, &s); err == nil && detail != nil {
+		if err = printSessions(io, &s, words); err == nil && detail != nil {
 			err = printSessionDetail(io.out, detail)
 		}
 	}
@@ -188,9 +188,9 @@ func runSessions(ctx context.Context, words []string, io stdio) error {
 	return err
 }
 
-func printSessions(io stdio, s *admin.Sessions) error {
+func printSessions(io stdio, s *admin.Sessions, words []string) error {
 	w := tabwriter.NewWriter(io.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SESSION\tAUTHID\tROLE\tREALM\tNODE\tADDRESS\tTRANSPORT\tSINCE\tQUEUE")
+	fmt.Fprintln(w, "SESSION\tAUTHID\tROLE\tREALM\tNODE\tADDRESS\tTRANSPORT\tSINCE\tQUEUE (BYTES)")
 	for _, x := range s.Sessions {
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\n", x.ID, visible(x.AuthID), visible(x.AuthRole), visible(x.Realm), visible(x.Node),
 			visible(x.Address), visible(x.Transport), x.Since.Local().Format(time.DateTime), x.Queue)
@@ -198,9 +198,12 @@ func printSessions(io stdio, s *admin.Sessions) error {
 	if err := w.Flush(); err != nil {
 		return err
 	}
+	id, notID := strconv.ParseUint(strings.Join(words, " "), 10, 64)
 	switch {
 	case s.More:
 		io.say("the list is truncated: add search words to narrow it down")
+	case len(s.Sessions) == 0 && notID == nil && s.Missing == "":
+		io.say("no open session has the ID %d: run kleeblatt sessions to list them", id)
 	case len(s.Sessions) == 0:
 		io.say("no matching sessions")
 	}

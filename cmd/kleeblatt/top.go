@@ -41,7 +41,7 @@ top shows the traffic of all nodes, below a list of findings such as failing pro
 
 With --once or -o json, or without a terminal, top prints one sample. The exit status is then 1 if a node is missing.
 
-The views and their columns for --sort are:
+--sort takes the title of a column, or one of these names:
 
 ` + top.SortKeys() + whichNode,
 }
@@ -64,7 +64,11 @@ func runTop(ctx context.Context, words []string, io stdio) error {
 	case err != nil:
 		return err
 	case len(words) > 0:
-		return usagef("unexpected argument %s: top takes only flags, such as --view %[1]s", words[0])
+		example := "topics"
+		if _, err := top.NewScreen(words[0], ""); err == nil && words[0] != "" {
+			example = words[0]
+		}
+		return usagef("unexpected argument %s: top takes only flags, such as --view %s", words[0], example)
 	case *interval < resizePoll:
 		return usagef("--interval must be at least %s", resizePoll)
 	}
@@ -82,6 +86,8 @@ func runTop(ctx context.Context, words []string, io stdio) error {
 	switch {
 	case sample.err != nil:
 		return sample.err
+	case *realm != "" && len(sample.Realms)+len(sample.Sessions) == 0:
+		return unknownRealm(*realm, top.Missing(&sample.Traffic))
 	case bool(asJSON):
 		_, err = fmt.Fprintf(io.out, "%s\n", bytes.TrimSpace(sample.raw))
 	case *once || !isTerminal(io.out) || !isFile || !isTerminal(keyboard) || os.Getenv("TERM") == "dumb":
@@ -96,6 +102,21 @@ func runTop(ctx context.Context, words []string, io stdio) error {
 	return err
 }
 
+func unknownRealm(realm, missing string) error {
+	if missing != "" {
+		missing = ", but the sample lacks " + missing
+	}
+	return fmt.Errorf("no node has the realm %q%s: list the active realms with kleeblatt top --view realms. "+
+		"A realm from a template exists only while it is in use", realm, missing)
+}
+
+// silence is the error of a node that has not responded for this long.
+type silence time.Duration
+
+func (s silence) Error() string {
+	return fmt.Sprintf("no response for %s: try another node with --admin", time.Duration(s).Round(time.Second))
+}
+
 type trafficSample struct {
 	admin.Traffic
 	raw []byte
@@ -107,7 +128,7 @@ func fetchTraffic(ctx context.Context, n *adminNode, realm string) (s trafficSam
 	defer cancel()
 	switch s.raw, s.err = n.ask(ctx, http.MethodGet, "/traffic", url.Values{"realm": {realm}}); {
 	case errors.Is(s.err, context.DeadlineExceeded):
-		s.err = fmt.Errorf("the node has not responded for %s: try another one with --admin", statusTimeout)
+		s.err = silence(statusTimeout)
 	case s.err != nil && strings.HasSuffix(s.err.Error(), "404 page not found"):
 		s.err = errors.New("this node's version does not report traffic: upgrade it, or choose another one with --admin")
 	case s.err == nil:
@@ -142,7 +163,9 @@ func (l *liveTop) run(ctx context.Context, shown trafficSample, fetch func(conte
 	go readKeys(ctx, l.keyboard, keys)
 	resize, due := time.NewTicker(resizePoll), time.NewTimer(l.interval)
 	defer resize.Stop()
-	for {
+	var failure error
+	for responded := time.Now(); ; {
+		l.screen.Problem = problemOf(failure, time.Since(responded))
 		if err := l.draw(&shown.Traffic); err != nil {
 			return err
 		}
@@ -157,21 +180,28 @@ func (l *liveTop) run(ctx context.Context, shown trafficSample, fetch func(conte
 		case <-due.C:
 			go func() { samples <- fetch(ctx) }()
 		case s := <-samples:
-			if due.Reset(l.interval); s.err != nil {
-				l.screen.Problem = "retrying: " + causeOf(s.err)
-			} else if l.screen.Problem = ""; !l.screen.Paused {
+			due.Reset(l.interval)
+			if failure = s.err; failure != nil {
+				continue
+			}
+			if responded = time.Now(); !l.screen.Paused {
 				shown = s
 			}
 		}
 	}
 }
 
-// causeOf leaves out the URL of a failed request, which would fill the line.
-func causeOf(err error) string {
-	if request, ok := errors.AsType[*url.Error](err); ok {
-		return "cannot reach the node: " + request.Err.Error()
+// problemOf describes the error of the last request, if any. age is the time since the last sample.
+func problemOf(err error, age time.Duration) string {
+	if err == nil {
+		return ""
 	}
-	return err.Error()
+	if _, ok := errors.AsType[silence](err); ok {
+		err = silence(age)
+	} else if request, ok := errors.AsType[*url.Error](err); ok { // its URL would fill the line
+		err = fmt.Errorf("cannot reach the node: %w", request.Err)
+	}
+	return "retrying: " + err.Error()
 }
 
 func (l *liveTop) draw(t *admin.Traffic) error {

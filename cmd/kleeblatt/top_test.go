@@ -8,13 +8,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/admin"
 )
 
 func TestTopPrintsOneSample(t *testing.T) {
 	sockets(t)
-	n := operated(t, "n1", "--metrics-prefixes", "com.shop.")
+	n := operated(t, "n1", "--metrics-prefixes", "com.shop.", "--realm", "realm1", "--realm", "other")
 	const hostile = "com.shop.\x1b[2J\"x"
 	for range 3 {
 		declines(t, "no_such_procedure", "call", "--url", n.URLs()[0], hostile)
@@ -30,6 +31,9 @@ func TestTopPrintsOneSample(t *testing.T) {
 	if err := json.Unmarshal([]byte(does(t, "top", "-o", "json")), &sample); err != nil || len(sample.Procedures) != 1 || sample.Procedures[0].URI != hostile {
 		t.Errorf("%+v, %v", sample, err)
 	}
+	declines(t, `no node has the realm "nope": list the active realms`, "top", "--realm", "nope")
+	declines(t, "such as --view topics", "top", "extra")
+	declines(t, "such as --view nodes", "top", "nodes")
 	declines(t, "use procedures, topics", "top", "--view", "queues")
 	declines(t, "cannot sort topics by \"p99\"", "top", "--view", "topics", "--sort", "p99")
 
@@ -48,5 +52,19 @@ func TestTopPrintsOneSample(t *testing.T) {
 		if !strings.Contains(string(body), want) || path != "/metrics" && strings.Contains(string(body), "com.shop") {
 			t.Errorf("%s lacks %s, or names a procedure: %.300s", path, want, body)
 		}
+	}
+}
+
+func TestTopCountsTheSilenceOfItsNode(t *testing.T) {
+	if got := problemOf(silence(statusTimeout), 12*time.Second); !strings.Contains(got, "no response for 12s") || len("STALE   "+got) > 80 {
+		t.Error(got)
+	}
+}
+
+func TestSessionsNamesAnUnknownID(t *testing.T) {
+	var out strings.Builder
+	if err := printSessions(stdio{out: &out, err: &out}, &admin.Sessions{}, []string{"12345"}); err != nil ||
+		!strings.Contains(out.String(), "no open session has the ID 12345") || !strings.Contains(out.String(), "QUEUE (BYTES)") {
+		t.Errorf("%s, %v", &out, err)
 	}
 }

@@ -19,6 +19,9 @@ type TrafficSummary struct {
 	WindowSeconds float64       `json:"window_seconds"` // the longest period that a node has averaged over
 	Nodes         []NodeTraffic `json:"nodes"`          // by name, including the node that responds
 	Total         TrafficRates  `json:"total"`          // the sum of the nodes that have responded
+
+	// Each node averages over its own window, which is longer than usual after the node was frozen.
+	ShortestWindowSeconds float64 `json:"shortest_window_seconds"`
 }
 
 // NodeTraffic is the traffic of one node's clients, in all realms.

@@ -60,6 +60,9 @@ func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)
 			sum.Realms = append(sum.Realms, traffic.RealmRow{Name: r.Name, Totals: traffic.Totals{Sessions: r.Sessions()}})
 		}
 	}
+	if q.Realm != "" && len(sum.Realms) == 0 && s.config.Realms.Get(q.Realm) != nil {
+		sum.Realms = []traffic.RealmRow{{Name: q.Realm}} // distinguishes an idle realm from an unknown one
+	}
 	join := machine.NewJoin(func() {
 		sum.Trim(q.Limit)
 		b, err := json.Marshal(&sum)

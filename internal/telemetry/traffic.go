@@ -66,6 +66,7 @@ func TrafficView(nodes []NodeReport, limit int, at time.Time) admin.Traffic {
 				row.Missing = "its report cannot be decoded"
 			} else {
 				reports, row.TrafficRates = append(reports, r), admin.TrafficRates(r.Totals)
+				t.ShortestWindowSeconds = min(cmp.Or(t.ShortestWindowSeconds, r.Seconds), r.Seconds)
 			}
 		}
 		t.Nodes = append(t.Nodes, row)

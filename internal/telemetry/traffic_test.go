@@ -286,3 +286,10 @@ func TestFindingThresholds(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowCoversAllNodes(t *testing.T) {
+	v := telemetry.TrafficView([]telemetry.NodeReport{{Encoded: []byte(`{"seconds":26}`)}, {Missing: "frozen"}, {Encoded: []byte(`{"seconds":11}`)}}, 1, time.Time{})
+	if v.ShortestWindowSeconds != 11 || v.WindowSeconds != 26 {
+		t.Errorf("%+v", v)
+	}
+}

@@ -53,13 +53,13 @@ func NewScreen(viewName, sortKey string) (*Screen, error) {
 		s.orders, names = append(s.orders, views[i].defaultOrder()), append(names, views[i].name)
 	}
 	if viewName == "" {
-		s.view = max(slices.IndexFunc(views, func(v view) bool { return slices.Contains(v.sortKeys(), sortKey) }), 0)
+		s.view = max(slices.IndexFunc(views, func(v view) bool { return v.column(sortKey) >= 0 }), 0)
 	} else if s.view = slices.Index(names, viewName); s.view < 0 {
 		return nil, fmt.Errorf("unknown view %q: use %s", viewName, strings.Join(names, ", "))
 	}
 	if v := &views[s.view]; sortKey != "" {
-		if s.orders[s.view] = slices.IndexFunc(v.columns, func(c column) bool { return c.key == sortKey }); s.orders[s.view] < 0 {
-			return nil, fmt.Errorf("cannot sort %s by %q: use %s", v.name, sortKey, strings.Join(v.sortKeys(), ", "))
+		if s.orders[s.view] = v.column(sortKey); s.orders[s.view] < 0 {
+			return nil, fmt.Errorf("cannot sort %s by %q: use the title of a column, or %s", v.name, sortKey, strings.Join(v.sortKeys(), ", "))
 		}
 	}
 	return s, nil
@@ -147,7 +147,11 @@ func (s *Screen) heading(t *admin.Traffic) (title, totals string) {
 			present++
 		}
 	}
-	title = fmt.Sprintf("%s  nodes %d/%d  sessions %d  rates over %.0f s", t.At.Local().Format(time.TimeOnly), present, len(t.Nodes), t.Total.Sessions, t.WindowSeconds)
+	window := fmt.Sprintf("%.0f", t.WindowSeconds)
+	if shortest := fmt.Sprintf("%.0f", t.ShortestWindowSeconds); shortest != window {
+		window = shortest + "-" + window
+	}
+	title = fmt.Sprintf("%s  nodes %d/%d  sessions %d  rates over %s s", t.At.Local().Format(time.TimeOnly), present, len(t.Nodes), t.Total.Sessions, window)
 	if s.Realm != "" {
 		title += "  lists: realm " + escape(s.Realm)
 	}
@@ -218,7 +222,9 @@ func (s *Screen) Frame(t *admin.Traffic, width, height int) []string {
 	f.add(bold, "kleeblatt top  "+title)
 	f.add("", totals)
 	if s.Problem != "" {
-		f.add(red, labeled("STALE", escape(s.Problem)))
+		for _, line := range wrap(labeled("STALE", escape(s.Problem)), width, labelWidth) {
+			f.add(red, line)
+		}
 	}
 	if missing := Missing(t); missing != "" {
 		f.add(red, labeled("MISSING", missing))

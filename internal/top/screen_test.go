@@ -108,3 +108,27 @@ func TestKeysSwitchSortAndScroll(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryColumnTitleSorts(t *testing.T) {
+	for _, v := range views {
+		for _, c := range v.columns {
+			for _, name := range []string{c.title, strings.ToLower(strings.TrimSuffix(c.title, "/s"))} {
+				if s, err := NewScreen(v.name, name); err != nil {
+					t.Error(err)
+				} else if out := s.Plain(sample("x")); !strings.Contains(out, c.title+"▼") && !strings.Contains(out, c.title+"▲") {
+					t.Errorf("%s is not sorted by %s", v.name, name)
+				}
+			}
+		}
+	}
+}
+
+func TestHeadingStatesAllWindowsAndTheWholeProblem(t *testing.T) {
+	s, _ := NewScreen("", "")
+	s.Problem = strings.Repeat("cause ", 15) + "remedy"
+	traffic := sample("x")
+	traffic.ShortestWindowSeconds, traffic.WindowSeconds = 11, 26
+	if frame := strings.Join(s.Frame(traffic, 80, 24), "\n"); !strings.Contains(frame, "rates over 11-26 s") || !strings.Contains(frame, "remedy") {
+		t.Error(frame)
+	}
+}

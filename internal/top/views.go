@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"kleeblatt/internal/admin"
@@ -18,7 +19,7 @@ type view struct {
 
 type column struct {
 	title string
-	key   string // for --sort; "" if the column does not sort
+	key   string // for --sort, besides the title; "" if the arrow keys skip the column
 	text  bool   // it is left-aligned, and sorts in ascending order
 	// On a narrow terminal, the columns with the highest optional are left out first.
 	optional int
@@ -137,6 +138,15 @@ var views = []view{
 
 func (v *view) defaultOrder() int {
 	return slices.IndexFunc(v.columns, func(c column) bool { return !c.text })
+}
+
+// column returns the index of the column with this key or title, or -1. Case and a final "/s" do not matter.
+func (v *view) column(name string) int {
+	plain := func(s string) string {
+		return strings.ReplaceAll(strings.TrimSuffix(strings.ToLower(s), "/s"), " ", "-")
+	}
+	name = plain(name)
+	return slices.IndexFunc(v.columns, func(c column) bool { return name != "" && (name == c.key || name == plain(c.title)) })
 }
 
 func (v *view) sortKeys() (keys []string) {

@@ -47,7 +47,8 @@ export function addRealmSelector(toolbar) {
 
 /** @param {Traffic} traffic */
 export function windowNote(traffic) {
-  return `Rates are averages over the last ${Math.round(traffic.window_seconds)} s.`;
+  const range = new Set([traffic.shortest_window_seconds, traffic.window_seconds].map(Math.round));
+  return `Rates are averages over the last ${[...range].join("–")}\u00a0s.`;
 }
 
 /** @param {{errors_per_s: number}} row */

@@ -14,7 +14,7 @@
  * @typedef {{sessions: number, publications_per_s: number, deliveries_per_s: number, calls_per_s: number, errors_per_s: number,
  *   denials_per_s: number, dropped_per_s: number}} Rates
  * @typedef {Rates & {name: string, missing: string}} NodeTraffic
- * @typedef {{at: string, window_seconds: number, nodes: NodeTraffic[], total: Rates}} Summary
+ * @typedef {{at: string, window_seconds: number, shortest_window_seconds: number, nodes: NodeTraffic[], total: Rates}} Summary
  * @typedef {{kind: string, text: string, realm: string, uri: string, session: string}} Finding
  * @typedef {{realm: string, uri: string, calls_per_s: number, errors_per_s: number, timeouts_per_s: number,
  *   errors: {uri: string, per_s: number}[], p50_ms: number, p99_ms: number, callees: number, in_flight: number, estimated: boolean}} Procedure
