@@ -70,6 +70,7 @@ type Verdict struct {
 // The values of Verdict.Verdict.
 const (
 	VerdictNotConnected  = "not_connected"
+	VerdictCallee        = "callee" // not subscribed, but it has registered the URI as a procedure
 	VerdictNotSubscribed = "not_subscribed"
 	VerdictDenied        = "denied"
 	VerdictFiltered      = "filtered"

@@ -108,6 +108,10 @@ func (x *inspection) whyNotSubscribed(r *worker.SessionReport, d *worker.Deliver
 			return finding{admin.VerdictDenied, x.describeDenied(denial) + remedy}
 		}
 	}
+	callee := slices.IndexFunc(r.Registrations, func(h worker.Holding) bool { return worker.Covers(h.Match, h.URI, x.Topic) })
+	if callee >= 0 && r.Registrations[callee].Match == wamp.Exact { // a pattern may cover a topic by accident
+		return asCallee(r.Registrations[callee])
+	}
 	if d.Forbidden != "" {
 		return finding{admin.VerdictDenied, "It is not subscribed, and a subscription would be denied: " + d.Forbidden + "." + changeRole}
 	}
@@ -116,11 +120,19 @@ func (x *inspection) whyNotSubscribed(r *worker.SessionReport, d *worker.Deliver
 			return finding{admin.VerdictNotSubscribed, "None of its subscriptions matches the topic. It is subscribed to " + wamp.Quoted(h.URI) + hint}
 		}
 	}
+	if callee >= 0 {
+		return asCallee(r.Registrations[callee])
+	}
 	text := "It has no subscriptions."
 	if r.SubscriptionsTotal > 0 {
 		text = fmt.Sprintf("None of its subscriptions matches the topic; kleeblatt sessions %d lists them.", r.ID)
 	}
 	return finding{admin.VerdictNotSubscribed, text + " The client must subscribe, and again after each reconnect."}
+}
+
+func asCallee(h worker.Holding) finding {
+	return finding{admin.VerdictCallee, fmt.Sprintf("It is a callee of this procedure: it has registered %s (match: %s). "+
+		"Calls need no subscription. If the URI is also a topic, the client has not subscribed to it.", wamp.Quoted(h.URI), h.Match)}
 }
 
 // nearMiss returns how a subscription that does not match a topic was probably meant to, or "".

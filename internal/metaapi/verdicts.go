@@ -55,7 +55,7 @@ type deniedPublication struct {
 // verdictOrder has the most serious verdict first.
 var verdictOrder = []string{
 	admin.VerdictSlow, admin.VerdictPartitioned, admin.VerdictUnknown, admin.VerdictFiltered, admin.VerdictDenied,
-	admin.VerdictNotSubscribed, admin.VerdictNotConnected, admin.VerdictWouldReceive,
+	admin.VerdictCallee, admin.VerdictNotSubscribed, admin.VerdictNotConnected, admin.VerdictWouldReceive,
 }
 
 func compareVerdicts(a, b string) int {

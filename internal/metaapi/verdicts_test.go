@@ -151,6 +151,10 @@ func TestVerdicts(t *testing.T) {
 		"reconnected":    {play: func(w *explained) { w.subscribed().Disconnect(); w.subscribed() }, want: "would_receive"},
 		"wrong password": {play: func(w *explained) { w.login(1, "realm1", "bob", "pen") }, want: "not_connected", text: "A login under this name failed"},
 		"not subscribed": {play: func(w *explained) { w.bob() }, want: "not_subscribed", text: "It has no subscriptions"},
+		"callee": {
+			play: func(w *explained) { w.login(1, "realm1", "ann", "pencil").send(`[64,1,{},"auth.decide"]`) },
+			user: "ann", topic: "auth.decide", want: "callee", text: "It is a callee of this procedure",
+		},
 		"other realm": {
 			play: func(w *explained) { w.login(1, "realm2", "bob", "pencil").send(`[32,1,{},"app.news"]`) },
 			want: "not_subscribed", text: `joined realm "realm2", not "realm1", and is subscribed`,

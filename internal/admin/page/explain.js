@@ -57,7 +57,7 @@ function verdict(v) {
   const title = element("b", "sign", v.verdict[0].toUpperCase() + v.verdict.slice(1).replaceAll("_", " "));
   const session = element("a", "", v.session ? `${v.authid ?? ""} on ${nodeName(v.node ?? "")}, session ${v.session}` : "");
   if (v.session) session.href = link("sessions", {select: v.session});
-  return element("li", v.verdict === "would_receive" ? "well" : "warning", element("p", "", title, " ", session),
+  return element("li", v.verdict === "would_receive" ? "well" : v.verdict === "callee" ? "info" : "warning", element("p", "", title, " ", session),
     element("p", "", withNodeNames(v.text)), ...(v.notes ?? []).map((note) => element("p", "soft", withNodeNames(note))));
 }
 
