@@ -90,6 +90,15 @@ type TopicTraffic struct {
 	Bytes        float64 `json:"bytes_per_s"` // of the published payloads, each counted once
 	Subscribers  int     `json:"subscribers"` // in the cluster, including those of matching patterns
 	Estimated    bool    `json:"estimated"`   // the figures may be incomplete or extrapolated
+
+	LastPublisher Publisher `json:"last_publisher,omitzero"` // one of them, if several workers or nodes have publishers
+}
+
+// Publisher is a session that has published to a topic.
+type Publisher struct {
+	ID     uint64 `json:"id,string"`
+	Node   string `json:"node"`
+	AuthID string `json:"authid"` // "" if the session has ended
 }
 
 // SessionTraffic describes one session. "In" is from the client to the router.

@@ -140,13 +140,21 @@ func hotTopics(r *traffic.Report) (found []candidate) {
 		share := t.Publications / max(allPublications, t.Publications)
 		switch {
 		case t.Publications >= max(hotRate, outlierFactor*typicalRate) && share >= hotShare:
-			found = append(found, aboutURI(t.Key, share, "has %.0f %% of all publications: %s/s, with %s deliveries/s",
-				100*share, admin.FormatRate(t.Publications), admin.FormatRate(t.Deliveries)))
+			found = append(found, aboutURI(t.Key, share, "has %.0f %% of all publications: %s/s, with %s deliveries/s%s",
+				100*share, admin.FormatRate(t.Publications), admin.FormatRate(t.Deliveries), lastFrom(t.Publisher)))
 		case t.Bytes >= max(hotBytes, outlierFactor*typicalBytes, hotShare*allBytes):
-			found = append(found, aboutURI(t.Key, t.Bytes/allBytes, "has %.0f %% of all published bytes: %s/s", 100*t.Bytes/allBytes, admin.FormatBytes(t.Bytes)))
+			found = append(found, aboutURI(t.Key, t.Bytes/allBytes, "has %.0f %% of all published bytes: %s/s%s",
+				100*t.Bytes/allBytes, admin.FormatBytes(t.Bytes), lastFrom(t.Publisher)))
 		}
 	}
 	return found
+}
+
+func lastFrom(p traffic.Publisher) string {
+	if p.ID == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", last published by %s (session %d on %s)", cmp.Or(p.AuthID, "a client that has left"), p.ID, p.Node)
 }
 
 // bySession returns a finding for each session that describe has a text for. Of the sessions with the same key, only the

@@ -82,7 +82,7 @@ func TrafficView(nodes []NodeReport, limit int, at time.Time) admin.Traffic {
 	for _, x := range sum.Topics {
 		t.Topics = append(t.Topics, admin.TopicTraffic{
 			Realm: x.Realm, URI: x.URI, Publications: x.Publications, Deliveries: x.Deliveries, Bytes: x.Bytes,
-			Subscribers: x.Subscribers, Estimated: x.Estimated,
+			Subscribers: x.Subscribers, Estimated: x.Estimated, LastPublisher: admin.Publisher(x.Publisher),
 		})
 	}
 	for i := range sum.Sessions {

@@ -144,6 +144,10 @@ func TestFindingsNameFivePlantedFaultsAmong200Clients(t *testing.T) {
 	wantNear(t, "deliveries/s", v.Topics[0].Deliveries, 7*60)
 	wantNear(t, "subscribers", float64(v.Topics[0].Subscribers), 7)
 	publisher := rowOf(t, v.Sessions, func(s admin.SessionTraffic) bool { return s.MessagesIn > 50 })
+	if last := v.Topics[0].LastPublisher; last != (admin.Publisher{ID: publisher.ID, Node: publisher.Node, AuthID: publisher.AuthID}) ||
+		!strings.Contains(v.Findings[4].Text, fmt.Sprintf("by %s (session %d", last.AuthID, last.ID)) {
+		t.Errorf("the last publisher is %+v, want %+v: %s", last, publisher, v.Findings[4].Text)
+	}
 	if one, _ := sampleTraffic(w.World, traffic.Query{Limit: 5, Session: publisher.ID}); len(one.Sessions) != 1 || one.Sessions[0].ID != publisher.ID {
 		t.Errorf("a request for one session returns %+v", one.Sessions)
 	}

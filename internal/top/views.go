@@ -80,12 +80,12 @@ var views = []view{
 		})
 	}},
 	{"topics", []column{
-		{"TOPIC", "name", true, 0}, {"REALM", "", true, 2}, {"PUB/s", "publications", false, 0}, {"DELIV/s", "deliveries", false, 0},
-		{"BYTES/s", "bytes", false, 1}, {"SUBSCRIBERS", "subscribers", false, 1},
+		{"TOPIC", "name", true, 0}, {"REALM", "", true, 3}, {"PUB/s", "publications", false, 0}, {"DELIV/s", "deliveries", false, 0},
+		{"BYTES/s", "bytes", false, 1}, {"SUBSCRIBERS", "subscribers", false, 1}, {"LAST PUBLISHER", "", true, 3},
 	}, func(t *admin.Traffic) []row {
 		return rowsOf(t.Topics, func(x *admin.TopicTraffic) row {
 			return row{
-				[]cell{name(x.URI), name(x.Realm), rate(x.Publications), rate(x.Deliveries), size(x.Bytes), count(x.Subscribers)},
+				[]cell{name(x.URI), name(x.Realm), rate(x.Publications), rate(x.Deliveries), size(x.Bytes), count(x.Subscribers), name(x.LastPublisher.AuthID)},
 				hasFinding(t, x.Realm, x.URI, admin.FindingHotTopic), x.Estimated,
 			}
 		})

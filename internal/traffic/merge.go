@@ -35,6 +35,9 @@ func (p *ProcedureRow) add(x *ProcedureRow) {
 
 func (t *TopicRow) add(x *TopicRow) {
 	t.Key, t.Estimated = x.Key, t.Estimated || x.Estimated
+	if x.Publisher.ID != 0 && (t.Publisher.ID == 0 || x.Publications > t.Publications) {
+		t.Publisher = x.Publisher
+	}
 	t.Publications += x.Publications
 	t.Deliveries += x.Deliveries
 	t.Bytes += x.Bytes

@@ -104,6 +104,15 @@ type TopicRow struct {
 	Bytes        float64 `json:"bytes,omitempty"`
 	Subscribers  int     `json:"subscribers,omitempty"`
 	Estimated    bool    `json:"estimated,omitempty"`
+
+	Publisher Publisher `json:"publisher,omitzero"` // the last one; a merge prefers that of the busier worker or node
+}
+
+// Publisher is a session that has published.
+type Publisher struct {
+	ID     uint64 `json:"id"`
+	Node   string `json:"node"`
+	AuthID string `json:"authid,omitempty"` // "" if the session has ended
 }
 
 // SessionRow is the traffic of a session.

@@ -25,6 +25,7 @@ func (c *TopicCounts) add(x TopicCounts, times uint64) {
 
 type topic struct {
 	pending   TopicCounts // the only counts that an event touches; see settle
+	publisher uint64      // the last session of this worker that published, or 0
 	counts    window[TopicCounts]
 	realm     *realmWindow
 	series    *TopicSeries
@@ -59,6 +60,9 @@ func (r *TopicRef) Event() *TopicCounts {
 	return &e.Value.pending
 }
 
+// PublishedBy records the last publisher. The reference must be current.
+func (r *TopicRef) PublishedBy(session uint64) { r.entry.Value.publisher = session }
+
 // CountEvent counts one event, and returns the reference for the next one.
 func (m *Meter) CountEvent(r Realm, uri []byte, event TopicCounts) TopicRef {
 	realm, scale := m.realm(r), uint64(1)
@@ -92,8 +96,13 @@ func (m *Meter) topicRow(e *sketch.Entry[topic], seconds float64) TopicRow {
 	for _, c := range e.Value.counts {
 		sum.add(c, 1)
 	}
+	var last Publisher
+	if sum.Publications > 0 {
+		last.ID = e.Value.publisher
+	}
 	return TopicRow{
-		Key: keyOf(e.Scope(), e.Name()), Estimated: e.Value.estimated.recent(&m.clock),
+		Publisher: last,
+		Key:       keyOf(e.Scope(), e.Name()), Estimated: e.Value.estimated.recent(&m.clock),
 		Publications: float64(sum.Publications) / seconds, Deliveries: float64(sum.Deliveries) / seconds, Bytes: float64(sum.Bytes) / seconds,
 	}
 }

@@ -117,6 +117,7 @@ func (w *Worker) sendAll(f *wire.Frame, realm *route.Realm, to *matches, publish
 		c := to.meter.Event()
 		if c.Deliveries += deliveries; published {
 			c.Published(len(f.Payload.Raw))
+			to.meter.PublishedBy(f.From.Session)
 		}
 	} else {
 		to.meter = w.countEvent(f, realm, published, deliveries)

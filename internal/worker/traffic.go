@@ -50,7 +50,11 @@ func (w *Worker) countEvent(f *wire.Frame, realm *route.Realm, published bool, d
 	if published {
 		event.Published(len(f.Payload.Raw))
 	}
-	return w.meter.CountEvent(realmOf(realm), f.URI, event)
+	ref := w.meter.CountEvent(realmOf(realm), f.URI, event)
+	if published && ref.Current() {
+		ref.PublishedBy(f.From.Session)
+	}
+	return ref
 }
 
 // callFailed counts a call that is about to end in an error. A cancellation by the caller is not a failure.
@@ -147,6 +151,12 @@ func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
 	var entries []*broker.Entry
 	for i := range r.Topics {
 		t := &r.Topics[i]
+		if p := &t.Publisher; p.ID != 0 {
+			p.Node = w.config.Node
+			if slot, ok := w.sessionByID(p.ID); ok {
+				p.AuthID = traffic.Clip(w.slots.sessions[slot].authID)
+			}
+		}
 		if realm := w.config.Realms.Get(t.Realm); realm != nil {
 			entries = realm.Cell.Load().Broker.Match(wamp.Octets(t.URI), entries[:0])
 			for _, e := range entries {

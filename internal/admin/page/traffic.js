@@ -1,6 +1,6 @@
 // The views of procedures, topics and realms.
 import {element, syncChildren} from "./dom.js";
-import {bytes, count, duration, failureShare, percent} from "./format.js";
+import {bytes, count, duration, failureShare, nodeName, percent} from "./format.js";
 import {link, params, replace} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
@@ -114,7 +114,11 @@ export function renderProcedures(traffic) {
 export function renderTopics(traffic) {
   updateTopicRealms();
   topics.update(traffic.topics, "The busiest topics. " + windowNote(traffic));
-  return uriDetail(traffic.topics, ["hot_topic"], (t) => [{title: "Traffic in realm " + t.realm, rows: topics.figures(t)}]);
+  return uriDetail(traffic.topics, ["hot_topic"], (t) => [
+    {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
+      [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
+    {title: "Traffic in realm " + t.realm, rows: topics.figures(t)},
+  ]);
 }
 
 /** @param {Traffic} traffic */

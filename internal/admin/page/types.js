@@ -19,7 +19,7 @@
  * @typedef {{realm: string, uri: string, calls_per_s: number, errors_per_s: number, timeouts_per_s: number,
  *   errors: {uri: string, per_s: number}[], p50_ms: number, p99_ms: number, callees: number, in_flight: number, estimated: boolean}} Procedure
  * @typedef {{realm: string, uri: string, publications_per_s: number, deliveries_per_s: number, bytes_per_s: number,
- *   subscribers: number, estimated: boolean}} Topic
+ *   subscribers: number, estimated: boolean, last_publisher?: {id: string, node: string, authid: string}}} Topic
  * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, queue_bytes: number,
  *   messages_in_per_s?: number, messages_out_per_s?: number, bytes_in_per_s?: number, bytes_out_per_s?: number,
  *   slow?: boolean, closed?: boolean, dropped?: number, denials?: number, estimated?: boolean}} Session
