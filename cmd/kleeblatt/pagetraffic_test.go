@@ -79,6 +79,7 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	// The URL restores the view in a new page, which asks for the token again.
 	b.eval(`location.hash = "#sessions"`)
 	shows("#sessions-table tbody", user)
+	shows("#findings", "was denied: subscribe "+secret)
 	b.click("#sessions-table th:last-child button")
 	b.await(`location.hash === "#sessions?sort=-denials"`)
 	b.eval(`Object.assign(document.querySelector("#sessions-table input"), {value: "eve"}).dispatchEvent(new Event("input"))`)
@@ -95,6 +96,8 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	b.picture("denied-session")
 	b.click(`#detail dt a[href*="com.secret"]`)
 	shows("#explanation", "Denied")
+	b.eval(`location.hash = "#explain?session=` + session + `"`)
+	b.await(`document.activeElement.name === "uri"`)
 
 	// A frozen node is marked as missing, and the views keep working.
 	b.eval(`location.hash = "#nodes"`)
@@ -129,6 +132,7 @@ func TestPageTableInBrowser(t *testing.T) {
 		{"until it ends", `(getSelection().removeAllRanges(), update({b: 1, c: 900, d: 7}))`, "c900 d~7 b1"},
 		{"pods", `abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1")`, "…x2k4p …x2k9z n1"},
 		{"in a sentence", `modules.withNodeNames("(on kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p).")`, "(on …x2k4p)."},
+		{"units", `modules.keepUnits("p50 1.7 s, left 16 s ago, 2 sessions").replaceAll("\u00a0", "_")`, "p50 1.7_s, left 16_s_ago, 2 sessions"},
 		{"a rollout", `abbreviate("kleeblatt-prod-7d9f8b6c5-x2k4p", "kleeblatt-prod-55c8d7f9b-x2k4p")`, "…7d9f8b6c5… …55c8d7f9b…"},
 		{"host names", `abbreviate("wamp1.prod.example.com", "wamp12.prod.example.com")`, "wamp1… wamp12…"},
 		{"names stay distinct", `abbreviate("routernumber1ofthecluster", "routernumber2ofthecluster")`, "routernumber1ofthecluster routernumber2ofthecluster"},

@@ -1,6 +1,7 @@
 // The panel with the details of the selected row.
 import {actionButton} from "./actions.js";
 import {byId, element, setAttribute, setNote, setText, syncChildren} from "./dom.js";
+import {keepUnits} from "./format.js";
 import {replace} from "./route.js";
 
 /**
@@ -25,7 +26,7 @@ export function renderDetail(detail) {
     panel.focus();
   }
   setText(byId("detail-title"), detail.title);
-  setNote(byId("detail-note"), detail.note);
+  setNote(byId("detail-note"), keepUnits(detail.note));
   syncChildren(byId("detail-links"), detail.links, (l) => "href" in l ? l.href : l.path,
     (l) => "href" in l ? Object.assign(element("a", "", l.name), {href: l.href}) : actionButton(l), () => {});
   syncChildren(byId("detail-body"), detail.sections, (s) => s.title, (s) => element("div", "", element("h3", "", s.title), element("dl")), (div, s) => {

@@ -28,7 +28,10 @@ export async function openExplain() {
   const values = params(), request = ++requests;
   for (const input of inputs) input.value = values[input.name] ?? "";
   byId("explanation").replaceChildren();
-  if (!values.uri) return;
+  if (!values.uri) {
+    if (values.session || values.user) queueMicrotask(() => inputs[0].focus()); // once the view is visible
+    return;
+  }
   const result = await get("/explain", query()).then(describe, (err) => [element("p", "note critical", reason(err))]);
   if (request === requests) byId("explanation").replaceChildren(...result);
 }

@@ -89,3 +89,11 @@ export function nodeName(name) {
 export function withNodeNames(text) {
   return text.replace(/[^\s,()]*[^\s,().:]/g, nodeName);
 }
+
+/**
+ * Prevents line breaks between the numbers of a sentence and their units.
+ * @param {string} text
+ */
+export function keepUnits(text) {
+  return text.replace(/(?<=\d) (?:[µm]?s|min|h|d|%|(?:[KMG]i)?B)(?: ago)?(?!\w)/g, (unit) => unit.replaceAll(" ", "\u00a0"));
+}

@@ -3,7 +3,7 @@ import {actionButton} from "./actions.js";
 import {hasToken} from "./api.js";
 import {drawClover} from "./clover.js";
 import {byId, syncChildren} from "./dom.js";
-import {count, duration, nodeName, time} from "./format.js";
+import {count, duration, keepUnits, nodeName, time} from "./format.js";
 import {link} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
@@ -112,7 +112,7 @@ const events = new Table("events", {
   columns: [
     {key: "time", title: "Time", value: (e) => e.at, text: (e) => time(e.at), exact: true, width: 5.4, class: "wrap"},
     {key: "kind", title: "Level", value: (e) => eventKinds[e.kind][0], tone: (e) => "sign " + eventKinds[e.kind][1], width: 6.6},
-    {key: "text", title: "Event", value: (e) => e.text, class: "wrap"},
+    {key: "text", title: "Event", value: (e) => e.text, text: (e) => keepUnits(e.text), class: "wrap"},
   ],
 });
 

@@ -1,6 +1,6 @@
 // The overview: the most important problem as a headline, everything that needs attention, and plots.
 import {byId, element, setAttribute, setText, syncChildren} from "./dom.js";
-import {bytes, count, duration, failureShare, nodeName, percent, plural, time, withNodeNames} from "./format.js";
+import {bytes, count, duration, failureShare, keepUnits, nodeName, percent, plural, time, withNodeNames} from "./format.js";
 import {nodeRows, stateOf} from "./nodes.js";
 import {drawPlots} from "./plots.js";
 import {link} from "./route.js";
@@ -24,7 +24,7 @@ const findingKinds = {
   slow_procedure: {title: "Slow procedure", tone: "warning", view: "procedures", sort: "-p99"},
   slow_consumer: {title: "Slow consumer", tone: "warning", view: "sessions", sort: "-queue"},
   denied: {title: "Denied requests", tone: "warning", view: "sessions", sort: "-denials"},
-  hot_topic: {title: "Hot topic", tone: "info", view: "topics", sort: "-publications"},
+  hot_topic: {title: "Hot topic", tone: "warning", view: "topics", sort: "-publications"},
 };
 
 /** @type {Record<string, string | undefined>} the kind of finding that has the details of an alarm */
@@ -71,7 +71,7 @@ function statements(status) {
   /** @type {{tone: string, text: string}[]} */
   const list = [{tone: lost ? "critical" : status.nodes.some((n) => n.apart.length) ? "info" : "well", text: withNodeNames(status.summary)}];
   const add = (/** @type {string} */ tone, /** @type {string} */ text) => list.push({tone, text});
-  const findings = state.traffic?.findings.filter((f) => findingKinds[f.kind]?.tone === "warning").length;
+  const findings = state.traffic?.findings.length;
   if (findings) add("warning", `${plural(findings, "traffic problem")} ${findings === 1 ? "needs" : "need"} attention.`);
   const total = state.summary?.total;
   if (total?.errors_per_s) {
@@ -91,27 +91,34 @@ function statements(status) {
 
 /** @param {Status} status */
 export function renderOverview(status) {
-  const items = attentionItems();
   const list = statements(status);
   const [headline, ...rest] = list.flatMap((s) => s.text.split(/(?<=\.) /));
   byId("state").className = "card " + list[0].tone;
-  setText(byId("headline"), headline);
-  setText(byId("about"), rest.join(" "));
-  syncChildren(byId("attention"), items, (item) => item.key,
+  setText(byId("headline"), keepUnits(headline));
+  setText(byId("about"), keepUnits(rest.join(" ")));
+  renderItems(byId("attention"), attentionItems());
+  byId("charts").hidden = false;
+  renderTiles(status);
+  renderPlots();
+}
+
+/**
+ * @param {HTMLElement} list
+ * @param {Item[]} items
+ */
+export function renderItems(list, items) {
+  syncChildren(list, items, (item) => item.key,
     () => element("li", "", element("b"), element("div", "", element("p"), element("p", "soft")), element("a")),
     (li, item) => {
       const [title, body, more] = li.children;
       li.className = item.tone;
       setText(title, item.title);
-      setText(body.children[0], item.text);
-      setText(body.children[1], item.advice);
+      setText(body.children[0], keepUnits(item.text));
+      setText(body.children[1], keepUnits(item.advice));
       setText(more, item.href && "Details");
       setAttribute(more, "href", item.href);
       setAttribute(more, "aria-label", item.href && "Details: " + item.title);
     });
-  byId("charts").hidden = false;
-  renderTiles(status);
-  renderPlots();
 }
 
 /** @param {Status} status */

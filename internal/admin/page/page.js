@@ -1,11 +1,11 @@
 // The status page. The node pushes its own view over /live, and the page polls /traffic for the cluster's traffic.
 import {auth, get, hasToken, reason, rejected, setToken, subscribe} from "./api.js";
 import {renderDetail} from "./detail.js";
-import {byId, setAttribute, setNote, setText} from "./dom.js";
+import {byId, element, setAttribute, setNote, setText} from "./dom.js";
 import {openExplain, renderExplain} from "./explain.js";
 import {nodeName, plural, setNodeNames, time} from "./format.js";
 import {renderEvents, renderNodes} from "./nodes.js";
-import {attentionItems, renderOverview} from "./overview.js";
+import {attentionItems, renderItems, renderOverview} from "./overview.js";
 import {maxSpan} from "./plots.js";
 import {params, view} from "./route.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
@@ -45,6 +45,10 @@ const locked = () => guarded && !hasToken();
 let lastEvent = Date.now();
 let streamError = "";
 
+/** The findings of the current view stand above its table, because their rows may be far down. */
+const findings = Object.assign(element("ul", "card"), {id: "findings", ariaLabel: "Needs attention"});
+byId("overview-view").before(findings);
+
 function render() {
   const name = view(), current = views.get(name), {status} = state;
   if (!current) return location.replace("#overview");
@@ -53,6 +57,7 @@ function render() {
   renderNavigation(name);
   renderLogin(current, visible);
   setNote(byId("missing"), visible && name !== "events" ? missingNote() : "");
+  renderItems(findings, visible && current.renderNames ? attentionItems().filter((item) => item.view === name) : []);
   const traffic = params().realm && name !== "explain" ? state.realmTraffic : state.traffic;
   if (visible && status) current.render?.(status);
   renderDetail(visible && traffic && current.renderNames?.(traffic) || undefined);
