@@ -135,7 +135,9 @@ func (w *World) drawAll() draws {
 		}
 	}
 	pageShift := mix(w.opts.Seed^0x70616765) % 8
-	if d.mode == Liveness { // at one event per round trip a subscriber never catches up, and no healing would end that fault
+	// At one event per round trip a subscriber never catches up, and no healing would end that fault. If packets are often
+	// lost, a new replica then also takes longer to catch up than a publisher waits for its acknowledgement.
+	if d.mode == Liveness || d.loss > 0.1 {
 		pageShift = min(pageShift, 2)
 	}
 	d.pageBytes = d.window / 8 >> pageShift
