@@ -83,7 +83,7 @@ func (r *run) repeat(ctx context.Context, e *experiment) (values [][]float64, ab
 			r.record(Result{Round: round, What: t.what, Program: "kleeblatt", Error: err.Error()})
 			continue
 		}
-		r.record(Result{Round: round, What: t.what, Program: "kleeblatt", Values: measured})
+		r.record(Result{Round: round, What: t.what, Program: "kleeblatt", Values: &measured})
 		fmt.Fprintf(r.Progress, "%s, round %d: %.4g (%.0f s)\n", t.what, round, measured, time.Since(began).Seconds())
 		for i, v := range measured {
 			values[i] = append(values[i], v)

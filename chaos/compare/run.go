@@ -58,7 +58,7 @@ type Result struct {
 	Program string        `json:"program"`
 	Load    float64       `json:"load_average"` // of the machine, behind the run
 	Report  *bench.Report `json:"report,omitempty"`
-	Values  []float64     `json:"values,omitempty"` // of a real-traffic experiment, one for each of its rows
+	Values  *[]float64    `json:"values,omitempty"` // of a real-traffic experiment, one for each row; a pointer keeps Result comparable
 	Error   string        `json:"error,omitempty"`  // why there is no report, or what is wrong with it
 }
 
