@@ -12,6 +12,10 @@ import (
 // politeRefusals is how many connections above ConnectionsMax are still told why they are refused.
 const politeRefusals = 64
 
+// linksPerAddress is how many link connections are admitted above ConnectionsPerAddressMax: those of a peer with all its
+// lanes, twice, because the previous ones may still be closing.
+const linksPerAddress = 24
+
 // AddressKey returns the key by which [Limits.ConnectionsPerAddressMax] counts connections: the
 // IPv4 address, or the IPv6 /64 prefix, which typically belongs to one site. Loopback addresses are
 // local and are not counted; their key is 0.
@@ -52,7 +56,7 @@ func (s *Server) admit(o *origin) bool {
 			return false
 		}
 	}
-	if !s.admitAddress(o.address) {
+	if admitted := o.listener.link && s.countAddressUpTo(o.address, 1, linksPerAddress) || s.admitAddress(o.address); !admitted {
 		s.open.Add(-1)
 		return false
 	}
@@ -77,7 +81,10 @@ func (s *Server) admitAddress(key uint64) bool {
 	return false
 }
 
-func (s *Server) countAddress(key uint64, by int32) bool {
+func (s *Server) countAddress(key uint64, by int32) bool { return s.countAddressUpTo(key, by, 0) }
+
+// countAddressUpTo changes the count of an address, unless it would exceed the limit by more than extra.
+func (s *Server) countAddressUpTo(key uint64, by, extra int32) bool {
 	limit := s.cfg.Limits.ConnectionsPerAddressMax
 	if key == 0 || limit < 0 {
 		return true
@@ -86,7 +93,7 @@ func (s *Server) countAddress(key uint64, by int32) bool {
 	defer s.mu.Unlock()
 	n := s.addresses[key] + by
 	switch {
-	case n > int32(limit) && by > 0:
+	case n > int32(limit)+extra && by > 0:
 		return false
 	case n <= 0:
 		delete(s.addresses, key)

@@ -95,3 +95,19 @@ func TestRefusedCertificateIsNamed(t *testing.T) {
 	}
 	waitFor(t, func() bool { return strings.Contains(log.String(), "TLS handshake failed: remote error: tls: ") })
 }
+
+// A busy peer opens a dozen connections, which a low limit for the clients of one address must not refuse.
+func TestLinksExceedTheLimitPerAddress(t *testing.T) {
+	s := &Server{addresses: map[uint64]int32{}, logSampler: logsample.New(slog.New(slog.DiscardHandler))}
+	defer s.logSampler.Close()
+	s.cfg.Log, s.cfg.Limits = slog.New(slog.DiscardHandler), Limits{ConnectionsMax: 1000, ConnectionsPerAddressMax: 2}
+	admitted := func(link bool) (n int) {
+		for s.admit(&origin{listener: &listener{link: link}, address: 1}) {
+			n++
+		}
+		return n
+	}
+	if clients, links := admitted(false), admitted(true); clients != 2 || links < 12 || links > 100 {
+		t.Errorf("%d clients and %d links are admitted", clients, links)
+	}
+}
