@@ -2,7 +2,7 @@
 // belong in the packages that it connects.
 //
 //	            clients                                  other nodes
-//	               │ transport (one loop per core)             │ links (on the first loop)
+//	               │ transport (one loop per core)             │ links (main connections)
 //	┌──────────────▼───────────┐   mail    ┌──────────────────▼──────────────────┐
 //	│ executor 1…n             │──────────▶│ executor 0                          │
 //	│  worker.Worker           │◀──────────│  worker.Worker                      │

@@ -14,7 +14,7 @@ type downlink struct {
 	received   []*frameBatch    // by worker
 	toWake     broker.WorkerSet // at the end of the iteration, because Dispatched is called with a link locked
 
-	// Worker 0 gets them through a mailbox of their own, which the cluster loop can read ahead of its other mail.
+	// Worker 0 gets these frames through a separate mailbox, which the cluster loop can read ahead of its other mail.
 	box      mailbox
 	mails    []mail
 	catching bool

@@ -3,7 +3,7 @@ package node
 import "slices"
 
 // A worker's frames for other nodes go to the cluster loop or, if its lane to a peer is detached, straight to that
-// lane's connection. A frame is stamped with the version of this node's tables, so it may only take the direct way once
+// lane's connection. A frame is stamped with the version of this node's tables, so it may only go directly once
 // the cluster loop has announced all changes that were requested before it. Otherwise it waits for a barrier: a round
 // trip through the cluster loop, during which the executor hands over nothing else.
 
@@ -61,7 +61,7 @@ func (h *executor) passUp(l mail) {
 	h.up.upstream.deliver(l)
 }
 
-// startBarrier starts one if frames or jobs are waiting for it.
+// startBarrier charges the waiting mail to the mailbox, and starts a barrier if frames or jobs need one.
 func (h *executor) startBarrier() {
 	u := &h.up
 	if u.bytes != u.charged { // so that the sessions that add to it are paused
