@@ -18,6 +18,7 @@ var mayImport = map[string][]string{
 	"internal/logsample":           nil,
 	"internal/deflate":             nil,
 	"internal/textfile":            nil,
+	"internal/reserve":             nil,
 	"broker":                       {"internal/wamp", "internal/pagedarray"},
 	"dealer":                       {"internal/wamp", "internal/pagedarray"},
 	"gossip":                       {"crdt"},

@@ -12,7 +12,7 @@ import (
 // purePackages are state machines: input and tick in, effects out. What lies below one is pure too, unless it is named in impure.
 var (
 	purePackages = []string{"crdt", "gossip", "broker", "dealer", "transport/link", "internal/wire", "internal/eventstore", "internal/route", "internal/worker", "internal/tables", "internal/codec", "internal/wamp", "internal/timeline", "internal/resume",
-		"internal/machine", "internal/cluster/peer", "internal/metaapi", "internal/revocation", "internal/traffic"}
+		"internal/machine", "internal/cluster/peer", "internal/metaapi", "internal/revocation", "internal/traffic", "internal/reserve"}
 	impure = []string{"gossip/swim", "gossip/node"}
 )
 

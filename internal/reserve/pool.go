@@ -1,0 +1,70 @@
+package reserve
+
+// Owner identifies who is charged for a part of a pool. The token that the user logged in with does not matter.
+type Owner struct {
+	Realm     string
+	User      string // the authid, or empty for an anonymous session
+	Templated bool   // the realm was created from a template
+}
+
+type userKey struct{ realm, user string }
+
+// Pool counts what each realm and user holds of a capacity, and applies the Rule. It has an entry only for owners that
+// hold something. The zero Pool has no limit.
+type Pool struct {
+	Rule
+	used   int64
+	realms map[string]int64
+	users  map[userKey]int64
+}
+
+// Used returns the amount that all owners hold.
+func (p *Pool) Used() int64 { return p.used }
+
+// Held returns the amounts that the owner's realm and the owner hold. An anonymous owner holds nothing of its own.
+func (p *Pool) Held(o Owner) (realm, user int64) {
+	return p.realms[o.Realm], p.users[userKey{o.Realm, o.User}]
+}
+
+// Fits reports whether the owner may take the amount.
+func (p *Pool) Fits(o Owner, amount int64) bool {
+	if !p.NeedsReserve(p.used, amount) {
+		return true
+	}
+	realm, user := p.Held(o)
+	return p.Admits(p.used, Request{Amount: amount, Realm: realm, User: user, RealmOnly: o.User == "", Templated: o.Templated})
+}
+
+// Take charges the amount to the owner if it fits, and reports whether it did.
+func (p *Pool) Take(o Owner, amount int64) bool {
+	if !p.Fits(o, amount) {
+		return false
+	}
+	p.Charge(o, amount)
+	return true
+}
+
+// Charge charges the amount to the owner, whether or not it fits.
+func (p *Pool) Charge(o Owner, amount int64) {
+	if p.realms == nil {
+		p.realms = map[string]int64{}
+		p.users = map[userKey]int64{}
+	}
+	p.used += amount
+	add(p.realms, o.Realm, amount)
+	if o.User != "" {
+		add(p.users, userKey{o.Realm, o.User}, amount)
+	}
+}
+
+// Release returns an amount that was charged to the owner.
+func (p *Pool) Release(o Owner, amount int64) { p.Charge(o, -amount) }
+
+func add[K comparable](held map[K]int64, key K, amount int64) {
+	total := held[key] + amount
+	if total == 0 {
+		delete(held, key)
+		return
+	}
+	held[key] = total
+}
