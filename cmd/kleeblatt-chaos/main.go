@@ -14,7 +14,7 @@ import (
 )
 
 // version is set by the linker for releases.
-var version = "0.3"
+var version = "0.4"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 

@@ -21,10 +21,14 @@ const firstRelease = "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"
 // secondRelease is the commit of version 0.2.
 const secondRelease = "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"
 
-// released and secondReleaseBinary return the paths of the programs of these releases.
+// thirdRelease is the commit of version 0.3.
+const thirdRelease = "1bb8d74b200b985d56ecfe503fa8769593a285c8"
+
+// released, secondReleaseBinary and thirdReleaseBinary return the paths of the programs of these releases.
 var (
 	released            = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
 	secondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(secondRelease) })
+	thirdReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
 )
 
 // release is a released version that has to work beside this one.
@@ -36,7 +40,7 @@ type release struct {
 // eachRelease runs a test for every released version, in parallel.
 func eachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Parallel()
-	for _, r := range []release{{"0.1", firstRelease, released}, {"0.2", secondRelease, secondReleaseBinary}} {
+	for _, r := range []release{{"0.1", firstRelease, released}, {"0.2", secondRelease, secondReleaseBinary}, {"0.3", thirdRelease, thirdReleaseBinary}} {
 		t.Run(r.version, func(t *testing.T) {
 			t.Parallel()
 			test(t, r)

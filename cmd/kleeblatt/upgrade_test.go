@@ -274,12 +274,12 @@ func linkResumes(t *testing.T, r release) {
 	}
 }
 
-// TestReleaseAllVersions runs both releases and this version in one cluster.
+// TestReleaseAllVersions runs all releases and this version in one cluster.
 func TestReleaseAllVersions(t *testing.T) {
 	t.Parallel()
-	w := found(t, released, secondReleaseBinary, build)
+	w := found(t, released, secondReleaseBinary, thirdReleaseBinary, build)
 	w.settle()
-	w.works("with three versions")
+	w.works("with four versions")
 }
 
 // TestReleaseSkipsNews: of what this version adds to the tables, nodes of version 0.1 count what they

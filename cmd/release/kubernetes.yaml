@@ -109,7 +109,7 @@ spec:
             matchLabels: {app: kleeblatt}
       containers:
         - name: node
-          image: kleeblatt:0.3
+          image: kleeblatt:0.4
           args: [--name, $(POD_NAME), --advertise, $(POD_IP)]
           env:
             - name: POD_NAME
