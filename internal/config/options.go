@@ -303,9 +303,10 @@ var options = []option{
 		help: "maximum bytes queued for one client before the slow_consumer policy applies. An outbox that is at most " +
 			"a quarter full accepts one message of any size",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.OutboxBytes }, 4<<10, 1<<30)},
-	{key: "limits.outbox_total", arg: "BYTES", group: groupLimits, def: "1GiB",
-		help: "maximum bytes queued for all clients of this node",
-		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.OutboxTotalBytes }, 1<<20, 1<<40)},
+	{key: "limits.outbox_total", arg: "BYTES", group: groupLimits, def: "1GiB, at most 1/4 of the memory limit",
+		help: "maximum memory for the messages queued for all clients of this node. At the limit, the clients of the realm " +
+			"and user that hold the most are disconnected",
+		set: bytesOption(func(c *Config) *int64 { return &c.Limits.OutboxTotalBytes }, 1<<20, 1<<40)},
 	{key: "limits.input_total", arg: "BYTES", group: groupLimits, def: "128MiB",
 		help: "maximum total size of partially received messages from all clients of this node",
 		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.InputTotalBytes }, 1<<20, 1<<40)},
@@ -409,6 +410,7 @@ var formulas = map[string]bool{
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
 	"reload_keeps_grants": true, "metrics_prefixes": true,
+	"limits.outbox_total":   true,
 	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true, "limits.history_bytes": true,
 }
 

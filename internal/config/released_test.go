@@ -30,6 +30,9 @@ func TestReleasedOptions(t *testing.T) {
 		f := strings.Split(line, "\t")
 		name, arg, many, key, def := f[0], f[1], f[2] == "many", f[3], reworded.Replace(f[4])
 		o := findFlag(strings.TrimPrefix(name, "--"))
+		if key == "limits.outbox_total" { // follows the memory limit since version 0.4
+			def += ", at most 1/4 of the memory limit"
+		}
 		switch {
 		case o == nil || o != find(key):
 			t.Errorf("%s, in the file %s, is no option any more", name, key)

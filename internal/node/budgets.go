@@ -12,6 +12,7 @@ import (
 const (
 	defaultTablesTotal   = 1 << 30   // well over a million subscriptions
 	defaultRetainedTotal = 256 << 20 // eight realms at the default of limits.retained_bytes
+	defaultOutboxTotal   = 1 << 30
 )
 
 // With a memory limit the defaults are these fractions of it. The collector lets the heap grow to twice the live data, so
@@ -22,19 +23,25 @@ const (
 	keptShare     = 16
 	historyShare  = 16
 	linksShare    = 4
+	outboxShare   = 4 // outboxes reuse their buffers and drain, so they need less headroom for the collector
 )
 
 // budgets are the node-wide limits in bytes, with the defaults filled in.
-type budgets struct{ tables, retained, kept, links, history int64 }
+type budgets struct{ tables, retained, kept, links, history, outbox int64 }
 
 // newBudgets computes the budgets for a memory limit, which is 0 if there is none.
 func newBudgets(l *config.Limits, memory int64) budgets {
-	d := budgets{defaultTablesTotal, defaultRetainedTotal, eventstore.DefaultMaxBytes, l.OutboxTotalBytes, cluster.DefaultHistoryBytes}
+	links := cmp.Or(l.OutboxTotalBytes, defaultOutboxTotal)
+	d := budgets{defaultTablesTotal, defaultRetainedTotal, eventstore.DefaultMaxBytes, links, cluster.DefaultHistoryBytes, defaultOutboxTotal}
 	if memory > 0 {
-		d = budgets{memory / tablesShare, memory / retainedShare, min(d.kept, memory/keptShare), min(d.links, memory/linksShare), min(d.history, memory/historyShare)}
+		d = budgets{
+			memory / tablesShare, memory / retainedShare, min(d.kept, memory/keptShare), min(d.links, memory/linksShare),
+			min(d.history, memory/historyShare), min(d.outbox, memory/outboxShare),
+		}
 	}
 	return budgets{
 		cmp.Or(l.TablesTotalBytes, d.tables), cmp.Or(l.RetainedTotalBytes, d.retained),
 		cmp.Or(int64(l.KeptBytes), d.kept), cmp.Or(l.LinkTotalBytes, d.links), cmp.Or(int64(l.HistoryBytes), d.history),
+		cmp.Or(l.OutboxTotalBytes, d.outbox),
 	}
 }

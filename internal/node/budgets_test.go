@@ -7,18 +7,25 @@ import (
 )
 
 func TestBudgetsFollowTheMemoryLimit(t *testing.T) {
-	l := config.Limits{OutboxTotalBytes: 1 << 30}
+	var l config.Limits
 	for memory, want := range map[int64]budgets{
-		0:         {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20},
-		256 << 20: {256 << 20 / 6, 32 << 20, 16 << 20, 64 << 20, 16 << 20},
-		24 << 30:  {4 << 30, 3 << 30, 64 << 20, 1 << 30, 256 << 20},
+		0:         {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
+		256 << 20: {256 << 20 / 6, 32 << 20, 16 << 20, 64 << 20, 16 << 20, 64 << 20},
+		24 << 30:  {4 << 30, 3 << 30, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
 	} {
 		if got := newBudgets(&l, memory); got != want {
 			t.Errorf("with %d: %+v", memory, got)
 		}
 	}
+	for outbox, links := range map[int64]int64{8 << 20: 8 << 20, 1 << 30: 64 << 20} {
+		l.OutboxTotalBytes = outbox
+		if got := newBudgets(&l, 256<<20); got.outbox != outbox || got.links != links {
+			t.Errorf("with outbox_total %d: %+v", outbox, got)
+		}
+	}
+	l.OutboxTotalBytes = 6
 	l.TablesTotalBytes, l.RetainedTotalBytes, l.KeptBytes, l.LinkTotalBytes, l.HistoryBytes = 1, 2, 3, 4, 5
-	if got := newBudgets(&l, 256<<20); got != (budgets{1, 2, 3, 4, 5}) {
+	if got := newBudgets(&l, 256<<20); got != (budgets{1, 2, 3, 4, 5, 6}) {
 		t.Errorf("configured budgets became %+v", got)
 	}
 }

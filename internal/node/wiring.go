@@ -38,7 +38,7 @@ func (n *Node) transportConfig() transport.Config {
 		ConnectionsMax:           c.Connections,
 		ConnectionsPerAddressMax: c.ConnectionsPerAddress,
 		OutboxBytesMax:           c.OutboxBytes,
-		NodeOutboxBytesMax:       c.OutboxTotalBytes,
+		NodeOutboxBytesMax:       n.budgets.outbox,
 		CompressThreshold:        n.cfg.CompressThreshold,
 		CompressorsMax:           c.Compressors,
 		PingInterval:             c.PingInterval,
