@@ -66,6 +66,15 @@ func isCrossSite(r *http.Request) bool {
 // trusts reports whether the request has a valid token, which may be read-only.
 func (h *handler) trusts(r *http.Request) bool { return h.tokenOf(r) != nil }
 
+// hasFullAccess reports whether a request comes from the node's OS user or has a token that is not read-only.
+func (h *handler) hasFullAccess(r *http.Request) bool {
+	if h.own {
+		return true
+	}
+	t := h.tokenOf(r)
+	return t != nil && !t.ReadOnly
+}
+
 // tokenOf returns the request's token, or nil if it has no valid one. It reads the tokens each time, so a change
 // takes effect at once. It compares digests, so that the time does not depend on the length of a secret.
 func (h *handler) tokenOf(r *http.Request) (found *Token) {

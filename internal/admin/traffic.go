@@ -23,12 +23,16 @@ type TrafficQuery struct {
 	Limit   int    // for each ranking; 0 requests only the summary
 	Realm   string // "" for all
 	Session uint64 // 0 for the highest-ranking ones
+
+	LatestErrors bool // their texts are payloads, so they need full access
 }
 
 // addTraffic adds GET /traffic?realm=&session=&limit=, which needs a token, and GET /traffic/nodes, which does not.
 func (h *handler) addTraffic(mux *http.ServeMux) {
 	mux.HandleFunc("GET /traffic", h.private(func(w http.ResponseWriter, r *http.Request) {
-		if q, err := parseTrafficQuery(r.URL.Query()); err != nil {
+		q, err := parseTrafficQuery(r.URL.Query())
+		q.LatestErrors = h.hasFullAccess(r)
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 		} else if t, ok := h.sampleTraffic(w, q); ok {
 			t.Findings, t.Procedures, t.Topics = orEmpty(t.Findings), orEmpty(t.Procedures), orEmpty(t.Topics)

@@ -9,7 +9,7 @@ import (
 func TestTrafficQuery(t *testing.T) {
 	for text, want := range map[string]*TrafficQuery{
 		"":                          {Limit: DefaultTrafficLimit},
-		"limit=7&realm=a&session=9": {7, "a", 9},
+		"limit=7&realm=a&session=9": {Limit: 7, Realm: "a", Session: 9},
 		"limit=0":                   nil,
 		"limit=201":                 nil,
 		"limit=all":                 nil,

@@ -1,6 +1,9 @@
 package admin
 
-import "time"
+import (
+	"strconv"
+	"time"
+)
 
 // Traffic is the response of /traffic: one sample of the whole cluster. Rates are per second, averaged over the window.
 // URIs and user names come from clients and may contain any text. Lists are never null.
@@ -57,7 +60,18 @@ type Finding struct {
 	Text    string `json:"text"` // one sentence that names the subject and the figures
 	Realm   string `json:"realm"`
 	URI     string `json:"uri"`     // of the procedure or topic, or ""
-	Session string `json:"session"` // the session's ID, or ""
+	Session string `json:"session"` // the ID of the session or callee, or ""
+
+	LatestError *LatestError `json:"latest_error,omitempty"` // of a failing procedure
+}
+
+// LatestError is the last error of a procedure. It is present only for requests with full access.
+type LatestError struct {
+	At     time.Time  `json:"at"`
+	URI    string     `json:"uri"`
+	Text   string     `json:"text"` // the beginning of its first argument, or of its payload as JSON
+	Caller SessionRef `json:"caller"`
+	Callee SessionRef `json:"callee,omitzero"` // absent if no callee has accepted the call
 }
 
 // ProcedureTraffic describes the calls of one procedure URI, measured at the callers' nodes.
@@ -73,6 +87,17 @@ type ProcedureTraffic struct {
 	Callees   int         `json:"callees"`   // in the cluster, of the registration that the URI matches
 	InFlight  int         `json:"in_flight"` // calls that wait for their response now
 	Estimated bool        `json:"estimated"` // the figures may be incomplete or extrapolated
+
+	ByCallee    []CalleeTraffic `json:"by_callee,omitempty"` // if it has several callees; the most failing and the slowest first
+	LatestError *LatestError    `json:"latest_error,omitempty"`
+}
+
+// CalleeTraffic counts the calls of the window that one callee has received. The ID is 0 for the sum of unlisted callees.
+type CalleeTraffic struct {
+	SessionRef
+	Calls  uint64  `json:"calls"`
+	Failed uint64  `json:"failed"`
+	Mean   float64 `json:"mean_ms"` // of the calls that have not failed, including long ones that are still in flight
 }
 
 // ErrorRate is the rate of calls that ended in one error.
@@ -91,14 +116,26 @@ type TopicTraffic struct {
 	Subscribers  int     `json:"subscribers"` // in the cluster, including those of matching patterns
 	Estimated    bool    `json:"estimated"`   // the figures may be incomplete or extrapolated
 
-	LastPublisher Publisher `json:"last_publisher,omitzero"` // one of them, if several workers or nodes have publishers
+	LastPublisher SessionRef `json:"last_publisher,omitzero"` // one of them, if several workers or nodes have publishers
 }
 
-// Publisher is a session that has published to a topic.
-type Publisher struct {
+// SessionRef names a publisher, caller or callee.
+type SessionRef struct {
 	ID     uint64 `json:"id,string"`
 	Node   string `json:"node"`
-	AuthID string `json:"authid"` // "" if the session has ended
+	AuthID string `json:"authid"` // "" if the session has ended, or its node does not replicate its sessions
+}
+
+// String returns the user, the session and the node.
+func (s SessionRef) String() string {
+	session := "session " + strconv.FormatUint(s.ID, 10)
+	if s.Node != "" {
+		session += " on " + s.Node
+	}
+	if s.AuthID == "" {
+		return session
+	}
+	return s.AuthID + " (" + session + ")"
 }
 
 // SessionTraffic describes one session. "In" is from the client to the router.

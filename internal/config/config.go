@@ -78,6 +78,8 @@ type Config struct {
 	AdminHosts []string // further names under which it may be asked
 	// MetricsPrefixes selects the procedures and topics that get series of their own in /metrics.
 	MetricsPrefixes []string
+	// CallsFailingIgnore are the error URIs that do not count for the alarm calls_failing.
+	CallsFailingIgnore []string
 	// AdminTokenFile has what operators show there, "" if they use the node's socket alone.
 	AdminTokenFile string
 	Health         string // host:port of health alone, "" for none

@@ -13,3 +13,10 @@ func checkMetricsPrefix(v string) error {
 	}
 	return nil
 }
+
+func checkErrorURI(v string) error {
+	if strings.Contains(v, "*") || !wamp.ValidURI([]byte(v), wamp.Exact, false) {
+		return errors.New("specify a complete error URI, such as com.example.not_found, without wildcards")
+	}
+	return nil
+}

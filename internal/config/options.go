@@ -247,6 +247,12 @@ var options = []option{
 			c.MetricsPrefixes = append(c.MetricsPrefixes, v)
 			return checkMetricsPrefix(v)
 		}},
+	{key: "calls_failing_ignore", arg: "URI", list: true, group: groupAdmin, def: "none",
+		help: "error URI, such as com.example.not_found, that does not count as a failure for the alarm calls_failing",
+		set: func(c *Config, v string) error {
+			c.CallsFailingIgnore = append(c.CallsFailingIgnore, v)
+			return checkErrorURI(v)
+		}},
 	{key: "health", arg: "HOST:PORT", group: groupAdmin, def: off,
 		help: "address of an additional port that serves only /livez and /readyz, without authentication",
 		set:  func(c *Config, v string) error { return setPort(&c.Health, v) }},
@@ -409,7 +415,7 @@ var formulas = map[string]bool{
 	"name": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
-	"reload_keeps_grants": true, "metrics_prefixes": true,
+	"reload_keeps_grants": true, "metrics_prefixes": true, "calls_failing_ignore": true,
 	"limits.outbox_total":   true,
 	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true, "limits.history_bytes": true,
 }

@@ -175,6 +175,8 @@ func (p *parser) clear(key string) {
 		c.AdminHosts = nil
 	case "metrics_prefixes":
 		c.MetricsPrefixes = nil
+	case "calls_failing_ignore":
+		c.CallsFailingIgnore = nil
 	}
 }
 

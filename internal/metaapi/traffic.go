@@ -65,6 +65,7 @@ func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)
 	}
 	join := machine.NewJoin(func() {
 		sum.Trim(q.Limit)
+		s.nameSessions(&sum)
 		b, err := json.Marshal(&sum)
 		respond(b, err == nil)
 	})
@@ -76,6 +77,35 @@ func (s *Service) serveTraffic(_ string, body []byte, respond func([]byte, bool)
 		})
 	}
 	join.Done()
+}
+
+// nameSessions fills in the nodes and users of a report's callers and callees.
+func (s *Service) nameSessions(r *traffic.Report) {
+	nodes := map[uint8]string{0: s.config.Name}
+	for p := range s.cluster.Peers {
+		if p.Slot != 0 {
+			nodes[uint8(p.Slot)] = p.Name
+		}
+	}
+	name := func(realm string, x *traffic.SessionRef) {
+		if x.ID == 0 {
+			return
+		}
+		x.Node = nodes[x.NodeSlot]
+		if who, _, ok := s.directory.Who(realm, x.ID); ok {
+			x.AuthID = traffic.Clip(who.AuthID)
+		}
+	}
+	for i := range r.Procedures {
+		p := &r.Procedures[i]
+		for j := range p.ByCallee {
+			name(p.Realm, &p.ByCallee[j].SessionRef)
+		}
+		if e := p.LatestError; e != nil {
+			name(p.Realm, &e.Caller)
+			name(p.Realm, &e.Callee)
+		}
+	}
 }
 
 // reportTraffic collects a worker's report, the sessions in batches, and calls done on the cluster loop.

@@ -78,6 +78,7 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 		Index: index, Count: n.cfg.Workers, Node: n.name, Realms: n.realms, Rand: n.env.NewRandom(), Agent: Agent,
 		Epoch: n.env.Wall() - now/1e6, KeptBytes: int(n.budgets.kept), OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
 		Throttle: n.throttle, Compress: workerCompression[n.cfg.Compress], Started: now, MetricsPrefixes: n.cfg.MetricsPrefixes,
+		IgnoredErrors: n.cfg.CallsFailingIgnore,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
 			MessageBytes:  c.MessageBytes,

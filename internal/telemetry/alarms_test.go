@@ -110,7 +110,7 @@ func TestCallsFailingIsStableAtALowRate(t *testing.T) {
 			ref := meter.FindProcedure(realm, []byte("charge"))
 			ticket := ref.BeginCall()
 			if second < failingSeconds && random.IntN(6) == 0 {
-				meter.FailCall(ticket, realm, "app.declined")
+				meter.FailCall(ticket, realm, &traffic.Failure{URI: "app.declined"})
 			}
 			meter.EndCall(ticket, 0)
 		}

@@ -77,7 +77,8 @@ func failingProcedures(r *traffic.Report) (found []candidate) {
 	for i := range r.Procedures {
 		p := &r.Procedures[i]
 		share := float64(p.Failed) / float64(max(p.Latency.Count(), p.Failed, 1))
-		if p.Failed < minEvidence || share < failingShare {
+		callees := failingCallees(p.ByCallee)
+		if len(callees.rows) == 0 && (p.Failed < minEvidence || share < failingShare) {
 			continue
 		}
 		cause := ""
@@ -87,7 +88,9 @@ func failingProcedures(r *traffic.Report) (found []candidate) {
 			}
 			cause += p.ByError[0].URI
 		}
-		found = append(found, aboutURI(p.Key, p.Errors, "fails %.0f %% of its calls%s", 100*share, cause))
+		c := aboutURI(p.Key, p.Errors, "fails %s of its calls%s", formatShare(share), cause)
+		callees.describe(&c.Finding, "fails", "fail", func(x *traffic.CalleeRow) string { return formatShare(x.FailedShare()) })
+		found = append(found, c)
 	}
 	return found
 }
@@ -103,7 +106,14 @@ func slowProcedures(r *traffic.Report) (found []candidate) {
 	for i := range r.Procedures {
 		p := &r.Procedures[i]
 		ended, p50, p99 := p.Latency.Count(), p.Latency.Quantile(0.5), p.Latency.Quantile(0.99)
-		switch {
+		switch callees := slowCallees(p.ByCallee); {
+		case len(callees.rows) > 0:
+			c := aboutURI(p.Key, callees.rows[0].Mean()*float64(time.Second)+float64(p99), "is slow: p50 %s, p99 %s", admin.FormatDuration(p50), admin.FormatDuration(p99))
+			if callees.rows[0].Waiting >= minEvidence {
+				c.Text = fmt.Sprintf("%s has %d calls in flight", p.URI, p.InFlight)
+			}
+			callees.describe(&c.Finding, "averages", "average", formatMean)
+			found = append(found, c)
 		case wamp.Reserved(wamp.Octets(p.URI)): // some of the router's procedures wait by design
 		case ended == 0 && p.InFlight >= stuckCalls:
 			found = append(found, aboutURI(p.Key, float64(time.Hour), "has %d calls in flight, and none has ended in %.0f s", p.InFlight, r.Seconds))

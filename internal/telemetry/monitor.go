@@ -83,7 +83,7 @@ func (m *Monitor) measure(s *Sample) {
 	c := s.Counters()
 	counts := timeline.Counters{
 		At: time.Now().UnixMilli(), Events: c.Events, Calls: c.Calls, Sessions: c.Sessions, Memory: memoryInUse(),
-		CallBounds: c.CallTimes.Bounds, CallTimes: c.CallTimes.Counts,
+		P99: s.CallP99(),
 	}
 	for _, x := range c.CallErrors {
 		counts.Failed += x.Value

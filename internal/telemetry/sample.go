@@ -10,6 +10,7 @@ import (
 	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
@@ -63,6 +64,15 @@ type WorkerSample struct {
 	MailboxBytes int64
 	Plugins      []admin.PluginCounters
 	Traffic      worker.TrafficSample
+}
+
+// CallP99 returns the p99 of the node's calls. It uses the same window and histogram as the p99 of a procedure.
+func (s *Sample) CallP99() time.Duration {
+	var all traffic.Latency
+	for i := range s.Workers {
+		all.Add(&s.Workers[i].Traffic.Latency)
+	}
+	return all.Quantile(0.99)
 }
 
 // Status returns the node's part of /cluster.

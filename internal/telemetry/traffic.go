@@ -72,17 +72,19 @@ func TrafficView(nodes []NodeReport, limit int, at time.Time) admin.Traffic {
 		t.Nodes = append(t.Nodes, row)
 	}
 	sum := traffic.Merge(reports)
+	nameCallees(&sum)
 	sum.Trim(limit)
 	sortRows(&sum)
 	slices.SortFunc(t.Nodes, func(a, b admin.NodeTraffic) int { return cmp.Compare(a.Name, b.Name) })
 	t.At, t.WindowSeconds, t.Total, t.Findings = at, sum.Seconds, admin.TrafficRates(sum.Totals), findings(&sum)
 	for i := range sum.Procedures {
-		t.Procedures = append(t.Procedures, procedureView(&sum.Procedures[i]))
+		t.Procedures = append(t.Procedures, procedureView(&sum.Procedures[i], at))
 	}
+	addLatestErrors(&t)
 	for _, x := range sum.Topics {
 		t.Topics = append(t.Topics, admin.TopicTraffic{
 			Realm: x.Realm, URI: x.URI, Publications: x.Publications, Deliveries: x.Deliveries, Bytes: x.Bytes,
-			Subscribers: x.Subscribers, Estimated: x.Estimated, LastPublisher: admin.Publisher(x.Publisher),
+			Subscribers: x.Subscribers, Estimated: x.Estimated, LastPublisher: admin.SessionRef(x.Publisher),
 		})
 	}
 	for i := range sum.Sessions {
@@ -113,11 +115,12 @@ func sortRows(r *traffic.Report) {
 	slices.SortFunc(r.Realms, func(a, b traffic.RealmRow) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-func procedureView(p *traffic.ProcedureRow) admin.ProcedureTraffic {
+func procedureView(p *traffic.ProcedureRow, at time.Time) admin.ProcedureTraffic {
 	milliseconds := func(q float64) float64 { return float64(p.Latency.Quantile(q)) / float64(time.Millisecond) }
 	v := admin.ProcedureTraffic{
 		Realm: p.Realm, URI: p.URI, Calls: p.Calls, Errors: p.Errors, Timeouts: p.Timeouts, ErrorURIs: []admin.ErrorRate{},
 		P50: milliseconds(0.5), P99: milliseconds(0.99), Callees: p.Callees, InFlight: p.InFlight, Estimated: p.Estimated,
+		ByCallee: calleeViews(p.ByCallee), LatestError: latestErrorView(p.LatestError, at),
 	}
 	unlisted := p.Errors
 	for _, e := range p.ByError {

@@ -144,7 +144,7 @@ func TestFindingsNameFivePlantedFaultsAmong200Clients(t *testing.T) {
 	wantNear(t, "deliveries/s", v.Topics[0].Deliveries, 7*60)
 	wantNear(t, "subscribers", float64(v.Topics[0].Subscribers), 7)
 	publisher := rowOf(t, v.Sessions, func(s admin.SessionTraffic) bool { return s.MessagesIn > 50 })
-	if last := v.Topics[0].LastPublisher; last != (admin.Publisher{ID: publisher.ID, Node: publisher.Node, AuthID: publisher.AuthID}) ||
+	if last := v.Topics[0].LastPublisher; last != (admin.SessionRef{ID: publisher.ID, Node: publisher.Node, AuthID: publisher.AuthID}) ||
 		!strings.Contains(v.Findings[4].Text, fmt.Sprintf("by %s (session %d", last.AuthID, last.ID)) {
 		t.Errorf("the last publisher is %+v, want %+v: %s", last, publisher, v.Findings[4].Text)
 	}

@@ -26,10 +26,7 @@ type Counters struct {
 	Sessions               int
 	Memory                 uint64 // in bytes
 
-	// The histogram of call latency since the start: CallTimes[i] counts the calls in (CallBounds[i-1],
-	// CallBounds[i]]. Its last element counts the calls above all bounds.
-	CallBounds []time.Duration
-	CallTimes  []uint64
+	P99 time.Duration // of the recent calls; 0 if there were none
 }
 
 // Point holds the rates and gauges for the interval between two samples.
@@ -91,7 +88,7 @@ func (tl *Timeline) Sample(now Counters) {
 			Events:  rate(before.Events, now.Events, seconds),
 			Calls:   rate(before.Calls, now.Calls, seconds),
 			Failed:  rate(before.Failed, now.Failed, seconds),
-			P99:     p99(&before, &now),
+			P99:     float64(now.P99) / float64(time.Millisecond),
 			Dropped: rate(before.Dropped, now.Dropped, seconds),
 		}))
 	}
@@ -104,29 +101,6 @@ func rate(before, now uint64, seconds float64) float64 {
 		return 0
 	}
 	return math.Round(float64(now-before)/seconds*10) / 10
-}
-
-// p99 returns the upper bound of the bucket that contains the 99th percentile of the calls between two samples, in
-// milliseconds. It returns the last bound if the percentile exceeds all bounds.
-func p99(before, now *Counters) float64 {
-	if len(before.CallTimes) != len(now.CallTimes) {
-		return 0
-	}
-	var all uint64
-	for i, n := range now.CallTimes {
-		all += n - before.CallTimes[i]
-	}
-	if all == 0 {
-		return 0
-	}
-	within, bound := uint64(0), time.Duration(0)
-	for i := range now.CallBounds {
-		bound = now.CallBounds[i]
-		if within += now.CallTimes[i] - before.CallTimes[i]; within*100 >= all*99 {
-			break
-		}
-	}
-	return float64(bound) / float64(time.Millisecond)
 }
 
 // AddEvent records an event, and truncates its text if necessary.

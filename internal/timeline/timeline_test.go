@@ -15,31 +15,10 @@ func TestPoints(t *testing.T) {
 	if p := tl.Snapshot(); len(p.Points) != 0 {
 		t.Errorf("one measurement has no rate: %+v", p.Points)
 	}
-	tl.Sample(Counters{At: 1000 + step, Events: 570, Calls: 8, Dropped: 5, Sessions: 3, Memory: 9})
-	want := Point{At: 1000 + step, Events: 100, Calls: 0.2, Dropped: 1, Sessions: 3, Memory: 9}
+	tl.Sample(Counters{At: 1000 + step, Events: 570, Calls: 8, Dropped: 5, Sessions: 3, Memory: 9, P99: 1500 * time.Microsecond})
+	want := Point{At: 1000 + step, Events: 100, Calls: 0.2, Dropped: 1, Sessions: 3, Memory: 9, P99: 1.5}
 	if p := tl.Snapshot(); len(p.Points) != 1 || p.Points[0] != want {
 		t.Errorf("got %+v, want %+v", p.Points, want)
-	}
-}
-
-// The p99 covers only the calls since the previous sample.
-func TestLatencyPercentile(t *testing.T) {
-	for _, c := range []struct {
-		times []uint64
-		want  float64
-	}{
-		{[]uint64{1000, 0, 0}, 0},
-		{[]uint64{1099, 1, 0}, 1},
-		{[]uint64{1098, 2, 0}, 10},
-		{[]uint64{1000, 0, 5}, 10},
-	} {
-		var tl Timeline
-		bounds := []time.Duration{time.Millisecond, 10 * time.Millisecond}
-		tl.Sample(Counters{At: 1, CallBounds: bounds, CallTimes: []uint64{1000, 0, 0}})
-		tl.Sample(Counters{At: 1 + step, CallBounds: bounds, CallTimes: c.times})
-		if got := tl.Snapshot().Points[0].P99; got != c.want {
-			t.Errorf("%v: %v ms, want %v", c.times, got, c.want)
-		}
 	}
 }
 

@@ -169,6 +169,19 @@ func findingLine(t *admin.Traffic, f admin.Finding) string {
 	return labeled(cmp.Or(findingLabels[f.Kind], "OTHER"), escape(f.Text))
 }
 
+// findingLines returns a finding, and below it its latest error if the sample has one.
+func findingLines(t *admin.Traffic, f admin.Finding) []string {
+	lines := []string{findingLine(t, f)}
+	if e := f.LatestError; e != nil {
+		text := fmt.Sprintf("latest error %.0f s ago, called by %s: %s", t.At.Sub(e.At).Seconds(), e.Caller, e.URI)
+		if e.Text != "" {
+			text += ": " + e.Text
+		}
+		lines = append(lines, labeled("", escape(text)))
+	}
+	return lines
+}
+
 // Plain returns a sample as text without control sequences.
 func (s *Screen) Plain(t *admin.Traffic) string {
 	title, totals := s.heading(t)
@@ -177,7 +190,7 @@ func (s *Screen) Plain(t *admin.Traffic) string {
 		lines = append(lines, labeled("MISSING", missing))
 	}
 	for _, f := range t.Findings {
-		lines = append(lines, findingLine(t, f))
+		lines = append(lines, findingLines(t, f)...)
 	}
 	if len(t.Findings) == 0 {
 		lines = append(lines, "No findings.")
@@ -236,7 +249,9 @@ func (s *Screen) Frame(t *admin.Traffic, width, height int) []string {
 	if s.findings {
 		f.add("", "")
 		for _, x := range t.Findings {
-			body = append(body, wrap(findingLine(t, x), width, labelWidth)...)
+			for _, line := range findingLines(t, x) {
+				body = append(body, wrap(line, width, labelWidth)...)
+			}
 		}
 	} else {
 		addFindings(f, t, max(height/3, 2))
@@ -266,8 +281,21 @@ func (s *Screen) Frame(t *admin.Traffic, width, height int) []string {
 	return f.lines
 }
 
-// addFindings adds at most limit lines. The first finding of each kind takes precedence over further ones.
+// addFindings adds at most limit lines. If the findings do not fit in full, each gets one line, and the first one of each
+// kind takes precedence over further ones.
 func addFindings(f *frame, t *admin.Traffic, limit int) {
+	var full []string
+	for _, x := range t.Findings {
+		for _, line := range findingLines(t, x) {
+			full = append(full, wrap(line, f.width, labelWidth)...)
+		}
+	}
+	if len(full) <= limit {
+		for _, line := range full {
+			f.add(yellow, line)
+		}
+		return
+	}
 	isFirst := func(i int) bool { return i == 0 || t.Findings[i].Kind != t.Findings[i-1].Kind }
 	if len(t.Findings) > limit {
 		limit--

@@ -15,11 +15,12 @@ import (
 // sample has many rows and findings, with text in every field that a client can choose.
 func sample(text string) *admin.Traffic {
 	t := new(admin.Traffic)
+	latest := &admin.LatestError{URI: text, Text: text, Caller: admin.SessionRef{ID: 1, Node: text, AuthID: text}}
 	for i := range 30 {
 		x, s := float64(i), fmt.Sprint(text, i)
 		t.Nodes = append(t.Nodes, admin.NodeTraffic{Name: s, Missing: map[int]string{3: text}[i]})
 		t.Procedures = append(t.Procedures, admin.ProcedureTraffic{
-			Realm: text, URI: s, Calls: 1e5 - x*1e3, Errors: x, P50: x, P99: 1e4, ErrorURIs: []admin.ErrorRate{{URI: text}},
+			Realm: text, URI: s, Calls: 1e5 - x*1e3, Errors: x, P50: x, P99: 1e4, ErrorURIs: []admin.ErrorRate{{URI: text}}, LatestError: latest,
 		})
 		t.Topics = append(t.Topics, admin.TopicTraffic{Realm: text, URI: s, Publications: x, Bytes: 1e9, Estimated: true})
 		t.Sessions = append(t.Sessions, admin.SessionTraffic{ID: 1 << 53, Node: s, Realm: text, AuthID: s, AuthRole: text, Slow: i == 7, QueueBytes: 1e6})
@@ -29,7 +30,7 @@ func sample(text string) *admin.Traffic {
 		admin.FindingFailingProcedure, admin.FindingSlowConsumer, admin.FindingSlowProcedure, admin.FindingDenied, admin.FindingHotTopic,
 	} {
 		for range 3 {
-			t.Findings = append(t.Findings, admin.Finding{Kind: kind, Text: text, Realm: text})
+			t.Findings = append(t.Findings, admin.Finding{Kind: kind, Text: text, Realm: text, LatestError: latest})
 		}
 	}
 	return t
@@ -59,6 +60,20 @@ func TestFramesFitAndEscapeAnyText(t *testing.T) {
 	s, _ := NewScreen("", "")
 	if plain := s.Plain(sample("\x1b[2J\r\u202e\t")); !graphic(strings.ReplaceAll(plain, "\n", "")) {
 		t.Errorf("%q", plain)
+	}
+}
+
+func TestFindingShowsItsCalleeAndLatestError(t *testing.T) {
+	traffic := &admin.Traffic{Findings: []admin.Finding{{
+		Kind: admin.FindingFailingProcedure, Text: strings.Repeat("word ", 15) + "callee billing",
+		LatestError: &admin.LatestError{URI: "app.error", Text: "disk\nfull", Caller: admin.SessionRef{ID: 7, Node: "n1", AuthID: "ann"}},
+	}}}
+	s, _ := NewScreen("", "")
+	for _, text := range []string{s.Plain(traffic), styles.ReplaceAllString(strings.Join(s.Frame(traffic, 80, 24), " "), "")} {
+		text = strings.Join(strings.Fields(text), " ")
+		if !strings.Contains(text, `callee billing latest error 0 s ago, called by ann (session 7 on n1): app.error: disk\u000afull`) {
+			t.Error(text)
+		}
 	}
 }
 

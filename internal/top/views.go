@@ -48,6 +48,14 @@ func latency(ms float64) cell {
 	return cell{admin.FormatDuration(time.Duration(ms * float64(time.Millisecond))), ms}
 }
 
+// latestError shortens the text, because the table of the plain output has no width. A finding has all of it.
+func latestError(e *admin.LatestError) cell {
+	if e == nil {
+		return cell{}
+	}
+	return cell{text: truncate(escape(cmp.Or(e.Text, e.URI)), 2*textWidth) + " (caller " + truncate(escape(e.Caller.AuthID), textWidth) + ")"}
+}
+
 func rowsOf[T any](list []T, f func(*T) row) []row {
 	rows := make([]row, len(list))
 	for i := range list {
@@ -66,7 +74,7 @@ var views = []view{
 	{"procedures", []column{
 		{"PROCEDURE", "name", true, 0}, {"REALM", "", true, 3}, {"CALLS/s", "calls", false, 0}, {"ERR/s", "errors", false, 0},
 		{"TIMEOUT/s", "timeouts", false, 5}, {"p50", "p50", false, 1}, {"p99", "p99", false, 0}, {"CALLEES", "callees", false, 2},
-		{"PENDING", "pending", false, 1}, {"MOST FREQUENT ERROR", "", true, 4},
+		{"PENDING", "pending", false, 1}, {"MOST FREQUENT ERROR", "", true, 4}, {"LATEST ERROR", "", true, 6},
 	}, func(t *admin.Traffic) []row {
 		return rowsOf(t.Procedures, func(p *admin.ProcedureTraffic) row {
 			frequent := ""
@@ -75,7 +83,7 @@ var views = []view{
 			}
 			return row{[]cell{
 				name(p.URI), name(p.Realm), rate(p.Calls), rate(p.Errors), rate(p.Timeouts), latency(p.P50), latency(p.P99),
-				count(p.Callees), count(p.InFlight), name(frequent),
+				count(p.Callees), count(p.InFlight), name(frequent), latestError(p.LatestError),
 			}, hasFinding(t, p.Realm, p.URI, admin.FindingFailingProcedure, admin.FindingSlowProcedure), p.Estimated}
 		})
 	}},

@@ -48,6 +48,13 @@ func ParseReport(b []byte) (Report, error) {
 		for _, e := range p.ByError {
 			check(e.Rate)
 		}
+		for _, c := range p.ByCallee {
+			check(float64(c.Failed), float64(c.Timed), float64(c.Long), float64(c.Waiting), c.Seconds)
+		}
+		if e := p.LatestError; e != nil {
+			check(float64(e.Age))
+			e.Text = clipErrorText(e.Text)
+		}
 	}
 	for _, t := range r.Topics {
 		check(t.Publications, t.Deliveries, t.Bytes, float64(t.Subscribers))

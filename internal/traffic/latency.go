@@ -49,7 +49,8 @@ func (l *Latency) addBucket(bucket int, n uint64) {
 	l.Counts[bucket-l.First] += n
 }
 
-func (l *Latency) add(other *Latency) {
+// Add adds the calls of another distribution.
+func (l *Latency) Add(other *Latency) {
 	for i, n := range other.Counts {
 		l.addBucket(other.First+i, n)
 	}

@@ -23,7 +23,11 @@ func (p *ProcedureRow) add(x *ProcedureRow) {
 	p.Timeouts += x.Timeouts
 	p.Failed += x.Failed
 	p.InFlight += x.InFlight
-	p.Latency.add(&x.Latency)
+	p.Latency.Add(&x.Latency)
+	p.ByCallee = append(p.ByCallee, x.ByCallee...)
+	if x.LatestError != nil && (p.LatestError == nil || x.LatestError.Age < p.LatestError.Age) {
+		p.LatestError = x.LatestError
+	}
 	for _, e := range x.ByError {
 		if i := slices.IndexFunc(p.ByError, func(known ErrorRate) bool { return known.URI == e.URI }); i >= 0 {
 			p.ByError[i].Rate += e.Rate
@@ -99,6 +103,7 @@ func Merge(reports []Report) (sum Report) {
 	sum.MoreProcedures, sum.MoreTopics = procedures.partial > 0, topics.partial > 0
 	for i := range sum.Procedures {
 		p := &sum.Procedures[i]
+		p.ByCallee = mergeCallees(p.ByCallee)
 		slices.SortFunc(p.ByError, func(a, b ErrorRate) int { return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.URI, b.URI)) })
 		p.ByError, p.Estimated = p.ByError[:min(len(p.ByError), MaxErrorURIs)], p.Estimated || procedures.incomplete(i)
 	}
@@ -148,6 +153,9 @@ func (r *Report) Trim(limit int) {
 	r.Realms, r.Sessions = top(r.Realms, limit, realmRankings), top(r.Sessions, limit, sessionRankings)
 	r.Procedures, r.Topics = top(r.Procedures, limit, procedureRankings), top(r.Topics, limit, topicRankings)
 	r.MoreProcedures, r.MoreTopics = r.MoreProcedures || len(r.Procedures) < procedures, r.MoreTopics || len(r.Topics) < topics
+	for i := range r.Procedures {
+		r.Procedures[i].ByCallee = trimCallees(r.Procedures[i].ByCallee)
+	}
 }
 
 // top filters rows in place. Only the first ranking admits rows whose value is 0.

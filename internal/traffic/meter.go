@@ -19,6 +19,8 @@ type Config struct {
 	Now      int64 // in nanoseconds of the clock that Rotate gets
 	Seed     uint64
 	Prefixes []string // URIs with one of them get a Series
+
+	IgnoredErrors []string // error URIs that Outcomes does not count
 }
 
 // Meter measures one worker. It allocates only until its tables are full.
@@ -27,6 +29,7 @@ type Meter struct {
 	events     eventSampler
 	procedures sketch.Table[procedure]
 	topics     sketch.Table[topic]
+	callees    calleeTable
 	clock      clock
 	random     uint64
 
@@ -36,9 +39,10 @@ type Meter struct {
 	denied, drops window[uint64]
 	closed        []closedSession // the oldest first
 	series        seriesTable
+	ignoredErrors []string
 }
 
-type realmCounts struct{ publications, deliveries, calls, errors uint64 }
+type realmCounts struct{ publications, deliveries, calls, errors, ignored uint64 }
 
 type realmWindow struct {
 	counts window[realmCounts]
@@ -52,7 +56,11 @@ func (r *realmWindow) addEvents(c TopicCounts) {
 
 func (r *realmWindow) total() (sum realmCounts) {
 	for _, c := range r.counts {
-		sum = realmCounts{sum.publications + c.publications, sum.deliveries + c.deliveries, sum.calls + c.calls, sum.errors + c.errors}
+		sum.publications += c.publications
+		sum.deliveries += c.deliveries
+		sum.calls += c.calls
+		sum.errors += c.errors
+		sum.ignored += c.ignored
 	}
 	return sum
 }
@@ -62,6 +70,7 @@ func NewMeter(c Config) Meter {
 	return Meter{
 		topics: sketch.New[topic](MaxTopics, c.Seed), procedures: sketch.New[procedure](MaxProcedures, c.Seed),
 		clock: clock{starts: [4]int64{c.Now, c.Now, c.Now, c.Now}}, random: c.Seed, series: seriesTable{prefixes: c.Prefixes},
+		ignoredErrors: c.IgnoredErrors,
 	}
 }
 
@@ -77,6 +86,7 @@ func (m *Meter) Rotate(now int64) {
 	m.topics.Age(func(t *topic) bool { return t.counts.rotate() })
 	m.procedures.Age((*procedure).rotate)
 	m.topics.Replaced, m.procedures.Replaced = 0, 0
+	m.callees.rotate()
 	m.events.rotate()
 	m.denied.rotate()
 	m.drops.rotate()

@@ -27,7 +27,7 @@ func call(m *Meter, uri string, took time.Duration, err string) {
 	ref := m.FindProcedure(shop, wamp.Octets(uri))
 	ticket := ref.BeginCall()
 	if err != "" {
-		m.FailCall(ticket, shop, err)
+		m.FailCall(ticket, shop, &Failure{URI: err, Caller: 1})
 	}
 	m.EndCall(ticket, int64(took))
 }
@@ -117,7 +117,7 @@ func TestSeriesAreBoundedAndLoseNoCall(t *testing.T) {
 		call(&m, "a."+strconv.Itoa(i), 0, "")
 		call(&m, "b."+strconv.Itoa(i), 0, "")
 	}
-	m.FailCall(outlasting, shop, "app.error")
+	m.FailCall(outlasting, shop, &Failure{URI: "app.error"})
 	m.EndCall(outlasting, 3*second)
 	series, _ := m.Series()
 	if first := series[0]; ref.Current() || first.Calls != 1 || first.Errors != 1 || first.Seconds != 3 {
@@ -275,6 +275,7 @@ func FuzzParseReport(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(valid)
+	f.Add([]byte(`{"procedures":[{"by_callee":[{"id":1,"timed":2,"seconds":1e300}],"latest_error":{"age":1,"text":"x"}}]}`))
 	f.Add([]byte(`{"totals":{"calls":1e308},"limit":-1}`))
 	f.Add([]byte(`{"procedures":[{"latency":{"counts":[1]}},{"latency":{"first":1000000000000,"counts":[1]}}]}`))
 	f.Add([]byte(`{"procedures":[{"latency":{"first":-1,"counts":[1]}}]}`))

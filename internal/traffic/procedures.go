@@ -1,6 +1,7 @@
 package traffic
 
 import (
+	"slices"
 	"time"
 
 	"kleeblatt/internal/traffic/sketch"
@@ -21,7 +22,8 @@ const (
 
 type callCounts struct {
 	calls, errors, timeouts uint64
-	longest                 int64 // if it exceeds longCall
+	ignored                 uint64 // errors that do not count for the alarm
+	longest                 int64  // if it exceeds longCall
 	byError                 [MaxErrorURIs]uint32
 	durations               [latencyBuckets]uint32
 }
@@ -34,6 +36,7 @@ type procedure struct {
 	realm     *realmWindow
 	estimated losses
 	errorURIs [MaxErrorURIs][]byte // of callCounts.byError
+	latest    latestFailure
 }
 
 func (p *procedure) rotate() bool { return p.counts.rotate() || p.inFlight > 0 }
@@ -52,16 +55,16 @@ func (m *Meter) settle(p *procedure) {
 	p.pending = 0
 }
 
-// Ticket identifies the counters of a call in flight: it has the entry's handle, and above that the number of the series. The
-// zero Ticket is a call that is not measured.
+// Ticket identifies the counters of a call in flight: it has the entry's handle, above that the number of the series, and the
+// flag Shared. The zero Ticket is a call that is not measured.
 type Ticket = uint64
 
-func (m *Meter) entryOf(t Ticket) *sketch.Entry[procedure] {
-	return m.procedures.Get(sketch.Handle(t % (1 << sketch.HandleBits)))
-}
+func handleOf(t Ticket) sketch.Handle { return sketch.Handle(t % (1 << sketch.HandleBits)) }
+
+func (m *Meter) entryOf(t Ticket) *sketch.Entry[procedure] { return m.procedures.Get(handleOf(t)) }
 
 func (m *Meter) seriesOf(t Ticket) *ProcedureSeries {
-	if n := t >> sketch.HandleBits; n != 0 {
+	if n := t &^ Shared >> sketch.HandleBits; n != 0 {
 		return &m.series.procedures[n-1]
 	}
 	return nil
@@ -96,6 +99,7 @@ func (m *Meter) FindProcedure(r Realm, uri []byte) ProcedureRef {
 		m.settle(p) // of the replaced procedure
 		p.ticket = Ticket(e.Handle()) | Ticket(m.series.procedure(r.Name, uri))<<sketch.HandleBits
 		p.inFlight, p.estimated = 0, losses{}
+		p.latest.caller = 0
 		if clear(p.counts[:]); m.lostProcedures.recent(&m.clock) {
 			p.estimated.note(&m.clock)
 		}
@@ -135,9 +139,14 @@ func (m *Meter) AbandonCall(t Ticket) {
 	}
 }
 
-// FailCall records that a call's final response is an error. The call still needs EndCall.
-func (m *Meter) FailCall(t Ticket, r Realm, uri string) {
-	m.realm(r).counts[0].errors++
+// FailCall records that a call's final response is an error. The call still needs EndCall, but not CalleeEnded.
+func (m *Meter) FailCall(t Ticket, r Realm, f *Failure) {
+	uri, realm := f.URI, &m.realm(r).counts[0]
+	isIgnored := slices.Contains(m.ignoredErrors, uri)
+	realm.errors++
+	if isIgnored {
+		realm.ignored++
+	}
 	if s := m.seriesOf(t); s != nil {
 		s.Errors++
 	}
@@ -148,7 +157,14 @@ func (m *Meter) FailCall(t Ticket, r Realm, uri string) {
 	if uri != wamp.ErrNoSuchProcedure { // or calls of made-up URIs would displace real procedures
 		e.Weight += problemWeight
 	}
+	if t&Shared != 0 && f.Callee.Session != 0 {
+		m.callees.find(t, f.Callee).counts[0].failed++
+	}
+	e.Value.latest.set(f)
 	c := &e.Value.counts[0]
+	if isIgnored {
+		c.ignored++
+	}
 	if c.errors++; uri == wamp.ErrTimeout {
 		c.timeouts++
 	}
@@ -187,11 +203,8 @@ func (m *Meter) procedureRow(e *sketch.Entry[procedure], seconds float64) Proced
 		row.Errors += float64(c.errors) / seconds
 		row.Timeouts += float64(c.timeouts) / seconds
 		row.Failed += c.errors
-		row.Latency.Longest = max(row.Latency.Longest, min(time.Duration(c.longest), maxFigure))
 	}
-	for b := range latencyBuckets {
-		row.Latency.addBucket(b, uint64(p.counts[0].durations[b])+uint64(p.counts[1].durations[b])+uint64(p.counts[2].durations[b]))
-	}
+	p.addLatency(&row.Latency)
 	for i := range MaxErrorURIs {
 		if n := p.errorCount(i); n > 0 {
 			row.ByError = append(row.ByError, ErrorRate{URI: textOf(p.errorURIs[i]), Rate: float64(n) / seconds})
@@ -200,7 +213,23 @@ func (m *Meter) procedureRow(e *sketch.Entry[procedure], seconds float64) Proced
 	return row
 }
 
-// CallOutcomes are the calls of one procedure in the window.
+func (p *procedure) addLatency(l *Latency) {
+	c := &p.counts
+	l.Longest = max(l.Longest, min(time.Duration(max(c[0].longest, c[1].longest, c[2].longest)), maxFigure))
+	for b := range latencyBuckets {
+		l.addBucket(b, uint64(c[0].durations[b])+uint64(c[1].durations[b])+uint64(c[2].durations[b]))
+	}
+}
+
+// Latency returns the durations of the window's calls to all tracked procedures.
+func (m *Meter) Latency() (l Latency) {
+	for e := range m.procedures.All {
+		e.Value.addLatency(&l)
+	}
+	return l
+}
+
+// CallOutcomes are the calls of one procedure in the window. Errors excludes those of Config.IgnoredErrors.
 type CallOutcomes struct {
 	ID            uint64 // a hash of the realm and URI, which is the same on all workers; 0 for the sum of all procedures
 	Calls, Errors uint64
@@ -213,13 +242,18 @@ func (m *Meter) Outcomes() (all []CallOutcomes) {
 	for _, r := range m.realms {
 		if r != nil {
 			c := r.total()
-			sum.Calls, sum.Errors = sum.Calls+c.calls, sum.Errors+c.errors
+			sum.Calls, sum.Errors = sum.Calls+c.calls, sum.Errors+c.errors-c.ignored
 		}
 	}
 	for e := range m.procedures.All {
 		c := &e.Value.counts
 		id := sketch.Hash(sketch.Hash(0, wamp.Octets(e.Scope())), e.Name()) | 1
-		all = append(all, CallOutcomes{id, c[0].calls + c[1].calls + c[2].calls, c[0].errors + c[1].errors + c[2].errors})
+		x := CallOutcomes{ID: id}
+		for i := range c {
+			x.Calls += c[i].calls
+			x.Errors += c[i].errors - c[i].ignored
+		}
+		all = append(all, x)
 	}
 	return append(all, sum)
 }

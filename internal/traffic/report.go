@@ -15,6 +15,8 @@ type Query struct {
 	Limit   int    `json:"limit"`             // rows for each ranking; 0 requests only the totals
 	Realm   string `json:"realm,omitempty"`   // restricts the rows, but not the totals
 	Session uint64 `json:"session,omitempty"` // restricts the sessions to this one
+	// LatestErrors requests ProcedureRow.LatestError.
+	LatestErrors bool `json:"latest_errors,omitempty"`
 }
 
 // Wants reports whether the rows of a realm are requested.
@@ -88,6 +90,10 @@ type ProcedureRow struct {
 	Callees   int         `json:"callees,omitempty"`
 	InFlight  int         `json:"in_flight,omitempty"`
 	Estimated bool        `json:"estimated,omitempty"`
+
+	// Nodes of release 0.3 do not report these.
+	ByCallee    []CalleeRow  `json:"by_callee,omitempty"` // only if the procedure has several callees
+	LatestError *LatestError `json:"latest_error,omitempty"`
 }
 
 // ErrorRate is the rate of one error.
@@ -158,10 +164,17 @@ func (m *Meter) Report(q *Query, now int64) Report {
 			r.Realms = append(r.Realms, RealmRow{realm.name, t})
 		}
 	}
+	callees := m.callees.takeRows()
 	for e := range m.procedures.All {
-		if q.Wants(e.Scope()) {
-			r.Procedures = append(r.Procedures, m.procedureRow(e, seconds))
+		if !q.Wants(e.Scope()) {
+			continue
 		}
+		row := m.procedureRow(e, seconds)
+		row.ByCallee = callees[e.Handle()]
+		if q.LatestErrors {
+			row.LatestError = e.Value.latest.report(now)
+		}
+		r.Procedures = append(r.Procedures, row)
 	}
 	for e := range m.topics.All {
 		if q.Wants(e.Scope()) && e.Value.counts != (window[TopicCounts]{}) {

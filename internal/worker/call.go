@@ -165,6 +165,7 @@ func (w *Worker) place(c *dealer.Call, f *wire.Frame, r *dealer.Registration, wh
 		}
 		f.Session, f.ID = callee.Session, r.ID
 		w.caller.Bind(c, callee.Node, callee.Session, r.ID)
+		markShared(c, r)
 		if callee.ForwardTimeout && f.Timeout > 0 { // the router's own deadlines are its own
 			w.unwatch(c)
 		} else {
@@ -247,7 +248,7 @@ func (w *Worker) endCall(c *dealer.Call, uri, text string) {
 		w.inquiryFailed(c.ID, uri)
 	}
 	slot, request := uint32(c.Caller), c.Request
-	w.callFailed(c, uri, FromRouter)
+	w.callFailed(c, FromRouter, uri, text)
 	w.closeCall(c)
 	w.fail(slot, wamp.Call, request, uri, text)
 }
@@ -342,7 +343,7 @@ func (w *Worker) onError(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot, request := uint32(c.Caller), c.Request
-	w.callFailed(c, wamp.Text(f.URI), FromCallee)
+	w.callFailed(c, FromCallee, wamp.Text(f.URI), w.errorText(f))
 	w.closeCall(c)
 	to := w.slots.receivers[slot].serializer
 	if w.convertsLater(f, to) {
@@ -462,7 +463,7 @@ func (w *Worker) onNodeLost(node route.NodeSlot) {
 func (w *Worker) failLostCall(c dealer.Call) {
 	w.stats.Failed[FailedNodeLost]++
 	w.inquiryFailed(c.ID, wamp.ErrCanceled)
-	w.callFailed(&c, wamp.ErrCanceled, FromRouter)
+	w.callFailed(&c, FromRouter, wamp.ErrCanceled, "the callee's node is unreachable")
 	w.callAnswered(&c)
 	w.fail(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.ofCall(&c, "", "failed: the callee's node is unreachable; the call may have run"))
 	w.cancelCallee(&c, wamp.KillNoWait)

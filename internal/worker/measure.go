@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/dealer"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/traffic"
 )
 
 // What a worker measures beside its plain counters: how long calls and joins take, and what happens in each
@@ -42,6 +43,10 @@ func (w *Worker) callAnswered(c *dealer.Call) {
 	w.letGo(c, 0)
 	if c.Since != 0 {
 		w.stats.CallTimes.add(w.now - c.Since)
+	}
+	if c.Tag&traffic.Shared != 0 {
+		w.meter.CalleeEnded(c.Tag, calleeOf(c), w.now-c.Since)
+		c.Tag &^= traffic.Shared
 	}
 	w.meter.EndCall(c.Tag, w.now-c.Since)
 }

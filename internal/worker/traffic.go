@@ -6,6 +6,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/wamp"
@@ -14,6 +15,9 @@ import (
 
 // A session counts as slow if it is congested, or if its queue holds at least slowQueueBytes and a second of its messages.
 const slowQueueBytes = 64 << 10
+
+// maxExaminedCalls is how many calls in flight a traffic report examines for callees that do not respond.
+const maxExaminedCalls = 1 << 15
 
 // ErrorSource is the origin of a call's error.
 type ErrorSource uint8
@@ -29,8 +33,15 @@ var ErrorSourceNames = [errorSources]string{"callee", "router"}
 
 // measurements is everything that a worker counts.
 type measurements struct {
-	meter traffic.Meter
-	stats Stats
+	meter    traffic.Meter
+	stats    Stats
+	previews *previewer // nil until a callee returns an error
+}
+
+// previewer has the memory to extract the text of an error. Longer texts with escapes need an allocation.
+type previewer struct {
+	codec.Transcoder
+	buf [8 << 10]byte
 }
 
 func realmOf(r *route.Realm) traffic.Realm { return traffic.Realm{Index: r.Index, Name: r.Name} }
@@ -58,10 +69,50 @@ func (w *Worker) countEvent(f *wire.Frame, realm *route.Realm, published bool, d
 }
 
 // callFailed counts a call that is about to end in an error. A cancellation by the caller is not a failure.
-func (w *Worker) callFailed(c *dealer.Call, uri string, source ErrorSource) {
-	if c.Tag != 0 && c.State != dealer.Killing {
-		w.stats.CallErrors[source]++
-		w.meter.FailCall(c.Tag, realmOf(w.slots.sessions[c.Caller].realm), uri)
+func (w *Worker) callFailed(c *dealer.Call, source ErrorSource, uri, text string) {
+	if c.Tag == 0 || c.State == dealer.Killing {
+		return
+	}
+	s := &w.slots.sessions[c.Caller]
+	f := traffic.Failure{At: w.now, URI: uri, Text: text, Caller: s.id, CallerAuthID: s.authID}
+	// With these errors the router has found no callee, and the call is still bound to the last one that it tried.
+	unplaced := source == FromRouter && (uri == wamp.ErrUnavailable || uri == wamp.ErrNoAvailableCallee || uri == wamp.ErrNoSuchProcedure)
+	if !unplaced {
+		f.Callee = calleeOf(c)
+	}
+	w.stats.CallErrors[source]++
+	w.meter.FailCall(c.Tag, realmOf(s.realm), &f)
+	c.Tag &^= traffic.Shared
+}
+
+// errorText returns the text of a callee's ERROR, which is valid until the next call.
+func (m *measurements) errorText(f *wire.Frame) string {
+	if m.previews == nil {
+		m.previews = new(previewer)
+	}
+	return wamp.Text(m.previews.Preview(m.previews.buf[:], f.Serializer, f.Payload))
+}
+
+// markShared makes the meter count a call by callee if the registration has several.
+func markShared(c *dealer.Call, r *dealer.Registration) {
+	if len(r.Callees) > 1 && c.Tag != 0 {
+		c.Tag |= traffic.Shared
+	}
+}
+
+func calleeOf(c *dealer.Call) traffic.Callee { return traffic.Callee{Session: c.Callee, Node: c.Node} }
+
+// countWaitingCalls adds the calls in flight to the next report, except for streams, which are long by design.
+func (w *Worker) countWaitingCalls(now int64) {
+	left := min(w.caller.Len(), maxExaminedCalls)
+	for slot := 0; slot < len(w.slots.sessions) && left > 0; slot++ {
+		w.caller.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
+			if c.Tag&traffic.Shared != 0 && !c.ReceiveProgress && !c.Progressive {
+				w.meter.CalleeWaiting(c.Tag, calleeOf(c), now-c.Since)
+			}
+			left--
+			return left > 0
+		})
 	}
 }
 
@@ -125,6 +176,7 @@ type TrafficSample struct {
 	Procedures []traffic.ProcedureSeries
 	Topics     []traffic.TopicSeries
 	Outcomes   []traffic.CallOutcomes
+	Latency    traffic.Latency
 }
 
 // SampleTraffic also advances the window of the rates, so the worker's owner should call it about once a second.
@@ -132,11 +184,16 @@ func (w *Worker) SampleTraffic(now int64) (s TrafficSample) {
 	w.meter.Rotate(now)
 	s.Procedures, s.Topics = w.meter.Series()
 	s.Outcomes = w.meter.Outcomes()
+	s.Latency = w.meter.Latency()
 	return s
 }
 
 // TrafficReport returns the worker's traffic without the open sessions, which AppendSessionTraffic adds.
 func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
+	w.meter.Rotate(now) // before the waiting calls, because it drops the callees without a recent response
+	if q.Limit > 0 {
+		w.countWaitingCalls(now)
+	}
 	r := w.meter.Report(q, now)
 	r.Totals.Sessions = w.stats.Sessions
 	r.Trim(q.Limit)

@@ -36,7 +36,9 @@ type WorkerConfig struct {
 	Started     int64 // Input.Now at the worker's creation
 	// MetricsPrefixes selects the procedures and topics that are counted exactly since the start.
 	MetricsPrefixes []string
-	Compress        route.Compression // of the roles that specify none; 0: off
+	// IgnoredErrors are the error URIs that do not count for the alarm calls_failing.
+	IgnoredErrors []string
+	Compress      route.Compression // of the roles that specify none; 0: off
 }
 
 // Stats are a worker's counters, all since its start but for the first, which tell how many there are now.
@@ -230,7 +232,7 @@ func NewWorker(c WorkerConfig) *Worker {
 		invocationGone: w.failInvocation, invocationLost: w.interruptLost,
 	}
 	w.transcoding.inspectAbove = largeBytes
-	w.meter = traffic.NewMeter(traffic.Config{Now: c.Started, Seed: uint64(c.Epoch)<<8 + uint64(c.Index), Prefixes: c.MetricsPrefixes})
+	w.meter = traffic.NewMeter(traffic.Config{Now: c.Started, Seed: uint64(c.Epoch)<<8 + uint64(c.Index), Prefixes: c.MetricsPrefixes, IgnoredErrors: c.IgnoredErrors})
 	w.slots.init()
 	w.logins.init()
 	w.authz.init()

@@ -1,0 +1,47 @@
+package codec
+
+import "kleeblatt/internal/wamp"
+
+// maxPreviewedBytes is the size of the largest binary payload that Preview converts to JSON.
+const maxPreviewedBytes = 1 << 10
+
+// Preview returns a valid payload as text for operators: its first argument if that is a string, and
+// otherwise its JSON. It returns nothing for a large binary payload that does not start with a string. The result aliases
+// the payload or buf, and Preview allocates only if buf is too small.
+func (t *Transcoder) Preview(buf []byte, s wamp.Serializer, p Payload) []byte {
+	if p.N == 0 {
+		return nil
+	}
+	c := cursor{scratch: buf[:0]}
+	c.start(s, p.Raw)
+	if s == wamp.JSON {
+		c.i = jsonSpace(c.b, 0)
+	}
+	if c.peeks(kList, '[') {
+		if it := c.list(); c.next(&it) && c.peeks(kText, '"') {
+			return c.text()
+		}
+	}
+	if s == wamp.JSON {
+		return p.Raw
+	}
+	if len(p.Raw) > maxPreviewedBytes {
+		return nil
+	}
+	text, err := t.Carry(buf[:0], s, wamp.JSON, p, Forgiving)
+	if err != nil {
+		return nil
+	}
+	return text
+}
+
+// peeks reports whether the next value is of a kind, which starts with first in JSON.
+func (c *cursor) peeks(want kind, first byte) bool {
+	if c.s == wamp.JSON {
+		return c.i < len(c.b) && c.b[c.i] == first
+	}
+	at := c.i
+	k, _ := c.head()
+	c.i = at
+	return k == want
+}

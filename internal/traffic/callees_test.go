@@ -1,0 +1,79 @@
+package traffic
+
+import (
+	"testing"
+	"time"
+)
+
+func TestCalleesAreBoundedAndKeepAFailingOne(t *testing.T) {
+	m, session := NewMeter(Config{}), uint64(1)
+	ref := m.FindProcedure(shop, []byte("p"))
+	fail := func() {
+		ticket := ref.BeginCall()
+		m.FailCall(ticket|Shared, shop, &Failure{URI: "app.error", Text: "no", Caller: 9, Callee: Callee{Session: 1}})
+		m.EndCall(ticket, 0)
+	}
+	flood := func() {
+		fail()
+		for range 10 * MaxCallees {
+			session++
+			ticket := ref.BeginCall()
+			m.CalleeEnded(ticket|Shared, Callee{Session: session}, int64(time.Millisecond))
+			m.EndCall(ticket, int64(time.Millisecond))
+		}
+	}
+	if n := testing.AllocsPerRun(1, flood); n > 0 {
+		t.Errorf("%v allocations", n)
+	}
+	r := m.Report(everything, second)
+	if n := len(r.Procedures[0].ByCallee); n > MaxCallees {
+		t.Errorf("%d callees are tracked", n)
+	}
+	r.Trim(1)
+	var failed uint64
+	for _, c := range r.Procedures[0].ByCallee {
+		if c.ID == 1 {
+			failed = c.Failed
+		}
+	}
+	if failed != 2 {
+		t.Errorf("%+v", r.Procedures[0].ByCallee)
+	}
+	for s := range int64(21) {
+		m.Rotate(s * second)
+	}
+	for e := range m.callees.all {
+		t.Fatalf("an idle callee remains: %+v", e)
+	}
+}
+
+func TestLatestErrorEndsWithItsProcedure(t *testing.T) {
+	m, q := NewMeter(Config{}), &Query{Limit: 1, LatestErrors: true}
+	call(&m, "p", 0, "app.error")
+	if e := m.Report(q, second).Procedures[0].LatestError; e == nil || e.Age != time.Second {
+		t.Fatalf("%+v", e)
+	}
+	for s := range int64(21) {
+		m.Rotate(s * second)
+	}
+	call(&m, "p", 0, "")
+	if e := m.Report(q, 21*second).Procedures[0].LatestError; e != nil {
+		t.Errorf("a reused entry has %+v", e)
+	}
+}
+
+func TestIgnoredErrorsCountOnlyInReports(t *testing.T) {
+	m := NewMeter(Config{IgnoredErrors: []string{"app.not_found"}})
+	for range 10 {
+		call(&m, "p", 0, "app.not_found")
+	}
+	if o := m.Outcomes(); SomeFail(o) || WorstOutcomes(o).Errors > 0 || m.Report(everything, second).Procedures[0].Failed != 10 {
+		t.Errorf("%+v", o)
+	}
+	for range 5 {
+		call(&m, "p", 0, "app.broken")
+	}
+	if o := WorstOutcomes(m.Outcomes()); o.Errors != 5 || o.Calls != 15 {
+		t.Errorf("%+v", o)
+	}
+}
