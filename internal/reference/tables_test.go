@@ -174,8 +174,9 @@ func (g *generator) metrics(prefixes ...string) string {
 }
 
 var (
-	docLeadIn = regexp.MustCompile(`^\w+ (means that |is )?`)
-	docField  = regexp.MustCompile(`^([A-Z][a-z]+): `)
+	docLeadIn    = regexp.MustCompile(`^\w+ (means that |is )?`)
+	secondClause = regexp.MustCompile(`^\w+ means that .*, (or |and )?that `)
+	docField     = regexp.MustCompile(`^([A-Z][a-z]+): `)
 )
 
 // constants formats the block of constants in package wamp whose comment starts with title. A constant's comment
@@ -196,6 +197,10 @@ func (g *generator) constants(title string) (string, error) {
 			}
 			g.shown[value] = true
 			paragraphs := strings.Split(doc, "\n\n")
+			if first, _, _ := strings.Cut(unwrap(paragraphs[0]), ". "); secondClause.MatchString(first) {
+				err = fmt.Errorf(`the reference omits "means that" from the comment of wamp.%s, so remove its second "that"`, name)
+				return
+			}
 			description := capital(docLeadIn.ReplaceAllString(paragraphs[0], ""))
 			if kind := kindOf(name); kind != "" {
 				description = "*" + kind + ".* " + description

@@ -47,22 +47,22 @@ const (
 	// Remedy: Announce the feature in the HELLO of both clients, or call without the option.
 	ErrFeatureNotSupported = "wamp.error.feature_not_supported"
 
-	// ErrInvalidArgument means that an option or an argument of a meta procedure has an invalid value, or that the
-	// receiver's serializer cannot represent the payload of a call or result. Plugins also use it by default when
-	// they reject a message.
+	// ErrInvalidArgument means that an option or an argument of a meta procedure has an invalid value, or the receiver's
+	// serializer cannot represent the payload of a call or result. Plugins also use it by default when they reject a
+	// message.
 	//
 	// Remedy: Correct the value that the message names.
 	ErrInvalidArgument = "wamp.error.invalid_argument"
 
-	// ErrInvalidURI means that a topic, procedure or realm name is not a valid URI, or that a client tried to
-	// publish or register under the reserved prefixes `wamp.` and `kleeblatt.`.
+	// ErrInvalidURI means that a topic, procedure or realm name is not a valid URI, or a client tried to publish or
+	// register under the reserved prefixes `wamp.` and `kleeblatt.`.
 	//
 	// Remedy: Use non-empty components separated by dots, without white space or `#`. A realm with `strict_uri`
 	// allows only `a-z`, `0-9` and `_`.
 	ErrInvalidURI = "wamp.error.invalid_uri"
 
-	// ErrNetworkFailure means that the HTTP bridge lost its session during a request, or that the JavaScript client
-	// could not reach a node.
+	// ErrNetworkFailure means that the HTTP bridge lost its session during a request, or the JavaScript client could not
+	// reach a node.
 	//
 	// Remedy: Check the URLs and the network. If the node rejected the connection, its log has the reason. A request
 	// to the bridge may have been executed.
@@ -84,32 +84,32 @@ const (
 	// node routes the call. If the call directly follows a registration on another node, register with `x_barrier`.
 	ErrNoSuchProcedure = "wamp.error.no_such_procedure"
 
-	// ErrNoSuchRealm means that the node does not serve the realm, or that templates have already created
-	// `limits.realms` realms.
+	// ErrNoSuchRealm means that the node does not serve the realm, or templates have already created `limits.realms`
+	// realms.
 	//
 	// Remedy: Check the name, which is case-sensitive. Add the realm to the configuration or raise the limit.
 	ErrNoSuchRealm = "wamp.error.no_such_realm"
 
-	// ErrNoSuchRegistration means that the session does not hold the registration in UNREGISTER, or that a meta
-	// procedure got an unknown registration id.
+	// ErrNoSuchRegistration means that the session does not hold the registration in UNREGISTER, or a meta procedure got
+	// an unknown registration id.
 	//
 	// Remedy: Use the id from REGISTERED. The error is harmless if the router has already revoked the registration.
 	ErrNoSuchRegistration = "wamp.error.no_such_registration"
 
-	// ErrNoSuchRole means that HELLO requested an `authrole` that the client cannot have, or that an authenticator
-	// returned a role that it may not assign.
+	// ErrNoSuchRole means that HELLO requested an `authrole` that the client cannot have, or an authenticator returned a
+	// role that it may not assign.
 	//
 	// Remedy: Omit `authrole` from HELLO, or add the role to the authenticator's `roles`.
 	ErrNoSuchRole = "wamp.error.no_such_role"
 
-	// ErrNoSuchSession means that the realm has no session with this id, that the session does not hold the
-	// subscription or registration to remove, or that a session tried to kill itself.
+	// ErrNoSuchSession means that the realm has no session with this id, the session does not hold the subscription or
+	// registration to remove, or a session tried to kill itself.
 	//
 	// Remedy: Get current ids from `wamp.session.list`. A session ends itself with GOODBYE.
 	ErrNoSuchSession = "wamp.error.no_such_session"
 
-	// ErrNoSuchSubscription means that the session does not hold the subscription in UNSUBSCRIBE, or that a meta
-	// procedure got an unknown subscription id.
+	// ErrNoSuchSubscription means that the session does not hold the subscription in UNSUBSCRIBE, or a meta procedure
+	// got an unknown subscription id.
 	//
 	// Remedy: Use the id from SUBSCRIBED or from `wamp.subscription.lookup`.
 	ErrNoSuchSubscription = "wamp.error.no_such_subscription"
@@ -126,9 +126,9 @@ const (
 	// Remedy: Omit the option, or change the realm's `disclose` setting.
 	ErrDiscloseMeDisallowed = "wamp.error.option_disallowed.disclose_me"
 
-	// ErrPayloadSizeExceeded means that a message is larger than the node, the role or the receiving client accepts,
-	// or that a testament or required retained event is too large. In ABORT it can also mean that incomplete messages
-	// have used up `limits.input_total`.
+	// ErrPayloadSizeExceeded means that a message is larger than the node, the role or the receiving client accepts, or
+	// a testament or required retained event is too large. In ABORT it can also mean that incomplete messages have used
+	// up `limits.input_total`.
 	//
 	// Remedy: Send smaller messages, use progressive results, or raise the limit that the message names.
 	ErrPayloadSizeExceeded = "wamp.error.payload_size_exceeded"
@@ -179,8 +179,8 @@ const (
 	// CloseGoodbyeAndOut means that the sender acknowledges the other side's GOODBYE.
 	CloseGoodbyeAndOut = "wamp.close.goodbye_and_out"
 
-	// CloseKilled means that an operator or the meta API ended the session, that its token expired, or that a reload
-	// removed its realm or its user, or changed the user's role.
+	// CloseKilled means that an operator or the meta API ended the session, its token expired, or a reload removed its
+	// realm or its user or changed the user's role.
 	//
 	// Remedy: Read the message in GOODBYE. If the token expired, reconnect with a new one.
 	CloseKilled = "wamp.close.killed"
