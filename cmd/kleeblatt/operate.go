@@ -34,6 +34,8 @@ var reloadCommand = &command{
 	help: `
 Changes to realms, history, users, roles, jwt, certificates and plugins take effect immediately, as with
 kill -HUP. If the new configuration is invalid, the node keeps the current one and the exit status is 1.
+It is also 1 if the node has applied the configuration but could not fetch the keys of a token issuer, whose old keys
+then stay valid.
 
 With --all, every node reads its own file. The command lists each node's result and the settings that then differ
 between nodes. The exit status is 1 if any node failed or did not respond.

@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 
 	"kleeblatt/internal/admin"
+	"kleeblatt/internal/node/reload"
 )
 
 func runReload(ctx context.Context, words []string, io stdio) error {
@@ -52,10 +53,31 @@ func runReload(ctx context.Context, words []string, io stdio) error {
 	} else {
 		err = printReload(io.out, &result)
 	}
-	if failed := result.NotReloaded(); err == nil && len(failed) > 0 {
-		return fmt.Errorf("the reload failed or was not confirmed on %d of %d nodes: %s", len(failed), len(result.Nodes), strings.Join(failed, ", "))
+	return cmp.Or(err, reloadError(&result))
+}
+
+// appliedWithoutKeys reports whether a node has applied its configuration, and only a key fetch has failed.
+func appliedWithoutKeys(n admin.NodeReload) bool { return strings.HasPrefix(n.Error, reload.Applied) }
+
+// reloadError sums up the nodes on which the reload is incomplete. It returns nil if there are none.
+func reloadError(r *admin.ClusterReload) error {
+	var failed, withoutKeys []string
+	for _, n := range r.Nodes {
+		if appliedWithoutKeys(n) {
+			withoutKeys = append(withoutKeys, n.Node)
+		} else if n.Result != admin.ReloadDone {
+			failed = append(failed, n.Node)
+		}
 	}
-	return err
+	var errs []error
+	if len(failed) > 0 {
+		errs = append(errs, fmt.Errorf("the reload failed or was not confirmed on %d of %d nodes: %s", len(failed), len(r.Nodes), strings.Join(failed, ", ")))
+	}
+	if len(withoutKeys) > 0 {
+		errs = append(errs, fmt.Errorf("%s, but a key fetch failed on %d of %d nodes, so the issuer's old keys are still valid there: %s",
+			reload.Applied, len(withoutKeys), len(r.Nodes), strings.Join(withoutKeys, ", ")))
+	}
+	return errors.Join(errs...)
 }
 
 func printReload(out io.Writer, r *admin.ClusterReload) error {

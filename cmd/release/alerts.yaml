@@ -120,6 +120,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has set its store aside"
           description: The node could not use all of the file, and gets the missing data from its peers. The node's log has the cause.
+      - alert: KleeblattTokenKeysMissing
+        expr: kleeblatt_alarm{name="token_keys_missing"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no keys for a token issuer"
+          description: The node rejects all tokens of that issuer. Check that the issuer is reachable and publishes a signing key.
       - alert: KleeblattTokenKeysUnreachable
         expr: kleeblatt_alarm{name="token_keys_unreachable"} > 0
         for: 5m

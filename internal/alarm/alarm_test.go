@@ -57,6 +57,7 @@ func TestEachAlarm(t *testing.T) {
 		{"plugin_fails", "schema", "plugin schema is failing to evaluate messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
 		{"certificate_ends", "cert", "the certificate in cert expires on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},
 		{"certificate_ends", "cert", "expired on 2026-04-30", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, -1) }},
+		{"token_keys_missing", "https://a", "no keys for the token issuer", func(f *Facts) { f.KeylessIssuers = []string{"https://a"} }},
 		{"token_keys_unreachable", "https://a/k", "status 503", func(f *Facts) { f.TokenKeyURLs = []BadURL{{"https://a/k", "status 503", true}} }},
 		{"token_keys_unreadable", "k.json", "k.json is truncated", func(f *Facts) { f.TokenKeyFiles = []BadFile{{"k.json", "k.json is truncated"}} }},
 		{"disk_behind", "", "no space left", func(f *Facts) { f.DiskError = "no space left" }},

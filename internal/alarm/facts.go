@@ -44,6 +44,8 @@ type Facts struct {
 
 	TokenKeyFiles []BadFile // files of jwt.keys that cannot be used
 	TokenKeyURLs  []BadURL  // key and discovery URLs whose last fetch failed
+
+	KeylessIssuers []string // token issuers for which the node has no key at all
 }
 
 // BadFile is a file that the node cannot use.

@@ -229,6 +229,15 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "token_keys_missing", severity: Critical,
+		remedy: "If token_keys_unreachable is active too, it names the cause. Otherwise the issuer publishes no usable signing " +
+			"key: add one there, or remove the issuer from jwt",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, issuer := range f.KeylessIssuers {
+				found(finding{about: issuer, text: "the node has no keys for the token issuer " + issuer + ", so it rejects all of its tokens"})
+			}
+		},
+	}, {
 		name: "token_keys_unreadable", severity: Warning,
 		remedy: "Restore the file and check the job that downloads it. Until then, tokens signed with a new key are rejected, and the node cannot restart",
 		find: func(f, _ *Facts, found func(finding)) {

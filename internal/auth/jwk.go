@@ -21,6 +21,8 @@ import (
 // maxExponentBits is the size of the largest RSA exponent that crypto/rsa accepts.
 const maxExponentBits = 31
 
+var errUnsupportedType = errors.New("is not supported")
+
 // jwk is a JSON Web Key (RFC 7517).
 type jwk struct {
 	Kty, Use, Alg, Kid, Crv string
@@ -40,10 +42,10 @@ func (f *keyFile) parseJSON(text []byte) error {
 	switch {
 	case members["keys"] != nil:
 		var set []json.RawMessage
-		if json.Unmarshal(members["keys"], &set) != nil {
+		if json.Unmarshal(members["keys"], &set) != nil || set == nil {
 			return errors.New("is not a JSON Web Key Set: keys is not a list")
 		}
-		f.parseSet(set)
+		f.wellFormedSet = f.parseSet(set)
 	case members["kty"] != nil:
 		f.parseSet([]json.RawMessage{text})
 	case members["jwks_uri"] != nil:
@@ -60,8 +62,8 @@ func (f *keyFile) parseJSON(text []byte) error {
 }
 
 // parseSet adds the signing keys of a set. It ignores encryption keys without a warning, because many issuers
-// always publish some.
-func (f *keyFile) parseSet(set []json.RawMessage) {
+// always publish some. It reports whether all entries are well-formed, whether or not the node supports them.
+func (f *keyFile) parseSet(set []json.RawMessage) (wellFormed bool) {
 	keys, errs := make([]jwk, len(set)), make([]error, len(set))
 	for i, text := range set {
 		if json.Unmarshal(text, &keys[i]) != nil {
@@ -69,6 +71,7 @@ func (f *keyFile) parseSet(set []json.RawMessage) {
 		}
 	}
 	published := slices.ContainsFunc(keys, func(w jwk) bool { return w.Kty != "oct" })
+	wellFormed = true
 	for i, w := range keys {
 		k, err := TokenKey{ID: w.Kid, Algorithm: w.Alg}, errs[i]
 		if k.Algorithm == algEd25519 {
@@ -85,8 +88,12 @@ func (f *keyFile) parseSet(set []json.RawMessage) {
 		default:
 			k.Key, err = w.key()
 		}
+		if w.Kty == "" || err != nil && !errors.Is(err, errUnsupportedType) {
+			wellFormed = false
+		}
 		f.add(i+1, k, err)
 	}
+	return wellFormed
 }
 
 // key returns the public key or the Secret.
@@ -113,7 +120,7 @@ func (w *jwk) key() (any, error) {
 		k, err := decodeMember("k", w.K)
 		return Secret(k), err
 	}
-	return nil, fmt.Errorf("its type %.40q is not supported", strings.TrimSpace(w.Kty+" "+w.Crv))
+	return nil, fmt.Errorf("its type %.40q %w", strings.TrimSpace(w.Kty+" "+w.Crv), errUnsupportedType)
 }
 
 func (w *jwk) rsa() (*rsa.PublicKey, error) {

@@ -36,6 +36,12 @@ type TokenRules struct {
 	AuthIDPrefix  string         `shared:"omitzero"` // precedes the value of AuthIDClaim in the authid
 }
 
+// HasTenantPlaceholder reports whether an issuer is the template in the multi-tenant discovery documents of Entra ID.
+// Each token has its tenant's id in that place, so none matches the template.
+func HasTenantPlaceholder(issuer string) bool {
+	return strings.Contains(strings.ToLower(issuer), "{tenantid}")
+}
+
 // DefaultLeeway is the tolerated clock skew between an issuer and this node.
 const DefaultLeeway = 30 * time.Second
 

@@ -3,6 +3,7 @@
 package auth
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,15 +41,17 @@ func NewJudge(rules *TokenRules, keys func() []TokenKey, now func() time.Time) f
 		claims := jwt.MapClaims{}
 		var noKey error
 		var fit any
+		tried := keys()
 		parsed, err := parser.ParseWithClaims(token, claims, func(t *jwt.Token) (any, error) {
-			fit, noKey = keysFor(t, keys())
+			fit, noKey = keysFor(t, tried)
 			return fit, noKey
 		})
 		expires, _ := claims.GetExpirationTime()
 		switch {
-		case noKey != nil:
-			if err = (unverifiedError{noKey}); rules.mayHaveNewKey(parsed, expires, now().Add(-leeway)) {
-				err = unknownKeyError{err, func() bool { _, err := keysFor(parsed, keys()); return err == nil }}
+		case noKey != nil, errors.Is(err, jwt.ErrTokenSignatureInvalid): // issuers reuse a kid for a new key, or have none
+			err = unverifiedError{cmp.Or(noKey, err)}
+			if rules.mayHaveNewKey(parsed, expires, now().Add(-leeway)) {
+				err = unknownKeyError{err, watchKeys(parsed, tried, keys)}
 			}
 			return nil, ends, err
 		case errors.Is(err, jwt.ErrTokenInvalidClaims): // the signature is valid, so the claims may be logged
@@ -88,6 +91,23 @@ func (r *TokenRules) mayHaveNewKey(t *jwt.Token, expires *jwt.NumericDate, earli
 	iss, _ := t.Claims.GetIssuer()
 	return !crit && alg != "none" && !slices.Contains(secretAlgorithms, alg) && r.matchesIssuer(iss) &&
 		expires != nil && expires.After(earliest)
+}
+
+// watchKeys returns a function that reports whether a new key verifies a token that the tried keys did not. It checks
+// the signature only when keys returns another slice.
+func watchKeys(t *jwt.Token, tried []TokenKey, keys func() []TokenKey) func() bool {
+	return func() bool {
+		current := keys()
+		if len(current) == 0 || len(current) == len(tried) && &current[0] == &tried[0] {
+			return false
+		}
+		tried = current
+		fit, err := keysFor(t, current)
+		signed := t.Raw[:strings.LastIndexByte(t.Raw, '.')]
+		return err == nil && slices.ContainsFunc(fit.(jwt.VerificationKeySet).Keys, func(key jwt.VerificationKey) bool {
+			return t.Method.Verify(signed, t.Signature, key) == nil
+		})
+	}
 }
 
 // keysFor returns the keys that may have signed a token.

@@ -112,6 +112,8 @@ func SecretTokenKey(secret Secret) (TokenKey, error) {
 type keyFile struct {
 	keys    []TokenKey
 	skipped []string
+	// wellFormedSet reports a JWK set of public keys without a malformed entry. Its keys may still be unusable.
+	wellFormedSet bool
 }
 
 // add takes the result of parsing the file's nth key.
@@ -133,7 +135,21 @@ func (f *keyFile) add(n int, k TokenKey, err error) {
 // It skips unusable keys (RFC 7517, section 5) and returns warnings for them. A file without a usable key is an
 // error, whose text continues a sentence that starts with the file's name.
 func ParseTokenKeys(text []byte) (keys []TokenKey, warnings []string, err error) {
+	return new(keyFile).parse(text)
+}
+
+// ParsePublishedKeys is ParseTokenKeys for a document that an issuer serves. A well-formed JWK set without a usable
+// signing key is not an error there, because that is how an issuer withdraws its last key.
+func ParsePublishedKeys(text []byte) (keys []TokenKey, warnings []string, err error) {
 	var f keyFile
+	keys, warnings, err = f.parse(text)
+	if f.wellFormedSet && len(f.keys) == 0 {
+		return nil, f.skipped, nil
+	}
+	return keys, warnings, err
+}
+
+func (f *keyFile) parse(text []byte) (keys []TokenKey, warnings []string, err error) {
 	if text = bytes.TrimSpace(text); bytes.HasPrefix(text, []byte("{")) {
 		err = f.parseJSON(text)
 	} else {

@@ -18,7 +18,7 @@ const (
 // unknownKeyError is returned by a Tokens.Judge for a token that newer keys of its issuer might verify.
 type unknownKeyError struct {
 	error
-	known func() bool // reports whether the issuer has a matching key by now, much faster than Judge
+	known func() bool // reports whether the issuer has the signing key by now, much faster than Judge
 }
 
 func (e unknownKeyError) Unwrap() error { return e.error }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
 )
 
@@ -51,6 +52,9 @@ func (p *parser) jwtRules() {
 	all := p.config.JWT
 	for i := range all {
 		at := p.where(jwtKey, i)
+		if auth.HasTenantPlaceholder(all[i].Rules.Issuer) {
+			p.warn(at, tenantPlaceholder)
+		}
 		for _, name := range all[i].Realms {
 			if name != "" && !p.serves(name) {
 				p.fail(at, "jwt is enabled for realm %s, which is not configured", cut(name))
@@ -60,6 +64,18 @@ func (p *parser) jwtRules() {
 			if realm := p.sharedRealm(&all[k], &all[i]); realm != "" && !p.mayShare(k, i, realm) {
 				break
 			}
+		}
+	}
+}
+
+const tenantPlaceholder = "the issuer contains the placeholder {tenantid}, so no token matches it: list one issuer per tenant in jwt, " +
+	"with the tenant's id in place of {tenantid}"
+
+// rejectTenantPlaceholders is for Check. A node only warns, because its other issuers and users still work.
+func (p *parser) rejectTenantPlaceholders() {
+	for i := range p.config.JWT {
+		if auth.HasTenantPlaceholder(p.config.JWT[i].Rules.Issuer) {
+			p.fail(p.where(jwtKey, i), tenantPlaceholder)
 		}
 	}
 }

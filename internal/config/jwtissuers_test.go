@@ -97,3 +97,17 @@ func TestReloadKeepsRestrictionsOfEachIssuer(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantPlaceholder(t *testing.T) {
+	const remedy = "one issuer per tenant"
+	for _, placeholder := range []string{"{tenantid}", "{tenantId}"} {
+		text := issuersFile(t, "issuer: a, realms: shop", "realms: bank, issuer: 'https://login.example/"+placeholder+"/v2.0'")
+		_, _, err := Check([]string{"--config", write(t, "k.yaml", text)})
+		if err == nil || !strings.Contains(err.Error(), "k.yaml:4:") || !strings.Contains(err.Error(), remedy) {
+			t.Errorf("check: %v", err)
+		}
+		if c := fromText(t, text); !strings.Contains(fmt.Sprint(c.Warnings), remedy) {
+			t.Errorf("serve warns: %q", c.Warnings)
+		}
+	}
+}

@@ -35,6 +35,7 @@ func check(words []string, e env) (c Config, settings string, err error) {
 	if err := datadir.Check(p.config.Data, p.config.Name); err != nil {
 		p.fail(p.where("data", 0), "%v", err)
 	}
+	p.rejectTenantPlaceholders()
 	if err := p.verdict(); err != nil {
 		return c, "", err
 	}

@@ -78,6 +78,14 @@ func (d *Dir) SaveKeySet(id KeySetID, document []byte) error {
 	return nil
 }
 
+// RemoveKeySet deletes the stored document.
+func (d *Dir) RemoveKeySet(id KeySetID) error {
+	if d.dir == "" {
+		return nil
+	}
+	return os.Remove(filepath.Join(d.dir, id.file()))
+}
+
 // KeepKeySets deletes all other key sets, so that an issuer that is configured again later does not start with outdated keys.
 func (d *Dir) KeepKeySets(ids []KeySetID) {
 	if d.dir == "" {

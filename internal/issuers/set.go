@@ -29,6 +29,8 @@ type Set struct {
 	issuers []*issuer
 	tokens  auth.Issuers // by the same index
 	sources []*jwks.Source
+	// reloadFailures describes the fetches that failed when a reload opened the set.
+	reloadFailures []string
 }
 
 type issuer struct {

@@ -3,7 +3,9 @@
 package issuers
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,7 +54,7 @@ func (s *Set) find(match func(*jwks.Source) bool) *jwks.Source {
 	return nil
 }
 
-// fetchAll fetches all URLs once, in parallel.
+// fetchAll fetches all URLs once, in parallel, even those whose server has requested a pause.
 func (s *Set) fetchAll() {
 	ctx, cancel := context.WithTimeout(context.Background(), reloadFetchTimeout)
 	defer cancel()
@@ -61,6 +63,40 @@ func (s *Set) fetchAll() {
 		fetches.Go(func() { source.Fetch(ctx) })
 	}
 	fetches.Wait()
+	for _, source := range s.sources {
+		_, err := source.Failure()
+		if err == nil {
+			continue
+		}
+		effect := "The issuer's old keys are still valid"
+		if len(source.Keys()) == 0 {
+			effect = "The node has no keys from this URL"
+		}
+		if text := fmt.Sprintf("%v. %s.", err, effect); !slices.Contains(s.reloadFailures, text) {
+			s.reloadFailures = append(s.reloadFailures, text)
+		}
+	}
+}
+
+// ReloadFailures describes each URL that the reload which opened the set could not fetch, and the consequence.
+func (s *Set) ReloadFailures() []string { return s.reloadFailures }
+
+// Keyless returns the issuers that have no key at all. An issuer is left out until its first fetches have ended.
+func (s *Set) Keyless() (names []string) {
+	if s == nil {
+		return nil
+	}
+	for _, i := range s.issuers {
+		starting := slices.ContainsFunc(i.sources, func(source *jwks.Source) bool { return !source.Fetched() })
+		if starting || len(i.sources) == 0 || len(*i.keys.Load()) > 0 {
+			continue
+		}
+		url, _ := i.sources[0].Failure()
+		if name := cmp.Or(i.cfg.Rules.Issuer, url); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // refresh implements auth.Tokens.Refresh.

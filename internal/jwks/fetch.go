@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/textfile"
 )
 
 const (
@@ -28,7 +29,7 @@ const (
 	maxRedirects     = 3
 )
 
-// keySet is a usable document with keys.
+// keySet is a usable document. It has no keys if the issuer has withdrawn them all.
 type keySet struct {
 	text     []byte
 	keys     []auth.TokenKey
@@ -37,7 +38,11 @@ type keySet struct {
 
 // parseKeySet accepts the formats of a key file, but no shared secrets. The error continues a sentence about the document.
 func parseKeySet(text []byte) (*keySet, error) {
-	keys, warnings, err := auth.ParseTokenKeys(text)
+	decoded, err := textfile.Decode(text)
+	if err != nil {
+		return nil, errors.New("is not text")
+	}
+	keys, warnings, err := auth.ParsePublishedKeys(decoded)
 	if err != nil {
 		return nil, err
 	}
@@ -76,8 +81,13 @@ func parseDiscovery(text []byte, issuer, from string) (string, error) {
 		Issuer  string `json:"issuer"`
 		KeysURL string `json:"jwks_uri"`
 	}
-	if json.Unmarshal(text, &d) != nil || d.KeysURL == "" {
+	text, err := textfile.Decode(text)
+	if err != nil || json.Unmarshal(text, &d) != nil || d.KeysURL == "" {
 		return "", errors.New("the response is not an OpenID Connect discovery document with a jwks_uri: check issuer, or set keys")
+	}
+	if d.Issuer != issuer && auth.HasTenantPlaceholder(d.Issuer) {
+		return "", fmt.Errorf("the discovery document is for all tenants (%.200q): list one issuer per tenant in jwt, with the "+
+			"tenant's id in place of {tenantid}, and use that issuer's own document", d.Issuer)
 	}
 	if d.Issuer != issuer { // OpenID Connect Discovery 1.0, section 4.3
 		return "", fmt.Errorf("the discovery document is for the issuer %.200q, not for %.200q: correct issuer, or set keys", d.Issuer, issuer)
@@ -108,7 +118,7 @@ func (s *Source) get(ctx context.Context, from string) ([]byte, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the server responded with status %d %s", response.StatusCode, http.StatusText(response.StatusCode))
+		return nil, &statusError{response.StatusCode, retryAfter(response.Header, time.Now())}
 	}
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxDocumentBytes+1))
 	if err != nil {

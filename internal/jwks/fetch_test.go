@@ -65,8 +65,11 @@ func TestFetch(t *testing.T) {
 	issuer, other := start(), start()
 	discovery := func(iss, keys string) string { return fmt.Sprintf(`{"issuer":%q,"jwks_uri":%q}`, iss, keys) }
 	for path, body := range map[string]string{
-		"/old": keysWithID("old"), "/keys": keysWithID("new"), "/empty": `{"keys":[]}`, "/html": "<html>Sign in</html>",
+		"/old": keysWithID("old"), "/keys": keysWithID("new"), "/null": `{"keys":null}`, "/html": "<html>Sign in</html>",
 		"/secret":               `{"keys":[{"kty":"oct","k":"` + strings.Repeat("c2Vj", 12) + `"}]}`,
+		"/marked":               "\ufeff" + keysWithID("new"),
+		"/discovery/marked":     "\ufeff" + discovery("i", other.URL+"/marked"),
+		"/discovery/common":     discovery("https://login.example/{tenantid}/v2.0", other.URL+"/keys"),
 		"/discovery":            discovery("i", other.URL+"/keys"),
 		"/discovery/foreign":    discovery("j", other.URL+"/keys"),
 		"/discovery/downgraded": discovery("i", plain.URL),
@@ -105,9 +108,10 @@ func TestFetch(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{
-		"/keys": "", "/moved": "", "/discovery": "",
+		"/keys": "", "/moved": "", "/discovery": "", "/marked": "", "/discovery/marked": "",
+		"/discovery/common":     "one issuer per tenant",
 		"/missing?key=sesame":   "status 404",
-		"/empty":                "has no public key",
+		"/null":                 "keys is not a list",
 		"/html":                 "has no public key",
 		"/secret":               "contains a shared secret",
 		"/compressed":           "larger than",
@@ -139,6 +143,16 @@ func FuzzDiscovery(f *testing.F) {
 		}
 		if url, err := parseDiscovery([]byte(text), "i", "https://login.example/"); err == nil && !isHTTPS(url) {
 			t.Errorf("an HTTPS document leads to %q", url)
+		}
+	})
+}
+
+func FuzzRetryAfter(f *testing.F) {
+	f.Add("120", "")
+	f.Add("Sun, 06 Nov 1994 08:49:37 GMT", "Sun, 06 Nov 1994 08:49:00 GMT")
+	f.Fuzz(func(t *testing.T, value, date string) {
+		if d := retryAfter(http.Header{"Retry-After": {value}, "Date": {date}}, time.Unix(0, 0)); d < 0 || d > maxRetryAfter {
+			t.Errorf("a pause of %v", d)
 		}
 	})
 }

@@ -6,10 +6,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/x509"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,10 +51,13 @@ type Source struct {
 	retryDelay time.Duration
 	saved      []byte // the document in the data directory
 	saveFailed bool
+	stale      bool // the document in the data directory may have a key that is withdrawn
 
 	mu  sync.Mutex
 	set *keySet // never nil; it has no keys until the first one is loaded
 	err error   // of the last fetch
+	// pausedUntil is the end of the pause that the last response has requested. Run honors it, and Fetch does not.
+	pausedUntil time.Time
 	// Fetches are numbered from 1. These are the latest that Refresh has requested, that has started, and so on.
 	requested, started, finished, succeeded uint64
 }
@@ -89,6 +94,13 @@ func (s *Source) current() *keySet {
 // Keys returns the last usable keys. The caller must not modify them.
 func (s *Source) Keys() []auth.TokenKey { return s.current().keys }
 
+// Fetched reports whether a fetch has ended, with any result.
+func (s *Source) Fetched() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.finished > 0
+}
+
 // Failure returns the URL as it may be logged, and the error of the last fetch or nil.
 func (s *Source) Failure() (url string, err error) {
 	s.mu.Lock()
@@ -114,7 +126,7 @@ func (s *Source) Refresh() func() auth.RefreshState {
 		switch {
 		case s.succeeded >= fetch:
 			return auth.RefreshDone
-		case s.finished >= fetch:
+		case s.finished >= fetch, time.Until(s.pausedUntil) > minRequestInterval: // a login cannot wait for a long pause
 			return auth.RefreshFailed
 		}
 		return auth.RefreshPending
@@ -127,12 +139,13 @@ func (s *Source) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
 		requested := s.requested > s.started
+		pausedUntil := s.pausedUntil
 		s.mu.Unlock()
 		at := s.due
 		if requested && nextRequest.Before(at) {
 			at = nextRequest
 		}
-		if wait := time.Until(at); wait > 0 {
+		if wait := max(time.Until(at), time.Until(pausedUntil)); wait > 0 {
 			select {
 			case <-ctx.Done():
 			case <-s.wake:
@@ -162,8 +175,14 @@ func (s *Source) Fetch(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err, s.finished = err, s.started; err == nil {
+	s.err = err
+	s.finished = s.started
+	if err == nil {
 		s.succeeded = s.started
+	}
+	s.pausedUntil = time.Time{}
+	if status, ok := errors.AsType[*statusError](err); ok {
+		s.pausedUntil = time.Now().Add(status.retryAfter)
 	}
 }
 
@@ -177,22 +196,42 @@ func (s *Source) replace(set *keySet) {
 			s.Log.Warn("ignoring an unusable JSON Web Token key", "url", shown(s.URL), "why", w)
 		}
 	}
+	s.stale = s.stale || withdraws(set.keys, old.keys)
 	s.save(set.text)
-	if !reflect.DeepEqual(set.keys, old.keys) {
-		s.Log.Info("fetched new JSON Web Token keys", "url", shown(s.URL), "keys", len(set.keys))
-		s.Changed()
+	if reflect.DeepEqual(set.keys, old.keys) {
+		return
 	}
+	if len(set.keys) == 0 {
+		s.Log.Warn("the issuer has withdrawn all JSON Web Token keys at this URL", "url", shown(s.URL))
+	} else {
+		s.Log.Info("fetched new JSON Web Token keys", "url", shown(s.URL), "keys", len(set.keys))
+	}
+	s.Changed()
 }
 
-// save writes a changed document. After an error, the next fetch tries again.
+// withdraws reports whether keys lacks one of the old keys.
+func withdraws(keys, old []auth.TokenKey) bool {
+	return slices.ContainsFunc(old, func(o auth.TokenKey) bool {
+		return !slices.ContainsFunc(keys, func(k auth.TokenKey) bool { return reflect.DeepEqual(k.Key, o.Key) })
+	})
+}
+
+// save writes a changed document. After an error, the next fetch tries again. A stale document that cannot be replaced, for
+// example on a full disk, is deleted, so that a restart does not bring a withdrawn key back.
 func (s *Source) save(text []byte) {
 	if bytes.Equal(text, s.saved) {
+		s.stale = false
 		return
 	}
 	err := s.Data.SaveKeySet(s.ID(), text)
 	if err == nil {
 		s.saved = text
-	} else if !s.saveFailed {
+		s.stale = false
+	} else if s.stale && s.Data.RemoveKeySet(s.ID()) == nil {
+		s.saved = nil
+		s.stale = false
+	}
+	if err != nil && !s.saveFailed {
 		s.Log.Warn("cannot save the JSON Web Token keys, so after a restart the node has none or older ones until the issuer "+
 			"responds", "url", shown(s.URL), "why", err)
 	}

@@ -32,7 +32,7 @@ var mayImport = map[string][]string{
 	"internal/auth":                {"internal/wamp"},
 	"internal/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/textfile", "internal/datadir", "internal/jwks", "gossip/swim"}, // swim: what a name and a seed look like is said once
 	"internal/issuers":             {"internal/alarm", "internal/auth", "internal/config", "internal/datadir", "internal/jwks"},
-	"internal/jwks":                {"internal/auth", "internal/datadir"},
+	"internal/jwks":                {"internal/auth", "internal/datadir", "internal/textfile"},
 	"internal/datadir":             {"gossip/swim"},
 	"internal/conformance":         nil,
 	"internal/reference":           nil,
@@ -120,7 +120,7 @@ var thirdParties = map[string][]string{
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "docs/examples/chat"},
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/revocation", "internal/route", "internal/eventstore/history", "internal/eventstore/pertopic", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
-	"golang.org/x/crypto":             {"internal/auth"},
+	"golang.org/x/crypto":             {"internal/auth", "cmd/kleeblatt"},
 	"golang.org/x/net":                {"internal/admin"},
 	"golang.org/x/sys":                {"transport", "internal/codec", "internal/datadir", "chaos/netlab", "chaos/null"},
 	"golang.org/x/term":               {"cmd/kleeblatt"},

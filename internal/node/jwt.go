@@ -68,3 +68,9 @@ func (t *tokens) badKeyFiles() []alarm.BadFile { return t.issuers.Load().BadFile
 
 // badKeyURLs returns the key URLs whose last fetch failed.
 func (t *tokens) badKeyURLs() []alarm.BadURL { return t.issuers.Load().BadURLs() }
+
+// keylessIssuers returns the issuers that have no key at all.
+func (t *tokens) keylessIssuers() []string { return t.issuers.Load().Keyless() }
+
+// KeyFetchFailures describes the key URLs that the last successful Reload could not fetch.
+func (n *Node) KeyFetchFailures() []string { return n.keys.tokens.issuers.Load().ReloadFailures() }

@@ -25,3 +25,8 @@ func (*tokens) badKeyFiles() []alarm.BadFile { return nil }
 func (*tokens) badKeyURLs() []alarm.BadURL { return nil }
 
 func (*tokens) close() {}
+
+func (*tokens) keylessIssuers() []string { return nil }
+
+// KeyFetchFailures returns nil, because a slim build fetches no keys.
+func (*Node) KeyFetchFailures() []string { return nil }

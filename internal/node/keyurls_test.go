@@ -24,8 +24,9 @@ import (
 // loopbackIssuer is an OpenID Connect provider with a private CA.
 type loopbackIssuer struct {
 	*httptest.Server
-	key    atomic.Int32 // the number of the key that it publishes; 0: it is down
-	stray  atomic.Int32 // requests for other paths
+	key    atomic.Int32           // the number of the key that it publishes; 0: it is down; -1: none
+	kid    atomic.Pointer[string] // nil: the number of the key
+	stray  atomic.Int32           // requests for other paths
 	config string
 }
 
@@ -39,6 +40,10 @@ func startIssuer(t *testing.T) *loopbackIssuer {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		case r.URL.Path == "/.well-known/openid-configuration":
 			fmt.Fprintf(w, `{"issuer":"https://%s","jwks_uri":"https://%[1]s/keys"}`, r.Host)
+		case r.URL.Path == "/keys" && key < 0:
+			io.WriteString(w, `{"keys":[]}`)
+		case r.URL.Path == "/keys" && i.kid.Load() != nil:
+			io.WriteString(w, keySetOf(*i.kid.Load(), byte(key)))
 		case r.URL.Path == "/keys":
 			io.WriteString(w, keySetOf(fmt.Sprint(key), byte(key)))
 		default:
@@ -175,4 +180,57 @@ func TestStartWhileIssuerIsDown(t *testing.T) {
 	if !unavailable(start(i.config + "  keys: " + i.URL + "/keys\n")) {
 		t.Error("the saved keys of one URL were used for another")
 	}
+}
+
+func TestSignatureFailureFetchesRotatedKeys(t *testing.T) {
+	t.Parallel()
+	for _, kid := range []string{"main", ""} {
+		t.Run("kid="+kid, func(t *testing.T) {
+			t.Parallel()
+			i := startIssuer(t)
+			i.kid.Store(&kid)
+			n := runCluster(t, 1, "--config", configFile(t, i.config))[0]
+			header := fmt.Sprintf(`"kid":%q`, kid)
+			eventually(t, "the first key is accepted", func() bool { return i.admitted(t, n, issuedBy(i.URL, 1, header)) })
+			i.key.Store(2)
+			if !i.admitted(t, n, issuedBy(i.URL, 2, header)) {
+				t.Error("the first token with the new key was denied")
+			}
+			if i.admitted(t, n, issuedBy(i.URL, 1, header)) {
+				t.Error("the replaced key is still accepted")
+			}
+		})
+	}
+}
+
+func TestIssuerWithdrawsItsLastKey(t *testing.T) {
+	t.Parallel()
+	i, data := startIssuer(t), t.TempDir()
+	start := func() *Node {
+		return runCluster(t, 1, "--config", configFile(t, i.config+"  refresh: 1s\n"), "--data", data)[0]
+	}
+	keyless := func(n *Node) bool {
+		_, alarms := n.Alarms()
+		return slices.ContainsFunc(alarms, func(a alarm.Alarm) bool { return a.Name == "token_keys_missing" && a.Severity == alarm.Critical })
+	}
+	n := start()
+	eventually(t, "the first key is accepted", func() bool { return i.admitted(t, n, i.token(1)) })
+	c := ticketSession(t, n, "realm1", "", i.token(1))
+	i.key.Store(-1)
+	eventually(t, "the alarm is raised", func() bool { return keyless(n) })
+	c.expect(wamp.Goodbye)
+	c.conn.Close()
+	if i.admitted(t, n, i.token(1)) {
+		t.Error("the withdrawn key is accepted")
+	}
+	n.Close()
+
+	i.key.Store(0)
+	n = start()
+	if got := tokenLogin(t, n, "realm1", "", i.token(1)); !strings.Contains(got, wamp.ErrUnavailable) {
+		t.Errorf("after a restart during an outage: %s", got)
+	}
+	eventually(t, "the alarm is raised again", func() bool { return keyless(n) })
+	i.key.Store(2)
+	eventually(t, "the alarm ends", func() bool { return !keyless(n) })
 }

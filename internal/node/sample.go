@@ -55,6 +55,7 @@ func (n monitored) Sample() *telemetry.Sample {
 	s := n.sample()
 	s.LoginsThrottled, s.ThrottledAddress = n.throttle.Refused()
 	s.BadKeyFiles, s.BadKeyURLs = n.keys.tokens.badKeyFiles(), n.keys.tokens.badKeyURLs()
+	s.KeylessIssuers = n.keys.tokens.keylessIssuers()
 	if n.swim != nil {
 		s.SilentSeeds, s.UnusableSeeds, s.Advertised = n.swim.SilentSeeds(), n.swim.UnusableSeeds(), n.swim.Addr()
 	}

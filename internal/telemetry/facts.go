@@ -27,6 +27,7 @@ func (s *Sample) Facts() alarm.Facts {
 		TokenKeyURLs: s.BadKeyURLs,
 		SilentSeeds:  s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
 	}
+	f.KeylessIssuers = s.KeylessIssuers
 	disk := &s.Cluster.Storage
 	if f.DiskDelays, f.StoreSetAside = disk.Delays, disk.SetAsideCause; disk.Err != nil {
 		f.DiskError = disk.Err.Error()

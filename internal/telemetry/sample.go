@@ -36,6 +36,7 @@ type Sample struct {
 	ThrottledAddress                   netip.Prefix
 	BadKeyFiles                        []alarm.BadFile
 	BadKeyURLs                         []alarm.BadURL
+	KeylessIssuers                     []string
 	SilentSeeds                        []string
 	UnusableSeeds                      map[string]string
 	Advertised                         string // the gossip address

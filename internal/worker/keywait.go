@@ -6,7 +6,7 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// A login whose token has an unknown key waits while the node fetches the issuer's keys, so the first login after a key
+// A login whose token no current key verifies waits while the node fetches the issuer's keys, so the first login after a key
 // rotation succeeds. It counts against the limits of the logins that wait for an authenticator.
 
 const (

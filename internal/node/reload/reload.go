@@ -46,7 +46,7 @@ type Reloader struct {
 // New returns a node's reloader. The node's operators use it from now on, too.
 func New(cfg Config) *Reloader {
 	r := &Reloader{cfg: cfg, read: cfg.Read, inForce: cfg.Started}
-	cfg.Node.OnReload(r.Reload)
+	cfg.Node.OnReload(r.reloadForOperator)
 	return r
 }
 
@@ -121,6 +121,9 @@ func (r *Reloader) reload(read Read) (result admin.Reloaded, err error) {
 	running, applied := *r.cfg.Started, now
 	running.Realms, applied.Realms = r.cfg.Node.Realms(), r.cfg.Node.Realms()
 	result = admin.Reloaded{Changed: before.ChangedByReload(&applied), NeedRestart: running.ChangedForLater(&now), Warnings: now.Warnings}
+	for _, failure := range r.cfg.Node.KeyFetchFailures() {
+		r.cfg.Log.Warn("the configuration was applied, but the keys of a token issuer could not be fetched", "why", failure)
+	}
 	if len(result.NeedRestart) > 0 {
 		r.cfg.Log.Warn("other configuration changes require a restart", "keys", result.NeedRestart)
 	}

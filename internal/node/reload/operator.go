@@ -1,0 +1,35 @@
+package reload
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"kleeblatt/internal/admin"
+)
+
+// Applied begins the error of a reload that has put the configuration in force, but could not fetch an issuer's keys.
+const Applied = "the configuration was applied"
+
+// reloadForOperator is Reload for the admin API. An operator may reload to withdraw a leaked key, so a failed key fetch is
+// an error. It travels as an ordinary one, which commands and nodes of release 0.3 also report.
+func (r *Reloader) reloadForOperator() (admin.Reloaded, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	result, err := r.reload(r.read)
+	failures := r.cfg.Node.KeyFetchFailures()
+	if err != nil || len(failures) == 0 {
+		return result, err
+	}
+	changed := cmp.Or(strings.Join(result.Changed, ", "), "nothing")
+	lines := []string{Applied + " (changed: " + changed + "), but the keys of a token issuer could not be fetched:"}
+	lines = append(lines, failures...)
+	lines = append(lines, "The node keeps trying. To withdraw a key, reload again when the issuer responds.")
+	if len(result.NeedRestart) > 0 {
+		lines = append(lines, "restart required for: "+strings.Join(result.NeedRestart, ", "))
+	}
+	for _, warning := range result.Warnings {
+		lines = append(lines, "warning: "+warning)
+	}
+	return result, errors.New(strings.Join(lines, "\n"))
+}
