@@ -8,6 +8,7 @@ import (
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/mesh"
+	"kleeblatt/internal/revocation/replica"
 	"kleeblatt/internal/tables"
 	"kleeblatt/transport/link"
 )
@@ -39,6 +40,9 @@ type Report struct {
 	Retention tables.RetentionStats
 	Storage   StorageReport
 	Histories pertopic.Stats
+
+	RevocationsRefused replica.Refusals
+	LapsedEarly        uint64 // kept subscriptions without a subscriber
 
 	Sessions       int // in the directory
 	KeptTopics     int
@@ -83,6 +87,7 @@ func (c *Cluster) Report() Report {
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
 		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Storage: c.storageReport(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
+		RevocationsRefused: c.revocations.Refusals(), LapsedEarly: c.roster.LapsedEarly(),
 	}
 	for m := range c.Members {
 		r.Peers = append(r.Peers, m.report())

@@ -55,6 +55,8 @@ func (h *revocationHost) TokenRetention(realm string) int64 {
 	return 0
 }
 
+func (h *revocationHost) Templated(realm string) bool { return h.realms.Policy().Templated(realm) }
+
 func (h *revocationHost) Dropped(from string, err error) {
 	if h.droppedLine.Allow(h.Now()) {
 		h.log.Error("cannot store revocations from a peer, so this node may accept revoked tokens", "node", from, "err", err)

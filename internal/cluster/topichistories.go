@@ -56,7 +56,7 @@ func (c *Cluster) tickTopicHistories() {
 	}
 }
 
-// ReadTopicHistory collects the history of one topic.
-func (c *Cluster) ReadTopicHistory(realm, topic string, done func(pertopic.Result)) {
-	c.topicHistories.Read(pertopic.Key{Realm: realm, Topic: topic}, done)
+// ReadTopicHistory collects the history of one topic for a user, which is "" for an anonymous session.
+func (c *Cluster) ReadTopicHistory(realm, topic, user string, done func(pertopic.Result)) {
+	c.topicHistories.Read(pertopic.Key{Realm: realm, Topic: topic}, user, done)
 }

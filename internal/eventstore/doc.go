@@ -1,7 +1,7 @@
 // Package eventstore implements resumable delivery: a subscriber gets each event at most once and in its publisher's
 // order, across reconnects, and a gap notice for whatever is missing. docs/recovery.md states the guarantee.
 //
-// This package stores the replay buffers, in memory (log.go, page.go). Its subpackage history stores the event histories
+// This package stores the replay buffers, in memory (log.go, page.go, budget.go). Its subpackage history stores the event histories
 // that the configuration names. It also declares the Storage of durable realms (storage.go), to which package durable writes.
 //
 // # Model

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// maxLapsing bounds the subscriptions that are kept without a subscriber. Beyond it the oldest lapse early.
+	// maxLapsing bounds the subscriptions that are kept without a subscriber. Beyond it the oldest of the realm that has the
+	// most lapse early.
 	maxLapsing = 1 << 18
 	// lapseNotice is how long before a subscription lapses the floor is raised, so that replicas learn of it first.
 	lapseNotice = 2 * second
 	// keepOverhead and lapseBytes approximate the memory of a keep besides its element, and of a lapse.
 	keepOverhead = 384
-	lapseBytes   = 64
+	lapseBytes   = 160
 	// levelBytes approximates one level of a pattern in Topics, which has at most maxLevels.
 	levelBytes = 176
 	maxLevels  = 64
@@ -49,15 +50,7 @@ type keep struct {
 	Topic   Topic
 	nodes   broker.NodeSet   // other nodes with subscribers
 	workers broker.WorkerSet // workers of this node with subscribers
-	lapse   uint64           // the serial of its entry in keeps.lapsing; 0 while it has subscribers
-}
-
-// lapse is a subscription that has lost its last subscriber. It is outdated if the serial differs from the keep's.
-type lapse struct {
-	*keep
-	serial uint64
-	from   point // the Base and time from which nobody wanted it
-	due    int64
+	lapse   *lapse           // nil while it has subscribers
 }
 
 // keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for a grace
@@ -71,10 +64,10 @@ type keeps struct {
 	batch   uint64
 	changed bool
 
-	lapsing []lapse // by due, roughly
-	warned  int     // how many of lapsing are covered by floor
-	serial  uint64
+	lapsing lapses
+	warned  []*lapse // by due: those that floor covers. One is outdated if it is not its keep's lapse
 	floor   point
+	early   uint64 // how many have lapsed early, because of maxLapsing
 }
 
 // get returns a subscription's keep, and starts to keep it from the next view if it is new.
@@ -128,11 +121,13 @@ func (k *keeps) setPatterns(realm string, m pattern.Map[Topic]) {
 func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
 	switch {
 	case x.workers != 0 || !x.nodes.Empty():
-		x.lapse = 0
-	case x.lapse == 0:
-		k.serial++
-		x.lapse = k.serial
-		k.lapsing = append(k.lapsing, lapse{x, k.serial, next, next.at + grace})
+		if x.lapse != nil {
+			k.lapsing.remove(x.lapse)
+			x.lapse = nil
+		}
+	case x.lapse == nil:
+		x.lapse = &lapse{keep: x, from: next, due: next.at + grace}
+		k.lapsing.add(x.lapse)
 		return true
 	}
 	return false
@@ -141,40 +136,43 @@ func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
 // expire ends the grace periods that are over. It reports whether the floor has moved.
 func (k *keeps) expire(now int64) (raised bool) {
 	before := k.floor
-	for n := 0; n < maxExpirations && k.warned < len(k.lapsing); n++ {
-		l := &k.lapsing[k.warned]
-		if l.due > now && len(k.lapsing)-k.warned <= maxLapsing {
-			break
+	for n := 0; n < maxExpirations && k.lapsing.len() > 0; n++ {
+		l := k.lapsing.oldest()
+		if l.due > now {
+			if k.lapsing.len() <= maxLapsing {
+				break
+			}
+			l = k.lapsing.victim()
+			k.early++
 		}
-		if l.lapse == l.serial {
-			k.floor.raise(l.from)
-		}
+		k.lapsing.remove(l)
+		k.floor.raise(l.from)
 		l.due = now + min(lapseNotice, k.grace)
-		k.warned++
+		k.warned = append(k.warned, l)
 	}
-	for n := 0; n < maxExpirations && k.warned > 0 && k.lapsing[0].due <= now; n++ {
-		if l := k.lapsing[0]; l.lapse == l.serial {
+	for n := 0; n < maxExpirations && len(k.warned) > 0 && k.warned[0].due <= now; n++ {
+		if l := k.warned[0]; l.lapse == l {
 			k.remove(l.keep)
 		}
-		k.lapsing[0], k.lapsing = lapse{}, k.lapsing[1:]
-		k.warned--
+		k.warned[0] = nil
+		k.warned = k.warned[1:]
 	}
-	if len(k.lapsing) == 0 {
-		k.lapsing = nil
+	if len(k.warned) == 0 {
+		k.warned = nil
 	}
 	return k.floor != before
 }
 
 // wakeAt returns when expire has work next, or 0. Deadlines are rounded up, so that a burst expires together.
 func (k *keeps) wakeAt() (at int64) {
-	if k.warned > 0 {
-		at = k.lapsing[0].due
+	if len(k.warned) > 0 {
+		at = k.warned[0].due
 	}
-	switch waiting := len(k.lapsing) - k.warned; {
+	switch waiting := k.lapsing.len(); {
 	case waiting > maxLapsing:
 		return 1
 	case waiting > 0:
-		at = machine.Earlier(at, k.lapsing[k.warned].due)
+		at = machine.Earlier(at, k.lapsing.oldest().due)
 	}
 	const step = 50 * millisecond
 	return (at + step - 1) / step * step

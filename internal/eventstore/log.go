@@ -37,6 +37,10 @@ type buffer struct {
 	records []*record
 	bytes   int
 	lost    point
+
+	log   *log
+	share *share[filledBuffers]
+	index int // in share.items, while it has records
 }
 
 // log is the replay buffers of one source, at the source itself or at a replica. A subscription without recent
@@ -58,6 +62,7 @@ type log struct {
 	evicted int       // how many of records are evicted
 	empty   []emptied // in the order in which they became empty
 	bytes   int
+	shares  *bufferShares // of the Store
 	feeders []*feeder
 	// created and touched are when a copy got its first and its last batch.
 	created, touched int64
@@ -72,12 +77,15 @@ type emptied struct {
 // minEmptyList is how many notes are not worth a search for outdated ones.
 const minEmptyList = 16
 
-func newLog(source wire.Source) *log { return &log{source: source, buffers: map[uint64]*buffer{}} }
+func newLog(source wire.Source, shares *bufferShares) *log {
+	return &log{source: source, buffers: map[uint64]*buffer{}, shares: shares}
+}
 
 func (l *log) buffer(key uint64) *buffer {
 	b := l.buffers[key]
 	if b == nil {
-		b = &buffer{key: key, lost: l.forgotten}
+		b = &buffer{key: key, lost: l.forgotten, log: l, share: l.shares.of("")}
+		b.share.held += bufferOverhead
 		l.buffers[key] = b
 		l.bytes += bufferOverhead
 	}
@@ -97,9 +105,13 @@ func (l *log) append(at point, frame []byte, keys []uint64, limit int) {
 	r.buffers = r.first[:0]
 	for _, key := range keys {
 		if b := l.buffer(key); b.lost.number < at.number && !slices.Contains(r.buffers, b) {
+			if len(b.records) == 0 {
+				b.fill(frame)
+			}
 			r.buffers = append(r.buffers, b)
 			b.records = append(b.records, r)
 			b.bytes += r.size()
+			b.share.held += r.size()
 		}
 	}
 	if r.refs = len(r.buffers); r.refs == 0 {
@@ -124,6 +136,10 @@ func (l *log) lose(b *buffer, upTo point) {
 		r := b.records[0]
 		b.records[0], b.records = nil, b.records[1:]
 		b.bytes -= r.size()
+		l.shares.release(b.share, r.size())
+		if len(b.records) == 0 {
+			b.share.items.remove(b)
+		}
 		if r.refs--; r.refs == 0 {
 			l.bytes -= r.size()
 			r.frame = nil
@@ -177,9 +193,18 @@ func (l *log) deleteEmpty() {
 		l.forgotten.raise(e.buffer.lost)
 		delete(l.buffers, e.key)
 		l.bytes -= bufferOverhead
+		l.shares.release(e.share, bufferOverhead)
 	}
 	if len(l.buffers) == 0 {
 		l.buffers, l.empty = map[uint64]*buffer{}, nil // a map never shrinks
+	}
+}
+
+// clear removes everything from a log that is no longer needed.
+func (l *log) clear() {
+	l.feeders = nil
+	for l.bytes > 0 {
+		l.evictOldest()
 	}
 }
 

@@ -18,7 +18,7 @@ func TestLogAgainstAList(t *testing.T) {
 	}
 	someKeys := rapid.SliceOfNDistinct(rapid.Uint64Range(1, 4), 1, 3, rapid.ID)
 	rapid.Check(t, func(t *rapid.T) {
-		l, now := newLog(wire.Source{}), int64(0)
+		l, now := newLog(wire.Source{}, new(bufferShares)), int64(0)
 		var all []event
 		t.Repeat(map[string]func(*rapid.T){
 			"append": func(t *rapid.T) {
@@ -58,6 +58,18 @@ func TestLogAgainstAList(t *testing.T) {
 				}
 				if bytes != l.bytes {
 					t.Fatalf("%d bytes are counted as %d", bytes, l.bytes)
+				}
+				uncharged, unlisted := 0, 0
+				for _, b := range l.buffers {
+					uncharged += b.bytes + bufferOverhead
+					unlisted += min(len(b.records), 1)
+				}
+				for _, x := range l.shares.all {
+					uncharged -= x.held
+					unlisted -= len(x.items.all)
+				}
+				if uncharged != 0 || unlisted != 0 {
+					t.Fatalf("the shares lack %d bytes and %d buffers", uncharged, unlisted)
 				}
 			},
 		})

@@ -75,7 +75,7 @@ func (s *Store) onFetch(t messageType, from Address, d *decoder) {
 	}
 	refused := t == msgFetchRefused || l == nil || l.source != source
 	if refused {
-		l = newLog(source)
+		l = newLog(source, &s.shares)
 	}
 	e := s.begin(msgPage, from.Worker)
 	e.num(serial)

@@ -45,7 +45,11 @@ func (f *feeder) restart(l *log, from uint64) {
 // holders replicate them in turn: when they are sealing, and when any node has crashed since they got the copy.
 func (s *Store) setReplicas() {
 	s.copies = slices.DeleteFunc(s.copies, func(c *log) bool {
-		return s.origins[c.source.Node] == nil && s.now-c.touched > unreachableAfter
+		forgotten := s.origins[c.source.Node] == nil && s.now-c.touched > unreachableAfter
+		if forgotten {
+			c.clear()
+		}
+		return forgotten
 	})
 	s.setFeeders(s.own)
 	self := s.own.source.Node
@@ -206,7 +210,7 @@ func (s *Store) onReplicate(from Address, d *decoder) {
 	}
 	c := s.copyOf(source)
 	if c == nil {
-		c = newLog(source)
+		c = newLog(source, &s.shares)
 		c.created = s.now
 		s.copies = append(s.copies, c)
 	}

@@ -231,7 +231,12 @@ func (r *Roster) Seal(now int64) {
 func (r *Roster) Topics() int { return len(r.keeps.all) }
 
 // KeepBytes returns the approximate memory of the kept subscriptions, without their buffers.
-func (r *Roster) KeepBytes() int { return r.keeps.bytes + lapseBytes*len(r.keeps.lapsing) }
+func (r *Roster) KeepBytes() int {
+	return r.keeps.bytes + lapseBytes*(r.keeps.lapsing.len()+len(r.keeps.warned))
+}
+
+// LapsedEarly returns how many subscriptions without a subscriber were dropped before the end of their grace period.
+func (r *Roster) LapsedEarly() uint64 { return r.keeps.early }
 
 // EachTopic calls f with every kept subscription.
 func (r *Roster) EachTopic(f func(Subscription)) {

@@ -50,7 +50,7 @@ type Stats struct {
 	Unkept, CutOff uint64
 	// Repeats counts x_once publications that ordinary subscribers did not get, because a later one had arrived.
 	Repeats uint64
-	Trimmed uint64 // events that were buffered near Config.MaxBytes, where older ones are evicted early
+	Trimmed uint64 // events for which others were evicted early, because of Config.MaxBytes
 }
 
 // Store is one worker's part of the event store. It is a source, a replica for other sources, and the reader of all
@@ -69,6 +69,7 @@ type Store struct {
 	last   point  // the last publication before the last raise
 	marked uint64 // own.head at the last mark
 	copies []*log
+	shares bufferShares
 
 	origins map[uint64]*origin
 	order   []*origin // as in the view
@@ -88,8 +89,9 @@ type Store struct {
 // New returns a store that knows no node until its first View.
 func New(c Config, host Host) *Store {
 	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
-	return &Store{config: c, host: host, signer: newSigner(c.Key), own: newLog(wire.Source{Worker: uint8(c.Worker)}),
-		view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
+	s := &Store{config: c, host: host, signer: newSigner(c.Key), view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
+	s.own = newLog(wire.Source{Worker: uint8(c.Worker)}, &s.shares)
+	return s
 }
 
 // Stats returns the counters.
@@ -120,30 +122,11 @@ func (s *Store) Append(now int64, frame []byte, keys []uint64) {
 	}
 }
 
-// buffer appends to a log and keeps the store within its budget. Near the budget, buffers above the average size
-// evict their own records, so busy topics pay before quiet ones.
+// buffer appends to a log and keeps the store within its budget.
 func (s *Store) buffer(l *log, at point, frame []byte, keys []uint64) {
-	limit, budget := maxBufferBytes, s.config.MaxBytes
-	if s.bytes() > budget-budget/8 {
-		s.stats.Trimmed++
-		buffers := len(s.own.buffers)
-		for _, c := range s.copies {
-			buffers += len(c.buffers)
-		}
-		limit = min(limit, budget/max(buffers, 1))
-		if b := l.buffers[keys[0]]; b != nil { // shrink by a few records at a time
-			limit = min(maxBufferBytes, max(limit, b.bytes-len(frame)))
-		}
-	}
-	l.append(at, frame, keys, limit)
-	for s.bytes() > budget {
-		largest := s.own
-		for _, c := range s.copies {
-			if c.bytes > largest.bytes {
-				largest = c
-			}
-		}
-		largest.evictOldest()
+	l.append(at, frame, keys, maxBufferBytes)
+	if s.bytes() > s.config.MaxBytes {
+		s.evict(l.buffers[keys[0]])
 	}
 }
 

@@ -27,7 +27,7 @@ type Cluster interface {
 	Propose(from uint8, op route.Op, token uint64)
 	Barrier(timeout time.Duration, done func(acked, of int))
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
-	ReadTopicHistory(realm, topic string, done func(pertopic.Result))
+	ReadTopicHistory(realm, topic, user string, done func(pertopic.Result))
 	Forget(name string) bool
 	GatherSettings(done func(sums map[string]map[string]uint64))
 	ClearRetained(realm, topic string) route.Limit

@@ -9,6 +9,6 @@
 // [ParseEntries] and [Set.Merge] are enough to transfer or store a set. Package replica keeps the sets of a cluster
 // equal.
 //
-// All times are wall clock milliseconds since 1970. The package has no clocks, goroutines or locks, and imports no other
-// package of this module.
+// All times are wall clock milliseconds since 1970. The package has no clocks, goroutines or locks, and imports only
+// package reserve from this module.
 package revocation

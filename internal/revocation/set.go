@@ -8,10 +8,13 @@ import (
 	"iter"
 	"maps"
 	"slices"
+
+	"kleeblatt/internal/reserve"
 )
 
 const (
-	// MaxPerRealm and MaxBytes limit the revocations that a node accepts from its clients.
+	// MaxPerRealm and MaxBytes limit the revocations that a node accepts from its clients. A reserve for realms that
+	// hold little comes on top of MaxBytes.
 	MaxPerRealm = 100_000
 	MaxBytes    = 64 << 20
 	// mergeFactor is the multiple of those limits that Merge accepts, because both sides of a partition may reach them.
@@ -22,6 +25,8 @@ const (
 	// Shards is the number of parts of a set. Nodes compare and transfer them separately, so it must not change.
 	Shards = 256
 )
+
+var budget = reserve.Rule{Limit: reserve.Enlarge(MaxBytes)}
 
 // The errors of Add and Merge.
 var (
@@ -88,6 +93,9 @@ type shard struct {
 	private  bool  // no Snapshot shares its map
 }
 
+// holding is the revocations of one realm.
+type holding struct{ entries, bytes int }
+
 // Set is the revocations that one node knows. It has one owner.
 type Set struct {
 	// Changed, if set, is called with each entry that is added or removed. An update is a removal and an addition.
@@ -95,7 +103,7 @@ type Set struct {
 
 	current  Snapshot
 	shards   [Shards]shard
-	perRealm map[string]int
+	perRealm map[string]holding
 	len      int
 	bytes    int
 }
@@ -103,7 +111,7 @@ type Set struct {
 // NewSet returns an empty set. The salt keeps clients from choosing ids that all fall into one shard. Only sets with the
 // same salt have comparable digests.
 func NewSet(salt []byte) *Set {
-	return &Set{current: Snapshot{salt: string(salt)}, perRealm: map[string]int{}}
+	return &Set{current: Snapshot{salt: string(salt)}, perRealm: map[string]holding{}}
 }
 
 // Len returns the number of entries.
@@ -123,16 +131,24 @@ func (s *Set) Snapshot() *Snapshot {
 	return new(s.current)
 }
 
-// Add is Merge for a new revocation, with the limits for clients.
-func (s *Set) Add(e Entry, now int64) (changed bool, err error) { return s.merge(e, now, 1) }
+// Add is Merge for a new revocation, with the limits for clients. templated specifies that the realm was created from a
+// template.
+func (s *Set) Add(e Entry, now int64, templated bool) (changed bool, err error) {
+	held := s.perRealm[e.Realm]
+	request := reserve.Request{Amount: int64(bytesOf(e)), Realm: int64(held.bytes), RealmOnly: true, Templated: templated}
+	switch _, found := s.Get(e.Key); {
+	case found:
+	case held.entries >= MaxPerRealm:
+		return false, ErrRealmFull
+	case !budget.Admits(int64(s.bytes), request):
+		return false, ErrNodeFull
+	}
+	return s.Merge(e, now)
+}
 
 // Merge applies an entry from another node or from storage, and reports whether the set has changed. It ignores an entry
 // that has expired. An error means that there is no capacity for another key.
 func (s *Set) Merge(e Entry, now int64) (changed bool, err error) {
-	return s.merge(e, now, mergeFactor)
-}
-
-func (s *Set) merge(e Entry, now int64, factor int) (changed bool, err error) {
 	old, found := s.Get(e.Key)
 	switch {
 	case e.Until <= now || found && old.Includes(e):
@@ -140,9 +156,9 @@ func (s *Set) merge(e Entry, now int64, factor int) (changed bool, err error) {
 	case found:
 		s.remove(old)
 		e.At, e.Until = max(e.At, old.At), max(e.Until, old.Until)
-	case s.perRealm[e.Realm] >= factor*MaxPerRealm:
+	case s.perRealm[e.Realm].entries >= mergeFactor*MaxPerRealm:
 		return false, ErrRealmFull
-	case s.bytes+bytesOf(e) > factor*MaxBytes:
+	case int64(s.bytes+bytesOf(e)) > mergeFactor*budget.Limit:
 		return false, ErrNodeFull
 	}
 	s.insert(e)
@@ -202,7 +218,11 @@ func (s *Set) account(e Entry, sign int) uint8 {
 	if s.Changed != nil {
 		s.Changed(e, sign > 0)
 	}
-	if s.perRealm[e.Realm] += sign; s.perRealm[e.Realm] == 0 {
+	held := s.perRealm[e.Realm]
+	held.entries += sign
+	held.bytes += sign * bytesOf(e)
+	s.perRealm[e.Realm] = held
+	if held.entries == 0 {
 		delete(s.perRealm, e.Realm)
 	}
 	return i

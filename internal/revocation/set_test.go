@@ -106,18 +106,18 @@ func TestLimits(t *testing.T) {
 		entry := func(i int) Entry { return Entry{Key{c.realm, Token, fmt.Sprint(i)}, 1, 2} }
 		var err error
 		for i := 0; err == nil && i <= MaxPerRealm; i++ {
-			_, err = s.Add(entry(i), 0)
+			_, err = s.Add(entry(i), 0, true)
 		}
 		if !errors.Is(err, c.want) {
 			t.Fatalf("got %v after %d entries, want %v", err, s.Len(), c.want)
 		}
-		if changed, err := s.Add(Entry{entry(0).Key, 2, 3}, 0); !changed {
+		if changed, err := s.Add(Entry{entry(0).Key, 2, 3}, 0, true); !changed {
 			t.Errorf("a known key cannot be revoked again: %v", err)
 		}
 		if changed, err := s.Merge(entry(-1), 0); !changed {
 			t.Errorf("the other side of a partition cannot be merged: %v", err)
 		}
-		if _, err := s.Add(Entry{Key{"other", User, "joe"}, 1, 2}, 0); c.want == ErrRealmFull && err != nil {
+		if _, err := s.Add(Entry{Key{"other", User, "joe"}, 1, 2}, 0, true); err != nil {
 			t.Errorf("a full realm affects another one: %v", err)
 		}
 	}

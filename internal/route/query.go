@@ -64,6 +64,7 @@ type Query struct {
 	MaxBytes   uint32          // the caller's maximum message size
 	Realm      string
 	Caller     uint64 // the calling session
+	User       string // the caller's authid, or "" if it is anonymous
 	Session    uint64
 	ID         uint64 // of a subscription or registration
 	Match      wamp.Match

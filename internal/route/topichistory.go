@@ -38,12 +38,18 @@ type TopicHistories []TopicHistory
 
 // Limits returns the effective limits of a topic's history, or false if it has none.
 func (list TopicHistories) Limits(topic string) (TopicLimits, bool) {
+	h, ok := list.Entry(topic)
+	return h.TopicLimits, ok
+}
+
+// Entry returns the entry that applies to a topic, with its effective limits, or false if there is none.
+func (list TopicHistories) Entry(topic string) (TopicHistory, bool) {
 	for i := range list {
 		if h := &list[i]; auth.Holds(h.Match, h.Pattern, topic) && !wamp.Reserved(wamp.Octets(topic)) {
-			return TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}, true
+			return TopicHistory{h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}}, true
 		}
 	}
-	return TopicLimits{}, false
+	return TopicHistory{}, false
 }
 
 // HasTopicHistories reports whether any realm or template has per-topic histories.
@@ -62,6 +68,9 @@ func (p *Policy) TopicHistories(realm string) TopicHistories {
 	}
 	return nil
 }
+
+// Templated reports whether a realm, which need not be open, is not listed by its own name.
+func (p *Policy) Templated(realm string) bool { return p.configs[realm] == nil }
 
 func anyTopicHistories(configs []RealmConfig, templates []RealmTemplate) bool {
 	return slices.ContainsFunc(configs, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 }) ||

@@ -122,6 +122,10 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.body", Value: s.OversizedBodies},
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
+		alarm.Count{Label: "history reads", Value: s.Cluster.Histories.ReadsRefused},
+		alarm.Count{Label: "kept subscriptions without a subscriber", Value: s.Cluster.LapsedEarly},
+		alarm.Count{Label: "revocations per realm", Value: s.Cluster.RevocationsRefused.RealmFull},
+		alarm.Count{Label: "revocations of all realms", Value: s.Cluster.RevocationsRefused.NodeFull},
 		alarm.Count{Label: "limits.link_total", Value: s.Cluster.OverBudget + s.Cluster.Mesh.WindowsShed},
 	), counts[route.LimitRealms]
 }

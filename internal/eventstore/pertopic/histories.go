@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/machine"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -34,6 +35,7 @@ type Stats struct {
 	Topics, Bytes int
 	Evicted       uint64 // events, because of the budget
 	TooLarge      uint64 // events that were not recorded
+	ReadsRefused  uint64 // because too many were waiting
 }
 
 // Histories is one node's part of the per-topic histories.
@@ -56,17 +58,18 @@ type Histories struct {
 func New(name string, budget int, policy *route.Policy, host Host) *Histories {
 	h := &Histories{host: host, policy: policy, store: Store{Budget: budget}}
 	h.self, h.epoch = newKeeper(Peer{Name: name}), 1
+	h.reads.pool.Rule = reserve.Rule{Limit: reserve.Enlarge(maxQueuedReads), UserWeight: reserve.WeightPlaces}
 	return h
 }
 
 // Stats returns the counters.
 func (h *Histories) Stats() Stats {
-	return Stats{h.store.Len(), h.store.Bytes(), h.store.Evicted(), h.tooLarge}
+	return Stats{h.store.Len(), h.store.Bytes(), h.store.Evicted(), h.tooLarge, h.reads.refused}
 }
 
 // InUse reports whether the node has any history, or events of one. If not, Tick has no work.
 func (h *Histories) InUse() bool {
-	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queue) > 0 || len(h.waiters) > 0
+	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queued) > 0 || len(h.waiters) > 0
 }
 
 // SetPolicy applies the current configuration. The events of histories that it has removed are dropped.
@@ -89,17 +92,17 @@ func (h *Histories) Record(frame string) {
 		return
 	}
 	k := Key{wamp.Text(f.Realm), wamp.Text(f.URI)}
-	limits, ok := h.policy.TopicHistories(k.Realm).Limits(k.Topic)
+	entry, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
 	if !ok {
 		return // a reload has just removed it
 	}
-	if !limits.Fits(len(frame)) {
+	if !entry.Fits(len(frame)) {
 		h.tooLarge++
 		return
 	}
 	now, known := h.now(), h.store.Get(k) != nil
 	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Frame: frame}
-	t := h.store.Add(now, k, limits, r)
+	t := h.store.Add(now, k, entry, r)
 	if t.configured = true; !t.Removed() {
 		h.place(t, known)
 		h.push(t, r.Stamp)
@@ -132,15 +135,16 @@ func (h *Histories) Tick() {
 // check applies the configuration, the maximum age and the current keepers to a topic.
 func (h *Histories) check(t *Topic) {
 	now := h.now()
-	limits, ok := h.policy.TopicHistories(t.realm.name).Limits(t.name)
+	entry, ok := h.policy.TopicHistories(t.realm.name).Entry(t.name)
 	switch {
 	case ok:
 		t.configured = true
-		h.store.Trim(now, t, limits)
+		h.store.Configure(t, entry)
+		h.store.Trim(now, t)
 	case t.configured || now-t.newest > unconfiguredAge.Microseconds():
 		h.store.Remove(t)
 	default:
-		h.store.Trim(now, t, t.limits)
+		h.store.Trim(now, t)
 	}
 	h.settle(t)
 }

@@ -6,69 +6,44 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/machine"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wire"
-)
-
-const (
-	// maxReads bounds the topics that are being fetched, and maxQueuedReads those that wait for that.
-	maxReads       = 128
-	maxQueuedReads = 1 << 16
 )
 
 // Result is the history of a topic. Readers share Records, so they must not modify it.
 type Result struct {
 	Records []wire.Record // oldest first
-	// Available is false if no keeper has responded, or if too many reads are waiting.
+	// Refused is true if too many reads are waiting.
+	Refused bool
+	// Available is true if a keeper has responded.
 	Available bool
 	// Complete is false if nodes that have not responded may have further events.
 	Complete bool
 }
 
-// reads are the reads that wait or are in flight. Callers share a read only until it starts, so each of them gets the events
-// that were published before its call.
-type reads struct {
-	queue    []*read
-	queued   map[Key]*read
-	inFlight int
-}
-
 type read struct {
 	key     Key
+	owner   reserve.Owner // of its place in the queue
 	callers []func(Result)
 	result  Result
 	payload int
 	failed  []string // the peers that have not responded
 }
 
-func (r *reads) canStart() bool { return len(r.queue) > 0 && r.inFlight < maxReads }
-
-// Read collects the history of a topic, including every event that has reached Record on a node that responds.
-func (h *Histories) Read(k Key, done func(Result)) {
-	x := &h.reads
-	r := x.queued[k]
+// Read collects the history of a topic, including every event that has reached Record on a node that responds. user is
+// the caller's authid, or "" if the caller is anonymous.
+func (h *Histories) Read(k Key, user string, done func(Result)) {
+	r := h.reads.join(k, reserve.Owner{Realm: k.Realm, User: user, Templated: h.policy.Templated(k.Realm)})
 	if r == nil {
-		if len(x.queue) >= maxQueuedReads {
-			done(Result{})
-			return
-		}
-		if x.queued == nil {
-			x.queued = map[Key]*read{}
-		}
-		r = &read{key: k}
-		x.queue, x.queued[k] = append(x.queue, r), r
+		done(Result{Refused: true})
+		return
 	}
 	r.callers = append(r.callers, done)
 }
 
 func (h *Histories) startReads() {
-	x := &h.reads
-	for n := 0; n < maxReads && x.canStart(); n++ {
-		r := x.queue[0]
-		delete(x.queued, r.key)
-		if x.queue[0], x.queue = nil, x.queue[1:]; len(x.queue) == 0 {
-			x.queue, x.queued = nil, nil
-		}
-		x.inFlight++
+	for n := 0; n < maxReads && h.reads.canStart(); n++ {
+		r := h.reads.start()
 		keepers := h.keepersOf(r.key)
 		h.ask(r, keepers, false, func() { h.ask(r, keepers, true, func() { h.finish(r) }) })
 	}

@@ -277,12 +277,12 @@ func (h *Histories) ServePush(body []byte) (response []byte, ok bool) {
 		if len(s.records) == 0 {
 			continue
 		}
-		limits, configured := h.policy.TopicHistories(s.Realm).Limits(s.Topic)
+		entry, configured := h.policy.TopicHistories(s.Realm).Entry(s.Topic)
 		if !configured {
-			limits = s.limits
+			entry.TopicLimits = s.limits
 		}
 		known := h.store.Get(s.Key) != nil
-		t := h.store.Add(now, s.Key, limits, s.records...)
+		t := h.store.Add(now, s.Key, entry, s.records...)
 		if t.configured = t.configured || configured; t.Removed() {
 			continue
 		}

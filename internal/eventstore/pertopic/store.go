@@ -3,16 +3,19 @@ package pertopic
 import (
 	"cmp"
 	"container/heap"
+	"maps"
 	"slices"
 	"strings"
 
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
 
 const (
 	// These approximate the memory of the structs and their entries in maps and lists.
 	realmOverhead = 512
+	groupOverhead = 128
 	topicOverhead = 256
 	recordBytes   = 40
 	// smallTopicBytes is the size up to which topics count as equal in eviction. Otherwise abandoned topics would displace
@@ -23,8 +26,8 @@ const (
 // Key names a topic.
 type Key struct{ Realm, Topic string }
 
-// Store holds events in memory, within a budget. Past the budget it evicts the oldest event of the largest topic in the
-// largest realm. The zero Store is empty and has no budget to spend.
+// Store holds events in memory, within a budget. Past the budget it evicts the oldest event of the largest topic of the
+// largest configuration entry in the largest realm. The zero Store is empty and has no budget to spend.
 type Store struct {
 	Budget int // in bytes
 
@@ -41,6 +44,15 @@ type realm struct {
 	rank
 	name    string
 	topics  map[string]*Topic
+	largest ranking[*group]
+	peak    int // the most topics that the map has had
+}
+
+// group is the topics of a realm that one configuration entry matches.
+type group struct {
+	rank
+	match   wamp.Match
+	pattern string
 	largest ranking[*Topic]
 }
 
@@ -48,6 +60,7 @@ type realm struct {
 type Topic struct {
 	rank
 	realm   *realm
+	group   *group
 	name    string
 	limits  route.TopicLimits
 	records []wire.Record // ordered by compareRecords
@@ -82,11 +95,11 @@ func (s *Store) Get(k Key) *Topic {
 	return nil
 }
 
-// Add merges records into a topic, and returns it. The result is Removed if no event is left. limits apply to a new topic.
-func (s *Store) Add(now int64, k Key, limits route.TopicLimits, records ...wire.Record) *Topic {
+// Add merges records into a topic, and returns it. The result is Removed if no event is left. entry applies to a new topic.
+func (s *Store) Add(now int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
 	t := s.Get(k)
 	if t == nil {
-		t = s.create(k, limits)
+		t = s.create(k, entry)
 	}
 	for _, r := range records {
 		if s.observer != nil {
@@ -94,9 +107,9 @@ func (s *Store) Add(now int64, k Key, limits route.TopicLimits, records ...wire.
 		}
 		t.records, t.payload = insert(t.records, t.payload, r)
 	}
-	s.Trim(now, t, t.limits)
+	s.Trim(now, t)
 	for s.bytes > s.Budget {
-		victim := s.largest[0].largest[0]
+		victim := s.largest[0].largest[0].largest[0]
 		s.dropOldest(victim, 1, false)
 		s.evicted++
 		s.account(victim)
@@ -111,10 +124,19 @@ func (s *Store) Read(now int64, t *Topic, from int64) []wire.Record {
 	return t.records[i:]
 }
 
-// Trim sets the limits of t, and drops the events that exceed them.
-func (s *Store) Trim(now int64, t *Topic, limits route.TopicLimits) {
-	t.limits = limits
-	s.dropOldest(t, excess(now, t.records, t.payload, limits), false)
+// Configure sets the entry of t. Trim applies its limits.
+func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
+	t.limits = entry.TopicLimits
+	if !t.group.is(entry) {
+		s.resize(t, 0)
+		s.leaveGroup(t)
+		s.joinGroup(t, entry)
+	}
+}
+
+// Trim drops the events of t that exceed its limits.
+func (s *Store) Trim(now int64, t *Topic) {
+	s.dropOldest(t, excess(now, t.records, t.payload, t.limits), false)
 	s.account(t)
 }
 
@@ -126,7 +148,7 @@ func (s *Store) remove(t *Topic, handedOver bool) {
 	s.account(t)
 }
 
-func (s *Store) create(k Key, limits route.TopicLimits) *Topic {
+func (s *Store) create(k Key, entry route.TopicHistory) *Topic {
 	r := s.realms[k.Realm]
 	if r == nil {
 		if s.realms == nil {
@@ -137,10 +159,57 @@ func (s *Store) create(k Key, limits route.TopicLimits) *Topic {
 		s.realms[r.name], s.bytes = r, s.bytes+r.bytes
 		heap.Push(&s.largest, r)
 	}
-	t := &Topic{realm: r, name: strings.Clone(k.Topic), limits: limits, at: len(s.all)}
+	t := &Topic{realm: r, name: strings.Clone(k.Topic), limits: entry.TopicLimits, at: len(s.all)}
 	r.topics[t.name], s.all = t, append(s.all, t)
-	heap.Push(&r.largest, t)
+	r.peak = max(r.peak, len(r.topics))
+	s.joinGroup(t, entry)
 	return t
+}
+
+func (g *group) is(entry route.TopicHistory) bool {
+	return g.match == entry.Match && g.pattern == entry.Pattern
+}
+
+// joinGroup adds a topic that counts as 0 bytes to the group of an entry.
+func (s *Store) joinGroup(t *Topic, entry route.TopicHistory) {
+	r := t.realm
+	if i := slices.IndexFunc(r.largest, func(g *group) bool { return g.is(entry) }); i >= 0 {
+		t.group = r.largest[i]
+	} else {
+		t.group = &group{match: entry.Match, pattern: entry.Pattern}
+		r.bytes += groupOverhead
+		s.bytes += groupOverhead
+		heap.Push(&r.largest, t.group)
+	}
+	heap.Push(&t.group.largest, t)
+}
+
+// leaveGroup removes a topic that counts as 0 bytes from its group.
+func (s *Store) leaveGroup(t *Topic) {
+	r, g := t.realm, t.group
+	heap.Remove(&g.largest, t.index)
+	switch {
+	case len(g.largest) == 0:
+		heap.Remove(&r.largest, g.index)
+		r.bytes -= groupOverhead
+		s.bytes -= groupOverhead
+	case len(g.largest) < cap(g.largest)/4:
+		g.largest = slices.Clone(g.largest)
+	}
+}
+
+// resize sets the size of t, and updates the rankings within its realm.
+func (s *Store) resize(t *Topic, bytes int) {
+	r, g := t.realm, t.group
+	growth := bytes - t.bytes
+	t.bytes = bytes
+	g.bytes += growth
+	r.bytes += growth
+	s.bytes += growth
+	g.newest = max(g.newest, t.newest)
+	r.newest = max(r.newest, t.newest)
+	heap.Fix(&g.largest, t.index)
+	heap.Fix(&r.largest, g.index)
 }
 
 // account updates the sizes and rankings after t has changed, and removes it if it is empty.
@@ -149,12 +218,9 @@ func (s *Store) account(t *Topic) {
 	if n := len(t.records); n > 0 {
 		bytes = topicOverhead + allocated(len(t.name)) + allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*n
 		t.newest = t.records[n-1].Stamp
-		r.newest = max(r.newest, t.newest)
 	}
-	r.bytes, s.bytes, t.bytes = r.bytes+bytes-t.bytes, s.bytes+bytes-t.bytes, bytes
-	if bytes > 0 {
-		heap.Fix(&r.largest, t.index)
-	} else {
+	s.resize(t, bytes)
+	if bytes == 0 {
 		s.unlink(t)
 	}
 	if len(r.topics) > 0 {
@@ -168,15 +234,13 @@ func (s *Store) account(t *Topic) {
 
 func (s *Store) unlink(t *Topic) {
 	r, last := t.realm, len(s.all)-1
-	heap.Remove(&r.largest, t.index)
+	s.leaveGroup(t)
 	delete(r.topics, t.name)
 	s.all[t.at], s.all[last].at = s.all[last], t.at
 	s.all[last], s.all, t.at = nil, s.all[:last], -1
-	if len(r.largest) < cap(r.largest)/4 { // a map does not shrink, and each realm in turn could fill the budget
-		r.largest, r.topics = slices.Clone(r.largest), make(map[string]*Topic, len(r.largest))
-		for _, x := range r.largest {
-			r.topics[x.name] = x
-		}
+	if len(r.topics) < r.peak/4 { // a map does not shrink, and each realm in turn could fill the budget
+		r.topics = maps.Collect(maps.All(r.topics))
+		r.peak = len(r.topics)
 	}
 }
 
@@ -230,7 +294,7 @@ func oldestStamp(now int64, l route.TopicLimits) int64 {
 	return now - l.MaxAge.Microseconds()
 }
 
-// rank is the place of a realm or topic in a ranking.
+// rank is the place of a realm, group or topic in a ranking.
 type rank struct {
 	bytes  int
 	newest int64 // the stamp of the latest event

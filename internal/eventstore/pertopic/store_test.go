@@ -16,7 +16,10 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-var fifty = route.TopicLimits{Events: 50, Bytes: 1 << 20}
+var (
+	fifty = route.TopicLimits{Events: 50, Bytes: 1 << 20}
+	rooms = route.TopicHistory{Match: wamp.Prefix, Pattern: "room.", TopicLimits: fifty}
+)
 
 func record(n, bytes int) wire.Record {
 	return wire.Record{Stamp: int64(n), ID: uint64(n), Frame: strings.Repeat("x", bytes)}
@@ -31,7 +34,7 @@ func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
 		copies = append(copies, []wire.Record{retry})
 		var topic *Topic
 		for _, i := range random.Perm(len(copies)) {
-			topic = s.Add(0, Key{"r", "t"}, route.TopicLimits{Events: 3, Bytes: 100}, copies[i]...)
+			topic = s.Add(0, Key{"r", "t"}, route.TopicHistory{TopicLimits: route.TopicLimits{Events: 3, Bytes: 100}}, copies[i]...)
 		}
 		if got := s.Read(0, topic, 0); !slices.Equal(got, copies[1]) {
 			t.Fatalf("got %v", got)
@@ -44,7 +47,7 @@ func TestEvictionIsFair(t *testing.T) {
 	add := func(realm, topic string, events, bytes int) {
 		for range events {
 			n++
-			if s.Add(0, Key{realm, topic}, fifty, record(n, bytes)); s.Bytes() > s.Budget {
+			if s.Add(0, Key{realm, topic}, rooms, record(n, bytes)); s.Bytes() > s.Budget {
 				t.Fatalf("%d bytes are in use", s.Bytes())
 			}
 		}
@@ -78,6 +81,48 @@ func TestEvictionIsFair(t *testing.T) {
 	}
 	if s.Bytes() != 0 || len(s.realms) != 0 {
 		t.Errorf("the empty store has %d bytes", s.Bytes())
+	}
+}
+
+func TestInventedTopicsDoNotDisplaceAnotherEntry(t *testing.T) {
+	s := Store{Budget: 1 << 20}
+	inboxes := route.TopicHistory{Match: wamp.Prefix, Pattern: "inbox.", TopicLimits: fifty}
+	var room *Topic
+	for i := range 50 {
+		room = s.Add(0, Key{"a", "room.1"}, inboxes, record(i+1, 1000))
+	}
+	s.Configure(room, rooms) // as after a reload
+	s.Trim(0, room)
+	for i := range 10_000 {
+		s.Add(0, Key{"a", fmt.Sprint("inbox.", i)}, inboxes, record(100+i, 100))
+	}
+	if s.Evicted() == 0 || len(room.records) != 50 {
+		t.Errorf("the room has %d events after %d evictions", len(room.records), s.Evicted())
+	}
+	for s.Len() > 0 {
+		s.Remove(s.At(0))
+	}
+	if s.Bytes() != 0 {
+		t.Errorf("the empty store has %d bytes", s.Bytes())
+	}
+}
+
+func TestOneUserCannotTakeTheQueueOfReads(t *testing.T) {
+	a, _ := newPair(1 << 20)
+	accepted := 0
+	for i := range 2 * maxQueuedReads {
+		accepted++
+		a.Read(Key{"tenant", fmt.Sprint(i)}, "eve", func(Result) { accepted-- })
+	}
+	if accepted != maxQueuedReads || a.Stats().ReadsRefused != maxQueuedReads {
+		t.Fatalf("%d reads were accepted, and %d refused", accepted, a.Stats().ReadsRefused)
+	}
+	for _, realm := range []string{"tenant", "other"} {
+		a.Read(Key{realm, "room"}, "bob", func(Result) { t.Errorf("a read of another user in realm %q was refused", realm) })
+	}
+	a.Tick()
+	if a.reads.queued[Key{"other", "room"}] != nil {
+		t.Error("the read of another realm waits behind the flood")
 	}
 }
 

@@ -46,14 +46,14 @@ func (h *Histories) Restore(realm string, r wire.Record) bool {
 		return false
 	}
 	k := Key{realm, wamp.Text(f.URI)}
-	limits, ok := h.policy.TopicHistories(realm).Limits(k.Topic)
+	entry, ok := h.policy.TopicHistories(realm).Entry(k.Topic)
 	if !ok {
 		return false
 	}
 	h.clock.observe(h.host.Now(), r.Stamp+1)
 	r.ID = f.ID
 	known := h.store.Get(k) != nil
-	t := h.store.Add(h.now(), k, limits, r)
+	t := h.store.Add(h.now(), k, entry, r)
 	if t.configured = true; !t.Removed() {
 		h.place(t, known)
 		h.push(t, r.Stamp)

@@ -43,6 +43,8 @@ type Host interface {
 	Replicates(name string) bool
 	// TokenRetention returns for how many milliseconds a token that a realm accepts can be valid after it was issued.
 	TokenRetention(realm string) int64
+	// Templated reports whether a realm is created from a template.
+	Templated(realm string) bool
 	// Publish makes the workers check logins against a snapshot.
 	Publish(*revocation.Snapshot)
 	// EndSessions ends the local sessions that the entries cover. It then calls done with the latest issue time among the
@@ -60,6 +62,7 @@ type Replica struct {
 	set     *revocation.Set
 	peers   [broker.MaxNodes]peerState // by slot
 	serving bool
+	refused Refusals
 
 	exchangeAt int64 // the earliest due time in peers
 	maintainAt int64 // 0 while the set is empty

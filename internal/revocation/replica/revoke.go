@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"kleeblatt/internal/cluster/peer"
@@ -18,6 +19,12 @@ type Result struct {
 	Unconfirmed []string // the other nodes that may have sessions, sorted
 }
 
+// Refusals counts the calls of Revoke that have failed, by limit.
+type Refusals struct{ RealmFull, NodeFull uint64 }
+
+// Refusals returns the counters.
+func (r *Replica) Refusals() Refusals { return r.refused }
+
 // Revoke revokes a user or token on all nodes. Unless it returns an error, it calls done once every reachable peer has
 // responded or timed out.
 //
@@ -27,7 +34,12 @@ func (r *Replica) Revoke(k revocation.Key, done func(Result)) error {
 	r.expire()
 	wall := r.host.Wall()
 	e := revocation.Entry{Key: k, At: wall, Until: wall + r.host.TokenRetention(k.Realm)}
-	if _, err := r.set.Add(e, wall); err != nil {
+	if _, err := r.set.Add(e, wall, r.host.Templated(k.Realm)); err != nil {
+		if errors.Is(err, revocation.ErrRealmFull) {
+			r.refused.RealmFull++
+		} else {
+			r.refused.NodeFull++
+		}
 		return err
 	}
 	r.changed()

@@ -1,0 +1,67 @@
+package pertopic
+
+import "kleeblatt/internal/reserve"
+
+const (
+	// maxReads bounds the topics that are being fetched, and maxQueuedReads those that wait for that. A reserve for users
+	// with few reads comes on top of maxQueuedReads.
+	maxReads       = 128
+	maxQueuedReads = 1 << 16
+)
+
+// reads are the reads that wait or are in flight. Callers share a read only until it starts, so each of them gets the events
+// that were published before its call. The realms take turns, so a long queue delays only its own realm.
+type reads struct {
+	queued   map[Key]*read
+	byRealm  map[string][]*read
+	turns    []string // the keys of byRealm
+	pool     reserve.Pool
+	inFlight int
+	refused  uint64
+}
+
+func (x *reads) canStart() bool { return len(x.queued) > 0 && x.inFlight < maxReads }
+
+// join returns the waiting read of a topic. A new one is charged to the owner, and is nil if that is refused.
+func (x *reads) join(k Key, owner reserve.Owner) *read {
+	if r := x.queued[k]; r != nil {
+		return r
+	}
+	if !x.pool.Take(owner, 1) {
+		x.refused++
+		return nil
+	}
+	if x.queued == nil {
+		x.queued = map[Key]*read{}
+		x.byRealm = map[string][]*read{}
+	}
+	if len(x.byRealm[k.Realm]) == 0 {
+		x.turns = append(x.turns, k.Realm)
+	}
+	r := &read{key: k, owner: owner}
+	x.queued[k] = r
+	x.byRealm[k.Realm] = append(x.byRealm[k.Realm], r)
+	return r
+}
+
+// start takes the next read out of the queue.
+func (x *reads) start() *read {
+	realm := x.turns[0]
+	x.turns = x.turns[1:]
+	queue := x.byRealm[realm]
+	r := queue[0]
+	queue[0] = nil
+	if len(queue) > 1 {
+		x.byRealm[realm] = queue[1:]
+		x.turns = append(x.turns, realm)
+	} else {
+		delete(x.byRealm, realm)
+	}
+	delete(x.queued, r.key)
+	if len(x.queued) == 0 {
+		x.queued, x.byRealm, x.turns = nil, nil, nil
+	}
+	x.pool.Release(r.owner, 1)
+	x.inFlight++
+	return r
+}
