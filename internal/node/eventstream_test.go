@@ -149,6 +149,30 @@ func TestStreamDeliversEventsFromAnotherNode(t *testing.T) {
 	}
 }
 
+func TestStreamWithSeveralTopics(t *testing.T) {
+	t.Parallel()
+	n, root, _ := runWithStreams(t, "")
+	for _, topic := range []string{"news.a", "news.b.1"} {
+		publishAs(t, root, topic, wampclient.Args("retained"), wampclient.PublishOptions{Retain: true})
+	}
+	settle(t, n)
+	const query = "topic=news.a&match=exact&topic=news.b.&match=prefix&topic=news.c&match=exact&topic=news.a&match=exact&get_retained=true"
+	stream := readEvents(t, requestStream(t, n, http.MethodGet, query, "Authorization", asJoe))
+	_, first := stream.next()
+	_, second := stream.next()
+	for _, topic := range []string{"news.a", "news.b.1"} {
+		if want := `"topic":"` + topic + `","args":["retained"]`; !strings.Contains(first+second, want) {
+			t.Errorf("no %s in %s and %s", want, first, second)
+		}
+	}
+	for _, topic := range []string{"news.a", "news.c", "news.b.2"} {
+		publishAs(t, root, topic, wampclient.Args("live"), wampclient.PublishOptions{})
+		if _, data := stream.next(); !strings.Contains(data, `"topic":"`+topic+`","args":["live"]`) {
+			t.Errorf("got %s, want %s", data, topic)
+		}
+	}
+}
+
 func TestStreamRequests(t *testing.T) {
 	t.Parallel()
 	n, _, _ := runWithStreams(t, "realms: {realm1: {like: crossbar}}\n")
@@ -167,7 +191,9 @@ func TestStreamRequests(t *testing.T) {
 		{"GET", "topic=news.a&realm=nowhere", nil, 404, nil},
 		{"GET", "topic=news..a", nil, 400, nil},
 		{"GET", "topic=news.%ff", nil, 400, nil},
-		{"GET", "topic=news.a&topic=news.b", nil, 400, nil},
+		{"GET", "topic=news.a&topic=news.b", nil, 200, nil},
+		{"GET", "topic=news.a&topic=secret.b", []string{"Accept", "text/event-stream"}, 403, nil},
+		{"GET", "topic=news.a&match=exact&match=prefix", nil, 400, nil},
 		{"GET", "topic=news.a&last=5", nil, 400, nil},
 		{"GET", "topic=news.a&match=regex", nil, 400, nil},
 		{"GET", "topic=news.a&get_retained", nil, 400, nil},

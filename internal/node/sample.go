@@ -40,6 +40,7 @@ func (n *Node) sample() *telemetry.Sample {
 		budgetOf(route.LimitRetainedTotal, &n.realms.Retained, n.budgets.retained),
 	}
 	s.OversizedMessages, s.OversizedBodies = n.oversized.messages.Load(), n.oversized.bodies.Load()
+	s.WebRefusals = n.web.refusals()
 	return s
 }
 

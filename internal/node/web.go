@@ -5,15 +5,19 @@ package node
 import (
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/bridge"
+	"kleeblatt/internal/web/intake"
 	"kleeblatt/internal/web/longpoll"
+	"kleeblatt/internal/web/pool"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
@@ -22,6 +26,7 @@ import (
 type web struct {
 	bridge   *bridge.Bridge   // nil: none
 	longpoll *longpoll.Server // nil: none
+	pools    []*pool.Pool
 }
 
 // check says what the configuration asks for and this build does not have.
@@ -29,7 +34,20 @@ func (*web) check(*config.Config) error { return nil }
 
 // open makes what the configuration asks for; nil where that is nothing.
 func (w *web) open(n *Node) http.Handler {
-	w.bridge, w.longpoll = n.newBridge(), n.newLongPoll()
+	budgets := newWebBudgets(&n.cfg.Limits, telemetry.MemoryLimit())
+	memory := pool.New(budgets.memory, pool.Full{Label: "http_memory", Limit: pool.MiB(budgets.memory) + " for HTTP requests and responses"})
+	bodies := intake.New(memory)
+	w.bridge = n.newBridge(bodies, budgets)
+	w.longpoll = n.newLongPoll(bodies, budgets)
+	if w.bridge != nil {
+		w.pools = append(w.pools, w.bridge.Pools()...)
+	}
+	if w.longpoll != nil {
+		w.pools = append(w.pools, w.longpoll.Pools()...)
+	}
+	if w.pools != nil {
+		w.pools = append(w.pools, memory)
+	}
 	switch {
 	case w.longpoll == nil && w.bridge == nil:
 		return nil
@@ -51,6 +69,19 @@ func (w *web) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// refusals returns how many requests the pools have refused, by label.
+func (w *web) refusals() (counts []alarm.Count) {
+	for _, p := range w.pools {
+		label, refused := p.Refused()
+		if i := slices.IndexFunc(counts, func(c alarm.Count) bool { return c.Label == label }); i >= 0 {
+			counts[i].Value += refused
+		} else {
+			counts = append(counts, alarm.Count{Label: label, Value: refused})
+		}
+	}
+	return counts
+}
+
 // renew forgets who has proven itself.
 func (w *web) renew() {
 	if w.bridge != nil {
@@ -68,7 +99,7 @@ func (w *web) close() {
 }
 
 // newLongPoll is what carries WAMP in HTTP requests, nil where there is none.
-func (n *Node) newLongPoll() *longpoll.Server {
+func (n *Node) newLongPoll(bodies *intake.Intake, budgets webBudgets) *longpoll.Server {
 	if n.cfg.LongPoll != config.LongPollOn && n.cfg.LongPoll != config.LongPollAccepted {
 		return nil
 	}
@@ -81,13 +112,18 @@ func (n *Node) newLongPoll() *longpoll.Server {
 			_, key := transport.ClientOf(r)
 			return key
 		},
+		Network: func(r *http.Request) netip.Prefix {
+			client, _ := transport.ClientOf(r)
+			return loginNetwork(client.Address)
+		},
+		Bodies: bodies, TransportBytes: budgets.longPoll, Templated: n.isTemplated,
 		BodyBytes: n.cfg.Limits.BodyBytes, TooLarge: n.countLargeBody, PerAddress: n.cfg.Limits.ConnectionsPerAddress,
 		Judge: transport.JudgePage, Accepted: n.cfg.LongPoll == config.LongPollAccepted,
 	})
 }
 
 // newBridge is what takes HTTP requests, nil where there is none.
-func (n *Node) newBridge() *bridge.Bridge {
+func (n *Node) newBridge(bodies *intake.Intake, budgets webBudgets) *bridge.Bridge {
 	if n.cfg.Bridge == "" {
 		return nil
 	}
@@ -102,6 +138,7 @@ func (n *Node) newBridge() *bridge.Bridge {
 			client, _ := transport.ClientOf(r)
 			return bridge.Client{Address: client.Address, Secure: client.Secure, Network: loginNetwork(client.Address)}
 		},
+		Bodies: bodies, StreamBytes: budgets.streams, LoginBytes: budgets.logins, Templated: n.isTemplated,
 		Realm: n.cfg.Bridge, BodyBytes: n.cfg.Limits.BodyBytes, TooLarge: n.countLargeBody, HelloTimeout: n.cfg.Limits.HelloTimeout,
 		Judge: transport.JudgePage, LikeCrossbar: n.likeCrossbar,
 		Throttle: n.throttle, Genuine: n.keys.tokens.genuine,
@@ -113,6 +150,12 @@ func (n *Node) newBridge() *bridge.Bridge {
 			n.clients.Ended(&e, new(telemetry.NewClient(from.Address, false, 0)), 0)
 		},
 	})
+}
+
+// isTemplated reports whether a realm is, or would be, created from a template.
+func (n *Node) isTemplated(name string) bool {
+	realm := n.realms.Find([]byte(name))
+	return realm != nil && realm.Templated()
 }
 
 // likeCrossbar says whether clients of a realm were written for crossbar.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"kleeblatt/internal/alarm"
 	"kleeblatt/internal/config"
 )
 
@@ -25,6 +26,8 @@ func (*web) check(c *config.Config) error {
 }
 
 func (*web) open(*Node) http.Handler { return nil }
+
+func (*web) refusals() []alarm.Count { return nil }
 
 func (*web) renew() {}
 

@@ -30,6 +30,7 @@ type Sample struct {
 	MaxConnections int
 	Realms         []*route.Realm
 	Budgets        []alarm.Budget
+	WebRefusals    []alarm.Count // by the pools of the HTTP bridge and of long polling
 
 	OversizedMessages, OversizedBodies uint64 // refused because of limits.message and limits.body
 	LoginsThrottled                    uint64
@@ -116,6 +117,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 			list = append(list, alarm.Count{Label: l.String(), Value: count})
 		}
 	}
+	list = append(list, s.WebRefusals...)
 	return append(list,
 		alarm.Count{Label: "limits.rate", Value: rate},
 		alarm.Count{Label: "limits.message", Value: message + s.OversizedMessages},

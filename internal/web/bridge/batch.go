@@ -2,14 +2,12 @@ package bridge
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 
-	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
 )
@@ -21,7 +19,7 @@ var (
 	errBatchTooLong = problem{http.StatusRequestEntityTooLarge,
 		fmt.Sprintf("the array has more than %d publications, so none was published; split it into several requests", maxBatch)}
 	errNotSent = problem{http.StatusServiceUnavailable,
-		"the request timed out before this publication was sent; send it again"}
+		"the request timed out before this message was sent; send it again"}
 )
 
 // batch is the array of publications in one request.
@@ -99,33 +97,33 @@ func parseItem(element []byte) (*request, error) {
 	return q, nil
 }
 
-// publish returns, for each item, the response that it would get as a request of its own. It sends all publications before it
-// waits for the first acknowledgement. The router keeps their order because they share a session.
-func (b batch) publish(ctx context.Context, c *client.Client) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	results, acks := make([]any, len(b)), make([]*client.Acknowledgement, len(b))
+func (b batch) operation() *operation {
+	o := &operation{messages: make([]message, len(b)), batch: true, timeout: callTimeout}
 	for i, item := range b {
-		err := item.err
-		if err == nil && ctx.Err() != nil {
-			err = errNotSent
-		}
-		if err == nil {
-			acks[i], err = item.request.startPublish(ctx, c)
-		}
-		if err != nil {
-			_, results[i] = describe(err)
-		}
-	}
-	for i, ack := range acks {
-		if ack == nil {
-			continue
-		}
-		if id, err := ack.Wait(ctx); err != nil {
-			_, results[i] = describe(err)
+		if item.err != nil {
+			o.messages[i].err = item.err
 		} else {
-			results[i] = published{id}
+			o.messages[i] = item.request.publication()
 		}
 	}
-	return results, nil
+	return o
+}
+
+// batchResponse lists, for each of n publications, the response that it would get as a request of its own.
+func batchResponse(n int, wait func(i int) reply) response {
+	text := []byte("[")
+	for i := range n {
+		if i > 0 {
+			text = append(text, ',')
+		}
+		r := wait(i)
+		if r.err == nil {
+			text = appendPublished(text, r.publication)
+		} else {
+			_, f := describe(r.err)
+			text = append(text, slices.Concat(f.parts()...)...)
+		}
+		r.memory.Release()
+	}
+	return response{parts: [][]byte{append(text, "]\n"...)}}
 }

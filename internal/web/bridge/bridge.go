@@ -2,9 +2,9 @@ package bridge
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"mime"
@@ -16,9 +16,11 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/cors"
 	"kleeblatt/internal/web/intake"
+	"kleeblatt/internal/web/pool"
 )
 
 // Config is what a Bridge needs.
@@ -29,6 +31,12 @@ type Config struct {
 	Client    func(*http.Request) Client
 	Realm     string // of requests that name none
 	BodyBytes int    // of a request
+	// Bodies reads request bodies. Its pool is also charged for results and events.
+	Bodies *intake.Intake
+	// StreamBytes and LoginBytes are the memory budgets for event streams and for requests that wait for a login; 0: no limit.
+	StreamBytes, LoginBytes int64
+	// Templated reports whether a realm is created from a template; nil: none is.
+	Templated func(realm string) bool
 	// TooLarge is called for each request with a longer body; it may be nil.
 	TooLarge func()
 	// HelloTimeout is how long the router lets a client try to join.
@@ -47,9 +55,12 @@ type Config struct {
 }
 
 const (
-	// requestsMax bounds the requests at a time that have come whole. All bodies, also those on their way, have room for requestsMax × Config.BodyBytes.
-	requestsMax = 256
-	// answerTimeout is how long a client may take to read its answer, of a few mebibytes at most: it holds one of requestsMax places.
+	// maxRequests limits the requests that have arrived completely and await their response.
+	maxRequests = 256
+	// largeBodyBytes is the size above which a body waits for a parser, which temporarily needs parseFactor times its size.
+	largeBodyBytes = 32 << 10
+	parseFactor    = 16
+	// answerTimeout is how long a client may take to read its answer, of a few mebibytes at most: it holds one of maxRequests places.
 	answerTimeout = 10 * time.Second
 	// callTimeout is how long a call may take whose options name no timeout, callTimeoutMax whatever they name: a request holds a place.
 	callTimeout    = 30 * time.Second
@@ -68,23 +79,34 @@ const (
 // Bridge is an http.Handler for POST /publish, POST /call and GET /subscribe.
 type Bridge struct {
 	cfg      Config
-	bodies   *intake.Intake
-	slots    chan struct{} // taken by those that are carried out
-	sessions sessions
+	logins   *logins
+	sessions *sessions
+	parsers  chan struct{} // one slot for each large body that is being parsed
 
-	streams      chan struct{} // one slot for each event stream
-	streamLogins chan struct{} // one slot for each stream that is logging in
+	memory       *pool.Pool
+	requests     *pool.Pool
+	streams      *pool.Pool
+	streamMemory *pool.Pool
 }
 
-// New returns a bridge. It opens its first session when somebody asks for something.
+// New returns a bridge. It opens its first session when a request arrives.
 func New(cfg Config) *Bridge {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	b := &Bridge{cfg: cfg, bodies: intake.New(requestsMax * cfg.BodyBytes), slots: make(chan struct{}, requestsMax)}
-	b.streams, b.streamLogins = make(chan struct{}, maxStreams), make(chan struct{}, maxStreamLogins)
-	b.sessions.init(cfg.Dial, cfg.HelloTimeout)
-	return b
+	memory, logins := cfg.Bodies.Memory(), newLogins(&cfg)
+	return &Bridge{
+		cfg: cfg, logins: logins, sessions: newSessions(logins, memory), memory: memory,
+		parsers:      make(chan struct{}, max(memory.Size()/int64(parseFactor*cfg.BodyBytes), 1)),
+		requests:     pool.New(maxRequests, pool.Full{Label: "bridge_requests", Limit: fmt.Sprintf("%d concurrent requests to the HTTP bridge", maxRequests)}),
+		streams:      pool.New(maxStreams, pool.Full{Label: "event_streams", Limit: fmt.Sprintf("%d event streams", maxStreams)}),
+		streamMemory: pool.New(cfg.StreamBytes, pool.Full{Label: "event_streams", Limit: pool.MiB(cfg.StreamBytes) + " for event streams"}),
+	}
+}
+
+// Pools returns the bridge's own pools, which excludes that of Config.Bodies.
+func (b *Bridge) Pools() []*pool.Pool {
+	return []*pool.Pool{b.requests, b.logins.waiting, b.logins.running, b.streams, b.streamMemory}
 }
 
 // Renew makes each request that comes from now on prove itself, whatever proved those before it: who may join has changed.
@@ -92,9 +114,6 @@ func (b *Bridge) Renew() { b.sessions.renew() }
 
 // Close ends the shared sessions, so requests in flight fail. Streams end when the router closes their sessions.
 func (b *Bridge) Close() { b.sessions.close() }
-
-// operation executes a parsed POST request and returns the body of the response.
-type operation func(context.Context, *client.Client) (any, error)
 
 // pathOf returns the request's path without a trailing slash.
 func pathOf(r *http.Request) string { return strings.TrimSuffix(r.URL.Path, "/") }
@@ -143,46 +162,49 @@ func isJSON(contentType string) bool {
 	return err == nil && t == "application/json" && (charset == "" || charset == "utf-8" || charset == "utf8")
 }
 
-// errBusy is for who has come whole, and finds no place.
-var errBusy = problem{http.StatusServiceUnavailable,
-	"the node has too many requests in flight; try again later"}
-
-// serve finds out who asks, then what. Until both are known the request holds nothing that others need: its body may never come.
+// serve authenticates a request, reads its body and executes it. The request takes a place only when its body is complete,
+// because the body may never arrive.
 func (b *Bridge) serve(w http.ResponseWriter, r *http.Request) {
-	var join func() (*lease, error) // returns the session of the login, or a new one if that has ended meanwhile
+	var join func() (*session, error) // returns the session of the login, or a new one if that has ended meanwhile
+	var owner reserve.Owner
 	err := b.admit(r, func(who credentials, realm string) error {
-		join = func() (*lease, error) { return b.sessions.join(r.Context(), who, realm) }
+		join = func() (*session, error) { return b.sessions.join(r.Context(), who, realm) }
 		s, err := join()
 		if err == nil {
-			s.release()
+			owner = s.caller.owner
+			b.sessions.release(s)
 		}
 		return err
 	})
 	if err != nil {
-		b.answer(w, r, nil, err)
+		b.refuse(w, r, err)
 		return
 	}
-	execute, done, err := b.read(w, r)
+	op, memory, err := b.read(w, r, owner)
 	if err != nil {
-		b.answer(w, r, nil, err)
+		b.refuse(w, r, err)
 		return
 	}
-	defer done()
-	select {
-	case b.slots <- struct{}{}:
-		defer func() { <-b.slots }()
-	default:
-		b.answer(w, r, nil, errBusy)
+	defer memory.Release()
+	place, err := b.requests.Take(owner, 1)
+	if err != nil {
+		b.refuse(w, r, err)
 		return
 	}
+	defer place.Release()
 	s, err := join()
 	if err != nil {
-		b.answer(w, r, nil, err)
+		b.refuse(w, r, err)
 		return
 	}
-	defer s.release()
-	out, err := execute(r.Context(), s.client)
-	b.answer(w, r, out, err)
+	out, err := op.execute(r.Context(), s.caller, func() { memory.Resize(pool.RequestBytes(r) + op.bytes()) })
+	b.sessions.release(s)
+	defer out.memory.Release()
+	if err != nil {
+		b.refuse(w, r, err)
+		return
+	}
+	writeJSON(w, http.StatusOK, out.parts...)
 }
 
 // admit authenticates a request by calling join with its credentials and realm, and reports a refusal.
@@ -194,6 +216,7 @@ func (b *Bridge) admit(r *http.Request, join func(who credentials, realm string)
 	if b.cfg.Client != nil {
 		who.from = b.cfg.Client(r)
 	}
+	who.requestBytes = pool.RequestBytes(r)
 	realm := b.realmOf(r)
 	err = b.authenticate(who, func() error { return join(who, realm) })
 	var a *client.AbortError
@@ -211,19 +234,21 @@ func (b *Bridge) realmOf(r *http.Request) string {
 	return b.cfg.Realm
 }
 
-// answer is written for programs: one JSON object.
-func (b *Bridge) answer(w http.ResponseWriter, r *http.Request, out any, err error) {
-	if err == nil {
-		writeJSON(w, http.StatusOK, out)
-		return
-	}
+// refuse responds with an error.
+func (b *Bridge) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.As(err, new(*http.MaxBytesError)) {
 		b.tooLarge(w)
 		return
 	}
 	status, body := describe(err)
+	if errors.As(err, new(*pool.Full)) { // an idle connection would keep memory that no pool counts
+		w.Header().Set("Connection", "close")
+	}
 	switch {
-	case errors.As(err, new(*client.Error)):
+	case pathOf(r) == subscribePath && isTransient(status, err) && acceptsEventStream(r):
+		retryEventStream(w, status, body)
+		return
+	case errors.As(err, new(*routerError)):
 		// Crossbar has no /subscribe, and the client of a stream expects events after status 200.
 		if b.cfg.LikeCrossbar != nil && pathOf(r) != subscribePath && b.cfg.LikeCrossbar(b.realmOf(r)) {
 			status = http.StatusOK
@@ -235,31 +260,32 @@ func (b *Bridge) answer(w http.ResponseWriter, r *http.Request, out any, err err
 		}
 		w.Header().Set("WWW-Authenticate", scheme)
 	case status == http.StatusTooManyRequests:
-		w.Header().Set("Retry-After", throttledRetryAfter)
+		w.Header().Set("Retry-After", strconv.Itoa(int(throttledRetry.Seconds())))
 	case status == http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", strconv.Itoa(1))
 	}
-	writeJSON(w, status, body)
+	writeFailure(w, status, body)
 }
 
+// failure is the body of an error response.
 type failure struct {
-	Error  string          `json:"error"`
-	Args   json.RawMessage `json:"args"`
-	Kwargs json.RawMessage `json:"kwargs"`
+	Error        string
+	Args, Kwargs []byte // JSON
+}
+
+// parts returns the failure as a JSON object, without copying its payload.
+func (f failure) parts() [][]byte {
+	uri, _ := json.Marshal(f.Error)
+	return [][]byte{[]byte(`{"error":`), uri, []byte(`,"args":`), f.Args, []byte(`,"kwargs":`), f.Kwargs, []byte("}")}
 }
 
 // describe returns the HTTP status and the response body for an error.
 func describe(err error) (status int, body failure) {
-	var e *client.Error
-	if !errors.As(err, &e) {
-		status, uri, text := judge(err)
-		return status, textFailure(uri, text)
+	if e, ok := errors.AsType[*routerError](err); ok {
+		return statusOf(e.failure.Error), e.failure
 	}
-	args, kwargs, err := e.Payload.JSON()
-	if err != nil {
-		args, kwargs = json.RawMessage("[]"), json.RawMessage("{}")
-	}
-	return statusOf(e.URI), failure{e.URI, args, kwargs}
+	status, uri, text := judge(err)
+	return status, textFailure(uri, text)
 }
 
 func textFailure(uri, text string) failure {
@@ -268,7 +294,11 @@ func textFailure(uri, text string) failure {
 }
 
 func fail(w http.ResponseWriter, status int, uri, text string) {
-	writeJSON(w, status, textFailure(uri, text))
+	writeFailure(w, status, textFailure(uri, text))
+}
+
+func writeFailure(w http.ResponseWriter, status int, f failure) {
+	writeJSON(w, status, append(f.parts(), []byte("\n"))...)
 }
 
 func (b *Bridge) tooLarge(w http.ResponseWriter) {
@@ -285,34 +315,45 @@ func encodeJSON(text *bytes.Buffer, v any) error {
 	return e.Encode(v)
 }
 
-func writeJSON(w http.ResponseWriter, status int, v any) {
-	var text bytes.Buffer
-	encodeJSON(&text, v) // nothing in it is unknown to JSON
+// writeJSON responds with the concatenation of parts.
+func writeJSON(w http.ResponseWriter, status int, parts ...[]byte) {
+	var length int
+	for _, p := range parts {
+		length += len(p)
+	}
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
-	w.Header().Set("Content-Length", strconv.Itoa(text.Len()))
+	w.Header().Set("Content-Length", strconv.Itoa(length))
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	to := http.NewResponseController(w)
 	to.SetWriteDeadline(time.Now().Add(answerTimeout)) // where that is not possible, as in tests, nobody is slow
 	w.WriteHeader(status)
-	w.Write(text.Bytes()) // the client that does not take it is gone
+	for _, p := range parts {
+		w.Write(p) // a failure means that the client is gone
+	}
 	to.Flush()
 	to.SetWriteDeadline(time.Time{})
 }
 
-// read reads the body. How long that may take is the transport's to say. The caller calls done when it needs the request no more.
-func (b *Bridge) read(w http.ResponseWriter, r *http.Request) (execute operation, done func(), err error) {
-	body, done, err := b.bodies.Read(w, r, b.cfg.BodyBytes)
-	var large *http.MaxBytesError
+// read reads and parses the body, within the transport's deadline. The caller releases the memory.
+func (b *Bridge) read(w http.ResponseWriter, r *http.Request, owner reserve.Owner) (*operation, *pool.Hold, error) {
+	body, memory, err := b.cfg.Bodies.Read(w, r, owner, b.cfg.BodyBytes)
 	switch {
-	case errors.As(err, &large):
+	case errors.As(err, new(*http.MaxBytesError)), errors.As(err, new(*pool.Full)):
 		return nil, nil, err
-	case errors.Is(err, intake.ErrFull):
-		return nil, nil, errBusy
 	case err != nil:
 		return nil, nil, problem{http.StatusRequestTimeout, "timed out reading the request body"}
 	}
-	if execute, err = parseOperation(body, pathOf(r), traceparentOf(r.Header)); err != nil {
-		done()
+	if len(body) > largeBodyBytes {
+		b.parsers <- struct{}{}
+		defer func() { <-b.parsers }()
 	}
-	return execute, done, err
+	op, err := parseOperation(body, pathOf(r), traceparentOf(r.Header))
+	if err == nil {
+		err = memory.Resize(pool.RequestBytes(r) + op.bytes())
+	}
+	if err != nil {
+		memory.Release()
+		return nil, nil, err
+	}
+	return op, memory, nil
 }

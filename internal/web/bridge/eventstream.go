@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"bytes"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"sync"
@@ -16,19 +15,16 @@ const (
 	streamWriteBytes = 64 << 10
 )
 
-// streamEvent is the data of a message event.
-type streamEvent struct {
-	ID      uint64          `json:"id"`
-	Topic   string          `json:"topic"`
-	Args    json.RawMessage `json:"args"`
-	Kwargs  json.RawMessage `json:"kwargs"`
-	Details json.RawMessage `json:"details"`
-}
-
 // streamEnd is the data of the final event.
 type streamEnd struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
+}
+
+func (e streamEnd) event() []byte {
+	text := bytes.NewBufferString("event: end\ndata: ")
+	encodeJSON(text, e)
+	return append(text.Bytes(), '\n')
 }
 
 // eventStream writes a response as server-sent events. The request's handler owns it, and shares only the writer with the
@@ -40,16 +36,21 @@ type eventStream struct {
 	w         http.ResponseWriter // nil after the end or a failed write
 	control   *http.ResponseController
 	heartbeat *time.Timer
+	partial   bool // an event has been written in part
 }
 
-// startEventStream starts the response. The caller must call end before the handler returns.
-func startEventStream(w http.ResponseWriter, broken func()) *eventStream {
+func setEventStreamHeaders(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream; charset=utf-8")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store, no-transform") // a proxy that compresses also buffers
 	h.Set("X-Accel-Buffering", "no")                 // nginx buffers by default
 	h.Set("Connection", "close")                     // an idle connection would delay the drain that has ended the stream
+}
+
+// startEventStream starts the response. The caller must call end before the handler returns.
+func startEventStream(w http.ResponseWriter, broken func()) *eventStream {
+	setEventStreamHeaders(w)
 	s := &eventStream{broken: broken, w: w, control: http.NewResponseController(w)}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,22 +59,12 @@ func startEventStream(w http.ResponseWriter, broken func()) *eventStream {
 	return s
 }
 
-// send buffers an event of the given type, or of the default type "message" if that is empty. Its data is one line, because the
-// encoder removes the white space from JSON that a publisher has indented, and strings cannot contain raw line breaks.
-func (s *eventStream) send(eventType string, data any) error {
-	var text bytes.Buffer
-	if eventType != "" {
-		text.WriteString("event: " + eventType + "\n")
-	}
-	text.WriteString("data: ")
-	if err := encodeJSON(&text, data); err != nil {
-		return err
-	}
-	text.WriteByte('\n')
+// send buffers a part of an event. last is set for the part that completes it.
+func (s *eventStream) send(text []byte, last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.write(text.Bytes())
-	return nil
+	s.write(text)
+	s.partial = !last
 }
 
 // flush sends the buffered events.
@@ -83,11 +74,14 @@ func (s *eventStream) flush() {
 	s.flushLocked()
 }
 
-// end sends the final event. Later calls write nothing.
+// end sends the final event, unless that would complete a partial one, which the client must discard. Later calls write
+// nothing.
 func (s *eventStream) end(why streamEnd) {
-	s.send("end", why)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.partial {
+		s.write(why.event())
+	}
 	s.flushLocked()
 	s.heartbeat.Stop()
 	s.w = nil
@@ -97,7 +91,9 @@ func (s *eventStream) end(why streamEnd) {
 func (s *eventStream) beat() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.write([]byte(": heartbeat\n\n"))
+	if !s.partial {
+		s.write([]byte(": heartbeat\n\n"))
+	}
 	s.flushLocked()
 }
 

@@ -7,14 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
+	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pool"
 )
 
 // request is what a body says.
@@ -36,23 +36,6 @@ func bad(text string) error { return problem{http.StatusBadRequest, text} }
 
 // byteOrderMark starts the files of many Windows programs.
 var byteOrderMark = []byte("\ufeff")
-
-// parseOperation parses the body of a POST request. traceparent may be empty.
-func parseOperation(body []byte, path, traceparent string) (operation, error) {
-	if path == publishPath && isBatch(body) {
-		b, err := parseBatch(body, traceparent)
-		return b.publish, err
-	}
-	q, err := parseRequest(body, path)
-	if err != nil {
-		return nil, err
-	}
-	q.trace(traceparent, path)
-	if path == callPath {
-		return q.call, nil
-	}
-	return q.publish, nil
-}
 
 // parseRequest reads {"topic" or "procedure", "args", "kwargs", "options"}; other keys are passed over, null stands for nothing.
 // It keeps pieces of body.
@@ -124,7 +107,12 @@ func unreadable(err error) error {
 	return bad("the request body must be a JSON object, not " + kind.Value)
 }
 
-// check finds what would end a session, which others use, too: what the router cannot read, and features that the session has not announced.
+// sessionProcedures change the state of the caller's session, which later requests with the same credentials would inherit.
+// A renewal would even let the old token outlive its expiry and revocation.
+var sessionProcedures = []string{wamp.ProcedureRenew, wamp.ProcedureResume, wamp.ProcedureAddTestament, wamp.ProcedureFlushTestaments}
+
+// check refuses what would end or change the shared session: a message that the router cannot parse, a feature that the
+// session has not announced, and the sessionProcedures.
 func (q *request) check(path string) error {
 	for k := range q.Options {
 		if strings.HasPrefix(k, "ppt_") {
@@ -140,14 +128,14 @@ func (q *request) check(path string) error {
 	if path == callPath {
 		verb = wamp.Call
 	}
-	uri, _ := json.Marshal(q.URI)
-	text := fmt.Appendf(nil, "[%d,1,%s,%s", verb, q.dict("", ""), uri)
-	if q.Payload.N > 0 {
-		text = append(append(text, ','), q.Payload.Raw...)
+	if verb == wamp.Call && slices.Contains(sessionProcedures, q.URI) {
+		return problem{http.StatusNotImplemented, "the HTTP bridge does not support " + q.URI + ", because requests share " +
+			"their session; use a WebSocket connection, or send a new token in the Authorization header"}
 	}
+	text := q.tail(fmt.Appendf(nil, "[%d,1,%s", verb, q.dict("", "")))
 	var p codec.Parser
 	var m codec.Message
-	err := p.Parse(wamp.JSON, append(text, ']'), &m)
+	err := p.Parse(wamp.JSON, text, &m)
 	if err == nil {
 		err = p.Strictly(verb)
 	}
@@ -187,52 +175,6 @@ func (q *request) dict(key string, value string) json.RawMessage {
 		panic("bridge: cannot encode valid JSON fragments: " + err.Error())
 	}
 	return b
-}
-
-// published is the response to a publication.
-type published struct {
-	ID uint64 `json:"id"`
-}
-
-// startPublish always requests an acknowledgement, because the router does not report a refusal otherwise.
-func (q *request) startPublish(ctx context.Context, c *client.Client) (*client.Acknowledgement, error) {
-	return c.StartPublish(ctx, q.URI, q.Payload, &client.PublishOptions{Acknowledge: true, Raw: q.dict("acknowledge", "true")})
-}
-
-func (q *request) publish(ctx context.Context, c *client.Client) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	ack, err := q.startPublish(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	id, err := ack.Wait(ctx)
-	return published{id}, err
-}
-
-func (q *request) call(ctx context.Context, c *client.Client) (any, error) {
-	limit := callTimeout
-	if t := q.Options["timeout"]; t != nil {
-		ms, err := strconv.ParseUint(string(t), 10, 32)
-		if err != nil {
-			return nil, bad("options.timeout must be an integer number of milliseconds, not " + came(t))
-		}
-		if ms > 0 {
-			limit = min(time.Duration(ms)*time.Millisecond, callTimeoutMax)
-		}
-	}
-	// The router's own deadline first, since it knows more to say.
-	ctx, cancel := context.WithTimeout(ctx, limit+time.Second)
-	defer cancel()
-	r, err := c.Call(ctx, q.URI, q.Payload, &client.CallOptions{Raw: q.dict("timeout", strconv.FormatInt(limit.Milliseconds(), 10))})
-	if err != nil {
-		return nil, err
-	}
-	args, kwargs, err := r.Payload.JSON()
-	return struct {
-		Args   json.RawMessage `json:"args"`
-		Kwargs json.RawMessage `json:"kwargs"`
-	}{args, kwargs}, err
 }
 
 // statusOf is the HTTP status of a WAMP error. What this router does not say itself comes from a callee.
@@ -280,6 +222,10 @@ func judge(err error) (status int, uri, text string) {
 		return p.status, wamp.ErrUnavailable, p.text
 	case errors.As(err, &p) && p.status == http.StatusRequestEntityTooLarge:
 		return p.status, wamp.ErrPayloadSizeExceeded, p.text
+	case errors.As(err, &p) && p.status == http.StatusBadGateway:
+		return p.status, wamp.ErrNetworkFailure, p.text
+	case errors.As(err, new(*pool.Full)):
+		return http.StatusServiceUnavailable, wamp.ErrUnavailable, err.Error()
 	case errors.As(err, &p):
 		return p.status, wamp.ErrInvalidArgument, p.text
 	case errors.Is(err, errThrottled):
@@ -291,9 +237,10 @@ func judge(err error) (status int, uri, text string) {
 			"the request exceeds the maximum message size"
 	case errors.Is(err, context.DeadlineExceeded):
 		return http.StatusGatewayTimeout, wamp.ErrTimeout, "timed out waiting for a response"
-	case errors.Is(err, client.ErrLost), errors.Is(err, client.ErrClosed): // no 503, which invites to repeat it
+	case errors.Is(err, client.ErrLost): // no 503, which invites to repeat it
 		return http.StatusBadGateway, wamp.ErrNetworkFailure,
 			"the session ended before the response arrived; the request may have been processed"
 	}
-	return http.StatusServiceUnavailable, wamp.ErrUnavailable, "cannot open a session for this request; try again later"
+	return http.StatusServiceUnavailable, wamp.ErrUnavailable,
+		"cannot open a session, because the node is shutting down or has reached limits.connections; use another node or try again later"
 }

@@ -3,21 +3,20 @@ package bridge
 import (
 	"context"
 	"crypto/sha256"
-	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"kleeblatt/internal/auth"
-	"kleeblatt/internal/client"
-	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/web/pool"
 )
 
 const (
-	// sessionsMax bounds the bridge's sessions. The one that has been idle for longest makes room for a new one.
-	sessionsMax = 256
+	// maxIdleSessions limits the sessions that wait for another request. Those in use are limited by their requests.
+	maxIdleSessions = 256
 	// idleTime is how long a session waits for the next request with its credentials: a program that reports every few seconds joins once.
 	idleTime = time.Minute
 )
@@ -42,11 +41,8 @@ const addressesMax = 32
 type credentials struct {
 	authID, secret string
 	from           Client
+	requestBytes   int64 // see pool.RequestBytes
 }
-
-// methods are those by which a name and a secret can be proven, in the order in which they are tried. Which of them its user has, only the
-// router knows, and does not tell.
-var methods = []string{auth.MethodTicket, auth.MethodCRA, auth.MethodScram}
 
 // bearerOf is the token in the Authorization header (RFC 6750); without one it is no bearer's.
 func bearerOf(r *http.Request) (token string, ok bool) {
@@ -77,15 +73,19 @@ func credentialsOf(r *http.Request) (credentials, error) {
 	return credentials{}, nil
 }
 
-// sessions are those that the bridge has open.
+// sessions is the cache of the sessions that requests with the same credentials share. It never refuses a request: a session
+// that was evicted only costs another login.
 type sessions struct {
-	dial func(Client) (net.Conn, error)
-	time time.Duration // that an attempt to join may take
+	logins *logins
+	memory *pool.Pool // for results
 
-	mu     sync.Mutex
-	open   map[sessionKey]*session
-	closed bool
-	ended  sync.WaitGroup // closings that go on by themselves
+	mu        sync.Mutex
+	open      map[sessionKey]*session
+	addresses map[sessionKey]int // the number of open sessions, by key without its address
+	idle      []*session         // the longest idle first
+	idleHeld  reserve.Pool
+	closed    bool
+	ended     sync.WaitGroup // sessions that are leaving
 }
 
 // sessionKey names a session without keeping the secret.
@@ -95,220 +95,216 @@ type sessionKey struct {
 	from          Client
 }
 
-// session is one that is open, or being opened by the first who wanted it.
+func (k sessionKey) anyAddress() sessionKey {
+	k.from = Client{}
+	return k
+}
+
+// session is open, or is being opened by the first request that needed it.
 type session struct {
 	key    sessionKey
-	ready  chan struct{} // closed when client or err is there
-	client *client.Client
+	ready  chan struct{} // closed when caller or err is set
+	caller *caller
 	err    error
-	idle   *time.Timer
 
-	users  int // under sessions.mu; 0: idle
-	idleAt time.Time
+	// Under sessions.mu:
+	users  int
+	expiry *time.Timer // set while the session is in sessions.idle
 }
 
-// lease is a request's hold on a session.
-type lease struct {
-	client *client.Client
-	of     *sessions
-	s      *session
+func (x *session) isReady() bool {
+	select {
+	case <-x.ready:
+		return true
+	default:
+		return false
+	}
 }
 
-func (s *sessions) init(dial func(Client) (net.Conn, error), attempt time.Duration) {
-	s.dial, s.time, s.open = dial, attempt, map[sessionKey]*session{}
+func newSessions(l *logins, memory *pool.Pool) *sessions {
+	return &sessions{
+		logins: l, memory: memory, open: map[sessionKey]*session{}, addresses: map[sessionKey]int{},
+		idleHeld: reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(maxIdleSessions), UserWeight: reserve.WeightPlaces}},
+	}
 }
-
-// errFull says that all sessions are in use.
-var errFull = problem{http.StatusServiceUnavailable,
-	"too many different clients have requests in flight; try again later"}
 
 // join returns a session with these credentials, which the caller releases.
-func (s *sessions) join(ctx context.Context, who credentials, realm string) (*lease, error) {
+func (s *sessions) join(ctx context.Context, who credentials, realm string) (*session, error) {
 	key := sessionKey{realm: realm, authID: who.authID, secret: sha256.Sum256([]byte(who.secret)), from: who.from}
 	for {
-		x, mine, err := s.take(key)
+		x, mine, queued, err := s.take(key, who)
 		if err != nil {
 			return nil, err
 		}
 		if mine {
-			who.from = x.key.from
-			x.client, x.err = login(s, who, realm, client.Dial)
-			close(x.ready)
+			s.login(ctx, x, who)
 		}
 		select {
 		case <-x.ready:
 		case <-ctx.Done():
-			s.give(x)
-			return nil, context.Cause(ctx)
 		}
+		queued.Release()
 		switch {
+		case !x.isReady():
+			s.release(x)
+			return nil, context.Cause(ctx)
 		case x.err != nil:
 			s.drop(x)
 			return nil, x.err
-		case mine || x.client.Session() != 0:
-			return &lease{x.client, s, x}, nil
+		case mine || !x.caller.ended():
+			return x, nil
 		}
-		s.drop(x) // it was ended meanwhile: by the router, or whoever may kill sessions
+		s.drop(x) // the router has ended it
 	}
 }
 
-// take counts the caller among the users of the session; mine says that it has to open it.
-func (s *sessions) take(key sessionKey) (x *session, mine bool, err error) {
+// login opens x. It continues if the client leaves, because other requests may be waiting for x.
+func (s *sessions) login(ctx context.Context, x *session, who credentials) {
+	defer close(x.ready)
+	j, err := s.logins.open(context.WithoutCancel(ctx), who, x.key.realm, x.key.from)
+	if err != nil {
+		x.err = err
+		return
+	}
+	x.caller = newCaller(j, s.memory)
+}
+
+// take counts the caller among the users of a session. mine reports that the caller has to open it. If the session is not
+// open yet, queued is the caller's share of the login queue.
+func (s *sessions) take(key sessionKey, who credentials) (x *session, mine bool, queued *pool.Hold, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		return nil, false, problem{http.StatusServiceUnavailable, "this router is shutting down"}
+		return nil, false, nil, problem{http.StatusServiceUnavailable, "this router is shutting down"}
 	}
-	if s.open[key] == nil && s.addressesOf(key) >= addressesMax {
+	if s.open[key] == nil && s.addresses[key.anyAddress()] >= addressesMax {
 		key.from = Several
 	}
-	if x = s.open[key]; x != nil {
-		x.users++
-		x.idle.Stop()
-		return x, false, nil
-	}
-	if len(s.open) >= sessionsMax && !s.makeRoom() {
-		return nil, false, errFull
-	}
-	x = &session{key: key, ready: make(chan struct{}), users: 1}
-	x.idle = time.AfterFunc(idleTime, func() { s.expire(x) })
-	x.idle.Stop()
-	s.open[key] = x
-	return x, true, nil
-}
-
-// addressesOf counts the sessions with the same credentials, under mu.
-func (s *sessions) addressesOf(key sessionKey) (n int) {
-	for other := range s.open {
-		if other.from = key.from; other == key {
-			n++
+	x = s.open[key]
+	if x == nil || !x.isReady() {
+		queued, err = s.logins.enqueue(who, key.realm)
+		if err != nil {
+			return nil, false, nil, err
 		}
 	}
-	return n
+	mine = x == nil
+	if mine {
+		x = &session{key: key, ready: make(chan struct{})}
+		s.open[key] = x
+		s.addresses[key.anyAddress()]++
+	}
+	x.users++
+	s.leaveIdle(x)
+	return x, mine, queued, nil
 }
 
-// makeRoom ends the session that has been idle for longest, under mu.
-func (s *sessions) makeRoom() bool {
-	var oldest *session
-	for _, x := range s.open {
-		if x.users == 0 && (oldest == nil || x.idleAt.Before(oldest.idleAt)) {
-			oldest = x
-		}
-	}
-	if oldest == nil {
-		return false
-	}
-	s.forget(oldest)
-	return true
-}
-
-// forget ends a session that nobody uses, under mu.
-func (s *sessions) forget(x *session) {
-	x.idle.Stop()
-	if s.open[x.key] == x {
-		delete(s.open, x.key)
-	}
-	if x.client != nil {
-		s.ended.Go(func() { x.client.Close() })
-	}
-}
-
-// give ends a caller's use.
-func (s *sessions) give(x *session) {
+// release ends a request's use of a session.
+func (s *sessions) release(x *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.users--
 	switch {
 	case x.users > 0:
-	case s.open[x.key] != x:
-		s.forget(x)
+	case s.open[x.key] != x || x.caller == nil:
+		s.end(x)
 	default:
-		x.idleAt = time.Now()
-		x.idle.Reset(idleTime)
+		s.enterIdle(x)
 	}
 }
 
-// drop ends a caller's use of a session that is of no use to anybody.
+// drop releases a session that has failed.
 func (s *sessions) drop(x *session) {
 	s.mu.Lock()
-	if s.open[x.key] == x {
-		delete(s.open, x.key)
-	}
+	s.unlist(x)
 	s.mu.Unlock()
-	s.give(x)
+	s.release(x)
+}
+
+// enterIdle keeps x for the next request. s.mu is held.
+func (s *sessions) enterIdle(x *session) {
+	for !s.idleHeld.Take(x.caller.owner, 1) {
+		s.end(s.evictable(x.caller.owner))
+	}
+	s.idle = append(s.idle, x)
+	x.expiry = time.AfterFunc(idleTime, func() { s.expire(x) })
+}
+
+// evictable returns the longest idle session of the owner, or else of its realm, or else of the node. s.mu is held.
+func (s *sessions) evictable(o reserve.Owner) *session {
+	i := slices.IndexFunc(s.idle, func(x *session) bool { return x.caller.owner == o })
+	if i < 0 {
+		i = slices.IndexFunc(s.idle, func(x *session) bool { return x.caller.owner.Realm == o.Realm })
+	}
+	return s.idle[max(i, 0)]
+}
+
+// leaveIdle reverts enterIdle if x is idle. s.mu is held.
+func (s *sessions) leaveIdle(x *session) {
+	if x.expiry == nil {
+		return
+	}
+	x.expiry.Stop()
+	x.expiry = nil
+	i := slices.Index(s.idle, x)
+	s.idle = slices.Delete(s.idle, i, i+1)
+	s.idleHeld.Release(x.caller.owner, 1)
+}
+
+// unlist hides x from later requests. s.mu is held.
+func (s *sessions) unlist(x *session) {
+	if s.open[x.key] != x {
+		return
+	}
+	delete(s.open, x.key)
+	key := x.key.anyAddress()
+	s.addresses[key]--
+	if s.addresses[key] == 0 {
+		delete(s.addresses, key)
+	}
+}
+
+// end closes a session whose login has finished. s.mu is held.
+func (s *sessions) end(x *session) {
+	s.leaveIdle(x)
+	s.unlist(x)
+	switch {
+	case x.caller == nil:
+	case s.closed:
+		x.caller.Close()
+	default:
+		s.ended.Go(x.caller.close)
+	}
 }
 
 func (s *sessions) expire(x *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x.users == 0 && s.open[x.key] == x {
-		s.forget(x)
+	if x.expiry != nil {
+		s.end(x)
 	}
 }
 
-// renew ends all sessions, each when nobody uses it any more. Who comes next has to prove anew who it is.
+// renew ends each session as soon as it is unused, so that every later request logs in again.
 func (s *sessions) renew() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, x := range s.open {
-		delete(s.open, key)
+	for _, x := range s.open {
+		s.unlist(x)
 		if x.users == 0 {
-			s.forget(x)
+			s.end(x)
 		}
 	}
 }
 
 func (s *sessions) close() {
 	s.mu.Lock()
-	s.closed = true
 	for _, x := range s.open {
-		select {
-		case <-x.ready:
-			s.forget(x)
-		default: // who opens it finds it closed when it is given back
-			delete(s.open, x.key)
+		s.unlist(x) // one that is logging in ends when it is released
+		if x.isReady() {
+			s.end(x)
 		}
 	}
+	s.closed = true
 	s.mu.Unlock()
 	s.ended.Wait()
-}
-
-// release ends the request's use of the session.
-func (l *lease) release() {
-	l.of.give(l.s)
-}
-
-// login opens a session by whatever method lets the credentials in. Each has its time: an authenticator that does not answer uses up half of it.
-// Others may wait for the session: it goes on when the first who wanted it is gone.
-func login[S any](s *sessions, who credentials, realm string, open func(context.Context, client.Config) (*S, error)) (*S, error) {
-	join := func(cfg client.Config) (*S, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), s.time)
-		defer cancel()
-		return open(ctx, cfg)
-	}
-	dial := func(context.Context) (net.Conn, error) { return s.dial(who.from) }
-	cfg := client.Config{Dial: dial, Realm: realm, Serializer: wamp.JSON, Agent: wamp.BridgeAgent, Once: true}
-	ways := methods
-	switch {
-	case who.secret == "" && who.authID == "":
-		return join(cfg)
-	case who.authID == "":
-		ways = []string{auth.MethodTicket} // a token names its bearer itself
-	}
-	var first error // but for methods that are not possible here, and for an authenticator that could not be asked: it may know the client
-	for _, m := range ways {
-		cfg.Proof = &auth.Proof{Method: m, AuthID: who.authID, Secret: auth.Secret(who.secret)}
-		c, err := join(cfg)
-		switch {
-		case err == nil:
-			return c, nil
-		case client.HasURI(err, wamp.ErrAuthenticationFailed):
-			first = err
-		case !client.HasURI(err, wamp.ErrAuthenticationDenied) && !client.HasURI(err, wamp.ErrNoMatchingAuthMethod):
-			return nil, err
-		case first == nil || client.HasURI(first, wamp.ErrNoMatchingAuthMethod):
-			first = err
-		}
-	}
-	return nil, first
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -12,14 +13,24 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pipe"
+	"kleeblatt/internal/web/pool"
 )
 
-// router welcomes everybody on pipes, and counts.
+// router imitates a node on pipes. The token USER.N logs in as USER, and that of the user "slow" gets no response. A realm or
+// topic that starts with "wamp." fails with that URI, and the realm "full" with no_such_realm. The procedure "slow" never returns.
+// The procedure "large" returns largeArgs, and a subscriber of the topic "large" gets them as an event.
 type router struct {
 	dialed atomic.Int64
 	refuse atomic.Bool
 }
+
+var (
+	largeArgs = `["` + strings.Repeat("x", 1<<20) + `"]`
+	eve       = reserve.Owner{Realm: "acme", User: "eve"}
+)
 
 func (r *router) dial(Client) (net.Conn, error) {
 	if r.refuse.Load() {
@@ -34,15 +45,53 @@ func (r *router) dial(Client) (net.Conn, error) {
 			return
 		}
 		theirs.Write([]byte{0x7f, 0xf1, 0, 0})
-		if readFrame(theirs) != nil {
-			return
-		}
-		write(theirs, codec.AppendWelcome(nil, wamp.JSON, uint64(n), &codec.WelcomeDetails{Realm: "r"}))
-		for readFrame(theirs) == nil { // GOODBYE, or the end
-			write(theirs, codec.AppendGoodbye(nil, wamp.JSON, wamp.CloseGoodbyeAndOut, ""))
-		}
+		respond(pipe.New(theirs, nil), uint64(n))
 	}()
 	return mine, nil
+}
+
+func respond(c *pipe.Conn, session uint64) {
+	reply := func(format string, args ...any) { c.Write(nil, fmt.Appendf(nil, format, args...)) }
+	var realm string
+	for {
+		var m codec.Message
+		if _, err := c.Next(); err != nil || receive(c, &m) != nil {
+			return
+		}
+		uri := string(m.URI)
+		switch {
+		case m.Type == wamp.Goodbye:
+			reply(`[6,{},%q]`, wamp.CloseGoodbyeAndOut)
+		case m.Type == wamp.Hello && uri == "full":
+			reply(`[3,{},%q]`, wamp.ErrNoSuchRealm)
+		case m.Type == wamp.Hello && strings.HasPrefix(uri, "wamp."):
+			reply(`[3,{},%q]`, uri)
+		case m.Type == wamp.Hello && strings.Contains(string(m.Dict), "ticket"):
+			realm = uri
+			reply(`[4,"ticket",{}]`)
+		case m.Type == wamp.Hello:
+			reply(`[2,%d,{"realm":%q,"authid":"a%d","authmethod":"anonymous"}]`, session, uri, session)
+		case strings.HasPrefix(uri, "slow"):
+		case m.Type == wamp.Authenticate:
+			user, _, _ := strings.Cut(uri, ".")
+			reply(`[2,%d,{"realm":%q,"authid":%q,"authmethod":"ticket"}]`, session, realm, user)
+		case strings.HasPrefix(uri, "wamp."):
+			reply(`[8,%d,%d,{},%q]`, m.Type, m.Request, uri)
+		case m.Type == wamp.Publish:
+			reply(`[17,%d,7]`, m.Request)
+		case m.Type == wamp.Call:
+			reply(`[50,%d,{},%s]`, m.Request, largeArgs)
+		case m.Type == wamp.Subscribe:
+			reply(`[33,%d,%[1]d]`, m.Request)
+			if uri == "large" {
+				reply(`[36,%d,7,{},%s]`, m.Request, largeArgs)
+			}
+		}
+	}
+}
+
+func testSessions(dial func(Client) (net.Conn, error), timeout time.Duration) *sessions {
+	return newSessions(newLogins(&Config{Dial: dial, HelloTimeout: timeout}), pool.New(0, pool.Full{}))
 }
 
 func readFull(c net.Conn, b []byte) (int, error) {
@@ -70,17 +119,16 @@ func write(c net.Conn, b []byte) {
 
 func TestSessionsAreUsedAgain(t *testing.T) {
 	var r router
-	var s sessions
-	s.init(r.dial, time.Minute)
+	s := testSessions(r.dial, time.Minute)
 	defer s.close()
-	join := func(who credentials, realm string) *client.Client {
+	join := func(who credentials, realm string) *caller {
 		t.Helper()
 		l, err := s.join(t.Context(), who, realm)
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.release()
-		return l.client
+		s.release(l)
+		return l.caller
 	}
 	a := join(credentials{}, "r")
 	if join(credentials{}, "r") != a || r.dialed.Load() != 1 {
@@ -89,7 +137,7 @@ func TestSessionsAreUsedAgain(t *testing.T) {
 	if join(credentials{}, "other") == a || join(credentials{authID: "joe", secret: "x"}, "r") == a || join(credentials{authID: "joe", secret: "y"}, "r") == join(credentials{authID: "joe", secret: "x"}, "r") {
 		t.Error("other credentials got the same session")
 	}
-	a.Close()
+	a.close()
 	if b := join(credentials{}, "r"); b == a {
 		t.Error("a session that has ended is used again")
 	}
@@ -99,9 +147,8 @@ func TestSessionsAreUsedAgain(t *testing.T) {
 // which none is told.
 func TestSessionsOfAddresses(t *testing.T) {
 	var r router
-	var s sessions
 	var dialled []Client
-	s.init(func(client Client) (net.Conn, error) {
+	s := testSessions(func(client Client) (net.Conn, error) {
 		dialled = append(dialled, client)
 		return r.dial(client)
 	}, time.Minute)
@@ -117,7 +164,7 @@ func TestSessionsOfAddresses(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			l.release()
+			s.release(l)
 		}
 	}
 	if want = append(want, Several); !slices.Equal(dialled, want) {
@@ -128,46 +175,42 @@ func TestSessionsOfAddresses(t *testing.T) {
 	if err != nil || dialled[len(dialled)-1] != who.from {
 		t.Fatal(dialled, err)
 	}
-	l.release()
+	s.release(l)
 }
 
-func TestSessionsAreBounded(t *testing.T) {
-	var r router
-	var s sessions
-	s.init(r.dial, time.Minute)
+// A user with fresh tokens evicts only her own idle sessions, and sessions in use never cause a refusal.
+func TestFreshTokensEvictTheirOwnSessions(t *testing.T) {
+	s := testSessions(new(router).dial, time.Minute)
 	defer s.close()
-	var held []*lease
-	for i := range sessionsMax {
-		l, err := s.join(t.Context(), credentials{authID: fmt.Sprint(i), secret: "x"}, "r")
+	join := func(token string) *session {
+		t.Helper()
+		x, err := s.join(t.Context(), credentials{secret: token}, "acme")
 		if err != nil {
 			t.Fatal(err)
 		}
-		held = append(held, l)
+		return x
 	}
-	if _, err := s.join(t.Context(), credentials{authID: "more", secret: "x"}, "r"); !errors.Is(err, errFull) {
-		t.Errorf("one more than the bound: %v", err)
+	bob := join("bob.1")
+	s.release(bob)
+	var held []*session
+	for i := range 2 * maxIdleSessions {
+		held = append(held, join(fmt.Sprint("eve.", i)))
 	}
-	held[3].release()
-	held[7].release()
-	l, err := s.join(t.Context(), credentials{authID: "more", secret: "x"}, "r")
-	if err != nil {
-		t.Fatal(err)
+	for _, x := range held {
+		s.release(x)
 	}
-	l.release()
-	if <-held[3].client.Done(); len(s.open) != sessionsMax {
-		t.Errorf("%d sessions are open", len(s.open))
+	<-held[0].caller.done
+	if len(s.open) != maxIdleSessions || len(s.addresses) != maxIdleSessions || held[len(held)-1].caller.ended() {
+		t.Errorf("%d sessions are open, for %d credentials", len(s.open), len(s.addresses))
 	}
-	select {
-	case <-held[7].client.Done():
-		t.Error("not the one that was idle for longest made room")
-	default:
+	if join("bob.1") != bob {
+		t.Error("the session of another user was evicted")
 	}
 }
 
 func TestFailuresAreNotRemembered(t *testing.T) {
 	var r router
-	var s sessions
-	s.init(r.dial, time.Minute)
+	s := testSessions(r.dial, time.Minute)
 	defer s.close()
 	r.refuse.Store(true)
 	if _, err := s.join(t.Context(), credentials{}, "r"); err == nil {
@@ -178,7 +221,7 @@ func TestFailuresAreNotRemembered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.release()
+	s.release(l)
 	s.close()
 	if _, err := s.join(t.Context(), credentials{}, "r"); err == nil {
 		t.Error("joined by a bridge that is closed")
@@ -205,8 +248,7 @@ func TestEachMethodHasItsTime(t *testing.T) {
 			}()
 			return mine, nil
 		}
-		var s sessions
-		s.init(dial, hello)
+		s := testSessions(dial, hello)
 		defer s.close()
 		if _, err := s.join(t.Context(), credentials{authID: "joe", secret: "x"}, "r"); !client.HasURI(err, wamp.ErrAuthenticationDenied) || asked != len(methods) {
 			t.Errorf("%d methods were tried, then: %v", asked, err)

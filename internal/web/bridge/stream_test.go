@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,28 +55,14 @@ func TestStreamHeartbeatsAndStuckClient(t *testing.T) {
 	})
 }
 
-func TestStreamsAreLimited(t *testing.T) {
-	dials := 0
-	b := New(Config{Realm: "r", HelloTimeout: time.Minute, Dial: func(Client) (net.Conn, error) {
-		dials++
-		return nil, net.ErrClosed
-	}})
-	defer b.Close()
-	get := func() *httptest.ResponseRecorder {
-		w := httptest.NewRecorder()
-		b.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/subscribe?topic=a.b", nil))
-		return w
-	}
-	for range maxStreams - 1 {
-		b.streams <- struct{}{}
-	}
-	get()
-	if get(); dials != 2 {
-		t.Errorf("%d logins: the last slot is unused, or was not returned", dials)
-	}
-	b.streams <- struct{}{}
-	if w := get(); dials != 2 || w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" ||
-		!strings.Contains(w.Body.String(), "limit of 10000 event streams") {
-		t.Errorf("over the limit: %d %v %s", w.Code, w.Header(), w.Body)
+// Neither a heartbeat nor the final event may complete an event that was written in part.
+func TestPartialEventIsNeverCompleted(t *testing.T) {
+	w := httptest.NewRecorder()
+	out := startEventStream(w, func() {})
+	out.send([]byte(`data: {"id":1`), false)
+	out.beat()
+	out.end(sessionDropped)
+	if got := w.Body.String(); got != ": subscribed\n\n"+`data: {"id":1` {
+		t.Errorf("got %q", got)
 	}
 }

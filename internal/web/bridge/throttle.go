@@ -1,6 +1,8 @@
 package bridge
 
 import (
+	"time"
+
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
@@ -8,8 +10,8 @@ import (
 
 var errThrottled = &client.AbortError{Reason: auth.Throttled.URI, Message: auth.Throttled.Text}
 
-// throttledRetryAfter is the Retry-After of errThrottled, in seconds. By then the default limit admits another login.
-const throttledRetryAfter = "6"
+// throttledRetry is when a client should retry after errThrottled. By then the default limit admits another login.
+const throttledRetry = 6 * time.Second
 
 // authenticate checks a request's credentials by joining with them, unless its address is throttled. That includes
 // credentials with an open session, which would otherwise confirm a guess.

@@ -1,8 +1,8 @@
-// Package intake reads the bodies of HTTP requests into memory that all of them share.
+// Package intake reads the bodies of HTTP requests into the memory pool that all of them share.
 //
-// Model: a body counts by what has come of it, so who announces much and sends nothing takes nothing from anybody. Where there is no room
-// for what comes, the body that has been on its way for longest is given up: who sends what it has announced is done before that, and
-// who only pretends to would have to send all of the memory again and again.
+// A body is charged by what has arrived, so a client that announces much and sends nothing takes little. When a part does
+// not fit, the intake aborts an incomplete body of the owner that holds the most, the oldest one first. A client that
+// sends slowly can therefore displace only itself.
 //
-// Owner: an Intake's mutex; any goroutine may read. Imports: none of ours.
+// An Intake is safe for concurrent use.
 package intake

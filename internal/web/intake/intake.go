@@ -1,115 +1,164 @@
 package intake
 
 import (
-	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
+
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/web/pool"
 )
 
-// ErrFull says that a body had to be given up.
-var ErrFull = errors.New("intake: no capacity for the request body")
+const (
+	// discardTime is how long the rest of a refused body is read, because many clients read the response only after that.
+	discardTime = time.Second
+	// maxDiscards limits the refused bodies that are still read. No pool counts their connections.
+	maxDiscards = 64
+	// chunkBytes is the unit in which an incomplete body is stored.
+	chunkBytes = 4 << 10
+)
 
-// Intake is the memory for bodies.
+// chunks recycles the memory of incomplete bodies, so that aborted ones leave no garbage.
+var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
+
+// Intake reads bodies into a memory pool.
 type Intake struct {
-	mu     sync.Mutex
-	free   int
-	last   uint64           // number of the body that came last
-	coming map[*parcel]bool // those that are not whole yet
+	memory   *pool.Pool
+	discards chan struct{} // one slot for each refused body that is still read
+
+	mu sync.Mutex
+	// The incomplete bodies in order of arrival, and the hold of each.
+	uploads []*upload
+	holds   []*pool.Hold
 }
 
-// parcel is one body.
-type parcel struct {
-	to      *Intake
+// upload is a body that is being read.
+type upload struct {
+	intake  *Intake
 	from    io.Reader
 	request *http.ResponseController
-
-	// Under Intake.mu:
-	number  uint64
-	bytes   int
-	givenUp bool
+	hold    *pool.Hold
+	refusal error // under Intake.mu
 }
 
-// New returns an Intake for so many bytes.
-func New(bytesMax int) *Intake { return &Intake{free: bytesMax, coming: map[*parcel]bool{}} }
+// New returns an Intake that charges bodies to memory.
+func New(memory *pool.Pool) *Intake {
+	return &Intake{memory: memory, discards: make(chan struct{}, maxDiscards)}
+}
 
-// Read reads a body of up to limit bytes; a longer one is an *http.MaxBytesError. How long it may take is the transport's to say. The caller
-// calls done when it needs the body no more.
-func (in *Intake) Read(w http.ResponseWriter, r *http.Request, limit int) (body []byte, done func(), err error) {
-	p := &parcel{to: in, from: http.MaxBytesReader(w, r.Body, int64(limit)), request: http.NewResponseController(w)}
-	in.expect(p)
-	if body, err = io.ReadAll(p); err != nil {
-		in.drop(p)
+// Memory returns the pool.
+func (in *Intake) Memory() *pool.Pool { return in.memory }
+
+// Read reads a body of up to limit bytes, within the transport's deadline. It charges the body and [pool.RequestBytes] to the
+// owner, until the caller releases the hold. A longer body fails with *http.MaxBytesError, and one that does not fit with
+// *pool.Full.
+func (in *Intake) Read(w http.ResponseWriter, r *http.Request, o reserve.Owner, limit int) ([]byte, *pool.Hold, error) {
+	u := &upload{intake: in, from: http.MaxBytesReader(w, r.Body, int64(limit)), request: http.NewResponseController(w), hold: in.memory.Hold(o)}
+	in.add(u)
+	var body []byte
+	err := in.charge(u, pool.RequestBytes(r))
+	if err == nil {
+		body, err = u.readAll()
+	}
+	if refusal := in.finish(u); refusal != nil {
+		u.discard(r.Body, limit)
+		return nil, nil, refusal
+	}
+	if err != nil {
+		u.hold.Release()
 		return nil, nil, err
 	}
-	return body, func() { in.drop(p) }, nil
+	return body, u.hold, nil
 }
 
-// Read implements io.Reader.
-func (p *parcel) Read(b []byte) (int, error) {
-	n, err := p.from.Read(b)
-	if !p.to.take(p, n, err == io.EOF) {
-		return 0, ErrFull
-	}
-	return n, err
-}
-
-func (in *Intake) expect(p *parcel) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.last++
-	p.number = in.last
-	in.coming[p] = true
-}
-
-// take counts n bytes that have come; whole says that they were the last.
-func (in *Intake) take(p *parcel, n int, whole bool) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if p.givenUp {
-		return false
-	}
-	p.bytes += n
-	in.free -= n
-	if whole {
-		delete(in.coming, p)
-	}
-	for in.free < 0 && !p.givenUp {
-		in.giveUp(in.oldest(p))
-	}
-	return !p.givenUp
-}
-
-// oldest is the body that has been on its way for longest, of those that take room; otherwise where there is none.
-func (in *Intake) oldest(otherwise *parcel) *parcel {
-	var oldest *parcel
-	for p := range in.coming {
-		if p.bytes > 0 && (oldest == nil || p.number < oldest.number) {
-			oldest = p
+// readAll reads the body, and charges each part as it arrives.
+func (u *upload) readAll() ([]byte, error) {
+	var parts [][]byte
+	defer func() {
+		for _, p := range parts {
+			chunks.Put((*[chunkBytes]byte)(p[:chunkBytes]))
+		}
+	}()
+	for {
+		if len(parts) == 0 || len(parts[len(parts)-1]) == chunkBytes {
+			parts = append(parts, chunks.Get().(*[chunkBytes]byte)[:0])
+		}
+		last := parts[len(parts)-1]
+		n, err := u.from.Read(last[len(last):chunkBytes])
+		parts[len(parts)-1] = last[:len(last)+n]
+		switch refusal := u.intake.charge(u, int64(n)); {
+		case refusal != nil:
+			return nil, refusal
+		case err == io.EOF:
+			return slices.Concat(parts...), nil
+		case err != nil:
+			return nil, err
 		}
 	}
-	if oldest == nil {
-		return otherwise
+}
+
+// discard reads the rest of a refused body.
+func (u *upload) discard(body io.Reader, limit int) {
+	select {
+	case u.intake.discards <- struct{}{}:
+		defer func() { <-u.intake.discards }()
+	default:
+		u.interrupt()
+		return
 	}
-	return oldest
+	// A timer rather than a deadline, because the transport sets its own deadline at the first read.
+	u.request.SetReadDeadline(time.Time{})
+	interrupted := make(chan struct{})
+	timer := time.AfterFunc(discardTime, func() {
+		u.interrupt()
+		close(interrupted)
+	})
+	io.CopyN(io.Discard, body, int64(limit))
+	if !timer.Stop() {
+		<-interrupted
+	}
 }
 
-// giveUp takes p's room back at once, and ends its reading.
-func (in *Intake) giveUp(p *parcel) {
-	p.givenUp = true
-	in.forget(p)
-	p.request.SetReadDeadline(time.Unix(1, 0))
-}
+// interrupt fails the current read and all later ones.
+func (u *upload) interrupt() { u.request.SetReadDeadline(time.Unix(1, 0)) }
 
-func (in *Intake) drop(p *parcel) {
+func (in *Intake) add(u *upload) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.forget(p)
+	in.uploads = append(in.uploads, u)
+	in.holds = append(in.holds, u.hold)
 }
 
-func (in *Intake) forget(p *parcel) {
-	delete(in.coming, p)
-	in.free += p.bytes
-	p.bytes = 0
+// charge aborts uploads until n more bytes of u fit, and returns the refusal if u is among them.
+func (in *Intake) charge(u *upload, n int64) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for n > 0 && u.refusal == nil && !u.hold.Grow(n) {
+		i := in.memory.Largest(in.holds)
+		aborted := in.uploads[i]
+		in.remove(i)
+		aborted.refusal = in.memory.Refuse()
+		aborted.hold.Release()
+		if aborted != u {
+			aborted.interrupt()
+		}
+	}
+	return u.refusal
+}
+
+// finish protects u from being aborted, and returns the refusal if that has already happened.
+func (in *Intake) finish(u *upload) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if u.refusal == nil {
+		in.remove(slices.Index(in.uploads, u))
+	}
+	return u.refusal
+}
+
+func (in *Intake) remove(i int) {
+	in.uploads = slices.Delete(in.uploads, i, i+1)
+	in.holds = slices.Delete(in.holds, i, i+1)
 }

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/web/pool"
 )
 
 // sender is a client that sends its body bit by bit, and the connection on which it does.
@@ -20,59 +23,73 @@ type sender struct {
 
 func (s *sender) SetReadDeadline(time.Time) error { return s.body.CloseWithError(io.ErrClosedPipe) }
 
-// begin sends a body's first bytes, and returns when they are taken.
-func begin(in *Intake, first string) *sender {
+const (
+	budget    = 4 << 20
+	bodyLimit = 2 << 20
+)
+
+var eve, bob = reserve.Owner{Realm: "acme", User: "eve"}, reserve.Owner{Realm: "acme", User: "bob"}
+
+func newIntake() *Intake { return New(pool.New(budget, pool.Full{})) }
+
+// begin sends the first bytes of a body, and returns when they are charged.
+func begin(in *Intake, o reserve.Owner, first int) *sender {
 	r, w := io.Pipe()
 	s := &sender{httptest.NewRecorder(), r, w, make(chan error, 1)}
 	go func() {
-		_, _, err := in.Read(s, httptest.NewRequest(http.MethodPost, "/", r), 100)
+		_, _, err := in.Read(s, httptest.NewRequest(http.MethodPost, "/", r), o, bodyLimit)
 		s.result <- err
 	}()
-	io.WriteString(w, first)
-	io.WriteString(w, ".") // read when what came before is counted
+	w.Write(make([]byte, first))
+	io.WriteString(w, ".") // it is read after the previous bytes were charged
 	return s
 }
 
-func read(in *Intake, body string) (string, func(), error) {
-	b, done, err := in.Read(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)), 100)
-	return string(b), done, err
+func read(in *Intake, o reserve.Owner, size int) (*pool.Hold, error) {
+	body := strings.Repeat("x", size)
+	got, hold, err := in.Read(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)), o, bodyLimit)
+	if err == nil && string(got) != body {
+		return nil, errors.New("the body has changed")
+	}
+	return hold, err
 }
 
-func TestWhoSendsIsServed(t *testing.T) {
-	in := New(100)
-	older, younger := begin(in, strings.Repeat("x", 49)), begin(in, strings.Repeat("x", 39))
-	body := strings.Repeat("y", 60)
-	got, done, err := read(in, body)
-	if err != nil || got != body {
-		t.Fatalf("%q, %v", got, err)
+func TestSlowSenderDisplacesOnlyHerself(t *testing.T) {
+	in := newIntake()
+	oldest, older, younger := begin(in, bob, 1000), begin(in, eve, 1800<<10), begin(in, eve, 1500<<10)
+	hold, err := read(in, eve, bodyLimit)
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err := <-older.result; !errors.Is(err, ErrFull) {
-		t.Errorf("the oldest that did not go on: %v", err)
+	if err := <-older.result; !errors.As(err, new(*pool.Full)) {
+		t.Errorf("her oldest incomplete body: %v", err)
 	}
 	if younger.rest.Close(); <-younger.result != nil {
-		t.Error("more was given up than needed")
+		t.Error("more was aborted than needed")
 	}
-	if _, _, err := read(in, "1"); !errors.Is(err, ErrFull) {
-		t.Errorf("one more beside whole ones: %v", err)
+	if _, err := read(in, eve, 1<<20); !errors.As(err, new(*pool.Full)) {
+		t.Errorf("one more beside complete ones: %v", err)
 	}
-	done()
-	if _, _, err := read(in, body); err != nil {
-		t.Errorf("there is room again: %v", err)
+	if oldest.rest.Close(); <-oldest.result != nil {
+		t.Error("the body of another user was aborted")
+	}
+	hold.Release()
+	if _, err := read(in, eve, bodyLimit); err != nil {
+		t.Errorf("after a release: %v", err)
 	}
 }
 
 func TestBodiesThatFail(t *testing.T) {
-	in := New(100)
-	var large *http.MaxBytesError
-	if _, _, err := read(in, strings.Repeat("x", 101)); !errors.As(err, &large) {
+	in := newIntake()
+	if _, err := read(in, eve, bodyLimit+1); !errors.As(err, new(*http.MaxBytesError)) {
 		t.Errorf("a body above the limit: %v", err)
 	}
-	lost := begin(in, "some")
+	lost := begin(in, eve, 4)
 	lost.rest.CloseWithError(io.ErrUnexpectedEOF)
 	if err := <-lost.result; err != io.ErrUnexpectedEOF {
 		t.Errorf("a client that is gone: %v", err)
 	}
-	if _, _, err := read(in, strings.Repeat("x", 100)); err != nil {
-		t.Errorf("what failed still takes room: %v", err)
+	if used := in.Memory().Used(); used != 0 || len(in.uploads) != 0 {
+		t.Errorf("failed bodies still hold %d bytes", used)
 	}
 }

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"io"
+	"iter"
 
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pipe"
 )
 
 // Batches are those of WebSocket (advanced/transport_batched_websocket.md): JSON texts with 0x1E behind each, other messages with their
@@ -13,8 +16,6 @@ import (
 const (
 	separator   = 0x1E
 	lengthBytes = 4
-	// messageBytesMax is what RawSocket carries.
-	messageBytesMax = 1 << 24
 )
 
 var (
@@ -23,54 +24,62 @@ var (
 	errLong  = errors.New("a message exceeds 16 MiB")
 )
 
-// split returns the messages of a body, one at least. They alias it.
-func (p protocol) split(body []byte) (msgs [][]byte, err error) {
-	switch {
-	case len(body) == 0:
+// split validates a body and returns its messages, at least one. They alias the body. It makes no list, which for tiny
+// messages would be many times larger than the body.
+func (p protocol) split(body []byte) (iter.Seq[[]byte], error) {
+	if len(body) == 0 {
 		return nil, errEmpty
-	case !p.batched:
-		msgs = [][]byte{body}
-	case p.serializer == wamp.JSON:
-		if body[len(body)-1] != separator {
-			return nil, errBatch
-		}
-		msgs = bytes.Split(body[:len(body)-1], []byte{separator})
-	default:
-		for len(body) > 0 {
-			if len(body) < lengthBytes {
-				return nil, errBatch
-			}
-			n := uint64(binary.BigEndian.Uint32(body))
-			if body = body[lengthBytes:]; n > uint64(len(body)) {
-				return nil, errBatch
-			}
-			msgs = append(msgs, body[:n])
-			body = body[n:]
-		}
 	}
-	for _, m := range msgs {
-		if len(m) == 0 {
+	for rest := body; len(rest) > 0; {
+		m, after, ok := p.cut(rest)
+		switch {
+		case !ok:
+			return nil, errBatch
+		case len(m) == 0:
 			return nil, errEmpty
-		}
-		if len(m) > messageBytesMax {
+		case len(m) > pipe.MaxMessage:
 			return nil, errLong
 		}
+		rest = after
 	}
-	return msgs, nil
+	return func(yield func([]byte) bool) {
+		for rest := body; len(rest) > 0; {
+			m, after, _ := p.cut(rest)
+			if !yield(m) {
+				return
+			}
+			rest = after
+		}
+	}, nil
 }
 
-// join is the other way round.
-func (p protocol) join(msgs [][]byte) []byte {
-	if !p.batched {
-		return msgs[0]
+// cut returns the first message of a body, and the rest.
+func (p protocol) cut(body []byte) (m, rest []byte, ok bool) {
+	switch {
+	case !p.batched:
+		return body, nil, true
+	case p.serializer == wamp.JSON:
+		return bytes.Cut(body, []byte{separator})
+	case len(body) < lengthBytes:
+		return nil, nil, false
 	}
-	var body []byte
-	for _, m := range msgs {
-		if p.serializer == wamp.JSON {
-			body = append(append(body, m...), separator)
-		} else {
-			body = append(binary.BigEndian.AppendUint32(body, uint32(len(m))), m...)
+	end := lengthBytes + uint64(binary.BigEndian.Uint32(body))
+	if end > uint64(len(body)) {
+		return nil, nil, false
+	}
+	return body[lengthBytes:end], body[end:], true
+}
+
+// writeMessage writes one message of a body that split would accept.
+func (p protocol) writeMessage(w io.Writer, m []byte) error {
+	if p.batched && p.serializer != wamp.JSON {
+		if _, err := w.Write(binary.BigEndian.AppendUint32(nil, uint32(len(m)))); err != nil {
+			return err
 		}
 	}
-	return body
+	_, err := w.Write(m)
+	if err == nil && p.batched && p.serializer == wamp.JSON {
+		_, err = w.Write([]byte{separator})
+	}
+	return err
 }

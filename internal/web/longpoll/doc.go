@@ -20,5 +20,7 @@
 // The ID is the secret by which requests belong together: 144 random bits. Certificates of clients and channel bindings do not reach
 // through, since requests may come over different connections.
 //
+// Transports and queued messages are charged to pools (admission.go), by the user that WELCOME names.
+//
 // A Server is used by any number of goroutines. A transport has one goroutine, which reads; writes are made by the requests, one at a time.
 package longpoll

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/intake"
+	"kleeblatt/internal/web/pool"
 )
 
 // far is the other ends of a Server's connections: it greets, and does what the test does.
@@ -52,6 +54,25 @@ func (f *far) say(t *testing.T, i int, m string) {
 	}
 }
 
+// memoryBytes is the size of the memory pool in tests.
+const memoryBytes = 4 << 20
+
+func newServer(cfg Config) *Server {
+	cfg.Bodies = intake.New(pool.New(memoryBytes, pool.Full{Label: "http_memory"}))
+	cfg.Network = func(r *http.Request) netip.Prefix {
+		return netip.PrefixFrom(netip.MustParseAddrPort(r.RemoteAddr).Addr(), 32)
+	}
+	return New(cfg)
+}
+
+// login opens a transport for a user, and returns it with the response to the login.
+func (f *far) login(t *testing.T, s *Server, user string) (id, response string) {
+	t.Helper()
+	id = open(t, s, home)
+	f.say(t, len(f.conns)-1, `[2,1,{"realm":"acme","authmethod":"ticket","authid":"`+user+`"}]`)
+	return id, post(s, home, id+"/receive", "").Body.String()
+}
+
 // post is a request from an address.
 func post(s *Server, from, path, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodPost, Prefix+path, strings.NewReader(body))
@@ -85,7 +106,7 @@ func want(t *testing.T, w *httptest.ResponseRecorder, status int) {
 func TestLPL06HeldForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 20})
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20})
 		id := open(t, s, home)
 		before := time.Now()
 		want(t, post(s, home, id+"/receive", ""), http.StatusNoContent)
@@ -114,7 +135,7 @@ func TestLPL06HeldForAWhile(t *testing.T) {
 func TestLPL06LostClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 20})
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20})
 		lost, there := open(t, s, home), open(t, s, home)
 		for range 10 {
 			want(t, post(s, home, there+"/receive", ""), http.StatusNoContent)
@@ -141,8 +162,8 @@ func TestLPL06LostClients(t *testing.T) {
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 20})
-		id := open(t, s, home)
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20})
+		id, _ := f.login(t, s, "eve")
 		c, m := f.conn(0), strings.Repeat("x", 60_000)
 		c.SetWriteDeadline(time.Now().Add(time.Second))
 		sent := 0
@@ -164,7 +185,7 @@ func TestQueueIsBounded(t *testing.T) {
 func TestBoundsOfAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 20, PerAddress: 2, Key: func(r *http.Request) uint64 {
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20, PerAddress: 2, Key: func(r *http.Request) uint64 {
 			a := netip.MustParseAddrPort(r.RemoteAddr).Addr()
 			if a.IsLoopback() {
 				return 0
@@ -215,7 +236,7 @@ func (w *slowReader) Write([]byte) (int, error) {
 func TestAnswerThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 20})
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20})
 		id := open(t, s, home)
 		f.say(t, 0, `[1]`)
 		s.ServeHTTP(&slowReader{ResponseRecorder: httptest.NewRecorder()}, httptest.NewRequest(http.MethodPost, Prefix+id+"/receive", nil))
@@ -231,25 +252,84 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 func TestSendsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
-		s := New(Config{Dial: f.dial, BodyBytes: 1 << 10})
-		message := `["` + strings.Repeat("x", 1<<10-4) + `"]`
+		s := newServer(Config{Dial: f.dial, BodyBytes: 1 << 20})
+		message := `["` + strings.Repeat("x", 1000<<10) + `"]`
+		id, _ := f.login(t, s, "eve")
 		var all sync.WaitGroup
-		for range sendsMax {
-			id := open(t, s, home)
+		for range 3 {
+			id, _ := f.login(t, s, "eve")
 			all.Go(func() { post(s, home, id+"/send", message) })
+			synctest.Wait()
 		}
-		synctest.Wait()
-		id := open(t, s, home)
-		want(t, post(s, home, id+"/send", `[1]`), http.StatusServiceUnavailable)
+		want(t, post(s, home, id+"/send", message+strings.Repeat(" ", 20<<10)), http.StatusServiceUnavailable)
+		id, _ = f.login(t, s, "bob")
+		go io.Copy(io.Discard, f.conn(4))
+		want(t, post(s, home, id+"/send", `[6,{},"wamp.close.normal"]`), http.StatusNoContent)
 		all.Wait()
 		s.Close()
+	})
+}
+
+func TestOneUserCannotTakeAllTransports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 90
+		f := new(far)
+		s := newServer(Config{Dial: f.dial, BodyBytes: 100, TransportBytes: size * transportBytes})
+		defer s.Close()
+		for i := range size + 1 {
+			_, response := f.login(t, s, "eve")
+			if refused := strings.HasPrefix(response, "[3,") && strings.Contains(response, transportsLabel); refused != (i == size) {
+				t.Fatalf("transport %d: %s", i, response)
+			}
+		}
+		waiting := open(t, s, away)
+		for range 2 * size { // these never log in
+			open(t, s, home)
+		}
+		if _, response := f.login(t, s, "bob"); !strings.HasPrefix(response, "[2,") {
+			t.Errorf("another user: %s", response)
+		}
+		want(t, post(s, away, waiting+"/receive", ""), http.StatusNoContent)
+		if _, displaced := s.opening.Refused(); displaced < size || len(s.transports) > 2*size+1 {
+			t.Errorf("%d transports are open, and %d were displaced", len(s.transports), displaced)
+		}
+	})
+}
+
+func TestQueuesShareTheMemoryPool(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := new(far)
+		s := newServer(Config{Dial: f.dial, BodyBytes: 100})
+		memory := s.cfg.Bodies.Memory()
+		var last string
+		for i := range 5 {
+			last, _ = f.login(t, s, "eve")
+			go f.conn(i).Write(append([]byte{0, 15, 0, 0}, make([]byte, 15<<16)...))
+			synctest.Wait()
+		}
+		if used := memory.Used(); used < memoryBytes/2 || used > memoryBytes {
+			t.Errorf("%d bytes are charged", used)
+		}
+		id, _ := f.login(t, s, "bob")
+		f.say(t, 5, `[1]`)
+		if w := post(s, home, id+"/receive", ""); w.Body.String() != `[1]` {
+			t.Errorf("another user receives %q", w.Body)
+		}
+		<-time.After(memoryWait) // in the bubble's time
+		if w := post(s, home, last+"/receive", ""); !strings.HasPrefix(w.Body.String(), "[6,") || !strings.Contains(w.Body.String(), "http_memory") {
+			t.Errorf("the transport without memory receives %.100q", w.Body)
+		}
+		s.Close()
+		if used := memory.Used() + s.joined.Used() + s.opening.Used(); used != 0 {
+			t.Errorf("%d are still charged", used)
+		}
 	})
 }
 
 // Who asks for what is not there reads what that was, and what there is.
 func TestRefusalsNameTheThing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(Config{Dial: new(far).dial, BodyBytes: 100})
+		s := newServer(Config{Dial: new(far).dial, BodyBytes: 100})
 		id := open(t, s, home)
 		for _, c := range []struct{ path, body, want string }{
 			{"open", `{"protocols":["wamp.2.ubjson"]}`, `none of the protocols "wamp.2.ubjson"; offer wamp.2.json`},
@@ -266,7 +346,7 @@ func TestRefusalsNameTheThing(t *testing.T) {
 	})
 }
 
-// Whatever a body holds: what split takes, join makes again.
+// Whatever a body holds: what split takes, writeMessage makes again.
 func FuzzSplit(f *testing.F) {
 	f.Add([]byte("[1]\x1e[2]\x1e"), byte(0))
 	f.Add([]byte("\x00\x00\x00\x01x\x00\x00\x00\x02yz"), byte(1))
@@ -277,8 +357,12 @@ func FuzzSplit(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if len(msgs) == 0 || !bytes.Equal(p.join(msgs), body) {
-			t.Errorf("%q became %q", body, msgs)
+		var joined bytes.Buffer
+		for m := range msgs {
+			p.writeMessage(&joined, m)
+		}
+		if joined.Len() == 0 || !bytes.Equal(joined.Bytes(), body) {
+			t.Errorf("%q became %q", body, &joined)
 		}
 	})
 }

@@ -5,9 +5,9 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +17,8 @@ import (
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/cors"
 	"kleeblatt/internal/web/intake"
+	"kleeblatt/internal/web/pipe"
+	"kleeblatt/internal/web/pool"
 )
 
 // Config is what a Server needs.
@@ -24,6 +26,14 @@ type Config struct {
 	// Dial opens a connection to this node on which RawSocket is spoken, for who has sent the request.
 	Dial      func(*http.Request) (net.Conn, error)
 	BodyBytes int // of a request
+	// Bodies reads request bodies. Its pool is also charged for the messages that wait for a receive.
+	Bodies *intake.Intake
+	// TransportBytes is the memory budget for the transports themselves; 0: only their number is limited.
+	TransportBytes int64
+	// Network returns the network of a request's client, which is charged until it has logged in; nil: all are one client.
+	Network func(*http.Request) netip.Prefix
+	// Templated reports whether a realm is created from a template; nil: none is.
+	Templated func(realm string) bool
 	// TooLarge is called for each request with a longer body; it may be nil.
 	TooLarge func()
 	// PerAddress bounds the transports of one address; 0 for no such bound.
@@ -40,10 +50,10 @@ type Config struct {
 const (
 	// Prefix is where it is found.
 	Prefix = "/longpoll/"
-	// transportsMax bounds the transports of a node: each may hold queueBytes, and a goroutine.
+	// transportsMax limits the transports that have logged in, and separately those that have not.
 	transportsMax = 1024
-	// sendsMax × Config.BodyBytes is the room for bodies that are read and handed on.
-	sendsMax = 256
+	// transportBytes estimates the memory of a transport with a pending receive, without its messages.
+	transportBytes = 64 << 10
 	// openBytesMax bounds the body of /open: six protocols have names.
 	openBytesMax = 4 << 10
 	// holdTime is how long a receive is held: below the 12 seconds that autobahn-js waits, and what proxies allow.
@@ -60,15 +70,19 @@ type Server struct {
 	mu         sync.Mutex
 	transports map[string]*transport
 	of         map[uint64]int // transports by address
+	strangers  []*transport   // those that have not logged in, the oldest first
 	closed     bool
 	pumps      sync.WaitGroup
 
-	bodies *intake.Intake // of sends
+	opening, joined *pool.Pool
+	crowded         *pool.Pool // only counts the refusals of Config.PerAddress
 }
 
 // New returns a Server without transports.
 func New(cfg Config) *Server {
-	return &Server{cfg: cfg, transports: map[string]*transport{}, of: map[uint64]int{}, bodies: intake.New(sendsMax * cfg.BodyBytes)}
+	s := &Server{cfg: cfg, transports: map[string]*transport{}, of: map[uint64]int{}}
+	s.initPools()
+	return s
 }
 
 // Close ends all transports.
@@ -124,7 +138,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, id, verb string) 
 	defer t.touch(-1)
 	switch verb {
 	case "receive":
-		t.receive(w, r)
+		s.receive(w, r, t)
 	case "send":
 		s.send(w, r, t)
 	case "close":
@@ -147,11 +161,12 @@ func (s *Server) accepted(w http.ResponseWriter) {
 
 // open makes a transport.
 func (s *Server) open(w http.ResponseWriter, r *http.Request) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, openBytesMax))
+	body, memory, err := s.cfg.Bodies.Read(w, r, s.strangerOf(r), openBytesMax)
 	if err != nil {
 		s.unread(w, err)
 		return
 	}
+	defer memory.Release()
 	var offer struct {
 		Protocols []string `json:"protocols"`
 	}
@@ -166,8 +181,7 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) {
 		}
 		t, err := s.add(p, r)
 		if err != nil {
-			w.Header().Set("Retry-After", "1")
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			unavailable(w, err)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
@@ -178,7 +192,12 @@ func (s *Server) open(w http.ResponseWriter, r *http.Request) {
 		"; offer wamp.2.json, wamp.2.msgpack or wamp.2.cbor, optionally with .batched", http.StatusBadRequest)
 }
 
-var errTooMany = errors.New("this node has too many long polling transports; try again later")
+// unavailable refuses a request that can succeed later. It closes the connection, whose memory no pool counts.
+func unavailable(w http.ResponseWriter, err error) {
+	w.Header().Set("Retry-After", "1")
+	w.Header().Set("Connection", "close")
+	http.Error(w, err.Error(), http.StatusServiceUnavailable)
+}
 
 // add opens a transport and its connection.
 func (s *Server) add(p protocol, r *http.Request) (*transport, error) {
@@ -188,62 +207,54 @@ func (s *Server) add(p protocol, r *http.Request) (*transport, error) {
 	}
 	var random [idBytes]byte
 	rand.Read(random[:])
-	t := &transport{id: base64.RawURLEncoding.EncodeToString(random[:]), protocol: p, server: s, from: from, changed: make(chan struct{})}
-	if err := s.admit(t); err != nil {
+	t := newTransport(s, base64.RawURLEncoding.EncodeToString(random[:]), p, from, s.strangerOf(r))
+	displaced, err := s.admit(t)
+	if err != nil {
 		return nil, err
 	}
-	c, err := s.cfg.Dial(r)
-	if err == nil {
-		err = greet(c, p.serializer)
+	for _, other := range displaced {
+		other.end()
 	}
+	conn, err := s.dial(r, p.serializer)
 	if err != nil {
-		if c != nil {
-			c.Close()
-		}
-		s.forget(t)
+		t.end()
 		s.pumps.Done()
-		return nil, errors.New("this node is not accepting more connections; try again later")
+		return nil, errors.New("the node is shutting down or has reached limits.connections; use another node or try again later")
 	}
-	t.start(c)
+	t.start(conn)
 	return t, nil
 }
 
-// admit counts a transport.
-func (s *Server) admit(t *transport) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case s.closed:
-		return errors.New("this router is shutting down")
-	case len(s.transports) >= transportsMax, t.from != 0 && s.of[t.from] >= s.cfg.PerAddress:
-		return errTooMany
+func (s *Server) dial(r *http.Request, serializer wamp.Serializer) (*pipe.Conn, error) {
+	c, err := s.cfg.Dial(r)
+	if err != nil {
+		return nil, err
 	}
-	s.transports[t.id] = t
-	s.of[t.from]++
-	s.pumps.Add(1)
-	return nil
+	return pipe.Open(c, serializer)
 }
 
-// forget ends the counting.
-func (s *Server) forget(t *transport) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.transports[t.id] == t {
-		delete(s.transports, t.id)
-		if s.of[t.from]--; s.of[t.from] == 0 {
-			delete(s.of, t.from)
+// receive serves a receive request. The transport's place covers a request of ordinary size, so that a client whose messages
+// have filled its share of the memory can still collect them.
+func (s *Server) receive(w http.ResponseWriter, r *http.Request, t *transport) {
+	if size := pool.RequestBytes(r); size > transportBytes {
+		memory, err := s.cfg.Bodies.Memory().Take(s.ownerOf(t), size)
+		if err != nil {
+			unavailable(w, err)
+			return
 		}
+		defer memory.Release()
 	}
+	t.receive(w, r)
 }
 
 // send hands the router what the body holds.
 func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
-	body, done, err := s.bodies.Read(w, r, s.cfg.BodyBytes)
+	body, memory, err := s.cfg.Bodies.Read(w, r, s.ownerOf(t), s.cfg.BodyBytes)
 	if err != nil {
 		s.unread(w, err)
 		return
 	}
-	defer done()
+	defer memory.Release()
 	msgs, err := t.protocol.split(body)
 	if err != nil { // an empty or broken batch (LPL-03, BAT-04)
 		t.end()
@@ -251,10 +262,10 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
 		return
 	}
 	var p codec.Parser
-	for _, m := range msgs {
+	for m := range msgs {
 		var parsed codec.Message
 		bad := p.Parse(t.protocol.serializer, m, &parsed)
-		if err := t.write(m); err != nil { // a bad one too: the router says what it thinks of it, and ends the session
+		if err := t.conn.Write(nil, m); err != nil { // a bad one too: the router says what it thinks of it, and ends the session
 			http.Error(w, "the transport has been closed", http.StatusNotFound)
 			return
 		}
@@ -275,10 +286,8 @@ func (s *Server) unread(w http.ResponseWriter, err error) {
 			s.cfg.TooLarge()
 		}
 		http.Error(w, "the request body exceeds "+strconv.FormatInt(large.Limit, 10)+" bytes; send fewer messages at a time", http.StatusRequestEntityTooLarge)
-	case errors.Is(err, intake.ErrFull):
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, "the node has too many requests in flight; try again later",
-			http.StatusServiceUnavailable)
+	case errors.As(err, new(*pool.Full)):
+		unavailable(w, err)
 	default:
 		http.Error(w, "timed out reading the request body", http.StatusRequestTimeout)
 	}

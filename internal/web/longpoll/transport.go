@@ -1,32 +1,29 @@
 package longpoll
 
 import (
-	"bufio"
-	"encoding/binary"
+	"context"
 	"errors"
-	"io"
-	"net"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pipe"
+	"kleeblatt/internal/web/pool"
 )
 
 const (
 	// queueBytes is how much waits for the next receive. What is more waits in the router, which ends the session if it waits for too long.
 	queueBytes = 1 << 20
-	// writeTimeout is how long the router may take to read what was sent: while it holds a fast sender back it does not. A client may take as
-	// long to read an answer.
+	// messageOverhead estimates the memory of a queued message in addition to its size.
+	messageOverhead = 96
+	// memoryWait is how long a message waits for memory. By then the router has closed the session, because it does not read.
+	memoryWait = 10 * time.Second
+	// writeTimeout is how long a client may take to read a response.
 	writeTimeout = 30 * time.Second
-
-	// RawSocket (advanced/transport_rawsocket.md).
-	rawMagic     = 0x7F
-	rawLengthMax = 15
-	rawPing      = 1
-	rawPong      = 2
-	rawExtra     = 0x08 // a length of exactly 2^24
 )
 
 // transport is a connection to the router, whose messages wait to be asked for.
@@ -35,12 +32,16 @@ type transport struct {
 	protocol protocol
 	server   *Server
 	from     uint64 // what it is counted by
-	conn     net.Conn
+	conn     *pipe.Conn
+	ctx      context.Context // ends with end
+	cancel   context.CancelFunc
 
-	writing sync.Mutex // one message at a time
+	// Under Server.mu:
+	owner reserve.Owner
+	place *pool.Hold
 
 	mu      sync.Mutex
-	queue   [][]byte
+	queue   []queued
 	bytes   int
 	ended   bool          // no more will come
 	changed chan struct{} // closed and made anew when queue, ended or turn change
@@ -49,27 +50,30 @@ type transport struct {
 	idle    *time.Timer
 }
 
-// greet opens RawSocket.
-func greet(c net.Conn, s wamp.Serializer) error {
-	c.SetDeadline(time.Now().Add(writeTimeout))
-	if _, err := c.Write([]byte{rawMagic, rawLengthMax<<4 | byte(s), 0, 0}); err != nil {
-		return err
-	}
-	var answer [4]byte
-	if _, err := io.ReadFull(c, answer[:]); err != nil {
-		return err
-	}
-	if answer[0] != rawMagic || answer[1]&0x0F != byte(s) {
-		return errors.New("longpoll: refused")
-	}
-	return c.SetDeadline(time.Time{})
+// queued is a message for the client.
+type queued struct {
+	text   []byte
+	memory *pool.Hold // nil before WELCOME
 }
 
-func (t *transport) start(c net.Conn) {
+func release(messages []queued) {
+	for _, m := range messages {
+		m.memory.Release()
+	}
+}
+
+func newTransport(s *Server, id string, p protocol, from uint64, owner reserve.Owner) *transport {
+	t := &transport{id: id, protocol: p, server: s, from: from, owner: owner, changed: make(chan struct{})}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	return t
+}
+
+func (t *transport) start(c *pipe.Conn) {
 	t.mu.Lock()
 	t.conn = c
 	t.idle = time.AfterFunc(idleTime, t.end)
-	if t.ended { // the server was closed meanwhile
+	if t.ended { // the server was closed meanwhile, or another transport has displaced this one
+		t.idle.Stop()
 		c.Close()
 	}
 	t.mu.Unlock()
@@ -79,11 +83,15 @@ func (t *transport) start(c net.Conn) {
 // end closes the connection; the pump sees it. Nobody finds the transport any more, so what waits is dropped.
 func (t *transport) end() {
 	t.server.forget(t)
+	t.cancel()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.queue, t.bytes = nil, 0
+	release(t.queue)
+	t.queue = nil
+	t.bytes = 0
 	t.stop()
 	if t.conn != nil {
+		t.idle.Stop() // the timer would keep the transport in memory
 		t.conn.Close()
 	}
 }
@@ -104,7 +112,8 @@ func (t *transport) notify() {
 func (t *transport) touch(n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.users += n; t.users > 0 {
+	t.users += n
+	if t.users > 0 || t.ctx.Err() != nil {
 		t.idle.Stop()
 	} else {
 		t.idle.Reset(idleTime)
@@ -114,83 +123,103 @@ func (t *transport) touch(n int) {
 // pump reads from the router. When the connection ends, what waits can still be received.
 func (t *transport) pump() {
 	defer t.server.pumps.Done()
-	in := bufio.NewReader(t.conn)
-	for {
-		kind, m, err := readFrame(in)
-		if err != nil {
-			break
-		}
-		if kind == rawPing {
-			go t.frame(rawPong, m) // the router may be writing, too
-			continue
-		}
-		if kind != 0 || !t.push(m) {
-			break
+	if t.awaitWelcome() {
+		for owner := t.server.ownerOf(t); t.enqueue(owner); {
 		}
 	}
 	t.conn.Close()
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.stop()
-	if len(t.queue) == 0 {
-		t.server.forget(t)
+	empty := len(t.queue) == 0
+	t.mu.Unlock()
+	if empty {
+		t.end()
 	}
 }
 
-func readFrame(in io.Reader) (kind byte, m []byte, err error) {
-	var head [4]byte
-	if _, err := io.ReadFull(in, head[:]); err != nil {
-		return 0, nil, err
+// awaitWelcome queues the messages of the login, which are few and small. It reports whether the session has opened.
+func (t *transport) awaitWelcome() bool {
+	for {
+		if _, err := t.conn.Next(); err != nil {
+			return false
+		}
+		text, err := t.conn.Message()
+		if err != nil {
+			return false
+		}
+		owner, welcomed := pool.User(t.protocol.serializer, text, t.server.cfg.Templated)
+		if welcomed {
+			if abort := t.server.welcome(t, owner); abort != nil {
+				t.push(queued{text: abort})
+				return false
+			}
+		}
+		if ok := t.push(queued{text: text}); welcomed || !ok {
+			return ok
+		}
 	}
-	n := int(binary.BigEndian.Uint32(head[:]) & 0xFFFFFF)
-	if head[0]&rawExtra != 0 {
-		n = messageBytesMax
-	}
-	m = make([]byte, n) // the router is not somebody who announces what does not come
-	_, err = io.ReadFull(in, m)
-	return head[0] & 7, m, err
 }
 
-// push waits for room in the queue; false says that the transport is over.
-func (t *transport) push(m []byte) bool {
+// enqueue queues the next message. It reads the message only when the queue and the owner's share of the memory have
+// capacity for it. It returns false when the transport is over.
+func (t *transport) enqueue(owner reserve.Owner) bool {
+	size, err := t.conn.Next()
+	if err != nil || !t.awaitCapacity(size) {
+		return false
+	}
+	memory, err := t.charge(owner, int64(size+messageOverhead))
+	if err != nil {
+		if t.ctx.Err() == nil {
+			t.push(queued{text: codec.AppendGoodbye(nil, t.protocol.serializer, wamp.ErrUnavailable, err.Error())})
+		}
+		return false
+	}
+	text, err := t.conn.Message()
+	if err != nil || !t.push(queued{text, memory}) {
+		memory.Release()
+		return false
+	}
+	return true
+}
+
+func (t *transport) charge(owner reserve.Owner, size int64) (*pool.Hold, error) {
+	memory := t.server.cfg.Bodies.Memory()
+	if hold := memory.Hold(owner); hold.Grow(size) { // the usual case needs no timer
+		return hold, nil
+	}
+	ctx, cancel := context.WithTimeout(t.ctx, memoryWait)
+	defer cancel()
+	return memory.Wait(ctx, owner, size)
+}
+
+// awaitCapacity waits until the queue can take a message, and returns false if the transport is over.
+func (t *transport) awaitCapacity(size int) bool {
 	t.mu.Lock()
-	for len(t.queue) > 0 && t.bytes+len(m) > queueBytes && !t.ended {
+	defer t.mu.Unlock()
+	for len(t.queue) > 0 && t.bytes+size > queueBytes && !t.ended {
 		changed := t.changed
 		t.mu.Unlock()
 		<-changed
 		t.mu.Lock()
 	}
+	return !t.ended
+}
+
+// push queues a message, and returns false if the transport is over.
+func (t *transport) push(m queued) bool {
+	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ended {
 		return false
 	}
 	t.queue = append(t.queue, m)
-	t.bytes += len(m)
+	t.bytes += len(m.text)
 	t.notify()
 	return true
 }
 
-// write sends one message to the router.
-func (t *transport) write(m []byte) error { return t.frame(0, m) }
-
-func (t *transport) frame(kind byte, m []byte) error {
-	head := binary.BigEndian.AppendUint32(make([]byte, 0, 4+len(m)), uint32(len(m)))
-	if len(m) == messageBytesMax {
-		copy(head, []byte{rawExtra, 0, 0, 0})
-	}
-	head[0] |= kind
-	t.writing.Lock()
-	defer t.writing.Unlock()
-	t.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	_, err := t.conn.Write(append(head, m...))
-	if err != nil {
-		t.conn.Close()
-	}
-	return err
-}
-
 // take returns what the next receive gets: nil where nothing waits.
-func (t *transport) take() [][]byte {
+func (t *transport) take() []queued {
 	n := len(t.queue)
 	if n == 0 {
 		return nil
@@ -202,7 +231,7 @@ func (t *transport) take() [][]byte {
 	clear(t.queue[:n]) // the array does not keep what was taken
 	t.queue = t.queue[n:]
 	for _, m := range out {
-		t.bytes -= len(m)
+		t.bytes -= len(m.text)
 	}
 	t.notify()
 	return out
@@ -229,7 +258,7 @@ func (t *transport) receive(w http.ResponseWriter, r *http.Request) {
 			t.answer(w, msgs)
 			return
 		case ended:
-			t.server.forget(t)
+			t.end()
 			http.Error(w, "the transport has been closed", http.StatusNotFound)
 			return
 		}
@@ -245,12 +274,16 @@ func (t *transport) receive(w http.ResponseWriter, r *http.Request) {
 }
 
 // answer hands messages over. If they do not arrive the session has a gap, and is over.
-func (t *transport) answer(w http.ResponseWriter, msgs [][]byte) {
+func (t *transport) answer(w http.ResponseWriter, msgs []queued) {
+	defer release(msgs)
 	w.Header().Set("Content-Type", t.protocol.contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	to := http.NewResponseController(w)
 	to.SetWriteDeadline(time.Now().Add(writeTimeout)) // where that is not possible, as in tests, nobody is slow
-	_, err := w.Write(t.protocol.join(msgs))
+	var err error
+	for i := 0; i < len(msgs) && err == nil; i++ {
+		err = t.protocol.writeMessage(w, msgs[i].text)
+	}
 	if err == nil {
 		err = to.Flush()
 	}

@@ -1,0 +1,22 @@
+package client
+
+import (
+	"bytes"
+	"net"
+)
+
+// Detached is the RawSocket connection of a session that has joined its realm.
+type Detached struct {
+	Conn       net.Conn
+	Welcome    []byte // the WELCOME message
+	Unread     []byte // what was read from Conn after WELCOME
+	MaxMessage int    // the largest message that the router accepts
+}
+
+// Detach passes the connection to the caller, who manages its memory from then on. It must directly follow Open with
+// Config.Dial, and b must not be used afterwards.
+func (b *Bare) Detach() Detached {
+	w := b.s.wire.(*rawWire)
+	unread, _ := w.in.Peek(w.in.Buffered())
+	return Detached{Conn: w.out.conn, Welcome: w.msg, Unread: bytes.Clone(unread), MaxMessage: w.limit}
+}

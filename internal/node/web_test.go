@@ -1,0 +1,65 @@
+//go:build !slim
+
+package node
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/alarm"
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/wamp"
+)
+
+func postToBridge(t *testing.T, n *Node, path, token, body string) (status int, text string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Authorization", "Bearer "+token)
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	all, _ := io.ReadAll(response.Body)
+	return response.StatusCode, string(all)
+}
+
+// A call must not change the session that later requests with the same token share.
+func TestBridgeRefusesToChangeItsSession(t *testing.T) {
+	t.Parallel()
+	n := runWithTemplates(t)
+	red := roomToken("red")
+	for _, procedure := range []string{wamp.ProcedureRenew, wamp.ProcedureResume, wamp.ProcedureAddTestament, wamp.ProcedureFlushTestaments} {
+		status, text := postToBridge(t, n, "/call", red, fmt.Sprintf(`{"procedure":%q,"args":[%q]}`, procedure, roomToken("blue")))
+		if status != http.StatusNotImplemented || !strings.Contains(text, procedure) {
+			t.Errorf("%s: %d %s", procedure, status, text)
+		}
+	}
+	if status, text := postToBridge(t, n, "/publish", red, `{"topic":"room.blue"}`); status != http.StatusForbidden {
+		t.Errorf("the old token has the claims of the new one: %d %s", status, text)
+	}
+}
+
+func TestBridgeRefusalsReachTheAlarm(t *testing.T) {
+	t.Parallel()
+	n := runWithTemplates(t)
+	places := n.web.bridge.Pools()[0]
+	held, err := places.Take(reserve.Owner{Realm: "realm1", User: "zoe"}, places.Size())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer held.Release()
+	if status, text := postToBridge(t, n, "/publish", roomToken("red"), `{"topic":"room.red"}`); status != http.StatusServiceUnavailable {
+		t.Errorf("got %d %s", status, text)
+	}
+	if counts := n.sample().WebRefusals; !slices.Contains(counts, alarm.Count{Label: "bridge_requests", Value: 1}) {
+		t.Errorf("the refusals are %v", counts)
+	}
+}

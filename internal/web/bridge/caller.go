@@ -1,0 +1,259 @@
+package bridge
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pipe"
+	"kleeblatt/internal/web/pool"
+)
+
+const (
+	// smallMessageBytes is the size up to which a message is part of the fixed cost of its request or stream.
+	smallMessageBytes = 4 << 10
+	// resultWait is how long a larger result waits for memory. The router closes a session that does not read for 10 s.
+	resultWait = 5 * time.Second
+	// goodbyeTimeout is how long close waits for the router's GOODBYE.
+	goodbyeTimeout = time.Second
+)
+
+var errSessionEnded = problem{http.StatusServiceUnavailable, "the session ended before the request was sent; send it again"}
+
+// caller sends the publications and calls of concurrent requests through one session. It charges each large result to the
+// session's owner before it reads the result.
+type caller struct {
+	*joined
+	memory *pool.Pool
+	done   chan struct{} // closed when the session has ended
+
+	sending chan struct{} // a lock that keeps the request ids in order
+	request uint64        // the latest id, under sending
+
+	mu      sync.Mutex
+	pending map[uint64]chan reply // by request id; nil after the end
+}
+
+// reply is the router's response to a request.
+type reply struct {
+	publication  uint64
+	args, kwargs []byte
+	err          error
+	memory       *pool.Hold // for the receiver to release
+}
+
+// routerError is an ERROR message.
+type routerError struct{ failure }
+
+func (e *routerError) Error() string { return e.failure.Error }
+
+// errorOf returns the error for an ERROR message, whose memory it takes over.
+func errorOf(m *codec.Message) error {
+	uri := string(m.URI)
+	args, kwargs := splitPayload(m.Payload.Raw)
+	return &routerError{failure{uri, args, kwargs}}
+}
+
+func newCaller(j *joined, memory *pool.Pool) *caller {
+	c := &caller{joined: j, memory: memory, done: make(chan struct{}), sending: make(chan struct{}, 1), pending: map[uint64]chan reply{}}
+	go c.run()
+	return c
+}
+
+func (c *caller) ended() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// close leaves the realm and waits until the session has ended.
+func (c *caller) close() {
+	timer := time.AfterFunc(goodbyeTimeout, c.Close)
+	defer timer.Stop()
+	c.Write(nil, codec.AppendGoodbye(nil, wamp.JSON, wamp.CloseRealm, ""))
+	<-c.done
+}
+
+// ticket identifies a request that awaits its reply.
+type ticket struct {
+	request uint64
+	reply   chan reply
+}
+
+// send sends a message. Unless it fails, the caller must pass the ticket to wait.
+func (c *caller) send(ctx context.Context, m *message) (ticket, error) {
+	select {
+	case c.sending <- struct{}{}:
+		defer func() { <-c.sending }()
+	case <-ctx.Done():
+		return ticket{}, errNotSent
+	}
+	t := ticket{c.request + 1, make(chan reply, 1)}
+	head := fmt.Appendf(nil, "[%d,%d,", m.verb, t.request)
+	switch {
+	case ctx.Err() != nil:
+		return ticket{}, errNotSent
+	case len(head)+len(m.tail) > c.maxMessage:
+		return ticket{}, client.ErrTooLarge
+	case !c.expect(t):
+		return ticket{}, errSessionEnded
+	}
+	c.request = t.request
+	c.Write(head, m.tail) // a failure ends the session, which fails the ticket
+	return t, nil
+}
+
+func (c *caller) expect(t ticket) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pending == nil {
+		return false
+	}
+	c.pending[t.request] = t.reply
+	return true
+}
+
+// wait returns the reply, or the error of ctx if that ends first.
+func (c *caller) wait(ctx context.Context, t ticket) reply {
+	select {
+	case r := <-t.reply:
+		return r
+	case <-ctx.Done():
+		c.deliver(t.request, reply{err: ctx.Err()})
+		return <-t.reply
+	}
+}
+
+// cancel cancels a call whose result is no longer wanted.
+func (c *caller) cancel(t ticket) {
+	c.Write(nil, codec.AppendCancel(nil, wamp.JSON, t.request, 0))
+}
+
+// deliver passes on the first reply to a request, and discards later ones.
+func (c *caller) deliver(request uint64, r reply) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	to, ok := c.pending[request]
+	if !ok {
+		r.memory.Release()
+		return
+	}
+	delete(c.pending, request)
+	to <- r
+}
+
+func (c *caller) awaits(request uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.pending[request] != nil
+}
+
+// run reads until the session ends, and then fails the pending requests.
+func (c *caller) run() {
+	for c.receive() == nil {
+	}
+	c.Close()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	close(c.done)
+	for _, to := range c.pending {
+		to <- reply{err: client.ErrLost}
+	}
+	c.pending = nil
+}
+
+// receive handles one message. An error ends the session.
+func (c *caller) receive() error {
+	size, err := c.Next()
+	if err != nil {
+		return err
+	}
+	var r reply
+	if request, ok := requestOf(c.Peek(maxReplyPrefix)); ok && size > smallMessageBytes {
+		if !c.awaits(request) {
+			return nil
+		}
+		r.memory, r.err = c.charge(size)
+		if r.err != nil {
+			c.deliver(request, r)
+			return nil
+		}
+	}
+	var m codec.Message
+	if err := receive(c.Conn, &m); err != nil {
+		r.memory.Release()
+		return err
+	}
+	switch m.Type {
+	case wamp.Published:
+		r.publication = m.ID
+	case wamp.Result:
+		r.args, r.kwargs = splitPayload(m.Payload.Raw)
+	case wamp.Error:
+		r.err = errorOf(&m)
+	case wamp.Goodbye, wamp.Abort:
+		return c.leave(&m)
+	default:
+		return nil
+	}
+	c.deliver(m.Request, r)
+	return nil
+}
+
+// charge waits for the memory of a result.
+func (c *caller) charge(size int) (*pool.Hold, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), resultWait)
+	defer cancel()
+	hold, err := c.memory.Wait(ctx, c.owner, int64(size))
+	if full, ok := errors.AsType[*pool.Full](err); ok { // not 503, which invites the client to repeat the call
+		return nil, problem{http.StatusBadGateway, "the call has run, but its result was discarded: " + full.Cause()}
+	}
+	return hold, err
+}
+
+// leave confirms the router's GOODBYE.
+func (c *caller) leave(m *codec.Message) error {
+	if m.Type == wamp.Goodbye && string(m.URI) != wamp.CloseGoodbyeAndOut {
+		timer := time.AfterFunc(goodbyeTimeout, c.Close)
+		defer timer.Stop()
+		c.Write(nil, codec.AppendGoodbye(nil, wamp.JSON, wamp.CloseGoodbyeAndOut, ""))
+	}
+	return client.ErrLost
+}
+
+// maxReplyPrefix is the length of the longest "[8,48,REQUEST,".
+const maxReplyPrefix = 32
+
+// requestOf returns the request id at the start of a RESULT or ERROR message.
+func requestOf(prefix []byte) (uint64, bool) {
+	rest, ok := bytes.CutPrefix(prefix, []byte("[50,"))
+	if !ok && bytes.HasPrefix(prefix, []byte("[8,")) {
+		_, rest, _ = bytes.Cut(prefix[len("[8,"):], []byte(","))
+	}
+	digits, _, ok := bytes.Cut(rest, []byte(","))
+	if !ok {
+		return 0, false
+	}
+	request, err := strconv.ParseUint(string(digits), 10, 64)
+	return request, err == nil
+}
+
+// receive reads the current message into new memory, and parses it.
+func receive(from *pipe.Conn, m *codec.Message) error {
+	text, err := from.Message()
+	if err != nil {
+		return err
+	}
+	return new(codec.Parser).Parse(wamp.JSON, text, m)
+}

@@ -1,0 +1,108 @@
+package bridge
+
+import (
+	"bytes"
+	"fmt"
+
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// The positions in [EVENT, subscription, publication, details, args, kwargs].
+const (
+	detailsElement = 3
+	argsElement    = 4
+	kwargsElement  = 5
+)
+
+// eventEncoder converts one EVENT message into a server-sent event. It accepts the message in pieces and keeps only the
+// details, so a stream needs no memory in proportion to the payload.
+type eventEncoder struct {
+	topics map[uint64]string // by subscription id
+
+	scanner  scanner
+	element  int    // the position of the element that the next byte belongs to
+	head     []byte // the message up to its details
+	details  []byte
+	hasArgs  bool
+	passthru bool // args is one binary value
+}
+
+// append appends the output for the next piece of the message.
+func (e *eventEncoder) append(dst, piece []byte) ([]byte, error) {
+	if e.head == nil && len(piece) > 0 {
+		e.head = append(make([]byte, 0, 128), '[')
+		piece = piece[1:]
+	}
+	for len(piece) > 0 {
+		var ended bool
+		if e.element <= detailsElement {
+			e.head, piece, ended = e.scanner.appendElement(e.head, piece)
+		} else {
+			dst, piece, ended = e.appendPayload(dst, piece)
+		}
+		if !ended {
+			break
+		}
+		switch {
+		case e.element < detailsElement:
+			e.head = append(e.head, ',')
+		case e.element == detailsElement:
+			var err error
+			dst, err = e.appendHead(dst)
+			if err != nil {
+				return dst, err
+			}
+		case e.element == argsElement:
+			dst = e.endArgs(dst)
+		}
+		e.element++
+	}
+	return dst, nil
+}
+
+func (e *eventEncoder) appendHead(dst []byte) ([]byte, error) {
+	var p codec.Parser
+	var m codec.Message
+	if err := p.Parse(wamp.JSON, append(e.head, ']'), &m); err != nil {
+		return dst, err
+	}
+	e.details = m.Dict
+	topic := e.topics[m.Request]
+	if m.Options.Has&codec.OptTopic != 0 {
+		topic = string(m.Options.Topic)
+	}
+	text := bytes.NewBuffer(fmt.Appendf(dst, `data: {"id":%d,"topic":`, m.ID))
+	encodeJSON(text, topic)
+	return append(bytes.TrimSuffix(text.Bytes(), []byte("\n")), `,"args":`...), nil
+}
+
+func (e *eventEncoder) appendPayload(dst, piece []byte) (out, rest []byte, ended bool) {
+	if !e.hasArgs {
+		piece = bytes.TrimLeft(piece, " \t\r\n")
+		e.hasArgs = len(piece) > 0
+		e.passthru = e.hasArgs && piece[0] != '['
+		if e.passthru {
+			dst = append(dst, '[')
+		}
+	}
+	return e.scanner.appendElement(dst, piece)
+}
+
+func (e *eventEncoder) endArgs(dst []byte) []byte {
+	if e.passthru {
+		dst = append(dst, ']')
+	}
+	return append(dst, `,"kwargs":`...)
+}
+
+// end appends what follows the last piece.
+func (e *eventEncoder) end(dst []byte) []byte {
+	if e.element == argsElement {
+		dst = e.endArgs(append(dst, "[]"...))
+	}
+	if e.element <= kwargsElement {
+		dst = append(dst, "{}"...)
+	}
+	return append(append(append(dst, `,"details":`...), e.details...), "}\n\n"...)
+}

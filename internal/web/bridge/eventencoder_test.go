@@ -1,0 +1,57 @@
+package bridge
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"testing"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/wamp"
+)
+
+// However an event is split into pieces, the result is one line, and equals what encoding/json makes of the whole.
+func FuzzEventEncoder(f *testing.F) {
+	for _, rest := range []string{
+		`{}`, `{},[]`, `{"topic":"a.\"b"},[1,[2,{"a":"]"}]],{"k":"\\"}`, "{\"x_a\": [1,\n2]}, [\r\n\"a , b\\\"]\"\t] ,\n{ } ",
+		`{"ppt_scheme":"x_y"},"\u0000AA=="`,
+	} {
+		f.Add(rest, uint8(0))
+		f.Add(rest, uint8(200))
+	}
+	f.Fuzz(func(t *testing.T, rest string, size uint8) {
+		event := []byte("[36,1,7," + rest + "]")
+		var m codec.Message
+		if !json.Valid(event) || new(codec.Parser).Parse(wamp.JSON, bytes.Clone(event), &m) != nil {
+			return
+		}
+		args, kwargs, err := client.Payload{Serializer: wamp.JSON, Payload: m.Payload}.JSON()
+		if err != nil {
+			t.Fatal(err)
+		}
+		topic := "t"
+		if m.Options.Has&codec.OptTopic != 0 {
+			topic = string(m.Options.Topic)
+		}
+		var name, want bytes.Buffer
+		encodeJSON(&name, topic)
+		json.Compact(&want, fmt.Appendf(nil, `{"id":7,"topic":%s,"args":%s,"kwargs":%s,"details":%s}`, &name, args, kwargs, m.Dict))
+		e := eventEncoder{topics: map[uint64]string{1: "t"}}
+		var got []byte
+		for piece := range slices.Chunk(event, int(size)+1) {
+			got, err = e.append(got, piece)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := string(e.end(got)); got != "data: "+want.String()+"\n\n" {
+			t.Errorf("got %q, want %q", got, &want)
+		}
+		args, kwargs = splitPayload(bytes.Clone(m.Payload.Raw))
+		if !bytes.Contains(want.Bytes(), fmt.Appendf(nil, `"args":%s,"kwargs":%s,`, args, kwargs)) {
+			t.Errorf("the payload of %s is split into %s and %s", &want, args, kwargs)
+		}
+	})
+}

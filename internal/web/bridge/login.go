@@ -1,0 +1,130 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pipe"
+	"kleeblatt/internal/web/pool"
+)
+
+// maxLogins limits the logins that run at the same time, because the node computes both sides of a password proof. The
+// others wait for up to callTimeout.
+const maxLogins = 256
+
+// methods are those by which a name and a secret can be proven, in the order in which they are tried. The router does not
+// reveal which of them a user has.
+var methods = []string{auth.MethodTicket, auth.MethodCRA, auth.MethodScram}
+
+// logins opens the sessions of requests and streams. Its pools are charged to the client's network, because the user is not
+// known yet.
+type logins struct {
+	dial      func(Client) (net.Conn, error)
+	timeout   time.Duration // for each method
+	templated func(realm string) bool
+	waiting   *pool.Pool // the memory of the requests that wait for a login
+	running   *pool.Pool
+}
+
+// joined is the connection of a session that has logged in.
+type joined struct {
+	*pipe.Conn
+	owner      reserve.Owner
+	maxMessage int // the largest message that the router accepts
+}
+
+func newLogins(cfg *Config) *logins {
+	const label = "bridge_logins"
+	return &logins{
+		dial: cfg.Dial, timeout: cfg.HelloTimeout, templated: cfg.Templated,
+		waiting: pool.New(cfg.LoginBytes, pool.Full{Label: label, Limit: pool.MiB(cfg.LoginBytes) + " for requests that wait for a login"}),
+		running: pool.New(maxLogins, pool.Full{Label: label, Limit: fmt.Sprintf("%d concurrent logins over HTTP", maxLogins)}),
+	}
+}
+
+// enqueue charges a request that is about to wait for its own login or for that of another request.
+func (l *logins) enqueue(who credentials, realm string) (*pool.Hold, error) {
+	return l.waiting.Take(pool.Stranger(who.from.Network, realm), who.requestBytes)
+}
+
+// open waits for its turn and then logs in. The session reports the client shown. The caller has called enqueue.
+func (l *logins) open(ctx context.Context, who credentials, realm string, shown Client) (*joined, error) {
+	patience, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	place, err := l.running.Wait(patience, pool.Stranger(who.from.Network, realm), 1)
+	if err != nil {
+		return nil, err
+	}
+	defer place.Release()
+	who.from = shown
+	j, err := l.prove(ctx, who, realm)
+	// The router reports limits.realms with the URI of a wrong name, but this realm can be created later.
+	if a, ok := errors.AsType[*client.AbortError](err); ok && a.Reason == wamp.ErrNoSuchRealm && l.templated != nil && l.templated(realm) {
+		return nil, realmLimitError{a}
+	}
+	return j, err
+}
+
+// realmLimitError is the ABORT for a realm that the node cannot create at the moment.
+type realmLimitError struct{ error }
+
+func (e realmLimitError) Unwrap() error { return e.error }
+
+// prove tries each method that the credentials allow. It returns the most informative refusal: that an authenticator was
+// unavailable, because it may know the client, and otherwise the first one of a method that the realm supports.
+func (l *logins) prove(ctx context.Context, who credentials, realm string) (*joined, error) {
+	dial := func(context.Context) (net.Conn, error) { return l.dial(who.from) }
+	cfg := client.Config{Dial: dial, Realm: realm, Serializer: wamp.JSON, Agent: wamp.BridgeAgent, Once: true}
+	ways := methods
+	switch {
+	case who.secret == "" && who.authID == "":
+		return l.join(ctx, cfg)
+	case who.authID == "":
+		ways = []string{auth.MethodTicket} // a token names its user
+	}
+	var refusal error
+	for _, m := range ways {
+		cfg.Proof = &auth.Proof{Method: m, AuthID: who.authID, Secret: auth.Secret(who.secret)}
+		j, err := l.join(ctx, cfg)
+		switch {
+		case err == nil:
+			return j, nil
+		case client.HasURI(err, wamp.ErrAuthenticationFailed):
+			refusal = err
+		case !client.HasURI(err, wamp.ErrAuthenticationDenied) && !client.HasURI(err, wamp.ErrNoMatchingAuthMethod):
+			return nil, err
+		case refusal == nil || client.HasURI(refusal, wamp.ErrNoMatchingAuthMethod):
+			refusal = err
+		}
+	}
+	return nil, refusal
+}
+
+// join makes one attempt. The client's departure does not abort it, because the router would go on waiting for the
+// authenticator, and the throttle has to see the outcome.
+func (l *logins) join(ctx context.Context, cfg client.Config) (*joined, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.timeout)
+	defer cancel()
+	opener, err := client.NewOpener(cfg)
+	if err != nil {
+		return nil, err
+	}
+	bare, err := opener.Open(ctx, 0, client.BareOptions{})
+	if err != nil {
+		return nil, err
+	}
+	d := bare.Detach()
+	owner, ok := pool.User(wamp.JSON, d.Welcome, l.templated)
+	if !ok {
+		d.Conn.Close()
+		return nil, errors.New("bridge: the router sent a malformed WELCOME")
+	}
+	return &joined{pipe.New(d.Conn, d.Unread), owner, d.MaxMessage}, nil
+}

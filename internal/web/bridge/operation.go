@@ -1,0 +1,134 @@
+package bridge
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/pool"
+)
+
+// messageBytes estimates the memory for the ticket and the result of one message.
+const messageBytes = 512
+
+// operation is a parsed POST request: a call, a publication or an array of publications. It keeps only encoded messages,
+// because their size is known.
+type operation struct {
+	messages []message
+	batch    bool
+	timeout  time.Duration
+}
+
+// message is a PUBLISH or CALL, or the reason why an element of an array is invalid.
+type message struct {
+	verb wamp.MessageType
+	tail []byte // what follows the request id
+	err  error
+}
+
+// parseOperation parses the body of a POST request. traceparent may be empty.
+func parseOperation(body []byte, path, traceparent string) (*operation, error) {
+	if path == publishPath && isBatch(body) {
+		items, err := parseBatch(body, traceparent)
+		return items.operation(), err
+	}
+	q, err := parseRequest(body, path)
+	if err != nil {
+		return nil, err
+	}
+	q.trace(traceparent, path)
+	if path == callPath {
+		return q.call()
+	}
+	return &operation{messages: []message{q.publication()}, timeout: callTimeout}, nil
+}
+
+// publication always requests an acknowledgement, because the router does not report a refusal otherwise.
+func (q *request) publication() message {
+	return message{verb: wamp.Publish, tail: q.tail(q.dict("acknowledge", "true"))}
+}
+
+func (q *request) call() (*operation, error) {
+	limit := callTimeout
+	if t := q.Options["timeout"]; t != nil {
+		ms, err := strconv.ParseUint(string(t), 10, 32)
+		if err != nil {
+			return nil, bad("options.timeout must be an integer number of milliseconds, not " + came(t))
+		}
+		if ms > 0 {
+			limit = min(time.Duration(ms)*time.Millisecond, callTimeoutMax)
+		}
+	}
+	m := message{verb: wamp.Call, tail: q.tail(q.dict("timeout", strconv.FormatInt(limit.Milliseconds(), 10)))}
+	// The router's deadline comes first, because its error is more specific.
+	return &operation{messages: []message{m}, timeout: limit + time.Second}, nil
+}
+
+// tail returns a message from its options on. options may be preceded by the start of the message.
+func (q *request) tail(options []byte) []byte {
+	uri, _ := json.Marshal(q.URI)
+	if q.Payload.N == 0 {
+		return slices.Concat(options, []byte(","), uri, []byte("]"))
+	}
+	return slices.Concat(options, []byte(","), uri, []byte(","), q.Payload.Raw, []byte("]"))
+}
+
+// bytes estimates the memory that the operation holds.
+func (o *operation) bytes() int64 {
+	var n int
+	for _, m := range o.messages {
+		n += messageBytes + len(m.tail)
+	}
+	return int64(n)
+}
+
+// response is the body of a response, in parts so that a large result is not copied.
+type response struct {
+	parts  [][]byte
+	memory *pool.Hold // to release after the write
+}
+
+// execute sends all messages, calls sent, and then waits for the replies. The router keeps the order of the messages because
+// they share a session. The caller must release the response's memory, even with an error.
+func (o *operation) execute(ctx context.Context, c *caller, sent func()) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	defer cancel()
+	tickets := make([]ticket, len(o.messages))
+	for i := range o.messages {
+		m := &o.messages[i]
+		if m.err == nil {
+			tickets[i], m.err = c.send(ctx, m)
+		}
+		m.tail = nil
+	}
+	sent()
+	wait := func(i int) reply {
+		if err := o.messages[i].err; err != nil {
+			return reply{err: err}
+		}
+		return c.wait(ctx, tickets[i])
+	}
+	if o.batch {
+		return batchResponse(len(tickets), wait), nil
+	}
+	r, isCall := wait(0), o.messages[0].verb == wamp.Call
+	out := response{memory: r.memory}
+	switch {
+	case isCall && r.err != nil && r.err == ctx.Err():
+		c.cancel(tickets[0])
+	case r.err != nil:
+	case isCall:
+		out.parts = [][]byte{[]byte(`{"args":`), r.args, []byte(`,"kwargs":`), r.kwargs, []byte("}\n")}
+	default:
+		out.parts = [][]byte{append(appendPublished(nil, r.publication), '\n')}
+	}
+	return out, r.err
+}
+
+func appendPublished(dst []byte, publication uint64) []byte {
+	return fmt.Appendf(dst, `{"id":%d}`, publication)
+}

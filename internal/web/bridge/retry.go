@@ -1,0 +1,57 @@
+package bridge
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// An EventSource reconnects after a response with status 200 has ended, and gives up after any other status. A transient
+// failure is therefore reported to it as a stream that ends at once.
+
+const (
+	// minStreamRetry is the shortest delay before an EventSource reconnects after a transient failure.
+	minStreamRetry = time.Second
+	// streamRetryJitter is the most that is added at random, so that refused clients do not return together.
+	streamRetryJitter = 2 * time.Second
+)
+
+// isTransient reports whether the same request can succeed later.
+func isTransient(status int, err error) bool {
+	switch status {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return errors.As(err, new(realmLimitError))
+}
+
+// acceptsEventStream reports whether the Accept header names text/event-stream.
+func acceptsEventStream(r *http.Request) bool {
+	for element := range strings.SplitSeq(strings.Join(r.Header.Values("Accept"), ","), ",") {
+		if mediaType, params, _ := mime.ParseMediaType(element); mediaType == "text/event-stream" {
+			weight, err := strconv.ParseFloat(params["q"], 64)
+			return err != nil || weight > 0
+		}
+	}
+	return false
+}
+
+// retryEventStream responds with a stream that consists of a retry delay and the final event.
+func retryEventStream(w http.ResponseWriter, status int, f failure) {
+	delay := minStreamRetry
+	if status == http.StatusTooManyRequests {
+		delay = throttledRetry
+	}
+	delay += rand.N(streamRetryJitter)
+	end := streamEnd{Reason: f.Error, Message: "the subscription failed; try again later"}
+	json.Unmarshal(f.Args, &[]any{&end.Message}) // the first argument, if it is a string
+	setEventStreamHeaders(w)
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTimeout))
+	fmt.Fprintf(w, "retry: %d\n\n%s", delay.Milliseconds(), end.event())
+}

@@ -1,0 +1,54 @@
+package bridge
+
+// scanner splits the elements of a JSON array that arrives in pieces, and removes their white space. The router has
+// validated the JSON. The output never contains a line break, whatever the input is.
+type scanner struct {
+	depth    int
+	inString bool
+	escaped  bool
+}
+
+// appendElement appends src to dst up to the comma or bracket that ends the current element. It returns what follows that
+// delimiter, and whether it has found one. dst may be src[:0].
+func (s *scanner) appendElement(dst, src []byte) (out, rest []byte, ended bool) {
+	start := 0 // of the bytes that have yet to be copied
+	for i, c := range src {
+		switch {
+		case c == '\n' || c == '\r' || !s.inString && (c == ' ' || c == '\t'):
+			dst = append(dst, src[start:i]...)
+			start = i + 1
+		case s.escaped:
+			s.escaped = false
+		case s.inString:
+			s.escaped = c == '\\'
+			s.inString = c != '"'
+		case c == '"':
+			s.inString = true
+		case c == '[' || c == '{':
+			s.depth++
+		case s.depth == 0 && (c == ',' || c == ']'):
+			return append(dst, src[start:i]...), src[i+1:], true
+		case c == ']' || c == '}':
+			s.depth--
+		}
+	}
+	return append(dst, src[start:]...), nil, false
+}
+
+// splitPayload splits the payload of a JSON message into args and kwargs, with defaults for absent ones. It overwrites
+// raw instead of copying it.
+func splitPayload(raw []byte) (args, kwargs []byte) {
+	var s scanner
+	args, rest, _ := s.appendElement(raw[:0], raw)
+	kwargs, _, _ = s.appendElement(rest[:0], rest)
+	switch {
+	case len(args) == 0:
+		args = []byte("[]")
+	case args[0] != '[': // a payload in passthru mode is one binary value
+		args = append(append([]byte("["), args...), ']')
+	}
+	if len(kwargs) == 0 {
+		kwargs = []byte("{}")
+	}
+	return args, kwargs
+}

@@ -1,0 +1,150 @@
+package pipe
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// MaxMessage is the largest message that RawSocket can frame.
+	MaxMessage = 1 << 24
+	// writeTimeout is how long the router may pause a sender.
+	writeTimeout = 30 * time.Second
+	// readBytes is the size of the read buffer, which every idle session keeps.
+	readBytes = 1 << 10
+	// maxJoinedWrite is the size up to which a message is copied behind its header, so that it takes one write.
+	maxJoinedWrite = 4 << 10
+
+	// RawSocket (advanced/transport_rawsocket.md).
+	magic       = 0x7F
+	maxExponent = 15
+	kindMask    = 0x07
+	kindMessage = 0
+	kindPing    = 1
+	kindPong    = 2
+	extraBit    = 0x08 // a length of exactly 2^24
+	headerBytes = 4
+)
+
+// Conn is a connection after the handshake. One goroutine may read, while any number write or close.
+type Conn struct {
+	conn    net.Conn
+	in      *bufio.Reader
+	left    int // unread bytes of the current message
+	writing sync.Mutex
+}
+
+// New returns a Conn for a connection whose handshake is complete. unread is what has already been read from it.
+func New(c net.Conn, unread []byte) *Conn {
+	return &Conn{conn: c, in: bufio.NewReaderSize(io.MultiReader(bytes.NewReader(unread), c), readBytes)}
+}
+
+// Open performs the handshake, and closes c if it fails.
+func Open(c net.Conn, s wamp.Serializer) (*Conn, error) {
+	if err := handshake(c, s); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return New(c, nil), nil
+}
+
+func handshake(c net.Conn, s wamp.Serializer) error {
+	c.SetDeadline(time.Now().Add(writeTimeout))
+	if _, err := c.Write([]byte{magic, maxExponent<<4 | byte(s), 0, 0}); err != nil {
+		return err
+	}
+	var reply [4]byte
+	if _, err := io.ReadFull(c, reply[:]); err != nil {
+		return err
+	}
+	if reply[0] != magic || reply[1]&0x0F != byte(s) {
+		return errors.New("pipe: the router refused the handshake")
+	}
+	return c.SetDeadline(time.Time{})
+}
+
+// Next skips the rest of the current message, waits for the next one and returns its size.
+func (c *Conn) Next() (int, error) {
+	for {
+		if _, err := c.in.Discard(c.left); err != nil {
+			return 0, err
+		}
+		header, err := c.in.Peek(headerBytes)
+		if err != nil {
+			return 0, err
+		}
+		kind := header[0] & kindMask
+		c.left = int(binary.BigEndian.Uint32(header) & (MaxMessage - 1))
+		if header[0]&extraBit != 0 {
+			c.left = MaxMessage
+		}
+		c.in.Discard(headerBytes)
+		switch kind {
+		case kindMessage:
+			return c.left, nil
+		case kindPing:
+			body, err := c.Message()
+			if err != nil {
+				return 0, err
+			}
+			go c.frame(kindPong, nil, body) // the router may be writing too
+		}
+	}
+}
+
+// Peek returns up to n bytes of the current message without consuming them. It returns fewer if the connection has ended.
+func (c *Conn) Peek(n int) []byte {
+	b, _ := c.in.Peek(min(n, c.left))
+	return b
+}
+
+// Piece reads the next part of the current message into buf, and returns it. The part is empty at the end of the message.
+func (c *Conn) Piece(buf []byte) ([]byte, error) {
+	n, err := io.ReadFull(c.in, buf[:min(len(buf), c.left)])
+	c.left -= n
+	return buf[:n], err
+}
+
+// Message reads the rest of the current message into new memory.
+func (c *Conn) Message() ([]byte, error) { return c.Piece(make([]byte, c.left)) }
+
+// More reports whether a part of the next message has already arrived.
+func (c *Conn) More() bool { return c.in.Buffered() > c.left }
+
+// Write sends head and tail as one message. head must be short. A failure closes the connection.
+func (c *Conn) Write(head, tail []byte) error { return c.frame(kindMessage, head, tail) }
+
+func (c *Conn) frame(kind byte, head, tail []byte) error {
+	size := len(head) + len(tail)
+	header := uint32(kind)<<24 | uint32(size)
+	if size == MaxMessage {
+		header = uint32(kind|extraBit) << 24
+	}
+	first := append(binary.BigEndian.AppendUint32(nil, header), head...)
+	if size <= maxJoinedWrite {
+		first = append(first, tail...)
+		tail = nil
+	}
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
+	_, err := c.conn.Write(first)
+	if err == nil && len(tail) > 0 {
+		_, err = c.conn.Write(tail)
+	}
+	if err != nil {
+		c.Close()
+	}
+	return err
+}
+
+// Close closes the connection, which fails reads and writes. It may be called repeatedly.
+func (c *Conn) Close() { c.conn.Close() }

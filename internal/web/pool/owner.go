@@ -1,0 +1,51 @@
+package pool
+
+import (
+	"net/http"
+	"net/netip"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	// connectionBytes estimates the goroutines and buffers that net/http keeps for a request in flight.
+	connectionBytes = 24 << 10
+	// headerBytes estimates the overhead of one parsed header.
+	headerBytes = 128
+)
+
+// User returns the owner of the session that a WELCOME message has opened, and false for any other message. templated
+// reports whether a realm is created from a template, and may be nil.
+func User(s wamp.Serializer, welcome []byte, templated func(realm string) bool) (reserve.Owner, bool) {
+	var p codec.Parser
+	var m codec.Message
+	var details codec.WelcomeDetails
+	if p.Parse(s, welcome, &m) != nil || m.Type != wamp.Welcome || p.Welcome(s, m.Dict, &details) != nil {
+		return reserve.Owner{}, false
+	}
+	o := reserve.Owner{Realm: details.Realm, Templated: templated != nil && templated(details.Realm)}
+	if details.AuthMethod != auth.MethodAnonymous {
+		o.User = details.AuthID
+	}
+	return o, true
+}
+
+// Stranger returns the owner for a client that has not logged in. Its network takes the place of the realm, and the realm
+// that it requests, if known, takes the place of the user. Tenants behind one address therefore do not block each other.
+func Stranger(network netip.Prefix, realm string) reserve.Owner {
+	return reserve.Owner{Realm: "network " + network.String(), User: realm} // no realm has a space in its name
+}
+
+// RequestBytes estimates the memory that a request holds while it is in flight, without its body.
+func RequestBytes(r *http.Request) int64 {
+	n := connectionBytes + 2*len(r.RequestURI) + len(r.Host)
+	for name, values := range r.Header {
+		for _, v := range values {
+			n += headerBytes + len(name) + len(v)
+		}
+	}
+	return int64(n)
+}

@@ -1,0 +1,188 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"kleeblatt/internal/reserve"
+)
+
+// Full is the error of a request that a pool has refused.
+type Full struct {
+	Label string // the name of the limit in alarms and metrics
+	Limit string // the limit in words, such as "256 concurrent requests"
+}
+
+func (f *Full) Error() string { return f.Cause() + "; use another node or try again later" }
+
+// Cause returns the error text without the remedy.
+func (f *Full) Cause() string {
+	return "the node has reached its limit of " + f.Limit + " (" + f.Label + "), or this client has used its share"
+}
+
+// MiB formats a size for Full.Limit.
+func MiB(bytes int64) string { return fmt.Sprintf("%d MiB", (bytes+1<<19)>>20) }
+
+// Pool is a capacity that all clients share. It is safe for concurrent use.
+type Pool struct {
+	full    Full
+	size    int64
+	refused atomic.Uint64
+
+	mu      sync.Mutex
+	held    reserve.Pool
+	waiters []*waiter // in order of arrival
+}
+
+// waiter is a call of Wait.
+type waiter struct {
+	owner    reserve.Owner
+	amount   int64
+	admitted chan struct{}
+}
+
+// New returns a pool of which a sole user can take size. The reserve is added to that. A size of 0 means no limit.
+func New(size int64, full Full) *Pool {
+	rule := reserve.Rule{Limit: reserve.Enlarge(size), UserWeight: reserve.WeightPlaces}
+	return &Pool{full: full, size: size, held: reserve.Pool{Rule: rule}}
+}
+
+// Size returns the capacity without the reserve.
+func (p *Pool) Size() int64 { return p.size }
+
+// Used returns the amount that all owners hold.
+func (p *Pool) Used() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.held.Used()
+}
+
+// Refused returns the pool's label and the number of requests that it has refused.
+func (p *Pool) Refused() (label string, count uint64) { return p.full.Label, p.refused.Load() }
+
+// Refuse counts a refusal and returns its error, a *Full.
+func (p *Pool) Refuse() error {
+	p.refused.Add(1)
+	return &p.full
+}
+
+// Hold returns an empty share for the owner.
+func (p *Pool) Hold(o reserve.Owner) *Hold { return &Hold{pool: p, owner: o} }
+
+// Take charges the amount to the owner, or refuses it.
+func (p *Pool) Take(o reserve.Owner, amount int64) (*Hold, error) {
+	h := p.Hold(o)
+	if !h.Grow(amount) {
+		return nil, p.Refuse()
+	}
+	return h, nil
+}
+
+// Wait charges the amount to the owner as soon as it fits, and refuses it when ctx ends. The caller limits the number of
+// waiters. An amount counts as at most half of the pool, so that even the largest message is admitted eventually.
+func (p *Pool) Wait(ctx context.Context, o reserve.Owner, amount int64) (*Hold, error) {
+	if p.size > 0 {
+		amount = min(amount, (p.size+1)/2)
+	}
+	h := &Hold{pool: p, owner: o, amount: amount}
+	p.mu.Lock()
+	if p.held.Take(o, amount) {
+		p.mu.Unlock()
+		return h, nil
+	}
+	w := &waiter{o, amount, make(chan struct{})}
+	p.waiters = append(p.waiters, w)
+	p.mu.Unlock()
+	select {
+	case <-w.admitted:
+		return h, nil
+	case <-ctx.Done():
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.waiters, w)
+	if i < 0 { // it was admitted at the same moment
+		return h, nil
+	}
+	p.waiters = slices.Delete(p.waiters, i, i+1)
+	return nil, p.Refuse()
+}
+
+// admitWaiters admits every waiter that fits, so that a large holder does not block those behind it. p.mu is held.
+func (p *Pool) admitWaiters() {
+	var refused *waiter // the latest one, which saves the lookups for a long run of one owner
+	p.waiters = slices.DeleteFunc(p.waiters, func(w *waiter) bool {
+		if p.held.Used()+w.amount > p.held.Limit || refused != nil && w.owner == refused.owner && w.amount >= refused.amount {
+			return false
+		}
+		if !p.held.Take(w.owner, w.amount) {
+			refused = w
+			return false
+		}
+		close(w.admitted)
+		return true
+	})
+}
+
+// Hold is a share of a pool that is charged to one owner. It is safe for concurrent use.
+type Hold struct {
+	pool   *Pool
+	owner  reserve.Owner
+	amount int64 // under pool.mu
+}
+
+// Grow adds the amount if it fits, and reports whether it did. It counts no refusal.
+func (h *Hold) Grow(amount int64) bool {
+	p := h.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.held.Take(h.owner, amount) {
+		return false
+	}
+	h.amount += amount
+	return true
+}
+
+// Resize changes the share to the amount, or refuses if it would have to grow and does not fit.
+func (h *Hold) Resize(amount int64) error {
+	p := h.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case amount > h.amount && !p.held.Take(h.owner, amount-h.amount):
+		return p.Refuse()
+	case amount < h.amount:
+		p.held.Release(h.owner, h.amount-amount)
+		p.admitWaiters()
+	}
+	h.amount = amount
+	return nil
+}
+
+// Release returns the whole share. It may be called repeatedly, and on nil.
+func (h *Hold) Release() {
+	if h != nil {
+		h.Resize(0)
+	}
+}
+
+// Largest returns the index of the first hold whose owner holds the most: by realm, and within a realm by user. holds
+// must not be empty, and must belong to p.
+func (p *Pool) Largest(holds []*Hold) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var largest int
+	var mostRealm, mostUser int64
+	for i, h := range holds {
+		realm, user := p.held.Held(h.owner)
+		if realm > mostRealm || realm == mostRealm && user > mostUser {
+			largest = i
+			mostRealm = realm
+			mostUser = user
+		}
+	}
+	return largest
+}
