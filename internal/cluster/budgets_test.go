@@ -101,8 +101,9 @@ func TestTemplatedRealmsCannotExhaustTheReserve(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewTenantWorld(t, smallBudgets, "a")
 	const request = `[32,1,{},"com.%d"]`
-	w.Join(0, "realm1").Fill("limits.tables_total", request)
-	for i := 0; w.Join(0, fmt.Sprint("tenant.", i%maxTemplated)).Fill("limits.tables_total", request) > 0; i++ {
+	for i := range maxTemplated {
+		for w.Join(0, fmt.Sprint("tenant.", i)).Fill("limits.tables_total", request) > 0 && i == 0 {
+		}
 	}
 	w.Join(0, "realm1").Must("[33,", `[32,1,{},"com.other"]`)
 }
@@ -133,6 +134,9 @@ func TestRetainedBudgetSpansRealms(t *testing.T) {
 
 	publisher, subscriber := w.Join(1, "tenant.b"), w.Join(0, "tenant.b")
 	subscriber.Must("[33,", `[32,1,{},"big"]`)
+	if n := publisher.Fill("limits.retained_total", `[16,1,`+mustRetain+`,"t.%d",["`+payload+`"]]`); n > 2 {
+		t.Errorf("a second realm retained %d large events in the reserve", n)
+	}
 	publisher.Must("[17,", `[16,1,%s,"big",[%q]]`, retainAndAck, payload)
 	if !strings.Contains(subscriber.Take(), payload) {
 		t.Error("an event that was not retained was not delivered either")

@@ -130,7 +130,6 @@ type Cluster struct {
 	handover  *handover.Handover
 	histories histories
 	roster    *eventstore.Roster
-	keepBytes int // of the roster, as last charged to the budget of the tables
 	sealing   sealing
 
 	revocations    *replica.Replica

@@ -22,6 +22,7 @@ func (c *Cluster) retain(op *route.Op) {
 	switch testament := c.directory.OwnTestament(frame); {
 	case testament == "":
 		c.retention.SetTime(now)
+		c.retention.SetSender(op.Session, op.User)
 		c.edits.effects = c.retention.Retain(op.Realm, frame, op.RetainFor, c.stamp(), c.edits.effects)
 	case !op.Unresponsive:
 		c.retainTestaments(now, testament)
@@ -35,6 +36,7 @@ func (c *Cluster) retain(op *route.Op) {
 // retainRequired retains a publication with x_retain_required if it fits, and notifies its worker.
 func (c *Cluster) retainRequired(op *route.Op, token uint64) {
 	c.retention.SetTime(c.Now())
+	c.retention.SetSender(op.Session, op.User)
 	x, applied := &c.edits, tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token}
 	x.effects, applied.Limit = c.retention.RetainRequired(op.Realm, wamp.Octets(op.Element), op.RetainFor, c.stamp(), x.effects)
 	x.effects = append(x.effects, applied)

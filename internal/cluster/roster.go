@@ -19,13 +19,13 @@ func (c *Cluster) newRoster() {
 	c.roster = eventstore.NewRoster(eventstore.RosterConfig{
 		ID: c.random() | 1, Secret: string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, c.random()), c.random())),
 		Name: c.config.Name, Workers: c.workerCount, Grace: int64(c.config.ResumeGrace), Now: c.Now(),
+		Charge: c.realms.ChargeTablesByName,
 	})
 }
 
 // flushRoster executes the roster's decisions. Workers get the view ahead of all later frames.
 func (c *Cluster) flushRoster() {
 	if v := c.roster.View(); v != nil {
-		c.chargeKeeps()
 		c.workers.Broadcast(worker.Input{Kind: worker.InView, View: v})
 	}
 	for _, msg := range c.roster.Messages() {
@@ -38,21 +38,12 @@ func (c *Cluster) flushRoster() {
 func (c *Cluster) tickRoster(now int64) {
 	if machine.Due(c.roster.WakeAt(), now) {
 		c.roster.Tick(now)
-		c.chargeKeeps()
 	}
 	if c.readiness.serving || !c.edits.dirty {
 		c.flushRoster()
 	}
 	if c.sealed() || machine.Due(c.sealing.deadline, now) {
 		c.endSealing()
-	}
-}
-
-// chargeKeeps accounts for the roster's kept subscriptions, which include those whose subscribers have left.
-func (c *Cluster) chargeKeeps() {
-	if bytes := c.roster.KeepBytes(); bytes != c.keepBytes {
-		c.realms.Tables.Add(bytes - c.keepBytes)
-		c.keepBytes = bytes
 	}
 }
 

@@ -58,7 +58,7 @@ type keep struct {
 type keeps struct {
 	grace   int64
 	all     map[uint64]*keep
-	bytes   int // of all
+	charge  func(realm string, bytes int) // see RosterConfig.Charge
 	edit    Topics
 	topics  *Topics // edit as last published; nil if it is empty
 	batch   uint64
@@ -82,7 +82,7 @@ func (k *keeps) get(s Subscription, next point) *keep {
 		k.all = map[uint64]*keep{}
 	}
 	k.all[key] = x
-	k.bytes += s.bytes()
+	k.charge(s.Realm, s.bytes())
 	k.edit.byKey = k.edit.byKey.With(wamp.Exact, keyText(key), &x.Topic)
 	k.edit.newest, k.changed = next.number, true
 	if s.Match != wamp.Exact {
@@ -92,7 +92,7 @@ func (k *keeps) get(s Subscription, next point) *keep {
 }
 
 func (k *keeps) remove(x *keep) {
-	k.bytes -= x.bytes()
+	k.charge(x.Realm, -x.bytes())
 	if delete(k.all, x.Topic.key); len(k.all) == 0 {
 		k.all = nil
 	}
@@ -124,10 +124,12 @@ func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
 		if x.lapse != nil {
 			k.lapsing.remove(x.lapse)
 			x.lapse = nil
+			k.charge(x.Realm, -lapseBytes)
 		}
 	case x.lapse == nil:
 		x.lapse = &lapse{keep: x, from: next, due: next.at + grace}
 		k.lapsing.add(x.lapse)
+		k.charge(x.Realm, lapseBytes)
 		return true
 	}
 	return false
@@ -152,6 +154,7 @@ func (k *keeps) expire(now int64) (raised bool) {
 	}
 	for n := 0; n < maxExpirations && len(k.warned) > 0 && k.warned[0].due <= now; n++ {
 		if l := k.warned[0]; l.lapse == l {
+			k.charge(l.Realm, -lapseBytes)
 			k.remove(l.keep)
 		}
 		k.warned[0] = nil

@@ -28,6 +28,8 @@ type RosterConfig struct {
 	Workers int
 	Grace   int64 // how long a subscription is kept after its last subscriber
 	Now     int64
+	// Charge, if set, is called with each change of the memory of a realm's kept subscriptions, without their buffers.
+	Charge func(realm string, bytes int)
 }
 
 // Message is a message that the Roster's owner has to send to the peer in Slot.
@@ -84,7 +86,10 @@ type Roster struct {
 // NewRoster returns the roster of a node that has no peers yet.
 func NewRoster(c RosterConfig) *Roster {
 	self := &member{Node: Node{Status: Status{ID: c.ID, Secret: c.Secret, Name: c.Name, Workers: c.Workers, Version: 1}, Up: true, Met: true, Started: c.Now}}
-	r := &Roster{members: []*member{self}, keeps: keeps{grace: c.Grace}, now: c.Now, last: point{at: c.Now}}
+	if c.Charge == nil {
+		c.Charge = func(string, int) {}
+	}
+	r := &Roster{members: []*member{self}, keeps: keeps{grace: c.Grace, charge: c.Charge}, now: c.Now, last: point{at: c.Now}}
 	r.config.add(1, nil)
 	r.changed()
 	return r
@@ -229,11 +234,6 @@ func (r *Roster) Seal(now int64) {
 
 // Topics returns the number of kept subscriptions.
 func (r *Roster) Topics() int { return len(r.keeps.all) }
-
-// KeepBytes returns the approximate memory of the kept subscriptions, without their buffers.
-func (r *Roster) KeepBytes() int {
-	return r.keeps.bytes + lapseBytes*(r.keeps.lapsing.len()+len(r.keeps.warned))
-}
 
 // LapsedEarly returns how many subscriptions without a subscriber were dropped before the end of their grace period.
 func (r *Roster) LapsedEarly() uint64 { return r.keeps.early }

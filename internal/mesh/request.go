@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// maxRequests bounds the requests in flight to one peer. Each is a client's call, or a step of one. Further ones fail
-	// at once.
-	maxRequests = 4096
+	// maxRequests bounds the requests in flight to one peer. Further ones fail at once. The clients' meta calls have a
+	// lower limit, which leaves requests for the node itself.
+	maxRequests = 8192
 	// maxResponseBytes bounds a response, so that it fits a link frame as any WAMP message does.
 	maxResponseBytes = 16 << 20
 )

@@ -27,7 +27,7 @@ func (s *Service) topicEvents(q *route.Query, answer func(route.Response)) {
 	}
 	// Another worker may have acknowledged a publication that it has not handed to the cluster loop yet.
 	join := machine.NewJoin(func() {
-		s.cluster.ReadTopicHistory(q.Realm, q.URI, q.User, func(r pertopic.Result) {
+		s.cluster.ReadTopicHistory(q.Realm, q.URI, q.Owner.User, func(r pertopic.Result) {
 			a := route.Response{Records: r.Records}
 			switch {
 			case r.Refused:

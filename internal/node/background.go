@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxJobs bounds the waiting jobs. A session has at most one.
-	maxJobs = 4096
+	// maxJobs bounds the waiting jobs. It exceeds maxLists with its reserve.
+	maxJobs = 2 * maxLists
 	// idleAfter is how long after the last job the cached answer is released.
 	idleAfter = time.Second
 )

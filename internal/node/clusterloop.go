@@ -1,8 +1,6 @@
 package node
 
 import (
-	"fmt"
-
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
@@ -11,7 +9,6 @@ import (
 	"kleeblatt/internal/metaapi"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/telemetry"
-	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
 
@@ -28,10 +25,20 @@ func (n *Node) startClusterLoop() {
 		c.Executors = append(c.Executors, h)
 	}
 	n.meta = metaapi.New(c)
+	n.metaCalls = newMetaCalls(n)
+	n.realms.SetSessionLimit(n.maxClients())
 	for kind, handler := range n.meta.Handlers() {
 		n.home.mesh.Handle(kind, handler)
 	}
 	n.cluster.LoadStorage()
+}
+
+// maxClients returns how many clients the configuration and the file descriptors allow.
+func (n *Node) maxClients() int {
+	if n.server == nil || n.server.Room() == 0 {
+		return n.cfg.Limits.Connections
+	}
+	return min(n.cfg.Limits.Connections, n.server.Room())
 }
 
 // onMembership may be called from any goroutine.
@@ -45,29 +52,9 @@ func (n *Node) toClusterLoop(l *mail) {
 	case mailSession:
 		n.cluster.Notify(l.op)
 	case mailAsk:
-		caller, token := n.executors[l.from], l.token
-		n.meta.Call(l.ask, func(a route.Response) { n.answer(caller, token, a) })
+		n.metaCalls.call(n.executors[l.from], l.token, l.ask)
 	case mailClusterDo:
 		l.do()
-	}
-}
-
-// answer passes the result of a meta procedure to the worker of its caller. Long lists are encoded in the background.
-func (n *Node) answer(to *executor, token uint64, a route.Response) {
-	input := func(a route.Response) worker.Input {
-		return worker.Input{Kind: worker.InResponse, Token: token, Response: &a}
-	}
-	if a.Make == nil {
-		workers{n.home}.Send(int(to.index), input(a))
-		return
-	}
-	accepted := n.env.Background(func() {
-		if !n.closing.Load() {
-			to.post(input(n.lists.Encode(a)))
-		}
-	})
-	if !accepted {
-		to.post(input(route.Response{Err: wamp.ErrUnavailable, Text: fmt.Sprintf("too many list requests are pending (the limit is %d): retry later", maxJobs)}))
 	}
 }
 

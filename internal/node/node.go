@@ -45,9 +45,10 @@ type Node struct {
 	pool      batchPool
 	// unannounced is not 0 while changes of the tables are on their way to the links (uplink.go).
 	unannounced atomic.Int64
-	home        *executor // the first one; it owns the next two fields
+	home        *executor // the first one; it owns the next three fields
 	cluster     *cluster.Cluster
 	meta        *metaapi.Service
+	metaCalls   *metaCalls
 	lists       metaapi.Lists // belongs to the jobs of env.Background
 
 	data       *datadir.Dir

@@ -31,6 +31,7 @@ func (n *Node) sample() *telemetry.Sample {
 			})
 			if h.cluster != nil {
 				s.Cluster = h.cluster.Report()
+				s.Limited.Add(&n.metaCalls.limited)
 			}
 		})
 	}

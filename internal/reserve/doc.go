@@ -5,7 +5,7 @@
 // admitted only if the requester holds little compared with what would remain free:
 //
 //	realm-only charge:   realm                  <= free
-//	charge to a user:    realm/8 + user*weight  <= free
+//	charge to a user:    realm/8 + user*weight  <= free, or realm*8 <= free
 //
 // Larger holders therefore stop earlier, and always leave capacity for smaller ones. Anonymous sessions, and state that
 // outlives its session, are charged to the realm only. A realm that was created from a template sees 1/16 of the pool

@@ -4,7 +4,8 @@ package reserve
 const (
 	// reserveShare is the part of a pool that only small holders may use.
 	reserveShare = 4
-	// realmShare is the part of a realm's holding that its users must leave free for other realms.
+	// realmShare is the part of a realm's holding that its users must leave free for other realms. A realm that
+	// holds less than this part of the free capacity is small, so any of its users may use the reserve.
 	realmShare = 8
 	// templateShare is the part of a pool that is closed to realms created from a template.
 	templateShare = 16
@@ -62,6 +63,9 @@ func (r Rule) Admits(used int64, q Request) bool {
 	extra := max(q.Amount-1, 0)
 	if q.RealmOnly {
 		return q.Realm+extra <= free
+	}
+	if (q.Realm+extra)*realmShare <= free {
+		return true
 	}
 	return q.Realm/realmShare+(q.User+extra)*r.UserWeight <= free
 }

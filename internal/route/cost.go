@@ -72,8 +72,5 @@ func (r *Realms) ChargeElement(element string, add bool) {
 	if !add {
 		cost = -cost
 	}
-	r.Tables.Add(cost)
-	if realm := r.Open(e.Realm); realm != nil {
-		realm.tableBytes.Add(int64(cost))
-	}
+	r.ChargeTablesByName(e.Realm, cost)
 }

@@ -19,6 +19,12 @@ const (
 	LimitRetainedTotal
 	LimitRetainedTombstones
 	LimitRetainedSize // of one event; not configurable
+	LimitConnections  // its reserve; the transport counts the limit itself
+	LimitInquiries
+	LimitMetaCalls
+	LimitLists
+	LimitBarriers
+	LimitDelayedEvents
 	limitCount
 )
 
@@ -29,6 +35,8 @@ var limitNames = [limitCount]string{
 	"", "limits.subscriptions", "limits.registrations", "limits.calls", "limits.invocations", "limits.testaments",
 	"limits.testament_bytes", "limits.realms", "limits.tables_total", "limits.retained_events", "limits.retained_bytes",
 	"limits.retained_total", "limits.retained_tombstones", "retained event size",
+	"limits.connections", "pending authentication requests", "pending meta calls", "pending lists", "pending barriers and claims",
+	"delayed events",
 }
 
 // String returns the limit's configuration key.

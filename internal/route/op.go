@@ -50,13 +50,14 @@ type Op struct {
 	Concurrency     uint32
 	DiscloseCaller  bool
 	ForwardTimeout  bool
-	ForceReregister bool   // replace the current callee
-	Unresponsive    bool   // OpRetain of a testament: the client had stopped responding before its session ended
-	Keep            bool   // OpSubscribe: implies OpKeep
-	Barrier         uint32 // milliseconds that the result may wait for the other nodes (options.x_barrier)
-	RetainFor       int64  // OpRetain: options.x_retain_for in milliseconds, 0 without the option
-	Owner           string // OpRegister: the hash of options.x_owner, "" without the option
-	Shard           uint64 // OpRegister: the hash of options.x_shard, 0 without the option
-	Element, More   string // OpSubscribe may have the encoded interest in Element, which then shares its memory with URI
+	ForceReregister bool    // replace the current callee
+	Unresponsive    bool    // OpRetain of a testament: the client had stopped responding before its session ended
+	Keep            bool    // OpSubscribe: implies OpKeep
+	Barrier         uint32  // milliseconds that the result may wait for the other nodes (options.x_barrier)
+	User            UserKey // OpRetain: who is charged for the event; 0 for the session
+	RetainFor       int64   // OpRetain: options.x_retain_for in milliseconds, 0 without the option
+	Owner           string  // OpRegister: the hash of options.x_owner, "" without the option
+	Shard           uint64  // OpRegister: the hash of options.x_shard, 0 without the option
+	Element, More   string  // OpSubscribe may have the encoded interest in Element, which then shares its memory with URI
 	Reason          string
 }

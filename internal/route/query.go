@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -63,8 +64,8 @@ type Query struct {
 	Serializer wamp.Serializer // of the response
 	MaxBytes   uint32          // the caller's maximum message size
 	Realm      string
-	Caller     uint64 // the calling session
-	User       string // the caller's authid, or "" if it is anonymous
+	Caller     uint64        // the calling session
+	Owner      reserve.Owner // who is charged for the call; never sent between nodes
 	Session    uint64
 	ID         uint64 // of a subscription or registration
 	Match      wamp.Match

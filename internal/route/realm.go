@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
 )
 
@@ -124,7 +125,12 @@ func newRealm(c RealmConfig, state realmState, p *Policy) *Realm {
 // Sessions returns the number of open sessions on this node.
 func (r *Realm) Sessions() int { return int(r.sessions.Load()) }
 
-// TableBytes returns the estimated memory of the realm's table entries.
+// PoolOwner returns the owner to which pools charge what belongs to the realm as a whole.
+func (r *Realm) PoolOwner() reserve.Owner {
+	return reserve.Owner{Realm: r.Name, Templated: r.Templated()}
+}
+
+// TableBytes returns the estimated memory of the realm's table entries, including those that outlive their sessions.
 func (r *Realm) TableBytes() int { return int(r.tableBytes.Load()) }
 
 // Retained returns the realm's retained events.

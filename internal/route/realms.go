@@ -28,6 +28,10 @@ type Realms struct {
 	revocations atomic.Pointer[revocation.Snapshot]
 
 	matched []*broker.Entry // scratch space of WorkersFor
+
+	// These take many KiB, so they come last.
+	TablesByUser UserCounts // what the users of this node hold of Tables while its reserve is in use
+	sessions     sessionPool
 }
 
 // NewRealms returns the configured realms with empty routing tables.

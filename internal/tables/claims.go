@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -22,10 +23,9 @@ import (
 // within a second.
 const claimWait = 750
 
-// pendingMax bounds the claims and delayed answers of a node. Other limits bound what one client has
-// unanswered, and what a worker reads while it has many (worker/waiting.go), but not the number of clients.
-// One takes some 300 bytes.
-const pendingMax = 1 << 19
+// maxPending bounds the claims of a node, and separately its responses that wait for a barrier, without their reserve.
+// Each takes some 300 bytes. A worker reads few further requests while it has many claims (worker/waiting.go).
+const maxPending = 1 << 19
 
 // phase is how far a change is.
 type phase uint8
@@ -67,6 +67,7 @@ func (t *Tables) claimed(f *flight, out []Effect) []Effect {
 func (t *Tables) Barrier(token uint64, acked, of int, out []Effect) []Effect {
 	if a, ok := t.delayed[token]; ok {
 		delete(t.delayed, token)
+		t.barriers.Release(reserve.Owner{Realm: a.op.Realm}, 1)
 		if a.takeover {
 			return t.finishTakeover(&a, out)
 		}
@@ -261,9 +262,15 @@ func (t *Tables) answer(k tableKey, op *route.Op, token, id uint64, out []Effect
 	if op.Barrier == 0 {
 		return append(out, Effect{Kind: TxApplied, Worker: op.Worker, Token: token, ID: id})
 	}
+	return t.delay(delayedAnswer{key: k, op: *op, token: token}, int64(op.Barrier), out)
+}
+
+// delay starts a barrier of at most wait milliseconds, after which Barrier continues with a.
+func (t *Tables) delay(a delayedAnswer, wait int64, out []Effect) []Effect {
 	t.token++
-	t.delayed[t.token] = delayedAnswer{key: k, op: *op, token: token}
-	return append(out, Effect{Kind: TxBarrier, Token: t.token, Wait: int64(op.Barrier)})
+	t.delayed[t.token] = a
+	t.barriers.Charge(reserve.Owner{Realm: a.op.Realm}, 1)
+	return append(out, Effect{Kind: TxBarrier, Token: t.token, Wait: wait})
 }
 
 // undelay answers. If the change was reversed meanwhile, it is made once more, or refused.
@@ -279,5 +286,7 @@ func (t *Tables) undelay(a *delayedAnswer, out []Effect) []Effect {
 	return append(out, x)
 }
 
-// full says that no further change may wait for other nodes.
-func (t *Tables) full() bool { return len(t.flights)+len(t.delayed) >= pendingMax }
+// refuseWaiting returns the response to a change that may not wait for other nodes, because too many do.
+func refuseWaiting(op *route.Op, token uint64) Effect {
+	return Effect{Kind: TxApplied, Worker: op.Worker, Token: token, Err: wamp.ErrUnavailable, Limit: route.LimitBarriers}
+}

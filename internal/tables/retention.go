@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -37,16 +38,18 @@ import (
 //	PUBLISH retain ─▶ Retain ─▶ TxPropose +element ┌─▶ RemoteAdd on the others: newer? ─▶ it counts; our own older one: TxPropose -element
 //	                                               └─▶ (…) ─▶ Away(carrier) ─▶ Tick: are we preferred? ─▶ TxPropose +element
 type Retention struct {
-	config    RetentionConfig
-	kept      map[*broker.RetainedEvent]*keeping // those that count
-	byItem    map[string]*broker.RetainedEvent   // the same by element
-	all       []*keeping                         // the same in an order that follows from what has happened
-	name      uint64                             // our name's hash
-	token     uint64
-	stats     RetentionStats
-	now       int64 // see SetTime
-	recent    recentIDs
-	bySession map[uint64]int // the bytes of each publisher's events
+	config  RetentionConfig
+	kept    map[*broker.RetainedEvent]*keeping // those that count
+	byItem  map[string]*broker.RetainedEvent   // the same by element
+	all     []*keeping                         // the same in an order that follows from what has happened
+	name    uint64                             // our name's hash
+	token   uint64
+	stats   RetentionStats
+	now     int64 // see SetTime
+	recent  recentIDs
+	byRealm map[*route.Realm]int  // the memory of each realm's events
+	byUser  map[route.UserKey]int // the same by user or session, see SetSender
+	sender  sender
 
 	wall       int64       // see SetWall
 	expiries   keepingHeap // the events and tombstones that expire, the earliest first
@@ -111,6 +114,8 @@ type keeping struct {
 	orphan  int64          // since when it has no carrier; 0: it has one, or does not count any more
 	lookAt  int64          // when it is looked at, while it waits
 
+	publisher route.UserKey // who is charged for it; not set for a tombstone
+
 	due    int64      // when it expires, in wall-clock milliseconds; 0: never
 	places [heaps]int // its index in each heap, plus 1
 }
@@ -125,7 +130,7 @@ func NewRetention(c RetentionConfig) *Retention {
 	c.Tombstones = cmp.Or(c.Tombstones, defaultTombstones)
 	return &Retention{
 		config: c, name: broker.Hash(c.NodeName), kept: map[*broker.RetainedEvent]*keeping{}, byItem: map[string]*broker.RetainedEvent{},
-		recent: recentIDs{first: map[uint64]uint64{}}, bySession: map[uint64]int{},
+		recent: recentIDs{first: map[uint64]uint64{}}, byRealm: map[*route.Realm]int{}, byUser: map[route.UserKey]int{},
 		expiries: keepingHeap{by: byExpiry}, tombstones: tombstones{realms: map[*route.Realm]*realmTombstones{}},
 	}
 }
@@ -214,11 +219,13 @@ func (t *Retention) limitFor(r *route.Realm, old, e *broker.RetainedEvent) route
 		return route.NoLimit
 	}
 	events, bytes := r.Retained().Live()
-	more := route.Request{Bytes: memoryOf(e), Session: t.bySession[e.Publisher], Realm: bytes, Templated: r.Templated()}
-	events, bytes = events+1, bytes+e.Size()
+	events++
+	bytes += e.Size()
+	growth := memoryOf(e)
 	if old != nil && !old.Void {
-		events, bytes = events-1, bytes-old.Size()
-		more.Bytes -= memoryOf(old)
+		events--
+		bytes -= old.Size()
+		growth -= memoryOf(old)
 	}
 	switch {
 	case len(e.Body) > retainedBytesMax:
@@ -227,7 +234,7 @@ func (t *Retention) limitFor(r *route.Realm, old, e *broker.RetainedEvent) route
 		return route.LimitRetainedEvents
 	case bytes > t.config.Bytes:
 		return route.LimitRetainedBytes
-	case more.Bytes > 0 && !t.config.Realms.Retained.Admits(more):
+	case growth > 0 && !t.admits(r, e, growth):
 		return route.LimitRetainedTotal
 	}
 	return route.NoLimit
@@ -244,14 +251,51 @@ func memoryOf(e *broker.RetainedEvent) int {
 	return fixed + (len(e.Body)/step+1)*step + idBytes*(len(f.Exclude)+len(f.Eligible)) + nameBytes*names
 }
 
-// charge adds an event to the counters, the budget and its publisher's share, or subtracts it.
-func (t *Retention) charge(e *broker.RetainedEvent, sign int) {
+// admits reports whether the node-wide budget has space for that many more bytes of e's realm and publisher.
+func (t *Retention) admits(r *route.Realm, e *broker.RetainedEvent, growth int) bool {
+	budget := &t.config.Realms.Retained
+	if !budget.NeedsReserve(growth) {
+		return true
+	}
+	held := t.byUser[route.UserKey(e.Publisher)]
+	if e.Publisher == t.sender.session {
+		held += t.byUser[t.sender.user]
+	}
+	return budget.Admits(reserve.Request{Amount: int64(growth), Realm: int64(t.byRealm[r]), User: int64(held), Templated: r.Templated()})
+}
+
+// sender is a local session and its user.
+type sender struct {
+	session uint64
+	user    route.UserKey
+}
+
+// SetSender names the user who is charged for the following events of a local session; 0 charges the session. Events do not
+// identify their user, so those of other nodes are always charged to their session.
+func (t *Retention) SetSender(session uint64, user route.UserKey) { t.sender = sender{session, user} }
+
+// publisherOf returns who is charged for an event.
+func (t *Retention) publisherOf(e *broker.RetainedEvent) route.UserKey {
+	if e.Publisher == t.sender.session && t.sender.user != 0 {
+		return t.sender.user
+	}
+	return route.UserKey(e.Publisher)
+}
+
+// charge adds an event to the counters, the budget and the shares of its realm and publisher, or subtracts it.
+func (t *Retention) charge(k *keeping, sign int) {
 	t.stats.Events += sign
-	t.stats.Bytes += sign * e.Size()
-	bytes := sign * memoryOf(e)
+	t.stats.Bytes += sign * k.event.Size()
+	bytes := sign * memoryOf(k.event)
 	t.config.Realms.Retained.Add(bytes)
-	if t.bySession[e.Publisher] += bytes; t.bySession[e.Publisher] == 0 {
-		delete(t.bySession, e.Publisher)
+	addShare(t.byRealm, k.realm, bytes)
+	addShare(t.byUser, k.publisher, bytes)
+}
+
+func addShare[K comparable](shares map[K]int, key K, bytes int) {
+	shares[key] += bytes
+	if shares[key] == 0 {
+		delete(shares, key)
 	}
 }
 
@@ -287,7 +331,8 @@ func (t *Retention) put(r *route.Realm, e *broker.RetainedEvent, element string,
 	if e.Void {
 		t.addTombstone(k)
 	} else {
-		t.charge(e, 1)
+		k.publisher = t.publisherOf(e)
+		t.charge(k, 1)
 	}
 	t.schedule(k)
 	t.report(r, e, element)
@@ -325,7 +370,7 @@ func (t *Retention) forget(e *broker.RetainedEvent, out []Effect) []Effect {
 	if e.Void {
 		t.removeTombstone(k)
 	} else {
-		t.charge(e, -1)
+		t.charge(k, -1)
 	}
 	t.expiries.remove(k)
 	if k.own {

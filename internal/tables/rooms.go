@@ -192,7 +192,7 @@ func (t *Rooms) open(k roomKey, now int64) *room {
 		k = roomKey{strings.Clone(k.realm), strings.Clone(k.topic)}
 		r = &room{key: k, users: map[string]*roomUser{}, sessions: map[uint64]*membership{}, clients: map[string][]*membership{}}
 		t.rooms[k] = r
-		t.realms.Tables.Add(route.RoomCost(k.realm, k.topic))
+		t.realms.ChargeTablesByName(k.realm, route.RoomCost(k.realm, k.topic))
 	}
 	t.schedule(r, now)
 	return r
@@ -200,7 +200,7 @@ func (t *Rooms) open(k roomKey, now int64) *room {
 
 func (t *Rooms) close(r *room) {
 	delete(t.rooms, r.key)
-	t.realms.Tables.Add(-route.RoomCost(r.key.realm, r.key.topic))
+	t.realms.ChargeTablesByName(r.key.realm, -route.RoomCost(r.key.realm, r.key.topic))
 	if t.most = max(t.most, len(t.rooms)); broker.MostlyFree(uint32(t.most), len(t.rooms)) {
 		t.rooms, t.most = broker.Packed(t.rooms), len(t.rooms)
 	}
@@ -302,7 +302,7 @@ func (t *Rooms) lose(m *membership, since, now int64) {
 	}
 	m.user.connected--
 	t.away.add(m, since+t.grace)
-	t.realms.Tables.Add(route.MemberCost(len(m.element))) // in place of the element
+	t.realms.ChargeTablesByName(m.room.key.realm, route.MemberCost(len(m.element))) // in place of the element
 }
 
 // leave ends a membership at once. If it was its user's last connected one, the user's closed tabs are not waited for.
@@ -317,7 +317,7 @@ func (t *Rooms) drop(m *membership, now int64) {
 	r, u := m.room, m.user
 	if m.isAway() {
 		t.away.remove(m)
-		t.realms.Tables.Add(-route.MemberCost(len(m.element)))
+		t.realms.ChargeTablesByName(r.key.realm, -route.MemberCost(len(m.element)))
 	} else {
 		u.connected--
 	}

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/pagedarray"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -112,7 +113,8 @@ type Tables struct {
 	owned    map[ownerKey][]calleeKey // the callees with an x_owner holder
 	shards   map[calleeKey]uint64     // see shards.go
 	delayed  map[uint64]delayedAnswer
-	verdicts []*verdict // in the order in which they arose
+	barriers reserve.Pool // the entries of delayed, by realm
+	verdicts []*verdict   // in the order in which they arose
 	ahead    []ahead
 	warned   [broker.MaxNodes]int64 // by node: of its clock
 	wakeAt   int64
@@ -181,6 +183,7 @@ func New(c Config) *Tables {
 		delayed: map[uint64]delayedAnswer{},
 		idMax:   c.IDMax,
 	}
+	t.barriers.Limit = reserve.Enlarge(maxPending)
 	if t.idMax == 0 || t.idMax > wamp.MaxID {
 		t.idMax = wamp.MaxID
 	}
@@ -335,8 +338,8 @@ func (t *Tables) land(f *flight) {
 func (t *Tables) begin(f *flight, w waitingOp, out []Effect) []Effect {
 	f.op, f.token = w.op, w.token
 	f.phase, f.barrier, f.refusal, f.contested, f.takes = flying, 0, "", false, false
-	if w.op.Barrier != 0 && t.full() {
-		return append(out, Effect{Kind: TxApplied, Worker: w.op.Worker, Token: w.token, Err: wamp.ErrUnavailable})
+	if w.op.Barrier != 0 && !t.barriers.Fits(reserve.Owner{Realm: w.op.Realm}, 1) {
+		return append(out, refuseWaiting(&w.op, w.token))
 	}
 	t.scrub(f.key)
 	switch w.op.Kind {
@@ -501,9 +504,8 @@ func (t *Tables) beginRegister(f *flight, now int64, out []Effect) []Effect {
 	if !t.decided && !f.takes && (r == nil || len(r.Called()) < len(r.Callees)) {
 		f.phase = claiming
 	}
-	if (f.phase == claiming || f.takes || t.decided) && t.full() {
-		answer.Err = wamp.ErrUnavailable
-		return append(out, answer)
+	if (f.phase == claiming || f.takes || t.decided) && len(t.flights) >= maxPending {
+		return append(out, refuseWaiting(op, f.token))
 	}
 	f.element = wire.Element{
 		Realm: op.Realm, Match: op.Match, URI: op.URI, Session: op.Session, Invoke: op.Invoke,

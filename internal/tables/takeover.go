@@ -117,9 +117,7 @@ func (t *Tables) takeOver(a delayedAnswer, out []Effect) []Effect {
 		out = append(out, proposeElement(false, wire.Registration, old), proposeElement(true, wire.Registration, e))
 	}
 	a.takeover = true
-	t.token++
-	t.delayed[t.token] = a
-	return append(out, Effect{Kind: TxBarrier, Token: t.token, Wait: claimWait})
+	return t.delay(a, claimWait, out)
 }
 
 // finishTakeover revokes the predecessors after the barrier, and responds to the REGISTER. The predecessors

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"kleeblatt/broker"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -94,8 +95,8 @@ func (t *Retention) evictFor(r *route.Realm, n, bytes int, out []Effect) (_ []Ef
 		if x := t.tombstones.realms[r]; x != nil {
 			held = *x
 		}
-		// As Session, the realm's share keeps it out of the budget's reserve unless it has few tombstones.
-		if held.queue.Len()+n <= t.config.Tombstones && budget.Admits(route.Request{Bytes: bytes, Session: held.bytes, Templated: r.Templated()}) {
+		request := reserve.Request{Amount: int64(bytes), Realm: int64(held.bytes), RealmOnly: true, Templated: r.Templated()}
+		if held.queue.Len()+n <= t.config.Tombstones && budget.Admits(request) {
 			return out, true
 		}
 		if held.queue.Len() == 0 || isClear(held.queue.first().event) {

@@ -41,6 +41,8 @@ type Sample struct {
 	SilentSeeds                        []string
 	UnusableSeeds                      map[string]string
 	Advertised                         string // the gossip address
+
+	Limited route.LimitCounts // refusals outside the workers and the tables
 }
 
 // Readiness tells whether a node serves clients.
@@ -106,6 +108,7 @@ func parts(all []gossip.PartStatus) (out []admin.Part) {
 // returned separately.
 func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 	counts := s.Cluster.Retention.Limited
+	counts.Add(&s.Limited)
 	var rate, message, kept uint64
 	for i := range s.Workers {
 		w := &s.Workers[i]

@@ -36,6 +36,10 @@ func (w *Worker) askAuthenticator(slot uint32, x exchange, q *auth.Inquiry) {
 		if ok {
 			o = q.Answered(v)
 		}
+		if r.refused && o.Refusal != nil {
+			w.abort(slot, o.Refusal.URI, inquiriesFullText)
+			return
+		}
 		if !ok || q.Unusable {
 			w.tellUnusable(q, r)
 		}

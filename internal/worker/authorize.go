@@ -109,6 +109,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 		return false, true
 	}
 	err, by := wamp.ErrNotAuthorized, deniedByRules
+	var why string
 	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.Text(m.URI)) {
 		d := w.decided(slot, a, match, m)
 		if d == nil {
@@ -117,6 +118,7 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 		v, by = d.Verdict, deniedByAuthorizer
 		if d.failed {
 			err, by = wamp.ErrAuthorizationFailed, deniedByAuthorizerFailure // there is no decision yet
+			why = d.whyFailed()
 		}
 	}
 	if v.Allowed {
@@ -125,7 +127,6 @@ func (w *Worker) authorized(slot uint32, a auth.Action, match wamp.Match, m *cod
 	w.countDenial(slot, a, match, wamp.Text(m.URI), by, "")
 	// others fail in silence (PUB-04)
 	if a != auth.Publish || m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge {
-		why := authorizerSilent
 		if err == wamp.ErrNotAuthorized {
 			why = w.whyRefused(slot, a, match, wamp.Text(m.URI))
 		}

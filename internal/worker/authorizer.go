@@ -42,10 +42,19 @@ type grant struct {
 // decision is what an authorizer said of one action of one message.
 type decision struct {
 	auth.Verdict
-	failed bool // there was no answer, or none that can be read
-	action auth.Action
-	match  wamp.Match
-	uri    string
+	failed  bool // there was no answer, or none that can be read
+	refused bool // the authorizer was not called, because too many requests are waiting
+	action  auth.Action
+	match   wamp.Match
+	uri     string
+}
+
+// whyFailed returns the reason for the denial of a failed decision.
+func (d *decision) whyFailed() string {
+	if d.refused {
+		return inquiriesFullText
+	}
+	return authorizerSilent
 }
 
 // decided is what the authorizer of the session's role says of an action: with the message that is looked at
@@ -109,7 +118,7 @@ func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, t
 	}
 	args := []any{who, p.uri, auth.ActionNames[p.action], options}
 	return w.inquire(slot, realm, by.Procedure, cmp.Or(by.Timeout, DefaultInquiryTimeout), args, func(r *reply) {
-		d := decision{action: p.action, match: p.match, uri: p.uri}
+		d := decision{refused: r.refused, action: p.action, match: p.match, uri: p.uri}
 		cache := d.read(r)
 		if d.failed {
 			w.stats.Unanswered++

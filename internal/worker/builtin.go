@@ -301,9 +301,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 	}
 	s := &w.slots.sessions[slot]
 	q.History.Session, q.History.AuthID, q.History.AuthRole = s.id, s.authID, s.authRole
-	if s.vouched != route.AuthAnonymous {
-		q.User = s.authID
-	}
+	q.Owner = s.poolOwner()
 	if q.Retained != nil {
 		w.restrictList(slot, q.Retained)
 	}

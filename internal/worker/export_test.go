@@ -22,7 +22,7 @@ const (
 	FaultsMax             = faultsMax
 	FaultsTime            = faultsTime
 	GivenExtraMax         = givenExtraMax
-	InquiriesMax          = inquiriesMax
+	InquiriesMax          = maxInquiries
 	LeaveLook             = leaveLook
 	LeaveStep             = leaveStep
 	MaxHeldOutputBytes    = maxHeldOutputBytes
@@ -88,7 +88,7 @@ func (w *Worker) KeptHistories() int { return w.histories.Recording() }
 // Asking is what is left of inquiries: those that wait, to get in or not, and the bytes that they take.
 func (w *Worker) Asking() [4]int {
 	q := &w.inquiries
-	return [4]int{len(q.waits), q.opening, q.openingBytes, q.bytes}
+	return [4]int{len(q.waits), int(q.pools.logins.places.Used()), int(q.pools.logins.bytes.Used()), int(q.pools.all.bytes.Used())}
 }
 
 // Leaving counts the sessions that are leaving in steps, Proposed what the last step has proposed.

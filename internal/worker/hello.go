@@ -118,11 +118,11 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 		return
 	}
 	role := realm.Role(p.AuthRole)
-	if !role.AddSession(realm) {
+	w.scratch.element = wire.AppendSession(w.scratch.element[:0], realm.Name, id, p)
+	element := string(w.scratch.element)
+	if why := w.admitSession(realm, role, p, len(element)+len(x.more)); why != "" {
 		realm.Unpin()
-		w.stats.Crowded++
-		w.abort(slot, wamp.ErrUnavailable, "this node has reached its session limit for this realm or "+
-			"role; try another node, or try again later")
+		w.abort(slot, wamp.ErrUnavailable, why)
 		return
 	}
 	s := &w.slots.sessions[slot]
@@ -156,12 +156,36 @@ func (w *Worker) welcome(slot uint32, x *exchange, p *auth.Principal, extra *aut
 	}
 	w.send(slot, at, true)
 	w.setCompression(slot, route.CompressOff)
-	w.scratch.element = wire.AppendSession(w.scratch.element[:0], realm.Name, id, p)
-	element := string(w.scratch.element)
 	if at := strings.Index(element, s.authID); at >= 0 { // the directory keeps these bytes anyway
 		s.authID = element[at : at+len(s.authID)]
 	}
 	w.proposeSession(route.Op{Kind: route.OpSessionOpen, Realm: realm.Name, Session: id, Element: element, More: string(x.more)})
+}
+
+// admitSession counts a new session whose elements have that length, or returns why it is refused.
+func (w *Worker) admitSession(realm *route.Realm, role *route.Role, p *auth.Principal, length int) (why string) {
+	const remedy = "; close other sessions, try another node, or try again later"
+	login := w.loginOf(realm, p.AuthID, voucherOf(p))
+	reached := w.config.Realms.AdmitSession(login, route.DirectoryCost(1, length))
+	if reached != route.NoLimit {
+		w.stats.Limited[reached]++
+		return "this node is nearly full (" + reached.String() + "), and the rest is reserved for users and realms with few sessions" + remedy
+	}
+	if !role.AddSession(realm) {
+		w.config.Realms.ReleaseSession(login)
+		w.stats.Crowded++
+		return "this node has reached its session limit for this realm or role (limits.sessions)" + remedy
+	}
+	return ""
+}
+
+// loginOf returns who is charged for a session.
+func (w *Worker) loginOf(realm *route.Realm, authID string, source route.AuthSource) route.Login {
+	anonymous := source == route.AuthAnonymous
+	if anonymous {
+		authID = ""
+	}
+	return route.Login{Realm: realm, User: route.NewUserKey(w.config.Key, realm.Name, authID), Anonymous: anonymous}
 }
 
 // partingTime is how long a client that was answered GOODBYE may take to close the connection itself. Many do

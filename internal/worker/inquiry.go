@@ -6,6 +6,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -15,27 +16,17 @@ import (
 // and authorizers. Such a call is one like any other, with a record in the caller's book, a deadline and one
 // answer; its caller is a session that has no connection, one for each realm in which something was asked.
 
-const (
-	// inquiriesMax bounds the calls of a worker that sessions wait for. Each is over by its deadline; above
-	// it the next ones fail at once.
-	inquiriesMax = 4096
-	// openingShare is the part of these two bounds that connections may use before they are open. So clients
-	// that have proven nothing leave the other half to the sessions.
-	openingShare = 2
-	// heldBytesMax bounds what is kept of the messages that wait on a worker, in bytes: a few of the largest.
-	heldBytesMax = 64 << 20
-	// heldBehindMax bounds what comes behind a message that waits, per session, though its connection is not
-	// read: what had been read.
-	heldBehindMax = 1 << 20
-)
+// heldBehindMax bounds the messages that had already been read when a session began to wait.
+const heldBehindMax = 1 << 20
 
 // reply is what became of an inquiry.
 type reply struct {
-	failed string // not "" if there was no answer, or none that can be read: the reason, for people
-	err    string // the URI of the error that was answered; "" for a result
-	args   []any
-	kwargs codec.Dict
-	claims auth.Claims // of an authenticator
+	failed  string // not "" if there was no answer, or none that can be read: the reason, for people
+	refused bool   // it was not sent, because too many are waiting
+	err     string // the URI of the error that was answered; "" for a result
+	args    []any
+	kwargs  codec.Dict
+	claims  auth.Claims // of an authenticator
 	// badClaims is why the claims in the response cannot be used.
 	badClaims error
 }
@@ -52,6 +43,8 @@ type wait struct {
 	cameAt     int64    // when msg came
 	behind     [][]byte // what came behind it all the same
 	bytes      int      // of both
+	places     int      // 1 if it has a place in the pools
+	owner      reserve.Owner
 }
 
 // inquiries are those of a worker.
@@ -62,9 +55,7 @@ type inquiries struct {
 	// answered in this step: what follows is done at its end, when no message is under way
 	over  []overInquiry
 	count uint64 // of all that were made; their request ids
-	bytes int    // of all waits
-
-	opening, openingBytes int // the waits of connections that are not open yet, and their bytes
+	pools inquiryPools
 }
 
 type overInquiry struct {
@@ -73,38 +64,21 @@ type overInquiry struct {
 }
 
 func (q *inquiries) init() {
-	q.then, q.waits, q.internal = map[uint64]func(*reply){}, map[uint32]*wait{}, map[*route.Realm]uint32{}
+	q.then = map[uint64]func(*reply){}
+	q.waits = map[uint32]*wait{}
+	q.internal = map[*route.Realm]uint32{}
+	q.pools = newInquiryPools()
 }
 
-// full says that there is no room for another one.
-func (q *inquiries) full(x *wait) bool {
-	return len(q.then) >= inquiriesMax || q.bytes > heldBytesMax ||
-		x.opening && (q.opening >= inquiriesMax/openingShare || q.openingBytes > heldBytesMax/openingShare)
-}
-
-func (q *inquiries) begin(slot uint32, x *wait) {
-	q.waits[slot] = x
-	if x.opening {
-		q.opening++
-	}
-}
+func (q *inquiries) begin(slot uint32, x *wait) { q.waits[slot] = x }
 
 func (q *inquiries) end(slot uint32, x *wait) {
 	delete(q.waits, slot)
-	q.hold(x, -x.bytes)
-	if x.opening {
-		q.opening--
-	}
+	q.pools.charge(x, -x.places, -x.bytes)
 }
 
-// hold counts bytes that are kept for x, or less than 0 that are not any more.
-func (q *inquiries) hold(x *wait, n int) {
-	x.bytes += n
-	q.bytes += n
-	if x.opening {
-		q.openingBytes += n
-	}
-}
+// hold charges bytes that are stored for x.
+func (q *inquiries) hold(x *wait, bytes int) { q.pools.charge(x, 0, bytes) }
 
 // inquire calls a procedure and hands the outcome to then, once, at the end of this step or of a later one.
 // A session of that slot waits for it, and its connection is not read. If its message is to be looked at
@@ -112,13 +86,17 @@ func (q *inquiries) hold(x *wait, n int) {
 func (w *Worker) inquire(slot uint32, realm *route.Realm, procedure string, timeout time.Duration, args []any, then func(*reply)) *wait {
 	q := &w.inquiries
 	x := &wait{conn: w.slots.receivers[slot].conn, opening: w.slots.sessions[slot].state == stateOpening, cameAt: w.input.receivedAt, generation: w.review.generation}
-	full := q.full(x)
+	x.owner = w.slots.sessions[slot].poolOwner()
 	q.begin(slot, x)
 	w.slots.sessions[slot].asking = true
 	w.pause(slot)
 	w.stats.Inquiries++
-	if realm == nil || !realm.Opened() || !realm.Served() || full {
-		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be called: its realm does not exist, or too many requests are waiting"}})
+	if realm == nil || !realm.Opened() || !realm.Served() {
+		q.over = append(q.over, overInquiry{then, reply{failed: "it cannot be called: its realm does not exist"}})
+		return x
+	}
+	if !w.takePlace(x, len(w.input.raw)) {
+		q.over = append(q.over, overInquiry{then, reply{failed: inquiriesFullText, refused: true}})
 		return x
 	}
 	q.count++
@@ -243,7 +221,11 @@ func (w *Worker) goOn(slot uint32, x *wait) {
 // holdMessage keeps a message of a session that waits, though its connection should not be read.
 func (w *Worker) holdMessage(slot uint32, msg []byte) {
 	x := w.inquiries.waits[slot]
-	if x.bytes-len(x.msg)+len(msg) > heldBehindMax || x.opening && w.inquiries.openingBytes+len(msg) > heldBytesMax/openingShare {
+	fits := w.inquiries.pools.fits(x, 0, len(msg))
+	if !fits {
+		w.stats.Limited[route.LimitInquiries]++
+	}
+	if !fits || x.bytes-len(x.msg)+len(msg) > heldBehindMax {
 		w.because(End{Cause: EndRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
 		w.close(slot)
 		return

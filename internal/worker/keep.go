@@ -54,7 +54,7 @@ func (w *Worker) keepTopic(slot uint32, id uint64) (first bool) {
 	}
 	first = w.addKeeper(id)
 	w.recovery.keeping.by[keeper{id, slot}] = w.topics.get(id).key()
-	w.chargeSubscribers()
+	w.chargeSubscribers(slot)
 	return first
 }
 
@@ -102,7 +102,7 @@ func (w *Worker) unsubscribedBy(slot uint32, id uint64) (last, removed bool) {
 		w.refund(slot, id)
 		w.unkeepTopic(slot, id)
 		w.unchoose(slot, id, nil)
-		w.chargeSubscribers()
+		w.chargeSubscribers(slot)
 	}
 	return last, removed
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
 )
 
 // A login whose token no current key verifies waits while the node fetches the issuer's keys, so the first login after a key
@@ -23,8 +24,9 @@ type keyWait struct {
 
 func (w *Worker) awaitKey(slot uint32, login exchange, k *auth.KeyWait) {
 	x := &wait{conn: w.slots.receivers[slot].conn, opening: true, generation: w.review.generation}
-	if w.inquiries.full(x) {
-		w.authenticated(slot, login, k.Failed())
+	x.owner = w.slots.sessions[slot].poolOwner()
+	if !w.takePlace(x, k.Bytes) {
+		w.abort(slot, wamp.ErrUnavailable, inquiriesFullText)
 		return
 	}
 	w.inquiries.begin(slot, x)

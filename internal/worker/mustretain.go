@@ -24,7 +24,7 @@ func (w *Worker) retainFirst(slot uint32, m *codec.Message, f *wire.Frame, strea
 	s := &w.slots.sessions[slot]
 	p := w.openProposal(s.realm, proposalKey{}, w.retainOp(f, s.realm, &m.Options))
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request})
-	p.retain = &requiredRetain{&wait{conn: w.slots.receivers[slot].conn}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
+	p.retain = &requiredRetain{&wait{conn: w.slots.receivers[slot].conn, owner: s.poolOwner()}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
 	w.inquiries.begin(slot, p.retain.wait)
 	s.asking = true
 	w.pause(slot)

@@ -9,6 +9,8 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -25,7 +27,8 @@ const (
 	// newestTopicsMax and newestBytesMax bound what waits for one session. An event above them is sent at once.
 	newestTopicsMax = 1 << 10
 	newestBytesMax  = 1 << 20
-	// newestTimersMax bounds the topics that have a time on this worker, also of sessions that are over.
+	// newestTimersMax bounds the topics that have a time on this worker, also of sessions that are over,
+	// without the reserve.
 	newestTimersMax = 1 << 17
 )
 
@@ -36,7 +39,7 @@ const choosy = nearly << 1
 type newest struct {
 	of     map[uint32]*choice // by slot
 	timed  map[uint64]*latest // by the key of the timer
-	timers int                // that are set
+	places reserve.Pool       // one for each entry of timed
 	events uint64             // that were kept
 	last   *waitingEvent      // the last one
 	ripe   []*latest          // whose time is over in this step
@@ -58,6 +61,7 @@ type topicKey struct {
 // latest is a topic of which a session has been sent an event of late.
 type latest struct {
 	topicKey
+	realm *route.Realm // that is charged for it
 	slot  uint32
 	next  int64         // when it may be sent another one
 	event *waitingEvent // the newest since; nil: there is none
@@ -65,9 +69,11 @@ type latest struct {
 
 // waitingEvent is a publication that some sessions will be sent.
 type waitingEvent struct {
-	number uint64 // in the order in which they came
-	id     uint64
-	frame  []byte
+	number  uint64 // in the order in which they came
+	id      uint64
+	frame   []byte
+	realm   *route.Realm // that is charged while waiters is not 0
+	waiters int
 }
 
 // parseNewest reads Options.x_newest, in milliseconds; 0 is none.
@@ -89,7 +95,9 @@ func (w *Worker) choose(slot uint32, id uint64, ms uint32) {
 	case c == nil:
 		c = &choice{every: map[uint64]int64{}, topics: map[topicKey]*latest{}}
 		if x.of == nil {
-			x.of, x.timed = map[uint32]*choice{}, map[uint64]*latest{}
+			x.of = map[uint32]*choice{}
+			x.timed = map[uint64]*latest{}
+			x.places.Rule = reserve.Rule{Limit: reserve.Enlarge(newestTimersMax)}
 		}
 		x.of[slot] = c
 		w.slots.receivers[slot].flags |= choosy
@@ -112,7 +120,7 @@ func (w *Worker) unchoose(slot uint32, id uint64, waiting func(*latest)) {
 		if l.event != nil && waiting != nil {
 			waiting(l)
 		} else {
-			c.take(l)
+			w.takeWaiting(c, l)
 		}
 	}
 	if len(c.every) == 0 {
@@ -128,12 +136,20 @@ func (w *Worker) stopChoosing(slot uint32) {
 	}
 }
 
-// take is the event that has waited, nil if there is none.
-func (c *choice) take(l *latest) *waitingEvent {
+// takeWaiting returns the event that has waited and stops charging for it, or returns nil. c is nil if the session has
+// ended its subscription.
+func (w *Worker) takeWaiting(c *choice, l *latest) *waitingEvent {
 	e := l.event
-	if e != nil {
-		l.event = nil
+	if e == nil {
+		return nil
+	}
+	l.event = nil
+	if c != nil {
 		c.bytes -= len(e.frame)
+	}
+	e.waiters--
+	if e.waiters == 0 {
+		w.usage.delayed.Release(e.realm.PoolOwner(), int64(len(e.frame)))
 	}
 	return e
 }
@@ -150,7 +166,7 @@ func (w *Worker) putsOff(slot uint32, e *broker.Entry, f *wire.Frame) bool {
 	if l == nil {
 		return false
 	}
-	if c.take(l) != nil {
+	if w.takeWaiting(c, l) != nil {
 		w.recordEventMiss(slot, e, f, MissNewest)
 	}
 	if w.slots.receivers[slot].flags&congested == 0 && w.now >= l.next {
@@ -161,13 +177,17 @@ func (w *Worker) putsOff(slot uint32, e *broker.Entry, f *wire.Frame) bool {
 	if len(f.Payload.Raw) > newestBytesMax {
 		return false
 	}
-	if x.last == nil || x.last.id != f.ID {
+	if x.last == nil || x.last.id != f.ID || x.last.realm != l.realm {
 		x.events++
-		x.last = &waitingEvent{x.events, f.ID, wire.AppendFrame(nil, f)}
+		x.last = &waitingEvent{number: x.events, id: f.ID, frame: wire.AppendFrame(nil, f), realm: l.realm}
 	}
 	if c.bytes+len(x.last.frame) > newestBytesMax {
 		return false
 	}
+	if x.last.waiters == 0 && !w.mayDelay(x.last.realm.PoolOwner(), len(x.last.frame)) {
+		return false
+	}
+	x.last.waiters++
 	l.event = x.last
 	c.bytes += len(l.event.frame)
 	return true
@@ -179,19 +199,23 @@ func (w *Worker) latestOf(slot uint32, c *choice, id uint64, match wamp.Match, t
 	if match != wamp.Exact {
 		k.topic = wamp.Text(topic)
 	}
-	l := c.topics[k]
-	if l == nil && len(c.topics) < newestTopicsMax && w.newest.timers < newestTimersMax {
-		k.topic = strings.Clone(k.topic)
-		l = &latest{topicKey: k, slot: slot}
-		c.topics[k] = l
-		w.timeLatest(l, w.now+c.every[id])
+	if l := c.topics[k]; l != nil || len(c.topics) >= newestTopicsMax {
+		return l
 	}
+	realm := w.slots.sessions[slot].realm
+	if !w.newest.places.Take(realm.PoolOwner(), 1) {
+		w.stats.Limited[route.LimitDelayedEvents]++
+		return nil
+	}
+	k.topic = strings.Clone(k.topic)
+	l := &latest{topicKey: k, realm: realm, slot: slot}
+	c.topics[k] = l
+	w.timeLatest(l, w.now+c.every[id])
 	return l
 }
 
 func (w *Worker) timeLatest(l *latest, at int64) {
 	x := &w.newest
-	x.timers++
 	x.events++
 	x.timed[x.events] = l
 	w.timers.add(timer{at: at, kind: newestTimer, key: x.events})
@@ -202,9 +226,10 @@ func (w *Worker) latestDue(key uint64) {
 	x := &w.newest
 	l := x.timed[key]
 	delete(x.timed, key)
-	x.timers--
 	c := x.of[l.slot]
 	if c == nil || c.topics[l.topicKey] != l {
+		w.takeWaiting(nil, l)
+		x.places.Release(l.realm.PoolOwner(), 1)
 		return
 	}
 	every := c.every[l.id]
@@ -213,6 +238,7 @@ func (w *Worker) latestDue(key uint64) {
 		w.timeLatest(l, l.next)
 	case l.event == nil:
 		delete(c.topics, l.topicKey)
+		x.places.Release(l.realm.PoolOwner(), 1)
 	case w.slots.receivers[l.slot].flags&congested != 0:
 		w.timeLatest(l, w.now+every)
 	default:
@@ -255,7 +281,7 @@ func (w *Worker) sendWaiting(to []*latest) {
 		w.fanout.conns = append(w.fanout.conns, r.conn)
 		a.limit = min(a.limit, r.maxMessage)
 		if c := w.newest.of[l.slot]; c != nil {
-			c.take(l)
+			w.takeWaiting(c, l)
 		}
 	}
 	w.transcoding.nextEvent()
@@ -273,7 +299,7 @@ func (w *Worker) sentRetained(slot uint32, id uint64, match wamp.Match, f *wire.
 	if l := w.latestOf(slot, c, id, match, f.URI); l != nil {
 		l.next = w.now + c.every[id]
 		if l.event != nil && l.event.id == f.ID {
-			c.take(l)
+			w.takeWaiting(c, l)
 		}
 	}
 }

@@ -187,7 +187,7 @@ func (w *Worker) admitMember(slot uint32, m *member, name roomName, element stri
 	switch {
 	case len(element) > maxMemberBytes:
 		return wamp.ErrPayloadSizeExceeded, "the topic, the authid and the state are too long for presence; use shorter names"
-	case more > 0 && !w.mayAddEntry(slot, more, true):
+	case more > 0 && !w.mayAddEntry(slot, more):
 		return wamp.ErrUnavailable, tablesFullText
 	}
 	return "", ""
@@ -199,7 +199,7 @@ func memberCost(name roomName, element string) int {
 
 // chargeMember sets what a membership counts in its session's share of the tables.
 func (w *Worker) chargeMember(m *member, bytes int) {
-	w.usage.addTableBytes(m.slot, bytes-m.bytes)
+	w.usage.tables.add(m.slot, bytes-m.bytes)
 	m.bytes = bytes
 }
 

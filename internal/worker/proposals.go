@@ -85,7 +85,7 @@ func (w *Worker) openProposal(realm *route.Realm, k proposalKey, op route.Op) *p
 	}
 	p.realm = realm
 	realm.Pin()
-	w.config.Realms.Tables.Add(p.bytes)
+	w.config.Realms.ChargeTables(realm, p.bytes)
 	return p
 }
 
@@ -141,7 +141,10 @@ func (w *Worker) onApplied(in *Input) {
 	if p == nil {
 		return
 	}
-	w.config.Realms.Tables.Add(-p.bytes)
+	w.config.Realms.ChargeTables(p.realm, -p.bytes)
+	if route.Limit(in.Level) == route.LimitBarriers {
+		w.stats.Limited[route.LimitBarriers]++
+	}
 	switch p.op.Kind {
 	case route.OpSubscribe:
 		w.onSubscribeApplied(p, in)

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -30,27 +31,32 @@ type quota struct {
 // usage tracks resource use that only a few sessions need tracked, so it takes no space in session. Only open sessions
 // have entries.
 type usage struct {
-	tableBytes  map[uint32]int    // by slot; see Worker.holding
+	delayed     reserve.Pool // bytes of the events that wait for x_newest or for a resume
+	tables      tableShares
 	heldSince   map[uint32]int64  // by slot: since when the session is throttled without catching up
 	largeQuery  map[uint32]uint64 // by slot: the last call with a large response, which may have ended
 	subscribers int               // of the whole worker, as last charged to the budget of the tables
 }
 
-func (u *usage) init() {
-	u.tableBytes, u.heldSince, u.largeQuery = map[uint32]int{}, map[uint32]int64{}, map[uint32]uint64{}
-}
-
-// addTableBytes updates a session's table memory if that is being tracked.
-func (u *usage) addTableBytes(slot uint32, bytes int) {
-	if _, tracked := u.tableBytes[slot]; tracked {
-		u.tableBytes[slot] += bytes
-	}
+func (u *usage) init(c *WorkerConfig) {
+	u.delayed.Rule = reserve.Rule{Limit: c.DelayedBytes / int64(c.Count), UserWeight: reserve.WeightBytes}
+	u.tables = newTableShares(c)
+	u.heldSince = map[uint32]int64{}
+	u.largeQuery = map[uint32]uint64{}
 }
 
 func (u *usage) forget(slot uint32) {
-	delete(u.tableBytes, slot)
 	delete(u.heldSince, slot)
 	delete(u.largeQuery, slot)
+}
+
+// mayDelay charges an event that has to wait to its owner, or counts a refusal.
+func (w *Worker) mayDelay(o reserve.Owner, bytes int) bool {
+	if w.usage.delayed.Take(o, int64(bytes)) {
+		return true
+	}
+	w.stats.Limited[route.LimitDelayedEvents]++
+	return false
 }
 
 // quotaOf is the quota of a role, made when its first session comes.

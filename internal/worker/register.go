@@ -193,7 +193,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		refuse(wamp.ErrUnavailable, unansweredText)
 		return
 	}
-	if !w.mayAddEntry(slot, route.RegistrationCost(s.realm.Name, match, wamp.Text(m.URI)), false) {
+	if !w.mayAddEntry(slot, route.RegistrationCost(s.realm.Name, match, wamp.Text(m.URI))) {
 		refuse(wamp.ErrUnavailable, tablesFullText)
 		return
 	}
@@ -233,7 +233,7 @@ func (w *Worker) mayDecide(slot uint32, match wamp.Match, uri string) bool {
 func whyNotRegistered(op *route.Op, err string) string {
 	switch {
 	case err == wamp.ErrUnavailable:
-		return "too many registrations on this node are waiting for other nodes; retry in a second, and send fewer at a time"
+		return "too many registrations on this node are waiting for other nodes (pending barriers and claims); retry in a second, and send fewer at a time"
 	case err != wamp.ErrProcedureAlreadyExists:
 		return ""
 	case op.ForceReregister:
@@ -279,7 +279,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			id: in.ID, uri: p.op.URI, slot: q.slot, match: p.op.Match,
 			concurrency: p.op.Concurrency, discloseCaller: p.op.DiscloseCaller, forwardTimeout: p.op.ForwardTimeout,
 		})
-		w.usage.addTableBytes(q.slot, p.bytes)
+		w.usage.tables.add(q.slot, p.bytes)
 		w.protectCredentials(q.slot, in.ID)
 	}
 	at := len(w.arena)
@@ -326,7 +326,7 @@ func (w *Worker) tellRevoked(slot uint32, registration uint64, reason string) {
 }
 
 func (w *Worker) removeRegistration(s *session, x *registration) registration {
-	w.usage.addTableBytes(x.slot, -x.cost(s.realm))
+	w.usage.tables.add(x.slot, -x.cost(s.realm))
 	return w.registrations.remove(s, x)
 }
 

@@ -162,7 +162,7 @@ func (w *Worker) reauthorize(r *renewal, claims auth.Claims) {
 		switch c := w.caller.FindByID(r.call); {
 		case c == nil:
 		case d.failed:
-			w.failRenewal(c, wamp.ErrAuthorizationFailed, authorizerSilent)
+			w.failRenewal(c, wamp.ErrAuthorizationFailed, d.whyFailed())
 		case len(r.unanswered) > 0 && w.slots.sessions[r.slot].role.Authorizer == r.by:
 			w.reauthorize(r, claims)
 		default:

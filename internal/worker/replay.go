@@ -115,5 +115,6 @@ func (w *Worker) retainOp(f *wire.Frame, realm *route.Realm, o *codec.Options) r
 	w.arena = wire.AppendUnnumbered(w.arena, f)
 	return route.Op{
 		Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: string(w.arena[at:]), RetainFor: int64(min(o.RetainFor, math.MaxInt64)),
+		User: w.retainingUser(f.From.Session),
 	}
 }

@@ -36,10 +36,11 @@ type resumable struct {
 	sentAt  int64              // when the reader last admitted an event
 
 	// declared is set if the session marks all kept subscriptions with x_keep, so the others need not wait.
-	declared  bool
-	held      []heldEvent
-	heldBytes int
-	retained  []uint64 // subscriptions whose retained events wait
+	declared   bool
+	held       []heldEvent
+	heldBytes  int
+	overflowed bool     // an event did not fit, so the session is about to be closed
+	retained   []uint64 // subscriptions whose retained events wait
 	// afterReplay are the resumed ones among them. Their retained events must not overtake the replay.
 	afterReplay []uint64
 }
@@ -96,6 +97,7 @@ func (w *Worker) endResumable(slot uint32) bool {
 		w.releaseHeld(slot, x)
 		w.replayDeferred(slot)
 	}
+	w.discardHeld(slot, x)
 	w.recovery.resumables[slot] = nil
 	w.slots.receivers[slot].flags &^= resumes
 	return true
@@ -150,13 +152,17 @@ func (w *Worker) holdsBack(slot uint32, f *wire.Frame, id uint64) bool {
 	if x.reader != nil || x.declared {
 		return false
 	}
-	if x.heldBytes <= maxHeldBytes {
-		frame := wire.AppendUnnumbered(nil, f)
-		x.held = append(x.held, heldEvent{id, frame})
-		if x.heldBytes += len(frame); x.heldBytes > maxHeldBytes {
-			w.timers.add(timer{at: max(w.now, 1), kind: heldTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
-		}
+	if x.overflowed {
+		return true
 	}
+	frame := wire.AppendUnnumbered(nil, f)
+	if x.heldBytes+len(frame) > maxHeldBytes || !w.mayDelay(w.slots.sessions[slot].poolOwner(), len(frame)) {
+		x.overflowed = true
+		w.timers.add(timer{at: max(w.now, 1), kind: heldTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		return true
+	}
+	x.held = append(x.held, heldEvent{id, frame})
+	x.heldBytes += len(frame)
 	return true
 }
 
@@ -168,7 +174,15 @@ func (w *Worker) releaseHeld(slot uint32, x *resumable) {
 			w.sendEventTo(slot, f, &broker.Entry{Key: broker.Key{Match: w.topics.get(h.id).match}, ID: h.id})
 		}
 	}
+	w.discardHeld(slot, x)
+}
+
+func (w *Worker) discardHeld(slot uint32, x *resumable) {
+	if x.heldBytes > 0 {
+		w.usage.delayed.Release(w.slots.sessions[slot].poolOwner(), int64(x.heldBytes))
+	}
 	x.held = nil
+	x.heldBytes = 0
 }
 
 // replayOrDefer sends the retained events of a new subscription, unless the session's events are held back.
@@ -346,7 +360,7 @@ func (w *Worker) onResumeTimer(t timer) {
 	switch {
 	case w.slots.sessions[t.slot].state != stateOpen:
 	case t.kind == heldTimer:
-		w.abort(t.slot, wamp.ErrUnavailable, "more than 1 MiB of events is waiting because this session has subscribed to "+
+		w.abort(t.slot, wamp.ErrUnavailable, "too many events are waiting (1 MiB, or less at the node's limit of delayed events) because this session has subscribed to "+
 			wamp.TopicPosition+" and has not called "+wamp.ProcedureResume+"; call it right after subscribing")
 	default:
 		w.abort(t.slot, wamp.ErrPayloadSizeExceeded, "the position of this session is larger than the messages that its "+

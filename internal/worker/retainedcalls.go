@@ -81,7 +81,7 @@ func (w *Worker) mayList(slot uint32, m *codec.Message) bool {
 	}
 	d := w.prefixDecision(slot, q.Retained.Prefix)
 	if d != nil && d.failed {
-		w.deny(slot, m, wamp.ErrAuthorizationFailed, authorizerSilent)
+		w.deny(slot, m, wamp.ErrAuthorizationFailed, d.whyFailed())
 	}
 	return d != nil && !d.failed
 }

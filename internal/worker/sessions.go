@@ -121,6 +121,7 @@ func (w *Worker) randomID() uint64 { return w.config.Rand()>>11 + 1 }
 func (w *Worker) terminate(slot uint32, next state) {
 	unresponsive := w.end.TimedOut || w.end.Cause == EndSlow
 	w.closeTraffic(slot)
+	w.endTableShare(slot)
 	if w.slots.rooms.of != nil {
 		w.leaveRooms(slot)
 	}
@@ -137,6 +138,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	}
 	w.stats.Sessions--
 	s.role.RemoveSession(s.realm)
+	w.config.Realms.ReleaseSession(w.loginOf(s.realm, s.authID, s.vouched))
 	w.dropCredential(slot)
 	w.usage.forget(slot)
 	delete(w.hooks.faults, slot)
@@ -145,7 +147,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	w.dropAcks(slot)
 	w.endResumable(slot)
 	over := w.letLeave(slot)
-	w.chargeSubscribers()
+	w.chargeSubscribers(slot)
 	w.leaveAll(slot)
 	w.callerGone(slot)
 	w.calleeGone(slot)

@@ -67,7 +67,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	retained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
 	q := waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, claims: w.claimsOf(slot), retained: retained, keep: keep, newest: newest}
-	if !w.maySubscribe(slot, subscription{s.realm, wamp.Text(m.URI), match}, e, keep) {
+	if !w.maySubscribe(slot, subscription{s.realm, wamp.Text(m.URI), match}, e, keep, barrier != 0) {
 		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
 		return
 	}
@@ -118,8 +118,8 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, q.request, id)
 	w.send(slot, at, true)
 	if added {
-		w.usage.addTableBytes(slot, w.topics.get(id).cost())
-		w.chargeSubscribers()
+		w.usage.tables.add(slot, w.topics.get(id).cost())
+		w.chargeSubscribers(slot)
 		w.tellSubscriber(route.OpSubscribed, slot, id)
 	}
 	w.choose(slot, id, q.newest)
@@ -143,7 +143,7 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 		}
 		if in.Err != "" {
 			w.awaited(q.slot, route.OpSubscribe, p.op.Barrier)
-			w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(p.op.URI), in.Err, "")
+			w.denyNamed(q.slot, wamp.Subscribe, q.request, wamp.Octets(p.op.URI), in.Err, whyNotSubscribed(route.Limit(in.Level)))
 		} else {
 			w.grant(q, in.ID, p.op.Barrier)
 		}
@@ -159,6 +159,13 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	} else if in.Err != "" {
 		w.withdraw(p.key)
 	}
+}
+
+func whyNotSubscribed(reached route.Limit) string {
+	if reached == route.LimitBarriers {
+		return "too many requests on this node are waiting for other nodes (pending barriers and claims); retry without options.x_barrier"
+	}
+	return ""
 }
 
 // withdraw reverses an earlier proposal, if the subscription that was to use it has failed and no other

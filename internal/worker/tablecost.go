@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/broker"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 )
 
@@ -23,62 +24,72 @@ func (x *registration) cost(realm *route.Realm) int {
 }
 
 // mayAddEntry reports whether the session may add that many bytes to the tables, and counts a refusal.
-func (w *Worker) mayAddEntry(slot uint32, bytes int, lingers bool) bool {
-	b := &w.config.Realms.Tables
-	if !b.NeedsReserve(bytes) {
+func (w *Worker) mayAddEntry(slot uint32, bytes int) bool {
+	budget := &w.config.Realms.Tables
+	if !budget.NeedsReserve(bytes) {
 		return true
 	}
-	s, pending := &w.slots.sessions[slot], w.proposals.of[slot]
-	r := route.Request{
-		Bytes: bytes, Session: w.holding(slot) + pending.all()*bytes, Realm: s.realm.TableBytes(),
-		Templated: s.realm.Templated(), Lingers: lingers,
+	s := &w.slots.sessions[slot]
+	shares := &w.usage.tables
+	if !shares.isTracked(slot) {
+		plain, lasting := w.holding(slot)
+		shares.track(slot, w.loginOf(s.realm, s.authID, s.vouched), plain+lasting)
 	}
+	pending := w.proposals.of[slot]
+	held := shares.heldByUser(slot) + pending.all()*bytes
 	if l := w.wills[slot]; l != nil {
-		r.Session += route.DirectoryCost(l.count(), l.bytes)
+		held += route.DirectoryCost(l.count(), l.bytes)
 	}
-	if b.Admits(r) {
+	if budget.Admits(reserve.Request{Amount: int64(bytes), Realm: int64(s.realm.TableBytes()), User: int64(held), Templated: s.realm.Templated()}) {
 		return true
 	}
 	w.stats.Limited[route.LimitTables]++
 	return false
 }
 
-// holding returns the estimated memory of a session's subscriptions and registrations. It is tracked only from the first
-// time that the session needs the reserve, so other sessions take no memory for it.
-func (w *Worker) holding(slot uint32) int {
-	bytes, tracked := w.usage.tableBytes[slot]
-	if tracked {
-		return bytes
-	}
+// holding returns the estimated memory of a session's entries: those that end with it, and those that outlive it by
+// resume_grace.
+func (w *Worker) holding(slot uint32) (plain, lasting int) {
 	s := &w.slots.sessions[slot]
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
-		bytes += w.topics.get(id).cost()
+		if w.isKept(slot, id) {
+			lasting += w.topics.get(id).cost()
+		} else {
+			plain += w.topics.get(id).cost()
+		}
 		return true
 	})
 	for at := s.registrations; at != 0; at = w.registrations.all[at].next {
-		bytes += w.registrations.all[at].cost(s.realm)
+		plain += w.registrations.all[at].cost(s.realm)
 	}
 	for _, m := range w.slots.rooms.of[slot] {
-		bytes += m.bytes
+		lasting += m.bytes
 	}
-	w.usage.tableBytes[slot] = bytes
-	return bytes
+	return plain, lasting
 }
 
-// maySubscribe reports whether the budget has room for a subscription. e is its entry in the index, if any. A repeated
-// SUBSCRIBE adds nothing.
-func (w *Worker) maySubscribe(slot uint32, t subscription, e *broker.Entry, keep bool) bool {
-	bytes, lingers := 0, keep && (e == nil || w.recovery.keeping.count[e.ID] == 0)
+// endTableShare is called when a session ends, before it releases anything.
+func (w *Worker) endTableShare(slot uint32) {
+	if w.usage.tables.isTracked(slot) {
+		plain, _ := w.holding(slot)
+		w.usage.tables.end(slot, plain, w.now, &w.timers)
+	}
+}
+
+// maySubscribe reports whether the budget has space for a subscription. e is its entry in the index, if any. A repeated
+// SUBSCRIBE adds nothing, unless it waits for a barrier.
+func (w *Worker) maySubscribe(slot uint32, t subscription, e *broker.Entry, keep, barrier bool) bool {
+	bytes := 0
 	switch {
-	case e == nil || e.Workers == 0:
+	case e == nil || e.Workers == 0 || barrier:
 		bytes = t.cost()
 	case !w.local.Has(e.ID, broker.Slot(slot)):
 		bytes = subscriberBytes
 	}
-	if lingers {
+	if keep && (e == nil || w.recovery.keeping.count[e.ID] == 0) {
 		bytes += t.keepCost()
 	}
-	return bytes == 0 || w.mayAddEntry(slot, bytes, lingers)
+	return bytes == 0 || w.mayAddEntry(slot, bytes)
 }
 
 // mayKeep reports whether the session may mark those of the subscriptions as kept that it holds.
@@ -89,13 +100,14 @@ func (w *Worker) mayKeep(slot uint32, ids []uint64) bool {
 			bytes += t.keepCost()
 		}
 	}
-	return bytes == 0 || w.mayAddEntry(slot, bytes, true)
+	return bytes == 0 || w.mayAddEntry(slot, bytes)
 }
 
-// chargeSubscribers brings the budget up to date with the number of (session, subscription) pairs of this worker.
-func (w *Worker) chargeSubscribers() {
+// chargeSubscribers brings the budget up to date with the number of (session, subscription) pairs of this worker. The
+// caller has just changed those of one session, whose realm is charged.
+func (w *Worker) chargeSubscribers(slot uint32) {
 	if n := w.local.Pairs() + 2*len(w.recovery.keeping.by); n != w.usage.subscribers {
-		w.config.Realms.Tables.Add((n - w.usage.subscribers) * subscriberBytes)
+		w.config.Realms.ChargeTables(w.slots.sessions[slot].realm, (n-w.usage.subscribers)*subscriberBytes)
 		w.usage.subscribers = n
 	}
 }
@@ -104,6 +116,25 @@ func (w *Worker) chargeSubscribers() {
 // tables for resume_grace, so while the reserve is in use it still counts against the session.
 func (w *Worker) refund(slot uint32, id uint64) {
 	if !w.isKept(slot, id) || !w.config.Realms.Tables.NeedsReserve(w.topics.get(id).cost()+w.topics.get(id).keepCost()) {
-		w.usage.addTableBytes(slot, -w.topics.get(id).cost())
+		w.usage.tables.add(slot, -w.topics.get(id).cost())
 	}
+}
+
+// retainingUser returns who is charged for a session's retained event. That is its user near the reserve, so that reconnecting
+// gains nothing, and otherwise 0 for the session itself.
+func (w *Worker) retainingUser(session uint64) route.UserKey {
+	const largestEvent = 64 << 10 // with its filter and bookkeeping
+	if !w.config.Realms.Retained.NeedsReserve(largestEvent) {
+		return 0
+	}
+	slot, open := w.sessionByID(session)
+	if !open {
+		return 0
+	}
+	s := &w.slots.sessions[slot]
+	login := w.loginOf(s.realm, s.authID, s.vouched)
+	if login.Anonymous {
+		return 0
+	}
+	return login.User
 }

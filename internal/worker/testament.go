@@ -87,7 +87,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		w.endCall(c, wamp.ErrUnavailable, "this session's testaments exceed their total size limit (limits.testament_bytes); add fewer or smaller ones")
 		return
 	}
-	if !w.mayAddEntry(slot, route.DirectoryCost(1, len(e)), false) {
+	if !w.mayAddEntry(slot, route.DirectoryCost(1, len(e))) {
 		w.endCall(c, wamp.ErrUnavailable, tablesFullText)
 		return
 	}

@@ -20,6 +20,7 @@ const (
 	storeTimer                         // the event store has work, or something has waited long enough for it
 	heldTimer                          // slot, key: its connection; too many events wait for its resume
 	positionTimer                      // slot, key: its connection; its position is too large for it
+	lingerTimer                        // key: a user, slot: bytes; what an ended session left in the tables is gone
 	reviewTimer                        // the review after a reload has more to check
 )
 

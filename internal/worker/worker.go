@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"time"
+
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
@@ -33,7 +35,10 @@ type WorkerConfig struct {
 	OutboxBytes int    // of a connection; 0: unknown
 	Key         []byte // authenticates positions and receipts; the same on all nodes
 	DrainClose  DrainClose
-	Started     int64 // Input.Now at the worker's creation
+	// DelayedBytes bounds the events that wait for x_newest or for a resume, shared like KeptBytes; 0: no limit.
+	DelayedBytes int64
+	ResumeGrace  time.Duration // how long kept subscriptions and memberships outlive a session; 0: the default
+	Started      int64         // Input.Now at the worker's creation
 	// MetricsPrefixes selects the procedures and topics that are counted exactly since the start.
 	MetricsPrefixes []string
 	// IgnoredErrors are the error URIs that do not count for the alarm calls_failing.
@@ -236,7 +241,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.slots.init()
 	w.logins.init()
 	w.authz.init()
-	w.usage.init()
+	w.usage.init(&c)
 	w.peers.init()
 	w.proposals.init()
 	w.newStore()
@@ -468,6 +473,10 @@ func (w *Worker) onTick() {
 		}
 		if t.kind == drainTimer {
 			w.finishOn()
+			continue
+		}
+		if t.kind == lingerTimer {
+			w.usage.tables.expire(t)
 			continue
 		}
 		if t.kind == leaveTimer {

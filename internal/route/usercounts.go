@@ -1,0 +1,61 @@
+package route
+
+import "sync/atomic"
+
+// UserKey identifies a user of a realm in UserCounts.
+type UserKey uint64
+
+// NewUserKey returns the key of a user. The secret keeps clients from choosing a name that collides with another.
+func NewUserKey(secret []byte, realm, authID string) UserKey {
+	h := fnv(fnvOffset, secret)
+	h = fnv(h, realm)
+	h = fnv(h, "\x00")
+	h = fnv(h, authID)
+	// The finalizer of SplitMix64 spreads the last bytes over all bits.
+	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
+	h = (h ^ h>>27) * 0x94d049bb133111eb
+	return UserKey(h ^ h>>31)
+}
+
+const (
+	fnvOffset = 14695981039346656037
+	fnvPrime  = 1099511628211
+)
+
+func fnv[T string | []byte](h uint64, data T) uint64 {
+	for i := range len(data) {
+		h = (h ^ uint64(data[i])) * fnvPrime
+	}
+	return h
+}
+
+// userCounters is the width of a row of UserCounts. Two users share both of their counters with a probability of one in
+// a million.
+const userCounters = 1024
+
+// UserCounts estimates what each user of a node holds of a pool. It is a count-min sketch, so all workers share it
+// without locks, and it takes no memory per user. Any goroutine may use it.
+type UserCounts struct {
+	total atomic.Int64
+	rows  [2][userCounters]atomic.Int64
+}
+
+// Add charges an amount to a user, or releases it if negative.
+func (c *UserCounts) Add(user UserKey, amount int64) {
+	c.total.Add(amount)
+	first, second := c.counters(user)
+	first.Add(amount)
+	second.Add(amount)
+}
+
+// Held returns what a user holds. It subtracts the average that other users contribute to a counter.
+func (c *UserCounts) Held(user UserKey) int64 {
+	first, second := c.counters(user)
+	held := min(first.Load(), second.Load())
+	others := c.total.Load() - held
+	return max(held-others/userCounters, 0)
+}
+
+func (c *UserCounts) counters(user UserKey) (first, second *atomic.Int64) {
+	return &c.rows[0][user%userCounters], &c.rows[1][user>>32%userCounters]
+}

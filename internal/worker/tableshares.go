@@ -1,0 +1,74 @@
+package worker
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"kleeblatt/internal/route"
+)
+
+const defaultResumeGrace = 30 * time.Second
+
+// tableShares tracks what sessions hold of the tables' budget, and adds it to their users' totals, which all workers
+// share. A session is tracked from its first request that needs the reserve, so nothing is tracked while the tables
+// have space.
+type tableShares struct {
+	users  *route.UserCounts
+	grace  int64
+	bySlot map[uint32]*tableShare
+}
+
+type tableShare struct {
+	login route.Login
+	bytes int
+}
+
+func newTableShares(c *WorkerConfig) tableShares {
+	grace := cmp.Or(c.ResumeGrace, defaultResumeGrace)
+	return tableShares{users: &c.Realms.TablesByUser, grace: int64(grace), bySlot: map[uint32]*tableShare{}}
+}
+
+func (t *tableShares) isTracked(slot uint32) bool { return t.bySlot[slot] != nil }
+
+// track starts to track a session that holds that many bytes.
+func (t *tableShares) track(slot uint32, login route.Login, bytes int) {
+	t.bySlot[slot] = &tableShare{login: login}
+	t.add(slot, bytes)
+}
+
+// add changes what a session holds, if it is tracked.
+func (t *tableShares) add(slot uint32, bytes int) {
+	share := t.bySlot[slot]
+	if share == nil {
+		return
+	}
+	share.bytes += bytes
+	if !share.login.Anonymous {
+		t.users.Add(share.login.User, int64(bytes))
+	}
+}
+
+// heldByUser returns what a tracked session holds together with the other sessions of its user.
+func (t *tableShares) heldByUser(slot uint32) int {
+	share := t.bySlot[slot]
+	if share.login.Anonymous {
+		return share.bytes
+	}
+	return max(share.bytes, int(t.users.Held(share.login.User)))
+}
+
+// end stops tracking a session, and releases the bytes that leave the tables with it. The rest stays charged to its user
+// for the grace period, so that reconnecting gains nothing. The caller passes the timer to expire when it is due.
+func (t *tableShares) end(slot uint32, released int, now int64, timers *timers) {
+	share := t.bySlot[slot]
+	lingering := min(max(share.bytes-released, 0), math.MaxInt32)
+	t.add(slot, lingering-share.bytes)
+	delete(t.bySlot, slot)
+	if lingering > 0 && !share.login.Anonymous {
+		timers.add(timer{at: now + t.grace, kind: lingerTimer, key: uint64(share.login.User), slot: uint32(lingering)})
+	}
+}
+
+// expire releases what an ended session had left in the tables.
+func (t *tableShares) expire(due timer) { t.users.Add(route.UserKey(due.key), -int64(due.slot)) }
