@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"time"
 
 	"kleeblatt/internal/admin"
@@ -26,6 +27,8 @@ var backupCommand = &command{
 FILE gets a consistent copy of all retained events and revocations of the durable realms, and of the histories that
 this node holds. An existing FILE is replaced once the new one is complete, but only if it is a backup, and not by an
 empty one.
+
+If FILE is -, the backup goes to standard output, which must not be a terminal.
 ` + whichNode,
 }
 
@@ -36,6 +39,8 @@ var restoreCommand = &command{
 	help: `
 FILE is a backup, or a store that a node has set aside. The node passes its content on to the other nodes. Newer events
 and deletions win over those in FILE, so it is safe to repeat the command.
+
+If FILE is -, the command reads standard input to its end, and restores nothing if the backup is truncated.
 ` + whichNode,
 }
 
@@ -46,6 +51,9 @@ const (
 	restoreBytes   = admin.MaxRestoreBytes / 4
 	restoreRecords = 1024
 )
+
+// maxStreamBytes limits a backup on standard input, which restore holds in memory.
+const maxStreamBytes = 1 << 30
 
 // progress prints at most one line a second, so a short command prints none.
 type progress struct {
@@ -71,6 +79,11 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 	if len(words) != 1 {
 		return usagef("specify one FILE")
 	}
+	target, messages := words[0], io.out
+	toStream := target == "-" || target == "/dev/stdout"
+	if toStream && isTerminal(io.out) {
+		return usagef("standard output is a terminal, and a backup is binary: redirect it to a file or a pipe")
+	}
 	n, err := node.node()
 	if err != nil {
 		return err
@@ -84,8 +97,16 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	if err = boltstore.CheckReplace(words[0], len(records)); err == nil {
-		err = boltstore.Write(words[0], cluster, durable.Sort(records), func(written int) { p.report("writing", int64(written), int64(len(records))) })
+	writing := func(written int) { p.report("writing", int64(written), int64(len(records))) }
+	if toStream {
+		target = "standard output"
+		messages = io.err
+		err = boltstore.WriteTo(unescaped(io.out), cluster, durable.Sort(records), writing)
+	} else {
+		err = boltstore.CheckReplace(target, len(records))
+		if err == nil {
+			err = boltstore.Write(target, cluster, durable.Sort(records), writing)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write the backup: %w", err)
@@ -93,7 +114,7 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 	if len(records) == 0 {
 		io.say("warning: the backup is empty, because the durable realms of this node have no data")
 	}
-	_, err = fmt.Fprintf(io.out, "Wrote %d records to %s.\n", len(records), words[0])
+	_, err = fmt.Fprintf(messages, "Wrote %d records to %s.\n", len(records), target)
 	return err
 }
 
@@ -135,21 +156,32 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 	if len(words) != 1 {
 		return usagef("specify one FILE")
 	}
+	source := words[0]
+	fromStream := source == "-" || source == "/dev/stdin"
+	if f, ok := io.in.(*os.File); ok && fromStream && isTerminal(f) {
+		return usagef("standard input is a terminal: redirect it from a backup, and use kubectl exec or docker exec without -t")
+	}
 	n, err := node.node()
 	if err != nil {
 		return err
 	}
-	file, err := boltstore.Inspect(words[0])
+	var file boltstore.Content
+	if fromStream {
+		source = "standard input"
+		file, err = inspectStream(ctx, io.in)
+	} else {
+		file, err = boltstore.Inspect(source)
+	}
 	records := durable.Sort(append(file.Records, file.Unlinked...))
 	switch damaged := errors.Is(err, eventstore.ErrStorageDamaged); {
 	case damaged && len(records) == 0:
-		return fmt.Errorf("%s is not a usable backup: %w, and no intact record is left", words[0], err)
+		return fmt.Errorf("%s is not a usable backup: %w, and no intact record is left", source, err)
 	case damaged && !*salvage:
-		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records%s", words[0], err, len(records), salvageRisk(file))
+		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records%s", source, err, len(records), salvageRisk(file))
 	case damaged:
-		io.say("warning: %s: %v: restoring its %d intact records%s", words[0], err, len(records), salvageRisk(file))
+		io.say("warning: %s: %v: restoring its %d intact records%s", source, err, len(records), salvageRisk(file))
 	case err != nil:
-		return fmt.Errorf("%s is not a usable backup: %w", words[0], err)
+		return fmt.Errorf("%s is not a usable backup: %w", source, err)
 	}
 	total, err := n.upload(ctx, records, &progress{io, time.Now()})
 	if err != nil {
@@ -160,6 +192,33 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 			total.Skipped, visible(total.SkippedRealm))
 	}
 	return err
+}
+
+// inspectStream reads a backup to its end, or until ctx is done, and checks it.
+func inspectStream(ctx context.Context, in io.Reader) (boltstore.Content, error) {
+	var content []byte
+	read := make(chan error, 1)
+	go func() {
+		var err error
+		content, err = io.ReadAll(io.LimitReader(in, maxStreamBytes+1))
+		read <- err
+	}()
+	var err error
+	select {
+	case err = <-read:
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	switch {
+	case err != nil:
+	case len(content) == 0:
+		err = errors.New("it is empty: redirect it from a backup, and use kubectl exec or docker exec with -i")
+	case len(content) > maxStreamBytes:
+		err = fmt.Errorf("it has more than %d MiB: save it as a file, and restore that", maxStreamBytes>>20)
+	default:
+		return boltstore.InspectAt(bytes.NewReader(content), int64(len(content)))
+	}
+	return boltstore.Content{}, err
 }
 
 func salvageRisk(file boltstore.Content) string {

@@ -6,9 +6,11 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -74,6 +76,43 @@ func TestBackupAndRestore(t *testing.T) {
 	declines(t, "no durable realm", "restore", file)
 	declines(t, "needs retain_for", "check", "--data", data, "--name", "n1", "--realm", "realm1,durable")
 	declines(t, "needs a data directory", "check", "--realm", "tenant.*,durable,retain-for=1d")
+}
+
+func TestBackupThroughPipes(t *testing.T) {
+	sockets(t)
+	n := operated(t, "n1", "--data", t.TempDir(), "--realm", durableRealm)
+	retainAll(t, n.URLs()[0], "com.a", "com.b")
+	if runtime.GOOS == "linux" { // like a container with a read-only file system
+		t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	}
+	status, backup, messages := ask(t.Context(), "backup", "-")
+	if status != statusOK || messages != "Wrote 2 records to standard output.\n" {
+		t.Fatalf("status %d, %q", status, messages)
+	}
+	reader, closed := io.Pipe()
+	reader.Close()
+	if run(t.Context(), []string{"backup", "-"}, stdio{nil, closed, io.Discard}) != statusFailed {
+		t.Error("a backup to a closed pipe succeeds")
+	}
+	n.Close()
+
+	operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	for _, c := range []struct {
+		input, want    string
+		status, events int
+	}{
+		{"", "it is empty", statusFailed, 0},
+		{messages, "neither a backup nor a store", statusFailed, 0},
+		{backup[:len(backup)-1], "truncated", statusFailed, 0},
+		{backup, "Merged 2 records", statusOK, 2},
+	} {
+		var out strings.Builder
+		status := run(t.Context(), []string{"restore", "-"}, stdio{strings.NewReader(c.input), &out, &out})
+		events := strings.Count(does(t, "retained", "list", "-o", "json"), "\n")
+		if status != c.status || !strings.Contains(out.String(), c.want) || events != c.events {
+			t.Errorf("%d bytes: status %d, %d events, %q", len(c.input), status, events, &out)
+		}
+	}
 }
 
 func TestBackupReplacesOnlyBackups(t *testing.T) {

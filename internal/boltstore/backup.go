@@ -3,6 +3,7 @@ package boltstore
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -41,6 +42,11 @@ func Inspect(path string) (c Content, err error) {
 		return c, err
 	}
 	defer f.Close()
+	return InspectAt(f, info.Size())
+}
+
+// InspectAt is Inspect for the content of a file.
+func InspectAt(f io.ReaderAt, size int64) (c Content, err error) {
 	add := func(to *[]durable.Record, x durable.Record) {
 		if kind, _, _ := durable.ParseKey(x.Key); kind == durable.Clock {
 			c.IsStore = true
@@ -49,7 +55,7 @@ func Inspect(path string) (c Content, err error) {
 		}
 	}
 	r := &reader{file: f}
-	err = r.read(info.Size(), func(string) error { return nil }, func(x durable.Record) { add(&c.Records, x) })
+	err = r.read(size, func(string) error { return nil }, func(x durable.Record) { add(&c.Records, x) })
 	if !errors.Is(err, eventstore.ErrStorageDamaged) {
 		return c, err
 	}
@@ -57,7 +63,7 @@ func Inspect(path string) (c Content, err error) {
 	for _, x := range c.Records {
 		current[x.Key] = true
 	}
-	r.scan(info.Size(), func(key, value []byte) {
+	r.scan(size, func(key, value []byte) {
 		if x := (durable.Record{Key: string(key), Value: string(value)}); !current[x.Key] && !seen[x] {
 			seen[x] = true
 			add(&c.Unlinked, x)

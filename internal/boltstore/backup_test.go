@@ -62,3 +62,22 @@ func FuzzScan(f *testing.F) {
 		})
 	})
 }
+
+func TestStreamIsAStoreWithoutPadding(t *testing.T) {
+	t.Parallel()
+	_, records, _ := sample(t)
+	var stream bytes.Buffer
+	check(t, WriteTo(&stream, "c1", durable.Sort(slices.Clone(records)), nil))
+	for size := stream.Len() - 1; size >= 0; size -= pageSize - 1 {
+		if _, err := InspectAt(bytes.NewReader(stream.Bytes()[:size]), int64(size)); err == nil {
+			t.Fatalf("%d of %d bytes pass as a whole backup", size, stream.Len())
+		}
+	}
+	dir := t.TempDir()
+	check(t, os.WriteFile(filepath.Join(dir, FileName), stream.Bytes(), 0o600))
+	s, loaded, err := load(t, dir, "c1")
+	if err != nil || !slices.Equal(loaded, records) {
+		t.Fatalf("loaded %d of %d records: %v", len(loaded), len(records), err)
+	}
+	check(t, s.Commit(records[:1]))
+}

@@ -43,11 +43,16 @@ func guard(f func() error) (err error) {
 
 // open opens a file that is new or has been checked.
 func open(path string, noSync bool) (*database, error) {
+	return openWith(os.OpenFile, path, noSync)
+}
+
+// openWith is open with a function that provides the file. Closing the database closes that file.
+func openWith(openFile func(string, int, os.FileMode) (*os.File, error), path string, noSync bool) (*database, error) {
 	d := &database{}
 	options := &bolt.Options{
 		PageSize: pageSize, FreelistType: bolt.FreelistMapType, NoSync: noSync, NoGrowSync: noSync, NoStatistics: true, Timeout: time.Second,
 		OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
-			d.file, err = os.OpenFile(name, flag, mode)
+			d.file, err = openFile(name, flag, mode)
 			return d.file, err
 		},
 	}
@@ -117,7 +122,17 @@ func create(path string, header durable.Record, records []durable.Record, progre
 	if err != nil {
 		return err
 	}
-	if err = d.put(metaBucket, []durable.Record{header}, 1); err == nil {
+	err = d.fill(header, records, progress)
+	if err == nil {
+		err = d.file.Sync()
+	}
+	return errors.Join(err, d.close())
+}
+
+// fill writes the header and the records to an empty database.
+func (d *database) fill(header durable.Record, records []durable.Record, progress func(int)) error {
+	err := d.put(metaBucket, []durable.Record{header}, 1)
+	if err == nil {
 		err = d.put(recordsBucket, nil, 1)
 	}
 	for done := 0; done < len(records) && err == nil; {
@@ -129,10 +144,7 @@ func create(path string, header durable.Record, records []durable.Record, progre
 			progress(done)
 		}
 	}
-	if err == nil {
-		err = d.file.Sync()
-	}
-	return errors.Join(err, d.close())
+	return err
 }
 
 // rename is os.Rename, made durable.

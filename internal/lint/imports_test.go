@@ -124,7 +124,7 @@ var thirdParties = map[string][]string{
 	"github.com/tetratelabs/wazero":   {"internal/plugin"},
 	"golang.org/x/crypto":             {"internal/auth", "cmd/kleeblatt"},
 	"golang.org/x/net":                {"internal/admin"},
-	"golang.org/x/sys":                {"transport", "internal/codec", "internal/datadir", "chaos/netlab", "chaos/null"},
+	"golang.org/x/sys":                {"transport", "internal/boltstore", "internal/codec", "internal/datadir", "chaos/netlab", "chaos/null"},
 	"golang.org/x/term":               {"cmd/kleeblatt"},
 }
 
