@@ -136,7 +136,7 @@ release: image ## bin/release: archives, Debian packages, the image, the npm pac
 	cp cmd/release/default.yaml cmd/release/kleeblatt.service bin/share/
 	bin/kleeblatt-chaos bundle --with bin/share --out bin/release $(LINUX:%=bin/linux-%/kleeblatt) $(foreach s,$(filter-out linux,$(SYSTEMS)),$(PROCESSORS:%=bin/$(s)-%/kleeblatt*))
 	for p in $(LINUX); do ARCH=$$p DEB_ARCH=$$(echo $$p | sed 's/^arm$$/arm7/') VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
-	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/
+	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/kubernetes-durable.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/
 	cd bin/release && sha256sum * >SHA256SUMS
 
 ci: ## all that a change has to pass

@@ -9,6 +9,8 @@
 #     --from-literal=cluster.key="$(openssl rand -base64 32)" --from-literal=app.password="$(openssl rand -base64 18)"
 #   kubectl apply -f kubernetes.yaml
 #
+# /data is deleted with its pod. For durable realms, use kubernetes-durable.yaml, which has persistent volumes.
+#
 # Clients connect to ws://kleeblatt:8080/ws as app. Commands need no token: kubectl exec kleeblatt-0 -- kleeblatt status
 #
 # Prometheus scrapes every node, ready or not, with this job. Mount admin.crt and prometheus.token into its pod, and
@@ -41,7 +43,6 @@ data:
     health: 0.0.0.0:9091
     drain_delay: 5s        # part of drain_timeout; lets the Service stop sending clients
     drain_timeout: 30s
-    limits: {outbox_total: 256MiB} # well below the container's memory limit
 ---
 # Lets the nodes and Prometheus find every node, even before it is ready.
 apiVersion: v1

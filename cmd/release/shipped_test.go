@@ -75,7 +75,29 @@ func TestUnit(t *testing.T) {
 
 // The manifest's nodes have a configuration, and more time to end than they take.
 func TestKubernetes(t *testing.T) {
-	manifest := shipped(t, "kubernetes.yaml")
+	for _, name := range []string{"kubernetes.yaml", "kubernetes-durable.yaml"} {
+		t.Run(name, func(t *testing.T) {
+			manifest := shipped(t, name)
+			c := checkManifest(t, manifest)
+			persistent := strings.Contains(manifest, "\n  volumeClaimTemplates:\n    - metadata:\n        name: data\n")
+			if persistent != c.Realms[0].Durable || persistent == strings.Contains(manifest, "emptyDir") {
+				t.Errorf("persistent volumes: %v, realms: %+v", persistent, c.Realms)
+			}
+			if !strings.Contains(shipped(t, "../../Makefile"), " cmd/release/"+name+" ") {
+				t.Error("make release does not ship it")
+			}
+		})
+	}
+}
+
+func TestManifestsDifferOnlyInStorage(t *testing.T) {
+	storage := regexp.MustCompile(`(?m)^#.*\n|^ +(realms|fsGroupChangePolicy):.*\n|^ +- name: data\n +emptyDir.*\n|^  volumeClaimTemplates:\n(    .*\n)+`)
+	if storage.ReplaceAllString(shipped(t, "kubernetes.yaml"), "") != storage.ReplaceAllString(shipped(t, "kubernetes-durable.yaml"), "") {
+		t.Error("kubernetes.yaml and kubernetes-durable.yaml differ: make the same change in both")
+	}
+}
+
+func checkManifest(t *testing.T, manifest string) config.Config {
 	text := between(t, manifest, "\n  node.yaml: |\n", "\n---\n")
 	words := between(t, manifest, "\n          args: [", "]\n")
 	words = strings.NewReplacer(",", "", "$(POD_NAME)", "kleeblatt-0", "$(POD_IP)", "10.0.0.7").Replace(words)
@@ -97,6 +119,7 @@ func TestKubernetes(t *testing.T) {
 	if err != nil || grace < c.DrainTimeout+5*time.Second {
 		t.Errorf("Kubernetes kills a node after %v, which may take %v to end (%v)", grace, c.DrainTimeout, err)
 	}
+	return c
 }
 
 func between(t *testing.T, text, begin, end string) string {
