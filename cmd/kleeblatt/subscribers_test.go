@@ -3,12 +3,14 @@
 package main
 
 import (
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -106,9 +108,8 @@ func checkDelivery(t *testing.T, subscribers []*subscriber, at *proc, gapsAllowe
 	}
 }
 
-// TestClientsThirdPartyResume runs the programs of the manual, with only their addresses changed, and kills their node.
-func TestClientsThirdPartyResume(t *testing.T) {
-	t.Parallel()
+// thirdPartySubscribers starts the programs of the manual, with only their two addresses changed.
+func thirdPartySubscribers(t *testing.T, first, second string) []*subscriber {
 	dir, node := javaScript(t)
 	python := os.Getenv("KLEEBLATT_PYTHON")
 	if python == "" {
@@ -118,8 +119,7 @@ func TestClientsThirdPartyResume(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := startCluster(t, 3)
-	addresses := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[1].client)
+	addresses := strings.NewReplacer("127.0.0.1:8080", first, "127.0.0.1:8081", second)
 	var subscribers []*subscriber
 	for _, e := range []struct{ language, program, file string }{{"js", node, "orders.mjs"}, {"python", python, "orders.py"}} {
 		_, rest, _ := strings.Cut(string(page), "```"+e.language+"\n")
@@ -132,7 +132,42 @@ func TestClientsThirdPartyResume(t *testing.T) {
 		}
 		subscribers = append(subscribers, startSubscriber(t, e.file, dir, e.program, e.file))
 	}
-	checkDelivery(t, subscribers, c.nodes[2], false, c.nodes[0].kill)
+	return subscribers
+}
+
+func TestClientsThirdPartyResume(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	checkDelivery(t, thirdPartySubscribers(t, c.nodes[0].client, c.nodes[1].client), c.nodes[2], false, c.nodes[0].kill)
+}
+
+func TestClientsThirdPartySkipDeadMachine(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1).nodes[0]
+	checkDelivery(t, thirdPartySubscribers(t, deadAddress(t), n.client), n, false, func() {})
+}
+
+// deadAddress returns a loopback address whose backlog is full, so it ignores connection attempts as a dead machine does.
+func deadAddress(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	raw, err := l.(*net.TCPListener).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	raw.Control(func(fd uintptr) { err = syscall.Listen(int(fd), 0) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	waiting, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { waiting.Close() })
+	return l.Addr().String()
 }
 
 // shippedSubscribers starts kleeblatt.js and `kleeblatt sub --keep` of release 0.2 or of this version. They connect to the
