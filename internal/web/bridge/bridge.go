@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -60,6 +61,8 @@ const (
 	// largeBodyBytes is the size above which a body waits for a parser, which temporarily needs parseFactor times its size.
 	largeBodyBytes = 32 << 10
 	parseFactor    = 16
+	// minParsers is the smallest size at which a pool has a reserve.
+	minParsers = 3
 	// answerTimeout is how long a client may take to read its answer, of a few mebibytes at most: it holds one of maxRequests places.
 	answerTimeout = 10 * time.Second
 	// callTimeout is how long a call may take whose options name no timeout, callTimeoutMax whatever they name: a request holds a place.
@@ -81,9 +84,9 @@ type Bridge struct {
 	cfg      Config
 	logins   *logins
 	sessions *sessions
-	parsers  chan struct{} // one slot for each large body that is being parsed
 
 	memory       *pool.Pool
+	parsers      *pool.Pool // one place for each large body that is being parsed
 	requests     *pool.Pool
 	streams      *pool.Pool
 	streamMemory *pool.Pool
@@ -97,7 +100,7 @@ func New(cfg Config) *Bridge {
 	memory, logins := cfg.Bodies.Memory(), newLogins(&cfg)
 	return &Bridge{
 		cfg: cfg, logins: logins, sessions: newSessions(logins, memory), memory: memory,
-		parsers:      make(chan struct{}, max(memory.Size()/int64(parseFactor*cfg.BodyBytes), 1)),
+		parsers:      pool.New(max(memory.Size()/int64(parseFactor*cfg.BodyBytes), minParsers), pool.Full{}),
 		requests:     pool.New(maxRequests, pool.Full{Label: "bridge_requests", Limit: fmt.Sprintf("%d concurrent requests to the HTTP bridge", maxRequests)}),
 		streams:      pool.New(maxStreams, pool.Full{Label: "event_streams", Limit: fmt.Sprintf("%d event streams", maxStreams)}),
 		streamMemory: pool.New(cfg.StreamBytes, pool.Full{Label: "event_streams", Limit: pool.MiB(cfg.StreamBytes) + " for event streams"}),
@@ -344,8 +347,8 @@ func (b *Bridge) read(w http.ResponseWriter, r *http.Request, owner reserve.Owne
 		return nil, nil, problem{http.StatusRequestTimeout, "timed out reading the request body"}
 	}
 	if len(body) > largeBodyBytes {
-		b.parsers <- struct{}{}
-		defer func() { <-b.parsers }()
+		parser, _ := b.parsers.Wait(context.Background(), owner, 1) // it cannot fail, and parsing always ends
+		defer parser.Release()
 	}
 	op, err := parseOperation(body, pathOf(r), traceparentOf(r.Header))
 	if err == nil {

@@ -63,6 +63,7 @@ func (in *Intake) Read(w http.ResponseWriter, r *http.Request, o reserve.Owner, 
 		body, err = u.readAll()
 	}
 	if refusal := in.finish(u); refusal != nil {
+		u.hold.Release() // it may have grown since the abort
 		u.discard(r.Body, limit)
 		return nil, nil, refusal
 	}
@@ -133,9 +134,12 @@ func (in *Intake) add(u *upload) {
 
 // charge aborts uploads until n more bytes of u fit, and returns the refusal if u is among them.
 func (in *Intake) charge(u *upload, n int64) error {
+	if n == 0 || u.hold.Grow(n) { // without in.mu, for which a flood of other uploads may be waiting
+		return nil
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for n > 0 && u.refusal == nil && !u.hold.Grow(n) {
+	for u.refusal == nil && !u.hold.Grow(n) {
 		i := in.memory.Largest(in.holds)
 		aborted := in.uploads[i]
 		in.remove(i)

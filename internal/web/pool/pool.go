@@ -177,6 +177,9 @@ func (p *Pool) Largest(holds []*Hold) int {
 	var largest int
 	var mostRealm, mostUser int64
 	for i, h := range holds {
+		if i > 0 && h.owner == holds[i-1].owner {
+			continue
+		}
 		realm, user := p.held.Held(h.owner)
 		if realm > mostRealm || realm == mostRealm && user > mostUser {
 			largest = i
