@@ -6,6 +6,7 @@
 //	/alarms   what an operator should look at, with severity, since when, and what to do (package alarm)
 //	/live     updates for open status pages, as server-sent events (live.go)
 //	/traffic/nodes  the rates of all nodes; /traffic adds procedures, topics and sessions, and needs a token (traffic.go)
+//	/debug/pprof/   Go's profiles, only with full access (profile.go)
 //
 //	for operators: /sessions, /explain, and POST /reload, /drain, /forget and /end (act.go, page.go)
 //

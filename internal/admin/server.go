@@ -167,6 +167,7 @@ func (h *handler) paths() *http.ServeMux {
 	mux.HandleFunc("GET /alarms", h.alarms)
 	mux.HandleFunc("GET /explain", h.private(h.explain))
 	h.addPage(mux)
+	h.addProfiles(mux)
 	if h.operator != nil {
 		h.addActions(mux)
 	}

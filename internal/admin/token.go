@@ -82,6 +82,10 @@ func (h *handler) tokenOf(r *http.Request) (found *Token) {
 	if scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " "); secret == "" && strings.EqualFold(scheme, "Bearer") {
 		secret = bearer
 	}
+	// go tool pprof cannot set a header, but sends the password of a URL. The port never asks a browser for one.
+	if _, password, ok := r.BasicAuth(); ok && secret == "" && strings.HasPrefix(r.URL.Path, profilePath) {
+		secret = password
+	}
 	if h.tokens == nil || secret == "" {
 		return nil
 	}
