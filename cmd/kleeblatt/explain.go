@@ -13,21 +13,26 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"kleeblatt/internal/admin"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
 )
 
 var explainCommand = &command{
 	name:    "explain",
-	args:    "[--url URL]… [--realm REALM] [--user NAME | --session ID] [-o text|json] URI",
-	summary: "show how a URI is routed, or why a client misses its events",
+	args:    "[--url URL… | --admin NODE] [--realm REALM] [--user NAME | --session ID] [-o text|json] URI",
+	summary: "show how a URI is routed, or why it does not work for a client",
 	help: `
 explain shows how a node would route the URI: the matching subscriptions, the local sessions and other nodes that
 hold them, the candidate callees in order of preference, what each role may do with the URI in this realm, and
 the state of the other nodes. It does not publish to the URI or call it.
 
+By default, explain logs in as a client. With --admin or --token-file, it uses the admin API instead, and also
+shows the topic's member count, history size and retained event.
+
 With --user or --session, it checks the whole cluster and reports why that client does not receive the topic's
-events: not connected, not subscribed, denied, filtered, slow or partitioned. Without --realm, each session is
-checked in its own realm. This form uses the admin API instead of --url.
+events or cannot call the procedure: not connected, not subscribed, denied, filtered, slow, partitioned or no
+callee. Without --realm, each session is checked in its own realm. This form always uses the admin API.
 ` + whichNode,
 }
 
@@ -56,6 +61,8 @@ type explanation struct {
 	} `json:"call"`
 	Nodes []explained     `json:"nodes"`
 	Roles []explainedRole `json:"roles"`
+
+	Topic *admin.TopicDetail `json:"topic"` // only from the admin API
 }
 
 // explainedRole is what a role may do with the URI.
@@ -111,6 +118,8 @@ func runExplain(ctx context.Context, words []string, io stdio) error {
 	}
 	given := map[string]bool{}
 	fs.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	node.caFile = dial.caFile
+	byAdmin := given["admin"] || given["token-file"]
 	switch forClient := given["user"] || given["session"]; {
 	case forClient && (*user == "") == (*session == ""):
 		return usagef("specify either --user NAME or --session ID")
@@ -118,21 +127,27 @@ func runExplain(ctx context.Context, words []string, io stdio) error {
 		return usagef("--user and --session use the admin API: replace --url and --authid with --admin and --token-file")
 	case forClient:
 		query := url.Values{"uri": {words[0]}, "user": {*user}, "session": {*session}}
-		if node.caFile = dial.caFile; given["realm"] {
+		if given["realm"] {
 			query.Set("realm", dial.realm)
 		}
 		return explainClient(ctx, io, node, query, bool(asJSON))
-	case given["admin"] || given["token-file"]:
-		return usagef("--admin and --token-file require --user or --session")
+	case byAdmin && (given["url"] || given["authid"]):
+		return usagef("--admin and --token-file use the admin API, which needs no --url or --authid")
+	case byAdmin:
+		return explainByAdmin(ctx, io, node, dial.realm, words[0], bool(asJSON))
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	const orAdmin = "%w (with --admin NODE, explain uses the admin API and needs no login)"
 	c, err := dialOnce(ctx, dial)
 	if err != nil {
-		return err
+		return fmt.Errorf(orAdmin, err)
 	}
 	defer c.Close()
 	r, err := c.Call(ctx, "kleeblatt.cluster.explain", client.Args(words[0]), nil)
+	if client.HasURI(err, wamp.ErrNotAuthorized) {
+		return fmt.Errorf(orAdmin, err)
+	}
 	if err != nil {
 		return err
 	}
@@ -182,6 +197,9 @@ func printExplanation(out io.Writer, e *explanation) error {
 			x := &c.Callees[i]
 			fmt.Fprintf(w, "    %s\t%s\t%s\t%s\n", x.Node, x.session(), x.Why, x.path())
 		}
+	}
+	if e.Topic != nil {
+		printTopic(w, e.Topic)
 	}
 	if len(e.Roles) > 0 {
 		fmt.Fprint(w, "\nroles\n")

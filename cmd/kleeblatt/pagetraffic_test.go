@@ -6,9 +6,11 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
@@ -105,6 +107,56 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	defer c.nodes[1].signal(syscall.SIGCONT)
 	shows("#missing", "exclude 1 node: n2")
 	shows("#nodes-table tbody", "not responding")
+}
+
+// An operator on n1 finds the one callee that fails on n2. Only the full token shows payloads.
+func TestPageDebuggingInBrowser(t *testing.T) {
+	const markup = `private <svg/onload=alert(1)>`
+	c := startCluster(t, 2, debugFlags(t)...)
+	b := startBrowser(t)
+	expires := time.Now().Add(10 * time.Minute)
+	for i, user := range []string{"billing-1", "billing-2"} {
+		callee := debugLogin(t, c.nodes[i].ws(), user, expires)
+		if _, err := callee.Register(t.Context(), "app.charge", &client.RegisterOptions{Invoke: wamp.RoundRobin}, func(context.Context, *client.Invocation) (client.Payload, error) {
+			if i == 1 {
+				return client.Payload{}, &client.Error{URI: "app.broken", Payload: client.Args(markup)}
+			}
+			return client.Payload{}, nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ann := debugLogin(t, c.nodes[0].ws(), "ann", expires)
+	fillTopic(t, ann, "chat.room", markup)
+	repeat(t, func() {
+		ann.Call(t.Context(), "app.charge", client.Payload{}, nil)
+		ann.Publish(t.Context(), "chat.room", client.Payload{}, nil)
+	})
+	b.open("http://" + c.nodes[0].admin + "/")
+	b.see(1360, 900, "light")
+	for _, token := range []string{debugFull, debugReadOnly} {
+		b.eval(`location.hash = "#overview"`)
+		b.login(token)
+		for _, v := range []struct{ hash, selector, text, private string }{
+			{"overview", "#attention", "callee billing-2", "called by ann on n1: app.broken: " + markup},
+			{"procedures?select=realm1+app.charge", "#detail", "billing-2 on n2", markup},
+			{"topics?select=realm1+chat.room", "#detail", "2 events", markup},
+			{"explain?realm=realm1&uri=chat.room", "#explanation", "Members: 1", markup},
+			{"explain?realm=realm1&user=ann&uri=app.charge", "#explanation", "Would call", ""},
+			{fmt.Sprint("sessions?select=", ann.Session()), "#detail", debugIssuer, ""},
+		} {
+			b.eval(`location.hash = "#` + v.hash + `"`)
+			b.awaitText(v.selector, v.text)
+			if token == debugFull {
+				b.awaitText(v.selector, v.private)
+				b.await(`!document.querySelector("[onload]")`)
+				b.picture("debugging-" + v.hash)
+			} else if strings.Contains(b.eval(`document.body.innerText`), "private") {
+				t.Errorf("%s shows a payload to a read-only token", v.hash)
+			}
+		}
+		b.click("#logout")
+	}
 }
 
 // The page's table and name abbreviation work on any data, so these cases feed them directly.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -23,7 +24,7 @@ func (n *adminNode) sessionDetail(ctx context.Context, id string) (d *admin.Sess
 	return d, err
 }
 
-// printSessionDetail prints the subscriptions, registrations and denials of a session.
+// printSessionDetail prints the token, subscriptions, registrations and denials of a session.
 func printSessionDetail(out io.Writer, d *admin.SessionDetail) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	heading := func(name string, listed, total int) {
@@ -31,6 +32,9 @@ func printSessionDetail(out io.Writer, d *admin.SessionDetail) error {
 			fmt.Fprintf(w, ", of which %d are listed", listed)
 		}
 		fmt.Fprintln(w)
+	}
+	if t := d.Token; t != nil {
+		fmt.Fprintf(w, "\ntoken\n  issuer\t%s\n  expires\t%s\n", visible(cmp.Or(t.Issuer, "none")), t.Expires.Local().Format(time.DateTime))
 	}
 	heading("subscriptions", len(d.Subscriptions), d.SubscriptionsTotal)
 	for _, s := range d.Subscriptions {

@@ -16,7 +16,7 @@ import (
 	"kleeblatt/internal/admin"
 )
 
-// explainClient prints why the user or session in the query does or does not receive a topic's events.
+// explainClient prints why the user or session in the query does or does not receive a topic's events, or can call a procedure.
 func explainClient(ctx context.Context, io stdio, node nodeFlags, query url.Values, asJSON bool) error {
 	n, err := node.node()
 	if err != nil {

@@ -90,6 +90,7 @@ func (h *handler) addActions(mux *http.ServeMux) {
 	mux.HandleFunc("GET /sessions", h.private(h.sessions))
 	if h.nodes != nil {
 		mux.HandleFunc("GET /session", h.private(h.session))
+		mux.HandleFunc("GET /topic", h.private(h.topic))
 	}
 	mux.HandleFunc("POST /reload", h.private(h.reload))
 	for path, do := range map[string]func(url.Values) (string, error){

@@ -12,7 +12,9 @@ import (
 type Cluster interface {
 	// Session finds a session on any node.
 	Session(id uint64) (FoundSession, error)
-	// Verdicts explains whether a client receives the events of a topic.
+	// Topic returns the members, histories and retained event of a topic.
+	Topic(TopicQuery) (TopicDetail, error)
+	// Verdicts explains whether a client receives the events of a topic, or can call a procedure.
 	Verdicts(VerdictQuery) (Verdicts, error)
 	// ReloadAll makes every node read its own configuration.
 	ReloadAll(by Actor) (ClusterReload, error)
@@ -24,7 +26,7 @@ type FoundSession struct {
 	Missing []MissingPeer  // set only without Detail
 }
 
-// VerdictQuery selects a topic, and either the sessions of a user or one session.
+// VerdictQuery selects a topic or procedure, and either the sessions of a user or one session.
 type VerdictQuery struct {
 	Realm   string `json:"realm"` // "" for each session's own
 	Topic   string `json:"topic"`

@@ -15,12 +15,20 @@ type SessionDetail struct {
 	Since      time.Time `json:"since"`      // when it joined
 	Queue      int       `json:"queue"`      // bytes that the client has not read yet
 
+	Token *SessionToken `json:"token,omitempty"` // absent if it did not log in with a JSON Web Token
+
 	Subscriptions      []Subscription `json:"subscriptions"`       // sorted by URI; at most 1,000
 	SubscriptionsTotal int            `json:"subscriptions_total"` // including those that are not listed
 	Registrations      []Registration `json:"registrations"`       // sorted by URI; at most 1,000
 	RegistrationsTotal int            `json:"registrations_total"` // including those that are not listed
 	Denials            []Denial       `json:"denials"`             // the last few, newest first
 	DenialsTotal       uint64         `json:"denials_total"`       // since it joined
+}
+
+// SessionToken describes the token of a session's login or last renewal.
+type SessionToken struct {
+	Issuer  string    `json:"issuer"`  // its iss claim, or ""
+	Expires time.Time `json:"expires"` // its exp claim; the session ends after the issuer's leeway
 }
 
 // Subscription is a subscription of a session.
@@ -56,7 +64,7 @@ type Verdicts struct {
 	Missing  []MissingPeer `json:"missing"`        // the nodes whose sessions could not be checked
 }
 
-// Verdict explains whether one session receives the events of a topic.
+// Verdict explains whether one session receives the events of a topic, or can call a procedure.
 type Verdict struct {
 	Session uint64   `json:"session,string,omitempty"` // absent if no session was found
 	Node    string   `json:"node,omitempty"`           // the session's node
@@ -78,6 +86,8 @@ const (
 	VerdictPartitioned   = "partitioned"
 	VerdictUnknown       = "unknown" // the session may be on a node that is reachable but could not be checked
 	VerdictWouldReceive  = "would_receive"
+	VerdictNoCallee      = "no_callee"
+	VerdictWouldCall     = "would_call"
 )
 
 // MissingPeer is a node that has not responded to a request.

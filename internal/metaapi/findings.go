@@ -53,6 +53,7 @@ func (x *inspection) addOpen(id uint64) {
 		return
 	}
 	d := x.executor.Worker().Delivery(id, x.Topic)
+	c := x.executor.Worker().CallRoute(id, x.Topic)
 	s := sessionFindings{Session: id, Realm: r.Realm, AuthID: r.AuthID}
 	switch {
 	case x.Realm != "" && x.Realm != r.Realm:
@@ -60,11 +61,15 @@ func (x *inspection) addOpen(id uint64) {
 		if d.Subscribed {
 			text += ", and is subscribed to the topic there"
 		}
-		s.Findings = []finding{{admin.VerdictNotSubscribed, text + ". Events do not cross realms, so the subscriber and the publisher must join the same one."}}
+		s.Findings = []finding{{admin.VerdictNotSubscribed, text + ". Events and calls do not cross realms, so both clients must join the same one."}}
+	case x.isProcedure(r, &d, &c):
+		s.Findings = []finding{x.callFinding(r, &c)}
 	case d.Subscribed:
 		s.Subscribed, s.Findings = true, x.whyMissed(&d)
+		s.CallNote = x.callNote(r, &d, &c)
 	default:
 		s.Findings = []finding{x.whyNotSubscribed(r, &d)}
+		s.CallNote = x.callNote(r, &d, &c)
 	}
 	x.Sessions = append(x.Sessions, s)
 }

@@ -43,6 +43,8 @@ type Executor interface {
 	Worker() *worker.Worker
 	Step(in worker.Input)
 	Now() int64
+	// WallTime converts a time of the worker's clock.
+	WallTime(at int64) time.Time
 	// Queued returns the bytes in a connection's outbox.
 	Queued(worker.Conn) int
 	// Describe returns a session as operators see it.

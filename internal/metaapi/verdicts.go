@@ -34,8 +34,9 @@ type sessionFindings struct {
 	AuthID     string    `json:"authid"`
 	Subscribed bool      `json:"subscribed"`
 	Ended      bool      `json:"ended"`
-	Age        int64     `json:"age"`      // nanoseconds since it ended
-	Findings   []finding `json:"findings"` // may be empty only if it is subscribed
+	Age        int64     `json:"age"`                 // nanoseconds since it ended
+	Findings   []finding `json:"findings"`            // may be empty only if it is subscribed
+	CallNote   string    `json:"call_note,omitempty"` // if the findings are about events, but the URI may be a procedure
 
 	node string
 }
@@ -55,7 +56,8 @@ type deniedPublication struct {
 // verdictOrder has the most serious verdict first.
 var verdictOrder = []string{
 	admin.VerdictSlow, admin.VerdictPartitioned, admin.VerdictUnknown, admin.VerdictFiltered, admin.VerdictDenied,
-	admin.VerdictCallee, admin.VerdictNotSubscribed, admin.VerdictNotConnected, admin.VerdictWouldReceive,
+	admin.VerdictNoCallee, admin.VerdictCallee, admin.VerdictNotSubscribed, admin.VerdictNotConnected, admin.VerdictWouldReceive,
+	admin.VerdictWouldCall,
 }
 
 func compareVerdicts(a, b string) int {
@@ -69,7 +71,8 @@ func validateTopic(topic string) error {
 	return nil
 }
 
-// Verdicts explains for each session of a user, or for one session, whether it receives the events of a topic.
+// Verdicts explains for each session of a user, or for one session, whether it receives the events of a topic or
+// can call a procedure.
 func (s *Service) Verdicts(q admin.VerdictQuery, done func(admin.Verdicts)) {
 	c := clusterFindings{unreachable: map[string][]string{}, denied: map[string]deniedPublication{}}
 	askAll(s, requestVerdicts, q, inspectTimeout, c.add, func(missing []admin.MissingPeer) { done(c.verdicts(&q, missing)) })
@@ -145,6 +148,9 @@ func (c *clusterFindings) verdictOf(x *sessionFindings) admin.Verdict {
 	v := admin.Verdict{Session: x.Session, Node: x.node, Realm: x.Realm, AuthID: x.AuthID, Verdict: all[0].Verdict, Text: all[0].Text}
 	for _, f := range all[1:] {
 		v.Notes = append(v.Notes, f.Text)
+	}
+	if x.CallNote != "" {
+		v.Notes = append(v.Notes, x.CallNote)
 	}
 	return v
 }

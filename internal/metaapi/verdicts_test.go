@@ -40,7 +40,7 @@ func newExplained(t *testing.T, configure func(*simnode.Config)) *explained {
 		}
 	}
 	w.StartCluster(2, "a", "b", "c")
-	all, subscribe := auth.Of(auth.Subscribe, auth.Publish, auth.Register), auth.Of(auth.Subscribe)
+	all, subscribe := auth.Of(auth.Subscribe, auth.Publish, auth.Register, auth.Call), auth.Of(auth.Subscribe)
 	rules, err := auth.NewRules([]auth.Rule{
 		{URI: "app.", Match: wamp.Prefix, Allow: all},
 		{URI: "auth.decide", Allow: auth.Of(auth.Register)},
@@ -88,7 +88,7 @@ func (c *jsonClient) send(format string, args ...any) *jsonClient {
 
 func (w *explained) login(node int, realm, user, ticket string) *jsonClient {
 	c := &jsonClient{Client: w.Nodes[node].Loops[1].Connect(wamp.JSON, 1024)}
-	c.send(`[1,%q,{"roles":{"subscriber":{},"publisher":{},"callee":{}},"authid":%q,"authmethods":["ticket"]}]`, realm, user).send(`[5,%q,{}]`, ticket)
+	c.send(`[1,%q,{"roles":{"subscriber":{},"publisher":{},"callee":{},"caller":{}},"authid":%q,"authmethods":["ticket"]}]`, realm, user).send(`[5,%q,{}]`, ticket)
 	fmt.Sscanf(string(c.Loop.Last), "[2,%d", &c.id)
 	return c
 }

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/worker"
@@ -18,6 +20,11 @@ func (c Core) Traffic() telemetry.TrafficSource { return c.n.trafficSource() }
 
 // Now implements metaapi.Executor.
 func (h *executor) Now() int64 { return h.loop.Now() }
+
+// WallTime implements metaapi.Executor.
+func (h *executor) WallTime(at int64) time.Time {
+	return time.Now().Add(time.Duration(at - h.loop.Now()))
+}
 
 // Queued implements metaapi.Executor.
 func (h *executor) Queued(c worker.Conn) int { return h.loop.Queued(transport.ConnID(c)) }

@@ -7,6 +7,8 @@ import (
 	"kleeblatt/internal/codec"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
+
+	"github.com/tinylib/msgp/msgp"
 )
 
 // NodeInfo is what an explanation tells of a node.
@@ -172,4 +174,14 @@ func (n NodeInfo) dict() codec.Dict {
 		d = append(d, codec.Pair{Key: "link", Value: n.Link})
 	}
 	return d
+}
+
+// CountMembers returns the number of users that List would return.
+func (t *Rooms) CountMembers(realm, topic string) int {
+	r := t.rooms[roomKey{realm, topic}]
+	if r == nil {
+		return 0
+	}
+	n, _, _ := msgp.ReadArrayHeaderBytes(r.members()) // this node has encoded them
+	return int(n)
 }

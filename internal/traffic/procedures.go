@@ -221,6 +221,16 @@ func (p *procedure) addLatency(l *Latency) {
 	}
 }
 
+// Tracks reports whether a procedure has been called in the window. It visits the whole table.
+func (m *Meter) Tracks(realm, uri string) bool {
+	for e := range m.procedures.All {
+		if e.Scope() == realm && string(e.Name()) == uri {
+			return true
+		}
+	}
+	return false
+}
+
 // Latency returns the durations of the window's calls to all tracked procedures.
 func (m *Meter) Latency() (l Latency) {
 	for e := range m.procedures.All {

@@ -33,6 +33,9 @@ type Denial struct {
 	origin denialOrigin
 }
 
+// ByRules reports whether the role's rules have denied the request, and not an authorizer, a plugin or the router.
+func (d *Denial) ByRules() bool { return d.origin.kind == deniedByRules }
+
 // denialOrigin is what Denial.Rule was derived from. While it stays the same, a repeated request reuses the text.
 type denialOrigin struct {
 	kind   denialKind

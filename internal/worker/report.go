@@ -17,6 +17,9 @@ type SessionReport struct {
 	SubscriptionsTotal, RegistrationsTotal int
 	Denials                                []Denial // the newest first
 	DenialsTotal                           uint64
+
+	TokenIssuer  string
+	TokenExpires int64 // its exp claim on the worker's clock; 0 without a token
 }
 
 // Holding is a subscription or registration.
@@ -39,6 +42,11 @@ func (w *Worker) Report(session uint64, limit int) (r *SessionReport) {
 		return nil
 	}
 	s, rooms := &w.slots.sessions[slot], w.slots.rooms.sorted(slot)
+	if c := w.credentialOf(slot); c.endsAt != 0 {
+		issuer, leeway := s.realm.CurrentAuth().TokenIssuer(c.origin)
+		r.TokenIssuer = clip(issuer)
+		r.TokenExpires = c.endsAt - int64(leeway)
+	}
 	r.SubscriptionsTotal, r.RegistrationsTotal = w.local.Held(broker.Slot(slot))+len(rooms), int(s.registered)
 	for _, m := range rooms[:min(len(rooms), limit)] {
 		r.Subscriptions = append(r.Subscriptions, Holding{URI: m.room.topic, Match: wamp.Exact, Presence: true})
@@ -80,9 +88,10 @@ type Delivery struct {
 	Slow       bool   // publishers have stopped waiting for the session
 	Resuming   bool   // its events are held back until it calls kleeblatt.session.resume
 
-	// These apply to a SUBSCRIBE that it would send now.
-	Forbidden  string // what would deny it, like Denial.Rule
-	Authorizer string // the procedure that would decide
+	// These apply to all sessions of the realm.
+	HasSubscribers, HasExactSubscribers bool
+
+	Permission // for a SUBSCRIBE that it would send now
 }
 
 // Delivery checks an open session against a valid topic.
@@ -93,6 +102,8 @@ func (w *Worker) Delivery(session uint64, topic string) (d Delivery) {
 	}
 	s, keys := &w.slots.sessions[slot], []uint64{0}
 	for _, e := range s.realm.Cell.Load().Broker.Match(wamp.Octets(topic), nil) {
+		d.HasSubscribers = true
+		d.HasExactSubscribers = d.HasExactSubscribers || e.Match == wamp.Exact
 		if w.local.Has(e.ID, broker.Slot(slot)) {
 			d.Subscribed, keys = true, append(keys, missKey(e.ID, e.Match, wamp.Octets(topic)))
 		}
@@ -106,14 +117,58 @@ func (w *Worker) Delivery(session uint64, topic string) (d Delivery) {
 	}
 	x := w.resumableOf(slot)
 	d.Slow, d.Resuming = w.slots.receivers[slot].flags&slow != 0, x != nil && x.reader == nil && !x.declared
-	switch v := w.verdictOf(slot, auth.Subscribe, wamp.Exact, topic); {
-	case !s.role.Restricted(), v.Allowed, v.Silent && w.everySessionMay(auth.Subscribe, wamp.Exact, wamp.Octets(topic)):
-	case v.Silent && s.role.Authorizer != nil:
-		d.Authorizer = s.role.Authorizer.Procedure
-	default:
-		d.Forbidden = w.describeDenial(slot, auth.Subscribe, wamp.Exact, topic, deniedByRules, "")
-	}
+	d.Permission = w.permissionOf(slot, auth.Subscribe, topic)
 	return d
+}
+
+// Permission predicts whether a request is authorized. It is zero if the role's rules allow the request.
+type Permission struct {
+	Forbidden  string // what would deny it, like Denial.Rule
+	Authorizer string // the procedure that would decide
+}
+
+func (w *Worker) permissionOf(slot uint32, a auth.Action, uri string) (p Permission) {
+	role := w.slots.sessions[slot].role
+	switch v := w.verdictOf(slot, a, wamp.Exact, uri); {
+	case auth.NeedsExactRule(a, uri) && (role.Rules == nil || !role.Rules.AllowsExactly(a, uri)):
+		p.Forbidden = "only an exact rule can allow it, and the role has none"
+	case !role.Restricted() && a == auth.Call && auth.Ends(uri):
+		p.Forbidden = "only a rule can allow it, and the role has none"
+	case !role.Restricted(), v.Allowed, v.Silent && w.everySessionMay(a, wamp.Exact, wamp.Octets(uri)):
+	case v.Silent && role.Authorizer != nil:
+		p.Authorizer = role.Authorizer.Procedure
+	default:
+		p.Forbidden = w.describeDenial(slot, a, wamp.Exact, uri, deniedByRules, "")
+	}
+	return p
+}
+
+// CallRoute is what a worker knows about a call that one session would make now.
+type CallRoute struct {
+	Permission
+	Builtin        bool // the router implements the procedure
+	CalledRecently bool // by any session of this worker
+
+	// The registration that matches.
+	Procedure string
+	Match     wamp.Match
+	Callees   int
+}
+
+// CallRoute checks an open session against a valid procedure.
+func (w *Worker) CallRoute(session uint64, procedure string) (c CallRoute) {
+	slot, ok := w.sessionByID(session)
+	if !ok {
+		return c
+	}
+	realm := w.slots.sessions[slot].realm
+	c = CallRoute{Permission: w.permissionOf(slot, auth.Call, procedure), Builtin: IsBuiltin(procedure), CalledRecently: w.meter.Tracks(realm.Name, procedure)}
+	if r := realm.Cell.Load().Dealer.Match(wamp.Octets(procedure)); r != nil && !wamp.Reserved(wamp.Octets(procedure)) {
+		c.Procedure = r.Procedure
+		c.Match = r.Match
+		c.Callees = len(r.Called())
+	}
+	return c
 }
 
 // Covers reports whether a subscription to a pattern matches a topic.

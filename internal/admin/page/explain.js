@@ -4,6 +4,7 @@ import {byId, element, syncChildren} from "./dom.js";
 import {nodeName, plural, withNodeNames} from "./format.js";
 import {link, params} from "./route.js";
 import {state} from "./state.js";
+import {fetchTopic} from "./topic.js";
 
 /**
  * @typedef {import("./types.js").Explanation} Explanation
@@ -33,7 +34,11 @@ export async function openExplain() {
     return;
   }
   const result = await get("/explain", query()).then(describe, (err) => [element("p", "note critical", reason(err))]);
-  if (request === requests) byId("explanation").replaceChildren(...result);
+  if (request !== requests) return;
+  byId("explanation").replaceChildren(...result);
+  if (!values.realm || result.length === 1) return; // a single element is an error
+  const rows = await fetchTopic(values.realm, values.uri);
+  if (request === requests) byId("explanation").append(...section("As a topic", rows.map((row) => element("li", "", row.join(": "))), ""));
 }
 
 /** Offers the active realms in the form. */
@@ -50,7 +55,7 @@ function describe(e) {
   if (e.more) verdicts.push(element("li", "", "The user has more sessions than are listed."));
   return [
     ...missing ? [element("p", "note warning", `Not checked: ${missing}.`)] : [],
-    ...verdicts.length ? section("Does this client get the event?", verdicts, "") : [],
+    ...verdicts.length ? section("Does it work for this client?", verdicts, "") : [],
     ...e.publication ? receivers(e) : [],
   ];
 }
@@ -60,7 +65,7 @@ function verdict(v) {
   const title = element("b", "sign", v.verdict[0].toUpperCase() + v.verdict.slice(1).replaceAll("_", " "));
   const session = element("a", "", v.session ? `${v.authid ?? ""} on ${nodeName(v.node ?? "")}, session ${v.session}` : "");
   if (v.session) session.href = link("sessions", {select: v.session});
-  return element("li", v.verdict === "would_receive" ? "well" : v.verdict === "callee" ? "info" : "warning", element("p", "", title, " ", session),
+  return element("li", v.verdict.startsWith("would_") ? "well" : v.verdict === "callee" ? "info" : "warning", element("p", "", title, " ", session),
     element("p", "", withNodeNames(v.text)), ...(v.notes ?? []).map((note) => element("p", "soft", withNodeNames(note))));
 }
 

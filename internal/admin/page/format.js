@@ -82,6 +82,11 @@ export function nodeName(name) {
   return abbreviations.get(name) ?? name;
 }
 
+/** @param {import("./types.js").SessionRef} s */
+export function sessionName(s) {
+  return (s.authid || "session " + s.id) + (s.node && " on " + nodeName(s.node));
+}
+
 /**
  * Abbreviates the node names in a sentence.
  * @param {string} text

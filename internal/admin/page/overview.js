@@ -1,6 +1,6 @@
 // The overview: the most important problem as a headline, everything that needs attention, and plots.
 import {byId, element, setAttribute, setText, syncChildren} from "./dom.js";
-import {bytes, count, duration, failureShare, keepUnits, nodeName, percent, plural, time, withNodeNames} from "./format.js";
+import {bytes, count, duration, failureShare, keepUnits, nodeName, percent, plural, sessionName, time, withNodeNames} from "./format.js";
 import {nodeRows, stateOf} from "./nodes.js";
 import {drawPlots} from "./plots.js";
 import {link} from "./route.js";
@@ -56,7 +56,11 @@ export function attentionItems() {
     const {title, tone, view, sort} = findingKinds[f.kind] ?? {title: f.kind, tone: "info", view: "", sort: ""};
     const select = view === "sessions" ? f.session : uriKey(f);
     const alarm = alarms.find((a) => alarmFindings[a.name] === f.kind);
-    const advice = alarm ? `This node has had the alarm ${alarm.name} since ${time(alarm.since)}.` : "";
+    const e = f.latest_error;
+    const advice = [
+      ...e ? [`Latest error at ${time(e.at)}, called by ${sessionName(e.caller)}: ${e.uri}${e.text && ": " + e.text}`] : [],
+      ...alarm ? [`This node has had the alarm ${alarm.name} since ${time(alarm.since)}.`] : [],
+    ].map((line) => line.replaceAll("\n", " ")).join("\n");
     items.push({key: f.kind + " " + select, tone, title, text: withNodeNames(f.text) + ".", advice, view, href: view && link(view, {sort, select})});
   }
   return items;

@@ -10,6 +10,7 @@ import {maxSpan} from "./plots.js";
 import {params, view} from "./route.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
 import {missingNodes, state} from "./state.js";
+import {forgetTopic, refreshTopic} from "./topic.js";
 import {renderProcedures, renderRealms, renderTopics} from "./traffic.js";
 
 /**
@@ -121,6 +122,7 @@ async function fetchTraffic() {
       named ? get("/traffic", {limit: rowLimit}) : get("/traffic/nodes"),
       named && realm ? get("/traffic", {limit: rowLimit, realm}) : undefined,
       named && view() === "sessions" ? refreshSessions() : undefined,
+      named && view() === "topics" ? refreshTopic() : undefined,
     ]);
     if (named !== hasToken()) return;
     /** @type {import("./types.js").Summary} */
@@ -170,6 +172,7 @@ addEventListener("hashchange", navigate);
 addEventListener("resize", render);
 auth.addEventListener("change", () => {
   if (guarded) lastEvent = Date.now(); // the stream waits for the token
+  forgetTopic();
   navigate();
 });
 document.addEventListener("visibilitychange", () => {

@@ -91,7 +91,7 @@ export function renderSessions(traffic) {
     title: who,
     note: [...findingsOf(select, "slow_consumer", "denied").map((f) => withNodeNames(f.text) + "."), error].join(" ").trim(),
     links: !session || error ? [] : [
-      {name: "Explain a missing event", href: link("explain", {realm: session.realm, session: select})},
+      {name: "Explain an event or a call", href: link("explain", {realm: session.realm, session: select})},
       {name: "End session", path: "/end?session=" + encodeURIComponent(select), warning: `The session of ${who} on ${session.node} will end. The client is notified and may reconnect.`},
     ],
     sections: [...detail ? detailSections(detail) : [], ...row ? [{title: "Traffic", rows: table.figures(row)}] : []],
@@ -106,8 +106,9 @@ function detailSections(s) {
     {title: "Session", rows: [
       ["ID", s.id], ["Role", s.authrole], ["Realm", s.realm], ["Node", s.node], ["Address", s.peer],
       ["Transport", `${s.transport} ${s.serializer}`], ["Connected since", time(s.since)],
+      ...s.token ? [["Token issuer", s.token.issuer || "none"], ["Token expires", time(s.token.expires)]] : [],
     ]},
-    {title: "Last denials", rows: s.denials.map((d) => [`${d.action} ${d.uri}`, `${plural(d.count, "time")}, last at ${time(d.at)}: ${d.rule}`, d.action === "subscribe" ? explain(d.uri) : ""])},
+    {title: "Last denials", rows: s.denials.map((d) => [`${d.action} ${d.uri}`, `${plural(d.count, "time")}, last at ${time(d.at)}: ${d.rule}`, d.action === "publish" ? "" : explain(d.uri)])},
     {title: "Subscriptions", rows: withRest(s.subscriptions.map((x) => [x.uri, x.match, x.match === "exact" ? explain(x.uri) : ""]), s.subscriptions_total)},
     {title: "Registrations", rows: withRest(s.registrations.map((x) => [x.uri, `${x.match}, ${x.invoke}`]), s.registrations_total)},
   ];

@@ -1,9 +1,10 @@
 // The views of procedures, topics and realms.
 import {element, syncChildren} from "./dom.js";
-import {bytes, count, duration, failureShare, nodeName, percent} from "./format.js";
+import {bytes, count, duration, failureShare, nodeName, percent, plural, sessionName, time} from "./format.js";
 import {link, params, replace} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
+import {selectedTopic} from "./topic.js";
 
 /**
  * @typedef {import("./types.js").Traffic} Traffic
@@ -106,19 +107,35 @@ export function renderProcedures(traffic) {
   procedures.update(traffic.procedures, "The top procedures by calls, failures and latency. " + windowNote(traffic));
   return uriDetail(traffic.procedures, ["failing_procedure", "slow_procedure"], (p) => [
     {title: "Errors", rows: p.errors.map((e) => [e.uri || "other errors", (p.estimated ? "~" : "") + count(e.per_s) + "/s"])},
+    ...p.latest_error ? [{title: "Latest error", rows: errorRows(p.latest_error)}] : [],
+    ...p.by_callee ? [{title: "Callees", rows: p.by_callee.map(calleeRow)}] : [],
     {title: "Traffic in realm " + p.realm, rows: procedures.figures(p)},
   ]);
+}
+
+/** @param {import("./types.js").LatestError} e */
+function errorRows(e) {
+  const session = (/** @type {string} */ term, /** @type {import("./types.js").SessionRef} */ s) => [term, sessionName(s), link("sessions", {select: s.id})];
+  return [[e.uri, time(e.at)], ["Text", e.text || "none"], session("Caller", e.caller), ...e.callee ? [session("Callee", e.callee)] : []];
+}
+
+/** @param {NonNullable<import("./types.js").Procedure["by_callee"]>[0]} c */
+function calleeRow(c) {
+  const figures = `${plural(c.calls, "call")}, ${count(c.failed)} failed` + (c.calls > c.failed ? `, mean ${duration(c.mean_ms)}` : "");
+  return c.id === "0" ? ["other callees", figures] : [sessionName(c), figures, link("sessions", {select: c.id})];
 }
 
 /** @param {Traffic} traffic */
 export function renderTopics(traffic) {
   updateTopicRealms();
   topics.update(traffic.topics, "The busiest topics. " + windowNote(traffic));
-  return uriDetail(traffic.topics, ["hot_topic"], (t) => [
+  const detail = uriDetail(traffic.topics, ["hot_topic"], (t) => [
     {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
       [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},
     {title: "Traffic in realm " + t.realm, rows: topics.figures(t)},
   ]);
+  detail?.sections.unshift(...selectedTopic());
+  return detail;
 }
 
 /** @param {Traffic} traffic */

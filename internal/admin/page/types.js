@@ -15,11 +15,16 @@
  *   denials_per_s: number, dropped_per_s: number}} Rates
  * @typedef {Rates & {name: string, missing: string}} NodeTraffic
  * @typedef {{at: string, window_seconds: number, shortest_window_seconds: number, nodes: NodeTraffic[], total: Rates}} Summary
- * @typedef {{kind: string, text: string, realm: string, uri: string, session: string}} Finding
+ * @typedef {{id: string, node: string, authid: string}} SessionRef
+ * @typedef {{at: string, uri: string, text: string, caller: SessionRef, callee?: SessionRef}} LatestError
+ * @typedef {{kind: string, text: string, realm: string, uri: string, session: string, latest_error?: LatestError}} Finding
  * @typedef {{realm: string, uri: string, calls_per_s: number, errors_per_s: number, timeouts_per_s: number,
- *   errors: {uri: string, per_s: number}[], p50_ms: number, p99_ms: number, callees: number, in_flight: number, estimated: boolean}} Procedure
+ *   errors: {uri: string, per_s: number}[], p50_ms: number, p99_ms: number, callees: number, in_flight: number, estimated: boolean,
+ *   by_callee?: (SessionRef & {calls: number, failed: number, mean_ms: number})[], latest_error?: LatestError}} Procedure
  * @typedef {{realm: string, uri: string, publications_per_s: number, deliveries_per_s: number, bytes_per_s: number,
- *   subscribers: number, estimated: boolean, last_publisher?: {id: string, node: string, authid: string}}} Topic
+ *   subscribers: number, estimated: boolean, last_publisher?: SessionRef}} Topic
+ * @typedef {{members: number, histories: {topic: string, match: string, events: number, bytes: number, incomplete?: boolean}[],
+ *   retained?: {timestamp: string, expires?: string, size: number, filtered?: boolean, args?: unknown, kwargs?: unknown}}} TopicDetail
  * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, queue_bytes: number,
  *   messages_in_per_s?: number, messages_out_per_s?: number, bytes_in_per_s?: number, bytes_out_per_s?: number,
  *   slow?: boolean, closed?: boolean, dropped?: number, denials?: number, estimated?: boolean}} Session
@@ -30,7 +35,7 @@
  *   more: boolean, missing?: string}} SessionList
  * @typedef {{id: string, node: string, realm: string, authid: string, authrole: string, peer: string, transport: string, serializer: string,
  *   since: string, subscriptions: {uri: string, match: string}[], registrations: {uri: string, match: string, invoke: string}[],
- *   subscriptions_total: number, registrations_total: number,
+ *   subscriptions_total: number, registrations_total: number, token?: {issuer: string, expires: string},
  *   denials: {at: string, action: string, uri: string, rule: string, count: number}[]}} SessionDetail
  *
  * @typedef {{session: number, authid?: string, authrole?: string, node?: string, state?: string, why?: string}} Receiver

@@ -1,0 +1,82 @@
+//go:build !slim
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"kleeblatt/internal/admin"
+)
+
+// explainByAdmin prints the routing of a URI and its state as a topic. It needs no WAMP session.
+func explainByAdmin(ctx context.Context, io stdio, node nodeFlags, realm, uri string, asJSON bool) error {
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	query := url.Values{"realm": {realm}, "uri": {uri}}
+	routing, err := n.ask(ctx, http.MethodGet, "/explain", query)
+	if err != nil && strings.Contains(err.Error(), "does not serve realm") {
+		return fmt.Errorf("%w: choose another with --realm", err)
+	}
+	if err != nil {
+		return err
+	}
+	topic, err := n.ask(ctx, http.MethodGet, "/topic", query)
+	if err != nil && !strings.HasSuffix(err.Error(), "404 page not found") { // releases up to 0.3 lack the route
+		return err
+	}
+	if routing = bytes.TrimSpace(routing); topic != nil {
+		routing = fmt.Appendf(bytes.TrimSuffix(routing, []byte("}")), `,"topic":%s}`, bytes.TrimSpace(topic))
+	}
+	var e explanation
+	if err := json.Unmarshal(routing, &e); err != nil {
+		return fmt.Errorf("the response is not from a kleeblatt node: %w", err)
+	}
+	if asJSON {
+		_, err = fmt.Fprintf(io.out, "%s\n", routing)
+		return err
+	}
+	return printExplanation(io.out, &e)
+}
+
+func printTopic(w *tabwriter.Writer, t *admin.TopicDetail) {
+	fmt.Fprintf(w, "\nas a topic\n  members\t%d\n", t.Members)
+	if len(t.Histories) == 0 {
+		fmt.Fprint(w, "  history\tnone\n")
+	}
+	for _, h := range t.Histories {
+		fmt.Fprintf(w, "  history\tevents: %d, %s, in %s %s", h.Events, admin.FormatBytes(float64(h.Bytes)), h.Match, visible(quoted(h.Topic)))
+		if h.Incomplete {
+			fmt.Fprint(w, " (incomplete: a node did not respond)")
+		}
+		fmt.Fprintln(w)
+	}
+	printRetainedSummary(w, t.Retained)
+}
+
+func printRetainedSummary(w io.Writer, e *admin.RetainedEvent) {
+	if e == nil {
+		fmt.Fprint(w, "  retained\tnone\n")
+		return
+	}
+	fmt.Fprintf(w, "  retained\t%s, published %s", admin.FormatBytes(float64(e.Size)), e.Timestamp)
+	if e.Expires != "" {
+		fmt.Fprint(w, ", expires ", e.Expires)
+	}
+	if e.Filtered {
+		fmt.Fprint(w, ", only for some subscribers")
+	}
+	fmt.Fprintln(w)
+	if e.Args != nil {
+		fmt.Fprintf(w, "  payload\t%s %s\n", visible(string(e.Args)), visible(string(e.Kwargs)))
+	}
+}

@@ -1,0 +1,39 @@
+package admin
+
+import "net/http"
+
+// MaxShownPayloadBytes is the size of the largest retained event whose payload /topic returns.
+const MaxShownPayloadBytes = 4 << 10
+
+// TopicQuery selects a topic.
+type TopicQuery struct {
+	Realm, Topic string
+	Payload      bool // include that of the retained event
+}
+
+// TopicDetail is the response of GET /topic?realm=REALM&uri=TOPIC.
+type TopicDetail struct {
+	Members   int            `json:"members"`            // the users that kleeblatt.presence.list returns
+	Histories []TopicHistory `json:"histories"`          // those that record the topic
+	Retained  *RetainedEvent `json:"retained,omitempty"` // the latest one; with its payload only for requests with full access
+}
+
+// TopicHistory is the size of one topic's events in a history.
+type TopicHistory struct {
+	Topic      string `json:"topic"` // the topic or pattern that the history records
+	Match      string `json:"match"` // exact, prefix or wildcard
+	Events     int    `json:"events"`
+	Bytes      int    `json:"bytes"`
+	Incomplete bool   `json:"incomplete,omitempty"` // a node that may have further events has not responded
+}
+
+func (h *handler) topic(w http.ResponseWriter, r *http.Request) {
+	params := r.URL.Query()
+	d, err := h.nodes.Topic(TopicQuery{Realm: params.Get("realm"), Topic: params.Get("uri"), Payload: h.hasFullAccess(r)})
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	d.Histories = orEmpty(d.Histories)
+	writeJSON(w, http.StatusOK, d)
+}
