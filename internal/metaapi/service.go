@@ -43,12 +43,12 @@ type Executor interface {
 	Worker() *worker.Worker
 	Step(in worker.Input)
 	Now() int64
-	// WallTime converts a time of the worker's clock.
-	WallTime(at int64) time.Time
 	// Queued returns the bytes in a connection's outbox.
 	Queued(worker.Conn) int
 	// Describe returns a session as operators see it.
 	Describe(s *worker.OpenSession) admin.Session
+	// DescribeToken returns a token as operators see it. expires is on the worker's clock.
+	DescribeToken(issuer string, expires int64) *admin.SessionToken
 	// ConnectionDetails returns the transport details of a session as a MessagePack dict, or nil.
 	ConnectionDetails(session uint64) []byte
 }

@@ -50,7 +50,7 @@ func detailOf(e Executor, r *worker.SessionReport) *admin.SessionDetail {
 		Denials: []admin.Denial{}, DenialsTotal: r.DenialsTotal,
 	}
 	if r.TokenExpires != 0 {
-		d.Token = &admin.SessionToken{Issuer: r.TokenIssuer, Expires: e.WallTime(r.TokenExpires).Round(time.Second)}
+		d.Token = e.DescribeToken(r.TokenIssuer, r.TokenExpires)
 	}
 	byURI := func(a, b worker.Holding) int { return cmp.Or(cmp.Compare(a.URI, b.URI), cmp.Compare(a.Match, b.Match)) }
 	slices.SortFunc(r.Subscriptions, byURI)

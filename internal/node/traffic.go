@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"kleeblatt/internal/admin"
 	"kleeblatt/internal/telemetry"
 	"kleeblatt/internal/traffic"
 	"kleeblatt/internal/worker"
@@ -21,9 +22,9 @@ func (c Core) Traffic() telemetry.TrafficSource { return c.n.trafficSource() }
 // Now implements metaapi.Executor.
 func (h *executor) Now() int64 { return h.loop.Now() }
 
-// WallTime implements metaapi.Executor.
-func (h *executor) WallTime(at int64) time.Time {
-	return time.Now().Add(time.Duration(at - h.loop.Now()))
+// DescribeToken implements metaapi.Executor.
+func (h *executor) DescribeToken(issuer string, expires int64) *admin.SessionToken {
+	return &admin.SessionToken{Issuer: issuer, Expires: time.Now().Add(time.Duration(expires - h.loop.Now())).Round(time.Second)}
 }
 
 // Queued implements metaapi.Executor.

@@ -122,7 +122,7 @@ function errorRows(e) {
 /** @param {NonNullable<import("./types.js").Procedure["by_callee"]>[0]} c */
 function calleeRow(c) {
   const figures = `${plural(c.calls, "call")}, ${count(c.failed)} failed` + (c.calls > c.failed ? `, mean ${duration(c.mean_ms)}` : "");
-  return c.id === "0" ? ["other callees", figures] : [sessionName(c), figures, link("sessions", {select: c.id})];
+  return c.id === "0" ? ["other callees", figures] : [sessionName(c) + (c.authid && ", session " + c.id), figures, link("sessions", {select: c.id})];
 }
 
 /** @param {Traffic} traffic */
