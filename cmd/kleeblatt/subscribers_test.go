@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testutil/ports"
 )
 
 // These tests run subscribers as separate programs while nodes fail, and check only what the programs print.
@@ -141,10 +142,12 @@ func TestClientsThirdPartyResume(t *testing.T) {
 	checkDelivery(t, thirdPartySubscribers(t, c.nodes[0].client, c.nodes[1].client), c.nodes[2], false, c.nodes[0].kill)
 }
 
-func TestClientsThirdPartySkipDeadMachine(t *testing.T) {
+func TestClientsThirdPartySkipDeadNodes(t *testing.T) {
 	t.Parallel()
 	n := startCluster(t, 1).nodes[0]
-	checkDelivery(t, thirdPartySubscribers(t, deadAddress(t), n.client), n, false, func() {})
+	subscribers := thirdPartySubscribers(t, deadAddress(t), n.client)
+	subscribers = append(subscribers, thirdPartySubscribers(t, ports.Address(t), n.client)...) // it refuses connections
+	checkDelivery(t, subscribers, n, false, func() {})
 }
 
 // deadAddress returns a loopback address whose backlog is full, so it ignores connection attempts as a dead machine does.
