@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"slices"
 	"strings"
 
@@ -58,6 +59,7 @@ func (e *RetainedEvent) Size() int { return retainedBytes + len(e.Topic) + len(e
 type Retained struct {
 	topics pattern.Map[retainedTopic]
 	voided pattern.Map[retainedTopic] // the topics that have only void events, which scans skip
+	sorted *topicTree                 // the same entries as topics
 
 	events, bytes    int
 	voids, voidBytes int // their share of events and bytes
@@ -160,8 +162,16 @@ func (r *Retained) set(topic string, before, after []*RetainedEvent) {
 	if from != nil && from != to {
 		*from = from.Without(wamp.Exact, topic)
 	}
-	if to != nil {
-		*to = to.With(wamp.Exact, topic, &retainedTopic{topic: topic, events: after})
+	if from == &r.topics && from != to {
+		r.sorted = r.sorted.without(topic)
+	}
+	if to == nil {
+		return
+	}
+	entry := &retainedTopic{topic: topic, events: after}
+	*to = to.With(wamp.Exact, topic, entry)
+	if to == &r.topics {
+		r.sorted = r.sorted.with(entry)
 	}
 }
 
@@ -208,41 +218,65 @@ func (r *Retained) Without(e *RetainedEvent) *Retained {
 }
 
 // AppendFor appends the retained events for a new subscriber to dst, sorted by topic. For each
-// topic that matches k, this is the latest event that the subscriber would have received. An exact
-// subscription takes one lookup, and a pattern scans all topics.
+// topic that matches k, this is the latest event that the subscriber would have received.
 func (r *Retained) AppendFor(dst []*RetainedEvent, k Key, session uint64, authID, authRole string) []*RetainedEvent {
-	if r == nil {
-		return dst
-	}
-	if k.Match == wamp.Exact {
-		return r.topics.Get(wamp.Exact, k.Topic).appendFor(dst, session, authID, authRole)
-	}
-	at := len(dst)
-	var one pattern.Map[Key]
-	one = one.With(k.Match, k.Topic, &k)
-	var found [1]*Key
-	for t := range r.topics.All {
-		if len(one.Match([]byte(t.topic), found[:0])) > 0 {
-			dst = t.appendFor(dst, session, authID, authRole)
+	for _, events := range r.Scan(k, "") {
+		if e := LatestFor(events, session, authID, authRole); e != nil {
+			dst = append(dst, e)
 		}
 	}
-	slices.SortFunc(dst[at:], func(a, b *RetainedEvent) int { return strings.Compare(a.Topic, b.Topic) })
 	return dst
 }
 
-func (t *retainedTopic) appendFor(dst []*RetainedEvent, session uint64, authID, authRole string) []*RetainedEvent {
-	if t == nil {
-		return dst
-	}
-	for _, e := range t.events {
-		if e.Admits(session, authID, authRole) {
-			if e.Void {
-				return dst
-			}
-			return append(dst, e)
+// Scan iterates in order over the topics that match k and sort after the given one. It yields the
+// events of each, as Of does. A wildcard pattern also visits topics that only share its first
+// components. Scan yields those without events, so that the caller can bound its work and continue
+// from any topic.
+func (r *Retained) Scan(k Key, after string) iter.Seq2[string, []*RetainedEvent] {
+	return func(yield func(string, []*RetainedEvent) bool) {
+		if r == nil {
+			return
 		}
+		if k.Match == wamp.Exact {
+			if t := r.topics.Get(wamp.Exact, k.Topic); t != nil && t.topic > after {
+				yield(t.topic, t.events)
+			}
+			return
+		}
+		prefix := k.Topic
+		var wildcard pattern.Map[Key]
+		if k.Match == wamp.Wildcard {
+			wildcard = wildcard.With(k.Match, k.Topic, &k)
+			if empty := strings.Index("."+prefix, ".."); empty >= 0 {
+				prefix = prefix[:empty]
+			}
+		}
+		r.sorted.from(max(prefix, after), func(t *retainedTopic) bool {
+			switch {
+			case !strings.HasPrefix(t.topic, prefix):
+				return false
+			case t.topic == after:
+				return true
+			case k.Match == wamp.Wildcard && wildcard.Best(wamp.Octets(t.topic)) == nil:
+				return yield(t.topic, nil)
+			}
+			return yield(t.topic, t.events)
+		})
 	}
-	return dst
+}
+
+// LatestFor returns the event that a new subscriber receives among the events of one topic, or nil.
+func LatestFor(events []*RetainedEvent, session uint64, authID, authRole string) *RetainedEvent {
+	for _, e := range events {
+		if !e.Admits(session, authID, authRole) {
+			continue
+		}
+		if e.Void {
+			return nil
+		}
+		return e
+	}
+	return nil
 }
 
 // All iterates over the events, in an order that is determined only by the events themselves.

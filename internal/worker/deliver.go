@@ -43,6 +43,9 @@ func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot ui
 			w.noteRecorded(f, to)
 		}
 	}
+	if w.replays.running > 0 {
+		w.replays.precede(f, realm, to.entries, w.fanout.duplicate)
+	}
 	readers := w.recovery.store.HasReaders()
 	if readers {
 		w.recovery.store.Arrived(w.now, uint8(node), f)

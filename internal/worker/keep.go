@@ -103,6 +103,7 @@ func (w *Worker) unsubscribedBy(slot uint32, id uint64) (last, removed bool) {
 		w.unkeepTopic(slot, id)
 		w.unchoose(slot, id, nil)
 		w.chargeSubscribers(slot)
+		w.replays.cancel(slot, id)
 	}
 	return last, removed
 }

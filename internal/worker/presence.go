@@ -278,9 +278,7 @@ func (w *Worker) onJoinApplied(p *proposal, err string) {
 	}
 	m.granted, m.synced = true, false
 	w.chargeMember(m, memberCost(m.room.roomName, p.op.Element))
-	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[q.slot].serializer, q.request, m.room.id)
-	w.send(q.slot, at, true)
+	w.sendSubscribed(q.slot, q.request, m.room.id)
 }
 
 // updatePresence handles kleeblatt.presence.update(topic, state).

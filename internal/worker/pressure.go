@@ -334,6 +334,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		w.recovered(slot)
 		w.release(receiverKey(slot))
 		w.presenceDrained(slot)
+		w.replays.resume(slot)
 	case 1:
 		r.flags |= congested
 		w.holdOwn(slot)

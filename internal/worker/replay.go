@@ -10,15 +10,9 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-const (
-	// replayMax and replayBytesMax bound the retained events that one SUBSCRIBE brings: a quarter of an
-	// outbox. The others are counted.
-	replayMax      = 4096
-	replayBytesMax = 2 << 20
-	// replayedMax bounds the events that are remembered to have been replayed: those that are also on their
-	// way as live ones, which takes them milliseconds.
-	replayedMax = 1 << 14
-)
+// replayedMax bounds the events that are remembered to have been replayed: those that are also on their
+// way as live ones, which takes them milliseconds.
+const replayedMax = 1 << 14
 
 // replayed remembers which retained events new subscribers were given, so that the same event does not come a
 // second time when its live copy arrives (P15): the tables' news are ahead of it.
@@ -59,50 +53,54 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 // replay gives a new subscriber the retained events that it would have got, behind SUBSCRIBED (RET-07). added is false
 // for a repeated SUBSCRIBE: the session's earlier listeners still need the live copy of an event that is on its way.
 func (w *Worker) replay(slot uint32, id uint64, added bool) {
-	sub := w.topics.get(id)
 	s := &w.slots.sessions[slot]
-	w.scratch.retained = sub.realm.Retained().AppendFor(w.scratch.retained[:0], broker.Key{Match: sub.match, Topic: sub.topic}, s.id, s.authID, s.authRole)
-	start := len(w.arena)
-	for i, e := range w.scratch.retained {
-		if i >= replayMax || len(w.arena)-start > replayBytesMax {
-			w.stats.RetainedCut += uint64(len(w.scratch.retained) - i)
-			break
-		}
-		if added {
-			w.replayed.note(replayKey{s.id, id, e.ID})
-		}
-		w.sendRetained(slot, id, sub.match, e)
-	}
-	clear(w.scratch.retained)
+	r := &replay{subscription: w.topics.get(id), id: id, session: s.id, authID: s.authID, authRole: s.authRole, slot: slot, dedupe: added}
+	w.replays.start(r, w.now)
 }
 
-func (w *Worker) sendRetained(slot uint32, id uint64, match wamp.Match, e *broker.RetainedEvent) {
-	f, r := &w.scratch.stored, &w.slots.receivers[slot]
+func (w *Worker) sendRetained(to *replay, e *broker.RetainedEvent) int {
+	f, r := &w.scratch.retained, &w.slots.receivers[to.slot]
 	if f.Parse(wamp.Octets(e.Body)) != nil {
 		w.stats.BadFrames++
-		return
+		return 0
+	}
+	if to.dedupe {
+		w.replayed.note(replayKey{to.session, to.id, e.ID})
 	}
 	p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest)
 	if err != nil {
 		w.stats.EventsUncarriable++
 		w.tellUncarried(f, err)
-		return
+		return len(e.Body)
 	}
-	w.describeEvent(f, match)
+	w.describeEvent(f, to.match)
 	w.fanout.event.Retained, w.fanout.event.Pass = true, pass
 	at := len(w.arena)
-	w.arena = codec.AppendEvent(w.arena, r.serializer, id, f.ID, &w.fanout.event, p)
-	if uint64(len(w.arena)-at) > uint64(r.maxMessage) {
+	w.arena = codec.AppendEvent(w.arena, r.serializer, to.id, f.ID, &w.fanout.event, p)
+	size := len(w.arena) - at
+	if uint64(size) > uint64(r.maxMessage) {
 		w.arena = w.arena[:at]
 		w.stats.EventsTooLarge++
-		return
+		return size
 	}
 	w.stats.Events++
-	w.countersOf(w.slots.sessions[slot].realm).Events++
-	w.send(slot, at, false)
+	w.countersOf(to.realm).Events++
+	w.send(to.slot, at, false)
 	if r.flags&choosy != 0 {
-		w.sentRetained(slot, id, match, f)
+		w.sentRetained(to.slot, to.id, to.match, f)
 	}
+	return size
+}
+
+func (w *Worker) confirmRepeat(r *replay, request uint64) {
+	w.awaited(r.slot, route.OpSubscribe, 0)
+	w.sendSubscribed(r.slot, request, r.id)
+}
+
+func (w *Worker) isCongested(slot uint32) bool { return w.slots.receivers[slot].flags&congested != 0 }
+
+func (w *Worker) wakeReplays(after int64) {
+	w.timers.add(timer{at: max(w.now+after, 1), kind: replayTimer})
 }
 
 // retain has a publication kept for those who subscribe later.

@@ -146,6 +146,7 @@ func (w *Worker) terminate(slot uint32, next state) {
 	delete(w.recovery.publishers, slot)
 	w.dropAcks(slot)
 	w.endResumable(slot)
+	w.replays.drop(slot)
 	over := w.letLeave(slot)
 	w.chargeSubscribers(slot)
 	w.leaveAll(slot)

@@ -71,7 +71,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
 		return
 	}
-	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0
+	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0 && w.replays.find(slot, e.ID) == nil
 	if held && !keep {
 		w.subscribedWith(&q, e.ID)
 		return
@@ -114,9 +114,13 @@ func (w *Worker) ownTopic(realm *route.Realm, k proposalKey, e *broker.Entry) (t
 func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	slot := q.slot
 	_, added := w.local.Add(id, broker.Slot(slot))
-	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, q.request, id)
-	w.send(slot, at, true)
+	running := w.replays.find(slot, id)
+	if running == nil {
+		w.sendSubscribed(slot, q.request, id)
+	} else {
+		running.repeats = append(running.repeats, repeatedSubscribe{q.request, q.retained})
+		w.await(slot, route.OpSubscribe, 0)
+	}
 	if added {
 		w.usage.tables.add(slot, w.topics.get(id).cost())
 		w.chargeSubscribers(slot)
@@ -126,9 +130,15 @@ func (w *Worker) subscribedWith(q *waiter, id uint64) {
 	if q.keep {
 		w.keepTopic(slot, id)
 	}
-	if q.retained {
+	if q.retained && running == nil {
 		w.replayOrDefer(slot, id, added)
 	}
+}
+
+func (w *Worker) sendSubscribed(slot uint32, request, id uint64) {
+	at := len(w.arena)
+	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, request, id)
+	w.send(slot, at, true)
 }
 
 // onSubscribeApplied answers all that waited for the subscription. If none of them is left, it is withdrawn.

@@ -85,7 +85,6 @@ type Stats struct {
 	Failed            [failures]uint64 // calls that the router ended with an error, by reason
 	BadFrames         uint64           // frames that could not be read
 	HistoryTooLarge   uint64           // publications that were not kept in a history
-	RetainedCut       uint64           // retained events that a SUBSCRIBE did not bring, since there were too many
 	Testaments        uint64           // published at the end of sessions of this worker
 	Pauses            uint64           // episodes in which a publisher was not read
 	// times that a node's full link did not move, and publishers stopped waiting for it
@@ -139,6 +138,7 @@ type Worker struct {
 	local     broker.Local
 	topics    subscriptions
 	replayed  replayed
+	replays   replays
 	newest    newest
 	recovery  recovery
 	histories history.Store
@@ -188,11 +188,11 @@ type scratch struct {
 	reply      wire.Frame // back to the caller
 	received   wire.Frame // from another worker
 	refused    wire.Frame // a call that came back
-	stored     wire.Frame // a testament, or a retained or delayed event
+	stored     wire.Frame // a testament or a delayed event
 	ops        []route.Op // that the step's effects point to
 	element    []byte     // a table element that is being encoded
 	effects    []Effect   // for announceLarge and holdOutput
-	retained   []*broker.RetainedEvent
+	retained   wire.Frame // of a replay, which can precede the delivery of any other frame
 	invocation codec.InvocationDetails
 }
 
@@ -248,6 +248,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.cache.setPolicy(c.Realms.Policy())
 	w.inquiries.init()
 	w.pauses.init()
+	w.replays.init(w, c.OutboxBytes)
 	w.SetJudges(c.Judges)
 	return w
 }
@@ -441,7 +442,7 @@ func (w *Worker) onTick() {
 	for c := w.caller.Due(w.now); c != nil; c = w.caller.Due(w.now) {
 		w.callTimedOut(c)
 	}
-	for storeDue, reviewDue := false, false; ; {
+	for storeDue, reviewDue, replayDue := false, false, false; ; {
 		t, ok := w.timers.due(w.now)
 		if !ok {
 			if len(w.newest.ripe) > 0 {
@@ -453,6 +454,9 @@ func (w *Worker) onTick() {
 			if reviewDue {
 				w.continueReview()
 			}
+			if replayDue {
+				w.replays.tick(w.now)
+			}
 			return
 		}
 		if t.kind == storeTimer {
@@ -461,6 +465,10 @@ func (w *Worker) onTick() {
 		}
 		if t.kind == reviewTimer {
 			reviewDue = true
+			continue
+		}
+		if t.kind == replayTimer {
+			replayDue = true
 			continue
 		}
 		if t.kind == newestTimer {

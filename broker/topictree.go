@@ -1,0 +1,79 @@
+package broker
+
+// topicTree is an immutable AVL tree of retained topics, ordered by name. nil is the empty tree.
+type topicTree struct {
+	value       *retainedTopic
+	left, right *topicTree
+	levels      int
+}
+
+func (n *topicTree) height() int {
+	if n == nil {
+		return 0
+	}
+	return n.levels
+}
+
+func newTopicTree(left *topicTree, value *retainedTopic, right *topicTree) *topicTree {
+	return &topicTree{value, left, right, 1 + max(left.height(), right.height())}
+}
+
+// balanced is newTopicTree for subtrees whose heights differ by up to two.
+func balanced(left *topicTree, value *retainedTopic, right *topicTree) *topicTree {
+	switch difference := left.height() - right.height(); {
+	case difference > 1 && left.left.height() >= left.right.height():
+		return newTopicTree(left.left, left.value, newTopicTree(left.right, value, right))
+	case difference > 1:
+		top := left.right
+		return newTopicTree(newTopicTree(left.left, left.value, top.left), top.value, newTopicTree(top.right, value, right))
+	case difference < -1 && right.right.height() >= right.left.height():
+		return newTopicTree(newTopicTree(left, value, right.left), right.value, right.right)
+	case difference < -1:
+		top := right.left
+		return newTopicTree(newTopicTree(left, value, top.left), top.value, newTopicTree(top.right, right.value, right.right))
+	}
+	return newTopicTree(left, value, right)
+}
+
+// with returns a tree in which value replaces the topic of the same name.
+func (n *topicTree) with(value *retainedTopic) *topicTree {
+	switch {
+	case n == nil:
+		return newTopicTree(nil, value, nil)
+	case value.topic < n.value.topic:
+		return balanced(n.left.with(value), n.value, n.right)
+	case value.topic > n.value.topic:
+		return balanced(n.left, n.value, n.right.with(value))
+	}
+	return newTopicTree(n.left, value, n.right)
+}
+
+// without returns a tree without a topic.
+func (n *topicTree) without(topic string) *topicTree {
+	switch {
+	case n == nil:
+		return nil
+	case topic < n.value.topic:
+		return balanced(n.left.without(topic), n.value, n.right)
+	case topic > n.value.topic:
+		return balanced(n.left, n.value, n.right.without(topic))
+	case n.right == nil:
+		return n.left
+	}
+	next := n.right
+	for next.left != nil {
+		next = next.left
+	}
+	return balanced(n.left, next.value, n.right.without(next.value.topic))
+}
+
+// from yields the topics that do not sort before first, in order. It returns false if yield has stopped it.
+func (n *topicTree) from(first string, yield func(*retainedTopic) bool) bool {
+	if n == nil {
+		return true
+	}
+	if n.value.topic >= first && !(n.left.from(first, yield) && yield(n.value)) {
+		return false
+	}
+	return n.right.from(first, yield)
+}

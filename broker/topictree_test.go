@@ -1,0 +1,55 @@
+package broker
+
+import (
+	"maps"
+	"math/bits"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"kleeblatt/internal/wamp"
+)
+
+// Scan continues from any topic, after any edits, and its tree stays balanced.
+func TestScanAgainstASortedList(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		name := rapid.StringMatching(`[ab]{1,2}(\.[ab]){0,2}`)
+		var r *Retained
+		live := map[string]bool{}
+		for _, topic := range rapid.SliceOfN(name, 1, 100).Draw(t, "edits") {
+			delete(live, topic)
+			switch how := rapid.IntRange(0, 3).Draw(t, "how"); {
+			case how == 0 && r.Of(topic) != nil:
+				r = r.Without(r.Of(topic)[0])
+			case how <= 1:
+				r = r.With(&RetainedEvent{Topic: topic, Void: true})
+			default:
+				r = r.With(&RetainedEvent{Topic: topic})
+				live[topic] = true
+			}
+		}
+		if height := r.sorted.height(); 2*height > 3*bits.Len(uint(len(live))) {
+			t.Fatalf("%d topics take %d levels", len(live), height)
+		}
+		after := name.Draw(t, "after")
+		for k, matches := range map[Key]func(string) bool{
+			{Match: wamp.Prefix, Topic: "a"}:      func(s string) bool { return s[0] == 'a' },
+			{Match: wamp.Exact, Topic: "b"}:       func(s string) bool { return s == "b" },
+			{Match: wamp.Wildcard, Topic: ".a"}:   func(s string) bool { return strings.Count(s, ".") == 1 && strings.HasSuffix(s, "a") },
+			{Match: wamp.Wildcard, Topic: "b..a"}: func(s string) bool { return s == "b.a.a" || s == "b.b.a" },
+		} {
+			var got []string
+			for topic, events := range r.Scan(k, after) {
+				if events != nil {
+					got = append(got, topic)
+				}
+			}
+			want := slices.DeleteFunc(slices.Sorted(maps.Keys(live)), func(s string) bool { return s <= after || !matches(s) })
+			if !slices.Equal(got, want) {
+				t.Fatalf("%v: got %v, want %v", k, got, want)
+			}
+		}
+	})
+}
