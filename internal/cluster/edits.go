@@ -27,7 +27,7 @@ type edits struct {
 func (c *Cluster) Propose(from uint8, op route.Op, token uint64) {
 	x := &c.edits
 	switch op.Worker = from; op.Kind {
-	case route.OpKeepsApplied:
+	case route.OpKeepsApplied, route.OpTestamentDue:
 		x.effects = append(x.effects, tables.Effect{Kind: tables.TxApplied, Worker: from, Token: token})
 	case route.OpJoinRoom, route.OpSetState:
 		x.effects = c.rooms.Propose(&op, token, c.Now(), x.effects)
@@ -81,6 +81,8 @@ func (c *Cluster) execTables() {
 			x.dirty = true
 			c.commit()
 			c.workers.Send(int(e.Worker), worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err, Level: uint8(e.Limit)})
+		case tables.TxMissed:
+			c.reportMissed(e.Realm, e.Topic)
 		case tables.TxUnretained:
 			c.logUnretained(&e)
 		default:

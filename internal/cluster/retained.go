@@ -3,11 +3,13 @@ package cluster
 import (
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 )
 
 // pingSlack covers the rounding of ping timers, which the kernel keeps in whole seconds.
@@ -83,10 +85,25 @@ func (c *Cluster) retainInherited() { c.retainTestaments(0, c.directory.TakeUnre
 func (c *Cluster) addRetained(m *Member, element string) (err error) {
 	c.retention.SetTime(c.Now())
 	var clock uint64
-	if c.edits.effects, clock, err = c.retention.RemoteAdd(m.slot, element, c.edits.effects); clock != 0 {
+	if c.edits.effects, clock, err = c.retention.Merge(c.directory, m.slot, element, c.edits.effects); clock != 0 {
 		c.tables.Stamped(m.slot, clock)
 	}
 	return err
+}
+
+// reportMissed makes the workers that have subscribers of a topic check that these have its retained event.
+func (c *Cluster) reportMissed(realm, topic string) {
+	r := c.realms.Get(realm)
+	if r == nil {
+		return
+	}
+	var to broker.WorkerSet
+	for _, e := range r.Cell.Load().Broker.Match(wamp.Octets(topic), nil) {
+		to |= e.Workers
+	}
+	for i := range to.Each {
+		c.workers.Send(i, worker.Input{Kind: worker.InRetainedMissed, Realm: realm, Text: topic})
+	}
 }
 
 // retentionWakeAt returns when tickRetention is due. A node that is leaving takes nothing over.

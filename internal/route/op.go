@@ -24,6 +24,7 @@ const (
 	OpTestament     // adds Session's testament Element to the directory
 	OpTestamentOver // the testament Element was published or withdrawn
 	OpRetain        // retains the publication frame in Element; has a result only with x_retain_required
+	OpTestamentDue  // returns when every earlier OpRetain is in effect; the worker then publishes the testament Element
 	OpKeep          // the worker has its first kept subscription of (Realm, Match, URI)
 	OpUnkeep        // the worker has lost its last one
 	OpKeepsApplied  // returns when every earlier OpKeep is in effect

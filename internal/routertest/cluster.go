@@ -361,6 +361,8 @@ func (n *Node) sendTo(id worker.Conn, b []byte) {
 func (n *Node) propose(op route.Op, token uint64) {
 	if op.Kind == route.OpJoinRoom || op.Kind == route.OpSetState {
 		n.tx = n.Rooms.Propose(&op, token, n.Cluster.Now, n.tx)
+	} else if op.Kind == route.OpTestamentDue {
+		n.tx = append(n.tx, tables.Effect{Kind: tables.TxApplied, Worker: op.Worker, Token: token})
 	} else {
 		n.tx = n.Tables.Propose(op, token, n.Cluster.Now/1e6, n.tx)
 	}

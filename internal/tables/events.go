@@ -117,16 +117,12 @@ func (d *Directory) Pending() bool { return d.news.head < len(d.news.items) }
 // follow from the event.
 func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	n := &d.news
-	if !d.Pending() {
-		return nil, false
+	item, ok := n.take()
+	for ok && d.isOutdated(&item) {
+		item, ok = n.take()
 	}
-	item := n.items[n.head]
-	n.items[n.head] = newsItem{}
-	if n.head++; n.head == len(n.items) {
-		n.items, n.head = n.items[:0], 0
-		if cap(n.items) > newsKeep {
-			n.items = nil
-		}
+	if !ok {
+		return nil, false
 	}
 	if item.frame != "" {
 		n.bytes = append(n.bytes[:0], item.frame...)
@@ -158,6 +154,28 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	f.Payload = p
 	n.bytes = wire.AppendFrame(b, f)
 	return n.bytes[len(b):], true
+}
+
+func (n *news) take() (item newsItem, ok bool) {
+	if n.head == len(n.items) {
+		return item, false
+	}
+	item = n.items[n.head]
+	n.items[n.head] = newsItem{}
+	if n.head++; n.head == len(n.items) {
+		n.items, n.head = n.items[:0], 0
+		if cap(n.items) > newsKeep {
+			n.items = nil
+		}
+	}
+	return item, true
+}
+
+// isOutdated reports whether an item is a testament that has lost against a newer retained event. The caller of NextEvent has
+// retained what TakeUnretained returns.
+func (d *Directory) isOutdated(item *newsItem) bool {
+	var f wire.Frame
+	return item.frame != "" && f.Parse(wamp.Octets(item.frame)) == nil && route.RivalOfTestament(d.realms.At(item.realm), &f) != nil
 }
 
 // aboutSession are the arguments of an event about a session (advanced/meta_api_sessions.md).

@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
 
@@ -79,6 +80,37 @@ func (t *Retention) RetainTestament(d *Directory, element string, alive int64, c
 	return t.store(r, &x, e, alive, out)
 }
 
+// Merge is RemoteAdd, together with what a partition requires when a testament replaces an event or is replaced:
+//
+//   - If the testament's session is still open on this node, the others had given the node up by mistake. The event that the
+//     testament would replace is then ranked above it.
+//   - If the event may not have been published to this node, TxMissed makes the workers check their subscribers.
+func (t *Retention) Merge(d *Directory, node route.NodeSlot, element string, out []Effect) ([]Effect, uint64, error) {
+	x, err := wire.ParseElement(element)
+	catchingUp := d.nodes[node].syncing
+	if err != nil || t.Holds(element) || !catchingUp && !strings.Contains(x.Node, rankMark) {
+		return t.RemoteAdd(node, element, out)
+	}
+	e, err := retainedEvent(&x)
+	r := t.config.Realms.Get(x.Realm)
+	if err != nil || r == nil {
+		return t.RemoteAdd(node, element, out)
+	}
+	old := r.Retained().Get(e.Topic, &e.Filter)
+	before := t.kept[old]
+	out, clock, err := t.RemoteAdd(node, element, out)
+	switch {
+	case !t.Holds(element) || e.Void || old != nil && old.ID == e.ID:
+	case old != nil && !old.Void && !isTestament(old) && d.OwnTestament(wamp.Octets(e.Body)) != "":
+		restored := wire.Element{Realm: r.Name, Frame: old.Body}
+		t.rankAbove(&restored, e, timeOf(old), lifetimeOf(old))
+		out = t.store(r, &restored, old, before.since, out)
+	case isTestament(e) && catchingUp, !isTestament(e) && old != nil && isTestament(old):
+		out = append(out, Effect{Kind: TxMissed, Realm: r.Name, Topic: e.Topic})
+	}
+	return out, clock, err
+}
+
 // recentIDs remembers the earliest known time of the most recent retained publications.
 type recentIDs struct {
 	first map[uint64]uint64
@@ -104,7 +136,7 @@ func (r *recentIDs) note(e *broker.RetainedEvent) {
 	r.first[e.ID] = at
 }
 
-func isTestament(e *broker.RetainedEvent) bool { return wire.Kind(e.Body[1]) == wire.PublishTestament }
+func isTestament(e *broker.RetainedEvent) bool { return wire.IsTestament(e.Body) }
 
 // firstSeen returns the earliest known time of e's publication.
 func (t *Retention) firstSeen(r *route.Realm, e *broker.RetainedEvent) (at uint64, known bool) {

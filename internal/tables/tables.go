@@ -54,6 +54,7 @@ const (
 	TxTaken
 	// Realm, Topic, Limit: an event is not retained, or not any more; for the log
 	TxUnretained
+	TxMissed // Realm, Topic: InRetainedMissed for the workers that have subscribers
 )
 
 // Effect is one thing that the owner of Tables has to do, in order.

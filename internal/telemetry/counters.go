@@ -124,6 +124,7 @@ func countWorker(c *admin.Counters, w *WorkerSample) {
 	add(&c.Dropped, "frame_unreadable", w.BadFrames)
 	add(&c.Dropped, "node_too_old", 0) // keeps its position in /metrics; countWorkers adds the value
 	add(&c.Dropped, "history_too_large", w.HistoryTooLarge)
+	add(&c.Dropped, "testament_unchecked", w.RepairsSkipped)
 	add(&c.Dropped, "retained_too_many", 0) // released, so the series stays
 	add(&c.Dropped, "message_above_limit", w.Oversized)
 }

@@ -297,6 +297,9 @@ func IsCall(frame []byte) bool {
 // cannot keep up.
 func IsEvent(frame []byte) bool { return len(frame) > 1 && Kind(frame[1]).Publishes() }
 
+// IsTestament reports whether a frame publishes a testament.
+func IsTestament(frame string) bool { return len(frame) > 1 && Kind(frame[1]) == PublishTestament }
+
 // Publication reads of a frame which publication it is; false where it is none.
 func Publication(frame []byte) (id uint64, ok bool) {
 	var f Frame

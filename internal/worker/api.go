@@ -44,10 +44,11 @@ const (
 	InView        // View: the next one for the event store
 	// On: a drain postpones the sessions that get no GOODBYE, see Worker.Postponed; without On it ends them now
 	InPostpone
-	InRealmsFreed // Freed
-	InSweep       // Sweep: its next step
-	InPresence    // Presence
-	InConverted   // the Conversion of the last FxConvert has run
+	InRealmsFreed    // Freed
+	InSweep          // Sweep: its next step
+	InPresence       // Presence
+	InRetainedMissed // Realm, Text (a topic): its subscribers may have missed a retained testament, or the event after one
+	InConverted      // the Conversion of the last FxConvert has run
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.

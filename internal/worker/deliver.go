@@ -36,11 +36,14 @@ func (f *fanout) reset() { f.conns, f.able = f.conns[:0], f.able[:0] }
 // alike says that the next publication would have the same audiences.
 func (w *Worker) deliver(f *wire.Frame, realm *route.Realm, to *matches, slot uint32, node route.NodeSlot) (alike bool) {
 	w.fanout.audiences, alike = w.fanout.audiences[:0], true
-	if w.fanout.duplicate = false; f.Flags&(wire.FlagOnce|wire.FlagRecorded) != 0 {
+	if w.fanout.duplicate = false; f.Flags&(wire.FlagOnce|wire.FlagRecorded|wire.FlagRetain) != 0 {
 		w.fanout.duplicate = f.Flags&wire.FlagOnce != 0 && w.recovery.store.Repeated(&f.Once)
 		if f.Flags&wire.FlagRecorded != 0 {
 			alike = false
 			w.noteRecorded(f, to)
+		}
+		if f.Flags&wire.FlagRetain != 0 && !w.fanout.duplicate && to.workers&w.me != 0 {
+			w.noteRetained(realm, 0, f)
 		}
 	}
 	if w.replays.running > 0 {

@@ -154,6 +154,8 @@ func (w *Worker) onApplied(in *Input) {
 		w.onStateApplied(p, in.Err)
 	case route.OpKeepsApplied:
 		w.onKeepsApplied(&p.waiting[0])
+	case route.OpTestamentDue:
+		w.onTestamentDue(p)
 	case route.OpRetain:
 		w.onRetainApplied(p, route.Limit(in.Level))
 	default:

@@ -123,7 +123,7 @@ func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) boo
 	case f.Filter.Has != 0 && !w.admitsClient(&f.Filter, r):
 		w.recordMiss(r.Slot, missKey(id, w.topics.get(id).match, f.URI), MissLists)
 	case !r.Admit(f, id):
-	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.hasHad(r.Slot, id, f):
+	case f.Flags&(wire.FlagRetain|wire.FlagRecorded) != 0 && w.readerHasHad(r.Slot, id, f):
 		r.Skipped()
 	default:
 		w.recovery.resumables[r.Slot].sentAt = w.now

@@ -136,6 +136,9 @@ func (h *storeHost) Replay(r *eventstore.Reader, frame []byte) {
 	for _, e := range w.matchesOf(realm, f.URI).entries {
 		if r.Has(e.ID) && w.readerTakes(r, f, e.ID) {
 			w.sendEventTo(r.Slot, f, e)
+			if f.Flags&wire.FlagRetain != 0 {
+				w.noteRetained(realm, w.slots.sessions[r.Slot].id, f)
+			}
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"slices"
+
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
@@ -201,34 +203,64 @@ func (w *Worker) forgetTestaments(slot uint32, l *will, scope wire.Scope) {
 
 // publishWill publishes what a session that is over leaves behind: detached first (TST-05). unresponsive reports
 // that the client may have been gone for a while, so newer retained events must stay (tables/lateevents.go).
+//
+// Only the cluster loop can decide whether a retained testament replaces the event of another session. Such a testament waits
+// for that, and the session's later ones wait behind it.
 func (w *Worker) publishWill(slot uint32, unresponsive bool) {
 	l := w.wills[slot]
 	if l == nil {
 		return
 	}
 	delete(w.wills, slot)
-	realm := w.slots.sessions[slot].realm
-	for scope := range wire.Scopes {
-		for _, element := range l.scopes[scope] {
-			e, _ := wire.ParseElement(element)
-			f := &w.scratch.stored
-			if err := f.Parse(wamp.Octets(e.Frame)); err != nil {
-				panic("worker: cannot parse a testament that this worker wrote: " + err.Error())
-			}
-			f.Filter.Sort()
-			to := w.matchesOf(realm, f.URI)
-			w.number(f, to)
-			w.deliver(f, realm, to, noSlot, 0)
-			w.handOver(f, to, noSlot)
-			if f.Flags&wire.FlagRetain != 0 {
-				w.proposeSession(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: e.Session, Element: e.Frame, Unresponsive: unresponsive})
-			}
-			w.stats.Testaments++
+	realm, waits := w.slots.sessions[slot].realm, false
+	for _, element := range slices.Concat(l.scopes[:]...) {
+		f, frame := w.parseTestament(element)
+		if rival := route.RivalOfTestament(realm, f); rival != nil && rival.Publisher != f.From.Session {
+			waits = true
 		}
+		if !waits {
+			w.publishTestament(realm, f)
+		}
+		if f.Flags&wire.FlagRetain != 0 {
+			w.proposeSession(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: frame, Unresponsive: unresponsive})
+		}
+		op := route.Op{Kind: route.OpTestamentOver, Realm: realm.Name, Session: f.From.Session, Element: element}
+		if !waits {
+			w.proposeSession(op)
+			continue
+		}
+		op.Kind = route.OpTestamentDue
+		w.propose(op, w.openProposal(realm, proposalKey{}, op).token)
 	}
-	for scope := range wire.Scopes {
-		w.forgetTestaments(slot, l, scope)
+}
+
+// onTestamentDue publishes a testament that has waited, unless it is outdated.
+func (w *Worker) onTestamentDue(p *proposal) {
+	if f, _ := w.parseTestament(p.op.Element); route.RivalOfTestament(p.realm, f) == nil {
+		w.publishTestament(p.realm, f)
 	}
+	over := p.op
+	over.Kind = route.OpTestamentOver
+	w.proposeSession(over)
+}
+
+// parseTestament returns the frame of a testament's element, parsed into scratch memory and encoded.
+func (w *Worker) parseTestament(element string) (f *wire.Frame, frame string) {
+	e, _ := wire.ParseElement(element)
+	f = &w.scratch.stored
+	if err := f.Parse(wamp.Octets(e.Frame)); err != nil {
+		panic("worker: cannot parse a testament that this worker wrote: " + err.Error())
+	}
+	f.Filter.Sort()
+	return f, e.Frame
+}
+
+func (w *Worker) publishTestament(realm *route.Realm, f *wire.Frame) {
+	to := w.matchesOf(realm, f.URI)
+	w.number(f, to)
+	w.deliver(f, realm, to, noSlot, 0)
+	w.handOver(f, to, noSlot)
+	w.stats.Testaments++
 }
 
 // dropWill lets a session end without its testaments.

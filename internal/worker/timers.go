@@ -21,6 +21,7 @@ const (
 	heldTimer                          // slot, key: its connection; too many events wait for its resume
 	positionTimer                      // slot, key: its connection; its position is too large for it
 	lingerTimer                        // key: a user, slot: bytes; what an ended session left in the tables is gone
+	repairTimer                        // key: see repairs; a topic that has had a retained testament is due for a check
 	replayTimer                        // retained events are waiting to be sent
 	reviewTimer                        // the review after a reload has more to check
 )

@@ -85,6 +85,7 @@ type Stats struct {
 	Failed            [failures]uint64 // calls that the router ended with an error, by reason
 	BadFrames         uint64           // frames that could not be read
 	HistoryTooLarge   uint64           // publications that were not kept in a history
+	RepairsSkipped    uint64           // checks of a topic after a retained testament, for which there was no capacity
 	Testaments        uint64           // published at the end of sessions of this worker
 	Pauses            uint64           // episodes in which a publisher was not read
 	// times that a node's full link did not move, and publishers stopped waiting for it
@@ -139,6 +140,7 @@ type Worker struct {
 	topics    subscriptions
 	replayed  replayed
 	replays   replays
+	repairs   repairs
 	newest    newest
 	recovery  recovery
 	histories history.Store
@@ -248,6 +250,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.cache.setPolicy(c.Realms.Policy())
 	w.inquiries.init()
 	w.pauses.init()
+	w.repairs.init(w)
 	w.replays.init(w, c.OutboxBytes)
 	w.SetJudges(c.Judges)
 	return w
@@ -343,6 +346,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onHistory(in)
 	case InPresence:
 		w.onPresence(in.Presence)
+	case InRetainedMissed:
+		w.onRetainedMissed(in)
 	case InView:
 		w.onView(in.View)
 	case InRealmsFreed:
@@ -469,6 +474,10 @@ func (w *Worker) onTick() {
 		}
 		if t.kind == replayTimer {
 			replayDue = true
+			continue
+		}
+		if t.kind == repairTimer {
+			w.repairs.due(t.key, w.now)
 			continue
 		}
 		if t.kind == newestTimer {
