@@ -67,9 +67,10 @@ type Retained struct {
 
 // retainedTopic are the events of one topic, the latest first.
 type retainedTopic struct {
-	topic  string
-	events []*RetainedEvent
+	events []*RetainedEvent // never empty
 }
+
+func (t *retainedTopic) topic() string { return t.events[0].Topic }
 
 // Len returns the number of events.
 func (r *Retained) Len() int {
@@ -168,7 +169,7 @@ func (r *Retained) set(topic string, before, after []*RetainedEvent) {
 	if to == nil {
 		return
 	}
-	entry := &retainedTopic{topic: topic, events: after}
+	entry := &retainedTopic{events: after}
 	*to = to.With(wamp.Exact, topic, entry)
 	if to == &r.topics {
 		r.sorted = r.sorted.with(entry)
@@ -238,8 +239,8 @@ func (r *Retained) Scan(k Key, after string) iter.Seq2[string, []*RetainedEvent]
 			return
 		}
 		if k.Match == wamp.Exact {
-			if t := r.topics.Get(wamp.Exact, k.Topic); t != nil && t.topic > after {
-				yield(t.topic, t.events)
+			if t := r.topics.Get(wamp.Exact, k.Topic); t != nil && t.topic() > after {
+				yield(t.topic(), t.events)
 			}
 			return
 		}
@@ -253,14 +254,14 @@ func (r *Retained) Scan(k Key, after string) iter.Seq2[string, []*RetainedEvent]
 		}
 		r.sorted.from(max(prefix, after), func(t *retainedTopic) bool {
 			switch {
-			case !strings.HasPrefix(t.topic, prefix):
+			case !strings.HasPrefix(t.topic(), prefix):
 				return false
-			case t.topic == after:
+			case t.topic() == after:
 				return true
-			case k.Match == wamp.Wildcard && wildcard.Best(wamp.Octets(t.topic)) == nil:
-				return yield(t.topic, nil)
+			case k.Match == wamp.Wildcard && wildcard.Best(wamp.Octets(t.topic())) == nil:
+				return yield(t.topic(), nil)
 			}
-			return yield(t.topic, t.events)
+			return yield(t.topic(), t.events)
 		})
 	}
 }
@@ -302,7 +303,7 @@ func (r *Retained) Topics(yield func(topic string, events []*RetainedEvent) bool
 		return
 	}
 	for t := range r.topics.All {
-		if !yield(t.topic, t.events) {
+		if !yield(t.topic(), t.events) {
 			return
 		}
 	}

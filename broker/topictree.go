@@ -40,9 +40,9 @@ func (n *topicTree) with(value *retainedTopic) *topicTree {
 	switch {
 	case n == nil:
 		return newTopicTree(nil, value, nil)
-	case value.topic < n.value.topic:
+	case value.topic() < n.value.topic():
 		return balanced(n.left.with(value), n.value, n.right)
-	case value.topic > n.value.topic:
+	case value.topic() > n.value.topic():
 		return balanced(n.left, n.value, n.right.with(value))
 	}
 	return newTopicTree(n.left, value, n.right)
@@ -53,9 +53,9 @@ func (n *topicTree) without(topic string) *topicTree {
 	switch {
 	case n == nil:
 		return nil
-	case topic < n.value.topic:
+	case topic < n.value.topic():
 		return balanced(n.left.without(topic), n.value, n.right)
-	case topic > n.value.topic:
+	case topic > n.value.topic():
 		return balanced(n.left, n.value, n.right.without(topic))
 	case n.right == nil:
 		return n.left
@@ -64,7 +64,7 @@ func (n *topicTree) without(topic string) *topicTree {
 	for next.left != nil {
 		next = next.left
 	}
-	return balanced(n.left, next.value, n.right.without(next.value.topic))
+	return balanced(n.left, next.value, n.right.without(next.value.topic()))
 }
 
 // from yields the topics that do not sort before first, in order. It returns false if yield has stopped it.
@@ -72,7 +72,7 @@ func (n *topicTree) from(first string, yield func(*retainedTopic) bool) bool {
 	if n == nil {
 		return true
 	}
-	if n.value.topic >= first && !(n.left.from(first, yield) && yield(n.value)) {
+	if n.value.topic() >= first && !(n.left.from(first, yield) && yield(n.value)) {
 		return false
 	}
 	return n.right.from(first, yield)
