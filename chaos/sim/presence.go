@@ -83,6 +83,7 @@ type visitor struct {
 	*presence
 	index, user int
 	state       uint64
+	order       uint64 // of state, for x_order
 	joins       uint64
 	view        resume.Members
 	serializer  wamp.Serializer
@@ -137,6 +138,7 @@ func (v *visitor) act() {
 		s.join()
 	case action == actUpdate:
 		v.state = uint64(v.index)<<32 | uint64(w.now/int64(time.Millisecond))
+		v.order = 0
 		s.stay.state, s.stay.confirmed = fmt.Sprint(v.state), 0
 		_, p := codec.AppendPayload(nil, v.serializer, []any{roomTopic, codec.Dict{{Key: "n", Value: v.state}}}, nil)
 		s.request(codec.AppendCall(nil, v.serializer, 1, nil, wamp.ProcedurePresenceUpdate, p))
@@ -162,7 +164,7 @@ func (s *visit) join() {
 	v.stays[v.user] = append(v.stays[v.user], s.stay)
 	v.joins++
 	_, p := codec.AppendPayload(nil, v.serializer, []any{codec.Dict{{Key: "n", Value: v.state}}}, nil)
-	s.request(codec.AppendSubscribePresence(nil, v.serializer, 1, roomTopic, codec.Arguments(v.serializer, p)[0], fmt.Sprintf("%016d", v.index), v.joins))
+	s.request(codec.AppendSubscribePresence(nil, v.serializer, 1, roomTopic, codec.Arguments(v.serializer, p)[0], fmt.Sprintf("%016d", v.index), v.joins, v.order))
 }
 
 // abandon closes the connection after one delay, and opens the next after another.
@@ -217,6 +219,9 @@ func (s *visit) received(msg []byte) {
 	case wamp.Event:
 		if s.stay == nil || m.Request != s.subscription {
 			w.violate("presence: %v sent an update to %s, who is not a member", s.conn.p, userName(v.user))
+		}
+		if order, ok := resume.ParseOrder(v.serializer, m.Payload); ok {
+			v.order = order
 		}
 		v.view.Apply(v.serializer, m.Payload)
 	case wamp.Goodbye, wamp.Abort:

@@ -38,6 +38,7 @@ type Room struct {
 
 	// under client.mu
 	state   codec.Encoded // the latest one that the router has accepted
+	order   uint64        // that the router has given to state; 0: unknown
 	at      *session      // the latest session that has joined, or nil
 	id      uint64        // of its subscription
 	dropped bool
@@ -115,7 +116,10 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 			return err
 		}
 		c.mu.Lock()
-		joined, dropped := r.at == s, r.dropped
+		joined, dropped, order := r.at == s, r.dropped, r.order
+		if joined {
+			r.order = 0 // the new one follows the result, except on a node of version 0.3
+		}
 		c.mu.Unlock()
 		if dropped {
 			return fmt.Errorf("this client is no longer a member of %s", r.topic)
@@ -127,6 +131,8 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 			c.mu.Lock()
 			if err == nil {
 				r.state = encoded
+			} else if r.order == 0 {
+				r.order = order
 			}
 			current := c.cur == s
 			c.mu.Unlock()
@@ -197,7 +203,7 @@ func (s *session) joinRoom(r *Room) {
 		return
 	}
 	c.roomJoins++
-	state, joins := r.state, c.roomJoins
+	state, joins, order := r.state, c.roomJoins, r.order
 	s.enqueue(func(m *codec.Message, err error) bool {
 		c.mu.Lock()
 		defer c.unlock()
@@ -224,7 +230,7 @@ func (s *session) joinRoom(r *Room) {
 		}
 		return true
 	}, func(dst []byte, request uint64) []byte {
-		return codec.AppendSubscribePresence(dst, s.format, request, r.topic, state, c.owner, joins)
+		return codec.AppendSubscribePresence(dst, s.format, request, r.topic, state, c.owner, joins, order)
 	})
 }
 
@@ -260,8 +266,12 @@ func (s *session) presenceEvent(m *codec.Message) {
 	defer r.listMu.Unlock()
 	c.mu.Lock()
 	current := r.at == s // a later session may have delivered its list meanwhile
+	order, isOrder := resume.ParseOrder(s.format, m.Payload)
+	if current && isOrder {
+		r.order = order
+	}
 	c.mu.Unlock()
-	if !current {
+	if !current || isOrder {
 		return
 	}
 	change, isList := r.view.Apply(s.format, m.Payload)

@@ -1,9 +1,13 @@
 package client
 
-import "sync"
+import (
+	"sync"
 
-// maxRetainedTopics bounds the topics that one handler of a pattern remembers. A router sends at most so many retained events
-// per SUBSCRIBE. Further topics may get their retained event twice.
+	"kleeblatt/internal/codec"
+)
+
+// maxRetainedTopics bounds the topics that one handler of a pattern remembers. Further topics may get their retained
+// event twice.
 const maxRetainedTopics = 4096
 
 // retainedFilter gives a handler each retained event once. It is needed because the handlers of a topic share one subscription
@@ -30,6 +34,23 @@ func expectRetained(sub *Subscription, earlier []*Subscription) {
 	sub.retained.mu.Lock()
 	defer sub.retained.mu.Unlock()
 	sub.retained.expecting = true
+}
+
+// confirmRetained repeats the SUBSCRIBE of a pattern, whose response follows the last retained event. Until then, a later
+// session requests the retained events again. client.mu is held.
+func (s *session) confirmRetained(sub *Subscription) {
+	c := s.client
+	opt := codec.SubscribeOptions{Match: sub.match, Newest: c.newestOf(sub), Custom: sub.custom.pass}
+	s.enqueue(func(_ *codec.Message, err error) bool {
+		c.mu.Lock()
+		defer c.unlock()
+		if err == nil && sub.at == s {
+			sub.partial = false
+		}
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendSubscribeOptions(dst, s.format, request, &opt, sub.topic)
+	})
 }
 
 // admit records an event and returns whether the handler gets it. A nil filter admits live events only.

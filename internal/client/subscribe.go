@@ -50,6 +50,7 @@ type Subscription struct {
 
 	// under client.mu
 	granted bool // Subscribe has succeeded
+	partial bool // the router may not have sent all retained events of the pattern yet
 	dropped bool
 	refusal error    // the latest transient one
 	id      uint64   // in session at
@@ -190,7 +191,7 @@ func (u *Subscription) wantsRetained(s *session) bool {
 	switch {
 	case u.retained == nil:
 		return false
-	case !u.granted || u.at == nil:
+	case !u.granted || u.at == nil || u.partial:
 		return true
 	}
 	return u.at.ended() && !u.resumesIn(s)
@@ -282,6 +283,7 @@ func (s *session) subscribed(sub *Subscription, id uint64, retained bool) {
 	s.mu.Unlock()
 	if retained {
 		expectRetained(sub, others)
+		sub.partial = sub.match != wamp.Exact
 	}
 	if sub.flow != nil {
 		c.later(func() { sub.meet(s, resumed) })
@@ -297,6 +299,9 @@ func (s *session) subscribed(sub *Subscription, id uint64, retained bool) {
 func (s *session) started(sub *Subscription) {
 	c := s.client
 	sub.granted = true
+	if sub.partial && !sub.dropped {
+		s.confirmRetained(sub)
+	}
 	c.later(func() {
 		c.notify(Notice{Kind: Subscribed, Name: sub.topic, URL: s.url})
 		if !sub.awaitsPast() {

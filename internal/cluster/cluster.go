@@ -133,6 +133,7 @@ type Cluster struct {
 	sealing   sealing
 
 	revocations    *replica.Replica
+	bans           recentBans
 	storage        storage
 	topicHistories topicHistories
 
@@ -154,7 +155,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.tables = tables.New(config.Tables)
 	c.directory = tables.NewDirectory(tables.DirectoryConfig{Realms: c.realms, Local: config.LocalDirectory, ResumeGrace: config.ResumeGrace})
 	c.tables.TellBy(c.directory)
-	c.rooms = tables.NewRooms(c.realms, config.ResumeGrace, c.Now())
+	c.rooms = tables.NewRooms(roomsHost{c}, c.realms, config.ResumeGrace, c.Now())
 	if config.Storage != nil {
 		config.Retention.Changed = c.storage.retainedChanged
 	}
@@ -230,6 +231,7 @@ func (c *Cluster) tick(now int64) {
 	c.retainInherited()
 	c.handover.AskNext()
 	c.revocations.Tick(now)
+	c.tickBans(now)
 	c.tickStorage(now)
 	c.mesh.ExpireRequests(now)
 	c.directory.Tick(now)
@@ -273,7 +275,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.storageWakeAt(), c.revocations.WakeAt(), c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
+		c.storageWakeAt(), c.revocations.WakeAt(), c.bans.at, c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
 	} {
 		next = machine.Earlier(next, at)
 	}

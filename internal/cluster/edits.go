@@ -81,6 +81,8 @@ func (c *Cluster) execTables() {
 			x.dirty = true
 			c.commit()
 			c.workers.Send(int(e.Worker), worker.Input{Kind: worker.InApplied, Token: e.Token, ID: e.ID, Err: e.Err, Level: uint8(e.Limit)})
+		case tables.TxPremature:
+			c.workers.Send(worker.IndexOf(e.Session, c.workerCount), worker.Input{Kind: worker.InPremature, Session: e.Session, ID: e.ID})
 		case tables.TxMissed:
 			c.reportMissed(e.Realm, e.Topic)
 		case tables.TxUnretained:
@@ -146,9 +148,11 @@ func (c *Cluster) applyElement(m *Member, element string, add bool) {
 	case wire.IsRetained(element):
 		c.retention.RemoteRemove(m.slot, element, c.Now())
 	case wire.IsMember(element) && add:
-		x.effects, err = c.rooms.RemoteAdd(element, c.Now(), x.effects)
+		x.effects, err = c.rooms.RemoteAdd(m.slot, element, c.Now(), x.effects)
 	case wire.IsMember(element):
 		c.rooms.RemoteRemove(element, c.Now(), c.Now())
+	case add && wire.IsRevokedNote(element):
+		c.directory.RemoteRevoked(m.slot, element)
 	case wire.IsKeep(element):
 		m.hiding.release(element)
 		c.keepForPeer(m, element, add)

@@ -65,7 +65,10 @@ func (h *revocationHost) Dropped(from string, err error) {
 
 func (h *revocationHost) EndSessions(entries []revocation.Entry, done func(latest int64)) {
 	var latest int64
-	join := machine.NewJoin(func() { done(latest) })
+	join := machine.NewJoin(func() {
+		h.addBans(entries)
+		done(latest)
+	})
 	for i, sweep := range worker.NewSweeps(entries, h.workerCount) {
 		join.Add()
 		h.workers.Repeat(i, worker.Input{Kind: worker.InSweep, Sweep: sweep}, sweep.Done, func() {

@@ -24,9 +24,21 @@ func (c *Cluster) flushRooms(now int64) {
 	if !machine.Due(c.roomsWakeAt(), now) {
 		return
 	}
-	c.rooms.Flush(now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
+	effects := c.rooms.Flush(now, func(to broker.WorkerSet, update *route.PresenceUpdate) {
 		for i := range to.Each {
 			c.workers.Send(i, worker.Input{Kind: worker.InPresence, Presence: update})
 		}
 	})
+	c.edits.effects = append(c.edits.effects, effects...)
+	c.execTables()
+}
+
+// roomsHost is a Cluster as its tables.RoomsHost.
+type roomsHost struct{ *Cluster }
+
+func (h roomsHost) StateOrder() uint64 { return uint64(max(h.config.Wall(), h.syncClock(), 0)) }
+
+func (h roomsHost) PeersMissing() bool {
+	nodes := h.unreachable()
+	return !nodes.Empty()
 }

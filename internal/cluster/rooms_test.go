@@ -40,6 +40,8 @@ type roomClient struct {
 	serializer  wamp.Serializer
 	maxMessage  int
 	joins       int
+	ordered     bool // it sends x_order
+	order       uint64
 	view        resume.Members
 	changes     []string
 }
@@ -71,7 +73,10 @@ func (w *roomWorld) start(names ...string) {
 
 // allow reloads a node with a rule for one prefix.
 func (w *roomWorld) allow(n *simtest.Node, prefix string) {
-	rules, err := auth.NewRules([]auth.Rule{{URI: prefix, Match: wamp.Prefix, Allow: auth.Of(auth.Subscribe, auth.Publish)}})
+	rules, err := auth.NewRules([]auth.Rule{
+		{URI: prefix, Match: wamp.Prefix, Allow: auth.Of(auth.Subscribe, auth.Publish)},
+		{URI: "wamp.session.add_testament", Allow: auth.Of(auth.Call)},
+	})
 	if err != nil {
 		w.T.Fatal(err)
 	}
@@ -141,6 +146,9 @@ func (s *roomSession) receive(body []byte) {
 	if s.updates++; s != c.roomSession {
 		return
 	}
+	if order, ok := resume.ParseOrder(c.serializer, m.Payload); ok {
+		c.order = order
+	}
 	change, _ := c.view.Apply(c.serializer, m.Payload)
 	for _, x := range change.Left {
 		c.changes = append(c.changes, "-"+x.AuthID)
@@ -164,12 +172,17 @@ func (c *roomClient) asJSON(value []byte) string {
 // must sends a message that is given as JSON, and checks the messages since the last call.
 func (c *roomClient) must(want, format string, args ...any) {
 	c.w.T.Helper()
-	msg, err := codec.FromJSON(nil, c.serializer, fmt.Appendf(nil, format, args...))
+	c.send(fmt.Sprintf(format, args...))
+	c.received(want)
+}
+
+func (c *roomClient) send(text string) {
+	c.w.T.Helper()
+	msg, err := codec.FromJSON(nil, c.serializer, []byte(text))
 	if err != nil {
 		c.w.T.Fatal(err)
 	}
 	c.Send(msg)
-	c.received(want)
 }
 
 func (c *roomClient) received(want string) {
@@ -183,6 +196,9 @@ func (c *roomClient) received(want string) {
 func (c *roomClient) join(state string) *roomClient {
 	c.w.T.Helper()
 	c.joins++
+	if c.ordered {
+		state += fmt.Sprintf(`,"x_order":%d`, c.order)
+	}
 	c.must("[33,", `[32,%d,{"x_presence":%s,"x_member":[%q,%d]},"room.a"]`, joinRequest, state, c.token, c.joins)
 	c.w.Advance(promptly)
 	return c
@@ -458,7 +474,8 @@ func TestRoomRefusesBadRequests(t *testing.T) {
 	for range 3 { // in each serializer
 		c := w.client("", 0)
 		for options, want := range map[string]string{
-			`"x_presence":"away"`: "must be a dictionary",
+			`"x_presence":true,"x_order":-1`:                          "options.x_order",
+			`"x_presence":"away"`:                                     "must be a dictionary",
 			`"x_presence":{"a":"` + strings.Repeat("x", 1024) + `"}`:  "limited to 1024 bytes",
 			`"x_presence":{"a":` + deep + `}`:                         "not every serializer",
 			`"x_presence":true,"match":"prefix"`:                      "exact topic",

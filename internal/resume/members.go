@@ -77,6 +77,22 @@ func (l *Members) Apply(s wamp.Serializer, p codec.Payload) (c Change, isList bo
 	return c, isList
 }
 
+// ParseOrder reads a presence EVENT that has the order of the client's own state, for x_order.
+func ParseOrder(s wamp.Serializer, p codec.Payload) (order uint64, ok bool) {
+	const longest = 64 // so that a large list is not parsed twice
+	if len(p.Raw) > longest {
+		return 0, false
+	}
+	for _, arg := range codec.Arguments(s, p) {
+		codec.EachEntry(s, arg, func(key string, value []byte) {
+			if key == "order" {
+				order, ok = codec.ReadValue(s, value).(uint64)
+			}
+		})
+	}
+	return order, ok
+}
+
 // All returns the members, sorted by authid.
 func (l *Members) All() []Member {
 	return slices.SortedFunc(maps.Values(l.byID), func(a, b Member) int { return cmp.Compare(a.AuthID, b.AuthID) })

@@ -183,7 +183,7 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 		n.Tables = tables.New(tables.Config{NodeName: fmt.Sprint("n", i), Key: []byte("key"), Realms: realms})
 		n.Directory = tables.NewDirectory(tables.DirectoryConfig{Realms: realms})
 		n.Retention = tables.NewRetention(tables.RetentionConfig{NodeName: fmt.Sprint("n", i), Realms: realms, Events: 8})
-		n.Rooms = tables.NewRooms(realms, ResumeGrace, c.Now)
+		n.Rooms = tables.NewRooms(roomsHost{}, realms, ResumeGrace, c.Now)
 		n.Tables.TellBy(n.Directory)
 		for w := range workers {
 			random := rand.New(rand.NewPCG(uint64(i)<<8|uint64(w), seed))
@@ -466,7 +466,7 @@ func (n *Node) remote(from *Node, op tables.Change) {
 		n.Retention.RemoteRemove(slot, op.Element, n.Cluster.Now)
 	case wire.IsMember(op.Element) && op.Add:
 		var err error
-		if n.tx, err = n.Rooms.RemoteAdd(op.Element, n.Cluster.Now, n.tx); err != nil {
+		if n.tx, err = n.Rooms.RemoteAdd(slot, op.Element, n.Cluster.Now, n.tx); err != nil {
 			n.Cluster.T.Error(err)
 		}
 		n.execTables()

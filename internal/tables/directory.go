@@ -52,7 +52,9 @@ type realmSessions struct {
 	roles map[string]roleSessions
 	free  []uint32 // numbers of roles that are no more
 	all   roster   // of those that count
-	users *users   // nil while nobody wants to know
+	users *users   // nil while they are not counted and none has just left
+
+	revoked map[uint64]bool // the sessions that no longer count for their users
 
 	silentUntil int64 // some are silent until then; 0: none is
 }
@@ -144,8 +146,8 @@ func (d *Directory) Clashes() uint64 { return d.clash }
 // Unknown counts the elements of other nodes that could not be used, as Tables.Unknown does.
 func (d *Directory) Unknown() uint64 { return d.unknown }
 
-// Propose takes the change of one of our own sessions: OpSessionOpen or OpSessionOver, OpTestament or
-// OpTestamentOver.
+// Propose takes the change of one of our own sessions: OpSessionOpen, OpSessionRevoked, OpSessionOver,
+// OpTestament or OpTestamentOver.
 func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 	r := d.realm(op.Realm)
 	if r == nil {
@@ -153,6 +155,9 @@ func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 	}
 	if op.Kind == route.OpTestament || op.Kind == route.OpTestamentOver {
 		return d.proposeTestament(op, out)
+	}
+	if op.Kind == route.OpSessionRevoked {
+		return d.proposeRevoked(r, op.Session, out)
 	}
 	if op.Kind == route.OpSessionOver {
 		r.Unpin()
@@ -237,7 +242,7 @@ func (d *Directory) landed(token uint64, as recordState, out []Effect) []Effect 
 // join lets a session count.
 func (d *Directory) join(k sessionKey, x record) {
 	l := &d.list[k.realm]
-	d.userChanged(k, x.element, true)
+	d.userChanged(k, x.element, userJoins)
 	x.at = l.enter(k.session, roleOf(x.element))
 	l.byID[k.session] = x
 	d.nodes[x.node].count++
@@ -247,7 +252,10 @@ func (d *Directory) join(k sessionKey, x record) {
 // leave ends a session that counts.
 func (d *Directory) leave(k sessionKey, x record) {
 	l := &d.list[k.realm]
-	d.userChanged(k, x.element, false)
+	if !l.revoked[k.session] {
+		d.userChanged(k, x.element, userLeaves)
+	}
+	delete(l.revoked, k.session)
 	at := l.byID[k.session].at
 	delete(l.byID, k.session)
 	d.nodes[x.node].count--

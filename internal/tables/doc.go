@@ -38,7 +38,8 @@
 // # Members of topics
 //
 // Rooms (rooms.go) derives the users of each topic from the elements of sessions that have subscribed with x_presence.
-// It sends their changes in batches to this node's workers (roomupdates.go).
+// It sends their changes in batches to this node's workers (roomupdates.go). Markers keep a client's stale session from
+// bringing its user back (roommarkers.go), and a banned user gets no grace period (bans.go).
 //
 // # Meta events
 //

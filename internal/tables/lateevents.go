@@ -83,7 +83,7 @@ func (t *Retention) RetainTestament(d *Directory, element string, alive int64, c
 // Merge is RemoteAdd, together with what a partition requires when a testament replaces an event or is replaced:
 //
 //   - If the testament's session is still open on this node, the others had given the node up by mistake. The event that the
-//     testament would replace is then ranked above it.
+//     testament would replace is then ranked above it, and TxPremature gives the pending testament a new publication id.
 //   - If the event may not have been published to this node, TxMissed makes the workers check their subscribers.
 func (t *Retention) Merge(d *Directory, node route.NodeSlot, element string, out []Effect) ([]Effect, uint64, error) {
 	x, err := wire.ParseElement(element)
@@ -99,9 +99,12 @@ func (t *Retention) Merge(d *Directory, node route.NodeSlot, element string, out
 	old := r.Retained().Get(e.Topic, &e.Filter)
 	before := t.kept[old]
 	out, clock, err := t.RemoteAdd(node, element, out)
+	if d.OwnTestament(wamp.Octets(e.Body)) != "" {
+		out = append(out, Effect{Kind: TxPremature, Session: e.Publisher, ID: e.ID})
+	}
 	switch {
 	case !t.Holds(element) || e.Void || old != nil && old.ID == e.ID:
-	case old != nil && !old.Void && !isTestament(old) && d.OwnTestament(wamp.Octets(e.Body)) != "":
+	case old != nil && !old.Void && !isTestament(old) && isTestament(e) && d.awaitsTestament(r, e):
 		restored := wire.Element{Realm: r.Name, Frame: old.Body}
 		t.rankAbove(&restored, e, timeOf(old), lifetimeOf(old))
 		out = t.store(r, &restored, old, before.since, out)
@@ -109,6 +112,12 @@ func (t *Retention) Merge(d *Directory, node route.NodeSlot, element string, out
 		out = append(out, Effect{Kind: TxMissed, Realm: r.Name, Topic: e.Topic})
 	}
 	return out, clock, err
+}
+
+// awaitsTestament reports whether e's publisher is a session of this node that still has a retained testament for e's topic.
+func (d *Directory) awaitsTestament(r *route.Realm, e *broker.RetainedEvent) bool {
+	_, node, open := d.Who(r.Name, e.Publisher)
+	return open && node == 0 && d.hasRetainedTestament(e.Publisher, e.Topic)
 }
 
 // recentIDs remembers the earliest known time of the most recent retained publications.

@@ -17,8 +17,8 @@ import (
 // loaded anew, make no flicker.
 //
 // Each node derives this from the sessions that it knows, for its own clients. It counts the users of a realm only
-// while a client listens or has just asked. Anonymous sessions are left out: each has a name of its own, so
-// nobody could tell who is back.
+// while a client listens or has just asked, but it always remembers who has left within the grace period. Anonymous sessions are
+// left out: each has a name of its own, so nobody could tell who is back.
 
 const (
 	TopicOnline  = wamp.TopicUserOnline
@@ -39,8 +39,8 @@ const (
 
 // users are those of one realm who are online.
 type users struct {
-	sessions map[string]uint32        // how many each has, by authid
-	gone     map[string]*list.Element // who has none and may come back
+	sessions map[string]uint32        // how many each has, by authid; nil while they are not counted
+	gone     map[string]*list.Element // who has none and may come back; without a count, who has ended any
 	queue    list.List                // of *goneUser, who left first in front
 	all      []string                 // as last asked for; nil: that has changed
 	count    *userCount               // of the sessions that were there before; nil: it is over
@@ -68,8 +68,17 @@ type userCount struct {
 type userChange struct {
 	session uint64
 	element string
-	joins   bool
+	how     userEvent
 }
+
+// userEvent is what happens to one of a user's sessions.
+type userEvent uint8
+
+const (
+	userJoins userEvent = iota
+	userLeaves
+	userRevoked // it leaves without a grace period
+)
 
 // nameOf is the authid of a session whose client has proven it, else "".
 func nameOf(element string) string {
@@ -88,14 +97,26 @@ func (d *Directory) hearsUsers(realm int) bool {
 // usersOf are the users of a realm, who are counted from now on.
 func (d *Directory) usersOf(realm int) *users {
 	l := &d.list[realm]
-	if l.users == nil {
-		l.users = &users{
-			sessions: map[string]uint32{}, gone: map[string]*list.Element{},
-			count: &userCount{of: l.all.view(), left: map[uint64]string{}},
-		}
+	u := l.recentUsers()
+	if u.sessions == nil {
+		u.sessions = map[string]uint32{}
+		u.count = &userCount{of: l.all.view(), left: map[uint64]string{}}
 		d.wakeBy(1)
 	}
+	return u
+}
+
+// recentUsers returns the users of a realm, without starting a count.
+func (l *realmSessions) recentUsers() *users {
+	if l.users == nil {
+		l.users = &users{gone: map[string]*list.Element{}}
+	}
 	return l.users
+}
+
+// HasRecentUsers reports whether a user of the realm is in the grace period.
+func (d *Directory) HasRecentUsers(r *route.Realm) bool {
+	return r.Index < len(d.list) && d.list[r.Index].users != nil && len(d.list[r.Index].users.gone) > 0
 }
 
 // countUsers goes on with a count.
@@ -108,7 +129,7 @@ func (d *Directory) countUsers(realm int) {
 	for end := min(c.next+countPerTick, c.of.n); c.next < end; c.next++ {
 		id := c.of.pages[c.next/rosterPageLen].ids[c.next%rosterPageLen]
 		element, left := c.left[id]
-		if !left {
+		if !left && !l.revoked[id] {
 			element = l.byID[id].element
 		}
 		l.users.add(nameOf(element))
@@ -119,7 +140,7 @@ func (d *Directory) countUsers(realm int) {
 	}
 	l.users.count = nil
 	for _, x := range c.changes {
-		d.changeUser(sessionKey{realm, x.session}, nameOf(x.element), x.joins)
+		d.changeUser(sessionKey{realm, x.session}, nameOf(x.element), x.how)
 	}
 }
 
@@ -129,58 +150,93 @@ func (u *users) add(name string) {
 		u.sessions[name] = n + 1
 	} else if name != "" {
 		u.sessions[strings.Clone(name)] = 1
+		u.forget(name)
 	}
 }
 
-// userChanged is called before a session begins to count (joins), or ceases to.
-func (d *Directory) userChanged(k sessionKey, element string, joins bool) {
-	if d.list[k.realm].users == nil && !d.hearsUsers(k.realm) {
+// userChanged is called before a session begins to count, or ceases to.
+func (d *Directory) userChanged(k sessionKey, element string, how userEvent) {
+	if u := d.list[k.realm].users; (u == nil || u.sessions == nil) && !d.hearsUsers(k.realm) {
+		if how == userLeaves {
+			d.beginGrace(k, nameOf(element))
+		} else if how == userRevoked && u != nil {
+			u.forget(nameOf(element))
+		}
 		return
 	}
 	c := d.usersOf(k.realm).count
 	if c == nil {
-		d.changeUser(k, nameOf(element), joins)
+		d.changeUser(k, nameOf(element), how)
 		return
 	}
-	c.changes = append(c.changes, userChange{k.session, element, joins})
-	if !joins {
+	c.changes = append(c.changes, userChange{k.session, element, how})
+	if how != userJoins {
 		c.left[k.session] = element
 	}
 }
 
-func (d *Directory) changeUser(k sessionKey, name string, joins bool) {
+func (d *Directory) changeUser(k sessionKey, name string, how userEvent) {
 	u := d.list[k.realm].users
 	switch n := u.sessions[name]; {
 	case name == "":
-	case joins:
-		u.add(name)
-		if e := u.gone[name]; e != nil { // back in time
-			u.forget(e)
-		} else if n == 0 {
+	case how == userJoins:
+		if n == 0 && u.gone[name] == nil {
 			d.tellUser(k, TopicOnline, strings.Clone(name))
 		}
+		u.add(name)
 	case n > 1:
 		u.sessions[name] = n - 1
+	case n == 1 && how == userRevoked:
+		delete(u.sessions, name)
+		d.tellUser(k, TopicOffline, strings.Clone(name))
 	case n == 1:
 		delete(u.sessions, name)
-		if len(u.gone) == goneMax {
-			d.offline(k.realm, u.queue.Front())
-		}
-		name = strings.Clone(name)
-		u.gone[name] = u.queue.PushBack(&goneUser{name: name, last: k.session})
-		d.wakeBy(1)
+		d.beginGrace(k, name)
 	}
 }
 
-func (u *users) forget(e *list.Element) {
-	delete(u.gone, e.Value.(*goneUser).name)
-	u.queue.Remove(e)
+// beginGrace starts or restarts the grace period of a user whose session has ended.
+func (d *Directory) beginGrace(k sessionKey, name string) {
+	if name == "" {
+		return
+	}
+	u := d.list[k.realm].recentUsers()
+	u.forget(name)
+	if len(u.gone) == goneMax {
+		d.offline(k.realm, u.queue.Front())
+	}
+	name = strings.Clone(name)
+	u.gone[name] = u.queue.PushBack(&goneUser{name: name, last: k.session})
+	d.wakeBy(1)
+}
+
+// endGraces takes those of the users offline at once who are in their grace period.
+func (d *Directory) endGraces(realm int, names map[string]bool) {
+	u := d.list[realm].users
+	if u == nil {
+		return
+	}
+	for _, name := range common(u.gone, names) {
+		if u.sessions == nil || u.count != nil { // it may have other sessions, so there is no event
+			u.forget(name)
+		} else {
+			d.offline(realm, u.gone[name])
+		}
+	}
+}
+
+// forget removes a user from gone, if it is there.
+func (u *users) forget(name string) {
+	if e := u.gone[name]; e != nil {
+		delete(u.gone, name)
+		u.queue.Remove(e)
+	}
 }
 
 // offline tells that a user who has gone is not back.
 func (d *Directory) offline(realm int, e *list.Element) {
-	d.list[realm].users.forget(e)
 	g := e.Value.(*goneUser)
+	d.list[realm].users.forget(g.name)
 	d.tellUser(sessionKey{realm, g.last}, TopicOffline, g.name)
 }
 
@@ -192,17 +248,20 @@ func (d *Directory) tellUser(k sessionKey, topic, name string) {
 	}
 }
 
-// tickUsers says who has been away for too long, and forgets all users where nobody listens any more.
+// tickUsers says who has been away for too long, and stops counting where nobody listens any more.
 func (d *Directory) tickUsers(realm int, now int64) {
 	u := d.list[realm].users
 	if u == nil {
 		return
 	}
+	if u.sessions == nil && d.hearsUsers(realm) {
+		d.usersOf(realm)
+	}
 	d.countUsers(realm)
 	for e := u.queue.Back(); e != nil && e.Value.(*goneUser).at == 0; e = e.Prev() {
 		e.Value.(*goneUser).at = now
 	}
-	for told := 0; u.queue.Len() > 0; told++ {
+	for told := 0; u.queue.Len() > 0 && u.count == nil; told++ {
 		e := u.queue.Front()
 		if due := e.Value.(*goneUser).at + d.grace; now < due || told == offlinePerTick {
 			d.wakeBy(due)
@@ -210,14 +269,18 @@ func (d *Directory) tickUsers(realm int, now int64) {
 		}
 		d.offline(realm, e)
 	}
-	if now >= u.lookAt {
-		if u.lookAt != 0 && !u.asked && !d.hearsUsers(realm) {
-			d.list[realm].users = nil
-			return
+	if u.sessions != nil && now >= u.lookAt {
+		if u.lookAt != 0 && !u.asked && u.count == nil && !d.hearsUsers(realm) {
+			u.sessions, u.all, u.lookAt = nil, nil, 0
+		} else {
+			u.asked, u.lookAt = false, now+usersLookEvery
 		}
-		u.asked, u.lookAt = false, now+usersLookEvery
 	}
-	d.wakeBy(u.lookAt)
+	if u.sessions != nil {
+		d.wakeBy(u.lookAt)
+	} else if len(u.gone) == 0 {
+		d.list[realm].users = nil
+	}
 }
 
 // Users answers who is online, as far as this node knows of sessions. It is false as long as they are being

@@ -28,8 +28,18 @@ const (
 	listEntryBytes = 16
 )
 
+// RoomsHost is the cluster loop as Rooms sees it.
+type RoomsHost interface {
+	// StateOrder returns the cluster's time in milliseconds, which orders a new state after those that this node does not know.
+	StateOrder() uint64
+	// PeersMissing reports whether a peer that may have members is unreachable.
+	PeersMissing() bool
+}
+
 // Rooms holds the members of all topics. It belongs to the cluster loop.
 type Rooms struct {
+	host    RoomsHost
+	markers markers
 	realms  *route.Realms
 	grace   int64
 	version uint64 // of the last local element
@@ -79,6 +89,7 @@ type membership struct {
 	wire.Member
 	element string
 	local   bool
+	node    route.NodeSlot
 	room    *room
 	user    *roomUser
 	place   int // in user.memberships
@@ -92,15 +103,15 @@ func follows(m, o *wire.Member) bool {
 }
 
 // NewRooms returns the rooms of a node that starts now.
-func NewRooms(realms *route.Realms, grace time.Duration, now int64) *Rooms {
-	return &Rooms{realms: realms, grace: int64(grace), rooms: map[roomKey]*room{}, completeAt: now + int64(grace)}
+func NewRooms(host RoomsHost, realms *route.Realms, grace time.Duration, now int64) *Rooms {
+	return &Rooms{host: host, realms: realms, grace: int64(grace), rooms: map[roomKey]*room{}, completeAt: now + int64(grace)}
 }
 
 // Unknown counts the elements of other nodes that could not be decoded.
 func (t *Rooms) Unknown() uint64 { return t.unknown }
 
 // Propose takes a worker's OpJoinRoom or OpSetState. It responds with TxApplied, whose error is unavailable if the room is
-// full, and no_such_subscription for the state of a membership that has been replaced.
+// full, and no_such_subscription for the state of a membership that has been replaced. Its ID is the order of the state.
 func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []Effect {
 	m, _ := wire.ParseMember(op.Element) // the worker wrote it
 	r := t.open(roomKey{m.Realm, m.Topic}, now)
@@ -112,10 +123,13 @@ func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []E
 		response.Err = wamp.ErrUnavailable
 	case old == nil:
 		out = t.join(r, &m, now, out)
-	case old.State != m.State || old.Order < old.user.order:
-		m.Client, m.Joins, m.Order = old.Client, old.Joins, old.user.order+1
+	case old.State != m.State || m.Order == 0 && old.Order < old.user.order:
+		m.Client, m.Joins, m.Order = old.Client, old.Joins, t.nextOrder(old.user)
 		removal := proposeMember(false, old.element)
 		out = append(t.publish(r, &m, now, out), removal) // last, so that other nodes never see the session as away
+	}
+	if current := r.local(m.Session); current != nil {
+		response.ID = current.Order
 	}
 	if op.Kind == route.OpJoinRoom && response.Err == "" {
 		r.watchers.Add(int(op.Worker))
@@ -151,17 +165,21 @@ func (t *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
 }
 
 // RemoteAdd takes an element of a node that is routed to.
-func (t *Rooms) RemoteAdd(element string, now int64, out []Effect) ([]Effect, error) {
+func (t *Rooms) RemoteAdd(node route.NodeSlot, element string, now int64, out []Effect) ([]Effect, error) {
 	m, err := wire.ParseMember(element)
 	if err != nil {
 		t.unknown++
 		return out, err
 	}
+	if m.IsMarker() {
+		return t.addMarker(&m, now, out), nil
+	}
 	r := t.open(roomKey{m.Realm, m.Topic}, now)
 	switch old := r.sessions[m.Session]; {
 	case old != nil && (old.local && !old.isAway() || old.Version > m.Version): // a whole set arrives in any order
+	case !m.Left && t.markers.covers(&m):
 	case !m.Left:
-		out = t.add(r, &membership{Member: m, element: element}, now, out)
+		out = t.add(r, &membership{Member: m, element: element, node: node}, now, out)
 	case old != nil:
 		t.leave(old, now)
 	}
@@ -172,6 +190,10 @@ func (t *Rooms) RemoteAdd(element string, now int64, out []Effect) ([]Effect, er
 // hidden node, so its users leave in one update.
 func (t *Rooms) RemoteRemove(element string, since, now int64) {
 	x, err := wire.ParseMember(element)
+	if err == nil && x.IsMarker() {
+		t.markers.remove(&x)
+		return
+	}
 	r := t.rooms[roomKey{x.Realm, x.Topic}]
 	if err != nil || r == nil {
 		return
@@ -229,20 +251,34 @@ func (r *room) fits(m *wire.Member) bool {
 
 // join adds a session of this node, unless its client has moved on to a later session.
 func (t *Rooms) join(r *room, m *wire.Member, now int64, out []Effect) []Effect {
-	if r.replaced(m) {
+	if r.replaced(m) || t.markers.covers(m) {
 		return out
 	}
-	if u := r.users[m.AuthID]; m.State != route.EmptyState { // a tab without a state does not hide that of another
-		if m.Order = 1; u != nil {
-			m.Order = u.order + 1
-		}
-	}
-	for _, earlier := range r.clients[m.Client] {
-		if earlier.State == m.State { // a reconnect is no update, so it must not override the state of another tab
-			m.Order = earlier.Order
-		}
+	if m.Order == 0 { // otherwise the client has sent the order that its state was given in an earlier session
+		m.Order = t.orderOfJoin(r, m)
 	}
 	return t.publish(r, m, now, out)
+}
+
+func (t *Rooms) orderOfJoin(r *room, m *wire.Member) uint64 {
+	for _, earlier := range slices.Backward(r.clients[m.Client]) {
+		if earlier.State == m.State { // a reconnect is no update, so it must not override the state of another tab
+			return earlier.Order
+		}
+	}
+	if m.State == route.EmptyState { // a tab without a state does not hide that of another
+		return 0
+	}
+	return t.nextOrder(r.users[m.AuthID])
+}
+
+// nextOrder returns the order of a new state. u may be nil.
+func (t *Rooms) nextOrder(u *roomUser) uint64 {
+	order := max(t.host.StateOrder(), 1)
+	if u != nil {
+		order = max(order, u.order+1)
+	}
+	return order
 }
 
 // replaced reports whether the client of m is connected in a later session.
@@ -308,8 +344,9 @@ func (t *Rooms) lose(m *membership, since, now int64) {
 // leave ends a membership at once. If it was its user's last connected one, the user's closed tabs are not waited for.
 func (t *Rooms) leave(m *membership, now int64) {
 	u := m.user
-	for t.drop(m, now); u.connected == 0 && len(u.memberships) > 0; {
-		t.drop(u.memberships[0], now)
+	t.finish(m, now)
+	for u.connected == 0 && len(u.memberships) > 0 {
+		t.finish(u.memberships[0], now)
 	}
 }
 

@@ -25,7 +25,7 @@ func BenchmarkRoomOfFailedNode(b *testing.B) {
 		elements[i] = member(i)
 	}
 	now := int64(1)
-	rooms := tables.NewRooms(realms, time.Second, now)
+	rooms := tables.NewRooms(nil, realms, time.Second, now)
 	rooms.Propose(&route.Op{Kind: route.OpJoinRoom, Element: member(len(elements))}, 1, now, nil)
 	flush := func() {
 		for rooms.WakeAt() != 0 {
@@ -35,7 +35,7 @@ func BenchmarkRoomOfFailedNode(b *testing.B) {
 	}
 	for b.Loop() {
 		for _, e := range elements {
-			if _, err := rooms.RemoteAdd(e, now, nil); err != nil {
+			if _, err := rooms.RemoteAdd(1, e, now, nil); err != nil {
 				b.Fatal(err)
 			}
 		}

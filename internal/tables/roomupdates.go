@@ -41,8 +41,9 @@ func (t *Rooms) schedule(r *room, now int64) {
 
 // WakeAt returns when Flush has work, or 0.
 func (t *Rooms) WakeAt() (at int64) {
+	at = t.markers.wakeAt()
 	if len(t.rooms) == 0 {
-		return 0
+		return at
 	}
 	for _, next := range [...]int64{t.away.next(), t.due.next(), t.completeAt} {
 		if at == 0 || next != 0 && next < at {
@@ -52,20 +53,25 @@ func (t *Rooms) WakeAt() (at int64) {
 	return at
 }
 
-// Flush ends the graces that are over, and sends the updates that are due. send may call the other methods.
-func (t *Rooms) Flush(now int64, send func(to broker.WorkerSet, update *route.PresenceUpdate)) {
+// Flush ends the graces that are over, and sends the updates that are due. send may call the other methods. The caller must
+// execute the effects.
+func (t *Rooms) Flush(now int64, send func(to broker.WorkerSet, update *route.PresenceUpdate)) []Effect {
 	if t.completeAt != 0 && now >= t.completeAt {
 		t.complete(now)
 	}
-	// Updates wait for all expiries, so that the users of a failed node leave together.
-	work := 0
-	for ; len(t.away) > 0 && t.away.next() <= now; work++ {
-		if work == roomWork {
-			return
-		}
-		t.drop(t.away[0], now)
+	for work := 0; work < roomWork && len(t.away) > 0 && t.away.next() <= now; work++ {
+		t.finish(t.away[0], now)
 	}
-	for work = 0; work < roomWork && len(t.due) > 0 && t.due.next() <= now; {
+	out := t.flushMarkers(now, nil)
+	// Updates wait for all expiries, so that the users of a failed node leave together.
+	if len(t.away) == 0 || t.away.next() > now {
+		t.sendUpdates(now, send)
+	}
+	return out
+}
+
+func (t *Rooms) sendUpdates(now int64, send func(to broker.WorkerSet, update *route.PresenceUpdate)) {
+	for work := 0; work < roomWork && len(t.due) > 0 && t.due.next() <= now; {
 		r := t.due[0]
 		t.due.remove(r)
 		work += 4 + len(r.changed)

@@ -54,7 +54,8 @@ const (
 	TxTaken
 	// Realm, Topic, Limit: an event is not retained, or not any more; for the log
 	TxUnretained
-	TxMissed // Realm, Topic: InRetainedMissed for the workers that have subscribers
+	TxPremature // Session, ID: InPremature for the session's worker
+	TxMissed    // Realm, Topic: InRetainedMissed for the workers that have subscribers
 )
 
 // Effect is one thing that the owner of Tables has to do, in order.

@@ -54,6 +54,14 @@ const (
 	// publication, across all topics.
 	OptionOnce = "x_once"
 
+	// OptionOrder ranks a member's state among those of the user's other sessions, so that a reconnect does not count
+	// as an update. With this option, an event `{"order": n}` follows the response to each request that sets the state.
+	//
+	// Message: SUBSCRIBE, together with `x_presence`.
+	//
+	// Value: The `n` that the router has sent for this state, or 0 for a new state.
+	OptionOrder = "x_order"
+
 	// OptionOwner replaces the registration that another session made with the same token. A callee that reconnects
 	// uses it to take over its procedures from its previous session.
 	//

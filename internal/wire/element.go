@@ -211,6 +211,22 @@ func AppendNote(dst []byte, realm string, match wamp.Match, topic string, sessio
 	return append(dst, 0)
 }
 
+// RevokedNote returns the note that a session has been revoked. Its URI is reserved, so versions before 0.4 ignore it.
+func RevokedNote(realm string, session uint64) string {
+	return string(AppendNote(nil, realm, wamp.Exact, revokedNoteURI, session, false))
+}
+
+const revokedNoteURI = "wamp.session.revoked"
+
+// IsRevokedNote reports whether an encoded element was written by RevokedNote.
+func IsRevokedNote(element string) bool {
+	if len(element) < 2 || ElementKind(element[1]) != Note {
+		return false
+	}
+	e, err := ParseElement(element)
+	return err == nil && e.URI == revokedNoteURI
+}
+
 // AppendHolder appends the encoded holder; e.Kind does not matter.
 func AppendHolder(dst []byte, e *Element) []byte {
 	dst = AppendKey(dst, Holder, e.Realm, e.Match, e.URI)

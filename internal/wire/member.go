@@ -19,9 +19,13 @@ type Member struct {
 	Joins  uint64
 	// Version orders the elements of one session, and Order the states of one user.
 	Version, Order uint64
-	// Left marks an explicit leave. Such an element is removed as soon as it has been added.
+	// Left marks an explicit leave. Unless it is a marker, such an element is removed as soon as it has been added.
 	Left bool
 }
+
+// IsMarker reports whether m records that the memberships of Client with fewer Joins have ended. A marker stays in its node's
+// set for a while. Version 0.3 takes it for an outdated leave, and ignores it.
+func (m *Member) IsMarker() bool { return m.Left && m.Version == 0 }
 
 // IsMember reports whether an encoded element has the kind Presence.
 func IsMember(element string) bool {

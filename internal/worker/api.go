@@ -47,6 +47,7 @@ const (
 	InRealmsFreed    // Freed
 	InSweep          // Sweep: its next step
 	InPresence       // Presence
+	InPremature      // Session, ID: other nodes have published this testament of a session that is still open
 	InRetainedMissed // Realm, Text (a topic): its subscribers may have missed a retained testament, or the event after one
 	InConverted      // the Conversion of the last FxConvert has run
 )

@@ -77,7 +77,7 @@ func whyNotRetained(reached route.Limit) (uri, why string) {
 	return wamp.ErrUnavailable, refused + why + " (" + reached.String() + "); retain fewer topics, or ask the operator to raise the limit"
 }
 
-// awaitLinks pauses a session that has retained an event while a link is full, because every node gets a copy.
+// awaitLinks pauses a session while a link is full, after it has written something of which every node gets a copy.
 func (w *Worker) awaitLinks(slot uint32) {
 	for n := range w.peers.lagging.Each {
 		w.pauseForNode(slot, n)

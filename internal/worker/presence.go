@@ -26,6 +26,8 @@ const (
 	maxMemberBytes = 24 << 10
 	// minMemberToken is the shortest token in x_member. Whoever guesses it can end the membership.
 	minMemberToken = 16
+	// orderCeiling caps x_order, so that the orders which follow it are exact in JSON.
+	orderCeiling = 1 << 52
 )
 
 const (
@@ -60,6 +62,7 @@ type member struct {
 	rejoins bool // its client has a list from an earlier session, in which it had the same authid
 	synced  bool // it has a list and all changes since
 	partial bool // that list was partial
+	ordered bool // it has sent x_order, so it receives the order of each state that it sets
 }
 
 func (r *rooms) find(slot uint32, name roomName) *member { return r.of[slot][r.byName[name]] }
@@ -77,13 +80,15 @@ func (r *rooms) sorted(slot uint32) []*member {
 // subscribePresence handles an authorized SUBSCRIBE that has x_presence. It returns false if the value is false.
 func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Message) bool {
 	s, serializer, o := &w.slots.sessions[slot], w.slots.receivers[slot].serializer, &m.Options
-	var state, client []byte
+	var state, client, order []byte
 	codec.EachEntry(serializer, m.Dict, func(key string, value []byte) {
 		switch key {
 		case wamp.OptionPresence:
 			state = value
 		case wamp.OptionMember:
 			client = value
+		case wamp.OptionOrder:
+			order = value
 		}
 	})
 	x := wire.Member{Realm: s.realm.Name, Topic: string(m.URI), Session: s.id, AuthID: s.authID, State: route.EmptyState}
@@ -101,6 +106,8 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 		err, why = wamp.ErrInvalidURI, reserved
 	case !readMemberOption(&x, serializer, client):
 		err, why = wamp.ErrInvalidArgument, "options.x_member must be [token, number], with a random token of at least 16 characters"
+	case !readOrderOption(&x, serializer, order):
+		err, why = wamp.ErrInvalidArgument, "options.x_order must be the order that the router has sent for this state, or 0"
 	case value != true:
 		x.State, err, why = w.readState(serializer, state)
 	}
@@ -127,8 +134,10 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 		joined.since, joined.rejoins = p.token, x.Joins > 1 && s.vouched != route.AuthAnonymous
 	}
 	joined.pending++
+	joined.ordered = len(order) > 0
 	w.propose(p.op, p.token)
 	w.await(slot, route.OpJoinRoom, 0)
+	w.awaitLinks(slot)
 	return true
 }
 
@@ -147,6 +156,17 @@ func readMemberOption(x *wire.Member, s wamp.Serializer, value []byte) bool {
 	sum := sha256.Sum256([]byte(token))
 	x.Client, x.Joins = string(sum[:wire.OwnerBytes]), joins
 	return isNumber && len(token) >= minMemberToken
+}
+
+// readOrderOption reads x_order, which may be absent. It needs no proof, because it only ranks the states of one user.
+func readOrderOption(x *wire.Member, s wamp.Serializer, value []byte) bool {
+	if len(value) == 0 || len(value) > maxStateBytes {
+		return len(value) == 0
+	}
+	v := codec.ReadValue(s, value)
+	order, isNumber := v.(uint64)
+	x.Order = min(order, orderCeiling)
+	return isNumber || v == nil
 }
 
 // readState converts a state to MessagePack. All members share one list, so it refuses a state that some serializer
@@ -259,7 +279,7 @@ func (w *Worker) memberOf(p *proposal) *member {
 }
 
 // onJoinApplied responds to a SUBSCRIBE. The room's next update has the list of members.
-func (w *Worker) onJoinApplied(p *proposal, err string) {
+func (w *Worker) onJoinApplied(p *proposal, order uint64, err string) {
 	q, m := &p.waiting[0], w.memberOf(p)
 	if !w.stillThere(q) {
 		return
@@ -279,6 +299,7 @@ func (w *Worker) onJoinApplied(p *proposal, err string) {
 	m.granted, m.synced = true, false
 	w.chargeMember(m, memberCost(m.room.roomName, p.op.Element))
 	w.sendSubscribed(q.slot, q.request, m.room.id)
+	w.sendOrder(m, order)
 }
 
 // updatePresence handles kleeblatt.presence.update(topic, state).
@@ -309,16 +330,19 @@ func (w *Worker) updatePresence(c *dealer.Call, m *codec.Message) {
 	p := w.openProposal(s.realm, proposalKey{}, route.Op{Kind: route.OpSetState, Realm: x.Realm, URI: x.Topic, Element: element})
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: c.ID})
 	w.propose(p.op, p.token)
+	w.awaitLinks(slot)
 }
 
-func (w *Worker) onStateApplied(p *proposal, err string) {
-	if m := w.memberOf(p); m != nil && err == "" {
+func (w *Worker) onStateApplied(p *proposal, order uint64, err string) {
+	m := w.memberOf(p)
+	if m != nil && err == "" {
 		w.chargeMember(m, memberCost(m.room.roomName, p.op.Element))
 	}
 	switch c := w.caller.FindByID(p.waiting[0].request); {
 	case c == nil: // canceled
 	case err == "":
 		w.returnNothing(c)
+		w.sendOrder(m, order)
 	case err == wamp.ErrUnavailable:
 		w.endCall(c, err, roomFullText)
 	default:

@@ -102,6 +102,18 @@ func (w *Worker) sendPresence(r *room, members []*member, s wamp.Serializer, val
 	}
 }
 
+// sendOrder follows the response to a request that has set a state. m may be nil.
+func (w *Worker) sendOrder(m *member, order uint64) {
+	if m == nil || !m.ordered || !m.granted {
+		return
+	}
+	s := w.slots.receivers[m.slot].serializer
+	_, p := codec.AppendPayload(nil, s, []any{codec.Dict{{Key: "order", Value: order}}}, nil)
+	at := len(w.arena)
+	w.arena = codec.AppendEvent(w.arena, s, m.room.id, w.randomID(), &codec.EventDetails{}, p)
+	w.send(m.slot, at, true)
+}
+
 // presenceDropped is called when a session's outbox has dropped an event, which may have been an update.
 func (w *Worker) presenceDropped(slot uint32) {
 	for _, m := range w.slots.rooms.of[slot] {

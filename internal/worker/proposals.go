@@ -149,9 +149,9 @@ func (w *Worker) onApplied(in *Input) {
 	case route.OpSubscribe:
 		w.onSubscribeApplied(p, in)
 	case route.OpJoinRoom:
-		w.onJoinApplied(p, in.Err)
+		w.onJoinApplied(p, in.ID, in.Err)
 	case route.OpSetState:
-		w.onStateApplied(p, in.Err)
+		w.onStateApplied(p, in.ID, in.Err)
 	case route.OpKeepsApplied:
 		w.onKeepsApplied(&p.waiting[0])
 	case route.OpTestamentDue:

@@ -71,8 +71,8 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		w.deny(slot, m, wamp.ErrUnavailable, tablesFullText)
 		return
 	}
-	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0 && w.replays.find(slot, e.ID) == nil
-	if held && !keep {
+	held := barrier == 0 && !retained && e != nil && e.Workers&w.me != 0 && w.local.Count(e.ID) > 0
+	if held && !keep && (w.replays.find(slot, e.ID) == nil || w.mayWait(slot, 0)) {
 		w.subscribedWith(&q, e.ID)
 		return
 	}

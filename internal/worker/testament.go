@@ -99,6 +99,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	w.wills[slot] = l
 	w.proposeSession(route.Op{Kind: route.OpTestament, Realm: s.realm.Name, Session: s.id, Element: e})
 	w.returnNothing(c)
+	w.awaitLinks(slot)
 }
 
 // mayLeave says whether the session may publish what the call is to leave behind, and whether it is named
@@ -244,6 +245,30 @@ func (w *Worker) onTestamentDue(p *proposal) {
 	w.proposeSession(over)
 }
 
+// onPremature gives a testament a new publication id, because clients that have had the old one would discard it when it is due.
+func (w *Worker) onPremature(in *Input) {
+	slot, ok := w.sessionByID(in.Session)
+	if !ok || w.wills[slot] == nil {
+		return
+	}
+	l := w.wills[slot]
+	for _, elements := range l.scopes {
+		for i, element := range elements {
+			f, _ := w.parseTestament(element)
+			if f.ID != in.ID {
+				continue
+			}
+			f.ID = w.randomID()
+			e, _ := wire.ParseElement(element)
+			e.Frame = string(wire.AppendFrame(nil, f))
+			elements[i] = string(wire.AppendTestament(nil, &e))
+			l.bytes += len(elements[i]) - len(element)
+			w.proposeSession(route.Op{Kind: route.OpTestament, Realm: e.Realm, Session: e.Session, Element: elements[i]})
+			w.proposeSession(route.Op{Kind: route.OpTestamentOver, Realm: e.Realm, Session: e.Session, Element: element})
+		}
+	}
+}
+
 // parseTestament returns the frame of a testament's element, parsed into scratch memory and encoded.
 func (w *Worker) parseTestament(element string) (f *wire.Frame, frame string) {
 	e, _ := wire.ParseElement(element)
@@ -269,6 +294,26 @@ func (w *Worker) dropWill(slot uint32) {
 		delete(w.wills, slot)
 		for scope := range wire.Scopes {
 			w.forgetTestaments(slot, l, scope)
+		}
+	}
+}
+
+// dropUnretainedTestaments keeps a revoked session from having the last word. Its retained testaments stay, because they
+// correct a status that would otherwise be wrong for good.
+func (w *Worker) dropUnretainedTestaments(slot uint32) {
+	l, s := w.wills[slot], &w.slots.sessions[slot]
+	if l == nil {
+		return
+	}
+	for scope, elements := range l.scopes {
+		l.scopes[scope] = nil
+		for _, element := range elements {
+			if f, _ := w.parseTestament(element); f.Flags&wire.FlagRetain != 0 {
+				l.scopes[scope] = append(l.scopes[scope], element)
+				continue
+			}
+			l.bytes -= len(element)
+			w.proposeSession(route.Op{Kind: route.OpTestamentOver, Realm: s.realm.Name, Session: s.id, Element: element})
 		}
 	}
 }

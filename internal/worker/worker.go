@@ -346,6 +346,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onHistory(in)
 	case InPresence:
 		w.onPresence(in.Presence)
+	case InPremature:
+		w.onPremature(in)
 	case InRetainedMissed:
 		w.onRetainedMissed(in)
 	case InView:

@@ -981,7 +981,7 @@ class Subscription {
     this.newest = newest;
     this.getRetained = get_retained;
     this.ongap = ongap;
-    // The router sends at most 4,096 retained events for a pattern.
+    // A pattern with more topics may get a retained event twice after a reconnect.
     if (get_retained) this.#delivered = [0, 1].map(() => new RecentSet(match === "exact" ? 64 : 4096));
     this.unsubscribe = () => (this.end(), release());
   }
@@ -1028,6 +1028,7 @@ class Subscription {
 /**
  * One subscription at the router, shared by all listeners with the same URI and match policy.
  * @typedef {object} Topic
+ * @property {object} [partial] set while the router may not have sent all retained events
  * @property {string} key
  * @property {string} uri
  * @property {Dict} options for SUBSCRIBE
@@ -1186,11 +1187,25 @@ class Topics {
         if (!retainedFor.length) return;
         for (const listener of topic.listeners) if (listener.hasEvents) listener.awaitsRetained = false;
         for (const listener of retainedFor) listener.started = listener.awaitsRetained = true;
+        if (options.match !== "exact") this.#confirmRetained(connection, topic).catch(ignore);
       });
     } finally {
       topic.requests--;
       this.#release(topic);
     }
+  }
+
+  /**
+   * Repeats the SUBSCRIBE of a pattern, whose response follows the last retained event. Until then, the next connection
+   * requests the retained events again.
+   * @param {Connection} connection
+   * @param {Topic} topic
+   */
+  async #confirmRetained(connection, topic) {
+    const request = (topic.partial = {});
+    await this.#resumed;
+    if (connection.current && topic.listeners.size) await this.#subscribe(connection, topic, false, []);
+    if (connection.current && topic.partial === request) topic.partial = undefined;
   }
 
   /**
@@ -1302,7 +1317,7 @@ class Topics {
    */
   async #resubscribe(connection, topic, missedEvents) {
     const subscribe = () => {
-      const retainedFor = [...topic.listeners].filter((listener) => missedEvents && listener.started);
+      const retainedFor = [...topic.listeners].filter((listener) => (missedEvents || topic.partial) && listener.started);
       return topic.listeners.size && this.#subscribe(connection, topic, topic.kept, retainedFor);
     };
     try {
@@ -1444,6 +1459,7 @@ class Topics {
  * @property {string} topic
  * @property {string} token identifies it across reconnects
  * @property {Dict} state the latest one that the router has accepted
+ * @property {number} order that the router has given to the state; 0 if it is unknown
  * @property {Set<Dict>} handles
  * @property {Map<string, Dict>} members by authid
  * @property {number} joins SUBSCRIBEs so far
@@ -1470,7 +1486,7 @@ class Rooms {
   async add(topic, handler, {state}) {
     /** @type {Membership} */
     const room = this.#rooms.get(topic) ??
-      {topic, token: randomToken(), state: {}, handles: new Set(), members: new Map(), joins: 0, updates: 0, requests: 0};
+      {topic, token: randomToken(), state: {}, order: 0, handles: new Set(), members: new Map(), joins: 0, updates: 0, requests: 0};
     this.#rooms.set(topic, room);
     const {promise: ended, resolve: end} = deferred();
     const listed = deferred();
@@ -1510,10 +1526,10 @@ class Rooms {
     }
     const subscribe = () => {
       const sent = state ?? room.state;
-      const options = {x_presence: sent, x_member: [room.token, ++room.joins]};
+      const options = {x_presence: sent, x_member: [room.token, ++room.joins], x_order: state ? 0 : room.order};
       return connection.request([SUBSCRIBE, 0, options, room.topic], ([, , id]) => {
         if (!connection.current) return;
-        Object.assign(room, {connection, id}, state && {state});
+        Object.assign(room, {connection, id}, state && {state, order: 0});
         connection.subscriptions.set(id, (event) => room.connection === connection && this.#apply(room, event[4][0]));
       });
     };
@@ -1528,7 +1544,9 @@ class Rooms {
   }
 
   /** Applies a list or a batch of changes, and reports the difference. @param {Membership} room @param {Dict} update */
-  #apply({members, handles}, {members: list, partial, joined = [], updated = [], left = []}) {
+  #apply(room, {members: list, partial, order, joined = [], updated = [], left = []}) {
+    const {members, handles} = room;
+    room.order = order ?? room.order;
     // A partial list comes from a node that has just started, and does not know who is about to reconnect.
     if (list && !partial) {
       const listed = new Set(list.map((/** @type {Dict} */ member) => member.authid));
@@ -1559,7 +1577,8 @@ class Rooms {
     /** @param {Connection} connection */
     const send = async (connection) => {
       if (!room.handles.has(handle)) throw fault("wamp.error.no_such_subscription", `not a member of ${room.topic} any more`);
-      const call = () => connection.request([CALL, 0, {}, "kleeblatt.presence.update", [room.topic, state]], () => (room.state = state));
+      const accepted = () => Object.assign(room, {state, order: 0});
+      const call = () => connection.request([CALL, 0, {}, "kleeblatt.presence.update", [room.topic, state]], accepted);
       await connection.retry("", call, () => false);
       // A retry must not overwrite a later update.
       return connection.current || n < room.updates;

@@ -1,0 +1,78 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/gossip"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/revocation"
+	"kleeblatt/internal/tables"
+)
+
+const (
+	// A ban is applied to presence every banInterval for banTime, because the user's node may have failed without this node
+	// knowing yet.
+	banInterval = int64(500 * time.Millisecond)
+	banTime     = int64(4 * time.Second)
+	// banSpacing separates the applications during a series of bans, because each visits all rooms.
+	banSpacing = int64(100 * time.Millisecond)
+)
+
+// recentBans are the revocations of users that this node has learned within banTime.
+type recentBans struct {
+	list    []recentBan
+	at      int64 // of the next application; 0: none
+	quietAt int64 // the earliest time for one
+}
+
+type recentBan struct {
+	revocation.Key
+	until int64
+}
+
+// addBans removes revoked users from presence. A node that is still joining has no grace periods, and learns old revocations.
+func (c *Cluster) addBans(entries []revocation.Entry) {
+	b, now := &c.bans, c.Now()
+	for _, e := range entries {
+		if e.Kind == revocation.User && c.readiness.serving {
+			b.list = append(b.list, recentBan{e.Key, now + banTime})
+			b.at = max(now, b.quietAt)
+		}
+	}
+	c.tickBans(now)
+}
+
+func (c *Cluster) tickBans(now int64) {
+	b := &c.bans
+	if !machine.Due(b.at, now) {
+		return
+	}
+	bans := tables.Bans{}
+	for _, ban := range b.list {
+		if bans[ban.Realm] == nil {
+			bans[ban.Realm] = map[string]bool{}
+		}
+		bans[ban.Realm][ban.ID] = true
+	}
+	unreachable := c.unreachable()
+	c.directory.Ban(bans, unreachable)
+	c.rooms.Ban(bans, unreachable, now)
+
+	list := slices.DeleteFunc(b.list, func(ban recentBan) bool { return now >= ban.until })
+	*b = recentBans{}
+	if len(list) > 0 {
+		*b = recentBans{list: list, at: now + banInterval, quietAt: now + banSpacing}
+	}
+}
+
+// unreachable returns the peers that may have sessions, but are not reachable.
+func (c *Cluster) unreachable() (nodes broker.NodeSet) {
+	for m := range c.Members {
+		if m.state != gossip.Reachable && m.state != gossip.Buried {
+			nodes.Add(uint8(m.slot))
+		}
+	}
+	return nodes
+}

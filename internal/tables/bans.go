@@ -1,0 +1,133 @@
+package tables
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// A revoked session gets no grace period. Its own node ends it, and sends a note so that the others know why. When a user is
+// banned, each node also removes what no reachable node can: the grace periods that are running, and the user's presence on the
+// nodes that it cannot reach.
+
+// Bans is a set of authids by realm.
+type Bans map[string]map[string]bool
+
+// proposeRevoked handles OpSessionRevoked.
+func (d *Directory) proposeRevoked(r *route.Realm, session uint64, out []Effect) []Effect {
+	d.revoke(sessionKey{r.Index, session})
+	if d.local {
+		return out
+	}
+	note := wire.RevokedNote(r.Name, session)
+	return append(out,
+		Effect{Kind: TxPropose, Token: directoryToken, Op: Change{Add: true, Element: note}},
+		Effect{Kind: TxPropose, Token: directoryToken, Op: Change{Element: note}})
+}
+
+// RemoteRevoked takes a peer's note that one of its sessions has been revoked.
+func (d *Directory) RemoteRevoked(node route.NodeSlot, element string) {
+	e, err := wire.ParseElement(element)
+	if err != nil {
+		return
+	}
+	if r := d.realm(e.Realm); r != nil && d.list[r.Index].byID[e.Session].node == node {
+		d.revoke(sessionKey{r.Index, e.Session})
+	}
+}
+
+// revoke stops counting a session for its user.
+func (d *Directory) revoke(k sessionKey) {
+	l := &d.list[k.realm]
+	x, known := l.byID[k.session]
+	if !known || !x.counts() || l.revoked[k.session] {
+		return
+	}
+	d.userChanged(k, x.element, userRevoked)
+	if l.revoked == nil {
+		l.revoked = map[uint64]bool{}
+	}
+	l.revoked[k.session] = true
+}
+
+// Ban takes banned users offline unless they have a session on a reachable node, and discards their testaments on the unreachable
+// nodes that are not retained.
+func (d *Directory) Ban(bans Bans, unreachable broker.NodeSet) {
+	var suspects broker.NodeSet
+	for node := range unreachable.Each {
+		if d.nodes[node].count > 0 {
+			suspects.Add(node)
+		}
+	}
+	for _, realm := range slices.Sorted(maps.Keys(bans)) {
+		r := d.realms.Get(realm)
+		if r == nil || r.Index >= len(d.list) {
+			continue
+		}
+		if !suspects.Empty() {
+			d.banSessions(r.Index, bans[realm], suspects)
+		}
+		d.endGraces(r.Index, bans[realm])
+	}
+}
+
+func (d *Directory) banSessions(realm int, names map[string]bool, nodes broker.NodeSet) {
+	l := &d.list[realm]
+	var ids []uint64
+	for id, x := range l.byID {
+		if nodes.Has(uint8(x.node)) && !l.revoked[id] && names[nameOf(x.element)] {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	for _, id := range ids {
+		d.revoke(sessionKey{realm, id})
+	}
+	if len(ids) == 0 {
+		return
+	}
+	for node := range nodes.Each {
+		for id, x := range d.nodes[node].testaments {
+			e, _ := wire.ParseElement(x.element)
+			if _, banned := slices.BinarySearch(ids, e.Session); banned && !retains(e.Frame) {
+				d.forgetTestament(route.NodeSlot(node), id)
+			}
+		}
+	}
+}
+
+// Ban ends the memberships of banned users that are in their grace period or on an unreachable node. It visits all rooms.
+func (t *Rooms) Ban(bans Bans, unreachable broker.NodeSet, now int64) {
+	var ended []*membership
+	for _, r := range t.rooms {
+		for _, name := range common(r.users, bans[r.key.realm]) {
+			for _, m := range r.users[name].memberships {
+				if m.isAway() || unreachable.Has(uint8(m.node)) {
+					ended = append(ended, m)
+				}
+			}
+		}
+	}
+	slices.SortFunc(ended, func(a, b *membership) int { return cmp.Compare(a.element, b.element) })
+	for _, m := range ended {
+		t.finish(m, now)
+	}
+}
+
+// common returns the sorted keys that two maps share. It visits the smaller one.
+func common[A, B any](a map[string]A, b map[string]B) (keys []string) {
+	if len(a) > len(b) {
+		return common(b, a)
+	}
+	for k := range a {
+		if _, shared := b[k]; shared {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
