@@ -216,7 +216,8 @@ func RevokedNote(realm string, session uint64) string {
 	return string(AppendNote(nil, realm, wamp.Exact, revokedNoteURI, session, false))
 }
 
-const revokedNoteURI = "wamp.session.revoked"
+// revokedNoteURI is in no other note, because subscriptions to reserved topics have none.
+const revokedNoteURI = wamp.TopicSessionLeave
 
 // IsRevokedNote reports whether an encoded element was written by RevokedNote.
 func IsRevokedNote(element string) bool {

@@ -43,10 +43,10 @@ func (r *replayed) note(k replayKey) {
 
 // wasReplayed says that the session has been given this publication as a retained event of the subscription.
 func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool {
-	if len(w.replayed.known) == 0 {
+	if len(w.replays.sent.known) == 0 {
 		return false
 	}
-	_, known := w.replayed.known[replayKey{w.slots.sessions[slot].id, subscription, publication}]
+	_, known := w.replays.sent.known[replayKey{w.slots.sessions[slot].id, subscription, publication}]
 	return known
 }
 
@@ -65,7 +65,7 @@ func (w *Worker) sendRetained(to *replay, e *broker.RetainedEvent) int {
 		return 0
 	}
 	if to.dedupe {
-		w.replayed.note(replayKey{to.session, to.id, e.ID})
+		w.replays.sent.note(replayKey{to.session, to.id, e.ID})
 	}
 	p, pass, err := w.transcoding.frame(f, r.serializer, codec.Nearest)
 	if err != nil {

@@ -84,6 +84,7 @@ type replays struct {
 	marks          map[*route.Realm]*replayMarks
 	ready          []*replayQueue // served round-robin
 	clock          uint64         // counts the marks
+	sent           replayed
 	waking         bool
 
 	host      replayHost

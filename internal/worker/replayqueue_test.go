@@ -123,7 +123,8 @@ func TestRepeatedSubscribeWaitsForTheReplay(t *testing.T) {
 	c, _, d := newFleet(t, devices, "online")
 	d.Send(subscribeFleet)
 	d.readPage()
-	c.Say(d.Client, subscribeFleet, `[32,1,{"match":"prefix"},"status."]`)
+	c.Say(d.Client, subscribeFleet)
+	c.Say(d.Client, `[32,1,{"match":"prefix"},"status."]`)
 	for d.readPage() {
 	}
 	if want := []int{0, devices, 2 * devices}; !slices.Equal(d.subscribed, want) {

@@ -138,7 +138,6 @@ type Worker struct {
 	// Publish and subscribe.
 	local     broker.Local
 	topics    subscriptions
-	replayed  replayed
 	replays   replays
 	repairs   repairs
 	newest    newest
