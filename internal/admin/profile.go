@@ -28,7 +28,7 @@ func (h *handler) addProfiles(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+profilePath, h.private(func(w http.ResponseWriter, r *http.Request) {
 		switch name := strings.TrimPrefix(r.URL.Path, profilePath); {
 		case !h.hasFullAccess(r):
-			http.Error(w, "the token is read-only: profiles require a token with full access", http.StatusForbidden)
+			profileError(w, "the token is read-only: profiles require a token with full access", http.StatusForbidden)
 		case name == "":
 			listProfiles(w)
 		case name == cpuProfile:

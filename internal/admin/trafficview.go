@@ -69,7 +69,7 @@ type Finding struct {
 type LatestError struct {
 	At     time.Time  `json:"at"`
 	URI    string     `json:"uri"`
-	Text   string     `json:"text"` // the beginning of its first argument, or of its payload as JSON
+	Text   string     `json:"text"` // the beginning of its only argument, or of its payload as JSON
 	Caller SessionRef `json:"caller"`
 	Callee SessionRef `json:"callee,omitzero"` // absent if no callee has accepted the call
 }

@@ -5,9 +5,9 @@ import "kleeblatt/internal/wamp"
 // maxPreviewedBytes is the size of the largest binary payload that Preview converts to JSON.
 const maxPreviewedBytes = 1 << 10
 
-// Preview returns a valid payload as text for operators: its first argument if that is a string, and
-// otherwise its JSON. It returns nothing for a large binary payload that does not start with a string. The result aliases
-// the payload or buf, and Preview allocates only if buf is too small.
+// Preview returns a valid payload as text for operators: its only argument if that is a string, and otherwise its JSON. Of
+// a large binary payload it returns only a leading string. The result aliases the payload or buf, and Preview allocates only
+// if buf is too small.
 func (t *Transcoder) Preview(buf []byte, s wamp.Serializer, p Payload) []byte {
 	if p.N == 0 {
 		return nil
@@ -17,16 +17,20 @@ func (t *Transcoder) Preview(buf []byte, s wamp.Serializer, p Payload) []byte {
 	if s == wamp.JSON {
 		c.i = jsonSpace(c.b, 0)
 	}
+	var first []byte
 	if c.peeks(kList, '[') {
 		if it := c.list(); c.next(&it) && c.peeks(kText, '"') {
-			return c.text()
+			first = c.text()
+			if p.N == 1 && !c.next(&it) {
+				return first
+			}
 		}
 	}
 	if s == wamp.JSON {
 		return p.Raw
 	}
 	if len(p.Raw) > maxPreviewedBytes {
-		return nil
+		return first
 	}
 	text, err := t.Carry(buf[:0], s, wamp.JSON, p, Forgiving)
 	if err != nil {

@@ -17,7 +17,8 @@ func TestPreview(t *testing.T) {
 			want   string
 		}{
 			{nil, nil, ""},
-			{[]any{"line 1\n\"é\"", 2}, Dict{{Key: "trace", Value: long}}, "line 1\n\"é\""},
+			{[]any{"line 1\n\"é\""}, nil, "line 1\n\"é\""},
+			{[]any{"exit status 3", "db down"}, nil, `["exit status 3","db down"]`},
 			{[]any{long}, nil, long},
 			{[]any{404, "gone"}, nil, `[404,"gone"]`},
 			{nil, Dict{{Key: "why", Value: "full"}}, `[],{"why":"full"}`},
@@ -28,7 +29,7 @@ func TestPreview(t *testing.T) {
 				t.Errorf("%s: %q with %v allocations, want %q", s, got, n, c.want)
 			}
 		}
-		if _, p := AppendPayload(nil, s, []any{1, long}, nil); s != wamp.JSON && x.Preview(buf, s, p) != nil {
+		if _, p := AppendPayload(nil, s, []any{"first", long}, nil); s != wamp.JSON && string(x.Preview(buf, s, p)) != "first" {
 			t.Errorf("%s: a large payload was converted", s)
 		}
 	}

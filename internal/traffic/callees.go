@@ -60,12 +60,17 @@ type calleeTable struct {
 	sets *[1 << calleeSetBits][calleeWays]calleeEntry // nil until the first call of a shared registration
 }
 
+func (t *calleeTable) setOf(procedure sketch.Handle, session uint64) *[calleeWays]calleeEntry {
+	return &t.sets[(uint64(procedure)^session)*0x9e3779b97f4a7c15>>(64-calleeSetBits)]
+}
+
+// find returns a callee's entry, and creates it if necessary.
 func (t *calleeTable) find(ticket Ticket, callee Callee) *calleeEntry {
 	if t.sets == nil {
 		t.sets = new([1 << calleeSetBits][calleeWays]calleeEntry)
 	}
 	procedure := handleOf(ticket)
-	set := &t.sets[(uint64(procedure)^callee.Session)*0x9e3779b97f4a7c15>>(64-calleeSetBits)]
+	set := t.setOf(procedure, callee.Session)
 	for i := range set {
 		if e := &set[i]; e.callee.Session == callee.Session && e.procedure == procedure {
 			return e
@@ -120,6 +125,12 @@ func (t *calleeTable) takeRows() map[sketch.Handle][]CalleeRow {
 
 // CalleeEnded records that a Shared call has ended without a failure. The call still needs EndCall.
 func (m *Meter) CalleeEnded(t Ticket, callee Callee, ns int64) {
+	if m.callees.sets != nil { // most callees are the first of their set, and this saves them the call of find
+		if e := &m.callees.setOf(handleOf(t), callee.Session)[0]; e.callee.Session == callee.Session && e.procedure == handleOf(t) {
+			e.counts[0].end(ns)
+			return
+		}
+	}
 	m.callees.find(t, callee).counts[0].end(ns)
 }
 
