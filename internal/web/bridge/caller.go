@@ -211,9 +211,14 @@ func (c *caller) receive() error {
 	return nil
 }
 
-// charge waits for the memory of a result.
+// charge waits for the memory of a result. A realm that has filled the pool itself does not wait, because its results would
+// then fill the outboxes as well.
 func (c *caller) charge(size int) (*pool.Hold, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), resultWait)
+	patience := resultWait
+	if c.memory.HoldsHalf(c.owner) {
+		patience = 0
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	hold, err := c.memory.Wait(ctx, c.owner, int64(size))
 	if full, ok := errors.AsType[*pool.Full](err); ok { // not 503, which invites the client to repeat the call

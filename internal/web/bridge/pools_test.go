@@ -128,7 +128,11 @@ func TestUnreadResultsAreCharged(t *testing.T) {
 		for range 3 {
 			h.start(&stalled{httptest.NewRecorder(), h.ctx, 0}, "eve", "/call", `{"procedure":"large"}`)
 		}
-		w := h.send("eve", "/call", `{"procedure":"large"}`)
+		expect(t, h.send("eve", "/call", `{"procedure":"large"}`), http.StatusBadGateway, "(http_memory)")
+		w := h.send("bob", "/call?realm=globex", `{"procedure":"large"}`)
+		if w.Body.Len() > 0 {
+			t.Errorf("the result for another realm does not wait: %.200s", w.Body)
+		}
 		if used := h.memory.Used(); used < 3<<20 || used > budget {
 			t.Errorf("%d bytes are charged", used)
 		}

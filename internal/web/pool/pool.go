@@ -60,6 +60,14 @@ func (p *Pool) Used() int64 {
 	return p.held.Used()
 }
 
+// HoldsHalf reports whether the owner's realm holds at least half of the pool.
+func (p *Pool) HoldsHalf(o reserve.Owner) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	realm, _ := p.held.Held(o)
+	return p.size > 0 && realm >= p.size/2
+}
+
 // Refused returns the pool's label and the number of requests that it has refused.
 func (p *Pool) Refused() (label string, count uint64) { return p.full.Label, p.refused.Load() }
 
