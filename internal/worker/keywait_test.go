@@ -75,12 +75,15 @@ func TestLoginWaitsForIssuerKeys(t *testing.T) {
 		then func(*rotatingIssuer)
 		want string
 	}{
-		"the key arrives":         {(*rotatingIssuer).publishKey, `[33,7,`},
-		"the issuer lacks it":     {func(i *rotatingIssuer) { i.state = auth.RefreshDone }, wamp.ErrAuthenticationDenied},
-		"the fetch fails":         {func(i *rotatingIssuer) { i.state = auth.RefreshFailed }, wamp.ErrUnavailable},
-		"the fetch stalls":        {func(i *rotatingIssuer) { i.advance(3 * time.Second) }, wamp.ErrUnavailable},
-		"the node reloads":        {func(i *rotatingIssuer) { i.publishKey(); i.Nodes[0].Reload(i.config) }, wamp.ErrUnavailable},
-		"another key has its kid": {func(i *rotatingIssuer) { i.keys = []auth.TokenKey{{ID: "new", Key: otherTokenKey}} }, wamp.ErrAuthenticationDenied},
+		"the key arrives":     {(*rotatingIssuer).publishKey, `[33,7,`},
+		"the issuer lacks it": {func(i *rotatingIssuer) { i.state = auth.RefreshDone }, wamp.ErrAuthenticationDenied},
+		"the fetch fails":     {func(i *rotatingIssuer) { i.state = auth.RefreshFailed }, wamp.ErrUnavailable},
+		"the fetch stalls":    {func(i *rotatingIssuer) { i.advance(3 * time.Second) }, wamp.ErrUnavailable},
+		"the node reloads":    {func(i *rotatingIssuer) { i.publishKey(); i.Nodes[0].Reload(i.config) }, wamp.ErrUnavailable},
+		"another key has its kid": {func(i *rotatingIssuer) {
+			i.keys = []auth.TokenKey{{ID: "new", Key: otherTokenKey}}
+			i.state = auth.RefreshDone
+		}, wamp.ErrAuthenticationDenied},
 	} {
 		t.Run(name, func(t *testing.T) {
 			i := newRotatingIssuer(t)
