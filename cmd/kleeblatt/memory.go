@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path"
 	"runtime/debug"
@@ -81,6 +82,18 @@ func limitMemory(system fs.FS, log *slog.Logger) {
 		limit := most / 10 * 9
 		debug.SetMemoryLimit(limit)
 		log.Info("memory limit set from the container's limit", "container", most, "limit", limit)
+	}
+}
+
+// maxHeadroom exceeds the resident part of the program's code and constants.
+const maxHeadroom = 32 << 20
+
+// leaveHeadroom lowers the collector's limit below GOMEMLIMIT by a tenth, at most maxHeadroom. The collector does not count the
+// program itself, so the resident memory of a busy node would otherwise exceed GOMEMLIMIT.
+func leaveHeadroom() {
+	limit := debug.SetMemoryLimit(-1)
+	if os.Getenv("GOMEMLIMIT") != "" && limit != math.MaxInt64 {
+		debug.SetMemoryLimit(limit - min(limit/10, maxHeadroom))
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"log/slog"
+	"math"
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
@@ -83,5 +84,25 @@ func TestLimitMemory(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	if limitMemory(system, slog.New(slog.DiscardHandler)); debug.SetMemoryLimit(-1) != 9_000_000_000 {
 		t.Errorf("the limit is %d", debug.SetMemoryLimit(-1))
+	}
+}
+
+func TestCollectorLeavesHeadroomBelowGOMEMLIMIT(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct {
+		variable    string
+		limit, want int64
+	}{
+		{"300MiB", 300 << 20, 270 << 20},
+		{"8GiB", 8 << 30, 8<<30 - 32<<20},
+		{"off", math.MaxInt64, math.MaxInt64},
+		{"", 9 << 30, 9 << 30}, // a container's limit already has headroom
+	} {
+		t.Setenv("GOMEMLIMIT", c.variable)
+		debug.SetMemoryLimit(c.limit)
+		leaveHeadroom()
+		if got := debug.SetMemoryLimit(-1); got != c.want {
+			t.Errorf("GOMEMLIMIT=%s: the collector's limit is %d, want %d", c.variable, got, c.want)
+		}
 	}
 }

@@ -46,6 +46,7 @@ func runServe(ctx context.Context, words []string, io stdio) error {
 		}
 		return err
 	}
+	leaveHeadroom() // after Start, whose budgets are shares of the whole limit
 	r := reload.New(reload.Config{
 		Node: n, Started: &cfg, Read: func() (config.Config, error) { return config.Parse(words) }, Log: log,
 		Around: func() (done func()) { return reloadingForSystemd(n) },
