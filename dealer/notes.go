@@ -4,8 +4,9 @@ import "kleeblatt/internal/pagedarray"
 
 const (
 	// notesBytesMax bounds the notes of one book: what they are for (a call in parts that waits for its
-	// callee, one that may have to go to another callee) then fails, and nothing else.
-	notesBytesMax = 32 << 20
+	// callee, one that may have to go to another callee) then fails, and nothing else. The router's own
+	// limits per caller apply first.
+	notesBytesMax = 48 << 20
 	// spareNotesMax and spareNoteBytes bound the memory that a book keeps for the notes to come: a burst must
 	// not pin its memory.
 	spareNotesMax  = 64
@@ -17,6 +18,8 @@ type notes struct {
 	of    pagedarray.Array[[]byte] // record → its note
 	spare [][]byte
 	bytes int // in notes, spare ones aside
+
+	watch func(record uint32) // see Invocations.WatchNotes
 }
 
 // write appends b to the record's note, unless that is too much for the book.
@@ -39,6 +42,9 @@ func (n *notes) cut(i uint32, to int) {
 	if note := n.of.MaybeAt(i); note != nil && to < len(*note) {
 		n.bytes -= len(*note) - to
 		*note = (*note)[:to]
+		if n.watch != nil {
+			n.watch(i)
+		}
 	}
 }
 
@@ -60,6 +66,9 @@ func (n *notes) drop(i uint32) {
 		n.spare = append(n.spare, (*note)[:0])
 	}
 	*note = nil
+	if n.watch != nil {
+		n.watch(i)
+	}
 }
 
 // Note appends more to the call's note, a buffer in which the router keeps the data that it needs
@@ -83,3 +92,15 @@ func (b *Invocations) Noted(v *Invocation) []byte { return b.notes.read(v.place)
 
 // Forget empties the invocation's note.
 func (b *Invocations) Forget(v *Invocation) { b.notes.cut(v.place, 0) }
+
+// NoteBytes returns the total size of the table's notes.
+func (b *Invocations) NoteBytes() int { return b.notes.bytes }
+
+// WatchNotes sets a function that is called when Forget or Close discards a note. It may only call
+// WatchNotes. nil removes the function.
+func (b *Invocations) WatchNotes(discarded func(*Invocation)) {
+	b.notes.watch = nil
+	if discarded != nil {
+		b.notes.watch = func(i uint32) { discarded(b.invocations.at(i)) }
+	}
+}

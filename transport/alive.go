@@ -21,6 +21,11 @@ type kernelNews struct {
 	quiet time.Duration // since the last acknowledgement
 	acked uint64        // bytes that were acknowledged since the connection began
 	shut  bool          // the window is 0, and the last probe of it was answered
+
+	unsent     int64 // bytes that the kernel has accepted but not sent
+	inFlight   bool  // data is unacknowledged
+	windowOpen bool  // data is unsent although the client's window has room for it
+	timeouts   uint8 // retransmission timeouts since the last acknowledgement
 }
 
 // keepAliveOf is how the kernel asks silent clients: within the same times, in whole seconds.

@@ -14,6 +14,7 @@ type arena struct {
 	ranges []arenaRange // index 0 means none
 	dirty  []uint32     // the slots of the connections to flush
 	iovs   []iovec      // scratch space for writev
+	blocks []*block     // the copies of buf that backlogs share, by offset/blockBytes; nil where there is none
 }
 
 // arenaRange is a part of the arena that a connection has yet to write. The end of a connection's last range is in
@@ -71,6 +72,7 @@ func (a *arena) gather(head uint32) (uint32, int) {
 func (a *arena) reset() {
 	a.dirty = a.dirty[:0]
 	a.ranges = a.ranges[:1]
+	a.blocks = a.blocks[:0]
 	if cap(a.buf) > arenaBytesKeep {
 		a.buf = make([]byte, arenaStart, arenaBytesMin)
 	}

@@ -165,13 +165,9 @@ func (l *loop) finish(c *conn, err error) {
 	l.tell(c, err)
 	l.unschedule(c)
 	c.state = stateDead
-	l.backlog.bytes -= int64(len(c.out) - c.outAt)
-	if s := c.seam(); s != nil {
-		l.backlog.bytes -= int64(s.counted)
-	}
+	l.dropBacklog(c)
 	c.queued = 0
 	if st := c.stream(); st != nil {
-		l.backlog.bytes -= int64(st.inFlight)
 		st.inFlight = 0
 		if !c.has(flagDetached) {
 			st.abandon()

@@ -57,10 +57,11 @@ type extension struct {
 	serverContext bool  // messages to the client may refer to earlier ones
 	clientContext bool  // messages from the client may
 	compressed    bool  // the fragmented message that is being received
-	warned        bool  // the log has reported that it got no compressor
+	refused       bool  // it has been refused a compressor
 
-	own     *deflate.Compressor // counted in Server.compressors
-	history deflate.History     // with clientContext
+	refusedAt uint64 // compressorPool.released at the last refusal
+	own       *ownCompressor
+	history   deflate.History // with clientContext
 }
 
 func (c *conn) extension() *extension {
@@ -161,36 +162,6 @@ func negotiated(on Loop, id ConnID) (*loop, *conn) {
 	return nil, nil
 }
 
-// hasCompressor reports whether c compresses with context, and gives it a compressor if it should and one is available.
-func (l *loop) hasCompressor(c *conn, x *extension) bool {
-	if x.own != nil || x.mode != CompressContext || !x.serverContext {
-		return x.own != nil
-	}
-	for used := &l.server.compressors; ; {
-		n := used.Load()
-		if n >= int64(l.limits.CompressorsMax) {
-			break
-		}
-		if used.CompareAndSwap(n, n+1) {
-			x.own = deflate.NewCompressor(x.window)
-			return true
-		}
-	}
-	if !x.warned {
-		x.warned = true
-		l.server.notice("a client's messages are compressed without context, because all compressors are in use: "+
-			"raise limits.compressors", l.speakerOf(c), "", nil)
-	}
-	return false
-}
-
-func (l *loop) releaseCompressor(x *extension) {
-	if x != nil && x.own != nil {
-		x.own = nil
-		l.server.compressors.Add(-1)
-	}
-}
-
 // framed is a WebSocket frame in the arena.
 type framed struct {
 	start, end      uint32
@@ -242,7 +213,7 @@ func (l *loop) queueCompressing(c *conn, msg []byte, urgent bool, shared *frames
 		if n := maxHeader + encodedLen(c.enc, len(msg)); c.queued+n > l.outMax && !l.accepts(c, n, urgent) {
 			return false
 		}
-		l.pushFrame(c, l.appendMessage(c, msg, x.own))
+		l.pushFrame(c, l.appendMessage(c, msg, x.own.Compressor))
 		return true
 	}
 	window := uint8(0)
@@ -325,33 +296,13 @@ func (x *extension) checkCompressed(h ws.Header, fragmented bool, limit int) (ws
 	return h, limit
 }
 
-// compressedMessage inflates and delivers a message, and reports whether c takes another one in this loop iteration.
-func (l *loop) compressedMessage(c *conn, payload []byte) bool {
-	x, z := c.x.extension, &l.compression
-	msg, err := z.decompressor.Inflate(z.inflated, payload, x.history, c.limit)
-	keepScratch(&z.inflated, msg)
-	switch {
-	case err == deflate.ErrTooLarge:
-		l.fail(c, ErrMessageTooLarge)
-		return false
-	case err != nil:
-		l.fail(c, ErrCompressedData)
-		return false
-	}
-	z.receivedDeflated.Add(uint64(len(payload)))
-	z.receivedPlain.Add(uint64(len(msg)))
-	if x.clientContext { // before the handler, which may modify msg
-		x.history.Add(msg, clientWindow)
-	}
-	return l.webSocketMessage(c, msg)
-}
-
 // CompressionStats counts the messages that were sent or received compressed. Sizes exclude the frame headers.
 type CompressionStats struct {
 	SentUncompressed, SentCompressed         uint64 // bytes before and after compression, counted for each receiver
 	ReceivedUncompressed, ReceivedCompressed uint64 // bytes after and before inflation
 	Compressions                             uint64 // messages compressed; the receivers of a fan-out share one
 	Compressors                              int64  // connections that have a compressor of their own now
+	CompressorsRefused                       uint64 // connections that did not get one
 }
 
 func (z *compression) addTo(s *CompressionStats) {

@@ -40,6 +40,9 @@ type Config struct {
 	// LinkTLS configures incoming and outgoing link connections on the networks "tls" and "quic".
 	LinkTLS *tls.Config
 	Limits  Limits
+	// DisconnectsSlow declares that the handler closes a connection on Pressure(Full). The server then rejects no message
+	// because of Limits.NodeOutboxBytesMax, and selects the connections to close itself.
+	DisconnectsSlow bool
 	// LastWord, if set, returns the final message for a RawSocket client that is disconnected for
 	// exceeding the message size limit. WebSocket clients get the reason in the close frame
 	// instead.
@@ -90,11 +93,13 @@ type Limits struct {
 	ConnectionsPerAddressMax int
 	// OutboxBytesMax limits the bytes queued for one client.
 	OutboxBytesMax int
-	// NodeOutboxBytesMax limits the total bytes buffered for connections whose socket is full.
+	// NodeOutboxBytesMax limits the memory of the output that the sockets of clients have not
+	// accepted yet. See [ErrOutboxTotal] and [Owners].
 	NodeOutboxBytesMax int64
 	// CompressThreshold is the size from which a message is compressed without context.
 	CompressThreshold int
 	// CompressorsMax limits the connections that are compressed with context. Each takes about 1 MB.
+	// A third as many are reserved in addition for [Owners] that have few.
 	CompressorsMax int
 	// LinkFrameBytesMax is the maximum size of a link frame.
 	LinkFrameBytesMax int

@@ -72,10 +72,10 @@ type conn struct {
 	armed      uint8     // epoll interest
 	limit      int       // largest message accepted
 	kept       uint32    // what the input that it keeps counts for, see weigh
-	outAt      int       // out[:outAt] is written
 	address    uint64    // key of the per-address count, 0 is not counted
 	in         []byte    // a partial frame, or messages kept while paused or deferred; nil when idle
-	out        []byte    // what the kernel did not take; nil when idle
+	out        *backlog  // what the kernel did not take; nil when idle
+	input      *holder   // of kept, in Server.inputs; nil while that is not charged
 	listener   *listener
 	x          *extra
 }
@@ -134,7 +134,6 @@ func (l *loop) release(c *conn) {
 	}
 	l.conns.Add(-1)
 	l.dropIn(c)
-	l.dropOut(c)
 	if c.stream() != nil {
 		l.table.streams--
 	}
@@ -143,7 +142,7 @@ func (l *loop) release(c *conn) {
 		l.buffers.put(c.x.replay)
 		l.releaseCompressor(c.x.extension)
 	}
-	l.input.bytes -= int64(c.kept)
+	l.setKept(c, 0)
 	l.table.remove(c)
 }
 

@@ -36,8 +36,8 @@
 //
 // Output is written once to the loop's arena (arena.go). Each connection queues ranges of the arena
 // and merges adjacent ones, so a fan-out shares one copy. The flush makes one system call per
-// connection. Data that the kernel does not accept is copied to a per-connection buffer, which is
-// freed once it has drained.
+// connection. Data that the kernel does not accept is copied to the connection's backlog, whose
+// reference-counted blocks let the receivers of a large message share that copy too (backlog.go).
 //
 // # Connection types
 //
@@ -57,11 +57,13 @@
 // A slow client keeps reading from its backlog, which is reported to the handler as [Draining],
 // whereas a stuck client reads nothing. To make the difference visible, the kernel is configured to
 // buffer little beyond the client's receive window (kernel_linux.go), and a writer goroutine
-// reports each chunk that it writes and when the socket is full (stream.go). A client whose machine
+// reports each chunk that it writes and when the socket is full (stream.go). On a thin line
+// even that takes too long, so the loop also polls the kernel (readmeter.go). A client whose machine
 // has died is detected by missing TCP acknowledgments (alive.go).
 //
-// Partially received messages share one memory budget (intake.go), and some file descriptors are
-// reserved for uses other than clients (admission.go).
+// Backlogs share one memory budget (outboxtotal.go), and partially received messages another
+// (intake.go). When one is exhausted, the realm and user that hold the most pay (ledger.go). Some
+// file descriptors are reserved for uses other than clients (admission.go).
 //
 // # Framing
 //
@@ -82,10 +84,10 @@
 //
 // WebSocket connections can negotiate permessage-deflate (RFC 7692); see [Server.OfferCompression]
 // and [SetCompression]. A loop has one decompressor and one compressor per window size for all its
-// connections. Only a connection in the mode [CompressContext] owns a compressor (compress.go).
+// connections. Only a connection in the mode [CompressContext] owns a compressor (compressors.go).
 //
 // # Dependencies
 //
 // The package imports internal/wamp for serializer numbers, internal/logsample to aggregate log lines,
-// internal/deflate, internal/web/cors, transport/js, gobwas/ws and quic-go.
+// internal/deflate, internal/reserve, internal/web/cors, transport/js, gobwas/ws and quic-go.
 package transport

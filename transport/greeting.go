@@ -205,23 +205,34 @@ func (l *loop) initUpgrader() {
 	}
 }
 
-// upgradeTo answers a WebSocket handshake from memory.
-func (l *loop) upgradeTo(c *conn, head []byte) {
+// runUpgrader parses a handshake into l.upgrade, which also gets the response.
+func (l *loop) runUpgrader(head []byte) error {
 	u := &l.upgrade
-	u.conn, u.protocol, u.host, u.origin, u.reason = c, "", "", "", RefusedHandshake
-	u.forwarded, u.proxied, u.hops = nil, false, hops{}
-	u.offered, u.extension, l.upgrader.Negotiate = Compression(l.server.offered.Load()), nil, nil
-	if u.offered != CompressOff {
-		l.upgrader.Negotiate = u.negotiate
-	}
-	who, proxied := l.clients[c.slot]
-	if proxied {
-		u.proxied = who.told
-	}
+	u.protocol, u.host, u.origin, u.reason = "", "", "", RefusedHandshake
+	u.forwarded, u.hops, u.extension = nil, hops{}, nil
+	u.proxied = l.clients[u.conn.slot].told
 	u.in.Reset(head)
 	u.out.Reset()
 	_, err := l.upgrader.Upgrade(u)
 	u.in.Reset(nil)
+	return err
+}
+
+// upgradeTo answers a WebSocket handshake from memory.
+func (l *loop) upgradeTo(c *conn, head []byte) {
+	u := &l.upgrade
+	u.conn = c
+	u.offered = Compression(l.server.offered.Load())
+	l.upgrader.Negotiate = nil
+	if u.offered != CompressOff {
+		l.upgrader.Negotiate = u.negotiate
+	}
+	who, proxied := l.clients[c.slot]
+	err := l.runUpgrader(head)
+	if err == ws.ErrMalformedRequest && l.upgrader.Negotiate != nil { // an empty or malformed offer means no extension
+		l.upgrader.Negotiate = nil
+		err = l.runUpgrader(head)
+	}
 	u.conn = nil
 	if err != nil {
 		l.refuseUpgrade(c, u.reason, err)

@@ -1,14 +1,11 @@
 package transport
 
-import (
-	"errors"
-	"sync/atomic"
-)
+import "errors"
 
 // Messages that clients have begun and not ended take memory: partial frames, the fragments of a message, and
 // what waits while a connection is paused. The largest message bounds each connection, and one budget bounds
-// all of them together. When the budget is used up, the connection that takes the most of it ends, and its
-// client is told.
+// all of them together. When the budget is used up, the largest connection of the realm and user that
+// hold the most ends, and its client is told.
 
 // DefaultInputBytesMax is the default memory budget of a node for partially received messages.
 const DefaultInputBytesMax = 128 << 20
@@ -31,13 +28,6 @@ func (s *Server) BoundInput(bytes int64) {
 	s.inputMax.Store(max(bytes, 3*int64(s.cfg.Limits.MessageBytesMax)))
 }
 
-// inputUsage accounts for one loop's partially received messages. Other loops use only its atomic fields.
-type inputUsage struct {
-	sharedCounter              // the sum of conn.kept, published to Server.input
-	heaviest      atomic.Int64 // at least the largest conn.kept of a client
-	relieving     atomic.Bool  // a mailRelieve is in the mailbox
-}
-
 func (l *loop) shareInput() { l.input.publish(&l.server.input) }
 
 // weigh counts what c keeps of its input.
@@ -52,67 +42,65 @@ func (l *loop) weighKept(c *conn) {
 	if c.x != nil {
 		n += cap(c.x.fragments) + cap(c.x.replay)
 	}
-	more := n - int(c.kept)
-	if more == 0 {
+	grown := n > int(c.kept)
+	l.setKept(c, n)
+	if !grown {
 		return
-	}
-	c.kept = uint32(n)
-	l.input.bytes += int64(more)
-	if more < 0 {
-		return
-	}
-	if int64(n) > l.input.heaviest.Load() {
-		l.input.heaviest.Store(int64(n))
 	}
 	if l.input.bytes-l.input.published >= inputStepBytes {
 		l.shareInput()
 	}
 	if l.server.input.Load() > l.server.inputMax.Load() {
-		l.relieve()
+		l.relieveInput(c)
 	}
 }
 
-// relieve ends the connections with the most unfinished input, until a sixteenth of the budget is free. So
-// the next search is some time away. If another loop has heavier connections, relieve tells that loop to end
-// them.
-func (l *loop) relieve() {
+// setKept accounts for the n bytes that c keeps of its input. Most reads end within a frame, so small amounts are not
+// charged to their owner while the budget is nearly empty.
+func (l *loop) setKept(c *conn, n int) {
+	more := int64(n) - int64(c.kept)
+	if more == 0 {
+		return
+	}
+	l.input.bytes += more
+	s := l.server
+	switch {
+	case n == 0:
+		l.unchargeInput(c)
+	case c.input != nil:
+		s.inputs.charge(c.input, more, more)
+	case c.framing != Link && (n > leftoverCopyMax || s.input.Load() > s.inputMax.Load()/8):
+		c.input = s.inputs.open(l, c)
+		s.inputs.charge(c.input, int64(n), int64(n))
+	}
+	c.kept = uint32(n)
+}
+
+func (l *loop) unchargeInput(c *conn) {
+	if c.input != nil {
+		l.server.inputs.charge(c.input, -int64(c.kept), -int64(c.kept))
+		l.server.inputs.close(c.input)
+		c.input = nil
+	}
+}
+
+// relieveInput ends connections while the budget is exceeded. growing is the one whose input has just grown, or nil.
+func (l *loop) relieveInput(growing *conn) {
 	l.shareInput()
-	enough := l.server.inputMax.Load() / 16 * 15
 	for l.server.input.Load() > l.server.inputMax.Load() {
-		most := l.weighAll()
-		for _, o := range l.server.loops {
-			if o != l && o.input.heaviest.Load() > most {
-				if !o.input.relieving.Swap(true) {
-					o.post(mail{kind: mailRelieve})
-				}
-				return
-			}
+		var h *holder
+		if growing != nil {
+			h = growing.input
 		}
-		if most == 0 {
+		on, id := l.server.inputs.victim(h)
+		if on != l {
+			if on != nil {
+				on.requestRelief()
+			}
 			return
 		}
-		for _, p := range l.table.pages {
-			for i := range p {
-				if c := &p[i]; int64(c.kept) > most/2 && l.server.input.Load() > enough && c.framing != Link {
-					l.gorged(c)
-				}
-			}
-		}
+		l.gorged(l.table.find(id))
 	}
-}
-
-// weighAll finds the most that one client of this loop keeps.
-func (l *loop) weighAll() int64 {
-	most := uint32(0)
-	for _, p := range l.table.pages {
-		for i := range p {
-			if c := &p[i]; c.framing != Link {
-				most = max(most, c.kept)
-			}
-		}
-	}
-	l.input.heaviest.Store(int64(most))
-	return int64(most)
 }
 
 // gorged drops at once what c keeps, and lets the handler tell the client why it ends. Further input is read
@@ -121,14 +109,13 @@ func (l *loop) gorged(c *conn) {
 	l.server.refuse(RefusedInput)
 	l.server.notice("a client was disconnected: limits.input_total is reached", l.speakerOf(c), "", func() string {
 		return "a client was disconnected: the memory budget for partially received messages is exhausted, and " +
-			"this client was using the most (limits.input_total)"
+			"this client's realm and user were using the most (limits.input_total)"
 	})
 	l.dropIn(c)
 	if c.x != nil {
 		c.x.fragments, c.x.replay = nil, nil
 	}
-	l.input.bytes -= int64(c.kept)
-	c.kept = 0
+	l.setKept(c, 0)
 	l.shareInput()
 	switch c.state {
 	case stateOpen:

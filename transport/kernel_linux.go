@@ -80,6 +80,11 @@ func (l *loop) newsOf(fd uintptr) (kernelNews, bool) {
 		quiet: time.Duration(i.Last_ack_recv) * time.Millisecond,
 		acked: i.Bytes_acked,
 		shut:  i.Unacked == 0 && i.Notsent_bytes > 0 && i.Probes == 0,
+
+		unsent:     int64(i.Notsent_bytes),
+		inFlight:   i.Unacked > 0,
+		windowOpen: i.Notsent_bytes > 0 && i.Snd_wnd >= (i.Unacked+2)*i.Snd_mss,
+		timeouts:   i.Retransmits,
 	}, errno == 0
 }
 

@@ -35,11 +35,12 @@ func Nanotime() int64 { return int64(time.Since(epoch)) }
 type loop struct {
 	arena arena // first, because a zero offset saves an instruction per delivered message
 
-	h      Handler
-	server *Server
-	index  int
-	limits *Limits
-	log    *slog.Logger
+	h        Handler
+	optional optionalHandlers
+	server   *Server
+	index    int
+	limits   *Limits
+	log      *slog.Logger
 
 	poll    poller
 	table   connTable
@@ -60,15 +61,16 @@ type loop struct {
 	// Input.
 	rbuf     []byte
 	buffers  buffers
-	deferred []uint32 // connections with messages left over from an earlier iteration
-	input    inputUsage
+	deferred []uint32      // connections with messages left over from an earlier iteration
+	input    sharedCounter // the sum of conn.kept, published to Server.input
 	upgrader ws.Upgrader
 	upgrade  upgrade // scratch space of upgrader
 
 	// Output.
 	tls     tlsBuffers
-	backlog sharedCounter // bytes that sockets have not accepted yet, published to Server.outbox
-	outMax  int           // larger outboxes take the slow path: OutboxBytesMax/2, or 0 while the node is over budget
+	spare   backlogPool
+	readers readers
+	outMax  int // larger outboxes take the slow path; see setOutMax
 
 	compression compression
 
@@ -82,6 +84,12 @@ type loop struct {
 
 	mail mailbox
 	done chan struct{}
+}
+
+// optionalHandlers are the optional interfaces that the loop's Handler implements, or nil.
+type optionalHandlers struct {
+	owners    Owners
+	inflation Inflation
 }
 
 func newLoop(s *Server, index int) *loop {
@@ -164,7 +172,7 @@ func (l *loop) linger(timeout int64) int {
 // nextTime is when the loop has to run even if nothing happens, 0 is never.
 func (l *loop) nextTime() int64 {
 	next := l.wheel.nextExpiry(l.now)
-	for _, at := range [...]int64{l.nextTurn, l.acceptAt} {
+	for _, at := range [...]int64{l.nextTurn, l.acceptAt, l.readers.pollAt} {
 		if at != 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -188,6 +196,9 @@ func (l *loop) turn() {
 	l.resumeDeferred()
 	l.readEvents()
 	l.expire(l.now)
+	if l.readers.pollAt != 0 && l.now >= l.readers.pollAt {
+		l.pollReaders()
+	}
 	l.deliver()
 	l.nextTurn, l.again = l.h.Turn(l.now)
 	l.flush()

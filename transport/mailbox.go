@@ -15,11 +15,11 @@ const (
 	mailUnlisten                       // ack: closed once all listeners have stopped
 	mailRead                           // stream: a chunk, or the end of the input
 	mailFull                           // stream: the writer waits for the socket
-	mailWriting                        // stream: the writer has written part of its buffer
-	mailWritten                        // stream: the writer has finished one buffer
+	mailWriting                        // stream, buf: the writer has written this piece
+	mailWritten                        // stream: the writer has written all its pieces, or failed with err
 	mailDialled                        // id, addrs or stream, err
 	mailIntroduced                     // stream: origin.from is the client behind a proxy, or err
-	mailRelieve                        // the input budget is exceeded, and this loop has the largest user
+	mailRelieve                        // a memory budget is exceeded, and this loop has the connection that must pay
 	mailMoved                          // fd, seam, origin, tag: a link connection from another loop
 	mailStop                           // linger
 )
@@ -53,6 +53,8 @@ type mailbox struct {
 	sleeping atomic.Bool // the loop is in a blocking wait, or about to enter one
 	notified atomic.Bool // there was mail or a Wake since the last iteration
 	woken    atomic.Bool // there was a Wake since the last iteration
+
+	relieving atomic.Bool // a mailRelieve is queued
 }
 
 // put appends m, and returns false if the mailbox is closed.
@@ -137,8 +139,9 @@ func (l *loop) handleMail(m *mail) {
 	case mailIntroduced:
 		l.introduced(m)
 	case mailRelieve:
-		l.input.relieving.Store(false)
-		l.relieve()
+		l.mail.relieving.Store(false)
+		l.relieveInput(nil)
+		l.relieveOutbox(nil)
 	case mailMoved:
 		l.adoptMoved(m)
 	case mailStop:

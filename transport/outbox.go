@@ -1,15 +1,11 @@
 package transport
 
-// progressBytes of a backlog have to be taken by the kernel after HalfFull for Draining to be told. Before
-// HalfFull they would prove little: the far end's kernel takes some megabytes for a client that never reads.
-const progressBytes = 32 << 10
-
 // NearlyFull means that the outbox is above three quarters of its limit, and the remote end has
 // read some data since HalfFull but not enough for Draining.
 const NearlyFull Level = Draining + 1
 
-// Sending means that a writer goroutine is sending the backlog and has not yet filled the socket.
-// Publishers are then waiting for this node, and the speed of the remote end is still unknown.
+// Sending means that the backlog is waiting for this node's writer goroutine or for the network, so
+// the speed of the remote end is still unknown.
 const Sending Level = Gorged + 1
 
 // inHandBytes may be queued for a goroutine connection and its outbox still counts as empty: they are most
@@ -86,7 +82,7 @@ func (l *loop) boundOf(c *conn) int {
 // admit judges a message that is not obviously within bounds. An outbox that is a quarter full or less takes
 // any one message. A huge message, of more than half of the bound, does not count against the messages behind
 // it, because the client has had no time to read it. A client that reads of its backlog has twice the bound
-// until that has drained, see wrote.
+// until that has drained, see doubleBound.
 //
 //go:noinline
 func (l *loop) admit(c *conn, n, size int, urgent bool) bool {
@@ -120,14 +116,37 @@ func (l *loop) accepts(c *conn, n int, urgent bool) bool {
 			return false
 		}
 	}
-	tight := l.outMax == 0 && !urgent && c.framing != Link
-	if l.empty(c) || c.queued+n <= bound && !tight {
+	if l.empty(c) {
 		return true
 	}
+	if c.queued+n <= bound || l.takesSecondHuge(c, n) {
+		if urgent || !l.shutOut(c) {
+			return true
+		}
+		l.server.outboxRefused.Add(1)
+	}
 	l.counters.dropped++
-	c.flags |= flagHalf // so that Drained follows
+	if !c.has(flagHalf) { // so that Drained follows
+		l.becomeHalfFull(c)
+	}
 	l.h.Pressure(c.id(), Full)
 	return false
+}
+
+// takesSecondHuge makes room for a huge message behind another one, if the client reads. The sender could not avoid it,
+// because it is paused only when it sends to an outbox that is already half full.
+func (l *loop) takesSecondHuge(c *conn, n int) bool {
+	bound := l.boundOf(c)
+	if n <= bound/2 || c.queued > int(c.huge)+bound/4 || !c.has(flagHalf) || c.framing == Link {
+		return false
+	}
+	m := &c.out.meter
+	if m.secondHuge || !l.warmingUp(c, l.measure(c)) && m.creditTo <= l.now {
+		return false
+	}
+	m.secondHuge = true
+	c.huge += uint32(n)
+	return true
 }
 
 // empty reports whether the outbox takes any one message. What a writer goroutine holds does not count: it
@@ -237,129 +256,107 @@ func (l *loop) writeRanges(c *conn, head uint32) {
 	}
 }
 
-// keepUnsent copies the ranges from head on, without their first skip bytes, to the connection's own buffer.
-func (l *loop) keepUnsent(c *conn, head uint32, skip int) {
-	need := -skip
-	for at := head; at != 0; at = l.arena.ranges[at].next {
-		need += int(l.arena.ranges[at].end - l.arena.ranges[at].start)
-	}
-	l.roomForUnsent(c, need)
-	for ; head != 0; head = l.arena.ranges[head].next {
-		b := l.arena.buf[l.arena.ranges[head].start:l.arena.ranges[head].end]
-		if skip >= len(b) {
-			skip -= len(b)
-			continue
-		}
-		c.out = append(c.out, b[skip:]...)
-		skip = 0
-	}
-	l.keptUnsent(c)
-}
-
-// roomForUnsent makes room for need bytes that are then appended to c.out.
-func (l *loop) roomForUnsent(c *conn, need int) {
-	if need == 0 {
+// keptUnsent accounts for a backlog that has grown. It closes c if that exceeds the node's budget and c has to pay.
+func (l *loop) keptUnsent(c *conn) {
+	b := l.backlogOf(c)
+	l.settle(c)
+	l.relieveOutbox(c)
+	l.setOutMax()
+	if c.state == stateDead {
 		return
 	}
-	if c.outAt > 0 && cap(c.out)-len(c.out) < need {
-		c.out = c.out[:copy(c.out, c.out[c.outAt:])]
-		c.outAt = 0
-	}
-	c.out = l.buffers.grow(c.out, need)
-	l.backlog.bytes += int64(need)
-}
-
-// keptUnsent is what follows when c.out has got more.
-func (l *loop) keptUnsent(c *conn) {
 	if c.fd >= 0 {
 		c.flags |= flagUnsent
 		l.interest(c)
+		if c.state == stateDead {
+			return
+		}
 	}
-	if !c.has(flagHalf) && c.queued > l.boundOf(c)/2 {
-		c.flags |= flagHalf
-		c.progress = 0
+	if !c.has(flagHalf) && (c.queued > l.boundOf(c)/2 || l.pacedEarly(c)) {
+		l.becomeHalfFull(c)
 		l.notes = append(l.notes, note{kind: noteHalfFull, id: c.id()})
+		l.warmingUp(c, l.measure(c))
 	}
-	if !c.has(flagNearly) && c.progress > 0 && c.queued > l.boundOf(c)/4*3 && c.framing != Link {
+	if !c.has(flagNearly) && c.progress > 0 && c.queued > l.boundOf(c)/4*3 && b.meter.creditTo <= l.now && c.framing != Link {
 		c.flags |= flagNearly
 		l.notes = append(l.notes, note{kind: noteNearlyFull, id: c.id()})
 	}
 }
 
-// writable is called when the kernel takes bytes of c again.
+// writable is called when the kernel accepts bytes of c again.
 func (l *loop) writable(c *conn) {
-	s := c.seam()
-	if s != nil {
-		if l.writableSealed(c, s); c.state == stateDead || s.rest != nil {
+	if b := c.out; b != nil {
+		s := c.seam()
+		if s != nil {
+			l.writableSealed(c, s)
+		} else {
+			l.writeBacklog(c)
+		}
+		if c.state == stateDead || len(b.pending()) > 0 || s != nil && s.rest != nil {
 			return
 		}
-	} else if len(c.out) > c.outAt {
-		n, err := writeFD(int(c.fd), c.out[c.outAt:])
-		l.counters.writes++
-		if err != nil {
-			l.finish(c, err)
-			return
-		}
-		l.sent(c, n)
+		l.dropBacklog(c)
 	}
-	if len(c.out) == c.outAt {
-		l.dropOut(c)
-		c.flags &^= flagUnsent
-		l.interest(c)
-		if c.state == stateClosing && c.queued == 0 {
-			l.drainedClose(c)
-		}
+	c.flags &^= flagUnsent
+	l.interest(c)
+	if c.state == stateClosing && c.queued == 0 {
+		l.drainedClose(c)
 	}
 }
 
-// sent accounts for n bytes of out that were written.
-func (l *loop) sent(c *conn, n int) {
-	c.outAt += n
+// writeBacklog offers the backlog to the kernel.
+func (l *loop) writeBacklog(c *conn) {
+	pending := c.out.pending()
+	l.arena.iovs = l.arena.iovs[:0]
+	for _, s := range pending[:min(len(pending), iovecsMax)] {
+		l.arena.iovs = append(l.arena.iovs, iovecOf(s.bytes()))
+	}
+	n, err := writevFD(int(c.fd), l.arena.iovs)
+	clear(l.arena.iovs)
+	l.counters.writes++
+	if err != nil {
+		l.finish(c, err)
+		return
+	}
+	l.advance(c.out, n)
 	l.wrote(c, n)
 }
 
+// wrote accounts for n bytes of the backlog that the socket has accepted.
 func (l *loop) wrote(c *conn, n int) {
 	c.left(n)
 	c.moved = tickOf(l.now)
-	l.backlog.bytes -= int64(n)
 	l.counters.bytesOut += uint64(n)
+	l.settle(c)
+	m := &c.out.meter
+	m.accepted += int64(n)
 	if c.huge != 0 && c.queued <= l.boundOf(c)/4 {
 		c.huge = 0
-	}
-	if c.has(flagHalf) && c.queued <= l.boundOf(c)/4 {
-		c.flags &^= flagHalf | flagNearly
-		l.notes = append(l.notes, note{kind: noteDrained, id: c.id()})
+		m.secondHuge = false
 	}
 	if !c.has(flagHalf) {
 		return
 	}
-	if s := c.stream(); s != nil && !s.full { // the kernels take it, also for a client that never reads
-		l.notes = append(l.notes, note{kind: noteSending, id: c.id()})
+	if c.queued <= m.drainedAt {
+		l.becomeDrained(c)
 		return
 	}
-	if c.progress += uint32(n); c.progress >= progressBytes {
-		c.progress = 0
-		if c.framing != Link { // what other nodes have sent before they were told to wait is still to come
-			c.huge = max(c.huge, uint32(l.boundOf(c)))
-		}
-		l.notes = append(l.notes, note{kind: noteDraining, id: c.id()})
+	if s := c.stream(); s != nil && !s.full {
+		l.notes = append(l.notes, note{kind: noteSending, id: c.id()})
 	}
+	position, _ := l.readPosition(c)
+	l.progressTo(c, position)
 }
 
-func (l *loop) dropOut(c *conn) {
-	if c.out != nil {
-		l.buffers.put(c.out)
-		c.out, c.outAt = nil, 0
-	}
+func (l *loop) becomeDrained(c *conn) {
+	c.flags &^= flagHalf | flagNearly
+	c.progress = 0
+	l.readers.remove(c)
+	l.notes = append(l.notes, note{kind: noteDrained, id: c.id()})
 }
 
-// share tells the node how much this loop keeps for full sockets, and learns whether all loops keep too much.
+// share exchanges the state of the node's budgets with the other loops.
 func (l *loop) share() {
-	l.backlog.publish(&l.server.outbox)
 	l.shareInput()
-	if l.server.outbox.Load() > l.limits.NodeOutboxBytesMax {
-		l.outMax = 0
-	} else {
-		l.outMax = l.limits.OutboxBytesMax / 2
-	}
+	l.setOutMax()
 }

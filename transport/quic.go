@@ -12,7 +12,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -268,6 +270,36 @@ type quicStream struct {
 	conn *quic.Conn
 	use  *quicUse
 	once sync.Once
+
+	aborted atomic.Bool // see quicHandle.Close
+}
+
+// writePiece implements pieceWriter. A Write that reaches its deadline returns what it has sent until then.
+func (s *quicStream) writePiece(p []byte, movedAt *atomic.Int64) error {
+	for wait := fastPoll / 2; len(p) > 0; wait = min(2*wait, idlePoll) {
+		if !s.setWriteDeadline(time.Now().Add(time.Duration(wait))) {
+			return net.ErrClosed
+		}
+		n, err := s.Stream.Write(p)
+		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+			return likeTLS(err)
+		}
+		if n > 0 {
+			p = p[n:]
+			movedAt.Store(Nanotime())
+			wait = fastPoll / 4
+		}
+	}
+	if !s.setWriteDeadline(time.Time{}) {
+		return net.ErrClosed
+	}
+	return nil
+}
+
+// setWriteDeadline returns false if it may have replaced the deadline of quicHandle.Close.
+func (s *quicStream) setWriteDeadline(t time.Time) bool {
+	s.SetWriteDeadline(t)
+	return !s.aborted.Load()
 }
 
 func (s *quicStream) Read(b []byte) (int, error) {
@@ -302,6 +334,7 @@ type quicHandle struct{ *quicStream }
 // leaves.
 func (h quicHandle) Close() error {
 	h.CancelRead(0)
+	h.aborted.Store(true)
 	return h.SetWriteDeadline(time.Unix(1, 0))
 }
 

@@ -83,7 +83,7 @@ func (c *conn) seam() *seam {
 // nothing to do. It is false if that cannot be: s goes on then.
 func (l *loop) takeOver(c *conn, s *stream) bool {
 	t, ok := s.nc.(*tls.Conn)
-	if !ok || c.state != stateOpen || s.left || s.inFlight > 0 || len(c.out) > 0 {
+	if !ok || c.state != stateOpen || s.left || s.inFlight > 0 || c.out != nil {
 		return false
 	}
 	below, ok := t.NetConn().(*seam)
@@ -184,6 +184,17 @@ func (l *loop) sealedEnded(c *conn) {
 // would hold up everybody else's turn.
 const sealPieceBytes = 64 << 10
 
+// smallPieceBytes replaces sealPieceBytes once a quarter of the outbox budget is used, because connections cannot share
+// the ciphertext that their sockets do not accept. With the overhead of TLS, it fits a buffer of 16 KiB.
+const smallPieceBytes = 15 << 10
+
+func (l *loop) pieceBytes() int {
+	if l.outboxAbove(4) {
+		return smallPieceBytes
+	}
+	return sealPieceBytes
+}
+
 // seal encrypts and writes the ranges from head on, and keeps what the socket does not take.
 func (l *loop) seal(c *conn, s *seam, head uint32) {
 	taken, room := 0, !c.has(flagUnsent)
@@ -195,8 +206,6 @@ func (l *loop) seal(c *conn, s *seam, head uint32) {
 			l.counters.bytesOut += uint64(len(open))
 		} else if c.state == stateDead {
 			return
-		} else {
-			l.backlog.bytes += int64(len(open))
 		}
 		taken += len(open)
 	}
@@ -207,16 +216,16 @@ func (l *loop) seal(c *conn, s *seam, head uint32) {
 
 // piece is what comes next in the ranges from at on, behind the first skip bytes there, and where to go on.
 func (l *loop) piece(at uint32, skip int) (p []byte, next uint32, passed int) {
-	r := l.arena.ranges[at]
-	if p = l.arena.buf[int(r.start)+skip : r.end]; len(p) > sealPieceBytes {
-		return p[:sealPieceBytes], at, skip + sealPieceBytes
+	r, size := l.arena.ranges[at], l.pieceBytes()
+	if p = l.arena.buf[int(r.start)+skip : r.end]; len(p) > size {
+		return p[:size], at, skip + size
 	} else if r.next == 0 {
 		return p, 0, 0
 	}
 	l.tls.plain = append(l.tls.plain[:0], p...)
 	for at = r.next; at != 0; at = l.arena.ranges[at].next {
 		p = l.arena.buf[l.arena.ranges[at].start:l.arena.ranges[at].end]
-		if room := sealPieceBytes - len(l.tls.plain); len(p) > room {
+		if room := size - len(l.tls.plain); len(p) > room {
 			l.tls.plain = append(l.tls.plain, p[:room]...)
 			return l.tls.plain, at, room
 		}
@@ -262,18 +271,22 @@ func (l *loop) sendSealed(c *conn, s *seam, counted int) bool {
 
 // writableSealed is called when the kernel takes bytes of c again.
 func (l *loop) writableSealed(c *conn, s *seam) {
-	for s.rest != nil || c.outAt < len(c.out) {
-		if s.rest != nil && !l.writeRest(c, s) {
+	if s.rest != nil && !l.writeRest(c, s) {
+		return
+	}
+	for b := c.out; len(b.pending()) > 0; {
+		open, size := l.tls.plain[:0], l.pieceBytes()
+		for len(open) < size && len(b.pending()) > 0 {
+			p := b.pending()[0].bytes()
+			p = p[:min(len(p), size-len(open))]
+			open = append(open, p...)
+			l.advance(b, len(p))
+		}
+		l.tls.plain = open
+		if !l.sealPiece(c, s, open) {
 			return
 		}
-		open := c.out[c.outAt:min(c.outAt+sealPieceBytes, len(c.out))]
-		c.outAt += len(open)
-		if len(open) > 0 {
-			if !l.sealPiece(c, s, open) {
-				return
-			}
-			l.wrote(c, len(open))
-		}
+		l.wrote(c, len(open))
 	}
 }
 

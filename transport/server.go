@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/logsample"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/cors"
 )
@@ -30,7 +31,10 @@ type Server struct {
 
 	open              atomic.Int64
 	accepted          atomic.Uint64
-	outbox            atomic.Int64 // bytes kept for full sockets by all loops
+	outbox            ledger // the backlogs of all clients
+	outboxEvicted     atomic.Uint64
+	outboxRefused     atomic.Uint64
+	inputs            ledger       // ranks the holders of input
 	input             atomic.Int64 // bytes of unfinished input that all loops keep
 	inputMax          atomic.Int64
 	refused           [refusals]atomic.Uint64
@@ -42,7 +46,7 @@ type Server struct {
 	firstReserved atomic.Bool // see ReserveFirstLoop
 
 	offered     atomic.Uint32 // see OfferCompression
-	compressors atomic.Int64  // that connections own
+	compressors compressorPool
 
 	mu        sync.Mutex
 	addresses map[uint64]int32 // connections per address key
@@ -79,6 +83,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, addresses: map[uint64]int32{}, files: filesOf(descriptorLimit()), logSampler: logsample.New(cfg.Log)}
 	s.handshakes = newHandshakeQueue(runtime.GOMAXPROCS(0))
+	s.compressors.pool.Rule = reserve.Rule{Limit: reserve.Enlarge(int64(cfg.Limits.CompressorsMax)), UserWeight: reserve.WeightPlaces}
 	s.BoundInput(DefaultInputBytesMax)
 	s.dials, s.endDials = context.WithCancel(context.Background())
 	s.http = s.newBridge(cfg.HTTP)
@@ -92,6 +97,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	for i, l := range s.loops {
 		l.h = cfg.NewHandler(i, l)
+		l.optional.owners, _ = l.h.(Owners)
+		l.optional.inflation, _ = l.h.(Inflation)
 	}
 	return s, nil
 }

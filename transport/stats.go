@@ -35,13 +35,16 @@ type Stats struct {
 	Writes      uint64 // write system calls
 	Dropped     uint64 // messages rejected with Pressure(Full)
 	TooLarge    uint64 // messages not sent because they exceed the remote end's size limit
-	OutboxBytes int64  // bytes buffered for full sockets
+	OutboxBytes int64  // memory of the output that the sockets of clients have not accepted yet
 	InputBytes  int64  // bytes buffered for partially received messages
 	Refused     [refusals]uint64
 	Compression CompressionStats
 
 	HandshakesWaiting int    // TLS handshakes of clients that wait for a CPU
 	HandshakesRefused uint64 // connections closed because too many were waiting
+
+	OutboxEvicted uint64 // connections closed with ErrOutboxTotal
+	OutboxRefused uint64 // of Dropped, those rejected because of NodeOutboxBytesMax
 }
 
 // counters are a loop's own plain counters; published copies them once per turn.
@@ -77,16 +80,20 @@ func (s *Server) Stats() Stats {
 	out := Stats{
 		Connections: s.open.Load(),
 		Accepted:    s.accepted.Load(),
-		OutboxBytes: s.outbox.Load(),
+		OutboxBytes: s.outbox.total.Load(),
 		InputBytes:  s.input.Load(),
 
 		HandshakesWaiting: s.handshakes.len(),
 		HandshakesRefused: s.handshakesRefused.Load(),
+
+		OutboxEvicted: s.outboxEvicted.Load(),
+		OutboxRefused: s.outboxRefused.Load(),
 	}
 	for i := range s.refused {
 		out.Refused[i] = s.refused[i].Load()
 	}
-	out.Compression.Compressors = s.compressors.Load()
+	out.Compression.Compressors = s.compressors.used()
+	out.Compression.CompressorsRefused = s.compressors.refused.Load()
 	for _, l := range s.loops {
 		l.compression.addTo(&out.Compression)
 		out.BytesIn += l.published.bytesIn.Load()

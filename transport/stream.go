@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync/atomic"
 )
 
 const (
@@ -12,38 +13,39 @@ const (
 	streamBufferBytesMin = 4 << 10
 	// streamBufferBytesMax is a TLS record's payload: no read returns more.
 	streamBufferBytesMax = 16 << 10
-	// streamPieceBytes is what the writer writes at once. The loop is told of each piece: a client that reads
-	// slowly is known by that.
-	streamPieceBytes = progressBytes
 )
 
 // stream is a connection that is served by two goroutines. If it is over TLS, the loop takes it over once its client
 // is in (takeOver). The reader hands over one chunk at a time and waits until the loop has taken it, so the reader of
-// a paused connection blocks. The writer gets the loop's buffer for the connection and hands it back when it is
-// written; meanwhile the loop fills another one. The loop itself never reads, writes or waits.
+// a paused connection blocks. The writer gets the segments of the backlog and reports each one that it has
+// written, which shows that a slow client reads; meanwhile the loop appends to the backlog. The loop itself never reads, writes or waits.
 type stream struct {
 	nc    net.Conn
 	raw   net.Conn // below TLS; closing it never blocks
 	loop  *loop
 	id    ConnID
-	taken chan bool   // loop to reader: read on (true) or leave (false)
-	write chan []byte // loop to writer: a buffer, or an empty one to shut the sending side; closed at the end
+	taken chan bool     // loop to reader: read on (true) or leave (false)
+	write chan [][]byte // loop to writer: pieces, or none to shut the sending side; closed at the end
+
+	movedAt atomic.Int64 // when a pieceWriter last made progress, or 0
 
 	handshake *tlsHandshake // set for clients over TLS
 
 	// Of the loop:
-	chunk    []byte // read, not yet taken
-	err      error  // how the input ended, behind chunk
-	held     bool   // chunk or err wait for Resume
-	inFlight int    // bytes that the writer has
-	full     bool   // the writer had to wait for the socket since the outbox was last empty
-	left     bool   // write is closed
+	chunk    []byte   // read, not yet taken
+	err      error    // how the input ended, behind chunk
+	held     bool     // chunk or err wait for Resume
+	pieces   [][]byte // lent to the writer while inFlight > 0
+	written  int      // of those, the ones that it has reported
+	inFlight int      // bytes that the writer has
+	full     bool     // the writer had to wait for the socket since the outbox was last empty
+	left     bool     // write is closed
 
 	detached bool // the writer leaves nc open; written before write is closed
 }
 
 func newStream(nc net.Conn) *stream {
-	s := &stream{nc: nc, raw: nc, taken: make(chan bool, 1), write: make(chan []byte, 2)}
+	s := &stream{nc: nc, raw: nc, taken: make(chan bool, 1), write: make(chan [][]byte, 2)}
 	if t, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		s.raw = t.NetConn()
 	}
@@ -88,26 +90,42 @@ func (s *stream) reader() {
 }
 
 func (s *stream) writer() {
-	for b := range s.write {
-		if len(b) == 0 {
+	for pieces := range s.write {
+		if len(pieces) == 0 {
 			s.closeWrite()
 			continue
 		}
-		rest := b
-		for len(rest) > streamPieceBytes {
-			s.awaitRoom()
-			if _, err := s.nc.Write(rest[:streamPieceBytes]); err != nil {
-				break // the last piece meets it again
-			}
-			rest = rest[streamPieceBytes:]
-			s.loop.post(mail{kind: mailWriting, stream: s, id: s.id})
-		}
-		_, err := s.nc.Write(rest)
-		s.loop.post(mail{kind: mailWritten, stream: s, id: s.id, buf: b, err: err})
+		err := s.writePieces(pieces)
+		s.loop.post(mail{kind: mailWritten, stream: s, id: s.id, err: err})
 	}
 	if !s.detached {
 		s.nc.Close()
 	}
+}
+
+// pieceWriter is a connection that can report progress within one write, because no kernel does that for it.
+type pieceWriter interface {
+	writePiece(p []byte, movedAt *atomic.Int64) error
+}
+
+// writePieces writes all pieces, and reports each of them except the last.
+func (s *stream) writePieces(pieces [][]byte) error {
+	last := len(pieces) - 1
+	for _, p := range pieces[:last] {
+		s.awaitRoom()
+		var err error
+		if w, ok := s.nc.(pieceWriter); ok {
+			err = w.writePiece(p, &s.movedAt)
+		} else {
+			_, err = s.nc.Write(p)
+		}
+		if err != nil {
+			return err
+		}
+		s.loop.post(mail{kind: mailWriting, stream: s, id: s.id, buf: p})
+	}
+	_, err := s.nc.Write(pieces[last])
+	return err
 }
 
 // tellFull tells the loop that the socket is full: the other end has to make room for what follows.
@@ -215,14 +233,20 @@ func (l *loop) tellTLS(c *conn, err error) {
 // handOver gives the writer what has gathered, if it is idle.
 func (l *loop) handOver(c *conn) {
 	s := c.stream()
-	if s == nil || s.left || s.inFlight > 0 || len(c.out) == 0 {
+	if s == nil || s.left || s.inFlight > 0 || c.out == nil {
 		return
 	}
-	s.inFlight = len(c.out)
+	for _, segment := range c.out.pending() {
+		s.pieces = append(s.pieces, segment.bytes())
+		s.inFlight += len(segment.bytes())
+	}
+	if s.inFlight == 0 {
+		l.dropBacklog(c)
+		return
+	}
 	c.flags |= flagUnsent
 	l.counters.writes++
-	s.write <- c.out
-	c.out, c.outAt = nil, 0
+	s.write <- s.pieces
 }
 
 // streamFull is told when the writer waits for the socket.
@@ -236,12 +260,15 @@ func (l *loop) streamFull(m *mail) {
 func (l *loop) streamWriting(m *mail) {
 	s := m.stream
 	if c := l.table.find(m.id); c != nil && c.stream() == s && !s.left {
-		s.inFlight -= streamPieceBytes
-		l.wrote(c, streamPieceBytes)
+		s.inFlight -= len(m.buf)
+		s.pieces[s.written] = nil
+		s.written++
+		l.advance(c.out, len(m.buf))
+		l.wrote(c, len(m.buf))
 	}
 }
 
-// streamWritten takes a buffer back from the writer.
+// streamWritten takes the pieces back from the writer.
 func (l *loop) streamWritten(m *mail) {
 	s := m.stream
 	c := l.table.find(m.id)
@@ -250,12 +277,14 @@ func (l *loop) streamWritten(m *mail) {
 	}
 	n := s.inFlight
 	s.inFlight = 0
-	l.buffers.put(m.buf)
+	clear(s.pieces)
+	s.pieces = s.pieces[:0]
+	s.written = 0
 	if m.err != nil {
-		l.backlog.bytes -= int64(n)
 		l.finish(c, m.err)
 		return
 	}
+	l.advance(c.out, n)
 	l.wrote(c, n)
 	c.flags &^= flagUnsent
 	l.handOver(c)

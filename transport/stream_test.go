@@ -28,6 +28,7 @@ func TestGoroutinePath(t *testing.T) {
 		"linger": TestLingerIsBounded, "reset": TestReset, "ids": TestIDsAreNotReused, "stop": TestStop, "stop at once": TestStopAtOnce,
 		"ping": TestPing, "handshake timeout": TestHandshakeTimeout, "pressure": TestPressure, "half full": TestHalfFull,
 		"slow reader": TestSlowReader, "budget": TestNodeBudget, "unread pongs": TestUnreadPongs, "pause": TestPauseResume, "paused": TestPausedIsNotRead,
+		"shared copy": TestLargeMessageIsQueuedOnce, "backlogs": TestBacklogsKeepTheirContents, "total": TestLargestHolderPaysForOutboxTotal,
 		"turn": TestTurnIsBounded, "http": TestHTTP, "links": TestLinks, "dial failures": TestDialFailures,
 	} {
 		t.Run(name, f)
@@ -45,6 +46,7 @@ func TestSealedPath(t *testing.T) {
 		"reset": TestReset, "ids": TestIDsAreNotReused, "stop at once": TestStopAtOnce, "ping": TestPing, "pressure": TestPressure,
 		"half full": TestHalfFull, "slow reader": TestSlowReader, "budget": TestNodeBudget, "unread pongs": TestUnreadPongs, "pause": TestPauseResume,
 		"paused": TestPausedIsNotRead, "turn": TestTurnIsBounded,
+		"shared copy": TestLargeMessageIsQueuedOnce, "backlogs": TestBacklogsKeepTheirContents, "total": TestLargestHolderPaysForOutboxTotal,
 	} {
 		t.Run(name, f)
 	}

@@ -24,7 +24,7 @@ var mayImport = map[string][]string{
 	"gossip":                       {"crdt"},
 	"gossip/swim":                  {"internal/textfile"},                                                                    // a file of seeds, as people save it
 	"gossip/node":                  {"internal/node", "internal/config", "internal/hook", "internal/codec", "internal/wamp"}, // codec: a program reads what it judges
-	"transport":                    {"internal/wamp", "internal/deflate", "internal/logsample", "internal/web/cors"},
+	"transport":                    {"internal/wamp", "internal/deflate", "internal/logsample", "internal/reserve", "internal/web/cors"},
 	"transport/js":                 nil,
 	"transport/link":               nil,
 	"transport/client":             {"internal/client", "internal/auth", "internal/wamp"},

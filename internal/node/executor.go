@@ -41,6 +41,7 @@ type executor struct {
 	message, frame worker.Input     // reused for each message of a client, and each frame of a peer
 	source         transport.ConnID // the connection whose message is being handled
 	urgent         bool             // the message that is being sent is a response
+	token          uint64           // of the FxSend that is being carried out
 	wakeAt         int64
 
 	outgoing
@@ -90,6 +91,10 @@ func (h *executor) feedHot(in *worker.Input) {
 func (h *executor) exec(e *worker.Effect) {
 	switch c := transport.ConnID(e.Conn); e.Kind {
 	case worker.FxSend:
+		if e.Token != 0 {
+			h.sendWithToken(e)
+			return
+		}
 		h.urgent = e.Urgent
 		h.loop.Send(c, e.Bytes, e.Urgent)
 		h.urgent = false
@@ -139,6 +144,13 @@ func (h *executor) exec(e *worker.Effect) {
 	case worker.FxLog:
 		h.n.log.Log(context.Background(), slog.Level(e.Level), e.Text, "worker", h.index)
 	}
+}
+
+// sendWithToken sends a message whose rejection the worker handles itself.
+func (h *executor) sendWithToken(e *worker.Effect) {
+	h.token = e.Token
+	h.loop.Send(transport.ConnID(e.Conn), e.Bytes, e.Urgent)
+	h.token = 0
 }
 
 func (h *executor) close(c transport.ConnID, e *worker.Effect) {
@@ -215,6 +227,9 @@ func (h *executor) Closed(c transport.ConnID, err error) {
 	if errors.Is(err, transport.ErrMessageTooLarge) {
 		h.n.oversized.messages.Add(1)
 	}
+	if errors.Is(err, transport.ErrOutboxTotal) { // it ends as a slow consumer, whatever the policy
+		h.Step(worker.Input{Kind: worker.InPressure, Conn: worker.Conn(c), Level: uint8(transport.Full), On: true})
+	}
 	h.Step(worker.Input{Kind: worker.InClosed, Conn: worker.Conn(c), Lost: err, On: timedOut(err)})
 }
 
@@ -245,7 +260,7 @@ func (h *executor) Pressure(c transport.ConnID, level transport.Level) {
 	if h.isLane(c) { // its in-flight limit bounds the outbox
 		return
 	}
-	h.Step(worker.Input{Kind: worker.InPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.urgent})
+	h.Step(worker.Input{Kind: worker.InPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.urgent, Token: h.token})
 }
 
 // Turn implements transport.Handler: it handles the deadlines, and hands over what has been queued for other loops.

@@ -25,6 +25,8 @@ const (
 	LimitLists
 	LimitBarriers
 	LimitDelayedEvents
+	LimitCallData   // that a worker stores; not configurable
+	LimitSlowCaller // of progressive results; not configurable
 	limitCount
 )
 
@@ -37,6 +39,7 @@ var limitNames = [limitCount]string{
 	"limits.retained_total", "limits.retained_tombstones", "retained event size",
 	"limits.connections", "pending authentication requests", "pending meta calls", "pending lists", "pending barriers and claims",
 	"delayed events",
+	"stored call data", "the pause for a slow caller",
 }
 
 // String returns the limit's configuration key.

@@ -55,6 +55,7 @@ func (s *Sample) Facts() alarm.Facts {
 		{Label: "the limit of open files", Value: refused[transport.RefusedDescriptors]},
 		{Label: "the limit of sessions of a role or realm", Value: crowded},
 		{Label: "the limit of waiting TLS handshakes", Value: s.Transport.HandshakesRefused},
+		{Label: "limits.outbox_total", Value: s.Transport.OutboxEvicted},
 		{Label: "limits.input_total", Value: refused[transport.RefusedInput]},
 		{Label: route.LimitRealms.String(), Value: realms},
 	}

@@ -125,6 +125,8 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.rate", Value: rate},
 		alarm.Count{Label: "limits.message", Value: message + s.OversizedMessages},
 		alarm.Count{Label: "limits.body", Value: s.OversizedBodies},
+		alarm.Count{Label: "limits.outbox_total", Value: s.Transport.OutboxRefused},
+		alarm.Count{Label: "limits.compressors", Value: s.Transport.Compression.CompressorsRefused},
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
 		alarm.Count{Label: "history reads", Value: s.Cluster.Histories.ReadsRefused},

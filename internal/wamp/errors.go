@@ -35,8 +35,8 @@ const (
 	// Remedy: Get a new token. Retrying with the same one never succeeds.
 	ErrRevoked = "kleeblatt.error.revoked"
 
-	// ErrCanceled means that the caller canceled the call, the callee disconnected, or the callee's node became
-	// unreachable. The call may have run.
+	// ErrCanceled means that the caller canceled the call, the callee disconnected, the callee's node became
+	// unreachable, or the caller read its progressive results too slowly. The call may have run.
 	//
 	// Remedy: Retry only if the procedure is safe to run twice.
 	ErrCanceled = "wamp.error.canceled"

@@ -31,7 +31,7 @@ const (
 	Reply            // session (caller), call, flags, pass, payload
 	Error            // session (caller), call, uri (error), flags, pass, payload
 	Cancel           // session (callee), call, worker, mode
-	Pressure         // session (publisher), level
+	Pressure         // session (publisher), level; if the session is a callee, also call and worker
 	Refuse           // session (caller), call, level (why), rest: the frameInvoke that was refused
 	PublishTestament // like framePublish: what a session has left behind
 	Accept           // session (caller), call: the callee has the first part of a progressive call
@@ -140,7 +140,12 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 		dst = append(dst, f.Worker)
 		return appendNum(dst, uint64(f.Mode))
 	case Pressure:
-		return appendNum(dst, uint64(f.Level))
+		dst = appendNum(dst, uint64(f.Level))
+		if f.Call == 0 {
+			return dst
+		}
+		// Releases up to 0.3 ignore these fields, and pause the callee for limits.pause like a publisher.
+		return append(appendNum(dst, f.Call), f.Worker)
 	case Refuse:
 		dst = appendNum(dst, f.Call)
 		dst = appendNum(dst, uint64(f.Level))
@@ -258,6 +263,11 @@ func (f *Frame) Parse(frame []byte) error {
 		f.Mode = wamp.CancelMode(r.Num(uint64(wamp.Skip)))
 	case Pressure:
 		f.Level = uint8(r.Num(2))
+		f.Call = 0
+		if len(r.B) > 0 {
+			f.Call = r.Num(1<<64 - 1)
+			f.Worker = uint8(r.Num(broker.MaxWorkers - 1))
+		}
 	case Refuse:
 		f.Call = r.Num(1<<64 - 1)
 		f.Level = uint8(r.Num(0xff))

@@ -20,7 +20,7 @@ const (
 	InMessage                      // Conn, Bytes: one WAMP message, valid during Step
 	InClosed                       // Conn, Lost: why, nil for an orderly end; On: it timed out
 	// Conn, Level (0 drained, 1 half full, 2 full: a message was refused, 3 draining: it reads, if slowly),
-	// On (with 2: the message was urgent)
+	// On (with 2: the message was urgent), Token (with 2: of its FxSend)
 	InPressure
 	// Node, Bytes: one frame from a worker of this node (Node 0) or of another, valid during Step
 	InFrame
@@ -50,6 +50,8 @@ const (
 	InPremature      // Session, ID: other nodes have published this testament of a session that is still open
 	InRetainedMissed // Realm, Text (a topic): its subscribers may have missed a retained testament, or the event after one
 	InConverted      // the Conversion of the last FxConvert has run
+	InInflated       // Conn, ID: its next message counts as so many more against its rate
+	InTruncated      // Conn, Bytes: the beginning of a message that exceeds Worker.MessageLimit, valid during Step
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.
@@ -85,7 +87,7 @@ type Input struct {
 type EffectKind uint8
 
 const (
-	FxSend    EffectKind = iota + 1 // Conn, Bytes, Urgent
+	FxSend    EffectKind = iota + 1 // Conn, Bytes, Urgent, Token (usually 0, for InPressure)
 	FxFanout                        // Conns, Bytes
 	FxClose                         // Conn, GoingAway: flush, then close
 	FxReset                         // Conn: drop and close at once

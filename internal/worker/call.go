@@ -121,7 +121,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	if inParts {
 		f.Flags |= wire.FlagMore
 		if !w.beginProgressive(c, f) {
-			w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", "this session has too many progressive calls in flight, or the call's options are too large"))
+			w.endCall(c, wamp.ErrUnavailable, w.say(cannot[wamp.Call], m.URI, ": ", "this session or its user has too many progressive calls in flight (stored call data), or the call's options are too large"))
 			return
 		}
 	}
@@ -303,9 +303,10 @@ func (w *Worker) onReply(f *wire.Frame, node route.NodeSlot) {
 	}
 	if progress {
 		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)
-	} else {
-		w.closeCall(c)
+		w.pauses.results.callers.send(c, at)
+		return
 	}
+	w.closeCall(c)
 	w.send(slot, at, true)
 }
 
@@ -438,6 +439,9 @@ func (w *Worker) callerGone(slot uint32) {
 
 func (w *Worker) abandonCall(c dealer.Call) {
 	w.meter.AbandonCall(c.Tag)
+	if c.Kept != 0 {
+		w.releaseNote(&c, 0)
+	}
 	w.cancelCallee(&c, wamp.KillNoWait)
 }
 

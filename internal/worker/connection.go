@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -51,6 +52,15 @@ func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool)
 	}
 	r := &w.slots.receivers[slot]
 	return r.conn, r.serializer, true
+}
+
+// Owner returns who is charged for the memory of a connection, or the zero value before WELCOME. It changes nothing, so it
+// may be called while the effects of a step are carried out.
+func (w *Worker) Owner(c Conn) reserve.Owner {
+	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].role != nil {
+		return w.slots.sessions[slot].poolOwner()
+	}
+	return reserve.Owner{}
 }
 
 // ShownConnection are further details of a session, see Part.More: what everybody who may ask is told of its

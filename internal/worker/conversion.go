@@ -142,6 +142,9 @@ func (w *Worker) sendResultLater(c *dealer.Call, f *wire.Frame, progress bool) {
 	})
 	if progress {
 		w.caller.Touch(c, w.now)
+		if w.pauses.results.callers.lags(slot) {
+			w.pauses.results.callers.pace(c)
+		}
 	} else {
 		w.closeCall(c)
 	}

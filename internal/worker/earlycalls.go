@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/codec"
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -12,19 +13,14 @@ import (
 // (tables/takeover.go). An INVOCATION must not precede REGISTERED, and refusing these calls would fail them,
 // because the old session is no longer a candidate. So the worker queues them until the tables respond.
 
-const (
-	// maxEarlyCallBytes bounds the queued calls of one worker. Further calls are refused as if the callee were
-	// busy.
-	maxEarlyCallBytes = 32 << 20
-	// earlyCallOverhead is the approximate memory of a queued call beyond its frame.
-	earlyCallOverhead = 128
-)
+// earlyCallOverhead is the approximate memory of a queued call beyond its frame.
+const earlyCallOverhead = 128
 
-// earlyCalls are the calls that wait for their callee's REGISTERED.
+// earlyCalls are the calls that wait for their callee's REGISTERED. Calls that do not fit in callData.early are refused
+// as if the callee were busy.
 type earlyCalls struct {
 	expected map[pendingRegistration]*proposal // REGISTERs that may turn out to be takeovers
 	waiting  map[callKey]*earlyCall            // queued and not canceled
-	bytes    int
 }
 
 type pendingRegistration struct {
@@ -42,6 +38,7 @@ type callKey struct {
 type earlyCall struct {
 	from  dealer.Origin
 	frame []byte
+	owner reserve.Owner
 }
 
 func (c *earlyCall) key() callKey { return callKey{c.from.Node, c.from.Worker, c.from.Call} }
@@ -61,7 +58,7 @@ func (e *earlyCalls) expect(p *proposal) {
 // queueEarly queues a call that invoke has refused, if its callee is about to get REGISTERED. Otherwise it
 // returns the reason to report to the caller's worker.
 func (w *Worker) queueEarly(f *wire.Frame, node route.NodeSlot, why uint8) (_ uint8, queued bool) {
-	e := &w.early
+	e := &w.callData.queued
 	slot, open := w.sessionByID(f.Session)
 	if why != wire.RefusedGone || !open || len(e.expected) == 0 {
 		return why, false
@@ -74,23 +71,22 @@ func (w *Worker) queueEarly(f *wire.Frame, node route.NodeSlot, why uint8) (_ ui
 	if p == nil {
 		return why, false
 	}
-	if e.bytes+len(f.Payload.Raw) > maxEarlyCallBytes {
+	c := &earlyCall{dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}, wire.AppendFrame(nil, f), w.callerOwner(slot, f)}
+	if !w.takeCallData(&w.callData.early, c.owner, len(c.frame)+earlyCallOverhead) {
 		return wire.RefusedBusy, false
 	}
-	c := &earlyCall{dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}, wire.AppendFrame(nil, f)}
 	p.early = append(p.early, c)
 	e.waiting[c.key()] = c
-	e.bytes += len(c.frame) + earlyCallOverhead
 	return why, true
 }
 
 // cancelEarly drops a queued call that its caller has canceled.
 func (w *Worker) cancelEarly(f *wire.Frame, node route.NodeSlot) {
-	c := w.early.waiting[callKey{uint8(node), f.Worker, f.Call}]
+	c := w.callData.queued.waiting[callKey{uint8(node), f.Worker, f.Call}]
 	if c == nil {
 		return
 	}
-	delete(w.early.waiting, c.key())
+	delete(w.callData.queued.waiting, c.key())
 	if f.Mode == wamp.Kill { // the caller waits for a response
 		w.answerEarly(c)
 	}
@@ -107,12 +103,12 @@ func (w *Worker) answerEarly(c *earlyCall) {
 // releaseEarly handles the calls that waited for the response to p, in order. If the REGISTER failed, they are
 // refused and go to another callee.
 func (w *Worker) releaseEarly(p *proposal) {
-	e := &w.early
+	e := &w.callData.queued
 	if k := pendingOf(&p.op); e.expected[k] == p {
 		delete(e.expected, k)
 	}
 	for _, c := range p.early {
-		e.bytes -= len(c.frame) + earlyCallOverhead
+		w.callData.early.Release(c.owner, int64(len(c.frame)+earlyCallOverhead))
 		if e.waiting[c.key()] != c {
 			continue
 		}

@@ -59,7 +59,11 @@ func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
 	case wire.Cancel:
 		w.onCancelFrame(f, node)
 	case wire.Pressure:
-		w.onPressureFrame(f)
+		if f.Call != 0 {
+			w.pauses.results.callees.onFrame(f, node)
+		} else {
+			w.onPressureFrame(f)
+		}
 	case wire.Refuse:
 		w.onRefuse(f, node)
 	case wire.Accept:

@@ -304,6 +304,7 @@ func (w *Worker) afterRelease(slot uint32) {
 	}
 	if !w.heldTooMuch(slot) {
 		w.release(heldKey(slot))
+		w.pauses.results.callers.drained(slot)
 	} else if e := w.pauses.episodes[heldKey(slot)]; e != nil {
 		for i := range e.held {
 			if !e.held[i].here {

@@ -92,3 +92,47 @@ func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
 	}
 	w.fail(slot, wamp.Call, m.Request, uri, text)
 }
+
+// MessageLimit returns the size of the largest message that the session of a connection may send, or 0 before WELCOME.
+func (w *Worker) MessageLimit(c Conn) int {
+	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].role != nil {
+		return w.slots.sessions[slot].role.longest
+	}
+	return 0
+}
+
+// onInflated charges the inflation of the next message to its session's rate.
+func (w *Worker) onInflated(in *Input) {
+	slot, ok := w.slots.byConn.get(uint64(in.Conn))
+	if !ok || w.slots.sessions[slot].state != stateOpen {
+		return
+	}
+	s := &w.slots.sessions[slot]
+	if s.due <= w.now {
+		s.due = w.now
+		s.behind = false
+		delete(w.usage.heldSince, slot)
+	}
+	s.due += int64(in.ID) * s.role.cost
+}
+
+// onTruncated refuses a compressed message that was inflated only up to its session's limit.
+func (w *Worker) onTruncated(in *Input) {
+	slot, ok := w.slots.byConn.get(uint64(in.Conn))
+	if ok && w.review.running {
+		w.refresh(slot)
+	}
+	if !ok || w.slots.sessions[slot].state != stateOpen {
+		return
+	}
+	m := &w.input.message
+	if !w.slots.sessions[slot].asking && w.input.parser.ParseHead(w.slots.receivers[slot].serializer, in.Bytes, m) {
+		w.stats.Received[m.Type]++
+		w.countReceived(slot, m.Type, len(in.Bytes))
+		if !w.charge(slot, m.Type) || w.refuse(slot, m, wamp.ErrPayloadSizeExceeded, oversized) {
+			return
+		}
+	}
+	w.stats.Oversized++
+	w.abort(slot, wamp.ErrPayloadSizeExceeded, oversized)
+}

@@ -43,6 +43,8 @@ type pauses struct {
 	episodes map[receiverKey]*episode
 	// which sender waits for which receiver, so that none is told twice in one episode
 	held map[pauseKey]struct{}
+
+	results *resultPacing
 }
 
 func (p *pauses) init() {
@@ -224,6 +226,7 @@ const (
 func (w *Worker) sendPressure(to *sender, level uint8) {
 	f := &w.scratch.reply
 	f.Kind, f.Session, f.Level = wire.Pressure, to.session, level
+	f.Call = 0
 	if to.node != 0 {
 		w.forwardTo(uint8(to.node), w.encode(f))
 	} else if owner := IndexOf(to.session, w.config.Count); owner != w.config.Index {
@@ -333,6 +336,7 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		w.slots.sessions[slot].lists = false
 		w.recovered(slot)
 		w.release(receiverKey(slot))
+		w.pauses.results.callers.drained(slot)
 		w.presenceDrained(slot)
 		w.replays.resume(slot)
 	case 1:
@@ -343,13 +347,15 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 	case 4: // who is slow gets a last chance
 		w.notSlow(slot)
 		r.flags |= congested | nearly
-	case 6: // the node itself is still writing: whether the session reads will show
+	case 6: // the node or the line is still busy, so the session counts as reading for one more pause
+		s := &w.slots.sessions[slot]
+		s.readAt = max(s.readAt, w.now+int64(w.limits.PauseMax)-w.patience())
 		w.waitOn(slot, int64(w.limits.PauseMax))
 	case 5:
 		if s := w.slots.sessions[slot].state; s != stateClosing {
 			w.abort(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
-				"messages, and this session's was the largest; send it again later, or split it into "+
-				"smaller messages")
+				"messages (limits.input_total), and this session's realm and user were using the most; send the message "+
+				"again later, or split it into smaller messages")
 		}
 	case 2:
 		r.flags |= congested

@@ -101,7 +101,12 @@ func (w *Worker) beginProgressive(c *dealer.Call, f *wire.Frame) bool {
 
 // note keeps b with the call, and counts it; letGo takes it back.
 func (w *Worker) note(c *dealer.Call, b []byte) bool {
+	pool, owner := &w.callData.progressive, w.slots.sessions[c.Caller].poolOwner()
+	if !w.takeCallData(pool, owner, len(b)) {
+		return false
+	}
 	if !w.caller.Note(c, b) {
+		pool.Release(owner, int64(len(b)))
 		return false
 	}
 	c.Kept += uint32(len(b))
@@ -112,12 +117,21 @@ func (w *Worker) note(c *dealer.Call, b []byte) bool {
 // letGo is what follows for its caller when a call ends, or as much of it as has waited: keep is what is
 // still kept.
 func (w *Worker) letGo(c *dealer.Call, keep uint32) {
-	w.slots.sessions[c.Caller].kept -= c.Kept - keep
-	c.Kept = keep
+	if c.Kept != keep {
+		w.releaseNote(c, keep)
+	}
 	if c.Waits {
 		c.Waits = false
 		w.unpause(uint32(c.Caller), 1)
 	}
+}
+
+// releaseNote returns the charge for all but the first keep bytes of a call's note.
+func (w *Worker) releaseNote(c *dealer.Call, keep uint32) {
+	s := &w.slots.sessions[c.Caller]
+	w.callData.progressive.Release(s.poolOwner(), int64(c.Kept-keep))
+	s.kept -= c.Kept - keep
+	c.Kept = keep
 }
 
 func headOf(note []byte) []byte {
@@ -133,7 +147,7 @@ func (w *Worker) wait(c *dealer.Call, more bool, p codec.Payload) {
 	}
 	head[noteLengthBytes+1] = p.N
 	if !w.note(c, head[:]) || !w.note(c, p.Raw) {
-		w.breakCall(c, true, wamp.ErrUnavailable, "too many chunks of progressive calls are waiting for callees; send them more slowly")
+		w.breakCall(c, true, wamp.ErrUnavailable, "too many chunks of progressive calls are waiting for callees (stored call data); send them more slowly")
 		return
 	}
 	if !c.Waits {

@@ -210,7 +210,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	p := w.openProposal(s.realm, proposalKey{}, op)
 	p.waiting = append(p.waiting, waiter{slot: slot, session: s.id, request: m.Request, role: s.role.Role, claims: w.claimsOf(slot)})
 	if op.Owner != "" || op.ForceReregister || op.Shard != 0 {
-		w.early.expect(p)
+		w.callData.queued.expect(p)
 	}
 	w.await(slot, route.OpRegister, barrier)
 	w.propose(op, p.token)

@@ -25,7 +25,9 @@ func (w *Worker) keep(v *dealer.Invocation, f *wire.Frame, frame []byte) {
 		frame = w.encode(f)
 		w.arena = w.arena[:at]
 	}
-	w.callee.Note(v, frame)
+	if w.callee.NoteBytes()+len(frame) <= unchargedRerouteBytes || w.chargeReroute(v, f, len(frame)) {
+		w.callee.Note(v, frame)
+	}
 }
 
 // giveBack ends an invocation whose callee is not available.
@@ -36,7 +38,8 @@ func (w *Worker) giveBack(v *dealer.Invocation, slot uint32) {
 	call := w.arena[at:len(w.arena):len(w.arena)]
 	w.callee.Close(v)
 	if len(call) == 0 {
-		w.answer(&from, slot, wamp.ErrNoAvailableCallee)
+		w.answerText(&from, slot, wamp.ErrNoAvailableCallee, "the callee is unavailable, and the call could not be rerouted because it is "+
+			"larger than 256 KiB or its user has too many calls in flight (stored call data); try again later")
 		return
 	}
 	w.stats.Rerouted++

@@ -23,6 +23,7 @@ const (
 	lingerTimer                        // key: a user, slot: bytes; what an ended session left in the tables is gone
 	repairTimer                        // key: see repairs; a topic that has had a retained testament is due for a check
 	replayTimer                        // retained events are waiting to be sent
+	pacingTimer                        // the calls that pause their callees have to be checked
 	reviewTimer                        // the review after a reload has more to check
 )
 

@@ -148,7 +148,6 @@ type Worker struct {
 	caller        *dealer.Calls
 	callee        *dealer.Invocations
 	registrations registrations
-	early         earlyCalls
 
 	// Other nodes, the tables and time.
 	peers     peerStates
@@ -169,6 +168,7 @@ type Worker struct {
 
 	// These take several KiB and come last, because access to a field beyond the first 4 KiB needs an explicit nil check.
 	measurements
+	callData   callData
 	procedures procedures
 	cache      matchCache
 }
@@ -251,6 +251,8 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.pauses.init()
 	w.repairs.init(w)
 	w.replays.init(w, c.OutboxBytes)
+	w.pauses.results = newResultPacing(w)
+	w.callData.init(w.callee)
 	w.SetJudges(c.Judges)
 	return w
 }
@@ -319,8 +321,14 @@ func (w *Worker) onOther(in *Input) {
 		}
 	case InPressure:
 		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
-			w.onPressure(slot, in.Level, in.On)
+			if in.Token == 0 || !w.pauses.results.callers.rejected(in.Token) {
+				w.onPressure(slot, in.Level, in.On || in.Token != 0)
+			}
 		}
+	case InInflated:
+		w.onInflated(in)
+	case InTruncated:
+		w.onTruncated(in)
 	case InApplied:
 		w.onApplied(in)
 	case InRevoked:
@@ -495,6 +503,10 @@ func (w *Worker) onTick() {
 		}
 		if t.kind == lingerTimer {
 			w.usage.tables.expire(t)
+			continue
+		}
+		if t.kind == pacingTimer {
+			w.pauses.results.onTimer(w)
 			continue
 		}
 		if t.kind == leaveTimer {

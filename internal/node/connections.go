@@ -1,0 +1,32 @@
+package node
+
+import (
+	"kleeblatt/internal/reserve"
+	"kleeblatt/internal/worker"
+	"kleeblatt/transport"
+)
+
+// The optional interfaces through which the transport applies its limits per session.
+var (
+	_ transport.Owners    = (*executor)(nil)
+	_ transport.Inflation = (*executor)(nil)
+)
+
+// Owner implements transport.Owners.
+func (h *executor) Owner(c transport.ConnID) reserve.Owner { return h.worker.Owner(worker.Conn(c)) }
+
+// MessageLimit implements transport.Inflation.
+func (h *executor) MessageLimit(c transport.ConnID) int { return h.worker.MessageLimit(worker.Conn(c)) }
+
+// Inflated implements transport.Inflation. Each step counts as one more message against the session's rate.
+func (h *executor) Inflated(c transport.ConnID, steps int) {
+	h.Step(worker.Input{Kind: worker.InInflated, Conn: worker.Conn(c), ID: uint64(steps)})
+}
+
+// ReceivedPrefix implements transport.Inflation.
+func (h *executor) ReceivedPrefix(c transport.ConnID, prefix []byte) {
+	h.source = c
+	h.message.Bytes = nil
+	h.Step(worker.Input{Kind: worker.InTruncated, Conn: worker.Conn(c), Bytes: prefix})
+	h.source = 0
+}

@@ -1,0 +1,242 @@
+package transport
+
+import "unsafe"
+
+const (
+	// blockBytes is the size of the largest block. The arena is divided at its multiples, so the connections that have
+	// to keep the same part of it find the same block.
+	blockBytes = 32 << 10
+	// minSharedBytes is the size from which a range of the arena is kept in shared blocks. A shorter one would pin
+	// mostly the messages of other connections.
+	minSharedBytes = blockBytes / 2
+	// segmentBytes is the memory of a segment, in a slice that grows by doubling.
+	segmentBytes = 2 * int64(unsafe.Sizeof(segment{}))
+
+	// The unused blocks and backlogs that a loop keeps for reuse.
+	maxSpareBlocks   = 1024
+	maxSpareBacklogs = 256
+	maxSpareSegments = 64 // per backlog
+)
+
+// block is a reference-counted buffer of one loop. Its contents never change, but a private block may get more.
+type block struct {
+	buf    []byte
+	refs   int
+	shared bool    // it is a copy of the arena from index*blockBytes
+	index  int     // in arena.blocks, until the next flush
+	realm  *holder // that is charged for a shared block; only its connections may refer to it
+	lent   bool    // the writer of a closed connection may still read buf, so it must not be reused
+}
+
+// segment is a part of a block that a connection has yet to write.
+type segment struct {
+	block      *block
+	start, end uint32
+}
+
+func (s segment) bytes() []byte { return s.block.buf[s.start:s.end] }
+
+// backlog is the output of a connection that its socket has not accepted yet.
+type backlog struct {
+	segments []segment
+	head     int // segments[:head] are written
+
+	holder         *holder // in Server.outbox; nil for a link, whose window bounds it
+	weight, memory int64   // the changes that the holder has not been charged yet
+	sealed         int64   // the memory of seam.rest, as last counted
+
+	meter readMeter
+}
+
+func (b *backlog) pending() []segment { return b.segments[b.head:] }
+
+// backlogPool holds a loop's unused blocks and backlogs.
+type backlogPool struct {
+	blocks   []*block
+	backlogs []*backlog
+}
+
+// reuse takes the last element of spare, or allocates one.
+func reuse[T any](spare *[]*T) *T {
+	last := len(*spare) - 1
+	if last < 0 {
+		return new(T)
+	}
+	v := (*spare)[last]
+	*spare = (*spare)[:last]
+	return v
+}
+
+// backlogOf returns the backlog of c, and starts one if there is none.
+func (l *loop) backlogOf(c *conn) *backlog {
+	if c.out == nil {
+		c.out = reuse(&l.spare.backlogs)
+		if c.framing != Link {
+			c.out.holder = l.server.outbox.open(l, c)
+		}
+	}
+	return c.out
+}
+
+// keepUnsent adds the ranges from head on, without their first skip bytes, to the backlog. This may close c.
+func (l *loop) keepUnsent(c *conn, head uint32, skip int) {
+	b := l.backlogOf(c)
+	for ; head != 0; head = l.arena.ranges[head].next {
+		r := l.arena.ranges[head]
+		start, end := int(r.start)+skip, int(r.end)
+		skip = max(start-end, 0)
+		if end-start >= minSharedBytes {
+			l.keepShared(b, start, end)
+		} else if start < end {
+			l.keepPrivate(b, l.arena.buf[start:end])
+		}
+	}
+	l.keptUnsent(c)
+}
+
+// keepShared appends references to arena.buf[start:end]. Only the first connection that needs a block copies it.
+func (l *loop) keepShared(b *backlog, start, end int) {
+	a := &l.arena
+	for i := start / blockBytes; start < end; i++ {
+		base := i * blockBytes
+		stop := min(end, base+blockBytes)
+		for len(a.blocks) <= i {
+			a.blocks = append(a.blocks, nil)
+		}
+		k := a.blocks[i]
+		if k == nil || k.realm != b.holder.realm() || len(k.buf) < stop-base {
+			data := a.buf[base:min(base+blockBytes, len(a.buf))]
+			k = l.newBlock(b, len(data))
+			k.buf = append(k.buf, data...)
+			k.shared = true
+			k.index = i
+			k.realm = b.holder.realm()
+			a.blocks[i] = k
+		}
+		b.push(segment{k, uint32(start - base), uint32(stop - base)})
+		start = stop
+	}
+}
+
+// keepPrivate appends a copy of p, which is shorter than a block.
+func (l *loop) keepPrivate(b *backlog, p []byte) {
+	size := 0
+	if pending := b.pending(); len(pending) > 0 && !pending[len(pending)-1].block.shared {
+		last := &pending[len(pending)-1]
+		k := last.block
+		n := min(len(p), cap(k.buf)-len(k.buf))
+		k.buf = append(k.buf, p[:n]...)
+		last.end += uint32(n)
+		p = p[n:]
+		size = min(2*cap(k.buf), blockBytes)
+	}
+	if len(p) > 0 {
+		k := l.newBlock(b, max(size, len(p)))
+		k.buf = append(k.buf, p...)
+		b.push(segment{k, 0, uint32(len(p))})
+	}
+}
+
+func (l *loop) newBlock(b *backlog, size int) *block {
+	k := reuse(&l.spare.blocks)
+	k.buf = l.buffers.get(size)
+	b.memory += int64(cap(k.buf))
+	return k
+}
+
+func (b *backlog) push(s segment) {
+	if len(b.segments) == cap(b.segments) && b.head > len(b.segments)/2 {
+		n := copy(b.segments, b.pending())
+		clear(b.segments[n:])
+		b.segments = b.segments[:n]
+		b.head = 0
+	}
+	b.segments = append(b.segments, s)
+	s.block.refs++
+	b.weight += int64(cap(s.block.buf))
+	b.memory += segmentBytes
+}
+
+// advance removes the first n bytes of a backlog.
+func (l *loop) advance(b *backlog, n int) {
+	for n > 0 {
+		s := &b.segments[b.head]
+		if n < int(s.end-s.start) {
+			s.start += uint32(n)
+			return
+		}
+		n -= int(s.end - s.start)
+		l.dropSegment(b)
+	}
+}
+
+// dropSegment removes the first segment, and frees its block if that was the last reference.
+func (l *loop) dropSegment(b *backlog) {
+	k := b.segments[b.head].block
+	b.segments[b.head] = segment{}
+	b.head++
+	b.weight -= int64(cap(k.buf))
+	b.memory -= segmentBytes
+	k.refs--
+	if k.refs > 0 {
+		return
+	}
+	b.memory -= int64(cap(k.buf))
+	if k.index < len(l.arena.blocks) && l.arena.blocks[k.index] == k {
+		l.arena.blocks[k.index] = nil
+	}
+	if !k.lent {
+		l.buffers.put(k.buf)
+	}
+	*k = block{}
+	if len(l.spare.blocks) < maxSpareBlocks {
+		l.spare.blocks = append(l.spare.blocks, k)
+	}
+}
+
+// settle charges the changes of c's backlog to its holder.
+func (l *loop) settle(c *conn) {
+	b := c.out
+	if s := c.seam(); s != nil {
+		more := int64(cap(s.rest)) - b.sealed
+		b.sealed += more
+		b.weight += more
+		b.memory += more
+	}
+	if b.holder != nil && (b.weight != 0 || b.memory != 0) {
+		l.server.outbox.charge(b.holder, b.weight, b.memory)
+	}
+	b.weight = 0
+	b.memory = 0
+}
+
+// dropBacklog frees the backlog of c, which is empty unless c is being closed.
+func (l *loop) dropBacklog(c *conn) {
+	b := c.out
+	if b == nil {
+		return
+	}
+	writer := c.stream()
+	for len(b.pending()) > 0 {
+		if writer != nil && writer.inFlight > 0 {
+			b.pending()[0].block.lent = true
+		}
+		l.dropSegment(b)
+	}
+	if s := c.seam(); s != nil {
+		l.buffers.put(s.rest)
+		s.rest = nil
+	}
+	l.settle(c)
+	if b.holder != nil {
+		l.server.outbox.close(b.holder)
+	}
+	if c.has(flagHalf) {
+		l.becomeDrained(c)
+	}
+	c.out = nil
+	if len(l.spare.backlogs) < maxSpareBacklogs && cap(b.segments) <= maxSpareSegments {
+		*b = backlog{segments: b.segments[:0]}
+		l.spare.backlogs = append(l.spare.backlogs, b)
+	}
+}

@@ -1,0 +1,74 @@
+package transport
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"kleeblatt/internal/deflate"
+	"kleeblatt/internal/reserve"
+)
+
+// compressorPool counts the compressors that connections own, on all loops.
+type compressorPool struct {
+	mu   sync.Mutex
+	pool reserve.Pool
+
+	released atomic.Uint64 // a refused connection tries again only after this has changed
+	refused  atomic.Uint64 // connections that did not get one
+}
+
+func (p *compressorPool) take(o reserve.Owner) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pool.Take(o, 1)
+}
+
+func (p *compressorPool) release(o reserve.Owner) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pool.Release(o, 1)
+	p.released.Add(1)
+}
+
+func (p *compressorPool) used() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pool.Used()
+}
+
+// ownCompressor is a compressor of the pool.
+type ownCompressor struct {
+	*deflate.Compressor
+	owner reserve.Owner
+}
+
+// hasCompressor reports whether c compresses with context, and gives it a compressor if it should and one is available.
+func (l *loop) hasCompressor(c *conn, x *extension) bool {
+	if x.own != nil || x.mode != CompressContext || !x.serverContext {
+		return x.own != nil
+	}
+	p := &l.server.compressors
+	released := p.released.Load()
+	if x.refused && x.refusedAt == released {
+		return false
+	}
+	if owner := l.ownerOf(c); p.take(owner) {
+		x.own = &ownCompressor{deflate.NewCompressor(x.window), owner}
+		return true
+	}
+	x.refusedAt = released
+	if !x.refused {
+		x.refused = true
+		p.refused.Add(1)
+		l.server.notice("a client's messages are compressed without context, because all compressors are in use: "+
+			"raise limits.compressors", l.speakerOf(c), "", nil)
+	}
+	return false
+}
+
+func (l *loop) releaseCompressor(x *extension) {
+	if x != nil && x.own != nil {
+		l.server.compressors.release(x.own.owner)
+		x.own = nil
+	}
+}

@@ -1,0 +1,99 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"kleeblatt/internal/deflate"
+	"kleeblatt/internal/wamp"
+)
+
+// InflationStep is the unit in which [Inflation] reports the growth of a message.
+const InflationStep = 64 << 10
+
+// Inflation is an optional interface of a [Handler]. It bounds the work that a client can cause with messages that are
+// small on the wire and large when inflated.
+type Inflation interface {
+	// MessageLimit returns the size of the largest message that the handler accepts from c, or 0 if only the limit of
+	// Loop.SetLimit applies.
+	MessageLimit(c ConnID) int
+	// Inflated is called before a message is delivered that inflation has enlarged by so many InflationSteps.
+	Inflated(c ConnID, steps int)
+	// ReceivedPrefix is called instead of Handler.Received for a compressed message that exceeds MessageLimit. The rest
+	// of the message is discarded. If later messages could depend on it, the loop closes the connection instead.
+	ReceivedPrefix(c ConnID, prefix []byte)
+}
+
+// compressedMessage inflates and delivers a message, and reports whether c takes another one in this loop iteration.
+func (l *loop) compressedMessage(c *conn, payload []byte) bool {
+	x, z := c.x.extension, &l.compression
+	limit := c.limit
+	if l.optional.inflation != nil {
+		limit = min(limit, or(l.optional.inflation.MessageLimit(c.id()), limit))
+	}
+	msg, err := l.inflate(c, payload, limit)
+	keepScratch(&z.inflated, msg)
+	refusable := limit < c.limit && c.framing == WebSocket && !x.clientContext
+	switch {
+	case err == deflate.ErrTooLarge && !refusable:
+		if len(msg) < c.limit {
+			c.limit = limit // for the close frame
+		}
+		l.fail(c, ErrMessageTooLarge)
+		return false
+	case err == deflate.ErrCorrupt:
+		l.fail(c, ErrCompressedData)
+		return false
+	}
+	z.receivedDeflated.Add(uint64(len(payload)))
+	z.receivedPlain.Add(uint64(len(msg)))
+	if steps := (len(msg) - len(payload)) / InflationStep; steps > 0 && l.optional.inflation != nil {
+		l.optional.inflation.Inflated(c.id(), steps)
+	}
+	if err != nil {
+		l.counters.messagesIn++
+		l.optional.inflation.ReceivedPrefix(c.id(), msg)
+		if c.takes() && Nanotime() > l.turnEnds {
+			l.deferInput(c)
+		}
+		return c.takes()
+	}
+	if x.clientContext { // before the handler, which may modify msg
+		x.history.Add(msg, clientWindow)
+	}
+	return l.webSocketMessage(c, msg)
+}
+
+// inflate inflates a WebSocket message up to the first WAMP message that exceeds limit. A batch may be larger than limit,
+// so it is inflated again with twice the room as long as all its messages fit.
+func (l *loop) inflate(c *conn, payload []byte, limit int) ([]byte, error) {
+	z := &l.compression
+	for room := limit; ; room = min(2*room, c.limit) {
+		msg, err := z.decompressor.Inflate(z.inflated, payload, c.x.extension.history, room)
+		if err != deflate.ErrTooLarge || c.framing != WebSocketBatched || room == c.limit || batchExceeds(c.serializer, msg, limit) {
+			return msg, err
+		}
+	}
+}
+
+// batchExceeds reports whether the beginning of a batch shows that one of its messages is longer than limit.
+func batchExceeds(s wamp.Serializer, p []byte, limit int) bool {
+	if s == wamp.JSON {
+		for len(p) > limit {
+			last := max(bytes.LastIndexByte(p[:limit+1], batchSeparator), bytes.LastIndexByte(p[:limit+1], octalSeparator))
+			if last < 0 {
+				return true
+			}
+			p = p[last+1:]
+		}
+		return false
+	}
+	for len(p) >= 4 {
+		n := int64(binary.BigEndian.Uint32(p))
+		if n > int64(limit) {
+			return true
+		}
+		p = p[min(4+int(n), len(p)):]
+	}
+	return false
+}

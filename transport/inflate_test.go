@@ -1,0 +1,65 @@
+package transport
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/gobwas/ws"
+)
+
+const sessionLimit = 256 << 10
+
+// inflatingHandler implements Inflation. It echoes, and responds to a prefix with its last bytes.
+type inflatingHandler struct {
+	hooks
+	steps chan int
+}
+
+func (h *inflatingHandler) MessageLimit(ConnID) int      { return sessionLimit }
+func (h *inflatingHandler) Inflated(_ ConnID, steps int) { h.steps <- steps }
+
+func (h *inflatingHandler) ReceivedPrefix(c ConnID, prefix []byte) {
+	h.l.Send(c, prefix[sessionLimit-3:], false)
+}
+
+func TestInflationStopsAtTheSessionLimit(t *testing.T) {
+	h := &inflatingHandler{steps: make(chan int, 10)}
+	h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, boundMax) }
+	s := serve(t, Config{Loops: 1, NewHandler: func(_ int, l Loop) Handler { h.l = l; return h }}, nil)
+	join := func(protocol string, mode Compression) *client {
+		s.OfferCompression(mode)
+		c := connect(t, s.Addrs()[0])
+		c.request("/ws", protocol, "Sec-WebSocket-Extensions: "+browserOffer)
+		return c
+	}
+	large, fits := prose(4*sessionLimit), prose(sessionLimit)
+
+	c := join("wamp.2.cbor", CompressOn)
+	c.put(compressedFrame(ws.OpBinary, true, deflated(large))...)
+	c.put(compressedFrame(ws.OpBinary, true, deflated(fits))...)
+	c.wantFrame(ws.OpBinary, fits[sessionLimit-3:])
+	c.wantFrame(ws.OpBinary, fits)
+	if refused, accepted := recv(t, h.steps), recv(t, h.steps); refused != 3 || accepted != 3 {
+		t.Errorf("%d and %d steps were reported", refused, accepted)
+	}
+
+	c = join("wamp.2.cbor", CompressContext)
+	c.put(compressedFrame(ws.OpBinary, true, deflated(large))...)
+	c.wantClose(ws.StatusMessageTooBig)
+
+	for protocol, enc := range map[string]encoding{"wamp.2.json.batched": encSeparated, "wamp.2.cbor.batched": encPrefixed} {
+		op := map[encoding]ws.OpCode{encSeparated: ws.OpText, encPrefixed: ws.OpBinary}[enc]
+		batch := bytes.Repeat(appendFrame(nil, enc, fits), 3)
+		c = join(protocol, CompressOn)
+		c.put(compressedFrame(op, true, deflated(batch))...)
+		for got := 0; got < len(batch); {
+			gotOp, p := c.readFrame()
+			if gotOp != op {
+				t.Fatalf("%s: a batch of messages within the limit got %.100q", protocol, p)
+			}
+			got += len(p)
+		}
+		c.put(compressedFrame(op, true, deflated(appendFrame(batch, enc, prose(8*sessionLimit))))...)
+		c.wantClose(ws.StatusMessageTooBig)
+	}
+}

@@ -1,0 +1,193 @@
+package transport
+
+import (
+	"container/heap"
+	"sync"
+	"sync/atomic"
+
+	"kleeblatt/internal/reserve"
+)
+
+// Owners is an optional interface of a [Handler]. Without it, all clients count as anonymous sessions of one realm.
+type Owners interface {
+	// Owner returns who is charged for the memory of c, or the zero value if the client has not logged in. It may be
+	// called from within the methods of Loop, and must not call them.
+	Owner(c ConnID) reserve.Owner
+}
+
+func (l *loop) ownerOf(c *conn) reserve.Owner {
+	if l.optional.owners == nil {
+		return reserve.Owner{}
+	}
+	return l.optional.owners.Owner(c.id())
+}
+
+// maxSpareHolders bounds the unused holders that a ledger keeps for reuse.
+const maxSpareHolders = 1024
+
+// ledger ranks the holders of one memory budget on all loops: realms, the users of each realm, and the connections of
+// each user. The anonymous sessions of a realm count as one user. The zero value is empty and usable.
+type ledger struct {
+	total atomic.Int64 // the sum of the realms
+
+	mu    sync.Mutex
+	root  holder
+	spare []*holder
+}
+
+// holder is a realm, a user or a connection. Only connections that hold memory have one. The ledger's mutex guards all
+// fields, but the connection's loop may read the parents without it.
+type holder struct {
+	bytes  int64
+	parent *holder
+	index  int // in parent.members
+
+	// Of a realm or user.
+	name    string
+	members largestFirst
+	byName  map[string]*holder
+
+	// Of a connection.
+	loop *loop
+	conn ConnID
+}
+
+// realm returns the realm of a connection's holder, or nil for nil.
+func (h *holder) realm() *holder {
+	if h == nil {
+		return nil
+	}
+	return h.parent.parent
+}
+
+// open adds a connection that holds nothing yet.
+func (g *ledger) open(l *loop, c *conn) *holder {
+	owner := l.ownerOf(c)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	h := g.add(g.member(g.member(&g.root, owner.Realm), owner.User))
+	h.loop = l
+	h.conn = c.id()
+	return h
+}
+
+// member returns the named member of parent, and adds it if there is none.
+func (g *ledger) member(parent *holder, name string) *holder {
+	h := parent.byName[name]
+	if h == nil {
+		h = g.add(parent)
+		h.name = name
+		if parent.byName == nil {
+			parent.byName = map[string]*holder{}
+		}
+		parent.byName[name] = h
+	}
+	return h
+}
+
+func (g *ledger) add(parent *holder) *holder {
+	h := reuse(&g.spare)
+	h.parent = parent
+	heap.Push(&parent.members, h)
+	return h
+}
+
+// close removes a connection whose charges have all been returned.
+func (g *ledger) close(h *holder) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for h != &g.root && len(h.members) == 0 {
+		parent := h.parent
+		heap.Remove(&parent.members, h.index)
+		delete(parent.byName, h.name)
+		if len(g.spare) < maxSpareHolders && cap(h.members) <= 8 {
+			*h = holder{members: h.members, byName: h.byName}
+			g.spare = append(g.spare, h)
+		}
+		h = parent
+	}
+}
+
+// charge adds weight to a connection and its user, and memory to its realm and the total. The two differ when
+// connections share memory: it counts for each of them, but only once for their realm.
+func (g *ledger) charge(h *holder, weight, memory int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	h.grow(weight)
+	h.parent.grow(weight)
+	h.realm().grow(memory)
+	g.total.Add(memory)
+}
+
+func (h *holder) grow(bytes int64) {
+	h.bytes += bytes
+	heap.Fix(&h.parent.members, h.index)
+}
+
+// victim returns the connection that has to pay when the budget is exceeded: the largest one of the largest user of the
+// largest realm. The loop is nil if there is none.
+//
+// growing is a connection of the calling loop, or nil. It is preferred if it belongs to that user and is at least half
+// as large, because the caller can close it without waiting for another loop.
+func (g *ledger) victim(growing *holder) (*loop, ConnID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	h := &g.root
+	for len(h.members) > 0 {
+		h = h.members[0]
+	}
+	if growing != nil && growing.parent == h.parent && growing.loop != h.loop && 2*growing.bytes >= h.bytes {
+		h = growing
+	}
+	return h.loop, h.conn
+}
+
+// holdsMuch reports whether the reserve is closed to a connection when used bytes of limit are taken. It stays open to a
+// realm that holds less than half as much as the largest one, because that one has to pay first.
+func (g *ledger) holdsMuch(h *holder, used, limit int64) bool {
+	rule := reserve.Rule{Limit: limit, UserWeight: reserve.WeightPlaces}
+	if h == nil || !rule.NeedsReserve(used, 0) {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	q := reserve.Request{Realm: h.realm().bytes, User: h.parent.bytes}
+	if h.parent.name == "" {
+		q.User = h.bytes
+	}
+	return 2*q.Realm >= g.root.members[0].bytes && !rule.Admits(used, q)
+}
+
+// largestFirst implements heap.Interface.
+type largestFirst []*holder
+
+func (s largestFirst) Len() int           { return len(s) }
+func (s largestFirst) Less(i, j int) bool { return s[i].bytes > s[j].bytes }
+
+func (s largestFirst) Swap(i, j int) {
+	s[i], s[j] = s[j], s[i]
+	s[i].index = i
+	s[j].index = j
+}
+
+func (s *largestFirst) Push(x any) {
+	h := x.(*holder)
+	h.index = len(*s)
+	*s = append(*s, h)
+}
+
+func (s *largestFirst) Pop() any {
+	last := len(*s) - 1
+	h := (*s)[last]
+	(*s)[last] = nil
+	*s = (*s)[:last]
+	return h
+}
+
+// requestRelief makes the loop check both budgets, because it has the connection that must pay. It may be called from
+// any goroutine.
+func (l *loop) requestRelief() {
+	if !l.mail.relieving.Swap(true) {
+		l.post(mail{kind: mailRelieve})
+	}
+}

@@ -1,0 +1,192 @@
+package transport
+
+import "time"
+
+// A socket becomes writable in steps of 64 KiB or more, which takes half a second on a line of 1 Mbit/s. That is far too
+// late to tell a slow client from a stuck one, so the loop also polls the connections whose outbox is half full.
+
+const (
+	// progressBytes have to leave for the client after HalfFull for Draining to be reported. Before HalfFull they would
+	// prove little, because the client's kernel accepts megabytes even if the client never reads.
+	progressBytes = 32 << 10
+	// progressCredit is how long a client counts as reading for each progressBytes. The handler is expected to wait that
+	// long after Draining, so the loop repeats Draining only while more credit is left.
+	progressCredit = int64(500 * time.Millisecond)
+	// Credit accumulates, so a retransmission or a window that opens in steps does not make a steady reader look stuck.
+	// The limit is the time in which the client reads maxCreditBytes, so a fast reader that stops is noticed as early as
+	// any other, and at most maxCredit.
+	maxCreditBytes = 512 << 10
+	maxCredit      = int64(3 * time.Second)
+	// warmUpTime is how long after HalfFull a busy line is reported as Sending, which allows for TCP's slow start.
+	warmUpTime = int64(1500 * time.Millisecond)
+
+	// The polling intervals while the speed is unknown, while the client reads, and once it is stuck.
+	fastPoll = int64(20 * time.Millisecond)
+	slowPoll = int64(100 * time.Millisecond)
+	idlePoll = int64(time.Second)
+)
+
+// readMeter measures how fast a client reads its backlog.
+type readMeter struct {
+	accepted int64 // bytes of the backlog that the socket has accepted
+	position int64 // accepted, minus what the kernel had not sent, at the last measurement
+	read     int64 // the advance of position while the outbox was half full
+	since    int64 // the last HalfFull at which the client had no credit
+	creditTo int64 // until when the client counts as reading
+
+	drainedAt  int  // the size of the outbox at which Drained is reported
+	secondHuge bool // see takesSecondHuge
+
+	pollAt int64
+	listed int // its index in readers.conns plus one, or 0
+}
+
+// earn adds the credit for so many steps of progressBytes.
+func (m *readMeter) earn(now int64, steps int64) {
+	limit := int64(float64(now-m.since) * maxCreditBytes / float64(m.read))
+	limit = min(max(limit, progressCredit), maxCredit)
+	m.creditTo = min(max(m.creditTo, now)+steps*progressCredit, now+limit)
+}
+
+// readers lists the connections of a loop whose outbox is half full.
+type readers struct {
+	conns  []*conn
+	pollAt int64 // 0 if there is nothing to poll
+}
+
+func (r *readers) add(c *conn, at int64) {
+	m := &c.out.meter
+	m.pollAt = at
+	if m.listed == 0 {
+		r.conns = append(r.conns, c)
+		m.listed = len(r.conns)
+	}
+	if r.pollAt == 0 || at < r.pollAt {
+		r.pollAt = at
+	}
+}
+
+func (r *readers) remove(c *conn) {
+	m := &c.out.meter
+	if m.listed == 0 {
+		return
+	}
+	last := r.conns[len(r.conns)-1]
+	last.out.meter.listed = m.listed
+	r.conns[m.listed-1] = last
+	r.conns = r.conns[:len(r.conns)-1]
+	m.listed = 0
+}
+
+// becomeHalfFull starts measuring, so that Draining and Drained follow.
+func (l *loop) becomeHalfFull(c *conn) {
+	c.flags |= flagHalf
+	c.progress = 0
+	m := &l.backlogOf(c).meter
+	m.drainedAt = min(l.boundOf(c)/4, c.queued/2)
+	m.position, _ = l.readPosition(c)
+	if m.creditTo <= l.now {
+		m.since = l.now
+		m.read = 0
+	}
+	if c.framing != Link {
+		l.readers.add(c, l.now+fastPoll)
+	}
+}
+
+// readPosition returns how much of the backlog has left for the client, and whether the line rather than the client is
+// holding up the rest.
+func (l *loop) readPosition(c *conn) (position int64, lineBusy bool) {
+	m := &c.out.meter
+	if s := c.stream(); s != nil && s.movedAt.Load() != 0 {
+		return m.accepted, l.now-s.movedAt.Load() < slowPoll
+	}
+	if c.framing == Link {
+		return m.accepted, false
+	}
+	news, ok := l.askKernel(c)
+	if !ok {
+		return m.accepted, false
+	}
+	// On loopback, data is in flight only because the kernel of a client that does not read delays its acknowledgments.
+	lineBusy = news.windowOpen || news.inFlight && !c.has(flagLocal)
+	// One timeout is common on a congested line, but a client that has shown no progress may have vanished.
+	return m.accepted - news.unsent, lineBusy && (news.timeouts == 0 || news.timeouts == 1 && m.read > 0)
+}
+
+// measure counts what has left for the client on a busy line, and reports whether the line is busy. Behind a closed
+// window only a socket that becomes writable counts, because the kernel of a stuck client still opens its window a little.
+func (l *loop) measure(c *conn) (lineBusy bool) {
+	position, lineBusy := l.readPosition(c)
+	if lineBusy {
+		l.progressTo(c, position)
+	}
+	return lineBusy
+}
+
+// progressTo reports Draining if the client has read another progressBytes.
+func (l *loop) progressTo(c *conn, position int64) {
+	m := &c.out.meter
+	gain := max(position-m.position, 0)
+	m.position += gain
+	if s := c.stream(); s != nil && !s.full { // the kernels accept it even if the client never reads
+		return
+	}
+	m.read += gain
+	progress := int64(c.progress) + gain
+	c.progress = uint32(progress % progressBytes)
+	if progress >= progressBytes {
+		m.earn(l.now, progress/progressBytes)
+		l.doubleBound(c)
+		l.notes = append(l.notes, note{kind: noteDraining, id: c.id()})
+	}
+}
+
+// doubleBound makes room for the messages that other nodes have sent before they were paused.
+func (l *loop) doubleBound(c *conn) {
+	if c.framing != Link {
+		c.huge = max(c.huge, uint32(l.boundOf(c)))
+	}
+}
+
+// warmingUp reports Sending if a busy line still explains why the client has read so little.
+func (l *loop) warmingUp(c *conn, lineBusy bool) bool {
+	if !lineBusy || l.now-c.out.meter.since >= warmUpTime {
+		return false
+	}
+	l.doubleBound(c)
+	l.notes = append(l.notes, note{kind: noteSending, id: c.id()})
+	return true
+}
+
+// pollReaders measures the connections that are due.
+func (l *loop) pollReaders() {
+	r := &l.readers
+	r.pollAt = 0
+	for _, c := range r.conns {
+		at := c.out.meter.pollAt
+		if at <= l.now {
+			at = l.now + l.pollReader(c)
+		}
+		r.add(c, at)
+	}
+	if r.pollAt != 0 {
+		r.pollAt = max(r.pollAt, l.now+fastPoll)
+	}
+}
+
+// pollReader measures c, and returns the time until the next poll.
+func (l *loop) pollReader(c *conn) int64 {
+	m := &c.out.meter
+	warming := l.warmingUp(c, l.measure(c))
+	if m.creditTo > l.now+progressCredit {
+		l.notes = append(l.notes, note{kind: noteDraining, id: c.id()})
+	}
+	switch {
+	case warming || l.now-m.since < slowPoll:
+		return fastPoll
+	case l.now-max(m.since, m.creditTo) < maxCredit:
+		return slowPoll
+	}
+	return idlePoll
+}

@@ -1,0 +1,285 @@
+package transport
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"testing"
+
+	"kleeblatt/internal/reserve"
+)
+
+var (
+	eve   = reserve.Owner{Realm: "acme", User: "eve"}
+	alice = reserve.Owner{Realm: "acme", User: "alice"}
+	bob   = reserve.Owner{Realm: "globex", User: "bob"}
+)
+
+// tenantServer has handlers that implement Owners. They echo.
+type tenantServer struct {
+	*Server
+	t      *testing.T
+	opened chan *tenantClient
+	ended  chan *tenantClient
+}
+
+type tenantHandler struct {
+	hooks
+	commands commands
+	clients  map[ConnID]*tenantClient
+}
+
+func (h *tenantHandler) Owner(c ConnID) reserve.Owner {
+	if client := h.clients[c]; client != nil {
+		return client.owner
+	}
+	return reserve.Owner{}
+}
+
+type tenantClient struct {
+	*client
+	h     *tenantHandler
+	id    ConnID
+	owner reserve.Owner
+	err   error // why it was closed
+}
+
+func serveTenants(t *testing.T, cfg Config) *tenantServer {
+	s := &tenantServer{t: t, opened: make(chan *tenantClient, 1), ended: make(chan *tenantClient, 1000)}
+	cfg.NewHandler = func(_ int, l Loop) Handler {
+		h := &tenantHandler{clients: map[ConnID]*tenantClient{}}
+		h.l = l
+		h.commands.l = l
+		h.woken = h.commands.run
+		h.opened = func(c ConnID, _ *Info) {
+			h.clients[c] = &tenantClient{h: h, id: c}
+			s.opened <- h.clients[c]
+		}
+		h.closed = func(c ConnID, err error) {
+			h.clients[c].err = err
+			s.ended <- h.clients[c]
+		}
+		return h
+	}
+	s.Server = serve(t, cfg, nil)
+	return s
+}
+
+// join connects a RawSocket client.
+func (s *tenantServer) join(o reserve.Owner) *tenantClient {
+	raw := connect(s.t, s.Addrs()[0])
+	raw.put(rawMagic, 0xF2, 0, 0)
+	raw.get(4)
+	c := recv(s.t, s.opened)
+	c.client = raw
+	c.do(func(l Loop) {
+		c.owner = o
+		l.SetLimit(c.id, boundMax)
+	})
+	return c
+}
+
+// do runs f on the client's loop, and returns after the flush that follows.
+func (c *tenantClient) do(f func(Loop)) {
+	done := make(chan struct{})
+	c.h.commands.do(func() {
+		f(c.h.l)
+		c.h.commands.do(func() { close(done) })
+	})
+	recv(c.t, done)
+}
+
+func (c *tenantClient) send(msg []byte) (queued bool) {
+	c.do(func(l Loop) { queued = l.Send(c.id, msg, false) })
+	return queued
+}
+
+func (c *tenantClient) receive(msg []byte) {
+	c.t.Helper()
+	if !bytes.Equal(c.get(4 + len(msg))[4:], msg) {
+		c.t.Fatalf("%v got another message than the one of %d bytes", c.owner, len(msg))
+	}
+}
+
+func TestLargeMessageIsQueuedOnce(t *testing.T) {
+	const budget = 6 << 20
+	s := serveTenants(t, Config{Loops: 1, Limits: Limits{NodeOutboxBytesMax: budget}})
+	var clients []*tenantClient
+	var ids []ConnID
+	for range 16 {
+		c := s.join(eve)
+		clients = append(clients, c)
+		ids = append(ids, c.id)
+	}
+	msg := noise(1, 2_000_000)
+	clients[0].do(func(l Loop) {
+		l.Send(ids[3], msg[:100], false) // its range begins earlier than the others
+		l.Fanout(ids, msg)
+	})
+	if st := s.Stats(); st.OutboxBytes > budget {
+		t.Errorf("%d bytes are queued", st.OutboxBytes)
+	}
+	clients[3].receive(msg[:100])
+	for _, c := range clients {
+		c.receive(msg)
+	}
+	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+}
+
+// Messages of all sizes arrive intact while the clients that share their blocks read at different times, or leave.
+func TestBacklogsKeepTheirContents(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 1})
+	random, data := rand.New(rand.NewPCG(1, 2)), noise(2, 1<<18)
+	clients := []*tenantClient{s.join(eve), s.join(eve), s.join(alice), s.join(bob)}
+	sent := make([][][]byte, len(clients))
+	for round := range 60 {
+		clients[0].do(func(l Loop) {
+			for range 1 + random.IntN(20) {
+				msg := data[random.IntN(1000):][:random.IntN(2<<random.IntN(17))]
+				var ids []ConnID
+				for i, c := range clients {
+					if random.IntN(4) > 0 {
+						ids = append(ids, c.id)
+						sent[i] = append(sent[i], msg)
+					}
+				}
+				l.Fanout(ids, msg)
+			}
+			if round == 40 {
+				l.Reset(clients[0].id)
+			}
+		})
+		for range min(len(sent[1]), random.IntN(8)) {
+			clients[1].receive(sent[1][0])
+			sent[1] = sent[1][1:]
+		}
+	}
+	for i := 1; i < len(clients); i++ {
+		for _, msg := range sent[i] {
+			clients[i].receive(msg)
+		}
+	}
+	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+}
+
+func TestLargestHolderPaysForOutboxTotal(t *testing.T) {
+	const budget = 16 << 20
+	s := serveTenants(t, Config{Loops: 2, DisconnectsSlow: true, Limits: Limits{NodeOutboxBytesMax: budget}})
+	msg := noise(3, 3<<20)
+	others := []*tenantClient{s.join(bob), s.join(alice)}
+	others[0].send(msg)
+	for len(s.ended) == 0 {
+		s.join(eve).send(msg[:1<<20])
+	}
+	others[1].send(msg)
+	others[0].send(msg[:1<<20])
+	waitFor(t, func() bool { return s.Stats().OutboxBytes <= budget })
+	others[0].receive(msg)
+	others[0].receive(msg[:1<<20])
+	others[1].receive(msg)
+	if c := recv(t, s.ended); c.owner != eve || !errors.Is(c.err, ErrOutboxTotal) || s.Stats().OutboxEvicted == 0 {
+		t.Errorf("%v was closed: %v", c.owner, c.err)
+	}
+}
+
+func TestOutboxReserveIsForSmallHolders(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 1, Limits: Limits{NodeOutboxBytesMax: 8 << 20}})
+	large, small := s.join(eve), s.join(bob)
+	msg := make([]byte, 64<<10)
+	for large.send(msg) {
+	}
+	for i := range 12 {
+		if !small.send(msg) {
+			t.Fatalf("message %d for another realm was rejected", i)
+		}
+	}
+	if st := s.Stats(); st.OutboxRefused != 1 || st.OutboxEvicted != 0 {
+		t.Errorf("%+v", st)
+	}
+}
+
+func TestSendersArePacedBeforeOutboxTotalIsReached(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 1, DisconnectsSlow: true, Limits: Limits{NodeOutboxBytesMax: 2 << 20}})
+	c := s.join(eve)
+	levels := make(chan Level, 10)
+	c.do(func(Loop) {
+		c.h.pressure = func(_ ConnID, l Level) {
+			if l == HalfFull || l == Drained {
+				levels <- l
+			}
+		}
+	})
+	msg, n := make([]byte, 64<<10), 0
+	for ; len(levels) == 0; n++ {
+		if !c.send(msg) {
+			t.Fatal("the connection was closed without HalfFull")
+		}
+	}
+	for range n {
+		c.receive(msg)
+	}
+	if first, second := recv(t, levels), recv(t, levels); first != HalfFull || second != Drained {
+		t.Errorf("levels %d and %d", first, second)
+	}
+}
+
+func TestLargestHolderPaysForInputTotal(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 2, Limits: Limits{MessageBytesMax: 1 << 20}})
+	s.BoundInput(4 << 20)
+	msg := noise(4, 900<<10)
+	frame := rawFrame(0, msg)
+	others := []*tenantClient{s.join(bob), s.join(alice)}
+	for _, c := range others {
+		c.put(frame[:800<<10]...)
+	}
+	for len(s.ended) < 3 {
+		s.join(eve).put(frame[:100<<10]...)
+	}
+	for _, c := range others {
+		c.put(frame[800<<10:]...)
+		c.receive(msg)
+	}
+	if c := recv(t, s.ended); c.owner != eve || !errors.Is(c.err, ErrInputFull) {
+		t.Errorf("%v was closed: %v", c.owner, c.err)
+	}
+}
+
+func TestCompressorsHaveAReserve(t *testing.T) {
+	s, err := New(Config{Loops: 1, NewHandler: func(int, Loop) Handler { return &hooks{} }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.closePolls()
+	n := 0
+	for s.compressors.take(eve) {
+		n++
+	}
+	if n != DefaultCompressorsMax || !s.compressors.take(bob) || !s.compressors.take(alice) {
+		t.Errorf("one user got %d compressors, and all users %d", n, s.compressors.used())
+	}
+}
+
+func TestLedgerIsEmptyAfterUse(t *testing.T) {
+	var g ledger
+	var loops sync.WaitGroup
+	for _, o := range []reserve.Owner{eve, eve, alice, bob, {}} {
+		l := &loop{}
+		l.optional.owners = &tenantHandler{clients: map[ConnID]*tenantClient{0: {owner: o}}}
+		loops.Go(func() {
+			for i := range int64(1000) {
+				h := g.open(l, &conn{})
+				g.charge(h, i, i)
+				if on, _ := g.victim(h); on == nil {
+					t.Error("a ledger with holders has no victim")
+				}
+				g.charge(h, -i, -i)
+				g.close(h)
+			}
+		})
+	}
+	loops.Wait()
+	if on, _ := g.victim(nil); on != nil || g.total.Load() != 0 || len(g.root.byName) != 0 {
+		t.Errorf("%d bytes and %d realms are left", g.total.Load(), len(g.root.byName))
+	}
+}
