@@ -29,7 +29,7 @@
 // source's debt. This rests on one timing assumption: a node acts on a new replica set only when each peer has
 // confirmed it or must suspect the node (replicas.go).
 //
-// An x_once stream orders and de-duplicates a publisher across sources (once.go, streams.go). The client's position
+// An x_once stream orders and de-duplicates a publisher across sources (once.go, ids.go, streams.go). The client's position
 // (position.go) carries the cursors and the streams to the next node.
 //
 // # Owners

@@ -17,9 +17,13 @@ var ErrReceipt = errors.New("the receipt is corrupt, or was not issued by this c
 
 // Stream is a publisher's x_once stream during one session.
 type Stream struct {
+	store  *Store
 	scope  string // of its receipts
 	id     uint64
-	base   uint64 // of its publication ids
+	base   uint64 // of its counted publication ids
+	ids    streamIDs
+	block  uint64 // of the latest hashed id
+	first  uint64 // streamIDs.first of that block; 0 before the first id
 	after  []wire.Dependency
 	older  uint64
 	joined int64 // when after was set
@@ -29,7 +33,8 @@ type Stream struct {
 // different users are different streams.
 func (s *Store) Stream(scope string, name []byte) *Stream {
 	sum := s.signer.sign(streamName, scope, name)
-	return &Stream{scope: string(sum[16:]), id: binary.BigEndian.Uint64(sum), base: binary.BigEndian.Uint64(sum[8:])}
+	id := binary.BigEndian.Uint64(sum)
+	return &Stream{store: s, scope: string(sum[16:]), id: id, base: binary.BigEndian.Uint64(sum[8:]), ids: s.idsOf(id)}
 }
 
 // Continue orders the stream's next publications behind those that a receipt has acknowledged.
@@ -73,8 +78,19 @@ func (x *Stream) Stamp(now int64, f *wire.Frame, n uint64) {
 		x.forget(len(x.after))
 	}
 	f.Flags |= wire.FlagOnce
-	f.ID = (x.base+n)%wamp.MaxID + 1
+	f.ID = x.publicationID(n)
 	f.Once = wire.Once{Stream: x.id, N: n + 1, After: x.after, Older: x.older}
+}
+
+// publicationID returns the id of the stream's n-th publication.
+func (x *Stream) publicationID(n uint64) uint64 {
+	if x.store.view.Nodes.CountedIDs {
+		return (x.base+n)%wamp.MaxID + 1
+	}
+	if block := x.ids.block(n + 1); x.first == 0 || block != x.block {
+		x.block, x.first = block, x.ids.first(block)
+	}
+	return x.ids.id(x.first, n+1)
 }
 
 // Receipt returns the receipt for the stream's n-th publication, which got this number. It is valid until the

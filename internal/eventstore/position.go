@@ -1,6 +1,7 @@
 package eventstore
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -135,7 +136,7 @@ func (r *Reader) appendStreams(e *encoder) {
 	e.count(len(ids))
 	for _, id := range ids {
 		x := r.streams.all[id]
-		e.id(id)
+		e.id(cmp.Or(x.pseudonym, id))
 		e.num(x.high)
 		e.num(x.from)
 		e.num(x.to)

@@ -18,6 +18,8 @@ const (
 	witnessTime = 3 * second
 	// maxNodes bounds the incarnations that are remembered. Beyond it the one without contact for longest goes.
 	maxNodes = 4 * broker.MaxNodes
+	// retryTime is how long after a node's end its clients may retry what they have sent to it.
+	retryTime = minute
 )
 
 // RosterConfig configures a Roster.
@@ -73,6 +75,8 @@ type Roster struct {
 	config  replicaConfigs
 	serving bool
 	sealing bool
+	// countedIDs is as in Nodes. Peers share when a node has ended, so they all switch at about the same time.
+	countedIDs bool
 
 	now      int64
 	last     point // Base and time of the last view
@@ -85,7 +89,7 @@ type Roster struct {
 
 // NewRoster returns the roster of a node that has no peers yet.
 func NewRoster(c RosterConfig) *Roster {
-	self := &member{Node: Node{Status: Status{ID: c.ID, Secret: c.Secret, Name: c.Name, Workers: c.Workers, Version: 1}, Up: true, Met: true, Started: c.Now}}
+	self := &member{Node: Node{Status: Status{ID: c.ID, Secret: c.Secret, Name: c.Name, Workers: c.Workers, Version: 1, HashesIDs: true}, Up: true, Met: true, Started: c.Now}}
 	if c.Charge == nil {
 		c.Charge = func(string, int) {}
 	}
@@ -120,7 +124,7 @@ func (r *Roster) View() *View {
 		return nil
 	}
 	if r.nodes == nil {
-		r.nodes = &Nodes{Replicas: r.self().Replicas, Sealing: r.sealing}
+		r.nodes = &Nodes{Replicas: r.self().Replicas, Sealing: r.sealing, CountedIDs: r.countedIDs}
 		r.nodes.AckFrom, r.nodes.Alone = r.config.ackFrom()
 		for _, m := range r.members {
 			r.nodes.All = append(r.nodes.All, m.Node)
@@ -170,6 +174,26 @@ func (r *Roster) review() {
 	}
 	r.chooseReplicas()
 	r.confirmReplicas()
+	r.chooseIDs()
+}
+
+// chooseIDs decides whether the ids of x_once publications have to be those of release 0.3.
+func (r *Roster) chooseIDs() {
+	counted := false
+	for _, m := range r.members {
+		switch due := m.EndedAt + retryTime; {
+		case m.HashesIDs || m.legacy():
+		case !m.Ended:
+			counted = true
+		case r.now < due:
+			counted = true
+			r.wakeAt = machine.Earlier(r.wakeAt, due)
+		}
+	}
+	if counted != r.countedIDs {
+		r.countedIDs = counted
+		r.changed()
+	}
 }
 
 func (r *Roster) find(id uint64) *member {

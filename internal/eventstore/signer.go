@@ -19,6 +19,7 @@ const (
 	streamName
 	sessionsProof
 	receiptProof
+	publicationIDs
 )
 
 const signatureBytes = 16

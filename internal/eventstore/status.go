@@ -87,7 +87,7 @@ func (e *encoder) member(m *member, now int64) {
 	e.num(m.Version)
 	e.num(m.Debt)
 	e.ids(m.Replicas)
-	e.flags(m.Leaving, m.Ended, m.Left, m.Witnessed && m.Ended)
+	e.flags(m.Leaving, m.Ended, m.Left, m.Witnessed && m.Ended, m.HashesIDs)
 	e.age(m.Started, now)
 	if m.Up {
 		e.num(0)
@@ -100,7 +100,7 @@ func (d *decoder) member(now int64) (m member) {
 	m.ID, m.Name, m.Secret = d.id(), d.text(), d.text()
 	m.Workers, m.Version, m.Debt = d.upTo(broker.MaxWorkers), d.num(), d.num()
 	m.Replicas = d.ids()
-	d.flags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed)
+	d.flags(&m.Leaving, &m.Ended, &m.Left, &m.Witnessed, &m.HashesIDs)
 	m.Started, m.contact = d.time(now), d.time(now)
 	return m
 }

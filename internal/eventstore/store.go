@@ -2,6 +2,7 @@ package eventstore
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"kleeblatt/internal/wire"
@@ -59,6 +60,7 @@ type Store struct {
 	config Config
 	host   Host
 	signer signer
+	idKey  uint64 // see streamIDs
 	now    int64
 	view   View
 	stats  Stats
@@ -91,6 +93,7 @@ func New(c Config, host Host) *Store {
 	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
 	s := &Store{config: c, host: host, signer: newSigner(c.Key), view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
 	s.own = newLog(wire.Source{Worker: uint8(c.Worker)}, &s.shares)
+	s.idKey = binary.BigEndian.Uint64(s.signer.sign(publicationIDs, "", nil))
 	return s
 }
 

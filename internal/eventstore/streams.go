@@ -23,6 +23,11 @@ type stream struct {
 	high     uint64 // the highest n delivered
 	from, to uint64 // the range (from, to] was given up
 	used     int64
+	// pseudonym names the stream in positions. With 0, its key in streams.all does: one that a position has brought, or
+	// one that nodes of release 0.3 have to recognize.
+	pseudonym uint64
+	// seen is the highest n that the client has reported as seen. It is valid up to the n searched.
+	seen, searched uint64
 }
 
 // streams are a reader's x_once streams.
@@ -41,9 +46,15 @@ type dependency struct {
 	since, last int64
 }
 
-func (t *streams) get(id uint64, now int64) *stream {
+func (t *streams) get(id uint64, s *Store) *stream {
 	x := t.all[id]
 	if x == nil {
+		pseudonym := s.idsOf(id).pseudonym()
+		x = cmp.Or(t.all[pseudonym], &stream{})
+		delete(t.all, pseudonym)
+		if !s.view.Nodes.CountedIDs {
+			x.pseudonym = pseudonym
+		}
 		if t.all == nil {
 			t.all = map[uint64]*stream{}
 		}
@@ -52,10 +63,9 @@ func (t *streams) get(id uint64, now int64) *stream {
 				delete(t.all, old)
 			}
 		}
-		x = &stream{}
 		t.all[id] = x
 	}
-	x.used = now
+	x.used = s.now
 	return x
 }
 
@@ -82,7 +92,7 @@ func (r *Reader) judge(f *wire.Frame) verdict {
 
 func (r *Reader) decide(f *wire.Frame) verdict {
 	o := &f.Once
-	x := r.streams.get(o.Stream, r.store.now)
+	x := r.streams.get(o.Stream, r.store)
 	if o.N <= x.high {
 		if o.N > x.from && o.N <= x.to {
 			return late
@@ -108,10 +118,21 @@ func (r *Reader) decide(f *wire.Frame) verdict {
 		}
 		x.to = skipped
 	}
-	if x.high = o.N; r.seen.live > 0 && r.seen.hasLater(f.ID) {
+	x.high = o.N
+	if r.seen.live > 0 && r.hasSeenLater(x, f) {
 		return late
 	}
 	return deliver
+}
+
+// hasSeenLater reports whether the client has a later publication of the same stream.
+func (r *Reader) hasSeenLater(x *stream, f *wire.Frame) bool {
+	if n := f.Once.N; n > x.searched {
+		ids := r.store.idsOf(f.Once.Stream)
+		x.seen = max(x.seen, r.seen.highestOf(ids, n))
+		x.searched = (ids.block(n)+1)<<indexBits - ids.offset - 1
+	}
+	return x.seen > f.Once.N || r.seen.hasLater(f.ID)
 }
 
 // progress reports whether the reader has got past a stream's last publication at an earlier source, and if not,
@@ -200,7 +221,7 @@ func (t *seenSet) match(subscription, publication uint64, keep bool) bool {
 	return true
 }
 
-// hasLater reports whether the client has a later publication of the same stream. Their ids are consecutive.
+// hasLater is Reader.hasSeenLater for consecutive ids, see Nodes.CountedIDs.
 func (t *seenSet) hasLater(publication uint64) bool {
 	i, _ := slices.BinarySearchFunc(t.entries, Seen{Publication: publication + 1}, compareSeen)
 	return i < len(t.entries) && t.entries[i].Publication-publication <= streamSpan

@@ -28,6 +28,9 @@ type Nodes struct {
 	Replicas, AckFrom []uint64
 	Alone             bool
 	Sealing           bool // this node publishes nothing more and is about to exit
+	// CountedIDs specifies that the ids of an x_once stream are consecutive. A retry must get the id of its original, which a
+	// node of release 0.3 may have accepted.
+	CountedIDs bool
 }
 
 // Status is what a node announces about itself.
@@ -43,6 +46,8 @@ type Status struct {
 	Replicas []uint64
 	Debt     uint64
 	Leaving  bool
+	// HashesIDs is false for release 0.3, see Nodes.CountedIDs.
+	HashesIDs bool
 }
 
 // Node is an incarnation that this node knows of.

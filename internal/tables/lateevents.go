@@ -1,6 +1,8 @@
 package tables
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,7 +28,7 @@ import (
 const (
 	rankMark   = "\x00"
 	rankDigits = 16
-	// maxRecentIDs is how many publication ids of retained events a node remembers, in about 3 MB.
+	// maxRecentIDs is how many publication ids of retained events a node remembers, in about 4 MB.
 	maxRecentIDs = 1 << 16
 )
 
@@ -122,9 +124,21 @@ func (d *Directory) awaitsTestament(r *route.Realm, e *broker.RetainedEvent) boo
 
 // recentIDs remembers the earliest known time of the most recent retained publications.
 type recentIDs struct {
-	first map[uint64]uint64
-	ring  []uint64 // once it is full, the oldest id is at next
+	first map[recentKey]uint64
+	ring  []recentKey // once it is full, the oldest is at next
 	next  int
+}
+
+// recentKey identifies a publication within its realm and topic. With nodes of release 0.3 a publisher can choose an id, which
+// must not make an event of another topic or tenant look like a repeat.
+type recentKey [12]byte
+
+func recentKeyOf(e *broker.RetainedEvent) recentKey {
+	_, _, realm, _, _ := wire.Route(wamp.Octets(e.Body))
+	var scratch [128]byte
+	b := append(binary.BigEndian.AppendUint64(scratch[:0], e.ID), realm...)
+	sum := sha256.Sum256(append(append(b, 0), e.Topic...))
+	return recentKey(sum[:])
 }
 
 // note records a sighting of e. Testaments are left out, because every node that fires one uses the same id.
@@ -132,24 +146,27 @@ func (r *recentIDs) note(e *broker.RetainedEvent) {
 	if isTestament(e) {
 		return
 	}
-	at := timeOf(e)
-	switch first, known := r.first[e.ID]; {
+	if r.first == nil {
+		r.first = map[recentKey]uint64{}
+	}
+	at, key := timeOf(e), recentKeyOf(e)
+	switch first, known := r.first[key]; {
 	case known:
 		at = min(at, first)
 	case len(r.ring) < maxRecentIDs:
-		r.ring = append(r.ring, e.ID)
+		r.ring = append(r.ring, key)
 	default:
 		delete(r.first, r.ring[r.next])
-		r.ring[r.next], r.next = e.ID, (r.next+1)%maxRecentIDs
+		r.ring[r.next], r.next = key, (r.next+1)%maxRecentIDs
 	}
-	r.first[e.ID] = at
+	r.first[key] = at
 }
 
 func isTestament(e *broker.RetainedEvent) bool { return wire.IsTestament(e.Body) }
 
 // firstSeen returns the earliest known time of e's publication.
 func (t *Retention) firstSeen(r *route.Realm, e *broker.RetainedEvent) (at uint64, known bool) {
-	if at, known = t.recent.first[e.ID]; known {
+	if at, known = t.recent.first[recentKeyOf(e)]; known {
 		return at, true
 	}
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && old.ID == e.ID {

@@ -63,14 +63,31 @@ func TestOriginalArrivesAfterRepeat(t *testing.T) {
 	x.expectLatest(2)
 }
 
+func TestSameIDElsewhereIsNoRepeat(t *testing.T) {
+	x := newRetainers(t, 2, 0)
+	x.retain(0, "t", 1, "")
+	x.retain(1, "other", 2, "")
+	x.retain(0, "t", 2, "")
+	x.expectLatest(2)
+
+	keyIn := func(realm string) recentKey {
+		frame := wire.AppendFrame(nil, &wire.Frame{Kind: wire.Publish, Realm: []byte(realm), URI: []byte("t"), ID: 1})
+		return recentKeyOf(&broker.RetainedEvent{ID: 1, Topic: "t", Body: string(frame)})
+	}
+	if keyIn("acme") == keyIn("globex") {
+		t.Error("two realms share their publication ids")
+	}
+}
+
 func TestRecentIDsAreBounded(t *testing.T) {
-	r := recentIDs{first: map[uint64]uint64{}}
+	r := recentIDs{}
 	e := broker.RetainedEvent{Body: string(retainedFrame("t", 1, ""))}
 	for e.ID = 1; e.ID <= maxRecentIDs+10; e.ID++ {
 		r.note(&e)
 	}
-	_, oldest := r.first[10]
-	if _, kept := r.first[11]; len(r.first) != maxRecentIDs || oldest || !kept {
+	keyOf := func(id uint64) recentKey { return recentKeyOf(&broker.RetainedEvent{ID: id, Body: e.Body}) }
+	_, oldest := r.first[keyOf(10)]
+	if _, kept := r.first[keyOf(11)]; len(r.first) != maxRecentIDs || oldest || !kept {
 		t.Errorf("%d ids; id 10: %v, id 11: %v", len(r.first), oldest, kept)
 	}
 }

@@ -130,7 +130,7 @@ func NewRetention(c RetentionConfig) *Retention {
 	c.Tombstones = cmp.Or(c.Tombstones, defaultTombstones)
 	return &Retention{
 		config: c, name: broker.Hash(c.NodeName), kept: map[*broker.RetainedEvent]*keeping{}, byItem: map[string]*broker.RetainedEvent{},
-		recent: recentIDs{first: map[uint64]uint64{}}, byRealm: map[*route.Realm]int{}, byUser: map[route.UserKey]int{},
+		byRealm: map[*route.Realm]int{}, byUser: map[route.UserKey]int{},
 		expiries: keepingHeap{by: byExpiry}, tombstones: tombstones{realms: map[*route.Realm]*realmTombstones{}},
 	}
 }

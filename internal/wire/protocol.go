@@ -3,10 +3,10 @@ package wire
 // Protocol is the newest version of the protocol between nodes that frames are written in. It counts as
 // transport/link does, which agrees on one version with each neighbour. doc.go ("Versions") says how a kind
 // of frame or a field comes to be.
-const Protocol = 3
+const Protocol = 4
 
 // Release 0.1 speaks version 1. Release 0.2 speaks version 2, which has the same frames. Later kinds and flags
-// belong to version 3.
+// belong to version 3, which release 0.3 speaks. Version 4 has the same frames, and further requests.
 const (
 	kindsOf1 = Accept
 	flagsOf1 = FlagVoid<<1 - 1

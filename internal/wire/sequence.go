@@ -1,6 +1,10 @@
 package wire
 
-import "kleeblatt/broker"
+import (
+	"cmp"
+
+	"kleeblatt/broker"
+)
 
 // flagsOfSequence are the flags whose fields order a publication among others.
 const flagsOfSequence = FlagNumbered | FlagOnce | FlagRecorded
@@ -33,7 +37,28 @@ type Record struct {
 	Stamp int64 // orders the topic's events; see package pertopic
 	At    int64 // the wall clock of the publisher's node, in Unix milliseconds
 	ID    uint64
+	Key   PublicationKey
 	Frame string // with FlagRecorded
+}
+
+// PublicationKey is equal for a publication and its retries, and for nothing else. That does not hold for the id of an
+// x_once publication, which a client can choose while the cluster has nodes of release 0.3.
+type PublicationKey struct {
+	Stream uint64 // as in Once; 0 without x_once
+	N      uint64 // as in Once; without x_once, the random id
+}
+
+// Key returns the key of a publication.
+func (f *Frame) Key() PublicationKey {
+	if f.Flags&FlagOnce != 0 {
+		return PublicationKey{f.Once.Stream, f.Once.N}
+	}
+	return PublicationKey{N: f.ID}
+}
+
+// Compare orders keys.
+func (k PublicationKey) Compare(other PublicationKey) int {
+	return cmp.Or(cmp.Compare(k.Stream, other.Stream), cmp.Compare(k.N, other.N))
 }
 
 // Source returns the source of a numbered frame.

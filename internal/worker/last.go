@@ -26,7 +26,7 @@ const (
 	// repeatTime is how long a session is protected from a second copy of an event in such a result. It exceeds the time
 	// for which a link keeps its frames.
 	repeatTime = int64(time.Minute)
-	// maxRepeatable bounds the publication ids that a worker remembers for that.
+	// maxRepeatable bounds the publications that a worker remembers for that.
 	maxRepeatable = 1 << 20
 )
 
@@ -38,7 +38,7 @@ type lasts struct {
 
 	given      map[subscriber]*given
 	givenOrder []*given // by expiry
-	givenIDs   int
+	givenKeys  int
 }
 
 type lastCall struct {
@@ -61,7 +61,7 @@ type subscriber struct{ session, subscription uint64 }
 // given has the publications in a result that may arrive again.
 type given struct {
 	subscriber
-	ids   []uint64 // sorted
+	keys  []wire.PublicationKey // sorted
 	until int64
 }
 
@@ -166,14 +166,14 @@ func (w *Worker) advanceLasts() {
 	}
 	for len(x.givenOrder) > 0 {
 		g := x.givenOrder[0]
-		if w.now < g.until && x.givenIDs <= maxRepeatable {
+		if w.now < g.until && x.givenKeys <= maxRepeatable {
 			w.wakeStore(g.until)
 			break
 		}
 		if x.given[g.subscriber] == g {
 			delete(x.given, g.subscriber)
 		}
-		x.givenOrder[0], x.givenOrder, x.givenIDs = nil, x.givenOrder[1:], x.givenIDs-len(g.ids)
+		x.givenOrder[0], x.givenOrder, x.givenKeys = nil, x.givenOrder[1:], x.givenKeys-len(g.keys)
 	}
 }
 
@@ -207,9 +207,9 @@ func (w *Worker) finishLast(call *lastCall, c *dealer.Call, fetched *route.Respo
 		}
 	}
 	if len(past.Repeatable) > 0 {
-		slices.Sort(past.Repeatable)
+		slices.SortFunc(past.Repeatable, wire.PublicationKey.Compare)
 		g := &given{subscriber{q.Caller, q.ID}, past.Repeatable, w.now + repeatTime}
-		x.given[g.subscriber], x.givenOrder, x.givenIDs = g, append(x.givenOrder, g), x.givenIDs+len(g.ids)
+		x.given[g.subscriber], x.givenOrder, x.givenKeys = g, append(x.givenOrder, g), x.givenKeys+len(g.keys)
 		w.wakeStore(w.now)
 	}
 	return &a
@@ -225,6 +225,6 @@ func (w *Worker) hasHad(slot uint32, subscription uint64, f *wire.Frame) bool {
 	if g == nil {
 		return false
 	}
-	_, found := slices.BinarySearch(g.ids, f.ID)
+	_, found := slices.BinarySearchFunc(g.keys, f.Key(), wire.PublicationKey.Compare)
 	return found
 }

@@ -3,14 +3,14 @@ package link
 import "time"
 
 // The range of node protocol versions that this package supports. Protocol 1 is that of kleeblatt
-// 0.1, 2 that of 0.2, and 3 that of 0.3. The handshake selects the latest version that both ends
-// support, and forward frames and control frames never exceed it.
+// 0.1, 2 that of 0.2, 3 that of 0.3, and 4 that of 0.4. The handshake selects the latest version that
+// both ends support, and forward frames and control frames never exceed it.
 //
 // Raise wire.Protocol together with ProtocolMax. Raise gossip.Protocol only for a new kind of
 // control frame.
 const (
 	ProtocolMin = 1
-	ProtocolMax = 3
+	ProtocolMax = 4
 )
 
 // The default values of the limits in [Config].

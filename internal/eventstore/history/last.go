@@ -37,8 +37,8 @@ func (t *Tail) Add(at int64, f *wire.Frame, limits route.TopicLimits) {
 // Past is what a subscriber gets ahead of the live events.
 type Past struct {
 	Events []*broker.HistoryEvent // oldest first
-	// Repeatable has the ids of those that may also arrive live: retries, and events of unreachable sources.
-	Repeatable []uint64
+	// Repeatable has the keys of those that may also arrive live: retries, and events of unreachable sources.
+	Repeatable []wire.PublicationKey
 	// Ahead has the highest number of each unreachable source among them.
 	Ahead []wire.Dependency
 }
@@ -48,7 +48,7 @@ type entry struct {
 	event  *broker.HistoryEvent
 	source wire.Source
 	number uint64
-	once   bool
+	key    wire.PublicationKey
 }
 
 func entriesOf(records []wire.Record) []entry {
@@ -58,7 +58,7 @@ func entriesOf(records []wire.Record) []entry {
 		if f.Parse(wamp.Octets(r.Frame)) == nil {
 			f.Filter.Sort()
 			e := &broker.HistoryEvent{ID: f.ID, At: r.At, Topic: wamp.Text(f.URI), Filter: f.Filter, Body: r.Frame}
-			entries = append(entries, entry{e, f.Source(), f.Number, f.Flags&wire.FlagOnce != 0})
+			entries = append(entries, entry{e, f.Source(), f.Number, f.Key()})
 		}
 	}
 	return entries
@@ -80,26 +80,26 @@ func (t *Tail) Join(mark int, stored []wire.Record, q *broker.HistoryQuery, s Su
 		x := s.Progress(e.source)
 		return x.Behind && e.number > x.At && !s.Seen(e.event.ID)
 	})
-	arrived, taken := map[uint64]bool{}, map[uint64]bool{}
+	arrived, taken := map[wire.PublicationKey]bool{}, map[wire.PublicationKey]bool{}
 	for _, e := range tail {
-		arrived[e.event.ID] = true
+		arrived[e.key] = true
 	}
 	var past []entry
 	overflowed := t.dropped > mark // events between stored and the tail may be missing, but the tail is a full history
 	for _, e := range entriesOf(stored) {
-		if x := s.Progress(e.source); arrived[e.event.ID] || !overflowed && (!x.Known || e.number <= x.At || s.Seen(e.event.ID)) {
-			past, taken[e.event.ID] = append(past, e), true
+		if x := s.Progress(e.source); arrived[e.key] || !overflowed && (!x.Known || e.number <= x.At || s.Seen(e.event.ID)) {
+			past, taken[e.key] = append(past, e), true
 		}
 	}
 	for _, e := range tail {
-		if taken[e.event.ID] {
+		if taken[e.key] {
 			continue
 		}
 		i := slices.IndexFunc(past, func(later entry) bool { return later.source == e.source && later.number > e.number })
 		if i < 0 {
 			i = len(past)
 		}
-		past, taken[e.event.ID] = slices.Insert(past, i, e), true
+		past, taken[e.key] = slices.Insert(past, i, e), true
 	}
 	past = slices.DeleteFunc(past, func(e entry) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
 	for _, e := range past[max(len(past)-q.Limit, 0):] {
@@ -110,8 +110,8 @@ func (t *Tail) Join(mark int, stored []wire.Record, q *broker.HistoryQuery, s Su
 
 func (p *Past) add(e entry, x eventstore.Progress) {
 	ahead := !x.Known && e.number > x.At
-	if p.Events = append(p.Events, e.event); ahead || e.once {
-		p.Repeatable = append(p.Repeatable, e.event.ID)
+	if p.Events = append(p.Events, e.event); ahead || e.key.Stream != 0 {
+		p.Repeatable = append(p.Repeatable, e.key)
 	}
 	if !ahead {
 		return

@@ -59,7 +59,7 @@ func parseMessage(b []byte) (clock int64, sections []section, ok bool) {
 			if f.Parse(frame) != nil || !f.Kind.Publishes() || f.Flags&wire.FlagRecorded == 0 || (Key{wamp.Text(f.Realm), wamp.Text(f.URI)}) != s.Key {
 				return 0, nil, false
 			}
-			s.records = append(s.records, wire.Record{Stamp: int64(stamp), At: int64(at), ID: f.ID, Frame: string(frame)})
+			s.records = append(s.records, wire.Record{Stamp: int64(stamp), At: int64(at), ID: f.ID, Key: f.Key(), Frame: string(frame)})
 		}
 		sections = append(sections, s)
 	}

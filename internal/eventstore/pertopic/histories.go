@@ -101,7 +101,7 @@ func (h *Histories) Record(frame string) {
 		return
 	}
 	now, known := h.now(), h.store.Get(k) != nil
-	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Frame: frame}
+	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Key: f.Key(), Frame: frame}
 	t := h.store.Add(now, k, entry, r)
 	if t.configured = true; !t.Removed() {
 		h.place(t, known)

@@ -17,7 +17,7 @@ const (
 	realmOverhead = 512
 	groupOverhead = 128
 	topicOverhead = 256
-	recordBytes   = 40
+	recordBytes   = 56
 	// smallTopicBytes is the size up to which topics count as equal in eviction. Otherwise abandoned topics would displace
 	// every new one whose first event is slightly larger.
 	smallTopicBytes = 2 << 10
@@ -262,14 +262,14 @@ func compareRecords(a, b wire.Record) int {
 	return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), cmp.Compare(a.ID, b.ID))
 }
 
-// insert adds r to sorted records whose frames have payload bytes. A retried x_once publication has the id of the original
+// insert adds r to sorted records whose frames have payload bytes. A retried x_once publication has the key of the original
 // and a later stamp, and the original wins.
 func insert(records []wire.Record, payload int, r wire.Record) ([]wire.Record, int) {
 	i, found := slices.BinarySearchFunc(records, r, compareRecords)
 	if found {
 		return records, payload
 	}
-	switch same := slices.IndexFunc(records, func(x wire.Record) bool { return x.ID == r.ID }); {
+	switch same := slices.IndexFunc(records, func(x wire.Record) bool { return x.Key == r.Key }); {
 	case same >= i:
 		payload -= len(records[same].Frame)
 		records = slices.Delete(records, same, same+1)

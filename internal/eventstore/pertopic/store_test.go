@@ -22,14 +22,14 @@ var (
 )
 
 func record(n, bytes int) wire.Record {
-	return wire.Record{Stamp: int64(n), ID: uint64(n), Frame: strings.Repeat("x", bytes)}
+	return wire.Record{Stamp: int64(n), ID: uint64(n), Key: wire.PublicationKey{Stream: 1, N: uint64(n)}, Frame: strings.Repeat("x", bytes)}
 }
 
 func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 200 {
 		s := Store{Budget: 1 << 20}
-		retry := wire.Record{Stamp: 10, ID: 9}
+		retry := wire.Record{Stamp: 10, ID: 9, Key: record(9, 0).Key}
 		copies := [][]wire.Record{{record(1, 1), record(2, 1), record(3, 1)}, {record(7, 1), record(8, 1), record(9, 1)}, {record(3, 1), record(8, 1)}}
 		copies = append(copies, []wire.Record{retry})
 		var topic *Topic
@@ -39,6 +39,15 @@ func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
 		if got := s.Read(0, topic, 0); !slices.Equal(got, copies[1]) {
 			t.Fatalf("got %v", got)
 		}
+	}
+}
+
+func TestRetryIsRecognizedByItsStreamAndNumber(t *testing.T) {
+	s := Store{Budget: 1 << 20}
+	eve, ann := wire.PublicationKey{Stream: 1, N: 99}, wire.PublicationKey{Stream: 2, N: 2}
+	forged, original, retry := wire.Record{Stamp: 1, ID: 7, Key: eve}, wire.Record{Stamp: 2, ID: 7, Key: ann}, wire.Record{Stamp: 3, ID: 8, Key: ann}
+	if got := s.Add(0, Key{"r", "t"}, rooms, forged, original, retry).records; !slices.Equal(got, []wire.Record{forged, original}) {
+		t.Errorf("got %v", got)
 	}
 }
 

@@ -19,7 +19,7 @@ func (h *Histories) SetObserver(o Observer) { h.store.observer = o }
 
 // reportInsert notifies the observer of what inserting r into t is going to change.
 func (s *Store) reportInsert(t *Topic, r wire.Record) {
-	if same := slices.IndexFunc(t.records, func(x wire.Record) bool { return x.ID == r.ID }); same >= 0 {
+	if same := slices.IndexFunc(t.records, func(x wire.Record) bool { return x.Key == r.Key }); same >= 0 {
 		if t.records[same].Stamp <= r.Stamp {
 			return
 		}
@@ -51,7 +51,7 @@ func (h *Histories) Restore(realm string, r wire.Record) bool {
 		return false
 	}
 	h.clock.observe(h.host.Now(), r.Stamp+1)
-	r.ID = f.ID
+	r.ID, r.Key = f.ID, f.Key()
 	known := h.store.Get(k) != nil
 	t := h.store.Add(h.now(), k, entry, r)
 	if t.configured = true; !t.Removed() {

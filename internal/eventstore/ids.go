@@ -1,0 +1,98 @@
+package eventstore
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// Histories, retained events and clients recognize a retry by its publication id, so no other publisher may be able to
+// predict the ids of an x_once stream. But a resuming client reports only ids, and its new node has to find the later
+// publications of a stream among them. So an id has three parts, each of which looks random without the stream's key:
+//
+//	tag, 9 bits      the same for a block of 65,536 publications
+//	index, 16 bits   the place in that block
+//	code, 28 bits    a keyed hash of the publication's number
+//
+// The key includes wire.Once.Stream, which clients never see: a position has a pseudonym instead.
+
+const (
+	tagBits   = 9
+	indexBits = 16
+	codeBits  = 28
+)
+
+// The uses of a stream's key, in the top bits of the hashed word.
+const (
+	hashOffset uint64 = iota << 62
+	hashTag
+	hashCode
+	hashPseudonym
+)
+
+// streamIDs derives the publication ids of one stream.
+type streamIDs struct {
+	key    [2]uint64
+	offset uint64 // of the numbers in their blocks
+}
+
+func (s *Store) idsOf(stream uint64) streamIDs {
+	x := streamIDs{key: [2]uint64{stream, s.idKey}}
+	x.offset = sipHash(x.key, hashOffset) % (1 << indexBits)
+	return x
+}
+
+func (x streamIDs) pseudonym() uint64 { return sipHash(x.key, hashPseudonym) }
+
+// block returns the block of the publication with wire.Once.N n.
+func (x streamIDs) block(n uint64) uint64 { return (n + x.offset) >> indexBits }
+
+// first returns the lowest id that a block may have.
+func (x streamIDs) first(block uint64) uint64 {
+	return sipHash(x.key, hashTag|block)%(1<<tagBits)<<(indexBits+codeBits) + 1
+}
+
+// id returns the id of the publication with wire.Once.N n. first is that of its block.
+func (x streamIDs) id(first, n uint64) uint64 {
+	return first + (n+x.offset)%(1<<indexBits)<<codeBits + sipHash(x.key, hashCode|n)%(1<<codeBits)
+}
+
+// highestOf returns the highest n of a stream among the entries, or 0. It searches the block of n and the next one.
+func (t *seenSet) highestOf(x streamIDs, n uint64) (highest uint64) {
+	for block := x.block(n); block <= x.block(n)+1; block++ {
+		first := x.first(block)
+		i, _ := slices.BinarySearchFunc(t.entries, Seen{Publication: first}, compareSeen)
+		for _, e := range t.entries[i:] {
+			index := (e.Publication - first) >> codeBits
+			if index >= 1<<indexBits {
+				break
+			}
+			if place := block<<indexBits + index; place > x.offset && x.id(first, place-x.offset) == e.Publication {
+				highest = place - x.offset
+			}
+		}
+	}
+	return highest
+}
+
+// sipHash returns SipHash-2-4 of one little-endian word. Unlike the standard library's keyed hashes, it needs no
+// allocation for a new key.
+func sipHash(key [2]uint64, word uint64) uint64 {
+	const length = 8 << 56
+	v0, v1, v2, v3 := key[0]^0x736f6d6570736575, key[1]^0x646f72616e646f6d, key[0]^0x6c7967656e657261, key[1]^0x7465646279746573
+	for _, m := range [...]uint64{word, length} {
+		v0, v1, v2, v3 = sipRound(sipRound(v0, v1, v2, v3^m))
+		v0 ^= m
+	}
+	v0, v1, v2, v3 = sipRound(sipRound(sipRound(sipRound(v0, v1, v2^0xff, v3))))
+	return v0 ^ v1 ^ v2 ^ v3
+}
+
+func sipRound(v0, v1, v2, v3 uint64) (_, _, _, _ uint64) {
+	v0 += v1
+	v2 += v3
+	v1 = bits.RotateLeft64(v1, 13) ^ v0
+	v3 = bits.RotateLeft64(v3, 16) ^ v2
+	v0 = bits.RotateLeft64(v0, 32) + v3
+	v2 += v1
+	return v0, bits.RotateLeft64(v1, 17) ^ v2, bits.RotateLeft64(v2, 32), bits.RotateLeft64(v3, 21) ^ v0
+}
