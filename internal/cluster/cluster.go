@@ -131,6 +131,7 @@ type Cluster struct {
 	histories histories
 	roster    *eventstore.Roster
 	sealing   sealing
+	departure departure
 
 	revocations    *replica.Replica
 	bans           recentBans
@@ -258,6 +259,7 @@ func (c *Cluster) flush(now int64) {
 	c.mesh.EnforceBudget(now)
 	c.workers.FlushForwards()
 	c.tickTopicHistories()
+	c.departure.tick(now)
 	c.mesh.SetStopped(c.workers.Backlogged(c.mesh.Stopped()))
 	c.mesh.Flush(now)
 	for m := range c.Members {
@@ -276,6 +278,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
 		c.storageWakeAt(), c.revocations.WakeAt(), c.bans.at, c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
+		c.histories.fetcher.wakeAt(), c.departure.deadline,
 	} {
 		next = machine.Earlier(next, at)
 	}

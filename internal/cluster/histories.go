@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
@@ -23,6 +24,7 @@ type HistoryStore interface {
 type histories struct {
 	cluster *Cluster
 	keepers *history.Keepers
+	fetcher historyFetcher
 	all     []realmHistory // by the keepers' index, including those that a reload has removed
 	peers   broker.NodeSet // as the keepers were last told
 	stale   bool           // a slot may have changed hands since
@@ -37,6 +39,7 @@ func (h *realmHistory) name() []byte { return history.AppendName(nil, h.realm, &
 
 func (x *histories) init(c *Cluster) {
 	x.cluster, x.keepers = c, history.NewKeepers(c.config.Name, nil, x)
+	x.fetcher.init(x)
 	x.configure()
 	c.mesh.Handle(wire.QuestionHistory, x.serve)
 }
@@ -86,6 +89,7 @@ func (x *histories) tick(now int64) {
 		x.keepers.SetPeers(now, names)
 	}
 	x.keepers.Tick(now)
+	x.fetcher.retryFailed(now)
 }
 
 func (x *histories) Assign(i int, d history.Duty) {
@@ -98,13 +102,14 @@ func (x *histories) Barrier(timeout time.Duration, done func()) {
 }
 
 func (x *histories) Fetch(i int, from string, done func()) {
-	h := &x.all[i]
-	to := func(p peer.Info) bool { return from == "" || p.Name == from }
-	peer.Request{Kind: wire.QuestionHistory, Body: h.name(), To: to}.Gather(x.cluster, func(response []byte) {
-		if x.keepers.Keeps(i) {
-			x.cluster.workers.Histories().MergeHistory(h.realm, &h.HistoryConfig, history.ParseEvents(response))
+	join := machine.NewJoin(done)
+	for m := range x.cluster.Members {
+		if m.routed() && (from == "" || m.name == from) {
+			join.Add()
+			x.fetcher.fetch(&historyFetch{index: i, from: m.name, takeOver: from != "", done: join.Done})
 		}
-	}, func(bool) { done() })
+	}
+	join.Done()
 }
 
 func (x *histories) CaughtUp() { x.cluster.readiness.recheck = true }

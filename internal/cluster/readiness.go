@@ -11,8 +11,8 @@ const (
 	ReasonReady      = "ready"
 	ReasonAlone      = "alone: no seed or known peer has responded. The node serves clients and keeps retrying"
 	ReasonPartial    = "partial: some members are unreachable. The node serves clients and keeps retrying"
-	ReasonIncomplete = "incomplete: not all members have sent their retained events, testaments and revocations. The node " +
-		"serves clients and keeps retrying"
+	ReasonIncomplete = "incomplete: not all members have sent their retained events, histories, testaments and revocations. " +
+		"The node serves clients and keeps retrying"
 )
 
 // readiness is the state of the wait before a node serves clients.
@@ -20,6 +20,7 @@ type readiness struct {
 	serving  bool
 	recheck  bool  // something has changed that checkReadiness depends on
 	deadline int64 // when it serves despite unreachable members; 0: it does, or it has not joined
+	received int   // how much of the histories had arrived at the last check
 }
 
 // checkReadiness lets clients in once the node has the tables of all members and what absent nodes have left behind, or
@@ -37,7 +38,7 @@ func (c *Cluster) checkReadiness() {
 	if c.awaitsStoredData(now) {
 		reason = ReasonPartial
 	}
-	if r.deadline != 0 && c.tablesProgressed() {
+	if r.deadline != 0 && (c.tablesProgressed() || c.historiesProgressed()) {
 		r.deadline = now + int64(c.config.JoinTimeout)
 	}
 	// Without a deadline the node is serving, and a member that fails later is no caveat.
@@ -71,7 +72,19 @@ func (c *Cluster) checkReadiness() {
 
 // hasStoredEvents reports whether the handover, the histories and the roster have heard from every reachable peer.
 func (c *Cluster) hasStoredEvents(now int64) bool {
-	return c.handover.Complete(now, c.histories.keepers.Behind()) && (c.readiness.serving || !c.roster.Greeting())
+	c.updateTopicKeepers()
+	if !c.handover.Complete(now, c.histories.keepers.Behind() || c.topicHistories.Behind()) {
+		return false
+	}
+	c.topicHistories.EndStart()
+	return c.readiness.serving || !c.roster.Greeting()
+}
+
+// historiesProgressed reports whether more of the histories has arrived since the last call.
+func (c *Cluster) historiesProgressed() bool {
+	before := c.readiness.received
+	c.readiness.received = c.histories.fetcher.received + c.topicHistories.Received()
+	return c.readiness.received > before
 }
 
 // tablesProgressed reports whether more of the members' tables has arrived since the last call. Large tables on a slow

@@ -4,19 +4,12 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
-	"kleeblatt/internal/cluster/peer"
-	"kleeblatt/internal/machine"
-	"kleeblatt/internal/tables"
 )
 
 // A graceful shutdown calls Leave while the node still serves, Seal when its clients are gone, and exits once Retired.
 
-const (
-	// HandoverTimeout is how long a leaving node waits for its peers to take over. They fetch a few megabytes from it.
-	HandoverTimeout = 3 * time.Second
-	// SealTimeout is how long it waits for its replicas at most.
-	SealTimeout = time.Second
-)
+// SealTimeout is how long a leaving node waits for its replicas at most.
+const SealTimeout = time.Second
 
 // sealing is the state of a node that waits for its replicas before it retires.
 type sealing struct {
@@ -26,26 +19,23 @@ type sealing struct {
 
 // sealed reports whether the node waits to retire, and other nodes have its last events.
 func (c *Cluster) sealed() bool {
-	return c.sealing.deadline != 0 && c.sealing.workers == 0 && c.topicHistories.Confirmed()
+	return c.sealing.deadline != 0 && c.sealing.workers == 0 && c.topicHistories.Confirmed() && !c.departure.awaitsHistories()
 }
 
 // Leave asks the peers to take over this node's retained events, histories and copies. It calls done when they have,
-// or after the timeout.
+// or when the handover has made no progress for the timeout.
 func (c *Cluster) Leave(timeout time.Duration, done func()) {
 	c.roster.Leave(c.Now())
 	c.flushRoster()
-	reachable := func(p peer.Info) bool { return p.State == gossip.Reachable }
-	join := machine.NewJoin(done)
-	join.Add()
-	peer.Request{Kind: tables.QuestionLeaving, To: reachable, Timeout: timeout}.Gather(c, func([]byte) {}, func(bool) { join.Done() })
-	c.topicHistories.Leave(timeout, join.Done)
+	c.topicHistories.Leave()
+	c.departure.begin(c, timeout, done)
 }
 
 func (c *Cluster) serveLeaving(from string, _ []byte, respond func([]byte, bool)) {
 	m := c.Member(from)
 	c.handover.SetLeaving(uint8(m.slot))
 	if c.host.Leaving() {
-		respond(nil, true)
+		respond([]byte(alsoLeaving), true)
 		return
 	}
 	c.retention.Left(m.slot, c.Now())
@@ -67,6 +57,7 @@ func (c *Cluster) endSealing() {
 		c.log.Warn("a replica has not confirmed the last kept events in time; subscribers may get a gap notice")
 	}
 	c.sealing.deadline = 0
+	c.departure.report()
 	c.Retire()
 }
 

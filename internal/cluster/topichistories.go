@@ -5,6 +5,7 @@ import (
 
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/wire"
 )
 
 // DefaultHistoryBytes is the budget of the per-topic histories without a memory limit.
@@ -21,13 +22,18 @@ type topicHistoriesHost struct{ *Cluster }
 
 func (h topicHistoriesHost) Wall() int64 { return h.config.Wall() }
 
+func (h topicHistoriesHost) CaughtUp() { h.readiness.recheck = true }
+
 func (c *Cluster) newTopicHistories() {
 	h := pertopic.New(c.config.Name, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
 	c.topicHistories.Histories = h
-	c.mesh.Handle(pertopic.QuestionPush, func(_ string, body []byte, respond func([]byte, bool)) {
-		c.updateTopicKeepers()
-		respond(h.ServePush(body))
-	})
+	for _, kind := range []wire.QuestionKind{pertopic.QuestionPush, pertopic.QuestionHandOver} {
+		c.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) {
+			c.updateTopicKeepers()
+			respond(h.ServePush(kind, body))
+		})
+	}
+	c.mesh.Handle(pertopic.QuestionAwait, h.ServeAwait)
 	c.mesh.Handle(pertopic.QuestionRead, func(_ string, body []byte, respond func([]byte, bool)) { respond(h.ServeRead(body)) })
 }
 
@@ -37,7 +43,7 @@ func (c *Cluster) updateTopicKeepers() {
 	x.peers = x.peers[:0]
 	for m := range c.Members {
 		if m.canStore() && eventstore.Supports(m.link.Protocol()) {
-			x.peers = append(x.peers, pertopic.Peer{Name: m.name, Life: m.life()})
+			x.peers = append(x.peers, pertopic.Peer{Name: m.name, Life: m.life(), Legacy: m.link.Protocol() < handoverProtocol})
 		}
 	}
 	x.SetPeers(x.peers)

@@ -245,7 +245,8 @@ func (n *Node) fail(err error) {
 }
 
 // Serve blocks until the node fails, or until ctx is done or an operator requests a drain, in which case it drains the
-// node. The node is closed when it returns. A failure of the last commit to disk is an error.
+// node. The node is closed when it returns. A failure of the last commit to disk is an error, and so are
+// events that were lost in the handover.
 func (n *Node) Serve(ctx context.Context) error {
 	select {
 	case <-n.closed:
@@ -259,7 +260,7 @@ func (n *Node) Serve(ctx context.Context) error {
 	n.log.Info("shutting down: draining clients")
 	n.Drain()
 	n.Close()
-	return n.flushError()
+	return errors.Join(n.cluster.HandoverError(), n.flushError())
 }
 
 // Close stops the node at once. It may be called more than once.

@@ -5,6 +5,8 @@
 // and passes every matching publication to Store.Record. A node that receives a query fetches the events from those nodes
 // (encoding.go), merges them, and selects and encodes the result (query.go).
 //
+// A new keeper fetches the events that it lacks in pieces (pieces.go).
+//
 // Histories with per_topic are stored by package pertopic. This package encodes their events too, and joins them to a
 // subscriber's live events (last.go).
 //

@@ -55,9 +55,15 @@ func AppendName(dst []byte, realm string, h *route.HistoryConfig) []byte {
 
 // ParseName decodes the output of AppendName.
 func ParseName(b []byte) (realm string, h route.HistoryConfig, ok bool) {
+	realm, h, rest, ok := CutName(b)
+	return realm, h, ok && len(rest) == 0
+}
+
+// CutName is ParseName for a name that is followed by other data.
+func CutName(b []byte) (realm string, h route.HistoryConfig, rest []byte, ok bool) {
 	r := wire.Reader{B: b}
 	realm = string(r.Text())
 	h.Match = wamp.Match(r.Num(uint64(wamp.Wildcard)))
 	h.Topic = string(r.Text())
-	return realm, h, !r.Bad && len(r.B) == 0
+	return realm, h, r.B, !r.Bad
 }

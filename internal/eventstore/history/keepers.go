@@ -95,6 +95,15 @@ func (k *Keepers) Hold(now int64, i int) {
 	}
 }
 
+// Prolong notes that a peer is fetching from this node, which then keeps the events that it was about to drop for another while.
+func (k *Keepers) Prolong(now int64) {
+	for _, h := range k.all {
+		if h.dropAt != 0 {
+			h.dropAt = now + dropAfter
+		}
+	}
+}
+
 // Enable specifies whether a history is configured. Disabling it discards this node's events at once.
 func (k *Keepers) Enable(now int64, i int, on bool) {
 	h := k.all[i]
@@ -112,6 +121,9 @@ func (k *Keepers) Enable(now int64, i int, on bool) {
 // Of returns the nodes that keep the history with this name.
 func (k *Keepers) Of(name string) []string { return k.choose(name, k.peers) }
 
+// Successors returns the peers that keep the history with this name after this node has left.
+func (k *Keepers) Successors(name string) []string { return best(name, slices.Clone(k.peers)) }
+
 // Keeps reports whether this node keeps a history.
 func (k *Keepers) Keeps(history int) bool { return k.all[history].keeps }
 
@@ -121,7 +133,12 @@ func (k *Keepers) Behind() bool {
 }
 
 func (k *Keepers) choose(name string, peers []string) []string {
-	nodes, key := append([]string{k.self}, peers...), broker.Hash(name)
+	return best(name, append([]string{k.self}, peers...))
+}
+
+// best sorts the nodes by their rank for a history, and returns the first ones.
+func best(name string, nodes []string) []string {
+	key := broker.Hash(name)
 	slices.SortFunc(nodes, func(a, b string) int {
 		return cmp.Or(cmp.Compare(broker.Prefers(broker.Hash(b), key), broker.Prefers(broker.Hash(a), key)), cmp.Compare(a, b))
 	})

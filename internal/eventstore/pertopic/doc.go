@@ -10,7 +10,9 @@
 //
 //	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each keeper
 //
-// A read (read.go) therefore asks the other nodes first and the keepers afterwards. An event that the first round does not
+// A starting node waits for those pushes (start.go), and so does a leaving one (leave.go).
+//
+// A read (read.go) asks the other nodes first and the keepers afterwards. An event that the first round does not
 // return was confirmed before the second round began.
 //
 // Events are ordered by a stamp from the publisher's node. Each message between nodes advances the receiver's clock to the

@@ -16,10 +16,15 @@ import (
 //	a record: stamp, wall clock, frame
 //
 // A push has any number of sections, and its response none. A read has one without records, and its response at most one.
-// They belong to link protocol 3. Older nodes refuse both kinds.
+// A node refuses the kinds of a later link protocol.
 const (
+	// These belong to link protocol 3.
 	QuestionPush wire.QuestionKind = 40 + iota
 	QuestionRead
+
+	// These belong to link protocol 4.
+	QuestionHandOver // a push of topics that the receiver has become a keeper of
+	QuestionAwait    // has no sections; its response follows the last QuestionHandOver
 )
 
 // maxNumber bounds times, so that arithmetic on them cannot overflow.

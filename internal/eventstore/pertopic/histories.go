@@ -28,6 +28,8 @@ type Host interface {
 	Wall() int64 // in Unix milliseconds
 	// ExpiryWall is Wall, or an earlier time while that is in doubt. It advances the clock that orders events, which cannot go back.
 	ExpiryWall() int64
+	// CaughtUp reports that the result of Behind may have changed.
+	CaughtUp()
 }
 
 // Stats describe the per-topic histories of one node.
@@ -49,6 +51,7 @@ type Histories struct {
 
 	replication
 	reads reads
+	start start
 
 	unscanned int   // the topics below this index have yet to be checked
 	scanAt    int64 // of the next periodic scan; 0: none is scheduled
@@ -69,7 +72,7 @@ func (h *Histories) Stats() Stats {
 
 // InUse reports whether the node has any history, or events of one. If not, Tick has no work.
 func (h *Histories) InUse() bool {
-	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queued) > 0 || len(h.waiters) > 0
+	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queued) > 0 || len(h.start.waiters) > 0
 }
 
 // SetPolicy applies the current configuration. The events of histories that it has removed are dropped.
@@ -126,10 +129,11 @@ func (h *Histories) Tick() {
 		h.scanAt = now + scanInterval
 	}
 	for _, k := range h.peers {
-		h.send(k)
+		h.send(k, &k.live)
+		h.send(k, &k.handover)
 	}
 	h.startReads()
-	h.wakeWaiters()
+	h.tickStart(now)
 }
 
 // check applies the configuration, the maximum age and the current keepers to a topic.
@@ -155,16 +159,13 @@ func (h *Histories) WakeAt() int64 {
 		return 0
 	}
 	now, at := max(h.host.Now(), 1), h.scanAt
-	if h.unscanned > 0 || h.reads.canStart() || len(h.waiters) > 0 && h.Confirmed() {
+	if h.unscanned > 0 || h.reads.canStart() {
 		return now
 	}
 	for _, k := range h.peers {
-		if k.canSend() {
+		if k.canSend(&k.live) || k.canSend(&k.handover) {
 			at = machine.Earlier(at, max(k.retryAt, now))
 		}
 	}
-	for _, w := range h.waiters {
-		at = machine.Earlier(at, w.deadline)
-	}
-	return at
+	return machine.Earlier(at, h.startWakeAt())
 }

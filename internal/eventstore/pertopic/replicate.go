@@ -1,23 +1,23 @@
 package pertopic
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
+	"kleeblatt/internal/wire"
 )
 
 const (
 	// keeperCount is how many nodes keep a topic, so that one can fail without losing events.
 	keeperCount = 2
-	// A push has about maxPushBytes. At most maxPushes, or about maxUnconfirmedBytes, are in flight to one peer.
+	// A push has about maxPushBytes. At most maxPushes, or about maxUnconfirmedBytes, of each backlog are in flight.
 	maxPushBytes        = 256 << 10
 	maxPushes           = 64
 	maxUnconfirmedBytes = 1 << 20
 	// pushTimeout is only a safety net, because a request fails as soon as its link does.
-	pushTimeout = 10 * time.Second
+	pushTimeout = time.Minute
 	retryDelay  = int64(250 * time.Millisecond)
 )
 
@@ -25,15 +25,17 @@ const (
 type Peer struct {
 	Name string
 	Life gossip.Life
+	// Legacy is true for release 0.3, which knows only QuestionPush and QuestionRead.
+	Legacy bool
 }
 
 // replication is the state of moving events to their keepers.
 type replication struct {
-	self    *keeper
-	peers   []*keeper
-	epoch   uint32 // changes with the choice of keepers
-	leaving bool
-	waiters []waiter
+	self          *keeper
+	peers         []*keeper
+	epoch         uint32 // changes with the choice of keepers
+	leaving       bool
+	confirmations uint64 // of pushes with events
 }
 
 // keeper is a node that can keep topics. A peer that disappears and returns is a new keeper, so it gets its topics again.
@@ -43,13 +45,14 @@ type keeper struct {
 	gone    bool
 	greeted bool // the two nodes have exchanged their clocks
 
-	queue   []*Topic
-	from    map[*Topic]int64 // for each queued topic, the stamp from which its events have to be sent
-	pruneAt int
-	pushes  int // in flight
-	bytes   int // of those
-	retryAt int64
+	// New events have a backlog of their own, so that they overtake the topics that are being handed over.
+	live, handover backlog
+	retryAt        int64
+
+	source // of the topics that this node gets at its start
 }
+
+func (k *keeper) backlogs() [2]*backlog { return [2]*backlog{&k.live, &k.handover} }
 
 // placement is where the events of a topic have been sent.
 type placement struct {
@@ -57,11 +60,6 @@ type placement struct {
 	epoch      uint32 // of keepers
 	pending    int32  // queue entries and pushes in flight
 	configured bool   // this node's configuration has had a history for it
-}
-
-type waiter struct {
-	deadline int64
-	done     func()
 }
 
 func newKeeper(p Peer) *keeper { return &keeper{Peer: p, hash: broker.Hash(p.Name)} }
@@ -78,45 +76,16 @@ func (h *Histories) SetPeers(peers []Peer) {
 			h.peers[i] = before[j]
 		} else {
 			h.peers[i] = newKeeper(p)
+			h.peers[i].since = h.host.Now()
 		}
 	}
 	for _, k := range before {
 		if k.gone = !slices.Contains(h.peers, k); k.gone {
-			for _, t := range k.queue {
-				t.pending--
-			}
-			k.queue, k.from = nil, nil
+			k.live.discard()
+			k.handover.discard()
 		}
 	}
 	h.epoch, h.unscanned = h.epoch+1, h.store.Len()
-}
-
-// Leave hands all topics to other nodes. It calls done when they have confirmed them, or after the timeout.
-func (h *Histories) Leave(timeout time.Duration, done func()) {
-	h.leaving, h.epoch, h.unscanned = true, h.epoch+1, h.store.Len()
-	if h.Confirmed() {
-		done()
-		return
-	}
-	h.waiters = append(h.waiters, waiter{h.host.Now() + int64(timeout), done})
-}
-
-// Confirmed reports whether the keepers have every event that this node holds.
-func (h *Histories) Confirmed() bool {
-	return h.store.Len() == 0 ||
-		h.unscanned == 0 && !slices.ContainsFunc(h.peers, func(k *keeper) bool { return len(k.queue)+k.pushes > 0 })
-}
-
-func (h *Histories) wakeWaiters() {
-	waiters := h.waiters
-	h.waiters = nil
-	for _, w := range waiters {
-		if h.host.Now() >= w.deadline || h.Confirmed() {
-			w.done()
-		} else {
-			h.waiters = append(h.waiters, w)
-		}
-	}
 }
 
 // keepersOf ranks the nodes by rendezvous hashing. Entries are nil if there are too few nodes.
@@ -146,8 +115,8 @@ func (h *Histories) place(t *Topic, handOver bool) {
 	before := t.keepers
 	t.keepers, t.epoch = h.keepersOf(t.Key()), h.epoch
 	for _, k := range t.keepers {
-		if handOver && !slices.Contains(before[:], k) {
-			h.enqueue(k, t, 0)
+		if handOver && h.isPeer(k) && !slices.Contains(before[:], k) {
+			k.handover.add(t, 0)
 		}
 	}
 }
@@ -165,95 +134,87 @@ func (h *Histories) settle(t *Topic) {
 	}
 }
 
+// isPeer reports whether k, which may be nil, is another node that can get pushes.
+func (h *Histories) isPeer(k *keeper) bool { return k != nil && k != h.self && !k.gone }
+
 // push queues the events of t from a stamp on for its keepers.
 func (h *Histories) push(t *Topic, from int64) {
 	for _, k := range t.keepers {
-		h.enqueue(k, t, from)
+		if h.isPeer(k) {
+			k.live.add(t, from)
+		}
 	}
 }
 
-// enqueue adds a topic to a keeper's queue. The queue has each topic once, so the store's budget bounds it.
-func (h *Histories) enqueue(k *keeper, t *Topic, from int64) {
-	if k == nil || k == h.self || k.gone {
-		return
-	}
-	if earlier, queued := k.from[t]; queued {
-		k.from[t] = min(earlier, from)
-		return
-	}
-	if len(k.queue) > k.pruneAt {
-		k.queue = slices.DeleteFunc(k.queue, (*Topic).Removed)
-		maps.DeleteFunc(k.from, func(t *Topic, _ int64) bool { return t.Removed() })
-		k.pruneAt = 2*len(k.queue) + maxScan
-	}
-	if k.from == nil {
-		k.from = map[*Topic]int64{}
-	}
-	k.queue, k.from[t] = append(k.queue, t), from
-	t.pending++
+func (k *keeper) canSend(b *backlog) bool {
+	return (len(b.queue) > 0 || !k.greeted && b == &k.live) && len(b.inFlight) < maxPushes && b.bytes < maxUnconfirmedBytes
 }
 
-func (k *keeper) canSend() bool {
-	return (len(k.queue) > 0 || !k.greeted) && k.pushes < maxPushes && k.bytes < maxUnconfirmedBytes
-}
-
-// sent is a topic in a push.
-type sent struct {
-	topic *Topic
-	from  int64
-}
-
-// send pushes as much of a keeper's queue as may be in flight.
-func (h *Histories) send(k *keeper) {
-	for k.canSend() && h.host.Now() >= k.retryAt {
+// send pushes as much of a keeper's backlog as may be in flight.
+func (h *Histories) send(k *keeper, b *backlog) {
+	for k.canSend(b) && h.host.Now() >= k.retryAt {
 		if p, _ := h.host.Peer(k.Name); p.State != gossip.Reachable {
 			k.retryAt = h.host.Now() + retryDelay
 			return
 		}
-		body, topics := h.nextPush(k)
-		size := len(body)
-		k.greeted, k.pushes, k.bytes = true, k.pushes+1, k.bytes+size
-		h.host.Request(k.Name, QuestionPush, body, pushTimeout, func(response []byte, ok bool) {
-			k.pushes, k.bytes = k.pushes-1, k.bytes-size
-			if _, ok = h.receive(response, ok); !ok {
-				k.greeted, k.retryAt = false, h.host.Now()+retryDelay
-			}
-			for _, s := range topics {
-				if s.topic.pending--; !ok {
-					h.enqueue(k, s.topic, s.from)
-				}
-				h.settle(s.topic)
-			}
+		kind := QuestionPush
+		if b == &k.handover && !k.Legacy {
+			kind = QuestionHandOver
+		}
+		body, p := h.nextPush(b)
+		k.greeted = true
+		h.host.Request(k.Name, kind, body, pushTimeout, func(response []byte, ok bool) {
+			_, ok = h.receive(response, ok)
+			h.finishPush(k, b, p, ok)
 		})
 	}
 }
 
-// nextPush takes topics from the front of a keeper's queue. A topic that does not fit stays there with its remaining events.
-func (h *Histories) nextPush(k *keeper) (body []byte, topics []sent) {
+// nextPush takes topics from the front of a backlog. A topic that does not fit stays there with its remaining events.
+func (h *Histories) nextPush(b *backlog) (body []byte, p *push) {
 	now := h.now()
-	body = appendClock(nil, now)
-	for len(k.queue) > 0 && len(body) < maxPushBytes {
-		t := k.queue[0]
-		records, n := h.store.Read(now, t, k.from[t]), 0
+	body, p = appendClock(nil, now), new(push)
+	for len(b.queue) > 0 && len(body) < maxPushBytes {
+		t := b.queue[0]
+		records, n := h.store.Read(now, t, b.from[t]), 0
 		// The rest is identified by its first stamp, so equal stamps stay together.
 		for size := len(body); n < len(records) && (size < maxPushBytes || records[n].Stamp == records[n-1].Stamp); n++ {
 			size += len(records[n].Frame)
 		}
-		if topics = append(topics, sent{t, k.from[t]}); n > 0 {
+		p.topics = append(p.topics, sent{t, b.from[t]})
+		if n > 0 {
 			body = appendSection(body, section{t.Key(), t.limits, records[:n]})
 		}
 		if n < len(records) {
-			k.from[t] = records[n].Stamp
+			b.from[t] = records[n].Stamp
 			t.pending++
 			break
 		}
-		delete(k.from, t)
-		k.queue[0], k.queue = nil, k.queue[1:]
+		b.pop()
 	}
-	if len(k.queue) == 0 {
-		k.queue, k.from = nil, nil
+	p.bytes = len(body)
+	b.bytes += p.bytes
+	b.inFlight = append(b.inFlight, p)
+	return body, p
+}
+
+// finishPush takes the outcome of a push, and queues its topics again if it has failed.
+func (h *Histories) finishPush(k *keeper, b *backlog, p *push, ok bool) {
+	b.bytes -= p.bytes
+	b.inFlight = slices.DeleteFunc(b.inFlight, func(x *push) bool { return x == p })
+	if !ok {
+		k.greeted = false
+		k.retryAt = h.host.Now() + retryDelay
+	} else if len(p.topics) > 0 {
+		h.confirmations++
 	}
-	return body, topics
+	for _, s := range p.topics {
+		s.topic.pending--
+		if !ok && !k.gone {
+			b.add(s.topic, s.from)
+		}
+		h.settle(s.topic)
+	}
 }
 
 // receive decodes a peer's message, if there is one, and observes its clock.
@@ -270,7 +231,8 @@ func (h *Histories) receive(message []byte, ok bool) ([]section, bool) {
 
 // ServePush stores a peer's events. If the peer has chosen this node from an outdated list, the events are passed on. That
 // cannot form a loop, because each hop goes to a node with a higher rank, and a leaving node accepts nothing.
-func (h *Histories) ServePush(body []byte) (response []byte, ok bool) {
+func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []byte, ok bool) {
+	h.notePush(kind, len(body))
 	sections, ok := h.receive(body, !h.leaving)
 	now := h.now()
 	for _, s := range sections {

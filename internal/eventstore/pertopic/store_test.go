@@ -160,6 +160,7 @@ func (p *pair) Now() int64  { return 1 }
 func (p *pair) Wall() int64 { return 1 }
 
 func (p *pair) ExpiryWall() int64 { return 1 }
+func (p *pair) CaughtUp()         {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
 	yield(peer.Info{Name: p.other.name, State: gossip.Reachable})
 }
@@ -167,17 +168,17 @@ func (p *pair) Peer(name string) (peer.Info, bool) {
 	return peer.Info{Name: name, State: gossip.Reachable}, true
 }
 
-func (p *pair) Request(_ string, _ wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {
+func (p *pair) Request(_ string, kind wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {
 	p.inFlight, p.largest = p.inFlight+len(body), max(p.largest, len(body))
-	p.requests = append(p.requests, func() { done(p.other.ServePush(body)) })
+	p.requests = append(p.requests, func() { done(p.other.ServePush(kind, body)) })
 }
 
 // leave hands everything to the other node, and checks the size of the pieces.
 func (p *pair) leave(t *testing.T) (rounds int) {
-	left := false
+	p.EndStart()
 	p.SetPeers([]Peer{{Name: p.other.name}})
-	p.Leave(time.Second, func() { left = true })
-	for ; !left; rounds++ {
+	p.Leave()
+	for ; !p.Confirmed(); rounds++ {
 		if p.Tick(); p.inFlight > 2<<20 || p.largest > 512<<10 || rounds > 1000 {
 			t.Fatalf("round %d has %d bytes in flight, and the largest request had %d", rounds, p.inFlight, p.largest)
 		}
@@ -244,7 +245,7 @@ func FuzzRequests(f *testing.F) {
 	f.Add(appendSection(appendClock(nil, maxNumber), section{Key: Key{"other", "t"}}))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		a, _ := newPair(2 << 10)
-		a.ServePush(body)
+		a.ServePush(QuestionHandOver, body)
 		a.Tick()
 		if response, ok := a.ServeRead(body); ok {
 			if _, _, ok := parseMessage(response); !ok {

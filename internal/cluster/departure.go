@@ -1,0 +1,192 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/tables"
+)
+
+const (
+	// HandoverTimeout is how long a leaving node waits for a handover that makes no progress.
+	HandoverTimeout = 10 * time.Second
+	// leavingTimeout is only a safety net for tables.QuestionLeaving, whose response follows the whole handover.
+	leavingTimeout = time.Hour
+	// alsoLeaving is the response to tables.QuestionLeaving of a node that takes nothing over. It belongs to handoverProtocol.
+	alsoLeaving = "\x01"
+	// maxLeftoverNames bounds the histories that the log names.
+	maxLeftoverNames = 10
+)
+
+// departure is a leaving node's wait for its peers to take over.
+type departure struct {
+	cluster *Cluster
+	begun   bool
+	done    func() // nil unless it is waiting
+
+	timeout  int64
+	deadline int64
+	served   uint64 // requests of the peers' fetches
+	progress uint64 // as of the last tick
+
+	requests int                 // in flight
+	peers    map[string]takeOver // those that were asked
+	taken    map[string]bool     // by name: the histories without per_topic that a peer has completely
+
+	err error
+}
+
+// takeOver is what a leaving node knows about a peer's part of the handover.
+type takeOver uint8
+
+const (
+	takeOverRunning  takeOver = iota + 1 // also after a failed request, because the peer continues
+	takeOverFinished                     // it has sent requestHistoryTaken for each history that it has got
+	takeOverAssumed                      // an older node has responded, which counts as a confirmation of its histories
+	takeOverDeclined                     // the peer is leaving too
+)
+
+func (d *departure) begin(c *Cluster, timeout time.Duration, done func()) {
+	*d = departure{cluster: c, begun: true, done: done, timeout: int64(timeout), peers: map[string]takeOver{}, taken: map[string]bool{}}
+	d.deadline = c.Now() + d.timeout
+	d.tick(c.Now())
+}
+
+func (d *departure) ask(m *Member) {
+	d.requests++
+	d.peers[m.name] = takeOverRunning
+	m.link.Request(tables.QuestionLeaving, nil, leavingTimeout, func(response []byte, ok bool) {
+		d.requests--
+		switch {
+		case m.link.Protocol() < handoverProtocol:
+			d.peers[m.name] = takeOverAssumed
+		case string(response) == alsoLeaving:
+			d.peers[m.name] = takeOverDeclined
+		case ok:
+			d.peers[m.name] = takeOverFinished
+		}
+	})
+}
+
+func (d *departure) noteTaken(history string) {
+	if d.begun {
+		d.taken[history] = true
+	}
+}
+
+// untaken yields the histories without per_topic that have events here and that no peer has confirmed, with their successors.
+func (d *departure) untaken(yield func(h *realmHistory, successors []string) bool) {
+	x := &d.cluster.histories
+	for i := range x.all {
+		h := &x.all[i]
+		if len(x.fetcher.events(h)) == 0 || d.taken[string(h.name())] {
+			continue
+		}
+		successors := slices.DeleteFunc(x.keepers.Successors(string(h.name())), func(name string) bool { return d.peers[name] == takeOverDeclined })
+		if !d.any(successors, takeOverAssumed) && !yield(h, successors) {
+			return
+		}
+	}
+}
+
+func (d *departure) any(names []string, state takeOver) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return d.peers[name] == state })
+}
+
+// awaitsHistories reports whether a peer is still fetching a history without per_topic that no other peer has confirmed.
+func (d *departure) awaitsHistories() bool {
+	if d.done == nil {
+		return false
+	}
+	for _, successors := range d.untaken {
+		if d.any(successors, takeOverRunning) {
+			return true
+		}
+	}
+	return false
+}
+
+// tick ends the wait when the handover is finished, or has made no progress for the timeout.
+func (d *departure) tick(now int64) {
+	if d.done == nil {
+		return
+	}
+	for m := range d.cluster.Members {
+		if m.state == gossip.Reachable && d.peers[m.name] == 0 {
+			d.ask(m)
+		}
+	}
+	topics := d.cluster.topicHistories
+	if progress := d.served + topics.Confirmations(); progress != d.progress {
+		d.progress = progress
+		d.deadline = now + d.timeout
+	}
+	if machine.Due(d.deadline, now) || d.requests == 0 && topics.Confirmed() && !d.awaitsHistories() {
+		done := d.done
+		d.done = nil
+		d.deadline = 0
+		done()
+	}
+}
+
+// leftovers sums up the histories that were not handed over completely.
+type leftovers struct {
+	histories int      // that a successor has not confirmed
+	names     []string // of the first ones, and of those with lost events before the others
+	stored    int      // events that no peer has confirmed, in durable realms
+	lost      int      // the same in other realms
+	orphaned  int      // histories without a successor, in realms that are not durable
+}
+
+func (l *leftovers) add(realm, topic string, successor, durable bool, onlyHere int) {
+	at := len(l.names)
+	switch {
+	case !successor && !durable:
+		l.orphaned++
+		return
+	case !successor:
+		return
+	case durable:
+		l.stored += onlyHere
+	case onlyHere > 0:
+		l.lost += onlyHere
+		at = 0
+	}
+	l.histories++
+	l.names = slices.Insert(l.names, at, realm+","+topic)
+	l.names = l.names[:min(len(l.names), maxLeftoverNames)]
+}
+
+// report logs what was not handed over, just before the node retires.
+func (d *departure) report() {
+	if !d.begun {
+		return
+	}
+	c := d.cluster
+	var l leftovers
+	for h, successors := range d.untaken {
+		l.add(h.realm, h.Topic, len(successors) > 0, c.storage.stores(h.realm), len(c.histories.fetcher.events(h)))
+	}
+	for t := range c.topicHistories.Leftovers {
+		l.add(t.Realm, t.Topic, t.Successor, c.storage.stores(t.Realm), t.OnlyHere)
+	}
+	if l.orphaned > 0 {
+		c.log.Info("no peer can take over the histories of realms that are not durable, so this node's copies end with it", "histories", l.orphaned)
+	}
+	if l.histories == 0 {
+		return
+	}
+	const remedy = "raise drain_timeout, and check the links between the nodes"
+	c.log.Warn("the handover of the histories is incomplete", "histories", l.histories, "events_possibly_lost", l.lost,
+		"events_only_in_store", l.stored, "examples", l.names, "remedy", remedy)
+	if l.lost > 0 {
+		d.err = fmt.Errorf("up to %d events of histories are lost, because no peer has confirmed them before the shutdown: %s", l.lost, remedy)
+	}
+}
+
+// HandoverError returns an error if the node has retired with events that a peer could have taken over, and that are neither on a
+// peer nor in its store.
+func (c *Cluster) HandoverError() error { return c.departure.err }

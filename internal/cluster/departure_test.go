@@ -1,0 +1,122 @@
+package cluster_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport/link"
+)
+
+// handoverWorld has a node with 6 MB of history. A handover takes many round trips, so the latency stands for a slow link.
+type handoverWorld struct {
+	*durableWorld
+	ready map[string]bool
+}
+
+const largeEvents = 60
+
+var slowHistories = map[string]route.HistoryConfig{"plain": {Topic: "log", Bytes: 8 << 20}, "per topic": {Topic: "unused"}}
+
+func newHandoverWorld(t *testing.T, kind string, durable bool, protocolOfA uint8) *handoverWorld {
+	w := &handoverWorld{newDurableWorld(t), map[string]bool{}}
+	w.change = func(c *simnode.Config) {
+		name := c.Name
+		c.Durable, c.Histories, c.TopicHistories = durable, []route.HistoryConfig{slowHistories[kind]}, nil
+		if kind == "per topic" {
+			c.TopicHistories = route.TopicHistories{{Match: wamp.Exact, Pattern: "log", TopicLimits: route.TopicLimits{Events: 100, Bytes: 8 << 20}}}
+		}
+		c.Ready = func() { w.ready[name] = true }
+		if name == "a" {
+			c.Link = func(l *link.Config) { l.VersionMax = protocolOfA }
+		}
+	}
+	w.start("a")
+	for i := range largeEvents {
+		w.publish("a", "realm1", "", "log", fmt.Sprint(i, strings.Repeat("x", 100_000)))
+	}
+	w.Latency = 250 * time.Millisecond
+	return w
+}
+
+func (w *handoverWorld) until(what string, holds func() bool) {
+	w.T.Helper()
+	for i := 0; !holds(); i++ {
+		if i == 1200 {
+			w.T.Fatalf("timed out until %s", what)
+		}
+		w.Advance(50 * time.Millisecond)
+	}
+}
+
+// events returns how many events a node holds.
+func (w *handoverWorld) events(name string) int {
+	n := w.node(name)
+	plain := n.Worker(0).HistoryStore().Events(n.Realms().Get("realm1"), &route.HistoryConfig{Topic: "log"})
+	return len(plain) + n.Cluster().Report().Histories.Bytes/112_500
+}
+
+// link starts b, and waits until a routes to it.
+func (w *handoverWorld) link() {
+	w.boot("b")
+	w.until("the nodes are linked", func() bool { return w.node("a").Member("b").Info().Routed() })
+}
+
+func (w *handoverWorld) retire(name string) error {
+	n := w.node(name)
+	n.Later(0, func() { n.Cluster().Seal(time.Millisecond) })
+	w.Run()
+	w.Advance(10 * time.Millisecond)
+	return n.Cluster().HandoverError()
+}
+
+func TestStartingNodeWaitsForItsHistories(t *testing.T) {
+	t.Parallel()
+	for kind := range slowHistories {
+		for _, protocol := range []uint8{3, link.ProtocolMax} {
+			w := newHandoverWorld(t, kind, false, protocol)
+			w.boot("b")
+			w.until("b is ready", func() bool { return w.ready["b"] })
+			if got := w.events("b"); got != largeEvents {
+				t.Errorf("%s, protocol %d: the node is ready with %d of %d events", kind, protocol, got, largeEvents)
+			}
+		}
+	}
+}
+
+func TestLeavingNodeWaitsWhileTheHandoverProgresses(t *testing.T) {
+	t.Parallel()
+	for kind := range slowHistories {
+		w := newHandoverWorld(t, kind, false, link.ProtocolMax)
+		w.link()
+		const timeout = 2 * time.Second
+		a, left, began := w.node("a"), false, w.Now
+		a.Later(0, func() { a.Cluster().Leave(timeout, func() { left = true }) })
+		w.until("a has left", func() bool { return left })
+		if got, err := w.events("b"), w.retire("a"); got != largeEvents || err != nil || w.Now-began <= int64(timeout) {
+			t.Errorf("%s: %d of %d events were handed over in %v: %v", kind, got, largeEvents, time.Duration(w.Now-began), err)
+		}
+	}
+}
+
+func TestUnfinishedHandoverIsAnErrorOnlyIfEventsAreLost(t *testing.T) {
+	t.Parallel()
+	for kind := range slowHistories {
+		for _, c := range []struct{ peer, durable, lost bool }{{true, false, true}, {true, true, false}, {false, false, false}} {
+			w := newHandoverWorld(t, kind, c.durable, link.ProtocolMax)
+			if c.peer {
+				w.link()
+			}
+			a := w.node("a")
+			a.Later(0, func() { a.Cluster().Leave(cluster.HandoverTimeout, func() {}) })
+			if err := w.retire("a"); (err != nil) != c.lost {
+				t.Errorf("%s, %+v: the error is %v", kind, c, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/eventstore/history"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/wire"
+)
+
+// handoverProtocol is the first link protocol whose nodes hand over histories in pieces, and report when that is finished.
+const handoverProtocol = 4
+
+// The requests of a history.Transfer. Each begins with history.AppendName.
+const (
+	requestHistoryIDs wire.QuestionKind = 97 + iota
+	requestHistoryPiece
+	// requestHistoryTaken has no response. It notifies a leaving node that the sender has all of its events.
+	requestHistoryTaken
+)
+
+const (
+	// maxFetches bounds the histories whose events are being fetched. Each has one piece in flight.
+	maxFetches = 4
+	// fetchTimeout is only a safety net, because a request fails as soon as its link does.
+	fetchTimeout = time.Minute
+	// A failed request is repeated after fetchRetry, while the peer is routed to and at most maxFetchFailures times in a row.
+	fetchRetry       = int64(250 * time.Millisecond)
+	maxFetchFailures = 20
+)
+
+// historyFetcher fetches the histories without per_topic from peers, and serves their fetches.
+type historyFetcher struct {
+	*histories
+	waiting  []*historyFetch // for their turn to fetch events
+	running  []*historyFetch
+	failed   []*historyFetch // by retryAt
+	received int             // bytes of events
+}
+
+// historyFetch fetches one history from one peer.
+type historyFetch struct {
+	index    int
+	from     string
+	takeOver bool              // the peer wants to know when it is finished
+	transfer *history.Transfer // nil until the ids have arrived, and for older peers
+	done     func()
+
+	failures int
+	retryAt  int64
+	retry    func()
+}
+
+func (x *historyFetcher) init(h *histories) {
+	x.histories = h
+	for _, kind := range []wire.QuestionKind{requestHistoryIDs, requestHistoryPiece, requestHistoryTaken} {
+		h.cluster.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) { respond(x.serveTransfer(kind, body)) })
+	}
+}
+
+func (x *historyFetcher) serveTransfer(kind wire.QuestionKind, body []byte) (response []byte, ok bool) {
+	c := x.cluster
+	realm, h, rest, ok := history.CutName(body)
+	if !ok {
+		return nil, false
+	}
+	c.departure.served++
+	events := x.events(&realmHistory{realm, h})
+	switch kind {
+	case requestHistoryIDs:
+		return history.AppendIDs(nil, events), true
+	case requestHistoryPiece:
+		x.keepers.Prolong(c.Now())
+		return history.Piece(events, rest), true
+	}
+	c.departure.noteTaken(string(body))
+	return nil, true
+}
+
+func (x *historyFetcher) events(h *realmHistory) []*broker.HistoryEvent {
+	return x.cluster.workers.Histories().HistoryStore().Events(x.cluster.realms.Get(h.realm), &h.HistoryConfig)
+}
+
+// fetch merges the events that a peer has, and then calls f.done.
+func (x *historyFetcher) fetch(f *historyFetch) {
+	if x.cluster.Member(f.from).link.Protocol() < handoverProtocol {
+		x.waiting = append(x.waiting, f)
+		x.startFetches()
+		return
+	}
+	h := &x.all[f.index]
+	x.request(f, requestHistoryIDs, h.name(), func(ids []byte) {
+		f.transfer = history.NewTransfer(ids)
+		f.transfer.Skip(x.events(h))
+		if f.transfer.Done() {
+			x.confirm(f)
+			return
+		}
+		x.waiting = append(x.waiting, f)
+		x.startFetches()
+	})
+}
+
+// startFetches starts the waiting fetches that fit. Those of one history run in turn, so that no event is fetched twice.
+func (x *historyFetcher) startFetches() {
+	for len(x.running) < maxFetches {
+		i := slices.IndexFunc(x.waiting, func(f *historyFetch) bool {
+			return !slices.ContainsFunc(x.running, func(other *historyFetch) bool { return other.index == f.index })
+		})
+		if i < 0 {
+			return
+		}
+		f := x.waiting[i]
+		x.waiting = slices.Delete(x.waiting, i, i+1)
+		x.running = append(x.running, f)
+		h := &x.all[f.index]
+		if f.transfer != nil {
+			f.transfer.Skip(x.events(h))
+			x.nextPiece(f)
+			continue
+		}
+		x.request(f, wire.QuestionHistory, h.name(), func(events []byte) {
+			x.received += len(events)
+			x.merge(f, history.ParseEvents(events))
+			x.finish(f)
+		})
+	}
+}
+
+func (x *historyFetcher) nextPiece(f *historyFetch) {
+	switch {
+	case !x.keepers.Keeps(f.index):
+		x.finish(f)
+	case f.transfer.Done():
+		x.merge(f, f.transfer.Events())
+		x.confirm(f)
+	default:
+		x.request(f, requestHistoryPiece, f.transfer.Request(x.all[f.index].name()), func(piece []byte) {
+			x.received += len(piece)
+			f.transfer.Receive(piece)
+			x.nextPiece(f)
+		})
+	}
+}
+
+func (x *historyFetcher) merge(f *historyFetch, events []*broker.HistoryEvent) {
+	if h := &x.all[f.index]; x.keepers.Keeps(f.index) {
+		x.cluster.workers.Histories().MergeHistory(h.realm, &h.HistoryConfig, events)
+	}
+}
+
+// confirm finishes a fetch that has got all events.
+func (x *historyFetcher) confirm(f *historyFetch) {
+	f.transfer = nil
+	if f.takeOver {
+		x.request(f, requestHistoryTaken, x.all[f.index].name(), func([]byte) { x.finish(f) })
+	} else {
+		x.finish(f)
+	}
+}
+
+func (x *historyFetcher) finish(f *historyFetch) {
+	x.running = slices.DeleteFunc(x.running, func(other *historyFetch) bool { return other == f })
+	f.done()
+	x.startFetches()
+}
+
+// request passes the peer's response to then. If the peer is lost, it finishes the fetch with the events that have arrived.
+func (x *historyFetcher) request(f *historyFetch, kind wire.QuestionKind, body []byte, then func(response []byte)) {
+	c := x.cluster
+	c.Request(f.from, kind, body, fetchTimeout, func(response []byte, ok bool) {
+		switch m := c.Member(f.from); {
+		case ok:
+			f.failures = 0
+			then(response)
+		case m != nil && m.routed() && f.failures < maxFetchFailures:
+			f.failures++
+			f.retryAt = c.Now() + fetchRetry
+			f.retry = func() { x.request(f, kind, body, then) }
+			x.failed = append(x.failed, f)
+		default:
+			if f.transfer != nil {
+				x.merge(f, f.transfer.Events())
+			}
+			x.finish(f)
+		}
+	})
+}
+
+func (x *historyFetcher) retryFailed(now int64) {
+	for machine.Due(x.wakeAt(), now) {
+		f := x.failed[0]
+		x.failed = slices.Delete(x.failed, 0, 1)
+		f.retry()
+	}
+}
+
+// wakeAt returns when retryFailed is due, or 0.
+func (x *historyFetcher) wakeAt() int64 {
+	if len(x.failed) == 0 {
+		return 0
+	}
+	return x.failed[0].retryAt
+}

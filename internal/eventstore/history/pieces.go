@@ -1,0 +1,112 @@
+package history
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"kleeblatt/broker"
+)
+
+// A node fetches a history from a peer in two steps. It first gets the ids of the peer's events, and then requests those that
+// it lacks, a piece at a time. An id has 8 bytes. A piece has one byte, which is 1 if it was cut short, and the output of
+// AppendEvents, newest first.
+
+const (
+	// A piece has about maxPieceBytes, and a request for one at most maxPieceEvents ids.
+	maxPieceBytes  = 256 << 10
+	maxPieceEvents = 2048
+	idBytes        = 8
+)
+
+// AppendIDs encodes the ids of events.
+func AppendIDs(dst []byte, events []*broker.HistoryEvent) []byte {
+	for _, e := range events {
+		dst = binary.BigEndian.AppendUint64(dst, e.ID)
+	}
+	return dst
+}
+
+func parseIDs(b []byte) (ids []uint64) {
+	for ; len(b) >= idBytes; b = b[idBytes:] {
+		ids = append(ids, binary.BigEndian.Uint64(b))
+	}
+	return ids
+}
+
+// Piece returns the response to the output of Transfer.Request.
+func Piece(events []*broker.HistoryEvent, request []byte) []byte {
+	wanted := map[uint64]bool{}
+	for _, id := range parseIDs(request) {
+		wanted[id] = true
+	}
+	piece := []byte{0}
+	for i, e := range slices.Backward(events) {
+		if !wanted[e.ID] {
+			continue
+		}
+		if len(piece) >= maxPieceBytes {
+			piece[0] = 1
+			break
+		}
+		piece = AppendEvents(piece, events[i:i+1])
+	}
+	return piece
+}
+
+// Transfer collects a peer's copy of a history.
+type Transfer struct {
+	order   []uint64 // the peer's ids
+	missing []uint64
+	events  map[uint64]*broker.HistoryEvent
+}
+
+// NewTransfer starts a transfer from the output of AppendIDs. Skip must follow.
+func NewTransfer(ids []byte) *Transfer {
+	order := parseIDs(ids)
+	return &Transfer{order: order, missing: slices.Clone(order), events: map[uint64]*broker.HistoryEvent{}}
+}
+
+// Skip notes events that need not be requested.
+func (t *Transfer) Skip(events []*broker.HistoryEvent) {
+	for _, e := range events {
+		t.events[e.ID] = e
+	}
+	t.missing = slices.DeleteFunc(t.missing, func(id uint64) bool { return t.events[id] != nil })
+}
+
+// Done reports whether no event is missing.
+func (t *Transfer) Done() bool { return len(t.missing) == 0 }
+
+// next returns the index in missing of the first id to request. The newest events come first, so that an interrupted
+// transfer leaves the end of the history.
+func (t *Transfer) next() int { return max(len(t.missing)-maxPieceEvents, 0) }
+
+// Request appends the request for the next piece.
+func (t *Transfer) Request(dst []byte) []byte {
+	for _, id := range t.missing[t.next():] {
+		dst = binary.BigEndian.AppendUint64(dst, id)
+	}
+	return dst
+}
+
+// Receive takes the response to the latest Request.
+func (t *Transfer) Receive(piece []byte) {
+	requested, before := t.missing[t.next():], len(t.missing)
+	if len(piece) == 0 || piece[0] == 0 { // the peer has dropped the events that it has left out
+		t.missing = t.missing[:before-len(requested)]
+	}
+	t.Skip(ParseEvents(piece[min(len(piece), 1):]))
+	if len(t.missing) == before { // a malformed piece must not be requested forever
+		t.missing = t.missing[:t.next()]
+	}
+}
+
+// Events returns the peer's events that are known, in its order.
+func (t *Transfer) Events() (events []*broker.HistoryEvent) {
+	for _, id := range t.order {
+		if e := t.events[id]; e != nil {
+			events = append(events, e)
+		}
+	}
+	return events
+}

@@ -1,0 +1,82 @@
+package pertopic
+
+import (
+	"maps"
+	"slices"
+)
+
+// backlog is the topics whose events a peer has yet to confirm. It has each topic once, so the store's budget bounds it.
+type backlog struct {
+	queue    []*Topic
+	from     map[*Topic]int64 // for each queued topic, the stamp from which its events have to be sent
+	pruneAt  int
+	inFlight []*push
+	bytes    int // of inFlight
+}
+
+// push is a request with events.
+type push struct {
+	topics []sent
+	bytes  int
+}
+
+// sent is a topic in a push.
+type sent struct {
+	topic *Topic
+	from  int64
+}
+
+func (b *backlog) empty() bool { return len(b.queue)+len(b.inFlight) == 0 }
+
+// add queues the events of t from a stamp on.
+func (b *backlog) add(t *Topic, from int64) {
+	if earlier, queued := b.from[t]; queued {
+		b.from[t] = min(earlier, from)
+		return
+	}
+	if len(b.queue) > b.pruneAt {
+		b.queue = slices.DeleteFunc(b.queue, (*Topic).Removed)
+		maps.DeleteFunc(b.from, func(t *Topic, _ int64) bool { return t.Removed() })
+		b.pruneAt = 2*len(b.queue) + maxScan
+	}
+	if b.from == nil {
+		b.from = map[*Topic]int64{}
+	}
+	b.queue = append(b.queue, t)
+	b.from[t] = from
+	t.pending++
+}
+
+// pop removes the first topic of the queue, which stays pending.
+func (b *backlog) pop() {
+	delete(b.from, b.queue[0])
+	b.queue[0] = nil
+	b.queue = b.queue[1:]
+	if len(b.queue) == 0 {
+		b.queue, b.from = nil, nil
+	}
+}
+
+// discard empties the queue.
+func (b *backlog) discard() {
+	for _, t := range b.queue {
+		t.pending--
+	}
+	b.queue, b.from = nil, nil
+}
+
+// all yields the queued topics and those in flight, each with the stamp from which it is unconfirmed.
+func (b *backlog) all(yield func(*Topic, int64) bool) {
+	for _, t := range b.queue {
+		if !yield(t, b.from[t]) {
+			return
+		}
+	}
+	for _, p := range b.inFlight {
+		for _, s := range p.topics {
+			if !yield(s.topic, s.from) {
+				return
+			}
+		}
+	}
+}

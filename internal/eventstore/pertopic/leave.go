@@ -1,0 +1,69 @@
+package pertopic
+
+import (
+	"math"
+	"slices"
+)
+
+// Leave hands all topics to other nodes. That is finished when Confirmed returns true.
+func (h *Histories) Leave() {
+	h.leaving = true
+	h.epoch++
+	h.unscanned = h.store.Len()
+}
+
+// Confirmed reports whether the keepers have every event that this node holds.
+func (h *Histories) Confirmed() bool {
+	return h.store.Len() == 0 ||
+		h.unscanned == 0 && !slices.ContainsFunc(h.peers, func(k *keeper) bool { return !k.live.empty() || !k.handover.empty() })
+}
+
+// Confirmations returns a number that grows while peers confirm events.
+func (h *Histories) Confirmations() uint64 { return h.confirmations }
+
+// Leftover is a topic that a leaving node has not handed over completely.
+type Leftover struct {
+	Key
+	Successor bool // a peer can keep it
+	OnlyHere  int  // the events that none of its keepers has confirmed
+}
+
+// Leftovers yields the topics with events that a keeper has not confirmed, or that have no other keeper.
+func (h *Histories) Leftovers(yield func(Leftover) bool) {
+	type destination struct {
+		topic  *Topic
+		keeper *keeper
+	}
+	for _, t := range h.store.all {
+		h.place(t, true)
+	}
+	unconfirmed := map[destination]int64{}
+	for _, k := range h.peers {
+		for _, b := range k.backlogs() {
+			for t, from := range b.all {
+				if earlier, known := unconfirmed[destination{t, k}]; !known || from < earlier {
+					unconfirmed[destination{t, k}] = from
+				}
+			}
+		}
+	}
+	for _, t := range h.store.all {
+		l, pending, from := Leftover{Key: t.Key()}, false, int64(0)
+		for _, k := range t.keepers {
+			if !h.isPeer(k) {
+				continue
+			}
+			stamp, lacks := unconfirmed[destination{t, k}]
+			if !lacks {
+				stamp = math.MaxInt64
+			}
+			l.Successor = true
+			pending = pending || lacks
+			from = max(from, stamp)
+		}
+		l.OnlyHere = len(h.store.Read(h.now(), t, from))
+		if (pending || !l.Successor) && !yield(l) {
+			return
+		}
+	}
+}
