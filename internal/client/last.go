@@ -58,6 +58,9 @@ func (f *flow) handingOver() bool {
 	return f.next != nil
 }
 
+// More reports whether the topic has had older events than those that SubscribeOptions.Last has delivered.
+func (u *Subscription) More() bool { return u.more.Load() }
+
 // deliverPast starts the handler. It runs on the reader of s, ahead of that session's later events.
 func (s *session) deliverPast(sub *Subscription, result *codec.Message) {
 	c := s.client
@@ -69,11 +72,20 @@ func (s *session) deliverPast(sub *Subscription, result *codec.Message) {
 	if !current {
 		return
 	}
+	complete, reason := true, "unreachable"
 	codec.EachEntry(s.format, result.Dict, func(key string, value []byte) {
-		if key == "complete" && codec.ReadValue(s.format, value) == false && sub.onGap != nil {
-			c.queue.note(func() { sub.onGap(Gap{Reason: "unreachable", Topics: []string{sub.topic}}) })
+		switch v := codec.ReadValue(s.format, value); {
+		case key == "complete":
+			complete = v != false
+		case key == "reason" && v == "evicted":
+			reason = "evicted"
+		case key == "more":
+			sub.more.Store(v == true)
 		}
 	})
+	if !complete && sub.onGap != nil {
+		c.queue.note(func() { sub.onGap(Gap{Reason: reason, Topics: []string{sub.topic}}) })
+	}
 	for _, entry := range codec.Arguments(s.format, result.Payload) {
 		e, err := s.pastEvent(sub.topic, entry)
 		if err != nil {

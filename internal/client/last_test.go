@@ -35,6 +35,19 @@ func TestLastIsFetchedUntilItSucceedsOnce(t *testing.T) {
 	})
 }
 
+func TestLastReportsEvictedAndOlderEvents(t *testing.T) {
+	play(t, Config{InOrder: true}, newRouter, func(s *scene, p *mockNode) {
+		in := p.listen("t", SubscribeOptions{Last: 5})
+		p.grant(p.expect(`[32,#,{},"t"]`), 10)
+		p.past(p.expect(lastCall), `{"complete":false,"reason":"evicted","more":true}`)
+		p.succeeds(in.ready)
+		in.has("evicted 1 2")
+		if !in.sub.More() {
+			t.Error("the older events are not reported")
+		}
+	})
+}
+
 func TestLastForASecondHandlerOfAKeptTopic(t *testing.T) {
 	play(t, Config{InOrder: true, Continue: true}, newRouter, func(s *scene, p *mockNode) {
 		first, _ := p.keepTwo()

@@ -46,6 +46,7 @@ type Subscription struct {
 	retained *retainedFilter // nil without GetRetained
 	ended    atomic.Bool
 	last     atomic.Uint64 // how many past events the handler waits for
+	more     atomic.Bool   // the topic has had older events than those
 	refusals atomic.Int32  // in a row
 
 	// under client.mu

@@ -246,7 +246,7 @@ func (c *Cluster) loadClock(lastWall int64) {
 	}
 }
 
-// ExpiryWall returns the wall-clock time by which revocations and per-topic histories expire. With durable realms it is not ahead of the
+// ExpiryWall returns the wall-clock time by which revocations expire. With durable realms it is not ahead of the
 // time for retained events, so that one wrong clock deletes nothing.
 func (c *Cluster) ExpiryWall() int64 {
 	switch s, wall := &c.storage, c.config.Wall(); {
@@ -303,8 +303,8 @@ func (h storageHost) Collect() durable.Record {
 }
 
 func (h storageHost) Snapshot() durable.Snapshot {
-	snapshot, settings := h.snapshot(), h.storage.settings.record()
-	return func() []durable.Record { return append(snapshot(), settings) }
+	snapshot, bounds, settings := h.snapshot(), h.snapshotBounds(), h.storage.settings.record()
+	return func() []durable.Record { return append(append(snapshot(), bounds()...), settings) }
 }
 
 func (h storageHost) Damaged(err error) { h.setStoreAside(err) }

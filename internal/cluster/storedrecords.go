@@ -68,9 +68,9 @@ func (c *Cluster) snapshot() durable.Snapshot {
 	policy := c.storage.policy
 	retained, revocations, histories := c.retention.Current(policy.Durable), c.Revocations().Snapshot(), c.snapshotHistories()
 	var topics []topic
-	for k, events := range c.topicHistories.All {
+	for k, t := range c.topicHistories.All {
 		if policy.Durable(k.Realm) {
-			topics = append(topics, topic{k, slices.Clone(events)})
+			topics = append(topics, topic{k, slices.Clone(t.Records)})
 		}
 	}
 	return func() []durable.Record {
@@ -142,6 +142,7 @@ type merger struct {
 
 	settings  settings          // of the disk
 	lost      losses            // by the configuration
+	bounds    []durable.Record  // of the topics on the disk
 	displaced map[string]int    // the events of histories that OverLimit counts, by realm
 	dropped   map[uint64]bool   // the events of per-topic histories that were counted
 	limited   route.LimitCounts // of the Retention at the beginning
@@ -171,6 +172,11 @@ func (m *merger) merge(r durable.Record) {
 			m.settings = parseSettings(r.Value)
 		}
 		return
+	case durable.IsTopicBounds(r.Key):
+		if m.fromDisk {
+			m.bounds = append(m.bounds, r)
+		}
+		return
 	case kind == durable.Clock:
 		if wall, ok := durable.ParseNumber(r.Value); ok && m.fromDisk {
 			m.loadClock(int64(wall))
@@ -181,7 +187,7 @@ func (m *merger) merge(r durable.Record) {
 		ok = m.mergeRetained(realm, r)
 	case kind == durable.TopicEvent:
 		e, valid := durable.ParseTopicEvent(r.Value)
-		ok = valid && m.topicHistories.Restore(realm, e)
+		ok = valid && m.topicHistories.Restore(realm, e, m.expiredBefore)
 	case kind == durable.History:
 		ok = m.mergeHistoryEvent(realm, id, r.Value)
 	case kind == durable.Revocation:
@@ -215,7 +221,7 @@ func (m *merger) droppedTopicEvent(k pertopic.Key, e wire.Record) {
 	if was := m.settings.of(k.Realm); was != nil {
 		histories = was.TopicHistories
 	}
-	if limits, _ := histories.Limits(k.Topic); limits.MaxAge != 0 && e.At+limits.MaxAge.Milliseconds() <= m.ExpiryWall() {
+	if limits, _ := histories.Limits(k.Topic); pertopic.Expired(e, limits, m.ExpiryWall()) || m.expiredBefore(k, e) {
 		m.Expired++
 	} else {
 		m.OverLimit++
@@ -228,6 +234,13 @@ func (m *merger) mergeRetained(realm string, r durable.Record) bool {
 		if of, _, ok := tables.RetainedKey(r.Value); !ok || of != realm || len(r.Value) > crdt.ElementBytesMax {
 			return false
 		}
+	}
+	if m.retainedExpiredBefore(realm, r.Value) {
+		m.Expired++
+		if m.fromDisk {
+			m.storage.writer.Delete(r.Key)
+		}
+		return true
 	}
 	refused := m.retention.Stats().Limited
 	switch current := m.MergeRetained(r.Value); {
@@ -247,6 +260,7 @@ func (m *merger) mergeRetained(realm string, r durable.Record) bool {
 
 func (m *merger) finish() {
 	m.finishHistory()
+	m.finishBounds()
 	m.revocations.Restore(m.revoked)
 	for _, e := range m.revoked {
 		if _, current := m.Revocations().Get(e.Key); !current && m.fromDisk {

@@ -10,7 +10,9 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/route"
+	"kleeblatt/internal/tables"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 
@@ -143,7 +145,8 @@ func (c *Cluster) countLosses(l losses, old *settings, previous *route.Policy) {
 			l.add(1, notDurable, e.Realm)
 		}
 	}
-	for k, events := range c.topicHistories.All {
+	for k, topic := range c.topicHistories.All {
+		events := topic.Records
 		if !previous.Durable(k.Realm) {
 			continue
 		}
@@ -198,3 +201,27 @@ const (
 	notDurable        = "realm %q is no longer durable"
 	lowerHistoryLimit = "a limit of the histories of realm %q is lower"
 )
+
+// A disk is loaded under the shorter of its own lifetimes and the current ones. The tombstone that hides one of its events
+// is dropped when the event expires, so a longer lifetime would bring back events that were cleared.
+
+// retainedExpiredBefore reports whether a retained event has expired by the shorter retain_for that it was stored under.
+func (m *merger) retainedExpiredBefore(realm, element string) bool {
+	was, is := m.settings.of(realm), m.storage.policy.DurableConfig(realm)
+	if was == nil || is == nil || !shorter(was.RetainFor, is.RetainFor) {
+		return false
+	}
+	published, ok := tables.RetainedPublished(element)
+	return ok && published+was.RetainFor.Milliseconds() <= m.syncClock()
+}
+
+// expiredBefore is the same for max_age.
+func (m *merger) expiredBefore(k pertopic.Key, e wire.Record) bool {
+	was := m.settings.of(k.Realm)
+	if was == nil {
+		return false
+	}
+	before, _ := was.TopicHistories.Limits(k.Topic)
+	current, _ := m.storage.policy.TopicHistories(k.Realm).Limits(k.Topic)
+	return shorter(before.MaxAge, current.MaxAge) && pertopic.Expired(e, before, m.syncClock())
+}

@@ -20,7 +20,12 @@ type topicHistories struct {
 // topicHistoriesHost is a Cluster as its pertopic.Host.
 type topicHistoriesHost struct{ *Cluster }
 
-func (h topicHistoriesHost) Wall() int64 { return h.config.Wall() }
+func (h topicHistoriesHost) Wall() int64 {
+	if !h.readiness.serving { // the peers' clocks may be unknown
+		return min(h.config.Wall(), h.storage.lastWall)
+	}
+	return toMillis(h.Now()) + h.clock.offset()
+}
 
 func (h topicHistoriesHost) CaughtUp() { h.readiness.recheck = true }
 
@@ -34,7 +39,9 @@ func (c *Cluster) newTopicHistories() {
 		})
 	}
 	c.mesh.Handle(pertopic.QuestionAwait, h.ServeAwait)
-	c.mesh.Handle(pertopic.QuestionRead, func(_ string, body []byte, respond func([]byte, bool)) { respond(h.ServeRead(body)) })
+	c.mesh.Handle(pertopic.QuestionRead, func(from string, body []byte, respond func([]byte, bool)) {
+		respond(h.ServeRead(body, c.Member(from).link.Protocol() < handoverProtocol))
+	})
 }
 
 // updateTopicKeepers reports the peers that can keep topics, which excludes nodes of release 0.2.

@@ -231,6 +231,21 @@ func AppendResultComplete(dst []byte, s wamp.Serializer, req uint64, complete bo
 	return shutList(appendPayload(dst, s, p), s)
 }
 
+// AppendHistoryResult is AppendResult for the events of a history. Its details have complete: false if nodes were unreachable or
+// events were evicted, reason: "evicted" if only the latter applies, and more: true if the history has had older events.
+func AppendHistoryResult(dst []byte, s wamp.Serializer, req uint64, unreachable, evicted, more bool, p Payload) []byte {
+	incomplete, reason := unreachable || evicted, ""
+	if evicted && !unreachable {
+		reason = "evicted"
+	}
+	dst = openDict(appendUint(openMessage(dst, s, 3+int(p.N), wamp.Result), s, req), s, count(incomplete, reason != "", more))
+	if incomplete {
+		dst = appendBool(appendKey(dst, s, "complete"), s, false)
+	}
+	dst = shutDict(appendKeyBool(appendKeyText(dst, s, "reason", reason), s, "more", more), s)
+	return shutList(appendPayload(dst, s, p), s)
+}
+
 func appendProgress(dst []byte, s wamp.Serializer, t wamp.MessageType, req uint64, progress bool, pass Pass, p Payload) []byte {
 	if s == wamp.MsgPack && !progress && pass.N == 0 {
 		dst = append(appendMsgPackUint(append(dst, 0x93+p.N, byte(t)), req), 0x80)

@@ -28,14 +28,14 @@ func (s *Service) topicEvents(q *route.Query, answer func(route.Response)) {
 	// Another worker may have acknowledged a publication that it has not handed to the cluster loop yet.
 	join := machine.NewJoin(func() {
 		s.cluster.ReadTopicHistory(q.Realm, q.URI, q.Owner.User, func(r pertopic.Result) {
-			a := route.Response{Records: r.Records}
+			a := route.Response{Records: r.Records, Cut: r.Cut}
 			switch {
 			case r.Refused:
 				a = route.Response{Err: wamp.ErrUnavailable, Text: "the node has reached its limit of waiting history reads; open fewer topics at a time, and retry"}
 			case !r.Available:
 				a = route.Response{Err: wamp.ErrUnavailable, Text: "the nodes that keep the history of " + wamp.Quoted(q.URI) + " are unreachable; retry later"}
 			case q.Kind == route.QueryEvents:
-				a = history.RespondWithRecords(q, r.Records)
+				a = history.RespondWithRecords(q, r.Records, r.Cut)
 			}
 			a.Incomplete = !r.Complete
 			answer(a)

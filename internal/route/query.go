@@ -100,9 +100,12 @@ type Response struct {
 	Text    string // the human-readable text for Err
 	Payload codec.Payload
 	Records []wire.Record // QueryLast: the history, from which the worker makes the payload
+	Cut     wire.Cut      // of Records
 
 	Incomplete     bool // some nodes could not be queried
 	ReportComplete bool // send details.complete even if it is true, which older nodes do not
+	Evicted        bool // events that the query selects are no longer in the history
+	More           bool // QueryLast: the topic has had older events
 
 	// Make, if set, encodes a large response from immutable data. Any goroutine may call it, once. See Made.
 	Make func() Response

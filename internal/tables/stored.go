@@ -1,6 +1,9 @@
 package tables
 
-import "kleeblatt/internal/wire"
+import (
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
 
 // Current returns the elements of all events and tombstones in the realms for which want returns true.
 func (t *Retention) Current(want func(realm string) bool) []string {
@@ -24,6 +27,21 @@ func RetainedKey(element string) (realm, key string, ok bool) {
 		return "", "", false
 	}
 	return x.Realm, e.Key(), true
+}
+
+// RetainedPublished returns the wall-clock time in milliseconds at which a retained event was published. ok is false for a tombstone
+// or an invalid element.
+func RetainedPublished(element string) (published int64, ok bool) {
+	x, err := wire.ParseElement(element)
+	if err != nil || x.Kind != wire.Retained {
+		return 0, false
+	}
+	e, err := retainedEvent(&x)
+	if err != nil || e.Void {
+		return 0, false
+	}
+	published, _ = RetainedTimes(new(route.Realm), e)
+	return published, true
 }
 
 // Adopt makes this node the carrier of an inherited element at once, because no other node knows it.

@@ -274,6 +274,8 @@ const (
 	//   - `ago`, `had`, `was`: used by 0.2 clients to resume
 	//
 	// Result: One positional argument per event: `{timestamp, subscription, publication, details, args, kwargs}`.
+	// The details have `complete: false` if events may be missing, with `reason: "evicted"` if the history has dropped
+	// them or does not have the publication of `after_publication` or `from_publication`.
 	//
 	// Errors: `wamp.error.no_such_subscription`, and `wamp.error.payload_size_exceeded` if the events do not fit in
 	// one message.
@@ -411,7 +413,8 @@ const (
 	//
 	// Arguments: `subscription`, the id of an exact subscription, and `count`, the maximum number of events.
 	//
-	// Result: One positional argument per event, as for `wamp.subscription.get_events`.
+	// Result: One positional argument per event, as for `wamp.subscription.get_events`. The details also have `more: true`
+	// if the history has older events, or if a limit has dropped some.
 	//
 	// Errors: `wamp.error.no_such_subscription`, `kleeblatt.error.no_history`, and `wamp.error.unavailable` if the nodes that
 	// keep the history are unreachable or the session has not resumed yet.

@@ -35,10 +35,16 @@ type Once struct {
 // Record is a publication in the history of its topic.
 type Record struct {
 	Stamp int64 // orders the topic's events; see package pertopic
-	At    int64 // the wall clock of the publisher's node, in Unix milliseconds
+	At    int64 // the cluster's wall clock at the publisher's node, in Unix milliseconds
 	ID    uint64
 	Key   PublicationKey
 	Frame string // with FlagRecorded
+}
+
+// Cut describes the events that the history of a topic no longer has.
+type Cut struct {
+	Truncated bool  // a limit has dropped older events
+	Evicted   int64 // events up to this stamp may be missing although they fit the history's limits; 0: none
 }
 
 // PublicationKey is equal for a publication and its retries, and for nothing else. That does not hold for the id of an

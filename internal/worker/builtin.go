@@ -349,7 +349,9 @@ func (w *Worker) onAnswer(in *Input) {
 	}
 	r := &w.slots.receivers[slot]
 	at := len(w.arena)
-	if a.Incomplete || a.ReportComplete {
+	if a.Evicted || a.More {
+		w.arena = codec.AppendHistoryResult(w.arena, r.serializer, c.Request, a.Incomplete, a.Evicted, a.More, a.Payload)
+	} else if a.Incomplete || a.ReportComplete {
 		w.arena = codec.AppendResultComplete(w.arena, r.serializer, c.Request, !a.Incomplete, a.Payload)
 	} else {
 		w.arena = codec.AppendResult(w.arena, r.serializer, c.Request, false, a.Payload)

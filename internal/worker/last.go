@@ -196,7 +196,7 @@ func (w *Worker) finishLast(call *lastCall, c *dealer.Call, fetched *route.Respo
 	if r != nil && !r.Has(q.ID) {
 		r = nil
 	}
-	past := t.Join(call.mark, fetched.Records, &q.History, delivery{w.recovery.store, r, q.ID, call.ticket})
+	past := t.Join(call.mark, fetched.Records, fetched.Cut, &q.History, delivery{w.recovery.store, r, q.ID, call.ticket})
 	a := past.Respond(q)
 	if a.Incomplete = a.Incomplete || fetched.Incomplete || !call.started; a.Err != "" {
 		return &a

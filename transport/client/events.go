@@ -112,6 +112,10 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	return &Subscription{s}, nil
 }
 
+// More reports whether the topic has had older events than the past ones that
+// [SubscribeOptions.Last] has delivered.
+func (s *Subscription) More() bool { return s.engine.More() }
+
 // Unsubscribe removes the subscription. The handler may still be called for events that have
 // already arrived.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {

@@ -269,6 +269,8 @@ export interface Subscription {
   readonly ready: Promise<void>;
   /** Resolves when the subscription ends: with an error if the router ended it, otherwise with undefined. */
   readonly ended: Promise<WampError | undefined>;
+  /** With `last`: true if the topic has had older events than the past ones. It is set before those are delivered. */
+  readonly more: boolean;
   /** Called for each gap. Initially the `ongap` option of `subscribe`. */
   ongap?: (gap: Gap) => void;
   unsubscribe(): Promise<void>;

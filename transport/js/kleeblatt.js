@@ -971,6 +971,7 @@ class Subscription {
   hasEvents = false;
   // The number of past events that the listener waits for. Until then it gets no live events, because the past has them.
   last = 0;
+  more = false;
 
   /** @param {string} topic @param {any} handler @param {Dict} options @param {() => any} release */
   constructor(topic, handler, {keep, last = 0, newest = 0, get_retained, ongap, match}, release) {
@@ -1147,10 +1148,11 @@ class Topics {
     // In a planned move the previous connection has to deliver its last events first.
     if (topic.source !== connection) return connection.timers.sleep(20);
     /** @type {Handler} */
-    const onresult = ([, , {complete}, events]) => {
+    const onresult = ([, , {complete, reason = "unreachable", more = false}, events]) => {
       if (!connection.current) return;
       listener.last = 0;
-      if (complete === false) callApplication(listener.ongap, {reason: "unreachable", node: "", complete, topics: [topic.uri]});
+      listener.more = more;
+      if (complete === false) callApplication(listener.ongap, {reason, node: "", complete, topics: [topic.uri]});
       for (const {args = [], kwargs = {}, publication, details, timestamp} of events ?? []) {
         listener.deliver({args, kwargs, topic: topic.uri, publication, details: {...details, past: true, timestamp}});
       }

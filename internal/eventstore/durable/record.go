@@ -22,7 +22,8 @@ type Kind byte
 
 const (
 	// Clock has no realm and no id. Its value is the wall-clock time of the commit in milliseconds, in 8 bytes. Records of
-	// this kind describe the store, and are not part of a backup. Readers ignore one whose value has another length, see SettingsKey.
+	// this kind describe the store, and are not part of a backup. Readers ignore one whose value has another length, see SettingsKey
+	// and TopicBoundsKey.
 	Clock Kind = 'c'
 	// History is an event of a history without per_topic. The id is history.AppendName and a sequence number in 8 bytes, and the value
 	// is history.AppendEvents.
@@ -93,6 +94,30 @@ func ParseTopicEvent(value string) (e wire.Record, ok bool) {
 	stamp, _ := ParseNumber(value[:8])
 	at, _ := ParseNumber(value[8:16])
 	return wire.Record{Stamp: int64(stamp), At: int64(at), Frame: value[16:]}, true
+}
+
+// TopicBoundsKey returns the key of the marks of a topic's history. It has the kind Clock, which release 0.3 ignores, with the realm
+// and with the topic as its id.
+func TopicBoundsKey(realm, topic string) string { return Key(Clock, realm, topic) }
+
+// IsTopicBounds reports whether a key is from TopicBoundsKey.
+func IsTopicBounds(key string) bool {
+	kind, realm, _ := ParseKey(key)
+	return kind == Clock && realm != ""
+}
+
+// TopicBoundsValue returns the value for TopicBoundsKey: the length of the topic in 8 bytes, the topic, and the encoded bounds.
+func TopicBoundsValue(topic string, bounds []byte) string {
+	return Number(uint64(len(topic))) + topic + string(bounds)
+}
+
+// ParseTopicBounds decodes the output of TopicBoundsValue. The results are empty if it is malformed.
+func ParseTopicBounds(value string) (topic, bounds string) {
+	n, ok := ParseNumber(value[:min(len(value), 8)])
+	if !ok || n > uint64(len(value)-8) {
+		return "", ""
+	}
+	return value[8 : 8+n], value[8+n:]
 }
 
 // Sort sorts records by key, and returns them.

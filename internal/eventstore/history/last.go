@@ -41,6 +41,8 @@ type Past struct {
 	Repeatable []wire.PublicationKey
 	// Ahead has the highest number of each unreachable source among them.
 	Ahead []wire.Dependency
+	// More is true if the topic has had older events, and Evicted if some that belong among Events may be missing.
+	More, Evicted bool
 }
 
 // entry is a parsed record.
@@ -49,6 +51,7 @@ type entry struct {
 	source wire.Source
 	number uint64
 	key    wire.PublicationKey
+	stamp  int64 // 0 in a Tail
 }
 
 func entriesOf(records []wire.Record) []entry {
@@ -58,7 +61,7 @@ func entriesOf(records []wire.Record) []entry {
 		if f.Parse(wamp.Octets(r.Frame)) == nil {
 			f.Filter.Sort()
 			e := &broker.HistoryEvent{ID: f.ID, At: r.At, Topic: wamp.Text(f.URI), Filter: f.Filter, Body: r.Frame}
-			entries = append(entries, entry{e, f.Source(), f.Number, f.Key()})
+			entries = append(entries, entry{e, f.Source(), f.Number, f.Key(), r.Stamp})
 		}
 	}
 	return entries
@@ -75,7 +78,7 @@ type Subscriber interface {
 //
 // stored is the topic's history. It was fetched after every source had confirmed the subscription, and mark is from before
 // that. So each publication is in stored, or in the tail, or still on its way to the subscriber, which its progress decides.
-func (t *Tail) Join(mark int, stored []wire.Record, q *broker.HistoryQuery, s Subscriber) (p Past) {
+func (t *Tail) Join(mark int, stored []wire.Record, cut wire.Cut, q *broker.HistoryQuery, s Subscriber) (p Past) {
 	tail := slices.DeleteFunc(entriesOf(t.records), func(e entry) bool {
 		x := s.Progress(e.source)
 		return x.Behind && e.number > x.At && !s.Seen(e.event.ID)
@@ -102,7 +105,10 @@ func (t *Tail) Join(mark int, stored []wire.Record, q *broker.HistoryQuery, s Su
 		past, taken[e.key] = slices.Insert(past, i, e), true
 	}
 	past = slices.DeleteFunc(past, func(e entry) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
-	for _, e := range past[max(len(past)-q.Limit, 0):] {
+	p.More = len(past) > q.Limit || cut.Truncated || overflowed
+	past = past[max(len(past)-q.Limit, 0):]
+	p.Evicted = cut.Evicted != 0 && !overflowed && (len(past) < q.Limit || past[0].stamp != 0 && past[0].stamp <= cut.Evicted)
+	for _, e := range past {
 		p.add(e, s.Progress(e.source))
 	}
 	return p
@@ -124,15 +130,36 @@ func (p *Past) add(e entry, x eventstore.Progress) {
 }
 
 // Respond returns the response whose arguments are the events.
-func (p *Past) Respond(q *route.Query) route.Response { return encode(q, wamp.Exact, p.Events) }
+func (p *Past) Respond(q *route.Query) route.Response {
+	a := encode(q, wamp.Exact, p.Events)
+	a.More, a.Evicted = p.More, p.Evicted
+	return a
+}
 
 // RespondWithRecords is Respond for the history of one topic.
-func RespondWithRecords(q *route.Query, records []wire.Record) route.Response {
+func RespondWithRecords(q *route.Query, records []wire.Record, cut wire.Cut) route.Response {
 	return route.Response{Make: func() route.Response {
 		var events []*broker.HistoryEvent
+		doubtful := 0
 		for _, e := range entriesOf(records) {
 			events = append(events, e.event)
+			if e.stamp <= cut.Evicted {
+				doubtful++
+			}
 		}
-		return encode(q, wamp.Exact, events)
+		a := encode(q, wamp.Exact, events)
+		a.Evicted = startsAtUnknown(&q.History, events) || cut.Evicted != 0 && reachesEvicted(&q.History, events, doubtful)
+		return a
 	}}
+}
+
+// reachesEvicted reports whether a query would select an event that was evicted before or among the first n.
+func reachesEvicted(q *broker.HistoryQuery, events []*broker.HistoryEvent, n int) bool {
+	if len(events) == 0 {
+		return true
+	}
+	// It is just before the event that follows it, and has an id that no query can name.
+	evicted := &broker.HistoryEvent{ID: wamp.MaxID + 1, At: events[min(n, len(events)-1)].At - 1, Topic: events[0].Topic}
+	events = slices.Insert(slices.Clone(events), n, evicted)
+	return slices.ContainsFunc(q.Select(events), func(e *broker.HistoryEvent) bool { return slices.Contains(events[:n+1], e) })
 }

@@ -67,7 +67,20 @@ func Lookup(realms *route.Realms, q *route.Query) *route.HistoryConfig {
 
 // Respond returns the response whose arguments are the events that q selects. Encoding is deferred.
 func Respond(q *route.Query, h *route.HistoryConfig, events []*broker.HistoryEvent) route.Response {
-	return route.Response{Make: func() route.Response { return encode(q, h.Match, events) }}
+	return route.Response{Make: func() route.Response {
+		a := encode(q, h.Match, events)
+		a.Evicted = startsAtUnknown(&q.History, events)
+		return a
+	}}
+}
+
+// startsAtUnknown reports whether a query starts at a publication that is not among the events, so that later ones may be
+// missing too.
+func startsAtUnknown(q *broker.HistoryQuery, events []*broker.HistoryEvent) bool {
+	unknown := func(id uint64) bool {
+		return id != 0 && !slices.ContainsFunc(events, func(e *broker.HistoryEvent) bool { return e.ID == id })
+	}
+	return unknown(q.AfterID) || unknown(q.FromID)
 }
 
 // RespondFromReplay is Respond for clients of release 0.2, which resume by querying the replay buffers by age. epoch is

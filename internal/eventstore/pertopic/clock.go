@@ -1,6 +1,6 @@
 package pertopic
 
-// clock orders the events of all nodes. It runs at the rate of the local monotonic clock, and is never behind the local wall
+// clock orders the events of all nodes. It runs at the rate of the local monotonic clock, and is never behind the median wall
 // clock or a peer's clock as last observed. Its unit is the microsecond.
 type clock struct {
 	offset int64

@@ -17,7 +17,11 @@
 //
 // Events are ordered by a stamp from the publisher's node. Each message between nodes advances the receiver's clock to the
 // sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted union that
-// keeps the newest events, and gives the same result in any order.
+// keeps the newest events, and gives the same result in any order (log.go). Marks record what a copy has dropped, so that an old
+// disk or a late retry cannot bring it back (marks.go).
+//
+// Stamps only order events. Age counts from Record.At, by the median of the nodes' wall clocks. Readers leave out expired events, and
+// each node deletes only its own.
 //
 // Store (store.go) owns the events and the memory budget. In a durable realm, an Observer writes its changes to disk (stored.go).
 //

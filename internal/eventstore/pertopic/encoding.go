@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"math"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
@@ -12,11 +13,12 @@ import (
 
 // Requests and responses have one format, a sequence of MessagePack values:
 //
-//	the sender's clock, then for each section: realm, topic, limits (events, bytes, age in ms), records
+//	the sender's clock, then for each section: realm, topic, limits (events, bytes, age in ms), records, optionally marks
 //	a record: stamp, wall clock, frame
+//	marks, as a binary value: the floor (stamp, id, events, bytes), evicted, and for each spent stream: stream, n, stamp, until
 //
 // A push has any number of sections, and its response none. A read has one without records, and its response at most one.
-// A node refuses the kinds of a later link protocol.
+// A node refuses the kinds of a later link protocol. Marks belong to link protocol 4.
 const (
 	// These belong to link protocol 3.
 	QuestionPush wire.QuestionKind = 40 + iota
@@ -35,6 +37,7 @@ type section struct {
 	Key
 	limits  route.TopicLimits
 	records []wire.Record
+	marks   *marks // may be nil
 }
 
 func appendClock(dst []byte, now int64) []byte { return msgp.AppendUint64(dst, uint64(now)) }
@@ -47,7 +50,42 @@ func appendSection(dst []byte, s section) []byte {
 	for _, r := range s.records {
 		dst = msgp.AppendString(msgp.AppendUint64(msgp.AppendUint64(dst, uint64(r.Stamp)), uint64(r.At)), r.Frame)
 	}
+	if s.marks != nil {
+		var scratch [128]byte
+		dst = msgp.AppendBytes(dst, appendMarks(scratch[:0], s.marks))
+	}
 	return dst
+}
+
+// Append encodes the bounds as marks without spent streams.
+func (b Bounds) Append(dst []byte) []byte { return appendMarks(dst, &marks{Bounds: b}) }
+
+func appendMarks(dst []byte, m *marks) []byte {
+	dst = appendNumbers(dst, uint64(m.floor.stamp), m.floor.id, uint64(m.events), uint64(m.bytes), uint64(m.evicted))
+	for _, s := range m.spent {
+		dst = appendNumbers(dst, s.Stream, s.N, uint64(s.stamp), uint64(max(s.until, 0)))
+	}
+	return dst
+}
+
+func appendNumbers(dst []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		dst = msgp.AppendUint64(dst, n)
+	}
+	return dst
+}
+
+func parseMarks(b []byte) (m *marks, ok bool) {
+	r := wire.Reader{B: b}
+	m = &marks{Bounds: Bounds{
+		floor:  position{int64(r.Num(maxNumber)), r.Num(wamp.MaxID)},
+		events: int(r.Num(route.MaxTopicEvents)), bytes: int(r.Num(route.MaxHistoryBytes)), evicted: int64(r.Num(maxNumber)),
+	}}
+	for len(r.B) > 0 && !r.Bad && len(m.spent) < maxSpentStreams {
+		key := wire.PublicationKey{Stream: r.Num(math.MaxUint64), N: r.Num(math.MaxUint64)}
+		m.spent = append(m.spent, spent{key, int64(r.Num(maxNumber)), int64(r.Num(maxNumber))})
+	}
+	return m, !r.Bad && len(r.B) == 0
 }
 
 // parseMessage decodes a message. Each record is a recorded publication to the topic of its section.
@@ -65,6 +103,14 @@ func parseMessage(b []byte) (clock int64, sections []section, ok bool) {
 				return 0, nil, false
 			}
 			s.records = append(s.records, wire.Record{Stamp: int64(stamp), At: int64(at), ID: f.ID, Key: f.Key(), Frame: string(frame)})
+		}
+		if msgp.NextType(r.B) == msgp.BinType {
+			encoded, rest, err := msgp.ReadBytesZC(r.B)
+			m, ok := parseMarks(encoded)
+			if err != nil || !ok {
+				return 0, nil, false
+			}
+			s.marks, r.B = m, rest
 		}
 		sections = append(sections, s)
 	}

@@ -19,15 +19,17 @@ const (
 	// unconfiguredAge is how long a node keeps an idle topic that only its peers have a history for. That lets the nodes
 	// reload a new history one after the other.
 	unconfiguredAge = 10 * time.Minute
+	// clockJump is the step of the ordering clock, in microseconds, that a node announces to its peers.
+	clockJump = 100_000
 )
 
 // Host is the cluster loop.
 type Host interface {
 	peer.Set
-	Now() int64  // monotonic, in nanoseconds
-	Wall() int64 // in Unix milliseconds
-	// ExpiryWall is Wall, or an earlier time while that is in doubt. It advances the clock that orders events, which cannot go back.
-	ExpiryWall() int64
+	Now() int64 // monotonic, in nanoseconds
+	// Wall returns the median of the nodes' wall clocks in Unix milliseconds, or an earlier time until that is known. Events
+	// expire by it, and it advances the clock that orders them, which cannot go back.
+	Wall() int64
 	// CaughtUp reports that the result of Behind may have changed.
 	CaughtUp()
 }
@@ -84,7 +86,13 @@ func (h *Histories) SetPolicy(p *route.Policy) {
 
 // now returns the time of the clock that orders events.
 func (h *Histories) now() int64 {
-	h.clock.observe(h.host.Now(), h.host.ExpiryWall()*1e3)
+	before := h.clock.offset
+	h.clock.observe(h.host.Now(), h.host.Wall()*1e3)
+	if h.clock.offset-before >= clockJump {
+		for _, k := range h.peers {
+			k.greeted = false
+		}
+	}
 	return h.clock.at(h.host.Now())
 }
 
@@ -103,9 +111,10 @@ func (h *Histories) Record(frame string) {
 		h.tooLarge++
 		return
 	}
-	now, known := h.now(), h.store.Get(k) != nil
-	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Key: f.Key(), Frame: frame}
-	t := h.store.Add(now, k, entry, r)
+	h.now()
+	wall, known := h.host.Wall(), h.store.Get(k) != nil
+	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(wall, 0), ID: f.ID, Key: f.Key(), Frame: frame}
+	t := h.store.Add(wall, k, entry, r)
 	if t.configured = true; !t.Removed() {
 		h.place(t, known)
 		h.push(t, r.Stamp)
@@ -138,17 +147,17 @@ func (h *Histories) Tick() {
 
 // check applies the configuration, the maximum age and the current keepers to a topic.
 func (h *Histories) check(t *Topic) {
-	now := h.now()
+	wall := h.host.Wall()
 	entry, ok := h.policy.TopicHistories(t.realm.name).Entry(t.name)
 	switch {
 	case ok:
 		t.configured = true
 		h.store.Configure(t, entry)
-		h.store.Trim(now, t)
-	case t.configured || now-t.newest > unconfiguredAge.Microseconds():
+		h.store.Trim(wall, t)
+	case t.configured || wall-publishedAt(t.records[len(t.records)-1]) > unconfiguredAge.Milliseconds():
 		h.store.Remove(t)
 	default:
-		h.store.Trim(now, t)
+		h.store.Trim(wall, t)
 	}
 	h.settle(t)
 }

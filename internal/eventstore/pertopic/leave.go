@@ -61,7 +61,7 @@ func (h *Histories) Leftovers(yield func(Leftover) bool) {
 			pending = pending || lacks
 			from = max(from, stamp)
 		}
-		l.OnlyHere = len(h.store.Read(h.now(), t, from))
+		l.OnlyHere = len(t.since(from))
 		if (pending || !l.Successor) && !yield(l) {
 			return
 		}

@@ -13,6 +13,7 @@ import (
 // Result is the history of a topic. Readers share Records, so they must not modify it.
 type Result struct {
 	Records []wire.Record // oldest first
+	Cut     wire.Cut
 	// Refused is true if too many reads are waiting.
 	Refused bool
 	// Available is true if a keeper has responded.
@@ -26,7 +27,7 @@ type read struct {
 	owner   reserve.Owner // of its place in the queue
 	callers []func(Result)
 	result  Result
-	payload int
+	log     log
 	failed  []string // the peers that have not responded
 }
 
@@ -51,7 +52,9 @@ func (h *Histories) startReads() {
 
 // ask merges the events of the keepers, or of all other nodes. It skips a suspect node instead of waiting for it.
 func (h *Histories) ask(r *read, keepers [keeperCount]*keeper, askKeepers bool, done func()) {
-	r.merge(h.local(r.key))
+	if t := h.store.Get(r.key); t != nil {
+		h.editorOf(r).merge(t.marks, t.records)
+	}
 	r.result.Available = askKeepers && slices.Contains(keepers[:], h.self)
 	body := appendSection(appendClock(nil, h.now()), section{Key: r.key})
 	join := machine.NewJoin(done)
@@ -63,56 +66,56 @@ func (h *Histories) ask(r *read, keepers [keeperCount]*keeper, askKeepers bool, 
 			h.host.Request(p.Name, QuestionRead, body, peer.RequestTimeout, func(response []byte, ok bool) {
 				sections, ok := h.receive(response, ok)
 				if len(sections) == 1 && sections[0].Key == r.key {
-					r.merge(sections[0].records)
+					h.editorOf(r).merge(sections[0].marks, sections[0].records)
 				}
 				if r.result.Available = r.result.Available || ok && askKeepers; !ok {
 					r.failed = append(r.failed, p.Name)
 				}
 				join.Done()
 			})
-		case p.Routed() || p.Missing():
+		case p.Routed() || p.Missing() || p.CutOff && h.policy.Durable(r.key.Realm):
 			r.failed = append(r.failed, p.Name)
 		}
 	}
 	join.Done()
 }
 
-func (r *read) merge(records []wire.Record) {
-	for _, x := range records {
-		r.result.Records, r.payload = insert(r.result.Records, r.payload, x)
-	}
+// editorOf returns the editor of a read's log.
+func (h *Histories) editorOf(r *read) editor {
+	limits, _ := h.policy.TopicHistories(r.key.Realm).Limits(r.key.Topic)
+	return editor{log: &r.log, limits: limits, wall: h.host.Wall()}
 }
 
 func (h *Histories) finish(r *read) {
 	h.reads.inFlight--
-	limits, _ := h.policy.TopicHistories(r.key.Realm).Limits(r.key.Topic)
-	r.result.Records = r.result.Records[excess(h.now(), r.result.Records, r.payload, limits):]
-	// One dead node has no events that the other keeper lacks. A live one may have its own latest publications.
-	r.result.Complete = len(r.failed) < keeperCount && !slices.ContainsFunc(r.failed, func(name string) bool {
-		p, known := h.host.Peer(name)
-		return known && !p.Refusing && (p.Routed() || p.State == gossip.Hidden)
-	})
+	h.editorOf(r).expire()
+	r.result.Records, r.result.Cut = r.log.records, r.log.bounds().cut()
+	r.result.Complete = len(r.failed) < keeperCount && !slices.ContainsFunc(r.failed, func(name string) bool { return !h.excused(name, r.key) })
 	for _, done := range r.callers {
 		done(r.result)
 	}
 }
 
-func (h *Histories) local(k Key) []wire.Record {
-	if t := h.store.Get(k); t != nil {
-		return h.store.Read(h.now(), t, 0)
-	}
-	return nil
+// excused reports whether a node that has not responded has no events that the other keeper lacks. A silent node may be
+// acknowledging publications beyond a partition, and a crashed one may have stored some that it has not passed on.
+func (h *Histories) excused(name string, k Key) bool {
+	p, known := h.host.Peer(name)
+	return !known || p.State == gossip.Buried || p.Refusing && !h.policy.Durable(k.Realm)
 }
 
-// ServeRead returns this node's events of one topic.
-func (h *Histories) ServeRead(body []byte) (response []byte, ok bool) {
+// ServeRead returns this node's events of one topic, including those that have expired by its own clock. legacy is as in Peer.
+func (h *Histories) ServeRead(body []byte, legacy bool) (response []byte, ok bool) {
 	sections, ok := h.receive(body, true)
 	if !ok || len(sections) != 1 {
 		return nil, false
 	}
 	response = appendClock(nil, h.now())
-	if records := h.local(sections[0].Key); len(records) > 0 {
-		response = appendSection(response, section{Key: sections[0].Key, records: records})
+	if t := h.store.Get(sections[0].Key); t != nil {
+		s := section{Key: t.Key(), records: t.records}
+		if !legacy {
+			s.marks = t.marks
+		}
+		response = appendSection(response, s)
 	}
 	return response, true
 }

@@ -25,7 +25,7 @@ const (
 type Peer struct {
 	Name string
 	Life gossip.Life
-	// Legacy is true for release 0.3, which knows only QuestionPush and QuestionRead.
+	// Legacy is true for release 0.3, which knows only QuestionPush and QuestionRead, and no marks.
 	Legacy bool
 }
 
@@ -161,7 +161,7 @@ func (h *Histories) send(k *keeper, b *backlog) {
 		if b == &k.handover && !k.Legacy {
 			kind = QuestionHandOver
 		}
-		body, p := h.nextPush(b)
+		body, p := h.nextPush(k, b)
 		k.greeted = true
 		h.host.Request(k.Name, kind, body, pushTimeout, func(response []byte, ok bool) {
 			_, ok = h.receive(response, ok)
@@ -171,19 +171,18 @@ func (h *Histories) send(k *keeper, b *backlog) {
 }
 
 // nextPush takes topics from the front of a backlog. A topic that does not fit stays there with its remaining events.
-func (h *Histories) nextPush(b *backlog) (body []byte, p *push) {
-	now := h.now()
-	body, p = appendClock(nil, now), new(push)
+func (h *Histories) nextPush(k *keeper, b *backlog) (body []byte, p *push) {
+	body, p = appendClock(nil, h.now()), new(push)
 	for len(b.queue) > 0 && len(body) < maxPushBytes {
 		t := b.queue[0]
-		records, n := h.store.Read(now, t, b.from[t]), 0
+		records, n := t.since(b.from[t]), 0
 		// The rest is identified by its first stamp, so equal stamps stay together.
 		for size := len(body); n < len(records) && (size < maxPushBytes || records[n].Stamp == records[n-1].Stamp); n++ {
 			size += len(records[n].Frame)
 		}
 		p.topics = append(p.topics, sent{t, b.from[t]})
 		if n > 0 {
-			body = appendSection(body, section{t.Key(), t.limits, records[:n]})
+			body = appendSection(body, section{t.Key(), t.limits, records[:n], k.marksFor(b, t, records[:n])})
 		}
 		if n < len(records) {
 			b.from[t] = records[n].Stamp
@@ -196,6 +195,23 @@ func (h *Histories) nextPush(b *backlog) (body []byte, p *push) {
 	b.bytes += p.bytes
 	b.inFlight = append(b.inFlight, p)
 	return body, p
+}
+
+// marksFor returns the marks that go with some records of t. New events need only the spent marks of their own streams.
+func (k *keeper) marksFor(b *backlog, t *Topic, records []wire.Record) *marks {
+	switch {
+	case k.Legacy || t.marks == nil:
+		return nil
+	case b == &k.handover:
+		return t.marks
+	}
+	m := &marks{Bounds: t.marks.Bounds}
+	for _, s := range t.marks.spent {
+		if slices.ContainsFunc(records, func(r wire.Record) bool { return r.Key.Stream == s.Stream }) {
+			m.spent = append(m.spent, s)
+		}
+	}
+	return m
 }
 
 // finishPush takes the outcome of a push, and queues its topics again if it has failed.
@@ -234,7 +250,7 @@ func (h *Histories) receive(message []byte, ok bool) ([]section, bool) {
 func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []byte, ok bool) {
 	h.notePush(kind, len(body))
 	sections, ok := h.receive(body, !h.leaving)
-	now := h.now()
+	wall := h.host.Wall()
 	for _, s := range sections {
 		if len(s.records) == 0 {
 			continue
@@ -244,7 +260,7 @@ func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []b
 			entry.TopicLimits = s.limits
 		}
 		known := h.store.Get(s.Key) != nil
-		t := h.store.Add(now, s.Key, entry, s.records...)
+		t := h.store.merge(wall, s.Key, entry, s.marks, s.records)
 		if t.configured = t.configured || configured; t.Removed() {
 			continue
 		}
@@ -252,5 +268,5 @@ func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []b
 			h.push(t, s.records[0].Stamp)
 		}
 	}
-	return appendClock(nil, now), ok
+	return appendClock(nil, h.now()), ok
 }

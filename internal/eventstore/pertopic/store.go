@@ -59,13 +59,12 @@ type group struct {
 // Topic is the history of one topic. It has at least one event until it is removed.
 type Topic struct {
 	rank
-	realm   *realm
-	group   *group
-	name    string
-	limits  route.TopicLimits
-	records []wire.Record // ordered by compareRecords
-	payload int           // the sum of the frames' lengths
-	at      int           // the index in Store.all; -1 once it is removed
+	realm  *realm
+	group  *group
+	name   string
+	limits route.TopicLimits
+	at     int // the index in Store.all; -1 once it is removed
+	log
 	placement
 }
 
@@ -95,33 +94,40 @@ func (s *Store) Get(k Key) *Topic {
 	return nil
 }
 
-// Add merges records into a topic, and returns it. The result is Removed if no event is left. entry applies to a new topic.
-func (s *Store) Add(now int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
+// Add merges records into a topic, and returns it. The result is Removed if no event is left. entry applies to a new topic, and
+// wall is the time in milliseconds.
+func (s *Store) Add(wall int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
+	return s.merge(wall, k, entry, nil, records)
+}
+
+// merge is Add for a copy with marks.
+func (s *Store) merge(wall int64, k Key, entry route.TopicHistory, m *marks, records []wire.Record) *Topic {
 	t := s.Get(k)
 	if t == nil {
 		t = s.create(k, entry)
 	}
-	for _, r := range records {
-		if s.observer != nil {
-			s.reportInsert(t, r)
-		}
-		t.records, t.payload = insert(t.records, t.payload, r)
-	}
-	s.Trim(now, t)
+	s.edit(wall, t, func(e editor) { e.merge(m, records) })
 	for s.bytes > s.Budget {
-		victim := s.largest[0].largest[0].largest[0]
-		s.dropOldest(victim, 1, false)
+		s.edit(wall, s.largest[0].largest[0].largest[0], editor.evict)
 		s.evicted++
-		s.account(victim)
 	}
 	return t
 }
 
-// Read returns the events of t from a stamp on that have not expired, oldest first. The slice is valid until the store
-// changes.
-func (s *Store) Read(now int64, t *Topic, from int64) []wire.Record {
-	i, _ := slices.BinarySearchFunc(t.records, wire.Record{Stamp: max(from, oldestStamp(now, t.limits))}, compareRecords)
-	return t.records[i:]
+// edit changes the log of t.
+func (s *Store) edit(wall int64, t *Topic, change func(editor)) {
+	before := t.bounds()
+	change(editor{&t.log, t.limits, wall, t.Key(), s.observer})
+	if len(t.records) == 0 {
+		t.marks = nil
+	}
+	if after := t.bounds(); after != before && s.observer != nil {
+		s.observer.Marked(t.Key(), after, false)
+	}
+	if len(t.records) <= cap(t.records)/3 {
+		t.records = append([]wire.Record(nil), t.records...)
+	}
+	s.account(t)
 }
 
 // Configure sets the entry of t. Trim applies its limits.
@@ -134,17 +140,27 @@ func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
 	}
 }
 
-// Trim drops the events of t that exceed its limits.
-func (s *Store) Trim(now int64, t *Topic) {
-	s.dropOldest(t, excess(now, t.records, t.payload, t.limits), false)
-	s.account(t)
+// Trim drops the events of t that exceed its limits or have expired.
+func (s *Store) Trim(wall int64, t *Topic) {
+	s.edit(wall, t, func(e editor) {
+		e.trim()
+		e.expire()
+	})
 }
 
 // Remove drops a topic.
 func (s *Store) Remove(t *Topic) { s.remove(t, false) }
 
 func (s *Store) remove(t *Topic, handedOver bool) {
-	s.dropOldest(t, len(t.records), handedOver)
+	if s.observer != nil {
+		for _, r := range t.records {
+			s.observer.Dropped(t.Key(), r, handedOver)
+		}
+		if t.bounds() != (Bounds{}) {
+			s.observer.Marked(t.Key(), Bounds{}, handedOver)
+		}
+	}
+	t.log = log{}
 	s.account(t)
 }
 
@@ -216,7 +232,7 @@ func (s *Store) resize(t *Topic, bytes int) {
 func (s *Store) account(t *Topic) {
 	r, bytes := t.realm, 0
 	if n := len(t.records); n > 0 {
-		bytes = topicOverhead + allocated(len(t.name)) + allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*n
+		bytes = topicOverhead + allocated(len(t.name)) + allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*n + t.marks.memory()
 		t.newest = t.records[n-1].Stamp
 	}
 	s.resize(t, bytes)
@@ -246,53 +262,6 @@ func (s *Store) unlink(t *Topic) {
 
 // allocated approximates what the allocator reserves for n bytes.
 func allocated(n int) int { return n + n/8 + 8 }
-
-func (s *Store) dropOldest(t *Topic, n int, handedOver bool) {
-	for _, r := range t.records[:n] {
-		if t.payload -= len(r.Frame); s.observer != nil {
-			s.observer.Dropped(t.Key(), r, handedOver)
-		}
-	}
-	if t.records = slices.Delete(t.records, 0, n); len(t.records) <= cap(t.records)/3 {
-		t.records = append([]wire.Record(nil), t.records...)
-	}
-}
-
-func compareRecords(a, b wire.Record) int {
-	return cmp.Or(cmp.Compare(a.Stamp, b.Stamp), cmp.Compare(a.ID, b.ID))
-}
-
-// insert adds r to sorted records whose frames have payload bytes. A retried x_once publication has the key of the original
-// and a later stamp, and the original wins.
-func insert(records []wire.Record, payload int, r wire.Record) ([]wire.Record, int) {
-	i, found := slices.BinarySearchFunc(records, r, compareRecords)
-	if found {
-		return records, payload
-	}
-	switch same := slices.IndexFunc(records, func(x wire.Record) bool { return x.Key == r.Key }); {
-	case same >= i:
-		payload -= len(records[same].Frame)
-		records = slices.Delete(records, same, same+1)
-	case same >= 0:
-		return records, payload
-	}
-	return slices.Insert(records, i, r), payload + len(r.Frame)
-}
-
-// excess returns how many of the oldest records exceed the limits.
-func excess(now int64, records []wire.Record, payload int, l route.TopicLimits) (n int) {
-	for oldest := oldestStamp(now, l); n < len(records) && (len(records)-n > l.Events || payload > l.Bytes || records[n].Stamp < oldest); n++ {
-		payload -= len(records[n].Frame)
-	}
-	return n
-}
-
-func oldestStamp(now int64, l route.TopicLimits) int64 {
-	if l.MaxAge == 0 {
-		return 0
-	}
-	return now - l.MaxAge.Microseconds()
-}
 
 // rank is the place of a realm, group or topic in a ranking.
 type rank struct {

@@ -36,7 +36,7 @@ func TestCopiesMergeToTheNewestEventsInAnyOrder(t *testing.T) {
 		for _, i := range random.Perm(len(copies)) {
 			topic = s.Add(0, Key{"r", "t"}, route.TopicHistory{TopicLimits: route.TopicLimits{Events: 3, Bytes: 100}}, copies[i]...)
 		}
-		if got := s.Read(0, topic, 0); !slices.Equal(got, copies[1]) {
+		if got := topic.records; !slices.Equal(got, copies[1]) {
 			t.Fatalf("got %v", got)
 		}
 	}
@@ -159,8 +159,7 @@ func newPair(budget int) (a, b *pair) {
 func (p *pair) Now() int64  { return 1 }
 func (p *pair) Wall() int64 { return 1 }
 
-func (p *pair) ExpiryWall() int64 { return 1 }
-func (p *pair) CaughtUp()         {}
+func (p *pair) CaughtUp() {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
 	yield(peer.Info{Name: p.other.name, State: gossip.Reachable})
 }
@@ -232,22 +231,24 @@ func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
 	for i := range 50 {
 		a.Record(string(publication(nil, "t", uint64(i+1), make([]byte, 20_000))))
 	}
-	want := slices.Clone(a.local(Key{"tenant", "t"}))
-	if a.leave(t); len(want) != 50 || !slices.Equal(b.local(Key{"tenant", "t"}), want) {
-		t.Errorf("%d of %d events have arrived", len(b.local(Key{"tenant", "t"})), len(want))
+	want := slices.Clone(a.store.At(0).records)
+	if a.leave(t); len(want) != 50 || !slices.Equal(b.store.At(0).records, want) {
+		t.Errorf("%d of %d events have arrived", len(b.store.At(0).records), len(want))
 	}
 }
 
 // FuzzRequests checks that no request of a peer can crash a node or exceed its budget.
 func FuzzRequests(f *testing.F) {
 	r := wire.Record{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
-	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r, r}}))
+	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r, r}, nil}))
+	m := &marks{Bounds{position{1, 0}, 50, 1 << 20, 1}, []spent{spentBy(record(1, 0), 1)}}
+	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r}, m}))
 	f.Add(appendSection(appendClock(nil, maxNumber), section{Key: Key{"other", "t"}}))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		a, _ := newPair(2 << 10)
 		a.ServePush(QuestionHandOver, body)
 		a.Tick()
-		if response, ok := a.ServeRead(body); ok {
+		if response, ok := a.ServeRead(body, false); ok {
 			if _, _, ok := parseMessage(response); !ok {
 				t.Errorf("cannot parse the response %x", response)
 			}

@@ -1,8 +1,7 @@
 package pertopic
 
 import (
-	"slices"
-
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -12,34 +11,44 @@ type Observer interface {
 	Added(Key, wire.Record)
 	// Dropped reports with handedOver that the event continues to exist on its keepers.
 	Dropped(k Key, r wire.Record, handedOver bool)
+	// Marked reports the new bounds of a topic, which are zero when it is removed.
+	Marked(k Key, b Bounds, handedOver bool)
 }
 
 // SetObserver sets the observer of this node's events.
 func (h *Histories) SetObserver(o Observer) { h.store.observer = o }
 
-// reportInsert notifies the observer of what inserting r into t is going to change.
-func (s *Store) reportInsert(t *Topic, r wire.Record) {
-	if same := slices.IndexFunc(t.records, func(x wire.Record) bool { return x.Key == r.Key }); same >= 0 {
-		if t.records[same].Stamp <= r.Stamp {
+// All yields the topics that this node holds. They are valid until the store changes.
+func (h *Histories) All(yield func(Key, Copy) bool) {
+	for _, t := range h.store.all {
+		if !yield(t.Key(), Copy{t.records, t.bounds()}) {
 			return
 		}
-		s.observer.Dropped(t.Key(), t.records[same], false)
 	}
-	s.observer.Added(t.Key(), r)
 }
 
-// All yields the topics that this node holds. The records are valid until the store changes.
-func (h *Histories) All(yield func(Key, []wire.Record) bool) {
-	for _, t := range h.store.all {
-		if !yield(t.Key(), t.records) {
-			return
-		}
+// Copy is what a disk stores of a topic.
+type Copy struct {
+	Records []wire.Record
+	Bounds  Bounds
+}
+
+// RestoreBounds merges the output of Bounds.Append into a topic, after its events. It returns false if that is invalid, or if
+// this node has no events of the topic.
+func (h *Histories) RestoreBounds(k Key, encoded []byte) bool {
+	m, ok := parseMarks(encoded)
+	t := h.store.Get(k)
+	if !ok || t == nil {
+		return false
 	}
+	h.clock.observe(h.host.Now(), max(m.floor.stamp, m.evicted)+1)
+	return !h.store.merge(h.host.Wall(), k, route.TopicHistory{}, m, nil).Removed()
 }
 
 // Restore merges an event of a realm from a disk or backup, and passes it on to its keepers. It takes the topic and the ID from the
 // frame, and returns false if that is invalid or the topic has no history. Later events are ordered after it, whatever the wall clock.
-func (h *Histories) Restore(realm string, r wire.Record) bool {
+// It drops an event that has expired, or for which expired returns true. The node must have an Observer.
+func (h *Histories) Restore(realm string, r wire.Record, expired func(Key, wire.Record) bool) bool {
 	f := &h.frame
 	if f.Parse(wamp.Octets(r.Frame)) != nil || !f.Kind.Publishes() || f.Flags&wire.FlagRecorded == 0 || wamp.Text(f.Realm) != realm ||
 		uint64(r.Stamp) > maxNumber/2 || uint64(r.At) > maxNumber {
@@ -52,8 +61,15 @@ func (h *Histories) Restore(realm string, r wire.Record) bool {
 	}
 	h.clock.observe(h.host.Now(), r.Stamp+1)
 	r.ID, r.Key = f.ID, f.Key()
-	known := h.store.Get(k) != nil
-	t := h.store.Add(h.now(), k, entry, r)
+	wall, known := h.host.Wall(), h.store.Get(k) != nil
+	if expired(k, r) || Expired(r, entry.TopicLimits, wall) {
+		if known { // it may still have the event
+			h.store.Trim(wall, h.store.Get(k))
+		}
+		h.store.observer.Dropped(k, r, false)
+		return true
+	}
+	t := h.store.Add(wall, k, entry, r)
 	if t.configured = true; !t.Removed() {
 		h.place(t, known)
 		h.push(t, r.Stamp)

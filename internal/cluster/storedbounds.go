@@ -1,0 +1,59 @@
+package cluster
+
+import (
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/wamp"
+)
+
+// The store has the bounds of each per-topic history that has dropped events, so that an older disk cannot bring those back
+// after a restart.
+
+func boundsRecord(k pertopic.Key, b pertopic.Bounds) durable.Record {
+	return durable.Record{Key: durable.TopicBoundsKey(k.Realm, k.Topic), Value: durable.TopicBoundsValue(k.Topic, b.Append(nil))}
+}
+
+func (o topicObserver) Marked(k pertopic.Key, b pertopic.Bounds, handedOver bool) {
+	switch {
+	case !o.stores(k.Realm):
+	case handedOver:
+		o.writer.Release(durable.TopicBoundsKey(k.Realm, k.Topic))
+	case b == pertopic.Bounds{}:
+		o.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
+	default:
+		if r := boundsRecord(k, b); r.Value != o.loaded {
+			o.writer.Put(r.Key, r.Value)
+		}
+	}
+}
+
+func (c *Cluster) snapshotBounds() durable.Snapshot {
+	type topic struct {
+		key    pertopic.Key
+		bounds pertopic.Bounds
+	}
+	var topics []topic
+	for k, t := range c.topicHistories.All {
+		if t.Bounds != (pertopic.Bounds{}) && c.storage.policy.Durable(k.Realm) {
+			topics = append(topics, topic{k, t.Bounds})
+		}
+	}
+	return func() (records []durable.Record) {
+		for _, t := range topics {
+			records = append(records, boundsRecord(t.key, t.bounds))
+		}
+		return records
+	}
+}
+
+// finishBounds merges the bounds of the disk, and deletes those whose topics have no events.
+func (m *merger) finishBounds() {
+	for _, r := range m.bounds {
+		_, realm, _ := durable.ParseKey(r.Key)
+		topic, bounds := durable.ParseTopicBounds(r.Value)
+		m.storage.loaded = r.Value
+		if !m.topicHistories.RestoreBounds(pertopic.Key{Realm: realm, Topic: topic}, wamp.Octets(bounds)) {
+			m.storage.writer.Delete(r.Key)
+		}
+	}
+}

@@ -1,0 +1,206 @@
+package pertopic
+
+import (
+	"cmp"
+	"slices"
+
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+// earliestWall is the start of 2020 in milliseconds. An earlier wall clock has not been set.
+const earliestWall = 1_577_836_800_000
+
+// log is one copy of a topic's history. Copies merge to the same result in any order.
+type log struct {
+	records []wire.Record // ordered by compareRecords
+	payload int           // the sum of the frames' lengths
+	marks   *marks        // nil until an event is dropped
+}
+
+func compareRecords(a, b wire.Record) int { return positionOf(a).compare(positionOf(b)) }
+
+// since returns the records from a stamp on.
+func (l *log) since(stamp int64) []wire.Record {
+	i, _ := slices.BinarySearchFunc(l.records, stamp, func(r wire.Record, stamp int64) int { return cmp.Compare(r.Stamp, stamp) })
+	return l.records[i:]
+}
+
+func (l *log) bounds() Bounds {
+	if l.marks == nil {
+		return Bounds{}
+	}
+	return l.marks.Bounds
+}
+
+// publishedAt returns the time from which an event's age counts. The stamp is at least as late as the events that its node knew.
+func publishedAt(r wire.Record) int64 {
+	if r.At < earliestWall {
+		return r.Stamp / 1e3
+	}
+	return r.At
+}
+
+// Expired reports whether an event has exceeded the maximum age at a wall-clock time in milliseconds.
+func Expired(r wire.Record, limits route.TopicLimits, wall int64) bool {
+	return limits.MaxAge != 0 && publishedAt(r) < wall-limits.MaxAge.Milliseconds()
+}
+
+// editor changes a log.
+type editor struct {
+	*log
+	limits   route.TopicLimits
+	wall     int64
+	key      Key
+	observer Observer // may be nil
+}
+
+// merge adds the marks, which may be nil, and the records of another copy. It then applies the limits.
+func (e editor) merge(other *marks, records []wire.Record) {
+	if other != nil {
+		e.mergeMarks(other)
+	}
+	for _, r := range records {
+		e.add(r)
+	}
+	e.trim()
+}
+
+func (e editor) mergeMarks(other *marks) {
+	m := e.ownMarks()
+	m.evicted = max(m.evicted, other.evicted)
+	if !other.holdsUnder(e.limits) {
+		m.evicted = max(m.evicted, other.floor.stamp)
+		return
+	}
+	for _, s := range other.spent {
+		m.spend(s)
+	}
+	if len(other.spent) > 0 {
+		e.dropIf(m.isLate)
+	}
+	if other.floor.compare(m.floor) > 0 {
+		m.floor, m.events, m.bytes = other.floor, other.events, other.bytes
+	}
+	for len(e.records) > 0 && m.isBelowFloor(e.records[0]) {
+		e.dropOldest()
+	}
+}
+
+// add inserts a record, unless the marks exclude it. Of a publication and its retries, the earliest stays.
+func (e editor) add(r wire.Record) {
+	i, found := slices.BinarySearchFunc(e.records, r, compareRecords)
+	if found {
+		return
+	}
+	if e.marks != nil && (e.marks.isBelowFloor(r) || e.marks.isLate(r)) {
+		e.reject(r)
+		return
+	}
+	switch same := slices.IndexFunc(e.records, func(x wire.Record) bool { return x.Key == r.Key }); {
+	case same >= i:
+		e.forget(e.records[same])
+		e.records = slices.Delete(e.records, same, same+1)
+	case same >= 0:
+		return
+	}
+	e.records = slices.Insert(e.records, i, r)
+	e.payload += len(r.Frame)
+	if e.observer != nil {
+		e.observer.Added(e.key, r)
+	}
+}
+
+// reject drops a record that the log does not have. It may come from this node's disk.
+func (e editor) reject(r wire.Record) {
+	if e.observer != nil {
+		e.observer.Dropped(e.key, r, false)
+	}
+	e.spend(r)
+}
+
+// trim drops the oldest events while the log exceeds its limits, and raises the floor.
+func (e editor) trim() {
+	if m := e.marks; m != nil && !m.holdsUnder(e.limits) {
+		*m = marks{Bounds: Bounds{evicted: max(m.evicted, m.floor.stamp)}}
+	}
+	for len(e.records) > e.limits.Events || e.payload > e.limits.Bytes {
+		m := e.ownMarks()
+		m.floor, m.events, m.bytes = positionOf(e.records[0]), e.limits.Events, e.limits.Bytes
+		e.dropOldest()
+	}
+}
+
+// evict drops the oldest event of this copy only.
+func (e editor) evict() {
+	m := e.ownMarks()
+	m.evicted = max(m.evicted, e.records[0].Stamp)
+	e.dropOldest()
+}
+
+// expire drops the expired events of this copy only, so that a node with a wrong clock cannot erase the other copies.
+func (e editor) expire() {
+	if m := e.marks; m != nil {
+		m.spent = slices.DeleteFunc(m.spent, func(s spent) bool { return s.until < e.wall })
+		if len(m.spent) == 0 {
+			m.spent = nil
+		}
+	}
+	if e.limits.MaxAge == 0 {
+		return
+	}
+	e.dropIf(func(r wire.Record) bool {
+		if !Expired(r, e.limits, e.wall) {
+			return false
+		}
+		if r.Key.Stream != 0 {
+			e.ownMarks().spend(spentBy(r, e.wall))
+		}
+		if e.marks != nil && e.marks.evicted <= r.Stamp { // the evicted events would have expired too
+			e.marks.evicted = 0
+		}
+		return true
+	})
+}
+
+func (e editor) dropOldest() {
+	r := e.records[0]
+	e.forget(r)
+	e.records = slices.Delete(e.records, 0, 1)
+	e.spend(r)
+}
+
+// spend notes that a record was dropped, and drops the late copies that this reveals.
+func (e editor) spend(r wire.Record) {
+	if r.Key.Stream == 0 {
+		return
+	}
+	s := spentBy(r, e.wall)
+	e.ownMarks().spend(s)
+	e.dropIf(s.covers)
+}
+
+func (e editor) dropIf(drop func(wire.Record) bool) {
+	e.records = slices.DeleteFunc(e.records, func(r wire.Record) bool {
+		dropped := drop(r)
+		if dropped {
+			e.forget(r)
+		}
+		return dropped
+	})
+}
+
+// forget accounts for a record that the caller removes.
+func (e editor) forget(r wire.Record) {
+	e.payload -= len(r.Frame)
+	if e.observer != nil {
+		e.observer.Dropped(e.key, r, false)
+	}
+}
+
+func (e editor) ownMarks() *marks {
+	if e.marks == nil {
+		e.marks = new(marks)
+	}
+	return e.marks
+}

@@ -1,0 +1,113 @@
+package pertopic
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wire"
+)
+
+const (
+	// A log recognizes the retries of a dropped event for spentTime, and for at most maxSpentStreams streams.
+	spentTime       = 10 * time.Minute
+	maxSpentStreams = 256
+	// These approximate the memory of marks and of spent.
+	marksOverhead = 80
+	spentBytes    = 32
+)
+
+// position is the place of an event in a log.
+type position struct {
+	stamp int64
+	id    uint64
+}
+
+func positionOf(r wire.Record) position { return position{r.Stamp, r.ID} }
+
+func (p position) compare(q position) int {
+	if p.stamp != q.stamp {
+		return cmp.Compare(p.stamp, q.stamp)
+	}
+	return cmp.Compare(p.id, q.id)
+}
+
+// marks describe the events that a log has dropped.
+type marks struct {
+	Bounds
+	spent []spent // one for each stream
+}
+
+// Bounds are the marks that a disk stores.
+type Bounds struct {
+	// floor is the latest event that the limits events and bytes have displaced. Every copy drops the events up to it, because
+	// the same later events displace them there. Otherwise the small events of an old disk would fit again, before a hole.
+	floor         position
+	events, bytes int
+	// evicted is the stamp of the latest event that some node has dropped because of its budget. It deletes nothing, but a read
+	// that reaches it gets a notice.
+	evicted int64
+}
+
+// holdsUnder reports whether the floor is valid for a log with these limits. One that was raised under smaller limits counts as
+// evicted instead, so that a restore can undo a mistaken limit.
+func (b *Bounds) holdsUnder(limits route.TopicLimits) bool {
+	return b.floor == position{} || b.events >= limits.Events && b.bytes >= limits.Bytes
+}
+
+func (b *Bounds) isBelowFloor(r wire.Record) bool { return positionOf(r).compare(b.floor) <= 0 }
+
+// cut describes the bounds for a reader.
+func (b Bounds) cut() wire.Cut {
+	c := wire.Cut{Truncated: b != Bounds{}}
+	if b.evicted > b.floor.stamp {
+		c.Evicted = b.evicted
+	}
+	return c
+}
+
+// spent is the latest publication of an x_once stream that a log has dropped.
+type spent struct {
+	wire.PublicationKey
+	stamp int64
+	until int64 // the wall-clock time at which it is forgotten
+}
+
+func spentBy(r wire.Record, wall int64) spent {
+	return spent{r.Key, r.Stamp, wall + spentTime.Milliseconds()}
+}
+
+// covers reports whether r is a late copy of that publication or an earlier one.
+func (s spent) covers(r wire.Record) bool {
+	return r.Key.Stream == s.Stream && r.Key.N <= s.N && r.Stamp > s.stamp
+}
+
+func (m *marks) isLate(r wire.Record) bool {
+	return r.Key.Stream != 0 && slices.ContainsFunc(m.spent, func(s spent) bool { return s.covers(r) })
+}
+
+func (m *marks) spend(s spent) {
+	i := slices.IndexFunc(m.spent, func(x spent) bool { return x.Stream == s.Stream })
+	switch {
+	case i >= 0:
+		if x := m.spent[i]; s.N > x.N || s.N == x.N && s.stamp < x.stamp {
+			m.spent[i] = s
+		}
+	case len(m.spent) < maxSpentStreams:
+		m.spent = append(m.spent, s)
+	default:
+		oldest := slices.MinFunc(m.spent, func(a, b spent) int { return cmp.Compare(a.stamp, b.stamp) })
+		if oldest.stamp < s.stamp {
+			m.spent[slices.Index(m.spent, oldest)] = s
+		}
+	}
+}
+
+// memory returns the approximate size of m, which may be nil.
+func (m *marks) memory() int {
+	if m == nil {
+		return 0
+	}
+	return marksOverhead + cap(m.spent)*spentBytes
+}
