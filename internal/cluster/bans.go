@@ -34,7 +34,7 @@ type recentBan struct {
 
 // addBans removes revoked users from presence. A node that is still joining has no grace periods, and learns old revocations.
 func (c *Cluster) addBans(entries []revocation.Entry) {
-	b, now := &c.bans, c.Now()
+	b, now := &c.presence.bans, c.Now()
 	for _, e := range entries {
 		if e.Kind == revocation.User && c.readiness.serving {
 			b.list = append(b.list, recentBan{e.Key, now + banTime})
@@ -45,7 +45,7 @@ func (c *Cluster) addBans(entries []revocation.Entry) {
 }
 
 func (c *Cluster) tickBans(now int64) {
-	b := &c.bans
+	b := &c.presence.bans
 	if !machine.Due(b.at, now) {
 		return
 	}

@@ -134,7 +134,7 @@ type Cluster struct {
 	departure departure
 
 	revocations    *replica.Replica
-	bans           recentBans
+	presence       presenceState
 	storage        storage
 	topicHistories topicHistories
 
@@ -176,6 +176,8 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.newRevocations()
 
 	c.mesh.Handle(tables.QuestionEstate, c.handover.ServeShares)
+	c.presence.recent.until = c.Now() + int64(config.ResumeGrace)
+	c.mesh.Handle(tables.QuestionRecentUsers, c.serveRecentUsers)
 	c.mesh.Handle(tables.QuestionAway, c.handover.ServeAbsent)
 	c.mesh.Handle(tables.QuestionLeaving, c.serveLeaving)
 	c.mesh.Handle(requestSettings, c.serveSettings)
@@ -277,7 +279,7 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 	for _, at := range [...]int64{
 		c.replication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.keepers.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.sealing.deadline, c.realmSweep.at,
-		c.storageWakeAt(), c.revocations.WakeAt(), c.bans.at, c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
+		c.storageWakeAt(), c.revocations.WakeAt(), c.presence.bans.at, c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
 		c.histories.fetcher.wakeAt(), c.departure.deadline,
 	} {
 		next = machine.Earlier(next, at)

@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -140,4 +142,45 @@ func TestOutdatedTestamentOfOlderPeerIsCorrected(t *testing.T) {
 	w.a.Loops[0].Due = true
 	w.Advance(time.Minute)
 	w.expectViews("^online offline online", views[0])
+}
+
+// A replay has no order among nodes, so one of the two directions delivers the testament last.
+func TestKeptSubscriptionEndsOnTheRetainedValue(t *testing.T) {
+	t.Parallel()
+	for node := range 2 {
+		w := newStateWorld(t)
+		w.closeDevice(nil)
+		w.device = w.reconnect(w.Nodes[node])
+		var position, last string
+		var subscription uint64
+		resume := func() *simtest.Client {
+			c := w.Join(w.a, 0)
+			c.OnEvent(func(m *codec.Message) {
+				args, _ := codec.ReadPayload(simtest.Serializer, m.Payload)
+				if m.Request == subscription {
+					last = args[0].(string)
+				} else {
+					position = args[0].(string)
+				}
+			})
+			w.sendJSON(c, `[32,1,{},"kleeblatt.session.on_position"]`)
+			w.sendJSON(c, `[32,2,{},"t.state"]`)
+			subscription = c.LastMessage().ID
+			from := "null"
+			if position != "" {
+				from = strconv.Quote(position)
+			}
+			w.sendJSON(c, fmt.Sprintf(`[48,3,{},"kleeblatt.session.resume",[%s,[],[%d]]]`, from, subscription))
+			w.Advance(3 * time.Second)
+			return c
+		}
+		resume().Disconnect()
+		w.closeDevice(nil)
+		w.Advance(time.Second)
+		w.reconnect(w.Nodes[1-node])
+		w.Advance(2 * time.Second)
+		if resume(); last != "back" {
+			t.Errorf("the device left node %d, and the dashboard ends on %q", node, last)
+		}
+	}
 }

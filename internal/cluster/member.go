@@ -153,6 +153,7 @@ func (m *Member) setState(state gossip.PeerState) {
 	if m.state = state; state == gossip.Reachable {
 		m.readClock(nil)
 		c.revocations.Reachable(uint8(m.slot))
+		c.fetchRecentUsers(m.name)
 	}
 	m.silence.reset(c.Now(), state == gossip.Suspect)
 	c.host.PeersChanged()

@@ -85,12 +85,18 @@ func (w *roomWorld) listsUser(node int, name string) bool {
 func TestUserListHasTheGraceOnEveryNode(t *testing.T) {
 	w := newRoomWorld(t, nil, "a", "b", "c")
 	w.client("bob", 1).Disconnect()
-	w.Advance(roomGrace - time.Second)
-	if !w.listsUser(0, "bob") || !w.listsUser(1, "bob") {
+	w.Advance(roomGrace - 6*time.Second)
+	d := w.Start("d", 2)
+	for _, n := range w.Nodes[:3] {
+		w.SetMember(n, d, true)
+		w.SetMember(d, n, true)
+	}
+	w.Advance(5 * time.Second)
+	if !w.listsUser(0, "bob") || !w.listsUser(1, "bob") || !w.listsUser(3, "bob") {
 		t.Error("the user is not listed within the grace")
 	}
 	w.Advance(2 * time.Second)
-	if w.listsUser(0, "bob") || w.listsUser(2, "bob") {
+	if w.listsUser(0, "bob") || w.listsUser(2, "bob") || w.listsUser(3, "bob") {
 		t.Error("the user is listed after the grace")
 	}
 }

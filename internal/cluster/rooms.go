@@ -8,6 +8,12 @@ import (
 	"kleeblatt/internal/worker"
 )
 
+// presenceState is what the cluster loop keeps for presence, besides the directory and the rooms.
+type presenceState struct {
+	bans   recentBans
+	recent recentUsers
+}
+
 // Rooms returns the members of the topics, for queries.
 func (c *Cluster) Rooms() *tables.Rooms { return c.rooms }
 

@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/tables"
+)
+
+// recentUsers is the state of a new node's request for the users who left shortly before it started (tables/recentusers.go).
+type recentUsers struct {
+	until int64    // when their grace periods are over; 0: a peer has responded
+	peers []string // that have become reachable; the first has a request in flight
+}
+
+// fetchRecentUsers is called when a peer becomes reachable. One response is enough.
+func (c *Cluster) fetchRecentUsers(name string) {
+	x := &c.presence.recent
+	if c.Now() >= x.until || c.config.LocalDirectory {
+		return
+	}
+	x.peers = append(x.peers, name)
+	if len(x.peers) == 1 {
+		c.requestRecentUsers()
+	}
+}
+
+func (c *Cluster) requestRecentUsers() {
+	x := &c.presence.recent
+	c.Request(x.peers[0], tables.QuestionRecentUsers, nil, peer.RequestTimeout, func(response []byte, ok bool) {
+		x.peers = x.peers[1:]
+		// An empty response may come from a peer that has just started, too.
+		if ok && len(response) > 0 && c.directory.MergeRecentUsers(response, c.Now()) {
+			*x = recentUsers{}
+		}
+		if len(x.peers) > 0 {
+			c.requestRecentUsers()
+		}
+	})
+}
+
+func (c *Cluster) serveRecentUsers(_ string, _ []byte, respond func([]byte, bool)) {
+	respond(c.directory.AppendRecentUsers(nil, c.Now()), true)
+}

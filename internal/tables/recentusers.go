@@ -1,0 +1,77 @@
+package tables
+
+import (
+	"container/list"
+
+	"kleeblatt/internal/wire"
+
+	"github.com/tinylib/msgp/msgp"
+)
+
+// A node that joins asks a peer for the users who are in their grace period, so that both list the same users.
+
+// QuestionRecentUsers has no body. The response is written by AppendRecentUsers. Versions before 0.4 do not know it.
+const QuestionRecentUsers wire.QuestionKind = 24
+
+// maxRecentUsersBytes bounds that response, which takes a few milliseconds to merge.
+const maxRecentUsersBytes = 512 << 10
+
+// AppendRecentUsers appends the realm, authid, last session and elapsed grace of each such user. The users of a realm are
+// consecutive, and the latest comes first.
+func (d *Directory) AppendRecentUsers(dst []byte, now int64) []byte {
+	for i := range d.list {
+		u := d.list[i].users
+		if u == nil {
+			continue
+		}
+		// A realm takes at most half of what is left, so that it does not displace the following ones.
+		end := len(dst) + (maxRecentUsersBytes-len(dst))/2
+		for e := u.queue.Back(); e != nil && len(dst) < end; e = e.Prev() {
+			g, elapsed := e.Value.(*goneUser), int64(0)
+			if g.at != 0 {
+				elapsed = max(now-g.at, 0)
+			}
+			dst = msgp.AppendString(msgp.AppendString(dst, d.realms.At(i).Name), g.name)
+			dst = msgp.AppendUint64(msgp.AppendUint64(dst, g.last), uint64(elapsed))
+		}
+	}
+	return dst
+}
+
+// MergeRecentUsers takes a response of AppendRecentUsers, and reports whether it could be read to the end.
+func (d *Directory) MergeRecentUsers(b []byte, now int64) bool {
+	var u *users
+	var next *list.Element // in u.queue: no user before it has left later than the previous entry
+	for r := (wire.Reader{B: b}); len(r.B) > 0; {
+		realmName, name := string(r.Text()), string(r.Text())
+		last, elapsed := r.Num(1<<64-1), int64(r.Num(1<<62))
+		if r.Bad {
+			return false
+		}
+		realm := d.realm(realmName)
+		if realm == nil || name == "" || elapsed >= d.grace {
+			continue
+		}
+		if of := d.list[realm.Index].recentUsers(); of != u {
+			u = of
+			next = u.queue.Back()
+		}
+		d.wakeBy(1)
+		if u.gone[name] != nil || u.sessions[name] > 0 || len(u.gone) == goneMax {
+			continue
+		}
+		g := &goneUser{name: name, last: last, at: (now - elapsed) | 1} // never 0
+		for next != nil && (next.Value.(*goneUser).at == 0 || next.Value.(*goneUser).at > g.at) {
+			next = next.Prev()
+		}
+		if next == nil {
+			u.gone[name] = u.queue.PushFront(g)
+		} else {
+			u.gone[name] = u.queue.InsertAfter(g, next)
+		}
+		if u.sessions != nil && u.count == nil {
+			d.tellUser(sessionKey{realm.Index, last}, TopicOnline, name)
+		}
+	}
+	return true
+}
