@@ -160,7 +160,8 @@ func TestRoomUpdatesWaitForFullLink(t *testing.T) {
 		t.Run("", func(t *testing.T) {
 			w := newRoomWorld(t, nil, "a", "b")
 			ann := w.client("ann", 0).join("true")
-			for _, full := range []bool{true, false} {
+			for _, full := range []bool{true, true, false} { // the link is stuck in between, and moves again
+				w.Advance(2 * time.Second)
 				for i, l := range w.Nodes[0].Loops {
 					w.Nodes[0].Post(i, worker.Input{Kind: worker.InNodePaused, Node: 1, On: full})
 					l.Due = true

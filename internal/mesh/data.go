@@ -88,6 +88,9 @@ func (p *Peer) Stats() link.Stats {
 
 func (p *Peer) acked() uint64 {
 	defer p.unlock(p.lock())
+	if p.lanes.full&controlLane != 0 { // otherwise table changes would hide that the data lanes are stuck
+		return p.link.Acked() + p.link.ControlAcked()
+	}
 	return p.link.Acked()
 }
 

@@ -116,6 +116,7 @@ type fakeHandler struct {
 	peer     *mesh.Peer
 	ups      []mesh.Up
 	vacant   bool
+	full     []bool
 	received []uint64 // publication ids
 }
 
@@ -140,7 +141,7 @@ func (h *fakeHandler) Receive(frame []byte, _ uint64) {
 }
 
 func (h *fakeHandler) Vacant()            { h.vacant = true }
-func (h *fakeHandler) Full(bool)          {}
+func (h *fakeHandler) Full(full bool)     { h.full = append(h.full, full) }
 func (h *fakeHandler) MayDetach() bool    { return false }
 func (h *fakeHandler) Detaching()         {}
 func (h *fakeHandler) Attached(bool)      {}
@@ -180,6 +181,21 @@ func TestMeshLinksOverOneConnection(t *testing.T) {
 		if s := l.Stats(); kind != "tcp" || h.peer.Protocol() != wire.Protocol || s.Connections != 1 || s.Handshakes != 0 {
 			t.Errorf("%s: path = %s, protocol = %d, stats = %+v", l.name, kind, h.peer.Protocol(), s)
 		}
+	}
+}
+
+// Workers stop waiting for a full link that reports no progress, and table changes cannot be dropped.
+func TestMeshReportsProgressOfFullControlLane(t *testing.T) {
+	p := newFakePair(t)
+	for range 4 * link.DefaultPause / (32 << 10) {
+		p.atA.peer.SendControl(make([]byte, 32<<10))
+	}
+	for range 200 {
+		p.a.EnforceBudget(p.now)
+		p.run(5 * time.Millisecond)
+	}
+	if drained := slices.Index(p.atA.full, false); drained < 2 {
+		t.Errorf("the handler got Full(%v), want repetitions of true and then false", p.atA.full)
 	}
 }
 

@@ -82,4 +82,9 @@ func (w *Worker) awaitLinks(slot uint32) {
 	for n := range w.peers.lagging.Each {
 		w.pauseForNode(slot, n)
 	}
+	for n := range w.peers.moving.Each {
+		if !w.peers.lost.Has(n) {
+			w.pauseForNode(slot, n)
+		}
+	}
 }

@@ -12,6 +12,7 @@ type peerStates struct {
 	lost    broker.NodeSet // no path to the node exists
 	lagging broker.NodeSet // the link is full, and senders wait for it
 	stuck   broker.NodeSet // the link is full and makes no progress, so senders no longer wait
+	moving  broker.NodeSet // stuck, but it has made progress since; only table changes, which cannot be dropped, wait for it
 	timed   broker.NodeSet // a nodeTimer is set
 
 	// The state of pick.
@@ -30,16 +31,20 @@ func (p *peerStates) allReachable() bool { return p.lost.Empty() && p.stuck.Empt
 func (p *peerStates) linkFull(node uint8) {
 	if p.reachable(node) {
 		p.lagging.Add(node)
+	} else if p.stuck.Has(node) {
+		p.moving.Add(node)
 	}
 }
 
 func (p *peerStates) linkStuck(node uint8) {
 	p.lagging.Remove(node)
+	p.moving.Remove(node)
 	p.stuck.Add(node)
 }
 
 func (p *peerStates) linkDrained(node uint8) {
 	p.lagging.Remove(node)
+	p.moving.Remove(node)
 	p.stuck.Remove(node)
 }
 

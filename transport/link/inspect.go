@@ -39,6 +39,9 @@ func (m *Machine) WindowBytes() (bytes int) {
 // ControlBytes returns the share of WindowBytes that is in the control lane.
 func (m *Machine) ControlBytes() int { return m.send[0].bytes }
 
+// ControlAcked is [Machine.Acked] for the control lane. Heartbeats do not count.
+func (m *Machine) ControlAcked() uint64 { return m.send[0].acked }
+
 // Lane returns the status of lane i. Lane 0 is the control lane, and 1 to Config.Lanes are data
 // lanes.
 func (m *Machine) Lane(i int) (s LaneStatus) {
