@@ -237,6 +237,19 @@ func TestRetainedEventReachesEachNewHandlerOnce(t *testing.T) {
 	})
 }
 
+func TestInterruptedRetainedEventsAreRequestedAgain(t *testing.T) {
+	play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
+		const asks, confirms = `[32,#,{…"get_retained":true…},"t."]`, `[32,#,{"match":"prefix"},"t."]`
+		s.listen("t.", SubscribeOptions{Match: wamp.Prefix, GetRetained: true})
+		p.grant(p.expect(asks), 10)
+		p.expect(confirms)
+		p = p.drain(newRouter)
+		p.grant(p.expect(asks), 10)
+		p.grant(p.expect(confirms), 10)
+		p.drain(newRouter).expect(`[32,#,{"match":"prefix","x_barrier":#},"t."]`)
+	})
+}
+
 func TestOwnerTokenReplacesForceReregister(t *testing.T) {
 	play(t, Config{Continue: true}, newRouter, func(s *scene, p *mockNode) {
 		const owned = `[64,#,{"x_owner":"$owner"},"p"]`

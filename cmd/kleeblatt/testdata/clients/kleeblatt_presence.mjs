@@ -86,6 +86,29 @@ const tests = {
     await lists(bob, "bob");
   },
 
+  async "a tab rejoins with the order of its state"() {
+    const Original = globalThis.WebSocket;
+    const [sockets, orders] = [[], []];
+    globalThis.WebSocket = class extends Original {
+      send(data) {
+        if (typeof data === "string" && data.includes("x_presence")) sockets.push(this), orders.push(JSON.parse(data)[2].x_order);
+        super.send(data);
+      }
+    };
+    try {
+      const tab = await join(await login("ann", urls[2], "json"), "room.e", {n: 1});
+      sockets[0].close();
+      await until(() => orders.length === 2, "the second join");
+      await tab.update({n: 2});
+      await until(() => stateOf(tab, "ann").n === 2, "the update");
+      sockets[1].close();
+      await until(() => orders.length === 3, "the third join");
+      assert(orders[0] === 0 && orders[1] > 0 && orders[2] > orders[1], `${orders}`);
+    } finally {
+      globalThis.WebSocket = Original;
+    }
+  },
+
   async "nothing flickers while one node is killed and another drained"() {
     const [session, bob] = [await login("ann", urls), await join(await login("bob", urls[2]), "room.d")];
     const ann = await join(session, "room.d", {n: 0});

@@ -303,6 +303,20 @@ await test("a retained event that is lost with the connection is requested again
   assert.deepEqual(got, ["open"]);
 });
 
+await test("a move requests the retained events of a pattern again, until the router has sent them all", async (c) => {
+  const {session} = await open(c);
+  c.nodes[0].intercept = (s, m) => m[3] === "com." && !m[2].get_retained;
+  await session.subscribe("com.", () => {}, {match: "prefix", getRetained: true});
+  const requests = (i) => heard(c.nodes[i], 32, "com.").map((m) => !!m[2].get_retained);
+  for (const i of [0, 1]) {
+    await until(() => requests(i).length === 2, "the repeated SUBSCRIBE");
+    await session.publish("other", [], {acknowledge: true});
+    c.drain(c.nodes[i]);
+  }
+  await until(() => requests(2).length, "the third node");
+  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [true, false], [false]]);
+});
+
 await test("registrations carry the client's token, and force_reregister only where the token is unknown", async (c) => {
   c.nodes[2].resumable = false;
   const {session} = await open(c);
