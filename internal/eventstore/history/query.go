@@ -65,11 +65,12 @@ func Lookup(realms *route.Realms, q *route.Query) *route.HistoryConfig {
 	return nil
 }
 
-// Respond returns the response whose arguments are the events that q selects. Encoding is deferred.
+// Respond returns the response whose arguments are the events that q selects. Encoding is deferred. h is zero for
+// a subscription without a history.
 func Respond(q *route.Query, h *route.HistoryConfig, events []*broker.HistoryEvent) route.Response {
 	return route.Response{Make: func() route.Response {
 		a := encode(q, h.Match, events)
-		a.Evicted = startsAtUnknown(&q.History, events)
+		a.Evicted = *h != route.HistoryConfig{} && startsAtUnknown(&q.History, events)
 		return a
 	}}
 }
