@@ -95,6 +95,7 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 			Rate:      c.Rate,
 			Burst:     c.RateBurst,
 			RateGrace: c.RateGrace,
+			HeldBytes: n.heldBytes(),
 		},
 	}
 	switch n.cfg.DrainClose {
@@ -105,6 +106,15 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 	}
 	override(n.hooks.Worker, &w)
 	return w
+}
+
+// heldBytes bounds the output that waits for conversions on one worker. On a node with a small outbox budget, the workers
+// share half as much. 0 selects the default.
+func (n *Node) heldBytes() int {
+	if n.budgets.outbox >= defaultOutboxTotal {
+		return 0
+	}
+	return int(n.budgets.outbox) / 2 / n.cfg.Workers
 }
 
 func override[C any](f func(*C), c *C) {

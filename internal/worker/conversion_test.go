@@ -230,7 +230,12 @@ func TestHeldOutputPausesItsSenders(t *testing.T) {
 }
 
 func TestHeldOutputIsBounded(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	testHeldOutputLimit(t, worker.Limits{}, worker.MaxHeldOutputBytes)
+	testHeldOutputLimit(t, worker.Limits{HeldBytes: 4 << 20}, 4<<20)
+}
+
+func testHeldOutputLimit(t *testing.T, limits worker.Limits, limit int) {
+	c := routertest.New(t, 1, 1, 0, limits)
 	c.HoldConversions = true
 	publisher, subscriber := newPeer(c, [2]int{}, wamp.MsgPack, 0), newPeer(c, [2]int{}, wamp.CBOR, 0, subscribeT)
 	const size, extra = 1 << 20, 3
@@ -238,7 +243,7 @@ func TestHeldOutputIsBounded(t *testing.T) {
 	subscriber.Got = func(_ string, msg []byte) { got = append(got, msg[len(msg)-1]) }
 	msg := message(wamp.MsgPack, routertest.Encoded(t, wamp.MsgPack, `[16,1,{},"t"]`), codec.Payload{N: 1, Raw: append([]byte("\x91\xc6\x00\x10\x00\x00"), make([]byte, size)...)})
 	var want []byte
-	for i := range byte(worker.MaxHeldOutputBytes/size + extra) {
+	for i := range byte(limit/size + extra) {
 		msg[len(msg)-1], want = i, append(want, i)
 		publisher.SendRaw(msg)
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxHeldOutputBytes bounds the payloads and messages that wait behind a worker's oldest conversion. Above it, the
-	// worker runs that conversion on its loop, which slows down all sources.
+	// worker runs that conversion on its loop, which slows down all sources. Limits.HeldBytes may be lower.
 	maxHeldOutputBytes = 64 << 20
 	// heldPauseBytes is how much may wait for one receiver before its senders are paused. All of it enters the outbox
 	// at once, so a small outbox lowers the value.
@@ -73,12 +73,12 @@ func (h *heldOutput) add(f *wire.Frame, to wamp.Serializer, care codec.Care) *Co
 }
 
 // full reports whether more than the limit waits behind the oldest conversion.
-func (h *heldOutput) full() bool {
+func (h *heldOutput) full(limit int) bool {
 	bytes := h.bytes
 	for _, c := range h.conversions[1:] {
 		bytes += len(c.frame.Payload.Raw)
 	}
-	return bytes > maxHeldOutputBytes
+	return bytes > limit
 }
 
 func (w *Worker) emitPlaceholder(conns []Conn, p *placeholder) {
@@ -127,7 +127,7 @@ func (w *Worker) inspectOutput(in *Input, from int) {
 		if slot, ok := w.slots.byConn.get(uint64(h.crowded)); ok && h.holds(h.crowded) {
 			w.pauseSource(in, heldKey(slot))
 		}
-		for len(h.conversions) > 0 && (h.conversions[0].done || h.conversions[0].unused || h.flush || h.full()) {
+		for len(h.conversions) > 0 && (h.conversions[0].done || h.conversions[0].unused || h.flush || h.full(w.limits.HeldBytes)) {
 			w.completeConversion()
 		}
 		if len(h.conversions) == 0 {
@@ -216,7 +216,7 @@ func (w *Worker) holdEffect(e heldEffect) {
 }
 
 // pauseSource stops reading from the session whose message caused this step, until less output is held for a receiver.
-// Results and errors from other workers do not identify their callee, so only maxHeldOutputBytes bounds them.
+// Results and errors from other workers do not identify their callee, so only Limits.HeldBytes bounds them.
 func (w *Worker) pauseSource(in *Input, receiver receiverKey) {
 	switch f := &w.scratch.received; {
 	case in.Kind == InMessage:

@@ -67,6 +67,8 @@ type Limits struct {
 	SlowConsumer SlowConsumer
 	// InlineConversionBytes is the largest payload that is converted on the loop.
 	InlineConversionBytes int
+	// HeldBytes bounds the output that waits for conversions, up to maxHeldOutputBytes.
+	HeldBytes int
 	// SkipSlowLinks makes publishers keep their pace when a link is full. The link then drops events.
 	SkipSlowLinks bool
 }
@@ -96,5 +98,7 @@ func (l Limits) withDefaults() Limits {
 	orInt(&l.Testaments, defaultTestaments)
 	orInt(&l.TestamentBytes, defaultTestamentBytes)
 	orInt(&l.InlineConversionBytes, defaultInlineConversionBytes)
+	orInt(&l.HeldBytes, maxHeldOutputBytes)
+	l.HeldBytes = min(l.HeldBytes, maxHeldOutputBytes)
 	return l
 }
