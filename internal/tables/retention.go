@@ -244,7 +244,7 @@ func (t *Retention) limitFor(r *route.Realm, old, e *broker.RetainedEvent) route
 // the element and the decoded filter. It is rounded up like an allocation, so an update of about the same size does not
 // count as growth.
 func memoryOf(e *broker.RetainedEvent) int {
-	const fixed, idBytes, nameBytes = 800, 16, 48
+	const fixed, idBytes, nameBytes = 832, 16, 48
 	f := &e.Filter
 	names := len(f.ExcludeAuthID) + len(f.ExcludeAuthRole) + len(f.EligibleAuthID) + len(f.EligibleAuthRole)
 	step := max(256, 1<<bits.Len(uint(len(e.Body)))/16)
