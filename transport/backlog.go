@@ -44,6 +44,7 @@ type backlog struct {
 	holder         *holder // in Server.outbox; nil for a link, whose window bounds it
 	weight, memory int64   // the changes that the holder has not been charged yet
 	sealed         int64   // the memory of seam.rest, as last counted
+	reported       int     // its share of Server.unsent
 
 	meter readMeter
 }
@@ -208,6 +209,10 @@ func (l *loop) settle(c *conn) {
 	}
 	b.weight = 0
 	b.memory = 0
+	if b.holder != nil {
+		l.server.unsent.Add(int64(c.queued - b.reported))
+		b.reported = c.queued
+	}
 }
 
 // dropBacklog frees the backlog of c, which is empty unless c is being closed.
@@ -229,6 +234,7 @@ func (l *loop) dropBacklog(c *conn) {
 	}
 	l.settle(c)
 	if b.holder != nil {
+		l.server.unsent.Add(-int64(b.reported))
 		l.server.outbox.close(b.holder)
 	}
 	if c.has(flagHalf) {

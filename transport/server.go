@@ -31,7 +31,8 @@ type Server struct {
 
 	open              atomic.Int64
 	accepted          atomic.Uint64
-	outbox            ledger // the backlogs of all clients
+	outbox            ledger       // the backlogs of all clients
+	unsent            atomic.Int64 // the outboxes of those clients, with shared messages counted for each
 	outboxEvicted     atomic.Uint64
 	outboxRefused     atomic.Uint64
 	inputs            ledger       // ranks the holders of input

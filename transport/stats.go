@@ -35,7 +35,7 @@ type Stats struct {
 	Writes      uint64 // write system calls
 	Dropped     uint64 // messages rejected with Pressure(Full)
 	TooLarge    uint64 // messages not sent because they exceed the remote end's size limit
-	OutboxBytes int64  // memory of the output that the sockets of clients have not accepted yet
+	OutboxBytes int64  // bytes buffered for the full sockets of clients, or their memory if sharing makes that less
 	InputBytes  int64  // bytes buffered for partially received messages
 	Refused     [refusals]uint64
 	Compression CompressionStats
@@ -80,7 +80,7 @@ func (s *Server) Stats() Stats {
 	out := Stats{
 		Connections: s.open.Load(),
 		Accepted:    s.accepted.Load(),
-		OutboxBytes: s.outbox.total.Load(),
+		OutboxBytes: min(s.unsent.Load(), s.outbox.total.Load()),
 		InputBytes:  s.input.Load(),
 
 		HandshakesWaiting: s.handshakes.len(),
