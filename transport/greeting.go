@@ -47,7 +47,7 @@ func (l *loop) greet(c *conn, p []byte) int {
 	head := p[:end]
 	switch {
 	case c.has(flagOverLimit):
-		l.refuse(c, RefusedConnections, httpRefusal(http.StatusServiceUnavailable, l.whyOver(c)))
+		l.refuse(c, RefusedConnections, limitRefusal(head, l.whyOver(c)))
 	case wantsUpgrade(head):
 		l.upgradeTo(c, head)
 	default:

@@ -270,6 +270,10 @@ func (s *Server) countRequest(w http.ResponseWriter, r *http.Request, d *detache
 		return func() {}, true
 	}
 	if !s.admitAddress(key) {
+		if isEventSource(r) {
+			w.Write(retryStream(w.Header(), s.crowded(key)))
+			return nil, false
+		}
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, s.crowded(key), http.StatusServiceUnavailable)
 		return nil, false

@@ -1,0 +1,46 @@
+package transport
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+
+	"kleeblatt/internal/wamp"
+)
+
+// An EventSource gives up after any status but 200, so it gets a connection limit as a stream that ends at once, as from the
+// HTTP bridge. The response reveals only that the node is full, so pages of any origin may read it.
+
+func isEventSource(r *http.Request) bool {
+	return r.Method == http.MethodGet && hasToken([]byte(strings.Join(r.Header.Values("Accept"), ",")), "text/event-stream")
+}
+
+// retryStream sets the headers of the response to an EventSource, and returns its body. The client retries after 1 to 3 s.
+func retryStream(h http.Header, why string) []byte {
+	h.Set("Content-Type", "text/event-stream; charset=utf-8")
+	h.Set("Cache-Control", "no-store")
+	h.Set("Access-Control-Allow-Origin", "*")
+	h.Set("Connection", "close")
+	message, _ := json.Marshal(why)
+	return fmt.Appendf(nil, "retry: %d\n\nevent: end\ndata: {\"reason\":%q,\"message\":%s}\n\n", 1000+rand.IntN(2000), wamp.ErrUnavailable, message)
+}
+
+// limitRefusal returns the response to a request head that exceeds a connection limit.
+func limitRefusal(head []byte, why string) []byte {
+	if wantsUpgrade(head) {
+		return httpRefusal(http.StatusServiceUnavailable, why)
+	}
+	r, err := http.ReadRequest(bufio.NewReader(bytes.NewReader(head)))
+	if err != nil || !isEventSource(r) {
+		return httpRefusal(http.StatusServiceUnavailable, why)
+	}
+	h := http.Header{}
+	body := retryStream(h, why)
+	response := bytes.NewBufferString("HTTP/1.1 200 OK\r\n")
+	h.Write(response)
+	return fmt.Appendf(response.Bytes(), "Content-Length: %d\r\n\r\n%s", len(body), body)
+}
