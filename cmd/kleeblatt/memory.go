@@ -88,12 +88,12 @@ func limitMemory(system fs.FS, log *slog.Logger) {
 // maxHeadroom exceeds the resident part of the program's code and constants.
 const maxHeadroom = 32 << 20
 
-// leaveHeadroom lowers the collector's limit below GOMEMLIMIT by a tenth, at most maxHeadroom. The collector does not count the
+// leaveHeadroom lowers the collector's limit below GOMEMLIMIT by an eighth, at most maxHeadroom. The collector does not count the
 // program itself, so the resident memory of a busy node would otherwise exceed GOMEMLIMIT.
 func leaveHeadroom() {
 	limit := debug.SetMemoryLimit(-1)
 	if os.Getenv("GOMEMLIMIT") != "" && limit != math.MaxInt64 {
-		debug.SetMemoryLimit(limit - min(limit/10, maxHeadroom))
+		debug.SetMemoryLimit(limit - min(limit/8, maxHeadroom))
 	}
 }
 

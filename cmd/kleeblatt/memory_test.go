@@ -93,7 +93,7 @@ func TestCollectorLeavesHeadroomBelowGOMEMLIMIT(t *testing.T) {
 		variable    string
 		limit, want int64
 	}{
-		{"300MiB", 300 << 20, 270 << 20},
+		{"128MiB", 128 << 20, 112 << 20},
 		{"8GiB", 8 << 30, 8<<30 - 32<<20},
 		{"off", math.MaxInt64, math.MaxInt64},
 		{"", 9 << 30, 9 << 30}, // a container's limit already has headroom

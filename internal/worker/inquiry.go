@@ -63,11 +63,11 @@ type overInquiry struct {
 	reply
 }
 
-func (q *inquiries) init() {
+func (q *inquiries) init(l *Limits) {
 	q.then = map[uint64]func(*reply){}
 	q.waits = map[uint32]*wait{}
 	q.internal = map[*route.Realm]uint32{}
-	q.pools = newInquiryPools()
+	q.pools = newInquiryPools(l)
 }
 
 func (q *inquiries) begin(slot uint32, x *wait) { q.waits[slot] = x }

@@ -31,10 +31,13 @@ func newPoolPair(places, bytes int64) poolPair {
 	}
 }
 
-func newInquiryPools() inquiryPools {
+// newInquiryPools returns the pools of a worker. Like held output, the messages get less memory on a small node, but the
+// largest one always fits.
+func newInquiryPools(l *Limits) inquiryPools {
+	bytes := int64(min(maxWaitingBytes, max(l.HeldBytes, l.MessageBytes)))
 	return inquiryPools{
-		all:    newPoolPair(maxInquiries, maxWaitingBytes),
-		logins: newPoolPair(maxInquiries/loginShare, maxWaitingBytes/loginShare),
+		all:    newPoolPair(maxInquiries, bytes),
+		logins: newPoolPair(maxInquiries/loginShare, bytes/loginShare),
 	}
 }
 

@@ -247,7 +247,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.proposals.init()
 	w.newStore()
 	w.cache.setPolicy(c.Realms.Policy())
-	w.inquiries.init()
+	w.inquiries.init(&w.limits)
 	w.pauses.init()
 	w.repairs.init(w)
 	w.replays.init(w, c.OutboxBytes)
