@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// detachedBacklog is how many HTTP connections may wait for net/http; above it they are refused.
-	detachedBacklog = 128
+	// detachedBacklog is how many HTTP connections may wait for net/http. It exceeds the default limit per address, so
+	// that a burst from one client does not get the others refused.
+	detachedBacklog = 2 * DefaultConnectionsPerAddressMax
 	// httpIdleTimeout ends kept-alive HTTP connections. nginx and the balancers of clouds keep theirs for 60
 	// s. If we ended one before they do, they might use it at that very moment, and a client would get 502.
 	httpIdleTimeout = 75 * time.Second
