@@ -275,8 +275,6 @@ await test("after resume at the new node, events and positions of the old one ar
   assert.deepEqual([heard(c.nodes[2], 48)[0][4][0], ...got], ["0"]);
 });
 
-process.exit();
-
 await test("last is fetched again after a drain and a refusal, and not once it has succeeded", async (c) => {
   const {session} = await open(c);
   const procedure = "kleeblatt.session.last";
@@ -285,7 +283,7 @@ await test("last is fetched again after a drain and a refusal, and not once it h
   c.nodes[0].intercept = (s, m) => m[3] === procedure && (respondLate = () => s.send(50, m[1], {}, past.slice(0, 1)));
   c.nodes[1].intercept = (s, m) => {
     if (m[3] !== procedure) return false;
-    if (heard(c.nodes[1], 48, procedure).length === 1) return respondLate(), s.refuse(m, "wamp.error.unavailable");
+    if (heard(c.nodes[1], 48, procedure).length === 1) return s.refuse(m, "wamp.error.unavailable");
     s.send(36, idOf("com.a"), 2, {}, [2]);
     s.send(50, m[1], {complete: false}, past);
     s.send(36, idOf("com.a"), 3, {}, [3]);
@@ -295,6 +293,8 @@ await test("last is fetched again after a drain and a refusal, and not once it h
   const subscribed = session.subscribe("com.a", ({args}) => got.push(args[0]), {last: 5, ongap: (gap) => got.push(gap.reason)});
   await until(() => respondLate, "the first call");
   c.drain(c.nodes[0]);
+  await until(() => heard(c.nodes[0], 34).length, "the move to the second node");
+  respondLate();
   await subscribed;
   await until(() => got.includes(3), "the live event");
   c.cut(c.nodes[1], true);
@@ -304,3 +304,18 @@ await test("last is fetched again after a drain and a refusal, and not once it h
   assert.deepEqual(got, ["unreachable", 1, 2, 3, 4]);
   assert.deepEqual(heard(c.nodes[2], 48, procedure), []);
 });
+
+await test("last reports evicted and older events", async (c) => {
+  const {session} = await open(c);
+  c.nodes[0].intercept = (s, m) => {
+    if (m[3] !== "kleeblatt.session.last") return false;
+    s.send(50, m[1], {complete: false, reason: "evicted", more: true}, [{publication: 1, details: {}, args: [1]}]);
+    return true;
+  };
+  const got = [];
+  const subscription = await session.subscribe("com.a", ({args}) => got.push(args[0]), {last: 5, ongap: (gap) => got.push(gap.reason)});
+  assert.deepEqual(got, ["evicted", 1]);
+  assert.equal(subscription.more, true);
+});
+
+process.exit();
