@@ -303,6 +303,11 @@ var abuses = []abuse{
 		for range 6 {
 			eve.publishToEach("app.unread.", 30, 1<<20)
 		}
+		patterns := eve.login()
+		for i := range 100 {
+			patterns.ask(`[32,%d,{"match":"prefix"},"app.` + filler(i+1) + `"]`)
+		}
+		eve.publishToEach("app."+filler(100), 1, 2<<20)
 	}},
 	{"delayed events", func(eve *tenantUser, _ *proc) {
 		for i := range 60 {

@@ -138,6 +138,24 @@ func AppendEvent(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails
 	return shutList(appendPayload(shutDict(dst, s), s, p), s)
 }
 
+// AppendEventHead appends the part of an EVENT that precedes a payload of that many elements. AppendEventEnd appends the
+// part that follows it.
+func AppendEventHead(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails, elements uint8) []byte {
+	dst = AppendEvent(dst, s, sub, pub, d, Payload{N: elements})
+	if s == wamp.JSON {
+		dst = dst[:len(dst)-len("]")]
+	}
+	return dst
+}
+
+// AppendEventEnd completes an EVENT that consists of the result of AppendEventHead and a payload.
+func AppendEventEnd(dst []byte, s wamp.Serializer) []byte {
+	if s == wamp.JSON {
+		dst = append(dst, ']')
+	}
+	return dst
+}
+
 // AppendInvocation appends [INVOCATION, Request|id, Registration|id, Details|dict, Arguments|list,
 // ArgumentsKw|dict].
 func AppendInvocation(dst []byte, s wamp.Serializer, req, reg uint64, d *InvocationDetails, p Payload) []byte {

@@ -331,7 +331,7 @@ var options = []option{
 		set:  intOption(func(c *Config) *int { return &c.Limits.RegistrationsPerSession }, 1, 1<<24)},
 	{key: "limits.body", arg: "BYTES", group: groupLimits, def: "1MiB",
 		help: "maximum body size of an HTTP bridge or long polling request",
-		set: bytesOption(func(c *Config) *int { return &c.Limits.BodyBytes }, 1<<10, 16<<20)},
+		set:  bytesOption(func(c *Config) *int { return &c.Limits.BodyBytes }, 1<<10, 16<<20)},
 	{key: "limits.realms", arg: "N", group: groupLimits, def: "4096",
 		help: "maximum number of realms created from templates. A realm uses a few kilobytes and is freed when it has " +
 			"no sessions and no retained events",

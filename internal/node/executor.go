@@ -99,6 +99,10 @@ func (h *executor) exec(e *worker.Effect) {
 		h.loop.Send(c, e.Bytes, e.Urgent)
 		h.urgent = false
 	case worker.FxFanout:
+		if e.Token != 0 {
+			h.loop.Fanout(connIDs(e.Conns), h.worker.Message(e))
+			return
+		}
 		h.loop.Fanout(connIDs(e.Conns), e.Bytes)
 	case worker.FxPost:
 		b := h.batchFor(int(e.Worker))

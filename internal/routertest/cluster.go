@@ -273,7 +273,7 @@ func (n *Node) exec(index int, e *worker.Effect) {
 		n.sendTo(e.Conn, e.Bytes)
 	case worker.FxFanout:
 		for _, conn := range e.Conns {
-			n.sendTo(conn, e.Bytes)
+			n.sendTo(conn, n.Workers[index].Message(e))
 		}
 	case worker.FxClose, worker.FxReset:
 		conn := c.conns[e.Conn]

@@ -88,7 +88,7 @@ type EffectKind uint8
 
 const (
 	FxSend    EffectKind = iota + 1 // Conn, Bytes, Urgent, Token (usually 0, for InPressure)
-	FxFanout                        // Conns, Bytes
+	FxFanout                        // Conns, and Bytes unless Token is set: see Worker.Message
 	FxClose                         // Conn, GoingAway: flush, then close
 	FxReset                         // Conn: drop and close at once
 	FxPause                         // Conn

@@ -21,9 +21,10 @@ type audience struct {
 
 // fanout is the state of delivering a publication to this worker's subscribers.
 type fanout struct {
-	conns      []Conn     // backs the audiences and the FxFanout effects of the step
-	able       []Conn     // backs the effects for events that are too large for some receivers
-	audiences  []audience // of the last publication; a streak reuses them
+	conns      []Conn           // backs the audiences and the FxFanout effects of the step
+	able       []Conn           // backs the effects for events that are too large for some receivers
+	audiences  []audience       // of the last publication; a streak reuses them
+	shared     []*sharedPayload // of this step
 	streak     streak
 	duplicate  bool // ordinary subscribers have had this publication, or a later one of its stream
 	event      codec.EventDetails
@@ -191,6 +192,10 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 		p, pass = &x.payload, &x.pass
 	}
 	at := len(w.arena)
+	if at > maxCopiedBytes && len(p.Raw) >= minSharedPayload {
+		w.sendSharedEvents(f, realm, a, p, pass)
+		return
+	}
 	if a.serializer == wamp.MsgPack && e.Match == wamp.Exact && f.Flags&wire.FlagDisclose == 0 && f.From.Trust == 0 && pass.N == 0 {
 		w.arena = codec.AppendPlainEvent(w.arena, e.ID, f.ID, p)
 	} else {
@@ -204,14 +209,19 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *audience) {
 			return
 		}
 	}
-	w.stats.Events += uint64(len(conns))
-	w.stats.Sent += uint64(len(conns))
-	w.countersOf(realm).Events += uint64(len(conns))
+	w.countEvents(realm, len(conns))
 	x := w.effect(FxFanout)
 	x.Conns, x.Bytes = conns, msg
 	if !w.meter.SkipsEvent() {
 		w.sampleEvent(conns, w.local.Subscribers(e.ID), len(msg))
 	}
+}
+
+// countEvents counts EVENTs that are handed to connections.
+func (w *Worker) countEvents(realm *route.Realm, n int) {
+	w.stats.Events += uint64(n)
+	w.stats.Sent += uint64(n)
+	w.countersOf(realm).Events += uint64(n)
 }
 
 // describeEvent fills fanout.event with what an EVENT for a subscription of that policy says of the publication.

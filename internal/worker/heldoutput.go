@@ -48,6 +48,7 @@ type heldOutput struct {
 type heldEffect struct {
 	Effect
 	placeholder *placeholder
+	shared      *sharedPayload // replaces Token, which is valid only in one step
 }
 
 // heldBytes is what waits for one receiver.
@@ -148,7 +149,7 @@ func (w *Worker) holdOutput(from int) {
 	for _, e := range effects {
 		switch e.Kind {
 		case fxPlaceholder:
-			w.holdEffect(heldEffect{Effect{Kind: e.Kind, Conns: slices.Clone(e.Conns)}, h.placeholders[e.N]})
+			w.holdEffect(heldEffect{Effect: Effect{Kind: e.Kind, Conns: slices.Clone(e.Conns)}, placeholder: h.placeholders[e.N]})
 		case FxSend, FxFanout, FxClose, FxCompress, FxPauseCompression:
 			w.emitOrHold(e, false)
 		case FxReset:
@@ -189,9 +190,10 @@ func (w *Worker) emitOrHold(e Effect, owned bool) {
 		return
 	}
 	if !owned {
-		held.Bytes, held.Text = slices.Clone(e.Bytes), strings.Clone(e.Text)
+		held.Bytes = slices.Clone(e.Bytes)
+		held.Text = strings.Clone(e.Text)
 	}
-	w.holdEffect(heldEffect{Effect: held})
+	w.holdEffect(heldEffect{Effect: held, shared: w.sharedPayloadOf(&held)})
 }
 
 func (w *Worker) holdEffect(e heldEffect) {
@@ -202,7 +204,7 @@ func (w *Worker) holdEffect(e heldEffect) {
 	for _, c := range e.Conns {
 		b := h.receivers[c]
 		// A large payload alone does not pause the senders of small messages, which may have other receivers.
-		bytes, size := &b.messages, len(e.Bytes)
+		bytes, size := &b.messages, len(e.Bytes)+e.shared.bytes()
 		if p := e.placeholder; p != nil {
 			bytes, size, p.conversion.unused = &b.payloads, len(p.conversion.frame.Payload.Raw), false
 		}
@@ -212,7 +214,7 @@ func (w *Worker) holdEffect(e heldEffect) {
 		h.receivers[c] = b
 	}
 	h.effects = append(h.effects, e)
-	h.bytes += heldEffectBytes + len(e.Bytes) + 8*len(e.Conns)
+	h.bytes += heldEffectBytes + len(e.Bytes) + e.shared.bytes() + 8*len(e.Conns)
 }
 
 // pauseSource stops reading from the session whose message caused this step, until less output is held for a receiver.
@@ -278,6 +280,9 @@ func (w *Worker) releaseOutput(c *Conversion, result *transcodedEvent) (waited [
 		case e.placeholder == nil:
 			if e.Kind != FxFanout {
 				e.Conns = nil
+			}
+			if e.shared != nil {
+				e.Token = w.addSharedPayload(e.shared)
 			}
 			if len(h.dropped) == 0 || w.amendPosition(&e.Effect) {
 				w.emitOrHold(e.Effect, true)

@@ -76,7 +76,9 @@ func (w *Worker) sessionEvent(slot uint32, id uint64, args ...any) []byte {
 // announceLarge puts an announcement ahead of each large message among the effects from an index on. A browser sees no
 // progress within a message, so without one it would take a slow link for a silent node.
 func (w *Worker) announceLarge(from int) {
-	isLarge := func(e Effect) bool { return len(e.Bytes) > largeBytes && (e.Kind == FxSend || e.Kind == FxFanout) }
+	isLarge := func(e Effect) bool {
+		return w.messageBytes(&e) > largeBytes && (e.Kind == FxSend || e.Kind == FxFanout)
+	}
 	first := slices.IndexFunc(w.out[from:], isLarge)
 	if first < 0 {
 		return
@@ -89,7 +91,7 @@ func (w *Worker) announceLarge(from int) {
 				w.announce(e.Conn, len(e.Bytes))
 			}
 			for _, c := range e.Conns {
-				w.announce(c, len(e.Bytes))
+				w.announce(c, w.messageBytes(&e))
 			}
 		}
 		w.emit(e)

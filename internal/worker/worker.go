@@ -388,6 +388,7 @@ func (w *Worker) reset() {
 	w.hooks.reset()
 	if w.transcoding.dirty {
 		w.transcoding.reset()
+		w.fanout.shared = nil
 	}
 }
 
