@@ -41,9 +41,9 @@ var mutants = []mutant{
 	{"internal/worker/publish.go", "	if w.deliver(f, realm, to, noSlot, node) &&", "	if w.deliver(f, realm, to, noSlot, node); w.deliver(f, realm, to, noSlot, node) &&", "what comes from elsewhere is delivered twice"},
 	{"internal/worker/deliver.go", "	case f.Filter.Has != 0 && !w.admits(f, at):\n", "	case f.Filter.Has != 0 && w.admits(f, at):\n", "lists of receivers are read upside down"},
 	{"internal/worker/deliver.go", "	if match != wamp.Exact { // who subscribed to a pattern is told the topic (PBS-06)\n", "	if match == wamp.Prefix { // who subscribed to a pattern is told the topic (PBS-06)\n", "events for wildcards do not name their topic"},
-	{"internal/worker/call.go", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	} else {\n		w.closeCall(c)\n	}\n", "		w.caller.Touch(c, w.now) // its timeout begins anew (PCR-11)\n	}\n", "records outlive their calls"},
+	{"internal/worker/call.go", "		w.pauses.results.callers.send(c, at)\n		return\n	}\n	w.closeCall(c)\n", "		w.pauses.results.callers.send(c, at)\n		return\n	}\n", "records outlive their calls"},
 	{"internal/worker/call.go", "		w.fail(slot, wamp.Call, was.Request, wamp.ErrCanceled, w.ofCall(&was, \"\", \"was canceled by the caller\"))\n", "", "who cancels is not answered"},
-	{"internal/worker/call.go", "	w.meter.AbandonCall(c.Tag)\n	w.cancelCallee(&c, wamp.KillNoWait)\n", "	w.meter.AbandonCall(c.Tag)\n", "callees are not told that the caller has gone"},
+	{"internal/worker/call.go", "		w.releaseNote(&c, 0)\n	}\n	w.cancelCallee(&c, wamp.KillNoWait)\n", "		w.releaseNote(&c, 0)\n	}\n", "callees are not told that the caller has gone"},
 	{"internal/worker/call.go", "	w.breakCall(c, true, wamp.ErrTimeout, ", "	w.breakCall(c, false, wamp.ErrTimeout, ", "callees are not told that time is up"},
 	{"internal/worker/call.go", "	w.caller.DropNode(uint8(node), w.callbacks.callLost)\n", "", "calls to a node that is lost wait"},
 	{"internal/worker/call.go", "	w.callee.DropNode(uint8(node), w.callbacks.invocationLost)\n", "", "calls of a node that is lost go on"},
@@ -99,8 +99,8 @@ var mutants = []mutant{
 	{"internal/tables/expiry.go", "if horizon != 0 && horizon <= t.wall {", "if horizon <= t.wall {", "an expired event leaves no tombstone"},
 	{"internal/tables/tombstones.go", "return t.store(r, &x, e, t.now, out),", "return t.removeCleared(r, e, out),", "a clear leaves no tombstone"},
 	{"internal/tables/orphans.go", "names)) >= rounds {", "names)) >= 0*rounds {", "retained events of nodes that are gone are carried by nobody"},
-	{"internal/worker/replay.go", "		w.replayed.note(replayKey{s.id, id, e.ID})\n", "", "a retained event comes again as a live one"},
-	{"internal/worker/testament.go", "			w.handOver(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
+	{"internal/worker/replay.go", "		w.replays.sent.note(replayKey{to.session, to.id, e.ID})\n", "", "a retained event comes again as a live one"},
+	{"internal/worker/testament.go", "	w.handOver(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
 	{"internal/tables/directory.go", "	d.publishTestaments(node)\n", "", "testaments of sessions that died with their node are not published"},
 
 	// Revoked users and tokens.
