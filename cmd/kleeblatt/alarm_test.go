@@ -195,7 +195,7 @@ func TestProcessAlarms(t *testing.T) {
 			shown(n, false)
 		}},
 		{"memory_short", "MiB memory limit", func(t *testing.T, shown func(*proc, bool)) {
-			c := newCluster(t, 1, "--limit-outbox", "64MiB")
+			c := newCluster(t, 1, "--limit-outbox", "64MiB", "--limit-outbox-total", "1GiB")
 			n := c.nodes[0]
 			n.within = []string{"env", "GOMEMLIMIT=64MiB"}
 			n.start()

@@ -282,9 +282,6 @@ func (u *tenantUser) registerSilently(procedure string) {
 	go io.Copy(io.Discard, callee.in)
 }
 
-// sendInBackground sends bytes that the node may never read.
-func (p *rawPeer) sendInBackground(b []byte) { go p.raw(b) }
-
 // The pools of stored state come last, because they stay full.
 var abuses = []abuse{
 	{"limits.input_total", func(eve *tenantUser, _ *proc) {
@@ -298,7 +295,7 @@ var abuses = []abuse{
 	}},
 	{"limits.outbox_total", func(eve *tenantUser, _ *proc) {
 		for i := range 30 {
-			eve.login().ask(fmt.Sprint(`[32,%d,{},"app.unread.`, i+1, `"]`))
+			eve.login().ask(`[32,%d,{},"app.unread.` + fmt.Sprint(i+1) + `"]`)
 		}
 		for range 6 {
 			eve.publishToEach("app.unread.", 30, 1<<20)
@@ -311,7 +308,7 @@ var abuses = []abuse{
 	}},
 	{"delayed events", func(eve *tenantUser, _ *proc) {
 		for i := range 60 {
-			eve.login().ask(fmt.Sprint(`[32,%d,{"x_newest":15000},"app.delayed.`, i+1, `"]`))
+			eve.login().ask(`[32,%d,{"x_newest":15000},"app.delayed.` + fmt.Sprint(i+1) + `"]`)
 		}
 		eve.publishToEach("app.delayed.", 60, 1)
 		eve.publishToEach("app.delayed.", 60, 900<<10)
@@ -350,15 +347,17 @@ var abuses = []abuse{
 		}
 	}},
 	{"pending meta calls", func(eve *tenantUser, peer *proc) {
-		peer.signal(syscall.SIGSTOP)
+		// The calls wait for the peer, because it has a subscriber.
+		elsewhere := &tenantUser{t: eve.t, node: peer, realm: eve.realm, name: eve.name}
+		id := elsewhere.login().ask(`[32,%d,{"x_barrier":10000},"app.counted"]`).ID
 		c := eve.login()
-		id := c.ask(`[32,%d,{},"app.counted"]`).ID
 		var calls []byte
 		for i := range 10_000 {
 			msg := fmt.Appendf(nil, `[48,%d,{},"wamp.subscription.count_subscribers",[%d]]`, i+2, id)
 			calls = rawFrame(calls, len(msg), msg)
 		}
-		c.sendInBackground(calls)
+		peer.signal(syscall.SIGSTOP)
+		go c.raw(calls)
 		c.response()
 		peer.signal(syscall.SIGCONT)
 	}},
