@@ -85,15 +85,15 @@ func limitMemory(system fs.FS, log *slog.Logger) {
 	}
 }
 
-// maxHeadroom exceeds the resident part of the program's code and constants.
-const maxHeadroom = 32 << 20
+// maxHeadroom exceeds the program's code and constants, about 25 MiB, plus what the heap overshoots during a collection.
+const maxHeadroom = 48 << 20
 
-// leaveHeadroom lowers the collector's limit below GOMEMLIMIT by an eighth, at most maxHeadroom. The collector does not count the
+// leaveHeadroom lowers the collector's limit below GOMEMLIMIT by a fifth, at most maxHeadroom. The collector does not count the
 // program itself, so the resident memory of a busy node would otherwise exceed GOMEMLIMIT.
 func leaveHeadroom() {
 	limit := debug.SetMemoryLimit(-1)
 	if os.Getenv("GOMEMLIMIT") != "" && limit != math.MaxInt64 {
-		debug.SetMemoryLimit(limit - min(limit/8, maxHeadroom))
+		debug.SetMemoryLimit(limit - min(limit/5, maxHeadroom))
 	}
 }
 

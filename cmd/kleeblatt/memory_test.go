@@ -93,8 +93,8 @@ func TestCollectorLeavesHeadroomBelowGOMEMLIMIT(t *testing.T) {
 		variable    string
 		limit, want int64
 	}{
-		{"128MiB", 128 << 20, 112 << 20},
-		{"8GiB", 8 << 30, 8<<30 - 32<<20},
+		{"100MiB", 100 << 20, 80 << 20},
+		{"8GiB", 8 << 30, 8<<30 - 48<<20},
 		{"off", math.MaxInt64, math.MaxInt64},
 		{"", 9 << 30, 9 << 30}, // a container's limit already has headroom
 	} {
