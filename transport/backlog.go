@@ -72,6 +72,7 @@ func reuse[T any](spare *[]*T) *T {
 func (l *loop) backlogOf(c *conn) *backlog {
 	if c.out == nil {
 		c.out = reuse(&l.spare.backlogs)
+		c.out.meter.startedAt = l.now
 		if c.framing != Link {
 			c.out.holder = l.server.outbox.open(l, c)
 		}

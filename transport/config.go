@@ -43,6 +43,8 @@ type Config struct {
 	// DisconnectsSlow declares that the handler closes a connection on Pressure(Full). The server then rejects no message
 	// because of Limits.NodeOutboxBytesMax, and selects the connections to close itself.
 	DisconnectsSlow bool
+	// ReportsUnproven enables the pressure level [Unproven].
+	ReportsUnproven bool
 	// LastWord, if set, returns the final message for a RawSocket client that is disconnected for
 	// exceeding the message size limit. WebSocket clients get the reason in the close frame
 	// instead.

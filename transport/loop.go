@@ -247,6 +247,7 @@ const (
 	noteDraining
 	noteNearlyFull
 	noteSending
+	noteUnproven
 	noteGorged
 	noteRelease // the slot can be freed
 )
@@ -290,6 +291,10 @@ func (l *loop) deliver() {
 		case noteNearlyFull:
 			if c := l.table.opened(n.id); c != nil {
 				l.h.Pressure(n.id, NearlyFull)
+			}
+		case noteUnproven:
+			if c := l.table.opened(n.id); c != nil {
+				l.h.Pressure(n.id, Unproven)
 			}
 		case noteSending:
 			if c := l.table.opened(n.id); c != nil {

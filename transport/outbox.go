@@ -8,6 +8,10 @@ const NearlyFull Level = Draining + 1
 // the speed of the remote end is still unknown.
 const Sending Level = Gorged + 1
 
+// Unproven means that the backlog is too young to tell whether the client is stuck: a program that reads
+// slowly reopens its TCP window only in large steps. It is reported only with Config.ReportsUnproven.
+const Unproven Level = Sending + 1
+
 // inHandBytes may be queued for a goroutine connection and its outbox still counts as empty: they are most
 // likely what its writer has in hand, which does not mean that the socket is full.
 const inHandBytes = 128 << 10
@@ -276,6 +280,7 @@ func (l *loop) keptUnsent(c *conn) {
 		l.becomeHalfFull(c)
 		l.notes = append(l.notes, note{kind: noteHalfFull, id: c.id()})
 		l.warmingUp(c, l.measure(c))
+		l.unproven(c)
 	}
 	if !c.has(flagNearly) && c.progress > 0 && c.queued > l.boundOf(c)/4*3 && b.meter.creditTo <= l.now && c.framing != Link {
 		c.flags |= flagNearly

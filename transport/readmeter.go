@@ -19,6 +19,8 @@ const (
 	maxCredit      = int64(3 * time.Second)
 	// warmUpTime is how long after HalfFull a busy line is reported as Sending, which allows for TCP's slow start.
 	warmUpTime = int64(1500 * time.Millisecond)
+	// provingTime is how long a program that reads about 100 kB/s may take to reopen its window twice.
+	provingTime = int64(2 * time.Second)
 
 	// The polling intervals while the speed is unknown, while the client reads, and once it is stuck.
 	fastPoll = int64(20 * time.Millisecond)
@@ -28,11 +30,12 @@ const (
 
 // readMeter measures how fast a client reads its backlog.
 type readMeter struct {
-	accepted int64 // bytes of the backlog that the socket has accepted
-	position int64 // accepted, minus what the kernel had not sent, at the last measurement
-	read     int64 // the advance of position while the outbox was half full
-	since    int64 // the last HalfFull at which the client had no credit
-	creditTo int64 // until when the client counts as reading
+	startedAt int64 // when the backlog began
+	accepted  int64 // bytes of the backlog that the socket has accepted
+	position  int64 // accepted, minus what the kernel had not sent, at the last measurement
+	read      int64 // the advance of position while the outbox was half full
+	since     int64 // the last HalfFull at which the client had no credit
+	creditTo  int64 // until when the client counts as reading
 
 	drainedAt  int  // the size of the outbox at which Drained is reported
 	secondHuge bool // see takesSecondHuge
@@ -159,6 +162,16 @@ func (l *loop) warmingUp(c *conn, lineBusy bool) bool {
 	return true
 }
 
+// unproven reports Unproven while the backlog is too young to conclude that the client is stuck. The first step of its
+// window earns too little credit to last until the second.
+func (l *loop) unproven(c *conn) bool {
+	if !l.server.cfg.ReportsUnproven || c.framing == Link || l.now-c.out.meter.startedAt >= provingTime {
+		return false
+	}
+	l.notes = append(l.notes, note{kind: noteUnproven, id: c.id()})
+	return true
+}
+
 // pollReaders measures the connections that are due.
 func (l *loop) pollReaders() {
 	r := &l.readers
@@ -179,11 +192,12 @@ func (l *loop) pollReaders() {
 func (l *loop) pollReader(c *conn) int64 {
 	m := &c.out.meter
 	warming := l.warmingUp(c, l.measure(c))
+	unproven := l.unproven(c)
 	if m.creditTo > l.now+progressCredit {
 		l.notes = append(l.notes, note{kind: noteDraining, id: c.id()})
 	}
 	switch {
-	case warming || l.now-m.since < slowPoll:
+	case warming || unproven || l.now-m.since < slowPoll:
 		return fastPoll
 	case l.now-max(m.since, m.creditTo) < maxCredit:
 		return slowPoll

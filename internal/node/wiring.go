@@ -52,6 +52,7 @@ func (n *Node) transportConfig() transport.Config {
 		l.PingInterval = -1
 	}
 	t := transport.Config{Loops: n.cfg.Workers, NewHandler: n.newHandler, Limits: l, Log: n.log, LinkTLS: n.linkTLS(), Ready: n.isReady, LastWord: lastWord}
+	t.ReportsUnproven = true
 	t.DisconnectsSlow = n.cfg.SlowConsumer != config.Drop
 	t.HTTP, t.Disabled = n.web.open(n), n.disabledRoute
 	if len(n.cfg.TrustedProxies) > 0 {

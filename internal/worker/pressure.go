@@ -16,9 +16,10 @@ const nearly = slow << 1
 
 // episode is one time of waiting for a receiver.
 type episode struct {
-	until int64 // when who waits goes on; 0: not set yet
-	told  int64 // when those elsewhere were last told to wait on
-	held  []sender
+	until  int64 // when who waits goes on; 0: not set yet
+	told   int64 // when those elsewhere were last told to wait on
+	held   []sender
+	shared bool // a sender's publication had other subscribers, which the pause delays
 }
 
 // sender is a publisher or caller that waits; node and worker tell where it lives.
@@ -45,11 +46,14 @@ type pauses struct {
 	held map[pauseKey]struct{}
 
 	results *resultPacing
+	// unproven has, by slot, when the transport last reported that it cannot tell yet whether the client reads.
+	unproven map[uint32]int64
 }
 
 func (p *pauses) init() {
 	p.episodes = map[receiverKey]*episode{}
 	p.held = map[pauseKey]struct{}{}
+	p.unproven = map[uint32]int64{}
 }
 
 // join makes a sender wait; false if it does already, or too many do.
@@ -102,6 +106,34 @@ func (w *Worker) hold(receiver uint32, f *wire.Frame, slot uint32, node route.No
 		return
 	}
 	w.holdSender(receiver, sender{session: f.From.Session, node: node, here: slot != noSlot}, slot)
+	at, unproven := w.pauses.unproven[receiver]
+	e := w.pauses.episodes[receiverKey(receiver)]
+	if !unproven || e == nil {
+		return
+	}
+	e.shared = e.shared || w.hasOtherSubscribers(receiver, f)
+	if !e.shared && w.now-at < w.lastPatience() {
+		w.waitOn(receiver, at+w.lastPatience()-w.now)
+	}
+}
+
+// hasOtherSubscribers reports whether f is a publication that any session besides the receiver may get.
+func (w *Worker) hasOtherSubscribers(receiver uint32, f *wire.Frame) bool {
+	if !f.Kind.Publishes() {
+		return false
+	}
+	var buffer [2]*broker.Entry
+	entries := w.slots.sessions[receiver].realm.Cell.Load().Broker.Match(f.URI, buffer[:0])
+	return len(entries) != 1 || entries[0].Workers != w.me || !entries[0].Nodes.Empty() || w.local.Count(entries[0].ID) > 1
+}
+
+// onUnproven extends the pause for a receiver that may yet turn out to read, unless that delays other subscribers.
+func (w *Worker) onUnproven(slot uint32) {
+	_, known := w.pauses.unproven[slot]
+	w.pauses.unproven[slot] = w.now
+	if e := w.pauses.episodes[receiverKey(slot)]; known && e != nil && !e.shared {
+		w.waitOn(slot, w.lastPatience())
+	}
 }
 
 // holdSender makes a sender wait for a receiver if that is congested and not slow. slot is the sender's
@@ -315,6 +347,7 @@ func (w *Worker) notSlow(slot uint32) {
 // recovered notes that the session does not hold up its senders any more.
 func (w *Worker) recovered(slot uint32) {
 	w.notSlow(slot)
+	delete(w.pauses.unproven, slot)
 	w.slots.receivers[slot].flags &= choosy | resumes
 }
 
@@ -351,6 +384,8 @@ func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 		s := &w.slots.sessions[slot]
 		s.readAt = max(s.readAt, w.now+int64(w.limits.PauseMax)-w.patience())
 		w.waitOn(slot, int64(w.limits.PauseMax))
+	case 7:
+		w.onUnproven(slot)
 	case 5:
 		if s := w.slots.sessions[slot].state; s != stateClosing {
 			w.abort(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
