@@ -350,16 +350,27 @@ var abuses = []abuse{
 		// The calls wait for the peer, because it has a subscriber.
 		elsewhere := &tenantUser{t: eve.t, node: peer, realm: eve.realm, name: eve.name}
 		id := elsewhere.login().ask(`[32,%d,{"x_barrier":10000},"app.counted"]`).ID
-		c := eve.login()
+		const n = 10_000
 		var calls []byte
-		for i := range 10_000 {
-			msg := fmt.Appendf(nil, `[48,%d,{},"wamp.subscription.count_subscribers",[%d]]`, i+2, id)
+		for i := range n {
+			msg := fmt.Appendf(nil, `[48,%d,{},"wamp.subscription.count_subscribers",[%d]]`, i+1, id)
 			calls = rawFrame(calls, len(msg), msg)
 		}
-		peer.signal(syscall.SIGSTOP)
-		go c.raw(calls)
-		c.response()
-		peer.signal(syscall.SIGCONT)
+		// On a busy machine, the node may give up on the peer before it has read enough calls.
+		for range 5 {
+			c := eve.login()
+			peer.signal(syscall.SIGSTOP)
+			go c.raw(calls)
+			refused := false
+			for i := 0; i < n && !refused; i++ {
+				refused = strings.Contains(string(c.response().Payload.Raw), "pending meta calls")
+			}
+			peer.signal(syscall.SIGCONT)
+			if refused {
+				return
+			}
+			(&cluster{t: eve.t, nodes: []*proc{eve.node, peer}}).awaitMesh()
+		}
 	}},
 	{"limits.kept_bytes", func(eve *tenantUser, _ *proc) {
 		reader := eve.login()

@@ -16,7 +16,7 @@ import (
 func FuzzEventEncoder(f *testing.F) {
 	for _, rest := range []string{
 		`{}`, `{},[]`, `{"topic":"a.\"b"},[1,[2,{"a":"]"}]],{"k":"\\"}`, "{\"x_a\": [1,\n2]}, [\r\n\"a , b\\\"]\"\t] ,\n{ } ",
-		`{"ppt_scheme":"x_y"},"\u0000AA=="`,
+		`{"ppt_scheme":"x_y"},"\u0000AA=="`, `{},{}`, `{},null`, `{},null,{"a":1}`, `{},{},{"a":1}`, `{},[1],null`, `{},[1],[]`,
 	} {
 		f.Add(rest, uint8(0))
 		f.Add(rest, uint8(200))
@@ -27,6 +27,12 @@ func FuzzEventEncoder(f *testing.F) {
 		if !json.Valid(event) || new(codec.Parser).Parse(wamp.JSON, bytes.Clone(event), &m) != nil {
 			return
 		}
+		// The parser accepts other forms of an empty payload, but the router sends only what the parser returns.
+		event = fmt.Appendf(nil, "[36,1,7,%s", m.Dict)
+		if m.Payload.N > 0 {
+			event = fmt.Appendf(event, ",%s", m.Payload.Raw)
+		}
+		event = append(event, ']')
 		args, kwargs, err := client.Payload{Serializer: wamp.JSON, Payload: m.Payload}.JSON()
 		if err != nil {
 			t.Fatal(err)
