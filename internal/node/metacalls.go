@@ -57,8 +57,8 @@ func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
 	})
 }
 
-// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. Barriers need none, and reads of
-// a topic's history have a queue of their own.
+// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. A barrier or a clear needs
+// none, and reads of a topic's history have a queue of their own.
 func (m *metaCalls) mayRequestPeers(q *route.Query) bool {
 	if q.Kind == route.QueryBarrier || q.Kind == route.QueryRetainedClear || q.Kind == route.QueryLast {
 		return false

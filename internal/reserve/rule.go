@@ -13,7 +13,7 @@ const (
 
 // Weights of a user's holding. In the reserve, a user may hold the free capacity divided by the weight.
 const (
-	// WeightPlaces is for pools of hundreds or thousands of equal places, in which a user needs several.
+	// WeightPlaces is for pools in which one ordinary request takes a sizable part: places, or bytes of whole messages.
 	WeightPlaces = 8
 	// WeightBytes is for memory budgets, in which ordinary users hold a tiny fraction each.
 	WeightBytes = 128

@@ -59,7 +59,7 @@ func (t *tableShares) heldByUser(slot uint32) int {
 }
 
 // end stops tracking a session, and releases the bytes that leave the tables with it. The rest stays charged to its user
-// for the grace period, so that reconnecting gains nothing. The caller passes the timer to expire when it is due.
+// for the grace period, so that reconnecting gains nothing. When that timer is due, the worker calls expire.
 func (t *tableShares) end(slot uint32, released int, now int64, timers *timers) {
 	share := t.bySlot[slot]
 	lingering := min(max(share.bytes-released, 0), math.MaxInt32)
