@@ -83,7 +83,8 @@ func TestPeriodicRefreshAndRetry(t *testing.T) {
 		if n := issuer.set(outage); n != 1 || s.Keys()[0].ID != "2" {
 			t.Fatalf("after one interval: %d requests, keys %v", n, s.Keys())
 		}
-		advance(s.Interval)
+		advance(s.Interval)        // the first fetch fails at a random time before the end of this
+		advance(2 * maxRetryDelay) // the shorter delays add up to less than this
 		issuer.set(outage)
 		advance(10 * maxRetryDelay)
 		if _, err := s.Failure(); err == nil || s.Keys()[0].ID != "2" {
