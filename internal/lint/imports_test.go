@@ -76,6 +76,8 @@ var mayImport = map[string][]string{
 	"cmd/kleeblatt-chaos":          {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                  nil,
 	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import
+
+	"cmd/kleeblatt-chaos/internal/histories": {"chaos", "internal/admin", "transport/client"},
 }
 
 // testsMayImport lists the additional imports of a package's tests, besides testHelpers.

@@ -1,0 +1,152 @@
+package histories
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/admin"
+	"kleeblatt/transport/client"
+)
+
+const (
+	// patience bounds each wait for a node.
+	patience     = 2 * time.Minute
+	pollInterval = 250 * time.Millisecond
+
+	// The nodes are idle when they use less than idleShare of one CPU for a pollInterval. A measurement waits up to maxSettle for that.
+	idleShare = 0.2
+	maxSettle = 10 * time.Second
+
+	// settings have no limit that a benchmark reaches. The links use TCP, as between machines.
+	settings = `history: ["realm1,room.,match=prefix,per_topic=50"]
+same_host: tcp
+limits: {rate: 0, history_bytes: 512MiB}
+`
+	configFile = "node.yaml"
+)
+
+// cluster is the node processes of a trial.
+type cluster struct{ *systems.Cluster }
+
+// start starts nodes with further settings, and waits until all reach each other. The caller must stop the cluster, unless there is an
+// error.
+func (t *Trial) start(ctx context.Context, network systems.Net, nodes int, more string) (cluster, error) {
+	system, err := systems.Load("kleeblatt")
+	if err != nil {
+		return cluster{}, err
+	}
+	system.Program = t.binary
+	if err := system.Find(); err != nil {
+		return cluster{}, err
+	}
+	system.Files = map[string]string{configFile: settings + more}
+	system.Command = append(system.Command, "--config", "{dir}/"+configFile)
+	started, err := systems.StartIn(network, system, nodes, t.dir)
+	c := cluster{started}
+	if err == nil {
+		err = c.awaitMesh(ctx)
+	}
+	if err != nil {
+		c.Stop()
+	}
+	return c, err
+}
+
+func (c cluster) awaitMesh(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return parallel(len(c.URLs), func(node int) error {
+		for !c.reachesAll(ctx, node) {
+			if err := netlab.Pause(ctx, pollInterval); err != nil {
+				return fmt.Errorf("node %d does not reach all its peers: %w", node, err)
+			}
+		}
+		return nil
+	})
+}
+
+func (c cluster) reachesAll(ctx context.Context, node int) bool {
+	var status admin.Status
+	body, err := c.Get(ctx, node, "http://{host}:{admin}/cluster")
+	if err != nil || json.Unmarshal(body, &status) != nil {
+		return false
+	}
+	reachable := slices.DeleteFunc(status.Members, func(m admin.Member) bool { return m.State != "reachable" })
+	return status.Ready && len(reachable) == len(c.URLs)-1
+}
+
+// settle waits until the nodes have finished the work that earlier steps have caused.
+func (c cluster) settle(ctx context.Context) {
+	for began := time.Now(); time.Since(began) < maxSettle; {
+		used := c.CPUs()
+		if netlab.Pause(ctx, pollInterval) != nil || (c.CPUs()-used).Seconds() < idleShare*pollInterval.Seconds() {
+			return
+		}
+	}
+}
+
+// restart shuts a node down gracefully, calls stopped, starts the node again, and waits until it is ready.
+func (c cluster) restart(ctx context.Context, node int, stopped func()) error {
+	c.End(node, syscall.SIGTERM, patience)
+	stopped()
+	if err := c.Restart(node); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return c.Ready(ctx, node)
+}
+
+// dial connects n clients, spread over the URLs. Each fails over to the other URLs in an order of its own.
+func dial(ctx context.Context, urls []string, n int) ([]*client.Client, error) {
+	const dialers = 64
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	clients := make([]*client.Client, n)
+	options := &client.Options{Serializer: client.MsgPack, Wait: true, Notify: func(client.Notice) {}}
+	err := parallel(dialers, func(first int) (err error) {
+		for i := first; i < n && err == nil; i += dialers {
+			order := rotate(urls, i)
+			clients[i], err = client.Dial(ctx, slices.Concat(order[:1], rotate(order[1:], i/len(urls))), options)
+		}
+		return err
+	})
+	if err != nil {
+		hangUp(clients)
+		return nil, err
+	}
+	return clients, nil
+}
+
+func rotate(urls []string, by int) []string {
+	by %= max(1, len(urls))
+	return slices.Concat(urls[by:], urls[:by])
+}
+
+func hangUp(clients []*client.Client) {
+	parallel(len(clients), func(i int) error {
+		if clients[i] != nil {
+			clients[i].Close()
+		}
+		return nil
+	})
+}
+
+// parallel calls f concurrently for 0 to n-1, and returns the first error.
+func parallel(n int, f func(i int) error) error {
+	errs := make([]error, n)
+	var all sync.WaitGroup
+	for i := range errs {
+		all.Go(func() { errs[i] = f(i) })
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}

@@ -1,0 +1,107 @@
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"text/tabwriter"
+)
+
+// Config configures a comparison.
+type Config struct {
+	Binaries []string // the first is the baseline, and the last is under test
+	Rounds   int
+	Scale    float64 // multiplies the numbers of rooms and pages
+	Dir      string  // for the logs of the nodes
+	Out      io.Writer
+}
+
+// Benchmark measures one binary once.
+type Benchmark func(context.Context, *Trial) error
+
+// Trial is one run of a benchmark.
+type Trial struct {
+	binary  string
+	scale   float64
+	dir     string
+	figures []figure
+}
+
+type figure struct {
+	name  string
+	value float64
+	fault bool // a count that must be 0
+}
+
+func (t *Trial) scaled(n int) int { return max(1, int(float64(n)*t.scale)) }
+
+func (t *Trial) record(name string, value float64) {
+	t.figures = append(t.figures, figure{name: name, value: value})
+}
+
+func (t *Trial) recordFaults(name string, count int) {
+	t.figures = append(t.figures, figure{name: name, value: float64(count), fault: true})
+}
+
+// Compare runs a benchmark with the binaries in alternation, and prints a table of the figures. It fails if the last binary has faults.
+func Compare(ctx context.Context, cfg Config, benchmark Benchmark) error {
+	trials := make([][]*Trial, len(cfg.Binaries))
+	for round := range cfg.Rounds {
+		for i, binary := range cfg.Binaries {
+			t := &Trial{binary: binary, scale: cfg.Scale, dir: filepath.Join(cfg.Dir, fmt.Sprintf("round%d-binary%d", round+1, i+1))}
+			if err := errors.Join(os.Mkdir(t.dir, 0o700), benchmark(ctx, t)); err != nil {
+				return fmt.Errorf("%s: %w", binary, err)
+			}
+			trials[i] = append(trials[i], t)
+		}
+	}
+	return report(cfg.Out, trials)
+}
+
+// report prints one column per binary, and the ratio of the last to the first. It returns the faults of the last.
+func report(out io.Writer, trials [][]*Trial) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, rounds := range trials {
+		fmt.Fprintf(table, "\t%s", rounds[0].binary)
+	}
+	fmt.Fprintln(table, "\tratio")
+	var faults []error
+	for row, f := range trials[0][0].figures {
+		fmt.Fprint(table, f.name)
+		var last float64
+		for _, rounds := range trials {
+			last = summarize(rounds, row)
+			if f.fault || last >= 1000 || last == float64(int(last)) {
+				fmt.Fprintf(table, "\t%.0f", last)
+			} else {
+				fmt.Fprintf(table, "\t%.2f", last)
+			}
+		}
+		fmt.Fprint(table, "\t")
+		if first := summarize(trials[0], row); !f.fault && first > 0 && len(trials) > 1 {
+			fmt.Fprintf(table, "%.2f", last/first)
+		}
+		fmt.Fprintln(table)
+		if f.fault && last > 0 {
+			faults = append(faults, fmt.Errorf("%s: %.0f, want 0", f.name, last))
+		}
+	}
+	return errors.Join(append(faults, table.Flush())...)
+}
+
+// summarize returns the median of a figure over the rounds, or the maximum if it counts faults.
+func summarize(rounds []*Trial, row int) float64 {
+	var values []float64
+	for _, t := range rounds {
+		values = append(values, t.figures[row].value)
+	}
+	slices.Sort(values)
+	if rounds[0].figures[row].fault {
+		return values[len(values)-1]
+	}
+	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+}

@@ -1,0 +1,49 @@
+package histories
+
+import (
+	"context"
+	"strings"
+	"testing"
+)
+
+func TestCompareFailsOnAFaultOfTheLastBinary(t *testing.T) {
+	for faultyRun, wantError := range []bool{false, true, false, true, false, true} {
+		var out strings.Builder
+		run := 0
+		cfg := Config{Binaries: []string{"old", "new"}, Rounds: 3, Dir: t.TempDir(), Out: &out}
+		err := Compare(t.Context(), cfg, func(_ context.Context, trial *Trial) error {
+			trial.record("seconds", []float64{2, 3, 9, 1, 1, 7}[run])
+			lost := 0
+			if run == faultyRun {
+				lost = 1
+			}
+			trial.recordFaults("lost", lost)
+			run++
+			return nil
+		})
+		if (err != nil) != wantError {
+			t.Errorf("a fault in run %d: %v", faultyRun, err)
+		}
+		if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasPrefix(got, "old new ratio seconds 2 3 1.50 lost") {
+			t.Errorf("the table is %q", got)
+		}
+	}
+}
+
+func TestVisitsAreClassified(t *testing.T) {
+	var got tally
+	for _, v := range []*visit{
+		{messages: []int{0, 1}},
+		{messages: []int{1}, notice: true},
+		{messages: []int{0, 1}, notice: true},
+		{err: context.DeadlineExceeded},
+		{messages: []int{1}},
+		{messages: []int{1, 0}},
+		{messages: []int{1, 1}, notice: true},
+	} {
+		got.add(v, 2)
+	}
+	if got.incomplete != 2 || got.failed != 1 || got.wrong != 3 {
+		t.Errorf("got %+v", got)
+	}
+}

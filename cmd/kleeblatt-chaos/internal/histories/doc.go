@@ -1,0 +1,10 @@
+// Package histories measures histories with per_topic on real node processes, and compares several builds of the node.
+//
+//	open      many pages open a room at once: with all nodes up, during a rolling restart, and with a frozen node
+//	publish   publications with once per CPU-second of the nodes, to topics with and without a history
+//	handover  a rolling restart on slow links, and a shutdown whose drain_timeout is too short
+//
+// Each benchmark starts a new cluster (cluster.go), uses it through the Go client (rooms.go), and returns figures (compare.go).
+//
+// Owner: the calling goroutine. A visit is shared with its client's handlers, and has a lock.
+package histories

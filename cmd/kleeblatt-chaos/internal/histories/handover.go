@@ -1,0 +1,130 @@
+package histories
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+)
+
+const (
+	// HandoverNodes is the size of the network that Handover needs.
+	HandoverNodes = 3
+	handoverRooms = 500 // of 20 messages of 20 kB
+
+	slowLink = "tbf rate 100mbit burst 128k latency 20ms"
+	// handoverWarning is the start of the log message that docs/rolling-restarts.md quotes.
+	handoverWarning = "the handover of the histories is incomplete"
+)
+
+// Handover returns a benchmark that restarts all nodes one after another on slow links, and then shuts one down with too short a
+// drain_timeout.
+func Handover(network *netlab.Network) Benchmark {
+	return func(ctx context.Context, t *Trial) error {
+		c, err := t.start(ctx, network, HandoverNodes, "drain_timeout: 60s\n")
+		if err != nil {
+			return err
+		}
+		defer c.Kill()
+		ch := chat{rooms: t.scaled(handoverRooms), messages: 20, messageBytes: 20_000}
+		if err := ch.fill(ctx, c); err != nil {
+			return err
+		}
+		c.settle(ctx)
+
+		used := c.CPUs()
+		began := time.Now()
+		if err := onSlowLinks(func() error { return c.restartAllWith(ctx, "drain_timeout: 1s\n") }); err != nil {
+			return err
+		}
+		t.record("rolling restart: seconds", time.Since(began).Seconds())
+		t.record("rolling restart: CPU-seconds of the nodes", (c.CPUs() - used).Seconds())
+		t.recordFaults("rolling restart: warnings", c.warnings())
+		reads, err := ch.readAll(ctx, c)
+		if err != nil {
+			return err
+		}
+		reads.record(t, "rolling restart", false)
+
+		before := c.warnings()
+		err = onSlowLinks(func() error {
+			c.End(0, syscall.SIGTERM, patience)
+			return nil
+		})
+		t.recordFaults("short timeout: exits without a warning", 1-min(1, c.warnings()-before))
+		return err
+	}
+}
+
+// restartAllWith is a rolling restart that applies new settings. The nodes still drain with the old ones.
+func (c cluster) restartAllWith(ctx context.Context, more string) error {
+	for node := range c.URLs {
+		if err := os.WriteFile(c.Fill(node, "{dir}/"+configFile), []byte(settings+more), 0o600); err != nil {
+			return err
+		}
+		if err := c.restart(ctx, node, func() {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// warnings counts the incomplete handovers in the logs of all nodes.
+func (c cluster) warnings() (n int) {
+	for node := range c.URLs {
+		log, _ := os.ReadFile(c.Fill(node, "{dir}/log")) // a missing log has no warning
+		n += bytes.Count(log, []byte(handoverWarning))
+	}
+	return n
+}
+
+// readAll opens every room, one at a time through each node.
+func (ch chat) readAll(ctx context.Context, c cluster) (reads tally, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	pages, err := dial(ctx, c.URLs, len(c.URLs))
+	if err != nil {
+		return reads, err
+	}
+	defer hangUp(pages)
+	visits := make([]*visit, ch.rooms)
+	parallel(len(pages), func(page int) error {
+		for room := page; room < ch.rooms; room += len(pages) {
+			visits[room] = openRoom(ctx, pages[page], room)
+		}
+		return nil
+	})
+	c.settle(ctx)
+	for _, v := range visits {
+		reads.add(v, ch.messages)
+	}
+	return reads, nil
+}
+
+// onSlowLinks calls f while each node's link is slow in both directions.
+func onSlowLinks(f func() error) error {
+	if err := trafficControl("add", slowLink); err != nil {
+		return err
+	}
+	return errors.Join(f(), trafficControl("delete", ""))
+}
+
+// trafficControl adds or deletes the queueing discipline at both ends of each node's link, by the names that netlab gives them.
+func trafficControl(verb, discipline string) error {
+	for node := range HandoverNodes {
+		for _, end := range []string{"-n n%d qdisc %s dev eth0 root %s", "qdisc %[2]s dev port%[1]d root %[3]s"} {
+			args := fmt.Sprintf(end, node+1, verb, discipline)
+			if out, err := exec.Command("tc", strings.Fields(args)...).CombinedOutput(); err != nil {
+				return fmt.Errorf("tc %s: %w: %s", args, err, out)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,127 @@
+package histories
+
+import (
+	"context"
+	"time"
+
+	"kleeblatt/chaos/systems"
+	"kleeblatt/transport/client"
+)
+
+const (
+	openNodes = 8
+	openRooms = 100_000
+	openPages = 10_000
+	// openRestarts of the nodes restart. The others would repeat the same steps.
+	openRestarts = 4
+	// pagePatience is how long a page waits for its room.
+	pagePatience = time.Minute
+)
+
+// crowd is the pages of one scene, and the sum of their bursts.
+type crowd struct {
+	cluster cluster
+	chat    chat
+	pages   []*client.Client
+
+	bursts    int
+	wall, cpu time.Duration
+	reads     tally
+}
+
+// Open measures how long connected pages take to open one room each, all at once.
+func Open(ctx context.Context, t *Trial) error {
+	c, err := t.start(ctx, systems.Pinned(""), openNodes, "")
+	if err != nil {
+		return err
+	}
+	defer c.Kill()
+	ch := chat{rooms: t.scaled(openRooms), messages: 3, messageBytes: 100}
+	if err := ch.fill(ctx, c); err != nil {
+		return err
+	}
+	const frozen = openNodes - 1
+	for _, scene := range []struct {
+		name string
+		urls []string
+		play func(*crowd) error
+	}{
+		{"all up", c.URLs, func(cr *crowd) error {
+			cr.burst(ctx, func() {})
+			cr.burst(ctx, func() {})
+			return nil
+		}},
+		{"rolling restart", c.URLs, func(cr *crowd) error { return cr.rollingRestart(ctx) }},
+		// The frozen node has no pages, because they would only measure their own silence timeout.
+		{"one frozen", c.URLs[:frozen], func(cr *crowd) error {
+			if err := c.Pause(frozen); err != nil {
+				return err
+			}
+			cr.burst(ctx, func() {})
+			return nil
+		}},
+	} {
+		pages, err := dial(ctx, scene.urls, t.scaled(openPages))
+		if err != nil {
+			return err
+		}
+		c.settle(ctx)
+		cr := &crowd{cluster: c, chat: ch, pages: pages}
+		err = scene.play(cr)
+		hangUp(pages)
+		if err != nil {
+			return err
+		}
+		t.record(scene.name+": seconds per burst", cr.wall.Seconds()/float64(cr.bursts))
+		t.record(scene.name+": CPU-seconds of the nodes", cr.cpu.Seconds()/float64(cr.bursts))
+		cr.reads.record(t, scene.name, len(scene.urls) < openNodes)
+	}
+	return ctx.Err()
+}
+
+// rollingRestart has one burst per restart, which begins alternately with the node's shutdown and with its start.
+func (cr *crowd) rollingRestart(ctx context.Context) error {
+	for node := range openRestarts {
+		stopped := make(chan struct{})
+		restarted := make(chan error)
+		go func() { restarted <- cr.cluster.restart(ctx, node, func() { close(stopped) }) }()
+		if node%2 == 1 {
+			<-stopped
+		}
+		var err error
+		cr.burst(ctx, func() { err = <-restarted })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// burst lets every page open a room that it has not had before. When the time is taken, it calls done, checks the reads, and
+// unsubscribes.
+func (cr *crowd) burst(ctx context.Context, done func()) {
+	opening, cancel := context.WithTimeout(ctx, pagePatience)
+	defer cancel()
+	visits := make([]*visit, len(cr.pages))
+	used := cr.cluster.CPUs()
+	began := time.Now()
+	parallel(len(visits), func(i int) error {
+		visits[i] = openRoom(opening, cr.pages[i], (cr.bursts*len(visits)+i)%cr.chat.rooms)
+		return nil
+	})
+	cr.wall += time.Since(began)
+	cr.cpu += cr.cluster.CPUs() - used
+	cr.bursts++
+	done()
+	cr.cluster.settle(ctx)
+	parallel(len(visits), func(i int) error {
+		if visits[i].err == nil {
+			visits[i].subscription.Unsubscribe(opening)
+		}
+		return nil
+	})
+	for _, v := range visits {
+		cr.reads.add(v, cr.chat.messages)
+	}
+	cr.cluster.settle(ctx)
+}

@@ -1,0 +1,106 @@
+package histories
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+
+	"kleeblatt/transport/client"
+)
+
+// chat describes the content of a cluster: each room has the messages 0 to messages-1.
+type chat struct{ rooms, messages, messageBytes int }
+
+func roomTopic(room int) string { return "room." + strconv.Itoa(room) }
+
+// fill publishes the messages through all nodes. Each room has one publisher, which waits for each acknowledgement.
+func (ch chat) fill(ctx context.Context, c cluster) error {
+	const writersPerNode = 64
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	clients, err := dial(ctx, c.URLs, len(c.URLs))
+	if err != nil {
+		return err
+	}
+	defer hangUp(clients)
+	text := strings.Repeat("x", ch.messageBytes)
+	writers := writersPerNode * len(clients)
+	return parallel(writers, func(writer int) error {
+		for room := writer; room < ch.rooms; room += writers {
+			for n := range ch.messages {
+				if _, err := clients[writer%len(clients)].PublishAcknowledged(ctx, roomTopic(room), nil, n, text); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// visit is one page's subscription to a room.
+type visit struct {
+	subscription *client.Subscription
+	err          error
+
+	mu       sync.Mutex
+	messages []int
+	notice   bool // the past may be incomplete
+}
+
+// openRoom subscribes as a chat page does. The handlers may still be running when it returns.
+func openRoom(ctx context.Context, page *client.Client, room int) *visit {
+	v := new(visit)
+	options := &client.SubscribeOptions{Last: 50, Keep: true, OnGap: v}
+	v.subscription, v.err = page.Subscribe(ctx, roomTopic(room), options, v.handleEvent)
+	return v
+}
+
+func (v *visit) handleEvent(e *client.Event) {
+	n := -1 // stays if the event cannot be decoded, which makes the read wrong
+	e.Decode(&n)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.messages = append(v.messages, n)
+}
+
+// HandleGap records the notices about the past. Those that name a node are about live events.
+func (v *visit) HandleGap(g client.Gap) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.notice = v.notice || g.Node == ""
+}
+
+// tally counts the reads that did not return a whole room. A wrong read lacks messages without a notice, or has them twice or out of
+// order.
+type tally struct{ incomplete, failed, wrong int }
+
+func (t *tally) add(v *visit, messages int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	ordered := true
+	previous := -1
+	for _, n := range v.messages {
+		ordered = ordered && previous < n && n < messages
+		previous = n
+	}
+	switch {
+	case v.err != nil:
+		t.failed++
+	case !ordered || !v.notice && len(v.messages) != messages:
+		t.wrong++
+	case v.notice:
+		t.incomplete++
+	}
+}
+
+// record adds the counts to a trial. Incomplete reads are faults unless a node is absent.
+func (t *tally) record(trial *Trial, scene string, absent bool) {
+	if absent {
+		trial.record(scene+": incomplete reads", float64(t.incomplete))
+	} else {
+		trial.recordFaults(scene+": incomplete reads", t.incomplete)
+	}
+	trial.recordFaults(scene+": failed reads", t.failed)
+	trial.recordFaults(scene+": wrong reads", t.wrong)
+}
