@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"time"
 
@@ -103,7 +104,7 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 		messages = io.err
 		err = boltstore.WriteTo(unescaped(io.out), cluster, durable.Sort(records), writing)
 	} else {
-		err = boltstore.CheckReplace(target, len(records))
+		err = boltstore.CheckReplace(target, records)
 		if err == nil {
 			err = boltstore.Write(target, cluster, durable.Sort(records), writing)
 		}
@@ -111,10 +112,10 @@ func runBackup(ctx context.Context, words []string, io stdio) error {
 	if err != nil {
 		return fmt.Errorf("cannot write the backup: %w", err)
 	}
-	if len(records) == 0 {
+	if durable.IsEmpty(records) {
 		io.say("warning: the backup is empty, because the durable realms of this node have no data")
 	}
-	_, err = fmt.Fprintf(messages, "Wrote %d records to %s.\n", len(records), target)
+	_, err = fmt.Fprintf(messages, "Wrote %d records to %s.\n", durable.CountData(records), target)
 	return err
 }
 
@@ -124,7 +125,7 @@ func (n *adminNode) download(ctx context.Context, p *progress) ([]byte, error) {
 	defer cancel(nil)
 	stalled := time.AfterFunc(answerTime, func() { cancel(errors.New("the node has stopped responding")) })
 	defer stalled.Stop()
-	response, err := n.send(ctx, http.MethodPost, "/backup", nil, nil)
+	response, err := n.send(ctx, http.MethodPost, "/backup", url.Values{"marks": {"true"}}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -172,14 +173,15 @@ func runRestore(ctx context.Context, words []string, io stdio) error {
 	} else {
 		file, err = boltstore.Inspect(source)
 	}
-	records := durable.Sort(append(file.Records, file.Unlinked...))
+	records := append(file.Records, file.Unlinked...)
+	count := durable.CountData(records)
 	switch damaged := errors.Is(err, eventstore.ErrStorageDamaged); {
-	case damaged && len(records) == 0:
+	case damaged && durable.IsEmpty(records):
 		return fmt.Errorf("%s is not a usable backup: %w, and no intact record is left", source, err)
 	case damaged && !*salvage:
-		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records%s", source, err, len(records), salvageRisk(file))
+		return fmt.Errorf("%s: %w: use --salvage to restore its %d intact records%s", source, err, count, salvageRisk(file))
 	case damaged:
-		io.say("warning: %s: %v: restoring its %d intact records%s", source, err, len(records), salvageRisk(file))
+		io.say("warning: %s: %v: restoring its %d intact records%s", source, err, count, salvageRisk(file))
 	case err != nil:
 		return fmt.Errorf("%s is not a usable backup: %w", source, err)
 	}
@@ -222,16 +224,17 @@ func inspectStream(ctx context.Context, in io.Reader) (boltstore.Content, error)
 }
 
 func salvageRisk(file boltstore.Content) string {
-	if len(file.Unlinked) == 0 {
+	unlinked := durable.CountData(file.Unlinked)
+	if unlinked == 0 {
 		return ""
 	}
-	return fmt.Sprintf(". Of these, %d may be old versions, which can bring back events that were replaced or cleared", len(file.Unlinked))
+	return fmt.Sprintf(". Of these, %d may be old versions, which can bring back events that were replaced or cleared", unlinked)
 }
 
 func restoreSummary(r admin.Restored) string {
 	text := fmt.Sprintf("Merged %d records.\n", max(r.Merged-r.Expired-r.Outdated-r.OverLimit, 0))
 	if r.Expired > 0 {
-		text += fmt.Sprintf("Dropped %d that have expired. If that is unexpected, check retain_for, max_age and the node's clock.\n", r.Expired)
+		text += fmt.Sprintf("Dropped %d that have expired. If that is unexpected, check the node's clock, and retain_for and max_age both now and when the file was written.\n", r.Expired)
 	}
 	if r.Outdated > 0 {
 		text += fmt.Sprintf("Dropped %d that were replaced or cleared later.\n", r.Outdated)
@@ -244,18 +247,15 @@ func restoreSummary(r admin.Restored) string {
 
 // upload sends the records in parts, and adds up the results.
 func (n *adminNode) upload(ctx context.Context, records []durable.Record, p *progress) (total admin.Restored, err error) {
-	for done := 0; done < len(records); {
-		from := done
-		for size := 0; done < len(records) && done-from < restoreRecords && size < restoreBytes; done++ {
-			size += len(records[done].Key) + len(records[done].Value)
-		}
+	done, count := 0, durable.CountData(records)
+	for next := range durable.Parts(records, restoreRecords, restoreBytes) {
 		var part admin.Restored
-		response, err := n.askWith(ctx, http.MethodPost, "/restore", nil, durable.Transfer("", records[from:done]))
+		response, err := n.askWith(ctx, http.MethodPost, "/restore", nil, durable.Transfer("", next))
 		if err == nil {
 			err = json.Unmarshal(response, &part)
 		}
-		if err != nil && from > 0 {
-			err = fmt.Errorf("%w (after %d of %d records: repeat the command)", err, from, len(records))
+		if err != nil && done > 0 {
+			err = fmt.Errorf("%w (after %d of %d records: repeat the command)", err, done, count)
 		}
 		if err != nil {
 			return total, err
@@ -265,7 +265,8 @@ func (n *adminNode) upload(ctx context.Context, records []durable.Record, p *pro
 		}
 		total.Merged, total.Skipped = total.Merged+part.Merged, total.Skipped+part.Skipped
 		total.Expired, total.Outdated, total.OverLimit = total.Expired+part.Expired, total.Outdated+part.Outdated, total.OverLimit+part.OverLimit
-		p.report("restoring", int64(done), int64(len(records)))
+		done += durable.CountData(next)
+		p.report("restoring", int64(done), int64(count))
 	}
 	return total, nil
 }

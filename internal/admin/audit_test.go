@@ -12,7 +12,7 @@ import (
 
 type someBackups struct{}
 
-func (someBackups) Backup() ([]byte, error)          { return []byte("abc"), nil }
+func (someBackups) Backup(bool) ([]byte, error)      { return []byte("abc"), nil }
 func (someBackups) Restore([]byte) (Restored, error) { return Restored{}, errors.New("damaged") }
 
 func TestAuditLog(t *testing.T) {

@@ -10,8 +10,9 @@ import (
 
 // Backups gives operators access to the durable realms. Its methods are called from any goroutine.
 type Backups interface {
-	// Backup returns a consistent copy of their records.
-	Backup() ([]byte, error)
+	// Backup returns a consistent copy of their records. Without marks, it omits the settings and the marks of the histories, because
+	// the command of release 0.3 takes a file that has them for a node's store, and refuses to replace it.
+	Backup(marks bool) ([]byte, error)
 	// Restore merges some records of a backup.
 	Restore(body []byte) (Restored, error)
 }
@@ -38,7 +39,7 @@ func (h *handler) addBackups(mux *http.ServeMux) {
 func (h *handler) backup(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	control.SetWriteDeadline(time.Now().Add(actionTime))
-	body, err := h.backups.Backup()
+	body, err := h.backups.Backup(r.URL.Query().Get("marks") == "true")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return

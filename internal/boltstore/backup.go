@@ -19,7 +19,7 @@ var ErrNotStore = errors.New("the file is neither a backup nor a store of kleebl
 // maxScanOverflow bounds the pages of one leaf in a scan. A leaf has a few records of at most 256 KiB.
 const maxScanOverflow = 4 << 20 / pageSize
 
-// Content is what a backup or store has, without the records that describe a store.
+// Content is what a backup or store has, without the records that only a store has.
 type Content struct {
 	Records []durable.Record // of the last commit
 	// Unlinked are intact records in pages that damage has cut off from the tree. Such a page may have been free, so they can be
@@ -48,10 +48,10 @@ func Inspect(path string) (c Content, err error) {
 // InspectAt is Inspect for the content of a file.
 func InspectAt(f io.ReaderAt, size int64) (c Content, err error) {
 	add := func(to *[]durable.Record, x durable.Record) {
-		if kind, _, _ := durable.ParseKey(x.Key); kind == durable.Clock {
-			c.IsStore = true
-		} else {
+		if durable.InBackup(x.Key) {
 			*to = append(*to, x)
+		} else {
+			c.IsStore = true
 		}
 	}
 	r := &reader{file: f}
@@ -60,6 +60,7 @@ func InspectAt(f io.ReaderAt, size int64) (c Content, err error) {
 		return c, err
 	}
 	current, seen := map[string]bool{headerKey: true}, map[durable.Record]bool{}
+	current[durable.SettingsKey] = true // outdated settings could let intact events expire
 	for _, x := range c.Records {
 		current[x.Key] = true
 	}
@@ -130,9 +131,9 @@ func scanLeaf(p []byte, buckets bool, visit func(key, value []byte)) (intact boo
 	return intact
 }
 
-// CheckReplace returns an error unless a backup with that many records may be written to path. It may replace an empty file or an
+// CheckReplace returns an error unless a backup with these records may be written to path. It may replace an empty file or an
 // intact backup, but an empty backup does not replace one that has records.
-func CheckReplace(path string, records int) error {
+func CheckReplace(path string, records []durable.Record) error {
 	if _, err := os.Lstat(filepath.Join(filepath.Dir(path), "lock")); err == nil && strings.HasPrefix(filepath.Base(path), FileName) {
 		return fmt.Errorf("%s is reserved for the store of the node that uses this data directory: choose another name", path)
 	}
@@ -150,8 +151,8 @@ func CheckReplace(path string, records int) error {
 		return fmt.Errorf("%s is the store of a node, not a backup: choose another name", path)
 	case err != nil:
 		return fmt.Errorf("%s exists and is not an intact backup: %w: %s", path, err, remedy)
-	case records == 0 && len(old.Records) > 0:
-		return fmt.Errorf("the node has no records, and %s has %d: restore it, %s", path, len(old.Records), remedy)
+	case durable.IsEmpty(records) && !durable.IsEmpty(old.Records):
+		return fmt.Errorf("the node has no records, and %s has %d: restore it, %s", path, durable.CountData(old.Records), remedy)
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The store has the bounds of each per-topic history that has dropped events, so that an older disk cannot bring those back
-// after a restart.
+// Stores and backups have the bounds of each per-topic history that has dropped events or was cleared, so that an older disk or
+// backup cannot bring those events back.
 
 func boundsRecord(k pertopic.Key, b pertopic.Bounds) durable.Record {
 	return durable.Record{Key: durable.TopicBoundsKey(k.Realm, k.Topic), Value: durable.TopicBoundsValue(k.Topic, b.Append(nil))}
@@ -46,13 +46,16 @@ func (c *Cluster) snapshotBounds() durable.Snapshot {
 	}
 }
 
-// finishBounds merges the bounds of the disk, and deletes those whose topics have no events.
+// finishBounds merges the bounds. It deletes those of the disk that the node does not need.
 func (m *merger) finishBounds() {
 	for _, r := range m.bounds {
 		_, realm, _ := durable.ParseKey(r.Key)
 		topic, bounds := durable.ParseTopicBounds(r.Value)
-		m.storage.loaded = r.Value
-		if !m.topicHistories.RestoreBounds(pertopic.Key{Realm: realm, Topic: topic}, wamp.Octets(bounds)) {
+		if m.fromDisk {
+			m.storage.loaded = r.Value
+		}
+		merged := m.storage.stores(realm) && m.topicHistories.RestoreBounds(pertopic.Key{Realm: realm, Topic: topic}, wamp.Octets(bounds))
+		if !merged && m.fromDisk {
 			m.storage.writer.Delete(r.Key)
 		}
 	}

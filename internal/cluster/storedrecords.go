@@ -102,11 +102,14 @@ func (c *Cluster) Backup() (durable.Snapshot, error) {
 		return nil, ErrNotDurable
 	}
 	c.collectHistories()
-	return c.snapshot(), nil
+	s := c.storage.settings
+	s.epoch = 0 // the backup may become the store of another node
+	snapshot, bounds, settings := c.snapshot(), c.snapshotBounds(), s.record()
+	return func() []durable.Record { return append(append(snapshot(), bounds()...), settings) }, nil
 }
 
-// Restore merges the records of a backup as if they came from another node's disk, and replicates those that are new. Unless it returns
-// an error, it calls done when the keepers of histories have fetched their events.
+// Restore merges one of the durable.Parts of a backup as if it came from another node's disk, and replicates the records that are new.
+// Unless it returns an error, it calls done when the keepers of histories have fetched their events.
 func (c *Cluster) Restore(records []durable.Record, done func(MergeResult)) error {
 	if c.storage.writer == nil {
 		return ErrNotDurable
@@ -134,17 +137,18 @@ type MergeResult struct {
 	SkippedRealm string // of the first of those
 }
 
-// merger merges records that are sorted by key.
+// merger merges records that are sorted by key. The bounds of topics may be anywhere among them.
 type merger struct {
 	*Cluster
 	MergeResult
 	fromDisk bool
 
-	settings  settings          // of the disk
+	settings  settings          // of the disk or backup
 	lost      losses            // by the configuration
-	bounds    []durable.Record  // of the topics on the disk
+	bounds    []durable.Record  // of the topics
 	displaced map[string]int    // the events of histories that OverLimit counts, by realm
 	dropped   map[uint64]bool   // the events of per-topic histories that were counted
+	stamp     int64             // of the latest such event that was merged
 	limited   route.LimitCounts // of the Retention at the beginning
 
 	// These are merged in bulk.
@@ -168,14 +172,10 @@ func (m *merger) merge(r durable.Record) {
 	ok := false
 	switch {
 	case r.Key == durable.SettingsKey:
-		if m.fromDisk {
-			m.settings = parseSettings(r.Value)
-		}
+		m.settings = parseSettings(r.Value)
 		return
 	case durable.IsTopicBounds(r.Key):
-		if m.fromDisk {
-			m.bounds = append(m.bounds, r)
-		}
+		m.bounds = append(m.bounds, r)
 		return
 	case kind == durable.Clock:
 		if wall, ok := durable.ParseNumber(r.Value); ok && m.fromDisk {
@@ -187,6 +187,7 @@ func (m *merger) merge(r durable.Record) {
 		ok = m.mergeRetained(realm, r)
 	case kind == durable.TopicEvent:
 		e, valid := durable.ParseTopicEvent(r.Value)
+		m.stamp = e.Stamp
 		ok = valid && m.topicHistories.Restore(realm, e, m.expiredBefore)
 	case kind == durable.History:
 		ok = m.mergeHistoryEvent(realm, id, r.Value)
@@ -216,17 +217,21 @@ func (m *merger) droppedTopicEvent(k pertopic.Key, e wire.Record) {
 	if m.dropped[e.ID] {
 		return // both the node and the backup had it
 	}
-	m.dropped[e.ID] = true
 	histories := m.storage.policy.TopicHistories(k.Realm)
-	if was := m.settings.of(k.Realm); was != nil {
+	if was := m.settings.of(k.Realm); was != nil && m.fromDisk {
 		histories = was.TopicHistories
 	}
-	if limits, _ := histories.Limits(k.Topic); pertopic.Expired(e, limits, m.ExpiryWall()) || m.expiredBefore(k, e) {
-		m.Expired++
-	} else {
+	limits, _ := histories.Limits(k.Topic)
+	switch expired := pertopic.Expired(e, limits, m.ExpiryWall()) || m.expiredBefore(k, e); {
+	case !expired:
 		m.OverLimit++
 		m.displaced[k.Realm]++
+	case e.Stamp == m.stamp:
+		m.Expired++
+	default:
+		return // it is the node's own, and is counted if the backup has it too
 	}
+	m.dropped[e.ID] = true
 }
 
 func (m *merger) mergeRetained(realm string, r durable.Record) bool {
@@ -260,6 +265,7 @@ func (m *merger) mergeRetained(realm string, r durable.Record) bool {
 
 func (m *merger) finish() {
 	m.finishHistory()
+	m.storage.merging = nil // the events that the bounds remove were dropped before the disk or backup was written
 	m.finishBounds()
 	m.revocations.Restore(m.revoked)
 	for _, e := range m.revoked {
@@ -276,5 +282,4 @@ func (m *merger) finish() {
 		m.OverLimit += n
 		m.lost.add(n, "%v is exceeded", route.Limit(limit))
 	}
-	m.storage.merging = nil
 }

@@ -28,7 +28,7 @@ import (
 
 // settings are the parts of the configuration that decide how long records stay. They are zero for a store that has none.
 type settings struct {
-	epoch  uint64 // of the run that wrote them
+	epoch  uint64 // of the run that wrote them; 0 in a backup
 	limits string // changes with the limits of any history
 	realms []route.RealmConfig
 }
@@ -202,8 +202,8 @@ const (
 	lowerHistoryLimit = "a limit of the histories of realm %q is lower"
 )
 
-// A disk is loaded under the shorter of its own lifetimes and the current ones. The tombstone that hides one of its events
-// is dropped when the event expires, so a longer lifetime would bring back events that were cleared.
+// A disk or backup is loaded under the shorter of its own lifetimes and the current ones. The tombstone that hides one of its
+// events is dropped when the event expires, so a longer lifetime would bring back events that were cleared.
 
 // retainedExpiredBefore reports whether a retained event has expired by the shorter retain_for that it was stored under.
 func (m *merger) retainedExpiredBefore(realm, element string) bool {

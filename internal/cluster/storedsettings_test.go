@@ -26,10 +26,29 @@ func (d *archivingDisk) Replace(records []durable.Record, setAside bool) error {
 }
 
 func (w *durableWorld) restore(node string, records []durable.Record) (result cluster.MergeResult) {
-	w.node(node).Later(0, func() { w.node(node).Cluster().Restore(records, func(r cluster.MergeResult) { result = r }) })
-	w.Run()
-	w.Advance(time.Second)
+	for part := range durable.Parts(records, 8, 1<<20) {
+		w.node(node).Later(0, func() {
+			w.node(node).Cluster().Restore(part, func(r cluster.MergeResult) {
+				result.Merged += r.Merged
+				result.Expired += r.Expired
+				result.Outdated += r.Outdated
+				result.OverLimit += r.OverLimit
+				result.Skipped += r.Skipped
+			})
+		})
+		w.Run()
+		w.Advance(time.Second)
+	}
 	return result
+}
+
+func (w *durableWorld) backup(node string) []durable.Record {
+	w.T.Helper()
+	snapshot, err := w.node(node).Cluster().Backup()
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	return snapshot()
 }
 
 func TestConfigurationDiscardsNothingWithoutACopy(t *testing.T) {
@@ -94,12 +113,12 @@ func TestOrdinaryExpirySetsNothingAside(t *testing.T) {
 	t.Parallel()
 	w := newDurableWorld(t, "a")
 	w.fill("a")
-	snapshot, _ := w.node("a").Cluster().Backup()
+	backup := w.backup("a")
 	w.stop("a")
 	w.Advance(25 * time.Hour)
 	w.start("a")
 	w.expectAlarms("a", "")
-	if r := w.restore("a", durable.Sort(snapshot())); r.Expired != 2+1+3*rooms || r.Merged != r.Expired+3 || r.Outdated+r.OverLimit != 0 {
+	if r := w.restore("a", backup); r.Expired != 2+1+3*rooms || r.Merged != r.Expired+3 || r.Outdated+r.OverLimit != 0 {
 		t.Errorf("the result of the restore is %+v", r)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -95,12 +96,16 @@ func (n *Node) flushError() error {
 // backups is the node as admin.Backups.
 type backups struct{ n *Node }
 
-func (b backups) Backup() ([]byte, error) {
+func (b backups) Backup(marks bool) ([]byte, error) {
 	snapshot, err := query(b.n, func(done func(durable.Snapshot, error)) { done(b.n.cluster.Backup()) })
 	if err != nil {
 		return nil, err
 	}
-	return durable.Transfer(b.n.clusterID(), snapshot()), nil
+	records := snapshot()
+	if !marks {
+		records = slices.DeleteFunc(records, func(r durable.Record) bool { return !durable.IsData(r.Key) })
+	}
+	return durable.Transfer(b.n.clusterID(), records), nil
 }
 
 func (b backups) Restore(body []byte) (admin.Restored, error) {

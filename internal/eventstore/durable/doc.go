@@ -8,7 +8,7 @@
 // that fails is retried while further changes accumulate. Whenever the changes are not enough, because they exceed their limit, the
 // store is damaged or other realms have become durable, the Writer discards them and writes a snapshot of memory instead.
 //
-// record.go defines the keys and values, and transfer.go how backups carry them through the admin port.
+// record.go defines the keys and values, backup.go which of them a backup has, and transfer.go how they pass through the admin port.
 //
 // Owner: the cluster loop. The package has no goroutines, locks or clocks. A batch belongs to the committing goroutine until its
 // completion is reported.

@@ -22,8 +22,8 @@ type Kind byte
 
 const (
 	// Clock has no realm and no id. Its value is the wall-clock time of the commit in milliseconds, in 8 bytes. Records of
-	// this kind describe the store, and are not part of a backup. Readers ignore one whose value has another length, see SettingsKey
-	// and TopicBoundsKey.
+	// this kind describe the store, and a backup has only some of them (InBackup). Readers ignore one whose value has another length,
+	// see SettingsKey and TopicBoundsKey.
 	Clock Kind = 'c'
 	// History is an event of a history without per_topic. The id is history.AppendName and a sequence number in 8 bytes, and the value
 	// is history.AppendEvents.
