@@ -21,6 +21,7 @@ import (
 
 const (
 	defaultLeaveGrace  = 30 * time.Second // as in gossip
+	defaultRetain      = 10 * time.Minute // as in gossip
 	defaultResumeGrace = 30 * time.Second
 )
 

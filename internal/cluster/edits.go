@@ -49,7 +49,7 @@ func (c *Cluster) Notify(op route.Op) {
 	case route.OpKeep, route.OpUnkeep:
 		c.keepForWorker(&op, op.Kind == route.OpKeep)
 	case route.OpRecord:
-		c.recordForTopic(op.Element)
+		c.recordForTopic(&op)
 	case route.OpLeaveRoom, route.OpLoseRoom, route.OpListRoom, route.OpUnwatchRoom:
 		x.effects = c.rooms.Notify(&op, c.Now(), x.effects)
 	case route.OpSealed:

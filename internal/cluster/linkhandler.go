@@ -40,6 +40,7 @@ func (m linkHandler) Up(e mesh.Up) {
 	if m.hiding.unrouted && !m.hiding.lingers && e.SameLife {
 		c.log.Warn("a peer that was presumed dead was still running: its subscribers missed events, which were not counted", "node", m.name)
 	}
+	c.roll().PeersChanged()
 	m.tellWorkers(worker.InNodeUp, false)
 	if m.link.Full() { // what was queued without a path has yet to leave
 		m.Full(true)
@@ -60,12 +61,14 @@ func (m linkHandler) Suspect() {
 func (m linkHandler) Down() {
 	c := m.cluster
 	m.absentSince = c.Now()
+	c.roll().PeersChanged()
 	m.reportDown()
 	c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: m.life(), Up: false})
 	c.settle()
 }
 
 func (m linkHandler) Vacant() {
+	m.cluster.roll().PeersChanged()
 	m.reportEnd(false)
 	if m.dead() {
 		m.stopLingering()

@@ -51,6 +51,7 @@ func (m *Member) Info() peer.Info {
 	p := peer.Info{
 		Name: m.name, Slot: m.slot, Life: m.life(), State: m.state, Link: "none", Alive: m.alive, CutOff: m.cutOff,
 		Refusing: m.link.Refusing(), Unrouted: m.hiding.unrouted, HiddenAt: m.hiding.since, Directory: m.directory,
+		Protocol: m.link.Protocol(),
 	}
 	if m.link.State() == link.Up {
 		p.Link, _ = m.link.Path()
@@ -157,6 +158,7 @@ func (m *Member) setState(state gossip.PeerState) {
 	}
 	m.silence.reset(c.Now(), state == gossip.Suspect)
 	c.host.PeersChanged()
+	c.roll().PeersChanged()
 	if state == gossip.Buried {
 		m.reportEnd(true)
 	}
@@ -202,6 +204,8 @@ func (m *Member) endSessions() {
 
 func (m *Member) setCutOff(cutOff bool) {
 	if m.cutOff != cutOff {
-		m.cutOff, m.cluster.partition.changed = cutOff, true
+		m.cutOff = cutOff
+		m.cluster.partition.changed = true
+		m.cluster.roll().PeersChanged()
 	}
 }

@@ -67,6 +67,7 @@ func (c *Cluster) admit(name string) *Member {
 	}
 	m := &Member{cluster: c, name: name, slot: slot, state: gossip.Hidden, absentSince: c.Now(), stateSince: c.Now()}
 	m.link = c.mesh.Add(name, uint8(slot), linkHandler{m})
+	c.roll().PeersChanged()
 	x := &c.members
 	x.slots[slot], x.byName[name], x.used = m, m, max(x.used, int(slot)+1)
 	return m
@@ -103,6 +104,7 @@ func (c *Cluster) evict(m *Member) {
 	m.link.Remove()
 	c.members.slots[m.slot] = nil
 	c.histories.stale = true
+	c.roll().PeersChanged()
 	delete(c.members.byName, m.name)
 }
 
@@ -117,6 +119,7 @@ func (c *Cluster) evictDeparted(now int64) {
 		replaced := c.addressReused(m)
 		if m.cutOff && replaced {
 			c.log.Info("a gone node will not return, because another node now uses its address", "node", m.name)
+			c.roll().Ended(m.Info())
 			m.setCutOff(false)
 			m.stopLingering()
 		}
@@ -139,11 +142,13 @@ func (c *Cluster) addressReused(m *Member) bool {
 	return false
 }
 
-// Forget stops counting a lost peer as cut off, and reports whether it did. If the peer returns, it joins as usual.
+// Forget stops counting a lost peer as cut off and releases it from the roll. It reports whether either applied. If the peer returns, it
+// joins as usual.
 func (c *Cluster) Forget(name string) bool {
+	released := c.roll().Forget(name)
 	m := c.Member(name)
 	if m == nil || !m.cutOff || m.alive {
-		return false
+		return released
 	}
 	m.setCutOff(false)
 	return true

@@ -93,6 +93,7 @@ func (m *Member) update(e *swim.Event) {
 	c := m.cluster
 	m.alive, m.absentSince = e.Alive, c.Now()
 	m.probes.update(e, m.life(), c.Now())
+	c.roll().PeersChanged()
 	if e.Alive {
 		m.directory, m.traits = e.Directory, parseTraits(e.Traits)
 		m.link.SetAddress(e.LinkAddr, e.LinkUnix)

@@ -19,7 +19,7 @@ type sealing struct {
 
 // sealed reports whether the node waits to retire, and other nodes have its last events.
 func (c *Cluster) sealed() bool {
-	return c.sealing.deadline != 0 && c.sealing.workers == 0 && c.topicHistories.Confirmed() && !c.departure.awaitsHistories()
+	return c.sealing.deadline != 0 && c.sealing.workers == 0 && c.topicHistories.Finished() && !c.departure.awaitsHistories()
 }
 
 // Leave asks the peers to take over this node's retained events, histories and copies. It calls done when they have,
@@ -48,6 +48,7 @@ func (c *Cluster) serveLeaving(from string, _ []byte, respond func([]byte, bool)
 func (c *Cluster) Seal(timeout time.Duration) {
 	c.mesh.StopDetaching() // so that the last frames of the workers are ahead of the goodbye
 	c.sealing = sealing{deadline: c.Now() + max(int64(timeout), 1), workers: c.workerCount}
+	c.topicHistories.Seal()
 	c.roster.Seal(c.Now())
 	c.flushRoster()
 }

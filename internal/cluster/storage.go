@@ -304,7 +304,8 @@ func (h storageHost) Collect() durable.Record {
 
 func (h storageHost) Snapshot() durable.Snapshot {
 	snapshot, bounds, settings := h.snapshot(), h.snapshotBounds(), h.storage.settings.record()
-	return func() []durable.Record { return append(append(snapshot(), bounds()...), settings) }
+	roll := h.snapshotRoll()
+	return func() []durable.Record { return slices.Concat(snapshot(), bounds(), roll, []durable.Record{settings}) }
 }
 
 func (h storageHost) Damaged(err error) { h.setStoreAside(err) }

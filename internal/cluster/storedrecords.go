@@ -177,6 +177,11 @@ func (m *merger) merge(r durable.Record) {
 	case durable.IsTopicBounds(r.Key):
 		m.bounds = append(m.bounds, r)
 		return
+	case r.Key == durable.RollKey:
+		if m.fromDisk {
+			m.roll().Merge(wamp.Octets(r.Value))
+		}
+		return
 	case kind == durable.Clock:
 		if wall, ok := durable.ParseNumber(r.Value); ok && m.fromDisk {
 			m.loadClock(int64(wall))

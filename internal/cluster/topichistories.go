@@ -3,9 +3,14 @@ package cluster
 import (
 	"cmp"
 
+	"kleeblatt/gossip"
 	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/eventstore/durable"
 	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/eventstore/roll"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
+	"kleeblatt/internal/worker"
 )
 
 // DefaultHistoryBytes is the budget of the per-topic histories without a memory limit.
@@ -14,7 +19,8 @@ const DefaultHistoryBytes = 256 << 20
 // topicHistories connects the per-topic histories with the peers.
 type topicHistories struct {
 	*pertopic.Histories
-	peers []pertopic.Peer // scratch space
+	peers        []pertopic.Peer // scratch space
+	rollRevision uint64          // that the store has
 }
 
 // topicHistoriesHost is a Cluster as its pertopic.Host.
@@ -29,20 +35,39 @@ func (h topicHistoriesHost) Wall() int64 {
 
 func (h topicHistoriesHost) CaughtUp() { h.readiness.recheck = true }
 
+func (h topicHistoriesHost) Incarnation() uint64 { return h.life.Epoch }
+
+func (h topicHistoriesHost) Alone() bool { return !h.membership.joined || h.membership.alone }
+
+func (h topicHistoriesHost) Acknowledge(index, n int) {
+	h.workers.Send(index, worker.Input{Kind: worker.InRecorded, ID: uint64(n)})
+}
+
 func (c *Cluster) newTopicHistories() {
-	h := pertopic.New(c.config.Name, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
+	config := roll.Config{
+		Name:       c.config.Name,
+		LeaveGrace: cmp.Or(c.config.Gossip.LeaveGrace, defaultLeaveGrace),
+		Retain:     cmp.Or(c.config.Gossip.Retain, defaultRetain),
+	}
+	h := pertopic.New(config, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
 	c.topicHistories.Histories = h
-	for _, kind := range []wire.QuestionKind{pertopic.QuestionPush, pertopic.QuestionHandOver} {
+	handle := func(kind wire.QuestionKind, serve func(body []byte) ([]byte, bool)) {
 		c.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) {
 			c.updateTopicKeepers()
-			respond(h.ServePush(kind, body))
+			respond(serve(body))
 		})
 	}
+	for _, kind := range []wire.QuestionKind{pertopic.QuestionPush, pertopic.QuestionHandOver} {
+		handle(kind, func(body []byte) ([]byte, bool) { return h.ServePush(kind, body) })
+	}
+	handle(pertopic.QuestionOffer, h.ServeOffer)
+	handle(pertopic.QuestionFetch, h.ServeFetch)
+	handle(pertopic.QuestionRead, h.ServeRead)
+	handle(roll.Request, h.Roll().Serve)
 	c.mesh.Handle(pertopic.QuestionAwait, h.ServeAwait)
-	c.mesh.Handle(pertopic.QuestionRead, func(from string, body []byte, respond func([]byte, bool)) {
-		respond(h.ServeRead(body, c.Member(from).link.Protocol() < handoverProtocol))
-	})
 }
+
+func (c *Cluster) roll() *roll.Roll { return c.topicHistories.Roll() }
 
 // updateTopicKeepers reports the peers that can keep topics, which excludes nodes of release 0.2.
 func (c *Cluster) updateTopicKeepers() {
@@ -50,26 +75,50 @@ func (c *Cluster) updateTopicKeepers() {
 	x.peers = x.peers[:0]
 	for m := range c.Members {
 		if m.canStore() && eventstore.Supports(m.link.Protocol()) {
-			x.peers = append(x.peers, pertopic.Peer{Name: m.name, Life: m.life(), Legacy: m.link.Protocol() < handoverProtocol})
+			x.peers = append(x.peers, pertopic.Peer{
+				Name: m.name, Life: m.life(), Legacy: m.link.Protocol() < handoverProtocol, Suspect: m.state == gossip.Suspect,
+			})
 		}
 	}
 	x.SetPeers(x.peers)
 }
 
 // recordForTopic takes a worker's publication to a topic that has a history.
-func (c *Cluster) recordForTopic(frame string) {
+func (c *Cluster) recordForTopic(op *route.Op) {
 	c.topicHistories.SetPolicy(c.realms.Policy())
-	c.topicHistories.Record(frame)
+	c.topicHistories.Record(op.Element, op.Worker, op.Awaited)
 }
 
 func (c *Cluster) tickTopicHistories() {
-	if c.topicHistories.SetPolicy(c.realms.Policy()); c.topicHistories.InUse() {
-		c.updateTopicKeepers()
-		c.topicHistories.Tick()
+	x := &c.topicHistories
+	x.SetPolicy(c.realms.Policy())
+	if !x.InUse() {
+		return
 	}
+	c.updateTopicKeepers()
+	x.Tick()
+	if revision := c.roll().Revision(); revision != x.rollRevision && c.storage.writer != nil {
+		x.rollRevision = revision
+		c.storage.writer.Put(durable.RollKey, string(c.roll().Stored()))
+	}
+}
+
+// snapshotRoll returns the record of the roll for a rewrite of the store, if there is one.
+func (c *Cluster) snapshotRoll() []durable.Record {
+	encoded := c.roll().Stored()
+	if encoded == nil {
+		return nil
+	}
+	return []durable.Record{{Key: durable.RollKey, Value: string(encoded)}}
 }
 
 // ReadTopicHistory collects the history of one topic for a user, which is "" for an anonymous session.
 func (c *Cluster) ReadTopicHistory(realm, topic, user string, done func(pertopic.Result)) {
 	c.topicHistories.Read(pertopic.Key{Realm: realm, Topic: topic}, user, done)
+}
+
+// ClearTopicHistory deletes the history of one topic on all nodes. user is as for ReadTopicHistory.
+func (c *Cluster) ClearTopicHistory(realm, topic, user string, done func(error)) {
+	c.topicHistories.SetPolicy(c.realms.Policy())
+	c.topicHistories.Clear(pertopic.Key{Realm: realm, Topic: topic}, user, done)
 }

@@ -55,6 +55,7 @@ type Op struct {
 	ForceReregister bool    // replace the current callee
 	Unresponsive    bool    // OpRetain of a testament: the client had stopped responding before its session ended
 	Keep            bool    // OpSubscribe: implies OpKeep
+	Awaited         bool    // OpRecord: PUBLISHED waits for the response InRecorded
 	Barrier         uint32  // milliseconds that the result may wait for the other nodes (options.x_barrier)
 	User            UserKey // OpRetain: who is charged for the event; 0 for the session
 	RetainFor       int64   // OpRetain: options.x_retain_for in milliseconds, 0 without the option

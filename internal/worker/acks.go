@@ -9,12 +9,18 @@ import (
 	"kleeblatt/internal/wire"
 )
 
-// PUBLISHED waits for a replica if the publication is kept. On a node that is leaving it also waits until all other
-// nodes have the publication, so that what the publisher sends at its next node cannot overtake it. The result of
-// kleeblatt.session.flush and the GOODBYE of a drain wait for the same. A session gets all of these in order.
+// PUBLISHED waits for a peer if the publication is kept, or if its topic has a history of its own. On a node that is leaving
+// it also waits until all other nodes have the publication, so that what the publisher sends at its next node cannot
+// overtake it. The result of kleeblatt.session.flush and the GOODBYE of a drain wait for the same. A session gets all of
+// these in order.
 
-// maxAcks is how many acknowledgements a session may wait for before it is not read.
-const maxAcks = 4096
+const (
+	// maxAcks is how many acknowledgements a session may wait for before it is not read.
+	maxAcks = 4096
+	// maxAwaited is how many publications of a worker may wait for a history before each further one pauses its session. They
+	// outlive their sessions.
+	maxAwaited = 1 << 16
+)
 
 type ackKind uint8
 
@@ -30,7 +36,8 @@ type ack struct {
 	request     uint64 // of ackFlush: the call
 	publication uint64
 	number      uint64
-	kept        bool // a replica must have it
+	kept        bool   // a replica must have it
+	awaited     uint64 // its place in acks.awaited; 0: no history has to confirm it
 	stream      *eventstore.Stream
 	n           uint64
 
@@ -49,15 +56,25 @@ type ackQueue struct {
 type acks struct {
 	bySlot map[uint32]*ackQueue
 	order  []*ackQueue
+	// These count the acknowledged publications to topics with a history, and those of them that are confirmed.
+	awaited, recorded uint64
 }
 
 // acknowledge sends the PUBLISHED for the publication in f, or queues it.
 func (w *Worker) acknowledge(slot uint32, request uint64, f *wire.Frame, stream *eventstore.Stream) {
 	a := ack{request: request, publication: f.ID, number: f.Number, kept: f.Flags&wire.FlagNumbered != 0, stream: stream, n: f.Once.N - 1}
+	if f.Flags&wire.FlagRecorded != 0 {
+		a.awaited = w.recovery.acks.awaited
+	}
 	if w.recovery.host.leaving {
 		w.needSync(&a)
 	}
 	w.respond(slot, &a)
+}
+
+func (w *Worker) onRecorded(n uint64) {
+	w.recovery.acks.recorded += n
+	w.releaseAcks()
 }
 
 func (w *Worker) needSync(a *ack) {
@@ -84,7 +101,7 @@ func (w *Worker) dismiss(slot uint32) {
 }
 
 func (w *Worker) isDue(a *ack) bool {
-	return (!a.kept || w.recovery.store.Safe(a.number)) && (w.now >= a.deadline || w.recovery.store.Synced(a.sync))
+	return a.awaited <= w.recovery.acks.recorded && (!a.kept || w.recovery.store.Safe(a.number)) && (w.now >= a.deadline || w.recovery.store.Synced(a.sync))
 }
 
 func (w *Worker) respond(slot uint32, a *ack) {
@@ -103,7 +120,7 @@ func (w *Worker) respond(slot uint32, a *ack) {
 	if q.list = append(q.list, *a); a.deadline != 0 {
 		w.wakeStore(a.deadline)
 	}
-	if len(q.list) >= maxAcks {
+	if len(q.list) >= maxAcks || a.awaited > w.recovery.acks.recorded+maxAwaited {
 		w.pauseFor(q)
 	}
 }

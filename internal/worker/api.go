@@ -52,6 +52,7 @@ const (
 	InConverted      // the Conversion of the last FxConvert has run
 	InInflated       // Conn, ID: its next message counts as so many more against its rate
 	InTruncated      // Conn, Bytes: the beginning of a message that exceeds Worker.MessageLimit, valid during Step
+	InRecorded       // ID: so many more of the awaited OpRecord are on a peer, or have none to wait for
 )
 
 // Input is one step's input. Now is the turn's clock reading in nanoseconds of a monotonic clock.

@@ -47,7 +47,7 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 			r.stream.Stamp(w.now, f, r.n)
 		}
 		to := w.matchesOf(p.realm, f.URI)
-		w.number(f, to)
+		w.number(f, to, respond)
 		w.stats.Published++
 		w.deliver(f, p.realm, to, slot, 0)
 		w.handOver(f, to, slot)

@@ -72,7 +72,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.retainFirst(slot, m, f, stream)
 		return
 	}
-	w.number(f, to)
+	w.number(f, to, acknowledge)
 	w.stats.Published++
 	// Authorizers and hooks may decide each message anew.
 	if w.deliver(f, s.realm, to, slot, 0) && plainMessage(m) && s.role.Authorizer == nil && w.hooks.active == nil {
@@ -89,21 +89,25 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 }
 
 // number gives a publication of this worker the next number. The frame carries it only if the topic is kept or has a
-// history of its own, to which it is then added.
-func (w *Worker) number(f *wire.Frame, to *matches) {
-	if f.Number = w.recovery.store.Next(); len(to.kept) > 0 || to.recorded {
-		w.sequence(f, to)
+// history of its own, to which it is then added. acknowledge says that a PUBLISHED follows.
+func (w *Worker) number(f *wire.Frame, to *matches, acknowledge bool) {
+	f.Number = w.recovery.store.Next()
+	if len(to.kept) > 0 || to.recorded {
+		w.sequence(f, to, acknowledge)
 	}
 }
 
-func (w *Worker) sequence(f *wire.Frame, to *matches) {
+func (w *Worker) sequence(f *wire.Frame, to *matches, acknowledge bool) {
 	source := w.recovery.store.Source()
 	if f.Node, f.Worker = source.Node, source.Worker; len(to.kept) > 0 {
 		f.Flags |= wire.FlagNumbered
 	}
 	if to.recorded && !history.NamesSessions(&f.Filter) {
 		f.Flags |= wire.FlagRecorded
-		w.proposeSession(route.Op{Kind: route.OpRecord, Element: string(w.encode(f))})
+		if acknowledge {
+			w.recovery.acks.awaited++
+		}
+		w.proposeSession(route.Op{Kind: route.OpRecord, Element: string(w.encode(f)), Awaited: acknowledge})
 	}
 }
 

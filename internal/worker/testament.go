@@ -282,7 +282,7 @@ func (w *Worker) parseTestament(element string) (f *wire.Frame, frame string) {
 
 func (w *Worker) publishTestament(realm *route.Realm, f *wire.Frame) {
 	to := w.matchesOf(realm, f.URI)
-	w.number(f, to)
+	w.number(f, to, false)
 	w.deliver(f, realm, to, noSlot, 0)
 	w.handOver(f, to, noSlot)
 	w.stats.Testaments++

@@ -357,6 +357,8 @@ func (w *Worker) onOther(in *Input) {
 		w.onPremature(in)
 	case InRetainedMissed:
 		w.onRetainedMissed(in)
+	case InRecorded:
+		w.onRecorded(in.ID)
 	case InView:
 		w.onView(in.View)
 	case InRealmsFreed:

@@ -35,11 +35,15 @@ type Info struct {
 	HiddenAt int64
 
 	Directory string
-	Outdated  bool // its link is up, with an older protocol version than this node's
+	Protocol  uint8 // of the last link, or 1 if there was none
+	Outdated  bool  // its link is up, with an older protocol version than this node's
 }
 
 // Routed reports whether messages and requests are sent to the peer.
 func (p Info) Routed() bool { return p.State == gossip.Reachable || p.State == gossip.Suspect }
+
+// Linked reports whether its link is up.
+func (p Info) Linked() bool { return p.Link != "none" }
 
 // Missing reports whether the peer may have sessions but cannot be asked: it has yet to be reached, or is cut off. If its
 // host refuses connections, it is dead and not cut off once its sessions have expired.

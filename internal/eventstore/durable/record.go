@@ -40,6 +40,9 @@ const (
 // SettingsKey is the key of the record that describes the run that wrote the store. It is optional, and package cluster defines its value.
 const SettingsKey = string(rune(Clock)) + "\x00\x00settings"
 
+// RollKey is the key of the record that lists the other nodes with a store. It is optional, and package roll defines its value.
+const RollKey = string(rune(Clock)) + "\x00\x00roll"
+
 // maxIDBytes is the length beyond which an id is replaced by its hash. Only long recipient filters reach it.
 const maxIDBytes = 8 << 10
 

@@ -14,16 +14,17 @@ type backlog struct {
 	bytes    int // of inFlight
 }
 
-// push is a request with events.
+// push is a request with events or offers.
 type push struct {
-	topics []sent
-	bytes  int
+	topics     []sent
+	bytes      int
+	lastTicket uint64 // of the acks when it was sent
 }
 
 // sent is a topic in a push.
 type sent struct {
-	topic *Topic
-	from  int64
+	topic        *Topic
+	from, before int64 // the range of stamps
 }
 
 func (b *backlog) empty() bool { return len(b.queue)+len(b.inFlight) == 0 }
@@ -55,6 +56,13 @@ func (b *backlog) pop() {
 	if len(b.queue) == 0 {
 		b.queue, b.from = nil, nil
 	}
+}
+
+// start notes that a push is in flight.
+func (b *backlog) start(p *push, bytes int) {
+	p.bytes = bytes
+	b.bytes += bytes
+	b.inFlight = append(b.inFlight, p)
 }
 
 // discard empties the queue.

@@ -18,3 +18,9 @@ func (c *clock) stamp(now int64) int64 {
 	c.last = max(c.at(now), c.last+1)
 	return c.last
 }
+
+// stampAfterAll is stamp, but also later than the latest stamps of the clocks that were observed.
+func (c *clock) stampAfterAll(now int64) int64 {
+	c.last = c.at(now) + 1
+	return c.last
+}

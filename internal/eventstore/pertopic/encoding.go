@@ -15,9 +15,10 @@ import (
 //
 //	the sender's clock, then for each section: realm, topic, limits (events, bytes, age in ms), records, optionally marks
 //	a record: stamp, wall clock, frame
-//	marks, as a binary value: the floor (stamp, id, events, bytes), evicted, and for each spent stream: stream, n, stamp, until
+//	marks, as a binary value: the floor (stamp, id, events, bytes), evicted, cleared, and for each spent stream: stream, n, stamp, until
 //
 // A push has any number of sections, and its response none. A read has one without records, and its response at most one.
+// Offers (offer.go) and fetches (fetch.go) describe their additions.
 // A node refuses the kinds of a later link protocol. Marks belong to link protocol 4.
 const (
 	// These belong to link protocol 3.
@@ -27,6 +28,8 @@ const (
 	// These belong to link protocol 4.
 	QuestionHandOver // a push of topics that the receiver has become a keeper of
 	QuestionAwait    // has no sections; its response follows the last QuestionHandOver
+	QuestionFetch    // replaces QuestionRead
+	QuestionOffer    // precedes QuestionHandOver
 )
 
 // maxNumber bounds times, so that arithmetic on them cannot overflow.
@@ -38,6 +41,23 @@ type section struct {
 	limits  route.TopicLimits
 	records []wire.Record
 	marks   *marks // may be nil
+}
+
+// size estimates the length of a message with this section.
+func (s section) size() int {
+	const messageOverhead, recordOverhead = 128, 24
+	n := messageOverhead + len(s.Realm) + len(s.Topic)
+	for _, r := range s.records {
+		n += recordOverhead + len(r.Frame)
+	}
+	return n
+}
+
+func bit(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
 }
 
 func appendClock(dst []byte, now int64) []byte { return msgp.AppendUint64(dst, uint64(now)) }
@@ -61,7 +81,7 @@ func appendSection(dst []byte, s section) []byte {
 func (b Bounds) Append(dst []byte) []byte { return appendMarks(dst, &marks{Bounds: b}) }
 
 func appendMarks(dst []byte, m *marks) []byte {
-	dst = appendNumbers(dst, uint64(m.floor.stamp), m.floor.id, uint64(m.events), uint64(m.bytes), uint64(m.evicted))
+	dst = appendNumbers(dst, uint64(m.floor.stamp), m.floor.id, uint64(m.events), uint64(m.bytes), uint64(m.evicted), uint64(m.cleared))
 	for _, s := range m.spent {
 		dst = appendNumbers(dst, s.Stream, s.N, uint64(s.stamp), uint64(max(s.until, 0)))
 	}
@@ -79,7 +99,8 @@ func parseMarks(b []byte) (m *marks, ok bool) {
 	r := wire.Reader{B: b}
 	m = &marks{Bounds: Bounds{
 		floor:  position{int64(r.Num(maxNumber)), r.Num(wamp.MaxID)},
-		events: int(r.Num(route.MaxTopicEvents)), bytes: int(r.Num(route.MaxHistoryBytes)), evicted: int64(r.Num(maxNumber)),
+		events: int(r.Num(route.MaxTopicEvents)), bytes: int(r.Num(route.MaxHistoryBytes)),
+		evicted: int64(r.Num(maxNumber)), cleared: int64(r.Num(maxNumber)),
 	}}
 	for len(r.B) > 0 && !r.Bad && len(m.spent) < maxSpentStreams {
 		key := wire.PublicationKey{Stream: r.Num(math.MaxUint64), N: r.Num(math.MaxUint64)}

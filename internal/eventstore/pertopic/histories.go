@@ -1,9 +1,10 @@
 package pertopic
 
 import (
+	"slices"
 	"time"
 
-	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/roll"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
@@ -25,13 +26,16 @@ const (
 
 // Host is the cluster loop.
 type Host interface {
-	peer.Set
-	Now() int64 // monotonic, in nanoseconds
+	roll.Host // its CaughtUp also reports that the result of Behind may have changed
 	// Wall returns the median of the nodes' wall clocks in Unix milliseconds, or an earlier time until that is known. Events
 	// expire by it, and it advances the clock that orders them, which cannot go back.
 	Wall() int64
-	// CaughtUp reports that the result of Behind may have changed.
-	CaughtUp()
+	// Incarnation returns the epoch of this node's gossip.Life.
+	Incarnation() uint64
+	// Alone reports whether the node has yet to hear from any of its seeds.
+	Alone() bool
+	// Acknowledge reports that the next n awaited publications of a worker are safe.
+	Acknowledge(worker, n int)
 }
 
 // Stats describe the per-topic histories of one node.
@@ -40,49 +44,91 @@ type Stats struct {
 	Evicted       uint64 // events, because of the budget
 	TooLarge      uint64 // events that were not recorded
 	ReadsRefused  uint64 // because too many were waiting
+	ClearsRefused uint64 // because of the limit of cleared logs
+	// Absent are the nodes that make reads incomplete until they return or are forgotten, sorted by name.
+	Absent []string
 }
 
 // Histories is one node's part of the per-topic histories.
 type Histories struct {
-	host     Host
-	policy   *route.Policy
-	store    Store
-	clock    clock
-	tooLarge uint64
-	frame    wire.Frame
+	host   Host
+	policy *route.Policy
+	store  Store
+	roll   *roll.Roll
+	clock  clock
+	frame  wire.Frame
 
 	replication
+	acks  acks
 	reads reads
 	start start
+
+	durable bool // a durable realm has a history
+	sealed  bool
+
+	tooLarge, clearsRefused uint64
 
 	unscanned int   // the topics below this index have yet to be checked
 	scanAt    int64 // of the next periodic scan; 0: none is scheduled
 }
 
 // New returns the histories of a node without peers. budget is in bytes.
-func New(name string, budget int, policy *route.Policy, host Host) *Histories {
-	h := &Histories{host: host, policy: policy, store: Store{Budget: budget}}
-	h.self, h.epoch = newKeeper(Peer{Name: name}), 1
+func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histories {
+	h := &Histories{host: host, store: Store{Budget: budget}, roll: roll.New(config, host)}
+	h.self = newKeeper(Peer{Name: config.Name})
+	h.epoch = 1
+	h.drops.latestAt = host.Now() - 1
 	h.reads.pool.Rule = reserve.Rule{Limit: reserve.Enlarge(maxQueuedReads), UserWeight: reserve.WeightPlaces}
+	h.SetPolicy(policy)
 	return h
 }
 
+// Roll returns the list of the nodes that may have events.
+func (h *Histories) Roll() *roll.Roll { return h.roll }
+
 // Stats returns the counters.
 func (h *Histories) Stats() Stats {
-	return Stats{h.store.Len(), h.store.Bytes(), h.store.Evicted(), h.tooLarge, h.reads.refused}
+	s := Stats{
+		Topics: h.store.Len(), Bytes: h.store.Bytes(), Evicted: h.store.Evicted(),
+		TooLarge: h.tooLarge, ReadsRefused: h.reads.refused, ClearsRefused: h.clearsRefused,
+	}
+	if h.policy.HasTopicHistories() {
+		s.Absent = h.roll.Census().Absent
+	}
+	return s
 }
 
-// InUse reports whether the node has any history, or events of one. If not, Tick has no work.
+// InUse reports whether the node has any history, or remains of one. If not, Tick has no work.
 func (h *Histories) InUse() bool {
-	return h.policy.HasTopicHistories() || h.store.Len() > 0 || len(h.reads.queued) > 0 || len(h.start.waiters) > 0
+	return h.policy.HasTopicHistories() || h.store.Len() > 0 || !h.roll.Empty() ||
+		h.reads.waiting() || len(h.start.waiters) > 0 || len(h.acks.queue) > 0
 }
 
 // SetPolicy applies the current configuration. The events of histories that it has removed are dropped.
 func (h *Histories) SetPolicy(p *route.Policy) {
-	if p != h.policy {
-		h.policy, h.unscanned = p, h.store.Len()
+	if p == h.policy {
+		return
+	}
+	h.policy = p
+	h.unscanned = h.store.Len()
+	h.durable = slices.ContainsFunc(p.DurableRealms(), func(name string) bool {
+		c := p.DurableConfig(name)
+		return c != nil && len(c.TopicHistories) > 0
+	})
+}
+
+// describeSelf returns what the roll should say about this node.
+func (h *Histories) describeSelf() roll.Self {
+	holds := h.policy.HasTopicHistories() || h.store.Len() > 0
+	return roll.Self{
+		Incarnation: h.host.Incarnation(),
+		Holds:       holds && !(h.sealed && h.handedOver()),
+		Stored:      h.durable && h.store.observer != nil,
 	}
 }
+
+// announced reports whether the reachable peers have this node's current entry on their rolls.
+func (h *Histories) announced() bool { return h.roll.Self() == h.describeSelf() && h.roll.Announced() }
 
 // now returns the time of the clock that orders events.
 func (h *Histories) now() int64 {
@@ -96,39 +142,92 @@ func (h *Histories) now() int64 {
 	return h.clock.at(h.host.Now())
 }
 
-// Record adds a publication of one of this node's workers to the history of its topic.
-func (h *Histories) Record(frame string) {
+// Record adds a publication of one of this node's workers to the history of its topic. If it is awaited, Host.Acknowledge follows.
+func (h *Histories) Record(frame string, worker uint8, awaited bool) {
+	t, stamp := h.record(frame)
+	if t != nil {
+		h.push(t, stamp)
+	}
+	if awaited {
+		h.await(ack{topic: t, stamp: stamp, worker: worker})
+	}
+}
+
+// record returns the topic and the stamp under which it has the publication, or nil. That is the stamp of the original for a retry.
+func (h *Histories) record(frame string) (t *Topic, stamp int64) {
 	f := &h.frame
 	if f.Parse(wamp.Octets(frame)) != nil {
-		return
+		return nil, 0
 	}
 	k := Key{wamp.Text(f.Realm), wamp.Text(f.URI)}
 	entry, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
 	if !ok {
-		return // a reload has just removed it
+		return nil, 0 // a reload has just removed it
 	}
 	if !entry.Fits(len(frame)) {
 		h.tooLarge++
-		return
+		return nil, 0
 	}
 	h.now()
-	wall, known := h.host.Wall(), h.store.Get(k) != nil
-	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(wall, 0), ID: f.ID, Key: f.Key(), Frame: frame}
-	t := h.store.Add(wall, k, entry, r)
-	if t.configured = true; !t.Removed() {
-		h.place(t, known)
-		h.push(t, r.Stamp)
+	r := wire.Record{Stamp: h.clock.stamp(h.host.Now()), At: max(h.host.Wall(), 0), ID: f.ID, Key: f.Key(), Frame: frame}
+	t = h.mergeOwn(k, entry, nil, []wire.Record{r})
+	if t.Removed() {
+		return nil, 0
 	}
+	for _, x := range slices.Backward(t.records) {
+		if x.Key == r.Key {
+			return t, x.Stamp
+		}
+	}
+	return t, r.Stamp // it was dropped at once, but the topic still has to reach its keepers
+}
+
+// mergeOwn merges marks and events that this node has to pass on. The caller queues them for the keepers, unless the topic is Removed.
+func (h *Histories) mergeOwn(k Key, entry route.TopicHistory, m *marks, records []wire.Record) *Topic {
+	known := h.store.Get(k) != nil
+	t := h.store.merge(h.host.Wall(), k, entry, m, records)
+	if !t.Removed() {
+		t.configured = true
+		h.place(t, known)
+	}
+	return t
 }
 
 // Tick does a bounded amount of the pending work. The host calls it at the end of each loop iteration.
 func (h *Histories) Tick() {
 	now := h.host.Now()
-	if machine.Due(h.scanAt, now) {
-		h.scanAt, h.unscanned = 0, h.store.Len()
+	h.tickRoll()
+	h.scan(now)
+	h.checkAcks(now)
+	for _, k := range h.peers {
+		h.send(k, &k.live)
+		h.sendOffers(k)
+		h.send(k, &k.handover)
 	}
-	for n := 0; n < maxScan; n++ {
-		if h.unscanned = min(h.unscanned, h.store.Len()); h.unscanned == 0 {
+	h.startReads(now)
+	h.tickStart(now)
+	h.releaseAcks()
+}
+
+func (h *Histories) tickRoll() {
+	h.roll.SetSelf(h.describeSelf())
+	h.roll.Tick()
+	if losses := h.roll.Losses(); losses != h.losses {
+		h.losses = losses
+		h.repairs++
+		h.unscanned = h.store.Len()
+	}
+}
+
+// scan checks some of the topics.
+func (h *Histories) scan(now int64) {
+	if machine.Due(h.scanAt, now) {
+		h.scanAt = 0
+		h.unscanned = h.store.Len()
+	}
+	for range maxScan {
+		h.unscanned = min(h.unscanned, h.store.Len())
+		if h.unscanned == 0 {
 			break
 		}
 		h.unscanned--
@@ -137,12 +236,6 @@ func (h *Histories) Tick() {
 	if h.scanAt == 0 && h.store.Len() > 0 {
 		h.scanAt = now + scanInterval
 	}
-	for _, k := range h.peers {
-		h.send(k, &k.live)
-		h.send(k, &k.handover)
-	}
-	h.startReads()
-	h.tickStart(now)
 }
 
 // check applies the configuration, the maximum age and the current keepers to a topic.
@@ -154,7 +247,7 @@ func (h *Histories) check(t *Topic) {
 		t.configured = true
 		h.store.Configure(t, entry)
 		h.store.Trim(wall, t)
-	case t.configured || wall-publishedAt(t.records[len(t.records)-1]) > unconfiguredAge.Milliseconds():
+	case t.configured || wall-t.changedAt() > unconfiguredAge.Milliseconds():
 		h.store.Remove(t)
 	default:
 		h.store.Trim(wall, t)
@@ -168,13 +261,16 @@ func (h *Histories) WakeAt() int64 {
 		return 0
 	}
 	now, at := max(h.host.Now(), 1), h.scanAt
-	if h.unscanned > 0 || h.reads.canStart() {
+	if h.unscanned > 0 || h.roll.Self() != h.describeSelf() {
 		return now
 	}
 	for _, k := range h.peers {
-		if k.canSend(&k.live) || k.canSend(&k.handover) {
+		if k.canSend(&k.live) || k.canSend(&k.offers) || k.canSend(&k.handover) {
 			at = machine.Earlier(at, max(k.retryAt, now))
 		}
 	}
-	return machine.Earlier(at, h.startWakeAt())
+	for _, other := range [...]int64{h.readsWakeAt(), h.acksWakeAt(now), h.startWakeAt(), h.roll.WakeAt()} {
+		at = machine.Earlier(at, other)
+	}
+	return at
 }

@@ -15,7 +15,18 @@ func (h *Histories) Leave() {
 // Confirmed reports whether the keepers have every event that this node holds.
 func (h *Histories) Confirmed() bool {
 	return h.store.Len() == 0 ||
-		h.unscanned == 0 && !slices.ContainsFunc(h.peers, func(k *keeper) bool { return !k.live.empty() || !k.handover.empty() })
+		h.unscanned == 0 && !slices.ContainsFunc(h.peers, func(k *keeper) bool { return !k.live.empty() || !k.handedOver() })
+}
+
+// Seal notes that no more events are going to be published here. The node leaves the roll once its peers have all that it holds.
+func (h *Histories) Seal() { h.sealed = true }
+
+// Finished reports whether a sealed node has nothing more to send.
+func (h *Histories) Finished() bool { return h.Confirmed() && (!h.InUse() || h.announced()) }
+
+// handedOver reports whether a sealed node has no events that its peers lack.
+func (h *Histories) handedOver() bool {
+	return h.Confirmed() && (len(h.peers) > 0 || h.store.Len() == 0)
 }
 
 // Confirmations returns a number that grows while peers confirm events.

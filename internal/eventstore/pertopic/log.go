@@ -15,6 +15,7 @@ const earliestWall = 1_577_836_800_000
 type log struct {
 	records []wire.Record // ordered by compareRecords
 	payload int           // the sum of the frames' lengths
+	sum     uint64        // of the records' hashes
 	marks   *marks        // nil until an event is dropped
 }
 
@@ -26,11 +27,39 @@ func (l *log) since(stamp int64) []wire.Record {
 	return l.records[i:]
 }
 
+// pieceBefore returns about size bytes of the latest records before a position, and whether there are earlier ones.
+func (l *log) pieceBefore(p position, size int) (records []wire.Record, more bool) {
+	end, _ := slices.BinarySearchFunc(l.records, p, func(r wire.Record, p position) int { return positionOf(r).compare(p) })
+	start := end
+	for start > 0 && size > 0 {
+		start--
+		size -= len(l.records[start].Frame)
+	}
+	return l.records[start:end], start > 0
+}
+
+// digest is equal for two copies with the same events and bounds, and 0 for an empty log.
+func (l *log) digest() uint64 {
+	b := l.bounds()
+	if b == (Bounds{}) {
+		return l.sum
+	}
+	return l.sum + position{b.evicted, b.floor.hash()}.hash() + position{b.cleared, 0}.hash()
+}
+
 func (l *log) bounds() Bounds {
 	if l.marks == nil {
 		return Bounds{}
 	}
 	return l.marks.Bounds
+}
+
+// changedAt returns the wall-clock time of the latest event, or of the clearing of an empty log.
+func (l *log) changedAt() int64 {
+	if len(l.records) == 0 {
+		return l.bounds().cleared / 1e3
+	}
+	return publishedAt(l.records[len(l.records)-1])
 }
 
 // publishedAt returns the time from which an event's age counts. The stamp is at least as late as the events that its node knew.
@@ -69,10 +98,20 @@ func (e editor) merge(other *marks, records []wire.Record) {
 func (e editor) mergeMarks(other *marks) {
 	m := e.ownMarks()
 	m.evicted = max(m.evicted, other.evicted)
-	if !other.holdsUnder(e.limits) {
+	m.cleared = max(m.cleared, other.cleared)
+	if other.holdsUnder(e.limits) {
+		e.mergeFloor(other)
+	} else {
 		m.evicted = max(m.evicted, other.floor.stamp)
-		return
 	}
+	m.dropCleared()
+	for len(e.records) > 0 && m.deletes(e.records[0]) {
+		e.dropOldest()
+	}
+}
+
+func (e editor) mergeFloor(other *marks) {
+	m := e.marks
 	for _, s := range other.spent {
 		m.spend(s)
 	}
@@ -82,9 +121,6 @@ func (e editor) mergeMarks(other *marks) {
 	if other.floor.compare(m.floor) > 0 {
 		m.floor, m.events, m.bytes = other.floor, other.events, other.bytes
 	}
-	for len(e.records) > 0 && m.isBelowFloor(e.records[0]) {
-		e.dropOldest()
-	}
 }
 
 // add inserts a record, unless the marks exclude it. Of a publication and its retries, the earliest stays.
@@ -93,7 +129,7 @@ func (e editor) add(r wire.Record) {
 	if found {
 		return
 	}
-	if e.marks != nil && (e.marks.isBelowFloor(r) || e.marks.isLate(r)) {
+	if e.marks != nil && (e.marks.deletes(r) || e.marks.isLate(r)) {
 		e.reject(r)
 		return
 	}
@@ -106,6 +142,7 @@ func (e editor) add(r wire.Record) {
 	}
 	e.records = slices.Insert(e.records, i, r)
 	e.payload += len(r.Frame)
+	e.sum += positionOf(r).hash()
 	if e.observer != nil {
 		e.observer.Added(e.key, r)
 	}
@@ -122,7 +159,7 @@ func (e editor) reject(r wire.Record) {
 // trim drops the oldest events while the log exceeds its limits, and raises the floor.
 func (e editor) trim() {
 	if m := e.marks; m != nil && !m.holdsUnder(e.limits) {
-		*m = marks{Bounds: Bounds{evicted: max(m.evicted, m.floor.stamp)}}
+		*m = marks{Bounds: Bounds{evicted: max(m.evicted, m.floor.stamp), cleared: m.cleared}}
 	}
 	for len(e.records) > e.limits.Events || e.payload > e.limits.Bytes {
 		m := e.ownMarks()
@@ -138,12 +175,15 @@ func (e editor) evict() {
 	e.dropOldest()
 }
 
-// expire drops the expired events of this copy only, so that a node with a wrong clock cannot erase the other copies.
+// expire drops the expired events and marks of this copy only, so that a node with a wrong clock cannot erase the other copies.
 func (e editor) expire() {
 	if m := e.marks; m != nil {
 		m.spent = slices.DeleteFunc(m.spent, func(s spent) bool { return s.until < e.wall })
 		if len(m.spent) == 0 {
 			m.spent = nil
+		}
+		if m.cleared/1e3 < e.wall-cmp.Or(e.limits.MaxAge, clearedTime).Milliseconds() {
+			m.cleared = 0
 		}
 	}
 	if e.limits.MaxAge == 0 {
@@ -193,6 +233,7 @@ func (e editor) dropIf(drop func(wire.Record) bool) {
 // forget accounts for a record that the caller removes.
 func (e editor) forget(r wire.Record) {
 	e.payload -= len(r.Frame)
+	e.sum -= positionOf(r).hash()
 	if e.observer != nil {
 		e.observer.Dropped(e.key, r, false)
 	}

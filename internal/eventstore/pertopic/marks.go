@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wire"
 )
@@ -13,6 +14,8 @@ const (
 	// A log recognizes the retries of a dropped event for spentTime, and for at most maxSpentStreams streams.
 	spentTime       = 10 * time.Minute
 	maxSpentStreams = 256
+	// clearedTime is how long a history without max_age remembers that it was cleared.
+	clearedTime = 180 * 24 * time.Hour
 	// These approximate the memory of marks and of spent.
 	marksOverhead = 80
 	spentBytes    = 32
@@ -33,6 +36,8 @@ func (p position) compare(q position) int {
 	return cmp.Compare(p.id, q.id)
 }
 
+func (p position) hash() uint64 { return broker.Prefers(broker.Prefers(uint64(p.stamp), 1), p.id) }
+
 // marks describe the events that a log has dropped.
 type marks struct {
 	Bounds
@@ -48,6 +53,8 @@ type Bounds struct {
 	// evicted is the stamp of the latest event that some node has dropped because of its budget. It deletes nothing, but a read
 	// that reaches it gets a notice.
 	evicted int64
+	// cleared deletes the events with an earlier stamp, on every copy. It is the only mark that keeps a log without events.
+	cleared int64
 }
 
 // holdsUnder reports whether the floor is valid for a log with these limits. One that was raised under smaller limits counts as
@@ -56,11 +63,23 @@ func (b *Bounds) holdsUnder(limits route.TopicLimits) bool {
 	return b.floor == position{} || b.events >= limits.Events && b.bytes >= limits.Bytes
 }
 
-func (b *Bounds) isBelowFloor(r wire.Record) bool { return positionOf(r).compare(b.floor) <= 0 }
+func (b *Bounds) deletes(r wire.Record) bool {
+	return r.Stamp < b.cleared || positionOf(r).compare(b.floor) <= 0
+}
+
+// dropCleared resets the marks that concern only cleared events.
+func (b *Bounds) dropCleared() {
+	if b.floor.stamp < b.cleared {
+		*b = Bounds{evicted: b.evicted, cleared: b.cleared}
+	}
+	if b.evicted < b.cleared {
+		b.evicted = 0
+	}
+}
 
 // cut describes the bounds for a reader.
 func (b Bounds) cut() wire.Cut {
-	c := wire.Cut{Truncated: b != Bounds{}}
+	c := wire.Cut{Truncated: b != Bounds{cleared: b.cleared}}
 	if b.evicted > b.floor.stamp {
 		c.Evicted = b.evicted
 	}

@@ -2,15 +2,26 @@ package pertopic
 
 import (
 	"slices"
+	"time"
 
-	"kleeblatt/gossip"
-	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/roll"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/wire"
 )
 
-// Result is the history of a topic. Readers share Records, so they must not modify it.
+// A read asks every node on the roll, and the topic's keepers last. An event that has left a node before that node responds was confirmed
+// by its keepers, so the second round finds it. That fails only if the node has chosen other keepers than the reader. So each response
+// says how long ago that can have happened (fetch.go), and the read starts again if it was after its start.
+
+const (
+	// A read starts again after restartDelay, for restartTime or at least minAttempts times.
+	restartDelay = int64(20 * time.Millisecond)
+	restartTime  = int64(2 * time.Second)
+	minAttempts  = 3
+)
+
+// Result is the history of a topic. Readers share its slices, so they must not modify them.
 type Result struct {
 	Records []wire.Record // oldest first
 	Cut     wire.Cut
@@ -18,8 +29,11 @@ type Result struct {
 	Refused bool
 	// Available is true if a keeper has responded.
 	Available bool
-	// Complete is false if nodes that have not responded may have further events.
+	// Complete is false if nodes that have not responded may have further events. Absent names those that are known to be missing.
 	Complete bool
+	Absent   []string
+
+	noRoomToClear bool // on a keeper
 }
 
 type read struct {
@@ -28,7 +42,20 @@ type read struct {
 	callers []func(Result)
 	result  Result
 	log     log
-	failed  []string // the peers that have not responded
+
+	attempts  int
+	deadline  int64 // for restarts
+	restartAt int64
+	attempt
+}
+
+// attempt is one pass of a read over the nodes.
+type attempt struct {
+	startedAt int64
+	census    *roll.Census
+	keepers   [keeperCount]*keeper
+	failed    bool // a node has not responded
+	moved     bool // events may have moved to a node that had responded, or that was not asked
 }
 
 // Read collects the history of a topic, including every event that has reached Record on a node that responds. user is
@@ -42,42 +69,64 @@ func (h *Histories) Read(k Key, user string, done func(Result)) {
 	r.callers = append(r.callers, done)
 }
 
-func (h *Histories) startReads() {
-	for n := 0; n < maxReads && h.reads.canStart(); n++ {
-		r := h.reads.start()
-		keepers := h.keepersOf(r.key)
-		h.ask(r, keepers, false, func() { h.ask(r, keepers, true, func() { h.finish(r) }) })
+// readsWakeAt returns when startReads is due, or 0. Reads wait for an arriving node, because they could not be complete without it.
+func (h *Histories) readsWakeAt() int64 {
+	at := h.reads.nextAt(max(h.host.Now(), 1))
+	if at != 0 && h.roll.Census().Arriving && h.roll.Census().Complete(false) {
+		return 0
+	}
+	return at
+}
+
+func (h *Histories) startReads(now int64) {
+	for n := 0; n < maxReads && machine.Due(h.readsWakeAt(), max(now, 1)); n++ {
+		r := h.reads.start(now)
+		if r.attempts == 0 {
+			r.deadline = now + restartTime
+		}
+		r.attempts++
+		r.attempt = attempt{startedAt: now, census: h.roll.Census(), keepers: h.keepersOf(r.key)}
+		h.ask(r, false, func() { h.ask(r, true, func() { h.finish(r) }) })
 	}
 }
 
-// ask merges the events of the keepers, or of all other nodes. It skips a suspect node instead of waiting for it.
-func (h *Histories) ask(r *read, keepers [keeperCount]*keeper, askKeepers bool, done func()) {
+// ask merges the events of the keepers, or of all other nodes.
+func (h *Histories) ask(r *read, askKeepers bool, done func()) {
 	if t := h.store.Get(r.key); t != nil {
 		h.editorOf(r).merge(t.marks, t.records)
 	}
-	r.result.Available = askKeepers && slices.Contains(keepers[:], h.self)
-	body := appendSection(appendClock(nil, h.now()), section{Key: r.key})
+	if askKeepers && slices.Contains(r.keepers[:], h.self) {
+		r.result.Available = true
+		h.noteStatus(r, h.statusFor(r.key, hashKeepers(r.keepers)), true)
+	}
+	var first []byte
 	join := machine.NewJoin(done)
-	for p := range h.host.Peers {
-		switch {
-		case askKeepers != slices.ContainsFunc(keepers[:], func(k *keeper) bool { return k != nil && k.Name == p.Name }):
-		case p.State == gossip.Reachable:
-			join.Add()
-			h.host.Request(p.Name, QuestionRead, body, peer.RequestTimeout, func(response []byte, ok bool) {
-				sections, ok := h.receive(response, ok)
-				if len(sections) == 1 && sections[0].Key == r.key {
-					h.editorOf(r).merge(sections[0].marks, sections[0].records)
-				}
-				if r.result.Available = r.result.Available || ok && askKeepers; !ok {
-					r.failed = append(r.failed, p.Name)
-				}
-				join.Done()
-			})
-		case p.Routed() || p.Missing() || p.CutOff && h.policy.Durable(r.key.Realm):
-			r.failed = append(r.failed, p.Name)
+	for _, holder := range r.census.Holders {
+		if askKeepers != slices.ContainsFunc(r.keepers[:], func(k *keeper) bool { return k != nil && k.Name == holder.Name }) {
+			continue
 		}
+		join.Add()
+		f := &fetch{histories: h, read: r, from: holder.Name, fromKeeper: askKeepers, join: join}
+		if holder.Legacy {
+			f.requestAll()
+			continue
+		}
+		if first == nil {
+			first = f.body(r.log.digest())
+		}
+		f.request(first)
 	}
 	join.Done()
+}
+
+// noteStatus takes what a node says about itself in a response.
+func (h *Histories) noteStatus(r *read, s nodeStatus, isKeeper bool) {
+	if s.quietFor <= h.host.Now()-r.startedAt {
+		r.moved = true
+	}
+	if isKeeper && s.noRoomToClear {
+		r.result.noRoomToClear = true
+	}
 }
 
 // editorOf returns the editor of a read's log.
@@ -88,34 +137,22 @@ func (h *Histories) editorOf(r *read) editor {
 
 func (h *Histories) finish(r *read) {
 	h.reads.inFlight--
+	now, census := h.host.Now(), h.roll.Census()
+	possible := census.Complete(h.policy.Durable(r.key.Realm)) && (h.roll.KnowsOthers() || !h.host.Alone())
+	steady := census == r.census && !census.Arriving && !r.moved
+	worthRepeating := !steady && (possible || !r.result.Available)
+	if worthRepeating && (now < r.deadline || r.attempts < minAttempts) {
+		h.reads.restart(r, now+restartDelay)
+		return
+	}
 	h.editorOf(r).expire()
-	r.result.Records, r.result.Cut = r.log.records, r.log.bounds().cut()
-	r.result.Complete = len(r.failed) < keeperCount && !slices.ContainsFunc(r.failed, func(name string) bool { return !h.excused(name, r.key) })
+	r.result.Records = r.log.records
+	r.result.Cut = r.log.bounds().cut()
+	r.result.Complete = possible && steady && !r.failed
+	if !r.result.Complete {
+		r.result.Absent = census.Absent
+	}
 	for _, done := range r.callers {
 		done(r.result)
 	}
-}
-
-// excused reports whether a node that has not responded has no events that the other keeper lacks. A silent node may be
-// acknowledging publications beyond a partition, and a crashed one may have stored some that it has not passed on.
-func (h *Histories) excused(name string, k Key) bool {
-	p, known := h.host.Peer(name)
-	return !known || p.State == gossip.Buried || p.Refusing && !h.policy.Durable(k.Realm)
-}
-
-// ServeRead returns this node's events of one topic, including those that have expired by its own clock. legacy is as in Peer.
-func (h *Histories) ServeRead(body []byte, legacy bool) (response []byte, ok bool) {
-	sections, ok := h.receive(body, true)
-	if !ok || len(sections) != 1 {
-		return nil, false
-	}
-	response = appendClock(nil, h.now())
-	if t := h.store.Get(sections[0].Key); t != nil {
-		s := section{Key: t.Key(), records: t.records}
-		if !legacy {
-			s.marks = t.marks
-		}
-		response = appendSection(response, s)
-	}
-	return response, true
 }

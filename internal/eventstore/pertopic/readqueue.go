@@ -15,12 +15,31 @@ type reads struct {
 	queued   map[Key]*read
 	byRealm  map[string][]*read
 	turns    []string // the keys of byRealm
+	restarts []*read  // by restartAt; they go before the others, and hold no place in flight
 	pool     reserve.Pool
 	inFlight int
 	refused  uint64
 }
 
-func (x *reads) canStart() bool { return len(x.queued) > 0 && x.inFlight < maxReads }
+func (x *reads) waiting() bool { return len(x.queued)+len(x.restarts) > 0 }
+
+// nextAt returns when a read can start, or 0.
+func (x *reads) nextAt(now int64) int64 {
+	switch {
+	case x.inFlight >= maxReads || !x.waiting():
+		return 0
+	case len(x.queued) > 0:
+		return now
+	}
+	return x.restarts[0].restartAt
+}
+
+// restart queues a read that has to start again.
+func (x *reads) restart(r *read, at int64) {
+	r.restartAt = at
+	x.restarts = append(x.restarts, r)
+	x.pool.Charge(r.owner, 1)
+}
 
 // join returns the waiting read of a topic. A new one is charged to the owner, and is nil if that is refused.
 func (x *reads) join(k Key, owner reserve.Owner) *read {
@@ -45,7 +64,21 @@ func (x *reads) join(k Key, owner reserve.Owner) *read {
 }
 
 // start takes the next read out of the queue.
-func (x *reads) start() *read {
+func (x *reads) start(now int64) (r *read) {
+	if len(x.restarts) > 0 && now >= x.restarts[0].restartAt {
+		r = x.restarts[0]
+		x.restarts[0] = nil
+		x.restarts = x.restarts[1:]
+	} else {
+		r = x.takeTurn()
+	}
+	x.pool.Release(r.owner, 1)
+	x.inFlight++
+	return r
+}
+
+// takeTurn removes the first read of the next realm.
+func (x *reads) takeTurn() *read {
 	realm := x.turns[0]
 	x.turns = x.turns[1:]
 	queue := x.byRealm[realm]
@@ -61,7 +94,5 @@ func (x *reads) start() *read {
 	if len(x.queued) == 0 {
 		x.queued, x.byRealm, x.turns = nil, nil, nil
 	}
-	x.pool.Release(r.owner, 1)
-	x.inFlight++
 	return r
 }

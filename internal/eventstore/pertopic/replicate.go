@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -27,7 +28,11 @@ type Peer struct {
 	Life gossip.Life
 	// Legacy is true for release 0.3, which knows only QuestionPush and QuestionRead, and no marks.
 	Legacy bool
+	// Suspect is true while its link is silent or broken. It stays a keeper, but gets no requests.
+	Suspect bool
 }
+
+func (p Peer) is(q Peer) bool { return p.Name == q.Name && p.Life == q.Life && p.Legacy == q.Legacy }
 
 // replication is the state of moving events to their keepers.
 type replication struct {
@@ -36,6 +41,11 @@ type replication struct {
 	epoch         uint32 // changes with the choice of keepers
 	leaving       bool
 	confirmations uint64 // of pushes with events
+	drops         drops
+
+	// After the loss of a peer, every topic is offered to both of its keepers. The peer may have reached only one of them.
+	losses  uint64 // of the roll
+	repairs uint32 // changes with losses
 }
 
 // keeper is a node that can keep topics. A peer that disappears and returns is a new keeper, so it gets its topics again.
@@ -46,18 +56,30 @@ type keeper struct {
 	greeted bool // the two nodes have exchanged their clocks
 
 	// New events have a backlog of their own, so that they overtake the topics that are being handed over.
-	live, handover backlog
-	retryAt        int64
+	live, offers, handover backlog
+	retryAt                int64
 
 	source // of the topics that this node gets at its start
 }
 
-func (k *keeper) backlogs() [2]*backlog { return [2]*backlog{&k.live, &k.handover} }
+func (k *keeper) backlogs() [3]*backlog { return [3]*backlog{&k.live, &k.offers, &k.handover} }
+
+// handedOver reports whether k has confirmed the topics that it has become a keeper of.
+func (k *keeper) handedOver() bool { return k.offers.empty() && k.handover.empty() }
+
+// rank is higher for the nodes that keep the topic with this hash.
+func (k *keeper) rank(topic uint64) uint64 { return broker.Prefers(k.hash, topic) }
+
+func topicHash(key Key) uint64 {
+	return broker.Prefers(broker.Hash(key.Realm), 0) ^ broker.Hash(key.Topic)
+}
 
 // placement is where the events of a topic have been sent.
 type placement struct {
 	keepers    [keeperCount]*keeper
 	epoch      uint32 // of keepers
+	lastAck    uint64 // the ticket of the latest ack
+	repairs    uint32 // as of the last offer to both keepers
 	pending    int32  // queue entries and pushes in flight
 	configured bool   // this node's configuration has had a history for it
 }
@@ -66,13 +88,19 @@ func newKeeper(p Peer) *keeper { return &keeper{Peer: p, hash: broker.Hash(p.Nam
 
 // SetPeers takes over the peers that can keep topics. After a change, Tick moves the topics to their new keepers.
 func (h *Histories) SetPeers(peers []Peer) {
-	if slices.EqualFunc(h.peers, peers, func(k *keeper, p Peer) bool { return k.Peer == p }) {
-		return
+	if !slices.EqualFunc(h.peers, peers, func(k *keeper, p Peer) bool { return k.is(p) }) {
+		h.replacePeers(peers)
 	}
+	for i, p := range peers {
+		h.peers[i].Suspect = p.Suspect
+	}
+}
+
+func (h *Histories) replacePeers(peers []Peer) {
 	before := h.peers
 	h.peers = make([]*keeper, len(peers))
 	for i, p := range peers {
-		if j := slices.IndexFunc(before, func(k *keeper) bool { return k.Peer == p }); j >= 0 {
+		if j := slices.IndexFunc(before, func(k *keeper) bool { return k.is(p) }); j >= 0 {
 			h.peers[i] = before[j]
 		} else {
 			h.peers[i] = newKeeper(p)
@@ -80,20 +108,24 @@ func (h *Histories) SetPeers(peers []Peer) {
 		}
 	}
 	for _, k := range before {
-		if k.gone = !slices.Contains(h.peers, k); k.gone {
-			k.live.discard()
-			k.handover.discard()
+		if slices.Contains(h.peers, k) {
+			continue
+		}
+		k.gone = true
+		for _, b := range k.backlogs() {
+			b.discard()
 		}
 	}
-	h.epoch, h.unscanned = h.epoch+1, h.store.Len()
+	h.epoch++
+	h.unscanned = h.store.Len()
 }
 
 // keepersOf ranks the nodes by rendezvous hashing. Entries are nil if there are too few nodes.
 func (h *Histories) keepersOf(key Key) (best [keeperCount]*keeper) {
-	hash := broker.Prefers(broker.Hash(key.Realm), 0) ^ broker.Hash(key.Topic)
+	hash := topicHash(key)
 	consider := func(k *keeper) {
 		for i := range best {
-			if k != nil && (best[i] == nil || broker.Prefers(k.hash, hash) > broker.Prefers(best[i].hash, hash)) {
+			if k != nil && (best[i] == nil || k.rank(hash) > best[i].rank(hash)) {
 				best[i], k = k, best[i]
 			}
 		}
@@ -107,16 +139,21 @@ func (h *Histories) keepersOf(key Key) (best [keeperCount]*keeper) {
 	return best
 }
 
-// place brings the keepers of t up to date. With handOver, those that are new get all of its events.
+// place brings the keepers of t up to date. With handOver, it is offered to those that are new, and to both if a peer was lost.
 func (h *Histories) place(t *Topic, handOver bool) {
-	if t.epoch == h.epoch {
+	if t.epoch == h.epoch && t.repairs == h.repairs {
 		return
 	}
 	before := t.keepers
-	t.keepers, t.epoch = h.keepersOf(t.Key()), h.epoch
+	if t.repairs != h.repairs {
+		clear(before[:])
+	}
+	t.keepers = h.keepersOf(t.Key())
+	t.epoch = h.epoch
+	t.repairs = h.repairs
 	for _, k := range t.keepers {
 		if handOver && h.isPeer(k) && !slices.Contains(before[:], k) {
-			k.handover.add(t, 0)
+			k.offer(t)
 		}
 	}
 }
@@ -129,15 +166,19 @@ func (h *Histories) settle(t *Topic) {
 	if t.Removed() {
 		return
 	}
-	if h.place(t, true); t.pending == 0 && !h.keeps(t) && !(h.leaving && h.store.observer != nil) {
+	h.place(t, true)
+	if t.pending == 0 && !h.keeps(t) && !(h.leaving && h.store.observer != nil) {
 		h.store.remove(t, true)
+		h.drops.note(h.host.Now(), h.epoch)
 	}
 }
 
 // isPeer reports whether k, which may be nil, is another node that can get pushes.
 func (h *Histories) isPeer(k *keeper) bool { return k != nil && k != h.self && !k.gone }
 
-// push queues the events of t from a stamp on for its keepers.
+func (h *Histories) isReachable(k *keeper) bool { return h.isPeer(k) && !k.Suspect }
+
+// push queues the marks and events of t from a stamp on for its keepers.
 func (h *Histories) push(t *Topic, from int64) {
 	for _, k := range t.keepers {
 		if h.isPeer(k) {
@@ -147,16 +188,12 @@ func (h *Histories) push(t *Topic, from int64) {
 }
 
 func (k *keeper) canSend(b *backlog) bool {
-	return (len(b.queue) > 0 || !k.greeted && b == &k.live) && len(b.inFlight) < maxPushes && b.bytes < maxUnconfirmedBytes
+	return !k.Suspect && (len(b.queue) > 0 || !k.greeted && b == &k.live) && len(b.inFlight) < maxPushes && b.bytes < maxUnconfirmedBytes
 }
 
 // send pushes as much of a keeper's backlog as may be in flight.
 func (h *Histories) send(k *keeper, b *backlog) {
 	for k.canSend(b) && h.host.Now() >= k.retryAt {
-		if p, _ := h.host.Peer(k.Name); p.State != gossip.Reachable {
-			k.retryAt = h.host.Now() + retryDelay
-			return
-		}
 		kind := QuestionPush
 		if b == &k.handover && !k.Legacy {
 			kind = QuestionHandOver
@@ -172,7 +209,7 @@ func (h *Histories) send(k *keeper, b *backlog) {
 
 // nextPush takes topics from the front of a backlog. A topic that does not fit stays there with its remaining events.
 func (h *Histories) nextPush(k *keeper, b *backlog) (body []byte, p *push) {
-	body, p = appendClock(nil, h.now()), new(push)
+	body, p = appendClock(nil, h.now()), &push{lastTicket: h.acks.lastTicket()}
 	for len(b.queue) > 0 && len(body) < maxPushBytes {
 		t := b.queue[0]
 		records, n := t.since(b.from[t]), 0
@@ -180,20 +217,19 @@ func (h *Histories) nextPush(k *keeper, b *backlog) (body []byte, p *push) {
 		for size := len(body); n < len(records) && (size < maxPushBytes || records[n].Stamp == records[n-1].Stamp); n++ {
 			size += len(records[n].Frame)
 		}
-		p.topics = append(p.topics, sent{t, b.from[t]})
-		if n > 0 {
+		if n > 0 || t.bounds().cleared != 0 && !k.Legacy {
 			body = appendSection(body, section{t.Key(), t.limits, records[:n], k.marksFor(b, t, records[:n])})
 		}
 		if n < len(records) {
+			p.topics = append(p.topics, sent{t, b.from[t], records[n].Stamp})
 			b.from[t] = records[n].Stamp
 			t.pending++
 			break
 		}
+		p.topics = append(p.topics, sent{t, b.from[t], math.MaxInt64})
 		b.pop()
 	}
-	p.bytes = len(body)
-	b.bytes += p.bytes
-	b.inFlight = append(b.inFlight, p)
+	b.start(p, len(body))
 	return body, p
 }
 
@@ -226,7 +262,9 @@ func (h *Histories) finishPush(k *keeper, b *backlog, p *push, ok bool) {
 	}
 	for _, s := range p.topics {
 		s.topic.pending--
-		if !ok && !k.gone {
+		if ok {
+			h.acks.confirm(s, p.lastTicket)
+		} else if !k.gone {
 			b.add(s.topic, s.from)
 		}
 		h.settle(s.topic)
@@ -252,8 +290,9 @@ func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []b
 	sections, ok := h.receive(body, !h.leaving)
 	wall := h.host.Wall()
 	for _, s := range sections {
-		if len(s.records) == 0 {
-			continue
+		from := int64(maxNumber)
+		if len(s.records) > 0 {
+			from = s.records[0].Stamp
 		}
 		entry, configured := h.policy.TopicHistories(s.Realm).Entry(s.Topic)
 		if !configured {
@@ -261,11 +300,13 @@ func (h *Histories) ServePush(kind wire.QuestionKind, body []byte) (response []b
 		}
 		known := h.store.Get(s.Key) != nil
 		t := h.store.merge(wall, s.Key, entry, s.marks, s.records)
-		if t.configured = t.configured || configured; t.Removed() {
+		if t.Removed() {
 			continue
 		}
-		if h.place(t, known); !h.keeps(t) {
-			h.push(t, s.records[0].Stamp)
+		t.configured = t.configured || configured
+		h.place(t, known)
+		if !h.keeps(t) {
+			h.push(t, from)
 		}
 	}
 	return appendClock(nil, h.now()), ok

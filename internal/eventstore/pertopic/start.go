@@ -41,9 +41,9 @@ type waiter struct {
 	respond  func(response []byte, ok bool)
 }
 
-// Behind reports whether a peer may have topics that it has yet to hand over to this starting node.
+// Behind reports whether a peer may have topics that it has yet to hand over to this starting node, or lacks it on its roll.
 func (h *Histories) Behind() bool {
-	return h.starting() && slices.ContainsFunc(h.peers, func(k *keeper) bool { return !k.finished })
+	return h.starting() && (!h.announced() || slices.ContainsFunc(h.peers, func(k *keeper) bool { return !k.finished }))
 }
 
 // EndStart notes that the node has everything that it waits for at its start.
@@ -59,7 +59,7 @@ func (h *Histories) notePush(kind wire.QuestionKind, bytes int) {
 	awaitsLegacy := func(k *keeper) bool { return k.Legacy && !k.finished }
 	switch {
 	case !h.starting():
-	case kind == QuestionHandOver:
+	case kind == QuestionHandOver || kind == QuestionOffer:
 		h.start.received += bytes
 	case bytes >= legacyPushBytes && slices.ContainsFunc(h.peers, awaitsLegacy):
 		h.start.received += bytes
@@ -67,7 +67,7 @@ func (h *Histories) notePush(kind wire.QuestionKind, bytes int) {
 	}
 }
 
-// awaitAt returns when await is due for a peer, or 0.
+// awaitAt returns when awaitHandover is due for a peer, or 0.
 func (h *Histories) awaitAt(k *keeper) int64 {
 	switch {
 	case k.finished || k.asked || !h.starting():
@@ -78,8 +78,8 @@ func (h *Histories) awaitAt(k *keeper) int64 {
 	return max(k.since, 1)
 }
 
-// await asks a peer to respond when it has finished its handover.
-func (h *Histories) await(k *keeper) {
+// awaitHandover asks a peer to respond when it has finished its handover.
+func (h *Histories) awaitHandover(k *keeper) {
 	if k.Legacy {
 		k.finished = true
 		h.host.CaughtUp()
@@ -105,13 +105,13 @@ func (h *Histories) ServeAwait(from string, body []byte, respond func(response [
 
 func (h *Histories) handedOverTo(name string) bool {
 	return h.store.Len() == 0 ||
-		h.unscanned == 0 && slices.ContainsFunc(h.peers, func(k *keeper) bool { return k.Name == name && k.handover.empty() })
+		h.unscanned == 0 && slices.ContainsFunc(h.peers, func(k *keeper) bool { return k.Name == name && k.handedOver() })
 }
 
 func (h *Histories) tickStart(now int64) {
 	for _, k := range h.peers {
 		if machine.Due(h.awaitAt(k), now) {
-			h.await(k)
+			h.awaitHandover(k)
 		}
 	}
 	h.start.waiters = slices.DeleteFunc(h.start.waiters, func(w waiter) bool {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -16,7 +17,7 @@ const (
 	// These approximate the memory of the structs and their entries in maps and lists.
 	realmOverhead = 512
 	groupOverhead = 128
-	topicOverhead = 256
+	topicOverhead = 288
 	recordBytes   = 56
 	// smallTopicBytes is the size up to which topics count as equal in eviction. Otherwise abandoned topics would displace
 	// every new one whose first event is slightly larger.
@@ -34,8 +35,9 @@ type Store struct {
 	bytes   int
 	evicted uint64
 	realms  map[string]*realm
-	largest ranking[*realm]
+	largest ranking[*realm] // those that have events
 	all     []*Topic
+	cleared reserve.Pool // the bytes of the logs without events, by realm
 
 	observer Observer // may be nil
 }
@@ -56,11 +58,11 @@ type group struct {
 	largest ranking[*Topic]
 }
 
-// Topic is the history of one topic. It has at least one event until it is removed.
+// Topic is the history of one topic. Until it is removed, it has at least one event or has been cleared.
 type Topic struct {
 	rank
 	realm  *realm
-	group  *group
+	group  *group // nil while it has no events
 	name   string
 	limits route.TopicLimits
 	at     int // the index in Store.all; -1 once it is removed
@@ -94,7 +96,7 @@ func (s *Store) Get(k Key) *Topic {
 	return nil
 }
 
-// Add merges records into a topic, and returns it. The result is Removed if no event is left. entry applies to a new topic, and
+// Add merges records into a topic, and returns it. The result is Removed if nothing is left. entry applies to a new topic, and
 // wall is the time in milliseconds.
 func (s *Store) Add(wall int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
 	return s.merge(wall, k, entry, nil, records)
@@ -106,10 +108,17 @@ func (s *Store) merge(wall int64, k Key, entry route.TopicHistory, m *marks, rec
 	if t == nil {
 		t = s.create(k, entry)
 	}
+	if t.group == nil {
+		s.chargeCleared(t, 0)
+		s.joinGroup(t, entry)
+	}
 	s.edit(wall, t, func(e editor) { e.merge(m, records) })
-	for s.bytes > s.Budget {
+	for s.bytes > s.Budget && len(s.largest) > 0 {
 		s.edit(wall, s.largest[0].largest[0].largest[0], editor.evict)
 		s.evicted++
+	}
+	if s.bytes > s.Budget && !t.Removed() {
+		s.Remove(t)
 	}
 	return t
 }
@@ -118,7 +127,7 @@ func (s *Store) merge(wall int64, k Key, entry route.TopicHistory, m *marks, rec
 func (s *Store) edit(wall int64, t *Topic, change func(editor)) {
 	before := t.bounds()
 	change(editor{&t.log, t.limits, wall, t.Key(), s.observer})
-	if len(t.records) == 0 {
+	if len(t.records) == 0 && !s.keepsEmpty(t) {
 		t.marks = nil
 	}
 	if after := t.bounds(); after != before && s.observer != nil {
@@ -133,7 +142,7 @@ func (s *Store) edit(wall int64, t *Topic, change func(editor)) {
 // Configure sets the entry of t. Trim applies its limits.
 func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
 	t.limits = entry.TopicLimits
-	if !t.group.is(entry) {
+	if t.group != nil && !t.group.is(entry) {
 		s.resize(t, 0)
 		s.leaveGroup(t)
 		s.joinGroup(t, entry)
@@ -173,12 +182,10 @@ func (s *Store) create(k Key, entry route.TopicHistory) *Topic {
 		r = &realm{name: strings.Clone(k.Realm), topics: map[string]*Topic{}}
 		r.bytes = realmOverhead + allocated(len(r.name))
 		s.realms[r.name], s.bytes = r, s.bytes+r.bytes
-		heap.Push(&s.largest, r)
 	}
 	t := &Topic{realm: r, name: strings.Clone(k.Topic), limits: entry.TopicLimits, at: len(s.all)}
 	r.topics[t.name], s.all = t, append(s.all, t)
 	r.peak = max(r.peak, len(r.topics))
-	s.joinGroup(t, entry)
 	return t
 }
 
@@ -189,6 +196,9 @@ func (g *group) is(entry route.TopicHistory) bool {
 // joinGroup adds a topic that counts as 0 bytes to the group of an entry.
 func (s *Store) joinGroup(t *Topic, entry route.TopicHistory) {
 	r := t.realm
+	if len(r.largest) == 0 {
+		heap.Push(&s.largest, r)
+	}
 	if i := slices.IndexFunc(r.largest, func(g *group) bool { return g.is(entry) }); i >= 0 {
 		t.group = r.largest[i]
 	} else {
@@ -212,6 +222,10 @@ func (s *Store) leaveGroup(t *Topic) {
 	case len(g.largest) < cap(g.largest)/4:
 		g.largest = slices.Clone(g.largest)
 	}
+	if len(r.largest) == 0 {
+		heap.Remove(&s.largest, r.index)
+	}
+	t.group = nil
 }
 
 // resize sets the size of t, and updates the rankings within its realm.
@@ -228,29 +242,45 @@ func (s *Store) resize(t *Topic, bytes int) {
 	heap.Fix(&r.largest, g.index)
 }
 
-// account updates the sizes and rankings after t has changed, and removes it if it is empty.
+// account updates the sizes and rankings after t has changed, and removes it if nothing is left.
 func (s *Store) account(t *Topic) {
-	r, bytes := t.realm, 0
+	r := t.realm
 	if n := len(t.records); n > 0 {
-		bytes = topicOverhead + allocated(len(t.name)) + allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*n + t.marks.memory()
 		t.newest = t.records[n-1].Stamp
+		s.resize(t, t.memory())
+	} else {
+		s.accountEmpty(t)
 	}
-	s.resize(t, bytes)
-	if bytes == 0 {
-		s.unlink(t)
-	}
-	if len(r.topics) > 0 {
+	if len(r.largest) > 0 {
 		heap.Fix(&s.largest, r.index)
+	}
+	if len(r.topics) == 0 {
+		delete(s.realms, r.name)
+		s.bytes -= r.bytes
+	}
+}
+
+func (s *Store) accountEmpty(t *Topic) {
+	if t.group != nil {
+		s.resize(t, 0)
+		s.leaveGroup(t)
+	}
+	if t.marks != nil {
+		s.chargeCleared(t, t.memory())
 		return
 	}
-	heap.Remove(&s.largest, r.index)
-	delete(s.realms, r.name)
-	s.bytes -= r.bytes
+	s.chargeCleared(t, 0)
+	s.unlink(t)
+}
+
+// memory returns the approximate size of t.
+func (t *Topic) memory() int {
+	records := allocated(cap(t.records)*recordBytes) + t.payload + t.payload/8 + 8*len(t.records)
+	return topicOverhead + allocated(len(t.name)) + records + t.marks.memory()
 }
 
 func (s *Store) unlink(t *Topic) {
 	r, last := t.realm, len(s.all)-1
-	s.leaveGroup(t)
 	delete(r.topics, t.name)
 	s.all[t.at], s.all[last].at = s.all[last], t.at
 	s.all[last], s.all, t.at = nil, s.all[:last], -1

@@ -11,6 +11,8 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore/roll"
+	"kleeblatt/internal/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
@@ -152,24 +154,51 @@ func newPair(budget int) (a, b *pair) {
 	}
 	a, b = &pair{name: "a"}, &pair{name: "b"}
 	a.other, b.other = b, a
-	a.Histories, b.Histories = New("a", budget, realms.Policy(), a), New("b", budget, realms.Policy(), b)
+	a.Histories, b.Histories = New(roll.Config{Name: "a"}, budget, realms.Policy(), a), New(roll.Config{Name: "b"}, budget, realms.Policy(), b)
 	return a, b
 }
 
 func (p *pair) Now() int64  { return 1 }
 func (p *pair) Wall() int64 { return 1 }
 
-func (p *pair) CaughtUp() {}
+func (p *pair) Incarnation() uint64  { return 1 }
+func (p *pair) Alone() bool          { return false }
+func (p *pair) Acknowledge(int, int) {}
+func (p *pair) CaughtUp()            {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
-	yield(peer.Info{Name: p.other.name, State: gossip.Reachable})
+	yield(peer.Info{Name: p.other.name, State: gossip.Reachable, Protocol: wire.Protocol})
 }
 func (p *pair) Peer(name string) (peer.Info, bool) {
-	return peer.Info{Name: name, State: gossip.Reachable}, true
+	return peer.Info{Name: name, State: gossip.Reachable, Protocol: wire.Protocol}, true
 }
 
 func (p *pair) Request(_ string, kind wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {
 	p.inFlight, p.largest = p.inFlight+len(body), max(p.largest, len(body))
-	p.requests = append(p.requests, func() { done(p.other.ServePush(kind, body)) })
+	p.requests = append(p.requests, func() { done(p.other.serve(kind, body)) })
+}
+
+func (p *pair) serve(kind wire.QuestionKind, body []byte) ([]byte, bool) {
+	switch kind {
+	case roll.Request:
+		return p.roll.Serve(body)
+	case QuestionOffer:
+		return p.ServeOffer(body)
+	case QuestionFetch:
+		return p.ServeFetch(body)
+	case QuestionRead:
+		return p.ServeRead(body)
+	}
+	return p.ServePush(kind, body)
+}
+
+// deliver serves the requests that are waiting.
+func (p *pair) deliver() {
+	requests := p.requests
+	p.requests = nil
+	p.inFlight = 0
+	for _, request := range requests {
+		request()
+	}
 }
 
 // leave hands everything to the other node, and checks the size of the pieces.
@@ -181,10 +210,7 @@ func (p *pair) leave(t *testing.T) (rounds int) {
 		if p.Tick(); p.inFlight > 2<<20 || p.largest > 512<<10 || rounds > 1000 {
 			t.Fatalf("round %d has %d bytes in flight, and the largest request had %d", rounds, p.inFlight, p.largest)
 		}
-		for _, deliver := range p.requests {
-			deliver()
-		}
-		p.requests, p.inFlight = nil, 0
+		p.deliver()
 	}
 	return rounds
 }
@@ -213,7 +239,7 @@ func TestHundredThousandRooms(t *testing.T) {
 			room = i % 1200
 		}
 		frame = publication(frame[:0], fmt.Sprint("app.room.", room), uint64(i+1), payload)
-		a.Record(string(frame))
+		a.Record(string(frame), 0, false)
 	}
 	s, heap := a.Stats(), heapBytes()-before
 	t.Logf("%+v take %d bytes of heap, %.2f of the accounted size", s, heap, float64(heap)/float64(s.Bytes))
@@ -229,7 +255,7 @@ func TestHundredThousandRooms(t *testing.T) {
 func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
 	a, b := newPair(8 << 20)
 	for i := range 50 {
-		a.Record(string(publication(nil, "t", uint64(i+1), make([]byte, 20_000))))
+		a.Record(string(publication(nil, "t", uint64(i+1), make([]byte, 20_000))), 0, false)
 	}
 	want := slices.Clone(a.store.At(0).records)
 	if a.leave(t); len(want) != 50 || !slices.Equal(b.store.At(0).records, want) {
@@ -241,18 +267,28 @@ func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
 func FuzzRequests(f *testing.F) {
 	r := wire.Record{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
 	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r, r}, nil}))
-	m := &marks{Bounds{position{1, 0}, 50, 1 << 20, 1}, []spent{spentBy(record(1, 0), 1)}}
+	m := &marks{Bounds{position{1, 0}, 50, 1 << 20, 1, 1}, []spent{spentBy(record(1, 0), 1)}}
 	f.Add(appendSection(appendClock(nil, 1), section{Key{"tenant", "t"}, fifty, []wire.Record{r}, m}))
 	f.Add(appendSection(appendClock(nil, maxNumber), section{Key: Key{"other", "t"}}))
+	f.Add(appendSection(appendClock(nil, 1), section{Key: Key{"tenant", "t"}, marks: &marks{Bounds: Bounds{cleared: 5}}}))
+	f.Add(appendSection(appendClock(appendNumbers(nil, 1, 2, 3, 4, 5), 1), section{Key: Key{"tenant", "t"}}))
+	f.Add([]byte("\x01\xa6tenant\xa1t\x07"))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		a, _ := newPair(2 << 10)
-		a.ServePush(QuestionHandOver, body)
-		a.Tick()
-		if response, ok := a.ServeRead(body, false); ok {
+		a.Record(r.Frame, 0, true)
+		a.SetPeers([]Peer{{Name: "b"}})
+		for _, kind := range []wire.QuestionKind{QuestionHandOver, QuestionOffer, QuestionFetch, roll.Request} {
+			a.serve(kind, body)
+			a.Tick()
+		}
+		if response, ok := a.ServeRead(body); ok {
 			if _, _, ok := parseMessage(response); !ok {
 				t.Errorf("cannot parse the response %x", response)
 			}
 		}
+		asResponse := fetch{histories: a.Histories, read: &read{key: Key{"tenant", "t"}}, join: machine.NewJoin(func() {})}
+		asResponse.read.census = a.roll.Census()
+		asResponse.receive(body, true)
 		if a.Stats().Bytes > 2<<10 {
 			t.Errorf("%+v", a.Stats())
 		}
@@ -269,6 +305,6 @@ func BenchmarkRecord(b *testing.B) {
 	for b.Loop() {
 		id++
 		frame = publication(frame[:0], topics[id%1000], id, payload)
-		a.Record(string(frame))
+		a.Record(string(frame), 0, false)
 	}
 }

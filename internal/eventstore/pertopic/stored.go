@@ -1,7 +1,6 @@
 package pertopic
 
 import (
-	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wire"
 )
@@ -33,16 +32,20 @@ type Copy struct {
 	Bounds  Bounds
 }
 
-// RestoreBounds merges the output of Bounds.Append into a topic, after its events. It returns false if that is invalid, or if
-// this node has no events of the topic.
+// RestoreBounds merges the output of Bounds.Append into a topic, after its events, and passes it on to the keepers. It returns false if
+// that is invalid, or if the topic has no history, or has neither events nor been cleared.
 func (h *Histories) RestoreBounds(k Key, encoded []byte) bool {
 	m, ok := parseMarks(encoded)
-	t := h.store.Get(k)
-	if !ok || t == nil {
+	entry, configured := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
+	if !ok || !configured || max(m.floor.stamp, m.evicted, m.cleared) > maxNumber/2 {
 		return false
 	}
-	h.clock.observe(h.host.Now(), max(m.floor.stamp, m.evicted)+1)
-	return !h.store.merge(h.host.Wall(), k, route.TopicHistory{}, m, nil).Removed()
+	h.clock.observe(h.host.Now(), max(m.floor.stamp, m.evicted, m.cleared)+1)
+	t := h.mergeOwn(k, entry, m, nil)
+	if !t.Removed() {
+		h.offerToKeepers(t)
+	}
+	return !t.Removed()
 }
 
 // Restore merges an event of a realm from a disk or backup, and passes it on to its keepers. It takes the topic and the ID from the
@@ -61,18 +64,15 @@ func (h *Histories) Restore(realm string, r wire.Record, expired func(Key, wire.
 	}
 	h.clock.observe(h.host.Now(), r.Stamp+1)
 	r.ID, r.Key = f.ID, f.Key()
-	wall, known := h.host.Wall(), h.store.Get(k) != nil
-	if expired(k, r) || Expired(r, entry.TopicLimits, wall) {
-		if known { // it may still have the event
-			h.store.Trim(wall, h.store.Get(k))
+	if wall := h.host.Wall(); expired(k, r) || Expired(r, entry.TopicLimits, wall) {
+		if t := h.store.Get(k); t != nil { // it may still have the event
+			h.store.Trim(wall, t)
 		}
 		h.store.observer.Dropped(k, r, false)
 		return true
 	}
-	t := h.store.Add(wall, k, entry, r)
-	if t.configured = true; !t.Removed() {
-		h.place(t, known)
-		h.push(t, r.Stamp)
+	if t := h.mergeOwn(k, entry, nil, []wire.Record{r}); !t.Removed() {
+		h.offerToKeepers(t)
 	}
 	return true
 }

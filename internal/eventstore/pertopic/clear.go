@@ -1,0 +1,90 @@
+package pertopic
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"kleeblatt/internal/eventstore/roll"
+	"kleeblatt/internal/wamp"
+)
+
+// ErrNoHistory is the error of Clear for a topic that no history with per_topic matches. All its other errors are temporary.
+var ErrNoHistory = errors.New("the topic has no history with per_topic; check the topic and the history settings of its realm")
+
+var (
+	errReadsRefused = errors.New("the node has reached its limit of waiting history reads; retry later")
+	errLegacyPeer   = errors.New("a node of release 0.3 would bring the events back; upgrade all nodes, and retry")
+	errNoRoom       = errors.New("the realm has used up its share of the limit of cleared histories; raise limits.history_bytes, " +
+		"or set max_age so that cleared histories expire earlier")
+)
+
+// Clear deletes the events of a topic that were published before the call, on all nodes and on every disk that returns later. user is
+// as for Read.
+//
+// The mark that deletes them is a stamp. A first read collects the clocks of all nodes, so the mark is later than all earlier events. A
+// second one takes it to those clocks, so it is earlier than all events that follow. That is why both must be complete.
+func (h *Histories) Clear(k Key, user string, done func(error)) {
+	if _, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic); !ok {
+		done(ErrNoHistory)
+		return
+	}
+	h.readForClear(k, user, done, func() {
+		h.now()
+		mark := h.clock.stampAfterAll(h.host.Now())
+		h.readForClear(k, user, done, func() { h.markCleared(k, mark, done) })
+	})
+}
+
+// readForClear calls either fail or then.
+func (h *Histories) readForClear(k Key, user string, fail func(error), then func()) {
+	h.Read(k, user, func(r Result) {
+		switch {
+		case r.Refused:
+			fail(errReadsRefused)
+		case slices.ContainsFunc(h.roll.Census().Holders, func(x roll.Holder) bool { return x.Legacy }):
+			fail(errLegacyPeer)
+		case !r.Complete:
+			fail(incompleteError(r.Absent))
+		case r.noRoomToClear:
+			h.clearsRefused++
+			fail(errNoRoom)
+		default:
+			then()
+		}
+	})
+}
+
+func incompleteError(absent []string) error {
+	if len(absent) == 0 {
+		return errors.New("not every node that may have events of the topic has responded; retry later")
+	}
+	names := make([]string, len(absent))
+	for i, name := range absent {
+		names[i] = wamp.Quoted(name)
+	}
+	return fmt.Errorf("absent nodes may have events of the topic (%s); retry when they are back, or run kleeblatt forget NODE for those "+
+		"that will not return", strings.Join(names, ", "))
+}
+
+func (h *Histories) markCleared(k Key, mark int64, done func(error)) {
+	entry, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
+	if !ok {
+		done(ErrNoHistory)
+		return
+	}
+	t := h.mergeOwn(k, entry, &marks{Bounds: Bounds{cleared: mark}}, nil)
+	if t.Removed() {
+		h.clearsRefused++
+		done(errNoRoom)
+		return
+	}
+	h.push(t, mark)
+	h.await(ack{topic: t, stamp: mark, done: func() { done(nil) }})
+}
+
+// lacksRoomToClear reports whether this node would refuse to keep one more cleared log of a topic's realm.
+func (h *Histories) lacksRoomToClear(k Key) bool {
+	return !h.store.hasRoomToClear(k, h.policy.Templated(k.Realm))
+}

@@ -1,0 +1,187 @@
+package pertopic
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// A read fetches a node's copy in pieces, the newest events first, so that a busy topic cannot prolong it. A QuestionFetch and its
+// response are messages (encoding.go) behind a header:
+//
+//	request:  the hashes of the reader's roll and keepers, the digest of the log that it has, and the position that the piece ends before
+//	response: quietFor, noRoomToClear, whether older events follow, and the roll if its hash differs
+
+// fetchTimeout allows for a slow link. A request to a peer that has failed ends much earlier, with its link.
+const fetchTimeout = 10 * time.Second
+
+// endOfLog is the position behind all events.
+var endOfLog = position{stamp: maxNumber, id: wamp.MaxID}
+
+// nodeStatus is what a node tells a reader besides its events.
+type nodeStatus struct {
+	// quietFor is how long ago the node can last have handed the topic to other nodes than the reader's keepers, in nanoseconds.
+	quietFor      int64
+	noRoomToClear bool
+}
+
+// drops records when this node has dropped topics that their keepers had confirmed. The moment before its start counts too, because its
+// predecessor may have done so.
+type drops struct {
+	epoch     uint32 // the choice of keepers at the latest one
+	latestAt  int64
+	earlierAt int64 // the latest one with an earlier choice
+}
+
+func (d *drops) note(now int64, epoch uint32) {
+	if epoch != d.epoch {
+		d.epoch = epoch
+		d.earlierAt = d.latestAt
+	}
+	d.latestAt = now
+}
+
+func hashKeepers(keepers [keeperCount]*keeper) (sum uint64) {
+	for _, k := range keepers {
+		if k != nil {
+			sum += k.hash
+		}
+	}
+	return sum
+}
+
+func (h *Histories) statusFor(k Key, readersKeepers uint64) nodeStatus {
+	droppedAt, keepers := h.drops.latestAt, h.keepersOf(k)
+	if h.drops.epoch == h.epoch && (hashKeepers(keepers) == readersKeepers || slices.Contains(keepers[:], h.self)) {
+		droppedAt = h.drops.earlierAt
+	}
+	return nodeStatus{quietFor: h.host.Now() - droppedAt, noRoomToClear: h.lacksRoomToClear(k)}
+}
+
+// fetch is the part of a read that asks one node.
+type fetch struct {
+	histories  *Histories
+	read       *read
+	from       string
+	fromKeeper bool
+	join       *machine.Join
+	before     position // zero for the first piece
+}
+
+func (f *fetch) end() position {
+	if f.before == (position{}) {
+		return endOfLog
+	}
+	return f.before
+}
+
+// body returns the request for the next piece. The peer sends no events if its log has the digest.
+func (f *fetch) body(digest uint64) []byte {
+	r, end := f.read, f.end()
+	body := appendNumbers(nil, r.census.Hash, hashKeepers(r.keepers), digest, uint64(end.stamp), end.id)
+	return appendSection(appendClock(body, f.histories.now()), section{Key: r.key})
+}
+
+func (f *fetch) request(body []byte) {
+	f.histories.host.Request(f.from, QuestionFetch, body, fetchTimeout, f.receive)
+}
+
+func (f *fetch) receive(response []byte, ok bool) {
+	h := f.histories
+	r := wire.Reader{B: response}
+	status := nodeStatus{quietFor: int64(r.Num(math.MaxInt64)), noRoomToClear: r.Num(1) == 1}
+	more, otherRoll := r.Num(1) == 1, r.Text()
+	records, ok := f.merge(r.B, ok && !r.Bad)
+	if !ok {
+		f.finish(false)
+		return
+	}
+	h.noteStatus(f.read, status, f.fromKeeper)
+	if len(otherRoll) > 0 {
+		h.roll.Merge(otherRoll)
+	}
+	if !more || len(records) == 0 || positionOf(records[0]).compare(f.end()) >= 0 {
+		f.finish(!more)
+		return
+	}
+	f.before = positionOf(records[0])
+	f.request(f.body(0))
+}
+
+// requestAll asks a legacy peer, which responds in one piece.
+func (f *fetch) requestAll() {
+	h := f.histories
+	body := appendSection(appendClock(nil, h.now()), section{Key: f.read.key})
+	h.host.Request(f.from, QuestionRead, body, peer.RequestTimeout, func(response []byte, ok bool) {
+		_, ok = f.merge(response, ok)
+		f.finish(ok)
+	})
+}
+
+// merge adds the events of a message, if there is one, to the read.
+func (f *fetch) merge(message []byte, ok bool) ([]wire.Record, bool) {
+	sections, ok := f.histories.receive(message, ok)
+	if len(sections) != 1 || sections[0].Key != f.read.key {
+		return nil, ok
+	}
+	f.histories.editorOf(f.read).merge(sections[0].marks, sections[0].records)
+	return sections[0].records, true
+}
+
+func (f *fetch) finish(ok bool) {
+	switch {
+	case !ok:
+		f.read.failed = true
+	case f.fromKeeper:
+		f.read.result.Available = true
+	}
+	f.join.Done()
+}
+
+// ServeFetch returns a piece of this node's copy of a topic, including the events that have expired by its own clock.
+func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
+	r := wire.Reader{B: body}
+	rollHash, keepers, digest := r.Num(math.MaxUint64), r.Num(math.MaxUint64), r.Num(math.MaxUint64)
+	end := position{int64(r.Num(maxNumber)), r.Num(wamp.MaxID)}
+	sections, ok := h.receive(r.B, !r.Bad)
+	if !ok || len(sections) != 1 {
+		return nil, false
+	}
+	s, more := section{Key: sections[0].Key}, false
+	if t := h.store.Get(s.Key); t != nil && t.digest() != digest {
+		s.marks = t.marks
+		s.records, more = t.pieceBefore(end, maxPushBytes)
+	}
+	var ownRoll []byte
+	if h.roll.Census().Hash != rollHash {
+		ownRoll = h.roll.Append(nil)
+	}
+	status := h.statusFor(s.Key, keepers)
+	response = appendNumbers(make([]byte, 0, s.size()), uint64(status.quietFor), bit(status.noRoomToClear), bit(more))
+	response = msgp.AppendStringFromBytes(response, ownRoll)
+	response = appendClock(response, h.now())
+	if s.marks != nil || len(s.records) > 0 {
+		response = appendSection(response, s)
+	}
+	return response, true
+}
+
+// ServeRead returns all of this node's events of a topic to a legacy peer.
+func (h *Histories) ServeRead(body []byte) (response []byte, ok bool) {
+	sections, ok := h.receive(body, true)
+	if !ok || len(sections) != 1 {
+		return nil, false
+	}
+	response = appendClock(nil, h.now())
+	if t := h.store.Get(sections[0].Key); t != nil {
+		response = appendSection(response, section{Key: t.Key(), records: t.records})
+	}
+	return response, true
+}

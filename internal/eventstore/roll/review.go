@@ -1,0 +1,103 @@
+package roll
+
+import (
+	"slices"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/machine"
+)
+
+// refresh brings the entries, the contacts and the census up to date with the peers and the time.
+func (r *Roll) refresh() {
+	if !r.stale && !machine.Due(r.reviewAt, r.host.Now()) {
+		return
+	}
+	r.reviewAt = 0
+	r.reviewPeers()
+	r.reviewEntries()
+	r.takeCensus()
+	r.stale = false
+
+	r.announced = true
+	for _, c := range r.contacts {
+		r.announced = r.announced && !r.lacksChanges(c)
+	}
+	if r.announced {
+		r.host.CaughtUp()
+	}
+}
+
+func (r *Roll) reviewPeers() {
+	contacts := make(map[string]*contact, len(r.contacts))
+	for p := range r.host.Peers {
+		c := r.updateContact(p)
+		contacts[p.Name] = c
+		if e := r.find(p.Name); e != nil && !e.isReleased() && e.incarnation <= p.Life.Epoch {
+			r.witness(p, c, e)
+		}
+	}
+	r.contacts = contacts
+}
+
+// updateContact returns the contact of a peer, which is new after a restart or an outage.
+func (r *Roll) updateContact(p peer.Info) *contact {
+	connected := p.Routed() || p.Linked() && p.State != gossip.Buried
+	c := r.contacts[p.Name]
+	lost := c != nil && c.connected && (!connected || c.life != p.Life)
+	if e := r.find(p.Name); lost && (e == nil || e.state != handedOver) {
+		r.losses++
+	}
+	if c == nil || lost || c.life != p.Life {
+		c = &contact{life: p.Life}
+	}
+	c.connected = connected
+	c.exchanges = p.State == gossip.Reachable && p.Protocol >= Protocol
+
+	joining := p.Missing() && !p.CutOff
+	if joining && !c.joining {
+		c.joiningSince = r.host.Now()
+	}
+	c.joining = joining
+	return c
+}
+
+// witness records the end of the process that an entry describes. It does so once, because a firewall can make a running node
+// look dead, and that node then corrects its entry.
+func (r *Roll) witness(p peer.Info, c *contact, e *entry) {
+	exited := p.State == gossip.Buried
+	switch {
+	case p.State == gossip.Reachable && p.Protocol < Protocol: // it was downgraded
+		r.decide(e, released)
+	case exited && !e.stored:
+		r.decide(e, released)
+	case e.state == holding && !c.witnessed && (exited || p.Refusing && !p.Routed()):
+		c.witnessed = true
+		r.decide(e, dead)
+	}
+}
+
+// reviewEntries releases the dead nodes without a store, and removes old entries. Every node does that at the same time.
+func (r *Roll) reviewEntries() {
+	for i := range r.entries {
+		e := &r.entries[i]
+		if e.state != dead || e.stored {
+			continue
+		}
+		if due := e.since + int64(r.config.LeaveGrace); r.isOver(due) {
+			e.state = released
+			e.since = due
+			r.revision++
+		}
+	}
+	r.entries = slices.DeleteFunc(r.entries, func(e entry) bool { return e.isReleased() && r.isOver(r.expiresAt(&e)) })
+}
+
+// isOver reports whether a time has come. If not, it schedules a review for it.
+func (r *Roll) isOver(at int64) bool {
+	if r.host.Now() >= at {
+		return true
+	}
+	r.reviewAt = machine.Earlier(r.reviewAt, at)
+	return false
+}
