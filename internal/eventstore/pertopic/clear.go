@@ -3,10 +3,8 @@ package pertopic
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
-	"kleeblatt/internal/eventstore/roll"
 	"kleeblatt/internal/wamp"
 )
 
@@ -15,7 +13,7 @@ var ErrNoHistory = errors.New("the topic has no history with per_topic; check th
 
 var (
 	errReadsRefused = errors.New("the node has reached its limit of waiting history reads; retry later")
-	errLegacyPeer   = errors.New("a node of release 0.3 would bring the events back; upgrade all nodes, and retry")
+	errLegacyPeer   = errors.New("a node of release 0.3 or older cannot delete its copy; upgrade all nodes, and retry")
 	errNoRoom       = errors.New("the realm has used up its share of the limit of cleared histories; raise limits.history_bytes, " +
 		"or set max_age so that cleared histories expire earlier")
 )
@@ -43,7 +41,7 @@ func (h *Histories) readForClear(k Key, user string, fail func(error), then func
 		switch {
 		case r.Refused:
 			fail(errReadsRefused)
-		case slices.ContainsFunc(h.roll.Census().Holders, func(x roll.Holder) bool { return x.Legacy }):
+		case h.roll.Census().Outdated:
 			fail(errLegacyPeer)
 		case !r.Complete:
 			fail(incompleteError(r.Absent))

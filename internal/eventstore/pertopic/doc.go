@@ -10,10 +10,13 @@
 //
 //	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each keeper
 //
-// A starting node waits for those pushes (start.go), and so does a leaving one (leave.go).
+// PUBLISHED waits until one peer has confirmed the event (acks.go).
 //
-// A read (read.go) asks the other nodes first and the keepers afterwards. An event that the first round does not
-// return was confirmed before the second round began.
+// A topic is offered to a node that has become its keeper, and sent if their digests differ (offer.go). It is offered to both keepers
+// after a node has gone without a confirmed handover. A starting node waits for that (start.go), and so does a leaving one (leave.go).
+//
+// Package roll lists the nodes that may have events. A read asks all of them (read.go), in pieces (fetch.go), and is complete if all have
+// responded. Clear builds on two complete reads (clear.go).
 //
 // Events are ordered by a stamp from the publisher's node. Each message between nodes advances the receiver's clock to the
 // sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted union that

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
@@ -27,6 +28,7 @@ type world struct {
 	live    []*simtest.Node
 	clients map[*simtest.Loop]map[transport.ConnID]*client
 	budget  int
+	disks   map[string]*eventstore.MemoryStorage // nil unless the realms are durable
 }
 
 func histories(limits route.TopicLimits) route.TopicHistories {
@@ -39,6 +41,14 @@ func newWorld(t *testing.T, limits route.TopicLimits, budget int, names ...strin
 		c.Realms, c.TopicHistories = []string{"realm1", "tenant.*"}, histories(limits)
 		c.Life.Epoch = uint64(len(w.Nodes) + 1)
 		c.Config = func(cfg *config.Config) { cfg.Limits.HistoryBytes = w.budget }
+		if w.disks == nil {
+			return
+		}
+		if w.disks[c.Name] == nil {
+			w.disks[c.Name] = new(eventstore.MemoryStorage)
+		}
+		c.Durable = true
+		c.Storage = w.disks[c.Name]
 	}
 	w.StartCluster(2, names...)
 	w.live = slices.Clone(w.Nodes)
@@ -46,7 +56,24 @@ func newWorld(t *testing.T, limits route.TopicLimits, budget int, names ...strin
 	return w
 }
 
+// newDurableWorld returns a cluster whose disks outlive its nodes.
+func newDurableWorld(t *testing.T, limits route.TopicLimits, names ...string) *world {
+	w := newWorld(t, limits, 0)
+	w.disks = map[string]*eventstore.MemoryStorage{}
+	for _, name := range names {
+		w.start(name)
+	}
+	return w
+}
+
 func (w *world) start(name string) *simtest.Node {
+	n := w.boot(name)
+	w.Advance(time.Second)
+	return n
+}
+
+// boot is start without waiting.
+func (w *world) boot(name string) *simtest.Node {
 	w.Isolated[name], w.Refusing[name] = false, false
 	n := w.Start(name, 2)
 	for _, other := range w.live {
@@ -54,7 +81,6 @@ func (w *world) start(name string) *simtest.Node {
 		w.SetMember(other, n, true)
 	}
 	w.live = append(w.live, n)
-	w.Advance(time.Second)
 	return n
 }
 
@@ -80,6 +106,9 @@ func (w *world) stop(n *simtest.Node) {
 	n.Retire()
 	w.until("the node has retired", n.Retired)
 	w.kill(n)
+	if err := n.Cluster().FlushStorage(); err != nil {
+		w.T.Fatal(err)
+	}
 }
 
 func (w *world) until(what string, holds func() bool) {
@@ -270,6 +299,80 @@ func (w *world) read(n *simtest.Node, realm, topic string) []string {
 		w.T.Fatal(m)
 	}
 	return m.texts()
+}
+
+// expectWhole checks that every node returns these events of the room, without a notice.
+func (w *world) expectWhole(want ...string) {
+	w.T.Helper()
+	for _, n := range w.live {
+		if m := w.readRoom(n); !m.complete() || !slices.Equal(m.texts(), want) {
+			w.T.Fatalf("%s returns %q with the details %v, want %q", n.Name(), m.texts(), m[2], want)
+		}
+	}
+}
+
+// expectAbsent checks that a node's reads are incomplete because of these nodes.
+func (w *world) expectAbsent(n *simtest.Node, names ...string) {
+	w.T.Helper()
+	if m := w.readRoom(n); m.complete() || !slices.Equal(stats(n).Absent, names) {
+		w.T.Fatalf("%s reads with the details %v and misses %q, want %q", n.Name(), m[2], stats(n).Absent, names)
+	}
+}
+
+func (w *world) readRoom(n *simtest.Node) message {
+	w.T.Helper()
+	c := w.join(n, 1, tenant).subscribe(room, dict{})
+	defer c.Disconnect()
+	m := c.getEvents(dict{})
+	if !m.is(wamp.Result) {
+		w.T.Fatal(m)
+	}
+	return m
+}
+
+// say publishes to the room through a node.
+func (w *world) say(n *simtest.Node, texts ...string) {
+	w.T.Helper()
+	c := w.join(n, 0, tenant)
+	defer c.Disconnect()
+	for _, text := range texts {
+		c.publish(room, text, nil)
+	}
+}
+
+func (w *world) forget(on *simtest.Node, name string) {
+	w.T.Helper()
+	on.Later(0, func() {
+		if !on.Cluster().Forget(name) {
+			w.T.Errorf("%s cannot forget %s", on.Name(), name)
+		}
+	})
+	w.Run()
+}
+
+func (w *world) clear(n *simtest.Node, realm, topic string) (err error) {
+	w.T.Helper()
+	finished := false
+	n.Later(0, func() {
+		n.Cluster().ClearTopicHistory(realm, topic, "", func(result error) {
+			err = result
+			finished = true
+		})
+	})
+	w.Run()
+	w.until("clear has finished", func() bool { return finished })
+	return err
+}
+
+// cutOff partitions a node, and waits until all nodes have noticed.
+func (w *world) cutOff(n *simtest.Node) {
+	w.SetPartitioned(n, true)
+	w.Advance(simtest.IdleDetection + time.Minute)
+}
+
+func (w *world) heal(n *simtest.Node) {
+	w.SetPartitioned(n, false)
+	w.Advance(2 * simtest.IdleDetection)
 }
 
 func expect(t *testing.T, got []string, want ...string) {

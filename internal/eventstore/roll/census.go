@@ -10,12 +10,11 @@ import (
 )
 
 const (
-	// ArrivalTime is how long reads wait for the link to a node that has just started or returned.
-	ArrivalTime = int64(2 * time.Second)
+	// arrivalTime is how long reads wait for the link to a node that has just started or returned.
+	arrivalTime = int64(2 * time.Second)
 
-	// historyProtocol is the first link protocol with per-topic histories. A peer has unknownProtocol until it is linked.
+	// historyProtocol is the first link protocol with per-topic histories.
 	historyProtocol = 3
-	unknownProtocol = 1
 )
 
 // Holder is a reachable node that may have events.
@@ -29,6 +28,8 @@ type Census struct {
 	Holders []Holder
 	// Arriving is true if a further node is about to become reachable.
 	Arriving bool
+	// Outdated is true if a node of release 0.2 or 0.3 is running.
+	Outdated bool
 	// Absent are the nodes that stay missing until they return or are forgotten, sorted by name.
 	Absent []string
 	// Hash differs between two nodes if their rolls disagree on who has to be asked.
@@ -45,8 +46,8 @@ func (c *Census) Complete(durable bool) bool {
 }
 
 func (c *Census) equal(d *Census) bool {
-	return slices.Equal(c.Holders, d.Holders) && c.Arriving == d.Arriving && slices.Equal(c.Absent, d.Absent) && c.Hash == d.Hash &&
-		c.unreachable == d.unreachable && c.dead == d.dead
+	return slices.Equal(c.Holders, d.Holders) && slices.Equal(c.Absent, d.Absent) && c.Hash == d.Hash &&
+		c.Arriving == d.Arriving && c.Outdated == d.Outdated && c.unreachable == d.unreachable && c.dead == d.dead
 }
 
 func (c *Census) addUnreachable(name string) {
@@ -71,7 +72,7 @@ func (r *Roll) takeCensus() {
 	c := new(Census)
 	var arriving []string
 	expect := func(name string, since int64) {
-		if r.isOver(since + ArrivalTime) {
+		if r.isOver(since + arrivalTime) {
 			c.addUnreachable(name)
 		} else {
 			arriving = append(arriving, name)
@@ -95,9 +96,11 @@ func (r *Roll) takeCensus() {
 	}
 	for p := range r.host.Peers {
 		e, contact := r.find(p.Name), r.contacts[p.Name]
+		c.Outdated = c.Outdated || p.Routed() && p.Protocol < Protocol
 		switch {
 		case e != nil && !e.isReleased():
-		case p.Protocol < historyProtocol && (p.Protocol > unknownProtocol || p.Routed()):
+		case p.Routed() && p.Protocol < historyProtocol: // its clients' events are not recorded
+			c.unreachable++
 		case contact.joining:
 			expect(p.Name, contact.joiningSince)
 		case e == nil || e.incarnation < p.Life.Epoch:
@@ -130,7 +133,7 @@ func (r *Roll) countArriving(c *Census, names []string) {
 		return
 	}
 	if r.waitUntil == 0 {
-		r.waitUntil = r.host.Now() + ArrivalTime
+		r.waitUntil = r.host.Now() + arrivalTime
 	}
 	if !r.isOver(r.waitUntil) {
 		c.Arriving = true
