@@ -333,7 +333,7 @@ func TestEventsExpireWhileAllNodesAreOff(t *testing.T) {
 	w.expect("")
 	w.expectHistory("room.1", "")
 	w.Advance(61 * time.Second)
-	if left := w.disks["a"].Records(); len(left) != 3+3 { // the clock, the settings, the roll, and the history without max_age
+	if left := w.disks["a"].Records(); len(left) != 2+3 { // the clock, the settings, and the history without max_age
 		t.Errorf("the disk still has %q", left)
 	}
 }

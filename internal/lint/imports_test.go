@@ -101,7 +101,7 @@ var testsMayImport = map[string][]string{
 	"internal/metaapi":             {"internal/config", "internal/hook", "transport"},
 	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
 	"internal/revocation/replica":  {"internal/tables", "internal/wamp", "transport"},
-	"internal/eventstore/pertopic": {"internal/cluster", "internal/codec", "internal/config", "internal/worker", "transport"},
+	"internal/eventstore/pertopic": {"internal/cluster", "internal/codec", "internal/config", "internal/eventstore", "internal/worker", "transport"},
 	"internal/eventstore/handover": {"internal/codec", "internal/route", "internal/wamp", "internal/wire", "transport"},
 }
 

@@ -257,6 +257,29 @@ func TestCrashedNodeWithAStoreIsMissedUntilItsNameReturns(t *testing.T) {
 	w.expectWhole("0")
 }
 
+func TestRetryThatArrivesAfterItsSuccessorIsReadInOrder(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10}, 0, "a", "b", "c")
+	for i, n := range []int{1, 4, 0, 3, 2, 5} {
+		options := dict{}
+		if n > 0 {
+			options["x_once"] = []any{"stream", n}
+		}
+		w.join(w.live[i%3], 0, tenant).publish(room, fmt.Sprint(n), options)
+		w.Advance(time.Millisecond)
+	}
+	w.expectWhole("1", "2", "0", "3", "4", "5")
+}
+
+func TestStoreThatReturnsUnderAnotherNameMissesNobody(t *testing.T) {
+	w := newDurableWorld(t, five, "a")
+	w.say(w.live[0], "0")
+	w.stop(w.live[0])
+	w.disks["b"] = w.disks["a"]
+	w.start("b")
+	w.Advance(time.Minute)
+	w.expectWhole("0")
+}
+
 func TestLargeLogIsReadInPieces(t *testing.T) {
 	w := newWorld(t, route.TopicLimits{Events: 100, Bytes: 4 << 20}, 0, "a", "b", "c")
 	_, others := w.roles()

@@ -146,6 +146,7 @@ func (h *Histories) finish(r *read) {
 		return
 	}
 	h.editorOf(r).expire()
+	orderStreams(r.log.records)
 	r.result.Records = r.log.records
 	r.result.Cut = r.log.bounds().cut()
 	r.result.Complete = possible && steady && !r.failed

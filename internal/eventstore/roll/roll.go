@@ -130,10 +130,10 @@ func (r *Roll) Append(dst []byte) []byte {
 }
 
 // Stored encodes the roll for this node's store, or returns nil if there is nothing to store. A dead node may be running again when that
-// is loaded, so it counts as holding.
+// is loaded, so it counts as holding. This node is left out, because its store may return under another name.
 func (r *Roll) Stored() (encoded []byte) {
 	for _, e := range r.entries {
-		if !e.stored {
+		if !e.stored || e.name == r.config.Name {
 			continue
 		}
 		if encoded == nil {
