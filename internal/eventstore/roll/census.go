@@ -96,7 +96,7 @@ func (r *Roll) takeCensus() {
 	}
 	for p := range r.host.Peers {
 		e, contact := r.find(p.Name), r.contacts[p.Name]
-		c.Outdated = c.Outdated || p.Routed() && p.Protocol < Protocol
+		c.Outdated = c.Outdated || hasOlderRelease(p)
 		switch {
 		case e != nil && !e.isReleased():
 		case p.Routed() && p.Protocol < historyProtocol: // its clients' events are not recorded

@@ -67,7 +67,7 @@ func (r *Roll) updateContact(p peer.Info) *contact {
 func (r *Roll) witness(p peer.Info, c *contact, e *entry) {
 	exited := p.State == gossip.Buried
 	switch {
-	case p.State == gossip.Reachable && p.Protocol < Protocol: // it was downgraded
+	case hasOlderRelease(p): // it was downgraded
 		r.decide(e, released)
 	case exited && !e.stored:
 		r.decide(e, released)
@@ -76,6 +76,10 @@ func (r *Roll) witness(p peer.Info, c *contact, e *entry) {
 		r.decide(e, dead)
 	}
 }
+
+// hasOlderRelease reports whether a peer is running release 0.2 or 0.3. A link has protocol 1 until it has agreed on one, also for a
+// moment after a lossy reset.
+func hasOlderRelease(p peer.Info) bool { return p.Routed() && p.Protocol > 1 && p.Protocol < Protocol }
 
 // reviewEntries releases the dead nodes without a store, and removes old entries. Every node does that at the same time.
 func (r *Roll) reviewEntries() {

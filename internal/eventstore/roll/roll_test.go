@@ -90,6 +90,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"exited with a store", stores, peer.Info{State: gossip.Buried, Protocol: 4}, 0, "absent excused"},
 		{"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, CutOff: true, Protocol: 4}, waited, "complete"},
 		{"downgraded", stores, peer.Info{State: gossip.Reachable, Protocol: 3, Life: gossip.Life{Epoch: 2}}, 0, "asked outdated complete"},
+		{"in a handshake", stores, peer.Info{State: gossip.Reachable, Protocol: 1}, 0, "asked complete"},
 		{"0.3, cut off", nil, peer.Info{State: gossip.Gone, CutOff: true, Protocol: 3}, time.Hour, "absent"},
 		{"0.3, shut down", nil, peer.Info{State: gossip.Buried, Protocol: 3}, 0, "complete"},
 		{"0.2", nil, peer.Info{State: gossip.Reachable, Protocol: 2}, 0, "outdated"},
