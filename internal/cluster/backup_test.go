@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -86,5 +87,60 @@ func TestRestoreUndoesALimitThatALaterBackupRecords(t *testing.T) {
 		w.restore("x", order[0])
 		w.restore("y", order[1])
 		w.expectHistory("room.1", "1 2 3")
+	}
+}
+
+func (w *durableWorld) clearHistory(node, topic string) error {
+	result := errors.New("no response")
+	w.node(node).Later(0, func() {
+		w.node(node).Cluster().ClearTopicHistory("realm1", topic, "", func(err error) { result = err })
+	})
+	w.Advance(100 * time.Millisecond)
+	return result
+}
+
+func TestClearedHistoryStaysClearedWithAnOlderBackup(t *testing.T) {
+	t.Parallel()
+	source := newDurableWorld(t, "a")
+	source.publish("a", "realm1", "", "room.1", "1", "2")
+	source.publish("a", "realm1", "", "room.2", "1", "2")
+	older := source.backup("a")
+	if err := errors.Join(source.clearHistory("a", "room.1"), source.clearHistory("a", "room.2")); err != nil {
+		t.Fatal(err)
+	}
+	source.publish("a", "realm1", "", "room.2", "3")
+	newer := source.backup("a")
+	for _, order := range [][2][]durable.Record{{older, newer}, {newer, older}} {
+		for _, target := range []string{"x", "y", "z"} {
+			w := newDurableWorld(t, "x", "y", "z")
+			w.restore(target, order[0])
+			w.crash()
+			w.start("x", "y", "z")
+			if r := w.restore("x", order[1]); r.OverLimit+r.Expired+r.Skipped != 0 {
+				t.Errorf("the result is %+v", r)
+			}
+			w.expectHistory("room.1", "")
+			w.expectHistory("room.2", "3")
+		}
+	}
+	if r := source.restore("a", older); r != (cluster.MergeResult{Merged: 4, Outdated: 4}) {
+		t.Errorf("on the node that has cleared them, the result is %+v", r)
+	}
+}
+
+func TestBackupDoesNotListOtherNodes(t *testing.T) {
+	t.Parallel()
+	source := newDurableWorld(t, "a", "b")
+	source.fill("a")
+	for _, records := range [][]durable.Record{source.backup("a"), source.disks["a"].Records()} {
+		w := newDurableWorld(t, "x")
+		w.restore("x", records)
+		w.Advance(time.Minute)
+		if absent := w.node("x").Cluster().Report().Histories.Absent; absent != nil {
+			t.Errorf("after the restore, %q are absent", absent)
+		}
+	}
+	if i := slices.IndexFunc(source.backup("a"), func(r durable.Record) bool { return !durable.InBackup(r.Key) }); i >= 0 {
+		t.Errorf("record %d describes the store", i)
 	}
 }

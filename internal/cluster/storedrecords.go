@@ -131,7 +131,7 @@ func (c *Cluster) Restore(records []durable.Record, done func(MergeResult)) erro
 type MergeResult struct {
 	Merged       int // including those that were known already, and the following three
 	Expired      int
-	Outdated     int    // retained events that were replaced or cleared later
+	Outdated     int    // events that were replaced or cleared later
 	OverLimit    int    // events that a limit has displaced, which may be others than the merged ones
 	Skipped      int    // because they are invalid, their realm is not durable, or their history is not configured
 	SkippedRealm string // of the first of those
@@ -148,7 +148,8 @@ type merger struct {
 	bounds    []durable.Record  // of the topics
 	displaced map[string]int    // the events of histories that OverLimit counts, by realm
 	dropped   map[uint64]bool   // the events of per-topic histories that were counted
-	stamp     int64             // of the latest such event that was merged
+	rejected  []topicEvent      // those of them that have not expired
+	stamp     int64             // of the per-topic event that is being merged
 	limited   route.LimitCounts // of the Retention at the beginning
 
 	// These are merged in bulk.
@@ -156,6 +157,11 @@ type merger struct {
 	history         int // the index of the history that events belong to
 	events          []*broker.HistoryEvent
 	restoredHistory bool
+}
+
+type topicEvent struct {
+	key   pertopic.Key
+	stamp int64
 }
 
 // newMerger begins a merge, which must end with finish.
@@ -229,14 +235,25 @@ func (m *merger) droppedTopicEvent(k pertopic.Key, e wire.Record) {
 	limits, _ := histories.Limits(k.Topic)
 	switch expired := pertopic.Expired(e, limits, m.ExpiryWall()) || m.expiredBefore(k, e); {
 	case !expired:
-		m.OverLimit++
-		m.displaced[k.Realm]++
+		m.rejected = append(m.rejected, topicEvent{k, e.Stamp})
 	case e.Stamp == m.stamp:
 		m.Expired++
 	default:
 		return // it is the node's own, and is counted if the backup has it too
 	}
 	m.dropped[e.ID] = true
+}
+
+// countRejected tells cleared events from displaced ones, which an Observer cannot.
+func (m *merger) countRejected() {
+	for _, e := range m.rejected {
+		if m.topicHistories.WasCleared(e.key, e.stamp) {
+			m.Outdated++
+		} else {
+			m.OverLimit++
+			m.displaced[e.key.Realm]++
+		}
+	}
 }
 
 func (m *merger) mergeRetained(realm string, r durable.Record) bool {
@@ -272,6 +289,7 @@ func (m *merger) finish() {
 	m.finishHistory()
 	m.storage.merging = nil // the events that the bounds remove were dropped before the disk or backup was written
 	m.finishBounds()
+	m.countRejected()
 	m.revocations.Restore(m.revoked)
 	for _, e := range m.revoked {
 		if _, current := m.Revocations().Get(e.Key); !current && m.fromDisk {
