@@ -22,6 +22,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $value }} peer(s) that have probably crashed"
           description: Read the end of their logs, and restart them.
+      - alert: KleeblattHistoryIncomplete
+        expr: kleeblatt_alarm{name="history_incomplete"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reads incomplete histories, because {{ $value }} node(s) are absent"
+          description: >-
+            `kleeblatt status` names the nodes. Start them with their data directories, or run
+            `kleeblatt forget NODE` for those that will not return.
       - alert: KleeblattClientsRefused
         expr: max_over_time(kleeblatt_alarm{name="clients_refused"}[5m]) > 0
         labels: {severity: critical}

@@ -41,7 +41,8 @@ type pageNode struct {
 	Name     string   `json:"name"`
 	State    string   `json:"state"`    // from nodeStates, or "self"
 	Label    string   `json:"label"`    // the state for display
-	Lasts    string   `json:"lasts"`    // the time in that state
+	Lasts    string   `json:"lasts"`    // the time in that state, or "" if that is unknown
+	Missed   bool     `json:"missed"`   // it is lost or may have events, so an operator may want to forget it
 	Sessions int      `json:"sessions"` // as last reported
 	Apart    []string `json:"apart"`    // the nodes to which it reports no direct link
 	Link     string   `json:"link"`     // Member.Link; "" for this node
@@ -79,6 +80,7 @@ var nodeStates = [...]struct{ state, label string }{
 	alarm.Crashed:   {"crashed", "probably crashed"},
 	alarm.Left:      {"left", "shut down"},
 	alarm.Forgotten: {"forgotten", "forgotten"},
+	alarm.Unknown:   {"absent", "absent"},
 }
 
 // guarded is what a request without a token gets from a port that other machines can reach.
@@ -108,8 +110,12 @@ func newPicture(h *handler, look *Look, meter *linkMeter) picture {
 	rates := meter.update(look.At, c.Links)
 	for _, n := range look.Nodes {
 		d := pageNode{
-			Name: n.Name, State: nodeStates[n.State].state, Label: nodeStates[n.State].label, Lasts: alarm.Duration(look.At.Sub(n.Since)),
+			Name: n.Name, State: nodeStates[n.State].state, Label: nodeStates[n.State].label,
 			Sessions: n.Sessions, Apart: orEmpty(n.Apart), Link: "none", Traffic: rates[n.Name],
+			Missed: n.State == alarm.CutOff || n.State == alarm.Crashed || n.HoldsHistory && n.State != alarm.Reached && n.State != alarm.Joining,
+		}
+		if n.State != alarm.Unknown {
+			d.Lasts = alarm.Duration(look.At.Sub(n.Since))
 		}
 		if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.Name == n.Name }); i >= 0 {
 			d.Link, d.Via, d.RTTus = s.Members[i].Link, s.Members[i].Via, s.Members[i].RTTus

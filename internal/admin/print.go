@@ -5,6 +5,7 @@ package admin
 import (
 	"fmt"
 	"io"
+	"slices"
 	"text/tabwriter"
 	"time"
 )
@@ -49,6 +50,11 @@ func (s *Status) Print(out io.Writer) error {
 			rtt = (time.Duration(m.RTTus) * time.Microsecond).String()
 		}
 		line(m.Name, m.State, m.Link, rtt, m.Epoch)
+	}
+	for _, name := range s.Absent {
+		if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Name == name }) {
+			fmt.Fprintf(w, "%s\tabsent\tnone\t-\t-\t-\t-\n", name)
+		}
 	}
 	return w.Flush()
 }

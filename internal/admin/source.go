@@ -33,6 +33,8 @@ type Status struct {
 	// over the parts that are routed by, in hexadecimal: equal on two nodes that agree
 	Digest   string `json:"digest"`
 	Sessions int    `json:"sessions"`
+	// Absent are the nodes that make reads of histories with per_topic incomplete. They need not be members.
+	Absent []string `json:"absent,omitempty"`
 	// what Source.Alarms tells
 	Summary string        `json:"summary"`
 	Alarms  []alarm.Alarm `json:"alarms"`

@@ -39,6 +39,7 @@ func TestEachAlarm(t *testing.T) {
 			f.Nodes[1].State, f.Nodes[1].NeverLinked, f.Nodes[1].Advertised = CutOff, true, "10.0.2.15:7946"
 		}},
 		{"node_lost", "n3", "set advertise on n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].NeverLinked = Crashed, true }},
+		{"history_incomplete", "n3", "run: kleeblatt forget n3", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].HoldsHistory = Unknown, true }},
 		{"address_unreachable", "n2", "check advertise", func(f *Facts) { f.Nodes[0].NeverProbed = true }},
 		{"seed_unreachable", "file:seeds", "seed file:seeds is unusable: gone", func(f *Facts) { f.UnusableSeeds = map[string]string{"file:seeds": "gone"} }},
 		{"node_lost", "n2", "node n2 has probably crashed", func(f *Facts) { f.Nodes[0].State = Crashed }},

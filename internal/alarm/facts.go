@@ -61,10 +61,12 @@ type BadURL struct {
 type Node struct {
 	Name     string
 	State    State
-	Since    time.Time // of that state
+	Since    time.Time // of that state; may be zero for Unknown
 	Why      string    // there is no link to it; "" if that is not known
 	Sessions int       // that it had when it was last heard of
 	Apart    []string  // nodes that it does not reach directly, although this node reaches them
+
+	HoldsHistory bool // it is absent and may have events, so reads of histories with per_topic are incomplete
 
 	Advertised string // its gossip address
 	// NeverProbed means that no gossip probe of its current incarnation has had a response, although there was
@@ -89,6 +91,7 @@ const (
 	Crashed                // its host answers, and its process is gone
 	Left                   // it said goodbye
 	Forgotten              // an operator, or another node at its address, has said that it will not come back
+	Unknown                // only the roll of the histories still expects it
 )
 
 // Count is a number under a label.

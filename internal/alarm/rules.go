@@ -79,6 +79,17 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "history_incomplete", severity: Critical, after: startTime,
+		remedy: "Start the node with its data directory, or restore the connection to it. Forgetting it gives up the events that no other node has",
+		find: func(f, _ *Facts, found func(finding)) {
+			for _, n := range f.Nodes {
+				if n.HoldsHistory {
+					found(finding{about: n.Name, text: "reads of histories with per_topic are incomplete, because node " + n.Name +
+						" is absent and may have events. If it will not return, run: kleeblatt forget " + n.Name})
+				}
+			}
+		},
+	}, {
 		name: "disk_behind", severity: Critical, hold: countedHold,
 		remedy: "The node keeps serving from memory, and catches up when the disk allows it. Correct the cause, or check " +
 			"the disk. Do not stop all nodes in the meantime, or run kleeblatt backup first",

@@ -33,6 +33,9 @@ func Summary(f *Facts, now time.Time) string {
 	if g := peers[Crashed]; len(g) > 0 {
 		add("%s probably crashed %s ago.", g.subject(), g.age(now))
 	}
+	if g := peers[Unknown]; len(g) > 0 {
+		add("%s %s absent.", g.subject(), g.verb("is", "are"))
+	}
 	add("%s", connectivity(peers[Reached], len(sentences) > 0))
 	if g := peers[Joining]; len(g) > 0 {
 		add("%s %s joining.", g.subject(), g.verb("is", "are"))

@@ -67,6 +67,16 @@ func (s *Sample) Facts() alarm.Facts {
 			Advertised: p.Advertised, NeverProbed: p.NeverProbed, NeverLinked: p.AddressUntried,
 		})
 	}
+	for _, name := range s.Cluster.Histories.Absent {
+		if i := slices.IndexFunc(f.Nodes, func(n alarm.Node) bool { return n.Name == name }); i < 0 {
+			f.Nodes = append(f.Nodes, alarm.Node{Name: name, State: alarm.Unknown, HoldsHistory: true})
+		} else {
+			f.Nodes[i].HoldsHistory = true
+			if f.Nodes[i].State == alarm.Forgotten { // it was never linked, or another node has taken its address
+				f.Nodes[i].State = alarm.Unknown
+			}
+		}
+	}
 	slices.SortFunc(f.Nodes, func(a, b alarm.Node) int { return cmp.Compare(a.Name, b.Name) })
 	return f
 }

@@ -94,6 +94,7 @@ func (s *Sample) Status() admin.Status {
 			Name: p.Name, Epoch: p.Life.Epoch, State: p.StateName(), Link: p.Link, Via: p.Via, RTTus: p.RTT.Microseconds(),
 		})
 	}
+	status.Absent = s.Cluster.Histories.Absent
 	return status
 }
 
@@ -130,6 +131,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
 		alarm.Count{Label: "history reads", Value: s.Cluster.Histories.ReadsRefused},
+		alarm.Count{Label: "cleared histories", Value: s.Cluster.Histories.ClearsRefused},
 		alarm.Count{Label: "kept subscriptions without a subscriber", Value: s.Cluster.LapsedEarly},
 		alarm.Count{Label: "revocations per realm", Value: s.Cluster.RevocationsRefused.RealmFull},
 		alarm.Count{Label: "revocations of all realms", Value: s.Cluster.RevocationsRefused.NodeFull},

@@ -34,7 +34,7 @@ export function nodeRows(status) {
  * @param {NodeRow} n
  */
 export function stateOf(n) {
-  if (n.state === "cut-off" || n.state === "crashed") return {rank: 0, tone: "critical", label: n.label};
+  if (n.missed) return {rank: 0, tone: "critical", label: n.label};
   if (n.state === "left" || n.state === "forgotten") return {rank: 4, tone: "idle", label: n.label};
   if (n.state === "joining") return {rank: 1, tone: "warning", label: n.label};
   if (n.missing) return {rank: 1, tone: "warning", label: "no traffic data"};
@@ -50,7 +50,7 @@ const nodes = new Table("nodes", {
   columns: [
     {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), width: 10.5, link: (n) => isUp(n) ? link("sessions", {q: n.name}) : ""},
     {key: "state", title: "State", value: (n) => stateOf(n).rank + 1, tone: (n) => "wrap sign " + stateOf(n).tone,
-      text: (n) => stateOf(n).label + (isUp(n) ? "" : ` (${n.lasts})`)},
+      text: (n) => stateOf(n).label + (isUp(n) || !n.lasts ? "" : ` (${n.lasts})`)},
     {key: "sessions", title: "Sessions", value: (n) => isUp(n) ? n.sessions : undefined, format: count, width: 5.4},
     {key: "events", title: "Delivered/s", value: (n) => n.rates?.deliveries_per_s, format: count, class: "medium", width: 6.6},
     {key: "calls", title: "Calls/s", value: (n) => n.rates?.calls_per_s, format: count, class: "medium", width: 4.8},
@@ -96,9 +96,9 @@ function actions({node, nodes}) {
   return [
     {name: "Reload this node", path: "/reload", warning: `${node} will reload its configuration. ${effect}`},
     {name: "Drain this node", path: "/drain", warning: `${node} will stop accepting clients, let calls in flight finish and exit. It does not restart itself.`},
-    ...nodes.filter((n) => n.state === "cut-off" || n.state === "crashed").map((n) => ({
+    ...nodes.filter((n) => n.missed).map((n) => ({
       name: "Forget " + nodeName(n.name), path: "/forget?node=" + encodeURIComponent(n.name),
-      warning: `All reachable nodes will treat ${n.name} as permanently lost and clear its alarms. Do this only if it will not return. If it does return, it joins like any other node.`,
+      warning: `All reachable nodes will treat ${n.name} as permanently lost and clear its alarms, and reads of histories will no longer report that they may lack its events. Do this only if it will not return. If it does return, it joins like any other node.`,
     })),
   ];
 }

@@ -71,7 +71,7 @@ export function attentionItems() {
  * @param {Status} status
  */
 function statements(status) {
-  const lost = status.nodes.some((n) => n.state === "cut-off" || n.state === "crashed");
+  const lost = status.nodes.some((n) => n.missed);
   /** @type {{tone: string, text: string}[]} */
   const list = [{tone: lost ? "critical" : status.nodes.some((n) => n.apart.length) ? "info" : "well", text: withNodeNames(status.summary)}];
   const add = (/** @type {string} */ tone, /** @type {string} */ text) => list.push({tone, text});
