@@ -174,6 +174,8 @@ func (n *adminNode) send(ctx context.Context, method, path string, query url.Val
 		return nil, errors.New("the node rejected the token: it does not match the node's admin_token_file")
 	case response.StatusCode == http.StatusConflict:
 		return nil, errors.New(text)
+	case response.StatusCode == http.StatusNotFound:
+		return nil, fmt.Errorf("%s: %s: %s: the node may run an older version, or this is not its admin port", n.url, response.Status, text)
 	}
 	return nil, fmt.Errorf("%s: %s: %s", n.url, response.Status, text)
 }

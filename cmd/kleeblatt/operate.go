@@ -57,8 +57,8 @@ var forgetCommand = &command{
 	args:    "[--admin NODE] LOST",
 	summary: "remove a permanently lost node from the cluster",
 	help: `
-All reachable nodes are notified and stop reporting the node LOST as unreachable. If that node does return, it
-joins like any other node.
+All reachable nodes are notified and stop reporting the node LOST as unreachable. Reads of histories no longer report
+that they may lack its events. If that node does return, it joins like any other node.
 ` + whichNode,
 }
 

@@ -9,6 +9,7 @@
 //	/debug/pprof/   Go's profiles, only with full access (profile.go)
 //
 //	for operators: /sessions, /explain, and POST /reload, /drain, /forget and /end (act.go, page.go)
+//	stored events: /retained (retained.go), POST /history/get and /history/clear (history.go), POST /backup and /restore (backup.go)
 //
 //	GET ──► Host check ──► handler ──► Source (the node) ──► bytes
 //	POST ─► Host check ──► token ──► action ──► Operator (the node) ──► a sentence

@@ -21,15 +21,16 @@ import (
 
 // Config is what a Server needs.
 type Config struct {
-	Addr     string      // host:port; port 0 is any free one
-	Hosts    []string    // further names under which it may be asked
-	TLS      *tls.Config // nil: HTTP
-	Source   Source
-	Operator Operator       // does what operators ask for; nil: there is nobody to do it
-	Retained RetainedEvents // nil: the routes for retained events do not exist
-	Traffic  TrafficSource  // nil: the routes for traffic do not exist
-	Backups  Backups        // nil: the routes for backups do not exist
-	Cluster  Cluster        // nil: requests cannot be sent to all nodes
+	Addr      string      // host:port; port 0 is any free one
+	Hosts     []string    // further names under which it may be asked
+	TLS       *tls.Config // nil: HTTP
+	Source    Source
+	Operator  Operator       // does what operators ask for; nil: there is nobody to do it
+	Retained  RetainedEvents // nil: the routes for retained events do not exist
+	Histories Histories      // nil: the routes for histories do not exist
+	Traffic   TrafficSource  // nil: the routes for traffic do not exist
+	Backups   Backups        // nil: the routes for backups do not exist
+	Cluster   Cluster        // nil: requests cannot be sent to all nodes
 	// Tokens reads the tokens of which an operator's request must have one. nil: this port takes no such requests.
 	Tokens func() ([]Token, error)
 	// Refused is told of each request without the right token: where it came from and, if there is no right one,
@@ -120,26 +121,27 @@ func (s *Server) Close() error {
 }
 
 type handler struct {
-	src      Source
-	hosts    hosts
-	operator Operator
-	nodes    Cluster
-	sampler  *logsample.Sampler
-	backups  Backups
-	traffic  TrafficSource
-	retained RetainedEvents
-	tokens   func() ([]Token, error)
-	refused  func(from string, unreadable error)
-	guarded  bool
-	own      bool // it serves the socket of the node's own user
-	log      *slog.Logger
+	src       Source
+	hosts     hosts
+	operator  Operator
+	nodes     Cluster
+	sampler   *logsample.Sampler
+	backups   Backups
+	traffic   TrafficSource
+	retained  RetainedEvents
+	histories Histories
+	tokens    func() ([]Token, error)
+	refused   func(from string, unreadable error)
+	guarded   bool
+	own       bool // it serves the socket of the node's own user
+	log       *slog.Logger
 }
 
 func newHandler(cfg *Config) *handler {
 	h := &handler{
 		src: cfg.Source, hosts: ownHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retained: cfg.Retained,
 		tokens: cfg.Tokens, refused: cfg.Refused, guarded: cfg.Guarded, log: cfg.Log, sampler: cfg.Sampler, nodes: cfg.Cluster,
-		traffic: cfg.Traffic,
+		traffic: cfg.Traffic, histories: cfg.Histories,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -179,6 +181,9 @@ func (h *handler) paths() *http.ServeMux {
 	}
 	if h.retained != nil {
 		h.addRetained(mux)
+	}
+	if h.histories != nil {
+		h.addHistories(mux)
 	}
 	return mux
 }

@@ -61,7 +61,7 @@ type Rule struct {
 // no rule denies any. So a pattern never gives more than its URIs would give one by one.
 //
 // Calls that end what others have (see Ends) need a rule whose own URI is in a reserved name space. A rule
-// for "everything" does not allow them, but it may deny them. Revocations (see NeedsExactRule) need an exact rule.
+// for "everything" does not allow them, but it may deny them. Some need an exact rule (see NeedsExactRule).
 //
 // A template counts like the rules that result from inserting each of the session's values.
 type Rules struct {
@@ -159,16 +159,16 @@ func Ends(procedure string) bool {
 	switch procedure {
 	case wamp.ProcedureSessionKill, wamp.ProcedureSessionKillByAuthID, wamp.ProcedureSessionKillByAuthRole, wamp.ProcedureSessionKillAll,
 		wamp.ProcedureRemoveCallee, wamp.ProcedureRemoveSubscriber, wamp.ProcedureForget,
-		wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken:
+		wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken, wamp.ProcedureHistoryClear:
 		return true
 	}
 	return false
 }
 
 // NeedsExactRule reports whether only a rule with exactly this URI can allow an action. The revoke procedures share their
-// prefix with kleeblatt.user.list, which existing rules and authorizers grant to ordinary users.
+// prefix with kleeblatt.user.list, which existing rules and authorizers grant to ordinary users. Clearing a history cannot be undone.
 func NeedsExactRule(a Action, uri string) bool {
-	return a == Call && (uri == wamp.ProcedureRevokeUser || uri == wamp.ProcedureRevokeToken)
+	return a == Call && (uri == wamp.ProcedureRevokeUser || uri == wamp.ProcedureRevokeToken || uri == wamp.ProcedureHistoryClear)
 }
 
 // AllowsExactly reports whether an exact rule without placeholders allows the action for the URI.

@@ -4,8 +4,9 @@
 // A node answers from its own tables what every node knows. For what only the owner of a session knows, it asks each
 // peer for its part (gather.go). If a peer that may have sessions does not respond, the result is marked incomplete.
 //
-// Operators also ask for the details of a session (sessiondetail.go) or a topic (topicdetail.go), why a client misses
-// events or cannot make a call (verdicts.go), and for a reload of every node (reloadall.go).
+// Operators also ask for the details of a session (sessiondetail.go) or a topic (topicdetail.go), for a history
+// (historyadmin.go), why a client misses events or cannot make a call (verdicts.go), and for a reload of every node
+// (reloadall.go).
 //
 // To add a meta procedure:
 //

@@ -67,7 +67,7 @@ func (a RetainedAdmin) Get(realm, topic string) (found []admin.RetainedEvent, er
 	for _, e := range r.Retained().Of(topic) {
 		if !e.Void {
 			x := adminEvent(r, e)
-			if x.Args, x.Kwargs, err = jsonPayload(e); err != nil {
+			if x.Args, x.Kwargs, err = jsonPayload(e.Body); err != nil {
 				return nil, fmt.Errorf("the retained event of %s cannot be shown as JSON: %w", wamp.Quoted(topic), err)
 			}
 			found = append(found, x)
@@ -82,9 +82,9 @@ func (a RetainedAdmin) Get(realm, topic string) (found []admin.RetainedEvent, er
 	return found, nil
 }
 
-func jsonPayload(e *broker.RetainedEvent) (args, kwargs json.RawMessage, err error) {
+func jsonPayload(frame string) (args, kwargs json.RawMessage, err error) {
 	var f wire.Frame
-	if err := f.Parse(wamp.Octets(e.Body)); err != nil {
+	if err := f.Parse(wamp.Octets(frame)); err != nil {
 		return nil, nil, err
 	}
 	raw := f.Payload.Raw

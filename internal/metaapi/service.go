@@ -28,6 +28,7 @@ type Cluster interface {
 	Barrier(timeout time.Duration, done func(acked, of int))
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	ReadTopicHistory(realm, topic, user string, done func(pertopic.Result))
+	ClearTopicHistory(realm, topic, user string, done func(error))
 	Forget(name string) bool
 	GatherSettings(done func(sums map[string]map[string]uint64))
 	ClearRetained(realm, topic string) route.Limit
@@ -62,6 +63,8 @@ type Config struct {
 	Executors      []Executor
 	// Reload reloads the node's configuration outside the loops, logs the action, and calls done on the cluster loop.
 	Reload func(a *admin.Action, done func(admin.Reloaded, error))
+	// Log records what a client has done to other clients' data.
+	Log func(message string, keysAndValues ...any)
 }
 
 // Service answers the queries of one node.
@@ -124,6 +127,8 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.events(q, answer)
 	case route.QueryLast:
 		s.topicEvents(q, answer)
+	case route.QueryHistoryClear:
+		s.clearHistory(q, answer)
 	case route.QueryRetainedClear:
 		s.clearRetained(q, answer)
 	case route.QueryRetainedList:

@@ -56,8 +56,7 @@ func (s *Service) DescribeTopic(q admin.TopicQuery, done func(*admin.TopicDetail
 		})
 	}
 	for _, h := range r.Histories() {
-		// A history has no subscription until one of its replicas has started to record.
-		if !worker.Covers(h.Match, h.Topic, q.Topic) || r.Cell.Load().Broker.Get(broker.Key{Match: h.Match, Topic: h.Topic}) == nil {
+		if !worker.Covers(h.Match, h.Topic, q.Topic) || !isRecording(r, &h) {
 			continue
 		}
 		at := add(h.Match, h.Topic)
@@ -76,12 +75,18 @@ func (s *Service) DescribeTopic(q admin.TopicQuery, done func(*admin.TopicDetail
 	join.Done()
 }
 
+// isRecording reports whether a history without per_topic can be read. It has no subscription until one of its replicas has started to
+// record. r may be nil.
+func isRecording(r *route.Realm, h *route.HistoryConfig) bool {
+	return r != nil && r.Cell.Load().Broker.Get(broker.Key{Match: h.Match, Topic: h.Topic}) != nil
+}
+
 func latestRetained(r *route.Realm, q *admin.TopicQuery) *admin.RetainedEvent {
 	for _, e := range r.Retained().Of(q.Topic) {
 		if !e.Void {
 			x := adminEvent(r, e)
 			if q.Payload && x.Size <= admin.MaxShownPayloadBytes {
-				x.Args, x.Kwargs, _ = jsonPayload(e) // /retained/get reports why a payload has no JSON form
+				x.Args, x.Kwargs, _ = jsonPayload(e.Body) // /retained/get reports why a payload has no JSON form
 			}
 			return &x
 		}

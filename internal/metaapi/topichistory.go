@@ -1,12 +1,16 @@
 package metaapi
 
 import (
+	"errors"
+
 	"kleeblatt/internal/eventstore/history"
 	"kleeblatt/internal/eventstore/pertopic"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 )
+
+const readsFull = "the node has reached its limit of waiting history reads; open fewer topics at a time, and retry"
 
 // hasTopicHistory reports whether the subscription of a query is an exact one whose topic has a history of its own.
 func (s *Service) hasTopicHistory(q *route.Query) bool {
@@ -25,13 +29,12 @@ func (s *Service) topicEvents(q *route.Query, answer func(route.Response)) {
 		answer(route.Response{Err: wamp.ErrNotAuthorized, Text: "only subscribers can read a history with per_topic; subscribe first"})
 		return
 	}
-	// Another worker may have acknowledged a publication that it has not handed to the cluster loop yet.
-	join := machine.NewJoin(func() {
+	s.afterWorkers(func() {
 		s.cluster.ReadTopicHistory(q.Realm, q.URI, q.Owner.User, func(r pertopic.Result) {
 			a := route.Response{Records: r.Records, Cut: r.Cut}
 			switch {
 			case r.Refused:
-				a = route.Response{Err: wamp.ErrUnavailable, Text: "the node has reached its limit of waiting history reads; open fewer topics at a time, and retry"}
+				a = route.Response{Err: wamp.ErrUnavailable, Text: readsFull}
 			case !r.Available:
 				a = route.Response{Err: wamp.ErrUnavailable, Text: "the nodes that keep the history of " + wamp.Quoted(q.URI) + " are unreachable; retry later"}
 			case q.Kind == route.QueryEvents:
@@ -41,6 +44,29 @@ func (s *Service) topicEvents(q *route.Query, answer func(route.Response)) {
 			answer(a)
 		})
 	})
+}
+
+// clearHistory answers kleeblatt.history.clear.
+func (s *Service) clearHistory(q *route.Query, answer func(route.Response)) {
+	s.afterWorkers(func() {
+		s.cluster.ClearTopicHistory(q.Realm, q.URI, q.Owner.User, func(err error) {
+			if err == nil {
+				s.config.Log("cleared a history", "realm", q.Realm, "topic", q.URI, "authid", q.History.AuthID, "session", q.Caller)
+				answer(q.Return(nil, nil))
+				return
+			}
+			uri := wamp.ErrUnavailable
+			if errors.Is(err, pertopic.ErrNoHistory) {
+				uri = wamp.ErrNoHistory
+			}
+			answer(route.Response{Err: uri, Text: "cannot clear the history of " + wamp.Quoted(q.URI) + ": " + err.Error()})
+		})
+	})
+}
+
+// afterWorkers runs f on the cluster loop when that has every publication that the workers have accepted so far.
+func (s *Service) afterWorkers(f func()) {
+	join := machine.NewJoin(f)
 	for _, e := range s.executors {
 		join.Add()
 		e.Later(func() { e.ToCluster(join.Done) })

@@ -32,6 +32,7 @@ func (n *Node) startAdmin() error {
 	a.Addr, a.Hosts, a.Operator, a.Guarded, a.Refused = c.Admin, c.AdminHosts, operator{n}, c.AdminGuarded(), n.clients.AdminRejected
 	a.Retained = metaapi.RetainedAdmin{Realms: n.realms, OnLoop: n.onMeta}
 	a.Backups, a.Cluster, a.Sampler = backups{n}, metaapi.ClusterAdmin{OnLoop: n.onMeta}, n.clients.Sampler
+	a.Histories = metaapi.HistoryAdmin{Realms: n.realms, Loop: metaapi.ClusterAdmin{OnLoop: n.onMeta}}
 	a.Traffic = n.trafficSource()
 	if a.Guarded {
 		a.TLS = n.portTLS()

@@ -21,6 +21,7 @@ func (n *Node) startClusterLoop() {
 	n.home.cluster, n.home.mesh = n.cluster, n.cluster.Mesh()
 	c := metaapi.Config{Name: n.name, Realms: n.realms, LocalDirectory: n.cfg.Directory == config.Query, Cluster: n.cluster}
 	c.Reload = n.reloadForCluster
+	c.Log = n.log.Info
 	for _, h := range n.executors {
 		c.Executors = append(c.Executors, h)
 	}

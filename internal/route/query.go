@@ -56,6 +56,8 @@ const (
 
 	QueryRetainedClear // URI
 	QueryRetainedList  // Retained
+
+	QueryHistoryClear // URI, Wait; never sent between nodes
 )
 
 // Query is a call of a meta procedure with its parsed arguments. Its receiver owns it.

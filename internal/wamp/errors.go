@@ -158,7 +158,8 @@ const (
 	// Remedy: Retry with backoff. If the error persists, raise the limit that the message names or add callees.
 	ErrUnavailable = "wamp.error.unavailable"
 
-	// ErrNoHistory means that a subscriber requested the last events of a topic that has no history of its own.
+	// ErrNoHistory means that a client requested the last events of a topic that has no history of its own, or tried to
+	// clear that history.
 	//
 	// Remedy: Add an entry with `per_topic` that matches the realm and the topic to the setting `history`.
 	ErrNoHistory = "kleeblatt.error.no_history"

@@ -173,6 +173,20 @@ const (
 	ProcedureFlushTestaments = "wamp.session.flush_testaments"
 )
 
+// Histories.
+const (
+	// ProcedureHistoryClear deletes the history of a topic with `per_topic` in the caller's realm, on all nodes and disks.
+	// Subscribers are not notified. It needs a rule with exactly this URI, and no right on the topic.
+	//
+	// Arguments: `topic`.
+	//
+	// Result: None.
+	//
+	// Errors: `kleeblatt.error.no_history` if the topic has no history with `per_topic`. `wamp.error.unavailable` while a node
+	// that may have events is absent, while the cluster has a node of release 0.3, or at the limit of cleared histories.
+	ProcedureHistoryClear = "kleeblatt.history.clear"
+)
+
 // Retained events.
 const (
 	// ProcedureRetainedClear deletes the retained events of a topic on all nodes, whatever their recipient filters.
@@ -484,14 +498,14 @@ const (
 	//     may apply, and `authorizer` those that an authorizer decides
 	ProcedureExplain = "kleeblatt.cluster.explain"
 
-	// ProcedureForget notifies all nodes that a lost node will not return, so it no longer counts as partitioned. If
-	// it does return, it joins normally. Restricted.
+	// ProcedureForget notifies all nodes that a lost node will not return, so it no longer counts as partitioned, and
+	// no longer makes reads of histories incomplete. If it does return, it joins normally. Restricted.
 	//
 	// Arguments: `node`, the node's name.
 	//
 	// Result: None.
 	//
-	// Errors: `wamp.error.invalid_argument` if the node still counts as alive, or if no partitioned node has this name.
+	// Errors: `wamp.error.invalid_argument` if the node still counts as alive, or if no absent node has this name.
 	ProcedureForget = "kleeblatt.cluster.forget"
 
 	// TopicNodeUp is published when this node starts or resumes routing to a peer.

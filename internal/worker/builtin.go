@@ -27,6 +27,8 @@ const (
 	// barrierWaitMax is the longest time that a client may give. A node that is silent for as long is hidden,
 	// and the barrier does not wait for it any more.
 	barrierWaitMax = time.Minute
+	// historyClearWait allows for the two reads of kleeblatt.history.clear, each of which can restart.
+	historyClearWait = 10 * time.Second
 )
 
 // builtin is one of them. Either the owner of the tables answers it, and read takes the arguments into q:
@@ -89,6 +91,7 @@ func init() {
 		{uri: wamp.ProcedureCountSubscribers, kind: route.QuerySubscriberCount, read: readID},
 		{uri: wamp.ProcedureRemoveSubscriber, kind: route.QueryRemoveSubscriber, read: readRemove, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureGetEvents, long: true, kind: route.QueryEvents, read: readEvents, may: (*Worker).mayRead},
+		{uri: wamp.ProcedureHistoryClear, kind: route.QueryHistoryClear, read: readHistoryClear, may: (*Worker).mayEnd},
 		{uri: wamp.ProcedureRetainedClear, kind: route.QueryRetainedClear, read: readURI, may: (*Worker).mayClear},
 		{uri: wamp.ProcedureRetainedList, long: true, kind: route.QueryRetainedList, read: readRetainedList, may: (*Worker).mayList},
 		{uri: wamp.ProcedureUserList, long: true, kind: route.QueryUsers, read: readNothing},
@@ -258,6 +261,11 @@ func readURI(q *route.Query, args []any, _ codec.Dict) (err, text string) {
 		}
 	}
 	return wrongArgument(args, 0, "a URI")
+}
+
+func readHistoryClear(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
+	q.Wait = historyClearWait
+	return readURI(q, args, kwargs)
 }
 
 // readWait reads an optional number of milliseconds.

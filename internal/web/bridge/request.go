@@ -201,6 +201,7 @@ var statuses = map[string]int{
 	wamp.ErrNoSuchSession:          http.StatusNotFound,
 	wamp.ErrNoSuchRegistration:     http.StatusNotFound,
 	wamp.ErrNoSuchSubscription:     http.StatusNotFound,
+	wamp.ErrNoHistory:              http.StatusNotFound,
 	wamp.ErrPayloadSizeExceeded:    http.StatusRequestEntityTooLarge,
 	wamp.ErrFeatureNotSupported:    http.StatusNotImplemented,
 	wamp.ErrCanceled:               http.StatusBadGateway, // the callee is gone

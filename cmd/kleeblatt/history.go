@@ -1,0 +1,114 @@
+//go:build !slim
+
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"kleeblatt/internal/admin"
+)
+
+var historyCommand = &command{
+	name:    "history",
+	args:    "[--admin NODE] [--realm REALM] get TOPIC | clear TOPIC",
+	summary: "show or delete the event history of a topic",
+	help: `
+get prints the stored events, oldest first, one line of JSON each. If a node that may have further events is absent, it
+prints the others, and the exit status is 1.
+
+clear deletes a history with per_topic on all nodes and disks, without notifying subscribers. It fails while such a
+node is absent.
+` + whichNode,
+}
+
+func init() { historyCommand.run = runHistory }
+
+func runHistory(ctx context.Context, words []string, io stdio) error {
+	fs := historyCommand.flags(io)
+	var node nodeFlags
+	node.add(fs, "")
+	realm := fs.String("realm", "realm1", "`REALM` of the topic")
+	asJSON := jsonFlag(true)
+	asJSON.add(fs)
+	words, err := parse(fs, words)
+	switch {
+	case err != nil:
+		return err
+	case len(words) == 0 || words[0] != "get" && words[0] != "clear":
+		return usagef("specify get or clear")
+	case len(words) != 2 || words[1] == "":
+		return usagef("specify one TOPIC")
+	}
+	query := url.Values{"realm": {*realm}, "topic": {words[1]}}
+	if words[0] == "clear" {
+		return node.tell(ctx, io.out, "/history/clear", query)
+	}
+	n, err := node.node()
+	if err != nil {
+		return err
+	}
+	h, err := n.history(ctx, query)
+	if err != nil {
+		return err
+	}
+	if err := printHistory(io, h.Events, bool(asJSON)); err != nil {
+		return err
+	}
+	switch {
+	case h.Evicted:
+		io.say("warning: events are missing, because limits.history_bytes or a smaller limit of the history has evicted them")
+	case h.More:
+		io.say("the topic has had older events, which the limits of its history have displaced")
+	case len(h.Events) == 0 && h.Complete:
+		io.say("the history is empty")
+	}
+	switch {
+	case h.Complete:
+		return nil
+	case len(h.Absent) == 0:
+		return errors.New("the history may be incomplete, because not every node has responded: retry later")
+	}
+	return fmt.Errorf("the history may be incomplete, because nodes are absent (%s): retry when they are back, or run kleeblatt forget NODE "+
+		"for those that will not return", visible(strings.Join(h.Absent, ", ")))
+}
+
+// history reads a history, which can exceed the size that ask accepts.
+func (n *adminNode) history(ctx context.Context, query url.Values) (h admin.History, err error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	defer cancel()
+	response, err := n.send(ctx, http.MethodPost, "/history/get", query, nil)
+	if err != nil {
+		return h, err
+	}
+	defer response.Body.Close()
+	if err := json.NewDecoder(response.Body).Decode(&h); err != nil {
+		return h, fmt.Errorf("cannot read the node's response: %w", err)
+	}
+	return h, nil
+}
+
+func printHistory(io stdio, events []admin.HistoryEvent, asJSON bool) error {
+	if asJSON || len(events) == 0 {
+		for _, e := range events {
+			if err := printLine(io, e); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	w := tabwriter.NewWriter(io.out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "PUBLISHED\tTOPIC\tPUBLISHER\tPAYLOAD")
+	for _, e := range events {
+		payload := cmp.Or(e.Error, string(e.Args)+" "+string(e.Kwargs))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", e.Timestamp, visible(e.Topic), visible(cmp.Or(e.Publisher, "-")), strings.TrimSuffix(payload, " {}"))
+	}
+	return w.Flush()
+}

@@ -1,0 +1,74 @@
+package admin
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Histories gives operators access to the event histories. Its methods are called from any goroutine.
+type Histories interface {
+	// Get returns the stored events of a topic, whatever their recipient filters.
+	Get(realm, topic string) (History, error)
+	// Clear deletes a history with per_topic on all nodes.
+	Clear(realm, topic string) (ClearedHistory, error)
+}
+
+// ClearedHistory describes the effect of Histories.Clear.
+type ClearedHistory struct {
+	WasEmpty  bool
+	Remaining []string // the other places that may still have events of the topic
+}
+
+// History is the response of /history/get.
+type History struct {
+	Events   []HistoryEvent `json:"events"`            // oldest first
+	Complete bool           `json:"complete"`          // every node that may have events has responded
+	Absent   []string       `json:"absent,omitempty"`  // the nodes that are known to be missing
+	Evicted  bool           `json:"evicted,omitempty"` // events are missing although they fit the history's limits
+	More     bool           `json:"more,omitempty"`    // a limit has dropped older events; only with per_topic
+}
+
+// HistoryEvent is a stored event as operators see it.
+type HistoryEvent struct {
+	Topic       string          `json:"topic"`
+	Publication uint64          `json:"publication"`
+	Timestamp   string          `json:"timestamp"`
+	Publisher   string          `json:"publisher_authid,omitempty"` // if it was disclosed
+	Size        int             `json:"size"`
+	Filtered    bool            `json:"filtered,omitempty"` // only some subscribers receive it
+	Args        json.RawMessage `json:"args,omitempty"`
+	Kwargs      json.RawMessage `json:"kwargs,omitempty"`
+	Error       string          `json:"error,omitempty"` // why the payload cannot be shown as JSON
+}
+
+// addHistories adds the routes for histories. /history/get is a POST, so that a read-only token cannot read payloads.
+func (h *handler) addHistories(mux *http.ServeMux) {
+	mux.HandleFunc("POST /history/get", h.private(h.getHistory))
+	mux.HandleFunc("POST /history/clear", h.private(func(w http.ResponseWriter, r *http.Request) { h.act(w, r, h.clearHistory) }))
+}
+
+func (h *handler) getHistory(w http.ResponseWriter, r *http.Request) {
+	http.NewResponseController(w).SetWriteDeadline(time.Now().Add(actionTime))
+	q := r.URL.Query()
+	history, err := h.histories.Get(q.Get("realm"), q.Get("topic"))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	history.Events = orEmpty(history.Events)
+	writeJSON(w, http.StatusOK, history)
+}
+
+func (h *handler) clearHistory(q url.Values) (string, error) {
+	cleared, err := h.histories.Clear(q.Get("realm"), q.Get("topic"))
+	done := "Cleared the history of " + q.Get("topic") + "."
+	if cleared.WasEmpty {
+		done = "The history of " + q.Get("topic") + " was already empty. The topic is taken literally, not as a pattern."
+	}
+	for _, place := range cleared.Remaining {
+		done += " This does not affect " + place + "."
+	}
+	return done, err
+}

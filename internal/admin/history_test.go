@@ -1,0 +1,36 @@
+package admin
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+)
+
+// historyCalls counts the calls that reach the node.
+type historyCalls int
+
+func (n *historyCalls) Get(_, _ string) (History, error) {
+	*n++
+	return History{}, nil
+}
+
+func (n *historyCalls) Clear(_, _ string) (ClearedHistory, error) {
+	*n++
+	return ClearedHistory{}, nil
+}
+
+func TestHistoryRoutesNeedFullAccess(t *testing.T) {
+	for _, path := range []string{"/history/get", "/history/clear"} {
+		for token, status := range map[string]int{"": http.StatusUnauthorized, "viewer": http.StatusForbidden, "full": http.StatusOK} {
+			var calls historyCalls
+			h := newHandler(&Config{Histories: &calls, Tokens: func() ([]Token, error) {
+				return []Token{{Secret: []byte("full")}, {Secret: []byte("viewer"), ReadOnly: true}}, nil
+			}})
+			request, response := httptest.NewRequest(http.MethodPost, path+"?topic=a", nil), httptest.NewRecorder()
+			request.Header.Set("Authorization", "Bearer "+token)
+			if h.paths().ServeHTTP(response, request); response.Code != status || (calls > 0) != (status == http.StatusOK) {
+				t.Errorf("%s with the token %q: status %d and %d calls", path, token, response.Code, calls)
+			}
+		}
+	}
+}
