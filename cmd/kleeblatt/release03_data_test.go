@@ -53,7 +53,7 @@ type archive struct {
 
 // newArchive returns a cluster of release 0.3 that has not been started yet.
 func newArchive(t *testing.T, nodes int, realm string) (*cluster, *archive) {
-	c := newCluster(t, nodes, "--realm", realm, "--config", textFile(t, "node.yaml", archiveConfig), "--drain-timeout", "3s",
+	c := newCluster(t, nodes, "--realm", realm, "--config", textFile(t, "node.yaml", archiveConfig),
 		"--admin-token-file", textFile(t, "token", archiveToken))
 	for _, p := range c.nodes {
 		p.program = thirdReleaseBinary
@@ -208,6 +208,9 @@ func TestRelease03RollingUpgradeLosesNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, a := newArchive(t, 3, realm)
+			if _, err := build(); err != nil { // the publishers would fill the histories while it compiles
+				t.Fatal(err)
+			}
 			var urls []string
 			for _, p := range c.nodes {
 				p.start()
