@@ -100,7 +100,7 @@ func (s *Store) setNodes(nodes []Node) {
 		if f.request != nil && !f.request.to.Up {
 			s.abort(f)
 		}
-		if f.request == nil && len(f.queue)+len(f.parked) > 0 {
+		if f.request == nil && (len(f.queue)+len(f.parked) > 0 || f.origin.Up && s.wantsProbe(f)) {
 			s.schedule(f)
 		}
 	}

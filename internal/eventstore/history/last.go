@@ -54,6 +54,11 @@ type entry struct {
 	stamp  int64 // 0 in a Tail
 }
 
+// isLateAfter reports whether e is a late copy of a publication that precedes a stored one in its x_once stream.
+func (e entry) isLateAfter(stored entry) bool {
+	return e.key.Stream != 0 && stored.stamp != 0 && stored.key.Stream == e.key.Stream && stored.key.N > e.key.N
+}
+
 func entriesOf(records []wire.Record) []entry {
 	entries := make([]entry, 0, len(records))
 	for _, r := range records {
@@ -95,7 +100,7 @@ func (t *Tail) Join(mark int, stored []wire.Record, cut wire.Cut, q *broker.Hist
 		}
 	}
 	for _, e := range tail {
-		if taken[e.key] {
+		if taken[e.key] || slices.ContainsFunc(past, e.isLateAfter) {
 			continue
 		}
 		i := slices.IndexFunc(past, func(later entry) bool { return later.source == e.source && later.number > e.number })

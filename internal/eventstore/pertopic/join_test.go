@@ -337,3 +337,32 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 }
+
+func TestLastIsCompleteIfANodeJoinsDuringTheCall(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 5}, 0, "a", "b")
+	c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
+	w.Hold("b", "a")
+	call := c.sendLast(5)
+	w.boot("c")
+	w.Advance(100 * time.Millisecond)
+	w.Release("b", "a")
+	if m := c.await(call); !m.is(wamp.Result) || !m.complete() {
+		t.Fatal(m)
+	}
+}
+
+func TestLastOmitsALateCopyThatArrivesDuringTheCall(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 2}, 0, "a", "b", "c")
+	p := w.join(w.live[2], 0, tenant)
+	for n := 1; n <= 3; n++ {
+		p.publish(room, fmt.Sprint(n), dict{"x_once": []any{"stream", n}})
+	}
+	c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
+	w.Hold("b", "a")
+	call := c.sendLast(5)
+	w.Run()
+	p.connect(w.live[2], 1, tenant)
+	p.publish(room, "1", dict{"x_once": []any{"stream", 1}})
+	w.Release("b", "a")
+	expect(t, c.await(call).texts(), "2", "3")
+}
