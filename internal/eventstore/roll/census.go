@@ -91,7 +91,7 @@ func (r *Roll) takeCensus() {
 		case e.state == dead:
 			c.addDead(e.name, e.stored)
 		default:
-			expect(e.name, e.since)
+			expect(e.name, max(e.learnedAt, r.joinedAt))
 		}
 	}
 	for p := range r.host.Peers {
@@ -109,6 +109,9 @@ func (r *Roll) takeCensus() {
 	}
 	r.countArriving(c, arriving)
 	slices.Sort(c.Absent)
+	if slices.ContainsFunc(c.Absent, func(name string) bool { return !slices.Contains(r.census.Absent, name) }) {
+		r.edition++ // a peer may know that the node has handed over
+	}
 	if !c.equal(r.census) {
 		r.census = c
 	}

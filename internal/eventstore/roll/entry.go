@@ -45,6 +45,8 @@ type entry struct {
 	epoch uint64
 	status
 	since int64 // when the epoch or state changed, by this node's monotonic clock
+
+	learnedAt int64 // when this node has got the entry
 }
 
 func (e *entry) isReleased() bool { return e.state >= released }

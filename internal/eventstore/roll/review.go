@@ -33,6 +33,10 @@ func (r *Roll) reviewPeers() {
 	for p := range r.host.Peers {
 		c := r.updateContact(p)
 		contacts[p.Name] = c
+		if r.joinedAt == 0 && p.State == gossip.Reachable {
+			r.joinedAt = r.host.Now()
+			r.waitUntil = 0
+		}
 		if e := r.find(p.Name); e != nil && !e.isReleased() && e.incarnation <= p.Life.Epoch {
 			r.witness(p, c, e)
 		}

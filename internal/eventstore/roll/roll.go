@@ -51,6 +51,7 @@ type Roll struct {
 	stale     bool  // the census and the contacts have to be reviewed
 	reviewAt  int64 // when time makes them stale; 0: never
 	waitUntil int64 // the end of the wait for arriving nodes; 0: there are none
+	joinedAt  int64 // when this node has reached its first peer; 0: it has not
 }
 
 // New returns an empty roll.
@@ -206,6 +207,7 @@ func (r *Roll) find(name string) *entry {
 }
 
 func (r *Roll) put(e entry) {
+	e.learnedAt = r.host.Now()
 	if i, found := r.search(e.name); found {
 		r.entries[i] = e
 	} else {

@@ -1,0 +1,49 @@
+package roll
+
+import (
+	"testing"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/peer"
+)
+
+// Membership may introduce a node later than a peer's roll or the own disk does.
+func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
+	old := encode(entry{name: "c", epoch: 1, status: status{incarnation: 1}, since: -int64(time.Hour)})
+	for name, steps := range map[string][]string{"from a peer": {"join", "merge"}, "from the disk": {"merge", "join"}} {
+		n := newNode("a")
+		for _, step := range steps {
+			n.now += int64(time.Minute)
+			if step == "merge" {
+				n.Merge(old)
+			} else {
+				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, Protocol: Protocol}}
+				n.PeersChanged()
+			}
+			n.Tick()
+		}
+		if c := n.Census(); !c.Arriving || len(c.Absent) > 0 {
+			t.Errorf("%s: at once, the census is %+v", name, c)
+		}
+		n.now += arrivalTime
+		if c := n.Census(); c.Arriving || len(c.Absent) != 1 {
+			t.Errorf("%s: after the wait, the census is %+v", name, c)
+		}
+	}
+}
+
+// A node that has never linked to a leaving one gets its last entry only from a peer.
+func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
+	n := newNode("a")
+	n.now = int64(time.Second)
+	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, Protocol: Protocol}}
+	n.Merge(encode(entry{name: "c", epoch: 1, status: status{incarnation: 1, stored: true}}))
+	n.Tick()
+	n.contacts["b"].edition = n.edition
+	n.now += int64(time.Minute)
+	n.Census()
+	if n.Announced() {
+		t.Error("no exchange is due")
+	}
+}
