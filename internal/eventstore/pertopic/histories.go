@@ -65,6 +65,7 @@ type Histories struct {
 
 	durable bool // a durable realm has a history
 	sealed  bool
+	retired bool // it is sealed and has handed over. That is final, because its goodbye may overtake a later change of the roll.
 
 	tooLarge, clearsRefused uint64
 
@@ -122,7 +123,7 @@ func (h *Histories) describeSelf() roll.Self {
 	holds := h.policy.HasTopicHistories() || h.store.Len() > 0
 	return roll.Self{
 		Incarnation: h.host.Incarnation(),
-		Holds:       holds && !(h.sealed && h.handedOver()),
+		Holds:       holds && !h.retired && !(h.sealed && h.handedOver()),
 		Stored:      h.durable && h.store.observer != nil,
 	}
 }
@@ -210,6 +211,7 @@ func (h *Histories) Tick() {
 }
 
 func (h *Histories) tickRoll() {
+	h.retired = h.retired || h.sealed && h.handedOver()
 	h.roll.SetSelf(h.describeSelf())
 	h.roll.Tick()
 	if losses := h.roll.Losses(); losses != h.losses {

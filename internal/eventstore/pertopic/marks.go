@@ -123,6 +123,17 @@ func (m *marks) spend(s spent) {
 	}
 }
 
+// spentDigest returns a hash of the spent marks of m, which may be nil. It is 0 if there are none.
+func (m *marks) spentDigest() (sum uint64) {
+	if m == nil {
+		return 0
+	}
+	for _, s := range m.spent {
+		sum += broker.Prefers(s.Stream, s.N)
+	}
+	return sum
+}
+
 // memory returns the approximate size of m, which may be nil.
 func (m *marks) memory() int {
 	if m == nil {

@@ -10,10 +10,17 @@ import (
 )
 
 // A keeper may already have a log that it is due, for example from its disk. So a node first offers the log's digest, and hands over only
-// the logs that differ.
+// the logs that differ. A disk lacks the spent marks, so these have a digest of their own.
 //
-//	request:  the sender's clock, then for each topic: realm, topic, digest
-//	response: the sender's clock, and a string with one byte for each topic, which is 1 if the topic is wanted
+//	request:  the sender's clock, then for each topic: realm, topic, digest, digest of the spent marks
+//	response: the sender's clock, and a string with one byte for each topic
+
+// The bytes of a response.
+const (
+	wantNothing = iota
+	wantAll
+	wantMarks
+)
 
 // maxOffers bounds the topics of one request.
 const maxOffers = 1024
@@ -48,6 +55,7 @@ func (h *Histories) sendOffers(k *keeper) {
 			body = msgp.AppendString(body, t.realm.name)
 			body = msgp.AppendString(body, t.name)
 			body = msgp.AppendUint64(body, t.digest())
+			body = msgp.AppendUint64(body, t.marks.spentDigest())
 		}
 		b.start(p, len(body))
 		h.host.Request(k.Name, QuestionOffer, body, pushTimeout, func(response []byte, ok bool) {
@@ -65,8 +73,12 @@ func (h *Histories) sendOffers(k *keeper) {
 
 func (k *keeper) takeWanted(p *push, wanted []byte) {
 	for i, s := range p.topics {
-		if wanted[i] != 0 && !k.gone {
-			k.handover.add(s.topic, 0)
+		switch t := s.topic; {
+		case k.gone || wanted[i] == wantNothing:
+		case wanted[i] == wantMarks && len(t.records) > 0:
+			k.handover.add(t, t.records[len(t.records)-1].Stamp) // marks travel with events
+		default:
+			k.handover.add(t, 0)
 		}
 	}
 }
@@ -79,14 +91,17 @@ func (h *Histories) ServeOffer(body []byte) (response []byte, ok bool) {
 	var wanted []byte
 	for len(r.B) > 0 && len(wanted) < maxOffers {
 		t := h.store.Get(Key{wamp.Text(r.Text()), wamp.Text(r.Text())})
-		digest := r.Num(math.MaxUint64)
+		digest, spentDigest := r.Num(math.MaxUint64), r.Num(math.MaxUint64)
 		if t != nil {
 			h.place(t, true)
 		}
-		if t != nil && h.keeps(t) && t.digest() == digest {
-			wanted = append(wanted, 0)
-		} else {
-			wanted = append(wanted, 1)
+		switch {
+		case t == nil || !h.keeps(t) || t.digest() != digest:
+			wanted = append(wanted, wantAll)
+		case spentDigest != 0 && spentDigest != t.marks.spentDigest():
+			wanted = append(wanted, wantMarks)
+		default:
+			wanted = append(wanted, wantNothing)
 		}
 	}
 	if r.Bad || len(r.B) > 0 || h.leaving {

@@ -139,7 +139,8 @@ func (h *Histories) keepersOf(key Key) (best [keeperCount]*keeper) {
 	return best
 }
 
-// place brings the keepers of t up to date. With handOver, it is offered to those that are new, and to both if a peer was lost.
+// place brings the keepers of t up to date. With handOver, it is offered to those that are new, and to both if a peer was lost or this
+// node ceases to keep it. The node that sent it here may have chosen another second keeper.
 func (h *Histories) place(t *Topic, handOver bool) {
 	if t.epoch == h.epoch && t.repairs == h.repairs {
 		return
@@ -151,8 +152,9 @@ func (h *Histories) place(t *Topic, handOver bool) {
 	t.keepers = h.keepersOf(t.Key())
 	t.epoch = h.epoch
 	t.repairs = h.repairs
+	relieved := slices.Contains(before[:], h.self) && !h.keeps(t)
 	for _, k := range t.keepers {
-		if handOver && h.isPeer(k) && !slices.Contains(before[:], k) {
+		if handOver && h.isPeer(k) && (relieved && !k.Legacy || !slices.Contains(before[:], k)) {
 			k.offer(t)
 		}
 	}
@@ -160,14 +162,14 @@ func (h *Histories) place(t *Topic, handOver bool) {
 
 func (h *Histories) keeps(t *Topic) bool { return slices.Contains(t.keepers[:], h.self) }
 
-// settle drops a topic that other nodes keep, once they have confirmed it. A leaving node with a disk drops nothing, because its
-// successors may be leaving too, and each would rely on the other to store the topic.
+// settle drops a topic that other nodes keep, once they have confirmed it. A leaving node drops nothing, because its successors may be
+// leaving too, and each would rely on the other to store the topic or to pass it on.
 func (h *Histories) settle(t *Topic) {
 	if t.Removed() {
 		return
 	}
 	h.place(t, true)
-	if t.pending == 0 && !h.keeps(t) && !(h.leaving && h.store.observer != nil) {
+	if t.pending == 0 && !h.keeps(t) && !h.leaving {
 		h.store.remove(t, true)
 		h.drops.note(h.host.Now(), h.epoch)
 	}

@@ -247,7 +247,7 @@ func TestHundredThousandRooms(t *testing.T) {
 		t.Errorf("%+v take %d bytes of heap, with a budget of %d", s, heap, budget)
 	}
 	b.store.Budget *= 2
-	if rounds := a.leave(t); rounds < rooms/maxScan || a.Stats().Bytes != 0 || b.Stats().Topics != rooms {
+	if rounds := a.leave(t); rounds < rooms/maxScan || !a.Confirmed() || b.Stats().Topics != rooms {
 		t.Errorf("after %d rounds the nodes have %+v and %+v", rounds, a.Stats(), b.Stats())
 	}
 }
