@@ -108,7 +108,7 @@ func (l *durableLedger) checkStart(h *durableHost) {
 	}
 	covered := func(x *durableWrite) bool { return covers[x] }
 	l.checkRevoked(p, covered)
-	c := l.o.connect(h, durableRealm)
+	c := l.o.w.connectJSON(h.site, durableRealm)
 	c.readRetained(func(got map[string]int) {
 		c.conn.close()
 		l.checkRetained(p, got, asked, covered)
@@ -129,7 +129,7 @@ func (l *durableLedger) checkAll() {
 	}
 	contents, asked, pending := make([]nodeContent, len(o.hosts)), w.now, len(o.hosts)*(1+len(l.histories))
 	for i, h := range o.hosts {
-		c, got := o.connect(h, durableRealm), &contents[i]
+		c, got := w.connectJSON(h.site, durableRealm), &contents[i]
 		defer c.conn.close()
 		got.histories = map[string][]int{}
 		c.readRetained(func(values map[string]int) { got.retained = values; pending-- })
@@ -137,7 +137,7 @@ func (l *durableLedger) checkAll() {
 			c.readHistory(item.name, func(values []int) { got.histories[item.name] = values; pending-- })
 		}
 	}
-	if !o.waitFor(time.Second, func() bool { return pending == 0 }) {
+	if !w.waitFor(time.Second, func() bool { return pending == 0 }) {
 		w.violate("%d reads have no response", pending)
 		return
 	}

@@ -78,7 +78,7 @@ func (w *World) drawDurable(d *draws) {
 
 func (w *World) runDurable() Result {
 	o := &outages{w: w, retainFor: pick(w.rnd, []time.Duration{0, 2 * time.Minute, 5 * time.Minute, time.Hour})}
-	w.outages, w.history.w = o, w
+	w.scenario, w.history.w = o, w
 	for _, s := range w.sites {
 		s.skew = 0 // the checker orders writes by the true time
 		o.hosts = append(o.hosts, &durableHost{site: s, disk: newDisk(), latency: healthyLatency})
@@ -95,30 +95,11 @@ func (w *World) runDurable() Result {
 		}
 		o.stopAll()
 		o.tamper()
-		if o.wait(0, 10*time.Second); w.chance(0.05) {
-			o.wait(0, 3*time.Minute)
+		if w.wait(0, 10*time.Second); w.chance(0.05) {
+			w.wait(0, 3*time.Minute)
 		}
 	}
 	return w.result()
-}
-
-// wait runs the world for a random time.
-func (o *outages) wait(least, most time.Duration) {
-	w := o.w
-	end := w.now + int64(w.between(least, most))
-	if w.runUntil(end) {
-		w.now = end
-	}
-}
-
-// waitFor runs the world until a condition holds, and reports whether it did in time.
-func (o *outages) waitFor(limit time.Duration, ok func() bool) bool {
-	for deadline := o.w.now + int64(limit); !ok(); o.wait(50*time.Millisecond, 50*time.Millisecond) {
-		if o.w.now >= deadline || o.w.aborted() {
-			return false
-		}
-	}
-	return true
 }
 
 func (o *outages) shuffled() []*durableHost {
@@ -127,7 +108,6 @@ func (o *outages) shuffled() []*durableHost {
 	return hosts
 }
 
-// configure is called for each process before it starts.
 func (o *outages) configure(p *process, c *simnode.Config) {
 	w, h := o.w, o.hosts[p.site.index]
 	o.disturbed = w.now
@@ -148,12 +128,13 @@ func (o *outages) configure(p *process, c *simnode.Config) {
 		ready()
 		w.after(0, func() {
 			o.ledger.checkStart(h)
-			h.client = o.connect(h, durableRealm)
+			h.client = w.connectJSON(h.site, durableRealm)
 		})
 	}
 }
 
-// ended is called when a process ends.
+func (o *outages) turned(*process) {}
+
 func (o *outages) ended(p *process) {
 	h := o.hosts[p.site.index]
 	if err := p.sim.Failure(); err != nil {
@@ -181,7 +162,7 @@ func (o *outages) startAll() {
 		}
 		h.powerOn()
 		h.start()
-		o.wait(0, pause)
+		w.wait(0, pause)
 	}
 }
 
@@ -189,7 +170,7 @@ func (o *outages) startAll() {
 func (o *outages) settle() {
 	w := o.w
 	o.writing = false
-	if !o.waitFor(readyWithin, func() bool {
+	if !w.waitFor(readyWithin, func() bool {
 		return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool {
 			return h.p == nil || !h.p.serving || h.disk.Err != nil || h.stalledUntil > w.now || h.latency > healthyLatency
 		})
@@ -197,7 +178,7 @@ func (o *outages) settle() {
 		w.violate("%v after the last start, not all nodes serve clients", readyWithin)
 		return
 	}
-	o.wait(settleTime, settleTime)
+	w.wait(settleTime, settleTime)
 	for _, h := range o.hosts {
 		if o.commitDue(h); h.troubled == w.now {
 			w.violate("%v still has the disk alarm, %v after its disk has recovered", h.p, settleTime)
@@ -211,7 +192,7 @@ func (o *outages) work() {
 	w := o.w
 	o.writing = true
 	for range 1 + w.rnd.IntN(4) {
-		o.wait(0, pick(w.rnd, []time.Duration{3 * time.Second, 10 * time.Second, 40 * time.Second}))
+		w.wait(0, pick(w.rnd, []time.Duration{3 * time.Second, 10 * time.Second, 40 * time.Second}))
 		switch h, n := pick(w.rnd, o.hosts), w.rnd.IntN(10); {
 		case h.p == nil || h.p.leaving:
 		case n < 3:
@@ -228,7 +209,7 @@ func (o *outages) work() {
 			o.setPartition(true)
 		}
 	}
-	o.wait(0, 6*time.Second)
+	w.wait(0, 6*time.Second)
 }
 
 func (o *outages) setPartition(on bool) {
@@ -287,9 +268,9 @@ func (o *outages) stopAll() {
 			if h.p != nil {
 				h.p.leave()
 			}
-			o.wait(0, pause)
+			w.wait(0, pause)
 		}
-		o.waitFor(leaveMax, func() bool { return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.p != nil }) })
+		w.waitFor(leaveMax, func() bool { return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.p != nil }) })
 	}
 	if o.split != nil {
 		o.setPartition(false)

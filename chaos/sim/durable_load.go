@@ -83,7 +83,7 @@ func (o *outages) writeNext() {
 	case n < 97:
 		publish("")
 	default:
-		c := o.connect(h, tokenRealm)
+		c := w.connectJSON(h.site, tokenRealm)
 		c.request(func(reply []any) { acked(reply); c.conn.close() }, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRevokeUser, x.item.name)
 	}
 	w.say("%v gets %v (clear %v, life %v)", h.p, x, x.clear, x.life)
@@ -112,11 +112,13 @@ func (o *outages) acked(from *durableHost, x *durableWrite) {
 }
 
 func (o *outages) connected(a, b *process) bool {
-	reaches := func(a, b *process) bool {
-		peer, known := a.sim.Peer(b.site.name)
-		return known && peer.Life == b.sim.Life() && peer.State == gossip.Reachable && peer.Path == link.Up
-	}
-	return b != nil && !a.dead && !b.dead && slices.Contains(o.split, a.site) == slices.Contains(o.split, b.site) && reaches(a, b) && reaches(b, a)
+	return b != nil && !a.dead && !b.dead && slices.Contains(o.split, a.site) == slices.Contains(o.split, b.site) && a.reaches(b) && b.reaches(a)
+}
+
+// reaches reports whether p routes to another process over a link that is up.
+func (p *process) reaches(other *process) bool {
+	peer, known := p.sim.Peer(other.site.name)
+	return known && peer.Life == other.sim.Life() && peer.State == gossip.Reachable && peer.Path == link.Up
 }
 
 // durableClient is an anonymous session that uses JSON.
@@ -129,9 +131,9 @@ type durableClient struct {
 	events   [][]any
 }
 
-func (o *outages) connect(h *durableHost, realm string) *durableClient {
+func (w *World) connectJSON(s *site, realm string) *durableClient {
 	c := &durableClient{realm: realm}
-	c.conn = o.w.openClient(h.index, c)
+	c.conn = w.openClient(s.index, c)
 	c.conn.serializer = wamp.JSON
 	return c
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"kleeblatt/gossip"
@@ -74,6 +75,9 @@ func (m *membership) join(p *process, alone int64) {
 			contacts = append(contacts, o)
 		}
 	}
+	if w.opts.histories && slices.ContainsFunc(contacts, (*site).hasJoined) { // a node asks all its seeds, not only other new nodes
+		contacts = slices.DeleteFunc(contacts, func(s *site) bool { return !s.hasJoined() })
+	}
 	switch {
 	case len(contacts) > 0:
 		p.joined = true
@@ -87,6 +91,8 @@ func (m *membership) join(p *process, alone int64) {
 	}
 	w.after(w.between(200*time.Millisecond, time.Second), func() { m.join(p, alone) })
 }
+
+func (s *site) hasJoined() bool { return s.p.joined }
 
 // exchange gives each side what the other knows, as a join does; at times a part of it comes later.
 func (m *membership) exchange(p *process, contact *site) {

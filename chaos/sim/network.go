@@ -19,8 +19,10 @@ type cable struct {
 	jitter     time.Duration
 	loss       float64
 	dup        float64
-	tcp, udp   int   // how many faults cut it
-	cloggedTil int64 // nothing arrives before
+	tcp, udp   int           // how many faults cut it
+	cloggedTil int64         // nothing arrives before
+	perByte    time.Duration // of a stream, on a slow link
+	busyTil    int64         // when that link has sent what it was given
 	pipes      []*pipe
 }
 
@@ -112,6 +114,10 @@ func (n *network) delay(x *cable) int64 {
 func (n *network) tcpDelay(from, to *site, bytes int) int64 {
 	x := n.wire(from, to)
 	d := n.delay(x) + int64(bytes) // a gigabyte per second
+	if x.perByte > 0 {
+		x.busyTil = max(x.busyTil, n.w.now) + int64(bytes)*int64(x.perByte)
+		d += x.busyTil - n.w.now
+	}
 	for wait := int64(n.w.draw.retransmit) / 8; n.w.chance(x.loss); wait *= 2 {
 		d += wait
 		if wait > int64(2*time.Second) {

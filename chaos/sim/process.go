@@ -154,8 +154,8 @@ func (s *site) start() {
 		Histories: []route.HistoryConfig{{Match: patternKept.match, Topic: patternKept.uri, Bytes: 8 << 20}},
 		Config:    w.tuneConfig, Worker: w.tuneWorker, Tables: w.tuneTables, Gossip: w.tuneGossip, Link: w.tuneLink,
 	}
-	if w.outages != nil {
-		w.outages.configure(p, &c)
+	if w.scenario != nil {
+		w.scenario.configure(p, &c)
 	}
 	p.sim = simnode.New(c)
 	for i, l := range p.loops {
@@ -214,6 +214,9 @@ func (w *World) bornAgain(p *process, l gossip.Life) {
 // afterTurn is called after each turn of a process's first loop.
 func (w *World) afterTurn(p *process) {
 	w.tables.look(p)
+	if w.scenario != nil {
+		w.scenario.turned(p)
+	}
 	if err := p.sim.Failure(); err != nil {
 		w.say("%v gives up: %v", p, err)
 		p.kill()
@@ -227,8 +230,8 @@ func (p *process) kill() {
 		return
 	}
 	w.say("%v ends", p)
-	if w.outages != nil {
-		w.outages.ended(p)
+	if w.scenario != nil {
+		w.scenario.ended(p)
 	}
 	if p.serving {
 		w.journal.down(p.site)

@@ -14,6 +14,7 @@ import (
 // simUsage explains the words of Command.
 const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] [--duration D] [--mode safety|liveness|both] [--calm] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --durable [--seed N] [--seeds K] [--nodes N] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [-v]
+       kleeblatt-chaos sim --histories [--seed N] [--seeds K] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --mutants [--refresh] [--seed N] [--workers W] [--for D] [PART]
 
 Plays whole clusters in virtual time, one per seed, and prints a line for each seed whose run broke a promise. Ctrl-C begins no
@@ -25,6 +26,7 @@ further run; a second one ends at once.
   --mode M      safety, liveness or both: drawn (default both)
   --calm        no faults
   --durable     restart the whole cluster with stale, empty and failing disks, and check durable realms (default duration 15m)
+  --histories   check the guarantee of histories with per_topic, on up to 6 nodes (default duration 10m)
   --workers W   runs at a time (default 2)
   --for D       begin no run after this time
   --first       end with the first broken promise
@@ -74,6 +76,7 @@ func Command(words []string, out, complaints io.Writer) int {
 	limit := f.Duration("for", 0, "")
 	calm := f.Bool("calm", false, "")
 	durable := f.Bool("durable", false, "")
+	histories := f.Bool("histories", false, "")
 	f.Bool("roamers", true, "") // accepted for compatibility: every run has resuming clients
 	stats := f.Bool("stats", false, "")
 	enough := f.Bool("enough", false, "")
@@ -98,13 +101,16 @@ func Command(words []string, out, complaints io.Writer) int {
 	context.AfterFunc(ctx, stop)
 	now := time.Now()
 	b := &batch{out: out, progress: complaints, ctx: ctx, began: now, said: now, next: *seed, seeds: *seeds, twice: *twice, results: map[uint64]Result{}}
-	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *calm, First: *first, Durable: *durable}
+	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *calm, First: *first, Durable: *durable, histories: *histories}
 	switch {
 	case f.NArg() > 0 || *workers < 1 || *duration != 0 && *duration < time.Second || *nodes != 0 && (*nodes < 3 || *nodes > nodesMax):
 		fmt.Fprint(complaints, simUsage)
 		return 2
 	case *durable && (*calm || *enough || *mode != "both"):
 		fmt.Fprintln(complaints, "--durable cannot be combined with --calm, --enough or --mode")
+		return 2
+	case *histories && (*durable || *calm || *nodes != 0 || *mode != "both"):
+		fmt.Fprintln(complaints, "--histories cannot be combined with --durable, --calm, --nodes or --mode")
 		return 2
 	case *mode == "both":
 		b.options.Mode = ""
@@ -121,7 +127,7 @@ func Command(words []string, out, complaints io.Writer) int {
 		b.options.Trace, b.seeds, *workers = out, 1, 1
 	}
 	b.command = "kleeblatt-chaos sim"
-	for _, name := range []string{"durable", "nodes", "duration", "mode", "calm", "twice"} {
+	for _, name := range []string{"durable", "histories", "nodes", "duration", "mode", "calm", "twice"} {
 		f.Visit(func(x *flag.Flag) {
 			if x.Name == name {
 				b.command += fmt.Sprintf(" --%s=%s", x.Name, x.Value)
@@ -135,7 +141,11 @@ func Command(words []string, out, complaints io.Writer) int {
 		status = 1
 	}
 	if *enough {
-		for _, text := range b.total.lacking(b.simulated) {
+		lacking := b.total.lacking(b.simulated)
+		if *histories {
+			lacking = b.total.topics.lacking()
+		}
+		for _, text := range lacking {
 			fmt.Fprintln(out, "not enough:", text)
 			status = 1
 		}
@@ -223,8 +233,13 @@ func (b *batch) tell() {
 }
 
 func (b *batch) summary(stats bool) {
-	if stats {
+	if stats && b.options.histories {
+		printFields(b.out, &b.total.topics, b.total.Runs)
+	} else if stats {
 		b.total.print(b.out)
+	}
+	if b.options.histories {
+		b.total.topics.summary(b.out)
 	}
 	if c := &b.total; b.options.Durable {
 		fmt.Fprintf(b.out, "%d power cuts, %d orderly stops; %d stale, %d empty, %d damaged and %d failing disks; %d writes\n",

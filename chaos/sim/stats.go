@@ -178,6 +178,8 @@ type Counters struct {
 
 	// Violations of the delivery guarantee.
 	KeptDuplicates, KeptReorderings, KeptLossesUnannounced, NeedlessNotices uint64
+
+	topics topicCounters
 }
 
 // gaps returns the counter of the gap notices with a reason, or nil if the reason is unknown.
@@ -303,22 +305,34 @@ func (w *World) checkUnneeded() {
 }
 
 func (c *Counters) add(o *Counters) {
-	a, b := reflect.ValueOf(c).Elem(), reflect.ValueOf(o).Elem()
+	addFields(c, o)
+	addFields(&c.topics, &o.topics)
+}
+
+// addFields adds the exported fields of a struct of counters.
+func addFields[T any](sum, other *T) {
+	a, b := reflect.ValueOf(sum).Elem(), reflect.ValueOf(other).Elem()
 	for i := range a.NumField() {
-		a.Field(i).SetUint(a.Field(i).Uint() + b.Field(i).Uint())
+		if a.Field(i).CanSet() {
+			a.Field(i).SetUint(a.Field(i).Uint() + b.Field(i).Uint())
+		}
 	}
 }
 
-// print writes one line for each counter with its name, sum and mean per run, and then the totals of the delivery checker.
-func (c *Counters) print(out io.Writer) {
-	v := reflect.ValueOf(c).Elem()
+// printFields writes one line for each counter with its name, sum and mean per run.
+func printFields(out io.Writer, counters any, runs uint64) {
+	v := reflect.ValueOf(counters).Elem()
 	for i := range v.NumField() {
-		if v.Type().Field(i).Tag.Get("print") == "no" {
-			continue
+		if field := v.Type().Field(i); field.IsExported() && field.Tag.Get("print") != "no" {
+			n := v.Field(i).Uint()
+			fmt.Fprintf(out, "%-24s %12d %12.2f per run\n", field.Name, n, float64(n)/float64(max(runs, 1)))
 		}
-		n := v.Field(i).Uint()
-		fmt.Fprintf(out, "%-24s %12d %12.2f per run\n", v.Type().Field(i).Name, n, float64(n)/float64(max(c.Runs, 1)))
 	}
+}
+
+// print writes the counters, and then the totals of the delivery checker.
+func (c *Counters) print(out io.Writer) {
+	printFields(out, c, c.Runs)
 	fmt.Fprintf(out, "delivery: %d events, %d resumes, %d duplicates, %d reorderings, %d unannounced losses, %d needless notices\n",
 		c.KeptEvents, c.Resumes, c.KeptDuplicates, c.KeptReorderings, c.KeptLossesUnannounced, c.NeedlessNotices)
 	var gaps []string

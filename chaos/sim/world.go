@@ -5,6 +5,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"time"
+
+	"kleeblatt/chaos/simnode"
 )
 
 // Mode is what a run proves.
@@ -28,6 +30,8 @@ type Options struct {
 	Deserted bool          // without the world's own clients
 	Durable  bool          // restart the whole cluster, and check durable realms
 	Trace    io.Writer     // what happens, line by line; nil for none
+
+	histories bool // check the histories with per_topic
 }
 
 // DefaultDuration is long enough for a node to be hidden, gone, forgotten and back under the times that are drawn.
@@ -57,12 +61,23 @@ type World struct {
 	journal journal
 	bans    revocations
 	buffers buffers
-	outages *outages // nil unless the run is Durable
+
+	scenario scenario // nil in an ordinary run
 
 	quiet      bool // faults are over for the core
 	trace      tracer
 	violations []string
 	count      Counters
+}
+
+// scenario takes the place of the faults and clients of an ordinary run.
+type scenario interface {
+	// configure is called for each process before it starts.
+	configure(*process, *simnode.Config)
+	// turned is called after each iteration of a process's first loop.
+	turned(*process)
+	// ended is called when a process ends.
+	ended(*process)
 }
 
 // traffic is what clients do in the world. It is called on the world's goroutine.
@@ -82,16 +97,23 @@ var newTraffic func(*World) traffic
 
 // NewWorld draws a world from its seed.
 func NewWorld(o Options) *World {
-	if o.Duration == 0 && o.Durable {
+	switch {
+	case o.Duration != 0:
+	case o.Durable:
 		o.Duration = durableDuration
-	} else if o.Duration == 0 {
+	case o.histories:
+		o.Duration = topicsDuration
+	default:
 		o.Duration = DefaultDuration
 	}
 	w := &World{opts: o, now: int64(time.Second), rnd: rand.New(rand.NewPCG(o.Seed, 0x6b6c656562))}
 	w.begun, w.end = w.now, w.now+int64(o.Duration)
 	w.trace = newTracer(o.Trace)
-	if w.draw = w.drawAll(); o.Durable {
+	w.draw = w.drawAll()
+	if o.Durable {
 		w.drawDurable(&w.draw)
+	} else if o.histories {
+		w.drawTopics(&w.draw)
 	}
 	w.journal.w, w.bans.w = w, w
 	w.net.init(w)
@@ -123,6 +145,9 @@ func (w *World) Run() Result {
 	w.say("drawn: %+v", w.draw)
 	if w.opts.Durable {
 		return w.runDurable()
+	}
+	if w.opts.histories {
+		return w.runTopics()
 	}
 	w.startAll()
 	w.history.init(w)
@@ -166,6 +191,24 @@ func (w *World) runUntil(end int64) bool {
 		}
 	}
 	return !w.aborted()
+}
+
+// wait runs the world for a random time.
+func (w *World) wait(least, most time.Duration) {
+	end := w.now + int64(w.between(least, most))
+	if w.runUntil(end) {
+		w.now = end
+	}
+}
+
+// waitFor runs the world until a condition holds, and reports whether it did in time.
+func (w *World) waitFor(limit time.Duration, ok func() bool) bool {
+	for deadline := w.now + int64(limit); !ok(); w.wait(50*time.Millisecond, 50*time.Millisecond) {
+		if w.now >= deadline || w.aborted() {
+			return false
+		}
+	}
+	return true
 }
 
 // between draws a duration from [lo, hi], evenly.

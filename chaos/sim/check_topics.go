@@ -1,0 +1,497 @@
+package sim
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"math/bits"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// The checker of runs with --histories holds the nodes to the guarantee of the histories with per_topic:
+//
+//  1. An acknowledged event is on two nodes, unless its node had no peer that could take it: acknowledged.
+//  2. It survives restarts, scaling and the loss of one node at a time, until a limit, max_age or clear removes it: checkHandover,
+//     checkSettled, and every read, because an event stays due until two nodes have lost it.
+//  3. A read returns every such event that any node or disk still has, once and in each publisher's order, or says that it is
+//     incomplete: checkRead.
+
+// topicCounters are the counters of those runs.
+type topicCounters struct {
+	RollingRestarts, SlowLinks, Forgets, Retries, LateCopies uint64
+
+	// How often each check has judged.
+	AcksChecked           uint64 // an acknowledged event had to be on two nodes
+	HandoversChecked      uint64 // an event of a leaving node had to be on others
+	RepairsChecked        uint64 // an event that had lost a copy had to be on two nodes again
+	ReadsChecked          uint64 // complete results
+	ReadsCheckedInTrouble uint64 // those during or soon after a fault
+	NoticesChecked        uint64 // results that had to be complete
+	CursorsChecked        uint64 // complete results with after_publication
+	EventsChecked         uint64 // events that a result had to have
+	OrdersChecked         uint64 // pairs of one publisher's events
+	RetriesChecked        uint64 // events with a late copy, which a result must not have
+	ClearsChecked         uint64 // complete results after a clear
+	ClearsCheckedInCut    uint64 // clears that had to fail
+	AgreementsChecked     uint64
+
+	// How often a limit of the guarantee has applied.
+	AcksAlone, EventsLost, ReadsIncomplete, ReadsEvicted uint64
+	ExcusedStranger, ExcusedClock, ExcusedMarksLost      uint64
+}
+
+func (c *topicCounters) summary(out io.Writer) {
+	fmt.Fprintf(out, "%d rolling restarts, %d slow links, %d forgets, %d retries, %d late copies\n",
+		c.RollingRestarts, c.SlowLinks, c.Forgets, c.Retries, c.LateCopies)
+	fmt.Fprintf(out, "checked: %d acknowledgements, %d handovers, %d repairs, %d complete reads (%d in faults, %d after a clear) with %d events; "+
+		"%d reads had to be complete\n", c.AcksChecked, c.HandoversChecked, c.RepairsChecked, c.ReadsChecked, c.ReadsCheckedInTrouble,
+		c.ClearsChecked, c.EventsChecked, c.NoticesChecked)
+}
+
+// lacking names the checks that have never judged.
+func (c *topicCounters) lacking() (texts []string) {
+	v := reflect.ValueOf(c).Elem()
+	for i := range v.NumField() {
+		if name := v.Type().Field(i).Name; strings.Contains(name, "Checked") && v.Field(i).Uint() == 0 {
+			texts = append(texts, name+" is 0")
+		}
+	}
+	return texts
+}
+
+// mayHaveExpired reports whether any copy of an event is older than max_age, by the time that its node has recorded.
+func (l *topicLedger) mayHaveExpired(e *topicEvent) bool {
+	maxAge := l.r.limits.MaxAge
+	oldest := epochZero + (l.r.w.now+flightTime-int64(maxAge))/1e6
+	return maxAge != 0 && slices.ContainsFunc(e.copies, func(c *eventCopy) bool { return c.at <= oldest })
+}
+
+// mayBeCleared reports whether a clear may have covered an event.
+func (e *topicEvent) mayBeCleared() bool {
+	return slices.ContainsFunc(e.topic.clears, func(c *topicClear) bool { return !c.failed && (e.sent <= c.ended || e.lagging) })
+}
+
+// removed reports whether a limit, max_age or clear may have removed an event.
+func (l *topicLedger) removed(e *topicEvent) bool {
+	return e.displaced || l.mayHaveExpired(e) || e.mayBeCleared() || slices.ContainsFunc(e.overtakenBy, l.removed)
+}
+
+// due reports whether some node must have an event.
+func (l *topicLedger) due(e *topicEvent) bool { return e.acked != 0 && !e.lost && !l.removed(e) }
+
+// acknowledged checks the first sentence, for an attempt that was sent to a node at a time.
+func (l *topicLedger) acknowledged(e *topicEvent, h *topicHost, sent int64) {
+	r, w := l.r, l.r.w
+	w.say("%s acknowledges %v", h.name, e)
+	e.acked = w.now
+	holders := e.held
+	for i, at := range e.droppedAt {
+		if at >= sent { // it may have confirmed the event before
+			holders |= 1 << i
+		}
+	}
+	if len(e.copies) == 0 && r.skewed && (r.troubled(e.sent) || r.misled(h, e.sent)) { // it has sorted below a floor
+		r.count.ExcusedClock++
+		e.displaced = true
+	}
+	hasPeer := r.countHosts(func(peer *topicHost) bool {
+		return peer.serves() && r.linkedSince(h, peer, sent-int64(time.Second))
+	}) > 0
+	switch {
+	case l.removed(e):
+	case bits.OnesCount8(holders) > 1:
+		r.count.AcksChecked++
+	case e.topic.evictedAt >= e.sent: // the budget of its node or of the peer has dropped it
+		e.evictedAt = w.now
+		e.losses += 2 - bits.OnesCount8(holders)
+	case hasPeer:
+		w.violate("%s has acknowledged %v while it is on %d nodes", h.name, e, bits.OnesCount8(holders))
+	default:
+		r.count.AcksAlone++
+		e.losses++
+		e.topic.strike(w.now)
+	}
+	e.lost = false
+	l.noteIfLost(e)
+}
+
+// checkHandover checks that the peers have the events of a node that has shut down without a fault.
+func (l *topicLedger) checkHandover(h *topicHost) {
+	r, w := l.r, l.r.w
+	successors := r.countHosts(func(peer *topicHost) bool { return peer.serves() && peer.p.born < w.now-int64(drainTimeout) })
+	if r.faultAt > w.now-int64(repairTime+drainTimeout) || successors == 0 {
+		return
+	}
+	if err := h.p.sim.Cluster().HandoverError(); err != nil {
+		w.violate("%v exits with an error: %v", h.p, err)
+	}
+	others := r.maskOf((*topicHost).runs) &^ h.bit()
+	for _, held := range h.copies {
+		for _, e := range held.events {
+			if !l.due(e) || e.topic.evictedAt >= e.sent {
+				continue
+			}
+			r.count.HandoversChecked++
+			if n := bits.OnesCount8(e.held & others); n < min(successors, 2) {
+				w.violate("%v exits while %v is on %d other nodes", h.p, e, n)
+			}
+		}
+	}
+}
+
+// checkSettled checks that each event is on two nodes again. From then on, the next loss is the first.
+func (l *topicLedger) checkSettled() {
+	r, w := l.r, l.r.w
+	running := r.maskOf((*topicHost).runs)
+	for _, t := range l.topics {
+		if bits.OnesCount8(running) < 2 {
+			t.losses = max(t.losses, 1)
+		} else if w.now-t.struckAt > int64(repairTime) && !r.troubled(w.now) && t.evictedAt == 0 {
+			t.losses = 0
+		}
+		for _, c := range t.newest {
+			e := c.topicEvent
+			n := bits.OnesCount8(e.held & running)
+			switch {
+			case e.acked == 0 || w.now-max(e.acked, e.struckAt) < int64(time.Second):
+			case n > 1:
+				countIf(&r.count.RepairsChecked, e.losses > 0 && !l.removed(e))
+				e.losses = 0
+				if e.lost {
+					e.lost = false
+					e.lostAt = w.now
+				}
+			case !l.due(e) || t.evictedAt >= e.sent || e.struckAt > max(r.faultAt, r.changedAt):
+			case e.held == 0:
+				w.violate("no node or disk has %v, although only %d of its copies were lost", e, e.losses)
+			case n == 1 && bits.OnesCount8(running) > 1:
+				w.violate("%v is still on one node, %v after the last change", e, repairTime)
+			}
+		}
+	}
+}
+
+// topicClear is a call of kleeblatt.history.clear.
+type topicClear struct {
+	topic             *topicLog
+	host              *topicHost
+	sent, ended       int64 // ended is the latest time at which it may take effect
+	confirmed, failed bool
+	cutOff            []*process // the known nodes that it could not reach when it began
+}
+
+func (l *topicLedger) beginClear(t *topicLog, h *topicHost) *topicClear {
+	c := &topicClear{topic: t, host: h, sent: l.r.w.now, ended: math.MaxInt64, cutOff: l.r.cutOffFrom(h)}
+	t.clears = append(t.clears, c)
+	return c
+}
+
+// cutOffFrom returns the nodes that a node must miss, and to which there is not even a path over a relay.
+func (r *topicRun) cutOffFrom(h *topicHost) (cutOff []*process) {
+	for _, peer := range r.hosts {
+		direct := func(a, b *topicHost) bool { return a == b || !r.w.net.tcpCut(a.site, b.site) }
+		if peer.stays() && !h.isStranger(peer) && r.countHosts(func(via *topicHost) bool { return direct(h, via) && direct(via, peer) }) == 0 {
+			cutOff = append(cutOff, peer.p)
+		}
+	}
+	return cutOff
+}
+
+func (l *topicLedger) endClear(c *topicClear, reply []any) {
+	r, w := l.r, l.r.w
+	c.ended = w.now
+	c.confirmed = succeeded(reply)
+	c.failed = reply != nil && !c.confirmed
+	if reply == nil {
+		c.ended += int64(repairTime)
+	}
+	if c.confirmed && r.countHosts(func(peer *topicHost) bool { return peer.serves() && r.linkedSince(c.host, peer, c.sent) }) == 0 {
+		c.topic.strike(w.now) // one node has the mark
+	}
+	stillCutOff := r.cutOffFrom(c.host)
+	c.cutOff = slices.DeleteFunc(c.cutOff, func(p *process) bool { return !slices.Contains(stillCutOff, p) })
+	switch {
+	case len(c.cutOff) > 0 && c.confirmed:
+		w.violate("%s has cleared %s, although %v is cut off", c.host.name, c.topic.name, c.cutOff[0])
+	case len(c.cutOff) > 0:
+		r.count.ClearsCheckedInCut++
+	case c.failed && !r.troubled(c.sent) && c.host.serves() && r.budget == 0: // cleared logs may fill an eighth of the budget
+		w.violate("%s cannot clear %s, although there is no fault: %v", c.host.name, c.topic.name, reply)
+	}
+}
+
+// topicRead is a call of kleeblatt.session.last or wamp.subscription.get_events.
+type topicRead struct {
+	topic *topicLog
+	host  *topicHost
+	last  int         // the count of kleeblatt.session.last; 0: it is get_events
+	after *topicEvent // after_publication
+	sent  int64
+
+	// Nobody misses a node that no survivor has met, or that was forgotten.
+	strangers bool          // such a node had a log of the topic when the read began
+	hidden    []*topicEvent // only such nodes had these
+
+	events   []returnedEvent
+	complete bool
+}
+
+type returnedEvent struct {
+	*topicEvent
+	at int64 // its timestamp
+}
+
+func (x *topicRead) String() string {
+	call := "get_events"
+	if x.last > 0 {
+		call = fmt.Sprintf("last(%d)", x.last)
+	} else if x.after != nil {
+		call += fmt.Sprint(" after event ", x.after.value)
+	}
+	return fmt.Sprintf("%s of %s on %s", call, x.topic.name, x.host.name)
+}
+
+func (x *topicRead) values() (values []int) {
+	for _, e := range x.events {
+		values = append(values, e.value)
+	}
+	return values
+}
+
+func (x *topicRead) has(e *topicEvent) bool {
+	return slices.ContainsFunc(x.events, func(got returnedEvent) bool { return got.topicEvent == e })
+}
+
+func (h *topicHost) isStranger(peer *topicHost) bool {
+	return peer != h && (peer.forgotten || h.knows[peer.index] < peer.tenure)
+}
+
+func (l *topicLedger) beginRead(x *topicRead) {
+	r, h := l.r, x.host
+	r.w.say("%v begins", x)
+	if h.down() || !h.p.joined { // a node whose seeds have never answered is incomplete
+		return
+	}
+	strangers := r.maskOf(func(peer *topicHost) bool {
+		return h.isStranger(peer) && (peer.forgotten || r.troubled(x.sent)) && peer.copies[x.topic.index].present
+	})
+	x.strangers = strangers != 0
+	for _, c := range x.topic.newest {
+		if c.held != 0 && c.held&^strangers == 0 {
+			x.hidden = append(x.hidden, c.topicEvent)
+		}
+	}
+}
+
+// checkRead checks the third sentence, and that a notice has a cause.
+func (l *topicLedger) checkRead(x *topicRead, reply []any) {
+	r, w := l.r, l.r.w
+	troubled := r.troubled(x.sent)
+	countIf(&r.count.NoticesChecked, !troubled)
+	if !succeeded(reply) {
+		r.count.ReadsIncomplete++
+		if !troubled || reply[4] != wamp.ErrUnavailable && reply[4] != wamp.ErrTimeout {
+			w.violate("%v fails needlessly: %v", x, reply[4:])
+		}
+		return
+	}
+	if len(reply) > 3 && !l.parseEvents(x, reply[3].([]any)) {
+		return
+	}
+	details := reply[2].(map[string]any)
+	w.say("%v returns %v %v", x, x.values(), details)
+	switch {
+	case details["reason"] == "evicted":
+		r.count.ReadsEvicted++
+		if x.topic.evictedAt == 0 && (x.after == nil || l.owed(x, x.after) && !l.removed(x.after) && !l.misreads(x)) {
+			w.violate("%v has the notice evicted, although nothing was evicted", x)
+		}
+	case details["complete"] == false:
+		r.count.ReadsIncomplete++
+		if !troubled {
+			w.violate("%v is incomplete, although there is no fault", x)
+		}
+	default:
+		x.complete = true
+		r.count.ReadsChecked++
+		countIf(&r.count.ReadsCheckedInTrouble, troubled)
+		countIf(&r.count.CursorsChecked, x.after != nil)
+		l.checkNoneMissing(x, details["more"] == true)
+		l.checkNoneBack(x)
+		l.checkOrder(x)
+	}
+}
+
+// parseEvents reports whether a result has only events of its topic, each at most once, and no more than the limit.
+func (l *topicLedger) parseEvents(x *topicRead, list []any) bool {
+	for _, item := range list {
+		fields := item.(map[string]any)
+		e := l.events[firstNumber(fields["args"])]
+		at, _ := time.Parse(time.RFC3339, fields["timestamp"].(string))
+		if e.topic != x.topic || x.has(e) {
+			l.r.w.violate("%v returns %v twice, or for the wrong topic", x, e)
+			return false
+		}
+		x.events = append(x.events, returnedEvent{e, at.UnixMilli()})
+	}
+	if x.last == 0 && len(list) > l.r.limits.Events || x.last > 0 && len(list) > x.last {
+		l.r.w.violate("%v returns too many events: %v", x, x.values())
+		return false
+	}
+	return true
+}
+
+// misreads reports whether the reader's node may filter by the wrong clock.
+func (l *topicLedger) misreads(x *topicRead) bool {
+	return l.r.limits.MaxAge != 0 && l.r.misled(x.host, x.sent)
+}
+
+// owed reports whether a read has to account for an event.
+func (l *topicLedger) owed(x *topicRead, e *topicEvent) bool {
+	if e.acked == 0 || e.acked >= x.sent || slices.Contains(x.hidden, e) {
+		return false
+	}
+	if e.held != 0 && e.held&^l.r.maskOf((*topicHost).retires) == 0 && (e.topic.evictedAt >= e.sent || !l.r.durable && l.r.troubled(x.sent)) {
+		return false // the last copy is about to end with its process
+	}
+	if e.lost && e.noticed && e.topic.struckAt < e.evictedAt && !x.strangers { // a node has the mark, so the read needs a notice
+		return true
+	}
+	return !e.lost && e.lostAt < x.sent && (e.losses < 2 || e.struckAt < x.sent || l.r.graceful)
+}
+
+func (l *topicLedger) checkNoneMissing(x *topicRead, more bool) {
+	r, t := l.r, x.topic
+	if l.misreads(x) && r.skew > 0 {
+		r.count.ExcusedClock++
+		return
+	}
+	// The result has no gap from this stamp on.
+	from := int64(math.MaxInt64)
+	for _, e := range x.events {
+		if !l.cameLive(x, e.topicEvent) {
+			from = min(from, e.lastStamp())
+		}
+	}
+	if x.after != nil {
+		from = x.after.lastStamp()
+	}
+	for _, e := range t.events {
+		inside := len(e.copies) > 0 && e.copies[0].stamp > from
+		if e.displaced && !inside || x.after != nil && !inside {
+			continue
+		}
+		switch {
+		case !l.owed(x, e):
+			countIf(&r.count.ExcusedStranger, slices.Contains(x.hidden, e) && !x.has(e))
+		case x.has(e):
+			countIf(&r.count.EventsChecked, !l.removed(e))
+		case x.last == len(x.events) && x.last > 0 && !inside:
+			if !more && !l.removed(e) {
+				r.w.violate("%v lacks more: true, although there is %v", x, e)
+			}
+		case !l.removed(e):
+			r.w.violate("%v is complete, but lacks %v: %v", x, e, x.values())
+			return
+		case !inside || l.mayHaveExpired(e) || e.mayBeCleared() || e.lagging || len(e.overtakenBy) > 0:
+		case x.strangers || max(t.marksLostAt, t.tailLostAt) >= e.sent:
+			r.count.ExcusedMarksLost++
+		default:
+			r.w.violate("%v has a hole, where %v was displaced: %v", x, e, x.values())
+			return
+		}
+	}
+}
+
+func (e *topicEvent) lastStamp() int64 {
+	if len(e.copies) == 0 {
+		return math.MaxInt64
+	}
+	return e.copies[len(e.copies)-1].stamp
+}
+
+// cameLive reports whether a result of last may have an event because it was delivered during the call, and not from the history.
+func (l *topicLedger) cameLive(x *topicRead, e *topicEvent) bool {
+	return x.last > 0 && (e.lastSent >= x.sent-flightTime || l.r.shaken(x.sent) && e.lastSent >= x.sent-int64(2*time.Minute))
+}
+
+// mayBeUnknown reports whether the nodes that a read has reached may have lost every trace of an event.
+func (l *topicLedger) mayBeUnknown(x *topicRead, e *topicEvent) bool {
+	t := e.topic
+	return x.strangers || max(t.marksLostAt, e.lostAt) >= e.sent || t.emptiedAt >= e.sent && l.mayHaveExpired(e)
+}
+
+// checkNoneBack checks that a result has no event that is cleared or expired, and no late copy.
+func (l *topicLedger) checkNoneBack(x *topicRead) {
+	r, w := l.r, l.r.w
+	var cleared int64
+	for _, c := range x.topic.clears {
+		if c.confirmed && c.ended < x.sent {
+			cleared = c.sent
+		}
+	}
+	countIf(&r.count.ClearsChecked, cleared != 0)
+	for _, e := range x.topic.events[max(len(x.topic.events)-50, 0):] {
+		countIf(&r.count.RetriesChecked, e.acked != 0 && e.lastSent > e.acked && e.lastSent < x.sent && !l.mayBeUnknown(x, e))
+	}
+	for _, e := range x.events {
+		switch c := e.copy(); {
+		case l.cameLive(x, e.topicEvent):
+		case r.limits.MaxAge != 0 && !l.misreads(x) && e.at < epochZero+(x.sent-flightTime-int64(r.limits.MaxAge))/1e6:
+			w.violate("%v returns %v, which has expired", x, e)
+		case e.acked == 0 || e.acked >= cleared && (c == nil || c.recorded <= e.acked):
+		case l.mayBeUnknown(x, e.topicEvent):
+			r.count.ExcusedMarksLost++
+		case e.lagging:
+			r.count.ExcusedClock++
+		case e.acked < cleared:
+			w.violate("%v returns %v, which was cleared: %v", x, e, x.values())
+		default:
+			w.violate("%v returns a late copy of %v: %v", x, e, x.values())
+		}
+	}
+}
+
+// copy returns the earliest copy that has the event's timestamp, or nil.
+func (e returnedEvent) copy() *eventCopy {
+	if i := slices.IndexFunc(e.copies, func(c *eventCopy) bool { return c.at == e.at }); i >= 0 {
+		return e.copies[i]
+	}
+	return nil
+}
+
+func (l *topicLedger) checkOrder(x *topicRead) {
+	r := l.r
+	latest := map[*topicWriter]*topicEvent{}
+	for _, e := range x.events {
+		before := latest[e.writer]
+		if e.acked == 0 {
+			continue
+		}
+		if before != nil && before.n > e.n {
+			r.w.violate("%v returns %v after %v: %v", x, e, before, x.values())
+			return
+		}
+		countIf(&r.count.OrdersChecked, before != nil)
+		latest[e.writer] = e.topicEvent
+	}
+}
+
+// checkAgreement compares the results of a cluster at rest.
+func (l *topicLedger) checkAgreement(reads []*topicRead) {
+	lasting := func(x *topicRead) []returnedEvent {
+		return slices.DeleteFunc(slices.Clone(x.events), func(e returnedEvent) bool { return l.mayHaveExpired(e.topicEvent) })
+	}
+	reads = slices.DeleteFunc(reads, func(x *topicRead) bool { return !x.complete || l.misreads(x) })
+	for i := 1; i < len(reads); i++ {
+		l.r.count.AgreementsChecked++
+		if !slices.Equal(lasting(reads[0]), lasting(reads[i])) {
+			l.r.w.violate("%v returns %v, but %v returns %v", reads[0], reads[0].values(), reads[i], reads[i].values())
+		}
+	}
+}

@@ -1,0 +1,591 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/config"
+	"kleeblatt/internal/eventstore"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
+)
+
+// A run with --histories checks the guarantee of the histories with per_topic:
+//
+//	operator (topics.go, topics_faults.go) ─▶ nodes ◀─ publishers and readers (topics_load.go)
+//	                                            │                 │
+//	      which node has which event (topics_copies.go) ─▶ checker (check_topics.go)
+//
+// A quarter of the seeds has only graceful operations.
+
+const (
+	// topicsDuration is the default length of such a run.
+	topicsDuration = 10 * time.Minute
+	maxTopicHosts  = 6
+	// repairTime is how long the nodes have for detecting a change, linking again and copying.
+	repairTime = 20 * time.Second
+	// drainTimeout is the drain_timeout of a graceful shutdown.
+	drainTimeout = 25 * time.Second
+	pollInterval = 200 * time.Millisecond
+)
+
+// topicRun is the scenario of a run with --histories.
+type topicRun struct {
+	w                 *World
+	graceful, durable bool
+	limits            route.TopicLimits
+	budget            int // 0: the default
+	hosts             []*topicHost
+
+	wrong  *topicHost    // the one machine whose clock may go wrong; nil: none
+	skew   time.Duration // by how much
+	skewed bool          // it has
+
+	cuts, delays int // the partitions and pauses in progress, and the slow links
+
+	// The last times of a crash, partition or pause; of a slow link; at which a node was missed; and of a start or exit.
+	faultAt, slowAt, missedAt, changedAt int64
+
+	load   topicLoad
+	ledger topicLedger
+	count  *topicCounters
+}
+
+// topicHost is a site, its disk, and what the checker knows about its node.
+type topicHost struct {
+	*site
+	disk      topicDisk
+	snapshots []topicDisk // earlier states of it
+
+	draining  bool
+	missed    bool // it is down, and reads may be incomplete until it returns or is forgotten
+	forgotten bool // and it has not met all nodes since
+
+	// tenure counts the periods in which the other nodes have to ask it. One ends when the node may have been released.
+	tenure  int
+	knows   tenures
+	learned int64                // when knows last changed
+	linked  [maxTopicHosts]int64 // since when each peer has been connected; 0: it is not
+
+	copies    [topicCount]heldLog // in its process, or on its disk while it is down
+	evictions uint64
+	retries   []*topicEvent // that were just sent to it
+}
+
+// tenures has the latest tenure of each host that a node has heard of.
+type tenures [maxTopicHosts]int
+
+type topicDisk struct {
+	*eventstore.MemoryStorage
+	knows tenures
+}
+
+func (d topicDisk) clone() topicDisk { return topicDisk{d.Clone(), d.knows} }
+
+func (h *topicHost) serves() bool  { return h.p != nil && h.p.serving && !h.p.paused }
+func (h *topicHost) runs() bool    { return h.p != nil }
+func (h *topicHost) stays() bool   { return h.p != nil && !h.draining }
+func (h *topicHost) retires() bool { return h.p != nil && h.p.leaving }
+func (h *topicHost) down() bool    { return h.p == nil }
+
+// drawTopics shortens the failure detection, so that repairTime covers it.
+func (w *World) drawTopics(d *draws) {
+	w.drawDurable(d)
+	d.nodes, d.workers = maxTopicHosts, nil
+	for range maxTopicHosts {
+		d.workers = append(d.workers, 1+w.rnd.IntN(2))
+	}
+	if w.chance(0.3) {
+		d.delayMax = w.between(5*time.Millisecond, 40*time.Millisecond)
+	}
+	d.failMin, d.failMax = time.Second, w.between(2*time.Second, 6*time.Second)
+	d.aliveMax, d.aliveRun = promptMembership, w.between(promptMembership, time.Second)
+	d.retransmit = min(d.retransmit, time.Second)
+	d.keptBytes, d.dropForLink, d.dropSlow = 0, false, false
+	d.inflight, d.window = 1<<20, 8<<20
+}
+
+func (w *World) runTopics() Result {
+	r := &topicRun{w: w, graceful: w.opts.Seed%4 == 0, durable: w.chance(0.5), count: &w.count.topics}
+	w.scenario, w.history.w = r, w
+	for _, s := range w.sites {
+		s.skew = 0
+		r.hosts = append(r.hosts, &topicHost{site: s, disk: topicDisk{MemoryStorage: new(eventstore.MemoryStorage)}})
+	}
+	r.drawSettings()
+	r.ledger.init(r)
+	r.faultAt = w.now // the nodes have yet to meet
+	for _, h := range r.hosts[:2+w.rnd.IntN(3)] {
+		r.start(h)
+	}
+	r.poll()
+	if r.graceful {
+		w.wait(repairTime, repairTime)
+	}
+	r.load.start(r)
+	for operations := r.drawOperations(); w.now < w.end && !w.aborted(); {
+		pick(w.rnd, operations)()
+		w.wait(0, pick(w.rnd, []time.Duration{300 * time.Millisecond, 3 * time.Second, 10 * time.Second}))
+		if w.chance(0.2) {
+			r.recover()
+		}
+	}
+	r.finish()
+	return w.result()
+}
+
+func (r *topicRun) drawSettings() {
+	w := r.w
+	r.limits = route.TopicLimits{Events: 4 + w.rnd.IntN(12), Bytes: 1 << 20}
+	if w.chance(0.5) {
+		r.limits.Bytes = 2<<10 + w.rnd.IntN(2<<10)
+	}
+	if w.chance(0.4) {
+		r.limits.MaxAge = w.between(30*time.Second, 4*time.Minute).Truncate(time.Second)
+	}
+	if !r.graceful && w.chance(0.25) {
+		r.budget = 6<<10 + w.rnd.IntN(10<<10)
+	}
+	if !r.graceful && w.chance(0.4) {
+		r.wrong = r.hosts[w.rnd.IntN(3)]
+		r.skew = pick(w.rnd, []time.Duration{-48 * time.Hour, 48 * time.Hour, 48 * time.Hour, 5 * time.Minute})
+	}
+	w.say("graceful %v, durable %v, limits %+v, budget %d, skew %v", r.graceful, r.durable, r.limits, r.budget, r.skew)
+}
+
+// drawOperations returns the operations of this run. Each run leaves out some kinds of fault, so that they do not hide the others.
+func (r *topicRun) drawOperations() []func() {
+	all := []func(){r.scaleUp, r.scaleUp, r.scaleDown, r.restartOne, r.restartAll, r.load.clear}
+	if r.graceful {
+		return append(all, r.stopCluster)
+	}
+	for _, fault := range []func(){r.crashOne, r.crashPublisher, r.partition, r.cutPair, r.slowDown, r.freeze, r.hurry, r.stopCluster, r.cutPower} {
+		if r.w.chance(0.5) {
+			all = append(all, fault)
+		}
+	}
+	if r.wrong != nil {
+		all = append(all, r.setClock, r.startAlone)
+	}
+	if r.durable {
+		all = append(all, r.copyDisk)
+	}
+	return all
+}
+
+func (r *topicRun) hostsThat(are func(*topicHost) bool) []*topicHost {
+	hosts := slices.DeleteFunc(slices.Clone(r.hosts), func(h *topicHost) bool { return !are(h) })
+	r.w.rnd.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts
+}
+
+// hostThat returns a random host with a property, or nil.
+func (r *topicRun) hostThat(is func(*topicHost) bool) *topicHost {
+	if hosts := r.hostsThat(is); len(hosts) > 0 {
+		return hosts[0]
+	}
+	return nil
+}
+
+func (r *topicRun) countHosts(are func(*topicHost) bool) (n int) {
+	for _, h := range r.hosts {
+		if are(h) {
+			n++
+		}
+	}
+	return n
+}
+
+// shaken reports whether a fault was in progress or unrepaired at any time since then.
+func (r *topicRun) shaken(since int64) bool {
+	return max(r.faultAt, r.slowAt) > since-int64(repairTime)
+}
+
+// troubled reports whether a read that began at a time may be incomplete.
+func (r *topicRun) troubled(since int64) bool {
+	return r.shaken(since) || r.missedAt > since-int64(repairTime)
+}
+
+// settled reports whether all copying must have ended.
+func (r *topicRun) settled() bool {
+	return !r.shaken(r.w.now) && r.w.now-r.changedAt > int64(repairTime)
+}
+
+func (r *topicRun) configure(p *process, c *simnode.Config) {
+	w := r.w
+	c.Realms, c.TokenLifetimes, c.Histories, c.Frame, c.Rules = []string{durableRealm}, nil, nil, nil, topicRules
+	c.TopicHistories = route.TopicHistories{{Match: wamp.Prefix, Pattern: roomPrefix, TopicLimits: r.limits}}
+	c.Ready = func() {
+		w.say("%v is ready", p)
+		p.serving = true
+		w.journal.up(p.site)
+	}
+	c.Config = func(c *config.Config) {
+		w.tuneConfig(c)
+		c.Limits.HistoryBytes = r.budget
+	}
+	if !r.durable {
+		return
+	}
+	c.Durable, c.Storage, c.RetainFor = true, r.hosts[p.site.index].disk.MemoryStorage, time.Hour
+	c.Commit = func(job func()) {
+		w.after(w.between(healthyLatency/4, healthyLatency), func() {
+			if !p.dead {
+				job()
+			}
+		})
+	}
+}
+
+func (r *topicRun) turned(p *process) { r.ledger.look(r.hosts[p.site.index]) }
+
+func (r *topicRun) ended(p *process) {
+	w, h := r.w, r.hosts[p.site.index]
+	if err := p.sim.Failure(); err != nil {
+		w.violate("%v has exited: %v", p, err)
+	}
+	if p.retired {
+		if err := p.sim.Cluster().FlushStorage(); err != nil {
+			w.violate("%v cannot flush to a working disk: %v", p, err)
+		}
+		h.disk.knows = h.knows
+	}
+	r.ledger.ended(h, p.retired)
+	h.missed = h.missed || r.shaken(w.now)
+	h.draining = false
+	h.linked = [maxTopicHosts]int64{}
+	for _, other := range r.hosts {
+		other.linked[h.index] = 0
+	}
+	r.noteChange()
+}
+
+func (r *topicRun) noteChange() {
+	r.changedAt = r.w.now
+	r.load.hurryUntil = r.w.now + int64(time.Second)
+}
+
+func (r *topicRun) start(h *topicHost) {
+	if h.runs() {
+		return
+	}
+	if !r.durable || !h.hasEvents() {
+		h.tenure++
+	}
+	h.knows = tenures{}
+	if r.durable {
+		h.knows = h.disk.knows
+	}
+	h.knows[h.index] = h.tenure
+	h.learned = r.w.now
+	h.missed = false
+	h.evictions = 0
+	h.powerOn()
+	h.site.start()
+	r.ledger.look(h)
+	r.noteChange()
+}
+
+// leave shuts a node down in the order of node.Node.Drain.
+func (r *topicRun) leave(h *topicHost, timeout time.Duration) {
+	w, p := r.w, h.p
+	if !h.stays() || p.paused {
+		return
+	}
+	w.say("%v leaves within %v", p, timeout)
+	w.count.Leaves++
+	if p.serving {
+		w.journal.down(h.site)
+	}
+	p.serving = false
+	h.draining = true
+	r.noteChange()
+	taken, deadline := false, w.now+int64(timeout)
+	p.sim.SetLeaving()
+	p.sim.Later(0, func() { p.sim.Cluster().Leave(cluster.HandoverTimeout, func() { taken = true }) })
+	var await func()
+	await = func() {
+		switch {
+		case p.dead:
+		case w.now < deadline && (!taken || p.hasClients()):
+			w.after(10*time.Millisecond, await)
+		default:
+			p.leaving = true // membership has introduced it to new nodes until now
+			p.sim.Retire()
+			w.after(10*time.Millisecond, func() { p.leaveWhenRetired(w.now + int64(2500*time.Millisecond)) })
+		}
+	}
+	w.after(w.between(0, pick(w.rnd, []time.Duration{time.Millisecond, time.Second})), func() {
+		if !p.dead {
+			p.sim.Drain()
+			await()
+		}
+	})
+}
+
+func (p *process) hasClients() bool {
+	return slices.ContainsFunc(p.loops, func(l *loop) bool {
+		return slices.ContainsFunc(l.ends, func(e *end) bool { return e != nil && e.client != nil && !e.shut })
+	})
+}
+
+func (r *topicRun) awaitExit(h *topicHost) {
+	r.w.waitFor(2*drainTimeout, h.stopped)
+}
+
+func (h *topicHost) stopped() bool { return !h.draining }
+
+func (r *topicRun) awaitReady(h *topicHost) {
+	if !r.w.waitFor(readyWithin, func() bool { return !h.stays() || h.p.serving }) && !r.shaken(r.w.now-int64(readyWithin)) && !r.w.aborted() {
+		r.w.violate("%v is not ready after %v", h.p, readyWithin)
+	}
+}
+
+// replaceDisk gives a host that is down an empty disk, or one of its earlier ones.
+func (r *topicRun) replaceDisk(h *topicHost, stale bool) {
+	w := r.w
+	switch {
+	case !r.durable || h.runs():
+		return
+	case stale && len(h.snapshots) > 0:
+		w.say("%s gets a stale disk", h.name)
+		w.count.StaleDisks++
+		h.disk = pick(w.rnd, h.snapshots).clone()
+		r.missAll()
+	default:
+		w.say("%s gets an empty disk", h.name)
+		w.count.EmptyDisks++
+		h.disk = topicDisk{MemoryStorage: new(eventstore.MemoryStorage)}
+	}
+	r.ledger.lookAtDisk(h, func(*topicEvent) bool { return true })
+}
+
+// restart starts a host, at times without its disk. It is missed until then, if it was before.
+func (r *topicRun) restart(h *topicHost) {
+	if n := r.w.rnd.IntN(10); n < 3 {
+		r.replaceDisk(h, n < 2 && !r.graceful)
+	}
+	r.start(h)
+}
+
+func (r *topicRun) scaleUp() {
+	hosts := r.hostsThat((*topicHost).down)
+	for _, h := range hosts[:min(len(hosts), 1+r.w.rnd.IntN(2))] {
+		r.restart(h)
+	}
+}
+
+// scaleDown stops one or two nodes at once, and leaves at least one that serves.
+func (r *topicRun) scaleDown() {
+	hosts := r.hostsThat((*topicHost).serves)
+	for _, h := range hosts[:max(0, min(len(hosts)-1, 1+r.w.rnd.IntN(2)))] {
+		r.leave(h, drainTimeout)
+	}
+}
+
+func (r *topicRun) restartOne() {
+	if h := r.hostThat((*topicHost).serves); h != nil {
+		r.roll(h)
+	}
+}
+
+func (r *topicRun) restartAll() {
+	r.count.RollingRestarts++
+	for _, h := range r.hostsThat((*topicHost).serves) {
+		r.roll(h)
+	}
+}
+
+// roll is one step of a rolling restart.
+func (r *topicRun) roll(h *topicHost) {
+	if !h.serves() || r.countHosts((*topicHost).serves) < 2 {
+		return
+	}
+	r.leave(h, drainTimeout)
+	r.awaitExit(h)
+	r.w.wait(0, pick(r.w.rnd, []time.Duration{50 * time.Millisecond, 3 * time.Second}))
+	r.restart(h)
+	r.awaitReady(h)
+}
+
+// stopCluster stops all nodes in good order. In a graceful run, they all return with their disks.
+func (r *topicRun) stopCluster() {
+	w := r.w
+	if r.graceful && (!r.durable || w.chance(0.7)) {
+		return
+	}
+	w.count.OrderlyStops++
+	hosts := r.hostsThat(func(h *topicHost) bool { return h.runs() && !h.p.paused })
+	pause := pick(w.rnd, []time.Duration{0, time.Second})
+	for _, h := range hosts {
+		h.missed = true
+	}
+	r.missedAt = w.now
+	for _, h := range hosts {
+		r.leave(h, drainTimeout)
+		w.wait(0, pause)
+	}
+	for _, h := range hosts {
+		r.awaitExit(h)
+	}
+	r.startCluster(hosts)
+}
+
+func (r *topicRun) startCluster(hosts []*topicHost) {
+	w := r.w
+	pause := pick(w.rnd, []time.Duration{0, time.Second, 15 * time.Second})
+	if !r.graceful {
+		r.missAll()
+	}
+	for _, h := range hosts {
+		w.wait(0, pause)
+		switch {
+		case r.graceful:
+			r.start(h)
+		case w.chance(0.85):
+			r.restart(h)
+		}
+	}
+	if r.graceful {
+		if r.countHosts((*topicHost).runs) < 2 { // a node whose seeds have never answered is incomplete
+			r.scaleUp()
+		}
+		w.wait(repairTime, repairTime)
+	}
+}
+
+// missAll notes that the nodes may have lost the news that the stopped ones were released.
+func (r *topicRun) missAll() {
+	for _, h := range r.hosts {
+		h.missed = h.missed || h.down() && h.lives > 0
+	}
+	r.missedAt = r.w.now
+}
+
+// recover waits for the end of the faults, usually starts or forgets the nodes that are missed, and leaves the cluster alone for a while.
+func (r *topicRun) recover() {
+	r.w.waitFor(5*time.Minute, func() bool { return r.cuts+r.delays == 0 })
+	if r.w.chance(0.8) {
+		r.restoreMissed()
+	}
+	r.w.wait(repairTime, 2*repairTime)
+}
+
+func (r *topicRun) restoreMissed() {
+	w := r.w
+	w.waitFor(2*drainTimeout, func() bool { return r.countHosts((*topicHost).stays) == r.countHosts((*topicHost).runs) })
+	for _, h := range r.hostsThat((*topicHost).down) {
+		if n := r.countHosts((*topicHost).runs); n < 2 && !r.graceful || h.missed && w.chance(0.5) {
+			r.restart(h)
+		}
+	}
+	if !slices.ContainsFunc(r.hosts, func(h *topicHost) bool { return h.missed }) {
+		return
+	}
+	w.wait(repairTime, repairTime)
+	for _, h := range r.hostsThat(func(h *topicHost) bool { return h.missed }) {
+		if via := r.hostThat((*topicHost).serves); via != nil && r.forget(h, via) {
+			h.missed = false
+		} else {
+			r.restart(h)
+		}
+	}
+}
+
+// finish repairs everything, and compares what the nodes return.
+func (r *topicRun) finish() {
+	w := r.w
+	w.waitFor(5*time.Minute, func() bool { return r.cuts+r.delays == 0 })
+	r.restoreMissed()
+	r.load.resting = true
+	if w.waitFor(5*time.Minute, func() bool { return r.settled() && !r.troubled(w.now) && r.load.idle() }) {
+		r.load.readEverywhere()
+	} else if !w.aborted() {
+		w.violate("the cluster does not come to rest")
+	}
+}
+
+// poll notes which nodes are connected and what they have heard of each other, and checks a settled cluster.
+func (r *topicRun) poll() {
+	w := r.w
+	w.after(pollInterval, r.poll)
+	r.noteFaults()
+	for _, h := range r.hosts {
+		if h.missed || h.runs() && !h.p.joined && w.now-h.p.born > int64(time.Second) {
+			r.missedAt = w.now
+		}
+		if h.draining {
+			r.changedAt = w.now
+		}
+		if h.runs() {
+			r.pollLinks(h)
+		}
+	}
+	if r.settled() {
+		r.ledger.checkSettled()
+	}
+}
+
+func (r *topicRun) noteFaults() {
+	if r.cuts > 0 {
+		r.faultAt = r.w.now
+	}
+	if r.delays > 0 {
+		r.slowAt = r.w.now
+	}
+}
+
+func (r *topicRun) pollLinks(h *topicHost) {
+	w, metAll := r.w, r.cuts+r.delays == 0
+	for _, peer := range r.hosts {
+		switch {
+		case peer == h || peer.down():
+			continue
+		case !r.connected(h, peer):
+			h.linked[peer.index] = 0
+		case h.linked[peer.index] == 0:
+			h.linked[peer.index] = w.now
+		}
+		if r.delays > 0 || !r.linkedSince(h, peer, w.now-int64(time.Second)) {
+			metAll = false
+			continue
+		}
+		for i, tenure := range peer.knows {
+			if tenure > h.knows[i] {
+				h.knows[i] = tenure
+				h.learned = w.now
+			}
+		}
+	}
+	if metAll && !r.shaken(w.now) {
+		h.forgotten = false
+	}
+	if w.now-h.learned > int64(maxLoss) && !h.p.paused {
+		h.disk.knows = h.knows
+	}
+}
+
+func (r *topicRun) connected(a, b *topicHost) bool {
+	net := &r.w.net
+	return a.runs() && b.runs() && !a.p.paused && !b.p.paused && !net.tcpCut(a.site, b.site) && !net.tcpCut(b.site, a.site) &&
+		a.p.reaches(b.p) && b.p.reaches(a.p)
+}
+
+func (r *topicRun) linkedSince(a, b *topicHost, since int64) bool {
+	at := a.linked[b.index]
+	return at != 0 && at <= since && r.connected(a, b)
+}
+
+// misled reports whether a node may have believed the wrong clock since a time. The median is right once the node has read two
+// correct clocks, and the earlier of two clocks applies.
+func (r *topicRun) misled(h *topicHost, since int64) bool {
+	if !r.skewed || r.skew > 0 && h != r.wrong {
+		return false
+	}
+	correct := r.countHosts(func(peer *topicHost) bool {
+		return peer != r.wrong && (peer == h || r.linkedSince(h, peer, since-int64(time.Second)))
+	})
+	return correct < 2 || r.slowAt > since-int64(repairTime)
+}

@@ -1,0 +1,388 @@
+package sim
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/bits"
+	"slices"
+	"strconv"
+	"time"
+
+	"kleeblatt/internal/eventstore/durable"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+// The ledger looks into a node's store after each iteration of its cluster loop, and into its disk when it ends. It takes only the
+// events from there, not the marks or the roll, so that a wrong mark excuses nothing.
+
+// clockSlack is the precision of the nodes' clocks.
+const clockSlack = int64(2 * time.Millisecond)
+
+type topicLedger struct {
+	r       *topicRun
+	topics  [topicCount]*topicLog
+	events  []*topicEvent // by value
+	maxLead int64         // the furthest that a stamp has been ahead of the true time
+}
+
+// topicLog is the history that one node would have if it had seen every copy of every event.
+type topicLog struct {
+	index  int
+	name   string
+	events []*topicEvent
+	newest []*eventCopy // those within the limits, by stamp
+	floor  int64        // the stamp of the last one that is not
+	clears []*topicClear
+
+	losses int // of nodes' logs, since they were last repaired
+	// The last times at which a node lost its log; all copies of the marks may have been lost; the only copy of an event was; a
+	// node's log became empty by itself; and the budget evicted an event.
+	struckAt, marksLostAt, tailLostAt, emptiedAt, evictedAt int64
+}
+
+// topicEvent is a publication with all its retries.
+type topicEvent struct {
+	topic             *topicLog
+	writer            *topicWriter
+	value, n, padding int
+	id                float64
+
+	sent, lastSent, acked int64
+	copies                []*eventCopy // by stamp
+	displaced             bool
+
+	held      uint8                // a bit for each host that has it
+	droppedAt [maxTopicHosts]int64 // when each last ceased to
+	losses    int                  // of copies, since there were last two in a settled cluster
+	struckAt  int64                // the last of those
+	lost      bool                 // more than one node at a time has lost it, and none has it
+	lostAt    int64                // the last time at which that was so
+	evictedAt int64                // when a node last evicted it
+	noticed   bool                 // that node kept a mark
+
+	lagging  bool // in a fault, it got a stamp from a clock that was behind another
+	misdated bool // a node that believed the wrong clock has recorded it
+	// overtakenBy are the lagging later events of its publisher with lower stamps. Once one is dropped, it passes for a late copy.
+	overtakenBy []*topicEvent
+}
+
+func (e *topicEvent) String() string {
+	return fmt.Sprintf("event %d (%s/%d in %s)", e.value, e.writer.stream, e.n, e.topic.name)
+}
+
+// eventCopy is what one node has made of one attempt to publish.
+type eventCopy struct {
+	*topicEvent
+	stamp, at int64 // as in wire.Record
+	recorded  int64
+	bytes     int
+}
+
+// heldLog is one host's copy of a history.
+type heldLog struct {
+	present bool
+	digest  uint64
+	events  []*topicEvent
+}
+
+func (h *topicHost) hasEvents() bool {
+	return slices.ContainsFunc(h.copies[:], func(l heldLog) bool { return len(l.events) > 0 })
+}
+
+func (h *topicHost) bit() uint8 { return 1 << h.index }
+
+func (l *topicLedger) init(r *topicRun) {
+	l.r = r
+	for i := range l.topics {
+		l.topics[i] = &topicLog{index: i, name: fmt.Sprint(roomPrefix, i)}
+	}
+}
+
+func (l *topicLedger) newEvent(t *topicLog, writer *topicWriter, padding int) *topicEvent {
+	e := &topicEvent{topic: t, writer: writer, value: len(l.events), n: writer.n, padding: padding, sent: l.r.w.now}
+	l.events = append(l.events, e)
+	t.events = append(t.events, e)
+	return e
+}
+
+// eventOf returns the event in a record, whose first argument is its value.
+func (l *topicLedger) eventOf(record wire.Record) *topicEvent {
+	var f wire.Frame
+	if err := f.Parse(wamp.Octets(record.Frame)); err != nil {
+		panic(err)
+	}
+	digits, _, _ := bytes.Cut(bytes.TrimLeft(f.Payload.Raw, "[,"), []byte(","))
+	value, err := strconv.Atoi(string(digits))
+	if err != nil {
+		panic(err)
+	}
+	l.events[value].id = float64(f.ID)
+	return l.events[value]
+}
+
+// look notes the changes in the store of a running node.
+func (l *topicLedger) look(h *topicHost) {
+	c := h.p.sim.Cluster()
+	evicting := c.TopicEvictions() != h.evictions
+	h.evictions = c.TopicEvictions()
+	var present [topicCount]bool
+	for k, log := range c.TopicCopies {
+		t, digest := l.topics[k.Topic[len(roomPrefix)]-'0'], uint64(1)
+		present[t.index] = true
+		for i := range log.Records {
+			digest = digest*31 + uint64(log.Records[i].Stamp) + log.Records[i].ID
+		}
+		if digest == h.copies[t.index].digest {
+			continue
+		}
+		held := heldLog{present: true, digest: digest}
+		for _, record := range log.Records {
+			held.events = append(held.events, l.noteCopy(h, record))
+		}
+		l.noteRejected(h, t, held)
+		l.changed(h, t, held, evicting)
+	}
+	for i, t := range l.topics {
+		if h.copies[i].present && !present[i] {
+			l.changed(h, t, heldLog{}, evicting)
+		}
+		if evicting { // it may have evicted an event that it has only just received
+			t.evictedAt = l.r.w.now
+		}
+	}
+}
+
+// changed notes that a running node has another copy of a history. Its budget and its clock may have destroyed events.
+func (l *topicLedger) changed(h *topicHost, t *topicLog, held heldLog, evicting bool) {
+	r, now := l.r, l.r.w.now
+	early := r.limits.MaxAge != 0 && r.skew > 0 && r.misled(h, now)
+	// A peer may have confirmed a log and evicted it within one loop iteration.
+	passedOn := !held.present && t.evictedAt > now-int64(repairTime)
+	if !held.present {
+		if evicting || early || passedOn {
+			t.strike(now)
+		}
+		if slices.ContainsFunc(h.copies[t.index].events, l.mayHaveExpired) {
+			t.emptiedAt = now
+		}
+	}
+	l.replace(h, t, held, func(e *topicEvent) bool {
+		if evicting {
+			e.evictedAt = now
+			e.noticed = held.present
+		} else if passedOn {
+			e.losses = max(e.losses, 2-bits.OnesCount8(e.held))
+		}
+		return evicting || early
+	})
+}
+
+// replace sets a host's copy of a history. destroyed reports whether an event that it no longer has counts as a loss.
+func (l *topicLedger) replace(h *topicHost, t *topicLog, held heldLog, destroyed func(*topicEvent) bool) {
+	w, before := l.r.w, h.copies[t.index].events
+	h.copies[t.index] = held
+	if w.trace.out != nil && !slices.Equal(before, held.events) {
+		w.say("%s has %s: %v", h.name, t.name, valuesOf(held.events))
+	}
+	for _, e := range held.events {
+		e.held |= h.bit()
+	}
+	for _, e := range before {
+		if slices.Contains(held.events, e) {
+			continue
+		}
+		e.held &^= h.bit()
+		e.droppedAt[h.index] = w.now
+		if destroyed(e) {
+			l.strike(e)
+		}
+		l.noteIfLost(e)
+	}
+}
+
+func valuesOf(events []*topicEvent) (values []int) {
+	for _, e := range events {
+		values = append(values, e.value)
+	}
+	return values
+}
+
+func (t *topicLog) strike(now int64) {
+	t.losses++
+	t.struckAt = now
+	if t.losses > 1 {
+		t.marksLostAt = now
+	}
+}
+
+func (l *topicLedger) strike(e *topicEvent) {
+	e.losses++
+	e.struckAt = l.r.w.now
+	if e.held == 0 {
+		e.topic.tailLostAt = l.r.w.now
+	}
+}
+
+// noteIfLost applies the limit of the guarantee's second sentence. An event whose last copy goes after fewer losses stays due, so the
+// next read reports it.
+func (l *topicLedger) noteIfLost(e *topicEvent) {
+	if e.held == 0 && e.losses > 1 && !l.r.graceful {
+		countIf(&l.r.count.EventsLost, !e.lost && e.acked != 0 && !l.removed(e))
+		e.lost = true
+		e.lostAt = l.r.w.now
+	}
+}
+
+// noteCopy returns the event in a record of a node. The first node that has a copy is the one that has made it.
+func (l *topicLedger) noteCopy(h *topicHost, record wire.Record) *topicEvent {
+	r, w, e := l.r, l.r.w, l.eventOf(record)
+	i, known := slices.BinarySearchFunc(e.copies, record.Stamp, compareStamp)
+	if known {
+		return e
+	}
+	c := &eventCopy{topicEvent: e, stamp: record.Stamp, at: record.At, recorded: w.now, bytes: len(record.Frame)}
+	e.copies = slices.Insert(e.copies, i, c)
+	lead := (record.Stamp-epochZero*1e3)*1e3 - w.now
+	w.say("%s records %v, with a stamp that is ahead by %v", h.name, e, time.Duration(lead))
+	l.maxLead = max(l.maxLead, lead)
+	if lead < l.maxLead-clockSlack && r.skewed && (r.troubled(w.now) || r.misled(h, w.now)) {
+		e.lagging = true
+		for _, earlier := range e.topic.events {
+			if earlier.writer == e.writer && earlier.n < e.n && len(earlier.copies) > 0 && earlier.lastStamp() > c.stamp {
+				earlier.overtakenBy = append(earlier.overtakenBy, e)
+			}
+		}
+	}
+	if off := time.Duration((record.At-epochZero)*1e6 - w.now); off.Abs() > time.Second {
+		e.misdated = true
+		if !r.misled(h, w.now) {
+			w.violate("%v records %v with a time that is off by %v, although it has peers with correct clocks", h.p, e, off)
+		}
+	}
+	l.displace(c)
+	l.noteUnseen(c)
+	return e
+}
+
+// noteUnseen adds the copies that a node has made just before another, and has dropped in the same loop iteration.
+func (l *topicLedger) noteUnseen(next *eventCopy) {
+	for _, e := range next.writer.unacknowledged {
+		if e.topic == next.topic && e.n < next.n && len(e.copies) == 0 {
+			c := *next
+			c.topicEvent = e
+			c.stamp -= int64(next.n - e.n)
+			c.bytes += e.padding - next.padding
+			e.copies = append(e.copies, &c)
+			e.lagging = next.lagging
+			l.displace(&c)
+		}
+	}
+}
+
+// noteRejected applies the limits to a retry that a node has recognized only by an event that it displaced.
+func (l *topicLedger) noteRejected(h *topicHost, t *topicLog, held heldLog) {
+	h.retries = slices.DeleteFunc(h.retries, func(e *topicEvent) bool {
+		revealed := e.topic == t && e.lastSent >= l.r.w.now-flightTime && !slices.Contains(held.events, e) &&
+			slices.ContainsFunc(h.copies[t.index].events, func(dropped *topicEvent) bool {
+				return dropped.writer == e.writer && dropped.n >= e.n && !slices.Contains(held.events, dropped)
+			})
+		if revealed && len(t.newest) > 0 {
+			l.displace(&eventCopy{topicEvent: e, stamp: t.newest[len(t.newest)-1].stamp + 1, bytes: e.copies[0].bytes})
+		}
+		return revealed
+	})
+}
+
+func compareStamp(c *eventCopy, stamp int64) int { return cmp.Compare(c.stamp, stamp) }
+
+// displace applies the limits of a history to a new copy. A retry counts, because it can displace one event.
+func (l *topicLedger) displace(c *eventCopy) {
+	t, limits := c.topic, l.r.limits
+	if c.stamp <= t.floor {
+		c.displaced = true
+		return
+	}
+	i, _ := slices.BinarySearchFunc(t.newest, c.stamp, compareStamp)
+	t.newest = slices.Insert(t.newest, i, c)
+	size := 0
+	for _, c := range t.newest {
+		size += c.bytes
+	}
+	for len(t.newest) > limits.Events || size > limits.Bytes {
+		oldest := t.newest[0]
+		oldest.displaced = true
+		size -= oldest.bytes
+		t.floor = oldest.stamp
+		t.newest = t.newest[1:]
+	}
+}
+
+// ended notes what a host still has after its process has ended.
+func (l *topicLedger) ended(h *topicHost, orderly bool) {
+	l.look(h)
+	if orderly {
+		l.checkHandover(h)
+	}
+	// The disk of a node that has handed an event over no longer counts, because nobody misses that node.
+	running := l.r.maskOf((*topicHost).runs) &^ h.bit()
+	handedOver := func(e *topicEvent) bool { return e.held&running != 0 || running != 0 && e.topic.evictedAt >= e.sent }
+	l.load(h, func(e *topicEvent) bool { return !orderly || l.due(e) && !handedOver(e) }, func(e *topicEvent) bool {
+		others := bits.OnesCount8(e.held & running)
+		if orderly && e.topic.evictedAt > l.r.w.now-int64(repairTime) {
+			e.losses = max(e.losses, 1-others)
+		}
+		return !orderly || others < 2
+	}, !orderly || l.r.budget != 0 || l.r.troubled(l.r.w.now) || bits.OnesCount8(running) < 2)
+}
+
+// lookAtDisk notes that a host which is down has got another disk.
+func (l *topicLedger) lookAtDisk(h *topicHost, destroyed func(*topicEvent) bool) {
+	l.load(h, func(e *topicEvent) bool { return e.held&h.bit() != 0 }, destroyed, true)
+}
+
+// load replaces a host's copies by those of the events on its disk that count.
+func (l *topicLedger) load(h *topicHost, counts, destroyed func(*topicEvent) bool, marksDestroyed bool) {
+	var stored [topicCount]heldLog
+	for _, record := range h.disk.Records() {
+		if kind, _, _ := durable.ParseKey(record.Key); kind != durable.TopicEvent {
+			continue
+		}
+		event, _ := durable.ParseTopicEvent(record.Value)
+		if e := l.eventOf(event); counts(e) {
+			held := &stored[e.topic.index]
+			held.present = true
+			held.events = append(held.events, e)
+		}
+	}
+	for i, t := range l.topics {
+		if h.copies[i].present && marksDestroyed {
+			t.strike(l.r.w.now)
+		}
+		l.replace(h, t, stored[i], destroyed)
+	}
+}
+
+// forget counts the copies of a node as lost, although it may return with them.
+func (l *topicLedger) forget(h *topicHost) {
+	h.forgotten = true
+	for i, t := range l.topics {
+		if h.copies[i].present {
+			t.strike(l.r.w.now)
+		}
+		for _, e := range h.copies[i].events {
+			l.strike(e)
+			e.lostAt = l.r.w.now // for the reads in flight
+		}
+	}
+}
+
+func (r *topicRun) maskOf(are func(*topicHost) bool) (mask uint8) {
+	for _, h := range r.hosts {
+		if are(h) {
+			mask |= h.bit()
+		}
+	}
+	return mask
+}

@@ -1,0 +1,198 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+// during counts a fault as in progress for a time, and then calls repair.
+func (r *topicRun) during(inProgress *int, lasts time.Duration, repair func()) {
+	*inProgress++
+	r.noteFaults()
+	r.w.after(lasts, func() {
+		r.noteFaults()
+		*inProgress--
+		repair()
+		r.load.hurryUntil = r.w.now + int64(3*time.Second)
+	})
+}
+
+// crash ends a process, at times with its machine. It may be restarted soon.
+func (r *topicRun) crash(h *topicHost) {
+	w := r.w
+	if h == nil || h.down() {
+		return
+	}
+	r.kill(h, w.chance(0.4))
+	if w.chance(0.4) {
+		w.wait(0, pick(w.rnd, []time.Duration{time.Second, 15 * time.Second}))
+		r.restart(h)
+	}
+}
+
+func (r *topicRun) kill(h *topicHost, machine bool) {
+	w := r.w
+	w.say("%v crashes, with its machine: %v", h.p, machine)
+	w.count.Crashes++
+	h.off = machine
+	// The peers release a node without a store by themselves, if they see that its process is dead.
+	h.missed = machine || r.durable || r.countHosts(func(peer *topicHost) bool { return peer.stays() && peer.knows[h.index] == h.tenure && peer != h }) == 0
+	h.p.kill()
+	r.faultAt = w.now
+	if !h.missed {
+		r.missedAt = w.now + int64(w.draw.leaveGrace)
+	}
+}
+
+func (r *topicRun) crashOne() { r.crash(r.hostThat((*topicHost).runs)) }
+
+// crashPublisher crashes a node whose last events have reached only some of its peers.
+func (r *topicRun) crashPublisher() {
+	w := r.w
+	writer := pick(w.rnd, r.load.writers)
+	h := writer.host
+	if h == nil || h.down() {
+		return
+	}
+	if peer := r.hostThat(func(peer *topicHost) bool { return peer != h && peer.runs() }); peer != nil {
+		r.during(&r.delays, time.Second, func() {})
+		w.net.clog(h.site, peer.site, w.now+int64(time.Second))
+	}
+	for range maxUnacknowledged {
+		writer.publish(pick(w.rnd, r.ledger.topics[:]))
+	}
+	w.wait(0, 200*time.Millisecond)
+	r.crash(h)
+}
+
+func (r *topicRun) cutPower() {
+	r.w.count.PowerCuts++
+	hosts := r.hostsThat((*topicHost).runs)
+	for _, h := range hosts {
+		r.kill(h, true)
+	}
+	r.startCluster(hosts)
+}
+
+// hurry stops a node with a drain_timeout that may be too short.
+func (r *topicRun) hurry() {
+	if h := r.hostThat((*topicHost).serves); h != nil {
+		r.faultAt = r.w.now
+		r.leave(h, r.w.between(0, 50*time.Millisecond))
+	}
+}
+
+// cut separates two groups of hosts for a time.
+func (r *topicRun) cut(side, others []*topicHost, lasts time.Duration) {
+	set := func(on bool) {
+		for _, a := range side {
+			for _, b := range others {
+				r.w.say("%s is cut off from %s: %v", a.name, b.name, on)
+				r.w.net.cut(a.site, b.site, true, true, on)
+				r.w.net.cut(b.site, a.site, true, true, on)
+				a.linked[b.index], b.linked[a.index] = 0, 0
+			}
+		}
+	}
+	set(true)
+	r.during(&r.cuts, lasts, func() { set(false) })
+}
+
+func (r *topicRun) isolate(side []*topicHost, lasts time.Duration) {
+	r.w.count.Partitions++
+	r.cut(side, r.hostsThat(func(h *topicHost) bool { return !slices.Contains(side, h) }), lasts)
+}
+
+// partition cuts off one or two nodes. The operator may take them for dead and forget them, or try to clear a history.
+func (r *topicRun) partition() {
+	w, hosts := r.w, r.hostsThat((*topicHost).runs)
+	if len(hosts) < 2 {
+		return
+	}
+	side := hosts[:min(len(hosts)-1, 1+w.rnd.IntN(2))]
+	lasts := w.between(time.Second, pick(w.rnd, []time.Duration{5 * time.Second, 30 * time.Second, 90 * time.Second}))
+	r.isolate(side, lasts)
+	if lasts < 2*repairTime {
+		return
+	}
+	w.wait(repairTime/2, repairTime)
+	if w.chance(0.5) {
+		r.load.clear()
+		return
+	}
+	for _, h := range side {
+		if via := hosts[len(hosts)-1]; via.serves() {
+			r.forget(h, via)
+		}
+	}
+}
+
+// cutPair cuts the direct path between two nodes, which then need a relay.
+func (r *topicRun) cutPair() {
+	if hosts := r.hostsThat((*topicHost).runs); len(hosts) > 1 {
+		r.w.count.PairCuts++
+		r.cut(hosts[:1], hosts[1:2], r.w.between(time.Second, 30*time.Second))
+	}
+}
+
+// slowDown limits the bandwidth from one node to the others. The node may be restarted meanwhile.
+func (r *topicRun) slowDown() {
+	w := r.w
+	h := r.hostThat((*topicHost).runs)
+	if h == nil {
+		return
+	}
+	perByte := w.between(10*time.Microsecond, 200*time.Microsecond)
+	w.say("a byte from %s takes %v", h.name, perByte)
+	r.count.SlowLinks++
+	add := func(d time.Duration) {
+		for _, s := range w.sites {
+			w.net.wire(h.site, s).perByte += d
+		}
+	}
+	add(perByte)
+	r.during(&r.delays, w.between(5*time.Second, 40*time.Second), func() { add(-perByte) })
+	if w.chance(0.5) {
+		r.roll(h)
+	}
+}
+
+func (r *topicRun) freeze() {
+	if h := r.hostThat((*topicHost).serves); h != nil {
+		p := h.p
+		r.w.count.Stops++
+		p.pause(true)
+		h.linked = [maxTopicHosts]int64{}
+		for _, peer := range r.hosts {
+			peer.linked[h.index] = 0
+		}
+		r.during(&r.cuts, r.w.between(200*time.Millisecond, 20*time.Second), func() { p.pause(false) })
+	}
+}
+
+func (r *topicRun) copyDisk() {
+	for _, h := range r.hostsThat((*topicHost).runs) {
+		h.snapshots = append(h.snapshots, h.disk.clone())
+	}
+}
+
+// setClock makes the one unreliable clock wrong, or corrects it.
+func (r *topicRun) setClock() {
+	r.w.count.Skews++
+	r.skewed = true
+	r.wrong.skew = r.skew - r.wrong.skew
+	r.w.say("the clock of %s is off by %v", r.wrong.name, r.wrong.skew)
+}
+
+// startAlone restarts the node with the wrong clock in a partition, for long enough that it scans for expired events.
+func (r *topicRun) startAlone() {
+	h := r.wrong
+	if h.skew == 0 {
+		r.setClock()
+	}
+	r.isolate([]*topicHost{h}, r.w.between(15*time.Second, 100*time.Second))
+	if h.runs() {
+		r.kill(h, false)
+	}
+	r.start(h)
+}

@@ -1,0 +1,310 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	topicCount        = 8
+	maxUnacknowledged = 3 // of a publisher
+	// retryAfter is how long a publisher waits for PUBLISHED before it moves to another node.
+	retryAfter = 5 * time.Second
+	// maxLateness is the largest delay of a late copy. The nodes recognize retries for 10 minutes.
+	maxLateness = 2 * time.Minute
+	// callTimeout is how long a client waits for a result.
+	callTimeout = 15 * time.Second
+)
+
+var topicRules = func() *auth.Rules {
+	call := auth.Of(auth.Call)
+	r, err := auth.NewRules([]auth.Rule{
+		{Match: wamp.Prefix, Allow: auth.Of(auth.Publish, auth.Subscribe)},
+		{URI: wamp.ProcedureForget, Allow: call},
+		{URI: wamp.ProcedureHistoryClear, Allow: call},
+	})
+	if err != nil {
+		panic(err)
+	}
+	return r
+}()
+
+// topicLoad is the clients of a run with --histories.
+type topicLoad struct {
+	r          *topicRun
+	writers    []*topicWriter
+	hurryUntil int64 // the clients are busier right after a change
+	resting    bool
+	late       int // copies that have yet to be sent
+}
+
+func (l *topicLoad) start(r *topicRun) {
+	l.r = r
+	for i := range 3 {
+		writer := &topicWriter{r: r, stream: fmt.Sprint("writer", i)}
+		l.writers = append(l.writers, writer)
+		l.repeat(4*time.Second, 800*time.Millisecond, writer.step)
+		l.repeat(6*time.Second, 250*time.Millisecond, (&topicReader{r: r}).step)
+	}
+}
+
+// repeat calls step at random intervals of up to usual, or up to hurried.
+func (l *topicLoad) repeat(usual, hurried time.Duration, step func()) {
+	w, due := l.r.w, int64(0)
+	var tick func()
+	tick = func() {
+		if w.now >= due || w.now < l.hurryUntil {
+			due = w.now + int64(w.between(0, usual))
+			step()
+		}
+		w.after(w.between(0, hurried), tick)
+	}
+	tick()
+}
+
+func (l *topicLoad) idle() bool {
+	return l.late == 0 && !slices.ContainsFunc(l.writers, func(x *topicWriter) bool { return len(x.unacknowledged) > 0 })
+}
+
+// topicWriter publishes with x_once, and repeats its unacknowledged publications in each new session.
+type topicWriter struct {
+	r              *topicRun
+	stream         string
+	n              int
+	host           *topicHost
+	client         *durableClient
+	unacknowledged []*topicEvent
+	waitingSince   int64
+}
+
+func (x *topicWriter) step() {
+	r, w := x.r, x.r.w
+	stuck := len(x.unacknowledged) > 0 && w.now-x.waitingSince > int64(retryAfter)
+	if stuck && x.client != nil && !x.client.conn.over && !r.shaken(x.waitingSince) {
+		w.violate("%v has not acknowledged %v within %v, although there is no fault", x.client.conn.p, x.unacknowledged[0], retryAfter)
+	}
+	if x.client == nil || x.client.conn.over || stuck || w.chance(0.05) {
+		x.move()
+	}
+	if r.load.resting {
+		return
+	}
+	// The first topics are busy, and the last ones are so quiet that new events do not hide a loss.
+	t := r.ledger.topics[w.rnd.IntN(1+w.rnd.IntN(1+w.rnd.IntN(topicCount)))]
+	for range pick(w.rnd, []int{1, 1, 1, 1, 2, 3}) {
+		x.publish(t)
+	}
+	if w.chance(0.03) { // with publications in flight
+		w.after(w.between(0, 2*w.draw.delayMax), x.move)
+	}
+}
+
+func (x *topicWriter) move() {
+	w := x.r.w
+	if x.client != nil {
+		x.client.conn.close()
+	}
+	x.client = nil
+	x.host = x.r.hostThat((*topicHost).serves)
+	if x.host == nil {
+		return
+	}
+	x.client = w.connectJSON(x.host.site, durableRealm)
+	x.waitingSince = w.now
+	for _, e := range x.unacknowledged {
+		x.r.count.Retries++
+		x.send(e)
+	}
+}
+
+func (x *topicWriter) publish(t *topicLog) {
+	w := x.r.w
+	if x.client == nil || len(x.unacknowledged) >= maxUnacknowledged {
+		return
+	}
+	if len(x.unacknowledged) == 0 {
+		x.waitingSince = w.now
+	}
+	x.n++
+	e := x.r.ledger.newEvent(t, x, pick(w.rnd, []int{0, 0, 0, 200, 900}))
+	x.unacknowledged = append(x.unacknowledged, e)
+	x.send(e)
+}
+
+func (x *topicWriter) send(e *topicEvent) {
+	r, w, h := x.r, x.r.w, x.host
+	sent := w.now
+	e.sendTo(h, x.client, func(reply []any) {
+		if reply[0] == float64(wamp.Error) {
+			w.violate("%s refuses %v: %v", h.name, e, reply)
+			return
+		}
+		x.unacknowledged = slices.DeleteFunc(x.unacknowledged, func(other *topicEvent) bool { return other == e })
+		x.waitingSince = w.now
+		r.ledger.acknowledged(e, h, sent)
+		if w.chance(0.1) {
+			r.load.late++
+			w.after(w.between(0, pick(w.rnd, []time.Duration{time.Second, 20 * time.Second, maxLateness})), func() { r.load.sendLate(e) })
+		}
+	})
+}
+
+func (e *topicEvent) sendTo(h *topicHost, c *durableClient, done func(reply []any)) {
+	w := c.conn.w
+	w.say("%v goes to %s", e, h.name)
+	e.lastSent = w.now
+	h.retries = slices.DeleteFunc(h.retries, func(other *topicEvent) bool { return other.lastSent < w.now-flightTime })
+	if len(e.copies) > 0 {
+		h.retries = append(h.retries, e)
+	}
+	c.request(done, wamp.Publish, `{"acknowledge":true,"x_once":[%q,%d]},%q,[%d,"%s"]`,
+		e.writer.stream, e.n, e.topic.name, e.value, strings.Repeat("x", e.padding))
+}
+
+// sendLate delivers a copy of an acknowledged publication, as an abandoned connection may.
+func (l *topicLoad) sendLate(e *topicEvent) {
+	l.late--
+	if h := l.r.hostThat((*topicHost).serves); h != nil && !l.resting {
+		l.r.count.LateCopies++
+		c := l.r.w.connectJSON(h.site, durableRealm)
+		e.sendTo(h, c, func([]any) { c.conn.close() })
+	}
+}
+
+// topicReader reads one history at a time.
+type topicReader struct {
+	r             *topicRun
+	host          *topicHost
+	client        *durableClient
+	subscriptions [topicCount]float64
+	cursors       [topicCount]*topicEvent // the last event of an earlier result
+	pending       *topicRead
+}
+
+func (x *topicReader) step() {
+	r, w := x.r, x.r.w
+	if x.pending != nil && !x.client.conn.over {
+		if w.now-x.pending.sent < int64(callTimeout) {
+			return
+		}
+		if !r.shaken(x.pending.sent) {
+			w.violate("%v has no result after %v", x.pending, callTimeout)
+		}
+		x.client.conn.close()
+	}
+	if x.client == nil || x.client.conn.over || w.chance(0.1) {
+		x.connect(r.hostThat((*topicHost).serves))
+	}
+	if x.client == nil || r.load.resting {
+		return
+	}
+	read := &topicRead{topic: pick(w.rnd, r.ledger.topics[:])}
+	switch w.rnd.IntN(6) {
+	case 0, 1:
+		read.last = pick(w.rnd, []int{3, 100, 100})
+	case 2:
+		read.after = x.cursors[read.topic.index]
+	}
+	x.read(read, func() {})
+}
+
+func (x *topicReader) connect(h *topicHost) {
+	if x.client != nil {
+		x.client.conn.close()
+	}
+	*x = topicReader{r: x.r, host: h, cursors: x.cursors}
+	if h != nil {
+		x.client = x.r.w.connectJSON(h.site, durableRealm)
+	}
+}
+
+func (x *topicReader) read(read *topicRead, done func()) {
+	r, c, t := x.r, x.client, read.topic
+	x.pending = read
+	read.host = x.host
+	read.sent = r.w.now
+	subscription := x.subscriptions[t.index]
+	if subscription == 0 {
+		c.request(func(reply []any) {
+			if reply[0] == float64(wamp.Error) {
+				r.w.violate("%s refuses a subscription: %v", x.host.name, reply)
+				return
+			}
+			x.subscriptions[t.index] = reply[2].(float64)
+			x.read(read, done)
+		}, wamp.Subscribe, `{},%q`, t.name)
+		return
+	}
+	r.ledger.beginRead(read)
+	finish := func(reply []any) {
+		x.pending = nil
+		c.events = nil
+		r.ledger.checkRead(read, reply)
+		if n := len(read.events); n > 0 && r.w.chance(0.5) {
+			x.cursors[t.index] = read.events[n-1].topicEvent
+		}
+		done()
+	}
+	switch {
+	case read.last > 0:
+		c.request(finish, wamp.Call, `{},%q,[%.0f,%d]`, wamp.ProcedureLast, subscription, read.last)
+	case read.after != nil:
+		c.request(finish, wamp.Call, `{},%q,[%.0f],{"after_publication":%.0f}`, wamp.ProcedureGetEvents, subscription, read.after.id)
+	default:
+		c.request(finish, wamp.Call, `{},%q,[%.0f]`, wamp.ProcedureGetEvents, subscription)
+	}
+}
+
+// readEverywhere reads each history on all nodes at once.
+func (l *topicLoad) readEverywhere() {
+	r := l.r
+	for _, t := range r.ledger.topics {
+		var reads []*topicRead
+		pending := 0
+		for _, h := range r.hostsThat((*topicHost).serves) {
+			x, read := &topicReader{r: r}, &topicRead{topic: t}
+			reads = append(reads, read)
+			pending++
+			x.connect(h)
+			x.read(read, func() { pending-- })
+		}
+		if r.w.waitFor(callTimeout, func() bool { return pending == 0 }) {
+			r.ledger.checkAgreement(reads)
+		} else if !r.w.aborted() {
+			r.w.violate("%d reads of %s have no result", pending, t.name)
+		}
+	}
+}
+
+// call calls a procedure in a session of its own. The reply is nil if none arrives.
+func (r *topicRun) call(h *topicHost, procedure, argument string) (reply []any) {
+	c := r.w.connectJSON(h.site, durableRealm)
+	c.request(func(m []any) { reply = m }, wamp.Call, `{},%q,[%q]`, procedure, argument)
+	r.w.waitFor(callTimeout, func() bool { return reply != nil || c.conn.over })
+	c.conn.close()
+	r.w.say("%s(%s) on %s returns %v", procedure, argument, h.name, reply)
+	return reply
+}
+
+func succeeded(reply []any) bool { return reply != nil && reply[0] == float64(wamp.Result) }
+
+func (l *topicLoad) clear() {
+	r := l.r
+	if h := r.hostThat((*topicHost).serves); h != nil {
+		t := pick(r.w.rnd, r.ledger.topics[:])
+		c := r.ledger.beginClear(t, h)
+		r.ledger.endClear(c, r.call(h, wamp.ProcedureHistoryClear, t.name))
+	}
+}
+
+// forget reports whether a node has accepted that another one is lost.
+func (r *topicRun) forget(h, via *topicHost) bool {
+	r.count.Forgets++
+	r.ledger.forget(h)
+	return succeeded(r.call(via, wamp.ProcedureForget, h.name))
+}

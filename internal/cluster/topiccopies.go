@@ -1,0 +1,11 @@
+package cluster
+
+import "kleeblatt/internal/eventstore/pertopic"
+
+// TopicCopies yields this node's copies of the per-topic histories, for the simulator. They must not be changed or kept.
+func (c *Cluster) TopicCopies(yield func(pertopic.Key, pertopic.Copy) bool) {
+	c.topicHistories.All(yield)
+}
+
+// TopicEvictions returns how many of their events the budget has evicted. It is much cheaper than Report.
+func (c *Cluster) TopicEvictions() uint64 { return c.topicHistories.Stats().Evicted }
