@@ -251,6 +251,8 @@ func (w *Worker) latestDue(key uint64) {
 // sendRipe sends what has waited long enough: each event once to all who get it in the same form.
 func (w *Worker) sendRipe() {
 	x := &w.newest
+	// Another timer of this tick may have delivered a newer event, which was sent at once.
+	x.ripe = slices.DeleteFunc(x.ripe, func(l *latest) bool { return l.event == nil })
 	slices.SortFunc(x.ripe, func(a, b *latest) int {
 		return cmp.Or(cmp.Compare(a.event.number, b.event.number), cmp.Compare(a.id, b.id), cmp.Compare(w.slots.receivers[a.slot].serializer, w.slots.receivers[b.slot].serializer))
 	})

@@ -71,3 +71,23 @@ func TestNewestIsSentOnce(t *testing.T) {
 		}
 	}
 }
+
+// Another timer of the same tick can deliver an event that replaces a waiting one, and that does not fit in its place.
+func TestNewestIsReplacedWhileDue(t *testing.T) {
+	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	a, b := c.Member("a", 0, 0, wamp.MsgPack), c.Member("b", 0, 0, wamp.MsgPack)
+	retained := strings.Repeat("r", 10_000)
+	c.Say(a, fmt.Sprintf(`[16,1,{"retain":true},"a.status",[%q]]`, retained))
+	c.Say(b, `[32,1,{"match":"prefix","x_newest":100},"a"]`)
+	c.Say(a, `[16,2,{},"a.status",[1]]`, `[16,3,{},"a.status",[2]]`, `[16,4,{},"a.large",[1]]`)
+	c.Say(a, fmt.Sprintf(`[16,5,{},"a.large",[%q]]`, strings.Repeat("x", worker.NewestBytesMax-len(retained)/2)))
+	c.EveryWorker(worker.Input{Kind: worker.InRetainedMissed, Realm: "r", Text: "a.status"})
+	c.Settle()
+	b.Out = nil
+	c.Now += int64(time.Second)
+	c.EveryWorker(worker.Input{Kind: worker.InTick})
+	c.Settle()
+	if len(b.Out) != 2 || !strings.Contains(b.Out[0], retained) || !strings.Contains(b.Out[1], "a.large") {
+		t.Errorf("got %.100q, want the retained event and the large one", b.Out)
+	}
+}
