@@ -16,8 +16,8 @@ import (
 // and authorizers. Such a call is one like any other, with a record in the caller's book, a deadline and one
 // answer; its caller is a session that has no connection, one for each realm in which something was asked.
 
-// heldBehindMax bounds the messages that had already been read when a session began to wait.
-const heldBehindMax = 1 << 20
+// maxHeldBehind bounds the messages that had already been read when a session began to wait.
+const maxHeldBehind = 1 << 20
 
 // reply is what became of an inquiry.
 type reply struct {
@@ -221,16 +221,16 @@ func (w *Worker) goOn(slot uint32, x *wait) {
 // holdMessage keeps a message of a session that waits, though its connection should not be read.
 func (w *Worker) holdMessage(slot uint32, msg []byte) {
 	x := w.inquiries.waits[slot]
-	fits := w.inquiries.pools.fits(x, 0, len(msg))
-	if !fits {
-		w.stats.Limited[route.LimitInquiries]++
-	}
-	if !fits || x.bytes-len(x.msg)+len(msg) > heldBehindMax {
+	switch {
+	case x.bytes-len(x.msg)+len(msg) > maxHeldBehind:
 		w.because(End{Cause: EndRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
 		w.close(slot)
-		return
+	case !w.inquiries.pools.fits(x, 0, len(msg)):
+		w.stats.Limited[route.LimitInquiries]++
+		w.abort(slot, wamp.ErrUnavailable, inquiriesFullText)
+	default:
+		w.keepBehind(x, append([]byte(nil), msg...))
 	}
-	w.keepBehind(x, append([]byte(nil), msg...))
 }
 
 func (w *Worker) keepBehind(x *wait, msg []byte) {

@@ -55,3 +55,23 @@ func TestReloadVoidsAnswersUnderWay(t *testing.T) {
 		t.Errorf("the new authorizer got %q", z.Out)
 	}
 }
+
+// A session that is closed because the waiting messages of the worker have filled their pool learns the name of that limit.
+func TestFullInquiryPoolIsNamed(t *testing.T) {
+	const pool = 64 << 10
+	c := routertest.New(t, 1, 1, 0, worker.Limits{MessageBytes: pool, HeldBytes: pool})
+	z, a := c.Open("z", 0, 0, wamp.JSON, 0), c.Open("a", 0, 0, wamp.JSON, 0)
+	c.Say(z, `[1,"ruled",`+routertest.AllFeatures+`]`, `[64,1,{},"com.auth.ask"]`)
+	c.Say(a, `[1,"asked",`+routertest.AllFeatures+`]`)
+	a.Out = nil
+	for i := range 3 {
+		call := fmt.Sprintf(`[48,%d,{},"com.other",[%q]]`, i+1, strings.Repeat("x", pool/2))
+		c.Nodes[0].Feed(0, worker.Input{Kind: worker.InMessage, Conn: a.ID, Bytes: []byte(call)})
+	}
+	c.Settle()
+	if got := strings.Join(a.Out, "\n"); !strings.Contains(got, wamp.ErrUnavailable) || !strings.Contains(got, route.LimitInquiries.String()) {
+		t.Errorf("the session got %q", got)
+	}
+	c.DropAll()
+	c.CheckEmpty()
+}
