@@ -41,6 +41,9 @@ func TestBridgeRefusesToChangeItsSession(t *testing.T) {
 		if status != http.StatusNotImplemented || !strings.Contains(text, procedure) {
 			t.Errorf("%s: %d %s", procedure, status, text)
 		}
+		if strings.Contains(text, "Authorization") != (procedure == wamp.ProcedureRenew) {
+			t.Errorf("%s has the wrong remedy: %s", procedure, text)
+		}
 	}
 	if status, text := postToBridge(t, n, "/publish", red, `{"topic":"room.blue"}`); status != http.StatusForbidden {
 		t.Errorf("the old token has the claims of the new one: %d %s", status, text)

@@ -129,8 +129,11 @@ func (q *request) check(path string) error {
 		verb = wamp.Call
 	}
 	if verb == wamp.Call && slices.Contains(sessionProcedures, q.URI) {
-		return problem{http.StatusNotImplemented, "the HTTP bridge does not support " + q.URI + ", because requests share " +
-			"their session; use a WebSocket connection, or send a new token in the Authorization header"}
+		remedy := "use a WebSocket connection"
+		if q.URI == wamp.ProcedureRenew {
+			remedy = "send the new token in the Authorization header"
+		}
+		return problem{http.StatusNotImplemented, "the HTTP bridge does not support " + q.URI + ", because requests share their session; " + remedy}
 	}
 	text := q.tail(fmt.Appendf(nil, "[%d,1,%s", verb, q.dict("", "")))
 	var p codec.Parser
