@@ -208,8 +208,13 @@ func (l *loop) initUpgrader() {
 // runUpgrader parses a handshake into l.upgrade, which also gets the response.
 func (l *loop) runUpgrader(head []byte) error {
 	u := &l.upgrade
-	u.protocol, u.host, u.origin, u.reason = "", "", "", RefusedHandshake
-	u.forwarded, u.hops, u.extension = nil, hops{}, nil
+	u.protocol = ""
+	u.host = ""
+	u.origin = ""
+	u.reason = RefusedHandshake
+	u.forwarded = nil
+	u.hops = hops{}
+	u.extension = nil
 	u.proxied = l.clients[u.conn.slot].told
 	u.in.Reset(head)
 	u.out.Reset()

@@ -65,12 +65,12 @@ func (l *loop) compressedMessage(c *conn, payload []byte) bool {
 }
 
 // inflate inflates a WebSocket message up to the first WAMP message that exceeds limit. A batch may be larger than limit,
-// so it is inflated again with twice the room as long as all its messages fit.
+// so it is inflated again with twice the capacity as long as all its messages fit.
 func (l *loop) inflate(c *conn, payload []byte, limit int) ([]byte, error) {
 	z := &l.compression
-	for room := limit; ; room = min(2*room, c.limit) {
-		msg, err := z.decompressor.Inflate(z.inflated, payload, c.x.extension.history, room)
-		if err != deflate.ErrTooLarge || c.framing != WebSocketBatched || room == c.limit || batchExceeds(c.serializer, msg, limit) {
+	for capacity := limit; ; capacity = min(2*capacity, c.limit) {
+		msg, err := z.decompressor.Inflate(z.inflated, payload, c.x.extension.history, capacity)
+		if err != deflate.ErrTooLarge || c.framing != WebSocketBatched || capacity == c.limit || batchExceeds(c.serializer, msg, limit) {
 			return msg, err
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // Owners is an optional interface of a [Handler]. Without it, all clients count as anonymous sessions of one realm.
 type Owners interface {
-	// Owner returns who is charged for the memory of c, or the zero value if the client has not logged in. It may be
+	// Owner returns the owner of the memory of c, or the zero value if the client has not logged in. It may be
 	// called from within the methods of Loop, and must not call them.
 	Owner(c ConnID) reserve.Owner
 }

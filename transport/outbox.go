@@ -137,7 +137,7 @@ func (l *loop) accepts(c *conn, n int, urgent bool) bool {
 	return false
 }
 
-// takesSecondHuge makes room for a huge message behind another one, if the client reads. The sender could not avoid it,
+// takesSecondHuge raises the limit for a huge message behind another one, if the client reads. The sender could not avoid it,
 // because it is paused only when it sends to an outbox that is already half full.
 func (l *loop) takesSecondHuge(c *conn, n int) bool {
 	bound := l.boundOf(c)

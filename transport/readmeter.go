@@ -145,7 +145,7 @@ func (l *loop) progressTo(c *conn, position int64) {
 	}
 }
 
-// doubleBound makes room for the messages that other nodes have sent before they were paused.
+// doubleBound raises the limit for the messages that other nodes have sent before they were paused.
 func (l *loop) doubleBound(c *conn) {
 	if c.framing != Link {
 		c.huge = max(c.huge, uint32(l.boundOf(c)))

@@ -217,7 +217,8 @@ func (l *loop) seal(c *conn, s *seam, head uint32) {
 // piece is what comes next in the ranges from at on, behind the first skip bytes there, and where to go on.
 func (l *loop) piece(at uint32, skip int) (p []byte, next uint32, passed int) {
 	r, size := l.arena.ranges[at], l.pieceBytes()
-	if p = l.arena.buf[int(r.start)+skip : r.end]; len(p) > size {
+	p = l.arena.buf[int(r.start)+skip : r.end]
+	if len(p) > size {
 		return p[:size], at, skip + size
 	} else if r.next == 0 {
 		return p, 0, 0

@@ -18,7 +18,8 @@ const (
 // stream is a connection that is served by two goroutines. If it is over TLS, the loop takes it over once its client
 // is in (takeOver). The reader hands over one chunk at a time and waits until the loop has taken it, so the reader of
 // a paused connection blocks. The writer gets the segments of the backlog and reports each one that it has
-// written, which shows that a slow client reads; meanwhile the loop appends to the backlog. The loop itself never reads, writes or waits.
+// written, which shows that a slow client reads; meanwhile the loop appends to the backlog. The loop itself never
+// reads, writes or waits.
 type stream struct {
 	nc    net.Conn
 	raw   net.Conn // below TLS; closing it never blocks

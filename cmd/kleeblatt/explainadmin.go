@@ -34,7 +34,8 @@ func explainByAdmin(ctx context.Context, io stdio, node nodeFlags, realm, uri st
 	if err != nil && !strings.HasSuffix(err.Error(), "404 page not found") { // releases up to 0.3 lack the route
 		return err
 	}
-	if routing = bytes.TrimSpace(routing); topic != nil {
+	routing = bytes.TrimSpace(routing)
+	if topic != nil {
 		routing = fmt.Appendf(bytes.TrimSuffix(routing, []byte("}")), `,"topic":%s}`, bytes.TrimSpace(topic))
 	}
 	var e explanation

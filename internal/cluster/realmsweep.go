@@ -48,7 +48,8 @@ func (c *Cluster) sweepRealms(now int64) {
 		if !known {
 			since = now
 		}
-		if idle[r] = since; crowded || !r.Served() || now-since >= realmIdleTime && !c.directory.HasRecentUsers(r) {
+		idle[r] = since
+		if crowded || !r.Served() || now-since >= realmIdleTime && !c.directory.HasRecentUsers(r) {
 			due = append(due, r)
 		}
 	}

@@ -85,7 +85,8 @@ func (c *Cluster) retainInherited() { c.retainTestaments(0, c.directory.TakeUnre
 func (c *Cluster) addRetained(m *Member, element string) (err error) {
 	c.retention.SetTime(c.Now())
 	var clock uint64
-	if c.edits.effects, clock, err = c.retention.Merge(c.directory, m.slot, element, c.edits.effects); clock != 0 {
+	c.edits.effects, clock, err = c.retention.Merge(c.directory, m.slot, element, c.edits.effects)
+	if clock != 0 {
 		c.tables.Stamped(m.slot, clock)
 	}
 	return err

@@ -5,7 +5,7 @@ import "container/list"
 // lapse is the grace period of a subscription that has lost its last subscriber.
 type lapse struct {
 	*keep
-	from point // the Base and time from which nobody wanted it
+	from point // the Base and time from which it has had no subscriber
 	due  int64
 
 	// These are nil unless it is in a lapses.
@@ -36,7 +36,9 @@ func (q *lapses) remove(l *lapse) {
 	q.all.Remove(l.inAll)
 	l.share.items.Remove(l.inRealm)
 	q.realms.release(l.share, 1)
-	l.inAll, l.inRealm, l.share = nil, nil, nil
+	l.inAll = nil
+	l.inRealm = nil
+	l.share = nil
 }
 
 // oldest returns the lapse that is due first. q must not be empty.

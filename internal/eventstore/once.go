@@ -88,7 +88,8 @@ func (x *Stream) publicationID(n uint64) uint64 {
 		return (x.base+n)%wamp.MaxID + 1
 	}
 	if block := x.ids.block(n + 1); x.first == 0 || block != x.block {
-		x.block, x.first = block, x.ids.first(block)
+		x.block = block
+		x.first = x.ids.first(block)
 	}
 	return x.ids.id(x.first, n+1)
 }

@@ -57,7 +57,7 @@ type Op struct {
 	Keep            bool    // OpSubscribe: implies OpKeep
 	Awaited         bool    // OpRecord: PUBLISHED waits for the response InRecorded
 	Barrier         uint32  // milliseconds that the result may wait for the other nodes (options.x_barrier)
-	User            UserKey // OpRetain: who is charged for the event; 0 for the session
+	User            UserKey // OpRetain: the user that is charged for the event; 0 for the session
 	RetainFor       int64   // OpRetain: options.x_retain_for in milliseconds, 0 without the option
 	Owner           string  // OpRegister: the hash of options.x_owner, "" without the option
 	Shard           uint64  // OpRegister: the hash of options.x_shard, 0 without the option

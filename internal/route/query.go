@@ -67,7 +67,7 @@ type Query struct {
 	MaxBytes   uint32          // the caller's maximum message size
 	Realm      string
 	Caller     uint64        // the calling session
-	Owner      reserve.Owner // who is charged for the call; never sent between nodes
+	Owner      reserve.Owner // is charged for the call; never sent between nodes
 	Session    uint64
 	ID         uint64 // of a subscription or registration
 	Match      wamp.Match

@@ -23,8 +23,9 @@ import (
 // within a second.
 const claimWait = 750
 
-// maxPending bounds the claims of a node, and separately its responses that wait for a barrier, without their reserve.
-// Each takes some 300 bytes. A worker reads few further requests while it has many claims (worker/waiting.go).
+// maxPending bounds the claims of a node, and separately its responses that wait for a barrier. Only the latter have a
+// reserve, because a claim ends within claimWait and a worker reads few further requests while it has many
+// (worker/waiting.go). Each takes some 300 bytes.
 const maxPending = 1 << 19
 
 // phase is how far a change is.

@@ -162,8 +162,10 @@ func (n *news) take() (item newsItem, ok bool) {
 	}
 	item = n.items[n.head]
 	n.items[n.head] = newsItem{}
-	if n.head++; n.head == len(n.items) {
-		n.items, n.head = n.items[:0], 0
+	n.head++
+	if n.head == len(n.items) {
+		n.items = n.items[:0]
+		n.head = 0
 		if cap(n.items) > newsKeep {
 			n.items = nil
 		}
@@ -172,7 +174,7 @@ func (n *news) take() (item newsItem, ok bool) {
 }
 
 // isOutdated reports whether an item is a testament that has lost against a newer retained event. The caller of NextEvent has
-// retained what TakeUnretained returns.
+// retained the testaments from TakeUnretained.
 func (d *Directory) isOutdated(item *newsItem) bool {
 	var f wire.Frame
 	return item.frame != "" && f.Parse(wamp.Octets(item.frame)) == nil && route.RivalOfTestament(d.realms.At(item.realm), &f) != nil

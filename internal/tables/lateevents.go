@@ -82,7 +82,7 @@ func (t *Retention) RetainTestament(d *Directory, element string, alive int64, c
 	return t.store(r, &x, e, alive, out)
 }
 
-// Merge is RemoteAdd, together with what a partition requires when a testament replaces an event or is replaced:
+// Merge is RemoteAdd, together with the repairs that a partition requires when a testament replaces an event or is replaced:
 //
 //   - If the testament's session is still open on this node, the others had given the node up by mistake. The event that the
 //     testament would replace is then ranked above it, and TxPremature gives the pending testament a new publication id.
@@ -157,7 +157,8 @@ func (r *recentIDs) note(e *broker.RetainedEvent) {
 		r.ring = append(r.ring, key)
 	default:
 		delete(r.first, r.ring[r.next])
-		r.ring[r.next], r.next = key, (r.next+1)%maxRecentIDs
+		r.ring[r.next] = key
+		r.next = (r.next + 1) % maxRecentIDs
 	}
 	r.first[key] = at
 }
@@ -166,7 +167,7 @@ func isTestament(e *broker.RetainedEvent) bool { return wire.IsTestament(e.Body)
 
 // firstSeen returns the earliest known time of e's publication.
 func (t *Retention) firstSeen(r *route.Realm, e *broker.RetainedEvent) (at uint64, known bool) {
-	if at, known = t.recent.first[recentKeyOf(e)]; known {
+	if at, known := t.recent.first[recentKeyOf(e)]; known {
 		return at, true
 	}
 	if old := r.Retained().Get(e.Topic, &e.Filter); old != nil && old.ID == e.ID {

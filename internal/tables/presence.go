@@ -17,8 +17,8 @@ import (
 // loaded anew, make no flicker.
 //
 // Each node derives this from the sessions that it knows, for its own clients. It counts the users of a realm only
-// while a client listens or has just asked, but it always remembers who has left within the grace period. Anonymous sessions are
-// left out: each has a name of its own, so nobody could tell who is back.
+// while a client listens or has just requested the list, but it always remembers the users within the grace period. Anonymous
+// sessions are left out, because each has a new name and a returning client cannot be recognized.
 
 const (
 	TopicOnline  = wamp.TopicUserOnline
@@ -40,7 +40,7 @@ const (
 // users are those of one realm who are online.
 type users struct {
 	sessions map[string]uint32        // how many each has, by authid; nil while they are not counted
-	gone     map[string]*list.Element // who has none and may come back; without a count, who has ended any
+	gone     map[string]*list.Element // the users in their grace period; without a count, all that have ended a session
 	queue    list.List                // of *goneUser, who left first in front
 	all      []string                 // as last asked for; nil: that has changed
 	count    *userCount               // of the sessions that were there before; nil: it is over
@@ -71,7 +71,7 @@ type userChange struct {
 	how     userEvent
 }
 
-// userEvent is what happens to one of a user's sessions.
+// userEvent is a change of one of a user's sessions.
 type userEvent uint8
 
 const (
@@ -248,7 +248,7 @@ func (d *Directory) tellUser(k sessionKey, topic, name string) {
 	}
 }
 
-// tickUsers says who has been away for too long, and stops counting where nobody listens any more.
+// tickUsers ends the grace periods that are over, and stops counting in a realm without listeners.
 func (d *Directory) tickUsers(realm int, now int64) {
 	u := d.list[realm].users
 	if u == nil {
@@ -271,9 +271,12 @@ func (d *Directory) tickUsers(realm int, now int64) {
 	}
 	if u.sessions != nil && now >= u.lookAt {
 		if u.lookAt != 0 && !u.asked && u.count == nil && !d.hearsUsers(realm) {
-			u.sessions, u.all, u.lookAt = nil, nil, 0
+			u.sessions = nil
+			u.all = nil
+			u.lookAt = 0
 		} else {
-			u.asked, u.lookAt = false, now+usersLookEvery
+			u.asked = false
+			u.lookAt = now + usersLookEvery
 		}
 	}
 	if u.sessions != nil {

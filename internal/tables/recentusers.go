@@ -8,7 +8,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// A node that joins asks a peer for the users who are in their grace period, so that both list the same users.
+// A node that joins fetches the users in their grace period from a peer, so that both list the same users.
 
 // QuestionRecentUsers has no body. The response is written by AppendRecentUsers. Versions before 0.4 do not know it.
 const QuestionRecentUsers wire.QuestionKind = 24

@@ -114,7 +114,7 @@ type keeping struct {
 	orphan  int64          // since when it has no carrier; 0: it has one, or does not count any more
 	lookAt  int64          // when it is looked at, while it waits
 
-	publisher route.UserKey // who is charged for it; not set for a tombstone
+	publisher route.UserKey // the user or session that is charged; not set for a tombstone
 
 	due    int64      // when it expires, in wall-clock milliseconds; 0: never
 	places [heaps]int // its index in each heap, plus 1
@@ -274,7 +274,7 @@ type sender struct {
 // identify their user, so those of other nodes are always charged to their session.
 func (t *Retention) SetSender(session uint64, user route.UserKey) { t.sender = sender{session, user} }
 
-// publisherOf returns who is charged for an event.
+// publisherOf returns the user or session that is charged for an event.
 func (t *Retention) publisherOf(e *broker.RetainedEvent) route.UserKey {
 	if e.Publisher == t.sender.session && t.sender.user != 0 {
 		return t.sender.user

@@ -124,7 +124,9 @@ func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []E
 	case old == nil:
 		out = t.join(r, &m, now, out)
 	case old.State != m.State || m.Order == 0 && old.Order < old.user.order:
-		m.Client, m.Joins, m.Order = old.Client, old.Joins, t.nextOrder(old.user)
+		m.Client = old.Client
+		m.Joins = old.Joins
+		m.Order = t.nextOrder(old.user)
 		removal := proposeMember(false, old.element)
 		out = append(t.publish(r, &m, now, out), removal) // last, so that other nodes never see the session as away
 	}

@@ -147,7 +147,7 @@ type SessionRef struct {
 	ID     uint64 `json:"id"`
 	Node   string `json:"node,omitempty"`
 	AuthID string `json:"authid,omitempty"` // "" if it is unknown
-	// NodeSlot stands for Node until the cluster loop has named the callees of a report.
+	// NodeSlot identifies the node until the cluster loop has named the callees of a report.
 	NodeSlot uint8 `json:"-"`
 }
 

@@ -252,7 +252,8 @@ func (m *Meter) Outcomes() (all []CallOutcomes) {
 	for _, r := range m.realms {
 		if r != nil {
 			c := r.total()
-			sum.Calls, sum.Errors = sum.Calls+c.calls, sum.Errors+c.errors-c.ignored
+			sum.Calls += c.calls
+			sum.Errors += c.errors - c.ignored
 		}
 	}
 	for e := range m.procedures.All {

@@ -19,7 +19,8 @@
 // to. A neighbour that speaks an older version gets it from Older.
 //
 //	a new field      a new flag in frame.go says that it follows; read and write it behind the fields that are there.
-//	                 Older peers get the frame without it: extend needs and knownBy. Raise Protocol if it is released.
+//	                 Older peers get the frame without it: extend needs and knownBy. Raise Protocol if its current
+//	                 value is in a release.
 //	a new kind       a new FrameKind behind the last. Older peers do not get it, which is counted and
 //	                 logged. So this is also the way of a field that a frame would be wrong without.
 //	a new question   a new QuestionKind: a node that does not know it answers so.

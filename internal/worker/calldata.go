@@ -60,7 +60,7 @@ func (w *Worker) takeCallData(p *reserve.Pool, o reserve.Owner, bytes int) bool 
 	return true
 }
 
-// callerOwner returns who is charged for a call to the session in slot. A frame does not show whether its caller is
+// callerOwner returns the owner that is charged for a call to the session in slot. A frame does not show whether its caller is
 // anonymous, so each authid counts as a user.
 func (w *Worker) callerOwner(slot uint32, f *wire.Frame) reserve.Owner {
 	o := w.slots.sessions[slot].realm.PoolOwner()

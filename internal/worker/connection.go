@@ -54,7 +54,7 @@ func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool)
 	return r.conn, r.serializer, true
 }
 
-// Owner returns who is charged for the memory of a connection, or the zero value before WELCOME. It changes nothing, so it
+// Owner returns the owner of the memory of a connection, or the zero value before WELCOME. It changes nothing, so it
 // may be called while the effects of a step are carried out.
 func (w *Worker) Owner(c Conn) reserve.Owner {
 	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].role != nil {

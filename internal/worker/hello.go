@@ -179,7 +179,7 @@ func (w *Worker) admitSession(realm *route.Realm, role *route.Role, p *auth.Prin
 	return ""
 }
 
-// loginOf returns who is charged for a session.
+// loginOf returns the realm and user that are charged for a session.
 func (w *Worker) loginOf(realm *route.Realm, authID string, source route.AuthSource) route.Login {
 	anonymous := source == route.AuthAnonymous
 	if anonymous {

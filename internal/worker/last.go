@@ -173,7 +173,9 @@ func (w *Worker) advanceLasts() {
 		if x.given[g.subscriber] == g {
 			delete(x.given, g.subscriber)
 		}
-		x.givenOrder[0], x.givenOrder, x.givenKeys = nil, x.givenOrder[1:], x.givenKeys-len(g.keys)
+		x.givenOrder[0] = nil
+		x.givenOrder = x.givenOrder[1:]
+		x.givenKeys -= len(g.keys)
 	}
 }
 
@@ -209,7 +211,9 @@ func (w *Worker) finishLast(call *lastCall, c *dealer.Call, fetched *route.Respo
 	if len(past.Repeatable) > 0 {
 		slices.SortFunc(past.Repeatable, wire.PublicationKey.Compare)
 		g := &given{subscriber{q.Caller, q.ID}, past.Repeatable, w.now + repeatTime}
-		x.given[g.subscriber], x.givenOrder, x.givenKeys = g, append(x.givenOrder, g), x.givenKeys+len(g.keys)
+		x.given[g.subscriber] = g
+		x.givenOrder = append(x.givenOrder, g)
+		x.givenKeys += len(g.keys)
 		w.wakeStore(w.now)
 	}
 	return &a

@@ -16,8 +16,8 @@ const nearly = slow << 1
 
 // episode is one time of waiting for a receiver.
 type episode struct {
-	until  int64 // when who waits goes on; 0: not set yet
-	told   int64 // when those elsewhere were last told to wait on
+	until  int64 // when the senders are resumed; 0: not set yet
+	told   int64 // when the pause of remote senders was last extended
 	held   []sender
 	shared bool // a sender's publication had other subscribers, which the pause delays
 }

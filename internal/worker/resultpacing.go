@@ -82,7 +82,7 @@ func (s *slowCallers) lags(slot uint32) bool {
 func (s *slowCallers) send(c *dealer.Call, at int) {
 	w, slot := s.w, uint32(c.Caller)
 	lags := s.lags(slot)
-	w.send(slot, at, !lags) // leaves the room for responses to the ERROR that may have to follow
+	w.send(slot, at, !lags) // the ERROR that may follow needs the capacity that is reserved for responses
 	if lags {
 		s.lastToken = w.stats.Sent
 		s.lastCall = c.ID

@@ -120,7 +120,7 @@ func (w *Worker) refund(slot uint32, id uint64) {
 	}
 }
 
-// retainingUser returns who is charged for a session's retained event. That is its user near the reserve, so that reconnecting
+// retainingUser returns the key under which a retained event is charged. That is its user near the reserve, so that reconnecting
 // gains nothing, and otherwise 0 for the session itself.
 func (w *Worker) retainingUser(session uint64) route.UserKey {
 	const largestEvent = 64 << 10 // with its filter and bookkeeping

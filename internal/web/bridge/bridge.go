@@ -63,7 +63,7 @@ const (
 	parseFactor    = 16
 	// minParsers is the smallest size at which a pool has a reserve.
 	minParsers = 3
-	// answerTimeout is how long a client may take to read its answer, of a few mebibytes at most: it holds one of maxRequests places.
+	// answerTimeout is how long a client may take to read its response, because it holds one of maxRequests places meanwhile.
 	answerTimeout = 10 * time.Second
 	// callTimeout is how long a call may take whose options name no timeout, callTimeoutMax whatever they name: a request holds a place.
 	callTimeout    = 30 * time.Second

@@ -265,7 +265,7 @@ func (s *Server) send(w http.ResponseWriter, r *http.Request, t *transport) {
 	for m := range msgs {
 		var parsed codec.Message
 		bad := p.Parse(t.protocol.serializer, m, &parsed)
-		if err := t.conn.Write(nil, m); err != nil { // a bad one too: the router says what it thinks of it, and ends the session
+		if err := t.conn.Write(nil, m); err != nil { // also an invalid one, for which the router sends ABORT
 			http.Error(w, "the transport has been closed", http.StatusNotFound)
 			return
 		}
