@@ -19,8 +19,7 @@ const (
 	InOpened  InputKind = iota + 1 // Conn, Serializer, MaxMessage, Channel
 	InMessage                      // Conn, Bytes: one WAMP message, valid during Step
 	InClosed                       // Conn, Lost: why, nil for an orderly end; On: it timed out
-	// Conn, Level (0 drained, 1 half full, 2 full: a message was refused, 3 draining: it reads, if slowly),
-	// On (with 2: the message was urgent), Token (with 2: of its FxSend)
+	// Conn, Level (see outboxDrained); with outboxFull also On (the message was urgent) and Token (of its FxSend)
 	InPressure
 	// Node, Bytes: one frame from a worker of this node (Node 0) or of another, valid during Step
 	InFrame

@@ -360,39 +360,51 @@ func (w *Worker) receiverGone(slot uint32) {
 	w.unpause(slot, s.pauses)
 }
 
+// The levels of InPressure, which have the values of transport.Level.
+const (
+	outboxDrained uint8 = iota
+	outboxHalfFull
+	outboxFull     // a message was refused
+	outboxDraining // the client reads, if slowly
+	outboxNearlyFull
+	inputGorged // the node has dropped the client's partial message
+	outboxSending
+	outboxUnproven
+)
+
 // onPressure takes the outbox's level. At the bound the policy decides about events; a reply that does not
 // fit ends the session in any case, for replies are never dropped.
 func (w *Worker) onPressure(slot uint32, level uint8, urgent bool) {
 	r := &w.slots.receivers[slot]
 	switch level {
-	case 0:
+	case outboxDrained:
 		w.slots.sessions[slot].lists = false
 		w.recovered(slot)
 		w.release(receiverKey(slot))
 		w.pauses.results.callers.drained(slot)
 		w.presenceDrained(slot)
 		w.replays.resume(slot)
-	case 1:
+	case outboxHalfFull:
 		r.flags |= congested
 		w.holdOwn(slot)
-	case 3:
+	case outboxDraining:
 		w.progressed(slot)
-	case 4: // who is slow gets a last chance
+	case outboxNearlyFull: // who is slow gets a last chance
 		w.notSlow(slot)
 		r.flags |= congested | nearly
-	case 6: // the node or the line is still busy, so the session counts as reading for one more pause
+	case outboxSending: // the node or the line is still busy, so the session counts as reading for one more pause
 		s := &w.slots.sessions[slot]
 		s.readAt = max(s.readAt, w.now+int64(w.limits.PauseMax)-w.patience())
 		w.waitOn(slot, int64(w.limits.PauseMax))
-	case 7:
+	case outboxUnproven:
 		w.onUnproven(slot)
-	case 5:
+	case inputGorged:
 		if s := w.slots.sessions[slot].state; s != stateClosing {
 			w.abort(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
 				"messages (limits.input_total), and this session's realm and user were using the most; send the message "+
 				"again later, or split it into smaller messages")
 		}
-	case 2:
+	case outboxFull:
 		r.flags |= congested
 		if w.slots.sessions[slot].state == stateClosing {
 			return // what is queued is being flushed
