@@ -84,7 +84,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, addresses: map[uint64]int32{}, files: filesOf(descriptorLimit()), logSampler: logsample.New(cfg.Log)}
 	s.handshakes = newHandshakeQueue(runtime.GOMAXPROCS(0))
-	s.compressors.pool.Rule = reserve.Rule{Limit: reserve.Enlarge(int64(cfg.Limits.CompressorsMax)), UserWeight: reserve.WeightPlaces}
+	s.compressors.pool = reserve.Places(int64(cfg.Limits.CompressorsMax))
 	s.BoundInput(DefaultInputBytesMax)
 	s.dials, s.endDials = context.WithCancel(context.Background())
 	s.http = s.newBridge(cfg.HTTP)

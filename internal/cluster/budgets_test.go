@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/worker"
 )
 
 const (
@@ -56,7 +56,7 @@ func TestBudgetsRefuseLargeSessionsOnEveryNode(t *testing.T) {
 					c.Leave()
 				}
 			}
-			w.Advance(cluster.DefaultResumeGrace + 5*time.Second)
+			w.Advance(worker.DefaultResumeGrace + 5*time.Second)
 			for _, n := range w.Nodes {
 				if used := n.Realms().Tables.Used(); used != 0 {
 					t.Errorf("%s still charges %d bytes", n.Name(), used)

@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	defaultLeaveGrace  = 30 * time.Second // as in gossip
-	defaultRetain      = 10 * time.Minute // as in gossip
-	defaultResumeGrace = 30 * time.Second
+	defaultLeaveGrace = 30 * time.Second // as in gossip
+	defaultRetain     = 10 * time.Minute // as in gossip
 )
 
 // Config configures a Cluster.
@@ -145,7 +144,7 @@ type Cluster struct {
 
 // New returns the cluster loop of a node that has not joined yet.
 func New(config Config, host Host, workers Workers) *Cluster {
-	config.ResumeGrace = cmp.Or(config.ResumeGrace, defaultResumeGrace)
+	config.ResumeGrace = cmp.Or(config.ResumeGrace, worker.DefaultResumeGrace)
 	c := &Cluster{config: config, loop: config.Loop, log: config.Log, host: host, workers: workers, realms: config.Realms, life: config.Gossip.Life}
 	c.members.byName = map[string]*Member{}
 	c.workerCount = workers.Count()

@@ -1,12 +1,11 @@
 package cluster
 
 const (
-	DefaultLeaveGrace  = defaultLeaveGrace
-	DefaultResumeGrace = defaultResumeGrace
-	MaxMetaEvents      = maxMetaEvents
-	MaxSweep           = maxSweep
-	RealmIdleTime      = realmIdleTime
-	RealmSweepEvery    = realmSweepEvery
+	DefaultLeaveGrace = defaultLeaveGrace
+	MaxMetaEvents     = maxMetaEvents
+	MaxSweep          = maxSweep
+	RealmIdleTime     = realmIdleTime
+	RealmSweepEvery   = realmSweepEvery
 )
 
 // Partitioned returns the peers that were last published as cut off.

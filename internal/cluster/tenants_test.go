@@ -8,9 +8,9 @@ import (
 
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
-	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
 )
 
@@ -159,7 +159,7 @@ func TestEndedSessionsAreReleasedAfterTheGrace(t *testing.T) {
 	w.login(0, "tenant.acme", "ann").Fill("limits.tables_total", `[64,1,{},"`+longURI+`.%d"]`)
 	login := func(int) *simtest.Tenant { return w.login(0, "tenant.acme", "eve") }
 	fillByReconnecting(t, lastingRequests["memberships"], login)
-	w.Advance(cluster.DefaultResumeGrace + 5*time.Second)
+	w.Advance(worker.DefaultResumeGrace + 5*time.Second)
 	checkOrdinaryUse(login(0), "com.eve")
 }
 

@@ -18,6 +18,11 @@ type Pool struct {
 	users  map[userKey]int64
 }
 
+// Places returns a pool with [WeightPlaces] of which a sole user can take size. A size of 0 means no limit.
+func Places(size int64) Pool {
+	return Pool{Rule: Rule{Limit: Enlarge(size), UserWeight: WeightPlaces}}
+}
+
 // Used returns the amount that all owners hold.
 func (p *Pool) Used() int64 { return p.used }
 

@@ -7,7 +7,7 @@ import (
 )
 
 func newPlaces(size int64) *Pool {
-	return &Pool{Rule: Rule{Limit: Enlarge(size), UserWeight: WeightPlaces}}
+	return new(Places(size))
 }
 
 // fill takes single places until the owner is refused, and returns their number.

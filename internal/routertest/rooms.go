@@ -1,15 +1,13 @@
 package routertest
 
 import (
-	"time"
-
 	"kleeblatt/broker"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/worker"
 )
 
 // ResumeGrace is how long a member whose session was lost stays listed.
-const ResumeGrace = 30 * time.Second
+const ResumeGrace = worker.DefaultResumeGrace
 
 // FlushRooms queues the presence updates that are due. Nothing else does, so a test decides what a batch contains.
 func (c *Cluster) FlushRooms() {

@@ -185,7 +185,7 @@ func New(c Config) *Tables {
 		delayed: map[uint64]delayedAnswer{},
 		idMax:   c.IDMax,
 	}
-	t.barriers.Limit = reserve.Enlarge(maxPending)
+	t.barriers = reserve.Places(maxPending)
 	if t.idMax == 0 || t.idMax > wamp.MaxID {
 		t.idMax = wamp.MaxID
 	}

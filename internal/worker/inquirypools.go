@@ -25,9 +25,9 @@ type poolPair struct{ places, bytes reserve.Pool }
 
 func newPoolPair(places, bytes int64) poolPair {
 	return poolPair{
-		places: reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(places), UserWeight: reserve.WeightPlaces}},
+		places: reserve.Places(places),
 		// Few sessions wait at a time, so each may have a large message.
-		bytes: reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(bytes), UserWeight: reserve.WeightPlaces}},
+		bytes: reserve.Places(bytes),
 	}
 }
 

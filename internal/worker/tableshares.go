@@ -8,7 +8,8 @@ import (
 	"kleeblatt/internal/route"
 )
 
-const defaultResumeGrace = 30 * time.Second
+// DefaultResumeGrace is how long kept subscriptions and memberships outlive their session, unless it is configured.
+const DefaultResumeGrace = 30 * time.Second
 
 // tableShares tracks what sessions hold of the tables' budget, and adds it to their users' totals, which all workers
 // share. A session is tracked from its first request that needs the reserve, so nothing is tracked while the tables
@@ -25,7 +26,7 @@ type tableShare struct {
 }
 
 func newTableShares(c *WorkerConfig) tableShares {
-	grace := cmp.Or(c.ResumeGrace, defaultResumeGrace)
+	grace := cmp.Or(c.ResumeGrace, DefaultResumeGrace)
 	return tableShares{users: &c.Realms.TablesByUser, grace: int64(grace), bySlot: map[uint32]*tableShare{}}
 }
 

@@ -124,7 +124,7 @@ func (x *session) isReady() bool {
 func newSessions(l *logins, memory *pool.Pool) *sessions {
 	return &sessions{
 		logins: l, memory: memory, open: map[sessionKey]*session{}, addresses: map[sessionKey]int{},
-		idleHeld: reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(maxIdleSessions), UserWeight: reserve.WeightPlaces}},
+		idleHeld: reserve.Places(maxIdleSessions),
 	}
 }
 
