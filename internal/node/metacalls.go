@@ -10,23 +10,28 @@ import (
 const (
 	// maxMetaCalls bounds the meta calls that wait for peers, without the reserve.
 	maxMetaCalls = 4096
-	// maxLists bounds the lists that wait to be encoded, without the reserve. A session has at most one.
+	// maxBarrierCalls bounds the calls of kleeblatt.barrier that wait, without the reserve. It is the default of limits.calls.
+	maxBarrierCalls = 16384
+	// maxLists bounds the lists that wait to be encoded, without the reserve.
 	maxLists = 4096
 )
 
 // metaCalls passes the clients' meta calls to the meta API, and their results back. It belongs to the cluster loop.
 type metaCalls struct {
-	n       *Node
-	waiting reserve.Pool
-	lists   reserve.Pool
-	limited route.LimitCounts
+	n        *Node
+	waiting  reserve.Pool
+	barriers reserve.Pool
+	lists    reserve.Pool
+	queue    listQueue
+	limited  route.LimitCounts
 }
 
 func newMetaCalls(n *Node) *metaCalls {
 	return &metaCalls{
-		n:       n,
-		waiting: reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(maxMetaCalls), UserWeight: reserve.WeightPlaces}},
-		lists:   reserve.Pool{Rule: reserve.Rule{Limit: reserve.Enlarge(maxLists), UserWeight: reserve.WeightPlaces}},
+		n:        n,
+		waiting:  reserve.Places(maxMetaCalls),
+		barriers: reserve.Places(maxBarrierCalls),
+		lists:    reserve.Places(maxLists),
 	}
 }
 
@@ -43,24 +48,32 @@ func (c metaCaller) response(a route.Response) worker.Input {
 
 func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
 	caller := metaCaller{executor: from, token: token, owner: q.Owner}
-	if !m.mayRequestPeers(q) {
+	switch {
+	case q.Kind == route.QueryBarrier:
+		m.callWithin(&m.barriers, route.LimitBarriers, caller, q)
+	case m.mayRequestPeers(q):
+		m.callWithin(&m.waiting, route.LimitMetaCalls, caller, q)
+	default:
 		m.n.meta.Call(q, func(a route.Response) { m.respond(caller, a) })
-		return
 	}
-	if !m.waiting.Take(caller.owner, 1) {
-		m.refuse(caller, route.LimitMetaCalls)
+}
+
+// callWithin holds a place of the pool until the call has a result, even if its caller has left by then.
+func (m *metaCalls) callWithin(pool *reserve.Pool, limit route.Limit, caller metaCaller, q *route.Query) {
+	if !pool.Take(caller.owner, 1) {
+		m.refuse(caller, limit)
 		return
 	}
 	m.n.meta.Call(q, func(a route.Response) {
-		m.waiting.Release(caller.owner, 1)
+		pool.Release(caller.owner, 1)
 		m.respond(caller, a)
 	})
 }
 
-// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. A barrier or a clear needs
-// none, and reads of a topic's history have a queue of their own.
+// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. A clear needs none, and
+// reads of a topic's history have a queue of their own.
 func (m *metaCalls) mayRequestPeers(q *route.Query) bool {
-	if q.Kind == route.QueryBarrier || q.Kind == route.QueryRetainedClear || q.Kind == route.QueryLast {
+	if q.Kind == route.QueryRetainedClear || q.Kind == route.QueryLast {
 		return false
 	}
 	for range m.n.cluster.Members {
@@ -80,18 +93,24 @@ func (m *metaCalls) respond(caller metaCaller, a route.Response) {
 		m.refuse(caller, route.LimitLists)
 		return
 	}
-	release := func() { m.lists.Release(caller.owner, 1) }
-	accepted := n.env.Background(func() {
-		if !n.closing.Load() {
-			encoded := n.lists.Encode(a)
-			n.home.Later(release)
-			caller.executor.post(caller.response(encoded))
-		}
-	})
-	if !accepted {
-		release()
-		m.refuse(caller, route.LimitLists)
+	m.queue.push(listJob{caller, a})
+	if !n.env.Background(m.encodeNext) {
+		refused := m.queue.pop().caller // each background job takes one list
+		m.lists.Release(refused.owner, 1)
+		m.refuse(refused, route.LimitLists)
 	}
+}
+
+// encodeNext encodes the list whose turn it is. It runs in the background.
+func (m *metaCalls) encodeNext() {
+	n := m.n
+	job := m.queue.pop()
+	if n.closing.Load() {
+		return
+	}
+	caller, encoded := job.caller, n.lists.Encode(job.list)
+	n.home.Later(func() { m.lists.Release(caller.owner, 1) })
+	caller.executor.post(caller.response(encoded))
 }
 
 func (m *metaCalls) refuse(caller metaCaller, reached route.Limit) {
