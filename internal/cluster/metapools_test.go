@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/config"
 )
 
 // callUntilRefused repeats a call in fresh sessions of eve, until the node refuses one and names the pool. It returns how many
@@ -90,4 +92,77 @@ func TestOneUserCannotTakeAllBarriers(t *testing.T) {
 			}
 		}
 	}
+}
+
+// subscriptionID subscribes with x_keep, and returns the id.
+func subscriptionID(c *simtest.Tenant, topic string) string {
+	_, id, _ := strings.Cut(c.Must("[33,1,", `[32,1,{"x_keep":true},%q]`, topic), "[33,1,")
+	id, _, _ = strings.Cut(id, "]")
+	return id
+}
+
+// A canceled call does not hold up its session, but its read goes on.
+func TestCanceledHistoryReadsAreCharged(t *testing.T) {
+	t.Parallel()
+	for _, read := range []string{`"kleeblatt.session.last",[%s,3]`, `"wamp.subscription.get_events",[%s],{"ago":1000}`} {
+		w := newTenants(t, nil, "a", "b")
+		eve, bob := w.login(0, "tenant.acme", "eve"), w.login(0, "tenant.globex", "bob")
+		hers, his := fmt.Sprintf(read, subscriptionID(eve, "chat.1")), fmt.Sprintf(read, subscriptionID(bob, "chat.1"))
+		w.Advance(time.Second)
+		w.Hold("b", "a")
+		reads := 0
+		for ; reads < 20_000 && !strings.Contains(eve.Request(`[48,2,{},%s]`, hers), "history reads"); reads++ {
+			eve.Must("wamp.error.canceled", `[49,2,{}]`)
+		}
+		if reads != 16384 {
+			t.Fatalf("%s: a sole user gets %d pending reads", read, reads)
+		}
+		if got := bob.Request(`[48,2,{},%s]`, his); got != "" {
+			t.Fatalf("%s: the other tenant gets %s", read, got)
+		}
+		w.Release("b", "a")
+		w.Advance(time.Second)
+		if got := bob.Take(); !strings.HasPrefix(got, "[50,2,") {
+			t.Errorf("%s: the other tenant gets %q", read, got)
+		}
+		eve.Take()
+		eve.Must("[50,3,", `[48,3,{},%s]`, hers)
+	}
+}
+
+func TestQueriesByAgeAreChargedForTheirEvents(t *testing.T) {
+	t.Parallel()
+	w := newTenants(t, func(l *config.Limits) { l.OutboxTotalBytes = 16 << 20 }, "a")
+	prepare := func(c *simtest.Tenant, bytes int) (read string) {
+		id := subscriptionID(c, "topic")
+		w.Advance(time.Second)
+		c.Must("[17,", `[16,2,{"acknowledge":true},"topic",[%q]]`, strings.Repeat("x", bytes))
+		return `[48,3,{},"wamp.subscription.get_events",[` + id + `],{"ago":100}]`
+	}
+	eve, bob := w.login(0, "tenant.acme", "eve"), w.login(0, "tenant.globex", "bob")
+	hers, his := prepare(eve, 200<<10), prepare(bob, 100)
+	var jobs []func()
+	atOnce := w.Nodes[0].Background
+	w.Nodes[0].Background = func(job func()) bool {
+		jobs = append(jobs, job)
+		return true
+	}
+	for range 100 {
+		eve.Request("%s", hers)
+		eve.Must("wamp.error.canceled", `[49,3,{}]`)
+	}
+	eve.Request("%s", hers)
+	bob.Request("%s", his)
+	for _, job := range jobs {
+		job()
+	}
+	w.Run()
+	if got := eve.Take(); !strings.Contains(got, `"complete":false`) || strings.Contains(got, "xxx") {
+		t.Errorf("beyond her share, eve gets %.200s", got)
+	}
+	if got := bob.Take(); !strings.Contains(got, "xxx") {
+		t.Errorf("the other tenant gets %.200s", got)
+	}
+	w.Nodes[0].Background = atOnce
+	eve.Must("xxx", "%s", hers)
 }

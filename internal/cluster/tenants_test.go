@@ -9,6 +9,7 @@ import (
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport"
@@ -24,6 +25,7 @@ func newTenants(t *testing.T, limits func(*config.Limits), nodes ...string) *ten
 	w := &simtest.TenantWorld{World: simtest.NewWorld(t, 2), Clients: map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{}}
 	w.Configure = func(c *simnode.Config) {
 		c.Realms = []string{"realm1", "tenant.*"}
+		c.TopicHistories = route.TopicHistories{{Match: wamp.Prefix, Pattern: "chat.", TopicLimits: route.TopicLimits{Events: 3}}}
 		c.TokenLifetimes = map[string]time.Duration{"tenant.*": time.Hour}
 		c.Config = func(c *config.Config) {
 			c.Limits.Rate = 0

@@ -28,11 +28,14 @@ type Query struct {
 	Key uint64
 	Age int64
 	Had []uint64 // the last publications that the client has received
+	// Charge reports whether there is memory for a further event. If not, the result is incomplete.
+	Charge func(bytes int) bool
 }
 
 // query collects a Query's events. It reads every source as a session's reader does.
 type query struct {
 	had      []uint64
+	charge   func(bytes int) bool
 	from     int64 // the result is complete if nothing was lost since then
 	listFrom int64
 	lastHad  int64 // the time of the latest of had that was found; 0: none
@@ -51,7 +54,7 @@ type querySource struct {
 func (s *Store) Query(now int64, q Query) *Reader {
 	s.now = now
 	r := s.newReader(0)
-	r.query = &query{had: q.Had, from: now - q.Age, listFrom: now - q.Age - queryTransit, sources: map[wire.Source]*querySource{}}
+	r.query = &query{had: q.Had, charge: q.Charge, from: now - q.Age, listFrom: now - q.Age - queryTransit, sources: map[wire.Source]*querySource{}}
 	r.subscriptions = []subscription{{key: q.Key}}
 	r.resume.resumed = 1
 	for _, o := range s.order {
@@ -97,8 +100,8 @@ func (q *query) collect(c *cursor, r *pageRecord) {
 	var f wire.Frame
 	ok := f.Parse(r.frame) == nil
 	id, void := f.ID, f.Flags&wire.FlagVoid != 0
-	switch {
-	case ok && slices.Contains(q.had, id): // so the client has had the earlier events of this source, too
+	had := ok && slices.Contains(q.had, id)
+	if had { // so the client has had the earlier events of this source, too
 		*x = querySource{had: true}
 		if q.lastHad == 0 || r.at > q.lastHad {
 			q.lastHad = r.at | 1
@@ -106,17 +109,18 @@ func (q *query) collect(c *cursor, r *pageRecord) {
 		if void {
 			return
 		}
-		fallthrough // the client finds its place by it
-	case ok && !void && q.bytes < maxQueryBytes:
-		at := r.at
-		if n := len(x.events); n > 0 { // ages are rounded, and pages take different times
-			at = max(at, x.events[n-1].At)
-		}
-		x.events = append(x.events, Event{id, at, string(r.frame)})
-		q.bytes += len(r.frame)
-	default:
-		x.lose(c.reader.store.now)
 	}
+	// The client finds its place by an event that it has had, so that may exceed the size.
+	if !ok || void || !had && q.bytes >= maxQueryBytes || !q.charge(len(r.frame)) {
+		x.lose(c.reader.store.now)
+		return
+	}
+	at := r.at
+	if n := len(x.events); n > 0 { // ages are rounded, and pages take different times
+		at = max(at, x.events[n-1].At)
+	}
+	x.events = append(x.events, Event{id, at, string(r.frame)})
+	q.bytes += len(r.frame)
 }
 
 func (q *query) finish(r *Reader, result *Result) {

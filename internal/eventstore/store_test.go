@@ -275,7 +275,7 @@ func TestDelayedQueryListsTheEventsAfterTheLastOneReceived(t *testing.T) {
 		ids = append(ids, n.store.own.head%wamp.MaxID)
 	}
 	n.run(3 * second)
-	n.store.Query(n.now, Query{Key: topic.key(), Age: 3*second - 50*millisecond, Had: ids[:2]})
+	n.store.Query(n.now, Query{Key: topic.key(), Age: 3*second - 50*millisecond, Had: ids[:2], Charge: func(int) bool { return true }})
 	n.run(0)
 	var got []uint64
 	for _, e := range n.result.Events {

@@ -10,7 +10,7 @@ import (
 const (
 	// maxMetaCalls bounds the meta calls that wait for peers, without the reserve.
 	maxMetaCalls = 4096
-	// maxBarrierCalls bounds the calls of kleeblatt.barrier that wait, without the reserve. It is the default of limits.calls.
+	// maxBarrierCalls bounds the calls that wait for a barrier, without the reserve. It is the default of limits.calls.
 	maxBarrierCalls = 16384
 	// maxLists bounds the lists that wait to be encoded, without the reserve.
 	maxLists = 4096
@@ -49,7 +49,7 @@ func (c metaCaller) response(a route.Response) worker.Input {
 func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
 	caller := metaCaller{executor: from, token: token, owner: q.Owner}
 	switch {
-	case q.Kind == route.QueryBarrier:
+	case q.Kind == route.QueryBarrier, q.Kind == route.QueryRetainedClear:
 		m.callWithin(&m.barriers, route.LimitBarriers, caller, q)
 	case m.mayRequestPeers(q):
 		m.callWithin(&m.waiting, route.LimitMetaCalls, caller, q)
@@ -70,10 +70,10 @@ func (m *metaCalls) callWithin(pool *reserve.Pool, limit route.Limit, caller met
 	})
 }
 
-// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. A clear needs none, and
-// reads of a topic's history have a queue of their own.
+// mayRequestPeers reports whether a call can take one of the requests in flight to each peer. The worker has already
+// charged a call of kleeblatt.session.last.
 func (m *metaCalls) mayRequestPeers(q *route.Query) bool {
-	if q.Kind == route.QueryRetainedClear || q.Kind == route.QueryLast {
+	if q.Kind == route.QueryLast {
 		return false
 	}
 	for range m.n.cluster.Members {

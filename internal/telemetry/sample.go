@@ -111,9 +111,11 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 	counts := s.Cluster.Retention.Limited
 	counts.Add(&s.Limited)
 	var rate, message, kept uint64
+	reads := s.Cluster.Histories.ReadsRefused
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		counts.Add(&w.Limited)
+		reads += w.ReadsRefused
 		rate, message, kept = rate+w.Throttled+w.RateClosed, message+w.Oversized, kept+w.Store.Trimmed
 	}
 	for i, count := range counts {
@@ -130,7 +132,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.compressors", Value: s.Transport.Compression.CompressorsRefused},
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
-		alarm.Count{Label: "history reads", Value: s.Cluster.Histories.ReadsRefused},
+		alarm.Count{Label: "history reads", Value: reads},
 		alarm.Count{Label: "cleared histories", Value: s.Cluster.Histories.ClearsRefused},
 		alarm.Count{Label: "kept subscriptions without a subscriber", Value: s.Cluster.LapsedEarly},
 		alarm.Count{Label: "revocations per realm", Value: s.Cluster.RevocationsRefused.RealmFull},

@@ -339,6 +339,7 @@ func (w *Worker) ask(c *dealer.Call, b *builtin, m *codec.Message) {
 // onAnswer gives the caller what was asked for, if the call is not over.
 func (w *Worker) onAnswer(in *Input) {
 	c, response := w.caller.FindByID(in.Token), in.Response
+	w.recovery.reads.end(in.Token)
 	if call := w.recovery.lasts.calls[in.Token]; call != nil {
 		response = w.finishLast(call, c, response)
 	}

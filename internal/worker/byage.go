@@ -30,10 +30,21 @@ func (w *Worker) queryByAge(c *dealer.Call, q *route.Query) {
 		w.answerQuery(x, eventstore.Result{})
 		return
 	}
+	if !w.beginRead(c, q) {
+		return
+	}
 	if w.recovery.queries == nil {
 		w.recovery.queries = map[*eventstore.Reader]query{}
 	}
-	w.recovery.queries[w.recovery.store.Query(w.now, eventstore.Query{Key: t.key(), Age: q.Ago * int64(time.Millisecond), Had: q.Had})] = x
+	charge := func(bytes int) bool {
+		fits := w.recovery.reads.grow(x.call, bytes)
+		if !fits {
+			w.stats.ReadsRefused++
+		}
+		return fits
+	}
+	reader := w.recovery.store.Query(w.now, eventstore.Query{Key: t.key(), Age: q.Ago * int64(time.Millisecond), Had: q.Had, Charge: charge})
+	w.recovery.queries[reader] = x
 }
 
 // answerQuery hands the events to the cluster loop, which has long answers encoded outside the event loops.

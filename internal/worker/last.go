@@ -128,6 +128,9 @@ func (w *Worker) beginLast(c *dealer.Call, q *route.Query) {
 		w.endCall(c, err, text)
 		return
 	}
+	if !w.beginRead(c, q) {
+		return
+	}
 	x := &w.recovery.lasts
 	if x.calls == nil {
 		x.calls, x.tails, x.given = map[uint64]*lastCall{}, map[uint64]*tail{}, map[subscriber]*given{}

@@ -19,6 +19,7 @@ type recovery struct {
 	resumables []*resumable          // by slot; not nil exactly for receivers with the flag resumes
 	publishers map[uint32]*publisher // by slot: open sessions that use x_once
 	queries    map[*eventstore.Reader]query
+	reads      historyReads // of lasts and queries
 	acks       acks
 	keeping    keeping
 	lasts      lasts
@@ -37,6 +38,7 @@ type storeHost struct {
 
 func (w *Worker) newStore() {
 	c := &w.config
+	w.recovery.reads.init(c)
 	w.recovery.host.w = w
 	bytes := c.KeptBytes
 	if bytes == 0 {

@@ -85,6 +85,7 @@ type Stats struct {
 	Failed            [failures]uint64 // calls that the router ended with an error, by reason
 	BadFrames         uint64           // frames that could not be read
 	HistoryTooLarge   uint64           // publications that were not kept in a history
+	ReadsRefused      uint64           // calls for past events, and events of their results, for which there was no capacity
 	RepairsSkipped    uint64           // checks of a topic after a retained testament, for which there was no capacity
 	Testaments        uint64           // published at the end of sessions of this worker
 	Pauses            uint64           // episodes in which a publisher was not read
