@@ -2,15 +2,16 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -26,19 +27,23 @@ const (
 realms: {"tenant.*": {}}
 bridge: tenant.acme
 longpoll: on
-limits: {connections: 6000}
+limits: {connections: 6000, testaments: 256, testament_bytes: 1MiB}
 history: ["tenant.*,app.chat.,match=prefix,per_topic=50"]
 jwt: {secret: ` + tenantSecret + `, issuer: app, audience: kleeblatt, roles: [member], claims: {realms: realm}}
+authenticator: {procedure: app.authenticate, methods: [wampcra], roles: [member], timeout: 5s}
 roles:
   member:
+    compress: context
     rules:
       - {uri: app., match: prefix, allow: [subscribe, publish, call, register]}
       - {uri: wamp., match: prefix, allow: call}
       - {uri: kleeblatt., match: prefix, allow: [subscribe, call]}
+      - {uri: kleeblatt.token.revoke, allow: call}
     authorizer: {procedure: app.authorize, timeout: 20s}
 `
+	tenantMemoryLimit = 256 // MiB
 	// scenarioTime bounds every connection of the test.
-	scenarioTime = 5 * time.Minute
+	scenarioTime = 9 * time.Minute
 )
 
 // tenantUser logs in with a fresh token each time.
@@ -64,7 +69,8 @@ func (u *tenantUser) token() string {
 }
 
 func (u *tenantUser) hello() string {
-	return `[1,"` + u.realm + `",{"roles":{"publisher":{},"subscriber":{},"caller":{},"callee":{}},"authmethods":["ticket"]}]`
+	const features = `{"features":{"call_reroute":true,"call_canceling":true,"progressive_call_invocations":true}}`
+	return `[1,"` + u.realm + `",{"roles":{"publisher":{},"subscriber":{},"caller":` + features + `,"callee":` + features + `},"authmethods":["ticket"]}]`
 }
 
 // tryLogin returns a session, or the text of the refusal.
@@ -94,15 +100,19 @@ func (u *tenantUser) login() *rawPeer {
 	return c
 }
 
-// sendHTTP sends a request whose body lacks its last missing bytes, and does not wait for the response.
-func (u *tenantUser) sendHTTP(method, path, body string, missing int) net.Conn {
+func (u *tenantUser) dial() net.Conn {
 	conn, err := net.Dial("tcp", u.node.client)
 	if err != nil {
 		u.t.Fatal(err)
 	}
 	u.conns = append(u.conns, conn)
 	conn.SetDeadline(time.Now().Add(scenarioTime))
-	separator := "?"
+	return conn
+}
+
+// sendHTTP sends a request whose body lacks its last missing bytes, and does not wait for the response.
+func (u *tenantUser) sendHTTP(method, path, body string, missing int) net.Conn {
+	conn, separator := u.dial(), "?"
 	if strings.Contains(path, "?") {
 		separator = "&"
 	}
@@ -178,16 +188,30 @@ func (p *rawPeer) response() *codec.Message {
 	}
 }
 
-// askMany sends n requests at once, and returns how many failed.
-func (p *rawPeer) askMany(n int, format string) (failed int) {
+// must is ask for a request that has to succeed.
+func (p *rawPeer) must(format string) *codec.Message {
 	p.t.Helper()
-	var frames []byte
+	m := p.ask(format)
+	if m.Type == wamp.Error {
+		p.t.Errorf("%.80s: %s %s", format, m.URI, m.Payload.Raw)
+	}
+	return m
+}
+
+// frames returns n requests with new ids.
+func (p *rawPeer) frames(n int, format string) (frames []byte) {
 	for range n {
 		p.request++
 		msg := fmt.Appendf(nil, format, p.request)
 		frames = rawFrame(frames, len(msg), msg)
 	}
-	go p.raw(frames) // the responses may fill the connection first
+	return frames
+}
+
+// askMany sends n requests at once, and returns how many failed.
+func (p *rawPeer) askMany(n int, format string) (failed int) {
+	p.t.Helper()
+	go p.raw(p.frames(n, format)) // the responses may fill the connection first
 	for range n {
 		if p.response().Type == wamp.Error {
 			failed++
@@ -196,242 +220,103 @@ func (p *rawPeer) askMany(n int, format string) (failed int) {
 	return failed
 }
 
-// serveAll answers every invocation with true, until the connection ends.
-func (p *rawPeer) serveAll() {
-	for {
-		m, err := p.next()
-		if err != nil {
-			return
-		}
-		result := fmt.Appendf(nil, `[70,%d,{},[true]]`, m.Request)
-		p.raw(rawFrame(nil, len(result), result))
-	}
+// scene is a cluster of two nodes, with an abuser and a user of another tenant on the first.
+type scene struct {
+	*cluster
+	node, peer *proc
+	eve, bob   *tenantUser
+	rounds     int
 }
 
-// checkOrdinaryRequests does what the clients of an ordinary application do.
-func (u *tenantUser) checkOrdinaryRequests(round int) {
-	u.t.Helper()
-	defer u.closeFrom(len(u.conns))
-	c, name := u.login(), fmt.Sprint("r", round)
-	must := func(format string) *codec.Message {
-		u.t.Helper()
-		m := c.ask(strings.ReplaceAll(format, "NAME", name))
-		if m.Type == wamp.Error {
-			u.t.Errorf("%.80s: %s %s", format, m.URI, m.Payload.Raw)
-		}
-		return m
-	}
-	must(`[32,%d,{"x_keep":true},"app.room.NAME"]`)
-	must(`[32,%d,{"x_presence":{"status":"online"}},"app.room.NAME"]`)
-	must(`[32,%d,{"x_newest":100,"x_barrier":100},"app.price.NAME"]`)
-	must(`[32,%d,{},"authorized.NAME"]`)
-	must(`[64,%d,{},"app.procedure.NAME"]`)
-	must(`[48,%d,{},"wamp.session.add_testament",["app.status",["offline"],{}]]`)
-	must(`[48,%d,{},"app.echo",["` + strings.Repeat("x", 200<<10) + `"]]`)
-	must(`[16,%d,{"acknowledge":true,"x_retain_required":true},"app.state.NAME",["` + strings.Repeat("x", 10<<10) + `"]]`)
-	must(`[48,%d,{},"kleeblatt.retained.clear",["app.state.NAME"]]`)
-	must(`[48,%d,{},"wamp.session.list"]`)
-	must(`[16,%d,{"acknowledge":true},"app.chat.general",["NAME"]]`)
-	room := must(`[32,%d,{},"app.chat.general"]`).ID
-	history := must(`[48,%d,{},"wamp.subscription.get_events",[` + fmt.Sprint(room) + `]]`)
-	if !strings.Contains(string(history.Payload.Raw), `["r0"]`) {
-		u.t.Errorf("the history has lost its first event: %.300s", history.Payload.Raw)
-	}
-	for _, request := range [][3]string{
-		{"POST", "/publish", `{"topic":"app.news"}`}, {"POST", "/call", `{"procedure":"app.echo"}`}, {"GET", "/subscribe?topic=app.news", ""},
-	} {
-		if status, text := u.http(request[0], request[1], request[2]); status != http.StatusOK {
-			u.t.Errorf("%s: %d %s", request[1], status, text)
-		}
-	}
-	if refusal := u.openLongPoll(); refusal != "" {
-		u.t.Errorf("long polling: %s", refusal)
-	}
-}
-
-// reconnectUntilRefused sends a batch of requests in each of many sessions, until all requests of a session fail. Each
-// SESSION in the request becomes the number of the session.
-func (u *tenantUser) reconnectUntilRefused(batch int, request string) {
-	for session := range 10_000 {
-		failed := u.login().askMany(batch, strings.ReplaceAll(request, "SESSION", fmt.Sprint(session)))
-		u.closeFrom(len(u.conns) - 1)
-		if failed == batch {
-			return
-		}
-	}
-	u.t.Fatalf("%.60s is never refused", request)
-}
-
-// abuse takes all that one user can get of a pool. The connections that it opens stay open while the other tenant is checked.
-type abuse struct {
-	limit string // as the alarm names it
-	run   func(eve *tenantUser, peer *proc)
-}
-
-func filler(bytes int) string { return strings.Repeat("x", bytes) }
-
-// publishToEach publishes an event of that size to each of the topics PREFIX1 to PREFIXn.
-func (u *tenantUser) publishToEach(prefix string, n, bytes int) {
-	u.login().askMany(n, `[16,%[1]d,{"acknowledge":true},"`+prefix+`%[1]d",["`+filler(bytes)+`"]]`)
-}
-
-// registerSilently registers a procedure that never responds.
-func (u *tenantUser) registerSilently(procedure string) {
-	callee := u.login()
-	callee.ask(`[64,%d,{"force_reregister":true},"` + procedure + `"]`)
-	go io.Copy(io.Discard, callee.in)
-}
-
-// The pools of stored state come last, because they stay full.
-var abuses = []abuse{
-	{"limits.input_total", func(eve *tenantUser, _ *proc) {
-		var sending sync.WaitGroup
-		partial := rawFrame(nil, 200<<10, []byte(filler(190<<10)))
-		for range 900 {
-			c := eve.login()
-			sending.Go(func() { c.raw(partial) })
-		}
-		sending.Wait()
-	}},
-	{"limits.outbox_total", func(eve *tenantUser, _ *proc) {
-		for i := range 30 {
-			eve.login().ask(`[32,%d,{},"app.unread.` + fmt.Sprint(i+1) + `"]`)
-		}
-		for range 6 {
-			eve.publishToEach("app.unread.", 30, 1<<20)
-		}
-		patterns := eve.login()
-		for i := range 100 {
-			patterns.ask(`[32,%d,{"match":"prefix"},"app.` + filler(i+1) + `"]`)
-		}
-		eve.publishToEach("app."+filler(100), 1, 2<<20)
-	}},
-	{"delayed events", func(eve *tenantUser, _ *proc) {
-		for i := range 60 {
-			eve.login().ask(`[32,%d,{"x_newest":15000},"app.delayed.` + fmt.Sprint(i+1) + `"]`)
-		}
-		eve.publishToEach("app.delayed.", 60, 1)
-		eve.publishToEach("app.delayed.", 60, 900<<10)
-	}},
-	{"pending authentication requests", func(eve *tenantUser, _ *proc) {
-		eve.registerSilently("app.authorize")
-		msg := []byte(`[16,1,{},"authorized.never",["` + filler(1<<20) + `"]]`)
-		for range 100 {
-			eve.login().send(msg)
-		}
-	}},
-	{"bridge_requests", func(eve *tenantUser, _ *proc) {
-		eve.registerSilently("app.slow")
-		for range 400 {
-			eve.sendHTTP("POST", "/call", `{"procedure":"app.slow"}`, 0)
-		}
-	}},
-	{"http_memory", func(eve *tenantUser, _ *proc) {
-		body := `{"topic":"app.news","args":["` + filler(1000<<10)
-		for range 300 {
-			eve.sendHTTP("POST", "/publish", body, 3)
-		}
-	}},
-	{"event_streams", func(eve *tenantUser, _ *proc) {
-		for status := http.StatusOK; status == http.StatusOK; {
-			status, _ = eve.http("GET", "/subscribe?topic=app.news", "")
-		}
-	}},
-	{"longpoll_transports", func(eve *tenantUser, _ *proc) {
-		for eve.openLongPoll() == "" {
-		}
-	}},
-	{"limits.connections", func(eve *tenantUser, _ *proc) {
-		for refusal := ""; refusal == ""; {
-			_, refusal = eve.tryLogin()
-		}
-	}},
-	{"pending meta calls", func(eve *tenantUser, peer *proc) {
-		// The calls wait for the peer, because it has a subscriber.
-		elsewhere := &tenantUser{t: eve.t, node: peer, realm: eve.realm, name: eve.name}
-		id := elsewhere.login().ask(`[32,%d,{"x_barrier":10000},"app.counted"]`).ID
-		const n = 10_000
-		var calls []byte
-		for i := range n {
-			msg := fmt.Appendf(nil, `[48,%d,{},"wamp.subscription.count_subscribers",[%d]]`, i+1, id)
-			calls = rawFrame(calls, len(msg), msg)
-		}
-		// On a busy machine, the node may give up on the peer before it has read enough calls.
-		for range 5 {
-			c := eve.login()
-			peer.signal(syscall.SIGSTOP)
-			go c.raw(calls)
-			refused := false
-			for i := 0; i < n && !refused; i++ {
-				refused = strings.Contains(string(c.response().Payload.Raw), "pending meta calls")
-			}
-			peer.signal(syscall.SIGCONT)
-			if refused {
-				return
-			}
-			(&cluster{t: eve.t, nodes: []*proc{eve.node, peer}}).awaitMesh()
-		}
-	}},
-	{"limits.kept_bytes", func(eve *tenantUser, _ *proc) {
-		reader := eve.login()
-		reader.askMany(40, `[32,%[1]d,{"x_keep":true},"app.kept.%[1]d"]`)
-		go io.Copy(io.Discard, reader.in)
-		for range 5 {
-			eve.publishToEach("app.kept.", 40, 150<<10)
-		}
-	}},
-	{"limits.history_bytes", func(eve *tenantUser, _ *proc) {
-		for session := range 20 {
-			eve.publishToEach(fmt.Sprint("app.chat.", session, "."), 100, 12<<10)
-		}
-	}},
-	{"limits.retained_tombstones", func(eve *tenantUser, _ *proc) {
-		eve.reconnectUntilRefused(500, `[48,%[1]d,{},"kleeblatt.retained.clear",["app.never.SESSION.%[1]d"]]`)
-	}},
-	{"limits.retained_total", func(eve *tenantUser, _ *proc) {
-		eve.reconnectUntilRefused(20, `[16,%[1]d,{"acknowledge":true,"x_retain_required":true},"app.state.SESSION.%[1]d",["`+filler(8<<10)+`"]]`)
-	}},
-	{"limits.tables_total", func(eve *tenantUser, _ *proc) {
-		eve.reconnectUntilRefused(100, `[32,%[1]d,{"x_presence":{"about":"`+filler(900)+`"}},"app.room.SESSION.%[1]d"]`)
-		eve.reconnectUntilRefused(100, `[32,%[1]d,{"x_keep":true},"app.`+filler(900)+`.SESSION.%[1]d"]`)
-	}},
-}
-
-// One user takes all that she can get of each pool in turn. A user of another tenant notices nothing.
-func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
-	const memoryLimit = 256 // MiB
+func newScene(t *testing.T) *scene {
 	path := filepath.Join(t.TempDir(), "node.yaml")
 	if err := os.WriteFile(path, []byte(tenantConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, 2, "--config", path, "--workers", "1")
-	t.Parallel()
-	for _, p := range c.nodes {
-		p.within = []string{"env", fmt.Sprintf("GOMEMLIMIT=%dMiB", memoryLimit)}
+	c := newCluster(t, 2, "--config", path, "--workers", "1", "--log-level", "warn") // or each revocation is a line
+	s := &scene{cluster: c, node: c.nodes[0], peer: c.nodes[1]}
+	s.eve = &tenantUser{t: t, node: s.node, realm: "tenant.acme", name: "eve"}
+	s.bob = &tenantUser{t: t, node: s.node, realm: "tenant.globex", name: "bob"}
+	return s
+}
+
+func (s *scene) start() {
+	for _, p := range s.nodes {
+		p.within = []string{"env", fmt.Sprintf("GOMEMLIMIT=%dMiB", tenantMemoryLimit)}
 		p.start()
 	}
-	c.awaitMesh()
-	node, peer := c.nodes[0], c.nodes[1]
-	eve := &tenantUser{t: t, node: node, realm: "tenant.acme", name: "eve"}
-	bob := &tenantUser{t: t, node: node, realm: "tenant.globex", name: "bob"}
-	backend := (&tenantUser{t: t, node: node, realm: "tenant.globex", name: "backend"}).login()
-	backend.ask(`[64,%d,{},"app.echo"]`)
-	backend.ask(`[64,%d,{},"app.authorize"]`)
-	go backend.serveAll()
-	bob.checkOrdinaryRequests(0)
+	s.awaitMesh()
+	startBackend(&tenantUser{t: s.t, node: s.node, realm: s.bob.realm, name: "backend"})
+	s.bob.checkOrdinaryRequests(0)
+}
 
-	for i, a := range abuses {
-		a.run(eve, peer)
-		eventually(t, "an alarm names "+a.limit, func() bool { return node.tells("/alarms", a.limit) })
-		bob.checkOrdinaryRequests(i + 1)
-		peak := max(node.peakMemory(), peer.peakMemory())
-		if peak >= memoryLimit {
-			t.Errorf("the peak resident memory is %d MiB", peak)
-		}
+// play runs an abuse, and checks the other tenant and the memory of the nodes.
+func (s *scene) play(a abuse) {
+	t := s.t
+	defer func() {
 		if t.Failed() {
-			t.Fatalf("this happened while %s was abused", a.limit)
+			t.Logf("this happened while the pool %q was abused", a.pool)
 		}
-		t.Logf("%-32s alarm raised, other tenant served, peak resident memory %3d of %d MiB", a.limit, peak, memoryLimit)
-		eve.closeFrom(0)
+	}()
+	began := time.Now()
+	a.run(s)
+	evidence := "counted"
+	if a.alarm != noAlarm {
+		label := cmp.Or(a.alarm, a.pool)
+		eventually(t, "an alarm names "+label, func() bool { return s.node.tells("/alarms", label) })
+		evidence = "alarm: " + label
+	}
+	if a.use != nil {
+		a.use(s.bob)
+	}
+	s.rounds++
+	s.bob.checkOrdinaryRequests(s.rounds)
+	peak := 0
+	for _, p := range s.nodes {
+		peak = max(peak, p.peakMemory())
+	}
+	if peak >= tenantMemoryLimit {
+		t.Errorf("the peak resident memory is %d MiB", peak)
+	}
+	if t.Failed() {
+		t.FailNow()
+	}
+	t.Logf("%-39s %-38s other tenant served, peak %3d of %d MiB, %4.1f s", a.pool, evidence, peak, tenantMemoryLimit, time.Since(began).Seconds())
+	s.eve.closeFrom(0)
+	s.bob.closeFrom(0)
+}
+
+// One user takes all that she can get of each pool in turn. A user of another tenant notices nothing.
+func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
+	t.Parallel()
+	for _, series := range abuses {
+		t.Run(series[0].pool, func(t *testing.T) {
+			s := newScene(t)
+			t.Parallel()
+			s.start()
+			for _, a := range series {
+				s.play(a)
+			}
+		})
+	}
+}
+
+func TestEveryPoolOfTheManualIsAbused(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/resource-limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(manual), "\n### Pools\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	rows := regexp.MustCompile(`(?m)^\| (.+?) \|`).FindAllStringSubmatch(section, -1)
+	if len(rows) < 2 {
+		t.Fatal("the manual has no table under the heading Pools")
+	}
+	for _, row := range rows[1:] {
+		for pool := range strings.SplitSeq(strings.ReplaceAll(row[1], "`", ""), ", ") {
+			if !slices.ContainsFunc(slices.Concat(abuses...), func(a abuse) bool { return a.pool == pool }) {
+				t.Errorf("the pool %q has no entry in the table abuses", pool)
+			}
+		}
 	}
 }
