@@ -109,12 +109,23 @@ func (r *Roll) takeCensus() {
 	}
 	r.countArriving(c, arriving)
 	slices.Sort(c.Absent)
-	if slices.ContainsFunc(c.Absent, func(name string) bool { return !slices.Contains(r.census.Absent, name) }) {
-		r.edition++ // a peer may know that the node has handed over
-	}
+	r.askAboutLost(c.Absent)
 	if !c.equal(r.census) {
 		r.census = c
 	}
+}
+
+// askAboutLost exchanges rolls with all peers when a further node is absent and no longer routed to. One of them may know that it has
+// handed over. A node that is only suspect is left out, so that a false alarm costs nothing.
+func (r *Roll) askAboutLost(absent []string) {
+	lost := slices.DeleteFunc(slices.Clone(absent), func(name string) bool {
+		p, known := r.host.Peer(name)
+		return known && p.Routed()
+	})
+	if slices.ContainsFunc(lost, func(name string) bool { return !slices.Contains(r.lost, name) }) {
+		r.edition++
+	}
+	r.lost = lost
 }
 
 // countUnlisted counts a member that is not on the roll: a node of release 0.3, or one whose roll has yet to arrive.

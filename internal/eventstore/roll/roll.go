@@ -47,11 +47,12 @@ type Roll struct {
 	contacts map[string]*contact
 
 	census    *Census
-	announced bool  // every reachable peer has the current edition
-	stale     bool  // the census and the contacts have to be reviewed
-	reviewAt  int64 // when time makes them stale; 0: never
-	waitUntil int64 // the end of the wait for arriving nodes; 0: there are none
-	joinedAt  int64 // when this node has reached its first peer; 0: it has not
+	lost      []string // the absent nodes of the census that are not routed to
+	announced bool     // every reachable peer has the current edition
+	stale     bool     // the census and the contacts have to be reviewed
+	reviewAt  int64    // when time makes them stale; 0: never
+	waitUntil int64    // the end of the wait for arriving nodes; 0: there are none
+	joinedAt  int64    // when this node has reached its first peer; 0: it has not
 }
 
 // New returns an empty roll.
