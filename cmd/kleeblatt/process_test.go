@@ -157,7 +157,12 @@ func (p *proc) start() {
 	for _, s := range p.seeds {
 		words = append(words, "--join", s)
 	}
-	words = slices.Concat(p.within, []string{binary}, words, p.more)
+	p.run(slices.Concat(p.within, []string{binary}, words, p.more))
+}
+
+// run is like start, with a command line of the caller's choice.
+func (p *proc) run(words []string) {
+	p.t.Helper()
 	p.cmd = exec.Command(words[0], words[1:]...)
 	p.cmd.Env = append(os.Environ(), "TMPDIR="+p.temp, "XDG_RUNTIME_DIR=") // where its sockets lie, too
 	log := &output{}

@@ -93,7 +93,7 @@ var testsMayImport = map[string][]string{
 	"internal/conformance": {"internal/node", "internal/config", "internal/client", "internal/codec", "internal/wamp", "internal/auth", "internal/admin"},
 	"internal/reference":   {"internal/config"},
 	"internal/bench":       {"internal/node", "internal/config"}, // real routers in process
-	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5"},
+	"cmd/kleeblatt":        {"internal/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5", "github.com/goccy/go-yaml"},
 	"cmd/release":          {"internal/config", "internal/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":             {"internal/alarm", "internal/auth", "internal/boltstore", "internal/codec", "internal/config", "internal/resume"},

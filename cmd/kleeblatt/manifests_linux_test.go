@@ -1,0 +1,231 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/goccy/go-yaml"
+
+	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/internal/testutil/ports"
+)
+
+// This file runs nodes as the files of cmd/release do. It replaces only addresses, paths, names and timers, and adds a history.
+
+// deployment is how a manifest runs a node.
+type deployment struct {
+	args     []string // after the program
+	config   string
+	replicas int
+	grace    time.Duration // from SIGTERM to SIGKILL
+	pods     bool          // a restart replaces the node's address
+	volumes  bool          // the data directory survives a restart
+}
+
+// kubernetes reads a manifest with a ConfigMap and a StatefulSet.
+func kubernetes(t *testing.T, file string) deployment {
+	d := deployment{pods: true}
+	for document := range strings.SplitSeq(page(t, "../release/"+file), "\n---\n") {
+		var object struct {
+			Kind string
+			Data map[string]string
+			Spec struct {
+				Replicas int
+				Claims   []any `yaml:"volumeClaimTemplates"`
+				Template struct {
+					Spec struct {
+						Grace      int `yaml:"terminationGracePeriodSeconds"`
+						Containers []struct {
+							Args               []string
+							Command, Lifecycle any
+						}
+					}
+				}
+			}
+		}
+		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
+			t.Fatal(err)
+		}
+		switch object.Kind {
+		case "ConfigMap":
+			d.config = object.Data["node.yaml"]
+		case "StatefulSet":
+			container := object.Spec.Template.Spec.Containers[0]
+			if container.Command != nil || container.Lifecycle != nil {
+				t.Fatalf("%s overrides the image's entry point or SIGTERM, which this test does not emulate", file)
+			}
+			d.args = append([]string{"serve", "--config", "/etc/kleeblatt/node.yaml"}, container.Args...)
+			d.replicas = object.Spec.Replicas
+			d.grace = time.Duration(object.Spec.Template.Spec.Grace) * time.Second
+			d.volumes = len(object.Spec.Claims) > 0
+		}
+	}
+	return d
+}
+
+// systemd reads the unit, and the settings for a cluster that the package's configuration has in comments.
+func systemd(t *testing.T) deployment {
+	unit := page(t, "../release/kleeblatt.service")
+	if setting := regexp.MustCompile(`(?m)^(KillSignal|KillMode|ExecStop|TimeoutStopSec)=`).FindString(unit); setting != "" {
+		t.Fatalf("the unit has %s, which this test does not emulate", setting)
+	}
+	_, settings, _ := strings.Cut(page(t, "../release/default.yaml"), "instead:\n")
+	return deployment{
+		args:     strings.Fields(regexp.MustCompile(`(?m)^ExecStart=\S+ (.*)$`).FindStringSubmatch(unit)[1]),
+		config:   regexp.MustCompile(`(?m)^#`).ReplaceAllString(settings, ""),
+		replicas: 3,
+		grace:    90 * time.Second,
+		volumes:  true,
+	}
+}
+
+const sitePassword = "the password of the user app"
+
+// site is a running deployment. Each node has a loopback address of its own, so all use the same ports.
+type site struct {
+	*cluster
+	deployment
+	secrets   string
+	subnet    string            // the first three bytes of the addresses
+	addresses int               // how many have been assigned
+	hosts     map[*proc]string  // the address of each node
+	ports     map[string]string // by the port in the manifest
+}
+
+func startSite(t *testing.T, d deployment) *site {
+	s := &site{cluster: newCluster(t, 0), deployment: d, secrets: t.TempDir(), hosts: map[*proc]string{}, ports: map[string]string{}}
+	for _, port := range []string{":8080", ":7946", ":7947", ":9090", ":9091"} {
+		s.ports[port] = fmt.Sprint(":", ports.New(t))
+	}
+	unique := ports.New(t)
+	s.subnet = fmt.Sprintf("127.%d.%d.", unique>>8, unique&255)
+	cert, key := certs.Loopback().PEM()
+	for name, text := range map[string]string{
+		"admin.crt": cert, "admin.key": key, "admin.tokens": "prometheus read-only the-token-of-prometheus",
+		"cluster.key": "the key of the cluster in " + s.subnet, "app.password": sitePassword,
+	} {
+		writeFile(t, filepath.Join(s.secrets, name), text)
+	}
+	for range d.replicas {
+		s.add()
+	}
+	s.start(s.nodes...)
+	return s
+}
+
+// add creates a node with a new name, address and disk.
+func (s *site) add() *proc {
+	root, err := os.MkdirTemp("", "node") // t.TempDir is too long for the path of a socket
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { os.RemoveAll(root) })
+	p := &proc{t: s.t, name: fmt.Sprint("kleeblatt-", len(s.nodes)), admin: "localhost", temp: root, data: filepath.Join(root, "data")}
+	p.ended = make(chan struct{})
+	close(p.ended)
+	socket := filepath.Join(root, "kleeblatt", "kleeblatt-"+p.name+".sock")
+	p.web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	}}}
+	s.nodes = append(s.nodes, p)
+	s.assignAddress(p)
+	return p
+}
+
+func (s *site) assignAddress(p *proc) {
+	s.addresses++
+	s.hosts[p] = fmt.Sprint(s.subnet, s.addresses)
+	p.client = s.hosts[p] + s.ports[":8080"]
+}
+
+// running returns the nodes that have a process.
+func (s *site) running() []*proc {
+	return slices.DeleteFunc(slices.Clone(s.nodes), func(p *proc) bool {
+		select {
+		case <-p.ended:
+			return true
+		default:
+			return false
+		}
+	})
+}
+
+// start starts nodes at the same time, and waits until they are ready.
+func (s *site) start(nodes ...*proc) {
+	s.t.Helper()
+	binary, err := build()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	seeds := filepath.Join(s.secrets, "seeds") // stands for the headless Service
+	var addresses strings.Builder
+	for _, p := range slices.Concat(s.running(), nodes) {
+		fmt.Fprintln(&addresses, s.hosts[p]+s.ports[":7946"])
+	}
+	writeFile(s.t, seeds, addresses.String())
+	for _, p := range nodes {
+		config := filepath.Join(p.temp, "node.yaml")
+		local := strings.NewReplacer(
+			"$(POD_NAME)", p.name, "name: node1", "name: "+p.name,
+			"$(POD_IP)", s.hosts[p], "0.0.0.0", s.hosts[p], "127.0.0.1", s.hosts[p], "gossip: 10.0.0.1", "gossip: "+s.hosts[p],
+			"10.0.0.", s.subnet, "kleeblatt-nodes:7946", "'file:"+seeds+"'",
+			":8080", s.ports[":8080"], ":7946", s.ports[":7946"], ":9090", s.ports[":9090"], ":9091", s.ports[":9091"],
+			"/etc/kleeblatt/node.yaml", config, "/etc/kleeblatt", s.secrets, "/run/secrets/kleeblatt", s.secrets,
+			"/data", p.data, "/var/lib/kleeblatt", p.data,
+			"drain_delay: 5s", "drain_delay: 100ms",
+		)
+		writeFile(s.t, config, local.Replace(s.config)+"\nhistory: ['realm1,room.,match=prefix,per_topic=50']\n")
+		words := []string{"env", "XDG_RUNTIME_DIR=" + p.temp, binary}
+		for _, arg := range s.args {
+			words = append(words, local.Replace(arg))
+		}
+		p.run(append(words, "--link", s.hosts[p]+s.ports[":7947"], "--same-host", "tcp", "--leave-grace", "2s"))
+	}
+	for _, p := range nodes {
+		eventually(s.t, p.name+" is ready", func() bool {
+			status, _, _ := p.get("/readyz")
+			return status == http.StatusOK
+		})
+	}
+}
+
+// stop sends SIGTERM to nodes at the same time. They must exit with status 0 before their supervisor would kill them.
+func (s *site) stop(nodes ...*proc) {
+	s.t.Helper()
+	for _, p := range nodes {
+		p.signal(syscall.SIGTERM)
+	}
+	deadline := time.After(s.grace)
+	for _, p := range nodes {
+		select {
+		case <-p.ended:
+		case <-deadline:
+			s.t.Fatalf("%s is still running after %v", p.name, s.grace)
+		}
+		if p.status != nil {
+			s.t.Fatalf("%s has exited with %v", p.name, p.status)
+		}
+		if s.pods {
+			s.assignAddress(p)
+		}
+		if !s.volumes {
+			s.loseDisk(p)
+		}
+	}
+}
+
+func (s *site) loseDisk(p *proc) {
+	if err := os.RemoveAll(p.data); err != nil {
+		s.t.Fatal(err)
+	}
+}
