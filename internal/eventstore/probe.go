@@ -15,8 +15,8 @@ type probes struct {
 }
 
 // Start asks every source to confirm that it keeps and forwards the subscriptions that this worker has in the node's
-// tables now.
-func (s *Store) Start(now int64) Ticket {
+// tables now. It repeats refused requests until the deadline.
+func (s *Store) Start(now, deadline int64) Ticket {
 	s.now = now
 	if t := Ticket(s.serial); t != s.probes.start || now >= s.probes.startUntil {
 		s.probes.start = t
@@ -26,7 +26,7 @@ func (s *Store) Start(now int64) Ticket {
 			}
 		}
 	}
-	s.probes.startUntil = now + StartTimeout
+	s.probes.startUntil = max(s.probes.startUntil, deadline)
 	return s.probes.start
 }
 

@@ -54,7 +54,7 @@ func TestNewSubscriptionHearsOfEveryUnreachableNode(t *testing.T) {
 		n.run(second)
 	}
 	n.gaps = nil
-	r.Add(n.now, 2, 2, n.store.Start(n.now))
+	r.Add(n.now, 2, 2, n.store.Start(n.now, n.now+StartTimeout))
 	for range 5 {
 		n.run(100 * millisecond)
 	}

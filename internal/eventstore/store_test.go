@@ -74,7 +74,7 @@ func (n *testNode) publish(key uint64, size int) {
 // resume starts a session of ann with one subscription.
 func (n *testNode) resume(p *Position) *Reader {
 	r, fresh := n.store.Resume(n.now, &Resume{Session: 7, Scope: "ann", Position: p, Held: []Held{{ID: 1, Key: topic.key()}}})
-	ticket := n.store.Start(n.now)
+	ticket := n.store.Start(n.now, n.now+StartTimeout)
 	n.run(0)
 	for _, h := range fresh {
 		r.Add(n.now, h.ID, h.Key, ticket)

@@ -121,7 +121,8 @@ func (w *Worker) grant(q *waiter, id uint64, barrier uint32) {
 }
 
 func (w *Worker) beginStart(s start) {
-	s.ticket, s.deadline = w.recovery.store.Start(w.now), w.now+eventstore.StartTimeout
+	s.deadline = w.now + eventstore.StartTimeout
+	s.ticket = w.recovery.store.Start(w.now, s.deadline)
 	if w.recovery.keeping.starts = append(w.recovery.keeping.starts, s); len(w.recovery.keeping.starts) == 1 {
 		w.timers.add(timer{at: max(w.now, 1), kind: storeTimer})
 	}

@@ -23,6 +23,9 @@ import (
 //  4. In one step the worker joins history and tail, leaves out what is still in flight, and sends the RESULT.
 
 const (
+	// confirmTimeout bounds step 2, after which the result is incomplete. It allows for a node that is starting, busy or behind a slow
+	// link. A node that has failed ends the wait earlier, with its link.
+	confirmTimeout = int64(5 * time.Second)
 	// repeatTime is how long a session is protected from a second copy of an event in such a result. It exceeds the time
 	// for which a link keeps its frames.
 	repeatTime = int64(time.Minute)
@@ -141,7 +144,8 @@ func (w *Worker) beginLast(c *dealer.Call, q *route.Query) {
 		x.tails[q.ID] = t
 	}
 	t.calls++
-	call := &lastCall{id: c.ID, query: q, mark: t.Mark(), ticket: w.recovery.store.Start(w.now), deadline: w.now + eventstore.StartTimeout}
+	call := &lastCall{id: c.ID, query: q, mark: t.Mark(), deadline: w.now + confirmTimeout}
+	call.ticket = w.recovery.store.Start(w.now, call.deadline)
 	x.calls[c.ID], x.starting = call, append(x.starting, call)
 	w.wakeStore(w.now)
 }

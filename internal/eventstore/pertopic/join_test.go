@@ -366,3 +366,15 @@ func TestLastOmitsALateCopyThatArrivesDuringTheCall(t *testing.T) {
 	w.Release("b", "a")
 	expect(t, c.await(call).texts(), "2", "3")
 }
+
+func TestLastWaitsForASlowNode(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 5}, 0, "a", "b")
+	c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
+	for w.Latency < 600*time.Millisecond { // gradually, so that the link stays up
+		w.Latency += 100 * time.Millisecond
+		w.Advance(3 * time.Second)
+	}
+	if m := c.await(c.sendLast(5)); !m.is(wamp.Result) || !m.complete() {
+		t.Fatal(m)
+	}
+}
