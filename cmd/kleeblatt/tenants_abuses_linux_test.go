@@ -147,9 +147,11 @@ var abuses = [][]abuse{{
 	{pool: "limits.compressors", run: abuseCompressors, use: (*tenantUser).checkCompression},
 	{pool: "stored call data", run: abuseCallData, use: (*tenantUser).checkStoredCalls},
 	{pool: "bridge_logins", run: abuseBridgeLogins},
+	{pool: "cleared histories", run: abuseClearedHistories, use: (*tenantUser).checkHistoryClear},
 }, {
 	{pool: "history reads", run: abuseHistoryReads},
-	{pool: "pending barriers and claims", run: abuseBarriers},
+	{pool: "pending barriers and claims", run: abuseBarrierCalls},
+	{pool: "pending barriers and claims", alarm: "limits.tables_total", run: abuseBarriersAndClaims},
 	{pool: "pending lists", run: abuseLists},
 }, {
 	{pool: "checks after a retained testament", alarm: noAlarm, run: abuseTestamentChecks, use: (*tenantUser).checkRetainedTestament},
@@ -175,7 +177,7 @@ func abuseCallData(s *scene) {
 		c := s.eve.login()
 		c.raw(c.frames(50, `[48,%d,{},"`+procedure+`",["`+filler(200<<10)+`"]]`))
 	}
-	eventually(s.t, "the data for rerouting is refused", func() bool { return s.node.tells("/alarms", "stored call data") })
+	s.awaitAlarm("stored call data")
 	for range 1000 {
 		c := s.eve.login() // stays below its own limit
 		c.raw(c.frames(200, `[48,%d,{"progress":true},"`+procedure+`"]`))
@@ -236,6 +238,7 @@ func (s *scene) floodWhilePeerStalls(limit string, prepare func() []flood, bob *
 			for _, request := range requests {
 				bob.must(request)
 			}
+			s.awaitAlarm(limit)
 		}
 		s.peer.signal(syscall.SIGCONT)
 		s.awaitMesh()
@@ -292,11 +295,8 @@ func abuseHistoryReads(s *scene) {
 	}, bob, last(bob.must(`[32,%d,{},"app.chat.general"]`).ID))
 }
 
-// abuseBarriers calls kleeblatt.barrier, and then subscribes with x_barrier and registers. Those requests are charged to
-// limits.tables_total too, which refuses them first.
-func abuseBarriers(s *scene) {
-	const calls, requests = 10_000, 40_000
-	bob := s.bob.login()
+func abuseBarrierCalls(s *scene) {
+	const calls = 10_000
 	s.floodWhilePeerStalls("pending barriers and claims", func() (floods []flood) {
 		for range 3 {
 			c := s.eve.login()
@@ -304,14 +304,19 @@ func abuseBarriers(s *scene) {
 			floods = append(floods, flood{c, 1 + calls, append(change, c.frames(calls, `[48,%d,{},"kleeblatt.barrier",[3000]]`)...)})
 		}
 		return floods
-	}, bob, `[48,%d,{},"kleeblatt.barrier",[100]]`)
+	}, s.bob.login(), `[48,%d,{},"kleeblatt.barrier",[100]]`)
+}
+
+// abuseBarriersAndClaims subscribes with x_barrier, and registers.
+func abuseBarriersAndClaims(s *scene) {
+	const requests = 40_000
 	s.floodWhilePeerStalls("limits.tables_total", func() (floods []flood) {
 		for i, request := range []string{`[32,%[1]d,{"x_barrier":3000},`, `[32,%[1]d,{"x_barrier":3000},`, `[64,%[1]d,{},`} {
 			c := s.eve.login()
 			floods = append(floods, flood{c, requests, c.frames(requests, request+`"app.`+fmt.Sprint(i)+`.%[1]d"]`)})
 		}
 		return floods
-	}, bob, `[32,%d,{"x_barrier":100},"app.barrier"]`, `[64,%d,{},"app.claimed"]`)
+	}, s.bob.login(), `[32,%d,{"x_barrier":100},"app.barrier"]`, `[64,%d,{},"app.claimed"]`)
 }
 
 // abuseLists requests lists faster than the node can encode them. It alternates between two, because the node caches the last.
@@ -355,6 +360,10 @@ func abuseTestamentChecks(s *scene) {
 			}
 		}
 	}
+}
+
+func abuseClearedHistories(s *scene) {
+	s.eve.reconnectUntilRefused(1000, `[48,%[1]d,{},"kleeblatt.history.clear",["app.chat.SESSION.%[1]d"]]`)
 }
 
 func abuseKeptSubscriptions(s *scene) {

@@ -27,6 +27,7 @@ const (
 realms: {"tenant.*": {}}
 bridge: tenant.acme
 longpoll: on
+resume_grace: 1m
 limits: {connections: 6000, testaments: 256, testament_bytes: 1MiB}
 history: ["tenant.*,app.chat.,match=prefix,per_topic=50"]
 jwt: {secret: ` + tenantSecret + `, issuer: app, audience: kleeblatt, roles: [member], claims: {realms: realm}}
@@ -39,6 +40,7 @@ roles:
       - {uri: wamp., match: prefix, allow: call}
       - {uri: kleeblatt., match: prefix, allow: [subscribe, call]}
       - {uri: kleeblatt.token.revoke, allow: call}
+      - {uri: kleeblatt.history.clear, allow: call}
     authorizer: {procedure: app.authorize, timeout: 20s}
 `
 	tenantMemoryLimit = 256 // MiB
@@ -226,6 +228,7 @@ type scene struct {
 	node, peer *proc
 	eve, bob   *tenantUser
 	rounds     int
+	alarm      string // the last limit that an alarm has named during this abuse
 }
 
 func newScene(t *testing.T) *scene {
@@ -250,6 +253,12 @@ func (s *scene) start() {
 	s.bob.checkOrdinaryRequests(0)
 }
 
+// awaitAlarm waits until an alarm names the limit. It remembers that, because on a busy machine an abuse can outlast its alarm.
+func (s *scene) awaitAlarm(limit string) {
+	eventually(s.t, "an alarm names "+limit, func() bool { return s.alarm == limit || s.node.tells("/alarms", limit) })
+	s.alarm = limit
+}
+
 // play runs an abuse, and checks the other tenant and the memory of the nodes.
 func (s *scene) play(a abuse) {
 	t := s.t
@@ -259,11 +268,12 @@ func (s *scene) play(a abuse) {
 		}
 	}()
 	began := time.Now()
+	s.alarm = ""
 	a.run(s)
 	evidence := "counted"
 	if a.alarm != noAlarm {
 		label := cmp.Or(a.alarm, a.pool)
-		eventually(t, "an alarm names "+label, func() bool { return s.node.tells("/alarms", label) })
+		s.awaitAlarm(label)
 		evidence = "alarm: " + label
 	}
 	if a.use != nil {

@@ -147,6 +147,12 @@ func (u *tenantUser) checkRevocation() {
 	u.login().must(`[48,%d,{},"kleeblatt.token.revoke",["` + rand.Text() + `"]]`)
 }
 
+func (u *tenantUser) checkHistoryClear() {
+	c := u.login()
+	c.must(`[16,%d,{"acknowledge":true},"app.chat.private",["secret"]]`)
+	c.must(`[48,%d,{},"kleeblatt.history.clear",["app.chat.private"]]`)
+}
+
 // checkRecovery disconnects from a kept subscription, and gets the event that was published meanwhile.
 func (u *tenantUser) checkRecovery() {
 	resume := func(position string) (c *rawPeer, received string) {
