@@ -75,6 +75,13 @@ func validText(b []byte) bool {
 	}
 	le := binary.LittleEndian
 	high := le.Uint64(b[len(b)-8:])
+	if n := len(b); n <= 32 { // most URIs: four overlapping words cover them without a loop
+		high |= le.Uint64(b)
+		if n > 16 {
+			high |= le.Uint64(b[8:]) | le.Uint64(b[n-16:n-8])
+		}
+		return high&eight80 == 0 || utf8.Valid(b)
+	}
 	i := 0
 	for ; i+64 <= len(b); i += 64 {
 		w := (*[64]byte)(b[i : i+64])
