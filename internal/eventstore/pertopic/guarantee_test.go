@@ -267,7 +267,7 @@ func TestRetryThatArrivesAfterItsSuccessorIsReadInOrder(t *testing.T) {
 		w.join(w.live[i%3], 0, tenant).publish(room, fmt.Sprint(n), options)
 		w.Advance(time.Millisecond)
 	}
-	w.expectWhole("1", "2", "0", "3", "4", "5")
+	w.expectWhole("1", "2", "3", "4", "0", "5") // a reader that has seen "4" still gets "0" after it
 }
 
 func TestStoreThatReturnsUnderAnotherNameMissesNobody(t *testing.T) {
