@@ -16,6 +16,7 @@ import (
 //   - When all nodes are back, each has what any disk covers, and all return the same.
 //   - No node returns an event that has expired, or that a covered write has replaced or cleared.
 //   - A history has its latest events in order, unless more than one disk fails to cover them.
+//   - When all nodes are back, a read of a history with per_topic has no notice.
 
 const (
 	maxLoss = 2 * time.Second

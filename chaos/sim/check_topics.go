@@ -395,6 +395,8 @@ func (l *topicLedger) checkNoneMissing(x *topicRead, more bool) {
 			if !more && !l.removed(e) {
 				r.w.violate("%v lacks more: true, although there is %v", x, e)
 			}
+		case len(e.overtakenBy) > 0 && (x.after != nil || x.last == len(x.events) && x.last > 0): // it was inserted further back
+			r.count.ExcusedClock++
 		case !l.removed(e):
 			r.w.violate("%v is complete, but lacks %v: %v", x, e, x.values())
 			return

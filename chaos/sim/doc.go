@@ -47,7 +47,8 @@
 // other claims, and must never receive an event that their latest token forbids (renewals.go).
 //
 // With Options.Durable, a run has none of these clients. It restarts the whole cluster with stale, empty and failing disks instead
-// (durable.go), and checks the guarantee of durable realms (check_durable.go).
+// (durable.go), and checks the guarantee of durable realms (check_durable.go). With --histories, it checks the guarantee of
+// the histories with per_topic under operations and faults of its own (topics.go, check_topics.go).
 //
 // Mutants are planted bugs, kept as data: Plant builds the simulator with one at a time and looks whether it is found. A toy router with
 // flaws to choose holds the ledger itself to account.

@@ -201,6 +201,8 @@ func (c *durableClient) readHistory(topic string, done func([]int)) {
 			var values []int
 			if result[0] == float64(wamp.Error) {
 				c.conn.w.violate("%v cannot read the history of %s: %v", c.conn.p, topic, result)
+			} else if topic != logTopic && c.conn.p.joined && result[2].(map[string]any)["complete"] == false { // a lone node still awaits its seeds
+				c.conn.w.violate("%v reads %s as incomplete, although all nodes are back: %v", c.conn.p, topic, result[2])
 			} else if len(result) > 3 {
 				for _, e := range result[3].([]any) {
 					values = append(values, firstNumber(e.(map[string]any)["args"]))

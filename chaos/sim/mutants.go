@@ -1,5 +1,7 @@
 package sim
 
+import "strings"
+
 // mutant is a planted bug: one small change of the source, which a run of the simulator has to find out.
 type mutant struct {
 	file   string // below the module's root
@@ -7,6 +9,9 @@ type mutant struct {
 	is     string // and what is to stand there instead
 	breaks string
 }
+
+// needsHistories reports whether only a run with --histories can find the bug.
+func (m *mutant) needsHistories() bool { return strings.HasPrefix(m.breaks, "histories: ") }
 
 // mutants is the list. A test holds that each of them can still be planted.
 var mutants = []mutant{
@@ -145,4 +150,18 @@ var mutants = []mutant{
 	{"internal/worker/builtin.go", "	if q.Ago > 0 && !w.local", "	if q.Ago < 0 && !w.local", "kept events are given to who has not subscribed"},
 	{"internal/eventstore/history/query.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
 	{"internal/eventstore/query.go", "cmp.Compare(a.At, b.At)", "cmp.Compare(b.At, a.At)", "kept events are given the latest first"},
+
+	// Histories with per_topic. Runs with --histories look for these.
+	{"internal/eventstore/pertopic/acks.go", "return a.confirmed || a.topic.Removed() ||", "return a.topic != nil || a.confirmed ||", "histories: PUBLISHED does not wait for a peer"},
+	{"internal/eventstore/pertopic/replicate.go", "\t\tclear(before[:])\n", "", "histories: a log is copied to new keepers only"},
+	{"internal/eventstore/roll/census.go", "return c.unreachable == 0 &&", "return c.unreachable <= 1 &&", "histories: one silent node counts as dead"},
+	{"internal/eventstore/pertopic/read.go", "steady := census == r.census && !census.Arriving && !r.moved", "steady := !census.Arriving", "histories: a read trusts the reader's view"},
+	{"internal/eventstore/pertopic/read.go", "if worthRepeating && (", "if false && worthRepeating && (", "histories: a read fails when views differ"},
+	{"internal/eventstore/pertopic/marks.go", "return r.Stamp < b.cleared || positionOf(r).compare(b.floor) <= 0", "return r.Stamp < b.cleared", "histories: the floor deletes nothing"},
+	{"internal/eventstore/pertopic/log.go", "\tm.evicted = max(m.evicted, e.records[0].Stamp)\n", "\tm.floor, m.events, m.bytes = positionOf(e.records[0]), e.limits.Events, e.limits.Bytes\n", "histories: eviction raises the floor"},
+	{"internal/eventstore/pertopic/log.go", "\t\tif r.Key.Stream != 0 {\n\t\t\te.ownMarks().spend(spentBy(r, e.wall))\n", "\t\te.ownMarks().Bounds = Bounds{floor: positionOf(r), events: e.limits.Events, bytes: e.limits.Bytes, cleared: e.bounds().cleared}\n\t\tif r.Key.Stream != 0 {\n\t\t\te.ownMarks().spend(spentBy(r, e.wall))\n", "histories: expiry raises the floor"},
+	{"internal/eventstore/pertopic/marks.go", "return r.Key.Stream == s.Stream && r.Key.N <= s.N &&", "return false && r.Key.N <= s.N &&", "histories: only stored events recognize retries"},
+	{"internal/eventstore/roll/review.go", "if e.state != dead || e.stored {", "if e.state != dead || e.stored || e.epoch > 0 {", "histories: only one crashed node is ever excused"},
+	{"internal/eventstore/roll/roll.go", "e != nil && e.status == want {", "e != nil && (e.status == want || e.state == released && e.incarnation == want.incarnation) {", "histories: a forgotten node is released for good"},
+	{"internal/eventstore/pertopic/clear.go", "\tcase !r.Complete:\n", "\tcase !r.Complete && len(r.Absent) == 0:\n", "histories: clear succeeds in a partition"},
 }

@@ -22,6 +22,8 @@ const (
 	// mutantSeeds is how many runs with faults, and calmSeeds how many without, look for one bug. Some bugs show only where nothing excuses them.
 	mutantSeeds = 12
 	calmSeeds   = 3
+	// historySeeds replaces both for the histories. Those runs are short, and each has only some kinds of fault.
+	historySeeds = 100
 	// calmFrom is how many runs with faults come first: most bugs show in any of them.
 	calmFrom = 2
 	// mutantRunMax is how long one run may take: many times what it takes, so that who comes to no end is found out.
@@ -32,8 +34,9 @@ const (
 
 // game is one run that may find a bug.
 type game struct {
-	seed uint64
-	calm bool // without faults
+	seed      uint64
+	calm      bool // without faults
+	histories bool
 }
 
 // plantation is the work of Plant.
@@ -193,13 +196,19 @@ func (p *plantation) games(m *mutant) (list []game) {
 	if g, known := killers[m.breaks]; known {
 		list = append(list, g)
 	}
+	if m.needsHistories() {
+		for i := range uint64(historySeeds) {
+			list = append(list, game{seed: p.first + i, histories: true})
+		}
+		return list
+	}
 	for i := range uint64(mutantSeeds) {
 		if i == calmFrom {
 			for calm := range uint64(calmSeeds) {
-				list = append(list, game{p.first + calm, true})
+				list = append(list, game{seed: p.first + calm, calm: true})
 			}
 		}
-		list = append(list, game{p.first + i, false})
+		list = append(list, game{seed: p.first + i})
 	}
 	return list
 }
@@ -226,7 +235,8 @@ func (p *plantation) isPassed(ctx context.Context, g game) bool {
 func playGame(ctx context.Context, program string, g game) string {
 	limited, cancel := context.WithTimeout(ctx, mutantRunMax)
 	defer cancel()
-	out, err := exec.CommandContext(limited, program, "--workers=1", "--first", fmt.Sprint("--calm=", g.calm), fmt.Sprint("--seed=", g.seed)).CombinedOutput()
+	words := []string{"--workers=1", "--first", fmt.Sprint("--calm=", g.calm), fmt.Sprint("--histories=", g.histories), fmt.Sprint("--seed=", g.seed)}
+	out, err := exec.CommandContext(limited, program, words...).CombinedOutput()
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return ""

@@ -108,7 +108,8 @@ func writeKillers(root string, planted []*mutant, found map[string]game) error {
 	var b bytes.Buffer
 	b.WriteString(killersHead)
 	for _, breaks := range slices.Sorted(maps.Keys(all)) {
-		fmt.Fprintf(&b, "%q: {%d, %v},\n", breaks, all[breaks].seed, all[breaks].calm)
+		g := all[breaks]
+		fmt.Fprintf(&b, "%q: {%d, %v, %v},\n", breaks, g.seed, g.calm, g.histories)
 	}
 	b.WriteString("}\n")
 	source, err := format.Source(b.Bytes())

@@ -84,11 +84,12 @@ type topicDisk struct {
 
 func (d topicDisk) clone() topicDisk { return topicDisk{d.Clone(), d.knows} }
 
-func (h *topicHost) serves() bool  { return h.p != nil && h.p.serving && !h.p.paused }
-func (h *topicHost) runs() bool    { return h.p != nil }
-func (h *topicHost) stays() bool   { return h.p != nil && !h.draining }
-func (h *topicHost) retires() bool { return h.p != nil && h.p.leaving }
-func (h *topicHost) down() bool    { return h.p == nil }
+func (h *topicHost) serves() bool   { return h.p != nil && h.p.serving && !h.p.paused }
+func (h *topicHost) runs() bool     { return h.p != nil }
+func (h *topicHost) stays() bool    { return h.p != nil && !h.draining }
+func (h *topicHost) retires() bool  { return h.p != nil && h.p.leaving }
+func (h *topicHost) isMissed() bool { return h.missed }
+func (h *topicHost) down() bool     { return h.p == nil }
 
 // drawTopics shortens the failure detection, so that repairTime covers it.
 func (w *World) drawTopics(d *draws) {
@@ -161,7 +162,10 @@ func (r *topicRun) drawOperations() []func() {
 	if r.graceful {
 		return append(all, r.stopCluster)
 	}
-	for _, fault := range []func(){r.crashOne, r.crashPublisher, r.partition, r.cutPair, r.slowDown, r.freeze, r.hurry, r.stopCluster, r.cutPower} {
+	faults := []func(){
+		r.crashOne, r.crashInTurn, r.crashPublisher, r.partition, r.partition, r.cutPair, r.slowDown, r.freeze, r.hurry, r.stopCluster, r.cutPower,
+	}
+	for _, fault := range faults {
 		if r.w.chance(0.5) {
 			all = append(all, fault)
 		}
@@ -254,6 +258,9 @@ func (r *topicRun) ended(p *process) {
 	}
 	r.ledger.ended(h, p.retired)
 	h.missed = h.missed || r.shaken(w.now)
+	if !r.graceful && r.countHosts((*topicHost).runs) == 1 { // the cluster stops entirely
+		r.missAll()
+	}
 	h.draining = false
 	h.linked = [maxTopicHosts]int64{}
 	for _, other := range r.hosts {
@@ -359,7 +366,7 @@ func (r *topicRun) replaceDisk(h *topicHost, stale bool) {
 		w.count.EmptyDisks++
 		h.disk = topicDisk{MemoryStorage: new(eventstore.MemoryStorage)}
 	}
-	r.ledger.lookAtDisk(h, func(*topicEvent) bool { return true })
+	r.ledger.lookAtDisk(h)
 }
 
 // restart starts a host, at times without its disk. It is missed until then, if it was before.
@@ -481,11 +488,11 @@ func (r *topicRun) restoreMissed() {
 			r.restart(h)
 		}
 	}
-	if !slices.ContainsFunc(r.hosts, func(h *topicHost) bool { return h.missed }) {
+	if r.countHosts((*topicHost).isMissed) == 0 {
 		return
 	}
 	w.wait(repairTime, repairTime)
-	for _, h := range r.hostsThat(func(h *topicHost) bool { return h.missed }) {
+	for _, h := range r.hostsThat((*topicHost).isMissed) {
 		if via := r.hostThat((*topicHost).serves); via != nil && r.forget(h, via) {
 			h.missed = false
 		} else {
@@ -499,6 +506,9 @@ func (r *topicRun) finish() {
 	w := r.w
 	w.waitFor(5*time.Minute, func() bool { return r.cuts+r.delays == 0 })
 	r.restoreMissed()
+	for r.countHosts((*topicHost).isMissed) > 0 && !w.aborted() { // a stale disk has returned meanwhile
+		r.restoreMissed()
+	}
 	r.load.resting = true
 	if w.waitFor(5*time.Minute, func() bool { return r.settled() && !r.troubled(w.now) && r.load.idle() }) {
 		r.load.readEverywhere()

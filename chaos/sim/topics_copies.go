@@ -33,7 +33,7 @@ type topicLog struct {
 	name   string
 	events []*topicEvent
 	newest []*eventCopy // those within the limits, by stamp
-	floor  int64        // the stamp of the last one that is not
+	floor  *eventCopy   // the last one that is not
 	clears []*topicClear
 
 	losses int // of nodes' logs, since they were last repaired
@@ -160,18 +160,19 @@ func (l *topicLedger) changed(h *topicHost, t *topicLog, held heldLog, evicting 
 	early := r.limits.MaxAge != 0 && r.skew > 0 && r.misled(h, now)
 	// A peer may have confirmed a log and evicted it within one loop iteration.
 	passedOn := !held.present && t.evictedAt > now-int64(repairTime)
-	if !held.present {
-		if evicting || early || passedOn {
-			t.strike(now)
-		}
-		if slices.ContainsFunc(h.copies[t.index].events, l.mayHaveExpired) {
-			t.emptiedAt = now
-		}
+	// Unless an event has stayed, the log may have gone with its marks and have been created again.
+	before := h.copies[t.index].events
+	stayed := slices.ContainsFunc(before, func(e *topicEvent) bool { return slices.Contains(held.events, e) })
+	if !stayed && (len(before) > 0 || !held.present) && (evicting || early || passedOn) {
+		t.strike(now)
+	}
+	if !held.present && slices.ContainsFunc(before, l.mayHaveExpired) {
+		t.emptiedAt = now
 	}
 	l.replace(h, t, held, func(e *topicEvent) bool {
 		if evicting {
 			e.evictedAt = now
-			e.noticed = held.present
+			e.noticed = stayed
 		} else if passedOn {
 			e.losses = max(e.losses, 2-bits.OnesCount8(e.held))
 		}
@@ -297,14 +298,18 @@ func (l *topicLedger) noteRejected(h *topicHost, t *topicLog, held heldLog) {
 
 func compareStamp(c *eventCopy, stamp int64) int { return cmp.Compare(c.stamp, stamp) }
 
+func compareCopies(a, b *eventCopy) int {
+	return cmp.Or(cmp.Compare(a.stamp, b.stamp), cmp.Compare(a.id, b.id))
+}
+
 // displace applies the limits of a history to a new copy. A retry counts, because it can displace one event.
 func (l *topicLedger) displace(c *eventCopy) {
 	t, limits := c.topic, l.r.limits
-	if c.stamp <= t.floor {
+	if t.floor != nil && compareCopies(c, t.floor) <= 0 {
 		c.displaced = true
 		return
 	}
-	i, _ := slices.BinarySearchFunc(t.newest, c.stamp, compareStamp)
+	i, _ := slices.BinarySearchFunc(t.newest, c, compareCopies)
 	t.newest = slices.Insert(t.newest, i, c)
 	size := 0
 	for _, c := range t.newest {
@@ -314,7 +319,7 @@ func (l *topicLedger) displace(c *eventCopy) {
 		oldest := t.newest[0]
 		oldest.displaced = true
 		size -= oldest.bytes
-		t.floor = oldest.stamp
+		t.floor = oldest
 		t.newest = t.newest[1:]
 	}
 }
@@ -338,8 +343,8 @@ func (l *topicLedger) ended(h *topicHost, orderly bool) {
 }
 
 // lookAtDisk notes that a host which is down has got another disk.
-func (l *topicLedger) lookAtDisk(h *topicHost, destroyed func(*topicEvent) bool) {
-	l.load(h, func(e *topicEvent) bool { return e.held&h.bit() != 0 }, destroyed, true)
+func (l *topicLedger) lookAtDisk(h *topicHost) {
+	l.load(h, func(e *topicEvent) bool { return e.held&h.bit() != 0 }, func(*topicEvent) bool { return true }, true)
 }
 
 // load replaces a host's copies by those of the events on its disk that count.

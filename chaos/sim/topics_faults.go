@@ -46,6 +46,19 @@ func (r *topicRun) kill(h *topicHost, machine bool) {
 
 func (r *topicRun) crashOne() { r.crash(r.hostThat((*topicHost).runs)) }
 
+// crashInTurn crashes two processes, with enough time in between for the cluster to repair the first loss.
+func (r *topicRun) crashInTurn() {
+	for range 2 {
+		if hosts := r.hostsThat((*topicHost).serves); len(hosts) > 2 {
+			r.recover()
+			if hosts[0].serves() {
+				r.kill(hosts[0], false)
+			}
+		}
+	}
+	r.w.wait(2*repairTime, 3*repairTime)
+}
+
 // crashPublisher crashes a node whose last events have reached only some of its peers.
 func (r *topicRun) crashPublisher() {
 	w := r.w
@@ -124,6 +137,10 @@ func (r *topicRun) partition() {
 		if via := hosts[len(hosts)-1]; via.serves() {
 			r.forget(h, via)
 		}
+	}
+	if w.chance(0.5) { // they have to be missed again
+		r.recover()
+		r.isolate(side, repairTime)
 	}
 }
 

@@ -42,6 +42,17 @@ func TestDurableRun(t *testing.T) {
 	}
 }
 
+func TestHistoriesRun(t *testing.T) {
+	o := Options{Seed: 1, Duration: time.Minute, histories: true}
+	a, b := run(t, o), run(t, o)
+	if a.compareReplay(b); len(a.Violations) > 0 {
+		t.Error(a.Violations)
+	}
+	if c := a.Count.topics; c.AcksChecked == 0 || c.EventsChecked == 0 || c.NoticesChecked == 0 || c.AgreementsChecked == 0 {
+		t.Errorf("the run has not checked every sentence: %+v", c)
+	}
+}
+
 // TestReplayThatDiffersIsAViolation covers the comparison behind --twice.
 func TestReplayThatDiffersIsAViolation(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -77,6 +88,7 @@ func TestSim(t *testing.T) {
 		{[]string{"--calm", "--nodes", "3", "--duration", "20s", "--enough"}, 1, "not enough: 1 runs"},
 		{[]string{"--twice", "--nodes", "3", "--duration", "20s"}, 0, "1 runs, 0 violations, "},
 		{[]string{"--nodes", "2"}, 2, ""},
+		{[]string{"--histories", "--durable"}, 2, ""},
 		{[]string{"--mode", "hope"}, 2, ""},
 		{[]string{"more"}, 2, ""},
 	} {
