@@ -101,10 +101,7 @@ func (ch chat) readAll(ctx context.Context, c cluster) (reads tally, err error) 
 		}
 		return nil
 	})
-	c.settle(ctx)
-	for _, v := range visits {
-		reads.add(v, ch.messages)
-	}
+	reads.addAll(ctx, visits, ch.messages)
 	return reads, nil
 }
 

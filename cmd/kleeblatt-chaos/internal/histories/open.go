@@ -113,15 +113,12 @@ func (cr *crowd) burst(ctx context.Context, done func()) {
 	cr.cpu += cr.cluster.CPUs() - used
 	cr.bursts++
 	done()
-	cr.cluster.settle(ctx)
+	cr.reads.addAll(ctx, visits, cr.chat.messages)
 	parallel(len(visits), func(i int) error {
 		if visits[i].err == nil {
 			visits[i].subscription.Unsubscribe(opening)
 		}
 		return nil
 	})
-	for _, v := range visits {
-		cr.reads.add(v, cr.chat.messages)
-	}
 	cr.cluster.settle(ctx)
 }

@@ -5,9 +5,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
+	"kleeblatt/chaos/netlab"
 	"kleeblatt/transport/client"
 )
+
+// handlerPatience is how long the handlers get for a past that has arrived.
+const handlerPatience = 20 * time.Second
 
 // chat describes the content of a cluster: each room has the messages 0 to messages-1.
 type chat struct{ rooms, messages, messageBytes int }
@@ -71,9 +76,31 @@ func (v *visit) HandleGap(g client.Gap) {
 	v.notice = v.notice || g.Node == ""
 }
 
+// await waits until the handlers have had a whole room or a notice. It gives up when ctx is done.
+func (v *visit) await(ctx context.Context, messages int) {
+	for v.err == nil && !v.has(messages) && netlab.Pause(ctx, time.Millisecond) == nil {
+	}
+}
+
+func (v *visit) has(messages int) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return len(v.messages) >= messages || v.notice
+}
+
 // tally counts the reads that did not return a whole room. A wrong read lacks messages without a notice, or has them twice or out of
 // order.
 type tally struct{ incomplete, failed, wrong int }
+
+// addAll waits for the handlers of the visits, and counts them.
+func (t *tally) addAll(ctx context.Context, visits []*visit, messages int) {
+	ctx, cancel := context.WithTimeout(ctx, handlerPatience)
+	defer cancel()
+	for _, v := range visits {
+		v.await(ctx, messages)
+		t.add(v, messages)
+	}
+}
 
 func (t *tally) add(v *visit, messages int) {
 	v.mu.Lock()
