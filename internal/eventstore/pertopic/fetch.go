@@ -19,8 +19,14 @@ import (
 //	request:  the hashes of the reader's roll and keepers, the digest of the log that it has, and the position that the piece ends before
 //	response: quietFor, noRoomToClear, whether older events follow, and the roll if its hash differs
 
-// fetchTimeout allows for a slow link. A request to a peer that has failed ends much earlier, with its link.
-const fetchTimeout = 10 * time.Second
+const (
+	// fetchTimeout allows for a slow link. A request to a peer that has failed ends much earlier, with its link.
+	fetchTimeout = 10 * time.Second
+	// firstPieceBytes is enough for most topics. Only maxLargeReads fetch further pieces at a time, which bounds the memory of the
+	// reads in flight, on this node and on its peers.
+	firstPieceBytes = 64 << 10
+	maxLargeReads   = 8
+)
 
 // endOfLog is the position behind all events.
 var endOfLog = position{stamp: maxNumber, id: wamp.MaxID}
@@ -112,7 +118,40 @@ func (f *fetch) receive(response []byte, ok bool) {
 		return
 	}
 	f.before = positionOf(records[0])
+	h.reads.continueFetch(f)
+}
+
+// largeReads are the reads in flight that need more than one piece from some node.
+type largeReads struct {
+	fetching int
+	paused   []*fetch // in the order in which they continue
+}
+
+// continueFetch requests the next piece, now or when it is the read's turn.
+func (x *largeReads) continueFetch(f *fetch) {
+	if !f.read.large && x.fetching >= maxLargeReads {
+		x.paused = append(x.paused, f)
+		return
+	}
+	if !f.read.large {
+		f.read.large = true
+		x.fetching++
+	}
 	f.request(f.body(0))
+}
+
+// endFetches passes the turn of a read on, if it has one.
+func (x *largeReads) endFetches(r *read) {
+	if !r.large {
+		return
+	}
+	r.large = false
+	x.fetching--
+	paused := x.paused
+	x.paused = nil
+	for _, f := range paused {
+		x.continueFetch(f)
+	}
 }
 
 // requestAll asks a legacy peer, which responds in one piece.
@@ -157,7 +196,11 @@ func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
 	s, more := section{Key: sections[0].Key}, false
 	if t := h.store.Get(s.Key); t != nil && t.digest() != digest {
 		s.marks = t.marks
-		s.records, more = t.pieceBefore(end, maxPushBytes)
+		size := maxPushBytes
+		if end == endOfLog {
+			size = firstPieceBytes
+		}
+		s.records, more = t.pieceBefore(end, size)
 	}
 	var ownRoll []byte
 	if h.roll.Census().Hash != rollHash {

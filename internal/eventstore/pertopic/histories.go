@@ -79,7 +79,7 @@ func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histo
 	h.self = newKeeper(Peer{Name: config.Name})
 	h.epoch = 1
 	h.drops.latestAt = host.Now() - 1
-	h.reads.pool.Rule = reserve.Rule{Limit: reserve.Enlarge(maxQueuedReads), UserWeight: reserve.WeightPlaces}
+	h.reads.pool = reserve.Places(maxQueuedReads)
 	h.SetPolicy(policy)
 	return h
 }

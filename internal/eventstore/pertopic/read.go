@@ -54,6 +54,7 @@ type attempt struct {
 	startedAt int64
 	census    *roll.Census
 	keepers   [keeperCount]*keeper
+	large     bool // it has a turn among the largeReads
 	failed    bool // a node has not responded
 	moved     bool // events may have moved to a node that had responded, or that was not asked
 }
@@ -137,6 +138,7 @@ func (h *Histories) editorOf(r *read) editor {
 
 func (h *Histories) finish(r *read) {
 	h.reads.inFlight--
+	h.reads.endFetches(r)
 	now, census := h.host.Now(), h.roll.Census()
 	possible := census.Complete(h.policy.Durable(r.key.Realm)) && (h.roll.KnowsOthers() || !h.host.Alone())
 	steady := census == r.census && !census.Arriving && !r.moved

@@ -19,6 +19,7 @@ type reads struct {
 	pool     reserve.Pool
 	inFlight int
 	refused  uint64
+	largeReads
 }
 
 func (x *reads) waiting() bool { return len(x.queued)+len(x.restarts) > 0 }

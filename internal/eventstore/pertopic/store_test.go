@@ -140,11 +140,12 @@ func TestOneUserCannotTakeTheQueueOfReads(t *testing.T) {
 // pair is the Host of a node with one peer. Its requests wait until deliver.
 type pair struct {
 	*Histories
-	other    *pair
-	name     string
-	requests []func()
-	inFlight int // bytes
-	largest  int
+	other     *pair
+	name      string
+	requests  []func()
+	inFlight  int // bytes
+	largest   int
+	responded int // bytes
 }
 
 func newPair(budget int) (a, b *pair) {
@@ -174,7 +175,11 @@ func (p *pair) Peer(name string) (peer.Info, bool) {
 
 func (p *pair) Request(_ string, kind wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {
 	p.inFlight, p.largest = p.inFlight+len(body), max(p.largest, len(body))
-	p.requests = append(p.requests, func() { done(p.other.serve(kind, body)) })
+	p.requests = append(p.requests, func() {
+		response, ok := p.other.serve(kind, body)
+		p.responded += len(response)
+		done(response, ok)
+	})
 }
 
 func (p *pair) serve(kind wire.QuestionKind, body []byte) ([]byte, bool) {
@@ -260,6 +265,32 @@ func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
 	want := slices.Clone(a.store.At(0).records)
 	if a.leave(t); len(want) != 50 || !slices.Equal(b.store.At(0).records, want) {
 		t.Errorf("%d of %d events have arrived", len(b.store.At(0).records), len(want))
+	}
+}
+
+func TestManyReadsOfLargeTopicsHaveFewBytesInFlight(t *testing.T) {
+	const eventBytes, events = 20_000, 50
+	a, b := newPair(256 << 20)
+	a.EndStart()
+	a.SetPeers([]Peer{{Name: "b"}})
+	finished := 0
+	for topic := range maxReads {
+		for i := range events {
+			b.Record(string(publication(nil, fmt.Sprint(topic), uint64(i+1), make([]byte, eventBytes))), 0, false)
+		}
+		a.Read(Key{"tenant", fmt.Sprint(topic)}, "", func(r Result) {
+			finished++
+			if len(r.Records) != events || !r.Complete {
+				t.Errorf("a read has %d events, complete: %v", len(r.Records), r.Complete)
+			}
+		})
+	}
+	for round := 0; finished < maxReads; round++ {
+		a.Tick()
+		a.deliver()
+		if held := a.responded - finished*events*eventBytes; held > 24<<20 || round > 1000 {
+			t.Fatalf("in round %d, the unfinished reads hold %d bytes", round, held)
+		}
 	}
 }
 
