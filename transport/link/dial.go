@@ -1,5 +1,7 @@
 package link
 
+import "slices"
+
 // dialState schedules direct dials. At most one is outstanding.
 type dialState struct {
 	active      bool  // an FxDial awaits its InUp or InDown
@@ -7,6 +9,7 @@ type dialState struct {
 	notBefore   int64 // the earliest time for the next dial
 	failures    int   // consecutive failed dials
 	refused     bool  // a handshake was rejected, which needs an operator, so dials are rare
+	suspectedAt int64 // the start of the latest outage
 	wantedUntil int64 // until then, recent traffic justifies dialing a peer that is down
 
 	lastRefusal   string // the text of the last FxRefused
@@ -28,6 +31,38 @@ func (d *dialState) backoff() int64 {
 
 // succeeded resets the backoff when a direct connection opens.
 func (d *dialState) succeeded() { d.failures, d.refused, d.active, d.lastRefusal = 0, false, false, "" }
+
+// planRedial schedules the first dial of an outage. A connection that is silent but open may well recover. So its backoff continues
+// from a recent outage, and the smaller name dials first, unless calls depend on a quick replacement.
+func (m *Machine) planRedial(now int64) {
+	d := &m.dial
+	urgent := !m.conns.isOpen() || m.activity.callsInFlight
+	if urgent || now-d.suspectedAt >= int64(redialEarly) {
+		d.notBefore = now
+		d.failures = 0
+	}
+	if !urgent && m.cfg.Self > m.cfg.Peer {
+		d.notBefore = max(d.notBefore, now+int64(firstDialWait))
+	}
+	d.suspectedAt = now
+}
+
+// worksDirectly reports whether a new connection would bring nothing but its cost.
+func (m *Machine) worksDirectly() bool { return m.state == Up && m.conns.isOpen() && !m.Relayed() }
+
+// abandonDials closes the handshakes that this end has begun, if the link has recovered without them.
+func (m *Machine) abandonDials(out []Effect) []Effect {
+	if !m.worksDirectly() {
+		return out
+	}
+	for _, c := range slices.Clone(m.conns.pending) {
+		if c.dialed {
+			m.conns.dropPending(c.id)
+			out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "the link has recovered"})
+		}
+	}
+	return out
+}
 
 // mayDial says whether a dial is possible, wantsPath whether one is wanted at that time.
 func (m *Machine) mayDial() bool {

@@ -91,6 +91,12 @@
 // partitions. An end that receives data but has not been heard for the dead time becomes Suspect,
 // like the other end, until a heartbeat reports that it is heard again.
 //
+// # Stalls
+//
+// Time in which the local process did not run does not count as the peer's silence, and makes a link
+// without calls more patient for a while. After a long stall the connection stays open unless it may
+// have a call that the peer has failed meanwhile (stall.go).
+//
 // # Relaying
 //
 // When the direct path is lost, the machine redials and, at the same time, looks for a path through

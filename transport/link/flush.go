@@ -168,6 +168,9 @@ func (m *Machine) onBeat(now int64, b []byte, out []Effect) ([]Effect, string) {
 	m.heartbeat.peerPing, m.heartbeat.peerPingAt = v.ping, now
 	m.peer.version, m.peer.digest = v.version, v.digest
 	m.liveness.gotEcho(v.echo)
+	if v.echo >= m.stalls.outdatedBefore {
+		m.stalls.outdatedBefore = 0
+	}
 	m.heartbeat.replyDue = m.heartbeat.replyDue || v.asks && m.rests()
 	quiet := v.quiet
 	if m.liveness.firstUnechoed != 0 {
@@ -342,6 +345,7 @@ func (m *Machine) appendCredit(w []byte) []byte {
 // appendOurBeat also takes the occasion to give idle memory back.
 func (m *Machine) appendOurBeat(now int64, w []byte) []byte {
 	m.notice(now)
+	m.stalls.expire(now)
 	m.pace(now)
 	m.pool.trim()
 	m.heartbeat.sentAt, m.heartbeat.sentIdle = now, m.windowBytes() < chunkBytes

@@ -145,6 +145,8 @@ func (m *Machine) adopt(now int64, c *conn, out []Effect) ([]Effect, bool) {
 	}
 	m.conns.cur, m.conns.generation, m.conns.bySmaller = c, c.generation, c.bySmaller
 	m.liveness.newConn(now)
+	m.stalls.outdatedBefore = 0
+	m.stalls.relayedAt = 0
 	m.heartbeat.sentAt, m.heartbeat.replyDue, m.nearSent = now, false, false
 	m.rtt.newConn(now-c.asked, c.relay)
 	return m.meetLife(c.peer.life, out), true

@@ -37,6 +37,7 @@ type Machine struct {
 	liveness  liveness
 	heartbeat heartbeatState
 	activity  activity
+	stalls    stalls
 	wake      int64 // the last FxWakeAt, or 0 once its tick has arrived
 
 	// The current outage.
@@ -150,6 +151,9 @@ func (m *Machine) Protocol() uint8 {
 	return m.conns.cur.version
 }
 
+// CallsInFlight reports whether calls to or from the peer may be in flight, as of the latest heartbeat.
+func (m *Machine) CallsInFlight() bool { return m.activity.callsInFlight }
+
 // RTT returns the smoothed round-trip time in nanoseconds, or 0 before the first measurement.
 func (m *Machine) RTT() int64 { return m.rtt.smoothed }
 
@@ -201,7 +205,7 @@ type Stats struct {
 	Rivals      uint64 // simultaneous connection attempts, of which one was dropped
 	Superseded  uint64 // connections replaced by a newer one
 	Unheard     uint64 // times that this end received from the peer while the peer received nothing
-	Stopped     uint64 // connections dropped because this process was suspended for longer than the dead time
+	Stopped     uint64 // connections dropped because they may have had calls that failed while this process was suspended
 	RelayPaths  uint64 // relayed paths that came up
 
 	RelayOut, RelayIn           uint64 // relay items on this connection, relayed by either end

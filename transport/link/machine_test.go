@@ -195,38 +195,14 @@ func TestOurOwnLatenessIsNotThePeersSilence(t *testing.T) {
 		t.Fatalf("%v, %v", p.a.State(), out)
 	}
 	p.a.Flush(p.now, nil)
-	for range 20 { // but silence with ticks in time is
-		p.now += 100e6
-		p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
-		p.a.Flush(p.now, nil)
-	}
-	if p.a.State() != Suspect {
-		t.Fatal(p.a.State())
-	}
-}
-
-// TestAfterALongStopNothingOldRuns: what lies in the socket of a process that was stopped is not read where its callers have been told that
-// it failed. It comes again, without what failed; see also testdata/suspect_and_down.txt.
-func TestAfterALongStopNothingOldRuns(t *testing.T) {
-	for _, first := range []InputKind{InTick, InBytes} {
-		p := newPairUp(t)
-		for range 400 {
-			p.turn()
+	for _, want := range []State{Up, Suspect} { // silence with punctual ticks counts, after twice the stall in addition
+		for range 20 {
+			p.now += 100e6
+			p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
+			p.a.Flush(p.now, nil)
 		}
-		conn := p.a.conns.cur.id
-		p.now = p.a.wake + 2*int64(deadMin)
-		record := []byte{p.a.conns.cur.version, kindBatch}
-		out := p.a.Step(&Input{Kind: first, Conn: conn, Now: p.now, Bytes: record}, nil)
-		if len(out) == 0 || out[0].Kind != FxClose || !out[0].On || out[0].Conn != conn {
-			t.Fatalf("%v: %v", first, out)
-		}
-		for _, e := range p.a.Step(&Input{Kind: InBytes, Conn: conn, Now: p.now, Bytes: record}, nil) {
-			if e.Kind == FxData || e.Kind == FxControl {
-				t.Errorf("%v: %v", first, e)
-			}
-		}
-		if s := p.a.Stats(); s.Stopped != 1 {
-			t.Errorf("%+v", s)
+		if p.a.State() != want {
+			t.Fatal(p.a.State())
 		}
 	}
 }

@@ -22,34 +22,6 @@ func (m *Machine) windowBytes() (n int) {
 	return n
 }
 
-// late subtracts our own lateness from the peer's silence: what the peer sent meanwhile lies unread in the
-// socket. If we were stopped for so long that the peer has failed its calls, those calls lie there, too, and
-// would run although their callers were told that they failed. So the connection is given up unread. What the
-// peer keeps comes again, its calls as no-ops.
-func (m *Machine) late(now int64, out []Effect) []Effect {
-	if m.wake == 0 || now < m.wake {
-		return out
-	}
-	by := now - m.wake
-	m.wake = 0
-	if by <= int64(lateMin) {
-		return out
-	}
-	m.rtt.validFrom = now
-	m.liveness.discount(now, by)
-	if c := m.conns.cur; c != nil && c.phase == open && by >= m.rtt.deadTime()+int64(m.cfg.CallGrace)-int64(beatEvery) {
-		out = m.stoppedTooLong(now, out)
-	}
-	return out
-}
-
-// stoppedTooLong gives up the current connection unread.
-func (m *Machine) stoppedTooLong(now int64, out []Effect) []Effect {
-	m.stats.Stopped++
-	out = append(out, Effect{Kind: FxClose, Conn: m.conns.cur.id, On: true, Text: "this node was suspended for too long"})
-	return m.pathLost(now, out)
-}
-
 // opened: both ends have accepted the connection and know each other's state.
 func (m *Machine) opened(now int64, c *conn, s *state, out []Effect) []Effect {
 	c.phase = open
@@ -89,13 +61,14 @@ func (m *Machine) recovered(out []Effect) []Effect {
 	m.rtt.validFrom = m.liveness.heard
 	m.stats.Ups++
 	m.stats.Resumed++
+	out = m.abandonDials(out)
 	return append(out, Effect{Kind: FxUp, Conn: m.conns.cur.id, Life: m.peer.life, Version: m.peer.version, Resumed: true})
 }
 
 func (m *Machine) becomeSuspect(now int64, out []Effect) []Effect {
 	out = m.attachAll(now, out)
 	m.state, m.noPathSince, m.callsFailed = Suspect, now, false
-	m.dial.notBefore, m.dial.failures = now, 0
+	m.planRedial(now)
 	m.relayPath.at, m.relayPath.tries = now, 0
 	m.heartbeat.next = now // an end that is not heard learns so
 	return append(out, Effect{Kind: FxSuspect})

@@ -105,7 +105,7 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 		case itemBye:
 			m.peer.byeSeen = true
 		case itemRelay:
-			out, fault = m.onRelayIn(body, out)
+			out, fault = m.onRelayIn(now, body, out)
 		case itemNear:
 			if m.cfg.Relay {
 				out = append(out, Effect{Kind: FxNear, Bytes: body})
@@ -113,6 +113,9 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 		default:
 			if item&itemData == 0 {
 				break
+			}
+			if m.stalls.outdatedBefore != 0 && hasCall(body) {
+				return out, stopped
 			}
 			if lane := item & itemLane; m.detached.inUse.has(lane) { // the peer has gone back to this connection
 				out = m.attachReceiver(now, lane, out)

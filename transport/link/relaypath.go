@@ -70,7 +70,7 @@ func (m *Machine) onQuiet(now, quiet int64, out []Effect) []Effect {
 		if m.state == Suspect {
 			out = m.recovered(out)
 		}
-	case m.state == Up && quiet >= dead && now >= m.liveness.graceUntil && now-m.conns.cur.since >= dead:
+	case m.state == Up && quiet >= dead+m.patience() && now >= m.liveness.graceUntil && now-m.conns.cur.since >= dead:
 		out = m.notHeard(now, out)
 	}
 	return out
@@ -117,13 +117,14 @@ func (m *Machine) onRelayOut(in *Input, out []Effect) []Effect {
 }
 
 // onRelayIn takes a relay item. One hop is all there is: nothing is relayed over a relay.
-func (m *Machine) onRelayIn(body []byte, out []Effect) ([]Effect, string) {
+func (m *Machine) onRelayIn(now int64, body []byte, out []Effect) ([]Effect, string) {
 	switch {
 	case !m.cfg.Relay:
 		return out, ""
 	case m.conns.cur.relay:
 		return out, "relay item on a relayed connection"
 	}
+	m.stalls.relayedAt = now
 	m.stats.RelayIn++
 	m.stats.RelayBytesIn += uint64(len(body))
 	return append(out, Effect{Kind: FxRelay, Bytes: body}), ""

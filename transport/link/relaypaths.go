@@ -196,7 +196,7 @@ func (d *RelayPaths) Near(name string, list []byte) {
 // missing or may have been truncated.
 func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
 	p := d.peers[name]
-	if p == nil || len(p.near) == 0 || len(p.near) >= neighboursMax {
+	if p == nil || len(p.near) == 0 || len(p.near) >= neighboursMax || len(p.near) == oldNeighboursMax && p.m.Protocol() < fullListVersion {
 		return nil, false
 	}
 	for _, n := range p.near {
@@ -207,7 +207,7 @@ func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
 
 // List appends the local node's list of neighbors to dst, for [Machine.SetNeighbours].
 func (d *RelayPaths) List(dst []byte) []byte {
-	list := make([]neighbour, 0, neighboursMax)
+	list := make([]neighbour, 0, len(d.order))
 	for _, p := range d.order {
 		if p.m.Relays() && len(list) < neighboursMax {
 			list = append(list, neighbour{p.name, coarse(p.m.RTT() / 1000)})

@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	// neighboursMax bounds a list of neighbours: a full mesh is tested to 64 nodes. With names of the usual
-	// length that is 1 KiB.
-	neighboursMax = 64
+	// neighboursMax bounds a list of neighbours, and is above the size of the largest cluster. Nodes with a protocol before
+	// fullListVersion send and read only the first oldNeighboursMax.
+	neighboursMax    = 128
+	oldNeighboursMax = 64
+	fullListVersion  = 4
 	// relayItemMax is a frame of a virtual connection and its head; with a batch's own head it is within
 	// MaxFrame.
 	relayItemMax = writeMax + 2*nameMax + 64

@@ -1,8 +1,5 @@
 package link
 
-// stopped is the fault of a connection that is given up unread.
-const stopped = "this process was suspended for too long"
-
 // A link over which nothing has gone for a while is at rest: each end beats every two seconds, and asks for an
 // answer, which comes at once. With the first frame to send the link is at full rate again, and a heartbeat that
 // asks leaves with that frame. So a peer that is silent is found out as soon after a call as on a busy link.
@@ -60,22 +57,10 @@ func (m *Machine) askCalls(now int64, out []Effect) []Effect {
 	return append(out, Effect{Kind: FxCalls})
 }
 
-// overslept reports whether a heartbeat was unread for so long that its sender has failed the calls sent with it.
-// On a busy link, late detects this with local timers. An idle link has no timers for seconds, so this compares
-// the two clocks instead.
-func (m *Machine) overslept(now int64, v *beat) bool {
-	delay := m.heartbeat.extraDelay(now, v.ping)
-	if !m.activity.idle || delay <= int64(lateMin) {
-		return false
-	}
-	m.rtt.validFrom = now
-	return v.asks && delay >= m.rtt.deadTime()+int64(m.cfg.CallGrace-beatEvery)
-}
-
 // silentUntil is when a silent peer becomes suspect, 0 if it owes nothing.
 func (m *Machine) silentUntil() int64 {
 	if since := m.liveness.silentSince(m.rests()); since != 0 {
-		return since + m.rtt.deadTime()
+		return since + m.rtt.deadTime() + m.patience()
 	}
 	return 0
 }

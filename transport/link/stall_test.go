@@ -1,6 +1,8 @@
 package link
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -25,5 +27,93 @@ func TestAStallIsNoRoundTrip(t *testing.T) {
 				t.Errorf("after %v: %s is %v, its dead time %v", stall, n.name, n.m.State(), d)
 			}
 		}
+	}
+}
+
+// stalledPair returns a link whose end a has not run for twice the dead time.
+func stalledPair(t *testing.T, prepare func(p *pairUp)) *pairUp {
+	p := newPairUp(t)
+	for range 400 {
+		p.turn()
+	}
+	prepare(p)
+	p.now = p.a.wake + 2*int64(deadMin)
+	return p
+}
+
+// batchWith returns the peer's next batch, with one frame in lane 1.
+func batchWith(p *pairUp, flags byte) *Input {
+	b := appendDataItem([]byte{p.a.conns.cur.version, kindBatch}, 1, p.a.recv[1].next, appendRecord(nil, flagFinal|flags, 0, []byte("x")))
+	return &Input{Kind: InBytes, Conn: p.a.conns.cur.id, Now: p.now, Bytes: b}
+}
+
+func hasEffect(out []Effect, kind EffectKind) bool {
+	return slices.ContainsFunc(out, func(e Effect) bool { return e.Kind == kind })
+}
+
+// The callers of the calls in the socket have been told that they failed. See also testdata/suspect_and_down.txt.
+func TestCallThatWasUnreadDuringALongStallDoesNotRun(t *testing.T) {
+	for _, tickFirst := range []bool{false, true} {
+		p := stalledPair(t, func(*pairUp) {})
+		if tickFirst {
+			p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
+		}
+		if out := p.a.Step(batchWith(p, flagEvent), nil); !hasEffect(out, FxData) || hasEffect(out, FxClose) {
+			t.Fatalf("an event gives %v", out)
+		}
+		call := batchWith(p, flagCall)
+		if out := p.a.Step(call, nil); hasEffect(out, FxData) || out[0].Kind != FxClose || !out[0].On {
+			t.Fatalf("a call gives %v", out)
+		}
+		if out := p.a.Step(call, nil); hasEffect(out, FxData) || p.a.Stats().Stopped != 1 {
+			t.Errorf("the rest of the connection gives %v, and %+v", out, p.a.Stats())
+		}
+	}
+}
+
+func TestCallsAreAcceptedOnceThePeerHasHeardOfTheStallsEnd(t *testing.T) {
+	p := stalledPair(t, func(*pairUp) {})
+	p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
+	for range 10 {
+		p.turn()
+	}
+	if out := p.a.Step(batchWith(p, flagCall), nil); !hasEffect(out, FxData) || p.a.Stats().Stopped != 0 {
+		t.Errorf("a call gives %v", out)
+	}
+}
+
+// A relay item is opaque, so it may be a call for another node, which has no way to know how old it is.
+func TestLongStallClosesAConnectionThatRelays(t *testing.T) {
+	p := stalledPair(t, func(p *pairUp) {
+		p.a.cfg.Relay = true
+		item := []byte{p.a.conns.cur.version, kindBatch, itemRelay, 1, 0}
+		p.a.Step(&Input{Kind: InBytes, Conn: p.a.conns.cur.id, Now: p.now, Bytes: item}, nil)
+	})
+	if out := p.a.Step(&Input{Kind: InTick, Now: p.now}, nil); !hasEffect(out, FxClose) {
+		t.Errorf("the stall gives %v", out)
+	}
+}
+
+func TestStallDoesNotDelayTheFailureOfCalls(t *testing.T) {
+	p := stalledPair(t, func(*pairUp) {})
+	p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
+	p.a.Step(&Input{Kind: InData, Now: p.now, Lane: 1, Call: true, Bytes: []byte("a call")}, nil)
+	for sent := p.now; p.now-sent < int64(1500*time.Millisecond); {
+		p.a.Flush(p.now, nil)
+		p.now = max(p.now, p.a.wake)
+		if hasEffect(p.a.Step(&Input{Kind: InTick, Now: p.now}, nil), FxCallsFail) {
+			return
+		}
+	}
+	t.Error("the call to a silent peer has not failed")
+}
+
+func TestListOfNeighboursCoversTheLargestCluster(t *testing.T) {
+	var list []neighbour
+	for i := range 127 {
+		list = append(list, neighbour{name: fmt.Sprint("node", i)})
+	}
+	if got, ok := readNeighbours(nil, appendNeighbours(nil, list)); !ok || !slices.Equal(got, list) {
+		t.Errorf("%d of %d neighbours are read", len(got), len(list))
 	}
 }

@@ -46,7 +46,7 @@ func (m *Machine) echoDeadline() int64 {
 	if m.liveness.firstUnechoed == 0 || m.rests() && m.liveness.heard <= m.liveness.firstUnechoed {
 		return 0
 	}
-	return max(m.liveness.firstUnechoed+m.rtt.unheardTime(), m.liveness.graceUntil)
+	return max(m.liveness.firstUnechoed+m.rtt.unheardTime()+m.patience(), m.liveness.graceUntil)
 }
 
 func (m *Machine) giveUpHandshake(now int64, c *conn, out []Effect) []Effect {

@@ -1,0 +1,121 @@
+package link
+
+import "time"
+
+// A stall is a time in which this process did not run, because of a busy CPU or a paused machine. It must not be taken for a failure of
+// the peer, and recovering from it must not add to the load that may have caused it.
+
+const (
+	// After a stall of at least minHealthStall, a link without calls in flight tolerates twice as much additional silence, up to
+	// maxPatience, for patienceTime. Its peer is probably short of the same CPU. Lifeguard calls this local health.
+	minHealthStall = 100 * time.Millisecond
+	maxPatience    = 4 * time.Second
+	patienceTime   = 10 * time.Second
+
+	// stopped is the reason for closing a connection that may have calls which their callers have given up.
+	stopped = "this process was suspended for too long"
+)
+
+// stalls is what a link remembers of this process's recent stalls.
+type stalls struct {
+	patience      int64
+	patienceUntil int64
+	// outdatedBefore is the end of a stall so long that the peer may have failed its calls. The connection's input may date from
+	// that time until the peer echoes a later heartbeat. 0: it does not.
+	outdatedBefore int64
+	relayedAt      int64 // when the latest relay item arrived
+}
+
+func (s *stalls) note(now, length int64) {
+	if length < int64(minHealthStall) {
+		return
+	}
+	s.expire(now)
+	s.patience = max(s.patience, min(2*length, int64(maxPatience)))
+	s.patienceUntil = now + int64(patienceTime)
+}
+
+func (s *stalls) expire(now int64) {
+	if now >= s.patienceUntil {
+		s.patience = 0
+	}
+}
+
+// patience returns how much longer than the dead time the peer may be silent.
+func (m *Machine) patience() int64 {
+	if m.activity.callsInFlight {
+		return 0
+	}
+	return m.stalls.patience
+}
+
+// late subtracts a stall from the peer's silence, because what the peer has sent meanwhile is still unread.
+func (m *Machine) late(now int64, out []Effect) []Effect {
+	if m.wake == 0 || now < m.wake {
+		return out
+	}
+	length := now - m.wake
+	m.wake = 0
+	if length <= int64(lateMin) {
+		return out
+	}
+	m.rtt.validFrom = now
+	m.liveness.discount(now, length)
+	m.stalls.note(now, length)
+	if m.conns.isOpen() && m.outlastsCalls(length) && !m.distrustInput(now, length) {
+		out = m.stoppedTooLong(now, out)
+	}
+	return out
+}
+
+// overslept is late for an idle link, which has no timers for seconds. It compares the two clocks to find how long a heartbeat was
+// unread, and reports whether the connection has to be closed.
+func (m *Machine) overslept(now int64, v *beat) bool {
+	delay := m.heartbeat.extraDelay(now, v.ping)
+	if !m.activity.idle || delay <= int64(lateMin) {
+		return false
+	}
+	m.rtt.validFrom = now
+	return v.asks && m.outlastsCalls(delay) && !m.distrustInput(now, delay)
+}
+
+// outlastsCalls reports whether the peer may have failed its calls during a stall.
+func (m *Machine) outlastsCalls(length int64) bool {
+	return length >= m.rtt.deadTime()+int64(m.cfg.CallGrace-beatEvery)
+}
+
+// distrustInput keeps the connection after a long stall, but makes onBatch close it at the first call. That call would otherwise run
+// although its caller was told that it had failed. The peer sends everything again on the next connection, without such calls.
+//
+// It returns false if calls could arrive unnoticed, on a detached lane or in a relay item.
+func (m *Machine) distrustInput(now, length int64) bool {
+	relaying := m.stalls.relayedAt != 0 && now-length-m.stalls.relayedAt < int64(2*restEvery)
+	if relaying || m.detached.any() {
+		return false
+	}
+	m.stalls.outdatedBefore = now
+	m.heartbeat.next = now
+	return true
+}
+
+// hasCall reports whether a lane's records include a part of a call that has not been voided.
+func hasCall(records []byte) bool {
+	for len(records) > 0 {
+		flags, _, _, size, ok := readRecord(records)
+		if !ok {
+			return false
+		}
+		if flags&(flagCall|flagVoid) == flagCall {
+			return true
+		}
+		records = records[size:]
+	}
+	return false
+}
+
+// stoppedTooLong closes the current connection without reading the rest of it.
+func (m *Machine) stoppedTooLong(now int64, out []Effect) []Effect {
+	m.stats.Stopped++
+	out = append(out, Effect{Kind: FxClose, Conn: m.conns.cur.id, On: true, Text: "this node was suspended for too long"})
+	return m.pathLost(now, out)
+}
