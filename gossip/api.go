@@ -31,7 +31,7 @@ const (
 	// InMember (Name, Life, Alive) reports whether SWIM considers this incarnation a member. A
 	// suspect member counts as alive.
 	InMember
-	// InLink (Name, Life, Version, Protocol, Up) reports that an authenticated link to the peer has
+	// InLink (Name, Life, Version, Protocol, Up, Resumed) reports that an authenticated link to the peer has
 	// come up or lost its path. Version is the table version from the peer's handshake.
 	InLink
 	// InLinkSuspect (Name) reports that the link is silent or works in only one direction. InLink
@@ -70,6 +70,7 @@ type Input struct {
 	Add      bool
 	Alive    bool
 	Up       bool
+	Resumed  bool // the link has lost no frame since it was last up
 	Name     string
 	Element  string
 	Token    uint64

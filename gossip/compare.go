@@ -37,10 +37,34 @@ func (m *Machine) onRoot(n *node, root crdt.Hash) {
 	if root == m.DigestRoot() {
 		return
 	}
-	if n.headsAt != 0 && m.now-n.headsAt < int64(m.cfg.CompareEvery)/2 {
+	if m.now >= n.headsAt {
+		m.sendAllHeads(n)
+	}
+}
+
+// smallCluster is the number of peers up to which each gets all heads twice per CompareEvery while the roots differ.
+const smallCluster = 8
+
+// headsInterval returns the least time between two lists of all heads to one peer. It grows with the cluster, so that a link carries the
+// same number of heads per second in a cluster of any size. Any one peer's list is enough to reveal a missing change.
+func (m *Machine) headsInterval() int64 {
+	return int64(m.cfg.CompareEvery) / 2 * int64(max(len(m.order), smallCluster)) / smallCluster
+}
+
+// greet sends the first heads on a new link. In a large cluster, those are only the ones that the roots cannot reveal. The others follow
+// at a random time if the roots still differ.
+func (m *Machine) greet(n *node) {
+	if len(m.order) <= smallCluster {
+		m.sendAllHeads(n)
 		return
 	}
-	m.sendHeads(n)
+	n.headsAt = m.now + int64(m.cfg.Rand()%uint64(m.headsInterval()+1))
+	m.sendHeads(n, func(o *node) bool { return o == n || !o.shown() && (o.retired || o.headLine().Version > 0) })
+}
+
+func (m *Machine) sendAllHeads(n *node) {
+	n.headsAt = m.now + m.headsInterval()
+	m.sendHeads(n, func(*node) bool { return true })
 }
 
 // onProbeDigest takes the digest that came with the answer to a probe. It comes by datagrams and may be late:
@@ -58,13 +82,12 @@ func (m *Machine) onProbeDigest(name string, b []byte) {
 	}
 }
 
-// sendHeads tells a peer how far each part is with us.
-func (m *Machine) sendHeads(n *node) {
-	n.headsAt = max(m.now, 1)
+// sendHeads tells a peer the versions of the local part and of the selected others.
+func (m *Machine) sendHeads(n *node, selected func(*node) bool) {
 	heads := []head{m.ownHead()}
 	size := 0
 	for _, o := range m.order {
-		if o.life.IsZero() {
+		if o.life.IsZero() || !selected(o) {
 			continue
 		}
 		if size += len(o.name) + headerBytes - NameBytesMax; size > m.payloadBytes() {

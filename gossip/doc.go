@@ -42,7 +42,7 @@
 // Nodes detect lost deltas by comparing digests. Linked peers exchange them in link heartbeats or,
 // without [Config.Told], in a control frame every second. Other members exchange them in SWIM
 // probes. If the roots differ, the peers exchange the heads (incarnation, version and hash) of all
-// parts.
+// parts, the less often the larger the cluster is. A link that resumes without loss repeats nothing.
 //
 // Two replicas that differ at the same version indicate a bug. The node raises an alarm and fetches
 // the part again, from the owner only. It also uses only the owner's deltas to bring the new

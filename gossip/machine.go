@@ -67,7 +67,7 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 		m.onMember(in.Name, in.Life, in.Alive)
 	case InLink:
 		if in.Up {
-			m.onLinkUp(in.Name, in.Life, in.Version, in.Protocol)
+			m.onLinkUp(in.Name, in.Life, in.Version, in.Protocol, in.Resumed)
 		} else {
 			m.onLinkDown(in.Name, in.Life)
 		}

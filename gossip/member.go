@@ -35,7 +35,7 @@ func (m *Machine) onMember(name string, life Life, alive bool) {
 	m.maybeAsk(n)
 }
 
-func (m *Machine) onLinkUp(name string, life Life, version uint64, protocol uint8) {
+func (m *Machine) onLinkUp(name string, life Life, version uint64, protocol uint8, resumed bool) {
 	n := m.node(name)
 	if n == nil || life.Epoch > epochMax {
 		return
@@ -56,8 +56,11 @@ func (m *Machine) onLinkUp(name string, life Life, version uint64, protocol uint
 	}
 	m.recall(n)
 	missed := !n.member()
+	resumed = resumed && n.linked
 	n.linked, n.suspect, n.head, n.outlived = true, false, version, false
-	m.sendHeads(n)
+	if !resumed {
+		m.greet(n)
+	}
 	m.repeatAcks(n)
 	if missed {
 		m.askAgain(n)
@@ -205,7 +208,7 @@ func (m *Machine) onRetire(from, owner string, life Life, version uint64) {
 	}
 	b := appendRetire(nil, owner, life, version)
 	for _, o := range m.order {
-		if o.path() && o.name != from {
+		if o.linked && o.name != from {
 			m.send(o, b)
 		}
 	}

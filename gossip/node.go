@@ -48,7 +48,7 @@ type node struct {
 	suspect  bool   // linked, but bytes are late
 	pathLost int64  // when the path was lost; counts while there is none
 	head     uint64 // what the handshake told: it is not shown before its part has reached that
-	headsAt  int64  // when it was last sent all our heads
+	headsAt  int64  // from when it may be sent all our heads again
 	alarmAt  int64  // when it was last complained of
 
 	// The part. State is Reachable or Suspect while it is routed by.

@@ -46,7 +46,9 @@ func (m linkHandler) Up(e mesh.Up) {
 		m.Full(true)
 	}
 	life := m.life()
-	c.feedGossip(gossip.Input{Kind: gossip.InLink, Name: m.name, Life: life, Version: e.Version, Protocol: m.link.Protocol(), Up: true})
+	c.feedGossip(gossip.Input{
+		Kind: gossip.InLink, Name: m.name, Life: life, Version: e.Version, Protocol: m.link.Protocol(), Up: true, Resumed: e.Resumed,
+	})
 	c.roster.LinkUp(c.Now(), uint8(m.slot), m.name, life.Nonce, m.link.Protocol(), e.Resumed)
 	c.flushRoster()
 	c.revocations.Reachable(uint8(m.slot))

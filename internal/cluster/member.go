@@ -151,8 +151,12 @@ func (m *Member) setState(state gossip.PeerState) {
 	if state == gossip.Reachable && m.silence.silent() {
 		m.stateSince = c.Now()
 	}
-	if m.state = state; state == gossip.Reachable {
-		m.readClock(nil)
+	recovered := m.state == gossip.Suspect && m.clock != clockReading{}
+	m.state = state
+	if state == gossip.Reachable {
+		if !recovered {
+			m.readClock(nil)
+		}
 		c.revocations.Reachable(uint8(m.slot))
 		c.fetchRecentUsers(m.name)
 	}

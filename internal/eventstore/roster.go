@@ -2,6 +2,7 @@ package eventstore
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"kleeblatt/broker"
@@ -49,16 +50,18 @@ type member struct {
 	direct    bool   // it has had a link to this node
 	// staleSince is when its link lost a path, if no hello or reply has arrived since: its Status may be outdated.
 	staleSince int64
+	newsAt     int64 // when this node learned of its start or end
 	rumor      int64 // when another node reported its end while it was still Up here; 0: never
 }
 
 // link is what the Roster knows about the peer in one slot.
 type link struct {
-	member   *member // nil until the peer's first status
-	life     uint64  // identifies the other end of the link; changes with the process and with its gossip epoch
-	known    bool    // member is the process behind life
-	up       bool    // and it has an event store
-	greeting bool    // our hello has no reply yet
+	member    *member // nil until the peer's first status
+	life      uint64  // identifies the other end of the link; changes with the process and with its gossip epoch
+	known     bool    // member is the process behind life
+	up        bool    // and it has an event store
+	greeting  bool    // our hello has no reply yet
+	toldUntil int64   // the peer has been sent the news of other nodes from before this time
 	// reset has the workers for which a reset was sent and no page since. Nobody there reads them live.
 	reset broker.WorkerSet
 	// stopped is set if forwarding stopped while there was no path. The resets go ahead of the next message.
@@ -215,7 +218,7 @@ func (r *Roster) add(s Status) *member {
 	}
 	m := &member{Node: Node{Status: s, DownSince: r.now, Started: r.now, Met: !r.serving}, contact: r.now}
 	r.members = append(r.members, m)
-	r.news()
+	r.news(m)
 	return m
 }
 
@@ -227,8 +230,9 @@ func (r *Roster) forget(m *member) {
 	r.changed()
 }
 
-// news notes a change that the other nodes have to learn of. Changes in quick succession share a message.
-func (r *Roster) news() {
+// news notes a change of m that the other nodes have to learn of. Changes in quick succession share a message.
+func (r *Roster) news(m *member) {
+	m.newsAt = r.now
 	r.changed()
 	r.gossipAt = machine.Earlier(r.gossipAt, r.now+retryInterval)
 }
@@ -321,6 +325,9 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, life uint64, version
 	if !l.known {
 		m = nil // until its status tells whether this is another process
 	}
+	if !resumed {
+		l.toldUntil = math.MinInt64
+	}
 	l.life, l.up, l.greeting = life, Supports(version), true
 	if !l.up {
 		if m = r.find(life); m == nil {
@@ -404,7 +411,7 @@ func (r *Roster) Ended(now int64, slot uint8, left bool, closedAfter int64) {
 	}
 	if closedAfter != 0 && now-closedAfter < witnessTime && !m.Witnessed {
 		m.Witnessed = true
-		r.news()
+		r.news(m)
 	}
 	r.review()
 }
@@ -417,7 +424,7 @@ func (r *Roster) end(m *member) {
 		m.Up, m.DownSince, m.contact = false, r.now, r.now
 	}
 	m.Ended, m.EndedAt, m.staleSince = true, r.now, cmp.Or(m.staleSince, r.now)
-	r.news()
+	r.news(m)
 }
 
 // Evict notes that a slot is given to another node.

@@ -30,7 +30,7 @@ func (r *Roster) broadcast(others bool) {
 	}
 }
 
-// sendStatus sends this node's status, optionally with what it knows of other nodes, and with the kept subscriptions
+// sendStatus sends this node's status, optionally with the news of other nodes, and with the kept subscriptions
 // that the peer cannot find in the routing tables.
 func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions bool) {
 	self := r.self()
@@ -44,9 +44,9 @@ func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions b
 	}
 	e.id(peer.ID)
 	e.num(peer.Version)
-	members := r.members[:1]
+	members := []*member{self}
 	if others {
-		members = r.members
+		members = r.appendNews(members, &r.links[slot])
 	}
 	e.count(len(members))
 	for _, m := range members {
@@ -62,6 +62,17 @@ func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions b
 		}
 	}
 	r.out = append(r.out, Message{slot, statusLane, e.b})
+}
+
+// appendNews appends the other nodes whose start or end has not been sent on a link.
+func (r *Roster) appendNews(members []*member, l *link) []*member {
+	for _, m := range r.members[1:] {
+		if m.newsAt >= l.toldUntil {
+			members = append(members, m)
+		}
+	}
+	l.toldUntil = r.now
+	return members
 }
 
 // unadvertised returns the keeps that no reachable node has subscribers of.
@@ -127,8 +138,10 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 		return errMessage
 	}
 	l := &r.links[slot]
-	if !l.up {
-		return nil // it was held back, and its sender repeats it on the next path
+	if !l.up { // it was held back, and its sender repeats only its own status on the next path
+		r.hearAll(members[1:])
+		r.review()
+		return nil
 	}
 	if old := l.member; old != nil && old.ID != members[0].ID {
 		r.Ended(now, slot, false, closedAfter)
@@ -141,9 +154,7 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 	if confirmedID == r.self().ID {
 		m.confirmed = max(m.confirmed, confirmed)
 	}
-	for i := range members[1:] {
-		r.hear(&members[1+i])
-	}
+	r.hearAll(members[1:])
 	for _, s := range subscriptions {
 		r.update(r.keepOf(now, s, true))
 	}
@@ -174,6 +185,12 @@ func (r *Roster) meet(slot uint8, told *member, serving bool) (m *member, update
 	return m, updated
 }
 
+func (r *Roster) hearAll(told []member) {
+	for i := range told {
+		r.hear(&told[i])
+	}
+}
+
 // hear takes what a peer knows of a third node.
 func (r *Roster) hear(told *member) {
 	m := r.find(told.ID)
@@ -195,6 +212,7 @@ func (r *Roster) hear(told *member) {
 	}
 	if told.Witnessed && !m.Witnessed && told.Version >= m.Version {
 		m.Status, m.Witnessed = told.Status, true
+		m.newsAt = r.now
 		r.changed()
 	}
 	switch {
