@@ -308,7 +308,7 @@ var metrics = []metric{
 		"Times that the link failed in one direction: this node received from the peer, but the peer did not receive from this node.",
 		link(func(l *LinkCounters) float64 { return float64(l.Unheard) })},
 	{"kleeblatt_link_stopped_total", counter, "node", "Connections to the peer that were closed unread because this " +
-		"process had been suspended for too long.",
+		"process had been suspended for so long that calls on them may have failed.",
 		link(func(l *LinkCounters) float64 { return float64(l.Stopped) })},
 	{"kleeblatt_link_carried_out_total", counter, "node",
 		"Frames of relayed links sent to the peer, for this node or for others.",

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/eventstore/pertopic"
@@ -89,13 +90,19 @@ func (c *Cluster) Report() Report {
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
 		RevocationsRefused: c.revocations.Refusals(), LapsedEarly: c.roster.LapsedEarly(),
 	}
+	var reachable broker.NodeSet
 	for m := range c.Members {
-		r.Peers = append(r.Peers, m.report())
+		if m.state == gossip.Reachable {
+			reachable.Add(uint8(m.slot))
+		}
+	}
+	for m := range c.Members {
+		r.Peers = append(r.Peers, m.report(reachable))
 	}
 	return r
 }
 
-func (m *Member) report() PeerReport {
+func (m *Member) report(reachable broker.NodeSet) PeerReport {
 	c, l, now := m.cluster, m.link.Link(), m.cluster.Now()
 	r := PeerReport{
 		Info: m.Info(), Up: l.State() == link.Up, Relayed: l.Relayed(), RTT: time.Duration(l.RTT()), Suspected: m.link.Suspected(), Stats: m.link.Stats(),
@@ -113,18 +120,22 @@ func (m *Member) report() PeerReport {
 	if r.Silent {
 		r.Age = time.Duration(now - m.silence.since)
 	} else if m.routed() {
-		r.Unlinked = m.unlinked()
+		r.Unlinked = m.unlinked(reachable)
 	}
 	return r
 }
 
-// unlinked leaves out suspect peers, which may be about to fail for both nodes.
-func (m *Member) unlinked() (names []string) {
+// unlinked returns the names of the reachable nodes that the peer does not reach directly. Suspect peers are left out, because they
+// may be about to fail for both nodes.
+func (m *Member) unlinked(reachable broker.NodeSet) (names []string) {
 	neighbours, known := m.link.Neighbours()
-	for other := range m.cluster.Members {
-		if known && other != m && other.state == gossip.Reachable && !slices.Contains(neighbours, other.name) {
-			names = append(names, other.name)
-		}
+	if !known {
+		return nil
+	}
+	reachable.AndNot(neighbours)
+	reachable.Remove(uint8(m.slot))
+	for slot := range reachable.Each {
+		names = append(names, m.cluster.members.slots[slot].name)
 	}
 	slices.Sort(names)
 	return names

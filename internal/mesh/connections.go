@@ -35,6 +35,7 @@ type connections struct {
 type connection struct {
 	id     transport.ConnID
 	peer   *Peer // nil until it is identified
+	dialed bool  // by this node
 	opened int64
 	remote string
 	kind   string
@@ -82,6 +83,8 @@ func (m *Mesh) Opened(id transport.ConnID, info *transport.Info) {
 		return
 	}
 	c.peer, c.kind, c.tls = p, d.network, nil
+	c.dialed = true
+	p.attempt.until = m.loop.Now() + handshakeTime
 	p.feed(link.Input{Kind: link.InUp, Conn: uint64(id), Dialed: true})
 }
 
@@ -121,6 +124,9 @@ func (m *Mesh) Closed(id transport.ConnID, err error) {
 	}
 	if rejectedByTLS(err) {
 		p.cannotLink(rejectsCertificate + err.Error())
+	}
+	if c.dialed && p.path.conn != id {
+		p.attempt.until = 0
 	}
 	if p.path.blocked == id {
 		p.path.blocked = 0

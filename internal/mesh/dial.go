@@ -116,6 +116,7 @@ func (m *Mesh) DialFailed(tag uint64, err error) {
 		p.dial()
 		return
 	}
+	p.attempt.until = 0
 	// A relayed link proves that the process is running. Otherwise the flag is set before calls fail, which report it.
 	if refused && p.State() != link.Up {
 		p.contact.refusing = true

@@ -40,8 +40,11 @@ type Mesh struct {
 	used   int                    // slots from here on have never been used
 
 	conns    connections
-	relay    relay
+	waiting  []*Peer // for their turn to look for a path
 	requests requests
+
+	paths        *link.RelayPaths
+	announcement announcement
 
 	// What every link is told about this node.
 	digest  [16]byte
@@ -69,6 +72,9 @@ func (m *Mesh) Add(name string, slot uint8, h Handler) *Peer {
 	p.Restart()
 	m.slots[slot], m.byName[name] = p, p
 	m.used = max(m.used, int(slot)+1)
+	for other := range m.peers {
+		other.neighbours.current = false
+	}
 	return p
 }
 
@@ -87,8 +93,9 @@ func (p *Peer) Disconnect() {
 			delete(m.conns.dials, tag)
 		}
 	}
+	p.attempt = attempt{}
 	p.failCalls()
-	m.carry(m.relay.paths.Remove(p.name, nil))
+	m.carry(m.paths.Remove(p.name, nil))
 }
 
 // Remove discards the unacknowledged frames of a disconnected peer and frees its slot.
@@ -161,6 +168,7 @@ func (m *Mesh) AnyUp() bool {
 func (m *Mesh) Flush(now int64) {
 	m.expireHandshakes(now)
 	m.acceptLanes(now)
+	m.startAttempts(now)
 	for p := range m.peers {
 		p.flush(now)
 	}
@@ -169,6 +177,7 @@ func (m *Mesh) Flush(now int64) {
 // Next returns the next deadline, and whether something has been queued since Flush.
 func (m *Mesh) Next(now int64) (deadline int64, again bool) {
 	deadline = machine.Earlier(m.conns.handshakeDeadline(), m.requests.deadline)
+	deadline = machine.Earlier(deadline, machine.Earlier(m.attemptsWakeAt(now), m.announcement.changedAt))
 	for p := range m.peers {
 		if deadline = machine.Earlier(deadline, p.wakeAt); p.clogged() {
 			deadline = machine.Earlier(deadline, now+cloggedTick)
@@ -216,6 +225,6 @@ func (m *Mesh) Stats() Stats {
 	for _, h := range m.config.Detach.Hosts {
 		s.Connections += int(h.open.Load())
 	}
-	s.Dials, s.Handshakes, s.Requests, s.Relay = m.conns.lastTag, len(m.conns.unidentified), len(m.requests.open), m.relay.paths.Stats()
+	s.Dials, s.Handshakes, s.Requests, s.Relay = m.conns.lastTag, len(m.conns.unidentified), len(m.requests.open), m.paths.Stats()
 	return s
 }

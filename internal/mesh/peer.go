@@ -63,6 +63,9 @@ type Peer struct {
 	path    path
 	lanes   lanes
 	contact contact
+	attempt attempt
+
+	neighbours neighbours
 
 	detached detachedLanes
 
@@ -143,12 +146,14 @@ func (p *Peer) Restart() {
 		p.setFull(lane, false)
 	}
 	p.lanes.storeOut, p.lanes.storeIn = 0, 0
+	p.attempt = attempt{}
+	p.neighbours.current = false
 	p.link = link.New(m.config.Link(p.name))
 	p.driver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.exec}
 	p.path.conn, p.path.via, p.protocol = 0, nil, 1
-	m.relay.paths.Add(p.name, p.link, p.canRelay)
+	m.paths.Add(p.name, p.link, p.canRelay)
 	p.link.SetDigest(m.digest)
-	p.link.SetNeighbours(m.relay.neighbours, false)
+	p.link.SetNeighbours(m.announcement.list, false)
 	p.feed(link.Input{Kind: link.InVersion, Version: m.version})
 	if m.stopped {
 		p.feed(link.Input{Kind: link.InCredit})
@@ -197,7 +202,7 @@ func (p *Peer) exec(e *link.Effect) {
 	case link.FxWrite:
 		if isVirtual(e.Conn) {
 			var few [2]link.Feed
-			m.carry(m.relay.paths.Write(e.Conn, e.Bytes, few[:0]))
+			m.carry(m.paths.Write(e.Conn, e.Bytes, few[:0]))
 		} else if !m.loop.Send(transport.ConnID(e.Conn), e.Bytes, true) {
 			m.loop.Reset(transport.ConnID(e.Conn)) // the link retransmits on the next connection
 		}
@@ -214,17 +219,16 @@ func (p *Peer) exec(e *link.Effect) {
 	case link.FxRelease:
 		p.detached.in[e.Lane].wake()
 
-	case link.FxDial:
-		p.dial()
+	case link.FxDial, link.FxRelayPath:
+		p.requestPath(e)
 	case link.FxClose:
 		p.close(e)
-	case link.FxRelayPath:
-		m.carry(m.relay.paths.Open(p.name, e.Conn, nil))
 	case link.FxRelay:
 		var few [2]link.Feed
-		m.carry(m.relay.paths.Item(p.name, e.Bytes, few[:0]))
+		m.carry(m.paths.Item(p.name, e.Bytes, few[:0]))
 	case link.FxNear:
-		m.relay.paths.Near(p.name, e.Bytes)
+		m.paths.Near(p.name, e.Bytes)
+		p.neighbours.current = false
 
 	case link.FxUp:
 		p.up(e)
@@ -268,7 +272,7 @@ func (p *Peer) close(e *link.Effect) {
 	m.log.Debug("link connection closed", "node", p.name, "why", e.Text)
 	switch {
 	case isVirtual(e.Conn):
-		m.carry(m.relay.paths.Close(e.Conn, nil))
+		m.carry(m.paths.Close(e.Conn, nil))
 	case e.On:
 		m.loop.Reset(transport.ConnID(e.Conn))
 	default:

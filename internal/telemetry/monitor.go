@@ -13,7 +13,9 @@ import (
 const (
 	checkInterval = time.Second
 	// settleTime is how long a check waits after a peer's change, so that it also sees the immediate consequences.
-	settleTime = 50 * time.Millisecond
+	// A check visits every peer, so it waits at least settleTimePerPeer for each.
+	settleTime        = 50 * time.Millisecond
+	settleTimePerPeer = 5 * time.Millisecond
 	// settingsInterval is how often peers are compared while their settings are unknown or differ.
 	settingsInterval = 10 * time.Second
 )
@@ -72,7 +74,7 @@ func (m *Monitor) run(n Node) {
 			ticks, ticked = ticks+1, true
 		case <-m.changed:
 			ticked = false
-			time.Sleep(settleTime)
+			time.Sleep(max(settleTime, settleTimePerPeer*time.Duration(len(s.Cluster.Peers))))
 		case <-m.stop:
 			return
 		}

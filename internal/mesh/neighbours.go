@@ -1,0 +1,98 @@
+package mesh
+
+import (
+	"bytes"
+	"time"
+
+	"kleeblatt/broker"
+)
+
+// Each node tells its peers which nodes it reaches directly, so that they can choose a relay. An announcement costs the square of the
+// cluster size. A large cluster therefore waits longer with it, which also skips the changes that are soon undone.
+
+const (
+	// neighboursInterval is how often the list is checked.
+	neighboursInterval = int64(2 * time.Second)
+	// For each peer beyond smallCluster, a change of the neighbours is announced changeDelay later, and one of their round-trip times
+	// refreshDelay later.
+	smallCluster = 8
+	changeDelay  = int64(60 * time.Millisecond)
+	refreshDelay = int64(500 * time.Millisecond)
+)
+
+// announcement is this node's list of neighbours.
+type announcement struct {
+	list      []byte
+	nodes     broker.NodeSet // in list
+	changedAt int64          // when a change of nodes is announced; 0: no path has come up or failed
+	refreshAt int64          // from when new round-trip times are
+	checkAt   int64
+}
+
+// neighbours caches a peer's list.
+type neighbours struct {
+	nodes   broker.NodeSet
+	known   bool
+	current bool
+}
+
+func (m *Mesh) extraPeers() int64 { return int64(max(len(m.byName)-smallCluster, 0)) }
+
+// neighboursChanged notes that a path has come up or failed.
+func (m *Mesh) neighboursChanged() {
+	if a := &m.announcement; a.changedAt == 0 {
+		a.changedAt = max(m.loop.Now()+m.extraPeers()*changeDelay, 1)
+	}
+}
+
+// NeighboursDue reports whether AnnounceNeighbours has to be called.
+func (m *Mesh) NeighboursDue(now int64) bool {
+	a := &m.announcement
+	return now >= a.checkAt || a.changedAt != 0 && now >= a.changedAt
+}
+
+// AnnounceNeighbours tells the peers which nodes this one reaches directly, if that has changed.
+func (m *Mesh) AnnounceNeighbours(now int64) {
+	a := &m.announcement
+	a.checkAt = now + neighboursInterval
+	if now < a.changedAt {
+		return
+	}
+	a.changedAt = 0
+	var nodes broker.NodeSet
+	for p := range m.peers {
+		if p.link.Relays() {
+			nodes.Add(p.slot)
+		}
+	}
+	urgent := nodes != a.nodes
+	if !urgent && now < a.refreshAt {
+		return
+	}
+	a.nodes = nodes
+	a.refreshAt = now + m.extraPeers()*refreshDelay
+	list := m.paths.List(nil)
+	if bytes.Equal(list, a.list) {
+		return
+	}
+	a.list = list
+	for p := range m.peers {
+		p.link.SetNeighbours(list, urgent)
+		p.fed = p.fed || urgent
+	}
+}
+
+// Neighbours returns the slots of the nodes that the peer reaches directly, if it has announced them.
+func (p *Peer) Neighbours() (nodes broker.NodeSet, known bool) {
+	n := &p.neighbours
+	if !n.current {
+		names, known := p.mesh.paths.Neighbours(p.name)
+		*n = neighbours{known: known, current: true}
+		for _, name := range names {
+			if other := p.mesh.byName[name]; other != nil {
+				n.nodes.Add(other.slot)
+			}
+		}
+	}
+	return n.nodes, n.known
+}
