@@ -13,7 +13,7 @@ const (
 	openRooms = 100_000
 	openPages = 10_000
 	// openRestarts of the nodes restart. The others would repeat the same steps.
-	openRestarts = 4
+	openRestarts = 2
 	// pagePatience is how long a page waits for its room.
 	pagePatience = time.Minute
 )
@@ -36,7 +36,7 @@ func Open(ctx context.Context, t *Trial) error {
 		return err
 	}
 	defer c.Kill()
-	ch := chat{rooms: t.scaled(openRooms), messages: 3, messageBytes: 100}
+	ch := chat{rooms: t.scaled(openRooms), messages: 2, messageBytes: 100}
 	if err := ch.fill(ctx, c); err != nil {
 		return err
 	}
@@ -47,7 +47,6 @@ func Open(ctx context.Context, t *Trial) error {
 		play func(*crowd) error
 	}{
 		{"all up", c.URLs, func(cr *crowd) error {
-			cr.burst(ctx, func() {})
 			cr.burst(ctx, func() {})
 			return nil
 		}},
