@@ -248,13 +248,22 @@ func (h *Histories) check(t *Topic) {
 	case ok:
 		t.configured = true
 		h.store.Configure(t, entry)
-		h.store.Trim(wall, t)
+		h.trim(wall, t)
 	case t.configured || wall-t.changedAt() > unconfiguredAge.Milliseconds():
 		h.store.Remove(t)
 	default:
-		h.store.Trim(wall, t)
+		h.trim(wall, t)
 	}
 	h.settle(t)
+}
+
+// trim applies the limits to t, and the maximum age unless the median clock is about to change.
+func (h *Histories) trim(wall int64, t *Topic) {
+	if h.host.Now() < h.expiryFrom {
+		h.store.edit(wall, t, editor.trim)
+	} else {
+		h.store.Trim(wall, t)
+	}
 }
 
 // WakeAt returns when Tick is due, or 0.

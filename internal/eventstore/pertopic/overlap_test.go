@@ -95,3 +95,24 @@ func TestRetryIsRecognizedAfterARollingRestartWithDisks(t *testing.T) {
 	publish(1)
 	w.expectWhole("2", "3")
 }
+
+// The peer may have got a confirmation already, and would not send the log again.
+func TestNodeWithAWrongClockKeepsItsCopyWhileItMeetsAPeer(t *testing.T) {
+	w := newDurableWorld(t, route.TopicLimits{Events: 5, MaxAge: 24 * time.Hour})
+	w.Skew = map[string]time.Duration{"a": today, "b": today}
+	a, b := w.start("a"), w.start("b")
+	w.say(a, "1")
+	w.stop(a)
+	w.live = nil
+	w.Skew["a"] += 48 * time.Hour
+	a = w.start("a")
+	w.Latency = 10 * time.Millisecond
+	w.SetMember(a, b, true)
+	w.SetMember(b, a, true)
+	for range 3000 {
+		w.Advance(time.Millisecond)
+		if stats(a).Topics != 1 {
+			t.Fatal("the log has expired")
+		}
+	}
+}

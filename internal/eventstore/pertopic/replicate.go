@@ -20,6 +20,9 @@ const (
 	// pushTimeout is only a safety net, because a request fails as soon as its link does.
 	pushTimeout = time.Minute
 	retryDelay  = int64(250 * time.Millisecond)
+	// clockReadingTime is how long a new peer's clock may be missing from the median. A node whose own clock is ahead must not delete
+	// events meanwhile, because it may just have confirmed them to that peer.
+	clockReadingTime = int64(2 * time.Second)
 )
 
 // Peer is an incarnation that can keep topics.
@@ -42,6 +45,7 @@ type replication struct {
 	leaving       bool
 	confirmations uint64 // of pushes with events
 	drops         drops
+	expiryFrom    int64 // no scan deletes expired events before
 
 	// After the loss of a peer, every topic is offered to both of its keepers. The peer may have reached only one of them.
 	losses  uint64 // of the roll
@@ -105,6 +109,7 @@ func (h *Histories) replacePeers(peers []Peer) {
 		} else {
 			h.peers[i] = newKeeper(p)
 			h.peers[i].since = h.host.Now()
+			h.expiryFrom = h.host.Now() + clockReadingTime
 		}
 	}
 	for _, k := range before {
