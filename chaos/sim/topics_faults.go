@@ -59,7 +59,7 @@ func (r *topicRun) crashInTurn() {
 	r.w.wait(2*repairTime, 3*repairTime)
 }
 
-// crashPublisher crashes a node whose last events have reached only some of its peers.
+// crashPublisher crashes a node whose last events have reached only one of its peers.
 func (r *topicRun) crashPublisher() {
 	w := r.w
 	writer := pick(w.rnd, r.load.writers)
@@ -67,8 +67,9 @@ func (r *topicRun) crashPublisher() {
 	if h == nil || h.down() {
 		return
 	}
-	if peer := r.hostThat(func(peer *topicHost) bool { return peer != h && peer.runs() }); peer != nil {
-		r.during(&r.delays, time.Second, func() {})
+	peers := r.hostsThat(func(peer *topicHost) bool { return peer != h && peer.runs() })
+	r.during(&r.delays, time.Second, func() {})
+	for _, peer := range peers[min(len(peers), 1):] {
 		w.net.clog(h.site, peer.site, w.now+int64(time.Second))
 	}
 	for range maxUnacknowledged {
@@ -76,6 +77,7 @@ func (r *topicRun) crashPublisher() {
 	}
 	w.wait(0, 200*time.Millisecond)
 	r.crash(h)
+	w.wait(repairTime+2*time.Second, 2*repairTime) // a further change would repair the event too
 }
 
 func (r *topicRun) cutPower() {
