@@ -74,7 +74,8 @@ type Config struct {
 	// FrameBytes limits the size of a control frame. A frame with a single large element may exceed
 	// it by the size of that element.
 	FrameBytes int
-	// BufferedBytes limits the out-of-order deltas that are buffered for each part.
+	// BufferedBytes limits the out-of-order deltas that are buffered for each part. While a
+	// larger snapshot is transferred, its size is the limit.
 	BufferedBytes int
 	// Nodes limits the number of peer names that are remembered, along with their parts and
 	// tombstones.

@@ -23,8 +23,9 @@
 // A delta applies only if it leaves no gap after the replica's version. Otherwise it is buffered,
 // up to a limit, while the node requests the missing changes. If the replica is further behind than
 // the responder's log reaches, it receives a snapshot in chunks. The old replica stays in use until
-// the snapshot is complete. Every node serves every part, so changes also reach nodes that cannot
-// reach the owner.
+// the snapshot is complete. Meanwhile the buffer may grow to the size of the snapshot, so one
+// snapshot is enough for a part that keeps changing. Every node serves every part, so changes also
+// reach nodes that cannot reach the owner.
 //
 //	peer                              local node
 //	 │ ◀───────── ask A have 7 ──────────  │   one request per part is in flight; if it stalls,
@@ -35,7 +36,7 @@
 //
 // Each [Machine.Step] emits a limited number of elements, so adding or withdrawing a large part
 // does not stall the loop. FxReached always follows the changes that it covers. Chunks that arrive
-// together are likewise inserted over several steps.
+// together, and buffered deltas, are likewise applied over several steps.
 //
 // # Anti-entropy
 //
@@ -112,6 +113,7 @@
 //	tables.go   applying deltas and chunks  fetch.go   requesting missing changes  serve.go    serving those requests
 //	compare.go  anti-entropy                frame.go   control frame encoding      view.go     status and digests
 //	diff.go     the updates between two snapshots, computed incrementally
+//	held.go     buffering deltas that arrive ahead of missing changes
 //
 // # Concurrency
 //

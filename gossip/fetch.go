@@ -22,7 +22,7 @@ func (m *Machine) want(o *node, v uint64, from string) {
 
 // maybeAsk asks for what is missing, unless a request is under way or there is no node to ask.
 func (m *Machine) maybeAsk(o *node) {
-	if !o.member() || o.fetch.active() || !o.distrust && !o.behind() || o.askAt > m.now {
+	if !o.member() || o.fetch.active() || o.draining() || !o.distrust && !o.behind() || o.askAt > m.now {
 		return
 	}
 	peer := m.whomToAsk(o)
@@ -124,6 +124,9 @@ func (m *Machine) failFetch(o *node) {
 	o.failed = o.fetch.peer
 	o.askAt = m.now + int64(m.cfg.AskGrace)
 	o.dropFetch()
+	if o.heldBytes > m.cfg.BufferedBytes && !o.draining() { // the next snapshot includes them
+		m.dropHeld(o)
+	}
 }
 
 func (m *Machine) expireFetch(o *node) {

@@ -37,8 +37,9 @@ func (m *Machine) Elements(owner string) []crdt.Entry {
 
 // Backlog measures outstanding work and buffered state. Fetches is the number of requests in
 // flight, Tellings the number of queued routing updates, HeldBytes the size of buffered
-// out-of-order deltas, and RetainedBytes the size of the parts of gone peers.
-type Backlog struct{ Fetches, Tellings, HeldBytes, RetainedBytes int }
+// out-of-order deltas, and RetainedBytes the size of the parts of gone peers. SnapshotBytes is the
+// estimated size of the snapshots that deltas are buffered for.
+type Backlog struct{ Fetches, Tellings, HeldBytes, RetainedBytes, SnapshotBytes int }
 
 // Backlog returns the current backlog, summed over all peers.
 func (m *Machine) Backlog() (b Backlog) {
@@ -48,6 +49,7 @@ func (m *Machine) Backlog() (b Backlog) {
 		}
 		b.Tellings += n.untold()
 		b.HeldBytes += n.heldBytes
+		b.SnapshotBytes += n.snapshotBytes
 		if n.part != nil && n.away() && m.now >= n.hiddenAt+int64(m.cfg.LeaveGrace) {
 			b.RetainedBytes += n.part.Bytes()
 		}

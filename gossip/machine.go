@@ -37,7 +37,8 @@ type Machine struct {
 	turn      int // AppendDigest: whose heads come first
 	armed     int64
 	portion   int  // elements that this Step may still tell
-	inserted  int  // snapshot entries, since the clock last advanced
+	inserted  int  // snapshot entries and buffered changes, since the clock last advanced
+	heldBytes int  // the sum of node.heldBytes
 	heavier   bool // parts that are kept for nodes that are away have grown
 	touched   bool // deadlines may have changed
 	now       int64
@@ -254,6 +255,7 @@ func (m *Machine) tick() {
 		m.maybeGone(n)
 		m.tellOn(n)
 		m.insertQueued(n)
+		m.continueDraining(n)
 		m.expireFetch(n)
 		m.maybeAsk(n)
 	}
@@ -290,7 +292,7 @@ func (m *Machine) deadline() (next int64) {
 		if at := m.dueStates(n); at != 0 {
 			due(at)
 		}
-		if len(n.tellings) > 0 || len(n.fetch.chunks) > 0 {
+		if len(n.tellings) > 0 || len(n.fetch.chunks) > 0 || n.draining() {
 			due(m.now + 1) // the next turn
 		}
 		if n.fetch.active() {

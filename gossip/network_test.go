@@ -508,7 +508,7 @@ func (w *network) check() {
 					w.t.Fatalf("%s: %q of %s is routed and not in the part", h.name, e, n.name)
 				}
 			}
-			if n.heldBytes > h.m.cfg.BufferedBytes || len(h.m.served) > servedMax {
+			if n.heldBytes > max(h.m.cfg.BufferedBytes, n.snapshotBytes) || len(h.m.served) > servedMax {
 				w.t.Fatalf("%s: a bound is broken", h.name)
 			}
 		}

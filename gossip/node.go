@@ -70,8 +70,10 @@ type node struct {
 	askAt      int64  // not to be asked for before
 	failed     string // who did not answer the last time
 	fetch      fetch
-	held       []heldDelta // in order, each continuing the one before; the first lies beyond a gap
+	held       []heldDelta // in order, each continuing the one before; the first lies beyond a gap, unless draining
 	heldBytes  int
+	// snapshotBytes is the estimated size of the snapshot that held is for, or 0.
+	snapshotBytes int
 }
 
 // fetch is the outstanding request for a part; there is one at most.
@@ -84,12 +86,7 @@ type fetch struct {
 	aside  *crdt.Part
 	chunks []frame // received, but not inserted into builder yet
 	credit int     // chunks that the peer may still send before it is asked on
-}
-
-type heldDelta struct {
-	delta   crdt.Delta
-	hash    crdt.Hash
-	hasHash bool
+	bytes  uint64  // of the entries in builder
 }
 
 func (f *fetch) active() bool { return f.peer != "" }
@@ -127,5 +124,3 @@ func (n *node) headLine() head {
 func (n *node) behind() bool { return n.wanted > n.part.Version() }
 
 func (n *node) dropFetch() { n.fetch = fetch{} }
-
-func (n *node) dropHeld() { n.held, n.heldBytes = nil, 0 }

@@ -59,7 +59,7 @@ func (m *Machine) dropPart(n *node) {
 	n.part, n.distrust, n.verified = nil, false, 0
 	n.wanted, n.wantedFrom, n.askAt, n.failed = 0, "", 0, ""
 	n.dropFetch()
-	n.dropHeld()
+	m.dropHeld(n)
 	m.dropServed(n.name)
 }
 

@@ -74,7 +74,11 @@ func (m *Machine) onDelta(from *node, f *frame) {
 		return
 	}
 	d := heldDelta{f.delta, f.hash, f.hasHash}
+	if o.draining() {
+		m.drain(o, d.bytes())
+	}
 	switch v := o.part.Version(); {
+	case o.draining():
 	case d.delta.From > v:
 		m.stats.Gaps++
 	case d.delta.From < v && d.delta.To() > v:
@@ -83,10 +87,11 @@ func (m *Machine) onDelta(from *node, f *frame) {
 	if d.delta.From > o.part.Version() {
 		m.hold(o, d)
 		m.want(o, d.delta.To(), from.name)
+		m.maybeShow(o)
 		return
 	}
 	m.apply(o, &d)
-	m.drain(o)
+	m.drain(o, 0)
 	if o.fetch.aside != nil && from == o {
 		m.bringOn(o, &d)
 	}
@@ -126,38 +131,6 @@ func changeKind(add bool) EffectKind {
 	return FxRemove
 }
 
-// hold keeps a delta that lies beyond a gap until the gap is closed. A delta that does not fit is asked for
-// again.
-func (m *Machine) hold(o *node, d heldDelta) {
-	size := 0
-	for _, op := range d.delta.Ops {
-		size += len(op.Element) + 32 // the string's header and the op's flag included
-	}
-	if o.heldBytes+size > m.cfg.BufferedBytes {
-		return
-	}
-	if last := len(o.held) - 1; last >= 0 {
-		end := o.held[last].delta.To()
-		if d.delta.From > end || d.delta.To() <= end {
-			return
-		}
-	}
-	o.held = append(o.held, d)
-	o.heldBytes += size
-}
-
-// drain applies what was held, as far as it continues.
-func (m *Machine) drain(o *node) {
-	for len(o.held) > 0 && o.held[0].delta.From <= o.part.Version() {
-		m.apply(o, &o.held[0])
-		o.held[0] = heldDelta{}
-		o.held = o.held[1:]
-	}
-	if len(o.held) == 0 {
-		o.dropHeld()
-	}
-}
-
 // progress looks what is still missing after the part has changed.
 func (m *Machine) progress(o *node, from string) {
 	f := &o.fetch
@@ -190,7 +163,7 @@ func (m *Machine) onChunk(from *node, f *frame) {
 // insertsPerEffect is how many entries can be inserted into a part in the time that one effect takes.
 const insertsPerEffect = 2
 
-// mayInsert reports whether another chunk fits in this loop iteration. A whole window of them would stall the loop.
+// mayInsert reports whether another chunk or buffered delta fits in this loop iteration. A whole window of them would stall the loop.
 func (m *Machine) mayInsert() bool { return m.inserted < insertsPerEffect*m.cfg.Portion }
 
 // insertQueued continues with the chunks that did not fit in an earlier iteration.
@@ -227,6 +200,7 @@ func (m *Machine) insertChunk(o, from *node, f *frame) {
 		m.maybeAsk(o)
 		return
 	}
+	m.holdForSnapshot(o, f)
 	o.fetch.deadline = m.now + int64(m.cfg.AskTimeout)
 	o.fetch.credit--
 	if b.Complete() {
@@ -263,7 +237,7 @@ func (m *Machine) complete(o *node, from string) {
 	o.dropFetch()
 	o.failed = ""
 	m.swap(o, p, from)
-	m.drain(o)
+	m.drain(o, 0)
 	m.progress(o, from)
 }
 

@@ -36,6 +36,7 @@ type Stats struct {
 	Recalls      uint64 // forgotten parts that were restored
 	Distrusts    uint64 // replicas that differed from another at the same version
 	CaughtUp     uint64 // snapshots installed after the replica had advanced, or with deltas buffered
+	Overflows    uint64 // deltas that did not fit in the buffer during the transfer of a snapshot
 }
 
 // Stats returns a copy of the counters.

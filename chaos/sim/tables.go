@@ -368,7 +368,7 @@ func (t *tablesCheck) lookAtMemory(p *process, v *simnode.View) {
 		p.alarms = v.Alarms
 		w.violate("%v says that tables disagree", p)
 	}
-	if most := len(v.Peers) * w.draw.bufferedBytes; v.Backlog.HeldBytes > most {
+	if most := len(v.Peers)*w.draw.bufferedBytes + v.Backlog.SnapshotBytes; v.Backlog.HeldBytes > most {
 		w.violate("%v holds back %d bytes of deltas, of %d", p, v.Backlog.HeldBytes, most)
 	}
 	if most := w.draw.retainedEvents; most != 0 && v.Retention.Events > most {

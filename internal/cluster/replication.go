@@ -18,6 +18,7 @@ type replication struct {
 	gossip     *gossip.Machine
 	driver     machine.Driver[gossip.Input, gossip.Effect]
 	wakeAt     int64
+	heldBytes  int        // that are charged for buffered deltas
 	replicator Replicator // of subscriptions and registrations; nil: gossip
 
 	// reached are the versions of peers' tables that gossip has delivered. They count after the next commit.
@@ -53,7 +54,17 @@ func (r *replication) pending() bool {
 func (c *Cluster) feedGossip(in gossip.Input) {
 	in.Now = c.Now()
 	c.replication.driver.Feed(in)
+	c.chargeHeldDeltas()
 	c.afterGossip()
+}
+
+// chargeHeldDeltas counts the changes that wait for a peer's snapshot against the budget of the tables.
+func (c *Cluster) chargeHeldDeltas() {
+	r := &c.replication
+	if held := r.gossip.HeldBytes(); held != r.heldBytes {
+		c.realms.Tables.Add(held - r.heldBytes)
+		r.heldBytes = held
+	}
 }
 
 func (c *Cluster) flushGossip(now int64) {

@@ -135,6 +135,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "history reads", Value: reads},
 		alarm.Count{Label: "cleared histories", Value: s.Cluster.Histories.ClearsRefused},
 		alarm.Count{Label: "kept subscriptions without a subscriber", Value: s.Cluster.LapsedEarly},
+		alarm.Count{Label: "changes during a table transfer", Value: s.Cluster.Gossip.Overflows},
 		alarm.Count{Label: "revocations per realm", Value: s.Cluster.RevocationsRefused.RealmFull},
 		alarm.Count{Label: "revocations of all realms", Value: s.Cluster.RevocationsRefused.NodeFull},
 		alarm.Count{Label: "limits.link_total", Value: s.Cluster.OverBudget + s.Cluster.Mesh.WindowsShed},

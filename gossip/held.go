@@ -1,0 +1,116 @@
+package gossip
+
+import (
+	"kleeblatt/crdt"
+)
+
+// This file buffers the deltas that arrive ahead of missing changes. The owner's log is short, so the buffer is the only
+// source of the changes that the owner makes while a large snapshot is transferred.
+
+const (
+	// maxHeldBytes bounds the deltas that are buffered for one snapshot, however large that is.
+	maxHeldBytes = 1 << 30
+	// opOverhead and deltaOverhead approximate the memory of an op besides its element, and of a heldDelta.
+	opOverhead    = 32
+	deltaOverhead = 96
+)
+
+type heldDelta struct {
+	delta   crdt.Delta
+	hash    crdt.Hash
+	hasHash bool
+}
+
+func (d *heldDelta) bytes() int {
+	n := deltaOverhead
+	for _, op := range d.delta.Ops {
+		n += opOverhead + len(op.Element)
+	}
+	return n
+}
+
+// draining reports whether buffered deltas continue the part, and wait only for a later loop iteration.
+func (n *node) draining() bool { return len(n.held) > 0 && n.held[0].delta.From <= n.part.Version() }
+
+// HeldBytes returns the approximate memory of the deltas that are buffered for all peers.
+func (m *Machine) HeldBytes() int { return m.heldBytes }
+
+// hold buffers a delta that lies beyond the part's version. A delta that does not fit is requested again.
+func (m *Machine) hold(o *node, d heldDelta) {
+	if last := len(o.held) - 1; last >= 0 {
+		end := o.held[last].delta.To()
+		if d.delta.From > end || d.delta.To() <= end {
+			return
+		}
+	}
+	size := d.bytes()
+	if o.heldBytes+size > max(m.cfg.BufferedBytes, o.snapshotBytes) {
+		if o.fetch.builder != nil {
+			m.stats.Overflows++
+		}
+		return
+	}
+	o.held = append(o.held, d)
+	o.heldBytes += size
+	m.heldBytes += size
+}
+
+// holdForSnapshot is called after each chunk. It raises the limit of the buffer to the estimated size of the snapshot,
+// beyond which another snapshot is cheaper than the deltas.
+func (m *Machine) holdForSnapshot(o *node, f *frame) {
+	if f.offset == 0 {
+		o.fetch.bytes = 0
+		// Deltas that end before the snapshot would keep those after it out of the buffer.
+		for len(o.held) > 0 && o.held[len(o.held)-1].delta.To() < f.version {
+			m.takeHeld(o)
+		}
+	}
+	for _, e := range f.entries {
+		o.fetch.bytes += uint64(opOverhead + len(e.Element))
+	}
+	if n := uint64(o.fetch.builder.Len()); n > 0 {
+		estimate := min(o.fetch.bytes/n*min(f.total, crdt.EntriesMax), maxHeldBytes)
+		o.snapshotBytes = max(o.snapshotBytes, int(estimate))
+	}
+}
+
+// takeHeld removes the first buffered delta and returns it.
+func (m *Machine) takeHeld(o *node) heldDelta {
+	d := o.held[0]
+	o.held[0] = heldDelta{}
+	o.held = o.held[1:]
+	size := d.bytes()
+	o.heldBytes -= size
+	m.heldBytes -= size
+	return d
+}
+
+// drain applies the buffered deltas that continue the part, as many as fit in this loop iteration. It frees at least
+// that many bytes regardless, so that deltas cannot arrive faster than they are applied.
+func (m *Machine) drain(o *node, bytes int) {
+	for target := o.heldBytes - bytes; o.draining() && (m.mayInsert() || o.heldBytes > target); {
+		d := m.takeHeld(o)
+		m.inserted += len(d.delta.Ops)
+		m.apply(o, &d)
+	}
+	if len(o.held) == 0 {
+		m.dropHeld(o)
+	}
+}
+
+// continueDraining applies the deltas that did not fit in an earlier loop iteration.
+func (m *Machine) continueDraining(o *node) {
+	if o.draining() {
+		m.drain(o, 0)
+		m.progress(o, o.name)
+	}
+}
+
+func (m *Machine) dropHeld(o *node) {
+	m.heldBytes -= o.heldBytes
+	o.held = nil
+	o.heldBytes = 0
+	if o.fetch.builder == nil {
+		o.snapshotBytes = 0
+	}
+}

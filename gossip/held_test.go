@@ -1,0 +1,109 @@
+package gossip
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/crdt"
+)
+
+// joining is a machine that fetches the part of a, whose 2,000 elements take about 260 KB.
+type joining struct {
+	*solo
+	owner    *crdt.Part
+	snapshot *crdt.Snapshot
+	offset   int
+}
+
+const joiningPortion = 16
+
+func newJoining(t *testing.T) *joining {
+	j := &joining{solo: newSolo(t), owner: partOf(life(1))}
+	j.m.cfg.BufferedBytes = 1000
+	j.m.cfg.Portion = joiningPortion
+	for range 2000 {
+		j.grow()
+	}
+	j.up("a", life(1), j.owner.Version())
+	return j
+}
+
+func (j *joining) grow() {
+	_, _ = j.owner.Add(fmt.Sprint(strings.Repeat("x", 96), 1000+j.owner.Version()))
+}
+
+// change sends that many deltas within one loop iteration.
+func (j *joining) change(deltas int) {
+	for range deltas {
+		j.grow()
+		j.control("a", deltaOf("a", j.owner, j.owner.Version()-1))
+	}
+}
+
+// transfer sends the snapshot up to an offset, one chunk per loop iteration.
+func (j *joining) transfer(upTo int) {
+	if j.snapshot == nil {
+		j.snapshot = j.owner.Snapshot()
+	}
+	for j.offset < min(upTo, j.snapshot.Len()) {
+		entries := j.snapshot.Chunk(j.offset, 1000)
+		j.now++
+		j.control("a", appendChunk(nil, "a", j.snapshot, j.offset, entries))
+		j.offset += len(entries)
+	}
+}
+
+func (j *joining) version() uint64 { return j.m.nodes["a"].part.Version() }
+
+func TestChangesDuringSnapshotNeedNoSecondOne(t *testing.T) {
+	j := newJoining(t)
+	j.change(50) // these overflow the buffer before the snapshot begins
+	j.transfer(1000)
+	j.change(800)
+	j.transfer(crdt.EntriesMax)
+	for range 1000 {
+		before := j.version()
+		j.after(time.Microsecond)
+		if applied := j.version() - before; applied > insertsPerEffect*joiningPortion {
+			t.Fatalf("%d changes were applied in one loop iteration", applied)
+		}
+	}
+	stats := j.m.Stats()
+	if j.version() != j.owner.Version() || stats.Asks != 1 || stats.Overflows != 0 || !j.m.Settled() || j.m.HeldBytes() != 0 {
+		t.Errorf("at version %d of %d, with %d bytes buffered: %+v", j.version(), j.owner.Version(), j.m.HeldBytes(), stats)
+	}
+}
+
+func TestBufferShrinksHoweverFastDeltasArrive(t *testing.T) {
+	j := newJoining(t)
+	j.transfer(1000)
+	j.change(1000)
+	j.transfer(crdt.EntriesMax)
+	before := j.m.HeldBytes()
+	j.change(3000)
+	if held := j.m.HeldBytes(); before == 0 || held > before {
+		t.Errorf("the buffer went from %d to %d bytes", before, held)
+	}
+	for range 1000 {
+		j.after(time.Microsecond)
+	}
+	if j.version() != j.owner.Version() || j.m.Stats().Asks != 1 {
+		t.Errorf("at version %d of %d: %+v", j.version(), j.owner.Version(), j.m.Stats())
+	}
+}
+
+func TestBufferIsBoundedByTheSnapshot(t *testing.T) {
+	j := newJoining(t)
+	j.transfer(1000)
+	j.change(5000)
+	const size = 2000 * (100 + opOverhead)
+	if held := j.m.HeldBytes(); held > size || held < size*9/10 || held != j.m.Backlog().HeldBytes || j.m.Stats().Overflows != 1 {
+		t.Errorf("%d bytes are buffered for a snapshot of %d: %+v", held, size, j.m.Stats())
+	}
+	j.after(defaultAskTimeout)
+	if held := j.m.HeldBytes(); held != 0 {
+		t.Errorf("%d bytes are buffered after the transfer has failed", held)
+	}
+}
