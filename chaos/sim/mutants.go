@@ -116,9 +116,9 @@ var mutants = []mutant{
 
 	// Members of topics.
 	{"internal/cluster/hiding.go", "		m.cluster.rooms.RemoteRemove(element, h.since, m.cluster.Now())\n", "", "presence: the members on a hidden node stay listed"},
-	{"internal/tables/rooms.go", "	t.away.add(m, since+t.grace)\n", "	t.away.add(m, since)\n", "presence: members have no grace"},
+	{"internal/tables/rooms.go", "	t.away.add(away, since+t.grace)\n", "	t.away.add(away, since)\n", "presence: members have no grace"},
 	{"internal/tables/rooms.go", "old.Version > m.Version):", "old.Version >= m.Version):", "presence: members are not restored when a partition heals"},
-	{"internal/tables/rooms.go", "	case old != nil:\n		t.leave(old, now)\n", "", "presence: other nodes miss an explicit leave"},
+	{"internal/tables/rooms.go", "	case old != nil:\n		t.leave(r, old, now)\n", "", "presence: other nodes miss an explicit leave"},
 	{"internal/tables/roomupdates.go", "			updated = append(updated, u)\n", "", "presence: members are not sent new states"},
 
 	// Resumable delivery.

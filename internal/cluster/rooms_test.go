@@ -366,6 +366,26 @@ func TestRoomHealsAfterPartition(t *testing.T) {
 	ann.sees(roomGrace, "-bob")
 }
 
+// A node tracks the members who are away in rooms without clients of its own too.
+func TestRoomDoesNotFlickerOnNodeThatHadNoMembers(t *testing.T) {
+	w := newRoomWorld(t, nil, "a", "b")
+	ann, bob := w.pair(0)
+	guest := w.client("", 0).join("true")
+	ann.changes = nil
+	w.crash(0)
+	w.Advance(5 * time.Second)
+	ann.connect(1).join("true")
+	ann.sees(5*time.Second, "")
+	bob.connect(1).join("true")
+	ann.sees(5*time.Second, "")
+	guest.connect(1).join("true") // with a new authid
+	if n := len(ann.view.All()); n != 3 {
+		t.Errorf("ann sees %d members, want 3", n)
+	}
+	ann.changes = nil
+	ann.sees(roomGrace, "")
+}
+
 // A node that has just started does not know who is about to reconnect.
 func TestRoomDoesNotFlickerOnNewNode(t *testing.T) {
 	w := newRoomWorld(t, nil, "a")

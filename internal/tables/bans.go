@@ -102,19 +102,31 @@ func (d *Directory) banSessions(realm int, names map[string]bool, nodes broker.N
 
 // Ban ends the memberships of banned users that are in their grace period or on an unreachable node. It visits all rooms.
 func (t *Rooms) Ban(bans Bans, unreachable broker.NodeSet, now int64) {
-	var ended []*membership
+	absent := func(s *seat) bool { return s.isAway() || unreachable.Has(uint8(s.node)) }
+	var ended []membership
 	for _, r := range t.rooms {
-		for _, name := range common(r.users, bans[r.key.realm]) {
-			for _, m := range r.users[name].memberships {
-				if m.isAway() || unreachable.Has(uint8(m.node)) {
-					ended = append(ended, m)
-				}
+		banned := bans[r.key.realm]
+		collect := func(m membership) bool {
+			if _, ok := banned[m.AuthID]; ok && absent(&m.seat) {
+				ended = append(ended, m)
+			}
+			return true
+		}
+		if len(banned) < len(r.seats.all) {
+			for name := range banned {
+				r.seats.ofUser(name, collect)
+			}
+			continue
+		}
+		for i := range r.seats.all {
+			if s := &r.seats.all[i]; absent(s) {
+				collect(s.parse())
 			}
 		}
 	}
-	slices.SortFunc(ended, func(a, b *membership) int { return cmp.Compare(a.element, b.element) })
+	slices.SortFunc(ended, func(a, b membership) int { return cmp.Compare(a.element, b.element) })
 	for _, m := range ended {
-		t.finish(m, now)
+		t.finish(t.rooms[roomKey{m.Realm, m.Topic}], &m, now)
 	}
 }
 

@@ -71,12 +71,12 @@ func (x *markers) wakeAt() int64 {
 }
 
 // finish drops a membership whose client has left for good.
-func (t *Rooms) finish(m *membership, now int64) {
+func (t *Rooms) finish(r *room, m *membership, now int64) {
 	if m.local && m.Client != "" && m.Joins > 1 {
 		marker := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyState, Client: m.Client, Joins: m.Joins, Left: true}
 		t.markers.pending = append(t.markers.pending, marker.Encode())
 	}
-	t.drop(m, now)
+	t.drop(r, m, now)
 }
 
 // addMarker records a marker, and ends the memberships that it covers.
@@ -92,14 +92,14 @@ func (t *Rooms) addMarker(marker *wire.Member, now int64, out []Effect) []Effect
 	if r == nil {
 		return out
 	}
-	for _, m := range slices.Clone(r.clients[k.client]) {
+	for _, m := range r.seats.ofClient(k.client) {
 		if m.Joins >= marker.Joins {
 			continue
 		}
 		if m.local && !m.isAway() {
 			out = append(out, proposeMember(false, m.element))
 		}
-		t.drop(m, now)
+		t.drop(r, &m, now)
 	}
 	return out
 }

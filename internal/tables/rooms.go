@@ -19,7 +19,7 @@ import (
 //	                     └─▶ element with Left ─▶ dropped                  └─▶ its client joins again ─▶ dropped
 //
 // Only an explicit leave needs a message of its own. A node that misses it sees the removal, so it is late by
-// resume_grace at most. roomupdates.go turns the changes into batches for the workers.
+// resume_grace at most. seats.go stores the memberships, and roomupdates.go turns their changes into batches for the workers.
 
 const (
 	// maxRoomBytes bounds the encoded list of a room's members, so that it fits in a client's outbox.
@@ -46,9 +46,9 @@ type Rooms struct {
 	unknown uint64
 
 	rooms map[roomKey]*room
-	most  int                    // rooms, since the map was last rebuilt
-	away  deadlines[*membership] // by the end of their grace
-	due   deadlines[*room]       // those with changes or list requests, by the time of their next update
+	most  int                 // rooms, since the map was last rebuilt
+	away  deadlines[*absence] // by the end of their grace
+	due   deadlines[*room]    // those with changes or list requests, by the time of their next update
 
 	// Until completeAt, this node may not know all users that are away. It is 0 afterwards.
 	completeAt int64
@@ -58,44 +58,25 @@ type roomKey struct{ realm, topic string }
 
 type room struct {
 	deadline
-	key      roomKey
-	users    map[string]*roomUser
-	sessions map[uint64]*membership
-	clients  map[string][]*membership // by Member.Client; there are several only while a client moves
-	bytes    int                      // the sum of its users' bytes
+	key   roomKey
+	seats seats
+	bytes int // the sum of its users' bytes
 
 	watchers  broker.WorkerSet // the workers that have members
+	users     int32            // as of the last update
 	wantsList bool
-	partial   bool // a list was sent before Rooms.completeAt
-	changed   []*roomUser
-	list      []byte // the encoded members; nil if they have changed since
-	quietAt   int64  // the earliest time of the next update
+	partial   bool         // a list was sent before Rooms.completeAt
+	changes   *roomChanges // nil if there are none since the last update
+	list      []byte       // the encoded members; nil if they have changed since
+	quietAt   int64        // the earliest time of the next update
 }
 
-// roomUser is a user with at least one membership, or one whose leave has not been announced yet.
-type roomUser struct {
-	authID      string
-	memberships []*membership
-	connected   int    // how many of them are not away
-	order       uint64 // the highest Member.Order so far
-	bytes       int    // its largest entry in the list so far
-	announced   string // its state in the last update; "" if it was no member then
-	changed     bool   // it is in room.changed
-}
-
-// membership is one element of the kind Presence. It is away while it has a deadline.
-type membership struct {
+// absence is the grace period of a membership whose element is gone.
+type absence struct {
 	deadline
-	wire.Member
-	element string
-	local   bool
-	node    route.NodeSlot
 	room    *room
-	user    *roomUser
-	place   int // in user.memberships
+	session uint64
 }
-
-func (m *membership) isAway() bool { return m.at != 0 }
 
 // follows reports whether m is a later join of the same client than o.
 func follows(m, o *wire.Member) bool {
@@ -123,10 +104,10 @@ func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []E
 		response.Err = wamp.ErrUnavailable
 	case old == nil:
 		out = t.join(r, &m, now, out)
-	case old.State != m.State || m.Order == 0 && old.Order < old.user.order:
+	case old.State != m.State || m.Order == 0 && old.Order < r.user(old.AuthID).order:
 		m.Client = old.Client
 		m.Joins = old.Joins
-		m.Order = t.nextOrder(old.user)
+		m.Order = t.nextOrder(r, old.AuthID)
 		removal := proposeMember(false, old.element)
 		out = append(t.publish(r, &m, now, out), removal) // last, so that other nodes never see the session as away
 	}
@@ -154,13 +135,13 @@ func (t *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
 	case m == nil:
 	case op.Kind == route.OpLoseRoom:
 		out = append(out, proposeMember(false, m.element))
-		t.lose(m, now, now)
+		t.lose(r, m, now, now)
 	default:
 		t.version++
 		left := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyState, Version: t.version, Left: true}
 		marker := left.Encode()
 		out = append(out, proposeMember(true, marker), proposeMember(false, m.element), proposeMember(false, marker))
-		t.leave(m, now)
+		t.leave(r, m, now)
 	}
 	t.schedule(r, now)
 	return out
@@ -177,13 +158,13 @@ func (t *Rooms) RemoteAdd(node route.NodeSlot, element string, now int64, out []
 		return t.addMarker(&m, now, out), nil
 	}
 	r := t.open(roomKey{m.Realm, m.Topic}, now)
-	switch old := r.sessions[m.Session]; {
+	switch old := r.seats.ofSession(m.Session); {
 	case old != nil && (old.local && !old.isAway() || old.Version > m.Version): // a whole set arrives in any order
 	case !m.Left && t.markers.covers(&m):
 	case !m.Left:
-		out = t.add(r, &membership{Member: m, element: element, node: node}, now, out)
+		out = t.add(r, &membership{seat{element: element, node: node}, m}, now, out)
 	case old != nil:
-		t.leave(old, now)
+		t.leave(r, old, now)
 	}
 	return out, nil
 }
@@ -200,8 +181,8 @@ func (t *Rooms) RemoteRemove(element string, since, now int64) {
 	if err != nil || r == nil {
 		return
 	}
-	if m := r.sessions[x.Session]; m != nil && m.element == element && !m.isAway() {
-		t.lose(m, since, now)
+	if m := r.seats.ofSession(x.Session); m != nil && m.element == element && !m.isAway() {
+		t.lose(r, m, since, now)
 	}
 }
 
@@ -214,7 +195,7 @@ func (t *Rooms) open(k roomKey, now int64) *room {
 	r := t.rooms[k]
 	if r == nil {
 		k = roomKey{strings.Clone(k.realm), strings.Clone(k.topic)}
-		r = &room{key: k, users: map[string]*roomUser{}, sessions: map[uint64]*membership{}, clients: map[string][]*membership{}}
+		r = &room{key: k}
 		t.rooms[k] = r
 		t.realms.ChargeTablesByName(k.realm, route.RoomCost(k.realm, k.topic))
 	}
@@ -232,7 +213,7 @@ func (t *Rooms) close(r *room) {
 
 // local returns the membership of a connected session of this node, or nil.
 func (r *room) local(session uint64) *membership {
-	if m := r.sessions[session]; m != nil && m.local && !m.isAway() {
+	if m := r.seats.ofSession(session); m != nil && m.local && !m.isAway() {
 		return m
 	}
 	return nil
@@ -242,12 +223,13 @@ func entryBytes(m *wire.Member) int { return listEntryBytes + len(m.AuthID) + le
 
 // fits reports whether the list has space for m. It always has for a user who returns with the same state.
 func (r *room) fits(m *wire.Member) bool {
-	more := entryBytes(m)
-	if u := r.users[m.AuthID]; u != nil {
-		more -= u.bytes
-	} else if earlier := r.clients[m.Client]; len(earlier) > 0 { // an anonymous client has a new authid in each session
-		more -= earlier[0].user.bytes
+	held := r.user(m.AuthID).bytes
+	if held == 0 {
+		if earlier := r.seats.ofClient(m.Client); len(earlier) > 0 { // an anonymous client has a new authid in each session
+			held = r.user(earlier[0].AuthID).bytes
+		}
 	}
+	more := entryBytes(m) - held
 	return more <= 0 || r.bytes+more <= maxRoomBytes
 }
 
@@ -263,113 +245,98 @@ func (t *Rooms) join(r *room, m *wire.Member, now int64, out []Effect) []Effect 
 }
 
 func (t *Rooms) orderOfJoin(r *room, m *wire.Member) uint64 {
-	for _, earlier := range slices.Backward(r.clients[m.Client]) {
-		if earlier.State == m.State { // a reconnect is no update, so it must not override the state of another tab
-			return earlier.Order
+	var latest *wire.Member
+	for _, earlier := range r.seats.ofClient(m.Client) {
+		if earlier.State == m.State && (latest == nil || follows(&earlier.Member, latest)) {
+			latest = &earlier.Member
 		}
+	}
+	if latest != nil { // a reconnect is no update, so it must not override the state of another tab
+		return latest.Order
 	}
 	if m.State == route.EmptyState { // a tab without a state does not hide that of another
 		return 0
 	}
-	return t.nextOrder(r.users[m.AuthID])
+	return t.nextOrder(r, m.AuthID)
 }
 
-// nextOrder returns the order of a new state. u may be nil.
-func (t *Rooms) nextOrder(u *roomUser) uint64 {
-	order := max(t.host.StateOrder(), 1)
-	if u != nil {
-		order = max(order, u.order+1)
-	}
-	return order
+// nextOrder returns the order of a user's new state.
+func (t *Rooms) nextOrder(r *room, authID string) uint64 {
+	return max(t.host.StateOrder(), 1, r.user(authID).order+1)
 }
 
 // replaced reports whether the client of m is connected in a later session.
 func (r *room) replaced(m *wire.Member) bool {
-	return slices.ContainsFunc(r.clients[m.Client], func(o *membership) bool { return !o.isAway() && follows(&o.Member, m) })
+	return slices.ContainsFunc(r.seats.ofClient(m.Client), func(o membership) bool { return !o.isAway() && follows(&o.Member, m) })
 }
 
 // publish adds an element to this node's set.
 func (t *Rooms) publish(r *room, m *wire.Member, now int64, out []Effect) []Effect {
 	t.version++
 	m.Version = t.version
-	x := &membership{element: m.Encode(), local: true}
-	x.Member, _ = wire.ParseMember(x.element) // so that its strings share the element's memory
-	return t.add(r, x, now, append(out, proposeMember(true, x.element)))
+	x := (&seat{element: m.Encode(), local: true}).parse()
+	return t.add(r, &x, now, append(out, proposeMember(true, x.element)))
 }
 
 // add replaces the earlier membership of m's session, and those of its client's earlier sessions. Such a session can
 // look alive for a minute after its client has left it. Only its own node may remove its element.
 func (t *Rooms) add(r *room, m *membership, now int64, out []Effect) []Effect {
-	if old := r.sessions[m.Session]; old != nil {
-		t.drop(old, now)
+	if old := r.seats.ofSession(m.Session); old != nil {
+		t.drop(r, old, now)
 	}
-	for _, o := range slices.Clone(r.clients[m.Client]) {
+	for _, o := range r.seats.ofClient(m.Client) {
 		if !follows(&m.Member, &o.Member) || !o.isAway() && !o.local {
 			continue
 		}
 		if !o.isAway() {
 			out = append(out, proposeMember(false, o.element))
 		}
-		t.drop(o, now)
+		t.drop(r, &o, now)
 	}
-	u := r.users[m.AuthID]
-	if u == nil {
-		u = &roomUser{authID: strings.Clone(m.AuthID)}
-		r.users[u.authID] = u
-	}
-	m.room, m.user, m.place = r, u, len(u.memberships)
-	u.memberships = append(u.memberships, m)
-	u.connected++
+	u := t.touch(r, m.AuthID, now)
 	u.order = max(u.order, m.Order)
 	if more := entryBytes(&m.Member) - u.bytes; more > 0 {
-		u.bytes, r.bytes = u.bytes+more, r.bytes+more
+		u.bytes += more
+		r.bytes += more
 	}
-	r.sessions[m.Session] = m
-	if m.Client != "" {
-		r.clients[strings.Clone(m.Client)] = append(r.clients[m.Client], m)
-	}
-	t.touch(r, u, now)
+	r.seats.add(m)
 	return out
 }
 
 // lose starts the grace of a membership whose element is gone.
-func (t *Rooms) lose(m *membership, since, now int64) {
-	if m.room.replaced(&m.Member) {
-		t.drop(m, now)
+func (t *Rooms) lose(r *room, m *membership, since, now int64) {
+	if r.replaced(&m.Member) {
+		t.drop(r, m, now)
 		return
 	}
-	m.user.connected--
-	t.away.add(m, since+t.grace)
-	t.realms.ChargeTablesByName(m.room.key.realm, route.MemberCost(len(m.element))) // in place of the element
+	away := &absence{room: r, session: m.Session}
+	r.seats.all[r.seats.place(m.Session)].away = away
+	t.away.add(away, since+t.grace)
+	t.realms.ChargeTablesByName(r.key.realm, route.MemberCost(len(m.element))) // in place of the element
 }
 
 // leave ends a membership at once. If it was its user's last connected one, the user's closed tabs are not waited for.
-func (t *Rooms) leave(m *membership, now int64) {
-	u := m.user
-	t.finish(m, now)
-	for u.connected == 0 && len(u.memberships) > 0 {
-		t.finish(u.memberships[0], now)
+func (t *Rooms) leave(r *room, m *membership, now int64) {
+	t.finish(r, m, now)
+	var closed []membership
+	connected := false
+	r.seats.ofUser(m.AuthID, func(o membership) bool {
+		closed = append(closed, o)
+		connected = !o.isAway()
+		return !connected
+	})
+	for i := 0; !connected && i < len(closed); i++ {
+		t.finish(r, &closed[i], now)
 	}
 }
 
-func (t *Rooms) drop(m *membership, now int64) {
-	r, u := m.room, m.user
+func (t *Rooms) drop(r *room, m *membership, now int64) {
+	t.touch(r, m.AuthID, now)
 	if m.isAway() {
-		t.away.remove(m)
+		t.away.remove(m.away)
 		t.realms.ChargeTablesByName(r.key.realm, -route.MemberCost(len(m.element)))
-	} else {
-		u.connected--
 	}
-	last := len(u.memberships) - 1
-	u.memberships[m.place], u.memberships[last].place = u.memberships[last], m.place
-	u.memberships[last], u.memberships = nil, u.memberships[:last]
-	delete(r.sessions, m.Session)
-	if rest := slices.DeleteFunc(r.clients[m.Client], func(o *membership) bool { return o == m }); len(rest) > 0 {
-		r.clients[strings.Clone(m.Client)] = rest
-	} else {
-		delete(r.clients, m.Client)
-	}
-	t.touch(r, u, now)
+	r.seats.remove(r.seats.place(m.Session))
 }
 
 // deadline is an item's place in a deadlines heap. at is 0 while it is in none.

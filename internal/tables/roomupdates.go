@@ -2,7 +2,6 @@ package tables
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"time"
 
@@ -25,12 +24,63 @@ const (
 	roomWork = 4096
 )
 
-// touch records that a user's entry in the list may have changed.
-func (t *Rooms) touch(r *room, u *roomUser, now int64) {
-	if r.list = nil; !u.changed {
-		u.changed, r.changed = true, append(r.changed, u)
+// roomChanges are the users of a room whose memberships have changed since its last update.
+type roomChanges struct {
+	users    []*roomUser // in the order of their first changes
+	byAuthID map[string]*roomUser
+}
+
+// roomUser summarizes the memberships of one user. It is stored only in roomChanges, where order and bytes also cover the
+// memberships that have ended since the last update.
+type roomUser struct {
+	authID string
+	state  string // in the last update; "" if it was no member then
+	order  uint64 // the highest Member.Order
+	bytes  int    // its largest entry in the list
+}
+
+// compareStates orders the states of a user by when they were set. Equal orders are not ranked by session, because a
+// reconnect changes that.
+func compareStates(a, b *roomUser) int {
+	return cmp.Or(cmp.Compare(a.order, b.order), cmp.Compare(a.state, b.state))
+}
+
+// summarize returns the summary of a user's current memberships, with the state that was set last.
+func (r *room) summarize(authID string) roomUser {
+	u := roomUser{authID: authID}
+	r.seats.ofUser(authID, func(m membership) bool {
+		if compareStates(&roomUser{state: m.State, order: m.Order}, &u) > 0 {
+			u.state = m.State
+			u.order = m.Order
+		}
+		u.bytes = max(u.bytes, entryBytes(&m.Member))
+		return true
+	})
+	return u
+}
+
+// user returns the summary of a user, who need not be a member.
+func (r *room) user(authID string) roomUser {
+	if r.changes != nil && r.changes.byAuthID[authID] != nil {
+		return *r.changes.byAuthID[authID]
 	}
+	return r.summarize(authID)
+}
+
+// touch must be called before a user's memberships change. It records the user's entry in the list, for the next update.
+func (t *Rooms) touch(r *room, authID string, now int64) *roomUser {
+	r.list = nil
 	t.schedule(r, now)
+	if r.changes == nil {
+		r.changes = &roomChanges{byAuthID: map[string]*roomUser{}}
+	}
+	u := r.changes.byAuthID[authID]
+	if u == nil {
+		u = new(r.summarize(authID))
+		r.changes.byAuthID[authID] = u
+		r.changes.users = append(r.changes.users, u)
+	}
+	return u
 }
 
 func (t *Rooms) schedule(r *room, now int64) {
@@ -60,7 +110,8 @@ func (t *Rooms) Flush(now int64, send func(to broker.WorkerSet, update *route.Pr
 		t.complete(now)
 	}
 	for work := 0; work < roomWork && len(t.away) > 0 && t.away.next() <= now; work++ {
-		t.finish(t.away[0], now)
+		r := t.away[0].room
+		t.finish(r, r.seats.ofSession(t.away[0].session), now)
 	}
 	out := t.flushMarkers(now, nil)
 	// Updates wait for all expiries, so that the users of a failed node leave together.
@@ -74,17 +125,22 @@ func (t *Rooms) sendUpdates(now int64, send func(to broker.WorkerSet, update *ro
 	for work := 0; work < roomWork && len(t.due) > 0 && t.due.next() <= now; {
 		r := t.due[0]
 		t.due.remove(r)
-		work += 4 + len(r.changed)
+		work += 4
+		if r.changes != nil {
+			work += len(r.changes.users)
+		}
 		update := route.PresenceUpdate{Realm: r.key.realm, Topic: r.key.topic, Changes: r.commit(), Partial: t.completeAt != 0}
 		if r.wantsList && r.watchers != 0 {
 			update.Members, r.partial = r.members(), update.Partial
 		}
 		switch r.wantsList = false; {
-		case r.watchers == 0 && len(r.users) == 0:
+		case r.watchers == 0 && r.users == 0:
 			t.close(r)
+		case r.watchers == 0 && len(r.seats.all) > maxScannedSeats: // a commit parses all memberships of a changed user
+			r.quietAt = now + int64(minUpdateInterval)
 		case r.watchers != 0 && (update.Changes != nil || update.Members != nil):
-			work += len(r.users)
-			r.quietAt = now + int64(min(max(time.Duration(len(r.users))*updateIntervalPerUser, minUpdateInterval), maxUpdateInterval))
+			work += int(r.users)
+			r.quietAt = now + int64(min(max(time.Duration(r.users)*updateIntervalPerUser, minUpdateInterval), maxUpdateInterval))
 			send(r.watchers, new(update))
 		}
 	}
@@ -108,40 +164,29 @@ func (t *Rooms) complete(now int64) {
 	}
 }
 
-// state returns the state that the user has set last in any of its sessions, or "" if it is no member.
-func (u *roomUser) state() string {
-	if !u.changed {
-		return u.announced
-	}
-	if len(u.memberships) == 0 {
-		return ""
-	}
-	// Equal orders are not ranked by session, because a reconnect changes that.
-	return slices.MaxFunc(u.memberships, func(a, b *membership) int {
-		return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.State, b.State))
-	}).State
-}
-
 // commit returns the encoded changes since the last commit. It returns nil if there are none, or no worker needs them.
 func (r *room) commit() []byte {
+	if r.changes == nil {
+		return nil
+	}
 	var joined, updated, left []*roomUser
-	for _, u := range r.changed {
-		state := u.state()
+	for _, u := range r.changes.users {
+		before := *u
+		*u = r.summarize(u.authID)
+		r.bytes += u.bytes - before.bytes
 		switch {
-		case state == u.announced:
-		case state == "":
+		case u.state == before.state:
+		case u.state == "":
 			left = append(left, u)
-		case u.announced == "":
+		case before.state == "":
 			joined = append(joined, u)
 		default:
 			updated = append(updated, u)
 		}
-		if u.announced, u.changed = state, false; state == "" {
-			delete(r.users, u.authID)
-			r.bytes -= u.bytes
-		}
 	}
-	if r.changed = nil; r.watchers == 0 || len(joined)+len(updated)+len(left) == 0 {
+	r.changes = nil
+	r.users += int32(len(joined) - len(left))
+	if r.watchers == 0 || len(joined)+len(updated)+len(left) == 0 {
 		return nil
 	}
 	b := msgp.AppendMapHeader(nil, 3)
@@ -156,12 +201,24 @@ func (r *room) commit() []byte {
 
 // members returns the encoded list of the current members, sorted by authid. The result is immutable.
 func (r *room) members() []byte {
-	if r.list == nil {
-		users := slices.AppendSeq(make([]*roomUser, 0, len(r.users)), maps.Values(r.users))
-		users = slices.DeleteFunc(users, func(u *roomUser) bool { return len(u.memberships) == 0 })
-		slices.SortFunc(users, func(a, b *roomUser) int { return cmp.Compare(a.authID, b.authID) })
-		r.list = appendUsers(make([]byte, 0, r.bytes), users)
+	if r.list != nil {
+		return r.list
 	}
+	each := make([]roomUser, len(r.seats.all))
+	users := make([]*roomUser, len(each))
+	for i := range each {
+		m := r.seats.all[i].parse()
+		each[i] = roomUser{authID: m.AuthID, state: m.State, order: m.Order}
+		users[i] = &each[i]
+	}
+	slices.SortFunc(users, func(a, b *roomUser) int {
+		if a.authID != b.authID {
+			return cmp.Compare(a.authID, b.authID)
+		}
+		return compareStates(b, a)
+	})
+	users = slices.CompactFunc(users, func(a, b *roomUser) bool { return a.authID == b.authID })
+	r.list = appendUsers(make([]byte, 0, r.bytes), users)
 	return r.list
 }
 
@@ -169,7 +226,7 @@ func appendUsers(b []byte, users []*roomUser) []byte {
 	b = msgp.AppendArrayHeader(b, uint32(len(users)))
 	for _, u := range users {
 		b = msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(b, 2), "authid"), u.authID)
-		b = append(msgp.AppendString(b, "state"), u.state()...)
+		b = append(msgp.AppendString(b, "state"), u.state...)
 	}
 	return b
 }
