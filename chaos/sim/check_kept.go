@@ -6,12 +6,13 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Nodes keep a subscription only while it has a subscriber with x_keep, and for resume_grace after that.
+// Nodes keep a subscription only while it has a subscriber with x_keep, and for three times resume_grace after that.
 
 const (
 	ruleKeptWanted = "nothing is kept that nobody wants"
 
 	defaultResumeGrace = 30 * time.Second
+	keptGraces         = 3
 )
 
 // checkKeptTopics compares the subscriptions that each node keeps with those that clients want, once a second.
@@ -42,10 +43,10 @@ func (l *ledger) wanted(p pattern, at int64) bool {
 		}
 		last = max(last, sub.over)
 	}
-	until := last + l.grace + l.wait.settled
+	until := last + keptGraces*l.grace + l.wait.settled
 	// After a fault, the subscribers of an unreachable node count until it is given up, and a node that joins starts a
 	// grace period of its own.
-	return at <= until || len(l.keeping[p]) > 0 && l.faulty != nil && l.faulty(at-l.grace-l.wait.gone, at)
+	return at <= until || len(l.keeping[p]) > 0 && l.faulty != nil && l.faulty(at-keptGraces*l.grace-l.wait.gone, at)
 }
 
 // mayBeKept reports whether a client has kept a subscription that matches a topic.

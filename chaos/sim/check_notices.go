@@ -28,8 +28,6 @@ const (
 	eventBytes    = 256
 	// graceMargin allows for the time between a client's SUBSCRIBE and its effect on other nodes.
 	graceMargin = int64(time.Second)
-	// positionAge is how far a connected client's position can lag behind a node: the interval and two ticks.
-	positionAge = int64(12 * time.Second)
 )
 
 func (d *deliveries) checkNotices() {
@@ -120,9 +118,7 @@ func (a *application) explained(n *notice, from int64) bool {
 	case unreachable:
 		return worst == severe
 	case evicted:
-		// Once a node has crashed, only the position can show that it kept the subscription all along.
-		stale := worst == witnessedCrash && absence > 0 && absence+positionAge > d.l.grace-graceMargin && d.faults.mayHaveEnded(n.Node, n.at)
-		return worst == severe || lapsed || stale || d.overflows(n, from) || a.startedInFault(from, n.at)
+		return worst == severe || lapsed || d.overflows(n, from) || a.startedInFault(from, n.at)
 	case noStart:
 		return worst == severe || lapsed || a.startedInFault(from, n.at) || n.precedesStart() || a.missedJoin(n, from) || a.returned(n, from)
 	case outOfOrder:

@@ -167,7 +167,7 @@ func TestDeliveryChecker(t *testing.T) {
 func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
 	l, p := newLedger(func() int64 { return 0 }), pattern{wamp.Exact, "t.a"}
 	l.keeping[p] = []*subscription{{over: seconds(100)}}
-	if !l.wanted(p, seconds(100)+l.grace) || l.wanted(p, seconds(110)+l.grace) || l.wanted(pattern{wamp.Exact, "t.b"}, seconds(50)) {
-		t.Error("a subscription is wanted from its first x_keep until resume_grace after its last one")
+	if !l.wanted(p, seconds(100)+keptGraces*l.grace) || l.wanted(p, seconds(110)+keptGraces*l.grace) || l.wanted(pattern{wamp.Exact, "t.b"}, seconds(50)) {
+		t.Error("a subscription is wanted from its first x_keep until three times resume_grace after its last one")
 	}
 }

@@ -56,7 +56,7 @@ func TestBudgetsRefuseLargeSessionsOnEveryNode(t *testing.T) {
 					c.Leave()
 				}
 			}
-			w.Advance(worker.DefaultResumeGrace + 5*time.Second)
+			w.Advance(3*worker.DefaultResumeGrace + 5*time.Second)
 			for _, n := range w.Nodes {
 				if used := n.Realms().Tables.Used(); used != 0 {
 					t.Errorf("%s still charges %d bytes", n.Name(), used)

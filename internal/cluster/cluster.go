@@ -44,7 +44,7 @@ type Config struct {
 	HistoryBytes int // the budget of the per-topic histories; 0: DefaultHistoryBytes
 
 	LocalDirectory bool          // sessions are not replicated
-	ResumeGrace    time.Duration // how long a topic is kept after its last subscriber; 0: 30 s
+	ResumeGrace    time.Duration // how long a client may take to resume; 0: 30 s
 	JoinTimeout    time.Duration // how long a joining node waits for unreachable members
 	EvictAfter     time.Duration // how long a node that will not return keeps its slot
 	PingDeadline   time.Duration // how long an unresponsive client stays connected; 0: there are no pings

@@ -88,8 +88,8 @@ var options = []option{
 			return err
 		}},
 	{key: "resume_grace", arg: "TIME", group: groupClients, def: "30s",
-		help: "how long the events of a topic are still buffered after its last x_keep subscriber has gone, " +
-			"so that the subscriber can resume on any node",
+		help: "how long a client with x_keep subscriptions may take to resume on any node. Its topics are buffered " +
+			"for three times as long",
 		set: timeOption(func(c *Config) *dur { return &c.ResumeGrace }, ms, hour/60)},
 	{key: "allowed_origins", arg: "ORIGIN", list: true, group: groupClients, def: "the same host",
 		help: "additional browser origin that may connect: https://app.example, https://*.app.example, " +

@@ -109,6 +109,10 @@ func (r *Reader) Admit(f *wire.Frame, id uint64) bool {
 // client will not list it as seen, so the next position has to pass it soon.
 func (r *Reader) Skipped() { r.sendSoon(0) }
 
+// Withheld notes that a publication on one of the reader's subscriptions is not sent to it. A position has to pass it before
+// it leaves the buffer, or a resume would report it as evicted.
+func (r *Reader) Withheld() { r.moved = true }
+
 // stall makes the reader fetch the offered publication again later.
 func (r *Reader) stall() {
 	s := r.store

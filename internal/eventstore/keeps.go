@@ -26,6 +26,10 @@ const (
 	maxLevels  = 64
 )
 
+// KeepTime returns how long a subscription is kept after its last subscriber, for a resume_grace. It covers the age of a quiet
+// session's position and the session's absence, because a copy cannot vouch for a cursor from before any lapse.
+func KeepTime(grace int64) int64 { return 3 * grace }
+
 // Subscription names what is kept.
 type Subscription struct {
 	Realm string
@@ -53,8 +57,8 @@ type keep struct {
 	lapse   *lapse           // nil while it has subscribers
 }
 
-// keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for a grace
-// period those that had one.
+// keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for
+// KeepTime those that had one.
 type keeps struct {
 	grace   int64
 	all     map[uint64]*keep
@@ -127,7 +131,7 @@ func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
 			k.charge(x.Realm, -lapseBytes)
 		}
 	case x.lapse == nil:
-		x.lapse = &lapse{keep: x, from: next, due: next.at + grace}
+		x.lapse = &lapse{keep: x, from: next, due: next.at + KeepTime(grace)}
 		k.lapsing.add(x.lapse)
 		k.charge(x.Realm, lapseBytes)
 		return true

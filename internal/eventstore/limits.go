@@ -82,9 +82,12 @@ const (
 	positionEvents    = 256
 	maxPositionEvents = 1024
 	positionBytes     = 64 << 10
-	// positionInterval applies when a cursor has moved, idlePositionInterval otherwise.
+	// positionInterval applies when the session's subscriptions have had events, and idlePositionInterval when no source has
+	// advanced. Store.quietInterval lies between them.
 	positionInterval     = 10 * second
 	idlePositionInterval = minute
+	// positionLag is how far a position can be behind its interval: one tick for the mark, and one for the position.
+	positionLag = 2 * tickInterval
 	// positionDelay coalesces the positions for changed subscriptions, once a session has used up positionBurst.
 	positionDelay = 100 * millisecond
 	positionBurst = 16

@@ -329,8 +329,8 @@ func TestGapsAtResume(t *testing.T) {
 			pub.emit("u", 1, 300<<10, codec.Pair{Key: "eligible", Value: []uint64{pub.id}})
 			pub.publish("t", 2)
 		}, "0 2", []string{"evicted b t"}},
-		"away for longer than resume_grace": {func(w *resumeWorld, _ *subscriber, pub *session) {
-			w.Advance(40 * time.Second)
+		"away for longer than the topics are kept": {func(w *resumeWorld, _ *subscriber, pub *session) {
+			w.Advance(100 * time.Second)
 			pub.publish("t", 1)
 		}, "", []string{"evicted b t,u"}},
 		"away for long while nothing was published": {func(w *resumeWorld, _ *subscriber, _ *session) {

@@ -29,7 +29,7 @@ type RosterConfig struct {
 	Secret  string // random, see Status
 	Name    string
 	Workers int
-	Grace   int64 // how long a subscription is kept after its last subscriber
+	Grace   int64 // resume_grace, see KeepTime
 	Now     int64
 	// Charge, if set, is called with each change of the memory of a realm's kept subscriptions, without their buffers.
 	Charge func(realm string, bytes int)

@@ -22,7 +22,7 @@ type schedule struct {
 	sendAt        int64 // of the next; 0: none is scheduled
 	burst         int   // positions sent ahead of a SUBSCRIBED, less one for each second since
 	changed       bool  // a subscription was added since the last position
-	moved         bool  // a cursor has moved since
+	moved         bool  // a cursor has moved since, or an event was withheld
 	isTouched     bool
 	closed        bool
 }
@@ -119,15 +119,28 @@ func (s *Store) tickReaders() {
 	}
 }
 
+// quietInterval returns the interval between the positions of a session whose own subscriptions have no events. It is as long
+// as KeepTime allows for a client that is then away for the whole grace period.
+func (s *Store) quietInterval() int64 {
+	for _, o := range s.order {
+		if !o.Ended && !o.legacy() && !o.HashesIDs { // release 0.3 keeps a subscription for one grace period only
+			return positionInterval
+		}
+	}
+	grace := s.config.Grace
+	return min(max(KeepTime(grace)-grace-positionLag, positionInterval), idlePositionInterval)
+}
+
 // checkReaders schedules the periodic positions. They keep a client's position recent enough to be resumed from a copy.
 func (s *Store) checkReaders() {
+	quiet := s.quietInterval()
 	for _, r := range s.readers.all {
 		r.burst = max(r.burst-1, 0)
 		age := s.now - r.sentAt
 		if age < positionInterval || r.sendAt != 0 || len(r.subscriptions) == 0 {
 			continue
 		}
-		if r.moved || r.events > 0 || s.readers.movedAt >= r.sentAt || age >= idlePositionInterval {
+		if r.moved || r.events > 0 || age >= quiet && s.readers.movedAt >= r.sentAt || age >= idlePositionInterval {
 			r.streams.expire(s.now)
 			r.seen.expire(s.now)
 			r.sendSoon(0)

@@ -38,6 +38,7 @@ type Config struct {
 	ReplayBytes int
 	// PageBytes bounds the frames in a page or a replication batch; 0: maxPageBytes. The simulator lowers it.
 	PageBytes int
+	Grace     int64  // resume_grace
 	Key       []byte // authenticates positions and receipts; the same on all nodes
 }
 

@@ -89,7 +89,7 @@ func (w *Worker) gather(f *wire.Frame, e *broker.Entry, all []broker.Slot, s wam
 			continue
 		}
 		if uint32(at) == skip {
-			w.recordEventMiss(skip, e, f, MissOwn)
+			w.skipOwn(skip, e, f)
 			continue
 		}
 		r := &w.slots.receivers[at]

@@ -129,7 +129,21 @@ func (w *Worker) readerTakes(r *eventstore.Reader, f *wire.Frame, id uint64) boo
 		w.recovery.resumables[r.Slot].sentAt = w.now
 		return true
 	}
+	r.Withheld()
 	return false
+}
+
+// skipOwn notes that the publisher in slot does not get its own event. It is not inlined, to keep the caller's loop small.
+//
+//go:noinline
+func (w *Worker) skipOwn(slot uint32, e *broker.Entry, f *wire.Frame) {
+	w.recordMiss(slot, missKey(e.ID, e.Match, f.URI), MissOwn)
+	if f.Flags&wire.FlagNumbered == 0 {
+		return
+	}
+	if x := w.resumableOf(slot); x != nil && x.reader != nil && x.reader.Has(e.ID) {
+		x.reader.Withheld()
+	}
 }
 
 func (w *Worker) admitsClient(f *broker.Filter, r *eventstore.Reader) bool {

@@ -50,6 +50,7 @@ func (w *Worker) newStore() {
 	}
 	w.recovery.store = eventstore.New(eventstore.Config{
 		Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replay, PageBytes: c.PageBytes, Key: c.Key,
+		Grace: c.resumeGrace(),
 	}, &w.recovery.host)
 }
 

@@ -32,8 +32,8 @@ func (w *Worker) mayAddEntry(slot uint32, bytes int) bool {
 	s := &w.slots.sessions[slot]
 	shares := &w.usage.tables
 	if !shares.isTracked(slot) {
-		plain, lasting := w.holding(slot)
-		shares.track(slot, w.loginOf(s.realm, s.authID, s.vouched), plain+lasting)
+		plain, kept, memberships := w.holding(slot)
+		shares.track(slot, w.loginOf(s.realm, s.authID, s.vouched), plain+kept+memberships)
 	}
 	pending := w.proposals.of[slot]
 	held := shares.heldByUser(slot) + pending.all()*bytes
@@ -47,13 +47,13 @@ func (w *Worker) mayAddEntry(slot uint32, bytes int) bool {
 	return false
 }
 
-// holding returns the estimated memory of a session's entries: those that end with it, and those that outlive it by
-// resume_grace.
-func (w *Worker) holding(slot uint32) (plain, lasting int) {
+// holding returns the estimated memory of a session's entries: those that end with it, and the kept subscriptions and
+// memberships, which outlive it.
+func (w *Worker) holding(slot uint32) (plain, kept, memberships int) {
 	s := &w.slots.sessions[slot]
 	w.local.EachHeld(broker.Slot(slot), func(id uint64) bool {
 		if w.isKept(slot, id) {
-			lasting += w.topics.get(id).cost()
+			kept += w.topics.get(id).cost()
 		} else {
 			plain += w.topics.get(id).cost()
 		}
@@ -63,16 +63,16 @@ func (w *Worker) holding(slot uint32) (plain, lasting int) {
 		plain += w.registrations.all[at].cost(s.realm)
 	}
 	for _, m := range w.slots.rooms.of[slot] {
-		lasting += m.bytes
+		memberships += m.bytes
 	}
-	return plain, lasting
+	return plain, kept, memberships
 }
 
 // endTableShare is called when a session ends, before it releases anything.
 func (w *Worker) endTableShare(slot uint32) {
 	if w.usage.tables.isTracked(slot) {
-		plain, _ := w.holding(slot)
-		w.usage.tables.end(slot, plain, w.now, &w.timers)
+		plain, _, memberships := w.holding(slot)
+		w.usage.tables.end(slot, plain, memberships, w.now, &w.timers)
 	}
 }
 
@@ -113,7 +113,7 @@ func (w *Worker) chargeSubscribers(slot uint32) {
 }
 
 // refund reduces what the session holds by a subscription that it has given up. A kept subscription stays in the
-// tables for resume_grace, so while the reserve is in use it still counts against the session.
+// tables for eventstore.KeepTime, so while the reserve is in use it still counts against the session.
 func (w *Worker) refund(slot uint32, id uint64) {
 	if !w.isKept(slot, id) || !w.config.Realms.Tables.NeedsReserve(w.topics.get(id).cost()+w.topics.get(id).keepCost()) {
 		w.usage.tables.add(slot, -w.topics.get(id).cost())

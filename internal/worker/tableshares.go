@@ -5,11 +5,14 @@ import (
 	"math"
 	"time"
 
+	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/route"
 )
 
 // DefaultResumeGrace is how long kept subscriptions and memberships outlive their session, unless it is configured.
 const DefaultResumeGrace = 30 * time.Second
+
+func (c *WorkerConfig) resumeGrace() int64 { return int64(cmp.Or(c.ResumeGrace, DefaultResumeGrace)) }
 
 // tableShares tracks what sessions hold of the tables' budget, and adds it to their users' totals, which all workers
 // share. A session is tracked from its first request that needs the reserve, so nothing is tracked while the tables
@@ -26,8 +29,7 @@ type tableShare struct {
 }
 
 func newTableShares(c *WorkerConfig) tableShares {
-	grace := cmp.Or(c.ResumeGrace, DefaultResumeGrace)
-	return tableShares{users: &c.Realms.TablesByUser, grace: int64(grace), bySlot: map[uint32]*tableShare{}}
+	return tableShares{users: &c.Realms.TablesByUser, grace: c.resumeGrace(), bySlot: map[uint32]*tableShare{}}
 }
 
 func (t *tableShares) isTracked(slot uint32) bool { return t.bySlot[slot] != nil }
@@ -59,16 +61,22 @@ func (t *tableShares) heldByUser(slot uint32) int {
 	return max(share.bytes, int(t.users.Held(share.login.User)))
 }
 
-// end stops tracking a session, and releases the bytes that leave the tables with it. The rest stays charged to its user
-// for the grace period, so that reconnecting gains nothing. When that timer is due, the worker calls expire.
-func (t *tableShares) end(slot uint32, released int, now int64, timers *timers) {
+// end stops tracking a session, and releases the bytes that leave the tables with it. Its memberships and the rest, which
+// are kept subscriptions, stay charged to its user for as long as they stay in the tables, so that reconnecting gains nothing.
+// When such a timer is due, the worker calls expire.
+func (t *tableShares) end(slot uint32, released, memberships int, now int64, timers *timers) {
 	share := t.bySlot[slot]
 	lingering := min(max(share.bytes-released, 0), math.MaxInt32)
 	t.add(slot, lingering-share.bytes)
 	delete(t.bySlot, slot)
-	if lingering > 0 && !share.login.Anonymous {
-		timers.add(timer{at: now + t.grace, kind: lingerTimer, key: uint64(share.login.User), slot: uint32(lingering)})
+	linger := func(bytes int, duration int64) {
+		if bytes > 0 && !share.login.Anonymous {
+			timers.add(timer{at: now + duration, kind: lingerTimer, key: uint64(share.login.User), slot: uint32(bytes)})
+		}
 	}
+	memberships = min(memberships, lingering)
+	linger(memberships, t.grace)
+	linger(lingering-memberships, eventstore.KeepTime(t.grace))
 }
 
 // expire releases what an ended session had left in the tables.

@@ -37,7 +37,7 @@ type WorkerConfig struct {
 	DrainClose  DrainClose
 	// DelayedBytes bounds the events that wait for x_newest or for a resume, shared like KeptBytes; 0: no limit.
 	DelayedBytes int64
-	ResumeGrace  time.Duration // how long kept subscriptions and memberships outlive a session; 0: the default
+	ResumeGrace  time.Duration // how long a client may take to resume; 0: the default
 	Started      int64         // Input.Now at the worker's creation
 	// MetricsPrefixes selects the procedures and topics that are counted exactly since the start.
 	MetricsPrefixes []string

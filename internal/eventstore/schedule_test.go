@@ -1,0 +1,25 @@
+package eventstore
+
+import "testing"
+
+func TestQuietInterval(t *testing.T) {
+	current := Node{Status: Status{Workers: 1, HashesIDs: true}}
+	for name, c := range map[string]struct {
+		grace int64
+		peer  Node
+		want  int64
+	}{
+		"default":            {30, current, 58},
+		"short grace":        {1, current, 10},
+		"long grace":         {60, current, 60},
+		"release 0.3":        {30, Node{Status: Status{Workers: 1}}, 10},
+		"release 0.3, ended": {30, Node{Status: Status{Workers: 1}, Ended: true}, 58},
+		"release 0.2":        {30, Node{}, 58},
+	} {
+		s := New(Config{Grace: c.grace * second}, nil)
+		s.order = []*origin{{Node: current}, {Node: c.peer}}
+		if got := s.quietInterval(); got != c.want*second {
+			t.Errorf("%s: got %d s, want %d s", name, got/second, c.want)
+		}
+	}
+}
