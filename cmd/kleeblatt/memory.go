@@ -6,13 +6,11 @@ import (
 	"log/slog"
 	"math"
 	"os"
-	"path"
 	"runtime/debug"
 	"runtime/metrics"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
+
+	"kleeblatt/internal/telemetry"
 )
 
 const (
@@ -78,7 +76,7 @@ func limitMemory(system fs.FS, log *slog.Logger) {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
-	if most := containerMemory(system); most > 0 {
+	if most := telemetry.ContainerMemory(system); most > 0 {
 		limit := most / 10 * 9
 		debug.SetMemoryLimit(limit)
 		log.Info("memory limit set from the container's limit", "container", most, "limit", limit)
@@ -95,33 +93,4 @@ func leaveHeadroom() {
 	if os.Getenv("GOMEMLIMIT") != "" && limit != math.MaxInt64 {
 		debug.SetMemoryLimit(limit - min(limit/5, maxHeadroom))
 	}
-}
-
-// containerMemory is the lowest limit of the control groups that the process is in, in bytes; 0 for none.
-func containerMemory(system fs.FS) (most int64) {
-	const unlimited = 1 << 60 // version 1 has a number for that, a little below the highest
-	groups, _ := fs.ReadFile(system, "proc/self/cgroup")
-	for line := range strings.Lines(string(groups)) {
-		_, line, _ = strings.Cut(strings.TrimSpace(line), ":") // its number
-		controllers, group, _ := strings.Cut(line, ":")
-		folder, file := "sys/fs/cgroup", "memory.max"
-		if controllers != "" { // version 1
-			folder, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-			if !slices.Contains(strings.Split(controllers, ","), "memory") {
-				continue
-			}
-		}
-		// A container may see its own group at the root, whatever the group is called.
-		for dir := path.Join("/", group); ; dir = path.Dir(dir) {
-			text, _ := fs.ReadFile(system, path.Join(folder, dir, file))
-			n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-			if err == nil && n > 0 && n < unlimited && (most == 0 || n < most) {
-				most = n
-			}
-			if dir == "/" {
-				break
-			}
-		}
-	}
-	return most
 }

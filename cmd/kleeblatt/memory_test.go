@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
+
+	"kleeblatt/internal/telemetry"
 )
 
 // TestSpare: memory is given back once a crowd has come and settled, and not again for what a quiet node
@@ -66,7 +68,7 @@ func TestContainerMemory(t *testing.T) {
 		for path, text := range c.files {
 			system[path] = &fstest.MapFile{Data: []byte(text)}
 		}
-		if got := containerMemory(system); got != c.want {
+		if got := telemetry.ContainerMemory(system); got != c.want {
 			t.Errorf("%s: %d, not %d", name, got, c.want)
 		}
 	}

@@ -43,7 +43,6 @@ type Report struct {
 	Histories pertopic.Stats
 
 	RevocationsRefused replica.Refusals
-	LapsedEarly        uint64 // kept subscriptions without a subscriber
 
 	Sessions       int // in the directory
 	KeptTopics     int
@@ -88,7 +87,7 @@ func (c *Cluster) Report() Report {
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
 		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Storage: c.storageReport(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.rooms.Unknown(), SessionClashes: c.directory.Clashes(),
-		RevocationsRefused: c.revocations.Refusals(), LapsedEarly: c.roster.LapsedEarly(),
+		RevocationsRefused: c.revocations.Refusals(),
 	}
 	var reachable broker.NodeSet
 	for m := range c.Members {

@@ -362,7 +362,7 @@ var options = []option{
 	{key: "limits.retained_total", arg: "BYTES", group: groupLimits, def: "1/8 of the memory limit, or 256MiB if there is none",
 		help: "memory budget for the retained events of all realms. The last quarter is reserved for sessions and realms with low usage",
 		set:  bytesOption(func(c *Config) *int64 { return &c.Limits.RetainedTotalBytes }, 64<<10, 1<<40)},
-	{key: "limits.tables_total", arg: "BYTES", group: groupLimits, def: "1/6 of the memory limit, or 1GiB if there is none",
+	{key: "limits.tables_total", arg: "BYTES", group: groupLimits, def: "1/6 of the memory limit, or else of the machine's memory and at least 1GiB",
 		help: "memory budget for the subscriptions, registrations, testaments and session records of the whole " +
 			"cluster. The last quarter is reserved for sessions and realms with low usage",
 		set: bytesOption(func(c *Config) *int64 { return &c.Limits.TablesTotalBytes }, 64<<10, 1<<40)},
@@ -373,7 +373,7 @@ var options = []option{
 		help: "maximum size of the histories with per_topic on this node. Above the limit, the largest topic of the largest realm " +
 			"loses its oldest events",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.HistoryBytes }, 64<<10, 1<<40)},
-	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "64MiB, at most 1/16 of the memory limit",
+	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "1/16 of the memory limit, or else of the machine's memory and at least 64MiB",
 		help: "maximum size of this node's replay buffers, including its copies for other nodes. One subscription uses " +
 			"at most 1MiB per worker",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},

@@ -2,6 +2,7 @@ package eventstore
 
 import (
 	"cmp"
+	"container/list"
 	"maps"
 	"slices"
 	"strings"
@@ -13,9 +14,6 @@ import (
 )
 
 const (
-	// maxLapsing bounds the subscriptions that are kept without a subscriber. Beyond it the oldest of the realm that has the
-	// most lapse early.
-	maxLapsing = 1 << 18
 	// lapseNotice is how long before a subscription lapses the floor is raised, so that replicas learn of it first.
 	lapseNotice = 2 * second
 	// keepOverhead and lapseBytes approximate the memory of a keep besides its element, and of a lapse.
@@ -57,8 +55,16 @@ type keep struct {
 	lapse   *lapse           // nil while it has subscribers
 }
 
+// lapse is the time for which a subscription is kept after its last subscriber.
+type lapse struct {
+	*keep
+	from    point // the Base and time from which nobody wanted it
+	due     int64
+	element *list.Element // in keeps.lapsing
+}
+
 // keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for
-// KeepTime those that had one.
+// KeepTime those that had one. None is dropped early: they are charged to a budget, which refuses new ones when it is full.
 type keeps struct {
 	grace   int64
 	all     map[uint64]*keep
@@ -68,10 +74,9 @@ type keeps struct {
 	batch   uint64
 	changed bool
 
-	lapsing lapses
-	warned  []*lapse // by due: those that floor covers. One is outdated if it is not its keep's lapse
+	lapsing list.List // of *lapse, by due
+	warned  []*lapse  // by due: those that floor covers. One is outdated if it is not its keep's lapse
 	floor   point
-	early   uint64 // how many have lapsed early, because of maxLapsing
 }
 
 // get returns a subscription's keep, and starts to keep it from the next view if it is new.
@@ -126,32 +131,27 @@ func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
 	switch {
 	case x.workers != 0 || !x.nodes.Empty():
 		if x.lapse != nil {
-			k.lapsing.remove(x.lapse)
+			k.lapsing.Remove(x.lapse.element) // does nothing if it is in warned
 			x.lapse = nil
 			k.charge(x.Realm, -lapseBytes)
 		}
 	case x.lapse == nil:
 		x.lapse = &lapse{keep: x, from: next, due: next.at + KeepTime(grace)}
-		k.lapsing.add(x.lapse)
+		x.lapse.element = k.lapsing.PushBack(x.lapse)
 		k.charge(x.Realm, lapseBytes)
 		return true
 	}
 	return false
 }
 
+func (k *keeps) oldestLapse() *lapse { return k.lapsing.Front().Value.(*lapse) }
+
 // expire ends the grace periods that are over. It reports whether the floor has moved.
 func (k *keeps) expire(now int64) (raised bool) {
 	before := k.floor
-	for n := 0; n < maxExpirations && k.lapsing.len() > 0; n++ {
-		l := k.lapsing.oldest()
-		if l.due > now {
-			if k.lapsing.len() <= maxLapsing {
-				break
-			}
-			l = k.lapsing.victim()
-			k.early++
-		}
-		k.lapsing.remove(l)
+	for n := 0; n < maxExpirations && k.lapsing.Len() > 0 && k.oldestLapse().due <= now; n++ {
+		l := k.oldestLapse()
+		k.lapsing.Remove(l.element)
 		k.floor.raise(l.from)
 		l.due = now + min(lapseNotice, k.grace)
 		k.warned = append(k.warned, l)
@@ -175,11 +175,8 @@ func (k *keeps) wakeAt() (at int64) {
 	if len(k.warned) > 0 {
 		at = k.warned[0].due
 	}
-	switch waiting := k.lapsing.len(); {
-	case waiting > maxLapsing:
-		return 1
-	case waiting > 0:
-		at = machine.Earlier(at, k.lapsing.oldest().due)
+	if k.lapsing.Len() > 0 {
+		at = machine.Earlier(at, k.oldestLapse().due)
 	}
 	const step = 50 * millisecond
 	return (at + step - 1) / step * step

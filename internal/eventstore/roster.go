@@ -263,9 +263,6 @@ func (r *Roster) Seal(now int64) {
 // Topics returns the number of kept subscriptions.
 func (r *Roster) Topics() int { return len(r.keeps.all) }
 
-// LapsedEarly returns how many subscriptions without a subscriber were dropped before the end of their grace period.
-func (r *Roster) LapsedEarly() uint64 { return r.keeps.early }
-
 // EachTopic calls f with every kept subscription.
 func (r *Roster) EachTopic(f func(Subscription)) {
 	for _, x := range r.keeps.sorted(func(*keep) bool { return true }) {

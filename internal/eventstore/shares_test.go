@@ -36,23 +36,27 @@ func TestFloodEvictsOnlyItsOwnRealm(t *testing.T) {
 	}
 }
 
-func TestAbandonedSubscriptionsExpireInTheirOwnRealm(t *testing.T) {
-	n := newTestNode(1, DefaultMaxBytes)
-	r := n.roster
-	r.KeepForWorker(n.now, topic, 0, false)
-	abandon := func(s Subscription) {
-		r.KeepForWorker(n.now, s, 0, true)
-		r.KeepForWorker(n.now, s, 0, false)
+// The topics of a crashed node are all kept for the whole time, and charged until they lapse.
+func TestManyAbandonedSubscriptionsDoNotLapseEarly(t *testing.T) {
+	const topics, grace = 1<<18 + 100, 30 * second
+	charged := 0
+	r := NewRoster(RosterConfig{ID: 1, Workers: 1, Grace: grace, Now: second, Charge: func(_ string, bytes int) { charged += bytes }})
+	for i := range topics {
+		s := Subscription{Realm: "acme", Topic: strconv.Itoa(i)}
+		r.KeepForNode(second, s, 1, true)
+		r.KeepForNode(second, s, 1, false)
 	}
-	for range 10 { // one topic takes one place, however often it is abandoned
-		abandon(Subscription{Realm: "acme", Topic: "0"})
+	runUntil := func(end int64) {
+		for at := r.WakeAt(); at != 0 && at <= end; at = r.WakeAt() {
+			r.Tick(at)
+		}
 	}
-	for i := range maxLapsing + 100 {
-		abandon(Subscription{Realm: "acme", Topic: strconv.Itoa(i)})
+	runUntil(KeepTime(grace))
+	if r.Topics() != topics || charged < topics*keepOverhead {
+		t.Errorf("%d of %d topics are kept, for %d bytes", r.Topics(), topics, charged)
 	}
-	n.run(0)
-	n.run(lapseNotice)
-	if !n.store.Topics().Has(topic.key()) || r.Topics() != maxLapsing || r.LapsedEarly() != 101 {
-		t.Errorf("the other realm's topic is kept: %v; %d are kept, and %d have lapsed early", n.store.Topics().Has(topic.key()), r.Topics(), r.LapsedEarly())
+	runUntil(second + KeepTime(grace) + lapseNotice)
+	if r.Topics() != 0 || charged != 0 {
+		t.Errorf("%d topics are still kept, for %d bytes", r.Topics(), charged)
 	}
 }

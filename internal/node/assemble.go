@@ -57,7 +57,7 @@ type Core struct{ n *Node }
 
 // Assemble returns the core that Start would run.
 func Assemble(p Parts) Core {
-	n := newNode(p.Config, p.Log, hooks{Overrides: p.Overrides, noUnix: true}, 0)
+	n := newNode(p.Config, p.Log, hooks{Overrides: p.Overrides, noUnix: true}, newBudgets(&p.Config.Limits, 0, 0))
 	n.env, n.realms, n.links.addr = p.Environment, p.Realms, p.LinkAddr
 	n.life.Store(&p.Life)
 	for i, l := range p.Loops {

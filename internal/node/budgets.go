@@ -8,7 +8,8 @@ import (
 	"kleeblatt/internal/eventstore"
 )
 
-// The defaults of the memory budgets without a memory limit.
+// The defaults of the memory budgets without a memory limit. Those of the tables and the replay buffers are higher on a
+// large machine, because they decide how many sessions a cluster takes.
 const (
 	defaultTablesTotal   = 1 << 30   // well over a million subscriptions
 	defaultRetainedTotal = 256 << 20 // eight realms at the default of limits.retained_bytes
@@ -29,13 +30,16 @@ const (
 // budgets are the node-wide limits in bytes, with the defaults filled in.
 type budgets struct{ tables, retained, kept, links, history, outbox int64 }
 
-// newBudgets computes the budgets for a memory limit, which is 0 if there is none.
-func newBudgets(l *config.Limits, memory int64) budgets {
+// newBudgets computes the budgets for a memory limit and the memory of the machine. Each is 0 if there is none or it is unknown.
+func newBudgets(l *config.Limits, memory, machine int64) budgets {
 	links := cmp.Or(l.OutboxTotalBytes, defaultOutboxTotal)
-	d := budgets{defaultTablesTotal, defaultRetainedTotal, eventstore.DefaultMaxBytes, links, cluster.DefaultHistoryBytes, defaultOutboxTotal}
+	d := budgets{
+		max(defaultTablesTotal, machine/tablesShare), defaultRetainedTotal, max(eventstore.DefaultMaxBytes, machine/keptShare), links,
+		cluster.DefaultHistoryBytes, defaultOutboxTotal,
+	}
 	if memory > 0 {
 		d = budgets{
-			memory / tablesShare, memory / retainedShare, min(d.kept, memory/keptShare), min(d.links, memory/linksShare),
+			memory / tablesShare, memory / retainedShare, memory / keptShare, min(d.links, memory/linksShare),
 			min(d.history, memory/historyShare), min(d.outbox, memory/outboxShare),
 		}
 	}

@@ -11,21 +11,41 @@ func TestBudgetsFollowTheMemoryLimit(t *testing.T) {
 	for memory, want := range map[int64]budgets{
 		0:         {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
 		256 << 20: {256 << 20 / 6, 32 << 20, 16 << 20, 64 << 20, 16 << 20, 64 << 20},
-		24 << 30:  {4 << 30, 3 << 30, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
+		24 << 30:  {4 << 30, 3 << 30, 1536 << 20, 1 << 30, 256 << 20, 1 << 30},
 	} {
-		if got := newBudgets(&l, memory); got != want {
+		if got := newBudgets(&l, memory, 0); got != want {
 			t.Errorf("with %d: %+v", memory, got)
 		}
 	}
 	for outbox, links := range map[int64]int64{8 << 20: 8 << 20, 1 << 30: 64 << 20} {
 		l.OutboxTotalBytes = outbox
-		if got := newBudgets(&l, 256<<20); got.outbox != outbox || got.links != links {
+		if got := newBudgets(&l, 256<<20, 0); got.outbox != outbox || got.links != links {
 			t.Errorf("with outbox_total %d: %+v", outbox, got)
 		}
 	}
 	l.OutboxTotalBytes = 6
 	l.TablesTotalBytes, l.RetainedTotalBytes, l.KeptBytes, l.LinkTotalBytes, l.HistoryBytes = 1, 2, 3, 4, 5
-	if got := newBudgets(&l, 256<<20); got != (budgets{1, 2, 3, 4, 5, 6}) {
+	if got := newBudgets(&l, 256<<20, 0); got != (budgets{1, 2, 3, 4, 5, 6}) {
+		t.Errorf("configured budgets became %+v", got)
+	}
+}
+
+func TestBudgetsFollowTheMachineWithoutAMemoryLimit(t *testing.T) {
+	var l config.Limits
+	for machine, want := range map[int64]budgets{
+		512 << 20: {1 << 30, 256 << 20, 64 << 20, 1 << 30, 256 << 20, 1 << 30},
+		24 << 30:  {4 << 30, 256 << 20, 1536 << 20, 1 << 30, 256 << 20, 1 << 30},
+	} {
+		if got := newBudgets(&l, 0, machine); got != want {
+			t.Errorf("with %d: %+v", machine, got)
+		}
+	}
+	if got := newBudgets(&l, 256<<20, 24<<30); got != newBudgets(&l, 256<<20, 0) {
+		t.Errorf("the machine overrides the memory limit: %+v", got)
+	}
+	l.TablesTotalBytes = 1 << 30
+	l.KeptBytes = 64 << 20
+	if got := newBudgets(&l, 0, 24<<30); got.tables != 1<<30 || got.kept != 64<<20 {
 		t.Errorf("configured budgets became %+v", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	mathrand "math/rand/v2"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -131,8 +132,8 @@ func StartWith(cfg config.Config, log *slog.Logger, o Options) (*Node, error) {
 	return startWith(cfg, log, hooks{own: o.Hook, replicator: o.Replicator})
 }
 
-func newNode(cfg config.Config, log *slog.Logger, h hooks, memoryLimit int64) *Node {
-	n := &Node{cfg: cfg, name: cfg.Name, log: log, hooks: h, budgets: newBudgets(&cfg.Limits, memoryLimit)}
+func newNode(cfg config.Config, log *slog.Logger, h hooks, b budgets) *Node {
+	n := &Node{cfg: cfg, name: cfg.Name, log: log, hooks: h, budgets: b}
 	n.clients.Log, n.plugins.own = log, h.own
 	n.opened, n.failed, n.closed, n.drainRequested = make(chan struct{}), make(chan error, 1), make(chan struct{}), make(chan struct{})
 	n.requestDrain = sync.OnceFunc(func() { close(n.drainRequested) })
@@ -141,7 +142,7 @@ func newNode(cfg config.Config, log *slog.Logger, h hooks, memoryLimit int64) *N
 }
 
 func startWith(cfg config.Config, log *slog.Logger, h hooks) (*Node, error) {
-	n := newNode(cfg, log, h, telemetry.MemoryLimit())
+	n := newNode(cfg, log, h, newBudgets(&cfg.Limits, telemetry.MemoryLimit(), telemetry.MachineMemory(os.DirFS("/"))))
 	n.clients.Sampler = logsample.New(log)
 	n.monitor = telemetry.NewMonitor(log, telemetry.Certificates(cfg.TLS, cfg.LinkTLS))
 	n.background = startBackground(func() { n.lists = metaapi.Lists{} })

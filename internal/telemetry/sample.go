@@ -134,7 +134,6 @@ func (s *Sample) limitsReached() (list []alarm.Count, realms uint64) {
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
 		alarm.Count{Label: "history reads", Value: reads},
 		alarm.Count{Label: "cleared histories", Value: s.Cluster.Histories.ClearsRefused},
-		alarm.Count{Label: "kept subscriptions without a subscriber", Value: s.Cluster.LapsedEarly},
 		alarm.Count{Label: "changes during a table transfer", Value: s.Cluster.Gossip.Overflows},
 		alarm.Count{Label: "revocations per realm", Value: s.Cluster.RevocationsRefused.RealmFull},
 		alarm.Count{Label: "revocations of all realms", Value: s.Cluster.RevocationsRefused.NodeFull},

@@ -1,0 +1,51 @@
+package telemetry
+
+import (
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// MachineMemory returns the physical memory in bytes, or the container's if that is less. It returns 0 without /proc.
+// system is the root of the file system.
+func MachineMemory(system fs.FS) int64 {
+	text, _ := fs.ReadFile(system, "proc/meminfo")
+	_, rest, _ := strings.Cut(string(text), "MemTotal:")
+	number, _, _ := strings.Cut(rest, "kB")
+	kib, _ := strconv.ParseInt(strings.TrimSpace(number), 10, 64)
+	if container := ContainerMemory(system); container > 0 {
+		return min(kib<<10, container)
+	}
+	return kib << 10
+}
+
+// ContainerMemory returns the lowest limit of the control groups that the process is in, in bytes; 0 for none.
+func ContainerMemory(system fs.FS) (most int64) {
+	const unlimited = 1 << 60 // version 1 has a number for that, a little below the highest
+	groups, _ := fs.ReadFile(system, "proc/self/cgroup")
+	for line := range strings.Lines(string(groups)) {
+		_, line, _ = strings.Cut(strings.TrimSpace(line), ":") // its number
+		controllers, group, _ := strings.Cut(line, ":")
+		folder, file := "sys/fs/cgroup", "memory.max"
+		if controllers != "" { // version 1
+			folder, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			if !slices.Contains(strings.Split(controllers, ","), "memory") {
+				continue
+			}
+		}
+		// A container may see its own group at the root, whatever the group is called.
+		for dir := path.Join("/", group); ; dir = path.Dir(dir) {
+			text, _ := fs.ReadFile(system, path.Join(folder, dir, file))
+			n, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+			if err == nil && n > 0 && n < unlimited && (most == 0 || n < most) {
+				most = n
+			}
+			if dir == "/" {
+				break
+			}
+		}
+	}
+	return most
+}
