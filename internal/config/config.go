@@ -272,6 +272,7 @@ type Limits struct {
 	RetainedEvents          int // of a realm, in the whole cluster
 	RetainedBytes           int // of them
 	RetainedTombstones      int // of a realm
+	KeptTopicBytes          int // of the replay buffer of one subscription at one worker
 	// The node-wide budgets. Zero stands for the default, which depends on the memory limit.
 	KeptBytes                                            int // of the replay buffers
 	HistoryBytes                                         int // of the per-topic histories

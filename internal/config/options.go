@@ -374,9 +374,12 @@ var options = []option{
 			"loses its oldest events",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.HistoryBytes }, 64<<10, 1<<40)},
 	{key: "limits.kept_bytes", arg: "BYTES", group: groupLimits, def: "1/16 of the memory limit, or else of the machine's memory and at least 64MiB",
-		help: "maximum size of this node's replay buffers, including its copies for other nodes. One subscription uses " +
-			"at most 1MiB per worker",
-		set: bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},
+		help: "maximum size of this node's replay buffers, including its copies for other nodes",
+		set:  bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},
+	{key: "limits.kept_topic_bytes", arg: "BYTES", group: groupLimits, def: "1MiB",
+		help: "maximum size of the replay buffer of one kept topic or pattern, per publishing worker. The default covers 30s at " +
+			"about 120 small events per second. Use the same value on all nodes, because it also applies to their copies",
+		set: bytesOption(func(c *Config) *int { return &c.Limits.KeptTopicBytes }, 1<<10, 1<<40)},
 	{key: "limits.rate", arg: "N", group: groupLimits, def: "200000",
 		help: "maximum sustained messages per second from one session; the default is a fifth of what one CPU can " +
 			"route. The node pauses reading from a session that exceeds it. A message that changes the routing table " +

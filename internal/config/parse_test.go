@@ -61,9 +61,10 @@ func TestDefaults(t *testing.T) {
 			Connections: 1 << 20, ConnectionsPerAddress: 4096, FailedLogins: 100, OutboxBytes: 8 << 20, InputTotalBytes: 128 << 20, PauseTime: 50 * time.Millisecond,
 			SubscriptionsPerSession: 1 << 16, RegistrationsPerSession: 1 << 16, RealmsOnDemand: 4096, BodyBytes: 1 << 20, CallsPerSession: 1 << 14, InvocationsPerSession: 1 << 16,
 			TestamentsPerSession: 16, TestamentBytes: 64 << 10, RetainedTombstones: 1 << 16, RetainedEvents: 1 << 16, RetainedBytes: 32 << 20,
-			Rate:         200000,
-			Compressors:  128,
-			PingInterval: 30 * time.Second, PongTimeout: 30 * time.Second,
+			Rate:           200000,
+			Compressors:    128,
+			KeptTopicBytes: 1 << 20,
+			PingInterval:   30 * time.Second, PongTimeout: 30 * time.Second,
 		},
 		Cluster: Cluster{LeaveGrace: 30 * time.Second, Retain: 10 * time.Minute, RetainBytes: 64 << 20},
 	}

@@ -13,8 +13,8 @@ const (
 const (
 	// DefaultMaxBytes bounds the buffers of a node, copies included.
 	DefaultMaxBytes = 64 << 20
-	// maxBufferBytes bounds one subscription's buffer at one source, so that a busy topic cannot evict the others.
-	maxBufferBytes = 1 << 20
+	// DefaultBufferBytes bounds one subscription's buffer at one source, so that a busy topic cannot evict the others.
+	DefaultBufferBytes = 1 << 20
 	// MaxEventBytes is the largest frame that is buffered. A larger event is delivered live, and its host appends
 	// a placeholder: the frame without its payload, with wire.FlagVoid.
 	MaxEventBytes = 256 << 10

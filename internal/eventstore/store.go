@@ -34,6 +34,8 @@ type Host interface {
 type Config struct {
 	Worker   int
 	MaxBytes int // for this worker's log and the copies that it holds
+	// BufferBytes bounds the buffer of one subscription in each of those; 0: DefaultBufferBytes.
+	BufferBytes int
 	// ReplayBytes bounds what is replayed to a session before its outbox is checked again.
 	ReplayBytes int
 	// PageBytes bounds the frames in a page or a replication batch; 0: maxPageBytes. The simulator lowers it.
@@ -92,6 +94,7 @@ type Store struct {
 // New returns a store that knows no node until its first View.
 func New(c Config, host Host) *Store {
 	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
+	c.BufferBytes = cmp.Or(c.BufferBytes, DefaultBufferBytes)
 	s := &Store{config: c, host: host, signer: newSigner(c.Key), view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
 	s.own = newLog(wire.Source{Worker: uint8(c.Worker)}, &s.shares)
 	s.idKey = binary.BigEndian.Uint64(s.signer.sign(publicationIDs, "", nil))
@@ -128,7 +131,7 @@ func (s *Store) Append(now int64, frame []byte, keys []uint64) {
 
 // buffer appends to a log and keeps the store within its budget.
 func (s *Store) buffer(l *log, at point, frame []byte, keys []uint64) {
-	l.append(at, frame, keys, maxBufferBytes)
+	l.append(at, frame, keys, s.config.BufferBytes)
 	if s.bytes() > s.config.MaxBytes {
 		s.evict(l.buffers[keys[0]])
 	}

@@ -73,7 +73,7 @@ var mayImport = map[string][]string{
 	"internal/telemetry":           {"gossip", "transport", "internal/admin", "internal/alarm", "internal/auth", "internal/cluster", "internal/eventstore", "internal/hook", "internal/logsample", "internal/route", "internal/timeline", "internal/traffic", "internal/wamp", "internal/worker"},
 	"internal/node":                {"broker", "gossip", "transport", "internal"},
 	"chaos":                        {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
-	"cmd/kleeblatt":                {"internal/node", "internal/boltstore", "internal/eventstore", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/top", "internal/bench"},
+	"cmd/kleeblatt":                {"internal/node", "internal/boltstore", "internal/eventstore", "internal/plugin", "internal/config", "internal/client", "internal/auth", "internal/wamp", "internal/admin", "internal/telemetry", "internal/top", "internal/bench"},
 	"cmd/kleeblatt-chaos":          {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                  nil,
 	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import
@@ -99,7 +99,7 @@ var testsMayImport = map[string][]string{
 	"internal/cluster":             {"internal/alarm", "internal/auth", "internal/boltstore", "internal/codec", "internal/config", "internal/resume"},
 	"internal/mesh":                {"gossip", "internal/alarm", "internal/cluster/peer", "internal/codec", "internal/config", "internal/wamp"},
 	"internal/metaapi":             {"internal/config", "internal/hook", "transport"},
-	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/route", "internal/worker", "transport"},
+	"internal/eventstore":          {"gossip/swim", "internal/auth", "internal/codec", "internal/config", "internal/route", "internal/worker", "transport"},
 	"internal/revocation/replica":  {"internal/tables", "internal/wamp", "transport"},
 	"internal/eventstore/pertopic": {"internal/cluster", "internal/codec", "internal/config", "internal/eventstore", "internal/worker", "transport"},
 	"internal/eventstore/handover": {"internal/codec", "internal/route", "internal/wamp", "internal/wire", "transport"},

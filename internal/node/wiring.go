@@ -81,7 +81,7 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 		Epoch: n.env.Wall() - now/1e6, KeptBytes: int(n.budgets.kept), OutboxBytes: c.OutboxBytes, Key: n.secret("positions"),
 		Throttle: n.throttle, Compress: workerCompression[n.cfg.Compress], Started: now, MetricsPrefixes: n.cfg.MetricsPrefixes,
 		IgnoredErrors: n.cfg.CallsFailingIgnore,
-		ResumeGrace:   n.cfg.ResumeGrace, DelayedBytes: n.budgets.outbox / 2,
+		ResumeGrace:   n.cfg.ResumeGrace, DelayedBytes: n.budgets.outbox / 2, KeptTopicBytes: c.KeptTopicBytes,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
 			MessageBytes:  c.MessageBytes,

@@ -30,11 +30,12 @@ type WorkerConfig struct {
 	Throttle *auth.Throttle // of failed logins, shared by the workers; nil: none
 	Judges   []*Judge       // the first ones, see SetJudges
 	// KeptBytes bounds the replay buffers of the node, of which each worker gets an equal share; 0: the default.
-	KeptBytes   int
-	PageBytes   int    // of a replay or replication message; 0: the default
-	OutboxBytes int    // of a connection; 0: unknown
-	Key         []byte // authenticates positions and receipts; the same on all nodes
-	DrainClose  DrainClose
+	KeptBytes      int
+	KeptTopicBytes int    // of one subscription at one worker; 0: the default
+	PageBytes      int    // of a replay or replication message; 0: the default
+	OutboxBytes    int    // of a connection; 0: unknown
+	Key            []byte // authenticates positions and receipts; the same on all nodes
+	DrainClose     DrainClose
 	// DelayedBytes bounds the events that wait for x_newest or for a resume, shared like KeptBytes; 0: no limit.
 	DelayedBytes int64
 	ResumeGrace  time.Duration // how long a client may take to resume; 0: the default
