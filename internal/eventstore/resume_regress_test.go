@@ -274,7 +274,7 @@ func TestSubscriptionLapsesWhileItIsReadFromACopy(t *testing.T) {
 	w.subscriber("b", "u")
 	sub, pub := w.subscriber("b", "t"), w.session("a", 0)
 	sub.close()
-	w.Advance(20 * time.Second)
+	w.Advance(80 * time.Second)
 	w.addAlone("c")
 	w.introduce("b", "c")
 	pub.publish("t", 1)
