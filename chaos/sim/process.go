@@ -43,13 +43,13 @@ type site struct {
 	met map[string][]int64 // when they reached other nodes, by name
 }
 
-// stranger says that a process of the site had never reached that node until then.
-func (s *site) stranger(other string, from, until int64) bool {
+// stranger reports whether a process of the site ran between from and until, and had not reached that node before metBy.
+func (s *site) stranger(other string, from, until, metBy int64) bool {
 	for i, began := range s.births {
 		if i+1 < len(s.births) && s.births[i+1] <= from || began > until+moment {
 			continue
 		}
-		if !slices.ContainsFunc(s.met[other], func(at int64) bool { return at >= began && at < until }) {
+		if !slices.ContainsFunc(s.met[other], func(at int64) bool { return at >= began && at < metBy }) {
 			return true
 		}
 	}

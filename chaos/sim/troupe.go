@@ -103,7 +103,14 @@ func (t *troupe) gone(a, b int, from, until int64) bool {
 // heir says that node a has heard from others what b left behind: it had not met b itself, and one of them gave b up, or
 // was about to when it ended.
 func (t *troupe) heir(a, b int, from, until int64) bool {
-	if !t.w.sites[a].stranger(t.w.sites[b].name, from, until) {
+	// Meeting a later incarnation does not count: that is when a publishes the testaments of the one that has died.
+	metBy := until
+	for _, at := range t.w.sites[b].deaths {
+		if at >= from {
+			metBy = min(metBy, at)
+		}
+	}
+	if !t.w.sites[a].stranger(t.w.sites[b].name, from, until, metBy) {
 		return false
 	}
 	for other := range t.w.sites {
