@@ -155,7 +155,7 @@ var abuses = [][]abuse{{
 	{pool: "pending lists", run: abuseLists},
 }, {
 	{pool: "checks after a retained testament", alarm: noAlarm, run: abuseTestamentChecks, use: (*tenantUser).checkRetainedTestament},
-	{pool: "kept subscriptions without a subscriber", alarm: "limits.tables_total", run: abuseKeptSubscriptions, use: (*tenantUser).checkRecovery},
+	{pool: "limits.tables_total", run: abuseKeptSubscriptions, use: (*tenantUser).checkRecovery},
 }, {
 	{pool: "revocations per realm", run: abuseRevocations, use: (*tenantUser).checkRevocation},
 	{pool: "revocations of all realms", run: abuseAllRevocations, use: (*tenantUser).checkRevocation},
