@@ -51,7 +51,7 @@ func (m *Member) Info() peer.Info {
 	p := peer.Info{
 		Name: m.name, Slot: m.slot, Life: m.life(), State: m.state, Link: "none", Alive: m.alive, CutOff: m.cutOff,
 		Refusing: m.link.Refusing(), Unrouted: m.hiding.unrouted, HiddenAt: m.hiding.since, Directory: m.directory,
-		Protocol: m.link.Protocol(),
+		LinkProtocol: m.link.Protocol(),
 	}
 	if m.link.State() == link.Up {
 		p.Link, _ = m.link.Path()

@@ -34,9 +34,9 @@ type Info struct {
 	Unrouted bool
 	HiddenAt int64
 
-	Directory string
-	Protocol  uint8 // of the last link, or 1 if there was none
-	Outdated  bool  // its link is up, with an older protocol version than this node's
+	Directory    string
+	LinkProtocol uint8 // of the last link, or 1 if there was none
+	Outdated     bool  // its link is up, with an older protocol version than this node's
 }
 
 // Routed reports whether messages and requests are sent to the peer.

@@ -167,10 +167,10 @@ func (p *pair) Alone() bool          { return false }
 func (p *pair) Acknowledge(int, int) {}
 func (p *pair) CaughtUp()            {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
-	yield(peer.Info{Name: p.other.name, State: gossip.Reachable, Protocol: wire.Protocol})
+	yield(peer.Info{Name: p.other.name, State: gossip.Reachable, LinkProtocol: wire.Protocol})
 }
 func (p *pair) Peer(name string) (peer.Info, bool) {
-	return peer.Info{Name: name, State: gossip.Reachable, Protocol: wire.Protocol}, true
+	return peer.Info{Name: name, State: gossip.Reachable, LinkProtocol: wire.Protocol}, true
 }
 
 func (p *pair) Request(_ string, kind wire.QuestionKind, body []byte, _ time.Duration, done func([]byte, bool)) {

@@ -99,7 +99,7 @@ func (r *Roll) takeCensus() {
 		c.Outdated = c.Outdated || hasOlderRelease(p)
 		switch {
 		case e != nil && !e.isReleased():
-		case p.Routed() && p.Protocol < historyProtocol: // its clients' events are not recorded
+		case p.Routed() && p.LinkProtocol < historyProtocol: // its clients' events are not recorded
 			c.unreachable++
 		case contact.joining:
 			expect(p.Name, contact.joiningSince)
@@ -132,7 +132,7 @@ func (r *Roll) askAboutLost(absent []string) {
 func (r *Roll) countUnlisted(c *Census, p peer.Info) {
 	switch crashed := p.Refusing && !p.Routed(); {
 	case p.State == gossip.Reachable:
-		c.Holders = append(c.Holders, Holder{Name: p.Name, Legacy: p.Protocol < Protocol})
+		c.Holders = append(c.Holders, Holder{Name: p.Name, Legacy: p.LinkProtocol < Protocol})
 	case crashed && (p.Missing() || p.CutOff && r.self.Stored):
 		c.addDead(p.Name, r.self.Stored)
 	case p.Routed() || p.Missing():

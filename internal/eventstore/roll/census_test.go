@@ -18,7 +18,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 			if step == "merge" {
 				n.Merge(old)
 			} else {
-				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, Protocol: Protocol}}
+				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: Protocol}}
 				n.PeersChanged()
 			}
 			n.Tick()
@@ -37,7 +37,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 	n := newNode("a")
 	n.now = int64(time.Second)
-	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, Protocol: Protocol}}
+	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: Protocol}}
 	n.Merge(encode(entry{name: "c", epoch: 1, status: status{incarnation: 1, stored: true}}))
 	n.Tick()
 	n.contacts["b"].edition = n.edition

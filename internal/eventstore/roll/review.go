@@ -56,7 +56,7 @@ func (r *Roll) updateContact(p peer.Info) *contact {
 		c = &contact{life: p.Life}
 	}
 	c.connected = connected
-	c.exchanges = p.State == gossip.Reachable && p.Protocol >= Protocol
+	c.exchanges = p.State == gossip.Reachable && p.LinkProtocol >= Protocol
 
 	joining := p.Missing() && !p.CutOff
 	if joining && !c.joining {
@@ -83,7 +83,9 @@ func (r *Roll) witness(p peer.Info, c *contact, e *entry) {
 
 // hasOlderRelease reports whether a peer is running release 0.2 or 0.3. A link has protocol 1 until it has agreed on one, also for a
 // moment after a lossy reset.
-func hasOlderRelease(p peer.Info) bool { return p.Routed() && p.Protocol > 1 && p.Protocol < Protocol }
+func hasOlderRelease(p peer.Info) bool {
+	return p.Routed() && p.LinkProtocol > 1 && p.LinkProtocol < Protocol
+}
 
 // reviewEntries releases the dead nodes without a store, and removes old entries. Every node does that at the same time.
 func (r *Roll) reviewEntries() {

@@ -79,21 +79,21 @@ func TestCensusOfOnePeer(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		{"reachable", holds, peer.Info{State: gossip.Reachable, Protocol: 4}, 0, "asked complete"},
+		{"reachable", holds, peer.Info{State: gossip.Reachable, LinkProtocol: 4}, 0, "asked complete"},
 		{"just started", holds, peer.Info{State: gossip.Hidden, Alive: true}, 0, "arriving complete"},
 		{"never linked", holds, peer.Info{State: gossip.Hidden, Alive: true}, waited, "absent"},
-		{"suspect", holds, peer.Info{State: gossip.Suspect, Protocol: 4}, waited, "absent"},
-		{"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, CutOff: true, Protocol: 4}, waited, "excused"},
-		{"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, CutOff: true, Protocol: 4}, time.Hour, "complete"},
-		{"crashed with a store", stores, peer.Info{State: gossip.Gone, Refusing: true, CutOff: true, Protocol: 4}, time.Hour, "absent excused"},
-		{"exited", holds, peer.Info{State: gossip.Buried, Protocol: 4}, 0, "complete"},
-		{"exited with a store", stores, peer.Info{State: gossip.Buried, Protocol: 4}, 0, "absent excused"},
-		{"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, CutOff: true, Protocol: 4}, waited, "complete"},
-		{"downgraded", stores, peer.Info{State: gossip.Reachable, Protocol: 3, Life: gossip.Life{Epoch: 2}}, 0, "asked outdated complete"},
-		{"in a handshake", stores, peer.Info{State: gossip.Reachable, Protocol: 1}, 0, "asked complete"},
-		{"0.3, cut off", nil, peer.Info{State: gossip.Gone, CutOff: true, Protocol: 3}, time.Hour, "absent"},
-		{"0.3, shut down", nil, peer.Info{State: gossip.Buried, Protocol: 3}, 0, "complete"},
-		{"0.2", nil, peer.Info{State: gossip.Reachable, Protocol: 2}, 0, "outdated"},
+		{"suspect", holds, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, waited, "absent"},
+		{"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, CutOff: true, LinkProtocol: 4}, waited, "excused"},
+		{"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, CutOff: true, LinkProtocol: 4}, time.Hour, "complete"},
+		{"crashed with a store", stores, peer.Info{State: gossip.Gone, Refusing: true, CutOff: true, LinkProtocol: 4}, time.Hour, "absent excused"},
+		{"exited", holds, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "complete"},
+		{"exited with a store", stores, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "absent excused"},
+		{"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, CutOff: true, LinkProtocol: 4}, waited, "complete"},
+		{"downgraded", stores, peer.Info{State: gossip.Reachable, LinkProtocol: 3, Life: gossip.Life{Epoch: 2}}, 0, "asked outdated complete"},
+		{"in a handshake", stores, peer.Info{State: gossip.Reachable, LinkProtocol: 1}, 0, "asked complete"},
+		{"0.3, cut off", nil, peer.Info{State: gossip.Gone, CutOff: true, LinkProtocol: 3}, time.Hour, "absent"},
+		{"0.3, shut down", nil, peer.Info{State: gossip.Buried, LinkProtocol: 3}, 0, "complete"},
+		{"0.2", nil, peer.Info{State: gossip.Reachable, LinkProtocol: 2}, 0, "outdated"},
 	} {
 		n := newNode("a")
 		c.peer.Name = "b"
