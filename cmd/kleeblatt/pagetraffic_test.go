@@ -183,7 +183,9 @@ func TestPageTableInBrowser(t *testing.T) {
 			update({b: 1, c: 900, d: 7}) + " " + getSelection())`, "a500 b1 c900 d~7 a"},
 		{"until it ends", `(getSelection().removeAllRanges(), update({b: 1, c: 900, d: 7}))`, "c900 d~7 b1"},
 		{"pods", `abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1")`, "…x2k4p …x2k9z n1"},
-		{"in a sentence", `modules.withNodeNames("(on kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p).")`, "(on …x2k4p)."},
+		// The page sets the node names at each update, so one script has to set and use them.
+		{"in a sentence", `(abbreviate("kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p", "kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k9z", "n1"),
+			modules.withNodeNames("(on kleeblatt-prod-eu-central-1-7d9f8b6c5-x2k4p)."))`, "(on …x2k4p)."},
 		{"units", `modules.keepUnits("p50 1.7 s, left 16 s ago, 2 sessions").replaceAll("\u00a0", "_")`, "p50 1.7_s, left 16_s_ago, 2 sessions"},
 		{"a rollout", `abbreviate("kleeblatt-prod-7d9f8b6c5-x2k4p", "kleeblatt-prod-55c8d7f9b-x2k4p")`, "…7d9f8b6c5… …55c8d7f9b…"},
 		{"host names", `abbreviate("wamp1.prod.example.com", "wamp12.prod.example.com")`, "wamp1… wamp12…"},
