@@ -3,6 +3,7 @@ package node
 import (
 	"sync"
 
+	"kleeblatt/internal/reserve"
 	"kleeblatt/internal/route"
 )
 
@@ -16,13 +17,13 @@ type listJob struct {
 // so a long queue delays only its own user. It is safe for concurrent use.
 type listQueue struct {
 	mu     sync.Mutex
-	realms rotation[rotation[[]listJob]]
+	realms reserve.Rotation[reserve.Rotation[[]listJob]]
 }
 
 func (q *listQueue) push(j listJob) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	jobs := q.realms.of(j.caller.owner.Realm).of(j.caller.owner.User)
+	jobs := q.realms.Of(j.caller.owner.Realm).Of(j.caller.owner.User)
 	*jobs = append(*jobs, j)
 }
 
@@ -30,43 +31,12 @@ func (q *listQueue) push(j listJob) {
 func (q *listQueue) pop() listJob {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	users := q.realms.first()
-	jobs := users.first()
+	users := q.realms.First()
+	jobs := users.First()
 	j := (*jobs)[0]
 	(*jobs)[0] = listJob{}
 	*jobs = (*jobs)[1:]
-	users.advance(len(*jobs) > 0)
-	q.realms.advance(len(users.order) > 0)
+	users.Advance(len(*jobs) > 0)
+	q.realms.Advance(users.Len() > 0)
 	return j
-}
-
-// rotation is a set of named values that take turns.
-type rotation[V any] struct {
-	byName map[string]*V
-	order  []string
-}
-
-// of returns the value with that name. A new one comes last.
-func (r *rotation[V]) of(name string) *V {
-	if r.byName == nil {
-		r.byName = map[string]*V{}
-	}
-	if r.byName[name] == nil {
-		r.byName[name] = new(V)
-		r.order = append(r.order, name)
-	}
-	return r.byName[name]
-}
-
-func (r *rotation[V]) first() *V { return r.byName[r.order[0]] }
-
-// advance ends the turn of the first value, and moves it to the end or removes it.
-func (r *rotation[V]) advance(keep bool) {
-	name := r.order[0]
-	r.order = r.order[1:]
-	if keep {
-		r.order = append(r.order, name)
-	} else {
-		delete(r.byName, name)
-	}
 }

@@ -12,5 +12,6 @@
 // less, because a client may be able to create any number of such realms.
 //
 // [Rule] is the rule alone, for pools that do their own accounting. [Pool] adds the accounting by [Owner]. Neither
-// uses locks, so a pool that several goroutines share needs a mutex.
+// uses locks, so a pool that several goroutines share needs a mutex. [Rotation] lets the queued requests of realms or users
+// take turns.
 package reserve

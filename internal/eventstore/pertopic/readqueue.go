@@ -13,9 +13,8 @@ const (
 // that were published before its call. The realms take turns, so a long queue delays only its own realm.
 type reads struct {
 	queued   map[Key]*read
-	byRealm  map[string][]*read
-	turns    []string // the keys of byRealm
-	restarts []*read  // by restartAt; they go before the others, and hold no place in flight
+	byRealm  reserve.Rotation[[]*read]
+	restarts []*read // by restartAt; they go before the others, and hold no place in flight
 	pool     reserve.Pool
 	inFlight int
 	refused  uint64
@@ -53,14 +52,11 @@ func (x *reads) join(k Key, owner reserve.Owner) *read {
 	}
 	if x.queued == nil {
 		x.queued = map[Key]*read{}
-		x.byRealm = map[string][]*read{}
-	}
-	if len(x.byRealm[k.Realm]) == 0 {
-		x.turns = append(x.turns, k.Realm)
 	}
 	r := &read{key: k, owner: owner}
 	x.queued[k] = r
-	x.byRealm[k.Realm] = append(x.byRealm[k.Realm], r)
+	queue := x.byRealm.Of(k.Realm)
+	*queue = append(*queue, r)
 	return r
 }
 
@@ -80,20 +76,15 @@ func (x *reads) start(now int64) (r *read) {
 
 // takeTurn removes the first read of the next realm.
 func (x *reads) takeTurn() *read {
-	realm := x.turns[0]
-	x.turns = x.turns[1:]
-	queue := x.byRealm[realm]
-	r := queue[0]
-	queue[0] = nil
-	if len(queue) > 1 {
-		x.byRealm[realm] = queue[1:]
-		x.turns = append(x.turns, realm)
-	} else {
-		delete(x.byRealm, realm)
-	}
+	queue := x.byRealm.First()
+	r := (*queue)[0]
+	(*queue)[0] = nil
+	*queue = (*queue)[1:]
+	x.byRealm.Advance(len(*queue) > 0)
 	delete(x.queued, r.key)
 	if len(x.queued) == 0 {
-		x.queued, x.byRealm, x.turns = nil, nil, nil
+		x.queued = nil
+		x.byRealm = reserve.Rotation[[]*read]{}
 	}
 	return r
 }

@@ -1,0 +1,36 @@
+package reserve
+
+// Rotation is a set of named values that take turns, such as the queues of realms. The zero Rotation is empty.
+type Rotation[V any] struct {
+	byName map[string]*V
+	order  []string
+}
+
+// Len returns the number of values.
+func (r *Rotation[V]) Len() int { return len(r.order) }
+
+// Of returns the value with that name. A new one comes last.
+func (r *Rotation[V]) Of(name string) *V {
+	if r.byName == nil {
+		r.byName = map[string]*V{}
+	}
+	if r.byName[name] == nil {
+		r.byName[name] = new(V)
+		r.order = append(r.order, name)
+	}
+	return r.byName[name]
+}
+
+// First returns the value whose turn it is. The rotation must not be empty.
+func (r *Rotation[V]) First() *V { return r.byName[r.order[0]] }
+
+// Advance ends the turn of the first value, and moves it to the end or removes it.
+func (r *Rotation[V]) Advance(keep bool) {
+	name := r.order[0]
+	r.order = r.order[1:]
+	if keep {
+		r.order = append(r.order, name)
+	} else {
+		delete(r.byName, name)
+	}
+}
