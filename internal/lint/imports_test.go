@@ -38,7 +38,7 @@ var mayImport = map[string][]string{
 	"internal/reference":           nil,
 	"internal/wire":                {"broker", "internal/wamp", "internal/codec", "internal/auth"},
 	"internal/eventstore":          {"broker", "internal/machine", "internal/wire", "internal/wamp"},
-	"internal/eventstore/roll":     {"broker", "gossip", "internal/cluster/peer", "internal/machine", "internal/wire"},
+	"internal/eventstore/roll":     {"broker", "gossip", "internal/cluster/peer", "internal/eventstore", "internal/machine", "internal/wire"},
 	"internal/eventstore/pertopic": {"broker", "gossip", "internal/cluster/peer", "internal/eventstore/roll", "internal/machine", "internal/reserve", "internal/route", "internal/wire", "internal/wamp"},
 	"internal/eventstore/history":  {"broker", "internal/eventstore", "internal/machine", "internal/route", "internal/wire", "internal/wamp", "internal/codec"},
 	"internal/eventstore/durable":  {"internal/eventstore", "internal/machine", "internal/wire"},

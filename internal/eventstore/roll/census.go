@@ -7,15 +7,11 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/eventstore"
 )
 
-const (
-	// arrivalTime is how long reads wait for the link to a node that has just started or returned.
-	arrivalTime = int64(2 * time.Second)
-
-	// historyProtocol is the first link protocol with per-topic histories.
-	historyProtocol = 3
-)
+// arrivalTime is how long reads wait for the link to a node that has just started or returned.
+const arrivalTime = int64(2 * time.Second)
 
 // Holder is a reachable node that may have events.
 type Holder struct {
@@ -99,7 +95,7 @@ func (r *Roll) takeCensus() {
 		c.Outdated = c.Outdated || hasOlderRelease(p)
 		switch {
 		case e != nil && !e.isReleased():
-		case p.Routed() && p.LinkProtocol < historyProtocol: // its clients' events are not recorded
+		case p.Routed() && !eventstore.Supports(p.LinkProtocol): // its clients' events are not recorded
 			c.unreachable++
 		case contact.joining:
 			expect(p.Name, contact.joiningSince)
