@@ -86,3 +86,9 @@ func (h *Histories) markCleared(k Key, mark int64, done func(error)) {
 func (h *Histories) lacksRoomToClear(k Key) bool {
 	return !h.store.hasRoomToClear(k, h.policy.Templated(k.Realm))
 }
+
+// WasCleared reports whether this node knows that the events of a topic with that stamp were cleared.
+func (h *Histories) WasCleared(k Key, stamp int64) bool {
+	t := h.store.Get(k)
+	return t != nil && stamp < t.bounds().cleared
+}

@@ -96,13 +96,8 @@ func (s *Store) Get(k Key) *Topic {
 	return nil
 }
 
-// Add merges records into a topic, and returns it. The result is Removed if nothing is left. entry applies to a new topic, and
-// wall is the time in milliseconds.
-func (s *Store) Add(wall int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
-	return s.merge(wall, k, entry, nil, records)
-}
-
-// merge is Add for a copy with marks.
+// merge merges marks, which may be nil, and records into a topic, and returns it. The result is Removed if nothing is left. entry
+// applies to a new topic, and wall is the time in milliseconds.
 func (s *Store) merge(wall int64, k Key, entry route.TopicHistory, m *marks, records []wire.Record) *Topic {
 	t := s.Get(k)
 	if t == nil {

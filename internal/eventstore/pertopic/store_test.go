@@ -339,3 +339,8 @@ func BenchmarkRecord(b *testing.B) {
 		a.Record(string(frame), 0, false)
 	}
 }
+
+// Add is merge without marks.
+func (s *Store) Add(wall int64, k Key, entry route.TopicHistory, records ...wire.Record) *Topic {
+	return s.merge(wall, k, entry, nil, records)
+}
