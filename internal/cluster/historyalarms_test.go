@@ -37,7 +37,8 @@ func TestAbsentNodeRaisesAnAlarmUntilItIsForgotten(t *testing.T) {
 		end("c")
 		began := w.watch(7*time.Second, "history_incomplete")
 		w.boot("c")
-		if began = append(began, w.watch(20*time.Second, "history_incomplete")...); began != nil {
+		began = append(began, w.watch(20*time.Second, "history_incomplete")...)
+		if began != nil {
 			t.Errorf("a restart raises %q", began)
 		}
 	}

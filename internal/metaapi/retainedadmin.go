@@ -67,7 +67,8 @@ func (a RetainedAdmin) Get(realm, topic string) (found []admin.RetainedEvent, er
 	for _, e := range r.Retained().Of(topic) {
 		if !e.Void {
 			x := adminEvent(r, e)
-			if x.Args, x.Kwargs, err = jsonPayload(e.Body); err != nil {
+			x.Args, x.Kwargs, err = jsonPayload(e.Body)
+			if err != nil {
 				return nil, fmt.Errorf("the retained event of %s cannot be shown as JSON: %w", wamp.Quoted(topic), err)
 			}
 			found = append(found, x)
