@@ -76,7 +76,7 @@ compare: build ## run the benchmarks for ROUNDS rounds and update the tables of 
 	bin/kleeblatt-chaos compare --rounds $(ROUNDS) --cluster --workers --ways --upkeep --page docs/performance.md
 	bin/kleeblatt-chaos compare --rounds 3 --duration 1s --real --no-main --page docs/performance.md
 
-price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min, whatever else runs)
+price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min)
 	bin/kleeblatt-chaos price --write $(PRICES)
 
 docs: ## regenerate docs/reference from the code (except conformance.md)

@@ -13,6 +13,8 @@
 // The data path is in data.go. A busy lane is detached: it gets a connection of its own, which a LaneHost serves on a
 // worker's loop (lanehost.go). The cluster loop decides when, and takes the lane back on any fault (detach.go).
 //
+// A node connects to only a few peers at a time (attempts.go), and tells its peers which nodes it can relay to (neighbours.go).
+//
 // Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
 //
 // Owner: the cluster loop. A LaneHost belongs to its own loop, and Certificates may be used from any goroutine.

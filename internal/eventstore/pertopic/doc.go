@@ -6,14 +6,15 @@
 // subscription is involved, so a history needs neither sessions nor an open realm on the nodes that keep it.
 //
 // Rendezvous hashing of realm and topic selects two keepers. One rule covers publishing, failures, joins and shutdowns
-// (replicate.go): a node holds a topic until the keepers have confirmed it, and drops it then unless it is one of them.
+// (replicate.go): a node holds a topic until the keepers have confirmed it, and drops it then unless it is one of them or is leaving.
 //
 //	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each keeper
 //
 // PUBLISHED waits until one peer has confirmed the event (acks.go).
 //
 // A topic is offered to a node that has become its keeper, and sent if their digests differ (offer.go). It is offered to both keepers
-// after a node has gone without a confirmed handover. A starting node waits for that (start.go), and so does a leaving one (leave.go).
+// after a node has gone without a confirmed handover, and by a node that ceases to keep it. A starting node waits for these transfers
+// (start.go), and so does a leaving one (leave.go).
 //
 // Package roll lists the nodes that may have events. A read asks all of them (read.go), in pieces (fetch.go), and is complete if all have
 // responded. Clear builds on two complete reads (clear.go).
