@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"net"
 	"net/netip"
 	"time"
 
@@ -84,9 +85,24 @@ func (n *Swim) answered(name string, life Life, view uint64) {
 // each single one that is said to be alive (with memberlist's lock held, so it only notes).
 type mergeDelegate struct{ n *Swim }
 
-// NotifyMerge refuses only a single stranger. A list with a stranger in it is merged, and the stranger
-// refused later, alone: else one bad entry would keep everybody from joining.
-func (m mergeDelegate) NotifyMerge(list []*serf.Member) error {
+// NotifyAlive sees each message that says that a member is alive.
+func (m mergeDelegate) NotifyAlive(node *memberlist.Node) error {
+	return m.NotifyMerge([]*memberlist.Node{node})
+}
+
+// NotifyMerge refuses a node with invalid tags only if it is alone in the list. Otherwise the list is merged, and NotifyAlive
+// refuses that node, so that one bad entry does not keep everybody from joining.
+func (m mergeDelegate) NotifyMerge(nodes []*memberlist.Node) error {
+	list := make([]*serf.Member, len(nodes))
+	for i, node := range nodes {
+		if len(node.Addr) != net.IPv4len && len(node.Addr) != net.IPv6len || len(node.Meta) > memberlist.MetaMaxSize {
+			return fmt.Errorf("%q is refused: %w", node.Name, errTags)
+		}
+		list[i] = &serf.Member{Name: node.Name, Addr: node.Addr, Port: node.Port, Tags: decodeTags(node.Meta)}
+		if node.State == memberlist.StateLeft {
+			list[i].Status = serf.StatusLeft
+		}
+	}
 	if len(list) > 1 {
 		if err := m.n.examine(list); err != nil {
 			return err

@@ -122,7 +122,7 @@ func New(cfg Config) (*Swim, error) {
 	drained := make(chan struct{})
 	serfOver := make(chan struct{})
 	go func() { n.drain(serfOver); close(drained) }()
-	if n.serf, err = serf.Create(sc); err != nil {
+	if n.serf, err = n.createSerf(sc); err != nil {
 		n.cancel()
 		close(serfOver)
 		<-drained

@@ -6,6 +6,8 @@ import (
 	"net"
 	"strconv"
 	"strings"
+
+	"github.com/tinylib/msgp/msgp"
 )
 
 // These limits keep the tags within memberlist's 512 bytes. A Unix socket path takes at most 108
@@ -82,6 +84,26 @@ func (t tags) encode() map[string]string {
 	}
 	if t.joined {
 		m[tagJoined] = "1"
+	}
+	return m
+}
+
+// decodeTags reads serf's encoding of a member's tags: the byte 255 and a map of strings in MessagePack. It returns nil for
+// anything else.
+func decodeTags(meta []byte) map[string]string {
+	if len(meta) == 0 || meta[0] != 255 {
+		return nil
+	}
+	n, rest, err := msgp.ReadMapHeaderBytes(meta[1:])
+	m := map[string]string{}
+	for ; n > 0 && err == nil; n-- {
+		var key string
+		if key, rest, err = msgp.ReadStringBytes(rest); err == nil {
+			m[key], rest, err = msgp.ReadStringBytes(rest)
+		}
+	}
+	if err != nil {
+		return nil
 	}
 	return m
 }

@@ -87,7 +87,6 @@ func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
 	m.Label = label
 	m.BindAddr, m.BindPort = bind.Addr().String(), int(bind.Port())
 	m.AdvertiseAddr, m.AdvertisePort = advertise.Addr().String(), int(advertise.Port())
-	m.Transport = c.transport
 	if c.Key != nil {
 		if n.ring, err = memberlist.NewKeyring(c.Accepted, c.Key); err != nil {
 			return nil, err
@@ -104,6 +103,8 @@ func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
 	m.DeadNodeReclaimTime = deadNameReclaim
 	m.EnableCompression = false // LZW costs more than such small messages save
 	m.Ping = pingDelegate{n}
+	m.Merge = mergeDelegate{n} // not serf's Merge, which decodes the tags by reflection for every copy of a rumor
+	m.Alive = mergeDelegate{n}
 	m.Logger = n.log.std
 
 	s := serf.DefaultConfig()
@@ -115,9 +116,38 @@ func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
 	s.Logger = n.log.std
 	s.DisableCoordinates = true            // leaves the probe's payload to us
 	s.EnableNameConflictResolution = false // its loser would shut itself down by majority vote
-	s.Merge = mergeDelegate{n}
 	s.ReconnectInterval, s.ReconnectTimeout = reconnectInterval, c.reconnectTimeout
 	s.TombstoneTimeout, s.ReapInterval = c.reconnectTimeout, reapInterval
 	s.BroadcastTimeout, s.LeavePropagateDelay = leaveBroadcast, leavePropagate
 	return s, nil
+}
+
+// openTransport sets m.Transport, and the ports if they are chosen now.
+func (n *Swim) openTransport(m *memberlist.Config) error {
+	if n.cfg.transport != nil {
+		m.Transport = n.cfg.transport
+		return nil
+	}
+	s, err := listen(n.bound, n.log.std)
+	if err != nil {
+		return err
+	}
+	m.Transport = s
+	if m.BindPort == 0 {
+		m.BindPort = int(s.port())
+		m.AdvertisePort = m.BindPort
+	}
+	return nil
+}
+
+// createSerf binds the address and starts serf.
+func (n *Swim) createSerf(c *serf.Config) (*serf.Serf, error) {
+	if err := n.openTransport(c.MemberlistConfig); err != nil {
+		return nil, err
+	}
+	s, err := serf.Create(c)
+	if own, ok := c.MemberlistConfig.Transport.(*sockets); ok && err != nil {
+		own.Shutdown()
+	}
+	return s, err
 }

@@ -397,3 +397,17 @@ func FuzzAck(f *testing.F) {
 		}
 	})
 }
+
+func FuzzDecodeTags(f *testing.F) {
+	f.Add([]byte("\xff\x82\xa1l\xa31.2\xa1v\xa14"))
+	f.Add([]byte("\xff\xdf\xff\xff\xff\xff"))
+	f.Fuzz(func(t *testing.T, meta []byte) {
+		size := 0
+		for key, value := range decodeTags(meta) {
+			size += len(key) + len(value)
+		}
+		if size > len(meta) {
+			t.Errorf("%d bytes of tags from %d", size, len(meta))
+		}
+	})
+}
