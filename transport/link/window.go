@@ -4,9 +4,13 @@ package link
 // lane's turn.
 const chunkBytes = 64 << 10
 
+// smallChunkBytes is the capacity of a lane's first chunk until it needs more. Most links of a large cluster carry only a few
+// small frames.
+const smallChunkBytes = 2 << 10
+
 // chunk is a run of whole records of one lane, as they go on the wire.
 type chunk struct {
-	b     []byte // cap chunkBytes, never grown
+	b     []byte // its capacity is smallChunkBytes or chunkBytes
 	first uint64 // number of the first record
 	n     uint64 // records
 }
@@ -21,10 +25,11 @@ type chunkPool struct {
 	low  int // least length of free since the last trim
 }
 
-func (p *chunkPool) get(first uint64) *chunk {
+// get returns an empty chunk. If it has to allocate one, it uses that capacity.
+func (p *chunkPool) get(first uint64, capacity int) *chunk {
 	n := len(p.free)
 	if n == 0 {
-		return &chunk{b: make([]byte, 0, chunkBytes), first: first}
+		return &chunk{b: make([]byte, 0, capacity), first: first}
 	}
 	c := p.free[n-1]
 	p.free[n-1] = nil
@@ -95,13 +100,15 @@ func (l *sendLane) add(p *chunkPool, flags byte, stamp uint64, frame []byte) {
 	rest := frame
 	for {
 		c := l.tail(p)
-		room := chunkBytes - len(c.b) - recordHeadMax
+		room := cap(c.b) - len(c.b) - recordHeadMax
 		switch {
 		case len(rest) <= room:
 			l.record(c, flags|flagFinal, stamp, rest)
 			return
+		case cap(c.b) < chunkBytes:
+			c.b = append(make([]byte, 0, chunkBytes), c.b...)
 		case len(frame) <= wholeMax || room < fragmentMin:
-			l.q = append(l.q, p.get(l.next))
+			l.q = append(l.q, p.get(l.next, chunkBytes))
 		default:
 			l.record(c, flags, stamp, rest[:room])
 			rest = rest[room:]
@@ -111,7 +118,7 @@ func (l *sendLane) add(p *chunkPool, flags byte, stamp uint64, frame []byte) {
 
 func (l *sendLane) tail(p *chunkPool) *chunk {
 	if len(l.q) == l.head {
-		l.q = append(l.q[:0], p.get(l.next))
+		l.q = append(l.q[:0], p.get(l.next, smallChunkBytes))
 		l.head, l.at, l.off, l.discount = 0, 0, 0, 0
 	}
 	return l.q[len(l.q)-1]
