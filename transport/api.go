@@ -128,3 +128,10 @@ type Loop interface {
 	// call is already pending.
 	Wake()
 }
+
+// Backlogged is implemented by a [Loop] that knows how long its input waits. An overloaded loop serves its timers in every
+// iteration, but needs many iterations to read from all connections.
+type Backlogged interface {
+	// Backlog returns how many nanoseconds the latest pass over the ready connections had taken when the previous iteration ended.
+	Backlog() int64
+}

@@ -30,6 +30,14 @@ var epoch = time.Now().Add(-time.Nanosecond)
 // Nanotime returns the monotonic time that all loops use, in nanoseconds. It is never 0.
 func Nanotime() int64 { return int64(time.Since(epoch)) }
 
+// timing records how the loop has shared its time. A pass handles the sockets that one poll has reported, and can take many
+// iterations.
+type timing struct {
+	passBegan int64
+	passTook  int64 // the latest one, as of the end of the previous iteration
+	yielded   int64 // the last runtime.Gosched
+}
+
 // loop is one worker's event loop. Its goroutine owns all fields, except for mail, published, done and those that
 // are atomic.
 type loop struct {
@@ -50,13 +58,13 @@ type loop struct {
 	// Scheduling.
 	now      int64 // the time of this iteration
 	turnEnds int64 // when this iteration stops reading
-	yielded  int64 // the last runtime.Gosched
 	nextTurn int64 // the deadline that Handler.Turn returned, or 0
 	acceptAt int64 // when to resume accepting after running out of file descriptors, or 0
 	again    bool  // run the next iteration without waiting
 	drowsy   bool  // the last wait was longer than lingerTime
 	stopping bool
 	stopped  bool
+	timing   timing
 
 	// Input.
 	rbuf     []byte
@@ -110,10 +118,16 @@ func (l *loop) run() {
 	defer close(l.done)
 	defer l.poll.close()
 	l.rbuf = make([]byte, readBufferBytes)
+	l.timing.passBegan = Nanotime()
 	for !l.stopped {
 		l.wait()
 		l.turn()
-		l.busy.Add(Nanotime() - l.now)
+		end := Nanotime()
+		l.busy.Add(end - l.now)
+		l.timing.passTook = end - l.timing.passBegan
+		if !l.poll.pending() {
+			l.timing.passBegan = end
+		}
 	}
 	l.mail.close()
 	l.readMail() // what came last is closed or answered
@@ -127,8 +141,8 @@ func (l *loop) wait() {
 	}
 	if l.again || l.mail.notified.Load() || len(l.deferred) > 0 || len(l.arena.dirty) > 0 || len(l.notes) > 0 {
 		l.poll.poll()
-		if l.now-l.yielded > yieldEvery {
-			l.yielded = l.now
+		if l.now-l.timing.yielded > yieldEvery {
+			l.timing.yielded = l.now
 			runtime.Gosched()
 		}
 		return
@@ -142,13 +156,14 @@ func (l *loop) wait() {
 	}
 	// Runnable goroutines go first, because a wait either keeps the processor, or gives it away only when the
 	// scheduler notices.
-	l.yielded = l.now
+	l.timing.yielded = l.now
 	runtime.Gosched()
 	l.mail.sleeping.Store(true)
 	if !l.mail.notified.Load() && l.linger(timeout) == 0 && !l.mail.notified.Load() {
 		from := Nanotime()
 		l.poll.block(l.now, timeout)
-		l.drowsy = Nanotime()-from > lingerTime
+		l.timing.passBegan = Nanotime()
+		l.drowsy = l.timing.passBegan-from > lingerTime
 	}
 	l.mail.sleeping.Store(false)
 }
@@ -312,6 +327,9 @@ func (l *loop) deliver() {
 	l.notes = l.notes[:0]
 	l.noting = false
 }
+
+// Backlog implements Backlogged.
+func (l *loop) Backlog() int64 { return l.timing.passTook }
 
 // Now implements Loop.
 func (l *loop) Now() int64 { return l.now }

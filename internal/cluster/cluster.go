@@ -10,6 +10,8 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/eventstore"
 	"kleeblatt/internal/eventstore/handover"
+	"kleeblatt/internal/eventstore/pertopic"
+	"kleeblatt/internal/eventstore/roll"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/mesh"
 	"kleeblatt/internal/revocation/replica"
@@ -182,6 +184,8 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.mesh.Handle(tables.QuestionLeaving, c.serveLeaving)
 	c.mesh.Handle(requestSettings, c.serveSettings)
 	c.mesh.Handle(requestFetchHistories, c.serveFetchHistories)
+	// A new link carries these, so they must not make it fragile when many nodes start at once.
+	c.mesh.SetBackground(tables.QuestionEstate, tables.QuestionRecentUsers, requestSettings, replica.RequestCompare, roll.Request, pertopic.QuestionAwait)
 	return c
 }
 

@@ -79,3 +79,24 @@ func TestRecoveryCostPerLinkDoesNotGrowWithTheCluster(t *testing.T) {
 		}
 	}
 }
+
+// A node's own requests on a new link are no calls. Otherwise the link would have no patience, just when many nodes start at once.
+func TestOverloadedNodeKeepsItsNewLinks(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1)
+	w.Latency = 20 * time.Millisecond
+	w.StartCluster(1, "a", "b")
+	w.Advance(200 * time.Millisecond)
+	before := measureLinks(w)
+	all := w.Loops
+	for _, stall := range []time.Duration{800 * time.Millisecond, 1600 * time.Millisecond} {
+		w.Loops = all[:1]
+		w.Advance(stall)
+		w.Loops = all
+		w.Advance(50 * time.Millisecond)
+	}
+	w.Advance(5 * time.Second)
+	if after := measureLinks(w); after.changes != before.changes || after.dials != before.dials {
+		t.Errorf("{bytes dials changes} went from %v to %v", before, after)
+	}
+}

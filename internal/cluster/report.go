@@ -95,6 +95,7 @@ func (c *Cluster) Report() Report {
 			reachable.Add(uint8(m.slot))
 		}
 	}
+	r.Peers = slices.Grow(r.Peers, len(c.members.byName))
 	for m := range c.Members {
 		r.Peers = append(r.Peers, m.report(reachable))
 	}

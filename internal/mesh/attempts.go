@@ -64,8 +64,9 @@ func (p *Peer) startAttempt(now int64) {
 	m, a := p.mesh, p.attempt
 	p.attempt = attempt{until: a.until}
 	up := p.State() == link.Up
-	dial := a.dial && (!up || p.link.Relayed())
-	relay := a.relay && !up && (!dial || p.State() == link.Suspect) // other links try a relay only after a dial has failed
+	yields := p.link.Yields()
+	dial := a.dial && !yields && (!up || p.link.Relayed())
+	relay := a.relay && !yields && !up && (!dial || p.State() == link.Suspect) // other links try a relay only after a dial has failed
 	if dial || relay {
 		p.attempt.until = max(a.until, now+connectTime)
 	}

@@ -52,14 +52,16 @@ type lanes struct {
 }
 
 // Send queues a frame. Frames in one lane stay in order.
-func (p *Peer) Send(lane uint64, frame []byte) {
+func (p *Peer) Send(lane uint64, frame []byte) { p.send(lane, frame, wire.IsCall(frame)) }
+
+func (p *Peer) send(lane uint64, frame []byte, call bool) {
 	if frame[0] > p.protocol {
 		if frame = p.downgrade(frame); frame == nil {
 			return
 		}
 	}
 	in := &p.lanes.input
-	in.Kind, in.Now, in.Lane, in.Call, in.Event, in.Bytes = link.InData, p.mesh.loop.Now(), lane, wire.IsCall(frame), wire.IsEvent(frame), frame
+	in.Kind, in.Now, in.Lane, in.Call, in.Event, in.Bytes = link.InData, p.mesh.loop.Now(), lane, call, wire.IsEvent(frame), frame
 	p.fed = true
 	p.driver.FeedAt(in)
 }

@@ -43,6 +43,9 @@ type Mesh struct {
 	waiting  []*Peer // for their turn to look for a path
 	requests requests
 
+	health     link.Health
+	backlogged transport.Backlogged // the loop, or nil
+
 	paths        *link.RelayPaths
 	announcement announcement
 
@@ -61,6 +64,7 @@ type Mesh struct {
 func New(c Config) *Mesh {
 	m := &Mesh{config: c, loop: c.Loop, log: c.Log, byName: map[string]*Peer{}}
 	m.conns.dials = map[uint64]dial{}
+	m.backlogged, _ = c.Loop.(transport.Backlogged)
 	m.requests.init()
 	m.resetRelay()
 	return m
@@ -166,6 +170,9 @@ func (m *Mesh) AnyUp() bool {
 
 // Flush handles the deadlines of connections and links, and writes what has been queued in this loop iteration.
 func (m *Mesh) Flush(now int64) {
+	if m.backlogged != nil {
+		m.health.Note(now, m.backlogged.Backlog())
+	}
 	m.expireHandshakes(now)
 	m.acceptLanes(now)
 	m.startAttempts(now)

@@ -148,7 +148,9 @@ func (p *Peer) Restart() {
 	p.lanes.storeOut, p.lanes.storeIn = 0, 0
 	p.attempt = attempt{}
 	p.neighbours.current = false
-	p.link = link.New(m.config.Link(p.name))
+	config := m.config.Link(p.name)
+	config.Health = &m.health
+	p.link = link.New(config)
 	p.driver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.exec}
 	p.path.conn, p.path.via, p.protocol = 0, nil, 1
 	m.paths.Add(p.name, p.link, p.canRelay)

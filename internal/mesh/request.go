@@ -23,10 +23,11 @@ type RequestHandler func(from string, body []byte, respond func(response []byte,
 
 // requests are the handlers for peers' requests, and this node's requests in flight.
 type requests struct {
-	handlers map[wire.QuestionKind]RequestHandler
-	open     []request // by number
-	last     uint64
-	deadline int64 // the earliest in open
+	handlers   map[wire.QuestionKind]RequestHandler
+	background []wire.QuestionKind
+	open       []request // by number
+	last       uint64
+	deadline   int64 // the earliest in open
 }
 
 type request struct {
@@ -45,6 +46,11 @@ func (r *requests) init() {
 // Handle registers the handler for a kind of request. Kinds 64 to 67 belong to release 0.2 and must not be reused.
 func (m *Mesh) Handle(kind wire.QuestionKind, h RequestHandler) { m.requests.handlers[kind] = h }
 
+// SetBackground names the kinds of requests that no client waits for, and that do no harm if they arrive after they have failed.
+// The link treats all others as calls: it detects a failure quickly even under overload, and closes its connection to keep them
+// from running late.
+func (m *Mesh) SetBackground(kinds ...wire.QuestionKind) { m.requests.background = kinds }
+
 // Request sends a request and calls done exactly once, possibly before it returns. The response is valid during that
 // call. ok is false if the link fails, the peer does not know the kind, or the timeout passes. The peer may have
 // executed the request even then.
@@ -58,7 +64,8 @@ func (p *Peer) Request(kind wire.QuestionKind, body []byte, timeout time.Duratio
 	deadline := p.mesh.loop.Now() + int64(timeout)
 	r.open = append(r.open, request{number: r.last, to: p, deadline: deadline, done: done})
 	r.deadline = machine.Earlier(r.deadline, deadline)
-	p.Send(r.last%wire.SharedLanes, wire.AppendQuestion(nil, &wire.Question{Number: r.last, Kind: kind, Rest: body}))
+	frame := wire.AppendQuestion(nil, &wire.Question{Number: r.last, Kind: kind, Rest: body})
+	p.send(r.last%wire.SharedLanes, frame, !slices.Contains(r.background, kind))
 }
 
 // ExpireRequests fails the requests whose timeout has passed.

@@ -73,7 +73,7 @@ func TestSilentPeerIsReportedEarly(t *testing.T) {
 
 	w.Now += int64(3 * time.Second) // while no loop runs
 	w.Run()
-	expectReached("after a time in which no node ran", 5*time.Second)
+	expectReached("after a time in which no node ran", 15*time.Second) // for 10 s, links are patient with nodes that have stalled
 
 	cut := w.Now
 	silent(1200 * time.Millisecond)

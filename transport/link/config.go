@@ -120,6 +120,10 @@ type Config struct {
 	// Lanes are detached only if both ends can.
 	Detach bool
 
+	// Health lets the links of a process share what they know of its stalls. They must then be used by one goroutine at a time.
+	// If it is nil, the link has a record of its own.
+	Health *Health
+
 	VersionMin, VersionMax uint8 // the protocol versions to offer; 0 selects ProtocolMin and ProtocolMax
 	Lanes                  int   // the number of outgoing data lanes, 1 to 15; 0 selects the default
 
@@ -157,6 +161,9 @@ func (c Config) withDefaults() Config {
 	c.AckDelay = or(c.AckDelay, DefaultAckDelay)
 	c.CallGrace = or(c.CallGrace, DefaultCallGrace)
 	c.DownAfter = or(c.DownAfter, DefaultDownAfter)
+	if c.Health == nil {
+		c.Health = new(Health)
+	}
 	if c.Nonce == nil {
 		panic("link: Config.Nonce is missing")
 	}

@@ -90,11 +90,11 @@ func (m *Machine) attemptFailed(c *conn, now int64) {
 }
 
 // handshakeLimit is how long the handshake of c may take.
-func (c *conn) handshakeLimit() int64 {
+func (m *Machine) handshakeLimit(c *conn) int64 {
 	if c.relay {
-		return int64(relayPathMax)
+		return int64(relayPathMax) + m.patience()
 	}
-	return int64(handshakeMax)
+	return int64(handshakeMax) + m.patience()
 }
 
 // onDown takes the end of a connection, or of a dial.

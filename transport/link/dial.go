@@ -42,7 +42,7 @@ func (m *Machine) planRedial(now int64) {
 		d.failures = 0
 	}
 	if !urgent && m.cfg.Self > m.cfg.Peer {
-		d.notBefore = max(d.notBefore, now+int64(firstDialWait))
+		d.notBefore = max(d.notBefore, now+int64(firstDialWait)+m.patience())
 	}
 	d.suspectedAt = now
 }
@@ -64,9 +64,15 @@ func (m *Machine) abandonDials(out []Effect) []Effect {
 	return out
 }
 
+// Yields reports whether the link waits for a handshake that the peer has begun, instead of looking for a path itself. It does
+// so after a stall: handshakes are slow then, and both ends would nearly always complete one.
+func (m *Machine) Yields() bool {
+	return m.patience() > 0 && slices.ContainsFunc(m.conns.pending, func(c *conn) bool { return !c.dialed })
+}
+
 // mayDial says whether a dial is possible, wantsPath whether one is wanted at that time.
 func (m *Machine) mayDial() bool {
-	if !m.cfg.Dialer || m.dial.active || m.retiring || m.peer.gone {
+	if !m.cfg.Dialer || m.dial.active || m.retiring || m.peer.gone || m.Yields() {
 		return false
 	}
 	for _, c := range m.conns.pending {
@@ -94,10 +100,13 @@ func (m *Machine) maybeDialDirectly(now int64, out []Effect) []Effect {
 	return append(out, Effect{Kind: FxDial})
 }
 
-// dialFailed schedules the next dial, with jitter.
+// dialFailed schedules the next dial, with jitter. After a stall, the failure says little about the path, so a relay waits too.
 func (m *Machine) dialFailed(now int64) {
 	wait := m.dial.backoff()
 	m.dial.notBefore = now + wait/2 + m.random(wait/2)
+	if patience := m.patience(); patience > 0 && m.state != Suspect {
+		m.relayPath.at = max(m.relayPath.at, now+2*patience)
+	}
 }
 
 // random is in [0, n).

@@ -167,6 +167,7 @@ func (m *Machine) onBeat(now int64, b []byte, out []Effect) ([]Effect, string) {
 	}
 	m.heartbeat.peerPing, m.heartbeat.peerPingAt = v.ping, now
 	m.peer.version, m.peer.digest = v.version, v.digest
+	m.stalls.peer = Health{patience: min(max(v.patience, 0), int64(maxPatience)), until: now + int64(patienceTime)}
 	m.liveness.gotEcho(v.echo)
 	if v.echo >= m.stalls.outdatedBefore {
 		m.stalls.outdatedBefore = 0
@@ -345,11 +346,11 @@ func (m *Machine) appendCredit(w []byte) []byte {
 // appendOurBeat also takes the occasion to give idle memory back.
 func (m *Machine) appendOurBeat(now int64, w []byte) []byte {
 	m.notice(now)
-	m.stalls.expire(now)
+	m.expirePatience(now)
 	m.pace(now)
 	m.pool.trim()
 	m.heartbeat.sentAt, m.heartbeat.sentIdle = now, m.windowBytes() < chunkBytes
-	v := beat{ping: now, version: m.version, digest: m.digest, asks: !m.heartbeat.replyDue}
+	v := beat{ping: now, version: m.version, digest: m.digest, asks: !m.heartbeat.replyDue, patience: m.cfg.Health.patience}
 	if since := m.liveness.silentSince(m.rests()); since != 0 {
 		v.quiet = max(now-since, 0)
 	}

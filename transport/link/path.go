@@ -162,7 +162,7 @@ func (m *Machine) onMember(in *Input) {
 		m.peer.gone, m.dial.refused, m.dial.failures = false, false, 0
 		m.dial.notBefore = in.Now
 		if m.state == Idle && m.cfg.Self > m.cfg.Peer {
-			m.dial.notBefore += int64(firstDialWait) + m.random(int64(firstDialWait))
+			m.dial.notBefore += int64(firstDialWait) + m.random(int64(firstDialWait)) + 2*m.patience()
 		}
 	}
 	m.peer.alive = in.Alive

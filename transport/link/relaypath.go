@@ -25,7 +25,7 @@ func (m *Machine) Relayed() bool { return m.conns.cur != nil && m.conns.cur.rela
 // mayRelay says whether to look for a path over a neighbour. If there never was a link, a direct dial has to
 // fail first.
 func (m *Machine) mayRelay() bool {
-	if !m.cfg.Relay || m.retiring || m.peer.gone || m.relayPath.out || m.Relayed() && m.conns.cur.phase != open {
+	if !m.cfg.Relay || m.retiring || m.peer.gone || m.relayPath.out || m.Yields() || m.Relayed() && m.conns.cur.phase != open {
 		return false
 	}
 	for _, c := range m.conns.pending {

@@ -7,7 +7,8 @@ import "time"
 
 const (
 	// After a stall of at least minHealthStall, a link without calls in flight tolerates twice as much additional silence, up to
-	// maxPatience, for patienceTime. Its peer is probably short of the same CPU. Lifeguard calls this local health.
+	// maxPatience, for patienceTime. Lifeguard calls this local health. Heartbeats announce that patience, and the peer
+	// adds it to its own, because it cannot tell the next stall from a failure.
 	minHealthStall = 100 * time.Millisecond
 	maxPatience    = 4 * time.Second
 	patienceTime   = 10 * time.Second
@@ -16,29 +17,35 @@ const (
 	stopped = "this process was suspended for too long"
 )
 
-// stalls is what a link remembers of this process's recent stalls.
+// Health is the record of a process's recent stalls. The zero value has none. See [Config.Health].
+type Health struct {
+	patience int64
+	until    int64
+}
+
+// Note records that the process could not handle its input for length nanoseconds. A [Machine] notes its late ticks itself.
+func (h *Health) Note(now, length int64) {
+	if length < int64(minHealthStall) {
+		return
+	}
+	h.expire(now)
+	h.patience = max(h.patience, min(2*length, int64(maxPatience)))
+	h.until = now + int64(patienceTime)
+}
+
+func (h *Health) expire(now int64) {
+	if now >= h.until {
+		h.patience = 0
+	}
+}
+
+// stalls is what a link remembers of the recent stalls of its two ends.
 type stalls struct {
-	patience      int64
-	patienceUntil int64
+	peer Health // from its latest heartbeat
 	// outdatedBefore is the end of a stall so long that the peer may have failed its calls. The connection's input may date from
 	// that time until the peer echoes a later heartbeat. 0: it does not.
 	outdatedBefore int64
 	relayedAt      int64 // when the latest relay item arrived
-}
-
-func (s *stalls) note(now, length int64) {
-	if length < int64(minHealthStall) {
-		return
-	}
-	s.expire(now)
-	s.patience = max(s.patience, min(2*length, int64(maxPatience)))
-	s.patienceUntil = now + int64(patienceTime)
-}
-
-func (s *stalls) expire(now int64) {
-	if now >= s.patienceUntil {
-		s.patience = 0
-	}
 }
 
 // patience returns how much longer than the dead time the peer may be silent.
@@ -46,7 +53,13 @@ func (m *Machine) patience() int64 {
 	if m.activity.callsInFlight {
 		return 0
 	}
-	return m.stalls.patience
+	return m.cfg.Health.patience + m.stalls.peer.patience
+}
+
+// expirePatience forgets the stalls of both ends once they are old.
+func (m *Machine) expirePatience(now int64) {
+	m.cfg.Health.expire(now)
+	m.stalls.peer.expire(now)
 }
 
 // late subtracts a stall from the peer's silence, because what the peer has sent meanwhile is still unread.
@@ -61,7 +74,7 @@ func (m *Machine) late(now int64, out []Effect) []Effect {
 	}
 	m.rtt.validFrom = now
 	m.liveness.discount(now, length)
-	m.stalls.note(now, length)
+	m.cfg.Health.Note(now, length)
 	if m.conns.isOpen() && m.outlastsCalls(length) && !m.distrustInput(now, length) {
 		out = m.stoppedTooLong(now, out)
 	}

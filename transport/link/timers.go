@@ -2,15 +2,16 @@ package link
 
 // timers does what is due. All of it is also what deadline knows of.
 func (m *Machine) timers(now int64, out []Effect) []Effect {
+	m.expirePatience(now)
 	for i := 0; i < len(m.conns.pending); {
 		c := m.conns.pending[i]
-		if now-c.since < c.handshakeLimit() {
+		if now-c.since < m.handshakeLimit(c) {
 			i++
 			continue
 		}
 		out = m.giveUpHandshake(now, c, out)
 	}
-	if c := m.conns.cur; c != nil && c.phase != open && now-c.since >= c.handshakeLimit() {
+	if c := m.conns.cur; c != nil && c.phase != open && now-c.since >= m.handshakeLimit(c) {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 		out = m.pathLost(now, out)
 	}
@@ -58,10 +59,10 @@ func (m *Machine) giveUpHandshake(now int64, c *conn, out []Effect) []Effect {
 // deadline is when timers or flush have something to do next; 0: never.
 func (m *Machine) deadline(now int64) (at int64) {
 	for _, c := range m.conns.pending {
-		at = earlier(at, c.since+c.handshakeLimit())
+		at = earlier(at, c.since+m.handshakeLimit(c))
 	}
 	if c := m.conns.cur; c != nil && c.phase != open {
-		at = earlier(at, c.since+c.handshakeLimit())
+		at = earlier(at, c.since+m.handshakeLimit(c))
 	} else if c != nil {
 		at = earlier(at, m.heartbeat.next)
 		if m.in.acks.bytes > 0 {

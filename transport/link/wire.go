@@ -126,18 +126,19 @@ func appendItem(dst []byte, item byte, write func([]byte) []byte) []byte {
 
 // beat is a heartbeat.
 type beat struct {
-	ping    int64 // the sender's clock
-	echo    int64 // the last ping that it got, 0 if none
-	delay   int64 // since then
-	version uint64
-	digest  [digestLen]byte
-	quiet   int64 // for how long the sender has heard nothing on this connection that it should have heard
-	asks    bool  // the sender wants to be told at once that this came
+	ping     int64 // the sender's clock
+	echo     int64 // the last ping that it got, 0 if none
+	delay    int64 // since then
+	version  uint64
+	digest   [digestLen]byte
+	quiet    int64 // for how long the sender has heard nothing on this connection that it should have heard
+	asks     bool  // the sender wants to be told at once that this came
+	patience int64 // see Health; 0 from release 0.3 and earlier
 }
 
 // appendBeat: the sixth value is an empty list, which no version has used.
 func appendBeat(dst []byte, v *beat) []byte {
-	dst = msgp.AppendArrayHeader(dst, 8)
+	dst = msgp.AppendArrayHeader(dst, 9)
 	dst = msgp.AppendInt64(dst, v.ping)
 	dst = msgp.AppendInt64(dst, v.echo)
 	dst = msgp.AppendInt64(dst, v.delay)
@@ -145,7 +146,8 @@ func appendBeat(dst []byte, v *beat) []byte {
 	dst = msgp.AppendBytes(dst, v.digest[:])
 	dst = msgp.AppendArrayHeader(dst, 0)
 	dst = msgp.AppendInt64(dst, v.quiet)
-	return msgp.AppendBool(dst, v.asks)
+	dst = msgp.AppendBool(dst, v.asks)
+	return msgp.AppendInt64(dst, v.patience)
 }
 
 func readBeat(b []byte, v *beat) bool {
@@ -163,6 +165,9 @@ func readBeat(b []byte, v *beat) bool {
 	}
 	if n >= 8 {
 		v.asks = r.bool()
+	}
+	if n >= 9 {
+		v.patience = r.int64()
 	}
 	return !r.bad
 }

@@ -19,7 +19,7 @@ const (
 func (r *Replica) compare(p peer.Info) {
 	r.expire()
 	body := binary.BigEndian.AppendUint64(nil, r.set.Digest())
-	r.host.Request(p.Name, requestCompare, body, peer.RequestTimeout, func(response []byte, ok bool) {
+	r.host.Request(p.Name, RequestCompare, body, peer.RequestTimeout, func(response []byte, ok bool) {
 		if !ok || len(response) != revocation.Shards*summaryBytes {
 			r.finish(p, ok && len(response) == 0)
 			return

@@ -15,9 +15,9 @@ import (
 const (
 	// requestPush has one entry. The response has whether the peer now holds it, and the result of Host.EndSessions.
 	requestPush wire.QuestionKind = 80 + iota
-	// requestCompare has the digest of a set. The response is empty if the peer's is equal, and else has the digest and
+	// RequestCompare has the digest of a set. The response is empty if the peer's is equal, and else has the digest and
 	// size of each shard.
-	requestCompare
+	RequestCompare
 	// requestSwap has a list of shards and their entries. The response has the peer's entries in those shards that the
 	// request did not include.
 	requestSwap
@@ -83,7 +83,7 @@ func (r *Replica) Set() *revocation.Set { return r.set }
 // Register passes the handlers for the peers' requests to handle.
 func (r *Replica) Register(handle func(wire.QuestionKind, func(from string, body []byte, respond func([]byte, bool)))) {
 	handle(requestPush, r.servePush)
-	handle(requestCompare, r.serveCompare)
+	handle(RequestCompare, r.serveCompare)
 	handle(requestSwap, r.serveSwap)
 }
 
