@@ -45,7 +45,7 @@ type Op struct {
 
 // Part is a single-writer OR-Set: the elements that one incarnation of a node has added and not
 // removed. The owner modifies it with Add and Remove, and replicas follow with Apply. Each entry
-// takes the size of its element, plus 32 bytes. Adding or removing one takes constant time, even when the
+// takes the size of its element, plus 24 bytes. Adding or removing one takes constant time, even when the
 // part grows or shrinks.
 type Part struct {
 	life    Life
@@ -181,7 +181,7 @@ func (p *Part) put(e Entry) {
 
 // drop removes entry i and returns its element.
 func (p *Part) drop(i uint32) string {
-	e := p.entries.at(i).Entry
+	e := p.entries.at(i).entry()
 	p.hash = p.hash.minus(p.hashOf(e.Element, e.Counter))
 	p.entries.remove(i)
 	p.bytes -= len(e.Element)

@@ -42,7 +42,7 @@ func check(t failer, p *Part) {
 	}
 	indexed := 0
 	for b := range p.entries.n {
-		for link := p.entries.at(b).head; link != 0; link = p.entries.at(link - 1).next {
+		for link := p.entries.at(b).head(); link != 0; link = p.entries.at(link - 1).next() {
 			indexed++
 		}
 	}

@@ -19,18 +19,11 @@ type table struct {
 }
 
 // pageSlots makes a page fit a 2 KiB allocation.
-const pageSlots = 63
+const pageSlots = 84
 
 type page struct {
 	slots      [pageSlots]slot
 	generation uint64
-}
-
-// slot i holds entry i and the head of bucket i. A link is the index of an entry plus 1, or 0 at the end of a chain.
-type slot struct {
-	Entry
-	next uint32 // link to the next entry in this entry's bucket
-	head uint32 // link to the first entry in bucket i
 }
 
 // newTable derives the hash key from the incarnation. Its nonce is random, so a client cannot choose elements that collide.
@@ -99,8 +92,8 @@ func (t *table) find(e string) (i uint32, found bool) {
 	if t.n == 0 {
 		return 0, false
 	}
-	for link := t.at(t.bucket(e)).head; link != 0; link = t.at(link - 1).next {
-		if t.at(link-1).Element == e {
+	for link := t.at(t.bucket(e)).head(); link != 0; link = t.at(link - 1).next() {
+		if t.at(link-1).text() == e {
 			return link - 1, true
 		}
 	}
@@ -113,7 +106,7 @@ func (t *table) add(e Entry) {
 	if t.n++; int(i/pageSlots) == len(t.pages) {
 		t.pages = append(t.pages, &page{generation: t.generation})
 	}
-	t.edit(i).Entry = e
+	t.edit(i).setEntry(e)
 	if i > 0 {
 		t.rehash(parent(i))
 	}
@@ -125,7 +118,7 @@ func (t *table) remove(i uint32) {
 	last := t.n - 1
 	if t.unlink(i); i != last {
 		t.unlink(last)
-		t.edit(i).Entry = t.at(last).Entry
+		t.edit(i).setEntry(t.at(last).entry())
 		t.link(i)
 	}
 	t.n--
@@ -142,34 +135,35 @@ func (t *table) remove(i uint32) {
 
 // rehash moves the entries of bucket b to the buckets that they belong in at the current size.
 func (t *table) rehash(b uint32) {
-	link := t.at(b).head
+	link := t.at(b).head()
 	if link != 0 {
-		t.edit(b).head = 0
+		t.edit(b).setHead(0)
 	}
 	for link != 0 {
 		i := link - 1
-		link = t.at(i).next
+		link = t.at(i).next()
 		t.link(i)
 	}
 }
 
 func (t *table) link(i uint32) {
 	s := t.edit(i)
-	b := t.edit(t.bucket(s.Element))
-	s.next, b.head = b.head, i+1
+	b := t.edit(t.bucket(s.text()))
+	s.setNext(b.head())
+	b.setHead(i + 1)
 }
 
 func (t *table) unlink(i uint32) {
-	b, next := t.bucket(t.at(i).Element), t.at(i).next
-	link := t.at(b).head
+	b, next := t.bucket(t.at(i).text()), t.at(i).next()
+	link := t.at(b).head()
 	if link == i+1 {
-		t.edit(b).head = next
+		t.edit(b).setHead(next)
 		return
 	}
-	for t.at(link-1).next != i+1 {
-		link = t.at(link - 1).next
+	for t.at(link-1).next() != i+1 {
+		link = t.at(link - 1).next()
 	}
-	t.edit(link - 1).next = next
+	t.edit(link - 1).setNext(next)
 }
 
 // entry returns entry i, and panics if there is none.
@@ -177,14 +171,14 @@ func (t *table) entry(i int) Entry {
 	if i < 0 || i >= t.len() {
 		panic("crdt: entry index out of range")
 	}
-	return t.at(uint32(i)).Entry
+	return t.at(uint32(i)).entry()
 }
 
 // entries returns a copy of the entries in [from, to).
 func (t *table) entries(from, to int) []Entry {
 	out := make([]Entry, to-from)
 	for i := range out {
-		out[i] = t.at(uint32(from + i)).Entry
+		out[i] = t.at(uint32(from + i)).entry()
 	}
 	return out
 }

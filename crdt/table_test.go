@@ -3,7 +3,9 @@ package crdt
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -35,6 +37,26 @@ func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
 		}
 		if got := s.Chunk(0, 1<<20); !slices.Equal(got, want[i]) || found != len(got) {
 			t.Fatalf("snapshot %d has %d entries and finds %d, want %d", i, len(got), found, len(want[i]))
+		}
+	}
+}
+
+func TestElementsOfEveryLengthAreKept(t *testing.T) {
+	p := NewPart(Life{Epoch: 1, Nonce: 1})
+	var elements []string
+	for _, length := range []int{0, 1, longElement - 1, longElement, longElement + 1, ElementBytesMax} {
+		elements = append(elements, strings.Repeat("x", length))
+		p.Add(strings.Repeat("x", length))
+	}
+	runtime.GC() // only the part refers to its copies
+	for i, e := range elements {
+		if got := p.At(i); got != (Entry{e, uint64(i + 1)}) {
+			t.Errorf("entry %d has %d bytes and counter %d, want %d bytes", i, len(got.Element), got.Counter, len(e))
+		}
+	}
+	for _, e := range elements {
+		if !p.Remove(e) {
+			t.Errorf("the element of %d bytes is not found", len(e))
 		}
 	}
 }

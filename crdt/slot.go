@@ -1,0 +1,52 @@
+package crdt
+
+import "unsafe"
+
+// slot i of a table holds entry i and the head of bucket i. Every node has a slot for each entry of the cluster, so it is packed
+// into 24 bytes. A link is the index of an entry plus 1, or 0 at the end of a chain.
+type slot struct {
+	element unsafe.Pointer // to the element's bytes, or to its string if the length is longElement
+	counter uint64
+	packed  uint64 // from the lowest bit: next, head, and the element's length
+}
+
+const (
+	linkBits    = 25
+	linkMask    = 1<<linkBits - 1
+	longElement = 1<<(64-2*linkBits) - 1
+
+	_ = uint(linkMask - EntriesMax - DeltaOpsMax) // a link can name every entry
+)
+
+// next returns the link to the next entry in this entry's bucket.
+func (s *slot) next() uint32 { return uint32(s.packed & linkMask) }
+
+func (s *slot) setNext(link uint32) { s.packed = s.packed&^linkMask | uint64(link) }
+
+// head returns the link to the first entry in the slot's bucket.
+func (s *slot) head() uint32 { return uint32(s.packed >> linkBits & linkMask) }
+
+func (s *slot) setHead(link uint32) {
+	s.packed = s.packed&^(linkMask<<linkBits) | uint64(link)<<linkBits
+}
+
+func (s *slot) text() string {
+	length := s.packed >> (2 * linkBits)
+	if length == longElement {
+		return *(*string)(s.element)
+	}
+	return unsafe.String((*byte)(s.element), length)
+}
+
+func (s *slot) entry() Entry { return Entry{s.text(), s.counter} }
+
+func (s *slot) setEntry(e Entry) {
+	length := min(len(e.Element), longElement)
+	if length == longElement {
+		s.element = unsafe.Pointer(new(e.Element))
+	} else {
+		s.element = unsafe.Pointer(unsafe.StringData(e.Element))
+	}
+	s.counter = e.Counter
+	s.packed = s.packed&(1<<(2*linkBits)-1) | uint64(length)<<(2*linkBits)
+}
