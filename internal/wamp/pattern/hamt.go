@@ -26,16 +26,33 @@ type hamt[P any] struct {
 	n    int
 }
 
-// hnode is immutable once its batch is over, see Map.Publish. Exactly one of two: leaves and kids, or, at level
-// hashLevels, clash. A large trie has a node for every third key, so the lists are stored without a length and a capacity.
+// hnode is immutable once its batch is over, see Map.Publish. A large trie has a node for every third key, so a node is packed into
+// 32 bytes: its lists have no length and capacity, and a node at level hashLevels, which has no places, uses kids for its clash.
 type hnode[P any] struct {
-	batch             uint64     // in which it was made
-	ownLeaves         bool       // they were made in its batch, too
-	ownKids           bool       // likewise
+	stamp             uint64     // the batch in which it was made, shifted above ownLeaves and ownKids
 	leafBits, kidBits uint32     // which of the 32 places hold a leaf, which a kid: disjoint
 	leaves            *leaf[P]   // the first of one per bit in leafBits, in order of place
 	kids              **hnode[P] // likewise for kidBits
-	clash             *rnode[P]  // keys whose hashes are equal
+}
+
+// These bits of hnode.stamp are set if that list was made in the node's batch, too.
+const (
+	ownLeaves = 1 << iota
+	ownKids
+	ownBits = iota
+)
+
+// clashNode returns the node for keys whose hashes are equal.
+func clashNode[P any](keys *rnode[P]) *hnode[P] {
+	return &hnode[P]{kids: (**hnode[P])(unsafe.Pointer(keys))}
+}
+
+// clash returns the keys of a clashNode, and nil for any other node.
+func (n *hnode[P]) clash() *rnode[P] {
+	if n.leafBits|n.kidBits != 0 {
+		return nil
+	}
+	return (*rnode[P])(unsafe.Pointer(n.kids))
 }
 
 // leaf returns the leaf at a place. bit must be set in leafBits.
@@ -50,12 +67,12 @@ func (n *hnode[P]) kid(bit uint32) *hnode[P] {
 
 // setLeaf sets the leaf at a place of an edited node, or removes it if none is given.
 func (n *hnode[P]) setLeaf(bit uint32, l ...leaf[P]) {
-	n.leaves = splice(n.leaves, &n.leafBits, &n.ownLeaves, n.batch, bit, l)
+	n.leaves = splice(n.leaves, &n.leafBits, &n.stamp, ownLeaves, bit, l)
 }
 
 // setKid is like setLeaf for a kid.
 func (n *hnode[P]) setKid(bit uint32, kid ...*hnode[P]) {
-	n.kids = splice(n.kids, &n.kidBits, &n.ownKids, n.batch, bit, kid)
+	n.kids = splice(n.kids, &n.kidBits, &n.stamp, ownKids, bit, kid)
 }
 
 // leaf is one key with its value, which is never nil.
@@ -84,7 +101,7 @@ func (t *hamt[P]) get(key []byte) (none P) {
 		case n.kidBits&bit != 0:
 			n = n.kid(bit)
 		default: // a clash node has no bits
-			return n.clash.get(key)
+			return n.clash().get(key)
 		}
 	}
 }
@@ -121,6 +138,25 @@ func (t *hamt[P]) each(yield func(leaf[P]) bool) bool {
 	return t.root == nil || t.root.each(yield)
 }
 
+// eachInShard yields the leaves whose hashes have shard as their lowest bits, which select the places of the first two levels.
+func (t *hamt[P]) eachInShard(shard uint64, yield func(leaf[P]) bool) {
+	n := t.root
+	if n == nil {
+		return
+	}
+	for level := range 2 {
+		bit := uint32(1) << (shard >> (level * levelBits) & levelMask)
+		if n.leafBits&bit != 0 && hashOf([]byte(n.leaf(bit).key))%Shards == shard {
+			yield(*n.leaf(bit))
+		}
+		if n.kidBits&bit == 0 {
+			return
+		}
+		n = n.kid(bit)
+	}
+	n.each(yield)
+}
+
 func (n *hnode[P]) each(yield func(leaf[P]) bool) bool {
 	for rest := n.leafBits | n.kidBits; rest != 0; rest &= rest - 1 {
 		bit := rest & -rest
@@ -132,19 +168,19 @@ func (n *hnode[P]) each(yield func(leaf[P]) bool) bool {
 			return false
 		}
 	}
-	return n.clash.each(yield)
+	return n.clash().each(yield)
 }
 
 // last is the value that each yields last.
 func (n *hnode[P]) last() P {
-	for n.clash == nil {
+	for n.clash() == nil {
 		bit := uint32(1) << (bits.Len32(n.leafBits|n.kidBits) - 1)
 		if n.leafBits&bit != 0 {
 			return n.leaf(bit).val
 		}
 		n = n.kid(bit)
 	}
-	return n.clash.last()
+	return n.clash().last()
 }
 
 // lone is a node with one leaf; h is what is left of its hash at this level.
@@ -155,9 +191,12 @@ func lone[P any](l leaf[P], h uint64) *hnode[P] {
 // pair is the node at the given level with two leaves of different keys; ha and hb are what is left of their hashes.
 func pair[P any](a, b leaf[P], ha, hb uint64, level int, batch uint64) *hnode[P] {
 	if level == hashLevels {
-		return &hnode[P]{clash: (*rnode[P])(nil).with(a).with(b)}
+		return clashNode((*rnode[P])(nil).with(a).with(b))
 	}
-	n := &hnode[P]{batch: batch, ownLeaves: batch != 0, ownKids: batch != 0}
+	n := new(hnode[P])
+	if batch != 0 {
+		n.stamp = batch<<ownBits | ownLeaves | ownKids
+	}
 	bitA, bitB := uint32(1)<<(ha&levelMask), uint32(1)<<(hb&levelMask)
 	switch {
 	case bitA == bitB:
@@ -172,16 +211,16 @@ func pair[P any](a, b leaf[P], ha, hb uint64, level int, batch uint64) *hnode[P]
 
 // edited is n itself if it was made in this batch, else a copy that shares its leaves and kids.
 func (n *hnode[P]) edited(batch uint64) *hnode[P] {
-	if batch != 0 && n.batch == batch {
+	if batch != 0 && n.stamp>>ownBits == batch {
 		return n
 	}
-	return &hnode[P]{batch: batch, leafBits: n.leafBits, kidBits: n.kidBits, leaves: n.leaves, kids: n.kids}
+	return &hnode[P]{stamp: batch << ownBits, leafBits: n.leafBits, kidBits: n.kidBits, leaves: n.leaves, kids: n.kids}
 }
 
 // splice replaces the item at the place bit, if any, by the one in with, if any. The list starts at first and has one item
 // per bit in set. splice updates set and returns the new list. It changes the list in place only if the node owns it and it
 // does not grow.
-func splice[T any](first *T, set *uint32, own *bool, batch uint64, bit uint32, with []T) *T {
+func splice[T any](first *T, set *uint32, stamp *uint64, own uint64, bit uint32, with []T) *T {
 	s := unsafe.Slice(first, bits.OnesCount32(*set))
 	i, tail := rank(*set, bit), s[rank(*set, bit)+bits.OnesCount32(*set&bit):]
 	if *set &^= bit; len(with) > 0 {
@@ -191,9 +230,12 @@ func splice[T any](first *T, set *uint32, own *bool, batch uint64, bit uint32, w
 	if n == 0 {
 		return nil
 	}
-	if !*own || n > len(s) {
-		c, *own = make([]T, n), batch != 0
+	if *stamp&own == 0 || n > len(s) {
+		c = make([]T, n)
 		copy(c, s[:i])
+		if *stamp != 0 { // outside of a batch, nothing is changed in place
+			*stamp |= own
+		}
 	}
 	copy(c[i+len(with):], tail)
 	copy(c[i:], with)
@@ -213,9 +255,9 @@ func (n *hnode[P]) withKid(bit uint32, kid *hnode[P], batch uint64) *hnode[P] {
 
 // with is the node in which l stands; added says whether its key is new. h is what is left of its hash.
 func (n *hnode[P]) with(l leaf[P], h uint64, level int, batch uint64) (m *hnode[P], added bool) {
-	if n.clash != nil {
-		old := n.clash.get([]byte(l.key))
-		return &hnode[P]{clash: n.clash.with(l)}, !exists(&old)
+	if n.clash() != nil {
+		old := n.clash().get([]byte(l.key))
+		return clashNode(n.clash().with(l)), !exists(&old)
 	}
 	bit := uint32(1) << (h & levelMask)
 	if n.kidBits&bit != 0 {
@@ -239,12 +281,12 @@ func (n *hnode[P]) with(l leaf[P], h uint64, level int, batch uint64) (m *hnode[
 
 // without is the node without key: nil if it was the only one, n itself if it was not there.
 func (n *hnode[P]) without(key string, h, batch uint64) (m *hnode[P], found bool) {
-	if n.clash != nil {
-		rest, found := n.clash.without(key)
+	if n.clash() != nil {
+		rest, found := n.clash().without(key)
 		if !found {
 			return n, false
 		}
-		return &hnode[P]{clash: rest}, true
+		return clashNode(rest), true
 	}
 	bit := uint32(1) << (h & levelMask)
 	switch {
@@ -275,8 +317,8 @@ func (n *hnode[P]) without(key string, h, batch uint64) (m *hnode[P], found bool
 // only is the one leaf of a node that has a single one.
 func (n *hnode[P]) only() (l leaf[P], ok bool) {
 	switch {
-	case n.clash != nil:
-		return n.clash.leaf, len(n.clash.kids) == 0
+	case n.clash() != nil:
+		return n.clash().leaf, len(n.clash().kids) == 0
 	case n.kidBits == 0 && bits.OnesCount32(n.leafBits) == 1:
 		return *n.leaves, true
 	}

@@ -1,6 +1,10 @@
 package pattern
 
-import "kleeblatt/internal/wamp"
+import (
+	"iter"
+
+	"kleeblatt/internal/wamp"
+)
 
 // Map is a persistent map from (match policy, URI pattern) to values. The zero Map is empty. See the package comment.
 type Map[V any] struct {
@@ -14,7 +18,7 @@ type Map[V any] struct {
 
 // Publish returns the map as it is now, for good, and lets the owner of m go on with what With returns: of all maps
 // from here to the next Publish only the last one counts. So many changes in a row need not copy the same nodes again
-// and again. A batch has a number of its own, above 0, among all maps that have ever had a node in common.
+// and again. A batch has a number of its own, from 1 to 2^62-1, among all maps that have ever had a node in common.
 func (m *Map[V]) Publish(batch uint64) Map[V] {
 	now := *m
 	now.batch, m.batch = 0, batch
@@ -124,4 +128,15 @@ func (m *Map[V]) All(yield func(*V) bool) {
 	_ = m.exact.each(func(l leaf[*V]) bool { return yield(l.val) }) &&
 		m.prefix.each(func(l leaf[*V]) bool { return yield(l.val) }) &&
 		m.wild.each(yield)
+}
+
+// Shards is the number of parts into which ExactShard divides a map.
+const Shards = 1 << (2 * levelBits)
+
+// ExactShard yields the values of the exact patterns in one shard. A pattern's shard depends only on its URI, so a scan can
+// continue with the next shard after the map has changed.
+func (m *Map[V]) ExactShard(shard int) iter.Seq[*V] {
+	return func(yield func(*V) bool) {
+		m.exact.eachInShard(uint64(shard), func(l leaf[*V]) bool { return yield(l.val) })
+	}
 }

@@ -289,3 +289,25 @@ func TestEditsCopyLittle(t *testing.T) {
 		}
 	}
 }
+
+func TestShardsHaveEachExactPatternOnce(t *testing.T) {
+	for _, size := range []int{0, 1, 20, 700, 40_000} {
+		uris := topics(size)
+		if size > 0 {
+			uris = append(uris, clash(1), clash(2))
+		}
+		m := build(wamp.Exact, uris)
+		seen := map[string]bool{}
+		for shard := range Shards {
+			for v := range m.ExactShard(shard) {
+				if seen[v.uri] || hashOf([]byte(v.uri))%Shards != uint64(shard) {
+					t.Fatalf("%q is yielded twice, or in the wrong shard %d", v.uri, shard)
+				}
+				seen[v.uri] = true
+			}
+		}
+		if len(seen) != m.Len() {
+			t.Errorf("the shards have %d of %d patterns", len(seen), m.Len())
+		}
+	}
+}
