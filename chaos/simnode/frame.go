@@ -40,6 +40,7 @@ func observed(w *worker.Worker, index int, report func(Frame)) func(*worker.Inpu
 		out = w.Step(in, out)
 		after := w.Stats()
 		f.Events = after.Events + after.EventsDeferred - before.Events - before.EventsDeferred
+		f.Events -= after.EventsRetained - before.EventsRetained // a pending replay sends these ahead of the publication
 		f.Withheld = after.EventsTooLarge + after.EventsUncarriable - before.EventsTooLarge - before.EventsUncarriable
 		for i := range out[at:] {
 			e := &out[at+i]

@@ -84,6 +84,7 @@ func (w *Worker) sendRetained(to *replay, e *broker.RetainedEvent) int {
 		return size
 	}
 	w.stats.Events++
+	w.stats.EventsRetained++
 	w.countersOf(to.realm).Events++
 	w.send(to.slot, at, false)
 	if r.flags&choosy != 0 {

@@ -77,6 +77,7 @@ type Stats struct {
 	Oversized         uint64
 	EventsTooLarge    uint64           // not sent: larger than the receiver takes
 	EventsUncarriable uint64           // not sent: the receiver's serializer cannot say it
+	EventsRetained    uint64           // those of Events that were retained earlier
 	EventsDeferred    uint64           // waited for a conversion outside the loop; also counted by their outcome
 	EventsDropped     uint64           // not queued: the receiver's outbox was full (policy drop)
 	SlowClosed        uint64           // sessions closed for a full outbox
