@@ -64,8 +64,8 @@ var mutants = []mutant{
 	{"internal/tables/tables.go", "		if left == 0 {\n", "		if left >= 0 {\n", "the first worker without subscribers takes the node's interest back"},
 	{"internal/route/realms.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "what comes from elsewhere is for the first worker"},
 	{"internal/cluster/hiding.go", "i < maxSweep && m.needsSweep();", "i < maxSweep && m.needsSweep() && m.slot == 0;", "the interest of nodes that are gone stays"},
-	{"internal/tables/directory.go", "	d.leaveAll(node, func(x *record) bool { return x.round != n.round })\n", "", "who left during an outage is never said to have left"},
-	{"internal/tables/directory.go", "	d.leaveAll(node, func(*record) bool { return true })\n", "", "the sessions of a dead node are never said to have left"},
+	{"internal/tables/directory.go", "	d.metaEvents.ends(node)\n	d.endOutdated(node)\n", "	d.metaEvents.ends(node)\n", "who left during an outage is never said to have left"},
+	{"internal/tables/directory.go", "	d.metaEvents.over(node)\n	d.endOutdated(node)\n", "	d.metaEvents.over(node)\n", "the sessions of a dead node are never said to have left"},
 	{"internal/tables/events.go", "		f.ID = publicationOf(item.topic, e.Session)\n", "", "each node gives the event of a session's end another id"},
 
 	{"internal/tables/claims.go", "func excludes(a, b wamp.Invoke) bool { return a != b || a == wamp.Single }", "func excludes(a, b wamp.Invoke) bool { return a != b }", "two claims of one single do not exclude each other"},

@@ -99,6 +99,7 @@ func (c *Cluster) evict(m *Member) {
 	c.roster.Evict(c.Now(), uint8(m.slot))
 	c.tables.Shown(m.slot)
 	m.endSessions()
+	c.directory.FinishEnding(m.slot)
 	m.setCutOff(false)
 	c.edits.dirty = true
 	m.link.Remove()

@@ -18,7 +18,7 @@ func isQueried(p peer.Info) bool { return p.Directory == peer.DirectoryQueried }
 // isSilentLegacy reports whether a node of release 0.1 has replicated no session. It may have none, or may not
 // replicate them.
 func (s *Service) isSilentLegacy(p peer.Info) bool {
-	return p.Directory == "" && !s.directory.Tells(p.Slot)
+	return p.Directory == "" && s.directory.Of(p.Slot) == 0
 }
 
 func (s *Service) mayHideSessions(p peer.Info) bool { return isQueried(p) || s.isSilentLegacy(p) }

@@ -35,7 +35,7 @@ func (d *Directory) RemoteRevoked(node route.NodeSlot, element string) {
 	if err != nil {
 		return
 	}
-	if r := d.realm(e.Realm); r != nil && d.list[r.Index].byID[e.Session].node == node {
+	if r := d.realm(e.Realm); r != nil && d.list[r.Index].byID.get(e.Session).node == node {
 		d.revoke(sessionKey{r.Index, e.Session})
 	}
 }
@@ -43,7 +43,7 @@ func (d *Directory) RemoteRevoked(node route.NodeSlot, element string) {
 // revoke stops counting a session for its user.
 func (d *Directory) revoke(k sessionKey) {
 	l := &d.list[k.realm]
-	x, known := l.byID[k.session]
+	x, known := l.byID.lookup(k.session)
 	if !known || !x.counts() || l.revoked[k.session] {
 		return
 	}
@@ -78,7 +78,7 @@ func (d *Directory) Ban(bans Bans, unreachable broker.NodeSet) {
 func (d *Directory) banSessions(realm int, names map[string]bool, nodes broker.NodeSet) {
 	l := &d.list[realm]
 	var ids []uint64
-	for id, x := range l.byID {
+	for id, x := range l.byID.all {
 		if nodes.Has(uint8(x.node)) && !l.revoked[id] && names[nameOf(x.element)] {
 			ids = append(ids, id)
 		}

@@ -16,8 +16,8 @@ import (
 //
 // A session is in it from the moment at which it counts (its element is applied) until it has left, or its
 // node is gone for good. A node that is hidden keeps its sessions: it may only be cut off. When it is shown
-// again, what changed meanwhile is told as differences, leaves first. So for each session every subscriber
-// sees joins and leaves in turn.
+// again, the differences are published: leaves first, unless they need several batches (ending.go). For each session, every
+// subscriber sees joins and leaves in turn.
 type Directory struct {
 	realms *route.Realms
 	local  bool
@@ -27,6 +27,7 @@ type Directory struct {
 	tokens map[uint64]sessionKey // of changes at the Replicator
 	token  uint64
 	clash  uint64
+	ending ending
 
 	unknown    uint64
 	news       news
@@ -47,7 +48,7 @@ type DirectoryConfig struct {
 
 // realmSessions are the sessions of one realm.
 type realmSessions struct {
-	byID  map[uint64]record
+	byID  records
 	more  map[uint64]more // further details of the sessions that have any
 	roles map[string]roleSessions
 	free  []uint32 // numbers of roles that are no more
@@ -94,6 +95,7 @@ type sessionKey struct {
 // nodeSessions is how far another node's sessions have been told anew.
 type nodeSessions struct {
 	count      int // its sessions that are known
+	current    int // those of them that are from this round
 	syncing    bool
 	round      uint8
 	joins      []sessionJoin // not known before this round
@@ -136,7 +138,7 @@ func (d *Directory) meet() {
 }
 
 func newRealmSessions() realmSessions {
-	return realmSessions{byID: map[uint64]record{}, more: map[uint64]more{}, roles: map[string]roleSessions{}}
+	return realmSessions{more: map[uint64]more{}, roles: map[string]roleSessions{}}
 }
 
 // Clashes counts sessions of other nodes that are left out because another one has their id. Ids are random:
@@ -163,7 +165,7 @@ func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 		r.Unpin()
 	}
 	k := sessionKey{r.Index, op.Session}
-	x, known := d.list[r.Index].byID[op.Session]
+	x, known := d.list[r.Index].byID.lookup(op.Session)
 	if op.More != "" && !known {
 		out = d.openMore(k, op.More, out)
 	}
@@ -173,7 +175,7 @@ func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 	case op.Kind == route.OpSessionOpen && d.local:
 		d.join(k, record{element: op.Element, state: private})
 	case op.Kind == route.OpSessionOpen:
-		d.list[r.Index].byID[op.Session] = record{element: op.Element, state: joining}
+		d.list[r.Index].byID.put(op.Session, record{element: op.Element, state: joining})
 		out = d.fly(k, true, op.Element, out)
 	case !known || x.node != 0:
 	case x.state == joined:
@@ -189,9 +191,9 @@ func (d *Directory) Propose(op *route.Op, out []Effect) []Effect {
 // setState moves one of our sessions on; one that leaves is told to the Replicator.
 func (d *Directory) setState(k sessionKey, x record, s recordState, out []Effect) []Effect {
 	l := &d.list[k.realm]
-	now := l.byID[k.session] // x may have joined since
+	now := l.byID.get(k.session) // x may have joined since
 	now.state = s
-	l.byID[k.session] = now
+	l.byID.put(k.session, now)
 	if s == leaving {
 		return d.closeMore(k, d.fly(k, false, x.element, out))
 	}
@@ -222,7 +224,7 @@ func (d *Directory) landed(token uint64, as recordState, out []Effect) []Effect 
 		return out
 	}
 	delete(d.tokens, token)
-	x := d.list[k.realm].byID[k.session]
+	x := d.list[k.realm].byID.get(k.session)
 	was := x.state
 	if was == leaving {
 		d.leave(k, x)
@@ -244,8 +246,9 @@ func (d *Directory) join(k sessionKey, x record) {
 	l := &d.list[k.realm]
 	d.userChanged(k, x.element, userJoins)
 	x.at = l.enter(k.session, roleOf(x.element))
-	l.byID[k.session] = x
+	l.byID.put(k.session, x)
 	d.nodes[x.node].count++
+	d.nodes[x.node].current++
 	d.tell(k.realm, topicJoin, x.element, l.more[k.session].dict)
 }
 
@@ -256,9 +259,13 @@ func (d *Directory) leave(k sessionKey, x record) {
 		d.userChanged(k, x.element, userLeaves)
 	}
 	delete(l.revoked, k.session)
-	at := l.byID[k.session].at
-	delete(l.byID, k.session)
-	d.nodes[x.node].count--
+	at := l.byID.get(k.session).at
+	l.byID.delete(k.session)
+	n := &d.nodes[x.node]
+	n.count--
+	if x.round == n.round {
+		n.current--
+	}
 	l.exit(at, roleOf(x.element))
 	d.metaEvents.sessionOver(k.realm, k.session)
 	if !x.silent {
@@ -291,9 +298,9 @@ func (l *realmSessions) exit(at uint32, role string) {
 		l.free = append(l.free, r.number)
 	}
 	moved := l.all.remove(at)
-	if x, there := l.byID[moved]; there {
+	if x, there := l.byID.lookup(moved); there {
 		x.at = at
-		l.byID[moved] = x
+		l.byID.put(moved, x)
 	}
 }
 
@@ -327,17 +334,20 @@ func (d *Directory) RemoteAdd(node route.NodeSlot, element string) error {
 	}
 	n := &d.nodes[node]
 	k := sessionKey{r.Index, e.Session}
-	x, known := d.list[r.Index].byID[e.Session]
+	x, known := d.list[r.Index].byID.lookup(e.Session)
 	switch {
 	case known && x.node != node:
 		d.clash++
 	case known && x.element == element:
+		if x.round != n.round {
+			n.current++
+		}
 		x.round = n.round
-		d.list[r.Index].byID[e.Session] = x
+		d.list[r.Index].byID.put(e.Session, x)
 	case known: // another session, under the same id
 		d.leave(k, x)
 		d.join(k, record{element: element, node: node, round: n.round})
-	case n.syncing:
+	case n.syncing && len(n.joins) < maxHeldJoins:
 		n.joins = append(n.joins, sessionJoin{k, element})
 	default:
 		d.join(k, record{element: element, node: node, round: n.round})
@@ -359,7 +369,7 @@ func (d *Directory) RemoteRemove(node route.NodeSlot, element string) {
 	if err != nil || r == nil || e.Kind != wire.Session {
 		return
 	}
-	x, known := d.list[r.Index].byID[e.Session]
+	x, known := d.list[r.Index].byID.lookup(e.Session)
 	if known && x.node == node && node != 0 && x.element == element {
 		d.leave(sessionKey{r.Index, e.Session}, x)
 		return
@@ -371,13 +381,13 @@ func (d *Directory) RemoteRemove(node route.NodeSlot, element string) {
 // Show says that the node's elements are about to be told anew: all there are, until Reached.
 func (d *Directory) Show(node route.NodeSlot) {
 	n := &d.nodes[node]
-	n.syncing, n.joins = true, nil
-	n.round++
+	n.syncing = true
+	n.nextRound()
+	d.ending.nodes.Remove(uint8(node)) // until it is known which sessions remain
 	d.metaEvents.shown(node)
 }
 
-// Reached says that they have all been told. Sessions that were not are over; they leave before new ones
-// join.
+// Reached notes that they have all arrived. The sessions that were not among them are over.
 func (d *Directory) Reached(node route.NodeSlot) {
 	n := &d.nodes[node]
 	if !n.syncing {
@@ -386,11 +396,11 @@ func (d *Directory) Reached(node route.NodeSlot) {
 	n.syncing = false
 	d.forgetUntold(node)
 	d.metaEvents.ends(node)
-	d.leaveAll(node, func(x *record) bool { return x.round != n.round })
+	d.endOutdated(node)
 	joins := n.joins
 	n.joins = nil
 	for _, j := range joins {
-		if _, known := d.list[j.key.realm].byID[j.key.session]; known {
+		if _, known := d.list[j.key.realm].byID.lookup(j.key.session); known {
 			d.clash++
 			continue
 		}
@@ -400,32 +410,17 @@ func (d *Directory) Reached(node route.NodeSlot) {
 	d.met(n.life)
 }
 
-// Gone says that the node's sessions are over for good: their testaments are due. It looks at all sessions.
+// Gone says that the node's sessions are over for good: their testaments are due.
 func (d *Directory) Gone(node route.NodeSlot) {
 	if node == 0 {
 		return
 	}
-	d.nodes[node].syncing, d.nodes[node].joins = false, nil
+	d.nodes[node].syncing = false
+	d.nodes[node].nextRound()
 	d.publishTestaments(node)
 	d.metaEvents.over(node)
-	d.leaveAll(node, func(*record) bool { return true })
+	d.endOutdated(node)
 	d.forgetMore(node)
-}
-
-// leaveAll ends the node's sessions that are over, in the order of their ids.
-func (d *Directory) leaveAll(node route.NodeSlot, over func(*record) bool) {
-	for realm := range d.list {
-		var ids []uint64
-		for id, x := range d.list[realm].byID {
-			if x.node == node && over(&x) {
-				ids = append(ids, id)
-			}
-		}
-		slices.Sort(ids)
-		for _, id := range ids {
-			d.leave(sessionKey{realm, id}, d.list[realm].byID[id])
-		}
-	}
 }
 
 // counts says whether a session is to be seen by others.
@@ -450,7 +445,7 @@ func (d *Directory) Who(realm string, session uint64) (who auth.Principal, node 
 	if r == nil {
 		return who, 0, false
 	}
-	x, known := d.list[r.Index].byID[session]
+	x, known := d.list[r.Index].byID.lookup(session)
 	if !known || !x.counts() {
 		return who, 0, false
 	}

@@ -251,6 +251,6 @@ func (d *Directory) lives(testament string) bool {
 	if r == nil {
 		return false
 	}
-	_, known := d.list[r.Index].byID[e.Session]
-	return known
+	x, known := d.list[r.Index].byID.lookup(e.Session)
+	return known && !d.isOver(&x)
 }

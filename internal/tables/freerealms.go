@@ -14,7 +14,7 @@ func (t *Tables) FreeRealms(d *Directory, unused []*route.Realm) []*route.Realm 
 	// Entries of hidden nodes are not charged to a realm, but some stay in the index and the directory.
 	unused = slices.DeleteFunc(unused, func(r *route.Realm) bool {
 		s, l := &t.edit[r.Index], &d.list[r.Index]
-		return s.Broker.Len()+s.Dealer.Len()+len(l.byID)+len(l.more) > 0
+		return s.Broker.Len()+s.Dealer.Len()+l.byID.len()+len(l.more) > 0
 	})
 	if len(unused) == 0 {
 		return nil

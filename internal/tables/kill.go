@@ -18,12 +18,12 @@ func (d *Directory) Doomed(q *route.Query) (ids []uint64) {
 	}
 	l := &d.list[r.Index]
 	if q.Kind == route.QueryKill {
-		if x, known := l.byID[q.Session]; known && x.node == 0 && x.counts() {
+		if x, known := l.byID.lookup(q.Session); known && x.node == 0 && x.counts() {
 			ids = append(ids, q.Session)
 		}
 		return ids
 	}
-	for id, x := range l.byID {
+	for id, x := range l.byID.all {
 		if x.node != 0 || !x.counts() || id == q.Caller {
 			continue
 		}
@@ -47,10 +47,10 @@ func (d *Directory) Silence(q *route.Query, until int64) {
 	l := &d.list[r.Index]
 	l.silentUntil = max(l.silentUntil, until)
 	d.wakeBy(until)
-	for id, x := range l.byID {
+	for id, x := range l.byID.all {
 		if id != q.Caller && x.counts() {
 			x.silent = true
-			l.byID[id] = x
+			l.byID.put(id, x)
 		}
 	}
 }
@@ -64,12 +64,14 @@ func (d *Directory) wakeBy(at int64) {
 	}
 }
 
-// Tick ends the silence of realms whose time is over, and tells of users who have not come back.
+// Tick continues to end the sessions of lost nodes, ends the silence of realms whose time is over, and reports the users who
+// have not come back.
 func (d *Directory) Tick(now int64) {
 	if d.wakeAt == 0 || now < d.wakeAt {
 		return
 	}
 	d.wakeAt = 0
+	d.continueEnding()
 	for i := range d.list {
 		l := &d.list[i]
 		if l.silentUntil > now {
@@ -84,10 +86,10 @@ func (d *Directory) Tick(now int64) {
 
 // hear lets it be told again when sessions leave.
 func (l *realmSessions) hear() {
-	for id, x := range l.byID {
+	for id, x := range l.byID.all {
 		if x.silent {
 			x.silent = false
-			l.byID[id] = x
+			l.byID.put(id, x)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (d *Directory) flyMore(k sessionKey, add bool, dict string, out []Effect) [
 
 // addMore takes the details of another node's session, which follows.
 func (d *Directory) addMore(node route.NodeSlot, realm int, e *wire.Element) {
-	if x, known := d.list[realm].byID[e.Session]; !known || x.node == node {
+	if x, known := d.list[realm].byID.lookup(e.Session); !known || x.node == node {
 		d.list[realm].more[e.Session] = more{e.More, node}
 	}
 }

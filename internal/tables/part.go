@@ -74,7 +74,7 @@ func (d *Directory) PartialAnswer(q *route.Query) (p PartialAnswer) {
 	case route.QuerySessionList:
 		p.known, p.roles = l.all.view(), l.numbers(q)
 	case route.QuerySession:
-		if x, known := l.byID[q.Session]; known && x.counts() {
+		if x, known := l.byID.lookup(q.Session); known && x.counts() {
 			p.Found, p.Element, p.More = true, x.element, l.more[q.Session].dict
 		}
 	}

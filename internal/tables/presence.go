@@ -130,7 +130,7 @@ func (d *Directory) countUsers(realm int) {
 		id := c.of.pages[c.next/rosterPageLen].ids[c.next%rosterPageLen]
 		element, left := c.left[id]
 		if !left && !l.revoked[id] {
-			element = l.byID[id].element
+			element = l.byID.get(id).element
 		}
 		l.users.add(nameOf(element))
 	}

@@ -37,6 +37,9 @@ func (r *roster) page(at int) *rosterPage {
 	return r.pages[i]
 }
 
+// id returns the session at a place.
+func (r *roster) id(at int) uint64 { return r.pages[at/rosterPageLen].ids[at%rosterPageLen] }
+
 // add returns the session's place.
 func (r *roster) add(id uint64, role uint32) (at uint32) {
 	if r.n == len(r.pages)*rosterPageLen {

@@ -12,14 +12,14 @@ func (d *Directory) Untold(q *route.Query, mixed bool) (p PartialAnswer) {
 	}
 	l := &d.list[r.Index]
 	if q.Kind == route.QuerySession {
-		if x, known := l.byID[q.Session]; known && x.state == private {
+		if x, known := l.byID.lookup(q.Session); known && x.state == private {
 			p.Found, p.Element = true, x.element
 		}
 		return p
 	}
 	if mixed {
 		own := realmSessions{roles: map[string]roleSessions{}}
-		for id, x := range l.byID {
+		for id, x := range l.byID.all {
 			if x.state == private {
 				own.enter(id, roleOf(x.element))
 			}
@@ -33,16 +33,4 @@ func (d *Directory) Untold(q *route.Query, mixed bool) (p PartialAnswer) {
 		p.IDs = l.listOf(q)
 	}
 	return p
-}
-
-// Tells says that the node has told of a session that it has now. It may look at all sessions.
-func (d *Directory) Tells(node route.NodeSlot) bool {
-	for i := range d.list {
-		for _, x := range d.list[i].byID {
-			if x.node == node {
-				return true
-			}
-		}
-	}
-	return false
 }
