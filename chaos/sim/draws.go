@@ -40,6 +40,7 @@ type draws struct {
 	regime      regime
 	keptBytes   int  // limits.kept_bytes; 0: the default
 	pageBytes   int  // of the event store's messages, which must fit the small windows of links
+	readerBatch int  // of the event store; 0: the default, which covers all readers of a run
 	detachLanes bool // lane_connections: always
 	dropForLink bool // slow_link: drop
 	dropSlow    bool // slow_consumer: drop
@@ -141,6 +142,7 @@ func (w *World) drawAll() draws {
 		pageShift = min(pageShift, 2)
 	}
 	d.pageBytes = d.window / 8 >> pageShift
+	d.readerBatch = int(mix(w.opts.Seed^0x6261746368) % 2)
 	if x := mix(w.opts.Seed ^ 0x6b657074); x%smallBuffersOf == 0 {
 		d.keptBytes = 16 << 10 << (x >> 32 % 6)
 	}

@@ -9,6 +9,7 @@ import (
 // do without.
 func (w *World) tuneWorker(c *worker.WorkerConfig) {
 	c.OutboxBytes, c.PageBytes = w.draw.outboxBytes, w.draw.pageBytes
+	c.ReaderBatch = w.draw.readerBatch
 	c.Limits.InlineConversionBytes = largePad / 2 // so that some events are converted outside the loop
 	if c.Node[len(c.Node)-1]%2 == 1 {
 		c.Judges = []*worker.Judge{{Name: "copier", Hook: new(copier), Counts: new(worker.JudgeCounts)}}

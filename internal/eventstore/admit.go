@@ -55,6 +55,9 @@ func (s *Store) Delivered() {
 func (r *Reader) Admit(f *wire.Frame, id uint64) bool {
 	s := r.store
 	o := &s.offer
+	if s.readers.changes.behind > 0 {
+		r.applyChanges()
+	}
 	switch {
 	case o.unsequenced:
 	case o.feed == nil:
@@ -126,6 +129,7 @@ func (r *Reader) stall() {
 // Defer takes the reader off the live delivery of the offered publication's source, because the session's outbox is
 // filling up. It catches up by fetching once it has room.
 func (r *Reader) Defer() {
+	r.applyChanges()
 	if o := &r.store.offer; o.feed != nil && o.cursor == nil && r.cursors[o.feed.Source] == nil {
 		r.stall()
 	}

@@ -114,26 +114,23 @@ func (s *Store) discover(o *origin) {
 			f.failingSince = max(o.DownSince, 1)
 		}
 	}
-	for _, r := range s.readers.all {
-		r.discover(o)
-	}
+	s.changeReaders(func(r *Reader) { r.discover(o) })
 }
 
 func (s *Store) update(o *origin, n Node) {
 	was := o.Node
 	lost, ended, back := n.Resets != was.Resets, n.Ended && !was.Ended, n.Up && !was.Up
 	if o.legacy() && !was.Ended && (lost || ended) && !n.Left {
-		for _, r := range s.readers.all {
-			r.gapAll(Unreachable, n.Name)
+		s.changeReaders(func(r *Reader) {
+			r.gapAll(Unreachable, o.Name)
 			r.sendSoon(0)
-		}
+		})
 	}
 	for _, f := range o.feeds {
 		switch {
 		case was.Ended && !n.Ended && !f.closed:
-			for _, r := range s.readers.all {
-				r.reopen(f)
-			}
+			at := f.at
+			s.changeReaders(func(r *Reader) { r.reopen(f, at) })
 		case lost || ended:
 			s.interrupt(f)
 		}
@@ -152,11 +149,11 @@ func (s *Store) update(o *origin, n Node) {
 		if back && len(s.readers.all) > 0 {
 			f.probe = true
 			s.schedule(f)
-			for _, r := range s.readers.all {
-				if c := r.cursors[f.Source]; c != nil && !c.done {
+			s.changeCursors(f, func(c *cursor) {
+				if !c.done {
 					s.enqueue(c)
 				}
-			}
+			})
 		} else if back {
 			f.failingSince, f.overdue = 0, false
 		}
@@ -166,12 +163,10 @@ func (s *Store) update(o *origin, n Node) {
 func (s *Store) forget(o *origin) {
 	o.Up = false
 	for _, f := range o.feeds {
-		for _, r := range s.readers.all {
-			if c := r.cursors[f.Source]; c != nil {
-				r.report(c, Unreachable)
-				r.dropCursor(c)
-			}
-		}
+		s.changeCursors(f, func(c *cursor) {
+			c.reader.report(c, Unreachable)
+			c.reader.dropCursor(c)
+		})
 	}
 }
 
@@ -183,11 +178,12 @@ func (s *Store) interrupt(f *feed) {
 	if f.over() {
 		return
 	}
-	for _, r := range s.readers.all {
+	at := f.at
+	s.changeReaders(func(r *Reader) {
 		if len(r.subscriptions) > 0 && r.cursors[f.Source] == nil {
-			s.enqueue(r.newCursor(f, f.at))
+			s.enqueue(r.newCursor(f, at))
 		}
-	}
+	})
 }
 
 // abort gives up the request in flight. Its page is ignored if it still arrives.
@@ -217,9 +213,7 @@ func (s *Store) advance(f *feed, to uint64, sealed bool) {
 	if sealed && !f.closed {
 		f.closed = true
 		s.host.Progress()
-		for _, r := range s.readers.all {
-			r.sendSoon(positionDelay) // so that a later resume needs no copy of this source
-		}
+		s.changeReaders(func(r *Reader) { r.sendSoon(positionDelay) }) // so that a later resume needs no copy of this source
 	}
 }
 
@@ -369,6 +363,7 @@ func (s *Store) onPage(d *decoder) {
 	answered := min(len(p.results), len(q.cursors))
 	f.queue = slices.Concat(q.cursors[answered:], f.queue)
 	for i, c := range q.cursors[:answered] {
+		c.reader.applyChanges()
 		switch c.queued = false; {
 		case c.dropped:
 		case c.reader.version != q.versions[i]: // its subscriptions have changed
@@ -398,11 +393,7 @@ func (s *Store) checkFeeds() {
 	// A source that is linked but does not answer is never recovered from copies.
 	for f := range s.feeds {
 		if f.overdue && f.origin.Up && s.now-f.origin.upAt > surveyTimeout {
-			for _, r := range s.readers.all {
-				if c := r.cursors[f.Source]; c != nil {
-					r.report(c, Unreachable)
-				}
-			}
+			s.changeCursors(f, func(c *cursor) { c.reader.report(c, Unreachable) })
 		}
 	}
 }

@@ -23,6 +23,9 @@ func (s *Store) ProgressOf(r *Reader, id uint64, source wire.Source, ticket Tick
 	if f == nil {
 		return Progress{}
 	}
+	if r != nil {
+		r.applyChanges()
+	}
 	if r == nil || r.cursors[source] == nil {
 		return Progress{At: f.at, Known: !f.over() && (r != nil || f.confirms(ticket))}
 	}
@@ -34,6 +37,7 @@ func (s *Store) ProgressOf(r *Reader, id uint64, source wire.Source, ticket Tick
 // Skip prevents a replay of a source's publications up to a number for one subscription, because the client has them from
 // elsewhere.
 func (r *Reader) Skip(now int64, id uint64, source wire.Source, number uint64) {
+	r.applyChanges()
 	if c := r.cursors[source]; c != nil && !c.done && number > max(c.at, c.floors[id]) {
 		r.store.now = now
 		c.setFloor(id, number)

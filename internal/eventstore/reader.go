@@ -27,6 +27,7 @@ type Reader struct {
 	// cursors has the sources that the reader is not live on.
 	cursors map[wire.Source]*cursor
 	foreign []*cursor // those of cursors whose node is unknown here
+	change  *change   // the next one to apply to them
 	streams streams
 	seen    seenSet
 
@@ -151,10 +152,10 @@ func (r *Reader) cursorOf(f *feed) cursor {
 	return cursor{Source: f.Source, at: f.at, done: f.closed, reported: ended, unconfirmed: ended}
 }
 
-// reopen is called when a source that was taken for dead is back.
-func (r *Reader) reopen(f *feed) {
+// reopen is called when a source that was taken for dead is back. The reader had got up to at.
+func (r *Reader) reopen(f *feed, at uint64) {
 	if len(r.subscriptions) > 0 && r.cursors[f.Source] == nil {
-		c := r.newCursor(f, f.at)
+		c := r.newCursor(f, at)
 		c.reported, c.unconfirmed = true, true
 	}
 }
@@ -189,6 +190,7 @@ func (r *Reader) Add(now int64, id, key uint64, ticket Ticket) {
 	if s.now = now; r.Has(id) || r.closed {
 		return
 	}
+	r.applyChanges()
 	r.add(id, key)
 	for f := range s.feeds {
 		c := r.cursors[f.Source]
@@ -230,6 +232,7 @@ func (r *Reader) Remove(now int64, id uint64) {
 		return
 	}
 	r.store.now = now
+	r.applyChanges()
 	last := len(r.subscriptions) - 1
 	r.subscriptions[i] = r.subscriptions[last]
 	r.byID[r.subscriptions[i].id] = i
@@ -258,6 +261,10 @@ func (r *Reader) Close() {
 	if r.closed {
 		return
 	}
+	if r.isBehind() {
+		r.store.readers.changes.behind--
+	}
+	r.change = nil
 	r.closed = true
 	r.dropCursors()
 	r.subscriptions, r.byID = nil, nil

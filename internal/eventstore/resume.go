@@ -45,6 +45,7 @@ type resume struct {
 func (s *Store) newReader(slot uint32) *Reader {
 	r := &Reader{Slot: slot, store: s, index: len(s.readers.all), resume: &resume{since: s.now}}
 	r.sentAt = s.now
+	r.change = s.readers.changes.end
 	s.readers.all = append(s.readers.all, r)
 	s.keepTicking()
 	s.remind(r, s.now+resumeTimeout)
@@ -201,6 +202,7 @@ func (r *Reader) restoreCursor(c *cursor) {
 // maybeResumed sends the result of the resume once the reader has caught up with every source that can be expected
 // to answer, or the time is over.
 func (r *Reader) maybeResumed() {
+	r.applyChanges()
 	s, x := r.store, r.resume
 	if x == nil || s.now-x.since >= rumorTime {
 		for _, c := range r.foreign {

@@ -11,6 +11,7 @@ type readers struct {
 	full    []*Reader // that need a position after the live publication being delivered
 	touched []*Reader // whose resume may be complete
 	due     dueHeap
+	changes changes
 	movedAt int64 // when a feed last advanced
 }
 
@@ -70,6 +71,7 @@ func (r *Reader) sendPosition() {
 	if r.closed || r.query != nil {
 		return
 	}
+	r.applyChanges()
 	s, position, gaps := r.store, r.position(), r.gaps
 	for i := range gaps {
 		g := &gaps[i]

@@ -40,8 +40,10 @@ type Config struct {
 	ReplayBytes int
 	// PageBytes bounds the frames in a page or a replication batch; 0: maxPageBytes. The simulator lowers it.
 	PageBytes int
-	Grace     int64  // resume_grace
-	Key       []byte // authenticates positions and receipts; the same on all nodes
+	// ReaderBatch bounds the readers that a change of a source visits at once; 0: defaultReaderBatch. The simulator lowers it.
+	ReaderBatch int
+	Grace       int64  // resume_grace
+	Key         []byte // authenticates positions and receipts; the same on all nodes
 }
 
 // Stats are a Store's counters.
@@ -94,8 +96,10 @@ type Store struct {
 // New returns a store that knows no node until its first View.
 func New(c Config, host Host) *Store {
 	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
+	c.ReaderBatch = cmp.Or(c.ReaderBatch, defaultReaderBatch)
 	c.BufferBytes = cmp.Or(c.BufferBytes, DefaultBufferBytes)
 	s := &Store{config: c, host: host, signer: newSigner(c.Key), view: View{Nodes: &Nodes{Alone: true}}, origins: map[uint64]*origin{}}
+	s.readers.changes.end = new(change)
 	s.own = newLog(wire.Source{Worker: uint8(c.Worker)}, &s.shares)
 	s.idKey = binary.BigEndian.Uint64(s.signer.sign(publicationIDs, "", nil))
 	return s
@@ -212,6 +216,7 @@ func (s *Store) Tick(now int64) {
 	}
 	s.replicate()
 	s.sendSync()
+	s.applyChangeBatch()
 	s.pumpFeeds()
 	s.deliverLoopback()
 	s.tickReaders()

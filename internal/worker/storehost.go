@@ -50,7 +50,7 @@ func (w *Worker) newStore() {
 	}
 	w.recovery.store = eventstore.New(eventstore.Config{
 		Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replay, PageBytes: c.PageBytes, Key: c.Key,
-		BufferBytes: c.KeptTopicBytes, Grace: c.resumeGrace(),
+		BufferBytes: c.KeptTopicBytes, ReaderBatch: c.ReaderBatch, Grace: c.resumeGrace(),
 	}, &w.recovery.host)
 }
 

@@ -33,6 +33,7 @@ type WorkerConfig struct {
 	KeptBytes      int
 	KeptTopicBytes int    // of one subscription at one worker; 0: the default
 	PageBytes      int    // of a replay or replication message; 0: the default
+	ReaderBatch    int    // see eventstore.Config
 	OutboxBytes    int    // of a connection; 0: unknown
 	Key            []byte // authenticates positions and receipts; the same on all nodes
 	DrainClose     DrainClose

@@ -1,0 +1,79 @@
+package eventstore
+
+// When a source starts, ends or loses frames, every reader needs a new cursor or a notice. A worker can have too many readers to
+// do that in one loop iteration. So the change is queued, and each reader applies the queue before its cursors are used. The
+// others follow in batches.
+
+// defaultReaderBatch bounds the changes that are applied in one tick, counted per reader. One takes about 1 µs.
+const defaultReaderBatch = 4096
+
+// change is an entry of the queue. The last entry is empty, and is filled by the next change.
+type change struct {
+	apply func(*Reader)
+	next  *change
+}
+
+// changes is the queue. Only the readers refer to its earlier entries.
+type changes struct {
+	end    *change
+	behind int // the readers that have not reached end
+	place  int // in readers.all, where the next batch starts
+}
+
+// changeReaders calls apply for each current reader, now or before the reader's next use. apply must not depend on how far a
+// feed has advanced by then.
+func (s *Store) changeReaders(apply func(*Reader)) {
+	q := &s.readers.changes
+	if len(s.readers.all) == 0 {
+		return
+	}
+	q.end.apply = apply
+	q.end.next = new(change)
+	q.end = q.end.next
+	q.behind = len(s.readers.all)
+	if q.behind > s.config.ReaderBatch {
+		s.wake(s.now)
+		return
+	}
+	for _, r := range s.readers.all {
+		r.applyChanges()
+	}
+}
+
+// changeCursors is changeReaders for the readers that have a cursor in a source.
+func (s *Store) changeCursors(f *feed, apply func(*cursor)) {
+	s.changeReaders(func(r *Reader) {
+		if c := r.cursors[f.Source]; c != nil {
+			apply(c)
+		}
+	})
+}
+
+// isBehind reports whether the reader has changes to apply.
+func (r *Reader) isBehind() bool { return r.change != r.store.readers.changes.end && !r.closed }
+
+// applyChanges brings the reader's cursors up to date, and returns the number of changes.
+func (r *Reader) applyChanges() (applied int) {
+	if !r.isBehind() {
+		return 0
+	}
+	r.store.readers.changes.behind--
+	for c := r.change; c.next != nil; c = c.next {
+		c.apply(r)
+		r.change = c.next
+		applied++
+	}
+	return applied
+}
+
+// applyChangeBatch continues with the readers that have not been used since a change.
+func (s *Store) applyChangeBatch() {
+	q := &s.readers.changes
+	for budget := s.config.ReaderBatch; budget > 0 && q.behind > 0; q.place++ {
+		q.place %= len(s.readers.all)
+		budget -= s.readers.all[q.place].applyChanges()
+	}
+	if q.behind > 0 {
+		s.wake(s.now)
+	}
+}
