@@ -293,7 +293,8 @@ func (c *Cluster) next(now int64) (next int64, again bool) {
 		next = machine.Earlier(next, now+backlogRetry)
 	}
 	for m := range c.Members {
-		next, again = machine.Earlier(next, m.silence.next), again || m.needsSweep()
+		next = machine.Earlier(next, m.silence.next)
+		again = again || m.needsSweep() || m.awaitsListing()
 	}
 	again = again || c.needsCommit() || c.readiness.recheck || c.replication.pending() || c.sealed() ||
 		c.partition.changed || c.directory.Pending() && !stopped

@@ -7,7 +7,6 @@ import (
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/route"
 	"kleeblatt/internal/tables"
-	"kleeblatt/internal/wire"
 	"kleeblatt/internal/worker"
 	"kleeblatt/transport/link"
 )
@@ -39,7 +38,14 @@ func (c *Cluster) tickRoster(now int64) {
 	if machine.Due(c.roster.WakeAt(), now) {
 		c.roster.Tick(now)
 	}
-	if c.readiness.serving || !c.edits.dirty {
+	listed := false
+	for m := range c.Members {
+		if m.awaitsListing() {
+			c.roster.ContinueListing(now, uint8(m.slot))
+			listed = true
+		}
+	}
+	if listed || c.readiness.serving || !c.edits.dirty {
 		c.flushRoster()
 	}
 	if c.sealed() || machine.Due(c.sealing.deadline, now) {
@@ -47,20 +53,23 @@ func (c *Cluster) tickRoster(now int64) {
 	}
 }
 
+// awaitsListing reports whether the peer needs more of the kept subscriptions that are in no table, and its link has room.
+func (m *Member) awaitsListing() bool {
+	return m.cluster.roster.Listing(uint8(m.slot)) && !m.link.Full()
+}
+
 // keepForWorker notes whether a worker has x_keep subscribers, and tells the peers of the node's first and last.
 func (c *Cluster) keepForWorker(op *route.Op, on bool) {
 	s := eventstore.Subscription{Realm: op.Realm, Match: op.Match, Topic: op.URI}
-	if c.roster.KeepForWorker(c.Now(), s, int(op.Worker), on) {
-		c.replicate(&tables.Change{Add: on, Element: string(wire.AppendKey(nil, wire.Keep, op.Realm, op.Match, op.URI))}, 0)
+	if element, changed := c.roster.KeepForWorker(c.Now(), s, int(op.Worker), on); changed {
+		c.replicate(&tables.Change{Add: on, Element: element}, 0)
 	}
 }
 
 // keepForPeer notes the same for a peer.
 func (c *Cluster) keepForPeer(m *Member, element string, on bool) {
-	if e, err := wire.ParseElement(element); err == nil {
-		c.edits.dirty = true
-		c.roster.KeepForNode(c.Now(), eventstore.Subscription{Realm: e.Realm, Match: e.Match, Topic: e.URI}, uint8(m.slot), on)
-	}
+	c.edits.dirty = true
+	c.roster.KeepForNode(c.Now(), element, uint8(m.slot), on)
 }
 
 // stopForwarding reports that events are no longer routed to the peer.

@@ -1,24 +1,25 @@
 package eventstore
 
 import (
-	"cmp"
 	"container/list"
-	"maps"
-	"slices"
+	"encoding/binary"
 	"strings"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/machine"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/pattern"
+	"kleeblatt/internal/wire"
 )
 
 const (
 	// lapseNotice is how long before a subscription lapses the floor is raised, so that replicas learn of it first.
 	lapseNotice = 2 * second
 	// keepOverhead and lapseBytes approximate the memory of a keep besides its element, and of a lapse.
-	keepOverhead = 384
+	keepOverhead = 112
 	lapseBytes   = 160
+	// LegacyKeepBytes is how much more release 0.3 charges for a keep.
+	LegacyKeepBytes = 272
 	// levelBytes approximates one level of a pattern in Topics, which has at most maxLevels.
 	levelBytes = 176
 	maxLevels  = 64
@@ -35,90 +36,112 @@ type Subscription struct {
 	Topic string
 }
 
+// Element returns the table element by which a node announces that it keeps the subscription.
+func (s *Subscription) Element() string {
+	var scratch [128]byte
+	return string(wire.AppendKey(scratch[:0], wire.Keep, s.Realm, s.Match, s.Topic))
+}
+
+func parseSubscription(element string) (Subscription, error) {
+	e, err := wire.ParseElement(element)
+	return Subscription{e.Realm, e.Match, e.URI}, err
+}
+
 func (s *Subscription) key() uint64 { return Key(s.Realm, s.Match, wamp.Octets(s.Topic)) }
 
 // bytes approximates the memory that keeping the subscription takes.
 func (s *Subscription) bytes() int {
 	n := len(s.Realm) + len(s.Topic)
-	if n += keepOverhead + n/8; s.Match != wamp.Exact {
+	n += keepOverhead + n/8
+	if s.Match != wamp.Exact {
 		n += levelBytes * min(strings.Count(s.Topic, ".")+1, maxLevels)
 	}
 	return n
 }
 
-// keep is a kept subscription and its subscribers.
+// keep is a kept subscription. Every node has one for each kept topic of the cluster, so it takes only 48 bytes. The workers
+// read key and since, which never change.
 type keep struct {
-	Subscription
-	Topic   Topic
+	key     [8]byte // see Key; the index uses these bytes as its string
+	since   point   // every publication numbered above it is kept
+	element string  // shared with the set of a node that has subscribers
+	holders *holders
+}
+
+func (x *keep) id() uint64 { return binary.BigEndian.Uint64(x.key[:]) }
+
+func (x *keep) subscription() Subscription {
+	s, _ := parseSubscription(x.element) // it was parsed or written before it was stored
+	return s
+}
+
+// holders are the subscribers of a keep. They are immutable, so that keeps can share them.
+type holders struct {
 	nodes   broker.NodeSet   // other nodes with subscribers
 	workers broker.WorkerSet // workers of this node with subscribers
-	lapse   *lapse           // nil while it has subscribers
+	lapse   *lapse           // set if there are none
 }
 
 // lapse is the time for which a subscription is kept after its last subscriber.
 type lapse struct {
-	*keep
-	from    point // the Base and time from which nobody wanted it
-	due     int64
-	element *list.Element // in keeps.lapsing
+	keep  *keep
+	from  point // the Base and time from which nobody wanted it
+	due   int64
+	entry *list.Element // in keeps.lapsing
 }
 
 // keeps tracks which subscriptions a node keeps: those with an x_keep subscriber on any node, and for
 // KeepTime those that had one. None is dropped early: they are charged to a budget, which refuses new ones when it is full.
 type keeps struct {
 	grace   int64
-	all     map[uint64]*keep
 	charge  func(realm string, bytes int) // see RosterConfig.Charge
 	edit    Topics
 	topics  *Topics // edit as last published; nil if it is empty
 	batch   uint64
 	changed bool
 
+	single map[holders]*holders // the shared values for one node, one worker or nobody
+	ofNode [broker.MaxNodes]int // how many keeps each node holds
+
 	lapsing list.List // of *lapse, by due
 	warned  []*lapse  // by due: those that floor covers. One is outdated if it is not its keep's lapse
 	floor   point
 }
 
-// get returns a subscription's keep, and starts to keep it from the next view if it is new.
-func (k *keeps) get(s Subscription, next point) *keep {
-	key := s.key()
-	x := k.all[key]
-	if x != nil {
-		return x
-	}
-	x = &keep{Subscription: s, Topic: Topic{key, next}}
-	if k.all == nil {
-		k.all = map[uint64]*keep{}
-	}
-	k.all[key] = x
+// add starts to keep a subscription from the next view. The caller sets its holders.
+func (k *keeps) add(key uint64, element string, next point) *keep {
+	x := &keep{since: next, element: element, holders: k.share(holders{})}
+	binary.BigEndian.PutUint64(x.key[:], key)
+	s := x.subscription()
 	k.charge(s.Realm, s.bytes())
-	k.edit.byKey = k.edit.byKey.With(wamp.Exact, keyText(key), &x.Topic)
-	k.edit.newest, k.changed = next.number, true
+	k.edit.byKey = k.edit.byKey.With(wamp.Exact, wamp.Text(x.key[:]), x)
+	k.edit.newest = next.number
+	k.changed = true
 	if s.Match != wamp.Exact {
-		k.setPatterns(s.Realm, k.patterns(s.Realm).With(s.Match, s.Topic, &x.Topic))
+		k.setPatterns(s.Realm, k.patterns(s.Realm).With(s.Match, s.Topic, x))
 	}
 	return x
 }
 
+// remove ends a keep whose lapse is over.
 func (k *keeps) remove(x *keep) {
-	k.charge(x.Realm, -x.bytes())
-	if delete(k.all, x.Topic.key); len(k.all) == 0 {
-		k.all = nil
-	}
-	k.edit.byKey, k.changed = k.edit.byKey.Without(wamp.Exact, keyText(x.Topic.key)), true
-	if x.Match != wamp.Exact {
-		k.setPatterns(x.Realm, k.patterns(x.Realm).Without(x.Match, x.Subscription.Topic))
+	s := x.subscription()
+	k.charge(s.Realm, -s.bytes()-lapseBytes)
+	k.edit.byKey = k.edit.byKey.Without(wamp.Exact, wamp.Text(x.key[:]))
+	k.changed = true
+	if s.Match != wamp.Exact {
+		k.setPatterns(s.Realm, k.patterns(s.Realm).Without(s.Match, s.Topic))
 	}
 }
 
-func (k *keeps) patterns(realm string) (m pattern.Map[Topic]) {
+func (k *keeps) patterns(realm string) (m pattern.Map[keep]) {
 	if p := k.edit.patterns.Get(wamp.Exact, realm); p != nil {
 		m = *p
 	}
 	return m
 }
 
-func (k *keeps) setPatterns(realm string, m pattern.Map[Topic]) {
+func (k *keeps) setPatterns(realm string, m pattern.Map[keep]) {
 	if m.Len() == 0 {
 		k.edit.patterns = k.edit.patterns.Without(wamp.Exact, realm)
 	} else {
@@ -126,22 +149,45 @@ func (k *keeps) setPatterns(realm string, m pattern.Map[Topic]) {
 	}
 }
 
-// update starts or cancels the grace period after the subscribers of x have changed. It reports whether one began.
-func (k *keeps) update(x *keep, next point, grace int64) (lapsing bool) {
-	switch {
-	case x.workers != 0 || !x.nodes.Empty():
-		if x.lapse != nil {
-			k.lapsing.Remove(x.lapse.element) // does nothing if it is in warned
-			x.lapse = nil
-			k.charge(x.Realm, -lapseBytes)
-		}
-	case x.lapse == nil:
-		x.lapse = &lapse{keep: x, from: next, due: next.at + KeepTime(grace)}
-		x.lapse.element = k.lapsing.PushBack(x.lapse)
-		k.charge(x.Realm, lapseBytes)
-		return true
+// share returns a pointer to h. Most topics have their subscribers in one place, and need no allocation.
+func (k *keeps) share(h holders) *holders {
+	if h.nodes.Len()+h.workers.Len() > 1 {
+		return new(h)
 	}
-	return false
+	if k.single[h] == nil {
+		k.single[h] = new(h)
+	}
+	return k.single[h]
+}
+
+// hold sets the subscribers of x, of which there is at least one, and cancels its lapse.
+func (k *keeps) hold(x *keep, nodes broker.NodeSet, workers broker.WorkerSet) {
+	if l := x.holders.lapse; l != nil {
+		k.lapsing.Remove(l.entry) // does nothing if it is in warned
+		k.charge(x.subscription().Realm, -lapseBytes)
+	}
+	k.setHolders(x, k.share(holders{nodes: nodes, workers: workers}))
+}
+
+// abandon starts the lapse of x, unless it is running.
+func (k *keeps) abandon(x *keep, next point) {
+	if x.holders.lapse != nil {
+		return
+	}
+	l := &lapse{keep: x, from: next, due: next.at + KeepTime(k.grace)}
+	l.entry = k.lapsing.PushBack(l)
+	k.charge(x.subscription().Realm, lapseBytes)
+	k.setHolders(x, &holders{lapse: l})
+}
+
+func (k *keeps) setHolders(x *keep, h *holders) {
+	for node := range x.holders.nodes.Each {
+		k.ofNode[node]--
+	}
+	for node := range h.nodes.Each {
+		k.ofNode[node]++
+	}
+	x.holders = h
 }
 
 func (k *keeps) oldestLapse() *lapse { return k.lapsing.Front().Value.(*lapse) }
@@ -151,14 +197,13 @@ func (k *keeps) expire(now int64) (raised bool) {
 	before := k.floor
 	for n := 0; n < maxExpirations && k.lapsing.Len() > 0 && k.oldestLapse().due <= now; n++ {
 		l := k.oldestLapse()
-		k.lapsing.Remove(l.element)
+		k.lapsing.Remove(l.entry)
 		k.floor.raise(l.from)
 		l.due = now + min(lapseNotice, k.grace)
 		k.warned = append(k.warned, l)
 	}
 	for n := 0; n < maxExpirations && len(k.warned) > 0 && k.warned[0].due <= now; n++ {
-		if l := k.warned[0]; l.lapse == l {
-			k.charge(l.Realm, -lapseBytes)
+		if l := k.warned[0]; l.keep.holders.lapse == l {
 			k.remove(l.keep)
 		}
 		k.warned[0] = nil
@@ -190,15 +235,10 @@ func (k *keeps) publish() *Topics {
 	k.batch++
 	t := k.edit
 	t.byKey = k.edit.byKey.Publish(k.batch)
-	if k.topics, k.changed = &t, false; t.Len() == 0 {
+	k.changed = false
+	k.topics = &t
+	if t.Len() == 0 {
 		k.topics = nil
 	}
 	return k.topics
-}
-
-// sorted returns the keeps for which want holds, in an order that does not depend on the map.
-func (k *keeps) sorted(want func(*keep) bool) []*keep {
-	list := slices.DeleteFunc(slices.Collect(maps.Values(k.all)), func(x *keep) bool { return !want(x) })
-	slices.SortFunc(list, func(a, b *keep) int { return cmp.Compare(a.Topic.key, b.Topic.key) })
-	return list
 }

@@ -66,6 +66,7 @@ type link struct {
 	reset broker.WorkerSet
 	// stopped is set if forwarding stopped while there was no path. The resets go ahead of the next message.
 	stopped bool
+	listing listing
 }
 
 // Roster is the node-wide part of the event store. It tracks the kept subscriptions and the incarnations of the
@@ -96,7 +97,8 @@ func NewRoster(c RosterConfig) *Roster {
 	if c.Charge == nil {
 		c.Charge = func(string, int) {}
 	}
-	r := &Roster{members: []*member{self}, keeps: keeps{grace: c.Grace, charge: c.Charge}, now: c.Now, last: point{at: c.Now}}
+	r := &Roster{members: []*member{self}, now: c.Now, last: point{at: c.Now}}
+	r.keeps = keeps{grace: c.Grace, charge: c.Charge, single: map[holders]*holders{}}
 	r.config.add(1, nil)
 	r.changed()
 	return r
@@ -127,7 +129,7 @@ func (r *Roster) View() *View {
 		return nil
 	}
 	if r.nodes == nil {
-		r.nodes = &Nodes{Replicas: r.self().Replicas, Sealing: r.sealing, CountedIDs: r.countedIDs}
+		r.nodes = &Nodes{All: make([]Node, 0, len(r.members)), Replicas: r.self().Replicas, Sealing: r.sealing, CountedIDs: r.countedIDs}
 		r.nodes.AckFrom, r.nodes.Alone = r.config.ackFrom()
 		for _, m := range r.members {
 			r.nodes.All = append(r.nodes.All, m.Node)
@@ -261,53 +263,71 @@ func (r *Roster) Seal(now int64) {
 }
 
 // Topics returns the number of kept subscriptions.
-func (r *Roster) Topics() int { return len(r.keeps.all) }
+func (r *Roster) Topics() int { return r.keeps.edit.Len() }
 
 // EachTopic calls f with every kept subscription.
 func (r *Roster) EachTopic(f func(Subscription)) {
-	for _, x := range r.keeps.sorted(func(*keep) bool { return true }) {
-		f(x.Subscription)
+	for x := range r.keeps.edit.byKey.All {
+		f(x.subscription())
 	}
 }
 
-// KeepForNode notes whether the node in slot has x_keep subscribers of s.
-func (r *Roster) KeepForNode(now int64, s Subscription, slot uint8, on bool) {
-	if x := r.keepOf(now, s, on); x != nil {
-		if x.nodes.Remove(slot); on {
-			x.nodes.Add(slot)
-		}
-		r.update(x)
-	}
-}
-
-// KeepForWorker notes whether a worker has x_keep subscribers of s. It reports whether that changes for the node as
-// a whole, which the other nodes have to be told.
-func (r *Roster) KeepForWorker(now int64, s Subscription, worker int, on bool) (changed bool) {
-	x := r.keepOf(now, s, on)
-	if x == nil {
-		return false
-	}
-	before := x.workers
-	if x.workers.Remove(worker); on {
-		x.workers.Add(worker)
-	}
-	r.update(x)
-	return before.Empty() != x.workers.Empty()
-}
-
-func (r *Roster) keepOf(now int64, s Subscription, create bool) *keep {
+// KeepForNode notes whether the node in slot has x_keep subscribers of the subscription in a wire.Keep element.
+func (r *Roster) KeepForNode(now int64, element string, slot uint8, on bool) {
 	r.now = now
-	if x := r.keeps.all[s.key()]; x != nil || !create {
+	s, err := parseSubscription(element)
+	if err != nil {
+		return
+	}
+	key := s.key()
+	x := r.keeps.edit.get(key)
+	if x == nil && !on {
+		return
+	}
+	if x == nil {
+		x = r.keeps.add(key, element, r.base())
+	}
+	nodes := x.holders.nodes
+	nodes.Remove(slot)
+	if on {
+		nodes.Add(slot)
+	}
+	r.setHolders(x, nodes, x.holders.workers)
+}
+
+// KeepForWorker notes whether a worker has x_keep subscribers of s. If that changes for the node as a whole, it returns the
+// element to add to the node's set or to remove from it.
+func (r *Roster) KeepForWorker(now int64, s Subscription, worker int, on bool) (element string, changed bool) {
+	r.now = now
+	if !on && !r.keeps.edit.Has(s.key()) {
+		return "", false
+	}
+	x := r.keepOf(s)
+	before := x.holders.workers
+	workers := before
+	workers.Remove(worker)
+	if on {
+		workers.Add(worker)
+	}
+	r.setHolders(x, x.holders.nodes, workers)
+	return x.element, before.Empty() != workers.Empty()
+}
+
+// keepOf returns the keep of s, and adds it if it is new.
+func (r *Roster) keepOf(s Subscription) *keep {
+	key := s.key()
+	if x := r.keeps.edit.get(key); x != nil {
 		return x
 	}
-	return r.keeps.get(s, r.base())
+	return r.keeps.add(key, s.Element(), r.base())
 }
 
-func (r *Roster) update(x *keep) {
-	if x.workers.Empty() && x.nodes.Empty() {
-		r.base() // so that later cursors are above the lapse
+func (r *Roster) setHolders(x *keep, nodes broker.NodeSet, workers broker.WorkerSet) {
+	if nodes.Empty() && workers.Empty() {
+		r.keeps.abandon(x, r.base()) // a new base, so that later cursors are above the lapse
+	} else {
+		r.keeps.hold(x, nodes, workers)
 	}
-	r.keeps.update(x, r.next, r.keeps.grace)
 }
 
 // LinkUp notes that the link to the peer in slot has a path. life identifies the other end.
@@ -326,6 +346,7 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, life uint64, version
 		l.toldUntil = math.MinInt64
 	}
 	l.life, l.up, l.greeting = life, Supports(version), true
+	l.listing = listing{} // the peer sends a new hello
 	if !l.up {
 		if m = r.find(life); m == nil {
 			m = r.add(Status{ID: life, Name: name})
@@ -341,7 +362,7 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, life uint64, version
 		r.resetAll(slot)
 	}
 	if l.up {
-		r.sendStatus(slot, statusHello, true, false)
+		r.sendStatus(slot, statusHello, true, nil)
 	}
 	r.review()
 }
@@ -424,13 +445,18 @@ func (r *Roster) end(m *member) {
 	r.news(m)
 }
 
-// Evict notes that a slot is given to another node.
+// Evict notes that a slot is given to another node. It scans all keeps if the owner has not removed those of the slot.
 func (r *Roster) Evict(now int64, slot uint8) {
 	r.LinkDown(now, slot)
 	r.links[slot] = link{}
-	for _, x := range r.keeps.sorted(func(x *keep) bool { return x.nodes.Has(slot) }) {
-		x.nodes.Remove(slot)
-		r.update(x)
+	if r.keeps.ofNode[slot] == 0 {
+		return
+	}
+	for x := range r.keeps.edit.byKey.All {
+		if nodes := x.holders.nodes; nodes.Has(slot) {
+			nodes.Remove(slot)
+			r.setHolders(x, nodes, x.holders.workers)
+		}
 	}
 }
 

@@ -43,19 +43,14 @@ func TestManyAbandonedSubscriptionsDoNotLapseEarly(t *testing.T) {
 	r := NewRoster(RosterConfig{ID: 1, Workers: 1, Grace: grace, Now: second, Charge: func(_ string, bytes int) { charged += bytes }})
 	for i := range topics {
 		s := Subscription{Realm: "acme", Topic: strconv.Itoa(i)}
-		r.KeepForNode(second, s, 1, true)
-		r.KeepForNode(second, s, 1, false)
+		r.KeepForNode(second, s.Element(), 1, true)
+		r.KeepForNode(second, s.Element(), 1, false)
 	}
-	runUntil := func(end int64) {
-		for at := r.WakeAt(); at != 0 && at <= end; at = r.WakeAt() {
-			r.Tick(at)
-		}
-	}
-	runUntil(KeepTime(grace))
+	r.runUntil(KeepTime(grace))
 	if r.Topics() != topics || charged < topics*keepOverhead {
 		t.Errorf("%d of %d topics are kept, for %d bytes", r.Topics(), topics, charged)
 	}
-	runUntil(second + KeepTime(grace) + lapseNotice)
+	r.runUntil(second + KeepTime(grace) + lapseNotice)
 	if r.Topics() != 0 || charged != 0 {
 		t.Errorf("%d topics are still kept, for %d bytes", r.Topics(), charged)
 	}

@@ -15,24 +15,20 @@ const (
 	statusReply                    // the response to a hello
 )
 
-const (
-	// statusLane is the link lane of all status messages, so that they stay in order.
-	statusLane = 3
-	// maxStatusBytes bounds the subscriptions in a reply: half of what a link frame may have.
-	maxStatusBytes = 8 << 20
-)
+// statusLane is the link lane of all status messages, so that they stay in order.
+const statusLane = 3
 
 func (r *Roster) broadcast(others bool) {
 	for slot := range r.links {
 		if r.links[slot].up {
-			r.sendStatus(uint8(slot), statusUpdate, others, false)
+			r.sendStatus(uint8(slot), statusUpdate, others, nil)
 		}
 	}
 }
 
 // sendStatus sends this node's status, optionally with the news of other nodes, and with the kept subscriptions
 // that the peer cannot find in the routing tables.
-func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions bool) {
+func (r *Roster) sendStatus(slot uint8, kind statusKind, others bool, subscriptions []Subscription) {
 	self := r.self()
 	var e encoder
 	e.begin(msgStatus, wire.Source{Node: self.ID}, 0)
@@ -52,14 +48,10 @@ func (r *Roster) sendStatus(slot uint8, kind statusKind, others, subscriptions b
 	for _, m := range members {
 		e.member(m, r.now)
 	}
-	if subscriptions {
-		for _, x := range r.unadvertised() {
-			if len(e.b) < maxStatusBytes {
-				e.text(x.Realm)
-				e.num(uint64(x.Match))
-				e.text(x.Subscription.Topic)
-			}
-		}
+	for _, s := range subscriptions {
+		e.text(s.Realm)
+		e.num(uint64(s.Match))
+		e.text(s.Topic)
 	}
 	r.out = append(r.out, Message{slot, statusLane, e.b})
 }
@@ -73,21 +65,6 @@ func (r *Roster) appendNews(members []*member, l *link) []*member {
 	}
 	l.toldUntil = r.now
 	return members
-}
-
-// unadvertised returns the keeps that no reachable node has subscribers of.
-func (r *Roster) unadvertised() []*keep {
-	var up broker.NodeSet
-	for _, m := range r.members[1:] {
-		if m.Up && !m.Leaving {
-			up.Add(m.Slot)
-		}
-	}
-	return r.keeps.sorted(func(x *keep) bool {
-		away := x.nodes
-		away.AndNot(up)
-		return away == x.nodes && (x.workers.Empty() || r.self().Leaving)
-	})
 }
 
 func (e *encoder) member(m *member, now int64) {
@@ -156,13 +133,17 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 	}
 	r.hearAll(members[1:])
 	for _, s := range subscriptions {
-		r.update(r.keepOf(now, s, true))
+		x := r.keepOf(s)
+		r.setHolders(x, x.holders.nodes, x.holders.workers)
 	}
 	switch {
+	case kind == statusHello && !serving:
+		l.listing = listing{active: true}
+		r.ContinueListing(now, slot)
 	case kind == statusHello:
-		r.sendStatus(slot, statusReply, false, !serving)
+		r.sendStatus(slot, statusReply, false, nil)
 	case updated:
-		r.sendStatus(slot, statusUpdate, false, false)
+		r.sendStatus(slot, statusUpdate, false, nil)
 	}
 	l.greeting = l.greeting && kind != statusReply
 	r.review()

@@ -71,17 +71,11 @@ type Node struct {
 
 func (n *Node) legacy() bool { return n.Workers == 0 }
 
-// Topic is a kept subscription.
-type Topic struct {
-	key   uint64
-	since point // every publication numbered above it is kept
-}
-
 // Topics is the set of subscriptions that a node keeps. All of its workers share it.
 type Topics struct {
-	byKey    pattern.Map[Topic]              // exact entries whose URI is the key's 8 bytes
-	patterns pattern.Map[pattern.Map[Topic]] // prefix and wildcard subscriptions, by realm
-	newest   uint64                          // the highest since
+	byKey    pattern.Map[keep]              // exact entries whose URI is the key's 8 bytes
+	patterns pattern.Map[pattern.Map[keep]] // prefix and wildcard subscriptions, by realm
+	newest   uint64                         // the highest since
 }
 
 // Key returns the number by which all nodes identify a subscription. Subscription ids do not serve, because nodes
@@ -91,8 +85,6 @@ func Key(realm string, match wamp.Match, topic []byte) uint64 {
 	sum := sha256.Sum256(append(append(append(scratch[:0], realm...), 0, byte(match)), topic...))
 	return binary.BigEndian.Uint64(sum[:])
 }
-
-func keyText(key uint64) string { return string(binary.BigEndian.AppendUint64(nil, key)) }
 
 // Len returns the number of kept subscriptions.
 func (t *Topics) Len() int {
@@ -105,7 +97,7 @@ func (t *Topics) Len() int {
 // Has reports whether the subscription with this key is kept.
 func (t *Topics) Has(key uint64) bool { return t.get(key) != nil }
 
-func (t *Topics) get(key uint64) *Topic {
+func (t *Topics) get(key uint64) *keep {
 	if t == nil {
 		return nil
 	}
@@ -120,12 +112,12 @@ func (t *Topics) Match(dst []uint64, realm string, topic []byte) []uint64 {
 		return dst
 	}
 	if x := t.get(Key(realm, wamp.Exact, topic)); x != nil {
-		dst = append(dst, x.key)
+		dst = append(dst, x.id())
 	}
 	if patterns := t.patterns.Get(wamp.Exact, realm); patterns != nil {
-		var few [8]*Topic
+		var few [8]*keep
 		for _, x := range patterns.Match(topic, few[:0]) {
-			dst = append(dst, x.key)
+			dst = append(dst, x.id())
 		}
 	}
 	return dst

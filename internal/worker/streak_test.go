@@ -62,7 +62,7 @@ func TestStreaksChangeNothing(t *testing.T) {
 			case 16:
 				say(other, `[32,5,{"x_newest":100},%q]`, topic)
 			case 17:
-				roster.KeepForNode(0, eventstore.Subscription{Realm: realm, Topic: topic}, 1, true)
+				roster.KeepForNode(0, (&eventstore.Subscription{Realm: realm, Topic: topic}).Element(), 1, true)
 				if v := roster.View(); v != nil {
 					both(worker.Input{Kind: worker.InView, View: v})
 				}

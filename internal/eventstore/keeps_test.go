@@ -1,0 +1,95 @@
+package eventstore
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"unsafe"
+)
+
+func newBareRoster(id uint64) *Roster {
+	return NewRoster(RosterConfig{ID: id, Name: strconv.FormatUint(id, 10), Workers: 1, Grace: 30 * second, Now: second})
+}
+
+func (r *Roster) runUntil(end int64) {
+	for at := r.WakeAt(); at != 0 && at <= end; at = r.WakeAt() {
+		r.Tick(at)
+	}
+}
+
+func TestKeepIsCompact(t *testing.T) {
+	if size := unsafe.Sizeof(keep{}); size > 48 {
+		t.Errorf("a keep takes %d bytes", size)
+	}
+}
+
+// Otherwise the client would get a gap notice for the events from before its move.
+func TestTopicStaysKeptSinceItsStartWhenItsClientMoves(t *testing.T) {
+	r := newBareRoster(1)
+	r.KeepForNode(second, topic.Element(), 1, true)
+	since := r.View().Topics.get(topic.key()).since
+	r.KeepForNode(2*second, topic.Element(), 1, false)
+	r.View()
+	r.KeepForNode(3*second, topic.Element(), 2, true)
+	r.runUntil(10 * minute)
+	if x := r.keeps.edit.get(topic.key()); x == nil || x.since != since {
+		t.Errorf("the topic is %+v, want it kept since %v", x, since)
+	}
+}
+
+// A hidden peer that returns sends all of its elements again.
+func TestRepeatedKeepCountsOnce(t *testing.T) {
+	for name, end := range map[string]func(*Roster){
+		"removal":  func(r *Roster) { r.KeepForNode(second, topic.Element(), 1, false) },
+		"eviction": func(r *Roster) { r.Evict(second, 1) },
+	} {
+		r := newBareRoster(1)
+		r.KeepForNode(second, topic.Element(), 1, true)
+		r.KeepForNode(second, topic.Element(), 1, true)
+		end(r)
+		r.runUntil(10 * minute)
+		if r.Topics() != 0 {
+			t.Errorf("the topic is still kept after its %s", name)
+		}
+	}
+}
+
+// The topics of clients that are away are in no routing table. They take more than a link frame here.
+func TestStartingNodeLearnsAllAbandonedTopics(t *testing.T) {
+	const abandoned = 20_000
+	old, starting := newBareRoster(1), newBareRoster(2)
+	old.SetServing()
+	padding := strings.Repeat("x", 1000)
+	for i := range abandoned {
+		s := Subscription{Realm: "acme", Topic: padding + strconv.Itoa(i)}
+		old.KeepForNode(second, s.Element(), 2, true)
+		old.KeepForNode(second, s.Element(), 2, false)
+	}
+	old.KeepForWorker(second, topic, 0, true) // this one is in the table
+	old.LinkUp(second, 1, "2", 2, protocol, false)
+	starting.LinkUp(second, 1, "1", 1, protocol, false)
+	deliver := func(from, to *Roster) (bytes int) {
+		for _, m := range from.Messages() {
+			bytes += len(m.Bytes)
+			if err := to.Receive(second, 1, m.Bytes, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return bytes
+	}
+	for steps := 0; starting.Greeting(); steps++ {
+		if steps > abandoned {
+			t.Fatal("the hello gets no reply")
+		}
+		if old.Listing(1) {
+			old.ContinueListing(second, 1)
+		}
+		deliver(starting, old)
+		if bytes := deliver(old, starting); bytes > 4*maxListingBytes {
+			t.Fatalf("one step sends %d bytes", bytes)
+		}
+	}
+	if got := starting.Topics(); got != abandoned {
+		t.Errorf("the node keeps %d topics when it gets the reply, want %d", got, abandoned)
+	}
+}

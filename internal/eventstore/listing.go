@@ -1,0 +1,79 @@
+package eventstore
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/wamp/pattern"
+)
+
+// A node that starts finds most kept subscriptions in its peers' routing tables. Those whose subscribers are away are in no
+// table, so each peer lists them before it replies to the node's hello. After a crash there can be hundreds of thousands,
+// among millions of others, so the list takes many messages and loop iterations.
+
+const (
+	// maxListingWork bounds the keeps that one step visits, and maxListingBytes the subscriptions in its message. A step
+	// completes its last shard, which has about a thousandth of the keeps.
+	maxListingWork  = 8192
+	maxListingBytes = 64 << 10
+)
+
+// listing is the progress of a list.
+type listing struct {
+	active bool
+	shard  int // the next one, see pattern.Shards
+}
+
+// Listing reports whether the peer in slot waits for ContinueListing.
+func (r *Roster) Listing(slot uint8) bool { return r.links[slot].up && r.links[slot].listing.active }
+
+// ContinueListing sends the next part of the list. The last part is the reply to the peer's hello.
+func (r *Roster) ContinueListing(now int64, slot uint8) {
+	r.now = now
+	l := &r.links[slot].listing
+	advertising := r.advertising()
+	var listed []Subscription
+	for work, bytes := 0, 0; l.shard < pattern.Shards && work < maxListingWork && bytes < maxListingBytes; l.shard++ {
+		for x := range r.keeps.edit.byKey.ExactShard(l.shard) {
+			work++
+			if !r.isAdvertised(x, advertising) {
+				listed = append(listed, x.subscription())
+				bytes += len(x.element)
+			}
+		}
+	}
+	l.active = l.shard < pattern.Shards
+	for len(listed) > 0 || !l.active {
+		part := firstPart(listed)
+		listed = listed[len(part):]
+		if len(listed) == 0 && !l.active {
+			r.sendStatus(slot, statusReply, false, part)
+			return
+		}
+		r.sendStatus(slot, statusUpdate, false, part)
+	}
+}
+
+// firstPart returns the subscriptions for one message.
+func firstPart(listed []Subscription) []Subscription {
+	n := 0
+	for bytes := 0; n < len(listed) && bytes < maxListingBytes; n++ {
+		bytes += len(listed[n].Realm) + len(listed[n].Topic)
+	}
+	return listed[:n]
+}
+
+// advertising returns the peers whose tables a starting node can be expected to get.
+func (r *Roster) advertising() (nodes broker.NodeSet) {
+	for _, m := range r.members[1:] {
+		if m.Up && !m.Leaving {
+			nodes.Add(m.Slot)
+		}
+	}
+	return nodes
+}
+
+// isAdvertised reports whether x is in the table of this node or of one of those peers.
+func (r *Roster) isAdvertised(x *keep, advertising broker.NodeSet) bool {
+	others := x.holders.nodes
+	others.AndNot(advertising)
+	return others != x.holders.nodes || !x.holders.workers.Empty() && !r.self().Leaving
+}
