@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/config"
+	"kleeblatt/internal/route"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/worker"
 )
 
@@ -215,5 +218,71 @@ func TestBudgetsCoverMemory(t *testing.T) {
 			t.Errorf("%s: the heap grew by %d bytes for each, and %d were charged", name, grown/entries, charged/entries)
 		}
 		runtime.KeepAlive(w)
+	}
+}
+
+// Entries take less memory on the other nodes, but that must not let their clients use up the reserve of the first.
+func TestBudgetOfTheFullestNodeApplies(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, smallBudgets, "a", "b", "c", "d")
+	for node := range w.Nodes {
+		w.Join(node, "tenant.a").Fill("limits.tables_total", fmt.Sprintf(subscribeKept, fmt.Sprint("t.", node, ".%d")))
+	}
+	for node := range w.Nodes {
+		checkUsable(w.Join(node, "tenant.b"), fmt.Sprint("com.", node))
+	}
+}
+
+// peerMemory returns the heap and the charge of a node that joins a peer with that many sessions.
+func peerMemory(t *testing.T, sessions int) (heap, charged float64) {
+	w := simtest.NewTenantWorld(t, nil, "a")
+	for i := range sessions {
+		c := w.Join(0, "realm1")
+		c.Must("[33,", subscribeKept, fmt.Sprintf("app.inbox.user-%011d", i))
+		c.Request(`[32,2,{"x_presence":{"name":"Ann"},"x_member":["%032d",1]},"app.room.%08d"]`, i, i/10)
+	}
+	w.Advance(30 * time.Second)
+	heap, _ = heapPer(1, func() {
+		w.StartCluster(2, "peer")
+		w.Advance(30 * time.Second)
+	})
+	return heap, float64(w.Nodes[1].Realms().Get("realm1").TableBytes())
+}
+
+// In a large cluster, most of a node's tables are other nodes' entries.
+func TestBudgetsCoverMemoryOfPeers(t *testing.T) {
+	const few, many = 5000, 12_000 // the difference leaves out the node's fixed buffers
+	heapOfFew, chargeOfFew := peerMemory(t, few)
+	heap, charged := peerMemory(t, many)
+	heap = (heap - heapOfFew) / (many - few)
+	charged = (charged - chargeOfFew) / (many - few)
+	t.Logf("%.0f bytes per session, charged %.0f", heap, charged)
+	if heap > 750 || heap > charged || charged > 1100 {
+		t.Errorf("a session takes %.0f bytes on a peer, and %.0f are charged", heap, charged)
+	}
+}
+
+// Release 0.3 charges the entries of all nodes as its own, and has to stay within its budget.
+func TestOlderMemberBringsTheOlderCharges(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewTenantWorld(t, nil, "a", "b", "c")
+	const topics = 100
+	var want int64
+	for node := range 2 {
+		c := w.Join(node, "realm1")
+		for i := range topics {
+			topic := fmt.Sprint("t.", node, ".", i)
+			c.Must("[33,", `[32,1,{},"%s"]`, topic)
+			want += int64(route.InterestCost("realm1", wamp.Exact, topic))
+		}
+	}
+	observer := w.Nodes[2]
+	for _, alive := range []bool{true, false} {
+		observer.Cluster().OnMembership(stubMember("old", alive, cluster.Traits{Tables: 1 << 30, Retained: 1 << 30}))
+		observer.Loops[0].Due = true
+		w.Run()
+		if used := observer.Realms().Tables.Used(); used >= want != alive {
+			t.Errorf("older member alive = %v: %d bytes are in use, and it would charge %d for the subscriptions", alive, used, want)
+		}
 	}
 }

@@ -124,6 +124,7 @@ type Cluster struct {
 	rooms       *tables.Rooms
 	edits       edits
 	replication replication
+	tableBudget tableBudget
 	realmSweep  realmSweep
 	partition   partition
 
@@ -149,6 +150,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	config.ResumeGrace = cmp.Or(config.ResumeGrace, worker.DefaultResumeGrace)
 	c := &Cluster{config: config, loop: config.Loop, log: config.Log, host: host, workers: workers, realms: config.Realms, life: config.Gossip.Life}
 	c.members.byName = map[string]*Member{}
+	c.tableBudget.origins = map[string]int{}
 	c.workerCount = workers.Count()
 
 	m := config.Mesh
@@ -257,6 +259,7 @@ func (c *Cluster) flush(now int64) {
 	c.publishMetaEvents()
 	c.flushRooms(now)
 	c.flushGossip(now)
+	c.chargeMargin()
 	c.announce()
 	if c.mesh.NeighboursDue(now) {
 		c.evictDeparted(now)

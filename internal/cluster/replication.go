@@ -82,7 +82,7 @@ func (c *Cluster) afterGossip() {
 // replicate hands a change of this node's tables to the protocol that spreads it.
 func (c *Cluster) replicate(op *tables.Change, token uint64) {
 	if len(op.Element) <= crdt.ElementBytesMax { // gossip refuses a longer one
-		c.realms.ChargeElement(op.Element, op.Add)
+		c.chargeElement(c.config.Name, op.Element, op.Add)
 	}
 	c.workers.Editing()
 	if r := c.replication.replicator; r == nil || !r.Propose(op.Add, op.Element, token) {
@@ -119,7 +119,7 @@ func (c *Cluster) execGossip(e *gossip.Effect) {
 		c.counters.Inconsistencies++
 		c.log.Error("routing table inconsistency: " + e.Text)
 	case gossip.FxAdd, gossip.FxRemove, gossip.FxUnroute:
-		c.realms.ChargeElement(e.Element, e.Kind == gossip.FxAdd)
+		c.chargeElement(e.Name, e.Element, e.Kind == gossip.FxAdd)
 		fallthrough
 	default:
 		if m := c.members.byName[e.Name]; m != nil {

@@ -10,6 +10,7 @@ import (
 type Traits struct {
 	Tables, Retained int64 // its budgets
 	Ephemeral        bool  // its name was generated for this process, so it cannot restart under that name
+	Compact          bool  // it charges the entries of peers less than its own; release 0.3 does not
 }
 
 // TraitUnit is the granularity of the budgets in the tag, which has to be short.
@@ -19,7 +20,10 @@ const TraitUnit = 1 << 10
 func (t Traits) String() string {
 	flags := ""
 	if t.Ephemeral {
-		flags = "e"
+		flags += "e"
+	}
+	if t.Compact {
+		flags += "c"
 	}
 	return fmt.Sprintf("%s.%s.%s", strconv.FormatInt(t.Tables/TraitUnit, 36), strconv.FormatInt(t.Retained/TraitUnit, 36), flags)
 }
@@ -36,6 +40,7 @@ func parseTraits(tag string) (t Traits) {
 		t.Tables, t.Retained = int64(tables)*TraitUnit, int64(retained)*TraitUnit
 	}
 	t.Ephemeral = strings.Contains(fields[2], "e")
+	t.Compact = strings.Contains(fields[2], "c")
 	return t
 }
 
@@ -43,11 +48,16 @@ func parseTraits(tag string) (t Traits) {
 // only their origin can refuse them.
 func (c *Cluster) applyBudgets() {
 	tables, retained := c.config.Traits.Tables, c.config.Traits.Retained
+	legacy := false
 	for m := range c.Members {
 		if m.alive && m.traits.Tables > 0 {
-			tables, retained = min(tables, m.traits.Tables), min(retained, m.traits.Retained)
+			tables = min(tables, m.traits.Tables)
+			retained = min(retained, m.traits.Retained)
+			legacy = legacy || !m.traits.Compact
 		}
 	}
+	c.tableBudget.legacy = legacy
+	c.tableBudget.changed = true
 	c.realms.Tables.SetLimit(tables)
 	c.realms.Retained.SetLimit(retained)
 }

@@ -228,7 +228,7 @@ func (n *Node) clusterConfig() cluster.Config {
 func (n *Node) joinTimeout() time.Duration { return cmp.Or(n.hooks.alone, swim.AloneAfter) }
 
 func (n *Node) traits() cluster.Traits {
-	return cluster.Traits{Tables: n.budgets.tables, Retained: n.budgets.retained, Ephemeral: !n.cfg.NameSaid && n.cfg.Data == ""}
+	return cluster.Traits{Tables: n.budgets.tables, Retained: n.budgets.retained, Ephemeral: !n.cfg.NameSaid && n.cfg.Data == "", Compact: true}
 }
 
 func (n *Node) linkConfig(name string) link.Config {

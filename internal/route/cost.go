@@ -20,6 +20,18 @@ const (
 	maxComponents  = 64
 )
 
+// The same on every other node, which has no worker's records of the entry. TestBudgetsCoverMemoryOfPeers compares these with
+// the heap. A registration is charged alike everywhere.
+const (
+	peerInterestBytes = 192
+	peerKeepBytes     = 48
+	peerSessionBytes  = 112
+	peerMemberBytes   = 80
+)
+
+// peerCost estimates the memory of another node's element, whose strings the indexes share.
+func peerCost(fixed, length int) int { return fixed + length + length/8 }
+
 // entryCost estimates the memory of a table entry. The URI is held by the element and by the index.
 func entryCost(fixed int, realm string, match wamp.Match, uri string) int {
 	n := len(realm) + 2*len(uri)
@@ -51,26 +63,50 @@ func RegistrationCost(realm string, match wamp.Match, procedure string) int {
 // DirectoryCost estimates the memory of directory elements with the given total length.
 func DirectoryCost(elements, bytes int) int { return elements*directoryBytes + 2*bytes }
 
-// ChargeElement accounts for an element of any node that is added to the tables, or removed. It opens the element's
-// realm, which stays open while it has elements. Retained events have a budget of their own.
-func (r *Realms) ChargeElement(element string, add bool) {
+// ChargeElement accounts for an element that is added to the tables, or removed. local means that it is this node's. It opens the
+// element's realm, which stays open while it has elements. Retained events have a budget of their own.
+//
+// It returns how much more the charge changes on the element's node than on the others.
+func (r *Realms) ChargeElement(element string, add, local bool) (difference int) {
 	if wire.IsRetained(element) || element == "" {
-		return
+		return 0
 	}
 	e, _ := wire.ParseElement(element) // it returns the kind and realm even of a member, or of a later version's element
-	cost := DirectoryCost(1, len(element))
+	atOrigin, atPeer := elementCost(&e, len(element))
+	if !add {
+		atOrigin = -atOrigin
+		atPeer = -atPeer
+	}
+	if local {
+		r.ChargeTablesByName(e.Realm, atOrigin)
+	} else {
+		r.ChargeTablesByName(e.Realm, atPeer)
+	}
+	return atOrigin - atPeer
+}
+
+// elementCost estimates the memory of an element on the node where it originates, and on the others.
+func elementCost(e *wire.Element, length int) (atOrigin, atPeer int) {
 	switch e.Kind {
 	case wire.Interest:
-		cost = InterestCost(e.Realm, e.Match, e.URI)
-	case wire.Registration:
-		cost = RegistrationCost(e.Realm, e.Match, e.URI)
-	case wire.Presence:
-		cost = MemberCost(len(element))
+		atOrigin = InterestCost(e.Realm, e.Match, e.URI)
+		atPeer = peerCost(peerInterestBytes, length)
 	case wire.Keep:
-		cost = KeepCost(e.Realm, e.Match, e.URI)
+		atOrigin = KeepCost(e.Realm, e.Match, e.URI)
+		atPeer = peerCost(peerKeepBytes, length)
+	case wire.Session:
+		atOrigin = DirectoryCost(1, length)
+		atPeer = peerCost(peerSessionBytes, length)
+	case wire.Presence:
+		atOrigin = MemberCost(length)
+		atPeer = peerCost(peerMemberBytes, length) + length // the authid and state may also be in a list of members
+	case wire.Registration:
+		atOrigin = RegistrationCost(e.Realm, e.Match, e.URI)
+	default:
+		atOrigin = DirectoryCost(1, length)
 	}
-	if !add {
-		cost = -cost
+	if atPeer == 0 || e.Match != wamp.Exact { // every node has the index of the patterns
+		return atOrigin, atOrigin
 	}
-	r.ChargeTablesByName(e.Realm, cost)
+	return atOrigin, atPeer
 }
