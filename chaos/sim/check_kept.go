@@ -15,6 +15,20 @@ const (
 	keptGraces         = 3
 )
 
+// patternKeptOnce is kept by one session, early in a run. The other patterns nearly always have a subscriber, so they never lapse.
+var patternKeptOnce = pattern{wamp.Exact, "u.kept.once"}
+
+// keepOnce subscribes to patternKeptOnce as soon as a client can. That client unsubscribes or leaves at a random time.
+func (c *crowd) keepOnce() {
+	c.place.later(time.Second, func() {
+		if s := c.activeSession(); s != nil {
+			s.subscribe(subscription{pattern: patternKeptOnce, keep: true})
+		} else if !c.stopped {
+			c.keepOnce()
+		}
+	})
+}
+
 // checkKeptTopics compares the subscriptions that each node keeps with those that clients want, once a second.
 func (t *troupe) checkKeptTopics() {
 	for _, s := range t.w.sites {

@@ -90,6 +90,16 @@ func (c *crowd) add() {
 	x.later()
 }
 
+// activeSession returns the first session that is open and reads, or nil.
+func (c *crowd) activeSession() *session {
+	for _, x := range c.clients {
+		if x.s != nil && x.s.state == sessionOpen && x.s.stalled == 0 {
+			return x.s
+		}
+	}
+	return nil
+}
+
 func (x *client) later() {
 	d := time.Duration(x.c.rnd.ExpFloat64() * float64(actEvery))
 	x.c.place.later(d, func() {

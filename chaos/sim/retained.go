@@ -28,11 +28,9 @@ const (
 // retainOnce publishes to topicOnce, as soon as somebody can.
 func (c *crowd) retainOnce() {
 	c.place.later(onceAfter, func() {
-		at := slices.IndexFunc(c.clients, func(x *client) bool { return x.s != nil && x.s.state == sessionOpen && x.s.stalled == 0 })
-		switch {
-		case at >= 0:
-			c.clients[at].s.publish(topicOnce, 0, publication{retain: true})
-		case !c.stopped:
+		if s := c.activeSession(); s != nil {
+			s.publish(topicOnce, 0, publication{retain: true})
+		} else if !c.stopped {
 			c.retainOnce()
 		}
 	})

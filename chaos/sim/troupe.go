@@ -166,6 +166,7 @@ func (t *troupe) start() {
 	t.startPresence()
 	t.chat.start(t.w)
 	t.crowd.retainOnce()
+	t.crowd.keepOnce()
 	t.startExpiry()
 }
 
