@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// rise is by how much a price may be above what is committed, in percent. Runs differ by up to 60 instructions a message,
-// as the loop waits for the next batch or is parked.
+// rise is by how much a price may be above what is committed, in percent. Runs differ by about 1 %.
 const rise = 3
 
 // Against compares prices with those of a file that [Text] has written, and says what a change has made dearer; nil: nothing.

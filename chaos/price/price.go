@@ -22,6 +22,9 @@ const (
 	warmup = 2_000
 	// counted is how many publications or calls a figure is made of. With a tenth of them what the node does by the clock is some percent.
 	counted = 10_000
+	// batchPause is the time between two batches. It outlasts the loop's short wait, so that the node parks after every batch.
+	// Otherwise the count would depend on how quickly the machine runs the clients.
+	batchPause = 5 * time.Millisecond
 	// startTime bounds the start of the nodes, which are some 50 times slower under valgrind.
 	startTime = 90 * time.Second
 	// flowTime bounds a flow, which may have to compile a benchmark at low priority first.
@@ -127,6 +130,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	defer context.AfterFunc(ctx, p.leave)()
 	play := func(batches int) {
 		for ; batches > 0 && err == nil; batches-- {
+			time.Sleep(batchPause)
 			err = p.play()
 		}
 	}

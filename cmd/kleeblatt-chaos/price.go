@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"io"
@@ -14,7 +15,7 @@ import (
 const priceUsage = `usage: kleeblatt-chaos price [--flows REGEXP] [--profiles DIR] [--against FILE | --write FILE]
 
 Uses valgrind to count the CPU instructions that nodes execute per message. It takes a few minutes, and
-the result does not depend on the load of the machine.
+the result hardly depends on the load of the machine.
 
 `
 
@@ -34,7 +35,18 @@ func priceOf(words []string, out, complaints io.Writer) int {
 	}
 	ctx, stop := netlab.Interrupted()
 	defer stop()
-	prices, err := price.Run(ctx, price.Options{Wanted: names.MatchString, Profiles: *profiles, Progress: complaints})
+	var baseline []byte
+	if *against != "" {
+		if baseline, err = os.ReadFile(*against); err != nil {
+			fmt.Fprintln(complaints, err)
+			return 1
+		}
+	}
+	options := price.Options{Wanted: names.MatchString, Profiles: *profiles, Progress: complaints}
+	prices, err := price.Run(ctx, options)
+	if err == nil && *against != "" {
+		err = recountExcess(ctx, options, string(baseline), prices)
+	}
 	for _, p := range prices {
 		fmt.Fprintf(out, "%7d  %s\n", p.Instructions, p.Flow)
 	}
@@ -42,14 +54,30 @@ func priceOf(words []string, out, complaints io.Writer) int {
 		err = os.WriteFile(*write, []byte(price.Text(prices)), 0o666)
 	}
 	if err == nil && *against != "" {
-		var committed []byte
-		if committed, err = os.ReadFile(*against); err == nil {
-			err = price.Against(string(committed), prices)
-		}
+		err = price.Against(string(baseline), prices)
 	}
 	if err != nil {
 		fmt.Fprintln(complaints, err)
 		return 1
 	}
 	return 0
+}
+
+// recounts is how often a flow above its baseline is counted again.
+const recounts = 2
+
+// recountExcess lowers the prices that exceed the baseline to the lowest of several counts. A count includes the node's periodic
+// work, so a busy machine can raise it, but nothing lowers it.
+func recountExcess(ctx context.Context, options price.Options, baseline string, prices []price.Price) error {
+	for i := range prices {
+		options.Wanted = func(flow string) bool { return flow == prices[i].Flow }
+		for n := 0; n < recounts && price.Against(baseline, prices[i:i+1]) != nil; n++ {
+			again, err := price.Run(ctx, options)
+			if err != nil {
+				return err
+			}
+			prices[i].Instructions = min(prices[i].Instructions, again[0].Instructions)
+		}
+	}
+	return nil
 }
