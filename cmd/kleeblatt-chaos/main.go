@@ -30,6 +30,7 @@ Fault tests:
 Benchmarks:
   compare    benchmark kleeblatt against the null router, and a cluster against one node (Linux)
   history    benchmark histories per topic, and compare builds of the node (Linux)
+  capacity   benchmark nodes with millions of sessions, and a mass failover (Linux)
   null       run a minimal router as a performance baseline (Linux)
   price      count the CPU instructions per message (Linux, valgrind)
 
@@ -49,7 +50,8 @@ Releases:
 var commands = map[string]func(words []string, out, complaints io.Writer) int{
 	"sim": sim.Command, "partition": partition, "continue": continueTest, "node": baseline.Node, "degrade": degradeLink, "null": nullRouter,
 	"compare": compareRouters, "price": priceOf, "run": runCell, "evaluate": evaluate, "report": makeReport, "image": imageArchive,
-	"bundle": bundle, "durable": durableTest, "history": historyTest, clientsCommand: continueClients, compare.GeneratorCommand: compareLoad,
+	"bundle": bundle, "durable": durableTest, "history": historyTest, "capacity": capacityTest,
+	clientsCommand: continueClients, compare.GeneratorCommand: compareLoad,
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

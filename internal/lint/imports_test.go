@@ -78,6 +78,10 @@ var mayImport = map[string][]string{
 	"cmd/release":                  nil,
 	"docs/examples/chat":           {"transport/client", "transport/js"}, // only what other modules can import
 
+	"cmd/kleeblatt-chaos/internal/capacity": {
+		"chaos", "gossip", "gossip/swim", "internal/auth", "internal/machine", "internal/testutil/certs", "internal/wamp", "internal/wire", "transport/client",
+		"transport/link",
+	},
 	"cmd/kleeblatt-chaos/internal/histories": {"chaos", "internal/admin", "transport/client"},
 }
 
@@ -120,7 +124,7 @@ var thirdParties = map[string][]string{
 	"github.com/gobwas/ws":            {"transport"},
 	"github.com/gobwas/httphead":      {"transport"}, // the type of an extension in gobwas/ws
 	"github.com/klauspost/compress":   {"internal/deflate"},
-	"github.com/quic-go/quic-go":      {"transport", "internal/client"},
+	"github.com/quic-go/quic-go":      {"transport", "internal/client", "cmd/kleeblatt-chaos/internal/capacity"},
 	"github.com/goccy/go-yaml":        {"internal/config", "internal/plugin", "chaos/systems"},
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "docs/examples/chat"},
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/wire", "internal/revocation", "internal/route", "internal/eventstore/history", "internal/eventstore/pertopic", "internal/eventstore/roll", "internal/tables", "internal/cluster", "internal/metaapi", "chaos/simnode/simtest"},

@@ -1,0 +1,223 @@
+package capacity
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testutil/certs"
+	"kleeblatt/transport/client"
+)
+
+const (
+	failoverNodes    = 4
+	failoverSessions = 100_000
+	// eventRate is the events per second of all topics together. Each topic has roomSize subscribers.
+	eventRate = 100
+	// dialers is how many sessions start at a time before the failure.
+	dialers         = 64
+	failoverTimeout = 15 * time.Minute
+	// quietTime is how long the load runs before the failure and after the last session has resumed.
+	quietTime = 10 * time.Second
+	// settleTimeout bounds the wait for the sessions, and for the last events.
+	settleTimeout = 2 * time.Minute
+	// sessionSilence replaces the client's pings by those of the shared connection, see trunk.
+	sessionSilence = 5 * time.Minute
+
+	failoverSettings = "limits: {connections_per_address: 0}\n"
+)
+
+// subscriber is one session with a kept subscription.
+type subscriber struct {
+	received  atomic.Int64 // the number of its topic's last event
+	resumedAt atomic.Int64 // Unix time in nanoseconds
+}
+
+// failoverRun is the state of Failover.
+type failoverRun struct {
+	*Config
+	nodes       nodes
+	trunks      []*trunk
+	subscribers []subscriber
+	published   []int64 // by topic
+
+	replayed, outOfOrder, gaps atomic.Int64
+}
+
+// Failover kills one of four nodes, and measures how long its sessions take to resume on the others. It fails if a session misses or
+// repeats an event.
+func Failover(ctx context.Context, cfg Config) error {
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
+	defer cancel()
+	r := &failoverRun{Config: &cfg, subscribers: make([]subscriber, max(cfg.scaled(failoverSessions), eventRate*roomSize))}
+	r.published = make([]int64, len(r.subscribers)/roomSize)
+	cert, key := certs.Loopback().PEM()
+	var err error
+	// QUIC uses the UDP port that has the number of the admin port.
+	r.nodes, err = cfg.start(failoverNodes, failoverSettings, map[string]string{"cert.pem": cert, "key.pem": key},
+		"--listen", "quic://{host}:{admin}", "--cert", "{dir}/cert.pem", "--key", "{dir}/key.pem")
+	if err != nil {
+		return err
+	}
+	defer r.nodes.Kill()
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(cert))
+	for node := range failoverNodes {
+		if err := r.nodes.await(ctx, node, reachablePeers, func(n float64) bool { return n == failoverNodes-1 }); err != nil {
+			return err
+		}
+		t, err := dialTrunk(ctx, r.nodes.Fill(node, "{host}:{admin}"), &tls.Config{RootCAs: roots})
+		if err != nil {
+			return err
+		}
+		defer t.close()
+		r.trunks = append(r.trunks, t)
+	}
+	if err := r.connect(ctx); err != nil {
+		return err
+	}
+	return r.play(ctx)
+}
+
+func topicOf(i int) string { return fmt.Sprintf("app.topic.%08d", i) }
+
+// connect starts the sessions. They end with ctx.
+func (r *failoverRun) connect(ctx context.Context) error {
+	began := time.Now()
+	used := r.nodes.CPUs()
+	if err := inParallel(len(r.subscribers), dialers, func(i int) error { return r.subscribe(ctx, i) }); err != nil {
+		return err
+	}
+	cost := (r.nodes.CPUs() - used) / time.Duration(len(r.subscribers))
+	heap, err := r.nodes.liveHeap(ctx, 0)
+	r.printf("%d sessions have joined %d nodes in %.0f s, for %d µs of the nodes' CPU time each; a node's live heap is %.0f MB",
+		len(r.subscribers), failoverNodes, time.Since(began).Seconds(), cost.Microseconds(), heap/1e6)
+	return err
+}
+
+func (r *failoverRun) subscribe(ctx context.Context, i int) error {
+	s := &r.subscribers[i]
+	home := i % failoverNodes
+	refuge := (home + 1 + i/failoverNodes%(failoverNodes-1)) % failoverNodes
+	c, err := client.Dial(ctx, nil, &client.Options{
+		Serializer: client.MsgPack, Connect: connectThrough(r.trunks[home], r.trunks[refuge]), SilenceTimeout: sessionSilence,
+		Notify: func(n client.Notice) {
+			if n.Kind == client.Continued {
+				s.resumedAt.CompareAndSwap(0, time.Now().UnixNano())
+				r.replayed.Add(int64(n.Late))
+			}
+		},
+	})
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { c.Close() })
+	onGap := client.GapFunc(func(g client.Gap) {
+		if !g.Complete {
+			r.gaps.Add(1)
+		}
+	})
+	_, err = c.Subscribe(ctx, topicOf(i%len(r.published)), &client.SubscribeOptions{Keep: true, OnGap: onGap}, func(e *client.Event) {
+		var n int64
+		if e.Decode(&n) != nil || s.received.Swap(n) != n-1 {
+			r.outOfOrder.Add(1)
+		}
+	})
+	return err
+}
+
+// publish publishes to the topics in turn, until stop is closed. Its client starts on the node that is killed.
+func (r *failoverRun) publish(ctx context.Context, stop <-chan struct{}) error {
+	c, err := client.Dial(ctx, r.nodes.URLs, &client.Options{Notify: func(client.Notice) {}})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	began := time.Now()
+	var sent atomic.Int64
+	return inParallel(eventRate, eventRate, func(first int) error {
+		for i := first; ; i += eventRate {
+			select {
+			case <-stop:
+				if first == 0 {
+					r.printf("published %.0f events per second", float64(sent.Load())/time.Since(began).Seconds())
+				}
+				return nil
+			case <-time.After(time.Until(began.Add(time.Duration(i) * time.Second / eventRate))):
+			}
+			// A topic belongs to one goroutine, which keeps its events in order.
+			topic := i % (len(r.published) / eventRate * eventRate)
+			r.published[topic]++
+			if _, err := c.PublishAcknowledged(ctx, topicOf(topic), &client.PublishOptions{Once: true}, r.published[topic]); err != nil {
+				return err
+			}
+			sent.Add(1)
+		}
+	})
+}
+
+func (r *failoverRun) play(ctx context.Context) error {
+	stop := make(chan struct{})
+	published := make(chan error, 1)
+	go func() { published <- r.publish(ctx, stop) }()
+	used := r.nodes.CPUs()
+	netlab.Pause(ctx, quietTime)
+	r.printf("before the failure, the nodes use %.2f CPUs together", (r.nodes.CPUs()-used).Seconds()/quietTime.Seconds())
+	killed := time.Now()
+	r.nodes.End(0, syscall.SIGKILL, settleTimeout)
+	affected := (len(r.subscribers) + failoverNodes - 1) / failoverNodes
+	resumed := poll(ctx, func() bool { return len(r.resumeTimes(killed)) >= affected })
+	netlab.Pause(ctx, quietTime)
+	close(stop)
+	if err := <-published; err != nil {
+		return err
+	}
+	poll(ctx, func() bool { return r.missing() == 0 })
+	times := r.resumeTimes(killed)
+	if !resumed {
+		return fmt.Errorf("only %d of %d sessions have resumed", len(times), affected)
+	}
+	r.printf("%d sessions have resumed %.1f to %.1f s after the kill (median %.1f s), with %d replayed events",
+		len(times), times[0].Seconds(), times[len(times)-1].Seconds(), times[len(times)/2].Seconds(), r.replayed.Load())
+	r.printf("%d events missing, %d duplicated or out of order, %d gap notices that report a loss", r.missing(), r.outOfOrder.Load(), r.gaps.Load())
+	if r.missing()+r.outOfOrder.Load()+r.gaps.Load() > 0 {
+		return errors.New("the sessions have not received all events once and in order")
+	}
+	return nil
+}
+
+// resumeTimes returns the sorted times from the kill until each session has resumed.
+func (r *failoverRun) resumeTimes(killed time.Time) (times []time.Duration) {
+	for i := range r.subscribers {
+		if at := r.subscribers[i].resumedAt.Load(); at != 0 {
+			times = append(times, time.Unix(0, at).Sub(killed))
+		}
+	}
+	slices.Sort(times)
+	return times
+}
+
+// missing returns how many of the last events have not arrived. Publishing must have stopped.
+func (r *failoverRun) missing() (n int64) {
+	for i := range r.subscribers {
+		n += r.published[i%len(r.published)] - r.subscribers[i].received.Load()
+	}
+	return n
+}
+
+// poll reports whether done has become true within settleTimeout.
+func poll(ctx context.Context, done func() bool) bool {
+	for began := time.Now(); !done(); {
+		if time.Since(began) > settleTimeout || netlab.Pause(ctx, pollInterval) != nil {
+			return false
+		}
+	}
+	return true
+}

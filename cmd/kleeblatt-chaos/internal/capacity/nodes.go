@@ -1,0 +1,134 @@
+package capacity
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+	"kleeblatt/chaos/systems"
+)
+
+const (
+	// realName is the name of the first node of a systems.Cluster.
+	realName     = "n0"
+	adminToken   = "capacity-benchmark-on-loopback-only"
+	pollInterval = 250 * time.Millisecond
+)
+
+// Config configures a benchmark.
+type Config struct {
+	Binary string
+	Scale  float64 // multiplies the number of sessions
+	Dir    string  // for the logs of the nodes
+	Out    io.Writer
+}
+
+func (c *Config) scaled(n int) int { return max(roomSize, int(float64(n)*c.Scale)) }
+
+func (c *Config) printf(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
+
+// nodes are the real node processes.
+type nodes struct{ *systems.Cluster }
+
+// start starts nodes with a configuration file, further files in the same directory, and further flags. The caller must stop them,
+// unless there is an error.
+func (c *Config) start(count int, settings string, files map[string]string, flags ...string) (nodes, error) {
+	system, err := systems.Load("kleeblatt")
+	if err != nil {
+		return nodes{}, err
+	}
+	system.Program = c.Binary
+	if err := system.Find(); err != nil {
+		return nodes{}, err
+	}
+	system.Files = files
+	system.Files["node.yaml"] = settings
+	system.Files["admin.token"] = adminToken
+	system.Command = append(system.Command, "--config", "{dir}/node.yaml", "--admin-token-file", "{dir}/admin.token", "--same-host", "tcp")
+	system.Command = append(system.Command, flags...)
+	started, err := systems.Start(system, count, c.Dir)
+	if err != nil {
+		started.Stop()
+	}
+	return nodes{started}, err
+}
+
+// get requests a path of a node's admin port.
+func (n nodes) get(ctx context.Context, node int, path string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.Fill(node, "http://{host}:{admin}")+path, nil)
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Authorization", "Bearer "+adminToken)
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("GET %s: %s", path, response.Status)
+	}
+	return io.ReadAll(response.Body)
+}
+
+// metric returns the value of a series, which is written with its labels.
+func (n nodes) metric(ctx context.Context, node int, series string) (float64, error) {
+	page, err := n.get(ctx, node, "/metrics")
+	if err != nil {
+		return 0, err
+	}
+	for line := range bytes.Lines(page) {
+		if value, found := bytes.CutPrefix(line, []byte(series+" ")); found {
+			return strconv.ParseFloat(string(bytes.TrimSpace(value)), 64)
+		}
+	}
+	return 0, fmt.Errorf("the node has no metric %s", series)
+}
+
+// liveHeap collects a node's garbage, and returns the bytes that remain.
+func (n nodes) liveHeap(ctx context.Context, node int) (float64, error) {
+	if _, err := n.get(ctx, node, "/debug/pprof/heap?gc=1"); err != nil {
+		return 0, err
+	}
+	return n.metric(ctx, node, "go_memstats_alloc_bytes")
+}
+
+// await polls a metric of a node until done accepts its value.
+func (n nodes) await(ctx context.Context, node int, series string, done func(value float64) bool) error {
+	for {
+		value, err := n.metric(ctx, node, series)
+		if err == nil && done(value) {
+			return nil
+		}
+		if i := n.Crashed(); i >= 0 {
+			return fmt.Errorf("node %d has exited", i)
+		}
+		if stopped := netlab.Pause(ctx, pollInterval); stopped != nil {
+			return fmt.Errorf("waiting for %s, which is %.0f: %w", series, value, cmp.Or(err, stopped))
+		}
+	}
+}
+
+const reachablePeers = `kleeblatt_nodes{state="reachable"}`
+
+// inParallel calls f for 0 to n-1 on that many goroutines, and returns the first error.
+func inParallel(n, goroutines int, f func(i int) error) error {
+	errs := make([]error, goroutines)
+	var all sync.WaitGroup
+	for g := range errs {
+		all.Go(func() {
+			for i := g; i < n && errs[g] == nil; i += goroutines {
+				errs[g] = f(i)
+			}
+		})
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}

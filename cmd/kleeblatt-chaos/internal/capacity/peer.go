@@ -1,0 +1,230 @@
+package capacity
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"time"
+
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/machine"
+	"kleeblatt/internal/wire"
+	"kleeblatt/transport/link"
+)
+
+const (
+	// peerProtocol is the last link protocol without an event store, which a generated peer does not have.
+	peerProtocol = 2
+	peerTick     = 10 * time.Millisecond
+)
+
+// peer is a generated node. It accepts a link from the real node, serves its own table, and ignores everything else.
+type peer struct {
+	ctx      context.Context
+	address  string // of its link listener
+	swim     *swim.Swim
+	tasks    chan func()
+	started  time.Time
+	sessions population
+
+	// These belong to the goroutine that runs the tasks.
+	listener   net.Listener
+	conns      map[uint64]net.Conn
+	lastConn   uint64
+	table      *gossip.Machine
+	link       *link.Machine
+	gossiping  machine.Driver[gossip.Input, gossip.Effect]
+	linking    machine.Driver[link.Input, link.Effect]
+	churnSince time.Time
+	churnRate  float64 // sessions per second
+}
+
+// newPeer generates the table of a peer. It runs until ctx ends.
+func newPeer(ctx context.Context, index, peers, sessions int, seeds []string) (*peer, error) {
+	name := fmt.Sprintf("generated-%02d", index)
+	life := gossip.Life{Epoch: 1, Nonce: rand.Uint64() | 1}
+	p := &peer{ctx: ctx, address: "127.0.0.1:0", tasks: make(chan func()), started: time.Now(), conns: map[uint64]net.Conn{}}
+	p.sessions = population{peer: index, peers: peers}
+	p.table = gossip.New(gossip.Config{Name: name, Life: life, Rand: rand.Uint64, Told: true})
+	p.link = link.New(link.Config{Self: name, Peer: realName, Life: link.Life(life), Nonce: rand.Uint64, VersionMax: peerProtocol})
+	p.gossiping = machine.Driver[gossip.Input, gossip.Effect]{Step: p.table.Step, Exec: p.execGossip}
+	p.linking = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.execLink}
+	for p.sessions.next < sessions && ctx.Err() == nil {
+		p.sessions.join(p.change)
+	}
+	if err := p.listen(); err != nil {
+		return nil, err
+	}
+	var err error
+	p.swim, err = swim.New(swim.Config{
+		Name: name, BindAddr: "127.0.0.1:0", Seeds: seeds, OnEvent: func(swim.Event) {},
+		Tags: swim.Tags{Life: swim.Life(life), LinkAddr: p.address, Proto: peerProtocol, Directory: "r"},
+	})
+	if err != nil {
+		p.disconnect()
+		return nil, err
+	}
+	go p.run()
+	return p, nil
+}
+
+func (p *peer) now() int64 { return int64(time.Since(p.started)) + 1 }
+
+func (p *peer) run() {
+	ticker := time.NewTicker(peerTick)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-p.ctx.Done():
+			p.disconnect()
+			p.swim.Shutdown()
+			return
+		case task := <-p.tasks:
+			task()
+		case <-ticker.C:
+			p.churn()
+			p.feedGossip(gossip.Input{Kind: gossip.InTick})
+			p.feedLink(link.Input{Kind: link.InTick})
+		}
+		p.gossiping.Flush(func(out []gossip.Effect) []gossip.Effect { return p.table.Flush(p.now(), out) })
+		p.feedLink(link.Input{Kind: link.InVersion, Version: p.table.Self().Version})
+		p.linking.Flush(func(out []link.Effect) []link.Effect { return p.link.Flush(p.now(), out) })
+	}
+}
+
+// do runs a task on the peer's goroutine and waits for it, unless the peer has stopped.
+func (p *peer) do(task func()) {
+	done := make(chan struct{})
+	select {
+	case p.tasks <- func() { task(); close(done) }:
+		<-done
+	case <-p.ctx.Done():
+	}
+}
+
+// startChurn replaces that many sessions per second from now on.
+func (p *peer) startChurn(rate float64) {
+	p.churnSince = time.Now()
+	p.churnRate = rate
+}
+
+func (p *peer) churn() {
+	for float64(p.sessions.oldest) < p.churnRate*time.Since(p.churnSince).Seconds() {
+		p.sessions.leave(p.change)
+		p.sessions.join(p.change)
+	}
+}
+
+func (p *peer) change(element string, add bool) {
+	p.feedGossip(gossip.Input{Kind: gossip.InPropose, Element: element, Add: add})
+}
+
+// listen opens the link listener, on the same port as before.
+func (p *peer) listen() error {
+	listener, err := net.Listen("tcp", p.address)
+	if err != nil {
+		return err
+	}
+	p.listener = listener
+	p.address = listener.Addr().String()
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go p.serve(conn)
+		}
+	}()
+	return nil
+}
+
+// disconnect closes the listener and the link's connections, so that the real node hides this peer.
+func (p *peer) disconnect() {
+	p.listener.Close()
+	for _, conn := range p.conns {
+		conn.Close()
+	}
+}
+
+// serve reads the frames of a connection, each of which follows its length.
+func (p *peer) serve(conn net.Conn) {
+	defer conn.Close()
+	var id uint64
+	p.do(func() {
+		p.lastConn++
+		id = p.lastConn
+		p.conns[id] = conn
+		p.feedLink(link.Input{Kind: link.InUp, Conn: id})
+	})
+	in := bufio.NewReader(conn)
+	for length := uint32(0); binary.Read(in, binary.BigEndian, &length) == nil && length <= link.MaxFrame; {
+		frame := make([]byte, length)
+		if _, err := io.ReadFull(in, frame); err != nil {
+			break
+		}
+		p.do(func() { p.feedLink(link.Input{Kind: link.InBytes, Conn: id, Bytes: frame}) })
+	}
+	p.do(func() {
+		delete(p.conns, id)
+		p.feedLink(link.Input{Kind: link.InDown, Conn: id})
+	})
+}
+
+func (p *peer) feedGossip(in gossip.Input) {
+	in.Now = p.now()
+	p.gossiping.Feed(in)
+}
+
+func (p *peer) feedLink(in link.Input) {
+	in.Now = p.now()
+	p.linking.Feed(in)
+}
+
+func (p *peer) execGossip(e *gossip.Effect) {
+	switch e.Kind {
+	case gossip.FxControl:
+		p.feedLink(link.Input{Kind: link.InControl, Bytes: e.Bytes})
+	case gossip.FxReached:
+		p.feedLink(link.Input{Kind: link.InReached, Life: link.Life(e.Life), Version: e.Version})
+	}
+}
+
+func (p *peer) execLink(e *link.Effect) {
+	switch conn := p.conns[e.Conn]; e.Kind {
+	case link.FxWrite:
+		if conn != nil {
+			frame := net.Buffers{binary.BigEndian.AppendUint32(nil, uint32(len(e.Bytes))), e.Bytes}
+			frame.WriteTo(conn) // serve notices a failure
+		}
+	case link.FxClose:
+		if conn != nil {
+			conn.Close()
+		}
+	case link.FxUp:
+		p.feedGossip(gossip.Input{Kind: gossip.InLink, Name: realName, Life: gossip.Life(e.Life), Version: e.Version, Protocol: peerProtocol, Up: true, Resumed: e.Resumed})
+	case link.FxSuspect:
+		p.feedGossip(gossip.Input{Kind: gossip.InLinkSuspect, Name: realName})
+	case link.FxDown:
+		p.feedGossip(gossip.Input{Kind: gossip.InLink, Name: realName, Life: gossip.Life(p.link.PeerLife())})
+	case link.FxControl:
+		p.feedGossip(gossip.Input{Kind: gossip.InControl, Name: realName, Bytes: p.gossiping.Retain(e.Bytes)})
+	case link.FxData:
+		p.decline(e.Bytes)
+	}
+}
+
+// decline responds to a request as a node does that does not know its kind.
+func (p *peer) decline(frame []byte) {
+	if !wire.IsQuestion(frame) {
+		return
+	}
+	if q, err := wire.ParseQuestion(frame); err == nil && !q.Answer {
+		p.feedLink(link.Input{Kind: link.InData, Bytes: wire.AppendQuestion(nil, &wire.Question{Number: q.Number, Answer: true})})
+	}
+}

@@ -1,0 +1,62 @@
+package capacity
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wire"
+)
+
+const (
+	realm    = "realm1"
+	roomSize = 10
+	// memberState is {"name": "Ann"} in MessagePack.
+	memberState = "\x81\xa4name\xa3Ann"
+)
+
+// population is the sessions of one peer: those numbered from oldest to next-1. Each has logged in, keeps a topic of its own, and
+// is in a room with sessions of other peers.
+type population struct {
+	peer, peers  int
+	oldest, next int
+}
+
+func inboxOf(user int) string { return fmt.Sprintf("app.inbox.user-%011d", user) }
+
+// elements returns the table entries of a session.
+func (p *population) elements(session int) [4]string {
+	user := session*p.peers + p.peer
+	id := (uint64(user)+1)*0x9e3779b97f4a7c15%(wamp.MaxID/2) + wamp.MaxID/2 // distinct, and as long as a random id
+	who := auth.Principal{AuthID: fmt.Sprintf("user-%011d", user), AuthRole: "member", AuthMethod: "ticket", AuthProvider: "jwt"}
+	client := make([]byte, wire.OwnerBytes)
+	binary.BigEndian.PutUint64(client, id)
+	member := wire.Member{
+		Realm: realm, Topic: fmt.Sprintf("app.room.%08d", user/roomSize), Session: id, AuthID: who.AuthID, State: memberState,
+		Client: string(client), Joins: 1, Version: uint64(session) + 1, Order: 1 << 40,
+	}
+	inbox := inboxOf(user)
+	return [4]string{
+		string(wire.AppendSession(nil, realm, id, &who)),
+		string(wire.AppendInterest(nil, realm, wamp.Exact, inbox)),
+		string(wire.AppendKey(nil, wire.Keep, realm, wamp.Exact, inbox)),
+		member.Encode(),
+	}
+}
+
+// join starts a session, and passes its entries to change.
+func (p *population) join(change func(element string, add bool)) {
+	for _, element := range p.elements(p.next) {
+		change(element, true)
+	}
+	p.next++
+}
+
+// leave ends the oldest session.
+func (p *population) leave(change func(element string, add bool)) {
+	for _, element := range p.elements(p.oldest) {
+		change(element, false)
+	}
+	p.oldest++
+}

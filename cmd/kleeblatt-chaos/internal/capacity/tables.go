@@ -1,0 +1,181 @@
+package capacity
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"runtime"
+	"runtime/debug"
+	"time"
+
+	"kleeblatt/chaos/netlab"
+	"kleeblatt/transport/client"
+)
+
+const (
+	generatedPeers  = 15
+	sessionsPerPeer = 625_000
+	// churnRate is how many sessions of the cluster end per second. As many start.
+	churnRate = 1000
+	// tablesTimeout bounds the whole benchmark.
+	tablesTimeout = 40 * time.Minute
+	// generatorGCPercent leaves most of the machine's memory to the node.
+	generatorGCPercent = 25
+	// steadyTime is how long the node is watched without a fault, and outageTime how long a peer is cut off. That is less than
+	// cluster.leave_grace.
+	steadyTime = 30 * time.Second
+	outageTime = 20 * time.Second
+	// keepTime is a little more than the time for which a topic is kept after its session has ended.
+	keepTime   = 95 * time.Second
+	probePause = 5 * time.Millisecond
+
+	tablesSettings = "workers: 1\nlimits: {tables_total: 12GiB, rate: 0}\n"
+)
+
+// tablesRun is the state of Tables.
+type tablesRun struct {
+	*Config
+	node     nodes
+	peers    []*peer
+	sessions int // per peer
+	probe    *client.Client
+}
+
+// Tables measures one real node that joins generated peers, while their sessions come and go.
+func Tables(ctx context.Context, cfg Config) error {
+	ctx, cancel := context.WithTimeout(ctx, tablesTimeout)
+	defer cancel()
+	defer debug.SetGCPercent(debug.SetGCPercent(generatorGCPercent))
+	r := &tablesRun{Config: &cfg, sessions: cfg.scaled(sessionsPerPeer)}
+	if err := r.generate(ctx); err != nil {
+		return err
+	}
+	var err error
+	r.node, err = cfg.start(1, tablesSettings, map[string]string{}, "--join", r.peers[0].swim.Addr())
+	if err != nil {
+		return err
+	}
+	defer r.node.Kill()
+	if err := r.join(ctx); err != nil {
+		return err
+	}
+	r.probe, err = client.Dial(ctx, r.node.URLs, &client.Options{Notify: func(client.Notice) {}})
+	if err != nil {
+		return err
+	}
+	defer r.probe.Close()
+	return r.playScenes(ctx)
+}
+
+func (r *tablesRun) generate(ctx context.Context) (err error) {
+	r.peers = make([]*peer, generatedPeers)
+	if r.peers[0], err = newPeer(ctx, 0, generatedPeers, r.sessions, nil); err != nil {
+		return err
+	}
+	err = inParallel(generatedPeers-1, runtime.GOMAXPROCS(0), func(i int) (err error) {
+		r.peers[i+1], err = newPeer(ctx, i+1, generatedPeers, r.sessions, []string{r.peers[0].swim.Addr()})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, p := range r.peers {
+		p.do(func() { p.startChurn(float64(churnRate) / generatedPeers) })
+	}
+	r.printf("%d peers with %d sessions each, and %d sessions per second coming and going", generatedPeers, r.sessions, churnRate)
+	return nil
+}
+
+// join waits until the node routes to all peers, and reports its memory.
+func (r *tablesRun) join(ctx context.Context) error {
+	began := time.Now()
+	if err := r.node.await(ctx, 0, reachablePeers, func(n float64) bool { return n == generatedPeers }); err != nil {
+		return err
+	}
+	if err := r.node.Ready(ctx, 0); err != nil {
+		return err
+	}
+	r.printf("join: ready after %.0f s and %.0f CPU-s", time.Since(began).Seconds(), r.node.CPU(0).Seconds())
+	return r.reportState(ctx)
+}
+
+func (r *tablesRun) reportState(ctx context.Context) error {
+	heap, err1 := r.node.liveHeap(ctx, 0)
+	charged, err2 := r.node.metric(ctx, 0, `kleeblatt_budget_used_bytes{limit="limits.tables_total"}`)
+	snapshots, err3 := r.node.metric(ctx, 0, "kleeblatt_gossip_snapshots_in_total")
+	if err := cmp.Or(err1, err2, err3); err != nil {
+		return err
+	}
+	sessions := float64(generatedPeers * r.sessions)
+	r.printf("  live heap %.2f GB (%.0f bytes per session), charged %.2f GB (%.0f), %.0f snapshots so far", heap/1e9, heap/sessions, charged/1e9, charged/sessions, snapshots)
+	return nil
+}
+
+func (r *tablesRun) playScenes(ctx context.Context) error {
+	lost := r.peers[len(r.peers)-1]
+	awaitPeers := func(want float64) error {
+		return r.node.await(ctx, 0, reachablePeers, func(n float64) bool { return n == want })
+	}
+	err := r.watch(ctx, "no fault", func() error { return netlab.Pause(ctx, r.shortened(steadyTime)) })
+	if err != nil {
+		return err
+	}
+	err = r.watch(ctx, "a peer is hidden", func() error {
+		lost.do(lost.disconnect)
+		return cmp.Or(awaitPeers(generatedPeers-1), netlab.Pause(ctx, r.shortened(outageTime)))
+	})
+	if err != nil {
+		return err
+	}
+	err = r.watch(ctx, "it is restored", func() (err error) {
+		lost.do(func() { err = lost.listen() })
+		if err != nil {
+			return err
+		}
+		return cmp.Or(awaitPeers(generatedPeers), netlab.Pause(ctx, r.shortened(steadyTime/3)))
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.reportState(ctx); err != nil {
+		return err
+	}
+	return r.watch(ctx, "it dies, and its sessions and topics expire", func() error {
+		lost.do(lost.disconnect)
+		lost.swim.Shutdown()
+		remaining := float64((generatedPeers-1)*r.sessions) + keepTime.Seconds()*churnRate
+		return cmp.Or(netlab.Pause(ctx, keepTime), r.node.await(ctx, 0, "kleeblatt_kept_topics", func(n float64) bool { return n <= remaining }))
+	})
+}
+
+// shortened makes the waits of a small trial short, too.
+func (r *tablesRun) shortened(d time.Duration) time.Duration {
+	return time.Duration(float64(d) * min(1, 10*r.Scale))
+}
+
+// watch plays a scene while it publishes one acknowledged event after the other. The node has one event loop, so the CPU time that
+// it uses between two responses is an upper bound of each loop iteration in that time. It includes the garbage collector's threads.
+func (r *tablesRun) watch(ctx context.Context, name string, scene func() error) error {
+	began := time.Now()
+	used := r.node.CPU(0)
+	done := make(chan error, 1)
+	go func() { done <- scene() }()
+	var mostCPU, longest time.Duration
+	for before := used; ; {
+		sent := time.Now()
+		if _, err := r.probe.PublishAcknowledged(ctx, "app.probe", nil); err != nil {
+			return fmt.Errorf("%s: %w", name, cmp.Or(<-done, err))
+		}
+		longest = max(longest, time.Since(sent))
+		after := r.node.CPU(0)
+		mostCPU = max(mostCPU, after-before)
+		before = after
+		select {
+		case err := <-done:
+			r.printf("%s: %.0f s, %.1f CPU-s; a publication took at most %d ms, and %d ms of the node's CPU time",
+				name, time.Since(began).Seconds(), (r.node.CPU(0) - used).Seconds(), longest.Milliseconds(), mostCPU.Milliseconds())
+			return err
+		case <-time.After(probePause):
+		}
+	}
+}
