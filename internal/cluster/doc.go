@@ -9,6 +9,7 @@
 //
 //	edits.go        internal/tables: proposals of the workers, claims, entries of peers
 //	replication.go  gossip and barriers; replicator.go: the Replicator that replaces gossip in experiments
+//	tablebudget.go  what the entries of all nodes count against limits.tables_total
 //	membership.go   SWIM events, a new incarnation of this node; members.go: slots for peers
 //	member.go       one peer's state; linkhandler.go: its link's events; hiding.go: its entries while it is hidden
 //	forward.go      frames between the workers and the links; detached.go: those that bypass this loop

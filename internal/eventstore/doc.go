@@ -19,10 +19,11 @@
 //
 // A page travels in the source's own link lane, so it arrives behind every frame up to its head and ahead of all
 // later ones. A reader that is not live ignores live frames, because a later page contains them. Whatever drops a
-// numbered frame on its way must cause a reset, which gives every live reader a cursor again (feed.go).
+// numbered frame on its way must cause a reset, which gives every live reader a cursor again (feed.go, changes.go).
 //
 // A subscription without events costs one entry per node (keeps.go). The entry records the number from which the
-// subscription is kept, so a source can tell a quiet topic from one that it did not keep.
+// subscription is kept, so a source can tell a quiet topic from one that it did not keep. A node that starts gets the
+// subscriptions whose subscribers are away from its peers (listing.go).
 //
 // When a source is gone, its readers continue from the longest copy (recover.go). The gap is "crashed" only if a peer
 // witnessed the end, every replica that the source had announced answered after that, and a copy reaches the

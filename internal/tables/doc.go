@@ -31,7 +31,7 @@
 //
 //	session   WELCOME ──▶ FxSession ─▶ Directory ─▶ TxPropose ─▶ Applied ─▶ it counts, on_join     (the others: RemoteAdd)
 //	          ends    ──▶ FxSession ─▶ Directory ─▶ TxPropose ─▶ Applied ─▶ it is over, on_leave   (the others: RemoteRemove)
-//	node      hidden: its sessions still count │ Show … Reached: the differences, leaves first │ Gone: all of them leave
+//	node      hidden: its sessions still count │ Show … Reached: the differences, leaves first │ Gone: all of them leave (ending.go)
 //
 // Who is online follows from the sessions of each user, and outlasts them by a while (presence.go).
 //

@@ -93,9 +93,9 @@
 //
 // # Stalls
 //
-// Time in which the local process did not run does not count as the peer's silence, and makes a link
-// without calls more patient for a while. After a long stall the connection stays open unless it may
-// have a call that the peer has failed meanwhile (stall.go).
+// Time in which the local process did not run does not count as the peer's silence, and makes both
+// ends of a link without calls more patient for a while (see [Health]). After a long stall the connection
+// stays open unless it may have a call that the peer has failed meanwhile (stall.go).
 //
 // # Relaying
 //
