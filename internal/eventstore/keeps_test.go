@@ -81,6 +81,10 @@ func TestStartingNodeLearnsAllAbandonedTopics(t *testing.T) {
 		if steps > abandoned {
 			t.Fatal("the hello gets no reply")
 		}
+		if steps == 3 { // a false alarm that the starting node does not notice, so it sends no new hello
+			old.LinkDown(second, 1)
+			old.LinkUp(second, 1, "2", 2, protocol, true)
+		}
 		if old.Listing(1) {
 			old.ContinueListing(second, 1)
 		}

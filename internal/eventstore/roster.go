@@ -344,9 +344,9 @@ func (r *Roster) LinkUp(now int64, slot uint8, name string, life uint64, version
 	}
 	if !resumed {
 		l.toldUntil = math.MinInt64
+		l.listing = listing{} // the peer sends a new hello
 	}
 	l.life, l.up, l.greeting = life, Supports(version), true
-	l.listing = listing{} // the peer sends a new hello
 	if !l.up {
 		if m = r.find(life); m == nil {
 			m = r.add(Status{ID: life, Name: name})
