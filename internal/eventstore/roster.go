@@ -279,13 +279,9 @@ func (r *Roster) KeepForNode(now int64, element string, slot uint8, on bool) {
 	if err != nil {
 		return
 	}
-	key := s.key()
-	x := r.keeps.edit.get(key)
-	if x == nil && !on {
-		return
-	}
+	x := r.keepOf(s, element, on)
 	if x == nil {
-		x = r.keeps.add(key, element, r.base())
+		return
 	}
 	nodes := x.holders.nodes
 	nodes.Remove(slot)
@@ -299,10 +295,10 @@ func (r *Roster) KeepForNode(now int64, element string, slot uint8, on bool) {
 // element to add to the node's set or to remove from it.
 func (r *Roster) KeepForWorker(now int64, s Subscription, worker int, on bool) (element string, changed bool) {
 	r.now = now
-	if !on && !r.keeps.edit.Has(s.key()) {
+	x := r.keepOf(s, "", on)
+	if x == nil {
 		return "", false
 	}
-	x := r.keepOf(s)
 	before := x.holders.workers
 	workers := before
 	workers.Remove(worker)
@@ -313,13 +309,16 @@ func (r *Roster) KeepForWorker(now int64, s Subscription, worker int, on bool) (
 	return x.element, before.Empty() != workers.Empty()
 }
 
-// keepOf returns the keep of s, and adds it if it is new.
-func (r *Roster) keepOf(s Subscription) *keep {
+// keepOf returns the keep of s. If there is none, it adds one or returns nil. A new keep shares element, unless that is "".
+func (r *Roster) keepOf(s Subscription, element string, add bool) *keep {
 	key := s.key()
-	if x := r.keeps.edit.get(key); x != nil {
+	if x := r.keeps.edit.get(key); x != nil || !add {
 		return x
 	}
-	return r.keeps.add(key, s.Element(), r.base())
+	if element == "" {
+		element = s.Element()
+	}
+	return r.keeps.add(key, element, r.base())
 }
 
 func (r *Roster) setHolders(x *keep, nodes broker.NodeSet, workers broker.WorkerSet) {

@@ -133,7 +133,7 @@ func (r *Roster) Receive(now int64, slot uint8, msg []byte, closedAfter int64) e
 	}
 	r.hearAll(members[1:])
 	for _, s := range subscriptions {
-		x := r.keepOf(s)
+		x := r.keepOf(s, "", true)
 		r.setHolders(x, x.holders.nodes, x.holders.workers)
 	}
 	switch {
