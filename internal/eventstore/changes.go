@@ -4,7 +4,7 @@ package eventstore
 // do that in one loop iteration. So the change is queued, and each reader applies the queue before its cursors are used. The
 // others follow in batches.
 
-// defaultReaderBatch bounds the changes that are applied in one tick, counted per reader. One takes about 1 µs.
+// defaultReaderBatch bounds the changes that are applied in one tick, counted per reader.
 const defaultReaderBatch = 4096
 
 // change is an entry of the queue. The last entry is empty, and is filled by the next change.

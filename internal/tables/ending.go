@@ -11,7 +11,7 @@ import (
 // so it finds them by a scan of all sessions, in batches.
 
 const (
-	// maxEndingScan bounds the sessions that one loop iteration visits, and ends if they are over. That takes 1 to 20 ms.
+	// maxEndingScan bounds the sessions that one loop iteration visits, and ends if they are over.
 	maxEndingScan = 8192
 	// maxHeldJoins bounds the new sessions of a returning node that wait for the leave events of its old ones.
 	maxHeldJoins = 4096
