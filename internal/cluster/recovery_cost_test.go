@@ -87,6 +87,9 @@ func TestOverloadedNodeKeepsItsNewLinks(t *testing.T) {
 	w.Latency = 20 * time.Millisecond
 	w.StartCluster(1, "a", "b")
 	w.Advance(200 * time.Millisecond)
+	if w.Nodes[0].Member("b").Link().Link().CallsInFlight() || w.Nodes[1].Member("a").Link().Link().CallsInFlight() {
+		t.Error("the new link has calls in flight, although no client has made one")
+	}
 	before := measureLinks(w)
 	all := w.Loops
 	for _, stall := range []time.Duration{800 * time.Millisecond, 1600 * time.Millisecond} {
