@@ -266,6 +266,8 @@ func (f *Frame) Parse(frame []byte) error {
 		f.Call = 0
 		if len(r.B) > 0 {
 			f.Call = r.Num(1<<64 - 1)
+		}
+		if f.Call != 0 {
 			f.Worker = uint8(r.Num(broker.MaxWorkers - 1))
 		}
 	case Refuse:

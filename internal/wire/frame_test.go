@@ -153,6 +153,8 @@ func FuzzFrame(f *testing.F) {
 	f.Add(AppendFrame(nil, &Frame{Kind: Publish, Realm: []byte("r"), URI: []byte("a.b"), Serializer: 2,
 		Filter: broker.Filter{Has: 3, Exclude: []uint64{1}}}))
 	f.Add(AppendFrame(nil, &Frame{Kind: Invoke, Session: 7, Tried: []uint64{1, 2}, Serializer: 3}))
+	f.Add(AppendFrame(nil, &Frame{Kind: Pressure, Session: 7, Level: 1, Call: 9, Worker: 3}))
+	f.Add(append(AppendFrame(nil, &Frame{Kind: Pressure, Session: 7}), 0, 3)) // a worker without a call
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var x, y Frame
 		if x.Parse(b) != nil {
