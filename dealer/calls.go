@@ -53,15 +53,13 @@ type Call struct {
 // does not allocate in steady state. The zero value is usable, but [NewCalls] is preferred because
 // it seeds the table.
 type Calls struct {
-	calls            slab[Call]
-	byRequestID      directMappedTable // finds a call by its Caller and Request
-	callsBySession   pagedarray.Array[pagedarray.Ring]
-	sessionListLinks pagedarray.Rings[struct{}]
-	callsByNode      [256]pagedarray.Ring
-	nodeListLinks    pagedarray.Rings[struct{}]
-	deadlines        deadlineHeap
-	attachedBuffers  recordBuffers
-	hashSeed         uint64
+	calls           slab[Call]
+	byRequestID     directMappedTable[Call] // finds a call by its Caller and Request
+	callsBySession  pagedarray.Array[recordList[Call]]
+	deadlines       deadlineHeap
+	attachedBuffers recordBuffers
+	hashSeed        uint64
+	callsByNode     [256]recordList[Call]
 }
 
 // NewCalls returns an empty table. The seed prevents clients from choosing request IDs that collide in the hash table.
@@ -78,45 +76,53 @@ func NewCalls(seed uint64) *Calls {
 // Open creates the record of a call. If the session already has a call with this request ID, Open
 // returns that call unchanged and sets dup.
 func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
-	if c := b.Find(caller, request); c != nil {
-		return c, true
+	slot := b.byRequestID.slotFor(uint64(caller), request)
+	if *slot != nil || b.byRequestID.hasOverflow() {
+		if c := b.Find(caller, request); c != nil {
+			return c, true
+		}
 	}
-	c, index, id := b.calls.allocRecord()
-	*c = Call{ID: id, Caller: caller, Request: request, slabIndex: index}
-	if !b.byRequestID.tryInsert(uint64(caller), request, index) {
+	cell, index := b.calls.allocCell()
+	c = &cell.value
+	*c = Call{ID: cell.id(index), Caller: caller, Request: request, slabIndex: index}
+	if *slot == nil {
+		*slot = c
+	} else {
 		b.byRequestID.overflowTable.add(index, hashOf(b.hashSeed, uint64(caller), request))
 	}
-	b.sessionListLinks.PushBack(b.callsBySession.AtOrAllocate(uint32(caller)), index)
+	b.callsBySession.AtOrAllocate(uint32(caller)).pushBack(sessionList, cell)
 	return c, false
 }
 
 // Bind assigns the call to a callee. It may be called again to reroute a call that is known not to
 // have been delivered.
 func (b *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
-	b.unlinkFromNode(c)
-	if node != 0 {
-		b.nodeListLinks.PushBack(&b.callsByNode[node], c.slabIndex)
-	}
-	c.Node, c.Callee, c.Registration = node, callee, registration
+	c.Callee, c.Registration = callee, registration
 	c.Tries = max(c.Tries+1, 1) // on overflow, skip 0, which is reserved for a call that was never assigned to a callee
+	if c.Node != 0 || node != 0 {
+		b.moveToNode(c, node)
+	}
 }
 
-// unlinkFromNode removes c from the list of calls to its callee's node. Calls to local callees are in no such list,
-// because the local node cannot be lost.
-func (b *Calls) unlinkFromNode(c *Call) {
+// moveToNode sets the node of c's callee, and moves c to the end of that node's list. Calls to local callees are in no
+// such list, because the local node cannot be lost.
+func (b *Calls) moveToNode(c *Call, node uint8) {
+	cell := b.calls.cells.At(c.slabIndex)
 	if c.Node != 0 {
-		b.nodeListLinks.Remove(&b.callsByNode[c.Node], c.slabIndex)
+		b.callsByNode[c.Node].remove(nodeList, cell)
 	}
+	if node != 0 {
+		b.callsByNode[node].pushBack(nodeList, cell)
+	}
+	c.Node = node
 }
 
 // Find returns the session's call with the given request ID, or nil if no such call is in flight.
 func (b *Calls) Find(caller Slot, request uint64) *Call {
-	if i := b.byRequestID.recordIndexAt(uint64(caller), request); i != 0 {
-		if c := b.calls.recordAt(i); c.Caller == caller && c.Request == request {
-			return c
-		}
+	if c := b.byRequestID.recordAt(uint64(caller), request); c != nil && c.Caller == caller && c.Request == request {
+		return c
 	}
-	if b.byRequestID.overflowTable.entryCount == 0 {
+	if !b.byRequestID.hasOverflow() {
 		return nil
 	}
 	for i := b.byRequestID.overflowTable.firstWithHash(hashOf(b.hashSeed, uint64(caller), request)); i != 0; i = b.byRequestID.overflowTable.nextWithSameHash(i) {
@@ -129,10 +135,7 @@ func (b *Calls) Find(caller Slot, request uint64) *Call {
 
 // FindByID returns the call with the given ID, or nil if no such call is in flight. It is safe to
 // pass any value.
-func (b *Calls) FindByID(id uint64) *Call {
-	c, _ := b.calls.byID(id)
-	return c
-}
+func (b *Calls) FindByID(id uint64) *Call { return b.calls.byID(id) }
 
 // Close removes the record of c, which must be open. c is invalid afterwards.
 func (b *Calls) Close(c *Call) {
@@ -140,13 +143,22 @@ func (b *Calls) Close(c *Call) {
 	if index == 0 {
 		panic("dealer: the call is closed")
 	}
-	b.byRequestID.remove(uint64(c.Caller), c.Request, index)
-	b.sessionListLinks.Remove(b.callsBySession.At(uint32(c.Caller)), index)
-	b.unlinkFromNode(c)
-	b.deadlines.clearDeadline(index)
-	b.attachedBuffers.freeBuffer(index)
+	if !b.byRequestID.tryRemove(uint64(c.Caller), c.Request, c) {
+		b.byRequestID.overflowTable.remove(index)
+	}
+	if len(b.deadlines.heap) > 0 {
+		b.deadlines.clearDeadline(index)
+	}
+	if b.attachedBuffers.bufferCount > 0 {
+		b.attachedBuffers.freeBuffer(index)
+	}
+	cell := b.calls.cells.At(index)
+	b.callsBySession.At(uint32(c.Caller)).remove(sessionList, cell)
+	if c.Node != 0 {
+		b.callsByNode[c.Node].remove(nodeList, cell)
+	}
 	c.slabIndex = 0
-	b.calls.freeRecord(index)
+	b.calls.freeCell(cell, index)
 }
 
 // SetDeadline sets the call's deadline, in nanoseconds on the worker's clock. Zero clears it.
@@ -190,7 +202,7 @@ func (b *Calls) Due(now int64) *Call {
 // close the current call, but no other.
 func (b *Calls) EachOfSession(caller Slot, yield func(*Call) bool) {
 	if r := b.callsBySession.AtOrNil(uint32(caller)); r != nil {
-		b.sessionListLinks.ForEach(r, func(i uint32) bool { return yield(b.calls.recordAt(i)) })
+		r.forEach(sessionList, yield)
 	}
 }
 
@@ -209,13 +221,13 @@ func (b *Calls) DropNode(node uint8, each func(Call)) {
 }
 
 // OfNode returns the number of calls in flight to a peer.
-func (b *Calls) OfNode(node uint8) int { return int(b.callsByNode[node].N) }
+func (b *Calls) OfNode(node uint8) int { return b.callsByNode[node].length }
 
 // closeAllInList closes all calls in the list r, and passes a copy of every closed call to the callback. The loop rereads the
 // head of the list on each pass, so the callback may safely open or close other calls.
-func (b *Calls) closeAllInList(r *pagedarray.Ring, each func(Call)) {
-	for n := r.N; n > 0 && r.N > 0; n-- {
-		c := b.calls.recordAt(r.First)
+func (b *Calls) closeAllInList(r *recordList[Call], each func(Call)) {
+	for n := r.length; n > 0 && r.length > 0; n-- {
+		c := &r.first.value
 		was := *c
 		b.Close(c)
 		each(was)
@@ -228,7 +240,7 @@ func (b *Calls) Len() int { return b.calls.recordCount }
 // Pending returns the number of calls in flight from one session.
 func (b *Calls) Pending(caller Slot) int {
 	if r := b.callsBySession.AtOrNil(uint32(caller)); r != nil {
-		return int(r.N)
+		return r.length
 	}
 	return 0
 }

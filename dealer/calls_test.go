@@ -6,8 +6,6 @@ import (
 	"sync"
 	"testing"
 
-	"kleeblatt/internal/base/pagedarray"
-
 	"kleeblatt/internal/wamp"
 
 	"pgregory.net/rapid"
@@ -139,10 +137,13 @@ func crowded(from, to uint64) *rapid.Generator[uint64] {
 }
 
 // count is the number of records in the table.
-func (q *directMappedTable) count() int {
+func (q *directMappedTable[T]) count() int {
 	n := int(q.overflowTable.entryCount)
-	for _, i := range q.recordIndexes {
-		if i != 0 {
+	if q.records == nil {
+		return n
+	}
+	for _, record := range q.records {
+		if record != nil {
 			n++
 		}
 	}
@@ -150,7 +151,7 @@ func (q *directMappedTable) count() int {
 }
 
 func wantEmptyCalls(t interface{ Fatalf(string, ...any) }, b *Calls) {
-	if b.Len() != 0 || b.byRequestID.count() != 0 || len(b.deadlines.heap) != 0 || b.callsByNode != [256]pagedarray.Ring{} {
+	if b.Len() != 0 || b.byRequestID.count() != 0 || len(b.deadlines.heap) != 0 || b.callsByNode != [256]recordList[Call]{} || b.attachedBuffers.bufferCount != 0 {
 		t.Fatalf("left over: %d records, %d keys, %d deadlines", b.Len(), b.byRequestID.count(), len(b.deadlines.heap))
 	}
 }
@@ -280,7 +281,7 @@ func TestP27InvocationsMatchReferenceModel(t *testing.T) {
 }
 
 func wantEmptyInvocations(t interface{ Fatalf(string, ...any) }, b *Invocations) {
-	if b.Len() != 0 || b.byInvocationID.count() != 0 || b.byOrigin.count() != 0 || b.concurrencyCounterLookup.entryCount != 0 || b.concurrencyCounters.recordCount != 0 || b.invocationsByNode != [256]pagedarray.Ring{} {
+	if b.Len() != 0 || b.byInvocationID.count() != 0 || b.byOrigin.count() != 0 || b.concurrencyCounterLookup.entryCount != 0 || b.concurrencyCounters.recordCount != 0 || b.invocationsByNode != [256]recordList[Invocation]{} {
 		t.Fatalf("left over: %d records, %d ids, %d origins, %d tallies", b.Len(), b.byInvocationID.count(), b.byOrigin.count(), b.concurrencyCounters.recordCount)
 	}
 }

@@ -46,20 +46,18 @@ func (v *Invocation) Plain() bool {
 // preferred because it seeds the table.
 type Invocations struct {
 	invocations              slab[Invocation]
-	byInvocationID           directMappedTable // finds an invocation by its Callee and ID
-	byOrigin                 directMappedTable // finds an invocation by the Node, Worker and Call of its Origin
+	byInvocationID           directMappedTable[Invocation] // finds an invocation by its Callee and ID
+	byOrigin                 directMappedTable[Invocation] // finds an invocation by the Node, Worker and Call of its Origin
 	sessions                 pagedarray.Array[calleeSession]
-	sessionListLinks         pagedarray.Rings[struct{}]
-	invocationsByNode        [256]pagedarray.Ring
-	nodeListLinks            pagedarray.Rings[struct{}]
 	concurrencyCounters      slab[inFlightCounter]
 	concurrencyCounterLookup recordHashTable // finds an entry of concurrencyCounters by its callee and registration
 	attachedBuffers          recordBuffers
 	hashSeed                 uint64
+	invocationsByNode        [256]recordList[Invocation]
 }
 
 type calleeSession struct {
-	pagedarray.Ring
+	invocations      recordList[Invocation]
 	lastInvocationID uint64 // the latest invocation ID that was issued to the session
 }
 
@@ -91,8 +89,11 @@ const (
 // registration's concurrency limit, or 0 for none. Only invocations that were opened with a limit
 // count toward it.
 func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit uint32) (*Invocation, Opening) {
-	if v := b.FindByOrigin(from.Node, from.Worker, from.Call); v != nil {
-		return v, Duplicate
+	originSlot := b.byOrigin.slotFor(from.workerKey(), from.Call)
+	if *originSlot != nil || b.byOrigin.hasOverflow() {
+		if v := b.FindByOrigin(from.Node, from.Worker, from.Call); v != nil {
+			return v, Duplicate
+		}
 	}
 	var counted uint32
 	if limit > 0 {
@@ -102,19 +103,27 @@ func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit 
 			return nil, AtLimit
 		}
 	}
+	cell, index := b.invocations.allocCell()
+	v := &cell.value
+	*v = Invocation{}
+	v.Callee, v.Origin, v.Registration = callee, from, registration
+	v.slabIndex, v.concurrencyCounterIndex = index, counted
 	s := b.sessions.AtOrAllocate(uint32(callee))
 	s.lastInvocationID++
-	v, index, _ := b.invocations.allocRecord()
-	*v = Invocation{ID: s.lastInvocationID, Callee: callee, Origin: from, Registration: registration, slabIndex: index, concurrencyCounterIndex: counted}
-	if !b.byInvocationID.tryInsert(uint64(callee), v.ID, index) {
+	v.ID = s.lastInvocationID
+	s.invocations.pushBack(sessionList, cell)
+	if v.Node != 0 {
+		b.invocationsByNode[v.Node].pushBack(nodeList, cell)
+	}
+	if slot := b.byInvocationID.slotFor(uint64(callee), v.ID); *slot == nil {
+		*slot = v
+	} else {
 		b.byInvocationID.overflowTable.add(index, hashOf(b.hashSeed, uint64(callee), v.ID))
 	}
-	if worker := from.workerKey(); !b.byOrigin.tryInsert(worker, from.Call, index) {
-		b.byOrigin.overflowTable.add(index, hashOf(b.hashSeed, worker, from.Call))
-	}
-	b.sessionListLinks.PushBack(&s.Ring, index)
-	if from.Node != 0 {
-		b.nodeListLinks.PushBack(&b.invocationsByNode[from.Node], index)
+	if *originSlot == nil {
+		*originSlot = v
+	} else {
+		b.byOrigin.overflowTable.add(index, hashOf(b.hashSeed, v.workerKey(), v.Call))
 	}
 	return v, Opened
 }
@@ -122,14 +131,13 @@ func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit 
 // Find returns the session's invocation with the given ID, or nil if no such invocation is in
 // flight.
 func (b *Invocations) Find(callee Slot, id uint64) *Invocation {
-	if i := b.byInvocationID.recordIndexAt(uint64(callee), id); i != 0 {
-		if v := b.invocations.recordAt(i); v.Callee == callee && v.ID == id {
-			return v
-		}
+	if v := b.byInvocationID.recordAt(uint64(callee), id); v != nil && v.Callee == callee && v.ID == id {
+		return v
 	}
-	if b.byInvocationID.overflowTable.entryCount == 0 {
-		return nil
-	}
+	return b.findInOverflow(callee, id)
+}
+
+func (b *Invocations) findInOverflow(callee Slot, id uint64) *Invocation {
 	for i := b.byInvocationID.overflowTable.firstWithHash(hashOf(b.hashSeed, uint64(callee), id)); i != 0; i = b.byInvocationID.overflowTable.nextWithSameHash(i) {
 		if v := b.invocations.recordAt(i); v.Callee == callee && v.ID == id {
 			return v
@@ -173,16 +181,14 @@ func (b *Invocations) Issued(callee Slot) uint64 {
 func (b *Invocations) FindByOrigin(node, worker uint8, call uint64) *Invocation {
 	from := Origin{Node: node, Worker: worker, Call: call}
 	key := from.workerKey()
-	if i := b.byOrigin.recordIndexAt(key, call); i != 0 {
-		if v := b.invocations.recordAt(i); v.sameCall(&from) {
-			return v
-		}
+	if v := b.byOrigin.recordAt(key, call); v != nil && v.sameCall(from) {
+		return v
 	}
-	if b.byOrigin.overflowTable.entryCount == 0 {
+	if !b.byOrigin.hasOverflow() {
 		return nil
 	}
 	for i := b.byOrigin.overflowTable.firstWithHash(hashOf(b.hashSeed, key, call)); i != 0; i = b.byOrigin.overflowTable.nextWithSameHash(i) {
-		if v := b.invocations.recordAt(i); v.sameCall(&from) {
+		if v := b.invocations.recordAt(i); v.sameCall(from) {
 			return v
 		}
 	}
@@ -190,10 +196,10 @@ func (b *Invocations) FindByOrigin(node, worker uint8, call uint64) *Invocation 
 }
 
 // workerKey combines the node and the worker into one number.
-func (o *Origin) workerKey() uint64 { return uint64(o.Node)<<8 | uint64(o.Worker) }
+func (o Origin) workerKey() uint64 { return uint64(o.Node)<<8 | uint64(o.Worker) }
 
 // sameCall reports whether o and x identify the same call.
-func (o *Origin) sameCall(x *Origin) bool {
+func (o Origin) sameCall(x Origin) bool {
 	return o.Call == x.Call && o.Node == x.Node && o.Worker == x.Worker
 }
 
@@ -203,32 +209,39 @@ func (b *Invocations) Close(v *Invocation) {
 	if index == 0 {
 		panic("dealer: the invocation is closed")
 	}
-	b.byInvocationID.remove(uint64(v.Callee), v.ID, index)
-	b.byOrigin.remove(v.workerKey(), v.Call, index)
-	b.sessionListLinks.Remove(&b.sessions.At(uint32(v.Callee)).Ring, index)
-	if v.Node != 0 {
-		b.nodeListLinks.Remove(&b.invocationsByNode[v.Node], index)
+	if !b.byInvocationID.tryRemove(uint64(v.Callee), v.ID, v) {
+		b.byInvocationID.overflowTable.remove(index)
+	}
+	if !b.byOrigin.tryRemove(v.workerKey(), v.Call, v) {
+		b.byOrigin.overflowTable.remove(index)
 	}
 	if v.concurrencyCounterIndex != 0 {
 		b.releaseConcurrency(v.concurrencyCounterIndex)
 	}
-	b.attachedBuffers.freeBuffer(index)
+	if b.attachedBuffers.bufferCount > 0 {
+		b.attachedBuffers.freeBuffer(index)
+	}
+	cell := b.invocations.cells.At(index)
+	b.sessions.At(uint32(v.Callee)).invocations.remove(sessionList, cell)
+	if v.Node != 0 {
+		b.invocationsByNode[v.Node].remove(nodeList, cell)
+	}
 	v.slabIndex = 0
-	b.invocations.freeRecord(index)
+	b.invocations.freeCell(cell, index)
 }
 
 // EachOfSession iterates over the session's invocations in ID order. yield may close the current
 // invocation, but no other.
 func (b *Invocations) EachOfSession(callee Slot, yield func(*Invocation) bool) {
 	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
-		b.sessionListLinks.ForEach(&s.Ring, func(i uint32) bool { return yield(b.invocations.recordAt(i)) })
+		s.invocations.forEach(sessionList, yield)
 	}
 }
 
 // EachOfNode iterates over the invocations from a peer in order of arrival. Invocations from the
 // local node (node 0) are not indexed. yield may close the current invocation, but no other.
 func (b *Invocations) EachOfNode(node uint8, yield func(*Invocation) bool) {
-	b.nodeListLinks.ForEach(&b.invocationsByNode[node], func(i uint32) bool { return yield(b.invocations.recordAt(i)) })
+	b.invocationsByNode[node].forEach(nodeList, yield)
 }
 
 // EachOfOrigin iterates over the invocations from one caller on a peer. It scans all invocations
@@ -242,7 +255,7 @@ func (b *Invocations) EachOfOrigin(node uint8, caller uint64, yield func(*Invoca
 // reuses the slot.
 func (b *Invocations) DropSession(callee Slot, each func(Invocation)) {
 	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
-		b.closeAllInList(&s.Ring, each)
+		b.closeAllInList(&s.invocations, each)
 		s.lastInvocationID = 0
 	}
 }
@@ -254,13 +267,13 @@ func (b *Invocations) DropNode(node uint8, each func(Invocation)) {
 }
 
 // OfNode returns the number of invocations in flight from a peer.
-func (b *Invocations) OfNode(node uint8) int { return int(b.invocationsByNode[node].N) }
+func (b *Invocations) OfNode(node uint8) int { return b.invocationsByNode[node].length }
 
 // closeAllInList closes all invocations in the list r, and passes a copy of every closed invocation to the callback. The loop
 // rereads the head of the list on each pass, so the callback may safely open or close other invocations.
-func (b *Invocations) closeAllInList(r *pagedarray.Ring, each func(Invocation)) {
-	for n := r.N; n > 0 && r.N > 0; n-- {
-		v := b.invocations.recordAt(r.First)
+func (b *Invocations) closeAllInList(r *recordList[Invocation], each func(Invocation)) {
+	for n := r.length; n > 0 && r.length > 0; n-- {
+		v := &r.first.value
 		was := *v
 		b.Close(v)
 		each(was)
@@ -273,7 +286,7 @@ func (b *Invocations) Len() int { return b.invocations.recordCount }
 // Pending returns the number of invocations in flight to one session.
 func (b *Invocations) Pending(callee Slot) int {
 	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
-		return int(s.N)
+		return s.invocations.length
 	}
 	return 0
 }
@@ -324,17 +337,17 @@ func (b *Invocations) acquireConcurrency(callee Slot, registration uint64, limit
 			return i, true
 		}
 	}
-	t, i, _ := b.concurrencyCounters.allocRecord()
-	*t = inFlightCounter{callee, registration, 1}
+	cell, i := b.concurrencyCounters.allocCell()
+	cell.value = inFlightCounter{callee, registration, 1}
 	b.concurrencyCounterLookup.add(i, hash)
 	return i, true
 }
 
 func (b *Invocations) releaseConcurrency(index uint32) {
-	t := b.concurrencyCounters.recordAt(index)
-	t.count--
-	if t.count == 0 {
+	cell := b.concurrencyCounters.cells.At(index)
+	cell.value.count--
+	if cell.value.count == 0 {
 		b.concurrencyCounterLookup.remove(index)
-		b.concurrencyCounters.freeRecord(index)
+		b.concurrencyCounters.freeCell(cell, index)
 	}
 }

@@ -18,6 +18,7 @@ const (
 type recordBuffers struct {
 	byRecord     pagedarray.Array[[]byte] // the buffer of each call or invocation, by its index
 	spareBuffers [][]byte
+	bufferCount  int // the number of buffers in use
 	totalBytes   int // the total length of the buffers in use
 
 	onDiscard func(record uint32) // is called when a buffer is truncated or freed; see Invocations.WatchNotes
@@ -29,11 +30,15 @@ func (n *recordBuffers) write(i uint32, b []byte) bool {
 		return false
 	}
 	buffer := n.byRecord.AtOrAllocate(i)
-	if *buffer == nil && len(n.spareBuffers) > 0 {
+	isNew := *buffer == nil
+	if isNew && len(n.spareBuffers) > 0 {
 		last := len(n.spareBuffers) - 1
 		*buffer, n.spareBuffers = n.spareBuffers[last], n.spareBuffers[:last]
 	}
 	*buffer = append(*buffer, b...)
+	if isNew && *buffer != nil {
+		n.bufferCount++
+	}
 	n.totalBytes += len(b)
 	return true
 }
@@ -62,6 +67,7 @@ func (n *recordBuffers) freeBuffer(i uint32) {
 	if buffer == nil || *buffer == nil {
 		return
 	}
+	n.bufferCount--
 	n.totalBytes -= len(*buffer)
 	if len(n.spareBuffers) < maxSpareBuffers && cap(*buffer) <= maxSpareBufferBytes {
 		n.spareBuffers = append(n.spareBuffers, (*buffer)[:0])

@@ -17,12 +17,15 @@ type cell[T any] struct {
 	value      T
 	generation uint32 // incremented when a record is allocated or freed, so it is odd while the cell is in use
 	nextFree   uint32
+	links      [listKindCount]listLinks[T]
 }
 
-// allocRecord allocates a record and returns it with its index and ID. The caller must initialize all fields of the record.
-func (s *slab[T]) allocRecord() (rec *T, index uint32, id uint64) {
+// id returns the ID of the record in c, which is the cell at index.
+func (c *cell[T]) id(index uint32) uint64 { return uint64(c.generation)<<32 | uint64(index) }
+
+// allocCell allocates a record and returns its cell and index. The caller must initialize all fields of the record.
+func (s *slab[T]) allocCell() (c *cell[T], index uint32) {
 	index = s.freeListHead
-	var c *cell[T]
 	if index != 0 {
 		c = s.cells.At(index)
 		s.freeListHead = c.nextFree
@@ -34,12 +37,11 @@ func (s *slab[T]) allocRecord() (rec *T, index uint32, id uint64) {
 	}
 	c.generation++
 	s.recordCount++
-	return &c.value, index, uint64(c.generation)<<32 | uint64(index)
+	return c, index
 }
 
-// freeRecord frees the record at index.
-func (s *slab[T]) freeRecord(index uint32) {
-	c := s.cells.At(index)
+// freeCell frees the record in c, which is the cell at index.
+func (s *slab[T]) freeCell(c *cell[T], index uint32) {
 	if c.generation&1 == 0 {
 		panic("dealer: the record is closed")
 	}
@@ -54,11 +56,10 @@ func (s *slab[T]) freeRecord(index uint32) {
 func (s *slab[T]) recordAt(index uint32) *T { return &s.cells.At(index).value }
 
 // byID returns the allocated record with this ID, or nil if there is none.
-func (s *slab[T]) byID(id uint64) (rec *T, index uint32) {
-	index = uint32(id)
-	c := s.cells.AtOrNil(index)
-	if c == nil || uint64(c.generation) != id>>32 || c.generation&1 == 0 {
-		return nil, 0
+func (s *slab[T]) byID(id uint64) *T {
+	c := s.cells.AtOrNil(uint32(id))
+	if c == nil || c.generation != uint32(id>>32) || c.generation&1 == 0 {
+		return nil
 	}
-	return &c.value, index
+	return &c.value
 }

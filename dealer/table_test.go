@@ -78,18 +78,18 @@ func TestIdsAreNeverUsedAgain(t *testing.T) {
 	s := slab[int]{firstGeneration: math.MaxUint32 - 5}
 	seen := map[uint64]bool{}
 	for range 10 {
-		v, index, id := s.allocRecord()
-		*v = 1
+		c, index := s.allocCell()
+		id := c.id(index)
 		if id == 0 || seen[id] {
 			t.Fatalf("id %x again", id)
 		}
 		seen[id] = true
-		if got, at := s.byID(id); got != v || at != index {
+		if s.byID(id) != &c.value {
 			t.Fatal("not found")
 		}
-		s.freeRecord(index)
+		s.freeCell(c, index)
 		for id := range seen {
-			if v, _ := s.byID(id); v != nil {
+			if s.byID(id) != nil {
 				t.Fatalf("id %x outlives its record", id)
 			}
 		}
@@ -98,7 +98,7 @@ func TestIdsAreNeverUsedAgain(t *testing.T) {
 		t.Fatalf("%d places used: three generations each, then retired", s.allocatedCellCount)
 	}
 	for _, id := range []uint64{0, 1, 5 << 32, math.MaxUint64, 1<<32 | 1<<31} {
-		if v, _ := s.byID(id); v != nil {
+		if s.byID(id) != nil {
 			t.Fatalf("%x is nobody's id", id)
 		}
 	}
