@@ -84,7 +84,8 @@ func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
 	}
 	cell, index := b.calls.allocCell()
 	c = &cell.value
-	*c = Call{ID: cell.id(index), Caller: caller, Request: request, slabIndex: index}
+	*c = Call{}
+	c.ID, c.Caller, c.Request, c.slabIndex = cell.id(index), caller, request, index
 	if *slot == nil {
 		*slot = c
 	} else {

@@ -33,10 +33,15 @@ func (t *connTable) find(id ConnID) *conn {
 
 // findOpen returns the connection with the given id if the handler may still use it, or nil.
 func (t *connTable) findOpen(id ConnID) *conn {
-	if c := t.find(id); c != nil && c.state == stateOpen {
-		return c
+	page := uint(id.Slot() >> connPageBits)
+	if page >= uint(len(t.pages)) {
+		return nil
 	}
-	return nil
+	c := &t.pages[page][id.Slot()&connPageMask]
+	if c.generation != uint32(id>>32) || c.state != stateOpen {
+		return nil
+	}
+	return c
 }
 
 // add returns a new connection in a free slot. tick is the current tick of the timer wheel.

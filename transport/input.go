@@ -175,10 +175,17 @@ const slowMessageBytes = 4 << 10
 // deliverMessage delivers one message and reports whether c accepts another one in this iteration.
 func (l *loop) deliverMessage(c *conn, msg []byte) bool {
 	l.handler.Received(c.id(), msg)
-	if (l.countMessageAndCheckDeadline() || len(msg) > slowMessageBytes && Nanotime() > l.iterationDeadline) && c.acceptsInput() {
-		l.deferInput(c)
+	if l.countMessage(len(msg)) {
+		l.deferInputIfLate(c)
 	}
 	return c.acceptsInput()
+}
+
+// deferInputIfLate defers the remaining input of c if the iteration's time is used up.
+func (l *loop) deferInputIfLate(c *conn) {
+	if Nanotime() > l.iterationDeadline && c.acceptsInput() {
+		l.deferInput(c)
+	}
 }
 
 // deferInput schedules the buffered input of c for the start of the next iteration.

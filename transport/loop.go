@@ -247,10 +247,10 @@ func (l *loop) readEvents() {
 	}
 }
 
-// countMessageAndCheckDeadline counts a received message, and reports whether the iteration's time is used up.
-func (l *loop) countMessageAndCheckDeadline() bool {
+// countMessage counts a received message of this size, and reports whether it is time to check the iteration's deadline.
+func (l *loop) countMessage(size int) bool {
 	l.counters.messagesIn++
-	return l.counters.messagesIn%messagesPerClockCheck == 0 && Nanotime() > l.iterationDeadline
+	return l.counters.messagesIn%messagesPerClockCheck == 0 || size > slowMessageBytes
 }
 
 // notificationKind is the type of a queued call to the handler. Calls are queued so that the handler is never

@@ -1,5 +1,11 @@
 package transport
 
+import (
+	"encoding/binary"
+
+	"github.com/gobwas/ws"
+)
+
 // NearlyFull means that the outbox is above three quarters of its limit, and the remote end has
 // read some data since HalfFull but not enough for Draining.
 const NearlyFull Level = Draining + 1
@@ -22,6 +28,40 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	if c == nil {
 		return false
 	}
+	// The fast path writes a WebSocket frame of less than 64 KiB that fits into the arena and the outbox.
+	const maxHeaderBytes = 4
+	a := &l.arena
+	start := len(a.buf)
+	n := maxHeaderBytes + len(msg)
+	if c.encoding > encBinary || len(msg) >= 1<<16 || len(msg) > c.maxSendBytes ||
+		start+n > cap(a.buf) || start+n > arenaFlushBytes || c.queuedBytes+n > l.maxFastPathBytes {
+		return l.sendGeneral(c, msg, urgent)
+	}
+	header := (*[maxHeaderBytes]byte)(a.buf[start : start+maxHeaderBytes : start+n])
+	header[0] = 0x80 | byte(ws.OpBinary)
+	if c.encoding == encText {
+		header[0] = 0x80 | byte(ws.OpText)
+	}
+	if len(msg) < 126 {
+		header[1] = byte(len(msg))
+		n -= 2
+	} else {
+		header[1] = 126
+		binary.BigEndian.PutUint16(header[2:], uint16(len(msg)))
+	}
+	end := start + n
+	c.queuedBytes += n
+	if c.lastRangeEndOffset != uint32(start) {
+		a.pushRange(c, uint32(start), uint32(end))
+	}
+	c.lastRangeEndOffset = uint32(end)
+	a.buf = a.buf[:end]
+	copy(a.buf[end-len(msg):], msg)
+	return true
+}
+
+// sendGeneral is Send for any encoding, size and state of the outbox.
+func (l *loop) sendGeneral(c *conn, msg []byte, urgent bool) bool {
 	l.flushIfArenaFull(len(msg))
 	n := encodedLen(c.encoding, len(msg))
 	if c.queuedBytes+n > l.maxFastPathBytes || len(msg) > c.maxSendBytes {

@@ -47,12 +47,12 @@ func scanHeader(p []byte) (h ws.Header, n int, err error) {
 func (l *loop) consumeWebSocket(c *conn, p []byte) int {
 	consumedBytes := 0
 	for {
-		if n, payload := l.scanCommonFrame(c, p[consumedBytes:]); n > 0 {
-			consumedBytes += n
-			if !l.handleWebSocketMessage(c, payload) {
+		if c.extraState == nil || c.extraState.fragmentedPayload == nil {
+			restBytes, acceptsMore := l.consumeCommonFrames(c, p[consumedBytes:])
+			consumedBytes = len(p) - restBytes
+			if !acceptsMore || restBytes == 0 {
 				return consumedBytes
 			}
-			continue
 		}
 		h, n, err := scanHeader(p[consumedBytes:])
 		if err == nil && n > 0 {
@@ -66,7 +66,7 @@ func (l *loop) consumeWebSocket(c *conn, p []byte) int {
 			return consumedBytes
 		}
 		payload := p[consumedBytes+n : consumedBytes+n+int(h.Length)]
-		ws.Cipher(payload, h.Mask, 0)
+		unmask(payload, binary.LittleEndian.Uint32(h.Mask[:]))
 		consumedBytes += n + len(payload)
 		if !l.handleFrame(c, h, payload) {
 			return consumedBytes
@@ -74,25 +74,35 @@ func (l *loop) consumeWebSocket(c *conn, p []byte) int {
 	}
 }
 
-// scanCommonFrame is the fast path for a complete, masked and unfragmented data frame that is shorter than 64 KiB and
-// within c.maxReceiveBytes. It returns the frame's length and unmasked payload, or 0 if p begins with anything else.
-func (l *loop) scanCommonFrame(c *conn, p []byte) (n int, payload []byte) {
-	if len(p) < 8 || p[0] != 0x80|byte(c.opcode) || p[1] < 0x80 || c.extraState != nil && c.extraState.fragmentedPayload != nil {
-		return 0, nil
+// consumeCommonFrames is the fast path for complete, masked and unfragmented data frames that are shorter than 64 KiB
+// and within c.maxReceiveBytes. It handles those at the beginning of p, and returns the number of bytes that remain and
+// whether c accepts another frame in this iteration.
+func (l *loop) consumeCommonFrames(c *conn, p []byte) (restBytes int, acceptsMore bool) {
+	for len(p) >= 8 && p[0] == 0x80|byte(c.opcode) && p[1] >= 0x80 && p[1] != 0x80|127 {
+		length, start, mask := int(p[1]&0x7f), 6, binary.LittleEndian.Uint32(p[2:])
+		if length == 126 {
+			length, start, mask = int(binary.BigEndian.Uint16(p[2:])), 8, binary.LittleEndian.Uint32(p[4:])
+		}
+		end := start + length
+		if length > c.maxReceiveBytes || end > len(p) {
+			break
+		}
+		payload := p[start:end:end]
+		p = p[end:]
+		unmask(payload, mask)
+		if c.framing == WebSocket {
+			l.handler.Received(c.id(), payload)
+			if l.countMessage(len(payload)) {
+				l.deferInputIfLate(c)
+			}
+		} else if !l.handleWebSocketMessage(c, payload) {
+			return len(p), false
+		}
+		if !c.acceptsInput() {
+			return len(p), false
+		}
 	}
-	length, at := int(p[1]&0x7f), 2
-	switch length {
-	case 126:
-		length, at = int(binary.BigEndian.Uint16(p[2:])), 4
-	case 127:
-		return 0, nil
-	}
-	if length > c.maxReceiveBytes || len(p) < at+4+length {
-		return 0, nil
-	}
-	payload = p[at+4 : at+4+length]
-	unmask(payload, binary.LittleEndian.Uint32(p[at:]))
-	return at + 4 + length, payload
+	return len(p), true
 }
 
 // checkHeader validates a frame header before any memory is allocated for its payload.

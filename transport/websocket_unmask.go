@@ -7,13 +7,13 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// maxScalarUnmaskBytes is the length up to which unmask avoids vector instructions, whose setup costs more than they
+// maxScalarUnmaskBytes is the length up to which unmaskWords avoids vector instructions, whose setup costs more than they
 // save.
 const maxScalarUnmaskBytes = 512
 
-// unmask is a faster ws.Cipher for a whole payload. ws.Cipher handles up to 15 bytes one by one, which dominates its
+// unmaskWords is a faster, portable ws.Cipher for a whole payload. ws.Cipher handles up to 15 bytes one by one, which dominates its
 // cost for typical messages.
-func unmask(p []byte, mask uint32) {
+func unmaskWords(p []byte, mask uint32) {
 	if len(p) > maxScalarUnmaskBytes {
 		alignedBytes := len(p) &^ 15
 		var key [4]byte

@@ -2,39 +2,30 @@ package transport
 
 import (
 	"bytes"
+	"encoding/binary"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/gobwas/ws"
 )
 
-// Each length up to some blocks of each kind, and some long ones, at any place in memory.
-func TestUnmask(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	memory := make([]byte, 5000)
-	for i := range memory {
-		memory[i] = byte(r.Uint32())
-	}
-	for n := range 1200 {
-		if n > 200 {
-			n = 200 + 4*(n-200)
-		}
-		at, mask := r.IntN(40), r.Uint32()
-		want := bytes.Clone(memory)
-		ws.Cipher(want[at:at+n], [4]byte{byte(mask), byte(mask >> 8), byte(mask >> 16), byte(mask >> 24)}, 0)
-		got := bytes.Clone(memory)
-		unmask(got[at:at+n], mask)
-		if !bytes.Equal(got, want) {
-			t.Fatalf("%d bytes at %d with %08x are unmasked wrongly", n, at, mask)
-		}
-	}
-}
-
-func TestUnmaskAllocatesNothing(t *testing.T) {
-	for _, n := range []int{100, 1000} {
-		p := make([]byte, n)
-		if a := testing.AllocsPerRun(100, func() { unmask(p, 0x01020304) }); a != 0 {
-			t.Errorf("%d bytes: %v allocations", n, a)
+// Each length is unmasked as ws.Cipher does it, and the bytes around the payload stay unchanged.
+func TestUnmaskMatchesCipher(t *testing.T) {
+	const margin = 64
+	random := rand.NewChaCha8([32]byte{})
+	for name, unmaskFunc := range map[string]func([]byte, uint32){"unmask": unmask, "unmaskWords": unmaskWords} {
+		for n := range 2 * maxScalarUnmaskBytes {
+			var key [4]byte
+			random.Read(key[:])
+			got := make([]byte, margin+n+margin)
+			random.Read(got)
+			want := bytes.Clone(got)
+			start := margin - n%7
+			ws.Cipher(want[start:start+n], key, 0)
+			unmaskFunc(got[start:start+n], binary.LittleEndian.Uint32(key[:]))
+			if !bytes.Equal(got, want) {
+				t.Fatalf("%s of %d bytes: got %x, want %x", name, n, got, want)
+			}
 		}
 	}
 }

@@ -89,7 +89,13 @@ func (h *executor) feedWithoutCopy(in *worker.Input) {
 	}
 	effects := h.worker.Step(in, h.driver.BeginStep())
 	for i := range effects {
-		h.execEffect(&effects[i])
+		if e := &effects[i]; e.Kind == worker.FxSend && e.Token == 0 { // the most frequent effect, without the call
+			h.sendingResponse = e.Urgent
+			h.loop.Send(transport.ConnID(e.Conn), e.Bytes, e.Urgent)
+			h.sendingResponse = false
+		} else {
+			h.execEffect(e)
+		}
 	}
 	h.driver.EndStep(effects)
 }
@@ -221,7 +227,8 @@ func (h *executor) Received(c transport.ConnID, msg []byte) {
 	if h.isLane(c) {
 		h.laneHost.Received(c, msg)
 	} else {
-		h.messageInput.Now, h.messageInput.Conn, h.messageInput.Bytes = h.loop.Now(), worker.Conn(c), msg
+		h.messageInput.Conn, h.messageInput.Bytes = worker.Conn(c), msg
+		h.messageInput.Now = h.loop.Now()
 		h.feedWithoutCopy(&h.messageInput)
 	}
 	h.currentConn = 0

@@ -12,12 +12,12 @@ type Array[T any] struct {
 }
 
 // At returns element i. Its page must exist.
-func (p *Array[T]) At(i uint32) *T { return &p.pages[i>>pageShift][i%PageSize] }
+func (p *Array[T]) At(i uint32) *T { return &p.pages[uint(i)>>pageShift][uint(i)%PageSize] }
 
 // AtOrNil returns element i, or nil if its page does not exist.
 func (p *Array[T]) AtOrNil(i uint32) *T {
-	if n := i >> pageShift; int(n) < len(p.pages) && p.pages[n] != nil {
-		return &p.pages[n][i%PageSize]
+	if pages, n := p.pages, uint(i>>pageShift); n < uint(len(pages)) && pages[n] != nil {
+		return &pages[n][uint(i)%PageSize]
 	}
 	return nil
 }

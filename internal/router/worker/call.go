@@ -109,7 +109,9 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	f.Realm, f.URI = wamp.UnsafeBytes(s.realm.Name), m.URI
 	f.From = s.identity()
 	f.Tried = f.Tried[:0]
-	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer = w.slots.receivers[slot].serializer
+	f.Pass.N, f.Payload.N = m.Pass.N, m.Payload.N
+	f.Pass.Raw, f.Payload.Raw = m.Pass.Raw, m.Payload.Raw
 	if disclose || roleDisclosesCaller {
 		f.Flags |= wire.FlagDisclose
 	}
@@ -166,6 +168,8 @@ func (w *Worker) routeCall(c *dealer.Call, f *wire.Frame, r *dealer.Registration
 			if callee == nil {
 				return
 			}
+		} else if r != nil && r.Invoke == wamp.Single && len(f.Tried) == 0 {
+			callee = &r.Callees[0] // the only callee is chosen even if its node is unreachable
 		} else {
 			callee = w.pickCallee(r, f)
 			if callee == nil {
@@ -176,13 +180,16 @@ func (w *Worker) routeCall(c *dealer.Call, f *wire.Frame, r *dealer.Registration
 		f.Session, f.ID = callee.Session, r.ID
 		w.outgoingCalls.Bind(c, callee.Node, callee.Session, r.ID)
 		markForPerCalleeMetrics(c, r)
-		if callee.ForwardTimeout && f.Timeout > 0 { // The callee has asked to enforce timeouts itself, and the caller has specified one.
+		switch {
+		case f.Timeout == 0:
+		case callee.ForwardTimeout: // The callee has asked to enforce timeouts itself.
 			w.stopCallTimeout(c)
-		} else {
+		default:
 			w.startCallTimeout(c, f)
 		}
 		c.Offered = f.Flags&wire.FlagMoreChunks != 0
-		if w.forwardToCallee(c, f) {
+		if !w.config.ownsCallee(c) {
+			w.forwardToCallee(c, f)
 			return
 		}
 		id, progressive := c.ID, c.Offered
@@ -202,21 +209,21 @@ func (w *Worker) routeCall(c *dealer.Call, f *wire.Frame, r *dealer.Registration
 	}
 }
 
-// forwardToCallee sends a frame to the callee's node or worker, after all earlier frames of the call. It returns false
-// if the callee is on this worker.
-func (w *Worker) forwardToCallee(c *dealer.Call, f *wire.Frame) bool {
-	if c.Node != 0 {
-		if w.peers.nodesWithFullLink.Has(c.Node) {
-			w.pauseForFullLink(uint32(c.Caller), c.Node)
-		}
-		w.forwardToNode(c.Node, w.encodeFrame(f))
-		return true
+// forwardToCallee sends a frame to a callee on another node or worker, after all earlier frames of the call.
+func (w *Worker) forwardToCallee(c *dealer.Call, f *wire.Frame) {
+	if c.Node == 0 {
+		w.postToWorker(IndexOfSessionOwner(c.Callee, w.config.Count), w.encodeFrame(f))
+		return
 	}
-	if owner := IndexOfSessionOwner(c.Callee, w.config.Count); owner != w.config.Index {
-		w.postToWorker(owner, w.encodeFrame(f))
-		return true
+	if w.peers.nodesWithFullLink.Has(c.Node) {
+		w.pauseForFullLink(uint32(c.Caller), c.Node)
 	}
-	return false
+	w.forwardToNode(c.Node, w.encodeFrame(f))
+}
+
+// ownsCallee reports whether the callee of a call is on this worker.
+func (c *WorkerConfig) ownsCallee(call *dealer.Call) bool {
+	return call.Node == 0 && IndexOfSessionOwner(call.Callee, c.Count) == c.Index
 }
 
 // mayTryAnotherCallee reports whether a call may be sent to one more callee.

@@ -38,7 +38,7 @@ func (w *Worker) lookupProcedure(realm *route.Realm, uri []byte) *cachedProcedur
 		return nil
 	}
 	p := w.procedureCache.entryFor(uri)
-	if p.realm == realm && string(p.uri) == string(uri) && p.snapshotVersion == w.topicMatchCache.realmCacheOf(realm).generation {
+	if p.realm == realm && w.topicMatchCache.isCurrent(realm, p.snapshotVersion) && string(p.uri) == string(uri) {
 		return p
 	}
 	return nil

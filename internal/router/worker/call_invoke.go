@@ -20,18 +20,19 @@ func (w *Worker) invokeLocalCallee(f *wire.Frame, node route.NodeSlot, frame []b
 	if !ok {
 		return wire.RefusedCalleeGone, false
 	}
+	callee := &w.slots.sessions[slot]
 	x := w.invokedRegistration(slot, f)
 	if x == nil {
 		return wire.RefusedCalleeGone, false
 	}
-	if w.openInvocations.Pending(dealer.Slot(slot)) >= w.slots.sessions[slot].role.Invocations {
+	if w.openInvocations.Pending(dealer.Slot(slot)) >= callee.role.Invocations {
 		if !w.drainState.isDraining { // A draining node sets the limit to 0, and those refusals are not counted.
 			w.stats.Limited[route.LimitInvocations]++
 		}
 		return wire.RefusedBusy, false
 	}
 	from := dealer.Origin{Node: uint8(node), Worker: f.Worker, Call: f.Call, Caller: f.From.Session}
-	if !w.slots.sessions[slot].supportsCall(f) {
+	if !callee.supportsCall(f) {
 		w.sendCallerError(&from, slot, wamp.ErrFeatureNotSupported)
 		return 0, true
 	}
@@ -42,13 +43,13 @@ func (w *Worker) invokeLocalCallee(f *wire.Frame, node route.NodeSlot, frame []b
 	case dealer.Duplicate:
 		return 0, true
 	}
-	initInvocation(v, f, x, &w.slots.sessions[v.Callee])
+	initInvocation(v, f, x, callee)
 	if uri, reason := w.sendInvocation(v, f); uri != "" {
 		w.openInvocations.Close(v)
 		w.sendCallerErrorText(&from, slot, uri, reason)
 		return 0, true
 	}
-	if w.slots.sessions[slot].wampRoles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
+	if callee.wampRoles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
 		w.storeForReroute(v, f, frame)
 	}
 	if w.slots.receivers[slot].flags != 0 {
@@ -180,6 +181,9 @@ func (w *Worker) invocationOf(slot uint32, m *codec.Message) *dealer.Invocation 
 		w.abortForViolation(slot, passthruUnannouncedText)
 		return nil
 	}
+	if v := w.openInvocations.Find(dealer.Slot(slot), m.Request); v != nil {
+		return v
+	}
 	return w.validateInvocationID(slot, m.Request)
 }
 
@@ -195,7 +199,9 @@ func (w *Worker) onYield(slot uint32, m *codec.Message) {
 	f := &w.scratch.replyFrame
 	f.Kind, f.Flags = wire.Reply, 0
 	f.Session, f.Call = v.Caller, v.Call
-	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer = w.slots.receivers[slot].serializer
+	f.Pass.N, f.Payload.N = m.Pass.N, m.Payload.N
+	f.Pass.Raw, f.Payload.Raw = m.Pass.Raw, m.Payload.Raw
 	from := v.Origin
 	if m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
 		f.Flags = wire.FlagProgress

@@ -195,8 +195,10 @@ func (w *Worker) sendChunk(c *dealer.Call, f *wire.Frame, moreChunksFollow bool,
 	}
 	f.Session, f.ID, f.Payload = c.Callee, c.Registration, p
 	c.Continued = true
-	if !w.forwardToCallee(c, f) {
+	if w.config.ownsCallee(c) {
 		w.sendChunkInvocation(f, 0)
+	} else {
+		w.forwardToCallee(c, f)
 	}
 }
 

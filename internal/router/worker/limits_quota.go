@@ -90,6 +90,17 @@ func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
 	return q
 }
 
+// tryChargeToRateLimit is the fast path of Worker.chargeMessageToRateLimit, for a PUBLISH, CALL or YIELD of a session
+// that is within its rate limit. If it returns false, it has charged nothing.
+func (s *session) tryChargeToRateLimit(now int64, t wamp.MessageType) bool {
+	fullAt := max(s.rateBucketFullAt, now) + s.role.nanosPerMessage
+	if fullAt-now > s.role.bucketCapacityNanos || s.throttledSinceBucketFull || t != wamp.Publish && t != wamp.Call && t != wamp.Yield {
+		return false
+	}
+	s.rateBucketFullAt = fullAt
+	return true
+}
+
 // chargeMessageToRateLimit counts a message against its session's rate limit. The token bucket is stored as the time at
 // which it will be full again. A session that has emptied the bucket is paused for a while. The session loses no
 // messages, and its full socket buffers slow the client down. If Limits.RateGrace is set, a session whose bucket does

@@ -40,7 +40,9 @@ func (d *DurationHistogram) add(ns int64) {
 // recordFinalResponse records the duration of a call that is getting its final response, and releases the charge for
 // the call's stored data.
 func (w *Worker) recordFinalResponse(c *dealer.Call) {
-	w.releaseCallData(c, 0)
+	if c.Kept != 0 || c.Waits {
+		w.releaseCallData(c, 0)
+	}
 	if c.Since != 0 {
 		w.stats.CallTimes.add(w.now - c.Since)
 	}

@@ -90,6 +90,15 @@ func (c *matchCache) realmCacheOf(r *route.Realm) *realmCache {
 	return x
 }
 
+// isCurrent reports whether the realm's cache has this generation, and the realm's snapshot has not changed since.
+func (c *matchCache) isCurrent(r *route.Realm, generation uint64) bool {
+	if uint(r.Index) >= uint(len(c.realms)) {
+		return false
+	}
+	x := &c.realms[r.Index]
+	return x.generation == generation && x.snapshot == r.Cell.Load()
+}
+
 // cachedMatches returns the topic's up-to-date matches, or nil if the topic is not cached.
 func (c *matchCache) cachedMatches(x *realmCache, topic []byte) *topicMatches {
 	m := x.topics[string(topic)]

@@ -97,7 +97,7 @@ func (w *Worker) allocateSessionSlot(c Conn, s wamp.Serializer, maxMessage int) 
 
 // sessionByID returns the slot of an open session of this worker.
 func (w *Worker) sessionByID(id uint64) (slot uint32, ok bool) {
-	return w.slots.byID.get(id)
+	return w.slots.slotOfSession(id)
 }
 
 // newSessionID returns an unused session id, drawn uniformly from those that IndexOfSessionOwner maps to this worker (IDS-02).

@@ -12,7 +12,7 @@ type slotIndex struct {
 const minSlotIndexSize = 16
 
 func (t *slotIndex) homeBucket(key uint64) uint32 {
-	return uint32(key * 0x9e3779b97f4a7c15 >> t.hashShift)
+	return uint32(key * 0x9e3779b97f4a7c15 >> (t.hashShift & 63))
 }
 
 // get returns the slot of the session with that key.

@@ -45,15 +45,27 @@ func (t *sessionTable) remove(slot uint32) {
 	t.releaseSlot(slot)
 }
 
-// slotOfSender returns the slot of a connection that has sent a message. Consecutive messages usually have the same sender.
-func (t *sessionTable) slotOfSender(c Conn) (slot uint32, ok bool) {
-	slot = t.lastSenderSlot
-	if int(slot) < len(t.receivers) && t.receivers[slot].conn == c && c != 0 {
-		return slot, true
+// slotOfSession returns the slot of the open session with this id. It first tries the id's home bucket, which usually
+// holds it, because that needs no indirect call.
+func (t *sessionTable) slotOfSession(id uint64) (slot uint32, ok bool) {
+	if home := uint(t.byID.homeBucket(id)); home < uint(len(t.byID.buckets)) {
+		if slot := t.byID.buckets[home] - 1; uint(slot) < uint(len(t.sessions)) && t.sessions[slot].id == id {
+			return slot, true
+		}
 	}
-	slot, ok = t.byConn.get(uint64(c))
+	return t.byID.get(id)
+}
+
+// isLastSender reports whether the connection is in lastSenderSlot. Consecutive messages usually have the same sender.
+func (t *sessionTable) isLastSender(c Conn) bool {
+	return int(t.lastSenderSlot) < len(t.receivers) && t.receivers[t.lastSenderSlot].conn == c && c != 0
+}
+
+// findSender sets lastSenderSlot to the connection's slot. It returns false if the connection is unknown.
+func (t *sessionTable) findSender(c Conn) bool {
+	slot, ok := t.byConn.get(uint64(c))
 	if ok {
 		t.lastSenderSlot = slot
 	}
-	return slot, ok
+	return ok
 }

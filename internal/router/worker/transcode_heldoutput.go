@@ -237,7 +237,7 @@ func (w *Worker) holdEffect(e heldEffect) {
 func (w *Worker) pauseInputSender(in *Input, receiver receiverKey) {
 	switch f := &w.scratch.receivedFrame; {
 	case in.Kind == InMessage:
-		if slot, ok := w.slots.slotOfSender(in.Conn); ok && w.slots.sessions[slot].state == stateOpen {
+		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok && w.slots.sessions[slot].state == stateOpen {
 			if _, joined := w.pauses.addPausedSender(receiver, pausedSender{session: w.slots.sessions[slot].id, isLocal: true}); joined {
 				w.pauseSession(slot)
 			}

@@ -264,11 +264,22 @@ func (w *Worker) CallsWith(node route.NodeSlot) bool {
 func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	w.now = in.Now
 	w.effects = out
-	w.reset()
+	// Reclaim the memory of the previous step's effects.
+	if cap(w.arena) > maxReusedArenaBytes {
+		w.arena = nil
+	}
+	w.arena = w.arena[:0]
+	w.fanout.reset()
+	w.scratch.reset()
+	w.hooks.clearReports()
+	if w.transcoding.needsReset {
+		w.transcoding.reset()
+		w.fanout.sharedPayloads = nil
+	}
 	switch in.Kind {
 	case InMessage:
-		if slot, ok := w.slots.slotOfSender(in.Conn); ok {
-			w.onMessage(slot, in.Bytes)
+		if w.slots.isLastSender(in.Conn) || w.slots.findSender(in.Conn) {
+			w.onMessage(w.slots.lastSenderSlot, in.Bytes)
 		}
 	case InFrame:
 		w.onFrame(in.Node, in.Bytes)
@@ -364,21 +375,6 @@ func (w *Worker) onControlInput(in *Input) {
 	}
 }
 
-// reset reclaims the memory of the previous step's effects.
-func (w *Worker) reset() {
-	if cap(w.arena) > maxReusedArenaBytes {
-		w.arena = nil
-	}
-	w.arena = w.arena[:0]
-	w.fanout.reset()
-	w.scratch.reset()
-	w.hooks.clearReports()
-	if w.transcoding.needsReset {
-		w.transcoding.reset()
-		w.fanout.sharedPayloads = nil
-	}
-}
-
 func (w *Worker) emitEffect(e Effect) { w.effects = append(w.effects, e) }
 
 // newEffect appends an effect whose fields the caller sets in place. It is cheaper than emit, for the most frequent
@@ -400,7 +396,9 @@ func (w *Worker) newEffect(kind EffectKind) *Effect {
 func (w *Worker) send(slot uint32, at int, urgent bool) {
 	w.stats.Sent++
 	e := w.newEffect(FxSend)
-	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, w.arena[at:len(w.arena):len(w.arena)], urgent
+	e.Urgent = urgent
+	e.Conn = w.slots.receivers[slot].conn
+	e.Bytes = w.arena[at:len(w.arena):len(w.arena)]
 	if w.trafficMeter.IsLastReceiver(slot) {
 		w.trafficMeter.CountToLastReceiver(len(e.Bytes))
 	} else {
@@ -566,7 +564,7 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 		} else {
 			w.countReceived(slot, m.Type, len(msg))
 		}
-		if !w.chargeMessageToRateLimit(slot, m.Type) {
+		if !s.tryChargeToRateLimit(w.now, m.Type) && !w.chargeMessageToRateLimit(slot, m.Type) {
 			return
 		}
 		if len(msg) > s.role.maxRoleMessageBytes {
@@ -603,7 +601,7 @@ func (w *Worker) dispatchMessage(slot uint32, m *codec.Message) {
 			w.onPublish(slot, m)
 		}
 	case wamp.Call:
-		if (w.currentInput.isRedispatch || !w.handleAsChunk(slot, m)) && w.checkRequestID(slot, m) {
+		if w.slots.sessions[slot].isNewCallID(m.Request) || (w.currentInput.isRedispatch || !w.handleAsChunk(slot, m)) && w.checkRequestID(slot, m) {
 			w.onCall(slot, m)
 		}
 	case wamp.Yield:
@@ -655,6 +653,11 @@ func (w *Worker) checkRequestID(slot uint32, m *codec.Message) bool {
 		s.lastRequestID = m.Request
 	}
 	return true
+}
+
+// isNewCallID reports whether a CALL with this request id certainly starts a new call and passes checkRequestID.
+func (s *session) isNewCallID(id uint64) bool {
+	return id > s.lastProgressiveCallID && id <= wamp.MaxID && !s.realm.Strict
 }
 
 // failRequest responds to a request with ERROR. If text is empty, it uses the default text of the error URI.

@@ -201,7 +201,9 @@ func AppendMsgPackResultFast(dst []byte, req uint64, p *Payload) []byte {
 // and a payload. For speed, it grows dst once and then writes the bytes directly into it.
 func appendWithEmptyDetails(dst []byte, t wamp.MessageType, first, second uint64, p *Payload) []byte {
 	at := len(dst)
-	dst = slices.Grow(dst, maxEmptyDetailsHeadBytes+len(p.Raw))
+	if size := maxEmptyDetailsHeadBytes + len(p.Raw); size > cap(dst)-at {
+		return appendWithEmptyDetails(slices.Grow(dst, size), t, first, second, p)
+	}
 	head := (*[maxEmptyDetailsHeadBytes]byte)(dst[at : at+maxEmptyDetailsHeadBytes])
 	head[0], head[1] = 0x93+p.N, byte(t)
 	n := 2 + putMsgPackUint((*[9]byte)(head[2:]), first)
@@ -211,9 +213,9 @@ func appendWithEmptyDetails(dst []byte, t wamp.MessageType, first, second uint64
 	}
 	head[n] = 0x80
 	at += n + 1
-	dst = dst[:at+len(p.Raw)]
-	copy(dst[at:], p.Raw)
-	return dst
+	end := at + len(p.Raw)
+	copy(dst[at:end:end], p.Raw)
+	return dst[:end]
 }
 
 // maxEmptyDetailsHeadBytes is the maximum number of bytes that appendWithEmptyDetails writes before the payload.

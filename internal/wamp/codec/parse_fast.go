@@ -12,109 +12,92 @@ var fastPathHeadElementCounts = [128]uint8{wamp.Publish: 4, wamp.Call: 4, wamp.Y
 
 // parseFast is the fast path for the most frequent messages: a PUBLISH, CALL or YIELD in MessagePack, without options,
 // with a URI of fewer than 256 bytes, and with no payload or a list of 1 to 15 arguments. For any other message it
-// returns false, and Parse calls parseGeneral instead. Both functions give the same result for the messages that
+// returns false, possibly after changing m, and Parse calls parseGeneral instead. Both functions give the same result for the messages that
 // parseFast accepts.
 func (m *Message) parseFast(b []byte) bool {
+	b = b[:len(b):len(b)]
 	if len(b) < 4 || b[0]&0xf0 != 0x90 || b[1] >= 0x80 {
 		return false
 	}
-	headElements := fastPathHeadElementCounts[b[1]]
+	headElements := fastPathHeadElementCounts[b[1]&0x7f]
 	payloadElements := b[0]&0x0f - headElements
 	if headElements == 0 || payloadElements > 1 {
 		return false
 	}
-	request, i := readFastPathRequestID(b)
-	if !wamp.ValidID(request) || i >= len(b) || b[i] != 0x80 {
+	request, i := uint64(b[2]), 3
+	switch {
+	case request < 0x80:
+	case request == 0xcd && len(b) >= 5:
+		request, i = uint64(binary.BigEndian.Uint16(b[3:5])), 5
+	case request == 0xce && len(b) >= 7:
+		request, i = uint64(binary.BigEndian.Uint32(b[3:7])), 7
+	case request == 0xcc:
+		request, i = uint64(b[3]), 4
+	case request == 0xcf && len(b) >= 11:
+		request, i = binary.BigEndian.Uint64(b[3:11]), 11
+	default:
 		return false
 	}
-	dict := b[i : i+1 : i+1]
-	i++
-	var uri []byte
+	if !wamp.ValidID(request) || uint(i) >= uint(len(b)) || b[i] != 0x80 {
+		return false
+	}
+	uriStart, uriEnd := i+1, i+1
 	if headElements == 4 {
-		uri, i = readFastPathURI(b, i)
-		if uri == nil {
+		uriStart, uriEnd = locateShortString(b, i+1)
+		if uriEnd <= uriStart || uriEnd > len(b) {
 			return false
 		}
 	}
-	arguments := b[i:len(b):len(b)]
-	if payloadElements == 1 {
-		if len(arguments) == 0 || arguments[0] <= 0x90 || arguments[0] > 0x9f {
-			return false
-		}
-		if arguments[0] != 0x91 || !isSingleString(arguments[1:]) {
-			end, reason := validateMsgPackValues(b, i+1, uint64(b[i]&0x0f), 1)
-			if reason != "" || end != len(b) {
-				return false
-			}
-		}
-		m.Payload = Payload{N: 1, Raw: arguments}
-	} else if len(arguments) != 0 {
-		return false
-	} else {
-		m.Payload = Payload{}
-	}
+	// The fields are stored before any call, so that few values have to be saved around it.
+	arguments := b[uriEnd:]
 	m.Type, m.RequestType, m.Request, m.ID = wamp.MessageType(b[1]), 0, request, 0
-	m.URI, m.Dict, m.Pass = uri, dict, Passthrough{}
-	return true
+	m.Pass.N, m.Payload.N = 0, payloadElements
+	m.Dict, m.URI, m.Pass.Raw, m.Payload.Raw = b[i:i+1:i+1], nil, nil, arguments
+	if headElements == 4 {
+		m.URI = b[uriStart:uriEnd:uriEnd]
+		if !isValidUTF8(m.URI) {
+			return false
+		}
+		arguments = m.Payload.Raw
+	}
+	if m.Payload.N == 0 {
+		m.Payload.Raw = nil
+		return len(arguments) == 0
+	}
+	// A single string or byte string is the usual argument of applications that encode their own data.
+	if len(arguments) > 4 && arguments[0] == 0x91 {
+		switch arguments[1] {
+		case 0xd9:
+			return len(arguments) == 3+int(arguments[2]) && isValidUTF8(arguments[3:])
+		case 0xda:
+			return len(arguments) == 4+int(binary.BigEndian.Uint16(arguments[2:])) && isValidUTF8(arguments[4:])
+		case 0xc4:
+			return len(arguments) == 3+int(arguments[2])
+		case 0xc5:
+			return len(arguments) == 4+int(binary.BigEndian.Uint16(arguments[2:]))
+		}
+	}
+	return isShortMsgPackList(arguments)
 }
 
-// isSingleString reports whether b is exactly one valid MessagePack string or byte string with an 8-bit or 16-bit
-// length. That is the usual argument of applications that encode their own data. For other length formats it returns
-// false, and the caller uses validateMsgPackValues.
-func isSingleString(b []byte) bool {
-	if len(b) < 3 {
+// isShortMsgPackList reports whether b is exactly one valid MessagePack list of 1 to 15 values.
+func isShortMsgPackList(b []byte) bool {
+	if len(b) == 0 || b[0] <= 0x90 || b[0] > 0x9f {
 		return false
 	}
-	switch b[0] {
-	case 0xd9:
-		return len(b) == 2+int(b[1]) && isValidUTF8(b[2:])
-	case 0xda:
-		return len(b) == 3+int(binary.BigEndian.Uint16(b[1:])) && isValidUTF8(b[3:])
-	case 0xc4:
-		return len(b) == 2+int(b[1])
-	case 0xc5:
-		return len(b) == 3+int(binary.BigEndian.Uint16(b[1:]))
-	}
-	return false
+	end, reason := validateMsgPackValues(b, 1, uint64(b[0]&0x0f), 1)
+	return reason == "" && end == len(b)
 }
 
-// readFastPathRequestID reads the MessagePack unsigned integer at b[2], where a message has its request id. It returns 0 if another
-// type of value is there.
-func readFastPathRequestID(b []byte) (n uint64, end int) {
-	switch c := b[2]; {
-	case c < 0x80:
-		return uint64(c), 3
-	case c == 0xcc && len(b) >= 4:
-		return uint64(b[3]), 4
-	case c == 0xcd && len(b) >= 5:
-		return uint64(binary.BigEndian.Uint16(b[3:])), 5
-	case c == 0xce && len(b) >= 7:
-		return uint64(binary.BigEndian.Uint32(b[3:])), 7
-	case c == 0xcf && len(b) >= 11:
-		return binary.BigEndian.Uint64(b[3:]), 11
+// locateShortString returns the range of the content of the MessagePack string of up to 255 bytes at b[i]. The range is
+// empty for any other value, and it may extend past the end of b.
+func locateShortString(b []byte, i int) (start, end int) {
+	switch {
+	case i+1 >= len(b):
+	case b[i]&0xe0 == 0xa0:
+		return i + 1, i + 1 + int(b[i]&0x1f)
+	case b[i] == 0xd9:
+		return i + 2, i + 2 + int(b[i+1])
 	}
 	return 0, 0
-}
-
-// readFastPathURI reads a string of 1 to 255 bytes at b[i]. It returns nil for any other value.
-func readFastPathURI(b []byte, i int) (text []byte, end int) {
-	if i+1 >= len(b) {
-		return nil, 0
-	}
-	switch c := b[i]; {
-	case c&0xe0 == 0xa0:
-		end = i + 1 + int(c&0x1f)
-		i++
-	case c == 0xd9:
-		end = i + 2 + int(b[i+1])
-		i += 2
-	}
-	if end <= i || end > len(b) {
-		return nil, 0
-	}
-	text = b[i:end:end]
-	if !isValidUTF8(text) {
-		return nil, 0
-	}
-	return text, end
 }
