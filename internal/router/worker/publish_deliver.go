@@ -209,8 +209,11 @@ func (w *Worker) sendEvents(f *wire.Frame, realm *route.Realm, a *receiverGroup)
 		w.sendSharedEvents(f, realm, a, p, pass)
 		return
 	}
-	if a.serializer == wamp.MsgPack && e.Match == wamp.Exact && f.Flags&wire.FlagDisclose == 0 && f.From.Trust == 0 && pass.N == 0 {
+	hasNoDetails := e.Match == wamp.Exact && f.Flags&wire.FlagDisclose == 0 && f.From.Trust == 0 && pass.N == 0
+	if hasNoDetails && a.serializer == wamp.MsgPack {
 		w.arena = codec.AppendMsgPackEventFast(w.arena, e.ID, f.ID, p)
+	} else if hasNoDetails && a.serializer == wamp.JSON {
+		w.arena = codec.AppendJSONEventFast(w.arena, e.ID, f.ID, p)
 	} else {
 		w.setEventDetails(f, e.Match)
 		w.fanout.eventDetails.Passthrough = *pass

@@ -127,7 +127,7 @@ func openMessage(dst []byte, s wamp.Serializer, n int, t wamp.MessageType) []byt
 	case wamp.CBOR:
 		return appendCBORHead(append(dst, 0x80|byte(n)), 0, uint64(t))
 	}
-	return strconv.AppendUint(append(dst, '['), uint64(t), 10)
+	return appendDecimalUint(append(dst, '['), uint64(t))
 }
 
 // closeList ends a list that openMessage or openList began.
@@ -166,7 +166,7 @@ func appendUint(dst []byte, s wamp.Serializer, n uint64) []byte {
 	case wamp.CBOR:
 		return appendCBORHead(dst, 0, n)
 	}
-	return strconv.AppendUint(appendComma(dst), n, 10)
+	return appendDecimalUint(appendComma(dst), n)
 }
 
 func appendText[T ~string | ~[]byte](dst []byte, s wamp.Serializer, text T) []byte {

@@ -192,6 +192,16 @@ func AppendMsgPackEventFast(dst []byte, sub, pub uint64, p *Payload) []byte {
 	return appendWithEmptyDetails(dst, wamp.Event, sub, pub, p)
 }
 
+// AppendJSONEventFast is the fast path of AppendEvent for JSON and empty details.
+func AppendJSONEventFast(dst []byte, sub, pub uint64, p *Payload) []byte {
+	dst = appendDecimalUint(append(dst, "[36,"...), sub)
+	dst = appendDecimalUint(append(dst, ','), pub)
+	if p.N == 0 {
+		return append(dst, ",{}]"...)
+	}
+	return append(append(append(dst, ",{},"...), p.Raw...), ']')
+}
+
 // AppendMsgPackResultFast is the fast path of AppendResult for MessagePack and empty details.
 func AppendMsgPackResultFast(dst []byte, req uint64, p *Payload) []byte {
 	return appendWithEmptyDetails(dst, wamp.Result, req, 0, p)

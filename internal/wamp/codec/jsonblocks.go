@@ -85,10 +85,8 @@ func compactJSONLen(b []byte) int {
 			return 0
 		}
 		blocks := (n + jsonBlockBytes - 1) / jsonBlockBytes
-		for k, mask := range s.scalarStarts[:blocks] {
-			if mask != 0 && !allJSONScalarsValid(b[at+k*jsonBlockBytes:], mask) {
-				return 0
-			}
+		if !allJSONScalarsValid(b[at:], s.scalarStarts[:blocks]) {
+			return 0
 		}
 		if s.escapes != 0 {
 			for k, mask := range s.escapeStarts[:blocks] {
@@ -109,37 +107,53 @@ func compactJSONLen(b []byte) int {
 }
 
 // allJSONScalarsValid reports whether a valid JSON number or literal, followed by a comma or a closing bracket, starts at each
-// offset of b whose bit is set in starts. For speed, it checks numbers without an exponent inline.
-func allJSONScalarsValid(b []byte, starts uint64) bool {
-	for ; starts != 0; starts &= starts - 1 {
-		start := bits.TrailingZeros64(starts)
-		i := start
-		if b[i] == '-' {
-			i++
-		}
-		if uint(i) < uint(len(b)) && isDigit(b[i]) {
-			i++
-			if b[i-1] != '0' {
-				i = skipJSONDigits(b, i)
+// offset of b whose bit is set in the masks of its blocks. For speed, it checks literals and numbers without an exponent
+// inline.
+func allJSONScalarsValid(b []byte, startsByBlock []uint64) bool {
+	b = b[:len(b):len(b)]
+	for block, starts := range startsByBlock {
+		for ; starts != 0; starts &= starts - 1 {
+			start := block*jsonBlockBytes + bits.TrailingZeros64(starts)
+			i := start
+			if b[i] == '-' {
+				i++
 			}
-			if i < len(b)-1 && b[i] == '.' && isDigit(b[i+1]) {
-				i = skipJSONDigits(b, i+2)
+			switch {
+			case uint(i) < uint(len(b)) && isDigit(b[i]):
+				i++
+				if b[i-1] != '0' {
+					i = skipJSONDigits(b, i)
+				}
+				if i < len(b)-1 && b[i] == '.' && isDigit(b[i+1]) {
+					i = skipJSONDigits(b, i+2)
+				}
+			case len(b)-start <= len("false"):
+				i = len(b)
+			case string(b[start:start+4]) == "true" || string(b[start:start+4]) == "null":
+				i += 4
+			case string(b[start:start+5]) == "false":
+				i += 5
+			default:
+				return false
 			}
-			if isScalarTerminatorAt(b, i) {
-				continue
+			if !isScalarTerminatorAt(b, i) && !isValidJSONScalarAt(b, start) {
+				return false
 			}
-		}
-		var reason string
-		if b[start] <= '9' {
-			i, _, reason = scanJSONNumber(b, start)
-		} else {
-			_, _, i, reason = parseJSONLiteral(b, start)
-		}
-		if reason != "" || !isScalarTerminatorAt(b, i) {
-			return false
 		}
 	}
 	return true
+}
+
+// isValidJSONScalarAt is the check of allJSONScalarsValid for any scalar.
+func isValidJSONScalarAt(b []byte, start int) bool {
+	var end int
+	var reason string
+	if b[start] <= '9' {
+		end, _, reason = scanJSONNumber(b, start)
+	} else {
+		_, _, end, reason = parseJSONLiteral(b, start)
+	}
+	return reason == "" && isScalarTerminatorAt(b, end)
 }
 
 func isScalarTerminatorAt(b []byte, i int) bool {

@@ -98,7 +98,7 @@ func (p *Parser) Parse(s wamp.Serializer, frame []byte, m *Message) error {
 	if m.Options.Has != 0 {
 		m.Options = Options{}
 	}
-	if s == wamp.MsgPack && m.parseFast(frame) {
+	if s == wamp.MsgPack && m.parseFast(frame) || s == wamp.JSON && m.parseFastJSON(frame) {
 		return nil
 	}
 	err := p.parseGeneral(s, frame, m)

@@ -68,5 +68,66 @@ func FuzzBrief(f *testing.F) {
 	for _, x := range briefTexts {
 		f.Add(in(f, wamp.MsgPack, x.json))
 	}
-	f.Fuzz(func(t *testing.T, b []byte) { sameAsGrammar(t, b) })
+	for text := range fastJSONTexts {
+		f.Add([]byte(text))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		sameAsGrammar(t, b)
+		checkFastJSON(t, b)
+	})
+}
+
+// fastJSONTexts are JSON messages, and whether parseFastJSON accepts them.
+var fastJSONTexts = map[string]bool{
+	`[16,1,{},"a.b"]`: true,
+	`[48,9007199254740992,{},"` + longURI + `",["ü",-1]]` + "\n": true,
+	`[48,12,{},"a.b",[1],{"k":2}]`:                               true,
+	`[48,12,{},"a.b",[ ],{"k":2}]`:                               true,
+	`[48,12,{},"a.b",[1],{ }]`:                                   true,
+	`[70,200,{},[]]`:                                             true,
+	`[70,2,{}]`:                                                  true,
+	`[48,9007199254740993,{},"a.b"]`:                             false,
+	`[48,18446744073709551617,{},"a.b"]`:                         false,
+	`[48,01,{},"a.b"]`:                                           false,
+	`[48,1.0,{},"a.b"]`:                                          false,
+	`[48,1,{},"a\u002eb"]`:                                       false,
+	`[48,1,{},"a.b",null,{"k":2}]`:                               false,
+	`[48,1,{},"a.b",{"k":2}]`:                                    false,
+	`[48,1,{"timeout":1},"a.b"]`:                                 false,
+	`[70,1,{},[1],{},3]`:                                         false,
+}
+
+// Every truncation and every change of one byte is either declined, or parsed as parseGeneral does it.
+func TestParseFastJSON(t *testing.T) {
+	for text, want := range fastJSONTexts {
+		var m Message
+		if got := m.parseFastJSON([]byte(text)); got != want {
+			t.Errorf("%s: accepted is %v", text, got)
+		}
+		for at := range len(text) {
+			b := []byte(text)
+			checkFastJSON(t, b[:at])
+			for c := range 256 {
+				b[at] = byte(c)
+				checkFastJSON(t, b)
+			}
+		}
+	}
+}
+
+func checkFastJSON(t testing.TB, b []byte) {
+	var got, want Message
+	if !got.parseFastJSON(b) {
+		return
+	}
+	var p Parser
+	if err := p.parseGeneral(wamp.JSON, b, &want); err != nil {
+		t.Fatalf("%q is accepted, but: %v", b, err)
+	}
+	if err := p.CheckStrict(want.Type); err != nil {
+		t.Fatalf("%q is accepted, but: %v", b, err)
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("%q:\ngot  %+v\nwant %+v", b, got, want)
+	}
 }

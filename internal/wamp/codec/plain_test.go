@@ -18,6 +18,7 @@ func TestPlainMessages(t *testing.T) {
 			for _, b := range ids {
 				for _, x := range [][2][]byte{
 					{AppendMsgPackEventFast(before(), a, b, &p), AppendEvent(before(), wamp.MsgPack, a, b, &EventDetails{}, p)},
+					{AppendJSONEventFast(before(), a, b, &p), AppendEvent(before(), wamp.JSON, a, b, &EventDetails{}, p)},
 					{AppendMsgPackInvocationFast(before(), a, b, &p), AppendInvocation(before(), wamp.MsgPack, a, b, &InvocationDetails{}, p)},
 					{AppendMsgPackResultFast(before(), a, &p), AppendResultWithPassthrough(before(), wamp.MsgPack, a, false, Passthrough{}, p)},
 				} {
