@@ -29,15 +29,15 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 		return false
 	}
 	// The fast path writes a WebSocket frame of less than 64 KiB that fits into the arena and the outbox.
-	const maxHeaderBytes = 4
+	const headerBytes = 4
 	a := &l.arena
 	start := len(a.buf)
-	n := maxHeaderBytes + len(msg)
+	n := headerBytes + len(msg)
 	if c.encoding > encBinary || len(msg) >= 1<<16 || len(msg) > c.maxSendBytes ||
 		start+n > cap(a.buf) || start+n > arenaFlushBytes || c.queuedBytes+n > l.maxFastPathBytes {
 		return l.sendGeneral(c, msg, urgent)
 	}
-	header := (*[maxHeaderBytes]byte)(a.buf[start : start+maxHeaderBytes : start+n])
+	header := (*[headerBytes]byte)(a.buf[start : start+headerBytes : start+n])
 	header[0] = 0x80 | byte(ws.OpBinary)
 	if c.encoding == encText {
 		header[0] = 0x80 | byte(ws.OpText)

@@ -153,7 +153,7 @@ func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Ent
 	flags := w.slots.receivers[at].flags
 	if flags&resumableFlag != 0 {
 		if admitted, decided := w.admitResumableEvent(at, f, e.ID); decided {
-			if admitted {
+			if admitted && flags&outboxCongestedFlag != 0 {
 				w.applyBackpressure(at, f, slot, node)
 			}
 			return admitted

@@ -22,6 +22,10 @@ const (
 	// history has recorded them. Beyond that, each further publication pauses its session. The limit is per worker,
 	// because these publications outlive their sessions.
 	maxUnconfirmedHistoryEvents = 1 << 16
+	// maxSpareAckQueues and maxSpareAckQueueLength limit the number and the capacity of the queues that a worker holds for
+	// reuse.
+	maxSpareAckQueues      = 32
+	maxSpareAckQueueLength = 128
 )
 
 type ackKind uint8
@@ -53,6 +57,7 @@ type pendingAck struct {
 type ackQueue struct {
 	slot     uint32
 	list     []pendingAck
+	storage  []pendingAck // the whole array of which list is a part
 	isPaused bool
 	hasEnded bool
 }
@@ -60,9 +65,49 @@ type ackQueue struct {
 type ackQueues struct {
 	bySlot                map[uint32]*ackQueue
 	queuesInCreationOrder []*ackQueue
+	spareQueues           []*ackQueue // ended queues, for reuse
 	// The number of publications that have asked a per-topic history for a confirmation, and the number of
 	// confirmations received.
 	historyConfirmationsRequested, historyConfirmationsReceived uint64
+}
+
+// push appends an acknowledgement. It reuses the space of those that were sent.
+func (q *ackQueue) push(a *pendingAck) {
+	if n := len(q.list); n == cap(q.list) {
+		if 2*n >= len(q.storage) || len(q.storage) > max(8*n, maxSpareAckQueueLength) {
+			q.storage = make([]pendingAck, max(2*n, 1))
+		}
+		q.list = q.storage[:copy(q.storage, q.list)]
+	}
+	q.list = append(q.list, *a)
+}
+
+// open creates the queue of a session.
+func (s *ackQueues) open(slot uint32) *ackQueue {
+	var q *ackQueue
+	if last := len(s.spareQueues) - 1; last >= 0 {
+		q = s.spareQueues[last]
+		s.spareQueues = slices.Delete(s.spareQueues, last, last+1)
+	} else {
+		q = new(ackQueue)
+	}
+	*q = ackQueue{slot: slot, list: q.storage[:0], storage: q.storage}
+	if s.bySlot == nil {
+		s.bySlot = map[uint32]*ackQueue{}
+	}
+	s.bySlot[slot] = q
+	s.queuesInCreationOrder = append(s.queuesInCreationOrder, q)
+	return q
+}
+
+// removeEnded removes the queues that have ended, and saves some of them for reuse.
+func (s *ackQueues) removeEnded() {
+	s.queuesInCreationOrder = slices.DeleteFunc(s.queuesInCreationOrder, func(q *ackQueue) bool {
+		if q.hasEnded && len(s.spareQueues) < maxSpareAckQueues && len(q.storage) <= maxSpareAckQueueLength {
+			s.spareQueues = append(s.spareQueues, q)
+		}
+		return q.hasEnded
+	})
 }
 
 // acknowledgePublication sends the PUBLISHED for the publication in f, or queues it.
@@ -116,13 +161,9 @@ func (w *Worker) sendOrQueueAck(slot uint32, a *pendingAck) {
 			w.sendAck(slot, a)
 			return
 		}
-		if w.recovery.ackQueues.bySlot == nil {
-			w.recovery.ackQueues.bySlot = map[uint32]*ackQueue{}
-		}
-		q = &ackQueue{slot: slot}
-		w.recovery.ackQueues.bySlot[slot], w.recovery.ackQueues.queuesInCreationOrder = q, append(w.recovery.ackQueues.queuesInCreationOrder, q)
+		q = w.recovery.ackQueues.open(slot)
 	}
-	q.list = append(q.list, *a)
+	q.push(a)
 	if a.syncDeadline != 0 {
 		w.scheduleStoreTick(a.syncDeadline)
 	}
@@ -165,7 +206,7 @@ func (w *Worker) sendReadyAcks() {
 			if a.kind == ackGoodbye && len(q.list) > 0 {
 				// The session has published more since its GOODBYE was queued. Move the GOODBYE to the end of the queue
 				// and stop reading from the session, so that every accepted publication is acknowledged first.
-				q.list = append(q.list, a)
+				q.push(&a)
 				w.pauseForAcks(q)
 				continue
 			}
@@ -182,7 +223,7 @@ func (w *Worker) sendReadyAcks() {
 			w.scheduleStoreTick(q.list[0].syncDeadline)
 		}
 	}
-	w.recovery.ackQueues.queuesInCreationOrder = slices.DeleteFunc(w.recovery.ackQueues.queuesInCreationOrder, func(q *ackQueue) bool { return q.hasEnded })
+	w.recovery.ackQueues.removeEnded()
 }
 
 func (w *Worker) dropAcks(slot uint32) {

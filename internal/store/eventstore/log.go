@@ -34,8 +34,8 @@ func (r *publicationRecord) memoryBytes() int { return len(r.frame) + recordOver
 // replayBuffer is the replay buffer of one subscription. It holds all of the subscription's records that are numbered above
 // evictedUpTo.
 type replayBuffer struct {
-	key         uint64
-	records     []*publicationRecord
+	key uint64
+	recordQueue
 	bytes       int
 	evictedUpTo timedPublicationNumber
 
@@ -62,12 +62,14 @@ type publicationLog struct {
 	replicasContainedInCopy []uint64
 
 	buffers            map[uint64]*replayBuffer
-	records            []*publicationRecord // all records, ordered by number; evicted ones stay until compact removes them
-	evictedRecordCount int                  // the number of evicted entries in records
-	emptyBuffers       []emptyBufferEntry   // the buffers without records, in the order in which they became empty
+	lastUsedBuffer     *replayBuffer      // the latest result of getOrCreateBuffer; may be nil
+	recordQueue                           // all records, ordered by number; evicted ones stay until compact removes them
+	evictedRecordCount int                // the number of evicted entries in records
+	emptyBuffers       []emptyBufferEntry // the buffers without records, in the order in which they became empty
 	bytes              int
 	realmMemoryShares  *bufferShares // the memory accounting per realm, which all logs of the Store share
 	replicaSenders     []*replicaSender
+	spares             spareMemory
 	// createdAt and updatedAt are when a replica received its first and its last batch of this log.
 	createdAt, updatedAt int64
 }
@@ -87,6 +89,9 @@ func newLog(source wire.Source, shares *bufferShares) *publicationLog {
 }
 
 func (l *publicationLog) getOrCreateBuffer(key uint64) *replayBuffer {
+	if b := l.lastUsedBuffer; b != nil && b.key == key {
+		return b
+	}
 	b := l.buffers[key]
 	if b == nil {
 		b = &replayBuffer{key: key, evictedUpTo: l.deletedBuffersLostUpTo, log: l, realmMemoryShare: l.realmMemoryShares.shareOfRealm("")}
@@ -94,6 +99,7 @@ func (l *publicationLog) getOrCreateBuffer(key uint64) *replayBuffer {
 		l.buffers[key] = b
 		l.bytes += bufferOverheadBytes
 	}
+	l.lastUsedBuffer = b
 	return b
 }
 
@@ -106,15 +112,14 @@ func (l *publicationLog) append(at timedPublicationNumber, frame []byte, keys []
 		}
 		return
 	}
-	r := &publicationRecord{timedPublicationNumber: at, frame: slices.Clone(frame)}
-	r.buffers = r.inlineBuffers[:0]
+	r := l.spares.newRecord(at, frame)
 	for _, key := range keys {
 		if b := l.getOrCreateBuffer(key); b.evictedUpTo.number < at.number && !slices.Contains(r.buffers, b) {
 			if len(b.records) == 0 {
 				b.markNonEmpty(frame)
 			}
 			r.buffers = append(r.buffers, b)
-			b.records = append(b.records, r)
+			b.pushRecord(r)
 			b.bytes += r.memoryBytes()
 			b.realmMemoryShare.usedAmount += r.memoryBytes()
 		}
@@ -123,7 +128,7 @@ func (l *publicationLog) append(at timedPublicationNumber, frame []byte, keys []
 	if r.refCount == 0 {
 		return
 	}
-	l.records = append(l.records, r)
+	l.pushRecord(r)
 	l.bytes += r.memoryBytes()
 	for _, b := range r.buffers {
 		for b.bytes > limit && len(b.records) > 1 {
@@ -139,8 +144,7 @@ func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber)
 	}
 	b.evictedUpTo = upTo
 	for len(b.records) > 0 && b.records[0].number <= upTo.number {
-		r := b.records[0]
-		b.records[0], b.records = nil, b.records[1:]
+		r := b.popRecord()
 		b.bytes -= r.memoryBytes()
 		l.realmMemoryShares.releaseAmount(b.realmMemoryShare, r.memoryBytes())
 		if len(b.records) == 0 {
@@ -149,12 +153,12 @@ func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber)
 		r.refCount--
 		if r.refCount == 0 {
 			l.bytes -= r.memoryBytes()
-			r.frame = nil
+			l.spares.releaseFrame(r)
 			l.evictedRecordCount++
 		}
 	}
 	if len(b.records) == 0 {
-		b.records = nil
+		b.recordQueue = recordQueue{}
 		l.emptyBuffers = append(l.emptyBuffers, emptyBufferEntry{b, upTo.number})
 		if len(l.emptyBuffers) > 2*len(l.buffers)+minEmptyBuffersToPrune { // each buffer has at most one valid entry, so most entries are outdated
 			l.emptyBuffers = slices.DeleteFunc(l.emptyBuffers, emptyBufferEntry.isOutdated)
@@ -170,7 +174,7 @@ func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber)
 // removes all evicted ones.
 func (l *publicationLog) removeEvictedRecords() {
 	for len(l.records) > 0 && l.records[0].frame == nil {
-		l.records[0], l.records = nil, l.records[1:]
+		l.spares.releaseRecord(l.popRecord())
 		l.evictedRecordCount--
 	}
 	if l.evictedRecordCount > len(l.records)/2 {
@@ -178,7 +182,7 @@ func (l *publicationLog) removeEvictedRecords() {
 		l.evictedRecordCount = 0
 	}
 	if len(l.records) == 0 {
-		l.records = nil
+		l.recordQueue, l.spares = recordQueue{}, spareMemory{}
 	}
 }
 
@@ -189,8 +193,9 @@ func (l *publicationLog) evictOldest() {
 		return
 	}
 	r := l.records[0]
-	for _, b := range r.buffers {
-		l.evictUpTo(b, r.timedPublicationNumber)
+	// The last eviction releases the record, so the loop ends as soon as it has no frame.
+	for i := 0; r.frame != nil; i++ {
+		l.evictUpTo(r.buffers[i], r.timedPublicationNumber)
 	}
 }
 
@@ -200,6 +205,7 @@ func (l *publicationLog) deleteOldestEmptyBuffer() {
 	if !e.isOutdated() {
 		l.deletedBuffersLostUpTo.advanceTo(e.replayBuffer.evictedUpTo)
 		delete(l.buffers, e.key)
+		l.lastUsedBuffer = nil
 		l.bytes -= bufferOverheadBytes
 		l.realmMemoryShares.releaseAmount(e.realmMemoryShare, bufferOverheadBytes)
 	}
@@ -244,10 +250,18 @@ func (l *publicationLog) lostUpTo(key uint64) timedPublicationNumber {
 	return l.deletedBuffersLostUpTo
 }
 
+func (l *publicationLog) hasRecordAfter(n uint64) bool {
+	return len(l.records) > 0 && l.records[len(l.records)-1].number > n
+}
+
 // recordsAfter returns the records numbered above n.
 func recordsAfter(records []*publicationRecord, n uint64) []*publicationRecord {
 	if len(records) == 0 || records[len(records)-1].number <= n {
 		return nil
+	}
+	// Numbers are distinct, which limits how many records can follow n. Replication usually needs only the last few.
+	if limit := records[len(records)-1].number - n; limit < uint64(len(records)) {
+		records = records[len(records)-int(limit):]
 	}
 	return records[sort.Search(len(records), func(i int) bool { return records[i].number > n }):]
 }

@@ -1,6 +1,7 @@
 package eventstore
 
 import (
+	"encoding/binary"
 	"slices"
 	"testing"
 
@@ -74,4 +75,26 @@ func TestLogAgainstAList(t *testing.T) {
 			},
 		})
 	})
+}
+
+// A log whose buffers are full reuses the memory of the records that it evicts, and still holds the right frames.
+func TestFullLogDoesNotAllocate(t *testing.T) {
+	l := newLog(wire.Source{}, new(bufferShares))
+	frame := make([]byte, 200)
+	appendEvents := func() {
+		for range 1000 {
+			l.latestNumber++
+			binary.BigEndian.PutUint64(frame, l.latestNumber)
+			l.append(timedPublicationNumber{number: l.latestNumber}, frame, []uint64{l.latestNumber % 3}, 20_000)
+		}
+	}
+	appendEvents()
+	if n := testing.AllocsPerRun(5, appendEvents); n != 0 {
+		t.Errorf("1,000 events take %v allocations", n)
+	}
+	for _, r := range l.records {
+		if r.frame != nil && binary.BigEndian.Uint64(r.frame) != r.number {
+			t.Fatalf("record %d has the frame %x", r.number, r.frame)
+		}
+	}
 }

@@ -102,6 +102,9 @@ func (c *sourceCursor) setSkipUpTo(id, number uint64) {
 
 // HasSubscription reports whether the reader delivers a subscription.
 func (r *SessionReader) HasSubscription(id uint64) bool {
+	if len(r.subscriptions) > 0 && r.subscriptions[0].id == id { // saves the lookup for a session with one subscription
+		return true
+	}
 	_, ok := r.subscriptionIndexByID[id]
 	return ok
 }

@@ -125,7 +125,7 @@ func (s *Store) replicateNewRecords() {
 
 func (s *Store) sendReplicationBatches(l *publicationLog) {
 	for _, f := range l.replicaSenders {
-		if o := s.nodesByID[f.replicaNodeID]; f.isIdle() && o.Up && (f.mustSendBatch || len(f.buffersWithUnsentLoss) > 0 || recordsAfter(l.records, f.sentUpTo) != nil) {
+		if o := s.nodesByID[f.replicaNodeID]; f.isIdle() && o.Up && (f.mustSendBatch || len(f.buffersWithUnsentLoss) > 0 || l.hasRecordAfter(f.sentUpTo)) {
 			s.sendReplicationBatch(l, f, o)
 		}
 	}
@@ -252,7 +252,7 @@ func (s *Store) storeReplicationBatch(c *publicationLog, d *messageDecoder) {
 			c.evictUpTo(c.getOrCreateBuffer(key), lost)
 		}
 	}
-	var keys []uint64
+	keys := make([]uint64, 0, 8) // on the stack
 	for n := d.readCount(); n > 0; n = d.readCount() {
 		for keys = keys[:0]; n > 0; n-- {
 			keys = append(keys, d.readID())

@@ -144,7 +144,7 @@ func (r *SessionReader) restoreSeenEvents(p *Position, seen []SeenEvent) {
 
 func (r *SessionReader) restoreFromPosition(p *Position) {
 	s := r.store
-	r.onceStreams.byID = p.onceStreams
+	r.onceStreams.byID, r.onceStreams.lastUsed = p.onceStreams, nil
 	issuedAt := s.now
 	if o := s.nodesByID[p.issuerNodeID]; o != nil {
 		issuedAt = o.Started + p.issuerUptime

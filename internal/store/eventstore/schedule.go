@@ -31,16 +31,22 @@ type positionSchedule struct {
 
 // countEvent records a delivered event, and reports whether a position has just become due.
 func (x *positionSchedule) countEvent(bytes int) bool {
-	before := x.isDue()
 	x.eventsSinceLastPosition++
 	x.bytesSinceLastPosition += bytes
-	return !before && x.isDue()
+	if x.eventsSinceLastPosition < eventsBetweenPositions && x.bytesSinceLastPosition < bytesBetweenPositions {
+		return false
+	}
+	return x.isDue() && !x.isDueAfter(x.eventsSinceLastPosition-1, x.bytesSinceLastPosition-bytes)
 }
 
 // isDue reports whether enough events or bytes were delivered to send the next position. A large position is sent less
 // often, to bound its share of the traffic.
 func (x *positionSchedule) isDue() bool {
-	return x.eventsSinceLastPosition >= min(max(eventsBetweenPositions, x.lastPositionBytes/16), maxEventsBetweenPositions) || x.bytesSinceLastPosition >= max(bytesBetweenPositions, 16*x.lastPositionBytes)
+	return x.isDueAfter(x.eventsSinceLastPosition, x.bytesSinceLastPosition)
+}
+
+func (x *positionSchedule) isDueAfter(events, bytes int) bool {
+	return events >= min(max(eventsBetweenPositions, x.lastPositionBytes/16), maxEventsBetweenPositions) || bytes >= max(bytesBetweenPositions, 16*x.lastPositionBytes)
 }
 
 func (r *SessionReader) sendPositionIfDue() {

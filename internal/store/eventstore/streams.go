@@ -36,6 +36,9 @@ type onceStreamState struct {
 // onceStreamStates are a reader's x_once streams.
 type onceStreamStates struct {
 	byID map[uint64]*onceStreamState
+	// lastUsed is the latest result of getOrCreate, which byID holds under lastUsedID. It may be nil.
+	lastUsed   *onceStreamState
+	lastUsedID uint64
 	// blockingSources holds the sources whose earlier publications block publications from other sources.
 	blockingSources map[wire.Source]*dependencyWait
 	// verdict caches the decision for the publication with the serial number cachedVerdictSerial, so that all subscriptions
@@ -69,18 +72,24 @@ func (t *onceStreamStates) getOrCreate(id uint64, s *Store) *onceStreamState {
 		}
 		t.byID[id] = x
 	}
-	x.lastUsedAt = s.now
+	t.lastUsed, t.lastUsedID = x, id
 	return x
 }
 
 // idsByRecency returns the ids of the streams, the most recently used first.
 func (t *onceStreamStates) idsByRecency() []uint64 {
-	return slices.SortedFunc(maps.Keys(t.byID), func(a, b uint64) int {
+	ids := make([]uint64, 0, len(t.byID))
+	for id := range t.byID {
+		ids = append(ids, id)
+	}
+	slices.SortFunc(ids, func(a, b uint64) int {
 		return cmp.Or(cmp.Compare(t.byID[b].lastUsedAt, t.byID[a].lastUsedAt), cmp.Compare(a, b))
 	})
+	return ids
 }
 
 func (t *onceStreamStates) removeExpired(now int64) {
+	t.lastUsed = nil
 	maps.DeleteFunc(t.byID, func(_ uint64, x *onceStreamState) bool { return now-x.lastUsedAt > onceStreamRetention })
 	maps.DeleteFunc(t.blockingSources, func(_ wire.Source, d *dependencyWait) bool { return now-d.lastCheckedAt > onceDependencyTimeout })
 }
@@ -97,7 +106,11 @@ func (r *SessionReader) cachedVerdict(f *wire.Frame) deliveryVerdict {
 
 func (r *SessionReader) computeVerdict(f *wire.Frame) deliveryVerdict {
 	o := &f.Once
-	x := r.onceStreams.getOrCreate(o.Stream, r.store)
+	x := r.onceStreams.lastUsed
+	if x == nil || r.onceStreams.lastUsedID != o.Stream {
+		x = r.onceStreams.getOrCreate(o.Stream, r.store)
+	}
+	x.lastUsedAt = r.store.now
 	if o.N <= x.highestDeliveredSeq {
 		if o.N > x.skippedAfter && o.N <= x.skippedUpTo {
 			return arrivedOutOfOrder
