@@ -25,7 +25,7 @@
 //
 // Conflicts. The log decides: the second registration of a procedure with one owner is refused on all nodes alike,
 // so there are no claims, verdicts or standbys. The log alone does not guarantee a single owner, though: a node that
-// is cut off keeps serving its callees while the majority purges its rows and grants their procedures again. It
+// is cut off keeps serving its callees while the majority frees their procedures and grants them again. It
 // revokes them only when it comes back. raft-lease closes that gap (see lease.go).
 //
 // options.x_barrier. All nodes that messages go to are asked whether they have applied the entry. The answer to the
@@ -39,7 +39,8 @@
 // cluster, which then takes it in. The leader adds each member that membership tells of as a non-voter. Its first
 // entry, which it can write and apply only with all that came before, makes it ready for clients and, as long as
 // there are fewer than --voters (3 or 5), a voter. A dead voter loses its vote when another can have it, a dead
-// non-voter at once. The leader purges a node's rows on the word of membership that the product takes too. The log
+// non-voter at once. When membership, which the product uses too, reports a node as dead, the leader frees its
+// single-owner procedures, and purges its other rows 30 s later. The log
 // is in memory: a server is a life of a node, and who comes back is another server.
 //
 // raft-paper is a re-implementation of the 2019 design of Autobahnkreuz, as its paper and code describe it, not that

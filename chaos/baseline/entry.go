@@ -11,7 +11,7 @@ type kind byte
 const (
 	change kind = iota + 1 // a node's elements come and go, in order; with none it says that the node is there
 	purge                  // all elements of a node's life go
-	expire                 // the single-owner registrations of a node's life go, because its lease has expired
+	expire                 // the single-owner registrations of a node's life go
 )
 
 // batchMax is how many changes one entry holds at most: what waits, as a rule.

@@ -84,30 +84,6 @@ func (r *replicator) enforceLease(now time.Time) {
 	}
 }
 
-// removal returns the entry that removes rows of another node, or nil if none is due. With leases, the entry names the
-// node's last known entry, so it has no effect if a renewal overtakes it.
-func (r *replicator) removal(name string, now time.Time) *entry {
-	x := r.table.nodes[name]
-	if x == nil || len(x.elements) == 0 {
-		return nil
-	}
-	alive := r.members[name].alive
-	switch {
-	case r.leases == nil && !alive:
-		return &entry{kind: purge, node: name, epoch: x.epoch}
-	case r.leases == nil || !r.leases.expired(name, now):
-		return nil
-	case !alive:
-		return &entry{kind: purge, node: name, epoch: x.epoch, seq: x.seq}
-	}
-	for element := range x.elements {
-		if isExclusive(element) {
-			return &entry{kind: expire, node: name, epoch: x.epoch, seq: x.seq}
-		}
-	}
-	return nil
-}
-
 // isExclusive reports whether the element is the registration of a single-owner procedure.
 func isExclusive(element string) bool {
 	e, err := wire.ParseElement(element)

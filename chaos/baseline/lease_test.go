@@ -83,3 +83,24 @@ func TestLeaseExpiry(t *testing.T) {
 		}
 	}
 }
+
+// A dead node loses its procedure at once, but keeps its subscriptions for a while, so that its events are still buffered.
+func TestRemovalWithoutLeases(t *testing.T) {
+	died := time.Now()
+	r := &replicator{table: newTable(), members: map[string]member{"n1": {since: died}}}
+	r.table.apply(&entry{kind: change, node: "n1", epoch: 1, seq: 1, ops: []op{
+		{true, string(wire.AppendRegistration(nil, &wire.Element{Realm: "realm1", URI: "exclusive", Session: 1, Invoke: wamp.Single}))},
+		{true, string(wire.AppendInterest(nil, "realm1", wamp.Exact, "topic"))},
+	}})
+	for _, step := range []struct {
+		after time.Duration
+		rows  int
+	}{{0, 1}, {purgeAfter / 2, 1}, {purgeAfter, 0}} {
+		if e := r.removal("n1", died.Add(step.after)); e != nil {
+			r.table.apply(e)
+		}
+		if rows := len(r.table.nodes["n1"].elements); rows != step.rows || len(r.table.owned) != 0 {
+			t.Errorf("after %v: %d rows and %d procedures", step.after, rows, len(r.table.owned))
+		}
+	}
+}

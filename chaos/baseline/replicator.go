@@ -97,7 +97,8 @@ type batch struct {
 type member struct {
 	place
 	alive bool
-	free  bool // it has said that it is in no cluster
+	since time.Time // of the last membership event
+	free  bool      // it has said that it is in no cluster
 }
 
 // Propose implements cluster.Replicator.
@@ -410,7 +411,7 @@ func (r *replicator) Member(name, tag string, alive bool) {
 	if r.members[name].place != p {
 		r.dismiss(name)
 	}
-	r.members[name] = member{place: p, alive: alive}
+	r.members[name] = member{place: p, alive: alive, since: time.Now()}
 	r.journal.meet(name, p, alive)
 	if r.founds && alive {
 		r.askWhetherFree(name, p)

@@ -101,6 +101,18 @@ func (t *table) clear(node string, r *rows) (out []op) {
 	return out
 }
 
+// ownsExclusive reports whether the node has a single-owner registration.
+func (t *table) ownsExclusive(node string) bool {
+	for _, owners := range t.owned {
+		for o, invoke := range owners {
+			if o.node == node && invoke == wamp.Single {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // dropExclusive removes a node's single-owner registrations.
 func (t *table) dropExclusive(node string, r *rows) (out []op) {
 	for _, x := range slices.Sorted(maps.Keys(r.elements)) {

@@ -91,6 +91,36 @@ func (r *replicator) nextJob(servers []server) (job, bool) {
 	return job{}, false
 }
 
+// purgeAfter is how long a dead node keeps its subscriptions. Until then its events are buffered, as in the product.
+const purgeAfter = 30 * time.Second
+
+// removal returns the entry that removes rows of another node, or nil if none is due. A node loses its single-owner
+// procedures when its lease has expired or, without leases, when membership reports it as dead. With leases, the entry
+// names the node's last known entry, so it has no effect if a renewal overtakes it.
+func (r *replicator) removal(name string, now time.Time) *entry {
+	x, m := r.table.nodes[name], r.members[name]
+	if x == nil || len(x.elements) == 0 {
+		return nil
+	}
+	e := &entry{node: name, epoch: x.epoch}
+	lost := !m.alive
+	if r.leases != nil {
+		e.seq = x.seq
+		lost = r.leases.expired(name, now)
+	}
+	switch {
+	case !lost:
+		return nil
+	case !m.alive && (r.style.flood || now.Sub(m.since) >= purgeAfter):
+		e.kind = purge
+	case r.table.ownsExclusive(name):
+		e.kind = expire
+	default:
+		return nil
+	}
+	return e
+}
+
 // caughtUp says that the server has written an entry of its life, which it could not before it had all that came before.
 func (r *replicator) caughtUp(s *server) bool {
 	x := r.table.nodes[s.name]
