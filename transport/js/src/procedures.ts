@@ -48,6 +48,8 @@ export class Procedures {
   #procedures = new Set<Procedure>();
   /** Proves to the router that a registration of an earlier session belongs to this client. */
   #ownerToken = randomToken();
+  /** The URIs of the procedures that were lost with a connection, while their first new REGISTER is in flight. */
+  #restoring = new Set<string>();
 
   constructor(host: Host) {
     this.#host = host;
@@ -55,6 +57,11 @@ export class Procedures {
 
   get hasResumable(): boolean {
     return [...this.#procedures].some((procedure) => procedure.isResumable);
+  }
+
+  /** Reports whether a call has to wait, because it would find no callee if it overtook the session's own registration. */
+  isRestoring(uri: string): boolean {
+    return this.#restoring.has(uri);
   }
 
   /** Registers a procedure, and returns the object that the application holds. */
@@ -84,6 +91,10 @@ export class Procedures {
 
   /** Registers all procedures on a new connection, and retries after any refusal. */
   restore(connection: Connection): Promise<unknown> {
+    // During a drain, the previous connection still serves the calls.
+    const lost = [...this.#procedures].filter((procedure) => procedure.connection?.closeReason);
+    const restoring = new Set(lost.map(({uri}) => uri));
+    this.#restoring = restoring;
     const register = async (procedure: Procedure) => {
       if (!this.#procedures.has(procedure)) return;
       try {
@@ -92,6 +103,8 @@ export class Procedures {
         // Without x_owner, the session that the client is leaving has to give the procedure up first.
         if (uriOf(e) === "wamp.error.procedure_already_exists") await this.#unregister(procedure);
         throw e;
+      } finally {
+        if (restoring.delete(procedure.uri)) this.#host.requests.flush();
       }
       if (!this.#procedures.has(procedure)) await this.#unregister(procedure);
     };

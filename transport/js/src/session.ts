@@ -179,7 +179,7 @@ export class Session implements api.Session {
   async call(procedure: string, args: unknown[] = [], ...rest: unknown[]): Promise<any> {
     const options = callOptions.parse(rest[0], rest[1]);
     const uri = parseString("the procedure", procedure);
-    if (!changesTestaments(uri)) return call(this.#host, uri, args, options, {});
+    if (!changesTestaments(uri)) return call(this.#host, uri, args, options, {isReady: () => !this.#procedures.isRestoring(uri)});
     // Like publications, changes to the testaments wait until a draining connection has handed over.
     return call(this.#host, uri, args, options, {
       isReady: () => this.#mayPublish(),

@@ -125,3 +125,34 @@ test("the new name of an anonymous client is not another user", async (t) => {
   await until(() => session.details.authid !== authid);
   assert(session.statuses.every(({error}) => !error));
 });
+
+test("a call of the session's own procedure waits until that is registered again", async (t) => {
+  const proxy = await Proxy.start(t);
+  const session = await open(t, {url: proxy.url, serializer: "json"});
+  const uri = uniqueUri();
+  await session.register(uri, () => "served");
+
+  // One node confirms a registration before it reads the next message, but a cluster does not. So check the order on the wire.
+  /** @type {string[]} */
+  const order = [];
+  const {send} = WebSocket.prototype;
+  t.mock.method(WebSocket.prototype, "send", /** @this {WebSocket} @param {string} data */ function (data) {
+    const [type, request, , procedure] = JSON.parse(data);
+    if (procedure === uri && type === 48) order.push("CALL");
+    if (procedure === uri && type === 64) {
+      const {onmessage} = this;
+      this.onmessage = (event) => {
+        if (event.data.startsWith(`[65,${request},`)) order.push("REGISTERED");
+        onmessage?.call(this, event);
+      };
+    }
+    send.call(this, data);
+  });
+
+  proxy.down();
+  await until(() => session.losses());
+  const result = session.call(uri);
+  proxy.up = true;
+  assert.equal(await result, "served");
+  assert.deepEqual(order, ["REGISTERED", "CALL"]);
+});
