@@ -48,6 +48,7 @@ var displayNames = strings.NewReplacer(
 	"processor time for it", "CPU time to converge",
 
 	// Resources and load.
+	"lost or never published", "delivery rate below the due rate",
 	"processor time per node", "CPU use per node",
 	"processor time", "CPU time",
 	"processors of the clients were busy", "client CPU use",

@@ -23,6 +23,7 @@ type section struct {
 var ownerItems = []item{
 	{label: "the majority grants the procedure again after", id: ownerScenario, figure: "procedure granted again after"},
 	{label: "both owners answer calls for", id: ownerScenario, figure: "both owners answer"},
+	{label: "of that, after the partition has ended", id: ownerScenario, figure: "both owners answer after the heal"},
 	{label: "the majority's calls fail for", id: ownerScenario, figure: "other side: call outage"},
 	{label: "the minority's calls fail for", id: ownerScenario, figure: "owner side: call outage"},
 	{label: "a new procedure is granted on both sides (1: yes)", id: ownerScenario, figure: "new procedure granted on both sides"},
@@ -34,6 +35,7 @@ var minorityItems = []item{
 	{label: "SUBSCRIBE times out", id: ownerScenario, figure: "owner side: SUBSCRIBE timeout"},
 	{label: "median time until the error", id: ownerScenario, figure: "owner side: SUBSCRIBE error p50"},
 	{label: "existing subscriptions: own side's events within 1 s", id: ownerScenario, figure: "owner side: events same side, within 1 s"},
+	{label: "existing subscriptions: other side's events within 1 s", id: ownerScenario, figure: "owner side: events across, within 1 s"},
 	{label: "existing subscriptions: other side's events by the end of the run", id: ownerScenario, figure: "owner side: events across, by the end"},
 }
 
@@ -42,12 +44,14 @@ var otherFaultItems = []item{
 	{label: "no majority: calls on the owner's side fail for", id: noMajorityScenario, figure: "owner side: call outage"},
 	{label: "no majority: calls on the other side fail for", id: noMajorityScenario, figure: "other side: call outage"},
 	{label: "no majority: both owners answer calls for", id: noMajorityScenario, figure: "both owners answer"},
+	{label: "leader cut off: SUBSCRIBE accepted", id: leaderScenario, figure: "other side: SUBSCRIBE accepted"},
 	{label: "leader cut off: slowest SUBSCRIBE", id: leaderScenario, figure: "other side: SUBSCRIBE accepted max"},
 	{label: "leader cut off: calls fail for", id: leaderScenario, figure: "other side: call outage"},
 }
 
 var latencyItems = []item{
 	{label: "plain: median time until SUBSCRIBED", id: latencyScenario, figure: "plain: SUBSCRIBED p50"},
+	{label: "plain: the same on the leader", id: latencyScenario, figure: "plain: SUBSCRIBED p50 on the leader"},
 	{label: "plain: events missed right afterwards", id: latencyScenario, figure: "plain: missed right after SUBSCRIBED"},
 	{label: "`x_barrier`: median time until SUBSCRIBED", id: latencyScenario, figure: "barrier: SUBSCRIBED p50"},
 	{label: "`x_barrier`: the same on the leader", id: latencyScenario, figure: "barrier: SUBSCRIBED p50 on the leader"},
@@ -74,5 +78,5 @@ func (b *Book) capacity() *Sheet {
 			items = append(items, item{label: fmt.Sprintf("%s, %s", bound, plural(t.Nodes, "node")), id: capacityScenario, figure: bound, nodes: t.Nodes})
 		}
 	}
-	return b.sheet("sessions per second", items)
+	return b.sheet("sessions per second, extrapolated from CPU time", items)
 }

@@ -173,9 +173,9 @@ func scaling(ctx context.Context, l *lab) error {
 }
 
 // timed publications of clients that are all subscribed, as in the paper.
-func (l *lab) literal(ctx context.Context, clients int, rate float64) error {
+func (l *lab) literal(ctx context.Context, clients int, rate float64, duration time.Duration) error {
 	r, cpu, err := l.load(ctx, bench.Config{
-		Flow: bench.PubSub, Senders: clients, Receivers: clients, Topics: 1, Rate: rate * float64(clients), Duration: l.cell.For,
+		Flow: bench.PubSub, Senders: clients, Receivers: clients, Topics: 1, Rate: rate * float64(clients), Duration: duration,
 	}, -1, -1)
 	if err != nil {
 		return err
@@ -183,6 +183,7 @@ func (l *lab) literal(ctx context.Context, clients int, rate float64) error {
 	l.figure("events due per second", rate*float64(clients*clients), "1/s", 0)
 	l.figure("events delivered per second", r.ReceivedRate, "1/s", int(r.Received))
 	l.figure("lost or never published", max(0, 100*(1-r.ReceivedRate/(rate*float64(clients*clients)))), "%", int(r.Sent))
+	l.figure("lost", float64(r.Lost), "", int(r.Sent))
 	l.perCPU("events per CPU second", r.ReceivedRate, cpu)
 	l.figure("delivery p50", r.Latency.P50/1e3, "ms", int(r.Latency.Count))
 	l.figure("delivery p99", r.Latency.P99/1e3, "ms", int(r.Latency.Count))
@@ -191,10 +192,11 @@ func (l *lab) literal(ctx context.Context, clients int, rate float64) error {
 
 // The paper's client publishes by a timer of 1 ms.
 func literalLoad(ctx context.Context, l *lab) error {
-	if err := l.literal(ctx, 10, 1000); err != nil {
+	phase := l.cell.For / 3
+	if err := l.literal(ctx, 10, 1000, phase); err != nil {
 		return err
 	}
-	return l.perPublication(ctx, l.cell.For/2)
+	return l.perPublication(ctx, phase)
 }
 
 // literalScaling has clients in proportion to the nodes. They publish as fast as events arrive: what a timer offers says
@@ -222,7 +224,7 @@ func literalMemory(ctx context.Context, l *lab) error {
 			}
 		})
 	})
-	err := l.literal(ctx, 10, 10)
+	err := l.literal(ctx, 10, 10, l.cell.For)
 	enough()
 	l.wg.Wait()
 	if err != nil {

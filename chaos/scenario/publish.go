@@ -19,7 +19,7 @@ const (
 
 // perPublication writes what the paper called latency: how long a publication takes a client. Without an
 // acknowledgement that is the time until the message is on its way, which says little of the router. So the
-// time with one stands beside it.
+// time with one stands beside it. Each of the two is measured for the given duration.
 func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 	var clients []*client.Client
 	defer func() {
@@ -41,7 +41,7 @@ func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 		name        string
 		acknowledge bool
 	}{{"milliseconds per publication, sent", false}, {"milliseconds per publication, acknowledged", true}} {
-		ms, err := publications(ctx, clients, way.acknowledge, lasts/2)
+		ms, err := publications(ctx, clients, way.acknowledge, lasts)
 		if err != nil {
 			return err
 		}

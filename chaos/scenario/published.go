@@ -9,6 +9,10 @@ import (
 )
 
 const (
+	// publishedSeeds is how often each cell of the published matrix runs.
+	publishedSeeds = 5
+	// controlSystem is the gossip system under another name.
+	controlSystem = "gossip-control"
 	// concurrentRuns is how many wait-bound runs of the published matrix share the machine.
 	concurrentRuns = 5
 	// publishedStagger separates their starts, because starting a cluster takes more CPU time than the rest of a run.
@@ -17,14 +21,16 @@ const (
 
 // selection is a scenario's share of the published matrix. Fields that are zero take the scenario's own values.
 type selection struct {
-	part       string
-	id         string
-	systems    []string
-	nodes      []int
-	duration   time.Duration
-	repeats    int
-	overhead   time.Duration // what a run takes beside its load
-	concurrent bool          // the runs mostly wait, so several run at a time
+	part         string
+	id           string
+	systems      []string
+	nodes        []int
+	duration     time.Duration
+	perNode      time.Duration // the least duration for each node, so that nodes that share a CPU get enough profile samples
+	controlNodes []int         // the numbers of nodes with which controlSystem runs; nil: all
+	repeats      int           // 0: publishedSeeds
+	overhead     time.Duration // what a run takes beside its load
+	concurrent   bool          // the runs mostly wait, so several run at a time
 }
 
 // published is the matrix behind docs/evaluation.md.
@@ -33,12 +39,12 @@ var published = []selection{
 	{part: "faults", id: "A5", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A6", overhead: 11 * time.Second, concurrent: true},
 	{part: "latency", id: "C3", overhead: 3 * time.Second},
-	{part: "capacity", id: "C4", overhead: 3500 * time.Millisecond},
-	{part: "paper", id: "L1", systems: []string{"gossip", "raft-etcd"}, duration: 30 * time.Second, repeats: 5, concurrent: true},
-	{part: "paper", id: "L2"},
-	{part: "paper", id: "L3", systems: []string{"kleeblatt-tcp", "gossip", "raft-etcd"}, duration: 5 * time.Second, repeats: 2, overhead: 2 * time.Second},
-	{part: "paper", id: "L4", systems: []string{"gossip", "raft-etcd"}, duration: 5 * time.Second, repeats: 2},
-	{part: "paper", id: "L5", systems: []string{"gossip", "raft-etcd"}, nodes: []int{1, 5}, duration: 5 * time.Second, repeats: 2, overhead: 2 * time.Second},
+	{part: "capacity", id: "C4", controlNodes: []int{1, 16}, perNode: 625 * time.Millisecond, overhead: 2500 * time.Millisecond},
+	{part: "paper", id: "L1", systems: []string{"gossip", "raft-etcd"}, duration: 30 * time.Second, concurrent: true},
+	{part: "paper", id: "L2", systems: []string{"kleeblatt-tcp"}, repeats: 1},
+	{part: "paper", id: "L3", systems: []string{"kleeblatt-tcp", "gossip", "raft-etcd"}, duration: 5 * time.Second, overhead: 2 * time.Second},
+	{part: "paper", id: "L4", systems: []string{"gossip", "raft-etcd"}, overhead: 2 * time.Second},
+	{part: "paper", id: "L5", systems: []string{"gossip", "raft-etcd"}, nodes: []int{1, 5}, duration: 5 * time.Second, overhead: 2 * time.Second},
 }
 
 // Parts returns the names of the parts of the published matrix, in order.
@@ -50,7 +56,7 @@ func Parts() (names []string) {
 }
 
 // Published returns the runs behind the published evaluation, part by part. Within a scenario, every system runs with one
-// seed before any runs with the next. If repeats is 0, each scenario has its own number of seeds.
+// seed before any runs with the next. If repeats is 0, each has the published number of seeds.
 func Published(commit string, repeats int) (cells []Cell) {
 	group := 0
 	for _, s := range published {
@@ -76,13 +82,16 @@ func (s *selection) cells(commit string, repeats int) (cells []Cell) {
 	if sizes == nil {
 		sizes = spec.Nodes
 	}
-	for round := 1; round <= cmp.Or(repeats, s.repeats, spec.Repeats); round++ {
+	for round := 1; round <= cmp.Or(repeats, s.repeats, publishedSeeds); round++ {
 		for _, nodes := range sizes {
 			for i := range names {
+				system := names[(i+round-1)%len(names)] // no system always runs first
+				if system == controlSystem && s.controlNodes != nil && !slices.Contains(s.controlNodes, nodes) {
+					continue
+				}
 				cells = append(cells, Cell{
 					Spec: spec, Part: s.part, Nodes: nodes, Seed: uint64(round), Repeat: round, Length: raw.Full, Commit: commit,
-					System: names[(i+round-1)%len(names)], // no system always runs first
-					For:    cmp.Or(s.duration, spec.Full), overhead: s.overhead,
+					System: system, For: max(cmp.Or(s.duration, spec.Full), time.Duration(nodes)*s.perNode), overhead: s.overhead,
 				})
 			}
 		}

@@ -14,7 +14,7 @@ import (
 // The published matrix keeps the rules that the method states.
 func TestPublished(t *testing.T) {
 	cells := Published("abc", 0)
-	if total := Takes(cells); total > 18*time.Minute {
+	if total := Takes(cells); total > 25*time.Minute {
 		t.Errorf("the matrix takes %v", total)
 	}
 	files := map[string]bool{}
@@ -34,7 +34,10 @@ func TestPublished(t *testing.T) {
 			t.Errorf("%s has the settings %v", c.File(), set)
 		}
 		hasFaults := c.Spec.Network || c.Spec.ID == "L1"
-		if hasFaults && !slices.ContainsFunc(cells, func(o Cell) bool { return o.Spec == c.Spec && o.System == c.System && o.Seed == 5 }) {
+		isFifthSeed := func(o Cell) bool {
+			return o.Spec == c.Spec && o.System == c.System && o.Nodes == c.Nodes && o.Seed == 5
+		}
+		if c.Spec.ID != "L2" && !slices.ContainsFunc(cells, isFifthSeed) {
 			t.Errorf("%s has fewer than five seeds", c.File())
 		}
 		if i > 0 && !hasFaults && cells[i-1].RunsBeside(&c) {

@@ -71,6 +71,7 @@ func leaderLost(leader int, followers []int, _ uint64) layout {
 type sidesRun struct {
 	lab     *lab
 	layout  layout
+	leader  int // when the layout was chosen; -1 for a system without one
 	clients []*client.Client
 	senders [2]*client.Client // each side's caller and publisher
 	callees [2]*client.Client
@@ -87,15 +88,19 @@ func twoSides(choose layoutFunc) func(context.Context, *lab) error {
 		if l.cell.For <= requestTimeout {
 			return fmt.Errorf("the fault must last longer than the request timeout of %v", requestTimeout)
 		}
-		leader := max(l.leader(ctx), 0)
+		leader := l.leader(ctx)
+		if leader < 0 && l.system.Settled != "" {
+			return errors.New("the cluster has no leader before the fault")
+		}
+		first := max(leader, 0) // without a leader, the first node takes its place in the layout
 		random := l.chance(0)
-		followers := slices.DeleteFunc(random.Perm(l.cell.Nodes), func(i int) bool { return i == leader })
-		s := &sidesRun{lab: l, layout: choose(leader, followers, l.cell.Seed)}
+		followers := slices.DeleteFunc(random.Perm(l.cell.Nodes), func(i int) bool { return i == first })
+		s := &sidesRun{lab: l, leader: leader, layout: choose(first, followers, l.cell.Seed)}
 		defer s.close()
 		if err := s.open(ctx); err != nil {
 			return err
 		}
-		if l.system.Settled != "" {
+		if leader >= 0 {
 			l.flag("leader on the owner side", slices.Contains(s.layout.sides[0], leader))
 		}
 		if err := s.run(ctx, sidesLeadIn+time.Duration(random.Int64N(int64(sidesJitter)))); err != nil {
@@ -184,7 +189,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 			})
 		})
 	}
-	if err := s.fault(ctx, leadIn, "cut", &s.log.cutAt, func() error { return l.net.Cut(s.layout.groups...) }); err != nil {
+	if err := s.fault(ctx, leadIn, "cut", &s.log.cutAt, func() error { return s.cut(ctx) }); err != nil {
 		return err
 	}
 	lastRequest := healAt - requestTimeout
@@ -210,6 +215,14 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 		}
 	}
 	return nil
+}
+
+// cut partitions the network. It fails if another node has become the leader, because the layout depends on who leads.
+func (s *sidesRun) cut(ctx context.Context) error {
+	if s.lab.leader(ctx) != s.leader {
+		return errors.New("the leader changed before the fault")
+	}
+	return s.lab.net.Cut(s.layout.groups...)
 }
 
 // fault changes the network when that is due, and stores the time at which the change had taken effect.

@@ -97,8 +97,8 @@ var All = withDistances([]*Spec{
 	{
 		ID: "L4", Title: "Open-loop load (2019 paper)",
 		Asks:    "How many events arrive when 10 clients publish every millisecond without waiting? The paper counted timer ticks instead, in clients that were also subscribers.",
-		Offered: "10 publishers and 10 separate subscribers on one topic, with 1,000 publications per publisher and second (100,000 events per second). Then 10 clients both publish and subscribe, to measure the time per publication",
-		Systems: []string{"gossip", "raft-lan", "raft-paper", "single"}, Nodes: []int{5}, Short: 2 * time.Second, Full: 6 * time.Second, Repeats: 1, run: literalLoad,
+		Offered: "10 publishers and 10 separate subscribers on one topic, with 1,000 publications per publisher and second (100,000 events per second). Then 10 clients both publish and subscribe, to measure the time per publication, first without and then with acknowledgements. Each of the three phases takes a third of the run",
+		Systems: []string{"gossip", "raft-lan", "raft-paper", "single"}, Nodes: []int{5}, Short: 3 * time.Second, Full: 12 * time.Second, Repeats: 1, run: literalLoad,
 	},
 	{
 		ID: "L5", Title: "Scaling out (2019 paper)", Pinned: true, Sweeps: []string{"events per second", "events per CPU second"},
@@ -177,7 +177,7 @@ var All = withDistances([]*Spec{
 		Asks:    "How long does SUBSCRIBE take with each protocol's own acknowledgement, and when both wait for all nodes?",
 		Offered: "one client per node subscribes to one new topic after the other, first without and then with `x_barrier`. Right after SUBSCRIBED, a client of each other node publishes to the topic",
 		Note:    "A proxy in front of each node delays the traffic between nodes, but not that of clients.",
-		Systems: []string{"gossip", "gossip-control", "raft-etcd-1s"}, Nodes: []int{3}, Full: 10 * time.Second, Repeats: 3, Apart: 80 * time.Millisecond, run: subscribeLatency,
+		Systems: []string{"gossip", "raft-etcd-1s"}, Nodes: []int{3}, Full: 10 * time.Second, Repeats: 3, Apart: 80 * time.Millisecond, run: subscribeLatency,
 	},
 	{
 		ID: "C4", Title: "Capacity for session churn", Pinned: true, Sweeps: []string{loopBound, processBound},

@@ -63,7 +63,7 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 	flags.BoolVar(&plan, "plan", false, "print the planned runs and their duration, and exit")
 	flags.StringVar(&only, "only", "", "comma-separated scenario `IDS` (default all)")
 	flags.StringVar(&systems, "systems", "", "comma-separated system `NAMES` (default all)")
-	flags.IntVar(&repeats, "repeats", 0, "runs per scenario and system (default 1, or the scenario's own number with --full)")
+	flags.IntVar(&repeats, "repeats", 0, "runs per scenario and system (default 1, or the planned number with --full)")
 	flags.DurationVar(&e.timeLimit, "within", 0, "start no new runs after this duration (default no limit)")
 	if status, ok := parseFlags(flags, args, evaluateUsage, out, stderr); !ok {
 		return status
