@@ -155,7 +155,7 @@ sim: build ## three minutes of simulated clusters with faults; must end with 0 v
 evaluate: build slim ## short runs of the matrix that compares gossip, Raft and peers (12 min), and their report: bin/evaluate/report.html
 	bin/kleeblatt-chaos evaluate --out bin/evaluate
 
-evaluate-full: build slim ## all of it in full length, what is about speed three times (45 min); goes on where it was broken off
+evaluate-full: build slim ## the published comparison of gossip and Raft, into bin/evaluate-full (24 min; resumes; needs root, iproute2, nftables, an idle machine)
 	bin/kleeblatt-chaos evaluate --full --out bin/evaluate-full
 
 bin/nats-server:
