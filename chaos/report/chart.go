@@ -54,7 +54,7 @@ func (b *Book) capacityChart() string {
 		return ""
 	}
 	p.Title = "Session churn: " + loopBound + " (median and range)"
-	p.Y = "sessions per second (extrapolated)"
+	p.Y = "sessions/s (extrapolated)"
 	return plotFile(p)
 }
 

@@ -73,7 +73,7 @@ var displayNames = strings.NewReplacer(
 	"a full mesh of routes, its defaults", "full mesh, default settings",
 	"the limit of this machine: it forwards and understands nothing", "a minimal router that only forwards messages",
 	"Raft tables by another library (go.etcd.io/raft), timeouts for a LAN", "Raft replication with go.etcd.io/raft, LAN timeouts",
-	"Raft tables, timeouts for a LAN", "Raft replication, LAN timeouts",
+	"Raft tables, timeouts for a LAN", "Raft replication with hashicorp/raft, LAN timeouts",
 	"Raft tables, the library's timeouts", "Raft replication, the library's default timeouts",
 
 	// CPU pinning.

@@ -103,6 +103,7 @@ func (l *lab) boundFigures(from, to churnSample, profiles [][]byte) (busiest int
 		used[node] = (to.nodes[node] - from.nodes[node]).Seconds()
 		total += used[node]
 		l.raw.Add(raw.Row{Kind: raw.Point, Name: "CPU time in the window, by node", What: "s", Unit: "node", X: float64(node + 1), Value: used[node]})
+		l.recordLoopTimes(node, used[node], profiles[node])
 	}
 	busiest = slices.Index(used, slices.Max(used))
 	byFunction, all, err := samplesByFunction(profiles[busiest])
@@ -129,6 +130,23 @@ func (l *lab) boundFigures(from, to churnSample, profiles [][]byte) (busiest int
 	l.figure("nodes' CPU use", 100*total/window, "%", l.cell.Nodes)
 	l.figure("clients' CPU use", 100*(to.clients-from.clients).Seconds()/window, "%", boundClients)
 	return busiest, nil
+}
+
+// recordLoopTimes divides a node's CPU time among its loops. The bounds use only the busiest process, because the maximum of
+// many noisy estimates is biased. These rows show whether another node had a busier loop.
+func (l *lab) recordLoopTimes(node int, seconds float64, profile []byte) {
+	byFunction, all, err := samplesByFunction(profile)
+	if err != nil {
+		return // no figure depends on these rows
+	}
+	for function, loop := range loopFunctions {
+		if n := byFunction[function]; n > 0 {
+			l.raw.Add(raw.Row{
+				Kind: raw.Point, Name: "CPU time of " + loop + ", by node", What: "s", Unit: "node",
+				X: float64(node + 1), Value: seconds * float64(n) / float64(all), Count: n,
+			})
+		}
+	}
 }
 
 // nodeCPUTimes returns the CPU time of each node. It reads the scheduler's statistics, which unlike /proc/PID/stat are not
