@@ -58,7 +58,8 @@ type realmCache struct {
 	realm      string
 	snapshot   *route.Snapshot
 	keptTopics *eventstore.Topics
-	// generation is incremented when snapshot or keptTopics changes, which makes the cached matches outdated.
+	// generation is incremented when snapshot or keptTopics changes, which makes the cached matches outdated. It is
+	// never reset, because the entries of the procedureCache outlive a reload.
 	generation uint64
 	topics     map[string]*topicMatches
 
@@ -68,7 +69,10 @@ type realmCache struct {
 // setPolicy drops the cached matches if a reload may have changed which topics have a history.
 func (c *matchCache) setPolicy(p *route.Policy) {
 	if c.policy != nil && (c.policy.HasTopicHistories() || p.HasTopicHistories()) {
-		c.realms, c.cachedTopicCount = nil, 0
+		for i := range c.realms {
+			c.realms[i] = realmCache{generation: c.realms[i].generation + 1}
+		}
+		c.cachedTopicCount = 0
 	}
 	c.policy = p
 }
