@@ -82,6 +82,7 @@ func (c *Client) moveOffDrainingNode(old *session, within time.Duration) {
 		return
 	}
 	old.isReplaced = true
+	close(old.replacedSignal)
 	flushed := c.pausePublishingForMove(old, next)
 	regs := c.makeCurrent(next)
 	if next.userEpoch == old.userEpoch {

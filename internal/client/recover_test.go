@@ -364,3 +364,28 @@ func TestCallOfOwnProcedureWaitsForItsRestoredRegistration(t *testing.T) {
 		})
 	}
 }
+
+// The replaced session may never restore the procedure, so the call must not wait for it.
+func TestHeldCallFollowsAPlannedMove(t *testing.T) {
+	play(t, Config{MoveOnDrain: true}, newRouter, func(s *scene, node *mockNode) {
+		registered := s.start(func() error {
+			_, err := s.c.Register(s.Context(), "own.add", nil, nil)
+			return err
+		})
+		node.send(`[65,%d,5]`, node.expect(`[64,…`))
+		s.succeeds(registered)
+
+		draining := node.crash(newRouter)
+		draining.expect(`[64,…`)
+		called := s.start(func() error {
+			_, err := s.c.Call(s.Context(), "own.add", Payload{}, nil)
+			return err
+		})
+		next := draining.drain(newRouter)
+		request := next.expect(`[64,…`)
+		next.idle()
+		next.send(`[65,%d,5]`, request)
+		next.send(`[50,%d,{}]`, next.expect(`[48,#,{},"own.add"]`))
+		s.succeeds(called)
+	})
+}

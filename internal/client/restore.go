@@ -60,7 +60,7 @@ func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProg
 }
 
 // awaitOwnProcedure delays a call of one of the client's own procedures until the session has restored it, because the call
-// would otherwise find no callee. It returns errNotSent if the session ends first.
+// would otherwise find no callee. It returns errNotSent if the session ends or is replaced first.
 func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error {
 	if s.restoreState == nil {
 		return nil
@@ -79,6 +79,8 @@ func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error
 	case <-lost.restored:
 		return nil
 	case <-s.endedSignal:
+		return errNotSent
+	case <-s.replacedSignal:
 		return errNotSent
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -47,6 +47,8 @@ type session struct {
 
 	// the progress of restoring subscriptions and registrations; nil for the client's first session
 	restoreState *restoreProgress
+	// closed when isReplaced is set
+	replacedSignal chan struct{}
 	// whether the node is draining, and whether a later session has replaced this one; guarded by client.mu
 	nodeIsDraining, isReplaced bool
 	resumeState                *resume.Session[*Subscription] // this session's state for resuming kept subscriptions; guarded by client.mu
@@ -113,6 +115,7 @@ func (c *Client) openSession(ctx context.Context, i int) (*session, error) {
 		registrationsByID: map[uint64]*Registration{},
 		invocations:       map[uint64]*Invocation{},
 		endedSignal:       make(chan struct{}),
+		replacedSignal:    make(chan struct{}),
 		goodbyeReceived:   make(chan struct{}),
 		pingState:         pingState{nextPong: make(chan struct{})},
 	}
