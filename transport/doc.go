@@ -15,7 +15,8 @@
 // A [Server] runs several event loops. In each iteration, which the API calls a turn, a loop waits
 // for events, reads its mailbox, resumes work left from the previous iteration, reads each ready
 // socket once (up to [Limits.ReadBytesPerTurn]), fires timers, calls Handler.Turn and flushes its
-// output. The whole iteration uses a single timestamp.
+// output. The whole iteration uses a single timestamp. On amd64, WebSocket frames are unmasked with AVX2 if the CPU has
+// it; the build tag purego turns that off.
 //
 // The loop calls Handler methods between these steps and never from within a [Loop] method, except
 // for Pressure(Full), which is called from within Send and Fanout. Closed, DialFailed and the other

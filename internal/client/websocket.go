@@ -69,7 +69,7 @@ type websocketWire struct {
 	conn             sharedConn
 	reader           *bufio.Reader
 	dataOpcode       byte          // the opcode of the client's data frames: text for JSON, and binary otherwise
-	maskKeyRand      *rand.ChaCha8 // generates the masking keys of data frames; guarded by out.mu
+	maskKeyRand      *rand.ChaCha8 // generates the masking keys for write; guarded by conn.mu
 	headerBuffer     [8]byte
 	messageBuffer    []byte
 	deflateExtension *deflateExtension // the state of permessage-deflate; nil without compression

@@ -35,7 +35,7 @@ const (
 	maxQueuedControlFrames = 16
 )
 
-// messageConn sends and receives whole WAMP messages over one connection. Because of compression, write and append must not
+// messageConn sends and receives whole WAMP messages over one connection. Because of compression, write and appendFrame must not
 // run concurrently, except for ABORT, and messages must be written in the order of these calls.
 type messageConn interface {
 	// read returns the next message; it is valid until the next read. One goroutine reads.

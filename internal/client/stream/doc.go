@@ -14,7 +14,8 @@
 //
 // # The callee
 //
-// One mutex of the [Service] guards all its runs, and nothing blocks while it is held. Steps are handled on the session's
+// One mutex of the [Service] guards the set of runs and their budgets. Each run has a second mutex for its items and reads,
+// so that handlers do not wait for each other. Nothing blocks while either is held. Steps are handled on the session's
 // reader goroutine, so only a running handler has a goroutine. The memory of a running handler is bounded by its itemLog,
 // and that of unstarted and ended runs by a budget each.
 package stream

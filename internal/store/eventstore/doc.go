@@ -2,7 +2,8 @@
 // order, across reconnects, and a gap notice for any events that are missing. docs/recovery.md states the guarantee.
 //
 // This package stores the replay buffers, in memory (log.go, page.go, budget.go), and declares the Storage of durable
-// realms (storage.go), to which package durable writes. Package history stores the configured event histories.
+// realms (storage.go), to which package durable writes. Package history stores the configured event histories. A log
+// reuses the memory of evicted records (records.go), so code that reads a record must copy what it needs later.
 //
 // # Model
 //

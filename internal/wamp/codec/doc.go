@@ -37,7 +37,7 @@
 // # Files
 //
 //	api.go           the main types: Message, Options, Payload and details
-//	parse*.go        Parse, the grammar of each message type, its fast path, options and error descriptions
+//	parse*.go        Parse, the grammar of each message type, the fast paths, options and error descriptions
 //	repair_*.go      rewriting of common invalid messages that other clients could not read
 //	cursor.go        valueReader, which reads all three serializers; payload.go validates Arguments and ArgumentsKw
 //	msgpack.go, cbor.go, json*.go    scanning and validation of the values of each serializer
