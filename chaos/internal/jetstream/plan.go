@@ -51,11 +51,14 @@ func shorten(specs []results.Spec) []results.Spec {
 // steadyRuns interleaves the systems, and rotates their order from round to round.
 func steadyRuns() []results.Spec {
 	var (
-		pairs      = results.Load{Topics: 30, Subscribers: 1, InFlight: 16, Bytes: 128}
-		largePairs = results.Load{Topics: 30, Subscribers: 1, InFlight: 16, Bytes: 1024}
-		pacedPairs = results.Load{Topics: 30, Subscribers: 1, InFlight: 4, Rate: 1000, Bytes: 128}
-		fanOut     = results.Load{Topics: 1, Subscribers: 100, InFlight: 64, Bytes: 128}
-		pacedRooms = results.Load{Topics: 20, Subscribers: 10, InFlight: 4, Rate: 1000, Bytes: 128}
+		pairs       = results.Load{Topics: 30, Subscribers: 1, InFlight: 16, Bytes: 128}
+		largePairs  = results.Load{Topics: 30, Subscribers: 1, InFlight: 16, Bytes: 1024}
+		pacedPairs  = results.Load{Topics: 30, Subscribers: 1, InFlight: 4, Rate: 1000, Bytes: 128}
+		fanOut      = results.Load{Topics: 1, Subscribers: 100, InFlight: 64, Bytes: 128}
+		largeFanOut = results.Load{Topics: 1, Subscribers: 100, InFlight: 64, Bytes: 1024}
+		pacedRooms  = results.Load{Topics: 20, Subscribers: 10, InFlight: 4, Rate: 1000, Bytes: 128}
+		// With a delay, the generator also forwards every packet, so it needs a lighter load.
+		quietRooms = results.Load{Topics: 10, Subscribers: 10, InFlight: 4, Rate: 200, Bytes: 128}
 	)
 	cells := []struct {
 		load        results.Load
@@ -63,11 +66,13 @@ func steadyRuns() []results.Spec {
 		rivals      []results.System
 	}{
 		{pairs, 0, []results.System{results.Memory, results.MemoryPerNode, results.File, results.FileSync}},
-		{largePairs, 0, []results.System{results.Memory}},
+		{largePairs, 0, []results.System{results.MemoryPerNode}},
 		{fanOut, 0, []results.System{results.Memory, results.RePublish}},
-		{pacedPairs, 0, []results.System{results.MemoryPerNode}},
+		{largeFanOut, 0, []results.System{results.RePublish}},
+		{pacedPairs, 0, []results.System{results.MemoryPerNode, results.FileSync}},
 		{pacedPairs, 2, []results.System{results.MemoryPerNode}},
 		{pacedRooms, 0, []results.System{results.Memory, results.RePublish}},
+		{quietRooms, 2, []results.System{results.RePublish}},
 	}
 	var specs []results.Spec
 	for round := range steadyRounds {
@@ -84,19 +89,22 @@ func steadyRuns() []results.Spec {
 	return specs
 }
 
-// absenceRuns has one burst every 100 ms. At the highest rate, only the first seed includes the longest absence,
-// because six such clusters would keep the machine busy during all other scenes.
+// absenceRuns has one burst every 100 ms, and three subscribers for each rate and absence. At the highest rate they share
+// one cluster, because three for each system would leave too little CPU time for the other scenes.
 func absenceRuns() []results.Spec {
+	rates := []struct{ rate, seeds, groups int }{
+		{5000, 1, absenceSeeds},
+		{200, absenceSeeds, 1},
+		{10, absenceSeeds, 1},
+	}
 	var specs []results.Spec
-	for seed := 1; seed <= absenceSeeds; seed++ {
-		for _, rate := range []int{5000, 200, 10} {
-			seconds := 600
-			if rate == 5000 && seed > 1 {
-				seconds = 120
-			}
-			load := results.Load{Topics: 1, Subscribers: len(absenceSeconds), InFlight: rate / 10, Rate: rate, Bytes: 128}
+	for _, r := range rates {
+		load := results.Load{Topics: 1, Subscribers: r.groups * len(absenceSeconds), InFlight: r.rate / 10, Rate: r.rate, Bytes: 128}
+		for seed := 1; seed <= r.seeds; seed++ {
 			for _, system := range []results.System{results.Kleeblatt, results.File} {
-				specs = append(specs, results.Spec{Scene: results.Absence, System: system, Seed: seed, Load: load, Seconds: seconds})
+				specs = append(specs, results.Spec{
+					Scene: results.Absence, System: system, Seed: seed, Load: load, Seconds: slices.Max(absenceSeconds),
+				})
 			}
 		}
 	}

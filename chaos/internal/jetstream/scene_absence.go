@@ -4,104 +4,171 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
 )
 
-// catchUpTimeout bounds the wait for a subscriber that has returned.
-const catchUpTimeout = 150 * time.Second
+const (
+	// catchUpTimeout bounds the wait for a subscriber that has returned.
+	catchUpTimeout = 200 * time.Second
+	// groupInterval separates the groups of a run, so that two subscribers do not catch up at the same time.
+	groupInterval = 70 * time.Second
+	// noticeTime is how long a subscriber stays after it has caught up, in case a gap notice follows the events.
+	noticeTime = 3 * time.Second
+)
 
-// absenceSeconds are the absences of a run, as far as its spec allows. The subscribers leave together.
+// absenceSeconds are the absences of a group of subscribers, as far as the spec allows. A group leaves together.
 var absenceSeconds = []int{5, 25, 120, 600}
 
 // absentee is a subscriber that loses its connection for a while. Its client is not changed or restarted.
 type absentee struct {
-	seconds    int
-	gate       *gate
-	connection connection
+	node       int
+	joinAt     time.Duration // after the start of the load
+	stay       time.Duration // from the first event to the absence
 	subscriber *ledger.Subscriber
-	// firstLive is the first sequence number that is due after the return. caughtUp closes when one from there on arrives.
-	firstLive atomic.Int32
-	caughtUp  chan struct{}
+	absence    ledger.Period
+	result     results.AbsenceResult
+
+	mu        sync.Mutex
+	firstLive int32          // the first sequence number that is due after the return; 0 before the return
+	liveLanes map[int32]bool // the publishers from which such an event has arrived
+	liveSince time.Duration  // when the first of them arrived
 }
 
 // runAbsence publishes in bursts, which keeps the CPU time of high rates low enough to run beside the other scenes.
 func runAbsence(ctx context.Context, t *traffic) ([]*results.AbsenceResult, error) {
-	var absentees []*absentee
-	for i, seconds := range absenceSeconds {
-		if seconds > t.cluster.spec.Seconds {
-			break
-		}
-		a, err := newAbsentee(ctx, t, (t.cluster.spec.Seed+i)%nodeCount, seconds)
-		if err != nil {
-			return nil, err
-		}
-		absentees = append(absentees, a)
+	// One subscriber stays. Otherwise kleeblatt would stop buffering the topic 90 s after the last one has left, and
+	// each result would depend on the other absences of the run.
+	if err := t.subscribe(ctx, 1, allTopics); err != nil {
+		return nil, err
 	}
+	absentees := planAbsentees(t)
 	start := t.start(ctx, true)
-	t.sleepUntil(ctx, start+leadTime+time.Duration(newRandom(t.cluster.spec).Int64N(int64(time.Second))))
-
-	all := make([]*results.AbsenceResult, len(absentees))
-	periods := make([]ledger.Period, len(absentees))
+	failures := make([]error, len(absentees))
 	var returning sync.WaitGroup
 	for i, a := range absentees {
-		all[i] = &results.AbsenceResult{Seconds: a.seconds}
-		returning.Go(func() { periods[i], all[i].CatchUp = a.leaveAndReturn(ctx, t, start) })
+		returning.Go(func() { failures[i] = a.leaveAndReturn(ctx, t, start) })
 	}
 	returning.Wait()
 	t.stop(publishTimeout)
-	for i, a := range absentees {
-		all[i].Audit = t.ledger.Only(a.subscriber, periods[i]).Audit()
+
+	var all []*results.AbsenceResult
+	for _, a := range absentees {
+		a.result.Audit = t.ledger.Only(a.subscriber, a.absence).Audit()
+		a.result.AcknowledgementLatency = t.ledger.WithoutSubscribers().Timing(a.absence, allNodes...).AcknowledgementLatency
+		all = append(all, &a.result)
 	}
-	return all, nil
+	return all, errors.Join(failures...)
 }
 
-func newAbsentee(ctx context.Context, t *traffic, node, seconds int) (*absentee, error) {
-	a := &absentee{seconds: seconds, subscriber: t.ledger.AddSubscriber(node, t.ledger.Publishers()), caughtUp: make(chan struct{})}
-	var err error
-	a.gate, err = newGate(clientAddresses(t.cluster.hosts, node)[0])
-	if err != nil {
-		return nil, err
+// planAbsentees adds the subscribers to the ledger. From one group or seed to the next, each absence moves to another node.
+func planAbsentees(t *traffic) []*absentee {
+	spec := t.cluster.spec
+	random := newRandom(spec)
+	var absentees []*absentee
+	for group := range spec.Load.Subscribers / len(absenceSeconds) {
+		joinAt := time.Duration(group) * min(groupInterval, time.Duration(spec.Seconds)*time.Second)
+		stay := leadTime + time.Duration(random.Int64N(int64(time.Second)))
+		for i, seconds := range absenceSeconds {
+			if seconds > spec.Seconds {
+				break
+			}
+			node := (spec.Seed + group + i) % nodeCount
+			absentees = append(absentees, &absentee{
+				node:       node,
+				joinAt:     joinAt,
+				stay:       stay,
+				subscriber: t.ledger.AddSubscriber(node, t.ledger.Publishers()),
+				result:     results.AbsenceResult{Seconds: seconds},
+				liveLanes:  map[int32]bool{},
+			})
+		}
 	}
-	a.connection, err = t.cluster.system.connect(ctx, []string{a.gate.listener.Addr().String()})
+	return absentees
+}
+
+// leaveAndReturn subscribes, stays away, and catches up. start is when the load began.
+func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Duration) error {
+	t.sleepUntil(ctx, start+a.joinAt)
+	gate, err := newGate(clientAddresses(t.cluster.hosts, a.node)[0])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	record := t.receiver(a.subscriber)
-	markCaughtUp := sync.OnceFunc(func() { close(a.caughtUp) })
-	return a, a.connection.subscribe(ctx, allTopics, receiver{gap: record.gap, event: func(id ledger.ID) {
+	receiving := make(chan struct{})
+	markReceiving := sync.OnceFunc(func() { close(receiving) })
+	to := receiver{gap: record.gap, event: func(id ledger.ID) {
 		record.event(id)
-		if first := a.firstLive.Load(); first > 0 && id.Sequence >= first {
-			markCaughtUp()
+		markReceiving()
+		a.observe(id, t)
+	}}
+	// On a busy machine a request may time out, which should not cost the whole run.
+	var client connection
+	err = retry(ctx, startTimeout, time.Second, func(context.Context) (err error) {
+		client, err = t.cluster.system.connect(ctx, []string{gate.listener.Addr().String()})
+		if err != nil {
+			return err
 		}
-	}})
+		err = client.subscribe(ctx, allTopics, to)
+		if err != nil {
+			client.close()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer client.close()
+	// A subscriber that has not received anything has no position to resume from.
+	select {
+	case <-receiving:
+	case <-time.After(startTimeout):
+		return errors.New("a subscriber got no event before its absence")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	sleep(ctx, a.stay)
+
+	gate.close()
+	a.absence.Start = t.now()
+	sleep(ctx, time.Duration(a.result.Seconds)*time.Second)
+	a.absence.End = t.now()
+	a.mu.Lock()
+	a.firstLive = int32((a.absence.End-start)/t.interval()) + 1
+	a.mu.Unlock()
+	gate.open()
+
+	// Each lane's events arrive in order, so the replay is over when every lane has delivered a live event.
+	waitUntil(ctx, catchUpTimeout, 100*time.Millisecond, func() bool {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if len(a.liveLanes) < len(t.lanes) {
+			return false
+		}
+		a.result.CatchUp = a.liveSince - a.absence.End
+		return true
+	})
+	sleep(ctx, noticeTime)
+	return nil
 }
 
-// leaveAndReturn returns the period of the absence, and how long the subscriber then took to catch up. start is when
-// the load began.
-func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Duration) (absence ledger.Period, catchUp time.Duration) {
-	defer a.connection.close()
-	a.gate.close()
-	absence.Start = t.now()
-	sleep(ctx, time.Duration(a.seconds)*time.Second)
-	absence.End = t.now()
-	a.firstLive.Store(int32((absence.End-start)/t.interval()) + 1)
-	a.gate.open()
-	select {
-	case <-a.caughtUp:
-		catchUp = t.now() - absence.End
-	case <-time.After(catchUpTimeout):
-	case <-ctx.Done():
+// observe notes the events that were due after the return.
+func (a *absentee) observe(id ledger.ID, t *traffic) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.firstLive == 0 || id.Sequence < a.firstLive {
+		return
 	}
-	// Under load, some lanes lag behind the one that has just delivered a live event.
-	sleep(ctx, 3*time.Second)
-	return absence, catchUp
+	if len(a.liveLanes) == 0 {
+		a.liveSince = t.now()
+	}
+	a.liveLanes[id.Publisher] = true
 }
 
 // gate is a TCP proxy that can disconnect its client and keep it away. It lasts as long as the process.

@@ -20,6 +20,8 @@ const (
 	writebackInterval = 30 * time.Second
 	// recoveryTime is how long the load continues after the fault.
 	recoveryTime = 15 * time.Second
+	// rejoinTime is added after a partition, because the node that returns may cause another election.
+	rejoinTime = 5 * time.Second
 	// settleTimeout bounds each wait after the load: for overdue publications, for missing events and for readable nodes.
 	// kleeblatt reports an unreachable node after 30 s.
 	settleTimeout = 40 * time.Second
@@ -48,6 +50,12 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.spec.Scene == results.Partition || c.spec.Scene == results.Destroy {
+		// The cut comes first, so that no earlier acknowledgement counts as one during the fault.
+		if err := c.isolate(result.Target); err != nil {
+			return nil, err
+		}
+	}
 	result.Start = t.now()
 	if err := inject(ctx, c, result.Target); err != nil {
 		return nil, fmt.Errorf("injecting the fault: %w", err)
@@ -57,6 +65,7 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 		if err := c.network.Mend(); err != nil {
 			return nil, err
 		}
+		sleep(ctx, rejoinTime)
 	}
 	sleep(ctx, recoveryTime)
 	period := ledger.Period{Start: result.Start - leadTime, End: t.stop(settleTimeout)}
@@ -98,7 +107,7 @@ func chooseTarget(ctx context.Context, c *cluster, random *rand.Rand) (*results.
 	return result, nil
 }
 
-// inject carries out the scene's fault, and returns when it is over. It leaves a partition in place.
+// inject carries out the scene's fault, and returns when it is over. The caller begins and ends a partition.
 func inject(ctx context.Context, c *cluster, target int) error {
 	end := time.Now().Add(time.Duration(c.spec.Seconds) * time.Second)
 	wait := func() error {
@@ -114,7 +123,6 @@ func inject(ctx context.Context, c *cluster, target int) error {
 	signal := func(s syscall.Signal) func() error {
 		return func() error { return c.signal(s, target) }
 	}
-	isolate := func() error { return c.isolate(target) }
 	destroy := func() error { return c.destroy(ctx, target) }
 	cutPower := func() error { return cutPower(ctx, c) }
 	restartAll := func() error { return rollingRestart(ctx, c, target) }
@@ -124,8 +132,8 @@ func inject(ctx context.Context, c *cluster, target int) error {
 		results.MachineLoss:    {destroy, wait},
 		results.Pause:          {signal(syscall.SIGSTOP), wait, signal(syscall.SIGCONT)},
 		results.RollingRestart: {restartAll},
-		results.Partition:      {isolate, wait},
-		results.Destroy:        {isolate, wait, destroy},
+		results.Partition:      {wait},
+		results.Destroy:        {wait, destroy},
 		results.KillAll:        {kill(allNodes...), wait, start(allNodes...)},
 		results.PowerLoss:      {cutPower, wait, start(allNodes...)},
 	}

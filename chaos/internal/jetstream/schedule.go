@@ -23,7 +23,7 @@ const (
 	// startInterval keeps the starts of concurrent runs apart, because a start takes more CPU time than a run.
 	startInterval = 400 * time.Millisecond
 	// runOverhead bounds the time of a run beyond the seconds in its spec.
-	runOverhead = 5 * time.Minute
+	runOverhead = 8 * time.Minute
 )
 
 // scheduler carries out runs, each in a process of its own, and appends their records to a file.
@@ -39,8 +39,8 @@ type scheduler struct {
 	failures []error
 }
 
-// run carries out the runs that have no record yet. A steady load runs alone. Absences mostly wait, so they do not count
-// toward the limit of parallel runs, but the shorter ones take turns.
+// run carries out the runs that have no record yet. A steady load runs alone. The absences all run at once,
+// beside the faults and with a lower priority.
 func (s *scheduler) run(ctx context.Context, part string, specs []results.Spec) error {
 	specs, err := s.withoutRecorded(specs)
 	if err != nil {
@@ -53,23 +53,20 @@ func (s *scheduler) run(ctx context.Context, part string, specs []results.Spec) 
 	if err != nil {
 		return err
 	}
-	var steady, longAbsences, shortAbsences, faults []results.Spec
+	var steady, absences, faults []results.Spec
 	for _, spec := range specs {
-		switch {
-		case spec.Scene == results.Steady:
+		switch spec.Scene {
+		case results.Steady:
 			steady = append(steady, spec)
-		case spec.Scene != results.Absence:
-			faults = append(faults, spec)
-		case spec.Seconds == slices.Max(absenceSeconds):
-			longAbsences = append(longAbsences, spec)
+		case results.Absence:
+			absences = append(absences, spec)
 		default:
-			shortAbsences = append(shortAbsences, spec)
+			faults = append(faults, spec)
 		}
 	}
 	s.runQueue(ctx, steady, 1)
 	var queues sync.WaitGroup
-	queues.Go(func() { s.runQueue(ctx, longAbsences, len(longAbsences)) })
-	queues.Go(func() { s.runQueue(ctx, shortAbsences, 1) })
+	queues.Go(func() { s.runQueue(ctx, absences, len(absences)) })
 	queues.Go(func() { s.runQueue(ctx, faults, s.parallel) })
 	queues.Wait()
 	return errors.Join(append(s.failures, ctx.Err(), s.file.Close())...)
@@ -145,8 +142,11 @@ func (s *scheduler) execute(ctx context.Context, spec results.Spec) (record resu
 		return record, err
 	}
 	command := []string{self, oneRunCommand, string(encoded)}
-	if spec.Scene == results.Steady {
+	switch spec.Scene {
+	case results.Steady:
 		command = append([]string{"taskset", "--cpu-list", generatorCPU}, command...)
+	case results.Absence:
+		command = append([]string{"nice", "-n", "10"}, command...)
 	}
 	runCtx, cancel := context.WithTimeout(ctx, time.Duration(spec.Seconds)*time.Second+runOverhead)
 	defer cancel()

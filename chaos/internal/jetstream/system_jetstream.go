@@ -272,7 +272,8 @@ func (c *natsConnection) subscribe(ctx context.Context, topic int, to receiver) 
 		config := jetstream.OrderedConsumerConfig{FilterSubjects: []string{subject(topic)}}
 		return c.consume(ctx, topic, config, func(m jetstream.Msg) { to.event(decodePayload(m.Data())) })
 	case c.system.spec.Scene == results.Absence:
-		return c.consume(ctx, topic, jetstream.OrderedConsumerConfig{}, (&cursor{to: to}).handle)
+		config := jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverNewPolicy}
+		return c.consume(ctx, topic, config, (&cursor{to: to, startsLate: true}).handle)
 	}
 	s := &supervisor{connection: c, cursor: cursor{to: to}}
 	return s.start(ctx)

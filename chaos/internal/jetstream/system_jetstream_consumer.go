@@ -13,13 +13,15 @@ import (
 // cursor passes the messages of a whole stream on. JetStream has no gap notices, but an application can see that the
 // stream's sequence numbers skip, so that counts as one. It does not drop duplicates.
 type cursor struct {
-	to       receiver
-	sequence uint64 // of the last message
+	to         receiver
+	sequence   uint64 // of the last message
+	startsLate bool   // the first message need not be the first of the stream
 }
 
 func (c *cursor) handle(m jetstream.Msg) {
 	if metadata, err := m.Metadata(); err == nil {
-		if metadata.Sequence.Stream > c.sequence+1 {
+		mayJump := c.startsLate && c.sequence == 0
+		if metadata.Sequence.Stream > c.sequence+1 && !mayJump {
 			c.to.gap("sequence_skipped", false)
 		}
 		c.sequence = metadata.Sequence.Stream

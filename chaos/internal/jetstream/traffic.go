@@ -159,7 +159,9 @@ func (t *traffic) backlog() int64 {
 }
 
 func (t *traffic) awaitCapacity(ctx context.Context) {
-	for t.backlog() > backlogLimit && ctx.Err() == nil {
+	// With large payloads, a quarter of the buffers is less than backlogLimit.
+	limit := int64(min(backlogLimit, steadyBufferBytes/4/t.load.Bytes*t.load.Subscribers))
+	for t.backlog() > limit && ctx.Err() == nil {
 		time.Sleep(5 * time.Millisecond)
 	}
 }

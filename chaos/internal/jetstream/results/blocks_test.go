@@ -57,6 +57,10 @@ func TestBlocks(t *testing.T) {
 		killRecord(Kleeblatt, 1, 100*time.Millisecond, 0),
 		killRecord(Kleeblatt, 2, 200*time.Millisecond, 0),
 		unreadable,
+		{
+			Spec:     Spec{Scene: Absence, System: File, Seed: 1, Seconds: 600, Load: Load{Rate: 5000}},
+			Absences: []*AbsenceResult{{Seconds: 25, CatchUp: time.Second}, {Seconds: 25}},
+		},
 		{Spec: Spec{Scene: Kill, System: Kleeblatt, Seed: 4, Seconds: 10}, Failure: "no | cluster"},
 	}
 	blocks := blocksOf(t, records)
@@ -64,7 +68,9 @@ func TestBlocks(t *testing.T) {
 		{"leaders and followers apart", "jetstream-summary", "| leader 6, follower 0.1 |"},
 		{"a loss in one run, and an unreadable node", "jetstream-summary", "| 0 (0–1,200) | 0; a node was unreadable in 1 of 3 runs |"},
 		{"the median with its range", "jetstream-stalls", "| JetStream, file, leader | 3 | 6 (5–9) |"},
-		{"the number of failed runs", "jetstream-conditions", "8, of which 1 failed"},
+		{"the number of failed runs", "jetstream-conditions", "9, of which 1 failed"},
+		{"that subscribers shared a cluster", "jetstream-absences", "| 5,000 | 25 | JetStream, file | 1 | 2 |"},
+		{"a subscriber that did not catch up", "jetstream-absences", "| 1; 1 not within the time limit |"},
 		{"the cause of a failed run", "jetstream-conditions", `seed 4 | no \| cluster |`},
 		{"the median run", "evaluation-timeline.svg", "JetStream, file, leader (seed 5)"},
 	} {

@@ -148,8 +148,10 @@ type AbsenceResult struct {
 	Seconds int          `json:"seconds"`
 	Audit   ledger.Audit `json:"audit"`
 	// CatchUp is the time from the end of the absence to the first event that was published after it, including the
-	// reconnect delay. It is 0 if no such event arrived.
+	// reconnect delay. It is 0 if the subscriber did not catch up within the time limit.
 	CatchUp time.Duration `json:"catch_up_ns"`
+	// AcknowledgementLatency shows whether the publisher kept its schedule during the absence.
+	AcknowledgementLatency ledger.Latency `json:"acknowledgement_latency"`
 }
 
 // Read returns the records of all files in dir whose names end in .jsonl or .jsonl.gz.

@@ -24,6 +24,10 @@ func peakMiB(r Record) float64 {
 	return slices.Max(collect(r.Nodes, func(u Usage) float64 { return float64(u.PeakBytes) / (1 << 20) }))
 }
 
+func busiestCPUSeconds(r Record) float64 {
+	return slices.Max(collect(r.Nodes, func(u Usage) float64 { return u.CPU.Seconds() }))
+}
+
 // anomalies counts the deliveries that should not have happened, or not in that order.
 func anomalies(a ledger.Audit) int {
 	return a.Duplicates + a.OutOfOrder + a.RefusedDelivered + a.Unexpected
@@ -132,7 +136,7 @@ func lossTable(records []Record) string {
 	t := newTable("fault", "system", "runs", "acknowledged", "refused", "unknown", "never sent",
 		"missed by a subscriber", "of these without a notice", "missing on a node at the end", "of these without a notice",
 		"age of the oldest of these at the fault, s", "duplicates", "out of a publisher's order", "refused or never published, but delivered",
-		"in conflicting order between subscribers", "runs with gap notices", "largest node, MiB")
+		"in conflicting order between subscribers", "runs with gap notices", "busiest node, CPU seconds per run", "largest node, MiB")
 	for _, runs := range group(faultRecords(records), bySceneAndSystem) {
 		figure := func(value func(*FaultResult) int) string {
 			return spread(runs, func(r Record) float64 { return float64(value(r.Fault)) })
@@ -154,7 +158,7 @@ func lossTable(records []Record) string {
 				return f.Live.RefusedDelivered + f.Live.Unexpected + f.Stored.RefusedDelivered + f.Stored.Unexpected
 			}),
 			figure(func(f *FaultResult) int { return f.Live.OrderConflicts }),
-			notices(runs), spread(runs, peakMiB))
+			notices(runs), spread(runs, busiestCPUSeconds), spread(runs, peakMiB))
 	}
 	return t.String()
 }
@@ -190,8 +194,8 @@ func absenceTable(records []Record) string {
 	}
 	slices.SortStableFunc(all, func(a, b absence) int { return compareSpecs(a.spec, b.spec) })
 
-	t := newTable("events per second", "absence, s", "system", "runs", "published meanwhile", "missed", "of these without a notice",
-		"duplicated or out of order", "time to catch up, s")
+	t := newTable("events per second", "absence, s", "system", "clusters", "subscribers", "published meanwhile", "missed",
+		"of these without a notice", "duplicated or out of order", "time to catch up, s", "publisher's longest delay, s")
 	for _, runs := range group(all, func(a absence) string { return fmt.Sprint(a.spec.Load.Rate, a.Seconds, a.spec.System) }) {
 		figure := func(value func(ledger.Audit) int) string {
 			return spread(runs, func(a absence) float64 { return float64(value(a.Audit)) })
@@ -199,14 +203,17 @@ func absenceTable(records []Record) string {
 		caughtUp := filter(runs, func(a absence) bool { return a.CatchUp > 0 })
 		catchUp := spread(caughtUp, func(a absence) float64 { return a.CatchUp.Seconds() })
 		if len(caughtUp) < len(runs) {
-			catchUp += fmt.Sprintf("; not within the time limit in %d runs", len(runs)-len(caughtUp))
+			catchUp += fmt.Sprintf("; %d not within the time limit", len(runs)-len(caughtUp))
 		}
 		spec := runs[0].spec
-		t.row(formatNumber(float64(spec.Load.Rate)), fmt.Sprint(spec.Seconds), systemNames[spec.System], fmt.Sprint(len(runs)),
+		clusters := group(runs, func(a absence) string { return fmt.Sprint(a.spec.Seed) })
+		t.row(formatNumber(float64(spec.Load.Rate)), fmt.Sprint(spec.Seconds), systemNames[spec.System],
+			fmt.Sprint(len(clusters)), fmt.Sprint(len(runs)),
 			figure(func(a ledger.Audit) int { return a.Expected }),
 			figure(func(a ledger.Audit) int { return a.Lost }),
 			figure(func(a ledger.Audit) int { return a.LostSilently }),
-			figure(anomalies), catchUp)
+			figure(anomalies), catchUp,
+			spread(runs, func(a absence) float64 { return tenths(a.AcknowledgementLatency.Max) }))
 	}
 	return t.String()
 }
