@@ -64,7 +64,7 @@ func Bind(runs []*raw.Run) *Book {
 		for _, r := range runs {
 			if r.Header.Scenario == s.ID {
 				if r.Counts() {
-					c.add(r)
+					c.add(withLoopBound(r))
 				} else {
 					b.Void = append(b.Void, r)
 				}

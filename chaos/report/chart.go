@@ -53,7 +53,7 @@ func (b *Book) capacityChart() string {
 	if p == nil {
 		return ""
 	}
-	p.Title = "Session churn: " + loopBound + " (median and range)"
+	p.Title = "Session churn: bound from the busiest loop (median and range)"
 	p.Y = "sessions/s (extrapolated)"
 	return plotFile(p)
 }

@@ -6,7 +6,8 @@
 //	                        ├─▶ Figures: all tables (median, minimum and maximum)
 //	                        └─▶ HTML: all of the above with plots, in one self-contained page
 //
-// The package measures nothing. Every number is in a raw file, or is the median, minimum or maximum of such numbers.
+// The package measures nothing. Every number is in a raw file, or is the median, minimum or maximum of such numbers, except for
+// the bound from the busiest loop, which is the quotient of two.
 // Invalid runs are listed but not used. The same input always produces the same bytes.
 //
 // docs/evaluation.md and docs/evaluation-figures.md are written by hand, around generated blocks. TestPagesMatchResults checks

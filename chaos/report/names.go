@@ -48,6 +48,8 @@ var displayNames = strings.NewReplacer(
 	"processor time for it", "CPU time to converge",
 
 	// Resources and load.
+	loopBound, loopBound,
+	"bound from the busiest loop", "bound from the busiest loop of the busiest process",
 	"lost or never published", "delivery rate below the due rate",
 	"processor time per node", "CPU use per node",
 	"processor time", "CPU time",

@@ -1,7 +1,5 @@
 package report
 
-import "fmt"
-
 // The scenarios of the main tables.
 const (
 	ownerScenario      = "A4"
@@ -10,9 +8,6 @@ const (
 	latencyScenario    = "C3"
 	capacityScenario   = "C4"
 )
-
-// The figures of capacityScenario.
-const loopBound, processBound = "bound from the busiest loop", "bound from the busiest process"
 
 // section is a table with a title, and the name of its block in the manual.
 type section struct {
@@ -34,6 +29,7 @@ var minorityItems = []item{
 	{label: "SUBSCRIBE gets an error", id: ownerScenario, figure: "owner side: SUBSCRIBE error"},
 	{label: "SUBSCRIBE times out", id: ownerScenario, figure: "owner side: SUBSCRIBE timeout"},
 	{label: "median time until the error", id: ownerScenario, figure: "owner side: SUBSCRIBE error p50"},
+	{label: "longest time until the error", id: ownerScenario, figure: "owner side: SUBSCRIBE error max"},
 	{label: "existing subscriptions: own side's events within 1 s", id: ownerScenario, figure: "owner side: events same side, within 1 s"},
 	{label: "existing subscriptions: other side's events within 1 s", id: ownerScenario, figure: "owner side: events across, within 1 s"},
 	{label: "existing subscriptions: other side's events by the end of the run", id: ownerScenario, figure: "owner side: events across, by the end"},
@@ -44,9 +40,10 @@ var otherFaultItems = []item{
 	{label: "no majority: calls on the owner's side fail for", id: noMajorityScenario, figure: "owner side: call outage"},
 	{label: "no majority: calls on the other side fail for", id: noMajorityScenario, figure: "other side: call outage"},
 	{label: "no majority: both owners answer calls for", id: noMajorityScenario, figure: "both owners answer"},
-	{label: "leader cut off: SUBSCRIBE accepted", id: leaderScenario, figure: "other side: SUBSCRIBE accepted"},
-	{label: "leader cut off: slowest SUBSCRIBE", id: leaderScenario, figure: "other side: SUBSCRIBE accepted max"},
-	{label: "leader cut off: calls fail for", id: leaderScenario, figure: "other side: call outage"},
+	{label: "leader isolated: SUBSCRIBE accepted", id: leaderScenario, figure: "other side: SUBSCRIBE accepted"},
+	{label: "leader isolated: slowest SUBSCRIBE", id: leaderScenario, figure: "other side: SUBSCRIBE accepted max"},
+	{label: "leader isolated: slowest REGISTER", id: leaderScenario, figure: "other side: REGISTER accepted max"},
+	{label: "leader isolated: calls fail for", id: leaderScenario, figure: "other side: call outage"},
 }
 
 var latencyItems = []item{
@@ -61,22 +58,11 @@ var latencyItems = []item{
 // summary returns the main tables. Those of scenarios that have not run are empty.
 func (b *Book) summary() []section {
 	return []section{
-		{"raft-owner", "The owner of a procedure is cut off", b.sheet("2/3 split, owner in the minority", ownerItems)},
+		{"raft-owner", "The owner of a procedure is in the minority", b.sheet("2/3 split, owner in the minority", ownerItems)},
 		{"raft-minority", "Clients of the minority", b.sheet("on the minority side", minorityItems)},
 		{"raft-faults", "No majority, and no leader", b.sheet("other faults", otherFaultItems)},
 		{"raft-latency", "SUBSCRIBE latency", b.sheet("80 ms RTT between nodes", latencyItems)},
 		{"raft-capacity", "Capacity for session churn", b.capacity()},
 		{"raft-paper", "Scenarios of the 2019 paper", b.paper()},
 	}
-}
-
-// capacity has both bounds for each number of nodes.
-func (b *Book) capacity() *Sheet {
-	var items []item
-	for _, bound := range []string{loopBound, processBound} {
-		for _, t := range b.tables(capacityScenario) {
-			items = append(items, item{label: fmt.Sprintf("%s, %s", bound, plural(t.Nodes, "node")), id: capacityScenario, figure: bound, nodes: t.Nodes})
-		}
-	}
-	return b.sheet("sessions per second, extrapolated from CPU time", items)
 }

@@ -132,12 +132,11 @@ func (l *lab) boundFigures(from, to churnSample, profiles [][]byte) (busiest int
 	return busiest, nil
 }
 
-// recordLoopTimes divides a node's CPU time among its loops. The bounds use only the busiest process, because the maximum of
-// many noisy estimates is biased. These rows show whether another node had a busier loop.
+// recordLoopTimes divides a node's CPU time among its loops. The report takes the busiest loop of any node from these rows.
 func (l *lab) recordLoopTimes(node int, seconds float64, profile []byte) {
 	byFunction, all, err := samplesByFunction(profile)
 	if err != nil {
-		return // no figure depends on these rows
+		return // this node is left out
 	}
 	for function, loop := range loopFunctions {
 		if n := byFunction[function]; n > 0 {

@@ -155,7 +155,7 @@ var All = withDistances([]*Spec{
 		Systems: []string{"links-unix", "links-tcp"}, Nodes: []int{3}, Short: 4 * time.Second, Full: 8 * time.Second, Repeats: 1, run: links,
 	},
 	{
-		ID: "A4", Title: "The owner of a procedure is cut off",
+		ID: "A4", Title: "The owner of a procedure is in the minority",
 		Asks:    "When does the majority grant the procedure again, and for how long do both owners answer calls? What do clients of the minority get?",
 		Offered: "a 2/3 split, with the owner in the minority. With odd seeds the leader is in the minority too. " + sidesOffered,
 		Systems: []string{"gossip", "gossip-control", "raft-etcd", "raft-lease", "raft-lan"}, Nodes: []int{5}, Full: 14 * time.Second, Repeats: 5, Network: true, run: twoSides(ownerInMinority),
@@ -167,9 +167,9 @@ var All = withDistances([]*Spec{
 		Systems: []string{"gossip", "raft-etcd", "raft-lease"}, Nodes: []int{5}, Full: 14 * time.Second, Repeats: 5, Network: true, run: twoSides(noMajority),
 	},
 	{
-		ID: "A6", Title: "The leader is cut off",
+		ID: "A6", Title: "The leader is isolated",
 		Asks:    "What does the loss of the leader cost the clients of the other nodes, with and without a lease?",
-		Offered: "the leader (with gossip, the first node) is cut off. The two sides are pairs of the other nodes, and stay connected. " + sidesOffered,
+		Offered: "the leader (with gossip, the first node) is isolated. The two sides are pairs of the other nodes, and stay connected. " + sidesOffered,
 		Systems: []string{"gossip", "raft-etcd", "raft-lease"}, Nodes: []int{5}, Full: 11 * time.Second, Repeats: 5, Network: true, run: twoSides(leaderLost),
 	},
 	{

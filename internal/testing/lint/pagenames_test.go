@@ -27,9 +27,11 @@ var (
 	flagName     = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 )
 
-// foreignWords are names of other programs that pages speak of: nginx's, Apache's, and crossbar's that become
-// others here.
-var foreignWords = map[string]bool{"ip_hash": true, "server_name": true, "mod_proxy_http": true, "authorized_keys": true}
+// foreignWords are names of other programs that pages speak of: nginx's, Apache's, nats-server's, and crossbar's that
+// become others here.
+var foreignWords = map[string]bool{
+	"ip_hash": true, "server_name": true, "mod_proxy_http": true, "authorized_keys": true, "sync_interval": true,
+}
 
 // programNames are the names that a page may use.
 type programNames struct {

@@ -22,6 +22,7 @@ func Blocks(dir string) (map[string]string, error) {
 		"jetstream-summary":       summaryTable(completed),
 		"jetstream-steady":        steadyTable(completed),
 		"jetstream-stalls":        stallTable(completed),
+		"jetstream-partitions":    partitionTable(completed),
 		"jetstream-losses":        lossTable(completed),
 		"jetstream-absences":      absenceTable(completed),
 		"jetstream-key":           keyTable(completed),
@@ -69,9 +70,9 @@ func sceneName(s Spec) string {
 	case RollingRestart:
 		return "rolling restart"
 	case Partition:
-		return fmt.Sprintf("a node is cut off for %d s", s.Seconds)
+		return fmt.Sprintf("a node is isolated for %d s", s.Seconds)
 	case Destroy:
-		return fmt.Sprintf("a node is cut off for %d s, then destroyed", s.Seconds)
+		return fmt.Sprintf("a node is isolated for %d s, then destroyed", s.Seconds)
 	case KillAll:
 		return "kill -9 of all nodes"
 	case PowerLoss:

@@ -49,7 +49,11 @@ func blocksOf(t *testing.T, records []Record) map[string]string {
 func TestBlocks(t *testing.T) {
 	unreadable := killRecord(Kleeblatt, 3, 300*time.Millisecond, 1200)
 	unreadable.Fault.ReadErrors = []string{"n1: timeout"}
+	partition := killRecord(File, 2, time.Second, 0)
+	partition.Spec.Scene = Partition
+	partition.Fault.OtherSide.Timeline = []int{0, 15, 0, 0, 0, 30, 0}
 	records := []Record{
+		partition,
 		killRecord(File, 1, 9*time.Second, 0),
 		killRecord(File, 2, 100*time.Millisecond, 0),
 		killRecord(File, 3, 5*time.Second, 0),
@@ -59,7 +63,7 @@ func TestBlocks(t *testing.T) {
 		unreadable,
 		{
 			Spec:     Spec{Scene: Absence, System: File, Seed: 1, Seconds: 600, Load: Load{Rate: 5000}},
-			Absences: []*AbsenceResult{{Seconds: 25, CatchUp: time.Second}, {Seconds: 25}},
+			Absences: []*AbsenceResult{{Seconds: 25, CatchUp: time.Second}, {Seconds: 25}, {Seconds: 120, CatchUp: time.Second, Audit: ledger.Audit{Lost: 7}}},
 		},
 		{Spec: Spec{Scene: Kill, System: Kleeblatt, Seed: 4, Seconds: 10}, Failure: "no | cluster"},
 	}
@@ -68,7 +72,10 @@ func TestBlocks(t *testing.T) {
 		{"leaders and followers apart", "jetstream-summary", "| leader 6, follower 0.1 |"},
 		{"a loss in one run, and an unreadable node", "jetstream-summary", "| 0 (0–1,200) | 0; a node was unreadable in 1 of 3 runs |"},
 		{"the median with its range", "jetstream-stalls", "| JetStream, file, leader | 3 | 6 (5–9) |"},
-		{"the number of failed runs", "jetstream-conditions", "9, of which 1 failed"},
+		{"no slowest delivery where events were lost", "jetstream-stalls", "| events lost | events lost |"},
+		{"the stalls before and after the heal", "jetstream-partitions", "| JetStream, file, follower | 1 | 0.5 | 1.5 |"},
+		{"no time to catch up where events were lost", "jetstream-absences", "| 7 | 0 | 0 | events lost |"},
+		{"the number of failed runs", "jetstream-conditions", "10, of which 1 failed"},
 		{"that subscribers shared a cluster", "jetstream-absences", "| 5,000 | 25 | JetStream, file | 1 | 2 |"},
 		{"a subscriber that did not catch up", "jetstream-absences", "| 1; 1 not within the time limit |"},
 		{"the cause of a failed run", "jetstream-conditions", `seed 4 | no \| cluster |`},

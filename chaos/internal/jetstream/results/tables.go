@@ -83,8 +83,8 @@ func otherSide(value func(ledger.Timing) float64) func(Record) float64 {
 }
 
 func summaryTable(records []Record) string {
-	t := newTable("fault", "system", "longest wait for an acknowledgement on the node that was hit, s", "on the other nodes, s",
-		"acknowledged events that a subscriber missed", "that a node lacked at the end", "runs with one order for all subscribers")
+	t := newTable("fault", "system", "longest wait for an acknowledgement, clients of the node that was hit, s", "other clients, s",
+		"acknowledged events that a subscriber missed", "acknowledged events missing from storage at the end")
 	for _, runs := range group(faultRecords(records), bySceneAndSystem) {
 		// A median over leaders and followers together would describe neither.
 		targets := group(runs, bySceneAndTarget)
@@ -96,8 +96,7 @@ func summaryTable(records []Record) string {
 		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
 			byTarget(targetSide(acknowledgementStall)), byTarget(otherSide(acknowledgementStall)),
 			spread(runs, func(r Record) float64 { return float64(r.Fault.Live.Lost) }),
-			storedLosses(runs),
-			countRuns(runs, func(r Record) bool { return r.Fault.Live.OrderConflicts == 0 }))
+			storedLosses(runs))
 	}
 	return t.String()
 }
@@ -119,23 +118,60 @@ func countRuns(runs []Record, holds func(Record) bool) string {
 }
 
 func stallTable(records []Record) string {
-	t := newTable("fault", "system", "runs", "no acknowledgement on the node that was hit, s", "on the other nodes, s",
-		"no delivery on the node that was hit, s", "on the other nodes, s", "slowest delivery on the node that was hit, s",
-		"on the other nodes, s", "acknowledgements to the clients of the node that was hit, during the fault")
+	t := newTable("fault", "system", "runs", "no acknowledgement, clients of the node that was hit, s", "other clients, s",
+		"no delivery, clients of the node that was hit, s", "other clients, s", "slowest delivery, clients of the node that was hit, s",
+		"other clients, s", "duration of the fault, s", "acknowledgements to the clients of the node that was hit, during the fault")
 	for _, runs := range group(faultRecords(records), bySceneAndTarget) {
 		t.row(sceneName(runs[0].Spec), systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
 			spread(runs, targetSide(acknowledgementStall)), spread(runs, otherSide(acknowledgementStall)),
 			spread(runs, targetSide(deliveryStall)), spread(runs, otherSide(deliveryStall)),
-			spread(runs, targetSide(longestDelivery)), spread(runs, otherSide(longestDelivery)),
+			slowestDelivery(runs, targetSide(longestDelivery)), slowestDelivery(runs, otherSide(longestDelivery)),
+			spread(runs, func(r Record) float64 { return tenths(r.Fault.End - r.Fault.Start) }),
 			spread(runs, func(r Record) float64 { return float64(r.Fault.TargetAcknowledgements) }))
 	}
 	return t.String()
 }
 
+// slowestDelivery formats the longest latency. It is left out if an event never arrived, because losing old events lowers it.
+func slowestDelivery(runs []Record, latency func(Record) float64) string {
+	if slices.ContainsFunc(runs, func(r Record) bool { return r.Fault.Live.Lost > 0 }) {
+		return "events lost"
+	}
+	return spread(runs, latency)
+}
+
+// partitionTable separates the majority's stall at the start of a partition from its stall when the node returns.
+func partitionTable(records []Record) string {
+	t := newTable("fault", "system", "runs", "no delivery to any subscriber of the majority during the partition, s", "after it has ended, s")
+	for _, runs := range group(filter(records, func(r Record) bool { return r.Spec.Scene == Partition }), bySceneAndTarget) {
+		healStep := func(f *FaultResult) int { return int((f.End - f.TimelineStart) / ledger.TimelineStep) }
+		t.row(sceneName(runs[0].Spec), systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
+			spread(runs, func(r Record) float64 { return longestSilence(r.Fault.OtherSide.Timeline[:healStep(r.Fault)]) }),
+			spread(runs, func(r Record) float64 {
+				timeline := r.Fault.OtherSide.Timeline
+				return longestSilence(timeline[healStep(r.Fault) : len(timeline)-1]) // the last step is incomplete
+			}))
+	}
+	return t.String()
+}
+
+// longestSilence returns the seconds of the longest series of steps without a delivery.
+func longestSilence(timeline []int) float64 {
+	longest, current := 0, 0
+	for _, deliveries := range timeline {
+		current++
+		if deliveries > 0 {
+			current = 0
+		}
+		longest = max(longest, current)
+	}
+	return float64(longest) * ledger.TimelineStep.Seconds()
+}
+
 func lossTable(records []Record) string {
 	t := newTable("fault", "system", "runs", "acknowledged", "refused", "unknown", "never sent",
-		"missed by a subscriber", "of these without a notice", "missing on a node at the end", "of these without a notice",
-		"age of the oldest of these at the fault, s", "duplicates", "out of a publisher's order", "refused or never published, but delivered",
+		"missed by a subscriber", "of these without a notice", "missing from storage at the end", "of these without a notice",
+		"age of the oldest of these at the fault, s", "duplicates", "delivered out of a publisher's order", "refused or never published, but delivered",
 		"in conflicting order between subscribers", "runs with gap notices", "busiest node, CPU seconds per run", "largest node, MiB")
 	for _, runs := range group(faultRecords(records), bySceneAndSystem) {
 		figure := func(value func(*FaultResult) int) string {
@@ -153,7 +189,8 @@ func lossTable(records []Record) string {
 			figure(func(f *FaultResult) int { return f.Stored.LostSilently }),
 			spread(lostEarlier, func(r Record) float64 { return (r.Fault.Start - r.Fault.Stored.FirstLost).Seconds() }),
 			figure(func(f *FaultResult) int { return f.Live.Duplicates + f.Stored.Duplicates }),
-			figure(func(f *FaultResult) int { return f.Live.OutOfOrder + f.Stored.OutOfOrder }),
+			// Stored.OutOfOrder is left out, because a publisher's events span several topics, which are read back in any order.
+			figure(func(f *FaultResult) int { return f.Live.OutOfOrder }),
 			figure(func(f *FaultResult) int {
 				return f.Live.RefusedDelivered + f.Live.Unexpected + f.Stored.RefusedDelivered + f.Stored.Unexpected
 			}),
@@ -205,6 +242,9 @@ func absenceTable(records []Record) string {
 		if len(caughtUp) < len(runs) {
 			catchUp += fmt.Sprintf("; %d not within the time limit", len(runs)-len(caughtUp))
 		}
+		if slices.ContainsFunc(caughtUp, func(a absence) bool { return a.Audit.Lost > 0 }) {
+			catchUp = "events lost"
+		}
 		spec := runs[0].spec
 		clusters := group(runs, func(a absence) string { return fmt.Sprint(a.spec.Seed) })
 		t.row(formatNumber(float64(spec.Load.Rate)), fmt.Sprint(spec.Seconds), systemNames[spec.System],
@@ -219,8 +259,8 @@ func absenceTable(records []Record) string {
 }
 
 func keyTable(records []Record) string {
-	t := newTable("system", "runs in which the cut-off side's write was acknowledged", "the other side's write was acknowledged",
-		"an acknowledged write was not the final value", "the cut-off side's write was the final value", "all nodes returned the same value")
+	t := newTable("system", "runs in which the isolated side's write was acknowledged", "the other side's write was acknowledged",
+		"all nodes returned the same value at the end")
 	for _, runs := range group(filter(records, func(r Record) bool { return r.Spec.Scene == OneKey }), bySceneAndTarget) {
 		count := func(holds func(*FaultResult) bool) string {
 			return countRuns(runs, func(r Record) bool { return holds(r.Fault) })
@@ -228,8 +268,6 @@ func keyTable(records []Record) string {
 		t.row(systemAndTarget(runs[0].Spec),
 			count(func(f *FaultResult) bool { return f.TargetAcknowledgements > 0 }),
 			count(func(f *FaultResult) bool { return f.Stored.Acknowledged > f.TargetAcknowledgements }),
-			count(func(f *FaultResult) bool { return f.Stored.Lost > 0 }),
-			count(func(f *FaultResult) bool { return slices.Contains(f.Values, f.Target) }),
 			count(func(f *FaultResult) bool { return f.ReadErrors == nil && slices.Min(f.Values) == slices.Max(f.Values) }))
 	}
 	return t.String()
