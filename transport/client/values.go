@@ -80,19 +80,36 @@ func wrapByteSlice(v any) any {
 // It ignores extra arguments and fails if there are fewer arguments than targets. A binary value
 // can be decoded into []byte, [Bytes] or any.
 func (v Values) Decode(targets ...any) error {
-	args, _, err := v.splitArguments()
+	var scratch [8][]byte // saves an allocation for all but long argument lists
+	args, err := v.splitArguments(scratch[:])
 	if err != nil {
 		return err
 	}
-	if len(args) < len(targets) {
-		return fmt.Errorf("client: got %d arguments, want at least %d", len(args), len(targets))
+	if args.Len() < len(targets) {
+		return fmt.Errorf("client: got %d arguments, want at least %d", args.Len(), len(targets))
 	}
 	for i, t := range targets {
-		if err := unmarshalWithBinary(args[i], t); err != nil {
+		if err := decodeArgument(args, i, t); err != nil {
 			return fmt.Errorf("client: argument %d: %w", i, err)
 		}
 	}
 	return nil
+}
+
+// decodeArgument stores a scalar directly if it can, and otherwise leaves the argument to encoding/json.
+func decodeArgument(args engine.Arguments, i int, target any) error {
+	plainTarget := target
+	if b, ok := target.(*Bytes); ok {
+		plainTarget = (*[]byte)(b)
+	}
+	if args.DecodeScalar(i, plainTarget) {
+		return nil
+	}
+	text, err := args.JSON(i)
+	if err != nil {
+		return err
+	}
+	return unmarshalWithBinary(text, target)
 }
 
 // DecodeKeywords unmarshals the keyword arguments into target, a pointer to a struct or a map.
@@ -109,8 +126,8 @@ func (v Values) DecodeKeywords(target any) error {
 
 // Len returns the number of positional arguments.
 func (v Values) Len() int {
-	args, _, _ := v.splitArguments()
-	return len(args)
+	args, _ := v.splitArguments(nil)
+	return args.Len()
 }
 
 // JSON returns the positional arguments as a JSON array and the keyword arguments as a JSON object.
@@ -130,11 +147,11 @@ func (v Values) String() string {
 	return v.payload.String()
 }
 
-func (v Values) splitArguments() ([]json.RawMessage, map[string]json.RawMessage, error) {
+func (v Values) splitArguments(scratch [][]byte) (engine.Arguments, error) {
 	if v.err != nil {
-		return nil, nil, v.err
+		return engine.Arguments{}, v.err
 	}
-	return v.payload.Split()
+	return v.payload.Arguments(scratch)
 }
 
 // Bytes marks a byte slice inside a struct, slice or map as a binary value.
