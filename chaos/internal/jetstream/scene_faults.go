@@ -22,6 +22,8 @@ const (
 	recoveryTime = 15 * time.Second
 	// rejoinTime is added after a partition, because the node that returns may cause another election.
 	rejoinTime = 5 * time.Second
+	// rollbackTime is added after a loss of power, because a consumer waits until the stream has reused the lost sequence numbers.
+	rollbackTime = 25 * time.Second
 	// settleTimeout bounds each wait after the load: for overdue publications, for missing events and for readable nodes.
 	// kleeblatt reports an unreachable node after 30 s.
 	settleTimeout = 40 * time.Second
@@ -66,6 +68,9 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 			return nil, err
 		}
 		sleep(ctx, rejoinTime)
+	}
+	if c.spec.Scene == results.PowerLoss {
+		sleep(ctx, rollbackTime)
 	}
 	sleep(ctx, recoveryTime)
 	period := ledger.Period{Start: result.Start - leadTime, End: t.stop(settleTimeout)}
