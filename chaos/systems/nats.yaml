@@ -1,7 +1,7 @@
 name: nats
 about: nats-server, a full mesh of routes, its defaults
 program: nats-server
-install: GOBIN=$PWD/bin go install github.com/nats-io/nats-server/v2@v2.15.3
+install: GOBIN=$PWD/bin go install github.com/nats-io/nats-server/v2@v2.15.2
 command:
   - "{program}"
   - --name
