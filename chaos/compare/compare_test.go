@@ -49,7 +49,7 @@ func TestSummaryListsFailures(t *testing.T) {
 	lost.Report = &bench.Report{Lost: 1, Unanswered: 2, Duplicates: 4, OutOfOrder: 5}
 	lost.Error = "not all arrived"
 	got := (&journal{results: []Result{lost, ran(2, "calls", "ours", 1)}}).summary()
-	if want := "Lost: 3, duplicated: 4, out of order: 5. Failed runs: 1 of 2.\n- calls (ours, round 1): not all arrived\n"; !strings.HasSuffix(got, want) {
+	if want := "Lost: 3, duplicated: 4, out of order: 5. Failed: 1 of 2 results.\n- calls (ours, round 1): not all arrived\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("%q does not end with %q", got, want)
 	}
 }

@@ -29,7 +29,7 @@ func TestFailedRoundFailsTheRun(t *testing.T) {
 		return []float64{[]float64{1, 2, math.NaN()}[t.round-1]}, []error{errors.New("an event was lost"), nil, nil}[t.round-1]
 	}}
 	out, err := runRounds(t.Context(), "", "a", e)
-	if err != nil || !strings.Contains(out, "| row | 2 ms | – | 1 |") || !strings.Contains(out, "Failed runs: 2 of 3") {
+	if err != nil || !strings.Contains(out, "| row | 2 ms | – | 1 |") || !strings.Contains(out, "Failed: 2 of 3 results") {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

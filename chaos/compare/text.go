@@ -209,7 +209,7 @@ func (j *journal) summary() string {
 	}
 	m := j.Machine
 	return fmt.Sprintf(summaryStart+"%s, on %d CPUs (%s) with Linux %s and %s.\n"+
-		"Rounds: %d, with loads of %g s, unless noted. Lost: %d, duplicated: %d, out of order: %d. Failed runs: %d of %d.\n%s",
+		"Rounds: %d, with loads of %g s, unless noted. Lost: %d, duplicated: %d, out of order: %d. Failed: %d of %d results.\n%s",
 		j.Commit, m.Processors, m.Model, m.Kernel, m.Go,
 		j.Rounds, j.Seconds, lost, duplicated, reordered, len(failures), len(j.results), strings.Join(failures, ""))
 }

@@ -123,7 +123,7 @@ func conditionsTable(records []Record) string {
 		return strings.Join(slices.Compact(values), "; ")
 	}
 	idle := func(steady bool) string {
-		runs := filter(records, func(r Record) bool { return (r.Spec.Scene == Steady) == steady })
+		runs := filter(records, func(r Record) bool { return r.Failure == "" && (r.Spec.Scene == Steady) == steady })
 		return spread(runs, func(r Record) float64 { return 100 * r.IdleShare })
 	}
 	t := newTable("condition", "value")
