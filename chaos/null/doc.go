@@ -1,19 +1,20 @@
-// Package null is a router that understands nothing: the limit that a real one can be measured against, from this repository alone.
+// Package null is a minimal router that only forwards messages. It is the baseline for kleeblatt's throughput.
 //
-// It forwards what a load generator sends, as fast as one thread of this machine can: publications to subscribers, calls to callees, results
-// to callers. There are no realms, roles, patterns, options (but acknowledge), cancellation, bounds on calls, cluster. It speaks one
-// transport, WebSocket, and one serializer, MessagePack, and takes every client at its word.
+// It forwards publications to subscribers, calls to callees and results to callers, on one thread. It has no realms, roles,
+// patterns, cancellation, limits on calls or clustering, and no option except acknowledge. It supports only MessagePack over
+// WebSocket, and trusts its clients.
 //
-//	epoll ─▶ read ─▶ frames (RFC 6455) ─▶ hub: whose is it? ─▶ arena, spans per session ─▶ one writev per session and turn
+//	epoll ─▶ read ─▶ frames (RFC 6455) ─▶ hub: find the receivers ─▶ arena, spans per session ─▶ one writev per session and iteration
 //
-// What it has in common with a router are the two things that decide about speed: an event is encoded once for all that get it, and what
-// gathers for a session in one turn of the loop is written in one call.
+// It shares two optimizations with a real router: an event is encoded once for all subscribers, and a session's output from one
+// loop iteration is written in one system call.
 //
 //	bin/kleeblatt-chaos null --listen ws://127.0.0.1:18080/ws &
 //	bin/kleeblatt bench pubsub --url ws://127.0.0.1:18080/ws --subscribers 100 --in-flight 64 --pid $!
 //
-// Owners: hub (sessions, topics, procedures, arena) is a state machine without a socket; the loop, one goroutine on a thread of its own,
-// owns it and the descriptors. It needs Linux. Bytes from outside can be any: what is no message that it knows ends the connection.
+// The hub holds the sessions, topics, procedures and the arena, and is a state machine without sockets. The loop is one goroutine
+// on its own thread, and owns the hub and the file descriptors. It needs Linux. Input that is not a known message closes the
+// connection.
 //
-// Imports: none of ours. That is the point: what it does fast owes nothing to the code that it is compared with.
+// The package imports no other package of this module, so its speed does not depend on the code that it is compared with.
 package null

@@ -1,5 +1,5 @@
 name: "null"
-about: "the limit of this machine: it forwards and understands nothing"
+about: "a baseline that only forwards messages"
 nodes: 1
 program: kleeblatt-chaos
 install: make build

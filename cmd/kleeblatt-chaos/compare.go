@@ -17,7 +17,7 @@ import (
 
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 
-Benchmarks kleeblatt against the null router, which shows the limit of this machine. Both get the same
+Benchmarks kleeblatt against the null router, a baseline that only forwards messages. Both get the same
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
 is 1 if any message was lost, duplicated or reordered. If nats-server is installed, it is measured too.
