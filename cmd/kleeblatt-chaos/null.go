@@ -12,7 +12,7 @@ import (
 const nullUsage = `usage: kleeblatt-chaos null [--listen URL]
 
 Runs a minimal router as a baseline for "kleeblatt bench". It forwards MessagePack over WebSocket on one
-thread, which shows the limit of this machine. It validates nothing and has no resource limits, so do not
+thread, as a baseline for benchmarks. It validates nothing and has no resource limits, so do not
 expose it to untrusted clients.
 
   kleeblatt-chaos null --listen ws://127.0.0.1:18080/ws &
