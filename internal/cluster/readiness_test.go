@@ -81,3 +81,34 @@ func TestReadinessDoesNotWaitForStalledTables(t *testing.T) {
 		t.Errorf("c is %v", s)
 	}
 }
+
+// A joining node takes the list of members from a single seed. That list is complete only if a restarted node does not
+// become ready before SWIM has reported it to every peer.
+func TestRestartedNodeIsReadyOnlyWhenEveryPeerListsIt(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1)
+	w.StartCluster(1, "a", "b", "c")
+	w.Advance(time.Second)
+	old, informed, uninformed := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	w.Kill(old)
+	w.SetMember(informed, old, false)
+	w.SetMember(uninformed, old, false)
+	w.Advance(time.Second)
+
+	w.Configure = func(c *simnode.Config) { c.Life.Epoch = 2 }
+	restarted := w.Start("a", 1)
+	w.Restore(restarted)
+	w.SetMember(restarted, informed, true)
+	w.SetMember(restarted, uninformed, true)
+	w.SetMember(informed, restarted, true)
+	w.Advance(2 * time.Second)
+	if restarted.Readiness().Ready {
+		t.Fatal("the node is ready, although a peer still lists it as dead")
+	}
+
+	w.SetMember(uninformed, restarted, true)
+	w.Advance(10 * time.Millisecond)
+	if r := restarted.Readiness(); !r.Ready || r.Reason != cluster.ReasonReady {
+		t.Errorf("after all peers have listed the node: %+v", r)
+	}
+}

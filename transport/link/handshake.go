@@ -121,7 +121,7 @@ func (m *Machine) findKeyForProof(peerProof []byte, role string, dialer, accepto
 func (m *Machine) SetKeys(key []byte, accepted [][]byte) { m.cfg.Key, m.cfg.Accepted = key, accepted }
 
 // makeCurrentConn makes the authenticated connection c the current one, which is the only one that is read. It refuses c and
-// returns false if c is outdated or the node is leaving.
+// returns false if c is outdated, the node is leaving, or SWIM has not yet reported the peer's restart.
 func (m *Machine) makeCurrentConn(now int64, c *conn, out []Effect) ([]Effect, bool) {
 	cur, sameIncarnation := m.conns.current, c.peerHello.incarnation == m.peer.incarnation
 	switch {
@@ -129,6 +129,10 @@ func (m *Machine) makeCurrentConn(now int64, c *conn, out []Effect) ([]Effect, b
 		return m.refuseConn(now, c, refuseLeaving, out), false
 	case c.peerHello.incarnation.less(m.peer.incarnation):
 		return m.refuseConn(now, c, refuseOldIncarnation, out), false
+	case !sameIncarnation && m.peer.isListedDead:
+		// The peer has restarted, and SWIM has not reported that yet. With a link, the peer could become ready while it is
+		// missing from the member list that this node gives to joining nodes. Every version retries after this reason.
+		return m.refuseConn(now, c, refuseSuperseded, out), false
 	case sameIncarnation && cur != nil && cur.generation == c.generation && !m.conns.shouldReplaceCurrent(c):
 		m.stats.Rivals++
 		return m.refuseConn(now, c, refuseSuperseded, out), false

@@ -167,6 +167,7 @@ func (m *Machine) onMembershipChange(in *Input) {
 		}
 	}
 	m.peer.isAlive = in.Alive
+	m.peer.isListedDead = !in.Alive
 }
 
 // onTableVersionReached records which version of the peer's routing table this node has applied, and delivers the frames that
