@@ -181,7 +181,7 @@ const (
 	refuseNoCommonVersion                          // no common protocol version
 	refuseOldIncarnation                           // a newer incarnation of the peer is known
 	refuseLeaving                                  // the local node is shutting down
-	refuseSuperseded                               // the two nodes have a newer connection, which is not an error
+	refuseSuperseded                               // not an error: a newer connection exists, or SWIM has not yet reported the peer's restart
 	// refuseIdentityMismatch means that the connection's own credentials do not match the hello; see AppendRefusal.
 	refuseIdentityMismatch
 )
