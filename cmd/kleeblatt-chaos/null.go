@@ -12,8 +12,7 @@ import (
 const nullUsage = `usage: kleeblatt-chaos null [--listen URL]
 
 Runs a minimal router as a baseline for "kleeblatt bench". It forwards MessagePack over WebSocket on one
-thread, as a baseline for benchmarks. It validates nothing and has no resource limits, so do not
-expose it to untrusted clients.
+thread. It validates nothing and has no resource limits, so do not expose it to untrusted clients.
 
   kleeblatt-chaos null --listen ws://127.0.0.1:18080/ws &
   kleeblatt bench pubsub --url ws://127.0.0.1:18080/ws --subscribers 100 --in-flight 64 --pid $!
