@@ -32,6 +32,10 @@ const (
 
 	// requestTimeout bounds a request to the JetStream API, which gets no response while there is no leader.
 	requestTimeout = 2 * time.Second
+
+	// routeSettleTime is the time that a new cluster gets before its streams are created. A server that starts before
+	// its peers dials them again after 1 s, and the duplicate routes then replace each other.
+	routeSettleTime = 1500 * time.Millisecond
 )
 
 // serverConfig has the defaults of nats-server, except that routes detect a silent peer in about 4 s, as kleeblatt's
@@ -106,6 +110,7 @@ func (j *jetStream) streamConfig(stream int) jetstream.StreamConfig {
 }
 
 func (j *jetStream) prepare(ctx context.Context) error {
+	sleep(ctx, routeSettleTime)
 	c, err := j.dial(clientAddresses(j.hosts, 0))
 	if err != nil {
 		return err
