@@ -161,7 +161,7 @@ evaluate-full: build slim ## the published comparison of gossip and Raft, into b
 bin/nats-server:
 	GOBIN=$(CURDIR)/bin go install $(NATSSERVER)
 
-evaluate-jetstream: build bin/nats-server ## compare recovery with NATS JetStream in the resumable PARTS, into bin/jetstream (22 min; needs root, iproute2, nftables, an idle machine)
+evaluate-jetstream: build bin/nats-server ## compare recovery with NATS JetStream in the resumable PARTS, into bin/jetstream (24 min; needs root, iproute2, nftables, an idle machine)
 	$(RELEASE) -o bin/kleeblatt-jetstream ./chaos/internal/jetstream
 	bin/kleeblatt-jetstream $(PARTS) report
 
