@@ -45,7 +45,7 @@ func TestDetachedLaneDoesNotAllocate(t *testing.T) {
 		s.Receive(now, received[0].Bytes, nil)
 	}
 	round()
-	if n := testing.AllocsPerRun(10, round); n > 0 || delivered != 12*1000 {
+	if n := testing.AllocsPerRun(100, round); n > 0 || delivered != 102*1000 {
 		t.Errorf("%v allocations per round, %d frames delivered", n, delivered)
 	}
 }

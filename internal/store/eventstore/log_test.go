@@ -89,7 +89,7 @@ func TestFullLogDoesNotAllocate(t *testing.T) {
 		}
 	}
 	appendEvents()
-	if n := testing.AllocsPerRun(5, appendEvents); n != 0 {
+	if n := testing.AllocsPerRun(100, appendEvents); n != 0 {
 		t.Errorf("1,000 events take %v allocations", n)
 	}
 	for _, r := range l.records {

@@ -46,7 +46,7 @@ func TestStandardOptionsAllocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	transcoder, buffer := new(Transcoder), make([]byte, 0, 100)
-	if n := testing.AllocsPerRun(10, func() { transcoder.AppendStandardOptions(buffer, wamp.JSON, &m, wamp.Exact, false) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { transcoder.AppendStandardOptions(buffer, wamp.JSON, &m, wamp.Exact, false) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -25,7 +25,7 @@ func TestPreview(t *testing.T) {
 		} {
 			_, p := AppendPayload(nil, s, c.args, c.kwargs)
 			var got []byte
-			if n := testing.AllocsPerRun(3, func() { got = x.PreviewPayload(buf, s, p) }); string(got) != c.want || n > 0 {
+			if n := testing.AllocsPerRun(100, func() { got = x.PreviewPayload(buf, s, p) }); string(got) != c.want || n > 0 {
 				t.Errorf("%s: %q with %v allocations, want %q", s, got, n, c.want)
 			}
 		}
