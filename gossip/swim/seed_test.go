@@ -9,6 +9,10 @@ import (
 // rejoinBound is how long after its return a node, or a whole cluster, is as one again.
 const rejoinBound = 15 * time.Second
 
+// movedRejoinBound replaces rejoinBound for nodes that return at other addresses before their failure is detected. A peer accepts a new
+// address only after it has declared the old one dead, and a peer that has lost most of the cluster probes up to four times less often.
+const movedRejoinBound = 30 * time.Second
+
 // A seed that dies and comes back at another address behind its DNS name is found, however long it was away, and its new life replaces the
 // old one with all; so is one that comes back at the same address.
 func TestF5_SeedReturns(t *testing.T) {
@@ -58,7 +62,11 @@ func TestF5_AllSeedsRestartAtOnce(t *testing.T) {
 							}
 							f.boot(s)
 						}
-						t.Logf("one cluster after %v", f.allSee(rejoinBound))
+						bound := rejoinBound
+						if moves && down < rejoinBound {
+							bound = movedRejoinBound
+						}
+						t.Logf("one cluster after %v", f.allSee(bound))
 						f.ledgers()
 					})
 				})
