@@ -62,7 +62,8 @@ func thousands(s string) string {
 func amount(v float64, unit string) string {
 	if unit == "%" && v > 99 && v < 100 {
 		places := 1 - int(math.Floor(math.Log10(100-v)))
-		return strings.TrimRight(strconv.FormatFloat(v, 'f', min(places, 6), 64), "0")
+		text := strconv.FormatFloat(v, 'f', min(places, 6), 64)
+		return strings.TrimSuffix(strings.TrimRight(text, "0"), ".")
 	}
 	return Number(v)
 }

@@ -173,6 +173,14 @@ func TestNumber(t *testing.T) {
 	}
 }
 
+func TestPercentagesNearHundred(t *testing.T) {
+	for v, want := range map[float64]string{99.001: "99", 99.25: "99.25", 99.9987: "99.9987", 100: "100"} {
+		if got := amount(v, "%"); got != want {
+			t.Errorf("%v: %s, want %s", v, got, want)
+		}
+	}
+}
+
 // A figure that some runs lack is marked, and one that a system lacks stays empty.
 func TestSummaryShowsAbsentFigures(t *testing.T) {
 	const granted, both = "procedure granted again after", "both owners answer"
