@@ -21,8 +21,8 @@ const (
 
 // Filter implements subscriber black- and whitelisting for one publication, using the six lists of
 // PUBLISH.Options (advanced/pubsub_subscriber_blackwhite_listing.md). The zero value admits every
-// subscriber. Excluding the publisher is left to the caller. The caller owns the slices, and Sort
-// reorders them.
+// subscriber. A Filter does not implement exclude_me. The code that builds the Filter owns the
+// slices, and Sort reorders them.
 type Filter struct {
 	// Has records which of the lists are present. The others are ignored.
 	Has                              Lists

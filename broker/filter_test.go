@@ -72,7 +72,7 @@ func TestBWL06EmptyEligibleAdmitsNoSubscriber(t *testing.T) {
 	wantAdmitted(t, Filter{Has: HasEligibleAuthRole}, "")
 }
 
-// The publisher is the caller's business: a filter that names it says nothing about exclude_me.
+// A Filter does not implement exclude_me, even if one of its lists names the publisher.
 func TestBWL07PublisherIsOneOfMany(t *testing.T) {
 	wantAdmitted(t, Filter{Has: HasEligible, Eligible: []uint64{1}}, "A")
 }

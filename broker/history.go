@@ -11,7 +11,7 @@ type HistoryEvent struct {
 	At     int64  // the time of arrival, in Unix milliseconds
 	Topic  string
 	Filter Filter // the authid and authrole lists that restrict who may receive the event
-	Body   string // the event's other details and its payload, in the caller's encoding
+	Body   string // the event's other details and its payload, in an encoding that is opaque to this package
 }
 
 // historyEventOverhead approximates an event's memory besides its strings: the struct and the references to it.
@@ -127,7 +127,7 @@ type HistoryQuery struct {
 	Topic string
 
 	Session          uint64 // the requesting session, to which each event's filter is applied
-	AuthID, AuthRole string
+	AuthID, AuthRole string // the identity of the requesting session, for the same filters
 }
 
 // Select returns the matching events in the requested order. A bound on a publication ID that is

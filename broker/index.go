@@ -128,9 +128,9 @@ func (x *Index) copyOfEntry(k Key, id uint64) Entry {
 	return Entry{Key: k, ID: id}
 }
 
-// Publish returns an immutable snapshot of x for other goroutines. From then on, only the caller may use x, because
-// edits modify it in place. The batch argument must be greater than 0, and must differ from the value in every earlier
-// Publish call on x, on its ancestors, and on other indexes derived from those ancestors.
+// Publish returns an immutable snapshot of x for other goroutines. From then on, only the calling goroutine may use x,
+// because edits modify it in place. The batch argument must be greater than 0, and must differ from the value in every
+// earlier Publish call on x, on its ancestors, and on other indexes derived from those ancestors.
 func (x *Index) Publish(batch uint64) *Index {
 	x.editInPlace = true
 	return &Index{entries: x.entries.SnapshotAndStartBatch(batch)}

@@ -130,7 +130,7 @@ func (l *Local) Subscribers(id uint64) []Slot {
 	}
 	sub := l.subscriberListAt(*r)
 	if sub.removedCount > 0 {
-		l.compactList(sub) // Compacting is affordable here, because the caller is about to iterate over the whole list.
+		l.compactList(sub) // Compacting is affordable here, because the calling code is about to iterate over the list.
 	}
 	return sub.slots
 }

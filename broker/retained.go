@@ -24,8 +24,8 @@ type RetainedEvent struct {
 	// for a new subscriber is a tombstone, the subscriber receives no retained event, because it would mistake an older
 	// event for the latest one.
 	Void   bool
-	Filter Filter
-	Body   string // the event's other details and its payload, in the caller's encoding
+	Filter Filter // restricts which subscribers may receive the event
+	Body   string // the event's other details and its payload, in an encoding that is opaque to this package
 
 	// Clock is the value of the hybrid logical clock when the event was retained, and Node is the name of the node that
 	// retained it. Of two events with the same key, the one with the greater (Clock, Node) pair wins.
@@ -113,7 +113,7 @@ func (r *Retained) Get(topic string, f *Filter) *RetainedEvent {
 	return nil
 }
 
-// Of returns the events of a topic, the latest first. The caller must not modify the slice.
+// Of returns the events of a topic, the latest first. The slice must not be modified.
 func (r *Retained) Of(topic string) []*RetainedEvent {
 	if r == nil {
 		return nil
@@ -236,7 +236,8 @@ func (r *Retained) AppendFor(dst []*RetainedEvent, k Key, session uint64, authID
 
 // Scan iterates in order over the topics that match k and sort after the given topic. It yields each topic with its
 // events, the latest first. For a wildcard pattern, it also visits topics that share the pattern's first components but
-// do not match. It yields those with nil events, so that the caller can bound its work and continue from any topic.
+// do not match. It yields those with nil events, so that the calling code can bound its work and continue from any
+// topic.
 func (r *Retained) Scan(k Key, after string) iter.Seq2[string, []*RetainedEvent] {
 	return func(yield func(string, []*RetainedEvent) bool) {
 		if r == nil {

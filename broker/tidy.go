@@ -6,7 +6,7 @@ const minEntriesToCompact = 4096
 
 // Tidy compacts l to release memory if at least three quarters of its peak capacity is unused, and reports whether it
 // did so. It preserves the order of subscribers and of subscriptions. Its amortized cost is a small multiple of the
-// cost of the removals that freed the capacity. Tidy must not be called while the caller iterates over l.
+// cost of the removals that freed the capacity. Tidy must not be called during an iteration over l.
 func (l *Local) Tidy() bool {
 	if !MostlyFree(l.listsAllocated, int(l.listsAllocated)-len(l.freeListIndexes)) && !MostlyFree(l.edgesAllocated, l.subscriptionEdgeCount) {
 		return false

@@ -39,7 +39,7 @@ type Entry struct {
 // [Delta] or in the change log determines that number.
 type Op struct {
 	Element string
-	Add     bool
+	Add     bool // true adds Element, and false removes it
 }
 
 // Part is a single-writer OR-Set: the elements that one incarnation of a node has added and not removed. The owner

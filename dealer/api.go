@@ -18,10 +18,10 @@ type Callee struct {
 	// Shard is the hash of the shard name that the callee registered with (x_shard), or 0 for none. See
 	// [Registration.PickByKey].
 	Shard          uint64
-	Invoke         wamp.Invoke
-	Concurrency    uint32 // the maximum number of invocations in flight; 0 means no limit
-	DiscloseCaller bool
-	ForwardTimeout bool // the callee enforces the caller's timeout itself
+	Invoke         wamp.Invoke // the invocation policy that the callee registered with
+	Concurrency    uint32      // the maximum number of invocations in flight; 0 means no limit
+	DiscloseCaller bool        // the callee has requested each caller's identity (disclose_caller)
+	ForwardTimeout bool        // the callee enforces the caller's timeout itself
 	// Superseded is true if a later session of the same client has registered the procedure and receives the calls
 	// instead.
 	Superseded bool

@@ -18,8 +18,8 @@ func directTableIndex(owner, id uint64) uint32 {
 	return (uint32(id) + uint32(owner)*0x9e3779b1) % directTableSize
 }
 
-// recordAt returns the record in the slot for owner and id, or nil. Several keys map to one slot, so the caller must
-// compare the record's key, and search the overflow table if it differs.
+// recordAt returns the record in the slot for owner and id, or nil. Several keys map to one slot, so the calling code
+// must compare the record's key, and search the overflow table if it differs.
 func (q *directMappedTable[T]) recordAt(owner, id uint64) *T {
 	if q.records == nil {
 		return nil
@@ -27,7 +27,7 @@ func (q *directMappedTable[T]) recordAt(owner, id uint64) *T {
 	return q.records[directTableIndex(owner, id)]
 }
 
-// slotFor returns the slot for owner and id, in which the caller may store a record if it is empty.
+// slotFor returns the slot for owner and id, in which the calling code may store a record if it is empty.
 func (q *directMappedTable[T]) slotFor(owner, id uint64) **T {
 	if q.records == nil {
 		q.records = new([directTableSize]*T)

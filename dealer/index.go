@@ -58,7 +58,7 @@ func (x *Index) All(yield func(*Registration) bool) {
 // replaces any existing entry of the same session. The registration is created with the given id
 // for its first callee, keeps that ID, and is removed with its last callee.
 //
-// The caller must check that the invocation policies are compatible; the Index applies the policy of the first callee.
+// The router must check that the invocation policies are compatible; the Index applies the policy of the first callee.
 // The Index retains k.Procedure. The cost grows with the number of callees: their list is searched, and it is copied
 // unless c joins the end of a shared registration.
 func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Index {

@@ -23,7 +23,7 @@ type cell[T any] struct {
 // id returns the ID of the record in c, which is the cell at index.
 func (c *cell[T]) id(index uint32) uint64 { return uint64(c.generation)<<32 | uint64(index) }
 
-// allocCell allocates a record and returns its cell and index. The caller must initialize all fields of the record.
+// allocCell allocates a record and returns its cell and index. The calling code must initialize all of its fields.
 func (s *slab[T]) allocCell() (c *cell[T], index uint32) {
 	index = s.freeListHead
 	if index != 0 {

@@ -6,9 +6,9 @@ import (
 	"kleeblatt/internal/base/pagedarray"
 )
 
-// recordHashTable is a hash table of record indexes, which start at 1. The keys stay in the records, and the caller compares
-// them. It grows by linear hashing: each new record splits at most one bucket, so no loop iteration pays for a full
-// rehash, and a steady number of records allocates nothing. It does not shrink.
+// recordHashTable is a hash table of record indexes, which start at 1. The keys stay in the records, and the calling code
+// compares them. It grows by linear hashing: each new record splits at most one bucket, so no loop iteration pays for a
+// full rehash, and a steady number of records allocates nothing. It does not shrink.
 type recordHashTable struct {
 	bucketHeads pagedarray.Array[uint32]    // the index of the first record in each bucket
 	chainLinks  pagedarray.Array[chainLink] // each record's hash, and the index of the next record in its bucket

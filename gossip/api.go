@@ -77,8 +77,8 @@ type Input struct {
 	Element string
 	// Token is a value that the caller chooses. The effect that reports the result carries the same value.
 	Token    uint64
-	Life     Life // the incarnation of the node with this Name
-	Version  uint64
+	Life     Life   // the incarnation of the node with this Name
+	Version  uint64 // in InLink, InHead and InSettled, a version of the peer's set
 	Protocol uint8  // the negotiated protocol version; 0 means version 1
 	Until    int64  // in InBarrier, the deadline in nanoseconds
 	Bytes    []byte // the control frame or digest, which must stay valid until Step returns
@@ -137,15 +137,15 @@ const (
 // caller may store Bytes but must not modify it, because several effects may share it.
 type Effect struct {
 	Kind    EffectKind
-	State   PeerState
+	State   PeerState // in FxState, the peer's new state
 	Name    string
 	Element string
 	Token   uint64
-	Life    Life // the incarnation of the node with this Name
-	Version uint64
-	At      int64 // in FxWakeAt, the time of the next InTick
-	Acked   int   // in FxBarrier, the number of peers that have acknowledged
-	Of      int   // in FxBarrier, the number of peers that the barrier waited for
+	Life    Life   // the incarnation of the node with this Name
+	Version uint64 // in FxReached, the version of the peer's set
+	At      int64  // in FxWakeAt, the time of the next InTick
+	Acked   int    // in FxBarrier, the number of peers that have acknowledged
+	Of      int    // in FxBarrier, the number of peers that the barrier waited for
 	Bytes   []byte
-	Text    string
+	Text    string // in FxAlarm and FxRefused, a description of the problem
 }

@@ -53,8 +53,8 @@ const (
 
 // Config configures a [Machine]. A zero duration or limit selects the default.
 type Config struct {
-	Name string
-	Life Life // the local node's incarnation
+	Name string // the local node's name
+	Life Life   // the local node's incarnation
 	// Rand is the caller's seeded source of randomness, used for nonces, jitter and peer selection.
 	Rand func() uint64
 

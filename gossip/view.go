@@ -14,8 +14,8 @@ type PartStatus struct {
 	Life    Life   // the owner's incarnation
 	Version uint64
 	Hash    crdt.Hash
-	Entries int // the number of elements in the set
-	State   PeerState
+	Entries int       // the number of elements in the set
+	State   PeerState // the owner's state, as the local node sees it
 }
 
 // Stats holds protocol counters, for metrics.

@@ -146,12 +146,12 @@ type Counters struct {
 	Results               uint64 // counts final call results
 	ResultsRemote         uint64 // counts results from a callee on another node
 	Progress              uint64 // counts progressive results
-	CallErrors            uint64
+	CallErrors            uint64 // counts calls that ended in an ERROR
 	CallsFailedByFault    uint64 // counts failed calls that a fault explains
 	InvocationsAfterError uint64 // counts calls that were invoked after their caller had got an ERROR
-	Cancels               uint64
+	Cancels               uint64 // counts cancellations by callers
 	Interrupts            uint64 // counts INTERRUPT messages that callees received
-	Timeouts              uint64
+	Timeouts              uint64 // counts calls that failed with wamp.ErrTimeout
 	Busy                  uint64 // counts calls that failed with wamp.ErrUnavailable
 	Conflicts             uint64 // counts refused REGISTER requests
 	Revocations           uint64 // counts registrations that the router revoked
@@ -209,8 +209,9 @@ type Counters struct {
 	// counts missing events that are excused because no surviving node had learned of the publisher's node
 	KeptLossesUnknownNode uint64
 	// counts missing events that are excused because a second process had the name of the publisher's node
-	KeptLossesDuplicateName                                                                             uint64
-	KeptTestamentsRepeated                                                                              uint64 // counts duplicate testaments that are excused because two nodes published them
+	KeptLossesDuplicateName uint64
+	KeptTestamentsRepeated  uint64 // counts duplicate testaments that are excused because two nodes published them
+	// These count the reported gaps by reason.
 	GapsEvicted, GapsOutOfOrder, GapsNotResumed, GapsDropped, GapsNoStart, GapsUnreachable, GapsCrashed uint64
 
 	// These count violations of the delivery guarantee for kept subscriptions: duplicate events, reordered events,
@@ -300,8 +301,8 @@ type Result struct {
 	Seed       uint64
 	Mode       Mode
 	Nodes      int
-	Digest     uint64
-	Violations []string
+	Digest     uint64        // a hash of everything that happened; equal for identical runs
+	Violations []string      // describes the checks that failed
 	Simulated  time.Duration // the simulated duration of the run
 	Count      Counters
 }

@@ -18,9 +18,9 @@ const maxArchiveBytes = 1 << 30
 // Image is one platform's image, as returned by Read.
 type Image struct {
 	Arch       string
-	User       string
+	User       string // the user that the container runs as
 	Entrypoint []string
-	Ports      []string
+	Ports      []string          // the exposed ports
 	Files      map[string][]byte // the layer's files; a directory's name ends with a slash
 }
 

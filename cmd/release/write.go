@@ -43,7 +43,8 @@ type Size struct {
 	Arch                 string
 	Binary               int64
 	Layer, LayerUnpacked int64 // the compressed and the uncompressed size of the image's layer
-	Manifest, Config     int64
+	// Manifest and Config are the sizes of the image's OCI manifest and configuration.
+	Manifest, Config int64
 }
 
 // Stored returns the number of bytes that the image takes in a registry.

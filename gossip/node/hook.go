@@ -24,8 +24,8 @@ const (
 // that it stores.
 type Message struct {
 	Kind                Kind
-	Session             uint64
-	Realm, AuthID, Role string
+	Session             uint64 // the sender's session ID
+	Realm, AuthID, Role string // the sender's realm, authid and authrole
 	URI                 []byte // the topic or procedure
 	Options             []byte // the options as a MessagePack map, or empty
 	// Payload is MessagePack regardless of the client's serializer. It is empty, an array of

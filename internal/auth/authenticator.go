@@ -71,6 +71,8 @@ type UserInfo struct {
 	Secret   Secret // the signing key for wampcra; if there is a salt, the derived key in base64
 	Salt     string // the salt, as plain text for wampcra and in base64 for scram
 
+	// These are the parameters of the key derivation. KeyLen (in bytes) applies to wampcra, and Memory (in KiB) to scram
+	// with argon2.
 	Iterations, KeyLen, Memory uint64
 
 	KDF                  string // scram's key derivation function; "" for pbkdf2

@@ -25,7 +25,7 @@ type CRAKey struct {
 	// Salt is the salt of the key derivation, or "" for none. It is sent to the client and used as text, without
 	// decoding.
 	Salt       string
-	Iterations int
+	Iterations int // the iteration count of the key derivation
 	KeyLen     int // the length of the derived key in bytes
 }
 

@@ -156,7 +156,7 @@ type Outcome struct {
 // Exchange is a challenge that waits for the client's response. It is used once.
 type Exchange struct {
 	Method    string // the authentication method, as the client spelled it
-	Challenge Extra
+	Challenge Extra  // the Extra dict of the CHALLENGE message
 
 	realm            *Realm
 	attempt          *Attempt

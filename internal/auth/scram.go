@@ -54,12 +54,12 @@ const (
 // SASLprep does not change ASCII or precomposed accented letters. Other text must be in its prepared form in the
 // configuration.
 type ScramKey struct {
-	KDF        string
+	KDF        string // the key derivation function, such as KDFPBKDF2
 	Salt       []byte
 	Iterations int
-	Memory     int // the memory cost of argon2 in KiB
-	StoredKey  []byte
-	ServerKey  []byte
+	Memory     int    // the memory cost of argon2 in KiB
+	StoredKey  []byte // verifies the client's proof
+	ServerKey  []byte // signs the router's proof
 	// argon2TextKey is the same password derived with KDFArgon2Text, for MethodScramShort. It may be nil.
 	argon2TextKey *ScramKey
 }

@@ -20,7 +20,7 @@ type User struct {
 	Listeners []string // the names of the listeners on which the user may log in; nil for all
 
 	Ticket       Secret
-	CRA          *CRAKey
+	CRA          *CRAKey // the key for challenge-response authentication (wampcra)
 	Scram        *ScramKey
 	Keys         []PublicKey // the user's public keys for cryptosign
 	Certificates []string    // the SHA-256 hashes of the user's client certificates, in hex

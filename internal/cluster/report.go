@@ -34,7 +34,7 @@ type Report struct {
 	Counters
 	Peers  []PeerReport        // the peers, in the order of their slots
 	Parts  []gossip.PartStatus // the status of each node's set, starting with this node's
-	Digest [16]byte
+	Digest [16]byte            // the hash of the sets, which is equal on nodes that have converged
 
 	Mesh      mesh.Stats
 	Gossip    gossip.Stats
@@ -56,11 +56,11 @@ type Report struct {
 // PeerReport is the snapshot of one peer.
 type PeerReport struct {
 	peer.Info
-	Up      bool   // set if the link to the peer is up
-	Via     string // the neighbour that relays the link, if any
-	Relayed bool
-	Slow    bool // set if the link has been under backpressure for most of the last few seconds
-	RTT     time.Duration
+	Up      bool          // set if the link to the peer is up
+	Via     string        // the neighbour that relays the link, if any
+	Relayed bool          // set if the link passes through another node
+	Slow    bool          // set if the link has been under backpressure for most of the last few seconds
+	RTT     time.Duration // the link's smoothed round-trip time, or 0 before the first measurement
 	// Suspected is the number of times that the link's direct or relayed connection has failed.
 	Suspected uint64
 	// Stats are those of the link. DataOut and DataIn count only the clients' messages.

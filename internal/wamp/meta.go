@@ -87,7 +87,7 @@ const (
 // Revocation.
 const (
 	// ProcedureRevokeUser ends a user's sessions in the realm on all nodes, and refuses the tokens that were issued to
-	// the user so far. It needs a rule with exactly this URI.
+	// the user so far. It needs an authorization rule with exactly this URI.
 	//
 	// Arguments: `authid`, including its issuer's `authid_prefix`.
 	//
@@ -97,8 +97,8 @@ const (
 	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
 	ProcedureRevokeUser = "kleeblatt.user.revoke"
 
-	// ProcedureRevokeToken ends the sessions that use one token in the realm on all nodes, and refuses that token.
-	// It needs a rule with exactly this URI.
+	// ProcedureRevokeToken ends the sessions that use one token in the realm on all nodes, and refuses that token. It
+	// needs an authorization rule with exactly this URI.
 	//
 	// Arguments: `jti`, the token's id. If its issuer has an `authid_prefix`, put that in front of it.
 	//
@@ -111,14 +111,15 @@ const (
 // Presence.
 const (
 	// ProcedurePresenceList lists the members of a topic, who have subscribed to it with `x_presence`. It needs no
-	// rule of its own, but the role must be allowed to subscribe to the topic.
+	// authorization rule of its own, but the role must be allowed to subscribe to the topic.
 	//
 	// Arguments: `topic`.
 	//
 	// Result: A list of `{authid, state}`, sorted by authid.
 	ProcedurePresenceList = "kleeblatt.presence.list"
 
-	// ProcedurePresenceUpdate replaces the caller's state in a topic of which it is a member. It needs no rule.
+	// ProcedurePresenceUpdate replaces the caller's state in a topic of which it is a member. It needs no authorization
+	// rule.
 	//
 	// Arguments: `topic`, and `state`, a dictionary.
 	//
@@ -164,8 +165,8 @@ const (
 	// `wamp.error.payload_size_exceeded` if the testament is too large.
 	ProcedureAddTestament = "wamp.session.add_testament"
 
-	// ProcedureFlushTestaments removes the caller's testaments of one scope without publishing them. It needs no rule
-	// while the node is draining.
+	// ProcedureFlushTestaments removes the caller's testaments of one scope without publishing them. It needs no
+	// authorization rule while the node is draining.
 	//
 	// Arguments: None.
 	//
@@ -177,8 +178,9 @@ const (
 
 // Histories.
 const (
-	// ProcedureHistoryClear deletes the history of a topic with `per_topic` in the caller's realm, on all nodes and disks.
-	// Subscribers are not notified. It needs a rule with exactly this URI, and no right on the topic.
+	// ProcedureHistoryClear deletes the history of a topic with `per_topic` in the caller's realm, on all nodes and
+	// disks. Subscribers are not notified. It needs an authorization rule with exactly this URI, and no right on the
+	// topic.
 	//
 	// Arguments: `topic`.
 	//
@@ -192,7 +194,7 @@ const (
 // Retained events.
 const (
 	// ProcedureRetainedClear deletes the retained events of a topic on all nodes, whatever their recipient filters.
-	// Subscribers are not notified. It needs the right to publish to the topic, and no rule of its own.
+	// Subscribers are not notified. It needs the right to publish to the topic, and no authorization rule of its own.
 	//
 	// Arguments: `topic`.
 	//
@@ -202,7 +204,7 @@ const (
 	ProcedureRetainedClear = "kleeblatt.retained.clear"
 
 	// ProcedureRetainedList lists the retained events that the caller could receive by subscribing, sorted by topic. It
-	// needs no rule of its own.
+	// needs no authorization rule of its own.
 	//
 	// Arguments: `prefix`, optional.
 	//
@@ -273,9 +275,9 @@ const (
 	// Errors: `wamp.error.no_such_subscription`, and `wamp.error.no_such_session` if the session is not a subscriber.
 	ProcedureRemoveSubscriber = "wamp.subscription.remove_subscriber"
 
-	// ProcedureGetEvents returns events from the history of a subscription, oldest first. It needs no rule, but the
-	// role must be allowed to subscribe to the topic. With `per_topic`, the session must hold the subscription. The result
-	// is empty if no `history` is configured.
+	// ProcedureGetEvents returns events from the history of a subscription, oldest first. It needs no authorization
+	// rule, but the role must be allowed to subscribe to the topic. With `per_topic`, the session must hold the
+	// subscription. The result is empty if no `history` is configured.
 	//
 	// Arguments: `subscription`, a subscription id.
 	//
@@ -415,7 +417,7 @@ const (
 // Recovery.
 const (
 	// ProcedureResume starts or resumes the session's kept subscriptions. Call it once per session, after subscribing
-	// to `kleeblatt.session.on_position`. It needs no rule.
+	// to `kleeblatt.session.on_position`. It needs no authorization rule.
 	//
 	// Arguments: `position` (null the first time), `seen` (the `[subscription, publication]` pairs received since that
 	// position), `subscriptions` (a list of the ids to keep).
@@ -428,9 +430,9 @@ const (
 	// `limits.tables_total`.
 	ProcedureResume = "kleeblatt.session.resume"
 
-	// ProcedureLast returns the latest events of a topic that has a `history` with `per_topic`, oldest first. The result
-	// ends exactly where the subscription's next event begins, so discard the events that arrive before it. It needs no
-	// rule, but the session must hold the subscription.
+	// ProcedureLast returns the latest events of a topic that has a `history` with `per_topic`, oldest first. The
+	// result ends exactly where the subscription's next event begins, so discard the events that arrive before it. It
+	// needs no authorization rule, but the session must hold the subscription.
 	//
 	// Arguments: `subscription`, the id of an exact subscription, and `count`, the maximum number of events.
 	//
@@ -442,7 +444,7 @@ const (
 	ProcedureLast = "kleeblatt.session.last"
 
 	// ProcedureFlush waits until the session's earlier publications have reached every reachable node, or until the
-	// flush timeout. It needs no rule.
+	// flush timeout. It needs no authorization rule.
 	//
 	// Arguments: None.
 	//
@@ -450,7 +452,8 @@ const (
 	ProcedureFlush = "kleeblatt.session.flush"
 
 	// ProcedureRenew replaces the JSON Web Token of the session with a new one of the same issuer, user and role. It
-	// revokes the subscriptions, registrations and testaments that the new claims do not allow. It needs no rule.
+	// revokes the subscriptions, registrations and testaments that the new claims do not allow. It needs no
+	// authorization rule.
 	//
 	// Arguments: `token`.
 	//
@@ -463,18 +466,18 @@ const (
 	ProcedureRenew = "kleeblatt.session.renew"
 
 	// TopicPosition is sent to a session to report its position in its kept subscriptions, and any gaps. It needs no
-	// rule.
+	// authorization rule.
 	//
 	// Arguments: `position` (an opaque string), `gaps` (a list of `{reason, subscriptions, node, complete}`).
 	TopicPosition = "kleeblatt.session.on_position"
 
-	// TopicLarge is sent to a session before each large message, so that a browser can distinguish a slow download
-	// from a silent node. It needs no rule.
+	// TopicLarge is sent to a session before each large message, so that a browser can distinguish a slow download from
+	// a silent node. It needs no authorization rule.
 	//
 	// Arguments: `bytes`, the size of the next message.
 	TopicLarge = "kleeblatt.session.on_large"
 
-	// TopicDrain is published when the subscriber's own node starts to drain. It needs no rule.
+	// TopicDrain is published when the subscriber's own node starts to drain. It needs no authorization rule.
 	//
 	// Arguments: `node`, `milliseconds`. Open a session on another node within that time.
 	TopicDrain = "kleeblatt.node.on_drain"

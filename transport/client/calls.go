@@ -70,7 +70,7 @@ var wampInvokePolicies = [...]wamp.Invoke{Single: wamp.Single, RoundRobin: wamp.
 // RegisterOptions configures [Client.Register]. A nil pointer selects the defaults.
 type RegisterOptions struct {
 	Match  Match
-	Invoke Invoke
+	Invoke Invoke // how calls are distributed if the procedure has several callees
 	// Concurrency limits the calls in flight for this registration. Zero means no limit.
 	Concurrency int
 	// Force replaces an existing registration of the procedure, typically one from an earlier run of the same program
@@ -90,7 +90,7 @@ type RegisterOptions struct {
 
 // Invocation is an incoming call of a registered procedure.
 type Invocation struct {
-	Procedure string
+	Procedure string // the called procedure, which may differ from the registered pattern
 	Caller    uint64 // the caller's session ID, or 0 if it is not disclosed
 	Values
 	CallerAuthID   string // the caller's user name, or "" if it is not disclosed

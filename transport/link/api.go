@@ -57,18 +57,18 @@ const (
 type Input struct {
 	Kind    InputKind
 	Now     int64
-	Conn    uint64
-	Dialed  bool // in InUp, this node opened the connection
-	Refused bool // in InDown, the dial was refused or failed immediately
-	Relay   bool // the connection is virtual: a node that is connected to both ends relays it
+	Conn    uint64 // the caller's identifier of the connection
+	Dialed  bool   // in InUp, this node opened the connection
+	Refused bool   // in InDown, the dial was refused or failed immediately
+	Relay   bool   // the connection is virtual: a node that is connected to both ends relays it
 	// Alive is set if SWIM considers the peer alive.
 	Alive bool
 	// On is a flag whose meaning depends on Kind.
 	On      bool
-	Call    bool // the frame is a CALL, which becomes a no-op if it is unacknowledged at FxCallsFail
-	Event   bool // the frame is an event, which may be dropped and counted if the window is full
-	Lane    uint64
-	Version uint64
+	Call    bool   // the frame is a CALL, which becomes a no-op if it is unacknowledged at FxCallsFail
+	Event   bool   // the frame is an event, which may be dropped and counted if the window is full
+	Lane    uint64 // any hash in InData, and the lane's number in InAttach
+	Version uint64 // a routing table version: the local one in InVersion, and the peer's in InReached
 	Life    Life   // in InReached, the incarnation of the peer
 	Bytes   []byte // for InBytes, must not change until the step's effects are done, because they may alias it
 }
@@ -150,13 +150,13 @@ type Effect struct {
 	Kind EffectKind
 	// On is a flag whose meaning depends on Kind.
 	On      bool
-	Resumed bool // in FxUp, the link has reconnected without losing any frame
-	Conn    uint64
+	Resumed bool   // in FxUp, the link has reconnected without losing any frame
+	Conn    uint64 // the identifier of the connection, as in [Input.Conn]
 	Lane    uint8
-	Life    Life // the peer's incarnation in FxUp, and the local node's newer one in FxOutlived
-	Version uint64
-	At      int64 // in FxWakeAt, the time of the next InTick
+	Life    Life   // the peer's incarnation in FxUp, and the local node's newer one in FxOutlived
+	Version uint64 // in FxData, FxUp and FxDigest, a version of the peer's routing table
+	At      int64  // in FxWakeAt, the time of the next InTick
 	Bytes   []byte
-	Text    string
+	Text    string // in FxClose the reason, and in FxRefused the remedy
 	Lost    uint64 // the number of discarded frames
 }

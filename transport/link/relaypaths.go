@@ -67,7 +67,7 @@ type virtualConnState struct {
 // Feed is an input for the machine of one peer. In.Bytes is valid until the next call on the same
 // RelayPaths.
 type Feed struct {
-	Peer string
+	Peer string // the name of the peer whose machine receives In
 	In   Input
 }
 

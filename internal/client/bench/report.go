@@ -11,21 +11,21 @@ import (
 // Report is the result of a run. Counts cover the whole run, and rates and latencies its measured period. Times are in
 // microseconds.
 type Report struct {
-	Flow       string   `json:"flow"`
+	Flow       string   `json:"flow"` // the kind of test: PubSub, RPC, Connect or Idle
 	URLs       []string `json:"urls"`
 	Serializer string   `json:"serializer"`
 	Payload    int      `json:"payload_bytes,omitempty"`
-	Senders    int      `json:"senders,omitempty"`
-	Receivers  int      `json:"receivers,omitempty"`
+	Senders    int      `json:"senders,omitempty"`   // the number of publishers or callers
+	Receivers  int      `json:"receivers,omitempty"` // the number of subscribers or callees
 	InFlight   int      `json:"in_flight,omitempty"` // the messages in flight per sender, in a test without a fixed rate (closed loop)
 	Rate       float64  `json:"rate,omitempty"`      // the requested messages per second, in a test with a fixed rate (open loop)
 	// Seconds is the length of the measured period.
 	Seconds float64 `json:"seconds"`
 
-	Sessions     uint64 `json:"sessions"`
+	Sessions     uint64 `json:"sessions"` // the number of sessions that were opened
 	Sent         uint64 `json:"sent"`
-	Received     uint64 `json:"received"`
-	Lost         uint64 `json:"lost"`
+	Received     uint64 `json:"received"` // the number of events, results or, in the Connect test, opened sessions
+	Lost         uint64 `json:"lost"`     // how far Received falls short of the expected number
 	OutOfOrder   uint64 `json:"out_of_order"`
 	Duplicates   uint64 `json:"duplicates"`
 	Failed       uint64 `json:"failed"` // the number of requests that got an ERROR, and of failed attempts to connect
@@ -57,7 +57,7 @@ type Latency struct {
 
 // Generator describes the load on this process during the measured period.
 type Generator struct {
-	Processors int     `json:"processors"`
+	Processors int     `json:"processors"` // the value of GOMAXPROCS
 	Busy       float64 `json:"busy"`       // the fraction of the available CPUs that the process used, from 0 to 1, or -1 if unknown
 	Waiting    float64 `json:"waiting_us"` // the 99th percentile of the time that runnable goroutines waited for a CPU
 	// the 99th percentile of the delay from a message's scheduled time to its sending, with Config.Rate

@@ -148,8 +148,11 @@ func (p *Publisher[K]) OnPublished(session uint64, key K, receipt string) bool {
 	return p.Remove(key)
 }
 
-// OnPublishError records an ERROR response to a publication. It returns whether the failure is final. If the router has
-// rejected the receipt in x_after, the publication is repeated without it.
+// OnPublishError records an ERROR response to a publication. It returns whether the failure is final.
+//
+// The first PUBLISH of a new session sends the latest receipt (the x_receipt token of an earlier PUBLISHED) in the
+// option x_after, so that the new node preserves the order of the stream's events. If the router rejects that PUBLISH
+// with wamp.error.invalid_argument, the receipt is discarded and the publication is repeated without it.
 func (p *Publisher[K]) OnPublishError(session uint64, key K, uri string) bool {
 	if session != p.sessionID {
 		return false

@@ -16,7 +16,7 @@ type JWT struct {
 	Rules  auth.TokenRules
 
 	Secrets []auth.Secret `shared:"omitzero"` // the shared secrets for HS256, HS384 and HS512
-	URLs    KeyURLs       `shared:"omitzero"`
+	URLs    KeyURLs       `shared:"omitzero"` // where the node fetches the issuer's keys
 }
 
 // jwtKey is the top-level YAML key under which token issuers are listed. It has no command-line flag.

@@ -19,8 +19,9 @@ type Role struct {
 	Rules      []auth.Rule
 	Authorizer *Authorizer // the procedure to call if no rule decides; nil for none
 	Limits     SessionLimits
-	Trust      *uint32         // the trust level sent with the role's publications and calls; nil sends none
-	Compress   Compression     `shared:"omitzero"` // the compression mode of the role's sessions; "" for the node's setting
+	Trust      *uint32     // the trust level sent with the role's publications and calls; nil sends none
+	Compress   Compression `shared:"omitzero"` // the compression mode of the role's sessions; "" for the node's setting
+	// Precedence specifies how the role's prefix and wildcard rules rank.
 	Precedence auth.Precedence `shared:"omitzero"`
 }
 

@@ -67,15 +67,15 @@ type Config struct {
 	// LinkTLS holds the certificate and the CAs from LinkCert, LinkKey and LinkCA. It is nil if links are not
 	// encrypted.
 	LinkTLS         *tls.Config
-	Advertise       string // host or host:port at which the other nodes reach this one, "" for the bound address
-	SameHost        SameHostTransport
+	Advertise       string            // host or host:port at which the other nodes reach this one, "" for the bound address
+	SameHost        SameHostTransport // the transport for links to nodes on the same host
 	LaneConnections LaneConnections
 	SlowLink        SlowLinkPolicy
-	Join            []string // the seed nodes through which this node joins the cluster, in the formats of gossip/swim
-	Cluster         Cluster
-	Directory       DirectoryMode
-	ClusterKeyFile  []string
-	ClusterKey      []byte // the key in the first ClusterKeyFile, nil for none
+	Join            []string      // the seed nodes through which this node joins the cluster, in the formats of gossip/swim
+	Cluster         Cluster       // how long the node preserves the state of a peer to which it no longer routes
+	Directory       DirectoryMode // how the nodes share their session records
+	ClusterKeyFile  []string      // the files with the cluster keys; see ClusterKey
+	ClusterKey      []byte        // the key in the first ClusterKeyFile, nil for none
 	// the keys in the other files of ClusterKeyFile; peers may use them while the key is being rotated
 	AcceptedKeys [][]byte
 	// IdentityFile is the file with the secret from which all nodes derive subscription IDs, user salts and the
@@ -101,8 +101,8 @@ type Config struct {
 	// DrainDelay is the time at the start of a graceful shutdown during which the node reports that it is not ready,
 	// but still accepts clients. It counts toward DrainTimeout.
 	DrainDelay time.Duration
-	DrainClose DrainClose
-	Workers    int // the number of event loops, each with one worker
+	DrainClose DrainClose // how a graceful shutdown ends the sessions
+	Workers    int        // the number of event loops, each with one worker
 	LogLevel   slog.Level
 	LogFormat  LogFormat
 	Limits     Limits

@@ -13,8 +13,9 @@ type SessionLimits struct {
 	// a role's limits, it counts the sessions with that role in each realm.
 	Sessions                                         int
 	Subscriptions, Registrations, Calls, Invocations int // the maximum number of each per session
-	MessageBytes                                     int
-	Rate, Burst                                      int // the maximum messages per second from a session, and the allowed burst
+	// MessageBytes is the maximum size of a message from a session.
+	MessageBytes int
+	Rate, Burst  int // the maximum messages per second from a session, and the allowed burst
 }
 
 var sessionLimitKeys = []string{"sessions", "subscriptions", "registrations", "calls", "invocations", "message", "rate", "burst"}

@@ -19,12 +19,12 @@ import (
 
 // Plugin is a WebAssembly module that evaluates messages, together with its settings.
 type Plugin struct {
-	Name       string // the plugin's unique name, used in metrics and the log
-	File       string
-	Module     []byte // the content of File
-	Sum        string // SHA-256 of Module, in hex
-	Settings   string // the settings that are passed to the plugin, as JSON; "" for none
-	Realms     []string
+	Name       string       // the plugin's unique name, used in metrics and the log
+	File       string       // the path of the WebAssembly module
+	Module     []byte       // the content of File
+	Sum        string       // SHA-256 of Module, in hex
+	Settings   string       // the settings that are passed to the plugin, as JSON; "" for none
+	Realms     []string     // the realms whose messages the plugin evaluates; nil means all realms
 	URIs       []URIPattern // the URIs whose messages the plugin evaluates; nil means all URIs
 	OnFailure  OnFailure
 	ReportOnly bool   // true if the plugin's decisions are reported but not applied

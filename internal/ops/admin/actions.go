@@ -44,7 +44,7 @@ type Session struct {
 	AuthRole  string    `json:"authrole"`
 	Realm     string    `json:"realm"`
 	Node      string    `json:"node"`
-	Address   string    `json:"address"`
+	Address   string    `json:"address"`   // the client's network address
 	Transport string    `json:"transport"` // the kind of connection, such as "websocket json tcp"; "on NAME" follows for a named listener
 	Since     time.Time `json:"since"`     // when the session joined its realm
 	Queue     int       `json:"queue"`     // the number of queued bytes that the client has not read yet

@@ -27,10 +27,10 @@ const retainedPageSize = 500
 // RetainedEvent is a retained event as operators see it.
 type RetainedEvent struct {
 	Topic              string          `json:"topic"`
-	Publication        uint64          `json:"publication"`
-	Timestamp          string          `json:"timestamp"`
+	Publication        uint64          `json:"publication"` // the publication ID
+	Timestamp          string          `json:"timestamp"`   // when the event was published
 	Expires            string          `json:"expires,omitempty"`
-	Size               int             `json:"size"`
+	Size               int             `json:"size"`               // the stored size of the event's payload and details, in bytes
 	HasRecipientFilter bool            `json:"filtered,omitempty"` // only some subscribers receive the event
 	Args               json.RawMessage `json:"args,omitempty"`
 	Kwargs             json.RawMessage `json:"kwargs,omitempty"`

@@ -26,14 +26,14 @@ type Source interface {
 // Status is the node's view of the cluster. It is the JSON response of /cluster.
 type Status struct {
 	Node    string        `json:"node"`
-	Epoch   uint64        `json:"epoch"`
+	Epoch   uint64        `json:"epoch"` // the epoch of this node's incarnation
 	Ready   bool          `json:"ready"`
 	Members []Member      `json:"members"` // the other nodes
 	Parts   []ORSetStatus `json:"parts"`   // the OR-Sets that this node holds, including its own
 	// Digest is the hexadecimal hash of the sets that this node uses for routing. It is equal on nodes that have
 	// converged.
 	Digest   string `json:"digest"`
-	Sessions int    `json:"sessions"`
+	Sessions int    `json:"sessions"` // the number of sessions on this node
 	// AbsentHistoryNodes lists the unavailable nodes that may hold events of per-topic histories. While there are any, reads of
 	// those histories are incomplete. These nodes are not necessarily in Members.
 	AbsentHistoryNodes []string `json:"absent,omitempty"`
@@ -48,7 +48,7 @@ type Status struct {
 // Member describes a peer.
 type Member struct {
 	Name  string `json:"name"`
-	Epoch uint64 `json:"epoch"`
+	Epoch uint64 `json:"epoch"` // the epoch of the peer's incarnation
 	// State is reachable, suspect, hidden, gone (also after a graceful shutdown) or forgotten.
 	State string `json:"state"`
 	Link  string `json:"link"`          // the link's transport: tcp, tls, quic, unix, relay or none
@@ -58,11 +58,11 @@ type Member struct {
 
 // ORSetStatus describes the OR-Set that one node writes. The routing table is the union of these sets.
 type ORSetStatus struct {
-	Owner   string `json:"owner"`
-	Epoch   uint64 `json:"epoch"`
-	Version uint64 `json:"version"`
-	Hash    string `json:"hash"` // the hash of the set, in hexadecimal
-	Entries int    `json:"entries"`
+	Owner   string `json:"owner"`   // the name of the node that writes the set
+	Epoch   uint64 `json:"epoch"`   // the epoch of the owner's incarnation
+	Version uint64 `json:"version"` // the number of changes to the set
+	Hash    string `json:"hash"`    // the hash of the set, in hexadecimal
+	Entries int    `json:"entries"` // the number of elements in the set
 }
 
 // Count is a value with a label.
@@ -169,9 +169,9 @@ type Counters struct {
 	Connections int
 	Accepted    uint64  // connections accepted
 	Refused     []Count // connections closed before a session was established, by reason
-	BytesIn     uint64
-	BytesOut    uint64
-	Writes      uint64 // write system calls
+	BytesIn     uint64  // bytes read from sockets
+	BytesOut    uint64  // bytes written to sockets
+	Writes      uint64  // write system calls
 
 	HandshakesWaiting int // TLS handshakes of clients that wait for a CPU
 
@@ -244,7 +244,7 @@ type ProcessMetrics struct {
 
 // LinkCounters holds the metrics of the link to one peer.
 type LinkCounters struct {
-	Node            string
+	Node            string        // the peer's name
 	Up              bool          // the link is connected
 	RTT             time.Duration // the smoothed round-trip time
 	FramesOut       uint64        // data frames accepted for sending
@@ -278,8 +278,8 @@ type LinkCounters struct {
 
 // GossipCounters holds the metrics of routing table replication.
 type GossipCounters struct {
-	DeltasOut, DeltasIn       uint64
-	SnapshotsOut, SnapshotsIn uint64
+	DeltasOut, DeltasIn       uint64 // deltas (consecutive changes to one node's set) sent and received
+	SnapshotsOut, SnapshotsIn uint64 // whole sets sent and received
 	Asks                      uint64 // requests for changes that a delta or a digest showed to be missing
 	Alarms                    uint64 // inconsistencies, such as equal versions with different hashes; each indicates a bug
 	Rebirths                  uint64 // times that this node started a new incarnation while running

@@ -69,8 +69,8 @@ type Finding struct {
 
 // LatestError is the last error of a procedure. It is present only for requests with full access.
 type LatestError struct {
-	At     time.Time  `json:"at"` // when the error occurred
-	URI    string     `json:"uri"`
+	At     time.Time  `json:"at"`   // when the error occurred
+	URI    string     `json:"uri"`  // the error URI
 	Text   string     `json:"text"` // the beginning of the error's only argument, or of its payload as JSON
 	Caller SessionRef `json:"caller"`
 	Callee SessionRef `json:"callee,omitzero"` // the callee of the failed call; absent if no callee has accepted it
@@ -85,10 +85,10 @@ type ProcedureTraffic struct {
 	Timeouts  float64     `json:"timeouts_per_s"` // calls that ended in wamp.error.timeout
 	ErrorURIs []ErrorRate `json:"errors"`         // the rate of each error URI, the most frequent first
 	P50       float64     `json:"p50_ms"`         // the median time from CALL to the final response; 0 if no call has ended
-	P99       float64     `json:"p99_ms"`
-	Callees   int         `json:"callees"`   // the number of callees in the cluster for the registration that the URI matches
-	InFlight  int         `json:"in_flight"` // calls that wait for their response now
-	Estimated bool        `json:"estimated"` // the figures may be incomplete or extrapolated
+	P99       float64     `json:"p99_ms"`         // the 99th percentile of the time from CALL to the final response
+	Callees   int         `json:"callees"`        // the number of callees in the cluster for the registration that the URI matches
+	InFlight  int         `json:"in_flight"`      // calls that wait for their response now
+	Estimated bool        `json:"estimated"`      // the figures may be incomplete or extrapolated
 
 	ByCallee    []CalleeTraffic `json:"by_callee,omitempty"` // the figures of each callee if there are several, the most failing and the slowest first
 	LatestError *LatestError    `json:"latest_error,omitempty"`
@@ -114,10 +114,10 @@ type TopicTraffic struct {
 	Realm        string  `json:"realm"`
 	URI          string  `json:"uri"`
 	Publications float64 `json:"publications_per_s"`
-	Deliveries   float64 `json:"deliveries_per_s"`
-	Bytes        float64 `json:"bytes_per_s"` // published payload bytes per second, each payload counted once
-	Subscribers  int     `json:"subscribers"` // the number of subscribers in the cluster, including those of matching patterns
-	Estimated    bool    `json:"estimated"`   // the figures may be incomplete or extrapolated
+	Deliveries   float64 `json:"deliveries_per_s"` // events sent to subscribers per second
+	Bytes        float64 `json:"bytes_per_s"`      // published payload bytes per second, each payload counted once
+	Subscribers  int     `json:"subscribers"`      // the number of subscribers in the cluster, including those of matching patterns
+	Estimated    bool    `json:"estimated"`        // the figures may be incomplete or extrapolated
 
 	// the latest publisher; if several workers or nodes have publishers, the latest on one of them
 	LastPublisher SessionRef `json:"last_publisher,omitzero"`
@@ -168,7 +168,7 @@ type RealmTraffic struct {
 	Name         string  `json:"name"`
 	Sessions     int     `json:"sessions"`
 	Publications float64 `json:"publications_per_s"`
-	Deliveries   float64 `json:"deliveries_per_s"`
+	Deliveries   float64 `json:"deliveries_per_s"` // events sent to subscribers per second
 	Calls        float64 `json:"calls_per_s"`
-	Errors       float64 `json:"errors_per_s"`
+	Errors       float64 `json:"errors_per_s"` // failed calls per second
 }

@@ -16,13 +16,13 @@ const (
 
 // Alarm describes an active condition that needs an operator's attention.
 type Alarm struct {
-	Name     string    `json:"name"`
+	Name     string    `json:"name"`            // the name of the rule that raised the alarm
 	About    string    `json:"about,omitempty"` // the node, seed address, limit or certificate that the alarm concerns
 	Severity Severity  `json:"severity"`
-	Since    time.Time `json:"since"`
+	Since    time.Time `json:"since"` // when the condition began
 	Text     string    `json:"text"`
-	Remedy   string    `json:"remedy"`
-	Raised   time.Time `json:"-"` // when the alarm was raised; later than Since if the condition had to last for a while first
+	Remedy   string    `json:"remedy"` // advice for the operator on how to fix the problem
+	Raised   time.Time `json:"-"`      // when the alarm was raised; later than Since if the condition had to last for a while first
 }
 
 // Tracker tracks the alarms of a node. The zero value is empty.

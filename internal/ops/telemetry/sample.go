@@ -19,9 +19,9 @@ import (
 type Sample struct {
 	At        time.Time // when the sample was taken
 	Name      string    // the node's name
-	Version   string
+	Version   string    // the version of the program
 	Started   time.Time // when the process started
-	Epoch     uint64
+	Epoch     uint64    // the epoch of the node's incarnation
 	Readiness Readiness
 
 	Workers             []WorkerSample
@@ -32,15 +32,15 @@ type Sample struct {
 	Budgets             []alarm.Budget
 	HTTPRefusalsByLimit []alarm.Count // requests refused by the limits of the HTTP bridge and of long polling
 
-	OversizedMessages, OversizedBodies uint64 // messages and HTTP bodies refused because of limits.message and limits.body
-	LoginsThrottled                    uint64
-	ThrottledAddress                   netip.Prefix
-	BadKeyFiles                        []alarm.UnusableFile
-	BadKeyURLs                         []alarm.FailingKeyURL
-	KeylessIssuers                     []string
-	SilentSeeds                        []string // the seeds (configured addresses for joining the cluster) at which no node responds
-	UnusableSeeds                      map[string]string
-	Advertised                         string // the gossip address that this node advertises
+	OversizedMessages, OversizedBodies uint64                // messages and HTTP bodies refused because of limits.message and limits.body
+	LoginsThrottled                    uint64                // logins refused since the start because too many had failed
+	ThrottledAddress                   netip.Prefix          // the client address of the last login that LoginsThrottled counts
+	BadKeyFiles                        []alarm.UnusableFile  // the key files of token issuers that cannot be used
+	BadKeyURLs                         []alarm.FailingKeyURL // the key and discovery URLs of token issuers whose last fetch failed
+	KeylessIssuers                     []string              // token issuers for which the node has no key at all
+	SilentSeeds                        []string              // the seeds (configured addresses for joining the cluster) at which no node responds
+	UnusableSeeds                      map[string]string     // for each unusable seed, why its file cannot be read or its name does not resolve
+	Advertised                         string                // the gossip address that this node advertises
 
 	TimesReachedByLimit route.LimitCounts // how often each limit was reached outside the workers and the routing tables
 }
@@ -65,7 +65,7 @@ type WorkerSample struct {
 	worker.Stats
 	Lateness     time.Duration // the event loop's longest recent scheduling delay
 	Busy         time.Duration // the total time that the event loop has spent working
-	MailboxBytes int64
+	MailboxBytes int64         // the size of the backlog in the executor's mailbox
 	Plugins      []admin.PluginCounters
 	Traffic      worker.TrafficSample
 }

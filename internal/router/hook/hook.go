@@ -17,11 +17,11 @@ const (
 // the PUBLISH that it will become.
 type Message struct {
 	Kind    Kind
-	Session uint64
+	Session uint64 // the sender's session id
 	Realm   string
 	AuthID  string
 	Role    string
-	URI     []byte
+	URI     []byte // the topic or procedure
 	// Options is the MessagePack map of options that the client sent. It is empty if the client sent no options.
 	Options []byte
 	// Payload is empty, or the MessagePack array of arguments, optionally followed by the map of keyword arguments. In

@@ -212,7 +212,9 @@ func (s *Service) serveDeliveryDiagnosis(_ string, q admin.VerdictQuery, respond
 	join.Done()
 }
 
-// workerInspection diagnoses the sessions of one worker for an admin.VerdictQuery. It runs on that worker's loop.
+// workerInspection diagnoses whether the sessions that an admin.VerdictQuery selects on one worker receive the events of
+// the queried topic or can call the queried procedure, and if not, why. It also covers recently ended sessions and
+// denied publications to the topic. It runs on that worker's loop.
 type workerInspection struct {
 	admin.VerdictQuery
 	nodeDiagnoses

@@ -53,18 +53,18 @@ const (
 // Op is a proposed change of the tables.
 type Op struct {
 	Kind            OpKind
-	Worker          uint8
+	Worker          uint8 // the index of the worker that proposes the change
 	Realm           string
 	Match           wamp.Match
 	URI             string
 	Session         uint64
-	Invoke          wamp.Invoke
-	Concurrency     uint32
-	DiscloseCaller  bool
-	ForwardTimeout  bool
-	ForceReregister bool // for OpRegister: the new callee replaces the current one
-	Unresponsive    bool // for OpRetain of a testament: the client had stopped responding before its session ended
-	Keep            bool // for OpSubscribe: the subscription is a kept one, so the change also acts as OpAddKeptSubscription
+	Invoke          wamp.Invoke // for OpRegister: the invocation policy
+	Concurrency     uint32      // for OpRegister: the maximum number of invocations in flight, or 0 for no limit
+	DiscloseCaller  bool        // for OpRegister: the callee has requested each caller's identity
+	ForwardTimeout  bool        // for OpRegister: the callee enforces the caller's timeout itself
+	ForceReregister bool        // for OpRegister: the new callee replaces the current one
+	Unresponsive    bool        // for OpRetain of a testament: the client had stopped responding before its session ended
+	Keep            bool        // for OpSubscribe: the subscription is a kept one, so the change also acts as OpAddKeptSubscription
 	// for OpRecordInHistory: the worker sends PUBLISHED only after the cluster loop has responded with InHistoryRecorded
 	PublisherAwaitsRecord bool
 	Barrier               uint32  // how many milliseconds the result may wait for other nodes to apply the change (x_barrier)
@@ -76,5 +76,5 @@ type Op struct {
 	// Element is an encoded element of the node's set. For OpSubscribe it may hold the encoded interest, and the URI
 	// field then points into it. More holds the additional session details for OpSessionOpen.
 	Element, More string
-	Reason        string
+	Reason        string // for OpRevokeRegistration: the URI that is sent to the callee, or ""
 }

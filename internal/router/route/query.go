@@ -74,8 +74,8 @@ type Query struct {
 	Realm      string
 	Caller     uint64        // the calling session
 	Owner      reserve.Owner // the realm and user that are charged for the call; never sent between nodes
-	Session    uint64
-	ID         uint64 // a subscription or registration id
+	Session    uint64        // the session that the query is about
+	ID         uint64        // a subscription or registration id
 	Match      wamp.Match
 	Name       string   // an authid, an authrole or a node
 	Reason     string   // the URI sent to the affected session; may be ""
@@ -87,8 +87,8 @@ type Query struct {
 	// result. Neither is sent between nodes.
 	LikeCrossbar, CrossbarEvents bool
 
-	Retained *RetainedQuery // the arguments of a query about retained events
-	History  broker.HistoryQuery
+	Retained *RetainedQuery      // the arguments of a query about retained events
+	History  broker.HistoryQuery // selects the events for QueryHistoryEvents and QueryLastEvents
 	// Ago is a time span in milliseconds. If it is not zero, QueryHistoryEvents reads the events published within that span
 	// from the replay buffers instead of the history.
 	Ago int64
@@ -102,9 +102,9 @@ type Query struct {
 
 // RetainedQuery selects a page of a realm's retained events.
 type RetainedQuery struct {
-	Prefix string
+	Prefix string // selects only the topics that start with this string
 	After  string // selects only the topics that sort after this one
-	Limit  int
+	Limit  int    // the page size
 	// These optional functions restrict the list to the caller's permissions. Visible reports whether the caller may
 	// subscribe to a topic. Admits reports whether the caller passes an event's receiver filter. They must not be
 	// called concurrently.
@@ -173,7 +173,7 @@ func (q *Query) Missing(err string) string {
 
 // Subscribers lists the sessions of one worker that hold a subscription, for QueryExplain.
 type Subscribers struct {
-	Subscription uint64
+	Subscription uint64   // the subscription id
 	Sessions     []uint64 // the subscribers' session ids; the list may be shorter than Total
 	Total        int
 }

@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Disclosure specifies when callees and subscribers learn the identity of a caller or publisher (CID and PID rules).
+// Disclosure specifies when callees and subscribers learn the identity of a caller or publisher. See rules CID-05 and
+// PID-04 in docs/reference/conformance.md.
 type Disclosure uint8
 
 const (
@@ -44,9 +45,9 @@ type RealmConfig struct {
 	// on_leave has only the session id, and callers and publishers are disclosed unless a rule applies.
 	LikeCrossbar bool
 	Histories    []HistoryConfig
-	RetainFor    time.Duration // how long retained events last; 0: until they are replaced or cleared
-	Durable      bool          // nodes with a data directory store the realm's retained events, histories and revocations
-	Conflict     ConflictPolicy
+	RetainFor    time.Duration          // how long retained events last; 0: until they are replaced or cleared
+	Durable      bool                   // nodes with a data directory store the realm's retained events, histories and revocations
+	Conflict     ConflictPolicy         // how a conflict between registrations is resolved
 	Auth         *auth.Realm            // the realm's authentication settings; nil allows anonymous clients
 	Roles        map[string]*RoleConfig // the roles by name; roles that are not listed are unrestricted
 	Limits       SessionLimits          // the default limits for roles that set none

@@ -45,7 +45,7 @@ type SessionLimits struct {
 	Registrations int
 	Calls         int // the maximum number of pending calls
 	Invocations   int // the maximum number of pending invocations
-	MessageBytes  int
+	MessageBytes  int // the maximum size of a message from the session
 	Rate          int // sustained messages per second; a message that changes the tables counts as several
 	Burst         int // how many messages a session may send in excess of Rate; 0: one second's worth
 }

@@ -29,7 +29,7 @@ const HandoffBuckets = 64
 
 // HandoffItem is one item of the handoff state: a retained event or a testament. Only a testament has an Owner.
 type HandoffItem struct {
-	Element string
+	Element string // the encoded retained event or testament
 	ID      uint64 // the publication id
 	Owner   Incarnation
 	// for a testament: the nanoseconds that remain until the absent node's sessions count as ended
@@ -38,7 +38,7 @@ type HandoffItem struct {
 
 // Incarnation identifies the incarnation of the node that had a testament's session.
 type Incarnation struct {
-	Name         string
+	Name         string // the node's name
 	Epoch, Nonce uint64
 }
 

@@ -36,12 +36,12 @@ func idListExceedsMaxBytes(q *route.Query, ids int) bool {
 
 // PartialResponse is one node's contribution to the response of a meta procedure.
 type PartialResponse struct {
-	Found   bool   // the session, subscription or registration exists
-	Count   uint64 // the number of matching sessions
-	Created int64  // when the subscription was created, in wall-clock milliseconds; 0: unknown
-	IDs     []uint64
-	Element string // the encoded element of the requested session
-	More    string // the session's additional details, as a MessagePack dict; never sent to a peer
+	Found   bool     // the session, subscription or registration exists
+	Count   uint64   // the number of matching sessions
+	Created int64    // when the subscription was created, in wall-clock milliseconds; 0: unknown
+	IDs     []uint64 // the ids of the matching sessions, such as the subscribers of a subscription
+	Element string   // the encoded element of the requested session
+	More    string   // the session's additional details, as a MessagePack dict; never sent to a peer
 
 	// sessionSnapshot holds further sessions, which belong in the result if they pass the query's role filter. It is
 	// never sent to a peer.

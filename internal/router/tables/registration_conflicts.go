@@ -64,11 +64,11 @@ type Conflict struct {
 	Realm   string
 	Match   wamp.Match
 	URI     string
-	ID      uint64 // the registration id
-	Session uint64 // the losing session
-	Winner  uint64 // the session that receives the calls
-	Node    string // the winner's node
-	Policy  route.ConflictPolicy
+	ID      uint64               // the registration id
+	Session uint64               // the losing session
+	Winner  uint64               // the session that receives the calls
+	Node    string               // the winner's node
+	Policy  route.ConflictPolicy // how the conflict is resolved
 }
 
 // conflictResolution is the provisional outcome of a registration conflict that local callees are about to lose.

@@ -96,7 +96,7 @@ const (
 type RetentionStats struct {
 	Events     int
 	Bytes      int // the approximate size of the events
-	Tombstones int
+	Tombstones int // the number of placeholders for events that were deleted or could not be stored
 	// Refused counts the publications that were not retained, or were dropped, because they exceeded a limit or were
 	// invalid.
 	Refused uint64

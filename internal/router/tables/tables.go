@@ -70,15 +70,15 @@ const (
 
 // Effect is an action that the caller must execute. Effects must be executed in order.
 type Effect struct {
-	Kind     EffectKind
+	Kind     EffectKind // determines which other fields are set; see the EffectKind constants
 	Worker   uint8
 	Limit    route.Limit // the limit that refused a change or a retained event
 	Node     route.NodeSlot
-	Token    uint64
+	Token    uint64 // identifies the proposal or barrier that the effect belongs to
 	ID       uint64
 	Session  uint64
-	Wait     int64 // a duration in milliseconds
-	Err      string
+	Wait     int64  // a duration in milliseconds
+	Err      string // an error URI, or ""
 	Op       SetChange
 	Conflict *Conflict
 	Realm    string
@@ -620,6 +620,6 @@ func (t *Tables) advanceHybridClock(now int64) uint64 {
 
 // SetChange adds or removes one element of this node's set.
 type SetChange struct {
-	Add     bool
+	Add     bool   // true adds Element, and false removes it
 	Element string // the encoded element, see router/wire/element.go
 }

@@ -43,8 +43,8 @@ func (l *latestFailure) set(f *CallFailure) {
 
 // LatestError is the last error of a procedure. Its text may contain a part of the application's data.
 type LatestError struct {
-	Age    time.Duration `json:"age"`
-	URI    string        `json:"uri"`
+	Age    time.Duration `json:"age"` // the time since the call failed
+	URI    string        `json:"uri"` // the error URI
 	Text   string        `json:"text,omitempty"`
 	Caller SessionRef    `json:"caller"`
 	Callee SessionRef    `json:"callee,omitzero"`

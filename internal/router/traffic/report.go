@@ -41,10 +41,10 @@ type Report struct {
 type Totals struct {
 	Sessions     int     `json:"sessions,omitempty"`
 	Publications float64 `json:"publications,omitempty"`
-	Deliveries   float64 `json:"deliveries,omitempty"`
+	Deliveries   float64 `json:"deliveries,omitempty"` // events sent to subscribers per second
 	Calls        float64 `json:"calls,omitempty"`
-	Errors       float64 `json:"errors,omitempty"`
-	Denials      float64 `json:"denials,omitempty"`
+	Errors       float64 `json:"errors,omitempty"`  // failed calls per second
+	Denials      float64 `json:"denials,omitempty"` // denied requests per second
 	Dropped      float64 `json:"dropped,omitempty"`
 }
 
@@ -89,7 +89,7 @@ type ProcedureRow struct {
 	Latency  Latency     `json:"latency"`
 	// Callees is the number of the procedure's callees in the whole cluster.
 	Callees  int `json:"callees,omitempty"`
-	InFlight int `json:"in_flight,omitempty"`
+	InFlight int `json:"in_flight,omitempty"` // the number of calls that wait for their response now
 	// Estimated is set if the counts may be incomplete, because a table entry was evicted or a merged report was
 	// truncated.
 	Estimated bool `json:"estimated,omitempty"`
@@ -104,7 +104,7 @@ type ProcedureRow struct {
 
 // ErrorRate is the rate of one error.
 type ErrorRate struct {
-	URI  string  `json:"uri"`
+	URI  string  `json:"uri"` // the error URI
 	Rate float64 `json:"rate"`
 }
 
@@ -112,8 +112,8 @@ type ErrorRate struct {
 type TopicRow struct {
 	Key
 	Publications float64 `json:"publications,omitempty"`
-	Deliveries   float64 `json:"deliveries,omitempty"`
-	Bytes        float64 `json:"bytes,omitempty"`
+	Deliveries   float64 `json:"deliveries,omitempty"` // events sent to subscribers per second
+	Bytes        float64 `json:"bytes,omitempty"`      // published payload bytes per second, each payload counted once
 	Subscribers  int     `json:"subscribers,omitempty"`
 	// Estimated is set if the counts were sampled or may be incomplete.
 	Estimated bool `json:"estimated,omitempty"`

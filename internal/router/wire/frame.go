@@ -86,22 +86,22 @@ type Identity struct {
 // followed by the unmodified payload.
 type Frame struct {
 	Kind  Kind
-	Flags uint16
+	Flags uint16 // a combination of the Flag constants
 	// Level selects pause, extend or resume in a Backpressure frame. In a RefuseCall frame it is the reason, such as
 	// RefusedBusy.
 	Level   uint8
 	Worker  uint8           // the index of the caller's or the publisher's worker
 	Mode    wamp.CancelMode // the mode of a call's cancellation
-	Session uint64
-	Call    uint64 // identifies the call within the caller's worker
+	Session uint64          // the session that the frame is addressed to; see the Kind constants
+	Call    uint64          // identifies the call within the caller's worker
 	// ID is the publication id in a Publish frame, and the registration id in an Invoke frame.
 	ID      uint64
-	Timeout uint64
+	Timeout uint64 // the call's timeout in milliseconds, or 0 for none
 	Realm   []byte
-	URI     []byte
-	From    Identity // the identity of the publisher or caller
-	Filter  broker.Filter
-	Tried   []uint64 // the session ids of the callees that have refused the call
+	URI     []byte        // the topic, procedure or error URI, depending on Kind
+	From    Identity      // the identity of the publisher or caller
+	Filter  broker.Filter // the publication's exclude and eligible lists
+	Tried   []uint64      // the session ids of the callees that have refused the call
 
 	// Node identifies the incarnation of the publisher's node, and Number is the sequence number that the publisher's
 	// worker gave the publication. Both are set only with FlagInReplayBuffer or FlagRecordedInHistory.

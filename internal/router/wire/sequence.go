@@ -37,11 +37,11 @@ type OnceStreamPosition struct {
 
 // HistoryRecord is a publication in the history of its topic.
 type HistoryRecord struct {
-	Stamp int64 // orders the topic's events; see package pertopic
-	At    int64 // the cluster's wall clock at the publisher's node, in Unix milliseconds
-	ID    uint64
-	Key   PublicationKey
-	Frame string // the publication as an encoded frame, with FlagRecordedInHistory set
+	Stamp int64          // orders the topic's events; see package pertopic
+	At    int64          // the cluster's wall clock at the publisher's node, in Unix milliseconds
+	ID    uint64         // the publication id
+	Key   PublicationKey // identifies the publication across retries
+	Frame string         // the publication as an encoded frame, with FlagRecordedInHistory set
 }
 
 // HistoryTruncation describes the events that the history of a topic no longer has.

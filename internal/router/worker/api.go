@@ -69,20 +69,20 @@ const (
 
 // Input is the input of one Step. Now is the loop iteration's reading of a monotonic clock, in nanoseconds.
 type Input struct {
-	Kind       InputKind
+	Kind       InputKind // determines which other fields are set; see the InputKind constants
 	Now        int64
 	Conn       Conn
 	Serializer wamp.Serializer
-	MaxMessage int
+	MaxMessage int // for InOpened, the size of the largest message that the client accepts, in bytes
 	Channel    *auth.Channel
-	Level      uint8
+	Level      uint8 // a value whose meaning depends on Kind
 	Node       route.NodeSlot
 	// On is a flag whose meaning depends on Kind; see the InputKind constants.
 	On       bool
-	Token    uint64
-	ID       uint64
+	Token    uint64 // the Token of the effect that this input responds to
+	ID       uint64 // an id or a count, depending on Kind
 	Session  uint64
-	Err      string
+	Err      string // an error or reason URI
 	Text     string
 	Within   int64 // the period in nanoseconds over which a gradual InDrain closes the sessions
 	Bytes    []byte
@@ -134,15 +134,15 @@ const (
 // Effect is an action that the caller of Step has to perform, in order. Bytes, Conns, Op and End alias the worker's
 // memory and are valid until its next Step. The caller owns Query.
 type Effect struct {
-	Kind      EffectKind
-	Urgent    bool
-	GoingAway bool // the connection is closed because the node is shutting down
-	Level     int8
+	Kind      EffectKind // determines which other fields are set; see the EffectKind constants
+	Urgent    bool       // the message is a response, which may exceed the outbox limit by a quarter
+	GoingAway bool       // the connection is closed because the node is shutting down
+	Level     int8       // for FxLog, the slog.Level of the message
 	Worker    uint8
 	Nodes     broker.NodeSet
 	Conn      Conn
-	Lane      uint64
-	Token     uint64
+	Lane      uint64 // for FxForward, a hash that selects the lane of each link
+	Token     uint64 // identifies the effect in later inputs or calls; see the EffectKind constants
 	// N is a number whose meaning depends on Kind; see the EffectKind constants.
 	N     int64
 	Bytes []byte

@@ -15,10 +15,10 @@ type SessionReport struct {
 	Subscriptions, Registrations           []SubscriptionOrRegistration
 	SubscriptionsTotal, RegistrationsTotal int
 	Denials                                []Denial // the session's last denied requests, newest first
-	DenialsTotal                           uint64
+	DenialsTotal                           uint64   // the number of the session's denied requests, including those that Denials omits
 
-	TokenIssuer  string
-	TokenExpires int64 // the token's exp claim, on the worker's clock; 0 without a token
+	TokenIssuer  string // the issuer of the session's JSON Web Token, if it has one
+	TokenExpires int64  // the token's exp claim, on the worker's clock; 0 without a token
 }
 
 // SubscriptionOrRegistration describes one subscription or registration of a session.

@@ -59,9 +59,9 @@ type HookReport struct {
 	// the hook itself failed on the message
 	Failed      bool
 	Action      hook.Action
-	Kind        hook.Kind
-	Error, Text string
-	URI         string
+	Kind        hook.Kind // the kind of message that the hook evaluated
+	Error, Text string    // the error URI and the error text of the verdict
+	URI         string    // the message's topic or procedure
 	Session     uint64
 	Realm       string
 	AuthID      string

@@ -195,10 +195,10 @@ func (w *Worker) sessionTrafficRow(slot uint32, queued int, now int64) traffic.S
 
 // TrafficSample holds a worker's traffic for metrics and alarms.
 type TrafficSample struct {
-	Procedures []traffic.ProcedureSeries
-	Topics     []traffic.TopicSeries
-	Outcomes   []traffic.CallOutcomes
-	Latency    traffic.Latency
+	Procedures []traffic.ProcedureSeries // the exact counts of the procedures under WorkerConfig.MetricsPrefixes
+	Topics     []traffic.TopicSeries     // the exact counts of the topics under WorkerConfig.MetricsPrefixes
+	Outcomes   []traffic.CallOutcomes    // the recent calls and errors of each procedure
+	Latency    traffic.Latency           // the durations of the recent calls to all tracked procedures
 }
 
 // SampleTraffic returns the worker's traffic. It also starts a new measuring period for the rates when one is due, so

@@ -16,9 +16,9 @@ import (
 
 // WorkerConfig configures a Worker.
 type WorkerConfig struct {
-	Index  int // this worker's index, which is less than Count
-	Count  int // the number of workers on this node, at most broker.MaxWorkers
-	Node   string
+	Index  int    // this worker's index, which is less than Count
+	Count  int    // the number of workers on this node, at most broker.MaxWorkers
+	Node   string // the name of this node
 	Realms *route.Realms
 	// Rand returns uniformly distributed bits. It must be unpredictable, because session ids are drawn from it.
 	Rand     func() uint64
@@ -29,12 +29,12 @@ type WorkerConfig struct {
 	Judges   []*InstalledHook // the message hooks that the worker starts with
 	// KeptBytes bounds the replay buffers of the node, of which each worker gets an equal share; 0: the default.
 	KeptBytes      int
-	KeptTopicBytes int    // the replay buffer limit per subscription and worker; 0 selects the default
-	PageBytes      int    // the size of a replay or replication message; 0 selects the default
-	ReaderBatch    int    // the value of eventstore.Config.ReadersPerBatch
-	OutboxBytes    int    // the capacity of a connection's outbox; 0 if unknown
-	Key            []byte // the key that authenticates positions and receipts; the same on all nodes
-	DrainClose     DrainClose
+	KeptTopicBytes int        // the replay buffer limit per subscription and worker; 0 selects the default
+	PageBytes      int        // the size of a replay or replication message; 0 selects the default
+	ReaderBatch    int        // the value of eventstore.Config.ReadersPerBatch
+	OutboxBytes    int        // the capacity of a connection's outbox; 0 if unknown
+	Key            []byte     // the key that authenticates positions and receipts; the same on all nodes
+	DrainClose     DrainClose // how a graceful shutdown ends the sessions
 	// DelayedBytes limits the node's events that wait for x_newest or for a resume. Each worker gets an equal share. 0
 	// means no limit.
 	DelayedBytes int64
@@ -60,11 +60,11 @@ type Stats struct {
 
 	Received   [wamp.MessageTypeBound]uint64 // client messages that could be parsed, by type
 	Sent       uint64                        // messages passed to connections, including events
-	Published  uint64
-	Events     uint64 // EVENTs passed to connections
-	Calls      uint64
-	Posts      uint64 // frames sent to other workers of this node
-	Violations uint64 // sessions ended for a protocol violation
+	Published  uint64                        // publications that this worker has accepted
+	Events     uint64                        // EVENTs passed to connections
+	Calls      uint64                        // calls that this worker's sessions have made
+	Posts      uint64                        // frames sent to other workers of this node
+	Violations uint64                        // sessions ended for a protocol violation
 	// NotAuthorized counts the requests that a role's rules denied, by action, including unacknowledged publications.
 	NotAuthorized [auth.NumActions]uint64
 	// Denied counts the logins that were refused for a wrong identity or credential.

@@ -51,7 +51,7 @@ type Host interface {
 
 // Stats describe a Writer.
 type Stats struct {
-	Commits, Failures uint64
+	Commits, Failures uint64        // the number of successful and of failed commits
 	Delays            uint64        // how often Behind has become true
 	Bytes             int64         // the size of the storage after the last commit
 	PendingBytes      int           // the size of the changes that wait for the next batch

@@ -39,7 +39,7 @@ type RosterConfig struct {
 // OutgoingMessage is a message that the Roster's owner has to send to the peer in Slot.
 type OutgoingMessage struct {
 	Slot  uint8
-	Lane  uint64
+	Lane  uint64 // selects the lane of the link; the messages of one lane stay in order
 	Bytes []byte
 }
 

@@ -14,8 +14,8 @@ type RosterView struct {
 	// Base is greater than every publication number that a worker has used under an earlier view. Each worker raises
 	// its publication counter to Base, so a publication's number shows under which view it was routed.
 	Base   uint64
-	Topics *Topics
-	Nodes  *Nodes
+	Topics *Topics // the kept subscriptions
+	Nodes  *Nodes  // the known incarnations, and this node's replicas
 	// expiredSubscriptionsUpTo is the highest Base at which a subscription that has since expired lost its last subscriber. If a cursor is
 	// at or above this point, none of its subscriptions can have expired in the meantime.
 	expiredSubscriptionsUpTo timedPublicationNumber
@@ -42,13 +42,13 @@ type Status struct {
 	// Secret signs the parts of tokens that must not be forgeable even if the cluster has no identity secret. Only
 	// nodes learn it.
 	Secret  string
-	Version uint64
+	Version uint64 // orders the node's announcements; a higher version is more recent
 	// Replicas are the nodes that hold copies of the replay buffers.
 	Replicas []uint64
 	// Debt is the publication number above which Replicas hold every acknowledged publication. Earlier ones may have
 	// been acknowledged by former replicas, or without one.
 	Debt    uint64
-	Leaving bool
+	Leaving bool // the node is shutting down
 	// HashesIDs is true if the node supports hashed x_once publication ids, which release 0.3 does not. See
 	// Nodes.ConsecutiveIDs.
 	HashesIDs bool
@@ -57,7 +57,7 @@ type Status struct {
 // Node is an incarnation that this node knows of.
 type Node struct {
 	Status
-	Slot      uint8
+	Slot      uint8 // the node's index among this node's peers
 	Up        bool  // the node can be reached through Slot
 	DownSince int64 // when the node became unreachable; meaningful only if it is not Up
 	Started   int64 // when the node started, on the local clock
@@ -66,9 +66,9 @@ type Node struct {
 	// Met is true if the peer received this node's subscriptions before one of the two nodes began to serve clients.
 	Met bool
 
-	Ended   bool // the node's process has ended
-	EndedAt int64
-	Left    bool // the node shut down gracefully
+	Ended   bool  // the node's process has ended
+	EndedAt int64 // when the node ended, on the local clock; may be an estimate
+	Left    bool  // the node shut down gracefully
 	// Witnessed is true if some peer was in contact with the node until the node ended. The Status field is then known
 	// to be the node's final status.
 	Witnessed bool

@@ -44,7 +44,7 @@ type Host interface {
 
 // Stats describe the per-topic histories of one node.
 type Stats struct {
-	Topics, Bytes int
+	Topics, Bytes int    // the number of stored topics, and their total size
 	Evicted       uint64 // the number of events that were evicted because of the memory budget
 	TooLarge      uint64 // the number of events that were too large to be recorded
 	ReadsRefused  uint64 // the number of reads that were refused because too many were waiting

@@ -26,8 +26,8 @@ const (
 
 // Result is the history of a topic. Readers share its slices, so they must not modify them.
 type Result struct {
-	Records    []wire.HistoryRecord // the topic's events, oldest first
-	Truncation wire.HistoryTruncation
+	Records    []wire.HistoryRecord   // the topic's events, oldest first
+	Truncation wire.HistoryTruncation // describes the events that the history no longer has
 	// Refused is true if too many reads are waiting.
 	Refused bool
 	// Available is true if at least one replica of the topic has responded.

@@ -30,8 +30,8 @@ func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 
 // StoredTopic is the part of a topic that is stored on disk.
 type StoredTopic struct {
-	Records []wire.HistoryRecord
-	Bounds  Bounds
+	Records []wire.HistoryRecord // the topic's events
+	Bounds  Bounds               // records which events were dropped, evicted or cleared
 }
 
 // RestoreBounds merges the output of Bounds.Append into a topic, and offers the topic to its replicas. Call it after

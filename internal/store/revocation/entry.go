@@ -29,7 +29,7 @@ const (
 type Key struct {
 	Realm string
 	Kind  Kind
-	ID    string
+	ID    string // an authid or a token id, depending on Kind
 }
 
 // Entry is one revocation.

@@ -78,17 +78,21 @@ type Options struct {
 	// Has is the set of the options that were present in the dict.
 	Has Opt
 
-	Acknowledge, ExcludeMe, DiscloseMe, Retain, GetRetained       bool
-	ReceiveProgress, Progress, DiscloseCaller, ForwardTimeout     bool
+	Acknowledge, ExcludeMe, DiscloseMe, Retain, GetRetained   bool
+	ReceiveProgress, Progress, DiscloseCaller, ForwardTimeout bool
+	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with which an event is
+	// published only if it can be retained.
 	ForceReregister, Keep, RetainRequired                         bool
-	Retained                                                      bool
+	Retained                                                      bool   // set in the details of an EVENT that delivers a retained event
 	Match, Invoke, Mode, Reason, Topic, Procedure, Msg, PPTScheme []byte // string options; Msg is the option "message", and Mode is the cancel mode
 	PublisherAuthID, PublisherAuthRole                            []byte
-	CallerAuthID, CallerAuthRole, RunMode, Owner                  []byte
-	Timeout, Concurrency, Caller, Publisher, Barrier, Newest      uint64 // Timeout, Barrier (x_barrier) and Newest (x_newest) are in milliseconds
-	RetainFor                                                     uint64 // x_retain_for: the retained event's lifetime in milliseconds
-	Subscription, Registration                                    uint64 // the id of the subscription or registration that the router revokes
-	Stream, After                                                 []byte // the x_once stream's name, and x_after (the receipt of an earlier publication)
+	// RunMode is the CALL option runmode, such as "partition". Owner is the REGISTER option x_owner, a secret token with
+	// which a callee takes over its registration from an earlier session.
+	CallerAuthID, CallerAuthRole, RunMode, Owner             []byte
+	Timeout, Concurrency, Caller, Publisher, Barrier, Newest uint64 // Timeout, Barrier (x_barrier) and Newest (x_newest) are in milliseconds
+	RetainFor                                                uint64 // x_retain_for: the retained event's lifetime in milliseconds
+	Subscription, Registration                               uint64 // the id of the subscription or registration that the router revokes
+	Stream, After                                            []byte // the x_once stream's name, and x_after (the receipt of an earlier publication)
 	// Shard is the value of the REGISTER option x_shard.
 	Shard                            []byte
 	RKey                             uint64 // the hash of the routing key (rkey), which is never 0

@@ -135,6 +135,7 @@ func (b *Outbox) Status() Status {
 
 // Record is a record whose delivery has failed.
 type Record struct {
+	// Key identifies the record. The callee receives it as [client.Invocation.OutboxKey].
 	Key  string
 	Time time.Time // when the record was stored
 	// Values has the record as its only argument.
