@@ -70,9 +70,9 @@ type frame struct {
 	forceSnapshot   bool   // the request demands a snapshot even if the requester's version is current
 	hasHash         bool   // the delta frame includes the hash that the set has after the delta
 	hash            crdt.Hash
-	summaries       []setSummary
+	setSummaries    []setSummary
 	delta           crdt.Delta
-	entries         []crdt.Entry
+	snapshotEntries []crdt.Entry
 	refusedElement  string // in a kindElementRefusal frame, the element of the receiver's set that the sender rejects
 }
 
@@ -174,7 +174,7 @@ func parseFrame(b []byte) (frame, error) {
 	case kindDigest:
 		f.hash, _ = r.readHash(false)
 	case kindSetSummaries:
-		f.summaries = r.readSummaries()
+		f.setSummaries = r.readSummaries()
 	case kindFetchRequest:
 		f.setOwner, f.incarnation = r.readNodeName(), r.readIncarnation()
 		f.requesterSetVersion, f.setVersion, f.firstEntryIndex, f.forceSnapshot = r.readUint(), r.readUint(), r.readUint(), r.readBool()
@@ -187,7 +187,7 @@ func parseFrame(b []byte) (frame, error) {
 		f.setOwner, f.incarnation, f.setVersion = r.readNodeName(), r.readIncarnation(), r.readUint()
 		f.hash, _ = r.readHash(false)
 		f.totalEntries, f.firstEntryIndex = r.readUint(), r.readUint()
-		f.entries = r.readEntries()
+		f.snapshotEntries = r.readEntries()
 		r.hasFailed = r.hasFailed || f.totalEntries > crdt.EntriesMax
 	case kindShutdownNotice:
 		f.setOwner, f.incarnation, f.setVersion = r.readNodeName(), r.readIncarnation(), r.readUint()
@@ -319,7 +319,7 @@ func Describe(b []byte) string {
 	s := kindNames[f.kind]
 	switch f.kind {
 	case kindSetSummaries:
-		for _, h := range f.summaries {
+		for _, h := range f.setSummaries {
 			s += fmt.Sprintf(" %s@%v:%d", h.Owner, h.Life, h.Version)
 			if h.isTombstoned {
 				s += "†"
@@ -336,7 +336,7 @@ func Describe(b []byte) string {
 	case kindDelta:
 		s += fmt.Sprintf(" %s@%v %d..%d", f.setOwner, f.incarnation, f.delta.From, f.delta.To())
 	case kindSnapshotChunk:
-		s += fmt.Sprintf(" %s@%v version %d entries %d..%d of %d", f.setOwner, f.incarnation, f.setVersion, f.firstEntryIndex, f.firstEntryIndex+uint64(len(f.entries)), f.totalEntries)
+		s += fmt.Sprintf(" %s@%v version %d entries %d..%d of %d", f.setOwner, f.incarnation, f.setVersion, f.firstEntryIndex, f.firstEntryIndex+uint64(len(f.snapshotEntries)), f.totalEntries)
 	case kindShutdownNotice:
 		s += fmt.Sprintf(" %s@%v at %d", f.setOwner, f.incarnation, f.setVersion)
 	case kindVersionAck:

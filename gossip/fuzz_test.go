@@ -41,7 +41,7 @@ func FuzzParseFrame(f *testing.F) {
 		var again []byte
 		switch fr.kind {
 		case kindSetSummaries:
-			again = appendSummariesFrame(nil, fr.summaries)
+			again = appendSummariesFrame(nil, fr.setSummaries)
 		case kindFetchRequest:
 			again = appendFetchRequest(nil, &fr)
 		case kindDelta:
@@ -56,7 +56,7 @@ func FuzzParseFrame(f *testing.F) {
 			return
 		}
 		second, err := parseFrame(again)
-		if err != nil || !slices.Equal(second.summaries, fr.summaries) || !slices.Equal(second.delta.Ops, fr.delta.Ops) ||
+		if err != nil || !slices.Equal(second.setSummaries, fr.setSummaries) || !slices.Equal(second.delta.Ops, fr.delta.Ops) ||
 			second.setOwner != fr.setOwner || second.incarnation != fr.incarnation || second.setVersion != fr.setVersion || second.hash != fr.hash || second.refusedElement != fr.refusedElement {
 			t.Fatalf("%+v read as %+v, %v", fr, second, err)
 		}

@@ -76,7 +76,7 @@ func (m *Machine) raiseDeltaBufferLimit(o *node, f *frame) {
 	if f.firstEntryIndex == 0 {
 		o.fetch.receivedEntryBytes = 0
 	}
-	for _, e := range f.entries {
+	for _, e := range f.snapshotEntries {
 		o.fetch.receivedEntryBytes += uint64(opOverheadBytes + len(e.Element))
 	}
 	if n := uint64(o.fetch.snapshotBuilder.Len()); n > 0 {

@@ -20,7 +20,7 @@ func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 				continue
 			}
 			f, err := parseFrame(e.Bytes)
-			told = told || err == nil && f.kind == kindSetSummaries && f.summaries[0].Owner == "a" && f.summaries[0].Life == Life{Epoch: 2, Nonce: 900}
+			told = told || err == nil && f.kind == kindSetSummaries && f.setSummaries[0].Owner == "a" && f.setSummaries[0].Life == Life{Epoch: 2, Nonce: 900}
 		}
 		return told
 	}

@@ -21,7 +21,7 @@ func TestReleasedFrames(t *testing.T) {
 		case kindDigest:
 			now = appendDigest(nil, f.hash)
 		case kindSetSummaries:
-			now = appendSummariesFrame(nil, f.summaries)
+			now = appendSummariesFrame(nil, f.setSummaries)
 		case kindDelta:
 			now = appendDelta(nil, f.setOwner, &f.delta, f.hash, f.hasHash)
 		case kindShutdownNotice:

@@ -28,8 +28,8 @@ func (m *Machine) onControlFrame(name string, b []byte) {
 	case kindDigest:
 		m.onDigestRoot(n, f.hash)
 	case kindSetSummaries:
-		for i := range f.summaries {
-			m.onSetSummary(name, &f.summaries[i], len(f.summaries) == 1)
+		for i := range f.setSummaries {
+			m.onSetSummary(name, &f.setSummaries[i], len(f.setSummaries) == 1)
 		}
 	case kindFetchRequest:
 		m.onFetchRequest(n, &f)
@@ -204,7 +204,7 @@ func (m *Machine) nodeWithOldestChunks() (oldest *node) {
 }
 
 func (m *Machine) insertChunk(o, from *node, f *frame) {
-	m.entriesInsertedThisIteration += len(f.entries)
+	m.entriesInsertedThisIteration += len(f.snapshotEntries)
 	b := o.fetch.snapshotBuilder
 	if b == nil || b.Version() != f.setVersion {
 		if f.firstEntryIndex != 0 {
@@ -220,7 +220,7 @@ func (m *Machine) insertChunk(o, from *node, f *frame) {
 	if f.firstEntryIndex != uint64(b.Len()) {
 		return
 	}
-	if err := b.Insert(f.entries); err != nil || len(f.entries) == 0 && !b.Complete() {
+	if err := b.Insert(f.snapshotEntries); err != nil || len(f.snapshotEntries) == 0 && !b.Complete() {
 		m.emitAlarm(o, "%s sent an invalid snapshot of the table of %s: %v", from.name, o.name, err)
 		m.failFetch(o)
 		m.maybeRequestChanges(o)

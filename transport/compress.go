@@ -65,8 +65,8 @@ type deflateState struct {
 
 	releaseCountAtRefusal uint64               // the value of compressorPool.releaseCount when a compressor was last refused
 	dedicatedCompressor   *dedicatedCompressor // the connection's dedicated compressor, or nil
-	// history holds the client's recent messages, which are needed to inflate later ones if clientContextTakeover is set.
-	history deflate.History
+	// inflateHistory holds the client's recent messages, which are needed to inflate later ones if clientContextTakeover is set.
+	inflateHistory deflate.History
 }
 
 func (c *conn) deflateState() *deflateState {

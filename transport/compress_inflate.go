@@ -61,7 +61,7 @@ func (l *loop) deliverCompressedMessage(c *conn, payload []byte) bool {
 		return c.acceptsInput()
 	}
 	if x.clientContextTakeover { // record msg before calling the handler, which may modify it
-		x.history.Add(msg, clientWindowBits)
+		x.inflateHistory.Add(msg, clientWindowBits)
 	}
 	return l.handleWebSocketMessage(c, msg)
 }
@@ -72,7 +72,7 @@ func (l *loop) deliverCompressedMessage(c *conn, payload []byte) bool {
 func (l *loop) inflateMessage(c *conn, payload []byte, limit int) ([]byte, error) {
 	z := &l.compression
 	for capacity := limit; ; capacity = min(2*capacity, c.maxReceiveBytes) {
-		msg, err := z.decompressor.Inflate(z.inflateBuffer, payload, c.extraState.deflateState.history, capacity)
+		msg, err := z.decompressor.Inflate(z.inflateBuffer, payload, c.extraState.deflateState.inflateHistory, capacity)
 		if err != deflate.ErrTooLarge || c.framing != WebSocketBatched || capacity == c.maxReceiveBytes || batchHasOversizedMessage(c.serializer, msg, limit) {
 			return msg, err
 		}

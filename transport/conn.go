@@ -112,7 +112,7 @@ func (c *conn) stream() *stream {
 // attachStream makes the reader and writer goroutines of s serve c, in place of epoll.
 func (l *loop) attachStream(c *conn, s *stream) {
 	c.ensureExtraState().stream = s
-	s.id = c.id()
+	s.connID = c.id()
 	l.connTable.streamCount++
 }
 
@@ -191,7 +191,7 @@ func (l *loop) addAcceptedConn(fd int, s *stream, o connSource) {
 		l.closeNow(c, err)
 		return
 	}
-	if o.listener.forLinks && o.listener.tls == nil {
+	if o.listener.forLinks && o.listener.tlsConfig == nil {
 		l.open(c, Link, 0, &Info{})
 	} else {
 		l.setConnTimer(c, l.now+int64(l.limits.HandshakeTimeout))

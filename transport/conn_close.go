@@ -151,7 +151,7 @@ func (l *loop) reportClosed(c *conn, err error) {
 	}
 	c.flags |= flagCloseReported
 	if c.state == stateDialing {
-		l.notifications = append(l.notifications, notification{kind: notifyDialFailed, tag: c.extraState.dial.tag, err: err})
+		l.notifications = append(l.notifications, notification{kind: notifyDialFailed, tag: c.extraState.dial.linkTag, err: err})
 		return
 	}
 	l.notifications = append(l.notifications, notification{kind: notifyClosed, id: c.id(), err: err})

@@ -20,7 +20,7 @@ func (l *loop) consumeHandshake(c *conn, p []byte) int {
 		return l.consumeProxyHeader(c, p)
 	case !c.listener.rawSocketOnly && (p[0] == '\r' || p[0] == '\n'): // some clients leave an empty line before a request (RFC 9112 section 2.2)
 		return 1
-	case p[0] == tlsRecordHandshake && c.listener.tls == nil:
+	case p[0] == tlsRecordHandshake && c.listener.tlsConfig == nil:
 		l.server.warnSampled("a client was refused: it used TLS on a plaintext port", l.clientAddrOf(c), "", func() string {
 			return "a client was refused: it used TLS on the plaintext port " + c.listener.addr.String() + ". Connect with ws:// " +
 				"or rs://, or listen on wss:// with cert and key"
@@ -125,7 +125,7 @@ func hasToken(value []byte, token string) bool {
 // upgradeState holds the state of the WebSocket handshake that is being parsed. Each loop reuses one.
 type upgradeState struct {
 	conn               *conn
-	protocol           string
+	subprotocol        string
 	host               string
 	origin             string
 	forwardingHeaders  forwardingHeaders // the client addresses in forwarding headers
@@ -133,7 +133,7 @@ type upgradeState struct {
 	isProxied          bool              // the request has passed through a proxy
 	offeredCompression Compression
 	deflateState       *deflateState // the client's compression offer that was accepted, or nil
-	reason             Refusal
+	refusalReason      Refusal
 	requestReader      bytes.Reader
 	responseBuffer     bytes.Buffer
 }
@@ -153,8 +153,8 @@ func (l *loop) initUpgrader() {
 	l.upgrader = ws.Upgrader{
 		ReadBufferSize: l.limits.HeadBytesMax,
 		Protocol: func(p []byte) bool {
-			if _, ok := subprotocols[string(p)]; ok && u.protocol == "" {
-				u.protocol = string(p)
+			if _, ok := subprotocols[string(p)]; ok && u.subprotocol == "" {
+				u.subprotocol = string(p)
 				return true
 			}
 			return false
@@ -193,11 +193,11 @@ func (l *loop) initUpgrader() {
 				p.ForwardedHosts, p.Proxied = u.forwardedHosts, u.isProxied
 				if err := p.Check(); err != nil {
 					l.server.logRefusedOrigin(&p, l.clientAddrOf(u.conn), err)
-					u.reason = RefusedOrigin
+					u.refusalReason = RefusedOrigin
 					return nil, upgradeRejection(http.StatusForbidden, err)
 				}
 			}
-			if u.protocol == "" {
+			if u.subprotocol == "" {
 				return nil, upgradeRejection(http.StatusBadRequest, errNoSubprotocol)
 			}
 			return nil, nil
@@ -208,10 +208,10 @@ func (l *loop) initUpgrader() {
 // runUpgrader parses a WebSocket handshake, and stores the results and the response in l.upgrade.
 func (l *loop) runUpgrader(head []byte) error {
 	u := &l.upgradeState
-	u.protocol = ""
+	u.subprotocol = ""
 	u.host = ""
 	u.origin = ""
-	u.reason = RefusedHandshake
+	u.refusalReason = RefusedHandshake
 	u.forwardedHosts = nil
 	u.forwardingHeaders = forwardingHeaders{}
 	u.deflateState = nil
@@ -240,7 +240,7 @@ func (l *loop) upgradeToWebSocket(c *conn, head []byte) {
 	}
 	u.conn = nil
 	if err != nil {
-		l.refuseUpgrade(c, u.reason, err)
+		l.refuseUpgrade(c, u.refusalReason, err)
 		return
 	}
 	if proxied {
@@ -251,7 +251,7 @@ func (l *loop) upgradeToWebSocket(c *conn, head []byte) {
 		}
 	}
 	l.queueUnframed(c, u.responseBuffer.Bytes()...)
-	p := subprotocols[u.protocol]
+	p := subprotocols[u.subprotocol]
 	if p.framing == WebSocketBatched {
 		l.flushConn(c) // flush now, so that the HTTP response does not become part of a WebSocket batch
 		if c.state != stateHandshake {

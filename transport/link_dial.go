@@ -12,7 +12,7 @@ import (
 
 // dialState is the state of an outgoing link connection that is being established.
 type dialState struct {
-	tag            uint64
+	linkTag        uint64
 	remainingAddrs []string // the addresses that remain to be tried, each as IP address and port
 	deadline       int64
 	err            error // the error of the last attempt
@@ -29,7 +29,7 @@ func (l *loop) Dial(network, address string, tag uint64, timeout time.Duration) 
 	c := l.newConn(stateDialing)
 	l.server.openConns.Add(1)
 	l.connCount.Add(1)
-	c.ensureExtraState().dial = &dialState{tag: tag, deadline: l.now + int64(timeout)}
+	c.ensureExtraState().dial = &dialState{linkTag: tag, deadline: l.now + int64(timeout)}
 	l.setConnTimer(c, c.extraState.dial.deadline)
 	id, secured := c.id(), network == "tls" || network == "quic"
 	switch {
@@ -54,7 +54,7 @@ func (l *loop) Dial(network, address string, tag uint64, timeout time.Duration) 
 
 // resolveHost looks up a host name and posts the addresses to the loop. It runs on its own goroutine.
 func (l *loop) resolveHost(address string, id ConnID, timeout time.Duration) {
-	m := loopCommand{kind: cmdDialResult, id: id}
+	m := loopCommand{kind: cmdDialResult, connID: id}
 	host, port, err := net.SplitHostPort(address)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(l.server.dialContext, timeout)
@@ -63,7 +63,7 @@ func (l *loop) resolveHost(address string, id ConnID, timeout time.Duration) {
 		ips, err = net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err == nil {
 			for _, ip := range ips {
-				m.addrs = append(m.addrs, net.JoinHostPort(ip.Unmap().String(), port))
+				m.resolvedDialAddrs = append(m.resolvedDialAddrs, net.JoinHostPort(ip.Unmap().String(), port))
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func (l *loop) resolveHost(address string, id ConnID, timeout time.Duration) {
 
 // dialStream dials on its own goroutine, for connections that are served by goroutines.
 func (l *loop) dialStream(network, address string, id ConnID, timeout time.Duration) {
-	m := loopCommand{kind: cmdDialResult, id: id}
+	m := loopCommand{kind: cmdDialResult, connID: id}
 	var nc net.Conn
 	d := net.Dialer{Timeout: timeout, KeepAliveConfig: linkKeepAlive}
 	switch network {
@@ -134,7 +134,7 @@ func (s *Server) dialQUIC(address string, timeout time.Duration) (net.Conn, erro
 
 // onDialResult continues a dial with the result of resolve or dialStream.
 func (l *loop) onDialResult(m *loopCommand) {
-	c := l.connTable.find(m.id)
+	c := l.connTable.find(m.connID)
 	switch {
 	case c == nil || c.state != stateDialing:
 		if m.stream != nil {
@@ -147,10 +147,10 @@ func (l *loop) onDialResult(m *loopCommand) {
 		if connSourceOf(nil, m.stream.netConn.RemoteAddr()).isLocal {
 			c.flags |= flagLocal
 		}
-		l.open(c, Link, 0, &Info{Tag: c.extraState.dial.tag})
+		l.open(c, Link, 0, &Info{Tag: c.extraState.dial.linkTag})
 		m.stream.start()
 	default:
-		c.extraState.dial.remainingAddrs = m.addrs
+		c.extraState.dial.remainingAddrs = m.resolvedDialAddrs
 		l.connectToNextAddress(c)
 	}
 }
@@ -181,7 +181,7 @@ func (l *loop) onDialAttemptEnded(c *conn, err error) {
 	}
 	// Queue the call of Handler.Opened, because the handler may still be inside its call of Dial and must not be
 	// reentered.
-	l.notifications = append(l.notifications, notification{kind: notifyOpened, id: c.id(), tag: c.extraState.dial.tag})
+	l.notifications = append(l.notifications, notification{kind: notifyOpened, id: c.id(), tag: c.extraState.dial.linkTag})
 	l.cancelConnTimer(c)
 	l.updatePolledEvents(c)
 }

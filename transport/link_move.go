@@ -23,7 +23,7 @@ func (l *loop) addMovedConn(m *loopCommand) {
 	err := l.addToEpoll(c)
 	// call Opened even if adding the socket to epoll has failed, because the handler is waiting for a connection with
 	// this tag
-	l.open(c, Link, 0, &Info{Tag: m.tag})
+	l.open(c, Link, 0, &Info{Tag: m.linkTag})
 	switch {
 	case err != nil:
 		l.closeNow(c, err)

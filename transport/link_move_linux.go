@@ -9,7 +9,7 @@ func (l *loop) Move(id ConnID, to Loop, tag uint64) bool {
 	if c == nil || !ok || c.framing != Link || c.fd < 0 || c.queuedBytes > 0 || len(c.pendingInput) > 0 || c.hasFlag(flagHasBacklog|flagInputDeferred) {
 		return false
 	}
-	m := loopCommand{kind: cmdAddMovedConn, fd: int(c.fd), tlsAdapter: c.tlsAdapter(), tag: tag, source: connSource{listener: c.listener, addressKey: c.addressKey, isLocal: c.hasFlag(flagLocal)}}
+	m := loopCommand{kind: cmdAddMovedConn, fd: int(c.fd), tlsAdapter: c.tlsAdapter(), linkTag: tag, source: connSource{listener: c.listener, addressKey: c.addressKey, isLocal: c.hasFlag(flagLocal)}}
 	if m.tlsAdapter != nil {
 		if m.tlsAdapter.inputErr != nil || m.tlsAdapter.unsentCiphertext != nil {
 			return false

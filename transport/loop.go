@@ -77,7 +77,7 @@ type loop struct {
 	upgradeState       upgradeState // the state of the handshake that upgrader is parsing
 
 	// Output.
-	tls           tlsBuffers
+	tlsBuffers    tlsBuffers
 	spareBacklogs backlogPool
 	halfFullConns halfFullConnList
 	// maxFastPathBytes is the outbox size up to which a message is queued without further checks.

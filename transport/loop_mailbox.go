@@ -26,19 +26,19 @@ const (
 )
 
 type loopCommand struct {
-	kind       commandKind
-	fd         int
-	stream     *stream
-	tlsAdapter *tlsAdapter
-	tag        uint64
-	source     connSource
-	listener   *listener
-	id         ConnID
-	buf        []byte
-	addrs      []string
-	err        error
-	lingerTime time.Duration
-	doneSignal chan struct{}
+	kind              commandKind
+	fd                int
+	stream            *stream
+	tlsAdapter        *tlsAdapter
+	linkTag           uint64
+	source            connSource
+	listener          *listener
+	connID            ConnID
+	streamData        []byte
+	resolvedDialAddrs []string
+	err               error
+	lingerTime        time.Duration
+	doneSignal        chan struct{}
 }
 
 // mailbox is the queue through which other goroutines reach a loop.

@@ -22,7 +22,7 @@ type poller struct {
 	listeners                  []*listener  // the ports that this loop accepts from
 	tcpInfoScratch             unix.TCPInfo // scratch space for tcpStatusOfFD
 
-	file        *os.File        // epollFD, registered with the Go runtime's poller
+	epollFile   *os.File        // epollFD, registered with the Go runtime's poller
 	runtimeConn syscall.RawConn // parks the goroutine until the epoll descriptor becomes readable
 	pollFunc    func(uintptr) bool
 }
@@ -65,9 +65,9 @@ func (p *poller) open() (err error) {
 	if err == nil {
 		err = unix.SetNonblock(p.epollFD, true) // makes os.NewFile register it with the runtime's poller
 	}
-	p.file = os.NewFile(uintptr(p.epollFD), "epoll")
+	p.epollFile = os.NewFile(uintptr(p.epollFD), "epoll")
 	if err == nil {
-		p.runtimeConn, err = p.file.SyscallConn()
+		p.runtimeConn, err = p.epollFile.SyscallConn()
 	}
 	if err != nil {
 		p.close()
@@ -80,7 +80,7 @@ func (p *poller) open() (err error) {
 func (p *poller) close() {
 	unix.Close(p.timerFD)
 	unix.Close(p.wakeFD)
-	p.file.Close()
+	p.epollFile.Close()
 }
 
 func (p *poller) add(fd int, mask, slot, gen uint32) error {

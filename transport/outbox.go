@@ -35,7 +35,7 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	n := headerBytes + len(msg)
 	if c.encoding > encBinary || len(msg) >= 1<<16 || len(msg) > c.maxSendBytes ||
 		start+n > cap(a.buf) || start+n > arenaFlushBytes || c.queuedBytes+n > l.maxFastPathBytes {
-		return l.sendGeneral(c, msg, urgent)
+		return l.sendSlowPath(c, msg, urgent)
 	}
 	header := (*[headerBytes]byte)(a.buf[start : start+headerBytes : start+n])
 	header[0] = 0x80 | byte(ws.OpBinary)
@@ -60,8 +60,8 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	return true
 }
 
-// sendGeneral is Send for any encoding, size and state of the outbox.
-func (l *loop) sendGeneral(c *conn, msg []byte, urgent bool) bool {
+// sendSlowPath is Send for any encoding, size and state of the outbox.
+func (l *loop) sendSlowPath(c *conn, msg []byte, urgent bool) bool {
 	l.flushIfArenaFull(len(msg))
 	n := encodedLen(c.encoding, len(msg))
 	if c.queuedBytes+n > l.maxFastPathBytes || len(msg) > c.maxSendBytes {
@@ -219,8 +219,8 @@ func (l *loop) flush() {
 		}
 	}
 	l.arena.reset()
-	if cap(l.tls.outgoingCiphertext)+cap(l.tls.plaintext) > 2*maxIdleArenaBytes {
-		l.tls.outgoingCiphertext, l.tls.plaintext = nil, nil
+	if cap(l.tlsBuffers.outgoingCiphertext)+cap(l.tlsBuffers.plaintext) > 2*maxIdleArenaBytes {
+		l.tlsBuffers.outgoingCiphertext, l.tlsBuffers.plaintext = nil, nil
 	}
 }
 

@@ -130,7 +130,7 @@ func (l *loop) consumeProxyHeader(c *conn, p []byte) int {
 		return len(p)
 	}
 	client, n, err := parseProxyHeader(p)
-	if c.listener.tls != nil { // on a TLS port, p is decrypted data
+	if c.listener.tlsConfig != nil { // on a TLS port, p is decrypted data
 		err = errProxyHeaderInsideTLS
 	}
 	if err != nil {
@@ -223,14 +223,14 @@ func (s *stream) reportProxyHeader(b *proxyHeaderConn) bool {
 	if err != nil {
 		s.loop.server.logInvalidProxyHeader(socketClientAddr(b.RemoteAddr()), err)
 	}
-	return s.loop.postCommand(loopCommand{kind: cmdProxyHeader, stream: s, id: s.id, source: connSource{clientAddr: client}, err: err}) && <-s.continueReading
+	return s.loop.postCommand(loopCommand{kind: cmdProxyHeader, stream: s, connID: s.connID, source: connSource{clientAddr: client}, err: err}) && <-s.continueReading
 }
 
 // onProxyHeader applies the result of reportProxyHeader, and lets the stream's reader continue or closes the
 // connection.
 func (l *loop) onProxyHeader(m *loopCommand) {
 	s := m.stream
-	c := l.connTable.find(m.id)
+	c := l.connTable.find(m.connID)
 	switch {
 	case c == nil || c.stream() != s || s.isStopped:
 		select {

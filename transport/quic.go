@@ -38,7 +38,7 @@ type quicEndpoint struct {
 	socket          net.PacketConn
 	transport       *quic.Transport
 	listener        *quic.Listener
-	streams         chan net.Conn
+	acceptedStreams chan net.Conn
 	closed          chan struct{}
 	closeOnce       sync.Once
 	goroutines      sync.WaitGroup
@@ -47,7 +47,7 @@ type quicEndpoint struct {
 	admitConn       func(from net.Addr) (left func(), ok bool)
 	noStreamTimeout time.Duration // how long a connection may have no stream
 	quicConfig      *quic.Config
-	protocol        string
+	alpnProtocol    string
 }
 
 // listenQUIC binds a port for an ALPN protocol. The port calls admit for each new connection. When that connection
@@ -64,7 +64,7 @@ func listenQUIC(address, protocol string, conf *tls.Config, limits *Limits, admi
 	}
 	p := &quicEndpoint{
 		socket: socket, transport: &quic.Transport{Conn: socket, StatelessResetKey: statelessResetKey(conf)},
-		streams: make(chan net.Conn), closed: make(chan struct{}), admitConn: admit, noStreamTimeout: limits.HandshakeTimeout, protocol: protocol,
+		acceptedStreams: make(chan net.Conn), closed: make(chan struct{}), admitConn: admit, noStreamTimeout: limits.HandshakeTimeout, alpnProtocol: protocol,
 	}
 	p.quicConfig = &quic.Config{
 		HandshakeIdleTimeout: limits.HandshakeTimeout / 2, // quic-go allows twice this for the whole handshake
@@ -152,7 +152,7 @@ func (p *quicEndpoint) acceptStreams(c *quic.Conn) {
 		}
 		u.add(1)
 		select {
-		case p.streams <- &quicStream{Stream: s, conn: c, streamCounter: u}:
+		case p.acceptedStreams <- &quicStream{Stream: s, conn: c, streamCounter: u}:
 		case <-p.closed: // a closed port refuses new streams
 			s.CancelRead(0)
 			s.CancelWrite(0)
@@ -175,7 +175,7 @@ func (p *quicEndpoint) dial(ctx context.Context, address string, conf *tls.Confi
 	}
 	to := probe.RemoteAddr()
 	probe.Close()
-	c, err := p.transport.Dial(ctx, to, quicTLSConfig(conf, p.protocol), p.quicConfig)
+	c, err := p.transport.Dial(ctx, to, quicTLSConfig(conf, p.alpnProtocol), p.quicConfig)
 	if err != nil {
 		return nil, asTLSError(err)
 	}
@@ -242,7 +242,7 @@ func (u *quicStreamCounter) add(by int) {
 
 func (p *quicEndpoint) Accept() (net.Conn, error) {
 	select {
-	case c := <-p.streams:
+	case c := <-p.acceptedStreams:
 		return c, nil
 	case <-p.closed:
 		return nil, fmt.Errorf("accept quic %s: %w", p.Addr(), net.ErrClosed)

@@ -67,7 +67,7 @@ type listener struct {
 	webSocketPath  string               // the WebSocket endpoint; "" accepts any path, as on a Unix socket
 	allowedOrigins *cors.AllowedOrigins // the allowed web origins
 	loopbackPort   string               // the port number if the listener is plaintext on loopback, and otherwise ""
-	tls            *tls.Config
+	tlsConfig      *tls.Config
 	rawSocketOnly  bool // set if the port serves only RawSocket
 	forLinks       bool // set if the port accepts links from other nodes instead of clients
 	inProcess      bool // set for the pseudo-listener of in-process connections
@@ -290,7 +290,7 @@ func (s *Server) bind(network, address string, conf *tls.Config, link bool) (*li
 	if err != nil {
 		return nil, err
 	}
-	n := &listener{netListener: ln, fd: -1, tls: conf, addr: ln.Addr()}
+	n := &listener{netListener: ln, fd: -1, tlsConfig: conf, addr: ln.Addr()}
 	if conf == nil && !s.cfg.forceGoroutines {
 		if err := n.dupDescriptor(); err != nil {
 			ln.Close()
@@ -354,14 +354,14 @@ func (s *Server) assignStreamToLoop(n *listener, nc net.Conn) {
 		nc.Close()
 		return
 	}
-	if n.tls != nil {
+	if n.tlsConfig != nil {
 		if o.isProxied {
 			nc = &proxyHeaderConn{Conn: nc}
 		}
-		nc = tls.Server(&tlsAdapter{Conn: nc}, n.tls)
+		nc = tls.Server(&tlsAdapter{Conn: nc}, n.tlsConfig)
 	}
 	st := newStream(nc)
-	if n.tls != nil && !n.forLinks { // only clients queue for their handshake, so that peers never wait behind them
+	if n.tlsConfig != nil && !n.forLinks { // only clients queue for their handshake, so that peers never wait behind them
 		s.queueHandshake(st)
 	}
 	l := s.leastLoadedLoop(n)

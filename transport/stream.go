@@ -26,7 +26,7 @@ type stream struct {
 	netConn         net.Conn
 	rawConn         net.Conn // the connection below TLS; closing it never blocks
 	loop            *loop
-	id              ConnID
+	connID          ConnID
 	continueReading chan bool     // from the loop to the reader: continue (true) or exit (false)
 	writeRequests   chan [][]byte // from the loop to the writer: buffers to write, or nil to shut down the write side
 
@@ -36,7 +36,7 @@ type stream struct {
 
 	// The loop owns these fields.
 	unconsumedInput    []byte   // input that has not been consumed yet
-	err                error    // the error or EOF to report after the unconsumed input
+	pendingReadErr     error    // the error or EOF to report after the unconsumed input
 	inputPending       bool     // set while input or an error is waiting for Resume
 	writeBuffers       [][]byte // the buffers being written; they must not change while inFlightBytes > 0
 	writtenBufferCount int      // the number of buffers that the writer has reported as written
@@ -80,7 +80,7 @@ func (s *stream) runReader() {
 		if err != nil {
 			s.loop.server.rejectPlaintext(err)
 		}
-		if !s.loop.postCommand(loopCommand{kind: cmdStreamRead, stream: s, id: s.id, buf: buf[:n], err: err}) {
+		if !s.loop.postCommand(loopCommand{kind: cmdStreamRead, stream: s, connID: s.connID, streamData: buf[:n], err: err}) {
 			return
 		}
 		if !<-s.continueReading || err != nil {
@@ -99,7 +99,7 @@ func (s *stream) runWriter() {
 			continue
 		}
 		err := s.writeAllBuffers(buffers)
-		s.loop.postCommand(loopCommand{kind: cmdStreamWriteDone, stream: s, id: s.id, err: err})
+		s.loop.postCommand(loopCommand{kind: cmdStreamWriteDone, stream: s, connID: s.connID, err: err})
 	}
 	if !s.leaveConnOpen {
 		s.netConn.Close()
@@ -127,7 +127,7 @@ func (s *stream) writeAllBuffers(buffers [][]byte) error {
 		if err != nil {
 			return err
 		}
-		s.loop.postCommand(loopCommand{kind: cmdStreamBufferWritten, stream: s, id: s.id, buf: p})
+		s.loop.postCommand(loopCommand{kind: cmdStreamBufferWritten, stream: s, connID: s.connID, streamData: p})
 	}
 	_, err := s.netConn.Write(buffers[last])
 	return err
@@ -136,7 +136,7 @@ func (s *stream) writeAllBuffers(buffers [][]byte) error {
 // reportSocketFull reports to the loop that the socket is full. Any later progress of the write then proves that the client
 // is reading.
 func (s *stream) reportSocketFull() {
-	s.loop.postCommand(loopCommand{kind: cmdStreamSocketFull, stream: s, id: s.id})
+	s.loop.postCommand(loopCommand{kind: cmdStreamSocketFull, stream: s, connID: s.connID})
 }
 
 // closeWrite shuts the sending side of TLS and of the connection below.
@@ -175,7 +175,7 @@ func (s *stream) stopGoroutines() {
 // onStreamRead handles the result of one read by a stream's reader goroutine.
 func (l *loop) onStreamRead(m *loopCommand) {
 	s := m.stream
-	c := l.connTable.find(m.id)
+	c := l.connTable.find(m.connID)
 	if c == nil || c.stream() != s || s.isStopped {
 		select {
 		case s.continueReading <- false:
@@ -183,8 +183,8 @@ func (l *loop) onStreamRead(m *loopCommand) {
 		}
 		return
 	}
-	l.recordRead(c, len(m.buf))
-	s.unconsumedInput, s.err, s.inputPending = m.buf, m.err, true
+	l.recordRead(c, len(m.streamData))
+	s.unconsumedInput, s.pendingReadErr, s.inputPending = m.streamData, m.err, true
 	l.deliverStreamInput(c, s)
 	l.accountInput(c)
 }
@@ -196,7 +196,7 @@ func (l *loop) deliverStreamInput(c *conn, s *stream) {
 		return
 	}
 	s.inputPending = false
-	chunk, err := s.unconsumedInput, s.err
+	chunk, err := s.unconsumedInput, s.pendingReadErr
 	s.unconsumedInput = nil
 	if len(chunk) > 0 && l.isReading(c) {
 		l.feedInput(c, chunk)
@@ -217,7 +217,7 @@ func (l *loop) deliverStreamInput(c *conn, s *stream) {
 // the earlier messages have been delivered.
 func (l *loop) onStreamEnded(c *conn, s *stream, err error) {
 	if l.isReading(c) && !c.acceptsInput() {
-		s.err, s.inputPending = err, true
+		s.pendingReadErr, s.inputPending = err, true
 		return
 	}
 	if isEOF(err) {
@@ -262,7 +262,7 @@ func (l *loop) passBacklogToWriter(c *conn) {
 
 // onStreamSocketFull records that the writer has had to wait for the socket.
 func (l *loop) onStreamSocketFull(m *loopCommand) {
-	if c := l.connTable.find(m.id); c != nil && c.stream() == m.stream {
+	if c := l.connTable.find(m.connID); c != nil && c.stream() == m.stream {
 		m.stream.socketWasFull = true
 	}
 }
@@ -270,12 +270,12 @@ func (l *loop) onStreamSocketFull(m *loopCommand) {
 // onStreamBufferWritten removes from the backlog one buffer that the writer goroutine has written.
 func (l *loop) onStreamBufferWritten(m *loopCommand) {
 	s := m.stream
-	if c := l.connTable.find(m.id); c != nil && c.stream() == s && !s.isStopped {
-		s.inFlightBytes -= len(m.buf)
+	if c := l.connTable.find(m.connID); c != nil && c.stream() == s && !s.isStopped {
+		s.inFlightBytes -= len(m.streamData)
 		s.writeBuffers[s.writtenBufferCount] = nil
 		s.writtenBufferCount++
-		l.advanceBacklog(c.outputBacklog, len(m.buf))
-		l.onBacklogWritten(c, len(m.buf))
+		l.advanceBacklog(c.outputBacklog, len(m.streamData))
+		l.onBacklogWritten(c, len(m.streamData))
 	}
 }
 
@@ -283,7 +283,7 @@ func (l *loop) onStreamBufferWritten(m *loopCommand) {
 // success it passes the rest of the backlog to the writer.
 func (l *loop) onStreamWriteDone(m *loopCommand) {
 	s := m.stream
-	c := l.connTable.find(m.id)
+	c := l.connTable.find(m.connID)
 	if c == nil || c.stream() != s || s.isStopped {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 // blocking connection. Once the connection is open, the loop takes it over. From then on the loop does the system
 // calls, and crypto/tls reads and writes only memory:
 //
-//	socket ─▶ loop.tls.in ─▶ tlsAdapter.Read ─▶ tls.Conn.Read ─▶ loop.readBuffer ─▶ messages
-//	socket ◀─ loop.tls.out ◀─ tlsAdapter.Write ◀─ tls.Conn.Write ◀─ the iteration's output, in one piece
+//	socket ─▶ loop.tlsBuffers.in ─▶ tlsAdapter.Read ─▶ tls.Conn.Read ─▶ loop.readBuffer ─▶ messages
+//	socket ◀─ loop.tlsBuffers.out ◀─ tlsAdapter.Write ◀─ tls.Conn.Write ◀─ the iteration's output, in one piece
 //
 // So an idle connection has no goroutine and no buffer of its own, the messages of an iteration share as few records as
 // possible, and TLS clients have the same limits and timing as all others.
@@ -59,7 +59,7 @@ func (s *tlsAdapter) Write(p []byte) (int, error) {
 	if s.loop == nil {
 		return s.Conn.Write(p)
 	}
-	s.loop.tls.outgoingCiphertext = append(s.loop.tls.outgoingCiphertext, p...)
+	s.loop.tlsBuffers.outgoingCiphertext = append(s.loop.tlsBuffers.outgoingCiphertext, p...)
 	return len(p), nil
 }
 
@@ -122,10 +122,10 @@ type tlsBuffers struct {
 
 // readTLS reads from a TLS connection once and delivers the complete messages.
 func (l *loop) readTLS(c *conn) {
-	if l.tls.receivedCiphertext == nil {
-		l.tls.receivedCiphertext = make([]byte, l.limits.ReadBytesPerTurn)
+	if l.tlsBuffers.receivedCiphertext == nil {
+		l.tlsBuffers.receivedCiphertext = make([]byte, l.limits.ReadBytesPerTurn)
 	}
-	n, wouldBlock, err := readFD(int(c.fd), l.tls.receivedCiphertext)
+	n, wouldBlock, err := readFD(int(c.fd), l.tlsBuffers.receivedCiphertext)
 	switch {
 	case wouldBlock:
 		return
@@ -135,7 +135,7 @@ func (l *loop) readTLS(c *conn) {
 	case n > 0:
 		l.recordRead(c, n)
 	}
-	c.extraState.tlsAdapter.unreadCiphertext, c.extraState.tlsAdapter.reachedEOF = l.tls.receivedCiphertext[:n], n == 0
+	c.extraState.tlsAdapter.unreadCiphertext, c.extraState.tlsAdapter.reachedEOF = l.tlsBuffers.receivedCiphertext[:n], n == 0
 	l.decryptInput(c)
 }
 
@@ -229,34 +229,34 @@ func (l *loop) nextPlaintext(at uint32, skip int) (p []byte, next uint32, nextSk
 	} else if r.nextIndex == 0 {
 		return p, 0, 0
 	}
-	l.tls.plaintext = append(l.tls.plaintext[:0], p...)
+	l.tlsBuffers.plaintext = append(l.tlsBuffers.plaintext[:0], p...)
 	for at = r.nextIndex; at != 0; at = l.arena.ranges[at].nextIndex {
 		p = l.arena.buf[l.arena.ranges[at].start:l.arena.ranges[at].endOffset]
-		if space := size - len(l.tls.plaintext); len(p) > space {
-			l.tls.plaintext = append(l.tls.plaintext, p[:space]...)
-			return l.tls.plaintext, at, space
+		if space := size - len(l.tlsBuffers.plaintext); len(p) > space {
+			l.tlsBuffers.plaintext = append(l.tlsBuffers.plaintext, p[:space]...)
+			return l.tlsBuffers.plaintext, at, space
 		}
-		l.tls.plaintext = append(l.tls.plaintext, p...)
+		l.tlsBuffers.plaintext = append(l.tlsBuffers.plaintext, p...)
 	}
-	return l.tls.plaintext, 0, 0
+	return l.tlsBuffers.plaintext, 0, 0
 }
 
 // encryptAndWrite encrypts and writes bytes of the outbox. It returns false if the connection has failed, or if the
 // socket is full and ciphertext remains in s.unsent.
 func (l *loop) encryptAndWrite(c *conn, s *tlsAdapter, plaintext []byte) bool {
 	if _, err := s.tls.Write(plaintext); err != nil {
-		l.tls.outgoingCiphertext = l.tls.outgoingCiphertext[:0]
+		l.tlsBuffers.outgoingCiphertext = l.tlsBuffers.outgoingCiphertext[:0]
 		l.closeNow(c, err)
 		return false
 	}
 	return l.writeCiphertext(c, s, len(plaintext))
 }
 
-// writeCiphertext writes the ciphertext in loop.tls.out, which was made from plainBytes bytes of plaintext. It reports
+// writeCiphertext writes the ciphertext in loop.tlsBuffers.out, which was made from plainBytes bytes of plaintext. It reports
 // whether the socket accepted all of it.
 func (l *loop) writeCiphertext(c *conn, s *tlsAdapter, plainBytes int) bool {
-	b := l.tls.outgoingCiphertext
-	l.tls.outgoingCiphertext = l.tls.outgoingCiphertext[:0]
+	b := l.tlsBuffers.outgoingCiphertext
+	l.tlsBuffers.outgoingCiphertext = l.tlsBuffers.outgoingCiphertext[:0]
 	if len(b) == 0 {
 		return true
 	}
@@ -284,14 +284,14 @@ func (l *loop) writeBacklogTLS(c *conn, s *tlsAdapter) {
 		return
 	}
 	for b := c.outputBacklog; len(b.unwrittenSegments()) > 0; {
-		plaintext, size := l.tls.plaintext[:0], l.encryptChunkBytes()
+		plaintext, size := l.tlsBuffers.plaintext[:0], l.encryptChunkBytes()
 		for len(plaintext) < size && len(b.unwrittenSegments()) > 0 {
 			p := b.unwrittenSegments()[0].bytes()
 			p = p[:min(len(p), size-len(plaintext))]
 			plaintext = append(plaintext, p...)
 			l.advanceBacklog(b, len(p))
 		}
-		l.tls.plaintext = plaintext
+		l.tlsBuffers.plaintext = plaintext
 		if !l.encryptAndWrite(c, s, plaintext) {
 			return
 		}
@@ -324,9 +324,9 @@ func (l *loop) writeUnsentCiphertext(c *conn, s *tlsAdapter) bool {
 func (l *loop) sendCloseNotify(c *conn, s *tlsAdapter) {
 	s.tls.CloseWrite()
 	if s.unsentCiphertext == nil {
-		writeFD(int(c.fd), l.tls.outgoingCiphertext)
+		writeFD(int(c.fd), l.tlsBuffers.outgoingCiphertext)
 	}
-	l.tls.outgoingCiphertext = l.tls.outgoingCiphertext[:0]
+	l.tlsBuffers.outgoingCiphertext = l.tlsBuffers.outgoingCiphertext[:0]
 }
 
 // unwrapProxyConn returns the connection below a proxyHeaderConn, or nc itself.

@@ -46,11 +46,11 @@ func (l *loop) lendRecordBuffer(s *tlsAdapter) {
 	if !tlsFieldsFound {
 		return
 	}
-	if l.tls.recordBuffer == nil {
-		l.tls.recordBuffer = make([]byte, 0, recordBufferBytes)
+	if l.tlsBuffers.recordBuffer == nil {
+		l.tlsBuffers.recordBuffer = make([]byte, 0, recordBufferBytes)
 	}
 	records := tlsRawInputField.pointerIn(s.tls)
-	*records = *bytes.NewBuffer(append(l.tls.recordBuffer, records.Bytes()...))
+	*records = *bytes.NewBuffer(append(l.tlsBuffers.recordBuffer, records.Bytes()...))
 	l.bufferPool.put(s.partialRecord)
 	s.partialRecord = nil
 }

@@ -48,7 +48,7 @@ func (l *loop) consumeWebSocket(c *conn, p []byte) int {
 	consumedBytes := 0
 	for {
 		if c.extraState == nil || c.extraState.fragmentedPayload == nil {
-			restBytes, acceptsMore := l.consumeCommonFrames(c, p[consumedBytes:])
+			restBytes, acceptsMore := l.consumeFramesFastPath(c, p[consumedBytes:])
 			consumedBytes = len(p) - restBytes
 			if !acceptsMore || restBytes == 0 {
 				return consumedBytes
@@ -74,10 +74,10 @@ func (l *loop) consumeWebSocket(c *conn, p []byte) int {
 	}
 }
 
-// consumeCommonFrames is the fast path for complete, masked and unfragmented data frames that are shorter than 64 KiB
+// consumeFramesFastPath is the fast path for complete, masked and unfragmented data frames that are shorter than 64 KiB
 // and within c.maxReceiveBytes. It handles those at the beginning of p, and returns the number of bytes that remain and
 // whether c accepts another frame in this iteration.
-func (l *loop) consumeCommonFrames(c *conn, p []byte) (restBytes int, acceptsMore bool) {
+func (l *loop) consumeFramesFastPath(c *conn, p []byte) (restBytes int, acceptsMore bool) {
 	for len(p) >= 8 && p[0] == 0x80|byte(c.opcode) && p[1] >= 0x80 && p[1] != 0x80|127 {
 		length, start, mask := int(p[1]&0x7f), 6, binary.LittleEndian.Uint32(p[2:])
 		if length == 126 {

@@ -12,8 +12,8 @@ import (
 const (
 	ruleKeptOnlyIfRequested = "nothing is kept that nobody wants"
 
-	defaultResumeGrace  = 30 * time.Second
-	maxKeptGracePeriods = 3
+	defaultResumeGrace              = 30 * time.Second
+	maxKeptSubscriptionGracePeriods = 3
 )
 
 // patternWithOneKeptSubscriber is a pattern to which only one session subscribes with x_keep, early in a run, so that the kept
@@ -61,10 +61,10 @@ func (l *ledger) mayKeepSubscription(p pattern, at int64) bool {
 		}
 		lastEndedAt = max(lastEndedAt, sub.endedAt)
 	}
-	until := lastEndedAt + maxKeptGracePeriods*l.resumeGrace + l.tolerances.messageDelivery
+	until := lastEndedAt + maxKeptSubscriptionGracePeriods*l.resumeGrace + l.tolerances.messageDelivery
 	// After a fault, a kept subscription may last longer, for two reasons. The subscribers on an unreachable node count
 	// as present until that node is declared gone, and a node that joins the cluster starts a new grace period.
-	return at <= until || len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil && l.anyFaultActive(at-maxKeptGracePeriods*l.resumeGrace-l.tolerances.deadNodeCleanup, at)
+	return at <= until || len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil && l.anyFaultActive(at-maxKeptSubscriptionGracePeriods*l.resumeGrace-l.tolerances.deadNodeCleanup, at)
 }
 
 // wasTopicEverKept reports whether any client has subscribed with x_keep to a pattern that matches the topic. It also

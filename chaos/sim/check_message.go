@@ -24,9 +24,9 @@ type timingTolerances struct {
 	linkBufferTime int64
 	// invocationAfterError is how long after the caller's ERROR a call that was in flight may still be invoked, if there is no fault.
 	invocationAfterError int64
-	// invocationAfterErrorDegraded is how long after the caller's ERROR a call may still be invoked if the link has lost its
+	// invocationAfterErrorLinkDown is how long after the caller's ERROR a call may still be invoked if the link has lost its
 	// connection. A link detects the loss within 10 s, fails the pending calls, and discards the calls in flight.
-	invocationAfterErrorDegraded int64
+	invocationAfterErrorLinkDown int64
 	// deadNodeCleanup is how long all nodes may take to end the sessions of a dead node. It covers failure detection, the delay
 	// until they stop routing to the node, and leave_grace.
 	deadNodeCleanup int64
@@ -38,7 +38,7 @@ var defaultTolerances = timingTolerances{
 	faultRecovery:                int64(10 * time.Second),
 	linkBufferTime:               int64(40 * time.Second),
 	invocationAfterError:         int64(2 * time.Second),
-	invocationAfterErrorDegraded: int64(15 * time.Second),
+	invocationAfterErrorLinkDown: int64(15 * time.Second),
 	deadNodeCleanup:              int64(90 * time.Second),
 }
 
@@ -204,7 +204,7 @@ func (l *ledger) checkLateInvocation(v *invocation) {
 	// When a link fails its pending calls, it discards the calls that it has not sent, and the frames in flight are
 	// lost with the connection. Only calls that had already reached the callee's node may therefore still run.
 	failedByLink := worst == faultLevelDegraded && c.errURI == wamp.ErrCanceled && c.cancelledAt == 0 && c.session.node != v.session.node && l.faultLevel(v.session.node, v.session.node, c.sentAt, v.receivedAt) == faultLevelHealthy
-	if (worst == faultLevelHealthy || failedByLink) && delayAfterError > l.tolerances.invocationAfterError || worst == faultLevelDegraded && delayAfterError > l.tolerances.invocationAfterErrorDegraded {
+	if (worst == faultLevelHealthy || failedByLink) && delayAfterError > l.tolerances.invocationAfterError || worst == faultLevelDegraded && delayAfterError > l.tolerances.invocationAfterErrorLinkDown {
 		l.reportViolation("nothing runs after its ERROR", "call %v (%s) of node %d begins on node %d %v after its caller was told %q",
 			c.messageTag, c.procedure, c.session.node, v.session.node, time.Duration(delayAfterError), c.errURI)
 	}
@@ -302,7 +302,7 @@ func (l *ledger) unexplainedFailure(c *call, uri string) string {
 		if !l.callMayHaveFailed(c) {
 			return "its callee is there, and no fault is near: " + fmt.Sprint(l.candidateRegistrations(c))
 		}
-		if c.invocation == nil && now-c.sentAt > l.tolerances.invocationAfterErrorDegraded && l.faultLevel(c.session.node, c.session.node, c.sentAt, now) == faultLevelHealthy {
+		if c.invocation == nil && now-c.sentAt > l.tolerances.invocationAfterErrorLinkDown && l.faultLevel(c.session.node, c.session.node, c.sentAt, now) == faultLevelHealthy {
 			return fmt.Sprint("only after ", time.Duration(now-c.sentAt))
 		}
 		l.counters.CallsFailedByFault++

@@ -23,9 +23,9 @@ import (
 
 // topicCounters counts the faults, checks and exceptions in runs with --histories.
 type topicCounters struct {
-	// The numbers of injected faults and operations, by kind. Forgets counts the nodes that an operator declared lost,
+	// The numbers of injected faults and operations, by kind. NodesDeclaredLost counts the nodes that an operator declared lost,
 	// and LateCopies the publications that were sent again after their acknowledgement.
-	RollingRestarts, SlowLinks, Forgets, Retries, LateCopies uint64
+	RollingRestarts, SlowLinks, NodesDeclaredLost, PublishRetries, LateCopies uint64
 
 	// How often each check has applied.
 	AcksChecked           uint64 // counts acknowledged events that had to be on two nodes
@@ -38,9 +38,9 @@ type topicCounters struct {
 	EventsChecked         uint64 // counts events that a history read had to return
 	OrdersChecked         uint64 // counts pairs of one publisher's events whose order was checked
 	// counts events that were sent again after their acknowledgement, and that a read had to return at most once
-	RetriesChecked     uint64
-	ClearsChecked      uint64 // counts complete history reads after the history was cleared
-	ClearsCheckedInCut uint64 // counts calls of kleeblatt.history.clear that had to fail because of a partition
+	RetriesChecked               uint64
+	ClearsChecked                uint64 // counts complete history reads after the history was cleared
+	ClearsCheckedDuringPartition uint64 // counts calls of kleeblatt.history.clear that had to fail because of a partition
 	// counts pairs of complete reads of one topic that had to return the same events
 	AgreementsChecked uint64
 
@@ -53,7 +53,7 @@ type topicCounters struct {
 
 func (c *topicCounters) summary(out io.Writer) {
 	fmt.Fprintf(out, "%d rolling restarts, %d slow links, %d forgets, %d retries, %d late copies\n",
-		c.RollingRestarts, c.SlowLinks, c.Forgets, c.Retries, c.LateCopies)
+		c.RollingRestarts, c.SlowLinks, c.NodesDeclaredLost, c.PublishRetries, c.LateCopies)
 	fmt.Fprintf(out, "checked: %d acknowledgements, %d handovers, %d repairs, %d complete reads (%d in faults, %d after a clear) with %d events; "+
 		"%d reads had to be complete\n", c.AcksChecked, c.HandoversChecked, c.RepairsChecked, c.ReadsChecked, c.ReadsCheckedInTrouble,
 		c.ClearsChecked, c.EventsChecked, c.NoticesChecked)
@@ -237,7 +237,7 @@ func (l *historyLedger) endClear(c *historyClearCall, reply []any) {
 	case len(c.unreachableProcesses) > 0 && c.wasConfirmed:
 		w.reportViolation("%s has cleared %s, although %v is cut off", c.host.name, c.topic.name, c.unreachableProcesses[0])
 	case len(c.unreachableProcesses) > 0:
-		r.counters.ClearsCheckedInCut++
+		r.counters.ClearsCheckedDuringPartition++
 	// With a memory budget, clearing a history may fail, because the records of cleared histories may use only an
 	// eighth of the budget.
 	case c.hasFailed && !r.readMayBeIncomplete(c.sentAt) && c.host.acceptsClients() && r.historyBudgetBytes == 0:
@@ -258,8 +258,8 @@ type historyRead struct {
 	unknownNodeHasHistory bool            // an unknown node had a copy of the topic's history when the read began
 	onlyOnUnknownNodes    []*historyEvent // the events that only unknown nodes had when the read began
 
-	events     []returnedEvent
-	isComplete bool
+	returnedEvents []returnedEvent
+	isComplete     bool
 }
 
 type returnedEvent struct {
@@ -278,25 +278,25 @@ func (x *historyRead) String() string {
 }
 
 func (x *historyRead) payloadValues() (values []int) {
-	for _, e := range x.events {
+	for _, e := range x.returnedEvents {
 		values = append(values, e.payloadIndex)
 	}
 	return values
 }
 
 func (x *historyRead) containsEvent(e *historyEvent) bool {
-	return slices.ContainsFunc(x.events, func(got returnedEvent) bool { return got.historyEvent == e })
+	return slices.ContainsFunc(x.returnedEvents, func(got returnedEvent) bool { return got.historyEvent == e })
 }
 
 func (h *historyHost) isUnknownPeer(peer *historyHost) bool {
-	return peer != h && (peer.declaredLost || h.knownRollPeriods[peer.index] < peer.rollPeriodNumber)
+	return peer != h && (peer.declaredLost || h.knownRollGenerations[peer.index] < peer.rollGeneration)
 }
 
 // knowsOtherNodes reports whether the node knows of any other node, either from its current process or from its disk.
 func (h *historyHost) knowsOtherNodes() bool {
-	others := h.knownRollPeriods
+	others := h.knownRollGenerations
 	others[h.index] = 0
-	return others != rollPeriodsByHost{}
+	return others != rollGenerationsByHost{}
 }
 
 func (l *historyLedger) beginRead(x *historyRead) {
@@ -367,7 +367,7 @@ func (l *historyLedger) parseEvents(x *historyRead, list []any) bool {
 			l.scenario.world.reportViolation("%v returns %v twice, or for the wrong topic", x, e)
 			return false
 		}
-		x.events = append(x.events, returnedEvent{e, at.UnixMilli()})
+		x.returnedEvents = append(x.returnedEvents, returnedEvent{e, at.UnixMilli()})
 	}
 	if x.lastEventsLimit == 0 && len(list) > l.scenario.limits.Events || x.lastEventsLimit > 0 && len(list) > x.lastEventsLimit {
 		l.scenario.world.reportViolation("%v returns too many events: %v", x, x.payloadValues())
@@ -403,7 +403,7 @@ func (l *historyLedger) checkNoneMissing(x *historyRead, more bool) {
 	}
 	// Find the timestamp after which the result must contain every event.
 	from := int64(math.MaxInt64)
-	for _, e := range x.events {
+	for _, e := range x.returnedEvents {
 		if !l.mayBeDeliveredLive(x, e.historyEvent) {
 			from = min(from, e.lastRecordTimestamp())
 		}
@@ -421,11 +421,11 @@ func (l *historyLedger) checkNoneMissing(x *historyRead, more bool) {
 			countIf(&r.counters.ExcusedStranger, slices.Contains(x.onlyOnUnknownNodes, e) && !x.containsEvent(e))
 		case x.containsEvent(e):
 			countIf(&r.counters.EventsChecked, !l.mayBeRemoved(e))
-		case x.lastEventsLimit == len(x.events) && x.lastEventsLimit > 0 && !inReturnedRange:
+		case x.lastEventsLimit == len(x.returnedEvents) && x.lastEventsLimit > 0 && !inReturnedRange:
 			if !more && !l.mayBeRemoved(e) {
 				r.world.reportViolation("%v lacks more: true, although there is %v", x, e)
 			}
-		case len(e.laterEventsOrderedFirst) > 0 && (x.afterPublication != nil || x.lastEventsLimit == len(x.events) && x.lastEventsLimit > 0): // a wrong clock has placed the event further back in the history
+		case len(e.laterEventsOrderedFirst) > 0 && (x.afterPublication != nil || x.lastEventsLimit == len(x.returnedEvents) && x.lastEventsLimit > 0): // a wrong clock has placed the event further back in the history
 			r.counters.ExcusedClock++
 		case !l.mayBeRemoved(e):
 			r.world.reportViolation("%v is complete, but lacks %v: %v", x, e, x.payloadValues())
@@ -474,7 +474,7 @@ func (l *historyLedger) checkNoRemovedEvents(x *historyRead) {
 	for _, e := range x.topic.events[max(len(x.topic.events)-50, 0):] {
 		countIf(&r.counters.RetriesChecked, e.ackedAt != 0 && e.lastSentAt > e.ackedAt && e.lastSentAt < x.sentAt && !l.mayBeLostWithoutRecord(x, e))
 	}
-	for _, e := range x.events {
+	for _, e := range x.returnedEvents {
 		switch c := e.matchingRecord(); {
 		case l.mayBeDeliveredLive(x, e.historyEvent):
 		case r.limits.MaxAge != 0 && !l.mayFilterByWrongClock(x) && e.timestampMillis < startUnixMillis+(x.sentAt-maxRequestFlightTime-int64(r.limits.MaxAge))/1e6:
@@ -503,7 +503,7 @@ func (e returnedEvent) matchingRecord() *eventRecord {
 func (l *historyLedger) checkEventOrder(x *historyRead) {
 	r := l.scenario
 	latest := map[*historyWriter]*historyEvent{}
-	for _, e := range x.events {
+	for _, e := range x.returnedEvents {
 		before := latest[e.writer]
 		if e.ackedAt == 0 {
 			continue
@@ -520,7 +520,7 @@ func (l *historyLedger) checkEventOrder(x *historyRead) {
 // checkReadsAgree checks that complete reads of one topic return the same events on all nodes of an idle cluster.
 func (l *historyLedger) checkReadsAgree(reads []*historyRead) {
 	unexpiredEvents := func(x *historyRead) []returnedEvent {
-		return slices.DeleteFunc(slices.Clone(x.events), func(e returnedEvent) bool { return l.mayHaveExpired(e.historyEvent) })
+		return slices.DeleteFunc(slices.Clone(x.returnedEvents), func(e returnedEvent) bool { return l.mayHaveExpired(e.historyEvent) })
 	}
 	reads = slices.DeleteFunc(reads, func(x *historyRead) bool { return !x.isComplete || l.mayFilterByWrongClock(x) })
 	for i := 1; i < len(reads); i++ {

@@ -195,7 +195,7 @@ func TestDeliveryChecker(t *testing.T) {
 func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
 	l, p := newLedger(func() int64 { return 0 }), pattern{wamp.Exact, "t.a"}
 	l.keptSubscriptions[p] = []*subscription{{endedAt: seconds(100)}}
-	if !l.mayKeepSubscription(p, seconds(100)+maxKeptGracePeriods*l.resumeGrace) || l.mayKeepSubscription(p, seconds(110)+maxKeptGracePeriods*l.resumeGrace) || l.mayKeepSubscription(pattern{wamp.Exact, "t.b"}, seconds(50)) {
+	if !l.mayKeepSubscription(p, seconds(100)+maxKeptSubscriptionGracePeriods*l.resumeGrace) || l.mayKeepSubscription(p, seconds(110)+maxKeptSubscriptionGracePeriods*l.resumeGrace) || l.mayKeepSubscription(pattern{wamp.Exact, "t.b"}, seconds(50)) {
 		t.Error("a subscription is wanted from its first x_keep until three times resume_grace after its last one")
 	}
 }

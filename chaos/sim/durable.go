@@ -75,7 +75,7 @@ func (w *World) randomizeDurableParams(d *runParams) {
 		d.nodeCount = min(d.nodeCount, []int{1, 2, 3, 3, 3, 3, 4, 5}[w.random.IntN(8)])
 	}
 	d.maxWorkerDelay, d.maxClusterLoopDelay, d.maxMailboxDelay = min(d.maxWorkerDelay, time.Millisecond), min(d.maxClusterLoopDelay, time.Millisecond), min(d.maxMailboxDelay, time.Millisecond)
-	d.minPacketDelay, d.maxPacketDelay, d.jitter = 50*time.Microsecond, w.randomDuration(100*time.Microsecond, 5*time.Millisecond), 100*time.Microsecond
+	d.minPacketDelay, d.maxPacketDelay, d.packetJitter = 50*time.Microsecond, w.randomDuration(100*time.Microsecond, 5*time.Millisecond), 100*time.Microsecond
 	d.packetLossRate, d.meanFalseFailureInterval, d.maxUsualAliveReportDelay, d.maxRareAliveReportDelay = 0, 0, time.Second, 3*time.Second
 	d.maxRetainedEvents, d.idBits = 0, 53
 }

@@ -104,7 +104,7 @@ var mutants = []mutant{
 	{"internal/router/tables/retention_expiry.go", "if dropAt != 0 && dropAt <= t.wallClockMillis {", "if dropAt <= t.wallClockMillis {", "an expired event leaves no tombstone"},
 	{"internal/router/tables/retention_tombstones.go", "return t.storeLocalEvent(r, &x, e, t.now, out),", "return t.removeClearedEvents(r, e, out),", "a clear leaves no tombstone"},
 	{"internal/router/tables/retention_orphans.go", "names)) >= gracePeriodsElapsed {", "names)) >= 0*gracePeriodsElapsed {", "retained events of nodes that are gone are carried by nobody"},
-	{"internal/router/worker/retained_replay.go", "		w.retainedReplays.sentEvents.add(replayKey{to.session, to.subscriptionID, e.ID})\n", "", "a retained event comes again as a live one"},
+	{"internal/router/worker/retained_replay.go", "		w.retainedReplays.sentEvents.add(replayKey{to.sessionID, to.subscriptionID, e.ID})\n", "", "a retained event comes again as a live one"},
 	{"internal/router/worker/testament_host.go", "	w.forwardPublication(f, to, noSlot)\n", "", "testaments are heard by who is on the same worker alone"},
 	{"internal/router/tables/directory.go", "	d.publishTestaments(node)\n", "", "testaments of sessions that died with their node are not published"},
 
@@ -130,7 +130,7 @@ var mutants = []mutant{
 	{"internal/store/eventstore/admit.go", "		r.addGap(GapOutOfOrder, o.sourceFeed.node.Name, id)\n", "", "late x_once events are dropped without a notice"},
 	{"internal/store/eventstore/page.go", "		lost := l.lostUpTo(key)\n", "		var lost timedPublicationNumber\n", "evictions are not reported"},
 	{"internal/store/eventstore/page.go", "		if maybeNotKept {\n", "		if maybeNotKept && topics == nil {\n", "the time in which a subscription was not kept is not reported"},
-	{"internal/router/worker/recovery_acks.go", "(!a.needsReplica || w.recovery.store.IsReplicated(a.sequenceNumber)) && ", "", "PUBLISHED does not wait for a replica"},
+	{"internal/router/worker/recovery_acks.go", "(!a.needsReplica || w.eventRecovery.store.IsReplicated(a.sequenceNumber)) && ", "", "PUBLISHED does not wait for a replica"},
 	{"internal/store/eventstore/streams.go", "		case worthWaiting:\n			return waitForEarlierPublications\n", "		case worthWaiting && d.N == 0:\n", "a publisher's previous node is not awaited"},
 	{"internal/store/eventstore/recover.go", " && v.longestReplicaLatestNumber >= source.Debt &&", " &&", "the debt of a crashed node is ignored"},
 	{"internal/store/eventstore/recover.go", "	case v.longestReplicaIsFinal:\n		c.sourceFullyRead = true\n		r.queueResumeCheck()\n", "", "an orderly shutdown is reported as a gap"},

@@ -49,7 +49,7 @@ func (n *network) newRandomPath() netPath {
 	w := n.world
 	d := &w.params
 	return netPath{
-		baseDelay: w.randomDuration(d.minPacketDelay, d.maxPacketDelay), jitter: w.randomDuration(0, d.jitter), lossRate: d.packetLossRate * w.random.Float64(), duplicationRate: d.packetDuplicationRate,
+		baseDelay: w.randomDuration(d.minPacketDelay, d.maxPacketDelay), jitter: w.randomDuration(0, d.packetJitter), lossRate: d.packetLossRate * w.random.Float64(), duplicationRate: d.packetDuplicationRate,
 	}
 }
 

@@ -16,7 +16,7 @@ type runParams struct {
 	maxWorkerDelay, maxClusterLoopDelay, maxMailboxDelay, maxClientDelay time.Duration
 
 	// The delay, loss, duplication and reordering of packets on the network.
-	minPacketDelay, maxPacketDelay, jitter                   time.Duration
+	minPacketDelay, maxPacketDelay, packetJitter             time.Duration
 	packetLossRate, packetDuplicationRate, packetReorderRate float64
 	maxRetransmitDelay                                       time.Duration // the longest wait for a retransmission in a stream
 
@@ -199,7 +199,7 @@ func (w *World) randomizeNetwork(d *runParams) {
 	if w.withProbability(0.3) { // a wide area network
 		d.minPacketDelay, d.maxPacketDelay = time.Millisecond, 80*time.Millisecond
 	}
-	d.jitter = w.randomDuration(0, d.maxPacketDelay)
+	d.packetJitter = w.randomDuration(0, d.maxPacketDelay)
 	if w.withProbability(0.5) {
 		d.packetLossRate = 0.3 * w.random.Float64()
 	}

@@ -74,7 +74,7 @@ type nodePairPeriod struct {
 type presenceMembership struct {
 	process          *process
 	subscribedAt     int64 // when SUBSCRIBED arrived; 0 before that, when the membership is still uncertain
-	state            string
+	presenceState    string
 	stateConfirmedAt int64 // when the router accepted the member's current state; 0 until then
 	leaveSentAt      int64 // when UNSUBSCRIBE or GOODBYE was sent
 	// the session left with GOODBYE; a draining node expects such a client to reconnect elsewhere
@@ -88,7 +88,7 @@ type presenceMembership struct {
 // of the other members when it reconnects.
 type presenceClient struct {
 	*presenceWorkload
-	index, user         int
+	index, userIndex    int
 	presenceState       uint64
 	stateSequenceNumber uint64 // the x_order value that the router assigned to the current state
 	joinCount           uint64
@@ -115,7 +115,7 @@ func userName(user int) string { return fmt.Sprint("visitor", user) }
 func (t *workload) startPresence() {
 	r := &presenceWorkload{workload: t, faultFreeCache: map[nodePairPeriod]bool{}}
 	for i := range presenceClientCount {
-		v := &presenceClient{presenceWorkload: r, index: i, user: i % roomUserCount, serializer: [...]wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]}
+		v := &presenceClient{presenceWorkload: r, index: i, userIndex: i % roomUserCount, serializer: [...]wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]}
 		r.presenceClients = append(r.presenceClients, v)
 		r.workload.world.scheduleAfter(r.workload.world.randomDuration(time.Second, 5*time.Second), v.connect)
 		r.workload.world.scheduleAfter(5*time.Second, v.runRandomAction)
@@ -138,7 +138,7 @@ func (v *presenceClient) runRandomAction() {
 		return
 	}
 	w.scheduleAfter(w.randomDuration(2*time.Second, 16*time.Second), v.runRandomAction)
-	switch action := actionsByUser[v.user][w.random.IntN(len(actionsByUser[v.user]))]; {
+	switch action := actionsByUser[v.userIndex][w.random.IntN(len(actionsByUser[v.userIndex]))]; {
 	case s == nil:
 	case s.awaitsResponse || action == actionFailOver:
 		s.closeAndReconnect(w.randomDuration(0, 10*time.Second), 0)
@@ -147,7 +147,7 @@ func (v *presenceClient) runRandomAction() {
 	case action == actionUpdateState:
 		v.presenceState = uint64(v.index)<<32 | uint64(w.now/int64(time.Millisecond))
 		v.stateSequenceNumber = 0
-		s.membership.state, s.membership.stateConfirmedAt = fmt.Sprint(v.presenceState), 0
+		s.membership.presenceState, s.membership.stateConfirmedAt = fmt.Sprint(v.presenceState), 0
 		_, p := codec.AppendPayload(nil, v.serializer, []any{roomTopic, codec.Dict{{Key: "n", Value: v.presenceState}}}, nil)
 		s.sendRequest(codec.AppendCall(nil, v.serializer, 1, nil, wamp.ProcedurePresenceUpdate, p))
 	case action == actionUnsubscribe:
@@ -168,8 +168,8 @@ func (s *presenceConnection) sendRequest(msg []byte) {
 
 func (s *presenceConnection) joinPresence() {
 	v := s.client
-	s.membership = &presenceMembership{process: s.conn.process, state: fmt.Sprint(v.presenceState)}
-	v.memberships[v.user] = append(v.memberships[v.user], s.membership)
+	s.membership = &presenceMembership{process: s.conn.process, presenceState: fmt.Sprint(v.presenceState)}
+	v.memberships[v.userIndex] = append(v.memberships[v.userIndex], s.membership)
 	v.joinCount++
 	_, p := codec.AppendPayload(nil, v.serializer, []any{codec.Dict{{Key: "n", Value: v.presenceState}}}, nil)
 	s.sendRequest(codec.AppendSubscribePresence(nil, v.serializer, 1, roomTopic, codec.EncodedArguments(v.serializer, p)[0], fmt.Sprintf("%016d", v.index), v.joinCount, v.stateSequenceNumber))
@@ -217,7 +217,7 @@ func (s *presenceConnection) onMessage(msg []byte) {
 	switch m.Type {
 	case wamp.Challenge:
 		const issued, expires = startUnixMillis/1000 - int64(durationAboveMaxClockSkew/time.Second), startUnixMillis/1000 + int64(2*durationAboveMaxClockSkew/time.Second)
-		token := simnode.Token(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, userName(v.user), issued, expires))
+		token := simnode.Token(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, userName(v.userIndex), issued, expires))
 		s.conn.send(codec.AppendAuthenticate(nil, v.serializer, token, nil))
 	case wamp.Welcome:
 		s.joinPresence()
@@ -230,7 +230,7 @@ func (s *presenceConnection) onMessage(msg []byte) {
 		s.membership, s.awaitsResponse = nil, false
 	case wamp.Event:
 		if s.membership == nil || m.Request != s.subscriptionID {
-			w.reportViolation("presence: %v sent an update to %s, who is not a member", s.conn.process, userName(v.user))
+			w.reportViolation("presence: %v sent an update to %s, who is not a member", s.conn.process, userName(v.userIndex))
 		}
 		if order, ok := resume.ParseStateSequenceNumber(v.serializer, m.Payload); ok {
 			v.stateSequenceNumber = order
@@ -242,7 +242,7 @@ func (s *presenceConnection) onMessage(msg []byte) {
 		}
 		s.closed()
 	default:
-		w.reportViolation("presence: %v sent %v %s to %s", s.conn.process, m.Type, m.URI, userName(v.user))
+		w.reportViolation("presence: %v sent %v %s to %s", s.conn.process, m.Type, m.URI, userName(v.userIndex))
 	}
 }
 
@@ -362,8 +362,8 @@ func (r *presenceWorkload) checkMemberListed(p *process, user int, state string)
 	}
 	w.counters.MemberStates++
 	countIf(&w.counters.MembersHealed, p.startedAt > s.subscribedAt || !r.connectedWithoutFault(p, s, s.subscribedAt+wait.faultRecovery, w.now))
-	if state != s.state {
-		w.reportViolation("presence: %v lists %s with the state %s, but it is %s on %v", p, userName(user), state, s.state, s.process)
+	if state != s.presenceState {
+		w.reportViolation("presence: %v lists %s with the state %s, but it is %s on %v", p, userName(user), state, s.presenceState, s.process)
 	}
 }
 
@@ -405,7 +405,7 @@ func (v *presenceClient) checkKnownMembers(p *process, list [roomUserCount]strin
 	} else {
 		v.staleCheckCount++
 		if v.staleCheckCount == maxStaleMemberListChecks {
-			w.reportViolation("presence: %s sees %q, but its node %v lists %q", userName(v.user), view, p, list)
+			w.reportViolation("presence: %s sees %q, but its node %v lists %q", userName(v.userIndex), view, p, list)
 		}
 	}
 }

@@ -38,7 +38,7 @@ type resumingClient struct {
 	leavesSilentNode  bool // the client disconnects from a node that does not respond, instead of waiting for it
 	provokesOverflow  bool // the client has a burst of large events published when it stops reading
 
-	node               int                 // the node of the last connection attempt
+	lastDialedNode     int                 // the node of the last connection attempt
 	currentConnection  *resumingConnection // the latest connection; nil while the client is disconnected
 	previousConnection *resumingConnection // the previous connection, which stays open while the client switches to another node
 	// the connection on which the client publishes; while it is nil, x_once publications are queued
@@ -76,7 +76,7 @@ func (x *resumingConnection) isOpen() bool { return x != nil && x.state == sessi
 func (c *randomClients) addResumingClient(d *deliveryChecker, floods bool) {
 	r := &resumingClient{
 		randomClients: c, application: d.newApplication(), disruptionPercent: pickRandom(c.random, []int{1, 4, 4, 12}), leavesSilentNode: c.random.IntN(4) > 0, provokesOverflow: floods,
-		node: c.random.IntN(c.env.nodeCount()), subscriptionIDByPattern: map[pattern]uint64{},
+		lastDialedNode: c.random.IntN(c.env.nodeCount()), subscriptionIDByPattern: map[pattern]uint64{},
 	}
 	r.onceStreamName = r.application.String()
 	c.resumingClients = append(c.resumingClients, r)
@@ -90,12 +90,12 @@ func (c *randomClients) addResumingClient(d *deliveryChecker, floods bool) {
 // connect opens a session on a random node, which may be the node of the previous attempt.
 func (r *resumingClient) connect() {
 	c := r.randomClients
-	r.node = (r.node + 1 + c.random.IntN(c.env.nodeCount())) % c.env.nodeCount()
-	if !c.env.acceptsClients(r.node) {
+	r.lastDialedNode = (r.lastDialedNode + 1 + c.random.IntN(c.env.nodeCount())) % c.env.nodeCount()
+	if !c.env.acceptsClients(r.lastDialedNode) {
 		c.env.scheduleAfter(50*time.Millisecond, r.connect)
 		return
 	}
-	x := &resumingConnection{session: c.newSession(r.node), client: r, grantedSubscriptions: map[*keptSubscription]*subscription{}}
+	x := &resumingConnection{session: c.newSession(r.lastDialedNode), client: r, grantedSubscriptions: map[*keptSubscription]*subscription{}}
 	x.resumingConnection, x.afterWelcome, x.afterEnd = x, x.onWelcome, x.onConnectionLost
 	r.currentConnection = x
 	x.disconnectIfNodeSilent(0)

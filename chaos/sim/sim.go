@@ -54,13 +54,13 @@ type seedBatch struct {
 	mu                              sync.Mutex
 	nextSeedToRun, nextSeedToReport uint64
 	// finished runs by seed, held until all earlier seeds have finished so that the output is in order
-	resultsBySeed  map[uint64]Result
-	totalCounters  Counters
-	violationCount int
-	simulatedTime  time.Duration
-	digest         uint64
-	output         io.Writer
-	replayCommand  string // the command that replays a run, without --seed
+	resultsBySeed     map[uint64]Result
+	totalCounters     Counters
+	violationCount    int
+	simulatedTime     time.Duration
+	combinedRunDigest uint64
+	output            io.Writer
+	replayCommand     string // the command that replays a run, without --seed
 }
 
 // Command implements the command sim. It returns the exit status: 1 after a violation, and 2 for invalid arguments.
@@ -144,7 +144,7 @@ func Command(args []string, out, stderr io.Writer) int {
 	if *requireCoverage {
 		coverageGaps := b.totalCounters.missingCoverage(b.simulatedTime)
 		if *histories {
-			coverageGaps = b.totalCounters.topics.missingCoverage()
+			coverageGaps = b.totalCounters.historyCounters.missingCoverage()
 		}
 		for _, text := range coverageGaps {
 			fmt.Fprintln(out, "not enough:", text)
@@ -205,7 +205,7 @@ func (b *seedBatch) recordResult(r Result) {
 		}
 		delete(b.resultsBySeed, b.nextSeedToReport)
 		b.nextSeedToReport++
-		b.digest = mixBits(b.digest ^ r.Digest)
+		b.combinedRunDigest = mixBits(b.combinedRunDigest ^ r.Digest)
 		b.violationCount += len(r.Violations)
 		b.simulatedTime += r.Simulated
 		b.totalCounters.add(&r.Count)
@@ -235,12 +235,12 @@ func (b *seedBatch) printProgress() {
 
 func (b *seedBatch) printSummary(stats bool) {
 	if stats && b.options.checkHistories {
-		printFields(b.output, &b.totalCounters.topics, b.totalCounters.Runs)
+		printFields(b.output, &b.totalCounters.historyCounters, b.totalCounters.Runs)
 	} else if stats {
 		b.totalCounters.printTo(b.output)
 	}
 	if b.options.checkHistories {
-		b.totalCounters.topics.summary(b.output)
+		b.totalCounters.historyCounters.summary(b.output)
 	}
 	if c := &b.totalCounters; b.options.Durable {
 		fmt.Fprintf(b.output, "%d power cuts, %d orderly stops; %d stale, %d empty, %d damaged and %d failing disks; %d writes\n",
@@ -249,5 +249,5 @@ func (b *seedBatch) printSummary(stats bool) {
 			c.RestartsChecked, c.StoredEventsChecked, c.StoredDeletionsChecked, c.StoredRevocationsChecked, c.StoredHistoryChecked)
 	}
 	fmt.Fprintf(b.output, "%d runs, %d violations, %.1f simulated hours, %d partitions, %d crashes, %d events, digest %016x\n",
-		b.totalCounters.Runs, b.violationCount, b.simulatedTime.Hours(), b.totalCounters.Partitions, b.totalCounters.Crashes, b.totalCounters.Events, b.digest)
+		b.totalCounters.Runs, b.violationCount, b.simulatedTime.Hours(), b.totalCounters.Partitions, b.totalCounters.Crashes, b.totalCounters.Events, b.combinedRunDigest)
 }

@@ -218,7 +218,7 @@ type Counters struct {
 	// losses without a gap notice, and unjustified gap notices.
 	KeptDuplicates, KeptReorderings, KeptLossesUnannounced, NeedlessNotices uint64
 
-	topics topicCounters
+	historyCounters topicCounters
 }
 
 // gapCounter returns the counter for gap notices that have the given reason, or nil if the reason is unknown.
@@ -347,7 +347,7 @@ func (w *World) checkNoRecoveryWithoutFault() {
 
 func (c *Counters) add(o *Counters) {
 	addFields(c, o)
-	addFields(&c.topics, &o.topics)
+	addFields(&c.historyCounters, &o.historyCounters)
 }
 
 // addFields adds each exported counter field of the struct other to the same field of sum.

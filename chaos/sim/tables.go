@@ -65,7 +65,7 @@ type replicaState struct {
 	incarnation      gossip.Life
 	version          uint64
 	hash             crdt.Hash
-	state            gossip.PeerState
+	peerState        gossip.PeerState
 	highestVersion   uint64 // the highest version of this incarnation's set that the replica has ever had
 	isTombstoned     bool   // the incarnation has ended permanently
 	suspectSince     int64  // when the peer became suspect; reset to 0 when the peer becomes reachable
@@ -130,7 +130,7 @@ func (p *process) replicaIndex(owner string) (at int, found bool) {
 
 // matchesStatus reports whether the replica's current status x equals the recorded one.
 func (h *replicaState) matchesStatus(x *gossip.PartStatus) bool {
-	return h.version == x.Version && h.state == x.State && h.incarnation == x.Life && h.hash == x.Hash
+	return h.version == x.Version && h.peerState == x.State && h.incarnation == x.Life && h.hash == x.Hash
 }
 
 // checkOwnSet checks that the process's own set matches its deltas, and records the hash of each new version.
@@ -194,7 +194,7 @@ func (t *tablesChecker) checkReplica(p *process, x *gossip.PartStatus) {
 	if h.incarnation != x.Life {
 		h.highestVersion, h.isTombstoned = 0, false
 	}
-	h.incarnation, h.version, h.hash, h.state = x.Life, x.Version, x.Hash, x.State
+	h.incarnation, h.version, h.hash, h.peerState = x.Life, x.Version, x.Hash, x.State
 	h.highestVersion = max(h.highestVersion, x.Version)
 	h.isTombstoned = h.isTombstoned || x.State == gossip.Buried
 	t.checkTransition(p, x, &before, h)
@@ -204,8 +204,8 @@ func (t *tablesChecker) checkTransition(p *process, x *gossip.PartStatus, before
 	w := t.world
 	log := t.setHistories[incarnationKey{x.Owner, x.Life}]
 	routed := x.State == gossip.Reachable || x.State == gossip.Suspect
-	forgotten := before.state == gossip.Forgotten || x.State == gossip.Forgotten || x.State == gossip.Buried
-	if (p.pauseChangedAt == w.now || before.state == gossip.Gone) && !routed && x.Version == 0 {
+	forgotten := before.peerState == gossip.Forgotten || x.State == gossip.Forgotten || x.State == gossip.Buried
+	if (p.pauseChangedAt == w.now || before.peerState == gossip.Gone) && !routed && x.Version == 0 {
 		// The process may have dropped the peer's set and begun to fetch it again within one iteration. That happens
 		// after a pause, when all overdue timers run at once.
 		forgotten = true
@@ -236,8 +236,8 @@ func (t *tablesChecker) checkTransition(p *process, x *gossip.PartStatus, before
 			}
 		}
 	}
-	if before.state != x.State {
-		w.counters.countStateChange(before.state, x.State, before.incarnation == x.Life)
+	if before.peerState != x.State {
+		w.counters.countStateChange(before.peerState, x.State, before.incarnation == x.Life)
 		w.logf("%v: %s is %v (version %d)", p, x.Owner, x.State, x.Version)
 	}
 }
@@ -252,31 +252,31 @@ func (t *tablesChecker) checkPeerTimeouts(p *process, x *gossip.PartStatus, befo
 		h.unroutedSince, h.suspectSince, h.dialRefusedSince = 0, 0, 0
 	case gossip.Suspect:
 		h.unroutedSince = 0
-		if before.state != x.State || before.incarnation != x.Life {
+		if before.peerState != x.State || before.incarnation != x.Life {
 			h.suspectSince = w.now
 		}
 	case gossip.Hidden:
-		routed := before.state == gossip.Reachable || before.state == gossip.Suspect
+		routed := before.peerState == gossip.Reachable || before.peerState == gossip.Suspect
 		suspectTimedOut := h.suspectSince != 0 && w.now-h.suspectSince >= int64(w.params.hidePeerAfter)
 		if routed && before.incarnation == x.Life && !suspectTimedOut && h.dialRefusedSince == 0 && p.pauseChangedAt != w.now && t.isReportedAlive(p, x.Owner) {
 			w.reportViolation("%v hides %s, which membership calls alive, before %v are over", p, x.Owner, w.params.hidePeerAfter)
 		}
 	case gossip.Gone, gossip.Forgotten:
-		if before.state == gossip.Hidden && before.incarnation == x.Life && h.unroutedSince != 0 && w.now-h.unroutedSince < int64(w.params.leaveGrace) && p.pauseChangedAt != w.now {
+		if before.peerState == gossip.Hidden && before.incarnation == x.Life && h.unroutedSince != 0 && w.now-h.unroutedSince < int64(w.params.leaveGrace) && p.pauseChangedAt != w.now {
 			w.reportViolation("%v gives %s up %v after it was hidden, not after %v", p, x.Owner, time.Duration(w.now-h.unroutedSince), w.params.leaveGrace)
 		}
 	}
-	if x.State == gossip.Reachable && before.state != gossip.Reachable {
+	if x.State == gossip.Reachable && before.peerState != gossip.Reachable {
 		if p.site.peerReachedTimes == nil {
 			p.site.peerReachedTimes = map[string][]int64{}
 		}
 		p.site.peerReachedTimes[x.Owner] = append(p.site.peerReachedTimes[x.Owner], w.now)
 	}
-	if x.State == gossip.Hidden && (before.state != gossip.Hidden || before.incarnation != x.Life) {
+	if x.State == gossip.Hidden && (before.peerState != gossip.Hidden || before.incarnation != x.Life) {
 		h.unroutedSince = w.now
 	}
 	isGone := x.State == gossip.Gone || x.State == gossip.Forgotten || x.State == gossip.Buried
-	if isGone && before.state != x.State || before.incarnation != x.Life && before.incarnation != (gossip.Life{}) {
+	if isGone && before.peerState != x.State || before.incarnation != x.Life && before.incarnation != (gossip.Life{}) {
 		t.recordDeclaredGone(p, x.Owner)
 	}
 }

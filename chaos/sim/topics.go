@@ -66,28 +66,28 @@ type historyHost struct {
 	awaitedByReads bool
 	declaredLost   bool // an operator has declared the node lost, and the node has not yet rejoined all others
 
-	// rollPeriodNumber is a counter that identifies the node's current period on the roll, the list of nodes that history reads
+	// rollGeneration is a counter that identifies the node's current period on the roll, the list of nodes that history reads
 	// must query. It is incremented when the node returns after it may have been removed from the roll.
-	rollPeriodNumber     int
-	knownRollPeriods     rollPeriodsByHost
-	rollPeriodsChangedAt int64                  // when knownRollPeriods last changed
-	peerLinkedSince      [maxHistoryHosts]int64 // since when each peer has been connected, by host index; 0 if it is not
+	rollGeneration           int
+	knownRollGenerations     rollGenerationsByHost
+	rollGenerationsChangedAt int64                  // when knownRollGenerations last changed
+	peerLinkedSince          [maxHistoryHosts]int64 // since when each peer has been connected, by host index; 0 if it is not
 
 	historyCopies     [historyTopicCount]historyCopy // the host's copy of each history: in its process, or on its disk while it is down
 	seenEvictionCount uint64
 	retriedEvents     []*historyEvent // the events that a publisher has just sent to this host again
 }
 
-// rollPeriodsByHost holds, for each host index, the latest period on the roll (historyHost.rollPeriodNumber) that a node has learned of for
+// rollGenerationsByHost holds, for each host index, the latest period on the roll (historyHost.rollGeneration) that a node has learned of for
 // that host.
-type rollPeriodsByHost [maxHistoryHosts]int
+type rollGenerationsByHost [maxHistoryHosts]int
 
 type historyDisk struct {
 	*eventstore.MemoryStorage
-	storedRollPeriods rollPeriodsByHost
+	storedRollGenerations rollGenerationsByHost
 }
 
-func (d historyDisk) clone() historyDisk { return historyDisk{d.Clone(), d.storedRollPeriods} }
+func (d historyDisk) clone() historyDisk { return historyDisk{d.Clone(), d.storedRollGenerations} }
 
 func (h *historyHost) acceptsClients() bool {
 	return h.process != nil && h.process.isServing && !h.process.isPaused
@@ -117,7 +117,7 @@ func (w *World) randomizeHistoryParams(d *runParams) {
 }
 
 func (w *World) runHistoryScenario() Result {
-	r := &historyScenario{world: w, faultFree: w.options.Seed%4 == 0, isDurable: w.withProbability(0.5), counters: &w.counters.topics}
+	r := &historyScenario{world: w, faultFree: w.options.Seed%4 == 0, isDurable: w.withProbability(0.5), counters: &w.counters.historyCounters}
 	w.scenario, w.healthHistory.world = r, w
 	for _, s := range w.sites {
 		s.clockSkew = 0
@@ -264,7 +264,7 @@ func (r *historyScenario) onProcessExit(p *process) {
 		if err := p.simNode.Cluster().FlushStorage(); err != nil {
 			w.reportViolation("%v cannot flush to a working disk: %v", p, err)
 		}
-		h.disk.storedRollPeriods = h.knownRollPeriods
+		h.disk.storedRollGenerations = h.knownRollGenerations
 	}
 	r.ledger.onProcessExit(h, p.shutdownComplete)
 	h.awaitedByReads = h.awaitedByReads || r.hadFault(w.now)
@@ -289,14 +289,14 @@ func (r *historyScenario) startHost(h *historyHost) {
 		return
 	}
 	if !r.isDurable || !h.hasEvents() {
-		h.rollPeriodNumber++
+		h.rollGeneration++
 	}
-	h.knownRollPeriods = rollPeriodsByHost{}
+	h.knownRollGenerations = rollGenerationsByHost{}
 	if r.isDurable {
-		h.knownRollPeriods = h.disk.storedRollPeriods
+		h.knownRollGenerations = h.disk.storedRollGenerations
 	}
-	h.knownRollPeriods[h.index] = h.rollPeriodNumber
-	h.rollPeriodsChangedAt = r.world.now
+	h.knownRollGenerations[h.index] = h.rollGeneration
+	h.rollGenerationsChangedAt = r.world.now
 	h.awaitedByReads = false
 	h.seenEvictionCount = 0
 	h.powerOn()
@@ -580,10 +580,10 @@ func (r *historyScenario) pollLinks(h *historyHost) {
 			metAll = false
 			continue
 		}
-		for i, tenure := range peer.knownRollPeriods {
-			if tenure > h.knownRollPeriods[i] {
-				h.knownRollPeriods[i] = tenure
-				h.rollPeriodsChangedAt = w.now
+		for i, tenure := range peer.knownRollGenerations {
+			if tenure > h.knownRollGenerations[i] {
+				h.knownRollGenerations[i] = tenure
+				h.rollGenerationsChangedAt = w.now
 			}
 		}
 	}
@@ -591,12 +591,12 @@ func (r *historyScenario) pollLinks(h *historyHost) {
 		// Host h has rejoined all running nodes after an operator declared it lost. It starts a new period on the roll,
 		// because stopped nodes and older disks still record its previous period as removed.
 		h.declaredLost = false
-		h.rollPeriodNumber++
-		h.knownRollPeriods[h.index] = h.rollPeriodNumber
-		h.rollPeriodsChangedAt = w.now
+		h.rollGeneration++
+		h.knownRollGenerations[h.index] = h.rollGeneration
+		h.rollGenerationsChangedAt = w.now
 	}
-	if w.now-h.rollPeriodsChangedAt > int64(maxCommitDelay) && !h.process.isPaused {
-		h.disk.storedRollPeriods = h.knownRollPeriods
+	if w.now-h.rollGenerationsChangedAt > int64(maxCommitDelay) && !h.process.isPaused {
+		h.disk.storedRollGenerations = h.knownRollGenerations
 	}
 }
 

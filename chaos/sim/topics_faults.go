@@ -39,7 +39,7 @@ func (r *historyScenario) killHost(h *historyHost, powerOff bool) {
 	// Reads normally wait for a crashed node. The exception is a node without a disk store whose peers see that its
 	// process is dead, because they then remove it from the roll automatically.
 	h.awaitedByReads = powerOff || r.isDurable || r.countHosts(func(peer *historyHost) bool {
-		return peer.isRunningAndNotDraining() && peer.knownRollPeriods[h.index] == h.rollPeriodNumber && peer != h
+		return peer.isRunningAndNotDraining() && peer.knownRollGenerations[h.index] == h.rollGeneration && peer != h
 	}) == 0
 	h.process.kill()
 	r.lastFaultAt = w.now

@@ -121,7 +121,7 @@ func (x *historyWriter) reconnectToRandomHost() {
 	x.client = w.connectJSON(x.host.site, durableRealm)
 	x.waitingSince = w.now
 	for _, e := range x.unacknowledgedEvents {
-		x.scenario.counters.Retries++
+		x.scenario.counters.PublishRetries++
 		x.send(e)
 	}
 }
@@ -249,8 +249,8 @@ func (x *historyReader) read(read *historyRead, done func()) {
 		x.pendingRead = nil
 		c.events = nil
 		r.ledger.checkRead(read, reply)
-		if n := len(read.events); n > 0 && r.world.withProbability(0.5) {
-			x.lastReadEvents[t.index] = read.events[n-1].historyEvent
+		if n := len(read.returnedEvents); n > 0 && r.world.withProbability(0.5) {
+			x.lastReadEvents[t.index] = read.returnedEvents[n-1].historyEvent
 		}
 		done()
 	}
@@ -309,7 +309,7 @@ func (l *historyWorkload) clearRandomHistory() {
 // declareNodeLost declares the node on host h permanently lost, by calling the forget procedure on the host named via.
 // It reports whether the call succeeded.
 func (r *historyScenario) declareNodeLost(h, via *historyHost) bool {
-	r.counters.Forgets++
+	r.counters.NodesDeclaredLost++
 	r.ledger.recordNodeDeclaredLost(h)
 	return callSucceeded(r.callInNewSession(via, wamp.ProcedureForget, h.name))
 }

@@ -51,7 +51,7 @@ func TestHistoriesRun(t *testing.T) {
 	if a.checkSameAsRerun(b); len(a.Violations) > 0 {
 		t.Error(a.Violations)
 	}
-	if c := a.Count.topics; c.AcksChecked == 0 || c.EventsChecked == 0 || c.NoticesChecked == 0 || c.AgreementsChecked == 0 {
+	if c := a.Count.historyCounters; c.AcksChecked == 0 || c.EventsChecked == 0 || c.NoticesChecked == 0 || c.AgreementsChecked == 0 {
 		t.Errorf("the run has not checked every sentence: %+v", c)
 	}
 }

@@ -74,7 +74,7 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 	}
 	revision := buildRevision()
 	cells, err := scenario.Plan(runLength, revision, repeats)
-	if published := scenario.Published(revision, repeats); full && !all && covers(published, splitList(only), splitList(systems)) {
+	if published := scenario.Published(revision, repeats); full && !all && cellsIncludeAll(published, splitList(only), splitList(systems)) {
 		cells = published
 	}
 	if err == nil && (flags.NArg() > 0 || e.resultDir == "" || repeats < 0) {
@@ -100,7 +100,7 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 		return 2
 	}
 	cells = slices.DeleteFunc(cells, func(c scenario.Cell) bool {
-		return !selects(only, c.Spec.ID) || !selects(systems, c.System) || !selects(parts, c.Part)
+		return !isEmptyOrListsName(only, c.Spec.ID) || !isEmptyOrListsName(systems, c.System) || !isEmptyOrListsName(parts, c.Part)
 	})
 	if plan {
 		printPlan(out, cells, e.resultDir)
@@ -122,8 +122,8 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 	return 0
 }
 
-// covers reports whether the cells include all of the given scenarios, and all of the given systems within them.
-func covers(cells []scenario.Cell, ids, systems []string) bool {
+// cellsIncludeAll reports whether the cells include all of the given scenarios, and all of the given systems within them.
+func cellsIncludeAll(cells []scenario.Cell, ids, systems []string) bool {
 	var haveIDs, haveSystems []string
 	for _, c := range cells {
 		if len(ids) == 0 || slices.Contains(ids, c.Spec.ID) {
@@ -138,8 +138,10 @@ func containsAll(have, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(have, name) })
 }
 
-// selects reports whether a comma-separated list is empty or contains the name.
-func selects(list, name string) bool { return list == "" || slices.Contains(splitList(list), name) }
+// isEmptyOrListsName reports whether a comma-separated list is empty or contains the name.
+func isEmptyOrListsName(list, name string) bool {
+	return list == "" || slices.Contains(splitList(list), name)
+}
 
 func splitList(value string) []string {
 	if value == "" {

@@ -124,7 +124,7 @@ func (q *Callout) Answered(v *UserInfo) Outcome {
 // the same name takes precedence, so an authenticator cannot admit a client under that name. If there is no user and
 // the challenge would reveal that, the client gets the challenge of a made-up (decoy) user.
 func (q *Callout) continueLoginAs(u *User, onFailure *Refusal) Outcome {
-	isConfiguredName := u != nil && !u.isDecoy && q.realm.reservedUsers.hasName(u.AuthID)
+	isConfiguredName := u != nil && !u.isDecoy && q.realm.reservedUsers.hasAuthID(u.AuthID)
 	switch {
 	case q.staticUser != nil:
 		u = q.staticUser

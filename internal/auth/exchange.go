@@ -241,7 +241,7 @@ func (x *Exchange) Answer(signature string, extra *Extra) Outcome {
 		return x.realm.checkTicketWithAuthenticator(signature, x.attempt)
 	case x.Method == MethodTicket && x.realm.issuers != nil && x.attempt.AuthID == "":
 		return Outcome{Refusal: InvalidTokenRefusal, Cause: explainNonToken(signature)}
-	case x.Method == MethodTicket && x.realm.issuers != nil && !x.realm.reservedUsers.hasName(x.attempt.AuthID) && !x.realm.AsksAnybody():
+	case x.Method == MethodTicket && x.realm.issuers != nil && !x.realm.reservedUsers.hasAuthID(x.attempt.AuthID) && !x.realm.AsksAnybody():
 		// The client gets the same refusal as for a wrong password, so it cannot find out which users exist.
 		return Outcome{Refusal: x.refusalOnFailure, Cause: "the authid is not in users, and " + explainNonToken(signature)}
 	}
@@ -257,7 +257,7 @@ func (r *Realm) forwardsTicketsWithoutAuthID() bool {
 // verifies itself, the authenticator gets an empty one and cannot admit the client. It is still called, so that the
 // response time reveals nothing.
 func (r *Realm) checkTicketWithAuthenticator(ticket string, a *Attempt) Outcome {
-	isWithheld := r.usersWithWithheldTickets.hasName(a.AuthID) || // the ticket may be the user's secret for another method
+	isWithheld := r.usersWithWithheldTickets.hasAuthID(a.AuthID) || // the ticket may be the user's secret for another method
 		a.AuthID == "" && r.usersWithWithheldTickets.hasTicket(ticket) ||
 		(a.AuthID == "" || r.isRealmless) && r.withholdsTokens && containsToken(ticket)
 	if isWithheld {

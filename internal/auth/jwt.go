@@ -152,7 +152,7 @@ func (r *Realm) authenticateToken(token string, a *Attempt) Outcome {
 			u.AuthID, u.Role, a.AuthRole)
 	case !r.AdmitsRole(u.Role):
 		err = fmt.Errorf("the token of %.100q grants the role %.100q, which is not in the realm's login_roles", u.AuthID, u.Role)
-	case r.reservedUsers.hasName(u.AuthID):
+	case r.reservedUsers.hasAuthID(u.AuthID):
 		err = fmt.Errorf("user %.100q is defined in the configuration and must log in with the configured credentials, not with a "+
 			"token", u.AuthID)
 	}

@@ -57,7 +57,7 @@ func (r *Realm) MissingTokenPrefixes(id string) (prefixes []string) {
 func (r *Realm) MissingUserPrefixes(authID string) []string {
 	allowsAnonymous := slices.ContainsFunc(r.allListenerRealms(), func(r *Realm) bool { return r.allowsAnonymous })
 	anonymous := allowsAnonymous && len(authID) == authIDLen && strings.Trim(authID, authIDAlphabet) == ""
-	if anonymous || r.reservedUsers.hasName(authID) || len(r.Authenticators()) > 0 {
+	if anonymous || r.reservedUsers.hasAuthID(authID) || len(r.Authenticators()) > 0 {
 		return nil
 	}
 	return r.MissingTokenPrefixes(authID)

@@ -79,7 +79,7 @@ type RealmAssignment struct {
 	authenticator *Authenticator
 	user          *User
 	method        string
-	welcome       Extra
+	welcomeExtra  Extra
 }
 
 // Complete applies the checks of the assigned realm. r holds its settings for the client's listener, or is nil if the
@@ -98,10 +98,10 @@ func (a *RealmAssignment) Complete(r *Realm) Outcome {
 		return refuse("which does not use that authenticator")
 	case !r.likeCrossbar:
 		return refuse("which is not like: crossbar")
-	case r.reservedUsers.hasName(a.user.AuthID):
+	case r.reservedUsers.hasAuthID(a.user.AuthID):
 		return Outcome{Refusal: invalidCredentials}
 	}
-	return r.admitToRealm(a.user, a.method, a.Realm, a.welcome)
+	return r.admitToRealm(a.user, a.method, a.Realm, a.welcomeExtra)
 }
 
 // admitToRealm ends the login to the named realm of a user whose credentials are verified.
@@ -109,7 +109,7 @@ func (r *Realm) admitToRealm(u *User, method, realm string, welcome Extra) Outco
 	switch {
 	case r.isRealmless:
 		authenticator := r.authenticators[canonicalMethod(method)]
-		return Outcome{Assignment: &RealmAssignment{Realm: u.assignedRealm, authenticator: authenticator, user: u, method: method, welcome: welcome}}
+		return Outcome{Assignment: &RealmAssignment{Realm: u.assignedRealm, authenticator: authenticator, user: u, method: method, welcomeExtra: welcome}}
 	case u.hasAssignedRealm && u.assignedRealm != realm:
 		cause := fmt.Sprintf("the authenticator returned the realm %.100q, which is not the one that the client named", u.assignedRealm)
 		return Outcome{Refusal: otherRealmAssigned, Cause: cause}

@@ -146,9 +146,9 @@ func (s *Subject) hasValue(p *templatePart, c string) bool {
 	return string(wamp.AppendEscapedURIComponent(buffer[:0], text)) == c
 }
 
-// hasValueWithPrefix reports whether one of the placeholder's values starts with c. It may be called only after
+// hasPlaceholderValueWithPrefix reports whether one of the placeholder's values starts with c. It may be called only after
 // lacksValueFor has returned false.
-func (s *Subject) hasValueWithPrefix(p *templatePart, c string) bool {
+func (s *Subject) hasPlaceholderValueWithPrefix(p *templatePart, c string) bool {
 	if p.kind == claimPart {
 		return strings.HasPrefix(s.Values.firstValueAtLeast(p.claimIndex, c), c)
 	}

@@ -152,7 +152,7 @@ func (t *template) overlaps(subject *Subject, q pattern) (length int, ok bool) {
 		case isPartialComponent && p.kind == literalPart:
 			return 0, p.text == "" || strings.HasPrefix(p.text, c)
 		case isPartialComponent:
-			return 0, subject.lacksValueFor(p) || subject.hasValueWithPrefix(p, c)
+			return 0, subject.lacksValueFor(p) || subject.hasPlaceholderValueWithPrefix(p, c)
 		case isWildcardComponent:
 		case p.kind == literalPart && p.text != "" && p.text != c, p.kind != literalPart && !subject.lacksValueFor(p) && !subject.hasValue(p, c):
 			return 0, false

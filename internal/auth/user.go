@@ -26,7 +26,7 @@ type User struct {
 	Certificates []string    // the SHA-256 hashes of the user's client certificates, in hex
 
 	authProviderName string // the user's authprovider; "" for ProviderStatic
-	origin           Origin // describes the token that identified the user; zero for other users
+	tokenOrigin      Origin // describes the token that identified the user; zero for other users
 	claims           Claims
 	authExtraMsgpack string // see UserInfo.Extra
 	// assignedRealm is the realm that an authenticator returned, if hasAssignedRealm is true.
@@ -51,7 +51,7 @@ func (Secret) MarshalText() ([]byte, error) { return []byte("•••"), nil }
 func (u *User) matchesRole(role string) bool { return role == "" || role == u.Role }
 
 func (u *User) toPrincipal(method string) *Principal {
-	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.authProvider(), Origin: u.origin}
+	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.authProvider(), Origin: u.tokenOrigin}
 	p.Claims, p.ValidFor = u.claims, u.validFor
 	if u.authProviderName == ProviderDynamic {
 		p.Origin = authenticatorOrigin(method, u.authExtraMsgpack)

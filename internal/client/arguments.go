@@ -67,14 +67,14 @@ func (a Arguments) DecodeScalar(i int, target any) bool {
 	v := codec.ReadScalar(a.serializer, a.values[i])
 	switch t := target.(type) {
 	case *string:
-		return v.Kind == codec.ScalarText && store(t, string(v.Content))
+		return v.Kind == codec.ScalarText && storeIfNotNil(t, string(v.Content))
 	case *[]byte:
-		return v.Kind == codec.ScalarBytes && store(t, bytes.Clone(v.Content))
+		return v.Kind == codec.ScalarBytes && storeIfNotNil(t, bytes.Clone(v.Content))
 	case *bool:
-		return v.Kind == codec.ScalarBool && store(t, v.Bool)
+		return v.Kind == codec.ScalarBool && storeIfNotNil(t, v.Bool)
 	case *float64:
 		f, isNumber := floatOf(v)
-		return isNumber && store(t, f)
+		return isNumber && storeIfNotNil(t, f)
 	case *int:
 		return storeInteger(t, v)
 	case *int32:
@@ -93,7 +93,7 @@ func (a Arguments) DecodeScalar(i int, target any) bool {
 	return false
 }
 
-func store[T any](target *T, value T) bool {
+func storeIfNotNil[T any](target *T, value T) bool {
 	if target == nil {
 		return false
 	}
@@ -105,10 +105,10 @@ func storeInteger[T int | int32 | int64 | uint | uint32 | uint64](target *T, v c
 	switch v.Kind {
 	case codec.ScalarUint:
 		n := T(v.Uint)
-		return n >= 0 && uint64(n) == v.Uint && store(target, n)
+		return n >= 0 && uint64(n) == v.Uint && storeIfNotNil(target, n)
 	case codec.ScalarNegativeInt:
 		n := T(v.NegativeInt)
-		return n < 0 && int64(n) == v.NegativeInt && store(target, n)
+		return n < 0 && int64(n) == v.NegativeInt && storeIfNotNil(target, n)
 	}
 	return false
 }
@@ -116,14 +116,14 @@ func storeInteger[T int | int32 | int64 | uint | uint32 | uint64](target *T, v c
 func storeAny(target *any, v codec.Scalar) bool {
 	switch v.Kind {
 	case codec.ScalarText:
-		return store[any](target, string(v.Content))
+		return storeIfNotNil[any](target, string(v.Content))
 	case codec.ScalarBytes:
-		return store[any](target, bytes.Clone(v.Content))
+		return storeIfNotNil[any](target, bytes.Clone(v.Content))
 	case codec.ScalarBool:
-		return store[any](target, v.Bool)
+		return storeIfNotNil[any](target, v.Bool)
 	}
 	f, isNumber := floatOf(v)
-	return isNumber && store[any](target, f)
+	return isNumber && storeIfNotNil[any](target, f)
 }
 
 func floatOf(v codec.Scalar) (f float64, isNumber bool) {

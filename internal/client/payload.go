@@ -125,8 +125,8 @@ func (p Payload) encodedAs(s wamp.Serializer) (codec.Payload, error) {
 
 // transcodeScratch holds the scratch memory of WithTranscoded.
 type transcodeScratch struct {
-	transcoder codec.Transcoder
-	raw        []byte
+	transcoder   codec.Transcoder
+	outputBuffer []byte
 }
 
 var transcodeScratchPool = sync.Pool{New: func() any { return new(transcodeScratch) }}
@@ -139,11 +139,11 @@ func (p Payload) WithTranscoded(s wamp.Serializer, use func(codec.Payload) error
 	c := transcodeScratchPool.Get().(*transcodeScratch)
 	defer transcodeScratchPool.Put(c)
 	var err error
-	c.raw, err = c.transcoder.TranscodePayload(c.raw[:0], p.Serializer, s, p.Payload)
+	c.outputBuffer, err = c.transcoder.TranscodePayload(c.outputBuffer[:0], p.Serializer, s, p.Payload)
 	if err != nil {
 		return InvalidRequest(err)
 	}
-	return use(codec.Payload{N: p.N, Raw: c.raw})
+	return use(codec.Payload{N: p.N, Raw: c.outputBuffer})
 }
 
 // Transcode returns the same payload in serializer s.

@@ -39,12 +39,12 @@ type Room struct {
 	members    atomic.Pointer[[]Member] // the current member list; nil until the first one arrives
 
 	// client.mu guards the following fields.
-	state         codec.EncodedValue // the user's latest presence state that the router has accepted
-	stateSequence uint64             // the sequence number that the router has assigned to state, or 0 if unknown
-	session       *session           // the latest session that has joined, or nil
-	id            uint64             // the id of the presence subscription in that session
-	isRemoved     bool
-	handler       func([]Member, Change) // may be nil, and is once the room is dropped
+	ownPresenceState codec.EncodedValue // the user's latest presence state that the router has accepted
+	stateSequence    uint64             // the sequence number that the router has assigned to state, or 0 if unknown
+	session          *session           // the latest session that has joined, or nil
+	subscriptionID   uint64             // the id of the presence subscription in that session
+	isRemoved        bool
+	handler          func([]Member, Change) // may be nil, and is once the room is dropped
 }
 
 // JoinRoom makes the client a presence member of a topic, and returns when the member list has arrived. state is the user's
@@ -53,11 +53,11 @@ type Room struct {
 func (c *Client) JoinRoom(ctx context.Context, topic string, state Payload, handler func([]Member, Change)) (*Room, error) {
 	r := &Room{client: c, topic: topic, handler: handler, firstResponse: make(chan error, 1), updateLock: make(chan struct{}, 1)}
 	var err error
-	r.state, err = c.encodePresenceState(state)
+	r.ownPresenceState, err = c.encodePresenceState(state)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.validateJoin(topic, r.state); err != nil {
+	if err := c.validateJoin(topic, r.ownPresenceState); err != nil {
 		return nil, err
 	}
 	c.mu.Lock()
@@ -155,7 +155,7 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 			})
 			c.mu.Lock()
 			if err == nil {
-				r.state = encoded
+				r.ownPresenceState = encoded
 			} else if r.stateSequence == 0 {
 				r.stateSequence = previousSequence
 			}
@@ -200,7 +200,7 @@ func (r *Room) removeFromClientLocked() *response {
 	if s == nil {
 		return nil
 	}
-	return s.leaveRoom(r.id)
+	return s.leaveRoom(r.subscriptionID)
 }
 
 func (s *session) leaveRoom(id uint64) *response {
@@ -234,14 +234,14 @@ func (s *session) joinRoom(r *Room) {
 		return
 	}
 	c.roomJoinCount++
-	state, joins, stateSequence := r.state, c.roomJoinCount, r.stateSequence
+	state, joins, stateSequence := r.ownPresenceState, c.roomJoinCount, r.stateSequence
 	s.enqueueRequest(func(m *codec.Message, err error) bool {
 		c.mu.Lock()
 		defer c.unlockAndRunDeferred()
 		switch {
 		case err == ErrLost || s.isReplaced: // the next session joins the room again
 		case err == nil && !r.isRemoved:
-			r.session, r.id = s, m.ID
+			r.session, r.subscriptionID = s, m.ID
 			r.consecutiveRefusals.Store(0)
 		// the room was left meanwhile; unsubscribe, unless a newer Join of the topic needs the subscription
 		case err == nil && c.findRoom(r.topic) == nil:
@@ -270,7 +270,7 @@ func (s *session) joinRoom(r *Room) {
 // roomBySubscriptionID returns the room that s has joined with this subscription, or nil. client.mu is held.
 func (s *session) roomBySubscriptionID(id uint64) *Room {
 	rooms := s.client.rooms
-	if i := slices.IndexFunc(rooms, func(r *Room) bool { return r.session == s && r.id == id }); i >= 0 {
+	if i := slices.IndexFunc(rooms, func(r *Room) bool { return r.session == s && r.subscriptionID == id }); i >= 0 {
 		return rooms[i]
 	}
 	return nil

@@ -58,8 +58,8 @@ func (r *Receivers) validate() error {
 	return nil
 }
 
-// isDefault reports whether the only options are Acknowledge and Once, as in most publications.
-func (o *PublishOptions) isDefault() bool {
+// hasOnlyAcknowledgeOrOnce reports whether the only options are Acknowledge and Once, as in most publications.
+func (o *PublishOptions) hasOnlyAcknowledgeOrOnce() bool {
 	return !o.IncludeMe && !o.DiscloseMe && !o.Retain && o.RetainFor == 0 && o.Eligible.isNil() && o.Exclude.isNil() && len(o.Custom) == 0
 }
 
@@ -69,7 +69,7 @@ var defaultPublishOptions, acknowledgedPublishOptions = &codec.PublishOptions{},
 // encode returns the options of PUBLISH in serializer s. It copies the lists, because a retry can outlive the call of Publish.
 // The caller must not modify the result.
 func (o *PublishOptions) encode(s wamp.Serializer) (*codec.PublishOptions, error) {
-	if o.isDefault() {
+	if o.hasOnlyAcknowledgeOrOnce() {
 		if o.Acknowledge || o.Once {
 			return acknowledgedPublishOptions, nil
 		}
@@ -180,7 +180,7 @@ func (c *Client) publish(ctx context.Context, a responseHandler, build requestBu
 
 // publish sends a PUBLISH. Without a handler, it waits for the write and returns ErrLost if that fails.
 func (s *session) publish(a responseHandler, build requestBuilder) error {
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	err := errNotSent
 	if !s.publishingStopped {
 		s.hasPublished = true
@@ -246,7 +246,7 @@ func (s *session) awaitHandoverFrom(old *session) {
 // reached all nodes. An ERROR response also ends the wait. It shows that a router without that procedure has at least
 // processed the earlier publications.
 func (s *session) stopAndFlushPublications() {
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	published := s.hasPublished
 	s.publishingStopped = true
 	s.writer.unlock(false)

@@ -102,7 +102,7 @@ func TestPlannedMoveFlushesBeforePublishing(t *testing.T) {
 	}
 }
 
-// A field that isDefault overlooks would never be sent.
+// A field that hasOnlyAcknowledgeOrOnce overlooks would never be sent.
 func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 	var o PublishOptions
 	for _, options := range []any{&o, &o.Eligible, &o.Exclude} {
@@ -121,8 +121,8 @@ func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 			default:
 				value.SetInt(1)
 			}
-			if o.isDefault() {
-				t.Errorf("isDefault ignores %s", field.Name)
+			if o.hasOnlyAcknowledgeOrOnce() {
+				t.Errorf("hasOnlyAcknowledgeOrOnce ignores %s", field.Name)
 			}
 			value.SetZero()
 		}

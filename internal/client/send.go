@@ -39,21 +39,21 @@ func (s *session) enqueueLocked(a responseHandler, build requestBuilder) {
 	}
 	s.queuedRequests = append(s.queuedRequests, request{a, build})
 	if len(s.queuedRequests) == 1 {
-		s.client.goroutines.Go(s.sendQueued)
+		s.client.goroutines.Go(s.sendQueuedRequests)
 	}
 }
 
-// sendQueued sends the queued requests.
-func (s *session) sendQueued() {
+// sendQueuedRequests sends the queued requests.
+func (s *session) sendQueuedRequests() {
 	if s.client.dispatchQueue.responseWaiterCount() > 1 { // one of them may be the goroutine that has queued the request
 		runtime.Gosched() // lets the goroutines that are ready queue their requests too
 	}
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	s.writer.unlock(false)
 }
 
-// lockAndAddQueued locks s.writer and adds the queued requests to its batch.
-func (s *session) lockAndAddQueued() {
+// lockWriterAndAddQueuedRequests locks s.writer and adds the queued requests to its batch.
+func (s *session) lockWriterAndAddQueuedRequests() {
 	s.writer.lock()
 	for {
 		r, id, ok := s.dequeueRequest()
@@ -123,12 +123,12 @@ func (s *session) dequeueRequest() (r request, id uint64, ok bool) {
 // sendRequest assigns the next request id, sends the request that build encodes, and passes the responses to the given
 // handler. If sendRequest returns an error, the handler is not called. If the write fails, the handler receives ErrLost.
 func (s *session) sendRequest(a responseHandler, build requestBuilder) (uint64, error) {
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	defer s.unlockAfterRequest()
 	return s.addRequest(a, build)
 }
 
-// addRequest is like sendRequest, for a caller that has called lockAndAddQueued. The handler is nil for a request
+// addRequest is like sendRequest, for a caller that has called lockWriterAndAddQueuedRequests. The handler is nil for a request
 // without a response.
 func (s *session) addRequest(a responseHandler, build requestBuilder) (uint64, error) {
 	request := s.lastRequestID + 1
@@ -151,7 +151,7 @@ func (s *session) sendMessage(build func(dst []byte) []byte) error {
 
 // sendMessageInBatch is like sendMessage. See batchWriter.unlock for expectMore.
 func (s *session) sendMessageInBatch(expectMore bool, build func(dst []byte) []byte) error {
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	s.encodeBuffer = build(s.encodeBuffer[:0])
 	s.mu.Lock()
 	s.recordSent(sentMessage{bytes: len(s.encodeBuffer)})
@@ -165,7 +165,7 @@ func (s *session) sendMessageInBatch(expectMore bool, build func(dst []byte) []b
 
 // flush returns when all earlier requests have been written.
 func (s *session) flush() {
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	s.writer.unlockAfterWrite(false)
 }
 

@@ -68,7 +68,7 @@ type session struct {
 	subscriptionsByID  map[uint64][]*Subscription // the event handlers of each subscription, by subscription id
 	registrationsByID  map[uint64]*Registration   // the session's registrations, by registration id
 	invocations        map[uint64]*Invocation     // the running invocations, by the request id of their INVOCATION
-	queuedRequests     []request                  // the requests that the next lockAndAddQueued sends
+	queuedRequests     []request                  // the requests that the next lockWriterAndAddQueuedRequests sends
 	queuedResponses    []queuedResponse           // the responses that writeResponses sends next
 	isWritingResponses bool                       // a goroutine runs writeResponses
 	// the number of this session's testaments that its successor on another node has not finished adding

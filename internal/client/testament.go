@@ -39,7 +39,7 @@ func (s *session) sendTestamentRequest(procedure string, p codec.Payload, r requ
 		t.scope = scope
 	}
 	c := s.client
-	s.lockAndAddQueued()
+	s.lockWriterAndAddQueuedRequests()
 	defer s.unlockAfterRequest()
 	c.mu.Lock()
 	if s.isReplaced {

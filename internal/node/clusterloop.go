@@ -51,9 +51,9 @@ func (n *Node) onMembershipEvent(e swim.Event) {
 func (n *Node) handleClusterLoopEntry(entry *mailboxEntry) {
 	switch entry.kind {
 	case entryPropose:
-		n.cluster.Propose(entry.senderIndex, entry.op, entry.requestToken)
+		n.cluster.Propose(entry.senderIndex, entry.routeOp, entry.requestToken)
 	case entrySessionChange:
-		n.cluster.Notify(entry.op)
+		n.cluster.Notify(entry.routeOp)
 	case entryQuery:
 		n.metaCalls.call(n.executors[entry.senderIndex], entry.requestToken, entry.query)
 	case entryRunOnClusterLoop:

@@ -129,9 +129,9 @@ func (h *executor) execEffect(e *worker.Effect) {
 		}
 	// The worker reuses *e.Op, so the mailbox entry gets a copy. The strings in the Op are immutable and can be shared.
 	case worker.FxPropose:
-		h.sendToCluster(mailboxEntry{kind: entryPropose, op: *e.Op, requestToken: e.Token})
+		h.sendToCluster(mailboxEntry{kind: entryPropose, routeOp: *e.Op, requestToken: e.Token})
 	case worker.FxNotifyClusterLoop:
-		h.sendToCluster(mailboxEntry{kind: entrySessionChange, op: *e.Op})
+		h.sendToCluster(mailboxEntry{kind: entrySessionChange, routeOp: *e.Op})
 	case worker.FxQuery:
 		h.sendToCluster(mailboxEntry{kind: entryQuery, query: e.Query, requestToken: e.Token})
 	case worker.FxPause:

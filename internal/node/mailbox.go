@@ -245,7 +245,7 @@ type mailboxEntry struct {
 	senderIndex  uint8 // the index of the worker that sent the entry
 	batch        *frameBatch
 	input        worker.Input
-	op           route.Op
+	routeOp      route.Op
 	query        *route.Query
 	requestToken uint64
 	callback     func()
@@ -285,7 +285,7 @@ func (e *mailboxEntry) backlogBytes() int64 {
 	case e.batch != nil:
 		return int64(e.batch.BacklogBytes())
 	case e.kind == entryPropose, e.kind == entrySessionChange, e.kind == entryQuery:
-		return proposalOverheadBytes + int64(len(e.op.URI)+len(e.op.Element))
+		return proposalOverheadBytes + int64(len(e.routeOp.URI)+len(e.routeOp.Element))
 	}
 	return 0
 }

@@ -60,7 +60,7 @@ func (m *Machine) onConnOpened(in *Input, out []Effect) []Effect {
 // buildHello creates the local hello for c, with a new challenge.
 func (m *Machine) buildHello(c *conn, now int64) {
 	c.localHello = hello{
-		minProtocol: m.cfg.VersionMin, maxProtocol: m.cfg.VersionMax, cluster: m.cfg.Cluster, name: m.cfg.Self,
+		minProtocol: m.cfg.VersionMin, maxProtocol: m.cfg.VersionMax, clusterName: m.cfg.Cluster, nodeName: m.cfg.Self,
 		incarnation: m.cfg.Life, connGeneration: m.conns.generation,
 	}
 	if m.cfg.Relay {

@@ -36,7 +36,7 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 	} else {
 		m.stats.DataOut++
 	}
-	l.addFrame(&m.pool, flags, m.tableVersion, in.Bytes)
+	l.addFrame(&m.chunkPool, flags, m.tableVersion, in.Bytes)
 	if lane > 0 && !l.isPaused && l.bufferedBytes > m.pauseThreshold() {
 		l.isPaused = true
 		out = append(out, Effect{Kind: FxPaused, Lane: lane, On: true})
@@ -101,7 +101,7 @@ func (m *Machine) onAck(b []byte, out []Effect) ([]Effect, string) {
 		v, n := readUvarint(b)
 		switch {
 		case n > 0 && m.detachedLanes.outgoing.contains(lane): // the lane's own connection delivers a newer ack
-		case n > 0 && m.sendLanes[lane].acknowledge(&m.pool, v):
+		case n > 0 && m.sendLanes[lane].acknowledge(&m.chunkPool, v):
 			out = m.maybeUnpauseLane(lane, out)
 		default:
 			return out, "ack of unsent records"
@@ -356,7 +356,7 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	m.observeActivity(now)
 	m.expireStallTolerance(now)
 	m.scheduleHeartbeat(now)
-	m.pool.releaseUnused()
+	m.chunkPool.releaseUnused()
 	m.heartbeat.sentAt, m.heartbeat.sentWithoutBacklog = now, m.windowBytes() < chunkBytes
 	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: !m.heartbeat.replyDue, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {

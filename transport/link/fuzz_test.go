@@ -8,7 +8,7 @@ import (
 
 // FuzzDecoders: any bytes into each decoder; what parses, encodes and parses to the same.
 func FuzzDecoders(f *testing.F) {
-	f.Add(appendHello(nil, &hello{minProtocol: 1, maxProtocol: 2, name: "a", challenge: make([]byte, challengeLen)}))
+	f.Add(appendHello(nil, &hello{minProtocol: 1, maxProtocol: 2, nodeName: "a", challenge: make([]byte, challengeLen)}))
 	f.Add(appendHandshakeState(nil, &handshakeState{}))
 	f.Add(appendRefuse(nil, refuseWrongKey, "text", Life{})[2:])
 	f.Add(appendHeartbeat(nil, &heartbeatMsg{timestamp: 1, echoedTimestamp: 2, echoDelay: 3}))
@@ -17,7 +17,7 @@ func FuzzDecoders(f *testing.F) {
 	f.Add(appendNeighbours(nil, []neighbour{{"a", 5}, {"b", 1 << 20}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, ok := readHello(b); ok {
-			if moreToWrite, ok := readHello(appendHello(nil, &h)); !ok || moreToWrite.name != h.name || moreToWrite.incarnation != h.incarnation || moreToWrite.connGeneration != h.connGeneration {
+			if moreToWrite, ok := readHello(appendHello(nil, &h)); !ok || moreToWrite.nodeName != h.nodeName || moreToWrite.incarnation != h.incarnation || moreToWrite.connGeneration != h.connGeneration {
 				t.Fatalf("%+v %+v", h, moreToWrite)
 			}
 		}
@@ -72,7 +72,7 @@ func inState(which byte) (m *Machine, conn uint64, now int64) {
 		peer := New(testConfig("b", "a"))
 		peer.Step(&Input{Kind: InUp, Conn: 1, Now: now}, nil)
 		if which&2 != 0 {
-			h := hello{minProtocol: 1, maxProtocol: 1, cluster: "test", name: "b", incarnation: Life{1, 'b'}, challenge: make([]byte, challengeLen)}
+			h := hello{minProtocol: 1, maxProtocol: 1, clusterName: "test", nodeName: "b", incarnation: Life{1, 'b'}, challenge: make([]byte, challengeLen)}
 			m.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: appendHello([]byte{0, kindHello}, &h)}, nil)
 			return m, conn, now
 		}
@@ -116,7 +116,7 @@ func FuzzAnyBytesInAnyState(f *testing.F) {
 	part := appendDataItem([]byte{ProtocolMax, kindBatch}, 2, 1, appendRecord(nil, 0, 0, []byte("y")))
 	beatItem := appendItem([]byte{ProtocolMax, kindBatch}, itemHeartbeat, func(b []byte) []byte { return appendHeartbeat(b, &heartbeatMsg{timestamp: 1}) })
 	f.Add(byte(0), frames([]byte{0, kindHelloResponse, 0x92}))
-	f.Add(byte(2), frames(appendHello([]byte{0, kindHello}, &hello{minProtocol: 1, maxProtocol: 1, cluster: "test", name: "b", challenge: make([]byte, 16)})))
+	f.Add(byte(2), frames(appendHello([]byte{0, kindHello}, &hello{minProtocol: 1, maxProtocol: 1, clusterName: "test", nodeName: "b", challenge: make([]byte, 16)})))
 	f.Add(byte(4), frames(appendHandshakeState([]byte{ProtocolMax, kindHandshakeState}, &handshakeState{})))
 	f.Add(byte(1), frames(data, part, beatItem))
 	f.Add(byte(3), frames([]byte{ProtocolMax, kindBatch, itemAck, 2, 2, 2}, []byte{ProtocolMax, kindBatch, itemStoppedLanes, 1, 6}))

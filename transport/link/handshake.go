@@ -10,13 +10,13 @@ import (
 func (m *Machine) checkHello(c *conn) refusalReason {
 	p := &c.peerHello
 	switch {
-	case p.name == m.cfg.Self && p.incarnation == m.cfg.Life:
+	case p.nodeName == m.cfg.Self && p.incarnation == m.cfg.Life:
 		return refuseSelfDial
-	case p.name == m.cfg.Self:
+	case p.nodeName == m.cfg.Self:
 		return refuseDuplicateName
-	case p.name != m.cfg.Peer:
+	case p.nodeName != m.cfg.Peer:
 		return refuseUnexpectedPeer
-	case p.cluster != m.cfg.Cluster:
+	case p.clusterName != m.cfg.Cluster:
 		return refuseWrongCluster
 	case p.maxProtocol < m.cfg.VersionMin || m.cfg.VersionMax < p.minProtocol:
 		return refuseNoCommonVersion
@@ -129,7 +129,7 @@ func (m *Machine) makeCurrentConn(now int64, c *conn, out []Effect) ([]Effect, b
 		return m.refuseConn(now, c, refuseLeaving, out), false
 	case c.peerHello.incarnation.less(m.peer.incarnation):
 		return m.refuseConn(now, c, refuseOldIncarnation, out), false
-	case !sameIncarnation && m.peer.isListedDead:
+	case !sameIncarnation && m.peer.isReportedDead:
 		// The peer has restarted, and SWIM has not reported that yet. With a link, the peer could become ready while it is
 		// missing from the member list that this node gives to joining nodes. Every version retries after this reason.
 		return m.refuseConn(now, c, refuseSuperseded, out), false
@@ -160,7 +160,7 @@ func (m *Machine) makeCurrentConn(now int64, c *conn, out []Effect) ([]Effect, b
 
 // refuseConn sends the peer the reason for rejecting c, and closes it.
 func (m *Machine) refuseConn(now int64, c *conn, reason refusalReason, out []Effect) []Effect {
-	us := hello{name: m.cfg.Self, cluster: m.cfg.Cluster, minProtocol: m.cfg.VersionMin, maxProtocol: m.cfg.VersionMax}
+	us := hello{nodeName: m.cfg.Self, clusterName: m.cfg.Cluster, minProtocol: m.cfg.VersionMin, maxProtocol: m.cfg.VersionMax}
 	text := refusalText(reason, &us, &c.peerHello)
 	m.conns.dropPending(c.id)
 	if reason != refuseSuperseded {

@@ -17,8 +17,8 @@ const helloMagic = "kleeblatt link"
 // hello is each end's unauthenticated description of itself. New fields may only be appended.
 type hello struct {
 	minProtocol, maxProtocol uint8
-	cluster                  string
-	name                     string
+	clusterName              string
+	nodeName                 string
 	incarnation              Life
 	challenge                []byte
 	connGeneration           uint64 // the highest connection generation that this end has accepted so far
@@ -40,8 +40,8 @@ func appendHello(dst []byte, h *hello) []byte {
 	dst = msgp.AppendString(dst, helloMagic)
 	dst = msgp.AppendUint8(dst, h.minProtocol)
 	dst = msgp.AppendUint8(dst, h.maxProtocol)
-	dst = msgp.AppendString(dst, h.cluster)
-	dst = msgp.AppendString(dst, h.name)
+	dst = msgp.AppendString(dst, h.clusterName)
+	dst = msgp.AppendString(dst, h.nodeName)
 	dst = msgp.AppendUint64(dst, h.incarnation.Epoch)
 	dst = msgp.AppendUint64(dst, h.incarnation.Nonce)
 	dst = msgp.AppendBytes(dst, h.challenge)
@@ -56,7 +56,7 @@ func readHello(b []byte) (h hello, ok bool) {
 		return h, false
 	}
 	lo, hi := r.readUint64(), r.readUint64()
-	h.cluster, h.name = r.readString(maxNameBytes), r.readString(maxNameBytes)
+	h.clusterName, h.nodeName = r.readString(maxNameBytes), r.readString(maxNameBytes)
 	h.incarnation = Life{Epoch: r.readUint64(), Nonce: r.readUint64()}
 	h.challenge = r.readBytes(challengeLen)
 	h.connGeneration = r.readUint64()
@@ -64,7 +64,7 @@ func readHello(b []byte) (h hello, ok bool) {
 		h.features = r.readUint64()
 		r.skipValues(n - helloFieldCount)
 	}
-	if r.hasFailed || lo == 0 || lo > hi || hi > 255 || len(h.challenge) != challengeLen || h.name == "" {
+	if r.hasFailed || lo == 0 || lo > hi || hi > 255 || len(h.challenge) != challengeLen || h.nodeName == "" {
 		return h, false
 	}
 	h.minProtocol, h.maxProtocol = uint8(lo), uint8(hi)
@@ -79,7 +79,7 @@ func ParseHello(frame []byte) (name string, incarnation Life, ok bool) {
 		return "", Life{}, false
 	}
 	h, ok := readHello(frame[2:])
-	return h.name, h.incarnation, ok
+	return h.nodeName, h.incarnation, ok
 }
 
 // computeKeyProof returns the HMAC that proves knowledge of the cluster key for this pair of hellos. The role prevents one end's
@@ -192,36 +192,36 @@ func refusalText(reason refusalReason, self, other *hello) string {
 	switch reason {
 	case refuseWrongKey:
 		return fmt.Sprintf("wrong cluster key: nodes %q and %q have different keys; give all nodes the same "+
-			"--cluster-key-file", self.name, other.name)
+			"--cluster-key-file", self.nodeName, other.nodeName)
 	case refuseDuplicateName:
 		return fmt.Sprintf("two nodes are named %q, but names must be unique in a cluster: rename one of them",
-			self.name)
+			self.nodeName)
 	case refuseSelfDial:
-		return fmt.Sprintf("node %q has dialed itself: remove its own address from the seeds", self.name)
+		return fmt.Sprintf("node %q has dialed itself: remove its own address from the seeds", self.nodeName)
 	case refuseUnexpectedPeer:
 		return fmt.Sprintf("reached the wrong node: %q and %q connected unexpectedly; an advertised address is "+
-			"wrong or out of date", self.name, other.name)
+			"wrong or out of date", self.nodeName, other.nodeName)
 	case refuseWrongCluster:
 		return fmt.Sprintf("node %q belongs to cluster %q, node %q to cluster %q: set the same cluster name, or remove the address from the seeds",
-			self.name, self.cluster, other.name, other.cluster)
+			self.nodeName, self.clusterName, other.nodeName, other.clusterName)
 	case refuseNoCommonVersion:
-		old := self.name
+		old := self.nodeName
 		if other.maxProtocol < self.minProtocol {
-			old = other.name
+			old = other.nodeName
 		}
 		return fmt.Sprintf("no common link version: node %q supports %d to %d, node %q supports %d to %d; "+
 			"upgrade node %q (one release at a time)",
-			self.name, self.minProtocol, self.maxProtocol, other.name, other.minProtocol, other.maxProtocol, old)
+			self.nodeName, self.minProtocol, self.maxProtocol, other.nodeName, other.minProtocol, other.maxProtocol, old)
 	case refuseOldIncarnation:
 		return fmt.Sprintf("a newer incarnation of node %q is known (this one has epoch %d): if two processes "+
-			"use this name, rename one", other.name, other.incarnation.Epoch)
+			"use this name, rename one", other.nodeName, other.incarnation.Epoch)
 	case refuseLeaving:
-		return fmt.Sprintf("node %q is shutting down", self.name)
+		return fmt.Sprintf("node %q is shutting down", self.nodeName)
 	case refuseSuperseded:
 		return "a newer connection between these two nodes exists"
 	default:
 		return fmt.Sprintf("node %q did not understand the handshake: is the other end a kleeblatt link?",
-			self.name)
+			self.nodeName)
 	}
 }
 

@@ -23,7 +23,7 @@ type Machine struct {
 	cfg       Config
 	sendLanes [maxLanesWithControl]sendLane // the outgoing lanes, of which 0 to cfg.Lanes are used
 	recvLanes [maxLanesWithControl]recvLane // the incoming lanes; the peer chooses how many are used
-	pool      chunkPool
+	chunkPool chunkPool
 
 	state State
 	stats Stats

@@ -176,7 +176,7 @@ func TestWindowMemoryFollowsTheBytesInFlight(t *testing.T) {
 	for range 30_000 { // half a minute of heartbeats
 		p.turn()
 	}
-	if n := len(p.a.pool.freeChunks); n > 1 {
+	if n := len(p.a.chunkPool.freeChunks); n > 1 {
 		t.Fatalf("%d chunks are kept", n)
 	}
 	if cap(p.a.batch.buf) > 4*chunkBytes {
@@ -321,7 +321,7 @@ func TestTooLargeFramesAreRefusedWhereTheyEnter(t *testing.T) {
 // TestUnauthenticatedHellosDoNotBlockThePeer: hellos in the peer's name, without the key, change nothing.
 func TestUnauthenticatedHellosDoNotBlockThePeer(t *testing.T) {
 	p := newPairUp(t)
-	h := hello{minProtocol: 1, maxProtocol: 1, cluster: "test", name: "b", incarnation: Life{Epoch: 1 << 40}, challenge: make([]byte, 16), connGeneration: 1 << 60}
+	h := hello{minProtocol: 1, maxProtocol: 1, clusterName: "test", nodeName: "b", incarnation: Life{Epoch: 1 << 40}, challenge: make([]byte, 16), connGeneration: 1 << 60}
 	forged := appendHello([]byte{0, kindHello}, &h)
 	var out []Effect
 	for i := range uint64(20) {

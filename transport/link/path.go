@@ -147,7 +147,7 @@ func (m *Machine) Abandon() (lost uint64) {
 
 func (m *Machine) dropUnackedFrames() (lost uint64) {
 	for i := range m.sendLanes {
-		lost += m.sendLanes[i].dropUnacked(&m.pool)
+		lost += m.sendLanes[i].dropUnacked(&m.chunkPool)
 	}
 	return lost
 }
@@ -167,7 +167,7 @@ func (m *Machine) onMembershipChange(in *Input) {
 		}
 	}
 	m.peer.isAlive = in.Alive
-	m.peer.isListedDead = !in.Alive
+	m.peer.isReportedDead = !in.Alive
 }
 
 // onTableVersionReached records which version of the peer's routing table this node has applied, and delivers the frames that

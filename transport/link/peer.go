@@ -17,7 +17,7 @@ type peerState struct {
 	nextIncarnationTableVersion uint64
 
 	isAlive         bool // SWIM considers the peer alive
-	isListedDead    bool // SWIM has reported that the peer failed or left; false before SWIM's first report
+	isReportedDead  bool // SWIM has reported that the peer failed or left; false before SWIM's first report
 	goodbyeReceived bool // the batch being read contained itemGoodbye
 	hasShutDown     bool // the peer has shut down gracefully
 }

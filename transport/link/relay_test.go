@@ -339,7 +339,7 @@ func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 
 // TestHelloWithoutFeatures has one field less, and speaks of no features.
 func TestHelloWithoutFeatures(t *testing.T) {
-	h := hello{minProtocol: 1, maxProtocol: 1, name: "a", challenge: make([]byte, challengeLen), connGeneration: 7, features: featureRelay}
+	h := hello{minProtocol: 1, maxProtocol: 1, nodeName: "a", challenge: make([]byte, challengeLen), connGeneration: 7, features: featureRelay}
 	b := appendHello(nil, &h)
 	b[0]-- // one field less
 	got, ok := readHello(b[:len(b)-1])
@@ -352,7 +352,7 @@ func TestHelloWithoutFeatures(t *testing.T) {
 func TestFailuresOfOneNeighbourAreRememberedOnce(t *testing.T) {
 	w := meshOf(t, "a", "b", "c")
 	a := w.node("a")
-	hello := appendHello([]byte{0, kindHello}, &hello{minProtocol: 1, maxProtocol: 1, name: "b", challenge: make([]byte, challengeLen)})
+	hello := appendHello([]byte{0, kindHello}, &hello{minProtocol: 1, maxProtocol: 1, nodeName: "b", challenge: make([]byte, challengeLen)})
 	for n := range uint64(1000) {
 		h := relayHeader{fromDialer: true, dialNumber: n, senderName: []byte("b"), receiverName: []byte("a")}
 		a.feeds(a.d.Item("c", appendRelayItem(nil, &h, hello), nil))

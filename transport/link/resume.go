@@ -16,7 +16,7 @@ func (m *Machine) resumeLanes(s *handshakeState) (peerDiscardedFrames bool) {
 		}
 		in.lastAckedRecord = min(in.lastAckedRecord, in.nextRecordNumber)
 		if peerLane.nextExpectedRecord <= out.nextRecordNumber { // a higher number means that this end has lost its state; the peer then adjusts
-			out.releaseAcked(&m.pool, peerLane.nextExpectedRecord)
+			out.releaseAcked(&m.chunkPool, peerLane.nextExpectedRecord)
 		}
 		out.rewindToUnacked()
 		out.firstUnsentAtReattach = 0

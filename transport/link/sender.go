@@ -28,9 +28,9 @@ type Sender struct {
 	lastProgressAt int64
 	nextPoolTrimAt int64
 
-	pool  chunkPool
-	batch batchBuffer
-	stats Stats
+	chunkPool chunkPool
+	batch     batchBuffer
+	stats     Stats
 }
 
 // Add queues a copy of a forward frame, like InData. It returns false if the frame has to go to the
@@ -44,7 +44,7 @@ func (s *Sender) Add(frame []byte, call, event bool) bool {
 		return false
 	}
 	s.stats.DataOut++
-	l.addFrame(&s.pool, flags, m.tableVersion, frame)
+	l.addFrame(&s.chunkPool, flags, m.tableVersion, frame)
 	return true
 }
 
@@ -71,7 +71,7 @@ func (s *Sender) onAck(now int64, b []byte) (fault string) {
 	if n <= 0 || mask != 1<<s.lane {
 		return "malformed ack"
 	}
-	if v, n := readUvarint(b[n:]); n <= 0 || !s.machine.sendLanes[s.lane].acknowledge(&s.pool, v) {
+	if v, n := readUvarint(b[n:]); n <= 0 || !s.machine.sendLanes[s.lane].acknowledge(&s.chunkPool, v) {
 		return "ack of unsent records"
 	}
 	s.helloAcked, s.lastProgressAt = true, now
@@ -118,7 +118,7 @@ func (s *Sender) write(now int64, l *sendLane, out []Effect) []Effect {
 	w := s.batch.buf[:0]
 	if now >= s.nextPoolTrimAt {
 		s.nextPoolTrimAt = now + int64(heartbeatInterval)
-		s.pool.releaseUnused()
+		s.chunkPool.releaseUnused()
 		w = s.batch.shrinkIfUnderused(w)
 	}
 	// Appending may reallocate w. That is safe, because the earlier effects still refer to the old array.

@@ -37,7 +37,7 @@ type Set struct {
 type issuer struct {
 	cfg        *config.JWT
 	keys       atomic.Pointer[[]auth.TokenKey]
-	files      *keyFiles // the issuer's secrets and key files, which only PollKeyChanges rereads
+	keyFiles   *keyFiles // the issuer's secrets and key files, which only PollKeyChanges rereads
 	keySources []*jwks.Source
 
 	mu                   sync.Mutex      // guards the fields below, because each jwks.Source calls publishKeys from its own goroutine
@@ -56,7 +56,7 @@ func openSet(issuerConfigs []config.JWT, o Options, previous *Set) (*Set, error)
 		if err != nil {
 			return nil, err
 		}
-		i := &issuer{cfg: &issuerConfigs[n], files: files, fileKeys: files.keys()}
+		i := &issuer{cfg: &issuerConfigs[n], keyFiles: files, fileKeys: files.keys()}
 		for _, url := range i.cfg.URLs.Keys {
 			s.addSource(i, url, false, previous)
 		}
@@ -123,9 +123,9 @@ func (s *Set) HasSignedToken(token string) bool {
 // sessions whose tokens were signed with that key.
 func (s *Set) PollKeyChanges() (changed, withdrawn bool) {
 	for _, i := range s.issuers {
-		if i.files.reloadFiles(s.Log) {
+		if i.keyFiles.reloadFiles(s.Log) {
 			i.mu.Lock()
-			i.fileKeys = i.files.keys()
+			i.fileKeys = i.keyFiles.keys()
 			i.mu.Unlock()
 			i.publishKeys()
 			s.Log.Info("loaded new JSON Web Token keys", "issuer", i.cfg.Rules.Issuer, "keys", len(*i.keys.Load()))
@@ -147,7 +147,7 @@ func (s *Set) BadFiles() (bad []alarm.UnusableFile) {
 		return nil
 	}
 	for _, i := range s.issuers {
-		for _, f := range i.files.badFiles() {
+		for _, f := range i.keyFiles.badFiles() {
 			if !slices.Contains(bad, f) {
 				bad = append(bad, f)
 			}

@@ -54,9 +54,9 @@ type Source struct {
 	saveFailed           bool
 	savedHasWithdrawnKey bool // true if the saved key document may contain a key that the issuer has withdrawn
 
-	mu  sync.Mutex
-	set *keySet // the current keys; never nil, but empty until a key document is loaded
-	err error   // the error of the last fetch, or nil
+	mu           sync.Mutex
+	currentKeys  *keySet // the current keys; never nil, but empty until a key document is loaded
+	lastFetchErr error   // the error of the last fetch, or nil
 	// pausedUntil is the end of the pause that the server last requested with Retry-After. Run waits until then, but
 	// Fetch does not.
 	pausedUntil time.Time
@@ -67,9 +67,9 @@ type Source struct {
 
 // New returns a source with the last known keys: those of previous, which may be nil, or else those in the data directory.
 func New(c Config, previous *Source) *Source {
-	s := &Source{Config: c, wakeSignal: make(chan struct{}, 1), set: &keySet{}}
+	s := &Source{Config: c, wakeSignal: make(chan struct{}, 1), currentKeys: &keySet{}}
 	if previous != nil {
-		s.set = previous.currentKeySet()
+		s.currentKeys = previous.currentKeySet()
 		return s
 	}
 	text, err := c.DataDir.KeySet(c.ID())
@@ -77,7 +77,7 @@ func New(c Config, previous *Source) *Source {
 		var set *keySet
 		set, err = parseKeySet(text)
 		if err == nil {
-			s.set, s.savedDocument = set, text
+			s.currentKeys, s.savedDocument = set, text
 		}
 	}
 	if err != nil {
@@ -92,7 +92,7 @@ func (c *Config) ID() datadir.KeySetID { return datadir.KeySetID{Issuer: c.Issue
 func (s *Source) currentKeySet() *keySet {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.set
+	return s.currentKeys
 }
 
 // Keys returns the last usable keys. The caller must not modify them.
@@ -108,7 +108,7 @@ func (s *Source) HasFinishedFetch() bool {
 // LastFetchError returns the URL as it may be logged, and the error of the last fetch or nil.
 func (s *Source) LastFetchError() (url string, err error) {
 	s.mu.Lock()
-	err = s.err
+	err = s.lastFetchErr
 	s.mu.Unlock()
 	return redactURL(s.URL), err
 }
@@ -180,7 +180,7 @@ func (s *Source) Fetch(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err = err
+	s.lastFetchErr = err
 	s.finishedFetchNumber = s.startedFetchNumber
 	if err == nil {
 		s.successfulFetchNumber = s.startedFetchNumber
@@ -193,8 +193,8 @@ func (s *Source) Fetch(ctx context.Context) {
 
 func (s *Source) replaceKeySet(set *keySet) {
 	s.mu.Lock()
-	old := s.set
-	s.set = set
+	old := s.currentKeys
+	s.currentKeys = set
 	s.mu.Unlock()
 	if !reflect.DeepEqual(set.warnings, old.warnings) {
 		for _, w := range set.warnings {

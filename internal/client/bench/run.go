@@ -42,7 +42,7 @@ type run struct {
 	uriRunID       string                    // a random name that makes the run's URIs unique
 	startedAt      time.Time
 	ctx            context.Context // ends when the senders must stop
-	stop           context.CancelCauseFunc
+	stopSenders    context.CancelCauseFunc
 	phase          atomic.Pointer[string]
 
 	measureFrom, measureTo atomic.Int64 // the start and end of the measured period, in ns since startedAt; 0 until each is reached
@@ -103,7 +103,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer r.stop(nil)
+	defer r.stopSenders(nil)
 	done := r.startProgressReports()
 	defer done()
 	defer r.closeAllSessions()
@@ -138,7 +138,7 @@ func newRun(ctx context.Context, cfg Config) (*run, error) {
 		}
 	}
 	r.setPhase("opening")
-	r.ctx, r.stop = context.WithCancelCause(ctx)
+	r.ctx, r.stopSenders = context.WithCancelCause(ctx)
 	return r, nil
 }
 
@@ -172,7 +172,7 @@ func (r *run) onSessionLost(b interface{ URL() string }, err error) {
 	r.mu.Lock()
 	r.lostSessionCount++
 	r.mu.Unlock()
-	r.stop(err)
+	r.stopSenders(err)
 }
 
 // openBareSession opens a session to URL i of the opener, and records it so that closeAllSessions closes it.
@@ -202,7 +202,7 @@ func trackSession[S interface{ Close() }](r *run, s S) S {
 
 // closeAllSessions ends all sessions and their goroutines.
 func (r *run) closeAllSessions() {
-	r.stop(nil)
+	r.stopSenders(nil)
 	r.isClosing.Store(true)
 	r.mu.Lock()
 	open := r.openSessions
@@ -274,7 +274,7 @@ func (r *run) warmUpAndMeasure(allArrived func() bool) {
 		r.measureTo.Store(r.elapsedNanos())
 		r.endMeasuring()
 	}
-	r.stop(nil)
+	r.stopSenders(nil)
 	r.awaitInFlightMessages(allArrived)
 }
 

@@ -46,11 +46,11 @@ type Options struct {
 
 // Box is an open outbox.
 type Box struct {
-	client     *client.Client
-	options    Options
-	stop       context.CancelFunc
-	goroutines sync.WaitGroup
-	wake       chan struct{} // signals the sender that the state has changed
+	client           *client.Client
+	options          Options
+	stop             context.CancelFunc
+	goroutines       sync.WaitGroup
+	senderWakeSignal chan struct{} // signals the sender that the state has changed
 
 	mu            sync.Mutex
 	store         Store  // nil after Close
@@ -89,7 +89,7 @@ func chargedRecordBytes(r Record) int64 { return int64(len(r.Value)) + recordOve
 // Open counts the records in store and starts to send them. If it succeeds, the Box closes store.
 func Open(c *client.Client, store Store, o Options) (*Box, error) {
 	o.MaxBytes = cmp.Or(o.MaxBytes, defaultCapacityBytes)
-	b := &Box{client: c, options: o, wake: make(chan struct{}, 1), store: store, entriesByKey: map[string]*recordState{}, pacer: newPacer(c.Timers(), o.Ordered)}
+	b := &Box{client: c, options: o, senderWakeSignal: make(chan struct{}, 1), store: store, entriesByKey: map[string]*recordState{}, pacer: newPacer(c.Timers(), o.Ordered)}
 	for {
 		r, found, err := store.FirstAtOrAfter(b.nextSeq)
 		if err != nil {
@@ -120,7 +120,7 @@ func (b *Box) addEntry(r Record) *recordState {
 
 func (b *Box) wakeSender() {
 	select {
-	case b.wake <- struct{}{}:
+	case b.senderWakeSignal <- struct{}{}:
 	default:
 	}
 }

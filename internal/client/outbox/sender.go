@@ -41,7 +41,7 @@ func (b *Box) runSendLoop(ctx context.Context) {
 			timeout = time.After(delay)
 		}
 		select {
-		case <-b.wake:
+		case <-b.senderWakeSignal:
 		case <-timeout:
 		case <-conn.Lost():
 		case <-ctx.Done():

@@ -39,13 +39,13 @@ func (b *runMemoryBudget) isExceeded() bool { return b.usedBytes > maxBudgetByte
 // chargeRun moves a run into the budget.
 func (b *runMemoryBudget) chargeRun(r *run, bytes int) {
 	removeFromBudget(r)
-	r.charge = budgetCharge{budget: b, bytes: max(bytes, minRunChargeBytes)}
-	b.usedBytes += r.charge.bytes
+	r.memoryCharge = budgetCharge{budget: b, bytes: max(bytes, minRunChargeBytes)}
+	b.usedBytes += r.memoryCharge.bytes
 }
 
 // markEvictable makes a run of the budget a candidate for victim.
 func (b *runMemoryBudget) markEvictable(r *run) {
-	if r.charge.evictableElement != nil {
+	if r.memoryCharge.evictableElement != nil {
 		return
 	}
 	h := b.byCaller[r.callerAuthID]
@@ -57,8 +57,8 @@ func (b *runMemoryBudget) markEvictable(r *run) {
 		b.byCaller[r.callerAuthID] = h
 		heap.Push(&b.callersByUsage, h)
 	}
-	r.charge.evictableElement = h.evictableRuns.PushBack(r)
-	h.bytes += r.charge.bytes
+	r.memoryCharge.evictableElement = h.evictableRuns.PushBack(r)
+	h.bytes += r.memoryCharge.bytes
 	heap.Fix(&b.callersByUsage, h.heapIndex)
 }
 
@@ -72,8 +72,8 @@ func (b *runMemoryBudget) nextRunToEvict() *run {
 }
 
 func removeFromBudget(r *run) {
-	c := r.charge
-	r.charge = budgetCharge{}
+	c := r.memoryCharge
+	r.memoryCharge = budgetCharge{}
 	if c.budget == nil {
 		return
 	}

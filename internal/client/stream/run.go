@@ -29,7 +29,7 @@ type run struct {
 	cancelHandler    context.CancelFunc // cancels the handler's context; nil until the handler starts
 	lastReadAt       time.Time
 	expiryTimer      *time.Timer
-	charge           budgetCharge
+	memoryCharge     budgetCharge
 
 	// mu is the only lock of this package that a handler needs for an item, so that handlers do not wait for each other. It is
 	// locked after service.mu.

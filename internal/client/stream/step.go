@@ -28,7 +28,7 @@ func (c *Caller) Open(ctx context.Context, procedure string, p client.Payload, o
 		return nil, err
 	}
 	defer c.client.PreferResumableCallNodes()()
-	result, err := c.callWithRetries(ctx, epoch, runRequest{isOpen: true, prepareCall: open})
+	result, err := c.callWithRetries(ctx, epoch, runRequest{opensRun: true, prepareCall: open})
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (c *Caller) preparePrivateCall(h Handle, args ...any) (*client.PreparedCall
 
 // runRequest is an open, a read or a cancel.
 type runRequest struct {
-	isOpen      bool
+	opensRun    bool
 	prepareCall func(client.Connection) (*client.PreparedCall, error) // returns the call for the next attempt
 	onItem      func(client.Payload)                                  // set for a read
 	// hasReceivedItem is set for a read. It reports whether the step has received an item, so that a failure starts a new step.
@@ -112,22 +112,22 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 		case err == nil || ctx.Err() != nil:
 			return result, err
 		// The first attempt of an open fails like any call. After a failure, the callee may be reconnecting.
-		case !isTransient(err) && !isAbsent, isAbsent && s.isOpen && failures == 0:
+		case !isTransient(err) && !isAbsent, isAbsent && s.opensRun && failures == 0:
 			return result, err
 		case s.hasReceivedItem != nil && s.hasReceivedItem():
 			return result, errInterrupted
 		case err == error(client.ErrStalled):
 			timeout *= 2
 		}
-		if waited < timers.GiveUpAfter || !isAbsent && !s.isOpen {
+		if waited < timers.GiveUpAfter || !isAbsent && !s.opensRun {
 			c.awaitBackoff(ctx, conn, failures)
 		}
-		if isAbsent || s.isOpen {
+		if isAbsent || s.opensRun {
 			waited += time.Since(began)
 		}
 		switch {
 		case waited < timers.GiveUpAfter || errors.Is(err, client.ErrLost):
-		case s.isOpen:
+		case s.opensRun:
 			return result, err
 		case isAbsent:
 			return result, newError(wamp.ErrRunUnreachable, "the callee of the run has been absent for %v", timers.GiveUpAfter)

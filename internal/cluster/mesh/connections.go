@@ -77,7 +77,7 @@ func (m *Mesh) Opened(id transport.ConnID, info *transport.Info) {
 		m.loop.Reset(id)
 		return
 	}
-	p.address.tryQUIC = false
+	p.addresses.tryQUIC = false
 	if reason := p.verifyTLSIdentity(info.TLS); reason != "" {
 		p.logLinkProblem(reason)
 		m.loop.Reset(id)

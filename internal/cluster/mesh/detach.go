@@ -107,9 +107,9 @@ func (p *Peer) detachBusyLanes(now int64) {
 		if !busy || now < d.retryAt[number] || m.detachState.outgoingCount >= config.MaxConns || !p.mayDetach() {
 			continue
 		}
-		network, target := "unix", p.address.unixSocket
+		network, target := "unix", p.addresses.unixSocket
 		if target == "" {
-			network, target = p.address.tcpDialTarget()
+			network, target = p.addresses.tcpDialTarget()
 		}
 		if target == "" {
 			continue

@@ -29,7 +29,7 @@ type pendingDial struct {
 
 // SetAddress sets the link address and the Unix socket that the peer advertises.
 func (p *Peer) SetAddress(remote, unix string) {
-	a, c := &p.address, &p.mesh.config
+	a, c := &p.addresses, &p.mesh.config
 	a.advertisedAddr, a.unixSocket = remote, ""
 	if c.Unix {
 		a.unixSocket = localSocket(unix)
@@ -42,22 +42,22 @@ func (p *Peer) SetAddress(remote, unix string) {
 }
 
 // Address returns the peer's link address, or "" if it cannot be dialled.
-func (p *Peer) Address() string { return p.address.advertisedAddr }
+func (p *Peer) Address() string { return p.addresses.advertisedAddr }
 
 // Problem returns the reason why no link to the peer can be set up, or "" if none is known.
-func (p *Peer) Problem() string { return p.address.linkProblem }
+func (p *Peer) Problem() string { return p.addresses.linkProblem }
 
 // logLinkProblem records why no link can be set up. It logs each reason once, until it changes or a link has been up.
 func (p *Peer) logLinkProblem(reason string) {
-	if p.address.linkProblem != reason {
-		p.address.linkProblem = reason
+	if p.addresses.linkProblem != reason {
+		p.addresses.linkProblem = reason
 		p.mesh.stats.Refused++
 		p.mesh.log.Error("cannot link to peer: "+reason, "node", p.name)
 	}
 }
 
 func (p *Peer) dial() {
-	a, m := &p.address, p.mesh
+	a, m := &p.addresses, p.mesh
 	if a.advertisedAddr == "" && a.unixSocket == "" {
 		p.feedLink(link.Input{Kind: link.InDown, Refused: true})
 		return
@@ -112,10 +112,10 @@ func (m *Mesh) DialFailed(tag uint64, err error) {
 	}
 	refused := d.network != "quic" && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist))
 	if refused || untrusted {
-		p.address.tryQUIC = false
+		p.addresses.tryQUIC = false
 	}
 	if d.network == "unix" { // the socket is gone or in another namespace, so use the network from now on
-		p.address.unixSocket = ""
+		p.addresses.unixSocket = ""
 		p.dial()
 		return
 	}

@@ -23,7 +23,7 @@ func TestDialAlternatesTLSAndQUIC(t *testing.T) {
 	p.SetAddress(TLSScheme+"127.0.0.1:1", "")
 	next := func(want string) {
 		t.Helper()
-		if got, address := p.address.nextDialTarget(m.config.QUIC); got != want || address != "127.0.0.1:1" {
+		if got, address := p.addresses.nextDialTarget(m.config.QUIC); got != want || address != "127.0.0.1:1" {
 			t.Errorf("%s %s is next, not %s", got, address, want)
 		}
 	}

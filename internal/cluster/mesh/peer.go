@@ -61,7 +61,7 @@ type Peer struct {
 	protocolVersion  uint8 // the negotiated protocol version, or 1 until there is one
 	mismatchLogLimit machine.OncePerMinuteLimiter
 
-	address         peerAddresses
+	addresses       peerAddresses
 	path            linkPath
 	laneFlowControl laneFlowControl
 	contact         peerContact
@@ -266,7 +266,7 @@ func (p *Peer) onLinkUp(e *link.Effect) {
 	if sameIncarnation {
 		p.contact.lastHeardBeforeClose = 0
 	}
-	p.incarnation, p.contact.refusesConnections, p.address.linkProblem, p.protocolVersion = e.Life, false, "", max(p.link.Protocol(), 1)
+	p.incarnation, p.contact.refusesConnections, p.addresses.linkProblem, p.protocolVersion = e.Life, false, "", max(p.link.Protocol(), 1)
 	p.laneFlowControl.congestionNanos, p.laneFlowControl.congestionUpdatedAt = 0, p.mesh.loop.Now() // reset the congestion measure, so that an outage does not count as a slow link
 	p.pathUp(e.Conn)
 	p.mesh.log.Info("link is up", "node", p.name, "by", p.path.transportKind, "resumed", e.Resumed, "protocol", p.protocolVersion)

@@ -102,7 +102,7 @@ func (p *Peer) verifyTLSIdentity(state *tls.ConnectionState) (reason string) {
 			return err.Error()
 		}
 	}
-	if p.address.tlsMismatch {
+	if p.addresses.tlsMismatch {
 		return msgTLSMismatch
 	}
 	return ""

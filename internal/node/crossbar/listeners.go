@@ -264,15 +264,15 @@ func (t *translator) readTLS(l *listener, v *configValue) {
 	key := t.absolutePath(t.asString(t.requiredEntry(v, "key")))
 	authorities := v.get("ca_certificates")
 	l.needsCertificate = authorities != nil
-	if s.cert != "" && s.cert != cert {
-		t.addTodo(v, "A node has one certificate, %q. Make sure that it has the names of this listener too.", s.cert)
+	if s.tlsCertFile != "" && s.tlsCertFile != cert {
+		t.addTodo(v, "A node has one certificate, %q. Make sure that it has the names of this listener too.", s.tlsCertFile)
 	}
-	if s.cert == "" {
+	if s.tlsCertFile == "" {
 		if err := checkServeFlags("--cert="+cert, "--key="+key); err != nil {
 			l.addressChangeReason = strings.TrimSpace(fmt.Sprintf("%s The listener has no TLS, because the node %s. Import again where the files are.", l.addressChangeReason, err))
 			return
 		}
-		s.cert, s.key = cert, key
+		s.tlsCertFile, s.tlsKeyFile = cert, key
 	}
 	l.tls = true
 	if chain := v.get("chain_certificates"); len(t.listItems(chain)) > 0 {
@@ -280,7 +280,7 @@ func (t *translator) readTLS(l *listener, v *configValue) {
 	}
 	for _, authority := range t.listItems(authorities) {
 		file := t.absolutePath(t.asString(authority))
-		if s.clientCA == "" && checkServeFlags("--cert="+s.cert, "--key="+s.key, "--client-ca="+file) == nil {
+		if s.clientCA == "" && checkServeFlags("--cert="+s.tlsCertFile, "--key="+s.tlsKeyFile, "--client-ca="+file) == nil {
 			s.clientCA = file
 		}
 		if file == s.clientCA {

@@ -141,7 +141,7 @@ func trailingComment(text string) string {
 
 func (w *yamlWriter) writeSettings() {
 	s := &w.settings
-	for _, setting := range [][2]string{{"cert", s.cert}, {"key", s.key}, {"client_ca", s.clientCA}, {"bridge", s.bridgeRealm}} {
+	for _, setting := range [][2]string{{"cert", s.tlsCertFile}, {"key", s.tlsKeyFile}, {"client_ca", s.clientCA}, {"bridge", s.bridgeRealm}} {
 		if setting[1] != "" {
 			w.writeLine("%s: %s", setting[0], quoteIfNeeded(setting[1]))
 		}

@@ -19,8 +19,8 @@ type rule struct {
 // prefixRegion is the set of URIs that start with a prefix and belong to no region with a longer prefix. Apart from exact
 // and wildcard permissions, Crossbar treats all URIs of a region alike.
 type prefixRegion struct {
-	allow, disclose auth.Actions
-	comment         string
+	allowedActions, disclosedActions auth.Actions
+	comment                          string
 }
 
 // regionsByPrefix holds the regions of a role by their prefix.
@@ -47,12 +47,12 @@ func (rs regionsByPrefix) parentRegion(prefix string) prefixRegion {
 // actionsAllowedWithin returns the actions that all regions allow, and those that any region allows, for the URIs that start
 // with the prefix and match the wildcard.
 func (rs regionsByPrefix) actionsAllowedWithin(prefix string, w *wildcardPermission) (byAll, byAny auth.Actions) {
-	byAll = rs.regionOfURI(prefix).allow
+	byAll = rs.regionOfURI(prefix).allowedActions
 	byAny = byAll
 	for key, r := range rs {
 		if strings.HasPrefix(key, prefix) && w.overlaps(wamp.Prefix, key) {
-			byAll &= r.allow
-			byAny |= r.allow
+			byAll &= r.allowedActions
+			byAny |= r.allowedActions
 		}
 	}
 	return byAll, byAny
@@ -121,7 +121,7 @@ func (t *translator) regionsOf(s *permissionSet) regionsByPrefix {
 	for _, p := range s.exactAndPrefix { // a prefix precedes the URIs that start with it
 		r := prefixRegion{comment: fmt.Sprintf("in Crossbar, the permission on line %d hides broader ones from all URIs with this prefix", p.definedAt.line)}
 		if p.match == wamp.Prefix {
-			r = prefixRegion{allow: p.allow, disclose: p.disclose}
+			r = prefixRegion{allowedActions: p.allow, disclosedActions: p.disclose}
 		}
 		switch {
 		case strings.HasPrefix(p.uri, "."):
@@ -140,9 +140,9 @@ func (t *translator) regionsOf(s *permissionSet) regionsByPrefix {
 			"and its denials apply to all URIs that start with %q. Remove match or the star, and import again.", prefix)
 		r := rs.regionOfURI(prefix)
 		r.comment = fmt.Sprintf("narrowed by the permission on line %d", p.definedAt.line)
-		r.allow &= p.allow
+		r.allowedActions &= p.allow
 		if p.match != wamp.Prefix {
-			r.allow = 0
+			r.allowedActions = 0
 		}
 		rs[prefix] = r
 	}
@@ -197,9 +197,9 @@ func prefixRules(rs regionsByPrefix, wildcards []*wildcardPermission) (rules []r
 	slices.Sort(prefixes)
 	for _, prefix := range slices.Compact(prefixes) {
 		r := rs[prefix]
-		allowed := rs.regionOfURI(prefix).allow
-		x := rule{Rule: auth.Rule{URI: prefix, Match: wamp.Prefix, Allow: r.allow, Disclose: r.disclose & r.allow}, comment: r.comment}
-		x.Deny = rs.parentRegion(prefix).allow &^ allowed
+		allowed := rs.regionOfURI(prefix).allowedActions
+		x := rule{Rule: auth.Rule{URI: prefix, Match: wamp.Prefix, Allow: r.allowedActions, Disclose: r.disclosedActions & r.allowedActions}, comment: r.comment}
+		x.Deny = rs.parentRegion(prefix).allowedActions &^ allowed
 		if forPatterns := blocked[prefix] &^ allowed &^ x.Deny; forPatterns != 0 {
 			if x.Deny == 0 {
 				x.comment = "as in Crossbar, a wildcard rule allows single URIs, but no patterns"
@@ -263,6 +263,6 @@ func leadingDotRules(s *permissionSet, rs regionsByPrefix) []rule {
 			refused |= patternActions
 		}
 	}
-	x := auth.Rule{URI: unusedPrefix, Match: wamp.Prefix, Deny: refused & rs[""].allow}
+	x := auth.Rule{URI: unusedPrefix, Match: wamp.Prefix, Deny: refused & rs[""].allowedActions}
 	return []rule{{Rule: x, comment: "blocks patterns that start with an empty component"}}
 }

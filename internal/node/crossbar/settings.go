@@ -13,22 +13,22 @@ const defaultFirstMessageBytes = 64 << 10
 
 // nodeSettings holds the settings that Crossbar has per transport, and kleeblatt once per node.
 type nodeSettings struct {
-	cert, key, clientCA       string
-	bridgeRealm               string
-	longPoll, compress        bool
-	adminPort                 int
-	maxMessageBytes           int // the smallest limit of any service; 0 for the default
-	pingInterval, pongTimeout time.Duration
-	originLists               []originList // one for each WebSocket service
+	tlsCertFile, tlsKeyFile, clientCA string
+	bridgeRealm                       string
+	longPoll, compress                bool
+	adminPort                         int
+	maxMessageBytes                   int // the smallest limit of any service; 0 for the default
+	pingInterval, pongTimeout         time.Duration
+	originLists                       []originList // one for each WebSocket service
 }
 
 // originList holds the origins that one WebSocket service accepts.
 type originList struct {
-	definedAt         *configValue   // the service
-	entries           []*configValue // the entries of allowed_origins
-	allowsAll         bool           // allowed_origins is missing or contains *
-	allowNullOrigin   *configValue   // allow_null_origin, or nil
-	refusesNullOrigin bool
+	definedAt              *configValue   // the service
+	entries                []*configValue // the entries of allowed_origins
+	allowsAll              bool           // allowed_origins is missing or contains *
+	allowNullOriginSetting *configValue   // allow_null_origin, or nil
+	refusesNullOrigin      bool
 }
 
 func (t *translator) readWebSocketOptions(service *configValue) {
@@ -49,12 +49,12 @@ func (t *translator) readWebSocketOptions(service *configValue) {
 	s.pongTimeout = t.shorterInterval(s.pongTimeout, options.get("auto_ping_timeout"))
 	t.readMessageLimit(options.get("max_message_size"))
 
-	list := originList{definedAt: service, entries: t.listItems(options.get("allowed_origins")), allowNullOrigin: options.get("allow_null_origin")}
+	list := originList{definedAt: service, entries: t.listItems(options.get("allowed_origins")), allowNullOriginSetting: options.get("allow_null_origin")}
 	list.allowsAll = options.get("allowed_origins") == nil
 	for _, entry := range list.entries {
 		list.allowsAll = t.asString(entry) == "*" || list.allowsAll
 	}
-	list.refusesNullOrigin = list.allowNullOrigin != nil && !t.asBool(list.allowNullOrigin)
+	list.refusesNullOrigin = list.allowNullOriginSetting != nil && !t.asBool(list.allowNullOriginSetting)
 	s.originLists = append(s.originLists, list)
 }
 
@@ -118,7 +118,7 @@ func (t *translator) allowedOrigins() (origins []string) {
 				origins = append(origins, origin)
 			}
 		}
-		if list.allowNullOrigin != nil && !refusesNull && !slices.Contains(origins, "null") && !slices.Contains(origins, "*") {
+		if list.allowNullOriginSetting != nil && !refusesNull && !slices.Contains(origins, "null") && !slices.Contains(origins, "*") {
 			origins = append(origins, "null")
 		}
 	}

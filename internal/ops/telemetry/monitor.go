@@ -38,13 +38,13 @@ type Monitor struct {
 	stop               chan struct{}
 	runWaitGroup       sync.WaitGroup
 
-	mu             sync.Mutex // guards the following fields
-	alarms         alarm.Tracker
-	lastFacts      alarm.Facts // the inputs of the last alarm check
-	recorder       timelineRecorder
-	certificates   []alarm.Certificate
-	reloadError    string
-	configLoadedAt time.Time // when the current configuration was loaded
+	mu               sync.Mutex // guards the following fields
+	alarms           alarm.Tracker
+	lastFacts        alarm.Facts // the inputs of the last alarm check
+	timelineRecorder timelineRecorder
+	certificates     []alarm.Certificate
+	reloadError      string
+	configLoadedAt   time.Time // when the current configuration was loaded
 }
 
 // NewMonitor returns a monitor that has not started.
@@ -101,7 +101,7 @@ func (m *Monitor) sampleTimeline(s *Sample) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.recorder.timeline.AddSample(counts)
+	m.timelineRecorder.timeline.AddSample(counts)
 }
 
 // checkAlarms evaluates the alarms, and logs those that begin or end.
@@ -113,7 +113,7 @@ func (m *Monitor) checkAlarms(s *Sample) {
 	m.mu.Lock()
 	f.Certificates, f.ReloadError = m.certificates, m.reloadError
 	began, ended := m.alarms.Update(f)
-	m.recorder.recordChanges(&m.lastFacts, &f, s.Readiness, began, ended)
+	m.timelineRecorder.recordChanges(&m.lastFacts, &f, s.Readiness, began, ended)
 	m.lastFacts = f
 	m.mu.Unlock()
 	for _, a := range began {
@@ -144,7 +144,7 @@ func (m *Monitor) RecordReload(certificates []alarm.Certificate) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reloadError, m.certificates, m.configLoadedAt = "", certificates, time.Now()
-	m.recorder.addEvent(m.configLoadedAt, timeline.Info, "configuration reloaded")
+	m.timelineRecorder.addEvent(m.configLoadedAt, timeline.Info, "configuration reloaded")
 }
 
 // Alarms returns the active alarms and a summary of the node's health.
@@ -161,10 +161,10 @@ func (m *Monitor) Alarms() (summary string, alarms []alarm.Alarm) {
 func (m *Monitor) LastCheck() admin.ClusterCheck {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.recorder.nextCheckSignal == nil {
-		m.recorder.nextCheckSignal = make(chan struct{})
+	if m.timelineRecorder.nextCheckSignal == nil {
+		m.timelineRecorder.nextCheckSignal = make(chan struct{})
 	}
-	return admin.ClusterCheck{At: m.lastFacts.Now, Nodes: m.lastFacts.Nodes, Past: m.recorder.timeline.Snapshot(), Next: m.recorder.nextCheckSignal}
+	return admin.ClusterCheck{At: m.lastFacts.Now, Nodes: m.lastFacts.Nodes, Past: m.timelineRecorder.timeline.Snapshot(), Next: m.timelineRecorder.nextCheckSignal}
 }
 
 // AddCounters adds the metrics of alarms, certificates and the last reload.

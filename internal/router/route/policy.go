@@ -78,7 +78,7 @@ type Policy struct {
 	configByRealmName   map[string]*RealmConfig
 	templates           []RealmTemplate
 	calloutProcedures   map[calloutProcedure]bool
-	realmless           *Realm  // see Realms.Realmless
+	placeholderRealm    *Realm  // see Realms.Realmless
 	pendingReloadPolicy *Policy // the policy that a reload in progress is about to install; nil at other times
 }
 
@@ -102,14 +102,14 @@ func newPolicy(configs []RealmConfig, templates []RealmTemplate) *Policy {
 }
 
 func (p *Policy) setRealmless(a *auth.Realm) {
-	if a != nil && p.realmless == nil {
-		p.realmless = newRealm(RealmConfig{Auth: a, LikeCrossbar: true}, realmUnserved, p)
+	if a != nil && p.placeholderRealm == nil {
+		p.placeholderRealm = newRealm(RealmConfig{Auth: a, LikeCrossbar: true}, realmUnserved, p)
 	}
 }
 
 // Realmless returns the placeholder for the realm of a client that has omitted it, until an authenticator assigns one.
 // The placeholder has no name and is never opened. The result is nil if no client may omit its realm.
-func (r *Realms) Realmless() *Realm { return r.policy.Load().realmless }
+func (r *Realms) Realmless() *Realm { return r.policy.Load().placeholderRealm }
 
 // addCalloutProcedures records the authenticators and authorizers of a realm.
 func (p *Policy) addCalloutProcedures(c *RealmConfig) {

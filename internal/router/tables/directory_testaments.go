@@ -36,7 +36,7 @@ func (d *Directory) proposeTestament(op *route.Op, out []Effect) []Effect {
 	change := SetChange{Add: op.Kind == route.OpTestamentAdd, Element: d.sessionsByNode[0].testaments[id].element}
 	if change.Add {
 		if m := d.metaEvents; m != nil {
-			e.TestamentSortKey = m.tables.advanceHybridClock(m.tables.now)
+			e.TestamentSortKey = m.tables.advanceHybridClock(m.tables.wallClockMillis)
 		}
 		change.Element = string(wire.AppendTestament(nil, &e))
 		_ = d.addTestament(0, change.Element, &e) // cannot fail, because a local worker encoded the frame
@@ -159,7 +159,7 @@ func (d *Directory) queueTestaments(l testamentsByID) {
 			d.testamentsToRetain = append(d.testamentsToRetain, string(wire.AppendTestament(nil, all[i])))
 		}
 		if d.hasSubscriberIn(r.Index, wamp.UnsafeString(topic)) {
-			d.metaEventQueue.events = append(d.metaEventQueue.events, queuedMetaEvent{realmIndex: r.Index, frame: all[i].Frame})
+			d.metaEventQueue.events = append(d.metaEventQueue.events, queuedMetaEvent{realmIndex: r.Index, testamentFrame: all[i].Frame})
 		}
 	}
 }

@@ -305,7 +305,7 @@ func (a *metaEvents) subscriberChanged(k tableKey, node route.NodeSlot, session 
 	switch {
 	case subscribed && createPending:
 		delete(r.topicsAwaitingCreateEvent, k)
-		created := a.tables.now
+		created := a.tables.wallClockMillis
 		if e := a.tables.subscriptionEntry(k); e != nil {
 			created = e.Created
 		}

@@ -41,12 +41,12 @@ type metaEventQueue struct {
 type queuedMetaEvent struct {
 	realmIndex        int
 	topic             string
-	element           string
+	sessionElement    string
 	clientDetails     string // additional details of the session
 	args              []any
 	excludedSessionID uint64 // the session that caused the event and does not receive it; 0: none
 	publicationIDSeed uint64 // the session id from which the publication id is derived; 0: none
-	frame             string // a testament's frame, which is published unchanged
+	testamentFrame    string // a testament's frame, which is published unchanged
 }
 
 // maxIdleQueueCapacity is the largest buffer, in events, that an empty metaEventQueue holds on to for reuse.
@@ -66,7 +66,7 @@ func (d *Directory) hasSubscriberIn(realm int, topic string) bool {
 // queueSessionEvent queues a join or leave event, if it has a local subscriber.
 func (d *Directory) queueSessionEvent(realm int, topic, element, details string) {
 	if d.hasSubscriberIn(realm, topic) {
-		d.metaEventQueue.events = append(d.metaEventQueue.events, queuedMetaEvent{realmIndex: realm, topic: topic, element: element, clientDetails: details})
+		d.metaEventQueue.events = append(d.metaEventQueue.events, queuedMetaEvent{realmIndex: realm, topic: topic, sessionElement: element, clientDetails: details})
 	}
 }
 
@@ -124,8 +124,8 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	if !ok {
 		return nil, false
 	}
-	if item.frame != "" {
-		n.encodeBuffer = append(n.encodeBuffer[:0], item.frame...)
+	if item.testamentFrame != "" {
+		n.encodeBuffer = append(n.encodeBuffer[:0], item.testamentFrame...)
 		return n.encodeBuffer, true
 	}
 	f := &n.scratchFrame
@@ -134,8 +134,8 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 		Serializer: wamp.MsgPack, Filter: broker.Filter{Exclude: f.Filter.Exclude[:0]},
 	}
 	args := item.args
-	if item.element != "" {
-		e, _ := wire.ParseElement(item.element)
+	if item.sessionElement != "" {
+		e, _ := wire.ParseElement(item.sessionElement)
 		args = sessionEventArgs(&e, item.topic, d.realms.At(item.realmIndex).LikeCrossbar)
 		if item.clientDetails != "" {
 			args = []any{appendClientDetails(sessionDetails(&e), item.clientDetails)}
@@ -177,7 +177,7 @@ func (n *metaEventQueue) pop() (item queuedMetaEvent, ok bool) {
 // only if the caller of NextEvent has already tried to retain the testaments from TakeUnretained.
 func (d *Directory) isOutdatedTestament(item *queuedMetaEvent) bool {
 	var f wire.Frame
-	return item.frame != "" && f.Parse(wamp.UnsafeBytes(item.frame)) == nil && route.RetainedEventCompetingWith(d.realms.At(item.realmIndex), &f) != nil
+	return item.testamentFrame != "" && f.Parse(wamp.UnsafeBytes(item.testamentFrame)) == nil && route.RetainedEventCompetingWith(d.realms.At(item.realmIndex), &f) != nil
 }
 
 // sessionEventArgs returns the arguments of a join or leave event (advanced/meta_api_sessions.md).

@@ -69,7 +69,7 @@ func (d *Directory) MergeRecentUsers(b []byte, now int64) bool {
 		} else {
 			u.graceEntryByAuthID[name] = u.gracePeriodQueue.InsertAfter(g, next)
 		}
-		if u.sessionCountByAuthID != nil && u.countInProgress == nil {
+		if u.sessionCountByAuthID != nil && u.initialCountInProgress == nil {
 			d.queueUserEvent(sessionKey{realm.Index, lastSessionID}, TopicOnline, name)
 		}
 	}

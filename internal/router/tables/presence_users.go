@@ -44,13 +44,13 @@ type onlineUsers struct {
 	sessionCountByAuthID map[string]uint32 // the number of sessions by authid; nil while users are not counted
 	// graceEntryByAuthID holds the users that are in their grace period. While sessions are not counted per user, it holds every
 	// user that recently ended a session, even one that has other sessions.
-	graceEntryByAuthID map[string]*list.Element
-	gracePeriodQueue   list.List               // holds a *userInGracePeriod for each user in a grace period, in the order in which they left
-	cachedAuthIDs      []string                // the cached list of authids; nil after a change
-	countInProgress    *incrementalUserCounter // the initial count of sessions per user while it runs; nil when it is complete
+	graceEntryByAuthID     map[string]*list.Element
+	gracePeriodQueue       list.List               // holds a *userInGracePeriod for each user in a grace period, in the order in which they left
+	cachedAuthIDs          []string                // the cached list of authids; nil after a change
+	initialCountInProgress *incrementalUserCounter // the initial count of sessions per user while it runs; nil when it is complete
 
-	listRequested       bool  // a client has requested the list of users since the last check
-	nextListenerCheckAt int64 // when to check whether the users still need to be counted; 0: not scheduled yet
+	listRequested         bool  // a client has requested the list of users since the last check
+	nextListDemandCheckAt int64 // when to check whether the users still need to be counted; 0: not scheduled yet
 }
 
 // userInGracePeriod is a user in its grace period.
@@ -106,7 +106,7 @@ func (d *Directory) ensureUsersCounted(realm int) *onlineUsers {
 	u := l.ensureUsers()
 	if u.sessionCountByAuthID == nil {
 		u.sessionCountByAuthID = map[string]uint32{}
-		u.countInProgress = &incrementalUserCounter{snapshot: l.visibleSessions.snapshot(), departedSessionElements: map[uint64]string{}}
+		u.initialCountInProgress = &incrementalUserCounter{snapshot: l.visibleSessions.snapshot(), departedSessionElements: map[uint64]string{}}
 		d.scheduleTickBy(1)
 	}
 	return u
@@ -129,7 +129,7 @@ func (d *Directory) HasRecentUsers(r *route.Realm) bool {
 // continueUserCount continues the initial count of a realm's users, if one is in progress.
 func (d *Directory) continueUserCount(realm int) {
 	l := &d.sessionsByRealm[realm]
-	c := l.users.countInProgress
+	c := l.users.initialCountInProgress
 	if c == nil {
 		return
 	}
@@ -145,7 +145,7 @@ func (d *Directory) continueUserCount(realm int) {
 		d.scheduleTickBy(1)
 		return
 	}
-	l.users.countInProgress = nil
+	l.users.initialCountInProgress = nil
 	for _, x := range c.deferredChanges {
 		d.applyUserEvent(sessionKey{realm, x.session}, authIDOf(x.element), x.event)
 	}
@@ -171,7 +171,7 @@ func (d *Directory) updateUserPresence(k sessionKey, element string, event userE
 		}
 		return
 	}
-	c := d.ensureUsersCounted(k.realmIndex).countInProgress
+	c := d.ensureUsersCounted(k.realmIndex).initialCountInProgress
 	if c == nil {
 		d.applyUserEvent(k, authIDOf(element), event)
 		return
@@ -224,7 +224,7 @@ func (d *Directory) endGracePeriods(realm int, names map[string]bool) {
 		return
 	}
 	for _, name := range commonKeys(u.graceEntryByAuthID, names) {
-		if u.sessionCountByAuthID == nil || u.countInProgress != nil { // sessions are not fully counted, so the user may still be online, and no offline event is sent
+		if u.sessionCountByAuthID == nil || u.initialCountInProgress != nil { // sessions are not fully counted, so the user may still be online, and no offline event is sent
 			u.cancelGracePeriod(name)
 		} else {
 			d.markUserOffline(realm, u.graceEntryByAuthID[name])
@@ -270,7 +270,7 @@ func (d *Directory) tickUsers(realm int, now int64) {
 	for e := u.gracePeriodQueue.Back(); e != nil && e.Value.(*userInGracePeriod).graceStartedAt == 0; e = e.Prev() {
 		e.Value.(*userInGracePeriod).graceStartedAt = now
 	}
-	for expired := 0; u.gracePeriodQueue.Len() > 0 && u.countInProgress == nil; expired++ {
+	for expired := 0; u.gracePeriodQueue.Len() > 0 && u.initialCountInProgress == nil; expired++ {
 		e := u.gracePeriodQueue.Front()
 		if due := e.Value.(*userInGracePeriod).graceStartedAt + d.resumeGraceNanos; now < due || expired == maxOfflineUsersPerTick {
 			d.scheduleTickBy(due)
@@ -278,18 +278,18 @@ func (d *Directory) tickUsers(realm int, now int64) {
 		}
 		d.markUserOffline(realm, e)
 	}
-	if u.sessionCountByAuthID != nil && now >= u.nextListenerCheckAt {
-		if u.nextListenerCheckAt != 0 && !u.listRequested && u.countInProgress == nil && !d.hasUserEventListener(realm) {
+	if u.sessionCountByAuthID != nil && now >= u.nextListDemandCheckAt {
+		if u.nextListDemandCheckAt != 0 && !u.listRequested && u.initialCountInProgress == nil && !d.hasUserEventListener(realm) {
 			u.sessionCountByAuthID = nil
 			u.cachedAuthIDs = nil
-			u.nextListenerCheckAt = 0
+			u.nextListDemandCheckAt = 0
 		} else {
 			u.listRequested = false
-			u.nextListenerCheckAt = now + userListDemandCheckInterval
+			u.nextListDemandCheckAt = now + userListDemandCheckInterval
 		}
 	}
 	if u.sessionCountByAuthID != nil {
-		d.scheduleTickBy(u.nextListenerCheckAt)
+		d.scheduleTickBy(u.nextListDemandCheckAt)
 	} else if len(u.graceEntryByAuthID) == 0 {
 		d.sessionsByRealm[realm].users = nil
 	}
@@ -304,7 +304,7 @@ func (d *Directory) Users(q *route.Query) (route.Response, bool) {
 	}
 	u := d.ensureUsersCounted(r.Index)
 	u.listRequested = true
-	if u.countInProgress != nil {
+	if u.initialCountInProgress != nil {
 		return route.Response{}, false
 	}
 	if u.cachedAuthIDs == nil {

@@ -309,7 +309,7 @@ func TestUsersChangeWhileTheyAreCounted(t *testing.T) {
 	}
 	subscribe(c.d.realms, userTopics...)
 	turns := uint64(0)
-	for ; turns == 0 || c.d.sessionsByRealm[0].users.countInProgress != nil; turns++ {
+	for ; turns == 0 || c.d.sessionsByRealm[0].users.initialCountInProgress != nil; turns++ {
 		// at each end of the count and in its midst: one of two sessions ends, both do, somebody comes, and comes and goes
 		for _, at := range []uint64{0, n / 2, n - 10} {
 			id := at + 3*turns

@@ -124,7 +124,7 @@ func (t *Tables) withdrawClaim(f *pendingChange, err string, out []Effect) []Eff
 	delete(t.changesByToken, f.barrierToken)
 	delete(t.changesInFlight, f.key)
 	out = t.withdrawTakeoverRights(f.key, f.op.Session, t.removeTentativeElement(f, out))
-	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.token, Err: err})
+	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalToken, Err: err})
 	return t.startQueuedChanges(f, out)
 }
 

@@ -96,7 +96,7 @@ type Tables struct {
 	nodeName                   string
 	replicatorDecidesConflicts bool
 	realms                     *route.Realms
-	hmac                       hash.Hash
+	entryIDHMAC                hash.Hash
 	macBuf                     []byte
 
 	draftSnapshots  []route.Snapshot // each realm's tables including uncommitted edits, by realm index
@@ -120,7 +120,7 @@ type Tables struct {
 	registrationsByID     map[uint64]*dealer.Registration
 	peakRegistrationCount int         // the peak size of registrationsByID since it was last compacted
 	metaEvents            *metaEvents // derives the meta events of registrations and subscriptions; may be nil
-	now                   int64       // the latest wall-clock time in milliseconds; the creation time of new subscriptions
+	wallClockMillis       int64       // the latest wall-clock time in milliseconds; the creation time of new subscriptions
 
 	remoteClaims        map[tableKey][]remoteClaim // the tentative registrations of other nodes
 	takeoverRights      map[calleeKey][]takeoverRight
@@ -153,11 +153,11 @@ type tableKey struct {
 // pendingChange is a change that the Replicator has not completed yet, with the changes of the same key that wait for
 // it.
 type pendingChange struct {
-	key        tableKey
-	op         route.Op
-	token      uint64 // the token with which the worker identifies its proposal
-	element    wire.Element
-	waitingOps []waitingOp
+	key           tableKey
+	op            route.Op
+	proposalToken uint64 // the token with which the worker identifies its proposal
+	element       wire.Element
+	waitingOps    []waitingOp
 
 	// The following fields are used only while a REGISTER is tentative and waits for the peers' acknowledgements.
 	phase        changePhase
@@ -190,7 +190,7 @@ func New(c Config) *Tables {
 		nodeName:                   c.NodeName,
 		replicatorDecidesConflicts: c.Decided,
 		realms:                     c.Realms,
-		hmac:                       hmac.New(sha256.New, c.Key),
+		entryIDHMAC:                hmac.New(sha256.New, c.Key),
 		changesInFlight:            map[tableKey]*pendingChange{},
 		changesByToken:             map[uint64]*pendingChange{},
 		registrationsByID:          map[uint64]*dealer.Registration{},
@@ -258,7 +258,7 @@ func (t *Tables) Commit() {
 
 // Propose handles a worker's change of a subscription or registration. now is wall-clock time in milliseconds.
 func (t *Tables) Propose(op route.Op, token uint64, now int64, out []Effect) []Effect {
-	t.now = now
+	t.wallClockMillis = now
 	r := t.openRealm(op.Realm)
 	if r == nil {
 		return append(out, Effect{Kind: TxProposalResult, Worker: op.Worker, Token: token, Err: wamp.ErrNoSuchRealm})
@@ -309,7 +309,7 @@ func (t *Tables) Applied(token uint64, out []Effect) []Effect {
 	case f.phase == phaseConfirming:
 		out = t.onConfirmApplied(f, out)
 	case f.op.Kind == route.OpSubscribe:
-		out = t.completeSubscribe(f.key, &f.op, f.token, out)
+		out = t.completeSubscribe(f.key, &f.op, f.proposalToken, out)
 	case f.op.Kind == route.OpRegister:
 		out = t.completeRegister(f, out)
 	}
@@ -331,7 +331,7 @@ func (t *Tables) Refused(token uint64, uri string, out []Effect) []Effect {
 	if f.op.Kind == route.OpRegister {
 		out = t.withdrawTakeoverRights(f.key, f.op.Session, out)
 	}
-	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.token, Err: uri})
+	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalToken, Err: uri})
 	return t.startQueuedChanges(f, out)
 }
 
@@ -359,7 +359,7 @@ func (t *Tables) recycleChange(f *pendingChange) {
 // beginChange starts the operation w on the subscription or registration f.key, which must have no other change in
 // flight. If the operation adds or removes no element of this node's set, it completes at once.
 func (t *Tables) beginChange(f *pendingChange, w waitingOp, out []Effect) []Effect {
-	f.op, f.token = w.op, w.token
+	f.op, f.proposalToken = w.op, w.token
 	f.phase, f.barrierToken, f.refusalErrorURI, f.peerObjected, f.isTakeover = phaseReplicating, 0, "", false, false
 	if w.op.Barrier != 0 && !t.delayedResponsePool.Fits(reserve.Owner{Realm: w.op.Realm}, 1) {
 		return append(out, tooManyWaitingError(&w.op, w.token))
@@ -368,7 +368,7 @@ func (t *Tables) beginChange(f *pendingChange, w waitingOp, out []Effect) []Effe
 	switch w.op.Kind {
 	case route.OpSubscribe:
 		if e := t.subscriptionEntry(f.key); e != nil && e.Workers != 0 {
-			return t.completeSubscribe(f.key, &f.op, f.token, out)
+			return t.completeSubscribe(f.key, &f.op, f.proposalToken, out)
 		}
 		return t.replicateChange(f, true, out)
 	case route.OpUnsubscribe:
@@ -461,7 +461,7 @@ func (t *Tables) copyOrNewSubscription(k tableKey, before *broker.Entry) broker.
 	if before != nil {
 		return *before
 	}
-	return broker.Entry{Key: broker.Key{Match: k.match, Topic: k.uri}, ID: t.newEntryID(k), Created: t.now}
+	return broker.Entry{Key: broker.Key{Match: k.match, Topic: k.uri}, ID: t.newEntryID(k), Created: t.wallClockMillis}
 }
 
 // storeSubscriptionEntry stores a copy of e as the subscription entry of k, and returns the copy. If e has no subscribers, put instead
@@ -514,7 +514,7 @@ func (t *Tables) completeSubscribe(k tableKey, op *route.Op, token uint64, out [
 // conflict is tentative too, because the callee that seems to win the conflict may already be gone.
 func (t *Tables) beginRegister(f *pendingChange, now int64, out []Effect) []Effect {
 	op := &f.op
-	response := Effect{Kind: TxProposalResult, Worker: op.Worker, Token: f.token}
+	response := Effect{Kind: TxProposalResult, Worker: op.Worker, Token: f.proposalToken}
 	rights := t.takeoverRightsFor(op, t.advanceHybridClock(now))
 	if len(rights) > 0 {
 		out = t.revokeIfBeingReplaced(f.key, op.Session, out)
@@ -526,14 +526,14 @@ func (t *Tables) beginRegister(f *pendingChange, now int64, out []Effect) []Effe
 		return append(out, response)
 	}
 	if c := r.Callee(0, op.Session); c != nil && c.Invoke == op.Invoke {
-		return t.acknowledgeChange(f.key, op, f.token, r.ID, out) // a repeated REGISTER adds no second callee
+		return t.acknowledgeChange(f.key, op, f.proposalToken, r.ID, out) // a repeated REGISTER adds no second callee
 	}
 	f.isTakeover = orderFromPredecessor != 0
 	if !t.replicatorDecidesConflicts && !f.isTakeover && (r == nil || len(r.Called()) < len(r.Callees)) {
 		f.phase = phaseApplyingClaim
 	}
 	if (f.phase == phaseApplyingClaim || f.isTakeover || t.replicatorDecidesConflicts) && len(t.changesInFlight) >= maxPendingChanges {
-		return append(out, tooManyWaitingError(op, f.token))
+		return append(out, tooManyWaitingError(op, f.proposalToken))
 	}
 	f.element = wire.Element{
 		Realm: op.Realm, Match: op.Match, URI: op.URI, Session: op.Session, Invoke: op.Invoke,
@@ -559,9 +559,9 @@ func (t *Tables) completeRegister(f *pendingChange, out []Effect) []Effect {
 		ForwardTimeout: f.element.ForwardTimeout,
 	})
 	if f.isTakeover || t.ownerHasOtherSession(f.key, &f.op) {
-		return t.startTakeover(delayedResponse{key: f.key, op: f.op, token: f.token}, out)
+		return t.startTakeover(delayedResponse{key: f.key, op: f.op, token: f.proposalToken}, out)
 	}
-	return t.acknowledgeChange(f.key, &f.op, f.token, id, out)
+	return t.acknowledgeChange(f.key, &f.op, f.proposalToken, id, out)
 }
 
 func (t *Tables) addCallee(k tableKey, invoke wamp.Invoke, c dealer.Callee) (id uint64) {

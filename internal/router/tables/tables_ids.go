@@ -37,8 +37,8 @@ func (t *Tables) deriveID(k tableKey, salt uint64) uint64 {
 	b = wire.AppendElementKey(b, k.kind, realm, k.match, k.uri)
 	b = binary.AppendUvarint(b, salt)
 	t.scratchBuffer = b
-	t.hmac.Reset()
-	t.hmac.Write(b)
-	t.macBuf = t.hmac.Sum(t.macBuf[:0])
+	t.entryIDHMAC.Reset()
+	t.entryIDHMAC.Write(b)
+	t.macBuf = t.entryIDHMAC.Sum(t.macBuf[:0])
 	return 1 + binary.BigEndian.Uint64(t.macBuf)%t.maxEntryID
 }

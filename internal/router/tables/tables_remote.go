@@ -12,7 +12,7 @@ import (
 
 // SetTime sets the wall-clock time in milliseconds. Subscriptions that later RemoteAdd calls create get it as their
 // creation time.
-func (t *Tables) SetTime(now int64) { t.now = now }
+func (t *Tables) SetTime(now int64) { t.wallClockMillis = now }
 
 // RemoteAdd adds an element of a peer to the routing index. It references the nodeName and element strings only until
 // the element is removed.

@@ -35,7 +35,7 @@ type Meter struct {
 
 	topicsEvictedRecently, proceduresEvictedRecently inexactFlag
 
-	realms                           []*recentRealmCounts // the counts of each realm, by realm index
+	countsByRealm                    []*recentRealmCounts // the counts of each realm, by realm index
 	denialCounts, droppedEventCounts recentPeriods[uint64]
 	// the recently ended sessions that were slow consumers or had a request denied, the oldest first
 	closedSessions []closedSession
@@ -92,7 +92,7 @@ func (m *Meter) StartPeriodIfDue(now int64) {
 	m.eventSampler.startNewPeriod()
 	m.denialCounts.startNewPeriod()
 	m.droppedEventCounts.startNewPeriod()
-	for _, r := range m.realms {
+	for _, r := range m.countsByRealm {
 		if r != nil {
 			r.counts.startNewPeriod()
 		}
@@ -112,13 +112,13 @@ func (m *Meter) flushAllPendingCounts() {
 func (m *Meter) CountDenial() { m.denialCounts[0]++ }
 
 func (m *Meter) countsOfRealm(r Realm) *recentRealmCounts {
-	for r.Index >= len(m.realms) {
-		m.realms = append(m.realms, nil)
+	for r.Index >= len(m.countsByRealm) {
+		m.countsByRealm = append(m.countsByRealm, nil)
 	}
-	if w := m.realms[r.Index]; w == nil || w.name != r.Name {
-		m.realms[r.Index] = &recentRealmCounts{name: r.Name}
+	if w := m.countsByRealm[r.Index]; w == nil || w.name != r.Name {
+		m.countsByRealm[r.Index] = &recentRealmCounts{name: r.Name}
 	}
-	return m.realms[r.Index]
+	return m.countsByRealm[r.Index]
 }
 
 // randomBelow returns a pseudo-random number below n.

@@ -38,7 +38,7 @@ type procedure struct {
 	// calls have already ended.
 	inFlight    int
 	counts      recentPeriods[callCounts]
-	realm       *recentRealmCounts
+	realmCounts *recentRealmCounts
 	isEstimated inexactFlag
 	errorURIs   [MaxErrorURIs][]byte // the error URI for each index of callCounts.countsByErrorURI
 	lastFailure latestFailure
@@ -53,7 +53,7 @@ func (m *Meter) flushPendingCalls(p *procedure) {
 	}
 	p.inFlight += int(p.unflushedCalls)
 	p.counts[0].calls += p.unflushedCalls
-	p.realm.counts[0].calls += p.unflushedCalls
+	p.realmCounts.counts[0].calls += p.unflushedCalls
 	if s := m.seriesOf(p.callHandle); s != nil {
 		s.Calls += p.unflushedCalls
 	}
@@ -126,7 +126,7 @@ func (m *Meter) FindProcedure(r Realm, uri []byte) ProcedureRef {
 			p.isEstimated.markInexact(&m.clock)
 		}
 	}
-	p.realm = m.countsOfRealm(r)
+	p.realmCounts = m.countsOfRealm(r)
 	return ProcedureRef{e, e.Handle()}
 }
 
@@ -285,7 +285,7 @@ type CallOutcomes struct {
 func (m *Meter) RecentCallOutcomes() (all []CallOutcomes) {
 	m.flushAllPendingCounts()
 	var sum CallOutcomes
-	for _, r := range m.realms {
+	for _, r := range m.countsByRealm {
 		if r != nil {
 			c := r.total()
 			sum.Calls += c.calls

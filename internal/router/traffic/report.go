@@ -166,7 +166,7 @@ func (m *Meter) Report(q *Query, now int64) Report {
 		Seconds: seconds, MoreProcedures: m.proceduresEvictedRecently.affectsRecentPeriods(&m.clock), MoreTopics: m.topicsEvictedRecently.affectsRecentPeriods(&m.clock),
 		Totals: Totals{Denials: rate(m.denialCounts[0] + m.denialCounts[1] + m.denialCounts[2]), Dropped: rate(m.droppedEventCounts[0] + m.droppedEventCounts[1] + m.droppedEventCounts[2])},
 	}
-	for _, realm := range m.realms {
+	for _, realm := range m.countsByRealm {
 		if realm == nil {
 			continue
 		}

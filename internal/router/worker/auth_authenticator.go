@@ -25,7 +25,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		timeout = DefaultCalloutTimeout
 	}
 	timeout = min(timeout, w.limits.HelloTimeout/2)
-	serializer := w.slots.receivers[slot].serializer
+	serializer := w.sessions.receivers[slot].serializer
 	argsOf := authenticatorArgs
 	if x.realm.LikeCrossbar {
 		argsOf = crossbarAuthenticatorArgs

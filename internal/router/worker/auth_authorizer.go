@@ -26,8 +26,8 @@ const maxCachedDecisions = 4096
 // maxCachedOptionsBytes is the size of the largest options, in MessagePack, for which a decision is cached.
 const maxCachedOptionsBytes = 256
 
-// decisionKey identifies a cached decision. It holds all arguments of the authorizer, except for the session id.
-type decisionKey struct {
+// authorizerCacheKey identifies a cached decision. It holds all arguments of the authorizer, except for the session id.
+type authorizerCacheKey struct {
 	realm        *route.Realm
 	role, authID string
 	claims       auth.Claims
@@ -36,10 +36,10 @@ type decisionKey struct {
 	uri          string
 }
 
-// crossbarDecisionKey adds the arguments that an authorizer gets in a realm that imitates Crossbar, except for the option
+// crossbarAuthorizerCacheKey adds the arguments that an authorizer gets in a realm that imitates Crossbar, except for the option
 // timeout. It is a separate type, so that other realms do not hash these fields.
-type crossbarDecisionKey struct {
-	decisionKey
+type crossbarAuthorizerCacheKey struct {
+	authorizerCacheKey
 	authMethod auth.MethodCode
 	authSource route.AuthSource
 	origin     auth.Origin // holds the authenticator's extra; zero if no authenticator has admitted the session
@@ -78,16 +78,16 @@ func (w *Worker) authorizerDecision(slot uint32, a auth.Action, match wamp.Match
 			return d
 		}
 	}
-	s := &w.slots.sessions[slot]
-	r := &w.slots.receivers[slot]
-	key := crossbarDecisionKey{decisionKey: decisionKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), a, match, wamp.UnsafeString(m.URI)}}
+	s := &w.sessions.sessions[slot]
+	r := &w.sessions.receivers[slot]
+	key := crossbarAuthorizerCacheKey{authorizerCacheKey: authorizerCacheKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), a, match, wamp.UnsafeString(m.URI)}}
 	if s.realm.LikeCrossbar {
 		key.authMethod, key.authSource = r.authMethod, s.authSource
 		if s.authSource == route.AuthDynamic {
 			key.origin = w.originOf(slot)
 		}
-		w.scratch.options = w.transcoding.transcoder.AppendStandardOptions(w.scratch.options[:0], r.serializer, m, match, false)
-		key.options = wamp.UnsafeString(w.scratch.options)
+		w.scratch.authzKeyOptions = w.transcoding.transcoder.AppendStandardOptions(w.scratch.authzKeyOptions[:0], r.serializer, m, match, false)
+		key.options = wamp.UnsafeString(w.scratch.authzKeyOptions)
 	}
 	if g := w.authzCache.decision(&key); g != nil && w.now < g.expiresAt {
 		return &g.authorizerResult
@@ -128,13 +128,13 @@ func crossbarSessionDetails(method auth.MethodCode, source route.AuthSource, ori
 }
 
 // awaitAuthorizer calls the authorizer, and suspends the current message and all later ones until it responds.
-func (w *Worker) awaitAuthorizer(slot uint32, key crossbarDecisionKey, options any) {
-	authorizer := w.slots.sessions[slot].role.Authorizer
+func (w *Worker) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, options any) {
+	authorizer := w.sessions.sessions[slot].role.Authorizer
 	var x *suspendedSession
 	x = w.callAuthorizer(slot, key.claims, permission{key.action, key.match, key.uri}, options, func(d authorizerResult, cache bool) {
 		if w.endSuspension(slot, x) {
 			// If a reload has replaced the authorizer, the new one has to decide.
-			if w.slots.sessions[slot].role.Authorizer != authorizer {
+			if w.sessions.sessions[slot].role.Authorizer != authorizer {
 				x.authorizerDecisions = nil
 			} else {
 				if cache {
@@ -152,7 +152,7 @@ func (w *Worker) awaitAuthorizer(slot uint32, key crossbarDecisionKey, options a
 
 // callAuthorizer starts a callout to the authorizer of a session's role, and passes the decision to the callback.
 func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, options any, callback func(d authorizerResult, cacheable bool)) *suspendedSession {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	authorizer := s.role.Authorizer
 	realm := s.realm
 	if authorizer.Realm != "" {
@@ -167,7 +167,7 @@ func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, o
 		details = append(details, codec.DictEntry{Key: "claims", Value: codec.EncodedValue(encoded)})
 	}
 	if s.realm.LikeCrossbar {
-		details = append(details, crossbarSessionDetails(w.slots.receivers[slot].authMethod, s.authSource, w.originOf(slot))...)
+		details = append(details, crossbarSessionDetails(w.sessions.receivers[slot].authMethod, s.authSource, w.originOf(slot))...)
 	}
 	args := []any{details, p.uri, auth.ActionNames[p.action], options}
 	return w.startCallout(slot, realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args, func(r *calloutResult) {
@@ -181,7 +181,7 @@ func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, o
 }
 
 // cacheDecision caches a decision for the lifetime that the authorizer's settings specify, unless its key is too large.
-func (w *Worker) cacheDecision(key crossbarDecisionKey, authorizer *route.Authorizer, d authorizerResult) {
+func (w *Worker) cacheDecision(key crossbarAuthorizerCacheKey, authorizer *route.Authorizer, d authorizerResult) {
 	if len(key.uri) > maxCachedURIBytes || len(key.options) > maxCachedOptionsBytes {
 		return
 	}
@@ -194,22 +194,22 @@ func (w *Worker) cacheDecision(key crossbarDecisionKey, authorizer *route.Author
 	if key.realm.LikeCrossbar {
 		c.crossbarDecisions[key] = cached
 	} else {
-		c.authorizerDecisions[key.decisionKey] = cached
+		c.authorizerDecisions[key.authorizerCacheKey] = cached
 	}
 }
 
 // decision returns the cached decision, which may have expired, or nil.
-func (c *authzCache) decision(key *crossbarDecisionKey) *cachedDecision {
+func (c *authzCache) decision(key *crossbarAuthorizerCacheKey) *cachedDecision {
 	if key.realm.LikeCrossbar {
 		return c.crossbarDecisions[*key]
 	}
-	return c.authorizerDecisions[key.decisionKey]
+	return c.authorizerDecisions[key.authorizerCacheKey]
 }
 
 // redispatchAfterAuthorizer dispatches the message that waited for the authorizer again, and then the messages that were queued
 // behind it.
 func (w *Worker) redispatchAfterAuthorizer(slot uint32, x *suspendedSession) {
-	if m := &w.currentInput.message; w.currentInput.parser.Parse(w.slots.receivers[slot].serializer, x.pendingMessage, m) == nil {
+	if m := &w.currentInput.message; w.currentInput.parser.Parse(w.sessions.receivers[slot].serializer, x.pendingMessage, m) == nil {
 		w.currentInput.encodedMessage, w.currentInput.authzDecisions, w.currentInput.isRedispatch, w.currentInput.receivedAt = x.pendingMessage, x.authorizerDecisions, true, x.receivedAt
 		w.dispatchMessage(slot, m)
 		w.currentInput.encodedMessage, w.currentInput.authzDecisions, w.currentInput.isRedispatch = nil, nil, false

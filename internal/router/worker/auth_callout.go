@@ -90,10 +90,10 @@ func (q *calloutState) chargeBytes(x *suspendedSession, bytes int) { q.pools.cha
 // returned suspension.
 func (w *Worker) startCallout(slot uint32, realm *route.Realm, procedure string, timeout time.Duration, args []any, callback func(*calloutResult)) *suspendedSession {
 	q := &w.callouts
-	x := &suspendedSession{conn: w.slots.receivers[slot].conn, isLogin: w.slots.sessions[slot].state == stateOpening, receivedAt: w.currentInput.receivedAt, reloadGeneration: w.reloadRecheck.reloadGeneration}
-	x.chargedTo = w.slots.sessions[slot].poolOwner()
+	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: w.sessions.sessions[slot].state == stateOpening, receivedAt: w.currentInput.receivedAt, reloadGeneration: w.reloadRecheck.reloadGeneration}
+	x.chargedTo = w.sessions.sessions[slot].poolOwner()
 	q.addSuspension(slot, x)
-	w.slots.sessions[slot].isSuspended = true
+	w.sessions.sessions[slot].isSuspended = true
 	w.pauseSession(slot)
 	w.stats.Inquiries++
 	if realm == nil || !realm.Opened() || !realm.Served() {
@@ -114,7 +114,7 @@ func (w *Worker) startCallout(slot uint32, realm *route.Realm, procedure string,
 	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
 	f.Kind, f.Call, f.Worker = wire.Invoke, c.ID, uint8(w.config.Index)
 	f.Realm, f.URI = wamp.UnsafeBytes(realm.Name), wamp.UnsafeBytes(procedure)
-	f.From.Session = w.slots.sessions[c.Caller].id
+	f.From.Session = w.sessions.sessions[c.Caller].id
 	f.Serializer = wamp.MsgPack
 	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, args, nil)
 	w.routeCall(c, f, nil, wire.RefusedCalleeGone)
@@ -126,9 +126,9 @@ func (w *Worker) startCallout(slot uint32, realm *route.Realm, procedure string,
 func (w *Worker) internalSession(realm *route.Realm) uint32 {
 	slot, ok := w.callouts.internalSessionSlots[realm]
 	if !ok {
-		slot = w.slots.allocateSlot()
-		w.slots.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
-		w.slots.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessageBytes: route.MaxQueryBytes}
+		slot = w.sessions.allocateSlot()
+		w.sessions.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
+		w.sessions.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessageBytes: route.MaxQueryBytes}
 		w.callouts.internalSessionSlots[realm] = slot
 	}
 	return slot
@@ -136,7 +136,7 @@ func (w *Worker) internalSession(realm *route.Realm) uint32 {
 
 // isCallout reports whether the router itself made the call.
 func (w *Worker) isCallout(c *dealer.Call) bool {
-	return w.slots.sessions[c.Caller].state == stateInternal
+	return w.sessions.sessions[c.Caller].state == stateInternal
 }
 
 // failCallout ends a callout that gets no response. Its call record may already be closed.
@@ -205,7 +205,7 @@ func (w *Worker) endSuspension(slot uint32, x *suspendedSession) bool {
 		return false
 	}
 	q.endSuspension(slot, x)
-	w.slots.sessions[slot].isSuspended = false
+	w.sessions.sessions[slot].isSuspended = false
 	w.unpauseSession(slot, 1)
 	return true
 }
@@ -219,7 +219,7 @@ func (w *Worker) processBacklog(slot uint32, x *suspendedSession) {
 			}
 			return
 		}
-		if w.slots.receivers[slot].conn != x.conn {
+		if w.sessions.receivers[slot].conn != x.conn {
 			return
 		}
 		w.onMessage(slot, b)
@@ -255,7 +255,7 @@ func (w *Worker) cancelSuspension(slot uint32) {
 		return
 	}
 	q.endSuspension(slot, x)
-	w.slots.sessions[slot].isSuspended = false
+	w.sessions.sessions[slot].isSuspended = false
 	w.unpauseSession(slot, 1)
 	if c := w.outgoingCalls.FindByID(x.calloutCallID); c != nil && q.callbacksByCallID[x.calloutCallID] != nil {
 		delete(q.callbacksByCallID, x.calloutCallID)

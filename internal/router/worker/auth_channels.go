@@ -12,8 +12,8 @@ const (
 
 const headersDroppedText = "too many logins with large HTTP headers are in progress on this node; try again later, or send fewer cookies"
 
-// channelTable holds the details of a worker's connections.
-type channelTable struct {
+// connectionDetailsTable holds the details of a worker's connections.
+type connectionDetailsTable struct {
 	pendingLoginsBySlot map[uint32]*auth.Channel // the details of each connection whose login has not ended, by slot
 	largeHeaderBytes    int                      // the size of the headers in pendingLoginsBySlot that exceed maxSmallHeaderBytes
 	// listenerNamesBySlot holds the name of each connection's listener, by slot. It outlasts the login, because a reload checks
@@ -22,7 +22,7 @@ type channelTable struct {
 }
 
 // add records the details of a new connection. c is nil if they are unknown.
-func (all *channelTable) add(slot uint32, c *auth.Channel) {
+func (all *connectionDetailsTable) add(slot uint32, c *auth.Channel) {
 	if c == nil {
 		all.setListener(slot, "")
 		return
@@ -43,7 +43,7 @@ func chargedHeaderBytes(c *auth.Channel) int {
 }
 
 // get returns the details of a connection whose login has not ended, or the zero value.
-func (all *channelTable) get(slot uint32) auth.Channel {
+func (all *connectionDetailsTable) get(slot uint32) auth.Channel {
 	if c := all.pendingLoginsBySlot[slot]; c != nil {
 		return *c
 	}
@@ -51,7 +51,7 @@ func (all *channelTable) get(slot uint32) auth.Channel {
 }
 
 // dropHeaders frees the HTTP headers of a connection.
-func (all *channelTable) dropHeaders(slot uint32) {
+func (all *connectionDetailsTable) dropHeaders(slot uint32) {
 	if c := all.pendingLoginsBySlot[slot]; c != nil {
 		all.largeHeaderBytes -= chargedHeaderBytes(c)
 		c.Headers = ""
@@ -59,12 +59,12 @@ func (all *channelTable) dropHeaders(slot uint32) {
 }
 
 // endLogin frees all details of a connection but its listener.
-func (all *channelTable) endLogin(slot uint32) {
+func (all *connectionDetailsTable) endLogin(slot uint32) {
 	all.dropHeaders(slot)
 	delete(all.pendingLoginsBySlot, slot)
 }
 
-func (all *channelTable) setListener(slot uint32, name string) {
+func (all *connectionDetailsTable) setListener(slot uint32, name string) {
 	if name == all.listenerOf(slot) {
 		return
 	}
@@ -75,7 +75,7 @@ func (all *channelTable) setListener(slot uint32, name string) {
 }
 
 // listenerOf returns the name of the listener that accepted a connection, or "" if it has none.
-func (all *channelTable) listenerOf(slot uint32) string {
+func (all *connectionDetailsTable) listenerOf(slot uint32) string {
 	if int(slot) < len(all.listenerNamesBySlot) {
 		return all.listenerNamesBySlot[slot]
 	}

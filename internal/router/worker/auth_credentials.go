@@ -44,7 +44,7 @@ func (w *Worker) setCredential(slot uint32, p *auth.Principal) {
 	if p.ValidFor > 0 {
 		c.expiresAt = w.now + int64(p.ValidFor)
 		w.timers.removeObsolete(w.isTimerObsolete)
-		w.timers.add(timer{dueAt: c.expiresAt, kind: tokenExpiryTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		w.timers.add(timer{dueAt: c.expiresAt, kind: tokenExpiryTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 	}
 }
 
@@ -73,6 +73,6 @@ const tokenExpiredText = "the token has expired: join again with a new one"
 // onTokenExpiry ends a session unless it has renewed its token.
 func (w *Worker) onTokenExpiry(t timer) {
 	if !w.isTimerObsolete(t) {
-		w.onKill(&Input{Session: w.slots.sessions[t.slot].id, Err: wamp.CloseKilled, Text: tokenExpiredText})
+		w.onKill(&Input{Session: w.sessions.sessions[t.slot].id, Err: wamp.CloseKilled, Text: tokenExpiredText})
 	}
 }

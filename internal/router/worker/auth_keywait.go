@@ -24,15 +24,15 @@ type issuerKeyWait struct {
 }
 
 func (w *Worker) awaitIssuerKey(slot uint32, login pendingLogin, k *auth.KeyWait) {
-	x := &suspendedSession{conn: w.slots.receivers[slot].conn, isLogin: true, reloadGeneration: w.reloadRecheck.reloadGeneration}
-	x.chargedTo = w.slots.sessions[slot].poolOwner()
+	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: true, reloadGeneration: w.reloadRecheck.reloadGeneration}
+	x.chargedTo = w.sessions.sessions[slot].poolOwner()
 	if !w.admitCallout(x, k.Bytes) {
 		w.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
 		return
 	}
 	w.callouts.addSuspension(slot, x)
 	w.callouts.chargeBytes(x, k.Bytes)
-	w.slots.sessions[slot].isSuspended = true
+	w.sessions.sessions[slot].isSuspended = true
 	w.pauseSession(slot)
 	w.logins.keyWaits[slot] = &issuerKeyWait{k, login, x, w.now + int64(min(maxIssuerKeyWait, w.limits.HelloTimeout/2))}
 	w.timers.add(timer{dueAt: w.now + issuerKeyPollInterval, kind: issuerKeyPollTimer, slot: slot, key: uint64(x.conn)})

@@ -27,7 +27,7 @@ type pendingLogin struct {
 // login ends.
 type loginState struct {
 	awaitingAuthenticate  map[uint32]pendingLogin // the logins that wait for a response to CHALLENGE, by slot
-	channels              channelTable
+	channels              connectionDetailsTable
 	keyWaits              map[uint32]*issuerKeyWait // the logins that wait for an issuer's keys, by slot
 	badResponseLogLimiter logLimiter                // limits the log messages about unusable responses of authenticators
 	renewalLogLimiter     logLimiter                // limits the log messages about refused token renewals
@@ -61,7 +61,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 		Realm: realm.Name, AuthID: string(h.AuthID), AuthRole: string(h.AuthRole),
 		Session: w.newSessionID(), Millis: w.config.Epoch + w.now/1e6, Channel: w.logins.channels.get(slot),
 	}
-	s := &w.slots.sessions[slot] // the realm and authid are set now, so that a failed login can be logged
+	s := &w.sessions.sessions[slot] // the realm and authid are set now, so that a failed login can be logged
 	s.realm, s.authID = realm, a.AuthID
 	for _, m := range h.AuthMethods {
 		a.Methods = append(a.Methods, string(m))
@@ -74,7 +74,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	r := realm.CurrentAuth().On(a.Listener)
 	if r.AsksAnybody() {
 		var reason string
-		a.Given, reason = w.encodeExtraForAuthenticator(w.slots.receivers[slot].serializer, h.AuthExtra)
+		a.Given, reason = w.encodeExtraForAuthenticator(w.sessions.receivers[slot].serializer, h.AuthExtra)
 		if reason != "" {
 			w.abortSession(slot, wamp.ErrAuthenticationFailed, reason)
 			return
@@ -82,7 +82,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	}
 	x.sessionID, x.login = a.Session, a.Login()
 	if realm.LikeCrossbar {
-		s := w.slots.receivers[slot].serializer
+		s := w.sessions.receivers[slot].serializer
 		x.extraDetails = encodeCrossbarDetails(&a.Channel, s, w.encodePublicAuthExtra(s, h.AuthExtra))
 	}
 	o := r.Begin(&a, w.config.Rand)
@@ -105,9 +105,9 @@ func (w *Worker) onAuthenticate(slot uint32, x pendingLogin, m *codec.Message) {
 func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	if o.Assignment != nil {
 		o = x.enterAssignedRealm(o.Assignment, w.config.Realms, w.logins.channels.listenerOf(slot))
-		w.slots.sessions[slot].realm = x.realm
+		w.sessions.sessions[slot].realm = x.realm
 		if x.realm.Strict {
-			w.slots.receivers[slot].drainWithoutGoodbye = x.strictDrainWithoutGoodbye
+			w.sessions.receivers[slot].drainWithoutGoodbye = x.strictDrainWithoutGoodbye
 		}
 	}
 	needsNoProof := o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous
@@ -126,7 +126,7 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 		x.Exchange = o.Exchange
 		w.logins.awaitingAuthenticate[slot] = x
 		at := len(w.arena)
-		w.arena = codec.AppendChallenge(w.arena, w.slots.receivers[slot].serializer, x.Method, x.challengeFields())
+		w.arena = codec.AppendChallenge(w.arena, w.sessions.receivers[slot].serializer, x.Method, x.challengeFields())
 		w.send(slot, at, true)
 	default:
 		w.stats.Denied++
@@ -157,7 +157,7 @@ func (x *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route
 // parseAuthExtra parses an authextra dict. If it is malformed, it aborts the session and returns false.
 func (w *Worker) parseAuthExtra(slot uint32, t wamp.MessageType, dict []byte) (auth.Extra, bool) {
 	var x codec.AuthExtra
-	if err := w.currentInput.parser.ParseAuthExtra(w.slots.receivers[slot].serializer, t, dict, &x); err != nil {
+	if err := w.currentInput.parser.ParseAuthExtra(w.sessions.receivers[slot].serializer, t, dict, &x); err != nil {
 		w.abortForViolation(slot, err.Error())
 		return auth.Extra{}, false
 	}

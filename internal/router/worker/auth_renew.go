@@ -45,10 +45,10 @@ type tokenRenewal struct {
 // onRenewToken handles kleeblatt.session.renew(token).
 func (w *Worker) onRenewToken(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
-	args, _ := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
+	args, _ := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
 	token, ok := stringArgumentAt(args, 0)
 	switch {
-	case w.slots.sessions[slot].authSource != route.AuthToken:
+	case w.sessions.sessions[slot].authSource != route.AuthToken:
 		w.failRenewal(c, wamp.ErrNotAuthorized, "this session did not log in with a JSON Web Token")
 	case !ok:
 		w.failRenewal(c, wamp.ErrInvalidArgument, "argument 1 must be the new token, as a string")
@@ -82,7 +82,7 @@ func (w *Worker) tryConsumeRenewalQuota(slot uint32) bool {
 // tryRenewal calls the authorizer and runs again afterwards, because meanwhile the token may have become invalid or the
 // session may have gained further grants.
 func (w *Worker) tryRenewal(r *tokenRenewal) {
-	s, c := &w.slots.sessions[r.slot], w.outgoingCalls.FindByID(r.callID)
+	s, c := &w.sessions.sessions[r.slot], w.outgoingCalls.FindByID(r.callID)
 	if c == nil {
 		return
 	}
@@ -125,7 +125,7 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 
 // undecidedPermissions returns the session's grants about which the authorizer has yet to decide for the new claims.
 func (w *Worker) undecidedPermissions(r *tokenRenewal, claims auth.Claims) []permission {
-	s := &w.slots.sessions[r.slot]
+	s := &w.sessions.sessions[r.slot]
 	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: claims}}
 	seen := map[permission]bool{}
 	return slices.DeleteFunc(w.permissionsOf(r.slot), func(p permission) bool {
@@ -168,7 +168,7 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 		case c == nil:
 		case d.hasFailed:
 			w.failRenewal(c, wamp.ErrAuthorizationFailed, d.failureText())
-		case len(r.awaitingDecision) > 0 && w.slots.sessions[r.slot].role.Authorizer == r.authorizer:
+		case len(r.awaitingDecision) > 0 && w.sessions.sessions[r.slot].role.Authorizer == r.authorizer:
 			w.reauthorizeGrants(r, claims)
 		default:
 			w.tryRenewal(r)

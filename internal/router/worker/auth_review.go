@@ -69,7 +69,7 @@ func (w *Worker) continueReloadRecheck() {
 				r.pendingGrantRechecks[0] = grantRecheck{}
 				r.pendingGrantRechecks = r.pendingGrantRechecks[1:]
 			}
-		case r.nextSessionSlot < len(w.slots.sessions):
+		case r.nextSessionSlot < len(w.sessions.sessions):
 			w.applyReload(uint32(r.nextSessionSlot))
 			r.nextSessionSlot++
 		default:
@@ -83,7 +83,7 @@ func (w *Worker) continueReloadRecheck() {
 
 // applyReload applies the last reload to a session, unless that has been done. It may end the session.
 func (w *Worker) applyReload(slot uint32) {
-	s, generation := &w.slots.sessions[slot], w.reloadRecheck.reloadGeneration
+	s, generation := &w.sessions.sessions[slot], w.reloadRecheck.reloadGeneration
 	switch s.state {
 	case stateInternal:
 		s.role = w.quotaOf(s.realm, s.realm.DefaultRole())
@@ -101,7 +101,7 @@ func (w *Worker) applyReload(slot uint32) {
 }
 
 func (w *Worker) applyReloadToOpenSession(slot uint32) {
-	s, p := &w.slots.sessions[slot], w.config.Realms.Policy()
+	s, p := &w.sessions.sessions[slot], w.config.Realms.Policy()
 	previousRole := s.role
 	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
 	previousRole.MoveSession(s.role.Role)
@@ -141,7 +141,7 @@ func revocationReason(p *route.Policy, s *session, listener string, origin auth.
 }
 
 func (w *Worker) registrationsOf(slot uint32) (ids []uint64) {
-	for at := w.slots.sessions[slot].firstRegistrationIndex; at != 0; at = w.registrations.byIndex[at].next {
+	for at := w.sessions.sessions[slot].firstRegistrationIndex; at != 0; at = w.registrations.byIndex[at].nextIndexInSession {
 		ids = append(ids, w.registrations.byIndex[at].id)
 	}
 	return ids
@@ -154,10 +154,10 @@ func (w *Worker) subscriptionsOf(slot uint32) (ids []uint64) {
 		ids = append(ids, id)
 		return true
 	})
-	for _, m := range w.slots.presenceRooms.sortedMemberships(slot) {
+	for _, m := range w.sessions.presenceRooms.sortedMemberships(slot) {
 		ids = append(ids, m.room.subscriptionID)
 	}
-	if w.slots.sessions[slot].wantsLargeMessageNotice {
+	if w.sessions.sessions[slot].wantsLargeMessageNotice {
 		ids = append(ids, largeNoticeSubscriptionID)
 	}
 	if w.resumableSessionOf(slot) != nil { // the position subscription comes last, because ending it releases the events held back for the other subscriptions
@@ -189,7 +189,7 @@ func (w *Worker) recheckNextGrant(a *grantRecheck) bool {
 // true in two cases: an authorizer allowed the action under the same claims, or an authorizer has confirmed it during
 // the token renewal.
 func (w *Worker) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
-	s := &w.slots.sessions[q.slot]
+	s := &w.sessions.sessions[q.slot]
 	role, sameClaims := s.role.Role, q.claims == w.claimsOf(q.slot)
 	if !role.Restricted() || sameClaims && (role == q.role || w.config.Realms.Policy().KeepsGrants()) {
 		return true
@@ -209,7 +209,7 @@ func (w *Worker) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wam
 }
 
 func (w *Worker) recheckRegistration(q *waitingRequest, id uint64) {
-	s, x := &w.slots.sessions[q.slot], w.registrations.get(q.slot, id)
+	s, x := &w.sessions.sessions[q.slot], w.registrations.get(q.slot, id)
 	if x == nil || w.registrationRevocationReason(q, x.match, x.uri) == "" {
 		return
 	}
@@ -230,13 +230,13 @@ func (w *Worker) recheckSubscription(q *waitingRequest, id uint64) {
 		t.topic = wamp.TopicPosition
 	case id == largeNoticeSubscriptionID:
 		t.topic = wamp.TopicLarge
-	case !w.subscribers.Has(id, broker.Slot(q.slot)) && !w.slots.presenceRooms.hasMembership(q.slot, id):
+	case !w.subscribers.Has(id, broker.Slot(q.slot)) && !w.sessions.presenceRooms.hasMembership(q.slot, id):
 		return
 	}
 	if w.isGrantStillAllowed(q, auth.Subscribe, t.match, t.topic) {
 		return
 	}
-	if w.slots.sessions[q.slot].wampRoles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
+	if w.sessions.sessions[q.slot].wampRoles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
 		w.endRevokedSession(q.slot, "this session may no longer subscribe to "+wamp.Quoted(t.topic)+
 			", and its client does not support subscription_revocation")
 		return
@@ -299,7 +299,7 @@ func testamentTopic(element string) string {
 
 // endRevokedSession ends a session that the configuration or its new token no longer allows.
 func (w *Worker) endRevokedSession(slot uint32, reason string) {
-	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation * (1 + w.subscribers.Held(broker.Slot(slot)) + int(w.slots.sessions[slot].registrationCount))
+	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation * (1 + w.subscribers.Held(broker.Slot(slot)) + int(w.sessions.sessions[slot].registrationCount))
 	w.setEndReason(End{Cause: EndReloaded, Text: reason})
 	w.sendGoodbyeWithText(slot, wamp.CloseKilled, reason, stateAwaitingGoodbye)
 	w.awaitGoodbye(slot)

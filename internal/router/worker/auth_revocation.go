@@ -70,9 +70,9 @@ func (s *RevocationSweep) revokesToken(realm *route.Realm, kind revocation.Kind,
 // continueRevocationSweep checks the next sessions against the sweep's revocations and ends the affected ones, until the budget of this
 // step is spent.
 func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
-	for budget := sessionsPerSweepStep; budget > 0 && x.nextSessionSlot < len(w.slots.sessions); x.nextSessionSlot++ {
+	for budget := sessionsPerSweepStep; budget > 0 && x.nextSessionSlot < len(w.sessions.sessions); x.nextSessionSlot++ {
 		budget--
-		slot, s := uint32(x.nextSessionSlot), &w.slots.sessions[x.nextSessionSlot]
+		slot, s := uint32(x.nextSessionSlot), &w.sessions.sessions[x.nextSessionSlot]
 		if s.state != stateOpen {
 			continue
 		}
@@ -86,7 +86,7 @@ func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 			w.awaitGoodbye(slot)
 		}
 	}
-	x.isDone = x.nextSessionSlot >= len(w.slots.sessions)
+	x.isDone = x.nextSessionSlot >= len(w.sessions.sessions)
 }
 
 // refuseRevokedLogin aborts a login whose token is revoked, and reports whether it did.
@@ -95,7 +95,7 @@ func (w *Worker) refuseRevokedLogin(slot uint32, realm *route.Realm, p *auth.Pri
 		return false
 	}
 	w.stats.Denied++
-	w.slots.sessions[slot].authID = p.AuthID // for the log
+	w.sessions.sessions[slot].authID = p.AuthID // for the log
 	w.abortSession(slot, wamp.ErrRevoked, tokenRevokedText)
 	return true
 }

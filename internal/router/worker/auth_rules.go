@@ -22,15 +22,15 @@ const (
 // authzCache holds everything that the worker has derived from the roles. Any entry may be dropped at any time, and a
 // reload must drop all of them.
 type authzCache struct {
-	ruleVerdicts        verdictCache                            // the cached verdicts of the roles' rules
-	authorizerDecisions map[decisionKey]*cachedDecision         // the cached decisions of authorizers
-	crossbarDecisions   map[crossbarDecisionKey]*cachedDecision // the same for realms that imitate Crossbar
+	ruleVerdicts        verdictCache                                   // the cached verdicts of the roles' rules
+	authorizerDecisions map[authorizerCacheKey]*cachedDecision         // the cached decisions of authorizers
+	crossbarDecisions   map[crossbarAuthorizerCacheKey]*cachedDecision // the same for realms that imitate Crossbar
 	quotasByRole        map[*route.Role]*roleQuota
 }
 
 func (c *authzCache) init() {
-	c.ruleVerdicts, c.authorizerDecisions, c.quotasByRole = verdictCache{}, map[decisionKey]*cachedDecision{}, map[*route.Role]*roleQuota{}
-	c.crossbarDecisions = map[crossbarDecisionKey]*cachedDecision{}
+	c.ruleVerdicts, c.authorizerDecisions, c.quotasByRole = verdictCache{}, map[authorizerCacheKey]*cachedDecision{}, map[*route.Role]*roleQuota{}
+	c.crossbarDecisions = map[crossbarAuthorizerCacheKey]*cachedDecision{}
 }
 
 func (c *authzCache) reset() {
@@ -71,7 +71,7 @@ func (v verdictCache) get(k verdictKey) auth.Verdict {
 // verdictOf evaluates the rules of a session's role for an action. A verdict that depends on the session's identity or
 // claims is not cached. It therefore cannot be applied to another session, and per-user topics do not fill the cache.
 func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	rules := s.role.Rules
 	if rules == nil {
 		return auth.Verdict{Silent: true}
@@ -87,7 +87,7 @@ func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri str
 
 // subjectOf returns the session's authid, realm and claims, which fill the placeholders in the URI templates of rules.
 func (w *Worker) subjectOf(slot uint32) auth.Subject {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
 	if int(slot) < len(w.reloadRecheck.credentials) {
 		subject.Values = &w.reloadRecheck.credentials[slot].claimValues
@@ -103,7 +103,7 @@ const authorizerFailedText = "the authorizer of this role did not respond; try a
 // response. A role with neither rules nor an authorizer may do everything. If the authorizer has to be called, ok is
 // false, and m is dispatched again after its response.
 func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (disclose, ok bool) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if !s.role.Restricted() {
 		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
@@ -148,7 +148,7 @@ var permissionTextPrefix = [auth.NumActions]string{
 
 // denialText returns the cause and the remedy of a denial. The text is valid until the end of the step.
 func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri string) string {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	rules, reason := s.role.Rules, ""
 	switch {
 	case auth.NeedsExactRule(a, uri) && (rules == nil || !rules.AllowsExactly(a, uri)):

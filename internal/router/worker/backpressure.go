@@ -100,7 +100,7 @@ func (w *Worker) slowReaderPauseNanos() int64 { return 10 * int64(w.limits.Pause
 
 // hasReadOutputRecently reports whether a client has read some of its queued output within the last slowReaderPauseNanos.
 func (w *Worker) hasReadOutputRecently(slot uint32) bool {
-	at := w.slots.sessions[slot].outputLastReadAt
+	at := w.sessions.sessions[slot].outputLastReadAt
 	return at != 0 && w.now-at < w.slowReaderPauseNanos()
 }
 
@@ -109,7 +109,7 @@ func (w *Worker) hasReadOutputRecently(slot uint32) bool {
 func (w *Worker) applyBackpressure(receiver uint32, f *wire.Frame, slot uint32, node route.NodeSlot) {
 	// No sender is paused if the receiver is already marked as slow, if the receiver is the sender itself, or if the
 	// router published the event.
-	if w.slots.receivers[receiver].flags&(outboxCongestedFlag|slowReceiverFlag) != outboxCongestedFlag || receiver == slot || f.From.Session == 0 {
+	if w.sessions.receivers[receiver].flags&(outboxCongestedFlag|slowReceiverFlag) != outboxCongestedFlag || receiver == slot || f.From.Session == 0 {
 		return
 	}
 	w.pauseSender(receiver, pausedSender{session: f.From.Session, node: node, isLocal: slot != noSlot}, slot)
@@ -130,7 +130,7 @@ func (w *Worker) hasOtherSubscribers(receiver uint32, f *wire.Frame) bool {
 		return false
 	}
 	var buffer [2]*broker.Entry
-	entries := w.slots.sessions[receiver].realm.Cell.Load().Broker.Match(f.URI, buffer[:0])
+	entries := w.sessions.sessions[receiver].realm.Cell.Load().Broker.Match(f.URI, buffer[:0])
 	return len(entries) != 1 || entries[0].Workers != w.selfWorkerSet || !entries[0].Nodes.Empty() || w.subscribers.Count(entries[0].ID) > 1
 }
 
@@ -147,7 +147,7 @@ func (w *Worker) onReadStateUnknown(slot uint32) {
 // pauseSender pauses a sender if the receiver is congested and not slow. slot is the sender's slot, or noSlot if the
 // sender is not on this worker.
 func (w *Worker) pauseSender(receiver uint32, from pausedSender, slot uint32) {
-	if w.slots.receivers[receiver].flags&(outboxCongestedFlag|slowReceiverFlag) != outboxCongestedFlag {
+	if w.sessions.receivers[receiver].flags&(outboxCongestedFlag|slowReceiverFlag) != outboxCongestedFlag {
 		return
 	}
 	e, joined := w.pauses.addPausedSender(receiverKey(receiver), from)
@@ -156,19 +156,19 @@ func (w *Worker) pauseSender(receiver uint32, from pausedSender, slot uint32) {
 	}
 	if e.resumeAt == 0 {
 		e.resumeAt = w.now + int64(w.limits.PauseMax)
-		if w.slots.receivers[receiver].flags&nearlyFullFlag != 0 {
+		if w.sessions.receivers[receiver].flags&nearlyFullFlag != 0 {
 			e.resumeAt = w.now + w.extendedPauseNanos()
 		}
 		if w.hasReadOutputRecently(receiver) {
-			e.resumeAt = max(e.resumeAt, w.slots.sessions[receiver].outputLastReadAt+w.slowReaderPauseNanos())
+			e.resumeAt = max(e.resumeAt, w.sessions.sessions[receiver].outputLastReadAt+w.slowReaderPauseNanos())
 		}
-		w.timers.add(timer{dueAt: e.resumeAt, kind: congestionPauseTimer, slot: receiver, key: uint64(w.slots.receivers[receiver].conn)})
+		w.timers.add(timer{dueAt: e.resumeAt, kind: congestionPauseTimer, slot: receiver, key: uint64(w.sessions.receivers[receiver].conn)})
 	}
 	if slot != noSlot {
 		w.pauseSession(slot)
 	} else {
 		w.sendBackpressureFrame(&e.pausedSenders[len(e.pausedSenders)-1], pressureOn)
-		if w.hasReadOutputRecently(receiver) || w.slots.receivers[receiver].flags&nearlyFullFlag != 0 {
+		if w.hasReadOutputRecently(receiver) || w.sessions.receivers[receiver].flags&nearlyFullFlag != 0 {
 			w.sendBackpressureFrame(&e.pausedSenders[len(e.pausedSenders)-1], pressureExtend)
 		}
 	}
@@ -178,7 +178,7 @@ func (w *Worker) pauseSender(receiver uint32, from pausedSender, slot uint32) {
 // reachable, so the sender can wait and no message is lost. Sessions never wait for an unreachable node (see
 // onNodeLost).
 func (w *Worker) pauseForFullLink(slot uint32, node uint8) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.state != stateOpen {
 		return
 	}
@@ -239,21 +239,21 @@ func (w *Worker) resumeSenders(r receiverKey) {
 
 // pauseSession stops reading from a session. Pauses are counted, and each needs an unpause.
 func (w *Worker) pauseSession(slot uint32) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	s.pauseCount++
 	if !s.isPaused {
 		s.isPaused = true
 		w.stats.Pauses++
-		w.emitEffect(Effect{Kind: FxPause, Conn: w.slots.receivers[slot].conn})
+		w.emitEffect(Effect{Kind: FxPause, Conn: w.sessions.receivers[slot].conn})
 	}
 }
 
 func (w *Worker) unpauseSession(slot uint32, n uint16) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	s.pauseCount -= min(n, s.pauseCount)
 	if s.isPaused && s.pauseCount == 0 {
 		s.isPaused = false
-		w.emitEffect(Effect{Kind: FxResume, Conn: w.slots.receivers[slot].conn})
+		w.emitEffect(Effect{Kind: FxResume, Conn: w.sessions.receivers[slot].conn})
 	}
 }
 
@@ -283,15 +283,15 @@ func (w *Worker) onPressureFrame(f *wire.Frame) {
 	if !ok {
 		return
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	switch {
 	case f.Level == pressureExtend && s.remotePauseCount > 0:
 		s.remotePausesExpireAt = w.now + w.slowReaderPauseNanos()
-		w.timers.add(timer{dueAt: s.remotePausesExpireAt, kind: remotePauseTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		w.timers.add(timer{dueAt: s.remotePausesExpireAt, kind: remotePauseTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 	case f.Level != pressureOff && s.remotePauseCount < 1<<15:
 		s.remotePauseCount++
 		s.remotePausesExpireAt = max(s.remotePausesExpireAt, w.now+int64(w.limits.PauseMax))
-		w.timers.add(timer{dueAt: s.remotePausesExpireAt, kind: remotePauseTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		w.timers.add(timer{dueAt: s.remotePausesExpireAt, kind: remotePauseTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 		w.pauseSession(slot)
 	case f.Level == pressureOff && s.remotePauseCount > 0:
 		s.remotePauseCount--
@@ -300,7 +300,7 @@ func (w *Worker) onPressureFrame(f *wire.Frame) {
 }
 
 func (w *Worker) onRemotePauseTimer(slot uint32) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if n := s.remotePauseCount; n > 0 && w.now >= s.remotePausesExpireAt {
 		s.remotePauseCount = 0
 		w.unpauseSession(slot, n)
@@ -310,7 +310,7 @@ func (w *Worker) onRemotePauseTimer(slot uint32) {
 // onReadProgress handles the report that a congested client has read some data. It extends the pause of the client's
 // senders, because they should stop waiting only for a client that reads nothing.
 func (w *Worker) onReadProgress(slot uint32) {
-	w.slots.sessions[slot].outputLastReadAt = w.now
+	w.sessions.sessions[slot].outputLastReadAt = w.now
 	w.extendPause(slot, w.slowReaderPauseNanos())
 }
 
@@ -337,11 +337,11 @@ func (w *Worker) extendPause(slot uint32, duration int64) {
 func (w *Worker) onPauseTimer(slot uint32) {
 	e := w.pauses.recordsByReceiver[receiverKey(slot)]
 	if e != nil && w.now < e.resumeAt { // the receiver has made progress, which extended the pause
-		w.timers.add(timer{dueAt: e.resumeAt, kind: congestionPauseTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		w.timers.add(timer{dueAt: e.resumeAt, kind: congestionPauseTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 		return
 	}
 	if e != nil {
-		w.slots.receivers[slot].flags |= slowReceiverFlag
+		w.sessions.receivers[slot].flags |= slowReceiverFlag
 		w.stats.SlowSessions++
 		w.resumeSenders(receiverKey(slot))
 	}
@@ -349,7 +349,7 @@ func (w *Worker) onPauseTimer(slot uint32) {
 
 // clearSlowFlag marks a receiver as no longer slow, so that senders wait for it again.
 func (w *Worker) clearSlowFlag(slot uint32) {
-	if r := &w.slots.receivers[slot]; r.flags&slowReceiverFlag != 0 {
+	if r := &w.sessions.receivers[slot]; r.flags&slowReceiverFlag != 0 {
 		r.flags &^= slowReceiverFlag
 		w.stats.SlowSessions--
 	}
@@ -359,14 +359,14 @@ func (w *Worker) clearSlowFlag(slot uint32) {
 func (w *Worker) clearCongestion(slot uint32) {
 	w.clearSlowFlag(slot)
 	delete(w.pauses.readStateUnknownAt, slot)
-	w.slots.receivers[slot].flags &= usesNewestFlag | resumableFlag
+	w.sessions.receivers[slot].flags &= usesNewestFlag | resumableFlag
 }
 
 // dropPauses ends all pauses of a session that is ending, both as a receiver and as a sender.
 func (w *Worker) dropPauses(slot uint32) {
 	w.resumeSenders(receiverKey(slot))
 	w.clearCongestion(slot)
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	s.remotePauseCount = 0
 	w.unpauseSession(slot, s.pauseCount)
 }
@@ -387,10 +387,10 @@ const (
 // whether an event is dropped or the session ends. A reply that does not fit always ends the session, because replies
 // are never dropped.
 func (w *Worker) onOutboxPressure(slot uint32, level uint8, urgent bool) {
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	switch level {
 	case outboxDrained:
-		w.slots.sessions[slot].hasUnreadLargeResult = false
+		w.sessions.sessions[slot].hasUnreadLargeResult = false
 		w.clearCongestion(slot)
 		w.resumeSenders(receiverKey(slot))
 		w.pauses.resultBackpressure.slowCallers.onOutboxDrained(slot)
@@ -407,20 +407,20 @@ func (w *Worker) onOutboxPressure(slot uint32, level uint8, urgent bool) {
 	case outboxSending:
 		// Data is still on its way to the client, so the client is not at fault. It counts as reading for another
 		// Limits.PauseMax.
-		s := &w.slots.sessions[slot]
+		s := &w.sessions.sessions[slot]
 		s.outputLastReadAt = max(s.outputLastReadAt, w.now+int64(w.limits.PauseMax)-w.slowReaderPauseNanos())
 		w.extendPause(slot, int64(w.limits.PauseMax))
 	case outboxReadStateUnknown:
 		w.onReadStateUnknown(slot)
 	case inputOverLimit:
-		if s := w.slots.sessions[slot].state; s != stateClosing {
+		if s := w.sessions.sessions[slot].state; s != stateClosing {
 			w.abortSession(slot, wamp.ErrPayloadSizeExceeded, "the router ran out of memory for partially received "+
 				"messages (limits.input_total), and this session's realm and user were using the most; send the message "+
 				"again later, or split it into smaller messages")
 		}
 	case outboxFull:
 		r.flags |= outboxCongestedFlag
-		if w.slots.sessions[slot].state == stateClosing {
+		if w.sessions.sessions[slot].state == stateClosing {
 			return // the queued messages are being flushed
 		}
 		if w.limits.SlowConsumer == DropEvents && !urgent && !w.mustEndAfterOutboxDrop(slot) {

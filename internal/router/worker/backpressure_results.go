@@ -78,7 +78,7 @@ type slowCaller struct {
 // isCallerLagging reports whether too much output waits for a session.
 func (s *slowCallers) isCallerLagging(slot uint32) bool {
 	w := s.worker
-	return w.slots.receivers[slot].flags&outboxCongestedFlag != 0 || len(w.transcoding.heldOutput.conversions) > 0 && w.isHeldOutputOverLimit(slot)
+	return w.sessions.receivers[slot].flags&outboxCongestedFlag != 0 || len(w.transcoding.heldOutput.conversions) > 0 && w.isHeldOutputOverLimit(slot)
 }
 
 // sendProgressiveResult sends the caller the progressive result that starts at offset at of the arena. If the caller lags, it also
@@ -103,7 +103,7 @@ func (s *slowCallers) pauseCallee(c *dealer.Call) {
 		return
 	}
 	w := s.worker
-	id := w.slots.sessions[c.Caller].id
+	id := w.sessions.sessions[c.Caller].id
 	caller := s.bySession[id]
 	if caller == nil {
 		caller = &slowCaller{session: id}
@@ -134,7 +134,7 @@ func (s *slowCallers) sendPressureFrame(c *dealer.Call, level uint8) {
 
 // onOutboxDrained resumes the callees that are paused for a caller, if that caller has caught up.
 func (s *slowCallers) onOutboxDrained(slot uint32) {
-	if caller := s.bySession[s.worker.slots.sessions[slot].id]; caller != nil && !s.isCallerLagging(slot) {
+	if caller := s.bySession[s.worker.sessions.sessions[slot].id]; caller != nil && !s.isCallerLagging(slot) {
 		for i := range caller.pausedCalls {
 			s.resumeCallee(&caller.pausedCalls[i])
 		}
@@ -172,10 +172,10 @@ func (s *slowCallers) calleeStaysPaused(caller *slowCaller, c *dealer.Call) bool
 	if c.State == dealer.Killing || !s.isCallerLagging(slot) {
 		return false
 	}
-	if w.slots.receivers[slot].flags&outboxCongestedFlag == 0 { // The caller's outbox is not congested. The delay comes from transcoding, so it does not count against the caller.
+	if w.sessions.receivers[slot].flags&outboxCongestedFlag == 0 { // The caller's outbox is not congested. The delay comes from transcoding, so it does not count against the caller.
 		caller.laggingSince = w.now
 	}
-	if w.now-max(caller.laggingSince, w.slots.sessions[slot].outputLastReadAt) >= max(maxCallerStallTime, w.slowReaderPauseNanos()) {
+	if w.now-max(caller.laggingSince, w.sessions.sessions[slot].outputLastReadAt) >= max(maxCallerStallTime, w.slowReaderPauseNanos()) {
 		s.cancelCall(c, "was canceled because the caller stopped reading its progressive results (limits.outbox); read them as they arrive")
 		return false
 	}
@@ -242,7 +242,7 @@ func (p *pausedCallees) onPressureFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	if x == nil {
-		x = &pausedCall{key: key, calleeSessionID: w.slots.sessions[v.Callee].id}
+		x = &pausedCall{key: key, calleeSessionID: w.sessions.sessions[v.Callee].id}
 		p.byCall[key] = x
 		p.calls = append(p.calls, x)
 	}
@@ -285,7 +285,7 @@ func (p *pausedCallees) addTimeBlockingOthers(x *pausedCall, v *dealer.Invocatio
 // hasOtherCallers reports whether the callee of v has an invocation from another caller.
 func (p *pausedCallees) hasOtherCallers(v *dealer.Invocation) bool {
 	w, d := p.worker, p.otherCallersCache[v.Callee]
-	current := otherCallersCacheEntry{w.slots.sessions[v.Callee].id, w.openInvocations.Issued(v.Callee), w.openInvocations.Pending(v.Callee), d.hasOtherCallers}
+	current := otherCallersCacheEntry{w.sessions.sessions[v.Callee].id, w.openInvocations.Issued(v.Callee), w.openInvocations.Pending(v.Callee), d.hasOtherCallers}
 	if current != d {
 		w.openInvocations.EachOfSession(v.Callee, func(other *dealer.Invocation) bool {
 			current.hasOtherCallers = other.Caller != v.Caller || other.Node != v.Node

@@ -21,7 +21,7 @@ const maxTimeoutMillis = 1 << 40
 // one final response (CAL-04).
 
 func (w *Worker) onCall(slot uint32, m *codec.Message) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	o := &m.Options
 	progressive := o.Has&codec.OptProgress != 0 && o.Progress
 	var meta *metaProcedure
@@ -109,7 +109,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	f.Realm, f.URI = wamp.UnsafeBytes(s.realm.Name), m.URI
 	f.From = s.identity()
 	f.Tried = f.Tried[:0]
-	f.Serializer = w.slots.receivers[slot].serializer
+	f.Serializer = w.sessions.receivers[slot].serializer
 	f.Pass.N, f.Payload.N = m.Pass.N, m.Payload.N
 	f.Pass.Raw, f.Payload.Raw = m.Pass.Raw, m.Payload.Raw
 	if disclose || roleDisclosesCaller {
@@ -159,7 +159,7 @@ func (w *Worker) stopCallTimeout(c *dealer.Call) {
 // must not be used afterwards.
 func (w *Worker) routeCall(c *dealer.Call, f *wire.Frame, r *dealer.Registration, reason uint8) {
 	if r == nil {
-		r = w.matchProcedure(w.slots.sessions[c.Caller].realm, f.URI)
+		r = w.matchProcedure(w.sessions.sessions[c.Caller].realm, f.URI)
 	}
 	for {
 		var callee *dealer.Callee
@@ -280,7 +280,7 @@ func (w *Worker) closeCall(c *dealer.Call) {
 // pendingCallOf returns the pending call that a frame from node responds to, or nil if the call has ended.
 func (w *Worker) pendingCallOf(f *wire.Frame, node route.NodeSlot) *dealer.Call {
 	c := w.outgoingCalls.FindByID(f.Call)
-	if c == nil || c.Node != uint8(node) || w.slots.sessions[c.Caller].id != f.Session {
+	if c == nil || c.Node != uint8(node) || w.sessions.sessions[c.Caller].id != f.Session {
 		w.stats.RepliesLate++
 		return nil
 	}
@@ -302,7 +302,7 @@ func (w *Worker) onReplyFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot := uint32(c.Caller)
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	at := len(w.arena)
 	if !isProgressive && r.acceptsPlainMsgPack(f) {
 		w.arena = codec.AppendMsgPackResultFast(w.arena, c.Request, &f.Payload)
@@ -369,7 +369,7 @@ func (w *Worker) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 		w.countFailedCall(c, FromCallee, uri, text)
 	}
 	w.closeCall(c)
-	to := w.slots.receivers[slot].serializer
+	to := w.sessions.receivers[slot].serializer
 	if w.needsBackgroundConversion(f, to) {
 		w.sendErrorAfterConversion(slot, request, f)
 		return
@@ -381,7 +381,7 @@ func (w *Worker) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 
 // sendError sends the ERROR of a call, without its payload if that could not be converted or is too large.
 func (w *Worker) sendError(slot uint32, request uint64, uri []byte, x *transcodedEvent) {
-	r, at := &w.slots.receivers[slot], len(w.arena)
+	r, at := &w.sessions.receivers[slot], len(w.arena)
 	if x.err == nil {
 		w.arena = codec.AppendErrorWithPassthrough(w.arena, r.serializer, wamp.Call, request, uri, x.passthruOptions, x.payload)
 	}

@@ -69,7 +69,7 @@ func (w *Worker) chargeCallData(p *reserve.Pool, o reserve.Owner, bytes int) boo
 // callerPoolOwner returns the realm and user to which the stored data of the call in f is charged. slot is the callee's
 // slot. A frame does not show whether its caller is anonymous, so each authid counts as a separate user.
 func (w *Worker) callerPoolOwner(slot uint32, f *wire.Frame) reserve.Owner {
-	o := w.slots.sessions[slot].realm.PoolOwner()
+	o := w.sessions.sessions[slot].realm.PoolOwner()
 	o.User = string(f.From.AuthID)
 	return o
 }

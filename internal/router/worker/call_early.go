@@ -67,7 +67,7 @@ func (w *Worker) queueEarlyCall(f *wire.Frame, node route.NodeSlot, reason uint8
 	if reason != wire.RefusedCalleeGone || !open || len(e.pendingTakeovers) == 0 {
 		return reason, false
 	}
-	r := w.slots.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
+	r := w.sessions.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
 	if r == nil {
 		return reason, false
 	}

@@ -20,7 +20,7 @@ func (w *Worker) invokeLocalCallee(f *wire.Frame, node route.NodeSlot, frame []b
 	if !ok {
 		return wire.RefusedCalleeGone, false
 	}
-	callee := &w.slots.sessions[slot]
+	callee := &w.sessions.sessions[slot]
 	x := w.invokedRegistration(slot, f)
 	if x == nil {
 		return wire.RefusedCalleeGone, false
@@ -52,7 +52,7 @@ func (w *Worker) invokeLocalCallee(f *wire.Frame, node route.NodeSlot, frame []b
 	if callee.wampRoles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
 		w.storeForReroute(v, f, frame)
 	}
-	if w.slots.receivers[slot].flags != 0 {
+	if w.sessions.receivers[slot].flags != 0 {
 		w.applyBackpressure(slot, f, w.senderSlot(f, node), node)
 	}
 	return 0, true
@@ -74,7 +74,7 @@ func (s *session) supportsCall(f *wire.Frame) bool {
 // serializer cannot represent an argument (P34), or if the message is too large for the callee.
 func (w *Worker) sendInvocation(v *dealer.Invocation, f *wire.Frame) (uri, text string) {
 	slot := uint32(v.Callee)
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	at := len(w.arena)
 	if v.Plain() && f.From.Trust == 0 && r.acceptsPlainMsgPack(f) {
 		w.arena = codec.AppendMsgPackInvocationFast(w.arena, v.ID, v.Registration, &f.Payload)
@@ -102,7 +102,7 @@ func (w *Worker) invokedRegistration(slot uint32, f *wire.Frame) *registration {
 	if x != nil && (x.match != wamp.Exact || x.uri == wamp.UnsafeString(f.URI)) && (x.match != wamp.Prefix || strings.HasPrefix(wamp.UnsafeString(f.URI), x.uri)) {
 		return x
 	}
-	r := w.slots.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
+	r := w.sessions.sessions[slot].realm.Cell.Load().Dealer.Match(f.URI)
 	if r == nil || r.ID == f.ID {
 		return nil
 	}
@@ -122,7 +122,7 @@ func initInvocation(v *dealer.Invocation, f *wire.Frame, x *registration, callee
 }
 
 func (w *Worker) invocationDetails(v *dealer.Invocation, f *wire.Frame, pass codec.Passthrough) *codec.InvocationDetails {
-	d := &w.scratch.invocation
+	d := &w.scratch.invocationDetails
 	*d = codec.InvocationDetails{ReceiveProgress: v.ReceiveProgress, Progress: v.Progressive, TrustLevelPlusOne: uint64(f.From.Trust), Passthrough: pass}
 	if v.Named {
 		d.Procedure = f.URI
@@ -177,7 +177,7 @@ func (w *Worker) validateInvocationID(slot uint32, request uint64) *dealer.Invoc
 // invocationOf returns the invocation that a YIELD or ERROR is for, or nil. A callee that uses payload passthru must
 // have announced that feature (PPT-02).
 func (w *Worker) invocationOf(slot uint32, m *codec.Message) *dealer.Invocation {
-	if usesPassthru(&m.Options) && w.slots.sessions[slot].wampRoles.CalleeFeatures&wamp.FeaturePayloadPassthru == 0 {
+	if usesPassthru(&m.Options) && w.sessions.sessions[slot].wampRoles.CalleeFeatures&wamp.FeaturePayloadPassthru == 0 {
 		w.abortForViolation(slot, passthruUnannouncedText)
 		return nil
 	}
@@ -199,7 +199,7 @@ func (w *Worker) onYield(slot uint32, m *codec.Message) {
 	f := &w.scratch.replyFrame
 	f.Kind, f.Flags = wire.Reply, 0
 	f.Session, f.Call = v.Caller, v.Call
-	f.Serializer = w.slots.receivers[slot].serializer
+	f.Serializer = w.sessions.receivers[slot].serializer
 	f.Pass.N, f.Payload.N = m.Pass.N, m.Payload.N
 	f.Pass.Raw, f.Payload.Raw = m.Pass.Raw, m.Payload.Raw
 	from := v.Origin
@@ -223,14 +223,14 @@ func (w *Worker) onInvocationError(slot uint32, m *codec.Message) {
 	if v == nil {
 		return
 	}
-	if !v.Yielded && wamp.UnsafeString(m.URI) == wamp.ErrUnavailable && w.slots.sessions[slot].wampRoles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
+	if !v.Yielded && wamp.UnsafeString(m.URI) == wamp.ErrUnavailable && w.sessions.sessions[slot].wampRoles.CalleeFeatures&wamp.FeatureCallReroute != 0 {
 		w.returnForReroute(v, slot)
 		return
 	}
 	from := v.Origin
 	f := &w.scratch.replyFrame
 	f.Kind, f.Flags, f.Session, f.Call, f.URI = wire.Error, 0, from.Caller, from.Call, m.URI
-	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.sessions.receivers[slot].serializer, m.Pass, m.Payload
 	if usesPassthru(&m.Options) && !v.TakesPassthru { // the caller still gets the error, without its payload
 		f.Pass, f.Payload = codec.Passthrough{}, codec.Payload{}
 	}
@@ -284,7 +284,7 @@ func (w *Worker) onCancelFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot := uint32(v.Callee)
-	saved, action := w.openInvocations.Cancel(v, f.Mode, w.slots.sessions[slot].supportsCallCanceling())
+	saved, action := w.openInvocations.Cancel(v, f.Mode, w.sessions.sessions[slot].supportsCallCanceling())
 	switch action {
 	case dealer.Interrupt:
 		w.sendInterrupt(slot, saved.ID, f.Mode)
@@ -294,11 +294,11 @@ func (w *Worker) onCancelFrame(f *wire.Frame, node route.NodeSlot) {
 }
 
 func (w *Worker) sendInterrupt(slot uint32, invocation uint64, mode wamp.CancelMode) {
-	if w.slots.sessions[slot].state != stateOpen {
+	if w.sessions.sessions[slot].state != stateOpen {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendInterrupt(w.arena, w.slots.receivers[slot].serializer, invocation, mode)
+	w.arena = codec.AppendInterrupt(w.arena, w.sessions.receivers[slot].serializer, invocation, mode)
 	w.send(slot, at, true)
 }
 
@@ -314,7 +314,7 @@ func (w *Worker) failInvocation(v dealer.Invocation) {
 
 // interruptLostInvocation ends an invocation whose caller's node is lost.
 func (w *Worker) interruptLostInvocation(v dealer.Invocation) {
-	if !v.Interrupted && w.slots.sessions[v.Callee].supportsCallCanceling() {
+	if !v.Interrupted && w.sessions.sessions[v.Callee].supportsCallCanceling() {
 		w.sendInterrupt(uint32(v.Callee), v.ID, wamp.KillNoWait)
 	}
 	w.failInvocation(v)

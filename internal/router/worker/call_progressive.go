@@ -40,7 +40,7 @@ const (
 // chunk is dispatched a second time after an authorizer's response, because that chunk would be mistaken for a later
 // one.
 func (w *Worker) handleAsChunk(slot uint32, m *codec.Message) bool {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	lastID := s.lastProgressiveCallID
 	if s.realm.Strict && s.wampRoles.CallerFeatures&wamp.FeatureProgressiveCallInvocations != 0 {
 		lastID = s.lastRequestID
@@ -95,7 +95,7 @@ func (w *Worker) beginProgressiveCall(c *dealer.Call, f *wire.Frame) bool {
 	f.Payload = payload
 	head := w.arena[at:]
 	w.arena = w.arena[:at]
-	if len(head) > maxProgressiveCallHeaderBytes || w.slots.sessions[c.Caller].progressiveCallBytes > maxCallDataBytesPerSession {
+	if len(head) > maxProgressiveCallHeaderBytes || w.sessions.sessions[c.Caller].progressiveCallBytes > maxCallDataBytesPerSession {
 		return false
 	}
 	binary.LittleEndian.PutUint32(head, uint32(len(head)-lengthPrefixBytes))
@@ -105,7 +105,7 @@ func (w *Worker) beginProgressiveCall(c *dealer.Call, f *wire.Frame) bool {
 // storeCallData appends b to the data that the dealer stores with a call, and charges it to the pool of progressive
 // calls. It returns false if b does not fit. releaseCallData releases the charge.
 func (w *Worker) storeCallData(c *dealer.Call, b []byte) bool {
-	pool, owner := &w.callData.progressiveCallPool, w.slots.sessions[c.Caller].poolOwner()
+	pool, owner := &w.callData.progressiveCallPool, w.sessions.sessions[c.Caller].poolOwner()
 	if !w.chargeCallData(pool, owner, len(b)) {
 		return false
 	}
@@ -114,7 +114,7 @@ func (w *Worker) storeCallData(c *dealer.Call, b []byte) bool {
 		return false
 	}
 	c.Kept += uint32(len(b))
-	w.slots.sessions[c.Caller].progressiveCallBytes += uint32(len(b))
+	w.sessions.sessions[c.Caller].progressiveCallBytes += uint32(len(b))
 	return true
 }
 
@@ -132,7 +132,7 @@ func (w *Worker) releaseCallData(c *dealer.Call, remaining uint32) {
 
 // reduceCallDataCharge reduces the charge for a call's stored data to remaining bytes.
 func (w *Worker) reduceCallDataCharge(c *dealer.Call, remaining uint32) {
-	s := &w.slots.sessions[c.Caller]
+	s := &w.sessions.sessions[c.Caller]
 	w.callData.progressiveCallPool.Release(s.poolOwner(), int64(c.Kept-remaining))
 	s.progressiveCallBytes -= c.Kept - remaining
 	c.Kept = remaining
@@ -221,7 +221,7 @@ func (w *Worker) sendChunkInvocation(f *wire.Frame, node route.NodeSlot) {
 	slot := uint32(v.Callee)
 	uri, reason := w.sendInvocation(v, f)
 	if uri == "" {
-		if w.slots.receivers[slot].flags != 0 {
+		if w.sessions.receivers[slot].flags != 0 {
 			w.applyBackpressure(slot, f, w.senderSlot(f, node), node)
 		}
 		return
@@ -232,7 +232,7 @@ func (w *Worker) sendChunkInvocation(f *wire.Frame, node route.NodeSlot) {
 // abortInvocation interrupts the callee and sends an error to the caller.
 func (w *Worker) abortInvocation(v *dealer.Invocation, uri, reason string) {
 	slot := uint32(v.Callee)
-	saved, action := w.openInvocations.Cancel(v, wamp.KillNoWait, w.slots.sessions[slot].supportsCallCanceling())
+	saved, action := w.openInvocations.Cancel(v, wamp.KillNoWait, w.sessions.sessions[slot].supportsCallCanceling())
 	if action == dealer.Interrupt {
 		w.sendInterrupt(slot, saved.ID, wamp.KillNoWait)
 	}

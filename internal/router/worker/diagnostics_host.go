@@ -14,7 +14,7 @@ func (w *Worker) countDenial(slot uint32, a auth.Action, match wamp.Match, uri s
 	w.stats.NotAuthorized[a]++
 	w.trafficMeter.CountDenial()
 	d := w.diagnostics.recordDenial(w.now, slot, a, match, uri, kind, detail)
-	w.emitEffect(Effect{Kind: FxLogDenial, Conn: w.slots.receivers[slot].conn, Token: d.Session, Level: int8(a), Bytes: wamp.UnsafeBytes(d.URI), Text: d.Rule})
+	w.emitEffect(Effect{Kind: FxLogDenial, Conn: w.sessions.receivers[slot].conn, Token: d.Session, Level: int8(a), Bytes: wamp.UnsafeBytes(d.URI), Text: d.Rule})
 }
 
 // workerDiagnosticsHost implements diagnosticsHost.
@@ -51,7 +51,7 @@ func (h workerDiagnosticsHost) describeSession(slot uint32, limit int) (r *Sessi
 	if r == nil {
 		return nil
 	}
-	s, rooms := &w.slots.sessions[slot], w.slots.presenceRooms.sortedMemberships(slot)
+	s, rooms := &w.sessions.sessions[slot], w.sessions.presenceRooms.sortedMemberships(slot)
 	if c := w.credentialOf(slot); c.expiresAt != 0 {
 		issuer, leeway := s.realm.CurrentAuth().TokenIssuer(c.origin)
 		r.TokenIssuer = truncateRecordedText(issuer)
@@ -74,7 +74,7 @@ func (h workerDiagnosticsHost) describeSession(slot uint32, limit int) (r *Sessi
 		return true
 	})
 	procedures := s.realm.Cell.Load().Dealer
-	for at := s.firstRegistrationIndex; at != 0 && len(r.Registrations) < limit; at = w.registrations.byIndex[at].next {
+	for at := s.firstRegistrationIndex; at != 0 && len(r.Registrations) < limit; at = w.registrations.byIndex[at].nextIndexInSession {
 		x := &w.registrations.byIndex[at]
 		held := SubscriptionOrRegistration{URI: x.uri, Match: x.match}
 		if shared := procedures.Get(dealer.Key{Match: x.match, Procedure: x.uri}); shared != nil {

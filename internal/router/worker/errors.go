@@ -95,7 +95,7 @@ func (w *Worker) procedureOf(c *dealer.Call) []byte {
 		return nil
 	}
 	for i := range w.procedureCache {
-		if p := &w.procedureCache[i]; p.registration != nil && p.registration.ID == c.Registration && p.realm == w.slots.sessions[c.Caller].realm {
+		if p := &w.procedureCache[i]; p.registration != nil && p.registration.ID == c.Registration && p.realm == w.sessions.sessions[c.Caller].realm {
 			return wamp.UnsafeBytes(p.registration.Procedure)
 		}
 	}

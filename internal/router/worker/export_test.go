@@ -40,7 +40,7 @@ const (
 const SessionBytes = unsafe.Sizeof(session{}) + unsafe.Sizeof(receiver{})
 
 func (w *Worker) slotAt(c Conn) uint32 {
-	slot, ok := w.slots.byConn.get(uint64(c))
+	slot, ok := w.sessions.byConn.get(uint64(c))
 	if !ok {
 		panic("no such connection")
 	}
@@ -51,10 +51,12 @@ func (w *Worker) slotAt(c Conn) uint32 {
 func (w *Worker) SetChannel(c Conn, to *auth.Channel) { w.logins.channels.add(w.slotAt(c), to) }
 
 // SessionOf is the id of a connection's session.
-func (w *Worker) SessionOf(c Conn) uint64 { return w.slots.sessions[w.slotAt(c)].id }
+func (w *Worker) SessionOf(c Conn) uint64 { return w.sessions.sessions[w.slotAt(c)].id }
 
 // SetLastRequest lets a session have used all request ids up to this one.
-func (w *Worker) SetLastRequest(c Conn, id uint64) { w.slots.sessions[w.slotAt(c)].lastRequestID = id }
+func (w *Worker) SetLastRequest(c Conn, id uint64) {
+	w.sessions.sessions[w.slotAt(c)].lastRequestID = id
+}
 
 // SetRateGrace changes a limit of all sessions.
 func (w *Worker) SetRateGrace(nanoseconds int64) { w.limits.RateGrace = time.Duration(nanoseconds) }
@@ -66,9 +68,9 @@ func (w *Worker) ThrottledSessions() int { return len(w.resourceUsage.throttledS
 func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 	d := authorizerResult{action: action, uri: uri}
 	d.Allowed = true
-	s := &w.slots.sessions[w.slotAt(c)]
-	key := decisionKey{realm: s.realm, role: s.authRole, authID: s.authID, action: action, uri: uri}
-	w.cacheDecision(crossbarDecisionKey{decisionKey: key}, &route.Authorizer{}, d)
+	s := &w.sessions.sessions[w.slotAt(c)]
+	key := authorizerCacheKey{realm: s.realm, role: s.authRole, authID: s.authID, action: action, uri: uri}
+	w.cacheDecision(crossbarAuthorizerCacheKey{authorizerCacheKey: key}, &route.Authorizer{}, d)
 }
 
 // CachedURIs are those of the verdicts by rules.
@@ -109,8 +111,8 @@ func (w *Worker) NextTimer() int64 { return w.timers.earliestDeadline() }
 
 // SessionIDs are the ids of all sessions.
 func (w *Worker) SessionIDs() (ids []uint64) {
-	for i := range w.slots.sessions {
-		if id := w.slots.sessions[i].id; id != 0 {
+	for i := range w.sessions.sessions {
+		if id := w.sessions.sessions[i].id; id != 0 {
 			ids = append(ids, id)
 		}
 	}
@@ -119,7 +121,7 @@ func (w *Worker) SessionIDs() (ids []uint64) {
 
 // CallIDs are the worker's numbers of the calls under way.
 func (w *Worker) CallIDs() (ids []uint64) {
-	for slot := range w.slots.sessions {
+	for slot := range w.sessions.sessions {
 		w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 			ids = append(ids, c.ID)
 			return true
@@ -135,7 +137,7 @@ func (w *Worker) Invocations() int { return w.openInvocations.Len() }
 // Unbalanced lists what is wrong when everything is at rest: calls that no callee has taken, and sessions
 // that are not read or are counted for more or fewer bytes than they keep.
 func (w *Worker) Unbalanced() (faults []string) {
-	for slot := range w.slots.sessions {
+	for slot := range w.sessions.sessions {
 		kept := uint32(0)
 		w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 			if c.Offered || c.Waits {
@@ -144,7 +146,7 @@ func (w *Worker) Unbalanced() (faults []string) {
 			kept += c.Kept
 			return true
 		})
-		x := &w.slots.sessions[slot]
+		x := &w.sessions.sessions[slot]
 		if x.state == stateOpen && x.progressiveCallBytes != kept {
 			faults = append(faults, fmt.Sprintf("session %d keeps %d bytes, and is counted for %d", x.id, kept, x.progressiveCallBytes))
 		}
@@ -157,7 +159,7 @@ func (w *Worker) Unbalanced() (faults []string) {
 
 // RoleOf counts the sessions that are under the rights that the connection's session has now.
 func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
-	return w.slots.sessions[w.slotAt(c)].role.OpenSessions
+	return w.sessions.sessions[w.slotAt(c)].role.OpenSessions
 }
 
 // Quotas counts the roles that have sessions here.

@@ -58,7 +58,7 @@ func (w *Worker) MergeHistory(realm string, h *route.HistoryConfig, events []*br
 // mayReadHistory reports whether the session may read a history, which requires permission to subscribe to its topic
 // (EVH-12).
 func (w *Worker) mayReadHistory(slot uint32, m *codec.Message) bool {
-	serializer := w.slots.receivers[slot].serializer
+	serializer := w.sessions.receivers[slot].serializer
 	if len(m.Payload.Raw) > route.MaxQueryBytes {
 		return true // the call fails because of its size
 	}
@@ -67,7 +67,7 @@ func (w *Worker) mayReadHistory(slot uint32, m *codec.Message) bool {
 	if err, _ := readIDArgument(&q, args, nil); err != "" {
 		return true
 	}
-	h := w.slots.sessions[slot].realm.History(q.ID)
+	h := w.sessions.sessions[slot].realm.History(q.ID)
 	if h == nil {
 		return true
 	}

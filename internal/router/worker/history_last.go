@@ -142,7 +142,7 @@ func (w *Worker) beginLastEventsCall(c *dealer.Call, q *route.Query) {
 	if !w.beginHistoryRead(c, q) {
 		return
 	}
-	x := &w.recovery.lastEventsCalls
+	x := &w.eventRecovery.lastEventsCalls
 	if x.calls == nil {
 		x.calls, x.liveEventsBySubscription, x.returnedBySubscriber = map[uint64]*lastEventsCall{}, map[uint64]*liveEventsDuringRead{}, map[subscriber]*returnedEvents{}
 	}
@@ -153,7 +153,7 @@ func (w *Worker) beginLastEventsCall(c *dealer.Call, q *route.Query) {
 	}
 	t.callCount++
 	call := &lastEventsCall{callID: c.ID, query: q, firstLiveEventIndex: t.NextIndex(), deadline: w.now + sourceConfirmTimeout}
-	call.confirmationTicket = w.recovery.store.RequestConfirmations(w.now, call.deadline)
+	call.confirmationTicket = w.eventRecovery.store.RequestConfirmations(w.now, call.deadline)
 	x.calls[c.ID], x.awaitingSources = call, append(x.awaitingSources, call)
 	w.scheduleStoreTick(w.now)
 }
@@ -162,8 +162,8 @@ func (w *Worker) beginLastEventsCall(c *dealer.Call, q *route.Query) {
 // is collecting that topic's publications.
 func (w *Worker) recordLiveEventDuringRead(f *wire.Frame, to *topicMatches) {
 	for _, e := range to.entries {
-		if t := w.recovery.lastEventsCalls.liveEventsBySubscription[e.ID]; t != nil {
-			t.Add(w.config.Epoch+w.now/1e6, f, w.recovery.store.FirstUnconfirmedSerial(f.Source()), t.limits)
+		if t := w.eventRecovery.lastEventsCalls.liveEventsBySubscription[e.ID]; t != nil {
+			t.Add(w.config.Epoch+w.now/1e6, f, w.eventRecovery.store.FirstUnconfirmedSerial(f.Source()), t.limits)
 		}
 	}
 }
@@ -171,10 +171,10 @@ func (w *Worker) recordLiveEventDuringRead(f *wire.Frame, to *topicMatches) {
 // advanceLastEventsCalls requests the history for each call of kleeblatt.session.last whose sources have all confirmed
 // the subscription, or whose wait has timed out. It also deletes the expired records of returned events.
 func (w *Worker) advanceLastEventsCalls() {
-	x := &w.recovery.lastEventsCalls
+	x := &w.eventRecovery.lastEventsCalls
 	for len(x.awaitingSources) > 0 {
 		call := x.awaitingSources[0]
-		call.sourcesConfirmed = w.recovery.store.SourcesConfirmed(call.confirmationTicket)
+		call.sourcesConfirmed = w.eventRecovery.store.SourcesConfirmed(call.confirmationTicket)
 		if !call.sourcesConfirmed && w.now < call.deadline {
 			w.scheduleStoreTick(call.deadline)
 			break
@@ -199,7 +199,7 @@ func (w *Worker) advanceLastEventsCalls() {
 
 // finishLastEventsCall turns the fetched history into the result of a call. c is nil if the call has ended.
 func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetched *route.Response) *route.Response {
-	x, q := &w.recovery.lastEventsCalls, call.query
+	x, q := &w.eventRecovery.lastEventsCalls, call.query
 	t := x.liveEventsBySubscription[q.ID]
 	delete(x.calls, call.callID)
 	t.callCount--
@@ -217,7 +217,7 @@ func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetc
 	if r != nil && !r.HasSubscription(q.ID) {
 		r = nil
 	}
-	joined := t.MergeWithStored(call.firstLiveEventIndex, fetched.Records, fetched.Truncation, &q.History, historySubscriber{w.recovery.store, r, q.ID, call.confirmationTicket})
+	joined := t.MergeWithStored(call.firstLiveEventIndex, fetched.Records, fetched.Truncation, &q.History, historySubscriber{w.eventRecovery.store, r, q.ID, call.confirmationTicket})
 	a := joined.Respond(q)
 	a.Incomplete = a.Incomplete || fetched.Incomplete || !call.sourcesConfirmed
 	if a.Err != "" {
@@ -245,7 +245,7 @@ func (w *Worker) alreadyReceived(slot uint32, subscription uint64, f *wire.Frame
 	if f.Flags&wire.FlagRetain != 0 && w.wasReplayed(slot, subscription, f.ID) {
 		return true
 	}
-	g := w.recovery.lastEventsCalls.returnedBySubscriber[subscriber{w.slots.sessions[slot].id, subscription}]
+	g := w.eventRecovery.lastEventsCalls.returnedBySubscriber[subscriber{w.sessions.sessions[slot].id, subscription}]
 	if g == nil {
 		return false
 	}

@@ -55,7 +55,7 @@ func (x *historyReads) releaseCharges(call uint64) {
 // beginHistoryRead counts a history read against the worker's limit until the cluster loop has responded. If the limit is
 // reached, it ends the call and returns false.
 func (w *Worker) beginHistoryRead(c *dealer.Call, q *route.Query) bool {
-	x := &w.recovery.historyReads
+	x := &w.eventRecovery.historyReads
 	if !x.countPool.Take(q.Owner, 1) {
 		w.stats.ReadsRefused++
 		w.endCallWithError(c, wamp.ErrUnavailable, "the node has reached its limit of waiting history reads; send fewer at a time, and retry")

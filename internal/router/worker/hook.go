@@ -110,12 +110,12 @@ type hookRunner struct {
 	failuresBySlot map[uint32]hookFailures // the recent hook failures that each open session has caused, by slot
 	reports        []HookReport            // the verdicts that the current step logs
 
-	host  hookHost
-	slots *sessionTable // the worker's sessions, which the runner only reads
+	host     hookHost
+	sessions *sessionTable // the worker's sessions, which the runner only reads
 
-	message             hook.Message              // the current message as hooks see it
-	options, payload    []byte                    // buffers for the MessagePack form of a message in another serializer
-	duplicateKeyChecker codec.DuplicateKeyChecker // finds duplicate dict keys in a payload
+	message                                    hook.Message              // the current message as hooks see it
+	msgpackOptionsBuffer, msgpackPayloadBuffer []byte                    // buffers for the MessagePack form of a message in another serializer
+	duplicateKeyChecker                        codec.DuplicateKeyChecker // finds duplicate dict keys in a payload
 }
 
 // installHooks replaces the hooks.
@@ -142,7 +142,7 @@ func (h *hookRunner) forgetFailures(slot uint32) { delete(h.failuresBySlot, slot
 // payload, evaluate stores the new one in *payload, in the same serializer. uri and text are the error for the client
 // if the message is refused.
 func (h *hookRunner) runHooks(slot uint32, kind hook.Kind, target, options []byte, payload *codec.Payload) (outcome hookOutcome, uri, text string) {
-	s := &h.slots.sessions[slot]
+	s := &h.sessions.sessions[slot]
 	var invalid error
 	prepared := false
 	for _, installed := range h.installedHooks {
@@ -196,34 +196,34 @@ func (h *hookRunner) hookApplies(installed *InstalledHook, realm *route.Realm, u
 // prepareMessage sets h.message. It returns an error if hooks cannot evaluate the message: either MessagePack cannot
 // represent one of its values, so MessagePack receivers would not get it either, or the payload has a duplicate key.
 func (h *hookRunner) prepareMessage(slot uint32, kind hook.Kind, target, options []byte, p codec.Payload) (err error) {
-	s := &h.slots.sessions[slot]
+	s := &h.sessions.sessions[slot]
 	_, unixMillis := h.host.now()
 	h.message = hook.Message{
 		Kind: kind, Session: s.id, Realm: s.realm.Name, AuthID: s.authID, Role: s.authRole, URI: target,
 		Options: options, Payload: p.Raw, Now: unixMillis,
 	}
 	m := &h.message
-	if cap(h.payload) > maxReusedArenaBytes {
-		h.payload = nil
+	if cap(h.msgpackPayloadBuffer) > maxReusedArenaBytes {
+		h.msgpackPayloadBuffer = nil
 	}
-	if from := h.slots.receivers[slot].serializer; from != wamp.MsgPack {
+	if from := h.sessions.receivers[slot].serializer; from != wamp.MsgPack {
 		transcoder := h.host.transcoder()
 		if len(options) > len("{}") || from == wamp.CBOR && len(options) > 1 {
-			h.options, err = transcoder.TranscodeValue(h.options[:0], from, wamp.MsgPack, options)
+			h.msgpackOptionsBuffer, err = transcoder.TranscodeValue(h.msgpackOptionsBuffer[:0], from, wamp.MsgPack, options)
 			if err != nil {
 				return err
 			}
-			m.Options = h.options
+			m.Options = h.msgpackOptionsBuffer
 		}
 		if p.N > 0 {
-			h.payload, err = transcoder.TranscodePayload(h.payload[:0], from, wamp.MsgPack, p)
+			h.msgpackPayloadBuffer, err = transcoder.TranscodePayload(h.msgpackPayloadBuffer[:0], from, wamp.MsgPack, p)
 			if err != nil {
 				return err
 			}
 			if transcoder.HadDuplicateKey() {
 				return errDuplicateKey
 			}
-			m.Payload = h.payload
+			m.Payload = h.msgpackPayloadBuffer
 		}
 	}
 	if h.duplicateKeyChecker.HasDuplicate(m.Payload) {
@@ -291,7 +291,7 @@ func (h *hookRunner) callHook(slot uint32, installed *InstalledHook, invalid err
 // because the hook may reuse the memory of b in its next call. Later hooks see the new payload, unless reportOnly is
 // set.
 func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bool) (p codec.Payload, err error) {
-	if longest := h.slots.sessions[slot].role.maxRoleMessageBytes; len(b) > longest {
+	if longest := h.sessions.sessions[slot].role.maxRoleMessageBytes; len(b) > longest {
 		return p, errors.New("its size of " + strconv.Itoa(len(b)) + " bytes exceeds this session's message size limit of " + strconv.Itoa(longest))
 	}
 	arena := h.host.arena()
@@ -302,7 +302,7 @@ func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bo
 		return p, err
 	}
 	msgpack := p.Raw
-	if to := h.slots.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
+	if to := h.sessions.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
 		at = len(*arena)
 		*arena, err = h.host.transcoder().TranscodePayload(*arena, wamp.MsgPack, to, p)
 		if err != nil {
@@ -376,7 +376,7 @@ func (h *hookRunner) countFailure(slot uint32, now int64) bool {
 
 // logVerdict logs a hook's verdict.
 func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.Verdict) {
-	s := &h.slots.sessions[slot]
+	s := &h.sessions.sessions[slot]
 	arena := h.host.arena()
 	clone := func(text string) string { // copies a text that aliases the hook's memory or the message
 		at := len(*arena)

@@ -30,7 +30,7 @@ func (w *Worker) runPublishHooks(slot uint32, m *codec.Message, acknowledge bool
 		w.failRequest(slot, m.Type, m.Request, uri, text)
 	case outcome == hookDropped && acknowledge:
 		at := len(w.arena)
-		w.arena = codec.AppendPublished(w.arena, w.slots.receivers[slot].serializer, m.Request, w.randomID())
+		w.arena = codec.AppendPublished(w.arena, w.sessions.receivers[slot].serializer, m.Request, w.randomID())
 		w.send(slot, at, true)
 	}
 	return outcome == hookPassed
@@ -91,7 +91,7 @@ func (h workerHookHost) recordDenial(slot uint32, kind hook.Kind, uri []byte, by
 }
 
 func (h workerHookHost) logVerdict(slot uint32, index int) {
-	h.worker.emitEffect(Effect{Kind: FxHookReport, Conn: h.worker.slots.receivers[slot].conn, N: int64(index)})
+	h.worker.emitEffect(Effect{Kind: FxHookReport, Conn: h.worker.sessions.receivers[slot].conn, N: int64(index)})
 }
 
 func (h workerHookHost) abortSession(slot uint32, reason, text string) {

@@ -21,9 +21,9 @@ func (w *Worker) Owed(b []byte) (n, optional int) {
 	if !wire.IsEvent(b) || f.Parse(b) != nil {
 		return 0, 0
 	}
-	isDuplicate := f.Flags&wire.FlagOnceStream != 0 && w.recovery.store.IsRepeat(&f.Once)
-	for i := range w.slots.sessions {
-		s, slot := &w.slots.sessions[i], uint32(i)
+	isDuplicate := f.Flags&wire.FlagOnceStream != 0 && w.eventRecovery.store.IsRepeat(&f.Once)
+	for i := range w.sessions.sessions {
+		s, slot := &w.sessions.sessions[i], uint32(i)
 		if s.state != stateOpen || s.realm.Name != string(f.Realm) {
 			continue
 		}
@@ -67,6 +67,6 @@ func (w *Worker) Pending() int {
 
 // Empty reports whether the worker holds no state of any session.
 func (w *Worker) Empty() bool {
-	stateEntryCount := w.slots.byConn.entryCount + w.slots.byID.entryCount + w.subscribers.Len() + w.subscriptionsByID.len() + len(w.registrations.indexByKey) + len(w.testaments.bySlot) + w.retainedReplays.unfinishedCount + len(w.pauses.pausedSenders) + len(w.pauses.recordsByReceiver)
-	return w.Sessions() == 0 && stateEntryCount == 0 && w.slots.presenceRooms.bySlot == nil && len(w.transcoding.heldOutput.conversions) == 0
+	stateEntryCount := w.sessions.byConn.entryCount + w.sessions.byID.entryCount + w.subscribers.Len() + w.subscriptionsByID.len() + len(w.registrations.indexByKey) + len(w.testaments.bySlot) + w.retainedReplays.unfinishedCount + len(w.pauses.pausedSenders) + len(w.pauses.recordsByReceiver)
+	return w.Sessions() == 0 && stateEntryCount == 0 && w.sessions.presenceRooms.bySlot == nil && len(w.transcoding.heldOutput.conversions) == 0
 }

@@ -106,7 +106,7 @@ func (s *session) tryChargeToRateLimit(now int64, t wamp.MessageType) bool {
 // messages, and its full socket buffers slow the client down. If Limits.RateGrace is set, a session whose bucket does
 // not become full again for that long is closed, and chargeMessageToRateLimit returns false.
 func (w *Worker) chargeMessageToRateLimit(slot uint32, t wamp.MessageType) bool {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	q := s.role
 	if q.nanosPerMessage == 0 {
 		return true
@@ -138,12 +138,12 @@ func (w *Worker) chargeMessageToRateLimit(slot uint32, t wamp.MessageType) bool 
 
 // throttleSession pauses a session until its token bucket has partly refilled.
 func (w *Worker) throttleSession(slot uint32) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	burstTime := s.role.bucketCapacityNanos
 	s.isThrottled = true
 	w.stats.Throttled++
 	w.pauseSession(slot)
-	w.timers.add(timer{dueAt: s.rateBucketFullAt - burstTime + min(throttleRefillTime, burstTime/2), kind: rateLimitTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+	w.timers.add(timer{dueAt: s.rateBucketFullAt - burstTime + min(throttleRefillTime, burstTime/2), kind: rateLimitTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 }
 
 // exceedsRateGrace reports whether a session has been throttled for at least Limits.RateGrace without its token bucket
@@ -153,7 +153,7 @@ func (w *Worker) exceedsRateGrace(slot uint32) bool {
 	if grace <= 0 {
 		return false
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if !s.throttledSinceBucketFull {
 		s.throttledSinceBucketFull = true
 		w.resourceUsage.throttledSince[slot] = w.now
@@ -163,7 +163,7 @@ func (w *Worker) exceedsRateGrace(slot uint32) bool {
 
 // onRateTimer resumes a throttled session.
 func (w *Worker) onRateTimer(slot uint32) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.state != stateOpen || !s.isThrottled {
 		return
 	}

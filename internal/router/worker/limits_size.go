@@ -27,7 +27,7 @@ func (w *Worker) refuseOversized(slot uint32, m *codec.Message) {
 // to other clients, onParseError fails just the request or call, and the session continues.
 func (w *Worker) onParseError(slot uint32, m *codec.Message, err error) {
 	var syntax *codec.SyntaxError
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.state != stateOpen || !errors.As(err, &syntax) || !syntax.Recoverable() || s.realm.Strict && !syntax.TooDeep() || m.Request == 0 {
 		w.abortForViolation(slot, err.Error())
 		return
@@ -63,7 +63,7 @@ func (w *Worker) refuseMessage(slot uint32, m *codec.Message, uri, text string) 
 	case wamp.Error: // the caller still gets the error, without its payload
 		m.Pass, m.Payload = codec.Passthrough{}, codec.Payload{}
 		if uri == wamp.ErrInvalidArgument {
-			_, m.Payload = codec.AppendPayload(nil, w.slots.receivers[slot].serializer, []any{text}, nil)
+			_, m.Payload = codec.AppendPayload(nil, w.sessions.receivers[slot].serializer, []any{text}, nil)
 		}
 		if len(m.URI) == 0 {
 			m.URI = wamp.UnsafeBytes(uri)
@@ -88,7 +88,7 @@ func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
 	if w.handleAsChunk(slot, m) || !w.checkRequestID(slot, m) {
 		return
 	}
-	if s := &w.slots.sessions[slot]; m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
+	if s := &w.sessions.sessions[slot]; m.Options.Has&codec.OptProgress != 0 && m.Options.Progress {
 		s.lastProgressiveCallID = max(s.lastProgressiveCallID, m.Request) // Record the request id, so that later chunks of the refused call are dropped.
 	}
 	w.failRequest(slot, wamp.Call, m.Request, uri, text)
@@ -96,19 +96,19 @@ func (w *Worker) refuseCall(slot uint32, m *codec.Message, uri, text string) {
 
 // MessageLimit returns the size of the largest message that the session of a connection may send, or 0 before WELCOME.
 func (w *Worker) MessageLimit(c Conn) int {
-	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].role != nil {
-		return w.slots.sessions[slot].role.maxRoleMessageBytes
+	if slot, ok := w.sessions.byConn.get(uint64(c)); ok && w.sessions.sessions[slot].role != nil {
+		return w.sessions.sessions[slot].role.maxRoleMessageBytes
 	}
 	return 0
 }
 
 // onMessageDecompressed charges the work of decompressing a session's next message to its rate limit.
 func (w *Worker) onMessageDecompressed(in *Input) {
-	slot, ok := w.slots.byConn.get(uint64(in.Conn))
-	if !ok || w.slots.sessions[slot].state != stateOpen {
+	slot, ok := w.sessions.byConn.get(uint64(in.Conn))
+	if !ok || w.sessions.sessions[slot].state != stateOpen {
 		return
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.rateBucketFullAt <= w.now {
 		s.rateBucketFullAt = w.now
 		s.throttledSinceBucketFull = false
@@ -119,15 +119,15 @@ func (w *Worker) onMessageDecompressed(in *Input) {
 
 // onTruncatedMessage refuses a compressed message whose decompression was stopped at its session's size limit.
 func (w *Worker) onTruncatedMessage(in *Input) {
-	slot, ok := w.slots.byConn.get(uint64(in.Conn))
+	slot, ok := w.sessions.byConn.get(uint64(in.Conn))
 	if ok && w.reloadRecheck.isRunning {
 		w.applyReload(slot)
 	}
-	if !ok || w.slots.sessions[slot].state != stateOpen {
+	if !ok || w.sessions.sessions[slot].state != stateOpen {
 		return
 	}
 	m := &w.currentInput.message
-	if !w.slots.sessions[slot].isSuspended && w.currentInput.parser.ParseTruncatedMessage(w.slots.receivers[slot].serializer, in.Bytes, m) {
+	if !w.sessions.sessions[slot].isSuspended && w.currentInput.parser.ParseTruncatedMessage(w.sessions.receivers[slot].serializer, in.Bytes, m) {
 		w.stats.Received[m.Type]++
 		w.countReceived(slot, m.Type, len(in.Bytes))
 		if !w.chargeMessageToRateLimit(slot, m.Type) || w.refuseMessage(slot, m, wamp.ErrPayloadSizeExceeded, oversizedMessageText) {

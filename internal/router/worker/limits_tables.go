@@ -33,7 +33,7 @@ func (w *Worker) mayAddTableEntry(slot uint32, bytes int) bool {
 	if !budget.NeedsReserve(bytes) {
 		return true
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	shares := &w.resourceUsage.tableMemory
 	if !shares.isTracked(slot) {
 		plain, kept, memberships := w.tableBytesOf(slot)
@@ -53,7 +53,7 @@ func (w *Worker) mayAddTableEntry(slot uint32, bytes int) bool {
 // covers the subscriptions and registrations that end with the session. The others cover the kept subscriptions and the
 // presence memberships, which outlive the session.
 func (w *Worker) tableBytesOf(slot uint32) (plain, kept, memberships int) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	w.subscribers.EachHeld(broker.Slot(slot), func(id uint64) bool {
 		if w.isKept(slot, id) {
 			kept += w.subscriptionsByID.get(id).tableBytes()
@@ -62,10 +62,10 @@ func (w *Worker) tableBytesOf(slot uint32) (plain, kept, memberships int) {
 		}
 		return true
 	})
-	for at := s.firstRegistrationIndex; at != 0; at = w.registrations.byIndex[at].next {
+	for at := s.firstRegistrationIndex; at != 0; at = w.registrations.byIndex[at].nextIndexInSession {
 		plain += w.registrations.byIndex[at].tableBytes(s.realm)
 	}
-	for _, m := range w.slots.presenceRooms.bySlot[slot] {
+	for _, m := range w.sessions.presenceRooms.bySlot[slot] {
 		memberships += m.chargedTableBytes
 	}
 	return plain, kept, memberships
@@ -90,7 +90,7 @@ func (w *Worker) subscriptionFitsTableBudget(slot uint32, t subscription, e *bro
 	case !w.subscribers.Has(e.ID, broker.Slot(slot)):
 		bytes = bytesPerSubscriber
 	}
-	if keep && (e == nil || w.recovery.keptSubscriptions.refCounts[e.ID] == 0) {
+	if keep && (e == nil || w.eventRecovery.keptSubscriptions.refCounts[e.ID] == 0) {
 		bytes += t.keptTableBytes()
 	}
 	return bytes == 0 || w.mayAddTableEntry(slot, bytes)
@@ -101,7 +101,7 @@ func (w *Worker) subscriptionFitsTableBudget(slot uint32, t subscription, e *bro
 func (w *Worker) keptSubscriptionFitsTableBudget(slot uint32, ids []uint64) bool {
 	bytes := 0
 	for _, id := range ids {
-		if t, held := w.subscriptionsByID.lookup(id); held && w.recovery.keptSubscriptions.refCounts[id] == 0 {
+		if t, held := w.subscriptionsByID.lookup(id); held && w.eventRecovery.keptSubscriptions.refCounts[id] == 0 {
 			bytes += t.keptTableBytes()
 		}
 	}
@@ -112,8 +112,8 @@ func (w *Worker) keptSubscriptionFitsTableBudget(slot uint32, ids []uint64) bool
 // subscription) pairs. The difference is charged to the realm of the session in slot, whose subscriptions have just
 // changed.
 func (w *Worker) updateSubscriberMemoryCharge(slot uint32) {
-	if n := w.subscribers.Pairs() + 2*len(w.recovery.keptSubscriptions.storeKeys); n != w.resourceUsage.chargedSubscriberCount {
-		w.config.Realms.ChargeTables(w.slots.sessions[slot].realm, (n-w.resourceUsage.chargedSubscriberCount)*bytesPerSubscriber)
+	if n := w.subscribers.Pairs() + 2*len(w.eventRecovery.keptSubscriptions.storeKeys); n != w.resourceUsage.chargedSubscriberCount {
+		w.config.Realms.ChargeTables(w.sessions.sessions[slot].realm, (n-w.resourceUsage.chargedSubscriberCount)*bytesPerSubscriber)
 		w.resourceUsage.chargedSubscriberCount = n
 	}
 }
@@ -139,7 +139,7 @@ func (w *Worker) userChargedForRetained(session uint64) route.UserKey {
 	if !open {
 		return 0
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	login := w.loginOf(s.realm, s.authID, s.authSource)
 	if login.Anonymous {
 		return 0

@@ -49,7 +49,7 @@ type metaProcedure struct {
 // Such a call needs explicit permission. If the role has rules or an authorizer, Worker.authorize has already obtained
 // that permission. A role with neither is denied here.
 func (w *Worker) mayAdminister(slot uint32, m *codec.Message) bool {
-	if w.slots.sessions[slot].role.Restricted() {
+	if w.sessions.sessions[slot].role.Restricted() {
 		return true
 	}
 	w.countDenial(slot, auth.Call, wamp.Exact, wamp.UnsafeString(m.URI), deniedByRules, "")
@@ -307,7 +307,7 @@ func readBarrierWaitArgument(q *route.Query, args []any, _ codec.Dict) (err, tex
 // the call, and c must not be used afterwards.
 func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Message) {
 	slot := uint32(c.Caller)
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	if limit := max(route.MaxQueryBytes, b.maxArgumentBytes); len(m.Payload.Raw) > limit {
 		w.endCallWithError(c, wamp.ErrInvalidArgument, w.textWithQuotedName(errorPrefixByMessageType[wamp.Call], m.URI, ": ", w.textWithCount("the arguments exceed ", limit>>10, " KiB")))
 		return
@@ -317,8 +317,8 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 		return
 	}
 	args, kwargs := codec.ReadPayload(r.serializer, m.Payload)
-	q := &route.Query{Kind: b.kind, Serializer: r.serializer, MaxBytes: r.maxMessageBytes, Realm: w.slots.sessions[slot].realm.Name, Caller: w.slots.sessions[slot].id}
-	q.LikeCrossbar = w.slots.sessions[slot].realm.LikeCrossbar
+	q := &route.Query{Kind: b.kind, Serializer: r.serializer, MaxBytes: r.maxMessageBytes, Realm: w.sessions.sessions[slot].realm.Name, Caller: w.sessions.sessions[slot].id}
+	q.LikeCrossbar = w.sessions.sessions[slot].realm.LikeCrossbar
 	if err, text := b.parseArguments(q, args, kwargs); err != "" {
 		if text == "" {
 			text = defaultErrors[err].text
@@ -330,7 +330,7 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 		w.endCallWithError(c, wamp.ErrNoSuchSubscription, "only subscribers can request missed events; subscribe first")
 		return
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	q.History.Session, q.History.AuthID, q.History.AuthRole = s.id, s.authID, s.authRole
 	q.Owner = s.poolOwner()
 	if q.Retained != nil {
@@ -362,8 +362,8 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 // onQueryResponse sends the cluster loop's response to the caller, unless the call has ended.
 func (w *Worker) onQueryResponse(in *Input) {
 	c, response := w.outgoingCalls.FindByID(in.Token), in.Response
-	w.recovery.historyReads.releaseCharges(in.Token)
-	if call := w.recovery.lastEventsCalls.calls[in.Token]; call != nil {
+	w.eventRecovery.historyReads.releaseCharges(in.Token)
+	if call := w.eventRecovery.lastEventsCalls.calls[in.Token]; call != nil {
 		response = w.finishLastEventsCall(call, c, response)
 	}
 	if c == nil || c.Callee != 0 || c.Tries == 0 {
@@ -379,7 +379,7 @@ func (w *Worker) onQueryResponse(in *Input) {
 	if w.resourceUsage.largeQueryCallBySlot[slot] == c.ID {
 		delete(w.resourceUsage.largeQueryCallBySlot, slot)
 	}
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	at := len(w.arena)
 	if a.Evicted || a.HasOlder {
 		w.arena = codec.AppendHistoryResult(w.arena, r.serializer, c.Request, a.Incomplete, a.Evicted, a.HasOlder, a.Payload)
@@ -407,7 +407,7 @@ func (w *Worker) sendEmptyResult(c *dealer.Call) { w.sendResultValues(c) }
 // sendResultValues ends a call of a built-in procedure with a small result.
 func (w *Worker) sendResultValues(c *dealer.Call, args ...any) {
 	slot := uint32(c.Caller)
-	s := w.slots.receivers[slot].serializer
+	s := w.sessions.receivers[slot].serializer
 	var p codec.Payload
 	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
 	at := len(w.arena)

@@ -26,7 +26,7 @@ func (w *Worker) onKill(in *Input) {
 
 // awaitGoodbye closes the connection if the client does not reply to GOODBYE in time.
 func (w *Worker) awaitGoodbye(slot uint32) {
-	w.timers.add(timer{dueAt: w.now + int64(w.limits.GoodbyeTimeout), kind: goodbyeTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+	w.timers.add(timer{dueAt: w.now + int64(w.limits.GoodbyeTimeout), kind: goodbyeTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 }
 
 // onRemoveSubscriber revokes a session's subscription. The client is notified if it has announced
@@ -50,9 +50,9 @@ func (w *Worker) revokeSubscription(slot uint32, id uint64, reason string) {
 }
 
 func (w *Worker) sendSubscriptionRevoked(slot uint32, id uint64, reason string) {
-	if w.slots.sessions[slot].wampRoles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation != 0 {
+	if w.sessions.sessions[slot].wampRoles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation != 0 {
 		at := len(w.arena)
-		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.slots.receivers[slot].serializer, id, reason)
+		w.arena = codec.AppendUnsubscribedRevoked(w.arena, w.sessions.receivers[slot].serializer, id, reason)
 		w.send(slot, at, true)
 	}
 }
@@ -70,7 +70,7 @@ func (w *Worker) CountSubscribers(subscription uint64) int { return w.subscriber
 func (w *Worker) AppendSubscribers(dst []uint64, subscription uint64) []uint64 {
 	for _, slot := range w.subscribers.Subscribers(subscription) {
 		if slot != broker.NoSlot {
-			dst = append(dst, w.slots.sessions[slot].id)
+			dst = append(dst, w.sessions.sessions[slot].id)
 		}
 	}
 	return dst

@@ -36,7 +36,7 @@ func (w *Worker) chargeResponseToRateLimit(slot uint32, bytes int) {
 	if bytes < responseBytesCountedAsMessage {
 		return
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	s.hasUnreadLargeResult = true
 	w.pauseForOwnOutbox(slot)
 	q := s.role
@@ -52,7 +52,7 @@ func (w *Worker) chargeResponseToRateLimit(slot uint32, bytes int) {
 // pauseForOwnOutbox stops reading from a session while large meta API responses congest its own outbox. If the client
 // does not read them, the pause times out like any pause for a congested receiver.
 func (w *Worker) pauseForOwnOutbox(slot uint32) {
-	if s := &w.slots.sessions[slot]; s.state == stateOpen && s.hasUnreadLargeResult {
+	if s := &w.sessions.sessions[slot]; s.state == stateOpen && s.hasUnreadLargeResult {
 		w.pauseSender(slot, pausedSender{session: s.id, isLocal: true}, slot)
 	}
 }

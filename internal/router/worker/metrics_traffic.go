@@ -86,7 +86,7 @@ func (w *Worker) countFailedCall(c *dealer.Call, source ErrorSource, uri, text s
 	if c.Tag == 0 || c.State == dealer.Killing {
 		return
 	}
-	s := &w.slots.sessions[c.Caller]
+	s := &w.sessions.sessions[c.Caller]
 	f := traffic.CallFailure{At: w.now, URI: uri, Text: text, Caller: s.id, CallerAuthID: s.authID}
 	// These errors mean that the router has found no callee. The call still names the last callee that was tried, but
 	// the failure must not be attributed to that callee.
@@ -127,7 +127,7 @@ func calleeOf(c *dealer.Call) traffic.Callee { return traffic.Callee{Session: c.
 // progressive results, which are expected to take long.
 func (w *Worker) countCallsInFlight(now int64) {
 	callsLeftToExamine := min(w.outgoingCalls.Len(), maxCallsExaminedPerReport)
-	for slot := 0; slot < len(w.slots.sessions) && callsLeftToExamine > 0; slot++ {
+	for slot := 0; slot < len(w.sessions.sessions) && callsLeftToExamine > 0; slot++ {
 		w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 			if c.Tag&traffic.SharedRegistrationFlag != 0 && !c.ReceiveProgress && !c.Progressive {
 				w.trafficMeter.RecordCalleeStillBusy(c.Tag, calleeOf(c), now-c.Since)
@@ -157,13 +157,13 @@ func (w *Worker) countSent(slot uint32, bytes int) {
 func (w *Worker) countSampledEvent(conns []Conn, subscribers []broker.Slot, bytes int) {
 	n, next := w.trafficMeter.SampleEvent(len(conns)), 0
 	for _, slot := range subscribers {
-		if next < len(conns) && uint(slot) < uint(len(w.slots.receivers)) && w.slots.receivers[slot].conn == conns[next] {
+		if next < len(conns) && uint(slot) < uint(len(w.sessions.receivers)) && w.sessions.receivers[slot].conn == conns[next] {
 			w.trafficMeter.CountSentEvents(uint32(slot), n, bytes)
 			next++
 		}
 	}
 	for _, c := range conns[next:] {
-		if slot, ok := w.slots.byConn.get(uint64(c)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(c)); ok {
 			w.trafficMeter.CountSentEvents(slot, n, bytes)
 		}
 	}
@@ -171,7 +171,7 @@ func (w *Worker) countSampledEvent(conns []Conn, subscribers []broker.Slot, byte
 
 // recordClosedSessionTraffic adds a session that is ending to the traffic reports, if it was slow or had a request denied.
 func (w *Worker) recordClosedSessionTraffic(slot uint32) {
-	if isSlow := w.pendingEndReason.Cause == EndSlowConsumer; w.slots.sessions[slot].state == stateOpen && (isSlow || w.diagnostics.denialCount(slot) > 0) {
+	if isSlow := w.pendingEndReason.Cause == EndSlowConsumer; w.sessions.sessions[slot].state == stateOpen && (isSlow || w.diagnostics.denialCount(slot) > 0) {
 		row := w.sessionTrafficRow(slot, 0, w.now)
 		row.Slow = isSlow
 		w.trafficMeter.RecordClosedSession(row, w.now)
@@ -179,13 +179,13 @@ func (w *Worker) recordClosedSessionTraffic(slot uint32) {
 }
 
 func (w *Worker) sessionTrafficRow(slot uint32, queued int, now int64) traffic.SessionRow {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	row := traffic.SessionRow{
 		ID: s.id, Node: w.config.Node, Realm: s.realm.Name, AuthID: traffic.TruncateName(s.authID), AuthRole: traffic.TruncateName(s.authRole),
 		Queue: queued, Denials: w.diagnostics.denialCount(slot),
 	}
 	w.trafficMeter.SessionRates(&row, slot, w.subscribers.Held(broker.Slot(slot)) > 0, int64(s.openedAtSeconds)*int64(time.Second), now)
-	row.Slow = w.slots.receivers[slot].flags&(outboxCongestedFlag|slowReceiverFlag) != 0 || queued >= slowSessionQueueBytes && float64(queued) >= row.BytesOut
+	row.Slow = w.sessions.receivers[slot].flags&(outboxCongestedFlag|slowReceiverFlag) != 0 || queued >= slowSessionQueueBytes && float64(queued) >= row.BytesOut
 	if row.Denials > 0 {
 		d := w.diagnostics.lastDenial(slot)
 		row.DeniedAction, row.DeniedURI = auth.ActionNames[d.Action], traffic.TruncateName(d.URI)
@@ -235,7 +235,7 @@ func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
 		if p := &t.Publisher; p.ID != 0 {
 			p.Node = w.config.Node
 			if slot, ok := w.sessionByID(p.ID); ok {
-				p.AuthID = traffic.TruncateName(w.slots.sessions[slot].authID)
+				p.AuthID = traffic.TruncateName(w.sessions.sessions[slot].authID)
 			}
 		}
 		if realm := w.config.Realms.Get(t.Realm); realm != nil {
@@ -252,9 +252,9 @@ func (w *Worker) TrafficReport(q *traffic.Query, now int64) traffic.Report {
 // The function queued returns the number of bytes in a connection's outbox. The second result is the slot at which to
 // continue, or 0 after the last slot.
 func (w *Worker) AppendSessionTraffic(dst []traffic.SessionRow, q *traffic.Query, from, n int, now int64, queued func(Conn) int) (_ []traffic.SessionRow, next int) {
-	end := min(from+n, len(w.slots.sessions))
+	end := min(from+n, len(w.sessions.sessions))
 	next = end
-	if end == len(w.slots.sessions) {
+	if end == len(w.sessions.sessions) {
 		next = 0
 	}
 	if q.Session != 0 {
@@ -265,8 +265,8 @@ func (w *Worker) AppendSessionTraffic(dst []traffic.SessionRow, q *traffic.Query
 		from, end, next = int(slot), int(slot)+1, 0
 	}
 	for slot := from; slot < end; slot++ {
-		if s := &w.slots.sessions[slot]; s.state == stateOpen && q.Wants(s.realm.Name) {
-			dst = append(dst, w.sessionTrafficRow(uint32(slot), queued(w.slots.receivers[slot].conn), now))
+		if s := &w.sessions.sessions[slot]; s.state == stateOpen && q.Wants(s.realm.Name) {
+			dst = append(dst, w.sessionTrafficRow(uint32(slot), queued(w.sessions.receivers[slot].conn), now))
 		}
 	}
 	return dst, next

@@ -89,7 +89,7 @@ func (r *presenceRooms) sortedMemberships(slot uint32) []*presenceMember {
 // subscribePresence handles an authorized SUBSCRIBE with the option x_presence. If the option's value is false, it
 // returns false, and the caller handles the request as an ordinary SUBSCRIBE.
 func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Message) bool {
-	s, serializer, o := &w.slots.sessions[slot], w.slots.receivers[slot].serializer, &m.Options
+	s, serializer, o := &w.sessions.sessions[slot], w.sessions.receivers[slot].serializer, &m.Options
 	var state, client, order []byte
 	codec.EachDictEntry(serializer, m.Dict, func(key string, value []byte) {
 		switch key {
@@ -122,7 +122,7 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 		x.State, err, reason = w.readPresenceState(serializer, state)
 	}
 	name := roomName{x.Realm, x.Topic}
-	element, membership := x.Encode(), w.slots.presenceRooms.findMembership(slot, name)
+	element, membership := x.Encode(), w.sessions.presenceRooms.findMembership(slot, name)
 	switch {
 	case err != "":
 	case membership == nil && w.subscriptionCount(slot) >= s.role.Subscriptions:
@@ -239,7 +239,7 @@ func (w *Worker) setMembershipCharge(m *presenceMember, bytes int) {
 }
 
 func (w *Worker) addMember(slot uint32, name roomName) *presenceMember {
-	all := &w.slots.presenceRooms
+	all := &w.sessions.presenceRooms
 	if all.bySlot == nil {
 		*all = presenceRooms{map[roomName]*presenceRoom{}, map[uint64]*presenceRoom{}, map[uint32]map[*presenceRoom]*presenceMember{}}
 	}
@@ -263,7 +263,7 @@ func (w *Worker) addMember(slot uint32, name roomName) *presenceMember {
 // removeMember ends a presence membership and sends op to the cluster loop. op is OpLeaveRoom, or OpDisconnectFromRoom
 // if the user should stay listed for resume_grace.
 func (w *Worker) removeMember(m *presenceMember, op route.OpKind) {
-	all, r := &w.slots.presenceRooms, m.room
+	all, r := &w.sessions.presenceRooms, m.room
 	w.setMembershipCharge(m, 0)
 	w.sendRoomOpToTables(op, m)
 	last := len(r.members) - 1
@@ -283,13 +283,13 @@ func (w *Worker) removeMember(m *presenceMember, op route.OpKind) {
 }
 
 func (w *Worker) sendRoomOpToTables(kind route.OpKind, m *presenceMember) {
-	w.notifyTables(route.Op{Kind: kind, Realm: m.room.realm, URI: m.room.topic, Session: w.slots.sessions[m.slot].id})
+	w.notifyTables(route.Op{Kind: kind, Realm: m.room.realm, URI: m.room.topic, Session: w.sessions.sessions[m.slot].id})
 }
 
 // memberOf returns the presence membership for which a proposal was made, or nil if the membership has ended.
 func (w *Worker) memberOf(p *proposal) *presenceMember {
 	q := &p.waitingRequests[0]
-	if m := w.slots.presenceRooms.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalToken <= p.token && w.isSessionOpen(q) {
+	if m := w.sessions.presenceRooms.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalToken <= p.token && w.isSessionOpen(q) {
 		return m
 	}
 	return nil
@@ -324,7 +324,7 @@ func (w *Worker) onJoinApplied(p *proposal, order uint64, err string) {
 // updatePresence handles kleeblatt.presence.update(topic, state).
 func (w *Worker) updatePresence(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
-	s, serializer := &w.slots.sessions[slot], w.slots.receivers[slot].serializer
+	s, serializer := &w.sessions.sessions[slot], w.sessions.receivers[slot].serializer
 	x := wire.Member{Realm: s.realm.Name, Session: s.id, AuthID: s.authID}
 	err, reason := wamp.ErrInvalidArgument, "the arguments must be a topic and a state"
 	if args := codec.EncodedArguments(serializer, m.Payload); len(args) == 2 {
@@ -335,7 +335,7 @@ func (w *Worker) updatePresence(c *dealer.Call, m *codec.Message) {
 		}
 	}
 	name, element := roomName{x.Realm, x.Topic}, x.Encode()
-	switch membership := w.slots.presenceRooms.findMembership(slot, name); {
+	switch membership := w.sessions.presenceRooms.findMembership(slot, name); {
 	case err != "":
 	case membership == nil:
 		err, reason = wamp.ErrNoSuchSubscription, notMemberText
@@ -376,7 +376,7 @@ func (w *Worker) mayListMembers(slot uint32, m *codec.Message) bool {
 		return true // the call fails because of its size
 	}
 	var q route.Query
-	args, _ := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
+	args, _ := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
 	if err, _ := readURIArgument(&q, args, nil); err != "" {
 		return true // the call fails because of its arguments
 	}
@@ -387,7 +387,7 @@ func (w *Worker) mayListMembers(slot uint32, m *codec.Message) bool {
 // leaveRoom ends a session's presence membership at once. It reports whether the session had a membership with this
 // subscription id.
 func (w *Worker) leaveRoom(slot uint32, id uint64) bool {
-	m := w.slots.presenceRooms.bySlot[slot][w.slots.presenceRooms.byID[id]]
+	m := w.sessions.presenceRooms.bySlot[slot][w.sessions.presenceRooms.byID[id]]
 	if m != nil {
 		w.removeMember(m, route.OpLeaveRoom)
 	}
@@ -398,11 +398,11 @@ func (w *Worker) leaveRoom(slot uint32, id uint64) bool {
 // stays listed for resume_grace. That includes a client that sends GOODBYE to a draining node, because it is moving to
 // another node.
 func (w *Worker) leaveRooms(slot uint32) {
-	op, moving := route.OpDisconnectFromRoom, w.drainState.isDraining || w.recovery.host.nodeIsLeaving
+	op, moving := route.OpDisconnectFromRoom, w.drainState.isDraining || w.eventRecovery.host.nodeIsLeaving
 	if e := &w.pendingEndReason; e.Cause == EndClientGoodbye && !moving || e.Cause == EndKilled && e.Text != tokenExpiredText || e.Cause == EndReloaded {
 		op = route.OpLeaveRoom
 	}
-	for _, m := range w.slots.presenceRooms.sortedMemberships(slot) {
+	for _, m := range w.sessions.presenceRooms.sortedMemberships(slot) {
 		w.removeMember(m, op)
 	}
 }
@@ -410,7 +410,7 @@ func (w *Worker) leaveRooms(slot uint32) {
 // topicOf returns the topic and match policy of a subscription id of this worker. The id may also be that of a presence
 // membership.
 func (w *Worker) topicOf(id uint64) (t subscription, ok bool) {
-	if r := w.slots.presenceRooms.byID[id]; r != nil {
+	if r := w.sessions.presenceRooms.byID[id]; r != nil {
 		return subscription{topic: r.topic, match: wamp.Exact}, true
 	}
 	t, ok = w.subscriptionsByID.lookup(id)
@@ -419,11 +419,11 @@ func (w *Worker) topicOf(id uint64) (t subscription, ok bool) {
 
 // subscriptionCount returns the session's use of limits.subscriptions, including pending requests and memberships.
 func (w *Worker) subscriptionCount(slot uint32) int {
-	return w.subscribers.Held(broker.Slot(slot)) + w.proposals.bySlot[slot].subscriptions + len(w.slots.presenceRooms.bySlot[slot])
+	return w.subscribers.Held(broker.Slot(slot)) + w.proposals.bySlot[slot].subscriptions + len(w.sessions.presenceRooms.bySlot[slot])
 }
 
 func (w *Worker) refuseSubscriptionLimit(slot uint32, m *codec.Message) {
 	w.stats.Limited[route.LimitSubscriptions]++
-	limit := w.slots.sessions[slot].role.Subscriptions
+	limit := w.sessions.sessions[slot].role.Subscriptions
 	w.denyRequest(slot, m, wamp.ErrUnavailable, w.textWithCount("this session has ", limit, " subscriptions, which is the limit (limits.subscriptions)"))
 }

@@ -18,16 +18,16 @@ const maxMemberListBytes = 256 << 20
 // The forms of a presence EVENT: the changes since the last update, the full member list, or a member list that is
 // marked as possibly incomplete.
 const (
-	presenceFormChanges = iota
-	presenceFormList
-	presenceFormPartialList
+	presencePayloadChangesOnly = iota
+	presencePayloadFullList
+	presencePayloadPartialList
 	numPresenceForms
 )
 
 // onPresence delivers a presence update to the topic's members on this worker. Each form of the update (changes, list
 // or partial list) is encoded once per serializer.
 func (w *Worker) onPresence(u *route.PresenceUpdate) {
-	r := w.slots.presenceRooms.byName[roomName{u.Realm, u.Topic}]
+	r := w.sessions.presenceRooms.byName[roomName{u.Realm, u.Topic}]
 	if r == nil {
 		return
 	}
@@ -40,7 +40,7 @@ func (w *Worker) onPresence(u *route.PresenceUpdate) {
 			sendsMemberList, waiting = false, m
 		}
 		if form, ok := w.selectPresenceForm(m, u, sendsMemberList); ok {
-			to := &audiences[form][w.slots.receivers[m.slot].serializer]
+			to := &audiences[form][w.sessions.receivers[m.slot].serializer]
 			*to = append(*to, m)
 			if sendsMemberList {
 				listBytesLeft -= len(u.Members)
@@ -51,9 +51,9 @@ func (w *Worker) onPresence(u *route.PresenceUpdate) {
 		w.sendRoomOpToTables(route.OpListRoomMembers, waiting)
 	}
 	payloadByForm := [numPresenceForms]any{
-		presenceFormChanges:     u.Changes,
-		presenceFormList:        codec.Dict{{Key: "members", Value: u.Members}},
-		presenceFormPartialList: codec.Dict{{Key: "members", Value: u.Members}, {Key: "partial", Value: true}},
+		presencePayloadChangesOnly: u.Changes,
+		presencePayloadFullList:    codec.Dict{{Key: "members", Value: u.Members}},
+		presencePayloadPartialList: codec.Dict{{Key: "members", Value: u.Members}, {Key: "partial", Value: true}},
 	}
 	for form := range audiences {
 		for serializer, members := range audiences[form] {
@@ -70,17 +70,17 @@ func (w *Worker) selectPresenceForm(m *presenceMember, u *route.PresenceUpdate, 
 	switch {
 	case !withList && (!m.hasCurrentMemberList || u.Changes == nil):
 		return 0, false
-	case w.slots.receivers[m.slot].flags&outboxCongestedFlag != 0:
+	case w.sessions.receivers[m.slot].flags&outboxCongestedFlag != 0:
 		m.hasCurrentMemberList = false
 		return 0, false
 	case !withList:
-		return presenceFormChanges, true
+		return presencePayloadChangesOnly, true
 	}
 	m.hasCurrentMemberList, m.hasPartialMemberList = true, u.Partial && m.hasListFromEarlierSession
 	if m.hasPartialMemberList {
-		return presenceFormPartialList, true
+		return presencePayloadPartialList, true
 	}
-	return presenceFormList, true
+	return presencePayloadFullList, true
 }
 
 // sendPresence sends one presence EVENT to members that share a serializer. A client that cannot receive the event
@@ -93,7 +93,7 @@ func (w *Worker) sendPresence(r *presenceRoom, members []*presenceMember, s wamp
 	msg := w.arena[at:len(w.arena):len(w.arena)]
 	conns := make([]Conn, 0, len(members))
 	for _, m := range members {
-		if to := &w.slots.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
+		if to := &w.sessions.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
 			conns = append(conns, to.conn)
 			continue
 		}
@@ -116,7 +116,7 @@ func (w *Worker) sendPresenceSequenceNumber(m *presenceMember, order uint64) {
 	if m == nil || !m.wantsSequenceNumbers || !m.subscribedSent {
 		return
 	}
-	s := w.slots.receivers[m.slot].serializer
+	s := w.sessions.receivers[m.slot].serializer
 	_, p := codec.AppendPayload(nil, s, []any{codec.Dict{{Key: "order", Value: order}}}, nil)
 	at := len(w.arena)
 	w.arena = codec.AppendEvent(w.arena, s, m.room.subscriptionID, w.randomID(), &codec.EventDetails{}, p)
@@ -126,14 +126,14 @@ func (w *Worker) sendPresenceSequenceNumber(m *presenceMember, order uint64) {
 // markMemberListsStale marks a session's member lists as out of date. It is called when the session's outbox has dropped an
 // event, which may have been a presence update.
 func (w *Worker) markMemberListsStale(slot uint32) {
-	for _, m := range w.slots.presenceRooms.bySlot[slot] {
+	for _, m := range w.sessions.presenceRooms.bySlot[slot] {
 		m.hasCurrentMemberList = false
 	}
 }
 
 // requestMissedMemberLists requests the member lists that a session has missed, once its outbox has drained.
 func (w *Worker) requestMissedMemberLists(slot uint32) {
-	for _, m := range w.slots.presenceRooms.sortedMemberships(slot) {
+	for _, m := range w.sessions.presenceRooms.sortedMemberships(slot) {
 		if m.subscribedSent && !m.hasCurrentMemberList {
 			w.sendRoomOpToTables(route.OpListRoomMembers, m)
 		}

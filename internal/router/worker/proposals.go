@@ -14,7 +14,7 @@ import (
 type proposal struct {
 	token              uint64
 	op                 route.Op
-	key                proposalKey               // identifies the subscription; zero for other changes
+	subscriptionKey    proposalKey               // identifies the subscription; zero for other changes
 	waitingRequests    []waitingRequest          // the requests that get the response; exactly one for a registration
 	earlyCalls         []*callAwaitingRegistered // the calls that are queued until the callee has received REGISTERED
 	history            *history.Log
@@ -100,7 +100,7 @@ func (p *proposals) open(k proposalKey, op route.Op) *proposal {
 	if x == nil {
 		x = new(proposal)
 	}
-	x.token, x.op, x.key = p.lastToken, op, k
+	x.token, x.op, x.subscriptionKey = p.lastToken, op, k
 	p.byToken[x.token] = x
 	if op.Kind == route.OpSubscribe {
 		all := p.byKey[k]
@@ -120,15 +120,15 @@ func (p *proposals) take(token uint64) *proposal {
 	if x == nil || x.op.Kind != route.OpSubscribe {
 		return x
 	}
-	all := p.byKey[x.key]
+	all := p.byKey[x.subscriptionKey]
 	all.count--
 	if all.joinableProposal == x {
 		all.joinableProposal = nil
 	}
 	if all.count > 0 {
-		p.byKey[x.key] = all
+		p.byKey[x.subscriptionKey] = all
 	} else {
-		delete(p.byKey, x.key)
+		delete(p.byKey, x.subscriptionKey)
 	}
 	return x
 }
@@ -174,7 +174,7 @@ func (w *Worker) onProposalApplied(in *Input) {
 
 // withdrawPendingRegistrations withdraws the pending REGISTERs of a session that is ending, oldest first.
 func (w *Worker) withdrawPendingRegistrations(slot uint32) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	pending := w.proposals.bySlot[slot]
 	delete(w.proposals.bySlot, slot)
 	if pending.registrations == 0 {
@@ -213,6 +213,6 @@ func defaultBarrierMillis(realm *route.Realm, o *codec.Options) uint32 {
 
 // isSessionOpen reports whether the session that made the request is still open.
 func (w *Worker) isSessionOpen(q *waitingRequest) bool {
-	s := &w.slots.sessions[q.slot]
+	s := &w.sessions.sessions[q.slot]
 	return s.state == stateOpen && s.id == q.sessionID
 }

@@ -17,7 +17,7 @@ const noSlot = ^uint32(0)
 // onPublish routes one publication. It delivers the event to this worker's subscribers, and sends one copy to each
 // other worker and node that has subscribers.
 func (w *Worker) onPublish(slot uint32, m *codec.Message) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	o := &m.Options
 	// A publisher must announce payload passthru in HELLO before it uses it (PPT-02).
 	if usesPassthru(o) && s.wampRoles.PublisherFeatures&wamp.FeaturePayloadPassthru == 0 {
@@ -61,7 +61,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	f.Realm, f.URI = wamp.UnsafeBytes(s.realm.Name), m.URI
 	f.ID = w.randomID()
 	f.From = s.publisherIdentity(f.Flags)
-	f.Serializer, f.Pass, f.Payload = w.slots.receivers[slot].serializer, m.Pass, m.Payload
+	f.Serializer, f.Pass, f.Payload = w.sessions.receivers[slot].serializer, m.Pass, m.Payload
 	f.Filter.Has = 0
 	if o.Has&codec.OptFilters != 0 {
 		f.Filter = filterOf(o)
@@ -94,14 +94,14 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 // the topic has a kept subscription or a per-topic history. In the latter case, the publication is also added to that
 // history. The acknowledge parameter is true if the publisher has requested PUBLISHED.
 func (w *Worker) assignSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) {
-	f.Number = w.recovery.store.NextPublicationNumber()
+	f.Number = w.eventRecovery.store.NextPublicationNumber()
 	if len(to.keptSubscriptionKeys) > 0 || to.hasHistory {
 		w.attachSequenceNumber(f, to, acknowledge)
 	}
 }
 
 func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) {
-	source := w.recovery.store.Source()
+	source := w.eventRecovery.store.Source()
 	f.Node, f.Worker = source.Node, source.Worker
 	if len(to.keptSubscriptionKeys) > 0 {
 		f.Flags |= wire.FlagInReplayBuffer
@@ -109,7 +109,7 @@ func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowled
 	if to.hasHistory && !history.FiltersBySessionID(&f.Filter) {
 		f.Flags |= wire.FlagRecordedInHistory
 		if acknowledge {
-			w.recovery.ackQueues.historyConfirmationsRequested++
+			w.eventRecovery.ackQueues.historyConfirmationsRequested++
 		}
 		w.notifyTables(route.Op{Kind: route.OpRecordInHistory, Element: string(w.encodeFrame(f)), PublisherAwaitsRecord: acknowledge})
 	}
@@ -164,7 +164,7 @@ func (w *Worker) appendToReplayBuffers(f *wire.Frame, frame []byte, keys []uint6
 		withoutPayload.Flags, withoutPayload.Pass, withoutPayload.Payload = f.Flags|wire.FlagTombstone, codec.Passthrough{}, codec.Payload{}
 		frame = w.encodeFrame(&withoutPayload)
 	}
-	w.recovery.store.BufferPublication(w.now, frame, keys)
+	w.eventRecovery.store.BufferPublication(w.now, frame, keys)
 }
 
 // failPublish sends an ERROR if the PUBLISH requested an acknowledgement. Other publications fail silently (PUB-04).

@@ -54,7 +54,7 @@ func needsNoSubscriberChecks(f *wire.Frame) bool {
 // sequence number and payload.
 func (w *Worker) publishInBatch(slot uint32, m *codec.Message) {
 	f := &w.scratch.requestFrame
-	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.recovery.store.NextPublicationNumber(), m.Payload
+	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.eventRecovery.store.NextPublicationNumber(), m.Payload
 	w.stats.Published++
 	w.sendToReceiverGroups(f, w.fanout.batch.realm, w.fanout.batch.matches, true)
 	w.forwardPublication(f, w.fanout.batch.matches, slot)

@@ -22,7 +22,7 @@ type receiverGroup struct {
 // fanoutState is the state of delivering a publication to this worker's subscribers.
 type fanoutState struct {
 	// the backing array for the connection lists of this step's EVENTs (receiverGroup.conns, FxFanout)
-	conns                  []Conn
+	receiverConnsBuffer    []Conn
 	filteredConns          []Conn           // the backing array for the connection lists from which filterBySize has removed receivers
 	receiverGroups         []receiverGroup  // the receivers of the last publication, which a publish batch reuses
 	sharedPayloads         []*sharedPayload // the payloads that several EVENTs of this step share
@@ -32,7 +32,9 @@ type fanoutState struct {
 	skippedEventLogLimiter logLimiter // limits the log messages about events that cannot be transcoded
 }
 
-func (f *fanoutState) reset() { f.conns, f.filteredConns = f.conns[:0], f.filteredConns[:0] }
+func (f *fanoutState) reset() {
+	f.receiverConnsBuffer, f.filteredConns = f.receiverConnsBuffer[:0], f.filteredConns[:0]
+}
 
 // deliverPublication sends the publication f to this worker's subscribers. slot is the publisher's slot. If the publisher is on
 // another worker, slot is noSlot and node is the publisher's node. The result reports whether the next publication to
@@ -41,7 +43,7 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 	w.fanout.receiverGroups, reusable = w.fanout.receiverGroups[:0], true
 	w.fanout.isDuplicatePublication = false
 	if f.Flags&(wire.FlagOnceStream|wire.FlagRecordedInHistory|wire.FlagRetain) != 0 {
-		w.fanout.isDuplicatePublication = f.Flags&wire.FlagOnceStream != 0 && w.recovery.store.RecordAndCheckRepeat(&f.Once)
+		w.fanout.isDuplicatePublication = f.Flags&wire.FlagOnceStream != 0 && w.eventRecovery.store.RecordAndCheckRepeat(&f.Once)
 		if f.Flags&wire.FlagRecordedInHistory != 0 {
 			reusable = false
 			w.recordLiveEventDuringRead(f, to)
@@ -53,9 +55,9 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 	if w.retainedReplays.unfinishedCount > 0 {
 		w.retainedReplays.beforeLiveEvent(f, realm, to.entries, w.fanout.isDuplicatePublication)
 	}
-	hasReaders := w.recovery.store.HasSessionReaders()
+	hasReaders := w.eventRecovery.store.HasSessionReaders()
 	if hasReaders {
-		w.recovery.store.BeginLivePublication(w.now, uint8(node), f)
+		w.eventRecovery.store.BeginLivePublication(w.now, uint8(node), f)
 		// A publish batch would bypass the event store, which must see every sequence number because new subscriptions
 		// start from the latest one.
 		reusable = reusable && f.Flags&wire.FlagInReplayBuffer == 0
@@ -70,14 +72,14 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 		}
 		// Each pass collects the subscribers that use one serializer. Usually all use the same, so there is only one
 		// pass.
-		for s, done := w.slots.receivers[all[0]].serializer, serializerSet(0); s < wamp.SerializerBound; {
+		for s, done := w.sessions.receivers[all[0]].serializer, serializerSet(0); s < wamp.SerializerBound; {
 			others, checked := w.collectReceiverGroup(f, e, all, s, slot, node)
 			reusable, done = reusable && !checked, done|1<<s
 			s = wamp.Serializer(bits.TrailingZeros8(uint8(others &^ done)))
 		}
 	}
 	if w.sendToReceiverGroups(f, realm, to, slot != noSlot); hasReaders {
-		w.recovery.store.FinishLivePublication()
+		w.eventRecovery.store.FinishLivePublication()
 	}
 	return reusable
 }
@@ -90,16 +92,16 @@ func (w *Worker) collectReceiverGroup(f *wire.Frame, e *broker.Entry, all []brok
 	if f.Flags&wire.FlagExcludeMe == 0 {
 		excludedSlot = noSlot
 	}
-	conns, limit, plain := w.fanout.conns, uint32(math.MaxUint32), needsNoSubscriberChecks(f)
+	conns, limit, plain := w.fanout.receiverConnsBuffer, uint32(math.MaxUint32), needsNoSubscriberChecks(f)
 	for _, at := range all {
-		if uint(at) >= uint(len(w.slots.receivers)) {
+		if uint(at) >= uint(len(w.sessions.receivers)) {
 			continue
 		}
 		if uint32(at) == excludedSlot {
 			w.recordSkippedOwnEvent(excludedSlot, e, f)
 			continue
 		}
-		r := &w.slots.receivers[at]
+		r := &w.sessions.receivers[at]
 		if r.serializer != s {
 			others |= 1 << r.serializer
 			continue
@@ -113,9 +115,9 @@ func (w *Worker) collectReceiverGroup(f *wire.Frame, e *broker.Entry, all []brok
 		conns = append(conns, r.conn)
 		limit = min(limit, r.maxMessageBytes)
 	}
-	if len(conns) > len(w.fanout.conns) {
-		w.fanout.receiverGroups = append(w.fanout.receiverGroups, receiverGroup{e, conns[len(w.fanout.conns):], limit, s})
-		w.fanout.conns = conns
+	if len(conns) > len(w.fanout.receiverConnsBuffer) {
+		w.fanout.receiverGroups = append(w.fanout.receiverGroups, receiverGroup{e, conns[len(w.fanout.receiverConnsBuffer):], limit, s})
+		w.fanout.receiverConnsBuffer = conns
 	}
 	return others, checked
 }
@@ -150,7 +152,7 @@ func (w *Worker) sendToReceiverGroups(f *wire.Frame, realm *route.Realm, to *top
 // congested. It is the slow path of delivery, for subscribers with receiver flags and for publications that need
 // per-subscriber checks.
 func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Entry, slot uint32, node route.NodeSlot) bool {
-	flags := w.slots.receivers[at].flags
+	flags := w.sessions.receivers[at].flags
 	if flags&resumableFlag != 0 {
 		if admitted, decided := w.admitResumableEvent(at, f, e.ID); decided {
 			if admitted && flags&outboxCongestedFlag != 0 {
@@ -176,7 +178,7 @@ func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Ent
 // passesFilter reports whether the publication's exclude and eligible lists admit the session. The check runs on the
 // subscriber's worker, because that worker knows the subscriber's identity (BWL-09).
 func (w *Worker) passesFilter(f *wire.Frame, slot uint32) bool {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	return f.Filter.Admits(s.id, s.authID, s.authRole)
 }
 
@@ -258,8 +260,8 @@ func (w *Worker) setEventDetails(f *wire.Frame, match wamp.Match) {
 func (w *Worker) filterBySize(conns []Conn, size int, e *broker.Entry, f *wire.Frame) []Conn {
 	from := len(w.fanout.filteredConns)
 	for _, c := range conns {
-		slot, ok := w.slots.byConn.get(uint64(c))
-		if ok && uint64(size) <= uint64(w.slots.receivers[slot].maxMessageBytes) {
+		slot, ok := w.sessions.byConn.get(uint64(c))
+		if ok && uint64(size) <= uint64(w.sessions.receivers[slot].maxMessageBytes) {
 			w.fanout.filteredConns = append(w.fanout.filteredConns, c)
 		} else {
 			w.stats.EventsTooLarge++

@@ -30,19 +30,19 @@ func (w *Worker) onceStreamOf(slot uint32, o *codec.Options) (stream *eventstore
 	case len(o.Stream) == 0 || len(o.Stream) > maxStreamNameBytes || o.StreamNumber > wamp.MaxID:
 		return nil, "options.x_once must be [stream, n] with a random stream name of 1 to 128 bytes and n up to 2^53"
 	}
-	p := w.recovery.onceStreamsBySlot[slot]
+	p := w.eventRecovery.onceStreamsBySlot[slot]
 	if p == nil {
-		if w.recovery.onceStreamsBySlot == nil {
-			w.recovery.onceStreamsBySlot = map[uint32]*publisherStreams{}
+		if w.eventRecovery.onceStreamsBySlot == nil {
+			w.eventRecovery.onceStreamsBySlot = map[uint32]*publisherStreams{}
 		}
 		p = &publisherStreams{}
-		w.recovery.onceStreamsBySlot[slot] = p
+		w.eventRecovery.onceStreamsBySlot[slot] = p
 	}
 	if p.lastStreamName != string(o.Stream) {
 		p.lastStreamName = string(o.Stream)
 		p.lastStream = p.continuedStreams[p.lastStreamName]
 		if p.lastStream == nil {
-			p.lastStream = w.recovery.store.NewOnceStream(w.slots.sessions[slot].identityScope(false), o.Stream)
+			p.lastStream = w.eventRecovery.store.NewOnceStream(w.sessions.sessions[slot].identityScope(false), o.Stream)
 		}
 	}
 	if o.Has&codec.OptAfter == 0 {
@@ -51,7 +51,7 @@ func (w *Worker) onceStreamOf(slot uint32, o *codec.Options) (stream *eventstore
 	if p.continuedStreams[p.lastStreamName] == nil && len(p.continuedStreams) >= maxContinuedStreams {
 		return nil, "this session has reached the limit of 64 streams with options.x_after; use one stream per client"
 	}
-	if err := w.recovery.store.ContinueOnceStream(w.now, p.lastStream, o.After); err != nil {
+	if err := w.eventRecovery.store.ContinueOnceStream(w.now, p.lastStream, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"
 	}
 	if p.continuedStreams == nil {

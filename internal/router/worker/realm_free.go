@@ -25,6 +25,6 @@ func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 	}
 	slices.Sort(idle)
 	for _, slot := range idle {
-		w.slots.releaseSlot(slot)
+		w.sessions.releaseSlot(slot)
 	}
 }

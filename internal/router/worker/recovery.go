@@ -39,8 +39,8 @@ type storeHost struct {
 
 func (w *Worker) initEventStore() {
 	c := &w.config
-	w.recovery.historyReads.init(c)
-	w.recovery.host.worker = w
+	w.eventRecovery.historyReads.init(c)
+	w.eventRecovery.host.worker = w
 	bytes := c.KeptBytes
 	if bytes == 0 {
 		bytes = eventstore.DefaultMaxBytes
@@ -49,10 +49,10 @@ func (w *Worker) initEventStore() {
 	if c.OutboxBytes > 0 {
 		replayPageBytes = min(replayPageBytes, c.OutboxBytes/4)
 	}
-	w.recovery.store = eventstore.New(eventstore.Config{
-		Worker: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replayPageBytes, PageBytes: c.PageBytes, Key: c.Key,
+	w.eventRecovery.store = eventstore.New(eventstore.Config{
+		WorkerIndex: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replayPageBytes, PageBytes: c.PageBytes, SigningKey: c.Key,
 		BufferBytes: c.KeptTopicBytes, ReadersPerBatch: c.ReaderBatch, ResumeGrace: c.resumeGrace(),
-	}, &w.recovery.host)
+	}, &w.eventRecovery.host)
 }
 
 // maxResumeReplayPageBytes limits the bytes that one page of replayed events adds to a session's outbox when the session's
@@ -60,38 +60,38 @@ func (w *Worker) initEventStore() {
 const maxResumeReplayPageBytes = 512 << 10
 
 func (w *Worker) onEventStoreView(v *eventstore.RosterView) {
-	w.topicMatchCache.keptTopics, w.recovery.host.nodeIsLeaving = v.Topics, v.Nodes.All[0].Leaving
-	w.recovery.store.SetRosterView(w.now, v)
+	w.topicMatchCache.keptTopics, w.eventRecovery.host.nodeIsLeaving = v.Topics, v.Nodes.All[0].Leaving
+	w.eventRecovery.store.SetRosterView(w.now, v)
 	w.handleStoreProgress()
 }
 
 func (w *Worker) onStoreMessage(node route.NodeSlot, msg []byte) {
-	if w.recovery.store.Receive(w.now, uint8(node), msg) != nil {
+	if w.eventRecovery.store.Receive(w.now, uint8(node), msg) != nil {
 		w.stats.BadFrames++
 	}
 	w.handleStoreProgress()
 }
 
 func (w *Worker) tickStore() {
-	if w.now >= w.recovery.host.wakeAt {
-		w.recovery.host.wakeAt = 0
+	if w.now >= w.eventRecovery.host.wakeAt {
+		w.eventRecovery.host.wakeAt = 0
 	}
-	w.recovery.host.storeHasAdvanced = true
-	w.recovery.store.Tick(w.now)
+	w.eventRecovery.host.storeHasAdvanced = true
+	w.eventRecovery.store.Tick(w.now)
 	w.handleStoreProgress()
 }
 
 // scheduleStoreTick schedules a call of tickStore for the given time, unless an earlier call is scheduled.
 func (w *Worker) scheduleStoreTick(at int64) {
 	at = max(at, 1)
-	if w.recovery.host.wakeAt == 0 || at < w.recovery.host.wakeAt {
-		w.recovery.host.wakeAt = at
+	if w.eventRecovery.host.wakeAt == 0 || at < w.eventRecovery.host.wakeAt {
+		w.eventRecovery.host.wakeAt = at
 		w.timers.add(timer{dueAt: at, kind: storeTimer})
 	}
 }
 
 func (w *Worker) handleStoreProgress() {
-	h := &w.recovery.host
+	h := &w.eventRecovery.host
 	if !h.storeHasAdvanced {
 		return
 	}
@@ -99,7 +99,7 @@ func (w *Worker) handleStoreProgress() {
 	w.completeConfirmedSubscriptions()
 	w.advanceLastEventsCalls()
 	w.sendReadyAcks()
-	if !h.shutdownReadyReported && w.recovery.store.ReadyForShutdown() {
+	if !h.shutdownReadyReported && w.eventRecovery.store.ReadyForShutdown() {
 		h.shutdownReadyReported = true
 		w.notifyTables(route.Op{Kind: route.OpEventStoreSealed})
 	}
@@ -127,12 +127,12 @@ func (h *storeHost) WakeAt(at int64) { h.worker.timers.add(timer{dueAt: at, kind
 func (h *storeHost) OnProgress() { h.storeHasAdvanced = true }
 
 func (h *storeHost) IsCongested(r *eventstore.SessionReader) bool {
-	return h.worker.slots.receivers[r.SessionSlot].flags&outboxCongestedFlag != 0 || h.worker.isHeldOutputOverLimit(r.SessionSlot)
+	return h.worker.sessions.receivers[r.SessionSlot].flags&outboxCongestedFlag != 0 || h.worker.isHeldOutputOverLimit(r.SessionSlot)
 }
 
 func (h *storeHost) ReplayPublication(r *eventstore.SessionReader, frame []byte) {
 	w, f := h.worker, &h.replayedFrame
-	realm := w.slots.sessions[r.SessionSlot].realm
+	realm := w.sessions.sessions[r.SessionSlot].realm
 	if f.Parse(frame) != nil || !f.Kind.Publishes() || wamp.UnsafeString(f.Realm) != realm.Name {
 		w.stats.BadFrames++
 		return
@@ -143,7 +143,7 @@ func (h *storeHost) ReplayPublication(r *eventstore.SessionReader, frame []byte)
 		if r.HasSubscription(e.ID) && w.admitKeptEvent(r, f, e.ID) {
 			w.sendEventTo(r.SessionSlot, f, e)
 			if f.Flags&wire.FlagRetain != 0 {
-				w.recordRetainedDelivery(realm, w.slots.sessions[r.SessionSlot].id, f)
+				w.recordRetainedDelivery(realm, w.sessions.sessions[r.SessionSlot].id, f)
 			}
 		}
 	}
@@ -152,9 +152,9 @@ func (h *storeHost) ReplayPublication(r *eventstore.SessionReader, frame []byte)
 // sendEventTo sends a publication to one session. The caller must first call transcodingState.clearEventCache, once per
 // publication.
 func (w *Worker) sendEventTo(slot uint32, f *wire.Frame, e *broker.Entry) {
-	r := &w.slots.receivers[slot]
-	w.fanout.conns = append(w.fanout.conns, r.conn)
-	w.sendEvents(f, w.slots.sessions[slot].realm, &receiverGroup{e, w.fanout.conns[len(w.fanout.conns)-1:], r.maxMessageBytes, r.serializer})
+	r := &w.sessions.receivers[slot]
+	w.fanout.receiverConnsBuffer = append(w.fanout.receiverConnsBuffer, r.conn)
+	w.sendEvents(f, w.sessions.sessions[slot].realm, &receiverGroup{e, w.fanout.receiverConnsBuffer[len(w.fanout.receiverConnsBuffer)-1:], r.maxMessageBytes, r.serializer})
 }
 
 func gapNotice(g eventstore.Gap) codec.Dict {
@@ -170,7 +170,7 @@ func (h *storeHost) SendPosition(r *eventstore.SessionReader, position []byte, g
 	for i, g := range gaps {
 		list[i] = gapNotice(g)
 	}
-	if msg := w.encodeSessionTopicEvent(r.SessionSlot, positionSubscriptionID, wamp.UnsafeString(position), list); len(msg) <= int(min(w.slots.receivers[r.SessionSlot].maxMessageBytes, math.MaxInt32)) {
+	if msg := w.encodeSessionTopicEvent(r.SessionSlot, positionSubscriptionID, wamp.UnsafeString(position), list); len(msg) <= int(min(w.sessions.receivers[r.SessionSlot].maxMessageBytes, math.MaxInt32)) {
 		w.sendBytes(r.SessionSlot, msg, true)
 	} else {
 		w.onPositionTooLarge(r)
@@ -181,24 +181,24 @@ func (h *storeHost) SendPosition(r *eventstore.SessionReader, position []byte, g
 // now, and ends the session in a later step, because ending it now would publish its testaments in the middle of
 // another publication.
 func (w *Worker) onPositionTooLarge(r *eventstore.SessionReader) {
-	w.timers.add(timer{dueAt: max(w.now, 1), kind: positionTooLargeTimer, slot: r.SessionSlot, key: uint64(w.slots.receivers[r.SessionSlot].conn)})
+	w.timers.add(timer{dueAt: max(w.now, 1), kind: positionTooLargeTimer, slot: r.SessionSlot, key: uint64(w.sessions.receivers[r.SessionSlot].conn)})
 	r.Close()
 }
 
 func (h *storeHost) CompleteResume(r *eventstore.SessionReader, result eventstore.Result) {
 	w := h.worker
-	if q, ok := w.recovery.ageQueries[r]; ok {
-		delete(w.recovery.ageQueries, r)
+	if q, ok := w.eventRecovery.ageQueries[r]; ok {
+		delete(w.eventRecovery.ageQueries, r)
 		w.finishAgeQuery(q, result)
 		return
 	}
 	x := w.resumableSessionOf(r.SessionSlot)
-	for _, id := range x.awaitingRetainedUntilReplayed {
+	for _, id := range x.retainedSubscriptionsAwaitingReplay {
 		if r.HasSubscription(id) {
 			w.startRetainedReplay(r.SessionSlot, id, false)
 		}
 	}
-	x.awaitingRetainedUntilReplayed = nil
+	x.retainedSubscriptionsAwaitingReplay = nil
 	if c := w.outgoingCalls.FindByID(x.resumeCallID); c != nil {
 		w.sendResultValues(c, codec.Dict{
 			{Key: "replayed", Value: result.ReplayedEvents}, {Key: "complete", Value: result.Complete}, {Key: "pending", Value: result.HasPendingSources},

@@ -55,11 +55,11 @@ type pendingAck struct {
 
 // ackQueue holds the waiting acknowledgements of one session, in order.
 type ackQueue struct {
-	slot     uint32
-	list     []pendingAck
-	storage  []pendingAck // the whole array of which list is a part
-	isPaused bool
-	hasEnded bool
+	slot         uint32
+	list         []pendingAck
+	backingArray []pendingAck // the whole array of which list is a part
+	isPaused     bool
+	hasEnded     bool
 }
 
 type ackQueues struct {
@@ -74,10 +74,10 @@ type ackQueues struct {
 // push appends an acknowledgement. It reuses the space of those that were sent.
 func (q *ackQueue) push(a *pendingAck) {
 	if n := len(q.list); n == cap(q.list) {
-		if 2*n >= len(q.storage) || len(q.storage) > max(8*n, maxSpareAckQueueLength) {
-			q.storage = make([]pendingAck, max(2*n, 1))
+		if 2*n >= len(q.backingArray) || len(q.backingArray) > max(8*n, maxSpareAckQueueLength) {
+			q.backingArray = make([]pendingAck, max(2*n, 1))
 		}
-		q.list = q.storage[:copy(q.storage, q.list)]
+		q.list = q.backingArray[:copy(q.backingArray, q.list)]
 	}
 	q.list = append(q.list, *a)
 }
@@ -91,7 +91,7 @@ func (s *ackQueues) open(slot uint32) *ackQueue {
 	} else {
 		q = new(ackQueue)
 	}
-	*q = ackQueue{slot: slot, list: q.storage[:0], storage: q.storage}
+	*q = ackQueue{slot: slot, list: q.backingArray[:0], backingArray: q.backingArray}
 	if s.bySlot == nil {
 		s.bySlot = map[uint32]*ackQueue{}
 	}
@@ -103,7 +103,7 @@ func (s *ackQueues) open(slot uint32) *ackQueue {
 // removeEnded removes the queues that have ended, and saves some of them for reuse.
 func (s *ackQueues) removeEnded() {
 	s.queuesInCreationOrder = slices.DeleteFunc(s.queuesInCreationOrder, func(q *ackQueue) bool {
-		if q.hasEnded && len(s.spareQueues) < maxSpareAckQueues && len(q.storage) <= maxSpareAckQueueLength {
+		if q.hasEnded && len(s.spareQueues) < maxSpareAckQueues && len(q.backingArray) <= maxSpareAckQueueLength {
 			s.spareQueues = append(s.spareQueues, q)
 		}
 		return q.hasEnded
@@ -114,21 +114,21 @@ func (s *ackQueues) removeEnded() {
 func (w *Worker) acknowledgePublication(slot uint32, request uint64, f *wire.Frame, stream *eventstore.OnceStream) {
 	a := pendingAck{requestOrCallID: request, publicationID: f.ID, sequenceNumber: f.Number, needsReplica: f.Flags&wire.FlagInReplayBuffer != 0, stream: stream, streamSeq: f.Once.N - 1}
 	if f.Flags&wire.FlagRecordedInHistory != 0 {
-		a.requiredHistoryConfirmations = w.recovery.ackQueues.historyConfirmationsRequested
+		a.requiredHistoryConfirmations = w.eventRecovery.ackQueues.historyConfirmationsRequested
 	}
-	if w.recovery.host.nodeIsLeaving {
+	if w.eventRecovery.host.nodeIsLeaving {
 		w.delayAckUntilPeersSync(&a)
 	}
 	w.sendOrQueueAck(slot, &a)
 }
 
 func (w *Worker) onHistoryConfirmed(n uint64) {
-	w.recovery.ackQueues.historyConfirmationsReceived += n
+	w.eventRecovery.ackQueues.historyConfirmationsReceived += n
 	w.sendReadyAcks()
 }
 
 func (w *Worker) delayAckUntilPeersSync(a *pendingAck) {
-	a.syncTicket, a.syncDeadline = w.recovery.store.RequestSync(w.now), w.now+eventstore.SyncTimeout
+	a.syncTicket, a.syncDeadline = w.eventRecovery.store.RequestSync(w.now), w.now+eventstore.SyncTimeout
 }
 
 // onFlush handles kleeblatt.session.flush.
@@ -151,23 +151,23 @@ func (w *Worker) queueGoodbye(slot uint32) {
 }
 
 func (w *Worker) isAckReady(a *pendingAck) bool {
-	return a.requiredHistoryConfirmations <= w.recovery.ackQueues.historyConfirmationsReceived && (!a.needsReplica || w.recovery.store.IsReplicated(a.sequenceNumber)) && (w.now >= a.syncDeadline || w.recovery.store.SyncConfirmed(a.syncTicket))
+	return a.requiredHistoryConfirmations <= w.eventRecovery.ackQueues.historyConfirmationsReceived && (!a.needsReplica || w.eventRecovery.store.IsReplicated(a.sequenceNumber)) && (w.now >= a.syncDeadline || w.eventRecovery.store.SyncConfirmed(a.syncTicket))
 }
 
 func (w *Worker) sendOrQueueAck(slot uint32, a *pendingAck) {
-	q := w.recovery.ackQueues.bySlot[slot]
+	q := w.eventRecovery.ackQueues.bySlot[slot]
 	if q == nil {
 		if w.isAckReady(a) {
 			w.sendAck(slot, a)
 			return
 		}
-		q = w.recovery.ackQueues.open(slot)
+		q = w.eventRecovery.ackQueues.open(slot)
 	}
 	q.push(a)
 	if a.syncDeadline != 0 {
 		w.scheduleStoreTick(a.syncDeadline)
 	}
-	if len(q.list) >= maxQueuedAcks || a.requiredHistoryConfirmations > w.recovery.ackQueues.historyConfirmationsReceived+maxUnconfirmedHistoryEvents {
+	if len(q.list) >= maxQueuedAcks || a.requiredHistoryConfirmations > w.eventRecovery.ackQueues.historyConfirmationsReceived+maxUnconfirmedHistoryEvents {
 		w.pauseForAcks(q)
 	}
 }
@@ -180,7 +180,7 @@ func (w *Worker) pauseForAcks(q *ackQueue) {
 }
 
 func (w *Worker) sendAck(slot uint32, a *pendingAck) {
-	s, at := w.slots.receivers[slot].serializer, len(w.arena)
+	s, at := w.sessions.receivers[slot].serializer, len(w.arena)
 	switch {
 	case a.kind == ackGoodbye:
 		w.closeForShutdown(slot)
@@ -189,7 +189,7 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 			w.sendEmptyResult(c)
 		}
 	case a.stream != nil:
-		w.arena = codec.AppendPublishedWithReceipt(w.arena, s, a.requestOrCallID, a.publicationID, w.recovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber))
+		w.arena = codec.AppendPublishedWithReceipt(w.arena, s, a.requestOrCallID, a.publicationID, w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber))
 		w.send(slot, at, true)
 	default:
 		w.arena = codec.AppendPublished(w.arena, s, a.requestOrCallID, a.publicationID)
@@ -199,7 +199,7 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 
 // sendReadyAcks sends the queued acknowledgements that are ready.
 func (w *Worker) sendReadyAcks() {
-	for _, q := range w.recovery.ackQueues.queuesInCreationOrder {
+	for _, q := range w.eventRecovery.ackQueues.queuesInCreationOrder {
 		for !q.hasEnded && len(q.list) > 0 && w.isAckReady(&q.list[0]) {
 			a := q.list[0]
 			q.list = q.list[1:]
@@ -223,12 +223,12 @@ func (w *Worker) sendReadyAcks() {
 			w.scheduleStoreTick(q.list[0].syncDeadline)
 		}
 	}
-	w.recovery.ackQueues.removeEnded()
+	w.eventRecovery.ackQueues.removeEnded()
 }
 
 func (w *Worker) dropAcks(slot uint32) {
-	if q := w.recovery.ackQueues.bySlot[slot]; q != nil {
+	if q := w.eventRecovery.ackQueues.bySlot[slot]; q != nil {
 		q.hasEnded, q.list = true, nil
-		delete(w.recovery.ackQueues.bySlot, slot)
+		delete(w.eventRecovery.ackQueues.bySlot, slot)
 	}
 }

@@ -29,25 +29,25 @@ type ageQuery struct {
 func (w *Worker) queryEventsByAge(c *dealer.Call, q *route.Query) {
 	t := w.subscriptionsByID.get(q.ID)
 	x := ageQuery{q, c.ID, t.match}
-	if !w.recovery.store.Topics().Has(t.eventStoreKey()) {
+	if !w.eventRecovery.store.Topics().Has(t.eventStoreKey()) {
 		w.finishAgeQuery(x, eventstore.Result{})
 		return
 	}
 	if !w.beginHistoryRead(c, q) {
 		return
 	}
-	if w.recovery.ageQueries == nil {
-		w.recovery.ageQueries = map[*eventstore.SessionReader]ageQuery{}
+	if w.eventRecovery.ageQueries == nil {
+		w.eventRecovery.ageQueries = map[*eventstore.SessionReader]ageQuery{}
 	}
 	charge := func(bytes int) bool {
-		fits := w.recovery.historyReads.chargeBytes(x.callID, bytes)
+		fits := w.eventRecovery.historyReads.chargeBytes(x.callID, bytes)
 		if !fits {
 			w.stats.ReadsRefused++
 		}
 		return fits
 	}
-	reader := w.recovery.store.StartQuery(w.now, eventstore.Query{SubscriptionKey: t.eventStoreKey(), MaxAgeNanos: q.Ago * int64(time.Millisecond), ReceivedIDs: q.Had, ReserveMemory: charge})
-	w.recovery.ageQueries[reader] = x
+	reader := w.eventRecovery.store.StartQuery(w.now, eventstore.Query{SubscriptionKey: t.eventStoreKey(), MaxAgeNanos: q.Ago * int64(time.Millisecond), ReceivedIDs: q.Had, ReserveMemory: charge})
+	w.eventRecovery.ageQueries[reader] = x
 }
 
 // finishAgeQuery passes the events that were read for wamp.subscription.get_events with the keyword "ago" to the

@@ -46,11 +46,11 @@ type unconfirmedKeptSubscription struct {
 // isSubscriptionPinned reports whether this worker needs a subscription even without a subscriber, because the
 // subscription is kept or a history records its events.
 func (w *Worker) isSubscriptionPinned(id uint64) bool {
-	return w.histories.Records(id) || w.recovery.keptSubscriptions.refCounts[id] > 0
+	return w.histories.Records(id) || w.eventRecovery.keptSubscriptions.refCounts[id] > 0
 }
 
 func (w *Worker) isKept(slot uint32, id uint64) bool {
-	_, kept := w.recovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}]
+	_, kept := w.eventRecovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}]
 	return kept
 }
 
@@ -61,7 +61,7 @@ func (w *Worker) markSubscriptionKept(slot uint32, id uint64) (first bool) {
 		return false
 	}
 	first = w.addKeepRef(id)
-	w.recovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}] = w.subscriptionsByID.get(id).eventStoreKey()
+	w.eventRecovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}] = w.subscriptionsByID.get(id).eventStoreKey()
 	w.updateSubscriberMemoryCharge(slot)
 	return first
 }
@@ -69,10 +69,10 @@ func (w *Worker) markSubscriptionKept(slot uint32, id uint64) (first bool) {
 // unmarkSubscriptionKept releases the kept state of a subscription that a session has lost. It does nothing if the subscription
 // was not kept.
 func (w *Worker) unmarkSubscriptionKept(slot uint32, id uint64) {
-	if len(w.recovery.keptSubscriptions.storeKeys) == 0 || !w.isKept(slot, id) {
+	if len(w.eventRecovery.keptSubscriptions.storeKeys) == 0 || !w.isKept(slot, id) {
 		return
 	}
-	delete(w.recovery.keptSubscriptions.storeKeys, slotSubscription{id, slot})
+	delete(w.eventRecovery.keptSubscriptions.storeKeys, slotSubscription{id, slot})
 	w.removeKeepRef(id)
 	if r := w.storeReaderOf(slot); r != nil {
 		r.RemoveSubscription(w.now, id)
@@ -80,11 +80,11 @@ func (w *Worker) unmarkSubscriptionKept(slot uint32, id uint64) {
 }
 
 func (w *Worker) addKeepRef(id uint64) (first bool) {
-	if w.recovery.keptSubscriptions.refCounts == nil {
-		w.recovery.keptSubscriptions.storeKeys, w.recovery.keptSubscriptions.refCounts = map[slotSubscription]uint64{}, map[uint64]int{}
+	if w.eventRecovery.keptSubscriptions.refCounts == nil {
+		w.eventRecovery.keptSubscriptions.storeKeys, w.eventRecovery.keptSubscriptions.refCounts = map[slotSubscription]uint64{}, map[uint64]int{}
 	}
-	w.recovery.keptSubscriptions.refCounts[id]++
-	if w.recovery.keptSubscriptions.refCounts[id] > 1 {
+	w.eventRecovery.keptSubscriptions.refCounts[id]++
+	if w.eventRecovery.keptSubscriptions.refCounts[id] > 1 {
 		return false
 	}
 	w.proposeKeptSubscription(route.OpAddKeptSubscription, w.subscriptionsByID.get(id))
@@ -92,9 +92,9 @@ func (w *Worker) addKeepRef(id uint64) (first bool) {
 }
 
 func (w *Worker) removeKeepRef(id uint64) {
-	w.recovery.keptSubscriptions.refCounts[id]--
-	if w.recovery.keptSubscriptions.refCounts[id] == 0 {
-		delete(w.recovery.keptSubscriptions.refCounts, id)
+	w.eventRecovery.keptSubscriptions.refCounts[id]--
+	if w.eventRecovery.keptSubscriptions.refCounts[id] == 0 {
+		delete(w.eventRecovery.keptSubscriptions.refCounts, id)
 		w.proposeKeptSubscription(route.OpRemoveKeptSubscription, w.subscriptionsByID.get(id))
 	}
 }
@@ -135,9 +135,9 @@ func (w *Worker) completeSubscribe(q *waitingRequest, id uint64, barrier uint32)
 
 func (w *Worker) requestSourceConfirmation(s unconfirmedKeptSubscription) {
 	s.deadline = w.now + eventstore.SubscriptionStartTimeout
-	s.confirmationTicket = w.recovery.store.RequestConfirmations(w.now, s.deadline)
-	w.recovery.keptSubscriptions.awaitingConfirmation = append(w.recovery.keptSubscriptions.awaitingConfirmation, s)
-	if len(w.recovery.keptSubscriptions.awaitingConfirmation) == 1 {
+	s.confirmationTicket = w.eventRecovery.store.RequestConfirmations(w.now, s.deadline)
+	w.eventRecovery.keptSubscriptions.awaitingConfirmation = append(w.eventRecovery.keptSubscriptions.awaitingConfirmation, s)
+	if len(w.eventRecovery.keptSubscriptions.awaitingConfirmation) == 1 {
 		w.timers.add(timer{dueAt: max(w.now, 1), kind: storeTimer})
 	}
 }
@@ -146,11 +146,11 @@ func (w *Worker) requestSourceConfirmation(s unconfirmedKeptSubscription) {
 // timed out. It first adds all of them to their sessions' event store readers, and only then sends the SUBSCRIBED
 // messages. A session thus needs only one position event for all its new subscriptions.
 func (w *Worker) completeConfirmedSubscriptions() {
-	starts, n := w.recovery.keptSubscriptions.awaitingConfirmation, 0
+	starts, n := w.eventRecovery.keptSubscriptions.awaitingConfirmation, 0
 	for ; n < min(len(starts), maxKeptCompletionsPerStep); n++ {
 		s := &starts[n]
 		sameTicket := n > 0 && s.confirmationTicket == starts[n-1].confirmationTicket && w.now < starts[n-1].deadline
-		if !sameTicket && w.now < s.deadline && !w.recovery.store.SourcesConfirmed(s.confirmationTicket) {
+		if !sameTicket && w.now < s.deadline && !w.eventRecovery.store.SourcesConfirmed(s.confirmationTicket) {
 			break
 		}
 		if s.addedByResume == nil {
@@ -165,10 +165,10 @@ func (w *Worker) completeConfirmedSubscriptions() {
 		w.completeKeptSubscription(&starts[i])
 	}
 	clear(starts[:n])
-	w.recovery.keptSubscriptions.awaitingConfirmation = starts[n:]
+	w.eventRecovery.keptSubscriptions.awaitingConfirmation = starts[n:]
 	switch {
 	case n == len(starts):
-		w.recovery.keptSubscriptions.awaitingConfirmation = nil
+		w.eventRecovery.keptSubscriptions.awaitingConfirmation = nil
 	case n == maxKeptCompletionsPerStep:
 		w.scheduleStoreTick(w.now)
 	default:

@@ -41,14 +41,14 @@ type resumableSession struct {
 
 	// usesKeepOption is set if the client marks each of its kept subscriptions with x_keep. The events of its other
 	// subscriptions then need not wait for the resume call.
-	usesKeepOption              bool
-	heldEvents                  []heldEvent
-	heldBytes                   int
-	heldEventsOverflowed        bool     // the limit for held events was exceeded, so the session is about to be closed
-	awaitingRetainedUntilResume []uint64 // the subscriptions whose retained events are not sent until the session resumes
-	// awaitingRetainedUntilReplayed lists the resumed subscriptions whose retained events must wait until the missed events have been
+	usesKeepOption                      bool
+	heldEvents                          []heldEvent
+	heldBytes                           int
+	heldEventsOverflowed                bool     // the limit for held events was exceeded, so the session is about to be closed
+	retainedSubscriptionsAwaitingResume []uint64 // the subscriptions whose retained events are not sent until the session resumes
+	// retainedSubscriptionsAwaitingReplay lists the resumed subscriptions whose retained events must wait until the missed events have been
 	// replayed, so that the client gets the older events first.
-	awaitingRetainedUntilReplayed []uint64
+	retainedSubscriptionsAwaitingReplay []uint64
 }
 
 type pendingResume struct {
@@ -63,10 +63,10 @@ type heldEvent struct {
 }
 
 func (w *Worker) resumableSessionOf(slot uint32) *resumableSession {
-	if w.slots.receivers[slot].flags&resumableFlag == 0 {
+	if w.sessions.receivers[slot].flags&resumableFlag == 0 {
 		return nil
 	}
-	return w.recovery.resumableSessions[slot]
+	return w.eventRecovery.resumableSessions[slot]
 }
 
 func (w *Worker) storeReaderOf(slot uint32) *eventstore.SessionReader {
@@ -80,11 +80,11 @@ func (w *Worker) becomeResumable(slot uint32, declared bool) {
 	if w.resumableSessionOf(slot) != nil {
 		return
 	}
-	for int(slot) >= len(w.recovery.resumableSessions) {
-		w.recovery.resumableSessions = append(w.recovery.resumableSessions, nil)
+	for int(slot) >= len(w.eventRecovery.resumableSessions) {
+		w.eventRecovery.resumableSessions = append(w.eventRecovery.resumableSessions, nil)
 	}
-	w.recovery.resumableSessions[slot] = &resumableSession{usesKeepOption: declared}
-	w.slots.receivers[slot].flags |= resumableFlag
+	w.eventRecovery.resumableSessions[slot] = &resumableSession{usesKeepOption: declared}
+	w.sessions.receivers[slot].flags |= resumableFlag
 }
 
 // endResumable turns a resumable session into an ordinary one. It reports whether the session was resumable.
@@ -96,7 +96,7 @@ func (w *Worker) endResumable(slot uint32) bool {
 	if x.storeReader != nil {
 		x.storeReader.Close()
 	}
-	if w.slots.sessions[slot].state == stateOpen {
+	if w.sessions.sessions[slot].state == stateOpen {
 		if c := w.outgoingCalls.FindByID(x.resumeCallID); c != nil {
 			w.endCallWithError(c, wamp.ErrCanceled, "the session has unsubscribed from "+wamp.TopicPosition)
 		}
@@ -104,20 +104,20 @@ func (w *Worker) endResumable(slot uint32) bool {
 		w.sendDeferredRetained(slot)
 	}
 	w.discardEventsHeldForResume(slot, x)
-	w.recovery.resumableSessions[slot] = nil
-	w.slots.receivers[slot].flags &^= resumableFlag
+	w.eventRecovery.resumableSessions[slot] = nil
+	w.sessions.receivers[slot].flags &^= resumableFlag
 	return true
 }
 
 // admitResumableEvent reports whether a resumable session gets an event of a kept subscription now. The second result
 // is false if the subscription is not kept, in which case the caller must apply the ordinary checks.
 func (w *Worker) admitResumableEvent(slot uint32, f *wire.Frame, id uint64) (admitted, decided bool) {
-	r := w.recovery.resumableSessions[slot].storeReader
+	r := w.eventRecovery.resumableSessions[slot].storeReader
 	if r == nil || !r.HasSubscription(id) {
 		// A kept subscription gets no live events until it has been added to the session's eventstore.Reader.
 		return false, w.isKept(slot, id)
 	}
-	if w.limits.SlowConsumer == DropEvents && w.slots.receivers[slot].flags&(slowReceiverFlag|nearlyFullFlag) != 0 {
+	if w.limits.SlowConsumer == DropEvents && w.sessions.receivers[slot].flags&(slowReceiverFlag|nearlyFullFlag) != 0 {
 		r.SuspendLiveDelivery()
 	}
 	return w.admitKeptEvent(r, f, id), true
@@ -136,7 +136,7 @@ func (w *Worker) admitKeptEvent(r *eventstore.SessionReader, f *wire.Frame, id u
 	case f.Flags&(wire.FlagRetain|wire.FlagRecordedInHistory) != 0 && w.alreadyReceivedKeptEvent(r.SessionSlot, id, f):
 		r.RecordSkippedEvent()
 	default:
-		w.recovery.resumableSessions[r.SessionSlot].lastEventSentAt = w.now
+		w.eventRecovery.resumableSessions[r.SessionSlot].lastEventSentAt = w.now
 		return true
 	}
 	r.RecordWithheldEvent()
@@ -158,7 +158,7 @@ func (w *Worker) recordSkippedOwnEvent(slot uint32, e *broker.Entry, f *wire.Fra
 }
 
 func (w *Worker) clientPassesFilter(f *broker.Filter, r *eventstore.SessionReader) bool {
-	s := &w.slots.sessions[r.SessionSlot]
+	s := &w.sessions.sessions[r.SessionSlot]
 	if f.Has&broker.HasExclude != 0 && r.IsExcludedBy(f.Exclude) {
 		return false
 	}
@@ -174,7 +174,7 @@ func (w *Worker) clientPassesFilter(f *broker.Filter, r *eventstore.SessionReade
 // holdUntilResume queues an event if the session has yet to resume and may still declare the subscription as kept. It
 // reports whether the event is withheld.
 func (w *Worker) holdUntilResume(slot uint32, f *wire.Frame, id uint64) bool {
-	x := w.recovery.resumableSessions[slot]
+	x := w.eventRecovery.resumableSessions[slot]
 	if x.storeReader != nil || x.usesKeepOption {
 		return false
 	}
@@ -182,9 +182,9 @@ func (w *Worker) holdUntilResume(slot uint32, f *wire.Frame, id uint64) bool {
 		return true
 	}
 	frame := wire.AppendWithoutSequenceFields(nil, f)
-	if x.heldBytes+len(frame) > maxHeldUntilResumeBytes || !w.chargeDelayedEvent(w.slots.sessions[slot].poolOwner(), len(frame)) {
+	if x.heldBytes+len(frame) > maxHeldUntilResumeBytes || !w.chargeDelayedEvent(w.sessions.sessions[slot].poolOwner(), len(frame)) {
 		x.heldEventsOverflowed = true
-		w.timers.add(timer{dueAt: max(w.now, 1), kind: heldEventsOverflowTimer, slot: slot, key: uint64(w.slots.receivers[slot].conn)})
+		w.timers.add(timer{dueAt: max(w.now, 1), kind: heldEventsOverflowTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 		return true
 	}
 	x.heldEvents = append(x.heldEvents, heldEvent{id, frame})
@@ -205,7 +205,7 @@ func (w *Worker) sendEventsHeldForResume(slot uint32, x *resumableSession) {
 
 func (w *Worker) discardEventsHeldForResume(slot uint32, x *resumableSession) {
 	if x.heldBytes > 0 {
-		w.resourceUsage.delayedEventPool.Release(w.slots.sessions[slot].poolOwner(), int64(x.heldBytes))
+		w.resourceUsage.delayedEventPool.Release(w.sessions.sessions[slot].poolOwner(), int64(x.heldBytes))
 	}
 	x.heldEvents = nil
 	x.heldBytes = 0
@@ -215,8 +215,8 @@ func (w *Worker) discardEventsHeldForResume(slot uint32, x *resumableSession) {
 // resumes, the retained events are sent then.
 func (w *Worker) sendOrDeferRetained(slot uint32, id uint64, added bool) {
 	if x := w.resumableSessionOf(slot); x != nil && x.storeReader == nil && (!x.usesKeepOption || w.isKept(slot, id)) {
-		if added || !slices.Contains(x.awaitingRetainedUntilResume, id) {
-			x.awaitingRetainedUntilResume = append(x.awaitingRetainedUntilResume, id)
+		if added || !slices.Contains(x.retainedSubscriptionsAwaitingResume, id) {
+			x.retainedSubscriptionsAwaitingResume = append(x.retainedSubscriptionsAwaitingResume, id)
 		}
 		return
 	}
@@ -225,12 +225,12 @@ func (w *Worker) sendOrDeferRetained(slot uint32, id uint64, added bool) {
 
 func (w *Worker) sendDeferredRetained(slot uint32) {
 	if x := w.resumableSessionOf(slot); x != nil {
-		for _, id := range x.awaitingRetainedUntilResume {
+		for _, id := range x.retainedSubscriptionsAwaitingResume {
 			if w.subscribers.Has(id, broker.Slot(slot)) {
 				w.startRetainedReplay(slot, id, true)
 			}
 		}
-		x.awaitingRetainedUntilResume = nil
+		x.retainedSubscriptionsAwaitingResume = nil
 	}
 }
 
@@ -243,7 +243,7 @@ func (w *Worker) reportUnsentEvent(conn Conn, e *broker.Entry, f *wire.Frame, ca
 	if h := &w.transcoding.heldOutput; afterBackgroundConversion {
 		h.connsThatMissedEvent = append(h.connsThatMissedEvent, conn)
 	}
-	if slot, ok := w.slots.byConn.get(uint64(conn)); ok {
+	if slot, ok := w.sessions.byConn.get(uint64(conn)); ok {
 		w.diagnostics.recordEventMiss(w.now, slot, e, f, cause)
 		if r := w.storeReaderOf(slot); !afterBackgroundConversion && r != nil && r.HasSubscription(e.ID) {
 			r.RecordDroppedEvent(w.now, e.ID)
@@ -284,7 +284,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 	}
 	w.outgoingCalls.Bind(c, 0, 0, 0)
 	x.resumeCallID, x.pendingResume = c.ID, p
-	mustWait := w.recovery.keptSubscriptions.pendingResumes > 0
+	mustWait := w.eventRecovery.keptSubscriptions.pendingResumes > 0
 	for _, id := range p.listedSubscriptionIDs {
 		if w.subscribers.Has(id, broker.Slot(slot)) {
 			mustWait = w.markSubscriptionKept(slot, id) || mustWait
@@ -294,14 +294,14 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 		w.startStoreReader(slot)
 		return
 	}
-	w.recovery.keptSubscriptions.pendingResumes++
-	proposal := w.openProposal(w.slots.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpAwaitKeptSubscriptionsApplied})
-	proposal.waitingRequests = append(proposal.waitingRequests, waitingRequest{slot: slot, sessionID: w.slots.sessions[slot].id})
+	w.eventRecovery.keptSubscriptions.pendingResumes++
+	proposal := w.openProposal(w.sessions.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpAwaitKeptSubscriptionsApplied})
+	proposal.waitingRequests = append(proposal.waitingRequests, waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id})
 	w.proposeTableChange(proposal.op, proposal.token)
 }
 
 func (w *Worker) onResumeSubscriptionsKept(q *waitingRequest) {
-	w.recovery.keptSubscriptions.pendingResumes--
+	w.eventRecovery.keptSubscriptions.pendingResumes--
 	if w.isSessionOpen(q) {
 		w.startStoreReader(q.slot)
 	}
@@ -309,20 +309,20 @@ func (w *Worker) onResumeSubscriptionsKept(q *waitingRequest) {
 
 // readResumeArguments reads the arguments of kleeblatt.session.resume, or returns the reason why they are invalid.
 func (w *Worker) readResumeArguments(slot uint32, m *codec.Message) (p *pendingResume, reason string) {
-	s := &w.slots.sessions[slot]
-	args, kwargs := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
+	s := &w.sessions.sessions[slot]
+	args, kwargs := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
 	if len(args) == 0 || len(args) > 3 || slices.ContainsFunc(kwargs, func(k codec.DictEntry) bool { return k.Key != "was" }) {
 		return nil, "pass position, seen and subscriptions as positional arguments; the only keyword is was"
 	}
 	args = append(args, nil, nil)
-	p = &pendingResume{Resume: eventstore.Resume{SessionSlot: slot, Session: s.id, SignatureScope: s.identityScope(true)}}
+	p = &pendingResume{Resume: eventstore.Resume{SessionSlot: slot, SessionID: s.id, SignatureScope: s.identityScope(true)}}
 	if args[0] != nil {
 		text, ok := args[0].(string)
 		if !ok || len(text) > eventstore.MaxPositionBytes {
 			return nil, "the position must be null, or the string from the last " + wamp.TopicPosition + " event"
 		}
 		var err error
-		p.Position, err = w.recovery.store.ParsePosition(w.now, p.SignatureScope, wamp.UnsafeBytes(text))
+		p.Position, err = w.eventRecovery.store.ParsePosition(w.now, p.SignatureScope, wamp.UnsafeBytes(text))
 		if err != nil {
 			return nil, err.Error() + "; resume with null, and treat earlier events as missed"
 		}
@@ -368,25 +368,25 @@ func (w *Worker) startStoreReader(slot uint32) {
 	p := x.pendingResume
 	p.KeptSubscriptions = make([]eventstore.ResumingSubscription, 0, w.subscribers.Held(broker.Slot(slot)))
 	w.subscribers.EachHeld(broker.Slot(slot), func(id uint64) bool {
-		if key, kept := w.recovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}]; kept {
+		if key, kept := w.eventRecovery.keptSubscriptions.storeKeys[slotSubscription{id, slot}]; kept {
 			_, listed := slices.BinarySearch(p.listedSubscriptionIDs, id)
-			p.KeptSubscriptions = append(p.KeptSubscriptions, eventstore.ResumingSubscription{ID: id, Key: key, ListedByClient: listed, IsResubscribed: x.usesKeepOption && !listed})
+			p.KeptSubscriptions = append(p.KeptSubscriptions, eventstore.ResumingSubscription{ID: id, Key: key, ListedInResumeCall: listed, IsResubscribed: x.usesKeepOption && !listed})
 		}
 		return true
 	})
 	p.MissingSubscriptionIDs = slices.DeleteFunc(p.listedSubscriptionIDs, func(id uint64) bool { return w.isKept(slot, id) })
 	var added []eventstore.ResumingSubscription
-	x.storeReader, added = w.recovery.store.Resume(w.now, &p.Resume)
+	x.storeReader, added = w.eventRecovery.store.Resume(w.now, &p.Resume)
 	x.pendingResume = nil
-	for _, id := range x.awaitingRetainedUntilResume {
+	for _, id := range x.retainedSubscriptionsAwaitingResume {
 		if x.storeReader.HasSubscription(id) {
-			x.awaitingRetainedUntilReplayed = append(x.awaitingRetainedUntilReplayed, id)
+			x.retainedSubscriptionsAwaitingReplay = append(x.retainedSubscriptionsAwaitingReplay, id)
 		}
 	}
-	x.awaitingRetainedUntilResume = slices.DeleteFunc(x.awaitingRetainedUntilResume, x.storeReader.HasSubscription)
+	x.retainedSubscriptionsAwaitingResume = slices.DeleteFunc(x.retainedSubscriptionsAwaitingResume, x.storeReader.HasSubscription)
 	w.sendEventsHeldForResume(slot, x)
 	if len(added) > 0 {
-		w.requestSourceConfirmation(unconfirmedKeptSubscription{waitingRequest: waitingRequest{slot: slot, sessionID: w.slots.sessions[slot].id}, addedByResume: added})
+		w.requestSourceConfirmation(unconfirmedKeptSubscription{waitingRequest: waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id}, addedByResume: added})
 	} else {
 		w.sendDeferredRetained(slot)
 	}
@@ -396,7 +396,7 @@ func (w *Worker) startStoreReader(slot uint32) {
 // client.
 func (w *Worker) onResumeLimitTimer(t timer) {
 	switch {
-	case w.slots.sessions[t.slot].state != stateOpen:
+	case w.sessions.sessions[t.slot].state != stateOpen:
 	case t.kind == heldEventsOverflowTimer:
 		w.abortSession(t.slot, wamp.ErrUnavailable, "too many events are waiting (1 MiB, or less at the node's limit of delayed events) because this session has subscribed to "+
 			wamp.TopicPosition+" and has not called "+wamp.ProcedureResume+"; call it right after subscribing")

@@ -14,14 +14,14 @@ import (
 
 // registration is a procedure that a session of this worker has registered.
 type registration struct {
-	id             uint64
-	uri            string
-	slot           uint32
-	prev, next     uint32 // the indexes of the neighbors in the session's linked list; 0 means none
-	maxConcurrency uint32 // the most invocations that may run at once; 0 means unlimited
-	match          wamp.Match
-	discloseCaller bool
-	forwardTimeout bool // the callee enforces the callers' timeouts
+	id                                     uint64
+	uri                                    string
+	slot                                   uint32
+	prevIndexInSession, nextIndexInSession uint32 // the indexes of the neighbors in the session's linked list; 0 means none
+	maxConcurrency                         uint32 // the most invocations that may run at once; 0 means unlimited
+	match                                  wamp.Match
+	discloseCaller                         bool
+	forwardTimeout                         bool // the callee enforces the callers' timeouts
 }
 
 type registrationKey struct {
@@ -71,9 +71,9 @@ func (r *registrations) add(s *session, x registration) {
 		at = uint32(len(r.byIndex))
 		r.byIndex = append(r.byIndex, registration{})
 	}
-	x.next = s.firstRegistrationIndex
-	if x.next != 0 {
-		r.byIndex[x.next].prev = at
+	x.nextIndexInSession = s.firstRegistrationIndex
+	if x.nextIndexInSession != 0 {
+		r.byIndex[x.nextIndexInSession].prevIndexInSession = at
 	}
 	r.byIndex[at] = x
 	s.firstRegistrationIndex = at
@@ -90,13 +90,13 @@ func (r *registrations) remove(s *session, x *registration) registration {
 	if last := &r.lastUsedIndexCache[removed.slot%registrationCacheSize]; *last == at {
 		*last = 0
 	}
-	if removed.prev != 0 {
-		r.byIndex[removed.prev].next = removed.next
+	if removed.prevIndexInSession != 0 {
+		r.byIndex[removed.prevIndexInSession].nextIndexInSession = removed.nextIndexInSession
 	} else {
-		s.firstRegistrationIndex = removed.next
+		s.firstRegistrationIndex = removed.nextIndexInSession
 	}
-	if removed.next != 0 {
-		r.byIndex[removed.next].prev = removed.prev
+	if removed.nextIndexInSession != 0 {
+		r.byIndex[removed.nextIndexInSession].prevIndexInSession = removed.prevIndexInSession
 	}
 	s.registrationCount--
 	r.byIndex[at] = registration{}
@@ -138,7 +138,7 @@ func parseOwnerOption(o *codec.Options) (hash string, ok bool) {
 // onRegister validates a REGISTER and proposes it to the routing tables. The worker invokes the session only after it
 // has sent REGISTERED, so no INVOCATION can precede that message (CAL-07).
 func (w *Worker) onRegister(slot uint32, m *codec.Message) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	refuse := func(uri, reason string) { w.denyRequest(slot, m, uri, reason) }
 	o := &m.Options
 	match, ok := parseMatch(o)
@@ -230,7 +230,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 // only if the session belongs to a configured user. Otherwise a rule must allow the registration. An authorizer's
 // decision is not enough: a cached one would let a client replace that authorizer while it restarts.
 func (w *Worker) mayRegisterAuthProcedure(slot uint32, match wamp.Match, uri string) bool {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.authSource == route.AuthStatic && !s.role.Restricted() ||
 		!w.config.Realms.Policy().Guards(s.realm.Name, match, uri) {
 		return true
@@ -265,7 +265,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		}
 		return
 	}
-	s := &w.slots.sessions[q.slot]
+	s := &w.sessions.sessions[q.slot]
 	w.removePendingRequest(q.slot, route.OpRegister, p.op.Barrier)
 	if in.Err != "" {
 		reason := registerErrorText(&p.op, in.Err)
@@ -292,7 +292,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		w.disableCompressionIfAuthCallee(q.slot, in.ID)
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendRegistered(w.arena, w.slots.receivers[q.slot].serializer, q.requestID, in.ID)
+	w.arena = codec.AppendRegistered(w.arena, w.sessions.receivers[q.slot].serializer, q.requestID, in.ID)
 	w.send(q.slot, at, true)
 }
 
@@ -305,7 +305,7 @@ func (w *Worker) onUnregister(slot uint32, m *codec.Message) {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnregistered(w.arena, w.slots.receivers[slot].serializer, m.Request)
+	w.arena = codec.AppendUnregistered(w.arena, w.sessions.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
 	w.unregister(slot, x)
 }
@@ -321,16 +321,16 @@ func (w *Worker) onRegistrationRevoked(in *Input) {
 	if x == nil {
 		return // the session has already unregistered it
 	}
-	w.removeRegistration(&w.slots.sessions[slot], x)
+	w.removeRegistration(&w.sessions.sessions[slot], x)
 	w.sendRegistrationRevoked(slot, in.ID, in.Err)
 }
 
 func (w *Worker) sendRegistrationRevoked(slot uint32, registration uint64, reason string) {
-	if w.slots.sessions[slot].wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 {
+	if w.sessions.sessions[slot].wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnregisteredRevoked(w.arena, w.slots.receivers[slot].serializer, registration, reason)
+	w.arena = codec.AppendUnregisteredRevoked(w.arena, w.sessions.receivers[slot].serializer, registration, reason)
 	w.send(slot, at, true)
 }
 
@@ -340,14 +340,14 @@ func (w *Worker) removeRegistration(s *session, x *registration) registration {
 }
 
 func (w *Worker) unregister(slot uint32, x *registration) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	removed := w.removeRegistration(s, x)
 	w.proposeTableChange(route.Op{Kind: route.OpUnregister, Realm: s.realm.Name, Match: removed.match, URI: removed.uri, Session: s.id}, 0)
 }
 
 // unregisterAll removes all registrations of a session, newest first.
 func (w *Worker) unregisterAll(slot uint32) {
-	for w.slots.sessions[slot].firstRegistrationIndex != 0 {
-		w.unregister(slot, &w.registrations.byIndex[w.slots.sessions[slot].firstRegistrationIndex])
+	for w.sessions.sessions[slot].firstRegistrationIndex != 0 {
+		w.unregister(slot, &w.registrations.byIndex[w.sessions.sessions[slot].firstRegistrationIndex])
 	}
 }

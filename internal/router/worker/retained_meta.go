@@ -24,12 +24,12 @@ func (w *Worker) mayClearRetained(slot uint32, m *codec.Message) bool {
 	if len(m.Payload.Raw) > route.MaxQueryBytes {
 		return true // the call fails because of its size
 	}
-	args, _ := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
+	args, _ := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
 	topic, ok := stringArgumentAt(args, 0)
 	if !ok {
 		return true // readURIArgument will reject the argument
 	}
-	uri, realm := wamp.UnsafeBytes(topic), w.slots.sessions[slot].realm
+	uri, realm := wamp.UnsafeBytes(topic), w.sessions.sessions[slot].realm
 	if !validURI(uri, wamp.Exact, realm.StrictURI) || wamp.IsReservedURI(uri) {
 		w.denyRequest(slot, m, wamp.ErrInvalidURI, wamp.Quoted(topic)+" is not a topic: "+w.invalidTopicText(uri, realm))
 		return false
@@ -75,11 +75,11 @@ func readRetainedListArguments(q *route.Query, args []any, kwargs codec.Dict) (e
 // call proceeds once the authorizer has responded. The authorizer is asked only once, about a subscription to the
 // prefix, because a request for each topic would be too slow.
 func (w *Worker) mayListRetained(slot uint32, m *codec.Message) bool {
-	if w.slots.sessions[slot].role.Authorizer == nil || len(m.Payload.Raw) > route.MaxQueryBytes {
+	if w.sessions.sessions[slot].role.Authorizer == nil || len(m.Payload.Raw) > route.MaxQueryBytes {
 		return true
 	}
 	var q route.Query
-	args, kwargs := codec.ReadPayload(w.slots.receivers[slot].serializer, m.Payload)
+	args, kwargs := codec.ReadPayload(w.sessions.receivers[slot].serializer, m.Payload)
 	if err, _ := readRetainedListArguments(&q, args, kwargs); err != "" {
 		return true
 	}
@@ -97,7 +97,7 @@ func (w *Worker) authorizerDecisionForPrefix(slot uint32, prefix string) *author
 // restrictRetainedList limits a query to the retained events that the session could receive. The filter functions that
 // it sets in q share no mutable state with the worker.
 func (w *Worker) restrictRetainedList(slot uint32, q *route.RetainedQuery) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	session, authID, authRole, rules := s.id, s.authID, s.authRole, s.role.Rules
 	q.Admits = func(f *broker.Filter) bool { return f.Admits(session, authID, authRole) }
 	if !s.role.Restricted() {

@@ -49,10 +49,10 @@ type replayHost interface {
 // retainedReplay tracks the progress of sending the retained events of one subscription to one session.
 type retainedReplay struct {
 	subscription
-	subscriptionID, session uint64
-	authID, authRole        string
-	slot                    uint32
-	suppressLiveCopies      bool // the session must not get a replayed event a second time as a live event
+	subscriptionID, sessionID uint64
+	authID, authRole          string
+	slot                      uint32
+	suppressLiveCopies        bool // the session must not get a replayed event a second time as a live event
 
 	lastVisitedTopic string // the last topic that the replay has visited
 	// the value of retainedReplaySet.liveEventClock when the replay started; topics with a later live event are skipped
@@ -168,7 +168,7 @@ func (x *retainedReplaySet) sendUntilPageFull(r *retainedReplay) bool {
 		}
 		cursor = topic
 		x.workUnitsInPage += max(len(events), 1) + len(topic)/256
-		e := broker.LatestFor(events, r.session, r.authID, r.authRole)
+		e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole)
 		if e != nil && (marks == nil || marks.clockByTopicHash[broker.Hash(topic)] <= r.liveEventClockAtStart) {
 			x.bytesInPage += x.host.sendRetained(r, e)
 			x.workUnitsInPage += workUnitsPerReplaySend
@@ -314,10 +314,10 @@ func (x *retainedReplaySet) beforeLiveEvent(f *wire.Frame, realm *route.Realm, e
 	mark := marks.clockByTopicHash[key]
 	for _, entry := range entries {
 		for _, r := range x.bySubscription[entry.ID] {
-			if mark > r.liveEventClockAtStart || topic <= r.lastVisitedTopic || retains && live.Admits(r.session, r.authID, r.authRole) {
+			if mark > r.liveEventClockAtStart || topic <= r.lastVisitedTopic || retains && live.Admits(r.sessionID, r.authID, r.authRole) {
 				continue
 			}
-			if e := broker.LatestFor(events, r.session, r.authID, r.authRole); e != nil {
+			if e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole); e != nil {
 				x.host.sendRetained(r, e)
 			}
 		}

@@ -178,7 +178,7 @@ func (w *Worker) recordRetainedDelivery(realm *route.Realm, session uint64, f *w
 // retained publication in the session's pending repair (the check that the session ends up with the topic's retained
 // event). A session has such a check if a testament was among the missed events that were replayed to it.
 func (w *Worker) alreadyReceivedKeptEvent(slot uint32, subscription uint64, f *wire.Frame) bool {
-	if s := &w.slots.sessions[slot]; f.Flags&wire.FlagRetain != 0 {
+	if s := &w.sessions.sessions[slot]; f.Flags&wire.FlagRetain != 0 {
 		w.retainedRepairs.recordDelivery(s.realm, s.id, f, w.now)
 	}
 	return w.alreadyReceived(slot, subscription, f)

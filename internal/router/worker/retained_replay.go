@@ -47,7 +47,7 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 	if len(w.retainedReplays.sentEvents.keySet) == 0 {
 		return false
 	}
-	_, known := w.retainedReplays.sentEvents.keySet[replayKey{w.slots.sessions[slot].id, subscription, publication}]
+	_, known := w.retainedReplays.sentEvents.keySet[replayKey{w.sessions.sessions[slot].id, subscription, publication}]
 	return known
 }
 
@@ -55,19 +55,19 @@ func (w *Worker) wasReplayed(slot uint32, subscription, publication uint64) bool
 // a new subscriber, which must not get these events again as live events. It is false for a repeated SUBSCRIBE, because
 // the client's earlier listeners still need the live events that are in flight.
 func (w *Worker) startRetainedReplay(slot uint32, id uint64, added bool) {
-	s := &w.slots.sessions[slot]
-	r := &retainedReplay{subscription: w.subscriptionsByID.get(id), subscriptionID: id, session: s.id, authID: s.authID, authRole: s.authRole, slot: slot, suppressLiveCopies: added}
+	s := &w.sessions.sessions[slot]
+	r := &retainedReplay{subscription: w.subscriptionsByID.get(id), subscriptionID: id, sessionID: s.id, authID: s.authID, authRole: s.authRole, slot: slot, suppressLiveCopies: added}
 	w.retainedReplays.start(r, w.now)
 }
 
 func (w *Worker) sendRetained(to *retainedReplay, e *broker.RetainedEvent) int {
-	f, r := &w.scratch.retainedEventFrame, &w.slots.receivers[to.slot]
+	f, r := &w.scratch.retainedEventFrame, &w.sessions.receivers[to.slot]
 	if f.Parse(wamp.UnsafeBytes(e.Body)) != nil {
 		w.stats.BadFrames++
 		return 0
 	}
 	if to.suppressLiveCopies {
-		w.retainedReplays.sentEvents.add(replayKey{to.session, to.subscriptionID, e.ID})
+		w.retainedReplays.sentEvents.add(replayKey{to.sessionID, to.subscriptionID, e.ID})
 	}
 	p, pass, err := w.transcoding.transcodeFrame(f, r.serializer, codec.LossUseNearest)
 	if err != nil {
@@ -101,7 +101,7 @@ func (w *Worker) confirmRepeatedSubscribe(r *retainedReplay, request uint64) {
 }
 
 func (w *Worker) isCongested(slot uint32) bool {
-	return w.slots.receivers[slot].flags&outboxCongestedFlag != 0
+	return w.sessions.receivers[slot].flags&outboxCongestedFlag != 0
 }
 
 func (w *Worker) scheduleReplayTick(after int64) {

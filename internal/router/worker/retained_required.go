@@ -24,10 +24,10 @@ type pendingRequiredRetain struct {
 // retainBeforeDelivery requests that the cluster loop retain f before it is delivered, and suspends the session until the outcome is
 // known.
 func (w *Worker) retainBeforeDelivery(slot uint32, m *codec.Message, f *wire.Frame, stream *eventstore.OnceStream) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	p := w.openProposal(s.realm, proposalKey{}, w.newRetainOp(f, s.realm, &m.Options))
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request})
-	p.requiredRetain = &pendingRequiredRetain{&suspendedSession{conn: w.slots.receivers[slot].conn, chargedTo: s.poolOwner()}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
+	p.requiredRetain = &pendingRequiredRetain{&suspendedSession{conn: w.sessions.receivers[slot].conn, chargedTo: s.poolOwner()}, m.Options.Acknowledge, stream, m.Options.StreamNumber}
 	w.callouts.addSuspension(slot, p.requiredRetain.suspension)
 	s.isSuspended = true
 	w.pauseSession(slot)

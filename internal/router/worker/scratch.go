@@ -15,11 +15,11 @@ type scratchBuffers struct {
 	reparsedFrame    wire.Frame // a stored frame, such as a testament or a delayed event, parsed again
 	ops              []route.Op // the operations that the step's effects point to
 	elementBuffer    []byte     // a table element that is being encoded
-	effects          []Effect   // a copy of the step's effects, used by announceLargeMessages and holdOutput
+	effectsCopy      []Effect   // a copy of the step's effects, used by announceLargeMessages and holdOutput
 	// a retained event; it has its own frame because it may be sent while another frame is being delivered
 	retainedEventFrame   wire.Frame
-	options              []byte // the options of a request, as part of a crossbarDecisionKey
-	invocation           codec.InvocationDetails
+	authzKeyOptions      []byte // the options of a request, as part of a crossbarAuthorizerCacheKey
+	invocationDetails    codec.InvocationDetails
 	authorizationRequest *codec.Message // see requestToAuthorize; nil until it is first needed
 }
 

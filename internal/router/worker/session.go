@@ -84,20 +84,20 @@ func authSourceOf(p *auth.Principal) route.AuthSource {
 
 // allocateSessionSlot allocates a slot for a new connection.
 func (w *Worker) allocateSessionSlot(c Conn, s wamp.Serializer, maxMessage int) uint32 {
-	slot := w.slots.allocateSlot()
+	slot := w.sessions.allocateSlot()
 	if maxMessage <= 0 || maxMessage > math.MaxInt32 {
 		maxMessage = math.MaxInt32
 	}
-	w.slots.receivers[slot] = receiver{conn: c, maxMessageBytes: uint32(maxMessage), serializer: s, drainWithoutGoodbye: w.config.DrainClose != DrainCloseNone}
-	w.slots.sessions[slot] = session{state: stateOpening}
-	w.slots.byConn.add(slot)
+	w.sessions.receivers[slot] = receiver{conn: c, maxMessageBytes: uint32(maxMessage), serializer: s, drainWithoutGoodbye: w.config.DrainClose != DrainCloseNone}
+	w.sessions.sessions[slot] = session{state: stateOpening}
+	w.sessions.byConn.add(slot)
 	w.trafficMeter.ForgetSession(slot)
 	return slot
 }
 
 // sessionByID returns the slot of an open session of this worker.
 func (w *Worker) sessionByID(id uint64) (slot uint32, ok bool) {
-	return w.slots.slotOfSession(id)
+	return w.sessions.slotOfSession(id)
 }
 
 // newSessionID returns an unused session id, drawn uniformly from those that IndexOfSessionOwner maps to this worker (IDS-02).
@@ -108,7 +108,7 @@ func (w *Worker) newSessionID() uint64 {
 		if id%count != uint64(w.config.Index) {
 			continue
 		}
-		if _, taken := w.slots.byID.get(id); !taken {
+		if _, taken := w.sessions.byID.get(id); !taken {
 			return id
 		}
 	}
@@ -123,11 +123,11 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	unresponsive := w.pendingEndReason.TimedOut || w.pendingEndReason.Cause == EndSlowConsumer
 	w.recordClosedSessionTraffic(slot)
 	w.stopTrackingTableMemory(slot)
-	if w.slots.presenceRooms.bySlot != nil {
+	if w.sessions.presenceRooms.bySlot != nil {
 		w.leaveRooms(slot)
 	}
 	w.reportSessionEnd(slot)
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	previous := s.state
 	s.state = next
 	if s.isSuspended {
@@ -144,7 +144,7 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	w.resourceUsage.forgetSession(slot)
 	w.hooks.forgetFailures(slot)
 	w.dropNewestSession(slot)
-	delete(w.recovery.onceStreamsBySlot, slot)
+	delete(w.eventRecovery.onceStreamsBySlot, slot)
 	w.dropAcks(slot)
 	w.endResumable(slot)
 	w.retainedReplays.dropSessionReplays(slot)
@@ -155,7 +155,7 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	w.dropInvocations(slot)
 	w.dropPauses(slot)
 	w.testaments.publishAll(slot, unresponsive)
-	w.slots.byID.remove(slot)
+	w.sessions.byID.remove(slot)
 	w.trafficMeter.ForgetSession(slot)
 	if cleanedUp {
 		w.notifyTables(route.Op{Kind: route.OpSessionClose, Realm: s.realm.Name, Session: s.id})

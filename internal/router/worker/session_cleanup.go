@@ -53,7 +53,7 @@ type cleanupQueue struct {
 // startCleanup removes a session's subscriptions and registrations, and reports whether it has removed all of them.
 // Otherwise continueCleanup removes them in steps, and the session stays in the directory until the last step.
 func (w *Worker) startCleanup(slot uint32) (done bool) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	subscriptionCount := w.subscribers.Held(broker.Slot(slot))
 	if subscriptionCount+int(s.registrationCount) <= maxCleanupOpsPerStep {
 		w.callbacks.endingSlot = slot
@@ -67,9 +67,9 @@ func (w *Worker) startCleanup(slot uint32) (done bool) {
 		l.subscriptions = make([]endedSubscription, 0, subscriptionCount)
 		hasMetaSubscribers := s.realm.Cell.Load().Watched
 		w.subscribers.RemoveAll(broker.Slot(slot), func(id uint64, last bool) {
-			h := endedSubscription{subscriptionID: id, wasLastSubscriber: last, holdsKeepRef: len(w.recovery.keptSubscriptions.storeKeys) > 0 && w.isKept(slot, id)}
+			h := endedSubscription{subscriptionID: id, wasLastSubscriber: last, holdsKeepRef: len(w.eventRecovery.keptSubscriptions.storeKeys) > 0 && w.isKept(slot, id)}
 			if h.holdsKeepRef {
-				delete(w.recovery.keptSubscriptions.storeKeys, slotSubscription{id, slot})
+				delete(w.eventRecovery.keptSubscriptions.storeKeys, slotSubscription{id, slot})
 			}
 			if hasMetaSubscribers {
 				t := w.subscriptionsByID.get(id)

@@ -40,18 +40,18 @@ func connectionDetails(c *auth.Channel, s wamp.Serializer) codec.Dict {
 // Connection returns the connection and serializer of an open session of this worker.
 func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool) {
 	slot, ok := w.sessionByID(session)
-	if !ok || w.slots.sessions[slot].state != stateOpen {
+	if !ok || w.sessions.sessions[slot].state != stateOpen {
 		return 0, 0, false
 	}
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	return r.conn, r.serializer, true
 }
 
 // Owner returns the realm and user that are charged for a connection's memory, or the zero value before WELCOME. The
 // method changes no state, so it may be called while the effects of a step are carried out.
 func (w *Worker) Owner(c Conn) reserve.Owner {
-	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].role != nil {
-		return w.slots.sessions[slot].poolOwner()
+	if slot, ok := w.sessions.byConn.get(uint64(c)); ok && w.sessions.sessions[slot].role != nil {
+		return w.sessions.sessions[slot].poolOwner()
 	}
 	return reserve.Owner{}
 }

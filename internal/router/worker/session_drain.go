@@ -56,8 +56,8 @@ type drainState struct {
 // closes are spread.
 func (w *Worker) startGradualDrain(within int64) {
 	w.drainState.isDraining = true
-	for slot := range w.slots.sessions {
-		if w.slots.sessions[slot].state == stateOpening {
+	for slot := range w.sessions.sessions {
+		if w.sessions.sessions[slot].state == stateOpening {
 			w.closeForShutdown(uint32(slot))
 		}
 	}
@@ -71,9 +71,9 @@ func (w *Worker) drainDueSessions() {
 	t := &w.drainState.schedule
 	elapsed := w.now - t.startedAt
 	due := sessionsClosedAtDrainStart + max(elapsed/drainPollInterval, t.totalSessions*elapsed/t.durationNanos)
-	for ; t.closesStarted < due && t.nextSlot < len(w.slots.sessions); t.nextSlot++ {
+	for ; t.closesStarted < due && t.nextSlot < len(w.sessions.sessions); t.nextSlot++ {
 		slot := uint32(t.nextSlot)
-		if w.slots.sessions[slot].state != stateOpen {
+		if w.sessions.sessions[slot].state != stateOpen {
 			continue
 		}
 		t.closesStarted++
@@ -87,13 +87,13 @@ func (w *Worker) drainDueSessions() {
 
 // hasWorkInFlight reports whether the session has a call in flight, or output that waits for a payload conversion.
 func (w *Worker) hasWorkInFlight(slot uint32) bool {
-	return w.outgoingCalls.Pending(dealer.Slot(slot))+w.openInvocations.Pending(dealer.Slot(slot)) > 0 || w.transcoding.heldOutput.hasOutputFor(w.slots.receivers[slot].conn)
+	return w.outgoingCalls.Pending(dealer.Slot(slot))+w.openInvocations.Pending(dealer.Slot(slot)) > 0 || w.transcoding.heldOutput.hasOutputFor(w.sessions.receivers[slot].conn)
 }
 
 // drainAfterCalls lets a session finish its calls. It gets no new invocations, but may make new calls, because its
 // current work may need them.
 func (w *Worker) drainAfterCalls(slot uint32) {
-	x := drainingSession{slot: slot, conn: w.slots.receivers[slot].conn}
+	x := drainingSession{slot: slot, conn: w.sessions.receivers[slot].conn}
 	w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 		x.pendingCallIDs = append(x.pendingCallIDs, c.ID)
 		return true
@@ -104,9 +104,9 @@ func (w *Worker) drainAfterCalls(slot uint32) {
 
 // overrideQuota gives one session a modified copy of its role's quota.
 func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
-	q := *w.slots.sessions[slot].role
+	q := *w.sessions.sessions[slot].role
 	change(&q)
-	w.slots.sessions[slot].role = &q
+	w.sessions.sessions[slot].role = &q
 }
 
 // continueDrain closes the sessions that the drain's schedule has reached, and those in sessionsAwaitingCalls whose
@@ -114,7 +114,7 @@ func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
 func (w *Worker) continueDrain() {
 	w.drainDueSessions()
 	w.drainState.sessionsAwaitingCalls = slices.DeleteFunc(w.drainState.sessionsAwaitingCalls, func(x drainingSession) bool {
-		return w.slots.sessions[x.slot].state != stateOpen || w.slots.receivers[x.slot].conn != x.conn
+		return w.sessions.sessions[x.slot].state != stateOpen || w.sessions.receivers[x.slot].conn != x.conn
 	})
 	remaining := w.drainState.sessionsAwaitingCalls[:0]
 	for _, x := range w.drainState.sessionsAwaitingCalls {
@@ -124,7 +124,7 @@ func (w *Worker) continueDrain() {
 			w.queueGoodbye(x.slot)
 			continue
 		case len(x.pendingCallIDs) == 0 && w.openInvocations.Pending(dealer.Slot(x.slot)) == 0:
-			if w.slots.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
+			if w.sessions.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
 				w.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
 			}
 		}
@@ -132,7 +132,7 @@ func (w *Worker) continueDrain() {
 	}
 	clear(w.drainState.sessionsAwaitingCalls[len(remaining):])
 	w.drainState.sessionsAwaitingCalls = remaining
-	if len(remaining) > 0 || w.drainState.schedule.nextSlot < len(w.slots.sessions) {
+	if len(remaining) > 0 || w.drainState.schedule.nextSlot < len(w.sessions.sessions) {
 		w.timers.add(timer{dueAt: w.now + drainPollInterval, kind: drainTimer})
 	}
 }
@@ -204,7 +204,7 @@ type postponedCloses struct {
 // postponeClose reports whether a drain must leave an idle session open until the node's other clients have left, and
 // records the session if so. The session may make no new calls meanwhile.
 func (w *Worker) postponeClose(slot uint32) bool {
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	if !w.drainState.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
 		return false
 	}
@@ -221,7 +221,7 @@ func (w *Worker) setPostponeCloses(enabled bool) {
 	waiting := w.drainState.postponedCloses.sessions
 	w.drainState.postponedCloses = postponedCloses{isEnabled: enabled}
 	for _, x := range waiting {
-		if w.slots.sessions[x.slot].state == stateOpen && w.slots.receivers[x.slot].conn == x.conn {
+		if w.sessions.sessions[x.slot].state == stateOpen && w.sessions.receivers[x.slot].conn == x.conn {
 			w.queueGoodbye(x.slot)
 		}
 	}
@@ -229,12 +229,12 @@ func (w *Worker) setPostponeCloses(enabled bool) {
 
 // closeForShutdown ends a session or a login, because the node is shutting down.
 func (w *Worker) closeForShutdown(slot uint32) {
-	switch r := &w.slots.receivers[slot]; {
+	switch r := &w.sessions.receivers[slot]; {
 	case r.drainWithoutGoodbye:
 		w.setEndReason(End{Cause: EndByRouter, Reason: wamp.CloseSystemShutdown})
 		w.terminateSession(slot, stateClosing)
 		w.emitEffect(Effect{Kind: FxClose, Conn: r.conn, GoingAway: true})
-	case w.slots.sessions[slot].state == stateOpening:
+	case w.sessions.sessions[slot].state == stateOpening:
 		w.abortSession(slot, wamp.CloseSystemShutdown, "this router is shutting down")
 	default:
 		w.sendGoodbye(slot, wamp.CloseSystemShutdown, stateAwaitingGoodbye)

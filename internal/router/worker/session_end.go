@@ -41,7 +41,7 @@ func (w *Worker) setEndReason(e End) {
 // reportSessionEnd emits FxLogSessionEnd for an open session or a failed login. It does not report a client that only disconnects
 // before it has joined.
 func (w *Worker) reportSessionEnd(slot uint32) {
-	s, e := &w.slots.sessions[slot], w.pendingEndReason
+	s, e := &w.sessions.sessions[slot], w.pendingEndReason
 	w.pendingEndReason = End{}
 	if s.state != stateOpen && (s.state != stateOpening || e.Reason == "") {
 		return
@@ -55,5 +55,5 @@ func (w *Worker) reportSessionEnd(slot uint32) {
 	}
 	w.diagnostics.recordSessionEnd(w.now, slot, &e)
 	reported := e // a copy, so that e itself does not escape to the heap
-	w.emitEffect(Effect{Kind: FxLogSessionEnd, Conn: w.slots.receivers[slot].conn, End: &reported})
+	w.emitEffect(Effect{Kind: FxLogSessionEnd, Conn: w.sessions.receivers[slot].conn, End: &reported})
 }

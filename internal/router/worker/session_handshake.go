@@ -12,11 +12,11 @@ import (
 )
 
 func (w *Worker) onConnectionOpened(in *Input) {
-	if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok { // the connection id was reused, so its old connection is gone
+	if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok { // the connection id was reused, so its old connection is gone
 		w.terminateSession(slot, stateClosing)
-		w.slots.remove(slot)
+		w.sessions.remove(slot)
 	}
-	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound || w.slots.usedSlotCount() >= w.limits.Sessions {
+	if in.Serializer == 0 || in.Serializer >= wamp.SerializerBound || w.sessions.usedSlotCount() >= w.limits.Sessions {
 		w.emitEffect(Effect{Kind: FxResetConnection, Conn: in.Conn})
 		return
 	}
@@ -33,7 +33,7 @@ func (w *Worker) onConnectionOpened(in *Input) {
 
 // isHelloTimerObsolete reports whether t is a helloTimer whose login has finished or whose connection has closed.
 func (w *Worker) isHelloTimerObsolete(t timer) bool {
-	return t.kind == helloTimer && (uint64(w.slots.receivers[t.slot].conn) != t.key || w.slots.sessions[t.slot].state != stateOpening)
+	return t.kind == helloTimer && (uint64(w.sessions.receivers[t.slot].conn) != t.key || w.sessions.sessions[t.slot].state != stateOpening)
 }
 
 // onMessageBeforeWelcome handles a message before WELCOME. Anything but HELLO, or AUTHENTICATE after a challenge, ends the
@@ -57,7 +57,7 @@ func (w *Worker) onMessageBeforeWelcome(slot uint32, m *codec.Message) {
 
 func (w *Worker) onHello(slot uint32, m *codec.Message) {
 	var h codec.Hello
-	if err := w.currentInput.parser.ParseHelloDetails(w.slots.receivers[slot].serializer, m.Dict, &h); err != nil {
+	if err := w.currentInput.parser.ParseHelloDetails(w.sessions.receivers[slot].serializer, m.Dict, &h); err != nil {
 		w.abortForViolation(slot, err.Error())
 		return
 	}
@@ -91,7 +91,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		w.abortForViolation(slot, "HELLO announces no role; details.roles must contain publisher, subscriber, caller or callee")
 		return
 	}
-	w.slots.receivers[slot].drainWithoutGoodbye = w.config.DrainClose.appliesToClient(realm.Strict, &h)
+	w.sessions.receivers[slot].drainWithoutGoodbye = w.config.DrainClose.appliesToClient(realm.Strict, &h)
 	w.authenticate(slot, realm, &h)
 }
 
@@ -110,11 +110,11 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	if w.refuseRevokedLogin(slot, realm, p) {
 		return
 	}
-	if _, taken := w.slots.byID.get(id); taken {
+	if _, taken := w.sessions.byID.get(id); taken {
 		id = w.newSessionID() // another session has drawn the same id while this one was challenged
 	}
 	w.logins.channels.endLogin(slot)
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	d := codec.WelcomeDetails{
 		Realm: realm.Name, AuthID: p.AuthID, AuthRole: p.AuthRole, AuthMethod: p.AuthMethod, AuthProvider: p.AuthProvider,
 		Agent: w.config.Agent, SCRAMServerSignature: extra.Verifier, SCRAMServerSignatureKey: extra.VerifierKey(),
@@ -144,7 +144,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 		w.abortSession(slot, wamp.ErrUnavailable, reason)
 		return
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if realm.NoPassthru {
 		roles.Forget(wamp.FeaturePayloadPassthru)
 	}
@@ -153,7 +153,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 		role: w.quotaOf(realm, role), authSource: authSourceOf(p), openedAtSeconds: uint32(w.now / int64(time.Second)),
 	}
 	w.setCredential(slot, p)
-	w.slots.byID.add(slot)
+	w.sessions.byID.add(slot)
 	w.stats.Sessions++
 	w.stats.JoinTimes.add(w.now - x.helloAt)
 	r.authMethod = p.MethodCode()
@@ -214,7 +214,7 @@ const clientCloseTimeout = time.Second
 func (w *Worker) onGoodbye(slot uint32) {
 	w.setEndReason(End{Cause: EndClientGoodbye, Reason: string(w.currentInput.message.URI)})
 	w.sendGoodbye(slot, wamp.CloseGoodbyeAndOut, stateClosing)
-	e := Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn, N: int64(clientCloseTimeout)}
+	e := Effect{Kind: FxClose, Conn: w.sessions.receivers[slot].conn, N: int64(clientCloseTimeout)}
 	if w.drainState.isDraining {
 		e.N = 0
 	}
@@ -230,7 +230,7 @@ func (w *Worker) sendGoodbyeWithText(slot uint32, reason, message string, next s
 	w.setEndReason(End{Cause: EndByRouter, Reason: reason, Text: message})
 	w.terminateSession(slot, next)
 	at := len(w.arena)
-	w.arena = codec.AppendGoodbye(w.arena, w.slots.receivers[slot].serializer, reason, message)
+	w.arena = codec.AppendGoodbye(w.arena, w.sessions.receivers[slot].serializer, reason, message)
 	w.send(slot, at, true)
 }
 
@@ -245,7 +245,7 @@ func (w *Worker) abortForViolation(slot uint32, reason string) {
 func (w *Worker) abortSession(slot uint32, reason, message string) {
 	w.setEndReason(End{Cause: EndByRouter, Reason: reason, Text: message})
 	w.terminateSession(slot, stateClosing)
-	r := &w.slots.receivers[slot]
+	r := &w.sessions.receivers[slot]
 	at := len(w.arena)
 	w.arena = codec.AppendAbort(w.arena, r.serializer, reason, message)
 	w.send(slot, at, true)
@@ -258,7 +258,7 @@ func (w *Worker) abortSession(slot uint32, reason, message string) {
 // closeConnection closes the connection without sending a message.
 func (w *Worker) closeConnection(slot uint32) {
 	w.terminateSession(slot, stateClosing)
-	w.emitEffect(Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn})
+	w.emitEffect(Effect{Kind: FxClose, Conn: w.sessions.receivers[slot].conn})
 }
 
 // drainAllSessionsNow sends GOODBYE to all sessions and waits a bounded time for their replies (CLS-02). A session gets nothing
@@ -266,8 +266,8 @@ func (w *Worker) closeConnection(slot uint32) {
 func (w *Worker) drainAllSessionsNow() {
 	w.transcoding.heldOutput.completeAllNow = len(w.transcoding.heldOutput.conversions) > 0 // the node may stop before a background conversion finishes
 	w.drainState.isDraining = true
-	for slot := range w.slots.sessions {
-		if s := w.slots.sessions[slot].state; s == stateOpening || s == stateOpen {
+	for slot := range w.sessions.sessions {
+		if s := w.sessions.sessions[slot].state; s == stateOpening || s == stateOpen {
 			w.closeForShutdown(uint32(slot))
 		}
 	}

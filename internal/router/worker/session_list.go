@@ -22,17 +22,17 @@ type OpenSession struct {
 // EachSession calls f for each open session in n consecutive slots, starting at the slot from. It returns the slot at
 // which the next call should continue, or 0 after the last slot.
 func (w *Worker) EachSession(from, n int, f func(*OpenSession)) (next int) {
-	end := min(from+n, len(w.slots.sessions))
+	end := min(from+n, len(w.sessions.sessions))
 	for slot := from; slot < end; slot++ {
-		if s := &w.slots.sessions[slot]; s.state == stateOpen {
-			r := &w.slots.receivers[slot]
+		if s := &w.sessions.sessions[slot]; s.state == stateOpen {
+			r := &w.sessions.receivers[slot]
 			f(&OpenSession{
 				ID: s.id, Realm: s.realm.Name, AuthID: s.authID, AuthRole: s.authRole,
 				Conn: r.conn, Serializer: r.serializer, Since: int64(s.openedAtSeconds) * int64(time.Second),
 			})
 		}
 	}
-	if end == len(w.slots.sessions) {
+	if end == len(w.sessions.sessions) {
 		return 0
 	}
 	return end
@@ -48,7 +48,7 @@ func (w *Worker) AppendHolders(dst []route.Subscribers, subscriptions []uint64) 
 		h := route.Subscribers{Subscription: id, Total: w.subscribers.Count(id)}
 		for _, slot := range w.subscribers.Subscribers(id) {
 			if slot != broker.NoSlot && len(h.Sessions) < maxListedSubscribers {
-				h.Sessions = append(h.Sessions, w.slots.sessions[slot].id)
+				h.Sessions = append(h.Sessions, w.sessions.sessions[slot].id)
 			}
 		}
 		if h.Total > 0 {

@@ -34,7 +34,7 @@ func (w *Worker) isAlwaysPermitted(a auth.Action, match wamp.Match, uri []byte) 
 		return a == auth.Call
 	// a client that switches from a leaving node to another first removes its testaments on the leaving node
 	case wamp.ProcedureFlushTestaments:
-		return a == auth.Call && w.recovery.host.nodeIsLeaving
+		return a == auth.Call && w.eventRecovery.host.nodeIsLeaving
 	}
 	return false
 }
@@ -48,12 +48,12 @@ func (w *Worker) subscribeSessionTopic(slot uint32, m *codec.Message) bool {
 		id = positionSubscriptionID
 		w.becomeResumable(slot, m.Options.Keep)
 	case wamp.TopicLarge:
-		id, w.slots.sessions[slot].wantsLargeMessageNotice = largeNoticeSubscriptionID, true
+		id, w.sessions.sessions[slot].wantsLargeMessageNotice = largeNoticeSubscriptionID, true
 	default:
 		return false
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, m.Request, id)
+	w.arena = codec.AppendSubscribed(w.arena, w.sessions.receivers[slot].serializer, m.Request, id)
 	w.send(slot, at, true)
 	return true
 }
@@ -61,7 +61,7 @@ func (w *Worker) subscribeSessionTopic(slot uint32, m *codec.Message) bool {
 // unsubscribeSessionTopic ends a subscription to one of the router's per-session topics, or a presence membership. It
 // reports whether the session had one with this id.
 func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
-	if s := &w.slots.sessions[slot]; id == largeNoticeSubscriptionID && s.wantsLargeMessageNotice {
+	if s := &w.sessions.sessions[slot]; id == largeNoticeSubscriptionID && s.wantsLargeMessageNotice {
 		s.wantsLargeMessageNotice = false
 		return true
 	}
@@ -70,7 +70,7 @@ func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
 
 // encodeSessionTopicEvent encodes an EVENT of one of the router's per-session topics into the arena.
 func (w *Worker) encodeSessionTopicEvent(slot uint32, id uint64, args ...any) []byte {
-	s := w.slots.receivers[slot].serializer
+	s := w.sessions.receivers[slot].serializer
 	var p codec.Payload
 	w.arena, p = codec.AppendPayload(w.arena, s, args, nil)
 	at := len(w.arena)
@@ -88,9 +88,9 @@ func (w *Worker) announceLargeMessages(from int) {
 	if first < 0 {
 		return
 	}
-	w.scratch.effects = append(w.scratch.effects[:0], w.effects[from+first:]...)
+	w.scratch.effectsCopy = append(w.scratch.effectsCopy[:0], w.effects[from+first:]...)
 	w.effects = w.effects[:from+first]
-	for _, e := range w.scratch.effects {
+	for _, e := range w.scratch.effectsCopy {
 		if isLarge(e) {
 			if e.Kind == FxSend {
 				w.sendLargeMessageNotice(e.Conn, len(e.Bytes))
@@ -101,11 +101,11 @@ func (w *Worker) announceLargeMessages(from int) {
 		}
 		w.emitEffect(e)
 	}
-	clear(w.scratch.effects)
+	clear(w.scratch.effectsCopy)
 }
 
 func (w *Worker) sendLargeMessageNotice(c Conn, bytes int) {
-	if slot, ok := w.slots.byConn.get(uint64(c)); ok && w.slots.sessions[slot].wantsLargeMessageNotice {
+	if slot, ok := w.sessions.byConn.get(uint64(c)); ok && w.sessions.sessions[slot].wantsLargeMessageNotice {
 		w.sendBytes(slot, w.encodeSessionTopicEvent(slot, largeNoticeSubscriptionID, bytes), false)
 	}
 }

@@ -29,7 +29,7 @@ func parseMatch(o *codec.Options) (wamp.Match, bool) {
 // otherwise proposes the subscription to the tables. Either way SUBSCRIBED precedes the first EVENT, because the
 // session is added as a subscriber only when SUBSCRIBED is sent (PUB-11).
 func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	match, ok := parseMatch(&m.Options)
 	if !ok {
 		w.denyRequest(slot, m, wamp.ErrInvalidArgument, w.invalidOptionText("options.match is ", m.Options.Match, validMatchPoliciesText))
@@ -83,7 +83,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		w.denyRequest(slot, m, wamp.ErrUnavailable, tooManyPendingText)
 		return
 	}
-	if workerHasSubscribers && w.recovery.keptSubscriptions.refCounts[e.ID] > 0 && w.recovery.keptSubscriptions.pendingResumes == 0 {
+	if workerHasSubscribers && w.eventRecovery.keptSubscriptions.refCounts[e.ID] > 0 && w.eventRecovery.keptSubscriptions.pendingResumes == 0 {
 		w.addPendingRequest(slot, route.OpSubscribe, 0)
 		w.completeSubscribe(&q, e.ID, 0)
 		return
@@ -141,7 +141,7 @@ func (w *Worker) addSubscriber(q *waitingRequest, id uint64) {
 
 func (w *Worker) sendSubscribed(slot uint32, request, id uint64) {
 	at := len(w.arena)
-	w.arena = codec.AppendSubscribed(w.arena, w.slots.receivers[slot].serializer, request, id)
+	w.arena = codec.AppendSubscribed(w.arena, w.sessions.receivers[slot].serializer, request, id)
 	w.send(slot, at, true)
 }
 
@@ -149,11 +149,11 @@ func (w *Worker) sendSubscribed(slot uint32, request, id uint64) {
 // ended, it withdraws the subscription from the tables.
 func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	if in.Err == "" && w.subscribers.Count(in.ID) == 0 {
-		w.subscriptionsByID.put(in.ID, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
+		w.subscriptionsByID.put(in.ID, subscription{realm: p.realm, topic: p.subscriptionKey.uri, match: p.subscriptionKey.match})
 	}
 	for i := range p.waitingRequests {
 		q := &p.waitingRequests[i]
-		if w.refuseRevokedSubscribe(q, p.key.match, p.key.uri, p.op.Barrier); !w.isSessionOpen(q) {
+		if w.refuseRevokedSubscribe(q, p.subscriptionKey.match, p.subscriptionKey.uri, p.op.Barrier); !w.isSessionOpen(q) {
 			continue
 		}
 		if in.Err != "" {
@@ -166,13 +166,13 @@ func (w *Worker) onSubscribeApplied(p *proposal, in *Input) {
 	if p.history != nil && in.Err == "" {
 		w.histories.Bind(p.history, in.ID)
 	}
-	if p.op.Keep && (in.Err != "" || w.recovery.keptSubscriptions.refCounts[in.ID] == 0) { // the x_keep request has failed, or its session has left
-		w.proposeKeptSubscription(route.OpRemoveKeptSubscription, subscription{realm: p.realm, topic: p.key.uri, match: p.key.match})
+	if p.op.Keep && (in.Err != "" || w.eventRecovery.keptSubscriptions.refCounts[in.ID] == 0) { // the x_keep request has failed, or its session has left
+		w.proposeKeptSubscription(route.OpRemoveKeptSubscription, subscription{realm: p.realm, topic: p.subscriptionKey.uri, match: p.subscriptionKey.match})
 	}
 	if in.Err == "" && w.subscribers.Count(in.ID) == 0 {
 		w.releaseSubscription(in.ID)
 	} else if in.Err != "" {
-		w.withdrawInterest(p.key)
+		w.withdrawInterest(p.subscriptionKey)
 	}
 }
 
@@ -201,7 +201,7 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 		return
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendUnsubscribed(w.arena, w.slots.receivers[slot].serializer, m.Request)
+	w.arena = codec.AppendUnsubscribed(w.arena, w.sessions.receivers[slot].serializer, m.Request)
 	w.send(slot, at, true)
 	if removed {
 		w.reportSubscriberChange(route.OpUnsubscribed, slot, m.ID)
@@ -214,7 +214,7 @@ func (w *Worker) onUnsubscribe(slot uint32, m *codec.Message) {
 // reportSubscriberChange notifies the cluster loop that a session has subscribed or unsubscribed, if the realm has
 // subscribers to meta events.
 func (w *Worker) reportSubscriberChange(kind route.OpKind, slot uint32, id uint64) {
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if !s.realm.Cell.Load().Watched {
 		return
 	}

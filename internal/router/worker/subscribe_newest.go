@@ -103,7 +103,7 @@ func (w *Worker) setNewestInterval(slot uint32, id uint64, ms uint32) {
 			x.timerPool.Rule = reserve.Rule{Limit: reserve.CapacityWithReserve(maxNewestIntervalTimers)}
 		}
 		x.bySlot[slot] = c
-		w.slots.receivers[slot].flags |= usesNewestFlag
+		w.sessions.receivers[slot].flags |= usesNewestFlag
 	}
 	c.intervalsBySubscription[id] = int64(ms) * int64(time.Millisecond)
 }
@@ -134,8 +134,8 @@ func (w *Worker) clearNewestInterval(slot uint32, id uint64, onWaiting func(*new
 
 // dropNewestSession removes all x_newest state of a session.
 func (w *Worker) dropNewestSession(slot uint32) {
-	if w.slots.receivers[slot].flags&usesNewestFlag != 0 {
-		w.slots.receivers[slot].flags &^= usesNewestFlag
+	if w.sessions.receivers[slot].flags&usesNewestFlag != 0 {
+		w.sessions.receivers[slot].flags &^= usesNewestFlag
 		delete(w.newestSubscriptions.bySlot, slot) // the topics' timers release the remaining state when they fire
 	}
 }
@@ -173,7 +173,7 @@ func (w *Worker) delayForNewest(slot uint32, e *broker.Entry, f *wire.Frame) boo
 	if w.takeWaitingEvent(c, l) != nil {
 		w.diagnostics.recordEventMiss(w.now, slot, e, f, MissReplacedByNewer)
 	}
-	if w.slots.receivers[slot].flags&outboxCongestedFlag == 0 && w.now >= l.nextSendAt {
+	if w.sessions.receivers[slot].flags&outboxCongestedFlag == 0 && w.now >= l.nextSendAt {
 		l.nextSendAt = w.now + interval
 		return false
 	}
@@ -207,7 +207,7 @@ func (w *Worker) newestTopicOf(slot uint32, c *newestSessionState, id uint64, ma
 	if l := c.topics[k]; l != nil || len(c.topics) >= maxNewestTopicsPerSession {
 		return l
 	}
-	realm := w.slots.sessions[slot].realm
+	realm := w.sessions.sessions[slot].realm
 	if !w.newestSubscriptions.timerPool.Take(realm.PoolOwner(), 1) {
 		w.stats.Limited[route.LimitDelayedEvents]++
 		return nil
@@ -244,7 +244,7 @@ func (w *Worker) onNewestTimer(key uint64) {
 	case l.event == nil:
 		delete(c.topics, l.subscriptionTopicKey)
 		x.timerPool.Release(l.realm.PoolOwner(), 1)
-	case w.slots.receivers[l.slot].flags&outboxCongestedFlag != 0:
+	case w.sessions.receivers[l.slot].flags&outboxCongestedFlag != 0:
 		w.setNewestTimer(l, w.now+interval)
 	default:
 		x.dueTopics = append(x.dueTopics, l)
@@ -261,11 +261,11 @@ func (w *Worker) sendDueEvents() {
 	// was sent at once and replaced the waiting one.
 	x.dueTopics = slices.DeleteFunc(x.dueTopics, func(l *newestTopicState) bool { return l.event == nil })
 	slices.SortFunc(x.dueTopics, func(a, b *newestTopicState) int {
-		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(w.slots.receivers[a.slot].serializer, w.slots.receivers[b.slot].serializer))
+		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(w.sessions.receivers[a.slot].serializer, w.sessions.receivers[b.slot].serializer))
 	})
 	for due := x.dueTopics; len(due) > 0; {
 		first, n := due[0], 1
-		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && w.slots.receivers[due[n].slot].serializer == w.slots.receivers[first.slot].serializer {
+		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && w.sessions.receivers[due[n].slot].serializer == w.sessions.receivers[first.slot].serializer {
 			n++
 		}
 		w.sendWaitingEvent(due[:n])
@@ -280,21 +280,21 @@ func (w *Worker) sendWaitingEvent(to []*newestTopicState) {
 	if f.Parse(to[0].event.frame) != nil {
 		panic("worker: cannot parse a pending event")
 	}
-	sub, s := w.subscriptionsByID.get(to[0].subscriptionID), w.slots.receivers[to[0].slot].serializer
-	a, from := receiverGroup{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].subscriptionID}, maxMessageBytes: math.MaxUint32, serializer: s}, len(w.fanout.conns)
+	sub, s := w.subscriptionsByID.get(to[0].subscriptionID), w.sessions.receivers[to[0].slot].serializer
+	a, from := receiverGroup{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].subscriptionID}, maxMessageBytes: math.MaxUint32, serializer: s}, len(w.fanout.receiverConnsBuffer)
 	for _, l := range to {
-		if w.slots.sessions[l.slot].state != stateOpen { // the session has just ended
+		if w.sessions.sessions[l.slot].state != stateOpen { // the session has just ended
 			continue
 		}
-		r := &w.slots.receivers[l.slot]
-		w.fanout.conns = append(w.fanout.conns, r.conn)
+		r := &w.sessions.receivers[l.slot]
+		w.fanout.receiverConnsBuffer = append(w.fanout.receiverConnsBuffer, r.conn)
 		a.maxMessageBytes = min(a.maxMessageBytes, r.maxMessageBytes)
 		if c := w.newestSubscriptions.bySlot[l.slot]; c != nil {
 			w.takeWaitingEvent(c, l)
 		}
 	}
 	w.transcoding.clearEventCache()
-	a.conns = w.fanout.conns[from:]
+	a.conns = w.fanout.receiverConnsBuffer[from:]
 	if len(a.conns) > 0 {
 		w.sendEvents(f, sub.realm, &a)
 	}

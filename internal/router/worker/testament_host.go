@@ -26,7 +26,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		return
 	}
 	if w.hooks.installedHooks != nil {
-		options := codec.EncodedKeywordArgument(w.slots.receivers[slot].serializer, m.Payload, "publish_options")
+		options := codec.EncodedKeywordArgument(w.sessions.receivers[slot].serializer, m.Payload, "publish_options")
 		switch outcome, err, text := w.hooks.runHooks(slot, hook.Testament, f.URI, options, &f.Payload); outcome {
 		case hookRefused:
 			w.endCallWithError(c, err, text)
@@ -49,7 +49,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 // flushTestaments implements wamp.session.flush_testaments(; scope).
 func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 	slot := uint32(c.Caller)
-	scope, ok := readScope(w.slots.receivers[slot].serializer, m.Payload)
+	scope, ok := readScope(w.sessions.receivers[slot].serializer, m.Payload)
 	if !ok {
 		w.endCallWithError(c, wamp.ErrInvalidArgument, "scope must be detached or destroyed")
 		return
@@ -65,13 +65,13 @@ type workerTestamentHost struct{ worker *Worker }
 // testaments.parseAddTestamentCall then rejects that call with a more specific error.
 func (h workerTestamentHost) authorize(slot uint32, m *codec.Message) (disclose, ok bool) {
 	w := h.worker
-	serializer := w.slots.receivers[slot].serializer
+	serializer := w.sessions.receivers[slot].serializer
 	values := codec.EncodedArguments(serializer, m.Payload)
 	if len(values) == 0 {
 		return false, true
 	}
 	topic, ok := codec.DecodeText(serializer, values[0])
-	if !ok || !validURI(wamp.UnsafeBytes(topic), wamp.Exact, w.slots.sessions[slot].realm.StrictURI) {
+	if !ok || !validURI(wamp.UnsafeBytes(topic), wamp.Exact, w.sessions.sessions[slot].realm.StrictURI) {
 		return false, true
 	}
 	q := codec.Message{Type: m.Type, Request: m.Request, URI: wamp.UnsafeBytes(topic)}

@@ -109,7 +109,7 @@ func (w *Worker) sendEventsAfterConversion(f *wire.Frame, realm *route.Realm, a 
 // sendAfterConversion queues the background conversion of a RESULT, ERROR or INVOCATION, and emits a placeholder for the message.
 // send is called with the converted payload.
 func (w *Worker) sendAfterConversion(slot uint32, f *wire.Frame, strictness codec.LossPolicy, r requestKey, send func(f *wire.Frame, x *transcodedEvent) (notify func())) {
-	to := &w.slots.receivers[slot]
+	to := &w.sessions.receivers[slot]
 	c := w.transcoding.heldOutput.add(cloneFrame(f), to.serializer, strictness)
 	w.emitPlaceholder([]Conn{to.conn}, &messagePlaceholder{conversion: c, request: r, send: func(_ []Conn, x *transcodedEvent) func() {
 		return send(c.frame, x)
@@ -121,7 +121,7 @@ func (w *Worker) sendAfterConversion(slot uint32, f *wire.Frame, strictness code
 func (w *Worker) sendResultAfterConversion(c *dealer.Call, f *wire.Frame, progress bool) {
 	slot, saved := uint32(c.Caller), *c
 	w.sendAfterConversion(slot, f, codec.LossUseNearest, requestKey{wamp.Call, c.Request}, func(_ *wire.Frame, x *transcodedEvent) func() {
-		r, at := &w.slots.receivers[slot], len(w.arena)
+		r, at := &w.sessions.receivers[slot], len(w.arena)
 		var uri, text string
 		if x.err != nil {
 			uri, text = wamp.ErrInvalidArgument, x.err.Error()
@@ -182,7 +182,7 @@ func (w *Worker) sendErrorAfterConversion(slot uint32, id uint64, f *wire.Frame)
 func (w *Worker) sendInvocationAfterConversion(v *dealer.Invocation, f *wire.Frame) {
 	slot, saved := uint32(v.Callee), *v
 	w.sendAfterConversion(slot, f, codec.LossUseNearest, requestKey{wamp.Invocation, v.ID}, func(f *wire.Frame, x *transcodedEvent) func() {
-		r, at := &w.slots.receivers[slot], len(w.arena)
+		r, at := &w.sessions.receivers[slot], len(w.arena)
 		uri, text := wamp.ErrPayloadSizeExceeded, ""
 		if x.err != nil {
 			uri, text = wamp.ErrInvalidArgument, x.err.Error()

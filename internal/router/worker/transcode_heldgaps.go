@@ -32,9 +32,9 @@ type droppedEvent struct {
 func (w *Worker) keptReceivers(a *receiverGroup) map[Conn]keptReceiver {
 	kept := map[Conn]keptReceiver{}
 	for _, c := range a.conns {
-		if slot, ok := w.slots.byConn.get(uint64(c)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(c)); ok {
 			if r := w.storeReaderOf(slot); r != nil && r.HasSubscription(a.entry.ID) {
-				kept[c] = keptReceiver{w.slots.receivers[slot], r}
+				kept[c] = keptReceiver{w.sessions.receivers[slot], r}
 			}
 		}
 	}

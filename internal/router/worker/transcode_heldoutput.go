@@ -106,7 +106,7 @@ func (w *Worker) heldOutputPauseThreshold() int {
 
 // isHeldOutputOverLimit reports whether a session's held output exceeds heldOutputPauseThreshold.
 func (w *Worker) isHeldOutputOverLimit(slot uint32) bool {
-	b := w.transcoding.heldOutput.bytesByConn[w.slots.receivers[slot].conn]
+	b := w.transcoding.heldOutput.bytesByConn[w.sessions.receivers[slot].conn]
 	return max(b.payloadBytes, b.messageBytes) > w.heldOutputPauseThreshold()
 }
 
@@ -114,7 +114,7 @@ func (w *Worker) isHeldOutputOverLimit(slot uint32) bool {
 func (w *Worker) dropHeldOutput(c Conn) {
 	if h := &w.transcoding.heldOutput; h.hasOutputFor(c) {
 		delete(h.bytesByConn, c)
-		if slot, ok := w.slots.byConn.get(uint64(c)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(c)); ok {
 			w.resumeSenders(heldOutputReceiverKey(slot))
 		}
 	}
@@ -132,7 +132,7 @@ func (w *Worker) postprocessOutput(in *Input, from int) {
 	h := &w.transcoding.heldOutput
 	if len(h.conversions) > 0 {
 		w.holdOutput(from)
-		if slot, ok := w.slots.byConn.get(uint64(h.connOverLimit)); ok && h.hasOutputFor(h.connOverLimit) {
+		if slot, ok := w.sessions.byConn.get(uint64(h.connOverLimit)); ok && h.hasOutputFor(h.connOverLimit) {
 			w.pauseInputSender(in, heldOutputReceiverKey(slot))
 		}
 		for len(h.conversions) > 0 && (h.conversions[0].isDone || h.conversions[0].hasNoReceivers || h.completeAllNow || h.exceedsBytes(w.limits.HeldBytes)) {
@@ -154,7 +154,7 @@ func (w *Worker) postprocessOutput(in *Input, from int) {
 // holdOutput moves the placeholders in w.out[from:], and the effects that must not overtake them, to the held output.
 func (w *Worker) holdOutput(from int) {
 	h := &w.transcoding.heldOutput
-	effects := append(w.scratch.effects[:0], w.effects[from:]...)
+	effects := append(w.scratch.effectsCopy[:0], w.effects[from:]...)
 	w.effects = w.effects[:from]
 	for _, e := range effects {
 		switch e.Kind {
@@ -171,7 +171,7 @@ func (w *Worker) holdOutput(from int) {
 	}
 	clear(effects)
 	clear(h.placeholders)
-	w.scratch.effects, h.placeholders = effects, h.placeholders[:0]
+	w.scratch.effectsCopy, h.placeholders = effects, h.placeholders[:0]
 }
 
 // emitOrHold emits an effect for those of its connections that have no output waiting for a payload conversion, and
@@ -237,8 +237,8 @@ func (w *Worker) holdEffect(e heldEffect) {
 func (w *Worker) pauseInputSender(in *Input, receiver receiverKey) {
 	switch f := &w.scratch.receivedFrame; {
 	case in.Kind == InMessage:
-		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok && w.slots.sessions[slot].state == stateOpen {
-			if _, joined := w.pauses.addPausedSender(receiver, pausedSender{session: w.slots.sessions[slot].id, isLocal: true}); joined {
+		if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok && w.sessions.sessions[slot].state == stateOpen {
+			if _, joined := w.pauses.addPausedSender(receiver, pausedSender{session: w.sessions.sessions[slot].id, isLocal: true}); joined {
 				w.pauseSession(slot)
 			}
 		}
@@ -267,7 +267,7 @@ func (w *Worker) completeConversion() {
 	waitingConns, notifications := w.releaseOutput(c, &result)
 	from := len(w.effects)
 	for _, conn := range waitingConns {
-		if slot, ok := w.slots.byConn.get(uint64(conn)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(conn)); ok {
 			w.updateSendersAfterRelease(slot)
 		}
 	}

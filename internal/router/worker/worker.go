@@ -131,7 +131,7 @@ type Worker struct {
 	selfWorkerSet broker.WorkerSet // the set that contains only this worker
 
 	// Sessions.
-	slots            sessionTable
+	sessions         sessionTable
 	logins           loginState
 	authzCache       authzCache
 	callouts         calloutState
@@ -149,7 +149,7 @@ type Worker struct {
 	retainedReplays     retainedReplaySet
 	retainedRepairs     retainedRepairSet
 	newestSubscriptions newestState
-	recovery            recoveryState
+	eventRecovery       recoveryState
 	histories           history.Store
 
 	// Calls.
@@ -220,12 +220,12 @@ func NewWorker(c WorkerConfig) *Worker {
 	}
 	w.transcoding.inspectArenaThreshold = minAnnouncedMessageBytes
 	w.trafficMeter = traffic.NewMeter(traffic.Config{Now: c.Started, RandomSeed: uint64(c.Epoch)<<8 + uint64(c.Index), MetricURIPrefixes: c.MetricsPrefixes, IgnoredErrors: c.IgnoredErrors})
-	w.hooks = hookRunner{host: workerHookHost{w}, slots: &w.slots}
+	w.hooks = hookRunner{host: workerHookHost{w}, sessions: &w.sessions}
 	w.testaments = testaments{
-		bySlot: map[uint32]*sessionTestaments{}, host: workerTestamentHost{w}, slots: &w.slots, limits: &w.limits, scratchFrame: &w.scratch.reparsedFrame,
+		bySlot: map[uint32]*sessionTestaments{}, host: workerTestamentHost{w}, slots: &w.sessions, limits: &w.limits, scratchFrame: &w.scratch.reparsedFrame,
 	}
-	w.diagnostics = diagnostics{host: workerDiagnosticsHost{w}, slots: &w.slots}
-	w.slots.init()
+	w.diagnostics = diagnostics{host: workerDiagnosticsHost{w}, slots: &w.sessions}
+	w.sessions.init()
 	w.logins.init()
 	w.authzCache.init()
 	w.resourceUsage.init(&c)
@@ -247,7 +247,7 @@ func NewWorker(c WorkerConfig) *Worker {
 func (w *Worker) Stats() Stats {
 	s := w.stats
 	s.Subscriptions, s.Registrations = w.subscriptionsByID.len(), len(w.registrations.indexByKey)
-	s.Store = w.recovery.store.Stats()
+	s.Store = w.eventRecovery.store.Stats()
 	s.CallsPending, s.InvocationsPending = w.outgoingCalls.Len(), w.openInvocations.Len()
 	return s
 }
@@ -278,8 +278,8 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	}
 	switch in.Kind {
 	case InMessage:
-		if w.slots.isLastSender(in.Conn) || w.slots.findSender(in.Conn) {
-			w.onMessage(w.slots.lastSenderSlot, in.Bytes)
+		if w.sessions.isLastSender(in.Conn) || w.sessions.findSender(in.Conn) {
+			w.onMessage(w.sessions.lastSenderSlot, in.Bytes)
 		}
 	case InFrame:
 		w.onFrame(in.Node, in.Bytes)
@@ -309,14 +309,14 @@ func (w *Worker) onControlInput(in *Input) {
 	case InOpened:
 		w.onConnectionOpened(in)
 	case InClosed:
-		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok {
 			w.setEndReason(End{Cause: EndConnectionLost, Lost: in.Lost, TimedOut: in.On})
 			w.terminateSession(slot, stateClosing)
 			w.dropHeldOutput(in.Conn)
-			w.slots.remove(slot)
+			w.sessions.remove(slot)
 		}
 	case InOutboxPressure:
-		if slot, ok := w.slots.byConn.get(uint64(in.Conn)); ok {
+		if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok {
 			if in.Token == 0 || !w.pauses.resultBackpressure.slowCallers.cancelIfResultRejected(in.Token) {
 				w.onOutboxPressure(slot, in.Level, in.On || in.Token != 0)
 			}
@@ -397,7 +397,7 @@ func (w *Worker) send(slot uint32, at int, urgent bool) {
 	w.stats.Sent++
 	e := w.newEffect(FxSend)
 	e.Urgent = urgent
-	e.Conn = w.slots.receivers[slot].conn
+	e.Conn = w.sessions.receivers[slot].conn
 	e.Bytes = w.arena[at:len(w.arena):len(w.arena)]
 	if w.trafficMeter.IsLastReceiver(slot) {
 		w.trafficMeter.CountToLastReceiver(len(e.Bytes))
@@ -412,7 +412,7 @@ func (w *Worker) sendBytes(slot uint32, msg []byte, urgent bool) {
 	w.stats.Sent++
 	w.countSent(slot, len(msg))
 	e := w.newEffect(FxSend)
-	e.Conn, e.Bytes, e.Urgent = w.slots.receivers[slot].conn, msg, urgent
+	e.Conn, e.Bytes, e.Urgent = w.sessions.receivers[slot].conn, msg, urgent
 }
 
 // proposeTableChange emits a change of the tables. InProposalResult reports the outcome with the same token.
@@ -502,18 +502,18 @@ func (w *Worker) onTick() {
 			w.continueCleanup()
 			continue
 		}
-		if int(t.slot) >= len(w.slots.sessions) || uint64(w.slots.receivers[t.slot].conn) != t.key {
+		if int(t.slot) >= len(w.sessions.sessions) || uint64(w.sessions.receivers[t.slot].conn) != t.key {
 			continue // the slot has been reused
 		}
 		switch t.kind {
 		case helloTimer:
-			if w.slots.sessions[t.slot].state == stateOpening {
+			if w.sessions.sessions[t.slot].state == stateOpening {
 				w.abortSession(t.slot, wamp.ErrTimeout, "timed out waiting for HELLO or AUTHENTICATE")
 			}
 		case issuerKeyPollTimer:
 			w.onIssuerKeyTimer(t)
 		case goodbyeTimer:
-			if w.slots.sessions[t.slot].state == stateAwaitingGoodbye {
+			if w.sessions.sessions[t.slot].state == stateAwaitingGoodbye {
 				w.closeConnection(t.slot)
 			}
 		case tokenExpiryTimer:
@@ -533,7 +533,7 @@ func (w *Worker) onTick() {
 // onMessage handles one client message, in any session state.
 func (w *Worker) onMessage(slot uint32, msg []byte) {
 	w.fanout.batch.onNextInput()
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if w.reloadRecheck.isRunning {
 		w.applyReload(slot)
 	}
@@ -546,7 +546,7 @@ func (w *Worker) onMessage(slot uint32, msg []byte) {
 	}
 	w.currentInput.receivedAt = w.now
 	m := &w.currentInput.message
-	if err := w.currentInput.parser.Parse(w.slots.receivers[slot].serializer, msg, m); err != nil {
+	if err := w.currentInput.parser.Parse(w.sessions.receivers[slot].serializer, msg, m); err != nil {
 		if s.state == stateAwaitingGoodbye {
 			return
 		}
@@ -601,7 +601,7 @@ func (w *Worker) dispatchMessage(slot uint32, m *codec.Message) {
 			w.onPublish(slot, m)
 		}
 	case wamp.Call:
-		if w.slots.sessions[slot].isNewCallID(m.Request) || (w.currentInput.isRedispatch || !w.handleAsChunk(slot, m)) && w.checkRequestID(slot, m) {
+		if w.sessions.sessions[slot].isNewCallID(m.Request) || (w.currentInput.isRedispatch || !w.handleAsChunk(slot, m)) && w.checkRequestID(slot, m) {
 			w.onCall(slot, m)
 		}
 	case wamp.Yield:
@@ -631,7 +631,7 @@ func (w *Worker) dispatchMessage(slot uint32, m *codec.Message) {
 	case wamp.Abort:
 		w.setEndReason(End{Cause: EndAborted, Reason: string(m.URI)})
 		w.terminateSession(slot, stateClosing)
-		w.emitEffect(Effect{Kind: FxClose, Conn: w.slots.receivers[slot].conn})
+		w.emitEffect(Effect{Kind: FxClose, Conn: w.sessions.receivers[slot].conn})
 	default:
 		w.abortForViolation(slot, m.Type.String()+" is not expected in an open session")
 	}
@@ -644,7 +644,7 @@ func (w *Worker) checkRequestID(slot uint32, m *codec.Message) bool {
 		w.abortForViolation(slot, "request id out of range")
 		return false
 	}
-	s := &w.slots.sessions[slot]
+	s := &w.sessions.sessions[slot]
 	if s.realm.Strict && !w.currentInput.isRedispatch {
 		if m.Request != s.lastRequestID%wamp.MaxID+1 {
 			w.abortForViolation(slot, "request ids must increase by 1 with each request")
@@ -662,13 +662,13 @@ func (s *session) isNewCallID(id uint64) bool {
 
 // failRequest responds to a request with ERROR. If text is empty, it uses the default text of the error URI.
 func (w *Worker) failRequest(slot uint32, typ wamp.MessageType, request uint64, uri, text string) {
-	if w.slots.sessions[slot].state != stateOpen {
+	if w.sessions.sessions[slot].state != stateOpen {
 		return
 	}
 	if text == "" {
 		text = defaultErrors[uri].text
 	}
 	at := len(w.arena)
-	w.arena = codec.AppendErrorText(w.arena, w.slots.receivers[slot].serializer, typ, request, uri, text)
+	w.arena = codec.AppendErrorText(w.arena, w.sessions.receivers[slot].serializer, typ, request, uri, text)
 	w.send(slot, at, true)
 }

@@ -75,7 +75,7 @@ func (r *SessionReader) AdmitEvent(f *wire.Frame, id uint64) bool {
 	}
 	verdict := deliver
 	if f.Flags&wire.FlagOnceStream != 0 && o.sourceFeed != nil {
-		verdict = r.cachedVerdict(f)
+		verdict = r.cachedDeliveryVerdict(f)
 		if verdict == waitForEarlierPublications {
 			r.deferEventToFetch()
 			return false

@@ -61,15 +61,15 @@ type publicationLog struct {
 	// contained in this copy.
 	replicasContainedInCopy []uint64
 
-	buffers            map[uint64]*replayBuffer
-	lastUsedBuffer     *replayBuffer      // the latest result of getOrCreateBuffer; may be nil
-	recordQueue                           // all records, ordered by number; evicted ones stay until compact removes them
-	evictedRecordCount int                // the number of evicted entries in records
-	emptyBuffers       []emptyBufferEntry // the buffers without records, in the order in which they became empty
-	bytes              int
-	realmMemoryShares  *bufferShares // the memory accounting per realm, which all logs of the Store share
-	replicaSenders     []*replicaSender
-	spares             spareMemory
+	buffersBySubscriptionKey map[uint64]*replayBuffer
+	lastUsedBuffer           *replayBuffer      // the latest result of getOrCreateBuffer; may be nil
+	recordQueue                                 // all records, ordered by number; evicted ones stay until compact removes them
+	evictedRecordCount       int                // the number of evicted entries in records
+	emptyBuffers             []emptyBufferEntry // the buffers without records, in the order in which they became empty
+	usedMemoryBytes          int
+	realmMemoryShares        *bufferShares // the memory accounting per realm, which all logs of the Store share
+	replicaSenders           []*replicaSender
+	spares                   spareMemory
 	// createdAt and updatedAt are when a replica received its first and its last batch of this log.
 	createdAt, updatedAt int64
 }
@@ -85,19 +85,19 @@ type emptyBufferEntry struct {
 const minEmptyBuffersToPrune = 16
 
 func newLog(source wire.Source, shares *bufferShares) *publicationLog {
-	return &publicationLog{source: source, buffers: map[uint64]*replayBuffer{}, realmMemoryShares: shares}
+	return &publicationLog{source: source, buffersBySubscriptionKey: map[uint64]*replayBuffer{}, realmMemoryShares: shares}
 }
 
 func (l *publicationLog) getOrCreateBuffer(key uint64) *replayBuffer {
 	if b := l.lastUsedBuffer; b != nil && b.key == key {
 		return b
 	}
-	b := l.buffers[key]
+	b := l.buffersBySubscriptionKey[key]
 	if b == nil {
 		b = &replayBuffer{key: key, evictedUpTo: l.deletedBuffersLostUpTo, log: l, realmMemoryShare: l.realmMemoryShares.shareOfRealm("")}
 		b.realmMemoryShare.usedAmount += bufferOverheadBytes
-		l.buffers[key] = b
-		l.bytes += bufferOverheadBytes
+		l.buffersBySubscriptionKey[key] = b
+		l.usedMemoryBytes += bufferOverheadBytes
 	}
 	l.lastUsedBuffer = b
 	return b
@@ -129,7 +129,7 @@ func (l *publicationLog) append(at timedPublicationNumber, frame []byte, keys []
 		return
 	}
 	l.pushRecord(r)
-	l.bytes += r.memoryBytes()
+	l.usedMemoryBytes += r.memoryBytes()
 	for _, b := range r.buffers {
 		for b.bytes > limit && len(b.records) > 1 {
 			l.evictUpTo(b, b.records[0].timedPublicationNumber)
@@ -152,7 +152,7 @@ func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber)
 		}
 		r.refCount--
 		if r.refCount == 0 {
-			l.bytes -= r.memoryBytes()
+			l.usedMemoryBytes -= r.memoryBytes()
 			l.spares.releaseFrame(r)
 			l.evictedRecordCount++
 		}
@@ -160,7 +160,7 @@ func (l *publicationLog) evictUpTo(b *replayBuffer, upTo timedPublicationNumber)
 	if len(b.records) == 0 {
 		b.recordQueue = recordQueue{}
 		l.emptyBuffers = append(l.emptyBuffers, emptyBufferEntry{b, upTo.number})
-		if len(l.emptyBuffers) > 2*len(l.buffers)+minEmptyBuffersToPrune { // each buffer has at most one valid entry, so most entries are outdated
+		if len(l.emptyBuffers) > 2*len(l.buffersBySubscriptionKey)+minEmptyBuffersToPrune { // each buffer has at most one valid entry, so most entries are outdated
 			l.emptyBuffers = slices.DeleteFunc(l.emptyBuffers, emptyBufferEntry.isOutdated)
 		}
 	}
@@ -204,20 +204,20 @@ func (l *publicationLog) deleteOldestEmptyBuffer() {
 	l.emptyBuffers[0], l.emptyBuffers = emptyBufferEntry{}, l.emptyBuffers[1:]
 	if !e.isOutdated() {
 		l.deletedBuffersLostUpTo.advanceTo(e.replayBuffer.evictedUpTo)
-		delete(l.buffers, e.key)
+		delete(l.buffersBySubscriptionKey, e.key)
 		l.lastUsedBuffer = nil
-		l.bytes -= bufferOverheadBytes
+		l.usedMemoryBytes -= bufferOverheadBytes
 		l.realmMemoryShares.releaseAmount(e.realmMemoryShare, bufferOverheadBytes)
 	}
-	if len(l.buffers) == 0 {
-		l.buffers, l.emptyBuffers = map[uint64]*replayBuffer{}, nil // allocate a new map, because a Go map never shrinks
+	if len(l.buffersBySubscriptionKey) == 0 {
+		l.buffersBySubscriptionKey, l.emptyBuffers = map[uint64]*replayBuffer{}, nil // allocate a new map, because a Go map never shrinks
 	}
 }
 
 // clear removes everything from a log that is no longer needed.
 func (l *publicationLog) clear() {
 	l.replicaSenders = nil
-	for l.bytes > 0 {
+	for l.usedMemoryBytes > 0 {
 		l.evictOldest()
 	}
 }
@@ -244,7 +244,7 @@ func (e emptyBufferEntry) isOutdated() bool {
 // lostUpTo returns the latest publication up to which the replay buffer of the subscription with the given key may have
 // lost its records.
 func (l *publicationLog) lostUpTo(key uint64) timedPublicationNumber {
-	if b := l.buffers[key]; b != nil {
+	if b := l.buffersBySubscriptionKey[key]; b != nil {
 		return b.evictedUpTo
 	}
 	return l.deletedBuffersLostUpTo
@@ -268,7 +268,7 @@ func recordsAfter(records []*publicationRecord, n uint64) []*publicationRecord {
 
 // lastNumberBefore returns the publication number of a subscription's last record from before the time at, or 0.
 func (l *publicationLog) lastNumberBefore(key uint64, at int64) uint64 {
-	if b := l.buffers[key]; b != nil {
+	if b := l.buffersBySubscriptionKey[key]; b != nil {
 		if i := sort.Search(len(b.records), func(i int) bool { return b.records[i].timeNanos >= at }); i > 0 {
 			return b.records[i-1].number
 		}
@@ -282,7 +282,7 @@ func (l *publicationLog) lastNumberBefore(key uint64, at int64) uint64 {
 func (l *publicationLog) forEachRecordAfter(keys []uint64, cursor uint64, take func(*publicationRecord) bool) (upTo uint64) {
 	var m mergeHeap
 	for _, key := range keys {
-		if b := l.buffers[key]; b != nil {
+		if b := l.buffersBySubscriptionKey[key]; b != nil {
 			if rest := recordsAfter(b.records, cursor); rest != nil {
 				m = append(m, rest)
 			}

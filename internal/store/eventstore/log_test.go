@@ -33,7 +33,7 @@ func TestLogAgainstAList(t *testing.T) {
 				l.removeExpired(now)
 			},
 			"evict": func(t *rapid.T) {
-				if l.bytes > 0 {
+				if l.usedMemoryBytes > 0 {
 					l.evictOldest()
 				}
 			},
@@ -51,17 +51,17 @@ func TestLogAgainstAList(t *testing.T) {
 				if !slices.Equal(got, want) {
 					t.Fatalf("read %v, want %v", got, want)
 				}
-				bytes := len(l.buffers) * bufferOverheadBytes
+				bytes := len(l.buffersBySubscriptionKey) * bufferOverheadBytes
 				for _, r := range l.records {
 					if r.frame != nil {
 						bytes += r.memoryBytes()
 					}
 				}
-				if bytes != l.bytes {
-					t.Fatalf("%d bytes are counted as %d", bytes, l.bytes)
+				if bytes != l.usedMemoryBytes {
+					t.Fatalf("%d bytes are counted as %d", bytes, l.usedMemoryBytes)
 				}
 				uncharged, unlisted := 0, 0
-				for _, b := range l.buffers {
+				for _, b := range l.buffersBySubscriptionKey {
 					uncharged += b.bytes + bufferOverheadBytes
 					unlisted += min(len(b.records), 1)
 				}

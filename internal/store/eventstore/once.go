@@ -21,7 +21,7 @@ var ErrInvalidReceipt = errors.New("the receipt is corrupt, or was not issued by
 type OnceStream struct {
 	store              *Store
 	receiptScope       string // the value that binds the stream's receipts to its name, realm and user
-	id                 uint64
+	streamID           uint64
 	firstConsecutiveID uint64 // the first of the stream's consecutive publication ids, used only with Nodes.ConsecutiveIDs
 	idGenerator        streamIDGenerator
 	currentIDBlock     uint64 // the block (see streamIDGenerator.idBlockOf) of the latest hashed publication id
@@ -38,7 +38,7 @@ type OnceStream struct {
 func (s *Store) NewOnceStream(scope string, name []byte) *OnceStream {
 	digest := s.signer.sign(purposeStreamName, scope, name)
 	id := binary.BigEndian.Uint64(digest)
-	return &OnceStream{store: s, receiptScope: string(digest[16:]), id: id, firstConsecutiveID: binary.BigEndian.Uint64(digest[8:]), idGenerator: s.idGeneratorOf(id)}
+	return &OnceStream{store: s, receiptScope: string(digest[16:]), streamID: id, firstConsecutiveID: binary.BigEndian.Uint64(digest[8:]), idGenerator: s.idGeneratorOf(id)}
 }
 
 // ContinueOnceStream orders the next publications of the x_once stream x after those that a receipt (a signed
@@ -87,7 +87,7 @@ func (x *OnceStream) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
 	}
 	f.Flags |= wire.FlagOnceStream
 	f.ID = x.publicationID(n)
-	f.Once = wire.OnceStreamPosition{Stream: x.id, N: n + 1, After: x.dependencies, Older: x.highestDroppedDependencySeq}
+	f.Once = wire.OnceStreamPosition{Stream: x.streamID, N: n + 1, After: x.dependencies, Older: x.highestDroppedDependencySeq}
 }
 
 // publicationID returns the id of the stream's n-th publication.

@@ -66,7 +66,7 @@ func (r *SessionReader) encodePosition() []byte {
 	}
 	if len(r.subscriptions) > 0 {
 		r.appendCursors(e)
-		r.appendStreams(e)
+		r.appendOnceStreams(e)
 	}
 	return s.signer.encodeToken(purposePositionToken, r.signatureScope, e.buf)
 }
@@ -133,7 +133,7 @@ func (e *messageEncoder) writeCursor(c *sourceCursor, previous uint64, truncate 
 	return at
 }
 
-func (r *SessionReader) appendStreams(e *messageEncoder) {
+func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
 	now := r.store.now
 	ids := r.onceStreams.idsByRecency()
 	ids = ids[:min(len(ids), maxStreamsInPosition)]

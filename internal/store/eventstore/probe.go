@@ -12,11 +12,11 @@ type ConfirmationSerial uint64
 
 // confirmationState tracks the requested round trips to all sources. Callers that wait at the same time share one round trip.
 type confirmationState struct {
-	latestRequestedSerial   ConfirmationSerial // the latest serial that RequestConfirmations has returned
-	retryDeadline           int64
-	needsSyncMessage        bool   // a msgSyncRequest has to be sent
-	syncedPublicationNumber uint64 // the number of the last publication before the last msgSyncRequest
-	syncSerial              uint64
+	latestRequestedSerial            ConfirmationSerial // the latest serial that RequestConfirmations has returned
+	retryDeadline                    int64
+	needsSyncMessage                 bool   // a msgSyncRequest has to be sent
+	lastPublicationBeforeSyncRequest uint64 // the number of the last publication before the last msgSyncRequest
+	syncSerial                       uint64
 }
 
 // RequestConfirmations requests a confirmation from every source (a publishing worker) that the source buffers and forwards events for
@@ -68,7 +68,7 @@ func (s *Store) SourcesConfirmed(t ConfirmationSerial) bool {
 // arrived.
 func (s *Store) RequestSync(now int64) ConfirmationSerial {
 	s.now = now
-	if s.lastPublication().number == s.confirmations.syncedPublicationNumber {
+	if s.lastPublication().number == s.confirmations.lastPublicationBeforeSyncRequest {
 		return ConfirmationSerial(s.confirmations.syncSerial)
 	}
 	s.confirmations.needsSyncMessage = true
@@ -81,7 +81,7 @@ func (s *Store) sendPendingSyncRequest() {
 	if !p.needsSyncMessage {
 		return
 	}
-	p.needsSyncMessage, p.syncedPublicationNumber = false, s.lastPublication().number
+	p.needsSyncMessage, p.lastPublicationBeforeSyncRequest = false, s.lastPublication().number
 	p.syncSerial++
 	s.beginMessage(msgSyncRequest, AllWorkers).writeUint(p.syncSerial)
 	for _, o := range s.nodeList {

@@ -10,9 +10,9 @@ import (
 type DeliveryProgress struct {
 	// ProcessedUpTo is the publication number up to which the source's events will no longer be sent to the subscriber.
 	ProcessedUpTo uint64
-	// WillDeliverRest is true if every publication after At will be delivered or reported in a gap notice. It is false if the
+	// WillDeliverLaterEvents is true if every publication after At will be delivered or reported in a gap notice. It is false if the
 	// source has ended, is unreachable or has not confirmed the subscription.
-	WillDeliverRest bool
+	WillDeliverLaterEvents bool
 	// CatchingUp is true if the subscriber is still fetching buffered events, so it has not received all frames that its
 	// worker has.
 	CatchingUp bool
@@ -30,11 +30,11 @@ func (s *Store) ProgressOf(r *SessionReader, id uint64, source wire.Source, tick
 		r.applyPendingUpdates()
 	}
 	if r == nil || r.cursors[source] == nil {
-		return DeliveryProgress{ProcessedUpTo: f.receivedUpTo, WillDeliverRest: !f.hasEnded() && (r != nil || f.hasConfirmed(ticket))}
+		return DeliveryProgress{ProcessedUpTo: f.receivedUpTo, WillDeliverLaterEvents: !f.hasEnded() && (r != nil || f.hasConfirmed(ticket))}
 	}
 	c := r.cursors[source]
 	known := !c.sourceFullyRead && !c.outageReported && (!c.startIsUnconfirmed || f.hasConfirmed(ticket))
-	return DeliveryProgress{ProcessedUpTo: max(c.publicationNumber, c.skipUpTo[id]), WillDeliverRest: known, CatchingUp: known}
+	return DeliveryProgress{ProcessedUpTo: max(c.publicationNumber, c.skipUpTo[id]), WillDeliverLaterEvents: known, CatchingUp: known}
 }
 
 // SkipReplayUpTo excludes a source's publications up to the given number from the replay of the subscription with this

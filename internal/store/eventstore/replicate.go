@@ -36,7 +36,7 @@ func (f *replicaSender) queueLossReport(b *replayBuffer) {
 // resendFrom makes the sender resend the records of l whose publication numbers are above from.
 func (f *replicaSender) resendFrom(l *publicationLog, from uint64) {
 	*f = replicaSender{replicaNodeID: f.replicaNodeID, linkResetCount: f.linkResetCount, sentUpTo: from, ackedUpTo: from, mustSendBatch: true, hasUnsentLoss: map[*replayBuffer]bool{}}
-	for b := range maps.Values(l.buffers) {
+	for b := range maps.Values(l.buffersBySubscriptionKey) {
 		f.queueLossReport(b)
 	}
 	slices.SortFunc(f.buffersWithUnsentLoss, func(a, b *replayBuffer) int { return cmp.Compare(a.key, b.key) })
@@ -62,7 +62,7 @@ func (s *Store) updateAllReplicaSenders() {
 			continue
 		}
 		if o.Ended && o.Witnessed && slices.Contains(o.Replicas, self) {
-			c.markReplicaContained(self)
+			c.markReplicaContainedInCopy(self)
 		}
 		crashed := func(x *sourceNode) bool { return x.Ended && !x.Left && x.EndedAt > c.createdAt }
 		if s.rosterView.Nodes.Sealing || o.Ended && slices.ContainsFunc(s.nodeList, crashed) {
@@ -193,7 +193,7 @@ func (s *Store) appendRecords(e *messageEncoder, l *publicationLog, from uint64)
 	return l.latestNumber
 }
 
-func (l *publicationLog) markReplicaContained(replica uint64) {
+func (l *publicationLog) markReplicaContainedInCopy(replica uint64) {
 	if !slices.Contains(l.replicasContainedInCopy, replica) {
 		l.replicasContainedInCopy = append(l.replicasContainedInCopy, replica)
 		for _, f := range l.replicaSenders {
@@ -231,7 +231,7 @@ func (s *Store) onReplicate(from Address, d *messageDecoder) {
 	e.writeSource(source)
 	e.writeUint(c.latestNumber)
 	s.sendEncodedMessage(from.Slot, s.requestLane())
-	if c.bytes > 0 {
+	if c.usedMemoryBytes > 0 {
 		s.ensureHousekeepingScheduled()
 	}
 }
@@ -241,8 +241,8 @@ func (s *Store) storeReplicationBatch(c *publicationLog, d *messageDecoder) {
 		// The source has deleted buffers without reporting their last evictions to this copy. Their keys are unknown,
 		// so evict the events up to that point from every buffer.
 		c.deletedBuffersLostUpTo = forgotten
-		for _, key := range slices.Sorted(maps.Keys(c.buffers)) {
-			c.evictUpTo(c.buffers[key], forgotten)
+		for _, key := range slices.Sorted(maps.Keys(c.buffersBySubscriptionKey)) {
+			c.evictUpTo(c.buffersBySubscriptionKey[key], forgotten)
 		}
 	}
 	c.bufferingGuaranteedFrom.advanceTo(d.readTimedNumber(s.now))
@@ -267,7 +267,7 @@ func (s *Store) storeReplicationBatch(c *publicationLog, d *messageDecoder) {
 		c.latestNumber, c.sourceHasShutDown = upTo, c.sourceHasShutDown || sealed
 	}
 	for _, replica := range d.readIDs() {
-		c.markReplicaContained(replica)
+		c.markReplicaContainedInCopy(replica)
 	}
 	if len(c.replicaSenders) > 0 {
 		s.requestTickAt(s.now)

@@ -5,9 +5,9 @@ import "slices"
 // ResumingSubscription is a kept subscription of a resuming session.
 type ResumingSubscription struct {
 	ID, Key uint64
-	// ListedByClient is set if the client has listed the subscription in its resume call, and thus expects it to be in the
+	// ListedInResumeCall is set if the client has listed the subscription in its resume call, and thus expects it to be in the
 	// position.
-	ListedByClient bool
+	ListedInResumeCall bool
 	// IsResubscribed is set if the client has subscribed again in this session, even if the position has an earlier subscription
 	// with the same id.
 	IsResubscribed bool
@@ -16,7 +16,7 @@ type ResumingSubscription struct {
 // Resume is a session's call of kleeblatt.session.resume.
 type Resume struct {
 	SessionSlot            uint32
-	Session                uint64
+	SessionID              uint64
 	SignatureScope         string    // the realm, role and user, as for ParsePosition
 	Position               *Position // the client's last position; nil in its first session
 	SeenEvents             []SeenEvent
@@ -67,14 +67,14 @@ func (s *Store) Resume(now int64, call *Resume) (r *SessionReader, fresh []Resum
 	if p == nil {
 		p = &Position{}
 	}
-	r.sessionIDs = append(p.sessionIDs[max(len(p.sessionIDs)+1-MaxSessionIDsInPosition, 0):], call.Session)
+	r.sessionIDs = append(p.sessionIDs[max(len(p.sessionIDs)+1-MaxSessionIDsInPosition, 0):], call.SessionID)
 	r.unverifiedSessionIDs = p.unverifiedSessionIDs[max(len(p.unverifiedSessionIDs)-MaxSessionIDsInPosition, 0):]
 	r.subscriptionIndexByID, r.subscriptions = make(map[uint64]int, len(call.KeptSubscriptions)), make([]subscription, 0, len(call.KeptSubscriptions))
 	for _, h := range call.KeptSubscriptions {
 		switch _, known := slices.BinarySearch(p.subscriptionIDs, h.ID); {
 		case known && !h.IsResubscribed:
 			r.appendSubscription(h.ID, h.Key)
-		case h.ListedByClient && call.Position != nil:
+		case h.ListedInResumeCall && call.Position != nil:
 			r.resume.idsMissingFromPosition = append(r.resume.idsMissingFromPosition, h.ID)
 			fallthrough
 		default:

@@ -26,7 +26,7 @@ func TestFloodEvictsOnlyItsOwnRealm(t *testing.T) {
 				t.Fatalf("%d topics: %d bytes are buffered", topics, s.bufferedBytes())
 			}
 		}
-		if b := s.ownLog.buffers[quiet]; b == nil || len(b.records) != events || s.Stats().Trimmed == 0 {
+		if b := s.ownLog.buffersBySubscriptionKey[quiet]; b == nil || len(b.records) != events || s.Stats().Trimmed == 0 {
 			t.Errorf("%d topics: after %d evictions the other realm has %+v", topics, s.Stats().Trimmed, b)
 		}
 		s.ownLog.clear()

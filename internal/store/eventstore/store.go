@@ -35,8 +35,8 @@ type Host interface {
 
 // Config configures a Store.
 type Config struct {
-	Worker   int
-	MaxBytes int // the memory budget for this worker's own log and the replicas that it holds
+	WorkerIndex int
+	MaxBytes    int // the memory budget for this worker's own log and the replicas that it holds
 	// BufferBytes bounds the replay buffer of one subscription in each log; 0 means DefaultBufferBytes.
 	BufferBytes int
 	// ReplayBytes bounds the bytes that are replayed to a session before its outbox is checked again.
@@ -48,7 +48,7 @@ type Config struct {
 	// defaultReaderUpdatesPerTick. The simulator lowers it.
 	ReadersPerBatch int
 	ResumeGrace     int64  // the setting resume_grace, in nanoseconds
-	Key             []byte // authenticates positions and receipts; the same on all nodes
+	SigningKey      []byte // authenticates positions and receipts; the same on all nodes
 }
 
 // Stats are a Store's counters.
@@ -106,9 +106,9 @@ func New(c Config, host Host) *Store {
 	c.PageBytes = cmp.Or(c.PageBytes, maxPageBytes)
 	c.ReadersPerBatch = cmp.Or(c.ReadersPerBatch, defaultReaderUpdatesPerTick)
 	c.BufferBytes = cmp.Or(c.BufferBytes, DefaultBufferBytes)
-	s := &Store{config: c, host: host, signer: newSigner(c.Key), rosterView: RosterView{Nodes: &Nodes{Alone: true}}, nodesByID: map[uint64]*sourceNode{}}
+	s := &Store{config: c, host: host, signer: newSigner(c.SigningKey), rosterView: RosterView{Nodes: &Nodes{Alone: true}}, nodesByID: map[uint64]*sourceNode{}}
 	s.sessionReaders.pendingUpdates.tail = new(pendingReaderUpdate)
-	s.ownLog = newLog(wire.Source{Worker: uint8(c.Worker)}, &s.realmMemoryShares)
+	s.ownLog = newLog(wire.Source{Worker: uint8(c.WorkerIndex)}, &s.realmMemoryShares)
 	s.publicationIDKey = binary.BigEndian.Uint64(s.signer.sign(purposePublicationID, "", nil))
 	return s
 }
@@ -146,14 +146,14 @@ func (s *Store) BufferPublication(now int64, frame []byte, keys []uint64) {
 func (s *Store) appendToLog(l *publicationLog, at timedPublicationNumber, frame []byte, keys []uint64) {
 	l.append(at, frame, keys, s.config.BufferBytes)
 	if s.bufferedBytes() > s.config.MaxBytes {
-		s.evictToFitBudget(l.buffers[keys[0]])
+		s.evictToFitBudget(l.buffersBySubscriptionKey[keys[0]])
 	}
 }
 
 func (s *Store) bufferedBytes() int {
-	n := s.ownLog.bytes
+	n := s.ownLog.usedMemoryBytes
 	for _, c := range s.replicaLogs {
-		n += c.bytes
+		n += c.usedMemoryBytes
 	}
 	return n
 }
@@ -279,12 +279,12 @@ func (s *Store) sendLatestNumber() {
 }
 
 // sourceLane returns the lane for this worker's publications, and for the messages that must stay in order with them.
-func (s *Store) sourceLane() uint64 { return wire.LaneOf(int(s.config.Worker)) }
+func (s *Store) sourceLane() uint64 { return wire.LaneOf(int(s.config.WorkerIndex)) }
 
 // requestLane returns the link lane for requests and replication. Worker 0 uses a separate lane, so these messages do
 // not wait behind its publications. The other workers have only one lane.
 func (s *Store) requestLane() uint64 {
-	if s.config.Worker == 0 {
+	if s.config.WorkerIndex == 0 {
 		return 2
 	}
 	return s.sourceLane()
@@ -301,7 +301,7 @@ func (s *Store) beginMessage(t messageType, worker uint8) *messageEncoder {
 
 func (s *Store) sendEncodedMessage(slot uint8, lane uint64) {
 	to := Address{slot, s.encoder.buf[toWorkerOffset]}
-	self := slot == 0 && int(to.Worker) == s.config.Worker
+	self := slot == 0 && int(to.Worker) == s.config.WorkerIndex
 	if self || slot == 0 && to.Worker == AllWorkers {
 		s.messagesToSelf = append(s.messagesToSelf, slices.Clone(s.encoder.buf))
 	}

@@ -73,7 +73,7 @@ func (n *testNode) publish(key uint64, size int) {
 
 // resume starts a session of ann with one subscription.
 func (n *testNode) resume(p *Position) *SessionReader {
-	r, fresh := n.store.Resume(n.now, &Resume{Session: 7, SignatureScope: "ann", Position: p, KeptSubscriptions: []ResumingSubscription{{ID: 1, Key: topic.key()}}})
+	r, fresh := n.store.Resume(n.now, &Resume{SessionID: 7, SignatureScope: "ann", Position: p, KeptSubscriptions: []ResumingSubscription{{ID: 1, Key: topic.key()}}})
 	ticket := n.store.RequestConfirmations(n.now, n.now+SubscriptionStartTimeout)
 	n.run(0)
 	for _, h := range fresh {

@@ -94,17 +94,17 @@ func (t *onceStreamStates) removeExpired(now int64) {
 	maps.DeleteFunc(t.blockingSources, func(_ wire.Source, d *dependencyWait) bool { return now-d.lastCheckedAt > onceDependencyTimeout })
 }
 
-// cachedVerdict returns the verdict for f, the publication being delivered, and computes it only once per publication.
+// cachedDeliveryVerdict returns the verdict for f, the publication being delivered, and computes it only once per publication.
 // It records f as delivered unless the verdict is waitForEarlierPublications.
-func (r *SessionReader) cachedVerdict(f *wire.Frame) deliveryVerdict {
+func (r *SessionReader) cachedDeliveryVerdict(f *wire.Frame) deliveryVerdict {
 	t := &r.onceStreams
 	if serial := r.store.currentDelivery.deliverySerial; t.cachedVerdictSerial != serial {
-		t.cachedVerdictSerial, t.cachedVerdict = serial, r.computeVerdict(f)
+		t.cachedVerdictSerial, t.cachedVerdict = serial, r.computeDeliveryVerdict(f)
 	}
 	return t.cachedVerdict
 }
 
-func (r *SessionReader) computeVerdict(f *wire.Frame) deliveryVerdict {
+func (r *SessionReader) computeDeliveryVerdict(f *wire.Frame) deliveryVerdict {
 	o := &f.Once
 	x := r.onceStreams.lastUsed
 	if x == nil || r.onceStreams.lastUsedID != o.Stream {

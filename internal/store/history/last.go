@@ -68,13 +68,13 @@ type parsedRecord struct {
 	event             *broker.HistoryEvent
 	source            wire.Source
 	publicationNumber uint64
-	key               wire.PublicationKey
+	publicationKey    wire.PublicationKey
 	orderTimestamp    int64 // the event's wire.HistoryRecord.Stamp; 0 for a publication from a LiveEventBuffer
 }
 
 // isLateCopyPreceding reports whether e is a late copy of a publication that precedes a stored one in its x_once stream.
 func (e parsedRecord) isLateCopyPreceding(stored parsedRecord) bool {
-	return e.key.Stream != 0 && stored.orderTimestamp != 0 && stored.key.Stream == e.key.Stream && stored.key.N > e.key.N
+	return e.publicationKey.Stream != 0 && stored.orderTimestamp != 0 && stored.publicationKey.Stream == e.publicationKey.Stream && stored.publicationKey.N > e.publicationKey.N
 }
 
 func parseRecords(records []wire.HistoryRecord) []parsedRecord {
@@ -113,17 +113,17 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 	})
 	arrived, included := map[wire.PublicationKey]bool{}, map[wire.PublicationKey]bool{}
 	for _, e := range tail {
-		arrived[e.key] = true
+		arrived[e.publicationKey] = true
 	}
 	var past []parsedRecord
 	overflowed := t.displacesHistory(startIndex, s.ConfirmationSerial()) // events between the stored and the buffered live ones may be missing
 	for _, e := range parseRecords(stored) {
-		if x := s.ProgressOf(e.source); arrived[e.key] || !overflowed && (!x.WillDeliverRest || e.publicationNumber <= x.ProcessedUpTo || s.HasSeen(e.event.ID)) {
-			past, included[e.key] = append(past, e), true
+		if x := s.ProgressOf(e.source); arrived[e.publicationKey] || !overflowed && (!x.WillDeliverLaterEvents || e.publicationNumber <= x.ProcessedUpTo || s.HasSeen(e.event.ID)) {
+			past, included[e.publicationKey] = append(past, e), true
 		}
 	}
 	for _, e := range tail {
-		if included[e.key] || slices.ContainsFunc(past, e.isLateCopyPreceding) {
+		if included[e.publicationKey] || slices.ContainsFunc(past, e.isLateCopyPreceding) {
 			continue
 		}
 		i := slices.IndexFunc(past, func(later parsedRecord) bool {
@@ -135,7 +135,7 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 		if i < 0 {
 			i = len(past)
 		}
-		past, included[e.key] = slices.Insert(past, i, e), true
+		past, included[e.publicationKey] = slices.Insert(past, i, e), true
 	}
 	past = slices.DeleteFunc(past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || overflowed
@@ -148,10 +148,10 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 }
 
 func (p *PastEvents) add(e parsedRecord, x eventstore.DeliveryProgress) {
-	ahead := !x.WillDeliverRest && e.publicationNumber > x.ProcessedUpTo
+	ahead := !x.WillDeliverLaterEvents && e.publicationNumber > x.ProcessedUpTo
 	p.Events = append(p.Events, e.event)
-	if ahead || e.key.Stream != 0 {
-		p.PossibleDuplicates = append(p.PossibleDuplicates, e.key)
+	if ahead || e.publicationKey.Stream != 0 {
+		p.PossibleDuplicates = append(p.PossibleDuplicates, e.publicationKey)
 	}
 	if !ahead {
 		return

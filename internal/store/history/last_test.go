@@ -20,7 +20,7 @@ func (caughtUp) ConfirmationSerial() eventstore.ConfirmationSerial { return call
 func (caughtUp) HasSeen(uint64) bool                               { return false }
 
 func (caughtUp) ProgressOf(wire.Source) eventstore.DeliveryProgress {
-	return eventstore.DeliveryProgress{ProcessedUpTo: 1000, WillDeliverRest: true}
+	return eventstore.DeliveryProgress{ProcessedUpTo: 1000, WillDeliverLaterEvents: true}
 }
 
 // numberedFrame returns a publication whose id is also its number. Each hundred ids have another source.

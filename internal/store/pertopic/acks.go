@@ -89,7 +89,7 @@ func (h *Histories) sendToFallbackReplica(a *pendingAck) {
 	}
 	var best *replica
 	hash := topicHash(a.topic.Key())
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		if h.isReachable(k) && !slices.Contains(a.replicas[:], k) && (best == nil || k.rendezvousScore(hash) > best.rendezvousScore(hash)) {
 			best = k
 		}
@@ -103,7 +103,7 @@ func (h *Histories) sendToFallbackReplica(a *pendingAck) {
 // sendOverdueChangesToFallback sends the changes whose replicas are slow or unreachable to a further peer.
 func (h *Histories) sendOverdueChangesToFallback(now int64) {
 	x := &h.pendingAcks
-	noReachablePeer := !slices.ContainsFunc(h.peers, h.isReachable)
+	noReachablePeer := !slices.ContainsFunc(h.peerReplicas, h.isReachable)
 	if noReachablePeer && !x.noReachablePeer {
 		x.ackWithoutReplicaAt = now + fallbackReplicaDelay
 	}
@@ -119,7 +119,7 @@ func (h *Histories) sendOverdueChangesToFallback(now int64) {
 
 // canReleaseAck reports whether an ack can be released. A removed topic was either confirmed by its replicas, or dropped by a limit.
 func (h *Histories) canReleaseAck(a *pendingAck) bool {
-	return a.isConfirmed || a.topic.IsRemoved() || len(h.peers) == 0 || h.pendingAcks.noReachablePeer && h.host.Now() >= h.pendingAcks.ackWithoutReplicaAt
+	return a.isConfirmed || a.topic.IsRemoved() || len(h.peerReplicas) == 0 || h.pendingAcks.noReachablePeer && h.host.Now() >= h.pendingAcks.ackWithoutReplicaAt
 }
 
 // releaseAcks delivers the acknowledgements at the front of the queue that no longer have to wait. It calls into the

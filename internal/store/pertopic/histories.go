@@ -146,7 +146,7 @@ func (h *Histories) hybridClockMicros() int64 {
 	before := h.clock.offsetMicros
 	h.clock.advanceTo(h.host.Now(), h.host.WallMillis()*1e3)
 	if h.clock.offsetMicros-before >= minAnnouncedClockJumpMicros {
-		for _, k := range h.peers {
+		for _, k := range h.peerReplicas {
 			k.clockExchanged = false
 		}
 	}
@@ -213,7 +213,7 @@ func (h *Histories) Tick() {
 	h.tickRoll()
 	h.scanTopics(now)
 	h.sendOverdueChangesToFallback(now)
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		h.pushBacklog(k, &k.newEventBacklog)
 		h.sendOffers(k)
 		h.pushBacklog(k, &k.handoverBacklog)
@@ -289,7 +289,7 @@ func (h *Histories) WakeAt() int64 {
 	if h.unscannedTopicCount > 0 || h.roll.LocalNode() != h.describeLocalNode() {
 		return now
 	}
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		if k.canSend(&k.newEventBacklog) || k.canSend(&k.offerBacklog) || k.canSend(&k.handoverBacklog) {
 			at = machine.EarlierDeadline(at, max(k.retryAt, now))
 		}

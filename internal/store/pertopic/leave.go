@@ -15,7 +15,7 @@ func (h *Histories) StartHandover() {
 // AllEventsReplicated reports whether the replicas have every event that this node holds.
 func (h *Histories) AllEventsReplicated() bool {
 	return h.store.Len() == 0 ||
-		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peers, func(k *replica) bool { return !k.newEventBacklog.isEmpty() || !k.isHandoverComplete() })
+		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.newEventBacklog.isEmpty() || !k.isHandoverComplete() })
 }
 
 // StopPublishing records that this node will publish no more events. The node removes itself from the roll once its peers have
@@ -29,7 +29,7 @@ func (h *Histories) ShutdownFinished() bool {
 
 // isHandoverComplete reports whether peers have all events that this node holds. It is meaningful after StopPublishing.
 func (h *Histories) isHandoverComplete() bool {
-	return h.AllEventsReplicated() && (len(h.peers) > 0 || h.store.Len() == 0)
+	return h.AllEventsReplicated() && (len(h.peerReplicas) > 0 || h.store.Len() == 0)
 }
 
 // ConfirmedPushCount returns a number that grows while peers confirm events.
@@ -52,7 +52,7 @@ func (h *Histories) UnconfirmedTopics(yield func(UnconfirmedTopic) bool) {
 		h.updateReplicas(t, true)
 	}
 	unconfirmed := map[destination]int64{}
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		for _, b := range k.backlogs() {
 			for t, from := range b.unconfirmedTopics {
 				if earlier, known := unconfirmed[destination{t, k}]; !known || from < earlier {

@@ -41,11 +41,11 @@ type Result struct {
 }
 
 type historyRead struct {
-	key       Key
-	chargedTo reserve.Owner // the realm and user that are charged for the read's place in the queue
-	callbacks []func(Result)
-	result    Result
-	log       eventLog
+	key          Key
+	chargedTo    reserve.Owner // the realm and user that are charged for the read's place in the queue
+	callbacks    []func(Result)
+	result       Result
+	mergedEvents eventLog
 
 	attemptCount int
 	deadline     int64 // the time after which the read is no longer restarted
@@ -118,7 +118,7 @@ func (h *Histories) collectEvents(r *historyRead, fromReplicas bool, done func()
 			continue
 		}
 		if first == nil {
-			first = f.encodeRequest(r.log.digest())
+			first = f.encodeRequest(r.mergedEvents.digest())
 		}
 		f.sendRequest(first)
 	}
@@ -138,7 +138,7 @@ func (h *Histories) applyFetchStatus(r *historyRead, s fetchResponseStatus, isRe
 // logEditorOf returns the editor of a read's log.
 func (h *Histories) logEditorOf(r *historyRead) logEditor {
 	limits, _ := h.policy.TopicHistories(r.key.Realm).Limits(r.key.Topic)
-	return logEditor{eventLog: &r.log, limits: limits, wallMillis: h.host.WallMillis()}
+	return logEditor{eventLog: &r.mergedEvents, limits: limits, wallMillis: h.host.WallMillis()}
 }
 
 func (h *Histories) finishRead(r *historyRead) {
@@ -153,9 +153,9 @@ func (h *Histories) finishRead(r *historyRead) {
 		return
 	}
 	h.logEditorOf(r).removeExpired()
-	sortOnceStreamEvents(r.log.records)
-	r.result.Records = r.log.records
-	r.result.Truncation = r.log.bounds().truncation()
+	sortOnceStreamEvents(r.mergedEvents.records)
+	r.result.Records = r.mergedEvents.records
+	r.result.Truncation = r.mergedEvents.bounds().truncation()
 	r.result.Complete = canBeComplete && consistent && !r.hasFailed
 	if !r.result.Complete {
 		r.result.AbsentNodes = census.AbsentNodes

@@ -47,7 +47,7 @@ func (p Peer) isSameProcess(q Peer) bool {
 // replicationState is the state of moving events to their replicas.
 type replicationState struct {
 	localReplica         *replica
-	peers                []*replica
+	peerReplicas         []*replica
 	replicaChoiceVersion uint32 // increases whenever the choice of replicas may have changed
 	isLeaving            bool
 	confirmedPushCount   uint64 // the number of requests with topics that peers have confirmed
@@ -106,28 +106,28 @@ func newReplica(p Peer) *replica { return &replica{Peer: p, nameHash: broker.Has
 
 // SetPeers sets the peers that can be replicas. After a change, Tick moves the topics to their new replicas.
 func (h *Histories) SetPeers(peers []Peer) {
-	if !slices.EqualFunc(h.peers, peers, func(k *replica, p Peer) bool { return k.isSameProcess(p) }) {
+	if !slices.EqualFunc(h.peerReplicas, peers, func(k *replica, p Peer) bool { return k.isSameProcess(p) }) {
 		h.replacePeers(peers)
 	}
 	for i, p := range peers {
-		h.peers[i].Suspect = p.Suspect
+		h.peerReplicas[i].Suspect = p.Suspect
 	}
 }
 
 func (h *Histories) replacePeers(peers []Peer) {
-	before := h.peers
-	h.peers = make([]*replica, len(peers))
+	before := h.peerReplicas
+	h.peerReplicas = make([]*replica, len(peers))
 	for i, p := range peers {
 		if j := slices.IndexFunc(before, func(k *replica) bool { return k.isSameProcess(p) }); j >= 0 {
-			h.peers[i] = before[j]
+			h.peerReplicas[i] = before[j]
 		} else {
-			h.peers[i] = newReplica(p)
-			h.peers[i].awaitRequestAt = h.host.Now()
+			h.peerReplicas[i] = newReplica(p)
+			h.peerReplicas[i].awaitRequestAt = h.host.Now()
 			h.expiryPausedUntil = h.host.Now() + peerClockWaitTime
 		}
 	}
 	for _, k := range before {
-		if slices.Contains(h.peers, k) {
+		if slices.Contains(h.peerReplicas, k) {
 			continue
 		}
 		k.isGone = true
@@ -149,10 +149,10 @@ func (h *Histories) replicasOf(key Key) (best [replicaCount]*replica) {
 			}
 		}
 	}
-	if !h.isLeaving || len(h.peers) == 0 {
+	if !h.isLeaving || len(h.peerReplicas) == 0 {
 		consider(h.localReplica)
 	}
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		consider(k)
 	}
 	return best

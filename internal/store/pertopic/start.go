@@ -47,7 +47,7 @@ type handoverWaiter struct {
 // AwaitsHandover reports whether this starting node still has to wait, because a peer has not finished handing over topics or
 // does not have this node on its roll yet.
 func (h *Histories) AwaitsHandover() bool {
-	return h.isStarting() && (!h.isAnnouncedOnRoll() || slices.ContainsFunc(h.peers, func(k *replica) bool { return !k.isFinished }))
+	return h.isStarting() && (!h.isAnnouncedOnRoll() || slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.isFinished }))
 }
 
 // FinishStartup records that the node has received all topics that it waits for at its start.
@@ -67,7 +67,7 @@ func (h *Histories) recordPush(kind wire.RequestKind, bytes int) {
 	case !h.isStarting():
 	case kind == wire.RequestTopicHandover || kind == wire.RequestTopicOffer:
 		h.startup.receivedBytes += bytes
-	case bytes >= minLegacyHandoverPushBytes && slices.ContainsFunc(h.peers, awaitsLegacy):
+	case bytes >= minLegacyHandoverPushBytes && slices.ContainsFunc(h.peerReplicas, awaitsLegacy):
 		h.startup.receivedBytes += bytes
 		h.startup.lastLegacyPushAt = h.host.Now()
 	}
@@ -112,11 +112,11 @@ func (h *Histories) ServeAwaitHandover(from string, body []byte, respond func(re
 
 func (h *Histories) hasHandedOverTo(name string) bool {
 	return h.store.Len() == 0 ||
-		h.unscannedTopicCount == 0 && slices.ContainsFunc(h.peers, func(k *replica) bool { return k.Name == name && k.isHandoverComplete() })
+		h.unscannedTopicCount == 0 && slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return k.Name == name && k.isHandoverComplete() })
 }
 
 func (h *Histories) tickStartup(now int64) {
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		if machine.IsDue(h.nextAwaitRequestAt(k), now) {
 			h.sendAwaitHandoverRequest(k)
 		}
@@ -132,7 +132,7 @@ func (h *Histories) tickStartup(now int64) {
 
 // startupWakeAt returns when tickStartup is due, or 0.
 func (h *Histories) startupWakeAt() (at int64) {
-	for _, k := range h.peers {
+	for _, k := range h.peerReplicas {
 		at = machine.EarlierDeadline(at, h.nextAwaitRequestAt(k))
 	}
 	for _, w := range h.startup.waiters {

@@ -46,7 +46,7 @@ type Node struct {
 	tableEffects        []tables.Effect
 	changesSent         int   // the number of changes that this node has made to its set
 	changesApplied      []int // the number of each other node's changes that this node has applied, by node index
-	elements            map[string]bool
+	ownSetElements      map[string]bool
 	ForwardedFrameCount int
 	PostedFrameCount    int
 	ConversionCount     int  // the number of payload conversions that ran outside the event loop
@@ -182,7 +182,7 @@ func New(t testing.TB, nodes, workers int, seed uint64, limits worker.Limits) *C
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := &Node{Cluster: c, Index: i, Realms: realms, changesApplied: make([]int, nodes), elements: map[string]bool{}}
+		n := &Node{Cluster: c, Index: i, Realms: realms, changesApplied: make([]int, nodes), ownSetElements: map[string]bool{}}
 		n.Tables = tables.New(tables.Config{NodeName: fmt.Sprint("n", i), Key: []byte("key"), Realms: realms})
 		n.Directory = tables.NewDirectory(tables.DirectoryConfig{Realms: realms})
 		n.Retention = tables.NewRetention(tables.RetentionConfig{NodeName: fmt.Sprint("n", i), Realms: realms, MaxEventsPerRealm: 8})
@@ -379,10 +379,10 @@ func (n *Node) execTableEffects() {
 	for i := 0; i < len(n.tableEffects); i++ {
 		switch e := n.tableEffects[i]; e.Kind {
 		case tables.TxPropose:
-			if e.Op.Add == n.elements[e.Op.Element] {
+			if e.Op.Add == n.ownSetElements[e.Op.Element] {
 				n.Cluster.T.Errorf("element added twice or removed twice: %q", e.Op.Element)
 			}
-			n.elements[e.Op.Element] = e.Op.Add
+			n.ownSetElements[e.Op.Element] = e.Op.Add
 			if tables.IsDirectoryToken(e.Token) {
 				n.tableEffects = n.Directory.Applied(e.Token, n.tableEffects)
 			} else {
@@ -602,7 +602,7 @@ func (c *Cluster) ExpectNoStateLeft() {
 		c.T.Errorf("%d records are left", n)
 	}
 	for _, n := range c.Nodes {
-		for e, on := range n.elements {
+		for e, on := range n.ownSetElements {
 			if on && !wire.IsRetained(e) {
 				c.T.Errorf("node %d still has %q", n.Index, e)
 			}

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-const eachByteDigitZero = 0x3030303030303030
+const asciiZeroInEachByte = 0x3030303030303030
 
 // appendDecimalUint appends n in decimal. It is faster than strconv.AppendUint for numbers of up to 16 digits, such as ids.
 func appendDecimalUint(dst []byte, n uint64) []byte {
@@ -17,7 +17,7 @@ func appendDecimalUint(dst []byte, n uint64) []byte {
 		return appendWithoutLeadingZeros(dst, eightDigits(n))
 	case n < 1e16:
 		dst = appendWithoutLeadingZeros(dst, eightDigits(n/1e8))
-		return binary.LittleEndian.AppendUint64(dst, eightDigits(n%1e8)|eachByteDigitZero)
+		return binary.LittleEndian.AppendUint64(dst, eightDigits(n%1e8)|asciiZeroInEachByte)
 	}
 	return strconv.AppendUint(dst, n, 10)
 }
@@ -35,6 +35,6 @@ func eightDigits(n uint64) uint64 {
 // appendWithoutLeadingZeros appends the result of eightDigits, which must not be 0.
 func appendWithoutLeadingZeros(dst []byte, digits uint64) []byte {
 	zeros := bits.TrailingZeros64(digits) / 8
-	dst = binary.LittleEndian.AppendUint64(dst, (digits|eachByteDigitZero)>>(8*zeros&63))
+	dst = binary.LittleEndian.AppendUint64(dst, (digits|asciiZeroInEachByte)>>(8*zeros&63))
 	return dst[:len(dst)-zeros]
 }

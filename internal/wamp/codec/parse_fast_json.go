@@ -2,8 +2,8 @@ package codec
 
 import "kleeblatt/internal/wamp"
 
-// idDigits is the number of decimal digits of wamp.MaxID.
-const idDigits = 16
+// maxIDDigits is the number of decimal digits of wamp.MaxID.
+const maxIDDigits = 16
 
 // parseFastJSON is the counterpart of parseFast for JSON. It accepts a PUBLISH, CALL or YIELD without options and
 // without white space between its elements, whose URI is ASCII without escapes. For any other message it returns false,
@@ -25,7 +25,7 @@ func (m *Message) parseFastJSON(b []byte) bool {
 	}
 	var request uint64
 	i := 4
-	for end := min(len(b), 4+idDigits); i < end && isDigit(b[i]); i++ {
+	for end := min(len(b), 4+maxIDDigits); i < end && isDigit(b[i]); i++ {
 		request = request*10 + uint64(b[i]-'0')
 	}
 	if b[4] == '0' || !wamp.ValidID(request) || len(b)-i < len(",{}]") || string(b[i:i+3]) != ",{}" {

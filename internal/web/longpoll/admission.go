@@ -58,11 +58,11 @@ func (s *Server) admitTransport(t *transport) (displaced []*transport, err error
 	case t.addressKey != 0 && s.transportsPerAddress[t.addressKey] >= s.cfg.MaxTransportsPerAddress:
 		return nil, s.addressLimitRefusals.RecordRefusal()
 	}
-	t.slot = s.unauthenticatedSlots.NewHold(t.chargedTo)
-	for !t.slot.Grow(1) {
+	t.admissionSlot = s.unauthenticatedSlots.NewHold(t.chargedTo)
+	for !t.admissionSlot.Grow(1) {
 		slots := make([]*pool.Hold, len(s.unauthenticatedTransports))
 		for i, other := range s.unauthenticatedTransports {
-			slots[i] = other.slot
+			slots[i] = other.admissionSlot
 		}
 		oldest := s.unauthenticatedTransports[s.unauthenticatedSlots.IndexOfLargestOwner(slots)]
 		s.unauthenticatedSlots.RecordRefusal()
@@ -89,14 +89,14 @@ func (s *Server) chargeToUser(t *transport, owner reserve.Owner) (abort []byte) 
 		return codec.AppendAbort(nil, t.protocol.serializer, wamp.ErrUnavailable, err.Error())
 	}
 	s.releaseSlot(t)
-	t.slot = slot
+	t.admissionSlot = slot
 	t.chargedTo = owner
 	return nil
 }
 
 // releaseSlot releases the slot of t. s.mu is held.
 func (s *Server) releaseSlot(t *transport) {
-	t.slot.Release()
+	t.admissionSlot.Release()
 	if i := slices.Index(s.unauthenticatedTransports, t); i >= 0 {
 		s.unauthenticatedTransports = slices.Delete(s.unauthenticatedTransports, i, i+1)
 	}

@@ -41,8 +41,8 @@ type transport struct {
 	cancel       context.CancelFunc
 
 	// chargedTo and slot are guarded by Server.mu.
-	chargedTo reserve.Owner
-	slot      *pool.Hold
+	chargedTo     reserve.Owner
+	admissionSlot *pool.Hold
 
 	mu                      sync.Mutex
 	queue                   []queuedMessage

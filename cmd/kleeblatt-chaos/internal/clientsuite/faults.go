@@ -34,7 +34,7 @@ func (p *player) injectFault(ctx context.Context, client *scenarioObject, conn i
 	case "down", "up":
 		proxy.setDown(numberAt(args, 0), fault == "down")
 	case "flap":
-		proxy.setCutAfterBytes(numberAt(args, 0))
+		proxy.setDisconnectAfterBytes(numberAt(args, 0))
 	case "hide":
 		proxy.hideFeatures(stringsOf(args))
 	case "drop", "hold":

@@ -32,7 +32,7 @@ type proxy struct {
 	rules             []faultRule
 	hiddenFeatures    []string // the features to remove from WELCOME
 	// If it is not 0, each connection is cut when the client has received this many bytes.
-	cutAfterBytes int
+	disconnectAfterBytes int
 }
 
 // A faultRule applies a fault to the next message that matches.
@@ -193,16 +193,16 @@ func dictOf(v any) map[string]any {
 	return dict
 }
 
-func (p *proxy) setCutAfterBytes(bytes int) {
+func (p *proxy) setDisconnectAfterBytes(bytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cutAfterBytes = bytes
+	p.disconnectAfterBytes = bytes
 }
 
-func (p *proxy) shouldCutAfter(received int) bool {
+func (p *proxy) shouldDisconnectAfter(received int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cutAfterBytes > 0 && received > p.cutAfterBytes
+	return p.disconnectAfterBytes > 0 && received > p.disconnectAfterBytes
 }
 
 func (p *proxy) close() {

@@ -38,7 +38,7 @@ func (t *tunnel) forward(direction string, from, to *webSocket) {
 			break
 		}
 		total += len(frame.Payload)
-		if direction == directionReceives && t.proxy.shouldCutAfter(total) {
+		if direction == directionReceives && t.proxy.shouldDisconnectAfter(total) {
 			t.closeBothSides()
 			break
 		}

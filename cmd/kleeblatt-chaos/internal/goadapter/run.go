@@ -15,8 +15,8 @@ type runReader struct {
 	readSequence taskSequence
 
 	// These are set when opened is closed.
-	reader   *client.Run
-	err      error
+	run      *client.Run
+	openErr  error
 	pullItem func() (client.Values, error, bool)
 }
 
@@ -27,11 +27,11 @@ func (s *session) openRun(c *command, open func(context.Context) (*client.Run, e
 	s.addTarget(c.ID, r)
 	return func() (fields, error) {
 		defer close(r.opened)
-		r.reader, r.err = open(ctx)
-		if r.err != nil {
-			return nil, r.err
+		r.run, r.openErr = open(ctx)
+		if r.openErr != nil {
+			return nil, r.openErr
 		}
-		return fields{"handle": r.reader.Handle()}, nil
+		return fields{"handle": r.run.Handle()}, nil
 	}
 }
 
@@ -47,16 +47,16 @@ func (r *runReader) startCommand(c *command) task {
 
 func (r *runReader) nextItem() (fields, error) {
 	<-r.opened
-	if r.err != nil {
-		return nil, r.err
+	if r.openErr != nil {
+		return nil, r.openErr
 	}
 	if r.pullItem == nil {
-		r.pullItem, _ = iter.Pull2(r.reader.Items()) // an iterator that is left unfinished lasts as long as the process
+		r.pullItem, _ = iter.Pull2(r.run.Items()) // an iterator that is left unfinished lasts as long as the process
 	}
 	if item, err, ok := r.pullItem(); ok {
 		return fields{"value": exportFirstArg(item)}, err
 	}
-	result, err := r.reader.Result()
+	result, err := r.run.Result()
 	return fields{"done": true, "value": exportFirstArg(result)}, err
 }
 
@@ -67,8 +67,8 @@ func (r *runReader) cancel() (fields, error) {
 		r.cancelOpen()
 		<-r.opened
 	}
-	if r.err != nil {
+	if r.openErr != nil {
 		return nil, nil
 	}
-	return nil, r.reader.Cancel(r.ctx)
+	return nil, r.run.Cancel(r.ctx)
 }
