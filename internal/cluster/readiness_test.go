@@ -112,3 +112,24 @@ func TestRestartedNodeIsReadyOnlyWhenEveryPeerListsIt(t *testing.T) {
 		t.Errorf("after all peers have listed the node: %+v", r)
 	}
 }
+
+// Links must not depend on SWIM for long, because gossip can be blocked between two nodes whose link works.
+func TestRestartedNodeLinksWithPeerThatSWIMNeverInforms(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1)
+	w.StartCluster(1, "a", "b")
+	w.Advance(time.Second)
+	old, uninformed := w.Nodes[0], w.Nodes[1]
+	w.Kill(old)
+	w.SetMember(uninformed, old, false)
+	w.Advance(time.Second)
+
+	w.Configure = func(c *simnode.Config) { c.Life.Epoch = 2 }
+	restarted := w.Start("a", 1)
+	w.Restore(restarted)
+	w.SetMember(restarted, uninformed, true)
+	w.Advance(6 * time.Second)
+	if r := restarted.Readiness(); !r.Ready || r.Reason != cluster.ReasonReady {
+		t.Errorf("the node does not have its peer's routing table: %+v", r)
+	}
+}

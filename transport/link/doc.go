@@ -54,7 +54,8 @@
 // connection with the higher generation wins. If both ends dial at once and the generations are
 // equal, the connection dialed by the node with the smaller name wins.
 //
-// While SWIM lists the peer as dead, a new incarnation of it is refused without an error, and retries.
+// While SWIM lists the peer as dead, a new incarnation of it is refused without an error for up
+// to 3 s, and retries.
 //
 // A node that cannot prove that it has the cluster key affects no state beyond its own handshake.
 // Data after the handshake is not authenticated unless the link uses TLS.

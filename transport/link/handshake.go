@@ -124,12 +124,16 @@ func (m *Machine) SetKeys(key []byte, accepted [][]byte) { m.cfg.Key, m.cfg.Acce
 // returns false if c is outdated, the node is leaving, or SWIM has not yet reported the peer's restart.
 func (m *Machine) makeCurrentConn(now int64, c *conn, out []Effect) ([]Effect, bool) {
 	cur, sameIncarnation := m.conns.current, c.peerHello.incarnation == m.peer.incarnation
+	isUnreportedRestart := m.peer.isReportedDead && m.peer.incarnation.less(c.peerHello.incarnation)
+	if isUnreportedRestart {
+		m.peer.awaitRestartReport(now, c.peerHello.incarnation)
+	}
 	switch {
 	case m.shuttingDown:
 		return m.refuseConn(now, c, refuseLeaving, out), false
 	case c.peerHello.incarnation.less(m.peer.incarnation):
 		return m.refuseConn(now, c, refuseOldIncarnation, out), false
-	case !sameIncarnation && m.peer.isReportedDead:
+	case isUnreportedRestart && now < m.peer.restartReportDeadline:
 		// The peer has restarted, and SWIM has not reported that yet. With a link, the peer could become ready while it is
 		// missing from the member list that this node gives to joining nodes. Every version retries after this reason.
 		return m.refuseConn(now, c, refuseSuperseded, out), false

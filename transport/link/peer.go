@@ -1,5 +1,7 @@
 package link
 
+import "time"
+
 // peerState is the machine's knowledge of the peer.
 type peerState struct {
 	incarnation      Life            // the authenticated incarnation; zero before the first handshake
@@ -20,6 +22,24 @@ type peerState struct {
 	isReportedDead  bool // SWIM has reported that the peer failed or left; false before SWIM's first report
 	goodbyeReceived bool // the batch being read contained itemGoodbye
 	hasShutDown     bool // the peer has shut down gracefully
+
+	// unreportedIncarnation is the latest incarnation that connected while SWIM listed the peer as dead. It is refused
+	// until SWIM reports the peer as alive, or until restartReportDeadline.
+	unreportedIncarnation Life
+	restartReportDeadline int64
+}
+
+// maxRestartReportWait limits how long a restarted peer is refused because SWIM has not reported it. The limit is needed
+// because gossip can be blocked between two nodes whose link works.
+const maxRestartReportWait = 3 * time.Second
+
+// awaitRestartReport sets restartReportDeadline when an incarnation connects for the first time.
+func (p *peerState) awaitRestartReport(now int64, incarnation Life) {
+	if incarnation == p.unreportedIncarnation {
+		return
+	}
+	p.unreportedIncarnation = incarnation
+	p.restartReportDeadline = now + int64(maxRestartReportWait)
 }
 
 // setIncarnation switches to a new incarnation of the peer.
