@@ -13,13 +13,24 @@ import (
 // LiveEventBuffer collects the live publications to one topic that reach a worker while the topic's history is being fetched. All
 // calls that wait for that topic share it.
 type LiveEventBuffer struct {
-	records []wire.HistoryRecord
-	// firstUnconfirmedSerials holds, for each record, the serial of the first eventstore.Store.RequestConfirmations
-	// call that the record's source had not confirmed when the record arrived.
-	firstUnconfirmedSerials []eventstore.ConfirmationSerial
-	bytes                   int
-	droppedCount            int // how many of the oldest records were dropped because of the limits
+	records  []wire.HistoryRecord
+	arrivals []liveArrival // one for each record
+
+	bytes                  int // the size of all records
+	retryCount, retryBytes int // the number and size of the records that are retries
+	droppedCount           int // how many of the oldest records were dropped because of the limits
 }
+
+// liveArrival describes how a record of a LiveEventBuffer arrived.
+type liveArrival struct {
+	// firstUnconfirmedSerial is the serial of the first eventstore.Store.RequestConfirmations call that the record's
+	// source had not confirmed.
+	firstUnconfirmedSerial eventstore.ConfirmationSerial
+	isRetry                bool // the buffer already had a copy of this x_once publication
+}
+
+// retryAllowanceFactor is the room that a LiveEventBuffer has for retries, as a multiple of the history's limits.
+const retryAllowanceFactor = 3
 
 // NextIndex returns the index that the next publication will have, counting dropped ones. Pass it to MergeWithStored.
 func (t *LiveEventBuffer) NextIndex() int { return t.droppedCount + len(t.records) }
@@ -31,16 +42,39 @@ func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.Confir
 	if !limits.Fits(len(frame)) {
 		return
 	}
-	t.records = append(t.records, wire.HistoryRecord{At: at, ID: f.ID, Frame: wamp.UnsafeString(frame)})
-	t.firstUnconfirmedSerials = append(t.firstUnconfirmedSerials, pending)
+	key := f.Key()
+	isRetry := key.Stream != 0 && slices.ContainsFunc(t.records, func(r wire.HistoryRecord) bool { return r.Key == key })
+	t.records = append(t.records, wire.HistoryRecord{At: at, ID: f.ID, Key: key, Frame: wamp.UnsafeString(frame)})
+	t.arrivals = append(t.arrivals, liveArrival{firstUnconfirmedSerial: pending, isRetry: isRetry})
 	t.bytes += len(frame)
-	for len(t.records) > limits.Events || t.bytes > limits.Bytes {
-		t.bytes -= len(t.records[0].Frame)
-		t.records[0] = wire.HistoryRecord{}
-		t.records = t.records[1:]
-		t.firstUnconfirmedSerials = t.firstUnconfirmedSerials[1:]
-		t.droppedCount++
+	if isRetry {
+		t.retryCount++
+		t.retryBytes += len(frame)
 	}
+	for t.exceedsLimits(limits) {
+		t.dropOldest()
+	}
+}
+
+// exceedsLimits reports whether the buffer has to drop a record. Retries are counted separately, because the history
+// stores a publication only once, so they displace none of its events.
+func (t *LiveEventBuffer) exceedsLimits(limits route.TopicLimits) bool {
+	tooManyEvents := len(t.records)-t.retryCount > limits.Events || t.bytes-t.retryBytes > limits.Bytes
+	tooManyRetries := t.retryCount > retryAllowanceFactor*limits.Events || t.retryBytes/retryAllowanceFactor > limits.Bytes
+	return tooManyEvents || tooManyRetries
+}
+
+func (t *LiveEventBuffer) dropOldest() {
+	size := len(t.records[0].Frame)
+	t.bytes -= size
+	if t.arrivals[0].isRetry {
+		t.retryCount--
+		t.retryBytes -= size
+	}
+	t.records[0] = wire.HistoryRecord{}
+	t.records = t.records[1:]
+	t.arrivals = t.arrivals[1:]
+	t.droppedCount++
 }
 
 // displacesHistory reports whether the live publications since startIndex exceed the history's limits, so that they
@@ -48,7 +82,7 @@ func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.Confir
 // whose confirmation serial is ticket. After a partition or on a slow link, such a publication can be older than the
 // stored events.
 func (t *LiveEventBuffer) displacesHistory(startIndex int, ticket eventstore.ConfirmationSerial) bool {
-	return t.droppedCount > startIndex && !slices.ContainsFunc(t.firstUnconfirmedSerials, func(pending eventstore.ConfirmationSerial) bool { return pending <= ticket })
+	return t.droppedCount > startIndex && !slices.ContainsFunc(t.arrivals, func(a liveArrival) bool { return a.firstUnconfirmedSerial <= ticket })
 }
 
 // PastEvents is the history that a subscriber receives before the live events.

@@ -71,3 +71,45 @@ func TestJoinDistinguishesBacklogFromNewEvents(t *testing.T) {
 		})
 	}
 }
+
+func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
+	onceFrame := func(id, number uint64) *wire.Frame {
+		f := numberedFrame(id)
+		f.Flags |= wire.FlagOnceStream
+		f.Once.Stream, f.Once.N = 9, number
+		return f
+	}
+	frameBytes := len(wire.AppendFrame(nil, onceFrame(11, 1)))
+	for name, limits := range map[string]route.TopicLimits{
+		"limit on events": {Events: 3, Bytes: 1 << 20},
+		"limit on bytes":  {Events: 100, Bytes: 3 * frameBytes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var stored []wire.HistoryRecord
+			for number := uint64(1); number <= 3; number++ {
+				f := onceFrame(10+number, number)
+				stored = append(stored, wire.HistoryRecord{Stamp: int64(f.ID), ID: f.ID, Frame: string(wire.AppendFrame(nil, f))})
+			}
+			var tail LiveEventBuffer
+			for _, f := range []*wire.Frame{onceFrame(12, 2), onceFrame(13, 3), onceFrame(14, 2), onceFrame(15, 3)} {
+				tail.Add(0, f, callTicket+1, limits)
+			}
+
+			past := tail.MergeWithStored(0, stored, wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+			var got []uint64
+			for _, e := range past.Events {
+				got = append(got, e.ID)
+			}
+			if want := []uint64{11, 12, 13}; !slices.Equal(got, want) || past.HasOlder {
+				t.Errorf("got %v with more: %v, want %v without more", got, past.HasOlder, want)
+			}
+
+			for id := range uint64(1000) {
+				tail.Add(0, onceFrame(16+id, 3), callTicket+1, limits)
+			}
+			if n := len(tail.records); n > 20 {
+				t.Errorf("after 1,000 retries, the buffer has %d records", n)
+			}
+		})
+	}
+}
