@@ -299,15 +299,21 @@ func (h *historyHost) knowsOtherNodes() bool {
 	return others != rollGenerationsByHost{}
 }
 
+// unknownHostsWithHistory returns the mask of the nodes that have a copy of the topic's history, but that a read does not wait for.
+func (l *historyLedger) unknownHostsWithHistory(x *historyRead) uint8 {
+	r := l.scenario
+	return r.hostMaskWhere(func(peer *historyHost) bool {
+		return x.host.isUnknownPeer(peer) && (peer.declaredLost || r.readMayBeIncomplete(x.sentAt)) && peer.historyCopies[x.topic.index].exists
+	})
+}
+
 func (l *historyLedger) beginRead(x *historyRead) {
 	r, h := l.scenario, x.host
 	r.world.logf("%v begins", x)
 	if h.isDown() || !h.process.hasReachedPeer && !h.knowsOtherNodes() { // A node that is down or knows no other node must report the read as incomplete.
 		return
 	}
-	unknownHostsMask := r.hostMaskWhere(func(peer *historyHost) bool {
-		return h.isUnknownPeer(peer) && (peer.declaredLost || r.readMayBeIncomplete(x.sentAt)) && peer.historyCopies[x.topic.index].exists
-	})
+	unknownHostsMask := l.unknownHostsWithHistory(x)
 	x.unknownNodeHasHistory = unknownHostsMask != 0
 	for _, c := range x.topic.recordsWithinLimits {
 		if c.hostsWithCopyMask != 0 && c.hostsWithCopyMask&^unknownHostsMask == 0 {
@@ -482,6 +488,8 @@ func (l *historyLedger) checkNoRemovedEvents(x *historyRead) {
 		case e.ackedAt == 0 || e.ackedAt >= cleared && (c == nil || c.observedAt <= e.ackedAt):
 		case l.mayBeLostWithoutRecord(x, e.historyEvent):
 			r.counters.ExcusedMarksLost++
+		case e.ackedAt >= x.sentAt && l.unknownHostsWithHistory(x) != 0: // an unknown node may have stored the first copy during the read
+			r.counters.ExcusedStranger++
 		case e.timestampedBySlowClock:
 			r.counters.ExcusedClock++
 		case e.ackedAt < cleared:
