@@ -267,11 +267,11 @@ const (
 // killnowait.
 func (b *Calls) Cancel(caller Slot, request uint64, mode wamp.CancelMode) (was Call, action Cancelled) {
 	c := b.Find(caller, request)
-	if c == nil || mode == wamp.Kill && c.State == Killing {
+	if c == nil || mode == wamp.CancelKill && c.State == Killing {
 		return Call{}, NotCancelled
 	}
 	was = *c
-	if mode == wamp.Kill {
+	if mode == wamp.CancelKill {
 		c.State = Killing
 		return was, CancelWait
 	}

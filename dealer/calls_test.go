@@ -75,7 +75,7 @@ func TestP27CallsMatchReferenceModel(t *testing.T) {
 				mode := wamp.CancelMode(rapid.IntRange(0, 2).Draw(t, "mode"))
 				was, what := b.Cancel(slot, request, mode)
 				want := NotCancelled
-				if at >= 0 && mode != wamp.Kill {
+				if at >= 0 && mode != wamp.CancelKill {
 					want = CancelNow
 					end(func(c *Call) bool { return c.ID == was.ID })
 				} else if at >= 0 && twin[at].State == Active {
@@ -216,15 +216,15 @@ func TestP27InvocationsMatchReferenceModel(t *testing.T) {
 				_, what := b.Cancel(v, mode, able)
 				want := NoInterrupt
 				switch {
-				case able && mode != wamp.Skip && !interrupted:
+				case able && mode != wamp.CancelSkip && !interrupted:
 					want = Interrupt
-				case mode == wamp.Kill && !able:
+				case mode == wamp.CancelKill && !able:
 					want = AnswerCanceled
 				}
 				if what != want {
 					t.Fatalf("cancel %v: %v, want %v", mode, what, want)
 				}
-				if able && mode == wamp.Kill {
+				if able && mode == wamp.CancelKill {
 					twin[at].Interrupted = true
 				} else {
 					twin = slices.Delete(twin, at, at+1)

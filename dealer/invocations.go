@@ -310,15 +310,15 @@ const (
 // kill, because it may still respond. Otherwise v is invalid afterwards.
 func (b *Invocations) Cancel(v *Invocation, mode wamp.CancelMode, interruptible bool) (was Invocation, action Interruption) {
 	was = *v
-	if mode == wamp.Kill && interruptible {
+	if mode == wamp.CancelKill && interruptible {
 		v.Interrupted = true
 	} else {
 		b.Close(v)
 	}
 	switch {
-	case interruptible && mode != wamp.Skip && !was.Interrupted:
+	case interruptible && mode != wamp.CancelSkip && !was.Interrupted:
 		return was, Interrupt
-	case mode == wamp.Kill && !interruptible:
+	case mode == wamp.CancelKill && !interruptible:
 		return was, AnswerCanceled
 	}
 	return was, NoInterrupt

@@ -204,7 +204,7 @@ func (w *world) leave(s *worldSession) {
 	n := w.nodes[s.node]
 	s.gone = true
 	n.calls.DropSession(s.slot, func(c Call) {
-		w.send(s.node, nodeOf(c.Node), worldFrame{kind: "cancel", call: c.ID, mode: wamp.KillNoWait})
+		w.send(s.node, nodeOf(c.Node), worldFrame{kind: "cancel", call: c.ID, mode: wamp.CancelKillNoWait})
 	})
 	n.invs.DropSession(s.slot, func(v Invocation) {
 		w.send(s.node, nodeOf(v.Node), worldFrame{kind: "answer", call: v.Call, what: "ERROR canceled"})

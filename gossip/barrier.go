@@ -22,7 +22,7 @@ type ackState struct {
 // barrier is a wait until the peers that were reachable at its start have acknowledged a version of the local set. It
 // also ends when its deadline passes.
 type barrier struct {
-	requestToken      uint64
+	correlationID     uint64
 	awaitedSetVersion uint64
 	deadline          int64
 }
@@ -189,7 +189,7 @@ func (m *Machine) endBarrier(c *barrierGroup, b *barrier) {
 			acked++
 		}
 	}
-	m.emitEffect(Effect{Kind: FxBarrier, Token: b.requestToken, Acked: acked, Of: len(c.awaitedPeers)})
+	m.emitEffect(Effect{Kind: FxBarrier, Token: b.correlationID, Acked: acked, Of: len(c.awaitedPeers)})
 }
 
 // minAckedVersion returns the lowest version of the local set that one of the group's awaited peers has acknowledged.

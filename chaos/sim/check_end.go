@@ -48,7 +48,7 @@ func (l *ledger) isOverdue(c *call) bool {
 	}
 	since := c.sentAt + int64(maxHandlerTime) + l.tolerances.linkBufferTime
 	switch v := c.invocation; {
-	case c.cancelledAt != 0 && c.cancelMode != wamp.Kill:
+	case c.cancelledAt != 0 && c.cancelMode != wamp.CancelKill:
 		since = c.cancelledAt
 	case c.timeout > 0 && c.lastProgressAt == 0:
 		since = c.sentAt + int64(c.timeout)
@@ -64,7 +64,7 @@ func (l *ledger) isOverdue(c *call) bool {
 // checkCalleeInterrupted checks that a callee with call_canceling gets INTERRUPT when its caller no longer waits.
 func (l *ledger) checkCalleeInterrupted(c *call) {
 	v, now := c.invocation, l.clock()
-	if v == nil || v.interruptedAt != 0 || v.session.calleeFeatures&wamp.FeatureCallCanceling == 0 || c.cancelledAt != 0 && c.cancelMode == wamp.Skip {
+	if v == nil || v.interruptedAt != 0 || v.session.calleeFeatures&wamp.FeatureCallCanceling == 0 || c.cancelledAt != 0 && c.cancelMode == wamp.CancelSkip {
 		return
 	}
 	since := c.respondedAt

@@ -48,7 +48,7 @@ var mutants = []mutant{
 	{"internal/router/worker/publish_deliver.go", "	if match != wamp.Exact { // subscribers of a pattern get the topic (PBS-06)\n", "	if match == wamp.Prefix { // subscribers of a pattern get the topic (PBS-06)\n", "events for wildcards do not name their topic"},
 	{"internal/router/worker/call.go", "		w.pauses.resultBackpressure.slowCallers.sendProgressiveResult(c, at)\n		return\n	}\n	w.closeCall(c)\n", "		w.pauses.resultBackpressure.slowCallers.sendProgressiveResult(c, at)\n		return\n	}\n", "records outlive their calls"},
 	{"internal/router/worker/call.go", "		w.failRequest(slot, wamp.Call, saved.Request, wamp.ErrCanceled, w.callErrorText(&saved, \"\", \"was canceled by the caller\"))\n", "", "who cancels is not answered"},
-	{"internal/router/worker/call.go", "		w.reduceCallDataCharge(&c, 0)\n	}\n	w.sendCancelToCallee(&c, wamp.KillNoWait)\n", "		w.reduceCallDataCharge(&c, 0)\n	}\n", "callees are not told that the caller has gone"},
+	{"internal/router/worker/call.go", "		w.reduceCallDataCharge(&c, 0)\n	}\n	w.sendCancelToCallee(&c, wamp.CancelKillNoWait)\n", "		w.reduceCallDataCharge(&c, 0)\n	}\n", "callees are not told that the caller has gone"},
 	{"internal/router/worker/call.go", "	w.abortCall(c, true, wamp.ErrTimeout, ", "	w.abortCall(c, false, wamp.ErrTimeout, ", "callees are not told that time is up"},
 	{"internal/router/worker/call.go", "	w.outgoingCalls.DropNode(uint8(node), w.callbacks.callLost)\n", "", "calls to a node that is lost wait"},
 	{"internal/router/worker/call.go", "	w.openInvocations.DropNode(uint8(node), w.callbacks.invocationLost)\n", "", "calls of a node that is lost go on"},
@@ -79,7 +79,7 @@ var mutants = []mutant{
 	{"broker/local.go", "		if sub.removedCount < len(sub.slots) {\n", "		if sub.removedCount < 1 {\n", "the first subscriber who leaves takes all with it"},
 	{"dealer/registration.go", "		at = (r.roundRobinCounter.Add(1) - 1 + r.roundRobinOffset) % n\n", "		at = 0\n", "nobody takes turns"},
 	{"dealer/invocations.go", "	s.lastInvocationID++\n", "	s.lastInvocationID += 2\n", "invocations are not numbered in sequence"},
-	{"dealer/calls.go", "	if mode == wamp.Kill {\n		c.State = Killing\n", "	if mode != wamp.Kill {\n		c.State = Killing\n", "who does not want to wait for the callee does, and the other way round"},
+	{"dealer/calls.go", "	if mode == wamp.CancelKill {\n		c.State = Killing\n", "	if mode != wamp.CancelKill {\n		c.State = Killing\n", "who does not want to wait for the callee does, and the other way round"},
 
 	// internal/cluster and internal/node
 	{"internal/cluster/peer.go", "	h.stillForwarding = m.link.State() != link.Left && !m.isConfirmedDead()\n", "	h.stillForwarding = m.link.State() == link.Left\n", "events are lost in an outage that fits the window"},

@@ -391,7 +391,7 @@ func (e *toyEnd) busy(reg uint64) bool {
 
 func (c *toyCall) interrupt() {
 	if c.to.s.calleeFeatures&wamp.FeatureCallCanceling != 0 && !c.to.gone && c.to.t.flaw != "no INTERRUPT" {
-		c.to.tell(codec.AppendInterrupt(nil, c.to.s.serializer, c.running, wamp.KillNoWait))
+		c.to.tell(codec.AppendInterrupt(nil, c.to.s.serializer, c.running, wamp.CancelKillNoWait))
 	}
 }
 

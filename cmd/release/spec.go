@@ -50,12 +50,12 @@ type manifest struct {
 type imageConfig struct {
 	Created time.Time `json:"created"`
 	platform
-	Config  runtimeConfig  `json:"config"`
-	RootFS  rootFS         `json:"rootfs"`
-	History []layerHistory `json:"history"`
+	Config  ociContainerConfig `json:"config"`
+	RootFS  rootFS             `json:"rootfs"`
+	History []layerHistory     `json:"history"`
 }
 
-type runtimeConfig struct {
+type ociContainerConfig struct {
 	User         string              `json:"User"`
 	ExposedPorts map[string]struct{} `json:"ExposedPorts"`
 	Env          []string            `json:"Env"`

@@ -167,8 +167,8 @@ func (a *archive) addImage(binary []byte, arch string, o Options, docker *docker
 
 // containerConfig returns the image's runtime configuration. The entry point includes --config, so arguments after the
 // image name are options of serve, and a second --config overrides the first.
-func containerConfig(o Options) runtimeConfig {
-	return runtimeConfig{
+func containerConfig(o Options) ociContainerConfig {
+	return ociContainerConfig{
 		User:         fmt.Sprintf("%d:%d", unprivilegedUserID, unprivilegedUserID),
 		ExposedPorts: map[string]struct{}{"8080/tcp": {}, "7946/tcp": {}, "7946/udp": {}, "7947/tcp": {}},
 		Env:          []string{"PATH=/" + imageBinDir},

@@ -93,7 +93,9 @@ func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout
 			timer.Reset(remaining)
 		}
 	}
-	s.sendMessage(func(dst []byte) []byte { return codec.AppendCancel(dst, s.serializer, requestID, wamp.KillNoWait) })
+	s.sendMessage(func(dst []byte) []byte {
+		return codec.AppendCancel(dst, s.serializer, requestID, wamp.CancelKillNoWait)
+	})
 	return Result{}, err
 }
 

@@ -243,7 +243,7 @@ func TestCancel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := call.Cancel(wamp.Kill); err != nil {
+	if err := call.Cancel(wamp.CancelKill); err != nil {
 		t.Error(err)
 	}
 	if _, err := call.Next(patient(t)); !HasURI(err, wamp.ErrCanceled) {

@@ -99,13 +99,13 @@ func (c *Cluster) execGossipEffect(e *gossip.Effect) {
 	x := &c.pendingEdits
 	switch e.Kind {
 	case gossip.FxApplied:
-		if tables.IsDirectoryToken(e.Token) {
+		if tables.IsDirectoryProposal(e.Token) {
 			x.effects = c.directory.Applied(e.Token, x.effects)
 		} else {
 			x.effects, x.hasUncommittedChanges = c.tables.Applied(e.Token, x.effects), true
 		}
 	case gossip.FxRefused:
-		if tables.IsDirectoryToken(e.Token) {
+		if tables.IsDirectoryProposal(e.Token) {
 			c.log.Error("a session or testament was not added to the directory: "+e.Text, "node", c.config.Name)
 			x.effects = c.directory.Refused(e.Token, x.effects)
 		} else {

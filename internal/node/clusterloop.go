@@ -51,11 +51,11 @@ func (n *Node) onMembershipEvent(e swim.Event) {
 func (n *Node) handleClusterLoopEntry(entry *mailboxEntry) {
 	switch entry.kind {
 	case entryPropose:
-		n.cluster.Propose(entry.senderIndex, entry.routeOp, entry.requestToken)
+		n.cluster.Propose(entry.senderIndex, entry.routeOp, entry.correlationID)
 	case entrySessionChange:
 		n.cluster.Notify(entry.routeOp)
 	case entryQuery:
-		n.metaCalls.call(n.executors[entry.senderIndex], entry.requestToken, entry.query)
+		n.metaCalls.call(n.executors[entry.senderIndex], entry.correlationID, entry.query)
 	case entryRunOnClusterLoop:
 		entry.callback()
 	}

@@ -42,9 +42,9 @@ type executor struct {
 	messageInput, frameInput worker.Input     // reusable inputs for a client's message and for a forward frame
 	currentConn              transport.ConnID // the connection whose message is being handled
 	sendingResponse          bool             // true while the executor sends a response (an FxSend with Urgent set) to a client
-	// sendToken is the Token field of the FxSend effect that is being executed, or 0. If the client's outbox rejects
+	// currentSendID is the Token field of the FxSend effect that is being executed, or 0. If the client's outbox rejects
 	// the message, the Pressure method passes the token back to the worker to identify that message.
-	sendToken uint64
+	currentSendID uint64
 	// workerTickAt is the loop time at which the worker needs its next InTick input, or 0 for none.
 	workerTickAt int64
 
@@ -104,7 +104,7 @@ func (h *executor) execEffect(e *worker.Effect) {
 	switch c := transport.ConnID(e.Conn); e.Kind {
 	case worker.FxSend:
 		if e.Token != 0 {
-			h.sendWithToken(e)
+			h.sendAndReportRejection(e)
 			return
 		}
 		h.sendingResponse = e.Urgent
@@ -129,11 +129,11 @@ func (h *executor) execEffect(e *worker.Effect) {
 		}
 	// The worker reuses *e.Op, so the mailbox entry gets a copy. The strings in the Op are immutable and can be shared.
 	case worker.FxPropose:
-		h.sendToCluster(mailboxEntry{kind: entryPropose, routeOp: *e.Op, requestToken: e.Token})
+		h.sendToCluster(mailboxEntry{kind: entryPropose, routeOp: *e.Op, correlationID: e.Token})
 	case worker.FxNotifyClusterLoop:
 		h.sendToCluster(mailboxEntry{kind: entrySessionChange, routeOp: *e.Op})
 	case worker.FxQuery:
-		h.sendToCluster(mailboxEntry{kind: entryQuery, query: e.Query, requestToken: e.Token})
+		h.sendToCluster(mailboxEntry{kind: entryQuery, query: e.Query, correlationID: e.Token})
 	case worker.FxPause:
 		h.pauseReading(c, pausedByWorker)
 	case worker.FxResume:
@@ -163,12 +163,12 @@ func (h *executor) execEffect(e *worker.Effect) {
 	}
 }
 
-// sendWithToken executes an FxSend effect whose Token field is set. If the client's outbox rejects the message, the
+// sendAndReportRejection executes an FxSend effect whose Token field is set. If the client's outbox rejects the message, the
 // worker receives that token in an InOutboxPressure input, and can thus identify the rejected message.
-func (h *executor) sendWithToken(e *worker.Effect) {
-	h.sendToken = e.Token
+func (h *executor) sendAndReportRejection(e *worker.Effect) {
+	h.currentSendID = e.Token
 	h.loop.Send(transport.ConnID(e.Conn), e.Bytes, e.Urgent)
-	h.sendToken = 0
+	h.currentSendID = 0
 }
 
 func (h *executor) closeConnection(c transport.ConnID, e *worker.Effect) {
@@ -283,7 +283,7 @@ func (h *executor) Pressure(c transport.ConnID, level transport.Level) {
 	if h.isLane(c) { // a detached lane already limits its unacknowledged bytes, so its outbox cannot grow without bound
 		return
 	}
-	h.Step(worker.Input{Kind: worker.InOutboxPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.sendingResponse, Token: h.sendToken})
+	h.Step(worker.Input{Kind: worker.InOutboxPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.sendingResponse, Token: h.currentSendID})
 }
 
 // Turn implements transport.Handler. It runs the timers that are due, and hands over the output for other loops.

@@ -241,14 +241,14 @@ func (h *executor) resumeReading(c transport.ConnID, reason uint8) {
 // mailboxEntry is a message from one executor to another. Its kind field determines which of the fields batch, input,
 // op, query and do is set.
 type mailboxEntry struct {
-	kind         mailboxEntryKind
-	senderIndex  uint8 // the index of the worker that sent the entry
-	batch        *frameBatch
-	input        worker.Input
-	routeOp      route.Op
-	query        *route.Query
-	requestToken uint64
-	callback     func()
+	kind          mailboxEntryKind
+	senderIndex   uint8 // the index of the worker that sent the entry
+	batch         *frameBatch
+	input         worker.Input
+	routeOp       route.Op
+	query         *route.Query
+	correlationID uint64
+	callback      func()
 }
 
 type mailboxEntryKind uint8

@@ -42,17 +42,17 @@ func newMetaCalls(n *Node) *metaCalls {
 // metaCaller identifies a meta API call that waits for its result. It holds the caller's executor, the token by which
 // the worker recognizes the call, and the realm and user against whose limits the call counts.
 type metaCaller struct {
-	executor  *executor
-	callToken uint64
-	chargedTo reserve.Owner
+	executor          *executor
+	callCorrelationID uint64
+	chargedTo         reserve.Owner
 }
 
 func (c metaCaller) responseInput(a route.Response) worker.Input {
-	return worker.Input{Kind: worker.InQueryResponse, Token: c.callToken, Response: &a}
+	return worker.Input{Kind: worker.InQueryResponse, Token: c.callCorrelationID, Response: &a}
 }
 
 func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
-	caller := metaCaller{executor: from, callToken: token, chargedTo: q.Owner}
+	caller := metaCaller{executor: from, callCorrelationID: token, chargedTo: q.Owner}
 	switch {
 	case q.Kind == route.QueryBarrier, q.Kind == route.QueryRetainedClear:
 		m.callWithinPool(&m.barrierCallPool, route.LimitBarriers, caller, q)

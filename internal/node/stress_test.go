@@ -105,7 +105,7 @@ func (s *storm) message() []byte {
 		return codec.AppendCancel(nil, ser, s.c.req-uint64(s.r.IntN(5)), wamp.CancelMode(s.r.IntN(3)))
 	case 11:
 		if s.r.IntN(10) > 0 {
-			return codec.AppendCancel(nil, ser, s.id(), wamp.Skip)
+			return codec.AppendCancel(nil, ser, s.id(), wamp.CancelSkip)
 		}
 		return [][]byte{
 			codec.AppendYield(nil, ser, s.id(), false, codec.Payload{}),

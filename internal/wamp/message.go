@@ -80,9 +80,9 @@ const (
 type CancelMode uint8
 
 const (
-	KillNoWait CancelMode = iota // the default
-	Kill
-	Skip
+	CancelKillNoWait CancelMode = iota // the default
+	CancelKill
+	CancelSkip
 )
 
 // Feature is a bit set of the features that a session announced for one role. Only features that affect the router have

@@ -82,7 +82,7 @@ func ParseInvoke(text []byte) (Invoke, bool) {
 	return 0, false
 }
 
-var cancelModeNames = [...]string{KillNoWait: "killnowait", Kill: "kill", Skip: "skip"}
+var cancelModeNames = [...]string{CancelKillNoWait: "killnowait", CancelKill: "kill", CancelSkip: "skip"}
 
 // String returns the mode's name in CANCEL.Options.mode and INTERRUPT.Options.mode.
 func (m CancelMode) String() string { return enumName(cancelModeNames[:], int(m), "mode ") }

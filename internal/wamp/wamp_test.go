@@ -103,7 +103,7 @@ func TestNamesRoundTrip(t *testing.T) {
 			t.Error(i)
 		}
 	}
-	for m := KillNoWait; m <= Skip; m++ {
+	for m := CancelKillNoWait; m <= CancelSkip; m++ {
 		if got, ok := ParseCancelMode([]byte(m.String())); !ok || got != m {
 			t.Error(m)
 		}

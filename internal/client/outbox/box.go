@@ -66,7 +66,7 @@ type Box struct {
 	deliveredEntries []*recordState          // the entries whose records are to be deleted
 
 	pacer            pacer
-	userErr          error   // set while the session has the wrong user
+	userErr          error   // set while the session's user differs from Options.User
 	storeErr         error   // set while the Store fails for the sender
 	damageErr        error   // set once the Store has failed with ErrDamaged, from which it does not recover
 	deliveryErr      error   // the latest failure of a call, until one succeeds

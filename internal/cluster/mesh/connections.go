@@ -23,7 +23,7 @@ const (
 	msgNotAPeer = "a connection to the link port is not from a node of this cluster"
 )
 
-// connectionTable are the open link connections and the dials in progress.
+// connectionTable holds the open link connections and the dials in progress.
 type connectionTable struct {
 	connsBySlot           []*connection
 	unidentifiedConns     []*connection // the accepted connections whose peer is not known yet, oldest first

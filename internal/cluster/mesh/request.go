@@ -105,7 +105,7 @@ func (p *Peer) receiveRequest(frame []byte) {
 		if len(response) > maxResponseBytes {
 			response, ok = nil, false
 		}
-		p.Send(number%wire.NumSharedLanes, wire.AppendRequest(nil, &wire.Request{ID: number, IsResponse: true, OK: ok, Body: response}))
+		p.Send(number%wire.NumSharedLanes, wire.AppendRequest(nil, &wire.Request{ID: number, IsResponse: true, WasHandled: ok, Body: response}))
 	}
 	if h := m.requests.handlers[q.Kind]; h != nil {
 		h(p.name, q.Body, respond)
@@ -133,7 +133,7 @@ func (r *requestTable) completeRequest(from *Peer, response *wire.Request) {
 	if len(r.inFlight) == 0 {
 		r.earliestDeadline = 0
 	}
-	done(response.Body, response.OK)
+	done(response.Body, response.WasHandled)
 }
 
 func (r *requestTable) failRequestsTo(p *Peer) {

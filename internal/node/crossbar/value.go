@@ -21,7 +21,7 @@ const (
 	kindMapping valueKind = "a mapping"
 )
 
-// configValue is a node of the parsed file. A nil *value stands for a missing key.
+// configValue is a node of the parsed file. A nil *configValue stands for a missing key.
 type configValue struct {
 	kind     valueKind
 	text     string         // the content of a scalar; "true" or "false" for kindBool

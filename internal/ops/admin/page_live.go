@@ -32,7 +32,7 @@ type pageUpdate struct {
 	pageDataEvent       []byte // the encoding of view as a server-sent event
 	timelineEvent       []byte
 	timelineChangeCount uint64          // the timeline's change count when timelineEvent was encoded
-	nextCheckSignal     <-chan struct{} // a channel that is closed at the next check of the cluster
+	nextAlarmCheckDone  <-chan struct{} // a channel that is closed at the next check of the cluster
 }
 
 // currentUpdate returns the latest update for the status pages. It builds a new one if the node has checked its cluster
@@ -40,15 +40,15 @@ type pageUpdate struct {
 func (l *statusPageStreamer) currentUpdate() pageUpdate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.lastUpdate.nextCheckSignal != nil {
+	if l.lastUpdate.nextAlarmCheckDone != nil {
 		select {
-		case <-l.lastUpdate.nextCheckSignal:
+		case <-l.lastUpdate.nextAlarmCheckDone:
 		default:
 			return l.lastUpdate
 		}
 	}
 	check := l.handler.source.Look()
-	t := pageUpdate{pageData: newStatusPageData(l.handler, &check, &l.linkRateMeter), timelineEvent: l.lastUpdate.timelineEvent, timelineChangeCount: check.Past.Changes, nextCheckSignal: check.Next}
+	t := pageUpdate{pageData: newStatusPageData(l.handler, &check, &l.linkRateMeter), timelineEvent: l.lastUpdate.timelineEvent, timelineChangeCount: check.Past.Changes, nextAlarmCheckDone: check.Next}
 	t.pageDataEvent = encodeServerSentEvent("now", t.pageData)
 	if t.timelineEvent == nil || t.timelineChangeCount != l.lastUpdate.timelineChangeCount {
 		check.Past.Points, check.Past.Events = emptyIfNil(check.Past.Points), emptyIfNil(check.Past.Events)
@@ -107,7 +107,7 @@ func (l *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Req
 			return
 		}
 		select {
-		case <-t.nextCheckSignal:
+		case <-t.nextAlarmCheckDone:
 		case <-r.Context().Done():
 			return
 		}

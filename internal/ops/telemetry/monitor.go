@@ -161,10 +161,10 @@ func (m *Monitor) Alarms() (summary string, alarms []alarm.Alarm) {
 func (m *Monitor) LastCheck() admin.ClusterCheck {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.timelineRecorder.nextCheckSignal == nil {
-		m.timelineRecorder.nextCheckSignal = make(chan struct{})
+	if m.timelineRecorder.nextAlarmCheckDone == nil {
+		m.timelineRecorder.nextAlarmCheckDone = make(chan struct{})
 	}
-	return admin.ClusterCheck{At: m.lastFacts.Now, Nodes: m.lastFacts.Nodes, Past: m.timelineRecorder.timeline.Snapshot(), Next: m.timelineRecorder.nextCheckSignal}
+	return admin.ClusterCheck{At: m.lastFacts.Now, Nodes: m.lastFacts.Nodes, Past: m.timelineRecorder.timeline.Snapshot(), Next: m.timelineRecorder.nextAlarmCheckDone}
 }
 
 // AddCounters adds the metrics of alarms, certificates and the last reload.

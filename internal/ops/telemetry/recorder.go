@@ -11,9 +11,9 @@ import (
 
 // timelineRecorder writes the notable events to the timeline of the status page.
 type timelineRecorder struct {
-	timeline          timeline.Timeline
-	lastReadinessText string        // the readiness text that was last added to the timeline
-	nextCheckSignal   chan struct{} // a channel that is closed at the next alarm check; nil if no status page waits for it
+	timeline           timeline.Timeline
+	lastReadinessText  string        // the readiness text that was last added to the timeline
+	nextAlarmCheckDone chan struct{} // a channel that is closed at the next alarm check; nil if no status page waits for it
 }
 
 // recordChanges adds the changes since the previous alarm check to the timeline, and wakes the goroutines that update
@@ -37,9 +37,9 @@ func (r *timelineRecorder) recordChanges(before, now *alarm.Facts, ready Readine
 	for _, a := range ended {
 		addToTimeline(timeline.Resolved, "resolved after "+alarm.FormatDuration(now.Now.Sub(cmp.Or(a.Raised, a.Since)))+": "+a.Text)
 	}
-	if r.nextCheckSignal != nil {
-		close(r.nextCheckSignal)
-		r.nextCheckSignal = nil
+	if r.nextAlarmCheckDone != nil {
+		close(r.nextAlarmCheckDone)
+		r.nextAlarmCheckDone = nil
 	}
 }
 

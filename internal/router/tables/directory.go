@@ -20,15 +20,15 @@ import (
 // unless there are too many for one batch (directory_sweep.go). For each session, a subscriber sees join and leave
 // events alternate.
 type Directory struct {
-	realms               *route.Realms
-	localOnly            bool
-	resumeGraceNanos     int64
-	sessionsByRealm      []realmSessions // the sessions of each realm, by realm index
-	sessionsByNode       [broker.MaxNodes]nodeSessions
-	sessionByChangeToken map[uint64]sessionKey // the session of each change that is not in this node's set yet, by the change's token
-	lastChangeToken      uint64
-	sessionIDCollisions  uint64
-	sessionSweep         sessionSweep
+	realms              *route.Realms
+	localOnly           bool
+	resumeGraceNanos    int64
+	sessionsByRealm     []realmSessions // the sessions of each realm, by realm index
+	sessionsByNode      [broker.MaxNodes]nodeSessions
+	sessionByProposalID map[uint64]sessionKey // the session of each change that is not in this node's set yet, by the change's token
+	lastProposalID      uint64
+	sessionIDCollisions uint64
+	sessionSweep        sessionSweep
 
 	unusableElementCount  uint64
 	metaEventQueue        metaEventQueue
@@ -111,16 +111,16 @@ type sessionJoin struct {
 	element string
 }
 
-// directoryTokenBit is set in the tokens that identify the Directory's proposed changes, to distinguish them from all
+// directoryProposalBit is set in the tokens that identify the Directory's proposed changes, to distinguish them from all
 // other tokens.
-const directoryTokenBit = 1 << 63
+const directoryProposalBit = 1 << 63
 
-// IsDirectoryToken reports whether an applied or refused change belongs to the Directory rather than to Tables.
-func IsDirectoryToken(token uint64) bool { return token&directoryTokenBit != 0 }
+// IsDirectoryProposal reports whether an applied or refused change belongs to the Directory rather than to Tables.
+func IsDirectoryProposal(token uint64) bool { return token&directoryProposalBit != 0 }
 
 // NewDirectory returns an empty directory.
 func NewDirectory(c DirectoryConfig) *Directory {
-	d := &Directory{realms: c.Realms, localOnly: c.DisableReplication, resumeGraceNanos: int64(c.ResumeGrace), sessionByChangeToken: map[uint64]sessionKey{}, retainTestamentCounts: map[sessionTopic]int{}}
+	d := &Directory{realms: c.Realms, localOnly: c.DisableReplication, resumeGraceNanos: int64(c.ResumeGrace), sessionByProposalID: map[uint64]sessionKey{}, retainTestamentCounts: map[sessionTopic]int{}}
 	d.addNewRealms()
 	return d
 }
@@ -207,9 +207,9 @@ func (d *Directory) setSessionState(k sessionKey, x sessionRecord, s sessionReco
 }
 
 func (d *Directory) proposeSessionChange(k sessionKey, add bool, element string, out []Effect) []Effect {
-	d.lastChangeToken++
-	d.sessionByChangeToken[d.lastChangeToken] = k
-	return append(out, Effect{Kind: TxPropose, Token: d.lastChangeToken | directoryTokenBit, Op: SetChange{Add: add, Element: element}})
+	d.lastProposalID++
+	d.sessionByProposalID[d.lastProposalID] = k
+	return append(out, Effect{Kind: TxPropose, Token: d.lastProposalID | directoryProposalBit, Op: SetChange{Add: add, Element: element}})
 }
 
 // Applied completes a change of a local session, once the change is in this node's set. The token is that of the
@@ -225,12 +225,12 @@ func (d *Directory) Refused(token uint64, out []Effect) []Effect {
 }
 
 func (d *Directory) completeSessionChange(token uint64, state sessionRecordState, out []Effect) []Effect {
-	token &^= directoryTokenBit
-	k, ok := d.sessionByChangeToken[token]
+	token &^= directoryProposalBit
+	k, ok := d.sessionByProposalID[token]
 	if !ok {
 		return out
 	}
-	delete(d.sessionByChangeToken, token)
+	delete(d.sessionByProposalID, token)
 	x := d.sessionsByRealm[k.realmIndex].byID.get(k.session)
 	previous := x.state
 	if previous == sessionLeaving {

@@ -40,9 +40,9 @@ func (d *Directory) replicateDetails(k sessionKey, add bool, dict string, out []
 	if d.localOnly {
 		return out
 	}
-	d.lastChangeToken++
+	d.lastProposalID++
 	e := wire.AppendClientInfo(nil, d.realms.At(k.realmIndex).Name, k.session, []byte(dict))
-	return append(out, Effect{Kind: TxPropose, Token: d.lastChangeToken | directoryTokenBit, Op: SetChange{Add: add, Element: string(e)}})
+	return append(out, Effect{Kind: TxPropose, Token: d.lastProposalID | directoryProposalBit, Op: SetChange{Add: add, Element: string(e)}})
 }
 
 // addRemoteDetails stores the details of a remote session, which arrive before the session's element.

@@ -43,8 +43,8 @@ func (d *Directory) proposeTestament(op *route.Op, out []Effect) []Effect {
 	} else {
 		d.forgetTestament(0, id)
 	}
-	d.lastChangeToken++
-	return append(out, Effect{Kind: TxPropose, Token: d.lastChangeToken | directoryTokenBit, Op: change})
+	d.lastProposalID++
+	return append(out, Effect{Kind: TxPropose, Token: d.lastProposalID | directoryProposalBit, Op: change})
 }
 
 // OwnTestament returns the stored element of the local testament that the frame publishes. It returns "" if the frame

@@ -27,8 +27,8 @@ func (d *Directory) proposeSessionRevoked(r *route.Realm, session uint64, out []
 	}
 	note := wire.EncodeSessionRevokedNote(r.Name, session)
 	return append(out,
-		Effect{Kind: TxPropose, Token: directoryTokenBit, Op: SetChange{Add: true, Element: note}},
-		Effect{Kind: TxPropose, Token: directoryTokenBit, Op: SetChange{Element: note}})
+		Effect{Kind: TxPropose, Token: directoryProposalBit, Op: SetChange{Add: true, Element: note}},
+		Effect{Kind: TxPropose, Token: directoryProposalBit, Op: SetChange{Element: note}})
 }
 
 // RemoteRevoked handles the element with which a peer reports that one of its sessions has been revoked.

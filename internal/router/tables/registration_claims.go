@@ -61,10 +61,10 @@ func (t *Tables) onClaimApplied(f *pendingChange, out []Effect) []Effect {
 	if f.refusalErrorURI != "" {
 		return t.withdrawClaim(f, f.refusalErrorURI, out)
 	}
-	t.lastProposalToken++
-	f.barrierToken = t.lastProposalToken
-	t.changesByToken[f.barrierToken] = f
-	return append(out, Effect{Kind: TxBarrier, Token: f.barrierToken, Wait: claimTimeoutMillis})
+	t.lastProposalID++
+	f.barrierID = t.lastProposalID
+	t.changesByProposalID[f.barrierID] = f
+	return append(out, Effect{Kind: TxBarrier, Token: f.barrierID, Wait: claimTimeoutMillis})
 }
 
 // Barrier resumes the change that requested a barrier with TxBarrier, once that barrier has ended. The reachable
@@ -79,7 +79,7 @@ func (t *Tables) Barrier(token uint64, acked, reachable int, out []Effect) []Eff
 		}
 		return t.respondDelayed(&a, out)
 	}
-	f := t.changesByToken[token]
+	f := t.changesByProposalID[token]
 	if f == nil || f.phase != phaseAwaitingAcks {
 		return out
 	}
@@ -87,7 +87,7 @@ func (t *Tables) Barrier(token uint64, acked, reachable int, out []Effect) []Eff
 		t.stats.ClaimsRefused++
 		return t.withdrawClaim(f, wamp.ErrProcedureAlreadyExists, out)
 	}
-	delete(t.changesByToken, token)
+	delete(t.changesByProposalID, token)
 	if acked < reachable {
 		t.stats.ClaimsTimedOut++
 	}
@@ -121,10 +121,10 @@ func (t *Tables) withdrawClaim(f *pendingChange, err string, out []Effect) []Eff
 	default:
 		return out
 	}
-	delete(t.changesByToken, f.barrierToken)
+	delete(t.changesByProposalID, f.barrierID)
 	delete(t.changesInFlight, f.key)
 	out = t.withdrawTakeoverRights(f.key, f.op.Session, t.removeTentativeElement(f, out))
-	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalToken, Err: err})
+	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalID, Err: err})
 	return t.startQueuedChanges(f, out)
 }
 
@@ -182,7 +182,7 @@ func (t *Tables) cancelRegister(f *pendingChange, op *route.Op, out []Effect) ([
 	}
 	w := f.waitingOps[at]
 	f.waitingOps = slices.Delete(f.waitingOps, at, at+1)
-	return append(out, Effect{Kind: TxProposalResult, Worker: w.op.Worker, Token: w.token, Err: wamp.ErrCanceled}), true
+	return append(out, Effect{Kind: TxProposalResult, Worker: w.op.Worker, Token: w.proposalID, Err: wamp.ErrCanceled}), true
 }
 
 // precedesClaim reports whether the local claim f is earlier than the peer's claim c. The name parameter is the local node's
@@ -263,7 +263,7 @@ func (t *Tables) dropClaimsOfNode(node route.NodeSlot) {
 type delayedResponse struct {
 	key        tableKey
 	op         route.Op
-	token      uint64
+	proposalID uint64
 	isTakeover bool // the barrier was started by a takeover of a registration, not by x_barrier
 }
 
@@ -277,16 +277,16 @@ func (t *Tables) acknowledgeChange(k tableKey, op *route.Op, token, id uint64, o
 	if wait == 0 {
 		return append(out, Effect{Kind: TxProposalResult, Worker: op.Worker, Token: token, ID: id})
 	}
-	return t.startBarrier(delayedResponse{key: k, op: *op, token: token}, int64(wait), out)
+	return t.startBarrier(delayedResponse{key: k, op: *op, proposalID: token}, int64(wait), out)
 }
 
 // startBarrier requests a barrier and stores the response a until the barrier has ended. The wait parameter is the
 // barrier's timeout in milliseconds.
 func (t *Tables) startBarrier(a delayedResponse, wait int64, out []Effect) []Effect {
-	t.lastProposalToken++
-	t.delayedResponses[t.lastProposalToken] = a
+	t.lastProposalID++
+	t.delayedResponses[t.lastProposalID] = a
 	t.delayedResponsePool.Charge(reserve.Owner{Realm: a.op.Realm}, 1)
-	return append(out, Effect{Kind: TxBarrier, Token: t.lastProposalToken, Wait: wait})
+	return append(out, Effect{Kind: TxBarrier, Token: t.lastProposalID, Wait: wait})
 }
 
 // respondDelayed sends the response that waited for a barrier. The change may have been undone during the wait. In that
@@ -294,9 +294,9 @@ func (t *Tables) startBarrier(a delayedResponse, wait int64, out []Effect) []Eff
 func (t *Tables) respondDelayed(a *delayedResponse, out []Effect) []Effect {
 	a.op.Barrier, a.op.DefaultBarrier = 0, 0
 	if a.op.Kind == route.OpSubscribe {
-		return t.proposeChange(a.key, waitingOp{op: a.op, token: a.token}, out)
+		return t.proposeChange(a.key, waitingOp{op: a.op, proposalID: a.proposalID}, out)
 	}
-	x := Effect{Kind: TxProposalResult, Worker: a.op.Worker, Token: a.token, Err: wamp.ErrProcedureAlreadyExists}
+	x := Effect{Kind: TxProposalResult, Worker: a.op.Worker, Token: a.proposalID, Err: wamp.ErrProcedureAlreadyExists}
 	if r := t.registration(a.key); r.Callee(0, a.op.Session) != nil {
 		x.ID, x.Err = r.ID, ""
 	}

@@ -140,12 +140,12 @@ func (t *Tables) finishTakeover(a *delayedResponse, out []Effect) []Effect {
 		}
 	}
 	switch {
-	case a.token == 0:
+	case a.proposalID == 0:
 		return out
 	case x == nil:
-		return append(out, Effect{Kind: TxProposalResult, Worker: a.op.Worker, Token: a.token, Err: wamp.ErrProcedureAlreadyExists})
+		return append(out, Effect{Kind: TxProposalResult, Worker: a.op.Worker, Token: a.proposalID, Err: wamp.ErrProcedureAlreadyExists})
 	}
-	return t.acknowledgeChange(a.key, &a.op, a.token, r.ID, out)
+	return t.acknowledgeChange(a.key, &a.op, a.proposalID, r.ID, out)
 }
 
 // maybeTakeOverByOwner is called when a callee of another node becomes visible. It starts a takeover if the latest

@@ -43,7 +43,7 @@ type Retention struct {
 	eventsByElement    map[string]*broker.RetainedEvent         // the current events and tombstones, by encoded element
 	entryList          []*retainedEntry                         // the current entries as a list, for iteration in a deterministic order
 	nodeNameHash       uint64                                   // the hash of this node's name
-	lastProposalToken  uint64
+	lastProposalID     uint64
 	stats              RetentionStats
 	now                int64 // the monotonic time from the last SetTime
 	recentPublications recentPublicationTimes
@@ -127,9 +127,9 @@ type retainedEntry struct {
 	heapIndexes [numHeaps]int // the entry's index in each entryHeap, plus 1; 0 if it is not in that heap
 }
 
-// retentionTokenBits is ORed into the tokens of the changes that Retention proposes. Retention needs no result for them, so
+// retentionProposalBits is ORed into the tokens of the changes that Retention proposes. Retention needs no result for them, so
 // the bits send the results to the Directory, which ignores tokens that it does not know.
-const retentionTokenBits = directoryTokenBit | 1<<62
+const retentionProposalBits = directoryProposalBit | 1<<62
 
 // NewRetention returns a Retention without events.
 func NewRetention(c RetentionConfig) *Retention {
@@ -414,8 +414,8 @@ func (t *Retention) trimToRealmLimits(r *route.Realm, out []Effect) []Effect {
 }
 
 func (t *Retention) proposeSetChange(add bool, element string, out []Effect) []Effect {
-	t.lastProposalToken++
-	return append(out, Effect{Kind: TxPropose, Token: t.lastProposalToken | retentionTokenBits, Op: SetChange{Add: add, Element: element}})
+	t.lastProposalID++
+	return append(out, Effect{Kind: TxPropose, Token: t.lastProposalID | retentionProposalBits, Op: SetChange{Add: add, Element: element}})
 }
 
 // RemoteAdd merges a retained event that a peer owns, and returns the event's clock.

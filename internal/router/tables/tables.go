@@ -103,13 +103,13 @@ type Tables struct {
 	draftIsDirty    []bool           // whether each realm's draft has uncommitted edits
 	editBatchNumber uint64           // numbers the batches of edits between commits, see broker.Index.Publish
 
-	changesInFlight map[tableKey]*pendingChange
-	changesByToken  map[uint64]*pendingChange
+	changesInFlight     map[tableKey]*pendingChange
+	changesByProposalID map[uint64]*pendingChange
 	// spareChange is a completed pendingChange that can be reused. One is usually enough, because gossip applies
 	// changes at once.
-	spareChange       *pendingChange
-	lastProposalToken uint64
-	hybridClock       uint64 // hybrid clock: wall-clock milliseconds << hybridClockCounterBits | counter; never decreases
+	spareChange    *pendingChange
+	lastProposalID uint64
+	hybridClock    uint64 // hybrid clock: wall-clock milliseconds << hybridClockCounterBits | counter; never decreases
 
 	unroutedNodes  broker.NodeSet       // the nodes that are no longer routed to, and whose elements are being removed
 	interestCounts [broker.MaxNodes]int // the number of subscriptions in which each node has subscribers
@@ -153,15 +153,15 @@ type tableKey struct {
 // pendingChange is a change that the Replicator has not completed yet, with the changes of the same key that wait for
 // it.
 type pendingChange struct {
-	key           tableKey
-	op            route.Op
-	proposalToken uint64 // the token with which the worker identifies its proposal
-	element       wire.Element
-	waitingOps    []waitingOp
+	key        tableKey
+	op         route.Op
+	proposalID uint64 // the token with which the worker identifies its proposal
+	element    wire.Element
+	waitingOps []waitingOp
 
 	// The following fields are used only while a REGISTER is tentative and waits for the peers' acknowledgements.
-	phase        changePhase
-	barrierToken uint64 // the token of the barrier that waits for the acknowledgements
+	phase     changePhase
+	barrierID uint64 // the token of the barrier that waits for the acknowledgements
 	// if set, the tentative registration is withdrawn with this error URI once the Replicator has applied it
 	refusalErrorURI string
 	// peerObjected is set if another node has objected to the registration, but the conflicting callee may be an earlier
@@ -172,9 +172,9 @@ type pendingChange struct {
 }
 
 type waitingOp struct {
-	op    route.Op
-	token uint64
-	now   int64
+	op         route.Op
+	proposalID uint64
+	now        int64
 }
 
 // entryToRemove identifies a subscription or callee of a node whose elements are being purged. session is set only for
@@ -192,7 +192,7 @@ func New(c Config) *Tables {
 		realms:                     c.Realms,
 		entryIDHMAC:                hmac.New(sha256.New, c.Key),
 		changesInFlight:            map[tableKey]*pendingChange{},
-		changesByToken:             map[uint64]*pendingChange{},
+		changesByProposalID:        map[uint64]*pendingChange{},
 		registrationsByID:          map[uint64]*dealer.Registration{},
 		remoteClaims:               map[tableKey][]remoteClaim{},
 		takeoverRights:             map[calleeKey][]takeoverRight{},
@@ -296,11 +296,11 @@ func (t *Tables) proposeChange(k tableKey, w waitingOp, out []Effect) []Effect {
 // Applied is called when the Replicator has applied the change with that TxPropose token. It runs the change's next
 // step, or completes the change.
 func (t *Tables) Applied(token uint64, out []Effect) []Effect {
-	f := t.changesByToken[token]
+	f := t.changesByProposalID[token]
 	if f == nil {
 		return out
 	}
-	delete(t.changesByToken, token)
+	delete(t.changesByProposalID, token)
 	if f.phase == phaseApplyingClaim {
 		return t.onClaimApplied(f, out)
 	}
@@ -309,7 +309,7 @@ func (t *Tables) Applied(token uint64, out []Effect) []Effect {
 	case f.phase == phaseConfirming:
 		out = t.onConfirmApplied(f, out)
 	case f.op.Kind == route.OpSubscribe:
-		out = t.completeSubscribe(f.key, &f.op, f.proposalToken, out)
+		out = t.completeSubscribe(f.key, &f.op, f.proposalID, out)
 	case f.op.Kind == route.OpRegister:
 		out = t.completeRegister(f, out)
 	}
@@ -319,11 +319,11 @@ func (t *Tables) Applied(token uint64, out []Effect) []Effect {
 // Refused fails the change with that TxPropose token, which the Replicator has refused. uri is the error for the
 // client.
 func (t *Tables) Refused(token uint64, uri string, out []Effect) []Effect {
-	f := t.changesByToken[token]
+	f := t.changesByProposalID[token]
 	if f == nil {
 		return out
 	}
-	delete(t.changesByToken, token)
+	delete(t.changesByProposalID, token)
 	delete(t.changesInFlight, f.key)
 	if f.phase == phaseConfirming {
 		out = t.removeTentativeElement(f, out)
@@ -331,7 +331,7 @@ func (t *Tables) Refused(token uint64, uri string, out []Effect) []Effect {
 	if f.op.Kind == route.OpRegister {
 		out = t.withdrawTakeoverRights(f.key, f.op.Session, out)
 	}
-	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalToken, Err: uri})
+	out = append(out, Effect{Kind: TxProposalResult, Worker: f.op.Worker, Token: f.proposalID, Err: uri})
 	return t.startQueuedChanges(f, out)
 }
 
@@ -359,16 +359,16 @@ func (t *Tables) recycleChange(f *pendingChange) {
 // beginChange starts the operation w on the subscription or registration f.key, which must have no other change in
 // flight. If the operation adds or removes no element of this node's set, it completes at once.
 func (t *Tables) beginChange(f *pendingChange, w waitingOp, out []Effect) []Effect {
-	f.op, f.proposalToken = w.op, w.token
-	f.phase, f.barrierToken, f.refusalErrorURI, f.peerObjected, f.isTakeover = phaseReplicating, 0, "", false, false
+	f.op, f.proposalID = w.op, w.proposalID
+	f.phase, f.barrierID, f.refusalErrorURI, f.peerObjected, f.isTakeover = phaseReplicating, 0, "", false, false
 	if w.op.Barrier != 0 && !t.delayedResponsePool.Fits(reserve.Owner{Realm: w.op.Realm}, 1) {
-		return append(out, tooManyWaitingError(&w.op, w.token))
+		return append(out, tooManyWaitingError(&w.op, w.proposalID))
 	}
 	t.removeUnroutedCallees(f.key)
 	switch w.op.Kind {
 	case route.OpSubscribe:
 		if e := t.subscriptionEntry(f.key); e != nil && e.Workers != 0 {
-			return t.completeSubscribe(f.key, &f.op, f.proposalToken, out)
+			return t.completeSubscribe(f.key, &f.op, f.proposalID, out)
 		}
 		return t.replicateChange(f, true, out)
 	case route.OpUnsubscribe:
@@ -399,10 +399,10 @@ func (t *Tables) beginChange(f *pendingChange, w waitingOp, out []Effect) []Effe
 
 // replicateChange proposes to add or remove the element of the pending change f, and marks the change as in flight.
 func (t *Tables) replicateChange(f *pendingChange, add bool, out []Effect) []Effect {
-	t.lastProposalToken++
-	t.changesByToken[t.lastProposalToken] = f
+	t.lastProposalID++
+	t.changesByProposalID[t.lastProposalID] = f
 	t.changesInFlight[f.key] = f
-	return append(out, Effect{Kind: TxPropose, Token: t.lastProposalToken, Op: SetChange{Add: add, Element: t.encodeChangeElement(f)}})
+	return append(out, Effect{Kind: TxPropose, Token: t.lastProposalID, Op: SetChange{Add: add, Element: t.encodeChangeElement(f)}})
 }
 
 // encodeChangeElement returns the encoded element that the pending change f adds or removes.
@@ -514,7 +514,7 @@ func (t *Tables) completeSubscribe(k tableKey, op *route.Op, token uint64, out [
 // conflict is tentative too, because the callee that seems to win the conflict may already be gone.
 func (t *Tables) beginRegister(f *pendingChange, now int64, out []Effect) []Effect {
 	op := &f.op
-	response := Effect{Kind: TxProposalResult, Worker: op.Worker, Token: f.proposalToken}
+	response := Effect{Kind: TxProposalResult, Worker: op.Worker, Token: f.proposalID}
 	rights := t.takeoverRightsFor(op, t.advanceHybridClock(now))
 	if len(rights) > 0 {
 		out = t.revokeIfBeingReplaced(f.key, op.Session, out)
@@ -526,14 +526,14 @@ func (t *Tables) beginRegister(f *pendingChange, now int64, out []Effect) []Effe
 		return append(out, response)
 	}
 	if c := r.Callee(0, op.Session); c != nil && c.Invoke == op.Invoke {
-		return t.acknowledgeChange(f.key, op, f.proposalToken, r.ID, out) // a repeated REGISTER adds no second callee
+		return t.acknowledgeChange(f.key, op, f.proposalID, r.ID, out) // a repeated REGISTER adds no second callee
 	}
 	f.isTakeover = orderFromPredecessor != 0
 	if !t.replicatorDecidesConflicts && !f.isTakeover && (r == nil || len(r.Called()) < len(r.Callees)) {
 		f.phase = phaseApplyingClaim
 	}
 	if (f.phase == phaseApplyingClaim || f.isTakeover || t.replicatorDecidesConflicts) && len(t.changesInFlight) >= maxPendingChanges {
-		return append(out, tooManyWaitingError(op, f.proposalToken))
+		return append(out, tooManyWaitingError(op, f.proposalID))
 	}
 	f.element = wire.Element{
 		Realm: op.Realm, Match: op.Match, URI: op.URI, Session: op.Session, Invoke: op.Invoke,
@@ -559,9 +559,9 @@ func (t *Tables) completeRegister(f *pendingChange, out []Effect) []Effect {
 		ForwardTimeout: f.element.ForwardTimeout,
 	})
 	if f.isTakeover || t.ownerHasOtherSession(f.key, &f.op) {
-		return t.startTakeover(delayedResponse{key: f.key, op: f.op, token: f.proposalToken}, out)
+		return t.startTakeover(delayedResponse{key: f.key, op: f.op, proposalID: f.proposalID}, out)
 	}
-	return t.acknowledgeChange(f.key, &f.op, f.proposalToken, id, out)
+	return t.acknowledgeChange(f.key, &f.op, f.proposalID, id, out)
 }
 
 func (t *Tables) addCallee(k tableKey, invoke wamp.Invoke, c dealer.Callee) (id uint64) {

@@ -11,7 +11,7 @@ func (t *Tables) IDs() int { return t.subscriptionsByID.Len() + len(t.registrati
 // Empty reports whether the directory holds no state of any local or remote session, and has seen no collision of
 // session ids.
 func (d *Directory) Empty() bool {
-	remainingEntries := d.Len() + len(d.sessionByChangeToken) + len(d.retainTestamentCounts)
+	remainingEntries := d.Len() + len(d.sessionByProposalID) + len(d.retainTestamentCounts)
 	for i := range d.sessionsByNode {
 		remainingEntries += len(d.sessionsByNode[i].testaments)
 	}

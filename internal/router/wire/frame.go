@@ -277,7 +277,7 @@ func (f *Frame) Parse(frame []byte) error {
 	case Cancel:
 		f.Call = r.ReadUint(1<<64 - 1)
 		f.Worker = uint8(r.ReadUint(broker.MaxWorkers - 1))
-		f.Mode = wamp.CancelMode(r.ReadUint(uint64(wamp.Skip)))
+		f.Mode = wamp.CancelMode(r.ReadUint(uint64(wamp.CancelSkip)))
 	case Backpressure:
 		f.Level = uint8(r.ReadUint(2))
 		f.Call = 0

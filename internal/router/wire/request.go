@@ -16,7 +16,7 @@ type Request struct {
 	ID         uint64 // identifies the request; chosen by its sender and repeated in the response
 	Kind       RequestKind
 	IsResponse bool
-	OK         bool // in a response: the node knew the kind of request and could handle it
+	WasHandled bool // in a response: the node knew the kind of request and could handle it
 	Body       []byte
 }
 
@@ -25,7 +25,7 @@ func AppendRequest(dst []byte, q *Request) []byte {
 	kind, kindOrSuccess := frameRequest, uint64(q.Kind)
 	if q.IsResponse {
 		kind, kindOrSuccess = frameResponse, 0
-		if q.OK {
+		if q.WasHandled {
 			kindOrSuccess = 1
 		}
 	}
@@ -51,7 +51,7 @@ func ParseRequest(b []byte) (q Request, err error) {
 	case frameResponse:
 		q.IsResponse = true
 		q.ID = r.ReadUint(1<<64 - 1)
-		q.OK = r.ReadUint(1) == 1
+		q.WasHandled = r.ReadUint(1) == 1
 	default:
 		r.HasFailed = true
 	}

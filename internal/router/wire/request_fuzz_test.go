@@ -10,7 +10,7 @@ import (
 // FuzzRequest checks that every frame is either rejected or survives a round trip.
 func FuzzRequest(f *testing.F) {
 	f.Add(wire.AppendRequest(nil, &wire.Request{ID: 7, Kind: wire.RequestPartialQueryResult, Body: []byte("x")}))
-	f.Add(wire.AppendRequest(nil, &wire.Request{ID: 7, IsResponse: true, OK: true}))
+	f.Add(wire.AppendRequest(nil, &wire.Request{ID: 7, IsResponse: true, WasHandled: true}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		q, err := wire.ParseRequest(b)
 		if err != nil {

@@ -261,6 +261,6 @@ func (w *Worker) cancelSuspension(slot uint32) {
 		delete(q.callbacksByCallID, x.calloutCallID)
 		closedCall := *c
 		w.outgoingCalls.Close(c)
-		w.sendCancelToCallee(&closedCall, wamp.KillNoWait)
+		w.sendCancelToCallee(&closedCall, wamp.CancelKillNoWait)
 	}
 }

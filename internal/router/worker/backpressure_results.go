@@ -65,7 +65,7 @@ type slowCallers struct {
 	pausedCallIDs map[uint64]bool // the ids of the calls whose callees are paused
 
 	// The Effect.Token and the call id of the last progressive result that was sent to a slow caller.
-	lastResultEffectToken, lastResultCallID uint64
+	lastResultSendID, lastResultCallID uint64
 }
 
 // slowCaller is a session that reads progressive results so slowly that the callees of its calls are paused.
@@ -90,9 +90,9 @@ func (s *slowCallers) sendProgressiveResult(c *dealer.Call, at int) {
 	// an ERROR.
 	w.send(slot, at, !lags)
 	if lags {
-		s.lastResultEffectToken = w.stats.Sent
+		s.lastResultSendID = w.stats.Sent
 		s.lastResultCallID = c.ID
-		w.effects[len(w.effects)-1].Token = s.lastResultEffectToken
+		w.effects[len(w.effects)-1].Token = s.lastResultSendID
 		s.pauseCallee(c)
 	}
 }
@@ -188,7 +188,7 @@ func (s *slowCallers) calleeStaysPaused(caller *slowCaller, c *dealer.Call) bool
 // later results without noticing that one is missing.
 func (s *slowCallers) cancelIfResultRejected(token uint64) bool {
 	c := s.worker.outgoingCalls.FindByID(s.lastResultCallID)
-	if c == nil || token != s.lastResultEffectToken || token != s.worker.stats.Sent {
+	if c == nil || token != s.lastResultSendID || token != s.worker.stats.Sent {
 		return false
 	}
 	s.cancelCall(c, "was canceled because its progressive results have filled the caller's outbox (limits.outbox); read them faster, or request less")

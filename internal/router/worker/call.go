@@ -339,7 +339,7 @@ func (w *Worker) abortCall(c *dealer.Call, cancelInvocation bool, uri, text stri
 	callCopy := *c
 	w.endCallWithError(c, uri, text)
 	if cancelInvocation {
-		w.sendCancelToCallee(&callCopy, wamp.KillNoWait)
+		w.sendCancelToCallee(&callCopy, wamp.CancelKillNoWait)
 	}
 }
 
@@ -420,7 +420,7 @@ func (w *Worker) onRefuseFrame(f *wire.Frame, node route.NodeSlot) {
 // onCancel cancels a pending call of the same session (rules CAN-01 to CAN-11 in docs/reference/conformance.md). An
 // unknown request id is ignored (CAN-05), because the call may just have ended.
 func (w *Worker) onCancel(slot uint32, m *codec.Message) {
-	mode := wamp.KillNoWait
+	mode := wamp.CancelKillNoWait
 	if m.Options.Has&codec.OptMode != 0 {
 		var ok bool
 		mode, ok = wamp.ParseCancelMode(m.Options.Mode)
@@ -467,7 +467,7 @@ func (w *Worker) abandonCall(c dealer.Call) {
 	if c.Kept != 0 {
 		w.reduceCallDataCharge(&c, 0)
 	}
-	w.sendCancelToCallee(&c, wamp.KillNoWait)
+	w.sendCancelToCallee(&c, wamp.CancelKillNoWait)
 }
 
 // callTimedOut ends a call whose deadline has passed (TMO-02, TMO-03).
@@ -495,5 +495,5 @@ func (w *Worker) failLostCall(c dealer.Call) {
 	w.countFailedCall(&c, FromRouter, wamp.ErrCanceled, "the callee's node is unreachable")
 	w.recordFinalResponse(&c)
 	w.failRequest(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.callErrorText(&c, "", "failed: the callee's node is unreachable; the call may have run"))
-	w.sendCancelToCallee(&c, wamp.KillNoWait)
+	w.sendCancelToCallee(&c, wamp.CancelKillNoWait)
 }

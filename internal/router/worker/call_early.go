@@ -91,7 +91,7 @@ func (w *Worker) cancelEarlyCall(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	delete(w.callData.earlyCalls.queuedCalls, c.key())
-	if f.Mode == wamp.Kill { // the caller waits for a response
+	if f.Mode == wamp.CancelKill { // the caller waits for a response
 		w.failEarlyCall(c)
 	}
 }

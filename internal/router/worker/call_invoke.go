@@ -315,7 +315,7 @@ func (w *Worker) failInvocation(v dealer.Invocation) {
 // interruptLostInvocation ends an invocation whose caller's node is lost.
 func (w *Worker) interruptLostInvocation(v dealer.Invocation) {
 	if !v.Interrupted && w.sessions.sessions[v.Callee].supportsCallCanceling() {
-		w.sendInterrupt(uint32(v.Callee), v.ID, wamp.KillNoWait)
+		w.sendInterrupt(uint32(v.Callee), v.ID, wamp.CancelKillNoWait)
 	}
 	w.failInvocation(v)
 }

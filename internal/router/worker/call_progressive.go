@@ -232,9 +232,9 @@ func (w *Worker) sendChunkInvocation(f *wire.Frame, node route.NodeSlot) {
 // abortInvocation interrupts the callee and sends an error to the caller.
 func (w *Worker) abortInvocation(v *dealer.Invocation, uri, reason string) {
 	slot := uint32(v.Callee)
-	saved, action := w.openInvocations.Cancel(v, wamp.KillNoWait, w.sessions.sessions[slot].supportsCallCanceling())
+	saved, action := w.openInvocations.Cancel(v, wamp.CancelKillNoWait, w.sessions.sessions[slot].supportsCallCanceling())
 	if action == dealer.Interrupt {
-		w.sendInterrupt(slot, saved.ID, wamp.KillNoWait)
+		w.sendInterrupt(slot, saved.ID, wamp.CancelKillNoWait)
 	}
 	w.sendCallerErrorText(&saved.Origin, slot, uri, reason)
 }

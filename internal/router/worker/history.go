@@ -38,7 +38,7 @@ func (w *Worker) onHistoryCommand(in *Input) {
 	if log := w.histories.Start(realm, h); log != nil {
 		p := w.openProposal(realm, proposalKey{realm.Index, h.Match, h.Topic}, route.Op{Kind: route.OpSubscribe, Realm: realm.Name, Match: h.Match, URI: h.Topic})
 		p.history = log
-		w.proposeTableChange(p.op, p.token)
+		w.proposeTableChange(p.op, p.proposalID)
 	}
 }
 

@@ -62,7 +62,7 @@ func (t *subscription) matchesTopic(uri []byte) bool {
 
 // Pending returns the number of calls, invocations and proposals in flight.
 func (w *Worker) Pending() int {
-	return w.outgoingCalls.Len() + w.openInvocations.Len() + len(w.proposals.byToken)
+	return w.outgoingCalls.Len() + w.openInvocations.Len() + len(w.proposals.byID)
 }
 
 // Empty reports whether the worker holds no state of any session.

@@ -60,7 +60,7 @@ type presenceMember struct {
 	slot              uint32
 	indexInRoom       int    // this member's position in room.members
 	chargedTableBytes int    // the memory that this membership is charged in the budget of the tables
-	joinProposalToken uint64 // the token of the proposal that created this membership
+	joinProposalID    uint64 // the token of the proposal that created this membership
 
 	pendingSubscribeCount     int  // the number of this member's SUBSCRIBEs that have no response yet
 	subscribedSent            bool // SUBSCRIBED has been sent
@@ -83,7 +83,7 @@ func (r *presenceRooms) sortedMemberships(slot uint32) []*presenceMember {
 	if len(r.bySlot[slot]) == 0 {
 		return nil
 	}
-	return slices.SortedFunc(maps.Values(r.bySlot[slot]), func(a, b *presenceMember) int { return cmp.Compare(a.joinProposalToken, b.joinProposalToken) })
+	return slices.SortedFunc(maps.Values(r.bySlot[slot]), func(a, b *presenceMember) int { return cmp.Compare(a.joinProposalID, b.joinProposalID) })
 }
 
 // subscribePresence handles an authorized SUBSCRIBE with the option x_presence. If the option's value is false, it
@@ -141,11 +141,11 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request})
 	if membership == nil {
 		membership = w.addMember(slot, name)
-		membership.joinProposalToken, membership.hasListFromEarlierSession = p.token, x.JoinCount > 1 && s.authSource != route.AuthAnonymous
+		membership.joinProposalID, membership.hasListFromEarlierSession = p.proposalID, x.JoinCount > 1 && s.authSource != route.AuthAnonymous
 	}
 	membership.pendingSubscribeCount++
 	membership.wantsSequenceNumbers = len(order) > 0
-	w.proposeTableChange(p.op, p.token)
+	w.proposeTableChange(p.op, p.proposalID)
 	w.addPendingRequest(slot, route.OpJoinRoom, 0)
 	w.pauseForFullLinks(slot)
 	return true
@@ -289,7 +289,7 @@ func (w *Worker) sendRoomOpToTables(kind route.OpKind, m *presenceMember) {
 // memberOf returns the presence membership for which a proposal was made, or nil if the membership has ended.
 func (w *Worker) memberOf(p *proposal) *presenceMember {
 	q := &p.waitingRequests[0]
-	if m := w.sessions.presenceRooms.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalToken <= p.token && w.isSessionOpen(q) {
+	if m := w.sessions.presenceRooms.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalID <= p.proposalID && w.isSessionOpen(q) {
 		return m
 	}
 	return nil
@@ -349,7 +349,7 @@ func (w *Worker) updatePresence(c *dealer.Call, m *codec.Message) {
 	w.outgoingCalls.Bind(c, 0, 0, 0)
 	p := w.openProposal(s.realm, proposalKey{}, route.Op{Kind: route.OpSetPresenceState, Realm: x.Realm, URI: x.Topic, Element: element})
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: c.ID})
-	w.proposeTableChange(p.op, p.token)
+	w.proposeTableChange(p.op, p.proposalID)
 	w.pauseForFullLinks(slot)
 }
 

@@ -12,7 +12,7 @@ import (
 
 // proposal is a change of the tables that waits for InProposalResult.
 type proposal struct {
-	token              uint64
+	proposalID         uint64
 	op                 route.Op
 	subscriptionKey    proposalKey               // identifies the subscription; zero for other changes
 	waitingRequests    []waitingRequest          // the requests that get the response; exactly one for a registration
@@ -49,8 +49,8 @@ type proposalKey struct {
 // proposals holds the routing table changes that a worker has sent to the cluster loop and that are not applied yet.
 // Unsubscribe and unregister operations are not tracked, because no client waits for them.
 type proposals struct {
-	lastToken        uint64
-	byToken          map[uint64]*proposal
+	lastID           uint64
+	byID             map[uint64]*proposal
 	byKey            map[proposalKey]subscriptionProposals
 	reusableProposal *proposal                  // a completed proposal for reuse
 	bySlot           map[uint32]pendingRequests // the pending requests of each session
@@ -63,7 +63,7 @@ type subscriptionProposals struct {
 }
 
 func (p *proposals) init() {
-	p.byToken = map[uint64]*proposal{}
+	p.byID = map[uint64]*proposal{}
 	p.byKey = map[proposalKey]subscriptionProposals{}
 	p.bySlot = map[uint32]pendingRequests{}
 }
@@ -94,14 +94,14 @@ func (w *Worker) openProposal(realm *route.Realm, k proposalKey, op route.Op) *p
 
 // open creates a proposal. The key k is used only if op is a subscription.
 func (p *proposals) open(k proposalKey, op route.Op) *proposal {
-	p.lastToken++
+	p.lastID++
 	x := p.reusableProposal
 	p.reusableProposal = nil
 	if x == nil {
 		x = new(proposal)
 	}
-	x.token, x.op, x.subscriptionKey = p.lastToken, op, k
-	p.byToken[x.token] = x
+	x.proposalID, x.op, x.subscriptionKey = p.lastID, op, k
+	p.byID[x.proposalID] = x
 	if op.Kind == route.OpSubscribe {
 		all := p.byKey[k]
 		all.count++
@@ -115,8 +115,8 @@ func (p *proposals) open(k proposalKey, op route.Op) *proposal {
 
 // take removes and returns the proposal with that token, or returns nil.
 func (p *proposals) take(token uint64) *proposal {
-	x := p.byToken[token]
-	delete(p.byToken, token)
+	x := p.byID[token]
+	delete(p.byID, token)
 	if x == nil || x.op.Kind != route.OpSubscribe {
 		return x
 	}
@@ -181,14 +181,14 @@ func (w *Worker) withdrawPendingRegistrations(slot uint32) {
 		return
 	}
 	var tokens []uint64
-	for token, p := range w.proposals.byToken {
+	for token, p := range w.proposals.byID {
 		if p.op.Kind == route.OpRegister && p.waitingRequests[0].slot == slot && p.waitingRequests[0].sessionID == s.id {
 			tokens = append(tokens, token)
 		}
 	}
 	slices.Sort(tokens)
 	for _, token := range tokens {
-		op := w.proposals.byToken[token].op
+		op := w.proposals.byID[token].op
 		op.Kind = route.OpCancelRegister
 		w.proposeTableChange(op, 0)
 	}

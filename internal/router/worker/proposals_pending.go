@@ -43,7 +43,7 @@ func (w *Worker) addPendingRequest(slot uint32, kind route.OpKind, barrier uint3
 	u := w.proposals.bySlot[slot]
 	u.adjustCounts(kind, barrier, 1)
 	n := u.totalCount() - u.barrierRequestCount
-	if barrier == 0 && !u.sessionIsPaused && (n >= w.limits.Waiting || n >= maxSessionRequestsWhenBusy && len(w.proposals.byToken) >= busyWorkerProposalThreshold) {
+	if barrier == 0 && !u.sessionIsPaused && (n >= w.limits.Waiting || n >= maxSessionRequestsWhenBusy && len(w.proposals.byID) >= busyWorkerProposalThreshold) {
 		u.sessionIsPaused = true
 		w.pauseSession(slot)
 	}
@@ -55,7 +55,7 @@ func (w *Worker) removePendingRequest(slot uint32, kind route.OpKind, barrier ui
 	u := w.proposals.bySlot[slot]
 	u.adjustCounts(kind, barrier, -1)
 	n := u.totalCount() - u.barrierRequestCount
-	if u.sessionIsPaused && (n == 0 || n <= w.limits.Waiting/2 && len(w.proposals.byToken) < busyWorkerProposalThreshold) {
+	if u.sessionIsPaused && (n == 0 || n <= w.limits.Waiting/2 && len(w.proposals.byID) < busyWorkerProposalThreshold) {
 		u.sessionIsPaused = false
 		w.unpauseSession(slot, 1)
 	}

@@ -297,7 +297,7 @@ func (w *Worker) onResume(c *dealer.Call, m *codec.Message) {
 	w.eventRecovery.keptSubscriptions.pendingResumes++
 	proposal := w.openProposal(w.sessions.sessions[slot].realm, proposalKey{}, route.Op{Kind: route.OpAwaitKeptSubscriptionsApplied})
 	proposal.waitingRequests = append(proposal.waitingRequests, waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id})
-	w.proposeTableChange(proposal.op, proposal.token)
+	w.proposeTableChange(proposal.op, proposal.proposalID)
 }
 
 func (w *Worker) onResumeSubscriptionsKept(q *waitingRequest) {

@@ -222,7 +222,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		w.callData.earlyCalls.addPendingTakeover(p)
 	}
 	w.addPendingRequest(slot, route.OpRegister, barrier)
-	w.proposeTableChange(op, p.token)
+	w.proposeTableChange(op, p.proposalID)
 }
 
 // mayRegisterAuthProcedure reports whether a session may register a URI or pattern that matches an authenticator or

@@ -31,7 +31,7 @@ func (w *Worker) retainBeforeDelivery(slot uint32, m *codec.Message, f *wire.Fra
 	w.callouts.addSuspension(slot, p.requiredRetain.suspension)
 	s.isSuspended = true
 	w.pauseSession(slot)
-	w.proposeTableChange(p.op, p.token)
+	w.proposeTableChange(p.op, p.proposalID)
 }
 
 // onRetainApplied delivers a publication with x_retain_required if it was retained, and refuses it otherwise. A

@@ -95,7 +95,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 		op.URI, op.Element = w.internTopic(s.realm, k, e)
 		k.uri = op.URI
 		p = w.openProposal(s.realm, k, op)
-		w.proposeTableChange(p.op, p.token)
+		w.proposeTableChange(p.op, p.proposalID)
 	}
 	p.waitingRequests = append(p.waitingRequests, q)
 	w.addPendingRequest(slot, route.OpSubscribe, barrier)

@@ -94,7 +94,7 @@ func (h workerTestamentHost) randomID() uint64 { return h.worker.randomID() }
 func (h workerTestamentHost) proposeDirectoryChange(op route.Op) { h.worker.notifyTables(op) }
 
 func (h workerTestamentHost) proposeTestamentDue(realm *route.Realm, op route.Op) {
-	h.worker.proposeTableChange(op, h.worker.openProposal(realm, proposalKey{}, op).token)
+	h.worker.proposeTableChange(op, h.worker.openProposal(realm, proposalKey{}, op).proposalID)
 }
 
 func (h workerTestamentHost) publish(realm *route.Realm, f *wire.Frame) {

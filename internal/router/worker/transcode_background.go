@@ -145,7 +145,7 @@ func (w *Worker) sendResultAfterConversion(c *dealer.Call, f *wire.Frame, progre
 			if c := w.outgoingCalls.FindByID(saved.ID); c != nil {
 				saved = *c
 				w.closeCall(c)
-				w.sendCancelToCallee(&saved, wamp.KillNoWait)
+				w.sendCancelToCallee(&saved, wamp.CancelKillNoWait)
 			}
 		}
 	})

@@ -27,7 +27,7 @@ type InspectedFile struct {
 }
 
 // Inspect reads a store or backup file, whichever cluster it belongs to, for an operator. If the error wraps
-// eventstore.ErrStorageDamaged, the Content holds the records that are still intact.
+// eventstore.ErrStorageDamaged, the result holds the records that are still intact.
 func Inspect(path string) (c InspectedFile, err error) {
 	info, err := os.Stat(path)
 	if err != nil {

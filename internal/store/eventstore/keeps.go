@@ -93,7 +93,7 @@ type subscriberSet struct {
 // resumeGracePeriod is the period for which a subscription is still kept after its last subscriber has left.
 type resumeGracePeriod struct {
 	subscription         *keptSubscription
-	startedAtPublication timedPublicationNumber // the RosterView.Base and the time when the subscription lost its last subscriber
+	startedAtPublication timedPublicationNumber // when the subscription lost its last subscriber, and a publication number above all used until then
 	endsAt               int64
 	listElement          *list.Element // this period's entry in keptSubscriptions.resumeGracePeriods
 }

@@ -41,7 +41,7 @@ type runningQuery struct {
 	reserveMemory             func(bytes int) bool
 	completenessRequiredSince int64 // the result is complete if no event was lost since this time
 	listEventsSince           int64
-	lastReceivedAt            int64 // the time of the latest buffered event that the client already has; 0 if none was found
+	newestReceivedEventTime   int64 // the time of the latest buffered event that the client already has; 0 if none was found
 	sources                   map[wire.Source]*querySourceState
 	sourcesInOrder            []*querySourceState
 	collectedBytes            int
@@ -108,8 +108,8 @@ func (q *runningQuery) collectEvent(c *sourceCursor, r *pageRecord) {
 	received := ok && slices.Contains(q.receivedIDs, id)
 	if received { // the client has also received the earlier events of this source
 		*x = querySourceState{startsWithReceivedEvent: true}
-		if q.lastReceivedAt == 0 || r.timeNanos > q.lastReceivedAt {
-			q.lastReceivedAt = r.timeNanos | 1
+		if q.newestReceivedEventTime == 0 || r.timeNanos > q.newestReceivedEventTime {
+			q.newestReceivedEventTime = r.timeNanos | 1
 		}
 		if tombstone {
 			return
@@ -131,8 +131,8 @@ func (q *runningQuery) collectEvent(c *sourceCursor, r *pageRecord) {
 
 func (q *runningQuery) fillResult(r *SessionReader, result *Result) {
 	from, oldest := q.completenessRequiredSince, q.completenessRequiredSince
-	if q.lastReceivedAt != 0 {
-		from, oldest = max(from, q.lastReceivedAt-maxTransitTimeDifference), min(oldest, q.lastReceivedAt)
+	if q.newestReceivedEventTime != 0 {
+		from, oldest = max(from, q.newestReceivedEventTime-maxTransitTimeDifference), min(oldest, q.newestReceivedEventTime)
 	}
 	for _, x := range q.sourcesInOrder {
 		if len(q.receivedIDs) > 0 && !x.startsWithReceivedEvent { // drop events that predate those the client has, to preserve the order

@@ -49,8 +49,8 @@ type pendingAckQueue struct {
 // lastAckSerial returns the sequence number of the most recently queued acknowledgement.
 func (x *pendingAckQueue) lastAckSerial() uint64 { return x.releasedCount + uint64(len(x.queue)) }
 
-// markConfirmed marks as confirmed the acks whose changes are in s, a range of events that a peer has confirmed.
-// lastAckSerial is the serial of the latest ack when s was sent.
+// markConfirmed records that a peer has confirmed the range s, so that the pending acknowledgements for that range can
+// be sent. It skips those that were queued after s was sent, whose serial is above lastAckSerial.
 func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64) {
 	for ackSerial := s.topic.lastAckSerial; ackSerial > x.releasedCount; {
 		a := &x.queue[ackSerial-x.releasedCount-1]

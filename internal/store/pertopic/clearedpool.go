@@ -26,7 +26,7 @@ func (s *Store) preservesEmptyTopic(t *Topic) bool {
 	if t.bounds().clearedAt == 0 {
 		return false
 	}
-	if t.group == nil || s.clearedTopicPool.Used() < int64(s.BudgetBytes/inheritedClearedTopicBudgetDivisor) {
+	if t.evictionGroup == nil || s.clearedTopicPool.Used() < int64(s.BudgetBytes/inheritedClearedTopicBudgetDivisor) {
 		return true
 	}
 	s.evictedEventCount++

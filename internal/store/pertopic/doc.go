@@ -24,7 +24,7 @@
 //
 // Events are ordered by a timestamp from the publisher's node. Each message between nodes advances the receiver's clock
 // to the sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted
-// union that preserves the newest events, and gives the same result in any order (log.go). A copy's dropSummary record
+// union that preserves the newest events, and gives the same result in any order (log.go). A copy's dropSummary records
 // which events it has dropped, so that an old disk or a late retry cannot bring them back (marks.go).
 //
 // These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'

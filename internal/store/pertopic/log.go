@@ -142,7 +142,7 @@ func (e logEditor) mergeTrimBounds(other *dropSummary) {
 	}
 }
 
-// add inserts a record, unless the log's dropSummary show that it was already dropped. If the log has a retry or the
+// add inserts a record, unless the log's dropSummary shows that it was already dropped. If the log has a retry or the
 // original of the same publication, only the earlier of the two is stored.
 func (e logEditor) add(r wire.HistoryRecord) {
 	i, found := e.findRecord(r)

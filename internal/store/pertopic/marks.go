@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// A log recognizes the retries of a dropped event for droppedStreamRetention, and for at most maxDroppedStreams streams.
+	// To deduplicate retries of events that it has removed, a log stores the last removed publication of each x_once
+	// stream. It does so for droppedStreamRetention, and for at most maxDroppedStreams streams.
 	droppedStreamRetention = 10 * time.Minute
 	maxDroppedStreams      = 256
 	// clearedTopicRetention is how long a history without max_age remembers that it was cleared.
@@ -40,7 +41,7 @@ func (p logPosition) hash() uint64 {
 	return broker.Prefers(broker.Prefers(uint64(p.timestamp), 1), p.id)
 }
 
-// dropSummary describe the events that a log has dropped.
+// dropSummary describes the events that a log has dropped.
 type dropSummary struct {
 	Bounds
 	droppedStreams []lastDroppedPublication // the latest dropped publication of each x_once stream

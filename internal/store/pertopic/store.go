@@ -15,10 +15,10 @@ import (
 
 const (
 	// These approximate the memory of the structs and their entries in maps and lists.
-	realmOverheadBytes  = 512
-	groupOverheadBytes  = 128
-	topicOverheadBytes  = 288
-	recordOverheadBytes = 56
+	realmOverheadBytes         = 512
+	evictionGroupOverheadBytes = 128
+	topicOverheadBytes         = 288
+	recordOverheadBytes        = 56
 	// smallTopicBytes is the size up to which topics count as equal in eviction. Otherwise abandoned topics would displace
 	// every new one whose first event is slightly larger.
 	smallTopicBytes = 2 << 10
@@ -44,14 +44,14 @@ type Store struct {
 
 type realm struct {
 	evictionRank
-	name           string
-	topics         map[string]*Topic
-	groupsBySize   evictionHeap[*topicGroup]
-	peakTopicCount int // the peak size of the topics map
+	name                 string
+	topics               map[string]*Topic
+	evictionGroupsBySize evictionHeap[*evictionGroup]
+	peakTopicCount       int // the peak size of the topics map
 }
 
-// topicGroup holds the topics of a realm that one configuration entry matches.
-type topicGroup struct {
+// evictionGroup holds the topics of a realm that one configuration entry matches.
+type evictionGroup struct {
 	evictionRank
 	match        wamp.Match
 	pattern      string
@@ -61,11 +61,11 @@ type topicGroup struct {
 // Topic is the history of one topic. Until it is removed, it has at least one event or has been cleared.
 type Topic struct {
 	evictionRank
-	realm      *realm
-	group      *topicGroup // the topics of the same configuration entry; nil while this topic has no events
-	name       string
-	limits     route.TopicLimits
-	storeIndex int // the index in Store.topicList; -1 once it is removed
+	realm         *realm
+	evictionGroup *evictionGroup // the topics of the same configuration entry; nil while this topic has no events
+	name          string
+	limits        route.TopicLimits
+	storeIndex    int // the index in Store.topicList; -1 once it is removed
 	eventLog
 	replicaPlacement
 }
@@ -104,13 +104,13 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 	if t == nil {
 		t = s.createTopic(k, entry)
 	}
-	if t.group == nil {
+	if t.evictionGroup == nil {
 		s.chargeClearedTopic(t, 0)
-		s.joinGroup(t, entry)
+		s.addToEvictionGroup(t, entry)
 	}
 	s.editLog(wallMillis, t, func(e logEditor) { e.merge(m, records) })
 	for s.bytes > s.BudgetBytes && len(s.realmsBySize) > 0 {
-		s.editLog(wallMillis, s.realmsBySize[0].groupsBySize[0].topicsBySize[0], logEditor.evictOldest)
+		s.editLog(wallMillis, s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0], logEditor.evictOldest)
 		s.evictedEventCount++
 	}
 	if s.bytes > s.BudgetBytes && !t.IsRemoved() {
@@ -138,10 +138,10 @@ func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 // Configure assigns t to an entry of the history configuration. The entry's limits take effect with the next TrimToLimits.
 func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
 	t.limits = entry.TopicLimits
-	if t.group != nil && !t.group.belongsToConfigEntry(entry) {
+	if t.evictionGroup != nil && !t.evictionGroup.belongsToConfigEntry(entry) {
 		s.setTopicSize(t, 0)
-		s.leaveGroup(t)
-		s.joinGroup(t, entry)
+		s.removeFromEvictionGroup(t)
+		s.addToEvictionGroup(t, entry)
 	}
 }
 
@@ -185,48 +185,48 @@ func (s *Store) createTopic(k Key, entry route.TopicHistory) *Topic {
 	return t
 }
 
-func (g *topicGroup) belongsToConfigEntry(entry route.TopicHistory) bool {
+func (g *evictionGroup) belongsToConfigEntry(entry route.TopicHistory) bool {
 	return g.match == entry.Match && g.pattern == entry.Pattern
 }
 
-// joinGroup adds t to the group of a configuration entry. The accounted size of t must be 0.
-func (s *Store) joinGroup(t *Topic, entry route.TopicHistory) {
+// addToEvictionGroup adds t to the group of a configuration entry. The accounted size of t must be 0.
+func (s *Store) addToEvictionGroup(t *Topic, entry route.TopicHistory) {
 	r := t.realm
-	if len(r.groupsBySize) == 0 {
+	if len(r.evictionGroupsBySize) == 0 {
 		heap.Push(&s.realmsBySize, r)
 	}
-	if i := slices.IndexFunc(r.groupsBySize, func(g *topicGroup) bool { return g.belongsToConfigEntry(entry) }); i >= 0 {
-		t.group = r.groupsBySize[i]
+	if i := slices.IndexFunc(r.evictionGroupsBySize, func(g *evictionGroup) bool { return g.belongsToConfigEntry(entry) }); i >= 0 {
+		t.evictionGroup = r.evictionGroupsBySize[i]
 	} else {
-		t.group = &topicGroup{match: entry.Match, pattern: entry.Pattern}
-		r.bytes += groupOverheadBytes
-		s.bytes += groupOverheadBytes
-		heap.Push(&r.groupsBySize, t.group)
+		t.evictionGroup = &evictionGroup{match: entry.Match, pattern: entry.Pattern}
+		r.bytes += evictionGroupOverheadBytes
+		s.bytes += evictionGroupOverheadBytes
+		heap.Push(&r.evictionGroupsBySize, t.evictionGroup)
 	}
-	heap.Push(&t.group.topicsBySize, t)
+	heap.Push(&t.evictionGroup.topicsBySize, t)
 }
 
-// leaveGroup removes t from its group. The accounted size of t must be 0.
-func (s *Store) leaveGroup(t *Topic) {
-	r, g := t.realm, t.group
+// removeFromEvictionGroup removes t from its group. The accounted size of t must be 0.
+func (s *Store) removeFromEvictionGroup(t *Topic) {
+	r, g := t.realm, t.evictionGroup
 	heap.Remove(&g.topicsBySize, t.heapIndex)
 	switch {
 	case len(g.topicsBySize) == 0:
-		heap.Remove(&r.groupsBySize, g.heapIndex)
-		r.bytes -= groupOverheadBytes
-		s.bytes -= groupOverheadBytes
+		heap.Remove(&r.evictionGroupsBySize, g.heapIndex)
+		r.bytes -= evictionGroupOverheadBytes
+		s.bytes -= evictionGroupOverheadBytes
 	case len(g.topicsBySize) < cap(g.topicsBySize)/4:
 		g.topicsBySize = slices.Clone(g.topicsBySize)
 	}
-	if len(r.groupsBySize) == 0 {
+	if len(r.evictionGroupsBySize) == 0 {
 		heap.Remove(&s.realmsBySize, r.heapIndex)
 	}
-	t.group = nil
+	t.evictionGroup = nil
 }
 
 // setTopicSize sets the size of t, and updates the eviction order of the topics and groups in its realm.
 func (s *Store) setTopicSize(t *Topic, bytes int) {
-	r, g := t.realm, t.group
+	r, g := t.realm, t.evictionGroup
 	growth := bytes - t.bytes
 	t.bytes = bytes
 	g.bytes += growth
@@ -235,7 +235,7 @@ func (s *Store) setTopicSize(t *Topic, bytes int) {
 	g.newestTimestamp = max(g.newestTimestamp, t.newestTimestamp)
 	r.newestTimestamp = max(r.newestTimestamp, t.newestTimestamp)
 	heap.Fix(&g.topicsBySize, t.heapIndex)
-	heap.Fix(&r.groupsBySize, g.heapIndex)
+	heap.Fix(&r.evictionGroupsBySize, g.heapIndex)
 }
 
 // updateSizeAccounting updates the sizes and the eviction order after t has changed. It removes t if t has neither
@@ -248,7 +248,7 @@ func (s *Store) updateSizeAccounting(t *Topic) {
 	} else {
 		s.accountEmptyTopic(t)
 	}
-	if len(r.groupsBySize) > 0 {
+	if len(r.evictionGroupsBySize) > 0 {
 		heap.Fix(&s.realmsBySize, r.heapIndex)
 	}
 	if len(r.topics) == 0 {
@@ -258,9 +258,9 @@ func (s *Store) updateSizeAccounting(t *Topic) {
 }
 
 func (s *Store) accountEmptyTopic(t *Topic) {
-	if t.group != nil {
+	if t.evictionGroup != nil {
 		s.setTopicSize(t, 0)
-		s.leaveGroup(t)
+		s.removeFromEvictionGroup(t)
 	}
 	if t.dropSummary != nil {
 		s.chargeClearedTopic(t, t.memoryBytes())

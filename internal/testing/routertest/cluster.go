@@ -383,7 +383,7 @@ func (n *Node) execTableEffects() {
 				n.Cluster.T.Errorf("element added twice or removed twice: %q", e.Op.Element)
 			}
 			n.ownSetElements[e.Op.Element] = e.Op.Add
-			if tables.IsDirectoryToken(e.Token) {
+			if tables.IsDirectoryProposal(e.Token) {
 				n.tableEffects = n.Directory.Applied(e.Token, n.tableEffects)
 			} else {
 				n.tableEffects = n.Tables.Applied(e.Token, n.tableEffects)

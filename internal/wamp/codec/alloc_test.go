@@ -58,7 +58,7 @@ func TestAppendAlloc(t *testing.T) {
 			dst = AppendErrorText(dst[:0], s, wamp.Call, 1, wamp.ErrCanceled, "why")
 			dst = AppendPublished(dst[:0], s, 1, 1<<52)
 			dst = AppendSubscribed(dst[:0], s, 1, 1<<52)
-			dst = AppendInterrupt(dst[:0], s, 1, wamp.KillNoWait)
+			dst = AppendInterrupt(dst[:0], s, 1, wamp.CancelKillNoWait)
 		})
 	}
 }

@@ -22,10 +22,10 @@ type valueReader struct {
 	// sawEmptySubstitute is true if the input had null or the wrong kind of empty container where a list or dict was expected.
 	// See readEmptySubstitute.
 	sawEmptySubstitute bool
-	// sawWrongEmptyContainer is true if the input had [] in place of an empty dict, or {} in place of an empty list.
+	// sawEmptyListDictMismatch is true if the input had [] in place of an empty dict, or {} in place of an empty list.
 	// Realms that are configured as strict reject both.
-	sawWrongEmptyContainer bool
-	scratch                []byte // holds decoded strings that cannot alias b; grows until the caller truncates it
+	sawEmptyListDictMismatch bool
+	scratch                  []byte // holds decoded strings that cannot alias b; grows until the caller truncates it
 }
 
 // startReading makes c read from the beginning of b in serializer s, and clears its error.
@@ -272,7 +272,7 @@ func (c *valueReader) readEmptySubstitute(at int, want valueKind, expected strin
 	}
 	c.sawEmptySubstitute = c.skipEmptyContainer(kindList + kindDict - want)
 	if c.sawEmptySubstitute {
-		c.sawWrongEmptyContainer = true
+		c.sawEmptyListDictMismatch = true
 		return entryIter{}
 	}
 	k := want

@@ -159,7 +159,7 @@ func (p *Parser) CheckStrict(t wamp.MessageType) error {
 		return &SyntaxError{Type: t, Where: "ArgumentsKw", Reason: reasonNonStringKey + " (this realm is strict)", Offset: p.reader.offset}
 	case p.didReplaceNaN:
 		return &SyntaxError{Type: t, Reason: reasonNaN, Offset: p.reader.offset}
-	case p.reader.sawWrongEmptyContainer:
+	case p.reader.sawEmptyListDictMismatch:
 		return &SyntaxError{Type: t, Reason: reasonWrongEmptyContainer, Offset: p.reader.offset}
 	}
 	return nil
@@ -269,7 +269,7 @@ func (p *Parser) reset() {
 	if cap(p.repairedFrame) > maxScratchBytes {
 		p.repairedFrame = nil
 	}
-	p.needsReset, p.reader.sawWrongEmptyContainer, p.didStringifyKeys, p.didReplaceNaN, p.failedInPayload, p.repairedFrame = false, false, false, false, false, p.repairedFrame[:0]
+	p.needsReset, p.reader.sawEmptyListDictMismatch, p.didStringifyKeys, p.didReplaceNaN, p.failedInPayload, p.repairedFrame = false, false, false, false, false, p.repairedFrame[:0]
 	p.reader.scratch, p.idListScratch, p.textListScratch, p.seenKeys, p.passthroughScratch = p.reader.scratch[:0], p.idListScratch[:0], p.textListScratch[:0], p.seenKeys[:0], p.passthroughScratch[:0]
 	p.failedOptionKey = ""
 }

@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	openBenchNodes   = 8
-	openBenchRooms   = 100_000
-	openBenchClients = 10_000
-	// openBenchRestarts is the number of nodes that the rolling restart covers. Restarting the others would only repeat the
+	openRoomsNodeCount   = 8
+	openRoomsRoomCount   = 100_000
+	openRoomsClientCount = 10_000
+	// openRoomsRestartCount is the number of nodes that the rolling restart covers. Restarting the others would only repeat the
 	// same steps.
-	openBenchRestarts = 2
+	openRoomsRestartCount = 2
 	// roomSubscribeTimeout is how long a client waits for its subscription to a room.
 	roomSubscribeTimeout = time.Minute
 )
@@ -33,16 +33,16 @@ type clientGroup struct {
 
 // BenchmarkOpenRooms measures how long connected clients take to subscribe to one chat room each and read its history, all at once.
 func BenchmarkOpenRooms(ctx context.Context, t *Trial) error {
-	c, err := t.startCluster(ctx, systems.Pinned(""), openBenchNodes, "")
+	c, err := t.startCluster(ctx, systems.Pinned(""), openRoomsNodeCount, "")
 	if err != nil {
 		return err
 	}
 	defer c.Kill()
-	ch := chatContent{roomCount: t.scaledCount(openBenchRooms), messagesPerRoom: 2, messageBytes: 100}
+	ch := chatContent{roomCount: t.scaledCount(openRoomsRoomCount), messagesPerRoom: 2, messageBytes: 100}
 	if err := ch.publishMessages(ctx, c); err != nil {
 		return err
 	}
-	const frozen = openBenchNodes - 1
+	const frozen = openRoomsNodeCount - 1
 	for _, scene := range []struct {
 		name string
 		urls []string
@@ -63,7 +63,7 @@ func BenchmarkOpenRooms(ctx context.Context, t *Trial) error {
 			return nil
 		}},
 	} {
-		pageClients, err := dialClients(ctx, scene.urls, t.scaledCount(openBenchClients))
+		pageClients, err := dialClients(ctx, scene.urls, t.scaledCount(openRoomsClientCount))
 		if err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func BenchmarkOpenRooms(ctx context.Context, t *Trial) error {
 		}
 		t.recordMeasurement(scene.name+": seconds per burst", cr.totalWallTime.Seconds()/float64(cr.burstCount))
 		t.recordMeasurement(scene.name+": CPU-seconds of the nodes", cr.totalNodeCPUTime.Seconds()/float64(cr.burstCount))
-		cr.faultyReads.recordInTrial(t, scene.name, len(scene.urls) < openBenchNodes)
+		cr.faultyReads.recordInTrial(t, scene.name, len(scene.urls) < openRoomsNodeCount)
 	}
 	return ctx.Err()
 }
@@ -84,7 +84,7 @@ func BenchmarkOpenRooms(ctx context.Context, t *Trial) error {
 // rollingRestart restarts nodes one after another, and makes all clients open a chat room during each restart. For the
 // first node the clients open their rooms while it is shutting down, and for the second node while it is starting up.
 func (cr *clientGroup) rollingRestart(ctx context.Context) error {
-	for node := range openBenchRestarts {
+	for node := range openRoomsRestartCount {
 		stopped := make(chan struct{})
 		restarted := make(chan error)
 		go func() { restarted <- cr.cluster.restart(ctx, node, func() { close(stopped) }) }()
