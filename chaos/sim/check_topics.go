@@ -362,7 +362,7 @@ func (l *historyLedger) checkRead(x *historyRead, reply []any) {
 	}
 }
 
-// parseEvents appends the events of a read's result to x.events. It reports whether the result has only events of the
+// parseEvents appends the events of a read's result to x.returnedEvents. It reports whether the result has only events of the
 // requested topic, each at most once, and no more than the limit.
 func (l *historyLedger) parseEvents(x *historyRead, list []any) bool {
 	for _, item := range list {
