@@ -10,7 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Released nodes reserve the prefix of the private procedures of resumable calls, but replicate their registrations.
+// Releases before 0.4 reserve the prefix of the private procedures of resumable calls, but replicate their
+// registrations. Later releases route calls to them.
 func TestReleasesToleratePrivateProcedures(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r release) {
 		const private = wamp.RunPrefix + "com.answer.n1"
@@ -31,7 +32,12 @@ func TestReleasesToleratePrivateProcedures(t *testing.T) {
 		if got, err := call(t, w.at[last], private); err != nil || got != `["callee"]` {
 			t.Errorf("a call through this version returned %s, %v", got, err)
 		}
-		if got, err := call(t, w.at[old], private); !client.HasURI(err, wamp.ErrNoSuchProcedure) {
+		got, err := call(t, w.at[old], private)
+		asExpected := err == nil && got == `["callee"]`
+		if r.before("0.4") {
+			asExpected = client.HasURI(err, wamp.ErrNoSuchProcedure)
+		}
+		if !asExpected {
 			t.Errorf("a call through the release returned %s, %v", got, err)
 		}
 		w.works("with a private procedure")

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -24,11 +25,15 @@ const secondRelease = "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"
 // thirdRelease is the commit of version 0.3.
 const thirdRelease = "1bb8d74b200b985d56ecfe503fa8769593a285c8"
 
-// released, secondReleaseBinary and thirdReleaseBinary return the paths of the programs of these releases.
+// fourthRelease is the commit of version 0.4.
+const fourthRelease = "0a2be3c301995d448efcc7d4aee57dd45dfd95ca"
+
+// These functions return the paths of the programs of the releases.
 var (
 	released            = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
 	secondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(secondRelease) })
 	thirdReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
+	fourthReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
 )
 
 // release is a released version that has to work beside this one.
@@ -37,10 +42,28 @@ type release struct {
 	program         func() (string, error)
 }
 
+// releases lists the released versions, oldest first.
+var releases = []release{
+	{"0.1", firstRelease, released},
+	{"0.2", secondRelease, secondReleaseBinary},
+	{"0.3", thirdRelease, thirdReleaseBinary},
+	{"0.4", fourthRelease, fourthReleaseBinary},
+}
+
+func releaseIndex(version string) int {
+	return slices.IndexFunc(releases, func(r release) bool { return r.version == version })
+}
+
+// before reports whether r is older than the release with the given version.
+func (r release) before(version string) bool { return releaseIndex(r.version) < releaseIndex(version) }
+
 // eachRelease runs a test for every released version, in parallel.
-func eachRelease(t *testing.T, test func(*testing.T, release)) {
+func eachRelease(t *testing.T, test func(*testing.T, release)) { eachReleaseSince(t, "0.1", test) }
+
+// eachReleaseSince runs a test for a released version and every later one, in parallel.
+func eachReleaseSince(t *testing.T, version string, test func(*testing.T, release)) {
 	t.Parallel()
-	for _, r := range []release{{"0.1", firstRelease, released}, {"0.2", secondRelease, secondReleaseBinary}, {"0.3", thirdRelease, thirdReleaseBinary}} {
+	for _, r := range releases[releaseIndex(version):] {
 		t.Run(r.version, func(t *testing.T) {
 			t.Parallel()
 			test(t, r)

@@ -277,9 +277,9 @@ func linkResumes(t *testing.T, r release) {
 // TestReleaseAllVersions runs all releases and this version in one cluster.
 func TestReleaseAllVersions(t *testing.T) {
 	t.Parallel()
-	w := found(t, released, secondReleaseBinary, thirdReleaseBinary, build)
+	w := found(t, released, secondReleaseBinary, thirdReleaseBinary, fourthReleaseBinary, build)
 	w.settle()
-	w.works("with four versions")
+	w.works("with all versions")
 }
 
 // TestReleaseSkipsUnknownElements: of what this version adds to the tables, nodes of version 0.1 count what they

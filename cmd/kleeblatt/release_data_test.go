@@ -21,7 +21,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These tests check that the stored events and revocations of release 0.3 reach this version, by disk, backup and handover.
+// These tests check that the stored events and revocations of a release reach this version, by disk, backup and handover.
 
 const (
 	archiveSecret = "a secret of at least thirty-two bytes"
@@ -51,12 +51,12 @@ type archive struct {
 	revoked []string            // tokens
 }
 
-// newArchive returns a cluster of release 0.3 that has not been started yet.
-func newArchive(t *testing.T, nodes int, realm string) (*cluster, *archive) {
+// newArchive returns a cluster of a release that has not been started yet.
+func newArchive(t *testing.T, r release, nodes int, realm string) (*cluster, *archive) {
 	c := newCluster(t, nodes, "--realm", realm, "--config", textFile(t, "node.yaml", archiveConfig),
 		"--admin-token-file", textFile(t, "token", archiveToken))
 	for _, p := range c.nodes {
-		p.program = thirdReleaseBinary
+		p.program = r.program
 	}
 	return c, &archive{t: t, events: map[string][]string{}}
 }
@@ -159,9 +159,10 @@ func (p *proc) operate(program func() (string, error), words ...string) string {
 	return out
 }
 
-func TestRelease03StoreAndBackupOpen(t *testing.T) {
-	t.Parallel()
-	c, a := newArchive(t, 1, "realm1,durable,retain-for=30d")
+func TestReleaseStoreAndBackupOpen(t *testing.T) { eachReleaseSince(t, "0.3", storeAndBackupOpen) }
+
+func storeAndBackupOpen(t *testing.T, r release) {
+	c, a := newArchive(t, r, 1, "realm1,durable,retain-for=30d")
 	p := c.nodes[0]
 	restart := func(program func() (string, error), data string) {
 		p.stop()
@@ -173,26 +174,26 @@ func TestRelease03StoreAndBackupOpen(t *testing.T) {
 	p.start()
 	c.awaitMesh()
 	a.fill(p, "old")
-	p.operate(thirdReleaseBinary, "backup", older)
+	p.operate(r.program, "backup", older)
 
 	restart(build, p.data)
-	a.expect(p, "with the store of 0.3")
+	a.expect(p, "with the store of the release")
 	restart(build, t.TempDir())
 	if out := p.operate(build, "restore", older); out != fmt.Sprintf("Merged %d records.", 3*archiveRooms+2+1) {
 		t.Errorf("restore prints %q", out)
 	}
-	a.expect(p, "with the backup of 0.3")
+	a.expect(p, "with the backup of the release")
 
 	a.fill(p, "new")
 	p.operate(build, "backup", newer)
-	p.operate(thirdReleaseBinary, "backup", older)
-	p.operate(thirdReleaseBinary, "backup", older) // it recognizes what it has written as a backup
-	restart(thirdReleaseBinary, p.data)
-	a.expect(p, "0.3 with a newer store")
-	for _, command := range []func() (string, error){thirdReleaseBinary, build} {
-		restart(thirdReleaseBinary, t.TempDir())
+	p.operate(r.program, "backup", older)
+	p.operate(r.program, "backup", older) // it recognizes what it has written as a backup
+	restart(r.program, p.data)
+	a.expect(p, "the release with a newer store")
+	for _, command := range []func() (string, error){r.program, build} {
+		restart(r.program, t.TempDir())
 		p.operate(command, "restore", newer)
-		a.expect(p, "0.3 with a newer backup")
+		a.expect(p, "the release with a newer backup")
 	}
 	data := t.TempDir()
 	if err := os.Rename(newer, filepath.Join(data, "store.db")); err != nil {
@@ -202,12 +203,13 @@ func TestRelease03StoreAndBackupOpen(t *testing.T) {
 	a.expect(p, "with a backup as the store")
 }
 
-func TestRelease03RollingUpgradeLosesNothing(t *testing.T) {
-	t.Parallel()
+func TestReleaseRollingUpgradeLosesNothing(t *testing.T) { eachReleaseSince(t, "0.3", rollingUpgrade) }
+
+func rollingUpgrade(t *testing.T, r release) {
 	for name, realm := range map[string]string{"durable": durableRealm, "in memory": "realm1"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, a := newArchive(t, 3, realm)
+			c, a := newArchive(t, r, 3, realm)
 			if _, err := build(); err != nil { // the publishers would fill the histories while it compiles
 				t.Fatal(err)
 			}

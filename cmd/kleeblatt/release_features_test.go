@@ -11,14 +11,15 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These tests cover the features that release 0.3 introduced, between that release and this version.
+// These tests cover the features that release 0.3 introduced, between each release that has them and this version.
 
-func TestRelease03SharesTheStore(t *testing.T) {
-	t.Parallel()
+func TestReleaseSharesTheStore(t *testing.T) { eachReleaseSince(t, "0.3", sharesStore) }
+
+func sharesStore(t *testing.T, r release) {
 	c := newCluster(t, 1, "--realm", durableRealm)
 	p := c.nodes[0]
 	var topics []string
-	for i, program := range []func() (string, error){thirdReleaseBinary, build, thirdReleaseBinary} {
+	for i, program := range []func() (string, error){r.program, build, r.program} {
 		p.program = program
 		p.start()
 		c.awaitMesh()
@@ -35,9 +36,12 @@ func TestRelease03SharesTheStore(t *testing.T) {
 	}
 }
 
-func TestRelease03SharesMembersAndHistories(t *testing.T) {
-	t.Parallel()
-	w := found(t, thirdReleaseBinary, build)
+func TestReleaseSharesMembersAndHistories(t *testing.T) {
+	eachReleaseSince(t, "0.3", sharesMembersAndHistories)
+}
+
+func sharesMembersAndHistories(t *testing.T, r release) {
+	w := found(t, r.program, build)
 	for _, p := range w.nodes {
 		p.more = append(p.more, "--history", client.DefaultRealm+",com.news,per_topic=5")
 	}
