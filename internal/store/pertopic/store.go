@@ -34,6 +34,7 @@ type Store struct {
 
 	bytes             int
 	evictedEventCount uint64
+	onEviction        func(wire.HistoryRecord) // may be nil
 	realms            map[string]*realm
 	realmsBySize      evictionHeap[*realm] // the realms that have events, ordered for eviction
 	topicList         []*Topic
@@ -110,7 +111,11 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 	}
 	s.editLog(wallMillis, t, func(e logEditor) { e.merge(m, records) })
 	for s.bytes > s.BudgetBytes && len(s.realmsBySize) > 0 {
-		s.editLog(wallMillis, s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0], logEditor.evictOldest)
+		largest := s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0]
+		if s.onEviction != nil {
+			s.onEviction(largest.records[0])
+		}
+		s.editLog(wallMillis, largest, logEditor.evictOldest)
 		s.evictedEventCount++
 	}
 	if s.bytes > s.BudgetBytes && !t.IsRemoved() {

@@ -19,6 +19,9 @@ type ChangeListener interface {
 // it can write the changes to disk.
 func (h *Histories) SetChangeListener(o ChangeListener) { h.store.changeListener = o }
 
+// ObserveEvictions sets a function that is called with each event that the memory budget evicts. It must not call h.
+func (h *Histories) ObserveEvictions(f func(wire.HistoryRecord)) { h.store.onEviction = f }
+
 // AllTopics yields the topics that this node holds. They are valid until the store changes.
 func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 	for _, t := range h.store.topicList {
