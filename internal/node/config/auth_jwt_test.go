@@ -35,7 +35,8 @@ func TestJWT(t *testing.T) {
 			Issuer: "i", Audience: []string{"a"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", RoleClaim: "role", Roles: []string{"x"}, RealmsClaim: "realms",
 		}},
 	} {
-		c := fromText(t, "jwt: "+strings.ReplaceAll(text, "KEYS", keys))
+		roles := strings.Join(want.Rules.GivenRoles(), ": [], ") + ": []"
+		c := fromText(t, "jwt: "+strings.ReplaceAll(text, "KEYS", keys)+"\nroles: {"+roles+"}")
 		if !reflect.DeepEqual(c.JWT, []JWT{want}) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, c.JWT, want)
 		}
@@ -49,7 +50,7 @@ func TestJWT(t *testing.T) {
 		keys + ", audience: a":           "k.yaml:1: jwt has no issuer",
 		odd + ", issuer: i, audience: a": `odd.json: key "next" is skipped`,
 	} {
-		if c := fromText(t, "jwt: {role: x, keys: "+text+"}"); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], want) {
+		if c := fromText(t, "jwt: {role: x, keys: "+text+"}\nroles: {x: []}"); len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], want) {
 			t.Errorf("%s: warnings %q, want %s", text, c.Warnings, want)
 		}
 	}

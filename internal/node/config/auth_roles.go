@@ -379,8 +379,11 @@ func (p *parser) validateRoles() {
 		}
 	}
 	for _, u := range uses {
-		if reported[u.name] || len(listedRoleNames) == 0 || c.findRole(u.name) != nil {
+		if reported[u.name] || c.findRole(u.name) != nil {
 			continue
+		}
+		if len(listedRoleNames) == 0 && !c.assignsRoleToUnknownUsers(u.name) {
+			continue // the node uses no rules at all, which is common if only the operator's own services connect
 		}
 		reported[u.name] = true
 		isUnused := func(name string) bool { // with an authenticator, a role that the file never assigns may still be in use
@@ -397,8 +400,11 @@ func (p *parser) validateRoles() {
 		if c.UnlistedRoles == RefuseUnlisted {
 			permissions = "may do nothing"
 		}
-		p.addWarning(u.location, "role %s %s, because it is not listed under roles%s",
-			escapeForError(u.name), permissions, didYouMean(u.name, listedRoleNames))
+		advice := didYouMean(u.name, listedRoleNames)
+		if len(listedRoleNames) == 0 {
+			advice = ": add its rules there"
+		}
+		p.addWarning(u.location, "role %s %s, because it is not listed under roles%s", escapeForError(u.name), permissions, advice)
 	}
 	if len(c.Authenticators) > 0 {
 		return // an authenticator may assign the roles that seem unused

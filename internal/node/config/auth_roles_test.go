@@ -93,7 +93,7 @@ func TestAuthenticators(t *testing.T) {
 	usual := []string{auth.MethodTicket, auth.MethodCRA, auth.MethodScram, auth.MethodCryptosign}
 	for text, want := range map[string][]Authenticator{
 		"authenticator: com.who": {{Procedure: "com.who", Methods: usual}},
-		"authenticator: {procedure: com.who, realm: realm1, realms: realm1, methods: [scram, anonymous], roles: [guest], timeout: 2s}": {{
+		"authenticator: {procedure: com.who, realm: realm1, realms: realm1, methods: [scram, anonymous], roles: [guest], timeout: 2s}\nroles: {guest: []}": {{
 			Procedure: "com.who", Realm: "realm1", Realms: []string{"realm1"}, Methods: []string{auth.MethodScram, auth.MethodAnonymous},
 			Roles: []string{"guest"}, Timeout: 2 * time.Second,
 		}},

@@ -373,6 +373,8 @@ func (p *parser) validate() {
 	p.assignRealmRoles()
 	p.validateRoles()
 	p.denyUnlistedRoles()
+	p.warnOfListedRolesWithoutRules()
+	p.warnOfExposedLocalListeners()
 	p.validateAdminAndDrain()
 	if c.Limits.FirstMessageBytes > c.Limits.MessageBytes {
 		p.addProblem(p.locationOf("limits.first_message", 0), "the limit before WELCOME (%s) exceeds limits.message (%s)",

@@ -42,6 +42,13 @@ func ParseAllowedOrigins(entries []string) (*AllowedOrigins, error) {
 	return a, nil
 }
 
+// IsPublicOrigin reports whether an entry of allowed_origins admits pages that do not come from the browser's own machine.
+// That includes null, which a sandboxed frame in any web page sends.
+func IsPublicOrigin(entry string) bool {
+	p, err := parsePattern(entry)
+	return err == nil && p.scheme != "file" && !isLocalHost(p.host)
+}
+
 const validFormsHint = "use a form such as https://app.example, https://*.app.example, http://localhost:*, capacitor://localhost " +
 	"or *"
 

@@ -1,0 +1,53 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestWarnsOfOpenAccess(t *testing.T) {
+	const (
+		issuer   = "jwt: {secret: '0123456789012345678901234567890123456789', issuer: boards, audience: live, "
+		tokens   = issuer + "role: customer}\n"
+		proxy    = "trusted_proxies: [127.0.0.1]\n"
+		rules    = "[{uri: com.example., match: prefix, allow: subscribe}]"
+		user     = "users: [{authid: app, role: app, ticket: secret}]\n"
+		viaProxy = "anyone who can reach the proxy can join ws://127.0.0.1:8080/ws without a login"
+	)
+	for _, c := range []struct {
+		text string
+		want []string // a part of each warning
+	}{
+		{tokens, []string{"role customer may do everything"}},
+		{issuer + "roles: [staff], default_role: customer}", []string{"role staff may do everything", "role customer may do everything"}},
+		{tokens + "roles: {customer: {limits: {calls: 5}}}", []string{"role customer may do everything, because it has no rules"}},
+		{tokens + "roles: {customer: {trustlevel: 1}}\nrealms: {a: {roles: {customer: []}}, b: {}}", []string{"role customer may do everything"}},
+		{tokens + "unlisted_roles: refuse", []string{"role customer may do nothing"}},
+		{"authenticator: {procedure: com.login, roles: [customer]}", []string{"role customer may do everything"}},
+		{tokens + "roles: {customer: " + rules + "}", nil},
+		{tokens + "roles: {customer: {authorizer: com.authorize}}", nil},
+		{tokens + "roles: {customer: {trustlevel: 1}}\nrealms: {a: {roles: {customer: []}}}", nil},
+		{user + "realms: {a: {login_roles: [app]}}", nil},
+
+		{proxy, []string{viaProxy}},
+		{proxy + "allowed_origins: ['https://app.example']", []string{viaProxy}},
+		{proxy + user + "anonymous: guest", []string{"role guest may do everything"}},
+		{proxy + "listen: ['unix:///run/k.sock', 'rs://[::1]:8081']", []string{"unix:///run/k.sock", "rs://[::1]:8081"}},
+		{proxy + user + "listen: ['web=ws://127.0.0.1:8080/ws', 'api=ws://127.0.0.1:8081/ws']\nanonymous: {web: guest}", []string{viaProxy}},
+		{"allowed_origins: ['http://localhost:*', 'https://*.app.example']", []string{`pages from "https://*.app.example"`}},
+		{"allowed_origins: ['*']", []string{`pages from "*"`}},
+		{"allowed_origins: ['null']", []string{`pages from "null"`}},
+		{"allowed_origins: ['http://localhost:*', 'http://[::1]:3000', 'https://*.localhost', 'capacitor://localhost', 'file://']", nil},
+		{"allowed_origins: ['*']\nlisten: ['rs://127.0.0.1:8081']", nil},
+		{proxy + user, nil},
+		{proxy + "insecure: yes", nil},
+		{proxy + "unlisted_roles: refuse", nil},
+		{proxy + "roles: {anonymous: " + rules + "}", nil},
+	} {
+		got := mustParse(t, "--config", write(t, "k.yaml", c.text)).Warnings
+		if !slices.EqualFunc(got, c.want, strings.Contains) {
+			t.Errorf("%s\nwarnings: %q, want %q", c.text, got, c.want)
+		}
+	}
+}
