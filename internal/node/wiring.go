@@ -179,6 +179,8 @@ func realmConfig(r config.Realm) route.RealmConfig {
 		c.Disclosure = route.DiscloseNever
 	case config.DiscloseAlways:
 		c.Disclosure = route.DiscloseAlways
+	case config.DiscloseByRules:
+		c.Disclosure = route.DiscloseByRules
 	}
 	c.RetainFor = max(r.RetainFor, 0)
 	c.Durable = r.Durable

@@ -178,7 +178,11 @@ const (
 	DiscloseOnRequest Disclose = "" // disclose only if the sender requests it or a rule requires it
 	DiscloseNever     Disclose = "never"
 	DiscloseAlways    Disclose = "always"
+	DiscloseByRules   Disclose = "rules" // disclose only if a rule or an authorizer requires it
 )
+
+// discloseValues are the values of a realm's option "disclose".
+var discloseValues = []Disclose{DiscloseNever, DiscloseAlways, DiscloseByRules}
 
 // History configures an event history: the node stores the latest events that match Topic. Events and Bytes limit the
 // number and the total size of the stored events, and 0 selects their defaults.

@@ -65,7 +65,7 @@ var options = []option{
 			"and _ in URI components. no-passthru rejects payload passthru mode, so that the router can inspect " +
 			"every payload. conflict=standby keeps a registration on standby, instead of revoking it, when it loses " +
 			"to an earlier one after a partition. disclose=never hides the identity of all callers and publishers, " +
-			"and disclose=always discloses it. like=crossbar enables compatibility with clients written for " +
+			"disclose=always discloses it, and with disclose=rules only rules and authorizers do. like=crossbar enables compatibility with clients written for " +
 			"Crossbar. barrier=1s confirms subscriptions and registrations only when all nodes route to them, or after that time. " +
 			"retain-for=30d makes retained events expire. durable stores the retained events, histories and " +
 			"revocations in the data directory, and needs retain-for. The configuration file also accepts {name: NAME, strict: true, conflict: standby}, or realms: " +

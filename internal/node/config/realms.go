@@ -94,9 +94,9 @@ func (r *yamlReader) readRealmOptions(value string, at location, m ast.MapNode) 
 				flags += ",conflict=" + s
 			}
 		case k == "disclose":
-			if s != string(DiscloseNever) && s != string(DiscloseAlways) {
-				r.parser.addProblem(kat, "disclose: %s is not %s or %s; without this key, callers and publishers are disclosed at "+
-					"their own request", quoteForError(s), DiscloseNever, DiscloseAlways)
+			if !slices.Contains(discloseValues, Disclose(s)) {
+				r.parser.addProblem(kat, "disclose: %s is not %s, %s or %s; without this key, callers and publishers are disclosed at "+
+					"their own request", quoteForError(s), DiscloseNever, DiscloseAlways, DiscloseByRules)
 			} else {
 				flags += ",disclose=" + s
 			}

@@ -231,7 +231,7 @@ func parseRealm(v string) (Realm, error) {
 			continue
 		}
 		switch flag {
-		case "disclose=" + string(DiscloseNever), "disclose=" + string(DiscloseAlways):
+		case "disclose=" + string(DiscloseNever), "disclose=" + string(DiscloseAlways), "disclose=" + string(DiscloseByRules):
 			r.Disclose = Disclose(strings.TrimPrefix(flag, "disclose="))
 		case "conflict=" + string(ConflictRevoke), "conflict=" + string(ConflictStandby):
 			r.Conflict = ConflictPolicy(strings.TrimPrefix(flag, "conflict="))
@@ -239,7 +239,7 @@ func parseRealm(v string) (Realm, error) {
 			r.Like = LikeCrossbar
 		default:
 			return r, fmt.Errorf("%s is not a valid realm: use NAME, optionally followed by strict, strict-uri, "+
-				"no-passthru, conflict=standby, disclose=never, disclose=always, like=crossbar, "+
+				"no-passthru, conflict=standby, disclose=never, disclose=always, disclose=rules, like=crossbar, "+
 				"barrier=TIME, retain-for=TIME or durable", quoteForError(v))
 		}
 	}

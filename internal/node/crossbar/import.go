@@ -97,6 +97,7 @@ func Import(data []byte, options Options) (*Result, error) {
 	if t.err != nil {
 		return nil, t.err
 	}
+	t.reserveAuthProcedures()
 	t.assignAddresses()
 	access := t.combineLogins(root)
 	slices.SortStableFunc(t.notes, compareNotes)

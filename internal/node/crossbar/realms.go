@@ -28,10 +28,13 @@ type realm struct {
 	strictURI bool
 	roles     []*role
 	histories []string // values of the option history
+	// authServiceRole is the role that was generated for the realm's authenticators and authorizers, or nil.
+	authServiceRole *role
 }
 
 // role is a translated role of one realm.
 type role struct {
+	definedAt   *configValue // nil if the original does not define the role
 	name        string
 	authorizer  string
 	permissions *permissionSet // nil if the role has an authorizer
@@ -133,7 +136,7 @@ func isPlainName(name string) bool {
 
 func (t *translator) readRole(r *realm, v *configValue) {
 	t.countRealmRoleOrService(v)
-	x := &role{name: t.asString(t.requiredEntry(v, "name"))}
+	x := &role{definedAt: v, name: t.asString(t.requiredEntry(v, "name"))}
 	authorizer, permissions := v.get("authorizer"), v.get("permissions")
 	switch {
 	case t.err != nil:

@@ -275,6 +275,7 @@ func (w *yamlWriter) writeRealms() {
 	for _, r := range w.realms {
 		w.writeLine("  %s:%s", quoteIfNeeded(r.name), trailingComment(r.definedAt.path()))
 		w.writeLine("    like: crossbar")
+		w.writeLine("    disclose: rules  # clients cannot request the identity of a caller or publisher")
 		w.writeLine("    barrier: 1s  # a subscription or registration works on all nodes once it is confirmed")
 		if r.strictURI {
 			w.writeLine("    strict_uri: true")

@@ -44,15 +44,17 @@ func (rs regionsByPrefix) parentRegion(prefix string) prefixRegion {
 	return rs.regionOfURI(prefix[:len(prefix)-1])
 }
 
-// actionsAllowedWithin returns the actions that all regions allow, and those that any region allows, for the URIs that start
-// with the prefix and match the wildcard.
-func (rs regionsByPrefix) actionsAllowedWithin(prefix string, w *wildcardPermission) (byAll, byAny auth.Actions) {
-	byAll = rs.regionOfURI(prefix).allowedActions
+// actionsWithin returns the actions that all regions allow and disclose, and those that any region does, for the URIs that
+// start with the prefix and match the wildcard.
+func (rs regionsByPrefix) actionsWithin(prefix string, w *wildcardPermission) (byAll, byAny prefixRegion) {
+	byAll = rs.regionOfURI(prefix)
 	byAny = byAll
 	for key, r := range rs {
 		if strings.HasPrefix(key, prefix) && w.overlaps(wamp.Prefix, key) {
-			byAll &= r.allowedActions
-			byAny |= r.allowedActions
+			byAll.allowedActions &= r.allowedActions
+			byAll.disclosedActions &= r.disclosedActions
+			byAny.allowedActions |= r.allowedActions
+			byAny.disclosedActions |= r.disclosedActions
 		}
 	}
 	return byAll, byAny
@@ -99,11 +101,7 @@ func (t *translator) translatePermissions(roleValue *configValue, s *permissionS
 
 // withoutRedundantRules removes the rules that change no verdict, because a node would warn about them.
 func withoutRedundantRules(rules []rule) []rule {
-	list := make([]auth.Rule, len(rules))
-	for i, r := range rules {
-		list[i] = r.Rule
-	}
-	compiled, err := auth.NewRulesWithPrecedence(list, auth.WildcardFirst)
+	compiled, err := compileRules(rules)
 	if err != nil {
 		return rules // the check of the whole result reports the error
 	}
@@ -113,6 +111,15 @@ func withoutRedundantRules(rules []rule) []rule {
 		}
 	}
 	return rules
+}
+
+// compileRules returns the rules as a node evaluates them.
+func compileRules(rules []rule) (*auth.Rules, error) {
+	list := make([]auth.Rule, len(rules))
+	for i, r := range rules {
+		list[i] = r.Rule
+	}
+	return auth.NewRulesWithPrecedence(list, auth.WildcardFirst)
 }
 
 // regionsOf returns the regions that the plain permissions form.
@@ -141,6 +148,7 @@ func (t *translator) regionsOf(s *permissionSet) regionsByPrefix {
 		r := rs.regionOfURI(prefix)
 		r.comment = fmt.Sprintf("narrowed by the permission on line %d", p.definedAt.line)
 		r.allowedActions &= p.allow
+		r.disclosedActions &= p.disclose
 		if p.match != wamp.Prefix {
 			r.allowedActions = 0
 		}
@@ -164,16 +172,20 @@ func (t *translator) wildcardsOf(s *permissionSet, rs regionsByPrefix) (wildcard
 				continue
 			}
 			// Crossbar does not try p for URIs that start with the longer stem, so the regions may decide there.
-			byAll, byAny := rs.actionsAllowedWithin(other.stem(), w)
-			if p.allow&^byAll != 0 || byAny&^p.allow != 0 {
+			byAll, byAny := rs.actionsWithin(other.stem(), w)
+			allowDiffers := p.allow&^byAll.allowedActions != 0 || byAny.allowedActions&^p.allow != 0
+			discloseDiffers := p.allow&(p.disclose&^byAll.disclosedActions|byAny.disclosedActions&^p.disclose) != 0
+			if allowDiffers || discloseDiffers {
 				t.addTodo(p.definedAt, "Crossbar skips this permission for URIs that start with %q, because of the one on line %d. "+
-					"kleeblatt cannot, so the rule allows only the actions that are allowed either way. Check the rule.", other.stem(), other.definedAt.line)
+					"kleeblatt cannot, so the rule allows and discloses only what Crossbar does either way. Check the rule.", other.stem(), other.definedAt.line)
 			}
-			w.allow &= byAll
+			w.allow &= byAll.allowedActions
+			w.disclose &= byAll.disclosedActions
 		}
 		for _, exact := range s.exactAndPrefix {
 			if exact.match == wamp.Exact && strings.Contains(exact.uri, "*") && w.overlaps(wamp.Exact, exact.uri) {
 				w.allow &= exact.allow // the exact permission gets no rule that could override the wildcard
+				w.disclose &= exact.disclose
 			}
 		}
 		wildcards = append(wildcards, w)
@@ -213,7 +225,8 @@ func prefixRules(rs regionsByPrefix, wildcards []*wildcardPermission) (rules []r
 
 func wildcardRules(rs regionsByPrefix, wildcards []*wildcardPermission) (rules []rule) {
 	for i, w := range wildcards {
-		_, allowedByOthers := rs.actionsAllowedWithin(w.fixedPrefix(), w)
+		_, byAny := rs.actionsWithin(w.fixedPrefix(), w)
+		allowedByOthers := byAny.allowedActions
 		for _, other := range wildcards[:i] {
 			if w.overlaps(wamp.Wildcard, other.wildcardPattern()) {
 				allowedByOthers |= other.allow

@@ -85,7 +85,7 @@ func TestRulesNeverAllowMore(t *testing.T) {
 						continue
 					}
 					got := rules.Decide(action, match, uri)
-					allowsMore := got.Allowed && !want.allow.Has(action)
+					allowsMore := got.Allowed && !want.allow.Has(action) || got.Disclose && !want.disclose.Has(action)
 					differs := got.Allowed != want.allow.Has(action) || got.Allowed && got.Disclose != want.disclose.Has(action)
 					if allowsMore || differs && match == wamp.Exact && result.Complete() {
 						t.Fatalf("seed %d: %s %s %q: got %+v\n%s\n%s", seed, auth.ActionNames[action], match, uri, got, role, result.YAML)
@@ -96,5 +96,17 @@ func TestRulesNeverAllowMore(t *testing.T) {
 	}
 	if complete < int(seeds/5) {
 		t.Errorf("only %d of %d imports are complete, so too few verdicts were compared", complete, seeds)
+	}
+}
+
+// For com.app.get, Crossbar tries only the wildcard with the longer stem, so the prefix permission decides.
+func TestSkippedWildcardDisclosesNothing(t *testing.T) {
+	result, c := mustImport(t, router(`{"name": "clerk", "permissions": [
+		{"uri": "com.*", "allow": {"call": true}},
+		{"uri": "com..get", "match": "wildcard", "allow": {"call": true}, "disclose": {"caller": true}},
+		{"uri": "com.app..set", "match": "wildcard", "allow": {"call": true}}]}`, joeTicket), testOptions())
+	got := rulesOf(t, c.Realms[0].Roles[0]).Decide(auth.Call, wamp.Exact, "com.app.get")
+	if got != (auth.Verdict{Allowed: true}) || result.Complete() {
+		t.Errorf("got %+v\n%s", got, result.YAML)
 	}
 }

@@ -99,7 +99,7 @@ func (t *translator) readRouterComponent(component *configValue, realms []*realm
 	realmName := t.asString(t.requiredEntry(component, "realm"))
 	roleName := cmp.Or(t.asString(component.get("role")), roleAnonymous)
 	t.addTodo(component, "kleeblatt does not run components. Run %s as a separate service. %s",
-		t.describeComponent(component), t.addServiceLogin("component", findRealm(realms, realmName), roleName))
+		t.describeComponent(component), t.addServiceLogin(componentLogin, findRealm(realms, realmName), roleName))
 }
 
 // readContainerComponent reports a component that connected through a transport. Unless it names a role, the transport's
@@ -119,6 +119,9 @@ func (t *translator) describeComponent(component *configValue) string {
 	}
 	return "this one"
 }
+
+// componentLogin is the start of the authids that are generated for components.
+const componentLogin = "component"
 
 // serviceLogin is a generated login for programs that had a role without logging in.
 type serviceLogin struct {

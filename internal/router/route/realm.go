@@ -19,6 +19,7 @@ const (
 	DiscloseOnRequest Disclosure = iota // if the sender sets disclose_me, or the callee registered with disclose_caller
 	DiscloseNever                       // disclose_me fails with option_disallowed.disclose_me
 	DiscloseAlways
+	DiscloseByRules // only if a rule or an authorizer requires it; disclose_me and disclose_caller are ignored
 )
 
 // ConflictPolicy specifies how the losing registration is handled when two callees own the same procedure.

@@ -125,7 +125,7 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 		}
 	}
 	if v.Allowed {
-		return v.Disclose && s.realm.Disclosure == route.DiscloseOnRequest, true
+		return v.Disclose && s.realm.Disclosure != route.DiscloseNever, true
 	}
 	w.countDenial(slot, a, match, wamp.UnsafeString(m.URI), denier, "")
 	// An unacknowledged publication fails silently (PUB-04).

@@ -210,6 +210,8 @@ func (s *session) decideDisclosure(o *codec.Options) (disclose, allowed bool) {
 		return true, true
 	case route.DiscloseNever:
 		return false, !requested
+	case route.DiscloseByRules:
+		return false, true
 	}
 	return requested, true
 }

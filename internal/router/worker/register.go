@@ -171,7 +171,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 		refuse(wamp.ErrNotAuthorized, authProcedureDeniedText)
 		return
 	}
-	disclose := o.Has&codec.OptDiscloseCaller != 0 && o.DiscloseCaller
+	disclose := o.Has&codec.OptDiscloseCaller != 0 && o.DiscloseCaller && s.realm.Disclosure != route.DiscloseByRules
 	if disclose && s.realm.Disclosure == route.DiscloseNever {
 		refuse(wamp.ErrDiscloseMeDisallowed, noDisclosureText)
 		return

@@ -84,6 +84,7 @@ var testRealms = []route.RealmConfig{
 	{Name: "r"}, {Name: "r2"}, {Name: "strict", Strict: true}, {Name: "stricturi", StrictURI: true},
 	{Name: "never", Disclosure: route.DiscloseNever}, {Name: "always", Disclosure: route.DiscloseAlways},
 	{Name: "ruled", Auth: authWithAdmin("ruled"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
+	{Name: "ruled.only", Disclosure: route.DiscloseByRules, LikeCrossbar: true, Auth: authWithAdmin("ruled.only"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
 	{Name: "ruled.never", Disclosure: route.DiscloseNever, Auth: authWithAdmin("ruled.never"), Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules}}},
 	{Name: "asked", Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: anonymousRules, Authorizer: &route.Authorizer{Procedure: "com.auth.ask", Realm: "ruled", Lifetime: 10 * time.Second}}, "other": {Authorizer: &route.Authorizer{Procedure: "com.auth.own"}}}},
 	{Name: "dyn", Auth: authWithCallout("dyn")},

@@ -205,11 +205,22 @@ def explains_login(note: Note, probe: Probe, identity: Identity) -> bool:
     return note.needs_action
 
 
+def is_reserved(note: Note, request: Request) -> bool:
+    """Reports whether a pattern registration matches the authenticator or authorizer that a note denies to its role."""
+    denied = re.search(r'may not register "([^"]+)" or a pattern', note.text)
+    if not denied or request.action != "register":
+        return False
+    if request.match == "prefix":
+        return denied[1].startswith(request.uri)
+    pattern, components = request.uri.split("."), denied[1].split(".")
+    return len(pattern) == len(components) and all(p in ("", c) for p, c in zip(pattern, components, strict=True))
+
+
 def explains_request(note: Note, case: Case, identity: Identity, request: Request) -> bool:
     """Reports whether a note announces that a request is refused."""
     role = case.role_paths.get((identity.realm, identity.role))
     if note.path == role:
-        return request.match != "exact" and "A pattern subscription" in note.text
+        return request.match != "exact" and ("A pattern subscription" in note.text or is_reserved(note, request))
     if not note.needs_action or not note.path.startswith(f"{role}.permissions"):
         return False
     fixed_text = re.split(r"\*|\.\.", case.permission_uris[note.path])[0]
