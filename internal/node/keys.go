@@ -31,8 +31,8 @@ func (k clusterKeys) linkKeys() (key []byte, accepted [][]byte) {
 
 func (k clusterKeys) gossipKeys() (key []byte, accepted [][]byte) { return k.deriveAll(swim.DeriveKey) }
 
-// updateClusterKeys applies the cluster keys of cfg to future gossip and handshakes. Established links stay up. Whether the node
-// uses a key at all is fixed at startup.
+// updateClusterKeys applies the cluster keys of cfg to gossip and links. Whether the node uses a key at all is fixed at
+// startup.
 func (n *Node) updateClusterKeys(cfg *config.Config) error {
 	updated := clusterKeysOf(cfg)
 	if updated == nil || n.clusterKeys.Load() == nil {

@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"sync/atomic"
+	"time"
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/mesh"
@@ -39,6 +41,25 @@ func (n *Node) linkTLSConfig() *tls.Config {
 	return n.linkListeners.certificates.TLSConfig(func(r mesh.RejectedConnection) {
 		n.executors[0].RunLater(func() { n.cluster.Mesh().Rejected(r) })
 	})
+}
+
+// updateLinkCertificates applies the link certificate and CAs of cfg. Whether links use TLS at all is fixed at startup.
+func (n *Node) updateLinkCertificates(cfg *config.Config) {
+	if cfg.LinkTLS != nil && n.linkListeners.certificates.Set(cfg.LinkTLS) {
+		n.clusterExecutor.runAndWait(func() { n.cluster.Mesh().SetCAs(cfg.LinkTLS.RootCAs) })
+	}
+}
+
+// awaitLinkAuthentication waits until no link depends on a withdrawn key or CA, or the node has closed.
+func (n *Node) awaitLinkAuthentication() {
+	for {
+		var pending atomic.Bool
+		n.clusterExecutor.runAndWait(func() { pending.Store(n.cluster.Mesh().Reauthenticating()) })
+		if !pending.Load() {
+			return
+		}
+		time.Sleep(recheckPollInterval)
+	}
 }
 
 func (n *Node) listenForLinks() error {

@@ -139,36 +139,6 @@ func TestLinkTLSRefusals(t *testing.T) {
 	}
 }
 
-// TestLinkCertificatesAreRenewed: a link that is up stays; the next handshake looks at the certificates of now, on either end.
-func TestLinkCertificatesAreRenewed(t *testing.T) {
-	t.Parallel()
-	was, is := newAuthority(t), newAuthority(t)
-	var net network
-	h := embedderSettings{rewriteLinkAddr: func(target string) string {
-		p := newProxy(t, "tcp", target)
-		net = append(net, p)
-		return p.ln.Addr().String()
-	}}
-	a, says := runLogged(t, h, was.node("n1")...)
-	b := run(t, h, append(was.node("n2"), "--join", a.GossipAddr())...)
-	settle(t, a, b)
-	renew := func(n *Node) {
-		cfg := mustConfig(t, is.node(n.name))
-		if err := n.Reload(&cfg); err != nil {
-			t.Fatal(err)
-		}
-	}
-	renew(a)
-	settle(t, a, b)
-	if says.says(untrusted) {
-		t.Error("the link was shaken anew")
-	}
-	net.cut()
-	eventually(t, "the old certificate is refused", func() bool { return says.says(untrusted) }, a, b)
-	renew(b)
-	settle(t, a, b)
-}
-
 func mustConfig(t *testing.T, words []string) config.Config {
 	t.Helper()
 	cfg, err := config.Parse(words)

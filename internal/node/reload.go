@@ -39,7 +39,7 @@ func (n *Node) makeRealms() (*route.Realms, error) {
 }
 
 // Reload applies the realms, histories, users, authenticators, tokens, roles, plugins, certificates and cluster keys of
-// cfg, and ignores its other settings. It returns when the sessions and grants that cfg no longer allows have ended. If
+// cfg, and ignores its other settings. It returns when the sessions, grants and links that cfg no longer allows have ended. If
 // it fails, nothing has changed. Only one goroutine at a time may call it.
 func (n *Node) Reload(cfg *config.Config) error {
 	defer n.beginReload()()
@@ -67,6 +67,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 		n.closePlugins(plugins, n.plugins.runningPlugins)
 		return err
 	}
+	n.updateLinkCertificates(cfg)
 	n.installPlugins(plugins)
 	n.realms.Guard(configs, templates)
 	n.recheckSessions()
@@ -82,9 +83,6 @@ func (n *Node) Reload(cfg *config.Config) error {
 	if cfg.TLS != nil {
 		n.tls.Store(cfg.TLS)
 	}
-	if cfg.LinkTLS != nil {
-		n.linkListeners.certificates.Set(cfg.LinkTLS)
-	}
 	effectiveConfig := n.cfg
 	effectiveConfig.Realms, effectiveConfig.Histories = updated.Realms, updated.Histories
 	effectiveConfig.Users, effectiveConfig.Authenticators, effectiveConfig.Roles = cfg.Users, cfg.Authenticators, cfg.Roles
@@ -95,6 +93,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	n.settingChecksums.Store(new(effectiveConfig.Shared(n.cfg.Identity)))
 	n.clusterExecutor.RunLater(func() { n.cluster.CompareSettings(true) })
 	n.monitor.RecordReload(telemetry.CertificateExpiries(cfg.TLS, cfg.LinkTLS))
+	n.awaitLinkAuthentication()
 	return nil
 }
 

@@ -51,6 +51,11 @@ const (
 	// InAttach (Lane, On) moves a detached lane back to the link's connection: the outgoing lane if On is set, and
 	// otherwise the incoming one. Lane is the lane's number, or 0 for all lanes.
 	InAttach
+	// InWithdrawn (Conn) reports that the certificate of a connection is no longer accepted or, if Conn is 0, that
+	// [Machine.SetKeys] may have removed a key. The machine replaces an affected connection within a few seconds, or closes it.
+	InWithdrawn
+	// InNeighbours reports that another link has delivered an FxNear, so a relay may have become available.
+	InNeighbours
 )
 
 // Input is the input of one [Machine.Step]. Now is a monotonic time in nanoseconds.

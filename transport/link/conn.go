@@ -30,6 +30,9 @@ type conn struct {
 	protocolVersion     uint8
 	generation          uint64 // orders competing connections: one more than the highest generation in the two hellos
 	dialedBySmallerName bool
+
+	key       []byte // the key with which the peer has authenticated
+	replaceBy int64  // when the connection is closed because its credentials were withdrawn, or 0
 }
 
 // onConnOpened begins a handshake.

@@ -35,6 +35,13 @@ func (d *dialState) resetBackoff() {
 	d.consecutiveFailures, d.handshakeRefused, d.inProgress, d.lastRefusal = 0, false, false, ""
 }
 
+// retryAt schedules the next dial, and starts the backoff again.
+func (d *dialState) retryAt(at int64) {
+	d.notBefore = at
+	d.consecutiveFailures = 0
+	d.handshakeRefused = false
+}
+
 // planRedial schedules the first dial of an outage. It dials at once if the connection has closed or calls are in
 // flight. Otherwise the connection is only silent and may recover. In that case the backoff delay of a recent outage
 // still applies, and the node with the smaller name dials first.
@@ -85,11 +92,11 @@ func (m *Machine) mayDial() bool {
 			return false
 		}
 	}
-	return m.conns.current == nil || m.conns.current.isRelayed || m.conns.current.phase == phaseEstablished && m.state == Suspect
+	return m.conns.current == nil || m.conns.current.isRelayed || m.conns.isOpen() && (m.state == Suspect || m.Reauthenticating())
 }
 
 func (m *Machine) needsConnection(now int64) bool {
-	return m.peer.isAlive || m.noPathSince != 0 || now < m.dial.dialOnDemandUntil || m.Relayed()
+	return m.peer.isAlive || m.noPathSince != 0 || now < m.dial.dialOnDemandUntil || m.Relayed() || m.Reauthenticating()
 }
 
 // maybeDial requests a direct connection if a dial is due, and a relayed one while the link has no working connection.
@@ -108,6 +115,9 @@ func (m *Machine) maybeDialDirectly(now int64, out []Effect) []Effect {
 // onDialFailed schedules the next dial, with jitter. After a recent stall of either process, the dial may have failed
 // because of overload and not because of the network, so the search for a relay is also delayed.
 func (m *Machine) onDialFailed(now int64) {
+	if m.Reauthenticating() { // the peer may be about to load the new credentials, so a refusal does not slow the dials down
+		m.dial.handshakeRefused = false
+	}
 	wait := m.dial.nextBackoffDelay()
 	m.dial.notBefore = now + wait/2 + m.randomBelow(wait/2)
 	if tolerance := m.stallTolerance(); tolerance > 0 && m.state != Suspect {

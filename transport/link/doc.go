@@ -58,7 +58,8 @@
 // to 3 s, and retries.
 //
 // A node that cannot prove that it has the cluster key affects no state beyond its own handshake.
-// Data after the handshake is not authenticated unless the link uses TLS.
+// Data after the handshake is not authenticated unless the link uses TLS. If the key or certificate of a connection
+// is withdrawn, the machine replaces the connection while the link stays up, or else closes it (withdraw.go).
 //
 // # Protocol versions
 //

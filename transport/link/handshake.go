@@ -68,6 +68,7 @@ func (m *Machine) onHelloResponse(now int64, c *conn, body []byte, out []Effect)
 	if !ok {
 		return m.refuseConn(now, c, refuseWrongKey, out)
 	}
+	c.key = key
 	c.generation = max(c.peerHello.connGeneration, c.localHello.connGeneration) + 1
 	out, ok = m.makeCurrentConn(now, c, out)
 	if !ok {
@@ -88,9 +89,11 @@ func (m *Machine) onProof(now int64, c *conn, body []byte, out []Effect) []Effec
 	if r.hasFailed || n < 2 {
 		return m.refuseConn(now, c, refuseMalformed, out)
 	}
-	if _, ok := m.findKeyForProof(peerProof, roleDialer, c.peerHelloBytes, c.localHelloBytes); !ok {
+	key, ok := m.findKeyForProof(peerProof, roleDialer, c.peerHelloBytes, c.localHelloBytes)
+	if !ok {
 		return m.refuseConn(now, c, refuseWrongKey, out)
 	}
+	c.key = key
 	s, ok := readHandshakeState(st)
 	if !ok {
 		return m.refuseConn(now, c, refuseMalformed, out)
@@ -116,9 +119,6 @@ func (m *Machine) findKeyForProof(peerProof []byte, role string, dialer, accepto
 	}
 	return nil, false
 }
-
-// SetKeys replaces Config.Key and Config.Accepted for future handshakes. It retains the slices.
-func (m *Machine) SetKeys(key []byte, accepted [][]byte) { m.cfg.Key, m.cfg.Accepted = key, accepted }
 
 // makeCurrentConn makes the authenticated connection c the current one, which is the only one that is read. It refuses c and
 // returns false if c is outdated, the node is leaving, or SWIM has not yet reported the peer's restart.

@@ -123,6 +123,10 @@ func (m *Machine) Step(in *Input, out []Effect) []Effect {
 		}
 	case InAttach:
 		return m.onAttach(in, out)
+	case InWithdrawn:
+		out = m.onWithdrawn(in, out)
+	case InNeighbours:
+		m.onNeighboursChanged(in.Now)
 	case InCalls:
 		m.activity.callsInFlight = in.On
 		return out

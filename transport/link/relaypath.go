@@ -33,7 +33,7 @@ func (m *Machine) mayRelay() bool {
 			return false
 		}
 	}
-	return m.state == Suspect || m.conns.current == nil && m.dial.consecutiveFailures > 0
+	return m.state == Suspect || m.conns.current == nil && m.dial.consecutiveFailures > 0 || m.Relayed() && m.Reauthenticating()
 }
 
 func (m *Machine) maybeRequestRelayPath(now int64, out []Effect) []Effect {
@@ -42,7 +42,7 @@ func (m *Machine) maybeRequestRelayPath(now int64, out []Effect) []Effect {
 	}
 	m.relaySearch.isRequested, m.relaySearch.deadline = true, now+int64(relayHandshakeTimeout)
 	e := Effect{Kind: FxRelayPath}
-	if m.Relayed() {
+	if m.Relayed() && m.state != Up { // the relay of a link that is up still works
 		e.Conn = m.conns.current.id
 	}
 	return append(out, e)
@@ -50,6 +50,14 @@ func (m *Machine) maybeRequestRelayPath(now int64, out []Effect) []Effect {
 
 // onRelayPathFailed schedules an immediate attempt through the next relay, after a relayed connection attempt has failed.
 func (m *Machine) onRelayPathFailed(now int64) { m.relaySearch.notBefore = now }
+
+// onNeighboursChanged ends the delay of the search for a relay, as long as that can save the calls in flight. A relay is
+// briefly unavailable while its own connection is replaced, and announces its neighbors again afterwards.
+func (m *Machine) onNeighboursChanged(now int64) {
+	if m.state == Suspect && !m.callsFailed {
+		m.relaySearch.notBefore = min(m.relaySearch.notBefore, now)
+	}
+}
 
 // backOffRelaySearch delays the search for a relay after all candidates have failed. After the delay, all are tried
 // again.

@@ -175,6 +175,13 @@ func (st *story) nodeCommand(what string, n *simNode, plain []string, set map[st
 		n.input(Input{Kind: InReached, Version: uint64(st.number(word, 0))})
 	case "credit":
 		n.input(Input{Kind: InCredit, On: word == "on"})
+	case "keys":
+		var keys [][]byte
+		for _, key := range plain {
+			keys = append(keys, []byte(key))
+		}
+		n.m.SetKeys(keys[0], keys[1:])
+		n.input(Input{Kind: InWithdrawn})
 	case "retire":
 		n.input(Input{Kind: InRetire})
 	case "stall":

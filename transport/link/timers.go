@@ -15,6 +15,7 @@ func (m *Machine) runTimers(now int64, out []Effect) []Effect {
 		out = append(out, Effect{Kind: FxClose, Conn: c.id, Text: "handshake timed out"})
 		out = m.onCurrentConnLost(now, out)
 	}
+	out = m.closeWithdrawnConn(now, out)
 	if m.dial.inProgress && now >= m.dial.deadline {
 		m.dial.inProgress = false
 		m.onDialFailed(now)
@@ -72,6 +73,9 @@ func (m *Machine) nextTimerDeadline(now int64) (at int64) {
 		if m.shuttingDown {
 			at = earlierTime(at, m.shutdownDeadline)
 		}
+	}
+	if m.Reauthenticating() {
+		at = earlierTime(at, m.conns.current.replaceBy)
 	}
 	if m.dial.inProgress {
 		at = earlierTime(at, m.dial.deadline)

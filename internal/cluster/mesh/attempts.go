@@ -67,8 +67,9 @@ func (p *Peer) startAttempt(now int64) {
 	p.connectAttempt = connectAttempt{activeUntil: a.activeUntil}
 	up := p.State() == link.Up
 	leavesDialToPeer := p.link.Yields()
-	dial := a.dialRequested && !leavesDialToPeer && (!up || p.link.Relayed())
-	relay := a.relayRequested && !leavesDialToPeer && !up && (!dial || p.State() == link.Suspect) // only a suspect link tries a relay while it dials; others wait for the dial to fail
+	dial := a.dialRequested && !leavesDialToPeer && (!up || p.link.Relayed() || p.link.Reauthenticating())
+	needsRelay := !up && (!dial || p.State() == link.Suspect) // only a suspect link tries a relay while it dials; others wait for the dial to fail
+	relay := a.relayRequested && !leavesDialToPeer && (needsRelay || p.link.Relayed() && p.link.Reauthenticating())
 	if dial || relay {
 		p.connectAttempt.activeUntil = max(a.activeUntil, now+connectAttemptSlotTimeout)
 	}

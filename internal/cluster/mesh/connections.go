@@ -39,7 +39,8 @@ type connection struct {
 	openedAt      int64
 	remoteAddr    string
 	transportKind string
-	tls           *tls.ConnectionState // the TLS state of an accepted connection, held until its peer is identified
+	tls           *tls.ConnectionState // nil without TLS
+	tlsVerifiedAt time.Time            // the wall clock at the end of the TLS handshake
 	// claimedPeerName is the node name in the connection's first frame, and helloFrame is that frame. Both are held until
 	// SWIM reports the node.
 	claimedPeerName string
@@ -59,6 +60,9 @@ func (m *Mesh) Owns(id transport.ConnID) bool {
 func (m *Mesh) Opened(id transport.ConnID, info *transport.Info) {
 	x := &m.conns
 	c := &connection{id: id, openedAt: m.loop.Now(), remoteAddr: info.Peer, transportKind: transportKindOf(info), tls: info.TLS}
+	if c.tls != nil {
+		c.tlsVerifiedAt = time.Now()
+	}
 	m.loop.SetLimit(id, maxHelloBytes)
 	for len(x.connsBySlot) <= int(id.Slot()) {
 		x.connsBySlot = append(x.connsBySlot, nil)
@@ -84,7 +88,7 @@ func (m *Mesh) Opened(id transport.ConnID, info *transport.Info) {
 		p.feedLink(link.Input{Kind: link.InDown})
 		return
 	}
-	c.peer, c.transportKind, c.tls = p, d.network, nil
+	c.peer, c.transportKind = p, d.network
 	c.isOutgoing = true
 	p.connectAttempt.activeUntil = m.loop.Now() + handshakeSlotTimeout
 	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(id), Dialed: true})
@@ -180,7 +184,7 @@ func (m *Mesh) identifyPeer(c *connection, msg []byte) bool {
 		m.loop.Close(c.id, closeLingerTime)
 		return false
 	}
-	c.peer, c.helloFrame, c.tls = p, nil, nil
+	c.peer, c.helloFrame = p, nil
 	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(c.id)})
 	return true
 }

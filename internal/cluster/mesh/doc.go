@@ -16,7 +16,8 @@
 // A node connects to only a few peers at a time (attempts.go), and announces to its peers which nodes it can relay to
 // (neighbours.go).
 //
-// Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
+// Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go). A link whose
+// key or CA is withdrawn authenticates again or closes (withdraw.go).
 //
 // Owner: the cluster loop. A LaneHost belongs to its own loop, and Certificates may be used from any goroutine.
 package mesh

@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"crypto/x509"
 	"log/slog"
 
 	"kleeblatt/broker"
@@ -42,6 +43,10 @@ type Mesh struct {
 	conns                connectionTable
 	peersAwaitingAttempt []*Peer // the peers whose connection attempt is held back by maxConcurrentAttempts, oldest first
 	requests             requestTable
+
+	// changedCAs holds the link CAs once they have changed, and is nil before. A TLS handshake runs on another goroutine,
+	// so it may have used the previous ones.
+	changedCAs *x509.CertPool
 
 	linkHealth      link.Health
 	backlogReporter transport.Backlogged // the event loop if it implements that interface, and otherwise nil
@@ -141,13 +146,6 @@ func (m *Mesh) SetVersion(v uint64) {
 	m.tableVersion = v
 	for p := range m.peers {
 		p.feedLink(link.Input{Kind: link.InVersion, Version: v})
-	}
-}
-
-// SetKeys replaces the authentication keys for future link handshakes. Links that are up stay up.
-func (m *Mesh) SetKeys(key []byte, accepted [][]byte) {
-	for p := range m.peers {
-		p.link.SetKeys(key, accepted)
 	}
 }
 

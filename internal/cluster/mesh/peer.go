@@ -233,8 +233,7 @@ func (p *Peer) execLinkEffect(e *link.Effect) {
 		var buf [2]link.Feed
 		m.feedLinks(m.relayPaths.Item(p.name, e.Bytes, buf[:0]))
 	case link.FxNear:
-		m.relayPaths.Near(p.name, e.Bytes)
-		p.neighbours.cacheValid = false
+		p.onNeighbours(e.Bytes)
 
 	case link.FxUp:
 		p.onLinkUp(e)

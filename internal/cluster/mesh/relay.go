@@ -70,3 +70,14 @@ func (p *Peer) pathLost() {
 	}
 	m.feedLinks(m.relayPaths.End(p.name, nil))
 }
+
+// onNeighbours stores the peer's list of neighbours, and notifies the links that may be looking for a relay.
+func (p *Peer) onNeighbours(list []byte) {
+	p.mesh.relayPaths.Near(p.name, list)
+	p.neighbours.cacheValid = false
+	for other := range p.mesh.peers {
+		if other != p && other.State() == link.Suspect {
+			other.feedLink(link.Input{Kind: link.InNeighbours})
+		}
+	}
+}

@@ -35,8 +35,12 @@ var errUntrusted = errors.New("its certificate is not signed by this node's link
 // Certificates holds a node's link certificate and CA. It is safe for concurrent use.
 type Certificates struct{ currentConfig atomic.Pointer[tls.Config] }
 
-// Set sets the certificate and the RootCAs for later handshakes.
-func (c *Certificates) Set(config *tls.Config) { c.currentConfig.Store(config) }
+// Set sets the certificate and the RootCAs for later handshakes. If it reports that the CAs have changed, the caller
+// passes them to Mesh.SetCAs.
+func (c *Certificates) Set(config *tls.Config) (casChanged bool) {
+	previous := c.currentConfig.Swap(config)
+	return previous != nil && !previous.RootCAs.Equal(config.RootCAs)
+}
 
 // RejectedConnection describes an accepted connection whose certificate was not trusted.
 type RejectedConnection struct {
@@ -77,7 +81,11 @@ func (c *Certificates) TLSConfig(rejected func(RejectedConnection)) *tls.Config 
 }
 
 func (c *Certificates) verifyPeerCertificate(s tls.ConnectionState) error {
-	if err := auth.VerifyNodeCertChain(s.PeerCertificates, c.currentConfig.Load().RootCAs, time.Now()); err != nil {
+	return verifyChain(&s, c.currentConfig.Load().RootCAs, time.Now())
+}
+
+func verifyChain(s *tls.ConnectionState, roots *x509.CertPool, at time.Time) error {
+	if err := auth.VerifyNodeCertChain(s.PeerCertificates, roots, at); err != nil {
 		return fmt.Errorf("%w: %w%.0w", errUntrusted, err, tlsAlertBadCertificate)
 	}
 	return nil
@@ -99,6 +107,11 @@ func (m *Mesh) Rejected(r RejectedConnection) {
 func (p *Peer) verifyTLSIdentity(state *tls.ConnectionState) (reason string) {
 	if state != nil {
 		if err := auth.VerifyNodeName(state.PeerCertificates[0], p.name); err != nil {
+			return err.Error()
+		}
+	}
+	if roots := p.mesh.changedCAs; state != nil && roots != nil {
+		if err := verifyChain(state, roots, time.Now()); err != nil {
 			return err.Error()
 		}
 	}
