@@ -20,7 +20,8 @@ const historyEventOverhead = 400
 func (e *HistoryEvent) size() int { return historyEventOverhead + len(e.Topic) + len(e.Body) }
 
 // History holds the most recent events of one subscription in order of arrival. It evicts the
-// oldest events when it exceeds EventsMax or BytesMax.
+// oldest events when it exceeds EventsMax or BytesMax. An event that alone exceeds BytesMax is
+// discarded, and displaces no other event.
 type History struct {
 	// The maximum number of events, and their maximum approximate size in bytes.
 	EventsMax, BytesMax int
@@ -28,16 +29,22 @@ type History struct {
 	events         []*HistoryEvent
 	publicationIDs map[uint64]struct{}
 	totalBytes     int
+	checkedBytes   int // the value of BytesMax that every single event is known to fit in
+}
+
+// MaxBodyBytes returns the length of the longest Body that the history accepts for an event of this topic.
+func (h *History) MaxBodyBytes(topic string) int {
+	return h.BytesMax - historyEventOverhead - len(topic)
 }
 
 // Events returns the events, oldest first. The slice is valid until the history changes. The events
 // themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
-// Add appends e unless the history already contains its publication ID. The history takes ownership
-// of e.
+// Add appends e unless it is too large, or the history already contains its publication ID. The
+// history takes ownership of e.
 func (h *History) Add(e *HistoryEvent) {
-	if _, known := h.publicationIDs[e.ID]; known {
+	if _, known := h.publicationIDs[e.ID]; known || e.size() > h.BytesMax {
 		return
 	}
 	if h.publicationIDs == nil {
@@ -58,10 +65,28 @@ func (h *History) Merge(others []*HistoryEvent) {
 		h.publicationIDs[e.ID] = struct{}{}
 		h.totalBytes += e.size()
 	}
+	h.discardOversized()
 	h.evictOverLimit()
 }
 
+// discardOversized removes the events that alone exceed BytesMax. They come from a replica with a higher limit, or were
+// added before the limit was lowered.
+func (h *History) discardOversized() {
+	h.checkedBytes = h.BytesMax
+	h.events = slices.DeleteFunc(h.events, func(e *HistoryEvent) bool {
+		if e.size() <= h.BytesMax {
+			return false
+		}
+		h.totalBytes -= e.size()
+		delete(h.publicationIDs, e.ID)
+		return true
+	})
+}
+
 func (h *History) evictOverLimit() {
+	if h.checkedBytes != h.BytesMax {
+		h.discardOversized()
+	}
 	n := 0
 	for ; n < len(h.events) && (len(h.events)-n > h.EventsMax || h.totalBytes > h.BytesMax); n++ {
 		e := h.events[n]

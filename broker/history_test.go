@@ -28,8 +28,9 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 				h.Add(e)
 				continue
 			}
-			h.Add(e)
-			all = append(all, e)
+			if h.Add(e); e.size() <= h.BytesMax {
+				all = append(all, e)
+			}
 		}
 		want, bytes := []*HistoryEvent{}, 0
 		for i := len(all) - 1; i >= 0 && len(want) < h.EventsMax; i-- {
@@ -168,6 +169,28 @@ func TestMergeKeepsTheNewestEvents(t *testing.T) {
 			if !slices.EqualFunc(h.Events(), c[2], func(e *HistoryEvent, id uint64) bool { return e.ID == id }) {
 				t.Errorf("%v and %v became %s", c[i], c[1-i], namesOf(h.Events()))
 			}
+		}
+	}
+}
+
+func TestOversizedEventDisplacesNothing(t *testing.T) {
+	small := func(id uint64) *HistoryEvent { return &HistoryEvent{ID: id, At: int64(id)} }
+	large := &HistoryEvent{ID: 2, At: 2, Body: strings.Repeat("x", 5000)}
+	for name, addLarge := range map[string]func(h *History){
+		"added":  func(h *History) { h.Add(large) },
+		"merged": func(h *History) { h.Merge([]*HistoryEvent{large}) },
+		"added under a higher limit": func(h *History) {
+			h.BytesMax = 8000
+			h.Add(large)
+			h.BytesMax = 4000
+		},
+	} {
+		h := History{EventsMax: 10, BytesMax: 4000}
+		h.Add(small(1))
+		addLarge(&h)
+		h.Add(small(3))
+		if got := namesOf(h.Events()); got != "1 3" {
+			t.Errorf("%s: the history has the events %q", name, got)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 // announcedRoles are the roles and features that the client announces in HELLO.
 var announcedRoles = wamp.Roles{
 	Publisher: true, Subscriber: true, Caller: true, Callee: true,
+	PublisherFeatures:  wamp.FeaturePublishedDetails,
 	SubscriberFeatures: wamp.FeatureSubscriptionRevocation,
 	CallerFeatures:     wamp.FeatureCallCanceling | wamp.FeatureProgressiveCallResults | wamp.FeatureCallTimeout,
 	CalleeFeatures: wamp.FeatureCallCanceling | wamp.FeatureProgressiveCallResults | wamp.FeatureSharedRegistration |

@@ -18,7 +18,7 @@ func (w *durableWorld) watch(d time.Duration, alarm string) (began []string) {
 	for range d / time.Second {
 		w.Advance(time.Second)
 		for _, name := range w.names() {
-			raised, _ := w.alarms[name].Update(w.node(name).Sample().Facts())
+			raised, _ := w.alarms[name].Update(w.node(name).SampleWithWorkers().Facts())
 			for _, a := range raised {
 				if a.Name == alarm {
 					began = append(began, name+": "+a.About)
@@ -67,6 +67,9 @@ func TestLimitsOfHistoriesRaiseTheirAlarms(t *testing.T) {
 			for i := range 8 {
 				w.publish("a", "realm1", "", fmt.Sprint("room.", i), strings.Repeat("x", 20<<10))
 			}
+		},
+		"event in a history": func(w *durableWorld) {
+			w.publish("a", "realm1", "", "room.large", strings.Repeat("x", 300<<10))
 		},
 		"history reads": func(w *durableWorld) {
 			for i := range 100_000 {

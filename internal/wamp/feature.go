@@ -56,6 +56,7 @@ var clientFeatureKeys = [...]struct {
 	{FeatureSubscriptionRevocation, "subscription_revocation"},
 	{FeatureCallReroute, "call_reroute"},
 	{FeaturePayloadPassthru, "payload_passthru_mode"},
+	{FeaturePublishedDetails, OptionPublishedDetails},
 }
 
 // ParseFeature returns the bit of a key in HELLO.Details.roles.<role>.features, or false for a feature that the router

@@ -99,6 +99,7 @@ const (
 	FeatureSubscriptionRevocation
 	FeatureCallReroute
 	FeaturePayloadPassthru
+	FeaturePublishedDetails
 )
 
 // Roles holds the roles and features that a client announced in HELLO.Details.roles.

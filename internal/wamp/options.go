@@ -87,6 +87,14 @@ const (
 	// Value: `true`, or a dictionary with the member's state.
 	OptionPresence = "x_presence"
 
+	// OptionPublishedDetails announces that the client accepts a fourth element in PUBLISHED. The router then reports
+	// `x_not_recorded` for every acknowledged publication that a history skips, and not only for those with `x_once`.
+	//
+	// Message: HELLO, in `roles.publisher.features`.
+	//
+	// Value: `true`.
+	OptionPublishedDetails = "x_published_details"
+
 	// OptionRetainFor makes a retained event expire after this time, or after the realm's `retain_for` if that is
 	// shorter. It implies `retain`. Testaments cannot have it.
 	//
@@ -140,6 +148,14 @@ const (
 	// Value: Milliseconds, including `jwt.leeway`.
 	DetailExpiresIn = "x_expires_in"
 
+	// DetailNotRecorded reports that the event was delivered, but that a history of its topic has not recorded it. Only
+	// publishers that use `x_once` or have announced `x_published_details` get it. A retry gets it again.
+	//
+	// Message: PUBLISHED, in a dictionary that is added as the fourth element.
+	//
+	// Value: The reason. `"too_large"` means that the event exceeds the history's `bytes`, or 256 KiB. Later releases may add reasons.
+	DetailNotRecorded = "x_not_recorded"
+
 	// DetailReceipt acknowledges an `x_once` publication. Store the latest one and send it as `x_after` after a
 	// reconnect.
 	//
@@ -155,3 +171,6 @@ const (
 	// Value: `true`.
 	DetailResume = "x_resume"
 )
+
+// NotRecordedTooLarge is the value of DetailNotRecorded for an event that is too large for a history.
+const NotRecordedTooLarge = "too_large"

@@ -33,6 +33,15 @@ func (n *Node) Sample() *telemetry.Sample {
 	}
 }
 
+// SampleWithWorkers is like Sample, and includes the workers' counters.
+func (n *Node) SampleWithWorkers() *telemetry.Sample {
+	s := n.Sample()
+	for _, l := range n.Loops {
+		s.Workers = append(s.Workers, telemetry.WorkerSample{Stats: l.Worker().Stats()})
+	}
+	return s
+}
+
 // Member is a node's live view of a peer.
 type Member struct{ *cluster.Member }
 

@@ -113,9 +113,11 @@ func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64)
 	counts.Add(&s.TimesReachedByLimit)
 	var rate, message, kept uint64
 	refusedHistoryReads := s.Cluster.Histories.ReadsRefused
+	oversizedHistoryEvents := s.Cluster.Histories.TooLarge
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		counts.Add(&w.Limited)
+		oversizedHistoryEvents += w.HistoryTooLarge
 		refusedHistoryReads += w.ReadsRefused
 		rate, message, kept = rate+w.Throttled+w.RateClosed, message+w.Oversized, kept+w.Store.Trimmed
 	}
@@ -133,6 +135,7 @@ func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64)
 		alarm.Count{Label: "limits.compressors", Value: s.Transport.Compression.CompressorsRefused},
 		alarm.Count{Label: "limits.kept_bytes", Value: kept},
 		alarm.Count{Label: "limits.history_bytes", Value: s.Cluster.Histories.Evicted},
+		alarm.Count{Label: "event in a history", Value: oversizedHistoryEvents},
 		alarm.Count{Label: "history reads", Value: refusedHistoryReads},
 		alarm.Count{Label: "cleared histories", Value: s.Cluster.Histories.ClearsRefused},
 		alarm.Count{Label: "changes during a table transfer", Value: s.Cluster.Gossip.Overflows},

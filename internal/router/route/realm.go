@@ -80,6 +80,9 @@ const (
 	MaxHistoryBytes      = 8 << 20 // a whole history must fit in one link frame
 )
 
+// Matches reports whether the history covers a topic.
+func (h HistoryConfig) Matches(topic string) bool { return auth.Matches(h.Match, h.Topic, topic) }
+
 // WithDefaults returns h with its effective limits.
 func (h HistoryConfig) WithDefaults() HistoryConfig {
 	if h.Events == 0 {

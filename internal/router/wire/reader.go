@@ -26,6 +26,12 @@ func appendUint(dst []byte, v uint64) []byte {
 	return appendMultiByteUint(dst, v)
 }
 
+// UnusedUintBytes returns by how many bytes the encoding of v is shorter than that of the largest number.
+func UnusedUintBytes(v uint64) int {
+	var buf [msgp.Uint64Size]byte
+	return len(buf) - len(appendUint(buf[:0], v))
+}
+
 func appendMultiByteUint(dst []byte, v uint64) []byte {
 	if v>>32 == 0 {
 		return msgp.AppendUint64(dst, v)

@@ -73,7 +73,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.retainBeforeDelivery(slot, m, f, stream)
 		return
 	}
-	w.assignSequenceNumber(f, to, acknowledge)
+	tooLarge := w.assignSequenceNumber(f, to, acknowledge)
 	w.stats.Published++
 	// Start a publish batch, in which later publications skip authorization. That is not possible with an authorizer or
 	// hooks, which may decide differently about each message.
@@ -86,33 +86,46 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.pauseForFullLinks(slot)
 	}
 	if acknowledge {
-		w.acknowledgePublication(slot, m.Request, f, stream)
+		w.acknowledgePublication(slot, m.Request, f, stream, tooLarge)
 	}
 }
 
 // assignSequenceNumber gives a publication this worker's next sequence number. The encoded frame includes the number only if
 // the topic has a kept subscription or a per-topic history. In the latter case, the publication is also added to that
-// history. The acknowledge parameter is true if the publisher has requested PUBLISHED.
-func (w *Worker) assignSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) {
+// history. The acknowledge parameter is true if the publisher has requested PUBLISHED. The result is true if the
+// publication is too large for the per-topic history.
+func (w *Worker) assignSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) (tooLarge bool) {
 	f.Number = w.eventRecovery.store.NextPublicationNumber()
 	if len(to.keptSubscriptionKeys) > 0 || to.hasHistory {
-		w.attachSequenceNumber(f, to, acknowledge)
+		return w.attachSequenceNumber(f, to, acknowledge)
 	}
+	return false
 }
 
-func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) {
+func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowledge bool) (tooLarge bool) {
 	source := w.eventRecovery.store.Source()
 	f.Node, f.Worker = source.Node, source.Worker
 	if len(to.keptSubscriptionKeys) > 0 {
 		f.Flags |= wire.FlagInReplayBuffer
 	}
-	if to.hasHistory && !history.FiltersBySessionID(&f.Filter) {
-		f.Flags |= wire.FlagRecordedInHistory
-		if acknowledge {
-			w.eventRecovery.ackQueues.historyConfirmationsRequested++
-		}
-		w.notifyTables(route.Op{Kind: route.OpRecordInHistory, Element: string(w.encodeFrame(f)), PublisherAwaitsRecord: acknowledge})
+	if !to.hasHistory || history.FiltersBySessionID(&f.Filter) {
+		return false
 	}
+	f.Flags |= wire.FlagRecordedInHistory
+	at := len(w.arena)
+	w.arena = history.AppendRecordFrame(w.arena, f)
+	frame := w.arena[at:]
+	w.arena = w.arena[:at]
+	if size := history.CheckRecordSize(f, len(frame), to.historyLimits); size.TooLarge() {
+		f.Flags &^= wire.FlagRecordedInHistory
+		w.fanout.oversizedEvents.report(w, &w.stats.HistoryTooLarge, w.now, f, size)
+		return true
+	}
+	if acknowledge {
+		w.eventRecovery.ackQueues.historyConfirmationsRequested++
+	}
+	w.notifyTables(route.Op{Kind: route.OpRecordInHistory, Element: string(frame), PublisherAwaitsRecord: acknowledge})
+	return false
 }
 
 // publishFlags returns the frame flags of a publication with these options.

@@ -17,7 +17,8 @@ type topicMatches struct {
 	keptSubscriptionKeys []uint64
 	cacheGeneration      uint64 // the value of realmCache.generation when these matches were computed
 	trafficCounters      traffic.TopicRef
-	hasHistory           bool // the topic has a history of its own
+	hasHistory           bool              // the topic has a history of its own
+	historyLimits        route.TopicLimits // the limits of that history
 }
 
 func (m *topicMatches) recompute(x *realmCache, topic []byte) {
@@ -33,7 +34,7 @@ func (m *topicMatches) recompute(x *realmCache, topic []byte) {
 	}
 	m.hasHistory = false
 	if x.histories != nil {
-		_, m.hasHistory = x.histories.Limits(wamp.UnsafeString(topic))
+		m.historyLimits, m.hasHistory = x.histories.Limits(wamp.UnsafeString(topic))
 	}
 }
 

@@ -30,6 +30,7 @@ type fanoutState struct {
 	isDuplicatePublication bool // this x_once publication, or a later one of its stream, has already been delivered
 	eventDetails           codec.EventDetails
 	skippedEventLogLimiter logLimiter // limits the log messages about events that cannot be transcoded
+	oversizedEvents        oversizedEventReporter
 }
 
 func (f *fanoutState) reset() {
@@ -142,8 +143,8 @@ func (w *Worker) sendToReceiverGroups(f *wire.Frame, realm *route.Realm, to *top
 		to.trafficCounters = w.countEventTraffic(f, realm, published, deliveries)
 	}
 	if w.histories.Recording() > 0 && !w.fanout.isDuplicatePublication && to.workers&w.selfWorkerSet != 0 {
-		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
-			w.stats.HistoryTooLarge++
+		if size := w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries); size.TooLarge() {
+			w.fanout.oversizedEvents.report(w, &w.stats.HistoryTooLarge, w.now, f, size)
 		}
 	}
 }

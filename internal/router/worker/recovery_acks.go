@@ -6,6 +6,8 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/store/history"
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
@@ -43,6 +45,7 @@ type pendingAck struct {
 	publicationID                uint64
 	sequenceNumber               uint64
 	needsReplica                 bool   // the publication is in a replay buffer, so a replica must confirm it first
+	reportsTooLarge              bool   // PUBLISHED reports that the publication was too large for a history
 	requiredHistoryConfirmations uint64 // the value that ackQueues.historyConfirmationsReceived must reach; 0 if no history is involved
 	stream                       *eventstore.OnceStream
 	streamSeq                    uint64
@@ -110,11 +113,16 @@ func (s *ackQueues) removeEnded() {
 	})
 }
 
-// acknowledgePublication sends the PUBLISHED for the publication in f, or queues it.
-func (w *Worker) acknowledgePublication(slot uint32, request uint64, f *wire.Frame, stream *eventstore.OnceStream) {
+// acknowledgePublication sends the PUBLISHED for the publication in f, or queues it. tooLarge is the result of
+// assignSequenceNumber.
+func (w *Worker) acknowledgePublication(slot uint32, request uint64, f *wire.Frame, stream *eventstore.OnceStream, tooLarge bool) {
 	a := pendingAck{requestOrCallID: request, publicationID: f.ID, sequenceNumber: f.Number, needsReplica: f.Flags&wire.FlagInReplayBuffer != 0, stream: stream, streamSeq: f.Once.N - 1}
 	if f.Flags&wire.FlagRecordedInHistory != 0 {
 		a.requiredHistoryConfirmations = w.eventRecovery.ackQueues.historyConfirmationsRequested
+	}
+	// Other WAMP libraries reject a PUBLISHED that has details.
+	if s := &w.sessions.sessions[slot]; stream != nil || s.wampRoles.PublisherFeatures&wamp.FeaturePublishedDetails != 0 {
+		a.reportsTooLarge = tooLarge || !s.realm.Templated() && history.TooLargeForAny(s.realm.Histories(), f, w.arena[len(w.arena):])
 	}
 	if w.eventRecovery.host.nodeIsLeaving {
 		w.delayAckUntilPeersSync(&a)
@@ -188,8 +196,12 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 		if c := w.outgoingCalls.FindByID(a.requestOrCallID); c != nil {
 			w.sendEmptyResult(c)
 		}
-	case a.stream != nil:
-		w.arena = codec.AppendPublishedWithReceipt(w.arena, s, a.requestOrCallID, a.publicationID, w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber))
+	case a.stream != nil || a.reportsTooLarge:
+		var receipt []byte
+		if a.stream != nil {
+			receipt = w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber)
+		}
+		w.arena = codec.AppendPublishedWithDetails(w.arena, s, a.requestOrCallID, a.publicationID, receipt, a.reportsTooLarge)
 		w.send(slot, at, true)
 	default:
 		w.arena = codec.AppendPublished(w.arena, s, a.requestOrCallID, a.publicationID)

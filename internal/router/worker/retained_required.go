@@ -51,12 +51,12 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 			r.stream.AssignPublicationID(w.now, f, r.streamSeq)
 		}
 		to := w.matchesOf(p.realm, f.URI)
-		w.assignSequenceNumber(f, to, respond)
+		tooLarge := w.assignSequenceNumber(f, to, respond)
 		w.stats.Published++
 		w.deliverPublication(f, p.realm, to, slot, 0)
 		w.forwardPublication(f, to, slot)
 		if respond && w.isSessionOpen(&q) {
-			w.acknowledgePublication(slot, q.requestID, f, r.stream)
+			w.acknowledgePublication(slot, q.requestID, f, r.stream, tooLarge)
 		}
 	} else if respond {
 		uri, reason := retainError(reached)

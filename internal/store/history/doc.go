@@ -10,5 +10,7 @@
 // Histories with per_topic are stored by package pertopic. This package encodes their events too, and joins them to a
 // subscriber's live events (last.go).
 //
+// An event that is too large for a history is skipped, and its publisher can be notified (size.go).
+//
 // Store (store.go) owns the events, in one broker.History for each history. In a durable realm, the cluster loop writes them to disk.
 package history

@@ -38,7 +38,7 @@ func (t *LiveEventBuffer) NextIndex() int { return t.droppedCount + len(t.record
 // Add appends a publication. The time at is in Unix milliseconds. pending is the result of
 // eventstore.Store.FirstUnconfirmedSerial for the publication's source.
 func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.ConfirmationSerial, limits route.TopicLimits) {
-	frame := wire.AppendFrame(nil, f)
+	frame := AppendRecordFrame(nil, f)
 	if !limits.Fits(len(frame)) {
 		return
 	}

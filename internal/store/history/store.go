@@ -102,29 +102,33 @@ func (s *Store) Recording() int { return len(s.logsBySubscription) }
 // Records reports whether a history is recording the events of the subscription with this id.
 func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[subscription] != nil }
 
-// Record adds a publication to the histories of the subscriptions that it matches. at is in Unix milliseconds. Record
-// returns false if a history needed the publication but it is too large.
-func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
+// Record adds a publication to the histories of the subscriptions that it matches. at is in Unix milliseconds. A history
+// for which the publication is too large stays unchanged, and the result then has that history's limit.
+func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) (skipped Oversize) {
 	if FiltersBySessionID(&f.Filter) {
-		return true
+		return skipped
 	}
+	var body []byte
 	var e *broker.HistoryEvent
 	for _, entry := range matches {
 		l := s.logsBySubscription[entry.ID]
 		if l == nil {
 			continue
 		}
+		if body == nil {
+			body = wire.AppendWithoutSequenceFields(nil, f)
+		}
+		if size := checkSize(len(body), l.events.MaxBodyBytes(wamp.UnsafeString(f.URI))); size.TooLarge() {
+			skipped = size
+			continue
+		}
 		if e == nil {
-			body := wire.AppendWithoutSequenceFields(nil, f)
-			if len(body) > route.MaxHistoryEventBytes {
-				return false
-			}
 			e = parseEvent(at, string(body))
 		}
 		l.events.Add(e)
 		s.countDurableChange(l)
 	}
-	return true
+	return skipped
 }
 
 // FiltersBySessionID reports whether a publication includes or excludes sessions by id. Such events are never returned

@@ -158,21 +158,31 @@ func appendPublishOptions(dst []byte, s wamp.Serializer, o *PublishOptions) []by
 
 // ReceiptFromDetails returns the value of the key x_receipt in the encoded Details of a PUBLISHED (Message.Dict), or ""
 // if the key is missing. A client can pass this receipt in the option x_after of a later publication.
-func ReceiptFromDetails(s wamp.Serializer, details []byte) (receipt string) {
+func ReceiptFromDetails(s wamp.Serializer, details []byte) string {
+	return textFromDetails(s, details, wamp.DetailReceipt)
+}
+
+// NotRecordedFromDetails is like ReceiptFromDetails for the key x_not_recorded, whose value is the reason why a history
+// has skipped the event.
+func NotRecordedFromDetails(s wamp.Serializer, details []byte) string {
+	return textFromDetails(s, details, wamp.DetailNotRecorded)
+}
+
+func textFromDetails(s wamp.Serializer, details []byte, key string) (text string) {
 	var c valueReader
 	c.startReading(s, details)
 	if len(details) == 0 || c.skipNull() {
 		return ""
 	}
 	for it := c.beginDict(); c.ok() && c.nextEntry(&it); {
-		isReceipt := string(c.readKey()) == wamp.DetailReceipt
+		isWanted := string(c.readKey()) == key
 		at := c.offset
 		c.validateAndSkipValue(1)
-		if isReceipt && c.ok() {
-			receipt, _ = DecodeText(s, c.input[at:c.offset])
+		if isWanted && c.ok() {
+			text, _ = DecodeText(s, c.input[at:c.offset])
 		}
 	}
-	return receipt
+	return text
 }
 
 // appendListEntryIfSet appends a dict key with a list as its value, or nothing if the list is nil.

@@ -78,11 +78,15 @@ func AppendPublished(dst []byte, s wamp.Serializer, req, pub uint64) []byte {
 	return appendMessageWithTwoIDs(dst, s, wamp.Published, req, pub)
 }
 
-// AppendPublishedWithReceipt appends the PUBLISHED of a publication with x_once: [PUBLISHED, Request|id, Publication|id,
-// {x_receipt: string}].
-func AppendPublishedWithReceipt(dst []byte, s wamp.Serializer, req, pub uint64, receipt []byte) []byte {
+// AppendPublishedWithDetails appends [PUBLISHED, Request|id, Publication|id, Details|dict]. The details have x_receipt
+// unless the receipt is empty, and x_not_recorded if the event was too large for a history.
+func AppendPublishedWithDetails(dst []byte, s wamp.Serializer, req, pub uint64, receipt []byte, tooLarge bool) []byte {
 	dst = appendUint(appendUint(openMessage(dst, s, 4, wamp.Published), s, req), s, pub)
-	return closeList(closeDict(appendTextEntryIfSet(openDict(dst, s, 1), s, wamp.DetailReceipt, receipt), s), s)
+	dst = appendTextEntryIfSet(openDict(dst, s, countTrue(len(receipt) > 0, tooLarge)), s, wamp.DetailReceipt, receipt)
+	if tooLarge {
+		dst = appendTextEntryIfSet(dst, s, wamp.DetailNotRecorded, wamp.NotRecordedTooLarge)
+	}
+	return closeList(closeDict(dst, s), s)
 }
 
 // AppendRegistered appends [REGISTERED, REGISTER.Request|id, Registration|id].

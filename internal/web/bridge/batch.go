@@ -120,7 +120,7 @@ func batchResponse(n int, wait func(i int) reply) response {
 		}
 		r := wait(i)
 		if r.err == nil {
-			text = appendPublishedJSON(text, r.publicationID)
+			text = appendPublishedJSON(text, &r)
 		} else {
 			_, f := errorStatusAndBody(r.err)
 			text = append(text, slices.Concat(f.jsonParts()...)...)

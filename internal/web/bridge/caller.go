@@ -47,6 +47,7 @@ type caller struct {
 // reply is the router's response to a request.
 type reply struct {
 	publicationID uint64
+	notRecorded   string // the reason why a history has skipped the publication, or ""
 	args, kwargs  []byte
 	err           error
 	memoryCharge  *pool.Hold // the memory charged for a large reply, which the receiver must release
@@ -201,6 +202,7 @@ func (c *caller) handleNextMessage() error {
 	switch m.Type {
 	case wamp.Published:
 		r.publicationID = m.ID
+		r.notRecorded = codec.NotRecordedFromDetails(wamp.JSON, m.Dict)
 	case wamp.Result:
 		r.args, r.kwargs = splitPayload(m.Payload.Raw)
 	case wamp.Error:

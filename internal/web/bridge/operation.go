@@ -127,11 +127,14 @@ func (o *operation) execute(ctx context.Context, c *caller, onSent func()) (resp
 	case isCall:
 		out.bodyParts = [][]byte{[]byte(`{"args":`), r.args, []byte(`,"kwargs":`), r.kwargs, []byte("}\n")}
 	default:
-		out.bodyParts = [][]byte{append(appendPublishedJSON(nil, r.publicationID), '\n')}
+		out.bodyParts = [][]byte{append(appendPublishedJSON(nil, &r), '\n')}
 	}
 	return out, r.err
 }
 
-func appendPublishedJSON(dst []byte, publication uint64) []byte {
-	return fmt.Appendf(dst, `{"id":%d}`, publication)
+func appendPublishedJSON(dst []byte, r *reply) []byte {
+	if r.notRecorded != "" {
+		return fmt.Appendf(dst, `{"id":%d,"not_recorded":%q}`, r.publicationID, r.notRecorded)
+	}
+	return fmt.Appendf(dst, `{"id":%d}`, r.publicationID)
 }

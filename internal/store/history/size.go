@@ -1,0 +1,70 @@
+package history
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/wamp"
+)
+
+// Whether an event fits in a history depends only on the event and the configuration. The publisher's worker can
+// therefore report it in PUBLISHED without asking the replicas, and a retry gets the same report on every node.
+
+// Oversize describes an event that is too large for a history. The zero value means that the event fits.
+type Oversize struct {
+	Bytes int // the event's encoded size, including its topic and options
+	Limit int // the largest size that the history accepts
+}
+
+// TooLarge reports whether the event does not fit.
+func (o Oversize) TooLarge() bool { return o.Bytes > o.Limit }
+
+func checkSize(bytes, limit int) Oversize {
+	limit = max(min(limit, route.MaxHistoryEventBytes), 0)
+	if bytes > limit {
+		return Oversize{Bytes: bytes, Limit: limit}
+	}
+	return Oversize{}
+}
+
+// TooLargeForAny reports whether a publication matches one of the histories without per_topic, and is too large for it.
+// It may overwrite the capacity of scratch.
+func TooLargeForAny(histories []route.HistoryConfig, f *wire.Frame, scratch []byte) bool {
+	if len(histories) == 0 || FiltersBySessionID(&f.Filter) {
+		return false
+	}
+	payload := f.Payload.Raw
+	f.Payload.Raw = nil
+	bytes := len(wire.AppendWithoutSequenceFields(scratch[:0], f)) + len(payload)
+	f.Payload.Raw = payload
+
+	topic := wamp.UnsafeString(f.URI)
+	for i := range histories {
+		c := &histories[i]
+		h := broker.History{BytesMax: c.WithDefaults().Bytes}
+		if checkSize(bytes, h.MaxBodyBytes(topic)).TooLarge() && c.Matches(topic) {
+			return true
+		}
+	}
+	return false
+}
+
+// AppendRecordFrame encodes a publication for a history with per_topic. It omits the dependencies of an x_once stream,
+// which only order live events, and which differ between the attempts of one publication.
+func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
+	once := f.Once
+	f.Once.After, f.Once.Older = nil, 0
+	dst = wire.AppendFrame(dst, f)
+	f.Once = once
+	return dst
+}
+
+// CheckRecordSize checks the size of a publication against a history with per_topic. frameBytes is the length of the
+// output of AppendRecordFrame. Each attempt of an x_once publication has another source and sequence number, so these
+// count with their largest size.
+func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Oversize {
+	if f.Flags&wire.FlagOnceStream != 0 {
+		frameBytes += wire.UnusedUintBytes(f.Node) + wire.UnusedUintBytes(f.Number)
+	}
+	return checkSize(frameBytes, limits.Bytes)
+}
