@@ -222,6 +222,3 @@ func configFile(t *testing.T, text string) (name string) {
 	}
 	return name
 }
-
-// Failed receives the reason if the node has to stop by itself.
-func (n *Node) Failed() <-chan error { return n.fatalError }

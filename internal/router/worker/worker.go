@@ -98,6 +98,10 @@ type Stats struct {
 	Pauses          uint64                    // times that reading from a session was paused
 	// StuckNodes counts how often a node's full link made no progress, so that publishers stopped waiting for it.
 	StuckNodes uint64
+	// RetainedCut counts the retained events that new subscribers did not get because there were too many.
+	//
+	// Deprecated: It stays 0, because a subscriber gets all matching retained events.
+	RetainedCut uint64
 
 	CallErrors [numErrorSources]uint64 // calls of this worker's sessions that ended in an error
 
