@@ -83,6 +83,25 @@ func (b *topicBacklog) clear() {
 	b.queue, b.unsentSince = nil, nil
 }
 
+// lowerToUnconfirmed lowers the timestamp of each topic in since to the one from which its events are unconfirmed.
+func (b *topicBacklog) lowerToUnconfirmed(since map[*Topic]int64) {
+	if b.isEmpty() {
+		return
+	}
+	for t, known := range since {
+		if from, queued := b.unsentSince[t]; queued && from < known {
+			since[t] = from
+		}
+	}
+	for _, p := range b.inFlight {
+		for _, s := range p.topicRanges {
+			if known, ok := since[s.topic]; ok && s.fromTimestamp < known {
+				since[s.topic] = s.fromTimestamp
+			}
+		}
+	}
+}
+
 // unconfirmedTopics yields the queued topics and those in flight, each with the timestamp from which its events are unconfirmed.
 func (b *topicBacklog) unconfirmedTopics(yield func(*Topic, int64) bool) {
 	for _, t := range b.queue {

@@ -85,6 +85,7 @@ func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histo
 	h := &Histories{host: host, store: Store{BudgetBytes: budget}, roll: roll.New(config, host)}
 	h.localReplica = newReplica(Peer{Name: config.Name})
 	h.replicaChoiceVersion = 1
+	h.store.onlyForwards = h.onlyForwards
 	h.topicDropTimes.latestAt = host.Now() - 1
 	h.readQueue.pool = reserve.NewSlotPool(maxQueuedReads)
 	h.SetPolicy(policy)
@@ -153,6 +154,9 @@ func (h *Histories) hybridClockMicros() int64 {
 	return h.clock.timeAt(h.host.Now())
 }
 
+// clockLead returns how many microseconds the clock that orders events is ahead of the wall clock.
+func (h *Histories) clockLead() int64 { return h.hybridClockMicros() - h.host.WallMillis()*1e3 }
+
 // Record adds a publication of one of this node's workers to the history of its topic. If awaited is true,
 // Host.AcknowledgePublications is called once the event is replicated.
 func (h *Histories) Record(frame string, worker uint8, awaited bool) {
@@ -212,6 +216,7 @@ func (h *Histories) Tick() {
 	now := h.host.Now()
 	h.tickRoll()
 	h.scanTopics(now)
+	h.dropConfirmedEvents()
 	h.sendOverdueChangesToFallback(now)
 	for _, k := range h.peerReplicas {
 		h.pushBacklog(k, &k.newEventBacklog)
@@ -274,7 +279,7 @@ func (h *Histories) reconcileTopic(t *Topic) {
 // peer's clock may still change the median wall clock.
 func (h *Histories) trimToLimits(wallMillis int64, t *Topic) {
 	if h.host.Now() < h.expiryPausedUntil {
-		h.store.editLog(wallMillis, t, logEditor.trimToLimits)
+		h.store.editLog(wallMillis, t, func(e logEditor) { h.store.trim(t, e) })
 	} else {
 		h.store.TrimToLimits(wallMillis, t)
 	}

@@ -15,6 +15,8 @@ const (
 	// stream. It does so for droppedStreamRetention, and for at most maxDroppedStreams streams.
 	droppedStreamRetention = 10 * time.Minute
 	maxDroppedStreams      = 256
+	// dropTimeToleranceMillis allows for the time that a retry needs to reach a replica, and for differences between clocks.
+	dropTimeToleranceMillis = 1000
 	// clearedTopicRetention is how long a history without max_age remembers that it was cleared.
 	clearedTopicRetention = 180 * 24 * time.Hour
 	// These approximate the memory of a dropSummary and of a lastDroppedPublication, in bytes.
@@ -37,6 +39,9 @@ func (p logPosition) compare(q logPosition) int {
 	return cmp.Compare(p.id, q.id)
 }
 
+// isFromRelease04 reports whether a node of release 0.4 has set p, a Bounds.lastTrimmed. Later releases omit the id.
+func (p logPosition) isFromRelease04() bool { return p.id != 0 }
+
 func (p logPosition) hash() uint64 {
 	return broker.Prefers(broker.Prefers(uint64(p.timestamp), 1), p.id)
 }
@@ -50,13 +55,14 @@ type dropSummary struct {
 // Bounds record which events of a topic were dropped because of its limits, evicted or cleared. They are the part of
 // dropSummary that is stored on disk.
 type Bounds struct {
-	// lastTrimmed is the position of the latest event that was dropped to stay within the topic's limits. eventLimit
-	// and byteLimit record those limits. Every copy drops the events up to lastTrimmed. Otherwise small old events from
-	// an outdated disk could fit into the log again, and the history would have a gap after them.
+	// lastTrimmed has the timestamp of the latest event that was dropped to stay within the topic's limits. eventLimit
+	// and byteLimit record those limits. It deletes nothing on other copies, because retries may have caused it. A read
+	// uses it to check that it lacks no event (window.go).
 	lastTrimmed           logPosition
 	eventLimit, byteLimit int
-	// evictedUpToTimestamp is the timestamp of the latest event that some node has dropped because of its memory budget. Other
-	// copies do not drop that event, but a read that reaches back to this time is reported as possibly incomplete.
+	// evictedUpToTimestamp is the timestamp of the latest event that some node has dropped although it may fit
+	// the limits, usually because of the memory budget. Other copies do not drop that event, but a read that reaches back
+	// to this time is reported as possibly incomplete.
 	evictedUpToTimestamp int64
 	// clearedAt is the timestamp of the latest Clear. Every copy deletes the events with an earlier timestamp. A log
 	// without events is preserved only if this is set.
@@ -70,8 +76,11 @@ func (b *Bounds) trimAppliesUnder(limits route.TopicLimits) bool {
 	return b.lastTrimmed == logPosition{} || b.eventLimit >= limits.Events && b.byteLimit >= limits.Bytes
 }
 
-func (b *Bounds) deletesRecord(r wire.HistoryRecord) bool {
-	return r.Stamp < b.clearedAt || positionOf(r).compare(b.lastTrimmed) <= 0
+func (b *Bounds) wasCleared(r wire.HistoryRecord) bool { return r.Stamp < b.clearedAt }
+
+// hasExpired reports whether an ordering timestamp is older than maxAge, which is 0 for no limit.
+func hasExpired(timestamp int64, maxAge time.Duration, wallMillis int64) bool {
+	return maxAge != 0 && timestamp/1e3 < wallMillis-maxAge.Milliseconds()
 }
 
 // resetBoundsBeforeClear resets lastTrimmed and evictedUpToTimestamp if they precede clearedAt, because Clear has deleted those
@@ -111,25 +120,47 @@ func (s lastDroppedPublication) coversRecord(r wire.HistoryRecord) bool {
 	return r.Key.Stream == s.Stream && r.Key.N <= s.N && r.Stamp > s.timestamp
 }
 
-func (m *dropSummary) isLateRetry(r wire.HistoryRecord) bool {
-	return r.Key.Stream != 0 && slices.ContainsFunc(m.droppedStreams, func(s lastDroppedPublication) bool { return s.coversRecord(r) })
+// provesRetry reports whether r, which s covers, is certainly a retry. An earlier publication that was recorded before the
+// drop can also be an original, if a slow clock has stamped the dropped one.
+func (s lastDroppedPublication) provesRetry(r wire.HistoryRecord) bool {
+	droppedAt := s.expiresAt - droppedStreamRetention.Milliseconds()
+	return r.Key.N == s.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis
 }
 
-func (m *dropSummary) addDroppedStream(s lastDroppedPublication) {
+// droppedStreamCovering returns the entry of m that covers r, or nil. m may be nil.
+func (m *dropSummary) droppedStreamCovering(r wire.HistoryRecord) *lastDroppedPublication {
+	if m == nil || r.Key.Stream == 0 {
+		return nil
+	}
+	for i := range m.droppedStreams {
+		if s := &m.droppedStreams[i]; s.Stream == r.Key.Stream && s.coversRecord(r) {
+			return s
+		}
+	}
+	return nil
+}
+
+// addDroppedStream adds or replaces the entry of a stream. It returns false if m already has a later one, or is full of
+// newer entries.
+func (m *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
 	i := slices.IndexFunc(m.droppedStreams, func(x lastDroppedPublication) bool { return x.Stream == s.Stream })
 	switch {
 	case i >= 0:
-		if x := m.droppedStreams[i]; s.N > x.N || s.N == x.N && s.timestamp < x.timestamp {
-			m.droppedStreams[i] = s
+		if x := m.droppedStreams[i]; s.N < x.N || s.N == x.N && s.timestamp >= x.timestamp {
+			return false
 		}
 	case len(m.droppedStreams) < maxDroppedStreams:
 		m.droppedStreams = append(m.droppedStreams, s)
+		return true
 	default:
 		oldest := slices.MinFunc(m.droppedStreams, func(a, b lastDroppedPublication) int { return cmp.Compare(a.timestamp, b.timestamp) })
-		if oldest.timestamp < s.timestamp {
-			m.droppedStreams[slices.Index(m.droppedStreams, oldest)] = s
+		if oldest.timestamp >= s.timestamp {
+			return false
 		}
+		i = slices.Index(m.droppedStreams, oldest)
 	}
+	m.droppedStreams[i] = s
+	return true
 }
 
 // droppedStreamsDigest returns a hash of the dropped x_once streams in m, which may be nil. It is 0 if there are none.

@@ -42,6 +42,10 @@ func TestCopiesWithMarksMergeInAnyOrder(t *testing.T) {
 		for _, i := range random.Perm(len(copies)) {
 			e.merge(copies[i].dropSummary, copies[i].records)
 		}
+		if e.mayLackTrimmedEvents(e.bounds().lastTrimmed) {
+			t.Fatal("a read would get a notice")
+		}
+		e.reduceToWindow()
 		expectNumbers(t, e, 4, 5)
 		if cut := e.bounds().truncation(); cut != (wire.HistoryTruncation{Truncated: true}) {
 			t.Fatalf("the cut is %+v", cut)
@@ -77,7 +81,7 @@ func TestSpentStreamsAreBounded(t *testing.T) {
 		r.Key.Stream = uint64(i + 1)
 		e.merge(nil, []wire.HistoryRecord{r})
 	}
-	if len(e.dropSummary.droppedStreams) != maxDroppedStreams || !e.dropSummary.isLateRetry(wire.HistoryRecord{Stamp: 1000, Key: wire.PublicationKey{Stream: 2*maxDroppedStreams - 1, N: 1}}) {
+	if len(e.dropSummary.droppedStreams) != maxDroppedStreams || e.dropSummary.droppedStreamCovering(wire.HistoryRecord{Stamp: 1000, Key: wire.PublicationKey{Stream: 2*maxDroppedStreams - 1, N: 1}}) == nil {
 		t.Errorf("the log remembers %d streams, or not the latest", len(e.dropSummary.droppedStreams))
 	}
 	e.wallMillis += droppedStreamRetention.Milliseconds() + 1

@@ -46,6 +46,8 @@ type historyRead struct {
 	callbacks    []func(Result)
 	result       Result
 	mergedEvents eventLog
+	// doubtedTrim is the Bounds.lastTrimmed that the events of an earlier attempt did not explain, if there was one.
+	doubtedTrim logPosition
 
 	attemptCount int
 	deadline     int64 // the time after which the read is no longer restarted
@@ -138,11 +140,12 @@ func (h *Histories) applyFetchStatus(r *historyRead, s fetchResponseStatus, isRe
 // logEditorOf returns the editor of a read's log.
 func (h *Histories) logEditorOf(r *historyRead) logEditor {
 	limits, _ := h.policy.TopicHistories(r.key.Realm).Limits(r.key.Topic)
-	return logEditor{eventLog: &r.mergedEvents, limits: limits, wallMillis: h.host.WallMillis()}
+	return logEditor{eventLog: &r.mergedEvents, limits: limits, isPartial: true, wallMillis: h.host.WallMillis(), clockLead: h.clockLead()}
 }
 
 func (h *Histories) finishRead(r *historyRead) {
 	h.readQueue.inFlightCount--
+	wasFetchedInBatches := r.needsMultipleBatches
 	h.readQueue.endFetches(r)
 	now, census := h.host.Now(), h.roll.NodeSummary()
 	canBeComplete := census.HasAllEvents(h.policy.Durable(r.key.Realm)) && (h.roll.KnowsOtherNodes() || !h.host.NoSeedHasResponded())
@@ -152,10 +155,10 @@ func (h *Histories) finishRead(r *historyRead) {
 		h.readQueue.scheduleRestart(r, now+readRestartDelay)
 		return
 	}
-	h.logEditorOf(r).removeExpired()
-	sortOnceStreamEvents(r.mergedEvents.records)
-	r.result.Records = r.mergedEvents.records
-	r.result.Truncation = r.mergedEvents.bounds().truncation()
+	if !r.selectEvents(h.logEditorOf(r), wasFetchedInBatches) {
+		h.readQueue.scheduleRestart(r, now+readRestartDelay)
+		return
+	}
 	r.result.Complete = canBeComplete && consistent && !r.hasFailed
 	if !r.result.Complete {
 		r.result.AbsentNodes = census.AbsentNodes
@@ -163,4 +166,27 @@ func (h *Histories) finishRead(r *historyRead) {
 	for _, done := range r.callbacks {
 		done(r.result)
 	}
+}
+
+// selectEvents sets the events of the result from the read's log, which e edits. It returns false if the read has to
+// query the nodes once more. A node may have trimmed its log because of events that were published during the read, and
+// that only a second attempt collects.
+func (r *historyRead) selectEvents(e logEditor, wasFetchedInBatches bool) bool {
+	trimmed := e.bounds().lastTrimmed
+	isUnexplained := e.mayLackTrimmedEvents(trimmed)
+	if isUnexplained && r.doubtedTrim == (logPosition{}) {
+		r.doubtedTrim = trimmed
+		return false
+	}
+	lacksEvents := isUnexplained && e.mayLackTrimmedEvents(r.doubtedTrim)
+	if isUnexplained && !lacksEvents && wasFetchedInBatches { // events that were trimmed between two batches leave a gap
+		e.removeIf(func(x wire.HistoryRecord) bool { return x.Stamp < trimmed.timestamp })
+	}
+	e.reduceToWindow()
+	r.result.Records = e.records
+	r.result.Truncation = e.bounds().truncation()
+	if lacksEvents {
+		r.result.Truncation.EvictedUpToStamp = max(r.result.Truncation.EvictedUpToStamp, trimmed.timestamp)
+	}
+	return true
 }

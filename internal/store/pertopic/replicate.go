@@ -52,8 +52,9 @@ type replicationState struct {
 	isLeaving            bool
 	confirmedPushCount   uint64 // the number of requests with topics that peers have confirmed
 	topicDropTimes       topicDropTimes
-	expiryPausedUntil    int64  // scans delete no expired events before this time
-	pushBody             []byte // the buffer that is reused for the body of the next request
+	overfullTopics       []*Topic // the forwarded topics that dropConfirmedEvents has yet to check
+	expiryPausedUntil    int64    // scans delete no expired events before this time
+	pushBody             []byte   // the buffer that is reused for the body of the next request
 
 	// After the loss of a peer, every topic is offered to both of its replicas, because the lost peer may have sent an
 	// event to only one of them.
@@ -177,22 +178,6 @@ func (h *Histories) updateReplicas(t *Topic, handOver bool) {
 		if handOver && h.isPeer(k) && (noLongerReplica && !k.Legacy || !slices.Contains(before[:], k)) {
 			k.queueOffer(t)
 		}
-	}
-}
-
-func (h *Histories) isReplicaOf(t *Topic) bool { return slices.Contains(t.replicas[:], h.localReplica) }
-
-// dropIfHandedOver deletes a topic of which this node is not a replica, once the replicas have confirmed it. A node
-// that is shutting down deletes nothing. The new replicas may be shutting down as well, and two such nodes could each
-// delete the topic in the belief that the other stores it.
-func (h *Histories) dropIfHandedOver(t *Topic) {
-	if t.IsRemoved() {
-		return
-	}
-	h.updateReplicas(t, true)
-	if t.pendingSendCount == 0 && !h.isReplicaOf(t) && !h.isLeaving {
-		h.store.remove(t, true)
-		h.topicDropTimes.record(h.host.Now(), h.replicaChoiceVersion)
 	}
 }
 

@@ -40,7 +40,8 @@ type Store struct {
 	topicList         []*Topic
 	clearedTopicPool  reserve.Pool // the memory of the cleared topics without events, by realm
 
-	changeListener ChangeListener // may be nil
+	changeListener ChangeListener    // may be nil
+	onlyForwards   func(*Topic) bool // reports whether this node is not a replica of a topic; may be nil
 }
 
 type realm struct {
@@ -109,7 +110,10 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 		s.chargeClearedTopic(t, 0)
 		s.addToEvictionGroup(t, entry)
 	}
-	s.editLog(wallMillis, t, func(e logEditor) { e.merge(m, records) })
+	s.editLog(wallMillis, t, func(e logEditor) {
+		e.unite(m, records)
+		s.trim(t, e)
+	})
 	for s.bytes > s.BudgetBytes && len(s.realmsBySize) > 0 {
 		largest := s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0]
 		if s.onEviction != nil {
@@ -124,10 +128,16 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 	return t
 }
 
+// trim applies the size limits to the log of t, which e edits.
+func (s *Store) trim(t *Topic, e logEditor) {
+	e.isPartial = t.exceeds(t.limits) && s.onlyForwards != nil && s.onlyForwards(t)
+	e.trimToLimits()
+}
+
 // editLog changes the log of t.
 func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 	before := t.bounds()
-	change(logEditor{&t.eventLog, t.limits, wallMillis, t.Key(), s.changeListener})
+	change(logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, key: t.Key(), changeListener: s.changeListener})
 	if len(t.records) == 0 && !s.preservesEmptyTopic(t) {
 		t.dropSummary = nil
 	}
@@ -153,7 +163,7 @@ func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
 // TrimToLimits drops the events of t that exceed its limits or have expired.
 func (s *Store) TrimToLimits(wallMillis int64, t *Topic) {
 	s.editLog(wallMillis, t, func(e logEditor) {
-		e.trimToLimits()
+		s.trim(t, e)
 		e.removeExpired()
 	})
 }

@@ -1,0 +1,243 @@
+package pertopic
+
+import (
+	"cmp"
+	"slices"
+
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+)
+
+// logEditor changes a log.
+type logEditor struct {
+	*eventLog
+	limits route.TopicLimits
+	// isPartial is set in a read that is still collecting events, and on a node that only forwards the topic. Neither
+	// can tell a retry from a new event yet, so only the largest possible limits apply.
+	isPartial      bool
+	wallMillis     int64
+	clockLead      int64 // how many microseconds the ordering clock is ahead of wallMillis
+	key            Key
+	changeListener ChangeListener // may be nil
+}
+
+// merge adds the records and the dropSummary (which may be nil) of another copy of the log. It then applies the limits.
+func (e logEditor) merge(other *dropSummary, records []wire.HistoryRecord) {
+	e.unite(other, records)
+	e.trimToLimits()
+}
+
+// unite is merge without the limits.
+func (e logEditor) unite(other *dropSummary, records []wire.HistoryRecord) {
+	if other != nil {
+		e.mergeDropSummary(other)
+	}
+	for _, r := range records {
+		e.add(r)
+	}
+	// Cleared events are added first, so that they replace their retries.
+	if m := e.dropSummary; m != nil && m.clearedAt != 0 {
+		if len(e.records) > 0 && m.wasCleared(e.records[0]) {
+			e.dropIf(m.wasCleared)
+		}
+		m.resetBoundsBeforeClear()
+	}
+}
+
+func (e logEditor) mergeDropSummary(other *dropSummary) {
+	m := e.ensureDropSummary()
+	m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, other.evictedUpToTimestamp)
+	m.clearedAt = max(m.clearedAt, other.clearedAt)
+	if !other.trimAppliesUnder(e.limits) {
+		m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, other.lastTrimmed.timestamp)
+		return
+	}
+	if other.lastTrimmed.compare(m.lastTrimmed) > 0 {
+		m.lastTrimmed, m.eventLimit, m.byteLimit = other.lastTrimmed, other.eventLimit, other.byteLimit
+	}
+	for _, s := range other.droppedStreams {
+		if s.expiresAt >= e.wallMillis && m.addDroppedStream(s) {
+			e.dropLateRetries(s)
+		}
+	}
+}
+
+// add inserts a record, unless it is a retry of a dropped publication. If the log has a retry or the original of the
+// same publication, only the earlier of the two is stored.
+func (e logEditor) add(r wire.HistoryRecord) {
+	i, found := e.findRecord(r)
+	if found {
+		return
+	}
+	if s := e.dropSummary.droppedStreamCovering(r); s != nil {
+		e.reportIfMaybeOriginal(r, *s)
+		if e.changeListener != nil { // the record may have been loaded from this node's disk
+			e.changeListener.EventDropped(e.key, r, false)
+		}
+		return
+	}
+	switch same := e.indexOf(r.Key); {
+	case same >= i:
+		e.removeAt(same)
+	case same >= 0:
+		return
+	}
+	e.records = slices.Insert(e.records, i, r)
+	e.payloadBytes += len(r.Frame)
+	e.checksum += positionOf(r).hash()
+	if e.changeListener != nil {
+		e.changeListener.EventAdded(e.key, r)
+	}
+}
+
+// dropLateRetries drops the stored retries of the publications that s covers. There rarely are any, so it rewrites the
+// log only after a search has found one.
+func (e logEditor) dropLateRetries(s lastDroppedPublication) {
+	for i := range e.records {
+		if r := &e.records[i]; r.Key.Stream == s.Stream && s.coversRecord(*r) {
+			for _, retry := range e.removeIf(s.coversRecord) {
+				e.reportIfMaybeOriginal(retry, s)
+			}
+			return
+		}
+	}
+}
+
+// reportIfMaybeOriginal counts r, which s covers, as evicted unless it is certainly a retry.
+func (e logEditor) reportIfMaybeOriginal(r wire.HistoryRecord, s lastDroppedPublication) {
+	if !s.provesRetry(r) && !IsExpired(r, e.limits, e.wallMillis) {
+		e.markEvicted(r.Stamp)
+	}
+}
+
+// trimToLimits drops the oldest events while the log exceeds its limits. The event that crosses the byte limit stays, hidden
+// from readers, so that older and smaller events from an outdated disk cannot fit again.
+func (e logEditor) trimToLimits() {
+	if m := e.dropSummary; m != nil && !m.trimAppliesUnder(e.limits) {
+		*m = dropSummary{Bounds: Bounds{evictedUpToTimestamp: max(m.evictedUpToTimestamp, m.lastTrimmed.timestamp), clearedAt: m.clearedAt}}
+	}
+	limits := e.limits
+	if e.isPartial {
+		limits = route.TopicLimits{Events: route.MaxTopicHistoryEvents, Bytes: route.MaxHistoryBytes}
+	}
+	for e.exceeds(limits) {
+		i := e.firstInReadOrder()
+		if len(e.records) <= limits.Events && e.payloadBytes-len(e.records[i].Frame) <= limits.Bytes {
+			return
+		}
+		e.trimAt(i)
+	}
+}
+
+// trimAt drops the event at the index that firstInReadOrder has returned, and advances Bounds.lastTrimmed.
+func (e logEditor) trimAt(i int) {
+	m, r := e.ensureDropSummary(), e.records[i]
+	if p := (logPosition{timestamp: e.records[0].Stamp}); p.compare(m.lastTrimmed) > 0 {
+		m.lastTrimmed, m.eventLimit, m.byteLimit = p, e.limits.Events, e.limits.Bytes
+	}
+	if i > 0 { // r is either a late retry, or the predecessor of an event that a slow clock has stamped
+		e.markEvicted(r.Stamp)
+	}
+	e.removeAt(i)
+	if r.Key.Stream != 0 {
+		m.addDroppedStream(lastDroppedPublicationOf(r, e.wallMillis))
+	}
+}
+
+// evictOldest drops the oldest event of this copy only.
+func (e logEditor) evictOldest() {
+	r := e.records[0]
+	e.markEvicted(r.Stamp)
+	e.removeAt(0)
+	e.markStreamDropped(r)
+}
+
+func (e logEditor) markEvicted(timestamp int64) {
+	m := e.ensureDropSummary()
+	m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, timestamp)
+}
+
+// removeExpired drops the expired events and the expired entries of the dropSummary. It affects only this copy, so that a node
+// with a wrong clock cannot erase the other copies.
+func (e logEditor) removeExpired() {
+	if m := e.dropSummary; m != nil {
+		m.droppedStreams = slices.DeleteFunc(m.droppedStreams, func(s lastDroppedPublication) bool { return s.expiresAt < e.wallMillis })
+		if len(m.droppedStreams) == 0 {
+			m.droppedStreams = nil
+		}
+		if hasExpired(m.clearedAt, cmp.Or(e.limits.MaxAge, clearedTopicRetention), e.wallMillis) {
+			m.clearedAt = 0
+		}
+		// The expiry of a later event says nothing about the evicted ones, because its clock may have been wrong.
+		if hasExpired(m.evictedUpToTimestamp, e.limits.MaxAge, e.wallMillis) {
+			m.evictedUpToTimestamp = 0
+		}
+	}
+	if e.limits.MaxAge != 0 {
+		e.dropIf(func(r wire.HistoryRecord) bool { return IsExpired(r, e.limits, e.wallMillis) })
+	}
+}
+
+// dropIf drops the matching events, and remembers them so that their retries are discarded.
+func (e logEditor) dropIf(drop func(wire.HistoryRecord) bool) {
+	for _, r := range e.removeIf(drop) {
+		e.markStreamDropped(r)
+	}
+}
+
+// markStreamDropped records that the x_once publication r was dropped. The entry does not cover the stream's earlier
+// publications that the log still has. Their timestamps are later than that of r if a slow clock has stamped r.
+func (e logEditor) markStreamDropped(r wire.HistoryRecord) {
+	if r.Key.Stream == 0 {
+		return
+	}
+	s := lastDroppedPublicationOf(r, e.wallMillis)
+	for i := range e.records {
+		if x := &e.records[i]; x.Key.Stream == s.Stream && x.Key.N < s.N {
+			s.timestamp = max(s.timestamp, x.Stamp)
+		}
+	}
+	e.ensureDropSummary().addDroppedStream(s)
+}
+
+func (e logEditor) removeAt(i int) {
+	e.accountRemoval(e.records[i], false)
+	e.records = slices.Delete(e.records, i, i+1)
+}
+
+func (e logEditor) removeIf(remove func(wire.HistoryRecord) bool) (removed []wire.HistoryRecord) {
+	e.records = slices.DeleteFunc(e.records, func(r wire.HistoryRecord) bool {
+		if !remove(r) {
+			return false
+		}
+		e.accountRemoval(r, false)
+		removed = append(removed, r)
+		return true
+	})
+	return removed
+}
+
+// removeHandedOver removes the n oldest events, which continue to exist on the topic's replicas.
+func (e logEditor) removeHandedOver(n int) {
+	for _, r := range e.records[:n] {
+		e.accountRemoval(r, true)
+	}
+	e.records = slices.Delete(e.records, 0, n)
+}
+
+// accountRemoval updates the log's size and checksum for a record that the caller removes, and reports the removal to
+// the ChangeListener.
+func (e logEditor) accountRemoval(r wire.HistoryRecord, handedOver bool) {
+	e.payloadBytes -= len(r.Frame)
+	e.checksum -= positionOf(r).hash()
+	if e.changeListener != nil {
+		e.changeListener.EventDropped(e.key, r, handedOver)
+	}
+}
+
+func (e logEditor) ensureDropSummary() *dropSummary {
+	if e.dropSummary == nil {
+		e.dropSummary = new(dropSummary)
+	}
+	return e.dropSummary
+}

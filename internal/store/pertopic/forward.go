@@ -1,0 +1,67 @@
+package pertopic
+
+import (
+	"math"
+	"slices"
+)
+
+// A node that is not a replica of a topic only forwards its events. It does not trim them, because it lacks the earlier
+// events and would take retries for new ones. It deletes the topic once the replicas have confirmed everything. A busy
+// topic always has events in flight, so the node then deletes the confirmed events instead.
+
+func (h *Histories) isReplicaOf(t *Topic) bool { return slices.Contains(t.replicas[:], h.localReplica) }
+
+// onlyForwards is the opposite of isReplicaOf, for a topic whose choice of replicas may be outdated.
+func (h *Histories) onlyForwards(t *Topic) bool {
+	replicas := t.replicas
+	if t.replicaChoiceVersion != h.replicaChoiceVersion {
+		replicas = h.replicasOf(t.Key())
+	}
+	return !slices.Contains(replicas[:], h.localReplica)
+}
+
+// dropIfHandedOver deletes a topic of which this node is not a replica, once the replicas have confirmed it. A node
+// that is shutting down deletes nothing. The new replicas may be shutting down as well, and two such nodes could each
+// delete the topic in the belief that the other stores it.
+func (h *Histories) dropIfHandedOver(t *Topic) {
+	switch {
+	case !h.mayDropConfirmedEvents(t):
+	case t.pendingSendCount == 0:
+		h.store.remove(t, true)
+		h.topicDropTimes.record(h.host.Now(), h.replicaChoiceVersion)
+	case t.exceeds(t.limits):
+		h.overfullTopics = append(h.overfullTopics, t)
+	}
+}
+
+func (h *Histories) mayDropConfirmedEvents(t *Topic) bool {
+	if t.IsRemoved() {
+		return false
+	}
+	h.updateReplicas(t, true)
+	return !h.isReplicaOf(t) && !h.isLeaving
+}
+
+// dropConfirmedEvents deletes the confirmed events of the forwarded topics that exceed their limits.
+func (h *Histories) dropConfirmedEvents() {
+	if len(h.overfullTopics) == 0 {
+		return
+	}
+	topics := slices.DeleteFunc(h.overfullTopics, func(t *Topic) bool { return !h.mayDropConfirmedEvents(t) })
+	h.overfullTopics = nil
+	unconfirmedSince := make(map[*Topic]int64, len(topics))
+	for _, t := range topics {
+		unconfirmedSince[t] = math.MaxInt64
+	}
+	for _, k := range h.peerReplicas {
+		for _, b := range k.backlogs() {
+			b.lowerToUnconfirmed(unconfirmedSince)
+		}
+	}
+	for _, t := range topics {
+		if n := len(t.records) - len(t.recordsSince(unconfirmedSince[t])); 0 < n && n < len(t.records) {
+			h.store.editLog(h.host.WallMillis(), t, func(e logEditor) { e.removeHandedOver(n) })
+			h.topicDropTimes.record(h.host.Now(), h.replicaChoiceVersion)
+		}
+	}
+}

@@ -1,0 +1,233 @@
+package pertopic
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+)
+
+const (
+	noon = 1_800_000_000_000 // a wall clock in milliseconds
+	hour = 3_600_000
+)
+
+// attempt returns the record of publication n of a stream, which a node has stamped some milliseconds after noon.
+func attempt(millis int64, stream, n uint64, bytes int) wire.HistoryRecord {
+	return wire.HistoryRecord{Stamp: (noon + millis) * 1e3, At: noon + millis, ID: stream*1000 + n, Key: wire.PublicationKey{Stream: stream, N: n}, Frame: strings.Repeat("x", bytes)}
+}
+
+func newCopy(limits route.TopicLimits, records ...wire.HistoryRecord) logEditor {
+	e := logEditor{eventLog: new(eventLog), limits: limits, wallMillis: noon}
+	e.merge(nil, records)
+	return e
+}
+
+func (e logEditor) receive(from logEditor) { e.merge(from.dropSummary, from.records) }
+
+// readCopies returns the result of a read that gets these copies in each of its attempts.
+func readCopies(copies ...logEditor) Result {
+	r := new(historyRead)
+	e := copies[0]
+	e.eventLog, e.isPartial = &r.mergedEvents, true
+	for {
+		for _, c := range copies {
+			e.receive(c)
+		}
+		if r.selectEvents(e, false) {
+			return r.result
+		}
+	}
+}
+
+func hasPublication(records []wire.HistoryRecord, r wire.HistoryRecord) bool {
+	return slices.ContainsFunc(records, func(x wire.HistoryRecord) bool { return x.Key == r.Key })
+}
+
+func describe(records []wire.HistoryRecord) (text string) {
+	for _, r := range records {
+		text += fmt.Sprintf("%c%d@%d ", 'a'+rune(r.Key.Stream), r.Key.N, r.Stamp/1e3-noon)
+	}
+	return text
+}
+
+// outcomes counts how reads compare with the newest publications that fit the limits, each counted once.
+type outcomes struct{ Reads, AnnouncedLosses, NeedlessNotices int }
+
+func (o *outcomes) check(t *testing.T, attempts []wire.HistoryRecord, limits route.TopicLimits, got Result) {
+	t.Helper()
+	var want []wire.HistoryRecord
+	bytes := 0
+	for _, r := range attempts {
+		if !hasPublication(want, r) {
+			want = append(want, r)
+			bytes += len(r.Frame)
+		}
+	}
+	hasRetries := len(want) < len(attempts)
+	for len(want) > limits.Events || bytes > limits.Bytes {
+		bytes -= len(want[0].Frame)
+		want = want[1:]
+	}
+	lacksEvent := slices.ContainsFunc(want, func(r wire.HistoryRecord) bool { return !hasPublication(got.Records, r) })
+	hasNotice := got.Truncation.EvictedUpToStamp != 0
+	o.Reads++
+	switch {
+	case lacksEvent && !hasNotice || hasNotice && !hasRetries:
+		t.Fatalf("with the limits %v, the attempts %sgive %s(notice: %v)", limits, describe(attempts), describe(got.Records), hasNotice)
+	case lacksEvent:
+		o.AnnouncedLosses++
+	case hasNotice:
+		o.NeedlessNotices++
+	}
+}
+
+// TestNoPlacementOfRetriesLosesAnEventSilently places every sequence of up to five attempts of two streams on three
+// replicas in every way.
+func TestNoPlacementOfRetriesLosesAnEventSilently(t *testing.T) {
+	var o outcomes
+	var extend func(attempts []wire.HistoryRecord, latest [2]uint64, placements int)
+	extend = func(attempts []wire.HistoryRecord, latest [2]uint64, placements int) {
+		for way := range 3 * placements {
+			limits, placement := route.TopicLimits{Events: 1 + way%3, Bytes: 100}, way/3
+			copies := [...]logEditor{newCopy(limits), newCopy(limits), newCopy(limits)}
+			for i := range attempts {
+				copies[placement%3].merge(nil, attempts[i:i+1])
+				placement /= 3
+			}
+			copies[0].receive(copies[1])
+			copies[0].receive(copies[2])
+			o.check(t, attempts, limits, readCopies(copies[0]))
+		}
+		for s := 0; s < min(2, len(attempts)+1) && len(attempts) < 5; s++ {
+			for n := uint64(1); n <= latest[s]+1; n++ {
+				next := latest
+				next[s] = max(n, latest[s])
+				extend(append(slices.Clip(attempts), attempt(int64(len(attempts)), uint64(s+1), n, 1)), next, 3*placements)
+			}
+		}
+	}
+	extend(nil, [2]uint64{}, 1)
+	t.Logf("%+v", o)
+}
+
+// TestRetriedBurstsLoseNoEventSilently has two replicas, two forwarding nodes, byte limits and an old disk.
+func TestRetriedBurstsLoseNoEventSilently(t *testing.T) {
+	for _, pushesAreDelayed := range []bool{false, true} {
+		var o outcomes
+		for seed := range uint64(5000) {
+			random := rand.New(rand.NewPCG(seed, 1))
+			limits := route.TopicLimits{Events: 1 + random.IntN(8), Bytes: []int{1000, 12}[random.IntN(2)]}
+			nodes, disk := []logEditor{newCopy(limits), newCopy(limits), newCopy(limits), newCopy(limits)}, newCopy(limits)
+			nodes[2].isPartial, nodes[3].isPartial = true, true
+			push := func(from int) {
+				for to := range replicaCount {
+					if to != from {
+						nodes[to].receive(nodes[from])
+					}
+				}
+				if nodes[from].isPartial {
+					nodes[from].eventLog = new(eventLog)
+				}
+			}
+			var attempts []wire.HistoryRecord
+			var latest [4]uint64 // stream 0 has no x_once
+			for range 2 + random.IntN(8) {
+				s, node := uint64(random.IntN(4)), random.IntN(4)
+				first := latest[s] + 1
+				latest[s] += uint64(random.IntN(6))
+				if s != 0 && random.IntN(2) == 0 {
+					first -= uint64(random.IntN(int(first)))
+				}
+				for n := first; n <= latest[s]; n++ {
+					attempts = append(attempts, attempt(int64(len(attempts)), s, n, []int{1, 1, 2, 5, 1, 7, 3}[(seed+s*3+n*n)%7]))
+					nodes[node].merge(nil, attempts[len(attempts)-1:])
+				}
+				if other := random.IntN(8); !pushesAreDelayed {
+					push(node)
+				} else if other < len(nodes) {
+					push(other)
+				}
+				if random.IntN(5) == 0 {
+					disk = newCopy(limits)
+					disk.receive(nodes[0])
+				}
+			}
+			for _, node := range random.Perm(len(nodes)) {
+				push(node)
+			}
+			nodes[1].receive(disk)
+			o.check(t, attempts, limits, readCopies(nodes...))
+		}
+		if t.Logf("delayed pushes: %v, %+v", pushesAreDelayed, o); !pushesAreDelayed && o.AnnouncedLosses+o.NeedlessNotices > 0 {
+			t.Error("there are notices, although every replica had the originals before their retries")
+		}
+	}
+}
+
+func TestEventThatADiscardedRetryHasDisplacedIsReported(t *testing.T) {
+	limits := route.TopicLimits{Events: 1, Bytes: 100, MaxAge: time.Hour}
+	cleared, expired := newCopy(limits, attempt(-10, 1, 1, 1)), newCopy(limits, attempt(-hour-10, 1, 1, 1))
+	cleared.merge(&dropSummary{Bounds: Bounds{clearedAt: noon * 1e3}}, nil)
+	expired.removeExpired()
+	for _, original := range []logEditor{cleared, expired} {
+		got := readCopies(original, newCopy(limits, attempt(1, 2, 1, 1), attempt(2, 1, 1, 1)))
+		if len(got.Records) != 0 || got.Truncation.EvictedUpToStamp == 0 {
+			t.Errorf("got %s%+v", describe(got.Records), got.Truncation)
+		}
+	}
+}
+
+func TestSlowClockDeletesNoEarlierEventSilently(t *testing.T) {
+	limits := route.TopicLimits{Events: 5, Bytes: 100, MaxAge: 30 * time.Minute}
+	earlier := []wire.HistoryRecord{attempt(-9000, 2, 1, 1), attempt(-8000, 1, 1, 1), attempt(-7000, 1, 2, 1)}
+	slow := attempt(-hour, 1, 3, 1)
+	for name, drop := range map[string]func(logEditor){
+		"max_age":  logEditor.removeExpired,
+		"eviction": logEditor.evictOldest,
+		"clear":    func(e logEditor) { e.merge(&dropSummary{Bounds: Bounds{clearedAt: (noon - 10_000) * 1e3}}, nil) },
+	} {
+		replica, other := newCopy(limits, earlier...), newCopy(limits, earlier...)
+		replica.merge(nil, []wire.HistoryRecord{slow})
+		drop(replica)
+		other.receive(replica)
+		if got := readCopies(other); !slices.Equal(got.Records, earlier) {
+			t.Errorf("%s leaves %s", name, describe(got.Records))
+		}
+
+		// A node that drops the event before it has seen the earlier ones cannot tell them from retries.
+		alone := newCopy(limits, slow)
+		drop(alone)
+		if got := readCopies(alone, newCopy(limits, earlier...)); got.Truncation.EvictedUpToStamp < earlier[2].Stamp {
+			t.Errorf("%s on another node leaves %s%+v", name, describe(got.Records), got.Truncation)
+		}
+	}
+
+	full := newCopy(route.TopicLimits{Events: 3, Bytes: 100}, earlier...)
+	for _, r := range []wire.HistoryRecord{slow, attempt(1, 3, 1, 1), attempt(2, 3, 2, 1)} {
+		full.merge(nil, []wire.HistoryRecord{r})
+		if got := readCopies(full); got.Truncation.EvictedUpToStamp < earlier[1].Stamp {
+			t.Errorf("the limit leaves %s%+v", describe(got.Records), got.Truncation)
+		}
+	}
+}
+
+func TestExpiryOfAMisdatedEventKeepsTheEvictionNotice(t *testing.T) {
+	misdated := attempt(3, 1, 3, 1)
+	misdated.At -= hour
+	e := newCopy(route.TopicLimits{Events: 9, Bytes: 99, MaxAge: time.Minute}, attempt(1, 1, 1, 1), attempt(2, 1, 2, 1), misdated)
+	e.evictOldest()
+	e.removeExpired()
+	if got := readCopies(e); len(got.Records) != 1 || got.Truncation.EvictedUpToStamp == 0 {
+		t.Errorf("got %s%+v", describe(got.Records), got.Truncation)
+	}
+	e.wallMillis += 2 * time.Minute.Milliseconds()
+	if got := readCopies(e); got.Truncation.EvictedUpToStamp != 0 {
+		t.Errorf("the notice outlives max_age: %+v", got.Truncation)
+	}
+}
