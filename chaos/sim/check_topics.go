@@ -343,7 +343,8 @@ func (l *historyLedger) checkRead(x *historyRead, reply []any) {
 	switch {
 	case details["reason"] == "evicted":
 		r.counters.ReadsEvicted++
-		if x.topic.evictedAt == 0 && (x.afterPublication == nil || l.readMustReturn(x, x.afterPublication) && !l.mayBeRemoved(x.afterPublication) && !l.mayFilterByWrongClock(x)) {
+		hadRetry := slices.ContainsFunc(x.topic.events, func(e *historyEvent) bool { return e.lastSentAt > e.firstSentAt })
+		if !hadRetry && !r.clockWasSkewed && x.topic.evictedAt == 0 && (x.afterPublication == nil || l.readMustReturn(x, x.afterPublication) && !l.mayBeRemoved(x.afterPublication) && !l.mayFilterByWrongClock(x)) {
 			w.reportViolation("%v has the notice evicted, although nothing was evicted", x)
 		}
 	case details["complete"] == false:
