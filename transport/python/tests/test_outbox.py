@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 import random
 import shutil
 import sqlite3
@@ -50,6 +51,18 @@ async def test_format_1_stays_readable(url, path):
     received, rejected = await deliver(url, path, "com.example.ingest")
     assert [value for _, value in received] == [{"kwh": 1.5}, b"\xff"]
     assert [(record.value, record.error.args) for record in rejected] == [("invalid", ("not a reading",))]
+
+
+async def test_outbox_of_release_0_4_has_all_records_and_keys(url, unreachable, path):
+    """Release 0.4 wrote the file, and the JSON file lists its undelivered records. Never rewrite them."""
+    testdata = Path(__file__).parent / "testdata"
+    shutil.copy(testdata / "outbox-release-0.4.db", path)
+    want = json.loads((testdata / "outbox-release-0.4.json").read_bytes())
+    [key] = await fill(unreachable, path, "com.example.ingest", ["new"])
+    received, rejected = await deliver(url, path, "com.example.ingest")
+    assert received == [*((record["key"], record["value"]) for record in want["pending"]), (key, "new")]
+    assert [{"key": record.key, "value": record.value} for record in rejected] == want["rejected"]
+    assert rejected[0].error.args == ("not a reading",)
 
 
 async def test_damaged_record_is_reported_and_never_sent(url, unreachable, uri, path):
