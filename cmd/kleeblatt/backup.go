@@ -27,9 +27,9 @@ var backupCommand = &command{
 	help: `
 FILE gets a consistent copy of all retained events and revocations of the durable realms, and of the histories that
 this node holds. An existing FILE is replaced once the new one is complete, but only if it is a backup, and not by an
-empty one.
+empty one. If FILE is a symbolic link, that applies to its target.
 
-If FILE is -, the backup goes to standard output, which must not be a terminal.
+If FILE is -, the backup goes to standard output, which must not be a terminal. FILE can also be a pipe.
 ` + nodeSelectionHelp,
 }
 
@@ -53,7 +53,7 @@ const (
 	restoreBatchRecords = 1024
 )
 
-// maxStdinBackupBytes limits a backup on standard input, which restore holds in memory.
+// maxStdinBackupBytes limits a backup on standard input or in a pipe, which restore holds in memory.
 const maxStdinBackupBytes = 1 << 30
 
 // progressPrinter prints a percentage to standard error. It prints at most one line a second, so a short command prints none.
@@ -81,8 +81,11 @@ func runBackup(ctx context.Context, args []string, io stdio) error {
 		return usageErrorf("specify one FILE")
 	}
 	target, messageOut := args[0], io.stdout
-	toStream := target == "-" || target == "/dev/stdout"
-	if toStream && isTerminal(io.stdout) {
+	output, err := resolveOutput(target, io)
+	if err != nil {
+		return fmt.Errorf("cannot write the backup: %w", err)
+	}
+	if output.kind == outputStdout && isTerminal(io.stdout) {
 		return usageErrorf("standard output is a terminal, and a backup is binary: redirect it to a file or a pipe")
 	}
 	n, err := node.newClient()
@@ -99,17 +102,11 @@ func runBackup(ctx context.Context, args []string, io stdio) error {
 		return err
 	}
 	reportWritten := func(written int) { p.printProgress("writing", int64(written), int64(len(records))) }
-	if toStream {
+	if output.kind == outputStdout {
 		target = "standard output"
 		messageOut = io.stderr
-		err = boltstore.WriteTo(unwrapEscaper(io.stdout), cluster, durable.SortByKey(records), reportWritten)
-	} else {
-		err = boltstore.CheckBackupDestination(target, records)
-		if err == nil {
-			err = boltstore.Write(target, cluster, durable.SortByKey(records), reportWritten)
-		}
 	}
-	if err != nil {
+	if err := writeBackup(ctx, output, io.stdout, cluster, durable.SortByKey(records), reportWritten); err != nil {
 		return fmt.Errorf("cannot write the backup: %w", err)
 	}
 	if durable.IsEmptyBackup(records) {
@@ -117,6 +114,25 @@ func runBackup(ctx context.Context, args []string, io stdio) error {
 	}
 	_, err = fmt.Fprintf(messageOut, "Wrote %d records to %s.\n", durable.CountDataRecords(records), target)
 	return err
+}
+
+// writeBackup writes records that are sorted by key.
+func writeBackup(ctx context.Context, output outputFile, stdout io.Writer, cluster string, records []durable.Record, progress func(written int)) error {
+	switch output.kind {
+	case outputStdout:
+		return boltstore.WriteTo(unwrapEscaper(stdout), cluster, records, progress)
+	case outputStream:
+		return output.writeStream(ctx, func(w io.Writer) error {
+			if isTerminal(w) {
+				return fmt.Errorf("%s is a terminal, and a backup is binary: choose a file or a pipe", output.path)
+			}
+			return boltstore.WriteTo(w, cluster, records, progress)
+		})
+	}
+	if err := boltstore.CheckBackupDestination(output.path, records); err != nil {
+		return err
+	}
+	return boltstore.Write(output.path, cluster, records, progress)
 }
 
 // downloadBackup fetches a backup from the node. There is no overall timeout: it fails only if the data stops arriving for
@@ -172,7 +188,7 @@ func runRestore(ctx context.Context, args []string, io stdio) error {
 		source = "standard input"
 		file, err = readBackupStream(ctx, io.stdin)
 	} else {
-		file, err = boltstore.Inspect(source)
+		file, err = readBackupFile(ctx, source)
 	}
 	records := append(file.Records, file.UnlinkedRecords...)
 	count := durable.CountDataRecords(records)
@@ -198,21 +214,30 @@ func runRestore(ctx context.Context, args []string, io stdio) error {
 	return err
 }
 
+// readBackupFile reads and checks a backup in a file or a named pipe.
+func readBackupFile(ctx context.Context, path string) (boltstore.InspectedFile, error) {
+	if info, err := os.Stat(path); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return boltstore.Inspect(path)
+	}
+	var pipe *os.File
+	err := runInterruptibly(ctx, func() (err error) {
+		pipe, err = os.Open(path)
+		return err
+	})
+	if err != nil {
+		return boltstore.InspectedFile{}, err
+	}
+	defer pipe.Close()
+	return readBackupStream(ctx, pipe)
+}
+
 // readBackupStream reads a backup to its end, or until ctx is done, and checks it.
 func readBackupStream(ctx context.Context, in io.Reader) (boltstore.InspectedFile, error) {
 	var content []byte
-	read := make(chan error, 1)
-	go func() {
-		var err error
+	err := runInterruptibly(ctx, func() (err error) {
 		content, err = io.ReadAll(io.LimitReader(in, maxStdinBackupBytes+1))
-		read <- err
-	}()
-	var err error
-	select {
-	case err = <-read:
-	case <-ctx.Done():
-		err = context.Cause(ctx)
-	}
+		return err
+	})
 	switch {
 	case err != nil:
 	case len(content) == 0:

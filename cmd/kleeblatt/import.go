@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -29,10 +30,7 @@ there is no result. The result contains the original's secrets, so a file that r
 
 func init() { importCommand.run = runImport }
 
-// privateFileMode lets only the owner read and write a file.
-const privateFileMode = 0o600
-
-func runImport(_ context.Context, args []string, io stdio) error {
+func runImport(ctx context.Context, args []string, io stdio) error {
 	flags := importCommand.newFlagSet(io)
 	output := flags.String("output", "", "write the result to this new `FILE` instead of standard output")
 	salted := flags.String("salted-secrets", "", "the `KIND` of the secrets of WAMP-CRA users with a salt: "+
@@ -63,12 +61,7 @@ func runImport(_ context.Context, args []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	if *output != "" {
-		err = createPrivateFile(*output, result.YAML)
-	} else {
-		err = printPrivately(io, result.YAML)
-	}
-	if err != nil {
+	if err := writeImportResult(ctx, cmp.Or(*output, "-"), io, result.YAML); err != nil {
 		return err
 	}
 	return reportImport(io, result)
@@ -86,6 +79,19 @@ func readCrossbarFile(name string, stdin io.Reader) ([]byte, error) {
 		source = f
 	}
 	return io.ReadAll(io.LimitReader(source, crossbar.MaxFileBytes+1))
+}
+
+func writeImportResult(ctx context.Context, name string, std stdio, content []byte) error {
+	output, err := resolveOutput(name, std)
+	switch {
+	case err != nil:
+		return err
+	case output.kind == outputStdout:
+		return writePrivately(std.stdout, std, content)
+	case output.kind == outputStream:
+		return output.writeStream(ctx, func(w io.Writer) error { return writePrivately(w, std, content) })
+	}
+	return createPrivateFile(output.path, content)
 }
 
 // createPrivateFile writes a file that must not exist yet, because an existing one may have been edited, and other
@@ -106,15 +112,15 @@ func createPrivateFile(name string, content []byte) error {
 	return nil
 }
 
-// printPrivately writes to standard output. If the shell has redirected that to a file, it makes the file private first.
-func printPrivately(io stdio, content []byte) error {
-	if f, ok := unwrapEscaper(io.stdout).(*os.File); ok {
+// writePrivately writes to a stream. If the shell has redirected that to a file, it makes the file private first.
+func writePrivately(w io.Writer, std stdio, content []byte) error {
+	if f, ok := unwrapEscaper(w).(*os.File); ok {
 		info, err := f.Stat()
 		if err == nil && info.Mode().IsRegular() && f.Chmod(privateFileMode) != nil {
-			io.printErr("warning: the output file could not be made private: restrict its permissions")
+			std.printErr("warning: the output file could not be made private: restrict its permissions")
 		}
 	}
-	_, err := io.stdout.Write(content)
+	_, err := w.Write(content)
 	return err
 }
 
