@@ -176,8 +176,11 @@ func (n *adminClient) send(ctx context.Context, method, path string, query url.V
 		return nil, errors.New("the node rejected the token: it does not match the node's admin_token_file")
 	case response.StatusCode == http.StatusConflict:
 		return nil, errors.New(text)
-	case response.StatusCode == http.StatusNotFound:
-		return nil, fmt.Errorf("%s: %s: %s: the node may run an older version, or this is not its admin port", n.url, response.Status, text)
+	case path == metricsPath: // the cases below request it
+	case response.StatusCode == http.StatusNotFound && text != noRouteText && n.version(ctx) != "":
+		return nil, errors.New(text)
+	case response.StatusCode == http.StatusNotFound, response.StatusCode == http.StatusUpgradeRequired: // the latter from a client port
+		return nil, noRouteError{n.explainUnsupported(ctx, response.Status+" for "+path)}
 	}
 	return nil, fmt.Errorf("%s: %s: %s", n.url, response.Status, text)
 }

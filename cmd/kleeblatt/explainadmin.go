@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,7 +33,7 @@ func explainViaAdminAPI(ctx context.Context, io stdio, node adminAPIFlags, realm
 		return err
 	}
 	topic, err := n.request(ctx, http.MethodGet, "/topic", query)
-	if err != nil && !strings.HasSuffix(err.Error(), "404 page not found") { // nodes up to release 0.3 have no /topic endpoint
+	if _, isUnknown := errors.AsType[noRouteError](err); err != nil && !isUnknown { // nodes up to release 0.3 have no /topic endpoint
 		return err
 	}
 	routing = bytes.TrimSpace(routing)

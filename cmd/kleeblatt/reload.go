@@ -46,7 +46,7 @@ func runReload(ctx context.Context, args []string, io stdio) error {
 	}
 	var result admin.ClusterReload
 	if json.Unmarshal(response, &result) != nil {
-		return errors.New("the node runs an older version and has reloaded only itself: choose another node with --admin, or reload each node")
+		return fmt.Errorf("at most one node has reloaded: %w", n.explainUnsupported(ctx, "the response lists no nodes"))
 	}
 	if asJSON {
 		_, err = fmt.Fprintf(io.stdout, "%s\n", bytes.TrimSpace(response))

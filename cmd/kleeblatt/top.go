@@ -131,8 +131,6 @@ func fetchTraffic(ctx context.Context, n *adminClient, realm string) (s trafficS
 	switch {
 	case errors.Is(s.err, context.DeadlineExceeded):
 		s.err = noResponseError(statusTimeout)
-	case s.err != nil && strings.HasSuffix(s.err.Error(), "404 page not found"):
-		s.err = errors.New("this node's version does not report traffic: upgrade it, or choose another one with --admin")
 	case s.err == nil:
 		if err := json.Unmarshal(s.rawResponse, &s.Traffic); err != nil {
 			s.err = fmt.Errorf("the response is not from a kleeblatt node: %w", err)

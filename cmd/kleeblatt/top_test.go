@@ -4,12 +4,15 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"kleeblatt/internal/node"
 	"kleeblatt/internal/ops/admin"
 )
 
@@ -66,5 +69,41 @@ func TestSessionsNamesAnUnknownID(t *testing.T) {
 	if err := printSessions(stdio{stdout: &out, stderr: &out}, &admin.Sessions{}, []string{"12345"}); err != nil ||
 		!strings.Contains(out.String(), "no open session has the ID 12345") || !strings.Contains(out.String(), "QUEUE (BYTES)") {
 		t.Errorf("%s, %v", &out, err)
+	}
+}
+
+// The commands blame a node's version only if it has another one.
+func TestCommandsExplainARefusedRequest(t *testing.T) {
+	sockets(t)
+	n := operated(t, "n1")
+	serve := func(version, response string) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.URL.Path == "/metrics" && version != "":
+				fmt.Fprintf(w, "kleeblatt_build_info{version=%q} 1\n", version)
+			case response != "":
+				io.WriteString(w, response)
+			default:
+				http.NotFound(w, r)
+			}
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	clientPort := "http" + strings.TrimSuffix(strings.TrimPrefix(n.URLs()[0], "ws"), "/ws")
+	for address, want := range map[string]string{
+		n.AdminAddr():           "without admin_token_file",
+		clientPort:              "not the admin port",
+		serve("", ""):           "not the admin port",
+		serve("", "<html>"):     "a kleeblatt node",
+		serve(node.Version, ""): "a proxy",
+		serve("0.3", ""):        "runs version 0.3",
+	} {
+		for _, command := range []string{"top", "reload --all", "explain --user joe com.a", "sessions"} {
+			status, _, complaint := ask(t.Context(), append(strings.Fields(command), "--admin", address)...)
+			if status != exitFailed || !strings.Contains(complaint, want) || strings.Contains(complaint, "version") != strings.Contains(want, "version") {
+				t.Errorf("%s: status %d, %q, want %q", command, status, complaint, want)
+			}
+		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -29,7 +28,7 @@ func explainClientAccess(ctx context.Context, io stdio, node adminAPIFlags, quer
 	}
 	var v admin.Verdicts
 	if err := json.Unmarshal(response, &v); err != nil || len(v.Verdicts) == 0 {
-		return errors.New("the node runs an older version, which cannot explain a user or session: choose another node with --admin")
+		return n.explainUnsupported(ctx, "the response has no verdict")
 	}
 	if asJSON {
 		_, err = fmt.Fprintf(io.stdout, "%s\n", bytes.TrimSpace(response))

@@ -10,11 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/traffic"
 	"kleeblatt/transport"
+	"kleeblatt/transport/link"
 )
 
 // sampleTraffic returns /traffic of the first node, and how long that took.
@@ -214,7 +216,14 @@ func TestRealmsAreSeparateAndTheSummaryHasNoNames(t *testing.T) {
 func TestFrozenAndOldNodesAreMissingAndDoNotBlock(t *testing.T) {
 	t.Parallel()
 	const requestTraffic = 112
-	w := simtest.NewWorld(t, 1, "a", "frozen", "garbled", "old")
+	w := simtest.NewWorld(t, 1)
+	w.Configure = func(c *simnode.Config) {
+		if c.Name == "old" {
+			c.Link = func(l *link.Config) { l.VersionMax = 3 }
+		}
+	}
+	w.StartCluster(1, "a", "frozen", "garbled", "old", "refusing")
+	w.Nodes[4].Cluster().Mesh().RemoveHandler(requestTraffic)
 	w.Nodes[2].Cluster().Mesh().RemoveHandler(requestTraffic)
 	w.Nodes[2].Cluster().Mesh().Handle(requestTraffic, func(_ string, _ []byte, respond func([]byte, bool)) { respond([]byte("{"), true) })
 	w.Nodes[3].Cluster().Mesh().RemoveHandler(requestTraffic)
@@ -226,7 +235,7 @@ func TestFrozenAndOldNodesAreMissingAndDoNotBlock(t *testing.T) {
 		for _, n := range v.Nodes {
 			got = append(got, n.Missing)
 		}
-		if want := []string{"", frozen, "its report cannot be decoded", "its version does not report traffic"}; !slices.Equal(got, want) || took > limit {
+		if want := []string{"", frozen, "its report cannot be decoded", "its version does not report traffic", "not responding"}; !slices.Equal(got, want) || took > limit {
 			t.Errorf("after %v: %q, want %q", took, got, want)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/ops/admin"
@@ -82,13 +83,13 @@ func requestFromAllNodes[R any](s *Service, kind wire.RequestKind, request any, 
 	if err != nil {
 		panic("metaapi: cannot encode a request: " + err.Error())
 	}
-	missing := []admin.MissingPeer{}
+	missing, deadline := []admin.MissingPeer{}, s.cluster.Now()+int64(timeout)
 	collect := func(node string, b []byte, ok bool) {
 		var response R
 		if ok && json.Unmarshal(b, &response) == nil {
 			each(node, response)
 		} else {
-			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node)})
+			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node, deadline)})
 		}
 	}
 	join := machine.NewCompletionGroup(func() { done(missing) })
@@ -100,12 +101,18 @@ func requestFromAllNodes[R any](s *Service, kind wire.RequestKind, request any, 
 	peer.Request{Kind: kind, Body: body, To: peer.SelectAll, Timeout: timeout}.GatherByName(s.cluster, collect, join.Done)
 }
 
-func (s *Service) missingPeerReason(node string) string {
+func (s *Service) missingPeerReason(node string, deadline int64) string {
 	switch p, known := s.cluster.Peer(node); {
 	case known && !p.Routed():
 		return reasonUnreachable
-	case known && p.Outdated:
+	case known && s.isTooOld(p, deadline):
 		return reasonOlderVersion
 	}
 	return reasonNoResponse
+}
+
+// isTooOld reports whether a peer's version explains why a request with the given deadline has just failed. A node refuses an
+// unknown request at once, so a timeout or a failing link has another cause.
+func (s *Service) isTooOld(p peer.Info, deadline int64) bool {
+	return p.Outdated && p.State == gossip.Reachable && s.cluster.Now() < deadline
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/traffic"
@@ -31,7 +30,7 @@ func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report [
 			each(node, slices.Clone(response), "")
 		case !p.Routed():
 			each(node, nil, "not reachable")
-		case p.State == gossip.Reachable && s.cluster.Now()-startedAt < int64(peerTrafficReportTimeout):
+		case s.isTooOld(p, startedAt+int64(peerTrafficReportTimeout)):
 			each(node, nil, "its version does not report traffic")
 		default:
 			each(node, nil, "not responding")

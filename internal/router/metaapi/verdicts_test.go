@@ -265,6 +265,11 @@ func TestVerdicts(t *testing.T) {
 			play: func(w *explained) { w.subscribed(); w.Isolated["b"] = true },
 			want: "partitioned", text: "may be connected to b (it did not respond)",
 		},
+		"frozen node of release 0.2": {
+			configure: outdatedB,
+			play:      func(w *explained) { w.subscribed(); w.Isolated["b"] = true },
+			want:      "partitioned", text: "may be connected to b (it did not respond)",
+		},
 		"node of release 0.2": {
 			configure: outdatedB,
 			play: func(w *explained) {
