@@ -29,8 +29,10 @@ type Member struct {
 	absentSince int64
 
 	// These fields follow from the effects of gossip.
-	state                    gossip.PeerState
-	isPartitioned            bool // set if the peer is no longer routed to, although it has not shut down gracefully
+	state         gossip.PeerState
+	isPartitioned bool // set if the peer is no longer routed to, although it has not shut down gracefully
+	// leftWhileLinked is true if the peer has announced its graceful shutdown while its link was up.
+	leftWhileLinked          bool
 	hiddenState              hiddenPeerState
 	appliedTableVersion      peerTableVersion // the latest version of the peer's tables that is visible to the workers
 	tableProgressAtLastCheck uint64           // how much of the peer's table had arrived at the last readiness check
@@ -156,6 +158,7 @@ func (m *Member) setState(state gossip.PeerState) {
 	}
 	recovered := m.state == gossip.Suspect && m.clockOffset != clockOffsetRange{}
 	m.state = state
+	m.leftWhileLinked = state == gossip.Buried && m.link.State() == link.Up
 	if state == gossip.Reachable {
 		if !recovered {
 			m.requestClockAndSettings(nil)

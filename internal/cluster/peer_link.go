@@ -84,13 +84,13 @@ func (m linkHandler) Lost() {
 	m.reportFrameLoss()
 }
 
-func (m linkHandler) Discarded(frames uint64) {
+func (m linkHandler) Discarded(frames uint64, afterShutdown bool) {
 	c := m.cluster
-	log := c.log.Warn
-	if c.host.IsShuttingDown() {
-		log = c.log.Info // the peer may be shutting down as well
+	if afterShutdown || m.leftWhileLinked { // a leaving node reports by itself if calls or a handover were still in progress
+		c.log.Debug("frames were still in flight when the link was closed for a shutdown", "node", m.name, "frames", frames)
+	} else {
+		c.log.Warn("discarded frames that the peer had not acknowledged", "node", m.name, "frames", frames)
 	}
-	log("discarded frames that the peer had not acknowledged", "node", m.name, "frames", frames)
 	c.directory.Tell(tables.TopicLinkGap, m.name, frames)
 }
 

@@ -25,6 +25,10 @@ func (m *Machine) Marks() Marks {
 	return Marks{Ups: m.stats.Ups, Resets: m.lossyResetCount, Lost: lost, Dropped: m.stats.Dropped}
 }
 
+// ShutDown reports whether one end has closed the link in a graceful shutdown. Frames that are discarded afterwards were
+// for a node that no longer had clients, or from one.
+func (m *Machine) ShutDown() bool { return m.peer.hasShutDown || m.state == Left }
+
 // Dropped returns Stats.Dropped, the number of events dropped because the window was full.
 func (m *Machine) Dropped() uint64 { return m.stats.Dropped }
 

@@ -1,15 +1,18 @@
 package mesh_test
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"
@@ -197,5 +200,34 @@ func TestStalledNodeDoesNotCostOthersTheirEvents(t *testing.T) {
 	}
 	if len(subscriber.Received) != 2*events {
 		t.Errorf("the healthy node's subscriber got %d of %d events", len(subscriber.Received), 2*events)
+	}
+}
+
+// Frames are always in flight in a busy cluster, so a node that leaves gracefully misses some. Only a failure is worth a line.
+func TestOnlyFailuresLogDiscardedFrames(t *testing.T) {
+	t.Parallel()
+	for _, isGraceful := range []bool{true, false} {
+		var log strings.Builder
+		w := simtest.NewWorld(t, 1)
+		w.Configure = func(c *simnode.Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) }
+		w.StartCluster(1, "a", "b")
+		publisher, subscriber := w.Join(w.Nodes[0], 0), w.Join(w.Nodes[1], 0)
+		subscriber.Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.x", wamp.Exact))
+		w.Advance(time.Second)
+		w.Latency = 20 * time.Millisecond
+		if isGraceful {
+			w.Nodes[1].Retire()
+		} else {
+			w.Isolated["b"] = true
+		}
+		for i := range uint64(100) {
+			publisher.Send(codec.AppendPublish(nil, simtest.Serializer, 1+i, nil, "t.x", simtest.Number(1, 0)))
+			w.Advance(5 * time.Millisecond)
+		}
+		w.Advance(40 * time.Second)
+		lost := w.Nodes[0].Sample().Counters().Lost
+		if !slices.ContainsFunc(lost, func(c admin.Count) bool { return c.Value > 0 }) || strings.Contains(log.String(), "discarded frames") == isGraceful {
+			t.Errorf("graceful: %v, lost: %v\n%s", isGraceful, lost, &log)
+		}
 	}
 }

@@ -26,9 +26,9 @@ type Handler interface {
 	// Vacant reports that the peer's host refuses connections, so its process has probably ended.
 	Vacant()
 	// Lost reports that the link cannot be resumed. Discarded reports how many unacknowledged frames were discarded; it
-	// is called before Lost, and only if the count is not 0.
+	// is called before Lost, and only if the count is not 0. afterShutdown is true if one end had left gracefully.
 	Lost()
-	Discarded(frames uint64)
+	Discarded(frames uint64, afterShutdown bool)
 	// CallsFailed reports that calls in flight on this link will get no response.
 	CallsFailed()
 
@@ -183,7 +183,7 @@ func (p *Peer) abandonLink() {
 
 func (p *Peer) reportDiscarded(frames uint64) {
 	if frames > 0 {
-		p.handler.Discarded(frames)
+		p.handler.Discarded(frames, p.link.ShutDown())
 	}
 }
 
