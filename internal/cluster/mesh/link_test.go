@@ -12,7 +12,6 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"
@@ -225,8 +224,11 @@ func TestOnlyFailuresLogDiscardedFrames(t *testing.T) {
 			w.Advance(5 * time.Millisecond)
 		}
 		w.Advance(40 * time.Second)
-		lost := w.Nodes[0].Sample().Counters().Lost
-		if !slices.ContainsFunc(lost, func(c admin.Count) bool { return c.Value > 0 }) || strings.Contains(log.String(), "discarded frames") == isGraceful {
+		var lost uint64
+		for _, c := range w.Nodes[0].Sample().Counters().Lost {
+			lost += c.Value
+		}
+		if lost == 0 || strings.Contains(log.String(), "discarded frames") == isGraceful {
 			t.Errorf("graceful: %v, lost: %v\n%s", isGraceful, lost, &log)
 		}
 	}

@@ -31,6 +31,7 @@ var (
 // become others here.
 var foreignWords = map[string]bool{
 	"ip_hash": true, "server_name": true, "mod_proxy_http": true, "authorized_keys": true, "sync_interval": true,
+	"least_conn": true, "proxy_read_timeout": true, "mod_proxy_balancer": true, "mod_proxy_hcheck": true, "mod_lbmethod_byrequests": true,
 }
 
 // programNames are the names that a page may use.
