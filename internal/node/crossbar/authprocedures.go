@@ -130,7 +130,9 @@ func serviceRoles(able []*role, procedure string, holdersOf func(*role) roleHold
 func (t *translator) addAuthServiceLogin(r *realm, procedure string) string {
 	if r.authServiceRole == nil {
 		isTaken := func(name string) bool { // in any realm, because anonymous clients can join every realm that has their role
-			return slices.ContainsFunc(t.realms, func(other *realm) bool { return other.findRole(name) != nil && other.findRole(name) != other.authServiceRole })
+			return slices.ContainsFunc(t.realms, func(other *realm) bool {
+				return other.findRole(name) != nil && other.findRole(name) != other.authServiceRole
+			})
 		}
 		r.authServiceRole = &role{name: uniqueName("auth", isTaken)}
 		r.roles = append(r.roles, r.authServiceRole)
