@@ -26,6 +26,7 @@ func init() { pubCommand.run = runPub }
 
 type publicationJSONLine struct {
 	Publication uint64 `json:"publication"`
+	NotRecorded string `json:"not_recorded,omitempty"` // the reason why a history has skipped the event
 }
 
 func runPub(ctx context.Context, args []string, io stdio) error {
@@ -50,9 +51,9 @@ func runPub(ctx context.Context, args []string, io stdio) error {
 	}
 	// Close waits for the router's GOODBYE, so the router has handled the earlier PUBLISH before pub exits
 	defer c.Close()
-	id, err := c.Publish(ctx, args[0], payload, &client.PublishOptions{Acknowledge: *ack})
+	published, err := c.PublishWithDetails(ctx, args[0], payload, &client.PublishOptions{Acknowledge: *ack})
 	if err != nil || !*ack {
 		return err
 	}
-	return printJSONLine(io, publicationJSONLine{id})
+	return printJSONLine(io, publicationJSONLine{published.ID, published.NotRecorded})
 }

@@ -94,16 +94,28 @@ func (o *PublishOptions) encode(s wamp.Serializer) (*codec.PublishOptions, error
 // Publish sends one event, after waiting for a connection if there is none. With Acknowledge or Once it waits for the
 // router and returns the publication id. Otherwise it returns 0 once the message is written.
 func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *PublishOptions) (uint64, error) {
+	published, err := c.PublishWithDetails(ctx, topic, p, o)
+	return published.ID, err
+}
+
+// Published is the router's acknowledgement of a publication.
+type Published struct {
+	ID          uint64
+	NotRecorded string // the reason why a history of the topic has skipped the event (x_not_recorded), or ""
+}
+
+// PublishWithDetails is like Publish, but returns the whole acknowledgement.
+func (c *Client) PublishWithDetails(ctx context.Context, topic string, p Payload, o *PublishOptions) (Published, error) {
 	if o == nil {
 		o = &PublishOptions{}
 	}
 	payload, err := p.encodedAs(c.cfg.Serializer)
 	if err != nil {
-		return 0, err
+		return Published{}, err
 	}
 	options, err := o.encode(c.cfg.Serializer)
 	if err != nil {
-		return 0, err
+		return Published{}, err
 	}
 	err = validateRequest(c.cfg.Serializer, func(dst []byte, request uint64) []byte {
 		if options == acknowledgedPublishOptions { // these are valid, and the parser is faster without options
@@ -112,7 +124,7 @@ func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *Publis
 		return codec.AppendPublish(dst, c.cfg.Serializer, request, options, topic, codec.Payload{})
 	})
 	if err != nil {
-		return 0, err
+		return Published{}, err
 	}
 	if o.Once {
 		return c.publishOnce(ctx, &oncePublication{topic: topic, payload: payload, options: options, response: c.newPublishResponse()})
@@ -124,30 +136,46 @@ func (c *Client) Publish(ctx context.Context, topic string, p Payload, o *Publis
 		return codec.AppendPublish(dst, c.cfg.Serializer, request, options, topic, payload)
 	}
 	if !o.Acknowledge {
-		return 0, c.publish(ctx, nil, build)
+		return Published{}, c.publish(ctx, nil, build)
 	}
 	r := c.newPublishResponse()
-	if err := c.publish(ctx, r.complete, build); err != nil {
-		return 0, err
+	onResponse := func(m *codec.Message, err error) bool { return r.completePublish(c.cfg.Serializer, m, err) }
+	if err := c.publish(ctx, onResponse, build); err != nil {
+		return Published{}, err
 	}
 	return c.awaitPublished(ctx, &r)
 }
 
-// newPublishResponse is like newResponse, but reuses the channel of an earlier publication.
-func (c *Client) newPublishResponse() response {
-	if done, ok := c.idleDoneChannels.Get().(chan struct{}); ok {
-		return response{done: done}
+// publishResponse is the response to a PUBLISH.
+type publishResponse struct {
+	response
+	notRecorded string // see Published.NotRecorded
+}
+
+// completePublish is like response.complete, and also reads the details of PUBLISHED.
+func (r *publishResponse) completePublish(s wamp.Serializer, m *codec.Message, err error) (final bool) {
+	if err == nil {
+		r.notRecorded = codec.NotRecordedFromDetails(s, m.Dict)
 	}
-	return *newResponse()
+	return r.complete(m, err)
+}
+
+// newPublishResponse is like newResponse, but reuses the channel of an earlier publication.
+func (c *Client) newPublishResponse() publishResponse {
+	if done, ok := c.idleDoneChannels.Get().(chan struct{}); ok {
+		return publishResponse{response: response{done: done}}
+	}
+	return publishResponse{response: *newResponse()}
 }
 
 // awaitPublished is like awaitResponse, for the result of newPublishResponse.
-func (c *Client) awaitPublished(ctx context.Context, r *response) (uint64, error) {
-	id, err := c.awaitResponse(ctx, r)
-	if err == nil { // after an error, the response may still arrive
-		c.idleDoneChannels.Put(r.done)
+func (c *Client) awaitPublished(ctx context.Context, r *publishResponse) (Published, error) {
+	id, err := c.awaitResponse(ctx, &r.response)
+	if err != nil { // the response may still arrive, so its channel cannot be reused
+		return Published{}, err
 	}
-	return id, err
+	c.idleDoneChannels.Put(r.done)
+	return Published{ID: id, NotRecorded: r.notRecorded}, nil
 }
 
 // publish sends a PUBLISH. It first waits until there is a session, and until publishing is no longer paused for a move
@@ -265,28 +293,28 @@ type oncePublication struct {
 	topic    string
 	payload  codec.Payload
 	options  *codec.PublishOptions
-	response response
+	response publishResponse
 }
 
 // publishOnce sends a publication in each session until the router responds. If it fails, the publication is no longer retried.
-func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (uint64, error) {
+func (c *Client) publishOnce(ctx context.Context, pub *oncePublication) (Published, error) {
 	if ctx.Err() != nil {
-		return 0, context.Cause(ctx)
+		return Published{}, context.Cause(ctx)
 	}
 	c.mu.Lock()
 	err := c.oncePublisher.Add(pub, len(pub.topic)+len(pub.payload.Raw)+len(pub.options.ExtraOptions.Raw))
 	c.sendDueOncePublications()
 	c.mu.Unlock()
 	if err != nil {
-		return 0, err
+		return Published{}, err
 	}
-	id, err := c.awaitPublished(ctx, &pub.response)
+	published, err := c.awaitPublished(ctx, &pub.response)
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.oncePublisher.Remove(pub)
 	}
-	return id, err
+	return published, err
 }
 
 // resumeOncePublications resumes sending the publications with PublishOptions.Once in the current session. It does nothing if
@@ -336,7 +364,7 @@ func (s *session) onOnceResponse(pub *oncePublication, m *codec.Message, err err
 		final = c.oncePublisher.OnPublishError(s.sessionNumber, pub, URIOf(err))
 	}
 	if final {
-		pub.response.complete(m, err)
+		pub.response.completePublish(s.serializer, m, err)
 	}
 	c.sendDueOncePublications()
 }

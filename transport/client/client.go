@@ -35,6 +35,10 @@ type Options struct {
 	// Notify receives status changes, such as reconnects and gaps. Like event handlers, it is
 	// called sequentially and in order, and it may call the client's methods.
 	Notify func(Notice)
+	// OnNotRecorded is called when the node acknowledges an event that a history of its topic has
+	// not recorded. It runs in the publishing goroutine, before the publication returns without an
+	// error, so calls can be concurrent. By default, the client logs the event.
+	OnNotRecorded func(NotRecorded)
 	// Connect, if set, opens the connection instead of dialing the URLs, for example to reach a
 	// node that is embedded in the same program.
 	Connect func(ctx context.Context) (net.Conn, error)
@@ -86,6 +90,8 @@ type Client struct {
 	engine   *engine.Client
 	streams  *stream.Caller
 	onNotice func(Notice) // the value of Options.Notify
+
+	onNotRecorded func(NotRecorded) // the value of Options.OnNotRecorded
 }
 
 func init() {
@@ -133,7 +139,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if err != nil {
 		return nil, toPublicError(err)
 	}
-	return &Client{c, stream.NewCaller(c), o.Notify}, nil
+	return &Client{c, stream.NewCaller(c), o.Notify, o.OnNotRecorded}, nil
 }
 
 // Close leaves the realm and waits for running handlers to return, so it must not be called from a

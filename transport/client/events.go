@@ -165,11 +165,14 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 	if v.err != nil {
 		return 0, v.err
 	}
-	id, err := c.engine.Publish(ctx, topic, v.payload, &engine.PublishOptions{
+	published, err := c.engine.PublishWithDetails(ctx, topic, v.payload, &engine.PublishOptions{
 		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, RetainFor: o.RetainFor, Once: o.Once,
 		Eligible: o.Eligible.toEligibleLists(), Exclude: o.Exclude.toEngineLists(), Custom: o.Custom.toEngineOptions(),
 	})
-	return id, toPublicError(err)
+	if published.NotRecorded != "" {
+		c.reportNotRecorded(NotRecorded{Topic: topic, Publication: published.ID, Reason: published.NotRecorded})
+	}
+	return published.ID, toPublicError(err)
 }
 
 func toWAMPMatch(m Match) (wamp.Match, error) {

@@ -3,6 +3,8 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
@@ -51,5 +53,25 @@ func TestLast(t *testing.T) {
 	_, err := author.Subscribe(patient(t), "app.other", &client.SubscribeOptions{Last: 1}, func(*client.Event) {})
 	if !errors.Is(err, &client.Error{URI: "kleeblatt.error.no_history"}) {
 		t.Error(err)
+	}
+}
+
+func TestOnNotRecorded(t *testing.T) {
+	url := nodetest.Start(t, "--listen", "ws://127.0.0.1:0/ws", "--admin", "off", "--gossip", "off",
+		"--history", "realm1,app.room,per_topic=3,bytes=4KiB").URLs()[0]
+	for _, serializer := range []client.Serializer{client.JSON, client.MsgPack, client.CBOR} {
+		var got, want []client.NotRecorded
+		c := dial(t, url, &client.Options{Serializer: serializer, OnNotRecorded: func(n client.NotRecorded) { got = append(got, n) }})
+		for _, o := range []*client.PublishOptions{nil, {Once: true}} {
+			for _, size := range []int{5000, 10} {
+				id, err := c.PublishAcknowledged(patient(t), "app.room", o, strings.Repeat("x", size))
+				if size == 5000 {
+					want = append(want, client.NotRecorded{Topic: "app.room", Publication: id, Reason: "too_large"})
+				}
+				if err != nil || id == 0 || !slices.Equal(got, want) {
+					t.Fatalf("publishing %d bytes returns %d, %v after the reports %v", size, id, err, got)
+				}
+			}
+		}
 	}
 }

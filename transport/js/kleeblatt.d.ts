@@ -31,6 +31,8 @@ export interface Options {
   background?: boolean;
   /** Called on connection changes and gaps, and when the router ends a subscription or registration. */
   onstatus?: (status: Status) => void;
+  /** Called before `publish` resolves, if a history has not recorded the event. Without it, the client logs a warning. */
+  onnotrecorded?: (event: NotRecorded) => void;
   /** Cancels `connect`. It has no effect once `connect` has resolved. */
   signal?: AbortSignal;
   /** Milliseconds within which the client leaves an unresponsive node. Default: 10000; 0 means no limit. */
@@ -86,6 +88,15 @@ export interface Status {
   procedure?: string;
 }
 
+/** A notice that an event was delivered, but that a history of its topic has not recorded it. */
+export interface NotRecorded {
+  topic: string;
+  /** The publication id, with which `publish` resolves. */
+  publication: number;
+  /** The cause. Later versions may add reasons. */
+  reason: "too_large" | (string & {});
+}
+
 /** A notice that subscriptions with `keep` may have missed events. */
 export interface Gap {
   /** The cause. Later versions may add reasons, so base decisions on `complete`. */
@@ -132,6 +143,8 @@ export interface Session {
   readonly status: Status;
   /** Called with each new status. Initially the `onstatus` option of `connect`. */
   onstatus?: (status: Status) => void;
+  /** Called for each acknowledged event that a history has not recorded. Initially the `onnotrecorded` option of `connect`. */
+  onnotrecorded?: (event: NotRecorded) => void;
 
   /** Calls a procedure. Resolves with its value, with undefined if it has none, or with a `Result`. */
   call<T = any>(procedure: string, args?: unknown[], options?: WithCustom<CallOptions>): Promise<T>;

@@ -188,6 +188,7 @@ const operations = {
       silenceTimeout: timers.silence,
       tokenTimeout: timers.token,
       onstatus: statusReporter(id),
+      onnotrecorded: (/** @type {object} */ event) => emit(id, "not_recorded", event),
       [Symbol.for("kleeblatt.timing")]: toTiming(timers),
     };
     objects.set(id, await connect(urls, options));
@@ -278,6 +279,6 @@ async function execute(command) {
   }
 }
 
-print({features: ["streams", "outbox", "dynamic", "scram", "wampcra", "cryptosign"]});
+print({features: ["streams", "outbox", "not_recorded", "dynamic", "scram", "wampcra", "cryptosign"]});
 for await (const line of createInterface({input: process.stdin})) execute(JSON.parse(line, fromTagged));
 process.exit();

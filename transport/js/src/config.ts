@@ -9,7 +9,7 @@ import {connectOptions, parseString} from "./options.ts";
 import type {Dict} from "./protocol.ts";
 import {Timing, timingKey} from "./timing.ts";
 
-export interface Config extends Pick<api.Options, "wait" | "background" | "onstatus" | "signal"> {
+export interface Config extends Pick<api.Options, "wait" | "background" | "onstatus" | "onnotrecorded" | "signal"> {
   urls: string[];
   realm: string;
   auth: api.Auth;

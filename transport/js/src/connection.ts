@@ -23,6 +23,7 @@ import {findViolators, hasUncheckedOptions} from "./violation.ts";
 const role = {
   features: {call_canceling: true, progressive_call_results: true, registration_revocation: true, subscription_revocation: true},
 };
+const publisherRole = {features: {...role.features, x_published_details: true}};
 const goodbyeReply = "wamp.close.goodbye_and_out";
 const closeCodeTooLarge = 1009;
 const handshakeId = 0;
@@ -123,7 +124,7 @@ export class Connection {
       authmethods: methods.length ? methods : undefined,
       authextra: Object.assign({}, ...methods.map((method) => authenticators[method].extra)),
       agent: "kleeblatt.js",
-      roles: {caller: role, callee: role, publisher: role, subscriber: role},
+      roles: {caller: role, callee: role, publisher: publisherRole, subscriber: role},
     };
     let response = await this.request([Type.Hello, realm, hello]);
     let authenticator;

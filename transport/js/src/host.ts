@@ -1,6 +1,7 @@
 import type {Timers} from "./async.ts";
 import type {Codec} from "./codec.ts";
 import type {WampError} from "./errors.ts";
+import type {Message} from "./protocol.ts";
 import type {RequestQueue} from "./queue.ts";
 import type {Timing} from "./timing.ts";
 
@@ -18,6 +19,8 @@ export interface Host {
   library: {WampError: typeof WampError; msgpack: Codec};
   /** Notifies the application that the router has ended a subscription, membership, registration or testament. */
   reportRefusal(error: WampError, subject: {topic?: string; procedure?: string}): void;
+  /** Returns the publication id of a PUBLISHED, and notifies the application if a history has skipped the event. */
+  readPublished(topic: string, published: Message): number;
 }
 
 /** The property of a session through which the outbox module reaches its Host. */

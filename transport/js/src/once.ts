@@ -111,9 +111,9 @@ export class OnceStream {
   }
 
   async #attempt(connection: Connection, publication: Publication, options: Dict, sendsReceipt: boolean): Promise<void> {
-    const onresponse = ([, , id, details]: Message) => {
-      if (!publication.login.error) this.#receipt = details?.x_receipt ?? this.#receipt;
-      return id;
+    const onresponse = (published: Message) => {
+      if (!publication.login.error) this.#receipt = published[3]?.x_receipt ?? this.#receipt;
+      return this.#host.readPublished(publication.topic, published);
     };
     try {
       const id = await connection.request([Type.Publish, 0, options, publication.topic, ...publication.payload], {onresponse});

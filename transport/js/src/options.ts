@@ -135,6 +135,7 @@ export const connectOptions = new OptionSchema(
     wait: flag,
     background: flag,
     onstatus: callback,
+    onnotrecorded: callback,
     signal,
     silenceTimeout: anything,
     tokenTimeout: anything,

@@ -42,6 +42,7 @@ export class Session implements api.Session {
   details: Dict = {};
   status: api.Status = {state: "lost", text: "not connected yet"};
   onstatus?: (status: api.Status) => void;
+  onnotrecorded?: (event: api.NotRecorded) => void;
 
   #host: Host;
   #dialer: Dialer;
@@ -71,6 +72,7 @@ export class Session implements api.Session {
     const {realm, codec, timing} = config;
     const closing = this.#closing.signal;
     this.onstatus = config.onstatus;
+    this.onnotrecorded = config.onnotrecorded;
     this.#host = {
       realm,
       codec,
@@ -82,6 +84,7 @@ export class Session implements api.Session {
       reportRefusal: (error, subject) => {
         this.#reportError(`the router rejected ${subject.topic ?? subject.procedure}: ${error.message}`, error, subject);
       },
+      readPublished: (topic, published) => this.#readPublished(topic, published),
     };
     this.#topics = new Topics(this.#host, (gap) => this.#ongap(gap));
     this.#memberships = new Memberships(this.#host);
@@ -168,7 +171,7 @@ export class Session implements api.Session {
 
     const message = [Type.Publish, 0, options, uri, ...payload];
     const send = async (connection: Connection) => {
-      if (options.acknowledge) return connection.request<number>(message, {onresponse: ([, , id]) => id});
+      if (options.acknowledge) return connection.request(message, {onresponse: (published) => this.#readPublished(uri, published)});
       connection.publish(message);
       while (!connection.closeReason && connection.socket.bufferedAmount > maxBufferedBytes / 16) await connection.timers.sleep(10);
       return undefined;
@@ -193,6 +196,14 @@ export class Session implements api.Session {
 
   #mayPublish(): boolean {
     return this.#publisher === this.#requests.connection && !this.#once.blocked;
+  }
+
+  #readPublished(topic: string, [, , publication, details]: Message): number {
+    const reason = details?.x_not_recorded;
+    if (!reason) return publication;
+    if (this.onnotrecorded) callApplication(this.onnotrecorded, {topic, publication, reason});
+    else console.warn(`an event of ${topic} was delivered, but not recorded in its history (${reason}): pass onnotrecorded to connect`);
+    return publication;
   }
 
   // Status

@@ -4,6 +4,7 @@ import {connect, Result, SignedOut, WampError} from "../kleeblatt.js";
 const session = await connect(["ws://n1/ws", new URL("http://n2/ws")], {
   auth: {authid: "joe", scram: async () => "pencil"},
   onstatus: ({state, complete}) => state === "connected" && complete === false,
+  onnotrecorded: ({topic, publication, reason}) => reason === "too_large" && topic + publication.toFixed(),
 });
 await connect();
 await connect({realm: "realm2", wait: true, signal: AbortSignal.timeout(100), silenceTimeout: 30_000});

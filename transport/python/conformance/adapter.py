@@ -17,7 +17,7 @@ from kleeblatt import errors
 
 Command = dict[str, Any]
 
-FEATURES = ["streams", "outbox", "dynamic", "scram", "wampcra", "cryptosign"]
+FEATURES = ["streams", "outbox", "not_recorded", "dynamic", "scram", "wampcra", "cryptosign"]
 PATTERN = bytes(range(251))
 
 # What each command has made, and the task of each command in flight, by its id.
@@ -156,11 +156,15 @@ async def do_connect(command: Command) -> None:
             connected = False
             emit(command, "lost")
 
+    async def on_not_recorded(event: kleeblatt.NotRecorded) -> None:
+        emit(command, "not_recorded", topic=event.topic, publication=event.publication, reason=event.reason)
+
     timers = {name: seconds(value) for name, value in (command.get("timers") or {}).items()}
     session = kleeblatt.Session(
         command["urls"],
         auth=auth_of(command),
         on_status=on_status,
+        on_not_recorded=on_not_recorded,
         silence_timeout=timers.pop("silence", 10),
         token_timeout=timers.pop("token", 10),
         **{name: command[name] for name in ("realm", "serializer", "wait", "background") if name in command},

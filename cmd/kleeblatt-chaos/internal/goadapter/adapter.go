@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var features = []string{"streams", "outbox", "scram", "wampcra", "cryptosign"}
+var features = []string{"streams", "outbox", "not_recorded", "scram", "wampcra", "cryptosign"}
 
 // A command is one line from the runner. Each operation uses some of the fields.
 type command struct {

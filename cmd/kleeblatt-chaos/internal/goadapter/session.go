@@ -36,6 +36,9 @@ func (a *adapter) connect(c *command) task {
 	options := &client.Options{
 		Realm: c.Realm, Wait: c.Wait, Background: c.Background, Login: s.login(c.Auth), Notify: s.notify,
 		SilenceTimeout: c.Timers["silence"].duration(), TokenTimeout: c.Timers["token"].duration(),
+		OnNotRecorded: func(n client.NotRecorded) {
+			s.emitEvent(s.id, "not_recorded", fields{"topic": n.Topic, "publication": n.Publication, "reason": n.Reason})
+		},
 	}
 	if c.Serializer == "msgpack" {
 		options.Serializer = client.MsgPack

@@ -27,7 +27,18 @@ if TYPE_CHECKING:
     from ._runs import Resumable
     from ._session import Session, connect
     from ._streams import Run
-    from ._values import Event, Gap, Member, PresenceChange, Progress, Result, Return, Status, uri_component
+    from ._values import (
+        Event,
+        Gap,
+        Member,
+        NotRecorded,
+        PresenceChange,
+        Progress,
+        Result,
+        Return,
+        Status,
+        uri_component,
+    )
     from .auth import Auth, AuthId, ClientCertificate, Cryptosign, Scram, Ticket, Token, WampCra
     from .outbox import Backlog, Outbox, Record
 
@@ -44,6 +55,7 @@ __all__ = [
     "Event",
     "Gap",
     "Member",
+    "NotRecorded",
     "Outbox",
     "OutboxFull",
     "PresenceChange",
@@ -83,7 +95,18 @@ _MODULES = {
     "_runs": ("Resumable",),
     "_session": ("Session", "connect"),
     "_streams": ("Run",),
-    "_values": ("Event", "Gap", "Member", "PresenceChange", "Progress", "Result", "Return", "Status", "uri_component"),
+    "_values": (
+        "Event",
+        "Gap",
+        "Member",
+        "NotRecorded",
+        "PresenceChange",
+        "Progress",
+        "Result",
+        "Return",
+        "Status",
+        "uri_component",
+    ),
     "auth": ("Auth", "AuthId", "ClientCertificate", "Cryptosign", "Scram", "Ticket", "Token", "WampCra"),
     "outbox": ("Backlog", "Outbox", "Record"),
 }

@@ -35,7 +35,7 @@ from ._settings import Settings
 from ._tasks import CallbackQueue, Tasks, Timers, logger, resolve, wait_all, wait_any
 from ._testaments import Testaments
 from ._topics import Restored, Topics
-from ._values import Gap, Status
+from ._values import Gap, Message, NotRecorded, Status
 from .errors import SessionClosed, UserChanged, WampError
 
 # Behind one URL, a load balancer may have several nodes.
@@ -54,7 +54,7 @@ class Client:
         self.rooms = Rooms(self.tasks, self.requests, self._on_topic_refused)
         self.procedures = Procedures(self.requests, self.on_procedure_refused)
         self.testaments = Testaments(self._on_topic_refused)
-        self.once = OnceStream(self.requests)
+        self.once = OnceStream(self.requests, self.read_published)
         self.dialer = Dialer(settings, codec, self.tasks, self.start_closing)
 
         self.status = Status("connecting", "not connected yet")
@@ -72,6 +72,7 @@ class Client:
         self.finalizers: set[Callable[[], Awaitable[None]]] = set()
 
         self._status_callbacks = CallbackQueue(self.tasks, "on_status")
+        self._not_recorded_callbacks = CallbackQueue(self.tasks, "on_not_recorded")
         self._reconnecting = False
         # How many sessions in a row have ended soon after WELCOME.
         self._short_sessions = 0
@@ -90,6 +91,16 @@ class Client:
 
     def may_publish(self, connection: Connection) -> bool:
         return connection is self._publisher and not self.once.blocked and not self.declarations
+
+    def read_published(self, topic: str, published: Message) -> int:
+        """Returns the publication id of a PUBLISHED, and notifies the application if a history has skipped it."""
+        publication = int(published[2])
+        reason = published[3].get("x_not_recorded") if len(published) > 3 else None
+        if reason and self.settings.on_not_recorded is None:
+            logger.warning("an event of %s was delivered, but not recorded in its history (%s)", topic, reason)
+        elif reason:
+            self._not_recorded_callbacks.put(self.settings.on_not_recorded, NotRecorded(topic, publication, reason))
+        return publication
 
     # Status
 
@@ -369,10 +380,11 @@ class Client:
             resolve(self.closed, cause)
 
     async def _deliver_statuses(self) -> None:
-        """Gives on_status a second to finish, unless it is itself waiting for the session to close."""
-        task = self._status_callbacks.task
-        if task is not None and task not in self._closers:
-            await asyncio.wait([task], timeout=1)
+        """Gives on_status and on_not_recorded a second to finish, unless they are waiting for the session to close."""
+        queues = (self._status_callbacks, self._not_recorded_callbacks)
+        tasks = [queue.task for queue in queues if queue.task is not None and queue.task not in self._closers]
+        if tasks:
+            await asyncio.wait(tasks, timeout=1)
 
 
 async def _wait_subscribed(restored: "asyncio.Task[Restored]") -> None:

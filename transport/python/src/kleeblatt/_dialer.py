@@ -18,6 +18,7 @@ _FEATURES = ("call_canceling", "progressive_call_results", "registration_revocat
 _ROLES = {
     role: {"features": dict.fromkeys(_FEATURES, True)} for role in ("caller", "callee", "publisher", "subscriber")
 }
+_ROLES["publisher"]["features"]["x_published_details"] = True
 
 
 class SecretUnavailable(WampError):

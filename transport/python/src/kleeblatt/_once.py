@@ -4,6 +4,7 @@ import asyncio
 import copy
 import functools
 import os
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -32,9 +33,10 @@ class Publication:
 
 
 class OnceStream:
-    def __init__(self, requests: RequestQueue) -> None:
+    def __init__(self, requests: RequestQueue, read_published: Callable[[str, Message], int]) -> None:
         self._loop = asyncio.get_running_loop()
         self._requests = requests
+        self._read_published = read_published
         self._name = os.urandom(16).hex()
         self._last_number = 0
         # In the order of publishing.
@@ -98,7 +100,7 @@ class OnceStream:
     def _on_published(self, publication: Publication, message: Message) -> None:
         if publication in self._unacknowledged and len(message) > 3:
             self._receipt = message[3].get("x_receipt", self._receipt)
-        resolve(publication.outcome, message[2])
+        resolve(publication.outcome, self._read_published(publication.topic, message))
         self._forget(publication)
         self._unblock(publication)
 

@@ -9,7 +9,7 @@ from ._codec import Codec
 from ._runs import Resumable
 from ._service import ServiceSettings
 from ._settings import Settings, Timings
-from ._values import Invoke, Match, Status
+from ._values import Invoke, Match, NotRecorded, Status
 from .auth import Auth
 
 MATCH_POLICIES = ("exact", "prefix", "wildcard")
@@ -29,6 +29,8 @@ class ConnectOptions(TypedDict, total=False):
     """Return at once, and connect in the background. Requests wait for the connection."""
     on_status: Callable[[Status], Any] | None
     """Called on connection changes and gaps, and when the router ends a subscription or registration."""
+    on_not_recorded: Callable[[NotRecorded], Any] | None
+    """Called for each acknowledged event that a history has not recorded. Without it, a warning is logged."""
     silence_timeout: float | None
     """Seconds within which the client leaves an unresponsive node. Default: 10."""
     token_timeout: float | None
@@ -102,6 +104,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
     if given.get("ssl") is not None and not all(url.startswith("wss:") for url in checked_urls):
         raise ValueError("ssl is set, but a URL would not use it: begin every URL with wss://")
     _checks.function("on_status", given.get("on_status"))
+    _checks.function("on_not_recorded", given.get("on_not_recorded"))
     headers = _checks.dictionary("headers", given.get("headers", {}))
     for name, value in headers.items():
         line = name + _checks.text(f"the header {name}", value)
@@ -115,6 +118,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
         wait=_checks.flag("wait", given.get("wait", False)),
         background=_checks.flag("background", given.get("background", False)),
         on_status=given.get("on_status"),
+        on_not_recorded=given.get("on_not_recorded"),
         silence_timeout=_checks.seconds("silence_timeout", given.get("silence_timeout", 10)),
         token_timeout=_checks.seconds("token_timeout", given.get("token_timeout", 10)),
         ssl=given.get("ssl"),

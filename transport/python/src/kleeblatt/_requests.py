@@ -1,6 +1,7 @@
 """Calls and publications, from the moment at which they are encoded."""
 
 import asyncio
+import functools
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
@@ -111,13 +112,14 @@ def _may_retry(error: WampError, attempt: int) -> bool:
 
 
 async def publish_acknowledged(client: Client, topic: str, options: dict[str, Any], body: bytes) -> int:
-    request = Request(client.tasks.loop.create_future(), PUBLISH, [options], body, topic)
+    on_published = functools.partial(client.read_published, topic)
+    request = Request(client.tasks.loop.create_future(), PUBLISH, [options], body, topic, on_published)
     client.requests.submit(request, client.may_publish)
     try:
-        published: Message = await request.future
+        publication: int = await request.future
     finally:
         client.requests.withdraw(request)
-    return int(published[2])
+    return publication
 
 
 async def publish(client: Client, options: dict[str, Any], body: bytes) -> None:

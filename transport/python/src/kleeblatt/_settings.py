@@ -7,7 +7,7 @@ from ssl import SSLContext
 from typing import Any
 
 from ._tasks import backoff
-from ._values import Status
+from ._values import NotRecorded, Status
 from .auth import Auth
 
 
@@ -41,6 +41,7 @@ class Settings:
     wait: bool
     background: bool
     on_status: Callable[[Status], Any] | None
+    on_not_recorded: Callable[[NotRecorded], Any] | None
     silence_timeout: float | None
     token_timeout: float | None
     ssl: SSLContext | None

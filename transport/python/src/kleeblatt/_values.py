@@ -74,6 +74,17 @@ class Gap:
 
 
 @dataclass(frozen=True, slots=True)
+class NotRecorded:
+    """A notice that an event was delivered, but that a history of its topic has not recorded it."""
+
+    topic: str
+    publication: int
+    """The publication id, which `publish` returns."""
+    reason: str
+    """The cause, such as "too_large". Later versions may add reasons."""
+
+
+@dataclass(frozen=True, slots=True)
 class Status:
     """The state of a session's connection, with the event that caused this report."""
 
