@@ -122,6 +122,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot store its durable realms in time"
           description: The disk is full, slow or failing. The node serves from memory, and catches up when the disk allows it.
+      - alert: KleeblattHistoryLost
+        expr: kleeblatt_alarm{name="history_lost"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports that histories may have lost events"
+          description: Two nodes were lost before their topics were copied again. `kleeblatt status` names them.
       - alert: KleeblattStoreSetAside
         expr: kleeblatt_alarm{name="store_set_aside"} > 0
         for: 1m

@@ -192,7 +192,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	// Nodes send these requests on every new link. By default a link treats a request like a call, and applies a short
 	// failure timeout while it is in flight. That would break links when many nodes start at once.
 	c.mesh.SetBackgroundRequestKinds(wire.RequestHandoffState, wire.RequestRecentUsers, wire.RequestSettingsChecksums,
-		wire.RequestRevocationCompare, wire.RequestHistoryNodeList, wire.RequestAwaitTopicHandover)
+		wire.RequestRevocationCompare, wire.RequestHistoryNodeList, wire.RequestAwaitTopicHandover, wire.RequestEvictedTopics, wire.RequestHistoryRepairStatus)
 	return c
 }
 

@@ -41,8 +41,8 @@ func (h topicHistoriesHost) NoSeedHasResponded() bool {
 	return !h.membership.hasJoined || h.membership.isRunningAlone
 }
 
-func (h topicHistoriesHost) AcknowledgePublications(index, n int) {
-	h.workers.Send(index, worker.Input{Kind: worker.InHistoryRecorded, ID: uint64(n)})
+func (h topicHistoriesHost) AcknowledgePublications(index, n int, clock int64) {
+	h.workers.Send(index, worker.Input{Kind: worker.InHistoryRecorded, ID: uint64(n), Token: uint64(clock)})
 }
 
 func (c *Cluster) initTopicHistories() {
@@ -65,6 +65,8 @@ func (c *Cluster) initTopicHistories() {
 	handle(wire.RequestTopicOffer, h.ServeOffer)
 	handle(wire.RequestTopicFetchChunk, h.ServeFetch)
 	handle(wire.RequestTopicRead, h.ServeLegacyRead)
+	handle(wire.RequestEvictedTopics, h.ServeEvictedTopics)
+	handle(wire.RequestHistoryRepairStatus, h.ServeRepairStatus)
 	handle(wire.RequestHistoryNodeList, h.Roll().ServeExchange)
 	c.mesh.Handle(wire.RequestAwaitTopicHandover, h.ServeAwaitHandover)
 }

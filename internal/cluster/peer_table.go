@@ -146,7 +146,7 @@ func (c *Cluster) addressReused(m *Member) bool {
 // Forget stops counting an unreachable peer as partitioned, and removes it from the roll. It reports whether it did at
 // least one of the two. If the peer returns, it joins as usual.
 func (c *Cluster) Forget(name string) bool {
-	released := c.roll().ForgetNode(name)
+	released := c.roll().ForgetNode(name, topicHistoriesHost{c}.WallMillis())
 	m := c.Member(name)
 	if m == nil || !m.isPartitioned || m.isAlive {
 		return released

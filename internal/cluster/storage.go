@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/store/pertopic"
 )
 
 const (
@@ -63,7 +64,8 @@ type storage struct {
 	nextClockWriteAt      int64 // when the current time is next written to the store
 	nextReadinessCheckAt  int64 // when readiness is checked again
 
-	histories storedHistories
+	histories     storedHistories
+	changedBounds map[pertopic.Key]struct{} // the bounds of per-topic histories that the next commit has to write
 
 	storeReplacementCount uint64
 	lastReplacementCause  string
@@ -303,6 +305,7 @@ func (h storageHost) Submit(job, done func()) {
 func (h storageHost) CollectDeferredChanges() durable.Record {
 	s := &h.storage
 	h.writeHistoryChanges()
+	h.writeChangedBounds()
 	if s.lastStoredSettings.epoch != h.incarnation.Epoch {
 		h.storeSettings()
 	}

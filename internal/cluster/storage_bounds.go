@@ -6,59 +6,77 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The store on disk and each backup contain a pertopic.Bounds record for every per-topic history that has dropped
-// events or was cleared. The record marks those events as deleted, so that an older disk or backup cannot bring them
-// back.
+// The store on disk and each backup contain a record with the bounds of every per-topic history that has dropped events
+// or was cleared. With the bounds, an older disk or a retry cannot bring those events back, and reads can report evicted
+// ones. They change with every event of a full topic, so they are encoded only once per commit.
 
-func historyBoundsRecord(k pertopic.Key, b pertopic.Bounds) durable.Record {
-	return durable.Record{Key: durable.TopicBoundsKey(k.Realm, k.Topic), Value: durable.TopicBoundsValue(k.Topic, b.Append(nil))}
+func historyBoundsRecord(k pertopic.Key, encoded []byte) durable.Record {
+	return durable.Record{Key: durable.TopicBoundsKey(k.Realm, k.Topic), Value: durable.TopicBoundsValue(k.Topic, encoded)}
 }
 
-func (o topicHistoryPersister) BoundsChanged(k pertopic.Key, b pertopic.Bounds, handedOver bool) {
+func (o topicHistoryPersister) BoundsChanged(k pertopic.Key) {
+	if !o.persistsRealm(k.Realm) {
+		return
+	}
+	if o.changedBounds == nil {
+		o.changedBounds = map[pertopic.Key]struct{}{}
+	}
+	o.changedBounds[k] = struct{}{}
+	o.writer.ScheduleCommit()
+}
+
+func (o topicHistoryPersister) BoundsRemoved(k pertopic.Key, handedOver bool) {
+	delete(o.changedBounds, k)
 	switch {
 	case !o.persistsRealm(k.Realm):
 	case handedOver:
 		o.writer.DeleteAfterDelay(durable.TopicBoundsKey(k.Realm, k.Topic))
-	case b == pertopic.Bounds{}:
-		o.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
 	default:
-		if r := historyBoundsRecord(k, b); r.Value != o.loadingValue {
-			o.writer.Put(r.Key, r.Value)
-		}
+		o.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
 	}
 }
 
-func (c *Cluster) snapshotHistoryBounds() durable.Snapshot {
-	type topic struct {
-		key    pertopic.Key
-		bounds pertopic.Bounds
-	}
-	var topics []topic
-	for k, t := range c.topicHistories.AllTopics {
-		if t.Bounds != (pertopic.Bounds{}) && c.storage.policy.Durable(k.Realm) {
-			topics = append(topics, topic{k, t.Bounds})
+// writeChangedBounds passes the bounds that have changed since its last call to the durable.Writer.
+func (c *Cluster) writeChangedBounds() {
+	s := &c.storage
+	for k := range s.changedBounds {
+		if encoded := c.topicHistories.EncodeBounds(k); encoded != nil && s.persistsRealm(k.Realm) {
+			r := historyBoundsRecord(k, encoded)
+			s.writer.Put(r.Key, r.Value)
+		} else {
+			s.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
 		}
 	}
+	s.changedBounds = nil
+}
+
+func (c *Cluster) snapshotHistoryBounds() durable.Snapshot {
+	bounds := c.topicHistories.SnapshotBounds(c.storage.policy.Durable)
 	return func() (records []durable.Record) {
-		for _, t := range topics {
-			records = append(records, historyBoundsRecord(t.key, t.bounds))
+		for k, encoded := range bounds {
+			records = append(records, historyBoundsRecord(k, encoded))
 		}
 		return records
 	}
 }
 
-// mergeCollectedBounds merges the collected pertopic.Bounds records into the per-topic histories. When loading from disk, it
-// deletes the records that the node does not need.
+// mergeCollectedBounds merges the collected bounds into the per-topic histories. When loading from disk, it deletes the
+// records that the node does not need, and writes only those again that have changed.
 func (m *recordMerger) mergeCollectedBounds() {
 	for _, r := range m.boundsRecords {
 		_, realm, _ := durable.ParseKey(r.Key)
 		topic, bounds := durable.ParseTopicBounds(r.Value)
-		if m.fromDisk {
-			m.storage.loadingValue = r.Value
+		k := pertopic.Key{Realm: realm, Topic: topic}
+		if m.storage.persistsRealm(realm) {
+			m.topicHistories.RestoreBounds(k, wamp.UnsafeBytes(bounds))
 		}
-		merged := m.storage.persistsRealm(realm) && m.topicHistories.RestoreBounds(pertopic.Key{Realm: realm, Topic: topic}, wamp.UnsafeBytes(bounds))
-		if !merged && m.fromDisk {
+		if !m.fromDisk {
+			continue
+		}
+		if current := m.topicHistories.EncodeBounds(k); current == nil {
 			m.storage.writer.Delete(r.Key)
+		} else if string(current) == bounds {
+			delete(m.storage.changedBounds, k)
 		}
 	}
 }

@@ -142,7 +142,7 @@ type MergeResult struct {
 }
 
 // recordMerger merges the records of a disk or backup into memory. The records must be sorted by key, except that
-// pertopic.Bounds records may come at any point.
+// records with the bounds of per-topic histories may come at any point.
 type recordMerger struct {
 	*Cluster
 	MergeResult
@@ -150,7 +150,7 @@ type recordMerger struct {
 
 	settingsAtWriteTime    storedSettings       // the settings under which the disk or backup was written
 	discardedByCause       discardCountsByCause // the records that the configuration discards
-	boundsRecords          []durable.Record     // the pertopic.Bounds records, which are merged last
+	boundsRecords          []durable.Record     // the bounds of per-topic histories, which are merged last
 	evictedEventsByRealm   map[string]int       // the number of history events that a limit has displaced, by realm
 	countedDroppedEventIDs map[uint64]bool      // the ids of the per-topic events that have already been counted as dropped
 	droppedUnexpiredEvents []topicEvent         // the dropped per-topic events that had not expired
@@ -190,7 +190,7 @@ func (m *recordMerger) merge(r durable.Record) {
 		return
 	case r.Key == durable.RollKey:
 		if m.fromDisk {
-			m.roll().Merge(wamp.UnsafeBytes(r.Value))
+			m.roll().MergeStored(wamp.UnsafeBytes(r.Value))
 		}
 		return
 	case kind == durable.KindClock:
@@ -295,7 +295,7 @@ func (m *recordMerger) mergeRetained(realm string, r durable.Record) bool {
 
 func (m *recordMerger) finish() {
 	m.mergePendingHistory()
-	// stop counting drops: events that pertopic.Bounds records remove were already dropped when the disk or backup was
+	// stop counting drops: events that the bounds remove were already dropped when the disk or backup was
 	// written
 	m.storage.activeMerger = nil
 	m.mergeCollectedBounds()

@@ -80,8 +80,8 @@ func (n *Node) workerConfig(index int, now int64) worker.WorkerConfig {
 		Index: index, Count: n.cfg.Workers, Node: n.name, Realms: n.realms, Rand: n.env.NewRandom(), Agent: Agent,
 		Epoch: n.env.WallMillis() - now/1e6, KeptBytes: int(n.memoryBudgets.keptSubscriptionBytes), OutboxBytes: c.OutboxBytes, Key: n.deriveSecret("positions"),
 		Throttle: n.loginThrottle, Compress: workerCompression[n.cfg.Compress], Started: now, MetricsPrefixes: n.cfg.MetricsPrefixes,
-		IgnoredErrors: n.cfg.CallsFailingIgnore,
-		ResumeGrace:   n.cfg.ResumeGrace, DelayedBytes: n.memoryBudgets.outboxBytes / 2, KeptTopicBytes: c.KeptTopicBytes,
+		IgnoredErrors: n.cfg.CallsFailingIgnore, KeyIsPublic: len(n.cfg.Identity) == 0,
+		ResumeGrace: n.cfg.ResumeGrace, DelayedBytes: n.memoryBudgets.outboxBytes / 2, KeptTopicBytes: c.KeptTopicBytes,
 		Limits: worker.Limits{
 			HelloBytes:    c.FirstMessageBytes,
 			MessageBytes:  c.MessageBytes,

@@ -49,6 +49,9 @@ type Facts struct {
 	DiskDelays    uint64        // how often the disk has fallen behind since the start
 	StoreSetAside string        // why the node has moved its unusable store file aside, if it did so recently
 
+	// NodesLostTogether are the nodes that may have held both copies of some per-topic histories, if they were lost recently.
+	NodesLostTogether []string
+
 	TokenKeyFiles []UnusableFile  // the key files that the setting jwt.keys names and that cannot be used
 	TokenKeyURLs  []FailingKeyURL // key and discovery URLs whose last fetch failed
 

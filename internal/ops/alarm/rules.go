@@ -108,6 +108,16 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "history_lost", severity: Warning,
+		remedyText: "Reads of the affected topics have no notice. Restore a backup, or publish the events again from your own records. " +
+			"Run each node on a machine of its own, or make the realm durable",
+		detectConditions: func(f, _ *Facts, found func(condition)) {
+			if len(f.NodesLostTogether) > 0 {
+				found(condition{text: "histories with per_topic may have lost both copies of some topics, because these nodes were lost " +
+					"before their events were copied again: " + strings.Join(f.NodesLostTogether, ", ")})
+			}
+		},
+	}, {
 		name: "store_set_aside", severity: Warning,
 		remedyText: "The node has kept what it could use, which may be nothing, and gets the rest from its peers. If data is missing, correct " +
 			"the cause, and run kleeblatt restore with a backup or with store.db.aside-N in the data directory. A damaged file needs " +

@@ -29,6 +29,7 @@ func (s *Sample) Facts() alarm.Facts {
 		SilentSeeds:  s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
 	}
 	f.KeylessIssuers = s.KeylessIssuers
+	f.NodesLostTogether = s.Cluster.Histories.NodesLostTogether
 	storageStats := &s.Cluster.Storage
 	f.DiskDelays, f.StoreSetAside = storageStats.Delays, storageStats.SetAsideCause
 	if storageStats.Err != nil {

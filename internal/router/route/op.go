@@ -37,6 +37,7 @@ const (
 	OpAwaitKeptSubscriptionsApplied // changes nothing, but completes only when every earlier OpAddKeptSubscription is in effect
 	OpEventStoreSealed              // reports that the worker's event store is sealed, and that its replicas have all its events
 	OpRecordInHistory               // adds the publication frame in Element to the history of its topic
+	OpAdvanceHistoryClock           // orders the following events of per-topic histories after HistoryClock
 
 	// OpJoinRoom adds the wire.Member in Op.Element to its room (the members of one topic with presence), and requests
 	// the member list. It returns an error or the member's Order field.
@@ -71,6 +72,7 @@ type Op struct {
 	DefaultBarrier        uint32  // like Barrier, but from the realm's setting; it is skipped if too many responses are waiting
 	User                  UserKey // for OpRetain: the user whose budget is charged for the event; 0 charges the session
 	RetainFor             int64   // for OpRetain: the option x_retain_for in milliseconds, or 0 if it is not set
+	HistoryClock          int64   // for OpAdvanceHistoryClock: the clock in a publisher's receipt
 	Owner                 string  // for OpRegister: the hash of the option x_owner, or "" if it is not set
 	Shard                 uint64  // for OpRegister: the hash of the option x_shard, or 0 if it is not set
 	// Element is an encoded element of the node's set. For OpSubscribe it may hold the encoded interest, and the URI

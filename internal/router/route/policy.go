@@ -71,7 +71,8 @@ type Principals struct {
 
 // Policy is the reloadable configuration of all realms. It is immutable.
 type Policy struct {
-	hasTopicHistories bool // some realm or template has per-topic histories
+	hasTopicHistories         bool // some realm or template has per-topic histories
+	hasVolatileTopicHistories bool // one of those is not durable
 
 	principals          *Principals             // the identities that may have a session; if nil, every session may stay
 	users               map[string][]*auth.User // the configured users, by authid
@@ -88,7 +89,8 @@ type calloutProcedure struct{ realm, procedure string }
 
 func newPolicy(configs []RealmConfig, templates []RealmTemplate) *Policy {
 	p := &Policy{configByRealmName: map[string]*RealmConfig{}, templates: templates, calloutProcedures: map[calloutProcedure]bool{}}
-	p.hasTopicHistories = anyTopicHistories(configs, templates)
+	p.hasTopicHistories = anyRealmConfig(configs, templates, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 })
+	p.hasVolatileTopicHistories = anyRealmConfig(configs, templates, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 && !c.Durable })
 	for i := range configs {
 		p.configByRealmName[configs[i].Name] = &configs[i]
 		p.addCalloutProcedures(&configs[i])

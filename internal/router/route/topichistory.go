@@ -57,6 +57,9 @@ func (list TopicHistories) Entry(topic string) (TopicHistory, bool) {
 // HasTopicHistories reports whether any realm or template has per-topic histories.
 func (p *Policy) HasTopicHistories() bool { return p.hasTopicHistories }
 
+// HasVolatileTopicHistories reports whether a realm or template that is not durable has per-topic histories.
+func (p *Policy) HasVolatileTopicHistories() bool { return p.hasVolatileTopicHistories }
+
 // TopicHistories returns the per-topic histories of a realm, which need not be open. p may be nil.
 func (p *Policy) TopicHistories(realm string) TopicHistories {
 	if p == nil || !p.hasTopicHistories {
@@ -75,7 +78,6 @@ func (p *Policy) TopicHistories(realm string) TopicHistories {
 // the realm. The realm need not be open.
 func (p *Policy) Templated(realm string) bool { return p.configByRealmName[realm] == nil }
 
-func anyTopicHistories(configs []RealmConfig, templates []RealmTemplate) bool {
-	return slices.ContainsFunc(configs, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 }) ||
-		slices.ContainsFunc(templates, func(t RealmTemplate) bool { return len(t.TopicHistories) > 0 })
+func anyRealmConfig(configs []RealmConfig, templates []RealmTemplate, holds func(RealmConfig) bool) bool {
+	return slices.ContainsFunc(configs, holds) || slices.ContainsFunc(templates, func(t RealmTemplate) bool { return holds(t.RealmConfig) })
 }

@@ -52,6 +52,11 @@ const (
 	// RequestHistoryNodeList exchanges the roll, which lists the nodes that may hold events of per-topic histories
 	// (internal/store/roll). The body is the sender's roll, and the response the receiver's.
 	RequestHistoryNodeList RequestKind = 46
+	// RequestEvictedTopics sends a part of the table of topics that were evicted as a whole. Release 0.4 refuses it.
+	RequestEvictedTopics RequestKind = 47
+	// RequestHistoryRepairStatus queries whether the receiver has copied its topics again after the loss of some nodes
+	// (internal/store/roll). Release 0.4 refuses it.
+	RequestHistoryRepairStatus RequestKind = 59
 
 	// RequestSettingsChecksums has no body, or one byte that makes the receiver compare its own settings with all peers. The response,
 	// about 200 bytes, has the wall clock in milliseconds and a checksum for each setting that should be equal on all nodes.

@@ -63,7 +63,7 @@ const (
 	InMessageDecompressed
 	InOversizedMessage // a message exceeds Worker.MessageLimit: Conn, Bytes (its beginning, valid during Step)
 	// InHistoryRecorded reports that more of the awaited OpRecordInHistory operations have reached a peer or need no
-	// replica. The ID field holds their number.
+	// replica. The ID field holds their number, and the Token field the clock that orders the histories' events.
 	InHistoryRecorded
 )
 

@@ -1,6 +1,9 @@
 package worker
 
 import (
+	"time"
+
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -11,6 +14,9 @@ const (
 	// maxContinuedStreams limits the x_once streams that one session may continue with x_after. A client needs only
 	// one.
 	maxContinuedStreams = 64
+	// maxUnverifiedClockLead is how far a receipt that its client could have forged may advance the clock of the per-topic
+	// histories beyond this node's wall clock.
+	maxUnverifiedClockLead = 7 * 24 * time.Hour
 )
 
 // publisherStreams holds a session's x_once streams, which are named sequences of publications in which the router
@@ -53,6 +59,12 @@ func (w *Worker) onceStreamOf(slot uint32, o *codec.Options) (stream *eventstore
 	}
 	if err := w.eventRecovery.store.ContinueOnceStream(w.now, p.lastStream, o.After); err != nil {
 		return nil, "options.x_after: " + err.Error() + "; publish without it"
+	}
+	if clock := p.lastStream.HistoryClock(); clock != 0 {
+		if w.config.KeyIsPublic {
+			clock = min(clock, w.config.Epoch*1e3+w.now/1e3+maxUnverifiedClockLead.Microseconds())
+		}
+		w.notifyTables(route.Op{Kind: route.OpAdvanceHistoryClock, HistoryClock: clock})
 	}
 	if p.continuedStreams == nil {
 		p.continuedStreams = map[string]*eventstore.OnceStream{}

@@ -72,6 +72,7 @@ type ackQueues struct {
 	// The number of publications that have asked a per-topic history for a confirmation, and the number of
 	// confirmations received.
 	historyConfirmationsRequested, historyConfirmationsReceived uint64
+	historyClock                                                int64 // the clock of the per-topic histories at the latest confirmation, which receipts carry
 }
 
 // push appends an acknowledgement. It reuses the space of those that were sent.
@@ -130,7 +131,8 @@ func (w *Worker) acknowledgePublication(slot uint32, request uint64, f *wire.Fra
 	w.sendOrQueueAck(slot, &a)
 }
 
-func (w *Worker) onHistoryConfirmed(n uint64) {
+func (w *Worker) onHistoryConfirmed(n uint64, clock int64) {
+	w.eventRecovery.ackQueues.historyClock = clock
 	w.eventRecovery.ackQueues.historyConfirmationsReceived += n
 	w.sendReadyAcks()
 }
@@ -199,7 +201,7 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 	case a.stream != nil || a.reportsTooLarge:
 		var receipt []byte
 		if a.stream != nil {
-			receipt = w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber)
+			receipt = w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, w.eventRecovery.ackQueues.historyClock)
 		}
 		w.arena = codec.AppendPublishedWithDetails(w.arena, s, a.requestOrCallID, a.publicationID, receipt, a.reportsTooLarge)
 		w.send(slot, at, true)

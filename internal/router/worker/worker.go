@@ -34,6 +34,7 @@ type WorkerConfig struct {
 	ReaderBatch    int        // the value of eventstore.Config.ReadersPerBatch
 	OutboxBytes    int        // the capacity of a connection's outbox; 0 if unknown
 	Key            []byte     // the key that authenticates positions and receipts; the same on all nodes
+	KeyIsPublic    bool       // the cluster has no secret, so clients can derive Key
 	DrainClose     DrainClose // how a graceful shutdown ends the sessions
 	// DelayedBytes limits the node's events that wait for x_newest or for a resume. Each worker gets an equal share. 0
 	// means no limit.
@@ -358,7 +359,7 @@ func (w *Worker) onControlInput(in *Input) {
 	case InRetainedMissed:
 		w.onRetainedMissed(in)
 	case InHistoryRecorded:
-		w.onHistoryConfirmed(in.ID)
+		w.onHistoryConfirmed(in.ID, int64(in.Token))
 	case InEventStoreView:
 		w.onEventStoreView(in.View)
 	case InRealmsFreed:

@@ -126,8 +126,11 @@ func (w *Writer) oldestChangeAt() int64 {
 	return w.pendingBatch.firstChangeAt
 }
 
-// Put sets the value of a key. An empty value deletes it.
-func (w *Writer) Put(key, value string) { w.queueChange(key, pendingChange{value: value}) }
+// Put sets the value of a key, and cancels a delayed deletion of it. An empty value deletes it.
+func (w *Writer) Put(key, value string) {
+	delete(w.deleteAtByKey, key)
+	w.queueChange(key, pendingChange{value: value})
+}
 
 // Insert is like Put, for a key that the storage does not have or whose deletion is still delayed (see Writer.DeleteAfterDelay).
 // If a new key is deleted again before the next batch, nothing is written.

@@ -3,6 +3,7 @@ package eventstore
 import (
 	"encoding/binary"
 	"errors"
+	"math"
 	"slices"
 
 	"kleeblatt/internal/router/wire"
@@ -31,7 +32,11 @@ type OnceStream struct {
 	// highestDroppedDependencySeq is the highest stream number among the entries that were removed from dependencies.
 	highestDroppedDependencySeq uint64
 	dependenciesSetAt           int64 // when dependencies was set
+	historyClock                int64
 }
+
+// HistoryClock returns the clock of the per-topic histories from the stream's receipts, or 0 if none had one.
+func (x *OnceStream) HistoryClock() int64 { return x.historyClock }
 
 // NewOnceStream returns the x_once stream with the given name. scope identifies the realm and the user, so equal names of
 // different users are different streams.
@@ -52,7 +57,11 @@ func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) err
 		after = append(after, wire.OnceStreamDependency{Source: d.readSource(), Number: d.readUint(), N: d.readUint()})
 	}
 	signed, proof := body[:len(body)-len(d.unread)], d.readBytes()
-	if d.hasFailed || len(after) == 0 {
+	var historyClock uint64
+	if len(d.unread) > 0 {
+		historyClock = d.readUint()
+	}
+	if d.hasFailed || historyClock > math.MaxInt64 || len(after) == 0 {
 		return ErrInvalidReceipt
 	}
 	// Verify the issuing node's signature, because a forged dependency would make subscribers wait for a publication
@@ -61,6 +70,7 @@ func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) err
 	if known && !valid {
 		return ErrInvalidReceipt
 	}
+	x.historyClock = max(x.historyClock, int64(historyClock))
 	x.highestDroppedDependencySeq, x.dependenciesSetAt = highestDropped, now
 	x.dependencies = slices.DeleteFunc(after, func(d wire.OnceStreamDependency) bool { return d.Source == s.ownLog.source })
 	if known {
@@ -103,9 +113,9 @@ func (x *OnceStream) publicationID(n uint64) uint64 {
 }
 
 // SignReceipt returns the receipt (a signed acknowledgement) for the n-th publication of the x_once stream x. The parameter
-// number is the publication number that this worker has assigned to it. The result is valid until the next call of a
-// Store method.
-func (s *Store) SignReceipt(x *OnceStream, n, number uint64) []byte {
+// number is the publication number that this worker has assigned to it. historyClock is the clock that orders the
+// events of per-topic histories, or 0. The result is valid until the next call of a Store method.
+func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64) []byte {
 	e := &s.encoder
 	e.buf = e.buf[:0]
 	e.writeUint(x.highestDroppedDependencySeq)
@@ -115,6 +125,10 @@ func (s *Store) SignReceipt(x *OnceStream, n, number uint64) []byte {
 	}
 	e.writeDependency(wire.OnceStreamDependency{Source: s.ownLog.source, Number: number, N: n + 1})
 	e.writeBytes(s.signAsNode(s.ownLog.source.Node, purposeReceiptProof, x.receiptScope, e.buf))
+	// The clock follows the proof, where releases 0.3 and 0.4 ignore it.
+	if historyClock = max(historyClock, x.historyClock); historyClock > 0 {
+		e.writeUint(uint64(historyClock))
+	}
 	return s.signer.encodeToken(purposeReceiptToken, x.receiptScope, e.buf)
 }
 

@@ -125,7 +125,7 @@ func TestForgeryWithThePublicKey(t *testing.T) {
 	}
 
 	x := n.store.NewOnceStream("ann", []byte("stream"))
-	receipt := slices.Clone(n.store.SignReceipt(x, 1, 100))
+	receipt := slices.Clone(n.store.SignReceipt(x, 1, 100, 0))
 	if err := n.store.ContinueOnceStream(n.now, x, receipt); err != nil {
 		t.Fatal(err)
 	}
@@ -249,7 +249,7 @@ func FuzzToken(f *testing.F) {
 	n, _ := linked()
 	n.run(minute)
 	f.Add(body(f, n.position))
-	f.Add(body(f, n.store.SignReceipt(n.store.NewOnceStream("ann", nil), 1, 2)))
+	f.Add(body(f, n.store.SignReceipt(n.store.NewOnceStream("ann", nil), 1, 2, 3)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		n, _ := linked()
 		forger, x := newSigner(nil), n.store.NewOnceStream("ann", nil)

@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -28,7 +29,9 @@ type pendingAck struct {
 
 	replicas        [replicaCount]*replica // the replicas for which the change was queued
 	fallbackReplica *replica
+	declinedBy      []*replica // the peers that have evicted the event on arrival
 	isConfirmed     bool
+	evictionSerial  uint64 // the value of Histories.evictionSerial when the topic was found to be removed; 0 until then
 
 	worker      uint8
 	onConfirmed func() // called instead of Host.AcknowledgePublications when the change is confirmed; may be nil
@@ -49,15 +52,24 @@ type pendingAckQueue struct {
 // lastAckSerial returns the sequence number of the most recently queued acknowledgement.
 func (x *pendingAckQueue) lastAckSerial() uint64 { return x.releasedCount + uint64(len(x.queue)) }
 
-// markConfirmed records that a peer has confirmed the range s, so that the pending acknowledgements for that range can
-// be sent. It skips those that were queued after s was sent, whose serial is above lastAckSerial.
-func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64) {
-	for ackSerial := s.topic.lastAckSerial; ackSerial > x.releasedCount; {
-		a := &x.queue[ackSerial-x.releasedCount-1]
-		if ackSerial <= lastAckSerial && s.fromTimestamp <= a.changeTimestamp && a.changeTimestamp < s.beforeTimestamp {
-			a.isConfirmed = true
+// acksIn yields the pending acknowledgements for the range s. It skips those that were queued after s was sent, whose
+// serial is above lastAckSerial.
+func (x *pendingAckQueue) acksIn(s sentRange, lastAckSerial uint64) iter.Seq[*pendingAck] {
+	return func(yield func(*pendingAck) bool) {
+		for ackSerial := s.topic.lastAckSerial; ackSerial > x.releasedCount; {
+			a := &x.queue[ackSerial-x.releasedCount-1]
+			if ackSerial <= lastAckSerial && s.fromTimestamp <= a.changeTimestamp && a.changeTimestamp < s.beforeTimestamp && !yield(a) {
+				return
+			}
+			ackSerial = a.previousAckSerial
 		}
-		ackSerial = a.previousAckSerial
+	}
+}
+
+// markConfirmed records that a peer has confirmed the range s, so that its pending acknowledgements can be sent.
+func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64) {
+	for a := range x.acksIn(s, lastAckSerial) {
+		a.isConfirmed = true
 	}
 }
 
@@ -79,14 +91,24 @@ func (h *Histories) awaitConfirmation(a pendingAck) {
 	}
 }
 
-// sendToFallbackReplica queues a change for a further peer, if its replicas are slow or unreachable.
+// sendToFallbackReplica queues a change for a further peer, if its replicas are slow, unreachable or have declined it. If
+// that peer declines it too, or there is none, the acknowledgement no longer waits.
 func (h *Histories) sendToFallbackReplica(a *pendingAck) {
-	if a.isConfirmed || a.topic.IsRemoved() || h.isReachable(a.fallbackReplica) {
+	if a.isConfirmed || a.topic.IsRemoved() {
 		return
 	}
-	if slices.ContainsFunc(a.replicas[:], h.isReachable) && h.host.Now() < a.queuedAt+fallbackReplicaDelay {
+	mayConfirm := func(k *replica) bool { return h.isReachable(k) && !slices.Contains(a.declinedBy, k) }
+	awaitsReplica := mayConfirm(a.replicas[0]) || mayConfirm(a.replicas[1])
+	if mayConfirm(a.fallbackReplica) || awaitsReplica && h.host.Now() < a.queuedAt+fallbackReplicaDelay {
 		return
 	}
+	if !h.isReachable(a.fallbackReplica) {
+		h.chooseFallbackReplica(a)
+	}
+	a.isConfirmed = len(a.declinedBy) > 0 && !awaitsReplica && !mayConfirm(a.fallbackReplica)
+}
+
+func (h *Histories) chooseFallbackReplica(a *pendingAck) {
 	var best *replica
 	hash := topicHash(a.topic.Key())
 	for _, k := range h.peerReplicas {
@@ -117,9 +139,19 @@ func (h *Histories) sendOverdueChangesToFallback(now int64) {
 	}
 }
 
-// canReleaseAck reports whether an ack can be released. A removed topic was either confirmed by its replicas, or dropped by a limit.
+// canReleaseAck reports whether an ack can be released. If the topic was evicted before a peer confirmed the event, a
+// peer has to confirm the eviction instead, so that reads report it even if this node fails.
 func (h *Histories) canReleaseAck(a *pendingAck) bool {
-	return a.isConfirmed || a.topic.IsRemoved() || len(h.peerReplicas) == 0 || h.pendingAcks.noReachablePeer && h.host.Now() >= h.pendingAcks.ackWithoutReplicaAt
+	if a.isConfirmed || len(h.peerReplicas) == 0 || h.pendingAcks.noReachablePeer && h.host.Now() >= h.pendingAcks.ackWithoutReplicaAt {
+		return true
+	}
+	if !a.topic.IsRemoved() {
+		return false
+	}
+	if a.evictionSerial == 0 {
+		a.evictionSerial = h.evictionSerial
+	}
+	return h.evictionsAreReplicated(a.evictionSerial)
 }
 
 // releaseAcks delivers the acknowledgements at the front of the queue that no longer have to wait. It calls into the
@@ -146,7 +178,7 @@ func (h *Histories) releaseAcks() {
 	for worker, n := range x.releasedByWorker {
 		if n > 0 {
 			x.releasedByWorker[worker] = 0
-			h.host.AcknowledgePublications(worker, n)
+			h.host.AcknowledgePublications(worker, n, h.clock.timeAt(h.host.Now()))
 		}
 	}
 }

@@ -21,10 +21,10 @@ func (s *Store) hasCapacityToClear(k Key, templated bool) bool {
 	return pool.Fits(reserve.Owner{Realm: k.Realm, RealmFromTemplate: templated}, int64(topicOverheadBytes+dropSummaryOverheadBytes+len(k.Topic)))
 }
 
-// preservesEmptyTopic reports whether a topic without events stays in the store.
+// preservesEmptyTopic reports whether a topic that has a dropSummary but no events stays in the store.
 func (s *Store) preservesEmptyTopic(t *Topic) bool {
 	if t.bounds().clearedAt == 0 {
-		return false
+		return len(t.dropSummary.droppedStreams) > 0
 	}
 	if t.evictionGroup == nil || s.clearedTopicPool.Used() < int64(s.BudgetBytes/inheritedClearedTopicBudgetDivisor) {
 		return true

@@ -18,7 +18,8 @@ import (
 //	dropSummary, as a binary value: lastTrimmed (timestamp, id), eventLimit, byteLimit, evictedUpToTimestamp, clearedAt,
 //	    and for each dropped stream: stream, n, timestamp, expiresAt
 //
-// A push has any number of sections, and its response has none. A read request has one section without records, and its
+// A push has any number of sections. Its response has one without records for each topic of which the receiver has
+// evicted a new event at once (declined.go). A read request has one section without records, and its
 // response has at most one. offer.go and fetch.go describe the additional fields of offers and fetches. A node refuses
 // the request kinds of a later link protocol. dropSummary were added in link protocol 4.
 
@@ -69,9 +70,6 @@ func appendSection(dst []byte, s topicSection) []byte {
 	}
 	return dst
 }
-
-// Append appends the bounds to dst, encoded as dropSummary without dropped streams.
-func (b Bounds) Append(dst []byte) []byte { return appendDropSummary(dst, &dropSummary{Bounds: b}) }
 
 func appendDropSummary(dst []byte, m *dropSummary) []byte {
 	dst = appendNumbers(dst, uint64(m.lastTrimmed.timestamp), m.lastTrimmed.id, uint64(m.eventLimit), uint64(m.byteLimit), uint64(m.evictedUpToTimestamp), uint64(m.clearedAt))

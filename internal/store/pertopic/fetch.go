@@ -200,8 +200,11 @@ func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
 		return nil, false
 	}
 	s, more := topicSection{Key: sections[0].Key}, false
-	if t := h.store.Get(s.Key); t != nil && t.digest() != digest {
-		s.dropSummary = t.dropSummary
+	t := h.store.Get(s.Key)
+	if t == nil || t.digest() != digest || h.evictedTopics.size > 0 {
+		s.dropSummary = h.dropSummaryOf(s.Key, t)
+	}
+	if t != nil && t.digest() != digest {
 		size := maxPushBytes
 		if end == endOfLog {
 			size = firstFetchBatchBytes

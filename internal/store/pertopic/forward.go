@@ -39,7 +39,7 @@ func (h *Histories) mayDropConfirmedEvents(t *Topic) bool {
 		return false
 	}
 	h.updateReplicas(t, true)
-	return !h.isReplicaOf(t) && !h.isLeaving
+	return !h.isReplicaOf(t) && !h.isLeaving && !t.isSpareCopy
 }
 
 // dropConfirmedEvents deletes the confirmed events of the forwarded topics that exceed their limits.

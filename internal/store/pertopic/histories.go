@@ -38,8 +38,8 @@ type Host interface {
 	// NoSeedHasResponded reports whether none of the node's configured seed nodes has responded yet.
 	NoSeedHasResponded() bool
 	// AcknowledgePublications reports that the next n publications that a worker passed to Record with awaited set may be
-	// acknowledged to their publishers.
-	AcknowledgePublications(worker, n int)
+	// acknowledged to their publishers. clock is at least as late as their ordering timestamps (see AdvanceClock).
+	AcknowledgePublications(worker, n int, clock int64)
 }
 
 // Stats describe the per-topic histories of one node.
@@ -52,6 +52,8 @@ type Stats struct {
 	// AbsentNodes are the nodes that make reads incomplete until they return or an operator runs "kleeblatt forget", sorted
 	// by name.
 	AbsentNodes []string
+	// NodesLostTogether are the nodes that may have held both copies of some topics, if they were lost recently.
+	NodesLostTogether []string
 }
 
 // Histories is one node's part of the per-topic histories.
@@ -62,6 +64,9 @@ type Histories struct {
 	roll         *roll.Roll
 	clock        hybridClock
 	scratchFrame wire.Frame
+
+	evictedTopics  evictionTable
+	evictionSerial uint64 // the number of changes that this node has made to evictedTopics
 
 	replicationState
 	pendingAcks pendingAckQueue
@@ -86,6 +91,7 @@ func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histo
 	h.localReplica = newReplica(Peer{Name: config.Name})
 	h.replicaChoiceVersion = 1
 	h.store.onlyForwards = h.onlyForwards
+	h.store.onTopicEvicted = h.recordEviction
 	h.topicDropTimes.latestAt = host.Now() - 1
 	h.readQueue.pool = reserve.NewSlotPool(maxQueuedReads)
 	h.SetPolicy(policy)
@@ -103,6 +109,7 @@ func (h *Histories) Stats() Stats {
 	}
 	if h.policy.HasTopicHistories() {
 		s.AbsentNodes = h.roll.NodeSummary().AbsentNodes
+		s.NodesLostTogether = h.roll.NodesLostTogether()
 	}
 	return s
 }
@@ -131,9 +138,10 @@ func (h *Histories) SetPolicy(p *route.Policy) {
 func (h *Histories) describeLocalNode() roll.LocalNode {
 	holds := h.policy.HasTopicHistories() || h.store.Len() > 0
 	return roll.LocalNode{
-		Incarnation:   h.host.Incarnation(),
-		MayHoldEvents: holds && !h.hasLeftRoll && !(h.publishingStopped && h.isHandoverComplete()),
-		HasDisk:       h.hasDurableHistory && h.store.changeListener != nil,
+		Incarnation:          h.host.Incarnation(),
+		MayHoldEvents:        holds && !h.hasLeftRoll && !(h.publishingStopped && h.isHandoverComplete()),
+		HasDisk:              h.hasDurableHistory && h.store.changeListener != nil,
+		HasVolatileHistories: h.policy.HasVolatileTopicHistories(),
 	}
 }
 
@@ -144,14 +152,26 @@ func (h *Histories) isAnnouncedOnRoll() bool {
 
 // hybridClockMicros returns the time of the clock that orders events.
 func (h *Histories) hybridClockMicros() int64 {
+	h.advanceClockAndAnnounce(h.host.WallMillis() * 1e3)
+	return h.clock.timeAt(h.host.Now())
+}
+
+func (h *Histories) advanceClockAndAnnounce(micros int64) {
 	before := h.clock.offsetMicros
-	h.clock.advanceTo(h.host.Now(), h.host.WallMillis()*1e3)
+	h.clock.advanceTo(h.host.Now(), micros)
 	if h.clock.offsetMicros-before >= minAnnouncedClockJumpMicros {
 		for _, k := range h.peerReplicas {
 			k.clockExchanged = false
 		}
 	}
-	return h.clock.timeAt(h.host.Now())
+}
+
+// AdvanceClock orders the following events after those that some node has acknowledged with the given clock. A publisher
+// brings that clock along in its receipt, so its events stay in order on a node that is isolated and has a slow clock.
+func (h *Histories) AdvanceClock(clock int64) {
+	if clock < maxTimestamp/2 {
+		h.advanceClockAndAnnounce(clock + 1)
+	}
 }
 
 // clockLead returns how many microseconds the clock that orders events is ahead of the wall clock.
@@ -161,7 +181,7 @@ func (h *Histories) clockLead() int64 { return h.hybridClockMicros() - h.host.Wa
 // Host.AcknowledgePublications is called once the event is replicated.
 func (h *Histories) Record(frame string, worker uint8, awaited bool) {
 	t, stamp := h.storePublication(frame)
-	if t != nil {
+	if t != nil && !t.IsRemoved() {
 		h.queueForReplicas(t, stamp)
 	}
 	if awaited {
@@ -169,8 +189,8 @@ func (h *Histories) Record(frame string, worker uint8, awaited bool) {
 	}
 }
 
-// storePublication stores a publication, and returns its topic and ordering timestamp. t is nil if nothing was stored. For an
-// x_once retry, stamp is the timestamp of the original publication.
+// storePublication stores a publication, and returns its topic and ordering timestamp. t is nil if the publication is
+// not recorded, and removed if it was evicted at once. For an x_once retry, stamp is the timestamp of the original publication.
 func (h *Histories) storePublication(frame string) (t *Topic, stamp int64) {
 	f := &h.scratchFrame
 	if f.Parse(wamp.UnsafeBytes(frame)) != nil {
@@ -188,9 +208,6 @@ func (h *Histories) storePublication(frame string) (t *Topic, stamp int64) {
 	h.hybridClockMicros()
 	r := wire.HistoryRecord{Stamp: h.clock.nextTimestamp(h.host.Now()), At: max(h.host.WallMillis(), 0), ID: f.ID, Key: f.Key(), Frame: frame}
 	t = h.mergeLocalEvents(k, entry, nil, []wire.HistoryRecord{r})
-	if t.IsRemoved() {
-		return nil, 0
-	}
 	for _, x := range slices.Backward(t.records) {
 		if x.Key == r.Key {
 			return t, x.Stamp
@@ -222,6 +239,7 @@ func (h *Histories) Tick() {
 		h.pushBacklog(k, &k.newEventBacklog)
 		h.sendOffers(k)
 		h.pushBacklog(k, &k.handoverBacklog)
+		h.sendEvictions(k, now)
 	}
 	h.startReads(now)
 	h.tickStartup(now)
@@ -235,6 +253,7 @@ func (h *Histories) tickRoll() {
 	if losses := h.roll.LostPeerCount(); losses != h.lostPeerCount {
 		h.lostPeerCount = losses
 		h.repairGeneration++
+		h.resendEvictionsToAll()
 		h.unscannedTopicCount = h.store.Len()
 	}
 }
@@ -244,6 +263,12 @@ func (h *Histories) scanTopics(now int64) {
 	if machine.IsDue(h.nextScanAt, now) {
 		h.nextScanAt = 0
 		h.unscannedTopicCount = h.store.Len()
+		if now >= h.expiryPausedUntil {
+			h.evictedTopics.removeExpired(h.host.WallMillis())
+		}
+	}
+	if h.unscannedTopicCount > 0 {
+		h.store.clockLead = h.clockLead()
 	}
 	for range maxTopicsPerScan {
 		h.unscannedTopicCount = min(h.unscannedTopicCount, h.store.Len())
@@ -253,7 +278,7 @@ func (h *Histories) scanTopics(now int64) {
 		h.unscannedTopicCount--
 		h.reconcileTopic(h.store.TopicAt(h.unscannedTopicCount))
 	}
-	if h.nextScanAt == 0 && h.store.Len() > 0 {
+	if h.nextScanAt == 0 && h.store.Len()+h.evictedTopics.size > 0 {
 		h.nextScanAt = now + scanInterval
 	}
 }
@@ -271,6 +296,11 @@ func (h *Histories) reconcileTopic(t *Topic) {
 		h.store.Remove(t)
 	default:
 		h.trimToLimits(wallMillis, t)
+	}
+	if t.isSpareCopy && !t.IsRemoved() {
+		t.isSpareCopy = false
+		h.updateReplicas(t, true)
+		h.offerToReplicas(t)
 	}
 	h.dropIfHandedOver(t)
 }
@@ -298,6 +328,7 @@ func (h *Histories) WakeAt() int64 {
 		if k.canSend(&k.newEventBacklog) || k.canSend(&k.offerBacklog) || k.canSend(&k.handoverBacklog) {
 			at = machine.EarlierDeadline(at, max(k.retryAt, now))
 		}
+		at = machine.EarlierDeadline(at, h.nextEvictionSyncAt(k, now))
 	}
 	for _, other := range [...]int64{h.readsWakeAt(), h.acksWakeAt(now), h.startupWakeAt(), h.roll.WakeAt()} {
 		at = machine.EarlierDeadline(at, other)

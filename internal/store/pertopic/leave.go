@@ -8,12 +8,17 @@ import (
 // StartHandover starts to hand all topics over to other nodes. The handover is finished when AllEventsReplicated returns true.
 func (h *Histories) StartHandover() {
 	h.isLeaving = true
+	h.resendEvictionsToAll()
 	h.replicaChoiceVersion++
 	h.unscannedTopicCount = h.store.Len()
 }
 
-// AllEventsReplicated reports whether the replicas have every event that this node holds.
+// AllEventsReplicated reports whether the replicas have every event that this node holds, and the peers have its table of
+// evicted topics.
 func (h *Histories) AllEventsReplicated() bool {
+	if slices.ContainsFunc(h.peerReplicas, h.awaitsEvictions) {
+		return false
+	}
 	return h.store.Len() == 0 ||
 		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.newEventBacklog.isEmpty() || !k.isHandoverComplete() })
 }

@@ -49,11 +49,11 @@ func (p logPosition) hash() uint64 {
 // dropSummary describes the events that a log has dropped.
 type dropSummary struct {
 	Bounds
-	droppedStreams []lastDroppedPublication // the latest dropped publication of each x_once stream
+	droppedStreams     []lastDroppedPublication // the latest dropped publication of each x_once stream
+	streamsHaveChanged bool                     // the ChangeListener has yet to be notified of a change of droppedStreams
 }
 
-// Bounds record which events of a topic were dropped because of its limits, evicted or cleared. They are the part of
-// dropSummary that is stored on disk.
+// Bounds record which events of a topic were dropped because of its limits, evicted or cleared.
 type Bounds struct {
 	// lastTrimmed has the timestamp of the latest event that was dropped to stay within the topic's limits. eventLimit
 	// and byteLimit record those limits. It deletes nothing on other copies, because retries may have caused it. A read
@@ -64,8 +64,7 @@ type Bounds struct {
 	// the limits, usually because of the memory budget. Other copies do not drop that event, but a read that reaches back
 	// to this time is reported as possibly incomplete.
 	evictedUpToTimestamp int64
-	// clearedAt is the timestamp of the latest Clear. Every copy deletes the events with an earlier timestamp. A log
-	// without events is preserved only if this is set.
+	// clearedAt is the timestamp of the latest Clear. Every copy deletes the events with an earlier timestamp.
 	clearedAt int64
 }
 
@@ -150,8 +149,8 @@ func (m *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
 			return false
 		}
 	case len(m.droppedStreams) < maxDroppedStreams:
+		i = len(m.droppedStreams)
 		m.droppedStreams = append(m.droppedStreams, s)
-		return true
 	default:
 		oldest := slices.MinFunc(m.droppedStreams, func(a, b lastDroppedPublication) int { return cmp.Compare(a.timestamp, b.timestamp) })
 		if oldest.timestamp >= s.timestamp {
@@ -160,6 +159,7 @@ func (m *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
 		i = slices.Index(m.droppedStreams, oldest)
 	}
 	m.droppedStreams[i] = s
+	m.streamsHaveChanged = true
 	return true
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // A new replica may already have a topic's log, for example from its disk. So a node first offers the log's digest, and
-// hands over only the logs that differ. dropSummary.droppedStreams is not stored on disk, so it has a separate digest.
+// hands over only the logs that differ. dropSummary.droppedStreams has a separate digest, because it expires.
 //
 //	request:  the sender's clock, then for each topic: realm, topic, digest, digest of the dropped streams
 //	response: the sender's clock, and a string with one byte for each topic

@@ -101,7 +101,9 @@ func (h *Histories) startReads(now int64) {
 // collectEvents merges the events of the replicas, or of all other nodes, into the read.
 func (h *Histories) collectEvents(r *historyRead, fromReplicas bool, done func()) {
 	if t := h.store.Get(r.key); t != nil {
-		h.logEditorOf(r).merge(t.dropSummary, t.records)
+		h.logEditorOf(r).merge(h.dropSummaryOf(r.key, t), t.records)
+	} else if m := h.dropSummaryOf(r.key, nil); m != nil {
+		h.logEditorOf(r).merge(m, nil)
 	}
 	if fromReplicas && slices.Contains(r.replicas[:], h.localReplica) {
 		r.result.Available = true
@@ -150,7 +152,8 @@ func (h *Histories) finishRead(r *historyRead) {
 	now, census := h.host.Now(), h.roll.NodeSummary()
 	canBeComplete := census.HasAllEvents(h.policy.Durable(r.key.Realm)) && (h.roll.KnowsOtherNodes() || !h.host.NoSeedHasResponded())
 	consistent := census == r.nodeSummary && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved
-	worthRepeating := !consistent && (canBeComplete || !r.result.Available)
+	// A node that has not responded although it counts as reachable may just have left.
+	worthRepeating := !consistent && (canBeComplete || !r.result.Available) || r.hasFailed && canBeComplete && now < r.deadline
 	if worthRepeating && (now < r.deadline || r.attemptCount < minReadAttempts) {
 		h.readQueue.scheduleRestart(r, now+readRestartDelay)
 		return

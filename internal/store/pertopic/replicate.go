@@ -8,6 +8,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/roll"
 )
 
 const (
@@ -74,6 +75,8 @@ type replica struct {
 	newEventBacklog, offerBacklog, handoverBacklog topicBacklog
 	retryAt                                        int64
 
+	evictionSync evictionSync
+
 	incomingHandover // the progress of this peer's handover of topics to this node while it starts
 }
 
@@ -101,6 +104,9 @@ type replicaPlacement struct {
 	repairGeneration     uint32 // replicationState.repairGeneration when the topic was last offered to both replicas
 	pendingSendCount     int32  // the number of backlog entries and requests in flight that contain the topic
 	wasConfigured        bool   // this node's configuration has had a history for the topic
+	// isSpareCopy is set if a replica has evicted a new event at once. This node then holds the topic until its next scan,
+	// and offers it once more.
+	isSpareCopy bool
 }
 
 func newReplica(p Peer) *replica { return &replica{Peer: p, nameHash: broker.Hash(p.Name)} }
@@ -123,6 +129,7 @@ func (h *Histories) replacePeers(peers []Peer) {
 			h.peerReplicas[i] = before[j]
 		} else {
 			h.peerReplicas[i] = newReplica(p)
+			h.peerReplicas[i].evictionSync.resendAll()
 			h.peerReplicas[i].awaitRequestAt = h.host.Now()
 			h.expiryPausedUntil = h.host.Now() + peerClockWaitTime
 		}
@@ -210,7 +217,8 @@ func (h *Histories) pushBacklog(k *replica, b *topicBacklog) {
 		body, p := h.nextPush(k, b)
 		k.clockExchanged = true
 		h.host.Request(k.Name, kind, body, pushTimeout, func(response []byte, ok bool) {
-			_, ok = h.decodePeerMessage(response, ok)
+			evicted, ok := h.decodePeerMessage(response, ok)
+			h.excludeEvictedEvents(k, p, evicted)
 			h.finishPush(k, b, p, ok)
 		})
 	}
@@ -229,7 +237,7 @@ func (h *Histories) nextPush(k *replica, b *topicBacklog) (body []byte, p *pushR
 		for size := len(body); n < len(records) && (size < maxPushBytes || records[n].Stamp == records[n-1].Stamp); n++ {
 			size += len(records[n].Frame)
 		}
-		if n > 0 || t.bounds().clearedAt != 0 && !k.Legacy {
+		if n > 0 || t.dropSummary != nil && !k.Legacy && (t.dropSummary.clearedAt != 0 || t.dropSummary.evictedUpToTimestamp != 0 || len(t.records) == 0) {
 			body = appendSection(body, topicSection{t.Key(), t.limits, records[:n], k.dropSummaryToSend(b, t, records[:n])})
 		}
 		if n < len(records) {
@@ -254,7 +262,7 @@ func (k *replica) dropSummaryToSend(b *topicBacklog, t *Topic, records []wire.Hi
 	switch {
 	case k.Legacy || t.dropSummary == nil:
 		return nil
-	case b == &k.handoverBacklog:
+	case b == &k.handoverBacklog || len(records) == 0:
 		return t.dropSummary
 	}
 	m := &dropSummary{Bounds: t.dropSummary.Bounds}
@@ -306,7 +314,7 @@ func (h *Histories) decodePeerMessage(message []byte, ok bool) ([]topicSection, 
 func (h *Histories) ServePush(kind wire.RequestKind, body []byte) (response []byte, ok bool) {
 	h.recordPush(kind, len(body))
 	sections, ok := h.decodePeerMessage(body, !h.isLeaving)
-	wallMillis := h.host.WallMillis()
+	wallMillis, evictedBefore := h.host.WallMillis(), h.store.EvictedEventCount()
 	for _, s := range sections {
 		from := int64(maxTimestamp)
 		if len(s.records) > 0 {
@@ -327,5 +335,18 @@ func (h *Histories) ServePush(kind wire.RequestKind, body []byte) (response []by
 			h.queueForReplicas(t, from)
 		}
 	}
-	return appendClock(nil, h.hybridClockMicros()), ok
+	response = appendClock(nil, h.hybridClockMicros())
+	if kind == wire.RequestTopicPush && h.store.EvictedEventCount() != evictedBefore {
+		response = h.appendEvictedOnArrival(response, sections)
+	}
+	return response, ok
+}
+
+// ServeRepairStatus reports to a peer whether this node has copied its topics again after the loss of some nodes.
+func (h *Histories) ServeRepairStatus(body []byte) (response []byte, ok bool) {
+	return h.roll.ServeRepairStatus(body, func(lost []roll.Process) bool {
+		return h.store.Len() == 0 || h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool {
+			return !k.isHandoverComplete() || slices.Contains(lost, roll.Process{Name: k.Name, Incarnation: k.Incarnation.Epoch})
+		})
+	})
 }

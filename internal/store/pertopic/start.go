@@ -111,6 +111,9 @@ func (h *Histories) ServeAwaitHandover(from string, body []byte, respond func(re
 }
 
 func (h *Histories) hasHandedOverTo(name string) bool {
+	if slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return k.Name == name && h.awaitsEvictions(k) }) {
+		return false
+	}
 	return h.store.Len() == 0 ||
 		h.unscannedTopicCount == 0 && slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return k.Name == name && k.isHandoverComplete() })
 }

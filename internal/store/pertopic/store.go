@@ -40,8 +40,10 @@ type Store struct {
 	topicList         []*Topic
 	clearedTopicPool  reserve.Pool // the memory of the cleared topics without events, by realm
 
-	changeListener ChangeListener    // may be nil
-	onlyForwards   func(*Topic) bool // reports whether this node is not a replica of a topic; may be nil
+	clockLead      int64               // see logEditor.clockLead
+	onTopicEvicted func(addressedCell) // is called when a topic without events may lack some; may be nil
+	changeListener ChangeListener      // may be nil
+	onlyForwards   func(*Topic) bool   // reports whether this node is not a replica of a topic; may be nil
 }
 
 type realm struct {
@@ -60,11 +62,12 @@ type evictionGroup struct {
 	topicsBySize evictionHeap[*Topic]
 }
 
-// Topic is the history of one topic. Until it is removed, it has at least one event or has been cleared.
+// Topic is the history of one topic. Until it is removed, it has at least one event, has been cleared, or has to
+// recognize retries of its dropped events.
 type Topic struct {
 	evictionRank
 	realm         *realm
-	evictionGroup *evictionGroup // the topics of the same configuration entry; nil while this topic has no events
+	evictionGroup *evictionGroup // the topics of the same configuration entry; nil while this topic is cleared and has no events
 	name          string
 	limits        route.TopicLimits
 	storeIndex    int // the index in Store.topicList; -1 once it is removed
@@ -115,17 +118,28 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 		s.trim(t, e)
 	})
 	for s.bytes > s.BudgetBytes && len(s.realmsBySize) > 0 {
-		largest := s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0]
-		if s.onEviction != nil {
-			s.onEviction(largest.records[0])
-		}
-		s.editLog(wallMillis, largest, logEditor.evictOldest)
-		s.evictedEventCount++
+		s.evictFrom(wallMillis, s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0])
 	}
 	if s.bytes > s.BudgetBytes && !t.IsRemoved() {
 		s.Remove(t)
 	}
 	return t
+}
+
+// evictFrom drops the oldest event of t. If that is the last one, it also drops what t has stored to recognize retries.
+func (s *Store) evictFrom(wallMillis int64, t *Topic) {
+	s.editLog(wallMillis, t, func(e logEditor) {
+		if len(e.records) > 0 {
+			if s.onEviction != nil {
+				s.onEviction(e.records[0])
+			}
+			s.evictedEventCount++
+			e.evictOldest()
+		}
+		if len(e.records) == 0 && e.dropSummary.clearedAt == 0 {
+			e.dropSummary.droppedStreams = nil
+		}
+	})
 }
 
 // trim applies the size limits to the log of t, which e edits.
@@ -136,18 +150,44 @@ func (s *Store) trim(t *Topic, e logEditor) {
 
 // editLog changes the log of t.
 func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
-	before := t.bounds()
-	change(logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, key: t.Key(), changeListener: s.changeListener})
-	if len(t.records) == 0 && !s.preservesEmptyTopic(t) {
-		t.dropSummary = nil
+	before, isNew := t.bounds(), len(t.records) == 0 && t.dropSummary == nil
+	wasStored := t.dropSummary != nil
+	e := logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, clockLead: s.clockLead, key: t.Key(), changeListener: s.changeListener}
+	change(e)
+	if len(t.records) == 0 && t.dropSummary != nil {
+		s.settleEmptyTopic(t, e, isNew)
 	}
-	if after := t.bounds(); after != before && s.changeListener != nil {
-		s.changeListener.BoundsChanged(t.Key(), after, false)
+	switch m := t.dropSummary; {
+	case s.changeListener == nil:
+	case m == nil && wasStored:
+		s.changeListener.BoundsRemoved(t.Key(), false)
+	case m != nil && (m.Bounds != before || m.streamsHaveChanged):
+		m.streamsHaveChanged = false
+		s.changeListener.BoundsChanged(t.Key())
 	}
 	if len(t.records) <= cap(t.records)/3 {
 		t.records = append([]wire.HistoryRecord(nil), t.records...)
 	}
 	s.updateSizeAccounting(t)
+}
+
+// settleEmptyTopic reports the events that a topic without events may lack, and drops its dropSummary unless that is
+// still needed. isNew is true if the topic has never had events on this node.
+func (s *Store) settleEmptyTopic(t *Topic, e logEditor, isNew bool) {
+	m := t.dropSummary
+	if e.trimHasExpired(m.lastTrimmed) {
+		m.Bounds = Bounds{evictedUpToTimestamp: m.evictedUpToTimestamp, clearedAt: m.clearedAt}
+	}
+	lostUpTo, isPreserved := m.evictedUpToTimestamp, s.preservesEmptyTopic(t)
+	if !isPreserved && !isNew && e.mayLackTrimmedEvents(m.lastTrimmed) {
+		lostUpTo = max(lostUpTo, m.lastTrimmed.timestamp)
+	}
+	if g := t.evictionGroup; lostUpTo != 0 && g != nil && s.onTopicEvicted != nil {
+		s.onTopicEvicted(cellOfTopic(t.Key(), entryHashOf(g.match, g.pattern), t.limits.MaxAge, lostUpTo))
+	}
+	if !isPreserved {
+		t.dropSummary = nil
+	}
 }
 
 // Configure assigns t to an entry of the history configuration. The entry's limits take effect with the next TrimToLimits.
@@ -176,8 +216,8 @@ func (s *Store) remove(t *Topic, handedOver bool) {
 		for _, r := range t.records {
 			s.changeListener.EventDropped(t.Key(), r, handedOver)
 		}
-		if t.bounds() != (Bounds{}) {
-			s.changeListener.BoundsChanged(t.Key(), Bounds{}, handedOver)
+		if t.dropSummary != nil {
+			s.changeListener.BoundsRemoved(t.Key(), handedOver)
 		}
 	}
 	t.eventLog = eventLog{}
@@ -257,10 +297,13 @@ func (s *Store) setTopicSize(t *Topic, bytes int) {
 // events nor dropSummary.
 func (s *Store) updateSizeAccounting(t *Topic) {
 	r := t.realm
-	if n := len(t.records); n > 0 {
+	switch n := len(t.records); {
+	case n > 0:
 		t.newestTimestamp = t.records[n-1].Stamp
 		s.setTopicSize(t, t.memoryBytes())
-	} else {
+	case t.evictionGroup != nil && t.dropSummary != nil && t.dropSummary.clearedAt == 0: // the topic can still be evicted
+		s.setTopicSize(t, t.memoryBytes())
+	default:
 		s.accountEmptyTopic(t)
 	}
 	if len(r.evictionGroupsBySize) > 0 {

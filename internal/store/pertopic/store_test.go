@@ -162,10 +162,10 @@ func newPair(budget int) (a, b *pair) {
 func (p *pair) Now() int64        { return 1 }
 func (p *pair) WallMillis() int64 { return 1 }
 
-func (p *pair) Incarnation() uint64              { return 1 }
-func (p *pair) NoSeedHasResponded() bool         { return false }
-func (p *pair) AcknowledgePublications(int, int) {}
-func (p *pair) OnCaughtUp()                      {}
+func (p *pair) Incarnation() uint64                     { return 1 }
+func (p *pair) NoSeedHasResponded() bool                { return false }
+func (p *pair) AcknowledgePublications(int, int, int64) {}
+func (p *pair) OnCaughtUp()                             {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
 	yield(peer.Info{Name: p.other.name, State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion})
 }
@@ -190,6 +190,10 @@ func (p *pair) serve(kind wire.RequestKind, body []byte) ([]byte, bool) {
 		return p.ServeOffer(body)
 	case wire.RequestTopicFetchChunk:
 		return p.ServeFetch(body)
+	case wire.RequestEvictedTopics:
+		return p.ServeEvictedTopics(body)
+	case wire.RequestHistoryRepairStatus:
+		return p.ServeRepairStatus(body)
 	case wire.RequestTopicRead:
 		return p.ServeLegacyRead(body)
 	}
@@ -301,17 +305,18 @@ func TestManyReadsOfLargeTopicsHaveFewBytesInFlight(t *testing.T) {
 func FuzzRequests(f *testing.F) {
 	r := wire.HistoryRecord{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
 	f.Add(appendSection(appendClock(nil, 1), topicSection{Key{"tenant", "t"}, fifty, []wire.HistoryRecord{r, r}, nil}))
-	m := &dropSummary{Bounds{logPosition{1, 0}, 50, 1 << 20, 1, 1}, []lastDroppedPublication{lastDroppedPublicationOf(record(1, 0), 1)}}
+	m := &dropSummary{Bounds: Bounds{logPosition{1, 0}, 50, 1 << 20, 1, 1}, droppedStreams: []lastDroppedPublication{lastDroppedPublicationOf(record(1, 0), 1)}}
 	f.Add(appendSection(appendClock(nil, 1), topicSection{Key{"tenant", "t"}, fifty, []wire.HistoryRecord{r}, m}))
 	f.Add(appendSection(appendClock(nil, maxTimestamp), topicSection{Key: Key{"other", "t"}}))
 	f.Add(appendSection(appendClock(nil, 1), topicSection{Key: Key{"tenant", "t"}, dropSummary: &dropSummary{Bounds: Bounds{clearedAt: 5}}}))
 	f.Add(appendSection(appendClock(appendNumbers(nil, 1, 2, 3, 4, 5), 1), topicSection{Key: Key{"tenant", "t"}}))
+	f.Add(appendCell(nil, cellOfTopic(Key{"tenant", "t"}, 1, time.Hour, 1)))
 	f.Add([]byte("\x01\xa6tenant\xa1t\x07"))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		a, _ := newPair(2 << 10)
 		a.Record(r.Frame, 0, true)
 		a.SetPeers([]Peer{{Name: "b"}})
-		for _, kind := range []wire.RequestKind{wire.RequestTopicHandover, wire.RequestTopicOffer, wire.RequestTopicFetchChunk, wire.RequestHistoryNodeList} {
+		for _, kind := range []wire.RequestKind{wire.RequestTopicHandover, wire.RequestTopicOffer, wire.RequestTopicFetchChunk, wire.RequestHistoryNodeList, wire.RequestEvictedTopics, wire.RequestHistoryRepairStatus} {
 			a.serve(kind, body)
 			a.Tick()
 		}

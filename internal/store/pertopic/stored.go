@@ -1,6 +1,11 @@
 package pertopic
 
 import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 )
@@ -11,13 +16,18 @@ type ChangeListener interface {
 	// EventDropped reports that an event has left the store. handedOver is true if the event continues to exist on its
 	// replicas.
 	EventDropped(k Key, r wire.HistoryRecord, handedOver bool)
-	// BoundsChanged reports the new bounds of a topic, which are zero when it is removed.
-	BoundsChanged(k Key, b Bounds, handedOver bool)
+	// BoundsChanged reports that the result of Histories.EncodeBounds has changed for a key.
+	BoundsChanged(Key)
+	// BoundsRemoved reports that a topic no longer has bounds. handedOver is true if its replicas have them.
+	BoundsRemoved(k Key, handedOver bool)
 }
 
 // SetChangeListener sets the listener that is notified of each event that enters or leaves this node's store, so that
 // it can write the changes to disk.
-func (h *Histories) SetChangeListener(o ChangeListener) { h.store.changeListener = o }
+func (h *Histories) SetChangeListener(o ChangeListener) {
+	h.store.changeListener = o
+	h.evictedTopics.onChange = func(a cellAddress) { o.BoundsChanged(a.storageKey()) }
+}
 
 // ObserveEvictions sets a function that is called with each event that the memory budget evicts. It must not call h.
 func (h *Histories) ObserveEvictions(f func(wire.HistoryRecord)) { h.store.onEviction = f }
@@ -25,33 +35,97 @@ func (h *Histories) ObserveEvictions(f func(wire.HistoryRecord)) { h.store.onEvi
 // AllTopics yields the topics that this node holds. They are valid until the store changes.
 func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 	for _, t := range h.store.topicList {
-		if !yield(t.Key(), StoredTopic{t.records, t.bounds()}) {
+		if !yield(t.Key(), StoredTopic{t.records}) {
 			return
 		}
 	}
 }
 
-// StoredTopic is the part of a topic that is stored on disk.
+// StoredTopic is a node's copy of a topic.
 type StoredTopic struct {
 	Records []wire.HistoryRecord // the topic's events
-	Bounds  Bounds               // records which events were dropped, evicted or cleared
 }
 
-// RestoreBounds merges the output of Bounds.Append into a topic, and offers the topic to its replicas. Call it after
-// restoring the topic's events. It returns false if encoded is invalid, if the topic has no history configured, or if
-// the topic has no events and was not cleared.
-func (h *Histories) RestoreBounds(k Key, encoded []byte) bool {
+// Besides the events, a disk or backup has one record for the dropSummary of each topic, and one for each cell of the
+// evictionTable. Both are called bounds here. A cell is stored as the bounds of a topic whose name is not a valid URI.
+// Release 0.4 discards that record, because it is not an encoded dropSummary.
+
+// cellKeyFormat is the name under which a cell is stored: its entryHash, indexBits and index.
+const cellKeyFormat = " %x %x %x"
+
+func (a cellAddress) storageKey() Key {
+	return Key{a.realm, fmt.Sprintf(cellKeyFormat, a.entryHash, a.indexBits, a.index)}
+}
+
+func parseCellKey(k Key) (a cellAddress, ok bool) {
+	if !strings.HasPrefix(k.Topic, " ") {
+		return a, false
+	}
+	a.realm = k.Realm
+	_, err := fmt.Sscanf(k.Topic, cellKeyFormat, &a.entryHash, &a.indexBits, &a.index)
+	return a, err == nil
+}
+
+// EncodeBounds returns the bounds to store under a key, or nil if there are none.
+func (h *Histories) EncodeBounds(k Key) []byte {
+	if t := h.store.Get(k); t != nil && t.dropSummary != nil {
+		return appendDropSummary(nil, t.dropSummary)
+	}
+	if a, ok := parseCellKey(k); ok {
+		if c, ok := h.evictedTopics.get(a); ok {
+			return appendCell(nil, c)
+		}
+	}
+	return nil
+}
+
+// SnapshotBounds copies the bounds of the selected realms. The result yields what EncodeBounds would return now, and
+// may run on another goroutine.
+func (h *Histories) SnapshotBounds(selectRealm func(string) bool) iter.Seq2[Key, []byte] {
+	var keys []Key
+	var summaries []dropSummary
+	for _, t := range h.store.topicList {
+		if m := t.dropSummary; m != nil && selectRealm(t.realm.name) {
+			keys = append(keys, t.Key())
+			summaries = append(summaries, dropSummary{Bounds: m.Bounds, droppedStreams: slices.Clone(m.droppedStreams)})
+		}
+	}
+	cells := slices.DeleteFunc(h.evictedTopics.allCells(), func(c addressedCell) bool { return !selectRealm(c.realm) })
+	return func(yield func(Key, []byte) bool) {
+		for i, k := range keys {
+			if !yield(k, appendDropSummary(nil, &summaries[i])) {
+				return
+			}
+		}
+		for _, c := range cells {
+			if !yield(c.storageKey(), appendCell(nil, c)) {
+				return
+			}
+		}
+	}
+}
+
+// RestoreBounds merges the output of EncodeBounds, and offers it to the peers. Call it after restoring the topic's
+// events. It ignores bounds that are invalid, or whose history is not configured.
+func (h *Histories) RestoreBounds(k Key, encoded []byte) {
+	if _, isCell := parseCellKey(k); isCell {
+		r := wire.Reader{Unread: encoded}
+		if c := readCell(&r); !r.HasFailed && c.realm == k.Realm && len(h.policy.TopicHistories(k.Realm)) > 0 {
+			c.realm = strings.Clone(c.realm)
+			h.recordEviction(c)
+		}
+		return
+	}
 	m, ok := parseDropSummary(encoded)
 	entry, configured := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
 	if !ok || !configured || max(m.lastTrimmed.timestamp, m.evictedUpToTimestamp, m.clearedAt) > maxTimestamp/2 {
-		return false
+		return
 	}
 	h.clock.advanceTo(h.host.Now(), max(m.lastTrimmed.timestamp, m.evictedUpToTimestamp, m.clearedAt)+1)
 	t := h.mergeLocalEvents(k, entry, m, nil)
 	if !t.IsRemoved() {
 		h.offerToReplicas(t)
 	}
-	return !t.IsRemoved()
 }
 
 // RestoreEvent merges an event of a realm from a disk or backup, and offers its topic to the replicas. The topic and the ID
@@ -73,9 +147,13 @@ func (h *Histories) RestoreEvent(realm string, r wire.HistoryRecord, expired fun
 	}
 	h.clock.advanceTo(h.host.Now(), r.Stamp+1)
 	r.ID, r.Key = f.ID, f.Key()
-	if wallMillis := h.host.WallMillis(); expired(k, r) || IsExpired(r, entry.TopicLimits, wallMillis) {
+	wallMillis := h.host.WallMillis()
+	if h.isStarting() && r.Key.Stream != 0 { // leave a recently expired event to the next scan, which remembers it for its retries
+		wallMillis -= droppedStreamRetention.Milliseconds()
+	}
+	if expired(k, r) || IsExpired(r, entry.TopicLimits, wallMillis) {
 		if t := h.store.Get(k); t != nil { // the topic may still hold the expired event
-			h.store.TrimToLimits(wallMillis, t)
+			h.store.TrimToLimits(h.host.WallMillis(), t)
 		}
 		h.store.changeListener.EventDropped(k, r, false)
 		return true

@@ -113,8 +113,8 @@ func (r *Roll) updateNodeSummary() {
 	}
 }
 
-// syncAfterPeerLoss schedules an exchange of rolls with all peers if a node has newly become absent and messages are no
-// longer routed to it. One of the peers may know that the node has handed over its events. A node that is only
+// syncAfterPeerLoss schedules an exchange of rolls with all peers, and a repair, if a node has newly become absent and
+// messages are no longer routed to it. One of the peers may know that the node has handed over its events. A node that is only
 // suspected of having failed is ignored, so a false suspicion causes no traffic.
 func (r *Roll) syncAfterPeerLoss(absent []string) {
 	lost := slices.DeleteFunc(slices.Clone(absent), func(name string) bool {
@@ -123,6 +123,7 @@ func (r *Roll) syncAfterPeerLoss(absent []string) {
 	})
 	if slices.ContainsFunc(lost, func(name string) bool { return !slices.Contains(r.unroutedAbsentNodes, name) }) {
 		r.localChangeCount++
+		r.lostPeerCount++
 	}
 	r.unroutedAbsentNodes = lost
 }

@@ -11,8 +11,8 @@
 //	mayHoldEvents ──▶ dead ──▶ holdsNoEvents    other nodes decide these (review.go)
 //	   └─────────────────────▶ handedOver       the node itself decides this
 //
-// Only a node raises its own epoch. It does so whenever its entry is outdated or wrong, so a node that was forgotten or
-// presumed dead is back on the roll as soon as it receives that entry.
+// A node raises its own epoch whenever its entry is outdated or wrong, so a node that was forgotten or presumed dead is
+// back on the roll as soon as it receives that entry. Other nodes raise it only to forget the node.
 //
 // # Exchange
 //
@@ -21,6 +21,8 @@
 // entries of the other nodes that have one.
 //
 // Entries are encoded with their age instead of a time, so the roll does not depend on wall clocks.
+//
+// The roll also detects that two nodes were lost before their topics were copied again (losses.go).
 //
 // Owner: the cluster loop.
 package roll

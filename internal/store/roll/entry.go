@@ -59,21 +59,22 @@ func (e *entry) supersedes(other *entry) bool {
 	return cmp.Or(cmp.Compare(e.epoch, other.epoch), cmp.Compare(e.incarnation, other.incarnation), cmp.Compare(e.state, other.state)) > 0
 }
 
+// revealsLossOf reports whether e, which supersedes an earlier entry, shows that its node has left without a handover.
+func (e *entry) revealsLossOf(earlier *entry) bool {
+	return earlier.state == mayHoldEvents && (e.incarnation != earlier.incarnation || e.state == processEnded || e.state == holdsNoEvents)
+}
+
 func appendFormatVersion(dst []byte) []byte {
 	return append(dst, 0xcf, 0, 0, 0, 0, 0, 0, 0, formatVersion)
 }
 
 func appendEntry(dst []byte, e entry, now int64) []byte {
-	stored := uint64(0)
-	if e.hasDisk {
-		stored = 1
-	}
 	age := min(time.Duration(now-e.changedAt), maxEntryAge)
 	dst = msgp.AppendString(dst, e.name)
-	for _, n := range [...]uint64{e.epoch, e.incarnation, uint64(e.state), stored, uint64(age.Milliseconds())} {
+	for _, n := range [...]uint64{e.epoch, e.incarnation, uint64(e.state)} {
 		dst = msgp.AppendUint64(dst, n)
 	}
-	return dst
+	return msgp.AppendUint64(appendFlag(dst, e.hasDisk), uint64(age.Milliseconds()))
 }
 
 func parseEntries(b []byte, now int64) (entries []entry, ok bool) {

@@ -18,6 +18,7 @@ func (r *Roll) refresh() {
 	r.updatePeerContacts()
 	r.expireEntries()
 	r.updateNodeSummary()
+	r.reviewLosses()
 	r.needsRefresh = false
 
 	r.peersAreUpToDate = true

@@ -34,6 +34,8 @@ type LocalNode struct {
 	Incarnation   uint64 // the epoch of this node's gossip.Life
 	MayHoldEvents bool   // the node has events or may get some, and has not handed them over
 	HasDisk       bool   // the node writes per-topic histories to a disk
+	// HasVolatileHistories is true if some realm with per-topic histories is not durable.
+	HasVolatileHistories bool
 }
 
 // Roll is one node's copy of the roll.
@@ -47,6 +49,8 @@ type Roll struct {
 	localChangeCount uint64 // increases when this node has itself changed an entry, which its peers must then receive
 	lostPeerCount    uint64
 	peerContacts     map[string]*peerContact
+	lossTracker      lossTracker
+	wasStored        bool // this node has loaded a roll from its disk
 
 	nodeSummary         *NodeSummary
 	unroutedAbsentNodes []string // the nodes in NodeSummary.AbsentNodes to which this node routes no messages
@@ -83,22 +87,27 @@ func (r *Roll) PeersChanged() { r.needsRefresh = true }
 // Revision returns a number that changes with the entries.
 func (r *Roll) Revision() uint64 { return r.revision }
 
-// LostPeerCount returns the number of peers that have left without a confirmed handover. Such a peer may have sent an event to
-// only one of the topic's two replicas.
+// LostPeerCount returns a number that increases when a holder leaves without a confirmed handover, even one that this node
+// has never been linked to. It may have sent an event to only one of the topic's two replicas, or have been the other one.
 func (r *Roll) LostPeerCount() uint64 { return r.lostPeerCount }
 
-// KnowsOtherNodes reports whether the roll has an entry for another node, whether learned from a peer or loaded from disk.
+// KnowsOtherNodes reports whether the roll lists another node that may have events, whether learned from a peer or loaded from
+// disk. A node without events does not count, because reads do not query it for the nodes that it knows.
 func (r *Roll) KnowsOtherNodes() bool {
-	return slices.ContainsFunc(r.entries, func(e entry) bool { return e.name != r.config.Name })
+	return slices.ContainsFunc(r.entries, func(e entry) bool { return e.name != r.config.Name && !e.countsAsEmpty() })
 }
 
 // ForgetNode marks an absent node as having no events, so that reads no longer wait for it. It reports whether the node was
 // on the roll and absent.
-func (r *Roll) ForgetNode(name string) bool {
+//
+// This node's entry may be outdated, for example if it comes from an old disk. Incarnations are numbered by their start
+// time, so an epoch of wallMillis also overrides the later entries that other absent nodes may bring back.
+func (r *Roll) ForgetNode(name string, wallMillis int64) bool {
 	e := r.entryByName(name)
 	if p, _ := r.host.Peer(name); e == nil || e.countsAsEmpty() || name == r.config.Name || p.Alive || p.Routed() {
 		return false
 	}
+	e.epoch = max(e.epoch, uint64(max(wallMillis, 0)))
 	r.setState(e, holdsNoEvents)
 	return true
 }
@@ -117,6 +126,7 @@ func (r *Roll) Tick() {
 	if !r.peersAreUpToDate {
 		r.sendChangesToPeers()
 	}
+	r.pollRepairs()
 }
 
 // WakeAt returns when Tick is due, or 0.
@@ -124,7 +134,7 @@ func (r *Roll) WakeAt() int64 {
 	if r.needsRefresh {
 		return max(r.host.Now(), 1)
 	}
-	return machine.EarlierDeadline(r.nextRefreshAt, r.nextExchangeAt())
+	return machine.EarlierDeadline(machine.EarlierDeadline(r.nextRefreshAt, r.nextExchangeAt()), r.lossTracker.nextPollAt)
 }
 
 // AppendEncoded encodes the roll for a peer.
@@ -155,7 +165,10 @@ func (r *Roll) EncodeForDisk() (encoded []byte) {
 	return encoded
 }
 
-// Merge merges the output of Append or EncodeForDisk, and reports whether it is valid.
+// MergeStored merges the output of EncodeForDisk from this node's own disk.
+func (r *Roll) MergeStored(encoded []byte) { r.wasStored = r.Merge(encoded) }
+
+// Merge merges the output of AppendEncoded, and reports whether it is valid.
 func (r *Roll) Merge(encoded []byte) bool {
 	entries, ok := parseEntries(encoded, r.host.Now())
 	if !ok {
@@ -163,6 +176,9 @@ func (r *Roll) Merge(encoded []byte) bool {
 	}
 	for _, e := range entries {
 		known := r.entryByName(e.name)
+		if known != nil && e.name != r.config.Name && e.supersedes(known) && e.revealsLossOf(known) {
+			r.lostPeerCount++
+		}
 		if known == nil && !r.isExpired(&e) || known != nil && e.supersedes(known) {
 			r.putEntry(e)
 		}
@@ -194,6 +210,9 @@ func (r *Roll) correctOwnEntry() {
 
 // setState moves the entry of another node to a later state.
 func (r *Roll) setState(e *entry, s nodeState) {
+	if e.state == mayHoldEvents {
+		r.lostPeerCount++
+	}
 	e.state = s
 	e.changedAt = r.host.Now()
 	r.revision++

@@ -1,0 +1,173 @@
+package pertopic
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/wamp"
+)
+
+// Every node holds the whole evictionTable, so that it outlives the node that has evicted a topic. A node sends each of its
+// evictions to all peers. It sends its whole table to a new peer, and to all peers after the loss of one and before it
+// leaves.
+//
+//	request:  for each cell: realm, entryHash, indexBits, index, signature, timestamp, max_age in milliseconds
+//	response: empty
+
+const (
+	maxCellsPerRequest = 4096
+	// maxUnsentCells is by how much the queue for a peer may outgrow the table. The peer then gets the table instead.
+	maxUnsentCells = 1 << 15
+	// A peer of release 0.4 refuses the table. After maxEvictionSyncFailures consecutive failures, nothing waits for that
+	// peer any more, and the next attempt follows after scanInterval.
+	maxEvictionSyncFailures = 3
+)
+
+// evictionSync is the state of sending the evictionTable to one peer.
+type evictionSync struct {
+	unsentCells     []addressedCell
+	needsAllCells   bool
+	isInFlight      bool
+	failureCount    int
+	retryAt         int64
+	confirmedSerial uint64 // the peer has the evictions up to this value of Histories.evictionSerial
+}
+
+func (s *evictionSync) resendAll() {
+	s.unsentCells = nil
+	s.needsAllCells = true
+}
+
+func appendCell(dst []byte, c addressedCell) []byte {
+	dst = msgp.AppendString(dst, c.realm)
+	return appendNumbers(dst, c.entryHash, uint64(c.indexBits), uint64(c.index), c.signature, uint64(c.timestamp), uint64(c.maxAge.Milliseconds()))
+}
+
+// readCell decodes the output of appendCell. The realm aliases the input.
+func readCell(r *wire.Reader) (c addressedCell) {
+	c.realm = wamp.UnsafeString(r.ReadText())
+	c.entryHash = r.ReadUint(math.MaxUint64)
+	c.indexBits = uint8(r.ReadUint(maxIndexBits))
+	c.index = uint32(r.ReadUint(1<<c.indexBits - 1))
+	c.signature = r.ReadUint(math.MaxUint64)
+	c.timestamp = int64(r.ReadUint(maxTimestamp))
+	c.maxAge = time.Duration(r.ReadUint(maxTimestamp/uint64(time.Millisecond))) * time.Millisecond
+	return c
+}
+
+// recordEviction adds a cell that originates on this node to the table, and queues it for the peers.
+func (h *Histories) recordEviction(c addressedCell) {
+	if !h.evictedTopics.merge(c, h.store.BudgetBytes) {
+		return
+	}
+	h.evictionSerial++
+	for _, k := range h.peerReplicas {
+		if s := &k.evictionSync; s.needsAllCells || len(s.unsentCells) >= maxUnsentCells+h.evictedTopics.size {
+			s.resendAll()
+		} else {
+			s.unsentCells = append(s.unsentCells, c)
+		}
+	}
+}
+
+func (h *Histories) resendEvictionsToAll() {
+	for _, k := range h.peerReplicas {
+		k.evictionSync.resendAll()
+	}
+}
+
+// dropSummaryOf returns this node's record of the dropped events of a topic, or nil. t is the topic, if the store has it.
+func (h *Histories) dropSummaryOf(k Key, t *Topic) (m *dropSummary) {
+	if t != nil {
+		m = t.dropSummary
+	}
+	evictedUpTo := h.evictedTopics.evictedUpTo(k, h.policy)
+	if evictedUpTo == 0 {
+		return m
+	}
+	var merged dropSummary
+	if m != nil {
+		merged = *m
+	}
+	merged.evictedUpToTimestamp = max(merged.evictedUpToTimestamp, evictedUpTo)
+	return &merged
+}
+
+func (h *Histories) hasUnsentEvictions(k *replica) bool {
+	return !k.Legacy && h.evictedTopics.size > 0 && (k.evictionSync.needsAllCells || len(k.evictionSync.unsentCells) > 0)
+}
+
+// awaitsEvictions reports whether k has yet to confirm a part of the table, and is expected to.
+func (h *Histories) awaitsEvictions(k *replica) bool {
+	return (h.hasUnsentEvictions(k) || k.evictionSync.isInFlight) && k.evictionSync.failureCount < maxEvictionSyncFailures
+}
+
+// evictionsAreReplicated reports whether a peer has this node's evictions up to a value of evictionSerial, or no peer
+// needs them.
+func (h *Histories) evictionsAreReplicated(serial uint64) bool {
+	return slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return k.evictionSync.confirmedSerial >= serial }) ||
+		!slices.ContainsFunc(h.peerReplicas, h.awaitsEvictions)
+}
+
+// nextEvictionSyncAt returns when sendEvictions is due for k, or 0.
+func (h *Histories) nextEvictionSyncAt(k *replica, now int64) int64 {
+	if k.Suspect || k.evictionSync.isInFlight || !h.hasUnsentEvictions(k) {
+		return 0
+	}
+	return max(k.evictionSync.retryAt, now, 1)
+}
+
+func (h *Histories) sendEvictions(k *replica, now int64) {
+	s := &k.evictionSync
+	if h.evictedTopics.size == 0 {
+		s.needsAllCells = false
+	}
+	if !machine.IsDue(h.nextEvictionSyncAt(k, now), max(now, 1)) {
+		return
+	}
+	if s.needsAllCells {
+		s.unsentCells = h.evictedTopics.allCells()
+		s.needsAllCells = false
+	}
+	var body []byte
+	n := 0
+	for ; n < min(len(s.unsentCells), maxCellsPerRequest) && len(body) < maxPushBytes; n++ {
+		body = appendCell(body, s.unsentCells[n])
+	}
+	serial := s.confirmedSerial
+	if s.unsentCells = s.unsentCells[n:]; len(s.unsentCells) == 0 {
+		s.unsentCells = nil
+		serial = h.evictionSerial
+	}
+	s.isInFlight = true
+	h.host.Request(k.Name, wire.RequestEvictedTopics, body, pushTimeout, func(_ []byte, ok bool) {
+		s.isInFlight = false
+		if ok {
+			s.failureCount = 0
+			s.confirmedSerial = serial
+			return
+		}
+		s.resendAll()
+		s.failureCount++
+		s.retryAt = h.host.Now() + retryDelay
+		if s.failureCount >= maxEvictionSyncFailures {
+			s.retryAt += scanInterval
+		}
+	})
+}
+
+// ServeEvictedTopics merges a part of a peer's table of evicted topics.
+func (h *Histories) ServeEvictedTopics(body []byte) (response []byte, ok bool) {
+	r := wire.Reader{Unread: body}
+	for len(r.Unread) > 0 && !r.HasFailed {
+		if c := readCell(&r); !r.HasFailed && h.evictedTopics.merge(c, h.store.BudgetBytes) && h.isLeaving {
+			h.resendEvictionsToAll() // the sender may know fewer nodes than this one
+		}
+	}
+	return nil, !r.HasFailed
+}
