@@ -23,9 +23,13 @@
 // batches (fetch.go), and is complete if all have responded. Clear builds on two complete reads (clear.go).
 //
 // Events are ordered by a timestamp from the publisher's node. Each message between nodes advances the receiver's clock
-// to the sender's (clock.go), so the order does not depend on synchronized wall clocks. Merging two copies is a sorted
-// union that preserves the newest events, and gives the same result in any order (log.go). A copy's dropSummary records
-// which events it has dropped, so that an old disk or a late retry cannot bring them back (marks.go).
+// to the sender's (clock.go), so the order does not depend on synchronized wall clocks. A publisher's receipt
+// carries that clock too.
+//
+// Merging two copies is a sorted union that preserves the newest events (edit.go). A copy trims only when it is itself
+// full, and a node that only forwards the topic does not trim (forward.go). A copy's dropSummary records which events it
+// has dropped, so that a late retry cannot bring them back (marks.go), and so that a read can report events that it may
+// lack (window.go). The evictionTable does the latter for topics that were evicted as a whole (evicted.go).
 //
 // These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'
 // wall clocks. Reads leave out expired events, and each node deletes them only from its own copy.

@@ -93,7 +93,7 @@ func TestMaximumAgeAndSize(t *testing.T) {
 	w.Advance(6 * time.Second)
 	expect(t, w.read(w.live[0], tenant, room), "new")
 	w.Advance(time.Minute)
-	if s := stats(w.live[0]); s.Topics != 0 || s.Bytes != 0 || s.TooLarge != 1 {
+	if s := stats(w.live[0]); s.Topics != 0 || s.Bytes != 0 || w.live[0].SampleWithWorkers().Workers[0].HistoryTooLarge != 1 {
 		t.Errorf("%+v", s)
 	}
 }

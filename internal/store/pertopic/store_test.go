@@ -146,6 +146,9 @@ type pair struct {
 	inFlight  int // bytes
 	largest   int
 	responded int // bytes
+
+	elapsed      int64
+	failsFetches bool
 }
 
 func newPair(budget int) (a, b *pair) {
@@ -159,7 +162,7 @@ func newPair(budget int) (a, b *pair) {
 	return a, b
 }
 
-func (p *pair) Now() int64        { return 1 }
+func (p *pair) Now() int64        { return 1 + p.elapsed }
 func (p *pair) WallMillis() int64 { return 1 }
 
 func (p *pair) Incarnation() uint64                     { return 1 }
@@ -178,7 +181,7 @@ func (p *pair) Request(_ string, kind wire.RequestKind, body []byte, _ time.Dura
 	p.requests = append(p.requests, func() {
 		response, ok := p.other.serve(kind, body)
 		p.responded += len(response)
-		done(response, ok)
+		done(response, ok && !(p.failsFetches && kind == wire.RequestTopicFetchChunk))
 	})
 }
 

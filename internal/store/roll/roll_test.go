@@ -165,3 +165,53 @@ func FuzzMerge(f *testing.F) {
 		}
 	})
 }
+
+func holding(name string, epoch uint64) entry {
+	return entry{name: name, epoch: epoch, status: status{incarnation: epoch, hasDisk: true}}
+}
+
+func TestForgetOverridesALaterEntryThatAnotherNodeBringsBack(t *testing.T) {
+	n := newNode("a")
+	n.MergeStored(encode(holding("gone", 1000)))
+	if !n.ForgetNode("gone", 3000) {
+		t.Fatal("the node is not forgotten")
+	}
+	if n.Merge(encode(holding("gone", 2000))); !n.entryByName("gone").countsAsEmpty() {
+		t.Error("an incarnation from before the forget is awaited")
+	}
+	if n.Merge(encode(holding("gone", 4000))); n.entryByName("gone").countsAsEmpty() {
+		t.Error("an incarnation from after the forget is not awaited")
+	}
+}
+
+func TestReleasedNodeDoesNotCountAsKnown(t *testing.T) {
+	n, released := newNode("a"), holding("b", 1)
+	released.state = handedOver
+	if n.MergeStored(encode(released)); n.KnowsOtherNodes() {
+		t.Error("a node whose seeds are silent would report complete reads")
+	}
+}
+
+func TestLossOfANodeThatWasNeverLinkedStartsARepair(t *testing.T) {
+	dead, left := holding("b", 1), holding("b", 1)
+	dead.state, left.state = processEnded, handedOver
+	for name, c := range map[string]struct {
+		change func(*node)
+		isLoss bool
+	}{
+		"dead":        {func(n *node) { n.Merge(encode(dead)) }, true},
+		"restarted":   {func(n *node) { n.Merge(encode(holding("b", 2))) }, true},
+		"forgotten":   {func(n *node) { n.ForgetNode("b", 0) }, true},
+		"silent":      {func(n *node) { n.now += joiningNodeTimeout }, true},
+		"handed over": {func(n *node) { n.Merge(encode(left)) }, false},
+	} {
+		n := newNode("a")
+		n.Merge(encode(holding("b", 1)))
+		n.Tick()
+		before := n.LostPeerCount()
+		c.change(n)
+		if n.Tick(); (n.LostPeerCount() > before) != c.isLoss {
+			t.Errorf("%s: the count of losses goes from %d to %d", name, before, n.LostPeerCount())
+		}
+	}
+}
