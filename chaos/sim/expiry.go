@@ -43,7 +43,7 @@ type listedRetainedEvent struct {
 // startExpiry starts the workload that expires and clears retained events. It does nothing if the run has a small limit
 // on retained events, because this workload's events would then evict those of other workloads.
 func (t *workload) startExpiry() {
-	if t.ledger.hasLowRetainedLimit {
+	if t.ledger.retainedLimit != 0 {
 		return
 	}
 	w := t.world

@@ -53,13 +53,15 @@ type ledger struct {
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
 
+	// reportedRetainedDrop reports whether any node counted a retained event as dropped between two times.
+	reportedRetainedDrop func(from, until int64) bool
 	// wasUpToDate reports whether, for most of a period, a node had all changes that its reachable peers had announced.
 	wasUpToDate func(node int, from, until int64) bool
 
 	tolerances              timingTolerances
 	usesShortIDs            bool // subscription and registration ids are short enough to collide
 	usesStandbyPolicy       bool // the nodes run with conflict: standby
-	hasLowRetainedLimit     bool // the limit on retained events is lower than the number of topics
+	retainedLimit           int  // the limit on retained events if it is lower than the number of topics, and otherwise 0
 	dropsSlowConsumerEvents bool // the nodes run with slow_consumer: drop
 	usesQueryDirectory      bool // the nodes run with directory: query
 

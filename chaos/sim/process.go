@@ -82,7 +82,8 @@ type process struct {
 
 	connectionCount uint32 // counts the connections created, and makes their ids unique
 	// seenAlarmCount is the node's number of alarms about inconsistent routing tables, as of the last check.
-	seenAlarmCount uint64
+	seenRetainedDrops uint64 // the node's count of dropped retained events at the last check
+	seenAlarmCount    uint64
 	// goneSetsOverLimitSince is the time since which the process has stored more than the allowed bytes for the sets of nodes
 	// that it has declared gone. It is 0 while the process is within that limit.
 	goneSetsOverLimitSince int64
@@ -229,6 +230,7 @@ func (w *World) onNewIncarnation(p *process, l gossip.Life) {
 // its node has failed.
 func (w *World) afterIteration(p *process) {
 	w.tablesChecker.checkProcess(p)
+	w.observeRetainedDrops(p)
 	if w.scenario != nil {
 		w.scenario.afterIteration(p)
 	}

@@ -94,9 +94,8 @@ func (l *ledger) checkLatestRetained(sub *subscription, topic string) {
 		}
 		switch {
 		case got == nil && (!isActiveAt(sub.endedAt, until) || !isActiveAt(sub.unsubscribedAt, until) || until > l.clock() || sub.session.stalledWithin(sub.grantedAt, until)):
-		case l.hasLowRetainedLimit && (got == nil || l.hasLearnedRetained(got, p.session.node, p.sentAt)):
-			// The limit on retained events may have made a node refuse or evict publication p. A node that returned
-			// from a partition may then have restored an older event, so the check tolerates a missing or older event.
+		case l.mayExceedRetainedLimit(p, until) && (got == nil || l.hadFault(got.sentAt, until)):
+			// A node that missed the removal of the previous event because of a fault may have restored it.
 			l.counters.RetainedExcused++
 			return
 		case sub.requestedAt-p.sentAt < l.tolerances.faultRecovery && l.mayBeDelayed(p.session.node, sub.session.node, p.sentAt, sub.requestedAt):
@@ -108,6 +107,39 @@ func (l *ledger) checkLatestRetained(sub *subscription, topic string) {
 		l.counters.RetainedJudged++
 		return
 	}
+}
+
+// mayExceedRetainedLimit reports whether the limit on retained events may have removed publication p by the given time.
+// Clients must have retained enough other topics to reach the limit, and a node must have reported a dropped event since p was sent.
+func (l *ledger) mayExceedRetainedLimit(p *publication, until int64) bool {
+	otherTopics := 0
+	for topic, retained := range l.retainedByTopic {
+		if topic != p.topic && retained[0].sentAt <= until {
+			otherTopics++
+		}
+	}
+	return l.retainedLimit != 0 && otherTopics >= l.retainedLimit && l.reportedRetainedDrop(p.sentAt, until)
+}
+
+// hadFault reports whether a fault was active between two times, or shortly before.
+func (l *ledger) hadFault(from, until int64) bool {
+	return l.anyFaultActive != nil && l.anyFaultActive(from-l.tolerances.faultRecovery, until)
+}
+
+// observeRetainedDrops records the time if a process has counted a further retained event as dropped.
+func (w *World) observeRetainedDrops(p *process) {
+	if w.params.maxRetainedEvents == 0 {
+		return
+	}
+	if count := p.simNode.Cluster().Retention().Stats().Refused; count != p.seenRetainedDrops {
+		p.seenRetainedDrops = count
+		w.retainedDropTimes = append(w.retainedDropTimes, w.now)
+	}
+}
+
+func (w *World) reportedRetainedDrop(from, until int64) bool {
+	i, _ := slices.BinarySearch(w.retainedDropTimes, from)
+	return i < len(w.retainedDropTimes) && w.retainedDropTimes[i] <= until
 }
 
 // mayHavePublishedLatest reports whether session s may itself have published the latest retained event of p's topic. A
@@ -131,7 +163,7 @@ func (l *ledger) hasLearnedRetained(p *publication, node int, at int64) bool {
 // only on the nodes that can reach it.
 func (c *randomClients) checkSameRetained() {
 	l := c.ledger
-	if l.hasLowRetainedLimit && c.env.nodeCount() > len(c.healedNodes) {
+	if l.retainedLimit != 0 && c.env.nodeCount() > len(c.healedNodes) {
 		return
 	}
 	for _, topic := range retainableTopics() {

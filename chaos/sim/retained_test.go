@@ -67,14 +67,14 @@ func TestRetainedEventOwnedByBrokenNode(t *testing.T) {
 // for other events than the rest.
 func TestRetainedLimitUsedByBrokenNode(t *testing.T) {
 	for _, c := range []struct {
-		healed  []int
-		crowded bool
-		want    int
+		healed []int
+		limit  int
+		want   int
 	}{
-		{[]int{0, 1}, false, 1}, {[]int{0, 1}, true, 0}, {[]int{0, 1, 2}, true, 1},
+		{[]int{0, 1}, 0, 1}, {[]int{0, 1}, 2, 0}, {[]int{0, 1, 2}, 2, 1},
 	} {
 		l := newLedger(func() int64 { return 0 })
-		l.hasLowRetainedLimit, l.processEnded = c.crowded, func(int, int64, int64) bool { return false }
+		l.retainedLimit, l.processEnded = c.limit, func(int, int64, int64) bool { return false }
 		x := &randomClients{ledger: l, env: threeNodes{}, healedNodes: c.healed, probedAt: int64(time.Hour)}
 		one := map[string]*publication{topicWithOneRetainedEvent: {session: &session{node: 0}}}
 		for _, got := range []map[string]*publication{one, nil} {
@@ -82,6 +82,46 @@ func TestRetainedLimitUsedByBrokenNode(t *testing.T) {
 		}
 		if x.checkSameRetained(); len(l.violations) != c.want {
 			t.Errorf("%+v: %v", c, l.violations)
+		}
+	}
+}
+
+// TestRetainedLimitExcusesOnlyReportedDrops checks when a low limit explains a missing or outdated retained event.
+func TestRetainedLimitExcusesOnlyReportedDrops(t *testing.T) {
+	at := func(s int64) int64 { return s * int64(time.Second) }
+	for _, c := range []struct {
+		name                      string
+		limit                     int
+		reported, outdated, fault bool
+		violations                int
+	}{
+		{name: "missing at the limit", limit: 1, reported: true},
+		{name: "missing below the limit", limit: 2, reported: true, violations: 1},
+		{name: "missing without a report", limit: 1, violations: 1},
+		{name: "outdated without a fault", limit: 1, reported: true, outdated: true, violations: 1},
+		{name: "outdated after a fault", limit: 1, reported: true, outdated: true, fault: true},
+	} {
+		l := newLedger(func() int64 { return at(200) })
+		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
+		l.processEnded = func(int, int64, int64) bool { return false }
+		l.anyFaultActive = func(int64, int64) bool { return c.fault }
+		l.reportedRetainedDrop = func(int64, int64) bool { return c.reported }
+		l.retainedLimit = c.limit
+		retain := func(topic string, sentAt int64) *publication {
+			p := &publication{session: &session{node: 2}, topic: topic, sentAt: sentAt, ackedAt: sentAt, isRetained: true}
+			l.retainedByTopic[topic] = append(l.retainedByTopic[topic], p)
+			return p
+		}
+		retain("t.b", at(10))
+		previous := retain("t.a", at(20))
+		retain("t.a", at(50))
+		sub := &subscription{pattern: pattern{wamp.Exact, "t.a"}, session: &session{node: 1, state: sessionOpen}, requestedAt: at(100), grantedAt: at(100), wantsRetained: true}
+		if c.outdated {
+			sub.retainedByTopic = map[string]*publication{"t.a": previous}
+		}
+		l.checkLatestRetained(sub, "t.a")
+		if len(l.violations) != c.violations {
+			t.Errorf("%s: violations %v, want %d", c.name, l.violations, c.violations)
 		}
 	}
 }

@@ -32,7 +32,8 @@ func init() {
 func newWorkload(w *World) *workload {
 	t := &workload{world: w, ledger: newLedger(func() int64 { return w.now })}
 	t.ledger.counters, t.ledger.usesShortIDs, t.ledger.usesStandbyPolicy = &w.counters, w.params.idBits < 53, w.params.usesStandbyPolicy
-	t.ledger.usesQueryDirectory, t.ledger.hasLowRetainedLimit = w.params.usesQueryDirectory, w.params.maxRetainedEvents != 0
+	t.ledger.usesQueryDirectory, t.ledger.retainedLimit = w.params.usesQueryDirectory, w.params.maxRetainedEvents
+	t.ledger.reportedRetainedDrop = w.reportedRetainedDrop
 	t.ledger.wasUpToDate, t.ledger.linksUnstableSince = t.wasMostlyUpToDate, t.hasFlappingLinks
 	t.ledger.faultLevel, t.ledger.lastLossPeriodEnd = t.faultLevel, t.lastLossPeriodEnd
 	t.ledger.mayBeDelayed = func(a, b int, from, until int64) bool {

@@ -69,6 +69,8 @@ type World struct {
 
 	scenario scenario // the scenario of a run with --durable or --histories; otherwise nil
 
+	retainedDropTimes []int64 // when nodes counted retained events as dropped, in order
+
 	faultsStopped bool // no further faults are injected
 	tracer        tracer
 	violations    []string
