@@ -131,6 +131,7 @@ type jsonClient struct {
 	unsentMessages    [][]byte            // the messages that wait to be sent after WELCOME
 	responseCallbacks []func(reply []any) // the response callback of each request, indexed by request id - 1
 	events            [][]any
+	onEvent           func(event []any) // if set, it gets each EVENT in place of the events field
 }
 
 func (w *World) connectJSON(s *site, realm string) *jsonClient {
@@ -170,7 +171,11 @@ func (c *jsonClient) onMessage(msg []byte) {
 		}
 		c.hasJoined, c.unsentMessages = true, nil
 	case wamp.Event:
-		c.events = append(c.events, m)
+		if c.onEvent != nil {
+			c.onEvent(m)
+		} else {
+			c.events = append(c.events, m)
+		}
 	case wamp.Published, wamp.Subscribed, wamp.Result:
 		c.responseCallbacks[int(m[1].(float64))-1](m)
 	case wamp.Error:

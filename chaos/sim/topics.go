@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -14,11 +15,14 @@ import (
 
 // A run with --histories checks the guarantee of the histories with per_topic:
 //
-//	operator (topics.go, topics_faults.go) ─▶ nodes ◀─ publishers and readers (topics_load.go)
-//	                                            │                 │
-//	      which node has which event (topics_copies.go) ─▶ checker (check_topics.go)
+//	operator (topics.go, topics_faults.go) ─▶ nodes ◀─ publishers and readers (topics_publishers.go, topics_load.go)
+//	                                            │                         │
+//	      which node has which event (topics_copies.go)      operation log (topics_log.go)
+//	                                            │                         │
+//	        checks of replication (check_topics_copies.go)   checks of reads (check_topics.go)
 //
-// A quarter of the runs inject no faults: they only start and gracefully stop nodes, and clear histories.
+// A quarter of the runs inject no faults: they only start and gracefully stop nodes, and clear histories. In half of
+// those, no publication is retried either.
 
 const (
 	// defaultHistoryRunDuration is the default length of a run with --histories.
@@ -35,6 +39,8 @@ const (
 type historyScenario struct {
 	world                *World
 	faultFree, isDurable bool
+	retryFree            bool    // no publisher sends an event twice
+	burstProbability     float64 // the share of a publisher's actions that exceed per_topic
 	limits               route.TopicLimits
 	historyBudgetBytes   int // each node's memory limit for histories, in bytes; 0 selects the default
 	hosts                []*historyHost
@@ -49,8 +55,14 @@ type historyScenario struct {
 	// was slow; a node whose events a history read may need was absent; and a node started or exited.
 	lastFaultAt, lastSlowLinkAt, lastNodeAbsentAt, lastStartOrExitAt int64
 
+	lastDiskLoadAt int64 // when a node last started with a disk
+
+	topics [historyTopicCount]*topicLog
+	events []*historyEvent // all published events, by payloadIndex
+
 	workload historyWorkload
-	ledger   historyLedger
+	checker  historyChecker
+	copies   copyTracker
 	counters *topicCounters
 }
 
@@ -73,9 +85,8 @@ type historyHost struct {
 	rollGenerationsChangedAt int64                  // when knownRollGenerations last changed
 	peerLinkedSince          [maxHistoryHosts]int64 // since when each peer has been connected, by host index; 0 if it is not
 
-	historyCopies     [historyTopicCount]historyCopy // the host's copy of each history: in its process, or on its disk while it is down
-	seenEvictionCount uint64
-	retriedEvents     []*historyEvent // the events that a publisher has just sent to this host again
+	historyCopies [historyTopicCount]historyCopy // the host's copy of each history: in its process, or on its disk while it is down
+	isEvicting    [historyTopicCount]bool        // the node has evicted events of the topic in its current loop iteration
 }
 
 // rollGenerationsByHost holds, for each host index, the latest period on the roll (historyHost.rollGeneration) that a node has learned of for
@@ -124,7 +135,11 @@ func (w *World) runHistoryScenario() Result {
 		r.hosts = append(r.hosts, &historyHost{site: s, disk: historyDisk{MemoryStorage: new(eventstore.MemoryStorage)}})
 	}
 	r.randomizeSettings()
-	r.ledger.init(r)
+	r.checker = historyChecker{limits: r.limits, counters: r.counters, reportViolation: w.reportViolation}
+	r.copies = copyTracker{r}
+	for i := range r.topics {
+		r.topics[i] = &topicLog{index: i, name: fmt.Sprint(roomTopicPrefix, i)}
+	}
 	r.lastFaultAt = w.now // treat the start as a fault, because the nodes are not connected yet
 	for _, h := range r.hosts[:2+w.random.IntN(3)] {
 		r.startHost(h)
@@ -147,7 +162,9 @@ func (w *World) runHistoryScenario() Result {
 
 func (r *historyScenario) randomizeSettings() {
 	w := r.world
-	r.limits = route.TopicLimits{Events: 4 + w.random.IntN(12), Bytes: 1 << 20}
+	r.retryFree = w.options.Seed%8 == 0
+	r.burstProbability = pickRandom(w.random, []float64{0, 0.01, 0.03})
+	r.limits = route.TopicLimits{Events: 1 + w.random.IntN(15), Bytes: 1 << 20}
 	if w.withProbability(0.5) {
 		r.limits.Bytes = 2<<10 + w.random.IntN(2<<10)
 	}
@@ -253,7 +270,7 @@ func (r *historyScenario) configure(p *process, c *simnode.Config) {
 	}
 }
 
-func (r *historyScenario) afterIteration(p *process) { r.ledger.observeStore(r.hosts[p.site.index]) }
+func (r *historyScenario) afterIteration(p *process) { r.copies.observeStore(r.hosts[p.site.index]) }
 
 func (r *historyScenario) onProcessExit(p *process) {
 	w, h := r.world, r.hosts[p.site.index]
@@ -266,7 +283,7 @@ func (r *historyScenario) onProcessExit(p *process) {
 		}
 		h.disk.storedRollGenerations = h.knownRollGenerations
 	}
-	r.ledger.onProcessExit(h, p.shutdownComplete)
+	r.copies.onProcessExit(h, p.shutdownComplete)
 	h.awaitedByReads = h.awaitedByReads || r.hadFault(w.now)
 	if !r.faultFree && r.countHosts((*historyHost).isRunning) == 1 { // the cluster stops entirely
 		r.markStoppedNodesAwaitedByReads()
@@ -294,14 +311,14 @@ func (r *historyScenario) startHost(h *historyHost) {
 	h.knownRollGenerations = rollGenerationsByHost{}
 	if r.isDurable {
 		h.knownRollGenerations = h.disk.storedRollGenerations
+		r.lastDiskLoadAt = r.world.now
 	}
 	h.knownRollGenerations[h.index] = h.rollGeneration
 	h.rollGenerationsChangedAt = r.world.now
 	h.awaitedByReads = false
-	h.seenEvictionCount = 0
 	h.powerOn()
 	h.site.start()
-	r.ledger.observeStore(h)
+	r.copies.onProcessStart(h)
 	r.recordStartOrExit()
 }
 
@@ -377,7 +394,7 @@ func (r *historyScenario) replaceDisk(h *historyHost, stale bool) {
 		w.counters.EmptyDisks++
 		h.disk = historyDisk{MemoryStorage: new(eventstore.MemoryStorage)}
 	}
-	r.ledger.observeDisk(h)
+	r.copies.onDiskReplaced(h)
 }
 
 // startStoppedHost starts a host that is down, sometimes with an empty or stale disk.
@@ -552,7 +569,7 @@ func (r *historyScenario) pollCluster() {
 		}
 	}
 	if r.isRepairComplete() {
-		r.ledger.checkCopiesRepaired()
+		r.checkCopiesRepaired()
 	}
 }
 
@@ -611,15 +628,18 @@ func (r *historyScenario) linkedSince(a, b *historyHost, since int64) bool {
 	return at != 0 && at <= since && r.areConnected(a, b)
 }
 
-// trustsWrongClock reports whether the node on host h may have used the time of skewedHost's deliberately wrong clock,
-// at or after the given time. A node uses the median of the clocks that it knows, or the earlier one if it knows only
-// two. It therefore ignores the wrong clock once it knows two correct ones.
-func (r *historyScenario) trustsWrongClock(h *historyHost, since int64) bool {
+// clockErrorOf returns the error of skewedHost's deliberately wrong clock if the node on host h may have trusted that
+// clock at or after the given time, and otherwise 0. A node uses the median of the clocks that it knows, or the earlier
+// one if it knows only two. It therefore ignores the wrong clock once it knows two correct ones.
+func (r *historyScenario) clockErrorOf(h *historyHost, since int64) time.Duration {
 	if !r.clockWasSkewed || r.clockSkew > 0 && h != r.skewedHost {
-		return false
+		return 0
 	}
 	correctClockCount := r.countHosts(func(peer *historyHost) bool {
 		return peer != r.skewedHost && (peer == h || r.linkedSince(h, peer, since-int64(time.Second)))
 	})
-	return correctClockCount < 2 || r.lastSlowLinkAt > since-int64(replicaRepairTime)
+	if correctClockCount < 2 || r.lastSlowLinkAt > since-int64(replicaRepairTime) {
+		return r.clockSkew
+	}
+	return 0
 }

@@ -76,8 +76,8 @@ func (r *historyScenario) crashPublisher() {
 	for _, peer := range peers[min(len(peers), 1):] {
 		w.network.holdPacketsUntil(h.site, peer.site, w.now+int64(time.Second))
 	}
-	for range maxUnackedPublications {
-		writer.publish(pickRandom(w.random, r.ledger.topics[:]))
+	for range 3 {
+		writer.publish(pickRandom(w.random, r.topics[:]))
 	}
 	w.advanceRandomTime(0, 200*time.Millisecond)
 	r.crashHost(h)

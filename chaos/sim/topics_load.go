@@ -3,7 +3,6 @@ package sim
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"kleeblatt/internal/auth"
@@ -11,13 +10,7 @@ import (
 )
 
 const (
-	historyTopicCount      = 8
-	maxUnackedPublications = 3 // the number of publications that one publisher may have in flight
-	// publishRetryDelay is how long a publisher waits for PUBLISHED before it reconnects to a random node and retries.
-	publishRetryDelay = 5 * time.Second
-	// maxDuplicateDelay is the longest delay before a publisher sends an acknowledged event again. The nodes recognize
-	// retries for 10 minutes.
-	maxDuplicateDelay = 2 * time.Minute
+	historyTopicCount = 8
 	// callTimeout is how long a client waits for a result.
 	callTimeout = 15 * time.Second
 )
@@ -46,10 +39,13 @@ type historyWorkload struct {
 
 func (l *historyWorkload) start(r *historyScenario) {
 	l.scenario = r
-	for i := range 3 {
-		writer := &historyWriter{scenario: r, onceStreamName: fmt.Sprint("writer", i)}
+	for i := range 4 {
+		stream := &eventStream{name: fmt.Sprint("writer", i), usesOnce: i > 0}
+		writer := &historyWriter{scenario: r, stream: stream, retriesUnacked: stream.usesOnce && !r.retryFree}
 		l.writers = append(l.writers, writer)
-		l.repeatRandomly(4*time.Second, 800*time.Millisecond, writer.runNextAction)
+		l.repeatRandomly(6*time.Second, 1200*time.Millisecond, writer.runNextAction)
+	}
+	for range 3 {
 		l.repeatRandomly(6*time.Second, 250*time.Millisecond, (&historyReader{scenario: r}).runNextAction)
 	}
 }
@@ -70,114 +66,7 @@ func (l *historyWorkload) repeatRandomly(maxInterval, maxBusyInterval time.Durat
 }
 
 func (l *historyWorkload) isIdle() bool {
-	return l.pendingLateDuplicates == 0 && !slices.ContainsFunc(l.writers, func(x *historyWriter) bool { return len(x.unacknowledgedEvents) > 0 })
-}
-
-// historyWriter is a client that publishes with x_once, and retries its unacknowledged publications in each new session.
-type historyWriter struct {
-	scenario       *historyScenario
-	onceStreamName string
-	// lastOnceNumber is the x_once number of the latest publication.
-	lastOnceNumber       int
-	host                 *historyHost
-	client               *jsonClient
-	unacknowledgedEvents []*historyEvent
-	waitingSince         int64
-}
-
-func (x *historyWriter) runNextAction() {
-	r, w := x.scenario, x.scenario.world
-	stuck := len(x.unacknowledgedEvents) > 0 && w.now-x.waitingSince > int64(publishRetryDelay)
-	if stuck && x.client != nil && !x.client.conn.isClosed && !r.hadFault(x.waitingSince) {
-		w.reportViolation("%v has not acknowledged %v within %v, although there is no fault", x.client.conn.process, x.unacknowledgedEvents[0], publishRetryDelay)
-	}
-	if x.client == nil || x.client.conn.isClosed || stuck || w.withProbability(0.05) {
-		x.reconnectToRandomHost()
-	}
-	if r.workload.isStopped {
-		return
-	}
-	// Choose low-numbered topics far more often. The high-numbered ones then get so few events that new events do not
-	// push a lost one out of the history before a read notices the loss.
-	t := r.ledger.topics[w.random.IntN(1+w.random.IntN(1+w.random.IntN(historyTopicCount)))]
-	for range pickRandom(w.random, []int{1, 1, 1, 1, 2, 3}) {
-		x.publish(t)
-	}
-	if w.withProbability(0.03) { // move to another node while publications are in flight
-		w.scheduleAfter(w.randomDuration(0, 2*w.params.maxPacketDelay), x.reconnectToRandomHost)
-	}
-}
-
-func (x *historyWriter) reconnectToRandomHost() {
-	w := x.scenario.world
-	if x.client != nil {
-		x.client.conn.close()
-	}
-	x.client = nil
-	x.host = x.scenario.randomHostWhere((*historyHost).acceptsClients)
-	if x.host == nil {
-		return
-	}
-	x.client = w.connectJSON(x.host.site, durableRealm)
-	x.waitingSince = w.now
-	for _, e := range x.unacknowledgedEvents {
-		x.scenario.counters.PublishRetries++
-		x.send(e)
-	}
-}
-
-func (x *historyWriter) publish(t *topicHistoryModel) {
-	w := x.scenario.world
-	if x.client == nil || len(x.unacknowledgedEvents) >= maxUnackedPublications {
-		return
-	}
-	if len(x.unacknowledgedEvents) == 0 {
-		x.waitingSince = w.now
-	}
-	x.lastOnceNumber++
-	e := x.scenario.ledger.newEvent(t, x, pickRandom(w.random, []int{0, 0, 0, 200, 900}))
-	x.unacknowledgedEvents = append(x.unacknowledgedEvents, e)
-	x.send(e)
-}
-
-func (x *historyWriter) send(e *historyEvent) {
-	r, w, h := x.scenario, x.scenario.world, x.host
-	sent := w.now
-	e.sendTo(h, x.client, func(reply []any) {
-		if reply[0] == float64(wamp.Error) {
-			w.reportViolation("%s refuses %v: %v", h.name, e, reply)
-			return
-		}
-		x.unacknowledgedEvents = slices.DeleteFunc(x.unacknowledgedEvents, func(other *historyEvent) bool { return other == e })
-		x.waitingSince = w.now
-		r.ledger.onAcknowledged(e, h, sent)
-		if w.withProbability(0.1) {
-			r.workload.pendingLateDuplicates++
-			w.scheduleAfter(w.randomDuration(0, pickRandom(w.random, []time.Duration{time.Second, 20 * time.Second, maxDuplicateDelay})), func() { r.workload.sendLateDuplicate(e) })
-		}
-	})
-}
-
-func (e *historyEvent) sendTo(h *historyHost, c *jsonClient, done func(reply []any)) {
-	w := c.conn.world
-	w.logf("%v goes to %s", e, h.name)
-	e.lastSentAt = w.now
-	h.retriedEvents = slices.DeleteFunc(h.retriedEvents, func(other *historyEvent) bool { return other.lastSentAt < w.now-maxRequestFlightTime })
-	if len(e.records) > 0 {
-		h.retriedEvents = append(h.retriedEvents, e)
-	}
-	c.request(done, wamp.Publish, `{"acknowledge":true,"x_once":[%q,%d]},%q,[%d,"%s"]`,
-		e.writer.onceStreamName, e.onceNumber, e.topic.name, e.payloadIndex, strings.Repeat("x", e.paddingBytes))
-}
-
-// sendLateDuplicate sends an acknowledged publication again, as if it arrived late over an abandoned connection.
-func (l *historyWorkload) sendLateDuplicate(e *historyEvent) {
-	l.pendingLateDuplicates--
-	if h := l.scenario.randomHostWhere((*historyHost).acceptsClients); h != nil && !l.isStopped {
-		l.scenario.counters.LateCopies++
-		c := l.scenario.world.connectJSON(h.site, durableRealm)
-		e.sendTo(h, c, func([]any) { c.conn.close() })
-	}
+	return l.pendingLateDuplicates == 0 && !slices.ContainsFunc(l.writers, func(x *historyWriter) bool { return len(x.unackedEvents) > 0 })
 }
 
 // historyReader is a client that reads the event histories of random topics, one at a time.
@@ -186,7 +75,8 @@ type historyReader struct {
 	host            *historyHost
 	client          *jsonClient
 	subscriptionIDs [historyTopicCount]float64
-	lastReadEvents  [historyTopicCount]*historyEvent // for each topic, the last event that an earlier read returned, to pass as after_publication
+	hasCalledLast   [historyTopicCount]bool
+	cursors         [historyTopicCount]*historyEvent // for each topic, the last event of an earlier read, to pass as after_publication
 	pendingRead     *historyRead
 }
 
@@ -201,42 +91,45 @@ func (x *historyReader) runNextAction() {
 		}
 		x.client.conn.close()
 	}
-	if x.client == nil || x.client.conn.isClosed || w.withProbability(0.1) {
-		x.connect(r.randomHostWhere((*historyHost).acceptsClients))
-	}
-	if x.client == nil || r.workload.isStopped {
-		return
-	}
-	read := &historyRead{topic: pickRandom(w.random, r.ledger.topics[:])}
+	read := &historyRead{topic: pickRandom(w.random, r.topics[:])}
 	switch w.random.IntN(6) {
 	case 0, 1:
-		read.lastEventsLimit = pickRandom(w.random, []int{3, 100, 100})
+		read.limit = pickRandom(w.random, []int{3, 100, 100})
 	case 2:
-		read.afterPublication = x.lastReadEvents[read.topic.index]
+		read.cursor = x.cursors[read.topic.index]
 	}
-	x.read(read, func() {})
+	// Like a real client, the reader calls kleeblatt.session.last only once for each subscription.
+	repeatsLast := read.limit > 0 && x.hasCalledLast[read.topic.index]
+	if x.client == nil || x.client.conn.isClosed || repeatsLast || w.withProbability(0.03) {
+		x.connect(r.randomHostWhere((*historyHost).acceptsClients))
+	}
+	if x.client != nil && !r.workload.isStopped {
+		x.read(read, func() {})
+	}
 }
 
 func (x *historyReader) connect(h *historyHost) {
+	r := x.scenario
 	if x.client != nil {
 		x.client.conn.close()
 	}
-	*x = historyReader{scenario: x.scenario, host: h, lastReadEvents: x.lastReadEvents}
+	*x = historyReader{scenario: r, host: h, cursors: x.cursors}
 	if h != nil {
-		x.client = x.scenario.world.connectJSON(h.site, durableRealm)
+		x.client = r.world.connectJSON(h.site, durableRealm)
+		x.client.onEvent = func(event []any) { r.events[firstArgumentAsInt(event[4])].deliveredAt[h.index] = r.world.now }
 	}
 }
 
 func (x *historyReader) read(read *historyRead, done func()) {
-	r, c, t := x.scenario, x.client, read.topic
+	r, c, h, t := x.scenario, x.client, x.host, read.topic
 	x.pendingRead = read
-	read.host = x.host
+	read.hostName = h.name
 	read.sentAt = r.world.now
 	subscription := x.subscriptionIDs[t.index]
 	if subscription == 0 {
 		c.request(func(reply []any) {
 			if reply[0] == float64(wamp.Error) {
-				r.world.reportViolation("%s refuses a subscription: %v", x.host.name, reply)
+				r.world.reportViolation("%s refuses a subscription: %v", h.name, reply)
 				return
 			}
 			x.subscriptionIDs[t.index] = reply[2].(float64)
@@ -244,30 +137,83 @@ func (x *historyReader) read(read *historyRead, done func()) {
 		}, wamp.Subscribe, `{},%q`, t.name)
 		return
 	}
-	r.ledger.beginRead(read)
+	r.world.logf("%v begins", read)
+	r.copies.beginRead(read, h)
 	finish := func(reply []any) {
 		x.pendingRead = nil
-		c.events = nil
-		r.ledger.checkRead(read, reply)
-		if n := len(read.returnedEvents); n > 0 && r.world.withProbability(0.5) {
-			x.lastReadEvents[t.index] = read.returnedEvents[n-1].historyEvent
+		r.finishRead(read, h, reply)
+		if n := len(read.returned); n > 0 && r.world.withProbability(0.5) {
+			x.cursors[t.index] = read.returned[n-1].historyEvent
 		}
 		done()
 	}
 	switch {
-	case read.lastEventsLimit > 0:
-		c.request(finish, wamp.Call, `{},%q,[%.0f,%d]`, wamp.ProcedureLast, subscription, read.lastEventsLimit)
-	case read.afterPublication != nil:
-		c.request(finish, wamp.Call, `{},%q,[%.0f],{"after_publication":%.0f}`, wamp.ProcedureGetEvents, subscription, read.afterPublication.publicationID)
+	case read.limit > 0:
+		x.hasCalledLast[t.index] = true
+		c.request(finish, wamp.Call, `{},%q,[%.0f,%d]`, wamp.ProcedureLast, subscription, read.limit)
+	case read.cursor != nil:
+		c.request(finish, wamp.Call, `{},%q,[%.0f],{"after_publication":%.0f}`, wamp.ProcedureGetEvents, subscription, read.cursor.publicationID)
 	default:
 		c.request(finish, wamp.Call, `{},%q,[%.0f]`, wamp.ProcedureGetEvents, subscription)
 	}
 }
 
+// finishRead logs the response to a read on host h and the faults that may have affected it, and checks the read.
+func (r *historyScenario) finishRead(x *historyRead, h *historyHost, reply []any) {
+	w := r.world
+	x.receivedAt = w.now
+	x.mayBeIncomplete = r.readMayBeIncomplete(x.sentAt)
+	x.missesHolder = x.missesHolder || r.copies.unknownHolders(h, x.topic, x.sentAt) != 0
+	x.clockWasSkewed = r.clockWasSkewed
+	x.clockError = r.clockErrorOf(h, x.sentAt)
+	x.lastDiskLoadAt = r.lastDiskLoadAt
+	if !r.faultFree {
+		x.lastFaultAt = max(r.lastFaultAt, r.lastSlowLinkAt, x.topic.doubleLossAt)
+	}
+	countIf(&r.counters.NoticesChecked, !x.mayBeIncomplete)
+	if !callSucceeded(reply) {
+		r.counters.ReadsFailed++
+		x.notice = noticeUnreachable
+		if !x.mayBeIncomplete || reply[4] != wamp.ErrUnavailable && reply[4] != wamp.ErrTimeout {
+			w.reportViolation("%v fails needlessly: %v", x, reply[4:])
+		}
+		return
+	}
+
+	details := reply[2].(map[string]any)
+	x.hasMore = details["more"] == true
+	if details["reason"] == string(noticeEvicted) {
+		x.notice = noticeEvicted
+	} else if details["complete"] == false {
+		x.notice = noticeUnreachable
+	}
+	if len(reply) > 3 {
+		for _, item := range reply[3].([]any) {
+			x.returned = append(x.returned, r.parseReturnedEvent(x, h, item.(map[string]any)))
+		}
+	}
+	if w.tracer.output != nil {
+		w.logf("%v returns %v %v", x, x.payloadIndexes(), details)
+	}
+	r.checker.checkRead(x)
+}
+
+func (r *historyScenario) parseReturnedEvent(x *historyRead, h *historyHost, fields map[string]any) returnedEvent {
+	e := r.events[firstArgumentAsInt(fields["args"])]
+	r.checkPublicationID(e, fields["publication"].(float64))
+	at, _ := time.Parse(time.RFC3339, fields["timestamp"].(string))
+	// Concurrent calls on one node share the live events, and a fault can prolong an earlier call.
+	liveSince := x.sentAt - maxRequestFlightTime
+	if x.mayBeIncomplete {
+		liveSince = x.sentAt - int64(callTimeout)
+	}
+	return returnedEvent{historyEvent: e, timestamp: (at.UnixMilli() - startUnixMillis) * 1e6, isLive: x.limit > 0 && e.deliveredAt[h.index] >= liveSince}
+}
+
 // readHistoriesOnAllNodes reads each history on all nodes at once.
 func (l *historyWorkload) readHistoriesOnAllNodes() {
 	r := l.scenario
-	for _, t := range r.ledger.topics {
+	for _, t := range r.topics {
 		var reads []*historyRead
 		pending := 0
 		for _, h := range r.shuffledHostsWhere((*historyHost).acceptsClients) {
@@ -278,7 +224,7 @@ func (l *historyWorkload) readHistoriesOnAllNodes() {
 			x.read(read, func() { pending-- })
 		}
 		if r.world.waitFor(callTimeout, func() bool { return pending == 0 }) {
-			r.ledger.checkReadsAgree(reads)
+			r.checker.checkReadsAgree(reads, r.world.now)
 		} else if !r.world.isAborted() {
 			r.world.reportViolation("%d reads of %s have no result", pending, t.name)
 		}
@@ -300,9 +246,8 @@ func callSucceeded(reply []any) bool { return reply != nil && reply[0] == float6
 func (l *historyWorkload) clearRandomHistory() {
 	r := l.scenario
 	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil {
-		t := pickRandom(r.world.random, r.ledger.topics[:])
-		c := r.ledger.beginClear(t, h)
-		r.ledger.endClear(c, r.callInNewSession(h, wamp.ProcedureHistoryClear, t.name))
+		t := pickRandom(r.world.random, r.topics[:])
+		r.checkClear(t, h, func() []any { return r.callInNewSession(h, wamp.ProcedureHistoryClear, t.name) })
 	}
 }
 
@@ -310,6 +255,6 @@ func (l *historyWorkload) clearRandomHistory() {
 // It reports whether the call succeeded.
 func (r *historyScenario) declareNodeLost(h, via *historyHost) bool {
 	r.counters.NodesDeclaredLost++
-	r.ledger.recordNodeDeclaredLost(h)
+	r.copies.onDeclaredLost(h)
 	return callSucceeded(r.callInNewSession(via, wamp.ProcedureForget, h.name))
 }

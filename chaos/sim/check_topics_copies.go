@@ -1,0 +1,145 @@
+package sim
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// This file checks the parts of the guarantee of histories with per_topic that reads cannot show: an acknowledged event
+// is on two nodes, a leaving node hands its events over, and a lost copy is replaced. It also checks that a clear needs
+// all nodes.
+
+// mayBeRemoved reports whether a limit, max_age, a clear or the memory budget may have removed an event from a node.
+func (r *historyScenario) mayBeRemoved(e *historyEvent) bool {
+	return e.isOversized || e.wasEvicted || r.checker.mayHaveExpired(e, r.world.now) || e.mayBeCleared() ||
+		r.checker.mayBeDisplaced(e, eventOrder{clockWasSkewed: r.clockWasSkewed}, true)
+}
+
+// checkAcknowledgement checks that an event that host h has just acknowledged is on two nodes, unless no peer could
+// store it. sentAt is when the acknowledged attempt was sent.
+func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, sentAt int64) {
+	holders := e.holders
+	for i, at := range e.droppedAt {
+		if at >= sentAt { // the host may have confirmed the event before it dropped its copy
+			holders |= 1 << i
+		}
+	}
+	hasPeer := r.countHosts(func(peer *historyHost) bool {
+		return peer.acceptsClients() && r.linkedSince(h, peer, sentAt-int64(time.Second))
+	}) > 0
+	switch {
+	case holders.count() > 1:
+		r.counters.AcksChecked++
+		if e.holders.count() > 1 && e.topic.doubleLossAt < sentAt {
+			r.copies.recordReplicated(e)
+		}
+	case !hasPeer:
+		r.counters.AcksAlone++
+		r.copies.recordDegraded(e.topic)
+	case !r.mayBeRemoved(e):
+		r.world.reportViolation("%s has acknowledged %v while it is on %d nodes", h.name, e, holders.count())
+	}
+}
+
+// checkHandover checks that a node that has shut down gracefully, with no recent fault, has handed its history events
+// over to its peers.
+func (r *historyScenario) checkHandover(h *historyHost) {
+	w := r.world
+	successors := r.countHosts(func(peer *historyHost) bool {
+		return peer.acceptsClients() && peer.process.startedAt < w.now-int64(drainTimeout)
+	})
+	if r.lastFaultAt > w.now-int64(replicaRepairTime+drainTimeout) || successors == 0 {
+		return
+	}
+	if err := h.process.simNode.Cluster().HandoverError(); err != nil {
+		w.reportViolation("%v exits with an error: %v", h.process, err)
+	}
+	others := r.hostsWhere((*historyHost).isRunning) &^ h.asSet()
+	for _, held := range h.historyCopies {
+		for _, e := range held.events {
+			switch n := (e.holders & others).count(); {
+			case e.ackedAt == 0 || e.isLost:
+			case n >= min(successors, 2):
+				r.counters.HandoversChecked++
+			case !r.mayBeRemoved(e):
+				w.reportViolation("%v exits while %v is on %d other nodes", h.process, e, n)
+			}
+		}
+	}
+}
+
+// checkCopiesRepaired checks that each stored event is on two running nodes. Call it once the nodes have had time to
+// repair the last loss.
+func (r *historyScenario) checkCopiesRepaired() {
+	w, running := r.world, r.hostsWhere((*historyHost).isRunning)
+	for _, t := range r.topics {
+		if running.count() < 2 {
+			r.copies.recordDegraded(t)
+			continue
+		}
+		if w.now-t.degradedAt > int64(replicaRepairTime) {
+			t.topicRedundancy = topicRedundancy{}
+		}
+		for _, h := range r.hosts {
+			for _, e := range h.historyCopies[t.index].events {
+				switch {
+				case h.isDown() || !e.wasAckedBefore(w.now-int64(time.Second)):
+				case (e.holders & running).count() > 1:
+					countIf(&r.counters.RepairsChecked, e.needsRepair)
+					r.copies.recordReplicated(e)
+				case e.expiredEarlyAt > max(r.lastFaultAt, r.lastStartOrExitAt) || r.mayBeRemoved(e):
+				default:
+					w.reportViolation("%v is still on one node, %v after the last change", e, replicaRepairTime)
+				}
+			}
+		}
+	}
+}
+
+// unreachablePeersOf returns the processes whose response host h needs in order to clear a history, but which h cannot
+// reach directly or through a relay.
+func (r *historyScenario) unreachablePeersOf(h *historyHost) (cutOff []*process) {
+	for _, peer := range r.hosts {
+		direct := func(a, b *historyHost) bool { return a == b || !r.world.network.isTCPBlocked(a.site, b.site) }
+		if peer.isRunningAndNotDraining() && !h.isUnknownPeer(peer) && r.countHosts(func(via *historyHost) bool { return direct(h, via) && direct(via, peer) }) == 0 {
+			cutOff = append(cutOff, peer.process)
+		}
+	}
+	return cutOff
+}
+
+// checkClear logs a clear of a topic on host h, and checks that it fails if and only if a fault prevents it. call
+// makes the call and returns its response, or nil.
+func (r *historyScenario) checkClear(t *topicLog, h *historyHost, call func() []any) {
+	w := r.world
+	c := &historyClearCall{sentAt: w.now, endedAt: math.MaxInt64}
+	t.clears = append(t.clears, c)
+	cutOff := r.unreachablePeersOf(h)
+	reply := call()
+
+	c.endedAt = w.now
+	c.wasConfirmed = callSucceeded(reply)
+	c.hasFailed = reply != nil && !c.wasConfirmed
+	if reply == nil {
+		c.endedAt += int64(replicaRepairTime)
+	}
+	c.wasInterrupted = true
+	w.scheduleAfter(time.Second, func() { c.wasInterrupted = r.hadFault(c.sentAt) })
+	if c.wasConfirmed && r.countHosts(func(peer *historyHost) bool { return peer.acceptsClients() && r.linkedSince(h, peer, c.sentAt) }) == 0 {
+		r.copies.recordDegraded(t) // only one node has recorded the clear
+	}
+
+	stillCutOff := r.unreachablePeersOf(h)
+	cutOff = slices.DeleteFunc(cutOff, func(p *process) bool { return !slices.Contains(stillCutOff, p) })
+	switch {
+	case len(cutOff) > 0 && c.wasConfirmed:
+		w.reportViolation("%s has cleared %s, although %v is cut off", h.name, t.name, cutOff[0])
+	case len(cutOff) > 0:
+		r.counters.ClearsCheckedDuringPartition++
+	// With a memory budget, clearing a history may fail, because the records of cleared histories may use only an
+	// eighth of the budget.
+	case c.hasFailed && !r.readMayBeIncomplete(c.sentAt) && h.acceptsClients() && r.historyBudgetBytes == 0:
+		w.reportViolation("%s cannot clear %s, although there is no fault: %v", h.name, t.name, reply)
+	}
+}
