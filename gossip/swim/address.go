@@ -12,7 +12,10 @@ func (n *Swim) initialPeerAddrs() []netip.AddrPort {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	seeds, _ := n.resolveSeeds(ctx)
-	return append(seeds, n.savedAddrs...)
+	for _, s := range n.savedAddrs {
+		seeds = append(seeds, s.addr)
+	}
+	return seeds
 }
 
 // chooseAdvertisedAddr returns the address to advertise when gossip listens on all interfaces. Such a socket accepts

@@ -33,8 +33,13 @@ type Config struct {
 	// like seeds. Malformed addresses and the node's own are skipped.
 	Known []string
 	// Keep, if set, receives the addresses of up to KnownMax live and failed members whenever they change, at most once
-	// a second. It runs on its own goroutine, so it may block, for example to write to disk. It owns the slice.
+	// a second, or at once after [Swim.Forget]. It runs on its own goroutine, so it may block, for example to write to disk. It owns the slice.
 	Keep func(known []string)
+	// Details is the data that the KeepDetails callback received in an earlier run. It has the names that belong to the
+	// addresses in Known, and the members that were forgotten; see [Swim.Forget].
+	Details []byte
+	// KeepDetails, if set, is called like Keep and on the same goroutine. It is ignored without Keep.
+	KeepDetails func(details []byte)
 	// Key is a secret of 16, 24 or 32 bytes that encrypts and authenticates gossip; see
 	// [DeriveKey]. If it is nil, gossip is neither encrypted nor authenticated.
 	Key []byte

@@ -76,6 +76,7 @@ func (n *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
 		return
 	}
 	n.confirmOlderIncarnation(name, m, incarnation)
+	n.recordResponse(name)
 	m.incarnationMismatch = m.tags.Life != incarnation
 	if m.incarnationMismatch {
 		signalChannel(n.rejoinSignal)

@@ -30,7 +30,7 @@
 // A node rejoins even after a partition so long that serf has forgotten the other members. For as long as the process
 // runs, it retries missing seeds and former members, several at a time, starting with those most likely to respond.
 // [Config.Keep] receives the members' addresses whenever they change, so the node can also find the cluster after a
-// restart.
+// restart. It gives up an address only if its member has left, was replaced, or was forgotten (forget.go).
 //
 // # Name conflicts
 //

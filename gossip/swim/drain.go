@@ -72,10 +72,10 @@ func (n *Swim) onMemberAlive(sm *serf.Member) {
 	m := n.members[sm.Name]
 	if m == nil {
 		n.evictFailedMember()
-		m = &member{}
+		m = &member{respondedAt: n.lastResponseOf(sm.Name)}
 		n.members[sm.Name] = m
 	}
-	updated := member{tags: t, addr: addrPort(sm.Addr, sm.Port), isAlive: true, recentlyReturned: m.recentlyReturned}
+	updated := member{tags: t, addr: addrPort(sm.Addr, sm.Port), isAlive: true, recentlyReturned: m.recentlyReturned, respondedAt: m.respondedAt}
 	if t.Life.Less(m.tags.Life) {
 		m.unconfirmedIncarnation = &updated
 		n.mu.Unlock()
@@ -87,6 +87,7 @@ func (n *Swim) onMemberAlive(sm *serf.Member) {
 		m.recentlyReturned = true
 	}
 	updated = *m
+	n.removeReplaced(sm.Name, m)
 	// Queue the events before releasing the lock. rejoinLoop reports EvJoined as soon as it sees a live member. If
 	// EvJoined came before these events, the node would start serving clients without knowing any member.
 	if before.isAlive && before.tags.Life != updated.tags.Life {
@@ -146,6 +147,8 @@ func (n *Swim) onMemberGone(name string, left bool) {
 		delete(n.members, name) // a member that left gracefully is not contacted again
 		n.removeSavedAddr(m.addr)
 	}
+	n.applyTombstone(name)
+	n.removeIfReplaced(m)
 	n.mailbox.put(gone.toEvent(name, false, left))
 	n.mu.Unlock()
 	signalChannel(n.rejoinSignal)

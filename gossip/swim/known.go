@@ -1,6 +1,7 @@
 package swim
 
 import (
+	"bytes"
 	"cmp"
 	"net/netip"
 	"slices"
@@ -15,23 +16,43 @@ const KnownMax = 64
 // starts or fails.
 const minAddrSaveInterval = time.Second
 
+// savedAddr is the address of a member in an earlier run.
+type savedAddr struct {
+	addr        netip.AddrPort
+	name        string // "" if Config.Details does not have it
+	respondedAt time.Time
+}
+
 // saveMemberAddrsLoop passes the members' addresses to Config.Keep whenever they change, so that they are available after a
 // restart.
 func (n *Swim) saveMemberAddrsLoop() {
-	last := n.cfg.Known // not the current members, which may already differ from the saved ones
+	lastKnown, lastDetails := n.cfg.Known, n.cfg.Details // not the current members, which may already differ from the saved ones
+	save := func() {
+		known := n.knownAddrs()
+		if !slices.Equal(known, lastKnown) {
+			n.cfg.Keep(slices.Clone(known))
+			lastKnown = known
+		}
+		if details := n.encodeDetails(known); n.cfg.KeepDetails != nil && !bytes.Equal(details, lastDetails) {
+			n.cfg.KeepDetails(bytes.Clone(details))
+			lastDetails = details
+		}
+	}
+	changed := n.saveAddrsSignal
+	var pause <-chan time.Time
 	for {
 		select {
-		case <-n.saveAddrsSignal:
+		case <-changed:
+			save()
+			changed, pause = nil, time.After(minAddrSaveInterval)
+		case <-pause:
+			changed = n.saveAddrsSignal
+		case <-n.saveAddrsNowSignal:
+			save()
 		case <-n.ctx.Done():
-			return
-		}
-		if now := n.knownAddrs(); !slices.Equal(now, last) {
-			n.cfg.Keep(now)
-			last = now
-		}
-		select {
-		case <-time.After(minAddrSaveInterval):
-		case <-n.ctx.Done():
+			if len(n.saveAddrsNowSignal) > 0 {
+				save()
+			}
 			return
 		}
 	}
@@ -53,8 +74,8 @@ func (n *Swim) formerMembers() (list []joinTarget) {
 	for _, name := range names {
 		list = append(list, joinTarget{addr: n.members[name].addr, name: name})
 	}
-	for _, a := range n.savedAddrs {
-		list = append(list, joinTarget{addr: a})
+	for _, s := range n.savedAddrs {
+		list = append(list, joinTarget{addr: s.addr})
 	}
 	return list
 }
@@ -87,10 +108,10 @@ func (n *Swim) knownAddrs() []string {
 
 // parseSavedAddrs parses the addresses that Config.Keep received in an earlier run. It skips malformed ones, because the
 // list is only a hint.
-func parseSavedAddrs(list []string) (addrs []netip.AddrPort) {
+func parseSavedAddrs(list []string) (addrs []savedAddr) {
 	for _, s := range list {
 		if a, err := netip.ParseAddrPort(s); err == nil && a.Port() != 0 && len(addrs) < KnownMax {
-			addrs = append(addrs, netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port()))
+			addrs = append(addrs, savedAddr{addr: netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())})
 		}
 	}
 	return addrs
@@ -99,5 +120,5 @@ func parseSavedAddrs(list []string) (addrs []netip.AddrPort) {
 // removeSavedAddr removes the address of a member that left gracefully from the addresses saved by the previous run. The
 // caller must hold n.mu.
 func (n *Swim) removeSavedAddr(addr netip.AddrPort) {
-	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(a netip.AddrPort) bool { return a == addr })
+	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool { return s.addr == addr })
 }

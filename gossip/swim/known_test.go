@@ -11,9 +11,10 @@ import (
 
 // disk is what a node keeps between its runs.
 type disk struct {
-	mu     sync.Mutex
-	known  []string
-	writes int
+	mu      sync.Mutex
+	known   []string
+	details []byte
+	writes  int
 }
 
 func (d *disk) keep(known []string) {
@@ -29,7 +30,10 @@ func (d *disk) read() []string {
 	return d.known
 }
 
-func (d *disk) in(c *Config) { c.Known, c.Keep = d.read(), d.keep }
+func (d *disk) in(c *Config) {
+	c.Known, c.Keep = d.read(), d.keep
+	c.Details, c.KeepDetails = d.details, func(details []byte) { d.details = details }
+}
 
 // TestF5RestartWithoutSeeds: a node finds the others again by where they were in its last run, its seeds being none or all dead.
 func TestF5RestartWithoutSeeds(t *testing.T) {
@@ -89,7 +93,7 @@ func TestRunsAloneWhenKnownMembersAreGone(t *testing.T) {
 func TestSavesMembersFoundBeforeSaverStarts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		saved := &disk{}
-		peer := &member{addr: parseSavedAddrs([]string{addrB})[0], isAlive: true}
+		peer := &member{addr: parseSavedAddrs([]string{addrB})[0].addr, isAlive: true}
 		n := &Swim{cfg: Config{Keep: saved.keep}, saveAddrsSignal: make(chan struct{}, 1)}
 		n.members = map[string]*member{"b": peer}
 		n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -108,8 +112,8 @@ func TestSavesMembersFoundBeforeSaverStarts(t *testing.T) {
 func TestKnownBounded(t *testing.T) {
 	n := &Swim{members: map[string]*member{}, savedAddrs: parseSavedAddrs(slices.Repeat([]string{addrD}, 2*KnownMax))}
 	for i := range 2 * KnownMax {
-		m := &member{addr: parseSavedAddrs([]string{addrA})[0], isAlive: i%2 == 0}
-		m.addr = parseSavedAddrs([]string{m.addr.Addr().String() + ":" + portOf(i)})[0]
+		m := &member{addr: parseSavedAddrs([]string{addrA})[0].addr, isAlive: i%2 == 0}
+		m.addr = parseSavedAddrs([]string{m.addr.Addr().String() + ":" + portOf(i)})[0].addr
 		n.members[portOf(i)] = m
 	}
 	known := n.knownAddrs()

@@ -334,7 +334,7 @@ func (n *Swim) maybeReportJoined(missing []joinTarget, allSeedsResolved, timedOu
 	joined, alone, reason := n.localTags.hasJoined, n.runningAlone, ""
 	shouldReport := joined && (!wasJoined || wasAlone && !alone)
 	if shouldReport && alone {
-		reason = n.refusalReason(missing, allSeedsResolved)
+		reason = n.refusalReason(missing)
 	}
 	n.joinReported = n.joinReported || joined
 	n.mu.Unlock()
@@ -345,25 +345,15 @@ func (n *Swim) maybeReportJoined(missing []joinTarget, allSeedsResolved, timedOu
 }
 
 // refusalReason returns the reason why the node must not serve clients alone, or "" if it may. It must not run alone if
-// a seed has rejected it, or if all contacted addresses have. A rejection by a single address saved in an earlier run
-// is not enough, because that address may now belong to another cluster while the node's own cluster is unreachable.
-// The caller must hold n.mu.
-func (n *Swim) refusalReason(missing []joinTarget, allSeedsResolved bool) (reason string) {
-	someDidNotRefuse := !allSeedsResolved
+// a seed has rejected it. A rejection by an address saved in an earlier run does not count, because that address may
+// now belong to another cluster. The caller must hold n.mu.
+func (n *Swim) refusalReason(missing []joinTarget) string {
 	for _, t := range missing {
-		switch r, refused := n.refusalsByAddr[t.addr]; {
-		case refused && t.isSeed:
+		if r, refused := n.refusalsByAddr[t.addr]; refused && t.isSeed {
 			return r.text
-		case refused:
-			reason = r.text
-		default:
-			someDidNotRefuse = true
 		}
 	}
-	if someDidNotRefuse {
-		return ""
-	}
-	return reason
+	return ""
 }
 
 // joinRefusal is the reason why a node rejected a join, and the time at which it was reported.
@@ -390,7 +380,7 @@ func explainKeyError(addr string, err error) (text string, refused bool) {
 		if strings.Contains(err.Error(), k) {
 			return fmt.Sprintf("the node at %s has a different cluster key: give all nodes the same "+
 				"--cluster-key-file. If it belongs to another cluster, remove its address from --join and the "+
-				"seed files", addr), true
+				"seed files, and run kleeblatt forget for the node that had it before", addr), true
 		}
 	}
 	return "", false

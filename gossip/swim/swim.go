@@ -38,7 +38,8 @@ type Swim struct {
 	tableVersion           uint64 // the latest table version to announce
 	versionAnnouncementDue bool   // the latest table version has not been announced yet
 	members                map[string]*member
-	savedAddrs             []netip.AddrPort            // member addresses from an earlier run
+	savedAddrs             []savedAddr                 // member addresses from an earlier run
+	tombstones             map[string]tombstone        // the forgotten members by name; see forget.go
 	ownNameConflicts       map[Life]conflictingProcess // other processes with the local node's name, keyed by their initial incarnation
 	ownNameSeenElsewhere   bool                        // the latest exchange of member lists still had the local name at another address
 	memberLostSinceAttempt bool                        // a member has failed or left since the last call of findMissingTargets
@@ -73,6 +74,8 @@ type Swim struct {
 	announceSignal  chan struct{} // wakes announceLoop when the tags or the table version have changed
 	rejoinSignal    chan struct{} // wakes the goroutine that contacts missing members and resolves name conflicts
 	saveAddrsSignal chan struct{} // wakes saveMemberAddrsLoop when the members have changed
+	// saveAddrsNowSignal also ends the pause of saveMemberAddrsLoop, because the node may stop right after a member was forgotten.
+	saveAddrsNowSignal chan struct{}
 }
 
 // member is the local record of another node. The goroutine that consumes serf's events creates it.
@@ -82,6 +85,8 @@ type member struct {
 	isAlive                bool
 	leftGracefully         bool
 	lostAt                 time.Time // when the member failed or left
+	respondedAt            time.Time // when the member last responded to this node
+	hasResponded           bool      // the member has responded since it was last reported alive
 	incarnationMismatch    bool      // a different incarnation responded to the latest probe
 	unconfirmedIncarnation *member   // an older incarnation that gossip has reported, but that has not responded to a probe
 	// recentlyReturned is set when the member comes back after it was considered dead, or with a new incarnation. Such
@@ -110,11 +115,13 @@ func New(cfg Config) (*Swim, error) {
 		members: map[string]*member{}, ownNameConflicts: map[Life]conflictingProcess{}, refusalsByAddr: map[netip.AddrPort]joinRefusal{},
 		foreignProcesses: map[Life]time.Time{}, foreignClusterAddrs: map[netip.AddrPort]time.Time{}, duplicateNames: map[string]nameConflict{}, ownAddrDetectedAt: map[netip.AddrPort]time.Time{},
 		announceSignal: make(chan struct{}, 1), rejoinSignal: make(chan struct{}, 1), saveAddrsSignal: make(chan struct{}, 1),
+		saveAddrsNowSignal: make(chan struct{}, 1), tombstones: map[string]tombstone{},
 	}
 	if n.dnsResolver == nil {
 		n.dnsResolver = systemResolver{}
 	}
 	n.savedAddrs = parseSavedAddrs(cfg.Known)
+	n.loadDetails(cfg.Details)
 	n.localTags = tags{Tags: cfg.Tags, initialIncarnation: cfg.Tags.Life, hasJoined: len(cfg.Seeds) == 0 && len(n.savedAddrs) == 0}
 	n.sentTags = n.localTags
 	sc, err := n.cfg.serfConfig(n)

@@ -291,15 +291,14 @@ func TestKeys(t *testing.T) {
 	})
 }
 
-// A node that nobody took in is told not to serve alone if a seed has another key, or all that it remembers have. One remembered address of
-// many may be another cluster's by now.
+// A node must not serve alone if a seed has another key. A remembered address may belong to another cluster by now.
 func TestKeysAndAlone(t *testing.T) {
 	for what, c := range map[string]struct {
 		seeds, known []string
 		serves       bool
 	}{
 		"a seed refuses":                     {seeds: []string{addrA, addrD}, known: []string{addrC, addrA}},
-		"all remembered refuse":              {known: []string{addrA}},
+		"all remembered refuse":              {known: []string{addrA}, serves: true},
 		"one remembered refuses":             {known: []string{addrA, addrC}, serves: true},
 		"one refuses, a seed is silent":      {seeds: []string{addrD}, known: []string{addrA}, serves: true},
 		"one refuses, a seed has no address": {seeds: []string{"gone.example:7946"}, known: []string{addrA}, serves: true},

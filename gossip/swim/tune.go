@@ -37,11 +37,12 @@ const (
 	deadNameReclaimDelay = time.Millisecond
 )
 
-// The timing of serf's reconnection attempts and leave announcements. After serf has given up on a member, Swim.rejoinLoop
-// still tries to contact it.
+// The timing of serf's records of failed members, and of its leave announcements.
 const (
-	reconnectInterval     = 5 * time.Second
-	reconnectTimeout      = 24 * time.Hour
+	// reconnectInterval disables serf's attempts to contact failed members, which would include the forgotten ones.
+	// Swim.rejoinLoop makes these attempts instead.
+	reconnectInterval     = 100 * 365 * 24 * time.Hour
+	reconnectTimeout      = 24 * time.Hour // how long serf keeps the record of a failed member
 	reapInterval          = 15 * time.Second
 	leaveBroadcastTimeout = time.Second // the maximum wait until a member has received the leave message
 	// how long a leaving node keeps responding, so that its leave message spreads for three rounds of gossip
@@ -159,8 +160,10 @@ func (n *Swim) createSerf(c *serf.Config) (*serf.Serf, error) {
 	if err := n.openTransport(c.MemberlistConfig); err != nil {
 		return nil, err
 	}
+	transport := c.MemberlistConfig.Transport
+	c.MemberlistConfig.Transport = forgettingTransport{transport, n}
 	s, err := serf.Create(c)
-	if own, ok := c.MemberlistConfig.Transport.(*socketTransport); ok && err != nil {
+	if own, ok := transport.(*socketTransport); ok && err != nil {
 		own.Shutdown()
 	}
 	return s, err

@@ -186,13 +186,15 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.presence.recentUsers.fetchDeadline = c.Now() + int64(config.ResumeGrace)
 	c.mesh.Handle(wire.RequestRecentUsers, c.serveRecentUsers)
 	c.mesh.Handle(wire.RequestNodeMayReturn, c.handover.ServeAbsentNodeQuery)
+	c.mesh.Handle(wire.RequestForgetAddresses, c.serveForgetAddresses)
 	c.mesh.Handle(wire.RequestLeaving, c.serveLeavingRequest)
 	c.mesh.Handle(wire.RequestSettingsChecksums, c.serveClockAndSettings)
 	c.mesh.Handle(wire.RequestFetchHistories, c.serveFetchHistories)
 	// Nodes send these requests on every new link. By default a link treats a request like a call, and applies a short
 	// failure timeout while it is in flight. That would break links when many nodes start at once.
 	c.mesh.SetBackgroundRequestKinds(wire.RequestHandoffState, wire.RequestRecentUsers, wire.RequestSettingsChecksums,
-		wire.RequestRevocationCompare, wire.RequestHistoryNodeList, wire.RequestAwaitTopicHandover, wire.RequestEvictedTopics, wire.RequestHistoryRepairStatus)
+		wire.RequestRevocationCompare, wire.RequestHistoryNodeList, wire.RequestAwaitTopicHandover, wire.RequestEvictedTopics,
+		wire.RequestHistoryRepairStatus, wire.RequestForgetAddresses)
 	return c
 }
 

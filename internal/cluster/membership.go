@@ -17,7 +17,8 @@ type Advertiser interface {
 
 // membership tracks this node's progress in joining the cluster through SWIM.
 type membership struct {
-	advertiser                Advertiser // nil if the node runs without SWIM, or until SWIM has started
+	advertiser                Advertiser  // nil if the node runs without SWIM, or until SWIM has started
+	addressBook               addressBook // nil unless the advertiser implements it
 	hasJoined, isRunningAlone bool
 	// eventsBeforeJoin holds the SWIM events that arrived before the join completed. This node must not link to the
 	// reported nodes until it is certain that its own name is unique. Otherwise they would mistake it for a new
@@ -28,6 +29,7 @@ type membership struct {
 // SetAdvertiser connects the SWIM adapter, which may have reported events already.
 func (c *Cluster) SetAdvertiser(a Advertiser) {
 	c.membership.advertiser = a
+	c.membership.addressBook, _ = a.(addressBook)
 	a.SetTags(c.host.Tags())
 	if v := c.tableReplication.announcedTableVersion; v > 0 {
 		a.Announce(v)

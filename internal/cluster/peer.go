@@ -165,6 +165,7 @@ func (m *Member) setState(state gossip.PeerState) {
 		}
 		c.revocations.MarkPeerReachable(uint8(m.slot))
 		c.fetchRecentUsers(m.name)
+		c.shareForgottenNodes(m.name)
 	}
 	m.silenceState.reset(c.Now(), state == gossip.Suspect)
 	c.host.PeersChanged()

@@ -143,10 +143,11 @@ func (c *Cluster) addressReused(m *Member) bool {
 	return false
 }
 
-// Forget stops counting an unreachable peer as partitioned, and removes it from the roll. It reports whether it did at
-// least one of the two. If the peer returns, it joins as usual.
+// Forget stops counting an unreachable peer as partitioned, removes it from the roll, and gives up its address. It reports
+// whether it did any of these. If the peer returns, it joins as usual.
 func (c *Cluster) Forget(name string) bool {
 	released := c.roll().ForgetNode(name, topicHistoriesHost{c}.WallMillis())
+	released = c.forgetAddress(name) || released
 	m := c.Member(name)
 	if m == nil || !m.isPartitioned || m.isAlive {
 		return released

@@ -153,7 +153,9 @@ func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before.newPeerAddressSaver()([]string{foreign.GossipAddr(), mute.Addr().String()})
+	if err := before.dataDir.SavePeers([]string{foreign.GossipAddr(), mute.Addr().String()}); err != nil {
+		t.Fatal(err)
+	}
 	before.Close()
 
 	n, log := runLogged(t, soonAlone, words...)

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"time"
@@ -274,7 +275,12 @@ func (n *Node) swimConfig() swim.Config {
 		if err != nil {
 			n.log.Warn("cannot read the saved peer addresses, so the node contacts only its seeds", "err", err)
 		}
-		c.Keep = n.newPeerAddressSaver()
+		c.Details, err = n.dataDir.MemberDetails()
+		if err != nil {
+			n.log.Warn("cannot read the names of the saved peers, so kleeblatt forget may not find their addresses", "err", err)
+		}
+		c.Keep = warnOnFailure(n.log, n.dataDir.SavePeers, "cannot save the peer addresses, so the node will contact only its seeds after a restart")
+		c.KeepDetails = warnOnFailure(n.log, n.dataDir.SaveMemberDetails, "cannot save the names of the peers")
 	}
 	if k := n.clusterKeys.Load(); k != nil {
 		c.Key, c.Accepted = k.gossipKeys()
@@ -282,14 +288,13 @@ func (n *Node) swimConfig() swim.Config {
 	return c
 }
 
-// newPeerAddressSaver returns a function that saves the peers' addresses in the data directory. That function logs a
-// persistent failure, such as a full disk, only once.
-func (n *Node) newPeerAddressSaver() func(known []string) {
+// warnOnFailure returns a function that calls save. It logs a persistent failure, such as a full disk, only once.
+func warnOnFailure[T any](log *slog.Logger, save func(T) error, warning string) func(T) {
 	failed := false // only one SWIM goroutine accesses this variable
-	return func(known []string) {
-		err := n.dataDir.SavePeers(known)
+	return func(value T) {
+		err := save(value)
 		if err != nil && !failed {
-			n.log.Warn("cannot save the peer addresses, so the node will contact only its seeds after a restart", "err", err)
+			log.Warn(warning, "err", err)
 		}
 		failed = err != nil
 	}

@@ -17,6 +17,7 @@ type peerAddresses struct {
 	advertisedAddr string // the link address that the peer advertises, or "" if it cannot be dialled
 	unixSocket     string // the peer's Unix socket on this host, or "" if there is none or dialling it has failed
 	tlsMismatch    bool   // set if only one of the two nodes uses TLS
+	isForgotten    bool   // set from StopDialing until the peer advertises an address again
 	tryQUIC        bool   // makes the next dial use QUIC
 	linkProblem    string // the last logged reason why no link can be set up; cleared when a link comes up
 }
@@ -31,6 +32,7 @@ type pendingDial struct {
 func (p *Peer) SetAddress(remote, unix string) {
 	a, c := &p.addresses, &p.mesh.config
 	a.advertisedAddr, a.unixSocket = remote, ""
+	a.isForgotten = false
 	if c.Unix {
 		a.unixSocket = localSocket(unix)
 	}
@@ -40,6 +42,9 @@ func (p *Peer) SetAddress(remote, unix string) {
 		p.logLinkProblem(msgTLSMismatch)
 	}
 }
+
+// StopDialing makes the node dial the peer no more, until SetAddress is called. The peer may still connect.
+func (p *Peer) StopDialing() { p.addresses.isForgotten = true }
 
 // Address returns the peer's link address, or "" if it cannot be dialled.
 func (p *Peer) Address() string { return p.addresses.advertisedAddr }
@@ -58,7 +63,7 @@ func (p *Peer) logLinkProblem(reason string) {
 
 func (p *Peer) dial() {
 	a, m := &p.addresses, p.mesh
-	if a.advertisedAddr == "" && a.unixSocket == "" {
+	if a.isForgotten || a.advertisedAddr == "" && a.unixSocket == "" {
 		p.feedLink(link.Input{Kind: link.InDown, Refused: true})
 		return
 	}

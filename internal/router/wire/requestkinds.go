@@ -26,6 +26,9 @@ const (
 	// RequestNodeMayReturn has the name of a node. The response is 1 if that node is present or may still return, 0 if not, and
 	// empty if the receiver has never met it.
 	RequestNodeMayReturn RequestKind = 18
+	// RequestForgetAddresses has the nodes that an operator has forgotten (swim.Swim.Forgotten). The response is empty.
+	// Releases before 0.5 do not know this request.
+	RequestForgetAddresses RequestKind = 19
 	// RequestRecentUsers has no body. The response lists the users that have disconnected and are still within their
 	// grace period (tables.AppendRecentUsers). Releases before 0.4 do not know this request.
 	RequestRecentUsers RequestKind = 24

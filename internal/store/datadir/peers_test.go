@@ -63,3 +63,22 @@ func FuzzPeers(f *testing.F) {
 		}
 	})
 }
+
+func TestMemberDetails(t *testing.T) {
+	d := &Dir{path: t.TempDir()}
+	if got, err := d.MemberDetails(); got != nil || err != nil {
+		t.Errorf("without a file: %q, %v", got, err)
+	}
+	if err := d.SaveMemberDetails([]byte("[]")); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := d.MemberDetails(); string(got) != "[]" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if err := os.WriteFile(filepath.Join(d.path, membersFile), []byte("kleeblatt members 2\n[]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := d.MemberDetails(); got != nil || err == nil {
+		t.Errorf("a later format: %q, %v", got, err)
+	}
+}

@@ -1,0 +1,63 @@
+package swim
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// memberDetails is an element of the JSON array in Config.Details. It describes either a saved address or a tombstone.
+// The format is released: fields may only be added.
+type memberDetails struct {
+	Name        string         `json:"name"`
+	Addr        netip.AddrPort `json:"addr"`
+	RespondedAt int64          `json:"responded,omitempty"` // in Unix milliseconds
+	ForgottenAt int64          `json:"forgotten,omitempty"` // in Unix milliseconds; set only for a tombstone
+}
+
+// encodeDetails returns the details of the given saved addresses, and the tombstones.
+func (n *Swim) encodeDetails(known []string) []byte {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	list := []memberDetails{}
+	add := func(name string, addr netip.AddrPort, respondedAt time.Time) {
+		if name != "" && slices.Contains(known, addr.String()) {
+			list = append(list, memberDetails{Name: name, Addr: addr, RespondedAt: max(respondedAt.UnixMilli(), 0)})
+		}
+	}
+	for name, m := range n.members {
+		add(name, m.addr, m.respondedAt)
+	}
+	for _, s := range n.savedAddrs {
+		add(s.name, s.addr, s.respondedAt)
+	}
+	for name, t := range n.tombstones {
+		list = append(list, memberDetails{Name: name, Addr: t.addr, ForgottenAt: max(t.forgottenAt.UnixMilli(), 1)})
+	}
+	slices.SortFunc(list, func(a, b memberDetails) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ForgottenAt, b.ForgottenAt), a.Addr.Compare(b.Addr))
+	})
+	return mustMarshal(list)
+}
+
+// loadDetails adds the names to the saved addresses, and restores the tombstones. It ignores malformed input, because
+// the node can find its cluster without the details.
+func (n *Swim) loadDetails(encoded []byte) {
+	var list []memberDetails
+	if json.Unmarshal(encoded, &list) != nil {
+		return
+	}
+	for _, d := range list {
+		i := slices.IndexFunc(n.savedAddrs, func(s savedAddr) bool { return s.addr == d.Addr })
+		switch {
+		case !ValidName(d.Name):
+		case d.ForgottenAt != 0 && len(n.tombstones) < maxTombstones:
+			n.tombstones[d.Name] = tombstone{addr: d.Addr, forgottenAt: time.UnixMilli(d.ForgottenAt)}
+		case d.ForgottenAt == 0 && i >= 0:
+			n.savedAddrs[i].name = d.Name
+			n.savedAddrs[i].respondedAt = time.UnixMilli(d.RespondedAt)
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package swim
+
+import (
+	"encoding/json"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+)
+
+// A node contacts a failed member's address for ever, because no timeout can tell a lost machine from a long partition.
+// It stops when an operator forgets the member, or when another process has taken the member's name or address.
+// Otherwise, a different cluster that later gets the address would merge with this one.
+//
+// Forgetting leaves a tombstone, which the nodes save and pass on, so that it also reaches those that were absent. A
+// tombstone applies only while its member is not alive, and is void once that member has responded again.
+
+// maxTombstones limits the tombstones. The oldest is dropped first.
+const maxTombstones = 128
+
+// tombstone records that an operator has forgotten a member.
+type tombstone struct {
+	addr        netip.AddrPort // the member's last address; zero if it is unknown
+	forgottenAt time.Time
+}
+
+// Forget stops contacting and saving the address of a member that is permanently lost, unless a seed or a live member
+// has it. It reports whether the node knew such an address. If the member returns, it joins as usual.
+func (n *Swim) Forget(name string) bool {
+	if !ValidName(name) || name == n.cfg.Name {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.addTombstone(name, tombstone{forgottenAt: time.Now()})
+}
+
+// MarkReachable reports that a member has just responded by other means than gossip, which voids an earlier [Swim.Forget].
+func (n *Swim) MarkReachable(name string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.recordResponse(name)
+}
+
+// recordResponse records that a member is running. Reports by other nodes do not count, because they may be stale. The
+// caller must hold n.mu.
+func (n *Swim) recordResponse(name string) {
+	_, mustSave := n.tombstones[name]
+	delete(n.tombstones, name)
+	if m := n.members[name]; m != nil {
+		mustSave = mustSave || !m.hasResponded
+		m.hasResponded = true
+		m.respondedAt = time.Now()
+	}
+	if mustSave {
+		signalChannel(n.saveAddrsSignal)
+	}
+}
+
+// addTombstone stores and applies a tombstone, and reports whether that has removed an address. The caller must hold n.mu.
+func (n *Swim) addTombstone(name string, t tombstone) (removed bool) {
+	if !t.addr.IsValid() {
+		t.addr = n.tombstones[name].addr
+	}
+	n.tombstones[name] = t
+	removed = n.applyTombstone(name)
+	if len(n.tombstones) > maxTombstones {
+		delete(n.tombstones, slices.MinFunc(slices.Collect(maps.Keys(n.tombstones)), func(a, b string) int {
+			return n.tombstones[a].forgottenAt.Compare(n.tombstones[b].forgottenAt)
+		}))
+	}
+	signalChannel(n.saveAddrsNowSignal)
+	return removed
+}
+
+// applyTombstone removes the address of a member that has a tombstone and is not alive, and reports whether there was
+// one. The caller must hold n.mu.
+func (n *Swim) applyTombstone(name string) (removed bool) {
+	t, isForgotten := n.tombstones[name]
+	if !isForgotten {
+		return false
+	}
+	if m := n.members[name]; m != nil && !m.isAlive {
+		t.addr, removed = m.addr, true
+		delete(n.members, name)
+	}
+	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool {
+		if s.name != name && (s.name != "" || s.addr != t.addr) {
+			return false
+		}
+		t.addr, removed = s.addr, true
+		return true
+	})
+	n.tombstones[name] = t
+	return removed
+}
+
+// removeReplaced removes the former members whose name or address the live member m has taken. The caller must hold n.mu.
+func (n *Swim) removeReplaced(name string, m *member) {
+	if _, isForgotten := n.tombstones[name]; isForgotten {
+		return // the report that it is alive may be stale
+	}
+	maps.DeleteFunc(n.members, func(_ string, other *member) bool { return !other.isAlive && other.addr == m.addr })
+	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool { return s.name == name || s.addr == m.addr })
+}
+
+// removeIfReplaced removes a member that has just failed if a live one already has its address. The caller must hold n.mu.
+func (n *Swim) removeIfReplaced(failed *member) {
+	for name, m := range n.members {
+		if m.isAlive && m.addr == failed.addr {
+			n.removeReplaced(name, m)
+		}
+	}
+}
+
+// lastResponseOf returns when a member last responded, in this run or an earlier one. The caller must hold n.mu.
+func (n *Swim) lastResponseOf(name string) time.Time {
+	if m := n.members[name]; m != nil {
+		return m.respondedAt
+	}
+	if i := slices.IndexFunc(n.savedAddrs, func(s savedAddr) bool { return s.name == name }); i >= 0 {
+		return n.savedAddrs[i].respondedAt
+	}
+	return time.Time{}
+}
+
+// sharedTombstone is a tombstone as nodes exchange it. It has an age instead of a time, so their clocks may differ.
+type sharedTombstone struct {
+	Name      string         `json:"name"`
+	Addr      netip.AddrPort `json:"addr"`
+	AgeMillis int64          `json:"age_ms"`
+}
+
+// maxTombstoneAge keeps a received age within the range of a time.Duration.
+const maxTombstoneAge = 100 * 365 * 24 * time.Hour
+
+// Forgotten returns the forgotten members, encoded for another node's [Swim.MergeForgotten], or nil if there are none.
+func (n *Swim) Forgotten() []byte {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.tombstones) == 0 {
+		return nil
+	}
+	var list []sharedTombstone
+	for name, t := range n.tombstones {
+		list = append(list, sharedTombstone{name, t.addr, time.Since(t.forgottenAt).Milliseconds()})
+	}
+	return mustMarshal(list)
+}
+
+// MergeForgotten forgets the members that another node has forgotten, except those that have responded since. It
+// returns the names of the members whose address it has removed, and ignores malformed input.
+func (n *Swim) MergeForgotten(encoded []byte) (removed []string) {
+	var list []sharedTombstone
+	if json.Unmarshal(encoded, &list) != nil {
+		return nil
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, s := range list[:min(len(list), maxTombstones)] {
+		age := time.Duration(min(max(s.AgeMillis, 0), maxTombstoneAge.Milliseconds())) * time.Millisecond
+		t := tombstone{addr: s.Addr, forgottenAt: time.Now().Add(-age)}
+		_, isKnown := n.tombstones[s.Name]
+		if isKnown || !ValidName(s.Name) || s.Name == n.cfg.Name || n.lastResponseOf(s.Name).After(t.forgottenAt) {
+			continue
+		}
+		if n.addTombstone(s.Name, t) {
+			removed = append(removed, s.Name)
+		}
+	}
+	return removed
+}
+
+func mustMarshal(v any) []byte {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic("swim: " + err.Error())
+	}
+	return b
+}
+
+// forgettingTransport drops the packets for forgotten members. memberlist gossips to a failed member for
+// gossipToDeadTime, which would introduce the cluster to a foreign node at that address.
+type forgettingTransport struct {
+	memberlist.Transport
+	swim *Swim
+}
+
+func (t forgettingTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	if t.swim.isForgottenAt(to.Name, to.Addr) {
+		return time.Now(), nil
+	}
+	return t.WriteTo(b, to.Addr)
+}
+
+func (t forgettingTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	return t.DialTimeout(to.Addr, timeout)
+}
+
+func (n *Swim) isForgottenAt(name, addr string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	t, isForgotten := n.tombstones[name]
+	return isForgotten && n.members[name] == nil && t.addr.String() == addr
+}
