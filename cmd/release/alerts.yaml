@@ -113,8 +113,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires within 14 days or has expired"
-          description: Replace the certificate and key files. The node loads them within a minute.
+          summary: "A certificate or CA of {{ $labels.instance }} is about to expire or has expired"
+          description: Run kleeblatt status to see which one, and replace its file. The node loads certificates within a minute.
       - alert: KleeblattDiskBehind
         expr: kleeblatt_alarm{name="disk_behind"} > 0
         for: 1m

@@ -152,7 +152,7 @@ func newNode(cfg config.Config, log *slog.Logger, custom embedderSettings, b mem
 func startWith(cfg config.Config, log *slog.Logger, custom embedderSettings) (*Node, error) {
 	n := newNode(cfg, log, custom, newBudgets(&cfg.Limits, telemetry.MemoryLimit(), telemetry.MachineMemory(os.DirFS("/"))))
 	n.clientLog.Sampler = logsample.New(log)
-	n.monitor = telemetry.NewMonitor(log, telemetry.CertificateExpiries(cfg.TLS, cfg.LinkTLS))
+	n.monitor = telemetry.NewMonitor(log, monitoredCertificates(&cfg))
 	n.backgroundRunner = startBackground(func() { n.listEncoder = metaapi.ListResponseEncoder{} })
 	n.env = Environment{
 		NewRandom: newRandom, WallMillis: func() int64 { return time.Now().UnixMilli() },

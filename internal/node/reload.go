@@ -11,7 +11,6 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
@@ -92,7 +91,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	n.server.ReportHeaders(updated.HasCrossbarAuthenticator())
 	n.settingChecksums.Store(new(effectiveConfig.Shared(n.cfg.Identity)))
 	n.clusterExecutor.RunLater(func() { n.cluster.CompareSettings(true) })
-	n.monitor.RecordReload(telemetry.CertificateExpiries(cfg.TLS, cfg.LinkTLS))
+	n.monitor.RecordReload(monitoredCertificates(cfg))
 	n.awaitLinkAuthentication()
 	return nil
 }

@@ -17,6 +17,7 @@ type KeyURLs struct {
 	Discovery string   // the URL of the OpenID Connect discovery document; "" for none
 	CA        string   // the path of the file from which RootCAs was loaded
 	RootCAs   *x509.CertPool
+	CACerts   []*x509.Certificate // the certificates in RootCAs
 	// Refresh is the interval at which the node fetches the keys again.
 	Refresh time.Duration
 }
@@ -62,7 +63,7 @@ func (r *yamlReader) readKeyServerCA(at location, n ast.Node, u *KeyURLs) {
 		return
 	}
 	var err error
-	u.RootCAs, _, err = ReadCertificates(u.CA)
+	u.RootCAs, u.CACerts, err = ReadCertificates(u.CA)
 	if err != nil {
 		r.parser.addProblem(at, "ca: %v", err)
 	}

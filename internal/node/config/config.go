@@ -2,6 +2,7 @@ package config
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log/slog"
 	"net/netip"
@@ -30,6 +31,7 @@ type Config struct {
 	Cert, Key      string   // the PEM files with the certificate and key of the TLS listeners
 	ClientCA       string   // PEM file with the CAs that verify client certificates, "" for none
 	TLS            *tls.Config
+	ClientCACerts  []*x509.Certificate // the certificates in ClientCA
 	Realms         []Realm
 	RealmsSaid     bool      // true if the configuration file has the YAML key "realms"
 	Histories      []History // subscriptions with an event history
@@ -67,8 +69,9 @@ type Config struct {
 	// LinkTLS holds the certificate and the CAs from LinkCert, LinkKey and LinkCA. It is nil if links are not
 	// encrypted.
 	LinkTLS         *tls.Config
-	Advertise       string            // host or host:port at which the other nodes reach this one, "" for the bound address
-	SameHost        SameHostTransport // the transport for links to nodes on the same host
+	LinkCACerts     []*x509.Certificate // the certificates in LinkCA
+	Advertise       string              // host or host:port at which the other nodes reach this one, "" for the bound address
+	SameHost        SameHostTransport   // the transport for links to nodes on the same host
 	LaneConnections LaneConnections
 	SlowLink        SlowLinkPolicy
 	Join            []string      // the seed nodes through which this node joins the cluster, in the formats of gossip/swim

@@ -329,6 +329,7 @@ func (p *parser) loadClientCA() {
 	}
 	p.checkValidityDates("client_ca", c.ClientCA, certs...)
 	c.TLS.ClientCAs, c.TLS.ClientAuth = pool, tls.VerifyClientCertIfGiven
+	c.ClientCACerts = certs
 }
 
 // These constants limit the length of a cluster key or admin token. A random key of the minimum length resists

@@ -44,6 +44,7 @@ func (p *parser) loadLinkTLS() {
 	}
 	p.checkValidityDates("link_ca", c.LinkCA, certs...)
 	c.LinkTLS = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, MinVersion: tls.VersionTLS13}
+	c.LinkCACerts = certs
 	p.verifyOwnLinkCert(pair, roots)
 }
 

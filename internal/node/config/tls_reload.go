@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,8 +17,8 @@ func (c *Config) Renewed() (*Config, error) {
 	p.config = *c
 	p.config.Warnings = nil
 	var errs error
-	renew := func(t **tls.Config, read func(), files ...string) {
-		old := *t
+	renew := func(t **tls.Config, cas *[]*x509.Certificate, read func(), files ...string) {
+		old, oldCAs := *t, *cas
 		*t = nil
 		err := checkPEMFilesComplete(files)
 		if err == nil {
@@ -25,11 +26,12 @@ func (c *Config) Renewed() (*Config, error) {
 			err, p.problems = p.err(), nil
 		}
 		if err != nil {
-			*t, errs = old, errors.Join(errs, err)
+			*t, *cas = old, oldCAs
+			errs = errors.Join(errs, err)
 		}
 	}
-	renew(&p.config.TLS, p.loadClientTLS, c.Cert, c.Key, c.ClientCA)
-	renew(&p.config.LinkTLS, p.loadLinkTLS, c.LinkCert, c.LinkKey, c.LinkCA)
+	renew(&p.config.TLS, &p.config.ClientCACerts, p.loadClientTLS, c.Cert, c.Key, c.ClientCA)
+	renew(&p.config.LinkTLS, &p.config.LinkCACerts, p.loadLinkTLS, c.LinkCert, c.LinkKey, c.LinkCA)
 	return &p.config, errs
 }
 

@@ -39,7 +39,7 @@ var metrics = []metric{
 		labeledCountsCollector(func(c *Counters) []Count { return c.AlarmsOpen })},
 
 	{"kleeblatt_certificate_expiry_timestamp_seconds", metricTypeGauge, "use",
-		"Unix time at which a certificate of this node expires. The label is its configuration key.",
+		"Unix time at which a certificate or CA of this node expires. The label is its configuration key. Of several in one file, the earliest counts.",
 		labeledCountsCollector(func(c *Counters) []Count { return c.Certificates })},
 	{"kleeblatt_config_last_reload_successful", metricTypeGauge, "",
 		"0 if the last reload failed and the previous configuration is still in effect, otherwise 1.",

@@ -18,7 +18,7 @@ func well() Facts {
 		Nodes:          []Node{{Name: "n2", Since: noon.Add(-time.Hour)}, {Name: "n3", Since: noon.Add(-time.Hour), Sessions: 812}},
 		Refused:        []Count{{"limits.connections", 7}},
 		Slow:           4,
-		Certificates:   []Certificate{{"cert", noon.AddDate(0, 3, 0)}},
+		Certificates:   []Certificate{{Use: "cert", Starts: noon.AddDate(-1, 0, 0), Ends: noon.AddDate(0, 3, 0)}},
 		Connections:    100,
 		ConnectionsMax: 1000,
 		Memory:         100 << 20,

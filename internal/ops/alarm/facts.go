@@ -111,12 +111,6 @@ type Count struct {
 	Value uint64
 }
 
-// Certificate is a TLS certificate that the node uses.
-type Certificate struct {
-	Use  string    // the configuration key, such as "cert" or "link_cert"
-	Ends time.Time // when the certificate expires
-}
-
 // Budget is a node-wide memory budget, in bytes.
 type Budget struct {
 	Name        string // the configuration key

@@ -9,9 +9,6 @@ import (
 )
 
 const (
-	// certificateExpiryLeadTime is how long before a certificate's expiry the alarm is raised. It leaves time for a manual
-	// renewal.
-	certificateExpiryLeadTime = 14 * 24 * time.Hour
 	// startupGracePeriod is the time that nodes need to converge when they start or reload together.
 	startupGracePeriod = 10 * time.Second
 	// counterAlarmHoldTime is how long an alarm that is triggered by a counter stays active after the counter has
@@ -241,18 +238,9 @@ var rules = []rule{
 		},
 	}, {
 		name: "certificate_ends", severity: Warning,
-		remedyText: "Replace the certificate file, then run: kleeblatt reload",
-		detectConditions: func(f, _ *Facts, found func(condition)) {
-			for _, c := range f.Certificates {
-				timeToExpiry := c.Ends.Sub(f.Now)
-				switch {
-				case timeToExpiry <= 0:
-					found(condition{subject: c.Use, text: fmt.Sprintf("the certificate in %s expired on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
-				case timeToExpiry < certificateExpiryLeadTime:
-					found(condition{subject: c.Use, text: fmt.Sprintf("the certificate in %s expires on %s", c.Use, c.Ends.UTC().Format(time.DateOnly))})
-				}
-			}
-		},
+		remedyText: "Replace the certificate file, then run: kleeblatt reload. To replace a CA, first add the new one to the file on all nodes, " +
+			"and remove the old one when no certificate needs it",
+		detectConditions: detectExpiringCertificates,
 	}, {
 		name: "token_keys_missing", severity: Critical,
 		remedyText: "If token_keys_unreachable is active too, it names the cause. Otherwise the issuer publishes no usable signing " +

@@ -2,8 +2,6 @@ package telemetry
 
 import (
 	"cmp"
-	"crypto/tls"
-	"crypto/x509"
 	"slices"
 	"time"
 
@@ -100,27 +98,4 @@ func peerAlarmState(p *cluster.PeerReport) alarm.PeerState {
 		return alarm.Crashed
 	}
 	return alarm.Unreachable
-}
-
-// CertificateExpiries returns the expiry times of the certificate for clients and the certificate for links between nodes.
-// Either TLS configuration may be nil. For a certificate chain, it returns the earliest expiry.
-func CertificateExpiries(clients, links *tls.Config) (out []alarm.Certificate) {
-	for _, c := range []struct {
-		use string
-		tls *tls.Config
-	}{{"cert", clients}, {"link_cert", links}} {
-		if c.tls == nil || len(c.tls.Certificates) == 0 {
-			continue
-		}
-		var expiry time.Time
-		for _, der := range c.tls.Certificates[0].Certificate {
-			if x, err := x509.ParseCertificate(der); err == nil && (expiry.IsZero() || x.NotAfter.Before(expiry)) {
-				expiry = x.NotAfter
-			}
-		}
-		if !expiry.IsZero() {
-			out = append(out, alarm.Certificate{Use: c.use, Ends: expiry})
-		}
-	}
-	return out
 }

@@ -178,7 +178,9 @@ func (m *Monitor) AddCounters(c *admin.Counters) {
 		addCount(&c.AlarmsOpen, a.Name, 1)
 	}
 	for _, x := range m.certificates {
-		addCount(&c.Certificates, x.Use, uint64(max(0, x.Ends.Unix())))
+		expiry := admin.Count{Label: x.Use, Value: uint64(max(0, x.Ends.Unix()))}
+		earliest := findOrAppend(&c.Certificates, expiry, func(c admin.Count) string { return c.Label })
+		earliest.Value = min(earliest.Value, expiry.Value)
 	}
 	c.ReloadOK, c.ReloadedAt = m.reloadError == "", m.configLoadedAt
 }
