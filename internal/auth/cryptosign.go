@@ -80,6 +80,8 @@ func (r *Realm) challengePublicKey(key PublicKey, u *User, a *Attempt, channelBi
 	if u == nil || a.AuthID != "" && a.AuthID != u.AuthID {
 		u = &User{isDecoy: true}
 	}
+	u = new(*u)
+	u.origin = cryptosignOrigin(key)
 	x := &Exchange{Method: MethodCryptosign, realm: r, attempt: a, user: u, refusalOnFailure: onFailure}
 	var challenge [challengeBytes]byte
 	fillRandom(challenge[:], random)

@@ -47,8 +47,9 @@ type Channel struct {
 	// Binding returns the channel bindings of this connection (RFC 5929, RFC 9266) for the type that the client names.
 	// Each has 32 bytes. The first is the standard one, but a client may sign any of them. The result is empty if the
 	// connection does not support that type.
-	Binding     func(kind string) [][]byte
-	Certificate string // SHA-256 of the client's verified certificate, in hex; "" for none
+	Binding          func(kind string) [][]byte
+	Certificate      string           // SHA-256 of the client's verified certificate, in hex; "" for none
+	CertificateRoots CertificateRoots // the CAs against which Certificate was verified
 
 	// Headers holds the header lines of the client's HTTP handshake, or "". They may contain credentials, so only the
 	// authenticators of realms that are like Crossbar get them.
@@ -168,6 +169,9 @@ type Exchange struct {
 // Begin handles HELLO. It uses the client's first method that the realm supports (AUT-01). A client that offers none
 // counts as anonymous (AUT-07). random must return uniform, unpredictable bits.
 func (r *Realm) Begin(a *Attempt, random func() uint64) Outcome {
+	if !r.clientCAs.containsAny(a.CertificateRoots) { // the CA may have been removed since the TLS handshake
+		a.Certificate = ""
+	}
 	offered := a.Methods
 	if len(offered) == 0 {
 		offered = []string{MethodAnonymous}

@@ -68,6 +68,9 @@ func refused(t *testing.T, o Outcome, uri string) {
 func admitted(t *testing.T, o Outcome, authID, role, method string) {
 	t.Helper()
 	want := Principal{AuthID: authID, AuthRole: role, AuthMethod: method, AuthProvider: ProviderStatic}
+	if o.Principal != nil && method == MethodCryptosign {
+		want.Origin = o.Principal.Origin // it records the key
+	}
 	if o.Principal == nil || *o.Principal != want {
 		t.Errorf("%+v, want %+v (AUT-08)", o, want)
 	}

@@ -73,9 +73,9 @@ func NewVerifyFunc(rules *TokenRules, keys func() []TokenKey, now func() time.Ti
 		}
 		u, err = rules.userFromClaims(claims)
 		if err == nil {
-			u.tokenOrigin = rules.originOf(parsed, claims, u.Role, candidates.(jwt.VerificationKeySet))
+			u.origin = rules.originOf(parsed, claims, u.Role, candidates.(jwt.VerificationKeySet))
 			u.validFor = max(expires.Add(leeway).Sub(now()), 1)
-			u.tokenOrigin.Token, err = rules.tokenStampOf(claims, expires.Add(leeway))
+			u.origin.Token, err = rules.tokenStampOf(claims, expires.Add(leeway))
 			if err == nil {
 				u.claims, err = newClaims(claims)
 			}

@@ -15,7 +15,7 @@ type Principal struct {
 	AuthRole     string // the role that authorization rules and role filters use
 	AuthMethod   string // how the client authenticated
 	AuthProvider string // the source of the identity
-	// Origin records the token or authenticator with which the session logged in. This field and the following ones are
+	// Origin records the token, authenticator or key with which the session logged in. This field and the following ones are
 	// set only on the session's own node.
 	Origin Origin
 	Claims Claims

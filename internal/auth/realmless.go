@@ -23,7 +23,7 @@ func NewRealmless(c RealmConfig, hasIssuers bool) (*Realm, error) {
 		withheld.addUser(&c.Users[i])
 	}
 	onListener := func(listener string) (*Realm, error) {
-		own := RealmConfig{Authenticators: realmChoosingAuthenticators(c.Authenticators, listener), Roles: c.Roles, DecoyAndSaltSecret: c.DecoyAndSaltSecret, RouterKey: c.RouterKey, LikeCrossbar: true}
+		own := RealmConfig{Authenticators: realmChoosingAuthenticators(c.Authenticators, listener), Roles: c.Roles, DecoyAndSaltSecret: c.DecoyAndSaltSecret, RouterKey: c.RouterKey, ClientCAs: c.ClientCAs, LikeCrossbar: true}
 		r, err := newRealmOnListener(own, listener, nil)
 		if err != nil {
 			return nil, err

@@ -26,7 +26,7 @@ type User struct {
 	Certificates []string    // the SHA-256 hashes of the user's client certificates, in hex
 
 	authProviderName string // the user's authprovider; "" for ProviderStatic
-	tokenOrigin      Origin // describes the token that identified the user; zero for other users
+	origin           Origin // describes the token or cryptosign key that identified the user; zero otherwise
 	claims           Claims
 	authExtraMsgpack string // see UserInfo.Extra
 	// assignedRealm is the realm that an authenticator returned, if hasAssignedRealm is true.
@@ -51,7 +51,7 @@ func (Secret) MarshalText() ([]byte, error) { return []byte("•••"), nil }
 func (u *User) matchesRole(role string) bool { return role == "" || role == u.Role }
 
 func (u *User) toPrincipal(method string) *Principal {
-	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.authProvider(), Origin: u.tokenOrigin}
+	p := &Principal{AuthID: u.AuthID, AuthRole: u.Role, AuthMethod: method, AuthProvider: u.authProvider(), Origin: u.origin}
 	p.Claims, p.ValidFor = u.claims, u.validFor
 	if u.authProviderName == ProviderDynamic {
 		p.Origin = authenticatorOrigin(method, u.authExtraMsgpack)
@@ -108,6 +108,7 @@ type Realm struct {
 	// the roles for decoys (fake users for unknown names): each role that authenticators may assign
 	decoyRoleModels []decoyModel
 	routerKey       ed25519.PrivateKey
+	clientCAs       ClientCAs
 	decoyKey        [sha256.Size]byte // the secret from which fake users for unknown names are derived, so that they look real
 	// saltKey is the key from which SaltFor derives a name's SCRAM salt. A decoy user and a real user of the same name
 	// get the same salt, so the salt does not reveal that the user has been added.
@@ -142,6 +143,8 @@ type RealmConfig struct {
 	DecoyAndSaltSecret []byte
 	// RouterKey authenticates the router to cryptosign clients that request it; nil disables that.
 	RouterKey ed25519.PrivateKey
+	// ClientCAs are the CAs whose client certificates count.
+	ClientCAs ClientCAs
 }
 
 // NewRealm builds a Realm. It returns an error if two users share a name, key or certificate, because one of them could
@@ -184,7 +187,7 @@ func newRealmOnListener(c RealmConfig, listener string, reserved *reservedCreden
 		loginRoles: c.LoginRoles, allowsAnonymous: c.Anonymous, anonymousRole: c.AnonymousRole,
 		authenticators: map[string]*Authenticator{}, issuers: c.TokenIssuers,
 		users: map[string]*User{}, decoyModels: map[string][]decoyModel{}, usersByPublicKey: map[PublicKey]*User{}, usersByCertificate: map[string]*User{},
-		routerKey: c.RouterKey, saltKey: c.DecoyAndSaltSecret,
+		routerKey: c.RouterKey, clientCAs: c.ClientCAs, saltKey: c.DecoyAndSaltSecret,
 		decoyKey: sha256.Sum256(append([]byte("kleeblatt made-up users\x00"), c.DecoyAndSaltSecret...)),
 	}
 	if r.anonymousRole == "" {

@@ -32,6 +32,7 @@ func authChannelOf(info *transport.Info) *auth.Channel {
 		if len(state.VerifiedChains) > 0 {
 			digest := sha256.Sum256(state.PeerCertificates[0].Raw)
 			c.Certificate = hex.EncodeToString(digest[:])
+			c.CertificateRoots = auth.RootsOf(state.VerifiedChains)
 		}
 	case info.Secure: // no TLS state is available, so channel binding is impossible
 		c.Type, c.Secure = "tls", true

@@ -164,13 +164,14 @@ func (k authKeys) buildRealmConfigs(cfg *config.Config) (configs []route.RealmCo
 	}
 	global, usersByRealm := groupUsers(users)
 	names := roleNames(cfg)
+	clientCAs := auth.NewClientCAs(cfg.ClientCACerts)
 	base, err := auth.NewRealm(auth.RealmConfig{Users: global, DecoyAndSaltSecret: k.saltSecret, Roles: names})
 	if err != nil {
 		return nil, nil, err
 	}
 	realmless, err := auth.NewRealmless(auth.RealmConfig{
 		Users: users, Authenticators: authenticatorsOf(cfg, func(*config.Authenticator) bool { return true }),
-		Roles: names, DecoyAndSaltSecret: k.saltSecret, RouterKey: k.routerPrivateKey,
+		Roles: names, DecoyAndSaltSecret: k.saltSecret, RouterKey: k.routerPrivateKey, ClientCAs: clientCAs,
 	}, len(cfg.JWT) > 0)
 	if err != nil {
 		return nil, nil, err
@@ -187,7 +188,7 @@ func (k authKeys) buildRealmConfigs(cfg *config.Config) (configs []route.RealmCo
 		c := auth.RealmConfig{
 			Name: r.Name, Anonymous: cfg.Anonymous != "", AnonymousRole: cfg.Anonymous, Base: base, Users: usersByRealm[r.Name], DecoyAndSaltSecret: k.saltSecret,
 			Authenticators: authenticatorsOf(cfg, func(a *config.Authenticator) bool { return a.For(r.Name) }),
-			TokenIssuers:   k.issuers.VerifiersFor(r.Name, r.Name), Roles: names, RouterKey: k.routerPrivateKey,
+			TokenIssuers:   k.issuers.VerifiersFor(r.Name, r.Name), Roles: names, RouterKey: k.routerPrivateKey, ClientCAs: clientCAs,
 			AnonymousRoleByListener: anonymousRoleByListener(cfg), LoginRoles: r.LoginRoles, LikeCrossbar: realm.LikeCrossbar,
 		}
 		realm.Auth, err = auth.NewRealm(c)

@@ -84,7 +84,7 @@ func (l *statusPageStreamer) removePage() {
 	l.openPageCount--
 }
 
-// serveEventStream sends server-sent events to one status page until the browser disconnects.
+// serveEventStream sends server-sent events to one status page until the browser disconnects, or its token is removed.
 func (l *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Request) {
 	if !l.tryAddPage() {
 		http.Error(w, "too many status pages are open: close some of them", http.StatusServiceUnavailable)
@@ -109,6 +109,9 @@ func (l *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Req
 		select {
 		case <-t.nextAlarmCheckDone:
 		case <-r.Context().Done():
+			return
+		}
+		if l.handler.requiresToken && !l.handler.hasValidToken(r) {
 			return
 		}
 	}

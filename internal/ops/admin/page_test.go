@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -313,5 +314,36 @@ func TestPageBehindProxy(t *testing.T) {
 	}
 	if status, _ := tell(h, http.MethodPost, "/reload", action[0], tokenHeader+": wrong"); status != http.StatusUnauthorized {
 		t.Errorf("an action with a wrong token: %d", status)
+	}
+}
+
+// An open page gets no update after its token has been removed.
+func TestStreamEndsWithItsToken(t *testing.T) {
+	node := &changing{node: busy(), next: make(chan struct{})}
+	var tokens atomic.Pointer[[]Token]
+	tokens.Store(&[]Token{{Secret: []byte("stays")}, {Secret: []byte("goes")}})
+	s, err := Start(Config{Addr: "127.0.0.1:0", Source: node, RequireToken: true, LoadTokens: func() ([]Token, error) { return *tokens.Load(), nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	pages := map[string]*openPage{}
+	for _, token := range []string{"stays", "goes"} {
+		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.Addr()+"/live", nil)
+		r.Header.Set(tokenHeader, token)
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		pages[token] = &openPage{t, bufio.NewReader(resp.Body)}
+		pages[token].next("now", new(statusPageData))
+		pages[token].next("past", new(timeline.Snapshot))
+	}
+	tokens.Store(&[]Token{{Secret: []byte("stays")}})
+	node.change("n3 has been cut off.")
+	pages["stays"].next("now", new(statusPageData))
+	if line, err := pages["goes"].body.ReadString('\n'); err != io.EOF {
+		t.Errorf("the stream of the removed token continues with %q, %v", line, err)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// credential holds the data that a session got from its token or from an authenticator's response. Sessions that logged
+// credential holds the data that a session got from its token, its key or an authenticator's response. Sessions that logged
 // in otherwise have no credential.
 type credential struct {
 	claimValues       auth.ClaimIndex // the claims, and the template values derived from them

@@ -117,6 +117,7 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 	case o.Principal != nil && x.realm.Strict && x.strictViolation != nil:
 		w.abortForViolation(slot, x.strictViolation.Error())
 	case o.Principal != nil:
+		o.Principal.RecordCertificate(new(w.logins.channels.get(slot)))
 		w.openSessionAndWelcome(slot, &x, o.Principal, &o.Welcome)
 	case o.Inquiry != nil:
 		w.callAuthenticator(slot, x, o.Inquiry)

@@ -108,7 +108,7 @@ func (w *Worker) applyReloadToOpenSession(slot uint32) {
 	w.setCompression(slot, w.compressionOf(previousRole))
 	a := grantRecheck{waitingRequest: waitingRequest{slot: slot, sessionID: s.id, role: previousRole.Role, claims: w.claimsOf(slot)}}
 	w.revokeTestaments(&a.waitingRequest)
-	if reason := revocationReason(p, s, w.logins.channels.listenerOf(slot), w.originOf(slot)); reason != "" {
+	if reason := revocationReason(p, s, w.logins.channels.listenerOf(slot), w.sessions.receivers[slot].authMethod, w.originOf(slot)); reason != "" {
 		w.endRevokedSession(slot, reason)
 		return
 	}
@@ -122,7 +122,8 @@ func (w *Worker) applyReloadToOpenSession(slot uint32) {
 }
 
 // revocationReason returns why a session could no longer log in with its identity, or "" if it could.
-func revocationReason(p *route.Policy, s *session, listener string, origin auth.Origin) string {
+func revocationReason(p *route.Policy, s *session, listener string, method auth.MethodCode, origin auth.Origin) string {
+	settings := s.realm.CurrentAuth().On(listener)
 	switch {
 	case !s.realm.Served() && p.ServesNext(s.realm.Name):
 		return "the options of realm " + wamp.Quoted(s.realm.Name) + " have changed; join it again"
@@ -132,7 +133,11 @@ func revocationReason(p *route.Policy, s *session, listener string, origin auth.
 		return "this user is no longer allowed in this realm or on this listener, or its role has changed"
 	case !s.realm.CurrentAuth().AdmitsRole(s.authRole):
 		return "this session's role may no longer join this realm"
-	case s.realm.CurrentAuth().On(listener).Accepts(origin):
+	case s.authSource == route.AuthStatic && settings.HasRemovedCredential(s.authID, method.String(), origin):
+		return "the key, certificate or authentication method of this session was removed from its user; log in with another"
+	case !settings.AcceptsCertificate(origin):
+		return "the CA of this session's client certificate is no longer trusted; log in with a new certificate"
+	case settings.Accepts(origin):
 		return ""
 	case s.authSource == route.AuthToken:
 		return "this realm no longer accepts this session's token; log in again with a new one"

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/web/pipe"
 	"kleeblatt/internal/web/pool"
 )
@@ -18,6 +19,10 @@ import (
 // maxConcurrentLogins limits the logins that run at the same time. A password login is expensive, because the node computes both
 // the client's and the router's side of the proof. Further logins wait for up to defaultCallTimeout.
 const maxConcurrentLogins = 256
+
+// authenticatorLoginLifetime is how long requests may reuse a login that an authenticator has accepted. The node does not
+// learn when the authenticator's service removes a user, so a busy client would otherwise never be checked again.
+const authenticatorLoginLifetime = time.Minute
 
 // passwordMethods are the methods that use a name and a secret, in the order in which they are tried. The router does
 // not reveal which of them a user has.
@@ -38,6 +43,7 @@ type sessionConn struct {
 	*pipe.Conn
 	chargedTo       reserve.Owner // the realm and user to which the session's resources are charged
 	maxMessageBytes int           // the largest message that the router accepts
+	reusableUntil   time.Time     // when later requests must log in again; zero if never
 }
 
 func newSessionOpener(cfg *Config) *sessionOpener {
@@ -131,5 +137,22 @@ func (l *sessionOpener) attemptLogin(ctx context.Context, cfg client.Config) (*s
 		d.Conn.Close()
 		return nil, errors.New("bridge: the router sent a malformed WELCOME")
 	}
-	return &sessionConn{pipe.New(d.Conn, d.Unread), owner, d.MaxMessageBytes}, nil
+	conn := &sessionConn{Conn: pipe.New(d.Conn, d.Unread), chargedTo: owner, maxMessageBytes: d.MaxMessageBytes}
+	if isFromAuthenticator(d.Welcome) {
+		conn.reusableUntil = time.Now().Add(authenticatorLoginLifetime)
+	}
+	return conn, nil
+}
+
+// isFromAuthenticator reports whether an authenticator has admitted the session that a WELCOME message opens.
+func isFromAuthenticator(welcome []byte) bool {
+	var p codec.Parser
+	var m codec.Message
+	var details codec.WelcomeDetails
+	return p.Parse(wamp.JSON, welcome, &m) == nil && p.ParseWelcomeDetails(wamp.JSON, m.Dict, &details) == nil &&
+		details.AuthProvider == auth.ProviderDynamic
+}
+
+func (c *sessionConn) isReusable() bool {
+	return c.reusableUntil.IsZero() || time.Now().Before(c.reusableUntil)
 }

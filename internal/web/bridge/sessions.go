@@ -156,10 +156,10 @@ func (s *sessionCache) getOrLogIn(ctx context.Context, creds credentials, realm 
 		case x.err != nil:
 			s.releaseFailed(x)
 			return nil, x.err
-		case mustOpen || !x.caller.hasEnded():
+		case mustOpen || !x.caller.hasEnded() && x.caller.isReusable():
 			return x, nil
 		}
-		s.releaseFailed(x) // the router has ended the cached session, so open a new one
+		s.releaseFailed(x) // the cached session has ended or is too old, so open a new one
 	}
 }
 

@@ -74,7 +74,8 @@ func respond(c *pipe.Conn, session uint64) {
 		case strings.HasPrefix(uri, "slow"):
 		case m.Type == wamp.Authenticate:
 			user, _, _ := strings.Cut(uri, ".")
-			reply(`[2,%d,{"realm":%q,"authid":%q,"authmethod":"ticket"}]`, session, realm, user)
+			provider := map[bool]string{true: "dynamic", false: "static"}[user == "dynamic"]
+			reply(`[2,%d,{"realm":%q,"authid":%q,"authmethod":"ticket","authprovider":%q}]`, session, realm, user, provider)
 		case strings.HasPrefix(uri, "wamp."):
 			reply(`[8,%d,%d,{},%q]`, m.Type, m.Request, uri)
 		case m.Type == wamp.Publish:
@@ -141,6 +142,33 @@ func TestSessionsAreReused(t *testing.T) {
 	a.close()
 	if b := join(credentials{}, "r"); b == a {
 		t.Error("a session that has ended is used again")
+	}
+}
+
+// However busy a client is, its authenticator is called again every minute. A request in flight keeps its session.
+func TestAuthenticatorLoginsAreRepeated(t *testing.T) {
+	for user, wantLogins := range map[string]int64{"dynamic": 3, "joe": 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var r router
+			s := testSessions(r.dial, time.Minute)
+			defer s.close()
+			request := func() *session {
+				x, err := s.getOrLogIn(t.Context(), credentials{secret: user}, "r")
+				if err != nil {
+					t.Fatal(err)
+				}
+				return x
+			}
+			inFlight := request()
+			for range 15 {
+				<-time.After(10 * time.Second)
+				s.release(request())
+			}
+			if got := r.dialed.Load(); got != wantLogins || inFlight.caller.hasEnded() {
+				t.Errorf("%s logged in %d times, want %d; the first session has ended: %v", user, got, wantLogins, inFlight.caller.hasEnded())
+			}
+			s.release(inFlight)
+		})
 	}
 }
 
