@@ -30,7 +30,7 @@ func (c *Cluster) scheduleIdleRealmCleanup(now int64) {
 	}
 }
 
-// freeIdleRealms frees the realms that have neither sessions nor stored state on any node, if they were created from a
+// freeIdleRealms frees the realms that have neither sessions nor retained events on any node, if they were created from a
 // template or this node does not serve them.
 func (c *Cluster) freeIdleRealms(now int64) {
 	s := &c.idleRealmCleanup
@@ -62,6 +62,7 @@ func (c *Cluster) freeIdleRealms(now int64) {
 	}
 	c.commitTables()
 	if freed := c.tables.FreeRealms(c.directory, due); len(freed) > 0 {
+		c.retention.RealmsFreed(freed)
 		c.workers.Broadcast(worker.Input{Kind: worker.InRealmsFreed, Freed: freed})
 	}
 }

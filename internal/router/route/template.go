@@ -136,6 +136,16 @@ func (r *Realms) Open(name string) *Realm {
 	if x := r.Get(name); x != nil && !x.Freed() {
 		return x
 	}
+	x := r.Placeholder(name)
+	if x == nil {
+		return nil
+	}
+	return r.openWithinLimit(x, maxRealms)
+}
+
+// Placeholder returns an unopened realm with the current configuration for that name, even if this node does not serve
+// it. A reload does not update the result. It is nil if the name is invalid.
+func (r *Realms) Placeholder(name string) *Realm {
 	if !isValidRealmName(name) {
 		return nil
 	}
@@ -145,7 +155,7 @@ func (r *Realms) Open(name string) *Realm {
 	if c == nil {
 		c = &RealmConfig{Name: name}
 	}
-	return r.openWithinLimit(newRealm(*c, state, p), maxRealms)
+	return newRealm(*c, state, p)
 }
 
 // Templated returns how many templated realms are open, and how many the clients of this node may open.
@@ -188,9 +198,10 @@ func (r *Realm) Opened() bool { return r.Index != unopenedRealmIndex }
 func (r *Realm) Freed() bool { return r.refCount.Load() == refCountOfFreedRealm }
 
 // Unused reports whether the realm can be freed: it is not configured by name, and has no references (see Pin), table
-// elements or retained events.
+// elements or retained events. It may have tombstones.
 func (r *Realm) Unused() bool {
-	return r.currentState() != realmConfigured && r.refCount.Load() == 0 && r.tableBytes.Load() == 0 && r.Retained().Len() == 0
+	events, _ := r.Retained().Live()
+	return r.currentState() != realmConfigured && r.refCount.Load() == 0 && r.tableBytes.Load() == 0 && events == 0
 }
 
 // Pin increments the realm's reference count, which prevents it from being freed. It returns false if the realm is

@@ -29,7 +29,8 @@ import (
 // the limit on bytes it can differ, because a node may have dropped an event in favor of one that has shrunk since.
 // That node receives the dropped event again when its owner's set is synced again, or when it is republished.
 //
-// Expiry is in retention_expiry.go, and clearing and the budget of tombstones are in retention_tombstones.go.
+// Expiry is in retention_expiry.go, clearing and the budget of tombstones are in retention_tombstones.go, and the
+// tombstones of closed realms are in retention_closed.go.
 //
 // The node-wide budget (route.Realms.Retained) is enforced only where an event is published. Dropping another node's
 // event would free nothing, because the local replica of that node's set holds the same bytes.
@@ -138,7 +139,8 @@ func NewRetention(c RetentionConfig) *Retention {
 	return &Retention{
 		config: c, nodeNameHash: broker.Hash(c.NodeName), entries: map[*broker.RetainedEvent]*retainedEntry{}, eventsByElement: map[string]*broker.RetainedEvent{},
 		bytesByRealm: map[*route.Realm]int{}, bytesByUser: map[route.UserKey]int{},
-		expiryQueue: entryHeap{heapKind: heapByExpiry}, tombstoneUsage: tombstoneUsage{realms: map[*route.Realm]*realmTombstones{}},
+		expiryQueue:    entryHeap{heapKind: heapByExpiry},
+		tombstoneUsage: tombstoneUsage{realms: map[string]*realmTombstones{}, inClosedRealms: entryHeap{heapKind: heapOfClosedRealms}},
 	}
 }
 
@@ -181,13 +183,13 @@ func (t *Retention) RetainRequired(realm string, publication []byte, retainFor i
 // parseLocalEvent returns the realm and the event of a local element. The event is nil, and counted as refused, if either
 // is invalid or the realm is no longer served.
 func (t *Retention) parseLocalEvent(x *wire.Element) (*route.Realm, *broker.RetainedEvent) {
-	r := t.config.Realms.Open(x.Realm)
-	e, err := decodeRetainedEvent(x)
-	if r == nil || !r.Served() || err != nil {
-		t.stats.Refused++
-		return nil, nil
+	if e, err := decodeRetainedEvent(x); err == nil {
+		if r := t.realmFor(x.Realm, e.Void); r != nil && r.Served() {
+			return r, e
+		}
 	}
-	return r, e
+	t.stats.Refused++
+	return nil, nil
 }
 
 // storeLocalEvent retains and replicates e, the event of the local element x. It does nothing if the topic was cleared
@@ -443,7 +445,7 @@ func (t *Retention) mergeRemoteEvent(element string, out []Effect) ([]Effect, ui
 	if err != nil {
 		return out, 0, err
 	}
-	r := t.config.Realms.Open(x.Realm)
+	r := t.realmFor(x.Realm, e.Void)
 	if r == nil {
 		return out, e.Clock, nil
 	}

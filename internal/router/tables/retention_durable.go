@@ -71,7 +71,7 @@ func (t *Retention) RestartAdoption(now int64) {
 func (t *Retention) Expired(element string) bool {
 	x, _ := wire.ParseElement(element)
 	e, err := decodeRetainedEvent(&x)
-	r := t.config.Realms.Get(x.Realm)
+	r := t.realmFor(x.Realm, true)
 	return err == nil && r != nil && t.isDueToExpire(&retainedEntry{expiresAt: expiryOrDropTimeOf(&retainedEntry{realm: r, event: e})})
 }
 

@@ -6,6 +6,7 @@ import "container/heap"
 const (
 	heapByExpiry        = iota // the earliest deadline first
 	heapByEvictionOrder        // the oldest tombstone first, except that the tombstones written by Clear come last
+	heapOfClosedRealms         // the same order, across realms
 	numHeaps
 )
 

@@ -100,7 +100,7 @@ func (t *Retention) MergeRemoteEvent(d *Directory, node route.NodeSlot, element 
 		return t.RemoteAdd(node, element, out)
 	}
 	e, err := decodeRetainedEvent(&x)
-	r := t.config.Realms.Get(x.Realm)
+	r := t.existingRealm(x.Realm)
 	if err != nil || r == nil {
 		return t.RemoteAdd(node, element, out)
 	}

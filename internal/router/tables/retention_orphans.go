@@ -59,6 +59,7 @@ func (t *Retention) enqueueUrgentUnowned(k *retainedEntry) {
 // RealmsReloaded is called after a configuration reload. It queues the retained events of removed realms, so that Tick
 // releases them, and recomputes the expiry of all other events from their realm's retain_for.
 func (t *Retention) RealmsReloaded() {
+	t.renewPlaceholders()
 	for _, k := range t.entryList {
 		if !k.realm.Served() {
 			t.enqueueUrgentUnowned(k)

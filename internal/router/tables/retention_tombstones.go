@@ -19,7 +19,9 @@ import (
 //
 // Tombstones do not count toward the limits for events, so a full realm can be cleared. At their own limit, the oldest
 // tombstone of an expired or refused event is dropped, because expiry cannot fail. If there is none, Clear fails. The
-// tombstone of a Clear is dropped only if several nodes have exceeded the limit together.
+// tombstone of a Clear is dropped only if several nodes have exceeded the limit together. If the node's budget is
+// exhausted, Clear also drops those of closed realms, which would otherwise never make room, as long as they outnumber
+// the tombstones of its own realm.
 
 const (
 	// defaultMaxTombstones is the default limit on a realm's tombstones, which is enough to clear every topic of a full
@@ -27,6 +29,8 @@ const (
 	defaultMaxTombstones = defaultMaxRetainedEvents
 	// tombstoneBudgetDivisor is the ratio of the node's budget for retained events to its separate budget for tombstones.
 	tombstoneBudgetDivisor = 2
+	// realmOverheadBytes estimates the memory of a realm that has only tombstones, without the tombstones and the name.
+	realmOverheadBytes = 2048
 	// clearPlaceholderRole is a placeholder authrole, which the filter of a Clear tombstone excludes so that it differs from the
 	// filters of publications.
 	clearPlaceholderRole = "\x00"
@@ -34,14 +38,19 @@ const (
 
 // tombstoneUsage tracks the number and memory of the tombstones of retained events on this node.
 type tombstoneUsage struct {
-	realms map[*route.Realm]*realmTombstones // the tombstones of each realm that has any
-	budget route.Budget
+	realms         map[string]*realmTombstones // the tombstones of each realm that has any, by the realm's name
+	inClosedRealms entryHeap                   // the tombstones of expired and refused events in closed realms
+	budget         route.Budget
 }
 
 type realmTombstones struct {
+	realm         *route.Realm // the open realm, or a placeholder
 	evictionQueue entryHeap
-	bytes         int
+	bytes         int // the memory of the tombstones, including realmOverhead
 }
+
+// realmOverhead returns the bytes that a realm's first tombstone costs in addition.
+func realmOverhead(r *route.Realm) int { return realmOverheadBytes + len(r.Name) }
 
 func clearTombstoneFilter() broker.Filter {
 	return broker.Filter{Has: broker.HasExcludeAuthRole, ExcludeAuthRole: [][]byte{[]byte(clearPlaceholderRole)}}
@@ -99,23 +108,30 @@ func (t *Retention) evictTombstonesToFit(r *route.Realm, n, bytes int, out []Eff
 	budget.SetLimit(t.config.Realms.Retained.Limit() / tombstoneBudgetDivisor)
 	for {
 		var held realmTombstones
-		if x := t.tombstoneUsage.realms[r]; x != nil {
+		request := reserve.Request{Amount: int64(bytes), RealmOnly: true, Templated: r.Templated()}
+		if x := t.tombstoneUsage.realms[r.Name]; x != nil {
 			held = *x
+		} else if n > 0 {
+			request.Amount += int64(realmOverhead(r))
 		}
-		request := reserve.Request{Amount: int64(bytes), Realm: int64(held.bytes), RealmOnly: true, Templated: r.Templated()}
-		if held.evictionQueue.Len()+n <= t.config.MaxTombstonesPerRealm && budget.Admits(request) {
+		request.Realm = int64(held.bytes)
+		isBelowRealmLimit := held.evictionQueue.Len()+n <= t.config.MaxTombstonesPerRealm
+		switch closed := &t.tombstoneUsage.inClosedRealms; {
+		case isBelowRealmLimit && budget.Admits(request):
 			return out, true
-		}
-		if held.evictionQueue.Len() == 0 || isClearTombstone(held.evictionQueue.peek().event) {
+		case held.evictionQueue.Len() > 0 && !isClearTombstone(held.evictionQueue.peek().event):
+			out = t.evictTombstone(held.evictionQueue.peek(), out)
+		case n > 0 && isBelowRealmLimit && closed.Len() > held.evictionQueue.Len():
+			out = t.evictTombstone(closed.peek(), out)
+		default:
 			return out, false
 		}
-		out = t.evictTombstone(held.evictionQueue.peek(), out)
 	}
 }
 
 // trimTombstones evicts tombstones until a realm is within its limit, whichever node wrote them.
 func (t *Retention) trimTombstones(r *route.Realm, out []Effect) []Effect {
-	x := t.tombstoneUsage.realms[r]
+	x := t.tombstoneUsage.realms[r.Name]
 	if x == nil {
 		return out
 	}
@@ -138,23 +154,27 @@ func (t *Retention) evictTombstone(k *retainedEntry, out []Effect) []Effect {
 }
 
 func (t *Retention) addTombstone(k *retainedEntry) {
-	x := t.tombstoneUsage.realms[k.realm]
+	x, bytes := t.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
 	if x == nil {
-		x = &realmTombstones{evictionQueue: entryHeap{heapKind: heapByEvictionOrder}}
-		t.tombstoneUsage.realms[k.realm] = x
+		x = &realmTombstones{realm: k.realm, evictionQueue: entryHeap{heapKind: heapByEvictionOrder}}
+		t.tombstoneUsage.realms[k.realm.Name] = x
+		bytes += realmOverhead(k.realm)
 	}
 	x.evictionQueue.add(k)
-	x.bytes += estimateEventMemory(k.event)
-	t.tombstoneUsage.budget.Add(estimateEventMemory(k.event))
+	t.indexIfRealmIsClosed(k)
+	x.bytes += bytes
+	t.tombstoneUsage.budget.Add(bytes)
 	t.stats.Tombstones++
 }
 
 func (t *Retention) removeTombstone(k *retainedEntry) {
-	x := t.tombstoneUsage.realms[k.realm]
+	x, bytes := t.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
+	t.tombstoneUsage.inClosedRealms.remove(k)
 	if x.evictionQueue.remove(k); x.evictionQueue.Len() == 0 {
-		delete(t.tombstoneUsage.realms, k.realm)
+		delete(t.tombstoneUsage.realms, k.realm.Name)
+		bytes += realmOverhead(k.realm)
 	}
-	x.bytes -= estimateEventMemory(k.event)
-	t.tombstoneUsage.budget.Add(-estimateEventMemory(k.event))
+	x.bytes -= bytes
+	t.tombstoneUsage.budget.Add(-bytes)
 	t.stats.Tombstones--
 }

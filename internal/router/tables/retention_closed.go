@@ -1,0 +1,80 @@
+package tables
+
+import "kleeblatt/internal/router/route"
+
+// Tombstones do not keep a realm open, because they can stay forever, and an open realm counts toward limits.realms and
+// has state in every worker. While its realm is closed, a tombstone belongs to a placeholder (route.Realms.Placeholder)
+// that only the Retention knows. It is replicated, stored and dropped like any other.
+//
+//	realm is freed                              RealmsFreed ─▶ the tombstones move to a placeholder
+//	tombstone arrives for a closed realm        realmFor ─▶ a placeholder
+//	event or tombstone arrives in an open one   realmFor ─▶ the tombstones move to the open realm
+//
+// A client can open a realm before its tombstones have moved back. Workers do not miss them, because the realm has no
+// event yet that they could hide.
+
+// realmFor returns the realm in which an event or tombstone belongs, with all tombstones of that name. An event opens
+// the realm, and a tombstone does not. The result is nil if the name is invalid or the realm cannot be opened.
+func (t *Retention) realmFor(name string, isTombstone bool) *route.Realm {
+	if !isTombstone && t.config.Realms.Open(name) == nil {
+		return nil
+	}
+	if r := t.existingRealm(name); r != nil {
+		return r
+	}
+	return t.config.Realms.Placeholder(name)
+}
+
+// existingRealm is like realmFor, but returns nil for a closed realm without tombstones.
+func (t *Retention) existingRealm(name string) *route.Realm {
+	r, held := t.config.Realms.Get(name), t.tombstoneUsage.realms[name]
+	switch {
+	case r != nil && !r.Freed():
+		if held != nil && held.realm != r {
+			t.moveTombstones(held, r)
+		}
+		return r
+	case held != nil:
+		return held.realm
+	}
+	return nil
+}
+
+// RealmsFreed keeps the tombstones of realms that have just been freed.
+func (t *Retention) RealmsFreed(freed []*route.Realm) {
+	for _, r := range freed {
+		if held := t.tombstoneUsage.realms[r.Name]; held != nil && held.realm == r {
+			t.moveTombstones(held, t.config.Realms.Placeholder(r.Name))
+		}
+	}
+}
+
+// renewPlaceholders applies a reloaded configuration to the tombstones of closed realms.
+func (t *Retention) renewPlaceholders() {
+	renewed := map[*route.Realm]bool{}
+	for _, k := range t.entryList {
+		if !k.realm.Opened() && !renewed[k.realm] {
+			t.moveTombstones(t.tombstoneUsage.realms[k.realm.Name], t.config.Realms.Placeholder(k.realm.Name))
+			renewed[k.realm] = true
+		}
+	}
+}
+
+// moveTombstones moves the tombstones of a realm without events to another instance of that realm, which is empty.
+func (t *Retention) moveTombstones(held *realmTombstones, to *route.Realm) {
+	to.SetRetained(held.realm.Retained())
+	held.realm.SetRetained(nil)
+	held.realm = to
+	for _, k := range held.evictionQueue.entries {
+		k.realm = to
+		t.tombstoneUsage.inClosedRealms.remove(k)
+		t.indexIfRealmIsClosed(k)
+	}
+}
+
+// indexIfRealmIsClosed lets other realms evict a tombstone, if its realm is closed and it is not from Clear.
+func (t *Retention) indexIfRealmIsClosed(k *retainedEntry) {
+	if !k.realm.Opened() && !isClearTombstone(k.event) {
+		t.tombstoneUsage.inClosedRealms.add(k)
+	}
+}
