@@ -41,7 +41,7 @@ func Open(path string, o Options) (*DB, error) {
 	}
 	d := &DB{errDamaged: o.ErrDamaged}
 	options := &bolt.Options{
-		PageSize: PageSize, FreelistType: bolt.FreelistMapType, NoSync: o.NoSync, NoGrowSync: o.NoSync, ReadOnly: o.ReadOnly, NoStatistics: true, Timeout: time.Second,
+		PageSize: PageSize, FreelistType: bolt.FreelistMapType, NoSync: o.NoSync, NoGrowSync: o.NoSync, ReadOnly: o.ReadOnly, Timeout: time.Second,
 		OpenFile: func(name string, flag int, mode os.FileMode) (_ *os.File, err error) {
 			d.File, err = o.OpenFile(name, flag, mode)
 			return d.File, err

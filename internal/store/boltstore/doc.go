@@ -21,5 +21,10 @@
 //
 // A damaged file is never repaired. Replace writes a new one, and preserves the old one under another name.
 //
+// # Full volumes
+//
+// The file ends with a reserve of zeros for deletions (space.go). A commit that does not fit is split, so that its deletions
+// succeed (full.go).
+//
 // Owner: the goroutine that starts the node, and afterwards the committing goroutine.
 package boltstore

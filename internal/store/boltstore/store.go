@@ -11,8 +11,6 @@ import (
 	"strings"
 	"syscall"
 
-	bolt "go.etcd.io/bbolt"
-
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/store/eventstore"
@@ -39,6 +37,7 @@ type Store struct {
 	isVerifiedIntact    bool // Load has found the file intact, and nothing has failed since
 	headerNeedsIdentity bool // the file's header does not have this cluster's identity yet
 	db                  *database
+	largestRecordBytes  int64       // the size of the largest record, while db is nil
 	lastFileInfo        fs.FileInfo // the file's metadata when it was last read or written; nil if there was no file
 }
 
@@ -53,7 +52,10 @@ func New(dir, cluster string) *Store {
 func (s *Store) Load(each func(durable.Record)) error {
 	os.Remove(s.path + tempFileSuffix)
 	s.lastFileInfo, _ = os.Stat(s.path)
-	err := Read(s.path, s.checkClusterIdentity, each)
+	err := Read(s.path, s.checkClusterIdentity, func(r durable.Record) {
+		s.largestRecordBytes = max(s.largestRecordBytes, recordBytes(r))
+		each(r)
+	})
 	s.isVerifiedIntact = err == nil
 	if s.isVerifiedIntact || errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -70,22 +72,29 @@ func (s *Store) checkClusterIdentity(cluster string) error {
 }
 
 // Commit implements eventstore.Storage.
-func (s *Store) Commit(changes []durable.Record) error {
+func (s *Store) Commit(changes []durable.Record) error { return s.describeError(s.commit(changes)) }
+
+func (s *Store) commit(changes []durable.Record) error {
 	err := s.openForCommit()
 	if err == nil {
-		err = s.db.commitToBucket(recordsBucket, changes, bolt.DefaultFillPercent)
+		err = s.db.commitRecords(changes)
+		if info, errStat := s.db.File.Stat(); errStat == nil { // a commit that fails can change the size too
+			s.lastFileInfo = info
+		}
+		if isVolumeFull(err) && s.compact(changes) {
+			return nil
+		}
 	}
-	if err == nil {
-		s.lastFileInfo, err = s.db.File.Stat()
+	if err != nil && !isVolumeFull(err) { // bbolt's state may differ from the file
+		s.distrustFile()
 	}
-	if err == nil {
-		return nil
-	}
-	if !errors.Is(err, syscall.ENOSPC) { // after other errors, bbolt's state may differ from the file
-		s.Close()
-		s.isVerifiedIntact = false
-	}
-	return s.describeError(err)
+	return err
+}
+
+// distrustFile makes the next commit check the file and open it again.
+func (s *Store) distrustFile() {
+	s.Close()
+	s.isVerifiedIntact = false
 }
 
 // openForCommit opens the file for a commit.
@@ -112,7 +121,11 @@ func (s *Store) openForCommit() (err error) {
 		s.isVerifiedIntact = true
 	}
 	s.db, err = openDatabase(s.path, false)
-	if err == nil && s.headerNeedsIdentity {
+	if err != nil {
+		return err
+	}
+	s.db.largestRecordBytes = s.largestRecordBytes
+	if s.headerNeedsIdentity {
 		if err = s.db.commitToBucket(metaBucket, []durable.Record{headerRecord(durable.FormatVersion, s.clusterIdentity)}, 1); err != nil {
 			s.Close()
 		}
@@ -120,9 +133,20 @@ func (s *Store) openForCommit() (err error) {
 	return err
 }
 
-// Replace implements eventstore.Storage. The directory needs space for both the old and the new file.
+// Replace implements eventstore.Storage. Without space for a second file, it changes the old one instead, unless that is
+// to be set aside.
 func (s *Store) Replace(records []durable.Record, setAside bool) error {
-	return s.describeError(s.replaceFile(records, setAside))
+	err := s.replaceFile(records, setAside)
+	if isVolumeFull(err) {
+		err = s.replaceOnFullVolume(records, setAside, err)
+	}
+	if setAside && isVolumeFull(err) && s.lastFileInfo != nil {
+		return fmt.Errorf("%w, or move %s to another volume while the node runs", s.describeError(err), FileName)
+	}
+	if err == nil {
+		s.commit(nil) // allocates the reserve; the next commit reports any error
+	}
+	return s.describeError(err)
 }
 
 func (s *Store) replaceFile(records []durable.Record, setAside bool) error {
@@ -140,7 +164,7 @@ func (s *Store) replaceFile(records []durable.Record, setAside bool) error {
 		os.Remove(newPath)
 		return err
 	}
-	s.isVerifiedIntact, s.headerNeedsIdentity = true, false
+	s.isVerifiedIntact, s.headerNeedsIdentity, s.largestRecordBytes = true, false, largestRecordBytes(records)
 	s.lastFileInfo, err = os.Stat(s.path)
 	return err
 }
@@ -187,8 +211,8 @@ func (s *Store) describeError(err error) error {
 		err = fmt.Errorf("%s: %w", s.path, err)
 	}
 	switch {
-	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
-		return fmt.Errorf("%w: free space in the data directory", err)
+	case isVolumeFull(err):
+		return fmt.Errorf("%w: free space in the data directory, or clear retained events or histories", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: let the node's user read and write the data directory and %s", err, FileName)
 	case errors.Is(err, syscall.EROFS):
@@ -209,6 +233,6 @@ func (s *Store) Size() int64 {
 func (s *Store) Close() {
 	if s.db != nil {
 		s.db.Close() // the error is ignored, because every commit has already been synced
-		s.db = nil
+		s.db, s.largestRecordBytes = nil, s.db.largestRecordBytes
 	}
 }

@@ -17,7 +17,11 @@ import (
 const maxTransactionBytes = 4 << 20
 
 // database is an open store file.
-type database struct{ *boltfile.DB }
+type database struct {
+	*boltfile.DB
+	allocatedBytes     int64 // the offset up to which the file is known to have disk blocks
+	largestRecordBytes int64 // at least the size of the largest record
+}
 
 // openDatabase opens a bbolt file. The file must be new or have passed the checks of Read, because bbolt is not safe on damaged
 // files.
@@ -31,7 +35,7 @@ func openWithOptions(openFile func(string, int, os.FileMode) (*os.File, error), 
 	if err != nil {
 		return nil, err
 	}
-	return &database{db}, nil
+	return &database{DB: db}, nil
 }
 
 // commitToBucket commits changes to a bucket. fill is the fraction of each page that bbolt fills before it splits the page.
@@ -91,7 +95,7 @@ func (d *database) writeInitialRecords(header durable.Record, records []durable.
 		for bytes := 0; done < len(records) && bytes < maxTransactionBytes; done++ {
 			bytes += len(records[done].Key) + len(records[done].Value)
 		}
-		err = d.commitToBucket(recordsBucket, records[from:done], 0.9)
+		err = d.commitToBucket(recordsBucket, records[from:done], denseFill)
 		if progress != nil {
 			progress(done)
 		}

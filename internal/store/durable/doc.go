@@ -5,9 +5,9 @@
 //	ScheduleRewrite ──▶ Host.Snapshot ─────────────▶ batch ──▶ Storage.Replace
 //
 // Memory is the source of truth. The Writer (writer.go) stores only the latest change of each key, and has one batch in
-// flight. A batch that fails is retried while further changes accumulate. Whenever the changes are not enough, because
-// they exceed their limit, the store is damaged or other realms have become durable, the Writer discards them and
-// writes a snapshot of memory instead.
+// flight. A batch that fails is merged into the next one, so that its events do not block their own deletion when the
+// disk is full. Whenever the changes are not enough, because they exceed their limit, the store is damaged or other
+// realms have become durable, the Writer discards them and writes a snapshot of memory instead.
 //
 // record.go defines the keys and values, backup.go which records a backup contains, and transfer.go how records are
 // encoded for the admin port.

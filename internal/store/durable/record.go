@@ -132,6 +132,18 @@ func ParseTopicBounds(value string) (topic, bounds string) {
 	return value[8 : 8+n], value[8+n:]
 }
 
+// IsUrgent reports whether a record comes first when space is short: a tombstone, a revocation, or metadata, which
+// includes the bounds of a cleared history.
+func IsUrgent(r Record) bool {
+	kind, _, _ := ParseKey(r.Key)
+	if kind != KindRetained {
+		return kind == KindClock || kind == KindRevocation
+	}
+	var f wire.Frame
+	x, err := wire.ParseElement(r.Value)
+	return err == nil && f.Parse([]byte(x.Frame)) == nil && f.Flags&wire.FlagTombstone != 0
+}
+
 // SortByKey sorts records by key, and returns them.
 func SortByKey(records []Record) []Record {
 	slices.SortFunc(records, func(a, b Record) int { return strings.Compare(a.Key, b.Key) })

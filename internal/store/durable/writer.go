@@ -244,19 +244,14 @@ func (w *Writer) Tick(now int64) {
 	w.checkHealth()
 }
 
-// takeBatch returns the batch to write next. That is the failed batch, unless there is none or a snapshot supersedes it.
+// takeBatch returns the batch to write next. It includes the changes of the batch that has failed, if there is one.
 func (w *Writer) takeBatch() *writeBatch {
-	failed := w.submittedBatch
 	w.retryAt = 0
-	if failed != nil && !w.pendingBatch.isFullRewrite {
-		failed.wasWritten = false
-		return failed
-	}
 	clock := w.host.CollectDeferredChanges()
-	b := new(w.pendingBatch)
-	if failed != nil {
-		b.firstChangeAt, b.setsOldFileAside = failed.firstChangeAt, b.setsOldFileAside || failed.setsOldFileAside
+	if failed := w.submittedBatch; failed != nil {
+		w.requeue(failed)
 	}
+	b := new(w.pendingBatch)
 	b.clockRecord = clock
 	if b.isFullRewrite {
 		b.snapshot = w.host.Snapshot()
@@ -264,6 +259,24 @@ func (w *Writer) takeBatch() *writeBatch {
 	}
 	w.submittedBatch, w.pendingBatch = b, writeBatch{}
 	return b
+}
+
+// requeue puts the changes of a failed batch in front of the pending ones. The storage may have any of them.
+func (w *Writer) requeue(failed *writeBatch) {
+	later := w.pendingBatch
+	w.pendingBatch = writeBatch{
+		firstChangeAt: failed.firstChangeAt, changes: failed.changes, bytes: failed.bytes,
+		setsOldFileAside: failed.setsOldFileAside || later.setsOldFileAside, changesBeforeSetAside: failed.changesBeforeSetAside,
+	}
+	if later.changesBeforeSetAside != nil {
+		w.pendingBatch.changesBeforeSetAside = later.changesBeforeSetAside
+	}
+	if failed.isFullRewrite || later.isFullRewrite {
+		w.ScheduleRewrite(false)
+	}
+	for key, c := range later.changes {
+		w.queueChange(key, c)
+	}
 }
 
 // write writes the batch to the storage, and records the result in the batch. It runs on the committing goroutine.

@@ -97,6 +97,45 @@ func TestDiskConvergesThroughFaults(t *testing.T) {
 	}
 }
 
+// smallDisk refuses every write that contains the value "large".
+type smallDisk struct{ *eventstore.MemoryStorage }
+
+func refuseLarge(records []Record, write func() error) error {
+	if slices.ContainsFunc(records, func(r Record) bool { return r.Value == "large" }) {
+		return errors.New("full")
+	}
+	return write()
+}
+
+func (d smallDisk) Commit(changes []Record) error {
+	return refuseLarge(changes, func() error { return d.MemoryStorage.Commit(changes) })
+}
+
+func (d smallDisk) Replace(records []Record, setAside bool) error {
+	return refuseLarge(records, func() error { return d.MemoryStorage.Replace(records, setAside) })
+}
+
+func TestFailedBatchDoesNotBlockItsDeletion(t *testing.T) {
+	for _, isRewrite := range []bool{false, true} {
+		h := newHost()
+		h.storage = smallDisk{&h.disk}
+		h.put("burst", "large")
+		h.put("other", "1")
+		if isRewrite {
+			h.ScheduleRewrite(false)
+		}
+		h.advance(3*time.Second, false)
+		if !h.Stats().Behind {
+			t.Fatal("the disk has taken the batch")
+		}
+		h.put("burst", "")
+		h.advance(5*time.Second, false)
+		if !h.stored() || h.Stats().Behind {
+			t.Errorf("rewrite %v: the disk has %v: %+v", isRewrite, h.disk.Records(), h.Stats())
+		}
+	}
+}
+
 func TestPendingChangesAreCoalescedAndBounded(t *testing.T) {
 	h, large := newHost(), strings.Repeat("x", 1<<20)
 	h.put("first", "1")

@@ -18,11 +18,11 @@ type Storage interface {
 	// Load calls each for every intact record, in the order of the keys. It is the first call. After an error, some or all records
 	// are missing, and the next write must be Replace.
 	Load(each func(StoredRecord)) error
-	// Commit applies changes, which are sorted by key, atomically and durably. After an error it may be retried, unless that is
-	// ErrStorageDamaged.
+	// Commit applies changes, which are sorted by key, atomically and durably. If space is short, it may apply them in several
+	// steps, deletions first, and fail after some. After an error it may be retried, unless that is ErrStorageDamaged.
 	Commit(changes []StoredRecord) error
 	// Replace atomically replaces all content by records, which are sorted by key. With setAside, it preserves the
-	// previous content for the operator.
+	// previous content for the operator. If space is short, it may work in steps like Commit.
 	Replace(records []StoredRecord, setAside bool) error
 	// Size returns the bytes that the storage occupies.
 	Size() int64
