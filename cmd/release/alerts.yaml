@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "A plugin on {{ $labels.instance }} is failing"
           description: The affected messages are rejected, or pass unchecked if on_failure is open. The node's log has the cause.
+      - alert: KleeblattProgramPanics
+        expr: max_over_time(kleeblatt_alarm{name="program_panics"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Code of the program that embeds {{ $labels.instance }} has panicked"
+          description: The node keeps running, but the affected messages fail. The program's log has the stack.
       - alert: KleeblattCertificateEnds
         expr: kleeblatt_alarm{name="certificate_ends"} > 0
         for: 5m

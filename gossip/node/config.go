@@ -37,10 +37,11 @@ type Config struct {
 
 	// Hook, if set, is called for each publication, call and testament of this node's clients,
 	// before any plugin. The node's event loops call it concurrently and block until it returns, so
-	// it must be fast and safe for concurrent use.
+	// it must be fast and safe for concurrent use. If it panics, the node refuses that message.
 	Hook func(*Message) Verdict
 
-	// Log receives the node's log output. If it is nil, the output is discarded.
+	// Log receives the node's log output. If it is nil, the output is discarded, except that
+	// panics of the program's code are logged to standard error.
 	Log *slog.Logger
 }
 

@@ -23,9 +23,10 @@
 // # Process-wide effects
 //
 // The node installs no signal handlers, parses no flags and has no global state. It logs only to
-// [Config.Log], with one exception: the QUIC library writes a warning to the standard log package
-// if the system's UDP buffers are too small. Log messages may mention flags, which correspond to
-// configuration keys; for example, --link-cert is link_cert.
+// [Config.Log], with two exceptions: the QUIC library writes a warning to the standard log package
+// if the system's UDP buffers are too small, and a panic that Config.Log cannot record goes to
+// standard error. Log messages may mention flags, which correspond to configuration keys; for
+// example, --link-cert is link_cert.
 //
 // The node does not set a memory limit for the process. Use GOMEMLIMIT or
 // [runtime/debug.SetMemoryLimit].
@@ -36,6 +37,12 @@
 // pass a message, refuse it, drop it or replace its payload. Each node calls the hook only for its
 // own clients, so install the same hook on every node of the cluster. Plugins (the plugins key)
 // offer the same control without embedding.
+//
+// # Panics
+//
+// A panic or runtime.Goexit in the hook, in the handler of [Config.Log] or in a handler of an
+// in-process client fails only that message, log record or call. The node logs the stack and
+// raises the alarm program_panics. A panic in the router itself ends the process.
 //
 // # Implementation
 //

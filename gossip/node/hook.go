@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"kleeblatt/internal/base/contain"
 	"kleeblatt/internal/router/hook"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -125,21 +126,32 @@ type Verdict struct {
 }
 
 // hookFactory returns the function that creates a hook for each worker, or nil if Config.Hook is not set.
-func (c *Config) hookFactory() func() hook.Hook {
+func (c *Config) hookFactory(guard *panicGuard) func() hook.Hook {
 	if c.Hook == nil {
 		return nil
 	}
-	return func() hook.Hook { return &hookAdapter{hookFunc: c.Hook} }
+	hookFunc := c.Hook
+	return func() hook.Hook {
+		j := &hookAdapter{guard: guard}
+		j.runner = guard.newRunner(func() { j.verdict = hookFunc(&j.message) })
+		return j
+	}
 }
 
 // hookAdapter adapts Config.Hook to hook.Hook. It reuses one Message, so that a call does not allocate.
 type hookAdapter struct {
-	hookFunc func(*Message) Verdict
-	message  Message
+	guard   *panicGuard
+	runner  *contain.Runner // passes message to Config.Hook, and sets verdict
+	message Message
+	verdict Verdict
 }
 
 func (j *hookAdapter) Judge(m *hook.Message) hook.Verdict {
 	j.message = Message{Kind(m.Kind), m.Session, m.Realm, m.AuthID, m.Role, m.URI, m.Options, m.Payload, m.Now}
-	v := j.hookFunc(&j.message)
+	if p := j.runner.Run(); p != nil {
+		j.guard.report(partHook, p, "realm", m.Realm, "session", m.Session)
+		return hook.Verdict{Action: hook.Refuse, Failed: true, Text: "the router's hook has panicked on this message; see the router's log for the cause"}
+	}
+	v := &j.verdict
 	return hook.Verdict{Action: hook.Action(v.Action), Error: v.Error, Text: v.Text, Payload: v.Payload}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"sync"
 
@@ -17,6 +16,7 @@ import (
 type Node struct {
 	node         *node.Node
 	reloader     *reload.Reloader
+	guard        *panicGuard
 	requestDrain context.CancelFunc
 	done         chan struct{}
 	err          error // the fatal error that stopped the node; written before done is closed
@@ -37,17 +37,16 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	log := cfg.Log
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
-	inner, err := node.StartWith(c, log, node.Options{Hook: cfg.hookFactory()})
+	guard := newPanicGuard(cfg.Log)
+	log := guard.nodeLog
+	inner, err := node.StartWith(c, log, node.Options{Hook: cfg.hookFactory(guard), PanicCounts: guard.panicCounts})
 	if err != nil {
+		guard.close()
 		return nil, withConfigKeys(err)
 	}
 	runCtx, requestDrain := context.WithCancel(context.Background())
 	n := &Node{
-		node: inner, requestDrain: requestDrain, done: make(chan struct{}),
+		node: inner, guard: guard, requestDrain: requestDrain, done: make(chan struct{}),
 		reloader: reload.New(reload.Config{Node: inner, StartupConfig: &c, ReadConfig: loadConfig, Log: log}),
 	}
 	go n.serve(runCtx)
@@ -73,6 +72,7 @@ func (n *Node) serve(ctx context.Context) {
 	n.err = withConfigKeys(n.node.Serve(ctx))
 	n.requestDrain()
 	reloading.Wait()
+	n.guard.close()
 	close(n.done)
 }
 
@@ -88,7 +88,13 @@ func (n *Node) AdminAddr() string { return n.node.AdminAddr() }
 // Dial opens an in-process RawSocket connection to the node, independent of its listeners. Pass
 // this method as Options.Connect to package [kleeblatt/transport/client]. The node treats the
 // client like any other local client. Dial does not block and ignores its context.
-func (n *Node) Dial(context.Context) (net.Conn, error) { return n.node.Dial() }
+func (n *Node) Dial(context.Context) (net.Conn, error) {
+	conn, err := n.node.Dial()
+	if err != nil {
+		return nil, err
+	}
+	return inProcessConn{conn, n.guard}, nil
+}
 
 // Ready returns nil while the node accepts clients, like the /readyz endpoint. Otherwise it returns
 // an error that gives the reason and wraps [ErrNotReady].

@@ -170,6 +170,10 @@ func (c *Client) connectAndRunSessions() {
 // FromPublic returns the Client inside a Client of transport/client. That package sets it, for its subpackages.
 var FromPublic func(public any) *Client
 
+// RunCallback calls an application's function for a Client of transport/client, which reports a panic like that of a
+// handler. That package sets it, for its subpackages.
+var RunCallback func(public any, name string, f func())
+
 func newClient(cfg Config) (*Client, error) {
 	if cfg.Dial != nil {
 		cfg.URLs = nil
@@ -288,6 +292,12 @@ func (c *Client) awaitSession(ctx context.Context) (*session, error) {
 // runDispatcher runs the queued event handlers one at a time, until the client ends.
 func (c *Client) runDispatcher() {
 	defer context.AfterFunc(c.ctx, c.dispatchQueue.close)()
+	isQueueClosed := false
+	defer func() {
+		if !isQueueClosed { // a handler has called runtime.Goexit
+			c.goroutines.Go(c.runDispatcher)
+		}
+	}()
 	for {
 		run, ok := c.dispatchQueue.takeNext()
 		if !ok {
@@ -295,6 +305,7 @@ func (c *Client) runDispatcher() {
 		}
 		run()
 	}
+	isQueueClosed = true
 	if err := c.Err(); errors.Is(err, ErrSignedOut) {
 		c.notifyNow(Notice{Kind: SignedOut, Err: err})
 	}

@@ -20,6 +20,7 @@ import (
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/hook"
 	"kleeblatt/internal/router/metaapi"
@@ -105,7 +106,8 @@ type lifecycle struct {
 // embedderSettings holds the changes that tests and embedding programs make to a node.
 type embedderSettings struct {
 	Overrides
-	newEmbedderHook func() hook.Hook // creates the embedding program's hook for a worker; see Options.Hook
+	newEmbedderHook func() hook.Hook     // creates the embedding program's hook for a worker; see Options.Hook
+	panicCounts     func() []alarm.Count // see Options.PanicCounts
 	newReplicator   func(cluster.ReplicatorConfig) (cluster.Replicator, string, error)
 	compilePlugin   func(name string, module, settings []byte) (pluginCode, error)
 
@@ -129,6 +131,8 @@ func Start(cfg config.Config, log *slog.Logger) (*Node, error) {
 type Options struct {
 	// Hook returns the embedding program's hook, which runs ahead of all plugins. It is called once for each worker.
 	Hook func() hook.Hook
+	// PanicCounts returns how often each part of the embedding program has panicked. Any goroutine may call it.
+	PanicCounts func() []alarm.Count
 	// Replicator creates a component that replicates the routing tables in place of gossip. It is called before the
 	// node contacts any peer. The returned tag is a string of at most swim.TablesMax bytes, which the node advertises
 	// to the replicators of its peers.
@@ -137,7 +141,7 @@ type Options struct {
 
 // StartWith is like Start, but adds the extensions in o to the node.
 func StartWith(cfg config.Config, log *slog.Logger, o Options) (*Node, error) {
-	return startWith(cfg, log, embedderSettings{newEmbedderHook: o.Hook, newReplicator: o.Replicator})
+	return startWith(cfg, log, embedderSettings{newEmbedderHook: o.Hook, panicCounts: o.PanicCounts, newReplicator: o.Replicator})
 }
 
 func newNode(cfg config.Config, log *slog.Logger, custom embedderSettings, b memoryBudgets) *Node {

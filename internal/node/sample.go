@@ -61,6 +61,9 @@ func (n monitoredNode) Sample() *telemetry.Sample {
 	s.LoginsThrottled, s.ThrottledAddress = n.loginThrottle.Refused()
 	s.BadKeyFiles, s.BadKeyURLs = n.authKeys.issuerManager.badKeyFiles(), n.authKeys.issuerManager.badKeyURLs()
 	s.KeylessIssuers = n.authKeys.issuerManager.keylessIssuers()
+	if counts := n.embedderSettings.panicCounts; counts != nil {
+		s.ProgramPanics = counts()
+	}
 	if n.swim != nil {
 		s.SilentSeeds, s.UnusableSeeds, s.Advertised = n.swim.SilentSeeds(), n.swim.UnusableSeeds(), n.swim.Addr()
 	}

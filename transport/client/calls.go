@@ -171,8 +171,7 @@ func (c *Client) Register(ctx context.Context, procedure string, o *RegisterOpti
 
 // adaptHandler converts the arguments and the outcome of handler, and recovers from its panics.
 func (c *Client) adaptHandler(handler Handler) stream.Handler {
-	return func(ctx context.Context, inv *engine.Invocation, progress func(engine.Payload) error) (_ engine.Payload, err error) {
-		defer c.recoverHandler(inv.Procedure, &err)
+	run := func(ctx context.Context, inv *engine.Invocation, progress func(engine.Payload) error) (engine.Payload, error) {
 		custom := decodeCustomOptions(inv.PassedOptions)
 		outboxKey, _ := custom[wamp.OptionKey].(string)
 		result, err := handler(ctx, &Invocation{
@@ -187,6 +186,12 @@ func (c *Client) adaptHandler(handler Handler) stream.Handler {
 		}
 		v := argsFor(c.engine.Serializer(), result)
 		return v.payload, v.err
+	}
+	return func(ctx context.Context, inv *engine.Invocation, progress func(engine.Payload) error) (result engine.Payload, err error) {
+		if failure := c.guard.call(inv.Procedure, func() { result, err = run(ctx, inv, progress) }); failure != nil {
+			return engine.Payload{}, failure
+		}
+		return result, err
 	}
 }
 

@@ -87,15 +87,16 @@ const (
 // Client is a WAMP client that fails over to another node when it loses its connection. It is safe
 // for concurrent use.
 type Client struct {
-	engine   *engine.Client
-	streams  *stream.Caller
-	onNotice func(Notice) // the value of Options.Notify
+	engine  *engine.Client
+	streams *stream.Caller
+	guard   *panicGuard
 
 	onNotRecorded func(NotRecorded) // the value of Options.OnNotRecorded
 }
 
 func init() {
 	engine.FromPublic = func(c any) *engine.Client { return c.(*Client).engine }
+	engine.RunCallback = func(c any, name string, f func()) { c.(*Client).guard.isolate(name, f) }
 }
 
 // Dial connects to the first reachable node in urls and joins the realm. The client fails over to
@@ -120,9 +121,11 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if o.SilenceTimeout < 0 {
 		return nil, errors.New("client: Options.SilenceTimeout must not be negative; use 0 for the default")
 	}
+	guard := &panicGuard{notify: o.Notify}
 	cfg := engine.Config{
-		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent, GetCredentials: o.Login.fetchCredentials,
-		Credentials: o.Login.staticCredentials, Dial: o.Connect, WaitForRouter: o.Wait, ConnectInBackground: o.Background, MoveOnDrain: true, NotifyInOrder: true, Compression: engine.Compression(o.Compression),
+		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent,
+		GetCredentials: guardFunc(guard, "the token function", o.Login.fetchCredentials), Dial: guard.guardConnect(o.Connect),
+		Credentials: o.Login.staticCredentials, WaitForRouter: o.Wait, ConnectInBackground: o.Background, MoveOnDrain: true, NotifyInOrder: true, Compression: engine.Compression(o.Compression),
 		SilenceTimeout: cmp.Or(o.SilenceTimeout, engine.DefaultSilenceTimeout), GetCredentialsTimeout: cmp.Or(o.TokenTimeout, defaultTokenTimeout),
 	}
 	if cfg.Agent == "" {
@@ -133,13 +136,14 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		cfg.Notify = logNoticeAndRejections()
 	}
 	if o.Notify != nil {
-		cfg.Notify = func(n engine.Notice) { o.Notify(convertNotice(n)) }
+		cfg.Notify = func(n engine.Notice) { guard.deliver(convertNotice(n)) }
 	}
 	c, err := engine.Dial(ctx, cfg)
 	if err != nil {
 		return nil, toPublicError(err)
 	}
-	return &Client{c, stream.NewCaller(c), o.Notify, o.OnNotRecorded}, nil
+	guard.engine.Store(c)
+	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded}, nil
 }
 
 // Close leaves the realm and waits for running handlers to return, so it must not be called from a

@@ -124,10 +124,14 @@
 //   - The caller of a procedure receives wamp.error.runtime_error with the panic's message but no
 //     stack trace.
 //   - An event is treated as handled, and delivery continues with the next one.
+//   - A panic in a token function or in [Options.Connect] fails that attempt to connect or to renew.
+//
+// runtime.Goexit counts as a panic.
 //
 // [Options.Notify] receives a [Panicked] notice with the stack trace, and may choose to exit the
 // program. If Notify is nil, the notice goes to the standard log package. The client does not
-// recover from a panic in Notify itself. Close discards all undelivered notices, including this
+// recover from a panic in Notify itself, unless it is connected to an embedded node, which logs
+// all of these panics and raises an alarm. Close discards all undelivered notices, including this
 // one.
 //
 // # Limits

@@ -94,16 +94,15 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 	options := engine.SubscribeOptions{Match: match, Keep: o.Keep, NewestOnlyInterval: o.Newest, GetRetained: o.GetRetained, MaxHistoryEvents: o.Last, Custom: o.Custom.toEngineOptions()}
 	if onGap := o.OnGap; onGap != nil {
 		options.OnGap = func(g engine.Gap) {
-			defer c.recoverHandler(topic, nil)
-			onGap.HandleGap(Gap(g))
+			c.guard.call(topic, func() { onGap.HandleGap(Gap(g)) })
 		}
 	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
-		defer c.recoverHandler(e.Topic, nil)
-		handler(&Event{
+		event := &Event{
 			Topic: e.Topic, Publication: e.Publication, Values: Values{payload: e.Payload}, Retained: e.Retained, Custom: decodeCustomOptions(e.PassedOptions),
 			Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole, Past: e.IsFromHistory, Time: e.Time,
-		})
+		}
+		c.guard.call(e.Topic, func() { handler(event) })
 	})
 	if err != nil {
 		return nil, toPublicError(err)

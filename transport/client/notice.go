@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"runtime/debug"
 	"strings"
 
 	engine "kleeblatt/internal/client"
@@ -64,7 +63,7 @@ const (
 	// URL, Name, Err: the node revoked a subscription or registration, or permanently refused to restore it
 	Revoked
 	Continued // URL, From, Late, Missing, Gaps, Pending: the client resumed after a reconnect or a gap
-	Panicked  // Name, Err, Stack: the handler of this topic or procedure panicked
+	Panicked  // Name, Err, Stack: the handler of this topic or procedure panicked, or the callback with this name
 	SignedOut // Err: the client stopped with ErrSignedOut; this is the last notice
 	// URL, Gaps: there are gaps without a reconnect, all with Gap.Complete set, for example after another node crashed
 	Advisory
@@ -109,24 +108,6 @@ func logNoticeAndRejections() func(engine.Notice) {
 		}
 		logNotice(n)
 	}
-}
-
-// recoverHandler is deferred around a handler, so that a panic fails one call or event and not the program. It reports
-// a Panicked notice, and stores the panic's text in result unless that is nil.
-func (c *Client) recoverHandler(name string, result *error) {
-	value := recover()
-	if value == nil {
-		return
-	}
-	n := Notice{Kind: Panicked, Name: name, Err: fmt.Errorf("%v", value), Stack: string(debug.Stack())}
-	if result != nil {
-		*result = n.Err
-	}
-	if c.onNotice == nil { // otherwise the panic would go unnoticed
-		log.Print("client: ", n)
-		return
-	}
-	c.engine.QueueCallback(func() { c.onNotice(n) })
 }
 
 // Complete reports whether n.Missing is empty, that is, whether no kept topic needs to be reloaded.

@@ -25,6 +25,5 @@ func (c *Client) reportNotRecorded(n NotRecorded) {
 		log.Print("client: ", n)
 		return
 	}
-	defer c.recoverHandler(n.Topic, nil)
-	c.onNotRecorded(n)
+	c.guard.call(n.Topic, func() { c.onNotRecorded(n) })
 }

@@ -45,8 +45,9 @@ func (c *Client) Presence(ctx context.Context, topic string, o *PresenceOptions,
 	var onChange func([]engine.Member, engine.Change)
 	if handler != nil {
 		onChange = func(members []engine.Member, x engine.Change) {
-			defer c.recoverHandler(topic, nil)
-			handler(membersOf(members), PresenceChange{membersOf(x.Joined), membersOf(x.Updated), membersOf(x.Left)})
+			c.guard.call(topic, func() {
+				handler(membersOf(members), PresenceChange{membersOf(x.Joined), membersOf(x.Updated), membersOf(x.Left)})
+			})
 		}
 	}
 	r, err := c.engine.JoinRoom(ctx, topic, state.payload, onChange)

@@ -27,6 +27,8 @@ type Facts struct {
 	Certificates []Certificate
 	ReloadError  string // the error of the last reload, or ""
 
+	ProgramPanics []Count // the panics in each part of the program that embeds the node
+
 	// FailingCalls and FailingOf are the number of recently failed calls and the number of all recent calls, for the
 	// procedure with the worst failure rate. Both are 0 unless that rate is high.
 	FailingCalls, FailingOf uint64

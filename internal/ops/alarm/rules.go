@@ -237,6 +237,16 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "program_panics", severity: Warning, clearAfter: counterAlarmHoldTime,
+		remedyText: "The log or the standard error of the program that embeds the node has the stack. Fix the program",
+		detectConditions: func(f, before *Facts, found func(condition)) {
+			for _, c := range f.ProgramPanics {
+				if c.Value > countForLabel(before.ProgramPanics, c.Label) {
+					found(condition{subject: c.Label, text: c.Label + " has panicked in the program that embeds the node"})
+				}
+			}
+		},
+	}, {
 		name: "certificate_ends", severity: Warning,
 		remedyText: "Replace the certificate file, then run: kleeblatt reload. To replace a CA, first add the new one to the file on all nodes, " +
 			"and remove the old one when no certificate needs it",

@@ -28,6 +28,7 @@ func (s *Sample) Facts() alarm.Facts {
 	}
 	f.KeylessIssuers = s.KeylessIssuers
 	f.NodesLostTogether = s.Cluster.Histories.NodesLostTogether
+	f.ProgramPanics = s.ProgramPanics
 	storageStats := &s.Cluster.Storage
 	f.DiskDelays, f.StoreSetAside = storageStats.Delays, storageStats.SetAsideCause
 	if storageStats.Err != nil {

@@ -38,6 +38,7 @@ type Sample struct {
 	BadKeyFiles                        []alarm.UnusableFile  // the key files of token issuers that cannot be used
 	BadKeyURLs                         []alarm.FailingKeyURL // the key and discovery URLs of token issuers whose last fetch failed
 	KeylessIssuers                     []string              // token issuers for which the node has no key at all
+	ProgramPanics                      []alarm.Count         // the panics in each part of the program that embeds the node
 	SilentSeeds                        []string              // the seeds (configured addresses for joining the cluster) at which no node responds
 	UnusableSeeds                      map[string]string     // for each unusable seed, why its file cannot be read or its name does not resolve
 	Advertised                         string                // the gossip address that this node advertises

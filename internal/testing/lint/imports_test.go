@@ -14,17 +14,18 @@ var mayImport = map[string][]string{
 	"broker":                            {"internal/wamp", "internal/base/pagedarray"},
 	"dealer":                            {"internal/wamp", "internal/base/pagedarray"},
 	"gossip":                            {"crdt"},
-	"gossip/swim":                       {"internal/base/textfile"},                                                                                // a file of seeds, as people save it
-	"gossip/node":                       {"internal/node", "internal/node/config", "internal/router/hook", "internal/wamp/codec", "internal/wamp"}, // codec: a program reads what it judges
+	"gossip/swim":                       {"internal/base/textfile"},                                                                                                                                                          // a file of seeds, as people save it
+	"gossip/node":                       {"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp"}, // codec: a program reads what it judges
 	"transport":                         {"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/reserve", "internal/web/cors"},
 	"transport/js":                      nil,
 	"transport/link":                    nil,
-	"transport/client":                  {"internal/client", "internal/auth", "internal/wamp"},
+	"transport/client":                  {"internal/client", "internal/base/contain", "internal/auth", "internal/wamp"},
 	"transport/client/outbox":           {"transport/client", "internal/client", "internal/wamp", "internal/base/boltfile"},
 	"internal/auth":                     {"internal/wamp"},
 	"internal/auth/issuers":             {"internal/ops/alarm", "internal/auth", "internal/node/config", "internal/store/datadir", "internal/auth/jwks"},
 	"internal/auth/jwks":                {"internal/auth", "internal/store/datadir", "internal/base/textfile"},
 	"internal/base/boltfile":            nil,
+	"internal/base/contain":             nil,
 	"internal/base/deflate":             nil,
 	"internal/base/logsample":           nil,
 	"internal/base/machine":             nil,

@@ -92,7 +92,9 @@ func Open(c *client.Client, path string, o Options) (*Outbox, error) {
 	}
 	box, err := sender.Open(conn, store, sender.Options{
 		Procedure: o.Procedure, User: o.User, MaxBytes: o.MaxBytes, Ordered: o.Ordered,
-		OnError: func(err error) { report(toPublicError(err)) },
+		OnError: func(err error) {
+			engine.RunCallback(c, "outbox.Options.OnError", func() { report(toPublicError(err)) })
+		},
 	})
 	if err != nil {
 		store.Close()
