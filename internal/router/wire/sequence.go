@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"slices"
 
 	"kleeblatt/broker"
 )
@@ -50,6 +51,14 @@ type HistoryTruncation struct {
 	// EvictedUpToStamp is the highest HistoryRecord.Stamp of the events that may be missing although they fit the
 	// history's limits, or 0 if none are.
 	EvictedUpToStamp int64
+	// LastDropped lists the latest publication that the history has dropped of each x_once stream. It may be nil, and is a
+	// pointer so that the type stays comparable.
+	LastDropped *[]PublicationKey
+}
+
+// HasDropped reports whether the history has dropped an x_once publication, or a later one of its stream.
+func (t HistoryTruncation) HasDropped(k PublicationKey) bool {
+	return t.LastDropped != nil && slices.ContainsFunc(*t.LastDropped, func(last PublicationKey) bool { return last.Stream == k.Stream && last.N >= k.N })
 }
 
 // PublicationKey is equal for a publication and its retries, and differs for all other publications. The publication id

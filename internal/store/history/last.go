@@ -156,8 +156,15 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 			past, included[e.publicationKey] = append(past, e), true
 		}
 	}
+	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
+	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.
+	storedAreInTransit, omitsDropped := len(stored) > 0 && len(past) == 0, false
 	for _, e := range tail {
-		if included[e.publicationKey] || slices.ContainsFunc(past, e.isLateCopyPreceding) {
+		if included[e.publicationKey] {
+			continue
+		}
+		if slices.ContainsFunc(past, e.isLateCopyPreceding) || truncation.HasDropped(e.publicationKey) && !(storedAreInTransit && len(past) > 0) {
+			omitsDropped = true
 			continue
 		}
 		i := slices.IndexFunc(past, func(later parsedRecord) bool {
@@ -174,7 +181,7 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 	past = slices.DeleteFunc(past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || overflowed
 	past = past[max(len(past)-q.Limit, 0):]
-	p.MayLackEvictedEvents = truncation.EvictedUpToStamp != 0 && !overflowed && (len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp)
+	p.MayLackEvictedEvents = truncation.EvictedUpToStamp != 0 && (!overflowed || omitsDropped) && (len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp)
 	for _, e := range past {
 		p.add(e, s.ProgressOf(e.source))
 	}

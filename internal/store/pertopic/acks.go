@@ -2,6 +2,7 @@ package pertopic
 
 import (
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -88,6 +89,20 @@ func (h *Histories) awaitConfirmation(a pendingAck) {
 	x.queue = append(x.queue, a)
 	if x.nextCheckAt == 0 {
 		x.nextCheckAt = a.queuedAt + fallbackCheckInterval
+	}
+}
+
+// moveAcksToOriginal makes the acknowledgements of a retry wait for the earlier attempt that replaces it in the topic k.
+// A push that starts at the retry's timestamp would otherwise confirm them without containing the event.
+func (h *Histories) moveAcksToOriginal(k Key, retry, original int64) {
+	t := h.store.Get(k)
+	for a := range h.pendingAcks.acksIn(sentRange{t, retry, retry + 1}, math.MaxUint64) {
+		a.changeTimestamp = original
+		for _, peer := range [...]*replica{a.replicas[0], a.replicas[1], a.fallbackReplica} {
+			if !a.isConfirmed && h.isPeer(peer) {
+				peer.newEventBacklog.add(t, original)
+			}
+		}
 	}
 }
 

@@ -16,7 +16,7 @@
 // PUBLISHED waits until one peer has confirmed the event (acks.go).
 //
 // A topic is offered to a node that has become its replica, and sent if their digests differ (offer.go). It is offered
-// to both replicas after a node has left without a confirmed handover, and by a node that ceases to be its replica. A
+// to both replicas after a node has left, and by a node that ceases to be its replica. A
 // starting node waits for these transfers (start.go), and so does a leaving one (leave.go).
 //
 // Package roll lists the nodes that may have events. A read queries all of them (read.go), fetches their events in

@@ -19,6 +19,8 @@ type logEditor struct {
 	clockLead      int64 // how many microseconds the ordering clock is ahead of wallMillis
 	key            Key
 	changeListener ChangeListener // may be nil
+	// onRetryReplaced is called with the timestamps of a stored retry and of the earlier attempt that replaces it. It may be nil.
+	onRetryReplaced func(k Key, retry, original int64)
 }
 
 // merge adds the records and the dropSummary (which may be nil) of another copy of the log. It then applies the limits.
@@ -78,6 +80,9 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	}
 	switch same := e.indexOf(r.Key); {
 	case same >= i:
+		if e.onRetryReplaced != nil {
+			e.onRetryReplaced(e.key, e.records[same].Stamp, r.Stamp)
+		}
 		e.removeAt(same)
 	case same >= 0:
 		return

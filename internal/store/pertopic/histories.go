@@ -92,6 +92,7 @@ func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histo
 	h.replicaChoiceVersion = 1
 	h.store.onlyForwards = h.onlyForwards
 	h.store.onTopicEvicted = h.recordEviction
+	h.store.onRetryReplaced = h.moveAcksToOriginal
 	h.topicDropTimes.latestAt = host.Now() - 1
 	h.readQueue.pool = reserve.NewSlotPool(maxQueuedReads)
 	h.SetPolicy(policy)

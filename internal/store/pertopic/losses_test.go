@@ -271,3 +271,62 @@ func TestLossOfTwoDisksIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestLastOmitsALateCopyWhoseStreamHasLeftTheHistory(t *testing.T) {
+	for _, want := range [][]string{{"x", "y"}, nil} {
+		w := newWorld(t, route.TopicLimits{Events: 2}, 0, "a", "b")
+		w.burst(w.live[0], 2)
+		w.say(w.live[0], want...)
+		if want == nil {
+			if err := w.clear(w.live[0], tenant, room); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
+		w.Hold("b", "a")
+		call := c.sendLast(5)
+		w.Run()
+		w.join(w.live[0], 0, tenant).sendAcknowledged("1", once(1))
+		w.Release("b", "a")
+		expect(t, c.await(call).texts(), want...)
+	}
+}
+
+// The original arrives from a node that has crashed, and replaces the retry before that has reached a further peer.
+func TestRetryThatItsOriginalReplacesStillGetsTwoCopies(t *testing.T) {
+	w := newWorld(t, five, 0, "a", "b", "c")
+	replicas, others := w.roles()
+	first, second := replicas[0], replicas[1]
+	w.Hold(first.Name(), second.Name())
+	w.join(first, 0, tenant).sendAcknowledged("1", once(1))
+	w.Hold(second.Name(), first.Name())
+	w.Hold(first.Name(), others[0].Name())
+	w.Advance(10 * time.Millisecond)
+	p := w.join(second, 0, tenant)
+	retry := p.sendAcknowledged("1", once(1))
+	w.Release(first.Name(), second.Name())
+	w.Run()
+	p.await(retry)
+	if stats(others[0]).Topics == 0 {
+		t.Error("the event is acknowledged, but no peer has confirmed it")
+	}
+}
+
+// The publisher's node leaves before it has heard of a new replica, which already has the earlier events.
+func TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView(t *testing.T) {
+	probe := newWorld(t, five, 0, "a", "b", "c")
+	replicas, others := probe.roles()
+	w := newWorld(t, five, 0, others[0].Name(), replicas[0].Name())
+	leaving, old := w.live[0], w.live[1]
+	w.say(leaving, "1")
+	w.live = []*simtest.Node{old}
+	w.Hold(leaving.Name(), replicas[1].Name())
+	w.Hold(replicas[1].Name(), leaving.Name())
+	w.start(replicas[1].Name())
+	w.say(leaving, "2")
+	w.stop(leaving)
+	w.Advance(5 * time.Second)
+	w.kill(old)
+	w.Advance(3 * time.Second)
+	expect(t, w.readRoom(w.live[0]).texts(), "1", "2")
+}

@@ -163,6 +163,18 @@ func (m *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
 	return true
 }
 
+// lastDroppedKeys returns the value of wire.HistoryTruncation.LastDropped. m may be nil.
+func (m *dropSummary) lastDroppedKeys() *[]wire.PublicationKey {
+	if m == nil || len(m.droppedStreams) == 0 {
+		return nil
+	}
+	keys := make([]wire.PublicationKey, len(m.droppedStreams))
+	for i, s := range m.droppedStreams {
+		keys[i] = s.PublicationKey
+	}
+	return &keys
+}
+
 // droppedStreamsDigest returns a hash of the dropped x_once streams in m, which may be nil. It is 0 if there are none.
 func (m *dropSummary) droppedStreamsDigest() (digest uint64) {
 	if m == nil {

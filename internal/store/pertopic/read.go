@@ -188,6 +188,7 @@ func (r *historyRead) selectEvents(e logEditor, wasFetchedInBatches bool) bool {
 	e.reduceToWindow()
 	r.result.Records = e.records
 	r.result.Truncation = e.bounds().truncation()
+	r.result.Truncation.LastDropped = e.dropSummary.lastDroppedKeys()
 	if lacksEvents {
 		r.result.Truncation.EvictedUpToStamp = max(r.result.Truncation.EvictedUpToStamp, trimmed.timestamp)
 	}

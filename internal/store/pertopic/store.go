@@ -40,10 +40,11 @@ type Store struct {
 	topicList         []*Topic
 	clearedTopicPool  reserve.Pool // the memory of the cleared topics without events, by realm
 
-	clockLead      int64               // see logEditor.clockLead
-	onTopicEvicted func(addressedCell) // is called when a topic without events may lack some; may be nil
-	changeListener ChangeListener      // may be nil
-	onlyForwards   func(*Topic) bool   // reports whether this node is not a replica of a topic; may be nil
+	clockLead       int64                              // see logEditor.clockLead
+	onTopicEvicted  func(addressedCell)                // is called when a topic without events may lack some; may be nil
+	changeListener  ChangeListener                     // may be nil
+	onlyForwards    func(*Topic) bool                  // reports whether this node is not a replica of a topic; may be nil
+	onRetryReplaced func(k Key, retry, original int64) // see logEditor.onRetryReplaced
 }
 
 type realm struct {
@@ -152,7 +153,7 @@ func (s *Store) trim(t *Topic, e logEditor) {
 func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 	before, isNew := t.bounds(), len(t.records) == 0 && t.dropSummary == nil
 	wasStored := t.dropSummary != nil
-	e := logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, clockLead: s.clockLead, key: t.Key(), changeListener: s.changeListener}
+	e := logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, clockLead: s.clockLead, key: t.Key(), changeListener: s.changeListener, onRetryReplaced: s.onRetryReplaced}
 	change(e)
 	if len(t.records) == 0 && t.dropSummary != nil {
 		s.settleEmptyTopic(t, e, isNew)

@@ -52,7 +52,7 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 	connected := p.Routed() || p.Linked() && p.State != gossip.Buried
 	c := r.peerContacts[p.Name]
 	lost := c != nil && c.isConnected && (!connected || c.incarnation != p.Life)
-	if e := r.entryByName(p.Name); lost && (e == nil || e.state != handedOver) {
+	if lost {
 		r.lostPeerCount++
 	}
 	if c == nil || lost || c.incarnation != p.Life {

@@ -87,8 +87,9 @@ func (r *Roll) PeersChanged() { r.needsRefresh = true }
 // Revision returns a number that changes with the entries.
 func (r *Roll) Revision() uint64 { return r.revision }
 
-// LostPeerCount returns a number that increases when a holder leaves without a confirmed handover, even one that this node
-// has never been linked to. It may have sent an event to only one of the topic's two replicas, or have been the other one.
+// LostPeerCount returns a number that increases when a holder leaves. It may have sent an event to only one of the
+// topic's two replicas, or have been the other one. That includes a peer that has handed over, because it may not have known a
+// new replica yet, and a holder without a handover that this node has never been linked to.
 func (r *Roll) LostPeerCount() uint64 { return r.lostPeerCount }
 
 // KnowsOtherNodes reports whether the roll lists another node that may have events, whether learned from a peer or loaded from
