@@ -126,7 +126,8 @@ func (s *Store) SignReceipt(x *OnceStream, n, number uint64, historyClock int64)
 	e.writeDependency(wire.OnceStreamDependency{Source: s.ownLog.source, Number: number, N: n + 1})
 	e.writeBytes(s.signAsNode(s.ownLog.source.Node, purposeReceiptProof, x.receiptScope, e.buf))
 	// The clock follows the proof, where releases 0.3 and 0.4 ignore it.
-	if historyClock = max(historyClock, x.historyClock); historyClock > 0 {
+	historyClock = max(historyClock, x.historyClock)
+	if historyClock > 0 {
 		e.writeUint(uint64(historyClock))
 	}
 	return s.signer.encodeToken(purposeReceiptToken, x.receiptScope, e.buf)

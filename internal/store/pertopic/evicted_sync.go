@@ -140,7 +140,8 @@ func (h *Histories) sendEvictions(k *replica, now int64) {
 		body = appendCell(body, s.unsentCells[n])
 	}
 	serial := s.confirmedSerial
-	if s.unsentCells = s.unsentCells[n:]; len(s.unsentCells) == 0 {
+	s.unsentCells = s.unsentCells[n:]
+	if len(s.unsentCells) == 0 {
 		s.unsentCells = nil
 		serial = h.evictionSerial
 	}
