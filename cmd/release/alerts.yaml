@@ -102,6 +102,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is throttling an address after too many failed logins"
           description: An attacker is guessing passwords, or a client has outdated credentials. The node's log names the address.
+      - alert: KleeblattRecheckFailing
+        expr: max_over_time(kleeblatt_alarm{name="recheck_failing"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "An authorizer is failing to recheck the grants of sessions on {{ $labels.instance }}"
+          description: Users may keep access that they have lost. The node's log names the authorizer and the cause.
       - alert: KleeblattPluginFails
         expr: max_over_time(kleeblatt_alarm{name="plugin_fails"}[5m]) > 0
         labels: {severity: warning}

@@ -189,17 +189,21 @@ func IsPrivileged(procedure string) bool {
 	switch procedure {
 	case wamp.ProcedureSessionKill, wamp.ProcedureSessionKillByAuthID, wamp.ProcedureSessionKillByAuthRole, wamp.ProcedureSessionKillAll,
 		wamp.ProcedureRemoveCallee, wamp.ProcedureRemoveSubscriber, wamp.ProcedureForget,
-		wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken, wamp.ProcedureHistoryClear:
+		wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken, wamp.ProcedureRecheckUser, wamp.ProcedureHistoryClear:
 		return true
 	}
 	return false
 }
 
 // NeedsExactRule reports whether only a rule with exactly this URI can allow an action. That applies to the procedures
-// that revoke users and tokens, because a prefix rule that is meant to grant kleeblatt.user.list would also match them.
+// that revoke or recheck users and tokens, because a prefix rule that is meant to grant kleeblatt.user.list would also match them.
 // It also applies to clearing a history, which cannot be undone.
 func NeedsExactRule(a Action, uri string) bool {
-	return a == Call && (uri == wamp.ProcedureRevokeUser || uri == wamp.ProcedureRevokeToken || uri == wamp.ProcedureHistoryClear)
+	switch uri {
+	case wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken, wamp.ProcedureRecheckUser, wamp.ProcedureHistoryClear:
+		return a == Call
+	}
+	return false
 }
 
 // AllowsExactly reports whether an exact rule without placeholders allows the action for the URI.

@@ -140,6 +140,7 @@ type Cluster struct {
 	shutdownHandover shutdownHandover
 
 	revocations    *replica.Replica
+	rechecks       rechecks
 	presence       presenceState
 	storage        storage
 	topicHistories topicHistories
@@ -181,6 +182,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	c.applyBudgets()
 	c.scheduleIdleRealmCleanup(c.Now())
 	c.initRevocations()
+	c.initRechecks()
 
 	c.mesh.Handle(wire.RequestHandoffState, c.handover.ServeBuckets)
 	c.presence.recentUsers.fetchDeadline = c.Now() + int64(config.ResumeGrace)

@@ -57,6 +57,8 @@ func (c *Cluster) Notify(op route.Op) {
 		c.topicHistories.AdvanceClock(op.HistoryClock)
 	case route.OpLeaveRoom, route.OpDisconnectFromRoom, route.OpListRoomMembers, route.OpUnwatchRoom:
 		x.effects = c.presenceRooms.Notify(&op, c.Now(), x.effects)
+	case route.OpRecheckDone, route.OpRecheckFailed:
+		c.rechecks.onWorkerReport(&op)
 	case route.OpEventStoreSealed:
 		c.finalReplication.pendingWorkers--
 	case route.OpSubscribed, route.OpUnsubscribed:

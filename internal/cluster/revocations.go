@@ -67,14 +67,22 @@ func (h *revocationHost) ReportDroppedEntries(from string, err error) {
 
 func (h *revocationHost) EndSessions(entries []revocation.Entry, done func(latest int64)) {
 	var latest int64
+	isDiscarded := map[wire.User]bool{}
 	join := machine.NewCompletionGroup(func() {
 		h.addBans(entries)
 		done(latest)
 	})
 	for i, sweep := range worker.NewRevocationSweeps(entries, h.workerCount) {
 		join.Add()
-		h.workers.FeedUntilDone(i, worker.Input{Kind: worker.InRevocationSweep, Sweep: sweep}, sweep.Done, func() {
+		h.runSweep(i, sweep, func() {
 			latest = max(latest, sweep.Latest())
+			for realm, authID := range sweep.SignedOutUsers {
+				if u := (wire.User{Realm: realm, AuthID: authID}); !isDiscarded[u] {
+					isDiscarded[u] = true
+					join.Add()
+					h.DiscardDecisions(realm, authID, join.Done)
+				}
+			}
 			join.Done()
 		})
 	}

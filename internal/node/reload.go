@@ -317,7 +317,7 @@ func rolesOf(roles []config.Role, global map[string]*route.RoleConfig) (map[stri
 			}
 		}
 		if a := r.Authorizer; a != nil {
-			c.Authorizer = &route.Authorizer{Procedure: a.Procedure, Realm: a.Realm, Timeout: a.Timeout, Lifetime: a.Cache}
+			c.Authorizer = &route.Authorizer{Procedure: a.Procedure, Realm: a.Realm, Timeout: a.Timeout, Lifetime: a.Cache, KeepOnRenewal: a.KeepOnRenewal}
 		}
 		out[r.Name] = c
 	}

@@ -123,7 +123,8 @@ const (
 	// ErrNotAuthorized means that the role's rules or authorizer deny the request. It is also the reason given when a
 	// reload revokes a subscription or registration. The HTTP bridge returns it for an origin that is not allowed.
 	//
-	// Remedy: Add a rule that allows the action to the session's role, or add the origin to `allowed_origins`.
+	// Remedy: If the role's authorizer has denied the request, change the data from which it decides. Otherwise add a rule
+	// that allows the action to the session's role, or add the origin to `allowed_origins`.
 	ErrNotAuthorized = "wamp.error.not_authorized"
 
 	// ErrDiscloseMeDisallowed means that the client set `disclose_me` or `disclose_caller` in a realm with

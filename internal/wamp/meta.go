@@ -106,6 +106,15 @@ const (
 	//
 	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
 	ProcedureRevokeToken = "kleeblatt.token.revoke"
+
+	// ProcedureRecheckUser authorizes again what a user's sessions in the realm hold or have pending, on all nodes and without
+	// cached decisions, and ends whatever is denied. It needs an authorization rule with exactly this URI.
+	//
+	// Arguments: `authid`, including its issuer's `authid_prefix`.
+	//
+	// Result: `{confirmed, of, unconfirmed}`. `confirmed` of the `of` nodes have a decision about every grant. `unconfirmed`
+	// lists the nodes that are absent or too old, or whose authorizer has failed. Repeat the call until that list is empty.
+	ProcedureRecheckUser = "kleeblatt.user.recheck"
 )
 
 // Presence.

@@ -32,6 +32,8 @@ type Authorizer struct {
 	Realm   string
 	Timeout time.Duration // how long the node waits for the procedure's result
 	Cache   time.Duration // how long a cacheable response stays valid
+	// KeepOnRenewal turns off the recheck of the authorizer's grants after a token renewal with equal claims.
+	KeepOnRenewal bool `shared:"omitzero"`
 }
 
 // rolesKey is the YAML key under which roles are listed. It has no command-line flag.
@@ -40,7 +42,7 @@ const rolesKey = "roles"
 // The valid keys and values in a role. discloseActions[i] is the action that discloseNames[i] refers to.
 var (
 	roleKeys         = []string{"rules", "precedence", "authorizer", "limits", "trustlevel", "compress"}
-	authorizerKeys   = []string{"procedure", "realm", "timeout", "cache"}
+	authorizerKeys   = []string{"procedure", "realm", "timeout", "cache", "on_renewal"}
 	ruleKeys         = []string{"uri", "template", "match", "allow", "deny", "disclose"}
 	matchPolicyNames = []string{wamp.Exact.String(), wamp.Prefix.String(), wamp.Wildcard.String()}
 	discloseNames    = []string{"caller", "publisher"}
@@ -147,11 +149,19 @@ func (r *yamlReader) readRules(role string, at location, n ast.Node) (_ []auth.R
 }
 
 // readAuthorizer reads a role's authorizer: either a procedure URI, or {procedure: URI, realm: NAME, timeout: TIME,
-// cache: TIME}.
+// cache: TIME, on_renewal: recheck or keep}.
 func (r *yamlReader) readAuthorizer(at location, n ast.Node) *Authorizer {
 	a := &Authorizer{}
 	r.readAuthProcedure("authorizer", at, n, authorizerKeys, &a.Procedure, &a.Realm, &a.Timeout, func(k string, at location, v ast.Node) {
-		a.Cache = r.readDuration(k, at, v, maxAuthorizerCacheTime)
+		if k == "cache" {
+			a.Cache = r.readDuration(k, at, v, maxAuthorizerCacheTime)
+			return
+		}
+		value := r.readString(k, at, v)
+		if value != "" && value != "recheck" && value != "keep" {
+			r.parser.addProblem(at, "on_renewal takes recheck or keep, not %q", value)
+		}
+		a.KeepOnRenewal = value == "keep"
 	})
 	return a
 }

@@ -76,13 +76,13 @@ roles:
   a: {authorizer: com.ask}
   b:
     rules: [{uri: com.open, allow: call}]
-    authorizer: {procedure: com.ask, realm: realm2, timeout: 2s, cache: 1m}
+    authorizer: {procedure: com.ask, realm: realm2, timeout: 2s, cache: 1m, on_renewal: keep}
 users: [{authid: joe, role: b, ticket: x}]
 `)
 	want := []Role{
 		{Name: "a", Authorizer: &Authorizer{Procedure: "com.ask"}},
 		{Name: "b", Rules: []auth.Rule{{URI: "com.open", Allow: auth.ActionsOf(auth.Call)}},
-			Authorizer: &Authorizer{Procedure: "com.ask", Realm: "realm2", Timeout: 2 * time.Second, Cache: time.Minute}},
+			Authorizer: &Authorizer{Procedure: "com.ask", Realm: "realm2", Timeout: 2 * time.Second, Cache: time.Minute, KeepOnRenewal: true}},
 	}
 	if c := mustParse(t, "--config", file); !reflect.DeepEqual(c.Roles, want) {
 		t.Errorf("got  %+v\nwant %+v", c.Roles, want)

@@ -103,14 +103,15 @@ type Counters struct {
 	// them.
 	Rerouted uint64
 	// calls that the router ended with an error, by reason: node_lost, callee_left, timeout, no_such_procedure, busy
-	CallsFailed   []Count
-	CallErrors    []Count // calls that ended in an error, by the error's source: callee or router
-	Violations    uint64  // sessions ended for a protocol violation
-	Denied        uint64  // logins rejected for wrong credentials or a wrong method
-	Inquiries     uint64  // auth callouts: calls to authenticators and authorizers
-	Unanswered    uint64  // auth callouts without a valid response
-	Crowded       uint64  // logins rejected because of a session limit
-	NotAuthorized []Count // requests that the rules of a role denied, by action: call, register, publish, subscribe
+	CallsFailed    []Count
+	CallErrors     []Count // calls that ended in an error, by the error's source: callee or router
+	Violations     uint64  // sessions ended for a protocol violation
+	Denied         uint64  // logins rejected for wrong credentials or a wrong method
+	Inquiries      uint64  // auth callouts: calls to authenticators and authorizers
+	Unanswered     uint64  // auth callouts without a valid response
+	RechecksFailed uint64  // grants that could not be authorized again, because the authorizer failed
+	Crowded        uint64  // logins rejected because of a session limit
+	NotAuthorized  []Count // requests that the rules of a role denied, by action: call, register, publish, subscribe
 
 	Testaments uint64 // testaments published at the end of sessions
 

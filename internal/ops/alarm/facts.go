@@ -40,6 +40,7 @@ type Facts struct {
 	Limited []Count
 	Budgets []Budget
 
+	RechecksFailed   uint64       // failed attempts since the start to authorize a grant again
 	LoginsThrottled  uint64       // logins refused since the start because too many had failed
 	ThrottledAddress netip.Prefix // the client address of the last login that LoginsThrottled counts
 

@@ -168,6 +168,14 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "recheck_failing", severity: Warning, clearAfter: counterAlarmHoldTime,
+		remedyText: "The log names the authorizer and the cause. Restore the authorizer, and make it return false to deny access. The node retries",
+		detectConditions: func(f, before *Facts, found func(condition)) {
+			if f.RechecksFailed > before.RechecksFailed {
+				found(condition{text: "an authorizer is failing to recheck the grants of open sessions, so users may keep access that they have lost"})
+			}
+		},
+	}, {
 		name: "limit_reached", severity: Warning, clearAfter: counterAlarmHoldTime,
 		remedyText: "Find the client with: kleeblatt sessions. If its usage is legitimate, raise the limit",
 		detectConditions: func(f, before *Facts, found func(condition)) {

@@ -174,7 +174,7 @@ func describeSessionEnd(e *worker.End) (level slog.Level, message, reason string
 	case worker.EndKilled:
 		return slog.LevelInfo, "session ended: killed", e.Text
 	case worker.EndReloaded:
-		return slog.LevelInfo, "session ended: the new configuration revokes its access", e.Text
+		return slog.LevelInfo, "session ended: its access was withdrawn", e.Text
 	}
 	if e.Reason == wamp.CloseSystemShutdown {
 		return slog.LevelDebug, "session ended: this node is shutting down", ""

@@ -94,6 +94,7 @@ func addWorkerMetrics(c *admin.Counters, w *WorkerSample) {
 	c.Denied += w.Denied
 	c.Inquiries += w.Inquiries
 	c.Unanswered += w.Unanswered
+	c.RechecksFailed += w.RechecksFailed
 	c.Crowded += w.Crowded
 	c.Throttled += w.Throttled
 	c.RateClosed += w.RateClosed

@@ -41,6 +41,7 @@ func (s *Sample) Facts() alarm.Facts {
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		sessionsRefused += w.Crowded
+		f.RechecksFailed += w.RechecksFailed
 		f.Slow += w.SlowClosed + w.EventsDropped
 		outcomes = append(outcomes, w.Traffic.Outcomes...)
 	}

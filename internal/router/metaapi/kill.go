@@ -58,7 +58,27 @@ func (s *Service) killSessionsOnNodes(nodes func(peer.Info) bool, q *route.Query
 	})
 }
 
+// killLocalSessions ends the sessions of this node that q selects. It first discards the cached decisions about their
+// users, so that a client that reconnects at once is authorized again.
 func (s *Service) killLocalSessions(q *route.Query, done func(tables.PartialResponse)) {
+	kill := func() { s.endLocalSessions(q, done) }
+	switch q.Kind {
+	case route.QueryKillAuthID:
+		s.cluster.DiscardLocalDecisions(q.Realm, q.Name, "", kill)
+	case route.QueryKillAuthRole:
+		s.cluster.DiscardLocalDecisions(q.Realm, "", q.Name, kill)
+	case route.QueryKillAll:
+		s.cluster.DiscardLocalDecisions(q.Realm, "", "", kill)
+	default: // the other nodes do not get this query, or cannot tell the session's user
+		if user, node, isKnown := s.directory.Who(q.Realm, q.Session); isKnown && node == 0 {
+			s.cluster.DiscardDecisions(q.Realm, user.AuthID, kill)
+		} else {
+			kill()
+		}
+	}
+}
+
+func (s *Service) endLocalSessions(q *route.Query, done func(tables.PartialResponse)) {
 	ids := s.directory.Doomed(q)
 	caller, _, _ := s.directory.Who(q.Realm, q.Caller) // the caller is unknown if its node does not replicate sessions
 	in := worker.Input{

@@ -131,13 +131,21 @@ func (s *Service) serveEndSession(_ string, body []byte, respond func([]byte, bo
 		return
 	}
 	e := s.executorOf(r.Session)
-	e.RunLater(func() {
-		response := "0"
-		if _, _, open := e.Worker().Connection(r.Session); open {
+	kill := func() {
+		e.RunLater(func() {
 			e.Step(worker.Input{Kind: worker.InKill, Session: r.Session, Err: wamp.CloseKilled, Text: r.Reason, By: "an operator"})
-			response = "1"
-		}
-		e.RunOnClusterLoopAfterProposals(func() { respond([]byte(response), true) })
+			e.RunOnClusterLoopAfterProposals(func() { respond([]byte("1"), true) })
+		})
+	}
+	e.RunLater(func() {
+		realm, authID, isOpen := worker.UserOfSession(e.Worker(), r.Session)
+		e.RunOnClusterLoopAfterProposals(func() {
+			if isOpen {
+				s.cluster.DiscardDecisions(realm, authID, kill)
+			} else {
+				respond([]byte("0"), true)
+			}
+		})
 	})
 }
 

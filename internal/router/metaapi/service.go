@@ -33,6 +33,9 @@ type Cluster interface {
 	GatherSettings(done func(checksums map[string]map[string]uint64))
 	ClearRetained(realm, topic string) route.Limit
 	Revoke(k revocation.Key, done func(replica.Result)) error
+	RecheckUser(realm, authID string, done func(replica.Result))
+	DiscardDecisions(realm, authID string, done func())
+	DiscardLocalDecisions(realm, authID, role string, done func())
 }
 
 // Executor runs one worker. The executor of worker 0 also runs the cluster loop.
@@ -125,6 +128,8 @@ func (s *Service) Call(q *route.Query, reply func(route.Response)) {
 		s.killMatchingSessions(q, respond)
 	case route.QueryRevokeUser, route.QueryRevokeToken:
 		s.revokeUserOrToken(q, respond)
+	case route.QueryRecheckUser:
+		s.recheckUser(q, respond)
 	case route.QuerySubscription, route.QuerySubscribers, route.QuerySubscriberCount, route.QueryRemoveSubscriber:
 		s.handleSubscriberQuery(q, respond)
 	case route.QueryHistoryEvents:

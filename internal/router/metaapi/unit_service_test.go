@@ -88,6 +88,10 @@ func (c *fakeCluster) Peer(name string) (peer.Info, bool) {
 	return peer.Info{}, false
 }
 
+func (c *fakeCluster) DiscardDecisions(_, _ string, done func()) { done() }
+
+func (c *fakeCluster) DiscardLocalDecisions(_, _, _ string, done func()) { done() }
+
 func (c *fakeCluster) Forget(name string) bool {
 	c.forgotten = append(c.forgotten, name)
 	return true

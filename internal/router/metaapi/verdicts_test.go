@@ -187,7 +187,7 @@ func TestVerdicts(t *testing.T) {
 		},
 		"authorizer is not registered": {
 			play: func(w *explained) { w.login(1, "realm1", "eve", "pencil").send(`[32,1,{},"app.news"]`) },
-			user: "eve", want: "denied", text: `the authorizer auth.decide of role "guest" gave no valid response`,
+			user: "eve", want: "denied", text: `the authorizer auth.decide of role "guest" is not registered`,
 		},
 		"plugin refuses a publisher that has left": {
 			configure: func(c *simnode.Config) {

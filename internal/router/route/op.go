@@ -49,6 +49,10 @@ const (
 	OpDisconnectFromRoom // Session has ended, but its user stays a member of the topic for a grace period
 	OpListRoomMembers    // the worker needs the topic's member list again
 	OpUnwatchRoom        // the worker has lost its last member of the topic
+
+	// OpRecheckDone reports that the worker has authorized a user's grants again. Op.Session holds the id of the recheck.
+	OpRecheckDone
+	OpRecheckFailed // like OpRecheckDone, but the authorizer has failed to decide about some grant
 )
 
 // Op is a proposed change of the tables.

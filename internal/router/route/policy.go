@@ -42,6 +42,16 @@ func (r *Realm) Role(name string) *Role {
 // RoleNames returns the sorted names of the configured roles.
 func (r *Realm) RoleNames() []string { return slices.Sorted(maps.Keys(r.accessConfig.Load().roles)) }
 
+// HasAuthorizer reports whether some role of the realm has an authorizer.
+func (r *Realm) HasAuthorizer() bool {
+	for _, role := range r.accessConfig.Load().roles {
+		if role.Authorizer != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // DefaultRole returns the role without rules that applies to role names that are not configured.
 func (r *Realm) DefaultRole() *Role { return &r.accessConfig.Load().defaultRole }
 

@@ -64,6 +64,9 @@ const (
 	// QueryHistoryClear clears the history of the topic in Query.URI, and also uses Query.Wait. It is never sent
 	// between nodes.
 	QueryHistoryClear
+
+	// QueryRecheckUser authorizes the grants of the user in Query.Name again. It is never sent between nodes.
+	QueryRecheckUser
 )
 
 // Query is a call of a meta procedure with its parsed arguments. The component that receives a Query may modify it.

@@ -36,6 +36,8 @@ type Authorizer struct {
 	Realm     string        // the realm in which the procedure is registered; "" for the realm of the session
 	Timeout   time.Duration // how long to wait for the authorizer's response; 0 selects the default
 	Lifetime  time.Duration // how long a decision is cached; 0 selects the default
+	// KeepOnRenewal turns off the recheck of the authorizer's grants after a token renewal with equal claims.
+	KeepOnRenewal bool
 }
 
 // SessionLimits limits the sessions of a role or a realm. A zero field inherits from the realm, and then from the node.

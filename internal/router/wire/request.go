@@ -58,3 +58,18 @@ func ParseRequest(b []byte) (q Request, err error) {
 	q.Body = r.Unread
 	return q, r.Err()
 }
+
+// User identifies a user in the body of a request.
+type User struct{ Realm, AuthID string }
+
+// AppendUser appends the encoded user.
+func AppendUser(dst []byte, u User) []byte {
+	return msgp.AppendString(msgp.AppendString(dst, u.Realm), u.AuthID)
+}
+
+// ParseUser decodes a user. It ignores further fields.
+func ParseUser(b []byte) (User, error) {
+	r := Reader{Unread: b}
+	u := User{Realm: string(r.ReadText()), AuthID: string(r.ReadText())}
+	return u, r.Err()
+}

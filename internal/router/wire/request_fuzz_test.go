@@ -22,3 +22,16 @@ func FuzzRequest(f *testing.F) {
 		}
 	})
 }
+
+func FuzzParseUser(f *testing.F) {
+	f.Add(wire.AppendUser(nil, wire.User{Realm: "shop", AuthID: "joe"}))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		u, err := wire.ParseUser(b)
+		if err != nil {
+			return
+		}
+		if again, err := wire.ParseUser(wire.AppendUser(nil, u)); err != nil || again != u {
+			t.Fatalf("%v became %v, %v", u, again, err)
+		}
+	})
+}

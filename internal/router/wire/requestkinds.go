@@ -94,6 +94,14 @@ const (
 	// has the receiver's entries in those shards that the request did not include.
 	RequestRevocationExchange RequestKind = 82
 
+	// The following requests concern the decisions of authorizers (internal/cluster), and have a User as their body.
+	// Releases before 0.5 do not know them.
+
+	// RequestRecheckUser makes the receiver authorize the user's grants again. It fails unless all of them were decided.
+	RequestRecheckUser RequestKind = 83
+	// RequestDiscardDecisions makes the receiver discard its cached decisions about the user. The response is empty.
+	RequestDiscardDecisions RequestKind = 84
+
 	// The following requests transfer histories without per_topic (internal/cluster). The bodies of the request kinds
 	// 97 to 99 begin with the history's name, encoded by history.AppendName.
 

@@ -51,7 +51,7 @@ const (
 	// On field is set, they stay open. Otherwise they end now.
 	InPostponeDrainClose
 	InRealmsFreed        // the node has freed the realms in Freed
-	InRevocationSweep    // run the next step of the search for sessions whose user or token is revoked: Sweep
+	InRevocationSweep    // run the next step of a search for sessions that lose access: Sweep
 	InPresenceUpdate     // the cluster loop sends the members of a topic, or changes to them: Presence
 	InPrematureTestament // other nodes have published a testament of a session that is still open: Session, ID
 	// InRetainedMissed reports that subscribers may have missed a retained testament, or the event that replaced it.

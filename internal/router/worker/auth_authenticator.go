@@ -36,7 +36,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		}
 	}
 	var suspended *suspendedSession
-	suspended = w.startCallout(slot, realm, q.Procedure, timeout, argsOf(q, serializer), func(r *calloutResult) {
+	suspended = w.startCallout(slot, callout{realm, q.Procedure, timeout, argsOf(q, serializer)}, func(r *calloutResult) {
 		v, ok := parseAuthenticatorResponse(r)
 		if ok && v != nil && x.realm.LikeCrossbar {
 			var err error
@@ -79,6 +79,8 @@ func (w *Worker) logUnusableResponse(q *auth.Callout, r *calloutResult) {
 	reason := cmp.Or(r.failureReason, q.UnusableReason)
 	if r.claimsErr != nil {
 		reason = r.claimsErr.Error()
+	} else if reason == wamp.ErrNoSuchProcedure {
+		reason = "it is not registered"
 	} else if reason == "" {
 		reason = "it must return a role, or a dict with a role and the fields that " + q.Method + " requires"
 	}

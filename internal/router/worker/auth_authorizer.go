@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 	"time"
 
@@ -55,19 +56,66 @@ type cachedDecision struct {
 // authorizerResult is an authorizer's verdict on one action of one message.
 type authorizerResult struct {
 	auth.Verdict
-	hasFailed       bool // the authorizer gave no usable response
-	tooManyCallouts bool // the authorizer was not called, because too many requests are waiting
+	hasFailed       bool   // the authorizer gave no usable response
+	failureReason   string // see calloutResult.failureReason
+	tooManyCallouts bool   // the authorizer was not called, because too many requests are waiting
+	errorURI        string // the URI of the authorizer's ERROR, which denies a request but revokes no grant
 	action          auth.Action
 	match           wamp.Match
 	uri             string
 }
 
-// failureText returns the error text for a failed decision.
-func (d *authorizerResult) failureText() string {
-	if d.tooManyCallouts {
-		return calloutsFullText
+// failureCause returns why the authorizer has made no decision, as the predicate of a sentence about it.
+func (d *authorizerResult) failureCause() string {
+	switch {
+	case d.errorURI != "":
+		return "returned the error " + wamp.Quoted(d.errorURI)
+	case d.isUnregistered():
+		return "is not registered"
+	case d.failureReason == wamp.ErrTimeout:
+		return "did not respond in time"
+	case d.failureReason != "":
+		return "did not respond (" + d.failureReason + ")"
 	}
-	return authorizerFailedText
+	return "returned neither a boolean nor a dict with the key allow"
+}
+
+func (d *authorizerResult) isUnregistered() bool {
+	return d.failureReason == wamp.ErrNoSuchProcedure || d.failureReason == noCalloutRealmText
+}
+
+// failureText returns the client's error text for a failed decision.
+func (d *authorizerResult) failureText() string {
+	switch {
+	case d.tooManyCallouts:
+		return calloutsFullText
+	case d.isUnregistered():
+		return "the authorizer of this role is not registered; start the service that provides it, and try again"
+	}
+	return "the authorizer of this role did not respond; try again later"
+}
+
+// denialText returns the client's error text for a denial. It must not advise a rule, which would bypass the authorizer
+// for all users of the role.
+func (d *authorizerResult) denialText() string {
+	if d.errorURI != "" {
+		return "the authorizer of this role returned an error, which denies the request; its log may have the cause"
+	}
+	return "the authorizer of this role denied it; the application decides which users have access"
+}
+
+// authorizerKeyOf returns the cache key for a session's permission, without the options.
+func authorizerKeyOf(w *Worker, slot uint32, p permission) crossbarAuthorizerCacheKey {
+	s := &w.sessions.sessions[slot]
+	key := crossbarAuthorizerCacheKey{authorizerCacheKey: authorizerCacheKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), p.action, p.match, p.uri}}
+	if s.realm.LikeCrossbar {
+		key.authMethod = w.sessions.receivers[slot].authMethod
+		key.authSource = s.authSource
+		if s.authSource == route.AuthDynamic {
+			key.origin = w.originOf(slot)
+		}
+	}
+	return key
 }
 
 // authorizerDecision returns the authorizer's decision about an action. It looks first among the decisions already made
@@ -80,17 +128,13 @@ func (w *Worker) authorizerDecision(slot uint32, a auth.Action, match wamp.Match
 	}
 	s := &w.sessions.sessions[slot]
 	r := &w.sessions.receivers[slot]
-	key := crossbarAuthorizerCacheKey{authorizerCacheKey: authorizerCacheKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), a, match, wamp.UnsafeString(m.URI)}}
+	key := authorizerKeyOf(w, slot, permission{a, match, wamp.UnsafeString(m.URI)})
 	if s.realm.LikeCrossbar {
-		key.authMethod, key.authSource = r.authMethod, s.authSource
-		if s.authSource == route.AuthDynamic {
-			key.origin = w.originOf(slot)
-		}
 		w.scratch.authzKeyOptions = w.transcoding.transcoder.AppendStandardOptions(w.scratch.authzKeyOptions[:0], r.serializer, m, match, false)
 		key.options = wamp.UnsafeString(w.scratch.authzKeyOptions)
 	}
-	if g := w.authzCache.decision(&key); g != nil && w.now < g.expiresAt {
-		return &g.authorizerResult
+	if d := w.authorization.cache.decision(w.now, &key); d != nil {
+		return d
 	}
 	key.authID = strings.Clone(key.authID)
 	key.uri = strings.Clone(key.uri)
@@ -133,12 +177,13 @@ func (w *Worker) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, op
 	var x *suspendedSession
 	x = w.callAuthorizer(slot, key.claims, permission{key.action, key.match, key.uri}, options, func(d authorizerResult, cache bool) {
 		if w.endSuspension(slot, x) {
-			// If a reload has replaced the authorizer, the new one has to decide.
-			if w.sessions.sessions[slot].role.Authorizer != authorizer {
+			// If a reload has replaced the authorizer, or the response may predate a change of permissions, the message
+			// is authorized again.
+			if w.sessions.sessions[slot].role.Authorizer != authorizer || x.decisionsAreOutdated {
 				x.authorizerDecisions = nil
 			} else {
 				if cache {
-					w.cacheDecision(key, authorizer, d)
+					w.authorization.cache.store(w.now, key, authorizer, d)
 				}
 				x.authorizerDecisions = append(x.authorizerDecisions, d)
 			}
@@ -150,8 +195,14 @@ func (w *Worker) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, op
 	w.callouts.chargeBytes(x, len(x.pendingMessage))
 }
 
-// callAuthorizer starts a callout to the authorizer of a session's role, and passes the decision to the callback.
+// callAuthorizer suspends a session, calls the authorizer of its role, and passes the decision to the callback.
 func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, options any, callback func(d authorizerResult, cacheable bool)) *suspendedSession {
+	call, readResult := w.authorizerCall(slot, claims, p, options)
+	return w.startCallout(slot, call, func(r *calloutResult) { callback(readResult(r)) })
+}
+
+// authorizerCall returns the callout to the authorizer of a session's role, and the function that reads its result.
+func (w *Worker) authorizerCall(slot uint32, claims auth.Claims, p permission, options any) (callout, func(*calloutResult) (d authorizerResult, cacheable bool)) {
 	s := &w.sessions.sessions[slot]
 	authorizer := s.role.Authorizer
 	realm := s.realm
@@ -162,7 +213,7 @@ func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, o
 	if text := claims.JSON(); text != "" {
 		encoded, err := w.transcoding.transcoder.TranscodeValue(nil, wamp.JSON, wamp.MsgPack, wamp.UnsafeBytes(text))
 		if err != nil {
-			realm = nil // a nil realm makes startCallout fail, so the authorizer never decides without the claims
+			realm = nil // a nil realm makes the callout fail, so the authorizer never decides without the claims
 		}
 		details = append(details, codec.DictEntry{Key: "claims", Value: codec.EncodedValue(encoded)})
 	}
@@ -170,27 +221,29 @@ func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, o
 		details = append(details, crossbarSessionDetails(w.sessions.receivers[slot].authMethod, s.authSource, w.originOf(slot))...)
 	}
 	args := []any{details, p.uri, auth.ActionNames[p.action], options}
-	return w.startCallout(slot, realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args, func(r *calloutResult) {
-		d := authorizerResult{tooManyCallouts: r.tooManyCallouts, action: p.action, match: p.match, uri: p.uri}
+	call := callout{realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args}
+	return call, func(r *calloutResult) (authorizerResult, bool) {
+		d := authorizerResult{failureReason: r.failureReason, tooManyCallouts: r.tooManyCallouts, errorURI: r.errorURI, action: p.action, match: p.match, uri: p.uri}
 		cacheable := d.parse(r)
 		if d.hasFailed {
 			w.stats.Unanswered++
 		}
-		callback(d, cacheable)
-	})
+		return d, cacheable
+	}
 }
 
-// cacheDecision caches a decision for the lifetime that the authorizer's settings specify, unless its key is too large.
-func (w *Worker) cacheDecision(key crossbarAuthorizerCacheKey, authorizer *route.Authorizer, d authorizerResult) {
+// store caches a decision for the lifetime that the authorizer's settings specify, unless its key is too large.
+func (c *authzCache) store(now int64, key crossbarAuthorizerCacheKey, authorizer *route.Authorizer, d authorizerResult) {
 	if len(key.uri) > maxCachedURIBytes || len(key.options) > maxCachedOptionsBytes {
 		return
 	}
-	c := &w.authzCache
 	if len(c.authorizerDecisions)+len(c.crossbarDecisions) >= maxCachedDecisions {
 		clear(c.authorizerDecisions)
 		clear(c.crossbarDecisions)
 	}
-	cached := &cachedDecision{d, w.now + int64(cmp.Or(authorizer.Lifetime, DefaultVerdictLifetime))}
+	key.uri = strings.Clone(key.uri) // it may be part of a large testament
+	d.uri = key.uri
+	cached := &cachedDecision{d, now + int64(cmp.Or(authorizer.Lifetime, DefaultVerdictLifetime))}
 	if key.realm.LikeCrossbar {
 		c.crossbarDecisions[key] = cached
 	} else {
@@ -198,13 +251,27 @@ func (w *Worker) cacheDecision(key crossbarAuthorizerCacheKey, authorizer *route
 	}
 }
 
-// decision returns the cached decision, which may have expired, or nil.
-func (c *authzCache) decision(key *crossbarAuthorizerCacheKey) *cachedDecision {
+// decision returns the cached decision, or nil if there is none or it has expired.
+func (c *authzCache) decision(now int64, key *crossbarAuthorizerCacheKey) *authorizerResult {
+	var cached *cachedDecision
 	if key.realm.LikeCrossbar {
-		return c.crossbarDecisions[*key]
+		cached = c.crossbarDecisions[*key]
+	} else {
+		cached = c.authorizerDecisions[key.authorizerCacheKey]
 	}
-	return c.authorizerDecisions[key.authorizerCacheKey]
+	if cached == nil || now >= cached.expiresAt {
+		return nil
+	}
+	return &cached.authorizerResult
 }
+
+// discard removes the cached decisions about the selected users.
+func (c *authzCache) discard(selects func(sessionUser) bool) {
+	maps.DeleteFunc(c.authorizerDecisions, func(k authorizerCacheKey, _ *cachedDecision) bool { return selects(k.user()) })
+	maps.DeleteFunc(c.crossbarDecisions, func(k crossbarAuthorizerCacheKey, _ *cachedDecision) bool { return selects(k.user()) })
+}
+
+func (k *authorizerCacheKey) user() sessionUser { return sessionUser{k.realm.Name, k.authID, k.role} }
 
 // redispatchAfterAuthorizer dispatches the message that waited for the authorizer again, and then the messages that were queued
 // behind it.

@@ -117,3 +117,31 @@ func TestReloadRevokesAuthProcedureThatAnAuthorizerAllowed(t *testing.T) {
 	w.reload(&route.RoleConfig{Authorizer: &route.Authorizer{Procedure: "auth.next"}})
 	w.expect(joe, `[67,0,…`+wamp.ErrNotAuthorized)
 }
+
+func TestRecheckPassesTheOriginalOptions(t *testing.T) {
+	w := withCrossbarAuthorizer(t)
+	a := joined(w.Cluster, revocable)
+	recheck := func() {
+		w.Nodes[0].Feed(0, worker.Input{Kind: worker.InRevocationSweep, Sweep: worker.NewRecheckSweep("r", "", 1)})
+		w.Settle()
+	}
+	w.boss.Received = nil
+	for _, x := range []struct{ request, want, end string }{
+		{`[32,1,{"match":"prefix","get_retained":true},"a"]`, `"a","subscribe",{"match":"prefix","get_retained":true}`, `[35,0,`},
+		{`[32,1,{"match":"prefix"},"a"]`, `"a","subscribe",{"match":"prefix"}`, `[35,0,`},
+		{`[64,1,{"invoke":"last","concurrency":2},"a"]`, `"a","register",{"invoke":"last","concurrency":2}`, `[67,0,`},
+		{`[48,1,{},"wamp.session.add_testament",["a"],{"publish_options":{"retain":true}}]`, `"a","publish",{"retain":true,"acknowledge":true}`, ""},
+	} {
+		w.SendAndSettle(a, x.request)
+		w.respond(x.want+`]]`, allowAndCache)
+		a.Received = nil
+		recheck()
+		w.respond(x.want+`]]`, allowAndCache)
+		w.expect(a)
+		recheck()
+		w.respond(x.want+`]]`, `false`)
+		w.expect(a, strings.Fields(x.end)...)
+		recheck()
+		w.expect(w.boss)
+	}
+}

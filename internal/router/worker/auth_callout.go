@@ -12,13 +12,23 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// An auth callout is a call from the router to an authenticator or authorizer, on behalf of a session that is suspended
-// until the response. It is an ordinary call, with a record in Worker.outgoingCalls, a deadline and one response. Its caller
-// is an internal session without a connection, of which the worker creates one per realm on demand.
+// An auth callout is a call from the router to an authenticator or authorizer, on behalf of a session. Except in a recheck,
+// the session is suspended until the response. It is an ordinary call, with a record in Worker.outgoingCalls, a deadline and
+// one response. Its caller is an internal session without a connection, of which the worker creates one per realm on demand.
 
 // maxSuspendedBacklogBytes limits the total size of the messages that are queued for a suspended session. These messages had
 // already been read from the connection when the suspension began.
 const maxSuspendedBacklogBytes = 1 << 20
+
+const noCalloutRealmText = "it cannot be called: its realm does not exist"
+
+// callout is a call of an authenticator or authorizer.
+type callout struct {
+	realm     *route.Realm // the realm of the procedure; nil makes the callout fail
+	procedure string
+	timeout   time.Duration
+	args      []any
+}
 
 // calloutResult is the outcome of a callout.
 type calloutResult struct {
@@ -44,11 +54,13 @@ type suspendedSession struct {
 	calloutCallID       uint64 // the callout's call id
 	pendingMessage      []byte // the message to dispatch again when an open session continues
 	authorizerDecisions []authorizerResult
-	receivedAt          int64    // when the suspended message arrived
-	queuedMessages      [][]byte // later messages that had already been read
-	chargedBytes        int      // the bytes of msg and queuedMessages that are charged to the callout pools
-	chargedCallouts     int      // 1 if this suspension counts against the limit of callouts, otherwise 0
-	chargedTo           reserve.Owner
+	// decisionsAreOutdated is set if the user's decisions were discarded meanwhile, so the authorizer has to be called again.
+	decisionsAreOutdated bool
+	receivedAt           int64    // when the suspended message arrived
+	queuedMessages       [][]byte // later messages that had already been read
+	chargedBytes         int      // the bytes of msg and queuedMessages that are charged to the callout pools
+	chargedCallouts      int      // 1 if this suspension counts against the limit of callouts, otherwise 0
+	chargedTo            reserve.Owner
 }
 
 // calloutState holds the callouts and suspended sessions of a worker.
@@ -88,37 +100,47 @@ func (q *calloutState) chargeBytes(x *suspendedSession, bytes int) { q.pools.cha
 // startCallout calls a procedure and suspends the session in slot. It passes the outcome to the callback exactly once,
 // at the end of this step or of a later one. To retry the current message afterwards, the caller stores it in the
 // returned suspension.
-func (w *Worker) startCallout(slot uint32, realm *route.Realm, procedure string, timeout time.Duration, args []any, callback func(*calloutResult)) *suspendedSession {
+func (w *Worker) startCallout(slot uint32, call callout, callback func(*calloutResult)) *suspendedSession {
 	q := &w.callouts
 	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: w.sessions.sessions[slot].state == stateOpening, receivedAt: w.currentInput.receivedAt, reloadGeneration: w.reloadRecheck.reloadGeneration}
 	x.chargedTo = w.sessions.sessions[slot].poolOwner()
 	q.addSuspension(slot, x)
 	w.sessions.sessions[slot].isSuspended = true
 	w.pauseSession(slot)
-	w.stats.Inquiries++
-	if realm == nil || !realm.Opened() || !realm.Served() {
-		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: "it cannot be called: its realm does not exist"}})
-		return x
-	}
 	if !w.admitCallout(x, len(w.currentInput.encodedMessage)) {
+		w.stats.Inquiries++
 		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: calloutsFullText, tooManyCallouts: true}})
 		return x
 	}
+	x.calloutCallID = w.sendCallout(call, callback)
+	return x
+}
+
+// sendCallout calls a procedure without suspending a session. It passes the outcome to the callback exactly once, at the
+// end of this step or of a later one. It returns the call's id, or 0 if the call could not be made.
+func (w *Worker) sendCallout(call callout, callback func(*calloutResult)) (callID uint64) {
+	q := &w.callouts
+	realm := call.realm
+	w.stats.Inquiries++
+	if realm == nil || !realm.Opened() || !realm.Served() {
+		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: noCalloutRealmText}})
+		return 0
+	}
 	q.lastRequestID++
 	c, _ := w.outgoingCalls.Open(dealer.Slot(w.internalSession(realm)), q.lastRequestID)
-	x.calloutCallID = c.ID
+	callID = c.ID
 	q.callbacksByCallID[c.ID] = callback
-	c.Timeout = int64(timeout)
+	c.Timeout = int64(call.timeout)
 	w.outgoingCalls.Touch(c, w.now)
 	f := &w.scratch.requestFrame
 	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
 	f.Kind, f.Call, f.Worker = wire.Invoke, c.ID, uint8(w.config.Index)
-	f.Realm, f.URI = wamp.UnsafeBytes(realm.Name), wamp.UnsafeBytes(procedure)
+	f.Realm, f.URI = wamp.UnsafeBytes(realm.Name), wamp.UnsafeBytes(call.procedure)
 	f.From.Session = w.sessions.sessions[c.Caller].id
 	f.Serializer = wamp.MsgPack
-	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, args, nil)
+	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, call.args, nil)
 	w.routeCall(c, f, nil, wire.RefusedCalleeGone)
-	return x
+	return callID
 }
 
 // internalSession returns the slot of the session that makes the router's calls in a realm, and creates it if

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"kleeblatt/dealer"
@@ -14,7 +13,8 @@ import (
 
 // kleeblatt.session.renew replaces the token of an open session. If the claims change, the role's authorizer first decides
 // again about the grants that no rule covers. Then one step installs the token, revokes the lost grants and sends the
-// RESULT, so no event of a revoked subscription follows the RESULT.
+// RESULT, so no event of a revoked subscription follows the RESULT. If the claims are equal, the token is installed at
+// once, and the authorizer's grants are rechecked in the background (auth_recheck.go).
 
 const (
 	// tokenRenewalsPerSecond is how many token renewals a session may make per second, and tokenRenewalBurst how many it may make at once.
@@ -39,7 +39,8 @@ type tokenRenewal struct {
 	token            string
 	authorizer       *route.Authorizer
 	authorizerAllows map[permission]bool // whether the authorizer allows each permission under the new claims
-	awaitingDecision []permission
+	decided          map[grant]bool      // the grants that the authorizer has been called for
+	awaitingDecision []grant
 }
 
 // onRenewToken handles kleeblatt.session.renew(token).
@@ -104,10 +105,12 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 	}
 	claimsChanged := o.Principal.Claims != previous.claimValues.Claims
 	if claimsChanged && s.role.Authorizer != nil {
-		if r.authorizer != s.role.Authorizer { // this is the first attempt, or a reload has replaced the authorizer
-			r.authorizer, r.authorizerAllows = s.role.Authorizer, map[permission]bool{}
+		if r.authorizer != s.role.Authorizer { // this is the first attempt, or the earlier decisions are void
+			r.authorizer = s.role.Authorizer
+			r.authorizerAllows = map[permission]bool{}
+			r.decided = map[grant]bool{}
 		}
-		r.awaitingDecision = w.undecidedPermissions(r, o.Principal.Claims)
+		r.awaitingDecision = w.undecidedGrants(r, o.Principal.Claims)
 		if len(r.awaitingDecision) > 0 {
 			w.reauthorizeGrants(r, o.Principal.Claims)
 			return
@@ -121,49 +124,46 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 	if c != nil { // revoking the grants may have ended the session
 		w.sendUncompressed(r.slot, func() { w.sendResultValues(c, codec.Dict{{Key: "expires_in", Value: w.tokenExpiresInMillis(r.slot)}}) })
 	}
+	if !claimsChanged && s.role.Authorizer != nil && !s.role.Authorizer.KeepOnRenewal {
+		w.authorization.rechecks.onRenewal(r.slot)
+	}
 }
 
-// undecidedPermissions returns the session's grants about which the authorizer has yet to decide for the new claims.
-func (w *Worker) undecidedPermissions(r *tokenRenewal, claims auth.Claims) []permission {
+// undecidedGrants returns the session's grants about which the authorizer has yet to decide for the new claims. It omits
+// pending requests, because they fail if the claims change.
+func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided []grant) {
 	s := &w.sessions.sessions[r.slot]
 	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: claims}}
-	seen := map[permission]bool{}
-	return slices.DeleteFunc(w.permissionsOf(r.slot), func(p permission) bool {
-		_, decided := r.authorizerAllows[p]
-		isDuplicate := seen[p]
-		seen[p] = true
-		return decided || isDuplicate || w.isAlwaysPermitted(p.action, p.match, wamp.UnsafeBytes(p.uri)) ||
-			s.role.Rules != nil && !s.role.Rules.DecideFor(&subject, p.action, p.match, p.uri).Silent
-	})
-}
-
-// permissionsOf returns the permissions that a session's subscriptions, registrations and testaments need.
-func (w *Worker) permissionsOf(slot uint32) (all []permission) {
-	for _, id := range w.subscriptionsOf(slot) {
-		if t, ok := w.topicOf(id); ok {
-			all = append(all, permission{auth.Subscribe, t.match, t.topic})
+	isListed := map[grant]bool{}
+	for _, g := range (workerGrantHost{w}).heldGrants(r.slot) {
+		switch {
+		case g.kind == pendingRead, r.decided[g.grant], isListed[g.grant]:
+		case w.isAlwaysPermitted(g.action, g.match, wamp.UnsafeBytes(g.uri)):
+		case s.role.Rules == nil || s.role.Rules.DecideFor(&subject, g.action, g.match, g.uri).Silent:
+			isListed[g.grant] = true
+			undecided = append(undecided, g.grant)
 		}
 	}
-	for _, id := range w.registrationsOf(slot) {
-		x := w.registrations.get(slot, id)
-		all = append(all, permission{auth.Register, x.match, wamp.PublicProcedure(x.uri)})
-	}
-	for _, element := range w.testaments.elements(slot) {
-		all = append(all, permission{auth.Publish, wamp.Exact, testamentTopic(element)})
-	}
-	return all
+	return undecided
 }
 
 // reauthorizeGrants calls the authorizer for one grant after the other. If it does not respond, the renewal fails and the
 // session's token and grants stay unchanged, so that the client can retry.
 func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
-	p := r.awaitingDecision[0]
+	g := r.awaitingDecision[0]
 	var x *suspendedSession
-	x = w.callAuthorizer(r.slot, claims, p, matchOption(p.match), func(d authorizerResult, _ bool) {
+	x = w.callAuthorizer(r.slot, claims, g.permission, g.authorizerOptions(), func(d authorizerResult, _ bool) {
 		if !w.endSuspension(r.slot, x) {
 			return
 		}
-		r.authorizerAllows[p], r.awaitingDecision = d.Allowed, r.awaitingDecision[1:]
+		wasAllowed, wasDecided := r.authorizerAllows[g.permission] // with other options
+		r.authorizerAllows[g.permission] = d.Allowed && (wasAllowed || !wasDecided)
+		r.decided[g] = true
+		r.awaitingDecision = r.awaitingDecision[1:]
+		if x.decisionsAreOutdated {
+			r.authorizer = nil
+			r.awaitingDecision = nil
+		}
 		switch c := w.outgoingCalls.FindByID(r.callID); {
 		case c == nil:
 		case d.hasFailed:
@@ -180,6 +180,11 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 // recheckAllGrants checks all grants of a session against its current rules and claims, and revokes those that are no
 // longer allowed. Unlike the check after a configuration reload, it finishes within this step.
 func (w *Worker) recheckAllGrants(q waitingRequest) {
+	for _, g := range (workerGrantHost{w}).heldGrants(q.slot) {
+		if !g.byAuthorizer && q.tokenRenewal.authorizerAllows[g.permission] { // a rule allowed it under the old claims
+			w.authorization.grants.setOrigin(q.slot, g.holding, grantOrigin{byAuthorizer: true})
+		}
+	}
 	w.revokeTestaments(&q)
 	a := grantRecheck{waitingRequest: q, registrations: w.registrationsOf(q.slot), subscriptions: w.subscriptionsOf(q.slot)}
 	for w.recheckNextGrant(&a) {

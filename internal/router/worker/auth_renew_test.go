@@ -288,6 +288,11 @@ func TestRenewCallsTheAuthorizerAgain(t *testing.T) {
 	a.Received = nil
 	w.SendAndSettle(a, renewWith(tokenWith("joe", `"plan":"gold","exp":120`)))
 	w.expect(a, renewed)
+	background := w.boss.Received
+	for i, uri := range []string{`"news"`, `"quote"`} {
+		w.boss.Received = background[i : i+1]
+		w.respond(uri, `true`)
+	}
 
 	free := renewWith(tokenWith("joe", `"plan":"free","exp":600`))
 	w.SendAndSettle(a, free)
@@ -300,6 +305,16 @@ func TestRenewCallsTheAuthorizerAgain(t *testing.T) {
 	w.expect(a, `[35,0,`, renewed+"600000", `[33,4,`)
 	w.DisconnectAll()
 	w.ExpectNoStateLeft()
+}
+
+func TestRenewalCanKeepTheAuthorizersGrants(t *testing.T) {
+	w := withAuthorizer(t)
+	w.reload(&route.RoleConfig{Authorizer: &route.Authorizer{Procedure: "auth.decide", KeepOnRenewal: true}})
+	a := w.login("joe", tokenWith("joe", `"plan":"gold"`), `[32,1,{},"news"]`)
+	w.respond(`"news"`, `true`)
+	w.SendAndSettle(a, renewWith(tokenWith("joe", `"plan":"gold"`)))
+	w.expect(a, `[33,`, renewed)
+	w.expect(w.boss)
 }
 
 func TestAuthenticatorReturnsClaims(t *testing.T) {

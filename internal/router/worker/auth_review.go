@@ -45,7 +45,7 @@ func (w *Worker) Reviewing() bool { return w.reloadRecheck.isRunning }
 // onReloaded drops the cached authorization decisions, and starts or restarts the check of all sessions against the
 // reloaded configuration.
 func (w *Worker) onReloaded() {
-	w.authzCache.reset()
+	w.authorization.cache.reset()
 	w.topicMatchCache.clear() // a realm that the reload has removed and added again may accept different URIs
 	r := &w.reloadRecheck
 	r.reloadGeneration++
@@ -192,8 +192,12 @@ func (w *Worker) recheckNextGrant(a *grantRecheck) bool {
 // isGrantStillAllowed reports whether a session's current rules and claims still allow a subscription, registration or
 // testament that it made under q.role and q.claims. It never calls an authorizer. If no rule decides, the result is
 // true in two cases: an authorizer allowed the action under the same claims, or an authorizer has confirmed it during
-// the token renewal.
+// the token renewal. The result is always false if a recheck has denied the grant.
 func (w *Worker) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
+	isPending := q.requestID != 0
+	if q.isDenied || isPending && w.authorization.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options}) {
+		return false
+	}
 	s := &w.sessions.sessions[q.slot]
 	role, sameClaims := s.role.Role, q.claims == w.claimsOf(q.slot)
 	if !role.Restricted() || sameClaims && (role == q.role || w.config.Realms.Policy().KeepsGrants()) {
@@ -218,7 +222,7 @@ func (w *Worker) recheckRegistration(q *waitingRequest, id uint64) {
 	if x == nil || w.registrationRevocationReason(q, x.match, x.uri) == "" {
 		return
 	}
-	if s.wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && (q.tokenRenewal != nil || !w.config.Realms.Policy().KeepsGrants()) {
+	if s.wampRoles.CalleeFeatures&wamp.FeatureRegistrationRevocation == 0 && (q.isDenied || q.tokenRenewal != nil || !w.config.Realms.Policy().KeepsGrants()) {
 		w.endRevokedSession(q.slot, "this session may no longer register "+wamp.Quoted(x.uri)+
 			", and its client does not support registration_revocation")
 		return
@@ -254,7 +258,7 @@ func (w *Worker) recheckSubscription(q *waitingRequest, id uint64) {
 	w.revokeSubscription(q.slot, id, wamp.ErrNotAuthorized)
 }
 
-// refuseRevokedSubscribe fails a pending SUBSCRIBE if a reload has forbidden it in the meantime. It then clears q.session, so
+// refuseRevokedSubscribe fails a pending SUBSCRIBE if a reload or a recheck has forbidden it in the meantime. It then clears q.session, so
 // that the request gets no second response.
 func (w *Worker) refuseRevokedSubscribe(q *waitingRequest, match wamp.Match, topic string, barrier uint32) {
 	if !w.isSessionOpen(q) || w.isGrantStillAllowed(q, auth.Subscribe, match, topic) {
@@ -279,7 +283,7 @@ func (w *Worker) registrationRevocationReason(q *waitingRequest, match wamp.Matc
 	return ""
 }
 
-const revokedInFlightText = "the rules of this session's role or its claims have changed and no longer allow this request"
+const revokedInFlightText = "this session's permissions have changed and no longer allow this request"
 
 // revokeTestaments discards the testaments that the session may no longer publish.
 func (w *Worker) revokeTestaments(q *waitingRequest) {
@@ -293,6 +297,11 @@ func (w *Worker) revokeTestaments(q *waitingRequest) {
 	})
 }
 
+func testamentHolding(element string) holding {
+	e, _ := wire.ParseElement(element)
+	return holding{heldTestament, e.TestamentSortKey}
+}
+
 func testamentTopic(element string) string {
 	e, _ := wire.ParseElement(element)
 	var f wire.Frame
@@ -302,7 +311,7 @@ func testamentTopic(element string) string {
 	return wamp.UnsafeString(f.URI)
 }
 
-// endRevokedSession ends a session that the configuration or its new token no longer allows.
+// endRevokedSession ends a session that the configuration, its new token or a recheck no longer allows.
 func (w *Worker) endRevokedSession(slot uint32, reason string) {
 	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation * (1 + w.subscribers.Held(broker.Slot(slot)) + int(w.sessions.sessions[slot].registrationCount))
 	w.setEndReason(End{Cause: EndReloaded, Text: reason})

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"fmt"
+	"slices"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
@@ -14,6 +15,9 @@ import (
 // This file enforces the revocation of users and tokens. The cluster loop first makes a revocation visible to the
 // workers, and then has each worker search its open sessions for affected ones (a RevocationSweep). A login's token is
 // checked in the step that sends WELCOME, so every affected session is either refused at login or found by that search.
+//
+// The same search discards the cached decisions of authorizers, and finds the sessions for kleeblatt.user.recheck. It
+// discards them in its first step, so a session that it misses has been authorized by newer decisions.
 
 const (
 	// sessionsPerSweepStep is the number of sessions that one step of the search for revoked sessions may check. Ending a
@@ -25,13 +29,32 @@ const (
 	sessionRevokedText = "this session's user or token has been revoked"
 )
 
-// RevocationSweep is one worker's search for the open sessions that new revocations apply to. Only that worker may access it
-// until the search is done.
+// RevocationSweep is one worker's search for the open sessions that new revocations or a recheck apply to. Only that worker
+// may access it until the search is done.
 type RevocationSweep struct {
-	revocationsByID      map[string][]revocation.Entry // the new revocations by authid or token id; shared by all workers
-	nextSessionSlot      int                           // the slot of the next session to check
+	revocationsByID map[string][]revocation.Entry // the new revocations by authid or token id; shared by all workers
+	selectedUsers   *sessionUser                  // the users of a discard or recheck; an empty authID or role selects all
+	recheckID       uint64                        // 0 unless the sweep is for kleeblatt.user.recheck
+
+	hasStarted           bool
+	recheck              *recheckRequest
+	nextSessionSlot      int // the slot of the next session to check
 	isDone               bool
 	latestTokenIssueTime int64
+	signedOutUsers       []sessionUser // the users with an authorizer whose sessions a revoked token has ended
+}
+
+// NewDiscardSweep returns a sweep that only discards the cached decisions about the users of a realm that have the given
+// authid and role. An empty authid or role selects all.
+func NewDiscardSweep(realm, authID, role string) *RevocationSweep {
+	return &RevocationSweep{selectedUsers: &sessionUser{realm, authID, role}}
+}
+
+// NewRecheckSweep returns a sweep that discards the cached decisions about a user, and starts to authorize the grants of
+// the user's sessions again. Within RecheckTimeout, the worker reports route.OpRecheckDone or route.OpRecheckFailed with
+// the given id, which must not be 0.
+func NewRecheckSweep(realm, authID string, id uint64) *RevocationSweep {
+	return &RevocationSweep{selectedUsers: &sessionUser{realm: realm, authID: authID}, recheckID: id}
 }
 
 // NewRevocationSweeps returns, for each of a node's workers, a search for the sessions that the given revocations apply
@@ -55,6 +78,24 @@ func (s *RevocationSweep) Done() bool { return s.isDone }
 // the revocations.
 func (s *RevocationSweep) Latest() int64 { return s.latestTokenIssueTime }
 
+// SignedOutUsers yields the realm and authid of each user with an authorizer who has lost a session to a revoked token. Other
+// nodes cannot tell these users from the revocation.
+func (s *RevocationSweep) SignedOutUsers(yield func(realm, authID string) bool) {
+	for _, u := range s.signedOutUsers {
+		if !yield(u.realm, u.authID) {
+			return
+		}
+	}
+}
+
+// selectsUser reports whether the sweep discards the decisions about a user.
+func (s *RevocationSweep) selectsUser(u sessionUser) bool {
+	if x := s.selectedUsers; x != nil {
+		return (x.authID == "" || x.authID == u.authID) && x.realm == u.realm && (x.role == "" || x.role == u.role)
+	}
+	return slices.ContainsFunc(s.revocationsByID[u.authID], func(e revocation.Entry) bool { return e.Kind == revocation.User && e.Realm == u.realm })
+}
+
 // revokesToken reports whether a revocation of the given realm, kind and id applies to a token with that issue time. A
 // session without a token has no issue time, so any revocation of its user applies to it.
 func (s *RevocationSweep) revokesToken(realm *route.Realm, kind revocation.Kind, id string, issued int64) bool {
@@ -67,17 +108,37 @@ func (s *RevocationSweep) revokesToken(realm *route.Realm, kind revocation.Kind,
 	return false
 }
 
-// continueRevocationSweep checks the next sessions against the sweep's revocations and ends the affected ones, until the budget of this
-// step is spent.
+// continueRevocationSweep checks the next sessions and ends or rechecks the affected ones, until the budget of this step is
+// spent.
 func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
+	if !x.hasStarted {
+		x.hasStarted = true
+		workerGrantHost{w}.discardDecisions(x.selectsUser)
+		if x.recheckID != 0 {
+			x.recheck = w.authorization.rechecks.beginRequest(x.recheckID)
+		} else if x.revocationsByID == nil {
+			x.isDone = true
+			return
+		}
+	}
 	for budget := sessionsPerSweepStep; budget > 0 && x.nextSessionSlot < len(w.sessions.sessions); x.nextSessionSlot++ {
 		budget--
 		slot, s := uint32(x.nextSessionSlot), &w.sessions.sessions[x.nextSessionSlot]
 		if s.state != stateOpen {
 			continue
 		}
+		if x.recheck != nil {
+			if x.selectsUser(s.user()) {
+				budget -= sweepSessionEndCost * (1 + w.authorization.rechecks.recheckSession(slot, x.recheck))
+			}
+			continue
+		}
 		t := w.originOf(slot).Token
-		if x.revokesToken(s.realm, revocation.User, s.authID, t.Issued) || x.revokesToken(s.realm, revocation.Token, t.ID, t.Issued) {
+		isUserRevoked := x.revokesToken(s.realm, revocation.User, s.authID, t.Issued)
+		if isUserRevoked || x.revokesToken(s.realm, revocation.Token, t.ID, t.Issued) {
+			if !isUserRevoked && s.role.Authorizer != nil {
+				x.signedOutUsers = append(x.signedOutUsers, s.user())
+			}
 			budget -= sweepSessionEndCost * (1 + w.subscribers.Held(broker.Slot(slot)) + int(s.registrationCount))
 			w.testaments.discardUnretained(slot)
 			w.notifyTables(route.Op{Kind: route.OpSessionRevoked, Realm: s.realm.Name, Session: s.id})
@@ -87,6 +148,9 @@ func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 		}
 	}
 	x.isDone = x.nextSessionSlot >= len(w.sessions.sessions)
+	if x.isDone && x.recheck != nil {
+		w.authorization.rechecks.finishWork(x.recheck)
+	}
 }
 
 // refuseRevokedLogin aborts a login whose token is revoked, and reports whether it did.
@@ -98,6 +162,12 @@ func (w *Worker) refuseRevokedLogin(slot uint32, realm *route.Realm, p *auth.Pri
 	w.sessions.sessions[slot].authID = p.AuthID // for the log
 	w.abortSession(slot, wamp.ErrRevoked, tokenRevokedText)
 	return true
+}
+
+// parseRecheckArgs reads the authid for kleeblatt.user.recheck.
+func parseRecheckArgs(q *route.Query, args []any, kwargs codec.Dict) (err, text string) {
+	q.Wait = RecheckTimeout
+	return parseRevokeArgs(q, args, kwargs)
 }
 
 // parseRevokeArgs reads the authid or jti to revoke.

@@ -82,7 +82,7 @@ func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri str
 			return v
 		}
 	}
-	return w.authzCache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
+	return w.authorization.cache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
 }
 
 // subjectOf returns the session's authid, realm and claims, which fill the placeholders in the URI templates of rules.
@@ -94,9 +94,6 @@ func (w *Worker) subjectOf(slot uint32) auth.Subject {
 	}
 	return subject
 }
-
-// authorizerFailedText is the error text if the authorizer did not respond.
-const authorizerFailedText = "the authorizer of this role did not respond; try again later"
 
 // authorize reports whether the session may perform an action on m.URI, which must be valid, and whether its identity
 // is disclosed to the receivers. A denial is counted, and the client gets not_authorized if it expects a
@@ -112,25 +109,32 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 		return false, true
 	}
 	err, denier := wamp.ErrNotAuthorized, deniedByRules
-	var reason string
+	var reason, detail string
 	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.UnsafeString(m.URI)) {
 		d := w.authorizerDecision(slot, a, match, m)
 		if d == nil {
 			return false, false
 		}
 		v, denier = d.Verdict, deniedByAuthorizer
+		if !v.Allowed {
+			reason = d.denialText()
+		}
+		if d.hasFailed || d.errorURI != "" {
+			denier = deniedByAuthorizerFailure
+			detail = d.failureCause()
+		}
 		if d.hasFailed {
-			err, denier = wamp.ErrAuthorizationFailed, deniedByAuthorizerFailure // the authorizer has neither allowed nor denied the request
+			err = wamp.ErrAuthorizationFailed // the authorizer has neither allowed nor denied the request
 			reason = d.failureText()
 		}
 	}
 	if v.Allowed {
 		return v.Disclose && s.realm.Disclosure != route.DiscloseNever, true
 	}
-	w.countDenial(slot, a, match, wamp.UnsafeString(m.URI), denier, "")
+	w.countDenial(slot, a, match, wamp.UnsafeString(m.URI), denier, detail)
 	// An unacknowledged publication fails silently (PUB-04).
 	if a != auth.Publish || m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge {
-		if err == wamp.ErrNotAuthorized {
+		if denier == deniedByRules {
 			reason = w.denialText(slot, a, match, wamp.UnsafeString(m.URI))
 		}
 		if m.Type == wamp.Call && a != auth.Call { // the client called a meta procedure that acts on a topic, and m.URI holds that topic

@@ -40,7 +40,7 @@ func (d *Denial) IsDeniedByRules() bool { return d.cause.kind == deniedByRules }
 // same inputs, the existing Denial is reused.
 type denialCause struct {
 	kind             denialKind
-	reasonOrHookName string // the reason if the router denied the request, or the name of the hook that did
+	reasonOrHookName string // the reason if the router denied the request or the authorizer failed, or the name of the hook
 	role             *roleQuota
 	claims           auth.Claims
 }
@@ -142,7 +142,7 @@ func (x *diagnostics) describeDenial(slot uint32, a auth.Action, match wamp.Matc
 	case deniedByAuthorizer:
 		return "the authorizer " + s.role.Authorizer.Procedure + " of " + role + " denied it"
 	case deniedByAuthorizerFailure:
-		return "the authorizer " + s.role.Authorizer.Procedure + " of " + role + " gave no valid response"
+		return "the authorizer " + s.role.Authorizer.Procedure + " of " + role + " " + detail
 	case deniedByRouter:
 		return detail
 	case deniedByHook:

@@ -70,12 +70,12 @@ func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 	d.Allowed = true
 	s := &w.sessions.sessions[w.slotAt(c)]
 	key := authorizerCacheKey{realm: s.realm, role: s.authRole, authID: s.authID, action: action, uri: uri}
-	w.cacheDecision(crossbarAuthorizerCacheKey{authorizerCacheKey: key}, &route.Authorizer{}, d)
+	w.authorization.cache.store(w.now, crossbarAuthorizerCacheKey{authorizerCacheKey: key}, &route.Authorizer{}, d)
 }
 
 // CachedURIs are those of the verdicts by rules.
 func (w *Worker) CachedURIs() (uris []string) {
-	for k := range w.authzCache.ruleVerdicts {
+	for k := range w.authorization.cache.ruleVerdicts {
 		uris = append(uris, k.uri)
 	}
 	return uris
@@ -163,7 +163,7 @@ func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
 }
 
 // Quotas counts the roles that have sessions here.
-func (w *Worker) Quotas() int { return len(w.authzCache.quotasByRole) }
+func (w *Worker) Quotas() int { return len(w.authorization.cache.quotasByRole) }
 
 // ResetPublishBatch makes the next publication the first of its kind.
 func (w *Worker) ResetPublishBatch() { w.fanout.batch = publishBatch{} }

@@ -13,7 +13,7 @@ import (
 // SetJudges replaces the worker's hooks. The worker does not call the old ones again. Call it between two steps.
 func (w *Worker) SetJudges(all []*InstalledHook) {
 	w.fanout.batch.end()
-	clear(w.authzCache.ruleVerdicts) // the cache has entries for the URI rules of the old hooks
+	clear(w.authorization.cache.ruleVerdicts) // the cache has entries for the URI rules of the old hooks
 	w.hooks.installHooks(all)
 }
 
@@ -77,7 +77,7 @@ func (h workerHookHost) arena() *[]byte { return &h.worker.arena }
 func (h workerHookHost) transcoder() *codec.Transcoder { return &h.worker.transcoding.transcoder }
 
 func (h workerHookHost) rulesMatchURI(rules *auth.Rules, uri []byte) bool {
-	return h.worker.authzCache.ruleVerdicts.get(verdictKey{rules, auth.Publish, wamp.Exact, wamp.UnsafeString(uri)}).Allowed
+	return h.worker.authorization.cache.ruleVerdicts.get(verdictKey{rules, auth.Publish, wamp.Exact, wamp.UnsafeString(uri)}).Allowed
 }
 
 // recordDenial adds a hook's denial to the diagnostic records. It neither counts nor logs the denial, because hooks

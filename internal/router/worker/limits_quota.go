@@ -67,7 +67,7 @@ func (w *Worker) chargeDelayedEvent(o reserve.Owner, bytes int) bool {
 
 // quotaOf returns the quota of a role, and creates it for the role's first session.
 func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
-	q := w.authzCache.quotasByRole[r]
+	q := w.authorization.cache.quotasByRole[r]
 	if q == nil {
 		nodeLimits := route.SessionLimits{
 			Subscriptions: w.limits.Subscriptions, Registrations: w.limits.Registrations, Calls: w.limits.Calls,
@@ -85,7 +85,7 @@ func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
 			q.nanosPerMessage = max(1, int64(time.Second)/int64(q.Rate))
 			q.bucketCapacityNanos = q.nanosPerMessage * int64(max(q.Burst, 2*tableChangeCostInMessages))
 		}
-		w.authzCache.quotasByRole[r] = q
+		w.authorization.cache.quotasByRole[r] = q
 	}
 	return q
 }

@@ -77,6 +77,7 @@ func init() {
 		{uri: wamp.ProcedureSessionKillAll, kind: route.QueryKillAll, parseArguments: readKillArguments, checkPermission: (*Worker).mayAdminister},
 		{uri: wamp.ProcedureRevokeUser, kind: route.QueryRevokeUser, parseArguments: parseRevokeArgs, checkPermission: (*Worker).mayAdminister},
 		{uri: wamp.ProcedureRevokeToken, kind: route.QueryRevokeToken, parseArguments: parseRevokeArgs, checkPermission: (*Worker).mayAdminister},
+		{uri: wamp.ProcedureRecheckUser, kind: route.QueryRecheckUser, parseArguments: parseRecheckArgs, checkPermission: (*Worker).mayAdminister},
 		{uri: wamp.ProcedureRegistrationList, hasLargeResult: true, kind: route.QueryRegistrations, parseArguments: readNoArguments},
 		{uri: wamp.ProcedureRegistrationLookup, kind: route.QueryRegistrationLookup, parseArguments: readLookupArguments},
 		{uri: wamp.ProcedureRegistrationMatch, kind: route.QueryRegistrationMatch, parseArguments: readURIArgument},
@@ -342,6 +343,9 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 		c.Timeout = min(c.Timeout, int64(min(o.Timeout, maxTimeoutMillis))*int64(time.Millisecond))
 	}
 	w.outgoingCalls.Touch(c, w.now)
+	if q.Kind == route.QueryHistoryEvents {
+		workerGrantHost{w}.acceptRead(c, q.ID)
+	}
 	if b.hasLargeResult {
 		w.trackLargeQuery(slot, c)
 	}

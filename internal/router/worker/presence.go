@@ -88,7 +88,7 @@ func (r *presenceRooms) sortedMemberships(slot uint32) []*presenceMember {
 
 // subscribePresence handles an authorized SUBSCRIBE with the option x_presence. If the option's value is false, it
 // returns false, and the caller handles the request as an ordinary SUBSCRIBE.
-func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Message) bool {
+func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Message, origin grantOrigin) bool {
 	s, serializer, o := &w.sessions.sessions[slot], w.sessions.receivers[slot].serializer, &m.Options
 	var state, client, order []byte
 	codec.EachDictEntry(serializer, m.Dict, func(key string, value []byte) {
@@ -141,6 +141,7 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request})
 	if membership == nil {
 		membership = w.addMember(slot, name)
+		w.authorization.grants.setOrigin(slot, holding{heldSubscription, membership.room.subscriptionID}, origin)
 		membership.joinProposalID, membership.hasListFromEarlierSession = p.proposalID, x.JoinCount > 1 && s.authSource != route.AuthAnonymous
 	}
 	membership.pendingSubscribeCount++

@@ -31,6 +31,8 @@ type waitingRequest struct {
 	requestID uint64
 	role      *route.Role // the role under which the request was authorized
 	claims    auth.Claims // the session's claims when the request was authorized
+	origin    grantOrigin // how the request was authorized
+	isDenied  bool        // a recheck has denied the grant; set only while it revokes the holdings
 	// the token renewal that replaces these claims; set only while the renewal checks the session's subscriptions and
 	// registrations
 	tokenRenewal         *tokenRenewal

@@ -15,7 +15,7 @@ func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 		}
 	}
 	// Clearing the whole cache is safe, because open sessions hold their own pointers to their quotas.
-	clear(w.authzCache.quotasByRole)
+	clear(w.authorization.cache.quotasByRole)
 	var idle []uint32
 	for r, slot := range w.callouts.internalSessionSlots {
 		if r.Freed() && w.outgoingCalls.Pending(dealer.Slot(slot)) == 0 {

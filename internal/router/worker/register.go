@@ -216,8 +216,9 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	if o.Has&codec.OptConcurrency != 0 {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
+	origin := workerGrantHost{w}.acceptGrant(slot, auth.Register, match, request)
 	p := w.openProposal(s.realm, proposalKey{}, op)
-	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot)})
+	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot), origin: origin})
 	if op.Owner != "" || op.ForceReregister || op.Shard != 0 {
 		w.callData.earlyCalls.addPendingTakeover(p)
 	}
@@ -288,6 +289,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 			id: in.ID, uri: p.op.URI, slot: q.slot, match: p.op.Match,
 			maxConcurrency: p.op.Concurrency, discloseCaller: p.op.DiscloseCaller, forwardTimeout: p.op.ForwardTimeout,
 		})
+		w.authorization.grants.setOrigin(q.slot, holding{heldRegistration, in.ID}, q.origin)
 		w.resourceUsage.tableMemory.add(q.slot, p.reservedTableBytes)
 		w.disableCompressionIfAuthCallee(q.slot, in.ID)
 	}

@@ -70,6 +70,11 @@ type session struct {
 	remotePausesExpireAt     int64 // when the pauses that other workers have requested time out
 }
 
+// sessionUser is the identity by which the decisions of authorizers are discarded.
+type sessionUser struct{ realm, authID, role string }
+
+func (s *session) user() sessionUser { return sessionUser{s.realm.Name, s.authID, s.authRole} }
+
 func authSourceOf(p *auth.Principal) route.AuthSource {
 	switch {
 	case p.AuthProvider == auth.ProviderToken:
@@ -141,6 +146,7 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	s.role.RemoveSession(s.realm)
 	w.config.Realms.ReleaseSession(w.loginOf(s.realm, s.authID, s.authSource))
 	w.dropCredential(slot)
+	w.authorization.rechecks.forgetSession(slot)
 	w.resourceUsage.forgetSession(slot)
 	w.hooks.forgetFailures(slot)
 	w.dropNewestSession(slot)

@@ -47,6 +47,16 @@ func (w *Worker) Connection(session uint64) (c Conn, s wamp.Serializer, ok bool)
 	return r.conn, r.serializer, true
 }
 
+// UserOfSession returns the realm and authid of an open session of a worker.
+func UserOfSession(w *Worker, session uint64) (realm, authID string, ok bool) {
+	slot, ok := w.sessionByID(session)
+	if !ok {
+		return "", "", false
+	}
+	u := w.sessions.sessions[slot].user()
+	return u.realm, u.authID, true
+}
+
 // Owner returns the realm and user that are charged for a connection's memory, or the zero value before WELCOME. The
 // method changes no state, so it may be called while the effects of a step are carried out.
 func (w *Worker) Owner(c Conn) reserve.Owner {

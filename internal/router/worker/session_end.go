@@ -14,7 +14,7 @@ const (
 	EndSlowConsumer                       // the client did not read, and its outbox was full
 	// an authorized client or an operator killed the session; sets End.By, End.Reason and End.Text
 	EndKilled
-	EndReloaded // a new configuration or key file no longer allows the session; sets End.Text
+	EndReloaded // a new configuration, key file or token, or a recheck, no longer allows the session; sets End.Text
 )
 
 // End describes why a session ended or, if Session is 0, why a login failed. Some of its strings come from clients.

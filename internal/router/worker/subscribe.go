@@ -42,7 +42,8 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	if _, permitted := w.authorize(slot, auth.Subscribe, match, m); !permitted {
 		return
 	}
-	if m.Options.Has&codec.OptPresence != 0 && w.subscribePresence(slot, match, m) {
+	origin := workerGrantHost{w}.acceptGrant(slot, auth.Subscribe, match, m)
+	if m.Options.Has&codec.OptPresence != 0 && w.subscribePresence(slot, match, m, origin) {
 		return
 	}
 	if match == wamp.Exact && w.subscribeSessionTopic(slot, m) {
@@ -67,7 +68,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// stored the retained events that this node has already acknowledged, so the subscriber gets those events.
 	wantsRetained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	q := waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot), wantsRetained: wantsRetained, wantsKeep: keep, newestIntervalMillis: newestIntervalMillis}
+	q := waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot), origin: origin, wantsRetained: wantsRetained, wantsKeep: keep, newestIntervalMillis: newestIntervalMillis}
 	realmBarrier := defaultBarrierMillis(s.realm, &m.Options)
 	hasBarrier := barrier != 0 || realmBarrier != 0
 	if !w.subscriptionFitsTableBudget(slot, subscription{s.realm, wamp.UnsafeString(m.URI), match}, e, keep, hasBarrier) {
@@ -126,6 +127,7 @@ func (w *Worker) addSubscriber(q *waitingRequest, id uint64) {
 		w.addPendingRequest(slot, route.OpSubscribe, 0)
 	}
 	if added {
+		w.authorization.grants.setOrigin(slot, holding{heldSubscription, id}, q.origin)
 		w.resourceUsage.tableMemory.add(slot, w.subscriptionsByID.get(id).tableBytes())
 		w.updateSubscriberMemoryCharge(slot)
 		w.reportSubscriberChange(route.OpSubscribed, slot, id)

@@ -69,6 +69,9 @@ func (t *testaments) count(slot uint32) int {
 	return 0
 }
 
+// lastSortKey returns the sort key of the testament that a session has just added.
+func (t *testaments) lastSortKey(slot uint32) uint64 { return t.bySlot[slot].totalAdded - 1 }
+
 // tableBytes returns the estimated memory that a session's testaments take in the directory.
 func (t *testaments) tableBytes(slot uint32) int {
 	if list := t.bySlot[slot]; list != nil {

@@ -42,6 +42,9 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		w.endCallWithError(c, err, text)
 		return
 	}
+	publication, _ := workerTestamentHost{w}.publicationOf(slot, m)
+	origin := workerGrantHost{w}.acceptGrant(slot, auth.Publish, wamp.Exact, &publication)
+	w.authorization.grants.setOrigin(slot, holding{heldTestament, w.testaments.lastSortKey(slot)}, origin)
 	w.sendEmptyResult(c)
 	w.pauseForFullLinks(slot)
 }
@@ -64,23 +67,32 @@ type workerTestamentHost struct{ worker *Worker }
 // authorize checks the right to publish to the testament's topic. It permits a call that has no valid topic, because
 // testaments.parseAddTestamentCall then rejects that call with a more specific error.
 func (h workerTestamentHost) authorize(slot uint32, m *codec.Message) (disclose, ok bool) {
+	q, hasTopic := h.publicationOf(slot, m)
+	if !hasTopic {
+		return false, true
+	}
+	return h.worker.authorize(slot, auth.Publish, wamp.Exact, &q)
+}
+
+// publicationOf returns the request that an add_testament call is authorized as, or false if the call has no valid topic.
+func (h workerTestamentHost) publicationOf(slot uint32, m *codec.Message) (q codec.Message, ok bool) {
 	w := h.worker
 	serializer := w.sessions.receivers[slot].serializer
 	values := codec.EncodedArguments(serializer, m.Payload)
 	if len(values) == 0 {
-		return false, true
+		return q, false
 	}
 	topic, ok := codec.DecodeText(serializer, values[0])
 	if !ok || !validURI(wamp.UnsafeBytes(topic), wamp.Exact, w.sessions.sessions[slot].realm.StrictURI) {
-		return false, true
+		return q, false
 	}
-	q := codec.Message{Type: m.Type, Request: m.Request, URI: wamp.UnsafeBytes(topic)}
+	q = codec.Message{Type: m.Type, Request: m.Request, URI: wamp.UnsafeBytes(topic)}
 	if b := codec.EncodedKeywordArgument(serializer, m.Payload, "publish_options"); b != nil {
 		q.Options, q.Pass, _ = new(codec.Parser).ParsePublishOptions(serializer, b) // parseAddTestamentCall reports an error
 	}
 	q.Options.Has |= codec.OptAcknowledge // a denial must get a response
 	q.Options.Acknowledge = true
-	return w.authorize(slot, auth.Publish, wamp.Exact, &q)
+	return q, true
 }
 
 func (h workerTestamentHost) mayAddTableEntry(slot uint32, bytes int) bool {

@@ -28,6 +28,9 @@ const (
 	retainedReplayTimer     // retained events are waiting to be sent
 	resultBackpressureTimer // the calls whose callees are paused for a slow caller have to be checked
 	reloadRecheckTimer      // more sessions have to be checked against a reloaded configuration
+	recheckStepTimer        // more grants have to be authorized again
+	recheckDeadlineTimer    // a call of kleeblatt.user.recheck may have timed out
+	recheckRetryTimer       // a session's grants about which the authorizer has failed to decide are due for a retry
 )
 
 // timer is one deadline. Timers are never canceled, so each handler checks that its timer still applies.

@@ -72,9 +72,11 @@ type Stats struct {
 	Denied     uint64
 	Inquiries  uint64 // auth callouts: calls to authenticators and authorizers
 	Unanswered uint64 // auth callouts that got no usable response
-	Crowded    uint64 // logins that a session limit has refused
-	Throttled  uint64 // times that a session was paused for exceeding its rate
-	RateClosed uint64 // sessions closed for exceeding their rate
+	// RechecksFailed counts the grants that could not be authorized again, because the authorizer failed.
+	RechecksFailed uint64
+	Crowded        uint64 // logins that a session limit has refused
+	Throttled      uint64 // times that a session was paused for exceeding its rate
+	RateClosed     uint64 // sessions closed for exceeding their rate
 	// Oversized counts the messages that were refused, or lost their payload, because they exceeded the role's size
 	// limit or were nested too deeply.
 	Oversized      uint64
@@ -138,7 +140,7 @@ type Worker struct {
 	// Sessions.
 	sessions         sessionTable
 	logins           loginState
-	authzCache       authzCache
+	authorization    authorizationState
 	callouts         calloutState
 	reloadRecheck    reloadRecheck
 	hooks            hookRunner
@@ -232,7 +234,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.diagnostics = diagnostics{host: workerDiagnosticsHost{w}, slots: &w.sessions}
 	w.sessions.init()
 	w.logins.init()
-	w.authzCache.init()
+	w.authorization.init(w)
 	w.resourceUsage.init(&c)
 	w.peers.init()
 	w.proposals.init()
@@ -507,6 +509,14 @@ func (w *Worker) onTick() {
 			w.continueCleanup()
 			continue
 		}
+		if t.kind == recheckStepTimer {
+			w.authorization.rechecks.onStepTimer()
+			continue
+		}
+		if t.kind == recheckDeadlineTimer {
+			w.authorization.rechecks.onDeadlineTimer()
+			continue
+		}
 		if int(t.slot) >= len(w.sessions.sessions) || uint64(w.sessions.receivers[t.slot].conn) != t.key {
 			continue // the slot has been reused
 		}
@@ -523,6 +533,8 @@ func (w *Worker) onTick() {
 			}
 		case tokenExpiryTimer:
 			w.onTokenExpiry(t)
+		case recheckRetryTimer:
+			w.authorization.rechecks.onRetryTimer(t)
 		case congestionPauseTimer:
 			w.onPauseTimer(t.slot)
 		case rateLimitTimer:
