@@ -78,7 +78,8 @@ func wrapByteSlice(v any) any {
 
 // Decode unmarshals the positional arguments into targets, following the rules of [encoding/json].
 // It ignores extra arguments and fails if there are fewer arguments than targets. A binary value
-// can be decoded into []byte, [Bytes] or any.
+// can be decoded into []byte, [Bytes] or any. Decode fails if a target would receive NaN or an
+// infinity, except that a [json.RawMessage] gets null.
 func (v Values) Decode(targets ...any) error {
 	var scratch [8][]byte // saves an allocation for all but long argument lists
 	args, err := v.splitArguments(scratch[:])
@@ -89,7 +90,7 @@ func (v Values) Decode(targets ...any) error {
 		return fmt.Errorf("client: got %d arguments, want at least %d", args.Len(), len(targets))
 	}
 	for i, t := range targets {
-		if err := decodeArgument(args, i, t); err != nil {
+		if err := v.decodeArgument(args, i, t); err != nil {
 			return fmt.Errorf("client: argument %d: %w", i, err)
 		}
 	}
@@ -97,7 +98,7 @@ func (v Values) Decode(targets ...any) error {
 }
 
 // decodeArgument stores a scalar directly if it can, and otherwise leaves the argument to encoding/json.
-func decodeArgument(args engine.Arguments, i int, target any) error {
+func (v Values) decodeArgument(args engine.Arguments, i int, target any) error {
 	plainTarget := target
 	if b, ok := target.(*Bytes); ok {
 		plainTarget = (*[]byte)(b)
@@ -106,15 +107,24 @@ func decodeArgument(args engine.Arguments, i int, target any) error {
 		return nil
 	}
 	text, err := args.JSON(i)
+	if err == nil && hasNull(text) {
+		err = v.payload.FindNotFinite().CheckArgument(i, target)
+	}
 	if err != nil {
 		return err
 	}
 	return unmarshalWithBinary(text, target)
 }
 
+// hasNull reports whether text may have a null, which also stands for NaN and the infinities.
+func hasNull(text []byte) bool { return bytes.Contains(text, []byte("null")) }
+
 // DecodeKeywords unmarshals the keyword arguments into target, a pointer to a struct or a map.
 func (v Values) DecodeKeywords(target any) error {
 	_, keywords, err := v.JSON()
+	if err == nil && hasNull(keywords) {
+		err = v.payload.FindNotFinite().CheckKeywords(target)
+	}
 	if err == nil {
 		err = unmarshalWithBinary(keywords, target)
 	}
@@ -132,6 +142,7 @@ func (v Values) Len() int {
 
 // JSON returns the positional arguments as a JSON array and the keyword arguments as a JSON object.
 // A binary value is represented as a string that consists of \u0000 and its base64 encoding.
+// NaN and the infinities are represented as null.
 func (v Values) JSON() (args, keywords json.RawMessage, err error) {
 	if v.err != nil {
 		return nil, nil, v.err

@@ -26,7 +26,11 @@ func decodeThroughJSON(p engine.Payload, targets ...any) error {
 		return fmt.Errorf("client: got %d arguments, want at least %d", len(args), len(targets))
 	}
 	for i, t := range targets {
-		if err := unmarshalWithBinary(args[i], t); err != nil {
+		err := p.FindNotFinite().CheckArgument(i, t)
+		if err == nil {
+			err = unmarshalWithBinary(args[i], t)
+		}
+		if err != nil {
 			return fmt.Errorf("client: argument %d: %w", i, err)
 		}
 	}
@@ -213,6 +217,38 @@ func BenchmarkDecode(b *testing.B) {
 			}
 			run("throughJSON", func() error { return decodeThroughJSON(p, c.target) })
 			run("Decode", func() error { return Values{payload: p}.Decode(c.target) })
+		}
+	}
+}
+
+func TestDecodeFailsForNumbersThatAreNotFinite(t *testing.T) {
+	const nan64, inf32 = "\x7f\xf8\x00\x00\x00\x00\x00\x00", "\xff\x80\x00\x00"
+	for s, numbers := range map[wamp.Serializer][]string{
+		wamp.MsgPack: {"\xcb" + nan64, "\xca" + inf32},
+		wamp.CBOR:    {"\xfb" + nan64, "\xfa" + inf32, "\xf9\x7c\x00"},
+	} {
+		template, _ := Args(true, []any{1.5, true}, map[string]any{"A": Bytes{1}, "B": true}, Keywords{"B": true}).payload.Transcode(s)
+		placeholder := map[wamp.Serializer]string{wamp.MsgPack: "\xc3", wamp.CBOR: "\xf5"}[s]
+		for _, number := range numbers {
+			v := Values{payload: template}
+			v.payload.Raw = bytes.ReplaceAll(template.Raw, []byte(placeholder), []byte(number))
+			var skipped json.RawMessage
+			var reading struct {
+				A []byte
+				B float64
+			}
+			for i, err := range []error{
+				v.Decode(new(float64)), v.Decode(new(int)), v.Decode(new(any)), v.Decode(new(string)), v.Decode(&skipped, new([]float32)),
+				v.Decode(&skipped, &skipped, &reading), v.DecodeKeywords(&reading), v.DecodeKeywords(new(Keywords)),
+			} {
+				if err == nil || !strings.Contains(err.Error(), "NaN or infinite") {
+					t.Errorf("%v %x, target %d: %v", s, number, i, err)
+				}
+			}
+			var other struct{ A []byte }
+			if err := v.Decode(&skipped, &skipped, &other); err != nil || string(skipped) != "[1.5,null]" || len(other.A) != 1 {
+				t.Errorf("%v %x: targets that do not receive the number got %s, %v (%v)", s, number, skipped, other, err)
+			}
 		}
 	}
 }

@@ -28,7 +28,10 @@ export interface OutboxSettings {
 }
 
 export interface Outbox<T = any> {
-  /** Stores a record, and resolves with its key when it is on disk. A full outbox rejects with kleeblatt.error.outbox_full. */
+  /**
+   * Stores a record, and resolves with its key when it is on disk. A full outbox rejects with kleeblatt.error.outbox_full, and a value
+   * whose content would be lost, such as a Blob or a Map, with a TypeError.
+   */
   send(value: T): Promise<string>;
   status(): Promise<OutboxStatus>;
   /** Returns the oldest records whose last attempt has failed, and which the outbox keeps retrying. Default limit: 1000. */

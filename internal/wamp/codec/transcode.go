@@ -21,6 +21,9 @@ const (
 // Transcoder converts payloads between serializers, as docs/serialization.md specifies. It holds only scratch memory,
 // and the zero value is ready to use. It is not safe for concurrent use.
 type Transcoder struct {
+	// NotFiniteJSON, if set, is written to JSON for NaN and the infinities, in place of null.
+	NotFiniteJSON string
+
 	reader           valueReader
 	targetSerializer wamp.Serializer
 	policy           LossPolicy

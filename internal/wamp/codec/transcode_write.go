@@ -151,6 +151,8 @@ func (t *Transcoder) appendFloat64(dst []byte, f float64) []byte {
 		return append(dst, `"Infinity"`...)
 	case t.keyNestingDepth > 0:
 		return append(dst, `"-Infinity"`...)
+	case t.NotFiniteJSON != "":
+		return append(dst, t.NotFiniteJSON...)
 	default:
 		t.recordInexactValue(reasonNotFinite)
 		return t.appendNull(dst)

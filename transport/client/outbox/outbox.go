@@ -114,6 +114,11 @@ func (b *Outbox) Send(record any) (key string, err error) {
 	if v.Len() != 1 || string(keywords) != "{}" {
 		return "", engine.InvalidRequestf("outbox: a record must be one positional argument; use a struct or a map")
 	}
+	if _, isForwarded := record.(client.Values); isForwarded { // it may have a NaN, for which list has null
+		if err := v.Decode(new(any)); err != nil {
+			return "", engine.InvalidRequest(err)
+		}
+	}
 	return b.box.Send(list[1 : len(list)-1])
 }
 

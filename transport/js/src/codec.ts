@@ -1,10 +1,13 @@
+import type {LossHandler} from "./content.ts";
+
 export type Data = string | Uint8Array<ArrayBuffer>;
 
 /** A serializer. It accepts the values that JSON.stringify accepts, and also binary data, bigint and Encoded. */
 export interface Codec {
   /** The WebSocket subprotocol. */
   protocol: string;
-  encode(value: unknown): Data;
+  /** Calls onLoss for each value whose content is left out. The default warns once for each type. */
+  encode(value: unknown, onLoss?: LossHandler): Data;
   /** Decodes a message from the socket, or a result of encode. */
   decode(data: any): any;
   /** Returns the type of an encoded container, and undefined for any other value. */

@@ -2,6 +2,7 @@
 
 import {asBytes, type Bytes, utf8} from "./bytes.ts";
 import {Encoded} from "./codec.ts";
+import {checkContent, isBoxed, type LossHandler, warnOnce} from "./content.ts";
 
 const initialBufferBytes = 4096;
 const maxIdleBufferBytes = 1 << 20;
@@ -9,6 +10,7 @@ const maxIdleBufferBytes = 1 << 20;
 let output = new Uint8Array(initialBufferBytes);
 let outputView = new DataView(output.buffer);
 let outputLength = 0;
+let onLoss: LossHandler;
 
 function replaceBuffer(size: number): void {
   const used = output.subarray(0, outputLength);
@@ -114,7 +116,10 @@ function writeObject(object: any): void {
     writeRaw(object.data as Bytes);
   } else if (typeof object.toJSON === "function") {
     writeValue(object.toJSON());
+  } else if (isBoxed(object)) {
+    writeValue(object.valueOf());
   } else {
+    checkContent(object, onLoss);
     const keys = Object.keys(object).filter((key) => object[key] !== undefined && typeof object[key] !== "function");
     writeContainerHeader(0x80, 0xde, keys.length);
     for (const key of keys) {
@@ -129,19 +134,26 @@ function writeValue(value: unknown): void {
   else if (typeof value === "number") writeNumber(value);
   else if (typeof value === "boolean") writeHeader(value ? 0xc3 : 0xc2);
   else if (typeof value === "bigint") writeBigInt(value);
-  else if (!value || typeof value !== "object") writeHeader(0xc0);
+  else if (value === null || value === undefined) writeHeader(0xc0);
   else if (Array.isArray(value)) writeArray(value);
-  else writeObject(value);
+  else if (typeof value === "object") writeObject(value);
+  else {
+    onLoss(typeof value);
+    writeHeader(0xc0);
+  }
 }
 
-export function encodeMsgpack(value: unknown): Bytes {
+export function encodeMsgpack(value: unknown, handler = warnOnce): Bytes {
   // The buffer is not empty if a getter or toJSON has made a request of its own.
   const start = outputLength;
+  const outerHandler = onLoss;
+  onLoss = handler;
   try {
     writeValue(value);
     return output.slice(start, outputLength);
   } finally {
     outputLength = start;
+    onLoss = outerHandler;
     if (!start && output.length > maxIdleBufferBytes) replaceBuffer(initialBufferBytes);
   }
 }

@@ -221,3 +221,38 @@ test("when the file cannot grow, send fails and every accepted record survives",
   assert.deepEqual(values.map((value) => /** @type {unknown[]} */ (value)[0]), errors.flatMap((error, i) => (error ? [] : [i])));
   await box.close();
 });
+
+class Account {
+  #balance = 7;
+  get balance() {
+    return this.#balance;
+  }
+}
+
+test("send refuses values whose content would vanish, and other requests warn once", async (t) => {
+  const [session, uri] = [await open(t), uniqueUri()];
+  const box = await openOutbox(session, uri, {anonymous: true, file: temporaryFile(t)});
+  const lossy = [
+    new Blob(["photo"]), new File(["photo"], "a.jpg"), new Map([[1, 2]]), new Set([1]), Object.assign(new Error("text"), {code: 1}), /a/,
+    Promise.resolve(1), new FormData(), new URLSearchParams("a=1"), [1].values(), new SharedArrayBuffer(1), new Account(), Symbol("a"), () => 1,
+  ];
+  for (const value of lossy) {
+    for (const record of [value, {list: [value]}, {toJSON: () => [value]}]) await assert.rejects(box.send(record), /TypeError.*loses its content/);
+  }
+  assert.equal((await box.status()).pending, 0);
+
+  const values = await receive(t, uri);
+  const point = new (class { x = 1; })();
+  const kept = [new Date(0), new URL("https://example.com/"), point, Object.create(null), Object(1), Object("a"), {a: undefined, f() {}}, [undefined]];
+  await box.send(kept);
+  await box.flush();
+  await box.close();
+  assert.deepEqual(values, [JSON.parse(JSON.stringify(kept))]);
+
+  const warn = t.mock.method(console, "warn", () => {});
+  for (const [serializer, value] of /** @type {const} */ ([["json", new Map()], ["msgpack", new Blob([])]])) {
+    const caller = await open(t, {serializer});
+    for (const args of [kept, [value], [{value}]]) await caller.call(uri, args);
+  }
+  assert.deepEqual(warn.mock.calls.map((call) => /type (\w+)/.exec(call.arguments[0])?.[1]), ["Map", "Blob"]);
+});

@@ -2,12 +2,17 @@ import type * as api from "../../kleeblatt-outbox.js";
 import {abortable, callApplication, Notifier} from "../async.ts";
 import {type Bytes, randomToken} from "../bytes.ts";
 import type {Connection} from "../connection.ts";
+import {describeLoss} from "../content.ts";
 import type {Host} from "../host.ts";
 import {Sender} from "./sender.ts";
 import {type Identity, type State, type Store, StoreFull} from "./store.ts";
 
 const defaultMaxBytes = 256 << 20;
 const defaultListLimit = 1000;
+
+function refuseLoss(type: string): never {
+  throw new TypeError(describeLoss(type));
+}
 
 export class Outbox implements api.Outbox {
   #host: Host;
@@ -38,7 +43,7 @@ export class Outbox implements api.Outbox {
   }
 
   async send(value: unknown): Promise<string> {
-    const record = {key: randomToken(), time: Date.now(), data: this.#host.library.msgpack.encode(value) as Bytes};
+    const record = {key: randomToken(), time: Date.now(), data: this.#host.library.msgpack.encode(value, refuseLoss) as Bytes};
     await this.#useStore((store) => store.add(record, this.#settings.maxBytes ?? defaultMaxBytes));
     this.#onChange();
     return record.key;

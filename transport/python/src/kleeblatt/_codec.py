@@ -8,6 +8,7 @@ import sys
 from collections.abc import Mapping, Set
 from typing import Any, Protocol
 
+from ._models import dump_model
 from ._values import Message
 
 # A packer keeps its buffer, so it is replaced after a message above this size.
@@ -37,6 +38,9 @@ class Codec(Protocol):
 def convert(value: Any) -> Any:
     """Returns a replacement for a value that the serializers do not support themselves."""
     if not isinstance(value, type):
+        # A subclass that is not a Pydantic dataclass itself inherits a serializer that lacks its fields.
+        if "__pydantic_serializer__" in vars(type(value)):
+            return dump_model(value)
         if dataclasses.is_dataclass(value):
             return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
         if hasattr(value, "model_dump"):
@@ -49,8 +53,19 @@ def convert(value: Any) -> Any:
             return list(value)
         if isinstance(value, int):
             raise _integer_too_large()
+        numpy = sys.modules.get("numpy")
+        if numpy is not None and isinstance(value, numpy.generic):
+            return _convert_numpy_scalar(value)
         return _convert_to_text(value)
     raise _unsupported(value)
+
+
+def _convert_numpy_scalar(value: Any) -> Any:
+    # `item` would return some dates and durations as integers without a unit.
+    converter = {"b": bool, "i": int, "u": int, "f": float, "M": str}.get(value.dtype.kind)
+    if converter is None:
+        raise _unsupported(value)
+    return converter(value)
 
 
 def _convert_to_text(value: Any) -> Any:
