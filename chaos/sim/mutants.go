@@ -2,7 +2,7 @@ package sim
 
 import "strings"
 
-// mutant is a known bug: one small change of the source, which a run of the simulator must detect.
+// mutant is a known bug: one small change of the source, which a run of the simulator or a named test must detect.
 type mutant struct {
 	file            string // relative to the module's root
 	originalText    string // the original text, which must occur exactly once
@@ -87,7 +87,7 @@ var mutants = []mutant{
 	{"internal/node/clusterloop.go", "		if to>>i&1 != 0 {\n", "		if to>>i&1 != 0 && i < 2 {\n", "the third worker gets nothing from elsewhere"},
 
 	// Reconnection, relays and barriers.
-	{"transport/link/relaypath.go", "	return m.state == Suspect || m.conns.current == nil && m.dial.consecutiveFailures > 0\n", "	return false\n", "nobody looks for a way around a cut"},
+	{"transport/link/relaypath.go", "	return m.state == Suspect || m.conns.current == nil && m.dial.consecutiveFailures > 0 || m.Relayed() && m.Reauthenticating()\n", "	return false\n", "nobody looks for a way around a cut"},
 	{"transport/link/connset.go", " && s.current != nil && c.dialedBySmallerName && !s.dialedBySmallerName\n", " && s.current != nil\n", "of two dials at one moment each end keeps its own"},
 	{"gossip/node.go", "	return l.Less(n.incarnation) || l == n.incarnation && n.shutdownAnnounced || l.IsZero()\n", "	return l == n.incarnation && n.shutdownAnnounced || l.IsZero()\n", "the end of a former life ends the present one"},
 	{"gossip/epoch.go", "	m.epochToExceed = max(m.epochToExceed, incarnation.Epoch)\n	m.maybeRaiseEpoch()\n", "", "who lives and is held for dead does nothing about it"},
@@ -152,14 +152,14 @@ var mutants = []mutant{
 	{"internal/store/eventstore/query.go", "cmp.Compare(a.PublishedAt, b.PublishedAt)", "cmp.Compare(b.PublishedAt, a.PublishedAt)", "kept events are given the latest first"},
 
 	// Histories with per_topic. Runs with --histories look for these.
-	{"internal/store/pertopic/acks.go", "return a.isConfirmed || a.topic.IsRemoved() ||", "return a.topic != nil || a.isConfirmed ||", "histories: PUBLISHED does not wait for a peer"},
+	{"internal/store/pertopic/acks.go", "if a.isConfirmed || len(h.peerReplicas) == 0 ||", "if a.topic != nil || len(h.peerReplicas) == 0 ||", "histories: PUBLISHED does not wait for a peer"},
 	{"internal/store/pertopic/replicate.go", "\t\tclear(before[:])\n", "", "histories: a log is copied to new keepers only"},
 	{"internal/store/roll/census.go", "return c.unreachableCount == 0 &&", "return c.unreachableCount <= 1 &&", "histories: one silent node counts as dead"},
 	{"internal/store/pertopic/read.go", "consistent := census == r.nodeSummary && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved", "consistent := !census.AwaitsJoiningNode", "histories: a read trusts the reader's view"},
 	{"internal/store/pertopic/read.go", "if worthRepeating && (", "if false && worthRepeating && (", "histories: a read fails when views differ"},
-	{"internal/store/pertopic/marks.go", "return r.Stamp < b.clearedAt || positionOf(r).compare(b.lastTrimmed) <= 0", "return r.Stamp < b.clearedAt", "histories: the floor deletes nothing"},
-	{"internal/store/pertopic/log.go", "	m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, e.records[0].Stamp)\n", "\tm.lastTrimmed, m.eventLimit, m.byteLimit = positionOf(e.records[0]), e.limits.Events, e.limits.Bytes\n", "histories: eviction raises the floor"},
-	{"internal/store/pertopic/log.go", "		if r.Key.Stream != 0 {\n			e.ensureDropSummary().addDroppedStream(lastDroppedPublicationOf(r, e.wallMillis))\n", "		e.ensureDropSummary().Bounds = Bounds{lastTrimmed: positionOf(r), eventLimit: e.limits.Events, byteLimit: e.limits.Bytes, clearedAt: e.bounds().clearedAt}\n		if r.Key.Stream != 0 {\n			e.ensureDropSummary().addDroppedStream(lastDroppedPublicationOf(r, e.wallMillis))\n", "histories: expiry raises the floor"},
+	{"internal/store/pertopic/read.go", "isUnexplained := e.mayLackTrimmedEvents(trimmed)", "isUnexplained := false", "histories: a read trusts every trim"},
+	{"internal/store/pertopic/edit.go", "\te.markEvicted(r.Stamp)\n\te.removeAt(0)\n", "\te.removeAt(0)\n", "histories: an eviction is not reported"},
+	{"internal/store/pertopic/edit.go", "range e.removeIf(drop) {", "range e.removeIf(drop)[:0] {", "histories: the retry of an expired or cleared event is recorded again"},
 	{"internal/store/pertopic/marks.go", "return r.Key.Stream == s.Stream && r.Key.N <= s.N &&", "return false && r.Key.N <= s.N &&", "histories: only stored events recognize retries"},
 	{"internal/store/roll/review.go", "if e.state != processEnded || e.hasDisk {", "if e.state != processEnded || e.hasDisk || e.epoch > 0 {", "histories: only one crashed node is ever excused"},
 	{"internal/store/roll/roll.go", "e != nil && e.status == want {", "e != nil && (e.status == want || e.state == holdsNoEvents && e.incarnation == want.incarnation) {", "histories: a forgotten node is released for good"},

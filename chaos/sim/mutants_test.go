@@ -5,6 +5,7 @@ import (
 	"go/build"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -32,6 +33,22 @@ func TestMutantsCanBePlanted(t *testing.T) {
 	for breaks := range killingRunsByMutant {
 		if !named[breaks] {
 			t.Errorf("seeds are known for %q, which nobody plants", breaks)
+		}
+	}
+}
+
+func TestKillingTestsExist(t *testing.T) {
+	for description, test := range killingTestsByMutant {
+		if !slices.ContainsFunc(mutants, func(m mutant) bool { return m.bugDescription == description }) {
+			t.Errorf("%s is listed for %q, which is not a mutant", test.name, description)
+		}
+		files, _ := filepath.Glob(filepath.Join("..", "..", test.folder, "*_test.go"))
+		declaresTest := func(file string) bool {
+			source, _ := os.ReadFile(file)
+			return strings.Contains(string(source), "\nfunc "+test.function()+"(")
+		}
+		if !slices.ContainsFunc(files, declaresTest) {
+			t.Errorf("%s has no %s, which is listed for %q", test.folder, test.function(), description)
 		}
 	}
 }

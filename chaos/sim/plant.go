@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,7 +18,8 @@ import (
 
 // Plant runs a mutation test: it applies each mutant (a deliberate bug) to a copy of the module and runs the simulator
 // on that copy. A mutant is killed if a run reports a violation, panics or does not end, while the unchanged source
-// passes the same run. Otherwise the mutant survives.
+// passes the same run. Otherwise the mutant survives. For some mutants, a named test replaces the simulator
+// (plant_named.go).
 
 const (
 	// faultRunsPerMutant is the number of simulator runs with injected faults for each mutant, and
@@ -63,8 +65,8 @@ type mutationTest struct {
 
 // Plant runs the mutation test. It writes one line for each mutant, and then how many were killed out of how many were
 // applied. It returns the exit status, which is 1 if any mutant survived. If the argument named only is not empty,
-// Plant tests just the mutants whose file name or description contains that text. If refresh is set, Plant records in
-// killers.go which run detected each mutant.
+// Plant tests just the mutants whose file name, description or named test contains that text. If refresh is set, Plant
+// records in killers.go which run detected each mutant.
 func Plant(root string, firstSeed uint64, workers int, only string, refresh bool, limit time.Duration, out io.Writer) int {
 	dir, err := os.MkdirTemp("", "kleeblatt-mutants")
 	if err != nil {
@@ -80,17 +82,19 @@ func Plant(root string, firstSeed uint64, workers int, only string, refresh bool
 	p := &mutationTest{moduleRoot: root, dir: dir, firstSeed: firstSeed, output: out, passesWithoutMutantCache: map[mutantRun]bool{}, killingRunByMutant: map[string]mutantRun{}}
 	var chosen []*mutant
 	for _, m := range mutants {
-		if strings.Contains(m.file+": "+m.bugDescription, only) {
+		if strings.Contains(m.file+": "+m.bugDescription+": "+killingTestsByMutant[m.bugDescription].name, only) {
 			chosen = append(chosen, &m)
 		}
 	}
-	tree := filepath.Join(dir, "as-it-is")
-	if err = copyModule(root, tree); err == nil {
-		p.unmutatedSimPath, err = buildSim(ctx, tree)
-	}
-	if err != nil {
-		fmt.Fprintln(out, err)
-		return 2
+	if slices.ContainsFunc(chosen, (*mutant).needsSimulator) {
+		tree := filepath.Join(dir, "as-it-is")
+		if err = copyModule(root, tree); err == nil {
+			p.unmutatedSimPath, err = buildSim(ctx, tree)
+		}
+		if err != nil {
+			fmt.Fprintln(out, err)
+			return 2
+		}
 	}
 	var all sync.WaitGroup
 	for i := range workers {
@@ -164,7 +168,9 @@ func (p *mutationTest) recordOutcome(m *mutant, by *mutantRun) {
 	p.appliedCount++
 	if by != nil {
 		p.killedCount++
-		p.killingRunByMutant[m.bugDescription] = *by
+		if m.needsSimulator() {
+			p.killingRunByMutant[m.bugDescription] = *by
+		}
 	}
 }
 
@@ -176,6 +182,7 @@ func (p *mutationTest) printf(format string, args ...any) {
 
 // applyAndTestMutant applies the mutant m to a copy of the module and runs the simulator on it. It returns the run that
 // detected the mutant, and the violation that this run reported. The violation is "" if no run detected the mutant.
+// For a mutant with a named test, it runs that test and returns its failure.
 func (p *mutationTest) applyAndTestMutant(ctx context.Context, tree string, m *mutant) (detectingRun mutantRun, reason string, err error) {
 	name := filepath.Join(tree, filepath.FromSlash(m.file))
 	was, err := os.ReadFile(name)
@@ -189,6 +196,10 @@ func (p *mutationTest) applyAndTestMutant(ctx context.Context, tree string, m *m
 		return detectingRun, "", err
 	}
 	defer os.WriteFile(name, was, 0o644)
+	if !m.needsSimulator() {
+		reason, err = p.runNamedTest(ctx, killingTestsByMutant[m.bugDescription], m, name)
+		return detectingRun, reason, err
+	}
 	program, err := buildSim(ctx, tree)
 	if err != nil {
 		return detectingRun, "", err

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// namedTest is a Go test that detects a mutant.
+type namedTest struct {
+	folder string // the test's package, relative to the module's root
+	name   string // a test function, optionally followed by a slash and a pattern for its subtests
+}
+
+// killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
+// mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
+var killingTestsByMutant = map[string]namedTest{
+	"calls of a node that is lost go on":                           {"internal/router/worker", "TestScenarios/pressure/LEV-04"},
+	"nobody looks for a way around a cut":                          {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
+	"a snapshot takes a part back to when it was frozen":           {"gossip", "TestSnapshotIsOvertaken"},
+	"retained events of nodes that are gone are carried by nobody": {"internal/router/tables", "TestRetainedEventsConverge"},
+	"a retained event comes again as a live one":                   {"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped"},
+	"a node is ready before it has the revocations":                {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
+	"a publisher's previous node is not awaited":                   {"internal/store/eventstore", "TestPublisherMovesTwice"},
+	"the debt of a crashed node is ignored":                        {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
+	"an orderly shutdown is reported as a gap":                     {"internal/store/eventstore", "TestRollingRestartHasNoGap"},
+}
+
+// needsSimulator reports whether no named test detects the mutant.
+func (m *mutant) needsSimulator() bool {
+	_, hasTest := killingTestsByMutant[m.bugDescription]
+	return !hasTest
+}
+
+// function returns the name of the test function.
+func (t namedTest) function() string {
+	name, _, _ := strings.Cut(t.name, "/")
+	return name
+}
+
+// run runs the test in the module at root. It returns "" if the test passes, and its first message if it fails. It
+// returns an error if the test has not run, for example because it does not compile.
+func (t namedTest) run(ctx context.Context, root string, flags ...string) (failure string, err error) {
+	pattern := "^" + t.function() + "$" + strings.TrimPrefix(t.name, t.function())
+	args := append([]string{"test", "-trimpath", "-vet=off", "-count=1", "-v", "-timeout", mutantRunTimeout.String(), "-run", pattern}, flags...)
+	c := exec.CommandContext(ctx, "go", append(args, "./"+t.folder)...)
+	c.Dir = root
+	c.Env = append(os.Environ(), "CGO_ENABLED=0")
+	b, err := c.CombinedOutput()
+	out := string(b)
+	switch {
+	case err == nil && strings.Contains(out, "--- PASS: "+t.function()) && !strings.Contains(out, "no tests to run"):
+		return "", nil
+	case !strings.Contains(out, "--- FAIL: "+t.function()):
+		return "", fmt.Errorf("%s has no result: %s", t.name, out)
+	}
+	for line := range strings.Lines(out) {
+		if strings.Contains(line, "_test.go:") {
+			return fmt.Sprintf("%s: %.200s", t.name, strings.TrimSpace(line)), nil
+		}
+	}
+	return t.name + " fails", nil
+}
+
+// runNamedTest runs a test with a mutant, whose changed file is at mutatedPath. It returns the test's failure, or "" if
+// the mutant survives. The test has to pass without the mutant.
+func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, m *mutant, mutatedPath string) (reason string, err error) {
+	original, err := filepath.Abs(filepath.Join(p.moduleRoot, filepath.FromSlash(m.file)))
+	if err != nil {
+		return "", err
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: mutatedPath}})
+	if err != nil {
+		return "", err
+	}
+	overlayPath := mutatedPath + ".overlay.json"
+	if err := os.WriteFile(overlayPath, overlay, 0o644); err != nil {
+		return "", err
+	}
+	reason, err = t.run(ctx, p.moduleRoot, "-overlay", overlayPath)
+	if reason == "" {
+		return "", err
+	}
+	unmutatedFailure, err := t.run(ctx, p.moduleRoot)
+	if unmutatedFailure != "" {
+		return "", fmt.Errorf("the test also fails without the mutant: %s", unmutatedFailure)
+	}
+	return reason, err
+}
