@@ -210,7 +210,7 @@ func TestNginx(t *testing.T) {
 		t.Errorf("sessions of %q", peers)
 	}
 	c.nodes[2].stop()
-	events = subscribe(t, connect(t, client.Config{}, "ws://"+p.address+"/ws"), "com.example.news")
+	events = subscribe(t, connect(t, client.Config{SubscribeBarrierTimeout: 10 * time.Second}, "ws://"+p.address+"/ws"), "com.example.news")
 	mixed()
 }
 
