@@ -84,9 +84,9 @@ func (m linkHandler) Lost() {
 	m.reportFrameLoss()
 }
 
-func (m linkHandler) Discarded(frames uint64, afterShutdown bool) {
+func (m linkHandler) Discarded(frames uint64) {
 	c := m.cluster
-	if afterShutdown || m.leftWhileLinked { // a leaving node reports by itself if calls or a handover were still in progress
+	if m.link.ShutDown() || m.leftWhileLinked { // a leaving node reports by itself if calls or a handover were still in progress
 		c.log.Debug("frames were still in flight when the link was closed for a shutdown", "node", m.name, "frames", frames)
 	} else {
 		c.log.Warn("discarded frames that the peer had not acknowledged", "node", m.name, "frames", frames)

@@ -26,9 +26,9 @@ type Handler interface {
 	// Vacant reports that the peer's host refuses connections, so its process has probably ended.
 	Vacant()
 	// Lost reports that the link cannot be resumed. Discarded reports how many unacknowledged frames were discarded; it
-	// is called before Lost, and only if the count is not 0. afterShutdown is true if one end had left gracefully.
+	// is called before Lost, and only if the count is not 0.
 	Lost()
-	Discarded(frames uint64, afterShutdown bool)
+	Discarded(frames uint64)
 	// CallsFailed reports that calls in flight on this link will get no response.
 	CallsFailed()
 
@@ -98,6 +98,9 @@ func (p *Peer) Life() link.Life { return p.incarnation }
 
 // State returns the state of the link.
 func (p *Peer) State() link.State { return p.link.State() }
+
+// ShutDown reports whether one end has closed the link in a graceful shutdown.
+func (p *Peer) ShutDown() bool { return p.link.ShutDown() }
 
 // Protocol returns the negotiated protocol version, which is 1 until there is one.
 func (p *Peer) Protocol() uint8 { return p.protocolVersion }
@@ -183,7 +186,7 @@ func (p *Peer) abandonLink() {
 
 func (p *Peer) reportDiscarded(frames uint64) {
 	if frames > 0 {
-		p.handler.Discarded(frames, p.link.ShutDown())
+		p.handler.Discarded(frames)
 	}
 }
 

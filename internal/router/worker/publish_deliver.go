@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/history"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -143,7 +144,9 @@ func (w *Worker) sendToReceiverGroups(f *wire.Frame, realm *route.Realm, to *top
 		to.trafficCounters = w.countEventTraffic(f, realm, published, deliveries)
 	}
 	if w.histories.Recording() > 0 && !w.fanout.isDuplicatePublication && to.workers&w.selfWorkerSet != 0 {
-		if size := w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries); size.TooLarge() {
+		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {
+			bytes, limit := w.histories.LastSkipped()
+			size := history.Oversize{Bytes: bytes, Limit: limit}
 			w.fanout.oversizedEvents.report(w, &w.stats.HistoryTooLarge, w.now, f, size)
 		}
 	}

@@ -13,6 +13,8 @@ type Store struct {
 	logsBySubscription map[uint64]*Log // the histories that are recording, by subscription id
 
 	durableChangeCount uint64
+
+	lastSkipped Oversize
 }
 
 type historyKey struct {
@@ -103,11 +105,12 @@ func (s *Store) Recording() int { return len(s.logsBySubscription) }
 func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[subscription] != nil }
 
 // Record adds a publication to the histories of the subscriptions that it matches. at is in Unix milliseconds. A history
-// for which the publication is too large stays unchanged, and the result then has that history's limit.
-func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) (skipped Oversize) {
+// for which the publication is too large stays unchanged. Record then returns false, and LastSkipped has the sizes.
+func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 	if FiltersBySessionID(&f.Filter) {
-		return skipped
+		return true
 	}
+	fitsAll := true
 	var body []byte
 	var e *broker.HistoryEvent
 	for _, entry := range matches {
@@ -119,7 +122,8 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) (skippe
 			body = wire.AppendWithoutSequenceFields(nil, f)
 		}
 		if size := checkSize(len(body), l.events.MaxBodyBytes(wamp.UnsafeString(f.URI))); size.TooLarge() {
-			skipped = size
+			s.lastSkipped = size
+			fitsAll = false
 			continue
 		}
 		if e == nil {
@@ -128,8 +132,11 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) (skippe
 		l.events.Add(e)
 		s.countDurableChange(l)
 	}
-	return skipped
+	return fitsAll
 }
+
+// LastSkipped returns the size of the last publication that Record has skipped, and the limit that it exceeded.
+func (s *Store) LastSkipped() (bytes, limit int) { return s.lastSkipped.Bytes, s.lastSkipped.Limit }
 
 // FiltersBySessionID reports whether a publication includes or excludes sessions by id. Such events are never returned
 // (EVH-10), because the sessions may be gone by then.
