@@ -82,11 +82,16 @@ type Service struct {
 	directory          *tables.Directory
 	executors          []Executor
 	pendingReloadCount int // the number of configuration reloads in progress
+	// queriesAwaitingFetch has an entry for each history without per_topic that is being fetched.
+	queriesAwaitingFetch map[plainHistoryKey][]plainHistoryQuery
 }
 
 // New returns a Service. The caller must pass requests from peers to the functions that Handlers returns.
 func New(c Config) *Service {
-	return &Service{config: c, cluster: c.Cluster, tables: c.Cluster.Tables(), directory: c.Cluster.Directory(), executors: c.Executors}
+	return &Service{
+		config: c, cluster: c.Cluster, tables: c.Cluster.Tables(), directory: c.Cluster.Directory(), executors: c.Executors,
+		queriesAwaitingFetch: map[plainHistoryKey][]plainHistoryQuery{},
+	}
 }
 
 // PeerRequestHandler handles a request of a peer. It calls respond once, now or later.

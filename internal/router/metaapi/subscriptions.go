@@ -90,13 +90,9 @@ func (s *Service) handleGetEvents(q *route.Query, respond func(route.Response)) 
 		respond(*q.Prepared)
 		return
 	}
-	switch h := history.ConfigForQuery(s.config.Realms, q); {
-	case h != nil:
-		s.cluster.ReadHistory(q.Realm, h, func(events []*broker.HistoryEvent, complete bool) {
-			a := history.Respond(q, h, events)
-			a.Incomplete = a.Incomplete || !complete || s.anyPeerMissing()
-			respond(a)
-		})
+	switch {
+	case history.ConfigForQuery(s.config.Realms, q) != nil:
+		s.readPlainHistory(q, respond)
 	case s.hasTopicHistory(q):
 		s.handleTopicHistoryQuery(q, respond)
 	case s.tables.Subscription(q.Realm, q.ID) == nil:

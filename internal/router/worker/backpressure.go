@@ -396,6 +396,7 @@ func (w *Worker) onOutboxPressure(slot uint32, level uint8, urgent bool) {
 		w.pauses.resultBackpressure.slowCallers.onOutboxDrained(slot)
 		w.requestMissedMemberLists(slot)
 		w.retainedReplays.scheduleSession(slot)
+		w.eventRecovery.readScheduler.advanceSession(w.sessions.sessions[slot].id)
 	case outboxHalfFull:
 		r.flags |= outboxCongestedFlag
 		w.pauseForOwnOutbox(slot)

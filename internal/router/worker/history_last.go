@@ -197,7 +197,7 @@ func (w *Worker) advanceLastEventsCalls() {
 	}
 }
 
-// finishLastEventsCall turns the fetched history into the result of a call. c is nil if the call has ended.
+// finishLastEventsCall turns the fetched history into the result of a call. c is nil if the history is not needed.
 func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetched *route.Response) *route.Response {
 	x, q := &w.eventRecovery.lastEventsCalls, call.query
 	t := x.liveEventsBySubscription[q.ID]

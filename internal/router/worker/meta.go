@@ -92,7 +92,7 @@ func init() {
 		{uri: wamp.ProcedureListSubscribers, hasLargeResult: true, kind: route.QuerySubscribers, parseArguments: readIDArgument},
 		{uri: wamp.ProcedureCountSubscribers, kind: route.QuerySubscriberCount, parseArguments: readIDArgument},
 		{uri: wamp.ProcedureRemoveSubscriber, kind: route.QueryRemoveSubscriber, parseArguments: readRemoveArguments, checkPermission: (*Worker).mayAdminister},
-		{uri: wamp.ProcedureGetEvents, hasLargeResult: true, kind: route.QueryHistoryEvents, parseArguments: readGetEventsArguments, checkPermission: (*Worker).mayReadHistory},
+		{uri: wamp.ProcedureGetEvents, kind: route.QueryHistoryEvents, parseArguments: readGetEventsArguments, checkPermission: (*Worker).mayReadHistory},
 		{uri: wamp.ProcedureHistoryClear, kind: route.QueryHistoryClear, parseArguments: readHistoryClearArguments, checkPermission: (*Worker).mayAdminister},
 		{uri: wamp.ProcedureRetainedClear, kind: route.QueryRetainedClear, parseArguments: readURIArgument, checkPermission: (*Worker).mayClearRetained},
 		{uri: wamp.ProcedureRetainedList, hasLargeResult: true, kind: route.QueryRetainedList, parseArguments: readRetainedListArguments, checkPermission: (*Worker).mayListRetained},
@@ -103,7 +103,7 @@ func init() {
 		{uri: wamp.ProcedureForget, kind: route.QueryForgetNode, parseArguments: readNodeNameArgument, checkPermission: (*Worker).mayAdminister},
 		{uri: wamp.ProcedureBarrier, kind: route.QueryBarrier, parseArguments: readBarrierWaitArgument},
 		{uri: wamp.ProcedureResume, handle: (*Worker).onResume, maxArgumentBytes: maxResumeArgumentBytes},
-		{uri: wamp.ProcedureLast, hasLargeResult: true, kind: route.QueryLastEvents, parseArguments: readLastEventsArguments},
+		{uri: wamp.ProcedureLast, kind: route.QueryLastEvents, parseArguments: readLastEventsArguments},
 		{uri: wamp.ProcedureFlush, handle: (*Worker).onFlush},
 		{uri: wamp.ProcedureRenew, handle: (*Worker).onRenewToken},
 		{uri: wamp.ProcedureAddTestament, handle: (*Worker).addTestament, checkPermission: (*Worker).mayAddTestament},
@@ -328,7 +328,7 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 		return
 	}
 	if q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)) {
-		w.endCallWithError(c, wamp.ErrNoSuchSubscription, "only subscribers can request missed events; subscribe first")
+		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
 		return
 	}
 	s := &w.sessions.sessions[slot]
@@ -339,8 +339,10 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 	}
 	w.outgoingCalls.Bind(c, 0, 0, 0)
 	c.Timeout = int64(metaQueryTimeout + q.Wait)
+	var callerTimeout int64
 	if o := &m.Options; o.Has&codec.OptTimeout != 0 && o.Timeout > 0 {
-		c.Timeout = min(c.Timeout, int64(min(o.Timeout, maxTimeoutMillis))*int64(time.Millisecond))
+		callerTimeout = int64(min(o.Timeout, maxTimeoutMillis)) * int64(time.Millisecond)
+		c.Timeout = min(c.Timeout, callerTimeout)
 	}
 	w.outgoingCalls.Touch(c, w.now)
 	if q.Kind == route.QueryHistoryEvents {
@@ -349,15 +351,8 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 	if b.hasLargeResult {
 		w.trackLargeQuery(slot, c)
 	}
-	if q.Ago > 0 {
-		w.queryEventsByAge(c, q)
-		return
-	}
 	if q.Kind == route.QueryHistoryEvents || q.Kind == route.QueryLastEvents {
-		q.URI = w.subscribedTopic(slot, q.ID)
-	}
-	if q.Kind == route.QueryLastEvents {
-		w.beginLastEventsCall(c, q)
+		workerReadHost{w}.schedule(c, q, len(m.Payload.Raw), callerTimeout)
 		return
 	}
 	w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: c.ID})
@@ -366,15 +361,29 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 // onQueryResponse sends the cluster loop's response to the caller, unless the call has ended.
 func (w *Worker) onQueryResponse(in *Input) {
 	c, response := w.outgoingCalls.FindByID(in.Token), in.Response
+	if c != nil && response.Make != nil {
+		encoded := response.Made()
+		response = &encoded
+	}
 	w.eventRecovery.historyReads.releaseCharges(in.Token)
+	reads, isRepeated := w.eventRecovery.readScheduler.endAttempt(in.Token, response)
+	if reads != nil {
+		defer w.eventRecovery.readScheduler.advance(reads)
+	}
+	if isRepeated {
+		c = nil
+	}
 	if call := w.eventRecovery.lastEventsCalls.calls[in.Token]; call != nil {
 		response = w.finishLastEventsCall(call, c, response)
+	}
+	if isRepeated {
+		return
 	}
 	if c == nil || c.Callee != 0 || c.Tries == 0 {
 		w.stats.RepliesLate++
 		return
 	}
-	a := response.Made()
+	a := response
 	if a.Err != "" {
 		w.endCallWithError(c, a.Err, a.Text)
 		return

@@ -10,7 +10,7 @@ import (
 // collects immutable inputs, which is quick, and the list is built later on any goroutine. If a session requests a
 // second large response before it has the first, the session is paused, so at most two are pending. The size of a
 // response counts against the session's rate limit, and the session gets no further large response until it has read
-// enough of the earlier ones.
+// enough of the earlier ones. History reads are charged in the same way, but run concurrently (history_schedule.go).
 
 const (
 	// responseBytesCountedAsMessage is how many bytes of a response count as one message against the caller's rate. That is

@@ -20,6 +20,7 @@ type recoveryState struct {
 	onceStreamsBySlot map[uint32]*publisherStreams // the x_once streams of each open session that uses them, by slot
 	ageQueries        map[*eventstore.SessionReader]ageQuery
 	historyReads      historyReads // limits the pending calls that read past events
+	readScheduler     readScheduler
 	ackQueues         ackQueues
 	keptSubscriptions keptSubscriptions
 	lastEventsCalls   lastEventsCalls
@@ -40,6 +41,7 @@ type storeHost struct {
 func (w *Worker) initEventStore() {
 	c := &w.config
 	w.eventRecovery.historyReads.init(c)
+	w.eventRecovery.readScheduler.init(workerReadHost{w}, w.outgoingCalls, c)
 	w.eventRecovery.host.worker = w
 	bytes := c.KeptBytes
 	if bytes == 0 {

@@ -25,6 +25,7 @@ const (
 	// entries' size in bytes
 	tableChargeExpiryTimer
 	retainedRepairTimer     // a topic with a retained testament is due for a check; key is in retainedRepairSet.byTimer
+	waitingReadTimer        // the sessions with waiting history reads have to be checked
 	retainedReplayTimer     // retained events are waiting to be sent
 	resultBackpressureTimer // the calls whose callees are paused for a slow caller have to be checked
 	reloadRecheckTimer      // more sessions have to be checked against a reloaded configuration

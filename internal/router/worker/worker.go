@@ -485,6 +485,10 @@ func (w *Worker) onTick() {
 			w.retainedRepairs.onCheckTimer(t.key, w.now)
 			continue
 		}
+		if t.kind == waitingReadTimer {
+			w.eventRecovery.readScheduler.onTimer()
+			continue
+		}
 		if t.kind == newestIntervalTimer {
 			w.onNewestTimer(t.key)
 			continue

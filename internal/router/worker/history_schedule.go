@@ -1,0 +1,315 @@
+package worker
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/dealer"
+	"kleeblatt/internal/base/reserve"
+	"kleeblatt/internal/router/route"
+)
+
+// A session's history reads run concurrently, so that they share their round trips. The size of a result is only known
+// when it arrives, so three rules bound their memory:
+//
+//   - A read starts when the expected results of the session's running reads leave space in readWindowBytes, and its
+//     largest possible result fits in the worker's pool. A session can always run minConcurrentReads.
+//   - No read starts while earlier results congest the session's outbox. A result that arrives during that time is
+//     discarded, and its read waits for another attempt.
+//   - The session's other messages overtake the waiting reads. The session is paused only if too many reads wait.
+
+const (
+	minConcurrentReads = 2
+	// readWindowBytes limits the sum of the expected results of a session's running reads. A session's first reads expect
+	// initialResultBytes each, and later ones the moving average of its results, but at least minResultBytes.
+	readWindowBytes    = 2 << 20
+	initialResultBytes = 32 << 10
+	minResultBytes     = 16 << 10
+	// minRunningReadPoolBytes is the smallest pool for a worker's running reads, unless the node's budget is smaller.
+	minRunningReadPoolBytes = 64 << 20
+	// maxNodeConcurrentReads limits the running reads of a node, apart from each session's minConcurrentReads. More would
+	// only use up their timeout in the queues of the cluster loop. A worker's share is at least minWorkerConcurrentReads.
+	maxNodeConcurrentReads   = 1024
+	minWorkerConcurrentReads = 64
+
+	// A waiting read counts as waitingReadBytes plus its arguments. A session is paused while its waiting reads reach
+	// maxSessionWaitingReadBytes, or while it has any and those of the worker reach maxWorkerWaitingReadBytes.
+	waitingReadBytes           = 512
+	maxSessionWaitingReadBytes = 512 << 10
+	maxWorkerWaitingReadBytes  = 8 << 20
+	// waitingReadCheckInterval is how often the sessions with waiting reads are checked. Polling means that other calls
+	// do not pay for noticing a timeout, a cancellation or free capacity.
+	waitingReadCheckInterval = int64(20 * time.Millisecond)
+)
+
+// readHost is the part of a worker that a readScheduler uses.
+type readHost interface {
+	now() int64
+	sessionByID(id uint64) (slot uint32, ok bool)
+	// startRead starts an attempt. It ends the call and returns false if the read is no longer possible.
+	startRead(c *dealer.Call, q *route.Query) bool
+	// hasUnreadResults reports whether large results congest the session's output.
+	hasUnreadResults(slot uint32) bool
+	isThrottled(slot uint32) bool
+	isAtCallLimit(slot uint32) bool
+	setPaused(slot uint32, paused bool)
+	setReadTimer(at int64)
+}
+
+// scheduledRead is a call of kleeblatt.session.last or wamp.subscription.get_events.
+type scheduledRead struct {
+	callID        uint64
+	query         *route.Query
+	session       *sessionReads
+	requestBytes  int
+	calledAt      int64
+	callerTimeout int64 // Options.timeout in nanoseconds, or 0
+	// largestResultBytes is the most memory that an attempt can need.
+	largestResultBytes int64
+	// suffersFromContention is true if concurrent reads can make the result incomplete, because they share a short timeout
+	// or a memory pool.
+	suffersFromContention bool
+
+	expectedBytes int // the size of the result of an earlier attempt, or the estimate when the read started; otherwise 0
+	// wasConcurrent is true if more than minConcurrentReads of the session's reads ran during this attempt.
+	wasConcurrent bool
+}
+
+// sessionReads holds the reads of one session.
+type sessionReads struct {
+	id                 uint64
+	running, waiting   []*scheduledRead // the calls of some may have ended
+	waitingBytes       int
+	averageResultBytes int
+	isPaused           bool
+	isPolled           bool // it is in readScheduler.polled
+}
+
+// readScheduler decides when a worker's history reads start.
+type readScheduler struct {
+	host      readHost
+	calls     *dealer.Calls
+	bySession map[uint64]*sessionReads
+	// runningByCallID holds each read until the response to its attempt arrives, even if its call has ended.
+	runningByCallID map[uint64]*scheduledRead
+	runningPool     reserve.Pool
+	maxRunning      int
+	waitingBytes    int
+	polled          []*sessionReads // the sessions that have waiting reads or are paused
+	timerSet        bool
+}
+
+func (x *readScheduler) init(host readHost, calls *dealer.Calls, c *WorkerConfig) {
+	x.host = host
+	x.calls = calls
+	x.bySession = map[uint64]*sessionReads{}
+	x.runningByCallID = map[uint64]*scheduledRead{}
+	x.runningPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), min(c.DelayedBytes, minRunningReadPoolBytes)))
+	x.maxRunning = max(maxNodeConcurrentReads/c.Count, minWorkerConcurrentReads)
+}
+
+// add starts a new read, or lets it wait.
+func (x *readScheduler) add(r *scheduledRead) {
+	s := x.bySession[r.query.Caller]
+	if s == nil {
+		s = &sessionReads{id: r.query.Caller, averageResultBytes: initialResultBytes}
+		x.bySession[s.id] = s
+	}
+	r.session = s
+	r.calledAt = x.host.now()
+	x.enqueue(r, len(s.waiting))
+	x.advance(s)
+}
+
+// enqueue inserts a read among the waiting ones. Only the caller's own timeout applies while it waits.
+func (x *readScheduler) enqueue(r *scheduledRead, index int) {
+	r.session.waiting = slices.Insert(r.session.waiting, index, r)
+	x.chargeWaiting(r, 1)
+	c, deadline := x.calls.FindByID(r.callID), int64(0)
+	if r.callerTimeout > 0 {
+		deadline = r.calledAt + r.callerTimeout
+	}
+	c.Timeout = r.callerTimeout
+	x.calls.SetDeadline(c, deadline)
+}
+
+func (x *readScheduler) chargeWaiting(r *scheduledRead, sign int) {
+	bytes := sign * (waitingReadBytes + r.requestBytes)
+	r.session.waitingBytes += bytes
+	x.waitingBytes += bytes
+}
+
+func (x *readScheduler) hasEnded(r *scheduledRead) bool { return x.calls.FindByID(r.callID) == nil }
+
+// advance starts as many of a session's waiting reads as fit, and pauses or resumes the session.
+func (x *readScheduler) advance(s *sessionReads) {
+	s.running = slices.DeleteFunc(s.running, x.hasEnded)
+	slot, isOpen := x.host.sessionByID(s.id)
+	for len(s.waiting) > 0 {
+		r := s.waiting[0]
+		c := x.calls.FindByID(r.callID)
+		if c != nil && (!isOpen || !x.mayStart(slot, r)) {
+			break
+		}
+		s.waiting[0] = nil
+		s.waiting = s.waiting[1:]
+		x.chargeWaiting(r, -1)
+		if c != nil {
+			x.start(c, r)
+		}
+	}
+	if paused := isOpen && x.needsPause(slot, s); paused != s.isPaused {
+		s.isPaused = paused
+		if isOpen {
+			x.host.setPaused(slot, paused)
+		}
+	}
+	if len(s.running)+len(s.waiting) == 0 && x.bySession[s.id] == s {
+		delete(x.bySession, s.id)
+	}
+	if s.needsPolling() && !s.isPolled {
+		s.isPolled = true
+		x.polled = append(x.polled, s)
+		x.scheduleCheck()
+	}
+}
+
+func (s *sessionReads) needsPolling() bool { return len(s.waiting) > 0 || s.isPaused }
+
+func (r *scheduledRead) estimatedBytes() int {
+	if r.expectedBytes > 0 {
+		return r.expectedBytes
+	}
+	return max(r.session.averageResultBytes, minResultBytes)
+}
+
+func (x *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
+	if x.host.hasUnreadResults(slot) || x.host.isThrottled(slot) {
+		return false
+	}
+	if len(r.session.running) < minConcurrentReads {
+		return true
+	}
+	bytes := r.estimatedBytes()
+	for _, other := range r.session.running {
+		bytes += other.expectedBytes
+	}
+	return bytes <= readWindowBytes && len(x.runningByCallID) < x.maxRunning && x.runningPool.Fits(r.query.Owner, r.largestResultBytes)
+}
+
+func (x *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
+	if s.waitingBytes >= maxSessionWaitingReadBytes || len(s.waiting) > 0 && x.waitingBytes >= maxWorkerWaitingReadBytes {
+		return true
+	}
+	return len(s.running)+len(s.waiting) >= minConcurrentReads && x.host.isAtCallLimit(slot)
+}
+
+func (x *readScheduler) start(c *dealer.Call, r *scheduledRead) {
+	q := *r.query // the cluster loop owns the query of an attempt
+	if q.Ago > 0 {
+		q.Ago += (x.host.now() - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
+	}
+	x.restartTimeout(c, r)
+	if !x.host.startRead(c, &q) {
+		return
+	}
+	s := r.session
+	r.expectedBytes = r.estimatedBytes()
+	r.wasConcurrent = false
+	s.running = append(s.running, r)
+	if len(s.running) > minConcurrentReads {
+		for _, other := range s.running {
+			other.wasConcurrent = true
+		}
+	}
+	x.runningByCallID[r.callID] = r
+	x.runningPool.Charge(q.Owner, r.largestResultBytes)
+}
+
+// restartTimeout gives a running read another metaQueryTimeout, within the caller's own timeout.
+func (x *readScheduler) restartTimeout(c *dealer.Call, r *scheduledRead) {
+	c.Timeout = int64(metaQueryTimeout)
+	deadline := x.host.now() + c.Timeout
+	if r.callerTimeout > 0 && r.calledAt+r.callerTimeout <= deadline {
+		c.Timeout = r.callerTimeout
+		deadline = r.calledAt + r.callerTimeout
+	}
+	x.calls.SetDeadline(c, deadline)
+}
+
+// endAttempt handles the response to a call, and returns the session's reads, or nil if the call is not a read. The caller
+// must pass them to advance once it has sent the result. If isRepeated is true, it must discard the response instead.
+func (x *readScheduler) endAttempt(callID uint64, a *route.Response) (s *sessionReads, isRepeated bool) {
+	r := x.runningByCallID[callID]
+	if r == nil {
+		return nil, false
+	}
+	delete(x.runningByCallID, callID)
+	x.runningPool.Release(r.query.Owner, r.largestResultBytes)
+	s = r.session
+	s.running = slices.DeleteFunc(s.running, func(other *scheduledRead) bool { return other == r || x.hasEnded(other) })
+	if a.Err != "" {
+		return s, false
+	}
+	bytes := resultBytes(r.query, a)
+	s.averageResultBytes = (3*s.averageResultBytes + bytes) / 4
+	// On a slow link, the reads queue behind each other, so each of them may take as long as the others make progress.
+	for _, other := range s.running {
+		x.restartTimeout(x.calls.FindByID(other.callID), other)
+	}
+	c := x.calls.FindByID(callID)
+	switch {
+	case c == nil:
+		return s, false
+	case a.Incomplete && r.suffersFromContention && r.wasConcurrent:
+		r.expectedBytes = readWindowBytes
+	case bytes >= responseBytesCountedAsMessage && x.host.hasUnreadResults(uint32(c.Caller)):
+		r.expectedBytes = max(bytes, minResultBytes)
+	default:
+		return s, false
+	}
+	index, _ := slices.BinarySearchFunc(s.waiting, r.calledAt, func(other *scheduledRead, at int64) int { return cmp.Compare(other.calledAt, at) })
+	x.enqueue(r, index)
+	return s, true
+}
+
+// resultBytes returns about how large the RESULT for a response is.
+func resultBytes(q *route.Query, a *route.Response) int {
+	bytes := len(a.Payload.Raw)
+	for _, record := range a.Records[max(len(a.Records)-q.History.Limit, 0):] {
+		bytes += len(record.Frame)
+	}
+	return bytes
+}
+
+// advanceSession is like advance, for a session that may have no reads.
+func (x *readScheduler) advanceSession(id uint64) {
+	if s := x.bySession[id]; s != nil {
+		x.advance(s)
+	}
+}
+
+func (x *readScheduler) scheduleCheck() {
+	if !x.timerSet && len(x.polled) > 0 {
+		x.timerSet = true
+		x.host.setReadTimer(x.host.now() + waitingReadCheckInterval)
+	}
+}
+
+func (x *readScheduler) onTimer() {
+	x.timerSet = false
+	x.polled = slices.DeleteFunc(x.polled, func(s *sessionReads) bool {
+		s.waiting = slices.DeleteFunc(s.waiting, func(r *scheduledRead) bool {
+			hasEnded := x.hasEnded(r)
+			if hasEnded {
+				x.chargeWaiting(r, -1)
+			}
+			return hasEnded
+		})
+		x.advance(s)
+		s.isPolled = s.needsPolling()
+		return !s.isPolled
+	})
+	x.scheduleCheck()
+}
