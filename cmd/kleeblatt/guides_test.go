@@ -65,7 +65,7 @@ func guideConfig(t *testing.T, example string) string {
 // may show only roles or only users, so warnings about that are allowed.
 func TestGuideConfigurations(t *testing.T) {
 	for _, name := range []string{
-		"authentication.md", "authorization.md", "clustering.md", "load-balancing.md", "monitoring.md", "plugins.md", "presence.md",
+		"authentication.md", "authorization.md", "clustering.md", "history.md", "load-balancing.md", "monitoring.md", "plugins.md", "presence.md",
 		"resource-limits.md", "retained-events.md", "reverse-proxies.md", "rolling-restarts.md", "tls.md", "transports.md",
 	} {
 		for _, example := range guideBlocks(t, name, "", "yaml") {
@@ -88,7 +88,7 @@ func TestClientsGuides(t *testing.T) {
 	t.Parallel()
 	dir, node := javaScript(t)
 	for _, e := range []struct{ mode, page, heading string }{
-		{"open", "retained-events.md", "Event history"},
+		{"open", "history.md", "Event history"},
 		{"authentication", "authentication.md", "Authenticators"},
 		{"authorization", "authorization.md", "Authorizers"},
 	} {

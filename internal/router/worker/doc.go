@@ -115,7 +115,7 @@
 // When a CALL names a URI in a reserved namespace, the worker looks it up in the table metaProcedures (meta.go). It
 // parses the arguments and queries the cluster loop (FxQuery), which responds in the caller's serializer (InQueryResponse).
 // Until then the call is pending like any other. A new meta procedure needs an entry in that table, a route.QueryKind
-// and a handler for that kind.
+// and a handler for that kind. Calls that read past events first pass through the readScheduler (history_schedule.go).
 //
 // # Diagnostics
 //

@@ -49,8 +49,8 @@ const tests = {
 
     async "retained events and history"() {
       const session = await connect();
-      await expectOutput(await run("retained-events.md", "Retained events", {publisher: await connect(), subscriber: session}), [21.5, true]);
-      const history = async () => (await run("retained-events.md", "Event history", {session})).logged.map(([, order]) => order.item);
+      await expectOutput(await run("retained-events.md", "Retaining an event", {publisher: await connect(), subscriber: session}), [21.5, true]);
+      const history = async () => (await run("history.md", "Event history", {session})).logged.map(([, order]) => order.item);
       await until(async () => `${await history()}` === "tea", "a history of one event");
       await session.publish("com.shop.orders", [{item: "milk"}]);
       await until(async () => `${await history()}` === "milk,tea", "a history of two events");
