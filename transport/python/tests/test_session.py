@@ -444,3 +444,48 @@ async def test_close_sends_the_backlog_of_a_slow_connection(url, port, uri):
         await finished.wait()
         assert not closed_early
         assert (await anext(events)).args[0] == bytes(500_000)
+
+
+async def test_results_wait_for_the_send_buffer(url, uri):
+    count = 40
+    all_started = asyncio.Barrier(count)
+
+    async def invoice():
+        await all_started.wait()
+        return bytes(900_000)
+
+    async with kleeblatt.connect(url) as service, contextlib.AsyncExitStack() as stack:
+        await service.register(uri, invoice)
+        callers = [await stack.enter_async_context(kleeblatt.connect(url)) for _ in range(count)]
+        results = await asyncio.gather(*(caller.call(uri) for caller in callers))
+        assert [len(result) for result in results] == [900_000] * count
+
+
+@pytest.mark.parametrize("raises", [False, True])
+async def test_response_that_no_node_accepts_fails_only_its_call(url, uri, raises):
+    async def export():
+        if raises:
+            raise kleeblatt.WampError("com.example.error", bytes(17 << 20))
+        return bytes(17 << 20)
+
+    async with kleeblatt.connect(url) as session:
+        first = session.id
+        await session.register(uri, export)
+        with pytest.raises(kleeblatt.WampError) as raised:
+            await session.call(uri)
+        assert raised.value.uri == errors.PAYLOAD_SIZE_EXCEEDED
+        await session.call("wamp.session.count")
+        assert session.id == first
+
+
+async def test_queued_events_are_limited_in_bytes(url, uri, monkeypatch):
+    monkeypatch.setattr("kleeblatt._listener.MAX_QUEUED_BYTES", 2500)
+    async with kleeblatt.connect(url) as session:
+        events = await session.subscribe(uri)
+        for _ in range(10):
+            await session.publish(uri, bytes(1000), exclude_me=False)
+            await anext(events)
+        for _ in range(4):
+            await session.publish(uri, bytes(1000), exclude_me=False)
+        with pytest.raises(kleeblatt.WampError, match="too slow, 3 events"):
+            await events.wait_ended()

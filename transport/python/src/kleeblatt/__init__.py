@@ -22,10 +22,10 @@ from .errors import (
 )
 
 if TYPE_CHECKING:
+    from ._asyncio import Session, connect
     from ._handlers import Call, current_call
     from ._handles import Registration, Room, Subscription
     from ._runs import Resumable
-    from ._session import Session, connect
     from ._streams import Run
     from ._values import (
         Event,
@@ -90,10 +90,10 @@ __all__ = [
 # A module is imported at the first use of one of its names, because asyncio alone would slow down every command of a
 # Django project that merely imports this package.
 _MODULES = {
+    "_asyncio": ("Session", "connect"),
     "_handlers": ("Call", "current_call"),
     "_handles": ("Registration", "Room", "Subscription"),
     "_runs": ("Resumable",),
-    "_session": ("Session", "connect"),
     "_streams": ("Run",),
     "_values": (
         "Event",

@@ -14,13 +14,14 @@ always runs in other tasks or in threads, so it cannot delay pings or responses 
 """
 
 import asyncio
+import contextlib
 import copy
 import dataclasses
 import logging
 import os
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any
 
 from . import errors
@@ -32,7 +33,7 @@ from ._procedures import Procedures
 from ._queue import RequestQueue
 from ._rooms import Rooms
 from ._settings import Settings
-from ._tasks import CallbackQueue, Tasks, Timers, logger, resolve, wait_all, wait_any
+from ._tasks import CallbackQueue, Tasks, Timers, logger, resolve, start_task, wait_all, wait_any
 from ._testaments import Testaments
 from ._topics import Restored, Topics
 from ._values import Gap, Message, NotRecorded, Status
@@ -40,6 +41,9 @@ from .errors import SessionClosed, UserChanged, WampError
 
 # Behind one URL, a load balancer may have several nodes.
 MIN_SKIPPED_NODES = 5
+
+# The clients of parent processes. Finalizing their loops would change the selectors that the processes share.
+_inherited: set["Client"] = set()
 
 
 class Client:
@@ -70,6 +74,8 @@ class Client:
         self.last_yield = 0.0
         # Awaited when the session closes, after its connections.
         self.finalizers: set[Callable[[], Awaitable[None]]] = set()
+        # The `ended` futures of the subscriptions, registrations and memberships that have not ended.
+        self.handlers: set[asyncio.Future[Any]] = set()
 
         self._status_callbacks = CallbackQueue(self.tasks, "on_status")
         self._not_recorded_callbacks = CallbackQueue(self.tasks, "on_not_recorded")
@@ -85,6 +91,11 @@ class Client:
         self._shutdown: asyncio.Task[None] | None = None
         # The tasks that wait in `close`. A handler may be one of them, so they are not canceled.
         self._closers: set[asyncio.Task[Any]] = set()
+        self._loop_watch = self._close_with_loop()
+
+    def add_handler(self, ended: "asyncio.Future[Any]") -> None:
+        self.handlers.add(ended)
+        ended.add_done_callback(self.handlers.discard)
 
     def may_call(self, _: Connection) -> bool:
         return not self.declarations
@@ -154,6 +165,7 @@ class Client:
     # Connecting
 
     async def open(self) -> None:
+        await anext(self._loop_watch)
         if self.settings.background:
             self._reconnect(0)
             return
@@ -341,7 +353,35 @@ class Client:
         self.procedures.close(cause)
         self.requests.fail_all(self.requests.error)
         self.timers.stop()
-        self._shutdown = self.tasks.loop.create_task(self._shut_down(self.requests.error, cause))
+        self._shutdown = start_task(self.tasks.loop, self._shut_down(self.requests.error, cause))
+
+    async def _close_with_loop(self) -> AsyncGenerator[None, None]:
+        """Closes the session when `asyncio.run` ends, which closes all asynchronous generators.
+
+        A task would be canceled earlier, while the application's `finally` blocks may still need the session.
+        """
+        try:
+            yield
+        finally:
+            self.start_closing()
+            if self._shutdown is not None and self._shutdown is not asyncio.current_task():
+                await wait_any(self._shutdown)
+
+    @property
+    def is_stranded(self) -> bool:
+        """Reports whether the event loop has stopped, or runs in a parent process."""
+        return self.pid != os.getpid() or not self.tasks.loop.is_running()
+
+    def abandon(self) -> None:
+        """Releases the connections of a stranded client."""
+        if self.pid != os.getpid():
+            self.dialer.network.disown()
+            _inherited.add(self)
+            return
+        self.dialer.network.shut_down()
+        # The loop may run again.
+        with contextlib.suppress(RuntimeError):
+            self.tasks.loop.call_soon_threadsafe(self.start_closing)
 
     async def close(self) -> None:
         self.start_closing()
@@ -378,6 +418,8 @@ class Client:
                 connection.close("closed by the client")
             self.tasks.release_threads()
             resolve(self.closed, cause)
+            if not self._loop_watch.ag_running:  # type: ignore[attr-defined]
+                await self._loop_watch.aclose()
 
     async def _deliver_statuses(self) -> None:
         """Gives on_status and on_not_recorded a second to finish, unless they are waiting for the session to close."""

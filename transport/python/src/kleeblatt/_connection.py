@@ -7,8 +7,9 @@ from typing import Any, Protocol, TypeAlias
 
 from . import errors
 from ._codec import Codec
+from ._network import Connector
 from ._settings import Settings
-from ._tasks import Timers, logger, reject, resolve, wait_all, wait_any
+from ._tasks import Timers, logger, reject, resolve, start_task, wait_all, wait_any
 from ._values import Message, error_of, payload_of, result_of
 from .errors import ConnectionLost, SessionAborted, WampError
 
@@ -36,6 +37,8 @@ YIELD = 70
 MAX_REQUESTS = 16384
 # Bytes in the send buffer, and bytes of unacknowledged `once` publications.
 MAX_BUFFERED_BYTES = 16 << 20
+# The highest value of a node's limits.message.
+MAX_SENT_BYTES = 16 << 20
 # A link that carries this many bytes per silence timeout is slow, not silent.
 CHUNK_BYTES = 32 << 10
 
@@ -122,6 +125,8 @@ class Connection:
         self.timers = Timers()
         self._settings = settings
 
+        # Provides the TCP connection. The dialer sets it before `open`.
+        self.connector: Connector
         # The session id and the details of WELCOME.
         self.id = 0
         self.details: dict[str, Any] = {}
@@ -136,6 +141,8 @@ class Connection:
         self.retrying: asyncio.Future[None] = self.loop.create_future()
         # The size of the message that is being handled.
         self.message_bytes = 0
+        # The results that wait for the send buffer. Meanwhile, new invocations are declined.
+        self.waiting_results = 0
 
         self.subscriptions: dict[int, Handler] = {}
         # The router's topics that the client itself watches.
@@ -187,6 +194,11 @@ class Connection:
         Set `flush` if no other message is likely to follow, because waiting for one costs a loop iteration.
         """
         data = self.codec.encode(head) if body is None else self.codec.join(head, body)
+        self.send_encoded(data, on_too_large, flush)
+
+    def send_encoded(
+        self, data: bytes, on_too_large: Callable[[WampError], None] | None = None, flush: bool = False
+    ) -> None:
         self.socket.send(data, flush)
         if len(data) > self._largest_bytes:
             self._largest_bytes = len(data)
@@ -197,10 +209,19 @@ class Connection:
             self.ping()
 
     def check_buffer(self) -> None:
-        """Raises if the send buffer cannot take another call, publication or result."""
+        """Raises if the send buffer cannot take another call, publication or item."""
         if self.socket.drained is not None and self.socket.buffered_bytes > MAX_BUFFERED_BYTES:
             size = self.socket.buffered_bytes
             raise WampError(errors.UNAVAILABLE, f"the send buffer is full ({size} bytes): await each request")
+
+    async def wait_for_result_buffer(self) -> None:
+        """Waits while the send buffer is more than half full, so that results leave room for requests."""
+        self.waiting_results += 1
+        try:
+            while self.socket.drained is not None and self.socket.buffered_bytes > MAX_BUFFERED_BYTES // 2:
+                await wait_any(self.socket.drained)
+        finally:
+            self.waiting_results -= 1
 
     def publish(self, options: dict[str, Any], body: bytes) -> None:
         """Sends a PUBLISH that gets no response."""
@@ -514,7 +535,7 @@ class Connection:
 
     async def open(self) -> None:
         """Opens the WebSocket. If that fails, so does the next `exchange`."""
-        opening = self.loop.create_task(self.socket.open(self._settings.ssl, self._settings.headers))
+        opening = start_task(self.loop, self.socket.open(self.connector, self._settings.ssl, self._settings.headers))
         try:
             await wait_any(opening, self.closed)
         finally:

@@ -1,13 +1,16 @@
 """Opens connections, logs in, and renews tokens."""
 
 import asyncio
+import functools
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Any
 
 from . import errors
 from ._codec import Codec
 from ._connection import AUTHENTICATE, CHALLENGE, HELLO, Connection
+from ._network import LOOKUP_TIMEOUT, Network, Route
 from ._settings import Settings
 from ._tasks import Tasks, is_cancellation, logger
 from ._values import Message
@@ -25,6 +28,12 @@ class SecretUnavailable(WampError):
     """The application's token function failed, possibly because the network is down."""
 
 
+async def _is_done_within(future: "asyncio.Future[Any]", seconds: float) -> bool:
+    if not future.done():
+        await asyncio.wait([future], timeout=seconds)
+    return future.done()
+
+
 class Dialer:
     def __init__(
         self, settings: Settings, codec: Codec, tasks: Tasks, on_signed_out: Callable[[SignedOut], Any]
@@ -34,6 +43,7 @@ class Dialer:
         self._tasks = tasks
         self._on_signed_out = on_signed_out
         self._attempts = 0
+        self.network = Network(tasks)
         # All that are not closed: the current one, those being left, and one being opened.
         self._connections: list[Connection] = []
 
@@ -63,11 +73,22 @@ class Dialer:
         """Tries each URL once. If all fail, it raises the most informative error."""
         urls = self._settings.urls
         failures: list[WampError] = []
-        for _ in urls:
-            url = urls[self._attempts % len(urls)]
-            self._attempts += 1
+        # The routes whose lookup is slow. They get their turn after the other URLs.
+        postponed: deque[Route] = deque()
+        untried = len(urls)
+        while untried or postponed:
+            if untried:
+                untried -= 1
+                url = urls[self._attempts % len(urls)]
+                self._attempts += 1
+                route = self.network.find_route(url, self._settings.proxies.get(url))
+                if not await _is_done_within(route.addresses, self._settings.timings.lookup):
+                    postponed.append(route)
+                    continue
+            else:
+                route = postponed.popleft()
             try:
-                return await self._dial(url)
+                return await self._dial_addresses(route)
             except WampError as error:
                 if isinstance(error, SignedOut | SecretUnavailable) or error.uri == errors.REVOKED:
                     raise
@@ -77,12 +98,28 @@ class Dialer:
                 raise failure
         raise WampError(errors.NETWORK_FAILURE, "; ".join(failure.args[0] for failure in failures))
 
-    async def _dial(self, url: str) -> Connection:
+    async def _dial_addresses(self, route: Route) -> Connection:
+        """Continues with the other addresses of a host if the node behind one is frozen or is shutting down."""
+        cause = f"{route.url}: cannot connect: cannot resolve the name of {route.proxy or 'the host'}"
+        if not await _is_done_within(route.addresses, LOOKUP_TIMEOUT):
+            raise WampError(errors.NETWORK_FAILURE, f"{cause}: no name server has responded")
+        if route.addresses.exception() is not None:
+            raise WampError(errors.NETWORK_FAILURE, f"{cause}: {route.addresses.exception()}")
+        while True:
+            try:
+                return await self._dial(route)
+            except WampError as error:
+                if error.uri != errors.NETWORK_FAILURE or not route.addresses.result():
+                    raise
+
+    async def _dial(self, route: Route) -> Connection:
+        url = route.url
         auth = self._settings.auth
         login = None
         if auth is not None and auth.secret is not None:
             login = auth.login(await self._fetch_secret(), auth.authid or "")
         connection = Connection(url, self._codec, self._settings)
+        connection.connector = functools.partial(self.network.connect, route)
         self._connections = [*self.connections, connection]
         try:
             await connection.open()

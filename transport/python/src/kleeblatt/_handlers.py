@@ -5,14 +5,14 @@ import contextlib
 import contextvars
 import inspect
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from types import GeneratorType
 from typing import Any
 
 from . import errors
 from ._codec import Codec
-from ._connection import ERROR, INVOCATION, YIELD, Connection
-from ._tasks import Tasks, call_guarded, is_async, is_cancellation, logger, wait_any
+from ._connection import ERROR, INVOCATION, MAX_SENT_BYTES, YIELD, Connection
+from ._tasks import Tasks, call_guarded, ends_task, is_async, logger, wait_any
 from ._threads import ThreadPool
 from ._values import Message, Result, Return, payload_of
 from .errors import WampError
@@ -115,6 +115,11 @@ class Handler:
         self._function = function
         self._is_async = is_async(function)
         self._is_generator = inspect.isasyncgenfunction(function) or inspect.isgeneratorfunction(function)
+        self._context = contextvars.copy_context()
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
+        """Starts the task of one call, with the context variables of the code that has registered the function."""
+        return self._context.run(self._tasks.spawn, coroutine)
 
     async def run(self, call: Call, emit: Callable[[Any], Awaitable[None]]) -> Any:
         """Runs the function in the current task, passes what it yields to `emit`, and returns its result."""
@@ -175,12 +180,12 @@ class OrdinaryInvocation:
 
     __slots__ = ("_call", "_connection", "_id", "task")
 
-    def __init__(self, tasks: Tasks, connection: Connection, handler: Handler, call: Call, invocation_id: int) -> None:
+    def __init__(self, connection: Connection, handler: Handler, call: Call, invocation_id: int) -> None:
         self._connection = connection
         self._call = call
         self._id = invocation_id
         connection.invocations[invocation_id] = self
-        self.task = tasks.spawn(self._run(handler))
+        self.task = handler.spawn(self._run(handler))
 
     def interrupt(self) -> None:
         self._call.canceled = True
@@ -189,33 +194,45 @@ class OrdinaryInvocation:
     async def _run(self, handler: Handler) -> None:
         connection = self._connection
         try:
-            self._respond({}, *split_result(await handler.run(self._call, self._emit)))
+            await self._respond({}, *split_result(await handler.run(self._call, self._emit)))
         except BaseException as error:
-            if is_cancellation(error):
+            if ends_task(error):
                 if self._id in connection.invocations:
                     connection.fail_invocation(self._id, errors.CANCELED, "the callee canceled the call")
                 raise
             fields = error_fields(connection.codec, error, self._call.procedure)
             if self._id in connection.invocations:
-                connection.send([ERROR, INVOCATION, self._id, {}, *fields])
-            if isinstance(error, KeyboardInterrupt):
-                raise
+                try:
+                    connection.send_encoded(self._encode([ERROR, INVOCATION, self._id, {}, *fields]))
+                except WampError as too_large:
+                    connection.fail_invocation(self._id, too_large.uri, too_large.args[0])
         finally:
             connection.invocations.pop(self._id, None)
 
     async def _emit(self, item: Any) -> None:
         if self._call.details.get("receive_progress"):
-            self._respond({"progress": True}, *split(item))
+            await self._respond({"progress": True}, *split(item))
             if self._connection.socket.drained is not None:
                 await wait_any(self._connection.socket.drained)
 
-    def _respond(self, options: dict[str, Any], args: Any, kwargs: dict[str, Any]) -> None:
+    def _encode(self, message: Message) -> bytes:
+        data = self._connection.codec.encode(message)
+        if len(data) > MAX_SENT_BYTES:
+            text = f"{self._call.procedure} returned {len(data)} bytes, but no node accepts more than {MAX_SENT_BYTES}"
+            raise WampError(errors.PAYLOAD_SIZE_EXCEEDED, f"{text}: yield the result in parts")
+        return data
+
+    async def _respond(self, options: dict[str, Any], args: Any, kwargs: dict[str, Any]) -> None:
         connection = self._connection
+        if self._id not in connection.invocations:
+            return
+        message = [YIELD, self._id, options]
+        if args or kwargs:
+            message.append(args)
+        if kwargs:
+            message.append(kwargs)
+        data = self._encode(message)
+        if connection.socket.drained is not None:
+            await connection.wait_for_result_buffer()
         if self._id in connection.invocations:
-            connection.check_buffer()
-            message = [YIELD, self._id, options]
-            if args or kwargs:
-                message.append(args)
-            if kwargs:
-                message.append(kwargs)
-            connection.send(message, flush=not options and len(connection.invocations) == 1)
+            connection.send_encoded(data, flush=not options and len(connection.invocations) == 1)

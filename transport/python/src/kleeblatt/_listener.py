@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 from . import errors
-from ._tasks import Tasks, is_async, log_failure, logger, resolve, wait_any
+from ._tasks import MAX_QUEUED_BYTES, Tasks, is_async, log_failure, logger, resolve, wait_any
 from ._values import Event, Gap
 from .errors import WampError
 
@@ -68,16 +68,17 @@ class Listener:
         self._tasks = tasks
         self._on_gap = on_gap
         self._order = tasks.arrival_order
-        # Each entry has its number in the session's order of arrival.
-        self._queue: deque[tuple[int, Event | Gap]] = deque()
+        # Each entry has its number in the session's order of arrival, and the value of `_total_bytes` before it.
+        self._queue: deque[tuple[int, Event | Gap, int]] = deque()
+        self._total_bytes = 0
         self._waiters: list[asyncio.Future[None]] = []
         # With get_retained: the publications delivered as live and as retained events, so that none is delivered
         # twice. A pattern with more topics may get a retained event twice after a reconnect.
         limit = 64 if match == "exact" else 4096
         self._delivered = (RecentSet(limit), RecentSet(limit)) if get_retained else None
 
-    def deliver(self, event: Event) -> None:
-        """Queues an event. Raises if the queue is full."""
+    def deliver(self, event: Event, size: int = 0) -> None:
+        """Queues an event whose message had this size. Raises if the queue is full."""
         retained = bool(event.details) and bool(event.details.get("retained"))
         if self.last or (retained and not self.awaits_retained):
             return
@@ -85,11 +86,20 @@ class Listener:
             if not self.started or any(event.publication in delivered for delivered in self._delivered):
                 return
             self._delivered[retained].add(event.publication)
-        if len(self._queue) >= MAX_QUEUED_EVENTS:
-            text = f"{self.topic}: the subscriber is too slow, {MAX_QUEUED_EVENTS} events are queued"
-            raise WampError(errors.UNAVAILABLE, text)
+        if self._queue:
+            self._check_limits()
         self.has_events = True
         self._append(event)
+        self._total_bytes += size
+
+    def _check_limits(self) -> None:
+        try:
+            size = self._total_bytes - self._queue[0][2]
+        except IndexError:  # the handler's thread has just taken the last event
+            return
+        if len(self._queue) >= MAX_QUEUED_EVENTS or size >= MAX_QUEUED_BYTES:
+            text = f"{self.topic}: the subscriber is too slow, {len(self._queue)} events with {size} bytes are queued"
+            raise WampError(errors.UNAVAILABLE, text)
 
     def report(self, gap: Gap) -> None:
         if self._on_gap is None:
@@ -110,7 +120,7 @@ class Listener:
 
     def _append(self, entry: Event | Gap) -> None:
         number = self._order.next_number()
-        self._queue.append((number, entry))
+        self._queue.append((number, entry, self._total_bytes))
         while self._waiters:
             self._order.add(number, self._waiters.pop(0))
 
@@ -139,20 +149,20 @@ class Listener:
     async def next(self) -> Event:
         """Returns the next event, after calling `on_gap` for the gaps before it."""
         while self._is_due() or await self._wait():
-            number, entry = self._queue.popleft()
+            number, entry, offset = self._queue.popleft()
             if isinstance(entry, Event):
                 return entry
-            await self._handle_gap(number, entry)
+            await self._handle_gap(number, entry, offset)
         await self.wait_ended()
         raise StopAsyncIteration
 
-    async def _handle_gap(self, number: int, gap: Gap) -> None:
+    async def _handle_gap(self, number: int, gap: Gap, offset: int) -> None:
         assert self._on_gap is not None
         try:
             await self._tasks.to_async(self._on_gap)(gap)
         except asyncio.CancelledError:
             # A timeout around the loop has interrupted the handler, and the application must not miss the gap.
-            self._queue.appendleft((number, gap))
+            self._queue.appendleft((number, gap, offset))
             raise
 
     async def wait_ended(self) -> None:
@@ -168,7 +178,7 @@ class Listener:
         while self._is_due() or await self._wait():
             try:
                 if not isinstance(self._queue[0][1], Event):
-                    _, gap = self._queue.popleft()
+                    gap = self._queue.popleft()[1]
                     assert self._on_gap is not None
                     await self._tasks.to_async(self._on_gap)(gap)
                 elif not in_thread:
@@ -187,11 +197,11 @@ class Listener:
         """
         while True:
             try:
-                number, entry = self._queue.popleft()
+                number, entry, offset = self._queue.popleft()
             except IndexError:
                 return None
             if not isinstance(entry, Event):
-                self._queue.appendleft((number, entry))
+                self._queue.appendleft((number, entry, offset))
                 return None
             result = handler(entry)
             if result is not None and inspect.isawaitable(result):

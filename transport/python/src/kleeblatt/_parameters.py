@@ -6,6 +6,7 @@ from typing import Any, Literal, TypedDict
 
 from . import _checks
 from ._codec import Codec
+from ._proxy import choose_proxies
 from ._runs import Resumable
 from ._service import ServiceSettings
 from ._settings import Settings, Timings
@@ -41,6 +42,8 @@ class ConnectOptions(TypedDict, total=False):
     """Further HTTP headers for the WebSocket handshake."""
     compression: bool
     """Offer permessage-deflate."""
+    proxy: str | bool | None
+    """The URL of an HTTP proxy, or True for the one in `https_proxy`, `http_proxy` and `no_proxy`. Default: none."""
 
 
 class PublishOptions(TypedDict, total=False):
@@ -124,6 +127,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
         ssl=given.get("ssl"),
         headers=headers,
         compression=_checks.flag("compression", given.get("compression", False)),
+        proxies=choose_proxies(given.get("proxy"), checked_urls),
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from . import errors
 from ._client import Client
 from ._connection import CALL, PUBLISH, Connection, Request
-from ._tasks import MAX_QUEUED_CALLBACKS, CallbackQueue, wait_any
+from ._tasks import MAX_QUEUED_BYTES, MAX_QUEUED_CALLBACKS, CallbackQueue, wait_any
 from ._testaments import ADD_TESTAMENT, FLUSH_TESTAMENTS
 from ._values import Message, Progress, result_of
 from .errors import ConnectionLost, Timeout, WampError
@@ -28,7 +28,11 @@ async def with_timeout(uri: str, seconds: float, request: Callable[[], Awaitable
     except TimeoutError:
         if not deadline.expired():
             raise
-    raise Timeout(errors.TIMEOUT, f"{uri} did not respond within {seconds:g} s")
+    raise timeout_error(uri, seconds)
+
+
+def timeout_error(uri: str, seconds: float) -> Timeout:
+    return Timeout(errors.TIMEOUT, f"{uri} did not respond within {seconds:g} s")
 
 
 async def call_once(
@@ -79,8 +83,9 @@ async def call(
     attempt = 1
 
     def queue_progress(request: Request, message: Message) -> None:
-        if len(callbacks) < MAX_QUEUED_CALLBACKS:
-            callbacks.put(on_progress, Progress(result_of(message), attempt))
+        if len(callbacks) < MAX_QUEUED_CALLBACKS and callbacks.queued_bytes < MAX_QUEUED_BYTES:
+            assert request.connection is not None
+            callbacks.put(on_progress, Progress(result_of(message), attempt), size=request.connection.message_bytes)
             return
         client.requests.cancel(request)
         text = f"{uri}: {len(callbacks)} results wait for on_progress. Use stream(), which pauses a fast callee"

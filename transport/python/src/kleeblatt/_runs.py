@@ -12,7 +12,7 @@ from ._budget import Budget
 from ._client import Client
 from ._connection import ERROR, INVOCATION, YIELD, Connection
 from ._handlers import Call, Handler, error_fields, split, split_result
-from ._tasks import is_cancellation, resolve, wait_all
+from ._tasks import ends_task, resolve, wait_all
 from ._values import Message, payload_of
 from .errors import WampError
 
@@ -281,7 +281,7 @@ class Runs:
             run, _ = self._waiting.popitem(last=False)
             assert run.call is not None
             self._unstarted.discard(run.caller, run)
-            run.task = self._client.tasks.spawn(self._execute(self._handler, run, run.call))
+            run.task = self._handler.spawn(self._execute(self._handler, run, run.call))
             self.occupy_slot(run.task)
 
     async def _execute(self, handler: Handler, run: Run, call: Call) -> None:
@@ -290,12 +290,10 @@ class Runs:
             result = await handler.run(call, functools.partial(self._emit, run))
             self._finish(run, (YIELD, codec.encode([["result", run.count, *split_result(result)]])))
         except BaseException as error:
-            if is_cancellation(error):
+            if ends_task(error):
                 self._finish(run, self._encode_failure(run, [errors.CANCELED, ["the callee canceled the run"], {}]))
                 raise
             self._finish(run, self._encode_failure(run, error_fields(codec, error, self._uri)))
-            if isinstance(error, KeyboardInterrupt):
-                raise
 
     async def _emit(self, run: Run, value: Any) -> None:
         item = self._client.codec.encode([[run.count, *split(value)]])

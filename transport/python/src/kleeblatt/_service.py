@@ -71,7 +71,11 @@ class Service:
         if self._runs is not None and self._runs.busy:
             connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self.uri} is at its concurrency limit")
             return
-        task = OrdinaryInvocation(self._client.tasks, connection, handler, call, invocation_id).task
+        if connection.waiting_results:
+            text = f"the callee of {self.uri} is still sending earlier results: try again later"
+            connection.fail_invocation(invocation_id, errors.UNAVAILABLE, text)
+            return
+        task = OrdinaryInvocation(connection, handler, call, invocation_id).task
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         if self._runs is not None:

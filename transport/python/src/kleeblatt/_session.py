@@ -1,11 +1,12 @@
-"""The public face of the client. It validates and encodes each request as soon as the application makes it."""
+"""The asyncio session. It validates and encodes each request as soon as the application makes it."""
 
 import asyncio
 import copy
 import functools
 import os
+import warnings
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
 
 from . import _checks, _parameters, _requests, errors
 from ._client import Client
@@ -21,34 +22,31 @@ from ._values import Event, Gap, Match, PresenceChange, Progress, Status
 from .errors import SessionClosed, WampError
 
 if TYPE_CHECKING:
-    from .blocking import SessionView
     from .outbox import Outbox
     from .outbox_store import OutboxStore
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+View = TypeVar("View")
 
 
-def connect(urls: str | Iterable[str], **options: Unpack[ConnectOptions]) -> "Opening[Session]":
-    """Connects to the first node that accepts the client, and joins a realm. Await it, or use it in `async with`."""
-    return Opening(Session(urls, **options).open())
+class BaseSession(Generic[View]):
+    """All of `kleeblatt.Session` but its blocking view, so that the blocking client can build on it."""
 
-
-class Session:
-    """A connection to the cluster. It reconnects and restores its subscriptions and registrations until it is closed.
-
-    The constructor does not connect, so a module can create a session and declare its procedures. `async with` or
-    `open` connects it, also again after it has been closed.
-
-    An `async def` function that you pass to a session runs on its event loop, and any other function in a thread.
-    """
+    _make_view: Callable[[Any], View]
+    _current: Client | None = None
 
     def __init__(self, urls: str | Iterable[str], **options: Unpack[ConnectOptions]) -> None:
         self._settings = _parameters.connect_settings(urls, options)
         self._codec: Codec = Json() if self._settings.serializer == "json" else MessagePack()
-        self._current: Client | None = None
         self._declared: list[tuple[ServiceSettings, Callable[..., Any]]] = []
         self._declaration_errors: list[WampError] = []
         self._services: dict[Service, None] = {}
+
+    def __del__(self, _warn: Callable[..., None] = warnings.warn) -> None:
+        # A request in flight does not refer to the session, so closing it here could cut one off.
+        client = self._current
+        if client is not None and client.requests.error is None and not client.handlers and client.pid == os.getpid():
+            _warn(f"unclosed {self!r}: use async with, or await close()", ResourceWarning, source=self)
 
     def __repr__(self) -> str:
         return f"<Session: {self.status.text}>"
@@ -60,6 +58,8 @@ class Session:
             raise SessionClosed(errors.CLOSED, "the session is not open: use async with, or await open()")
         if asyncio._get_running_loop() is not client.tasks.loop:
             client.requests.check_open()
+            if client.tasks.loop.is_closed():
+                raise SessionClosed(errors.CLOSED, "the session's event loop has ended: open the session again")
             raise RuntimeError("the session belongs to another thread or event loop: in a thread, use session.blocking")
         return client
 
@@ -68,7 +68,12 @@ class Session:
     @property
     def status(self) -> Status:
         """The latest status."""
-        return Status("closed", "not opened yet") if self._current is None else self._current.status
+        client = self._current
+        if client is None:
+            return Status("closed", "not opened yet")
+        if client.status.state != "closed" and client.tasks.loop.is_closed():
+            return Status("closed", "its event loop has ended")
+        return client.status
 
     @property
     def id(self) -> int:
@@ -86,17 +91,24 @@ class Session:
         return self._current.announced.details if self._current and self._current.announced else {}
 
     @property
-    def blocking(self) -> "SessionView":
+    def blocking(self) -> View:
         """This session for use in other threads, such as those of plain `def` handlers."""
-        from .blocking import SessionView
-
-        return SessionView(self)
+        return self._make_view(self)
 
     # Opening and closing
 
+    def _is_open(self) -> bool:
+        """Reports whether the session is open, after giving up a client whose event loop does not run."""
+        client = self._current
+        if client is not None and not client.closed.done() and client.is_stranded:
+            client.abandon()
+            self._current = None
+            self._services = {}
+        return self._current is not None and self._current.requests.error is None
+
     async def open(self) -> Self:
         """Connects, and registers the declared procedures."""
-        if self._current is not None and self._current.requests.error is None:
+        if self._is_open():
             raise RuntimeError("the session is already open")
         client = Client(self._settings, self._codec)
         self._current = client
@@ -127,7 +139,7 @@ class Session:
 
     async def close(self) -> None:
         """Leaves the realm, cancels the running handlers, and releases all tasks and sockets."""
-        if self._current is not None and not self._current.closed.done():
+        if self._is_open() or (self._current is not None and not self._current.closed.done()):
             await self._client.close()
 
     async def wait_closed(self) -> None:
@@ -139,7 +151,7 @@ class Session:
             raise copy.copy(error)
 
     async def __aenter__(self) -> Self:
-        if self._current is None or self._current.requests.error is not None:
+        if not self._is_open():
             await self.open()
         return self
 
@@ -206,7 +218,8 @@ class Session:
         service = Service(client, settings, handler)
         await service.register()
         self._services[service] = None
-        service.ended.add_done_callback(lambda _: self._services.pop(service))
+        service.ended.add_done_callback(lambda _: self._services.pop(service, None))
+        client.add_handler(service.ended)
         return Registration(service)
 
     def procedure(self, procedure: str, /, **options: Unpack[RegisterOptions]) -> Callable[[Function], Function]:
@@ -219,7 +232,8 @@ class Session:
 
         def declare(function: Function) -> Function:
             _checks.function("handler", function, optional=False)
-            if self._current is not None and self._current.requests.error is None:
+            client = self._current
+            if client is not None and client.requests.error is None and not client.tasks.loop.is_closed():
                 self._start_declared(self._client, settings, function)
             self._declared = [entry for entry in self._declared if entry[0] != settings]
             self._declared.append((settings, function))
@@ -372,6 +386,7 @@ class Session:
 
         async def subscribe() -> Subscription:
             await client.topics.add(listener, wire)
+            client.add_handler(listener.ended)
             if handler is not None and client.requests.error is None:
                 client.tasks.spawn(listener.dispatch(handler))
             return Subscription(client, listener, handler is not None)
@@ -394,6 +409,7 @@ class Session:
 
         async def join() -> Room:
             await client.rooms.add(watcher, initial)
+            client.add_handler(watcher.ended)
             return Room(client, watcher)
 
         return Opening(join())

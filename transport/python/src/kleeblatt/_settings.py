@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from ssl import SSLContext
 from typing import Any
 
+from ._proxy import Proxy
 from ._tasks import backoff
 from ._values import NotRecorded, Status
 from .auth import Auth
@@ -27,6 +28,8 @@ class Timings:
     min_keep_for: float = 100
     # The first timeout of an outbox record.
     record: float = 30
+    # How long the lookup of a host name delays the other URLs.
+    lookup: float = 2
 
     def backoff(self, failures: int, limit: float) -> float:
         return backoff(failures, min(limit, self.max_backoff))
@@ -41,10 +44,12 @@ class Settings:
     wait: bool
     background: bool
     on_status: Callable[[Status], Any] | None
-    on_not_recorded: Callable[[NotRecorded], Any] | None
     silence_timeout: float | None
     token_timeout: float | None
     ssl: SSLContext | None
     headers: Mapping[str, str]
     compression: bool
     timings: Timings = field(default_factory=Timings)
+    on_not_recorded: Callable[[NotRecorded], Any] | None = None
+    # By URL.
+    proxies: Mapping[str, Proxy] = field(default_factory=dict)

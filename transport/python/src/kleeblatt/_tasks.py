@@ -4,23 +4,26 @@ import asyncio
 import contextvars
 import functools
 import inspect
-import logging
+import itertools
 import random
+import signal
+import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
+from ._log import logger as logger
 from ._order import ArrivalOrder
 from ._threads import ThreadPool
 
 T = TypeVar("T")
 
-logger = logging.getLogger("kleeblatt")
-
-# Threads for the application's plain functions. They are separate from the loop's default executor, because a
-# reconnect needs that one to resolve names.
+# Threads for the application's plain functions. They are separate from the loop's default executor, which is small
+# and which the application needs itself.
 MAX_THREADS = 256
 MAX_QUEUED_CALLBACKS = 131072
+# The encoded size of the events or progressive results that wait for one handler.
+MAX_QUEUED_BYTES = 128 << 20
 
 
 def backoff(failures: int, limit: float) -> float:
@@ -54,6 +57,23 @@ async def wait_all(futures: "Iterable[asyncio.Future[Any]]") -> None:
     pending = [future for future in futures if not future.done()]
     if pending:
         await asyncio.wait(pending)
+
+
+def start_task(loop: asyncio.AbstractEventLoop, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    """Creates a task that does not run before this function has returned, even if the loop has eager tasks."""
+    if loop.get_task_factory() is None:
+        return loop.create_task(coroutine)
+    created = False
+
+    async def run() -> T:
+        if not created:
+            await asyncio.sleep(0)
+        return await coroutine
+
+    task = loop.create_task(run())
+    created = True
+    task.add_done_callback(lambda _: coroutine.close())
+    return task
 
 
 class Timers:
@@ -95,14 +115,14 @@ class Tasks:
 
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
         """Starts a task that is not expected to raise."""
-        task = self.loop.create_task(coroutine)
+        task = start_task(self.loop, coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._forget)
         return task
 
     def _forget(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and task.exception() is not None:
+        if not task.cancelled() and not isinstance(task.exception(), KeyboardInterrupt | SystemExit | None):
             logger.error("a task of the client failed", exc_info=task.exception())
 
     def run_in_thread(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> "asyncio.Future[T]":
@@ -157,12 +177,35 @@ def is_async(function: Callable[..., Any]) -> bool:
 
 def log_failure(error: BaseException, description: str, task: "asyncio.Task[Any] | None") -> None:
     """Logs an exception of the application's code in `task`. Raises it again if it must end the task or the program."""
-    if isinstance(error, KeyboardInterrupt) or is_cancellation(error):
+    if ends_task(error):
         raise error
     if isinstance(error, GeneratorExit) and not _is_running(task):
         # The garbage collector is closing the coroutine of an abandoned task.
         raise error
     logger.error("%s failed", description, exc_info=error)
+
+
+def ends_task(error: BaseException) -> bool:
+    """Reports whether an exception in the application's code is no failure of that code, and so must propagate."""
+    if isinstance(error, SystemExit):
+        return _is_from_signal_handler(error)
+    return isinstance(error, KeyboardInterrupt) or is_cancellation(error)
+
+
+def _is_from_signal_handler(error: BaseException) -> bool:
+    """Looks for a signal handler in the traceback.
+
+    Python passes it the frame that it has interrupted. If it has deleted that argument, it is usually still installed.
+    """
+    installed = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    for caller, frame in itertools.pairwise(frames):
+        _, varargs, _, variables = inspect.getargvalues(frame)
+        rest = variables.get(varargs or "")
+        values = [*variables.values(), *(rest if isinstance(rest, tuple) else ())]
+        if frame.f_code in installed or any(value is caller for value in values):
+            return True
+    return False
 
 
 def _is_running(task: "asyncio.Task[Any] | None") -> bool:
@@ -181,30 +224,38 @@ def is_cancellation(error: BaseException) -> bool:
 
 
 class CallbackQueue:
-    """Calls the application's callbacks one at a time and in order, outside the code that reads the connection."""
+    """Calls the application's callbacks one at a time and in order, outside the code that reads the connection.
+
+    They see the context variables of the code that has created the queue.
+    """
 
     def __init__(self, tasks: Tasks, description: str) -> None:
         self._tasks = tasks
         self._description = description
-        self._queue: deque[tuple[Callable[..., Any], tuple[Any, ...]]] = deque()
+        self._context = contextvars.copy_context()
+        self._queue: deque[tuple[Callable[..., Any], tuple[Any, ...], int]] = deque()
+        # The sum of the sizes that were passed to `put`.
+        self.queued_bytes = 0
         # The task that calls them, while there are any.
         self.task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._queue)
 
-    def put(self, callback: Callable[..., Any] | None, *args: Any) -> None:
+    def put(self, callback: Callable[..., Any] | None, *args: Any, size: int = 0) -> None:
         if callback is None:
             return
         if len(self._queue) >= MAX_QUEUED_CALLBACKS:
             logger.error("%s is too slow, so it misses its oldest notification", self._description)
-            self._queue.popleft()
-        self._queue.append((callback, args))
+            self.queued_bytes -= self._queue.popleft()[2]
+        self._queue.append((callback, args, size))
+        self.queued_bytes += size
         if self.task is None:
-            self.task = self._tasks.spawn(self._run())
+            self.task = self._context.run(self._tasks.spawn, self._run())
 
     def clear(self) -> None:
         self._queue.clear()
+        self.queued_bytes = 0
 
     async def join(self) -> None:
         """Waits until the queued callbacks have returned."""
@@ -215,7 +266,8 @@ class CallbackQueue:
         task = asyncio.current_task()
         try:
             while self._queue:
-                callback, args = self._queue.popleft()
+                callback, args, size = self._queue.popleft()
+                self.queued_bytes -= size
                 try:
                     await self._tasks.to_async(callback)(*args)
                 except BaseException as error:

@@ -28,6 +28,9 @@ class Testaments:
         self._on_refusal = on_refusal
         self._testaments: list[Testament] = []
 
+    def __len__(self) -> int:
+        return len(self._testaments)
+
     def record(self, connection: Connection, call: Message) -> None:
         """Records a successful call of one of the two procedures."""
         scope = payload_of(call, 1)[1].get("scope") or "destroyed"

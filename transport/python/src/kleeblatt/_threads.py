@@ -24,6 +24,7 @@ class ThreadPool(Executor):
     def __init__(self, limit: int, name: str) -> None:
         self._limit = limit
         self._name = name
+        self._pid = os.getpid()
         # None tells the threads to end.
         self._jobs: queue.SimpleQueue[tuple[Future[Any], Callable[[], Any]] | None] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
@@ -42,7 +43,8 @@ class ThreadPool(Executor):
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Ends the threads after the functions that have been submitted."""
         self._jobs.put(None)
-        if wait:
+        # A forked process does not have the threads.
+        if wait and self._pid == os.getpid():
             for thread in self._threads:
                 thread.join()
 
@@ -71,7 +73,3 @@ _pools: weakref.WeakSet[ThreadPool] = weakref.WeakSet()
 def _join_all() -> None:
     for pool in list(_pools):
         pool.shutdown()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_pools.clear)

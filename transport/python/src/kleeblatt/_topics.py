@@ -308,13 +308,13 @@ class Topics:
                 self._position = None
                 self._seen = []
         if connection is topic.source:
-            self._deliver(topic, event)
+            self._deliver(topic, event, connection.message_bytes)
         elif connection is topic.subscribed and topic.held is not None:
             topic.held.append(event)
             if len(topic.held) >= MAX_EVENTS:
                 self._finish_handover(topic)
 
-    def _deliver(self, topic: Topic, message: Message) -> None:
+    def _deliver(self, topic: Topic, message: Message, size: int = 0) -> None:
         publication = message[2]
         details = message[3]
         if self._overlap is not None and not details.get("retained"):
@@ -332,7 +332,7 @@ class Topics:
         event = Event(args, kwargs, details.get("topic", topic.uri), publication, details)
         for listener in topic.listeners:
             try:
-                listener.deliver(event)
+                listener.deliver(event, size)
             except WampError as error:
                 self.remove(listener, error)
                 self._on_refusal(error, topic.uri)

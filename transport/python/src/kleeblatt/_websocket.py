@@ -9,6 +9,7 @@ import logging
 import ssl
 import threading
 from collections.abc import Callable, Mapping
+from typing import Any
 
 from websockets.client import ClientProtocol
 from websockets.frames import Frame, Opcode
@@ -17,6 +18,7 @@ from websockets.typing import Subprotocol
 from websockets.uri import parse_uri
 
 from ._codec import Codec
+from ._network import Connector
 from ._tasks import resolve, wait_any
 
 # The largest incoming message. Routers have much lower limits of their own.
@@ -75,12 +77,16 @@ class WebSocket(asyncio.BufferedProtocol):
         # Set whenever bytes arrive. The owner clears it.
         self.received = False
 
-    async def open(self, context: ssl.SSLContext | None, headers: Mapping[str, str]) -> None:
+    async def open(
+        self,
+        connect: Connector,
+        context: ssl.SSLContext | None,
+        headers: Mapping[str, str],
+    ) -> None:
         """Returns when the handshake has succeeded, or after `on_close`."""
+        tls: dict[str, Any] = {"ssl": context or True, "server_hostname": self._uri.host} if self._uri.secure else {}
         try:
-            await self._loop.create_connection(
-                lambda: self, self._uri.host, self._uri.port, ssl=(context or True) if self._uri.secure else None
-            )
+            await self._loop.create_connection(lambda: self, sock=await connect(), **tls)
         except (OSError, UnicodeError) as error:
             self._fail(0, f"cannot connect: {str(error) or type(error).__name__}")
         if self._closed:
@@ -177,11 +183,6 @@ class WebSocket(asyncio.BufferedProtocol):
     @property
     def buffered_bytes(self) -> int:
         return 0 if self._closed or self._transport is None else self._transport.get_write_buffer_size()
-
-    def fileno(self) -> int:
-        """Returns the file descriptor of the socket, or -1."""
-        socket = None if self._closed or self._transport is None else self._transport.get_extra_info("socket")
-        return -1 if socket is None else int(socket.fileno())
 
     def _fail(self, code: int, reason: str) -> None:
         if not self._closed:

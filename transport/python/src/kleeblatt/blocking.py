@@ -2,57 +2,29 @@
 
 import abc
 import asyncio
-import atexit
-import concurrent.futures
 import contextlib
+import contextvars
+import copy
+import math
 import os
-import socket
 import sys
 import threading
-import weakref
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from typing import Any, Self, TypeVar, Unpack
 
-from . import _session, errors
+from . import _checks, errors
 from ._parameters import ConnectOptions, PublishOptions, RegisterOptions, connect_settings
-from ._threads import ThreadPool
+from ._requests import timeout_error
+from ._session import BaseSession
 from ._values import Event, Gap, Match, Progress, Status
-from .errors import SessionClosed
+from ._waiting import Expired, check_thread, closed_error, run, wait
+from ._worker import Worker, disown_inherited
+from .errors import SessionClosed, WampError
 
 __all__ = ["Handle", "Session", "SessionView", "connect"]
 
 T = TypeVar("T")
-
-
-def _run(loop: asyncio.AbstractEventLoop, action: Callable[[], Awaitable[T]]) -> T:
-    """Runs an action on the loop, and waits for it. An interruption, such as Ctrl-C, cancels it."""
-    if asyncio._get_running_loop() is loop:
-        raise RuntimeError("a blocking method would deadlock in an async def handler: use a plain def handler")
-
-    async def run() -> T:
-        return await action()
-
-    coroutine = run()
-    try:
-        future = asyncio.run_coroutine_threadsafe(coroutine, loop)
-    except RuntimeError:
-        coroutine.close()
-        raise _closed() from None
-    try:
-        # A loop that closes right now may never run the action.
-        while not concurrent.futures.wait([future], timeout=1).done:
-            if loop.is_closed():
-                raise _closed()
-        return future.result()
-    except concurrent.futures.CancelledError:
-        raise _closed() from None
-    finally:
-        with contextlib.suppress(RuntimeError):
-            future.cancel()
-
-
-def _closed() -> SessionClosed:
-    return SessionClosed(errors.CLOSED, "the session is closed")
 
 
 class Handle:
@@ -67,7 +39,7 @@ class Handle:
         """Unsubscribes or unregisters. In a forked process it does nothing, because the handle is the parent's."""
         if self._pid == os.getpid():
             with contextlib.suppress(SessionClosed):
-                _run(self._loop, self._end)
+                run(self._loop, self._end)
 
     def __enter__(self) -> Self:
         return self
@@ -80,8 +52,18 @@ class _Methods(abc.ABC):
     """The requests of a blocking session. They take the arguments of those of `kleeblatt.Session`."""
 
     @abc.abstractmethod
-    def _open(self) -> tuple[_session.Session, asyncio.AbstractEventLoop]:
-        """Returns the open asyncio session and its loop."""
+    def _open(self, deadline: float = math.inf) -> tuple[BaseSession[Any], asyncio.AbstractEventLoop]:
+        """Returns the open asyncio session and its loop. Raises `Expired` at the deadline."""
+
+    def _request(self, uri: str, timeout: float | None, action: Callable[[BaseSession[Any]], Awaitable[T]]) -> T:
+        """Measures the timeout in the calling thread, so that it also holds while the loop is blocked."""
+        limit = _checks.seconds("timeout", timeout) or math.inf
+        deadline = time.monotonic() + limit
+        try:
+            session, loop = self._open(deadline)
+            return run(loop, lambda: action(session), deadline)
+        except Expired:
+            raise timeout_error(uri, limit) from None
 
     def call(
         self,
@@ -97,14 +79,13 @@ class _Methods(abc.ABC):
         options: Mapping[str, Any] | None = None,
     ) -> Any:
         """Calls a procedure, and returns its value, None or a `Result`."""
-        session, loop = self._open()
-        return _run(
-            loop,
-            lambda: session.call(
+        return self._request(
+            procedure,
+            timeout,
+            lambda session: session.call(
                 procedure,
                 *args,
                 kwargs=kwargs,
-                timeout=timeout,
                 idempotent=idempotent,
                 on_progress=on_progress,
                 disclose_me=disclose_me,
@@ -125,12 +106,10 @@ class _Methods(abc.ABC):
         **options: Unpack[PublishOptions],
     ) -> int | None:
         """Publishes an event, and returns the publication id if `acknowledge` or `once` is set."""
-        session, loop = self._open()
-        return _run(
-            loop,
-            lambda: session.publish(
-                topic, *args, kwargs=kwargs, acknowledge=acknowledge, once=once, timeout=timeout, **options
-            ),
+        return self._request(
+            topic,
+            timeout,
+            lambda session: session.publish(topic, *args, kwargs=kwargs, acknowledge=acknowledge, once=once, **options),
         )
 
     def subscribe(
@@ -150,7 +129,7 @@ class _Methods(abc.ABC):
         if not callable(handler):
             raise TypeError(f"handler must be a function, not {type(handler).__name__}")
         session, loop = self._open()
-        subscription = _run(
+        subscription = run(
             loop,
             lambda: session.subscribe(
                 topic,
@@ -168,15 +147,15 @@ class _Methods(abc.ABC):
     def register(self, procedure: str, handler: Callable[..., Any], /, **options: Unpack[RegisterOptions]) -> Handle:
         """Registers a function or generator, which runs in a thread for each call."""
         session, loop = self._open()
-        return Handle(loop, _run(loop, lambda: session.register(procedure, handler, **options)).unregister)
+        return Handle(loop, run(loop, lambda: session.register(procedure, handler, **options)).unregister)
 
     def stream(self, procedure: str, /, *args: Any, kwargs: Mapping[str, Any] | None = None) -> Iterator[Any]:
         """Starts a resumable call, and yields its items. Leaving the loop does not cancel it."""
         session, loop = self._open()
         pid = os.getpid()
-        run = _run(loop, lambda: session.stream(procedure, *args, kwargs=kwargs))
+        items = run(loop, lambda: session.stream(procedure, *args, kwargs=kwargs))
         end = object()
-        while (item := _run(loop, lambda: anext(run, end))) is not end:
+        while (item := run(loop, lambda: anext(items, end))) is not end:
             yield item
             if pid != os.getpid():
                 raise RuntimeError("a stream cannot be continued in a forked process")
@@ -185,10 +164,10 @@ class _Methods(abc.ABC):
 class SessionView(_Methods):
     """The blocking methods of an asyncio session, for use in other threads."""
 
-    def __init__(self, session: _session.Session) -> None:
+    def __init__(self, session: BaseSession[Any]) -> None:
         self._session = session
 
-    def _open(self) -> tuple[_session.Session, asyncio.AbstractEventLoop]:
+    def _open(self, deadline: float = math.inf) -> tuple[BaseSession[Any], asyncio.AbstractEventLoop]:
         client = self._session._current
         if client is None:
             raise SessionClosed(errors.CLOSED, "the session is not open")
@@ -199,60 +178,16 @@ class SessionView(_Methods):
     def close(self) -> None:
         session, loop = self._open()
         with contextlib.suppress(SessionClosed):
-            _run(loop, session.close)
+            run(loop, session.close)
 
 
-class _Loop(asyncio.SelectorEventLoop):
-    """Resolves names also after the main thread has ended, when the default executor refuses work."""
+class _Process:
+    """The state of a session in one process."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self._resolver = ThreadPool(8, "kleeblatt-resolver")
-
-    async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
-        return await self.run_in_executor(self._resolver, lambda: socket.getaddrinfo(*args, **kwargs))
-
-    def close(self) -> None:
-        super().close()
-        self._resolver.shutdown(wait=False)
-
-
-class _Worker:
-    """The thread that runs the session of one process."""
-
-    def __init__(self, urls: tuple[str, ...], options: ConnectOptions) -> None:
-        # With gevent the thread would be a greenlet, and the whole application would appear to run inside the loop.
-        monkey = sys.modules.get("gevent.monkey")
-        if monkey is not None and monkey.is_module_patched("threading"):
-            raise RuntimeError("the blocking client does not work with gevent: use workers with processes or threads")
-        self.session = _session.Session(urls, **options)
-        self.loop = _Loop()
-        self._stop = asyncio.Event()
-        self._thread = threading.Thread(target=self._serve, name="kleeblatt", daemon=True)
-        self._thread.start()
-
-    def _serve(self) -> None:
-        with asyncio.Runner(loop_factory=lambda: self.loop) as runner:
-            runner.run(self._stop.wait())
-
-    def close(self) -> None:
-        try:
-            _run(self.loop, self.session.close)
-        finally:
-            self.loop.call_soon_threadsafe(self._stop.set)
-        self._thread.join()
-
-    def disown(self) -> None:
-        """Lets go of the parent's connections in a forked process, without sending anything on them."""
-        client = self.session._current
-        null = os.open(os.devnull, os.O_RDWR)
-        for connection in [] if client is None else client.dialer.connections:
-            descriptor = connection.socket.fileno()
-            if descriptor >= 0:
-                os.dup2(null, descriptor, inheritable=False)
-        os.close(null)
-        # Finalizing the loop would change the selector that the two processes share.
-        _inherited.append(self)
+        # It is reentrant, because a signal handler may use the session.
+        self.lock = threading.RLock()
+        self.worker: Worker | None = None
 
 
 class Session(_Methods):
@@ -263,50 +198,68 @@ class Session(_Methods):
     """
 
     def __init__(self, urls: str | Iterable[str], **options: Unpack[ConnectOptions]) -> None:
+        # By process id, because servers such as uWSGI fork without running Python's hooks.
+        self._processes: dict[int, _Process] = {}
         self._urls = connect_settings(urls, options).urls
         self._options = options
-        self._lock = threading.Lock()
-        self._worker: _Worker | None = None
-        self._opening: concurrent.futures.Future[Any] | None = None
+        # The first request opens the session, but must not pass on its context variables.
+        self._context = contextvars.copy_context()
         self._closed = False
-        _sessions.add(self)
+
+    def __del__(self) -> None:
+        if sys.is_finalizing():
+            return
+        process = getattr(self, "_processes", {}).get(os.getpid())
+        if process is not None and process.worker is not None:
+            process.worker.close_when_idle()
+
+    def _process(self) -> _Process:
+        pid = os.getpid()
+        if pid not in self._processes:
+            disown_inherited()
+            for other in self._processes.copy().keys() - {pid}:
+                self._processes.pop(other, None)
+            self._processes.setdefault(pid, _Process())
+        return self._processes[pid]
 
     @property
     def status(self) -> Status:
-        worker = self._worker
+        worker = self._process().worker
         return Status("closed", "not connected in this process") if worker is None else worker.session.status
 
-    def _open(self) -> tuple[_session.Session, asyncio.AbstractEventLoop]:
-        with self._lock:
-            if self._closed:
-                raise _closed()
-            if self._worker is None:
-                self._worker = _Worker(self._urls, self._options)
-                _active.add(self)
-            worker = self._worker
-            # Threads share one attempt, and the next request after a failed one tries again.
-            if self._opening is None or (self._opening.done() and self._opening.exception() is not None):
-                self._opening = asyncio.run_coroutine_threadsafe(worker.session.open(), worker.loop)
-            opening = self._opening
-        try:
-            opening.result()
-        except concurrent.futures.CancelledError:
-            raise _closed() from None
-        return worker.session, worker.loop
+    def _open(self, deadline: float = math.inf) -> tuple[BaseSession[Any], asyncio.AbstractEventLoop]:
+        process = self._process()
+        worker = process.worker
+        if worker is not None and worker.has_opened:
+            return worker.session, worker.loop
+        with process.lock:
+            if process.worker is None and not self._closed:
+                process.worker = Worker(self._urls, self._options, self._context)
+            worker = process.worker
+            if worker is None or self._closed:
+                raise closed_error()
+            opening = worker.start_opening()
+        check_thread(worker.loop)
+        wait(worker.loop, opening, deadline)
+        error = opening.exception()
+        if isinstance(error, WampError):
+            # The worker keeps the original, whose traceback would refer to this session.
+            raise copy.copy(error) from error.__cause__
+        return opening.result(), worker.loop
 
     def wait_closed(self) -> None:
         """Blocks until the session is closed, which keeps a script with handlers running."""
         session, loop = self._open()
         with contextlib.suppress(SessionClosed):
-            _run(loop, session.wait_closed)
+            run(loop, session.wait_closed)
 
     def close(self) -> None:
         """Leaves the realm, and stops the background thread. It also runs when the program exits."""
-        with self._lock:
+        process = self._process()
+        with process.lock:
             self._closed = True
-            worker = self._worker
-            self._worker = None
-            _active.discard(self)
+            worker = process.worker
+            process.worker = None
         if worker is not None:
             worker.close()
 
@@ -317,13 +270,6 @@ class Session(_Methods):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _reset_after_fork(self) -> None:
-        if self._worker is not None:
-            self._worker.disown()
-        self._lock = threading.Lock()
-        self._worker = None
-        self._opening = None
-
 
 def connect(urls: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Session:
     """Returns a session that is already connected."""
@@ -333,25 +279,3 @@ def connect(urls: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Ses
     except BaseException:
         session.close()
         raise
-
-
-_sessions: weakref.WeakSet[Session] = weakref.WeakSet()
-# The sessions with a thread in this process, and the workers of parent processes.
-_active: set[Session] = set()
-_inherited: list[_Worker] = []
-
-
-def _after_fork() -> None:
-    for session in _sessions:
-        session._reset_after_fork()
-    _active.clear()
-
-
-@atexit.register
-def _close_all() -> None:
-    for session in list(_active):
-        session.close()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)

@@ -43,7 +43,14 @@ class WampError(Exception):
     Raise one in a procedure to return an error with your own URI and arguments.
     """
 
+    # The URI of a subclass that always has the same one.
+    _fixed_uri = ""
+
     def __init__(self, uri: str, /, *args: Any, **kwargs: Any) -> None:
+        if self._fixed_uri and not args and " " in str(uri):
+            # Celery rebuilds an exception from its class and `args`, which have only the message.
+            args = (uri,)
+            uri = self._fixed_uri
         self.uri = uri
         self.args = args
         self.kwargs = kwargs
@@ -72,9 +79,13 @@ def _unpickle(cls: type[WampError], args: tuple[Any, ...]) -> WampError:
 class Timeout(WampError, TimeoutError):
     """The `timeout` of a request has expired. The request may still have taken effect."""
 
+    _fixed_uri = TIMEOUT
+
 
 class ConnectionLost(WampError):
     """The connection closed before the response arrived, so the request may have taken effect."""
+
+    _fixed_uri = MAY_HAVE_RUN
 
 
 class SessionAborted(WampError):
@@ -83,6 +94,8 @@ class SessionAborted(WampError):
 
 class SessionClosed(WampError):
     """The session is closed, or has not been opened."""
+
+    _fixed_uri = CLOSED
 
 
 class SignedOut(WampError):
