@@ -145,7 +145,7 @@ func (e logEditor) trimAt(i int) {
 	}
 	e.removeAt(i)
 	if r.Key.Stream != 0 {
-		m.addDroppedStream(lastDroppedPublicationOf(r, e.wallMillis))
+		m.addDroppedStream(lastDroppedPublicationOf(r, e.dropTimeOf(r)))
 	}
 }
 
@@ -196,13 +196,19 @@ func (e logEditor) markStreamDropped(r wire.HistoryRecord) {
 	if r.Key.Stream == 0 {
 		return
 	}
-	s := lastDroppedPublicationOf(r, e.wallMillis)
+	s := lastDroppedPublicationOf(r, e.dropTimeOf(r))
 	for i := range e.records {
 		if x := &e.records[i]; x.Key.Stream == s.Stream && x.Key.N < s.N {
 			s.timestamp = max(s.timestamp, x.Stamp)
 		}
 	}
 	e.ensureDropSummary().addDroppedStream(s)
+}
+
+// dropTimeOf returns the wall-clock time at which r has just been dropped. The node's own time is not enough, because it is far
+// behind while the node starts (see Host.WallMillis), and the record of the drop would then expire at once.
+func (e logEditor) dropTimeOf(r wire.HistoryRecord) int64 {
+	return max(e.wallMillis, publishedAt(r), e.changedAt())
 }
 
 func (e logEditor) removeAt(i int) {

@@ -231,3 +231,21 @@ func TestExpiryOfAMisdatedEventKeepsTheEvictionNotice(t *testing.T) {
 		t.Errorf("the notice outlives max_age: %+v", got.Truncation)
 	}
 }
+
+// Until a node is ready, its wall clock is the time of its last commit, or 0.
+func TestRetryOfAnEventThatAStartingNodeHasDroppedIsNotRecorded(t *testing.T) {
+	limits := route.TopicLimits{Events: 1, Bytes: 100}
+	for name, drop := range map[string]func(logEditor){
+		"limit": func(e logEditor) { e.merge(nil, []wire.HistoryRecord{attempt(0, 2, 1, 1)}) },
+		"clear": func(e logEditor) { e.merge(&dropSummary{Bounds: Bounds{clearedAt: noon * 1e3}}, nil) },
+	} {
+		starting, next, retry := newCopy(limits, attempt(-hour, 1, 1, 1)), newCopy(limits), attempt(1, 1, 1, 1)
+		starting.wallMillis = 0
+		drop(starting)
+		next.receive(starting)
+		next.merge(nil, []wire.HistoryRecord{retry})
+		if hasPublication(next.records, retry) {
+			t.Errorf("%s: the retry is recorded", name)
+		}
+	}
+}
