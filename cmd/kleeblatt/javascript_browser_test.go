@@ -121,6 +121,27 @@ func TestOutboxInBrowser(t *testing.T) {
 	first.expect(`return start("unreachable").catch((e) => e.code)`, "version")
 }
 
+// TestOutboxWithoutWritesInBrowser checks that records are delivered once each while every write fails, and that status does not count.
+func TestOutboxWithoutWritesInBrowser(t *testing.T) {
+	t.Parallel()
+	page := openModulePage(t)
+	page.run(`
+		await start("unreachable");
+		await Promise.all(Array.from({length: 100}, (_, n) => box.send(n)));
+		await box.status();
+		IDBIndex.prototype.count = undefined;
+		await box.send(100)`)
+	page.expect(`return (await box.status()).pending`, "101")
+	page.reload()
+	page.run(`
+		window.calls = [];
+		await (await connect(url)).register("plant.ingest", ({args}) => calls.push(args[0]));
+		IDBObjectStore.prototype.delete = () => { throw new DOMException("no space", "QuotaExceededError"); };
+		await start("ws");
+		await box.flush()`)
+	page.expect(`const {pending, error} = await box.status(); return [calls.length, new Set(calls).size, pending, error.uri]`, "101,101,0,kleeblatt.error.outbox_full")
+}
+
 // TestOutboxQuotaInBrowser checks that send fails when the browser's storage is full, and stores nothing.
 func TestOutboxQuotaInBrowser(t *testing.T) {
 	t.Parallel()

@@ -21,7 +21,7 @@ export interface OutboxSettings {
   maxBytes?: number;
   /** Send only the oldest record, so that first deliveries are in order. A failing record then blocks the others. */
   ordered?: boolean;
-  /** Called when the outbox cannot send: under another user, or because its storage fails. Default: a console warning. */
+  /** Called when calls start to fail, a record is rejected, the session has another user or the storage fails. Default: a console warning. */
   onerror?: (error: Error) => void;
   /** Called when a record has been added, delivered or removed, or has failed, also in another tab. */
   onchange?: () => void;
@@ -57,7 +57,7 @@ export interface OutboxStatus {
   bytes: number;
   /** When the oldest pending record was stored. */
   oldest?: Date;
-  /** Why the outbox cannot send, as last passed to `onerror`. It is cleared when that has passed. */
+  /** The current problem: another user, a failure of the storage, or the error of the latest call. It is cleared when that has passed. */
   error?: Error;
 }
 

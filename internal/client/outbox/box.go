@@ -53,35 +53,42 @@ type Box struct {
 	senderWakeSignal chan struct{} // signals the sender that the state has changed
 
 	mu            sync.Mutex
-	store         Store  // nil after Close
-	nextSeq       uint64 // the Seq of the next new record
-	unsentScanSeq uint64 // each record before this Seq has an entry, or has been deleted
-	pendingCount  int    // the number of records that are not rejected
+	store         Store     // nil after Close
+	nextSeq       uint64    // the Seq of the next new record
+	unsentScanSeq uint64    // each record before this Seq has an entry, or has been deleted
+	oldestScanSeq uint64    // no record before this Seq is pending
+	oldestTime    time.Time // if not zero, the record at oldestScanSeq is pending and was stored at this time
+	pendingCount  int       // the number of records that are neither rejected nor delivered
+	failingCount  int
+	rejectedCount int
 	storedBytes   int64
 	flushDone     chan struct{} // closed when pending falls to 0 or damageErr is set; nil unless Flush waits
 
-	entriesByKey     map[string]*recordState // by key
-	dueEntries       []*recordState          // the entries that are sent as if they had not failed, sorted by seq
-	failedEntries    []*recordState          // the entries that are sent when there is nothing else
-	deliveredEntries []*recordState          // the entries whose records are to be deleted
+	entriesByKey map[string]*recordState // by key
+	dueEntries   []*recordState          // the entries that are sent as if they had not failed, sorted by seq
+	outcomes     outcomes
 
 	pacer            pacer
-	userErr          error   // set while the session's user differs from Options.User
-	storeErr         error   // set while the Store fails for the sender
-	damageErr        error   // set once the Store has failed with ErrDamaged, from which it does not recover
-	deliveryErr      error   // the latest failure of a call, until one succeeds
-	unreportedErrors []error // the errors for Options.OnError
+	lastCallQueued   chan struct{} // closed when the latest call has been queued or has failed; nil before the first
+	userErr          error         // set while the session's user differs from Options.User
+	storeErr         error         // set while the Store fails for the sender
+	damageErr        error         // set once the Store has failed with ErrDamaged, from which it does not recover
+	deliveryErr      error         // the latest failure of a call, until one succeeds
+	reportedURI      string        // the URI of the last failure that was reported, until a call succeeds
+	unreportedErrors []error       // the errors for Options.OnError
 }
 
 // recordState is the state of a record that has been sent or rejected.
 type recordState struct {
 	seq         uint64
 	key         string
-	storedAt    time.Time
 	bytes       int64
 	callTimeout time.Duration
 	failure     *Failure // the latest failure, or nil
 	isRejected  bool
+	isSettled   bool // it is rejected or delivered, so it is not pending
+	failures    int  // selects the pacer's queue
+	dueAt       time.Time
 }
 
 func chargedRecordBytes(r Record) int64 { return int64(len(r.Value)) + recordOverheadBytes }
@@ -90,6 +97,15 @@ func chargedRecordBytes(r Record) int64 { return int64(len(r.Value)) + recordOve
 func Open(c *client.Client, store Store, o Options) (*Box, error) {
 	o.MaxBytes = cmp.Or(o.MaxBytes, defaultCapacityBytes)
 	b := &Box{client: c, options: o, senderWakeSignal: make(chan struct{}, 1), store: store, entriesByKey: map[string]*recordState{}, pacer: newPacer(c.Timers(), o.Ordered)}
+	b.outcomes.failed = map[*recordState]bool{}
+	var failures map[string]Failure
+	if store, ok := store.(FailureStore); ok {
+		var err error
+		failures, err = store.Failures()
+		if err != nil {
+			return nil, err
+		}
+	}
 	for {
 		r, found, err := store.FirstAtOrAfter(b.nextSeq)
 		if err != nil {
@@ -100,10 +116,14 @@ func Open(c *client.Client, store Store, o Options) (*Box, error) {
 		}
 		b.nextSeq = r.Seq + 1
 		b.storedBytes += chargedRecordBytes(r)
-		if r.Failure == nil {
-			b.pendingCount++
-		} else {
+		if r.Failure != nil {
 			b.addEntry(r)
+			b.rejectedCount++
+			continue
+		}
+		b.pendingCount++
+		if failure, hasFailed := failures[r.Key]; hasFailed {
+			b.addFailedEntry(r, failure)
 		}
 	}
 	ctx, stop := context.WithCancel(c.Context())
@@ -113,9 +133,30 @@ func Open(c *client.Client, store Store, o Options) (*Box, error) {
 }
 
 func (b *Box) addEntry(r Record) *recordState {
-	e := &recordState{seq: r.Seq, key: r.Key, storedAt: r.StoredAt, bytes: chargedRecordBytes(r), callTimeout: b.client.Timers().OutboxRecordTimeout, failure: r.Failure, isRejected: r.Failure != nil}
+	e := &recordState{seq: r.Seq, key: r.Key, bytes: chargedRecordBytes(r), callTimeout: b.client.Timers().OutboxRecordTimeout, failure: r.Failure, isRejected: r.Failure != nil, isSettled: r.Failure != nil}
 	b.entriesByKey[e.key] = e
 	return e
+}
+
+func (b *Box) addFailedEntry(r Record, failure Failure) {
+	e := b.addEntry(r)
+	b.setFailure(e, &failure)
+	if b.options.Ordered {
+		b.enqueueDue(e)
+	} else {
+		b.pacer.adopt(e)
+	}
+}
+
+// setFailure sets or clears the failure of a pending record.
+func (b *Box) setFailure(e *recordState, failure *Failure) {
+	if e.failure != nil {
+		b.failingCount--
+	}
+	e.failure = failure
+	if failure != nil {
+		b.failingCount++
+	}
 }
 
 func (b *Box) wakeSender() {
@@ -163,26 +204,31 @@ type Status struct {
 func (b *Box) Status() Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := Status{Pending: b.pendingCount, Bytes: b.storedBytes, Err: ErrClosed}
+	s := Status{Pending: b.pendingCount, Failing: b.failingCount, Rejected: b.rejectedCount, Bytes: b.storedBytes, Err: ErrClosed}
 	if b.store == nil {
 		return s
 	}
-	unsent, _, err := b.firstUnsent()
-	s.Oldest = unsent.StoredAt
-	s.Err = cmp.Or(err, b.storeErr, b.client.Err(), b.userErr, b.deliveryErr)
-	for _, e := range b.entriesByKey {
-		if e.isRejected {
-			s.Rejected++
-			continue
+	err := b.findOldest()
+	s.Oldest = b.oldestTime
+	s.Err = cmp.Or(err, b.damageErr, b.storeErr, b.client.Err(), b.userErr, b.deliveryErr)
+	return s
+}
+
+// findOldest sets oldestTime, unless no record is pending. It passes each record only once.
+func (b *Box) findOldest() error {
+	for b.oldestTime.IsZero() && b.pendingCount > 0 {
+		r, found, err := b.store.FirstAtOrAfter(b.oldestScanSeq)
+		if err != nil || !found {
+			return err
 		}
-		if e.failure != nil {
-			s.Failing++
-		}
-		if s.Oldest.IsZero() || e.storedAt.Before(s.Oldest) {
-			s.Oldest = e.storedAt
+		b.oldestScanSeq = r.Seq
+		if e := b.entriesByKey[r.Key]; e != nil && e.isSettled {
+			b.oldestScanSeq++
+		} else {
+			b.oldestTime = r.StoredAt
 		}
 	}
-	return s
+	return nil
 }
 
 // firstUnsent returns the oldest record that has no entry.
@@ -255,9 +301,15 @@ func (b *Box) Retry(key string) error {
 		if err := b.storeRejection(e, nil); err != nil {
 			return err
 		}
+		delete(b.outcomes.failed, e)
 		e.isRejected = false
+		e.isSettled = false
 		e.failure = nil
+		e.failures = 0
+		b.rejectedCount--
 		b.pendingCount++
+		b.oldestScanSeq = min(b.oldestScanSeq, e.seq)
+		b.oldestTime = time.Time{}
 		b.enqueueDue(e)
 	} else if b.unqueue(e) { // otherwise it is in flight
 		b.enqueueDue(e)
@@ -279,6 +331,12 @@ func (b *Box) Remove(key string) error {
 		return err
 	}
 	b.unqueue(e)
+	if e.isRejected {
+		b.rejectedCount--
+	} else {
+		b.setFailure(e, nil)
+		b.settle(e)
+	}
 	b.dropEntry(e)
 	b.wakeSender()
 	return nil
@@ -300,25 +358,22 @@ func (b *Box) enqueueDue(e *recordState) {
 
 // unqueue removes an entry from the lists of those that wait to be sent, and reports whether it was in one.
 func (b *Box) unqueue(e *recordState) bool {
-	for _, list := range []*[]*recordState{&b.dueEntries, &b.failedEntries} {
-		if i := slices.Index(*list, e); i >= 0 {
-			*list = slices.Delete(*list, i, i+1)
-			return true
-		}
-	}
-	return false
+	return b.pacer.unschedule(e) || removeEntry(&b.dueEntries, e)
 }
 
 // dropEntry accounts for a record that has been deleted.
 func (b *Box) dropEntry(e *recordState) {
 	delete(b.entriesByKey, e.key)
+	delete(b.outcomes.failed, e)
 	b.storedBytes -= e.bytes
-	if !e.isRejected {
-		b.decrementPending()
-	}
 }
 
-func (b *Box) decrementPending() {
+// settle accounts for a record that is no longer pending.
+func (b *Box) settle(e *recordState) {
+	e.isSettled = true
+	if e.seq == b.oldestScanSeq {
+		b.oldestTime = time.Time{}
+	}
 	b.pendingCount--
 	if b.pendingCount == 0 {
 		b.deliveryErr = nil
@@ -382,7 +437,7 @@ func (b *Box) Close() error {
 	if b.store == nil {
 		return nil
 	}
-	err := errors.Join(b.deleteDelivered(), b.store.Close())
+	err := errors.Join(b.writeOutcomes(), b.store.Close())
 	b.store = nil
 	b.wakeFlushWaiters()
 	return err

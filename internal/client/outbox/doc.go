@@ -7,9 +7,9 @@
 //	                     │  ▼
 //	                    failed
 //
-// A record that has not been sent since the Box was opened takes no memory: a cursor in the Store marks the first one. Only
-// the rejection of a record is stored, so after a restart a failed record counts as new.
+// A record that has not been sent since the Box was opened takes no memory: a cursor in the Store marks the first one. A
+// record's rejection and its first failure are stored, so after a restart it does not count as new.
 //
 // One mutex guards the Box and its Store. One goroutine chooses the records to send and deletes the delivered ones in
-// batches (sender.go), and each call in flight has a goroutine.
+// batches (sender.go, outcomes.go), and each call in flight has a goroutine.
 package outbox

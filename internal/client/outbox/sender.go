@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"kleeblatt/internal/client"
@@ -14,12 +14,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-const (
-	// storeRetryDelay is the pause before the sender uses a Store again that has failed.
-	storeRetryDelay = time.Second
-	// maxFailureTextBytes limits the URI and the message that are kept of a record's failure.
-	maxFailureTextBytes = 1 << 10
-)
+// maxFailureTextBytes limits the URI and the message that are kept of a record's failure.
+const maxFailureTextBytes = 1 << 10
 
 // runSendLoop sends records until ctx ends.
 func (b *Box) runSendLoop(ctx context.Context) {
@@ -55,14 +51,15 @@ func (b *Box) sendAndDeleteRecords(ctx context.Context, conn client.Connection) 
 	now := time.Now()
 	b.setAndReportError(&b.userErr, b.checkUser(conn))
 	var err error
-	for hasMore := b.userErr == nil; hasMore && b.pacer.maySend(now); {
-		hasMore, err = b.sendNext(ctx, conn)
+	for hasMore := b.userErr == nil; hasMore; {
+		hasMore, err = b.sendNext(ctx, conn, now)
 	}
-	b.setAndReportError(&b.storeErr, errors.Join(err, b.deleteDelivered()))
-	if b.storeErr != nil {
+	b.setAndReportError(&b.storeErr, errors.Join(err, b.storeOutcomes(now)))
+	delay := b.pacer.untilNextChange(now)
+	if b.storeErr != nil && (delay == 0 || delay > storeRetryDelay) {
 		return storeRetryDelay
 	}
-	return max(b.pacer.pausedUntil.Sub(now), 0)
+	return delay
 }
 
 // setAndReportError sets userErr or storeErr, and reports the start of a problem to the application.
@@ -93,92 +90,128 @@ func DescribeUser(user string) string {
 	return fmt.Sprintf("%q", user)
 }
 
-// sendNext sends the oldest record that has not failed, or else a random failed one. It reports whether there was one.
-func (b *Box) sendNext(ctx context.Context, conn client.Connection) (bool, error) {
-	r, hasUnsent, err := b.firstUnsent()
-	var e *recordState
-	switch {
-	case err != nil:
-	case len(b.dueEntries) > 0 && (!hasUnsent || b.dueEntries[0].seq < r.Seq):
-		e = b.dueEntries[0]
-		r, err = b.loadRecord(e)
-	case hasUnsent:
-		e = b.addEntry(r)
-		b.unsentScanSeq = r.Seq + 1
-	case len(b.failedEntries) > 0:
-		e = b.failedEntries[rand.N(len(b.failedEntries))]
-		r, err = b.loadRecord(e)
+// sendNext sends the oldest record that has not failed, or else a failed one that is due. It reports whether it has sent one.
+func (b *Box) sendNext(ctx context.Context, conn client.Connection, now time.Time) (bool, error) {
+	l := &b.pacer.first
+	if !b.pacer.mayStart(l, now) && (b.pacer.nextDue(now) == nil || !b.pacer.mayStart(&b.pacer.retry, now)) {
+		return false, nil
 	}
-	if err != nil || e == nil {
+	r, hasUnsent, err := b.firstUnsent()
+	if !hasUnsent && len(b.dueEntries) == 0 {
+		l = &b.pacer.retry
+	}
+	if err != nil || !b.pacer.mayStart(l, now) {
 		return false, err
 	}
-	if e.failure != nil || len(b.dueEntries) > 0 {
-		b.unqueue(e)
+	var e *recordState
+	switch {
+	case l == &b.pacer.retry:
+		e = b.pacer.nextDue(now)
+	case len(b.dueEntries) > 0 && (!hasUnsent || b.dueEntries[0].seq < r.Seq):
+		e = b.dueEntries[0]
+	default:
+		b.unsentScanSeq = r.Seq + 1
+		b.startCall(ctx, conn, b.addEntry(r), r, l)
+		return true, nil
 	}
-	b.pacer.inFlight++
-	timeout := e.callTimeout
-	b.goroutines.Go(func() {
-		err := b.deliverRecord(ctx, conn, r, timeout)
-		if err == nil || ctx.Err() == nil {
-			b.onDeliveryResult(e, err)
-		}
-	})
+	if e == nil {
+		return false, nil
+	}
+	r, err = b.loadRecord(e)
+	if err != nil {
+		return false, err
+	}
+	b.unqueue(e)
+	b.startCall(ctx, conn, e, r, l)
 	return true, nil
 }
 
+// startCall delivers a record in a goroutine of its own. The calls leave in the order in which they are started.
+func (b *Box) startCall(ctx context.Context, conn client.Connection, e *recordState, r Record, l *lane) {
+	l.inFlight++
+	timeout := e.callTimeout
+	previous, queued := b.lastCallQueued, make(chan struct{})
+	b.lastCallQueued = queued
+	b.goroutines.Go(func() {
+		if previous != nil {
+			<-previous
+		}
+		onQueued := sync.OnceFunc(func() { close(queued) })
+		err := b.deliverRecord(ctx, conn, r, timeout, onQueued)
+		onQueued()
+		if err == nil || ctx.Err() == nil {
+			b.onDeliveryResult(e, l, err)
+		}
+	})
+}
+
 // deliverRecord sends a record and waits for the outcome. It does not use b.mu.
-func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Record, timeout time.Duration) error {
+func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Record, timeout time.Duration, onQueued func()) error {
 	p := client.Payload{Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: slices.Concat([]byte("["), r.Value, []byte("]"))}}
 	call, err := b.client.PrepareOutboxCall(b.options.Procedure, r.Key, p)
 	if err == nil {
-		_, err = conn.AttemptCall(ctx, call, timeout, nil)
+		_, err = conn.AttemptCallAndNotify(ctx, call, timeout, onQueued)
 	}
 	return err
 }
 
 // onDeliveryResult records the outcome of a call. It locks b.mu.
-func (b *Box) onDeliveryResult(e *recordState, err error) {
+func (b *Box) onDeliveryResult(e *recordState, l *lane, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer b.wakeSender()
-	b.pacer.inFlight--
+	l.inFlight--
 	if b.entriesByKey[e.key] != e { // the application has removed the record meanwhile
 		return
 	}
 	if err == nil {
-		e.failure = nil
+		b.setFailure(e, nil)
 		b.deliveryErr = nil
-		b.deliveredEntries = append(b.deliveredEntries, e)
-		b.pacer.onSuccess()
+		b.reportedURI = ""
+		delete(b.outcomes.failed, e)
+		b.outcomes.delivered = append(b.outcomes.delivered, e)
+		b.pacer.onSuccess(l)
 		return
 	}
-	e.failure = failureOf(err)
-	if (e.failure.URI == wamp.ErrRejected || e.failure.URI == wamp.ErrPayloadSizeExceeded) && b.reject(e) {
+	failure := failureOf(err)
+	if failure.URI == wamp.ErrRejected || failure.URI == wamp.ErrPayloadSizeExceeded {
+		b.reject(e, failure)
+		b.pacer.onSuccess(l)
 		return
 	}
+	if e.failure == nil {
+		b.outcomes.failed[e] = true
+	}
+	b.setFailure(e, failure)
 	if err == error(client.ErrStalled) {
 		e.callTimeout *= 2
 	}
-	b.deliveryErr = e.failure
-	b.pacer.onFailure(time.Now())
+	b.deliveryErr = failure
+	if failure.URI != b.reportedURI && failure.URI != wamp.ErrMayHaveRun {
+		b.reportedURI = failure.URI
+		b.unreportedErrors = append(b.unreportedErrors, fmt.Errorf("cannot deliver the record %s: %w", e.key, failure))
+	}
+	now := time.Now()
+	b.pacer.onFailure(l, now)
 	if b.options.Ordered {
 		b.enqueueDue(e)
 	} else {
-		b.failedEntries = append(b.failedEntries, e)
+		b.pacer.schedule(e, now)
 	}
 }
 
-// reject moves a record to the rejected list, and reports whether the Store has recorded that.
-func (b *Box) reject(e *recordState) bool {
-	if err := b.storeRejection(e, e.failure); err != nil {
-		b.setAndReportError(&b.storeErr, err)
-		return false
-	}
+// reject moves a record to the rejected list. If the Store fails, the sender stores that later.
+func (b *Box) reject(e *recordState, reason *Failure) {
+	b.setFailure(e, nil)
+	e.failure = reason
 	e.isRejected = true
-	b.decrementPending()
-	b.pacer.onSuccess()
-	b.unreportedErrors = append(b.unreportedErrors, fmt.Errorf("the record %s was rejected: %w", e.key, e.failure))
-	return true
+	b.rejectedCount++
+	delete(b.outcomes.failed, e)
+	if b.storeRejection(e, reason) != nil {
+		b.outcomes.failed[e] = true
+	}
+	b.settle(e)
+	b.unreportedErrors = append(b.unreportedErrors, fmt.Errorf("the record %s was rejected: %w", e.key, reason))
 }
 
 func failureOf(err error) *Failure {
@@ -202,23 +235,4 @@ func failureOf(err error) *Failure {
 
 func truncateFailureText(text string) string {
 	return strings.Clone(strings.ToValidUTF8(text[:min(len(text), maxFailureTextBytes)], ""))
-}
-
-// deleteDelivered deletes the records that have been delivered, in one transaction.
-func (b *Box) deleteDelivered() error {
-	if len(b.deliveredEntries) == 0 {
-		return nil
-	}
-	seqs := make([]uint64, len(b.deliveredEntries))
-	for i, e := range b.deliveredEntries {
-		seqs[i] = e.seq
-	}
-	if err := b.store.Delete(seqs); err != nil {
-		return err
-	}
-	for _, e := range b.deliveredEntries {
-		b.dropEntry(e)
-	}
-	b.deliveredEntries = nil
-	return nil
 }

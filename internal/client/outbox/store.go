@@ -32,3 +32,10 @@ type Store interface {
 	FirstAtOrAfter(seq uint64) (r Record, found bool, err error)
 	Close() error
 }
+
+// FailureStore is a Store that remembers which pending records have failed. Put and Delete remove a record's failure.
+type FailureStore interface {
+	PutFailure(seq uint64, key string, f Failure) error
+	// Failures returns the failures by the keys of their records. It may also have keys that no record has.
+	Failures() (map[string]Failure, error)
+}

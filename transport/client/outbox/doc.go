@@ -17,6 +17,7 @@
 // each value begins with a 4-byte CRC-32C of the key and the rest of the value.
 //
 //	meta     "outbox": the format version (4 bytes), then JSON with realm, procedure and user
+//	         "failed" and a sequence number (8): JSON with the key, uri and message of a failing record
 //	records  a sequence number (8): the key (16), the Unix time in nanoseconds (8), the lengths of
 //	         the URI (2) and the message (2) of a rejection, those two texts, and the value as JSON
 //

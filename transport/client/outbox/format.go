@@ -17,6 +17,7 @@ const (
 
 	metaBucket    = "meta"
 	headerKey     = "outbox"
+	failurePrefix = "failed"
 	recordsBucket = "records"
 
 	keyBytes        = 16
@@ -54,6 +55,16 @@ func checkHeader(header []byte, want fileOwner) error {
 }
 
 func encodeSeq(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
+
+// storedFailure is the first failure of a pending record. It has the record's key, because version 0.4 leaves it behind
+// when it deletes the record, and may then reuse the sequence number.
+type storedFailure struct {
+	Key     string `json:"key"`
+	URI     string `json:"uri"`
+	Message string `json:"message"`
+}
+
+func failureKey(seq uint64) []byte { return binary.BigEndian.AppendUint64([]byte(failurePrefix), seq) }
 
 func encodeRecord(r sender.Record) []byte {
 	var rejection sender.Failure

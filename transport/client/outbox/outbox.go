@@ -50,8 +50,9 @@ type Options struct {
 	// Repair makes Open replace a damaged file instead of failing. The new file has the records
 	// that are still intact, the old one is kept under another name, and OnError is called.
 	Repair bool
-	// OnError receives the problems that need attention: a rejected record, [ErrWrongUser], and
-	// failures of the disk. It must not call Close. The default writes to the standard log package.
+	// OnError receives the problems that need attention: calls that start to fail, a rejected
+	// record, [ErrWrongUser], and failures of the disk. It must not call Close. The default writes
+	// to the standard log package.
 	OnError func(error)
 }
 
@@ -133,7 +134,7 @@ type Status struct {
 	Err error
 }
 
-// Status returns the current backlog.
+// Status returns the current backlog. Its cost does not depend on the number of records.
 func (b *Outbox) Status() Status {
 	s := Status(b.box.Status())
 	s.Err = toPublicError(s.Err)

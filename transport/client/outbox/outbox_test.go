@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -247,9 +248,12 @@ func TestDamageWhileOpenFailsSend(t *testing.T) {
 		"replaced":    func(path string) error { return os.Rename(must(writeTemporary(path, testOwner, nil)), path) },
 		"truncated":   func(path string) error { return os.Truncate(path, 2*boltfile.PageSize) },
 		"overwritten": func(path string) error { return os.WriteFile(path, bytes.Repeat([]byte{0xA5}, 1<<16), 0) },
+		"restored":    func(path string) error { return os.WriteFile(path, must(os.ReadFile(path+".backup")), 0) },
 	} {
 		path := newPath(t)
 		box := open(t, dialOffline(t), path, anonymous)
+		must(box.Send(0))
+		must(0, os.WriteFile(path+".backup", must(os.ReadFile(path)), 0o600))
 		must(box.Send(1))
 		must(0, damage(path))
 		if _, err := box.Send(2); !errors.Is(err, ErrDamaged) || !errors.Is(box.Status().Err, ErrDamaged) {
@@ -270,6 +274,69 @@ func TestRecordDamagedWhileOpenFailsFlush(t *testing.T) {
 	must(file.WriteAt([]byte("0"), int64(bytes.Index(must(os.ReadFile(path)), []byte("123456789")))))
 	if err := box.Flush(patient(t)); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
+	}
+}
+
+// fullDisk is a store that refuses all writes while isFull is set.
+type fullDisk struct {
+	*store
+	isFull atomic.Bool
+}
+
+func (d *fullDisk) write(f func() error) error {
+	if d.isFull.Load() {
+		return ErrFull
+	}
+	return f()
+}
+
+func (d *fullDisk) Put(r sender.Record) error {
+	return d.write(func() error { return d.store.Put(r) })
+}
+
+func (d *fullDisk) Delete(seqs []uint64) error {
+	return d.write(func() error { return d.store.Delete(seqs) })
+}
+
+func (d *fullDisk) PutFailure(seq uint64, key string, f sender.Failure) error {
+	return d.write(func() error { return d.store.PutFailure(seq, key, f) })
+}
+
+func TestFullDiskStopsSendButNotTheDelivery(t *testing.T) {
+	for _, ordered := range []bool{false, true} {
+		const records = 100
+		path := newPath(t)
+		must(0, os.WriteFile(path, writeRecords(t, records), 0o600))
+		var calls [records]atomic.Int32
+		c := dialWithCallee(t, func(_ string, value int) error {
+			switch n := calls[value].Add(1); {
+			case value == 3:
+				return client.NewError("kleeblatt.error.rejected", "three")
+			case value == 5 && n == 1:
+				return errors.New("the database is busy")
+			}
+			return nil
+		})
+		disk := &fullDisk{store: must(openStore(path, testOwner))}
+		disk.isFull.Store(true)
+		box := &Outbox{must(sender.Open(engine.FromPublic(c), disk, sender.Options{Procedure: procedure, Ordered: ordered, OnError: func(error) {}}))}
+		must(0, box.Flush(patient(t)))
+		for value := range calls {
+			if n := calls[value].Load(); n != 1 && (value != 5 || n != 2) {
+				t.Errorf("record %d was sent %d times", value, n)
+			}
+		}
+		if s := box.Status(); s.Pending != 0 || s.Failing != 0 || s.Rejected != 1 || !errors.Is(s.Err, ErrFull) {
+			t.Errorf("got %+v", s)
+		}
+		if _, err := box.Send(1); !errors.Is(err, ErrFull) {
+			t.Errorf("Send: %v", err)
+		}
+		disk.isFull.Store(false)
+		must(0, box.Close())
+		if s := open(t, dialOffline(t), path, anonymous).Status(); s.Pending != 0 || s.Rejected != 1 {
+			t.Errorf("after the disk has recovered: %+v", s)
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package outbox
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -23,6 +25,7 @@ type store struct {
 	path      string // absolute
 	db        *boltfile.DB
 	fileInfo  fs.FileInfo
+	txID      int   // of the last commit
 	damageErr error // once set, the file is no longer used
 }
 
@@ -50,10 +53,31 @@ func (s *store) open(o fileOwner) error {
 		return err
 	}
 	s.fileInfo, err = s.db.File.Stat()
+	err = errors.Join(err, s.readTxID())
 	if err != nil {
 		s.db.Close()
 	}
 	return err
+}
+
+func (s *store) readTxID() error {
+	return s.db.View(func(tx *bolt.Tx) error {
+		s.txID = tx.ID()
+		return nil
+	})
+}
+
+// checkUnchanged fails if another program has written to the file. bbolt would combine its list of free pages with the other content.
+func (s *store) checkUnchanged(tx *bolt.Tx) error {
+	isUnchanged := tx.ID() == s.txID
+	if tx.Writable() {
+		info, err := s.db.File.Stat()
+		isUnchanged = tx.ID() == s.txID+1 && (err != nil || info.Size() >= tx.Size())
+	}
+	if !isUnchanged {
+		return errors.New("it was overwritten or truncated while it was open")
+	}
+	return nil
 }
 
 // wrapError adds the file's name to an error, and maps it to the errors of this package.
@@ -74,7 +98,19 @@ func (s *store) runTransaction(transact func(func(*bolt.Tx) error) error, f func
 	if s.damageErr != nil {
 		return s.damageErr
 	}
-	err := transact(func(tx *bolt.Tx) error { return f(tx.Bucket([]byte(recordsBucket))) })
+	isWrite := false
+	err := transact(func(tx *bolt.Tx) error {
+		isWrite = tx.Writable()
+		if err := s.checkUnchanged(tx); err != nil {
+			return err
+		}
+		return f(tx.Bucket([]byte(recordsBucket)))
+	})
+	if isWrite && err == nil {
+		s.txID++
+	} else if isWrite && !errors.Is(err, ErrDamaged) { // a commit that fails in its last sync is visible nonetheless
+		err = errors.Join(err, s.readTxID())
+	}
 	if errors.Is(err, ErrDamaged) {
 		s.damageErr = fmt.Errorf("%w; close the outbox, and open it with Options.Repair", s.wrapError(err))
 		return s.damageErr
@@ -88,7 +124,7 @@ func (s *store) Put(r sender.Record) error {
 		if info, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(info, s.fileInfo) {
 			return errors.New("it was deleted or replaced while it was open")
 		}
-		return putRecord(b, r)
+		return errors.Join(putRecord(b, r), metaOf(b).Delete(failureKey(r.Seq)))
 	})
 }
 
@@ -101,7 +137,7 @@ func putRecord(b *bolt.Bucket, r sender.Record) error {
 func (s *store) Delete(seqs []uint64) error {
 	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
 		for _, seq := range seqs {
-			if err := b.Delete(encodeSeq(seq)); err != nil {
+			if err := errors.Join(b.Delete(encodeSeq(seq)), metaOf(b).Delete(failureKey(seq))); err != nil {
 				return err
 			}
 		}
@@ -123,6 +159,30 @@ func (s *store) FirstAtOrAfter(seq uint64) (r sender.Record, found bool, err err
 		return nil
 	})
 	return r, found, err
+}
+
+func metaOf(records *bolt.Bucket) *bolt.Bucket { return records.Tx().Bucket([]byte(metaBucket)) }
+
+func (s *store) PutFailure(seq uint64, recordKey string, f sender.Failure) error {
+	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
+		key := failureKey(seq)
+		value, _ := json.Marshal(storedFailure{recordKey, f.URI, f.Message})
+		return metaOf(b).Put(key, boltfile.AddChecksum(key, value))
+	})
+}
+
+func (s *store) Failures() (map[string]sender.Failure, error) {
+	failures := map[string]sender.Failure{}
+	return failures, s.runTransaction(s.db.View, func(b *bolt.Bucket) error {
+		return metaOf(b).ForEach(func(key, checksummed []byte) error {
+			var f storedFailure
+			value, _ := boltfile.VerifyChecksum(key, checksummed)
+			if bytes.HasPrefix(key, []byte(failurePrefix)) && json.Unmarshal(value, &f) == nil {
+				failures[f.Key] = sender.Failure{URI: f.URI, Message: f.Message}
+			}
+			return nil
+		})
+	})
 }
 
 func (s *store) Close() error { return s.wrapError(s.db.Close()) }

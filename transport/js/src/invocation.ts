@@ -66,8 +66,9 @@ export class IncomingCall {
     const progress = (value: unknown) => {
       if (details.receive_progress) this.progress(encodeResult(this.#codec, value));
     };
+    const key = typeof details.x_key === "string" ? details.x_key : undefined;
     try {
-      const value = await handler({args, kwargs, procedure, details, key: details.x_key, signal, progress});
+      const value = await handler({args, kwargs, procedure, details, key, signal, progress});
       this.finish(encodeResult(this.#codec, value));
     } catch (e) {
       this.fail(e);

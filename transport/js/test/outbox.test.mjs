@@ -1,14 +1,14 @@
 // The outbox's API and its SQLite store. The client suite checks the delivery, and TestOutboxInBrowser the IndexedDB store.
 import assert from "node:assert/strict";
 import {execFile} from "node:child_process";
-import {copyFileSync, readFileSync, renameSync, rmSync, statSync, writeFileSync} from "node:fs";
+import {copyFileSync, cpSync, readFileSync, renameSync, rmSync, statSync, writeFileSync} from "node:fs";
 import {join} from "node:path";
 import {DatabaseSync} from "node:sqlite";
 import {test} from "node:test";
 import {promisify} from "node:util";
 import {openOutbox, StorageError} from "../kleeblatt-outbox.js";
 import {WampError} from "../kleeblatt.js";
-import {manualExample, open, Proxy, temporaryDir, tokenFor, uniqueUri} from "./helpers.mjs";
+import {manualExample, open, Proxy, temporaryDir, tokenFor, uniqueUri, until} from "./helpers.mjs";
 
 /** @typedef {import("node:test").TestContext} TestContext */
 
@@ -255,4 +255,99 @@ test("send refuses values whose content would vanish, and other requests warn on
     for (const args of [kept, [value], [{value}]]) await caller.call(uri, args);
   }
   assert.deepEqual(warn.mock.calls.map((call) => /type (\w+)/.exec(call.arguments[0])?.[1]), ["Map", "Blob"]);
+});
+
+test("the lock survives a copy of the directory, and ends with the process", async (t) => {
+  const [session, dir] = [await offlineSession(t), temporaryDir(t)];
+  const file = join(dir, "outbox.db");
+  const script = `
+    import {connect} from "${new URL("../kleeblatt.js", import.meta.url)}";
+    import {openOutbox} from "${new URL("../kleeblatt-outbox.js", import.meta.url)}";
+    const session = await connect("${session.proxy.url}", {background: true});
+    await openOutbox(session, "a.b", {anonymous: true, file: process.argv[1]}).catch(({code}) => process.exit(code === "locked" ? 3 : 4));
+    process.kill(process.pid, "SIGKILL");`;
+  const openInAnotherProcess = () => promisify(execFile)(process.execPath, ["--input-type=module", "-e", script, file]);
+  await assert.rejects(openInAnotherProcess(), {signal: "SIGKILL"});
+  const box = await openOutbox(session, "a.b", {anonymous: true, file});
+  await box.send(1);
+  cpSync(dir, temporaryDir(t), {recursive: true});
+  await assert.rejects(openInAnotherProcess(), {code: 3});
+  await box.close();
+});
+
+for (const change of ["an older copy", "a larger file", "its own start", "the same content"]) {
+  test(`when the file is overwritten with ${change}, no record is accepted and then lost`, async (t) => {
+    const [session, file, uri] = [await offlineSession(t), temporaryFile(t), uniqueUri()];
+    const larger = readFileSync(await fileWith(t, uri, [new Uint8Array(50_000)]));
+    const box = await openOutbox(session, uri, {anonymous: true, file});
+    await box.send("old");
+    const older = readFileSync(file);
+    await box.send("newer");
+    const current = readFileSync(file);
+    const content = {"an older copy": older, "a larger file": larger, "its own start": current.subarray(0, -4096)}[change];
+    writeFileSync(file, content ?? current);
+    if (content) {
+      await assert.rejects(box.send("new"), {code: "damaged", message: /overwritten or truncated/});
+      await assert.rejects(box.flush(), {code: "damaged"});
+    } else {
+      await box.send("new");
+    }
+    await box.close();
+    assert(!content || readFileSync(file).equals(content));
+  });
+}
+
+for (const ordered of [false, true]) {
+  test(`a full disk stops send, but not the delivery${ordered ? " in order" : ""}`, async (t) => {
+    const uri = uniqueUri();
+    const numbers = Array.from({length: 150}, (_, i) => i);
+    const file = await fileWith(t, uri, numbers);
+    /** @type {number[]} */
+    const values = [];
+    await (await open(t)).register(uri, ({args: [n]}) => {
+      const isRepeat = values.includes(n);
+      values.push(n);
+      if (n === 3 || (n === 5 && !isRepeat)) throw new WampError(n === 3 ? "kleeblatt.error.rejected" : "test.busy");
+    });
+    const session = await offlineSession(t);
+    const box = await openOutbox(session, uri, {anonymous: true, ordered, file});
+    const {exec} = DatabaseSync.prototype;
+    const fullDisk = t.mock.method(DatabaseSync.prototype, "exec", /** @this {DatabaseSync} @param {string} sql */ function (sql) {
+      if (sql.endsWith("COMMIT")) throw Object.assign(new Error("database or disk is full"), {errcode: 13});
+      exec.call(this, sql);
+    });
+    session.proxy.up = true;
+    await box.flush();
+    assert.deepEqual([...values].sort((a, b) => a - b), [...numbers.slice(0, 6), ...numbers.slice(5)]);
+    assert.deepEqual((await box.rejected()).map(({value}) => value), [3]);
+    const {pending, rejected, error} = await box.status();
+    assert.deepEqual([pending, rejected, /disk .* is full/.test(`${error?.message}`)], [0, 1, true]);
+    await assert.rejects(box.send("new"), {uri: "kleeblatt.error.outbox_full"});
+
+    fullDisk.mock.restore();
+    await box.close();
+    const again = await openOutbox(await offlineSession(t), uri, {anonymous: true, file});
+    assert.deepEqual(await again.status(), {pending: 0, failing: 0, rejected: 1, bytes: 65, oldest: undefined, error: undefined});
+    await again.close();
+  });
+}
+
+test("status and onerror report refused calls until one succeeds", async (t) => {
+  const uri = uniqueUri();
+  /** @type {any[]} */
+  const errors = [];
+  const box = await openOutbox(await open(t), uri, {anonymous: true, file: temporaryFile(t), onerror: (error) => errors.push(error)});
+  await Promise.all([box.send(1), box.send(2)]);
+  await until(async () => (await box.status()).failing === 2);
+  assert.match(`${(await box.status()).error}`, /cannot deliver/);
+  await receive(t, uri);
+  await box.flush();
+  assert.deepEqual([errors.map((error) => error.uri), (await box.status()).error], [["wamp.error.no_such_procedure"], undefined]);
+  await box.close();
+});
+
+test("a handler's key is a string or undefined", async (t) => {
+  const [session, uri] = [await open(t), uniqueUri()];
+  await session.register(uri, ({key}) => typeof key);
+  assert.equal(await session.call(uri, [], {x_key: {$ne: null}}), "undefined");
 });

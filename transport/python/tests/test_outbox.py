@@ -3,15 +3,18 @@
 import asyncio
 import contextlib
 import json
+import os
 import random
 import shutil
 import sqlite3
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 import kleeblatt
-from kleeblatt.outbox_store import SqliteStore, Usage
+from kleeblatt.outbox_store import Owner, SqliteStore, Usage
 
 
 @pytest.fixture
@@ -229,3 +232,82 @@ async def test_deleted_file_takes_no_records_but_delivers_its_own(url, uri, path
         await session.register(uri, received.append)
         await box.flush()
     assert received == ["before"]
+
+
+OPEN_IN_ANOTHER_PROCESS = """
+import sys
+from kleeblatt.outbox_store import Owner, SqliteStore
+SqliteStore(sys.argv[1]).open(Owner("realm1", "a.b", None))
+"""
+
+
+def open_in_another_process(path, afterwards=""):
+    environment = {**os.environ, "PYTHONPATH": str(Path(kleeblatt.__file__).parents[1])}
+    command = [sys.executable, "-c", OPEN_IN_ANOTHER_PROCESS + afterwards, path]
+    return subprocess.run(command, env=environment, capture_output=True, text=True)
+
+
+def test_lock_survives_a_copy_of_the_directory_and_ends_with_the_process(path, tmp_path_factory):
+    assert open_in_another_process(path, "import os; os.kill(os.getpid(), 9)").returncode == -9
+    with contextlib.closing(SqliteStore(path)) as store:
+        store.open(Owner("realm1", "a.b", None))
+        shutil.copytree(path.parent, tmp_path_factory.mktemp("backup"), dirs_exist_ok=True)
+        assert "has it open" in open_in_another_process(path).stderr
+    assert open_in_another_process(path).stderr == ""
+
+
+@pytest.mark.parametrize("change", ["older copy", "larger copy", "truncated", "touched"])
+async def test_overwritten_file_takes_no_records_and_is_left_alone(unreachable, uri, path, change):
+    other = path.with_name("other.db")
+    await fill(unreachable, other, uri, [bytes(5000)] * 5)
+    async with kleeblatt.connect(unreachable, background=True) as session:
+        box = await session.outbox(path, uri, anonymous=True)
+        await box.send("old")
+        older = path.read_bytes()
+        await box.send("newer")
+        content = {"older copy": older, "larger copy": other.read_bytes(), "truncated": older[:-4096]}.get(change)
+        path.write_bytes(content or path.read_bytes())
+        if content is None:
+            await box.send("the file has not changed")
+            return
+        for operation in (lambda: box.send("new"), box.flush):
+            with pytest.raises(kleeblatt.StorageError, match="overwritten or truncated"):
+                await operation()
+    assert path.read_bytes() == content
+
+
+class FullDisk(SqliteStore):
+    full = True
+
+    def sync(self):
+        if self.full:
+            with self._transaction():
+                raise sqlite3.OperationalError("database or disk is full")
+        super().sync()
+
+
+@pytest.mark.parametrize("ordered", [False, True])
+async def test_full_disk_does_not_stop_the_delivery(url, unreachable, uri, path, ordered):
+    await fill(unreachable, path, uri, range(100))
+    received = []
+
+    async def ingest(value):
+        received.append(value)
+        if value == 3:
+            raise kleeblatt.Rejected("three")
+        if received.count(5) == 1 and value == 5:
+            raise kleeblatt.WampError("com.example.busy")
+
+    store = FullDisk(path)
+    async with kleeblatt.connect(url) as session:
+        await session.register(uri, ingest)
+        box = await session.outbox(store, uri, anonymous=True, ordered=ordered)
+        await box.flush()
+        assert sorted(received) == sorted([*range(100), 5])
+        assert [record.value for record in await box.rejected()] == [3]
+        assert isinstance((await box.backlog()).error, kleeblatt.StorageError)
+        with pytest.raises(kleeblatt.StorageError):
+            await box.send("new")
+        store.full = False
+    again, rejected = await deliver(url, path, uri)
+    assert (again, [record.value for record in rejected]) == ([], [3])

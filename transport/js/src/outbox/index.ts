@@ -38,6 +38,6 @@ export async function openOutbox(session: {[hostKey]?: Host}, procedure: string,
   const settings = {...options};
   checkOptions(settings);
   const identity = {realm: host.realm, procedure, user: settings.user ?? null};
-  const store = settings.file ? openSqlite(settings.file, identity) : await openIndexedDb(identity);
+  const store = settings.file ? await openSqlite(settings.file, identity) : await openIndexedDb(identity);
   return new Outbox(host, store, identity, settings);
 }

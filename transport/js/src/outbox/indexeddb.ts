@@ -1,9 +1,12 @@
 // The store for browsers. Each realm, procedure and user has its own database, whose version is that of the format:
 //
 //   records   StoredRecord by id, with indexes on key and state
-//   meta      "identity", and "bytes", which is the size of all records
+//   meta      "identity"; "bytes", which is the size of all records; and "changes", by which each state's count has changed
 //
 // All tabs of an origin share it. A Web Lock chooses the tab that sends, and a BroadcastChannel announces changes.
+//
+// Counting records takes linear time, so a tab counts them once and then follows "changes". Tabs of version 0.4 do not update that
+// value. They announce "changed" instead of "counted", which makes the others count again.
 
 import {
   checkCapacity,
@@ -18,6 +21,7 @@ import {
   type Store,
   type StoredRecord,
   StoreFull,
+  type Totals,
 } from "./store.ts";
 
 function toStoreError(name: string, error: any): Error {
@@ -61,16 +65,34 @@ export async function openIndexedDb(identity: Identity): Promise<Store> {
 
 type Action<T> = (records: IDBObjectStore, meta: IDBObjectStore) => Promise<T>;
 
+type Counts = Record<State, number>;
+
+async function readChanges(meta: IDBObjectStore): Promise<Counts> {
+  return (await resultOf(meta.get("changes"))) ?? {new: 0, failed: 0, rejected: 0};
+}
+
+async function countMove(meta: IDBObjectStore, from?: State, to?: State): Promise<void> {
+  const changes = await readChanges(meta);
+  if (from) changes[from]--;
+  if (to) changes[to]++;
+  meta.put(changes, "changes");
+}
+
 class IndexedDbStore implements Store {
   onchange?: () => void;
   #db: IDBDatabase;
   #channel: BroadcastChannel;
   #isClosed = false;
+  /** For each state, the number of records minus its value in "changes". */
+  #offsets: Partial<Counts> = {};
 
   constructor(db: IDBDatabase) {
     this.#db = db;
     this.#channel = new BroadcastChannel(db.name);
-    this.#channel.onmessage = () => this.onchange?.();
+    this.#channel.onmessage = ({data}) => {
+      if (data !== "counted") this.#offsets = {};
+      this.onchange?.();
+    };
     // An open database would block a tab that deletes it or upgrades its format.
     db.onversionchange = () => db.close();
   }
@@ -81,6 +103,7 @@ class IndexedDbStore implements Store {
       checkCapacity(usedBytes, record, maxBytes);
       meta.put(usedBytes + recordBytes(record.data.length), "bytes");
       await resultOf(records.add({...record, state: "new", timeouts: 0}));
+      await countMove(meta, undefined, "new");
     });
   }
 
@@ -88,8 +111,21 @@ class IndexedDbStore implements Store {
     return this.#read((records) => resultOf(records.get(id)));
   }
 
-  ids(state: State, limit?: number): Promise<number[]> {
-    return this.#read(async (records) => (await resultOf(records.index("state").getAllKeys(state, limit))) as number[]);
+  ids(state: State, limit = Infinity, after = 0): Promise<number[]> {
+    return this.#read(async (records) => {
+      const index = records.index("state");
+      if (!after) return (await resultOf(index.getAllKeys(state, limit < 2 ** 32 ? limit : undefined))) as number[];
+      const ids: number[] = [];
+      const request = index.openKeyCursor(state);
+      while (ids.length < limit) {
+        const cursor = await resultOf(request);
+        if (!cursor) break;
+        const id = cursor.primaryKey as number;
+        if (id <= after) cursor.continuePrimaryKey(state, after + 1);
+        else if (ids.push(id) < limit) cursor.continue();
+      }
+      return ids;
+    });
   }
 
   oldestPendingId(): Promise<number | undefined> {
@@ -101,10 +137,12 @@ class IndexedDbStore implements Store {
   }
 
   update(key: string, {state, timeouts, error}: Delivery): Promise<boolean> {
-    return this.#write("strict", async (records) => {
+    return this.#write("strict", async (records, meta) => {
       const record = await resultOf<StoredRecord | undefined>(records.index("key").get(key));
-      if (record) await resultOf(records.put({...record, state, timeouts, error}));
-      return !!record;
+      if (!record) return false;
+      await resultOf(records.put({...record, state, timeouts, error}));
+      await countMove(meta, record.state, state);
+      return true;
     });
   }
 
@@ -115,14 +153,20 @@ class IndexedDbStore implements Store {
       records.delete(record.id);
       const usedBytes = await resultOf<number>(meta.get("bytes"));
       meta.put(usedBytes - recordBytes(record.data.length), "bytes");
+      await countMove(meta, record.state);
       return true;
     });
   }
 
-  totals(): Promise<Record<State | "bytes", number>> {
+  totals(): Promise<Totals> {
+    const offsets = this.#offsets;
     return this.#read(async (records, meta) => {
-      const count = (state: State) => resultOf(records.index("state").count(state));
-      return {new: await count("new"), failed: await count("failed"), rejected: await count("rejected"), bytes: await resultOf(meta.get("bytes"))};
+      const counts = await readChanges(meta);
+      for (const state of Object.keys(counts) as State[]) {
+        offsets[state] ??= (await resultOf(records.index("state").count(state))) - counts[state];
+        counts[state] += offsets[state];
+      }
+      return {...counts, bytes: await resultOf(meta.get("bytes"))};
     });
   }
 
@@ -142,7 +186,7 @@ class IndexedDbStore implements Store {
 
   async #write<T>(durability: IDBTransactionDurability, action: Action<T>): Promise<T> {
     const result = await this.#transact("readwrite", durability, action);
-    if (!this.#isClosed) this.#channel.postMessage("changed");
+    if (!this.#isClosed) this.#channel.postMessage("counted");
     return result;
   }
 

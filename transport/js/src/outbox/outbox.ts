@@ -5,10 +5,13 @@ import type {Connection} from "../connection.ts";
 import {describeLoss} from "../content.ts";
 import type {Host} from "../host.ts";
 import {Sender} from "./sender.ts";
-import {type Identity, type State, type Store, StoreFull} from "./store.ts";
+import {type Delivery, type Identity, type State, type Store, StoreFull} from "./store.ts";
+import {StoreView} from "./view.ts";
 
 const defaultMaxBytes = 256 << 20;
 const defaultListLimit = 1000;
+/** The time between attempts to write the outcomes that the store has refused. */
+const catchUpInterval = 1000;
 
 function refuseLoss(type: string): never {
   throw new TypeError(describeLoss(type));
@@ -17,34 +20,46 @@ function refuseLoss(type: string): never {
 export class Outbox implements api.Outbox {
   #host: Host;
   #store: Store;
+  #view: StoreView;
   #identity: Identity;
   #settings: api.OutboxSettings;
   #sender: Sender;
   #closing = new AbortController();
   #changed = new Notifier();
+  /** Why the outbox cannot use its session or its store. */
   #error?: Error;
+  /** The latest failure of a call, until one succeeds. */
+  #deliveryError?: Error;
+  /** The URI of the last failure that was passed to onerror. */
+  #reportedUri?: string;
+  #isCatchingUp = false;
 
   constructor(host: Host, store: Store, identity: Identity, settings: api.OutboxSettings) {
     this.#host = host;
     this.#store = store;
+    this.#view = new StoreView(store);
     this.#identity = identity;
     this.#settings = settings;
     this.#sender = new Sender({
       host,
-      store,
+      store: this.#view,
       procedure: identity.procedure,
       ordered: !!settings.ordered,
       closing: this.#closing.signal,
-      onChange: () => this.#onChange(),
-      onStoreError: (error) => this.#setError(error && this.#toPublicError(error)),
+      onOutcome: (failure) => this.#onOutcome(failure),
+      onStoreError: (error) => this.#onStoreError(error),
     });
-    store.onchange = () => this.#onChange();
+    store.onchange = () => {
+      this.#view.rescan();
+      this.#sender.reload();
+      this.#onChange();
+    };
     this.#followConnections();
   }
 
   async send(value: unknown): Promise<string> {
     const record = {key: randomToken(), time: Date.now(), data: this.#host.library.msgpack.encode(value, refuseLoss) as Bytes};
-    await this.#useStore((store) => store.add(record, this.#settings.maxBytes ?? defaultMaxBytes));
+    await this.#useStore(() => this.#store.add(record, this.#settings.maxBytes ?? defaultMaxBytes));
     this.#onChange();
     return record.key;
   }
@@ -54,7 +69,9 @@ export class Outbox implements api.Outbox {
       const {new: untried, failed, rejected, bytes} = await store.totals();
       const oldestId = await store.oldestPendingId();
       const oldest = oldestId === undefined ? undefined : await store.get(oldestId);
-      return {pending: untried + failed, failing: failed, rejected, bytes, oldest: oldest && new Date(oldest.time), error: this.#error};
+      const pending = untried + failed;
+      const error = this.#error ?? (pending ? this.#deliveryError : undefined);
+      return {pending, failing: failed, rejected, bytes, oldest: oldest && new Date(oldest.time), error};
     });
   }
 
@@ -67,7 +84,7 @@ export class Outbox implements api.Outbox {
   }
 
   async retry(key: string): Promise<boolean> {
-    const found = await this.#useStore((store) => store.update(`${key}`, {state: "new", timeouts: 0}));
+    const found = await this.#useStore((store) => store.edit(`${key}`, {state: "new", timeouts: 0}));
     if (!found) return false;
     this.#sender.endPause();
     this.#onChange();
@@ -75,7 +92,7 @@ export class Outbox implements api.Outbox {
   }
 
   async remove(key: string): Promise<boolean> {
-    const found = await this.#useStore((store) => store.delete(`${key}`, false));
+    const found = await this.#useStore((store) => store.edit(`${key}`));
     if (found) this.#onChange();
     return found;
   }
@@ -95,6 +112,7 @@ export class Outbox implements api.Outbox {
     if (this.#closing.signal.aborted) return;
     this.#closing.abort(new this.#host.library.WampError("kleeblatt.error.closed", "the outbox is closed: call openOutbox() again"));
     this.#changed.notify();
+    await this.#view.catchUp();
     await this.#store.close();
   }
 
@@ -111,11 +129,11 @@ export class Outbox implements api.Outbox {
     });
   }
 
-  async #useStore<T>(action: (store: Store) => Promise<T>): Promise<T> {
+  async #useStore<T>(action: (store: StoreView) => Promise<T>): Promise<T> {
     const {signal} = this.#closing;
     if (signal.aborted) throw signal.reason;
     try {
-      return await action(this.#store);
+      return await action(this.#view);
     } catch (e) {
       throw this.#toPublicError(e);
     }
@@ -133,7 +151,42 @@ export class Outbox implements api.Outbox {
 
   #setError(error: unknown): void {
     this.#error = error as Error | undefined;
-    if (this.#error) callApplication(this.#settings.onerror ?? (({message}) => console.warn(message)), this.#error);
+    if (this.#error) this.#report(this.#error);
+  }
+
+  #report(error: Error): void {
+    callApplication(this.#settings.onerror ?? (({message}) => console.warn(message)), error);
+  }
+
+  /** Reports every rejection, and any other failure when its URI differs from the last. The session reports lost connections. */
+  #onOutcome(failure?: Delivery): void {
+    const {uri = "kleeblatt.error.rejected", message} = failure?.error ?? {};
+    const error = failure && new this.#host.library.WampError(uri, `the outbox for ${this.#identity.procedure} cannot deliver a record: ${message}`);
+    const isRejected = failure?.state === "rejected";
+    this.#deliveryError = isRejected ? undefined : error;
+    const isLost = uri === "kleeblatt.error.may_have_run" || this.#host.closing.aborted;
+    if (error && (isRejected || (uri !== this.#reportedUri && !isLost))) this.#report(error);
+    if (!isRejected) this.#reportedUri = error && uri;
+    this.#onChange();
+  }
+
+  /** Reports a failure of the store once, until the store has taken every outcome. */
+  #onStoreError(cause: unknown): void {
+    const error = (cause && this.#toPublicError(cause)) as Error | undefined;
+    if (error ? error.message !== this.#error?.message : !this.#view.isBehind) this.#setError(error);
+    if (!this.#isCatchingUp) this.#catchUp();
+  }
+
+  async #catchUp(): Promise<void> {
+    const {closing, timers} = this.#host;
+    this.#isCatchingUp = true;
+    while (this.#view.isBehind) {
+      await timers.sleep(catchUpInterval);
+      if (closing.aborted || this.#closing.signal.aborted) return;
+      await this.#view.catchUp();
+      if (!this.#view.isBehind) this.#setError(undefined);
+    }
+    this.#isCatchingUp = false;
   }
 
   /** Sends on each connection of the session in turn, until the session or the outbox is closed. */

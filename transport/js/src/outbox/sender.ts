@@ -2,22 +2,21 @@ import {ignore, Notifier, startTimer} from "../async.ts";
 import type {Connection} from "../connection.ts";
 import type {Host} from "../host.ts";
 import {payloadSizeExceeded, timedOut, Type} from "../protocol.ts";
-import {type Delivery, StorageError, type Store, type StoredRecord} from "./store.ts";
+import {type Lane, Pacer} from "./pacer.ts";
+import {type Delivery, StorageError, type StoredRecord} from "./store.ts";
+import type {StoreView} from "./view.ts";
 
-const maxInFlight = 32;
-const firstPauseLimit = 100;
-const maxPauseLimit = 30_000;
 const permanentErrors = ["kleeblatt.error.rejected", payloadSizeExceeded];
 
 export interface SenderOwner {
   host: Host;
-  store: Store;
+  store: StoreView;
   procedure: string;
   ordered: boolean;
   /** Aborts when the outbox closes. */
   closing: AbortSignal;
   /** A record has been delivered, or has failed. */
-  onChange(): void;
+  onOutcome(failure?: Delivery): void;
   /** Called with a failure of the store, and with undefined when a write has succeeded. */
   onStoreError(error: unknown): void;
 }
@@ -25,25 +24,16 @@ export interface SenderOwner {
 /** Delivers the records of a store. The store is the only list of records, because other tabs change it too. */
 export class Sender {
   #owner: SenderOwner;
+  #pacer: Pacer;
   #wake = new Notifier();
   /** The ids of the records in flight. */
   #inFlight = new Set<number>();
-  #window = 1;
-  #pauseLimit = 0;
-  /** Set during a pause. */
-  #cancelPause?: () => void;
-  /** The failed records that have not had their turn in this round. */
-  #retryRound: number[] = [];
+  /** Whether the pacer has every failed record of the store. */
+  #knowsFailed = false;
 
   constructor(owner: SenderOwner) {
     this.#owner = owner;
-    // The timer of a pause must not keep a process alive.
-    const endPause = () => this.endPause();
-    owner.host.closing.addEventListener("abort", endPause);
-    owner.closing.addEventListener("abort", () => {
-      owner.host.closing.removeEventListener("abort", endPause);
-      endPause();
-    });
+    this.#pacer = new Pacer(owner.ordered, owner.host.timing.maxBackoff);
   }
 
   /** Checks the store for records to send. */
@@ -51,70 +41,102 @@ export class Sender {
     this.#wake.notify();
   }
 
+  /** Another tab may have changed any record. */
+  reload(): void {
+    this.#knowsFailed = false;
+  }
+
   endPause(): void {
-    this.#cancelPause?.();
-    this.#cancelPause = undefined;
+    this.#pacer.pausedUntil = 0;
     this.wake();
   }
 
   /** Sends records on one connection until the signal aborts. Those in flight then continue. */
   async run(connection: Connection, signal: AbortSignal): Promise<void> {
-    const maySend = () => connection.current && !signal.aborted && !this.#cancelPause && this.#inFlight.size < this.#window;
+    const pacer = this.#pacer;
+    const mayStart = (lane: Lane) => connection.current && !signal.aborted && pacer.mayStart(lane, performance.now());
     signal.addEventListener("abort", () => this.wake());
+    this.reload();
+    let storeFailed = false;
     while (!signal.aborted) {
       const woken = this.#wake.wait();
+      const now = performance.now();
       try {
-        const record = maySend() ? await this.#nextRecord() : undefined;
-        if (record && maySend()) this.#deliver(connection, record);
-        else await woken;
+        const mayRead: boolean = !storeFailed || now >= pacer.pausedUntil;
+        const record = mayRead && (mayStart(pacer.first) || mayStart(pacer.retry)) ? await this.#nextRecord(mayStart) : undefined;
+        storeFailed &&= !mayRead;
+        const lane = record?.state === "failed" ? pacer.retry : pacer.first;
+        if (record && mayStart(lane)) this.#deliver(connection, record, lane);
+        else await this.#sleep(woken, pacer.nextChange(now));
       } catch (e) {
-        this.#onStoreError(e);
+        storeFailed = true;
+        pacer.pause(performance.now());
+        if (!this.#owner.closing.aborted) this.#owner.onStoreError(e);
       }
     }
   }
 
-  /** Returns the oldest record that has not failed, or else a random failed one. */
-  async #nextRecord(): Promise<StoredRecord | undefined> {
+  async #sleep(woken: Promise<void>, until: number): Promise<void> {
+    const cancelTimer = until < Infinity ? startTimer(Math.ceil(until - performance.now()), () => this.wake()) : ignore;
+    await woken;
+    cancelTimer();
+  }
+
+  /** Returns the oldest record that has not failed, or else a failed one that is due. */
+  async #nextRecord(mayStart: (lane: Lane) => boolean): Promise<StoredRecord | undefined> {
     const {store, ordered} = this.#owner;
     let skippedId;
     for (;;) {
-      const id = ordered ? await store.oldestPendingId() : await this.#nextUnorderedId();
+      const id = ordered ? await store.oldestPendingId() : await this.#nextUnorderedId(mayStart);
       if (id === undefined) return undefined;
       // The record may have been removed or rejected since its id was listed.
       const record = await store.get(id);
       if (record && record.state !== "rejected") return record;
       if (id === skippedId) throw new StorageError("damaged", `the outbox is damaged: record ${id} is listed, but missing`);
+      this.#pacer.unschedule(id);
       skippedId = id;
     }
   }
 
-  async #nextUnorderedId(): Promise<number | undefined> {
+  async #nextUnorderedId(mayStart: (lane: Lane) => boolean): Promise<number | undefined> {
     const {store} = this.#owner;
-    const isIdle = (id: number) => !this.#inFlight.has(id);
-    const oldest = (await store.ids("new", this.#inFlight.size + 1)).find(isIdle);
-    if (oldest !== undefined) return oldest;
-    if (!this.#retryRound.length) this.#retryRound = (await store.ids("failed")).filter(isIdle);
-    const id = takeRandom(this.#retryRound);
-    return id === undefined || isIdle(id) ? id : this.#nextUnorderedId();
+    const pacer = this.#pacer;
+    // A record that is settled during a read may be listed with its former state.
+    const busy = new Set(this.#inFlight);
+    const isIdle = (id: number) => !busy.has(id);
+    const oldest = (await store.ids("new", busy.size + 1)).find(isIdle);
+    if (oldest !== undefined) return mayStart(pacer.first) ? oldest : undefined;
+    if (!mayStart(pacer.retry)) return undefined;
+    if (!this.#knowsFailed) {
+      this.#knowsFailed = true;
+      try {
+        for (const id of (await store.ids("failed")).filter(isIdle)) pacer.adopt(id);
+      } catch (e) {
+        this.reload();
+        throw e;
+      }
+    }
+    return pacer.nextDue(performance.now());
   }
 
-  async #deliver(connection: Connection, record: StoredRecord): Promise<void> {
-    const {store, closing} = this.#owner;
+  async #deliver(connection: Connection, record: StoredRecord, lane: Lane): Promise<void> {
+    const {store, closing, ordered} = this.#owner;
+    const pacer = this.#pacer;
+    const queue = pacer.unschedule(record.id);
     this.#inFlight.add(record.id);
+    lane.inFlight++;
     const failure = await this.#call(connection, record);
     if (closing.aborted) return;
-    if (failure?.state === "failed") this.#pause();
-    else this.#speedUp();
-    try {
-      // If a power failure undoes the deletion, the record is only repeated.
-      await (failure ? store.update(record.key, failure) : store.delete(record.key, true));
-      this.#owner.onStoreError(undefined);
-      this.#owner.onChange();
-    } catch (e) {
-      this.#onStoreError(e);
-    }
+    const hasFailed = failure?.state === "failed";
+    if (hasFailed) pacer.onFailure(lane, performance.now());
+    else pacer.onSuccess(lane);
+    const storeError = await store.settle(record, failure).catch((e) => e);
+    if (hasFailed && !ordered) pacer.schedule(record.id, lane === pacer.retry ? queue : -1, performance.now());
     this.#inFlight.delete(record.id);
-    this.wake();
+    lane.inFlight--;
+    if (closing.aborted) return;
+    this.#owner.onStoreError(storeError);
+    this.#owner.onOutcome(failure);
   }
 
   /** Calls the procedure once. Returns undefined if a callee has returned a result, and otherwise the record's new state. */
@@ -138,32 +160,4 @@ export class Sender {
       closing.removeEventListener("abort", abort);
     }
   }
-
-  #speedUp(): void {
-    if (!this.#owner.ordered) this.#window = Math.min(this.#window + 1, maxInFlight);
-    this.#pauseLimit = 0;
-  }
-
-  /** Pauses the whole outbox, so that a fleet of refused devices makes few calls. */
-  #pause(): void {
-    this.#window = 1;
-    if (this.#cancelPause || this.#owner.host.closing.aborted) return;
-    this.#pauseLimit = Math.min(2 * this.#pauseLimit || firstPauseLimit, maxPauseLimit, this.#owner.host.timing.maxBackoff);
-    this.#cancelPause = startTimer(Math.random() * this.#pauseLimit, () => this.endPause());
-  }
-
-  #onStoreError(error: unknown): void {
-    if (this.#owner.closing.aborted) return;
-    this.#pause();
-    this.#owner.onStoreError(error);
-  }
-}
-
-function takeRandom(ids: number[]): number | undefined {
-  if (!ids.length) return undefined;
-  const index = Math.floor(Math.random() * ids.length);
-  const id = ids[index];
-  ids[index] = ids[ids.length - 1];
-  ids.pop();
-  return id;
 }

@@ -4,6 +4,8 @@
 // checksum, because SQLite checks only the structure of a file.
 
 import {type Deferred, deferred} from "../async.ts";
+import {builtin} from "./builtin.ts";
+import {FileGuard} from "./fileguard.ts";
 import {
   checkCapacity,
   checkIdentity,
@@ -17,10 +19,8 @@ import {
   type Store,
   type StoredRecord,
   StoreFull,
+  type Totals,
 } from "./store.ts";
-
-// The parts of Node.js that this file uses. The source is compiled without its types, because most of it runs in browsers too.
-declare const process: {getBuiltinModule?(name: string): any} | undefined;
 
 interface Statement {
   run(...values: unknown[]): {changes: number};
@@ -46,12 +46,18 @@ const schema = `
     state TEXT NOT NULL DEFAULT 'new', timeouts INTEGER NOT NULL DEFAULT 0, error TEXT, data BLOB NOT NULL);
   CREATE INDEX records_by_state ON records (state, id);`;
 
-const resultCode = {busy: 5, corrupt: 11, full: 13, notADatabase: 26};
+/** Counts the records of each state in memory, because count(*) reads them all. */
+const counters = `
+  PRAGMA temp_store = MEMORY;
+  CREATE TEMP TABLE counts (state TEXT PRIMARY KEY, n INTEGER);
+  INSERT INTO counts SELECT column1, (SELECT count(*) FROM records WHERE state = column1) FROM (VALUES ('new'), ('failed'), ('rejected'));
+  CREATE TEMP TRIGGER on_insert AFTER INSERT ON main.records BEGIN UPDATE counts SET n = n + 1 WHERE state = new.state; END;
+  CREATE TEMP TRIGGER on_delete AFTER DELETE ON main.records BEGIN UPDATE counts SET n = n - 1 WHERE state = old.state; END;
+  CREATE TEMP TRIGGER on_update AFTER UPDATE OF state ON main.records BEGIN
+    UPDATE counts SET n = n + (state = new.state) - (state = old.state);
+  END;`;
 
-/** Unlike an import, this does not make bundlers look for the module. */
-function builtin(name: string): any {
-  return typeof process === "undefined" ? undefined : process.getBuiltinModule?.(name);
-}
+const resultCode = {busy: 5, corrupt: 11, full: 13, notADatabase: 26};
 
 function damaged(file: string, cause: string): StorageError {
   return new StorageError("damaged", `${file} is damaged (${cause}): move it away, and recover its records with sqlite3`);
@@ -61,7 +67,8 @@ function toStoreError(file: string, error: any): Error {
   if (error instanceof StorageError || error instanceof StoreFull) return error;
   const code = error.errcode & 0xff;
   if (code === resultCode.full) return new StoreFull(`the disk of ${file} is full: free some space`, {cause: error});
-  if (code === resultCode.busy) return new StorageError("locked", `${file} is already open: give each outbox its own file`, error);
+  const isLocked = code === resultCode.busy || error.code === "EADDRINUSE" || error.code === "EAGAIN";
+  if (isLocked) return new StorageError("locked", `${file} is already open: give each outbox its own file`, error);
   if (code === resultCode.corrupt || code === resultCode.notADatabase) return damaged(file, error.message);
   return new StorageError("io", `cannot use ${file}: ${error.message}`, error);
 }
@@ -69,11 +76,6 @@ function toStoreError(file: string, error: any): Error {
 function checksum({key, data}: Pick<NewRecord, "key" | "data">): number {
   const {crc32} = builtin("node:zlib");
   return crc32(data, crc32(key));
-}
-
-/** Returns undefined if there is no such file. */
-function inodeOf(path: string): bigint | undefined {
-  return builtin("node:fs").statSync(path, {bigint: true, throwIfNoEntry: false})?.ino;
 }
 
 /** Creates the tables in an empty file, and checks any other. */
@@ -91,23 +93,26 @@ function initialize(db: Database, file: string, identity: Identity): void {
   const integrity = pragma("integrity_check(1)");
   if (integrity !== "ok") throw damaged(file, `${integrity}`);
   checkIdentity(file, db.prepare("SELECT * FROM outbox").get(), identity);
-  db.exec("COMMIT");
+  // The journal stays allocated, so records can usually be deleted even when the disk is full.
+  db.exec("COMMIT; PRAGMA journal_mode = PERSIST");
+  db.exec(counters);
 }
 
-export function openSqlite(file: string, identity: Identity): Store {
+export async function openSqlite(file: string, identity: Identity): Promise<Store> {
   const sqlite = builtin("node:sqlite");
   if (!sqlite) throw new StorageError("unsupported", "the option file needs node:sqlite: use Node.js 22.13 or later");
   let db: Database | undefined;
+  let guard: FileGuard | undefined;
   try {
     // An absolute path is never taken for an in-memory database.
     const path = builtin("node:path").resolve(file);
-    const fs = builtin("node:fs");
-    if (!fs.existsSync(path)) fs.writeFileSync(path, "", {flag: "a", mode: 0o600});
+    guard = await FileGuard.open(file, path);
     db = new sqlite.DatabaseSync(path) as Database;
     initialize(db, file, identity);
-    return new SqliteStore(db, file, path);
+    return new SqliteStore(db, file, guard);
   } catch (e) {
     db?.close();
+    guard?.close();
     throw toStoreError(file, e);
   }
 }
@@ -120,23 +125,21 @@ interface Write {
 class SqliteStore implements Store {
   #db: Database;
   #file: string;
-  /** Absolute, because the working directory can change. */
-  #path: string;
-  #inode: bigint | undefined;
+  #guard: FileGuard;
   #statements = new Map<string, Statement>();
   /** The writes of one iteration of the event loop share a transaction, because syncing blocks the process. */
   #writes: Write[] = [];
 
-  constructor(db: Database, file: string, path: string) {
+  constructor(db: Database, file: string, guard: FileGuard) {
     this.#db = db;
     this.#file = file;
-    this.#path = path;
-    this.#inode = inodeOf(path);
+    this.#guard = guard;
+    this.#rememberContent();
   }
 
   add(record: NewRecord, maxBytes: number): Promise<void> {
     return this.#write(() => {
-      this.#checkPath();
+      this.#guard.checkPath();
       checkCapacity(this.#usedBytes(), record, maxBytes);
       const {key, time, data} = record;
       this.#sql("INSERT INTO records (key, time, checksum, data) VALUES (?, ?, ?, ?)").run(key, time, checksum(record), data);
@@ -153,8 +156,9 @@ class SqliteStore implements Store {
     });
   }
 
-  ids(state: State, limit = -1): Promise<number[]> {
-    return this.#read(() => this.#sql("SELECT id FROM records WHERE state = ? ORDER BY id LIMIT ?").all(state, limit).map(({id}) => id));
+  ids(state: State, limit = -1, after = 0): Promise<number[]> {
+    const query = "SELECT id FROM records WHERE state = ? AND id > ? ORDER BY id LIMIT ?";
+    return this.#read(() => this.#sql(query).all(state, after, limit).map(({id}) => id));
   }
 
   oldestPendingId(): Promise<number | undefined> {
@@ -177,8 +181,8 @@ class SqliteStore implements Store {
     });
   }
 
-  totals(): Promise<Record<State | "bytes", number>> {
-    const count = (state: State) => this.#sql("SELECT count(*) AS n FROM records WHERE state = ?").get(state).n;
+  totals(): Promise<Totals> {
+    const count = (state: State) => this.#sql("SELECT n FROM counts WHERE state = ?").get(state).n;
     return this.#read(() => ({new: count("new"), failed: count("failed"), rejected: count("rejected"), bytes: this.#usedBytes()}));
   }
 
@@ -189,12 +193,13 @@ class SqliteStore implements Store {
   async close(): Promise<void> {
     this.#commit();
     this.#db.close();
+    this.#guard.close();
   }
 
-  /** SQLite goes on writing to a deleted file, whose records would be lost when the process ends. */
-  #checkPath(): void {
-    if (inodeOf(this.#path) === this.#inode) return;
-    throw new StorageError("io", `${this.#file} was deleted or replaced: flush the outbox, close it and open it again`);
+  #rememberContent(): void {
+    const pageBytes = this.#sql("PRAGMA page_size").get().page_size;
+    // The table `outbox` is on the second page, or with auto-vacuum on the third.
+    this.#guard.remember(3 * pageBytes, this.#sql("PRAGMA page_count").get().page_count * pageBytes);
   }
 
   #usedBytes(): number {
@@ -209,6 +214,7 @@ class SqliteStore implements Store {
 
   async #read<T>(query: () => T): Promise<T> {
     try {
+      if (this.#guard.error) throw this.#guard.error;
       return query();
     } catch (e) {
       throw toStoreError(this.#file, e);
@@ -225,9 +231,12 @@ class SqliteStore implements Store {
   #commit(writes = this.#writes.splice(0)): void {
     if (!writes.length) return;
     try {
+      this.#guard.checkAndForget();
       this.#db.exec("BEGIN");
       const results = writes.map((write) => this.#apply(write));
-      this.#db.exec("COMMIT");
+      // This makes the start of the file differ from that of any earlier copy.
+      this.#db.exec("UPDATE outbox SET rowid = abs(random() >> 16); COMMIT");
+      this.#rememberContent();
       for (const [i, {done}] of writes.entries()) done.resolve(results[i]);
     } catch (e) {
       this.#rollBack();
@@ -250,10 +259,13 @@ class SqliteStore implements Store {
   }
 
   #rollBack(): void {
-    try {
-      this.#db.exec("ROLLBACK");
-    } catch {
-      // After some errors, SQLite has already rolled back.
+    if (this.#guard.error) return;
+    for (const step of [() => this.#db.exec("ROLLBACK"), () => this.#rememberContent()]) {
+      try {
+        step();
+      } catch {
+        // After some errors, SQLite has already rolled back. After others, it does so at the next access.
+      }
     }
   }
 }

@@ -19,6 +19,9 @@ export class StoreFull extends Error {}
 
 export type State = "new" | "failed" | "rejected";
 
+/** The number of records in each state, and the size of all. */
+export type Totals = Record<State | "bytes", number>;
+
 export interface Delivery {
   state: State;
   /** How often the record's timeout has expired. */
@@ -52,15 +55,16 @@ export interface Store {
   /** Resolves when the record is on disk. */
   add(record: NewRecord, maxBytes: number): Promise<void>;
   get(id: number): Promise<StoredRecord | undefined>;
-  /** Returns the lowest ids in a state, in ascending order. */
-  ids(state: State, limit?: number): Promise<number[]>;
+  /** Returns the lowest ids in a state that are above `after`, in ascending order. */
+  ids(state: State, limit?: number, after?: number): Promise<number[]>;
   /** Returns the lowest id of the records that are not rejected. */
   oldestPendingId(): Promise<number | undefined>;
   /** Returns false if there is no such record. So does delete. */
   update(key: string, delivery: Delivery): Promise<boolean>;
   /** With mayBeLost, a power failure may undo it. */
   delete(key: string, mayBeLost: boolean): Promise<boolean>;
-  totals(): Promise<Record<State | "bytes", number>>;
+  /** Takes constant time. */
+  totals(): Promise<Totals>;
   /** Runs an action as soon as no other tab is sending. Rejects if the signal aborts before that. */
   asSender(signal: AbortSignal, action: () => Promise<void>): Promise<void>;
   /** Called when another tab has changed the store. */

@@ -4,7 +4,6 @@ import asyncio
 import copy
 import dataclasses
 import functools
-import random
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,22 +14,24 @@ from ._client import Client
 from ._codec import MessagePack
 from ._connection import CALL, Connection, Request
 from ._outbox_disk import Disk
+from ._outbox_pacer import MAX_IN_FLIGHT, Lane, Pacer
+from ._outbox_view import Change
 from ._tasks import CallbackQueue, logger, resolve, wait_all, wait_any
+from ._values import error_of
 from .errors import StorageError, UserChanged, WampError
 from .outbox_store import Owner, StoredRecord
 
-MAX_IN_FLIGHT = 32
-# The bounds of the limit for the pause after a failure, in seconds.
-MIN_PAUSE = 0.1
-MAX_PAUSE = 30.0
+# The characters that are stored of the message of a failure.
+MAX_FAILURE_TEXT = 1000
 
 
 @dataclass(slots=True)
 class Failure:
-    """The history of a pending record that has failed since the outbox was opened."""
+    """The history of a pending record that has failed."""
 
     error: WampError
     attempts: int
+    """Since the outbox was opened."""
     timeout: float
 
 
@@ -51,7 +52,7 @@ class Sender:
         self._loop = client.tasks.loop
         self._disk = disk
         self._owner = owner
-        self._max_window = 1 if ordered else MAX_IN_FLIGHT
+        self._pacer = Pacer(client.settings.timings, ordered)
         self._ordered = ordered
         self._on_error = on_error
         self._callbacks = CallbackQueue(client.tasks, f"on_error of the outbox for {owner.procedure}")
@@ -59,22 +60,27 @@ class Sender:
         self._fresh: deque[StoredRecord] = deque()
         self._cursor = 0
         self._unread = True
-        # The numbers in `failures`, for a random choice. It may also have numbers that have left since.
-        self._failed: list[int] = []
         # Counts the removals and retries by the application, each of which outdates what was read before.
         self._edits = 0
         # The records that wait for a response or for the disk, and those of them that wait for a response.
         self._busy: dict[int, asyncio.Future[None]] = {}
-        self._in_flight: set[int] = set()
-        self._window = 1
-        self._pause_limit = 0.0
-        self._paused_until = 0.0
+        self._in_flight: dict[int, Lane] = {}
         self._refused_connection: Connection | None = None
         self._changed: asyncio.Future[None] = self._loop.create_future()
         self._task: asyncio.Task[None] | None = None
 
-    def start(self) -> None:
+    def start(self, stored_failures: dict[int, bytes]) -> None:
+        for number, error in stored_failures.items():
+            self.failures[number] = Failure(self.decode_error(error), 0, self._client.settings.timings.record)
+            if not self._ordered:
+                self._pacer.schedule(number, 0, self._loop.time())
         self._task = self._client.tasks.spawn(self._run())
+
+    def decode_error(self, stored: bytes) -> WampError:
+        try:
+            return error_of(*self.codec.decode(stored))
+        except (TypeError, ValueError):
+            return StorageError("the record's error is damaged")
 
     async def stop(self) -> None:
         self._notify()
@@ -102,30 +108,38 @@ class Sender:
     async def _run(self) -> None:
         while self._client.requests.error is None:
             changed = self._changed
-            if self._loop.time() < self._paused_until:
-                await asyncio.wait([changed], timeout=self._paused_until - self._loop.time())
-            elif len(self._in_flight) >= self._window or not self.pending:
-                await wait_any(changed)
-            else:
-                try:
-                    if not await self._send_next():
-                        await wait_any(changed)
-                except WampError as error:
-                    self._on_failure(error)
+            now = self._loop.time()
+            try:
+                if self.pending and await self._send_next():
+                    continue
+            except WampError as error:
+                self._report(error)
+                self._pacer.pause(self._loop.time())
+                await asyncio.sleep(self._pacer.paused_until - self._loop.time())
+                continue
+            wake_at = self._pacer.next_change(now)
+            await asyncio.wait([changed], timeout=None if wake_at is None else wake_at - self._loop.time())
 
     async def _send_next(self) -> bool:
         """Starts a delivery. Returns False if there is nothing to do until the state changes."""
+        if not any(self._pacer.may_start(lane, self._loop.time()) for lane in (self._pacer.first, self._pacer.retry)):
+            return False
         connection, _ = await self._client.requests.run(lambda _: None, self._may_send)
         edits = self._edits
         record = await self._choose()
         if record is None:
             return False
-        may_send = len(self._in_flight) < self._window and self._loop.time() >= self._paused_until
-        if connection.current and may_send and edits == self._edits and record.number not in self._busy:
+        lane = self._pacer.retry if record.number in self.failures else self._pacer.first
+        if not self._pacer.may_start(lane, self._loop.time()):
+            return False
+        if connection.current and edits == self._edits and record.number not in self._busy:
             if self._fresh and self._fresh[0] is record:
                 self._fresh.popleft()
-            self._in_flight.add(record.number)
-            self._busy[record.number] = self._client.tasks.spawn(self._deliver(connection, record))
+            if lane is self._pacer.retry:
+                self._pacer.unschedule(record.number)
+            lane.in_flight += 1
+            self._in_flight[record.number] = lane
+            self._busy[record.number] = self._client.tasks.spawn(self._deliver(connection, record, lane))
             self._busy[record.number].add_done_callback(functools.partial(self._release, record.number))
         return True
 
@@ -141,30 +155,18 @@ class Sender:
         return False
 
     async def _choose(self) -> StoredRecord | None:
-        """Returns the oldest record that has not failed, or else a random failed one."""
+        """Returns the oldest record that has not failed, or else a failed one that is due."""
         if self._ordered:
             return None if self._busy else next(iter(await self._disk.run(self._disk.store.read, 0, 1, False)), None)
         while not self._fresh and self._unread:
             await self._read_fresh()
         if self._fresh:
             return self._fresh[0]
-        number = self._choose_failed()
-        if number is None:
+        number = self._pacer.next_due(self._loop.time())
+        if number is None or not self._pacer.may_start(self._pacer.retry, self._loop.time()):
             return None
         records = await self._disk.run(self._disk.store.read, number - 1, 1, False)
         return records[0] if records and records[0].number == number else None
-
-    def _choose_failed(self) -> int | None:
-        if len(self.failures) == sum(number in self.failures for number in self._busy):
-            return None
-        while True:
-            index = random.randrange(len(self._failed))
-            number = self._failed[index]
-            if number not in self.failures:
-                self._failed[index] = self._failed[-1]
-                self._failed.pop()
-            elif number not in self._busy:
-                return number
 
     async def _read_fresh(self) -> None:
         edits = self._edits
@@ -184,40 +186,61 @@ class Sender:
 
     # Delivering
 
-    async def _deliver(self, connection: Connection, record: StoredRecord) -> None:
+    async def _deliver(self, connection: Connection, record: StoredRecord, lane: Lane) -> None:
         try:
             rejection = await self._call(connection, record)
-            self._in_flight.discard(record.number)
-            self._notify()
+        except WampError as error:
+            if self._client.requests.error is not None:
+                return
+            change = self._on_failure(record.number, lane, error)
+        else:
+            self._pacer.on_success(lane)
             if rejection is None:
-                self._window = min(self._window + 1, self._max_window)
-                self._pause_limit = 0
-                self.error = None
-                await self._write(record, None)
+                if not self._disk.store.unwritten:
+                    self.error = None
+                change = Change(record.number, is_outcome=True)
             else:
                 self._report(rejection)
-                error = self.codec.encode([rejection.uri, rejection.args, rejection.kwargs])
-                await self._write(record, dataclasses.replace(record, error=error))
-        except WampError as error:
-            self._record_failure(record.number, error)
-            self._on_failure(error)
+                reason = self.codec.encode([rejection.uri, rejection.args, rejection.kwargs])
+                change = Change(record.number, dataclasses.replace(record, error=reason), is_outcome=True)
+        self._land(record.number)
+        self._notify()
+        try:
+            if change is not None:
+                await self._write(record, change)
+        except StorageError as error:
+            if not isinstance(self.error, StorageError):
+                self._report(error)
 
-    def _record_failure(self, number: int, error: WampError) -> None:
-        if number not in self.failures:
-            self.failures[number] = Failure(error, 0, self._client.settings.timings.record)
-            self._failed.append(number)
-            if len(self._failed) > 2 * len(self.failures):
-                self._failed = list(self.failures)
-        failure = self.failures[number]
+    def _on_failure(self, number: int, lane: Lane, error: WampError) -> Change | None:
+        """Returns the change that makes the store remember a record's first failure."""
+        self._report(error)
+        self._pacer.on_failure(lane, self._loop.time())
+        is_first = number not in self.failures
+        failure = self.failures.setdefault(number, Failure(error, 0, self._client.settings.timings.record))
         # The copy has no traceback, which would keep the record in memory.
         failure.error = copy.copy(error)
         failure.attempts += 1
         if isinstance(error, errors.Timeout):
             failure.timeout *= 2
+        if not is_first:
+            return None
+        texts = [
+            text[:MAX_FAILURE_TEXT].encode(errors="replace").decode() for text in error.args[:1] if type(text) is str
+        ]
+        return Change(number, failure=self.codec.encode([error.uri, texts, {}]), is_outcome=True)
+
+    def _land(self, number: int) -> None:
+        """Ends a record's time in flight."""
+        lane = self._in_flight.pop(number, None)
+        if lane is not None:
+            lane.in_flight -= 1
 
     def _release(self, number: int, _: object = None) -> None:
         del self._busy[number]
-        self._in_flight.discard(number)
+        self._land(number)
+        if number in self.failures and not self._ordered:
+            self._pacer.schedule(number, self.failures[number].attempts, self._loop.time())
         self._notify()
 
     async def _call(self, connection: Connection, record: StoredRecord) -> WampError | None:
@@ -246,17 +269,9 @@ class Sender:
             connection.cancel(request)
         return None
 
-    def _on_failure(self, error: WampError) -> None:
+    def _report(self, error: WampError) -> None:
         if self._client.requests.error is not None:
             return
-        self._report(error)
-        self._window = 1
-        if self._loop.time() >= self._paused_until:
-            longest = min(MAX_PAUSE, self._client.settings.timings.max_backoff)
-            self._pause_limit = min(max(2 * self._pause_limit, MIN_PAUSE), longest)
-            self._paused_until = self._loop.time() + random.uniform(0, self._pause_limit)
-
-    def _report(self, error: WampError) -> None:
         if self.error is None or self.error.uri != error.uri:
             logger.warning("the outbox for %s cannot deliver a record: %s", self._owner.procedure, error)
         self.error = error
@@ -264,22 +279,21 @@ class Sender:
 
     # Changing records
 
-    async def _write(self, record: StoredRecord, replacement: StoredRecord | None) -> None:
-        """Deletes or replaces a record. The counts follow the disk, even if the caller is canceled."""
-        durable = self._disk.write(record.number if replacement is None else replacement)
-        durable.add_done_callback(functools.partial(self._on_written, record, replacement))
+    async def _write(self, record: StoredRecord, change: Change) -> None:
+        """Changes a record. The counts follow the store, even if the caller is canceled."""
+        durable = self._disk.write(change)
+        durable.add_done_callback(functools.partial(self._on_written, record, change))
         await wait_any(durable)
         durable.result()
 
-    def _on_written(
-        self, record: StoredRecord, replacement: StoredRecord | None, durable: "asyncio.Future[None]"
-    ) -> None:
-        if durable.exception() is not None:
+    def _on_written(self, record: StoredRecord, change: Change, durable: "asyncio.Future[None]") -> None:
+        if (durable.exception() is not None and not change.is_outcome) or change.failure:
             return
         self.failures.pop(record.number, None)
+        self._pacer.unschedule(record.number)
         self._count(record, -1)
-        if replacement is not None:
-            self._count(replacement, 1)
+        if change.record is not None:
+            self._count(change.record, 1)
         self._notify()
 
     def _count(self, record: StoredRecord, change: int) -> None:
@@ -311,6 +325,7 @@ class Sender:
 
     async def _edit_idle(self, number: int, key: bytes, remove: bool) -> bool:
         self._busy[number] = self._loop.create_future()
+        self._pacer.unschedule(number)
         self._edits += 1
         self._fresh = deque(record for record in self._fresh if record.number != number)
         try:
@@ -318,7 +333,7 @@ class Sender:
             if record is None:
                 return False
             replacement = None if remove else dataclasses.replace(record, error=None)
-            await self._write(record, replacement)
+            await self._write(record, Change(number, replacement))
             if replacement is not None:
                 self._make_due(replacement)
             return True
@@ -327,7 +342,7 @@ class Sender:
             self._release(number)
 
     def _make_due(self, record: StoredRecord) -> None:
-        self._paused_until = 0
+        self._pacer.paused_until = 0
         if record.number <= self._cursor:
             self._cursor = min([record.number, *(fresh.number for fresh in self._fresh)]) - 1
             self._fresh.clear()

@@ -13,8 +13,8 @@ from . import _checks, errors
 from ._client import Client
 from ._outbox_disk import Disk
 from ._outbox_sender import Sender
+from ._outbox_view import Change
 from ._tasks import wait_any
-from ._values import error_of
 from .errors import OutboxFull, SessionClosed, WampError
 from .outbox_store import OutboxStore, Owner, SqliteStore, StoredRecord
 
@@ -94,7 +94,7 @@ class Outbox:
         self._client.requests.check_open()
         self._client.finalizers.add(self.close)
         try:
-            usage = await self._disk.run(self._disk.store.open, self._owner)
+            usage, failures = await self._disk.run(self._disk.store.open, self._owner)
             self._check_open()
         except BaseException:
             with contextlib.suppress(WampError):
@@ -104,7 +104,7 @@ class Outbox:
         self._sender.pending = usage.pending
         self._sender.rejected = usage.rejected
         self._sender.payload_bytes = usage.payload_bytes
-        self._sender.start()
+        self._sender.start(failures)
         return self
 
     def _check_open(self) -> None:
@@ -136,7 +136,7 @@ class Outbox:
         record = StoredRecord(self._last_number, os.urandom(16), time.time(), payload)
         self._writing += 1
         self._writing_bytes += size
-        durable = self._disk.write(record)
+        durable = self._disk.write(Change(record.number, record))
         durable.add_done_callback(functools.partial(self._on_written, record))
         await wait_any(durable)
         durable.result()
@@ -151,17 +151,19 @@ class Outbox:
         """Waits until no record is pending. Rejected records do not count."""
         while self._sender.pending or self._writing:
             self._check_open()
+            if self._disk.fatal_error is not None:
+                raise errors.StorageError(*self._disk.fatal_error.args)
             await self._sender.wait_for_change()
 
     async def backlog(self) -> Backlog:
         self._check_open()
-        oldest = await self._disk.run(self._disk.store.read, 0, 1, False)
+        oldest = await self._disk.run(self._disk.store.read, 0, 1, False) if self._sender.pending else []
         age = max(time.time() - oldest[0].created, 0) if oldest else 0
         sender = self._sender
         return Backlog(sender.pending, len(sender.failures), sender.rejected, self._size(), age, sender.error)
 
     async def failing(self, limit: int = 1000) -> list[Record]:
-        """Returns the oldest pending records whose delivery has failed since the outbox was opened."""
+        """Returns the oldest pending records whose delivery has failed."""
         records = []
         for number, failure in sorted(self._sender.failures.items())[: _checks.whole("limit", limit)]:
             self._check_open()
@@ -175,11 +177,7 @@ class Outbox:
         self._check_open()
         records = []
         for stored in await self._disk.run(self._disk.store.read, 0, _checks.whole("limit", limit), True):
-            try:
-                error = error_of(*self._sender.codec.decode(stored.error or b""))
-            except (TypeError, ValueError):
-                error = errors.StorageError("the reason for the rejection is damaged")
-            records.append(self._describe(stored, error, 0))
+            records.append(self._describe(stored, self._sender.decode_error(stored.error or b""), 0))
         return records
 
     def _describe(self, stored: StoredRecord, error: WampError, attempts: int) -> Record:

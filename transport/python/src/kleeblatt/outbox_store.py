@@ -5,10 +5,11 @@ import os
 import sqlite3
 import struct
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
+from ._outbox_file import FileChanged, FileGuard
 from .errors import StorageError
 
 FORMAT_VERSION = 1
@@ -73,6 +74,16 @@ class OutboxStore(Protocol):
     def close(self) -> None: ...
 
 
+@runtime_checkable
+class FailureStore(Protocol):
+    """An `OutboxStore` that also has these methods remembers which records have failed when it is opened again."""
+
+    def put_failures(self, errors: Mapping[int, bytes]) -> None:
+        """Notes the errors of pending records by their numbers. `put` and `delete` remove a record's note."""
+
+    def read_failures(self) -> dict[int, bytes]: ...
+
+
 _SCHEMA = (
     "CREATE TABLE owner (realm TEXT NOT NULL, procedure TEXT NOT NULL, user TEXT)",
     """CREATE TABLE records (number INTEGER PRIMARY KEY, key BLOB NOT NULL UNIQUE, created REAL NOT NULL,
@@ -80,6 +91,14 @@ _SCHEMA = (
     "CREATE INDEX rejected ON records (number) WHERE error IS NOT NULL",
     f"PRAGMA application_id = {APPLICATION_ID}",
     f"PRAGMA user_version = {FORMAT_VERSION}",
+)
+# The first failure adds these. With triggers, the table also stays correct under versions that do not know it.
+_FAILURES_SCHEMA = (
+    "CREATE TABLE IF NOT EXISTS failures (number INTEGER PRIMARY KEY, error BLOB NOT NULL)",
+    """CREATE TRIGGER IF NOT EXISTS on_delete AFTER DELETE ON records
+       BEGIN DELETE FROM failures WHERE number = old.number; END""",
+    """CREATE TRIGGER IF NOT EXISTS on_insert AFTER INSERT ON records
+       BEGIN DELETE FROM failures WHERE number = new.number; END""",
 )
 _SELECT = "SELECT number, key, created, payload, error, checksum FROM records"
 _REMEDIES = {
@@ -104,24 +123,55 @@ class SqliteStore:
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.path.abspath(path)
         self._db: sqlite3.Connection | None = None
-        self._inode = 0
+        self._guard: FileGuard | None = None
+        self._changed: FileChanged | None = None
 
     @contextlib.contextmanager
     def _database(self) -> Iterator[sqlite3.Connection]:
+        if self._changed is not None:
+            raise FileChanged(*self._changed.args)
         try:
             if self._db is None:
-                with contextlib.suppress(FileExistsError):
-                    os.close(os.open(self._path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
+                self._guard = self._guard or FileGuard(self._path)
                 self._db = sqlite3.connect(self._path, timeout=0)
-                self._inode = os.stat(self._path).st_ino
             yield self._db
+        except FileChanged as error:
+            self._changed = error
+            raise
         except (sqlite3.Error, OSError) as error:
             if self._db is not None:
                 with contextlib.suppress(sqlite3.Error):
                     self._db.rollback()
             name = "_".join(getattr(error, "sqlite_errorname", "").split("_")[:2])
+            if isinstance(error, BlockingIOError):
+                name = "SQLITE_BUSY"
             remedy = _REMEDIES.get(name, "check its directory, its permissions and its disk")
             raise StorageError(f"cannot use the outbox {self._path} ({error}): {remedy}") from error
+
+    @contextlib.contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        """Begins a transaction, or continues the current one."""
+        with self._database() as db:
+            assert self._guard is not None
+            try:
+                if not db.in_transaction:
+                    self._guard.check_content()
+                    self._guard.forget()
+                    # This makes the start of the file differ from that of any earlier copy.
+                    db.execute("UPDATE owner SET rowid = abs(random() / 2)")
+                yield db
+            except sqlite3.Error:
+                with contextlib.suppress(sqlite3.Error):
+                    db.rollback()
+                    self._remember_content(db)
+                raise
+
+    def _remember_content(self, db: sqlite3.Connection) -> None:
+        assert self._guard is not None
+        page_bytes = db.execute("PRAGMA page_size").fetchone()[0]
+        pages = db.execute("PRAGMA page_count").fetchone()[0]
+        # The table `owner` is on the second page, or with auto-vacuum on the third.
+        self._guard.remember(3 * page_bytes, pages * page_bytes)
 
     def open(self, owner: Owner) -> Usage:
         with self._database() as db:
@@ -135,6 +185,7 @@ class SqliteStore:
             self._verify(db, owner)
             db.commit()
             db.execute("PRAGMA journal_mode = PERSIST")
+            self._remember_content(db)
             totals = "count(*) - count(error), count(error), total(length(payload)), coalesce(max(number), 0)"
             return Usage(*map(int, db.execute(f"SELECT {totals} FROM records").fetchone()))
 
@@ -164,25 +215,37 @@ class SqliteStore:
             )
             for r in records
         ]
-        with self._database() as db:
-            if rows:
-                self._check_path()
+        if not rows:
+            return
+        with self._database():
+            assert self._guard is not None
+            self._guard.check_path()
+        with self._transaction() as db:
             db.executemany("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?, ?, ?)", rows)
 
-    def _check_path(self) -> None:
-        """SQLite goes on writing to a deleted file, whose records would be lost when the process ends."""
-        with contextlib.suppress(FileNotFoundError):
-            if os.stat(self._path).st_ino == self._inode:
-                return
-        raise StorageError(f"the outbox {self._path} was deleted or replaced: flush it, close it and open it again")
+    def put_failures(self, errors: Mapping[int, bytes]) -> None:
+        with self._transaction() as db:
+            for statement in _FAILURES_SCHEMA:
+                db.execute(statement)
+            db.executemany("INSERT OR REPLACE INTO failures VALUES (?, ?)", errors.items())
+
+    def read_failures(self) -> dict[int, bytes]:
+        with self._database() as db:
+            if db.execute("SELECT 1 FROM sqlite_master WHERE name = 'failures'").fetchone() is None:
+                return {}
+            pending = "records USING (number) WHERE records.error IS NULL"
+            return dict(db.execute(f"SELECT number, failures.error FROM failures JOIN {pending} ORDER BY number"))
 
     def delete(self, numbers: Sequence[int]) -> None:
-        with self._database() as db:
-            db.executemany("DELETE FROM records WHERE number = ?", [(number,) for number in numbers])
+        if numbers:
+            with self._transaction() as db:
+                db.executemany("DELETE FROM records WHERE number = ?", [(number,) for number in numbers])
 
     def sync(self) -> None:
-        with self._database() as db:
-            db.commit()
+        if self._db is not None and self._db.in_transaction:
+            with self._transaction() as db:
+                db.commit()
+                self._remember_content(db)
 
     def read(self, after: int, limit: int, rejected: bool) -> list[StoredRecord]:
         condition = "error IS NOT NULL" if rejected else "error IS NULL"
@@ -203,7 +266,13 @@ class SqliteStore:
         return records
 
     def close(self) -> None:
-        if self._db is not None:
-            with self._database() as db:
-                db.close()
+        self._changed = None
+        try:
+            if self._db is not None:
+                with self._database() as db:
+                    db.close()
+        finally:
             self._db = None
+            if self._guard is not None:
+                self._guard.close()
+                self._guard = None
