@@ -57,9 +57,6 @@ const (
 	RequestHistoryNodeList RequestKind = 46
 	// RequestEvictedTopics sends a part of the table of topics that were evicted as a whole. Release 0.4 refuses it.
 	RequestEvictedTopics RequestKind = 47
-	// RequestHistoryRepairStatus queries whether the receiver has copied its topics again after the loss of some nodes
-	// (internal/store/roll). Release 0.4 refuses it.
-	RequestHistoryRepairStatus RequestKind = 59
 
 	// RequestSettingsChecksums has no body, or one byte that makes the receiver compare its own settings with all peers. The response,
 	// about 200 bytes, has the wall clock in milliseconds and a checksum for each setting that should be equal on all nodes.
@@ -79,6 +76,10 @@ const (
 	RequestExplainDelivery RequestKind = 57
 	// RequestReload has an admin.Actor, and makes the receiver reload its configuration. The response is an admin.NodeReload.
 	RequestReload RequestKind = 58
+
+	// RequestHistoryRepairStatus queries whether the receiver has copied its topics again after the loss of some nodes
+	// (internal/store/roll). Release 0.4 refuses it.
+	RequestHistoryRepairStatus RequestKind = 59
 
 	// 64 to 67 are reserved, because release 0.2 used them.
 
