@@ -107,6 +107,14 @@ func TestHistoryCheckerFindsPlantedFaults(t *testing.T) {
 		{"a retry displaces one event", func(s *scriptedHistory) { s.publish("abcd"); s.retry(0); s.read(complete, 2, 3) }, "lacks event 1"},
 		{"the same with a notice", func(s *scriptedHistory) { s.publish("abcd"); s.retry(0); s.read(evicted, 2, 3) }, ""},
 		{"a retry is recorded again", func(s *scriptedHistory) { s.publish("abcd"); s.retry(0); s.read(complete, 2, 3, 0) }, "lacks event 1"},
+		{"a late copy precedes a missing event of its stream", func(s *scriptedHistory) { s.publish("aabc"); s.retry(0); s.read(complete, 2, 3, 0) }, "lacks event 1"},
+		{"the same after the whole topic was evicted", func(s *scriptedHistory) {
+			s.publish("aa")
+			s.topic.emptiedAt = s.now
+			s.publish("bc")
+			s.retry(0)
+			s.read(complete, 2, 3, 0)
+		}, ""},
 		{"an unacknowledged event displaces one", func(s *scriptedHistory) {
 			s.publish("abcd")
 			s.topic.events[3].ackedAt = 0

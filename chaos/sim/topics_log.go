@@ -192,12 +192,17 @@ func (o eventOrder) mayBeForgotten(e *historyEvent) bool {
 	return o.missesHolder || e.topic.doubleLossAt >= e.firstSentAt
 }
 
+// mayBeRecordedAgain reports whether the history may have taken a retry of an event for a new one.
+func (o eventOrder) mayBeRecordedAgain(e *historyEvent) bool {
+	return e.attemptCount > 1 && (o.mayBeForgotten(e) || e.topic.emptiedAt >= e.firstSentAt)
+}
+
 // recordedBy returns the latest time at which the history may have given an event its position.
 func (o eventOrder) recordedBy(e *historyEvent) int64 {
 	switch {
 	case o.clockWasSkewed && o.mayBeForgotten(e): // the cluster may also have forgotten that its clock had jumped ahead
 		return math.MaxInt64 - wallClockTolerance
-	case e.ackedAt == 0 || e.attemptCount > 1 && (o.mayBeForgotten(e) || e.topic.emptiedAt >= e.firstSentAt):
+	case e.ackedAt == 0 || o.mayBeRecordedAgain(e):
 		return max(e.ackedAt, e.lastSentAt+maxRecordDelay)
 	}
 	return e.ackedAt
@@ -215,13 +220,15 @@ func (o eventOrder) frontierOf(events ...*historyEvent) eventFrontier {
 	for _, e := range slices.Backward(events) {
 		if !f.follows(e) {
 			f.orderedAfter = max(f.orderedAfter, e.orderedAfter)
-			f.lastNumbers[e.stream] = e.number
+			f.lastNumbers[e.stream] = max(f.lastNumbers[e.stream], e.number)
 		}
 	}
 	return f
 }
 
-// follows reports whether one of the set's events must be ordered after e.
+// follows reports whether one of the set's events must be ordered after e. A late copy that is recorded again is
+// newer than the events of its stream that the history has dropped meanwhile.
 func (f *eventFrontier) follows(e *historyEvent) bool {
-	return f.recordedBy(e)+orderTolerance < f.orderedAfter || e.number < f.lastNumbers[e.stream]
+	hasLateCopy := e.wasAckedBefore(e.lastSentAt) && f.mayBeRecordedAgain(e)
+	return f.recordedBy(e)+orderTolerance < f.orderedAfter || e.number < f.lastNumbers[e.stream] && !hasLateCopy
 }
