@@ -20,7 +20,7 @@
 // starting node waits for these transfers (start.go), and so does a leaving one (leave.go).
 //
 // Package roll lists the nodes that may have events. A read queries all of them (read.go), fetches their events in
-// batches (fetch.go), and is complete if all have responded. Clear builds on two complete reads (clear.go).
+// batches (fetch.go, fetchwindow.go), and is complete if all have responded. Clear builds on two complete reads (clear.go).
 //
 // Events are ordered by a timestamp from the publisher's node. Each message between nodes advances the receiver's clock
 // to the sender's (clock.go), so the order does not depend on synchronized wall clocks. A publisher's receipt

@@ -86,7 +86,7 @@ type peerFetch struct {
 }
 
 func (f *peerFetch) endPosition() logPosition {
-	if f.batchEnd == (logPosition{}) {
+	if f.isFirstBatch() {
 		return endOfLog
 	}
 	return f.batchEnd
@@ -100,8 +100,17 @@ func (f *peerFetch) encodeRequest(digest uint64) []byte {
 	return appendSection(appendClock(body, f.histories.hybridClockMicros()), topicSection{Key: r.key})
 }
 
+// sendRequest requests a batch. A node that is not a replica rarely has events, so its first batch needs no window.
 func (f *peerFetch) sendRequest(body []byte) {
-	f.histories.host.Request(f.peerName, wire.RequestTopicFetchChunk, body, fetchTimeout, f.handleResponse)
+	if !f.fromReplica && f.isFirstBatch() {
+		f.request(body, f.handleResponse)
+		return
+	}
+	f.sendInWindow(body)
+}
+
+func (f *peerFetch) request(body []byte, done func(response []byte, ok bool)) {
+	f.histories.host.Request(f.peerName, wire.RequestTopicFetchChunk, body, fetchTimeout, done)
 }
 
 func (f *peerFetch) handleResponse(response []byte, ok bool) {

@@ -20,6 +20,7 @@ type readQueue struct {
 	pool            reserve.Pool
 	inFlightCount   int
 	refusedCount    uint64
+	windowByPeer    map[string]*fetchWindow
 	multiBatchReads
 }
 

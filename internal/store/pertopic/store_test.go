@@ -304,6 +304,28 @@ func TestManyReadsOfLargeTopicsHaveFewBytesInFlight(t *testing.T) {
 	}
 }
 
+// The responses to a burst of reads must not hold up the heartbeats of a slow link.
+func TestFetchesStartWithFewBytesInFlight(t *testing.T) {
+	const topics = 50
+	for _, c := range []struct{ eventBytes, maxRounds int }{{100, 4}, {60_000, 7}} {
+		a, b := newPair(256 << 20)
+		a.FinishStartup()
+		a.SetPeers([]Peer{{Name: "b"}})
+		finished := 0
+		for topic := range topics {
+			b.Record(string(publication(nil, fmt.Sprint(topic), 1, make([]byte, c.eventBytes))), 0, false)
+			a.Read(Key{"tenant", fmt.Sprint(topic)}, "", func(r Result) { finished += len(r.Records) })
+		}
+		for round := 0; finished < topics; round++ {
+			a.Tick()
+			a.deliver()
+			if round == 0 && a.responded > 400_000 || round == c.maxRounds {
+				t.Fatalf("events of %d bytes: %d reads and %d bytes after round %d", c.eventBytes, finished, a.responded, round)
+			}
+		}
+	}
+}
+
 // FuzzRequests checks that no request of a peer can crash a node or exceed its budget.
 func FuzzRequests(f *testing.F) {
 	r := wire.HistoryRecord{Stamp: 1, ID: 1, Frame: string(publication(nil, "t", 1, []byte("[1]")))}
