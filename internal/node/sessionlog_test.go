@@ -186,7 +186,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "joe's session ends", func() bool {
-		return log.line("level=INFO", "session ended: the new configuration revokes its access", "is no longer allowed in this realm", "authid=joe") != ""
+		return log.line("level=INFO", "session ended: its access was withdrawn", "is no longer allowed in this realm", "authid=joe") != ""
 	}, n)
 	n.Close()
 	// each login tries both ports: that makes 42 refusals, of which 2 have a line
