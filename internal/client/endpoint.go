@@ -19,6 +19,8 @@ type endpoint struct {
 	usesTLS     bool
 	isWebSocket bool
 	localAddr   netip.Addr // local address to dial from; if invalid, the system chooses
+
+	resolvedAddress string // the IP address and port of one connection attempt
 }
 
 // defaultPorts maps each URL scheme to its default port.

@@ -90,7 +90,7 @@ func (t *quicPool) wrapStream(k *quicConn, s *quic.Stream) *quicStream {
 }
 
 func dialQUIC(ctx context.Context, e endpoint, tc *tls.Config) (*quicConn, error) {
-	to, err := net.ResolveUDPAddr("udp", e.address)
+	to, err := net.ResolveUDPAddr("udp", e.resolvedAddress)
 	if err != nil {
 		return nil, err
 	}

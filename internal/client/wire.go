@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -55,12 +56,13 @@ type messageConn interface {
 	close()
 }
 
-// dialWire connects to e and negotiates the framing and serializer, before ctx ends.
-func dialWire(ctx context.Context, e endpoint, cfg *Config) (messageConn, error) {
+// dialAddress connects to one address of e and negotiates the framing and serializer, before ctx ends. It calls
+// onConnected when a TCP or Unix connection is established.
+func dialAddress(ctx context.Context, e endpoint, cfg *Config, onConnected func()) (messageConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	s := cfg.Serializer
-	conn, err := connect(ctx, e, cfg)
+	conn, err := connect(ctx, e, cfg, onConnected)
 	if err != nil {
 		return nil, err
 	}
@@ -85,24 +87,28 @@ func dialWire(ctx context.Context, e endpoint, cfg *Config) (messageConn, error)
 	return w, nil
 }
 
-func connect(ctx context.Context, e endpoint, cfg *Config) (net.Conn, error) {
+func connect(ctx context.Context, e endpoint, cfg *Config, onConnected func()) (net.Conn, error) {
 	if cfg.Dial != nil {
 		return cfg.Dial(ctx)
 	}
 	if e.network == "quic" {
 		return cfg.quicPool.dial(ctx, e, cfg.TLS)
 	}
-	return dialConn(ctx, e, cfg.TLS)
+	return dialConn(ctx, e, cfg.TLS, onConnected)
 }
 
-func dialConn(ctx context.Context, e endpoint, tc *tls.Config) (net.Conn, error) {
+func dialConn(ctx context.Context, e endpoint, tc *tls.Config, onConnected func()) (net.Conn, error) {
 	d := net.Dialer{}
 	if e.localAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(e.localAddr, 0))
 	}
-	conn, err := d.DialContext(ctx, e.network, e.address)
-	if err != nil || !e.usesTLS {
-		return conn, err
+	conn, err := d.DialContext(ctx, e.network, cmp.Or(e.resolvedAddress, e.address))
+	if err != nil {
+		return nil, err
+	}
+	onConnected()
+	if !e.usesTLS {
+		return conn, nil
 	}
 	secure := tls.Client(conn, tlsConfigFor(e, tc))
 	if err := secure.HandshakeContext(ctx); err != nil {
