@@ -3,7 +3,8 @@ import {type Authenticator, findAuthMethod} from "./auth.ts";
 import type {Config} from "./config.ts";
 import {Connection} from "./connection.ts";
 import {withDeadline} from "./deadline.ts";
-import {messageOf, SignedOut, uriOf} from "./errors.ts";
+import {messageOf, SignedOut, uriOf, WampError} from "./errors.ts";
+import {Prober} from "./probe.ts";
 import {featureNotSupported, networkFailure} from "./protocol.ts";
 
 const revoked = "kleeblatt.error.revoked";
@@ -42,6 +43,7 @@ export class Dialer {
   #host: DialerHost;
   #nextUrl = 0;
   #timers = new Timers();
+  #prober = new Prober();
   /** The browser has reported a change since the current attempt started, so a failure says nothing about the next one. */
   #skipDelay = false;
 
@@ -118,6 +120,7 @@ export class Dialer {
   /** Opens a connection and joins the realm. */
   async #dial(url: string): Promise<Connection> {
     const {realm, auth, codec, timing, silenceTimeout} = this.#config;
+    if (await this.#prober.isDown(url, this.#host.closing)) throw new WampError(networkFailure, `${url}: cannot connect`);
     const {authid, ...secrets} = auth;
     const authenticators: Record<string, Authenticator> = {};
     let token = "";
@@ -135,9 +138,11 @@ export class Dialer {
       if (this.#host.closing.aborted) throw this.#host.closing.reason;
       this.#host.checkConnection(connection);
     } catch (e) {
+      this.#prober.record(url, uriOf(e) !== networkFailure);
       connection.close(messageOf(e));
       throw e;
     }
+    this.#prober.record(url, true);
     if (typeof auth.ticket === "function") this.#keepRenewing(connection, auth.ticket, token);
     return connection;
   }

@@ -2,6 +2,10 @@ import {maxTimerDelay} from "./async.ts";
 
 /** A link that transfers this many bytes per silenceTimeout is slow, but not dead. */
 const chunkBytes = 32 << 10;
+/** A resolver waits 5 s for each name server that is down, and may do so for several search domains. */
+const lookupTimeout = 30_000;
+
+declare const process: {getBuiltinModule?(name: string): any} | undefined;
 
 export interface LivenessHost {
   readonly socket: WebSocket;
@@ -20,13 +24,23 @@ export class Liveness {
 
   #host: LivenessHost;
   #timer?: ReturnType<typeof setInterval>;
+  #interval: number;
+  #lastTickAt = performance.now();
+  /** The time until which the lookup of the host name excuses silence. It is undefined until that has been checked. */
+  #lookupDeadline?: number;
   #quietTicks = 0;
   #bytesSincePing = 0;
   #bufferedAtLastTick = 0;
 
   constructor(host: LivenessHost, silenceTimeout: number) {
     this.#host = host;
-    if (silenceTimeout) this.#timer = setInterval(() => this.#tick(), Math.min(silenceTimeout / 10, maxTimerDelay));
+    this.#interval = Math.min(silenceTimeout / 10, maxTimerDelay);
+    if (silenceTimeout) this.#startTimer();
+  }
+
+  #startTimer(): void {
+    clearInterval(this.#timer);
+    this.#timer = setInterval(() => this.#tick(), this.#interval);
   }
 
   received(): void {
@@ -50,6 +64,38 @@ export class Liveness {
 
   stop(): void {
     clearInterval(this.#timer);
+    this.#timer = undefined;
+  }
+
+  /**
+   * In a hidden tab, Chrome runs a timer only once a minute after it has repeated five times, so a message starts a new one.
+   * If a browser delays that one too, the tick counts up to the next ping, whose response has another tick to arrive.
+   */
+  #countHiddenTick(elapsed: number): void {
+    const nextPing = Math.ceil(this.#quietTicks / 4) * 4;
+    this.#quietTicks = Math.min(this.#quietTicks + Math.max(Math.floor(elapsed / this.#interval) - 1, 0), nextPing);
+    const {port1, port2} = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      if (this.#timer) this.#startTimer();
+    };
+    port2.postMessage(0);
+  }
+
+  /**
+   * Reports whether the name server is the reason why the socket is still connecting. Node.js caches no addresses, so
+   * another attempt would wait just as long. WebSocket does not show its own lookup, so this repeats it.
+   */
+  #isLookingUp(now: number): boolean {
+    if (this.#lookupDeadline === undefined) {
+      const dns = typeof process === "undefined" ? undefined : process.getBuiltinModule?.("node:dns");
+      this.#lookupDeadline = dns ? now + lookupTimeout : 0;
+      dns?.lookup(new URL(this.#host.socket.url).hostname.replace(/[[\]]/g, ""), () => {
+        this.#lookupDeadline = 0;
+      });
+      return false;
+    }
+    return now < this.#lookupDeadline;
   }
 
   /**
@@ -65,7 +111,11 @@ export class Liveness {
     const [oldestPing] = this.pings;
     const chunks = Math.max(1, (this.announcedBytes + (oldestPing?.bytes ?? 0)) / chunkBytes);
     const isConnecting = readyState === 0;
+    const now = performance.now();
     this.#quietTicks++;
+    if (globalThis.document?.hidden) this.#countHiddenTick(now - this.#lastTickAt);
+    this.#lastTickAt = now;
+    if (isConnecting && this.#isLookingUp(now)) this.#quietTicks = 0;
     if (this.#quietTicks >= (isConnecting ? 5 : 9 * chunks)) this.#host.close("the node is not responding");
     else if (this.#quietTicks % 4 === 0 && this.#host.id) this.#host.ping();
   }

@@ -1,8 +1,9 @@
 // When the client reconnects, and as whom.
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import {getEventListeners} from "node:events";
 import {test} from "node:test";
-import {open, Proxy, tokenFor, uniqueUri, until} from "./helpers.mjs";
+import {open, Proxy, tokenFor, uniqueUri, until, url} from "./helpers.mjs";
 
 const userChanged = {uri: "kleeblatt.error.user_changed"};
 
@@ -155,4 +156,70 @@ test("a call of the session's own procedure waits until that is registered again
   proxy.up = true;
   assert.equal(await result, "served");
   assert.deepEqual(order, ["REGISTERED", "CALL"]);
+});
+
+/**
+ * Replaces the client's interval timer and the clock. Returns a function that advances the clock and runs one tick.
+ * @param {import("node:test").TestContext} t
+ */
+function controlTicks(t) {
+  let now = performance.now();
+  let callback = () => {};
+  t.mock.method(performance, "now", () => now);
+  const {setInterval} = globalThis;
+  t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms) => {
+    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms);
+    callback = tick;
+    return setInterval(() => {}, ms);
+  });
+  return (/** @type {number} */ ms) => {
+    now += ms;
+    callback();
+  };
+}
+
+test("a hidden tab leaves a silent node after three delayed ticks, and stays with one that responds", async (t) => {
+  Object.assign(globalThis, {document: {hidden: true}});
+  t.after(() => Reflect.deleteProperty(globalThis, "document"));
+  const tick = controlTicks(t);
+  const session = await open(t, {silenceTimeout: 10_000});
+  for (let i = 0; i < 5; i++) {
+    tick(60_000);
+    await session.call("wamp.session.count");
+  }
+  assert.equal(session.losses(), 0);
+  // No response can arrive between these ticks.
+  for (let i = 0; i < 3; i++) tick(60_000);
+  await session.call("wamp.session.count");
+  assert.equal(session.losses(), 1);
+});
+
+test("a slow name server does not count as a silent node", async (t) => {
+  /** @type {(() => void)[]} */
+  const lookups = [];
+  t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => {
+    const address = args[1].all ? [{address: "127.0.0.1", family: 4}] : "127.0.0.1";
+    lookups.push(() => args.at(-1)(null, address, 4));
+  });
+  const tick = controlTicks(t);
+  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
+  await until(() => lookups.length);
+  for (let i = 0; i < 12; i++) tick(1000);
+  for (const respond of lookups) respond();
+  assert.equal((await opening).status.state, "connected");
+});
+
+test("in Firefox, HTTP requests stand in for WebSockets that would fail", async (t) => {
+  t.mock.getter(navigator, "userAgent", () => "Gecko/20100101 Firefox/140.0");
+  const proxy = await Proxy.start(t);
+  const session = await open(t, {url: proxy.url, timing: {maxBackoff: 1}});
+  const now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const probes = t.mock.method(globalThis, "fetch");
+  const sockets = t.mock.method(globalThis, "WebSocket");
+  proxy.down();
+  await until(() => probes.mock.callCount() > 3 || sockets.mock.callCount() > 3);
+  proxy.up = true;
+  await until(() => session.status.state === "connected");
+  assert.equal(sockets.mock.callCount(), 3);
 });
