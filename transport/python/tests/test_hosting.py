@@ -159,7 +159,6 @@ def test_dropped_blocking_session_closes_when_it_has_no_handler(url, uri):
 
 @pytest.mark.parametrize("background", [False, True])
 def test_logging_handler_can_publish(url, uri, caplog, background):
-    caplog.set_level(logging.INFO, "kleeblatt")
     session = blocking.Session(url, background=background)
     lines = queue.Queue()
 
@@ -171,6 +170,7 @@ def test_logging_handler_can_publish(url, uri, caplog, background):
     logger = logging.getLogger("kleeblatt")
     with blocking.connect(url) as watcher:
         watcher.subscribe(uri, lambda event: lines.put(event.args[0]))
+        caplog.set_level(logging.INFO, "kleeblatt")
         handler = Forward()
         logger.addHandler(handler)
         try:
