@@ -58,9 +58,18 @@ func (e logEditor) mergeDropSummary(other *dropSummary) {
 		m.lastTrimmed, m.eventLimit, m.byteLimit = other.lastTrimmed, other.eventLimit, other.byteLimit
 	}
 	for _, s := range other.droppedStreams {
+		e.renewIfMisdated(&s)
 		if s.expiresAt >= e.wallMillis && m.addDroppedStream(s) {
 			e.dropLateRetries(s)
 		}
+	}
+}
+
+// renewIfMisdated renews an expired entry whose publication is recent by the ordering clock. A node with a slow wall clock has
+// created such an entry.
+func (e logEditor) renewIfMisdated(s *lastDroppedPublication) {
+	if s.expiresAt < e.wallMillis && !hasExpired(s.timestamp-e.clockLead, droppedStreamRetention, e.wallMillis) {
+		s.expiresAt = e.wallMillis + droppedStreamRetention.Milliseconds()
 	}
 }
 
@@ -166,6 +175,9 @@ func (e logEditor) markEvicted(timestamp int64) {
 // with a wrong clock cannot erase the other copies.
 func (e logEditor) removeExpired() {
 	if m := e.dropSummary; m != nil {
+		for i := range m.droppedStreams {
+			e.renewIfMisdated(&m.droppedStreams[i])
+		}
 		m.droppedStreams = slices.DeleteFunc(m.droppedStreams, func(s lastDroppedPublication) bool { return s.expiresAt < e.wallMillis })
 		if len(m.droppedStreams) == 0 {
 			m.droppedStreams = nil

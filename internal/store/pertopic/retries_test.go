@@ -249,3 +249,28 @@ func TestRetryOfAnEventThatAStartingNodeHasDroppedIsNotRecorded(t *testing.T) {
 		}
 	}
 }
+
+// The node's ordering clock is right, because the publisher's receipt has advanced it.
+func TestRetryOfAnEventThatANodeWithASlowClockHasDroppedIsNotRecorded(t *testing.T) {
+	limits := route.TopicLimits{Events: 1, Bytes: 100}
+	first, second, retry := attempt(-2, 1, 1, 1), attempt(-1, 2, 1, 1), attempt(1, 1, 1, 1)
+	first.At -= hour
+	second.At -= hour
+	slow, peer := newCopy(limits), newCopy(limits)
+	slow.wallMillis -= hour
+	slow.merge(nil, []wire.HistoryRecord{first, second})
+	peer.receive(slow)
+	slow.wallMillis = noon
+	for _, e := range []logEditor{slow, peer} {
+		e.removeExpired()
+		e.merge(nil, []wire.HistoryRecord{retry})
+		if hasPublication(e.records, retry) {
+			t.Error("the retry is recorded")
+		}
+		e.wallMillis += hour
+		e.removeExpired()
+		if len(e.dropSummary.droppedStreams) > 0 {
+			t.Error("the record of the drop does not expire")
+		}
+	}
+}
