@@ -277,6 +277,17 @@ func TestRecordDamagedWhileOpenFailsFlush(t *testing.T) {
 	}
 }
 
+func TestCopyThatIsRestoredDuringATransactionFailsIt(t *testing.T) {
+	path, older := newPath(t), writeRecords(t, 3)
+	must(0, os.WriteFile(path, older, 0o600))
+	s := must(openStore(path, testOwner))
+	defer s.Close()
+	must(0, s.Delete([]uint64{0}))
+	if err := s.runTransaction(s.db.Update, func(*bolt.Bucket) error { return os.WriteFile(path, older, 0) }); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // fullDisk is a store that refuses all writes while isFull is set.
 type fullDisk struct {
 	*store

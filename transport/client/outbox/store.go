@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ import (
 
 // pageFillFraction is the fraction of a page that bbolt fills before it splits it. It is high because records are only appended.
 const pageFillFraction = 0.95
+
+var errOverwritten = errors.New("it was overwritten or truncated while it was open")
 
 // store is the sender.Store in a bbolt file.
 type store struct {
@@ -75,9 +78,15 @@ func (s *store) checkUnchanged(tx *bolt.Tx) error {
 		isUnchanged = tx.ID() == s.txID+1 && (err != nil || info.Size() >= tx.Size())
 	}
 	if !isUnchanged {
-		return errors.New("it was overwritten or truncated while it was open")
+		return errOverwritten
 	}
 	return nil
+}
+
+// readLastMeta returns the start of the meta page of the last commit. The next commit writes the other meta page.
+func (s *store) readLastMeta() (meta [128]byte, err error) {
+	_, err = s.db.File.ReadAt(meta[:], int64(s.txID%2)*boltfile.PageSize)
+	return meta, err
 }
 
 // wrapError adds the file's name to an error, and maps it to the errors of this package.
@@ -99,14 +108,21 @@ func (s *store) runTransaction(transact func(func(*bolt.Tx) error) error, f func
 		return s.damageErr
 	}
 	isWrite := false
+	var lastMeta [128]byte
 	err := transact(func(tx *bolt.Tx) error {
 		isWrite = tx.Writable()
 		if err := s.checkUnchanged(tx); err != nil {
 			return err
 		}
+		if isWrite {
+			lastMeta, _ = s.readLastMeta() // after a failure, the comparison below fails
+		}
 		return f(tx.Bucket([]byte(recordsBucket)))
 	})
 	if isWrite && err == nil {
+		if meta, readErr := s.readLastMeta(); readErr != nil || meta != lastMeta { // a copy was restored during the transaction
+			err = fmt.Errorf("%w (%v)", ErrDamaged, cmp.Or(readErr, errOverwritten))
+		}
 		s.txID++
 	} else if isWrite && !errors.Is(err, ErrDamaged) { // a commit that fails in its last sync is visible nonetheless
 		err = errors.Join(err, s.readTxID())

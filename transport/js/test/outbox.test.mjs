@@ -297,6 +297,20 @@ for (const change of ["an older copy", "a larger file", "its own start", "the sa
   });
 }
 
+test("a copy that is restored during a transaction fails it", async (t) => {
+  const file = temporaryFile(t);
+  const box = await openOutbox(await offlineSession(t), uniqueUri(), {anonymous: true, file});
+  const older = readFileSync(file);
+  await box.send("first");
+  const {exec} = DatabaseSync.prototype;
+  t.mock.method(DatabaseSync.prototype, "exec", /** @this {DatabaseSync} @param {string} sql */ function (sql) {
+    if (sql === "COMMIT") writeFileSync(file, older);
+    exec.call(this, sql);
+  });
+  await assert.rejects(box.send("second"), {code: "damaged", message: /overwritten or truncated/});
+  await box.close();
+});
+
 for (const ordered of [false, true]) {
   test(`a full disk stops send, but not the delivery${ordered ? " in order" : ""}`, async (t) => {
     const uri = uniqueUri();

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import kleeblatt
-from kleeblatt.outbox_store import Owner, SqliteStore, Usage
+from kleeblatt.outbox_store import Owner, SqliteStore, StoredRecord, Usage
 
 
 @pytest.fixture
@@ -311,3 +311,15 @@ async def test_full_disk_does_not_stop_the_delivery(url, unreachable, uri, path,
         store.full = False
     again, rejected = await deliver(url, path, uri)
     assert (again, [record.value for record in rejected]) == ([], [3])
+
+
+def test_copy_that_is_restored_during_a_transaction_fails_it(path):
+    with contextlib.closing(SqliteStore(path)) as store:
+        store.open(Owner("realm1", "a.b", None))
+        older = path.read_bytes()
+        store.put([StoredRecord(1, b"1", 0.0, b"first")])
+        store.sync()
+        store.put([StoredRecord(2, b"2", 0.0, b"second")])
+        path.write_bytes(older)
+        with pytest.raises(kleeblatt.StorageError, match="overwritten or truncated"):
+            store.sync()

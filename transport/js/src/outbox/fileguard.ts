@@ -32,10 +32,8 @@ async function lock(path: string): Promise<() => void> {
   return () => server.close();
 }
 
-interface Content {
-  size: number;
-  head: Uint8Array;
-}
+/** Some pages of the file, as Buffers by their numbers. */
+export type Pages = Map<number, Uint8Array>;
 
 export class FileGuard {
   /** Set once another program has written to the file. */
@@ -46,7 +44,8 @@ export class FileGuard {
   #unlock: () => void;
   #descriptor: number;
   #inode: bigint;
-  #content?: Content;
+  #size = 0;
+  #pages: Pages = new Map();
 
   static async open(file: string, path: string): Promise<FileGuard> {
     const fs = builtin("node:fs");
@@ -69,20 +68,24 @@ export class FileGuard {
     this.#inode = fs.fstatSync(this.#descriptor, {bigint: true}).ino;
   }
 
-  /** Notes the size and the start of the file after a transaction. Every commit must change that start. */
-  remember(headBytes: number, minBytes: number): void {
-    this.#content = this.#read(headBytes);
-    if (this.#content.size < minBytes) this.#fail();
+  /** Notes the size of the file and some of its pages after a transaction. Each of them must contain its `expected` bytes. */
+  remember(pages: number[], pageBytes: number, expected?: Pages): void {
+    this.#size = this.#readSize();
+    this.#pages = new Map(pages.map((page) => [page, this.#read(page, pageBytes)]));
+    for (const [page, content] of expected ?? []) if (!(this.#pages.get(page) as any).includes(content)) this.#fail();
   }
 
-  /** Checks the file before a transaction. SQLite would mix its cached pages with those of an overwritten file, and damage it. */
-  checkAndForget(): void {
+  /**
+   * Checks the file before a transaction, and returns the noted pages. SQLite would mix its cached pages with those of an overwritten
+   * file, and damage it.
+   */
+  checkAndForget(): Pages {
     if (this.error) throw this.error;
-    const known = this.#content;
-    this.#content = undefined;
-    if (!known) return;
-    const {size, head} = this.#read(known.head.length);
-    if (size !== known.size || builtin("node:buffer").Buffer.compare(head, known.head)) this.#fail();
+    const pages = this.#pages;
+    this.#pages = new Map();
+    if (pages.size && this.#readSize() !== this.#size) this.#fail();
+    for (const [page, content] of pages) if (!this.#read(page, content.length).equals(content)) this.#fail();
+    return pages;
   }
 
   /** SQLite goes on writing to a deleted file, whose records would be lost when the process ends. */
@@ -96,11 +99,15 @@ export class FileGuard {
     this.#unlock();
   }
 
-  #read(headBytes: number): Content {
-    const fs = builtin("node:fs");
-    const head = builtin("node:buffer").Buffer.alloc(headBytes);
-    fs.readSync(this.#descriptor, head, 0, headBytes, 0);
-    return {size: fs.fstatSync(this.#descriptor).size, head};
+  #readSize(): number {
+    return builtin("node:fs").fstatSync(this.#descriptor).size;
+  }
+
+  /** Returns a Buffer. */
+  #read(page: number, pageBytes: number) {
+    const content = builtin("node:buffer").Buffer.alloc(pageBytes);
+    builtin("node:fs").readSync(this.#descriptor, content, 0, pageBytes, (page - 1) * pageBytes);
+    return content;
   }
 
   #fail(): never {

@@ -4,8 +4,9 @@
 // checksum, because SQLite checks only the structure of a file.
 
 import {type Deferred, deferred} from "../async.ts";
+import {randomBytes} from "../bytes.ts";
 import {builtin} from "./builtin.ts";
-import {FileGuard} from "./fileguard.ts";
+import {FileGuard, type Pages} from "./fileguard.ts";
 import {
   checkCapacity,
   checkIdentity,
@@ -46,6 +47,12 @@ const schema = `
     state TEXT NOT NULL DEFAULT 'new', timeouts INTEGER NOT NULL DEFAULT 0, error TEXT, data BLOB NOT NULL);
   CREATE INDEX records_by_state ON records (state, id);`;
 
+/**
+ * Commits write a random stamp to these one-page tables in turn. So the file differs from every earlier copy in one of the two pages,
+ * and if a copy is restored during a commit, the page that the commit leaves alone shows it.
+ */
+const stampTables = "BEGIN; CREATE TABLE stamp0 (stamp BLOB); CREATE TABLE stamp1 (stamp BLOB); COMMIT";
+
 /** Counts the records of each state in memory, because count(*) reads them all. */
 const counters = `
   PRAGMA temp_store = MEMORY;
@@ -58,6 +65,15 @@ const counters = `
   END;`;
 
 const resultCode = {busy: 5, corrupt: 11, full: 13, notADatabase: 26};
+
+/** Runs a step whose failure changes nothing for the caller. */
+function attempt(step: () => void): void {
+  try {
+    step();
+  } catch {
+    // The next access to the file reports a problem that lasts.
+  }
+}
 
 function damaged(file: string, cause: string): StorageError {
   return new StorageError("damaged", `${file} is damaged (${cause}): move it away, and recover its records with sqlite3`);
@@ -126,6 +142,9 @@ class SqliteStore implements Store {
   #db: Database;
   #file: string;
   #guard: FileGuard;
+  #stampPages: number[] = [];
+  /** The stamp table that the next commit writes to. */
+  #turn = 0;
   #statements = new Map<string, Statement>();
   /** The writes of one iteration of the event loop share a transaction, because syncing blocks the process. */
   #writes: Write[] = [];
@@ -134,6 +153,7 @@ class SqliteStore implements Store {
     this.#db = db;
     this.#file = file;
     this.#guard = guard;
+    this.#findStamps();
     this.#rememberContent();
   }
 
@@ -196,10 +216,30 @@ class SqliteStore implements Store {
     this.#guard.close();
   }
 
-  #rememberContent(): void {
-    const pageBytes = this.#sql("PRAGMA page_size").get().page_size;
-    // The table `outbox` is on the second page, or with auto-vacuum on the third.
-    this.#guard.remember(3 * pageBytes, this.#sql("PRAGMA page_count").get().page_count * pageBytes);
+  /** Adds the stamp tables to a file that lacks them, unless the disk is full. */
+  #findStamps(): void {
+    const query = this.#sql("SELECT rootpage FROM sqlite_schema WHERE name IN ('stamp0', 'stamp1') ORDER BY name");
+    if (!query.get()) attempt(() => this.#db.exec(stampTables));
+    this.#rollBack();
+    this.#stampPages = query.all().map(({rootpage}) => rootpage);
+  }
+
+  /** Begins a transaction, and returns what the stamp pages must contain after its commit. */
+  #begin(): Pages {
+    const expected = this.#guard.checkAndForget();
+    expected.delete(1);
+    if (!this.#stampPages.length) this.#findStamps();
+    this.#db.exec("BEGIN");
+    if (!this.#stampPages.length) return expected;
+    const stamp = randomBytes();
+    this.#sql(`REPLACE INTO stamp${this.#turn} (rowid, stamp) VALUES (1, ?)`).run(stamp);
+    return expected.set(this.#stampPages[this.#turn], stamp);
+  }
+
+  #rememberContent(expected?: Pages): void {
+    // After a failed rollback, this read restores the file or fails.
+    this.#usedBytes();
+    this.#guard.remember([1, ...this.#stampPages], this.#sql("PRAGMA page_size").get().page_size, expected);
   }
 
   #usedBytes(): number {
@@ -231,15 +271,15 @@ class SqliteStore implements Store {
   #commit(writes = this.#writes.splice(0)): void {
     if (!writes.length) return;
     try {
-      this.#guard.checkAndForget();
-      this.#db.exec("BEGIN");
+      const expected = this.#begin();
       const results = writes.map((write) => this.#apply(write));
-      // This makes the start of the file differ from that of any earlier copy.
-      this.#db.exec("UPDATE outbox SET rowid = abs(random() >> 16); COMMIT");
-      this.#rememberContent();
+      this.#db.exec("COMMIT");
+      this.#turn ^= 1;
+      this.#rememberContent(expected);
       for (const [i, {done}] of writes.entries()) done.resolve(results[i]);
     } catch (e) {
       this.#rollBack();
+      if (!this.#guard.error) attempt(() => this.#rememberContent());
       // On a full disk, an added record must not fail the deletions that would make space.
       if (writes.length > 1) for (const write of writes) this.#commit([write]);
       else writes[0].done.reject(toStoreError(this.#file, e));
@@ -258,14 +298,8 @@ class SqliteStore implements Store {
     }
   }
 
+  /** After some errors, SQLite has already rolled back. */
   #rollBack(): void {
-    if (this.#guard.error) return;
-    for (const step of [() => this.#db.exec("ROLLBACK"), () => this.#rememberContent()]) {
-      try {
-        step();
-      } catch {
-        // After some errors, SQLite has already rolled back. After others, it does so at the next access.
-      }
-    }
+    attempt(() => this.#db.exec("ROLLBACK"));
   }
 }

@@ -6,6 +6,7 @@ import os
 import struct
 import sys
 import threading
+from collections.abc import Iterable
 
 from .errors import StorageError
 
@@ -36,8 +37,9 @@ class FileGuard:
     def __init__(self, path: str) -> None:
         self._path = path
         self._descriptors: list[int] = []
-        self._content: tuple[int, bytes] | None = None
-        self._head_bytes = 0
+        # The size of the file, and some of its pages by their numbers.
+        self._size = 0
+        self._pages: dict[int, bytes] = {}
         with contextlib.suppress(FileExistsError):
             os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
         status = os.stat(path)
@@ -69,24 +71,31 @@ class FileGuard:
             self._descriptors.append(os.open(os.path.realpath(self._path) + "-lock", os.O_CREAT | os.O_RDWR, 0o600))
             fcntl.flock(self._descriptors[1], fcntl.LOCK_EX | fcntl.LOCK_NB)
 
-    def _read(self) -> tuple[int, bytes]:
-        descriptor = self._descriptors[0]
-        os.lseek(descriptor, 0, os.SEEK_SET)
-        return os.fstat(descriptor).st_size, os.read(descriptor, self._head_bytes)
+    def _read(self, page: int, page_bytes: int) -> bytes:
+        os.lseek(self._descriptors[0], (page - 1) * page_bytes, os.SEEK_SET)
+        return os.read(self._descriptors[0], page_bytes)
 
-    def remember(self, head_bytes: int, min_bytes: int) -> None:
-        """Notes the size and the start of the file after a transaction. Every commit must change that start."""
-        self._head_bytes = head_bytes
-        self._content = self._read()
-        if self._content[0] < min_bytes:
+    def remember(self, pages: Iterable[int], page_bytes: int) -> None:
+        """Notes the size of the file and some of its pages after a transaction."""
+        self._size = os.fstat(self._descriptors[0]).st_size
+        self._pages = {page: self._read(page, page_bytes) for page in pages}
+
+    def check_and_forget(self) -> dict[int, bytes]:
+        """Checks the file before a transaction, and returns the noted pages.
+
+        SQLite would mix its cached pages with those of an overwritten file, and damage it.
+        """
+        pages = self._pages
+        self._pages = {}
+        if pages and os.fstat(self._descriptors[0]).st_size != self._size:
             raise self._changed()
+        if any(self._read(page, len(content)) != content for page, content in pages.items()):
+            raise self._changed()
+        return pages
 
-    def forget(self) -> None:
-        self._content = None
-
-    def check_content(self) -> None:
-        """SQLite would mix its cached pages with those of an overwritten file, and damage it."""
-        if self._content is not None and self._read() != self._content:
+    def expect(self, page: int, content: bytes) -> None:
+        """Checks that a noted page contains these bytes."""
+        if content not in self._pages[page]:
             raise self._changed()
 
     def _changed(self) -> FileChanged:

@@ -100,6 +100,9 @@ _FAILURES_SCHEMA = (
     """CREATE TRIGGER IF NOT EXISTS on_insert AFTER INSERT ON records
        BEGIN DELETE FROM failures WHERE number = new.number; END""",
 )
+# Commits write a random stamp to these one-page tables in turn. So the file differs from every earlier copy in one of
+# the two pages, and if a copy is restored during a commit, the page that the commit leaves alone shows it.
+_STAMPS_SCHEMA = "BEGIN; CREATE TABLE stamp0 (stamp BLOB); CREATE TABLE stamp1 (stamp BLOB); COMMIT"
 _SELECT = "SELECT number, key, created, payload, error, checksum FROM records"
 _REMEDIES = {
     "SQLITE_BUSY": "another process or outbox has it open",
@@ -125,6 +128,11 @@ class SqliteStore:
         self._db: sqlite3.Connection | None = None
         self._guard: FileGuard | None = None
         self._changed: FileChanged | None = None
+        self._page_bytes = 0
+        # The pages of the stamp tables, the table whose turn it is, and what the pages must contain after the commit.
+        self._stamp_pages: list[int] = []
+        self._turn = 0
+        self._expected: dict[int, bytes] = {}
 
     @contextlib.contextmanager
     def _database(self) -> Iterator[sqlite3.Connection]:
@@ -155,10 +163,7 @@ class SqliteStore:
             assert self._guard is not None
             try:
                 if not db.in_transaction:
-                    self._guard.check_content()
-                    self._guard.forget()
-                    # This makes the start of the file differ from that of any earlier copy.
-                    db.execute("UPDATE owner SET rowid = abs(random() / 2)")
+                    self._begin(db, self._guard.check_and_forget())
                 yield db
             except sqlite3.Error:
                 with contextlib.suppress(sqlite3.Error):
@@ -166,12 +171,32 @@ class SqliteStore:
                     self._remember_content(db)
                 raise
 
-    def _remember_content(self, db: sqlite3.Connection) -> None:
+    def _begin(self, db: sqlite3.Connection, pages: dict[int, bytes]) -> None:
+        if not self._stamp_pages:
+            self._find_stamps(db)
+        self._expected = {page: pages.get(page, b"") for page in self._stamp_pages}
+        db.execute("BEGIN")
+        if self._stamp_pages:
+            stamp = self._expected[self._stamp_pages[self._turn]] = os.urandom(8)
+            db.execute(f"REPLACE INTO stamp{self._turn} (rowid, stamp) VALUES (1, ?)", (stamp,))
+
+    def _find_stamps(self, db: sqlite3.Connection) -> None:
+        """Adds the stamp tables to a file that lacks them, unless the disk is full."""
+        query = "SELECT rootpage FROM sqlite_master WHERE name IN ('stamp0', 'stamp1') ORDER BY name"
+        if db.execute(query).fetchone() is None:
+            try:
+                db.executescript(_STAMPS_SCHEMA)
+            except sqlite3.OperationalError:
+                db.rollback()
+        self._stamp_pages = [page for (page,) in db.execute(query)]
+
+    def _remember_content(self, db: sqlite3.Connection, expected: dict[int, bytes] | None = None) -> None:
         assert self._guard is not None
-        page_bytes = db.execute("PRAGMA page_size").fetchone()[0]
-        pages = db.execute("PRAGMA page_count").fetchone()[0]
-        # The table `owner` is on the second page, or with auto-vacuum on the third.
-        self._guard.remember(3 * page_bytes, pages * page_bytes)
+        # After a failed rollback, this read restores the file or fails.
+        db.execute("PRAGMA user_version").fetchall()
+        self._guard.remember([1, *self._stamp_pages], self._page_bytes)
+        for page, content in (expected or {}).items():
+            self._guard.expect(page, content)
 
     def open(self, owner: Owner) -> Usage:
         with self._database() as db:
@@ -185,6 +210,8 @@ class SqliteStore:
             self._verify(db, owner)
             db.commit()
             db.execute("PRAGMA journal_mode = PERSIST")
+            self._page_bytes = db.execute("PRAGMA page_size").fetchone()[0]
+            self._find_stamps(db)
             self._remember_content(db)
             totals = "count(*) - count(error), count(error), total(length(payload)), coalesce(max(number), 0)"
             return Usage(*map(int, db.execute(f"SELECT {totals} FROM records").fetchone()))
@@ -245,7 +272,8 @@ class SqliteStore:
         if self._db is not None and self._db.in_transaction:
             with self._transaction() as db:
                 db.commit()
-                self._remember_content(db)
+                self._turn = 1 - self._turn
+                self._remember_content(db, self._expected)
 
     def read(self, after: int, limit: int, rejected: bool) -> list[StoredRecord]:
         condition = "error IS NOT NULL" if rejected else "error IS NULL"
