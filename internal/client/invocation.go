@@ -10,6 +10,9 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
+// maxWaitingResultBytes is the size of the results that may wait for the connection before new invocations are declined.
+const maxWaitingResultBytes = 64 << 20
+
 // Invocation is one INVOCATION. It owns its memory.
 type Invocation struct {
 	Procedure string // the called procedure, which matters for pattern registrations
@@ -70,6 +73,10 @@ func (s *session) onInvocation(m *codec.Message) {
 		s.failInvocation(m.Request, wamp.ErrFeatureNotSupported, Args(inv.Procedure+" is not resumable; use an ordinary call, or register it as resumable"))
 		return
 	}
+	if s.waitingResultBytes.Load() > maxWaitingResultBytes {
+		s.declineInvocation(inv, "the callee of "+inv.Procedure+" is still sending earlier results; try again later")
+		return
+	}
 	if reg.options.Inline {
 		s.client.dispatchQueue.put(job{func() { inv.run(handlers.handle) }, eventOverheadBytes + inv.Size()})
 		return
@@ -87,6 +94,14 @@ func (s *session) onInvocation(m *codec.Message) {
 		defer func() { <-s.client.invocationSemaphore }()
 		inv.run(handlers.handle)
 	})
+}
+
+// declineInvocation responds with wamp.error.unavailable. It queues the response, because the session's reader must not
+// wait for a connection that is busy with results.
+func (s *session) declineInvocation(inv *Invocation, reason string) {
+	inv.Payload = Payload{}
+	p, _ := Args(reason).Transcode(s.serializer)
+	inv.Respond(Response{ErrorURI: wamp.ErrUnavailable, Payload: p.Payload})
 }
 
 func (s *session) onInterrupt(m *codec.Message) {
@@ -135,6 +150,9 @@ func (inv *Invocation) run(h Handler) {
 func (inv *Invocation) finish(result Payload, err error) {
 	if err == nil {
 		err = inv.sendYield(result, false)
+		if errors.Is(err, ErrTooLarge) {
+			err = &Error{URI: wamp.ErrPayloadSizeExceeded, Payload: Args("the result of " + inv.Procedure + " cannot be sent: " + err.Error())}
+		}
 	}
 	canceled := context.Cause(inv.ctx)
 	inv.session.dropInvocation(inv)
@@ -175,6 +193,9 @@ func (inv *Invocation) sendYield(p Payload, progress bool) error {
 	if err != nil {
 		return err
 	}
+	waitingBytes := int64(min(len(payload.Raw), maxMessageBytes))
+	s.waitingResultBytes.Add(waitingBytes)
+	defer s.waitingResultBytes.Add(-waitingBytes)
 	s.mu.Lock()
 	expectMore := !progress && len(s.invocations) > 1 // the other handlers may be ready to return too
 	s.mu.Unlock()

@@ -31,7 +31,7 @@ type queuedResponse struct {
 // Context returns a context that ends when the caller cancels, the session ends or the final response is written.
 func (inv *Invocation) Context() context.Context { return inv.ctx }
 
-// Respond queues a response to an invocation that RegisterOptions.Intercept has taken. It never blocks, so the caller
+// Respond queues a response to an invocation whose handler is not called. It never blocks, so the caller
 // must bound the responses that it queues.
 func (inv *Invocation) Respond(r Response) {
 	s := inv.session

@@ -55,6 +55,8 @@ type session struct {
 	resumeState                *resume.Session[*Subscription] // this session's state for resuming kept subscriptions; guarded by client.mu
 	testaments                 []*testament                   // the testaments that were added in this session; guarded by client.mu
 
+	waitingResultBytes atomic.Int64 // the size of the handlers' results that wait for writer
+
 	writer            *batchWriter // its lock ensures that request ids are sent in order (IDS-06)
 	lastRequestID     uint64
 	encodeBuffer      []byte // a scratch buffer for encoding one message; guarded by writer

@@ -69,6 +69,8 @@ export class Connection {
   timers = new Timers();
   /** The size of the message that is being handled. */
   lastMessageBytes = 0;
+  /** The results that wait for the send buffer. Meanwhile, new invocations are declined. */
+  waitingResults = 0;
 
   /** Event handlers by subscription id. */
   subscriptions = new Map<number, MessageHandler>();

@@ -1,9 +1,9 @@
 import type * as api from "../kleeblatt.js";
 import type {Codec} from "./codec.ts";
 import type {Connection, SendOptions} from "./connection.ts";
-import type {WampError} from "./errors.ts";
+import {uriOf, WampError} from "./errors.ts";
 import {encodeError, encodeResult} from "./payload.ts";
-import {type Dict, type Message, Type} from "./protocol.ts";
+import {type Dict, maxBufferedBytes, type Message, Type, unavailable} from "./protocol.ts";
 
 export type ProcedureHandler = (invocation: api.Invocation) => unknown;
 
@@ -63,15 +63,31 @@ export class IncomingCall {
   /** Runs the application's handler, and responds with its result or exception. */
   async runHandler(handler: ProcedureHandler): Promise<void> {
     const {args, kwargs, procedure, details, signal} = this;
+    if (this.connection.waitingResults) {
+      return this.fail(new WampError(unavailable, `the callee of ${procedure} is still sending earlier results: try again later`));
+    }
+    let bufferError: Error | undefined;
     const progress = (value: unknown) => {
-      if (details.receive_progress) this.progress(encodeResult(this.#codec, value));
+      try {
+        if (details.receive_progress) this.progress(encodeResult(this.#codec, value));
+      } catch (e) {
+        if (uriOf(e) === unavailable) bufferError = e as Error;
+        throw e;
+      }
     };
     const key = typeof details.x_key === "string" ? details.x_key : undefined;
     try {
       const value = await handler({args, kwargs, procedure, details, key, signal, progress});
-      this.finish(encodeResult(this.#codec, value));
+      const result = encodeResult(this.#codec, value);
+      while (this.isOpen && this.connection.socket.bufferedAmount > maxBufferedBytes) {
+        this.connection.waitingResults++;
+        await this.connection.timers.sleep(10);
+        this.connection.waitingResults--;
+      }
+      this.finish(result);
     } catch (e) {
-      this.fail(e);
+      // The handler has run, so the caller must not get unavailable, which invites a repeat.
+      this.fail(bufferError && e === bufferError ? new Error("the callee's send buffer is too full for a progressive result") : e);
     }
   }
 

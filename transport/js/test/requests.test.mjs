@@ -212,3 +212,34 @@ test("64-bit integers need neither JSON.rawJSON nor the reviver's source text", 
   await until(() => [watcher, room].every(({members}) => members.some(({state}) => state.id === 2n ** 60n && state.n === 2)));
   assert.equal(json.losses() + msgpack.losses(), 0);
 });
+
+test("a result waits for a full send buffer, and only calls that have not run are unavailable", async (t) => {
+  const [callee, caller] = [await open(t), await open(t)];
+  const uri = uniqueUri();
+  let buffered = 0;
+  let starts = 0;
+  await callee.register(uri, ({args: [withProgress], progress}) => {
+    starts++;
+    buffered = 17 << 20;
+    if (withProgress) progress(1);
+    return "done";
+  });
+  t.mock.getter(WebSocket.prototype, "bufferedAmount", () => buffered);
+  /** Calls while the caller's own buffer looks empty. @param {boolean} withProgress */
+  const call = (withProgress) => {
+    const before = buffered;
+    buffered = 0;
+    const result = caller.call(uri, [withProgress], {onprogress() {}});
+    buffered = before;
+    return result;
+  };
+
+  await assert.rejects(call(true), {uri: "wamp.error.runtime_error"});
+  buffered = 0;
+  const waiting = call(false);
+  await until(() => starts === 2);
+  await assert.rejects(call(false), {uri: "wamp.error.unavailable"});
+  buffered = 0;
+  assert.equal(await waiting, "done");
+  assert.equal(starts, 2);
+});
