@@ -16,9 +16,9 @@
 //
 // # Exchange
 //
-// Two nodes exchange their rolls when they connect, and when one of them has changed an entry (exchange.go). Reads
-// include a hash of the roll, so they also find the nodes that only some peer knows. A node with a disk stores the
-// entries of the other nodes that have one.
+// Two nodes exchange their rolls when they connect, and when one of them has changed an entry or seen a peer leave
+// (exchange.go). Reads include a hash of the roll, so they also find the nodes that only some peer knows. A node with a
+// disk stores the entries of the other nodes that have one.
 //
 // Entries are encoded with their age instead of a time, so the roll does not depend on wall clocks.
 //

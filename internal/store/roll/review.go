@@ -55,6 +55,9 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 	if lost {
 		r.lostPeerCount++
 	}
+	if e := r.entryByName(p.Name); lost && e != nil && e.state == handedOver {
+		r.localChangeCount++ // the peer has not notified the new nodes that it has never met
+	}
 	if c == nil || lost || c.incarnation != p.Life {
 		c = &peerContact{incarnation: p.Life}
 	}
