@@ -47,3 +47,18 @@ func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 		t.Error("no exchange is due")
 	}
 }
+
+// Otherwise a new node that has never met the peer would wait for it, and then report it as unreachable.
+func TestRollIsExchangedWhenAPeerLeavesAfterItsHandover(t *testing.T) {
+	n := newNode("a")
+	n.peers = []peer.Info{{Name: "new", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}, {Name: "leaving", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}}
+	n.Merge(encode(entry{name: "leaving", epoch: 2, status: status{state: handedOver}}))
+	n.Tick()
+	n.peerContacts["new"].confirmedLocalChangeCount = n.localChangeCount
+	n.peers[1].State = gossip.Buried
+	n.PeersChanged()
+	n.Tick()
+	if n.PeersAreUpToDate() {
+		t.Error("no exchange is due")
+	}
+}
