@@ -12,7 +12,7 @@ const (
 	defaultGiveUpTime     = 30 * time.Second
 	defaultKeepalive      = 20 * time.Second
 	defaultReadHoldTime   = 5 * time.Second
-	defaultDrainQuietTime = 10 * time.Second
+	defaultDrainQuietTime = 45 * time.Second
 	defaultMinKeepFor     = 100 * time.Second
 	defaultRecordTimeout  = 30 * time.Second
 )
@@ -25,7 +25,7 @@ type Timers struct {
 	GiveUpAfter    time.Duration // how long a caller retries an open, or waits for an absent callee
 	Keepalive      time.Duration // the longest time between two reads of a run
 	ReadHoldTime   time.Duration // how long a callee keeps a read open
-	DrainQuietTime time.Duration // how long a draining callee waits for a further step
+	DrainQuietTime time.Duration // how long a draining callee waits for a run's absent reader
 	MinKeepFor     time.Duration // the shortest time for which a callee may be set to keep a run without a read
 
 	OutboxRecordTimeout time.Duration // the first timeout of a record of an outbox

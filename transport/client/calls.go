@@ -202,6 +202,7 @@ func (r *Registration) Unregister(ctx context.Context) error {
 }
 
 // Drain removes the registration and waits until no handler runs, for a graceful shutdown. For a
-// resumable procedure, it also waits until no reader has been active for 10 s. If ctx is done
-// first, the handlers continue. A handler of this registration must not call Drain.
+// resumable procedure, it also waits until the readers have fetched the ends of their runs, and
+// allows an absent reader 45 s. If ctx is done first, the handlers continue. A handler of this
+// registration must not call Drain.
 func (r *Registration) Drain(ctx context.Context) error { return toPublicError(r.engine.Drain(ctx)) }

@@ -469,8 +469,11 @@ export interface Registration {
 }
 
 export interface ResumableRegistration extends Registration {
-  /** Stops taking new runs, and unregisters when no handler runs and no reader has called for 10 s. `unregister` aborts the runs. */
-  drain(): Promise<void>;
+  /**
+   * Stops taking new runs, and unregisters when the handlers have returned and the readers have fetched the ends of their runs.
+   * It waits 45 s for an absent reader. After `timeout` milliseconds, it aborts the remaining runs and resolves.
+   */
+  drain(options?: {timeout?: number}): Promise<void>;
 }
 
 // Only the declarations marked with `export` are public.

@@ -28,6 +28,7 @@ type run struct {
 	waitQueueElement *list.Element      // the run in service.waiting, or nil
 	cancelHandler    context.CancelFunc // cancels the handler's context; nil until the handler starts
 	lastReadAt       time.Time
+	expectsReader    bool // the run was opened or read after its outcome was last sent, and after a cancel
 	expiryTimer      *time.Timer
 	memoryCharge     budgetCharge
 
@@ -37,6 +38,7 @@ type run struct {
 	itemLog      itemLog
 	hasSpace     sync.Cond // signals a confirmation, or the end
 	pendingReads []*pendingRead
+	pausedYields int // the calls of yield that wait for hasSpace
 	// outcome is nil until the run has ended. A result is in the client's serializer. It changes only while both locks are
 	// held, so either suffices to read it.
 	outcome *runOutcome
@@ -53,6 +55,7 @@ type pendingRead struct {
 
 func (s *Service) newRun(inv *client.Invocation, isBound bool) *run {
 	r := &run{service: s, id: client.NewSecret(), callerAuthID: inv.CallerAuthID, isBoundToCaller: isBound, invocation: inv, lastReadAt: time.Now()}
+	r.expectsReader = true
 	r.hasSpace.L = &r.mu
 	r.onTooLarge = r.failAtOversizedItem
 	r.expiryTimer = time.AfterFunc(s.options.KeepFor, r.expire)
@@ -77,10 +80,18 @@ func (r *run) expire() {
 	}
 }
 
+// readerState reports whether the run has had no reader for the time that a drain allows, and whether its handler waits for one.
+func (r *run) readerState() (isAbsent, isPaused bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	isAbsent = len(r.pendingReads) == 0 && time.Since(r.lastReadAt) >= r.service.client.Timers().DrainQuietTime
+	return isAbsent, r.pausedYields > 0 && r.outcome == nil
+}
+
 // startRead starts a read, and with the first one the handler.
 func (r *run) startRead(inv *client.Invocation, from, window uint64) {
 	s := r.service
-	r.lastReadAt = s.lastRequestAt
+	r.lastReadAt = time.Now()
 	if err := r.addRead(&pendingRead{invocation: inv, nextItemNumber: from, creditBytes: window}); err != nil {
 		s.refuse(inv, err)
 		return
@@ -105,6 +116,7 @@ func (r *run) addRead(rd *pendingRead) *client.Error {
 	case len(r.pendingReads) >= maxReadsPerRun:
 		return newError(wamp.ErrUnavailable, "the run has %d readers", maxReadsPerRun)
 	}
+	r.expectsReader = true
 	r.itemLog.confirmBefore(rd.nextItemNumber, r.service.options.Buffer)
 	r.hasSpace.Broadcast()
 	r.pendingReads = append(r.pendingReads, rd)
@@ -165,7 +177,10 @@ func (r *run) serveRead(rd *pendingRead) (hasEnded bool) {
 	}
 	switch {
 	case r.outcome != nil && rd.nextItemNumber >= r.itemLog.producedCount():
+		s.unwrittenOutcomes.Begin()
+		context.AfterFunc(rd.invocation.Context(), s.unwrittenOutcomes.End)
 		rd.end(r.outcomeResponse())
+		r.expectsReader = false
 		s.endedRunBudget.markEvictable(r)
 	case rd.creditBytes == 0 || r.itemLog.unconfirmedBytes >= s.options.Buffer: // the handler is paused until the next read confirms its items
 		rd.end(r.readAgainResponse())
@@ -197,7 +212,7 @@ func (r *run) startHandler() {
 	r.removeFromUnstarted()
 	ctx, abort := context.WithCancel(s.client.Context())
 	r.cancelHandler = abort
-	s.beginHandler()
+	s.runningHandlerCount++
 	s.client.Go(func() {
 		o := runOutcome{err: client.ErrHandlerExited}
 		defer func() {
@@ -238,7 +253,9 @@ func (r *run) appendItem(p codec.Payload) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for r.outcome == nil && r.itemLog.unconfirmedBytes >= s.options.Buffer {
+		r.pausedYields++
 		r.hasSpace.Wait()
+		r.pausedYields--
 	}
 	switch {
 	case r.outcome == nil:

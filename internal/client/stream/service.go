@@ -19,6 +19,9 @@ const (
 	defaultRunsPerCaller = 64
 )
 
+// drainPollInterval is the time between two checks of the runs during a drain.
+const drainPollInterval = 50 * time.Millisecond
+
 // Options configures a resumable procedure. Zero selects the default.
 type Options struct {
 	Buffer       int           // the bytes of unconfirmed items at which the handler pauses, and of confirmed items to keep
@@ -38,8 +41,8 @@ type Service struct {
 	options                                 Options
 	maxConcurrency                          int // 0 means no limit
 	publicRegistration, privateRegistration *client.Registration
-	runningHandlers                         client.HandlerCounter
-	shutDown                                func() // forgets all runs and releases the client; only its first call has an effect
+	unwrittenOutcomes                       client.HandlerCounter // the responses with a run's outcome that are still queued
+	shutDown                                func()                // forgets all runs and releases the client; only its first call has an effect
 
 	mu                     sync.Mutex
 	handler                Handler // nil after shutDown
@@ -49,7 +52,6 @@ type Service struct {
 	runsAwaitingHandler    list.List      // the runs that have been read and wait for a free handler, oldest first
 	unstartedRunBudget     runMemoryBudget
 	endedRunBudget         runMemoryBudget
-	lastRequestAt          time.Time
 }
 
 // Register registers the private and the public procedure.
@@ -107,35 +109,45 @@ func (s *Service) Unregister(ctx context.Context) error {
 	return cmp.Or(err, s.privateRegistration.Unregister(ctx))
 }
 
-// Drain removes the public procedure, and waits until no handler runs and no step has arrived for Timers.Quiet. It then
+// Drain removes the public procedure, and waits until no handler runs and no reader is expected. It then
 // removes the private procedure. If ctx ends first, the runs continue.
 func (s *Service) Drain(ctx context.Context) error {
 	if err := s.publicRegistration.Drain(ctx); err != nil {
 		return err
 	}
-	for {
-		if err := s.runningHandlers.Wait(ctx); err != nil {
-			return err
-		}
-		s.mu.Lock()
-		remaining := s.client.Timers().DrainQuietTime - time.Since(s.lastRequestAt)
-		isIdle := s.runningHandlerCount == 0 && remaining <= 0
-		s.mu.Unlock()
-		if isIdle {
-			break
-		}
+	for !s.checkDrain() {
 		select {
-		case <-time.After(remaining):
+		case <-time.After(drainPollInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-s.client.Done():
 			return s.client.Err()
 		}
 	}
+	if err := s.unwrittenOutcomes.Wait(ctx); err != nil {
+		return err
+	}
 	if err := s.Unregister(ctx); !errors.Is(err, client.ErrLost) {
 		return err
 	}
 	return nil
+}
+
+// checkDrain reports whether no handler runs and no reader is expected. It aborts the handlers that are paused for an
+// absent reader.
+func (s *Service) checkDrain() (isIdle bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isIdle = s.runningHandlerCount == 0
+	for _, r := range s.runs {
+		switch isAbsent, isPaused := r.readerState(); {
+		case isAbsent && isPaused:
+			r.forget()
+		case !isAbsent && r.expectsReader:
+			isIdle = false
+		}
+	}
+	return isIdle
 }
 
 func (s *Service) forgetAllRuns() {
@@ -159,7 +171,7 @@ func (s *Service) handleOrdinaryCall(ctx context.Context, inv *client.Invocation
 		s.mu.Unlock()
 		return client.Payload{}, newError(wamp.ErrUnavailable, "the callee of %s is busy", s.procedure)
 	}
-	s.beginHandler()
+	s.runningHandlerCount++
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
@@ -169,18 +181,12 @@ func (s *Service) handleOrdinaryCall(ctx context.Context, inv *client.Invocation
 	return handler(ctx, inv, inv.Progress)
 }
 
-func (s *Service) beginHandler() {
-	s.runningHandlerCount++
-	s.runningHandlers.Begin()
-}
-
 // endHandler records that a handler has returned, and starts the run that has waited longest.
 func (s *Service) endHandler() {
 	s.runningHandlerCount--
 	if next := s.runsAwaitingHandler.Front(); next != nil {
 		next.Value.(*run).startHandler()
 	}
-	s.runningHandlers.End()
 }
 
 // onPublicCall takes the calls that open a run.
@@ -191,7 +197,6 @@ func (s *Service) onPublicCall(inv *client.Invocation) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastRequestAt = time.Now()
 	text, _ := form.(string)
 	if err := s.openRun(inv, text); err != nil {
 		s.refuse(inv, err)
@@ -226,7 +231,6 @@ func (s *Service) onPrivateCall(inv *client.Invocation) bool {
 	window, hasWindow := e.uintArg(3)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lastRequestAt = time.Now()
 	r := s.runs[id]
 	switch {
 	case id == "" || kind != requestCancel && (kind != requestRead || !hasFrom || !hasWindow):
@@ -237,6 +241,7 @@ func (s *Service) onPrivateCall(inv *client.Invocation) bool {
 		s.refuse(inv, errRunLost)
 	case kind == requestCancel:
 		r.finish(runOutcome{err: errRunCanceled})
+		r.expectsReader = false
 		inv.Respond(client.Response{})
 	default:
 		r.startRead(inv, from, window)

@@ -178,6 +178,8 @@ export const registerOptions = new OptionSchema("register(procedure, handler", {
   shareHandles: boolean,
 });
 
+export const drainOptions = new OptionSchema("drain(", {timeout}, false);
+
 export const streamOptions = new OptionSchema("stream(procedure, args", {kwargs: anything, signal, discloseMe: boolean, rkey});
 
 export const attachOptions = new OptionSchema("attach(handle", {from: wholeNumber, signal}, false);

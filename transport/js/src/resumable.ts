@@ -3,14 +3,18 @@
 import type * as api from "../kleeblatt.js";
 import {startTimer, Timers} from "./async.ts";
 import {randomToken} from "./bytes.ts";
+import {withDeadline} from "./deadline.ts";
 import {WampError} from "./errors.ts";
 import {drainGenerator} from "./generator.ts";
 import type {Host} from "./host.ts";
 import type {IncomingCall, ProcedureHandler} from "./invocation.ts";
+import {drainOptions} from "./options.ts";
 import {defaultConcurrency, type Procedure, type Procedures} from "./procedures.ts";
 import {canceled, type Dict, invalidArgument, maxBufferedBytes, privateProcedure, unavailable} from "./protocol.ts";
 import {RunPool} from "./runpool.ts";
 import {type RunOwner, ServedRun} from "./servedrun.ts";
+
+const drainPollInterval = 50;
 
 const runLost = (text: string) => new WampError("kleeblatt.error.run_lost", text);
 
@@ -48,13 +52,18 @@ export async function registerResumable(
     server.close();
     await Promise.all([procedures.remove(opens), procedures.remove(steps)]);
   };
-  const drain = async () => {
+  const finishRuns = async () => {
     await procedures.remove(opens);
     await server.waitUntilIdle();
     await unregister();
   };
+  const drain = async (argument?: Dict) => {
+    // Anything else is ignored, because the function may be an event listener.
+    const {timeout} = drainOptions.parse({timeout: argument?.timeout});
+    await withDeadline({name: uri, timeout}, finishRuns).catch(() => void unregister());
+  };
   // If another client takes the public procedure over, the runs that are open still finish here.
-  opens.ended.promise.then((error) => error && drain());
+  opens.ended.promise.then((error) => error && finishRuns());
   steps.ended.promise.then((error) => {
     opens.ended.resolve(error);
     procedures.remove(opens);
@@ -86,7 +95,6 @@ class RunServer implements RunOwner {
   /** The runs that have had a read while the concurrency limit was reached, in order. */
   #waiting = new Set<ServedRun>();
   #runningHandlers = 0;
-  #lastStepAt = -Infinity;
   #drainTimers = new Timers();
 
   constructor(host: Host, handler: ProcedureHandler, limits: RunLimits) {
@@ -115,25 +123,32 @@ class RunServer implements RunOwner {
   serveStep(call: IncomingCall): void {
     const [step, id, from, windowBytes] = call.args;
     const run = this.#runs.get(id);
-    this.#lastStepAt = performance.now();
     try {
       if (step !== "read" && step !== "cancel") throw new WampError(invalidArgument, "the step must be read or cancel");
       const isForeign = run?.isBound && run.caller !== call.details.caller_authid;
       if (isForeign || (!run && step === "read")) throw runLost("the callee has forgotten the run, or another user has opened it");
       if (run && step === "read") return this.#read(run, call, from, windowBytes);
-      run?.abort(new WampError(canceled, "the run was canceled"));
+      if (run) {
+        run.abort(new WampError(canceled, "the run was canceled"));
+        run.expectsReader = false;
+      }
       call.finish([], {}, {force: true});
     } catch (e) {
       call.fail(e);
     }
   }
 
-  /** Resolves when no handler runs and no step has arrived for a while. */
+  /** Resolves when no handler runs and no reader is expected. It aborts the handlers that are paused for an absent reader. */
   async waitUntilIdle(): Promise<void> {
     while (this.#handler) {
-      const remaining = this.#lastStepAt + this.host.timing.drainQuiet - performance.now();
-      if (remaining <= 0 && !this.#runningHandlers) return;
-      await this.#drainTimers.sleep(remaining > 0 ? remaining : Infinity);
+      const absentBefore = performance.now() - this.host.timing.drainQuiet;
+      let expectsReader = false;
+      for (const run of this.#runs.values()) {
+        if (run.hasReaders || run.lastReadAt > absentBefore) expectsReader ||= run.expectsReader;
+        else if (run.isPaused) this.#forget(run, "the callee has drained while the reader was absent");
+      }
+      if (!expectsReader && !this.#runningHandlers) return;
+      await this.#drainTimers.sleep(drainPollInterval);
     }
   }
 
@@ -165,7 +180,6 @@ class RunServer implements RunOwner {
       throw new WampError(unavailable, `this user has ${unfinished.size} unfinished runs: wait, or cancel some`);
     }
     if (this.#ended.isOverLimit) throw new WampError(unavailable, "the callee holds too many results that are not read yet");
-    this.#lastStepAt = performance.now();
     this.#runs.set(run.id, run);
     this.#unfinishedByCaller.set(run.caller, unfinished.add(run));
     this.#restartExpiry(run);
@@ -200,7 +214,6 @@ class RunServer implements RunOwner {
       if (run.hasReaders) this.#start(run);
       else this.#waiting.delete(run);
     }
-    this.#drainTimers.wake();
   }
 
   #restartExpiry(run: ServedRun): void {

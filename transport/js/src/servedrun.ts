@@ -39,6 +39,9 @@ export class ServedRun {
   /** Only the caller's authid may read and cancel the run. */
   readonly isBound: boolean;
   hasStarted = false;
+  /** A reader is expected to fetch the end: the run was opened or read after its end was last sent, and after a cancel. */
+  expectsReader = true;
+  lastReadAt = performance.now();
   cancelExpiry = ignore;
 
   #owner: RunOwner;
@@ -68,6 +71,11 @@ export class ServedRun {
     return this.#reads.size > 0;
   }
 
+  /** The handler cannot continue until a reader confirms items. */
+  get isPaused(): boolean {
+    return this.#buffer.isFull && !this.#end;
+  }
+
   get bytes(): number {
     return this.#buffer.bytes + payloadBytes(this.#end?.payload ?? []);
   }
@@ -92,6 +100,8 @@ export class ServedRun {
       throw new WampError(invalidArgument, "a read needs an item number, a window and receive_progress");
     }
     if (from > this.#buffer.count) throw new WampError(invalidArgument, `cannot read from item ${from}: the run has ${this.#buffer.count} items`);
+    this.expectsReader = true;
+    this.lastReadAt = performance.now();
     this.#buffer.confirm(from);
     this.#unpause.notify();
     // A read is short, so that the nodes on its path can drain.
@@ -191,6 +201,7 @@ export class ServedRun {
     if (uri) read.call.fail(new WampError(runFailed, [count, uri, ...values]), this.#sendOptions(count));
     else read.call.finish([["result", count, ...values]], {}, this.#sendOptions(count));
     this.#removeRead(read);
+    this.expectsReader = false;
     this.#owner.onEndSent(this);
   }
 

@@ -15,8 +15,8 @@ export class Timing {
   keepalive = 20_000;
   /** The time after which the callee ends a read. */
   readDuration = 5000;
-  /** A draining registration is done after this time without a step. */
-  drainQuiet = 10_000;
+  /** How long a draining registration waits for a run's absent reader. */
+  drainQuiet = 45_000;
   /** The lowest `keepFor` that outlasts a reader's keepalive, timeout and reconnect. */
   minKeepFor = 100_000;
   /** The first timeout of an outbox record. */

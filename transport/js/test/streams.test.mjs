@@ -241,3 +241,16 @@ test("a reconnect skips nodes without streams, and accepts one in the end", asyn
   assert.equal((await registration.ended)?.uri, "wamp.error.feature_not_supported");
   await session.call("wamp.session.count");
 });
+
+test("a drain with a timeout aborts the runs that remain", async (t) => {
+  const session = await open(t);
+  const uri = uniqueUri();
+  /** @type {AbortSignal[]} */
+  const signals = [];
+  const registration = await session.register(uri, ({signal}) => new Promise(() => signals.push(signal)), resumable);
+  const run = session.stream(uri);
+  await until(() => signals.length);
+  await registration.drain({timeout: 1});
+  assert(signals[0].aborted);
+  await assert.rejects(run.result, runLost);
+});

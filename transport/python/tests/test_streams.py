@@ -155,3 +155,17 @@ async def test_plain_generator_can_read_a_cursor_that_is_bound_to_its_thread(url
 
         await session.register(uri, rows, resumable=True)
         assert await asyncio.gather(read(), read()) == [list(range(50))] * 2
+
+
+async def test_drain_with_a_timeout_aborts_the_remaining_runs(url, uri):
+    async def endless():
+        yield "started"
+        await asyncio.Future()
+
+    async with kleeblatt.connect(url) as session:
+        await session.register(uri, endless, resumable=True)
+        run = await session.stream(uri)
+        await anext(run)
+        await session.drain(timeout=0.001)
+        with pytest.raises(kleeblatt.WampError, match=errors.RUN_LOST):
+            await run.result()

@@ -169,9 +169,12 @@ class Registration:
         """Removes the registration. Ordinary calls that are running finish, and resumable ones are aborted."""
         await self._service.unregister()
 
-    async def drain(self) -> None:
-        """Takes no further calls, and returns when the running ones have finished and their readers have left."""
-        await self._service.drain(asyncio.current_task())
+    async def drain(self, *, timeout: float | None = None) -> None:  # noqa: ASYNC109 (it aborts the runs)
+        """Takes no further calls, and returns when the running ones have finished and their readers have the ends.
+
+        It waits 45 s for an absent reader. After `timeout` seconds, it aborts the remaining runs and returns.
+        """
+        await self._service.drain(asyncio.current_task(), _checks.seconds("timeout", timeout))
 
     async def wait_ended(self) -> None:
         """Waits until the registration ends. Raises the error if the router has ended it."""

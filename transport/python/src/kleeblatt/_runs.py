@@ -12,13 +12,14 @@ from ._budget import Budget
 from ._client import Client
 from ._connection import ERROR, INVOCATION, YIELD, Connection
 from ._handlers import Call, Handler, error_fields, split, split_result
-from ._tasks import ends_task, resolve, wait_all
+from ._tasks import ends_task, resolve
 from ._values import Message, payload_of
 from .errors import WampError
 
 # The memory of a registration's unstarted runs, and again of its ended runs. Each run counts at least 1 KiB.
 MAX_IDLE_BYTES = 64 << 20
 MIN_RUN_BYTES = 1 << 10
+DRAIN_POLL_SECONDS = 0.05
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,6 +53,8 @@ class Run:
         self.caller = call.caller_authid or ""
         self.owner = owner
         self.last_read = now
+        # The run was opened or read after its end was last sent, and after a cancel.
+        self.expects_reader = True
         self.expiry: asyncio.TimerHandle | None = None
         self.task: asyncio.Task[None] | None = None
         # The encoded items from `first` to `count`. Those before `confirmed` are kept for other readers.
@@ -139,7 +142,6 @@ class Runs:
         self._unstarted: Budget[Run] = Budget()
         self._ended: Budget[Run] = Budget()
         self._pinned_bytes = 0
-        self._last_step = -float("inf")
 
     @property
     def busy(self) -> bool:
@@ -156,9 +158,8 @@ class Runs:
         if refusal:
             connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self._uri}: {refusal}")
             return
-        self._last_step = self._loop.time()
         bound = mode == "open" and not self._limits.share_handles
-        run = Run(call, call.caller_authid if bound else None, self._last_step)
+        run = Run(call, call.caller_authid if bound else None, self._loop.time())
         self._runs[run.id] = run
         self._unfinished[run.caller] += 1
         self._unstarted.add(run.caller, run, max(connection.message_bytes, MIN_RUN_BYTES))
@@ -181,7 +182,6 @@ class Runs:
     def step(self, connection: Connection, invocation: Message) -> None:
         """Handles an invocation of the private procedure."""
         invocation_id = invocation[1]
-        self._last_step = self._loop.time()
         match payload_of(invocation, 4)[0]:
             case ["read", str(run_id), int(start), int(window)] if start >= 0 and window >= 0:
                 run = self._find(connection, invocation, run_id)
@@ -193,6 +193,7 @@ class Runs:
                 run = self._find(connection, invocation, run_id)
                 if run is not None:
                     self._fail(run, errors.CANCELED, "the run was canceled")
+                    run.expects_reader = False
                     connection.send([YIELD, invocation_id, {}])
             case _:
                 text = 'the arguments must be ["read", ID, FROM, WINDOW] or ["cancel", ID]'
@@ -209,10 +210,11 @@ class Runs:
 
     def _read(self, read: Read) -> None:
         run = read.run
-        run.last_read = self._last_step
+        run.last_read = self._loop.time()
         if read.next > run.count:
             read.fail(errors.INVALID_ARGUMENT, f"cannot read from item {read.next}: the run has {run.count} items")
             return
+        run.expects_reader = True
         run.confirm(read.next, self._limits.buffer)
         if run.task is None and run.end is None:
             self._waiting[run] = None
@@ -244,6 +246,7 @@ class Runs:
             kind, tail = run.end
             head = [YIELD, read.id, {}] if kind == YIELD else [ERROR, INVOCATION, read.id, {}]
             connection.send(head, tail, too_large)
+            run.expects_reader = False
             self._unpin(run)
         elif read.window <= 0 or run.unconfirmed_bytes >= self._limits.buffer:
             # With a full buffer, only the next read can let the handler continue.
@@ -371,15 +374,21 @@ class Runs:
         self._ended.discard(run.caller, run)
         run.items.clear()
 
-    async def wait_quiet(self, caller: "asyncio.Task[Any] | None") -> None:
-        """Waits until no handler runs and no step has arrived for a while."""
-        began = self._loop.time()
+    async def wait_idle(self, caller: "asyncio.Task[Any] | None") -> None:
+        """Waits until no handler runs and no reader is expected. Aborts handlers that wait for an absent reader."""
         while self._handler is not None:
-            await wait_all(self._running - {caller})
-            left = max(self._last_step, began) + self._client.settings.timings.quiet - self._loop.time()
-            if left <= 0 and not self._running - {caller}:
+            absent_before = self._loop.time() - self._client.settings.timings.quiet
+            expects_reader = False
+            for run in list(self._runs.values()):
+                if caller is not None and run.task is caller:
+                    continue
+                if run.reads or run.last_read > absent_before:
+                    expects_reader |= run.expects_reader
+                elif run.paused is not None and run.end is None:
+                    self._forget(run)
+            if not expects_reader and not self._running - {caller}:
                 return
-            await self._client.timers.sleep(left)
+            await self._client.timers.sleep(DRAIN_POLL_SECONDS)
 
     def close(self) -> None:
         """Aborts and forgets all runs."""

@@ -92,14 +92,21 @@ class Service:
         await wait_all(self._remove())
         self._handler = None
 
-    async def drain(self, caller: "asyncio.Task[Any] | None") -> None:
+    async def drain(self, caller: "asyncio.Task[Any] | None", seconds: float | None = None) -> None:
         """Does not wait for `caller`, so that a handler can drain its own registration."""
         self._draining = True
-        await self._client.procedures.unregister(self._public)
-        await wait_all(self._running - {caller})
-        if self._runs is not None:
-            await self._runs.wait_quiet(caller)
-        await self.unregister()
+        try:
+            async with asyncio.timeout(seconds):
+                await self._client.procedures.unregister(self._public)
+                await wait_all(self._running - {caller})
+                if self._runs is not None:
+                    await self._runs.wait_idle(caller)
+                await self.unregister()
+        except TimeoutError:
+            if self._runs is not None:
+                self._runs.close()
+            self._remove()
+            self._handler = None
 
     async def wait_ended(self) -> None:
         await self._public.wait_ended()

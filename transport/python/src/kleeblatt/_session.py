@@ -131,11 +131,12 @@ class BaseSession(Generic[View]):
         if self._declaration_errors:
             raise self._declaration_errors.pop(0)
 
-    async def drain(self) -> None:
+    async def drain(self, *, timeout: float | None = None) -> None:  # noqa: ASYNC109 (it aborts the runs)
         """Drains all registrations, so that closing the session cuts off no call. See `Registration.drain`."""
         client = self._client
         caller = asyncio.current_task()
-        await wait_all([client.tasks.spawn(service.drain(caller)) for service in list(self._services)])
+        seconds = _checks.seconds("timeout", timeout)
+        await wait_all([client.tasks.spawn(service.drain(caller, seconds)) for service in list(self._services)])
 
     async def close(self) -> None:
         """Leaves the realm, cancels the running handlers, and releases all tasks and sockets."""

@@ -22,9 +22,9 @@ class Timings:
     step: float = 10
     give_up: float = 30
     keepalive: float = 20
-    # Streams, for the callee: the longest read, the time without a step that ends a drain, and the least `keep_for`.
+    # Streams, for the callee: the longest read, how long a drain waits for an absent reader, and the least `keep_for`.
     read: float = 5
-    quiet: float = 10
+    quiet: float = 45
     min_keep_for: float = 100
     # The first timeout of an outbox record.
     record: float = 30
