@@ -126,7 +126,7 @@ func (l *durableLedger) checkStartedNode(h *durableHost) {
 // nodeStoredData holds the retained events and histories that a node returned to a client, by topic.
 type nodeStoredData struct {
 	retainedValueByTopic map[string]int
-	historyValuesByTopic map[string][]int
+	historyByTopic       map[string]historyResult
 }
 
 // checkAllNodes reads the retained events, revocations and histories on all nodes, and checks them against the recorded
@@ -140,10 +140,13 @@ func (l *durableLedger) checkAllNodes() {
 	for i, h := range o.hosts {
 		c, got := w.connectJSON(h.site, durableRealm), &contents[i]
 		defer c.conn.close()
-		got.historyValuesByTopic = map[string][]int{}
+		got.historyByTopic = map[string]historyResult{}
 		c.readRetained(func(values map[string]int) { got.retainedValueByTopic = values; pending-- })
 		for _, item := range l.historyTopics {
-			c.readHistory(item.name, func(values []int) { got.historyValuesByTopic[item.name] = values; pending-- })
+			c.readHistory(item.name, func(result historyResult) {
+				got.historyByTopic[item.name] = result
+				pending--
+			})
 		}
 	}
 	if !w.waitFor(time.Second, func() bool { return pending == 0 }) {
@@ -158,7 +161,7 @@ func (l *durableLedger) checkAllNodes() {
 	for i, h := range o.hosts {
 		returnedWrites := slices.Concat(l.checkRetained(h.process, contents[i].retainedValueByTopic, requestedAt, mustBeOnDisk), l.checkRevoked(h.process, mustBeOnDisk))
 		for _, item := range l.historyTopics {
-			returnedWrites = append(returnedWrites, l.checkHistory(h.process, item, contents[i].historyValuesByTopic[item.name])...)
+			returnedWrites = append(returnedWrites, l.checkHistory(h.process, item, contents[i].historyByTopic[item.name])...)
 		}
 		if i == 0 {
 			agreed = returnedWrites
@@ -234,8 +237,12 @@ func (l *durableLedger) checkRevoked(p *process, mustBeOnDisk func(*durableWrite
 
 // checkHistory checks that the history that a node returned is in order and lacks no guaranteed event. It returns the
 // writes in that history.
-func (l *durableLedger) checkHistory(p *process, item *durableWriteTarget, got []int) (seen []*durableWrite) {
-	w, rest := l.scenario.world, got
+func (l *durableLedger) checkHistory(p *process, item *durableWriteTarget, result historyResult) (seen []*durableWrite) {
+	w, got := l.scenario.world, result.values
+	l.checkHistoryNotice(p, item, result)
+	// Only a history per topic can report that it has trimmed an event in favor of one that was then lost.
+	mayBeShort := result.isIncomplete || item.name == logHistoryTopic
+	rest := got
 	if len(got) > item.historyCapacity {
 		w.reportViolation("%v returns more than %d events of %s: %v", p, item.historyCapacity, item.name, got)
 		return nil
@@ -249,7 +256,7 @@ func (l *durableLedger) checkHistory(p *process, item *durableWriteTarget, got [
 		case len(rest) > 0 && rest[0] == x.value:
 			countIf(&w.counters.StoredHistoryChecked, l.mustBeInHistory(x))
 			rest, seen = rest[1:], append(seen, x)
-		case len(seen) == 0 && len(item.writes)-i > item.historyCapacity && (len(got) == item.historyCapacity || l.mayHaveBeenEvicted(item, i)):
+		case len(seen) == 0 && len(item.writes)-i > item.historyCapacity && (len(got) == item.historyCapacity || mayBeShort && l.mayHaveBeenEvicted(item, i)):
 		case l.mustBeInHistory(x):
 			w.reportViolation("%v lacks %v in its history: %v", p, x, got)
 			return seen
@@ -259,6 +266,20 @@ func (l *durableLedger) checkHistory(p *process, item *durableWriteTarget, got [
 		w.reportViolation("%v returns %d twice or without a publication in the history of %s: %v", p, rest[0], item.name, got)
 	}
 	return seen
+}
+
+// checkHistoryNotice checks that an incomplete result of a history per topic has a cause. All nodes are back, so the only one is
+// that the history has overflowed, and has then lost one of its latest events. A node that has not joined the cluster yet may
+// always report an incomplete read.
+func (l *durableLedger) checkHistoryNotice(p *process, item *durableWriteTarget, result historyResult) {
+	if !result.isIncomplete || item.name == logHistoryTopic || !p.hasReachedPeer {
+		return
+	}
+	overflow := len(item.writes) - item.historyCapacity
+	isMissing := func(x *durableWrite) bool { return !slices.Contains(result.values, x.value) }
+	if result.reason != "evicted" || overflow <= 0 || !slices.ContainsFunc(item.writes[overflow:], isMissing) {
+		l.scenario.world.reportViolation("%v reads %s as incomplete (%v), although all nodes are back: %v", p, item.name, result.reason, result.values)
+	}
 }
 
 // mayHaveBeenEvicted reports whether event i may be missing from a history that is not full. That is so if a later

@@ -203,21 +203,30 @@ func (c *jsonClient) readRetained(done func(map[string]int)) {
 	}, wamp.Subscribe, `{"match":"prefix","get_retained":true},%q`, stateTopicPrefix)
 }
 
-// readHistory reads the event history of a topic, and passes the events' values to the done callback.
-func (c *jsonClient) readHistory(topic string, done func([]int)) {
+// historyResult is the result of wamp.subscription.get_events.
+type historyResult struct {
+	values       []int
+	isIncomplete bool
+	reason       any // why the result is incomplete
+}
+
+// readHistory reads the event history of a topic, and passes the result to the done callback.
+func (c *jsonClient) readHistory(topic string, done func(historyResult)) {
 	c.request(func(subscribed []any) {
 		c.request(func(result []any) {
-			var values []int
 			if result[0] == float64(wamp.Error) {
 				c.conn.world.reportViolation("%v cannot read the history of %s: %v", c.conn.process, topic, result)
-			} else if topic != logHistoryTopic && c.conn.process.hasReachedPeer && result[2].(map[string]any)["complete"] == false { // a node that has not joined the cluster yet may report an incomplete read
-				c.conn.world.reportViolation("%v reads %s as incomplete, although all nodes are back: %v", c.conn.process, topic, result[2])
-			} else if len(result) > 3 {
+				done(historyResult{})
+				return
+			}
+			details := result[2].(map[string]any)
+			got := historyResult{isIncomplete: details["complete"] == false, reason: details["reason"]}
+			if len(result) > 3 {
 				for _, e := range result[3].([]any) {
-					values = append(values, firstArgumentAsInt(e.(map[string]any)["args"]))
+					got.values = append(got.values, firstArgumentAsInt(e.(map[string]any)["args"]))
 				}
 			}
-			done(values)
+			done(got)
 		}, wamp.Call, `{},%q,[%.0f]`, wamp.ProcedureGetEvents, subscribed[2])
 	}, wamp.Subscribe, `{},%q`, topic)
 }
