@@ -53,17 +53,9 @@ func (c *Client) PreferResumableCallNodes() (release func()) {
 // arrives for timeout. If the session ends, the error matches [ErrLost].
 //
 // onProgress, which may be nil, receives the progressive results on the session's reader goroutine, also after a
-// cancellation. It must not block or retain its argument.
-func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload)) (Result, error) {
-	return c.attemptCall(ctx, call, timeout, onProgress, func() {})
-}
-
-// AttemptCallAndNotify is like AttemptCall, and calls onQueued once the request has its place among the session's messages.
-func (c Connection) AttemptCallAndNotify(ctx context.Context, call *PreparedCall, timeout time.Duration, onQueued func()) (Result, error) {
-	return c.attemptCall(ctx, call, timeout, nil, onQueued)
-}
-
-func (c Connection) attemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload), onQueued func()) (Result, error) {
+// cancellation. It must not block or retain its argument. onQueued, which may be nil, is called once the request has its
+// place among the session's messages.
+func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload), onQueued func()) (Result, error) {
 	s := c.session
 	if err := s.awaitOwnProcedure(ctx, call.procedure); err != nil {
 		return Result{}, err
@@ -85,7 +77,9 @@ func (c Connection) attemptCall(ctx context.Context, call *PreparedCall, timeout
 	if err != nil {
 		return Result{}, err
 	}
-	onQueued()
+	if onQueued != nil {
+		onQueued()
+	}
 	defer s.client.dispatchQueue.beginResponseWait()()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -61,7 +61,8 @@ type Run struct{ reader *stream.Reader }
 // Stream calls a resumable procedure, and returns when a callee has accepted the call. The handler
 // starts at most once, and never if Stream fails. See [Args] for how args are encoded.
 //
-// The Run reads until ctx is done. That does not stop the handler: only [Run.Cancel] does.
+// The Run reads until ctx is done. The handler starts and continues even then: only [Run.Cancel]
+// stops it.
 func (c *Client) Stream(ctx context.Context, procedure string, o *StreamOptions, args ...any) (*Run, error) {
 	if o == nil {
 		o = &StreamOptions{}

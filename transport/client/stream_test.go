@@ -102,6 +102,25 @@ func TestStreamSurvivesLostConnections(t *testing.T) {
 	}
 }
 
+func TestHandlerStartsAlthoughTheContextEndsAtOnce(t *testing.T) {
+	const streams = 20
+	url := startNode(t, "{}").URLs()[0]
+	started := make(chan bool, streams)
+	registerResumable(t, dial(t, url, nil), client.ResumableOptions{}, func(context.Context, *client.Invocation) (any, error) {
+		started <- true
+		return nil, nil
+	})
+	caller := dial(t, url, nil)
+	for range streams {
+		ctx, cancel := context.WithCancel(patient(t))
+		must(caller.Stream(ctx, "com.test.stream", nil))
+		cancel()
+	}
+	for range streams {
+		next(t, started)
+	}
+}
+
 func TestLeavingTheLoopDoesNotCancel(t *testing.T) {
 	url := startNode(t, tokenConfig).URLs()[0]
 	as := func(user string) *client.Client { return dial(t, url, &client.Options{Login: loginAs(user)}) }

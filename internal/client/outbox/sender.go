@@ -150,7 +150,7 @@ func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Recor
 	p := client.Payload{Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: slices.Concat([]byte("["), r.Value, []byte("]"))}}
 	call, err := b.client.PrepareOutboxCall(b.options.Procedure, r.Key, p)
 	if err == nil {
-		_, err = conn.AttemptCallAndNotify(ctx, call, timeout, onQueued)
+		_, err = conn.AttemptCall(ctx, call, timeout, nil, onQueued)
 	}
 	return err
 }

@@ -26,6 +26,10 @@ type Reader struct {
 	ctx              context.Context
 	stop             context.CancelFunc
 	bufferSpaceFreed chan struct{} // signals that queuedBytes has fallen to refillThresholdBytes
+	// firstReadQueued is closed by signalFirstRead when the first read is on its way, or the reading has ended without one.
+	firstReadQueued chan struct{}
+	signalFirstRead func()
+	hasResponse     bool // the callee has responded to a read; used only by the goroutine that reads
 
 	mu                   sync.Mutex
 	itemOrOutcomeReady   sync.Cond // signals a new item or the outcome
@@ -48,24 +52,44 @@ type runOutcome struct {
 	err    error
 }
 
-func (c *Caller) newReader(ctx context.Context, epoch client.UserEpoch, h Handle, from uint64) *Reader {
+// newReader starts a Reader. With mustStartRun, it makes sure that a read reaches the callee, even if ctx ends first.
+func (c *Caller) newReader(ctx context.Context, epoch client.UserEpoch, h Handle, from uint64, mustStartRun bool) *Reader {
 	r := &Reader{caller: c, handle: h, userEpoch: epoch, bufferSpaceFreed: make(chan struct{}, 1), refillThresholdBytes: -1, nextItemToReceive: from, nextItemToReturn: from}
 	r.itemOrOutcomeReady.L = &r.mu
 	r.ctx, r.stop = context.WithCancel(ctx)
+	r.firstReadQueued = make(chan struct{})
+	r.signalFirstRead = sync.OnceFunc(func() { close(r.firstReadQueued) })
 	c.readerCount.Add(1)
 	release := c.client.PreferResumableCallNodes()
 	go func() {
+		defer release()
 		o := r.readAll()
-		release()
+		mayBeUnstarted := r.ctx.Err() != nil && !r.hasResponse && r.nextNeededItemNumber() == 0
 		c.readerCount.Add(-1)
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.outcome == nil {
-			r.outcome = &o
+		r.signalFirstRead()
+		r.setOutcome(o)
+		if mustStartRun && mayBeUnstarted {
+			r.startRun()
 		}
-		r.itemOrOutcomeReady.Broadcast()
 	}()
 	return r
+}
+
+func (r *Reader) setOutcome(o runOutcome) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.outcome == nil {
+		r.outcome = &o
+	}
+	r.itemOrOutcomeReady.Broadcast()
+}
+
+// startRun sends a read with an empty window, which starts the handler and returns at once. A later reader gets any error.
+func (r *Reader) startRun() {
+	c := r.caller
+	c.callWithRetries(c.client.Context(), r.userEpoch, runRequest{prepareCall: func(client.Connection) (*client.PreparedCall, error) {
+		return c.preparePrivateCall(r.handle, requestRead, r.handle.runID, uint64(0), 0)
+	}})
 }
 
 // Handle returns the handle of the run.
@@ -132,9 +156,11 @@ func (r *Reader) readAll() runOutcome {
 		result, err := r.caller.callWithRetries(r.ctx, r.userEpoch, runRequest{
 			prepareCall:     r.prepareRead,
 			onItem:          r.onItem,
+			onQueued:        r.signalFirstRead,
 			hasReceivedItem: func() bool { return r.nextNeededItemNumber() != from },
 		})
 		end, count, hasEnded := decodeReadResponse(result.Payload, err)
+		r.hasResponse = r.hasResponse || err == nil || hasEnded
 		switch {
 		case hasEnded && count == r.nextNeededItemNumber():
 			return end

@@ -20,7 +20,7 @@ type Caller struct {
 // NewCaller returns the Caller of c. A client needs only one.
 func NewCaller(c *client.Client) *Caller { return &Caller{client: c} }
 
-// Open opens a run of procedure, and starts to read it. The Reader stops when ctx ends.
+// Open opens a run of procedure, and starts to read it. The Reader stops when ctx ends, but the handler starts even then.
 func (c *Caller) Open(ctx context.Context, procedure string, p client.Payload, o client.CallOptions) (*Reader, error) {
 	epoch := c.client.UserEpoch()
 	open, err := c.prepareOpen(procedure, p, o)
@@ -40,12 +40,14 @@ func (c *Caller) Open(ctx context.Context, procedure string, p client.Payload, o
 	if !h.isValid() {
 		return nil, newError(wamp.ErrFeatureNotSupported, "the callee of %s is not resumable, and has handled the request as an ordinary call", procedure)
 	}
-	return c.newReader(ctx, epoch, h, 0), nil
+	r := c.newReader(ctx, epoch, h, 0, true)
+	<-r.firstReadQueued // so that the handler also starts if the application closes the client at once
+	return r, nil
 }
 
 // Attach starts to read an existing run at the item with the number from. The Reader stops when ctx ends.
 func (c *Caller) Attach(ctx context.Context, h Handle, from uint64) *Reader {
-	return c.newReader(ctx, c.client.UserEpoch(), h, from)
+	return c.newReader(ctx, c.client.UserEpoch(), h, from, false)
 }
 
 // prepareOpen encodes an open in both its forms, because the choice depends on the session.
@@ -88,6 +90,7 @@ type runRequest struct {
 	opensRun    bool
 	prepareCall func(client.Connection) (*client.PreparedCall, error) // returns the call for the next attempt
 	onItem      func(client.Payload)                                  // set for a read
+	onQueued    func()                                                // set for a read; called when an attempt has its place among the session's messages
 	// hasReceivedItem is set for a read. It reports whether the step has received an item, so that a failure starts a new step.
 	hasReceivedItem func() bool
 }
@@ -106,7 +109,7 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 			return client.Result{}, err
 		}
 		began := time.Now()
-		result, err := conn.AttemptCall(ctx, call, timeout, s.onItem)
+		result, err := conn.AttemptCall(ctx, call, timeout, s.onItem, s.onQueued)
 		isAbsent := client.HasURI(err, wamp.ErrNoSuchProcedure)
 		switch {
 		case err == nil || ctx.Err() != nil:

@@ -51,7 +51,10 @@ def port(tmp_path_factory):
         number = listener.getsockname()[1]
     directory = tmp_path_factory.mktemp("node")
     config = directory / "node.yaml"
-    config.write_text(f"listen: [ws://127.0.0.1:{number}/ws]\nadmin: 'off'\ngossip: 'off'\nlimits: {{message: 1MiB}}\n")
+    config.write_text(
+        f"listen: [ws://127.0.0.1:{number}/ws]\nadmin: 'off'\ngossip: 'off'\nlimits: {{message: 1MiB}}\n"
+        "realms: {realm1: {}, undisclosed: {disclose: never}}\n"
+    )
     with subprocess.Popen([PROGRAM, "serve", "--config", config], cwd=directory) as node:
         try:
             deadline = time.monotonic() + DEADLINE

@@ -169,3 +169,32 @@ async def test_drain_with_a_timeout_aborts_the_remaining_runs(url, uri):
         await session.drain(timeout=0.001)
         with pytest.raises(kleeblatt.WampError, match=errors.RUN_LOST):
             await run.result()
+
+
+async def test_realm_that_never_discloses_callers_has_streams(url, uri):
+    async with kleeblatt.connect(url, realm="undisclosed") as session:
+        with pytest.raises(kleeblatt.WampError, match="disclose_me"):
+            await session.register(uri, count_async, resumable=True, disclose_caller=True)
+        await session.register(uri, count_async, resumable=True)
+        assert [item async for item in session.stream(uri, 2)] == [0, 1]
+
+
+async def test_runs_outlive_a_takeover_and_the_drain_waits_for_them(url, uri):
+    finish = asyncio.Event()
+
+    async def answer():
+        yield "started"
+        await finish.wait()
+        yield "finished"
+
+    async with kleeblatt.connect(url) as old, kleeblatt.connect(url) as new:
+        registration = await old.register(uri, answer, resumable=True, force_reregister=True)
+        run = await new.stream(uri)
+        await anext(run)
+        await new.register(uri, answer, resumable=True, force_reregister=True)
+        with pytest.raises(kleeblatt.WampError):
+            await registration.wait_ended()
+        asyncio.get_running_loop().call_later(0.02, finish.set)
+        await old.drain()
+        await old.close()
+        assert [item async for item in run] == ["finished"]

@@ -177,5 +177,4 @@ def service_settings(codec: Codec, timings: Timings, procedure: str, given: Regi
         raise ValueError("a pattern registration cannot be resumable")
     if resumable.keep_for < timings.min_keep_for:
         raise ValueError(f"keep_for must be at least {timings.min_keep_for} s, so that it outlasts a reconnect")
-    options["disclose_caller"] = True
     return ServiceSettings(_checks.text("procedure", procedure), options, resumable)

@@ -14,6 +14,8 @@ from ._tasks import resolve, wait_all, wait_any
 from ._values import Message
 from .errors import WampError
 
+_DISCLOSURE_DISALLOWED = "wamp.error.option_disallowed.disclose_me"
+
 
 class Procedure:
     """One registration, which is repeated on every connection."""
@@ -24,11 +26,21 @@ class Procedure:
         self.invoke: Callable[[Connection, Message], None] | None = invoke
         # The router has to announce the dealer feature x_run.
         self.needs_runs = False
+        # Callers are disclosed if the realm allows it. The latest connection on which it has refused that.
+        self.prefers_disclosure = False
+        self.undisclosed_on: Connection | None = None
         # Resolves with the error that ended the registration, or with None.
         self.ended: asyncio.Future[WampError | None] = asyncio.get_running_loop().create_future()
         # The registration id, and the latest connection that has registered it.
         self.id = 0
         self.connection: Connection | None = None
+
+    def give_up_disclosure(self, connection: Connection, error: WampError) -> bool:
+        """Reports whether a refused REGISTER should be repeated without `disclose_caller`."""
+        if error.uri != _DISCLOSURE_DISALLOWED or not self.prefers_disclosure or self.undisclosed_on is connection:
+            return False
+        self.undisclosed_on = connection
+        return True
 
     async def wait_ended(self) -> None:
         await wait_any(self.ended)
@@ -67,7 +79,8 @@ class Procedures:
         def start(connection: Connection) -> "asyncio.Future[Any]":
             if procedure.needs_runs:
                 require_runs(connection)
-            return connection.retry(lambda: self._register(connection, procedure), lambda _: False)
+            retryable = functools.partial(procedure.give_up_disclosure, connection)
+            return connection.retry(lambda: self._register(connection, procedure), retryable)
 
         user = self._requests.user_change
         try:
@@ -86,6 +99,8 @@ class Procedures:
     def _register(self, connection: Connection, procedure: Procedure) -> "asyncio.Future[Any]":
         """Sends one REGISTER."""
         options = {**procedure.options, "x_owner": self._owner}
+        if procedure.prefers_disclosure and procedure.undisclosed_on is not connection:
+            options["disclose_caller"] = True
         previous = procedure.connection
         # Routers without x_owner hand a registration over only with force_reregister.
         if previous is not None and not (previous.resumable and connection.resumable):
@@ -157,6 +172,7 @@ class Procedures:
                 self._requests.flush()
 
         def retryable(error: WampError) -> bool:
+            procedure.give_up_disclosure(connection, error)
             # Without x_owner, the session that the client is leaving has to give the procedure up first.
             if error.uri == errors.PROCEDURE_ALREADY_EXISTS:
                 self._unregister(procedure)

@@ -37,13 +37,17 @@ class Service:
         if settings.resumable is not None:
             concurrency = settings.options["concurrency"]
             self._runs = Runs(client, self.uri, self._handler, settings.resumable, concurrency)
-            options = {"disclose_caller": True}
+            options = {}
             if "x_barrier" in settings.options:
                 options["x_barrier"] = settings.options["x_barrier"]
             self._private = Procedure(f"kleeblatt.run.{self.uri}.{self._runs.name}", options, self._runs.step)
             self._private.needs_runs = True
+            self._private.prefers_disclosure = True
+            self._public.prefers_disclosure = True
             self._private.ended.add_done_callback(self._on_private_ended)
         self._public.ended.add_done_callback(self._on_public_ended)
+        # Runs outlive the public procedure in a drain and after a takeover.
+        self.finished = (self._private or self._public).ended
 
     async def register(self) -> None:
         try:
@@ -112,8 +116,9 @@ class Service:
         await self._public.wait_ended()
 
     def _on_public_ended(self, _: object) -> None:
-        if self._private is not None and not self._draining:
-            self._client.procedures.remove(self._private)
+        # If another client takes the public procedure over, the runs that are open still finish here.
+        if not self.finished.done() and not self._draining:
+            self._client.tasks.spawn(self.drain(None))
 
     def _on_private_ended(self, ended: "asyncio.Future[errors.WampError | None]") -> None:
         assert self._runs is not None

@@ -219,8 +219,8 @@ class BaseSession(Generic[View]):
         service = Service(client, settings, handler)
         await service.register()
         self._services[service] = None
-        service.ended.add_done_callback(lambda _: self._services.pop(service, None))
-        client.add_handler(service.ended)
+        service.finished.add_done_callback(lambda _: self._services.pop(service, None))
+        client.add_handler(service.finished)
         return Registration(service)
 
     def procedure(self, procedure: str, /, **options: Unpack[RegisterOptions]) -> Callable[[Function], Function]:
