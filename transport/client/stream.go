@@ -33,7 +33,7 @@ type ResumableOptions struct {
 	// KeepFor is how long a run may go without a reader before the callee aborts and forgets it.
 	// The default is 5 min, and the minimum 100 s.
 	KeepFor time.Duration
-	// PerCaller limits the unfinished runs of one authid. The default is 64.
+	// PerCaller limits the unfinished runs and ordinary calls of one authid. The default is 64.
 	PerCaller int
 	// ShareHandles lets every user who has a run's handle read and cancel it. By default, only the
 	// authenticated user who opened it can.

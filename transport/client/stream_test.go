@@ -217,6 +217,41 @@ func TestEndedRunsOfTheLargestCallerAreForgottenFirst(t *testing.T) {
 	}
 }
 
+func TestUnreadResultsRefuseOnlyTheirCaller(t *testing.T) {
+	if testing.Short() {
+		t.Skip("holds 70 MiB")
+	}
+	url := startNode(t, tokenConfig).URLs()[0]
+	as := func(user string) *client.Client {
+		ctx := engine.WithTimers(patient(t), engine.Timers{GiveUpAfter: 1})
+		c := must(client.Dial(ctx, []string{url}, &client.Options{Login: loginAs(user), Serializer: client.MsgPack}))
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	large := make([]byte, 14<<20)
+	registerResumable(t, as("service"), client.ResumableOptions{PerCaller: 1}, func(_ context.Context, call *client.Invocation) (any, error) {
+		if call.CallerAuthID == "ann" {
+			return nil, nil
+		}
+		call.Progress(large[:300<<10]) // more than a reader's window, so that the end is not sent
+		call.Progress(0)
+		return large, nil
+	})
+	ann, bob := as("ann"), as("bob")
+	answer := must(ann.Stream(patient(t), "com.test.stream", nil))
+	must(answer.Result())
+	var err error
+	// PerCaller makes the runs end one after the other, and its refusal is retried here.
+	for ctx := patient(t); err == nil || strings.Contains(err.Error(), "unfinished"); {
+		_, err = bob.Stream(ctx, "com.test.stream", nil)
+	}
+	if !hasURI(err, "wamp.error.unavailable") {
+		t.Errorf("bob's stream: %v", err)
+	}
+	must(must(ann.Attach(patient(t), answer.Handle(), nil)).Result())
+	must(must(ann.Stream(patient(t), "com.test.stream", nil)).Result())
+}
+
 func TestStreamsAreNotLimitedLikeCalls(t *testing.T) {
 	const streams = 1100 // more than the 1,024 calls that a client handles concurrently
 	url := startNode(t, "realms: {realm1: {disclose: never}}").URLs()[0]

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// maxBudgetBytes limits the memory of a registration's unstarted runs, and again that of its ended runs.
+	// maxBudgetBytes limits the memory of a registration's unstarted runs, and again that of the ended runs that have been read.
 	maxBudgetBytes = 64 << 20
 	// minRunChargeBytes is the least that a run counts towards a budget.
 	minRunChargeBytes = 1 << 10
@@ -31,7 +31,7 @@ type callerUsage struct {
 type budgetCharge struct {
 	budget           *runMemoryBudget // nil if the run is in no budget
 	bytes            int
-	evictableElement *list.Element // the run in callerUsage.evictableRuns, or nil if it may not be forgotten
+	evictableElement *list.Element // the run in callerUsage.evictableRuns
 }
 
 func (b *runMemoryBudget) isExceeded() bool { return b.usedBytes > maxBudgetBytes }
@@ -41,13 +41,6 @@ func (b *runMemoryBudget) chargeRun(r *run, bytes int) {
 	removeFromBudget(r)
 	r.memoryCharge = budgetCharge{budget: b, bytes: max(bytes, minRunChargeBytes)}
 	b.usedBytes += r.memoryCharge.bytes
-}
-
-// markEvictable makes a run of the budget a candidate for victim.
-func (b *runMemoryBudget) markEvictable(r *run) {
-	if r.memoryCharge.evictableElement != nil {
-		return
-	}
 	h := b.byCaller[r.callerAuthID]
 	if h == nil {
 		if b.byCaller == nil {
@@ -62,10 +55,9 @@ func (b *runMemoryBudget) markEvictable(r *run) {
 	heap.Fix(&b.callersByUsage, h.heapIndex)
 }
 
-// nextRunToEvict returns the oldest run of the caller that holds the most. It returns nil if the budget is not exceeded, or if
-// no run may be forgotten.
+// nextRunToEvict returns the oldest run of the caller that holds the most. It returns nil if the budget is not exceeded.
 func (b *runMemoryBudget) nextRunToEvict() *run {
-	if !b.isExceeded() || len(b.callersByUsage) == 0 {
+	if !b.isExceeded() {
 		return nil
 	}
 	return b.callersByUsage[0].evictableRuns.Front().Value.(*run)
@@ -79,9 +71,6 @@ func removeFromBudget(r *run) {
 	}
 	b := c.budget
 	b.usedBytes -= c.bytes
-	if c.evictableElement == nil {
-		return
-	}
 	h := b.byCaller[r.callerAuthID]
 	h.evictableRuns.Remove(c.evictableElement)
 	h.bytes -= c.bytes

@@ -31,6 +31,7 @@ type run struct {
 	expectsReader    bool // the run was opened or read after its outcome was last sent, and after a cancel
 	expiryTimer      *time.Timer
 	memoryCharge     budgetCharge
+	unreadBytes      int // the run's charge in service.unreadOutcomes
 
 	// mu is the only lock of this package that a handler needs for an item, so that handlers do not wait for each other. It is
 	// locked after service.mu.
@@ -60,9 +61,8 @@ func (s *Service) newRun(inv *client.Invocation, isBound bool) *run {
 	r.onTooLarge = r.failAtOversizedItem
 	r.expiryTimer = time.AfterFunc(s.options.KeepFor, r.expire)
 	s.runs[r.id] = r
-	s.unfinishedRunsByCaller[r.callerAuthID]++
+	s.unfinishedByCaller[r.callerAuthID]++
 	s.unstartedRunBudget.chargeRun(r, inv.Size())
-	s.unstartedRunBudget.markEvictable(r)
 	return r
 }
 
@@ -181,7 +181,10 @@ func (r *run) serveRead(rd *pendingRead) (hasEnded bool) {
 		context.AfterFunc(rd.invocation.Context(), s.unwrittenOutcomes.End)
 		rd.end(r.outcomeResponse())
 		r.expectsReader = false
-		s.endedRunBudget.markEvictable(r)
+		if r.unreadBytes > 0 {
+			s.endedRunBudget.chargeRun(r, r.unreadBytes)
+			s.unreadOutcomes.setCharge(r, 0)
+		}
 	case rd.creditBytes == 0 || r.itemLog.unconfirmedBytes >= s.options.Buffer: // the handler is paused until the next read confirms its items
 		rd.end(r.readAgainResponse())
 	default:
@@ -278,7 +281,7 @@ func (r *run) finish(o runOutcome) {
 	r.chargeAndReportOutcome()
 }
 
-// chargeAndReportOutcome moves a run that has just ended into the budget of ended runs, and notifies its readers.
+// chargeAndReportOutcome accounts for the memory of a run that has just ended, and notifies its readers.
 func (r *run) chargeAndReportOutcome() {
 	s, o := r.service, r.outcome
 	r.mu.Lock()
@@ -287,9 +290,10 @@ func (r *run) chargeAndReportOutcome() {
 	if o.err != nil {
 		bytes += len(client.ErrorForCaller(o.err).Payload.Raw)
 	}
-	s.endedRunBudget.chargeRun(r, bytes)
 	if r.cancelHandler == nil { // the handler never started, so no work is lost with the run
-		s.endedRunBudget.markEvictable(r)
+		s.endedRunBudget.chargeRun(r, bytes)
+	} else {
+		s.unreadOutcomes.setCharge(r, max(bytes, minRunChargeBytes))
 	}
 	r.reportOutcome()
 }
@@ -301,10 +305,7 @@ func (r *run) setOutcomeAndCancel(o runOutcome) {
 	r.outcome = &o
 	r.mu.Unlock()
 	r.removeFromUnstarted()
-	s.unfinishedRunsByCaller[r.callerAuthID]--
-	if s.unfinishedRunsByCaller[r.callerAuthID] == 0 {
-		delete(s.unfinishedRunsByCaller, r.callerAuthID)
-	}
+	s.releaseCaller(r.callerAuthID)
 	if r.cancelHandler != nil {
 		r.cancelHandler()
 	}
@@ -345,6 +346,7 @@ func (r *run) forget() {
 		r.setOutcomeAndCancel(runOutcome{err: errRunLost})
 	}
 	removeFromBudget(r)
+	s.unreadOutcomes.setCharge(r, 0)
 	r.expiryTimer.Stop()
 	delete(s.runs, r.id)
 	r.mu.Lock()

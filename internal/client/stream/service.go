@@ -26,7 +26,7 @@ const drainPollInterval = 50 * time.Millisecond
 type Options struct {
 	Buffer       int           // the bytes of unconfirmed items at which the handler pauses, and of confirmed items to keep
 	KeepFor      time.Duration // how long a run is kept without a read
-	PerCaller    int           // the number of unfinished runs that one authid may have
+	PerCaller    int           // the number of unfinished runs and ordinary calls that one authid may have
 	ShareHandles bool          // the handle alone gives access to a run, whoever opened it
 }
 
@@ -44,14 +44,15 @@ type Service struct {
 	unwrittenOutcomes                       client.HandlerCounter // the responses with a run's outcome that are still queued
 	shutDown                                func()                // forgets all runs and releases the client; only its first call has an effect
 
-	mu                     sync.Mutex
-	handler                Handler // nil after shutDown
-	runs                   map[string]*run
-	unfinishedRunsByCaller map[string]int // the number of runs without an outcome, by the caller's authid
-	runningHandlerCount    int            // the number of handlers that count towards concurrency
-	runsAwaitingHandler    list.List      // the runs that have been read and wait for a free handler, oldest first
-	unstartedRunBudget     runMemoryBudget
-	endedRunBudget         runMemoryBudget
+	mu                  sync.Mutex
+	handler             Handler // nil after shutDown
+	runs                map[string]*run
+	unfinishedByCaller  map[string]int // the number of runs without an outcome and of running ordinary calls, by the caller's authid
+	runningHandlerCount int            // the number of handlers that count towards concurrency
+	runsAwaitingHandler list.List      // the runs that have been read and wait for a free handler, oldest first
+	unstartedRunBudget  runMemoryBudget
+	unreadOutcomes      unreadOutcomes
+	endedRunBudget      runMemoryBudget
 }
 
 // Register registers the private and the public procedure.
@@ -67,7 +68,7 @@ func Register(ctx context.Context, c *client.Client, procedure string, r client.
 	}
 	s := &Service{
 		client: c, procedure: procedure, calleeID: client.NewSecret(), options: o, maxConcurrency: int(r.Concurrency), handler: handler,
-		runs: map[string]*run{}, unfinishedRunsByCaller: map[string]int{},
+		runs: map[string]*run{}, unfinishedByCaller: map[string]int{}, unreadOutcomes: unreadOutcomes{bytesByCaller: map[string]int{}},
 	}
 	release := c.PreferResumableCallNodes()
 	stopWatching := context.AfterFunc(c.Context(), s.forgetAllRuns)
@@ -163,19 +164,40 @@ func (s *Service) isAtConcurrencyLimit() bool {
 	return s.maxConcurrency > 0 && s.runningHandlerCount >= s.maxConcurrency
 }
 
+// checkCapacity returns an error if the caller may start neither a run nor an ordinary call.
+func (s *Service) checkCapacity(caller string) *client.Error {
+	switch {
+	case s.handler == nil || s.isAtConcurrencyLimit():
+		return newError(wamp.ErrUnavailable, "the callee of %s is busy", s.procedure)
+	case caller != "" && s.unfinishedByCaller[caller] >= s.options.PerCaller:
+		return newError(wamp.ErrUnavailable, "this user has %d unfinished runs and calls of %s; finish or cancel one", s.options.PerCaller, s.procedure)
+	}
+	return nil
+}
+
+// releaseCaller records that a run or an ordinary call of the caller has finished.
+func (s *Service) releaseCaller(caller string) {
+	s.unfinishedByCaller[caller]--
+	if s.unfinishedByCaller[caller] == 0 {
+		delete(s.unfinishedByCaller, caller)
+	}
+}
+
 // handleOrdinaryCall runs the handler for a call without x_run.
 func (s *Service) handleOrdinaryCall(ctx context.Context, inv *client.Invocation) (client.Payload, error) {
 	s.mu.Lock()
 	handler := s.handler
-	if handler == nil || s.isAtConcurrencyLimit() {
+	if err := s.checkCapacity(inv.CallerAuthID); err != nil {
 		s.mu.Unlock()
-		return client.Payload{}, newError(wamp.ErrUnavailable, "the callee of %s is busy", s.procedure)
+		return client.Payload{}, err
 	}
+	s.unfinishedByCaller[inv.CallerAuthID]++
 	s.runningHandlerCount++
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		s.releaseCaller(inv.CallerAuthID)
 		s.endHandler()
 	}()
 	return handler(ctx, inv, inv.Progress)
@@ -209,12 +231,11 @@ func (s *Service) openRun(inv *client.Invocation, form string) *client.Error {
 	switch {
 	case form != openBound && form != openUnbound:
 		return newError(wamp.ErrInvalidArgument, "x_run must be %q or %q", openBound, openUnbound)
-	case s.handler == nil || s.isAtConcurrencyLimit():
-		return newError(wamp.ErrUnavailable, "the callee of %s is busy", s.procedure)
-	case caller != "" && s.unfinishedRunsByCaller[caller] >= s.options.PerCaller:
-		return newError(wamp.ErrUnavailable, "this user has %d unfinished runs of %s; finish or cancel one", s.options.PerCaller, s.procedure)
-	case s.endedRunBudget.isExceeded():
-		return newError(wamp.ErrUnavailable, "the callee of %s holds too many results that have not been read", s.procedure)
+	case s.unreadOutcomes.refuses(caller):
+		return newError(wamp.ErrUnavailable, "too many results of %s have not been read; read runs to their end", s.procedure)
+	}
+	if err := s.checkCapacity(caller); err != nil {
+		return err
 	}
 	r := s.newRun(inv, form == openBound && caller != "" && !s.options.ShareHandles)
 	options, _ := client.EncodeOptions(s.client.Serializer(), map[string]any{wamp.OptionRun: []string{s.calleeID, r.id}})
@@ -261,7 +282,7 @@ func (s *Service) errorResponse(e *client.Error) client.Response {
 	return client.Response{ErrorURI: e.URI, Payload: p.Payload}
 }
 
-// enforceBudget forgets runs until b is no longer exceeded, or has none left that may be forgotten.
+// enforceBudget forgets runs until b is no longer exceeded.
 func (s *Service) enforceBudget(b *runMemoryBudget) {
 	for r := b.nextRunToEvict(); r != nil; r = b.nextRunToEvict() {
 		r.forget()

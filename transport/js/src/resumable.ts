@@ -13,6 +13,7 @@ import {defaultConcurrency, type Procedure, type Procedures} from "./procedures.
 import {canceled, type Dict, invalidArgument, maxBufferedBytes, privateProcedure, unavailable} from "./protocol.ts";
 import {RunPool} from "./runpool.ts";
 import {type RunOwner, ServedRun} from "./servedrun.ts";
+import {UnreadEnds} from "./unreadends.ts";
 
 const drainPollInterval = 50;
 
@@ -89,8 +90,10 @@ class RunServer implements RunOwner {
   #handler?: ProcedureHandler;
   #limits: RunLimits;
   #runs = new Map<string, ServedRun>();
-  #unfinishedByCaller = new Map<string | undefined, Set<ServedRun>>();
+  /** The runs that have not ended, and the ordinary calls whose handler is running. */
+  #unfinishedByCaller = new Map<string | undefined, Set<ServedRun | IncomingCall>>();
   #unstarted = new RunPool<ServedRun>();
+  #unread = new UnreadEnds<ServedRun>();
   #ended = new RunPool<ServedRun>();
   /** The runs that have had a read while the concurrency limit was reached, in order. */
   #waiting = new Set<ServedRun>();
@@ -111,7 +114,11 @@ class RunServer implements RunOwner {
     try {
       if (!handler) throw new WampError(unavailable, "the procedure has been unregistered");
       if (this.#runningHandlers >= this.#limits.concurrency) throw new WampError(unavailable, "the callee is at its concurrency limit");
-      if (mode === undefined) return void this.#countHandler(() => call.runHandler((invocation) => runPlainCall(call, handler, invocation)));
+      const unfinished = this.#unfinishedByCaller.get(caller)?.size ?? 0;
+      if (caller !== undefined && unfinished >= this.#limits.perCaller) {
+        throw new WampError(unavailable, `this user has ${unfinished} unfinished runs and calls: wait, or cancel some`);
+      }
+      if (mode === undefined) return void this.#servePlainCall(call, handler);
       if (mode !== "open" && mode !== "open_unbound") throw new WampError(invalidArgument, "x_run must be open or open_unbound");
       this.#open(call, mode === "open" && caller !== undefined && !this.#limits.shareHandles);
     } catch (e) {
@@ -161,30 +168,36 @@ class RunServer implements RunOwner {
   onEnd(run: ServedRun): void {
     if (!this.#runs.has(run.id)) return;
     this.#removeUnfinished(run);
-    this.#ended.add(run, run.bytes);
+    this.#ended.delete(run);
     // A started run holds the only copy of its outcome.
-    if (!run.hasStarted) this.#ended.allowEviction(run);
-    this.#evict(this.#ended);
+    if (run.hasStarted) this.#unread.add(run, run.bytes);
+    else this.#allowEviction(run);
   }
 
   onEndSent(run: ServedRun): void {
-    this.#ended.allowEviction(run);
+    if (this.#unread.delete(run)) this.#allowEviction(run);
+  }
+
+  #allowEviction(run: ServedRun): void {
+    this.#ended.add(run, run.bytes);
     this.#evict(this.#ended);
+  }
+
+  async #servePlainCall(call: IncomingCall, handler: ProcedureHandler): Promise<void> {
+    const caller = call.details.caller_authid;
+    this.#charge(caller, call);
+    await this.#countHandler(() => call.runHandler((invocation) => runPlainCall(call, handler, invocation)));
+    this.#release(caller, call);
   }
 
   /** Stores the arguments. The first read starts the handler, so an open that fails or is repeated has no effect. */
   #open(call: IncomingCall, isBound: boolean): void {
     const run = new ServedRun(this, call, isBound);
-    const unfinished = this.#unfinishedByCaller.get(run.caller) ?? new Set();
-    if (run.caller !== undefined && unfinished.size >= this.#limits.perCaller) {
-      throw new WampError(unavailable, `this user has ${unfinished.size} unfinished runs: wait, or cancel some`);
-    }
-    if (this.#ended.isOverLimit) throw new WampError(unavailable, "the callee holds too many results that are not read yet");
+    if (this.#unread.refuses(run.caller)) throw new WampError(unavailable, "too many results are not read yet: read runs to their end");
     this.#runs.set(run.id, run);
-    this.#unfinishedByCaller.set(run.caller, unfinished.add(run));
+    this.#charge(run.caller, run);
     this.#restartExpiry(run);
     this.#unstarted.add(run, call.connection.lastMessageBytes);
-    this.#unstarted.allowEviction(run);
     this.#evict(this.#unstarted);
     call.finish([], {x_run: [this.name, run.id]}, {force: true});
   }
@@ -228,14 +241,24 @@ class RunServer implements RunOwner {
   #forget(run: ServedRun, reason: string): void {
     this.#runs.delete(run.id);
     this.#removeUnfinished(run);
+    this.#unread.delete(run);
     this.#ended.delete(run);
     run.forget(runLost(reason));
   }
 
+  #charge(caller: string | undefined, work: ServedRun | IncomingCall): void {
+    const unfinished = this.#unfinishedByCaller.get(caller) ?? new Set();
+    this.#unfinishedByCaller.set(caller, unfinished.add(work));
+  }
+
+  #release(caller: string | undefined, work: ServedRun | IncomingCall): void {
+    const unfinished = this.#unfinishedByCaller.get(caller);
+    unfinished?.delete(work);
+    if (!unfinished?.size) this.#unfinishedByCaller.delete(caller);
+  }
+
   #removeUnfinished(run: ServedRun): void {
-    const unfinished = this.#unfinishedByCaller.get(run.caller);
-    unfinished?.delete(run);
-    if (!unfinished?.size) this.#unfinishedByCaller.delete(run.caller);
+    this.#release(run.caller, run);
     this.#unstarted.delete(run);
     this.#waiting.delete(run);
   }

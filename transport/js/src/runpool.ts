@@ -1,12 +1,12 @@
 const maxPoolBytes = 64 << 20;
-const minRunBytes = 1 << 10;
+export const minRunBytes = 1 << 10;
 /** How many callers of similar size one eviction compares. */
 const maxComparedCallers = 64;
 
 interface Share<Run> {
   caller: string | undefined;
   bytes: number;
-  /** The runs that may be evicted, oldest first. */
+  /** Oldest first. */
   runs: Set<Run>;
 }
 
@@ -18,22 +18,12 @@ export class RunPool<Run extends {caller: string | undefined}> {
   /** The shares by the logarithm of their size, so that an eviction does not visit every caller. */
   #sizeClasses: Set<Share<Run>>[] = [];
 
-  get isOverLimit(): boolean {
-    return this.#bytes > maxPoolBytes;
-  }
-
-  /** Counts a run, which is not evicted before allowEviction. */
   add(run: Run, bytes: number): void {
     this.delete(run);
     const size = Math.max(bytes, minRunBytes);
     this.#sizes.set(run, size);
     this.#bytes += size;
-  }
-
-  allowEviction(run: Run): void {
-    const size = this.#sizes.get(run);
     const share = this.#shares.get(run.caller) ?? {caller: run.caller, bytes: 0, runs: new Set()};
-    if (!size || share.runs.has(run)) return;
     share.runs.add(run);
     this.#resize(share, size);
   }
@@ -46,9 +36,9 @@ export class RunPool<Run extends {caller: string | undefined}> {
     if (share?.runs.delete(run)) this.#resize(share, -size);
   }
 
-  /** Returns the run to evict next, or undefined if the pool is within its limit or no run may be evicted. */
+  /** Returns the run to evict next, or undefined if the pool is within its limit. */
   nextVictim(): Run | undefined {
-    if (!this.isOverLimit) return undefined;
+    if (this.#bytes <= maxPoolBytes) return undefined;
     let largest: Share<Run> | undefined;
     let compared = 0;
     for (const share of this.#sizeClasses.filter((shares) => shares.size).pop() ?? []) {

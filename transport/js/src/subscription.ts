@@ -16,6 +16,7 @@ export interface ListenerOptions {
 }
 
 const maxQueuedEvents = 2 * maxEvents;
+const maxQueuedBytes = 128 << 20;
 
 /** One listener of a topic, as the application holds it. */
 export class Subscription implements api.Subscription {
@@ -42,6 +43,7 @@ export class Subscription implements api.Subscription {
   #handler?: EventHandler;
   /** Events that the application's loop has not taken yet. */
   #queue: api.Event[] = [];
+  #queuedBytes = 0;
   #wakeLoop = ignore;
   /** With getRetained: the publications that were delivered, so that none is delivered twice. */
   #delivered?: {live: RecentSet<number>; retained: RecentSet<number>};
@@ -73,7 +75,7 @@ export class Subscription implements api.Subscription {
     this.#wakeLoop();
   }
 
-  deliver(event: api.Event): void {
+  deliver(event: api.Event, bytes = 0): void {
     const {publication, details} = event;
     if (this.outcome || this.last || (details.retained && !this.awaitsRetained)) return;
     if (this.#delivered) {
@@ -87,8 +89,9 @@ export class Subscription implements api.Subscription {
       return;
     }
     this.#queue.push(event);
-    if (this.#queue.length > maxQueuedEvents) {
-      this.end(new WampError(unavailable, `${this.topic}: the loop is too slow, ${maxQueuedEvents} events are queued`));
+    this.#queuedBytes += bytes;
+    if (this.#queue.length > maxQueuedEvents || this.#queuedBytes > maxQueuedBytes) {
+      this.end(new WampError(unavailable, `${this.topic}: the loop is too slow, ${this.#queue.length} events are queued`));
       this.unsubscribe();
     }
     this.#wakeLoop();
@@ -97,6 +100,7 @@ export class Subscription implements api.Subscription {
   async *[Symbol.asyncIterator](): AsyncGenerator<api.Event> {
     try {
       for (;;) {
+        this.#queuedBytes = 0;
         yield* this.#queue.splice(0);
         if (this.#queue.length) continue;
         if (this.outcome?.error) throw this.outcome.error;

@@ -95,17 +95,17 @@ export class Topic {
 
   receive(connection: Connection, event: Message): void {
     if (connection === this.source) {
-      this.#deliver(event);
+      this.#deliver(event, connection.lastMessageBytes);
     } else if (connection === this.subscribed && this.#held) {
       this.#held.push(event);
       if (this.#held.length >= maxEvents) this.finishHandover();
     }
   }
 
-  #deliver([, , publication, details, args, kwargs]: Message): void {
+  #deliver([, , publication, details, args, kwargs]: Message, bytes?: number): void {
     if (!details.retained && this.#duplicates.isDuplicate(this.key, publication)) return;
     const event = {args: args ?? [], kwargs: kwargs ?? {}, topic: details.topic ?? this.uri, publication, details};
     // A handler may subscribe, and the new listener must not get this event.
-    for (const listener of Array.from(this.listeners)) listener.deliver(event);
+    for (const listener of Array.from(this.listeners)) listener.deliver(event, bytes);
   }
 }

@@ -174,7 +174,7 @@ test("beyond 64 MiB of unstarted runs, the oldest is forgotten", async (t) => {
   assert.equal(await caller.attach(handles[10]).result, 1);
 });
 
-test("results that are not sent yet are never forgotten, and opens are refused instead", async (t) => {
+test("results that are not sent yet are never forgotten, and their caller's opens are refused instead", async (t) => {
   const [callee, caller] = [await open(t), await open(t, {timing: {giveUpAfter: 1}})];
   const uri = uniqueUri();
   const finish = Promise.withResolvers();
@@ -195,6 +195,7 @@ test("results that are not sent yet are never forgotten, and opens are refused i
   finish.resolve(mebibyte);
 
   await assert.rejects(caller.stream(uri).handle, {uri: "wamp.error.unavailable"});
+  await callee.stream(uri).result;
   for (const handle of handles.slice(0, 3)) await caller.attach(handle).result;
   await caller.stream(uri).result;
 });

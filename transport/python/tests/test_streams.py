@@ -10,7 +10,7 @@ import threading
 import pytest
 
 import kleeblatt
-from kleeblatt import _runs, errors
+from kleeblatt import _budget, _runs, errors
 from kleeblatt._budget import Budget
 
 
@@ -198,3 +198,29 @@ async def test_runs_outlive_a_takeover_and_the_drain_waits_for_them(url, uri):
         await old.drain()
         await old.close()
         assert [item async for item in run] == ["finished"]
+
+
+async def test_unread_ends_refuse_only_their_caller_and_evict_nothing(url, uri, monkeypatch):
+    monkeypatch.setattr(_runs, "MAX_IDLE_BYTES", 100_000)
+    monkeypatch.setattr(_budget, "MAX_UNREAD_CALLER_BYTES", 100_000)
+    monkeypatch.setattr(_budget, "MAX_UNREAD_TOTAL_BYTES", 200_000)
+
+    async def file(parts):
+        for _ in range(parts):
+            yield bytes(50_000)
+
+    async with kleeblatt.connect(url) as ann, kleeblatt.connect(url) as bob:
+        bob._settings.timings.give_up = 0
+        await ann.register(uri, file, resumable=True)
+        answer = await ann.stream(uri, 1)
+        await answer.result()
+
+        async def preview_until_refused():
+            while True:
+                async with bob.stream(uri, 15) as run:
+                    await anext(run)
+
+        with pytest.raises(kleeblatt.WampError, match="not been read"):
+            await preview_until_refused()
+        await ann.attach(answer.handle).result()
+        await (await ann.stream(uri, 1)).result()

@@ -1,4 +1,4 @@
-"""A memory budget that callers share."""
+"""The memory limits that callers share."""
 
 import heapq
 import itertools
@@ -7,6 +7,9 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 T = TypeVar("T", bound=Hashable)
+
+MAX_UNREAD_CALLER_BYTES = 64 << 20
+MAX_UNREAD_TOTAL_BYTES = 256 << 20
 
 
 class Budget(Generic[T]):
@@ -48,3 +51,22 @@ class Budget(Generic[T]):
                 return next(iter(self._entries[caller]))
             heapq.heappop(self._heap)
         return None
+
+
+class UnreadEnds:
+    """Counts the ended runs that no reader has fetched. They are never evicted, so new runs are refused instead."""
+
+    def __init__(self) -> None:
+        self._held: dict[str, int] = {}
+        # Counts at most the limit of each caller, so that one caller cannot reach the limit of all.
+        self._total = 0
+
+    def refuses(self, caller: str) -> bool:
+        return self._held.get(caller, 0) > MAX_UNREAD_CALLER_BYTES or self._total > MAX_UNREAD_TOTAL_BYTES
+
+    def charge(self, caller: str, change: int) -> None:
+        before = self._held.pop(caller, 0)
+        after = before + change
+        self._total += min(after, MAX_UNREAD_CALLER_BYTES) - min(before, MAX_UNREAD_CALLER_BYTES)
+        if after:
+            self._held[caller] = after

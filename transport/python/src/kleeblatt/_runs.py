@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _checks, errors
-from ._budget import Budget
+from ._budget import Budget, UnreadEnds
 from ._client import Client
 from ._connection import ERROR, INVOCATION, YIELD, Connection
 from ._handlers import Call, Handler, error_fields, split, split_result
@@ -16,7 +16,7 @@ from ._tasks import ends_task, resolve
 from ._values import Message, payload_of
 from .errors import WampError
 
-# The memory of a registration's unstarted runs, and again of its ended runs. Each run counts at least 1 KiB.
+# The memory of a registration's unstarted runs, and again of those that were read. Each counts at least 1 KiB.
 MAX_IDLE_BYTES = 64 << 20
 MIN_RUN_BYTES = 1 << 10
 DRAIN_POLL_SECONDS = 0.05
@@ -31,7 +31,7 @@ class Resumable:
     keep_for: float = 300
     """Seconds without a read after which a run is aborted and forgotten. At least 100."""
     per_caller: int = 64
-    """The unfinished runs that one authid may have."""
+    """The unfinished runs and ordinary calls that one authid may have."""
     share_handles: bool = False
     """Let anyone who has the handle read and cancel a run, not only the user who opened it."""
 
@@ -141,7 +141,7 @@ class Runs:
         self._waiting: OrderedDict[Run, None] = OrderedDict()
         self._unstarted: Budget[Run] = Budget()
         self._ended: Budget[Run] = Budget()
-        self._pinned_bytes = 0
+        self._unread = UnreadEnds()
 
     @property
     def busy(self) -> bool:
@@ -154,7 +154,9 @@ class Runs:
         if mode not in ("open", "open_unbound"):
             connection.fail_invocation(invocation_id, errors.INVALID_ARGUMENT, "x_run must be open or open_unbound")
             return
-        refusal = self._reason_to_refuse(call.caller_authid)
+        refusal = self.reason_to_refuse(call.caller_authid)
+        if self._unread.refuses(call.caller_authid or ""):
+            refusal = "too many results have not been read yet: read runs to their end"
         if refusal:
             connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self._uri}: {refusal}")
             return
@@ -168,15 +170,14 @@ class Runs:
             self._forget(victim)
         connection.send([YIELD, invocation_id, {"x_run": [self.name, run.id]}])
 
-    def _reason_to_refuse(self, caller: str | None) -> str:
+    def reason_to_refuse(self, caller: str | None) -> str:
+        """Returns why the caller may start neither a run nor an ordinary call, or an empty string."""
         if self._handler is None:
             return "it is no longer registered"
         if self.busy:
             return f"{self._concurrency} calls are running, which is its concurrency limit"
         if caller and self._unfinished[caller] >= self._limits.per_caller:
-            return f"the caller has {self._limits.per_caller} unfinished runs: finish or cancel some of them"
-        if self._pinned_bytes > MAX_IDLE_BYTES:
-            return "too many results have not been read yet"
+            return f"the caller has {self._limits.per_caller} unfinished runs and calls: finish or cancel some of them"
         return ""
 
     def step(self, connection: Connection, invocation: Message) -> None:
@@ -222,6 +223,7 @@ class Runs:
         self._serve(run)
         if read in run.reads:
             read.timer = self._loop.call_later(self._client.settings.timings.read, read.end_with_more)
+        self._trim_ended()
 
     def _serve(self, run: Run) -> None:
         for read in list(run.reads):
@@ -270,7 +272,18 @@ class Runs:
 
     # Handlers
 
-    def occupy_slot(self, task: "asyncio.Task[None]") -> None:
+    def count_ordinary_call(self, task: "asyncio.Task[None]", caller: str) -> None:
+        """Counts a call towards the limits of the registration and of its caller, until its task is done."""
+        self._unfinished[caller] += 1
+        task.add_done_callback(lambda _: self._release(caller))
+        self._occupy_slot(task)
+
+    def _release(self, caller: str) -> None:
+        self._unfinished[caller] -= 1
+        if not self._unfinished[caller]:
+            del self._unfinished[caller]
+
+    def _occupy_slot(self, task: "asyncio.Task[None]") -> None:
         """Counts a task towards the concurrency limit until it is done."""
         self._running.add(task)
         task.add_done_callback(self._free_slot)
@@ -285,7 +298,7 @@ class Runs:
             assert run.call is not None
             self._unstarted.discard(run.caller, run)
             run.task = self._handler.spawn(self._execute(self._handler, run, run.call))
-            self.occupy_slot(run.task)
+            self._occupy_slot(run.task)
 
     async def _execute(self, handler: Handler, run: Run, call: Call) -> None:
         codec = self._client.codec
@@ -332,14 +345,12 @@ class Runs:
         run.call = None
         self._waiting.pop(run, None)
         self._unstarted.discard(run.caller, run)
-        self._unfinished[run.caller] -= 1
-        if not self._unfinished[run.caller]:
-            del self._unfinished[run.caller]
+        self._release(run.caller)
         if run.id not in self._runs:
             return
         # A started run is never forgotten before its end has been sent.
         run.pinned_bytes = max(run.confirmed_bytes + run.unconfirmed_bytes + len(end[1]), MIN_RUN_BYTES)
-        self._pinned_bytes += run.pinned_bytes
+        self._unread.charge(run.caller, run.pinned_bytes)
         if run.task is None:
             self._unpin(run)
         run.task = None
@@ -348,12 +359,12 @@ class Runs:
 
     def _unpin(self, run: Run) -> None:
         if run.pinned_bytes:
-            self._pinned_bytes -= run.pinned_bytes
+            self._unread.charge(run.caller, -run.pinned_bytes)
             self._ended.add(run.caller, run, run.pinned_bytes)
             run.pinned_bytes = 0
 
     def _trim_ended(self) -> None:
-        while self._ended.total + self._pinned_bytes > MAX_IDLE_BYTES and (victim := self._ended.victim()):
+        while self._ended.total > MAX_IDLE_BYTES and (victim := self._ended.victim()):
             self._forget(victim)
 
     def _expire(self, run: Run) -> None:

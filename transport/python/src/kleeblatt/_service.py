@@ -72,8 +72,8 @@ class Service:
             connection.fail_invocation(invocation_id, errors.FEATURE_NOT_SUPPORTED, text)
 
     def _start(self, connection: Connection, handler: Handler, call: Call, invocation_id: int) -> None:
-        if self._runs is not None and self._runs.busy:
-            connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self.uri} is at its concurrency limit")
+        if self._runs is not None and (refusal := self._runs.reason_to_refuse(call.caller_authid)):
+            connection.fail_invocation(invocation_id, errors.UNAVAILABLE, f"{self.uri}: {refusal}")
             return
         if connection.waiting_results:
             text = f"the callee of {self.uri} is still sending earlier results: try again later"
@@ -83,7 +83,7 @@ class Service:
         self._running.add(task)
         task.add_done_callback(self._running.discard)
         if self._runs is not None:
-            self._runs.occupy_slot(task)
+            self._runs.count_ordinary_call(task, call.caller_authid or "")
 
     def _remove(self) -> "list[asyncio.Future[Any]]":
         procedures = [self._public] if self._private is None else [self._public, self._private]
