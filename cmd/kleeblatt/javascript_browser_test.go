@@ -20,8 +20,9 @@ IDBDatabase.prototype.transaction = function (...args) {
   return started;
 };
 
-async function start(path) {
-  window.session = await connect("ws://NODE/" + path, {background: true});
+// A tab waits a third of recordTimeout for a silent sender. By default, a slow machine must not cause a takeover.
+async function start(path, recordTimeout = 600000) {
+  window.session = await connect("ws://NODE/" + path, {background: true, [Symbol.for("kleeblatt.timing")]: {recordTimeout}});
   window.changes = 0;
   window.box = await openOutbox(session, "plant.ingest", {anonymous: true, onchange: () => changes++});
 }
@@ -114,6 +115,19 @@ func TestOutboxInBrowser(t *testing.T) {
 	second.expect(`const [{key, value, error}] = await box.rejected(); await box.remove(key); return [value, error.uri]`, "bad,kleeblatt.error.rejected")
 	first.await("changes > 0")
 	first.expect(`const {pending, rejected, bytes} = await box.status(); return [pending, rejected, bytes]`, "0,0,0")
+
+	// The sender's database is deleted. Then a holder that never responds takes its lock, as if the tab had frozen.
+	second.run(`
+		const [{name}] = await indexedDB.databases();
+		await new Promise((resolve) => { indexedDB.deleteDatabase(name).onsuccess = resolve; });
+		await box.send("reopened");
+		await box.flush();
+		await new Promise((resolve) => navigator.locks.request(name, {steal: true}, () => new Promise(() => resolve())).catch(() => {}));
+		await box.close();
+		await start("ws", 600);
+		await box.send("taken over");
+		await box.flush()`)
+	callee.expect(`return [...new Set(calls.slice(6).map(({value}) => value))]`, "reopened,taken over")
 
 	// A later version of the client upgrades the database while these tabs have it open.
 	callee.run(`const [{name}] = await indexedDB.databases(); await new Promise((resolve) => { indexedDB.open(name, 2).onsuccess = resolve; })`)

@@ -8,6 +8,8 @@
 // Counting records takes linear time, so a tab counts them once and then follows "changes". Tabs of version 0.4 do not update that
 // value. They announce "changed" instead of "counted", which makes the others count again.
 
+import {ignore} from "../async.ts";
+import {SenderLock} from "./senderlock.ts";
 import {
   checkCapacity,
   checkIdentity,
@@ -43,6 +45,10 @@ export async function openIndexedDb(identity: Identity): Promise<Store> {
   if (!globalThis.indexedDB) throw new StorageError("unsupported", "this runtime has no IndexedDB: in Node.js, set the option file");
   if (!navigator.locks) throw new StorageError("unsupported", "an outbox needs the Web Locks API: serve the page from https or localhost");
   const name = `kleeblatt-outbox ${JSON.stringify([identity.realm, identity.procedure, identity.user])}`;
+  return new IndexedDbStore(await openDatabase(name, identity), identity);
+}
+
+async function openDatabase(name: string, identity: Identity): Promise<IDBDatabase> {
   let db;
   try {
     const request = indexedDB.open(name, formatVersion);
@@ -56,12 +62,14 @@ export async function openIndexedDb(identity: Identity): Promise<Store> {
     };
     db = await resultOf(request);
     checkIdentity(name, await resultOf(db.transaction("meta").objectStore("meta").get("identity")), identity);
-    return new IndexedDbStore(db);
+    return db;
   } catch (e) {
     db?.close();
     throw toStoreError(name, e);
   }
 }
+
+const storeNames = ["records", "meta"];
 
 type Action<T> = (records: IDBObjectStore, meta: IDBObjectStore) => Promise<T>;
 
@@ -80,21 +88,34 @@ async function countMove(meta: IDBObjectStore, from?: State, to?: State): Promis
 
 class IndexedDbStore implements Store {
   onchange?: () => void;
-  #db: IDBDatabase;
+  #name: string;
+  #identity: Identity;
+  /** Undefined after the browser or another tab has closed it, until it is needed again. */
+  #db?: IDBDatabase;
+  #reopening?: Promise<IDBDatabase>;
+  #lock: SenderLock;
   #channel: BroadcastChannel;
   #isClosed = false;
   /** For each state, the number of records minus its value in "changes". */
   #offsets: Partial<Counts> = {};
 
-  constructor(db: IDBDatabase) {
-    this.#db = db;
+  constructor(db: IDBDatabase, identity: Identity) {
+    this.#name = db.name;
+    this.#identity = identity;
+    this.#adopt(db);
+    this.#lock = new SenderLock(db.name, {
+      hasPending: async () => !!this.#db && (await this.oldestPendingId()) !== undefined,
+      probe: () => this.oldestPendingId(),
+    });
     this.#channel = new BroadcastChannel(db.name);
     this.#channel.onmessage = ({data}) => {
-      if (data !== "counted") this.#offsets = {};
+      if (data !== "counted") {
+        this.#offsets = {};
+        // A sender of version 0.4 does not respond to pings.
+        this.#lock.noteActivity();
+      }
       this.onchange?.();
     };
-    // An open database would block a tab that deletes it or upgrades its format.
-    db.onversionchange = () => db.close();
   }
 
   add(record: NewRecord, maxBytes: number): Promise<void> {
@@ -170,14 +191,54 @@ class IndexedDbStore implements Store {
     });
   }
 
-  async asSender(signal: AbortSignal, action: () => Promise<void>): Promise<void> {
-    await navigator.locks.request(this.#db.name, {signal}, action);
+  asSender(signal: AbortSignal, patience: number, action: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    return this.#lock.run(signal, patience, action);
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#channel.close();
-    this.#db.close();
+    this.#lock.close();
+    // Requests that wait for the database start their transactions first.
+    if (this.#reopening) await this.#reopening.catch(ignore);
+    this.#db?.close();
+  }
+
+  #adopt(db: IDBDatabase): void {
+    this.#db = db;
+    // An open database would block a tab that deletes it or upgrades its format.
+    db.onversionchange = () => this.#drop(db);
+    db.onclose = () => this.#drop(db);
+  }
+
+  #drop(db: IDBDatabase): void {
+    db.close();
+    if (this.#db !== db) return;
+    this.#db = undefined;
+    this.#offsets = {};
+  }
+
+  async #reopen(): Promise<IDBDatabase> {
+    try {
+      const db = await openDatabase(this.#name, this.#identity);
+      this.#adopt(db);
+      this.onchange?.();
+      return db;
+    } finally {
+      this.#reopening = undefined;
+    }
+  }
+
+  /** Starts a transaction if the database is open. A browser may have closed it without an event. */
+  #begin(mode: IDBTransactionMode, durability: IDBTransactionDurability): IDBTransaction | undefined {
+    const db = this.#db;
+    try {
+      return db?.transaction(storeNames, mode, {durability});
+    } catch (e: any) {
+      if (e?.name !== "InvalidStateError" || this.#isClosed) throw e;
+      this.#drop(db!);
+      return undefined;
+    }
   }
 
   #read<T>(action: Action<T>): Promise<T> {
@@ -193,7 +254,13 @@ class IndexedDbStore implements Store {
   /** Resolves when the transaction is committed. A request can succeed although the commit fails. */
   async #transact<T>(mode: IDBTransactionMode, durability: IDBTransactionDurability, action: Action<T>): Promise<T> {
     try {
-      const transaction = this.#db.transaction(["records", "meta"], mode, {durability});
+      let started = this.#begin(mode, durability);
+      if (!started) {
+        if (this.#isClosed) throw new Error("the outbox is closed");
+        this.#reopening ??= this.#reopen();
+        started = (await this.#reopening).transaction(storeNames, mode, {durability});
+      }
+      const transaction = started;
       const committed = new Promise((resolve, reject) => {
         transaction.oncomplete = resolve;
         transaction.onabort = () => reject(transaction.error);
@@ -201,7 +268,7 @@ class IndexedDbStore implements Store {
       const [result] = await Promise.all([action(transaction.objectStore("records"), transaction.objectStore("meta")), committed]);
       return result;
     } catch (e) {
-      throw toStoreError(this.#db.name, e);
+      throw toStoreError(this.#name, e);
     }
   }
 }

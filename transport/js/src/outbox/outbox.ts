@@ -226,6 +226,7 @@ export class Outbox implements api.Outbox {
       return this.#setError(new this.#host.library.WampError("kleeblatt.error.user_changed", text));
     }
     this.#setError(undefined);
-    await this.#store.asSender(signal, () => this.#sender.run(connection, signal)).catch((e) => signal.aborted || this.#setError(e));
+    const patience = this.#host.timing.recordTimeout / 3;
+    await this.#store.asSender(signal, patience, (turn) => this.#sender.run(connection, turn)).catch((e) => signal.aborted || this.#setError(e));
   }
 }

@@ -206,8 +206,8 @@ class SqliteStore implements Store {
     return this.#read(() => ({new: count("new"), failed: count("failed"), rejected: count("rejected"), bytes: this.#usedBytes()}));
   }
 
-  asSender(_: AbortSignal, action: () => Promise<void>): Promise<void> {
-    return action();
+  asSender(signal: AbortSignal, _: number, action: (signal: AbortSignal) => Promise<void>): Promise<void> {
+    return action(signal);
   }
 
   async close(): Promise<void> {

@@ -65,8 +65,8 @@ export interface Store {
   delete(key: string, mayBeLost: boolean): Promise<boolean>;
   /** Takes constant time. */
   totals(): Promise<Totals>;
-  /** Runs an action as soon as no other tab is sending. Rejects if the signal aborts before that. */
-  asSender(signal: AbortSignal, action: () => Promise<void>): Promise<void>;
+  /** Runs an action whenever no other tab is sending, or that tab is silent for `patience` milliseconds, until the signal aborts. */
+  asSender(signal: AbortSignal, patience: number, action: (signal: AbortSignal) => Promise<void>): Promise<void>;
   /** Called when another tab has changed the store. */
   onchange?: () => void;
   close(): Promise<void>;
