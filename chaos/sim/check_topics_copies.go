@@ -88,6 +88,7 @@ func (r *historyScenario) checkCopiesRepaired() {
 				case (e.holders & running).count() > 1:
 					countIf(&r.counters.RepairsChecked, e.needsRepair)
 					r.copies.recordReplicated(e)
+				case e.lastSentAt > w.now-int64(time.Second): // a late copy of a lost event may still be on its way to the second node
 				case e.expiredEarlyAt > max(r.lastFaultAt, r.lastStartOrExitAt) || r.mayBeRemoved(e):
 				default:
 					w.reportViolation("%v is still on one node, %v after the last change", e, replicaRepairTime)
