@@ -12,8 +12,16 @@ import (
 
 // mayBeRemoved reports whether a limit, max_age, a clear or the memory budget may have removed an event from a node.
 func (r *historyScenario) mayBeRemoved(e *historyEvent) bool {
-	return e.isOversized || e.wasEvicted || r.checker.mayHaveExpired(e, r.world.now) || e.mayBeCleared() ||
+	return e.isOversized || e.wasEvicted || e.isRetryBeforeEvictedEvent() || r.checker.mayHaveExpired(e, r.world.now) || e.mayBeCleared() ||
 		r.checker.mayBeDisplaced(e, eventOrder{clockWasSkewed: r.clockWasSkewed}, true)
+}
+
+// isRetryBeforeEvictedEvent reports whether an event was retried, and the budget has evicted a later one of its stream and
+// topic. The node that has evicted it discards the retry, which is older.
+func (e *historyEvent) isRetryBeforeEvictedEvent() bool {
+	return e.attemptCount > 1 && slices.ContainsFunc(e.topic.events, func(later *historyEvent) bool {
+		return later.wasEvicted && later.stream == e.stream && later.number > e.number
+	})
 }
 
 // checkAcknowledgement checks that an event that host h has just acknowledged is on two nodes, unless no peer could

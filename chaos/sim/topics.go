@@ -252,6 +252,10 @@ func (r *historyScenario) configure(p *process, c *simnode.Config) {
 		w.logf("%v is ready", p)
 		p.isServing = true
 		w.faultJournal.recordSiteUp(p.site)
+		// The membership protocol may introduce no member at first, if the node has joined through one that is exiting.
+		if h := r.hosts[p.site.index]; r.countHosts(func(peer *historyHost) bool { return peer != h && peer.isRunning() && p.canReach(peer.process) }) == 0 {
+			r.lastNodeAbsentAt = w.now
+		}
 	}
 	c.Config = func(c *config.Config) {
 		w.adjustNodeConfig(c)
