@@ -19,7 +19,11 @@ type LiveEventBuffer struct {
 	bytes                  int // the size of all records
 	retryCount, retryBytes int // the number and size of the records that are retries
 	droppedCount           int // how many of the oldest records were dropped because of the limits
+	// lastDroppedByStream holds the highest number among the dropped records of up to maxDroppedStreams x_once streams.
+	lastDroppedByStream map[uint64]uint64
 }
+
+const maxDroppedStreams = 256
 
 // liveArrival describes how a record of a LiveEventBuffer arrived.
 type liveArrival struct {
@@ -44,6 +48,9 @@ func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.Confir
 	}
 	key := f.Key()
 	isRetry := key.Stream != 0 && slices.ContainsFunc(t.records, func(r wire.HistoryRecord) bool { return r.Key == key })
+	if !isRetry && key.Stream != 0 && key.N <= t.lastDroppedByStream[key.Stream] {
+		return // a late copy of a publication that has already left the buffer
+	}
 	t.records = append(t.records, wire.HistoryRecord{At: at, ID: f.ID, Key: key, Frame: wamp.UnsafeString(frame)})
 	t.arrivals = append(t.arrivals, liveArrival{firstUnconfirmedSerial: pending, isRetry: isRetry})
 	t.bytes += len(frame)
@@ -71,10 +78,22 @@ func (t *LiveEventBuffer) dropOldest() {
 		t.retryCount--
 		t.retryBytes -= size
 	}
+	t.rememberDropped(t.records[0].Key)
 	t.records[0] = wire.HistoryRecord{}
 	t.records = t.records[1:]
 	t.arrivals = t.arrivals[1:]
 	t.droppedCount++
+}
+
+func (t *LiveEventBuffer) rememberDropped(k wire.PublicationKey) {
+	last, known := t.lastDroppedByStream[k.Stream]
+	if k.Stream == 0 || !known && len(t.lastDroppedByStream) >= maxDroppedStreams {
+		return
+	}
+	if t.lastDroppedByStream == nil {
+		t.lastDroppedByStream = map[uint64]uint64{}
+	}
+	t.lastDroppedByStream[k.Stream] = max(last, k.N)
 }
 
 // displacesHistory reports whether the live publications since startIndex exceed the history's limits, so that they
