@@ -73,6 +73,8 @@ type historyHost struct {
 	diskBackups []historyDisk // earlier copies of the disk, which the run may restore as stale disks
 
 	isDraining bool
+	// wasKilledWhileExiting is true if the last process has crashed after its handover, so it may have left the roll.
+	wasKilledWhileExiting bool
 	// awaitedByReads is true if the node is down and history reads may be incomplete until it returns or an operator
 	// declares it lost.
 	awaitedByReads bool
@@ -293,6 +295,7 @@ func (r *historyScenario) onProcessExit(p *process) {
 		r.markStoppedNodesAwaitedByReads()
 	}
 	h.isDraining = false
+	h.wasKilledWhileExiting = p.isShuttingDown && !p.shutdownComplete
 	h.peerLinkedSince = [maxHistoryHosts]int64{}
 	for _, other := range r.hosts {
 		other.peerLinkedSince[h.index] = 0
@@ -309,7 +312,7 @@ func (r *historyScenario) startHost(h *historyHost) {
 	if h.isRunning() {
 		return
 	}
-	if !r.isDurable || !h.hasEvents() {
+	if !r.isDurable || !h.hasEvents() || h.wasKilledWhileExiting {
 		h.rollGeneration++
 	}
 	h.knownRollGenerations = rollGenerationsByHost{}
