@@ -228,7 +228,7 @@ func TestUnreadResultsRefuseOnlyTheirCaller(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	large := make([]byte, 14<<20)
+	large := strings.Repeat("a", 14<<20)
 	registerResumable(t, as("service"), client.ResumableOptions{PerCaller: 1}, func(_ context.Context, call *client.Invocation) (any, error) {
 		if call.CallerAuthID == "ann" {
 			return nil, nil
