@@ -44,6 +44,7 @@ func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, 
 		}
 	case !hasPeer:
 		r.counters.AcksAlone++
+		e.ackedAloneBy = h.asSet()
 		r.copies.recordDegraded(e.topic)
 	case !r.mayBeRemoved(e):
 		r.world.reportViolation("%s has acknowledged %v while it is on %d nodes", h.name, e, holders.count())

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"math/bits"
 	"slices"
 	"strconv"
@@ -31,6 +32,7 @@ type topicRedundancy struct {
 // eventCopies records where an event is stored.
 type eventCopies struct {
 	holders        hostSet
+	ackedAloneBy   hostSet                // the host that has acknowledged the event without a peer, if any
 	droppedAt      [maxHistoryHosts]int64 // when each host last dropped the event
 	wasEvicted     bool                   // a node's memory budget has evicted the event
 	needsRepair    bool                   // a holder has exited or lost its disk
@@ -325,7 +327,9 @@ func (k copyTracker) beginRead(x *historyRead, h *historyHost) {
 		case unknown != 0 && !slices.Contains(reachable, e):
 			return true
 		}
-		// A process without a disk that is about to exit no longer responds.
-		return !r.isDurable && x.mayBeIncomplete && e.holders != 0 && e.holders&^r.hostsWhere((*historyHost).isExiting) == 0
+		// A process without a disk that is about to exit no longer responds. If it had no peer, only it knows that later events
+		// have displaced this one.
+		holders := cmp.Or(e.holders, e.ackedAloneBy)
+		return !r.isDurable && x.mayBeIncomplete && holders != 0 && holders&^r.hostsWhere((*historyHost).isExiting) == 0
 	}
 }
