@@ -45,10 +45,10 @@ func TestKillingTestsExist(t *testing.T) {
 		files, _ := filepath.Glob(filepath.Join("..", "..", test.folder, "*_test.go"))
 		declaresTest := func(file string) bool {
 			source, _ := os.ReadFile(file)
-			return strings.Contains(string(source), "\nfunc "+test.function()+"(")
+			return strings.Contains(string(source), "\nfunc "+test.name+"(")
 		}
 		if !slices.ContainsFunc(files, declaresTest) {
-			t.Errorf("%s has no %s, which is listed for %q", test.folder, test.function(), description)
+			t.Errorf("%s has no %s, which is listed for %q", test.folder, test.name, description)
 		}
 	}
 }

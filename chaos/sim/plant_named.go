@@ -13,13 +13,13 @@ import (
 // namedTest is a Go test that detects a mutant.
 type namedTest struct {
 	folder string // the test's package, relative to the module's root
-	name   string // a test function, optionally followed by a slash and a pattern for its subtests
+	name   string // the test function
 }
 
 // killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
 // mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
-	"calls of a node that is lost go on":                           {"internal/router/worker", "TestScenarios/pressure/LEV-04"},
+	"calls of a node that is lost go on":                           {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
 	"nobody looks for a way around a cut":                          {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
 	"a snapshot takes a part back to when it was frozen":           {"gossip", "TestSnapshotIsOvertaken"},
 	"retained events of nodes that are gone are carried by nobody": {"internal/router/tables", "TestRetainedEventsConverge"},
@@ -27,7 +27,7 @@ var killingTestsByMutant = map[string]namedTest{
 	"a node is ready before it has the revocations":                {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
 	"a publisher's previous node is not awaited":                   {"internal/store/eventstore", "TestPublisherMovesTwice"},
 	"the debt of a crashed node is ignored":                        {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
-	"an orderly shutdown is reported as a gap":                     {"internal/store/eventstore", "TestRollingRestartHasNoGap"},
+	"an orderly shutdown is reported as a gap":                     {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.
@@ -36,16 +36,10 @@ func (m *mutant) needsSimulator() bool {
 	return !hasTest
 }
 
-// function returns the name of the test function.
-func (t namedTest) function() string {
-	name, _, _ := strings.Cut(t.name, "/")
-	return name
-}
-
 // run runs the test in the module at root. It returns "" if the test passes, and its first message if it fails. It
 // returns an error if the test has not run, for example because it does not compile.
 func (t namedTest) run(ctx context.Context, root string, flags ...string) (failure string, err error) {
-	pattern := "^" + t.function() + "$" + strings.TrimPrefix(t.name, t.function())
+	pattern := "^" + t.name + "$"
 	args := append([]string{"test", "-trimpath", "-vet=off", "-count=1", "-v", "-timeout", mutantRunTimeout.String(), "-run", pattern}, flags...)
 	c := exec.CommandContext(ctx, "go", append(args, "./"+t.folder)...)
 	c.Dir = root
@@ -53,9 +47,9 @@ func (t namedTest) run(ctx context.Context, root string, flags ...string) (failu
 	b, err := c.CombinedOutput()
 	out := string(b)
 	switch {
-	case err == nil && strings.Contains(out, "--- PASS: "+t.function()) && !strings.Contains(out, "no tests to run"):
+	case err == nil && strings.Contains(out, "--- PASS: "+t.name):
 		return "", nil
-	case !strings.Contains(out, "--- FAIL: "+t.function()):
+	case !strings.Contains(out, "--- FAIL: "+t.name):
 		return "", fmt.Errorf("%s has no result: %s", t.name, out)
 	}
 	for line := range strings.Lines(out) {
