@@ -35,7 +35,7 @@ func (h *Histories) ObserveEvictions(f func(wire.HistoryRecord)) { h.store.onEvi
 // AllTopics yields the topics that this node holds. They are valid until the store changes.
 func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 	for _, t := range h.store.topicList {
-		if !yield(t.Key(), StoredTopic{t.records}) {
+		if !yield(t.Key(), StoredTopic{t.records, t.bounds()}) {
 			return
 		}
 	}
@@ -44,6 +44,7 @@ func (h *Histories) AllTopics(yield func(Key, StoredTopic) bool) {
 // StoredTopic is a node's copy of a topic.
 type StoredTopic struct {
 	Records []wire.HistoryRecord // the topic's events
+	Bounds  Bounds               // which events were trimmed, evicted or cleared
 }
 
 // Besides the events, a disk or backup has one record for the dropSummary of each topic, and one for each cell of the
