@@ -129,7 +129,8 @@ func (d *shutdownHandover) tick(now int64) {
 		d.transfersAtLastTick = progress
 		d.deadline = now + d.timeout
 	}
-	if machine.IsDue(d.deadline, now) || d.requestsInFlight == 0 && topics.AllEventsReplicated() && !d.awaitsHistories() {
+	isFinished := d.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !d.awaitsHistories()
+	if isFinished || machine.IsDue(d.deadline, now) {
 		done := d.onDone
 		d.onDone = nil
 		d.deadline = 0

@@ -23,6 +23,12 @@ func (h *Histories) AllEventsReplicated() bool {
 		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.newEventBacklog.isEmpty() || !k.isHandoverComplete() })
 }
 
+// AwaitsJoiningNode reports whether a link to another node is about to come up. A leaving node waits for that link. Otherwise the
+// other node might never learn of the handover, and its reads would be incomplete until an operator forgets this node.
+func (h *Histories) AwaitsJoiningNode() bool {
+	return h.InUse() && h.roll.NodeSummary().AwaitsJoiningNode
+}
+
 // StopPublishing records that this node will publish no more events. The node removes itself from the roll once its peers have
 // confirmed all its events.
 func (h *Histories) StopPublishing() { h.publishingStopped = true }
