@@ -148,7 +148,8 @@ func TestProcessAlarms(t *testing.T) {
 			renew := func(days int) {
 				t.Helper()
 				cert, key := certs.New(x509.Certificate{
-					Subject: pkix.Name{CommonName: "n"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().AddDate(0, 0, days),
+					Subject: pkix.Name{CommonName: "n"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+					NotBefore: time.Now().AddDate(0, 0, -77), NotAfter: time.Now().AddDate(0, 0, days),
 				}, nil).PEM()
 				for name, text := range map[string]string{"cert.pem": cert, "key.pem": key} {
 					writeFile(t, filepath.Join(dir, name), text)
