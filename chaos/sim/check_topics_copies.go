@@ -24,6 +24,13 @@ func (e *historyEvent) isRetryBeforeEvictedEvent() bool {
 	})
 }
 
+// hasPeerFor reports whether host h has a peer that can store an event that was sent at the given time.
+func (r *historyScenario) hasPeerFor(h *historyHost, sentAt int64) bool {
+	return r.countHosts(func(peer *historyHost) bool {
+		return peer.acceptsClients() && r.linkedSince(h, peer, sentAt-int64(time.Second))
+	}) > 0
+}
+
 // checkAcknowledgement checks that an event that host h has just acknowledged is on two nodes, unless no peer could
 // store it. sentAt is when the acknowledged attempt was sent.
 func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, sentAt int64) {
@@ -33,19 +40,20 @@ func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, 
 			holders |= 1 << i
 		}
 	}
-	hasPeer := r.countHosts(func(peer *historyHost) bool {
-		return peer.acceptsClients() && r.linkedSince(h, peer, sentAt-int64(time.Second))
-	}) > 0
 	switch {
 	case holders.count() > 1:
 		r.counters.AcksChecked++
 		if e.holders.count() > 1 && e.topic.doubleLossAt < sentAt {
 			r.copies.recordReplicated(e)
 		}
-	case !hasPeer:
+	case !r.hasPeerFor(h, sentAt):
 		r.counters.AcksAlone++
 		e.ackedAloneBy = h.asSet()
 		r.copies.recordDegraded(e.topic)
+		if e.holders == 0 && e.lostAloneAt >= sentAt { // the node has crashed while its acknowledgement was in flight
+			e.isExposed = true
+			e.isLost = true
+		}
 	case !r.mayBeRemoved(e):
 		r.world.reportViolation("%s has acknowledged %v while it is on %d nodes", h.name, e, holders.count())
 	}

@@ -36,6 +36,7 @@ type eventCopies struct {
 	droppedAt      [maxHistoryHosts]int64 // when each host last dropped the event
 	wasEvicted     bool                   // a node's memory budget has evicted the event
 	needsRepair    bool                   // a holder has exited or lost its disk
+	lostAloneAt    int64                  // when the only copy was last lost with a process that had no peer
 	expiredEarlyAt int64                  // when a node last dropped the event while its clock may have been ahead
 
 	// isExposed is set by a double loss in the event's topic, and isLost if no host has an exposed event. Both hold until
@@ -226,6 +227,11 @@ func (k copyTracker) onProcessExit(h *historyHost, orderly bool) {
 	})
 	for _, t := range r.topics {
 		hadTrace := h.holdsTraceOf(t)
+		for _, e := range h.historyCopies[t.index].events {
+			if e.holders == h.asSet() && !slices.Contains(kept, e) && !r.hasPeerFor(h, e.lastSentAt) {
+				e.lostAloneAt = r.world.now
+			}
+		}
 		k.keepOnly(h, t, kept)
 		switch {
 		case hadTrace && isLoss:
