@@ -152,7 +152,11 @@ func (n *Swim) onMemberGone(name string, left bool) {
 	n.mailbox.put(gone.toEvent(name, false, left))
 	n.mu.Unlock()
 	signalChannel(n.rejoinSignal)
-	signalChannel(n.saveAddrsSignal)
+	if left {
+		signalChannel(n.saveAddrsNowSignal)
+	} else {
+		signalChannel(n.saveAddrsSignal)
+	}
 }
 
 // maxFailedMembers limits the number of failed members that the node continues to contact. Without it, a cluster whose

@@ -89,6 +89,31 @@ func TestRunsAloneWhenKnownMembersAreGone(t *testing.T) {
 	})
 }
 
+// In a scale-down, the remaining nodes may restart right after a member has left. They must not wait for it then.
+func TestAddressIsDroppedAsSoonAsItsMemberHasLeft(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m, d := newMemNet(), &disk{}
+		a := start(t, m, "a", addrA, nil, d.in)
+		b := start(t, m, "b", addrB, []string{addrA}, nil)
+		pass(10 * time.Second)
+		start(t, m, "c", addrC, []string{addrA}, nil) // saving its address starts a pause
+		for !slices.Contains(d.read(), addrC) {
+			pass(time.Millisecond)
+		}
+		go b.Leave()
+		for range 60_000 {
+			if slices.ContainsFunc(a.events(EvMember), func(e Event) bool { return e.Left }) {
+				break
+			}
+			pass(time.Millisecond)
+		}
+		a.Shutdown()
+		if known := d.read(); !slices.Equal(known, []string{addrC}) {
+			t.Errorf("saved %v, want only the address of c", known)
+		}
+	})
+}
+
 // On a busy machine, a node can find all members before the goroutine that saves their addresses has started.
 func TestSavesMembersFoundBeforeSaverStarts(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -74,7 +74,8 @@ type Swim struct {
 	announceSignal  chan struct{} // wakes announceLoop when the tags or the table version have changed
 	rejoinSignal    chan struct{} // wakes the goroutine that contacts missing members and resolves name conflicts
 	saveAddrsSignal chan struct{} // wakes saveMemberAddrsLoop when the members have changed
-	// saveAddrsNowSignal also ends the pause of saveMemberAddrsLoop, because the node may stop right after a member was forgotten.
+	// saveAddrsNowSignal also ends the pause of saveMemberAddrsLoop, because the node may stop right after a member has left
+	// or was forgotten.
 	saveAddrsNowSignal chan struct{}
 }
 
