@@ -62,3 +62,23 @@ func TestRollIsExchangedWhenAPeerLeavesAfterItsHandover(t *testing.T) {
 		t.Error("no exchange is due")
 	}
 }
+
+// The entries of two nodes that crashed long ago have expired. They must not count as two new crashes when the nodes return.
+func TestCrashedNodesThatReturnAreAwaited(t *testing.T) {
+	n := newNode("a")
+	n.now = int64(time.Hour)
+	n.peers = []peer.Info{
+		{Name: "b", State: gossip.Forgotten, CutOff: true, Refusing: true},
+		{Name: "c", State: gossip.Forgotten, CutOff: true, Refusing: true},
+	}
+	n.PeersChanged()
+	n.Tick()
+	for i := range n.peers {
+		n.peers[i].State = gossip.Hidden
+		n.peers[i].Alive = true
+	}
+	n.PeersChanged()
+	if c := n.NodeSummary(); !c.AwaitsJoiningNode || !c.HasAllEvents(false) {
+		t.Errorf("the census is %+v", c)
+	}
+}

@@ -27,6 +27,8 @@ type peerContact struct {
 	isJoining    bool // the peer is a cluster member that has not been reached yet
 	joiningSince int64
 
+	wasReportedDead bool // SWIM has declared this incarnation dead
+
 	confirmedLocalChangeCount uint64 // the Roll.localChangeCount that the peer has confirmed
 	exchangeInFlight          bool
 	retryAt                   int64

@@ -64,7 +64,10 @@ func (r *Roll) updateContact(p peer.Info) *peerContact {
 	c.isConnected = connected
 	c.canExchange = p.State == gossip.Reachable && p.LinkProtocol >= MinLinkProtocol
 
-	joining := p.Missing() && !p.CutOff
+	// CutOff and Refusing describe the previous process of a peer that has returned, until its link is up.
+	c.wasReportedDead = c.wasReportedDead || !p.Alive
+	hasReturned := c.wasReportedDead && p.Alive && p.Refusing
+	joining := p.Missing() && (!p.CutOff || hasReturned)
 	if joining && !c.isJoining {
 		c.joiningSince = r.host.Now()
 	}
