@@ -170,7 +170,7 @@ async def do_connect(command: Command) -> None:
         **{name: command[name] for name in ("realm", "serializer", "wait", "background") if name in command},
     )
     for name, value in {**timers, "min_keep_for": 0}.items():
-        setattr(session._settings.timings, name, value)
+        setattr(session._settings.timings, "absent_reader" if name == "quiet" else name, value)
     objects[command["id"]] = session
     await session.open()
 

@@ -388,7 +388,7 @@ class Runs:
     async def wait_idle(self, caller: "asyncio.Task[Any] | None") -> None:
         """Waits until no handler runs and no reader is expected. Aborts handlers that wait for an absent reader."""
         while self._handler is not None:
-            absent_before = self._loop.time() - self._client.settings.timings.quiet
+            absent_before = self._loop.time() - self._client.settings.timings.absent_reader
             expects_reader = False
             for run in list(self._runs.values()):
                 if caller is not None and run.task is caller:

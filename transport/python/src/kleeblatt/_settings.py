@@ -22,14 +22,16 @@ class Timings:
     step: float = 10
     give_up: float = 30
     keepalive: float = 20
-    # Streams, for the callee: the longest read, how long a drain waits for an absent reader, and the least `keep_for`.
+    # Streams, for the callee: the longest read, and the least `keep_for`. `quiet` is deprecated and has no effect.
     read: float = 5
-    quiet: float = 45
+    quiet: float = 10
     min_keep_for: float = 100
     # The first timeout of an outbox record.
     record: float = 30
     # How long the lookup of a host name delays the other URLs.
     lookup: float = 2
+    # How long a drain waits for an absent reader.
+    absent_reader: float = 45
 
     def backoff(self, failures: int, limit: float) -> float:
         return backoff(failures, min(limit, self.max_backoff))
