@@ -48,8 +48,8 @@ func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.Confir
 	}
 	key := f.Key()
 	isRetry := key.Stream != 0 && slices.ContainsFunc(t.records, func(r wire.HistoryRecord) bool { return r.Key == key })
-	if !isRetry && key.Stream != 0 && key.N <= t.lastDroppedByStream[key.Stream] {
-		return // a late copy of a publication that has already left the buffer
+	if !isRetry && t.hasDropped(key) {
+		return
 	}
 	t.records = append(t.records, wire.HistoryRecord{At: at, ID: f.ID, Key: key, Frame: wamp.UnsafeString(frame)})
 	t.arrivals = append(t.arrivals, liveArrival{firstUnconfirmedSerial: pending, isRetry: isRetry})
@@ -83,6 +83,12 @@ func (t *LiveEventBuffer) dropOldest() {
 	t.records = t.records[1:]
 	t.arrivals = t.arrivals[1:]
 	t.droppedCount++
+}
+
+// hasDropped reports whether an x_once publication, or a later one of its stream, has left the buffer. Any further copy is
+// a late one.
+func (t *LiveEventBuffer) hasDropped(k wire.PublicationKey) bool {
+	return k.Stream != 0 && k.N <= t.lastDroppedByStream[k.Stream]
 }
 
 func (t *LiveEventBuffer) rememberDropped(k wire.PublicationKey) {
@@ -179,7 +185,7 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.
 	storedAreInTransit, omitsDropped := len(stored) > 0 && len(past) == 0, false
 	for _, e := range tail {
-		if included[e.publicationKey] {
+		if included[e.publicationKey] || t.hasDropped(e.publicationKey) {
 			continue
 		}
 		if slices.ContainsFunc(past, e.isLateCopyPreceding) || truncation.HasDropped(e.publicationKey) && !(storedAreInTransit && len(past) > 0) {

@@ -114,21 +114,23 @@ func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 	}
 }
 
-// The history was fetched before the burst, and the buffer has dropped the original.
+// The history was fetched before the burst. The buffer drops the original before or after its late copy arrives.
 func TestLateCopyOfABurstDuringReadIsOmitted(t *testing.T) {
-	var tail LiveEventBuffer
-	for i, number := range []uint64{1, 2, 3, 4, 1} {
-		f := numberedFrame(uint64(11 + i))
-		f.Flags |= wire.FlagOnceStream
-		f.Once.Stream, f.Once.N = 9, number
-		tail.Add(0, f, callTicket+1, route.TopicLimits{Events: 3, Bytes: 1 << 20})
-	}
-	past := tail.MergeWithStored(0, nil, wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
-	var got []uint64
-	for _, e := range past.Events {
-		got = append(got, e.ID)
-	}
-	if want := []uint64{12, 13, 14}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+	for _, numbers := range [][]uint64{{1, 2, 3, 4, 1}, {1, 2, 3, 1, 4}} {
+		var tail LiveEventBuffer
+		for i, number := range numbers {
+			f := numberedFrame(uint64(11 + i))
+			f.Flags |= wire.FlagOnceStream
+			f.Once.Stream, f.Once.N = 9, number
+			tail.Add(0, f, callTicket+1, route.TopicLimits{Events: 3, Bytes: 1 << 20})
+		}
+		past := tail.MergeWithStored(0, nil, wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+		var got []uint64
+		for _, e := range past.Events {
+			got = append(got, numbers[e.ID-11])
+		}
+		if want := []uint64{2, 3, 4}; !slices.Equal(got, want) {
+			t.Errorf("after %v, got %v, want %v", numbers, got, want)
+		}
 	}
 }
