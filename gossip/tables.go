@@ -95,6 +95,11 @@ func (m *Machine) onDelta(from *node, f *frame) {
 	if o.fetch.replacementSet != nil && from == o {
 		m.applyToReplacement(o, &d)
 	}
+	// The hash marks the end of a third node's response. Its replica may be older than the wanted version.
+	if d.hasHash && from != o && o.fetch.peer == from.name && o.fetch.snapshotBuilder == nil {
+		o.dropFetch()
+		o.lastFailedFetchPeer = ""
+	}
 	m.onReplicaAdvanced(o, from.name)
 }
 
