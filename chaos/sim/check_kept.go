@@ -44,7 +44,8 @@ func (t *workload) checkKeptTopics() {
 				return
 			}
 			t.world.counters.KeptTopicsSeen++
-			if p := (pattern{match, topic}); !t.ledger.mayKeepSubscription(p, t.world.now) {
+			p := pattern{match, topic}
+			if !t.ledger.mayKeepSubscription(p, t.world.now) && !t.ledger.mayKeepSinceJoin(p, s.process.readyAt, t.world.now) {
 				t.ledger.reportViolation(ruleKeptOnlyIfRequested, "%v keeps events of %v", s.process, p)
 			}
 		})
@@ -65,6 +66,12 @@ func (l *ledger) mayKeepSubscription(p pattern, at int64) bool {
 	// After a fault, a kept subscription may last longer, for two reasons. The subscribers on an unreachable node count
 	// as present until that node is declared gone, and a node that joins the cluster starts a new grace period.
 	return at <= until || len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil && l.anyFaultActive(at-maxKeptSubscriptionGracePeriods*l.resumeGrace-l.tolerances.deadNodeCleanup, at)
+}
+
+// mayKeepSinceJoin reports whether a node that became ready at readyAt may still have a kept subscription for pattern p. While
+// it joins, it may learn of a subscription from one peer, and of its end only when it reaches the subscriber's node.
+func (l *ledger) mayKeepSinceJoin(p pattern, readyAt, at int64) bool {
+	return len(l.keptSubscriptions[p]) > 0 && at <= readyAt+maxKeptSubscriptionGracePeriods*l.resumeGrace+l.tolerances.messageDelivery
 }
 
 // wasTopicEverKept reports whether any client has subscribed with x_keep to a pattern that matches the topic. It also

@@ -74,6 +74,7 @@ type process struct {
 	shutdownComplete  bool // the process has completed its graceful shutdown
 	hasReachedPeer    bool // the process has reached another node
 	startedAt         int64
+	readyAt           int64  // when the process began to accept clients, or 0
 	versionToAnnounce uint64 // the version of the node's own set that the next membership broadcast will announce, or 0
 
 	// These are the fault journal's entries for the process's graceful shutdown, for its latest pause, and for the time
@@ -153,6 +154,7 @@ func (s *site) start() {
 		TokenRules:     map[string]*auth.Rules{chatRealmTemplate: chatRules},
 		Ready: func() {
 			p.isServing = true
+			p.readyAt = w.now
 			w.faultJournal.recordSiteUp(s)
 			w.logf("%v is ready", p)
 			w.revocationWorkload.checkReadyProcess(p)
