@@ -3,6 +3,7 @@ package pertopic
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"kleeblatt/internal/wamp"
@@ -29,16 +30,16 @@ func (h *Histories) Clear(k Key, user string, done func(error)) {
 		done(ErrNoHistory)
 		return
 	}
-	h.readForClear(k, user, done, func() {
+	h.readForClear(k, user, done, func(Result) {
 		h.hybridClockMicros()
 		clearTimestamp := h.clock.timestampAfterObserved(h.host.Now())
-		h.readForClear(k, user, done, func() { h.markCleared(k, clearTimestamp, done) })
+		h.readForClear(k, user, done, func(r Result) { h.markCleared(k, clearTimestamp, r.otherHolders, done) })
 	})
 }
 
 // readForClear reads the topic k from all nodes. It calls onSuccess if Clear may proceed, and otherwise calls fail with
 // the reason.
-func (h *Histories) readForClear(k Key, user string, fail func(error), onSuccess func()) {
+func (h *Histories) readForClear(k Key, user string, fail func(error), onSuccess func(Result)) {
 	h.Read(k, user, func(r Result) {
 		switch {
 		case r.Refused:
@@ -51,7 +52,7 @@ func (h *Histories) readForClear(k Key, user string, fail func(error), onSuccess
 			h.clearsRefused++
 			fail(errNoCapacity)
 		default:
-			onSuccess()
+			onSuccess(r)
 		}
 	})
 }
@@ -68,7 +69,8 @@ func incompleteReadError(absent []string) error {
 		"that will not return", strings.Join(names, ", "))
 }
 
-func (h *Histories) markCleared(k Key, clearTimestamp int64, done func(error)) {
+// markCleared records a clear, and sends it to the replicas and to the other peers that hold a copy of the topic.
+func (h *Histories) markCleared(k Key, clearTimestamp int64, otherHolders []string, done func(error)) {
 	entry, ok := h.policy.TopicHistories(k.Realm).Entry(k.Topic)
 	if !ok {
 		done(ErrNoHistory)
@@ -81,6 +83,11 @@ func (h *Histories) markCleared(k Key, clearTimestamp int64, done func(error)) {
 		return
 	}
 	h.queueForReplicas(t, clearTimestamp)
+	for _, peer := range h.peerReplicas {
+		if slices.Contains(otherHolders, peer.Name) && !slices.Contains(t.replicas[:], peer) {
+			peer.newEventBacklog.add(t, clearTimestamp)
+		}
+	}
 	h.awaitConfirmation(pendingAck{topic: t, changeTimestamp: clearTimestamp, onConfirmed: func() { done(nil) }})
 }
 

@@ -124,6 +124,9 @@ func (f *peerFetch) handleResponse(response []byte, ok bool) {
 		return
 	}
 	h.applyFetchStatus(f.read, status, f.fromReplica)
+	if result := &f.read.result; !f.fromReplica && !slices.Contains(result.otherHolders, f.peerName) && len(records) > 0 {
+		result.otherHolders = append(result.otherHolders, f.peerName)
+	}
 	if len(otherRoll) > 0 {
 		h.roll.Merge(otherRoll)
 	}

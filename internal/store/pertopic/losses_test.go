@@ -211,6 +211,28 @@ func TestEventThatAReplicaEvictsOnArrivalStillGetsTwoCopies(t *testing.T) {
 	}
 }
 
+func TestClearReachesASpareCopy(t *testing.T) {
+	probe := newWorld(t, five, 0, "a", "b", "c")
+	replicas, others := probe.roles()
+	w := newWorld(t, five, 0)
+	w.start(others[0].Name())
+	w.start(replicas[0].Name())
+	w.budget = 4 << 10
+	w.start(replicas[1].Name())
+	w.say(w.live[0], strings.Repeat("x", 8<<10))
+	if err := w.clear(w.live[1], tenant, room); err != nil {
+		t.Fatal(err)
+	}
+	w.Advance(100 * time.Millisecond)
+	for _, n := range w.live {
+		for _, topic := range n.Cluster().TopicHistoryCopies {
+			if len(topic.Records) > 0 {
+				t.Errorf("%s still has %d events", n.Name(), len(topic.Records))
+			}
+		}
+	}
+}
+
 func (w *world) expectLostTogether(names ...string) {
 	w.T.Helper()
 	expect(w.T.(*testing.T), stats(w.live[0]).NodesLostTogether, names...)

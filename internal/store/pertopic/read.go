@@ -37,7 +37,8 @@ type Result struct {
 	Complete    bool
 	AbsentNodes []string
 
-	noCapacityToClear bool // a replica has reported that it has no memory for another cleared topic
+	noCapacityToClear bool     // a replica has reported that it has no memory for another cleared topic
+	otherHolders      []string // the peers that have returned events, although they are not replicas
 }
 
 type historyRead struct {
