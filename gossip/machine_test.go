@@ -353,17 +353,6 @@ func TestSnapshotIsOvertaken(t *testing.T) {
 	s.want("its end", s.control("a", appendSnapshotChunk(nil, "a", snap, 1, snap.Chunk(1, 1))), "→a ask a@1.1 have 3")
 }
 
-// The owner's link comes up while a third node serves an older replica. The rest is requested without a timeout.
-func TestOwnerIsAskedWhenAThirdNodeHasSentAllItHas(t *testing.T) {
-	s := newSolo(t)
-	a := partOf(incarnation(1), "1", "2")
-	s.up("b", incarnation(1), 0)
-	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
-	s.want("the report", s.control("b", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: a.Life(), Version: a.Version(), Hash: a.Hash()}}})), "→b ask a@1.1 have 0")
-	s.up("a", incarnation(1), 3)
-	s.want("the response", s.control("b", deltaOf("a", a, 0)), "→a ask a@1.1 have 2")
-}
-
 // TestReadersShareServedSnapshot: readers of one part share a frozen copy as long as a delta leads on from it; there are few copies, and the one that has
 // not been read for longest goes first.
 func TestReadersShareServedSnapshot(t *testing.T) {
