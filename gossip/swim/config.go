@@ -33,7 +33,8 @@ type Config struct {
 	// like seeds. Malformed addresses and the node's own are skipped.
 	Known []string
 	// Keep, if set, receives the addresses of up to KnownMax live and failed members whenever they change, at most once
-	// a second, or at once after [Swim.Forget]. It runs on its own goroutine, so it may block, for example to write to disk. It owns the slice.
+	// a second, or at once when a member has left or was forgotten. It runs on its own goroutine, so it may block, for
+	// example to write to disk. It owns the slice.
 	Keep func(known []string)
 	// Details is the data that the KeepDetails callback received in an earlier run. It has the names that belong to the
 	// addresses in Known, and the members that were forgotten; see [Swim.Forget].

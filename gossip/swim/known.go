@@ -12,8 +12,8 @@ import (
 // mesh of 64 nodes. Live members take precedence over former ones.
 const KnownMax = 64
 
-// minAddrSaveInterval is the minimum time between two calls of Config.Keep. It coalesces the many changes while a cluster
-// starts or fails.
+// minAddrSaveInterval coalesces the many calls of Config.Keep while a cluster starts or fails. It does not delay the removal of
+// a member that has left or was forgotten.
 const minAddrSaveInterval = time.Second
 
 // savedAddr is the address of a member in an earlier run.
