@@ -71,7 +71,7 @@ func (p *Proxy) pump(ctx context.Context, cancel context.CancelFunc, dst io.Writ
 			}
 		}
 	}()
-	buffer := make([]byte, chunkBytes)
+	buffer := make([]byte, chunkSize(p.opt.Profile.Bandwidth))
 	for {
 		n, err := src.Read(buffer)
 		if n > 0 || err == io.EOF {
@@ -90,6 +90,15 @@ func (p *Proxy) pump(ctx context.Context, cancel context.CancelFunc, dst io.Writ
 	}
 	close(chunks)
 	<-written
+}
+
+// chunkSize returns the most bytes that arrive at once. On a slow line that is a tenth of a second's worth, or one segment,
+// because a whole chunk would look like seconds of silence.
+func chunkSize(bandwidth int) int {
+	if bandwidth == 0 {
+		return chunkBytes
+	}
+	return min(chunkBytes, max(segmentBytes, bandwidth/10))
 }
 
 // write writes each chunk at its time, and reports whether it came to the stream's end.

@@ -91,7 +91,7 @@ var mayImport = map[string][]string{
 	},
 	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/ops/admin", "internal/wamp", "internal/wamp/codec"},
 	"cmd/kleeblatt-chaos/internal/goadapter":   {"cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "transport/client"}, // internal/client: the timers
-	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "internal/client", "internal/client/bench", "transport/client"},
+	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client"},
 	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "internal/ops/admin", "transport/client"},
 }
 

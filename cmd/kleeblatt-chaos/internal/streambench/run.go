@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"sync"
 	"time"
 
 	"kleeblatt/chaos/systems"
+	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
 	"kleeblatt/transport/client"
 )
 
@@ -34,13 +36,17 @@ type Config struct {
 	RecordsPerDevice    int // the backlog of each device
 	Duration            time.Duration
 	Out                 io.Writer
+
+	// These select the clients and the transfers of the benchmark "line".
+	Adapters  []clientsuite.Adapter
+	Transfers *regexp.Regexp
 }
 
 // Benchmark measures one figure and prints it. It returns an error if the figure misses its goal.
 type Benchmark func(context.Context, *benchmarkEnv) error
 
 // Benchmarks holds the benchmarks by name.
-var Benchmarks = map[string]Benchmark{"throughput": benchmarkThroughput, "many": benchmarkManyStreams, "backlog": benchmarkBacklog}
+var Benchmarks = map[string]Benchmark{"throughput": benchmarkThroughput, "many": benchmarkManyStreams, "backlog": benchmarkBacklog, "line": benchmarkLines}
 
 // benchmarkEnv is the nodes and clients of one benchmark.
 type benchmarkEnv struct {
