@@ -242,6 +242,7 @@ func (h *Histories) Tick() {
 		h.pushBacklog(k, &k.handoverBacklog)
 		h.sendEvictions(k, now)
 	}
+	h.recordHandoverProgress(now)
 	h.startReads(now)
 	h.tickStartup(now)
 	h.releaseAcks()

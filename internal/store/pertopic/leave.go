@@ -43,6 +43,14 @@ func (h *Histories) isHandoverComplete() bool {
 	return h.AllEventsReplicated() && (len(h.peerReplicas) > 0 || h.store.Len() == 0)
 }
 
+// recordHandoverProgress remembers that the successors have all events so far. If they leave too, they pass those events on
+// themselves, so the events do not count as lost if this node has no time left to send them again.
+func (h *Histories) recordHandoverProgress(now int64) {
+	if h.isLeaving && len(h.peerReplicas) > 0 && h.AllEventsReplicated() {
+		h.handedOverBefore = h.clock.timeAt(now)
+	}
+}
+
 // ConfirmedPushCount returns a number that grows while peers confirm events.
 func (h *Histories) ConfirmedPushCount() uint64 { return h.confirmedPushCount }
 
@@ -73,7 +81,7 @@ func (h *Histories) UnconfirmedTopics(yield func(UnconfirmedTopic) bool) {
 		}
 	}
 	for _, t := range h.store.topicList {
-		l, pending, from := UnconfirmedTopic{Key: t.Key()}, false, int64(0)
+		l, pending, from := UnconfirmedTopic{Key: t.Key()}, false, h.handedOverBefore
 		for _, k := range t.replicas {
 			if !h.isPeer(k) {
 				continue

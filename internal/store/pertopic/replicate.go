@@ -51,6 +51,7 @@ type replicationState struct {
 	peerReplicas         []*replica
 	replicaChoiceVersion uint32 // increases whenever the choice of replicas may have changed
 	isLeaving            bool
+	handedOverBefore     int64  // while leaving: some successor has confirmed all events with an earlier timestamp
 	confirmedPushCount   uint64 // the number of requests with topics that peers have confirmed
 	topicDropTimes       topicDropTimes
 	overfullTopics       []*Topic // the forwarded topics that dropConfirmedEvents has yet to check
@@ -168,13 +169,14 @@ func (h *Histories) replicasOf(key Key) (best [replicaCount]*replica) {
 
 // updateReplicas recomputes the replicas of t. If handOver is true, it also offers t to the new replicas. After the
 // loss of a peer, or when this node ceases to be a replica, it offers t to both replicas. The reason is that the node
-// from which t came may have chosen a different second replica, so neither is known to have t.
+// from which t came may have chosen a different second replica, so neither is known to have t. A leaving node has made
+// that offer already, and does not repeat it, which would delay its exit.
 func (h *Histories) updateReplicas(t *Topic, handOver bool) {
 	if t.replicaChoiceVersion == h.replicaChoiceVersion && t.repairGeneration == h.repairGeneration {
 		return
 	}
 	before := t.replicas
-	if t.repairGeneration != h.repairGeneration {
+	if t.repairGeneration != h.repairGeneration && !h.isLeaving {
 		clear(before[:])
 	}
 	t.replicas = h.replicasOf(t.Key())
@@ -237,8 +239,8 @@ func (h *Histories) nextPush(k *replica, b *topicBacklog) (body []byte, p *pushR
 		for size := len(body); n < len(records) && (size < maxPushBytes || records[n].Stamp == records[n-1].Stamp); n++ {
 			size += len(records[n].Frame)
 		}
-		if n > 0 || t.dropSummary != nil && !k.Legacy && (t.dropSummary.clearedAt != 0 || t.dropSummary.evictedUpToTimestamp != 0 || len(t.records) == 0) {
-			body = appendSection(body, topicSection{t.Key(), t.limits, records[:n], k.dropSummaryToSend(b, t, records[:n])})
+		if m := h.dropSummaryToSend(k, b, t, records[:n]); n > 0 || m != nil {
+			body = appendSection(body, topicSection{t.Key(), t.limits, records[:n], m})
 		}
 		if n < len(records) {
 			p.topicRanges = append(p.topicRanges, sentRange{t, b.unsentSince[t], records[n].Stamp})
@@ -256,20 +258,27 @@ func (h *Histories) nextPush(k *replica, b *topicBacklog) (body []byte, p *pushR
 	return body, p
 }
 
-// dropSummaryToSend returns the dropSummary to send to k along with the given records of t. A handover sends all of them. New
-// events need only the bounds and the entries for their own x_once streams.
-func (k *replica) dropSummaryToSend(b *topicBacklog, t *Topic, records []wire.HistoryRecord) *dropSummary {
+// dropSummaryToSend returns the dropSummary to send to k along with the given records of t, or nil. A handover sends all of it, and
+// so does a node that will delete its copy. Otherwise new events need only the bounds, and the entries of two kinds of x_once
+// streams: their own, and those with an event that was dropped before it could be sent.
+func (h *Histories) dropSummaryToSend(k *replica, b *topicBacklog, t *Topic, records []wire.HistoryRecord) *dropSummary {
+	all := t.dropSummary
 	switch {
-	case k.Legacy || t.dropSummary == nil:
+	case k.Legacy || all == nil:
 		return nil
-	case b == &k.handoverBacklog || len(records) == 0:
-		return t.dropSummary
+	case b == &k.handoverBacklog || !h.isReplicaOf(t) || len(t.records) == 0:
+		return all
+	case len(records) == 0 && (all.clearedAt != 0 || all.evictedUpToTimestamp != 0):
+		return all
 	}
-	m := &dropSummary{Bounds: t.dropSummary.Bounds}
-	for _, s := range t.dropSummary.droppedStreams {
-		if slices.ContainsFunc(records, func(r wire.HistoryRecord) bool { return r.Key.Stream == s.Stream }) {
+	m, unsentSince := &dropSummary{Bounds: all.Bounds}, b.unsentSince[t]
+	for _, s := range all.droppedStreams {
+		if s.timestamp >= unsentSince || slices.ContainsFunc(records, func(r wire.HistoryRecord) bool { return r.Key.Stream == s.Stream }) {
 			m.droppedStreams = append(m.droppedStreams, s)
 		}
+	}
+	if len(records)+len(m.droppedStreams) == 0 {
+		return nil
 	}
 	return m
 }
