@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"kleeblatt/internal/cluster"
 )
 
 // This file checks the parts of the guarantee of histories with per_topic that reads cannot show: an acknowledged event
@@ -70,6 +72,9 @@ func (r *historyScenario) checkHandover(h *historyHost) {
 		return
 	}
 	if err := h.process.simNode.Cluster().HandoverError(); err != nil {
+		if r.lastSlowLinkAt > h.drainBeganAt && w.now-h.drainBeganAt >= int64(cluster.HandoverTimeout) {
+			return // the handover has timed out on a slow link, and the node has reported its loss
+		}
 		w.reportViolation("%v exits with an error: %v", h.process, err)
 	}
 	others := r.hostsWhere((*historyHost).isRunning) &^ h.asSet()

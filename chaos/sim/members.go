@@ -80,13 +80,17 @@ func (m *membership) joinCluster(p *process, aloneDeadline int64) {
 			contacts = append(contacts, o)
 		}
 	}
-	if w.options.checkHistories && slices.ContainsFunc(contacts, (*site).hasJoined) { // A real node contacts all its seeds, so prefer nodes that have already joined the cluster.
-		contacts = slices.DeleteFunc(contacts, func(s *site) bool { return !s.hasJoined() })
+	if w.options.checkHistories {
+		contacts = bestContacts(contacts)
 	}
 	switch {
 	case len(contacts) > 0:
+		contact := contacts[w.random.IntN(len(contacts))]
 		p.hasReachedPeer = true
-		m.exchangeMemberLists(p, contacts[w.random.IntN(len(contacts))])
+		if w.options.checkHistories { // a join makes both nodes members, even if the contact has just started
+			contact.process.hasReachedPeer = true
+		}
+		m.exchangeMemberLists(p, contact)
 		m.deliverEvent(p, swim.Event{Kind: swim.EvJoined})
 		m.reportNewerIncarnation(p)
 		return
@@ -95,6 +99,16 @@ func (m *membership) joinCluster(p *process, aloneDeadline int64) {
 		aloneDeadline = 0
 	}
 	w.scheduleAfter(w.randomDuration(200*time.Millisecond, time.Second), func() { m.joinCluster(p, aloneDeadline) })
+}
+
+// bestContacts returns the sites through which a real node would join. It contacts all its seeds, so it finds those that have
+// already joined the cluster. It does not report a join until it knows a live member, so exiting nodes do not count.
+func bestContacts(reachable []*site) []*site {
+	contacts := slices.DeleteFunc(reachable, func(s *site) bool { return s.process.isShuttingDown })
+	if slices.ContainsFunc(contacts, (*site).hasJoined) {
+		return slices.DeleteFunc(contacts, func(s *site) bool { return !s.hasJoined() })
+	}
+	return contacts
 }
 
 func (s *site) hasJoined() bool { return s.process.hasReachedPeer }

@@ -79,6 +79,11 @@ type historyHost struct {
 	// declares it lost.
 	awaitedByReads bool
 	declaredLost   bool // an operator has declared the node lost, and the node has not yet rejoined all others
+	// witnesses are the hosts that can know that this stopped node has handed its events over, or was declared lost. In a
+	// durable realm, reads may wait for the node while none of them runs.
+	witnesses    hostSet
+	lacksWitness bool
+	drainBeganAt int64
 
 	// rollGeneration is a counter that identifies the node's current period on the roll, the list of nodes that history reads
 	// must query. It is incremented when the node returns after it may have been removed from the roll.
@@ -108,7 +113,7 @@ func (h *historyHost) acceptsClients() bool {
 func (h *historyHost) isRunning() bool               { return h.process != nil }
 func (h *historyHost) isRunningAndNotDraining() bool { return h.process != nil && !h.isDraining }
 func (h *historyHost) isExiting() bool               { return h.process != nil && h.process.isShuttingDown }
-func (h *historyHost) isAwaitedByReads() bool        { return h.awaitedByReads }
+func (h *historyHost) isAwaitedByReads() bool        { return h.awaitedByReads || h.lacksWitness }
 func (h *historyHost) isDown() bool                  { return h.process == nil }
 
 // randomizeHistoryParams adjusts the random parameters for a run with --histories. It shortens the failure detection timeouts, so
@@ -254,7 +259,7 @@ func (r *historyScenario) configure(p *process, c *simnode.Config) {
 		w.logf("%v is ready", p)
 		p.isServing = true
 		w.faultJournal.recordSiteUp(p.site)
-		// The membership protocol may introduce no member at first, if the node has joined through one that is exiting.
+		// The node has no peer if the only member that it has met is exiting.
 		if h := r.hosts[p.site.index]; r.countHosts(func(peer *historyHost) bool { return peer != h && peer.isRunning() && p.canReach(peer.process) }) == 0 {
 			r.lastNodeAbsentAt = w.now
 		}
@@ -294,6 +299,9 @@ func (r *historyScenario) onProcessExit(p *process) {
 	if !r.faultFree && r.countHosts((*historyHost).isRunning) == 1 { // the cluster stops entirely
 		r.markStoppedNodesAwaitedByReads()
 	}
+	if !p.shutdownComplete {
+		r.removeWitness(h)
+	}
 	h.isDraining = false
 	h.wasKilledWhileExiting = p.isShuttingDown && !p.shutdownComplete
 	h.peerLinkedSince = [maxHistoryHosts]int64{}
@@ -319,10 +327,15 @@ func (r *historyScenario) startHost(h *historyHost) {
 	if r.isDurable {
 		h.knownRollGenerations = h.disk.storedRollGenerations
 		r.lastDiskLoadAt = r.world.now
+		if fast := r.skewedHost; r.hasFastClock(fast) && fast.isDown() && fast.declaredLost {
+			fast.awaitedByReads = true
+		}
 	}
 	h.knownRollGenerations[h.index] = h.rollGeneration
 	h.rollGenerationsChangedAt = r.world.now
 	h.awaitedByReads = false
+	h.witnesses = 0
+	h.lacksWitness = false
 	h.powerOn()
 	h.site.start()
 	r.copies.onProcessStart(h)
@@ -342,6 +355,7 @@ func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Durati
 	}
 	p.isServing = false
 	h.isDraining = true
+	h.drainBeganAt = w.now
 	r.recordStartOrExit()
 	handedOver, deadline := false, w.now+int64(timeout)
 	p.simNode.SetLeaving()
@@ -354,6 +368,7 @@ func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Durati
 			w.scheduleAfter(10*time.Millisecond, await)
 		default:
 			p.isShuttingDown = true // from now on, the membership protocol does not announce this node to nodes that join
+			h.witnesses = r.hostsWhere(func(peer *historyHost) bool { return peer != h && !peer.isDraining && r.areConnected(h, peer) })
 			p.simNode.Retire()
 			w.scheduleAfter(10*time.Millisecond, func() { p.exitWhenShutdownCompletes(w.now + int64(2500*time.Millisecond)) })
 		}
@@ -401,6 +416,7 @@ func (r *historyScenario) replaceDisk(h *historyHost, stale bool) {
 		w.counters.EmptyDisks++
 		h.disk = historyDisk{MemoryStorage: new(eventstore.MemoryStorage)}
 	}
+	r.removeWitness(h)
 	r.copies.onDiskReplaced(h)
 }
 
@@ -500,15 +516,6 @@ func (r *historyScenario) startCluster(hosts []*historyHost) {
 	}
 }
 
-// markStoppedNodesAwaitedByReads records that history reads may wait for any stopped node. The other nodes may no longer know
-// that a stopped node was removed from the roll.
-func (r *historyScenario) markStoppedNodesAwaitedByReads() {
-	for _, h := range r.hosts {
-		h.awaitedByReads = h.awaitedByReads || h.isDown() && h.startCount > 0
-	}
-	r.lastNodeAbsentAt = r.world.now
-}
-
 // recoverFromFaults waits until the faults have ended. It then usually restarts, or declares lost, each stopped node
 // whose absence makes history reads incomplete. Finally it lets the cluster run undisturbed for a while.
 func (r *historyScenario) recoverFromFaults() {
@@ -525,7 +532,7 @@ func (r *historyScenario) restoreAwaitedNodes() {
 		return r.countHosts((*historyHost).isRunningAndNotDraining) == r.countHosts((*historyHost).isRunning)
 	})
 	for _, h := range r.shuffledHostsWhere((*historyHost).isDown) {
-		if n := r.countHosts((*historyHost).isRunning); n < 2 && !r.faultFree || h.awaitedByReads && w.withProbability(0.5) {
+		if n := r.countHosts((*historyHost).isRunning); n < 2 && !r.faultFree || h.isAwaitedByReads() && w.withProbability(0.5) {
 			r.startStoppedHost(h)
 		}
 	}
@@ -535,7 +542,9 @@ func (r *historyScenario) restoreAwaitedNodes() {
 	w.advanceRandomTime(replicaRepairTime, replicaRepairTime)
 	for _, h := range r.shuffledHostsWhere((*historyHost).isAwaitedByReads) {
 		if via := r.randomHostWhere((*historyHost).acceptsClients); via != nil && r.declareNodeLost(h, via) {
-			h.awaitedByReads = false
+			h.awaitedByReads = r.hasFastClock(h) && w.now-r.lastDiskLoadAt < int64(replicaRepairTime)
+			h.witnesses = via.asSet()
+			h.lacksWitness = false
 		} else {
 			r.startStoppedHost(h)
 		}
@@ -565,7 +574,8 @@ func (r *historyScenario) pollCluster() {
 	w.scheduleAfter(clusterPollInterval, r.pollCluster)
 	r.recordActiveFaults()
 	for _, h := range r.hosts {
-		if h.awaitedByReads || h.isRunning() && !h.process.hasReachedPeer && w.now-h.process.startedAt > int64(time.Second) {
+		h.lacksWitness = r.isDurable && h.isDown() && h.startCount > 0 && h.witnesses&r.hostsWhere((*historyHost).isRunning) == 0
+		if h.isAwaitedByReads() || h.isRunning() && !h.process.hasReachedPeer && w.now-h.process.startedAt > int64(time.Second) {
 			r.lastNodeAbsentAt = w.now
 		}
 		if h.isDraining {
@@ -573,6 +583,7 @@ func (r *historyScenario) pollCluster() {
 		}
 		if h.isRunning() {
 			r.pollLinks(h)
+			r.addWitnessesFrom(h)
 		}
 	}
 	if r.isRepairComplete() {
