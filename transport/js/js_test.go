@@ -48,6 +48,7 @@ func TestFiles(t *testing.T) {
 	for path, kind := range map[string]string{
 		"/kleeblatt.js": "text/javascript", "/kleeblatt.d.ts": "application/typescript",
 		"/kleeblatt-outbox.js": "text/javascript", "/kleeblatt-outbox.d.ts": "application/typescript",
+		"/kleeblatt-sync.js": "text/javascript", "/kleeblatt-sync.d.ts": "application/typescript",
 	} {
 		for _, encoding := range []string{"identity", "gzip"} {
 			w := ask(path, "Accept-Encoding: "+encoding, "Origin: https://app.example")

@@ -296,6 +296,8 @@ export interface PublishOptions {
   acknowledge?: boolean;
   /** Retry across reconnects until a node acknowledges the event. The cluster drops the duplicates. */
   once?: boolean;
+  /** Drop the event instead of queuing it while the client is offline or changing nodes. Cannot be combined with `acknowledge` or `once`. */
+  volatile?: boolean;
   /** Do not deliver the event to this session. Default: true. */
   excludeMe?: boolean;
   /** Reveal this session's id, authid and role to the subscribers. */
@@ -337,6 +339,8 @@ export interface SubscribeOptions {
   newest?: number;
   /** Start with the topic's retained event. Each `subscribe` call receives it once. */
   getRetained?: boolean;
+  /** Unsubscribes. If the subscription is not confirmed yet, `subscribe` and `ready` reject with the signal's reason. */
+  signal?: AbortSignal;
 }
 
 export interface RegisterOptions {
@@ -433,6 +437,8 @@ export interface Subscription {
 export interface PresenceOptions<State = Record<string, any>> {
   /** What the other members see of this user, such as a name or a status. At most 1 KiB. Default: {}. */
   state?: State;
+  /** Leaves the topic. If the first list has not arrived yet, `presence` rejects with the signal's reason. */
+  signal?: AbortSignal;
 }
 
 /** A user who is a member of a topic, with any number of sessions. */

@@ -67,6 +67,13 @@ export function abortable<T>(value: T | Promise<T>, signal: AbortSignal): Promis
   });
 }
 
+/** Calls `stop` as soon as the signal is aborted. Returns a function that removes the listener. */
+export function onAbort(signal: AbortSignal | undefined, stop: () => void): () => void {
+  if (signal?.aborted) stop();
+  signal?.addEventListener("abort", stop);
+  return () => signal?.removeEventListener("abort", stop);
+}
+
 /** Returns the delay after this many failures: exponential from 100 ms, with jitter. */
 export function backoff(failures: number, maxDelay: number): number {
   if (!failures) return 0;

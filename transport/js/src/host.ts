@@ -1,3 +1,4 @@
+import type {Status} from "../kleeblatt.js";
 import type {Timers} from "./async.ts";
 import type {Codec} from "./codec.ts";
 import type {WampError} from "./errors.ts";
@@ -15,6 +16,8 @@ export interface Host {
   timers: Timers;
   /** Aborts when the session closes. */
   closing: AbortSignal;
+  /** They get each status before the application does. */
+  watchers: Set<(status: Status) => void>;
   /** For the outbox module, which must not have its own copy of WampError. */
   library: {WampError: typeof WampError; msgpack: Codec};
   /** Notifies the application that the router has ended a subscription, membership, registration or testament. */
@@ -23,5 +26,5 @@ export interface Host {
   readPublished(topic: string, published: Message): number;
 }
 
-/** The property of a session through which the outbox module reaches its Host. */
+/** The property of a session through which the outbox and sync modules reach its Host. */
 export const hostKey: unique symbol = /* @__PURE__ */ Symbol.for("kleeblatt.host");

@@ -150,9 +150,10 @@ export const subscribeOptions = new OptionSchema("subscribe(topic, handler", {
   newest: interval,
   getRetained: flag,
   ongap: callback,
+  signal,
 });
 
-export const presenceOptions = new OptionSchema("presence(topic, handler", {state}, false);
+export const presenceOptions = new OptionSchema("presence(topic, handler", {state, signal}, false);
 
 export const callOptions = new OptionSchema("call(procedure, args", {
   kwargs: anything,
@@ -188,6 +189,7 @@ export const publishOptions = new OptionSchema("publish(topic, args", {
   kwargs: anything,
   acknowledge: boolean,
   once: flag,
+  volatile: flag,
   excludeMe: boolean,
   discloseMe: boolean,
   retain: boolean,

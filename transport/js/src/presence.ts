@@ -1,5 +1,5 @@
 import type * as api from "../kleeblatt.js";
-import {callApplication, deferred, ignore} from "./async.ts";
+import {callApplication, deferred, ignore, onAbort} from "./async.ts";
 import {randomToken} from "./bytes.ts";
 import {Encoded} from "./codec.ts";
 import type {Connection} from "./connection.ts";
@@ -101,7 +101,7 @@ export class Memberships {
   }
 
   /** Resolves when the first list has arrived. */
-  async add(topic: string, handler: PresenceHandler | undefined, state?: Dict): Promise<api.Room> {
+  async add(topic: string, handler: PresenceHandler | undefined, {state, signal}: Dict): Promise<api.Room> {
     const {requests, codec} = this.#host;
     const encodedState = state ? new Encoded(codec, state) : undefined;
     const membership = this.#memberships.get(topic) ?? new Membership(topic);
@@ -111,12 +111,14 @@ export class Memberships {
     membership.listeners.add(listener);
     const room = this.#createRoom(membership, listener);
     listener.room = room;
+    room.ended.then(onAbort(signal, room.leave));
+    const join = async (connection: Connection) => {
+      await this.#join(connection, membership, encodedState, (e) => isTransient(e) && uriOf(e) !== unavailable);
+      return connection.current;
+    };
     try {
-      await requests.runUntilDone(async (connection) => {
-        await this.#join(connection, membership, encodedState, (e) => isTransient(e) && uriOf(e) !== unavailable);
-        return connection.current;
-      });
-      const error = await Promise.race([listener.firstList.promise, room.ended.then((cause) => cause ?? requests.error)]);
+      await requests.runUntilDone(join, undefined, signal);
+      const error = await Promise.race([listener.firstList.promise, room.ended.then((cause) => cause ?? signal?.reason ?? requests.error)]);
       if (error) throw error;
     } catch (e) {
       room.leave();

@@ -53,10 +53,10 @@ export class RequestQueue {
   }
 
   /** Runs an action, and again on the next connection until it returns true. */
-  async runUntilDone(action: (connection: Connection) => Promise<boolean>, isReady?: RunOptions["isReady"]): Promise<void> {
+  async runUntilDone(action: (connection: Connection) => Promise<boolean>, isReady?: RunOptions["isReady"], signal?: AbortSignal): Promise<void> {
     const {login} = this;
     let done = false;
-    while (!done) done = await this.run(action, {isReady, login});
+    while (!done) done = await this.run(action, {isReady, signal, login});
   }
 
   /** Sends the requests that have become ready. Call it whenever a condition may have changed. */

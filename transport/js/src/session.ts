@@ -80,6 +80,7 @@ export class Session implements api.Session {
       closing,
       requests: this.#requests,
       timers: new Timers(),
+      watchers: new Set(),
       library: {WampError, msgpack},
       reportRefusal: (error, subject) => {
         this.#reportError(`the router rejected ${subject.topic ?? subject.procedure}: ${error.message}`, error, subject);
@@ -136,8 +137,7 @@ export class Session implements api.Session {
 
   async presence(topic: string, handler?: any, options?: unknown): Promise<any> {
     if (handler && typeof handler !== "function") throw presenceOptions.misuse();
-    const {state} = presenceOptions.parse(options);
-    return this.#memberships.add(parseString("the topic", topic), handler, state);
+    return this.#memberships.add(parseString("the topic", topic), handler, presenceOptions.parse(options));
   }
 
   async register(procedure: string, handler: any, options?: unknown): Promise<any> {
@@ -162,11 +162,13 @@ export class Session implements api.Session {
 
   async publish(topic: string, args: unknown[] = [], ...rest: unknown[]): Promise<number | undefined> {
     const {codec} = this.#host;
-    const {kwargs, once, retainFor, ...parsed} = publishOptions.parse(rest[0], rest[1]);
+    const {kwargs, once, volatile, retainFor, ...parsed} = publishOptions.parse(rest[0], rest[1]);
     const uri = parseString("the topic", topic);
     const options = toWireOptions(codec, retainFor ? {...parsed, retain: true, x_retain_for: retainFor} : parsed);
     const payload = encodePayload(codec, args, kwargs);
     const isReady = () => this.#mayPublish();
+    if (volatile && (once || options.acknowledge)) throw new TypeError("publish: volatile cannot be combined with once or acknowledge");
+    if (volatile && !(this.#requests.error || (this.#requests.connection?.current && isReady()))) return undefined;
     if (once) return this.#once.publish(uri, options, payload, isReady);
 
     const message = [Type.Publish, 0, options, uri, ...payload];
@@ -210,6 +212,7 @@ export class Session implements api.Session {
 
   #notify(status: api.Status): void {
     this.status = status;
+    for (const watcher of this.#host.watchers) watcher(status);
     callApplication(this.onstatus, status);
   }
 

@@ -21,6 +21,9 @@ export class Timing {
   minKeepFor = 100_000;
   /** The first timeout of an outbox record. */
   recordTimeout = 30_000;
+  /** The timers of the sync module, which has their defaults. */
+  declare hole?: number;
+  declare suspectRefresh?: number;
 
   backoff(failures: number, maxDelay: number): number {
     return backoff(failures, Math.min(maxDelay, this.maxBackoff));

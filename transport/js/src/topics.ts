@@ -1,5 +1,5 @@
 import type * as api from "../kleeblatt.js";
-import {callApplication, type Deferred, deferred, ignore} from "./async.ts";
+import {callApplication, type Deferred, deferred, ignore, onAbort} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {isTransient, uriOf, type WampError} from "./errors.ts";
 import type {Host} from "./host.ts";
@@ -42,7 +42,7 @@ export class Topics {
   }
 
   /** Adds a listener. */
-  add(uri: string, handler: EventHandler | undefined, {keep, last, newest, ongap, match, ...rest}: Dict): Subscription {
+  add(uri: string, handler: EventHandler | undefined, {keep, last, newest, ongap, match, signal, ...rest}: Dict): Subscription {
     const {get_retained: getRetained, ...options} = toWireOptions(this.#host.codec, rest);
     if (last && getRetained) throw new TypeError("subscribe: last cannot be combined with getRetained");
     match ??= "exact";
@@ -56,6 +56,11 @@ export class Topics {
     listener.ready = ready.promise;
     // A loop over the events throws the error too.
     ready.promise.catch(ignore);
+    const abort = () => {
+      listener.unsubscribe();
+      ready.reject(signal.reason);
+    };
+    listener.ended.then(onAbort(signal, abort));
     this.#start(topic, listener, options, ready.resolve).catch((e) => {
       listener.end(e);
       listener.unsubscribe();

@@ -1,4 +1,5 @@
 // Checks the public types. This file is compiled and never runs.
+import {FinalError, sync} from "../kleeblatt-sync.js";
 import {connect, Result, SignedOut, WampError} from "../kleeblatt.js";
 
 const session = await connect(["ws://n1/ws", new URL("http://n2/ws")], {
@@ -38,3 +39,15 @@ await session.call("com.add", 1);
 await session.call("com.add", [], {x_requestId: 1});
 // @ts-expect-error: a misspelt option
 await session.subscribe("com.sum", () => {}, {kept: true});
+
+const board = sync(session, "app.board.7", {
+  load: async ({signal}) => (signal.aborted ? Promise.reject(new FinalError("gone")) : {version: 1, state: ["a"]}),
+  apply: (state, {args: [task]}) => [...state, task],
+});
+board.subscribe((view) => view.status === "live" && view.state[0].length);
+// @ts-expect-error: there is no state while it loads
+board.subscribe(({state}) => state.length);
+// @ts-expect-error: load returns {state}
+sync(session, "app.board.7", {load: () => ["a"]});
+await session.publish("app.cursor", [1, 2], {volatile: true});
+await session.subscribe("com.sum", () => {}, {signal: AbortSignal.timeout(100)});
