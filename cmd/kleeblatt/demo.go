@@ -8,9 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
-	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,7 +27,6 @@ const (
 	// demoStartupPeriod is how long after its start a node's failure counts as a startup error, which a restart would
 	// only repeat.
 	demoStartupPeriod = 10 * time.Second
-	demoPollInterval  = 50 * time.Millisecond
 )
 
 var demoCommand = &command{
@@ -40,21 +39,12 @@ node also uses a pair of cluster ports; the pairs start at --gossip-port and are
 prefixed with the node's name. A node that you kill restarts after 5 s.
 
 To develop an application against the cluster, pass its node configuration with --config and start it with
---exec. The demo overrides the name and the addresses in that file. It runs the command when the nodes are ready,
-stops it before the nodes, and ends when the command does.
+--exec. The demo overrides the name and the addresses in that file, and gives each node a subdirectory of its data
+directory. It runs the command when the nodes are ready, stops it before the nodes, and ends when the command does.
 `,
 }
 
 func init() { demoCommand.run = runDemo }
-
-// demoNode is one node of the demo cluster, and its most recently started process.
-type demoNode struct {
-	name, url, adminAddr, gossipAddr string
-	configFile                       string // the configuration file, or ""
-	cmd                              *exec.Cmd
-	startedAt                        time.Time
-	processExited                    chan struct{} // closed when cmd has ended
-}
 
 func runDemo(ctx context.Context, args []string, io stdio) error {
 	fs := demoCommand.newFlagSet(io)
@@ -70,37 +60,61 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 	if len(args) > 0 {
 		return usageErrorf("unexpected argument %s: demo takes only flags", args[0])
 	}
-	nodes := make([]*demoNode, demoNodeCount)
+	var options []string
+	if *config != "" {
+		options = []string{"--config", *config}
+	}
+	data := peekConfig(options).Data
+	nodes := make([]*localNode, demoNodeCount)
 	for i := range nodes {
-		nodes[i] = &demoNode{
+		n := &localNode{
 			name:       fmt.Sprintf("n%d", i+1),
 			url:        fmt.Sprintf("ws://127.0.0.1:%d/ws", *port+i),
 			adminAddr:  fmt.Sprintf("127.0.0.1:%d", *adminPort+i),
 			gossipAddr: fmt.Sprintf("127.0.0.1:%d", *gossipPort+10*i),
-			configFile: *config,
 		}
+		n.args = append(slices.Clone(options), "--listen", n.url)
+		if data != "" {
+			n.args = append(n.args, "--data", filepath.Join(data, n.name))
+		}
+		nodes[i] = n
 	}
-	return runDemoNodes(ctx, nodes, *app, io)
+	return runDemoNodes(ctx, nodes, *config != "", *app, io)
 }
 
 // runDemoNodes starts the nodes and then the shell command app, if there is one. It returns when ctx ends, when a node
 // cannot start, or when app exits.
-func runDemoNodes(ctx context.Context, nodes []*demoNode, app string, io stdio) error {
-	binary, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	ended := make(chan *demoNode, len(nodes))
-	lines := &lineMerger{output: io.stderr}
-	var started []*demoNode
-	defer func() { stopNodes(started) }()
-	for _, n := range nodes {
-		if err := n.start(binary, nodes, lines, ended); err != nil {
+func runDemoNodes(ctx context.Context, nodes []*localNode, hasConfig bool, app string, io stdio) error {
+	ended := make(chan *localNode, len(nodes))
+	start := func(n *localNode) error {
+		if err := n.start(nodes); err != nil {
 			return err
 		}
-		started = append(started, n)
+		go func() {
+			<-n.exited
+			ended <- n
+		}()
+		return nil
 	}
-	if err := awaitReady(ctx, nodes, ended); err != nil || ctx.Err() != nil {
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), demoStopTimeout)
+		defer cancel()
+		drainNodes(ctx, nodes)
+	}()
+	lines := &lineMerger{output: io.stderr}
+	for _, n := range nodes {
+		n.log = lines.withPrefix(n.name + " | ")
+		if err := start(n); err != nil {
+			return err
+		}
+	}
+	starting, cancel := context.WithTimeoutCause(ctx, demoReadyTimeout, errors.New("timed out waiting for the nodes to form a cluster"))
+	defer cancel()
+	err := awaitReady(starting, nodes)
+	if ctx.Err() != nil {
+		return cancelCause(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	io.printErr("\nthree-node cluster is running; press Ctrl-C to stop it:")
@@ -109,7 +123,7 @@ func runDemoNodes(ctx context.Context, nodes []*demoNode, app string, io stdio) 
 	}
 	// Suggest example commands only without --config. A custom configuration may require a login or use other realms,
 	// and the examples would then fail.
-	if nodes[0].configFile == "" {
+	if !hasConfig {
 		io.printErr("try this in two other terminals:\n  %s sub --keep --url %s --url %s com.example.greeting\n  %s pub --url %s "+
 			"com.example.greeting hello", os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodeCount-1].url)
 	}
@@ -123,7 +137,7 @@ func runDemoNodes(ctx context.Context, nodes []*demoNode, app string, io stdio) 
 		}
 		defer stop()
 	}
-	due := make(chan *demoNode, len(nodes))
+	due := make(chan *localNode, len(nodes))
 	for {
 		select {
 		case <-ctx.Done():
@@ -139,7 +153,7 @@ func runDemoNodes(ctx context.Context, nodes []*demoNode, app string, io stdio) 
 			fmt.Fprintf(lines.withPrefix(""), "%v; restarting it in %v\n", n.exitError(), demoRestartDelay)
 			time.AfterFunc(demoRestartDelay, func() { due <- n })
 		case n := <-due:
-			if err := n.start(binary, nodes, lines, ended); err != nil {
+			if err := start(n); err != nil {
 				return err
 			}
 			fmt.Fprintf(lines.withPrefix(""), "%s restarted: pid %d\n", n.name, n.cmd.Process.Pid)
@@ -171,86 +185,6 @@ func startApp(line string, log io.Writer) (exited <-chan error, stop func(), err
 		defer time.AfterFunc(demoStopTimeout, kill).Stop()
 		<-outcome
 	}, nil
-}
-
-// exitError returns an error that describes how the node's process exited. The node's log has the details.
-func (n *demoNode) exitError() error { return fmt.Errorf("%s exited: %v", n.name, n.cmd.ProcessState) }
-
-// start starts the node's process. When the process exits for any reason, the node is sent on the given channel.
-func (n *demoNode) start(binary string, all []*demoNode, log *lineMerger, ended chan<- *demoNode) error {
-	args := []string{"serve", "--name", n.name, "--listen", n.url, "--gossip", n.gossipAddr, "--admin", n.adminAddr, "--log-format", "text"}
-	for _, other := range all {
-		args = append(args, "--join", other.gossipAddr)
-	}
-	if n.configFile != "" {
-		args = append(args, "--config", n.configFile)
-	}
-	cmd := exec.Command(binary, args...)
-	cmd.Stdout = log.withPrefix(n.name + " | ")
-	cmd.Stderr = cmd.Stdout
-	setOwnProcessGroup(cmd) // Ctrl-C then reaches only the demo command, which stops the nodes gracefully
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	n.cmd, n.startedAt, n.processExited = cmd, time.Now(), make(chan struct{})
-	go func() {
-		cmd.Wait()
-		close(n.processExited)
-		ended <- n
-	}()
-	return nil
-}
-
-// awaitReady waits until each node reports that it is ready, which means that it has joined the others. It fails if a
-// node exits first.
-func awaitReady(ctx context.Context, nodes []*demoNode, ended <-chan *demoNode) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, demoReadyTimeout, errors.New("timed out waiting for the nodes to form a cluster"))
-	defer cancel()
-	ticker := time.NewTicker(demoPollInterval)
-	defer ticker.Stop()
-	for _, n := range nodes {
-		for !n.isReady(ctx) {
-			select {
-			case <-ticker.C:
-			case failed := <-ended:
-				return failed.exitError()
-			case <-ctx.Done():
-				return cancelCause(ctx)
-			}
-		}
-	}
-	return nil
-}
-
-func (n *demoNode) isReady(ctx context.Context) bool {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.adminAddr+"/readyz", nil)
-	if err != nil {
-		return false
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return false
-	}
-	defer response.Body.Close()
-	io.Copy(io.Discard, io.LimitReader(response.Body, maxResponseBytes))
-	return response.StatusCode == http.StatusOK
-}
-
-// stopNodes stops all nodes concurrently, and kills those that exceed demoStopTimeout.
-func stopNodes(nodes []*demoNode) {
-	var wait sync.WaitGroup
-	for _, n := range nodes {
-		wait.Go(func() {
-			terminate(n.cmd.Process)
-			select {
-			case <-n.processExited:
-			case <-time.After(demoStopTimeout):
-				n.cmd.Process.Kill()
-				<-n.processExited
-			}
-		})
-	}
-	wait.Wait()
 }
 
 // lineMerger merges the output of several writers into one, line by line.

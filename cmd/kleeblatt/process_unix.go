@@ -11,9 +11,6 @@ import (
 // setOwnProcessGroup starts the process in its own group, so that Ctrl-C in the terminal does not reach it.
 func setOwnProcessGroup(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
-// terminate sends SIGTERM to a process.
-func terminate(p *os.Process) { p.Signal(syscall.SIGTERM) }
-
 // terminateGroup sends SIGTERM to a process that has its own group, and to its children.
 func terminateGroup(p *os.Process) { syscall.Kill(-p.Pid, syscall.SIGTERM) }
 

@@ -26,6 +26,9 @@ func runServe(ctx context.Context, args []string, io stdio) error {
 	hangups := make(chan os.Signal, 1) // several signals that arrive together cause only one reload
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
+	if os.Getenv(supervisedVariable) != "" {
+		ctx = followSupervisor(ctx, io.stdin)
+	}
 	cfg, err := config.Parse(args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):

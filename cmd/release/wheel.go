@@ -12,7 +12,7 @@ import (
 )
 
 // Wheel packs the Python client in source, which is the directory transport/python, as a wheel. The package is pure
-// Python, so a wheel is only a zip file with three files of metadata, and a release needs no Python.
+// Python, so a wheel is only a zip file with a few files of metadata, and a release needs no Python.
 func Wheel(source fs.FS, o Options) (name string, packed []byte, err error) {
 	var files []File
 	err = fs.WalkDir(source, "src", func(name string, _ fs.DirEntry, err error) error {
@@ -38,6 +38,7 @@ func Wheel(source fs.FS, o Options) (name string, packed []byte, err error) {
 	info := distribution + ".dist-info/"
 	files = append(files,
 		File{info + "licenses/LICENSE", 0o644, licence},
+		File{info + "entry_points.txt", 0o644, []byte("[pytest11]\nkleeblatt.pytest_plugin=kleeblatt.pytest_plugin\n\n")},
 		File{info + "METADATA", 0o644, metadata},
 		File{info + "WHEEL", 0o644, []byte("Wheel-Version: 1.0\nGenerator: kleeblatt\nRoot-Is-Purelib: true\nTag: py3-none-any\n")})
 

@@ -30,6 +30,7 @@ var mayImport = map[string][]string{
 	"internal/base/logsample":           nil,
 	"internal/base/machine":             nil,
 	"internal/base/pagedarray":          nil,
+	"internal/base/portblock":           nil,
 	"internal/base/reserve":             nil,
 	"internal/base/textfile":            nil,
 	"internal/client":                   {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: both halves of each method stand side by side
@@ -68,7 +69,7 @@ var mayImport = map[string][]string{
 	"internal/testing/conformance":      nil,
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
-	"internal/testing/ports":            nil,
+	"internal/testing/ports":            {"internal/base/portblock"},
 	"internal/testing/reference":        nil,
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
@@ -80,7 +81,7 @@ var mayImport = map[string][]string{
 	"internal/web/pipe":                 {"internal/wamp"},
 	"internal/web/pool":                 {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/reserve"},
 	"chaos":                             {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
-	"cmd/kleeblatt":                     {"internal/node", "internal/store/boltstore", "internal/store/durable", "internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client", "internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top", "internal/client/bench"},
+	"cmd/kleeblatt":                     {"internal/node", "internal/base/portblock", "internal/store/boltstore", "internal/store/durable", "internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client", "internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top", "internal/client/bench"},
 	"cmd/kleeblatt-chaos":               {"chaos", "cmd/release", "transport/js"},
 	"cmd/release":                       nil,
 	"docs/examples/chat":                {"transport/client", "transport/js"}, // only what other modules can import

@@ -1,87 +1,24 @@
 package ports
 
 import (
-	"fmt"
-	"net"
-	"os"
-	"sync"
 	"testing"
-)
 
-const (
-	// The ephemeral range starts at 32768 on Linux, and at 49152 on other systems.
-	firstPort     = 12000
-	lastPort      = 20999 // the package chaos/systems uses the ports above this one
-	portsPerBlock = 100   // the number of ports in a block; listening on a block's first port locks it
+	"kleeblatt/internal/base/portblock"
 )
-
-// reservedBlocks contains the blocks that this process has reserved.
-var reservedBlocks struct {
-	sync.Mutex
-	// the listeners that lock the blocks, stored so that the garbage collector does not close them
-	locks []net.Listener
-	spare []int // the unused ports of the blocks, with the most recently released one last
-}
 
 // New returns a port on 127.0.0.1 that is free for both TCP and UDP. It is reserved until the test ends.
 func New(t testing.TB) int {
 	t.Helper()
-	reservedBlocks.Lock()
-	defer reservedBlocks.Unlock()
-	for {
-		if len(reservedBlocks.spare) == 0 && !reserveNextBlock() {
-			t.Fatalf("each block of ports from %d to %d is taken: too many tests run at the same time", firstPort, lastPort)
-		}
-		port := reservedBlocks.spare[0]
-		reservedBlocks.spare = reservedBlocks.spare[1:]
-		if isFree(port) {
-			t.Cleanup(func() {
-				reservedBlocks.Lock()
-				defer reservedBlocks.Unlock()
-				reservedBlocks.spare = append(reservedBlocks.spare, port)
-			})
-			return port
-		}
+	port, err := portblock.Take()
+	if err != nil {
+		t.Fatal(err)
 	}
+	t.Cleanup(func() { portblock.Release(port) })
+	return port
 }
 
 // Address is like New, but returns host:port.
 func Address(t testing.TB) string {
 	t.Helper()
-	return loopbackAddr(New(t))
-}
-
-func loopbackAddr(port int) string { return fmt.Sprintf("127.0.0.1:%d", port) }
-
-// reserveNextBlock reserves another block, and reports whether one was free. The search starts at an offset derived from
-// the process id.
-func reserveNextBlock() bool {
-	const blocks = (lastPort + 1 - firstPort) / portsPerBlock
-	for i := range blocks {
-		start := firstPort + (os.Getpid()+i)%blocks*portsPerBlock
-		if lock, err := net.Listen("tcp", loopbackAddr(start)); err == nil {
-			reservedBlocks.locks = append(reservedBlocks.locks, lock)
-			for port := start + 1; port < start+portsPerBlock; port++ {
-				reservedBlocks.spare = append(reservedBlocks.spare, port)
-			}
-			return true
-		}
-	}
-	return false
-}
-
-// isFree reports whether the port is unused. The check is needed because other programs may use ports of a reserved
-// block.
-func isFree(port int) bool {
-	stream, err := net.Listen("tcp", loopbackAddr(port))
-	if err != nil {
-		return false
-	}
-	defer stream.Close()
-	datagrams, err := net.ListenPacket("udp", loopbackAddr(port))
-	if err != nil {
-		return false
-	}
-	datagrams.Close()
-	return true
+	return portblock.Address(New(t))
 }

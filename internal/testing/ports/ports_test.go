@@ -66,12 +66,12 @@ func TestProcessesGetDistinctPorts(t *testing.T) {
 
 // A test's ports are released when it ends, so repeated runs do not exhaust them.
 func TestPortsAreReleased(t *testing.T) {
-	New(t)
-	blocks := len(reservedBlocks.locks)
-	for range 3 * portsPerBlock {
-		t.Run("", func(t *testing.T) { New(t) })
+	const runs, portsPerBlock = 300, 100
+	blocks := map[int]bool{}
+	for range runs {
+		t.Run("", func(t *testing.T) { blocks[New(t)/portsPerBlock] = true })
 	}
-	if len(reservedBlocks.locks) != blocks {
-		t.Errorf("%d blocks of ports are taken where %d have enough", len(reservedBlocks.locks), blocks)
+	if len(blocks) > 2 { // the other test has reserved two
+		t.Errorf("%d tests in sequence have used %d blocks of ports", runs, len(blocks))
 	}
 }

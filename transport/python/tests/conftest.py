@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 PROGRAM = os.environ.get("KLEEBLATT", Path(__file__).resolve().parents[3] / "bin" / "kleeblatt")
+os.environ["KLEEBLATT_BINARY"] = str(PROGRAM)
 DEADLINE = 30
 
 _names = itertools.count()
