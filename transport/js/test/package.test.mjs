@@ -1,8 +1,7 @@
 // The npm package as a node serves it, in Jest and in server-side rendering. KLEEBLATT_NODE_MODULES has the tools.
 import assert from "node:assert/strict";
 import {execFile} from "node:child_process";
-import {cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync} from "node:fs";
-import {createRequire} from "node:module";
+import {cpSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync} from "node:fs";
 import {tmpdir} from "node:os";
 import {join} from "node:path";
 import {after, before, describe, test} from "node:test";
@@ -10,16 +9,8 @@ import {promisify} from "node:util";
 import {url} from "./helpers.mjs";
 
 const modules = process.env.KLEEBLATT_NODE_MODULES ?? "";
-const tools = ["jest", "jest-environment-jsdom", "react", "react-dom", "typescript"];
+const tools = ["jest", "jest-environment-jsdom", "react", "react-dom"];
 const missing = tools.filter((name) => !existsSync(join(modules, name)));
-
-/** Returns the manual's React hook as CommonJS. */
-function compileHook() {
-  const ts = createRequire(import.meta.url)(join(modules, "typescript"));
-  const manual = readFileSync(new URL("../../../docs/javascript.md", import.meta.url), "utf8");
-  const source = manual.split("```tsx\n")[1].split("```")[0].replace(/ws:\/\/127\.0\.0\.1:\d+\/ws/g, url);
-  return ts.transpile(source, {jsx: "react-jsx", module: "commonjs", target: "es2022"}, "hook.tsx");
-}
 
 describe("the npm package", {skip: missing.length > 0 && `install ${missing.join(", ")}`}, () => {
   let project = "";
@@ -35,7 +26,6 @@ describe("the npm package", {skip: missing.length > 0 && `install ${missing.join
     await run("tar", "-xzf", "kleeblatt.tgz", "--strip-components=1", "-C", "node_modules/kleeblatt");
     cpSync(new URL("jest", import.meta.url), project, {recursive: true});
     writeFileSync(join(project, "package.json"), "{}");
-    writeFileSync(join(project, "hook.cjs"), compileHook());
   });
   after(() => rmSync(project, {recursive: true}));
 
@@ -46,12 +36,14 @@ describe("the npm package", {skip: missing.length > 0 && `install ${missing.join
     assert.match(stderr, /Tests: +1 skipped, \d+ passed/);
   });
 
-  test("renders the manual's hook on a server, without connecting", async () => {
+  test("renders a hook on a server, without connecting", async () => {
     const script = `
       globalThis.WebSocket = function () { process.exit(1); };
-      const element = require("react").createElement(require("./hook.cjs").Temperature, {room: "a"});
+      const {KleeblattProvider, useLatest} = require("kleeblatt/react");
+      const {createElement} = require("react");
+      const element = createElement(KleeblattProvider, {urls: "${url}"}, createElement(() => useLatest("a").status));
       console.log(require("react-dom/server").renderToString(element));`;
-    assert.equal((await node("-e", script)).stdout, "<p>Waiting for data</p>\n");
+    assert.equal((await node("-e", script)).stdout, "loading\n");
   });
 
   test("is one module for require and import", async () => {

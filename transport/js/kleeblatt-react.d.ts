@@ -1,0 +1,111 @@
+/** React hooks. The guide is docs/react.md in the kleeblatt manual. */
+
+import type {ReactElement, ReactNode} from "react";
+import type {SyncOptions, SyncView} from "./kleeblatt-sync.js";
+import type {Api, Event, Member, Options, Session, Status, StreamOptions, SubscribeOptions, TypedSession} from "./kleeblatt.js";
+
+/**
+ * Owns the session of the hooks below it. It connects in the background once it has mounted, and never on a server. A change
+ * of a prop that is not a function opens a new session, and all hooks start over.
+ */
+export function KleeblattProvider(props: ProviderProps): ReactElement;
+
+export interface ProviderProps extends Omit<Options, "wait" | "background" | "signal"> {
+  urls: string | URL | (string | URL)[];
+  /** Identifies the signed-in user. With null, the provider does not connect, and the hooks have the status "ended". */
+  user?: string | number | null;
+  children?: ReactNode;
+}
+
+/** Returns the session, for calls and publications. It is undefined in the first render, and while `user` is null. */
+export function useSession(): Session | undefined;
+export function useSession<A extends Api>(): TypedSession<A> | undefined;
+
+/** Returns the connection status. Its state is "lost" until the first connection. */
+export function useStatus(): Status;
+
+/** With null or undefined, a hook subscribes to nothing and keeps the status "loading". */
+export type Topic = string | null | undefined;
+
+export interface SubscriptionView {
+  /** "ended" follows a refusal, a withdrawn right or a sign-out, and clears the hook's data. */
+  readonly status: "loading" | "live" | "ended";
+  readonly error: Error | undefined;
+}
+
+/** Calls `handler` for each event while the component is mounted. Events do not render the component. */
+export function useEvents<Args = any[]>(
+  topic: Topic,
+  handler: (event: Event<Args>) => unknown,
+  options?: Omit<SubscribeOptions, "signal">,
+): SubscriptionView;
+
+/** Returns the first argument of the topic's latest event. It starts with the retained event, if there is one. */
+export function useLatest<Value = any>(topic: Topic, options?: Pick<SubscribeOptions, "newest">): LatestView<Value>;
+
+export interface LatestView<Value> extends SubscriptionView {
+  readonly value: Value | undefined;
+}
+
+/** Returns a topic's past events, followed by the live ones. After a gap it reads the past again. */
+export function useHistory<Args = any[]>(topic: Topic, options?: HistoryOptions): HistoryView<Args>;
+
+export interface HistoryOptions {
+  /** The number of past events to start with. The topic needs a `history` with `per_topic`. Default: 50. */
+  last?: number;
+  /** The number of events at which the list drops its oldest ones. Default: 1000. */
+  limit?: number;
+}
+
+export interface HistoryView<Args> extends Omit<SubscriptionView, "status"> {
+  /** While it is "stale", events may be missing, and the hook is about to read the past again. */
+  readonly status: SubscriptionView["status"] | "stale";
+  /** The oldest event comes first. */
+  readonly events: readonly Event<Args>[];
+  /** True if the topic has had older events. */
+  readonly more: boolean;
+  /** False if the history has lost events that belong in the list. */
+  readonly complete: boolean;
+}
+
+/** Makes the user a member of a topic, and returns the members. A `state` with new content updates the membership. */
+export function usePresence<State extends object = Record<string, any>>(topic: Topic, state?: State): PresenceView<State>;
+
+export interface PresenceView<State> extends SubscriptionView {
+  readonly members: readonly Member<State>[];
+}
+
+/**
+ * Returns state that follows a database, as `sync` of kleeblatt/sync does. Components with the same topic and `key` share the
+ * state and its loads. `load` and `apply` may be new functions in each render.
+ */
+export function useSync<State, Args = any[]>(topic: Topic, options: UseSyncOptions<State, Args>): SyncView<State>;
+
+export interface UseSyncOptions<State, Args = any[]> extends Omit<SyncOptions<State, Args>, "signal"> {
+  /** A JSON value with whatever else `load` depends on, such as a filter. The hook starts over when it changes. */
+  key?: unknown;
+}
+
+/** Starts and reads the runs of a resumable procedure, one at a time. Unmounting stops reading, and does not stop the run. */
+export function useStream<Item = any, Value = any>(procedure: string, options?: UseStreamOptions): StreamView<Item, Value> & StreamControls;
+
+export interface UseStreamOptions {
+  /** Saves the handle of an unfinished run in sessionStorage under this name, so that a reload or remount reads it again. */
+  resume?: string;
+}
+
+export interface StreamView<Item, Value> {
+  /** "ended" follows a sign-out, and clears the items. */
+  readonly status: "idle" | "streaming" | "done" | "canceled" | "failed" | "ended";
+  readonly items: readonly Item[];
+  /** The handler's return value, once the status is "done". */
+  readonly result: Value | undefined;
+  readonly error: Error | undefined;
+}
+
+export interface StreamControls {
+  /** Cancels the current run, and starts a new one. */
+  readonly start: (args?: unknown[], options?: Omit<StreamOptions, "signal">) => void;
+  /** Stops the handler. The items so far stay. */
+  readonly cancel: () => void;
+}

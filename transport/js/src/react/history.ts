@@ -1,0 +1,94 @@
+import type {HistoryView} from "../../kleeblatt-react.js";
+import type {Event, Gap, Session, Subscription} from "../../kleeblatt.js";
+import {deferred, Timers} from "../async.ts";
+import type {Source, Store} from "./store.ts";
+import {emptyViews} from "./topics.ts";
+
+/** The most events that the history of a topic can hold. */
+const maxPastEvents = 1000;
+const maxReloadDelay = 30_000;
+
+interface Props {
+  topic: string;
+  last: number;
+  limit: number;
+}
+
+type HistoryStore = Store<HistoryView<any>, Props>;
+
+/** One subscription, with its past events and the live ones since. */
+class Reading {
+  subscription!: Subscription;
+  /** The list may lack events that another reading would find. */
+  isStale = false;
+  readonly becameStale = deferred();
+
+  #store: HistoryStore;
+  #events: Event[] = [];
+  #hasDropped = false;
+  #complete = true;
+  #isShown = false;
+
+  constructor(store: HistoryStore) {
+    this.#store = store;
+  }
+
+  async start(session: Session): Promise<void> {
+    const {props, view, signal} = this.#store;
+    const last = Math.max(props.last, Math.min(view.events.length, maxPastEvents));
+    this.subscription = await session.subscribe(props.topic, this.#add, {last, keep: true, ongap: this.#ongap, signal});
+    this.#isShown = true;
+    this.#show();
+  }
+
+  #add = (event: Event): void => {
+    this.#events.push(event);
+    if (this.#events.length > this.#store.props.limit) {
+      this.#events.shift();
+      this.#hasDropped = true;
+    }
+    this.#show();
+  };
+
+  #ongap = ({complete, reason, node}: Gap): void => {
+    if (complete) return;
+    // Reading again cannot bring back events that the history itself has evicted.
+    if (!this.#isShown && reason === "evicted" && !node) {
+      this.#complete = false;
+      return;
+    }
+    this.isStale = true;
+    this.becameStale.resolve();
+    this.#show();
+  };
+
+  #show(): void {
+    if (!this.#isShown) return;
+    const more = this.subscription.more || this.#hasDropped;
+    this.#store.update({events: [...this.#events], more, complete: this.#complete, status: this.isStale ? "stale" : "live"});
+  }
+}
+
+export const history: Source<HistoryView<any>, Props> = {
+  name: "history",
+  ...emptyViews({events: [], more: false, complete: true}),
+  async run(session, store) {
+    const timers = new Timers();
+    store.signal.addEventListener("abort", () => timers.stop());
+    let previous: Reading | undefined;
+    let failures = 0;
+    for (;;) {
+      // The previous reading delivers until this one has its past, so the list is never empty in between.
+      const reading = new Reading(store);
+      await reading.start(session);
+      previous?.subscription.unsubscribe();
+      previous = reading;
+      failures = reading.isStale ? failures + 1 : 0;
+      // A gap reaches many clients at once, so a random delay spreads their reads.
+      const delay = Math.min(1000 * 2 ** failures, maxReloadDelay) * Math.random();
+      const reloadIsDue = reading.becameStale.promise.then(() => timers.sleep(delay)).then(() => "reload" as const);
+      const outcome = await Promise.race([reading.subscription.ended, reloadIsDue]);
+      if (outcome !== "reload") return outcome;
+    }
+  },
+};

@@ -1,0 +1,13 @@
+users:
+  - {authid: backend, role: backend, ticket: secret}
+jwt: {secret: "0123456789012345678901234567890123456789", issuer: test, audience: test, role: user}
+roles:
+  backend:
+    - {uri: "", match: prefix, allow: [call, register, publish, subscribe]}
+    - {uri: wamp.session.kill, allow: call}
+  user:
+    - {uri: app., match: prefix, allow: [call, subscribe]}
+    - {template: "private.{claim.rooms}", allow: subscribe}
+history:
+  - realm1,app.,match=prefix,per_topic=50
+  - realm1,private.,match=prefix,per_topic=50
