@@ -23,6 +23,7 @@ type demo struct {
 	t     *testing.T
 	port  int // the first one for clients
 	env   []string
+	dir   string // the working directory, if it is not the test's
 	cmd   *exec.Cmd
 	said  *output
 	ended chan struct{}
@@ -56,6 +57,7 @@ func (d *demo) start(more ...string) {
 	}
 	d.cmd = exec.Command(binary, "demo", "--port", strconv.Itoa(d.port), "--admin-port", strconv.Itoa(d.port+3), "--gossip-port", strconv.Itoa(d.port+6))
 	d.cmd.Args = append(d.cmd.Args, more...)
+	d.cmd.Dir = d.dir
 	d.cmd.Env = append(os.Environ(), "TMPDIR="+d.t.TempDir(), "XDG_RUNTIME_DIR=")
 	d.cmd.Env = append(d.cmd.Env, d.env...)
 	d.cmd.Stdout, d.cmd.Stderr = d.said, d.said

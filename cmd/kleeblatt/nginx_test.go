@@ -51,18 +51,28 @@ func edited(t *testing.T, language string, words ...string) string {
 // nginx starts one before the nodes.
 func nginx(t *testing.T, nodes []*proc) *proxied {
 	t.Helper()
-	address := ports.Address(t)
-	words := []string{"listen 80;", "listen " + address + ";"}
+	var words []string
 	for i, p := range nodes {
 		words = append(words, fmt.Sprintf("10.0.0.%d:8080", i+1), p.client)
 	}
+	return nginxWith(t, edited(t, "nginx", words...))
+}
+
+// nginxWith starts nginx with the given contents of its http block, on a free port instead of port 80.
+func nginxWith(t *testing.T, conf string) *proxied {
+	t.Helper()
+	address := ports.Address(t)
+	if !strings.Contains(conf, "listen 80;") {
+		t.Fatalf("the configuration does not listen on port 80:\n%s", conf)
+	}
+	conf = strings.Replace(conf, "listen 80;", "listen "+address+";", 1)
 	dir := t.TempDir()
 	temp := ""
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		temp += fmt.Sprintf("%s_temp_path %s;\n", kind, filepath.Join(dir, kind))
 	}
 	return startProxy(t, address, "nginx", "daemon off; master_process off; error_log stderr; pid "+filepath.Join(dir, "pid")+
-		";\nevents {}\nhttp {\naccess_log off;\n"+temp+edited(t, "nginx", words...)+"}\n", "-p", dir, "-c")
+		";\nevents {}\nhttp {\naccess_log off;\n"+temp+conf+"}\n", "-p", dir, "-c")
 }
 
 // haproxy starts one before two nodes, with more options for each.
@@ -212,6 +222,24 @@ func TestNginx(t *testing.T) {
 	c.nodes[2].stop()
 	events = subscribe(t, connect(t, client.Config{SubscribeBarrierTimeout: 10 * time.Second}, "ws://"+p.address+"/ws"), "com.example.news")
 	mixed()
+}
+
+// After all nodes have failed, nginx admits clients as soon as one is back. It does not wait until it has forgotten the failures.
+func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1)
+	n := c.nodes[0]
+	p := nginx(t, []*proc{{client: ports.Address(t)}, n, {client: ports.Address(t)}})
+	if status := p.handshake(); status < http.StatusInternalServerError {
+		t.Fatalf("without nodes: status %d", status)
+	}
+	n.start()
+	c.awaitMesh()
+	for i := range 4 {
+		if status := p.handshake(); status != http.StatusSwitchingProtocols {
+			t.Fatalf("handshake %d: status %d", i, status)
+		}
+	}
 }
 
 // TestHaproxy: by each of the ways in which it tells clients' addresses, and its health checks go on.

@@ -40,6 +40,7 @@ var mayImport = map[string][]string{
 	"internal/cluster/mesh":             {"broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire"},
 	"internal/cluster/peer":             {"gossip", "internal/base/machine", "internal/router/route", "internal/router/wire"},
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
+	"internal/node/scaffold":            nil,
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: what a name and a seed look like is said once
 	"internal/ops/admin":                {"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline"},
