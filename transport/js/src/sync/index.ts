@@ -34,17 +34,17 @@ function checkOptions(options: object): void {
   }
 }
 
-/** Turns the two common mistakes in `apply` into errors, so that neither replaces the state. */
+/** Logs the failures of `apply`, and turns two common mistakes into errors, so that neither replaces the state. */
 function checked<State>(apply: (state: State, event: Event) => State): typeof apply {
   return (state, event) => {
-    let next: any;
     try {
-      next = apply(state, event);
+      const next: any = apply(state, event);
+      if (next === undefined || isFunction(next?.then)) throw new TypeError("apply must return the new state, and must not be async");
+      return next;
     } catch (e) {
+      console.warn(`apply failed for an event of ${event.topic}, so the state is loaded again`, e);
       throw toError(e);
     }
-    if (next === undefined || isFunction(next?.then)) throw new TypeError("apply must return the new state, and must not be async");
-    return next;
   };
 }
 

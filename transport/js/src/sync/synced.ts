@@ -97,7 +97,9 @@ export class Synced<State> implements api.Synced<State> {
     if (machine !== this.#machine) return;
     if (machine.poll(now)) this.#runLoad();
     this.#setTimer(machine.deadline);
-    this.#show(machine.view(this.#session.status.state === "connected"));
+    const {state, pending, complete} = this.#session.status;
+    // A pending status without `complete` means that the client is still trying to subscribe.
+    this.#show(machine.view(state === "connected" && !(pending && complete === undefined)));
   }
 
   async #runLoad(): Promise<void> {
