@@ -17,7 +17,7 @@ from kleeblatt import errors
 
 Command = dict[str, Any]
 
-FEATURES = ["streams", "outbox", "not_recorded", "dynamic", "scram", "wampcra", "cryptosign"]
+FEATURES = ["streams", "outbox", "not_recorded", "sync", "volatile", "dynamic", "scram", "wampcra", "cryptosign"]
 PATTERN = bytes(range(251))
 
 # What each command has made, and the task of each command in flight, by its id.
@@ -118,6 +118,8 @@ async def play(command: Command, event: str, **fields: Any) -> AsyncIterator[Any
 def exception_of(step: Command) -> Exception:
     if step.get("uri") == errors.SIGNED_OUT:
         return kleeblatt.SignedOut()
+    if step.get("final"):
+        return kleeblatt.FinalError(step["message"])
     if "uri" in step:
         return kleeblatt.WampError(step["uri"], *(step.get("args") or []), **(step.get("kwargs") or {}))
     error = RuntimeError(step["message"], "secret")
@@ -251,6 +253,22 @@ async def do_join(command: Command, session: kleeblatt.Session) -> None:
     room = await session.presence(command.get("topic"), on_change, state=command.get("state"))
     objects[command["id"]] = room
     watch_end(command, room.wait_ended())
+
+
+async def do_sync(command: Command, session: kleeblatt.Session) -> None:
+    async def load() -> kleeblatt.Snapshot[Any]:
+        return kleeblatt.Snapshot(**[step async for step in play(command, "load")][-1].value)
+
+    def apply(state: list[Any], event: kleeblatt.Event) -> list[Any]:
+        return [*state, event.args[0]]
+
+    async def on_change(view: kleeblatt.SyncView[Any]) -> None:
+        error = view.error and (view.error.uri if isinstance(view.error, kleeblatt.WampError) else "application")
+        emit(command, "view", status=view.status, state=view.state, error=error)
+
+    options = {name: seconds(value) for name, value in (command.get("options") or {}).items()}
+    applies = apply if command.get("apply") else None
+    objects[command["id"]] = await session.sync(command["topic"], load, on_change, apply=applies, **options)
 
 
 async def do_update(command: Command, room: kleeblatt.Room) -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from .errors import (
     ConnectionLost,
+    FinalError,
     OutboxFull,
     Rejected,
     SessionAborted,
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from ._handles import Registration, Room, Subscription
     from ._runs import Resumable
     from ._streams import Run
+    from ._sync import Synced
     from ._values import (
         Event,
         Gap,
@@ -36,7 +38,9 @@ if TYPE_CHECKING:
         Progress,
         Result,
         Return,
+        Snapshot,
         Status,
+        SyncView,
         uri_component,
     )
     from .auth import Auth, AuthId, ClientCertificate, Cryptosign, Scram, Ticket, Token, WampCra
@@ -53,6 +57,7 @@ __all__ = [
     "ConnectionLost",
     "Cryptosign",
     "Event",
+    "FinalError",
     "Gap",
     "Member",
     "NotRecorded",
@@ -73,9 +78,12 @@ __all__ = [
     "SessionAborted",
     "SessionClosed",
     "SignedOut",
+    "Snapshot",
     "Status",
     "StorageError",
     "Subscription",
+    "SyncView",
+    "Synced",
     "Ticket",
     "Timeout",
     "Token",
@@ -95,6 +103,7 @@ _MODULES = {
     "_handles": ("Registration", "Room", "Subscription"),
     "_runs": ("Resumable",),
     "_streams": ("Run",),
+    "_sync": ("Synced",),
     "_values": (
         "Event",
         "Gap",
@@ -104,7 +113,9 @@ _MODULES = {
         "Progress",
         "Result",
         "Return",
+        "Snapshot",
         "Status",
+        "SyncView",
         "uri_component",
     ),
     "auth": ("Auth", "AuthId", "ClientCertificate", "Cryptosign", "Scram", "Ticket", "Token", "WampCra"),

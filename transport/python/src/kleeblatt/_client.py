@@ -76,6 +76,8 @@ class Client:
         self.finalizers: set[Callable[[], Awaitable[None]]] = set()
         # The `ended` futures of the subscriptions, registrations and memberships that have not ended.
         self.handlers: set[asyncio.Future[Any]] = set()
+        # They get each status at once, before the application does.
+        self.watchers: set[Callable[[Status], None]] = set()
 
         self._status_callbacks = CallbackQueue(self.tasks, "on_status")
         self._not_recorded_callbacks = CallbackQueue(self.tasks, "on_not_recorded")
@@ -117,6 +119,8 @@ class Client:
 
     def _notify(self, status: Status, level: int = logging.INFO) -> None:
         self.status = status
+        for watcher in list(self.watchers):
+            watcher(status)
         logger.log(level, "%s", status.text)
         self._status_callbacks.put(self.settings.on_status, status)
 

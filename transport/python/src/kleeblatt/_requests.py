@@ -127,6 +127,13 @@ async def publish_acknowledged(client: Client, topic: str, options: dict[str, An
     return publication
 
 
+async def publish_volatile(client: Client, options: dict[str, Any], body: bytes) -> None:
+    """Publishes if that needs no wait for a connection, and otherwise drops the event."""
+    client.requests.check_open()
+    if client.requests.available(client.may_publish) is not None:
+        await publish(client, options, body)
+
+
 async def publish(client: Client, options: dict[str, Any], body: bytes) -> None:
     """Publishes without an acknowledgement, and waits while the send buffer is full."""
     connection: Connection | None = client.requests.available(client.may_publish)

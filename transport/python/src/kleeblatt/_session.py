@@ -17,8 +17,9 @@ from ._parameters import ConnectOptions, PublishOptions, RegisterOptions
 from ._rooms import Watcher
 from ._service import Service, ServiceSettings
 from ._streams import Run, open_run
+from ._sync import Load, Synced, SyncOptions
 from ._tasks import wait_all, wait_any
-from ._values import Event, Gap, Match, PresenceChange, Progress, Status
+from ._values import Event, Gap, Match, PresenceChange, Progress, Status, SyncView
 from .errors import SessionClosed, WampError
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 View = TypeVar("View")
+S = TypeVar("S")
 
 
 class BaseSession(Generic[View]):
@@ -315,6 +317,7 @@ class BaseSession(Generic[View]):
         kwargs: Mapping[str, Any] | None = None,
         acknowledge: bool = False,
         once: bool = False,
+        volatile: bool = False,
         timeout: float | None = None,
         **options: Unpack[PublishOptions],
     ) -> Coroutine[Any, Any, int | None]:
@@ -324,6 +327,7 @@ class BaseSession(Generic[View]):
             kwargs: The keyword arguments of the event.
             acknowledge: Wait until the router has accepted the event. Without this, a refusal is not reported.
             once: Retry across reconnects until a node acknowledges the event. The cluster drops the duplicates.
+            volatile: Drop the event instead of waiting while the client is offline or changing nodes.
             timeout: Seconds until it fails with `Timeout`. An event that has been sent may still be published.
         """
         client = self._client
@@ -332,7 +336,11 @@ class BaseSession(Generic[View]):
         limit = _checks.seconds("timeout", timeout)
         _checks.flag("acknowledge", acknowledge)
         request: Callable[[], Coroutine[Any, Any, int | None]]
-        if _checks.flag("once", once):
+        if volatile is not False and _checks.flag("volatile", volatile):
+            if acknowledge or once:
+                raise ValueError("volatile cannot be combined with acknowledge or once")
+            request = functools.partial(_requests.publish_volatile, client, wire, body)
+        elif _checks.flag("once", once):
             request = functools.partial(client.once.publish, topic, wire, body, client.may_publish)
         elif acknowledge:
             wire["acknowledge"] = True
@@ -414,3 +422,23 @@ class BaseSession(Generic[View]):
             return Room(client, watcher)
 
         return Opening(join())
+
+    def sync(
+        self,
+        topic: str,
+        load: Load[S],
+        on_change: Callable[[SyncView[S]], Any] | None = None,
+        /,
+        *,
+        apply: Callable[[S, Event], S] | None = None,
+        **options: Unpack[SyncOptions],
+    ) -> Opening[Synced[S]]:
+        """Subscribes to a topic, loads a state, and keeps it equal to the database. It returns without waiting.
+
+        Args:
+            load: Reads one `Snapshot` of the primary database. It is retried unless it raises `FinalError`.
+            on_change: Called with the latest view, at the start and after changes.
+            apply: Returns the state after an event. It runs on the event loop, so it must not block. Without it, every
+                event causes a load.
+        """
+        return Opening(Synced(self._client, topic, load, on_change, apply, options)._open())

@@ -1,7 +1,7 @@
 """The values that the client and the application exchange."""
 
 from dataclasses import dataclass
-from typing import Any, Literal, TypeAlias
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from .errors import WampError
 
@@ -9,6 +9,7 @@ Message: TypeAlias = list[Any]
 Match: TypeAlias = Literal["exact", "prefix", "wildcard"]
 Invoke: TypeAlias = Literal["single", "roundrobin", "random", "first", "last"]
 State: TypeAlias = Literal["connecting", "connected", "lost", "closed"]
+S = TypeVar("S")
 
 
 class Result:
@@ -126,6 +127,27 @@ class PresenceChange:
     joined: tuple[Member, ...] = ()
     updated: tuple[Member, ...] = ()
     left: tuple[Member, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Snapshot(Generic[S]):
+    """The result of the function `load` of a sync."""
+
+    state: S
+    version: int | None = None
+    """The topic's counter in the same database snapshot. It is required with `apply`."""
+
+
+@dataclass(frozen=True, slots=True)
+class SyncView(Generic[S]):
+    """What a sync shows at one moment."""
+
+    status: Literal["loading", "live", "stale", "ended"]
+    """It is "stale" if the client is offline, has missed events or could not load. "ended" is final."""
+    state: S | None = None
+    """None while the status is "loading" or "ended"."""
+    error: BaseException | None = None
+    """The failure of the latest load or of `apply`, or the cause of the end. A successful load clears it."""
 
 
 def payload_of(message: Message, start: int) -> tuple[list[Any], dict[str, Any]]:

@@ -17,7 +17,8 @@ from . import _checks, errors
 from ._parameters import ConnectOptions, PublishOptions, RegisterOptions, connect_settings
 from ._requests import timeout_error
 from ._session import BaseSession
-from ._values import Event, Gap, Match, Progress, Status
+from ._sync import Load, SyncOptions
+from ._values import Event, Gap, Match, Progress, Status, SyncView
 from ._waiting import Expired, check_thread, closed_error, run, wait
 from ._worker import Worker, disown_inherited
 from .errors import SessionClosed, WampError
@@ -28,7 +29,7 @@ T = TypeVar("T")
 
 
 class Handle:
-    """A subscription or registration of a blocking session."""
+    """A subscription, registration or sync of a blocking session."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, end: Callable[[], Awaitable[None]]) -> None:
         self._loop = loop
@@ -36,7 +37,7 @@ class Handle:
         self._pid = os.getpid()
 
     def close(self) -> None:
-        """Unsubscribes or unregisters. In a forked process it does nothing, because the handle is the parent's."""
+        """Ends it. In a forked process it does nothing, because the handle is the parent's."""
         if self._pid == os.getpid():
             with contextlib.suppress(SessionClosed):
                 run(self._loop, self._end)
@@ -102,6 +103,7 @@ class _Methods(abc.ABC):
         kwargs: Mapping[str, Any] | None = None,
         acknowledge: bool = False,
         once: bool = False,
+        volatile: bool = False,
         timeout: float | None = None,
         **options: Unpack[PublishOptions],
     ) -> int | None:
@@ -109,7 +111,9 @@ class _Methods(abc.ABC):
         return self._request(
             topic,
             timeout,
-            lambda session: session.publish(topic, *args, kwargs=kwargs, acknowledge=acknowledge, once=once, **options),
+            lambda session: session.publish(
+                topic, *args, kwargs=kwargs, acknowledge=acknowledge, once=once, volatile=volatile, **options
+            ),
         )
 
     def subscribe(
@@ -143,6 +147,21 @@ class _Methods(abc.ABC):
             ),
         )
         return Handle(loop, subscription.unsubscribe)
+
+    def sync(
+        self,
+        topic: str,
+        load: Load[T],
+        on_change: Callable[[SyncView[T]], Any],
+        /,
+        *,
+        apply: Callable[[T, Event], T] | None = None,
+        **options: Unpack[SyncOptions],
+    ) -> Handle:
+        """Keeps a state equal to a database, and calls `on_change` in a thread with the latest view."""
+        _checks.function("on_change", on_change, optional=False)
+        session, loop = self._open()
+        return Handle(loop, run(loop, lambda: session.sync(topic, load, on_change, apply=apply, **options)).close)
 
     def register(self, procedure: str, handler: Callable[..., Any], /, **options: Unpack[RegisterOptions]) -> Handle:
         """Registers a function or generator, which runs in a thread for each call."""

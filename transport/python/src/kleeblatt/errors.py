@@ -131,3 +131,7 @@ class StorageError(WampError):
 
     def __init__(self, message: str) -> None:
         super().__init__(STORAGE_FAILED, message)
+
+
+class FinalError(Exception):
+    """Raise this in `load` if a retry cannot succeed, for example after HTTP 403 or 404. It ends the sync."""
