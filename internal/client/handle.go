@@ -102,9 +102,11 @@ func (s *session) onRevocation(m *codec.Message) {
 		return
 	}
 	for _, sub := range subs {
+		revoked := Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: cause}
+		sub.deliverNotice(revoked)
 		s.client.mu.Lock()
 		s.client.dropSubscription(sub)
 		s.client.unlockAndRunDeferred()
-		s.client.notify(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: cause})
+		s.client.notify(revoked)
 	}
 }

@@ -38,12 +38,24 @@ type Notice struct {
 	TopicsWithGaps     []string // the sorted topics that may have missed acknowledged publications (Gap.Complete is false)
 }
 
+// notify delivers a notice. The caller does not hold c.mu.
 func (c *Client) notify(n Notice) {
+	if n.Kind == Lost || n.Kind == UserChanged || n.Kind == Continued && n.PreviousURL != "" {
+		c.notifySubscriptions(n)
+	}
 	if c.cfg.Notify != nil && c.cfg.NotifyInOrder {
 		c.dispatchQueue.putNotice(func() { c.cfg.Notify(n) })
 		return
 	}
 	c.notifyNow(n)
+}
+
+func (c *Client) notifySubscriptions(n Notice) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, sub := range c.subscriptions {
+		sub.deliverNotice(n)
+	}
 }
 
 // notifyAfterUnlock schedules a notice, which Client.unlockAndRunDeferred delivers after it has released c.mu. The caller holds c.mu.

@@ -26,6 +26,7 @@ type PublishOptions struct {
 	// Once is like Acknowledge, but also repeats the publication after a reconnect, without duplicates (x_once). It
 	// cannot be used with Raw.
 	Once       bool
+	Volatile   bool // drops the event if no session can take it now; it cannot be used with Acknowledge or Once
 	IncludeMe  bool // lets the publisher receive its own event (exclude_me = false)
 	DiscloseMe bool
 	Retain     bool
@@ -126,6 +127,9 @@ func (c *Client) PublishWithDetails(ctx context.Context, topic string, p Payload
 	if err != nil {
 		return Published{}, err
 	}
+	if o.Volatile && (o.Acknowledge || o.Once) {
+		return Published{}, InvalidRequestf("a volatile publication cannot be acknowledged or use Once")
+	}
 	if o.Once {
 		return c.publishOnce(ctx, &oncePublication{topic: topic, payload: payload, options: options, response: c.newPublishResponse()})
 	}
@@ -134,6 +138,9 @@ func (c *Client) PublishWithDetails(ctx context.Context, topic string, p Payload
 			return appendRawRequest(dst, wamp.Publish, request, o.RawOptions, topic, payload)
 		}
 		return codec.AppendPublish(dst, c.cfg.Serializer, request, options, topic, payload)
+	}
+	if o.Volatile {
+		return Published{}, c.publishVolatile(build)
 	}
 	if !o.Acknowledge {
 		return Published{}, c.publish(ctx, nil, build)

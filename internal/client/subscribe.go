@@ -61,8 +61,9 @@ type Subscription struct {
 }
 
 type subscriptionHandlers struct {
-	onEvent func(Event)
-	onGap   func(Gap) // may be nil
+	onEvent  func(Event)
+	onGap    func(Gap)    // may be nil
+	onNotice func(Notice) // may be nil
 }
 
 // SubscribeOptions are the supported options of SUBSCRIBE; nil means none.
@@ -71,6 +72,9 @@ type SubscribeOptions struct {
 	Keep  bool // resume the subscription after a reconnect, and report gaps
 	// runs on the event handlers' goroutine when a kept subscription has missed events, before any later event
 	OnGap func(Gap)
+	// OnNotice runs on the event handlers' goroutine. It gets Lost, Continued after a reconnect, UserChanged, and Revoked for
+	// this subscription.
+	OnNotice func(Notice)
 	// GetRetained delivers the retained events to this handler. After a lost connection, the client requests them
 	// again, unless the router resumes the subscription. The handler then gets only those that it has not received yet.
 	GetRetained bool
@@ -110,7 +114,7 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 		client: c, topic: topic, match: o.Match, isKept: o.Keep, newestOnlyInterval: o.NewestOnlyInterval,
 		firstResponse: make(chan error, 1), customOptions: custom,
 	}
-	sub.handlers.Store(&subscriptionHandlers{handler, o.OnGap})
+	sub.handlers.Store(&subscriptionHandlers{handler, o.OnGap, o.OnNotice})
 	sub.historyEventsWanted.Store(uint64(max(o.MaxHistoryEvents, 0)))
 	if c.cfg.MoveOnDrain {
 		sub.handover = &subscriptionHandover{}
@@ -276,7 +280,9 @@ func (s *session) subscribeFailed(sub *Subscription, err error) {
 			}
 		})
 	case sub.wasEverGranted && !sub.awaitsHistory():
-		c.notifyAfterUnlock(Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)})
+		revoked := Notice{Kind: Revoked, Name: sub.topic, URL: s.url, Err: fmt.Errorf("%w: %w", ErrRevoked, err)}
+		c.notifyAfterUnlock(revoked)
+		sub.deliverNotice(revoked)
 		if sub.isKept {
 			c.reportGap(&resume.Gap[*Subscription]{Reason: resume.NotResumed, Subscriptions: []*Subscription{sub}})
 		}
@@ -404,5 +410,12 @@ func (u *Subscription) deliver(e Event) {
 func (u *Subscription) deliverGap(g Gap) {
 	if h := u.handlers.Load(); h != nil && h.onGap != nil {
 		u.client.dispatchQueue.putNotice(func() { h.onGap(g) })
+	}
+}
+
+// deliverNotice queues a notice for the subscription's notice handler, if it has one. It does not block.
+func (u *Subscription) deliverNotice(n Notice) {
+	if h := u.handlers.Load(); h != nil && h.onNotice != nil {
+		u.client.dispatchQueue.putNotice(func() { h.onNotice(n) })
 	}
 }

@@ -15,6 +15,8 @@ const (
 	defaultDrainQuietTime = 45 * time.Second
 	defaultMinKeepFor     = 100 * time.Second
 	defaultRecordTimeout  = 30 * time.Second
+	defaultSyncHole       = 3 * time.Second
+	defaultSuspectRefresh = 30 * time.Second
 )
 
 // Timers holds the durations that the client specification fixes, so that tests can shorten them. Zero selects the default.
@@ -29,6 +31,9 @@ type Timers struct {
 	MinKeepFor     time.Duration // the shortest time for which a callee may be set to keep a run without a read
 
 	OutboxRecordTimeout time.Duration // the first timeout of a record of an outbox
+
+	SyncHole           time.Duration // how long a sync waits for missing versions
+	SyncSuspectRefresh time.Duration // the longest time between two loads after the gaps unreachable and no_start
 }
 
 type timersKey struct{}
@@ -51,6 +56,8 @@ func timersOf(ctx context.Context) Timers {
 		DrainQuietTime:      cmp.Or(t.DrainQuietTime, defaultDrainQuietTime),
 		MinKeepFor:          cmp.Or(t.MinKeepFor, defaultMinKeepFor),
 		OutboxRecordTimeout: cmp.Or(t.OutboxRecordTimeout, defaultRecordTimeout),
+		SyncHole:            cmp.Or(t.SyncHole, defaultSyncHole),
+		SyncSuspectRefresh:  cmp.Or(t.SyncSuspectRefresh, defaultSuspectRefresh),
 	}
 }
 

@@ -116,6 +116,11 @@
 // The subpackage outbox stores calls on disk until a callee has returned a result for them. See
 // docs/outbox.md.
 //
+// # State that follows a database
+//
+// [Sync] keeps a value equal to a database: it subscribes, loads the value, and applies the topic's events or loads again.
+// The guide is docs/sync.md.
+//
 // # Panics in handlers
 //
 // The client recovers from a panic in a handler, so that one bad message cannot take down a

@@ -98,16 +98,20 @@ func (c *Client) Subscribe(ctx context.Context, topic string, o *SubscribeOption
 		}
 	}
 	s, err := c.engine.SubscribeWith(ctx, topic, &options, func(e engine.Event) {
-		event := &Event{
-			Topic: e.Topic, Publication: e.Publication, Values: Values{payload: e.Payload}, Retained: e.Retained, Custom: decodeCustomOptions(e.PassedOptions),
-			Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole, Past: e.IsFromHistory, Time: e.Time,
-		}
+		event := toPublicEvent(&e)
 		c.guard.call(e.Topic, func() { handler(event) })
 	})
 	if err != nil {
 		return nil, toPublicError(err)
 	}
 	return &Subscription{s}, nil
+}
+
+func toPublicEvent(e *engine.Event) *Event {
+	return &Event{
+		Topic: e.Topic, Publication: e.Publication, Values: Values{payload: e.Payload}, Retained: e.Retained, Custom: decodeCustomOptions(e.PassedOptions),
+		Publisher: e.Publisher, PublisherAuthID: e.PublisherAuthID, PublisherAuthRole: e.PublisherAuthRole, Past: e.IsFromHistory, Time: e.Time,
+	}
 }
 
 // More reports whether the topic has had events that are older than those delivered for [SubscribeOptions.Last].
@@ -139,6 +143,9 @@ type PublishOptions struct {
 	Exclude *Receivers
 	// Custom holds x_ options, which the subscribers receive in [Event.Custom].
 	Custom *Custom
+	// Volatile makes Publish drop the event, instead of blocking, while the client is offline or changing nodes. It suits
+	// values that are soon outdated, such as a cursor position, and cannot be combined with Once or an acknowledgment.
+	Volatile bool
 }
 
 // Publish publishes an event to a topic. It returns once the event has been handed to the
@@ -166,7 +173,7 @@ func (c *Client) publish(ctx context.Context, topic string, o *PublishOptions, a
 	}
 	published, err := c.engine.PublishWithDetails(ctx, topic, v.payload, &engine.PublishOptions{
 		Acknowledge: acknowledge, IncludeMe: o.IncludeMe, DiscloseMe: o.Disclose, Retain: o.Retain, RetainFor: o.RetainFor, Once: o.Once,
-		Eligible: o.Eligible.toEligibleLists(), Exclude: o.Exclude.toEngineLists(), Custom: o.Custom.toEngineOptions(),
+		Eligible: o.Eligible.toEligibleLists(), Exclude: o.Exclude.toEngineLists(), Custom: o.Custom.toEngineOptions(), Volatile: o.Volatile,
 	})
 	if published.NotRecorded != "" {
 		c.reportNotRecorded(NotRecorded{Topic: topic, Publication: published.ID, Reason: published.NotRecorded})

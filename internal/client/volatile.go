@@ -1,0 +1,15 @@
+package client
+
+// publishVolatile sends a PUBLISH if a session can take it now, and otherwise drops it.
+func (c *Client) publishVolatile(build requestBuilder) error {
+	c.mu.Lock()
+	s, isPaused := c.activeSession, c.publishingResumed != nil
+	c.mu.Unlock()
+	if s == nil || isPaused {
+		return c.Err()
+	}
+	if err := s.publish(nil, build); err != errNotSent && err != ErrLost {
+		return err
+	}
+	return c.Err()
+}

@@ -1,0 +1,94 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"kleeblatt/transport/client"
+)
+
+// awaitView returns the first view that matches.
+func awaitView(t *testing.T, views chan client.SyncView[int], matches func(client.SyncView[int]) bool) client.SyncView[int] {
+	t.Helper()
+	for {
+		if view := next(t, views); matches(view) {
+			return view
+		}
+	}
+}
+
+func TestSyncDiscardsTheResultOfAnAbortedLoad(t *testing.T) {
+	c := dial(t, urls[0], nil)
+	results := make(chan int)
+	views := make(chan client.SyncView[int])
+	synced, err := client.Sync(t.Context(), c, "sync.aborted", client.SyncOptions[int]{
+		Timeout: time.Millisecond, Spacing: time.Millisecond,
+		Load: func(ctx context.Context) (client.Snapshot[int], error) {
+			<-ctx.Done()
+			return client.Snapshot[int]{State: <-results}, nil
+		},
+		OnChange: func(view client.SyncView[int]) { views <- view },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer close(results)
+	next(t, views)
+	for range 2 {
+		// The timeout is reported although Load has not returned.
+		if view := next(t, views); view.Status != client.SyncLoading || !errors.Is(view.Err, context.DeadlineExceeded) {
+			t.Errorf("got %+v, want a timeout", view)
+		}
+		results <- 7
+	}
+	synced.Close()
+	awaitView(t, views, func(view client.SyncView[int]) bool { return view.Status == client.SyncEnded })
+}
+
+func TestSyncSurvivesPanicsAndEndsWithItsClient(t *testing.T) {
+	c := dial(t, urls[0], &client.Options{Notify: func(client.Notice) {}})
+	loads := 0
+	views := make(chan client.SyncView[int], 100)
+	synced, err := client.Sync(t.Context(), c, "sync.panics", client.SyncOptions[int]{
+		Spacing: time.Millisecond, Refresh: -1, Timeout: -1,
+		Load: func(context.Context) (client.Snapshot[int], error) {
+			loads++
+			if loads == 1 {
+				panic("in Load")
+			}
+			return client.Snapshot[int]{State: loads}, nil
+		},
+		Apply: func(int, *client.Event) (int, error) { panic("in Apply") },
+		OnChange: func(view client.SyncView[int]) {
+			views <- view
+			if view.State == 3 {
+				c.Close()
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	awaitView(t, views, func(view client.SyncView[int]) bool { return view.State == 2 })
+	if err := c.Publish(patient(t), "sync.panics", &client.PublishOptions{IncludeMe: true}, client.Keywords{"version": 1}); err != nil {
+		t.Fatal(err)
+	}
+	if view := next(t, views); view.Status != client.SyncStale || view.State != 2 || view.Err == nil {
+		t.Errorf("after the panic: %+v", view)
+	}
+	ended := client.SyncView[int]{Status: client.SyncEnded}
+	awaitView(t, views, func(view client.SyncView[int]) bool { return view == ended })
+	<-synced.Done()
+	if view := synced.Current(); view != ended {
+		t.Errorf("after the end: %+v", view)
+	}
+}
+
+func TestSyncNeedsLoad(t *testing.T) {
+	_, err := client.Sync(t.Context(), dial(t, urls[0], nil), "sync.invalid", client.SyncOptions[int]{})
+	if !errors.Is(err, client.ErrInvalidRequest) {
+		t.Errorf("got %v", err)
+	}
+}
