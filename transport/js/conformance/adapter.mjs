@@ -2,6 +2,7 @@
 import {join} from "node:path";
 import {createInterface} from "node:readline";
 import {openOutbox} from "../kleeblatt-outbox.js";
+import {FinalError, sync} from "../kleeblatt-sync.js";
 import {connect, Result, SignedOut, WampError} from "../kleeblatt.js";
 
 /** @typedef {Record<string, any>} Command */
@@ -133,7 +134,8 @@ class Callback {
 }
 
 /** @param {Command} command */
-function toException({uri, args, kwargs, message}) {
+function toException({uri, args, kwargs, message, final}) {
+  if (final) return new FinalError(message);
   if (uri === "kleeblatt.error.signed_out") return new SignedOut();
   return uri ? new WampError(uri, args, kwargs) : Object.assign(new Error(message), {uri: "com.secret", args: ["secret"]});
 }
@@ -162,6 +164,8 @@ function toTiming(timers) {
     readDuration: timers.read,
     drainQuiet: timers.quiet,
     recordTimeout: timers.record,
+    hole: timers.hole,
+    suspectRefresh: timers.suspect_refresh,
   };
   return {...Object.fromEntries(Object.entries(timing).filter(([, ms]) => ms)), minKeepFor: 0};
 }
@@ -174,6 +178,12 @@ function mutateIfRequested({mutate, args}) {
 /** @param {number} id @param {import("../kleeblatt.js").Run} run */
 function keepRun(id, run) {
   objects.set(id, {cancel: () => run.cancel(), items: run[Symbol.asyncIterator]()});
+}
+
+/** The function `apply` of a sync. @param {unknown[]} state @param {import("../kleeblatt.js").Event} event */
+function append(state, {args}) {
+  if (!args.length) throw new Error("the event has no arguments");
+  return [...state, args[0]];
 }
 
 /** Each operation gets the command and the object that it is for. @type {Record<string, (command: Command, on: any) => unknown>} */
@@ -240,6 +250,15 @@ const operations = {
     keep(id, await session.presence(topic, onchange, {state}));
   },
 
+  sync({id, topic, apply, options}, session) {
+    const load = (/** @type {{signal: AbortSignal}} */ {signal}) => new Callback(id, "load", {}, signal).result();
+    const synced = sync(session, topic, {load, apply: apply ? append : undefined, ...options});
+    objects.set(id, synced);
+    synced.subscribe(({status, state, error}) => {
+      emit(id, "view", {status, state, error: error instanceof WampError ? error.uri : error && "application"});
+    });
+  },
+
   async stream({id, procedure, args}, session) {
     const run = session.stream(procedure, args);
     keepRun(id, run);
@@ -279,6 +298,6 @@ async function execute(command) {
   }
 }
 
-print({features: ["streams", "outbox", "not_recorded", "dynamic", "scram", "wampcra", "cryptosign"]});
+print({features: ["streams", "outbox", "not_recorded", "sync", "volatile", "dynamic", "scram", "wampcra", "cryptosign"]});
 for await (const line of createInterface({input: process.stdin})) execute(JSON.parse(line, fromTagged));
 process.exit();

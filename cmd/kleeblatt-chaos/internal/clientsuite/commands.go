@@ -124,7 +124,7 @@ func (p *player) sendCommand(o *scenarioObject, command map[string]any) {
 			kind = kindReply
 		}
 		delete(output, "event")
-		if answer := o.autoReplyCommand.Load(); answer != nil && (kind == "invocation" || kind == "token") {
+		if answer := o.autoReplyCommand.Load(); answer != nil && (kind == "invocation" || kind == "token" || kind == "load") {
 			command := maps.Clone(*answer)
 			command["ref"] = output["ref"]
 			// The adapter may be blocked until this goroutine reads more of its output.

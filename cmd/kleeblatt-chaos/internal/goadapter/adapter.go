@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-var features = []string{"streams", "outbox", "not_recorded", "scram", "wampcra", "cryptosign"}
+var features = []string{"streams", "outbox", "not_recorded", "sync", "volatile", "scram", "wampcra", "cryptosign"}
 
 // A command is one line from the runner. Each operation uses some of the fields.
 type command struct {
@@ -36,6 +36,8 @@ type command struct {
 	State     any
 	URI       string
 	Message   string
+	Final     bool
+	Apply     bool
 
 	Handle string
 	From   uint64

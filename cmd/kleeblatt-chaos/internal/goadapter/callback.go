@@ -51,6 +51,9 @@ func (a *adapter) runCallback(ctx context.Context, id int, event string, details
 }
 
 func errorToThrow(c *command) error {
+	if c.Final {
+		return fmt.Errorf("%w: %s", client.ErrFinal, c.Message)
+	}
 	switch c.URI {
 	case "":
 		return errors.New(c.Message)

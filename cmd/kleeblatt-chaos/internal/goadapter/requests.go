@@ -16,6 +16,7 @@ type options struct {
 
 type knownOptions struct {
 	Acknowledge, Once, Retain bool
+	Volatile                  bool
 	ExcludeMe                 *bool    `json:"exclude_me"`
 	EligibleAuthID            []string `json:"eligible_authid"`
 
@@ -27,6 +28,8 @@ type knownOptions struct {
 
 	Timeout              millis
 	Idempotent, Progress bool
+
+	Refresh, Spacing millis
 
 	Invoke         string
 	Concurrency    int
@@ -58,7 +61,7 @@ var (
 
 func (s *session) publish(c *command) error {
 	o := &c.Options
-	options := &client.PublishOptions{Once: o.Once, Retain: o.Retain, IncludeMe: o.ExcludeMe != nil && !*o.ExcludeMe, Custom: &o.custom}
+	options := &client.PublishOptions{Once: o.Once, Volatile: o.Volatile, Retain: o.Retain, IncludeMe: o.ExcludeMe != nil && !*o.ExcludeMe, Custom: &o.custom}
 	if o.EligibleAuthID != nil {
 		options.Eligible = &client.Receivers{AuthIDs: o.EligibleAuthID}
 	}

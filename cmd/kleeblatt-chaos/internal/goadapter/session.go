@@ -59,6 +59,7 @@ func timersOf(c *command) engine.Timers {
 	return engine.Timers{
 		MaxBackoff: timer("max_backoff"), StepTimeout: timer("step"), GiveUpAfter: timer("give_up"), Keepalive: timer("keepalive"),
 		ReadHoldTime: timer("read"), DrainQuietTime: timer("quiet"), OutboxRecordTimeout: timer("record"), MinKeepFor: time.Millisecond,
+		SyncHole: timer("hole"), SyncSuspectRefresh: timer("suspect_refresh"),
 	}
 }
 
@@ -141,6 +142,8 @@ func (s *session) startCommand(c *command) task {
 		})
 	case "outbox":
 		return func() (fields, error) { return nil, s.openOutbox(c) }
+	case "sync":
+		return func() (fields, error) { return nil, s.sync(c) }
 	case "join":
 		return func() (fields, error) { return nil, s.join(c) }
 	}
