@@ -50,7 +50,7 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: line-bench stream-bench build run example example-stream example-fleet test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
+.PHONY: sync-bench line-bench stream-bench build run example example-stream example-fleet test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
@@ -116,6 +116,10 @@ compare-results: ## store the raw results of bin/compare, and regenerate the tab
 
 stream-bench: build ## measure streams and outboxes against their goals (1 min; needs an idle machine and 20,000 file descriptors)
 	@status=0; for name in throughput many backlog; do bin/kleeblatt-chaos streams $$name || status=1; done; exit $$status
+
+sync-bench: build ## count the synced clients that load again during a rolling restart and a crash (70 s; needs an idle machine and 6,000 file descriptors)
+	$(RELEASE) -o bin/kleeblatt-syncbench ./chaos/internal/syncbench
+	bin/kleeblatt-syncbench
 
 line-bench: build bin/venv/installed ## downloads and backlogs of all three clients on slow lines; RUN=js/40kbit selects transfers (3 min; needs Node.js 22 and an idle machine)
 	bin/kleeblatt-chaos streams line --run '$(RUN)' --adapter go --adapter "js=$${KLEEBLATT_NODE:-node} transport/js/conformance/adapter.mjs" \
