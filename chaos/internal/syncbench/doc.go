@@ -1,4 +1,4 @@
-// Command syncbench counts the synced clients that load again while real nodes restart and crash. make sync-bench runs it.
+// Syncbench counts the synced clients that load again while real nodes restart and crash. make sync-bench runs it.
 //
 // It starts three nodes on loopback. The clients, the backends and their database are in this process. The backends keep
 // writing while each node in turn is restarted, and then one is killed. The command fails if more than 1 % of the clients
