@@ -5,7 +5,8 @@ import contextlib
 import enum
 import functools
 import threading
-from collections.abc import Callable, Iterator, Sequence
+import time
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from pathlib import Path
 
 from kleeblatt import StorageError
@@ -22,10 +23,16 @@ class LineState(enum.Enum):
     """Everything is lost, and neither end is notified."""
 
 
-class Line:
-    """A TCP proxy on loopback between one device and each node."""
+# The delay of a slow line in each direction, in seconds.
+SLOW_LINE_DELAY = 0.15
+SEGMENT_BYTES = 1448
 
-    def __init__(self) -> None:
+
+class Line:
+    """A TCP proxy on loopback between one device and each node. `rate` makes it a slow line, in bytes per second."""
+
+    def __init__(self, rate: int | None) -> None:
+        self._rate = rate
         self.state = LineState.UP
         self.urls: list[str] = []
         self._servers: list[asyncio.Server] = []
@@ -71,13 +78,43 @@ class Line:
 
     async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, lost_in: set[LineState]) -> None:
         with contextlib.suppress(OSError):
-            while (data := await reader.read(1 << 16)) and self.state not in lost_in:
-                writer.write(data)
-                await writer.drain()
+            async with contextlib.aclosing(self._arrivals(reader)) as arrivals:
+                async for data in arrivals:
+                    if self.state in lost_in:
+                        break
+                    writer.write(data)
+                    await writer.drain()
         if self.state in lost_in:
             # TCP delivers nothing after a hole, not even the end of the connection.
             await asyncio.Future()
         writer.close()
+
+    async def _arrivals(self, reader: asyncio.StreamReader) -> AsyncGenerator[bytes]:
+        """Yields the data of one direction when it reaches the other end."""
+        if self._rate is None:
+            while data := await reader.read(1 << 16):
+                yield data
+            return
+        in_flight: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+        sending = asyncio.create_task(_send_slowly(reader, self._rate, in_flight))
+        try:
+            while True:
+                arrival, data = await in_flight.get()
+                await asyncio.sleep(arrival - time.monotonic())
+                if not data:
+                    return
+                yield data
+        finally:
+            sending.cancel()
+
+
+async def _send_slowly(reader: asyncio.StreamReader, rate: int, in_flight: asyncio.Queue[tuple[float, bytes]]) -> None:
+    """Reads at `rate`, and queues each segment with its time of arrival. An empty segment marks the end."""
+    with contextlib.suppress(OSError):
+        while data := await reader.read(SEGMENT_BYTES):
+            await asyncio.sleep(len(data) / rate)
+            in_flight.put_nowait((time.monotonic() + SLOW_LINE_DELAY, data))
+    in_flight.put_nowait((time.monotonic() + SLOW_LINE_DELAY, b""))
 
 
 class Moment(enum.Enum):

@@ -20,6 +20,12 @@ POWER_FAULTS = {
     "power at any time": None,
 }
 FAULTS = [*POWER_FAULTS, *LINE_FAULTS]
+# In bytes per second: 40 kbit/s, 512 kbit/s, and loopback as it is.
+LINE_RATES = [5_000, 64_000, None]
+# The share of the readings that the backend can never store. Their time is negative.
+POISONED_SHARE = 0.01
+# The share of the readings that occupy the slowest line for one and a half intervals.
+LARGE_SHARE = 0.1
 
 
 class Meter:
@@ -30,13 +36,14 @@ class Meter:
         self.attempted = 0
         # The readings whose `send` has returned while the device had power.
         self.accepted: set[int] = set()
+        self.poisoned: set[int] = set()
         self.dropped_writes = 0
         self._home = home
         self._options = options
         self._faults = faults
         self._random = random.Random(f"{options.seed} {self.name}")
         self._sensor_random = random.Random(f"{options.seed} {self.name} sensor")
-        self._line = Line()
+        self._line = Line(self._random.choice(LINE_RATES))
         self._loop = asyncio.get_running_loop()
         self._has_accepted = asyncio.Event()
         self._has_failed = asyncio.Event()
@@ -58,6 +65,10 @@ class Meter:
             fault = self._random.choice(FAULTS)
         await self._stop_measuring()
 
+    async def failing_poisoned(self) -> set[int]:
+        """Returns the poisoned readings that the outbox lists as failing."""
+        return {int(record.value["kwh"]) for record in await self.outbox.failing()} & self.poisoned
+
     async def close(self) -> None:
         await self._session.close()
         await self._line.close()
@@ -76,7 +87,7 @@ class Meter:
         while True:
             self.attempted += 1
             try:
-                await self.outbox.send({"time": time.time(), "kwh": float(self.attempted)})
+                await self.outbox.send(self._take_reading())
             except kleeblatt.StorageError:
                 if self._disk.powered:
                     raise
@@ -85,6 +96,15 @@ class Meter:
             self.accepted.add(self.attempted)
             self._has_accepted.set()
             await asyncio.sleep(self._sensor_random.uniform(0, 2 * self._options.interval))
+
+    def _take_reading(self) -> dict[str, object]:
+        reading: dict[str, object] = {"time": time.time(), "kwh": float(self.attempted)}
+        if self._sensor_random.random() < POISONED_SHARE:
+            self.poisoned.add(self.attempted)
+            reading["time"] = -1.0
+        if self._sensor_random.random() < LARGE_SHARE:
+            reading["waveform"] = bytes(int(1.5 * self._options.interval * min(filter(None, LINE_RATES))))
+        return reading
 
     async def _stop_measuring(self) -> None:
         self._measuring.cancel()

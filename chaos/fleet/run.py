@@ -1,5 +1,6 @@
-"""The fleet test: devices lose line and power while nodes and backends are killed. At the end, every accepted reading
-must be in the database exactly once. docs/testing.md describes it.
+"""The fleet test: devices on slow lines lose line and power while nodes and backends are killed. At the end, every
+accepted reading must be in the database exactly once, or still in its outbox if the backend always fails on it.
+docs/testing.md describes it.
 """
 
 import argparse
@@ -107,6 +108,7 @@ class Fleet:
 
     async def run(self) -> bool:
         await self._wait_for_backend()
+        self._fail_poisoned_readings()
         await self._configure(firmware="1.1")
         end = asyncio.get_running_loop().time() + self._options.seconds
         async with asyncio.timeout(self._options.seconds + PATIENCE), asyncio.TaskGroup() as tasks:
@@ -117,8 +119,18 @@ class Fleet:
         await self._wait_for_backend()
         await self._configure(firmware="1.2")
         settled = await self._settle()
+        kept = {(meter.name, serial) for meter in self._meters for serial in await meter.failing_poisoned()}
         await asyncio.gather(*(meter.close() for meter in self._meters))
-        return self._check() and settled
+        return self._check(kept) and settled
+
+    def _open_database(self) -> contextlib.closing[sqlite3.Connection]:
+        return contextlib.closing(sqlite3.connect(self._home / "backend/readings.db", timeout=PATIENCE))
+
+    def _fail_poisoned_readings(self) -> None:
+        """Makes the backend's handler raise an unexpected exception for every poisoned reading."""
+        with self._open_database() as db:
+            db.execute("""CREATE TRIGGER poison BEFORE INSERT ON readings WHEN NEW.time < 0
+                          BEGIN SELECT RAISE(ABORT, 'poisoned reading'); END""")
 
     def _check_processes(self) -> None:
         for process in (*self._nodes, *self._backends, self._real_device):
@@ -154,7 +166,7 @@ class Fleet:
                 process.start()
 
     async def _settle(self) -> bool:
-        """Waits until all outboxes are empty and the real device has its firmware, for as long as there is progress."""
+        """Waits until only poisoned readings are left and the real device has its firmware, while there is progress."""
         loop = asyncio.get_running_loop()
         last_state = None
         deadline = math.inf
@@ -162,6 +174,7 @@ class Fleet:
             self._check_processes()
             backlogs = await asyncio.gather(*(meter.outbox.backlog() for meter in self._meters))
             pending = sum(backlog.pending for backlog in backlogs)
+            pending -= sum([len(await meter.failing_poisoned()) for meter in self._meters])
             updated = self._has_firmware("1.2")
             if not pending and updated:
                 return True
@@ -176,15 +189,16 @@ class Fleet:
         installed = self._home / REAL_DEVICE / "firmware.bin"
         return installed.exists() and filecmp.cmp(installed, self._home / f"backend/firmware-{version}.bin", False)
 
-    def _check(self) -> bool:
-        with contextlib.closing(sqlite3.connect(self._home / "backend/readings.db", timeout=PATIENCE)) as db:
+    def _check(self, kept: set[tuple[str, int]]) -> bool:
+        """`kept` has the poisoned readings that are still in their outboxes."""
+        with self._open_database() as db:
             all_rows = db.execute("SELECT device, kwh, repeats FROM readings").fetchall()
         rows = [row for row in all_rows if row[0] != REAL_DEVICE]
         stored = Counter((device, int(kwh)) for device, kwh, _ in rows)
         accepted = {(meter.name, serial) for meter in self._meters for serial in meter.accepted}
         attempted = {(meter.name, serial) for meter in self._meters for serial in range(1, meter.attempted + 1)}
         violations = {
-            "missing": accepted - stored.keys(),
+            "missing": accepted - stored.keys() - kept,
             "duplicated": {reading for reading, count in stored.items() if count > 1},
             "never sent": stored.keys() - attempted,
         }
@@ -193,6 +207,7 @@ class Fleet:
             "unsynced writes dropped": sum(meter.dropped_writes for meter in self._meters),
             "accepted": len(accepted),
             "stored": len(rows),
+            "always failing, kept": len(kept),
             "stored, send interrupted": len(stored.keys() & (attempted - accepted)),
             "repeats": sum(repeats for _, _, repeats in rows),
             **{name: len(readings) for name, readings in violations.items()},
@@ -247,4 +262,4 @@ if __name__ == "__main__":
     if not asyncio.run(main(options, home)):
         sys.exit(f"FAIL: the logs and databases are in {home}")
     shutil.rmtree(home)
-    print("PASS: every accepted reading is in the database exactly once")
+    print("PASS: every accepted reading is in the database exactly once, or always fails and is still in its outbox")
