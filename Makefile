@@ -15,6 +15,7 @@ CROWD       := 10000
 CROSSBAR    := crossbar==26.10.1
 CROSSBARENV := bin/crossbar
 DEVICES     := 200
+PYTHON      := python3
 METERS      := meter-1 meter-2 meter-3 meter-4 meter-5 meter-6
 NATSSERVER  := github.com/nats-io/nats-server/v2@v2.15.2
 PARTS       := steady faults
@@ -50,7 +51,7 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: sync-bench line-bench stream-bench build run example example-stream example-fleet test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
+.PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
@@ -64,8 +65,11 @@ example: ## three nodes and the chat of docs/examples/chat on http://127.0.0.1:8
 	exec bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat
 
 # The Python client for the examples. It is installed as a link to its source, so it does not go out of date.
+# The directory is cleared first, because a failed attempt may have left another Python in it, or no pip.
 bin/venv/installed: transport/python/pyproject.toml
-	python3 -m venv bin/venv
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
+	{ echo "This needs Python 3.11 or later, but $(PYTHON) is $$($(PYTHON) -V 2>&1). Name a newer one, as in: make $(MAKECMDGOALS) PYTHON=python3.13"; exit 1; }
+	$(PYTHON) -m venv --clear bin/venv
 	bin/venv/bin/pip install -q --disable-pip-version-check -e './transport/python[cryptosign]'
 	@touch $@
 
@@ -148,9 +152,12 @@ partition-test: build ## CUTS faults (SEED) between real nodes in network namesp
 continue-test: build bin/venv/installed ## the delivery guarantee in a rolling restart, KILLS kills and FAULTS mixed faults (SEED); then CROWD clients lose their node; needs root, iproute2, nftables
 	bin/kleeblatt-chaos continue --python $(CURDIR)/bin/venv/bin/python --clients 32 --topics 16 --rate 300 --kills $(KILLS) --faults $(FAULTS) --seed $(SEED) --crowd $(CROWD)
 
-fleet-test: bin/venv/installed ## DEVICES devices lose line and power (SEED) while nodes and backends are killed; no reading may be lost or stored twice (11 min)
+fleet-test: bin/venv/installed ## DEVICES devices on slow lines lose line and power (SEED) while nodes and backends are killed; no reading may be lost or stored twice (11 min)
 	$(RELEASE) -o bin/ ./cmd/kleeblatt
 	bin/venv/bin/python chaos/fleet/run.py --devices $(DEVICES) --seed $(SEED)
+
+platforms: build ## the client suite in other browsers, runtimes and Pythons and against other CPUs, and the tests of the portable code; PLATFORMS="bun 386" selects parts
+	@.ci/platforms $(PLATFORMS)
 
 crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 imported configurations (SEED); needs Linux and Python
 	test -d $(CROSSBARENV) || python3 -m venv $(CROSSBARENV)

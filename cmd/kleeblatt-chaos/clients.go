@@ -30,6 +30,7 @@ const goAdapterSubcommand = "go-adapter"
 func runClientSuite(args []string, out, stderr io.Writer) int {
 	cfg := clientsuite.Config{Stderr: os.Stderr}
 	selected := regexp.MustCompile("")
+	var skipped *regexp.Regexp
 	var dir string
 	var verbose bool
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
@@ -40,6 +41,10 @@ func runClientSuite(args []string, out, stderr io.Writer) int {
 	})
 	flags.Func("run", "play only the scenarios whose names match `REGEXP`", func(v string) (err error) {
 		selected, err = regexp.Compile(v)
+		return err
+	})
+	flags.Func("skip", "leave out the scenarios whose names match `REGEXP`", func(v string) (err error) {
+		skipped, err = regexp.Compile(v)
 		return err
 	})
 	flags.StringVar(&cfg.Binary, "kleeblatt", "kleeblatt", "`PATH` of the router; a bare name is looked up beside this program, and then in $PATH")
@@ -55,7 +60,7 @@ func runClientSuite(args []string, out, stderr io.Writer) int {
 		return 2
 	}
 	var err error
-	cfg.Scenarios, err = selectScenarios(dir, selected)
+	cfg.Scenarios, err = selectScenarios(dir, selected, skipped)
 	if err != nil {
 		fmt.Fprintln(stderr, err)
 		return 2
@@ -84,14 +89,16 @@ func parseAdapter(value string) (clientsuite.Adapter, error) {
 	return adapter, nil
 }
 
-func selectScenarios(dir string, selected *regexp.Regexp) ([]*clientsuite.Scenario, error) {
+func selectScenarios(dir string, selected, skipped *regexp.Regexp) ([]*clientsuite.Scenario, error) {
 	scenarios, err := clientsuite.BuiltinScenarios()
 	if dir != "" {
 		scenarios, err = clientsuite.LoadScenarios(os.DirFS(dir))
 	}
-	scenarios = slices.DeleteFunc(scenarios, func(s *clientsuite.Scenario) bool { return !selected.MatchString(s.Name) })
+	scenarios = slices.DeleteFunc(scenarios, func(s *clientsuite.Scenario) bool {
+		return !selected.MatchString(s.Name) || skipped != nil && skipped.MatchString(s.Name)
+	})
 	if err == nil && len(scenarios) == 0 {
-		err = errors.New("no scenario is selected: check --run and --scenarios")
+		err = errors.New("no scenario is selected: check --run, --skip and --scenarios")
 	}
 	return scenarios, err
 }
