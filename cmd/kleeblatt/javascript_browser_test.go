@@ -3,6 +3,8 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 )
@@ -133,6 +135,46 @@ func TestOutboxInBrowser(t *testing.T) {
 	callee.run(`const [{name}] = await indexedDB.databases(); await new Promise((resolve) => { indexedDB.open(name, 2).onsuccess = resolve; })`)
 	first.expect(`return box.send(7).catch((e) => e.name)`, "StorageError")
 	first.expect(`return start("unreachable").catch((e) => e.code)`, "version")
+}
+
+// TestOutboxOfVersion04InBrowser fills IndexedDB with the client of 0.4, and delivers the records with this one.
+func TestOutboxOfVersion04InBrowser(t *testing.T) {
+	t.Parallel()
+	page := openModulePage(t)
+	oldModules := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		module, err := execute("", "git", "show", fourthRelease+":transport/js"+r.URL.Path)
+		if err != nil {
+			t.Errorf("cannot read the client of 0.4 from the git history: %v", err)
+		}
+		w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		w.Write([]byte(module))
+	}))
+	defer oldModules.Close()
+	const describe = `const describe = (key, value) => JSON.stringify([key, value], (_, v) => typeof v === "bigint" ? v + "n" : v);`
+	page.run(describe + `
+		const old = {...await import("` + oldModules.URL + `/kleeblatt.js"), ...await import("` + oldModules.URL + `/kleeblatt-outbox.js")};
+		const session = await old.connect(url);
+		const box = await old.openOutbox(session, "plant.ingest", {anonymous: true, ordered: true});
+		await session.register("plant.ingest", ({args}) => { throw new old.WampError(args[0] === "bad" ? "kleeblatt.error.rejected" : "plant.down"); });
+		sessionStorage.rejected = describe(await box.send("bad"), "bad");
+		const pending = [];
+		for (const value of ["failing", {kwh: 1.5, phases: [1, -2]}, "Zähler ☘", null, 7, 7, 2n ** 60n, new Uint8Array([0, 255]), "x".repeat(100000)]) {
+			pending.push(describe(await box.send(value), value));
+		}
+		sessionStorage.pending = pending.join();
+		while (!(await box.failing()).length) await new Promise((resolve) => setTimeout(resolve, 10));
+		await box.close();
+		await session.close()`)
+	page.reload()
+	page.expect(describe+`
+		const session = await connect(url);
+		const received = [];
+		await session.register("plant.ingest", ({key, args}) => { received.push(describe(key, args[0])); });
+		const box = await openOutbox(session, "plant.ingest", {anonymous: true, ordered: true});
+		await box.flush();
+		const rejected = (await box.rejected()).map(({key, value}) => describe(key, value));
+		return [received.length, received.join() === sessionStorage.pending, rejected.join() === sessionStorage.rejected]`, "9,true,true")
 }
 
 // TestOutboxWithoutWritesInBrowser checks that records are delivered once each while every write fails, and that status does not count.
