@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/gobwas/ws"
+
+	"kleeblatt/internal/testing/platform"
 )
 
 // trusted are the proxies of these tests: this machine but for 127.0.0.2, and a network behind it.
@@ -97,7 +99,7 @@ func TestForwardedClients(t *testing.T) {
 
 // TestProxyOnUnixSocket: it is believed where 127.0.0.1 is.
 func TestProxyOnUnixSocket(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "s")
+	name := filepath.Join(platform.SocketDir(t), "s")
 	for _, trust := range []bool{true, false} {
 		opened := make(chan Info, 2)
 		s := serve(t, Config{

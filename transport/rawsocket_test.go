@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -190,7 +191,7 @@ func TestRAW11Ping(t *testing.T) {
 
 // TestRAW14Unix: RawSocket and WebSocket over one Unix socket.
 func TestRAW14Unix(t *testing.T) {
-	path := t.TempDir() + "/router.sock"
+	path := platform.SocketDir(t) + "/router.sock"
 	infos := make(chan Info, 2)
 	s := serve(t, Config{Listeners: []Listener{{URL: "unix://" + path}}}, &hooks{opened: func(_ ConnID, i *Info) { infos <- *i }})
 	c := connect(t, s.Addrs()[0])

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/gobwas/ws"
+
+	"kleeblatt/internal/testing/platform"
 )
 
 // TestOrigin: same host or allowed; no Origin is no browser.
@@ -169,7 +171,7 @@ func TestLeastLoaded(t *testing.T) {
 
 // TestStaleSocketFile: what a killed process left is replaced; a living one's is not.
 func TestStaleSocketFile(t *testing.T) {
-	path := t.TempDir() + "/s"
+	path := platform.SocketDir(t) + "/s"
 	leaveSocketFile(t, path)
 	serve(t, Config{Listeners: []Listener{{URL: "unix://" + path}}}, nil)
 	second, err := New(Config{Loops: 1, NewHandler: func(int, Loop) Handler { return &hooks{} }, Listeners: []Listener{{URL: "unix://" + path}}})

@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"kleeblatt/internal/testing/platform"
 )
 
 // A node whose socket is full has no time for one more client. It keeps the socket when a second node is
 // started by mistake.
 func TestBusySocketIsNotStale(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "busy")
+	path := filepath.Join(platform.SocketDir(t), "busy")
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/gobwas/ws"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 )
 
@@ -154,7 +155,7 @@ func TestLinks(t *testing.T) {
 	serve(t, Config{LinkTLS: conf}, h)
 	q.l = h.l
 	for i, x := range []struct{ listen, network string }{
-		{"127.0.0.1:0", "tcp"}, {"tcp://localhost:0", "tcp"}, {"unix://" + t.TempDir() + "/link.sock", "unix"}, {"tls://127.0.0.1:0", "tls"},
+		{"127.0.0.1:0", "tcp"}, {"tcp://localhost:0", "tcp"}, {"unix://" + platform.SocketDir(t) + "/link.sock", "unix"}, {"tls://127.0.0.1:0", "tls"},
 	} {
 		a, err := far.ListenLink(x.listen)
 		if err != nil {
@@ -200,7 +201,7 @@ func TestDialFailures(t *testing.T) {
 	q.l = h.l
 	nobody := ports.Address(t)
 	for i, x := range [][2]string{
-		{"tcp", nobody}, {"unix", t.TempDir() + "/none"}, {"tcp", "not an address"}, {"tcp", "127.0.0.1:99999999"},
+		{"tcp", nobody}, {"unix", platform.SocketDir(t) + "/none"}, {"tcp", "not an address"}, {"tcp", "127.0.0.1:99999999"},
 		{"carrier pigeon", "x"}, {"tls", nobody},
 	} {
 		q.do(func() { h.l.Dial(x[0], x[1], uint64(i), patience) })

@@ -62,7 +62,7 @@ func (f *adminAPIFlags) newClient() (*adminClient, error) {
 	n.client.Transport = httpTransport
 	socket := ""
 	switch {
-	case !strings.ContainsAny(f.address, "/:"):
+	case !strings.ContainsAny(f.address, `/\:`):
 		var err error
 		socket, err = localAdminSocket(f.address)
 		if err != nil {
@@ -70,7 +70,7 @@ func (f *adminAPIFlags) newClient() (*adminClient, error) {
 		}
 	case strings.HasPrefix(f.address, "http://"), strings.HasPrefix(f.address, "https://"):
 		n.url = strings.TrimRight(f.address, "/")
-	case strings.Contains(f.address, "/"):
+	case strings.ContainsAny(f.address, `/\`):
 		socket = strings.TrimPrefix(f.address, "unix://")
 	default:
 		n.url = "http://" + f.address
@@ -78,7 +78,7 @@ func (f *adminAPIFlags) newClient() (*adminClient, error) {
 	if socket != "" {
 		n.url, httpTransport.Proxy = "http://node", nil
 		httpTransport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
+			return admin.DialSocket(ctx, socket)
 		}
 		return n, nil
 	}

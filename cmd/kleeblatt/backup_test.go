@@ -10,12 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -82,7 +82,7 @@ func TestBackupThroughPipes(t *testing.T) {
 	sockets(t)
 	n := operated(t, "n1", "--data", t.TempDir(), "--realm", durableRealm)
 	retainAll(t, n.URLs()[0], "com.a", "com.b")
-	if runtime.GOOS == "linux" { // like a container with a read-only file system
+	if platform.HasLinuxCode { // like a container with a read-only file system
 		t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	}
 	status, backup, messages := ask(t.Context(), "backup", "-")

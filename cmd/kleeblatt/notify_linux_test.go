@@ -9,13 +9,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/platform"
 )
 
 // TestProcessSystemd: a node that systemd has started says when clients are welcome, that it lives, when it
 // reads its configuration anew, and when it ends.
 func TestProcessSystemd(t *testing.T) {
 	c := newCluster(t, 1)
-	socket := filepath.Join(t.TempDir(), "notify")
+	socket := filepath.Join(platform.SocketDir(t), "notify")
 	heard, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"kleeblatt/internal/node/reload"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 )
 
@@ -38,7 +39,7 @@ func operated(t *testing.T, name string, words ...string) *node.Node {
 // asked for anything.
 func sockets(t *testing.T) (folder string) {
 	t.Helper()
-	place := t.TempDir()
+	place := platform.SocketDir(t)
 	t.Setenv("XDG_RUNTIME_DIR", place)
 	folder = filepath.Join(place, "kleeblatt")
 	usual := socketFolders
@@ -161,7 +162,7 @@ func TestOperateByToken(t *testing.T) {
 // port of its own, too.
 func TestOperateOverTLS(t *testing.T) {
 	sockets(t)
-	dir := t.TempDir()
+	dir := platform.SocketDir(t)
 	c := certs.Loopback()
 	cert, key, err := c.Write(dir, "node")
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -127,7 +128,7 @@ func startCutCluster(t *testing.T, programs ...func() (string, error)) (*cluster
 		c.nodes[i].program = program
 	}
 	w := buildNetwork(t, len(c.nodes))
-	dir := t.TempDir()
+	dir := platform.SocketDir(t)
 	key := filepath.Join(dir, "key")
 	if err := os.WriteFile(key, []byte("the cluster key of the test"), 0o600); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"os/exec"
-	"runtime"
 	"strings"
 	"time"
 
@@ -131,12 +130,7 @@ func commandForInvocation(ctx context.Context, shellLine string, inv *client.Inv
 // shellCommand returns a command that runs line in the system's shell. When ctx ends, the shell and its child processes
 // are killed.
 func shellCommand(ctx context.Context, line string, args ...string) *exec.Cmd {
-	var cmd *exec.Cmd
-	if runtime.GOOS == "windows" {
-		cmd = exec.CommandContext(ctx, "cmd", "/C", line)
-	} else {
-		cmd = exec.CommandContext(ctx, "sh", append([]string{"-c", line, "sh"}, args...)...)
-	}
+	cmd := newShell(ctx, line, args)
 	cmd.WaitDelay = execOutputCloseTimeout
 	killGroupOnCancel(cmd)
 	return cmd

@@ -1,13 +1,14 @@
 package client
 
 import (
-	"errors"
 	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"kleeblatt/internal/base/errno"
 )
 
 // maxBatchBytes is the size in bytes at which a batch is written, even if more senders are waiting.
@@ -105,7 +106,7 @@ func (w *batchWriter) write() {
 // closeAfterError closes the connection. The reader then ends the session and fails its requests. If the router has
 // closed the connection, the reader first gets time to read the reason.
 func (w *batchWriter) closeAfterError() {
-	if errors.Is(w.err, syscall.EPIPE) || errors.Is(w.err, syscall.ECONNRESET) {
+	if errno.Is(w.err, syscall.EPIPE, syscall.ECONNRESET) {
 		time.AfterFunc(closeTimeout, w.conn.close)
 		return
 	}

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"kleeblatt/internal/client/resume"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -288,7 +289,7 @@ func TestEachEventOnce(t *testing.T) {
 		return step{rapid.SampledFrom(steps).Draw(t, "what"), rapid.IntRange(0, publishers-1).Draw(t, "publisher"), rapid.IntRange(0, 3).Draw(t, "session")}
 	})
 	rapid.Check(t, func(r *rapid.T) {
-		dir, err := os.MkdirTemp(t.TempDir(), "")
+		dir, err := os.MkdirTemp(platform.SocketDir(t), "")
 		if err != nil {
 			r.Fatal(err)
 		}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,6 +14,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"kleeblatt/internal/base/errno"
 )
 
 const (
@@ -114,7 +115,7 @@ func dialConn(ctx context.Context, e endpoint, tc *tls.Config, onConnected func(
 	if err := secure.HandshakeContext(ctx); err != nil {
 		conn.Close()
 		// A port without TLS responds in plain text, or closes the connection.
-		if _, foreign := err.(tls.RecordHeaderError); foreign || err == io.EOF || errors.Is(err, syscall.ECONNRESET) {
+		if _, foreign := err.(tls.RecordHeaderError); foreign || err == io.EOF || errno.Is(err, syscall.ECONNRESET) {
 			err = fmt.Errorf("%w: if this port does not use TLS, use %s://", err, e.url[:2]) // the first two letters turn wss and rss into ws and rs
 		}
 		return nil, err

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"runtime"
 	"slices"
 	"testing"
 
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/link"
 )
@@ -75,7 +75,7 @@ func newLinkTraffic(t *testing.T, nodes []*Node) *linkTraffic {
 	callee.serve(0)
 	settle(t, nodes...)
 	x.exchange()
-	if nodes[0].cfg.LaneConnections == "always" && runtime.GOOS == "linux" {
+	if nodes[0].cfg.LaneConnections == "always" && platform.HasLinuxCode {
 		eventually(t, "the lanes are detached", func() bool {
 			x.exchange()
 			return linkTo(nodes[0], nodes[1]).LaneConnections == 2

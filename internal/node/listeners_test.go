@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -95,11 +95,7 @@ func TestLoginsDifferByListener(t *testing.T) {
 
 func TestEveryKindOfListenerHasItsName(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "k") // the path of t.TempDir can be too long for a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	dir := platform.SocketDir(t)
 	roots := x509.NewCertPool()
 	roots.AddCert(selfSigned(t, dir, "server").Leaf)
 	var listen []string

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"kleeblatt/internal/testing/platform"
 )
 
 // proxy stands between a node's link port and those that dial it, and plays a bad network.
@@ -26,7 +28,7 @@ func newProxy(t *testing.T, network, target string) *proxy {
 	t.Helper()
 	address := "127.0.0.1:0"
 	if network == "unix" {
-		address = filepath.Join(t.TempDir(), "p")
+		address = filepath.Join(platform.SocketDir(t), "p")
 	}
 	ln, err := net.Listen(network, address)
 	if err != nil {

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/platform"
 )
 
 // What stands in the way of a Unix socket is found before the node joins anybody, and named.
 func TestSocketThatCannotBeOpened(t *testing.T) {
-	dir := t.TempDir()
+	dir := platform.SocketDir(t)
 	file, live, left := filepath.Join(dir, "file"), filepath.Join(dir, "live"), filepath.Join(dir, "left")
 	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/transport/client"
 )
 
@@ -49,7 +50,7 @@ func TestLogins(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{7}, ed25519.SeedSize))
 	server := certs.Loopback()
 	box := certs.New(x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, IsCA: true, BasicConstraintsValid: true}, nil)
-	dir := t.TempDir()
+	dir := platform.SocketDir(t)
 	cert, secret, err := server.Write(dir, "server")
 	if err != nil {
 		t.Fatal(err)

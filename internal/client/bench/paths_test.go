@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"crypto/tls"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -56,11 +56,7 @@ const barrier = 20_000
 
 // listenAll starts a node with a port of each kind, and returns their URLs by scheme.
 func listenAll(b *testing.B) map[string]string {
-	dir, err := os.MkdirTemp("", "k") // a socket's name has to be short
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() { os.RemoveAll(dir) })
+	dir := platform.SocketDir(b)
 	cert, key, err := certs.Loopback().Write(dir, "cert")
 	if err != nil {
 		b.Fatal(err)

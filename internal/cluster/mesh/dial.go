@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/transport/link"
 )
 
@@ -115,7 +116,7 @@ func (m *Mesh) DialFailed(tag uint64, err error) {
 	case untrusted:
 		p.logLinkProblem(err.Error())
 	}
-	refused := d.network != "quic" && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist))
+	refused := d.network != "quic" && (errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist))
 	if refused || untrusted {
 		p.addresses.tryQUIC = false
 	}

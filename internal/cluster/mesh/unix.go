@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 )
 
@@ -14,8 +13,6 @@ import (
 // together with a token that identifies the host, so that nodes elsewhere do not try it. On Linux the socket is
 // abstract: it disappears with the process, and only its network namespace sees it. Elsewhere it is a file in a
 // temporary directory.
-
-const hasAbstractSockets = runtime.GOOS == "linux"
 
 // NewSocketPath returns an unused path for a node's Unix socket. If dir is not "", it is a temporary directory that the
 // caller must remove at exit.

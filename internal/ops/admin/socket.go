@@ -1,23 +1,30 @@
 package admin
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"time"
 )
 
 // A node has a Unix socket through which its OS user can run admin commands. The socket is in one of a few well-known
-// directories, so that the commands can find it without configuration.
+// directories, so that the commands can find it without configuration. On Windows, and if the path is too long for a
+// Unix socket, a loopback port takes its place (socket_loopback.go).
 
 const (
 	// systemdRuntimeDir is the directory that systemd creates for the node's user (RuntimeDirectory=kleeblatt).
 	systemdRuntimeDir = "/run/kleeblatt"
 	// containerDataDir is the data directory in the container image, which has no other writable directory.
 	containerDataDir = "/data"
+
+	// probeTimeout is how long a socket may take to accept before its node counts as running but busy.
+	probeTimeout = time.Second
 
 	socketPrefix, socketSuffix = "kleeblatt-", ".sock" // a socket's file name is the node's name between these two
 )
@@ -96,6 +103,9 @@ func listenInDirectory(folder, node string) (net.Listener, error) {
 	}
 	defer os.RemoveAll(privateDir)
 	tempPath := filepath.Join(privateDir, "s")
+	if runtime.GOOS == "windows" || max(len(path), len(tempPath)) >= len(syscall.RawSockaddrUnix{}.Path) {
+		return listenOnLoopback(tempPath, path)
+	}
 	ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: tempPath, Net: "unix"})
 	if err != nil {
 		return nil, err
@@ -111,9 +121,19 @@ func listenInDirectory(folder, node string) (net.Listener, error) {
 	return &socketListener{ln, path}, nil
 }
 
+// DialSocket connects to the socket of a local node.
+func DialSocket(ctx context.Context, path string) (net.Conn, error) {
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+		return dialLoopback(ctx, path)
+	}
+	return new(net.Dialer).DialContext(ctx, "unix", path)
+}
+
 // probeSocket reports whether a process listens on the socket, and whether this user may connect to it.
 func probeSocket(path string) (listening, accessible bool) {
-	c, err := net.DialTimeout("unix", path, time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	c, err := DialSocket(ctx, path)
 	if err == nil {
 		c.Close()
 	}

@@ -9,6 +9,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"kleeblatt/internal/base/boltfile"
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/store/durable"
 )
 
@@ -41,7 +42,7 @@ const (
 
 // isVolumeFull reports whether a write has failed for lack of space. Such a failure leaves the database usable.
 func isVolumeFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
+	return errno.Is(err, syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG)
 }
 
 // recordBytes returns the size of a record in a page, or 0 for a deletion.

@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"kleeblatt/internal/base/boltfile"
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/store/eventstore"
 )
@@ -215,7 +216,7 @@ func (s *Store) describeError(err error) error {
 		return fmt.Errorf("%w: free space in the data directory, or clear retained events or histories", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: let the node's user read and write the data directory and %s", err, FileName)
-	case errors.Is(err, syscall.EROFS):
+	case errno.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w: mount the data directory for writing", err)
 	}
 	return err

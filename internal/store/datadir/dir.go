@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"kleeblatt/gossip/swim"
@@ -46,7 +45,7 @@ func Open(dir, name string) (*Dir, error) {
 		return d, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, fs.ErrExist) {
+		if isBlockedByFile(dir) || errors.Is(err, fs.ErrExist) {
 			return nil, errNotDir(dir)
 		}
 		d.addWarning("created", err)
@@ -203,10 +202,21 @@ func Check(dir, name string) error {
 	if dir == "" {
 		return nil
 	}
-	if st, err := os.Stat(dir); errors.Is(err, syscall.ENOTDIR) || err == nil && !st.IsDir() {
+	if isBlockedByFile(dir) {
 		return errNotDir(dir)
 	}
 	return checkStoredNodeName(dir, StoredNodeName(dir), name)
+}
+
+// isBlockedByFile reports whether dir or one of its parents is not a directory. ENOTDIR cannot show that, because
+// Windows also returns it for a parent that does not exist.
+func isBlockedByFile(dir string) bool {
+	st, err := os.Stat(dir)
+	if err == nil {
+		return !st.IsDir()
+	}
+	parent := filepath.Dir(dir)
+	return parent != dir && isBlockedByFile(parent)
 }
 
 func errNotDir(dir string) error {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kleeblatt/internal/base/errno"
 )
 
 // errLocked means that another process holds the lock of a data directory.
@@ -38,10 +40,12 @@ func describeFault(dir, action string, err error) error {
 
 func remedyText(dir string, err error) string {
 	switch {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errno.Is(err, syscall.ENOSPC, syscall.EDQUOT):
 		return "free some disk space"
-	case errors.Is(err, syscall.EROFS):
+	case errno.Is(err, syscall.EROFS):
 		return "mount it read-write, or choose another directory with --data"
+	case errors.Is(err, fs.ErrPermission) && os.Getuid() < 0: // Windows has no numeric user ids
+		return "grant this user write access, or choose another directory with --data"
 	case errors.Is(err, fs.ErrPermission):
 		if owner, ok := ownerUserID(dir); ok && os.Getuid() != owner {
 			return fmt.Sprintf("it is owned by user %d, but this process runs as user %d: chown -R %[2]d %s",

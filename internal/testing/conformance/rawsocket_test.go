@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -175,7 +176,7 @@ func TestRAW_11_RAW_12_RAW_15_PingPong(t *testing.T) {
 }
 
 func TestRAW_14_UnixSockets(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := filepath.Join(platform.SocketDir(t), "s")
 	alone(t, func(p *place) {
 		for _, how := range []speech{{ser: wamp.JSON, nibble: 15}, {ser: wamp.CBOR, ws: true}} {
 			c, err := net.Dial("unix", path)

@@ -20,24 +20,25 @@ var mayImport = map[string][]string{
 	"transport/js":                      nil,
 	"transport/link":                    nil,
 	"transport/client":                  {"internal/client", "internal/base/contain", "internal/auth", "internal/wamp"},
-	"transport/client/outbox":           {"transport/client", "internal/client", "internal/wamp", "internal/base/boltfile"},
+	"transport/client/outbox":           {"internal/base/errno", "transport/client", "internal/client", "internal/wamp", "internal/base/boltfile"},
 	"internal/auth":                     {"internal/wamp"},
 	"internal/auth/issuers":             {"internal/ops/alarm", "internal/auth", "internal/node/config", "internal/store/datadir", "internal/auth/jwks"},
 	"internal/auth/jwks":                {"internal/auth", "internal/store/datadir", "internal/base/textfile"},
 	"internal/base/boltfile":            nil,
 	"internal/base/contain":             nil,
 	"internal/base/deflate":             nil,
+	"internal/base/errno":               nil,
 	"internal/base/logsample":           nil,
 	"internal/base/machine":             nil,
 	"internal/base/pagedarray":          nil,
 	"internal/base/portblock":           nil,
 	"internal/base/reserve":             nil,
 	"internal/base/textfile":            nil,
-	"internal/client":                   {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: both halves of each method stand side by side
+	"internal/client":                   {"internal/base/errno", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: both halves of each method stand side by side
 	"internal/client/bench":             {"internal/client", "internal/wamp/codec", "internal/wamp"},
 	"internal/client/resume":            {"internal/wamp", "internal/wamp/codec"},
 	"internal/cluster":                  {"broker", "crdt", "gossip", "transport", "internal/store/durable", "internal/store/eventstore", "internal/store/handover", "internal/store/history", "internal/store/pertopic", "internal/store/roll", "internal/base/machine", "internal/cluster/mesh", "internal/store/revocation", "internal/router/route", "internal/router/tables", "internal/wamp", "internal/router/wire", "internal/router/worker"},
-	"internal/cluster/mesh":             {"broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire"},
+	"internal/cluster/mesh":             {"internal/base/errno", "broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire"},
 	"internal/cluster/peer":             {"gossip", "internal/base/machine", "internal/router/route", "internal/router/wire"},
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
 	"internal/node/scaffold":            nil,
@@ -56,8 +57,8 @@ var mayImport = map[string][]string{
 	"internal/router/traffic":           {"internal/wamp"},
 	"internal/router/wire":              {"broker", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/router/worker":            {"broker", "dealer", "internal/base/pagedarray", "internal/store/revocation", "internal/router/route", "internal/store/eventstore", "internal/store/history", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/router/hook", "internal/router/traffic", "internal/base/reserve"},
-	"internal/store/boltstore":          {"internal/base/boltfile", "internal/store/durable", "internal/store/eventstore"},
-	"internal/store/datadir":            {"gossip/swim"},
+	"internal/store/boltstore":          {"internal/base/errno", "internal/base/boltfile", "internal/store/durable", "internal/store/eventstore"},
+	"internal/store/datadir":            {"internal/base/errno", "gossip/swim"},
 	"internal/store/durable":            {"internal/store/eventstore", "internal/base/machine", "internal/router/wire"},
 	"internal/store/eventstore":         {"broker", "internal/base/machine", "internal/router/wire", "internal/wamp"},
 	"internal/store/handover":           {"broker", "gossip", "internal/cluster/peer", "internal/base/machine", "internal/router/tables", "internal/router/wire"},
@@ -71,6 +72,7 @@ var mayImport = map[string][]string{
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
 	"internal/testing/ports":            {"internal/base/portblock"},
+	"internal/testing/platform":         nil,
 	"internal/testing/reference":        nil,
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
@@ -144,7 +146,7 @@ var testsMayImport = map[string][]string{
 }
 
 // testHelpers are for the tests of every package.
-var testHelpers = []string{"internal/testing/golden", "internal/testing/certs", "internal/testing/ports", "chaos/simnode"}
+var testHelpers = []string{"internal/testing/golden", "internal/testing/certs", "internal/testing/platform", "internal/testing/ports", "chaos/simnode"}
 
 // thirdParties says which packages may import which third parties. A module that is not listed may not be imported at all.
 var thirdParties = map[string][]string{

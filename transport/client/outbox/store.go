@@ -15,6 +15,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"kleeblatt/internal/base/boltfile"
+	"kleeblatt/internal/base/errno"
 	sender "kleeblatt/internal/client/outbox"
 )
 
@@ -96,7 +97,7 @@ func (s *store) wrapError(err error) error {
 		return nil
 	case errors.Is(err, bolterrors.ErrTimeout):
 		err = fmt.Errorf("%w: only one outbox at a time may use it", ErrLocked)
-	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
+	case errno.Is(err, syscall.ENOSPC, syscall.EDQUOT):
 		err = fmt.Errorf("%w: %w; free some disk space", ErrFull, err)
 	}
 	return fmt.Errorf("outbox %s: %w", s.path, err)

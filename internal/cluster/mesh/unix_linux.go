@@ -1,0 +1,5 @@
+//go:build !portable
+
+package mesh
+
+const hasAbstractSockets = true

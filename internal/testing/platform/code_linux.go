@@ -1,0 +1,6 @@
+//go:build !portable
+
+package platform
+
+// HasLinuxCode reports whether the build contains the code that only Linux has, such as the epoll event loop.
+const HasLinuxCode = true
