@@ -227,8 +227,9 @@ func TestNginx(t *testing.T) {
 // After all nodes have failed, nginx admits clients as soon as one is back. It does not wait until it has forgotten the failures.
 func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1)
+	c := startCluster(t, 1)
 	n := c.nodes[0]
+	n.kill()
 	p := nginx(t, []*proc{{client: ports.Address(t)}, n, {client: ports.Address(t)}})
 	if status := p.handshake(); status < http.StatusInternalServerError {
 		t.Fatalf("without nodes: status %d", status)

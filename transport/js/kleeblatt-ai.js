@@ -1,0 +1,19 @@
+/*! The JavaScript client of kleeblatt. MIT license. Generated from transport/js/src by go generate; do not edit. */
+async function*T(a){let e=t=>{if(typeof t=="string"||typeof t.type=="string")return t;throw new TypeError("the chat procedure must yield text or chunks with a type, such as those of toUIMessageStream")};
+for await(let t of a)t&&(yield e(t));let s=await a.result;s&&(yield e(s))}async function*x(a){let e="kleeblatt-text",s=!1;for await(let t of a){let n=typeof t=="string";n!==s&&(yield{type:n?"text-star\
+t":"text-end",id:e}),s=n,yield n?{type:"text-delta",id:e,delta:t}:t}s&&(yield{type:"text-end",id:e})}async function*C(a,e){let s=!0;for await(let t of x(T(a)))t.type!=="start"?(s&&e&&t.type!=="error"&&
+(yield{type:"start",messageId:e}),yield t):e?yield s?{...t,messageId:t.messageId??e}:t:yield{type:"message-metadata",messageMetadata:t.messageMetadata},s=!1}var l=new Map;function g(){}function m(a){return a?.uri}function A(){return Array.from(crypto.getRandomValues(new Uint8Array(12)),a=>a.toString(16).padStart(2,"0")).join("")}var h=class{key;#e;constructor({
+procedure:e,storage:s},t){this.key=`kleeblatt.ai ${e} ${t}`,this.#e=s}load(){try{let e=JSON.parse((this.#e??globalThis.sessionStorage).getItem(this.key)??"");return typeof e.handle=="string"?e:void 0}catch{
+return}}save(e){try{(this.#e??globalThis.sessionStorage)?.setItem(this.key,JSON.stringify(e))}catch(s){console.warn("kleeblatt: this answer will not survive a reload, because its handle cannot be stor\
+ed",s)}}clear({handle:e}){this.load()?.handle===e&&(this.#e??globalThis.sessionStorage).removeItem(this.key)}},M=class{resumeStreamIsReplay=!0;#e;constructor(e){if(!e?.session||!e.procedure)throw new TypeError(
+"KleeblattChatTransport needs the options session and procedure");this.#e=e}async sendMessages({chatId:e,messages:s,trigger:t,messageId:n,body:r}){let{procedure:o,body:i}=this.#e,p=s.find(({id:u})=>u===
+n)??s.at(-1),d=t==="submit-message"&&p?.role==="assistant",f=d?p.id:A(),c={...typeof i=="function"?i():i,...r,id:e,messages:s,trigger:t,messageId:n,responseId:f},y=JSON.parse(JSON.stringify(c));this.stop(
+e).catch(g);let w=new h(this.#e,e),k=new AbortController,b=this.#t().then(u=>u.stream(o,[y],{signal:k.signal})),v={saved:b.then(async({handle:u})=>{let S={handle:await u,messageId:d?void 0:f};return k.
+signal.aborted||w.save(S),S}),stopped:k};return l.set(w.key,v),I(w,v,()=>b)}async reconnectToStream({chatId:e}){let s=new h(this.#e,e),t=l.get(s.key);if(!t){let r=s.load();if(r?.isStopped&&this.stop(e).
+catch(g),!r||r.isStopped)return null;t={saved:Promise.resolve(r),stopped:new AbortController},l.set(s.key,t)}let{signal:n}=t.stopped;return I(s,t,async r=>(await this.#t()).attach(r,{signal:n}))}async stop(e){
+let s=new h(this.#e,e),t=l.get(s.key),n=s.load();l.delete(s.key),t?.stopped.abort(),n&&s.save({...n,isStopped:!0});let r=t?await t.saved.catch(g):n;if(r){try{await(await this.#t()).attach(r.handle,{signal:AbortSignal.
+abort()}).cancel()}catch(o){if(m(o)!=="kleeblatt.error.run_lost"&&m(o)!=="kleeblatt.error.run_unreachable")throw o}s.clear(r)}}async#t(){let{session:e}=this.#e;return typeof e=="function"?e():e}};function I(a,e,s){
+let t,n=()=>{l.get(a.key)===e&&l.delete(a.key),t&&a.clear(t)},r=(async function*(){t=await e.saved,yield*C(await s(t.handle),t.messageId)})(),o=r.next();o.catch(()=>t||n());let{signal:i}=e.stopped,p=!1;
+return new ReadableStream({start(d){i.addEventListener("abort",()=>d.error(i.reason))},async pull(d){let f=o??r.next();o=void 0;try{let{done:c,value:y}=await f;if(p||i.aborted)return;(c||y.type==="err\
+or")&&n(),c?d.close():d.enqueue(y)}catch(c){if(p||i.aborted)return;throw m(c)!=="kleeblatt.error.closed"&&n(),m(c)==="wamp.error.canceled"?new DOMException("another page has stopped the answer","Abort\
+Error"):c}},cancel(){p=!0,r.return().catch(g)}},{highWaterMark:0})}export{M as KleeblattChatTransport};
