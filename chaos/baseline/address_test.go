@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// TestLogBehindProxy: with --log and --log-advertise whatever goes to a node's log goes through what stands before it.
+// With --log and --log-advertise, peers reach a node's Raft port through the
+// proxy in front of it.
 func TestLogBehindProxy(t *testing.T) {
 	t.Parallel()
 	behind := ports.Address(t)
@@ -24,12 +25,12 @@ func TestLogBehindProxy(t *testing.T) {
 	l.conf.Log, l.conf.Told = behind, p.Addr(0)
 	l.add()
 	l.voters(0, 3)
-	l.hears(2, 1, "behind.a.proxy")
+	l.expectEvent(2, 1, "behind.a.proxy")
 	if !slices.ContainsFunc(l.servers(0), func(s server) bool { return s.name == "n2" && s.addr == p.Addr(0) }) {
 		t.Errorf("servers: %+v", l.servers(0))
 	}
 	if s := p.Stats(); s[degrade.There].Bytes == 0 {
-		t.Error("nothing went through the proxy")
+		t.Error("no traffic passed through the proxy")
 	}
 }
 
@@ -50,13 +51,13 @@ func TestLogAddress(t *testing.T) {
 	}
 }
 
-func TestWords(t *testing.T) {
+func TestParseFlags(t *testing.T) {
 	c := Config{Voters: 3}
-	rest, err := c.words([]string{"--name", "a", "--log=:700", "--log-advertise", "b:7", "--log-level", "warn", "--voters", "5"})
+	rest, err := c.parseFlags([]string{"--name", "a", "--log=:700", "--log-advertise", "b:7", "--log-level", "warn", "--voters", "5"})
 	if err != nil || c.Log != ":700" || c.Told != "b:7" || c.Voters != 5 || !slices.Equal(rest, []string{"--name", "a", "--log-level", "warn"}) {
-		t.Errorf("%+v, the rest %q, %v", c, rest, err)
+		t.Errorf("%+v, remaining arguments %q, %v", c, rest, err)
 	}
-	if _, err := c.words([]string{"--log"}); err == nil {
-		t.Error("a flag without its value")
+	if _, err := c.parseFlags([]string{"--log"}); err == nil {
+		t.Error("a flag without a value was accepted")
 	}
 }

@@ -8,23 +8,24 @@ import (
 	"kleeblatt/chaos/netlab"
 )
 
-// options.x_barrier: an answer waits until all nodes that are routed to have the change. They are asked whether
-// they have the last entry of ours that counts. All who wait share the questions, of which there is one at a time
-// to a node.
+// This file implements options.x_barrier, which delays a reply until every peer
+// that this node routes to has the change. The node queries each peer for its
+// own last committed entry. Pending barriers share these queries, and at most
+// one is in flight per peer.
 
-// barrier is one answer that waits.
+// barrier is a reply that waits for the peers.
 type barrier struct {
 	token uint64
-	seq   uint64 // of the entry that the others are to have
+	seq   uint64 // the local entry that the peers must have applied
 	until time.Time
 }
 
-// witness is another node that is asked.
+// witness tracks how far a peer has applied this node's entries.
 type witness struct {
-	has       uint64 // the last entry of ours that it is known to have
-	asking    bool
-	questions chan uint64 // seq; room for one
-	stop      context.CancelFunc
+	has      uint64 // the highest seq that the peer has confirmed
+	asking   bool
+	requests chan uint64 // the seq to query; capacity 1
+	stop     context.CancelFunc
 }
 
 // Barrier implements cluster.Replicator.
@@ -37,7 +38,8 @@ func (r *replicator) Barrier(token uint64, wait time.Duration) {
 	r.reached()
 }
 
-// reached answers those who have waited long enough, and asks for the others: the seqs of barriers ascend.
+// reached completes the barriers that all peers have confirmed, and queries the
+// peers for the rest. It relies on r.barriers being ordered by seq.
 func (r *replicator) reached() {
 	for len(r.barriers) > 0 && r.acked(r.barriers[0].seq) == len(r.shown) {
 		b := r.barriers[0]
@@ -51,12 +53,13 @@ func (r *replicator) reached() {
 	for name := range r.shown {
 		if w := r.witness(name); w != nil && !w.asking && w.has < last {
 			w.asking = true
-			w.questions <- last
+			w.requests <- last
 		}
 	}
 }
 
-// acked counts the nodes that are known to have an entry of ours.
+// acked returns the number of routable peers that have confirmed the local
+// entry seq.
 func (r *replicator) acked(seq uint64) (n int) {
 	for name := range r.shown {
 		if w := r.witnesses[name]; seq == 0 || w != nil && w.has >= seq {
@@ -66,8 +69,8 @@ func (r *replicator) acked(seq uint64) (n int) {
 	return n
 }
 
-// giveUp answers those whose time is over.
-func (r *replicator) giveUp(now time.Time) {
+// expireBarriers completes the barriers whose deadline has passed.
+func (r *replicator) expireBarriers(now time.Time) {
 	var late []barrier
 	r.barriers = slices.DeleteFunc(r.barriers, func(b barrier) bool {
 		if now.Before(b.until) {
@@ -81,7 +84,8 @@ func (r *replicator) giveUp(now time.Time) {
 	}
 }
 
-// witness is who answers for a node; nil: nobody knows where its log is.
+// witness returns the peer's witness and starts it if necessary. It returns nil
+// if the peer's Raft address is unknown.
 func (r *replicator) witness(name string) *witness {
 	if w := r.witnesses[name]; w != nil {
 		return w
@@ -91,21 +95,22 @@ func (r *replicator) witness(name string) *witness {
 		return nil
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	w := &witness{questions: make(chan uint64, 1), stop: stop}
+	w := &witness{requests: make(chan uint64, 1), stop: stop}
 	r.witnesses[name] = w
 	r.journal.keep(func(all context.Context) {
 		defer context.AfterFunc(all, stop)()
-		r.askAll(ctx, w, asker{addr: m.addr})
+		r.queryLoop(ctx, w, querier{addr: m.addr})
 	})
 	return w
 }
 
-// askAll puts the questions to a node, each until it is answered.
-func (r *replicator) askAll(ctx context.Context, w *witness, a asker) {
-	defer a.hangUp()
+// queryLoop queries the peer for each requested seq, and retries until the peer
+// confirms it.
+func (r *replicator) queryLoop(ctx context.Context, w *witness, a querier) {
+	defer a.disconnect()
 	for {
 		select {
-		case seq := <-w.questions:
+		case seq := <-w.requests:
 			for {
 				answer, err := a.ask(ctx, &entry{kind: change, node: r.name, epoch: r.epoch, seq: seq})
 				if err == nil && answer == yes {
@@ -125,8 +130,9 @@ func (r *replicator) askAll(ctx context.Context, w *witness, a asker) {
 	}
 }
 
-// dismiss forgets a node that is not routed to any more, or has begun another life.
-func (r *replicator) dismiss(name string) {
+// dropWitness stops querying a peer that is no longer routable or has
+// restarted.
+func (r *replicator) dropWitness(name string) {
 	if w := r.witnesses[name]; w != nil {
 		w.stop()
 		delete(r.witnesses, name)

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// TestCloseUnderLoad: the log closes while others propose as fast as they can, whatever has come of their
-// entries. The library answers nobody whose entry it still holds when it is shut down.
+// Closing the log must not hang while peers flood it with proposals. The
+// library never completes the futures of entries that it still holds at
+// shutdown.
 func TestCloseUnderLoad(t *testing.T) {
 	for range 5 {
 		l, err := openLog("127.0.0.1:0", "", "n0", 1, true, styles["raft-lan"], slog.New(slog.DiscardHandler))
@@ -17,13 +18,13 @@ func TestCloseUnderLoad(t *testing.T) {
 		}
 		var mu sync.Mutex
 		taken, busy := 0, make(chan struct{})
-		l.home = func(f func()) {
+		l.onLoop = func(f func()) {
 			mu.Lock()
 			defer mu.Unlock()
 			f()
 		}
-		l.again = func() {}
-		l.take = func(*entry) {
+		l.retry = func() {}
+		l.onCommit = func(*entry) {
 			if taken++; taken == 100 {
 				close(busy)
 			}
@@ -31,7 +32,7 @@ func TestCloseUnderLoad(t *testing.T) {
 		if err := l.start(); err != nil {
 			t.Fatal(err)
 		}
-		l.found()
+		l.bootstrap()
 		leads := time.NewTicker(time.Millisecond)
 		for !l.leads() {
 			<-leads.C
@@ -42,7 +43,7 @@ func TestCloseUnderLoad(t *testing.T) {
 			e := &entry{kind: change, node: "n1", epoch: 1, seq: uint64(i)}
 			b := appendFrame(nil, e.append(nil))
 			all.Go(func() {
-				for l.ctx.Err() == nil { // the log hangs up when its state changes
+				for l.ctx.Err() == nil { // the log disconnects when its Raft state changes
 					c, err := dial(l.self.addr, time.Second, forProposals)
 					if err != nil {
 						continue

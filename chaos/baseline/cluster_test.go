@@ -20,22 +20,23 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// patience is how long a test waits for something that must come; nothing is measured by it.
-const patience = 30 * time.Second
+// testTimeout bounds the wait for an expected event. No test asserts on timing.
+const testTimeout = 30 * time.Second
 
-// quiet is how long a leader may be silent: a busy machine must not take the lead from it.
+// quiet is the election timeout in tests. It is long, so that a busy machine
+// does not cause elections.
 const quiet = 500 * time.Millisecond
 
-// lab is a cluster of baseline nodes in this process. Clients come over Unix sockets, whose names are known
-// before they are open.
+// lab is an in-process cluster of baseline nodes. Clients use Unix sockets,
+// whose addresses are known before the nodes listen.
 type lab struct {
 	t     *testing.T
 	conf  Config
 	dir   string
 	nodes []*node.Node
 	ends  []*replicator
-	tune  func(*raft.Config) // in addition to the style's; nil: nothing
-	show  func(*replicator)  // before the node runs; nil: nobody looks
+	tune  func(*raft.Config) // optional; applied after the style's settings
+	show  func(*replicator)  // optional; called before the node runs
 }
 
 func newLab(t *testing.T, c Config, count int) *lab {
@@ -50,7 +51,7 @@ func newLab(t *testing.T, c Config, count int) *lab {
 		l.add()
 	}
 	for _, n := range l.nodes {
-		if err := n.WaitReady(patience); err != nil {
+		if err := n.WaitReady(testTimeout); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -61,7 +62,7 @@ func newLab(t *testing.T, c Config, count int) *lab {
 func (l *lab) add() {
 	l.t.Helper()
 	l.nodes, l.ends = append(l.nodes, nil), append(l.ends, nil)
-	gossip := ports.Address(l.t) // it keeps that when it is restarted
+	gossip := ports.Address(l.t) // reused after a restart
 	if i := len(l.nodes) - 1; i == 0 {
 		l.start(i, gossip)
 	} else {
@@ -69,8 +70,9 @@ func (l *lab) add() {
 	}
 }
 
-// restart ends a node and begins it anew, where the others remember it. It joins them, as in chaos/systems:
-// who is told of nobody and is not found within a second founds a cluster.
+// restart restarts a node on its old gossip address. The node joins the others,
+// as in chaos/systems, because a node without --join bootstraps a cluster
+// unless it is discovered within a second.
 func (l *lab) restart(i int) {
 	l.t.Helper()
 	gossip := l.nodes[i].GossipAddr()
@@ -133,10 +135,10 @@ func (l *lab) start(i int, gossip string, others ...string) {
 
 func (l *lab) name(i int) string { return fmt.Sprintf("n%d", i) }
 
-// servers are the log's members, as a node knows them.
+// servers returns the Raft configuration as one node sees it.
 func (l *lab) servers(at int) []server { return l.ends[at].journal.servers() }
 
-// voters waits until a node knows of so many, and has heard of who leads.
+// voters waits until a node sees count voters and a leader.
 func (l *lab) voters(at, count int) {
 	l.t.Helper()
 	l.eventually("enough voters", func() bool {
@@ -152,7 +154,7 @@ func (l *lab) voters(at, count int) {
 
 func (l *lab) url(i int) string { return fmt.Sprintf("unix://%s/n%d", l.dir, i) }
 
-// client joins at a node, as soon as that lets anybody in.
+// client connects to a node, and retries until the node admits it.
 func (l *lab) client(i int) (c *client.Client) {
 	l.t.Helper()
 	l.eventually("a session", func() (ok bool) {
@@ -162,7 +164,7 @@ func (l *lab) client(i int) (c *client.Client) {
 	return c
 }
 
-// join tries once.
+// join makes one attempt to connect.
 func (l *lab) join(i int) (*client.Client, bool) {
 	l.t.Helper()
 	c, err := client.Dial(ctx(l.t), client.Config{URLs: []string{l.url(i)}, NoReconnect: true})
@@ -174,14 +176,15 @@ func (l *lab) join(i int) (*client.Client, bool) {
 }
 
 func ctx(t *testing.T) context.Context {
-	c, cancel := context.WithTimeout(t.Context(), patience)
+	c, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return c
 }
 
-// hears subscribes at one node and publishes at another until an event comes: at the other node the
-// subscription counts a little later.
-func (l *lab) hears(sub, pub int, topic string) {
+// expectEvent subscribes on one node and publishes on another until an event
+// arrives. It retries because the publisher's node may apply the subscription
+// later.
+func (l *lab) expectEvent(sub, pub int, topic string) {
 	l.t.Helper()
 	got := make(chan struct{}, 1)
 	_, err := l.client(sub).Subscribe(ctx(l.t), topic, wamp.Exact, func(client.Event) {
@@ -199,27 +202,27 @@ func (l *lab) hears(sub, pub int, topic string) {
 func (l *lab) publishUntil(pub int, topic string, got <-chan struct{}) {
 	l.t.Helper()
 	p := l.client(pub)
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for end := time.After(patience); ; {
+	retry := time.NewTicker(20 * time.Millisecond)
+	defer retry.Stop()
+	for end := time.After(testTimeout); ; {
 		if _, err := p.Publish(ctx(l.t), topic, client.Payload{}, nil); err != nil {
 			l.t.Fatal(err)
 		}
 		select {
 		case <-got:
 			return
-		case <-again.C:
+		case <-retry.C:
 		case <-end:
-			l.t.Fatalf("no event from n%d of %s", pub, topic)
+			l.t.Fatalf("no event from n%d on topic %s", pub, topic)
 		}
 	}
 }
 
-// calls calls a procedure until it is known there.
+// calls retries a call on the given node until it succeeds.
 func (l *lab) calls(at int, procedure string) {
 	l.t.Helper()
 	c := l.client(at)
-	l.eventually("a call at the other node", func() bool {
+	l.eventually("a successful call", func() bool {
 		_, err := c.Call(ctx(l.t), procedure, client.Payload{}, nil)
 		return err == nil
 	})
@@ -227,18 +230,18 @@ func (l *lab) calls(at int, procedure string) {
 
 func (l *lab) eventually(what string, holds func() bool) {
 	l.t.Helper()
-	again := time.NewTicker(20 * time.Millisecond)
-	defer again.Stop()
-	for end := time.After(patience); !holds(); {
+	retry := time.NewTicker(20 * time.Millisecond)
+	defer retry.Stop()
+	for end := time.After(testTimeout); !holds(); {
 		select {
-		case <-again.C:
+		case <-retry.C:
 		case <-end:
-			l.t.Fatal("there was never " + what)
+			l.t.Fatal("timed out waiting for " + what)
 		}
 	}
 }
 
-// overBoth runs a test over hashicorp's Raft and over etcd's.
+// overBoth runs a test with hashicorp/raft and with etcd/raft.
 func overBoth(t *testing.T, test func(t *testing.T, tables string)) {
 	t.Parallel()
 	for _, tables := range []string{"raft-lan", "raft-etcd"} {
@@ -249,28 +252,29 @@ func overBoth(t *testing.T, test func(t *testing.T, tables string)) {
 	}
 }
 
-// TestCluster is what all baselines can: events and calls from one node to another, and one owner of a
-// procedure.
+// The baselines route events and calls between nodes, and reject a second owner
+// of a procedure.
 func TestCluster(t *testing.T) {
 	for _, tables := range []string{"gossip", "raft-lan", "raft-etcd", "raft-paper"} {
 		t.Run(tables, func(t *testing.T) {
 			t.Parallel()
 			l := newLab(t, Config{Tables: tables, Voters: 3}, 3)
-			l.hears(1, 2, "over.here")
-			l.hears(0, 1, "over.there")
+			l.expectEvent(1, 2, "over.here")
+			l.expectEvent(0, 1, "over.there")
 			if _, err := l.client(2).Register(ctx(t), "one.owner", nil, nothing); err != nil {
 				t.Fatal(err)
 			}
 			l.calls(0, "one.owner")
 			l.calls(1, "one.owner")
 			if _, err := l.client(1).Register(ctx(t), "one.owner", nil, nothing); err == nil {
-				t.Error("a second owner")
+				t.Error("a second owner was accepted")
 			}
 		})
 	}
 }
 
-// TestBarrierOfClients: whoever subscribes with x_barrier gets what is published at another node right after SUBSCRIBED.
+// A subscriber that sets x_barrier receives an event that is published on
+// another node right after SUBSCRIBED.
 func TestBarrierOfClients(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, Config{Tables: "raft-lan", Voters: 3}, 3)
@@ -281,33 +285,33 @@ func TestBarrierOfClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(patience))
-	say := func(m string) { c.Write(appendFrame(nil, []byte(m))) }
-	hear := func(kind string) {
+	c.SetDeadline(time.Now().Add(testTimeout))
+	send := func(m string) { c.Write(appendFrame(nil, []byte(m))) }
+	receive := func(kind string) {
 		t.Helper()
 		if b, err := readFrame(c); err != nil || !strings.HasPrefix(string(b), "["+kind+",") {
-			t.Fatalf("got %s, %v, and not %s", b, err, kind)
+			t.Fatalf("got %s, %v, want message type %s", b, err, kind)
 		}
 	}
 	c.Write([]byte{0x7f, 0xf1, 0, 0}) // RawSocket, JSON
 	if _, err := io.ReadFull(c, make([]byte, 4)); err != nil {
 		t.Fatal(err)
 	}
-	say(`[1,"realm1",{"roles":{"subscriber":{}}}]`)
-	hear("2")
+	send(`[1,"realm1",{"roles":{"subscriber":{}}}]`)
+	receive("2")
 	for i := range 30 {
 		topic := fmt.Sprintf("right.after.%d", i)
-		say(fmt.Sprintf(`[32,%d,{"x_barrier":20000},%q]`, i+1, topic))
-		hear("33")
+		send(fmt.Sprintf(`[32,%d,{"x_barrier":20000},%q]`, i+1, topic))
+		receive("33")
 		if _, err := p.Publish(ctx(t), topic, client.Payload{}, nil); err != nil {
 			t.Fatal(err)
 		}
-		hear("36")
+		receive("36")
 	}
 }
 
-// TestConnectsWaitForTheLog: with the 2019 design nobody is let in without its gateway, whichever node is
-// asked.
+// With raft-paper, no node admits clients while the gateway is down. With raft,
+// logins do not depend on the log.
 func TestConnectsWaitForTheLog(t *testing.T) {
 	t.Parallel()
 	for tables, lets := range map[string]bool{"raft-paper": false, "raft": true} {
@@ -317,7 +321,7 @@ func TestConnectsWaitForTheLog(t *testing.T) {
 			l.client(1)
 			l.nodes[0].Close()
 			if _, ok := l.join(1); ok != lets {
-				t.Errorf("let in: %v", ok)
+				t.Errorf("client admitted: %v", ok)
 			}
 		})
 	}

@@ -1,66 +1,115 @@
-// Package baseline is what the product's tables are measured against: the same node, with the same sessions,
-// broker, dealer, transport, links and failure detector, whose subscriptions and registrations are replicated by
-// Raft (hashicorp/raft) in gossip's place. It stands behind the seam that internal/node calls a Replicator.
-// Nothing of it is linked into the product, and nothing else imports the library.
+// Package baseline provides the Raft-based routers that kleeblatt's gossip
+// replication is compared with. A baseline node has the same sessions, broker,
+// dealer, transport, links and failure detector as a kleeblatt node, but
+// replicates subscriptions and registrations with Raft. It plugs into
+// internal/node as a Replicator. The kleeblatt binary links none of this
+// package, and no other package imports the Raft libraries.
 //
 //	SUBSCRIBE ─ Tables ─ Propose ─▶ batch ─▶ leader ─▶ log ─▶ each node's cluster loop ─▶ table ─▶ Applied (own), Add and Remove (others')
 //
-// What is in the log. Interests and registrations, a node's lives, and purges. One entry takes what has gathered
-// on one node, up to 4,096 changes. A change leaves at once when no entry of its node is under way. Otherwise it
-// waits until that entry is back, or for 5 ms at most. Followers send entries to the leader over the port that the
-// log itself uses, and send them again as soon as somebody else leads; what comes twice counts once. SUBSCRIBED and
-// REGISTERED are sent when the entry is applied on the client's node. A change that is not in the log within 5 s is
-// refused with wamp.error.unavailable: that is what a minority's clients are told. UNSUBSCRIBE and UNREGISTER are
-// answered at once, as in the product, and reach the log when they can. What counts after it was refused, or was
-// purged although its node lives, is set right by the node itself as soon as it can propose.
+// # Proposals
 //
-// What the library forces. It tells followers that an entry counts with the next entry, or when a timer is over. The
-// leader here sends the same message at once, by the library's own transport (see notice.go). A new cluster's first
-// leader is elected when a heartbeat has been missing: after 150 to 300 ms with raft-lan, 1 to 2 s with raft. The
-// leader sends heartbeats ten times in that time, whether there is something to do or not.
+// The log holds interests (a node's subscriptions), registrations, node
+// incarnations and purges. One entry carries a batch of up to 4,096 changes
+// from one node. A node proposes a change immediately if it has no entry in
+// flight. Otherwise it waits until that entry is committed, but for at most
+// 5 ms. Followers forward entries to the leader over the Raft port and resend
+// them when the leader changes. The state machine ignores duplicates.
 //
-// What is not run. Linearizable reads: a router that asked the leader, or a lease, before each message would pay for
-// a promise that WAMP does not make. A log on disk: the library's store for it is another module, and each entry
-// would wait for the disk. Raft's figures are those of a log in memory, and so better than with a disk.
+// SUBSCRIBED and REGISTERED are sent when the entry is applied on the client's
+// node. A change that is not committed within 5 s fails with
+// wamp.error.unavailable, which is what clients on the minority side of a
+// partition see. UNSUBSCRIBE and UNREGISTER are acknowledged immediately, as in
+// kleeblatt, and replicated in the background. If a change is committed after
+// it timed out, or a live node's rows were purged, the node proposes a
+// correction as soon as it can.
 //
-// Conflicts. The log decides: the second registration of a procedure with one owner is refused on all nodes alike,
-// so there are no claims, verdicts or standbys. The log alone does not guarantee a single owner, though: a node that
-// is cut off keeps serving its callees while the majority frees their procedures and grants them again. It
-// revokes them only when it comes back. raft-lease closes that gap (see lease.go).
+// # Library behaviour
 //
-// options.x_barrier. All nodes that messages go to are asked whether they have applied the entry. The answer to the
-// client waits for them, as it waits for gossip's tables.
+// hashicorp/raft sends the commit index to followers only with the next entry,
+// or when a timer expires. To avoid that delay, the leader sends the same
+// message immediately over the library's transport (see notice.go). A new
+// cluster elects its first leader after a heartbeat timeout: 150 to 300 ms with
+// raft-lan, and 1 to 2 s with raft. The leader sends ten heartbeats per
+// timeout, even when it is idle.
 //
-// Whom messages go to is a node's own view, as in the product: rows of a node that gossip hides are not routed by,
-// and come back with it. Retained events, histories and the session directory use gossip in all baselines, with the
-// product's defaults. Only raft-paper also has sessions in its log.
+// # Omissions
 //
-// The cluster. The node without --join founds it. When it has met others it first asks whether they are in a
-// cluster, which then takes it in. The leader adds each member that membership tells of as a non-voter. Its first
-// entry, which it can write and apply only with all that came before, makes it ready for clients and, as long as
-// there are fewer than --voters (3 or 5), a voter. A dead voter loses its vote when another can have it, a dead
-// non-voter at once. When membership, which the product uses too, reports a node as dead, the leader frees its
-// single-owner procedures, and purges its other rows 30 s later. The log
-// is in memory: a server is a life of a node, and who comes back is another server.
+// Reads are not linearizable. Checking with the leader, or checking a lease,
+// before routing each message would pay for a guarantee that WAMP does not
+// give. The log is not persisted either: the library's disk store is a separate
+// module, and every entry would wait for the disk. The Raft results are
+// therefore those of an in-memory log, and better than they would be with a
+// disk.
 //
-// raft-paper is a re-implementation of the 2019 design of Autobahnkreuz, as its paper and code describe it, not that
-// code: who is connected is in the log as well (one entry for each join and leave), and nobody is let in before an
-// entry for the connect has come back (gate; the original's accept waited for four). All proposals go by way of node
-// 0, messages go to all nodes as soon as any has a subscriber, clients are served before the tables are known, and
-// node 0 founds a cluster whenever it starts.
+// # Conflicts
 //
-// raft-etcd does what raft-lan does, with etcd's library (go.etcd.io/raft) in the place of hashicorp's. What both
-// show belongs to Raft; what one of them shows belongs to its library. One goroutine drives it, and messages go
-// over one connection in each direction between two nodes. It has pre-votes, and a leader that hears no majority
-// steps down. raft-etcd-1s is the same with elections after 1 to 2 s, for long round trips and saturated CPUs.
+// Log order resolves conflicts. Every node rejects the second registration of a
+// single-owner procedure, so there are no claims, verdicts or standbys. The log
+// alone does not guarantee a single owner, though: a partitioned node keeps
+// serving its callees while the majority frees their procedures and grants them
+// again. The node revokes them only when it rejoins. raft-lease closes that gap
+// (see lease.go).
 //
-// raft-lease is raft-etcd with a 2 s lease for each node, which the node renews through the log. A node without a
-// lease revokes its single-owner registrations, and rejects new subscriptions and registrations at once. The leader
-// frees those procedures 250 ms later. A timer enforces the lease, so a node that stalls for longer than that margin
-// can still deliver a call too late; preventing that takes fencing tokens in the application.
+// With options.x_barrier, the node queries every peer that it routes to until
+// the peer has applied the entry. The reply to the client waits for these
+// peers, as it does with gossip replication.
 //
-// It is a laboratory's: the log's port knows neither keys nor certificates.
+// # Routing
 //
-// Imports: internal/node (the seam), internal/router/tables and internal/router/wire (what an element says), internal/node/config;
-// hashicorp/raft and its logger; go.etcd.io/raft and the protobuf of its messages.
+// As in kleeblatt, each node routes by its own view of membership: it ignores a
+// peer's rows while gossip hides the peer, and restores them when the peer
+// returns. In all baselines, retained events, histories and the session
+// directory use gossip with kleeblatt's defaults. Only raft-paper also writes
+// sessions to the log.
+//
+// # Cluster membership
+//
+// The node started without --join bootstraps the cluster. If it has already
+// discovered peers, it first queries whether they belong to a cluster, and if
+// so waits to be added to that one. The leader adds each node that gossip
+// reports as a non-voter. A new node can apply its own first entry only after
+// all earlier entries, so that entry shows that it has caught up. It then
+// accepts clients, and is promoted if there are fewer than --voters (3 or 5)
+// voters.
+//
+// A dead non-voter is removed immediately, and a dead voter when another node
+// can replace it. When the failure detector, which is the same as kleeblatt's,
+// declares a node dead, the leader frees its single-owner procedures, and
+// purges its other rows 30 s later. Because the log is in memory, a restarted
+// node joins as a new Raft server.
+//
+// # Variants
+//
+// raft and raft-lan use hashicorp/raft, with default and LAN timeouts
+// respectively.
+//
+// raft-paper re-implements the 2019 design of Autobahnkreuz from its paper and
+// code. It is not that code. Sessions are in the log too, with one entry for
+// each join and leave, and a client is admitted only after an entry for its
+// connection has been committed (see gate.go; the original waited for four).
+// All proposals pass through node 0, and messages are flooded to all nodes as
+// soon as any node has a subscriber. A node serves clients before it has caught
+// up, and node 0 bootstraps a cluster whenever it starts.
+//
+// raft-etcd is raft-lan with go.etcd.io/raft instead of hashicorp/raft.
+// Comparing the two separates the effects of Raft from those of one library. A
+// single goroutine drives the library, and each pair of nodes has one
+// connection in each direction. PreVote and CheckQuorum are enabled.
+// raft-etcd-1s is the same with election timeouts of 1 to 2 s, for long round
+// trips and saturated CPUs.
+//
+// raft-lease is raft-etcd with a 2 s lease for each node, which the node renews
+// through the log. A node without a lease revokes its single-owner
+// registrations, and rejects new subscriptions and registrations at once. The
+// leader frees those procedures 250 ms later. A timer enforces the lease, so a
+// node that stalls for longer than that margin can still deliver a call too
+// late; preventing that takes fencing tokens in the application.
+//
+// This package is for experiments only: the Raft port has no authentication or
+// encryption.
+//
+// Imports: internal/node (the Replicator interface), internal/router/tables and
+// internal/router/wire (element encoding), internal/node/config; hashicorp/raft
+// and its logger; go.etcd.io/raft and protobuf for its messages.
 package baseline

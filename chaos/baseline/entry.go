@@ -5,30 +5,33 @@ import (
 	"errors"
 )
 
-// kind says what an entry of the log does.
+// kind is the type of a log entry.
 type kind byte
 
 const (
-	change kind = iota + 1 // a node's elements come and go, in order; with none it says that the node is there
-	purge                  // all elements of a node's life go
-	expire                 // the single-owner registrations of a node's life go
+	change kind = iota + 1 // adds and removes a node's elements in order; with no ops, it announces the node
+	purge                  // removes all elements of an incarnation
+	expire                 // removes the single-owner registrations of an incarnation
 )
 
-// batchMax is how many changes one entry holds at most: what waits, as a rule.
-const batchMax = 4096
+// maxBatch is the maximum number of changes in an entry. It is usually enough
+// for the whole queue.
+const maxBatch = 4096
 
-// paperBatch is that of the 2019 design, which has one entry of a node under way at a time.
+// paperBatch is the batch size of raft-paper, which has only one entry per node
+// in flight.
 const paperBatch = 64
 
-// entryBytesMax bounds an encoded entry: batchBytes and one more change.
-const entryBytesMax = 2 << 20
+// maxEntryBytes bounds an encoded entry. It allows for batchBytes plus one more
+// change.
+const maxEntryBytes = 2 << 20
 
 // entry is one command of the log.
 type entry struct {
 	kind  kind
 	node  string
-	epoch uint64 // of the node's life
-	seq   uint64 // counts the node's entries from 1: what comes twice or behind a gap does not count
+	epoch uint64 // identifies the node's incarnation
+	seq   uint64 // numbers the node's entries from 1; duplicates and entries after a gap are ignored
 	ops   []op
 }
 
@@ -38,7 +41,7 @@ type op struct {
 	element string
 }
 
-var errEntry = errors.New("no entry of the tables")
+var errEntry = errors.New("malformed log entry")
 
 func (e *entry) append(dst []byte) []byte {
 	dst = append(dst, byte(e.kind))
@@ -56,7 +59,7 @@ func (e *entry) append(dst []byte) []byte {
 	return dst
 }
 
-// parseEntry reads what append wrote, and nothing else.
+// parseEntry decodes exactly one entry, and rejects trailing bytes.
 func parseEntry(b []byte) (e entry, err error) {
 	if e, b, err = nextEntry(b); err == nil && len(b) > 0 {
 		err = errEntry
@@ -64,14 +67,14 @@ func parseEntry(b []byte) (e entry, err error) {
 	return e, err
 }
 
-// nextEntry reads an entry from the front of b. Its strings are copies.
+// nextEntry decodes the entry at the start of b. The result does not alias b.
 func nextEntry(b []byte) (e entry, rest []byte, err error) {
 	r := reader{b: b}
 	e.kind = kind(r.byte())
 	e.node = r.text()
 	e.epoch, e.seq = r.uvarint(), r.uvarint()
 	n := r.uvarint()
-	if r.bad || e.kind < change || e.kind > expire || n > uint64(len(r.b)) { // an op takes two bytes
+	if r.bad || e.kind < change || e.kind > expire || n > uint64(len(r.b)) { // an op takes at least two bytes
 		return entry{}, nil, errEntry
 	}
 	for range n {
@@ -89,7 +92,8 @@ func appendText(dst []byte, s string) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(s))), s...)
 }
 
-// reader eats bytes from the front; bad stays set after the first that do not fit.
+// reader decodes values from the start of b. After the first failure, bad stays
+// set.
 type reader struct {
 	b   []byte
 	bad bool

@@ -15,32 +15,34 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Timers of etcd's Raft, in ticks. The library draws an election's timeout from one to two times what it is
-// given: 150 to 300 ms with ticks of 10 ms.
+// Timeouts of etcd/raft, in ticks. The library randomizes the election timeout
+// between one and two times etcdElection, which is 150 to 300 ms with 10 ms
+// ticks.
 const (
 	etcdElection  = 15
 	etcdHeartbeat = 3
 )
 
-// Bounds of etcd's Raft.
+// Limits of etcd/raft.
 const (
-	etcdMessage    = 1 << 20 // bytes of entries in a message
-	etcdUnanswered = 512     // messages with entries that a follower may owe an answer to
-	etcdInbox      = 1024    // messages that wait for the library; whoever reads more from a connection waits
-	// Every etcdSnapshotEvery entries the log saves the table, and drops all entries but the last
-	// etcdTrailing. These are hashicorp's numbers.
+	etcdMessage     = 1 << 20 // bytes of entries per message
+	etcdMaxInflight = 512     // unacknowledged append messages per follower
+	etcdInbox       = 1024    // received messages not yet stepped; readers block when it is full
+	// The log takes a snapshot every etcdSnapshotEvery entries, and then compacts
+	// all but the last etcdTrailing. These are the defaults of hashicorp/raft.
 	etcdSnapshotEvery = 8192
 	etcdTrailing      = 10240
 )
 
-// etcdLog is the log as etcd's Raft keeps it, in memory. It implements library. One goroutine drives the
-// library (see etcdrun.go); the others ask it by way of call.
+// etcdLog implements library with etcd/raft and in-memory storage. A single
+// goroutine drives the RawNode (see etcdrun.go). Other goroutines reach it
+// through call.
 type etcdLog struct {
 	hooks
 	name   string
 	self   place
 	id     uint64
-	beat   time.Duration // a tick
+	beat   time.Duration // the tick interval
 	stream *stream
 	peers  *etcdPeers
 	inbox  chan *pb.Message
@@ -53,46 +55,47 @@ type etcdLog struct {
 
 	mu    sync.Mutex
 	calls []func()
-	bell  chan struct{} // there are calls
+	wake  chan struct{} // signals that calls is not empty
 
-	lead   atomic.Uint64 // 0: nobody is known to lead
-	reigns atomic.Bool   // we lead, and have all that was decided before
-	known  atomic.Pointer[[]server]
+	lead    atomic.Uint64 // the leader's ID, or 0 if it is unknown
+	leading atomic.Bool   // this node is leader and has applied all entries of earlier terms
+	known   atomic.Pointer[[]server]
 
 	drive etcdDrive
 }
 
-// openEtcd makes a node's end of the log, as openLog does.
+// openEtcd is the etcd/raft counterpart of openLog.
 func openEtcd(
-	at, advertised, name string, epoch uint64, founds bool, tick time.Duration, out *slog.Logger,
+	at, advertised, name string, epoch uint64, bootstraps bool, tick time.Duration, out *slog.Logger,
 ) (*etcdLog, error) {
 	l := &etcdLog{
 		name: name, beat: tick, id: etcdID(name, epoch), inbox: make(chan *pb.Message, etcdInbox),
-		bell: make(chan struct{}, 1), every: etcdSnapshotEvery, keeps: etcdTrailing,
+		wake: make(chan struct{}, 1), every: etcdSnapshotEvery, keeps: etcdTrailing,
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	var err error
-	// Proposals come among the library's own messages, not over connections for them alone.
+	// etcd/raft forwards proposals in its own messages, so connections for
+	// proposals are rejected.
 	propose := func([]byte) error { return errNoLeader }
 	l.stream, err = listen(at, advertised, propose, func(c net.Conn) { l.asked(l.ctx, c) })
 	if err != nil {
 		return nil, err
 	}
-	l.self = place{addr: l.stream.Addr().String(), epoch: epoch, founds: founds}
+	l.self = place{addr: l.stream.Addr().String(), epoch: epoch, bootstraps: bootstraps}
 	l.peers = &etcdPeers{l: l, all: map[uint64]*etcdPeer{}}
 	l.known.Store(new([]server))
 	store := raft.NewMemoryStorage()
 	node, err := raft.NewRawNode(&raft.Config{
 		ID: l.id, ElectionTick: etcdElection, HeartbeatTick: etcdHeartbeat, Storage: store,
-		MaxSizePerMsg: etcdMessage, MaxInflightMsgs: etcdUnanswered,
+		MaxSizePerMsg: etcdMessage, MaxInflightMsgs: etcdMaxInflight,
 		PreVote: true, CheckQuorum: true, StepDownOnRemoval: true,
-		Logger: etcdLines{&raft.DefaultLogger{Logger: log.New(slogWriter{out}, "", 0)}},
+		Logger: etcdLogger{&raft.DefaultLogger{Logger: log.New(slogWriter{out}, "", 0)}},
 	})
 	if err != nil {
 		l.close()
 		return nil, err
 	}
-	l.drive = etcdDrive{node: node, store: store, book: map[uint64]server{}}
+	l.drive = etcdDrive{node: node, store: store, directory: map[uint64]server{}}
 	return l, nil
 }
 
@@ -104,21 +107,21 @@ func (l *etcdLog) start() error {
 	return nil
 }
 
-// etcdID is the number by which the library knows a life: a hash of what hashicorp's library knows it by. The
-// library keeps 0 and the highest two numbers for itself.
+// etcdID returns the Raft ID of an incarnation, which is a hash of its
+// serverID. It avoids 0 and the two highest values, which the library reserves.
 func etcdID(name string, epoch uint64) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(serverID(name, epoch)))
 	return max(h.Sum64()>>1, 1)
 }
 
-// call runs f soon, on the goroutine that drives the library.
+// call schedules f on the Raft goroutine. It does not block.
 func (l *etcdLog) call(f func()) {
 	l.mu.Lock()
 	l.calls = append(l.calls, f)
 	l.mu.Unlock()
 	select {
-	case l.bell <- struct{}{}:
+	case l.wake <- struct{}{}:
 	default:
 	}
 }
@@ -131,10 +134,11 @@ func (l *etcdLog) called() []func() {
 	return fs
 }
 
-// found implements journal.
-func (l *etcdLog) found() { l.call(l.bootstrap) }
+// bootstrap implements journal.
+func (l *etcdLog) bootstrap() { l.call(l.bootstrapNow) }
 
-// meet implements journal. The log itself says who its members are, and where.
+// meet implements journal. It does nothing, because configuration changes carry
+// the members' addresses.
 func (l *etcdLog) meet(string, place, bool) {}
 
 // where implements library.
@@ -154,7 +158,7 @@ func (l *etcdLog) leader() string {
 }
 
 // leads implements journal.
-func (l *etcdLog) leads() bool { return l.reigns.Load() }
+func (l *etcdLog) leads() bool { return l.leading.Load() }
 
 // led implements journal.
 func (l *etcdLog) led() bool { return l.lead.Load() != 0 }
@@ -174,10 +178,11 @@ func (l *etcdLog) do(j job, done func(ok bool)) { l.call(func() { l.begin(j, don
 // keep implements journal.
 func (l *etcdLog) keep(f func(context.Context)) { l.group.Go(func() { f(l.ctx) }) }
 
-// close implements journal. A leader first hands its office over, which takes two elections' time at most.
+// close implements journal. A leader first transfers leadership, which takes at
+// most two election timeouts.
 func (l *etcdLog) close() {
 	if l.leads() {
-		l.abdicate()
+		l.transferLeadership()
 	}
 	l.cancel()
 	l.stream.Close()
@@ -185,25 +190,27 @@ func (l *etcdLog) close() {
 	l.stream.wait()
 }
 
-// abdicate makes another voter lead, where one can.
-func (l *etcdLog) abdicate() {
-	heir := make(chan uint64, 1)
-	l.call(func() { heir <- l.handOver() })
-	if <-heir == 0 {
+// transferLeadership hands leadership to another voter, if there is one, and
+// waits for the transfer.
+func (l *etcdLog) transferLeadership() {
+	transferee := make(chan uint64, 1)
+	l.call(func() { transferee <- l.startTransfer() })
+	if <-transferee == 0 {
 		return
 	}
-	again := time.NewTicker(l.beat)
-	defer again.Stop()
+	retry := time.NewTicker(l.beat)
+	defer retry.Stop()
 	for end := time.Now().Add(2 * etcdElection * l.beat); l.lead.Load() == l.id && time.Now().Before(end); {
-		<-again.C
+		<-retry.C
 	}
 }
 
-// etcdLines takes the library's warnings to the node's log, and leaves out what it tells of each step.
-type etcdLines struct{ *raft.DefaultLogger }
+// etcdLogger forwards the library's warnings and errors to the node's log, and
+// drops its info messages.
+type etcdLogger struct{ *raft.DefaultLogger }
 
 // Info implements raft.Logger.
-func (etcdLines) Info(...any) {}
+func (etcdLogger) Info(...any) {}
 
 // Infof implements raft.Logger.
-func (etcdLines) Infof(string, ...any) {}
+func (etcdLogger) Infof(string, ...any) {}

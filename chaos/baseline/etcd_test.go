@@ -2,7 +2,8 @@ package baseline
 
 import "testing"
 
-// TestEtcdSnapshot: a node that joins after etcd's log was cut short has the tables all the same.
+// With etcd/raft, a node that joins after log compaction receives the tables in
+// a snapshot.
 func TestEtcdSnapshot(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, Config{Tables: "raft-etcd", Voters: 3}, 1)
@@ -11,18 +12,18 @@ func TestEtcdSnapshot(t *testing.T) {
 	if _, err := l.client(0).Register(ctx(t), "old.procedure", nil, nothing); err != nil {
 		t.Fatal(err)
 	}
-	l.eventually("a log that is cut short", func() bool {
+	l.eventually("log compaction", func() bool {
 		first := make(chan uint64, 1)
 		log.call(func() {
 			i, _ := log.drive.store.FirstIndex()
 			first <- i
 		})
-		return <-first > 3 // the founding, the leader's own entry, and the node's first
+		return <-first > 3 // the bootstrap entry, the leader's empty entry and the node's first entry
 	})
 	l.add()
-	if err := l.nodes[1].WaitReady(patience); err != nil {
+	if err := l.nodes[1].WaitReady(testTimeout); err != nil {
 		t.Fatal(err)
 	}
 	l.calls(1, "old.procedure")
-	l.hears(0, 1, "after.snapshot")
+	l.expectEvent(0, 1, "after.snapshot")
 }

@@ -18,56 +18,61 @@ import (
 )
 
 const (
-	// etcdSilence is how long a peer that was written to may say nothing before another connection takes the
-	// place of the one to it: after a cut, TCP waits about as long for its next attempt as the cut has lasted.
+	// etcdSilence is how long a peer may stay silent after a write before its
+	// connection is replaced. After a partition, TCP's exponential backoff would
+	// otherwise delay recovery by about the length of the partition.
 	etcdSilence = 300 * time.Millisecond
-	// etcdOutbox bounds the messages that wait for a peer's connection. When it is full, all of them go: the
-	// library finds out what a peer has, and begins there.
+	// etcdOutbox bounds a peer's send queue. A full queue is dropped entirely,
+	// because the library probes the peer's position and resends from there.
 	etcdOutbox = 4096
-	// etcdFrameMax bounds a message, which may hold the whole table.
-	etcdFrameMax = 1 << 30
+	// maxEtcdFrame bounds a message, which may contain a snapshot of the whole
+	// table.
+	maxEtcdFrame = 1 << 30
 )
 
-var errFrame = errors.New("no message of the log")
+var errFrame = errors.New("oversized Raft message")
 
-// etcdPeers are the connections to and from the others, one for each direction. A connection begins with the
-// card of whoever opened it; then there are messages. Each is a length (4 bytes) and as many bytes.
+// etcdPeers is the transport for etcd/raft, with one connection in each
+// direction per peer. The first frame on a connection is the dialer's identity,
+// and the others are Raft messages. Each frame has a 4-byte length prefix.
 type etcdPeers struct {
 	l   *etcdLog
 	mu  sync.Mutex
 	all map[uint64]*etcdPeer
-	due []*etcdPeer // have got messages; of the goroutine that drives the library
+	due []*etcdPeer // peers to wake at the next flush; owned by the Raft goroutine
 }
 
-// etcdPeer is where messages to another life go.
+// etcdPeer is the send queue and outgoing connection to one incarnation of a
+// peer.
 type etcdPeer struct {
 	id    uint64
 	addr  string
 	end   context.CancelFunc
-	asked atomic.Int64 // when it was first written to since it was last heard, in Unix nanoseconds; 0: not since
+	asked atomic.Int64 // Unix nanoseconds of the first write since the peer's last message, or 0
 	mu    sync.Mutex
 	queue []*pb.Message
-	bell  chan struct{}
-	conn  net.Conn // of its own goroutine, like b
+	wake  chan struct{}
+	conn  net.Conn // conn and b are owned by the peer's goroutine
 	b     []byte
 }
 
-// greet makes sure that messages can go to that life.
+// greet returns the peer with the given ID, and starts its goroutine if it is
+// new.
 func (ps *etcdPeers) greet(id uint64, addr string) *etcdPeer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	p := ps.all[id]
 	if p == nil {
 		ctx, end := context.WithCancel(ps.l.ctx)
-		p = &etcdPeer{id: id, addr: addr, end: end, bell: make(chan struct{}, 1)}
+		p = &etcdPeer{id: id, addr: addr, end: end, wake: make(chan struct{}, 1)}
 		ps.all[id] = p
 		ps.l.group.Go(func() { ps.serve(ctx, p) })
 	}
 	return p
 }
 
-// part ends the connection to a life that is not in the cluster any more.
-func (ps *etcdPeers) part(id uint64) {
+// remove disconnects from a peer that has left the configuration.
+func (ps *etcdPeers) remove(id uint64) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if p := ps.all[id]; p != nil {
@@ -76,7 +81,7 @@ func (ps *etcdPeers) part(id uint64) {
 	}
 }
 
-// send gives a message to its peer's connection, which flush wakes.
+// send queues m for its recipient. The message is written after the next flush.
 func (ps *etcdPeers) send(m *pb.Message) {
 	ps.mu.Lock()
 	p := ps.all[m.GetTo()]
@@ -98,21 +103,21 @@ func (ps *etcdPeers) send(m *pb.Message) {
 func (ps *etcdPeers) flush() {
 	for _, p := range ps.due {
 		select {
-		case p.bell <- struct{}{}:
+		case p.wake <- struct{}{}:
 		default:
 		}
 	}
 	ps.due = ps.due[:0]
 }
 
-// serve writes all that waits for a peer, in one piece.
+// serve writes a peer's queued messages in batches until ctx ends.
 func (ps *etcdPeers) serve(ctx context.Context, p *etcdPeer) {
-	defer p.hangUp()
+	defer p.disconnect()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.bell:
+		case <-p.wake:
 		}
 		p.mu.Lock()
 		ms := p.queue
@@ -120,11 +125,11 @@ func (ps *etcdPeers) serve(ctx context.Context, p *etcdPeer) {
 		p.mu.Unlock()
 		silent := p.silent()
 		if silent {
-			p.hangUp()
+			p.disconnect()
 		}
-		err := p.write(ps.l, thinned(ms))
+		err := p.write(ps.l, coalesce(ms))
 		if err != nil {
-			p.hangUp()
+			p.disconnect()
 		}
 		snapshot := slices.ContainsFunc(ms, func(m *pb.Message) bool { return m.GetType() == pb.MsgSnap })
 		if err != nil || silent || snapshot {
@@ -133,9 +138,10 @@ func (ps *etcdPeers) serve(ctx context.Context, p *etcdPeer) {
 	}
 }
 
-// thinned leaves out what a later message says as well: that more entries count, or have arrived. The library
-// allows for any message to get lost, so it misses none of these.
-func thinned(ms []*pb.Message) []*pb.Message {
+// coalesce drops empty appends and successful append responses that a later
+// message in ms supersedes. This is safe because Raft tolerates the loss of any
+// message.
+func coalesce(ms []*pb.Message) []*pb.Message {
 	var news, answer *pb.Message
 	out := make([]*pb.Message, 0, len(ms))
 	for _, m := range slices.Backward(ms) {
@@ -164,7 +170,7 @@ func (p *etcdPeer) write(l *etcdLog, ms []*pb.Message) (err error) {
 			p.conn = nil
 			return err
 		}
-		p.b = framed(p.b, func(b []byte) []byte { return append(b, card(l.name, l.self)...) })
+		p.b = framed(p.b, func(b []byte) []byte { return append(b, identity(l.name, l.self)...) })
 	}
 	for _, m := range ms {
 		p.b = framed(p.b, func(b []byte) []byte {
@@ -180,12 +186,12 @@ func (p *etcdPeer) write(l *etcdLog, ms []*pb.Message) (err error) {
 	p.conn.SetWriteDeadline(now.Add(applyTimeout + time.Duration(len(p.b)>>20)*time.Second))
 	_, err = p.conn.Write(p.b)
 	if cap(p.b) > 2*etcdMessage {
-		p.b = nil // that was a snapshot
+		p.b = nil // release a buffer that grew for a snapshot
 	}
 	return err
 }
 
-// framed appends what f appends, behind its length.
+// framed appends the output of f to b, with a length prefix.
 func framed(b []byte, f func([]byte) []byte) []byte {
 	at := len(b)
 	b = f(append(b, 0, 0, 0, 0))
@@ -193,13 +199,14 @@ func framed(b []byte, f func([]byte) []byte) []byte {
 	return b
 }
 
-// silent says that the peer was written to, and has said nothing for too long.
+// silent reports whether the peer has sent nothing for etcdSilence after a
+// write.
 func (p *etcdPeer) silent() bool {
 	asked := p.asked.Load()
 	return p.conn != nil && asked != 0 && time.Now().UnixNano()-asked > int64(etcdSilence)
 }
 
-func (p *etcdPeer) hangUp() {
+func (p *etcdPeer) disconnect() {
 	if p.conn != nil {
 		p.conn.Close()
 		p.conn = nil
@@ -207,7 +214,8 @@ func (p *etcdPeer) hangUp() {
 	p.asked.Store(0)
 }
 
-// delivered hears of a peer whose connection broke or was silent, or that was sent a snapshot.
+// delivered reports the outcome of a snapshot, or a broken or silent
+// connection, to the library.
 func (l *etcdLog) delivered(to uint64, snapshot, silent bool, err error) {
 	d := &l.drive
 	if snapshot {
@@ -223,7 +231,7 @@ func (l *etcdLog) delivered(to uint64, snapshot, silent bool, err error) {
 	}
 }
 
-// accept takes the others' connections.
+// accept serves incoming peer connections until the listener closes.
 func (ps *etcdPeers) accept() {
 	for {
 		c, err := ps.l.stream.Accept()
@@ -238,11 +246,12 @@ func (ps *etcdPeers) accept() {
 	}
 }
 
-// read brings a peer's messages to the library until the connection ends. It drops those for a former life of
-// ours, or for somebody else who had our port.
+// read passes a peer's messages to the library until the connection ends. It
+// drops messages addressed to an earlier incarnation, or to another node that
+// used this port.
 func (ps *etcdPeers) read(r *bufio.Reader) {
 	b, err := readMessage(r, nil)
-	s, ok := parseCard(string(b))
+	s, ok := parseIdentity(string(b))
 	if err != nil || !ok {
 		return
 	}
@@ -267,14 +276,15 @@ func (ps *etcdPeers) read(r *bufio.Reader) {
 	}
 }
 
-// readMessage reads the next one into b or a larger one, which grows with what comes, not with what was said.
+// readMessage reads the next frame into b. The buffer grows as data arrives, so
+// a false length prefix cannot cause a large allocation.
 func readMessage(r *bufio.Reader, b []byte) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return b, err
 	}
 	n := int(binary.BigEndian.Uint32(size[:]))
-	if n > etcdFrameMax {
+	if n > maxEtcdFrame {
 		return b, errFrame
 	}
 	b = b[:0]

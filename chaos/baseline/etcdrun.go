@@ -14,32 +14,34 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// etcdDrive is what the goroutine owns that drives the library.
+// etcdDrive is the state that the Raft goroutine owns.
 type etcdDrive struct {
-	node    *raft.RawNode
-	store   *raft.MemoryStorage
-	conf    *pb.ConfState     // who votes, as of the last entry that was applied
-	book    map[uint64]server // who the numbers are
-	term    uint64            // of the last entry that was applied
-	applied uint64
-	saved   uint64 // applied when the last snapshot was asked for
-	saving  bool
-	stale   bool // the cluster has changed since
-	ticks   int
-	fresh   []*pb.Entry // proposals of this turn, ours and others'
-	lost    bool        // proposals of ours may be lost: with the next tick the cluster loop hears of it
-	job     *etcdJob
+	node      *raft.RawNode
+	store     *raft.MemoryStorage
+	conf      *pb.ConfState     // the configuration as of the last applied entry
+	directory map[uint64]server // the members by Raft ID
+	term      uint64            // of the last entry that was applied
+	applied   uint64
+	saved     uint64 // the applied index when the last snapshot was started
+	saving    bool
+	stale     bool // the configuration has changed since that snapshot
+	ticks     int
+	fresh     []*pb.Entry // local and forwarded proposals of this loop iteration
+	lost      bool        // local proposals may have been lost; the next tick notifies the cluster loop
+	job       *etcdJob
 }
 
-// etcdJob is a change of the cluster, or a purge, that we have proposed as its leader.
+// etcdJob is a configuration change or purge that this node has proposed as
+// leader.
 type etcdJob struct {
 	data []byte
 	done func(ok bool)
-	end  int // in ticks
+	end  int // the deadline, in ticks
 }
 
-// run drives the library until the end. In each turn it takes all that has come before it looks at what there
-// is to do. So one proposal, one write, one answer and one letter to the cluster loop serve for many entries.
+// run drives the library until the log is closed. Each iteration drains all
+// pending input before it handles Ready, so that many entries share one
+// proposal, one write, one response and one task on the cluster loop.
 func (l *etcdLog) run() {
 	clock := time.NewTicker(l.beat)
 	defer clock.Stop()
@@ -50,14 +52,14 @@ func (l *etcdLog) run() {
 		case <-clock.C:
 			l.tick()
 		case m := <-l.inbox:
-			l.hear(m)
-		case <-l.bell:
+			l.receive(m)
+		case <-l.wake:
 		}
 		for _, f := range l.called() {
 			f()
 		}
 		for range len(l.inbox) {
-			l.hear(<-l.inbox)
+			l.receive(<-l.inbox)
 		}
 		l.offer()
 		for l.drive.node.HasReady() {
@@ -67,7 +69,8 @@ func (l *etcdLog) run() {
 	}
 }
 
-// tick counts the time, and calls for proposals that may be lost while somebody leads.
+// tick advances the Raft clock and times out the current job. If proposals may
+// have been lost, it requests them again once there is a leader.
 func (l *etcdLog) tick() {
 	d := &l.drive
 	d.ticks++
@@ -77,19 +80,20 @@ func (l *etcdLog) tick() {
 	}
 	if d.lost && l.led() {
 		d.lost = false
-		l.home(func() { l.again() })
+		l.onLoop(func() { l.retry() })
 	}
 }
 
-func (l *etcdLog) hear(m *pb.Message) {
+func (l *etcdLog) receive(m *pb.Message) {
 	if m.GetType() == pb.MsgProp {
 		l.drive.fresh = append(l.drive.fresh, m.GetEntries()...)
 		return
 	}
-	l.drive.node.Step(m) // an error: the sender is nobody that we know
+	l.drive.node.Step(m) // fails only for an unknown sender
 }
 
-// offer proposes what this turn has brought. A follower's library passes it on to the leader.
+// offer submits the proposals of this loop iteration. On a follower, the
+// library forwards them to the leader.
 func (l *etcdLog) offer() {
 	d := &l.drive
 	if len(d.fresh) > 0 {
@@ -102,7 +106,8 @@ func (l *etcdLog) submit(es []*pb.Entry) error {
 	return l.drive.node.Step(&pb.Message{Type: pb.MsgProp.Enum(), From: new(l.id), Entries: es})
 }
 
-// advance does what the library asks for: keep, send, apply. The log is in memory, so nothing waits for it.
+// advance handles one Ready: it stores entries, sends messages and applies
+// committed entries. Storage is in memory, so no step blocks.
 func (l *etcdLog) advance() {
 	d := &l.drive
 	rd := d.node.Ready()
@@ -122,21 +127,22 @@ func (l *etcdLog) advance() {
 		l.follow(s)
 	}
 	s := d.node.BasicStatus()
-	l.reigns.Store(s.RaftState == raft.StateLeader && d.term == s.GetTerm())
+	l.leading.Store(s.RaftState == raft.StateLeader && d.term == s.GetTerm())
 }
 
-// follow notices who leads. A new leader may not have what the old one was given.
+// follow records a leader change and requests a retry of the entries in flight,
+// which the new leader may not have.
 func (l *etcdLog) follow(s *raft.SoftState) {
 	if s.RaftState != raft.StateLeader {
 		l.finish(false)
 	}
 	if l.lead.Swap(s.Lead) != s.Lead && s.Lead != 0 {
 		l.drive.lost = false
-		l.home(func() { l.again() })
+		l.onLoop(func() { l.retry() })
 	}
 }
 
-// apply takes entries that count to the cluster loop.
+// apply passes committed entries to the cluster loop.
 func (l *etcdLog) apply(log []*pb.Entry) {
 	if len(log) == 0 {
 		return
@@ -155,21 +161,22 @@ func (l *etcdLog) apply(log []*pb.Entry) {
 		d.term, d.applied = x.GetTerm(), x.GetIndex()
 	}
 	if len(es) > 0 {
-		l.home(func() {
+		l.onLoop(func() {
 			for i := range es {
-				l.take(&es[i])
+				l.onCommit(&es[i])
 			}
 		})
 	}
 	l.maybeSave()
 }
 
-// begin proposes a change of the cluster, or a purge. Only a leader has such a job.
+// begin proposes a configuration change or a purge. It fails unless this node
+// is leader.
 func (l *etcdLog) begin(j job, done func(ok bool)) {
 	d := &l.drive
 	e := &pb.Entry{Type: pb.EntryConfChange.Enum()}
 	s := &j.server
-	c := &pb.ConfChange{NodeId: new(etcdID(s.name, s.epoch)), Context: card(s.name, s.place)}
+	c := &pb.ConfChange{NodeId: new(etcdID(s.name, s.epoch)), Context: identity(s.name, s.place)}
 	switch j.kind {
 	case addServer:
 		c.Type = pb.ConfChangeAddLearnerNode.Enum()
@@ -184,33 +191,34 @@ func (l *etcdLog) begin(j job, done func(ok bool)) {
 		e.Data, _ = proto.Marshal(c)
 	}
 	if !l.leads() || l.submit([]*pb.Entry{e}) != nil {
-		l.home(func() { done(false) })
+		l.onLoop(func() { done(false) })
 		return
 	}
 	d.job = &etcdJob{data: e.Data, done: done, end: d.ticks + int(applyTimeout/l.beat)}
 }
 
-// finish says that the job is over.
+// finish reports the result of the current job, if there is one.
 func (l *etcdLog) finish(ok bool) {
 	if j := l.drive.job; j != nil {
 		l.drive.job = nil
-		l.home(func() { j.done(ok) })
+		l.onLoop(func() { j.done(ok) })
 	}
 }
 
-// bootstrap founds the cluster, unless somebody has taken us in.
-func (l *etcdLog) bootstrap() {
+// bootstrapNow creates a single-node cluster, unless this node has already been
+// added to a cluster.
+func (l *etcdLog) bootstrapNow() {
 	d := &l.drive
-	if d.node.Bootstrap([]raft.Peer{{ID: l.id, Context: card(l.name, l.self)}}) != nil {
+	if d.node.Bootstrap([]raft.Peer{{ID: l.id, Context: identity(l.name, l.self)}}) != nil {
 		return
 	}
 	for d.node.HasReady() {
-		l.advance() // nobody can be elected before the founding is applied
+		l.advance() // the initial configuration must be applied before an election
 	}
 	d.node.Campaign()
 }
 
-// reconfigure applies a change of the cluster.
+// reconfigure applies a configuration change.
 func (l *etcdLog) reconfigure(data []byte) {
 	d := &l.drive
 	c := &pb.ConfChange{}
@@ -219,28 +227,29 @@ func (l *etcdLog) reconfigure(data []byte) {
 	}
 	d.conf, d.stale = d.node.ApplyConfChange(c), true
 	if c.GetType() == pb.ConfChangeRemoveNode {
-		delete(d.book, c.GetNodeId())
-		l.peers.part(c.GetNodeId())
-	} else if s, ok := parseCard(string(c.GetContext())); ok {
-		d.book[c.GetNodeId()] = s
+		delete(d.directory, c.GetNodeId())
+		l.peers.remove(c.GetNodeId())
+	} else if s, ok := parseIdentity(string(c.GetContext())); ok {
+		d.directory[c.GetNodeId()] = s
 	}
 	l.publish()
 }
 
-// card says who somebody is: the name, and the place as membership carries it.
-func card(name string, p place) []byte { return []byte(name + " " + p.tag()) }
+// identity encodes a node's name and its membership tag.
+func identity(name string, p place) []byte { return []byte(name + " " + p.tag()) }
 
-func parseCard(text string) (server, bool) {
+func parseIdentity(text string) (server, bool) {
 	name, tag, _ := strings.Cut(text, " ")
 	p, err := parsePlace(tag)
 	return server{place: p, name: name}, err == nil
 }
 
-// publish tells the other goroutines who is in the cluster.
+// publish makes the current configuration visible to other goroutines, and adds
+// its members as peers.
 func (l *etcdLog) publish() {
 	d := &l.drive
 	var all []server
-	for id, s := range d.book {
+	for id, s := range d.directory {
 		s.voter = slices.Contains(d.conf.GetVoters(), id)
 		s.leader = id == l.id
 		all = append(all, s)
@@ -252,69 +261,71 @@ func (l *etcdLog) publish() {
 	l.known.Store(&all)
 }
 
-// handOver asks the voter that has most of the log to lead; 0 if there is none.
-func (l *etcdLog) handOver() (heir uint64) {
+// startTransfer starts a leadership transfer to the active voter with the
+// longest log. It returns that voter's ID, or 0 if there is none.
+func (l *etcdLog) startTransfer() (transferee uint64) {
 	most := uint64(0)
 	l.drive.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		if id != l.id && kind == raft.ProgressTypePeer && p.RecentActive && p.Match > most {
-			heir, most = id, p.Match
+			transferee, most = id, p.Match
 		}
 	})
-	if heir != 0 {
-		l.drive.node.TransferLeader(heir)
+	if transferee != 0 {
+		l.drive.node.TransferLeader(transferee)
 	}
-	return heir
+	return transferee
 }
 
-// maybeSave keeps the table as of now in the place of older entries, where there are enough of them. A newcomer
-// does not take a snapshot that it is not a member in. So there is a new one, too, when the cluster has changed.
-// The cluster loop has the table, behind all that was applied.
+// maybeSave takes a snapshot and compacts the log when enough entries have been
+// applied. It also replaces the snapshot after a configuration change, because
+// a new member rejects a snapshot that does not list it. The table is encoded
+// on the cluster loop, after all entries applied so far.
 func (l *etcdLog) maybeSave() {
 	d := &l.drive
 	if d.saving || d.applied-d.saved < l.every && !(d.stale && d.saved > 0) {
 		return
 	}
 	d.saving, d.stale, d.saved = true, false, d.applied
-	at, conf, b := d.applied, d.conf, l.appendBook(nil)
-	l.home(func() {
+	at, conf, b := d.applied, d.conf, l.appendDirectory(nil)
+	l.onLoop(func() {
 		b = append(b, l.table().snapshot()...)
 		l.call(func() {
 			d.saving = false
 			if _, err := d.store.CreateSnapshot(at, conf, b); err == nil && at > l.keeps {
-				d.store.Compact(at - l.keeps) // an error: they are gone already
+				d.store.Compact(at - l.keeps) // fails only if already compacted
 			}
 			l.maybeSave()
 		})
 	})
 }
 
-// appendBook encodes who is in the cluster, for a snapshot.
-func (l *etcdLog) appendBook(b []byte) []byte {
-	book := l.drive.book
-	b = binary.AppendUvarint(b, uint64(len(book)))
-	for _, id := range slices.Sorted(maps.Keys(book)) {
-		b = appendText(b, string(card(book[id].name, book[id].place)))
+// appendDirectory encodes the members for a snapshot.
+func (l *etcdLog) appendDirectory(b []byte) []byte {
+	directory := l.drive.directory
+	b = binary.AppendUvarint(b, uint64(len(directory)))
+	for _, id := range slices.Sorted(maps.Keys(directory)) {
+		b = appendText(b, string(identity(directory[id].name, directory[id].place)))
 	}
 	return b
 }
 
-// restore takes a snapshot in place of all that we have.
+// restore replaces the log, the configuration and the table with a snapshot.
 func (l *etcdLog) restore(s *pb.Snapshot) {
 	d := &l.drive
 	r := reader{b: s.GetData()}
-	book := map[uint64]server{}
+	directory := map[uint64]server{}
 	for n := r.uvarint(); n > 0 && !r.bad; n-- {
-		if x, ok := parseCard(r.text()); ok {
-			book[etcdID(x.name, x.epoch)] = x
+		if x, ok := parseIdentity(r.text()); ok {
+			directory[etcdID(x.name, x.epoch)] = x
 		}
 	}
 	t, err := restore(r.b)
 	if err != nil || r.bad {
-		panic("the leader's snapshot of the log cannot be read: do all nodes run the same version?")
+		panic("cannot decode the leader's Raft snapshot: check that all nodes run the same version")
 	}
 	d.store.ApplySnapshot(s)
 	m := s.GetMetadata()
-	d.book, d.conf, d.term, d.applied, d.saved = book, m.GetConfState(), m.GetTerm(), m.GetIndex(), m.GetIndex()
+	d.directory, d.conf, d.term, d.applied, d.saved = directory, m.GetConfState(), m.GetTerm(), m.GetIndex(), m.GetIndex()
 	l.publish()
-	l.home(func() { l.reset(t) })
+	l.onLoop(func() { l.reset(t) })
 }

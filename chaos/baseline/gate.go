@@ -13,19 +13,20 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// gateName is the user who keeps the gate, and its role.
+// gateName is the authid and role of the gate's session.
 const gateName = "gate"
 
-// gate makes clients wait for the log before they are let in, as the accept of the 2019 design did: the node asks a procedure who an anonymous
-// client is, and the procedure, which this process has, answers when an entry for the connect has come back.
+// gate delays each client's login until an entry for it is committed, as the
+// 2019 design did on accept. It is a dynamic authenticator for anonymous
+// clients that runs in the node's process.
 type gate struct {
 	procedure string
 	realm     string
-	role      string // of those who are let in
+	role      string // granted to admitted clients
 	key       auth.Secret
 }
 
-// newGate puts the gate into a node's configuration.
+// newGate adds the gate's user and authenticator to cfg.
 func newGate(cfg *config.Config) *gate {
 	g := &gate{procedure: "baseline.gate." + cfg.Name, realm: cfg.Realms[0].Name, role: cfg.Anonymous, key: auth.Secret(rand.Text())}
 	cfg.Users = append(cfg.Users, config.User{AuthID: gateName, Role: gateName, Ticket: g.key})
@@ -36,14 +37,15 @@ func newGate(cfg *config.Config) *gate {
 	return g
 }
 
-// keep serves the node until ctx ends. The gate opens when the log has taken its own registration.
+// keep registers the gate's procedure and serves it until ctx ends. Clients can
+// log in once that registration is committed.
 func (g *gate) keep(ctx context.Context, n *node.Node, r *replicator) {
 	for len(n.URLs()) == 0 && netlab.Pause(ctx, tickEvery) == nil {
 	}
 	proof := auth.Credentials{Method: auth.MethodTicket, AuthID: gateName, Secret: g.key}
 	c, err := client.Dial(ctx, client.Config{URLs: n.URLs(), Realm: g.realm, WaitForRouter: true, Credentials: &proof})
 	if err != nil {
-		return // ctx is over
+		return // ctx has ended
 	}
 	defer c.Close()
 	for {
@@ -62,15 +64,17 @@ func (g *gate) keep(ctx context.Context, n *node.Node, r *replicator) {
 	}
 }
 
-// connected waits until the log has an entry for a connect; false: it has not taken one in time.
+// connected proposes an entry for a new connection, and reports whether it was
+// committed in time.
 func (r *replicator) connected(ctx context.Context) bool {
 	got := make(chan bool, 1)
 	r.host.Do(func() {
-		if len(r.queue) >= queueMax {
+		if len(r.queue) >= maxQueue {
 			got <- false
 			return
 		}
-		// It takes away what is not there, and so changes nothing: the session's own element follows when it has joined.
+		// The op removes an element that does not exist, so it changes nothing. The
+		// session's own element is proposed after it has joined.
 		r.enqueue(waiting{until: time.Now().Add(r.bound), connect: func(ok bool) { got <- ok }})
 	})
 	select {

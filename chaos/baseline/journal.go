@@ -6,58 +6,63 @@ import (
 	"net"
 )
 
-// journal is the replicated log. Its methods are called on the cluster loop and do not block.
+// journal is the replicated log. Its methods are called on the cluster loop and
+// do not block.
 //
-// Our entries. Several are under way at a time, and their seq counts them. The log may lose entries, double them
-// and change their order: the table passes over what comes twice or behind a gap. The log keeps none for us and
-// has no timer for them. As soon as entries may be lost (somebody else leads, a connection broke) it calls
-// hooks.again, and is given all once more that have not come back, from the first on. While nobody leads it may
-// throw them away.
+// A node may have several entries in flight, numbered by seq. The journal may
+// lose, duplicate or reorder them, and the table ignores duplicates and entries
+// after a gap. The journal does not retransmit. When entries may have been
+// lost, because the leader changed or a connection broke, it calls hooks.retry,
+// and the replicator proposes all uncommitted entries again in order. The
+// journal may drop proposals while there is no leader.
 //
-// What counts comes to hooks.take in the log's order, several entries in one run of hooks.home where there are
-// several, and as soon as this node can know of it: clients wait for that.
+// Committed entries are passed to hooks.onCommit in log order, and as early as
+// possible because clients wait for them. Entries that commit together share
+// one call of hooks.onLoop.
 type journal interface {
 	propose(e *entry)
-	found() // the cluster begins with us
+	bootstrap() // creates a cluster that consists of this node
 	meet(name string, p place, alive bool)
 	leads() bool
-	led() bool // somebody does
+	led() bool // whether any node is known to be leader
 	servers() []server
-	do(job job, done func(ok bool)) // a change of the cluster's configuration, or a purge
-	keep(f func(context.Context))   // on a goroutine of its own, until the log is closed
+	do(job job, done func(ok bool)) // proposes a configuration change or a purge
+	keep(f func(context.Context))   // runs f on a new goroutine; its context ends when the log closes
 	close()
 }
 
-// library is a journal as a node brings it up.
+// library is a journal with the methods needed for startup and status reports.
 type library interface {
 	journal
 	attach(hooks)
-	start() error // behind attach
+	start() error // must be called after attach
 	where() place
-	leader() string // the name of who leads; "": nobody is known to
-	sent() uint64   // bytes that this node has written for the log
+	leader() string // the leader's name, or "" if it is unknown
+	sent() uint64   // bytes that this node has written to Raft connections
 }
 
-// hooks are what a log tells its node. All but home and asked are for the cluster loop.
+// hooks are the callbacks from a log to its node. All except onLoop and asked
+// must be called on the cluster loop.
 type hooks struct {
-	home  func(f func()) // runs f on the cluster loop, in order
-	take  func(*entry)   // the next entry that counts
-	reset func(*table)   // a snapshot's table takes the place of ours
-	again func()         // entries of ours may be lost
-	table func() *table  // what a snapshot is taken of
-	// serves a connection for questions (see ask.go) until it ends, or the log is closed
+	onLoop   func(f func()) // runs f on the cluster loop, in order
+	onCommit func(*entry)   // applies the next committed entry
+	reset    func(*table)   // replaces the table with one from a snapshot
+	retry    func()         // local entries may have been lost
+	table    func() *table  // returns the table, for a snapshot
+	// asked serves a query connection (see query.go) until it ends or the log is
+	// closed.
 	asked func(ctx context.Context, c net.Conn)
 }
 
 func (h *hooks) attach(all hooks) { *h = all }
 
-// openLibrary makes a node's end of the log, which listens at that address and tells the others of advertised
-// (see listen).
+// openLibrary opens the Raft implementation that st selects. See listen for at
+// and advertised.
 func openLibrary(
-	at, advertised, name string, epoch uint64, founds bool, st style, out *slog.Logger,
+	at, advertised, name string, epoch uint64, bootstraps bool, st style, out *slog.Logger,
 ) (library, error) {
 	if st.etcd > 0 {
-		return openEtcd(at, advertised, name, epoch, founds, st.etcd, out)
+		return openEtcd(at, advertised, name, epoch, bootstraps, st.etcd, out)
 	}
-	return openLog(at, advertised, name, epoch, founds, st, out)
+	return openLog(at, advertised, name, epoch, bootstraps, st, out)
 }

@@ -41,13 +41,13 @@ func TestLeaseLapses(t *testing.T) {
 		if name != "exclusive" {
 			t.Errorf("%s was revoked", name)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the owner kept its procedure")
 	}
 	l.calls(2, "shared")
 	c := l.client(2)
 	if _, err := c.Call(ctx(t), "exclusive", client.Payload{}, nil); err == nil {
-		t.Error("the owner answers without a lease")
+		t.Error("the owner served a call without a lease")
 	}
 	l.eventually("a rejection", func() bool {
 		_, err := c.Subscribe(ctx(t), "new.topic", wamp.Exact, func(client.Event) {})

@@ -10,36 +10,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// How followers learn that an entry counts. The library tells them with the next entries, or when CommitTimeout
-// is over. As soon as an entry counts the leader sends the message that the library would send then, by way of
-// the library's own transport. To a follower both are the same.
+// hashicorp/raft sends a new commit index to followers only with the next
+// entries, or after CommitTimeout. To avoid that delay, the leader sends the
+// same empty AppendEntries request over the library's transport as soon as an
+// entry commits. A follower cannot distinguish this notice from the library's
+// own request.
 
 const (
-	// noticeTries is how often a follower is told that has not got the entry itself yet. The library tells it
-	// otherwise.
+	// noticeTries is how many times a notice is sent to a follower that does not
+	// have the entry yet. After that, the follower waits for the library's own
+	// update.
 	noticeTries = 5
 	noticeAgain = 2 * time.Millisecond
 )
 
-// notice names the last entry that counts.
+// notice identifies the last committed entry.
 type notice struct{ index, term uint64 }
 
-// notices says whom the leader is telling. There is one message at a time to a follower.
+// notices tracks the followers that are being notified. At most one notice is
+// in flight per follower.
 type notices struct {
 	mu   sync.Mutex
 	last notice
 	busy map[raft.ServerID]bool
-	over bool // the log is being closed
+	over bool // the log is closing
 }
 
-// counts tells the other members that an entry counts, if we have put it into the log ourselves: only the leader
-// of its term may speak for that.
-func (l *raftLog) counts(x *raft.Log) {
+// notifyCommit notifies the followers that x is committed. It does nothing
+// unless this node is the leader of x's term, because only that leader may send
+// requests for the term.
+func (l *raftLog) notifyCommit(x *raft.Log) {
 	if l.style.gateway || !l.leads() || l.raft.CurrentTerm() != x.Term {
 		return
 	}
 	if l.raft.LastIndex() > x.Index {
-		return // what is behind it in the log brings the word
+		return // a later entry will carry the commit index
 	}
 	f := l.raft.GetConfiguration()
 	if f.Error() != nil {
@@ -51,13 +56,13 @@ func (l *raftLog) counts(x *raft.Log) {
 	for _, s := range f.Configuration().Servers {
 		if string(s.Address) != l.self.addr && !l.told.busy[s.ID] && !l.told.over {
 			l.told.busy[s.ID] = true
-			l.group.Go(func() { l.tell(s) })
+			l.group.Go(func() { l.notify(s) })
 		}
 	}
 }
 
-// tell brings a follower up to date.
-func (l *raftLog) tell(s raft.Server) {
+// notify sends notices to a follower until it has been sent the latest one.
+func (l *raftLog) notify(s raft.Server) {
 	var told notice
 	for {
 		l.told.mu.Lock()
@@ -89,5 +94,6 @@ func (l *raftLog) send(s raft.Server, n notice) {
 	}
 }
 
-// early is the library's complaint about a notice that has overtaken its entry.
+// early matches the warning that the library logs when a notice overtakes its
+// entry.
 func early(_ hclog.Level, line string, _ ...any) bool { return line == "failed to get previous log" }

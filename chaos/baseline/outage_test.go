@@ -16,11 +16,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// shortBound lets a test of what a minority is told end soon.
+// shortBound is a short proposal timeout for tests that wait for a rejection.
 const shortBound = 2 * time.Second
 
-// TestLeaderLost: with the founder, who leads, two of three go on, and what the lost one had goes from the
-// tables.
+// When the leader fails, the other two nodes continue and free its procedure.
 func TestLeaderLost(t *testing.T) { overBoth(t, leaderLost) }
 
 func leaderLost(t *testing.T, tables string) {
@@ -31,7 +30,7 @@ func leaderLost(t *testing.T, tables string) {
 	}
 	l.calls(1, "was.at.leader")
 	l.nodes[0].Close()
-	l.hears(1, 2, "after.leader")
+	l.expectEvent(1, 2, "after.leader")
 	c := l.client(2)
 	l.eventually("a free procedure", func() bool {
 		_, err := c.Register(ctx(t), "was.at.leader", nil, nothing)
@@ -43,8 +42,8 @@ func leaderLost(t *testing.T, tables string) {
 	l.calls(1, "was.at.leader")
 }
 
-// TestMinority: one of three voters that is left alone refuses new subscriptions and registrations when their
-// time is over, and goes on with those that it has.
+// A voter without a quorum rejects new subscriptions and registrations after
+// the timeout, and keeps serving the existing ones.
 func TestMinority(t *testing.T) { overBoth(t, minority) }
 
 func minority(t *testing.T, tables string) {
@@ -72,8 +71,8 @@ func minority(t *testing.T, tables string) {
 	l.publishUntil(2, "had.before", got)
 }
 
-// TestPromotion: there are as many voters as there may be, the others follow; a dead voter's vote goes to one
-// of them.
+// Nodes beyond the voter limit are non-voters. One of them replaces a dead
+// voter.
 func TestPromotion(t *testing.T) { overBoth(t, promotion) }
 
 func promotion(t *testing.T, tables string) {
@@ -104,25 +103,26 @@ func promotion(t *testing.T, tables string) {
 	})
 }
 
-// TestFounderReturns: node 0, which has lost its log, is taken in by those that it left behind, instead of
-// founding a second cluster.
-func TestFounderReturns(t *testing.T) { overBoth(t, founderReturns) }
+// A restarted node 0 has lost its log. It rejoins the existing cluster instead
+// of bootstrapping a second one.
+func TestBootstrapNodeRejoins(t *testing.T) { overBoth(t, bootstrapNodeRejoins) }
 
-func founderReturns(t *testing.T, tables string) {
+func bootstrapNodeRejoins(t *testing.T, tables string) {
 	l := newLab(t, Config{Tables: tables, Voters: 3}, 3)
 	l.voters(0, 3)
 	l.restart(0)
-	if err := l.nodes[0].WaitReady(patience); err != nil {
+	if err := l.nodes[0].WaitReady(testTimeout); err != nil {
 		t.Fatal(err)
 	}
-	l.hears(0, 1, "back.again")
-	l.hears(2, 0, "and.there")
+	l.expectEvent(0, 1, "back.again")
+	l.expectEvent(2, 0, "and.there")
 	if n := len(l.servers(1)); n != 3 {
 		t.Errorf("%d servers", n)
 	}
 }
 
-// TestColdStart: a founder that begins after the others founds the cluster as soon as they have said that they are in none.
+// If node 0 starts last, it bootstraps as soon as its peers have replied that
+// they belong to no cluster.
 func TestColdStart(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, Config{Tables: "raft-lan", Voters: 3}, 0)
@@ -130,12 +130,13 @@ func TestColdStart(t *testing.T) {
 	founder := ports.Address(t)
 	l.start(1, ports.Address(t), founder)
 	l.start(2, ports.Address(t), founder)
-	l.show = func(r *replicator) { r.started = time.Now().Add(time.Hour) } // it would wait for the others that long
+	l.show = func(r *replicator) { r.started = time.Now().Add(time.Hour) } // disables bootstrapTimeout
 	l.start(0, founder)
 	l.voters(0, 3)
 }
 
-// TestSnapshot: a node that joins after the log was cut short has the tables all the same.
+// With hashicorp/raft, a node that joins after log compaction receives the
+// tables in a snapshot.
 func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, Config{Tables: "raft-lan", Voters: 3}, 0)
@@ -143,7 +144,7 @@ func TestSnapshot(t *testing.T) {
 		c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 20*time.Millisecond, 4, 1
 	}
 	l.add()
-	if err := l.nodes[0].WaitReady(patience); err != nil {
+	if err := l.nodes[0].WaitReady(testTimeout); err != nil {
 		t.Fatal(err)
 	}
 	got := make(chan struct{}, 1)
@@ -160,12 +161,12 @@ func TestSnapshot(t *testing.T) {
 		}
 	}
 	log := l.ends[0].journal.(*raftLog).raft
-	l.eventually("a snapshot of nearly all", func() bool {
+	l.eventually("a snapshot of most entries", func() bool {
 		last, err := strconv.Atoi(log.Stats()["last_snapshot_index"])
 		return err == nil && last >= 20
 	})
 	l.add()
-	if err := l.nodes[1].WaitReady(patience); err != nil {
+	if err := l.nodes[1].WaitReady(testTimeout); err != nil {
 		t.Fatal(err)
 	}
 	l.publishUntil(1, "topic.0", got)

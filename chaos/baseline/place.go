@@ -7,19 +7,20 @@ import (
 	"strings"
 )
 
-// place is what a node says of its end of the log.
+// place describes a node's Raft endpoint. Nodes exchange it through gossip.
 type place struct {
-	addr   string // host:port
-	epoch  uint64 // of its life
-	founds bool   // it is node 0
+	addr       string // host:port
+	epoch      uint64 // identifies the node's incarnation
+	bootstraps bool   // the node bootstraps the cluster (node 0)
 }
 
-var errPlace = errors.New("no address of a log")
+var errPlace = errors.New("invalid Raft endpoint tag")
 
-// tag is place as membership carries it: host:port/epoch, and /0 for node 0.
+// tag encodes p for membership gossip as host:port/epoch, followed by /0 for
+// node 0.
 func (p place) tag() string {
 	s := p.addr + "/" + strconv.FormatUint(p.epoch, 36)
-	if p.founds {
+	if p.bootstraps {
 		s += "/0"
 	}
 	return s
@@ -30,7 +31,7 @@ func parsePlace(tag string) (p place, err error) {
 	if len(words) < 2 || len(words) > 3 || len(words) == 3 && words[2] != "0" {
 		return place{}, errPlace
 	}
-	p.addr, p.founds = words[0], len(words) == 3
+	p.addr, p.bootstraps = words[0], len(words) == 3
 	if _, _, err := net.SplitHostPort(p.addr); err != nil {
 		return place{}, errPlace
 	}

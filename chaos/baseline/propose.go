@@ -12,35 +12,39 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// How our entries come to whoever leads: all that wait, in one write, over a connection that stays. There is no answer but the log's. Who cannot
-// put an entry into the log closes the connection, and so does who does not lead any more.
+// With hashicorp/raft, a follower forwards its queued entries to the leader in
+// one write over a persistent connection. There is no reply: the follower
+// learns the outcome from the log. The receiver closes the connection if it
+// cannot append an entry or loses leadership.
 
 const (
-	// retryAfter is the pause before a proposal is tried again with the same leader: short against an election.
+	// retryAfter is the delay before a proposal is retried with the same leader.
+	// It is short compared with an election.
 	retryAfter = 10 * time.Millisecond
-	// sendTimeout bounds what a lost leader can take of our time: more than two round trips of 160 ms.
+	// sendTimeout bounds the time spent on an unreachable leader. It exceeds two
+	// round trips of 160 ms.
 	sendTimeout = 400 * time.Millisecond
-	// observedMax is how many changes of the leader may wait for us.
-	observedMax = 256
+	// maxObservations bounds the queue of leadership changes from the library.
+	maxObservations = 256
 )
 
-var errNoLeader = errors.New("nobody is known to lead")
+var errNoLeader = errors.New("no known leader")
 
-// outbox is what waits to be sent to the leader.
+// outbox queues encoded entries for the leader.
 type outbox struct {
 	mu      sync.Mutex
 	entries [][]byte
-	bell    chan struct{}
+	wake    chan struct{}
 }
 
-func newOutbox() *outbox { return &outbox{bell: make(chan struct{}, 1)} }
+func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
 
 func (o *outbox) put(b []byte) {
 	o.mu.Lock()
 	o.entries = append(o.entries, b)
 	o.mu.Unlock()
 	select {
-	case o.bell <- struct{}{}:
+	case o.wake <- struct{}{}:
 	default:
 	}
 }
@@ -56,13 +60,13 @@ func (o *outbox) all() [][]byte {
 // propose implements journal.
 func (l *raftLog) propose(e *entry) { l.out.put(e.append(nil)) }
 
-// sendAll brings what is proposed to whoever leads.
+// sendAll forwards queued proposals until the log is closed.
 func (l *raftLog) sendAll() {
 	s := sender{l: l}
-	defer s.hangUp()
+	defer s.disconnect()
 	for {
 		select {
-		case <-l.out.bell:
+		case <-l.out.wake:
 		case <-l.ctx.Done():
 			return
 		}
@@ -72,20 +76,22 @@ func (l *raftLog) sendAll() {
 	}
 }
 
-// lost says that entries of ours may be lost, and lets those know whose entries went by way of us.
+// lost notifies the cluster loop that local entries may have been lost. In
+// gateway mode it also closes the proposal connections, so that the nodes which
+// forward through this one retry too.
 func (l *raftLog) lost() {
 	if l.style.gateway {
-		l.stream.hangUp()
+		l.stream.disconnect()
 	}
 	if l.losing.CompareAndSwap(false, true) {
-		l.home(func() {
+		l.onLoop(func() {
 			l.losing.Store(false)
-			l.again()
+			l.retry()
 		})
 	}
 }
 
-// sender is the connection to whom proposals go at present.
+// sender holds the connection to the current proposal target.
 type sender struct {
 	l    *raftLog
 	addr string
@@ -93,9 +99,10 @@ type sender struct {
 	b    []byte
 }
 
-// send gives entries to the leader. While nobody leads they are thrown away: they are proposed again as soon as somebody does.
+// send passes entries to the leader or the gateway. It drops them while there
+// is none, because they are proposed again after the next election.
 func (s *sender) send(all [][]byte) error {
-	addr := s.l.whom()
+	addr := s.l.proposalTarget()
 	switch addr {
 	case "":
 		return nil
@@ -116,7 +123,7 @@ func (s *sender) send(all [][]byte) error {
 	}
 	s.conn.SetWriteDeadline(time.Now().Add(sendTimeout))
 	if _, err := s.conn.Write(s.b); err != nil {
-		s.hangUp()
+		s.disconnect()
 		return err
 	}
 	return nil
@@ -126,7 +133,7 @@ func (s *sender) reach(addr string) error {
 	if s.addr == addr && s.conn != nil {
 		return nil
 	}
-	s.hangUp()
+	s.disconnect()
 	c, err := s.l.stream.dial(addr, sendTimeout, forProposals)
 	if err != nil {
 		return err
@@ -139,7 +146,8 @@ func (s *sender) reach(addr string) error {
 	return nil
 }
 
-// watch notices the end of a connection to a leader: it has died, or leads no more.
+// watch waits for a proposal connection to close, which means that the leader
+// has died or stepped down, and then triggers a retry.
 func (l *raftLog) watch(c net.Conn) {
 	io.Copy(io.Discard, c)
 	l.stream.forget(c)
@@ -149,17 +157,18 @@ func (l *raftLog) watch(c net.Conn) {
 	}
 }
 
-// hangUp ends the connection; whoever watches it does the rest.
-func (s *sender) hangUp() {
+// disconnect closes the connection. Its watch goroutine cleans up.
+func (s *sender) disconnect() {
 	if s.conn != nil {
 		s.conn.Close()
 		s.conn = nil
 	}
 }
 
-// whom is where our proposals go, "" for nowhere at present.
-func (l *raftLog) whom() string {
-	if l.style.gateway && !l.self.founds {
+// proposalTarget returns the address that proposals are sent to, or "" if there
+// is none at present.
+func (l *raftLog) proposalTarget() string {
+	if l.style.gateway && !l.self.bootstraps {
 		if addr := l.gateway.Load(); addr != nil {
 			return *addr
 		}
@@ -169,16 +178,19 @@ func (l *raftLog) whom() string {
 	return string(addr)
 }
 
-// proposed takes an entry of another node; where node 0 is the gateway and does not lead, it passes it on.
+// proposed handles an entry from another node. A gateway that is not the leader
+// forwards it.
 func (l *raftLog) proposed(b []byte) error {
-	if l.style.gateway && l.self.founds && !l.leads() {
+	if l.style.gateway && l.self.bootstraps && !l.leads() {
 		l.out.put(b)
 		return nil
 	}
 	return l.append(b)
 }
 
-// append puts an entry into the log. What becomes of it the log tells, or the end of our time as its leader: nobody waits for the library's answer.
+// append submits an entry without waiting for the library's future. The
+// proposer learns the outcome from the log, or retries when this node loses
+// leadership.
 func (l *raftLog) append(b []byte) error {
 	if !l.leads() {
 		return errNoLeader
@@ -187,9 +199,9 @@ func (l *raftLog) append(b []byte) error {
 	return nil
 }
 
-// observe follows who leads, until the end.
+// observe handles leadership changes until the log is closed.
 func (l *raftLog) observe() {
-	seen := make(chan raft.Observation, observedMax)
+	seen := make(chan raft.Observation, maxObservations)
 	o := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.RaftState, raft.LeaderObservation:
@@ -205,7 +217,7 @@ func (l *raftLog) observe() {
 			switch x := o.Data.(type) {
 			case raft.RaftState:
 				if x != raft.Leader {
-					l.stream.hangUp()
+					l.stream.disconnect()
 				}
 			case raft.LeaderObservation:
 				if x.LeaderAddr != "" {

@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// applyTimeout is how long the leader tries with a change of the cluster or a purge before it is asked again, and how long the library
-	// waits for an answer.
+	// applyTimeout bounds one attempt at a configuration change or purge, and the
+	// library's wait for an RPC response.
 	applyTimeout = 2 * time.Second
-	// connectionsKept is how many idle connections to each other node the library keeps.
+	// connectionsKept is the size of the library's connection pool for each peer.
 	connectionsKept = 3
 )
 
-// raftLog is the log as the library keeps it, in memory. It implements journal.
+// raftLog implements library with hashicorp/raft and in-memory storage.
 type raftLog struct {
 	hooks
 	name    string
@@ -34,27 +34,28 @@ type raftLog struct {
 	raft    *raft.Raft
 	stream  *stream
 	wire    *raft.NetworkTransport
-	lines   hclog.Logger           // the library's, which go to the node's log
-	gateway atomic.Pointer[string] // node 0's address, of the 2019 design
+	lines   hclog.Logger           // forwards the library's messages to the node's log
+	gateway atomic.Pointer[string] // the address of node 0, for raft-paper
 
 	ctx    context.Context
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 	out    *outbox
-	losing atomic.Bool // the cluster loop is about to be told that entries may be lost
+	losing atomic.Bool // a call of hooks.retry is already scheduled
 	told   notices
 }
 
 var errClosed = errors.New("the log is closed")
 
-// openLog makes a node's end of the log, which listens at that address and tells the others of advertised (see listen).
-func openLog(at, advertised, name string, epoch uint64, founds bool, st style, out *slog.Logger) (l *raftLog, err error) {
+// openLog opens a hashicorp/raft endpoint without starting it. See listen for
+// at and advertised.
+func openLog(at, advertised, name string, epoch uint64, bootstraps bool, st style, out *slog.Logger) (l *raftLog, err error) {
 	l = &raftLog{name: name, style: st, out: newOutbox(), told: notices{busy: map[raft.ServerID]bool{}}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	if l.stream, err = listen(at, advertised, l.proposed, func(c net.Conn) { l.asked(l.ctx, c) }); err != nil {
 		return nil, err
 	}
-	l.self = place{addr: l.stream.Addr().String(), epoch: epoch, founds: founds}
+	l.self = place{addr: l.stream.Addr().String(), epoch: epoch, bootstraps: bootstraps}
 	l.lines = hclog.New(&hclog.LoggerOptions{Output: slogWriter{out}, Level: hclog.Warn, DisableTime: true, Exclude: early})
 	l.wire = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: l.stream, MaxPool: connectionsKept, Timeout: applyTimeout, Logger: l.lines,
@@ -83,17 +84,17 @@ func (l *raftLog) start() (err error) {
 
 func serverID(name string, epoch uint64) string { return name + "/" + strconv.FormatUint(epoch, 36) }
 
-// found implements journal.
-func (l *raftLog) found() {
+// bootstrap implements journal.
+func (l *raftLog) bootstrap() {
 	l.group.Go(func() {
 		self := raft.Server{ID: raft.ServerID(serverID(l.name, l.self.epoch)), Address: raft.ServerAddress(l.self.addr)}
-		l.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{self}}) // an error: there is a cluster, and we are in it
+		l.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{self}}) // fails if this node is already in a cluster
 	})
 }
 
 // meet implements journal.
 func (l *raftLog) meet(_ string, p place, alive bool) {
-	if p.founds && alive {
+	if p.bootstraps && alive {
 		l.gateway.Store(&p.addr)
 	}
 }
@@ -134,7 +135,7 @@ func (l *raftLog) servers() (out []server) {
 		name, epoch, _ := strings.Cut(string(s.ID), "/")
 		n, err := strconv.ParseUint(epoch, 36, 64)
 		if err != nil {
-			continue // none of ours
+			continue // not created by serverID
 		}
 		out = append(out, server{
 			place: place{addr: string(s.Address), epoch: n}, name: name, voter: s.Suffrage == raft.Voter, leader: name == l.name && n == l.self.epoch,
@@ -159,25 +160,27 @@ func (l *raftLog) do(j job, done func(ok bool)) {
 			f = l.raft.Apply(j.purge.append(nil), applyTimeout)
 		}
 		err := f.Error()
-		l.home(func() { done(err == nil) })
+		l.onLoop(func() { done(err == nil) })
 	})
 }
 
 // keep implements journal.
 func (l *raftLog) keep(f func(context.Context)) { l.group.Go(func() { f(l.ctx) }) }
 
-// close implements journal. Who leads hands that over first, which takes an election's time at most. The library is shut down after everything
-// that asks it something: whoever it still owes an answer by then never gets one. Without its port it leads no longer than its lease, and so
-// answers all before.
+// close implements journal. A leader first transfers leadership, which takes at
+// most one election timeout. The library is shut down only after all goroutines
+// that call it have returned, because futures that are pending at shutdown
+// never complete. They do complete before that: with its port closed, a leader
+// steps down when its lease expires.
 func (l *raftLog) close() {
 	if l.raft != nil && l.leads() {
-		l.raft.LeadershipTransfer().Error() // an error: there is nobody to lead
+		l.raft.LeadershipTransfer().Error() // fails if there is no other voter
 	}
 	l.told.mu.Lock()
 	l.told.over = true
 	l.told.mu.Unlock()
 	l.cancel()
-	l.wire.Close() // and with it the port
+	l.wire.Close() // also closes the port
 	l.group.Wait()
 	l.stream.wait()
 	if l.raft != nil {
@@ -185,7 +188,8 @@ func (l *raftLog) close() {
 	}
 }
 
-// machine is raftLog as the library's state machine: entries go to the cluster loop, in their order.
+// machine adapts raftLog to raft.FSM. It passes committed entries to the
+// cluster loop in order.
 type machine raftLog
 
 // Apply implements raft.FSM.
@@ -194,7 +198,8 @@ func (m *machine) Apply(x *raft.Log) any {
 	return nil
 }
 
-// ApplyBatch implements raft.BatchingFSM: entries that count together change the routing tables together.
+// ApplyBatch implements raft.BatchingFSM. Entries that commit together update
+// the routing tables together.
 func (m *machine) ApplyBatch(log []*raft.Log) []any {
 	es := make([]entry, 0, len(log))
 	for _, x := range log {
@@ -206,20 +211,20 @@ func (m *machine) ApplyBatch(log []*raft.Log) []any {
 		}
 	}
 	if len(es) > 0 {
-		m.home(func() {
+		m.onLoop(func() {
 			for i := range es {
-				m.take(&es[i])
+				m.onCommit(&es[i])
 			}
 		})
 	}
-	(*raftLog)(m).counts(log[len(log)-1])
+	(*raftLog)(m).notifyCommit(log[len(log)-1])
 	return make([]any, len(log))
 }
 
 // Snapshot implements raft.FSM.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	got := make(chan []byte, 1)
-	m.home(func() { got <- m.table().snapshot() })
+	m.onLoop(func() { got <- m.table().snapshot() })
 	select {
 	case b := <-got:
 		return snapshot(b), nil
@@ -239,7 +244,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	m.home(func() { m.reset(t) })
+	m.onLoop(func() { m.reset(t) })
 	return nil
 }
 
@@ -258,7 +263,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (snapshot) Release() {}
 
-// slogWriter takes the library's lines to the node's log.
+// slogWriter forwards a library's log lines to the node's log as warnings.
 type slogWriter struct{ to *slog.Logger }
 
 // Write implements io.Writer.

@@ -14,91 +14,97 @@ import (
 )
 
 const (
-	// proposeTimeout is how long a change waits for a leader and a majority: long enough for two elections with the library's timeouts.
+	// proposeTimeout is how long a change may wait to be committed. It allows for
+	// two elections with the library's default timeouts.
 	proposeTimeout = 5 * time.Second
-	// tickEvery is how often deadlines and the cluster's configuration are looked at, in addition to what happens.
+	// tickEvery is the interval of the periodic check of deadlines and of the
+	// Raft configuration.
 	tickEvery = 100 * time.Millisecond
-	// takenInAfter is how long a founder waits for those who may have a cluster to take it in: as long as a change waits for a leader.
-	takenInAfter = proposeTimeout
-	// flightMax is how many of our entries are under way at a time.
-	flightMax = 64
-	// gatherFor is how long changes gather while an entry of ours is under way: all that time where the log takes longer than that, and until
-	// the entry is back where it does not.
+	// bootstrapTimeout is how long the bootstrap node waits to be added by peers
+	// that may already have a cluster.
+	bootstrapTimeout = proposeTimeout
+	// maxInFlight is the maximum number of uncommitted entries per node.
+	maxInFlight = 64
+	// gatherFor is how long changes are batched while an entry is in flight. The
+	// batch is proposed earlier if that entry commits first.
 	gatherFor = 5 * time.Millisecond
-	// batchBytes are enough for an entry.
+	// batchBytes is the size at which a batch is closed.
 	batchBytes = 1 << 20
-	// repeatAfter is how long nothing of ours may come back before all of it is proposed once more, whatever the log says of its leader: far more
-	// than three round trips of 80 ms.
+	// repeatAfter is how long the node waits without a commit before it proposes
+	// all entries in flight again, even if the leader has not changed. It is far
+	// more than three round trips of 80 ms.
 	repeatAfter = time.Second
-	// queueMax bounds the changes that wait for their turn; what is above it is refused at once. One takes some 100 bytes.
-	queueMax = 1 << 17
+	// maxQueue bounds the changes that wait to be proposed, at about 100 bytes
+	// each. Further changes are rejected immediately.
+	maxQueue = 1 << 17
 )
 
-// replicator is a node's end of the log. All of it but the log itself belongs to the node's cluster loop.
+// replicator implements cluster.Replicator on top of a journal. The node's
+// cluster loop owns all of its state except the journal.
 type replicator struct {
-	name    string
-	epoch   uint64
-	window  int // entries under way at a time
-	batch   int // changes in one
-	host    cluster.ReplicatorHost
-	log     *slog.Logger
-	bound   time.Duration // proposeTimeout
-	style   style
-	founds  bool
-	voters  int
-	journal journal
-	leases  *leases
+	name       string
+	epoch      uint64
+	window     int // maximum entries in flight
+	batch      int // maximum changes per entry
+	host       cluster.ReplicatorHost
+	log        *slog.Logger
+	bound      time.Duration // proposeTimeout, unless Config.Bound is set
+	style      style
+	bootstraps bool
+	voters     int
+	journal    journal
+	leases     *leases
 
 	table   *table
 	members map[string]member
 	shown   map[string]bool
-	flood   map[string]int      // of the 2019 design: by interest, how many nodes have it
-	want    map[string]struct{} // elements of ours that a client was told of, or that nobody waits for
-	differs bool                // our rows may not be want
+	flood   map[string]int      // raft-paper: the number of nodes that have each interest
+	want    map[string]struct{} // the desired local elements: confirmed to a client, or added without a reply
+	dirty   bool                // this node's rows may differ from want
 
-	queue    []waiting
-	hurry    int       // of queue: somebody waits for them
-	flight   []batch   // under way, in the order of their seq
-	seq      uint64    // of the last batch
-	heard    time.Time // when the log last took a batch of ours, or was given all of them
-	left     time.Time // when the last batch was proposed
-	flushing bool      // a flush is on its way
-	gathers  bool      // until a flush that is due
-	ready    bool
-	tending  bool // the cluster's configuration is being changed
+	queue        []waiting
+	awaitedCount int       // the number of queued changes that a client waits for
+	flight       []batch   // in flight, ordered by seq
+	seq          uint64    // of the last batch
+	lastProgress time.Time // the last local commit or retry, or when flight became non-empty
+	lastProposal time.Time // when the last batch was proposed
+	flushing     bool      // a flush is scheduled
+	gathers      bool      // the batching timer is running
+	ready        bool
+	maintaining  bool // a job is in progress
 
 	barriers  []barrier
 	witnesses map[string]*witness
-	asks      map[string]question // of other nodes, by the node that asks
+	queries   map[string]query // pending queries, by the name of the querying node
 
 	started time.Time
 }
 
-// waiting is a change that is not in the log yet.
+// waiting is a change that is not committed yet.
 type waiting struct {
 	op
-	token   uint64 // 0: nobody waits
+	token   uint64 // 0 if no client waits for a reply
 	until   time.Time
-	connect func(ok bool) // of a client that waits at the gate: is told in place of the node
-	over    bool          // its time was over; what becomes of it is nobody's answer any more
+	connect func(ok bool) // for a client at the gate, receives the result instead of the host
+	over    bool          // timed out, and the client has already received an error
 }
 
-// pressing says that somebody waits for the change.
-func (w *waiting) pressing() bool { return w.token != 0 || w.connect != nil }
+// awaited reports whether a client waits for the change.
+func (w *waiting) awaited() bool { return w.token != 0 || w.connect != nil }
 
-// batch is an entry of ours that has not come back from the log.
+// batch is a local entry in flight.
 type batch struct {
 	e          *entry
 	changes    []waiting
 	proposedAt time.Time // for the first time
 }
 
-// member is another node.
+// member is a peer as reported by gossip.
 type member struct {
 	place
 	alive bool
 	since time.Time // of the last membership event
-	free  bool      // it has said that it is in no cluster
+	free  bool      // it replied that it belongs to no cluster
 }
 
 // Propose implements cluster.Replicator.
@@ -120,8 +126,8 @@ func (r *replicator) Propose(add bool, element string, token uint64) bool {
 	if token == 0 && add {
 		r.want[element] = struct{}{}
 	}
-	if len(r.queue) >= queueMax {
-		r.differs = true
+	if len(r.queue) >= maxQueue {
+		r.dirty = true
 		r.answer(token, wamp.ErrUnavailable)
 		return taken
 	}
@@ -130,14 +136,15 @@ func (r *replicator) Propose(add bool, element string, token uint64) bool {
 }
 
 func (r *replicator) enqueue(w waiting) {
-	if w.pressing() {
-		r.hurry++
+	if w.awaited() {
+		r.awaitedCount++
 	}
 	r.queue = append(r.queue, w)
 	r.flushSoon()
 }
 
-// answer tells what has become of a change; it comes after the method that is at work.
+// answer reports the result of a change to the host, after the current call has
+// returned. An empty uri means success.
 func (r *replicator) answer(token uint64, uri string) {
 	switch {
 	case token == 0:
@@ -148,7 +155,8 @@ func (r *replicator) answer(token uint64, uri string) {
 	}
 }
 
-// flushSoon sends what has gathered at the next letter: changes of one turn share a batch.
+// flushSoon schedules a flush on the cluster loop, so that the changes of one
+// loop iteration share a batch.
 func (r *replicator) flushSoon() {
 	if !r.flushing && len(r.queue) > 0 && len(r.flight) < r.window && (!r.gathers || len(r.flight) == 0) {
 		r.flushing = true
@@ -159,26 +167,28 @@ func (r *replicator) flushSoon() {
 	}
 }
 
-// flush begins the next batch, with all that waits. While others are under way changes gather first, and longer where the window is full.
-// Changes that nobody waits for go with the next batch that somebody does, or when nothing else is under way.
+// flush proposes the queued changes as the next entry. While other entries are
+// in flight, it first waits for gatherFor and for a free slot in the window.
+// Changes that no client waits for are held until they can join an awaited
+// batch, or until nothing is in flight.
 func (r *replicator) flush() {
 	switch {
 	case len(r.flight) >= r.window:
 		return
-	case len(r.flight) > 0 && r.hurry == 0:
+	case len(r.flight) > 0 && r.awaitedCount == 0:
 		return
-	case len(r.queue) == 0 && (r.ready && !r.leases.renewalDue(r.left) || len(r.flight) > 0):
+	case len(r.queue) == 0 && (r.ready && !r.leases.renewalDue(r.lastProposal) || len(r.flight) > 0):
 		return
 	}
-	if rest := gatherFor - time.Since(r.left); len(r.flight) > 0 && rest > 0 {
+	if rest := gatherFor - time.Since(r.lastProposal); len(r.flight) > 0 && rest > 0 {
 		r.gather(rest)
 		return
 	}
 	n, bytes := 0, 0
 	for n < min(len(r.queue), r.batch) && bytes < batchBytes {
 		bytes += len(r.queue[n].element)
-		if r.queue[n].pressing() {
-			r.hurry--
+		if r.queue[n].awaited() {
+			r.awaitedCount--
 		}
 		n++
 	}
@@ -188,17 +198,18 @@ func (r *replicator) flush() {
 		b.e.ops[i] = b.changes[i].op
 	}
 	r.queue = slices.Delete(r.queue, 0, n)
-	r.left = time.Now()
-	b.proposedAt = r.left
+	r.lastProposal = time.Now()
+	b.proposedAt = r.lastProposal
 	if len(r.flight) == 0 {
-		r.heard = r.left
+		r.lastProgress = r.lastProposal
 	}
 	r.flight = append(r.flight, b)
 	r.journal.propose(b.e)
 	r.flushSoon()
 }
 
-// gather lets changes gather for a while.
+// gather schedules a flush after the given delay, unless the timer is already
+// running.
 func (r *replicator) gather(rest time.Duration) {
 	if r.gathers {
 		return
@@ -214,15 +225,15 @@ func (r *replicator) gather(rest time.Duration) {
 	})
 }
 
-// again proposes all once more that has not come back.
-func (r *replicator) again() {
-	r.heard = time.Now()
+// retry proposes all entries in flight again.
+func (r *replicator) retry() {
+	r.lastProgress = time.Now()
 	for _, b := range r.flight {
 		r.journal.propose(b.e)
 	}
 }
 
-// committed takes the next entry of the log.
+// committed applies the next committed entry.
 func (r *replicator) committed(e *entry) {
 	fx := r.table.apply(e)
 	for _, c := range fx.changes {
@@ -231,15 +242,15 @@ func (r *replicator) committed(e *entry) {
 	if fx.counted && e.kind == change {
 		r.leases.observe(e.node, time.Now())
 	}
-	r.answerQuestion(e.node)
+	r.replyIfApplied(e.node)
 	switch {
 	case e.node != r.name || e.epoch != r.epoch:
 		if e.kind == change && e.seq == 1 {
-			r.tend() // it may have a vote now
+			r.maintain() // the node has caught up and may be promoted
 		}
 		return
 	case e.kind != change:
-		r.differs = true // they took us for dead
+		r.dirty = true // the leader considered this node dead
 		return
 	case !fx.counted:
 		return
@@ -247,28 +258,29 @@ func (r *replicator) committed(e *entry) {
 	r.counted(func(i int) bool { return slices.Contains(fx.refused, i) })
 }
 
-// counted takes a batch of ours as decided: the first that has not come back, since there are no gaps.
+// counted completes the oldest batch in flight. The table accepts a node's
+// entries only in sequence, so that is always the one just applied.
 func (r *replicator) counted(refused func(i int) bool) {
 	b := r.flight[0]
 	r.flight = slices.Delete(r.flight, 0, 1)
-	r.heard = time.Now()
-	r.enforceLease(r.heard)
+	r.lastProgress = time.Now()
+	r.enforceLease(r.lastProgress)
 	r.leases.renewOwn(b.proposedAt)
 	for i := range b.changes {
 		r.decided(&b.changes[i], refused(i))
 	}
-	if !r.ready && !r.leases.lapsed(r.heard) {
+	if !r.ready && !r.leases.lapsed(r.lastProgress) {
 		r.ready = true
 		r.host.Changed()
 	}
 	r.flushSoon()
 }
 
-// decided tells what the log made of a change of ours.
+// decided reports the outcome of a committed local change.
 func (r *replicator) decided(w *waiting, refused bool) {
 	switch {
 	case w.over:
-		r.differs = r.differs || !refused // it counts after its client was told that it does not
+		r.dirty = r.dirty || !refused // committed after the client received an error, so it must be reverted
 	case w.connect != nil:
 		w.connect(true)
 	case refused && w.token == 0:
@@ -289,7 +301,7 @@ func (r *replicator) decided(w *waiting, refused bool) {
 	}
 }
 
-// changed brings a change of a node's rows to the routing tables.
+// changed applies a change of a node's rows to the routing tables.
 func (r *replicator) changed(name string, c op) {
 	if r.style.flood && wire.IsInterest(c.element) {
 		r.flooded(c)
@@ -308,7 +320,8 @@ func (r *replicator) bring(name string, c op) {
 	}
 }
 
-// flooded makes an interest of anybody one of all nodes: their messages go everywhere.
+// flooded applies an interest change in raft-paper. While any node has an
+// interest, matching messages are routed to all nodes.
 func (r *replicator) flooded(c op) {
 	was := r.flood[c.element] > 0
 	if c.add {
@@ -324,7 +337,7 @@ func (r *replicator) flooded(c op) {
 	}
 }
 
-// routed are the elements by which a node is routed to.
+// routed returns the elements that route messages to the node.
 func (r *replicator) routed(name string) (out []string) {
 	if x := r.table.nodes[name]; x != nil {
 		for _, e := range slices.Sorted(maps.Keys(x.elements)) {
@@ -356,11 +369,11 @@ func (r *replicator) Hidden(name string) {
 	for _, e := range r.routed(name) {
 		r.host.Remove(name, e)
 	}
-	r.dismiss(name)
+	r.dropWitness(name)
 	r.reached()
 }
 
-// reset takes the table of a snapshot in place of ours.
+// reset replaces the table with one from a snapshot.
 func (r *replicator) reset(t *table) {
 	shown := slices.Sorted(maps.Keys(r.shown))
 	for _, name := range shown {
@@ -383,11 +396,12 @@ func (r *replicator) reset(t *table) {
 	for _, name := range shown {
 		r.Shown(name)
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.asks)) {
-		r.answerQuestion(name)
+	for _, name := range slices.Sorted(maps.Keys(r.queries)) {
+		r.replyIfApplied(name)
 	}
-	r.differs = true
-	// What the snapshot contains of ours does not come back any more.
+	r.dirty = true
+	// Local entries that the snapshot covers will not be applied individually, so
+	// complete them here.
 	x := t.nodes[r.name]
 	for x != nil && x.epoch == r.epoch && len(r.flight) > 0 && r.flight[0].e.seq <= x.seq {
 		ops := r.flight[0].e.ops
@@ -398,36 +412,37 @@ func (r *replicator) reset(t *table) {
 	}
 }
 
-// Ready implements cluster.Replicator: a node is caught up once the entry that it wrote itself has come back to it. The 2019 design did not wait.
-func (r *replicator) Ready() bool { return r.ready || r.style.impatient }
+// Ready implements cluster.Replicator. A node has caught up once it has applied
+// an entry of its own. The 2019 design did not wait for that.
+func (r *replicator) Ready() bool { return r.ready || r.style.skipCatchUp }
 
 // Member implements cluster.Replicator.
 func (r *replicator) Member(name, tag string, alive bool) {
 	p, err := parsePlace(tag)
 	if err != nil {
-		r.log.Error("a node has other tables than ours", "node", name)
+		r.log.Error("peer does not use Raft tables: check its --tables option", "node", name)
 		return
 	}
 	if r.members[name].place != p {
-		r.dismiss(name)
+		r.dropWitness(name)
 	}
 	r.members[name] = member{place: p, alive: alive, since: time.Now()}
 	r.journal.meet(name, p, alive)
-	if r.founds && alive {
-		r.askWhetherFree(name, p)
+	if r.bootstraps && alive {
+		r.probe(name, p)
 	}
-	r.tend()
+	r.maintain()
 }
 
 // Close implements cluster.Replicator.
 func (r *replicator) Close() { r.journal.close() }
 
-// tick looks after what is due.
+// tick handles timeouts, retries and periodic maintenance.
 func (r *replicator) tick(now time.Time) {
 	r.enforceLease(now)
 	for _, b := range r.flight {
 		for i := range b.changes {
-			if w := &b.changes[i]; w.pressing() && !w.over && !now.Before(w.until) {
+			if w := &b.changes[i]; w.awaited() && !w.over && !now.Before(w.until) {
 				r.expired(w)
 			}
 		}
@@ -435,29 +450,30 @@ func (r *replicator) tick(now time.Time) {
 	r.queue = slices.DeleteFunc(r.queue, func(w waiting) bool {
 		late := !now.Before(w.until)
 		if late {
-			if w.pressing() {
-				r.hurry--
+			if w.awaited() {
+				r.awaitedCount--
 			}
 			r.expired(&w)
-			r.differs = true
+			r.dirty = true
 		}
 		return late
 	})
-	if len(r.flight) > 0 && now.Sub(r.heard) >= repeatAfter {
-		r.again()
+	if len(r.flight) > 0 && now.Sub(r.lastProgress) >= repeatAfter {
+		r.retry()
 	}
-	r.giveUp(now)
+	r.expireBarriers(now)
 	r.reached()
-	r.maybeFound(now)
-	r.mend()
+	r.maybeBootstrap(now)
+	r.reconcile()
 	r.flush()
-	r.tend()
+	r.maintain()
 }
 
-// maybeFound founds the cluster, once it is clear that there is none. Whoever has not said that it is in none may be in one, which then takes
-// us in: node 0 has come back.
-func (r *replicator) maybeFound(now time.Time) {
-	if !r.founds {
+// maybeBootstrap bootstraps the cluster once every live peer has replied that
+// it belongs to none, or after bootstrapTimeout. If node 0 has merely
+// restarted, the existing cluster adds it in the meantime.
+func (r *replicator) maybeBootstrap(now time.Time) {
+	if !r.bootstraps {
 		return
 	}
 	free := true
@@ -466,14 +482,14 @@ func (r *replicator) maybeFound(now time.Time) {
 	}
 	switch {
 	case r.journal.led():
-		r.founds = false
-	case free || r.style.impatient || now.Sub(r.started) >= takenInAfter:
-		r.founds = false
-		r.journal.found()
+		r.bootstraps = false
+	case free || r.style.skipCatchUp || now.Sub(r.started) >= bootstrapTimeout:
+		r.bootstraps = false
+		r.journal.bootstrap()
 	}
 }
 
-// expired refuses a change that the log has not taken in time.
+// expired rejects a change that was not committed in time.
 func (r *replicator) expired(w *waiting) {
 	w.over = true
 	switch {
@@ -484,13 +500,15 @@ func (r *replicator) expired(w *waiting) {
 	}
 }
 
-// mend proposes the difference between our rows and what they should be. What is under way may be about to make it, and is looked at later.
-func (r *replicator) mend() {
+// reconcile proposes the difference between this node's rows and want. Elements
+// with a queued or in-flight change are checked again later, because that
+// change may resolve the difference.
+func (r *replicator) reconcile() {
 	x := r.table.nodes[r.name]
-	if !r.differs || x == nil || x.epoch != r.epoch {
+	if !r.dirty || x == nil || x.epoch != r.epoch {
 		return
 	}
-	r.differs = false
+	r.dirty = false
 	busy := map[string]struct{}{}
 	note := func(changes []waiting) {
 		for i := range changes {
@@ -508,7 +526,7 @@ func (r *replicator) mend() {
 				continue
 			}
 			if _, is := busy[e]; is {
-				r.differs = true
+				r.dirty = true
 				continue
 			}
 			r.enqueue(waiting{op: op{add, e}, until: until})

@@ -31,24 +31,24 @@ returns 200 once a cluster of N nodes has a leader and all of its voters.
 
 `
 
-// Config says how a node replicates its tables.
+// Config selects how a node replicates its routing tables.
 type Config struct {
-	Tables string        // one of styleNames
+	Tables string        // "gossip" or a Raft variant; see the package comment
 	Voters int           // 3 or 5
-	Bound  time.Duration // that a SUBSCRIBE or REGISTER waits for the log; 0: 5 s
-	Status string        // host:port where HTTP asks who votes; "": nowhere
-	Log    string        // host:port where the log listens; "": a free port of gossip's host
-	Told   string        // host:port by which the others reach the log; "": what is bound
+	Bound  time.Duration // how long a SUBSCRIBE or REGISTER waits to be committed; 0 means 5 s
+	Status string        // host:port of the HTTP status endpoint; "" disables it
+	Log    string        // host:port of the Raft listener; "" picks a free port on the gossip host
+	Told   string        // host:port advertised to peers; "" means the bound address
 }
 
-// Start brings up a node.
+// Start starts a node with the replication that c selects.
 func Start(c Config, cfg config.Config, log *slog.Logger) (*node.Node, error) {
 	st, err := styleOf(c.Tables)
 	if err != nil {
 		return nil, err
 	}
 	if c.Voters != 3 && c.Voters != 5 {
-		return nil, fmt.Errorf("--voters %d: 3 or 5", c.Voters)
+		return nil, fmt.Errorf("--voters %d: must be 3 or 5", c.Voters)
 	}
 	if st == nil {
 		return node.Start(cfg, log)
@@ -56,7 +56,8 @@ func Start(c Config, cfg config.Config, log *slog.Logger) (*node.Node, error) {
 	return c.start(st, cfg, log, func(*replicator) {})
 }
 
-// start brings up a node of that style; its replicator is shown before the node runs.
+// start starts a Raft node. It calls show with the replicator before the node
+// runs, for tests.
 func (c Config) start(st *style, cfg config.Config, log *slog.Logger, show func(*replicator)) (*node.Node, error) {
 	if c.Bound == 0 {
 		c.Bound = proposeTimeout
@@ -91,16 +92,16 @@ func newReplicator(c Config, st style, rc cluster.ReplicatorConfig) (*replicator
 		return nil, "", err
 	}
 	r := &replicator{
-		name: rc.Name, epoch: rc.Epoch, window: flightMax, batch: batchMax, host: rc.Host, log: rc.Log, bound: c.Bound, style: st,
-		founds: rc.StartsNewCluster, voters: c.Voters, journal: l, leases: newLeases(st.lease),
+		name: rc.Name, epoch: rc.Epoch, window: maxInFlight, batch: maxBatch, host: rc.Host, log: rc.Log, bound: c.Bound, style: st,
+		bootstraps: rc.StartsNewCluster, voters: c.Voters, journal: l, leases: newLeases(st.lease),
 		table: newTable(), members: map[string]member{}, shown: map[string]bool{}, flood: map[string]int{}, want: map[string]struct{}{},
-		witnesses: map[string]*witness{}, asks: map[string]question{}, started: time.Now(),
+		witnesses: map[string]*witness{}, queries: map[string]query{}, started: time.Now(),
 	}
 	if st.gateway {
 		r.window, r.batch = 1, paperBatch
 	}
 	l.attach(hooks{
-		home: rc.Host.Do, take: r.committed, reset: r.reset, again: r.again, table: func() *table { return r.table }, asked: r.asked,
+		onLoop: rc.Host.Do, onCommit: r.committed, reset: r.reset, retry: r.retry, table: func() *table { return r.table }, asked: r.asked,
 	})
 	if err := l.start(); err != nil {
 		return nil, "", err
@@ -115,30 +116,32 @@ func newReplicator(c Config, st style, rc cluster.ReplicatorConfig) (*replicator
 	return r, l.where().tag(), nil
 }
 
-// logAddress is where the log listens.
+// logAddress validates the address flags and returns the listen address for
+// Raft.
 func (c *Config) logAddress(gossip string) (string, error) {
 	switch {
 	case c.Told != "" && !dialable(c.Told):
-		return "", fmt.Errorf("--log-advertise %q: a host and a port that the others can dial", c.Told)
+		return "", fmt.Errorf("--log-advertise %q: must be a host and port that peers can dial", c.Told)
 	case c.Log != "" && c.Told == "" && !dialable(c.Log):
-		return "", fmt.Errorf("--log %q: an address that the others can dial, or --log-advertise beside it", c.Log)
+		return "", fmt.Errorf("--log %q: use an address that peers can dial, or set --log-advertise", c.Log)
 	case c.Log != "":
 		return c.Log, nil
 	case !dialable(gossip):
-		return "", fmt.Errorf("--gossip %q: with --tables %s an address that the others can dial, or --log beside it", gossip, c.Tables)
+		return "", fmt.Errorf("--gossip %q: --tables %s needs an address that peers can dial; use one, or set --log", gossip, c.Tables)
 	}
 	host, _, _ := net.SplitHostPort(gossip)
 	return net.JoinHostPort(host, "0"), nil
 }
 
-// dialable says that the address names a host; port 0 stands for one that is free.
+// dialable reports whether addr names a specific host. Port 0, which selects a
+// free port, is allowed.
 func dialable(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
 	return err == nil && host != "" && (ip == nil || !ip.IsUnspecified())
 }
 
-// tickAll makes the cluster loop tick until the end.
+// tickAll runs tick on the cluster loop periodically until ctx ends.
 func (r *replicator) tickAll(ctx context.Context) {
 	t := time.NewTicker(tickEvery)
 	defer t.Stop()
@@ -152,10 +155,11 @@ func (r *replicator) tickAll(ctx context.Context) {
 	}
 }
 
-// Node is the command: it runs a node until it is interrupted. It returns the exit status.
-func Node(words []string, out, complaints io.Writer) int {
+// Node implements "kleeblatt-chaos node". It runs a node until it is
+// interrupted, and returns the exit status.
+func Node(words []string, out, stderr io.Writer) int {
 	c := Config{Tables: "raft", Voters: 3}
-	rest, err := c.words(words)
+	rest, err := c.parseFlags(words)
 	var cfg config.Config
 	if err == nil {
 		cfg, err = config.Parse(rest)
@@ -172,25 +176,26 @@ func Node(words []string, out, complaints io.Writer) int {
 		}
 		return 0
 	case err != nil:
-		fmt.Fprintln(complaints, err)
+		fmt.Fprintln(stderr, err)
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	log := slog.New(slog.NewJSONHandler(complaints, &slog.HandlerOptions{Level: cfg.LogLevel}))
+	log := slog.New(slog.NewJSONHandler(stderr, &slog.HandlerOptions{Level: cfg.LogLevel}))
 	n, err := Start(c, cfg, log)
 	if err == nil {
 		err = n.Serve(ctx)
 	}
 	if err != nil {
-		fmt.Fprintln(complaints, err)
+		fmt.Fprintln(stderr, err)
 		return 1
 	}
 	return 0
 }
 
-// words takes our own options out of the node's.
-func (c *Config) words(words []string) (rest []string, err error) {
+// parseFlags stores the baseline's flags in c, and returns the remaining
+// arguments for the node.
+func (c *Config) parseFlags(words []string) (rest []string, err error) {
 	voters := strconv.Itoa(c.Voters)
 	own := map[string]*string{
 		"--tables": &c.Tables, "--voters": &voters, "--status": &c.Status, "--log": &c.Log, "--log-advertise": &c.Told,
@@ -211,7 +216,7 @@ func (c *Config) words(words []string) (rest []string, err error) {
 		*to = value
 	}
 	if c.Voters, err = strconv.Atoi(voters); err != nil {
-		return nil, fmt.Errorf("--voters %s: 3 or 5", voters)
+		return nil, fmt.Errorf("--voters %s: must be 3 or 5", voters)
 	}
 	return rest, nil
 }

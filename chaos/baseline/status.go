@@ -11,22 +11,22 @@ import (
 	"time"
 )
 
-// statusTime bounds one question and its answer.
+// statusTime is the timeout for a status request and its response.
 const statusTime = 2 * time.Second
 
-// standing is what /settled tells.
-type standing struct {
-	Leader string   `json:"leader"` // the node's name; "": nobody is known to lead
+// logStatus is the response body of /settled.
+type logStatus struct {
+	Leader string   `json:"leader"` // the leader's name, or "" if it is unknown
 	Voters []string `json:"voters"`
-	Wanted int      `json:"wanted"` // voters in a cluster of that size
-	Sent   uint64   `json:"sent"`   // bytes that this node has written for the log: entries, heartbeats, proposals, votes
+	Wanted int      `json:"wanted"` // the expected number of voters for the requested cluster size
+	Sent   uint64   `json:"sent"`   // bytes that this node has sent for Raft: entries, heartbeats, proposals and votes
 }
 
-// settled says that the log has its full strength.
-func (s *standing) settled() bool { return s.Leader != "" && len(s.Voters) >= s.Wanted }
+// settled reports whether the cluster has a leader and all of its voters.
+func (s *logStatus) settled() bool { return s.Leader != "" && len(s.Voters) >= s.Wanted }
 
-func standingOf(l library, nodes, voters int) standing {
-	s := standing{Leader: l.leader(), Voters: []string{}, Wanted: min(nodes, voters), Sent: l.sent()}
+func logStatusOf(l library, nodes, voters int) logStatus {
+	s := logStatus{Leader: l.leader(), Voters: []string{}, Wanted: min(nodes, voters), Sent: l.sent()}
 	for _, x := range l.servers() {
 		if x.voter {
 			s.Voters = append(s.Voters, x.name)
@@ -35,20 +35,21 @@ func standingOf(l library, nodes, voters int) standing {
 	return s
 }
 
-// serveStatus answers who asks whether the log is settled, until it is closed: a node is ready for clients before it has a vote, and an
-// outage that comes earlier would be held against a cluster that is not complete.
+// serveStatus serves /settled until the log is closed. A node accepts clients
+// before it becomes a voter, so experiments wait for this endpoint. A fault
+// injected earlier would unfairly hit an incomplete cluster.
 func serveStatus(l library, at string, voters int) error {
 	ln, err := net.Listen("tcp", at)
 	if err != nil {
 		return fmt.Errorf("--status: %w", err)
 	}
-	var asked sync.RWMutex // held by those who ask the library: it owes nobody an answer when it is shut down
+	var asked sync.RWMutex // read-held during library calls, so that shutdown waits for them
 	closed := false
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /settled", func(w http.ResponseWriter, r *http.Request) {
 		nodes, err := strconv.Atoi(r.URL.Query().Get("nodes"))
 		if err != nil {
-			http.Error(w, "how many nodes? /settled?nodes=N", http.StatusBadRequest)
+			http.Error(w, "missing or invalid node count: use /settled?nodes=N", http.StatusBadRequest)
 			return
 		}
 		asked.RLock()
@@ -56,7 +57,7 @@ func serveStatus(l library, at string, voters int) error {
 		if closed {
 			return
 		}
-		s := standingOf(l, nodes, voters)
+		s := logStatusOf(l, nodes, voters)
 		w.Header().Set("Content-Type", "application/json")
 		if !s.settled() {
 			w.WriteHeader(http.StatusServiceUnavailable)

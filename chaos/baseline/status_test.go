@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// A node is ready before it has a vote; who wants to know whether a cluster has its full strength asks for
-// that.
+// A node is ready before it becomes a voter, so /settled reports separately
+// whether the cluster has all of its voters.
 func TestStatus(t *testing.T) { overBoth(t, status) }
 
 func status(t *testing.T, tables string) {
@@ -18,7 +18,7 @@ func status(t *testing.T, tables string) {
 	at := strings.TrimPrefix(probe.URL, "http://")
 	probe.Close() // its port is free now
 	l := newLab(t, Config{Tables: tables, Voters: 3, Status: at}, 1)
-	ask := func(query string) (status int, s standing) {
+	ask := func(query string) (status int, s logStatus) {
 		t.Helper()
 		answer, err := http.Get("http://" + at + "/settled" + query)
 		if err != nil {
@@ -35,7 +35,7 @@ func status(t *testing.T, tables string) {
 		t.Errorf("one of three: status %d, %+v", status, s)
 	}
 	if status, _ := ask(""); status != http.StatusBadRequest {
-		t.Errorf("no number of nodes: status %d", status)
+		t.Errorf("missing node count: status %d", status)
 	}
 	l.conf.Status = ""
 	l.add()
@@ -45,6 +45,6 @@ func status(t *testing.T, tables string) {
 		t.Errorf("three of three: status %d, %+v", status, s)
 	}
 	if status, s := ask("?nodes=5"); status != http.StatusOK || s.Wanted != 3 {
-		t.Errorf("three votes in a cluster of five: status %d, %+v", status, s)
+		t.Errorf("three voters in a cluster of five: status %d, %+v", status, s)
 	}
 }

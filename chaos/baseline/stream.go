@@ -14,27 +14,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The first byte of a connection says what it is for.
+// The first byte of a connection selects its protocol.
 const (
-	forLog       byte = 'R' // the library's own
-	forProposals byte = 'P' // entries for whoever leads: length (4 bytes), entry; there is no answer
-	forQuestions byte = 'Q' // see ask.go
+	forLog       byte = 'R' // the Raft library's messages
+	forProposals byte = 'P' // forwarded entries, each with a 4-byte length prefix; no replies
+	forQueries   byte = 'Q' // see query.go
 )
 
 const (
 	dialTimeout = time.Second
-	// firstByteTimeout is how long an accepted connection may take to say what it is for.
+	// firstByteTimeout is how long an accepted connection may take to send its
+	// protocol byte.
 	firstByteTimeout = 5 * time.Second
-	// readAhead is what is read at a time of what others propose.
+	// readAhead is the read buffer size of a proposal connection.
 	readAhead = 16 << 10
-	// acceptedMax bounds the connections that wait for the library to take them.
-	acceptedMax = 64
+	// maxAccepted bounds the connections that wait for the library's Accept.
+	maxAccepted = 64
 )
 
-// stream is the TCP port of a node's log, which the library and proposals share. It implements raft.StreamLayer.
+// stream multiplexes Raft messages, proposals and queries on one TCP port. It
+// implements raft.StreamLayer.
 type stream struct {
 	net.Listener
-	told    address // by which the others reach it
+	told    address // the advertised address
 	logs    chan net.Conn
 	propose func(b []byte) error
 	asked   func(c net.Conn)
@@ -42,11 +44,11 @@ type stream struct {
 	once    sync.Once
 	group   sync.WaitGroup
 	mu      sync.Mutex
-	open    map[net.Conn]struct{} // all but the library's
-	sent    atomic.Uint64         // bytes, over all connections and both ways of beginning one
+	open    map[net.Conn]struct{} // all connections except the library's
+	sent    atomic.Uint64         // bytes written, on both accepted and dialed connections
 }
 
-// counted adds what is written to the stream's sum.
+// counted is a connection that adds the bytes it writes to stream.sent.
 type counted struct {
 	net.Conn
 	sent *atomic.Uint64
@@ -59,7 +61,7 @@ func (c counted) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// address is where others reach a log, whatever it is bound to.
+// address is an advertised address, which may differ from the bound one.
 type address string
 
 // Network implements net.Addr.
@@ -68,23 +70,24 @@ func (address) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a address) String() string { return string(a) }
 
-// listen opens the port at that address; the others are told of advertised, or, where that is "", of the address that is bound.
+// listen binds the address at. Peers are given advertised, or the bound address
+// if advertised is empty.
 func listen(at, advertised string, propose func([]byte) error, asked func(net.Conn)) (*stream, error) {
 	ln, err := net.Listen("tcp", at)
 	if err != nil {
-		return nil, fmt.Errorf("port of the log: %w", err)
+		return nil, fmt.Errorf("opening the Raft port: %w", err)
 	}
 	if advertised == "" {
 		advertised = ln.Addr().String()
 	}
 	s := &stream{
-		Listener: ln, told: address(advertised), logs: make(chan net.Conn, acceptedMax), propose: propose, asked: asked,
+		Listener: ln, told: address(advertised), logs: make(chan net.Conn, maxAccepted), propose: propose, asked: asked,
 		closed: make(chan struct{}), open: map[net.Conn]struct{}{},
 	}
 	return s, nil
 }
 
-// serve begins to accept.
+// serve starts accepting connections in the background.
 func (s *stream) serve() { s.group.Go(s.acceptAll) }
 
 func (s *stream) acceptAll() {
@@ -102,7 +105,7 @@ func (s *stream) acceptAll() {
 	}
 }
 
-// greet finds out what a connection is for.
+// greet reads the protocol byte and dispatches the connection.
 func (s *stream) greet(c net.Conn) {
 	defer s.forget(c)
 	c.SetDeadline(time.Now().Add(firstByteTimeout))
@@ -122,7 +125,7 @@ func (s *stream) greet(c net.Conn) {
 	case forProposals:
 		s.proposals(c)
 		c.Close()
-	case forQuestions:
+	case forQueries:
 		s.asked(c)
 		c.Close()
 	default:
@@ -130,7 +133,8 @@ func (s *stream) greet(c net.Conn) {
 	}
 }
 
-// proposals puts what others propose into the log, until the connection ends, or somebody else has to be asked.
+// proposals passes forwarded entries to the log until the connection ends or an
+// entry is rejected.
 func (s *stream) proposals(c net.Conn) {
 	r := bufio.NewReaderSize(c, readAhead)
 	for {
@@ -147,7 +151,7 @@ func readFrame(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n > entryBytesMax {
+	if n > maxEntryBytes {
 		return nil, errEntry
 	}
 	b := make([]byte, n)
@@ -159,7 +163,8 @@ func appendFrame(dst, b []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(len(b))), b...)
 }
 
-// keep and forget know the connections that Close has to end. keep closes what comes too late.
+// keep tracks c so that Close can close it, until forget is called. If the
+// stream is already closed, keep closes c and returns false.
 func (s *stream) keep(c net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,9 +182,10 @@ func (s *stream) forget(c net.Conn) {
 	delete(s.open, c)
 }
 
-// hangUp ends the connections for proposals: both ends learn that entries may be lost. Those for questions
-// end with them, and the questions are put again.
-func (s *stream) hangUp() {
+// disconnect closes the proposal connections, so that both ends learn that
+// entries may have been lost. It also closes incoming query connections, whose
+// queries are then retried.
+func (s *stream) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.open {
@@ -197,7 +203,7 @@ func (s *stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr implements net.Listener: the library tells it to the others.
+// Addr implements net.Listener. The library advertises the result to its peers.
 func (s *stream) Addr() net.Addr { return s.told }
 
 // Dial implements raft.StreamLayer.
@@ -228,7 +234,8 @@ func (s *stream) Close() (err error) {
 	return err
 }
 
-// wait returns when all that serve has begun is over, behind Close.
+// wait blocks until the goroutines started by serve have returned. It must be
+// called after Close.
 func (s *stream) wait() {
 	s.group.Wait()
 	for {

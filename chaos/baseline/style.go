@@ -9,19 +9,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// style is what distinguishes the baselines.
+// style holds the settings of one baseline variant.
 type style struct {
-	about     string
-	tune      func(*raft.Config)
-	etcd      time.Duration // etcd's Raft replicates, with ticks of that length; 0: hashicorp's does
-	lease     time.Duration // the TTL of each node's lease; 0: there are no leases
-	sessions  bool          // who is connected is in the log as well
-	flood     bool          // messages go to all nodes, as soon as any has a subscriber
-	gateway   bool          // all proposals go by way of the founder
-	impatient bool          // clients are served before the tables are known, and a cluster is founded whoever else is there
+	about       string
+	tune        func(*raft.Config)
+	etcd        time.Duration // the tick interval of etcd/raft; 0 selects hashicorp/raft
+	lease       time.Duration // the TTL of each node's lease; 0 disables leases
+	sessions    bool          // sessions are replicated through the log too
+	flood       bool          // messages go to all nodes as soon as any node has a subscriber
+	gateway     bool          // all proposals pass through node 0
+	skipCatchUp bool          // serve clients before catching up, and bootstrap without waiting for peers
 }
 
-// styles are the baselines by their names. The product's own tables are called gossip.
+// styles lists the Raft variants by name.
 var styles = map[string]style{
 	"raft":     {about: "Raft with the library's default timeouts: 1 s, 1 s, 500 ms", tune: func(*raft.Config) {}},
 	"raft-lan": {about: "Raft with LAN timeouts: elections after 150 to 300 ms", tune: lan},
@@ -39,14 +39,15 @@ var styles = map[string]style{
 	},
 	"raft-paper": {
 		about: "a re-implementation of the 2019 design: connects wait for the log, node 0 is the gateway, messages flooded, no join barrier",
-		tune:  func(*raft.Config) {}, sessions: true, flood: true, gateway: true, impatient: true,
+		tune:  func(*raft.Config) {}, sessions: true, flood: true, gateway: true, skipCatchUp: true,
 	},
 }
 
-// gossipTables names the product's own tables.
+// gossipTables is the --tables value that selects kleeblatt's own replication.
 const gossipTables = "gossip"
 
-// lan are timeouts for round trips below a few milliseconds. The library draws a timeout from one to two times what it is given.
+// lan sets timeouts for round trips of at most a few milliseconds. The library
+// randomizes a timeout between one and two times the configured value.
 func lan(c *raft.Config) {
 	c.HeartbeatTimeout = 150 * time.Millisecond
 	c.ElectionTimeout = 150 * time.Millisecond
@@ -62,14 +63,14 @@ func styleNames() []string {
 	return names
 }
 
-// styleOf finds the named baseline; none for gossip.
+// styleOf returns the named variant, or nil for gossip.
 func styleOf(name string) (*style, error) {
 	if name == gossipTables {
 		return nil, nil
 	}
 	s, ok := styles[name]
 	if !ok {
-		return nil, fmt.Errorf("--tables %s: there are %s", name, strings.Join(styleNames(), ", "))
+		return nil, fmt.Errorf("--tables %s: must be one of %s", name, strings.Join(styleNames(), ", "))
 	}
 	return &s, nil
 }

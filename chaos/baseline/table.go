@@ -8,14 +8,15 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// table is what the log amounts to. It is the same on all nodes after the same entries: no clock, no order of maps. Every entry has a
-// meaning, whatever came before it: a log that stops one node would stop them all.
+// table is the replicated state machine. It is deterministic: it uses no clock
+// and does not depend on map order. It accepts any entry in any state, because
+// an entry that crashed one node would crash them all.
 type table struct {
 	nodes map[string]*rows
-	owned map[procedure]map[owner]wamp.Invoke // confirmed registrations, by what they can be in conflict about
+	owned map[procedure]map[owner]wamp.Invoke // accepted registrations, by the procedure that they can conflict on
 }
 
-// rows are a node's.
+// rows holds one node's elements, and the position of its last applied entry.
 type rows struct {
 	epoch, seq uint64
 	elements   map[string]struct{}
@@ -36,19 +37,19 @@ func newTable() *table {
 	return &table{nodes: map[string]*rows{}, owned: map[procedure]map[owner]wamp.Invoke{}}
 }
 
-// effects says what an entry changed, in order.
+// effects is the result of applying an entry.
 type effects struct {
-	counted bool  // it was neither late nor of a former life
-	refused []int // of its ops, ascending: registrations that are in conflict with another's
-	changes []op  // elements that the node has and had not, or the reverse
+	counted bool  // the entry took effect: it was in sequence and not from an old incarnation
+	refused []int // ascending indexes of the ops rejected as conflicting registrations
+	changes []op  // the ops that changed the table, in order
 }
 
-// apply carries an entry out.
+// apply executes an entry and returns its effects.
 func (t *table) apply(e *entry) (fx effects) {
 	r := t.nodes[e.node]
 	switch {
 	case e.kind != change && (r == nil || r.epoch != e.epoch || e.seq != 0 && e.seq != r.seq):
-		return fx // it is about another life, or the node has renewed its lease since
+		return fx // it targets another incarnation, or the node has since renewed its lease
 	case e.kind == purge:
 		return effects{true, nil, t.clear(e.node, r)}
 	case e.kind == expire:
@@ -81,7 +82,8 @@ func (t *table) apply(e *entry) (fx effects) {
 	return fx
 }
 
-// next is the seq of the entry that counts next of that life; 0, which no entry has, of one that is over.
+// next returns the seq that the table expects next from an incarnation. For an
+// old incarnation it returns 0, which no change has.
 func next(r *rows, epoch uint64) uint64 {
 	switch {
 	case r == nil || epoch > r.epoch:
@@ -92,7 +94,7 @@ func next(r *rows, epoch uint64) uint64 {
 	return 0
 }
 
-// clear takes all elements of a node away.
+// clear removes all elements of a node.
 func (t *table) clear(node string, r *rows) (out []op) {
 	for _, x := range slices.Sorted(maps.Keys(r.elements)) {
 		t.drop(node, r, x)
@@ -133,7 +135,8 @@ func (t *table) drop(node string, r *rows, element string) {
 	}
 }
 
-// register notes a registration, unless another one excludes it. Other elements are never in conflict.
+// register records a registration, and returns false if it conflicts with an
+// existing one. Other elements never conflict.
 func (t *table) register(node, element string) bool {
 	p, o, invoke, ok := registration(node, element)
 	if !ok {
@@ -159,7 +162,8 @@ func registration(node, element string) (procedure, owner, wamp.Invoke, bool) {
 	return procedure{e.Realm, e.Match, e.URI}, owner{node, e.Session}, e.Invoke, true
 }
 
-// snapshot encodes the table: for each node the one entry that makes its rows.
+// snapshot encodes the table as one entry per node, which adds all of that
+// node's elements.
 func (t *table) snapshot() (b []byte) {
 	for _, name := range slices.Sorted(maps.Keys(t.nodes)) {
 		r := t.nodes[name]
@@ -172,7 +176,7 @@ func (t *table) snapshot() (b []byte) {
 	return b
 }
 
-// restore reads what snapshot wrote.
+// restore decodes a snapshot.
 func restore(b []byte) (*table, error) {
 	t := newTable()
 	for len(b) > 0 {

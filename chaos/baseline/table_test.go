@@ -19,7 +19,7 @@ func registered(procedure string, session uint64, invoke wamp.Invoke) string {
 	return string(wire.AppendRegistration(nil, &wire.Element{Realm: "realm1", URI: procedure, Session: session, Invoke: invoke}))
 }
 
-func TestTableDecides(t *testing.T) {
+func TestTableConflicts(t *testing.T) {
 	x := newTable()
 	put := func(node string, epoch, seq uint64, ops ...op) effects {
 		return x.apply(&entry{kind: change, node: node, epoch: epoch, seq: seq, ops: ops})
@@ -28,30 +28,31 @@ func TestTableDecides(t *testing.T) {
 	put("a", 1, 1, op{true, single}, op{true, shared}, op{true, interest("t")})
 	fx := put("b", 1, 1, op{true, single}, op{true, shared}, op{true, registered("a.shared", 2, wamp.First)})
 	if !slices.Equal(fx.refused, []int{0, 2}) {
-		t.Errorf("refused %v: the second owner and the other policy, but not who shares", fx.refused)
+		t.Errorf("refused ops %v, want only the second owner and the mismatched invocation policy", fx.refused)
 	}
 	if fx := put("a", 1, 1, op{false, single}); fx.counted || len(fx.changes) > 0 {
-		t.Error("an entry counts twice")
+		t.Error("a duplicate entry took effect")
 	}
 	if fx := x.apply(&entry{kind: purge, node: "a", epoch: 2}); fx.counted {
-		t.Error("a purge of another life counts")
+		t.Error("a purge of another incarnation took effect")
 	}
 	if fx := x.apply(&entry{kind: purge, node: "a", epoch: 1}); len(fx.changes) != 3 {
 		t.Errorf("purged %d of 3", len(fx.changes))
 	}
 	if fx := put("b", 1, 2, op{true, single}); len(fx.refused) > 0 {
-		t.Error("a purged registration is in the way")
+		t.Error("a purged registration still causes a conflict")
 	}
 	if fx := put("b", 2, 1); len(fx.changes) != 2 {
-		t.Errorf("a new life takes %d of 2 with it", len(fx.changes))
+		t.Errorf("a new incarnation removed %d elements, want 2", len(fx.changes))
 	}
 	if fx := put("b", 1, 9, op{true, single}); fx.counted {
-		t.Error("a former life counts")
+		t.Error("an entry of an old incarnation took effect")
 	}
 }
 
-// TestTableIsTotal: any entries, in any order, are carried out, alike by each of two tables of which one comes out of a snapshot on the way,
-// and amount to what a map would hold.
+// The table accepts random entries in any order. Its reported changes match a
+// plain map, and a second table that is restored from snapshots along the way
+// ends in the same state.
 func TestTableIsTotal(t *testing.T) {
 	for seed := range uint64(50) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -74,7 +75,7 @@ func TestTableIsTotal(t *testing.T) {
 					twin[e.node] = map[string]struct{}{}
 				}
 				if _, has := twin[e.node][c.element]; has == c.add {
-					t.Fatalf("seed %d: a change that is none", seed)
+					t.Fatalf("seed %d: a reported change has no effect", seed)
 				}
 				if c.add {
 					twin[e.node][c.element] = struct{}{}
@@ -91,11 +92,11 @@ func TestTableIsTotal(t *testing.T) {
 			}
 		}
 		if !bytes.Equal(a.snapshot(), b.snapshot()) {
-			t.Fatalf("seed %d: a snapshot is not the table that it was taken of", seed)
+			t.Fatalf("seed %d: the table restored from snapshots differs from the original", seed)
 		}
 		for name, x := range a.nodes {
 			if len(x.elements)+len(twin[name]) > 0 && !maps.Equal(x.elements, twin[name]) {
-				t.Fatalf("seed %d: the changes do not amount to the rows of %s", seed, name)
+				t.Fatalf("seed %d: the reported changes do not add up to the rows of %s", seed, name)
 			}
 		}
 	}
@@ -110,9 +111,9 @@ func FuzzEntry(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again, err := parseEntry(e.append(nil))
-		if err != nil || !bytes.Equal(again.append(nil), e.append(nil)) {
-			t.Fatal("what was read cannot be written")
+		decoded, err := parseEntry(e.append(nil))
+		if err != nil || !bytes.Equal(decoded.append(nil), e.append(nil)) {
+			t.Fatal("the decoded entry does not round-trip")
 		}
 		newTable().apply(&e)
 		restore(b)

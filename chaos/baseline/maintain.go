@@ -6,15 +6,17 @@ import (
 	"time"
 )
 
-// server is a member of the log's cluster. Its id is a life's: who comes back without the log that it voted by is another server.
+// server is a member of the Raft configuration. Its ID includes the epoch,
+// because a restarted node has lost the log that it voted with and must join as
+// a new server.
 type server struct {
 	place
 	name   string
 	voter  bool
-	leader bool // it is us
+	leader bool // it is the local node; jobs are planned only on the leader
 }
 
-// job is one thing that the leader does for the cluster.
+// job is a configuration change or purge that the leader performs.
 type job struct {
 	kind   jobKind
 	server server
@@ -30,25 +32,28 @@ const (
 	purgeRows
 )
 
-// tend lets the leader do the next thing that is due; one at a time.
-func (r *replicator) tend() {
-	if r.tending || !r.journal.leads() {
+// maintain starts the next job if this node is leader. Only one job runs at a
+// time.
+func (r *replicator) maintain() {
+	if r.maintaining || !r.journal.leads() {
 		return
 	}
 	j, ok := r.nextJob(r.journal.servers())
 	if !ok {
 		return
 	}
-	r.tending = true
+	r.maintaining = true
 	r.journal.do(j, func(ok bool) {
-		r.tending = false
-		if ok { // what did not succeed is due at the next tick
-			r.tend()
+		r.maintaining = false
+		if ok { // a failed job is retried at the next tick
+			r.maintain()
 		}
 	})
 }
 
-// nextJob is what the cluster needs most: rows of the dead go, newcomers come, who is caught up votes while there are too few that do.
+// nextJob returns the most urgent job. In order of priority, the leader removes
+// the rows of dead nodes, removes stale servers, promotes caught-up servers
+// while there are too few voters, and adds new nodes.
 func (r *replicator) nextJob(servers []server) (job, bool) {
 	names := slices.Sorted(maps.Keys(r.members))
 	for _, name := range names {
@@ -121,7 +126,8 @@ func (r *replicator) removal(name string, now time.Time) *entry {
 	return e
 }
 
-// caughtUp says that the server has written an entry of its life, which it could not before it had all that came before.
+// caughtUp reports whether an entry of the server's current incarnation has
+// been applied. The server can propose one only after the log has reached it.
 func (r *replicator) caughtUp(s *server) bool {
 	x := r.table.nodes[s.name]
 	return x != nil && x.epoch == s.epoch

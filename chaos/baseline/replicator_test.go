@@ -1,0 +1,222 @@
+package baseline
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// harness runs a replicator against a fake host and journal. It records their
+// calls, and queues cluster loop tasks until runTasks.
+type harness struct {
+	*replicator
+	tasks        []func()
+	bootstrapped bool
+	told         []string
+	sent         []*entry
+}
+
+func newHarness(st style) *harness {
+	s := &harness{}
+	s.replicator = &replicator{
+		name: "me", epoch: 7, window: 2, batch: maxBatch, host: s, log: slog.New(slog.DiscardHandler), bound: time.Minute, style: st, voters: 3, journal: s,
+		table: newTable(), members: map[string]member{}, shown: map[string]bool{}, flood: map[string]int{}, want: map[string]struct{}{},
+		witnesses: map[string]*witness{}, queries: map[string]query{}, started: time.Now(),
+	}
+	return s
+}
+
+func (s *harness) runTasks() {
+	for len(s.tasks) > 0 {
+		f := s.tasks[0]
+		s.tasks = s.tasks[1:]
+		f()
+	}
+}
+
+// commit applies e as the next committed entry. If e is nil, it applies the
+// last proposal.
+func (s *harness) commit(e *entry) {
+	if e == nil {
+		e = s.sent[len(s.sent)-1]
+	}
+	s.committed(e)
+	s.runTasks()
+}
+
+func (s *harness) expect(t *testing.T, want ...string) {
+	t.Helper()
+	if !slices.Equal(s.told, want) {
+		t.Errorf("got %q\nwant %q", s.told, want)
+	}
+	s.told = nil
+}
+
+func (s *harness) notify(format string, a ...any) { s.told = append(s.told, fmt.Sprintf(format, a...)) }
+
+// The following methods implement cluster.ReplicatorHost.
+func (s *harness) Do(f func())                      { s.tasks = append(s.tasks, f) }
+func (s *harness) Applied(token uint64)             { s.notify("applied %d", token) }
+func (s *harness) Refused(token uint64, uri string) { s.notify("refused %d %s", token, uri) }
+func (s *harness) Revoke(element, uri string)       { s.notify("revoke %s", uri) }
+func (s *harness) Add(node, element string)         { s.notify("add %s", node) }
+func (s *harness) Remove(node, element string)      { s.notify("remove %s", node) }
+func (s *harness) Reached(token uint64, acked, of int) {
+	s.notify("reached %d by %d of %d", token, acked, of)
+}
+func (s *harness) Changed() { s.notify("ready") }
+
+// The following methods implement journal.
+func (s *harness) propose(e *entry)           { s.sent = append(s.sent, e) }
+func (s *harness) bootstrap()                 { s.bootstrapped = true }
+func (s *harness) meet(string, place, bool)   {}
+func (s *harness) leads() bool                { return false }
+func (s *harness) led() bool                  { return false }
+func (s *harness) servers() []server          { return nil }
+func (s *harness) do(job, func(bool))         {}
+func (s *harness) keep(func(context.Context)) {}
+func (s *harness) close()                     {}
+
+// A node that was wrongly declared dead restores its rows. It revokes a
+// registration that another node has acquired in the meantime.
+func TestPurgedButAlive(t *testing.T) {
+	s := newHarness(style{})
+	s.Propose(true, registered("p", 1, wamp.Single), 1)
+	s.Propose(true, interest("t"), 2)
+	s.runTasks()
+	s.commit(nil)
+	s.expect(t, "applied 1", "applied 2", "ready")
+	s.commit(&entry{kind: purge, node: "me", epoch: 7})
+	s.commit(&entry{kind: change, node: "other", epoch: 1, seq: 1, ops: []op{{true, registered("p", 9, wamp.Single)}}})
+	s.tick(time.Now())
+	s.commit(nil)
+	s.expect(t, "revoke "+wamp.ErrProcedureAlreadyExists)
+	if _, has := s.table.nodes["me"].elements[interest("t")]; !has {
+		t.Error("the subscription was not restored")
+	}
+}
+
+// A change that commits after it was rejected with a timeout is reverted.
+func TestLateCommitIsReverted(t *testing.T) {
+	s := newHarness(style{})
+	s.Propose(true, interest("t"), 1)
+	s.runTasks()
+	late := s.sent[0]
+	s.tick(time.Now().Add(2 * time.Minute))
+	s.expect(t, "refused 1 "+wamp.ErrUnavailable)
+	s.commit(late)
+	s.tick(time.Now().Add(4 * time.Minute)) // expires the entry that announced the node
+	s.commit(nil)
+	s.tick(time.Now())
+	s.commit(nil)
+	if n := len(s.table.nodes["me"].elements); n != 0 {
+		t.Errorf("%d elements remain that were never confirmed to a client", n)
+	}
+}
+
+// Entries are pipelined, queued changes share an entry, and a retried entry
+// takes effect once.
+func TestPipeline(t *testing.T) {
+	s := newHarness(style{})
+	s.Propose(true, interest("a"), 1)
+	s.runTasks()
+	s.Propose(true, interest("b"), 2)
+	s.runTasks()
+	s.Propose(true, interest("c"), 3)
+	s.runTasks()
+	if len(s.sent) != 1 {
+		t.Fatalf("%d entries proposed, want 1: changes that closely follow an entry must be batched", len(s.sent))
+	}
+	s.lastProposal = time.Now().Add(-time.Second)
+	s.flush()
+	s.retry()
+	if len(s.sent) != 4 || len(s.sent[1].ops) != 2 || s.sent[2] != s.sent[0] || s.sent[3] != s.sent[1] {
+		t.Fatalf("sent %+v", s.sent)
+	}
+	s.commit(s.sent[1]) // overtakes the first entry, and is ignored
+	for _, e := range s.sent {
+		s.commit(e)
+	}
+	s.expect(t, "applied 1", "ready", "applied 2", "applied 3")
+}
+
+// A barrier completes when all routable peers have confirmed it, or at its
+// deadline.
+func TestBarrier(t *testing.T) {
+	s := newHarness(style{})
+	s.Barrier(1, time.Minute)
+	s.expect(t, "reached 1 by 0 of 0")
+	for _, name := range []string{"a", "b"} {
+		s.Member(name, place{addr: "127.0.0.1:1", epoch: 1}.tag(), true)
+		s.Shown(name)
+	}
+	s.Propose(true, interest("x"), 2)
+	s.runTasks()
+	s.commit(nil)
+	s.told = nil
+	s.Barrier(3, time.Minute)
+	s.Barrier(4, 2*time.Minute)
+	s.witnesses["a"].has = 1
+	s.reached()
+	s.expect(t)
+	s.expireBarriers(time.Now().Add(time.Minute))
+	s.expect(t, "reached 3 by 1 of 2")
+	s.Hidden("b")
+	s.expect(t, "reached 4 by 1 of 1")
+}
+
+// A node's rows reach the routing tables in log order, and only while the node
+// is shown.
+func TestShown(t *testing.T) {
+	s := newHarness(style{})
+	rows := func(seq uint64, ops ...op) { s.commit(&entry{kind: change, node: "a", epoch: 1, seq: seq, ops: ops}) }
+	rows(1, op{true, interest("x")})
+	s.expect(t)
+	s.Shown("a")
+	rows(2, op{true, interest("y")}, op{false, interest("x")})
+	s.expect(t, "add a", "add a", "remove a")
+	s.Hidden("a")
+	rows(3, op{false, interest("y")})
+	s.expect(t, "remove a")
+}
+
+// With raft-paper, messages are routed to all nodes while any node has a
+// matching interest.
+func TestFlood(t *testing.T) {
+	s := newHarness(style{flood: true})
+	s.Shown("a")
+	s.Shown("b")
+	for i, node := range []string{"a", "c"} {
+		s.commit(&entry{kind: change, node: node, epoch: 1, seq: 1, ops: []op{{true, interest("x")}}})
+		if want := []string{"add a", "add b"}; i == 0 && !slices.Equal(s.told, want) {
+			t.Errorf("got %q, want %q", s.told, want)
+		}
+	}
+	s.commit(&entry{kind: purge, node: "a", epoch: 1})
+	if strings.Contains(strings.Join(s.told, " "), "remove") {
+		t.Error("the interest was removed while node c still has it")
+	}
+	s.told = nil
+	s.commit(&entry{kind: purge, node: "c", epoch: 1})
+	s.expect(t, "remove a", "remove b")
+}
+
+// Clients get their replies when their entry arrives inside a snapshot and is
+// never applied individually.
+func TestSnapshotResolvesInFlightEntries(t *testing.T) {
+	s := newHarness(style{})
+	s.Propose(true, registered("free", 1, wamp.Single), 1)
+	s.Propose(true, registered("taken", 1, wamp.Single), 2)
+	s.runTasks()
+	other := newTable()
+	other.apply(&entry{kind: change, node: "a", epoch: 1, seq: 1, ops: []op{{true, registered("taken", 9, wamp.Single)}}})
+	other.apply(s.sent[0])
+	s.reset(other)
+	s.expect(t, "applied 1", "refused 2 "+wamp.ErrProcedureAlreadyExists, "ready")
+}
