@@ -12,21 +12,22 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What goes on all the time, at each node:
+// These clients run on every node for the whole test:
 //
-//	talker    publishes numbered events, each acknowledged, on the node's topic
-//	listener  has the topics of all nodes, and judges
-//	caller    calls each node's procedure and a shared one, numbered, without waiting for answers
-//	callee    answers, and judges what runs
-//	prober    makes the runs own calls and publications: routes, and what nobody answers
-//	fresh     has what changes while there are faults
+//	talker    publishes numbered, acknowledged events on its node's topic
+//	listener  subscribes to the topics of all nodes and checks the events
+//	caller    pipelines numbered calls to each node's procedure and to a shared one
+//	callee    replies to calls and checks the invocations
+//	prober    probes routes, and makes the calls that are held open
+//	fresh     owns the subscriptions and registrations that change during faults
 
 const (
 	talkEvery = 10 * time.Millisecond
 	callEvery = 20 * time.Millisecond
-	// answerTime is how long a call may wait for its final answer: a silent cut takes 1.5 s to be noticed, a stopped node takes
-	// as long as the longest fault.
-	answerTime = longest + 5*time.Second
+	// callTimeout is how long a call may wait for its final reply. A silent
+	// partition is detected after 1.5 s, but a stopped node can delay a reply for
+	// the length of the longest fault.
+	callTimeout = longest + 5*time.Second
 )
 
 const (
@@ -44,14 +45,15 @@ func (l *lab) talker(_ context.Context, s *session) error {
 		for seq := uint64(1); !l.quiet.Load(); seq++ {
 			_, err := s.Publish(s.ctx, talkTopic(s.node), client.Args(s.name, s.node, seq), &client.PublishOptions{Acknowledge: true})
 			if err != nil {
-				// Only the router's answer refuses it. Why a session has ended is the seat's matter.
+				// Only an ERROR from the router is a violation here. The seat checks
+				// why a session ended.
 				var refusal *client.Error
 				if s.ctx.Err() == nil && errors.As(err, &refusal) {
-					l.broken("%s: event %d is refused: %v", s.name, seq, refusal)
+					l.violation("%s: event %d was rejected: %v", s.name, seq, refusal)
 				}
 				return
 			}
-			l.judge(func(g *ledger) string { g.published(s.party, seq); return "" })
+			l.withLedger(func(g *ledger) string { g.published(s.party, seq); return "" })
 			if Pause(s.ctx, talkEvery) != nil {
 				return
 			}
@@ -65,17 +67,18 @@ func (l *lab) listener(ctx context.Context, s *session) error {
 		var from party
 		var seq uint64
 		if err := e.Payload.Decode(&from.name, &from.node, &seq); err != nil {
-			l.broken("%s got an event that nobody sent: %v", s.name, err)
+			l.violation("%s received an event that no talker published: %v", s.name, err)
 			return
 		}
-		l.judge(func(g *ledger) string {
+		l.withLedger(func(g *ledger) string {
 			if wrong := g.received(from, s.party, seq); wrong != "" {
 				return "event " + wrong + ": from " + from.name + " at " + s.name
 			}
 			return ""
 		})
 	}
-	// Half of them by prefix: an event comes once on either way.
+	// Half of the listeners subscribe by prefix. Each event must arrive once with
+	// either match policy.
 	if s.at.node%2 == 0 {
 		if _, err := s.Subscribe(ctx, talkPrefix, wamp.Prefix, hear); err != nil {
 			return err
@@ -98,8 +101,8 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 		if err := inv.Payload.Decode(&caller, &seq); err != nil {
 			return client.Payload{}, err
 		}
-		if seq > 0 { // 0 is a probe's
-			l.judge(func(g *ledger) string {
+		if seq > 0 { // probes use 0
+			l.withLedger(func(g *ledger) string {
 				if wrong := g.ran(caller, s.name, seq); wrong != "" {
 					return "call " + wrong + ": from " + caller + " at " + s.name
 				}
@@ -130,7 +133,7 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 		{shared, client.RegisterOptions{Inline: true, Invoke: wamp.RoundRobin}, echo},
 		{hangOf(s.node), client.RegisterOptions{}, hang},
 	} {
-		err := insist(ctx, func() error {
+		err := retry(ctx, func() error {
 			_, err := s.Register(ctx, r.name, &r.options, r.handler)
 			return err
 		})
@@ -150,10 +153,10 @@ func (l *lab) caller(_ context.Context, s *session) error {
 				procedure = echoOf(nodeName(target))
 			}
 			began := l.now()
-			l.judge(func(g *ledger) string { g.called(s.name, seq, began); return "" })
+			l.withLedger(func(g *ledger) string { g.called(s.name, seq, began); return "" })
 			call, err := s.StartCall(s.ctx, procedure, client.Args(s.name, seq), nil)
 			if err != nil {
-				l.judge(func(g *ledger) string { g.abandoned(s.name, seq, l.now()); return "" })
+				l.withLedger(func(g *ledger) string { g.abandoned(s.name, seq, l.now()); return "" })
 				return
 			}
 			l.spawn(func() { l.settle(s, call, seq, target, began) })
@@ -165,13 +168,13 @@ func (l *lab) caller(_ context.Context, s *session) error {
 	return nil
 }
 
-// settle takes the end of a call.
+// settle waits for a call to end and records the outcome.
 func (l *lab) settle(s *session, call *client.PendingCall, seq uint64, target int, began time.Duration) {
 	_, err := call.Next(context.Background())
 	now := l.now()
 	var refusal *client.Error
 	failed := errors.As(err, &refusal)
-	l.judge(func(g *ledger) string {
+	l.withLedger(func(g *ledger) string {
 		if err != nil && !failed {
 			g.abandoned(s.name, seq, now)
 		} else {
@@ -180,14 +183,14 @@ func (l *lab) settle(s *session, call *client.PendingCall, seq uint64, target in
 		return ""
 	})
 	if failed && !l.excused(s.at.node, target, began) {
-		l.broken("a call from %s to %s failed though nothing is between them: %v", s.node, l.nameOf(target), refusal)
+		l.violation("a call from %s to %s failed although no fault separates them: %v", s.node, l.nameOf(target), refusal)
 	}
 }
 
-// idle is a seat whose session is used by others.
+// idle is the setup function of a seat that generates no traffic of its own.
 func (l *lab) idle(context.Context, *session) error { return nil }
 
-// probed takes an event of a probe.
+// probed handles a probe event.
 func (l *lab) probed(e client.Event) {
 	var token string
 	if e.Payload.Decode(&token) == nil {
@@ -195,7 +198,7 @@ func (l *lab) probed(e client.Event) {
 	}
 }
 
-// arrivals are tokens that are waited for.
+// arrivals tracks the tokens of expected events and invocations.
 type arrivals struct {
 	mu  sync.Mutex
 	all map[string]*arrival
@@ -203,11 +206,11 @@ type arrivals struct {
 
 type arrival struct {
 	came    chan struct{}
-	release chan struct{} // for who holds it
+	release chan struct{} // closed by forget, which releases the callee that holds the call
 	once    sync.Once
 }
 
-// expect waits for a token from now on, until it is forgotten.
+// expect registers a token until forget is called.
 func (a *arrivals) expect(token string) *arrival {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -219,7 +222,8 @@ func (a *arrivals) expect(token string) *arrival {
 	return w
 }
 
-// arrived says that the token has come. The channel is closed when it need not be held any longer; one that nobody waits for is not held.
+// arrived records that a token was received. The returned channel is closed
+// when the token is forgotten, or immediately if the token is not expected.
 func (a *arrivals) arrived(token string) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()

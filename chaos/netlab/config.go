@@ -2,20 +2,22 @@ package netlab
 
 import "io"
 
-// Config is what a run needs.
+// Config configures a run.
 type Config struct {
-	Bin   string    // the program that the nodes run: static, as it is built
-	Cuts  int       // faults
-	Seed  uint64    // of the plan
-	Only  []Kind    // of faults, nil for a mixture of all
+	Bin   string    // the statically linked kleeblatt binary
+	Cuts  int       // the number of faults
+	Seed  uint64    // seeds the plan
+	Only  []Kind    // the fault kinds to use; nil means all
 	Nodes int       // NodesMin to NodesMax
-	Lines io.Writer // gets one line per fault
-	Logs  string    // folder that keeps the nodes' logs, "" to keep them only when something is wrong
+	Lines io.Writer // receives one line per fault
+	Logs  string    // directory for the nodes' logs; "" keeps them only after a failure
 }
 
 const (
-	// NodesMin is the fewest of whom one can be cut off while two others still have each other.
+	// NodesMin is the smallest cluster in which two nodes stay connected while a
+	// third is isolated.
 	NodesMin = 3
-	// NodesMax is how many a machine with two processors carries beside the clients.
+	// NodesMax is the largest cluster that a two-CPU machine can run alongside
+	// the clients.
 	NodesMax = 16
 )

@@ -1,19 +1,30 @@
-// Package netlab is a laboratory for real processes: some nodes, each in a network namespace of its own, joined by a bridge whose traffic is
-// cut by rules, and real clients that hold what they see against what they were promised.
+// Package netlab tests real node processes under network faults. Each node runs
+// in its own network namespace, a bridge connects the nodes, and nftables rules
+// on the bridge partition them. Real clients check the router's delivery
+// guarantees.
 //
-//	clients ── bridge ──┬── eth0 n1: kleeblatt serve          rules on the bridge: which node's packets
-//	(our own namespace) ├── eth0 n2: kleeblatt serve          to which other one are dropped, all of
-//	                    └── eth0 n5: kleeblatt serve          them or UDP or TCP alone
+//	clients ── bridge ──┬── eth0 n1: kleeblatt serve     rules on the bridge drop packets
+//	(our own namespace) ├── eth0 n2: kleeblatt serve     from one node to another: all of
+//	                    └── eth0 n5: kleeblatt serve     them, only UDP or only TCP
 //
-// A run draws its faults from a seed (plan.go). For each: what a change of the tables takes to be seen everywhere is measured, calls that
-// nobody answers are placed, the fault begins, subscriptions and registrations change on every side, the fault ends, and the time is
-// taken until all nodes have equal tables and every route works from everywhere (faults.go, heal.go). Meanwhile publishers, subscribers,
-// callers and callees at each node go on all the time (clients.go), and a ledger judges order, duplicates, losses and answers
-// (ledger.go). Losses are held against those that the nodes themselves count in their metrics.
+// A run generates its faults from a seed (plan.go). Before each fault it
+// measures how long a table change takes to reach all nodes, and starts calls
+// that the callees hold open. During the fault it changes subscriptions and
+// registrations on every side. Afterwards it measures the time until all nodes
+// have equal tables and every route works from every node (faults.go, heal.go).
 //
-// The laboratory lives in namespaces for processes, mounts and networks that end with its first process (enter_linux.go): whatever happens to it,
-// nothing of it is left over, several can run at a time, and no packet of it can get out. It needs root, iproute2 and nftables.
+// Publishers, subscribers, callers and callees run on every node throughout
+// (clients.go). A ledger checks their traffic for reordering, duplicates,
+// losses and missing replies (ledger.go). Every lost event must be covered by a
+// loss that the nodes report in their metrics.
 //
-// The pure parts (plan, ledger, figures, metrics) know no clock and no network and are tested as such. Imports: internal/client and the
-// standard library, for namespaces also golang.org/x/sys.
+// The test runs in its own PID, mount and network namespaces, which end with
+// its first process (enter_linux.go). It therefore leaves nothing behind, no
+// packet can escape, and several runs can share a machine. It needs root,
+// iproute2 and nftables.
+//
+// The plan, ledger, figures and metrics code uses no clock or network and has
+// unit tests.
+//
+// Imports: internal/client, and golang.org/x/sys for namespaces.
 package netlab

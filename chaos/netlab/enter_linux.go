@@ -14,16 +14,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideVariable says to the second process that it is the one inside.
+// insideVariable marks the process that Enter starts in the new namespaces.
 const insideVariable = "KLEEBLATT_NETLAB_INSIDE"
 
-// Inside reports whether this process is the first one of a laboratory's namespaces.
+// Inside reports whether this process was started by [Enter], and so is PID 1
+// of the test's namespaces.
 func Inside() bool { return os.Getenv(insideVariable) == "1" && os.Getpid() == 1 }
 
-// ErrUnable: the machine does not let us make namespaces or rules.
+// ErrUnable means that this machine cannot create the namespaces or firewall
+// rules.
 var ErrUnable = errors.New("cannot create the test network")
 
-// Able says why there can be no laboratory, nil where there can.
+// Able returns nil if this machine can run the test, and otherwise the reason
+// why it cannot.
 func Able() error {
 	if os.Geteuid() != 0 {
 		return fmt.Errorf("%w: network namespaces need root", ErrUnable)
@@ -36,10 +39,12 @@ func Able() error {
 	return nil
 }
 
-// Enter runs this program again, with the same words, as the first process of new namespaces, and returns its exit status. When that
-// process ends, however it does, the system ends all others in there and takes the networks down; and it ends with us. ctx asks
-// it to end in good order.
-func Enter(ctx context.Context, out, complaints io.Writer) (int, error) {
+// Enter re-executes this program with the same arguments as PID 1 of new
+// namespaces, and returns its exit status. When that process exits, the kernel
+// kills all other processes in the namespaces and removes the networks. It is
+// killed if the calling process dies. Canceling ctx requests a graceful
+// shutdown.
+func Enter(ctx context.Context, out, stderr io.Writer) (int, error) {
 	if err := Able(); err != nil {
 		return 0, err
 	}
@@ -47,14 +52,15 @@ func Enter(ctx context.Context, out, complaints io.Writer) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	// What is to die with its parent dies with the thread that started it.
+	// Pdeathsig fires when the parent thread exits, so this goroutine must keep
+	// its thread.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(ctx, self, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), insideVariable+"=1")
-	cmd.Stdout, cmd.Stderr = out, complaints
+	cmd.Stdout, cmd.Stderr = out, stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = goodOrder
+	cmd.WaitDelay = shutdownGrace
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID,
 		Pdeathsig:  syscall.SIGKILL,
@@ -67,17 +73,19 @@ func Enter(ctx context.Context, out, complaints io.Writer) (int, error) {
 	return 0, err
 }
 
-// Interrupted is a context that ends with Ctrl-C or SIGTERM.
+// Interrupted returns a context that is canceled by Ctrl-C or SIGTERM.
 func Interrupted() (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 }
 
-// settleIn makes what is mounted from now on ours alone, and a place for the names of namespaces that nobody else sees.
-func settleIn() error {
+// isolateMounts makes all mounts private, and mounts a private directory for
+// the names of network namespaces.
+func isolateMounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("private mounts: %w", err)
 	}
-	// The /proc of outside has other process ids. If it stays, only what the nodes use is unknown.
+	// The host's /proc has different PIDs. A failure is ignored, because it only
+	// hides the nodes' resource usage.
 	unix.Mount("proc", "/proc", "proc", 0, "")
 	if err := os.MkdirAll(namespaces, 0o755); err != nil {
 		return err
@@ -88,5 +96,5 @@ func settleIn() error {
 	return nil
 }
 
-// namespaces is where ip keeps their names.
+// namespaces is the directory in which ip(8) keeps named network namespaces.
 const namespaces = "/run/netns"

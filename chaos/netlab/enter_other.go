@@ -12,52 +12,53 @@ import (
 	"time"
 )
 
-// ErrUnable: the machine does not let us make namespaces or rules.
+// ErrUnable means that this machine cannot create the namespaces or firewall
+// rules.
 var ErrUnable = errors.New("cannot create the test network")
 
-// Inside is false: there is no inside.
+// Inside always returns false on this platform.
 func Inside() bool { return false }
 
-// Able says why there can be no laboratory.
+// Able returns [ErrUnable], because the test needs Linux.
 func Able() error { return errors.Join(ErrUnable, errors.New("network namespaces require Linux")) }
 
-// Enter says the same.
+// Enter returns the error of [Able].
 func Enter(context.Context, io.Writer, io.Writer) (int, error) { return 0, Able() }
 
-// Run says the same.
+// Run returns the error of [Able].
 func Run(context.Context, Config) (*Report, error) { return nil, Able() }
 
-// Interrupted is a context that ends with Ctrl-C.
+// Interrupted returns a context that is canceled by Ctrl-C.
 func Interrupted() (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(context.Background(), os.Interrupt)
 }
 
-// Network is Linux's too.
+// Network is available only on Linux.
 type Network struct{}
 
-// NewNetwork says so.
+// NewNetwork returns the error of [Able].
 func NewNetwork(int) (*Network, error) { return nil, Able() }
 
-// NewDelayNetwork returns the same error.
+// NewDelayNetwork returns the error of [Able].
 func NewDelayNetwork(int) (*Network, error) { return nil, Able() }
 
 // Delay does nothing.
 func (*Network) Delay(int, time.Duration) {}
 
-// Far is nowhere.
+// Far returns "".
 func (*Network) Far(int) string { return "" }
 
-// Host is nowhere.
+// Host returns "".
 func (*Network) Host(int) string { return "" }
 
-// Start says what NewNetwork says, like those that follow.
+// Start returns the error of [Able].
 func (*Network) Start(int, *exec.Cmd) error { return Able() }
 
-// Cut cuts nothing.
+// Cut returns the error of [Able].
 func (*Network) Cut(...[]int) error { return Able() }
 
-// Lose loses nothing.
+// Lose returns the error of [Able].
 func (*Network) Lose(_, _ []int) error { return Able() }
 
-// Mend mends nothing.
+// Mend returns the error of [Able].
 func (*Network) Mend() error { return Able() }

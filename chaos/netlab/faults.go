@@ -15,18 +15,22 @@ import (
 )
 
 const (
-	// felt is how long a fault has to last before calls across it must have failed.
-	felt = 2500 * time.Millisecond
-	// churnAfter is when subscriptions and registrations change on each side; shorter faults end before that.
+	// detectionTime is how long a fault must last before calls across it are
+	// required to have failed.
+	detectionTime = 2500 * time.Millisecond
+	// churnAfter is how far into a fault subscriptions and registrations change.
+	// Shorter faults have no churn.
 	churnAfter = 300 * time.Millisecond
-	// keptFaults is for how many faults what was made in one stays.
+	// keptFaults is the number of faults after which a route created by churn is
+	// removed.
 	keptFaults = 3
-	// callTime bounds one call of the run itself.
+	// callTime is the timeout of a probe call.
 	callTime = 2 * time.Second
 )
 
-// suffer carries out one fault and everything that is measured around it.
-func (l *lab) suffer(ctx context.Context, f Fault) error {
+// runFault injects one fault, waits for the cluster to heal, and records the
+// measurements.
+func (l *lab) runFault(ctx context.Context, f Fault) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, faultTime, errors.New("the fault timed out"))
 	defer cancel()
 	before := len(l.report.Violations)
@@ -55,7 +59,7 @@ func (l *lab) suffer(ctx context.Context, f Fault) error {
 			l.churn(ctx, &f)
 		}
 	})
-	if err := l.carryOut(ctx, &f); err != nil {
+	if err := l.inject(ctx, &f); err != nil {
 		return err
 	}
 	lasted := time.Since(began)
@@ -71,26 +75,27 @@ func (l *lab) suffer(ctx context.Context, f Fault) error {
 	for _, h := range hung {
 		l.hangs.forget(h.token)
 	}
-	calls := l.judgeHung(ctx, &f, lasted, ends, len(hung))
+	calls := l.checkHung(ctx, &f, lasted, ends, len(hung))
 	l.verify(ctx)
 	l.scrape(ctx)
 	late := time.Duration(l.late.Swap(0))
 	l.report.Late.Add(late)
-	l.judge(func(g *ledger) string {
+	l.withLedger(func(g *ledger) string {
 		l.checkLosses()
 		was := g.tally.Unanswered
-		if now := g.overdue(l.now(), answerTime); now > was {
-			return fmt.Sprintf("%d calls have no answer for %v", now-was, answerTime)
+		if now := g.overdue(l.now(), callTimeout); now > was {
+			return fmt.Sprintf("%d calls got no reply within %v", now-was, callTimeout)
 		}
 		return ""
 	})
 	fmt.Fprintf(l.cfg.Lines, "%3d %-20v %6v  healed in %-8v (tables %v, routes %v)  %s  missing %d  timers late by %v%s\n", f.Number, &f, Short(lasted),
-		Short(healed.all()), Short(healed.tables), Short(healed.routes), calls, l.missing()-missingBefore, Short(late), l.newlyBroken(before))
+		Short(healed.all()), Short(healed.tables), Short(healed.routes), calls, l.missing()-missingBefore, Short(late), l.newViolations(before))
 	return l.dead()
 }
 
-// newlyBroken is the end of a fault's line.
-func (l *lab) newlyBroken(before int) string {
+// newViolations summarizes the violations after the first before, for the
+// fault's output line.
+func (l *lab) newViolations(before int) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if n := len(l.report.Violations) - before; n > 0 {
@@ -105,12 +110,12 @@ func (l *lab) missing() uint64 {
 	return l.ledger.tally.Missing
 }
 
-// carryOut does what the fault is, and undoes it.
-func (l *lab) carryOut(ctx context.Context, f *Fault) error {
+// inject applies the fault for its duration, and then reverts it.
+func (l *lab) inject(ctx context.Context, f *Fault) error {
 	p := l.processes[f.Side[0]]
 	switch f.Kind {
 	case KillOne:
-		l.books.ended(p.name)
+		l.lossCounters.ended(p.name)
 		if err := p.kill(); err != nil {
 			return err
 		}
@@ -126,7 +131,7 @@ func (l *lab) carryOut(ctx context.Context, f *Fault) error {
 		return errors.Join(err, p.cont())
 	}
 	for i, d := range f.Phases {
-		act := mend
+		act := clearCuts
 		if i%2 == 0 {
 			act = func() error { return cut(f.Cuts(l.cfg.Nodes)) }
 		}
@@ -137,40 +142,42 @@ func (l *lab) carryOut(ctx context.Context, f *Fault) error {
 			return err
 		}
 	}
-	return mend()
+	return clearCuts()
 }
 
-// scrape takes what the nodes count. A node that does not answer keeps its last numbers.
+// scrape reads the metrics of all nodes. A node that does not respond keeps its
+// previous values.
 func (l *lab) scrape(ctx context.Context) {
 	for _, p := range l.processes {
 		if c, err := p.counts(ctx); err == nil {
-			l.books.scraped(p.name, c)
+			l.lossCounters.scraped(p.name, c)
 			if n := c["kleeblatt_gossip_alarms_total"]; n > l.alarms {
 				l.alarms = n
-				l.broken("%s has seen %d contradictions between tables", p.name, n)
+				l.violation("%s reported %d inconsistencies between tables", p.name, n)
 			}
 		}
 	}
 }
 
-// watchLateness notes how late this process's own timers are, until ctx ends: the nodes fare alike.
+// watchLateness records how late this process's timers fire, until ctx ends.
+// That indicates a CPU shortage, which affects the nodes too.
 func (l *lab) watchLateness(ctx context.Context) {
 	for {
 		began := time.Now()
-		if Pause(ctx, lookEvery) != nil {
+		if Pause(ctx, pollInterval) != nil {
 			return
 		}
-		late := int64(time.Since(began) - lookEvery)
+		late := int64(time.Since(began) - pollInterval)
 		for was := l.late.Load(); late > was && !l.late.CompareAndSwap(was, late); was = l.late.Load() {
 		}
 	}
 }
 
-// hung is a call that nobody answers until it is forgotten.
+// hung is a call that the callee holds open until its token is forgotten.
 type hung struct {
 	from, to int
 	token    string
-	over     chan struct{} // closed when it has ended, with err at that time
+	over     chan struct{} // closed when the call has ended, after err and at are set
 	err      error
 	at       time.Time
 }
@@ -180,7 +187,7 @@ type hangEnd struct {
 	after time.Duration
 }
 
-// hang places one for each pair of nodes.
+// hang starts a held call for each ordered pair of nodes.
 func (l *lab) hang(ctx context.Context) (all []*hung, err error) {
 	for i := range l.processes {
 		for j := range l.processes {
@@ -197,9 +204,11 @@ func (l *lab) hang(ctx context.Context) (all []*hung, err error) {
 	return all, nil
 }
 
-// hangOne places a call. One that fails before it has arrived is a broken promise, for there is no fault, and is made again.
+// hangOne starts a held call from node i to node j, and waits until it reaches
+// the callee. No fault is active, so a failure before that is a violation. The
+// call is then retried.
 func (l *lab) hangOne(ctx context.Context, i, j int) (*hung, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTime, errors.New("it neither arrives nor fails"))
+	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errors.New("the call neither reached the callee nor failed"))
 	defer cancel()
 	for {
 		s := l.seats["prober"][i].now.Load()
@@ -221,35 +230,36 @@ func (l *lab) hangOne(ctx context.Context, i, j int) (*hung, error) {
 		case <-came:
 			return h, nil
 		case <-h.over:
-			l.broken("a call from %s to %s failed before it arrived though nothing is between them: %v", nodeName(i), nodeName(j), h.err)
+			l.violation("a call from %s to %s failed before it reached the callee, although no fault separates them: %v", nodeName(i), nodeName(j), h.err)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 		l.hangs.forget(h.token)
-		if err := Pause(ctx, lookEvery); err != nil {
+		if err := Pause(ctx, pollInterval); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// end waits for the end of the call.
+// end waits for the call to end, and returns the time from began until then.
 func (h *hung) end(began time.Time) hangEnd {
 	<-h.over
 	return hangEnd{h, h.at.Sub(began)}
 }
 
-// judgeHung takes the ends of all placed calls, and says in short what became of those across the fault.
-func (l *lab) judgeHung(ctx context.Context, f *Fault, lasted time.Duration, ends <-chan hangEnd, n int) string {
-	patience := time.NewTimer(answerTime)
-	defer patience.Stop()
+// checkHung checks the outcome of the n held calls, and returns a summary of
+// those that crossed the fault.
+func (l *lab) checkHung(ctx context.Context, f *Fault, lasted time.Duration, ends <-chan hangEnd, n int) string {
+	timeout := time.NewTimer(callTimeout)
+	defer timeout.Stop()
 	across := &Figure{}
 	for range n {
 		select {
 		case e := <-ends:
-			l.judgeEnd(f, lasted, e, across)
-		case <-patience.C:
-			l.broken("a call that was under way at fault %d has no answer", f.Number)
-			return "calls without an answer"
+			l.checkHungEnd(f, lasted, e, across)
+		case <-timeout.C:
+			l.violation("a call that was in flight at fault %d got no reply", f.Number)
+			return "calls without a reply"
 		case <-ctx.Done():
 			return ""
 		}
@@ -265,20 +275,20 @@ func (l *lab) judgeHung(ctx context.Context, f *Fault, lasted time.Duration, end
 	return text
 }
 
-func (l *lab) judgeEnd(f *Fault, lasted time.Duration, e hangEnd, across *Figure) {
+func (l *lab) checkHungEnd(f *Fault, lasted time.Duration, e hangEnd, across *Figure) {
 	var refusal *client.Error
 	failed := errors.As(e.err, &refusal)
 	victimCalls := (f.Kind == KillOne || f.Kind == StopOne) && f.has(e.from)
 	switch {
-	case victimCalls: // its session has ended, or its node could not say anything
+	case victimCalls: // the caller's own node was killed or stopped
 	case failed && !f.Touches(e.from, e.to):
-		l.broken("a call under way from %s to %s failed though nothing is between them: %v", nodeName(e.from), nodeName(e.to), refusal)
+		l.violation("an in-flight call from %s to %s failed although no fault separates them: %v", nodeName(e.from), nodeName(e.to), refusal)
 	case failed:
 		across.Add(e.after)
 	case e.err != nil:
-		l.broken("a call under way from %s to %s ended with its session: %v", nodeName(e.from), nodeName(e.to), e.err)
+		l.violation("an in-flight call from %s to %s ended with its session: %v", nodeName(e.from), nodeName(e.to), e.err)
 	case f.Kind == KillOne && f.has(e.to):
-		l.broken("a call from %s to %s was answered though its callee had gone", nodeName(e.from), nodeName(e.to))
+		l.violation("a call from %s to %s returned a result although the callee's node was killed", nodeName(e.from), nodeName(e.to))
 	}
 	if victimCalls || !f.Severs(e.from, e.to) {
 		return
@@ -287,7 +297,7 @@ func (l *lab) judgeEnd(f *Fault, lasted time.Duration, e hangEnd, across *Figure
 	switch {
 	case f.Kind == KillOne:
 		figure = &l.report.KillError
-	case f.Kind == Flap || !failed && lasted < felt: // a cut that may be too short to be felt
+	case f.Kind == Flap || !failed && lasted < detectionTime: // the partition may be too short to be detected
 		return
 	}
 	figure.Add(e.after)
@@ -296,14 +306,15 @@ func (l *lab) judgeEnd(f *Fault, lasted time.Duration, e hangEnd, across *Figure
 	}
 }
 
-// freshRoute is a subscription or a registration that was made in a fault.
+// freshRoute is a subscription or registration that was created during a fault.
 type freshRoute struct {
 	fault int
 	route
 	remove func(ctx context.Context) error
 }
 
-// churn makes a subscription and a registration at each node that can, and removes old ones. Asked at the node itself they work at once.
+// churn creates a subscription and a registration on each running node, and
+// removes old ones. A new route must work immediately from its own node.
 func (l *lab) churn(ctx context.Context, f *Fault) {
 	for i, p := range l.processes {
 		s, prober := l.seats["fresh"][i].now.Load(), l.seats["prober"][i].now.Load()
@@ -315,14 +326,14 @@ func (l *lab) churn(ctx context.Context, f *Fault) {
 		for _, kind := range []routeKind{toCallee, toSubscriber} {
 			r := route{kind, i, uri}
 			if err == nil && !l.works(ctx, prober, r) && s.ctx.Err() == nil && prober.ctx.Err() == nil {
-				l.broken("%v does not work at its own node right after it was granted", r)
+				l.violation("%v does not work on its own node right after it was acknowledged", r)
 			}
 		}
 		if err == nil {
 			err = l.removeOld(ctx, s, f.Number)
 		}
 		if err != nil && s.ctx.Err() == nil && ctx.Err() == nil {
-			l.broken("%s cannot change what it has: %v", s.name, err)
+			l.violation("%s cannot change its subscriptions or registrations: %v", s.name, err)
 		}
 	}
 }

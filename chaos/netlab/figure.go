@@ -6,19 +6,21 @@ import (
 	"time"
 )
 
-// Figure is what was measured of one thing, and the goal that it is held against.
+// Figure holds the samples of one measured duration, and the goals for its
+// percentiles.
 type Figure struct {
 	Name  string
-	P50   time.Duration // the goal, 0 for none
-	P99   time.Duration // likewise
-	Exact bool          // the p99 is a bound for each one of them
+	P50   time.Duration // the goal for the median; 0 means none
+	P99   time.Duration // the goal for the 99th percentile; 0 means none
+	Exact bool          // the p99 goal applies to every sample, that is, to the maximum
 	all   []time.Duration
 }
 
-// Add notes one more.
+// Add records a sample.
 func (f *Figure) Add(d time.Duration) { f.all = append(f.all, d) }
 
-// Of is the p-th part, by the nearest rank: at least that many of all are not above it. 0 where there are none.
+// Of returns the p-quantile by the nearest-rank method, for p from 0 to 1. It
+// returns 0 if there are no samples.
 func (f *Figure) Of(p float64) time.Duration {
 	if len(f.all) == 0 {
 		return 0
@@ -31,7 +33,7 @@ func (f *Figure) Of(p float64) time.Duration {
 	return sorted[max(rank, 1)-1]
 }
 
-// upper is what is held against the goal of p99.
+// upper returns the value that is compared with the p99 goal.
 func (f *Figure) upper() time.Duration {
 	if f.Exact {
 		return f.Of(1)
@@ -39,12 +41,13 @@ func (f *Figure) upper() time.Duration {
 	return f.Of(0.99)
 }
 
-// Missed reports whether a goal is not reached.
+// Missed reports whether the samples exceed a goal.
 func (f *Figure) Missed() bool {
 	return f.P50 > 0 && f.Of(0.5) > f.P50 || f.P99 > 0 && f.upper() > f.P99
 }
 
-// MarshalJSON writes what programs want to know.
+// MarshalJSON encodes the sample count, percentiles and goals, with durations
+// in milliseconds.
 func (f *Figure) MarshalJSON() ([]byte, error) {
 	return json.Marshal(figureJSON{len(f.all), millis(f.Of(0.5)), millis(f.Of(0.99)), millis(f.Of(1)), millis(f.P50), millis(f.P99), f.Exact, f.Missed()})
 }
@@ -62,7 +65,7 @@ type figureJSON struct {
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// Short is a time as people read it.
+// Short rounds a duration for display.
 func Short(d time.Duration) time.Duration {
 	if d > 100*time.Millisecond {
 		return d.Round(time.Millisecond)

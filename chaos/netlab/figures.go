@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// Violation is a broken promise.
+// Violation is an observed breach of one of the router's guarantees.
 type Violation struct {
-	Fault int    `json:"fault"` // during or after which it was seen, 0 before the first
+	Fault int    `json:"fault"` // the most recent fault at the time, or 0 before the first
 	What  string `json:"what"`
 }
 
-// Report is what came of a run.
+// Report is the result of a run.
 type Report struct {
 	Seed       uint64
 	Nodes      int
 	Faults     []Kind
-	Heal       Figure // from the end of a fault to equal tables and live routes
-	Visible    Figure // from an answer to the last node that acts on it, without faults
+	Heal       Figure // from the end of a fault until tables are equal and all routes work
+	Visible    Figure // from SUBSCRIBED or REGISTERED until the route works from all nodes, without faults
 	KillError  Figure // from kill -9 of a callee's node to the caller's error
-	CutError   Figure // the same from a silent cut
-	Late       Figure // our own timers, the worst of each fault: no goal, but what all others are read with
+	CutError   Figure // from the start of a silent partition to the caller's error
+	Late       Figure // the test's worst timer delay in each fault; it has no goal, but qualifies the others
 	Tally      Tally
-	Counted    uint64 // losses by the nodes' own counts
+	Counted    uint64 // losses reported in the nodes' metrics
 	Violations []Violation
 	Took       time.Duration
 }
@@ -44,7 +44,7 @@ func (r *Report) figures() []*Figure {
 	return []*Figure{&r.Heal, &r.Visible, &r.KillError, &r.CutError}
 }
 
-// Missed are the goals that are not reached.
+// Missed returns the names of the figures that missed their goal.
 func (r *Report) Missed() (names []string) {
 	for _, f := range r.figures() {
 		if f.Missed() {
@@ -54,7 +54,7 @@ func (r *Report) Missed() (names []string) {
 	return names
 }
 
-// Text writes the summary for people.
+// Text writes a human-readable summary.
 func (r *Report) Text(w io.Writer) {
 	fmt.Fprintf(w, "%d faults, %d nodes, seed %d, %v\n", len(r.Faults), r.Nodes, r.Seed, r.Took.Round(time.Second))
 	for _, f := range r.figures() {
@@ -88,7 +88,7 @@ func (r *Report) Text(w io.Writer) {
 	fmt.Fprintf(w, "violations: %d\n", len(r.Violations))
 }
 
-// JSON writes the summary for programs, as one line.
+// JSON writes the summary as one line of JSON.
 func (r *Report) JSON(w io.Writer) error {
 	figures := map[string]*Figure{"heal": &r.Heal, "visible": &r.Visible, "kill_error": &r.KillError, "cut_error": &r.CutError, "timers_late": &r.Late}
 	kinds := map[Kind]int{}

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestFigureByCounting holds the nearest rank against its definition.
+// Figure.Of matches the definition of the nearest-rank quantile.
 func TestFigureByCounting(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var f Figure
@@ -36,21 +36,21 @@ func TestFigureByCounting(t *testing.T) {
 func TestFigureGoals(t *testing.T) {
 	f := Figure{P50: 3, P99: 15}
 	if f.Missed() {
-		t.Error("nothing measured is missed")
+		t.Error("a figure without samples missed its goal")
 	}
 	for range 99 {
 		f.Add(3)
 	}
 	f.Add(1000)
 	if f.Missed() {
-		t.Error("one of a hundred is beyond p99")
+		t.Error("one outlier in 100 samples missed the p99 goal")
 	}
 	if f.Exact = true; !f.Missed() {
-		t.Error("a bound for each is not held")
+		t.Error("an outlier did not miss the exact goal")
 	}
 	f = Figure{P50: 3, P99: 15, all: []time.Duration{4, 4, 4}}
 	if !f.Missed() {
-		t.Error("the median is above its goal")
+		t.Error("a median above its goal was not reported")
 	}
 }
 

@@ -15,15 +15,18 @@ import (
 )
 
 const (
-	// lookEvery is between looks at what cannot be waited for: another process's tables, a route.
-	lookEvery = 10 * time.Millisecond
-	// eventTime is how long a probe's event may take before another one is sent.
+	// pollInterval is the interval for polling the nodes' tables and probing
+	// routes.
+	pollInterval = 10 * time.Millisecond
+	// eventTime is how long a probe waits for its event.
 	eventTime = 500 * time.Millisecond
-	// settleTime is for what is still under way at the end.
+	// settleTime is how long the end of a run waits for events in flight.
 	settleTime = 15 * time.Second
-	// visibleSamples is how many changes are measured before each fault.
+	// visibleSamples is the number of table changes that are timed before each
+	// fault.
 	visibleSamples = 4
-	// visibleEvery is between attempts to use a route that is not there yet: the measure's grain.
+	// visibleEvery is the interval between probes of a new route, and so the
+	// resolution of that measurement.
 	visibleEvery = time.Millisecond
 )
 
@@ -34,7 +37,8 @@ const (
 	toSubscriber
 )
 
-// route is something that a client at one node holds and that clients at all nodes can use.
+// route is a subscription or registration on one node, which must be reachable
+// from all nodes.
 type route struct {
 	kind  routeKind
 	owner int
@@ -49,7 +53,7 @@ func (r route) String() string {
 	return what + r.uri + " at " + nodeName(r.owner)
 }
 
-// routes are all that should live now.
+// routes returns all routes that should currently work.
 func (l *lab) routes() (all []route) {
 	for _, p := range l.processes {
 		all = append(all, route{toCallee, p.node, echoOf(p.name)}, route{toSubscriber, p.node, probeTopic(p.name)})
@@ -66,7 +70,7 @@ func (l *lab) routes() (all []route) {
 	return all
 }
 
-// works uses the route once, from that session.
+// works probes the route once from session s, and reports whether it succeeded.
 func (l *lab) works(ctx context.Context, s *session, r route) bool {
 	if r.kind == toCallee {
 		ctx, cancel := context.WithTimeout(ctx, callTime)
@@ -91,7 +95,8 @@ func (l *lab) works(ctx context.Context, s *session, r route) bool {
 	}
 }
 
-// healing is how long it took from the end of a fault.
+// healing holds the times from the end of a fault until the tables agreed and
+// until all routes worked.
 type healing struct{ tables, routes time.Duration }
 
 func (h healing) all() time.Duration { return max(h.tables, h.routes) }
@@ -127,8 +132,9 @@ func (l *lab) heal(ctx context.Context) (h healing, err error) {
 	return h, errors.Join(append(dead, tableErr)...)
 }
 
-// awaitRoute tries until the route works from node i, or its owner's session ends. Events of which nothing is heard are not waited for: the
-// next one goes out soon after.
+// awaitRoute probes the route from node i until it works or its owner's session
+// ends. It publishes at every poll instead of waiting for an event that may be
+// lost.
 func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 	token := l.token()
 	came := l.probes.expect(token).came
@@ -140,7 +146,7 @@ func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 			return nil
 		case s == nil:
 		case r.kind == toSubscriber:
-			s.Publish(ctx, r.uri, client.Args(token), nil) // what fails is tried again
+			s.Publish(ctx, r.uri, client.Args(token), nil) // a failure is retried
 		case l.works(ctx, s, r):
 			return nil
 		}
@@ -149,15 +155,16 @@ func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 			return nil
 		case <-ctx.Done():
 			return fmt.Errorf("%v does not work from %s: %w", r, nodeName(i), context.Cause(ctx))
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// owned reports whether the route is still one that should live.
+// owned reports whether the route should still work.
 func (l *lab) owned(r route) bool { return slices.Contains(l.routes(), r) }
 
-// awaitTables waits until all nodes are ready, reach each other and have equal tables.
+// awaitTables waits until all nodes are ready, reach each other and have equal
+// tables. It returns the tables' digest.
 func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
 	for {
 		var all []view
@@ -169,7 +176,7 @@ func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
 		if dead := l.dead(); dead != nil {
 			return "", dead
 		}
-		if Pause(ctx, lookEvery) != nil {
+		if Pause(ctx, pollInterval) != nil {
 			return "", fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
@@ -185,7 +192,8 @@ func (l *lab) views(ctx context.Context) ([]view, error) {
 	return all, errors.Join(errs...)
 }
 
-// equal says in what the nodes do not agree yet.
+// equal returns an error that describes the first node that has not converged,
+// or nil.
 func equal(all []view) error {
 	for i, v := range all {
 		switch {
@@ -200,7 +208,8 @@ func equal(all []view) error {
 	return nil
 }
 
-// verify uses all routes once more, and what is removed as well: after a heal nothing changes any more.
+// verify probes all routes again, and checks that unregistered procedures are
+// gone. A healed cluster must stay healed.
 func (l *lab) verify(ctx context.Context) {
 	l.mu.Lock()
 	removed := l.removed
@@ -212,17 +221,17 @@ func (l *lab) verify(ctx context.Context) {
 		wg.Go(func() {
 			s := l.seats["prober"][i].now.Load()
 			if s == nil {
-				l.broken("no client gets to %s after the heal", nodeName(i))
+				l.violation("no client is connected to %s after the heal", nodeName(i))
 				return
 			}
 			for _, r := range routes {
 				if !l.works(ctx, s, r) && ctx.Err() == nil && l.owned(r) {
-					l.broken("%v works no longer from %s after the heal", r, nodeName(i))
+					l.violation("%v no longer works from %s after the heal", r, nodeName(i))
 				}
 			}
 			for _, uri := range removed {
 				if _, err := s.Call(ctx, uri, client.Payload{}, nil); !client.HasURI(err, wamp.ErrNoSuchProcedure) && ctx.Err() == nil {
-					l.broken("%s is removed and yet called from %s: %v", uri, nodeName(i), err)
+					l.violation("%s was unregistered, but a call from %s did not fail with no_such_procedure: %v", uri, nodeName(i), err)
 				}
 			}
 		})
@@ -230,7 +239,8 @@ func (l *lab) verify(ctx context.Context) {
 	wg.Wait()
 }
 
-// measureVisible takes the time from an answer until clients at all other nodes are served by what it granted.
+// measureVisible measures the time from SUBSCRIBED or REGISTERED until the new
+// route works from all other nodes.
 func (l *lab) measureVisible(ctx context.Context, fault int) error {
 	for k := range visibleSamples {
 		owner := (fault + k) % len(l.processes)
@@ -259,7 +269,8 @@ func (l *lab) measureVisible(ctx context.Context, fault int) error {
 	return nil
 }
 
-// grant makes what the route leads to.
+// grant creates the route's subscription or registration, and returns a
+// function that removes it.
 func (l *lab) grant(ctx context.Context, s *session, r route) (remove func(context.Context) error, err error) {
 	if r.kind == toSubscriber {
 		u, err := s.Subscribe(ctx, r.uri, wamp.Exact, l.probed)
@@ -277,7 +288,8 @@ func (l *lab) grant(ctx context.Context, s *session, r route) (remove func(conte
 	return reg.Unregister, nil
 }
 
-// awaitVisible uses the route every millisecond until it works. Events of which nothing is heard are not waited for.
+// awaitVisible probes the route every visibleEvery until it works, without
+// waiting for events that may be lost.
 func (l *lab) awaitVisible(ctx context.Context, s *session, r route) {
 	if r.kind == toCallee {
 		for !l.works(ctx, s, r) && Pause(ctx, visibleEvery) == nil {
@@ -301,17 +313,19 @@ func (l *lab) awaitVisible(ctx context.Context, s *session, r route) {
 	}
 }
 
-// checkLosses holds what is missing against what the nodes have counted; what was told of before is not told again.
+// checkLosses reports missing events that the nodes' metrics do not account
+// for. It reports each loss only once.
 func (l *lab) checkLosses() {
-	n, ways := l.books.uncounted(l.ledger.missing())
+	n, ways := l.lossCounters.uncounted(l.ledger.missing())
 	if n > l.uncounted {
-		l.brokenLocked(fmt.Sprintf("%d events are missing that no node has counted: %s", n-l.uncounted, ways))
+		l.violationLocked(fmt.Sprintf("%d events are missing that no node counted as lost: %s", n-l.uncounted, ways))
 	}
 	l.uncounted = n
 }
 
-// reckon ends the traffic, waits for what is under way, and closes the books.
-func (l *lab) reckon(ctx context.Context) error {
+// finish stops the traffic, waits for events in flight, and runs the final
+// checks.
+func (l *lab) finish(ctx context.Context) error {
 	l.quiet.Store(true)
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -319,7 +333,7 @@ func (l *lab) reckon(ctx context.Context) error {
 		l.mu.Lock()
 		behind := l.ledger.behind()
 		l.mu.Unlock()
-		if behind == 0 || Pause(ctx, lookEvery) != nil {
+		if behind == 0 || Pause(ctx, pollInterval) != nil {
 			break
 		}
 	}
@@ -338,13 +352,13 @@ func (l *lab) reckon(ctx context.Context) error {
 	defer l.mu.Unlock()
 	l.ledger.close()
 	l.ledger.tally.AnsweredTwice += l.strays + strays
-	l.report.Tally, l.report.Counted = l.ledger.tally, l.books.total()
+	l.report.Tally, l.report.Counted = l.ledger.tally, l.lossCounters.total()
 	l.checkLosses()
 	if n := l.ledger.tally.AnsweredTwice; n > 0 {
-		l.brokenLocked(fmt.Sprintf("%d requests were answered twice", n))
+		l.violationLocked(fmt.Sprintf("%d requests got two replies", n))
 	}
-	if n := l.ledger.overdue(l.now(), answerTime); n > 0 {
-		l.brokenLocked(fmt.Sprintf("%d calls have no answer", n))
+	if n := l.ledger.overdue(l.now(), callTimeout); n > 0 {
+		l.violationLocked(fmt.Sprintf("%d calls got no reply", n))
 	}
 	return nil
 }

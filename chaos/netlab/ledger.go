@@ -2,9 +2,9 @@ package netlab
 
 import "time"
 
-// Tally is what the ledger has counted so far.
+// Tally holds the ledger's counters.
 type Tally struct {
-	Published  uint64 `json:"published"` // acknowledged ones
+	Published  uint64 `json:"published"` // acknowledged publications
 	Received   uint64 `json:"received"`
 	Duplicates uint64 `json:"duplicates"`
 	Disorder   uint64 `json:"out_of_order"`
@@ -14,20 +14,22 @@ type Tally struct {
 	Answered        uint64 `json:"answered"`
 	Failed          uint64 `json:"failed"`
 	Gone            uint64 `json:"gone_with_their_session"`
-	Unanswered      uint64 `json:"unanswered"` // for longer than an answer may take
+	Unanswered      uint64 `json:"unanswered"` // calls without a reply after the timeout
 	AnsweredTwice   uint64 `json:"answered_twice"`
 	RunTwice        uint64 `json:"run_twice"`
 	RunDisorder     uint64 `json:"run_out_of_order"`
-	RunAfterFailure uint64 `json:"run_after_failure"` // allowed where a CANCEL follows; for information
+	RunAfterFailure uint64 `json:"run_after_failure"` // informational: allowed when a CANCEL follows
 }
 
-// party is one session of one client; its name is used once.
+// party identifies one session of a client. Names are never reused.
 type party struct {
 	name string
-	node string // that it is connected to
+	node string // the node that it is connected to
 }
 
-// ledger is what the clients saw. It judges per pair of sessions, as the promises are made. It is pure: callers serialize.
+// ledger records and checks the clients' traffic. It checks each pair of
+// sessions separately, because the ordering guarantees apply per pair. It is
+// not safe for concurrent use.
 type ledger struct {
 	tally   Tally
 	sent    map[string]uint64 // party → its last acknowledged event
@@ -37,7 +39,8 @@ type ledger struct {
 	runs    map[[2]string]uint64 // (caller, callee) → the last call that ran
 }
 
-// stream is what one subscriber's session got of one publisher's.
+// stream tracks the events that one subscriber session received from one
+// publisher session.
 type stream struct {
 	from, to party
 	Sequence
@@ -64,14 +67,16 @@ func newLedger() *ledger {
 	}
 }
 
-// published notes that an event was acknowledged. Numbers of a party begin with 1 and leave none out.
+// published records an acknowledged event. A party numbers its events
+// consecutively from 1.
 func (l *ledger) published(p party, seq uint64) {
 	l.tally.Published++
 	l.sent[p.name] = max(l.sent[p.name], seq)
 }
 
-// received notes an event. It returns what is wrong with it, "" for nothing. A stream begins with the first event that comes: where a
-// subscription or a node is new, others learn of it a moment later.
+// received records an event, and returns a description of the violation or "".
+// A stream starts at the first event received, because a new subscription or
+// node takes a moment to reach the other nodes.
 func (l *ledger) received(from, to party, seq uint64) string {
 	l.tally.Received++
 	key := [2]string{from.name, to.name}
@@ -94,10 +99,12 @@ func (l *ledger) received(from, to party, seq uint64) string {
 	return ""
 }
 
-// left notes the end of a session: what was under way to it or from it is nobody's loss.
+// left records the end of a session. Events in flight to or from it do not
+// count as lost.
 func (l *ledger) left(p party) { l.gone[p.name] = true }
 
-// behind is how many acknowledged events living subscribers have not got yet, at the ends of their streams.
+// behind returns the number of acknowledged events that open streams have yet
+// to receive after their last one.
 func (l *ledger) behind() (n uint64) {
 	for _, s := range l.streams {
 		if sent := l.sent[s.from.name]; l.lives(s) && sent > s.Last {
@@ -109,7 +116,8 @@ func (l *ledger) behind() (n uint64) {
 
 func (l *ledger) lives(s *stream) bool { return !l.gone[s.from.name] && !l.gone[s.to.name] }
 
-// close notes what is behind as missing. It is for the end, when nothing is under way any more.
+// close counts the events that are still outstanding as missing. Call it when
+// nothing is in flight any more.
 func (l *ledger) close() {
 	for _, s := range l.streams {
 		if l.lives(s) {
@@ -120,7 +128,8 @@ func (l *ledger) close() {
 	}
 }
 
-// missing is how many events are missing, by the nodes of publisher and subscriber.
+// missing returns the number of missing events, by publisher node and
+// subscriber node.
 func (l *ledger) missing() map[[2]string]uint64 {
 	m := map[[2]string]uint64{}
 	for _, s := range l.streams {
@@ -131,13 +140,13 @@ func (l *ledger) missing() map[[2]string]uint64 {
 	return m
 }
 
-// called notes a CALL. Times are from the begin of the run.
+// called records a CALL. Times are relative to the start of the run.
 func (l *ledger) called(caller string, seq uint64, now time.Duration) {
 	l.tally.Calls++
 	l.calls[callKey{caller, seq}] = &callRecord{began: now}
 }
 
-// answered notes a final answer, failed one that is an ERROR.
+// answered records a final reply. failed is true for an ERROR.
 func (l *ledger) answered(caller string, seq uint64, failed bool, now time.Duration) {
 	c := l.end(caller, seq, now)
 	switch {
@@ -151,7 +160,8 @@ func (l *ledger) answered(caller string, seq uint64, failed bool, now time.Durat
 	}
 }
 
-// abandoned notes a call whose caller's session has ended: no answer is owed.
+// abandoned records that a call needs no reply, because the caller's session
+// has ended.
 func (l *ledger) abandoned(caller string, seq uint64, now time.Duration) {
 	if l.end(caller, seq, now) != nil {
 		l.tally.Gone++
@@ -170,7 +180,7 @@ func (l *ledger) end(caller string, seq uint64, now time.Duration) *callRecord {
 	return c
 }
 
-// ran notes an invocation. It returns what is wrong with it, "" for nothing.
+// ran records an invocation, and returns a description of the violation or "".
 func (l *ledger) ran(caller, callee string, seq uint64) string {
 	key := [2]string{caller, callee}
 	c, last := l.calls[callKey{caller, seq}], l.runs[key]
@@ -193,14 +203,16 @@ func (l *ledger) ran(caller, callee string, seq uint64) string {
 	return ""
 }
 
-// remembered is how long an ended call is: longer than any fault, so that one that runs late is still known.
-const remembered = 3 * time.Minute
+// callRetention is how long a finished call is remembered. It exceeds the
+// longest fault, so that a late invocation can still be matched.
+const callRetention = 3 * time.Minute
 
-// overdue counts calls that have waited longer than limit for an answer, and forgets those that ended long ago.
+// overdue returns the number of calls that have waited longer than limit for a
+// reply. It also discards calls that finished more than callRetention ago.
 func (l *ledger) overdue(now, limit time.Duration) uint64 {
 	for key, c := range l.calls {
 		switch {
-		case c.ended && now-c.at > remembered:
+		case c.ended && now-c.at > callRetention:
 			delete(l.calls, key)
 		case !c.ended && !c.overdue && now-c.began > limit:
 			c.overdue = true

@@ -12,7 +12,8 @@ var (
 	hears = party{"listener.n2.1", "n2"}
 )
 
-// hearing is a ledger of which one stream has come, with that many sent.
+// hearing returns a ledger in which sent events were published and the given
+// ones were received, and the violations that it found.
 func hearing(sent uint64, events ...uint64) (*ledger, []string) {
 	g := newLedger()
 	for seq := range sent {
@@ -27,21 +28,21 @@ func hearing(sent uint64, events ...uint64) (*ledger, []string) {
 	return g, wrong
 }
 
-func TestLedgerJudgesEvents(t *testing.T) {
+func TestLedgerChecksEvents(t *testing.T) {
 	for _, c := range []struct {
 		name                          string
 		events                        []uint64
 		duplicates, disorder, missing uint64
 	}{
 		{"all", []uint64{1, 2, 3, 4, 5, 6}, 0, 0, 0},
-		{"a late begin", []uint64{4, 5, 6}, 0, 0, 0},
+		{"a late start", []uint64{4, 5, 6}, 0, 0, 0},
 		{"a gap", []uint64{1, 2, 5, 6}, 0, 0, 2},
-		{"none at the end", []uint64{1, 2, 3, 4}, 0, 0, 2},
-		{"one twice", []uint64{1, 2, 2, 3, 4, 5, 6}, 1, 0, 0},
-		{"the first one twice", []uint64{1, 2, 3, 1, 4, 5, 6}, 1, 0, 0},
-		{"a late one", []uint64{1, 3, 2, 4, 5, 6}, 0, 1, 0},
-		{"a late one twice", []uint64{1, 3, 2, 2, 4, 5, 6}, 1, 1, 0},
-		{"one before the begin", []uint64{3, 2, 4, 5, 6}, 0, 1, 0},
+		{"a missing tail", []uint64{1, 2, 3, 4}, 0, 0, 2},
+		{"a duplicate", []uint64{1, 2, 2, 3, 4, 5, 6}, 1, 0, 0},
+		{"a duplicate of the first", []uint64{1, 2, 3, 1, 4, 5, 6}, 1, 0, 0},
+		{"a late event", []uint64{1, 3, 2, 4, 5, 6}, 0, 1, 0},
+		{"a duplicate of a late event", []uint64{1, 3, 2, 2, 4, 5, 6}, 1, 1, 0},
+		{"an event before the first", []uint64{3, 2, 4, 5, 6}, 0, 1, 0},
 	} {
 		g, wrong := hearing(6, c.events...)
 		g.close()
@@ -49,16 +50,16 @@ func TestLedgerJudgesEvents(t *testing.T) {
 			t.Errorf("%s: %+v", c.name, got)
 		}
 		if uint64(len(wrong)) != c.duplicates+c.disorder {
-			t.Errorf("%s: complaints %q", c.name, wrong)
+			t.Errorf("%s: violations %q", c.name, wrong)
 		}
 		if n := g.missing()[[2]string{"n1", "n2"}]; n != c.missing {
-			t.Errorf("%s: %d missing between the two", c.name, n)
+			t.Errorf("%s: %d missing between the two nodes", c.name, n)
 		}
 	}
 }
 
-// TestLedgerExcusesTheDead: what was under way when a session ended is no loss, a gap before it is.
-func TestLedgerExcusesTheDead(t *testing.T) {
+// Events in flight when a session ends are not lost, but an earlier gap is.
+func TestLedgerIgnoresClosedSessions(t *testing.T) {
 	for _, dead := range []party{talks, hears} {
 		g, _ := hearing(9, 1, 2, 4, 5)
 		if g.behind() != 4 {
@@ -72,8 +73,8 @@ func TestLedgerExcusesTheDead(t *testing.T) {
 	}
 }
 
-// TestLedgerAddsUp: whatever comes, in whatever order, received = different ones + duplicates, and what is
-// missing has not come.
+// For any arrival order, the ledger's counts of duplicates, reordered and
+// missing events match a simple model.
 func TestLedgerAddsUp(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		events := rapid.SliceOfN(rapid.Uint64Range(1, 12), 1, 30).Draw(t, "events")
@@ -101,18 +102,18 @@ func TestLedgerAddsUp(t *testing.T) {
 	})
 }
 
-func TestLedgerJudgesCalls(t *testing.T) {
+func TestLedgerChecksCalls(t *testing.T) {
 	const second = time.Second
 	g := newLedger()
 	for seq := uint64(1); seq <= 6; seq++ {
 		g.called("c", seq, 0)
 	}
 	g.answered("c", 1, false, second)
-	g.answered("c", 1, true, second)  // twice
+	g.answered("c", 1, true, second)  // a second reply
 	g.answered("c", 2, true, second)  // failed
-	g.abandoned("c", 3, second)       // its session has ended
-	g.abandoned("c", 2, second)       // too late to be so
-	g.answered("c", 99, true, second) // nobody asked
+	g.abandoned("c", 3, second)       // the session has ended
+	g.abandoned("c", 2, second)       // ignored: already failed
+	g.answered("c", 99, true, second) // no such call
 	if n := g.overdue(10*second, 11*second); n != 0 {
 		t.Errorf("%d overdue too early", n)
 	}
@@ -124,12 +125,12 @@ func TestLedgerJudgesCalls(t *testing.T) {
 	if g.tally != want {
 		t.Errorf("%+v, want %+v", g.tally, want)
 	}
-	if g.overdue(2*remembered, 11*second); len(g.calls) != 2 {
-		t.Errorf("%d calls are remembered, want those without an answer", len(g.calls))
+	if g.overdue(2*callRetention, 11*second); len(g.calls) != 2 {
+		t.Errorf("%d calls are remembered, want only those without a reply", len(g.calls))
 	}
 }
 
-func TestLedgerJudgesRuns(t *testing.T) {
+func TestLedgerChecksInvocations(t *testing.T) {
 	g := newLedger()
 	for seq := uint64(1); seq <= 5; seq++ {
 		g.called("c", seq, 0)

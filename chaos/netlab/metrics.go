@@ -6,10 +6,12 @@ import (
 	"strings"
 )
 
-// Counts are the numbers of one scrape, by name and label as they stand there: kleeblatt_link_lost_total{node="n2"}.
+// Counts holds the values of one scrape, keyed by metric name and labels, such
+// as kleeblatt_link_lost_total{node="n2"}.
 type Counts map[string]uint64
 
-// parseMetrics reads the Prometheus text format. What is no whole number is passed over.
+// parseMetrics parses the Prometheus text format. It skips values that are not
+// unsigned integers.
 func parseMetrics(text string) Counts {
 	c := Counts{}
 	for line := range strings.Lines(text) {
@@ -24,18 +26,20 @@ func parseMetrics(text string) Counts {
 	return c
 }
 
-// label is the key of a metric with one label.
+// label returns the key of a metric with one label.
 func label(metric, name, value string) string { return metric + `{` + name + `="` + value + `"}` }
 
-// lostTo are the frames for that node that this one gave up or refused.
+// lostTo returns the number of frames for the given peer that the scraped node
+// lost or dropped.
 func (c Counts) lostTo(node string) uint64 {
 	return c[label("kleeblatt_link_lost_total", "node", node)] + c[label("kleeblatt_link_dropped_total", "node", node)]
 }
 
-// eventDrops are the reasons under which a node counts events that it had and that somebody did not get.
+// eventDrops lists the reasons in kleeblatt_dropped_total that mean a
+// subscriber missed an event.
 var eventDrops = []string{"event_too_large", "event_not_carried", "event_slow_consumer", "frame_unreadable", "outbox_full", "relay_over_budget"}
 
-// lostHere are those.
+// lostHere returns the sum of the eventDrops counters.
 func (c Counts) lostHere() (sum uint64) {
 	for _, r := range eventDrops {
 		sum += c[label("kleeblatt_dropped_total", "reason", r)]
@@ -43,26 +47,27 @@ func (c Counts) lostHere() (sum uint64) {
 	return sum
 }
 
-// books sum up the counts of all nodes over all of their processes: a new process counts from nothing.
-type books struct {
-	closed map[string]map[string]uint64 // node → (other node, or "" for itself) → of processes that have ended
-	open   map[string]Counts            // node → the last scrape of the running one
+// lossCounters accumulates each node's loss metrics across restarts, which
+// reset them.
+type lossCounters struct {
+	closed map[string]map[string]uint64 // node → peer, or "" for local drops → total of exited processes
+	open   map[string]Counts            // node → the last scrape of its running process
 	nodes  []string
 }
 
-func newBooks(nodes []string) *books {
-	b := &books{closed: map[string]map[string]uint64{}, open: map[string]Counts{}, nodes: nodes}
+func newLossCounters(nodes []string) *lossCounters {
+	b := &lossCounters{closed: map[string]map[string]uint64{}, open: map[string]Counts{}, nodes: nodes}
 	for _, n := range nodes {
 		b.closed[n] = map[string]uint64{}
 	}
 	return b
 }
 
-// scraped notes what a node says now.
-func (b *books) scraped(node string, c Counts) { b.open[node] = c }
+// scraped stores a node's latest metrics.
+func (b *lossCounters) scraped(node string, c Counts) { b.open[node] = c }
 
-// ended closes the book of a node's process with its last scrape.
-func (b *books) ended(node string) {
+// ended adds the last scrape of an exiting process to the node's totals.
+func (b *lossCounters) ended(node string) {
 	for _, other := range b.nodes {
 		b.closed[node][other] += b.open[node].lostTo(other)
 	}
@@ -70,14 +75,18 @@ func (b *books) ended(node string) {
 	delete(b.open, node)
 }
 
-// between are the losses on the way from one node to another.
-func (b *books) between(from, to string) uint64 { return b.closed[from][to] + b.open[from].lostTo(to) }
+// between returns the losses on the link from one node to another.
+func (b *lossCounters) between(from, to string) uint64 {
+	return b.closed[from][to] + b.open[from].lostTo(to)
+}
 
-// within are those on a node.
-func (b *books) within(node string) uint64 { return b.closed[node][""] + b.open[node].lostHere() }
+// within returns the events that a node dropped locally.
+func (b *lossCounters) within(node string) uint64 {
+	return b.closed[node][""] + b.open[node].lostHere()
+}
 
-// total is all of them.
-func (b *books) total() (sum uint64) {
+// total returns the sum of all losses.
+func (b *lossCounters) total() (sum uint64) {
 	for _, a := range b.nodes {
 		sum += b.within(a)
 		for _, o := range b.nodes {
@@ -87,9 +96,11 @@ func (b *books) total() (sum uint64) {
 	return sum
 }
 
-// uncounted is how many of the missing events no node has counted, and on which ways, in words: losses on a node's links explain what is
-// missing between those two, losses within any node explain the rest.
-func (b *books) uncounted(missing map[[2]string]uint64) (rest uint64, ways string) {
+// uncounted returns the number of missing events that no metric accounts for,
+// and a description of the affected node pairs. Losses on a link account only
+// for events between its two nodes. Local drops on any node account for the
+// rest.
+func (b *lossCounters) uncounted(missing map[[2]string]uint64) (rest uint64, ways string) {
 	var within uint64
 	for _, from := range b.nodes {
 		within += b.within(from)

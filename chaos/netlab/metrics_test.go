@@ -24,10 +24,10 @@ func TestParseMetrics(t *testing.T) {
 	}
 }
 
-// TestBooks: what ended processes have counted is not forgotten, and a loss explains only what is missing on
-// its own way.
-func TestBooks(t *testing.T) {
-	b := newBooks([]string{"n1", "n2", "n3"})
+// Loss counts survive a restart, and a link's losses account only for events
+// missing on that link.
+func TestLossCounters(t *testing.T) {
+	b := newLossCounters([]string{"n1", "n2", "n3"})
 	b.scraped("n1", parseMetrics(scrapeText))
 	b.ended("n1")
 	b.scraped("n1", Counts{label("kleeblatt_link_lost_total", "node", "n2"): 1})
@@ -41,7 +41,7 @@ func TestBooks(t *testing.T) {
 	}{
 		{nil, 0},
 		{way("n1", "n2", 10), 0},
-		{way("n1", "n2", 13), 0}, // three by n1 itself
+		{way("n1", "n2", 13), 0}, // includes three local drops on n1
 		{way("n1", "n2", 14), 1},
 		{way("n2", "n1", 4), 1},
 		{way("n1", "n3", 5), 2},

@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// Network is one namespace for each node, joined by a bridge whose traffic can be cut, for whoever runs nodes of his own. Clients' packets
-// are never cut.
+// Network is a set of network namespaces, one per node, on a bridge that can
+// partition them. It is for callers that start their own nodes. Client traffic
+// is never dropped.
 type Network struct {
 	nodes  int
 	cables *[]*cable // by node; only from NewDelayNetwork. A pointer, so that Network stays comparable
 }
 
-// NewNetwork makes it, in the namespaces that this process is the first one in. It ends with the process.
+// NewNetwork creates the network, which lasts until the process exits. The
+// process must have been started by [Enter].
 func NewNetwork(nodes int) (*Network, error) {
 	n := &Network{nodes: nodes}
 	return n, n.build(plugVeth)
@@ -33,7 +35,7 @@ func (n *Network) build(plug func(node int, port string) error) error {
 	if !Inside() {
 		return errOutside
 	}
-	if err := settleIn(); err != nil {
+	if err := isolateMounts(); err != nil {
 		return err
 	}
 	return buildNetwork(n.nodes, plug)
@@ -43,10 +45,10 @@ func (n *Network) build(plug func(node int, port string) error) error {
 // [NewDelayNetwork].
 func (n *Network) Delay(i int, d time.Duration) { (*n.cables)[i].delay.Store(int64(d)) }
 
-// Host is node i's address.
+// Host returns the address of node i.
 func (n *Network) Host(i int) string { return host(i) }
 
-// Far is a second address of node i. What is cut off from one is cut off from the other.
+// Far returns a second address of node i. Partitions apply to both addresses.
 func (n *Network) Far(i int) string { return far(i) }
 
 // Start starts a process of node i in its namespace.
@@ -54,7 +56,8 @@ func (n *Network) Start(i int, cmd *exec.Cmd) error {
 	return startWithin(i, cmd)
 }
 
-// Cut drops what goes between nodes of different groups, from one moment on. A node that is in none is cut off from all.
+// Cut atomically partitions the nodes into groups. A node that is in no group
+// is isolated.
 func (n *Network) Cut(groups ...[]int) error {
 	group := make([]int, n.nodes)
 	for i := range group {
@@ -76,7 +79,8 @@ func (n *Network) Cut(groups ...[]int) error {
 	return cut(cuts)
 }
 
-// Lose drops what nodes of the first group send to those of the second one, from one moment on, and nothing that comes the other way.
+// Lose atomically creates a one-way partition that drops the packets which the
+// nodes in from send to the nodes in to.
 func (n *Network) Lose(from, to []int) error {
 	var cuts []Cut
 	for _, i := range from {
@@ -87,5 +91,5 @@ func (n *Network) Lose(from, to []int) error {
 	return cut(cuts)
 }
 
-// Mend ends all cuts.
-func (n *Network) Mend() error { return mend() }
+// Mend removes all partitions.
+func (n *Network) Mend() error { return clearCuts() }

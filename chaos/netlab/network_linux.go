@@ -12,11 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// subnet is the laboratory's. Nobody outside can meet it.
+// subnet exists only inside the test's namespaces, so it cannot conflict with
+// the host's networks.
 const subnet = "10.231.7."
 
 const (
-	bridgeHost = subnet + "254" // ours, where the clients are
+	bridgeHost = subnet + "254" // the address of the test process and its clients
 	rules      = "table bridge lab {\n" +
 		"set all_cut { type ipv4_addr . ipv4_addr; }\n" +
 		"set udp_cut { type ipv4_addr . ipv4_addr; }\n" +
@@ -30,11 +31,13 @@ const (
 
 func host(node int) string { return fmt.Sprint(subnet, node+1) }
 
-// far is a node's second address. Nodes are fewer than 100.
+// far returns a node's second address. It assumes fewer than 100 nodes.
 func far(node int) string { return fmt.Sprint(subnet, node+101) }
 
-// buildNetwork makes the bridge in our own namespace and one namespace for each node. Clients' packets enter and leave by the bridge
-// itself, so what is cut between nodes does not touch them. plug creates the device port here and its other end, eth0, in the namespace.
+// buildNetwork creates the bridge in the current namespace, and one namespace
+// per node. Client packets enter and leave through the bridge device and are
+// not forwarded, so partitions do not affect them. plug must create the device
+// port here, and its other end, eth0, in the node's namespace.
 func buildNetwork(nodes int, plug func(node int, port string) error) error {
 	err := ip([][]string{
 		{"link", "set", "lo", "up"},
@@ -81,7 +84,7 @@ func ip(commands ...[]string) error {
 	return nil
 }
 
-// nft carries out all of script or nothing of it.
+// nft applies an nftables script atomically.
 func nft(script string) error {
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
@@ -91,7 +94,7 @@ func nft(script string) error {
 	return nil
 }
 
-// cut drops what these say, all from one moment on.
+// cut installs all of the given cuts atomically.
 func cut(cuts []Cut) error {
 	var b strings.Builder
 	for _, c := range cuts {
@@ -104,18 +107,19 @@ func cut(cuts []Cut) error {
 	return nft(b.String())
 }
 
-// mend ends all cuts.
-func mend() error {
+// clearCuts removes all cuts.
+func clearCuts() error {
 	return nft("flush set bridge lab all_cut\nflush set bridge lab udp_cut\nflush set bridge lab tcp_cut\n")
 }
 
-// startWithin starts the program in the node's namespace, with this process's environment and what cmd adds to it. It is not told that it is
-// inside: it did not make the namespaces.
+// startWithin starts cmd in the node's network namespace, with this process's
+// environment plus cmd.Env. It removes insideVariable, because the child did
+// not create the namespaces.
 func startWithin(node int, cmd *exec.Cmd) error {
 	cmd.Env = slices.DeleteFunc(append(os.Environ(), cmd.Env...), func(v string) bool { return v == insideVariable+"=1" })
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread is in another namespace from now on, and ends with the goroutine
+		runtime.LockOSThread() // never unlocked: the thread changes namespace, so it must exit with the goroutine
 		f, err := os.Open(filepath.Join(namespaces, nodeName(node)))
 		if err != nil {
 			done <- err

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Pause waits, and returns an error when ctx ended first.
+// Pause sleeps for d. If ctx ends first, it returns the cause.
 func Pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

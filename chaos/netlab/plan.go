@@ -8,53 +8,59 @@ import (
 	"time"
 )
 
-// Kind is what goes wrong.
+// Kind is a type of fault.
 type Kind string
 
 const (
-	Split   Kind = "split"   // two sides that hear nothing of each other
-	Isolate Kind = "isolate" // one node alone
-	Pair    Kind = "pair"    // two nodes that do not reach each other, while all others reach both
-	OneWay  Kind = "oneway"  // one side's packets do not arrive on the other one
-	Flap    Kind = "flap"    // one node alone, and not, several times
-	KillOne Kind = "kill"    // kill -9, later a new start
-	StopOne Kind = "stop"    // SIGSTOP, later SIGCONT
-	NoUDP   Kind = "noudp"   // membership is cut, links are not
-	NoTCP   Kind = "notcp"   // links are cut, membership is not
-	Long    Kind = "long"    // a split that is longer than links keep what they could not send
+	Split   Kind = "split"   // a partition into two sides
+	Isolate Kind = "isolate" // one node is partitioned from all others
+	Pair    Kind = "pair"    // two nodes cannot reach each other, but all others reach both
+	OneWay  Kind = "oneway"  // packets are dropped in one direction only
+	Flap    Kind = "flap"    // one node is repeatedly isolated and reconnected
+	KillOne Kind = "kill"    // kill -9, followed by a restart
+	StopOne Kind = "stop"    // SIGSTOP, followed by SIGCONT
+	NoUDP   Kind = "noudp"   // membership gossip is blocked, but links work
+	NoTCP   Kind = "notcp"   // links are blocked, but membership gossip works
+	Long    Kind = "long"    // a split that outlasts the links' resend window
 )
 
-// deck is what is drawn from, each once before any comes again, so that a short run sees different faults. Long ones are dealt by Plan.
+// deck lists the kinds that Plan draws without replacement, so that even a
+// short run covers different faults. Plan schedules Long separately.
 var deck = []Kind{Split, Isolate, Pair, OneWay, Flap, KillOne, StopOne, NoUDP, NoTCP}
 
 const (
-	// shortest and longest time of a fault. Membership gives a node up after 5 to 7 s, so some faults end before and some after.
+	// The range of a fault's duration. Membership declares a node dead after 5 to
+	// 7 s, so some faults end before that and some after.
 	shortest, longest = time.Second, 9 * time.Second
-	// longMin and longMax are beyond the 30 s of a link's window.
+	// longMin and longMax exceed a link's 30 s resend window.
 	longMin, longMax = 33 * time.Second, 38 * time.Second
-	// longEvery is how many other faults there are for each long one: it takes as much time as ten of them.
+	// longEvery is the number of other faults per long one, which takes as much
+	// time as ten of them.
 	longEvery = 24
-	// flapMin and flapMax bound each phase of a flapping cut; flapsMax is how often it comes.
+	// flapMin and flapMax bound each phase of a Flap. minFlaps and maxFlaps bound
+	// its number of partitions.
 	flapMin, flapMax = 200 * time.Millisecond, 2500 * time.Millisecond
-	flapsMin         = 3
-	flapsMax         = 6
-	// downMin and downMax is how long a killed process stays away.
+	minFlaps         = 3
+	maxFlaps         = 6
+	// downMin and downMax bound the time until a killed node is restarted.
 	downMin, downMax = 200 * time.Millisecond, 4 * time.Second
 )
 
-// Fault is one of a plan. Nodes count from 0.
+// Fault is one step of a plan. Nodes are numbered from 0.
 type Fault struct {
-	Number int // from 1
+	Number int // starts at 1
 	Kind   Kind
-	Side   []int           // one side of the cut, or the one node that it is about; the other side is all others
-	Other  int             // of Pair: the second node
-	Phases []time.Duration // cut, mended, cut, …: an odd number of them
+	Side   []int           // one side of the partition, or the affected node; all others form the other side
+	Other  int             // the second node of a Pair
+	Phases []time.Duration // alternately partitioned and healed; the length is odd
 }
 
-// Kinds are all there are.
+// Kinds returns all fault kinds.
 func Kinds() []Kind { return append(slices.Clone(deck), Long) }
 
-// Plan draws cuts faults for that many nodes, of these kinds, nil for a mixture of all. The same words give the same plan.
+// Plan generates cuts faults for a cluster of the given size. It uses the kinds
+// in only, or all kinds if only is empty. The same arguments always produce the
+// same plan.
 func Plan(seed uint64, cuts, nodes int, only []Kind) []Fault {
 	r := rand.New(rand.NewPCG(seed, 0x6b6c6565626c6174))
 	cards := only
@@ -78,7 +84,7 @@ func Plan(seed uint64, cuts, nodes int, only []Kind) []Fault {
 	return faults
 }
 
-// draw fills in who and how long.
+// draw picks the affected nodes and the durations.
 func (f *Fault) draw(r *rand.Rand, nodes int) {
 	order := r.Perm(nodes)
 	f.Side = order[:1]
@@ -95,7 +101,7 @@ func (f *Fault) draw(r *rand.Rand, nodes int) {
 		f.Phases = []time.Duration{between(r, downMin, downMax)}
 	case Flap:
 		f.Phases = f.Phases[:0]
-		for range 2*(flapsMin+r.IntN(flapsMax-flapsMin+1)) - 1 {
+		for range 2*(minFlaps+r.IntN(maxFlaps-minFlaps+1)) - 1 {
 			f.Phases = append(f.Phases, between(r, flapMin, flapMax))
 		}
 	}
@@ -106,7 +112,7 @@ func between(r *rand.Rand, low, high time.Duration) time.Duration {
 	return (low + time.Duration(r.Int64N(int64(high-low)))).Round(time.Millisecond)
 }
 
-// Lasts is the time from its begin to its end.
+// Lasts returns the total duration of the fault.
 func (f *Fault) Lasts() (sum time.Duration) {
 	for _, p := range f.Phases {
 		sum += p
@@ -128,13 +134,13 @@ func (f *Fault) String() string {
 
 func nodeName(i int) string { return fmt.Sprint("n", i+1) }
 
-// Cut says that packets from one node to another are dropped.
+// Cut is a rule that drops packets from one node to another.
 type Cut struct {
 	From, To int
 	What     Traffic
 }
 
-// Traffic is what of it.
+// Traffic selects the packets that a Cut drops.
 type Traffic string
 
 const (
@@ -143,7 +149,8 @@ const (
 	TCP Traffic = "tcp"
 )
 
-// Cuts are those that the fault makes on the bridge: none where it is a process that something happens to.
+// Cuts returns the bridge rules for the fault, or nil if it kills or stops a
+// process.
 func (f *Fault) Cuts(nodes int) (cuts []Cut) {
 	what := All
 	switch f.Kind {
@@ -170,7 +177,8 @@ func (f *Fault) Cuts(nodes int) (cuts []Cut) {
 	return cuts
 }
 
-// Touches reports whether the fault stands between two different nodes: only their calls may fail, only their messages be late.
+// Touches reports whether the fault lies between two different nodes. Only
+// calls between such nodes may fail, and only their messages may be delayed.
 func (f *Fault) Touches(i, j int) bool {
 	if f.Kind == Pair {
 		return f.has(i) && f.has(j)
@@ -182,7 +190,8 @@ func (f *Fault) has(i int) bool {
 	return slices.Contains(f.Side, i) || f.Kind == Pair && i == f.Other
 }
 
-// Severs reports whether two nodes can exchange nothing by TCP while the fault lasts, neither directly nor by way of a third one.
+// Severs reports whether the fault blocks all TCP traffic between two nodes,
+// including traffic relayed by a third node.
 func (f *Fault) Severs(i, j int) bool {
 	return f.Kind != Pair && f.Kind != NoUDP && f.has(i) != f.has(j)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestPlanIsOfItsSeed(t *testing.T) {
+func TestPlanIsDeterministic(t *testing.T) {
 	if !reflect.DeepEqual(Plan(7, 60, 5, nil), Plan(7, 60, 5, nil)) {
 		t.Error("the same seed gave two plans")
 	}
@@ -14,22 +14,23 @@ func TestPlanIsOfItsSeed(t *testing.T) {
 		t.Error("two seeds gave the same plan")
 	}
 	if !reflect.DeepEqual(Plan(7, 60, 5, nil)[:5], Plan(7, 5, 5, nil)) {
-		t.Error("a short run is not the begin of a long one")
+		t.Error("a short plan is not a prefix of a long one")
 	}
 }
 
-// TestPlanMeetsEverything: a long run meets each kind often, a short one meets no kind twice.
-func TestPlanMeetsEverything(t *testing.T) {
+// A long plan contains every kind at least twice, and a short plan repeats
+// none.
+func TestPlanCoversAllKinds(t *testing.T) {
 	for seed := range uint64(50) {
 		seen := map[Kind]int{}
 		for i, f := range Plan(seed, 60, 5, nil) {
 			if seen[f.Kind]++; i < len(deck) && seen[f.Kind] > 1 {
-				t.Errorf("seed %d: %s comes twice in the first %d", seed, f.Kind, len(deck))
+				t.Errorf("seed %d: %s occurs twice in the first %d faults", seed, f.Kind, len(deck))
 			}
 		}
 		for _, k := range Kinds() {
 			if seen[k] < 2 {
-				t.Errorf("seed %d: %s comes %d times of 60", seed, k, seen[k])
+				t.Errorf("seed %d: %s occurs %d times in 60 faults", seed, k, seen[k])
 			}
 		}
 	}
@@ -42,7 +43,7 @@ func TestPlanStaysInBounds(t *testing.T) {
 			if len(f.Side) == 0 || len(f.Side) >= nodes || len(f.Phases)%2 == 0 || f.Kind == Pair && f.Other == f.Side[0] {
 				t.Errorf("seed %d: %+v", seed, f)
 			}
-			if most := time.Duration(2*flapsMax-1) * flapMax; f.Lasts() <= 0 || f.Lasts() > longMax && f.Lasts() > most {
+			if most := time.Duration(2*maxFlaps-1) * flapMax; f.Lasts() <= 0 || f.Lasts() > longMax && f.Lasts() > most {
 				t.Errorf("seed %d: %v lasts %v", seed, &f, f.Lasts())
 			}
 		}
@@ -52,13 +53,13 @@ func TestPlanStaysInBounds(t *testing.T) {
 func TestPlanOfSomeKinds(t *testing.T) {
 	for _, f := range Plan(3, 60, 5, []Kind{Long, Pair}) {
 		if f.Kind != Long && f.Kind != Pair {
-			t.Errorf("%v in a plan of others", &f)
+			t.Errorf("%v is not one of the requested kinds", &f)
 		}
 	}
 }
 
-// TestTouchesAndSevers holds both against the cuts themselves: who hears whom over TCP, directly or by way of
-// one other node.
+// Touches and Severs agree with the TCP reachability, direct or through one
+// other node, that the fault's cuts imply.
 func TestTouchesAndSevers(t *testing.T) {
 	const nodes = 5
 	for seed := range uint64(100) {

@@ -22,13 +22,15 @@ const (
 	gossipPort = 7946
 	linkPort   = 7947
 	adminPort  = 9090
-	// askTime is how long a node's admin port may take; a stopped process does not answer at all.
-	askTime = 2 * time.Second
-	// answerMax bounds what is read of it.
-	answerMax = 4 << 20
+	// adminTimeout bounds a request to the admin port, because a stopped process
+	// never responds.
+	adminTimeout = 2 * time.Second
+	// maxResponseBytes bounds the body of an admin response.
+	maxResponseBytes = 4 << 20
 )
 
-// process is one node. Its addresses and its data stay over restarts.
+// process is one node. It keeps its addresses and data directory across
+// restarts.
 type process struct {
 	node  int
 	name  string
@@ -37,14 +39,15 @@ type process struct {
 	cmd   *exec.Cmd
 	ended chan struct{}
 	why   error
-	// deaths is how often we have killed it: a session that ends without one is a broken promise.
+	// deaths counts how often the test has killed the node. A session that ends
+	// without a kill is a violation.
 	deaths atomic.Int64
-	down   atomic.Bool // killed and not started again
+	down   atomic.Bool // killed and not yet restarted
 	web    *http.Client
 }
 
 func newProcess(node, nodes int, bin, dir, key string) (*process, error) {
-	p := &process{node: node, name: nodeName(node), ended: make(chan struct{}), web: &http.Client{Timeout: askTime}}
+	p := &process{node: node, name: nodeName(node), ended: make(chan struct{}), web: &http.Client{Timeout: adminTimeout}}
 	close(p.ended)
 	at := func(port int) string { return fmt.Sprintf("%s:%d", host(node), port) }
 	p.words = []string{
@@ -60,7 +63,8 @@ func newProcess(node, nodes int, bin, dir, key string) (*process, error) {
 	return p, err
 }
 
-// url is where clients go, serializer what they speak: both differ over the nodes.
+// url returns the node's client URL. Transport and serializer vary by node, so
+// that a run covers all of them.
 func (p *process) url() string {
 	scheme, path := "ws", "/ws"
 	if p.node%2 == 1 {
@@ -89,7 +93,7 @@ func (p *process) start() error {
 	return nil
 }
 
-// kill ends the process without a word.
+// kill sends SIGKILL and waits for the process to exit.
 func (p *process) kill() error {
 	p.down.Store(true)
 	p.deaths.Add(1)
@@ -101,7 +105,8 @@ func (p *process) kill() error {
 func (p *process) stop() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
 func (p *process) cont() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
 
-// dead says that the process has ended though nobody killed it.
+// dead returns an error if the process has exited without being killed by the
+// test.
 func (p *process) dead() error {
 	select {
 	case <-p.ended:
@@ -123,7 +128,7 @@ func (p *process) get(ctx context.Context, path string) ([]byte, error) {
 		return nil, err
 	}
 	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, answerMax))
+	body, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
 	if err == nil && answer.StatusCode != http.StatusOK {
 		err = errors.New(answer.Status)
 	}
@@ -135,7 +140,7 @@ func (p *process) counts(ctx context.Context) (Counts, error) {
 	return parseMetrics(string(text)), err
 }
 
-// view is what a node says of its cluster.
+// view is a node's response to GET /cluster.
 type view struct {
 	Ready   bool   `json:"ready"`
 	Digest  string `json:"digest"`
@@ -154,7 +159,7 @@ func (p *process) view(ctx context.Context) (v view, err error) {
 	return v, err
 }
 
-// reaches counts the nodes that it routes to.
+// reaches returns the number of peers that the node routes to.
 func (v *view) reaches() (n int) {
 	for _, m := range v.Members {
 		if m.State == "reachable" {

@@ -15,55 +15,59 @@ import (
 )
 
 const (
-	// startTime is for the first start of all nodes and clients.
+	// startTime bounds the initial startup of all nodes and clients.
 	startTime = 60 * time.Second
-	// healTime is when a run stops waiting for a cluster to heal.
+	// healTime is how long a run waits for the cluster to heal.
 	healTime = 60 * time.Second
-	// faultTime bounds one fault with all that is measured around it.
+	// faultTime bounds one fault, including its measurements.
 	faultTime = longMax + healTime + 60*time.Second
-	// goodOrder is what a run that is asked to end gets for it.
-	goodOrder = 20 * time.Second
-	// brokenMax is how many broken promises are kept: the first ones tell, and a run that breaks all of them has to end.
-	brokenMax = 200
+	// shutdownGrace is how long an interrupted run may take to exit before it is
+	// killed.
+	shutdownGrace = 20 * time.Second
+	// maxViolations bounds the report of a badly failing run. The first
+	// violations are the informative ones.
+	maxViolations = 200
 )
 
-// lab is one run. Its fields are set before the clients begin, but for those under mu.
+// lab is the state of one run. Unless noted otherwise, its fields are set
+// before the clients start. mu guards the fields below it.
 type lab struct {
-	cfg       Config
-	began     time.Time
-	processes []*process
-	seats     map[string][]*seat // role → by node
-	books     *books             // the run's own goroutine
-	alarms    uint64             // likewise: contradictions between tables that were told of
-	uncounted uint64             // likewise: losses that no node has counted
-	slow      []string           // likewise: calls under way whose failure was told later than it should be, of this fault
-	report    *Report            // likewise, but for Violations
-	probes    arrivals
-	hangs     arrivals
-	quiet     atomic.Bool // talkers and callers are done
-	tokens    atomic.Uint64
-	late      atomic.Int64 // the worst lateness of our own timers since it was last asked for, in nanoseconds
-	clients   sync.WaitGroup
+	cfg          Config
+	began        time.Time
+	processes    []*process
+	seats        map[string][]*seat // by role, then by node
+	lossCounters *lossCounters      // owned by the run's goroutine, as are the next four fields
+	alarms       uint64             // table inconsistencies already reported
+	uncounted    uint64             // unaccounted losses already reported
+	slow         []string           // held calls of the current fault that failed later than the goal
+	report       *Report            // except Violations, which mu guards
+	probes       arrivals
+	hangs        arrivals
+	quiet        atomic.Bool // stops the talkers and callers
+	tokens       atomic.Uint64
+	late         atomic.Int64 // the worst timer delay since it was last read, in nanoseconds
+	clients      sync.WaitGroup
 
 	mu      sync.Mutex
 	ledger  *ledger
 	windows []window // the faults so far
 	strays  uint64
 	fresh   map[*session][]freshRoute
-	removed []string // procedures that nobody has any more, since the last check
+	removed []string // procedures unregistered since the last verify
 }
 
-// window is the time in which a fault may be felt.
+// window is the period in which a fault may affect clients.
 type window struct {
 	fault Fault
 	began time.Duration
-	ended time.Duration // when all was healed, 0 before
+	ended time.Duration // when the cluster had healed, or 0 until then
 }
 
 var errOutside = errors.New("the test must run inside its own namespaces")
 
-// Run carries out a plan in the namespaces that this process is the first one in. The error is for what kept it from being carried out; broken
-// promises stand in the report.
+// Run executes a fault plan. The process must have been started by [Enter]. An
+// error means that the run could not be completed. Violations are returned in
+// the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	if !Inside() {
 		return nil, errOutside
@@ -92,22 +96,22 @@ func (l *lab) run(ctx context.Context, dir string) error {
 	living, leave := context.WithCancel(ctx)
 	defer l.clients.Wait()
 	defer leave()
-	if err := l.settleDown(ctx, living); err != nil {
+	if err := l.startAll(ctx, living); err != nil {
 		return err
 	}
 	l.spawn(func() { l.watchLateness(living) })
 	for _, f := range Plan(l.cfg.Seed, l.cfg.Cuts, l.cfg.Nodes, l.cfg.Only) {
-		if err := l.suffer(ctx, f); err != nil {
+		if err := l.runFault(ctx, f); err != nil {
 			return fmt.Errorf("fault %d (%v): %w", f.Number, &f, err)
 		}
 		l.report.Faults = append(l.report.Faults, f.Kind)
 	}
-	return l.reckon(ctx)
+	return l.finish(ctx)
 }
 
-// build makes the network and the processes.
+// build creates the network and prepares the node processes.
 func (l *lab) build(dir string) error {
-	if err := settleIn(); err != nil {
+	if err := isolateMounts(); err != nil {
 		return err
 	}
 	if err := buildNetwork(l.cfg.Nodes, plugVeth); err != nil {
@@ -130,12 +134,13 @@ func (l *lab) build(dir string) error {
 		l.processes = append(l.processes, p)
 		names = append(names, p.name)
 	}
-	l.books = newBooks(names)
+	l.lossCounters = newLossCounters(names)
 	return nil
 }
 
-// settleDown starts everything and waits until all nodes know each other and all clients have their sessions.
-func (l *lab) settleDown(ctx, living context.Context) error {
+// startAll starts the nodes and clients, and waits until the cluster has formed
+// and all clients are connected.
+func (l *lab) startAll(ctx, living context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
 	for _, p := range l.processes {
@@ -151,7 +156,7 @@ func (l *lab) settleDown(ctx, living context.Context) error {
 			l.seats[role] = append(l.seats[role], &seat{lab: l, role: role, at: p, begin: begin})
 		}
 	}
-	// Who listens and answers comes before who talks and asks.
+	// Subscribers and callees must be ready before publishers and callers start.
 	for _, roles := range [][]string{{"listener", "callee", "prober", "fresh"}, {"talker", "caller"}} {
 		for _, role := range roles {
 			for _, t := range l.seats[role] {
@@ -192,7 +197,7 @@ func (l *lab) spawn(f func()) {
 
 func (l *lab) now() time.Duration { return time.Since(l.began) }
 
-// dead says which process has ended by itself.
+// dead returns an error for each node that has exited unexpectedly.
 func (l *lab) dead() (err error) {
 	for _, p := range l.processes {
 		err = errors.Join(err, p.dead())
@@ -209,29 +214,30 @@ func (l *lab) endProcesses() {
 	}
 }
 
-// judge does something with the ledger; what is wrong with it is a broken promise.
-func (l *lab) judge(f func(g *ledger) string) {
+// withLedger calls f with the ledger locked, and records a non-empty result as
+// a violation.
+func (l *lab) withLedger(f func(g *ledger) string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if wrong := f(l.ledger); wrong != "" {
-		l.brokenLocked(wrong)
+		l.violationLocked(wrong)
 	}
 }
 
-// broken notes a broken promise.
-func (l *lab) broken(format string, args ...any) {
+// violation adds a violation to the report.
+func (l *lab) violation(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.brokenLocked(fmt.Sprintf(format, args...))
+	l.violationLocked(fmt.Sprintf(format, args...))
 }
 
-func (l *lab) brokenLocked(what string) {
-	if len(l.report.Violations) < brokenMax {
+func (l *lab) violationLocked(what string) {
+	if len(l.report.Violations) < maxViolations {
 		l.report.Violations = append(l.report.Violations, Violation{len(l.windows), what})
 	}
 }
 
-// ends notes the end of a session.
+// ends records the end of a session.
 func (l *lab) ends(s *session) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -240,7 +246,9 @@ func (l *lab) ends(s *session) {
 	delete(l.fresh, s)
 }
 
-// excused reports whether a call from i to j (that many nodes: to any) that began then may have failed.
+// excused reports whether a fault can explain the failure of a call from node i
+// to node j that started at began. j equals the node count for the shared
+// procedure.
 func (l *lab) excused(i, j int, began time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -264,7 +272,8 @@ func (l *lab) nameOf(j int) string {
 
 func (l *lab) token() string { return fmt.Sprint("t", l.tokens.Add(1)) }
 
-// keepLogs moves the nodes' logs to where they stay, and says where that is.
+// keepLogs copies the nodes' logs to a permanent directory, and prints its
+// path.
 func (l *lab) keepLogs(dir string) error {
 	to := l.cfg.Logs
 	if to == "" {

@@ -12,41 +12,44 @@ import (
 )
 
 const (
-	// setupTime bounds what a session does at its begin. A claim waits 1 s for nodes that do not answer, and a node that was
-	// killed may for a moment still hold what its old sessions had.
+	// setupTime bounds the setup of a session. A registration's claim waits 1 s
+	// for unresponsive nodes, and the registrations of a killed node's old
+	// sessions may linger briefly.
 	setupTime = 20 * time.Second
-	// redialPause is between attempts: so short that clients add nothing to what is measured.
+	// redialPause is the delay between attempts. It is short, so that it does not
+	// distort the measurements.
 	redialPause = 20 * time.Millisecond
 )
 
-// seat is a client's place at one node. It has one session after the other, and each of them is a party of its own: the promises are
-// made to sessions.
+// seat is a client role on one node, which reconnects whenever its session
+// ends. Each session is a separate party in the ledger, because the guarantees
+// apply per session.
 type seat struct {
 	lab    *lab
 	role   string
 	at     *process
 	begin  func(ctx context.Context, s *session) error
 	number int
-	now    atomic.Pointer[session] // nil while there is none
+	now    atomic.Pointer[session] // the current session, or nil
 }
 
-// session is one of a seat.
+// session is one WAMP session of a seat.
 type session struct {
 	party
 	*client.Client
 	at   *process
-	ctx  context.Context // ends with it
-	lost atomic.Value    // why it ended, as text
+	ctx  context.Context // canceled when the session ends
+	lost atomic.Value    // the reason why it ended, as a string
 }
 
-// keep has a session at the node until ctx ends.
+// keep maintains a session on the node until ctx ends.
 func (t *seat) keep(ctx context.Context) {
 	for ctx.Err() == nil {
 		deaths := t.at.deaths.Load()
-		s, cancel, err := t.sit(ctx)
+		s, cancel, err := t.connect(ctx)
 		if err != nil {
 			if ctx.Err() == nil && s != nil && t.at.deaths.Load() == deaths {
-				t.lab.broken("%s could not begin: %v", s.name, err)
+				t.lab.violation("%s could not set up its session: %v", s.name, err)
 			}
 			Pause(ctx, redialPause)
 			continue
@@ -58,15 +61,16 @@ func (t *seat) keep(ctx context.Context) {
 		t.now.Store(nil)
 		cancel()
 		if ctx.Err() == nil && t.at.deaths.Load() == deaths {
-			t.lab.broken("the session of %s has ended though its node has not: %v", s.name, s.lost.Load())
+			t.lab.violation("the session of %s ended although its node was not killed: %v", s.name, s.lost.Load())
 		}
 		t.lab.ends(s)
 		s.Close()
 	}
 }
 
-// sit opens a session and does what it begins with. Where that fails the session is returned beside the error.
-func (t *seat) sit(ctx context.Context) (*session, context.CancelFunc, error) {
+// connect opens a session and runs the seat's setup function. If only the setup
+// fails, it returns the closed session with the error.
+func (t *seat) connect(ctx context.Context) (*session, context.CancelFunc, error) {
 	setup, done := context.WithTimeout(ctx, setupTime)
 	defer done()
 	t.number++
@@ -98,10 +102,11 @@ func (t *seat) sit(ctx context.Context) (*session, context.CancelFunc, error) {
 	return s, cancel, nil
 }
 
-// insist repeats what a router may refuse for a moment.
-func insist(ctx context.Context, what func() error) error {
+// retry calls f until it succeeds or ctx ends, for requests that the router may
+// reject temporarily.
+func retry(ctx context.Context, f func() error) error {
 	for {
-		err := what()
+		err := f()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}

@@ -1,26 +1,28 @@
 package netlab
 
-// Sequence is what somebody has got of numbered things that he is to get once and in order.
+// Sequence tracks the receipt of numbered messages that must arrive exactly
+// once and in order.
 type Sequence struct {
 	first, Last uint64
-	Missing     map[uint64]bool // between these two
+	Missing     map[uint64]bool // the gaps between first and Last
 }
 
-// Order is how one of them came.
+// Order classifies the arrival of a message as in order, late or duplicate.
 type Order uint8
 
 const (
 	InOrder Order = iota
-	Late          // behind a later one
+	Late          // arrived after a higher number
 	Double
 )
 
-// SequenceFrom is one that begins with that number, and of which nothing has come yet.
+// SequenceFrom returns an empty Sequence that expects first as its first
+// number.
 func SequenceFrom(first uint64) Sequence {
 	return Sequence{first: first, Last: first - 1}
 }
 
-// Take notes that number n has come.
+// Take records the arrival of number n and classifies it.
 func (s *Sequence) Take(n uint64) Order {
 	switch {
 	case n > s.Last:
@@ -36,7 +38,8 @@ func (s *Sequence) Take(n uint64) Order {
 	return Double
 }
 
-// Expect says that all up to last were sent: those of them that have not come are missing.
+// Expect records that all numbers up to last were sent, and marks those not yet
+// received as missing.
 func (s *Sequence) Expect(last uint64) {
 	if s.Last < last && s.Missing == nil {
 		s.Missing = map[uint64]bool{}
