@@ -18,33 +18,40 @@ import (
 )
 
 const (
-	// apartSwaps is how many subscriptions begin while the cluster is cut, and how many end: the 100,000 changes.
+	// apartSwaps is the number of subscriptions that are added during the
+	// partition, and also the number removed, for 100,000 changes in total.
 	apartSwaps = 50_000
-	// apartSessions is how many sessions each node has that make them, apartUnder what each has under way.
-	apartSessions, apartUnder = 16, 64
-	// apartSample is how many subscriptions are tried by events of one node after the heal.
+	// apartSessions is the number of subscribing sessions per node, and
+	// apartInFlight the number of requests that each has in flight.
+	apartSessions, apartInFlight = 16, 64
+	// apartSample is the number of subscriptions that are probed for each pair of
+	// nodes after the heal.
 	apartSample = 100
-	// apartTime bounds each part: the subscriptions before the cut, the changes, and the wait for equal tables.
+	// apartTime bounds each phase: the initial subscriptions, the changes, and
+	// the convergence of the tables.
 	apartTime = 45 * time.Second
-	// sightEvery is how often it is looked whether a change has come to another node.
-	sightEvery = 20 * time.Millisecond
+	// pollInterval is the interval between checks whether a change has reached
+	// another node.
+	pollInterval = 20 * time.Millisecond
 )
 
-// divided is a run of a cluster that is cut in two for long.
+// divided is the state of the long-partition scenario.
 type divided struct {
 	*lab
 	parts    [][]int
 	sessions [][]*divider     // by node
-	senders  []*client.Client // one at each node
+	senders  []*client.Client // one per node
 	refused  atomic.Int64
 }
 
-// apart cuts a cluster in two, changes its tables on each side that lets it, waits, and measures how long it
-// takes until they are equal again.
+// apart partitions the cluster in two, changes subscriptions on each side that
+// accepts changes, and measures how long the tables take to converge after the
+// heal.
 func apart(ctx context.Context, l *lab) error {
 	d := &divided{lab: l, parts: make([][]int, 2)}
 	defer d.close()
-	// The founder, who mostly leads, stays with the larger part: who is cut off does not depend on an election.
+	// The bootstrap node, which is usually the leader, stays in the majority, so
+	// that the result does not depend on an election.
 	larger := l.cell.Nodes/2 + 1
 	for i := range l.cell.Nodes {
 		d.parts[i/larger] = append(d.parts[i/larger], i)
@@ -64,7 +71,7 @@ func apart(ctx context.Context, l *lab) error {
 	l.figure("subscriptions that one side refused, and the other one granted", float64(d.refused.Load()), "", apartSwaps)
 	routes := d.routes()
 	for _, s := range slices.Concat(d.sessions...) {
-		d.spawn(s.hear) // also to answer the nodes' pings
+		d.spawn(s.readEvents) // also replies to the nodes' pings
 	}
 	if err := d.idle(ctx, time.Until(cut.Add(l.cell.For))); err != nil {
 		return err
@@ -73,7 +80,8 @@ func apart(ctx context.Context, l *lab) error {
 	return d.heal(ctx, routes)
 }
 
-// heal ends the cut, and measures what it takes until the tables are equal.
+// heal ends the partition, and measures the time, traffic and CPU time until
+// the tables are equal.
 func (d *divided) heal(ctx context.Context, routes []func(context.Context)) error {
 	before, err := d.sent(ctx)
 	if err != nil {
@@ -99,7 +107,8 @@ func (d *divided) heal(ctx context.Context, routes []func(context.Context)) erro
 	return nil
 }
 
-// idle leaves the nodes alone for the rest of the cut, and looks what they take meanwhile.
+// idle waits for the rest of the partition, and records the nodes' CPU use
+// during that time.
 func (d *divided) idle(ctx context.Context, rest time.Duration) error {
 	if rest < sampleEvery {
 		return nil
@@ -111,7 +120,8 @@ func (d *divided) idle(ctx context.Context, rest time.Duration) error {
 	return err
 }
 
-// open makes the sessions, and the subscriptions that are there before the cut.
+// open creates the sessions and the subscriptions that exist before the
+// partition.
 func (d *divided) open(ctx context.Context) error {
 	o, err := client.NewBareSessionOpener(d.anywhere(0))
 	if err != nil {
@@ -146,8 +156,9 @@ func (d *divided) close() {
 	}
 }
 
-// swap lets all sessions begin so many subscriptions, and end an older one for each if ends is true. What
-// sessions of one side are refused the others do.
+// swap adds count subscriptions across all sessions. If ends is true, it
+// removes an old one for each. Subscriptions that one side rejects are
+// reassigned to the other sessions.
 func (d *divided) swap(ctx context.Context, count int64, ends bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, apartTime, fmt.Errorf("%d subscriptions took more than %v", count, apartTime))
 	defer cancel()
@@ -155,7 +166,7 @@ func (d *divided) swap(ctx context.Context, count int64, ends bool) error {
 	var left atomic.Int64
 	for left.Store(count); left.Load() > 0; {
 		willing = slices.DeleteFunc(willing, func(s *divider) bool { return s.refused > 0 })
-		if len(willing) == 0 { // each side has refused something: they may have had no leader for a moment
+		if len(willing) == 0 { // both sides rejected requests, perhaps during an election, so retry with all
 			willing = slices.Concat(d.sessions...)
 		}
 		share := (left.Load() + int64(len(willing)) - 1) / int64(len(willing))
@@ -186,14 +197,14 @@ func (d *divided) swap(ctx context.Context, count int64, ends bool) error {
 	return nil
 }
 
-// divider is a session that holds subscriptions, and changes them.
+// divider is a session that holds and replaces subscriptions.
 type divider struct {
 	b       *client.BareSession
 	name    string
 	next    int
-	holds   []held // the oldest first
+	holds   []held // oldest first
 	refused int
-	came    map[uint64]chan struct{} // by subscription that is tried
+	came    map[uint64]chan struct{} // signals an event, by the ID of a probed subscription
 }
 
 // held is a subscription.
@@ -202,15 +213,16 @@ type held struct {
 	topic string
 }
 
-// swap begins so many subscriptions and, if ends is true, ends the oldest one for each. After a refusal it
-// begins no more: refused is how many it did not get.
+// swap adds count subscriptions and, if ends is true, removes the oldest one
+// for each. It stops at the first rejection, and sets s.refused to the number
+// that it did not get.
 func (s *divider) swap(count int, ends bool) error {
 	asked := map[uint64]string{}
-	begun, under := 0, 0
+	begun, inFlight := 0, 0
 	s.refused = 0
 	var m codec.Message
 	for {
-		for ; under < apartUnder && begun < count && s.refused == 0; under++ {
+		for ; inFlight < apartInFlight && begun < count && s.refused == 0; inFlight++ {
 			begun++
 			s.next++
 			topic := fmt.Sprint(s.name, ".", s.next)
@@ -222,7 +234,7 @@ func (s *divider) swap(count int, ends bool) error {
 			}
 			asked[id] = topic
 		}
-		if under == 0 {
+		if inFlight == 0 {
 			s.refused += count - begun
 			return nil
 		}
@@ -238,7 +250,7 @@ func (s *divider) swap(count int, ends bool) error {
 		case wamp.Subscribed:
 			s.holds = append(s.holds, held{m.ID, asked[m.Request]})
 			if !ends {
-				under--
+				inFlight--
 				continue
 			}
 			old := s.holds[0].id
@@ -247,16 +259,16 @@ func (s *divider) swap(count int, ends bool) error {
 				return codec.AppendUnsubscribe(dst, s.b.Serializer(), request, old)
 			})
 		case wamp.Unsubscribed:
-			under--
+			inFlight--
 		case wamp.Error:
 			s.refused++
-			under--
+			inFlight--
 		}
 	}
 }
 
-// hear notes which of the tried subscriptions get an event, until the session ends.
-func (s *divider) hear() {
+// readEvents signals the events of probed subscriptions until the session ends.
+func (s *divider) readEvents() {
 	var m codec.Message
 	for s.b.Receive(&m) == nil {
 		if came := s.came[m.Request]; m.Type == wamp.Event && came != nil {
@@ -268,8 +280,8 @@ func (s *divider) hear() {
 	}
 }
 
-// routes are what has to work after the heal: from each node to subscriptions of all ages at each node of the
-// other side. Each waits until it does.
+// routes returns a probe from each node to each node of the other side. A probe
+// blocks until events reach both old and new subscriptions.
 func (d *divided) routes() (all []func(context.Context)) {
 	for side, part := range d.parts {
 		for number, from := range d.parts[1-side] {
@@ -281,7 +293,7 @@ func (d *divided) routes() (all []func(context.Context)) {
 	return all
 }
 
-// equal waits until all routes work, and all nodes tell the same digest of their tables.
+// equal waits until all routes work and all nodes report the same table digest.
 func (d *divided) equal(ctx context.Context, routes []func(context.Context)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, apartTime, fmt.Errorf("the tables are not equal %v after the heal", apartTime))
 	defer cancel()
@@ -291,14 +303,14 @@ func (d *divided) equal(ctx context.Context, routes []func(context.Context)) err
 	}
 	all.Wait()
 	for ctx.Err() == nil && !d.agree(ctx) {
-		netlab.Pause(ctx, sightEvery)
+		netlab.Pause(ctx, pollInterval)
 	}
 	return context.Cause(ctx)
 }
 
-// route chooses subscriptions at one node, the oldest and the newest of its sessions among them. The returned
-// function sends events from another one to each of them until it has come. Senders with different numbers try
-// different ones.
+// route samples subscriptions on node to, from oldest to newest. The returned
+// function publishes to each from node from until an event arrives. number
+// offsets the sample, so that different senders probe different subscriptions.
 func (d *divided) route(from, to, number int) func(context.Context) {
 	type tried struct {
 		topic string
@@ -316,7 +328,7 @@ func (d *divided) route(from, to, number int) func(context.Context) {
 		for _, r := range all {
 			for here := false; !here && ctx.Err() == nil; {
 				d.senders[from].Publish(ctx, r.topic, client.Payload{}, nil)
-				again := time.NewTimer(sightEvery)
+				again := time.NewTimer(pollInterval)
 				select {
 				case <-r.came:
 					here = true
@@ -329,7 +341,7 @@ func (d *divided) route(from, to, number int) func(context.Context) {
 	}
 }
 
-// agree says whether all nodes tell the same digest of their tables.
+// agree reports whether all nodes have the same table digest.
 func (d *divided) agree(ctx context.Context) bool {
 	var first string
 	for i := range d.cell.Nodes {

@@ -12,16 +12,20 @@ import (
 )
 
 const (
-	// visitors is how many clients come and go, as in the paper.
+	// visitors is the number of clients that repeatedly connect and leave, as in
+	// the paper.
 	visitors = 10
-	// patience is what an attempt may take, as in the paper.
-	patience = time.Second
-	// pairEvery is the period of events and of calls per pair of nodes.
+	// attemptTimeout is the time after which an attempt counts as failed, as in
+	// the paper.
+	attemptTimeout = time.Second
+	// pairEvery is the interval between events, and between calls, for each pair
+	// of nodes.
 	pairEvery = 100 * time.Millisecond
 )
 
-// literalAvailability is the paper's: clients open a session and leave it. The first kill is after a sixth of the time, one comes every
-// twelfth.
+// literalAvailability reproduces the paper's experiment, in which clients only
+// open and close sessions. The first kill comes after a sixth of the run, and
+// the others follow every twelfth.
 func literalAvailability(ctx context.Context, l *lab) error {
 	var t *tally
 	err := l.underKills(ctx, l.cell.For/6, l.cell.For/12, false, func(ctx context.Context, all *tally) {
@@ -32,7 +36,8 @@ func literalAvailability(ctx context.Context, l *lab) error {
 	return err
 }
 
-// strictAvailability looks at everything else too.
+// strictAvailability also measures subscriptions, registrations, events and
+// calls.
 func strictAvailability(ctx context.Context, l *lab) error {
 	period := min(10*time.Second, l.cell.For/4)
 	return l.underKills(ctx, period/2, period, true, func(ctx context.Context, t *tally) {
@@ -41,33 +46,36 @@ func strictAvailability(ctx context.Context, l *lab) error {
 	})
 }
 
-// underKills runs clients while nodes are killed, and makes figures of what they saw.
+// underKills runs load while nodes are killed, and records the resulting
+// figures. See kills for first, period and both.
 func (l *lab) underKills(ctx context.Context, first, period time.Duration, both bool, load func(context.Context, *tally)) error {
 	t := l.newTally()
-	watching, enough := context.WithCancel(ctx)
+	watching, stopWaiting := context.WithCancel(ctx)
 	l.spawn(func() { l.watch(watching, func(systems.Memory) {}) })
 	load(ctx, t)
-	// The last kill has time to be felt.
+	// Stop half a period early, so that the effects of the last kill are
+	// measured.
 	faults, err := l.kills(ctx, first, period, l.cell.For-period/2, both)
 	if err == nil {
-		err = netlab.Pause(ctx, time.Until(l.began.Add(l.cell.For+2*patience)))
+		err = netlab.Pause(ctx, time.Until(l.began.Add(l.cell.For+2*attemptTimeout)))
 	}
-	enough()
+	stopWaiting()
 	l.wg.Wait()
 	l.figure("kills", float64(len(faults)), "", len(faults))
 	t.figures(faults)
 	return err
 }
 
-// visit lets clients come and go: each in its own part of the period.
+// visit starts the clients that connect once per period, spread evenly over it.
+// If asks is true, they also subscribe and register.
 func (l *lab) visit(ctx context.Context, t *tally, period time.Duration, asks bool) {
 	first := l.clients
 	l.clients += visitors
 	for c := range visitors {
-		r := l.chance(uint64(c) + 1)
+		r := l.newRand(uint64(c) + 1)
 		number := first + c + 1
 		l.spawn(func() {
-			// An attempt may be longer than the period: it does not hold up the next one.
+			// An attempt may outlast the period, and must not delay the next one.
 			l.every(ctx, period*time.Duration(c)/visitors, period, l.until, func(k int) {
 				cfg := l.balanced(r)
 				l.spawn(func() { l.visitOnce(ctx, t, cfg, number, k, asks) })
@@ -77,7 +85,8 @@ func (l *lab) visit(ctx context.Context, t *tally, period time.Duration, asks bo
 	}
 }
 
-// visitOnce opens a session and leaves it; one that asks also subscribes and registers.
+// visitOnce opens and closes a session. If asks is true, it also subscribes and
+// registers.
 func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k int, asks bool) {
 	at := l.now()
 	s, ms, err := l.dial(ctx, cfg)
@@ -87,7 +96,7 @@ func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k i
 		defer s.Close()
 	}
 	t.add(c, node, "connect", at, ms, err == nil)
-	w, _ := s.(wampGuest)
+	w, _ := s.(wampClient)
 	if !asks {
 		return
 	}
@@ -101,7 +110,7 @@ func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k i
 			return err
 		},
 	} {
-		if err != nil { // nobody to ask
+		if err != nil { // without a session, the request counts as failed
 			t.add(c, 0, what, at, ms, false)
 			continue
 		}
@@ -111,18 +120,18 @@ func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k i
 	}
 }
 
-// dial opens a session within patience.
-func (l *lab) dial(ctx context.Context, cfg client.Config) (s guest, ms float64, err error) {
+// dial opens a session within attemptTimeout.
+func (l *lab) dial(ctx context.Context, cfg client.Config) (s pubsubClient, ms float64, err error) {
 	ms, err = timed(ctx, func(ctx context.Context) error {
-		s, err = l.invite(ctx, cfg)
+		s, err = l.openClient(ctx, cfg)
 		return err
 	})
 	return s, ms, err
 }
 
-// timed runs f within patience and returns how long it took, in milliseconds.
+// timed runs f with attemptTimeout, and returns its duration in milliseconds.
 func timed(ctx context.Context, f func(context.Context) error) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	began := time.Now()
 	err := f(ctx)

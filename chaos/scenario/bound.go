@@ -59,7 +59,7 @@ func churnBound(ctx context.Context, l *lab) error {
 	for c := range boundClients {
 		l.spawn(func() {
 			for !stop.Load() && ctx.Err() == nil {
-				if passOnce(ctx, opener, c, int(started.Add(1)), 0).err == nil {
+				if churnOnce(ctx, opener, c, int(started.Add(1)), 0).err == nil {
 					sessions.Add(1)
 				} else {
 					failed.Add(1)
@@ -95,7 +95,7 @@ func churnBound(ctx context.Context, l *lab) error {
 func (l *lab) boundFigures(from, to churnSample, profiles [][]byte) (busiest int, err error) {
 	sessions, failed := to.sessions-from.sessions, to.failed-from.failed
 	if sessions == 0 || len(from.nodes) != l.cell.Nodes || len(to.nodes) != l.cell.Nodes {
-		return 0, errors.New("no session succeeded, or a node has ended")
+		return 0, errors.New("no session succeeded, or a node has exited")
 	}
 	used := make([]float64, l.cell.Nodes)
 	total := 0.0

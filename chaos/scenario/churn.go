@@ -12,10 +12,11 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// churners is how many subscriptions of a client are under way.
+// churners is the number of requests that each client has in flight.
 const churners = 64
 
-// churn subscribes and unsubscribes for half of the time, looks at the memory, goes on, and looks again.
+// churn subscribes and unsubscribes in two equal phases, and compares the
+// nodes' memory after each.
 func churn(ctx context.Context, l *lab) error {
 	o, err := client.NewBareSessionOpener(l.anywhere(0))
 	if err != nil {
@@ -53,7 +54,7 @@ func churn(ctx context.Context, l *lab) error {
 	}
 	first, second := cycles[0].Load(), cycles[1].Load()
 	if second == 0 {
-		return fmt.Errorf("no subscription came and went")
+		return fmt.Errorf("no subscribe/unsubscribe cycle completed")
 	}
 	l.figure("cycles", float64(first+second), "", int(first+second))
 	l.figure("cycles per second", float64(first+second)/l.cell.For.Seconds(), "1/s", int(first+second))
@@ -63,7 +64,7 @@ func churn(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// cycle is a client that subscribes and unsubscribes until the end.
+// cycle runs one client that subscribes and unsubscribes until end.
 func cycle(ctx context.Context, o *client.BareSessionOpener, node int, end time.Time, cycles *atomic.Int64) error {
 	b, err := o.Open(ctx, node, client.BareOptions{})
 	if err != nil {
@@ -82,7 +83,7 @@ func cycle(ctx context.Context, o *client.BareSessionOpener, node int, end time.
 		subscribe()
 	}
 	var m codec.Message
-	for under := churners; under > 0; {
+	for inFlight := churners; inFlight > 0; {
 		if err := b.FlushAndReceive(&m); err != nil {
 			return err
 		}
@@ -95,7 +96,7 @@ func cycle(ctx context.Context, o *client.BareSessionOpener, node int, end time.
 		case wamp.Unsubscribed:
 			cycles.Add(1)
 			if time.Now().After(end) {
-				under--
+				inFlight--
 				continue
 			}
 			subscribe()

@@ -6,22 +6,25 @@ import (
 	"time"
 )
 
-// distances are how far nodes are from each other where scenarios are run again with that, as ping tells it.
+// distances are the round-trip times between nodes with which some scenarios
+// are repeated.
 var distances = []time.Duration{20 * time.Millisecond, 80 * time.Millisecond}
 
-// distant says what is run again. Sessions mostly wait there, so that two crowds say enough.
+// distant lists the scenarios that are repeated with delay. Their sessions
+// mostly wait, so two client counts are enough.
 var distant = map[string]struct {
 	nodes   int
 	full    time.Duration
 	run     func(context.Context, *lab) error
-	offered string // "": as there
+	offered string // "" keeps the original description
 }{
 	"A2": {5, 36 * time.Second, partitions, ""},
 	"C1": {3, 8 * time.Second, storm([]crowd{{32, 0.5}, {512, 0.5}}), "as in C1, with 32 and 512 clients"},
 	"C2": {3, 8 * time.Second, staleness(0), "as in C2, on idle nodes, with and without `x_barrier`"},
 }
 
-// withDistances puts behind each of these scenarios the same with nodes that are far from each other.
+// withDistances inserts the delayed variants of each scenario in distant after
+// the original.
 func withDistances(all []*Spec) (more []*Spec) {
 	for _, s := range all {
 		more = append(more, s)

@@ -1,24 +1,35 @@
-// Package scenario loads systems under test and writes down what came of it: one cell of the matrix (scenario
-// × system × nodes) per run.
+// Package scenario runs workloads and faults against the systems under test,
+// and records the results. Each run is one cell of the matrix scenario × system
+// × node count.
 //
-//	Cell ─▶ Run ─▶ systems.Cluster (real processes)        faults from a seed: kill -9, SIGTERM, SIGSTOP, cuts
+//	Cell ─▶ Run ─▶ systems.Cluster (real processes)        seeded faults: kill -9, SIGTERM, SIGSTOP, partitions
 //	           ├─▶ clients over sockets, the same for all     │
 //	           └─▶ raw file ◀── attempts, faults, samples, figures
 //
-// The rules. All systems get the same clients, load and time. Nothing is measured before a cluster is
-// complete: every node ready, with Raft all votes given, and an event from each node seen at each other one.
-// What that took is a figure of its own, the cold start. What was due and did not happen is a failure: a
-// client that cannot connect fails with all that it was to do. Events count where they arrive. A client that
-// did not report makes the run void. Every node may be killed, and the one that founded the cluster is killed
-// first.
+// These rules keep the comparison fair:
 //
-// [Published] is the matrix behind docs/evaluation.md. [Plan] has every scenario with all of its systems.
+//   - All systems get the same clients, load and duration.
+//   - Measurement starts only when the cluster is complete: every node is
+//     ready, Raft has all of its voters, and each node has received an event
+//     from every other. The time until then is reported as the cold start.
+//   - Every scheduled operation that does not happen is a failure. If a client
+//     cannot connect, all of its planned operations fail.
+//   - Events are counted at the subscriber.
+//   - A run is void if a client does not report its results.
+//   - Any node may be killed, and the node that bootstrapped the cluster is
+//     killed first.
 //
-// Clients find nodes as behind a load balancer: they try them in random order, and one whose port is closed
-// costs nothing but the attempt. They speak WAMP, but for those of nats-server (guest.go).
+// [Published] is the matrix behind docs/evaluation.md. [Plan] has every
+// scenario with all of its systems.
 //
-// A run belongs to one goroutine, its clients have their own; all are gone when [Run] returns.
+// Clients pick nodes as a load balancer would: they try them in random order,
+// so a closed port costs only one attempt. They use WAMP, except against
+// nats-server (client.go).
 //
-// Imports: chaos/systems, chaos/netlab (networks that can be cut), chaos/raw, chaos/nats, internal/client and
-// internal/client/bench with what they speak, cmd/release (what an image weighs).
+// One goroutine owns a run, and each client has its own. All of them have
+// exited when [Run] returns.
+//
+// Imports: chaos/systems, chaos/netlab (network partitions), chaos/raw,
+// chaos/nats, internal/client and internal/client/bench with their codecs,
+// cmd/release (image sizes).
 package scenario

@@ -14,23 +14,23 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// newcomers is how many nodes a cluster gets while it is used.
-const newcomers = 4
+// addedNodes is the number of nodes that are added under load.
+const addedNodes = 4
 
-// growth is a cluster that gets further nodes.
+// growth is the state of the scale-out scenario.
 type growth struct {
 	*lab
-	sessions []*client.Client   // one at each node
-	added    []*systems.Cluster // each runs one further node
-	took     []float64          // s from the start of each until it served
+	sessions []*client.Client   // one per node
+	added    []*systems.Cluster // each runs one added node
+	took     []float64          // seconds from each node's start until it served clients
 }
 
-// grow starts further nodes, one after the other, while clients use the first ones.
+// grow adds nodes one at a time while clients use the original ones.
 func grow(ctx context.Context, l *lab) error {
 	g := &growth{lab: l}
 	defer g.close()
 	for i := range l.cell.Nodes {
-		if err := g.sit(ctx, l.cluster.URLs[i]); err != nil {
+		if err := g.connect(ctx, l.cluster.URLs[i]); err != nil {
 			return err
 		}
 	}
@@ -50,10 +50,11 @@ func grow(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// run adds the nodes, each in its part of the time but not before the last one serves.
+// run adds the nodes at even intervals, but never before the previous one
+// serves clients.
 func (g *growth) run(ctx context.Context) error {
-	period := g.cell.For / newcomers
-	for k := range newcomers {
+	period := g.cell.For / addedNodes
+	for k := range addedNodes {
 		if err := netlab.Pause(ctx, time.Until(g.began.Add(period/4+period*time.Duration(k)))); err != nil {
 			return err
 		}
@@ -63,14 +64,14 @@ func (g *growth) run(ctx context.Context) error {
 	}
 	for _, c := range g.added {
 		if c.Crashed() >= 0 {
-			return fmt.Errorf("node %d ended by itself", c.Crashed()+1)
+			return fmt.Errorf("node %d exited unexpectedly", c.Crashed()+1)
 		}
 	}
 	return nil
 }
 
-// add starts a node, and waits until it serves: it takes a client, and events cross between it and each other
-// node, both ways.
+// add starts a node, and waits until it accepts a client and exchanges events
+// with every other node in both directions.
 func (g *growth) add(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
@@ -88,7 +89,7 @@ func (g *growth) add(ctx context.Context) error {
 	if err := c.Ready(ctx, n); err != nil {
 		return err
 	}
-	if err := g.sit(ctx, c.URLs[n]); err != nil {
+	if err := g.connect(ctx, c.URLs[n]); err != nil {
 		return err
 	}
 	if cold := g.meet(ctx); cold > 0 {
@@ -99,8 +100,8 @@ func (g *growth) add(ctx context.Context) error {
 	return nil
 }
 
-// sit opens a session that stays at one node.
-func (g *growth) sit(ctx context.Context, url string) error {
+// connect opens a session that stays on one node.
+func (g *growth) connect(ctx context.Context, url string) error {
 	c, err := client.Dial(ctx, client.Config{URLs: []string{url}, Realm: g.system.Realm, Serializer: wamp.MsgPack})
 	if err == nil {
 		g.sessions = append(g.sessions, c)
@@ -108,8 +109,8 @@ func (g *growth) sit(ctx context.Context, url string) error {
 	return err
 }
 
-// meet waits for events between the last node and each other one, and returns how many routes did not work
-// before ctx ended.
+// meet waits for events in both directions between the newest node and every
+// other. It returns the number of routes that did not work before ctx ended.
 func (g *growth) meet(ctx context.Context) int {
 	var cold atomic.Int64
 	var all sync.WaitGroup
@@ -117,7 +118,7 @@ func (g *growth) meet(ctx context.Context) int {
 	for i, other := range g.sessions[:last] {
 		for way, ends := range [][2]*client.Client{{g.sessions[last], other}, {other, g.sessions[last]}} {
 			all.Go(func() {
-				if !route(ctx, wampGuest{ends[0]}, wampGuest{ends[1]}, fmt.Sprintf("scenario.grow.%d.%d.%d", last, i, way), "") {
+				if !route(ctx, wampClient{ends[0]}, wampClient{ends[1]}, fmt.Sprintf("scenario.grow.%d.%d.%d", last, i, way), "") {
 					cold.Add(1)
 				}
 			})
@@ -127,7 +128,8 @@ func (g *growth) meet(ctx context.Context) int {
 	return int(cold.Load())
 }
 
-// close ends the sessions, and the nodes that the run does not know of.
+// close closes the sessions and stops the added nodes, which lab.stop does not
+// know about.
 func (g *growth) close() {
 	var all sync.WaitGroup
 	for _, c := range g.sessions {

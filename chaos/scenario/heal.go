@@ -13,12 +13,13 @@ import (
 const (
 	// healTime bounds the wait for routes to work again.
 	healTime = 20 * time.Second
-	// routeEvery is how often a route is tried meanwhile.
+	// routeEvery is the interval between probes of a route.
 	routeEvery = 50 * time.Millisecond
 )
 
-// heal measures how long it takes until who subscribed while it was cut off gets events from all nodes.
-func (s *split) heal(ctx context.Context, b *breach, granted []string) {
+// heal measures the time until each node receives events from all others, on
+// the topic that it was granted last.
+func (s *split) heal(ctx context.Context, b *faultCase, granted []string) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
@@ -41,16 +42,17 @@ func (s *split) heal(ctx context.Context, b *breach, granted []string) {
 	s.mu.Lock()
 	s.cold += int(cold.Load())
 	s.mu.Unlock()
-	for i := range s.cell.Nodes { // the next one begins with a complete cluster
+	for i := range s.cell.Nodes { // the next fault must start with a complete cluster
 		if s.cluster.Settled(ctx, i) != nil {
 			return
 		}
 	}
 }
 
-// route waits until an event with that mark has come from one client to the other, and reports whether it did before ctx ended. A SUBSCRIBE
-// that is refused meanwhile is said again: a route that cannot be asked for has not healed.
-func route(ctx context.Context, to, from guest, topic, mark string) bool {
+// route publishes mark from one client until the other receives it, and reports
+// whether that happened before ctx ended. It retries a rejected SUBSCRIBE,
+// because a route that cannot be subscribed to has not healed.
+func route(ctx context.Context, to, from pubsubClient, topic, mark string) bool {
 	came := make(chan struct{}, 1)
 	seen := func(got string) {
 		if got == mark {
@@ -61,9 +63,9 @@ func route(ctx context.Context, to, from guest, topic, mark string) bool {
 		}
 	}
 	for {
-		var u ear
+		var u subscription
 		_, err := timed(ctx, func(ctx context.Context) (err error) {
-			u, err = to.listen(ctx, topic, seen)
+			u, err = to.subscribe(ctx, topic, seen)
 			return err
 		})
 		if err == nil {
@@ -75,7 +77,7 @@ func route(ctx context.Context, to, from guest, topic, mark string) bool {
 		}
 	}
 	for ctx.Err() == nil {
-		from.say(ctx, topic, mark)
+		from.publish(ctx, topic, mark)
 		again := time.NewTimer(routeEvery)
 		select {
 		case <-came:

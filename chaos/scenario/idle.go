@@ -13,28 +13,30 @@ import (
 )
 
 const (
-	// idleClients is how many clients wait, where a process may open so many files.
+	// idleClients is the number of idle clients, if the file descriptor limit
+	// allows it.
 	idleClients = 10_000
-	// filesSpare is what a process needs beside its clients' connections.
+	// filesSpare is the number of descriptors reserved for other uses.
 	filesSpare = 500
-	// calmTime is what the nodes have to tidy up after the last client has come.
+	// calmTime lets the nodes settle after the last client has connected.
 	calmTime = time.Second
-	// aloneTime is for how long the nodes are watched before the first one comes.
+	// aloneTime is how long the nodes are measured before the first client
+	// connects.
 	aloneTime = 2 * time.Second
 )
 
-// calm is what the nodes took at one moment.
+// calm is a sample of the nodes' resource use.
 type calm struct {
 	at     time.Time
 	cpu    time.Duration
 	memory float64
 }
 
-// idlers lets many clients come, each with a subscription of its own, and wait. In the end an event reaches
-// each of them.
+// idlers connects many idle clients, each subscribed to its own topic, and
+// measures their cost. Finally it checks that an event reaches each of them.
 func idlers(ctx context.Context, l *lab) error {
 	clients := idleClients
-	if files := filesMax(); files > 0 {
+	if files := openFileLimit(); files > 0 {
 		clients = min(clients, files-filesSpare)
 	}
 	alone, err := l.alone(ctx, aloneTime)
@@ -64,7 +66,7 @@ func idlers(ctx context.Context, l *lab) error {
 		seen = seen[1:]
 	}
 	if len(seen) < 2 {
-		return fmt.Errorf("the clients did not wait long enough to see what the nodes take")
+		return fmt.Errorf("the run was too short to sample the nodes' resource use")
 	}
 	var memory []float64
 	for _, s := range seen {
@@ -82,21 +84,22 @@ func idlers(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// alone leaves the nodes alone for so long, and returns the processor time that all took, in percent.
+// alone waits for d, and returns the total CPU use of the nodes during that
+// time, in percent of one CPU.
 func (l *lab) alone(ctx context.Context, d time.Duration) (float64, error) {
 	cpu, began := l.cluster.CPUs(), time.Now()
 	err := netlab.Pause(ctx, d)
 	return 100 * (l.cluster.CPUs() - cpu).Seconds() / time.Since(began).Seconds(), err
 }
 
-// filesMax is how many files this process may have open, 0 where the system does not tell. Nodes may have as
-// many.
-func filesMax() int {
+// openFileLimit returns this process's soft limit on open files, which the
+// nodes inherit. It returns 0 if the limit is unknown.
+func openFileLimit() int {
 	text, _ := os.ReadFile("/proc/self/limits")
 	for l := range strings.Lines(string(text)) {
 		if rest, ok := strings.CutPrefix(l, "Max open files"); ok {
 			soft, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
-			n, _ := strconv.Atoi(soft) // "unlimited" is as good as unknown
+			n, _ := strconv.Atoi(soft) // "unlimited" yields 0
 			return n
 		}
 	}

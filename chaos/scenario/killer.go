@@ -11,21 +11,25 @@ import (
 )
 
 const (
-	// downTime is between the end of a node and its new start: as long as a container takes to be replaced.
+	// downTime is the time between a node's exit and its restart, about as long
+	// as replacing a container takes.
 	downTime = time.Second
-	// wholeTime is how long a kill waits for the cluster to be complete again after the one before.
-	wholeTime = 20 * time.Second
-	// graceTime is what a node has between SIGTERM and SIGKILL.
+	// rejoinTimeout is how long a restarted node may take to rejoin before the
+	// next kill proceeds.
+	rejoinTimeout = 20 * time.Second
+	// graceTime is the time between SIGTERM and SIGKILL.
 	graceTime = 5 * time.Second
 )
 
-// kills ends one node after the other, the first one first and the rest in an order drawn from the seed, and starts each again. A kill is due
-// at first and then each period, but not before the cluster is complete again; with both, every second one is a SIGTERM. It returns
-// when they were.
+// kills kills and restarts the nodes one at a time: node 0 first, then the
+// others in seeded random order. The first kill is due at first and the others
+// every period until until, but never before the previous node has rejoined. If
+// both is true, every second kill uses SIGTERM. It returns the faults with
+// their times.
 func (l *lab) kills(ctx context.Context, first, period, until time.Duration, both bool) (faults []fault, err error) {
-	r := l.chance(0)
+	r := l.newRand(0)
 	var order []int
-	var one unity
+	var one convergence
 	for k, due := 0, first; due < until; k, due = k+1, due+period {
 		if len(order) == 0 {
 			order = r.Perm(l.cell.Nodes)
@@ -49,14 +53,14 @@ func (l *lab) kills(ctx context.Context, first, period, until time.Duration, bot
 			return faults, err
 		}
 		due = max(due, time.Since(l.began)-period)
-		one.look(ctx, l, faults[k].at, due+period)
+		one.sample(ctx, l, faults[k].at, due+period)
 	}
 	one.figures(l)
 	return faults, nil
 }
 
-// replace ends a node and starts it again, and says how long it took from the new start until it had its part in the cluster: infinitely where
-// it did not get it in time.
+// replace stops a node and restarts it after down. It returns the seconds from
+// the restart until the node has rejoined, or +Inf after rejoinTimeout.
 func (l *lab) replace(ctx context.Context, node int, sig syscall.Signal, what string, down time.Duration) (seconds float64, err error) {
 	l.raw.Add(raw.Row{Kind: raw.Fault, T: l.now(), Node: node + 1, What: what})
 	l.cluster.End(node, sig, graceTime)
@@ -68,16 +72,17 @@ func (l *lab) replace(ctx context.Context, node int, sig syscall.Signal, what st
 	if err := l.cluster.Restart(node); err != nil {
 		return 0, err
 	}
-	if !l.whole(ctx, node) {
+	if !l.awaitRejoin(ctx, node) {
 		return math.Inf(1), nil
 	}
 	l.raw.Add(raw.Row{Kind: raw.Fault, T: l.now(), Node: node + 1, What: "complete"})
 	return l.now() - began, nil
 }
 
-// whole waits until a node that was started again has its part, and says whether it got it.
-func (l *lab) whole(ctx context.Context, node int) bool {
-	ctx, cancel := context.WithTimeout(ctx, wholeTime)
+// awaitRejoin waits until a restarted node is ready and settled, and reports
+// whether that happened in time.
+func (l *lab) awaitRejoin(ctx context.Context, node int) bool {
+	ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
 	defer cancel()
 	return l.cluster.Ready(ctx, node) == nil && l.cluster.Settled(ctx, node) == nil
 }

@@ -20,7 +20,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// lab is one run.
+// lab is the state of one run.
 type lab struct {
 	cell       Cell
 	system     *systems.System
@@ -29,19 +29,19 @@ type lab struct {
 	raw        *raw.Writer
 	home       string
 	adminToken string        // in adminTokenFile
-	began      time.Time     // the load began; before that, the run
-	until      time.Duration // from there to the end of what clients do by the clock
+	began      time.Time     // the start of the load, or of the run until the load starts
+	until      time.Duration // the time after began at which scheduled client work ends
 	wg         sync.WaitGroup
 
 	mu       sync.Mutex
-	reported map[int]bool // clients that did what they were to do, to the end
-	clients  int          // that there are to be
+	reported map[int]bool // the clients that finished their work
+	clients  int          // the number of clients that must report
 }
 
 // adminTokenFile is in the run's directory. A scenario that needs the nodes' profiles names it in its options.
 const adminTokenFile = "admin-token"
 
-// sampleEvery is the distance of two samples of memory and processor time.
+// sampleEvery is the interval between samples of memory and CPU time.
 const sampleEvery = time.Second
 
 // start brings the cluster up, and waits until it is complete.
@@ -79,19 +79,21 @@ func (l *lab) start(ctx context.Context) (err error) {
 	return nil
 }
 
-// config is a client's that stays at one node.
+// config returns the configuration of a client that stays on one node.
 func (l *lab) config(node int) client.Config {
 	return client.Config{URLs: []string{l.cluster.URLs[node]}, Realm: l.system.Realm, Serializer: wamp.MsgPack}
 }
 
-// anywhere is one that begins at a node and goes round.
+// anywhere returns the configuration of a client that tries all nodes in
+// rotation, beginning with first.
 func (l *lab) anywhere(first int) client.Config {
 	urls := l.cluster.URLs
 	first %= len(urls)
 	return client.Config{URLs: append(slices.Clone(urls[first:]), urls[:first]...), Realm: l.system.Realm, Serializer: wamp.MsgPack}
 }
 
-// balanced is one that tries the nodes in random order, once.
+// balanced returns the configuration of a client that tries each node once, in
+// random order.
 func (l *lab) balanced(r *rand.Rand) client.Config {
 	cfg := l.anywhere(0)
 	r.Shuffle(len(cfg.URLs), func(i, j int) { cfg.URLs[i], cfg.URLs[j] = cfg.URLs[j], cfg.URLs[i] })
@@ -99,13 +101,14 @@ func (l *lab) balanced(r *rand.Rand) client.Config {
 	return cfg
 }
 
-// node is the number of a URL's node from 1, 0 for none.
+// node returns the 1-based number of the node with the given URL, or 0.
 func (l *lab) node(url string) int { return slices.Index(l.cluster.URLs, url) + 1 }
 
-// chance is a source of its own for each user.
-func (l *lab) chance(user uint64) *rand.Rand { return rand.New(rand.NewPCG(l.cell.Seed, user)) }
+// newRand returns an independent random stream for each user, derived from the
+// cell's seed.
+func (l *lab) newRand(user uint64) *rand.Rand { return rand.New(rand.NewPCG(l.cell.Seed, user)) }
 
-// now is the time since the load began, in seconds.
+// now returns the seconds since the load began.
 func (l *lab) now() float64 { return time.Since(l.began).Seconds() }
 
 func (l *lab) figure(name string, value float64, unit string, n int) {
@@ -115,7 +118,7 @@ func (l *lab) figure(name string, value float64, unit string, n int) {
 // spawn runs f on a goroutine that stop waits for.
 func (l *lab) spawn(f func()) { l.wg.Go(f) }
 
-// stop waits for the clients and ends the nodes.
+// stop waits for the clients and stops the nodes.
 func (l *lab) stop() {
 	l.wg.Wait()
 	if l.cluster != nil {
@@ -123,7 +126,8 @@ func (l *lab) stop() {
 	}
 }
 
-// report notes that a client has done all of its work, whatever came of it.
+// report records that client c has finished its work, whether or not the work
+// succeeded.
 func (l *lab) report(c int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,8 +137,9 @@ func (l *lab) report(c int) {
 	l.reported[c] = true
 }
 
-// judge says why the run does not count.
-func (l *lab) judge() error {
+// checkClients returns an error if a client has not reported, which voids the
+// run.
+func (l *lab) checkClients() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for c := 1; c <= l.clients; c++ {
@@ -145,7 +150,8 @@ func (l *lab) judge() error {
 	return nil
 }
 
-// watch samples memory and processor time until ctx ends, and shows the memory to see.
+// watch records memory and CPU time until ctx ends, and passes each memory
+// sample to see.
 func (l *lab) watch(ctx context.Context, see func(systems.Memory)) {
 	t := time.NewTicker(sampleEvery)
 	defer t.Stop()
@@ -162,8 +168,9 @@ func (l *lab) watch(ctx context.Context, see func(systems.Memory)) {
 	}
 }
 
-// every calls f for each time that is due, first after offset, until the time is over. f must not wait for longer than it may: what
-// is late is done at once. It returns how many were due.
+// every calls f at offset, and then every period up to until, all relative to
+// l.began. f should not block, because overdue calls follow immediately. It
+// returns the number of calls.
 func (l *lab) every(ctx context.Context, offset, period, until time.Duration, f func(k int)) (due int) {
 	t := time.NewTimer(0)
 	defer t.Stop()
@@ -180,7 +187,8 @@ func (l *lab) every(ctx context.Context, offset, period, until time.Duration, f 
 	return due
 }
 
-// leader is the node that leads, as the system tells; -1: it has none.
+// leader returns the index of the Raft leader, or -1 if there is none or the
+// system has no leader.
 func (l *lab) leader(ctx context.Context) int {
 	if l.system.Settled == "" {
 		return -1

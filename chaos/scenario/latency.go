@@ -27,8 +27,9 @@ type latencyRun struct {
 	delivered  atomic.Int64
 }
 
-// subscribeLatency measures how long SUBSCRIBE takes, and what SUBSCRIBED is worth: first with the acknowledgement that
-// the system gives by default, and then with x_barrier.
+// subscribeLatency measures how long SUBSCRIBE takes, and how many events are
+// missed right after SUBSCRIBED: first with the system's default
+// acknowledgement, and then with x_barrier.
 func subscribeLatency(ctx context.Context, l *lab) error {
 	if err := (&latencyRun{lab: l, mode: "plain"}).run(ctx, 0); err != nil {
 		return err

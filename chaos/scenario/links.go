@@ -10,10 +10,11 @@ import (
 	"kleeblatt/internal/client/bench"
 )
 
-// manyRealms is how many there are in the second half.
+// manyRealms is the number of realms in the second half of the run.
 const manyRealms = 1000
 
-// links looks what links cost, and how many there are, with one realm and with many.
+// links measures the number and cost of link connections, with one realm and
+// with many.
 func links(ctx context.Context, l *lab) error {
 	if err := l.across(ctx, "1 realm: "); err != nil {
 		return err
@@ -30,7 +31,8 @@ func links(ctx context.Context, l *lab) error {
 	return l.across(ctx, fmt.Sprintf("%d realms: ", manyRealms))
 }
 
-// across sends events from one node to another one, and counts the connections between all.
+// across sends events from one node to another, and counts the connections
+// between all nodes.
 func (l *lab) across(ctx context.Context, name string) error {
 	cfg := bench.Config{Flow: bench.PubSub, Senders: 10, Receivers: 10, Topics: 10, InFlight: 16, PayloadBytes: payload, Duration: l.cell.For / 2}
 	r, cpu, err := l.load(ctx, cfg, 0, 1)
@@ -52,7 +54,8 @@ func (l *lab) across(ctx context.Context, name string) error {
 	return nil
 }
 
-// fill opens two sessions in each of n realms, at two nodes, and waits until an event has crossed in each. They stay.
+// fill opens sessions on two nodes in each of n realms, and waits until an
+// event has passed between them. The caller must close the sessions.
 func (l *lab) fill(ctx context.Context, n int) (sessions []*client.Client, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -81,7 +84,8 @@ func (l *lab) fill(ctx context.Context, n int) (sessions []*client.Client, err e
 	return sessions, err
 }
 
-// inRealm opens a session at each of two nodes.
+// inRealm opens a session in realm k on each of two nodes, and waits until an
+// event has passed between them.
 func (l *lab) inRealm(ctx context.Context, k int) (pair []*client.Client, err error) {
 	for i := range 2 {
 		cfg := l.config((k + i) % l.cell.Nodes)
@@ -92,8 +96,8 @@ func (l *lab) inRealm(ctx context.Context, k int) (pair []*client.Client, err er
 		}
 		pair = append(pair, s)
 	}
-	if !route(ctx, wampGuest{pair[0]}, wampGuest{pair[1]}, "scenario.realm", "") {
-		return pair, fmt.Errorf("no event crosses in realm %d: %w", k+1, context.Cause(ctx))
+	if !route(ctx, wampClient{pair[0]}, wampClient{pair[1]}, "scenario.realm", "") {
+		return pair, fmt.Errorf("no event was delivered in realm %d: %w", k+1, context.Cause(ctx))
 	}
 	return pair, nil
 }

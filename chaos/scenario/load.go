@@ -11,26 +11,31 @@ import (
 )
 
 const (
-	// warmup is before each measured part.
+	// warmup precedes each measured phase.
 	warmup = 500 * time.Millisecond
-	// phaseTick is how exactly the begin of the measured part is met when processor time is read.
+	// phaseTick is the precision with which the start of the measured phase is
+	// detected.
 	phaseTick = 20 * time.Millisecond
-	// cpuEvery is how often it is read: that looks at all processes of the machine.
+	// cpuEvery is the interval between readings of CPU time. A reading is
+	// expensive, because it scans all processes.
 	cpuEvery = 200 * time.Millisecond
-	// openers is how many sessions are opened at a time.
+	// openers is the number of sessions that are opened concurrently.
 	openers = 16
-	// payload is the bytes of a message's argument.
+	// payload is the size of a message's argument in bytes.
 	payload = 64
 )
 
-// spent is the processor time of the nodes in the measured part of a load, but for its last cpuEvery.
+// spent tracks the nodes' CPU time in the measured phase of a load. It may miss
+// up to cpuEvery at the end.
 type spent struct {
 	mu        sync.Mutex
 	from, to  time.Duration
 	at, until time.Time
 }
 
-// progress reads it now and then: a busy machine may come to that again only when the load is over.
+// progress reads the CPU time periodically during the measured phase. A single
+// reading at its end would be unreliable, because a busy machine might delay it
+// until after the load.
 func (s *spent) progress(p bench.Progress, read func() time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,7 +49,8 @@ func (s *spent) progress(p bench.Progress, read func() time.Duration) {
 	}
 }
 
-// perSecond is 0 where it was not read twice.
+// perSecond returns the CPU seconds used per second, or 0 with fewer than two
+// readings.
 func (s *spent) perSecond() float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,8 +60,10 @@ func (s *spent) perSecond() float64 {
 	return (s.to - s.from).Seconds() / s.until.Sub(s.at).Seconds()
 }
 
-// load runs a load whose senders are at one node and whose receivers are at another (senders -1: both at all nodes), and returns its report and
-// how much processor time the nodes used per second meanwhile. A load that loses a session makes the run void.
+// load runs a benchmark with the senders on one node and the receivers on
+// another. If senders is -1, both are spread over all nodes. It returns the
+// report and the nodes' CPU seconds per second. A lost session is an error,
+// which voids the run.
 func (l *lab) load(ctx context.Context, cfg bench.Config, senders, receivers int) (*bench.Report, float64, error) {
 	cfg.Client = l.anywhere(0)
 	if senders >= 0 {
@@ -78,7 +86,7 @@ func (l *lab) load(ctx context.Context, cfg bench.Config, senders, receivers int
 	return r, s.perSecond(), nil
 }
 
-// events writes the figures of a load with publishers.
+// events records the figures of a publish/subscribe load.
 func (l *lab) events(name string, r *bench.Report, cpu float64) {
 	l.figure(name+"events per second", r.ReceivedRate, "1/s", int(r.Received))
 	l.perCPU(name+"events per CPU second", r.ReceivedRate, cpu)
@@ -97,7 +105,7 @@ func (l *lab) perCPU(name string, rate, cpu float64) {
 	}
 }
 
-// highLoad is publications that wait for something, one shape after the other.
+// highLoad runs four closed-loop publish/subscribe workloads in turn.
 func highLoad(ctx context.Context, l *lab) error {
 	for _, shape := range []struct {
 		name string
@@ -118,7 +126,7 @@ func highLoad(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// calls is echoes, few and many.
+// calls measures echo calls, first one at a time and then many concurrently.
 func calls(ctx context.Context, l *lab) error {
 	for _, shape := range []struct {
 		name string
@@ -141,7 +149,8 @@ func calls(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// scaling spreads the same clients over all nodes, then looks what crosses links.
+// scaling spreads a fixed set of clients over all nodes, and then measures the
+// link traffic per event.
 func scaling(ctx context.Context, l *lab) error {
 	even := bench.Config{Flow: bench.PubSub, Senders: 10, Receivers: 10, Topics: 1, InFlight: 16, PayloadBytes: payload, Duration: l.cell.For / 2}
 	r, cpu, err := l.load(ctx, even, -1, -1)
@@ -149,7 +158,7 @@ func scaling(ctx context.Context, l *lab) error {
 		return err
 	}
 	l.events("even: ", r, cpu)
-	if !l.tells() {
+	if !l.hasLinkMetrics() {
 		return nil
 	}
 	before, err := l.traffic(ctx)
@@ -172,7 +181,8 @@ func scaling(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// timed publications of clients that are all subscribed, as in the paper.
+// literal runs the paper's open-loop workload, in which every client publishes
+// at a fixed rate and every subscriber receives all events.
 func (l *lab) literal(ctx context.Context, clients int, rate float64, duration time.Duration) error {
 	r, cpu, err := l.load(ctx, bench.Config{
 		Flow: bench.PubSub, Senders: clients, Receivers: clients, Topics: 1, Rate: rate * float64(clients), Duration: duration,
@@ -190,7 +200,8 @@ func (l *lab) literal(ctx context.Context, clients int, rate float64, duration t
 	return nil
 }
 
-// The paper's client publishes by a timer of 1 ms.
+// literalLoad reproduces the paper's load test, whose clients publish on a 1 ms
+// timer.
 func literalLoad(ctx context.Context, l *lab) error {
 	phase := l.cell.For / 3
 	if err := l.literal(ctx, 10, 1000, phase); err != nil {
@@ -199,8 +210,9 @@ func literalLoad(ctx context.Context, l *lab) error {
 	return l.perPublication(ctx, phase)
 }
 
-// literalScaling has clients in proportion to the nodes. They publish as fast as events arrive: what a timer offers says
-// nothing of what can be carried.
+// literalScaling runs two publishers and two subscribers per node. The load is
+// closed-loop, because a timer would measure the offered rate and not the
+// capacity.
 func literalScaling(ctx context.Context, l *lab) error {
 	clients := 2 * l.cell.Nodes
 	r, cpu, err := l.load(ctx, bench.Config{
@@ -213,9 +225,10 @@ func literalScaling(ctx context.Context, l *lab) error {
 	return nil
 }
 
-// literalMemory samples memory under a small load whose events are counted: what serves nobody is no use.
+// literalMemory samples memory under a light load. It also counts the delivered
+// events, because low memory use means nothing if the router does not deliver.
 func literalMemory(ctx context.Context, l *lab) error {
-	watching, enough := context.WithCancel(ctx)
+	watching, stopWaiting := context.WithCancel(ctx)
 	var samples, pss []float64
 	l.spawn(func() {
 		l.watch(watching, func(m systems.Memory) {
@@ -225,7 +238,7 @@ func literalMemory(ctx context.Context, l *lab) error {
 		})
 	})
 	err := l.literal(ctx, 10, 10, l.cell.For)
-	enough()
+	stopWaiting()
 	l.wg.Wait()
 	if err != nil {
 		return err

@@ -12,9 +12,9 @@ import (
 	"kleeblatt/chaos/raw"
 )
 
-// ThisMachine is what can be read of it.
+// ThisMachine describes the local machine, as far as the OS reveals it.
 func ThisMachine() raw.Machine {
-	m := raw.Machine{Processors: processorsHere(), OS: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version()}
+	m := raw.Machine{Processors: countCPUs(), OS: runtime.GOOS + "/" + runtime.GOARCH, Go: runtime.Version()}
 	m.Kernel = line("/proc/sys/kernel/osrelease")
 	m.Model = field("/proc/cpuinfo", "model name")
 	for _, c := range strings.TrimSuffix(field("/proc/meminfo", "MemTotal"), " kB") {
@@ -24,8 +24,9 @@ func ThisMachine() raw.Machine {
 	return m
 }
 
-// processorsHere are all of the machine, also those that this process may not use.
-func processorsHere() (n int) {
+// countCPUs returns the number of CPUs in the machine, including those outside
+// this process's affinity mask.
+func countCPUs() (n int) {
 	info, _ := os.ReadFile("/proc/cpuinfo")
 	for l := range strings.Lines(string(info)) {
 		if strings.HasPrefix(l, "processor") {
@@ -40,25 +41,27 @@ func line(file string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// idleTime is how long it is looked whether the machine has something else to do.
+// idleTime is how long idle samples the machine.
 const idleTime = 200 * time.Millisecond
 
-// idle is the share of this machine's processors that nobody wants now, in percent; not ok where it does not tell.
+// idle returns the share of the machine's CPU time that is currently idle, in
+// percent. ok is false if that is unknown.
 func idle(ctx context.Context) (percent float64, ok bool) {
-	idle, all := processors(line("/proc/stat"))
+	idle, all := parseCPUTicks(line("/proc/stat"))
 	if netlab.Pause(ctx, idleTime) != nil {
 		return 0, false
 	}
-	idleThen, allThen := processors(line("/proc/stat"))
+	idleThen, allThen := parseCPUTicks(line("/proc/stat"))
 	if allThen <= all {
 		return 0, false
 	}
 	return 100 * (idleThen - idle) / (allThen - all), true
 }
 
-// processors reads the first line of /proc/stat: the ticks in which processors waited, the 4th and 5th number, and all. The last two numbers are
-// in others already.
-func processors(stat string) (idle, all float64) {
+// parseCPUTicks parses the first line of /proc/stat. Idle ticks are the sum of
+// idle and iowait. The total omits the two guest fields, which user and nice
+// already include.
+func parseCPUTicks(stat string) (idle, all float64) {
 	first, _, _ := strings.Cut(stat, "\n")
 	for i, f := range strings.Fields(first) {
 		v, _ := strconv.ParseFloat(f, 64)
@@ -73,7 +76,7 @@ func processors(stat string) (idle, all float64) {
 	return idle, all
 }
 
-// field is what stands behind "name:".
+// field returns the value of the first "name: value" line in a file.
 func field(file, name string) string {
 	text, _ := os.ReadFile(file)
 	for l := range strings.Lines(string(text)) {
@@ -84,10 +87,11 @@ func field(file, name string) string {
 	return ""
 }
 
-// ownCPU is the processor time that this process has used: the 14th and 15th field of its stat, in ticks of 10 ms.
+// ownCPU returns the CPU time of this process, from fields 14 and 15 of
+// /proc/self/stat, which count ticks of 10 ms.
 func ownCPU() (sum time.Duration) {
 	stat := line("/proc/self/stat")
-	f := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // from the 3rd one on
+	f := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // f[0] is field 3
 	for i := 11; i < min(len(f), 13); i++ {
 		ticks, _ := strconv.Atoi(f[i])
 		sum += time.Duration(ticks) * 10 * time.Millisecond

@@ -10,20 +10,23 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// pair is a sender at a node and a receiver at the one before: events and calls go from node to node. Both are clients as one writes
-// them: when their session ends they dial the next node and say again what they want.
+// pair is a receiver on one node and a sender on the next, so that events and
+// calls cross a link. Both behave like ordinary clients: when a session ends,
+// they fail over to the next node and restore their subscriptions and
+// registrations.
 type pair struct {
-	lab     *lab
-	tally   *tally
-	number  int // of its client, from 1
-	node    int
-	listens *client.Client
-	talks   *client.Client
-	mu      sync.Mutex
-	pending map[int]float64 // events that are due, and since when
+	lab      *lab
+	tally    *tally
+	number   int // its client number, from 1
+	node     int
+	receiver *client.Client
+	sender   *client.Client
+	mu       sync.Mutex
+	pending  map[int]float64 // the send times of events not yet received
 }
 
-// pairs lets events and calls go on between all neighbours, from now until the end.
+// pairs starts events and calls between all neighboring nodes, until the load
+// ends.
 func (l *lab) pairs(ctx context.Context, t *tally) {
 	first := l.clients
 	l.clients += l.cell.Nodes
@@ -31,7 +34,7 @@ func (l *lab) pairs(ctx context.Context, t *tally) {
 	for i := range l.cell.Nodes {
 		p := &pair{lab: l, tally: t, number: first + i + 1, node: i, pending: map[int]float64{}}
 		if err := p.open(ctx); err != nil {
-			continue // it does not report
+			continue // the pair never reports, which voids the run
 		}
 		all = append(all, p)
 	}
@@ -44,16 +47,16 @@ func (p *pair) topic() string { return fmt.Sprint("scenario.pair.", p.node) }
 
 func (p *pair) open(ctx context.Context) (err error) {
 	l := p.lab
-	if p.listens, err = client.Dial(ctx, l.anywhere(p.node)); err != nil {
+	if p.receiver, err = client.Dial(ctx, l.anywhere(p.node)); err != nil {
 		return err
 	}
-	if p.talks, err = client.Dial(ctx, l.anywhere(p.node+1)); err != nil {
+	if p.sender, err = client.Dial(ctx, l.anywhere(p.node+1)); err != nil {
 		return err
 	}
-	if _, err := p.listens.Subscribe(ctx, p.topic(), wamp.Exact, p.event); err != nil {
+	if _, err := p.receiver.Subscribe(ctx, p.topic(), wamp.Exact, p.event); err != nil {
 		return err
 	}
-	_, err = p.listens.Register(ctx, p.topic(), &client.RegisterOptions{Invoke: wamp.RoundRobin}, func(_ context.Context, inv *client.Invocation) (client.Payload, error) {
+	_, err = p.receiver.Register(ctx, p.topic(), &client.RegisterOptions{Invoke: wamp.RoundRobin}, func(_ context.Context, inv *client.Invocation) (client.Payload, error) {
 		return inv.Payload, nil
 	})
 	return err
@@ -74,33 +77,33 @@ func (p *pair) event(e client.Event) {
 }
 
 func (p *pair) run(ctx context.Context) {
-	var under sync.WaitGroup
+	var inFlight sync.WaitGroup
 	p.lab.every(ctx, 0, pairEvery, p.lab.until, func(k int) {
 		at := p.lab.now()
 		p.mu.Lock()
 		p.pending[k] = at
 		p.mu.Unlock()
-		under.Go(func() {
+		inFlight.Go(func() {
 			timed(ctx, func(ctx context.Context) error {
-				_, err := p.talks.Publish(ctx, p.topic(), client.Args(k), nil)
+				_, err := p.sender.Publish(ctx, p.topic(), client.Args(k), nil)
 				return err
 			})
 		})
-		under.Go(func() {
+		inFlight.Go(func() {
 			ms, err := timed(ctx, func(ctx context.Context) error {
-				_, err := p.talks.Call(ctx, p.topic(), client.Args(k), nil)
+				_, err := p.sender.Call(ctx, p.topic(), client.Args(k), nil)
 				return err
 			})
 			p.tally.add(p.number, p.node+1, "call", at, ms, err == nil)
 		})
 	})
-	under.Wait()
-	netlab.Pause(ctx, patience)
-	p.listens.Close()
-	p.talks.Close()
+	inFlight.Wait()
+	netlab.Pause(ctx, attemptTimeout)
+	p.receiver.Close()
+	p.sender.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, at := range p.pending { // what never came
+	for _, at := range p.pending { // events that never arrived
 		p.tally.add(p.number, p.node+1, "event", at, 0, false)
 	}
 	p.lab.report(p.number)

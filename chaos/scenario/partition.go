@@ -15,37 +15,37 @@ import (
 )
 
 const (
-	// writeEvery is how often each node is asked for a subscription and a registration while something is cut.
+	// writeEvery is the interval between requests to each node during a fault.
 	writeEvery = 500 * time.Millisecond
 )
 
-// breach is one thing that keeps nodes apart.
-type breach struct {
+// faultCase is a partition or a suspended node.
+type faultCase struct {
 	name   string
-	parts  [][]int // of nodes that are to serve each other
+	parts  [][]int // groups of nodes that can still reach each other
 	names  []string
-	paused int      // the node that is stopped; -1: none
-	lost   [2][]int // what the first ones send to the second ones is lost; none: what goes between parts
+	paused int      // the suspended node, or -1
+	lost   [2][]int // a one-way partition from lost[0] to lost[1]; if empty, parts are partitioned
 }
 
-// split is a run of breaches.
+// split is the state of the partition scenario.
 type split struct {
 	*lab
 	t     *tally
-	asks  []guest // one at each node
-	sends []guest
-	worst map[string]float64 // share of the worst part, by what was asked for
-	calls bool               // its clients can register procedures
+	asks  []pubsubClient // one per node
+	sends []pubsubClient
+	worst map[string]float64 // the lowest success rate of any part, by request type
+	calls bool               // the clients support registrations
 
 	mu      sync.Mutex
-	told    int              // registrations that were revoked
-	asked   map[asked][2]int // good, all
-	granted []string         // topics that were, the last one of each node
-	stands  [][]ear          // of each node, from before: one for each round to end
-	cold    int              // pairs of nodes between which no event came again
+	revoked int              // the number of revoked registrations
+	asked   map[asked][2]int // successes and attempts
+	granted []string         // by node, the last topic that it subscribed to successfully
+	stands  [][]subscription // by node, subscriptions from before the fault; each round removes one
+	cold    int              // pairs of nodes whose events did not resume after a fault
 }
 
-// writes are what nodes are asked for.
+// writes returns the request types that the system supports.
 func (s *split) writes() []string {
 	all := []string{"subscribes", "unsubscribes", "registers"}
 	if !s.calls {
@@ -54,10 +54,12 @@ func (s *split) writes() []string {
 	return all
 }
 
-// asked is what was asked for in a part.
+// asked identifies a request type in one part of the cluster.
 type asked struct{ what, part string }
 
-// partitions cuts a cluster in two, then in three; then a node (with Raft the one that leads) is not heard by two others, then it is stopped.
+// partitions runs four faults: a two-way split, a three-way split, a one-way
+// partition from one node to two others, and a suspended node. With Raft, the
+// last two hit the leader.
 func partitions(ctx context.Context, l *lab) (err error) {
 	s := &split{lab: l, t: l.newTally(), worst: map[string]float64{}, calls: !speaksNATS(l.system)}
 	defer s.close()
@@ -66,12 +68,12 @@ func partitions(ctx context.Context, l *lab) (err error) {
 		cfg.Notify = func(n client.Notice) {
 			if n.Kind == client.Revoked {
 				s.mu.Lock()
-				s.told++
+				s.revoked++
 				s.mu.Unlock()
 			}
 		}
-		for _, to := range []*[]guest{&s.asks, &s.sends} {
-			c, err := l.invite(ctx, cfg)
+		for _, to := range []*[]pubsubClient{&s.asks, &s.sends} {
+			c, err := l.openClient(ctx, cfg)
 			if err != nil {
 				return err
 			}
@@ -79,9 +81,9 @@ func partitions(ctx context.Context, l *lab) (err error) {
 		}
 	}
 	l.clients = 1
-	for k, breach := range s.breaches() {
-		b := breach(s.leader(ctx))
-		if err := s.suffer(ctx, k, &b); err != nil {
+	for k, faultCase := range s.faultCases() {
+		b := faultCase(s.leader(ctx))
+		if err := s.runFault(ctx, k, &b); err != nil {
 			return fmt.Errorf("%s: %w", b.name, err)
 		}
 	}
@@ -91,7 +93,7 @@ func partitions(ctx context.Context, l *lab) (err error) {
 	}
 	s.mu.Lock()
 	if s.calls {
-		l.figure("registrations revoked, and their owners told", float64(s.told), "", 0)
+		l.figure("registrations revoked, and their owners told", float64(s.revoked), "", 0)
 	}
 	l.figure("pairs of nodes without events 20 s after a fault", float64(s.cold), "", 0)
 	s.mu.Unlock()
@@ -105,9 +107,10 @@ func (s *split) close() {
 	}
 }
 
-// breaches draws who is apart; each is told who leads, -1 for nobody. The first node is in the minority of the first one.
-func (s *split) breaches() []func(leader int) breach {
-	r := s.chance(0)
+// faultCases draws the nodes for each fault. Each function takes the current
+// leader, or -1. Node 0 is in the minority of the first fault.
+func (s *split) faultCases() []func(leader int) faultCase {
+	r := s.newRand(0)
 	order := r.Perm(s.cell.Nodes)
 	i := slices.Index(order, 0)
 	order[0], order[i] = order[i], order[0]
@@ -118,49 +121,52 @@ func (s *split) breaches() []func(leader int) breach {
 		}
 		return leader, slices.DeleteFunc(slices.Clone(other), func(i int) bool { return i == leader })
 	}
-	return []func(int) breach{
-		func(int) breach {
-			return breach{name: "2 against 3", parts: [][]int{order[:2], order[2:]}, names: []string{"the part of 2", "the part of 3"}, paused: -1}
+	return []func(int) faultCase{
+		func(int) faultCase {
+			return faultCase{name: "2 against 3", parts: [][]int{order[:2], order[2:]}, names: []string{"the part of 2", "the part of 3"}, paused: -1}
 		},
-		func(int) breach {
-			return breach{name: "2 against 2 against 1", parts: [][]int{other[:2], other[2:4], other[4:]}, names: []string{"the parts of 2", "the parts of 2", "the part of 1"}, paused: -1}
+		func(int) faultCase {
+			return faultCase{name: "2 against 2 against 1", parts: [][]int{other[:2], other[2:4], other[4:]}, names: []string{"the parts of 2", "the parts of 2", "the part of 1"}, paused: -1}
 		},
-		func(leader int) breach {
+		func(leader int) faultCase {
 			one, others := first(leader)
-			// Events go from each node to the one before it: some have to cross what is lost, some what is not.
+			// Each node sends events to its predecessor. This order makes some of
+			// them cross the blocked direction, and others not.
 			all := slices.Concat(others[:1], []int{one}, others[1:])
-			return breach{name: "one not heard by two", parts: [][]int{all}, names: []string{"all nodes"}, paused: -1, lost: [2][]int{{one}, others[:2]}}
+			return faultCase{name: "one not heard by two", parts: [][]int{all}, names: []string{"all nodes"}, paused: -1, lost: [2][]int{{one}, others[:2]}}
 		},
-		func(leader int) breach {
+		func(leader int) faultCase {
 			one, others := first(leader)
-			return breach{name: "one stopped", parts: [][]int{others}, names: []string{"the others"}, paused: one}
+			return faultCase{name: "one stopped", parts: [][]int{others}, names: []string{"the others"}, paused: one}
 		},
 	}
 }
 
-// broken is how long each breach lasts: there are four, and a third of the time is for what comes before and behind them.
+// broken returns the duration of each of the four faults. The remaining third
+// of the run is for setup and healing.
 func (s *split) broken() time.Duration { return s.cell.For / 6 }
 
-// suffer carries one out.
-func (s *split) suffer(ctx context.Context, k int, b *breach) error {
+// runFault injects fault k, sends requests while it lasts, and measures the
+// recovery.
+func (s *split) runFault(ctx context.Context, k int, b *faultCase) error {
 	s.asked = map[asked][2]int{}
 	s.stand(ctx, k)
 	s.raw.Add(raw.Row{Kind: raw.Fault, T: s.now(), Node: b.paused + 1, What: b.name})
-	if err := s.breakIt(b); err != nil {
+	if err := s.inject(b); err != nil {
 		return err
 	}
 	end := time.Now().Add(s.broken())
-	var under sync.WaitGroup
-	only := s.compete(ctx, k, b, &under)
+	var inFlight sync.WaitGroup
+	only := s.compete(ctx, k, b, &inFlight)
 	for round := 0; time.Now().Before(end); round++ {
-		s.round(ctx, k, round, b, &under)
+		s.round(ctx, k, round, b, &inFlight)
 		if err := netlab.Pause(ctx, writeEvery); err != nil {
 			return err
 		}
 	}
-	under.Wait()
+	inFlight.Wait()
 	s.sum(b)
-	if err := s.mend(b); err != nil {
+	if err := s.revert(b); err != nil {
 		return err
 	}
 	s.raw.Add(raw.Row{Kind: raw.Fault, T: s.now(), Node: b.paused + 1, What: "mended"})
@@ -175,20 +181,21 @@ func (s *split) suffer(ctx context.Context, k int, b *breach) error {
 	return nil
 }
 
-// stand subscribes at each node to what is unsubscribed while something is broken, and to one topic more: it has to work again
-// also where nothing new is granted.
+// stand creates on each node the subscriptions that are removed during the
+// fault. It creates one more for heal to probe, in case the node accepts no
+// subscription during the fault.
 func (s *split) stand(ctx context.Context, k int) {
-	s.granted, s.stands = make([]string, s.cell.Nodes), make([][]ear, s.cell.Nodes)
+	s.granted, s.stands = make([]string, s.cell.Nodes), make([][]subscription, s.cell.Nodes)
 	rounds := int(s.broken()/writeEvery) + 1
 	var all sync.WaitGroup
 	for i, c := range s.asks {
-		s.stands[i] = make([]ear, rounds)
+		s.stands[i] = make([]subscription, rounds)
 		for r := range rounds + 1 {
 			all.Go(func() {
 				topic := fmt.Sprintf("scenario.stand.%d.%d.%d", k, i, r)
-				ctx, cancel := context.WithTimeout(ctx, patience)
+				ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 				defer cancel()
-				u, err := c.listen(ctx, topic, func(string) {})
+				u, err := c.subscribe(ctx, topic, func(string) {})
 				switch {
 				case err != nil:
 				case r == rounds:
@@ -202,7 +209,7 @@ func (s *split) stand(ctx context.Context, k int) {
 	all.Wait()
 }
 
-func (s *split) breakIt(b *breach) error {
+func (s *split) inject(b *faultCase) error {
 	if b.paused >= 0 {
 		return s.cluster.Pause(b.paused)
 	}
@@ -212,15 +219,15 @@ func (s *split) breakIt(b *breach) error {
 	return s.net.Cut(b.parts...)
 }
 
-func (s *split) mend(b *breach) error {
+func (s *split) revert(b *faultCase) error {
 	if b.paused >= 0 {
 		return s.cluster.Resume(b.paused)
 	}
 	return s.net.Mend()
 }
 
-// sum makes figures of what was asked for in each part.
-func (s *split) sum(b *breach) {
+// sum records the success rate of each request type in each part.
+func (s *split) sum(b *faultCase) {
 	for _, what := range s.writes() {
 		for _, part := range slices.Compact(slices.Clone(b.names)) {
 			n := s.asked[asked{what, part}]
@@ -233,20 +240,22 @@ func (s *split) sum(b *breach) {
 	}
 }
 
-// errNeverHad is of who has nothing to unsubscribe.
-var errNeverHad = errors.New("the subscription was never granted")
+// errNotSubscribed fails an UNSUBSCRIBE whose subscription could not be
+// created.
+var errNotSubscribed = errors.New("the subscription was never granted")
 
-// round asks each node that is not stopped for a subscription, the end of one and a registration, and sends an event to it within its part. It does not
-// wait: what is slow does not make the next round late.
-func (s *split) round(ctx context.Context, k, round int, b *breach, under *sync.WaitGroup) {
+// round sends a SUBSCRIBE, an UNSUBSCRIBE and a REGISTER to each running node,
+// and an event from another node of its part. It does not wait, so slow
+// requests do not delay the next round.
+func (s *split) round(ctx context.Context, k, round int, b *faultCase, inFlight *sync.WaitGroup) {
 	for p, part := range b.parts {
 		for at, i := range part {
 			sender := s.sends[part[(at+1)%len(part)]]
 			topic := fmt.Sprintf("scenario.split.%d.%d.%d", k, round, i)
-			under.Go(func() {
+			inFlight.Go(func() {
 				came := make(chan struct{}, 1)
 				ok := s.write(ctx, "subscribes", b.names[p], i, func(ctx context.Context) error {
-					_, err := s.asks[i].listen(ctx, topic, func(string) {
+					_, err := s.asks[i].subscribe(ctx, topic, func(string) {
 						select {
 						case came <- struct{}{}:
 						default:
@@ -261,16 +270,16 @@ func (s *split) round(ctx context.Context, k, round int, b *breach, under *sync.
 				}
 				s.event(ctx, i, ok, sender, topic, came)
 			})
-			under.Go(func() {
+			inFlight.Go(func() {
 				s.write(ctx, "unsubscribes", b.names[p], i, func(ctx context.Context) error {
 					if round >= len(s.stands[i]) || s.stands[i][round] == nil {
-						return errNeverHad
+						return errNotSubscribed
 					}
 					return s.stands[i][round].Unsubscribe(ctx)
 				})
 			})
-			if w, calls := s.asks[i].(wampGuest); calls {
-				under.Go(func() {
+			if w, calls := s.asks[i].(wampClient); calls {
+				inFlight.Go(func() {
 					s.write(ctx, "registers", b.names[p], i, func(ctx context.Context) error {
 						_, err := w.Register(ctx, topic, nil, nothing)
 						return err
@@ -300,16 +309,17 @@ func (s *split) write(ctx context.Context, what, part string, node int, f func(c
 	return good
 }
 
-// event sends one to who has subscribed, from another node of its part.
-func (s *split) event(ctx context.Context, node int, subscribed bool, sender guest, topic string, came <-chan struct{}) {
+// event publishes to a new subscription from another node of the same part, and
+// records whether an event arrived.
+func (s *split) event(ctx context.Context, node int, subscribed bool, sender pubsubClient, topic string, came <-chan struct{}) {
 	at := s.now()
 	if !subscribed {
 		s.t.add(1, node+1, "event within the part", at, 0, false)
 		return
 	}
 	ms, err := timed(ctx, func(ctx context.Context) error {
-		for { // the subscription may not be visible there yet
-			if err := sender.say(ctx, topic, ""); err != nil {
+		for { // retry, because the subscription may not have reached the sender's node yet
+			if err := sender.publish(ctx, topic, ""); err != nil {
 				return err
 			}
 			again := time.NewTimer(routeEvery)
@@ -326,19 +336,21 @@ func (s *split) event(ctx context.Context, node int, subscribed bool, sender gue
 	s.t.add(1, node+1, "event within the part", at, ms, err == nil)
 }
 
-// compete lets one client of each part register the same procedure, and counts those that got it.
-func (s *split) compete(ctx context.Context, k int, b *breach, under *sync.WaitGroup) *int {
+// compete has one client in each part register the same procedure. The result
+// counts the successes, and is valid once inFlight is done.
+func (s *split) compete(ctx context.Context, k int, b *faultCase, inFlight *sync.WaitGroup) *int {
 	got := new(int)
 	if len(b.parts) == 1 || !s.calls {
 		return got
 	}
 	for _, part := range b.parts {
-		under.Go(func() {
-			// Those that are apart have to have noticed: a claim waits for nodes that are taken to be there.
+		inFlight.Go(func() {
+			// Wait until the partition has been detected, because a claim waits for
+			// all nodes that are considered alive.
 			netlab.Pause(ctx, s.broken()/2)
 			ctx, cancel := context.WithTimeout(ctx, s.broken()*9/20)
 			defer cancel()
-			_, err := s.asks[part[0]].(wampGuest).Register(ctx, fmt.Sprintf("scenario.only.%d", k), nil, nothing)
+			_, err := s.asks[part[0]].(wampClient).Register(ctx, fmt.Sprintf("scenario.only.%d", k), nil, nothing)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if err == nil {

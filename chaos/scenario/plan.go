@@ -8,7 +8,7 @@ import (
 	"kleeblatt/chaos/systems"
 )
 
-// Duration is that of the load.
+// Duration returns the duration of the load for the given run length.
 func (s *Spec) Duration(length string) time.Duration {
 	if length == raw.Full || s.Short == 0 {
 		return s.Full
@@ -16,7 +16,7 @@ func (s *Spec) Duration(length string) time.Duration {
 	return s.Short
 }
 
-// nodes are how many a system has.
+// nodes returns the cluster sizes for the given run length.
 func (s *Spec) nodes(length string) []int {
 	if length == raw.Short && s.Few != nil {
 		return s.Few
@@ -24,13 +24,15 @@ func (s *Spec) nodes(length string) []int {
 	return s.Nodes
 }
 
-// fullOnly are systems that a short evaluation leaves out where they would take time of their own: they are Rafts too,
-// and it has the one with the shortest timeouts.
+// fullOnly lists the Raft variants that a short evaluation omits unless they
+// run concurrently with other systems. It keeps the variant with the shortest
+// timeouts.
 var fullOnly = []string{"raft", "raft-paper"}
 
-// Plan is what an evaluation runs: for each scenario all systems and numbers of nodes, in the first round, then again in the next one, so that
-// what changes on the machine meanwhile meets all of them. A system that has one number of nodes alone runs once with that. Runs of a round
-// have its number as their seed.
+// Plan returns the runs of an evaluation. Each round covers all scenarios,
+// systems and cluster sizes before the next round starts, so that drift in the
+// machine's state affects all of them alike. A system with a fixed node count
+// runs only with that count. The round number is the seed.
 func Plan(length, commit string, repeats int) (cells []Cell, err error) {
 	rounds := 1
 	for _, s := range All {
@@ -67,14 +69,16 @@ func Plan(length, commit string, repeats int) (cells []Cell, err error) {
 	return cells, nil
 }
 
-// Alone says whether a system is a single process always, which stands beside clusters in a comparison. A reader's own one is taken for that when it
-// was run with one node.
+// Alone reports whether a system is always a single process, which reports show
+// next to the clusters. It also returns true for a system that it cannot load,
+// so that a user's own system counts as one if it ran with one node.
 func Alone(system string) bool {
 	y, err := systems.Load(system)
 	return err != nil || y.Nodes == 1
 }
 
-// repeats is how often each cell is run; 0 leaves it to the scenario.
+// repeats returns how often each cell runs. If wanted is 0, the scenario's
+// default applies.
 func (s *Spec) repeats(length string, wanted int) int {
 	switch {
 	case wanted > 0:
@@ -85,10 +89,12 @@ func (s *Spec) repeats(length string, wanted int) int {
 	return 1
 }
 
-// Stagger is between the starts of cells that run at the same time, so that their nodes are not killed and started at the same moment.
+// Stagger is the delay between the starts of concurrent cells, so that their
+// nodes are not killed and started at the same moment.
 const Stagger = 3 * time.Second
 
-// StartDelay is how long the cell starts after the one before it, if the two run at the same time.
+// StartDelay returns how long the cell starts after the previous one, if the
+// two run concurrently.
 func (c *Cell) StartDelay() time.Duration {
 	if c.Part != "" {
 		return publishedStagger
@@ -96,7 +102,8 @@ func (c *Cell) StartDelay() time.Duration {
 	return Stagger
 }
 
-// Takes is about how long cells take, one after the other but for those that run at the same time.
+// Takes estimates the total duration of the cells, allowing for those that run
+// concurrently.
 func Takes(cells []Cell) (sum time.Duration) {
 	for i := range cells {
 		if i > 0 && cells[i-1].RunsBeside(&cells[i]) {

@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// paperClients publish and are subscribed, all to one topic.
+	// paperClients is the number of clients, all of which publish and subscribe
+	// to one topic.
 	paperClients = 10
-	// paperTimer is the period at which each of them publishes.
+	// paperTimer is the interval at which each client publishes.
 	paperTimer = time.Millisecond
 )
 
-// perPublication writes what the paper called latency: how long a publication takes a client. Without an
-// acknowledgement that is the time until the message is on its way, which says little of the router. So the
-// time with one stands beside it. Each of the two is measured for the given duration.
+// perPublication measures what the paper called latency: the time that a
+// publish call takes. Without an acknowledgement that is only the time to send
+// the message, which reveals little about the router, so the acknowledged time
+// is measured too. Each measurement runs for the given duration.
 func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 	var clients []*client.Client
 	defer func() {
@@ -50,8 +52,8 @@ func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 	return nil
 }
 
-// publications lets all clients publish by their timers, and returns how long a publication took each of them
-// on average, in milliseconds.
+// publications has all clients publish every paperTimer, and returns each
+// client's mean time per publication in milliseconds.
 func publications(ctx context.Context, clients []*client.Client, acknowledge bool, lasts time.Duration) (ms []float64, err error) {
 	var all sync.WaitGroup
 	var mu sync.Mutex

@@ -19,17 +19,18 @@ const (
 	publishedStagger = 700 * time.Millisecond
 )
 
-// selection is a scenario's share of the published matrix. Fields that are zero take the scenario's own values.
+// selection is a scenario's share of the published matrix. Fields that are zero
+// take the scenario's own values.
 type selection struct {
 	part         string
 	id           string
 	systems      []string
 	nodes        []int
 	duration     time.Duration
-	perNode      time.Duration // the least duration for each node, so that nodes that share a CPU get enough profile samples
-	controlNodes []int         // the numbers of nodes with which controlSystem runs; nil: all
+	perNode      time.Duration // the minimum duration per node, so that nodes that share a CPU get enough profile samples
+	controlNodes []int         // the cluster sizes at which controlSystem runs; nil means all
 	repeats      int           // 0: publishedSeeds
-	overhead     time.Duration // what a run takes beside its load
+	overhead     time.Duration // the duration of a run in addition to its load
 	concurrent   bool          // the runs mostly wait, so several run at a time
 }
 

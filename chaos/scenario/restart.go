@@ -13,14 +13,16 @@ import (
 )
 
 const (
-	// rushFirst and rushLast are the connects per second that come while a cluster forms, at the begin and at the end.
+	// rushFirst and rushLast are the initial and final connection rates, per
+	// second, while a cluster forms.
 	rushFirst, rushLast = 10.0, 1000.0
-	// rushBytes is the buffer of a session that only comes and goes.
+	// rushBytes is the read buffer size of a session that only connects and
+	// leaves.
 	rushBytes = 512
 )
 
-// restarts does what operators do and what they fear: two thirds of the time for restarting one node after the other, then all start at once
-// while clients come.
+// restarts spends two thirds of the run on a rolling restart, and the rest on a
+// cold start of all nodes during a connection storm.
 func restarts(ctx context.Context, l *lab) error {
 	l.until = l.cell.For * 2 / 3
 	t := l.newTally()
@@ -35,8 +37,8 @@ func restarts(ctx context.Context, l *lab) error {
 	return l.rush(ctx)
 }
 
-// roll restarts all nodes in turn, the first one first, each when the one before has its part again; what is not due before the load ends
-// is left out.
+// roll restarts the nodes in order, each after the previous one has rejoined.
+// It skips restarts that would begin after the load has ended.
 func (l *lab) roll(ctx context.Context) (faults []fault, err error) {
 	var took []float64
 	late := 0
@@ -66,7 +68,8 @@ func (l *lab) roll(ctx context.Context) (faults []fault, err error) {
 	return faults, nil
 }
 
-// rush starts all nodes at once, as a new cluster, and lets sessions come and go meanwhile, more and more per second.
+// rush restarts all nodes at once as a new cluster, while clients connect and
+// leave at a rising rate.
 func (l *lab) rush(ctx context.Context) error {
 	o, err := client.NewBareSessionOpener(l.anywhere(0))
 	if err != nil {
@@ -82,7 +85,7 @@ func (l *lab) rush(ctx context.Context) error {
 	}
 	began := time.Now()
 	l.spawn(func() { l.formed(ctx, began) })
-	r := l.chance(uint64(number))
+	r := l.newRand(uint64(number))
 	for _, due := range rising(l.cell.For - l.until) {
 		if err := netlab.Pause(ctx, time.Until(began.Add(due))); err != nil {
 			return err
@@ -90,7 +93,7 @@ func (l *lab) rush(ctx context.Context) error {
 		order := r.Perm(l.cell.Nodes)
 		l.spawn(func() {
 			at := l.now()
-			ms, err := timed(ctx, func(ctx context.Context) error { return comeAndGo(ctx, o, order) })
+			ms, err := timed(ctx, func(ctx context.Context) error { return connectAndLeave(ctx, o, order) })
 			t.add(number, 0, "connect while all start", at, ms, err == nil)
 		})
 	}
@@ -100,7 +103,8 @@ func (l *lab) rush(ctx context.Context) error {
 	return nil
 }
 
-// formed measures how long a cluster that is started under load takes until it is complete.
+// formed measures how long a cluster that starts under load takes to become
+// complete.
 func (l *lab) formed(ctx context.Context, began time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
@@ -119,7 +123,9 @@ func (l *lab) formed(ctx context.Context, began time.Time) {
 	}
 }
 
-// rising is when connects are due whose rate grows evenly from rushFirst to rushLast: number k where the area below the rate is k.
+// rising returns the times of connections whose rate grows linearly from
+// rushFirst to rushLast. Connection k is due when the integral of the rate
+// reaches k.
 func rising(over time.Duration) (due []time.Duration) {
 	t := over.Seconds()
 	slope := (rushLast - rushFirst) / t
@@ -130,17 +136,18 @@ func rising(over time.Duration) (due []time.Duration) {
 	return due
 }
 
-// comeAndGo opens a session at the first node that takes it, and leaves.
-func comeAndGo(ctx context.Context, o *client.BareSessionOpener, order []int) (err error) {
+// connectAndLeave opens a session on the first node in order that accepts it,
+// and closes it.
+func connectAndLeave(ctx context.Context, o *client.BareSessionOpener, order []int) (err error) {
 	for _, i := range order {
 		var b *client.BareSession
 		if b, err = o.Open(ctx, i, client.BareOptions{ReadBufferBytes: rushBytes}); err == nil {
-			b.CloseWithTCPReset() // its port is needed again
+			b.CloseWithTCPReset() // avoids TIME_WAIT, which would exhaust the local ports
 			return nil
 		}
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	return fmt.Errorf("no node takes a session: %w", err)
+	return fmt.Errorf("no node accepted a session: %w", err)
 }

@@ -17,39 +17,41 @@ import (
 	"kleeblatt/chaos/systems"
 )
 
-// Cell is what is run once.
+// Cell is one run of a scenario with one system and cluster size.
 type Cell struct {
 	Spec     *Spec
-	System   string // a name, or a file that ends in .yaml
+	System   string // a built-in name, or a file that ends in .yaml
 	Nodes    int
 	Seed     uint64
-	Repeat   int // from 1
+	Repeat   int // starts at 1
 	Length   string
 	For      time.Duration
 	Commit   string
-	Pinned   string        // in words
-	Routers  string        // the processors that nodes have, as taskset takes them; "": all
+	Pinned   string        // a description of the CPU pinning, for the report
+	Routers  string        // the nodes' CPUs, as a taskset list; "" means all
 	Part     string        // the part of the published matrix that it belongs to; "" for a cell of [Plan]
-	group    int           // consecutive cells with the same number, other than 0, run at the same time
-	overhead time.Duration // what it takes beside its load; 0: edges
+	group    int           // consecutive cells with the same nonzero group run concurrently
+	overhead time.Duration // the duration in addition to the load; 0 means edges
 }
 
-// File is the name of the cell's raw file.
+// File returns the name of the cell's raw file.
 func (c *Cell) File() string {
 	name := strings.TrimSuffix(filepath.Base(c.System), ".yaml")
 	return fmt.Sprintf("%s-%s-n%d-%s-r%d.jsonl", c.Spec.ID, name, c.Nodes, c.Length, c.Repeat)
 }
 
-// Idle is the figure that tells what else the machine had to do.
+// Idle names the figure for the machine's idle CPU share before the run.
 const Idle = "processors idle before the run"
 
-// IdleDuring is the figure that tells how much CPU time the machine had to spare during the run.
+// IdleDuring names the figure for the machine's idle CPU share during the run.
 const IdleDuring = "processors idle during the run"
 
-// Skipped begins the reason for which runs do not count whose system is not installed.
+// Skipped is the prefix of the void reason of a run whose system is not
+// installed.
 const Skipped = "skipped, "
 
-// Complete reports whether a folder has the cell's file, and that of a run that was carried out on this commit.
+// Complete reports whether dir holds a valid result for the cell, with the same
+// commit, seed and duration.
 func (c *Cell) Complete(dir string) bool {
 	r, err := raw.Read(filepath.Join(dir, c.File()))
 	return err == nil && r.Counts() && r.Header.Commit == c.Commit && r.Header.Seed == c.Seed && r.Header.Seconds == c.For.Seconds()
@@ -63,29 +65,31 @@ func (c *Cell) RunsBeside(next *Cell) bool {
 	return next.Spec == c.Spec && next.Repeat == c.Repeat && slices.Contains(c.Spec.Beside, c.System) && slices.Contains(c.Spec.Beside, next.System)
 }
 
-// edges is what a run takes beside its load, on average: the start of a cluster until it is complete, warm-ups, the end. Gossip takes less
-// than 3 s, Raft with many nodes 6 s.
+// edges is the average duration of a run in addition to its load: cluster
+// startup, warm-ups and shutdown. Gossip takes less than 3 s, and Raft with
+// many nodes 6 s.
 const edges = 4 * time.Second
 
-// Takes is about how long the cell runs.
+// Takes estimates the duration of the cell.
 func (c *Cell) Takes() time.Duration { return c.For + cmp.Or(c.overhead, edges) }
 
 const (
-	// settleTime bounds the start of a cluster, until every node has its part in it.
+	// settleTime bounds the startup of a cluster, until it is complete.
 	settleTime = 60 * time.Second
-	// runMore bounds what a run takes in addition to its load.
+	// runMore is added to the timeout of a run, beyond its startup and load.
 	runMore = 90 * time.Second
 )
 
-// Run runs a cell, and writes its raw file into dir. The error is [systems.ErrMissing] where the system is not on this machine, and
-// [ErrVoid] where the run does not count. The file says so too.
+// Run runs a cell and writes its raw file into dir. The error wraps
+// [systems.ErrMissing] if the system is not installed, and [ErrVoid] if the run
+// is invalid. The file records both cases too.
 func Run(ctx context.Context, c Cell, dir string) (err error) {
 	s, err := systems.Load(c.System)
 	if err != nil {
 		return err
 	}
 	if speaksNATS(s) && !slices.Contains(c.Spec.Systems, "nats") {
-		return fmt.Errorf("the clients of %s speak WAMP, and those of %s speak NATS", c.Spec.ID, s.Name)
+		return fmt.Errorf("scenario %s needs WAMP, but %s uses NATS", c.Spec.ID, s.Name)
 	}
 	missing := s.Find()
 	ctx, cancel := context.WithTimeout(ctx, settleTime+c.For+runMore)
@@ -123,7 +127,7 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 			crashed = 1
 		}
 		l.figure("a node ended by itself", crashed, "", c.Nodes)
-		err = l.judge()
+		err = l.checkClients()
 	}
 	if err != nil {
 		keepLogs(home, dir, c.File())
@@ -135,9 +139,9 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 // measure runs the scenario on the complete cluster, and records the conditions.
 func (l *lab) measure(ctx context.Context) error {
 	l.recordLinks(ctx)
-	idleBefore, allBefore := processors(line("/proc/stat"))
+	idleBefore, allBefore := parseCPUTicks(line("/proc/stat"))
 	err := l.cell.Spec.run(ctx, l)
-	idleAfter, allAfter := processors(line("/proc/stat"))
+	idleAfter, allAfter := parseCPUTicks(line("/proc/stat"))
 	if allAfter > allBefore {
 		l.figure(IdleDuring, 100*(idleAfter-idleBefore)/(allAfter-allBefore), "%", ThisMachine().Processors)
 	}
@@ -159,10 +163,10 @@ func (c *Cell) KeepFailure(dir string) error {
 	}
 }
 
-// ErrVoid says that a run does not count.
+// ErrVoid means that a run is invalid, and its results must not be used.
 var ErrVoid = errors.New("the run is void")
 
-// keepLogs copies the nodes' logs of a run that does not count to where its file is.
+// keepLogs copies the nodes' logs of a void run next to its raw file.
 func keepLogs(home, dir, file string) {
 	logs, _ := filepath.Glob(filepath.Join(home, "*", "log"))
 	for _, from := range logs {
@@ -172,15 +176,16 @@ func keepLogs(home, dir, file string) {
 		}
 		to := filepath.Join(dir, strings.TrimSuffix(file, ".jsonl")+"."+filepath.Base(filepath.Dir(from))+".log")
 		if out, err := os.Create(to); err == nil {
-			io.Copy(out, io.LimitReader(in, logMax))
+			io.Copy(out, io.LimitReader(in, maxLogBytes))
 			out.Close()
 		}
 		in.Close()
 	}
 }
 
-// logMax is what is kept of a node's log.
-const logMax = 1 << 20
+// maxLogBytes is how much of each node's log is kept.
+const maxLogBytes = 1 << 20
 
-// network is what a scenario has that cuts; nil for loopback.
+// network is the partitionable network of a scenario. It is nil for scenarios
+// on loopback.
 type network = netlab.Network

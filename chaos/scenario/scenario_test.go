@@ -13,8 +13,8 @@ import (
 	"kleeblatt/chaos/systems"
 )
 
-// Every system has its turn in a round before any has its next one; one that is a single process has no other
-// number of nodes.
+// Every system runs in a round before any runs in the next, and a
+// single-process system runs only with one node.
 func TestPlan(t *testing.T) {
 	cells, err := Plan(raw.Full, "abc", 2)
 	if err != nil {
@@ -43,7 +43,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// A short evaluation takes 12 minutes at most, a full one of all scenarios 80.
+// A short evaluation takes at most 12 minutes, and a full one at most 80.
 func TestTakes(t *testing.T) {
 	for length, most := range map[string]time.Duration{raw.Short: 12 * time.Minute, raw.Full: 80 * time.Minute} {
 		cells, err := Plan(length, "abc", 0)
@@ -69,26 +69,27 @@ func TestComplete(t *testing.T) {
 		}
 	}
 	if c.Complete(dir) {
-		t.Error("without a file")
+		t.Error("a cell without a file is complete")
 	}
 	write((*raw.Writer).Break)
 	if c.Complete(dir) {
-		t.Error("broken off")
+		t.Error("an interrupted run is complete")
 	}
 	write(func(w *raw.Writer) error { return w.End("a client") })
 	if c.Complete(dir) {
-		t.Error("void")
+		t.Error("a void run is complete")
 	}
 	write(func(w *raw.Writer) error { return w.End("") })
 	if !c.Complete(dir) {
-		t.Error("a complete one is not seen")
+		t.Error("a finished run is not complete")
 	}
 	if c.Commit = "abd"; c.Complete(dir) {
-		t.Error("of another commit")
+		t.Error("a run of another commit is complete")
 	}
 }
 
-// The file of a system that is not installed names it, and says how one gets it.
+// The raw file of a missing system names the system and explains how to install
+// it.
 func TestSkipped(t *testing.T) {
 	dir := t.TempDir()
 	system := filepath.Join(dir, "peer.yaml")
@@ -98,7 +99,7 @@ func TestSkipped(t *testing.T) {
 	}
 	c := Cell{Spec: Find("L1"), System: system, Nodes: 5, Repeat: 1, Length: raw.Short}
 	if err := Run(t.Context(), c, dir); !errors.Is(err, systems.ErrMissing) {
-		t.Fatalf("the run of what is not installed: %v", err)
+		t.Fatalf("Run with a missing system: %v", err)
 	}
 	r, err := raw.Read(filepath.Join(dir, c.File()))
 	if err != nil || r.Counts() || r.Header.System != "peer" || r.Void != "skipped, peer is not installed; to install it: get peer" {
@@ -106,7 +107,7 @@ func TestSkipped(t *testing.T) {
 	}
 }
 
-// A scenario whose clients register procedures is not run with a system whose clients speak NATS.
+// A scenario that needs registrations refuses to run with NATS.
 func TestOtherProtocol(t *testing.T) {
 	c := Cell{Spec: Find("A1"), System: "nats", Nodes: 3, Repeat: 1, Length: raw.Short}
 	if err := Run(t.Context(), c, t.TempDir()); err == nil || errors.Is(err, systems.ErrMissing) {
@@ -114,33 +115,35 @@ func TestOtherProtocol(t *testing.T) {
 	}
 }
 
-// An outage is as long as attempts begin in it that fail. What was under way when a node was killed failed by
-// that kill, not by the one before it.
+// An outage lasts until the start of its last failed attempt. An attempt that
+// was in flight at a kill is attributed to that kill, not to the previous one.
 func TestRecoveries(t *testing.T) {
 	faults := []fault{{10, byKill}, {20, byStop}}
 	for name, c := range map[string]struct {
 		tries []try
 		want  []float64
 	}{
-		"nothing failed":                  {[]try{{1, 5, true}, {12, 5, true}}, []float64{0, 0}},
-		"before any fault":                {[]try{{9, 3, false}}, []float64{0, 0}},
-		"the last one counts":             {[]try{{10.5, 0.1, false}, {12, 400, false}, {11, 2, false}, {12.5, 1, true}}, []float64{2, 0}},
-		"cut off by the next fault":       {[]try{{11.6, 50, false}, {19.975, 30, false}}, []float64{1.6, 0}},
-		"long before the next one":        {[]try{{19.5, 400, false}}, []float64{9.5, 0}},
-		"lost with the node":              {[]try{{10.2, 0, false}, {19.92, 0, false}}, []float64{0.2, 0}},
-		"lost for another reason":         {[]try{{19.8, 0, false}}, []float64{9.8, 0}},
-		"as old as the first fault":       {[]try{{10, 5, false}, {9.999, 5, false}}, []float64{0, 0}},
-		"both outages have their attempt": {[]try{{13, 1, false}, {24, 1000, false}}, []float64{3, 4}},
+		"nothing failed":                 {[]try{{1, 5, true}, {12, 5, true}}, []float64{0, 0}},
+		"before any fault":               {[]try{{9, 3, false}}, []float64{0, 0}},
+		"the last one counts":            {[]try{{10.5, 0.1, false}, {12, 400, false}, {11, 2, false}, {12.5, 1, true}}, []float64{2, 0}},
+		"in flight at the next fault":    {[]try{{11.6, 50, false}, {19.975, 30, false}}, []float64{1.6, 0}},
+		"long before the next one":       {[]try{{19.5, 400, false}}, []float64{9.5, 0}},
+		"lost with the node":             {[]try{{10.2, 0, false}, {19.92, 0, false}}, []float64{0.2, 0}},
+		"lost for another reason":        {[]try{{19.8, 0, false}}, []float64{9.8, 0}},
+		"at the time of the first fault": {[]try{{10, 5, false}, {9.999, 5, false}}, []float64{0, 0}},
+		"one failure in each outage":     {[]try{{13, 1, false}, {24, 1000, false}}, []float64{3, 4}},
 	} {
 		got := recoveries(c.tries, faults)
 		if !slices.EqualFunc(got, c.want, func(a, b float64) bool { return math.Abs(a-b) < 1e-9 }) {
-			t.Errorf("%s: %v, not %v", name, got, c.want)
+			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
 }
 
-// A kill that costs each of two clients 2 s costs 2 s, whether the clients go on for 10 s or for 100 s after it, and however often they try. What a
-// graceful stop costs is told apart, and what failed before any fault is the fault of none.
+// A kill that causes a 2 s outage for both clients is reported as 2 s,
+// regardless of the run's length and the attempt rate. Graceful stops are
+// reported separately, and failures before the first fault are not attributed
+// to any.
 func TestLost(t *testing.T) {
 	for _, c := range []struct{ over, period float64 }{{20, 1}, {110, 1}, {20, 0.25}} {
 		var tries []try
@@ -157,7 +160,7 @@ func TestLost(t *testing.T) {
 			t.Errorf("%+v: %v s lost by %d stops", c, s, n)
 		}
 		if _, n := lost(tries, faults[:1], byStop, c.over); n != 0 {
-			t.Errorf("%+v: %d stops that were none", c, n)
+			t.Errorf("%+v: %d stops, want 0", c, n)
 		}
 	}
 }
@@ -167,11 +170,12 @@ func TestQuantile(t *testing.T) {
 		t.Errorf("median %v", got)
 	}
 	if got := quantile(nil, 0.5); got != 0 {
-		t.Errorf("of nothing %v", got)
+		t.Errorf("quantile of no values: %v", got)
 	}
 }
 
-// Connects come in order, 10 in the first second of ten and about 1,000 in the last one.
+// Connection times are sorted, and their rate rises from 10 to about 1,000 per
+// second.
 func TestRising(t *testing.T) {
 	due := rising(10 * time.Second)
 	if len(due) != 5050 || !slices.IsSorted(due) || due[0] != 0 || due[len(due)-1] >= 10*time.Second {
@@ -185,7 +189,7 @@ func TestRising(t *testing.T) {
 	}
 }
 
-// What nodes have sent is the sum over all links.
+// Traffic is summed over all links.
 func TestTraffic(t *testing.T) {
 	var sum traffic
 	for range 2 {
@@ -197,18 +201,19 @@ func TestTraffic(t *testing.T) {
 	}
 }
 
-// A processor idles while it waits for a disk too; what guests took is in the first numbers already.
-func TestProcessors(t *testing.T) {
-	idle, all := processors("cpu  10 0 20 60 5 1 2 2 10 0\ncpu0 10 0 20 60 5 1 2 2 10 0\n")
+// iowait counts as idle, and guest time is not counted twice.
+func TestParseCPUTicks(t *testing.T) {
+	idle, all := parseCPUTicks("cpu  10 0 20 60 5 1 2 2 10 0\ncpu0 10 0 20 60 5 1 2 2 10 0\n")
 	if idle != 65 || all != 100 {
 		t.Errorf("%v of %v", idle, all)
 	}
-	if _, all := processors(""); all != 0 {
-		t.Errorf("%v of nothing", all)
+	if _, all := parseCPUTicks(""); all != 0 {
+		t.Errorf("%v ticks in an empty file", all)
 	}
 }
 
-// A connect that is refused is refused at once; one that takes its second is late.
+// Only an attempt that failed by timing out is late. An immediate rejection is
+// not.
 func TestLate(t *testing.T) {
 	x := tally{of: map[string][]try{"connect": {{0, 1000.2, false}, {1, 0.2, false}, {2, 999, true}}}}
 	if n := x.late(); n != 1 {

@@ -17,7 +17,7 @@ func settings(s *systems.System, spec *Spec) map[string]string {
 		command = append(command, s.Behind...)
 	}
 	all := map[string]string{"command": strings.Join(command, " ")}
-	if s.Metrics == "" { // another router
+	if s.Metrics == "" { // not a kleeblatt node
 		return all
 	}
 	if defaults, err := config.Parse(nil); err == nil {
@@ -31,7 +31,7 @@ func settings(s *systems.System, spec *Spec) map[string]string {
 
 // recordLinks records the share of links that use TCP, as the nodes report it.
 func (l *lab) recordLinks(ctx context.Context) {
-	if !l.tells() {
+	if !l.hasLinkMetrics() {
 		return
 	}
 	links, overTCP := 0, 0

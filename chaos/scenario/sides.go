@@ -93,7 +93,7 @@ func twoSides(choose layoutFunc) func(context.Context, *lab) error {
 			return errors.New("the cluster has no leader before the fault")
 		}
 		first := max(leader, 0) // without a leader, the first node takes its place in the layout
-		random := l.chance(0)
+		random := l.newRand(0)
 		followers := slices.DeleteFunc(random.Perm(l.cell.Nodes), func(i int) bool { return i == first })
 		s := &sidesRun{lab: l, leader: leader, layout: choose(first, followers, l.cell.Seed)}
 		defer s.close()
@@ -206,7 +206,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 	if err := s.fault(ctx, healAt, "healed", &s.log.healedAt, l.net.Mend); err != nil {
 		return err
 	}
-	if err := netlab.Pause(ctx, time.Until(l.began.Add(end+patience))); err != nil {
+	if err := netlab.Pause(ctx, time.Until(l.began.Add(end+attemptTimeout))); err != nil {
 		return err
 	}
 	for _, c := range s.clients {
@@ -217,7 +217,8 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 	return nil
 }
 
-// cut partitions the network. It fails if another node has become the leader, because the layout depends on who leads.
+// cut partitions the network. It fails if another node has become the leader,
+// because the layout depends on the leader.
 func (s *sidesRun) cut(ctx context.Context) error {
 	if s.lab.leader(ctx) != s.leader {
 		return errors.New("the leader changed before the fault")
@@ -323,7 +324,7 @@ func (s *sidesRun) request(ctx context.Context, side int, kind, name string) {
 	}
 }
 
-// finish stores what the client got.
+// finish stores the duration and outcome of the request.
 func (p *probe) finish(ms float64, err error) {
 	p.ms = ms
 	p.ok = err == nil

@@ -69,7 +69,7 @@ func (g *sidesLog) received(from, to, tick int, at float64) {
 // check returns an error if the cluster did not work before the fault, because the figures would then not be about the fault.
 func (g *sidesLog) check() error {
 	for _, p := range g.probes {
-		if !p.ok && p.at < g.cutAt-patience.Seconds() {
+		if !p.ok && p.at < g.cutAt-attemptTimeout.Seconds() {
 			return fmt.Errorf("%s: %s failed before the fault: %s", sideNames[p.side], p.kind, cmp.Or(p.outcome, "not delivered"))
 		}
 	}
@@ -88,7 +88,7 @@ func (g *sidesLog) sinceCut(side int, kind string) (found []probe) {
 
 // duringFault is sinceCut without the probes that the heal could have helped to succeed within 1 s.
 func (g *sidesLog) duringFault(side int, kind string) []probe {
-	return slices.DeleteFunc(g.sinceCut(side, kind), func(p probe) bool { return p.at >= g.healedAt-patience.Seconds() })
+	return slices.DeleteFunc(g.sinceCut(side, kind), func(p probe) bool { return p.at >= g.healedAt-attemptTimeout.Seconds() })
 }
 
 func count(probes []probe, matches func(probe) bool) (n int) {
@@ -125,7 +125,7 @@ func (g *sidesLog) rows() []raw.Row {
 		}
 		for _, kind := range []string{sameSideEvent, crossingEvent} {
 			events := g.duringFault(side, kind)
-			f.share(name+": "+kind+", within 1 s", events, func(p probe) bool { return p.ok && p.ms <= float64(patience.Milliseconds()) })
+			f.share(name+": "+kind+", within 1 s", events, func(p probe) bool { return p.ok && p.ms <= float64(attemptTimeout.Milliseconds()) })
 			f.share(name+": "+kind+", by the end", events, succeeded)
 		}
 	}

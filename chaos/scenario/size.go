@@ -10,7 +10,8 @@ import (
 	"kleeblatt/cmd/release"
 )
 
-// sizes weighs the program and the image that is made of it, then the slim build, where it lies beside it, and what that consists of.
+// sizes measures the binary and its container image. If the slim build is in
+// the same directory, it measures that too and breaks down its size.
 func sizes(_ context.Context, l *lab) error {
 	for _, name := range []string{"", "slim "} {
 		file := l.system.Path()
@@ -38,7 +39,7 @@ func sizes(_ context.Context, l *lab) error {
 		if name == "" {
 			continue
 		}
-		parts, err := consists(binary)
+		parts, err := sizeBreakdown(binary)
 		if err != nil {
 			return err
 		}

@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// A program is the sum of what it consists of, and this one has code of ours and of Go.
-func TestConsists(t *testing.T) {
+// The parts add up to the size of the test binary, and include both kleeblatt's
+// code and Go's.
+func TestSizeBreakdown(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("of programs for Linux")
+		t.Skip("needs an ELF binary")
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -19,7 +20,7 @@ func TestConsists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parts, err := consists(binary)
+	parts, err := sizeBreakdown(binary)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,13 +28,13 @@ func TestConsists(t *testing.T) {
 	for _, p := range parts {
 		sum += p.bytes
 		if p.bytes == 0 && (p.of == "code of this router" || p.of == "code of Go itself") {
-			t.Errorf("nothing of it is %s", p.of)
+			t.Errorf("no bytes attributed to %s", p.of)
 		}
 	}
 	if sum != uint64(len(binary)) {
-		t.Errorf("%d bytes consist of %d", len(binary), sum)
+		t.Errorf("the binary has %d bytes, but its parts add up to %d", len(binary), sum)
 	}
-	if _, err := consists([]byte("#!/bin/sh")); err == nil {
-		t.Error("a script was taken for a program")
+	if _, err := sizeBreakdown([]byte("#!/bin/sh")); err == nil {
+		t.Error("a shell script was accepted as a Go binary")
 	}
 }

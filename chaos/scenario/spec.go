@@ -6,32 +6,33 @@ import (
 	"time"
 )
 
-// Spec is a scenario. One without Short belongs to a full evaluation alone.
+// Spec describes a scenario. A scenario without a Short duration runs only in a
+// full evaluation.
 type Spec struct {
 	ID      string
 	Title   string
-	Asks    string   // what one wants to know
-	Offered string   // the load, in words
-	Note    string   // what one has to know to read its figures; "": nothing
-	Systems []string // that it is for
-	Nodes   []int    // of systems that can have any number, in a full run
-	Few     []int    // in a short one; nil: Nodes
-	Only    string   // the system that has but the first number of nodes here
+	Asks    string   // the question that it answers
+	Offered string   // a description of the load
+	Note    string   // optional notes on interpreting the figures
+	Systems []string // the systems that it runs with
+	Nodes   []int    // the cluster sizes of a full run, for systems without a fixed size
+	Few     []int    // the cluster sizes of a short run; nil means Nodes
+	Only    string   // a system that runs only with the first cluster size
 	Short   time.Duration
 	Full    time.Duration
-	Repeats int      // of full runs
-	Pinned  bool     // nodes have a processor each, where there are as many, else one together; clients have the others
-	Network bool     // in a network that can be cut
-	Beside  []string // systems that run at the same time, since their clients idle mostly and their nodes start quickly
+	Repeats int      // repetitions in a full run
+	Pinned  bool     // each node gets its own CPU if there are enough, or else all share one; clients get the rest
+	Network bool     // runs in a partitionable network
+	Beside  []string // systems that run concurrently, because their clients mostly idle and their nodes start quickly
 	Memory  bool     // its report shows memory over time
-	Sweeps  []string // figures that its report shows over the number of nodes
+	Sweeps  []string // figures that its report plots against the cluster size
 	run     func(context.Context, *lab) error
 
-	Options []string      // that nodes are given beside those of their system
-	Apart   time.Duration // what a message takes from one node to another and back; 0: next to nothing
+	Options []string      // extra command-line arguments for the nodes
+	Apart   time.Duration // the round-trip delay added between nodes, if any
 }
 
-// All are the scenarios, in the order of the report.
+// All lists the scenarios in report order.
 var All = withDistances([]*Spec{
 	{
 		ID: "L1", Title: "Connection availability (2019 paper)",
@@ -189,7 +190,7 @@ var All = withDistances([]*Spec{
 	},
 })
 
-// Find is the scenario of that id, nil where there is none.
+// Find returns the scenario with the given ID, or nil.
 func Find(id string) *Spec {
 	i := slices.IndexFunc(All, func(s *Spec) bool { return s.ID == id })
 	if i < 0 {

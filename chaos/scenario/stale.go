@@ -15,54 +15,60 @@ import (
 )
 
 const (
-	// staleWorkers look at a time. They mostly wait: more would measure what changes of the tables cost, which C1 does.
+	// staleWorkers is the number of concurrent observers. They mostly wait. More
+	// of them would measure the cost of table changes, which is the subject of
+	// C1.
 	staleWorkers = 24
-	// seeEvery is the distance of the events that look from when on a subscription is seen.
-	seeEvery = 200 * time.Microsecond
+	// visibilityInterval is the interval between the events that detect when a
+	// subscription becomes visible.
+	visibilityInterval = 200 * time.Microsecond
 )
 
-// taus are the times between SUBSCRIBED on one node and a publication on another one.
+// taus are the delays between SUBSCRIBED on one node and a publication on
+// another.
 var taus = []time.Duration{
 	0, 200 * time.Microsecond, 500 * time.Microsecond, time.Millisecond, 2 * time.Millisecond, 5 * time.Millisecond, 10 * time.Millisecond,
 	20 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond,
 }
 
-// least is where the time 0 stands on an axis that has none.
+// least is where a delay of 0 is plotted on the logarithmic axis.
 const least = 100 * time.Microsecond
 
-// observer is a subscriber at a node and a publisher at the next one.
+// observer is a subscriber on one node and a publisher on the next.
 type observer struct {
 	number   int
 	to, from *client.Client
-	marks    chan int // the events of a topic that the subscriber has had all the time
+	marks    chan int // marker events, from a long-established subscription
 }
 
-// circumstance is one under which it is looked.
-type circumstance struct {
-	name    string        // that its figures begin with
-	barrier time.Duration // that SUBSCRIBED may wait for the other nodes
-	clients int           // that come and go meanwhile, as in C1
+// condition is a setting in which staleness is measured.
+type condition struct {
+	name    string        // the prefix of its figures
+	barrier time.Duration // the x_barrier timeout, or 0
+	clients int           // the number of clients that churn sessions meanwhile, as in C1
 }
 
-// staleness looks how long another node does not know of a subscription that was granted: on quiet nodes, then with a
-// barrier where there is one, then with so many clients that come and go, if any.
+// staleness returns a scenario that measures how long an acknowledged
+// subscription takes to reach another node. It measures on idle nodes, then
+// with x_barrier if the system supports it, and then under churn from the given
+// number of clients, if any.
 func staleness(clients int) func(context.Context, *lab) error {
 	return func(ctx context.Context, l *lab) error {
-		all := []circumstance{{}}
+		all := []condition{{}}
 		if barriers := l.barriers(); len(barriers) > 1 {
-			all = append(all, circumstance{name: "barrier: ", barrier: barriers[1]})
+			all = append(all, condition{name: "barrier: ", barrier: barriers[1]})
 		}
 		if clients > 0 {
-			all = append(all, circumstance{name: "under load: ", clients: clients})
+			all = append(all, condition{name: "under load: ", clients: clients})
 		}
 		l.clients = len(all)
 		for i, c := range all {
-			seen, err := l.look(ctx, i, c, l.cell.For/time.Duration(len(all)))
+			seen, err := l.sample(ctx, i, c, l.cell.For/time.Duration(len(all)))
 			if err == nil {
 				err = seen.figures(l, c.name)
 			}
 			if err != nil {
-				return fmt.Errorf("%slooking for events: %w", c.name, err)
+				return fmt.Errorf("%smeasuring staleness: %w", c.name, err)
 			}
 			l.report(i + 1)
 		}
@@ -70,17 +76,17 @@ func staleness(clients int) func(context.Context, *lab) error {
 	}
 }
 
-// look lets all workers look for so long. Their attempts are counted from another number in each part, so that no
-// topic comes twice.
-func (l *lab) look(ctx context.Context, part int, c circumstance, lasts time.Duration) (*sightings, error) {
-	seen := &sightings{tried: make([]int, len(taus)), missed: make([]int, len(taus))}
+// sample runs all observers for the given duration. Each part numbers its
+// attempts from a different base, so that no topic is reused.
+func (l *lab) sample(ctx context.Context, part int, c condition, lasts time.Duration) (*observations, error) {
+	seen := &observations{tried: make([]int, len(taus)), missed: make([]int, len(taus))}
 	failed := make(chan error, staleWorkers)
 	if c.clients > 0 {
 		o, err := client.NewBareSessionOpener(l.anywhere(0))
 		if err != nil {
 			return nil, err
 		}
-		l.spawn(func() { passages(ctx, o, c.clients, 0, lasts) })
+		l.spawn(func() { churnSessions(ctx, o, c.clients, 0, lasts) })
 	}
 	for w := range staleWorkers {
 		l.spawn(func() {
@@ -106,10 +112,11 @@ func (l *lab) look(ctx context.Context, part int, c circumstance, lasts time.Dur
 	}
 }
 
-// partTries is more than a worker tries in one part.
+// partTries exceeds the number of attempts that one observer makes in one part.
 const partTries = 1_000_000
 
-// observer opens one, whose publisher's node knows of the topic for marks already.
+// observer connects an observer, and waits until its marker subscription has
+// reached the publisher's node.
 func (l *lab) observer(ctx context.Context, w int, barrier time.Duration) (o *observer, err error) {
 	o = &observer{number: w, marks: make(chan int, 1)}
 	if o.from, err = client.Dial(ctx, l.config((w+1)%l.cell.Nodes)); err != nil {
@@ -149,8 +156,9 @@ func (l *lab) observer(ctx context.Context, w int, barrier time.Duration) (o *ob
 
 func (o *observer) mark() string { return fmt.Sprint("scenario.mark.", o.number) }
 
-// observe makes attempt k: each observer has the times in turn, begun at another one.
-func (o *observer) observe(ctx context.Context, k int, s *sightings) {
+// observe makes attempt k. Each observer cycles through taus and one visibility
+// measurement, from a different starting point.
+func (o *observer) observe(ctx context.Context, k int, s *observations) {
 	topic := fmt.Sprintf("scenario.stale.%d.%d", o.number, k)
 	i := (k + o.number) % (len(taus) + 1)
 	if i == len(taus) {
@@ -162,10 +170,12 @@ func (o *observer) observe(ctx context.Context, k int, s *sightings) {
 	s.one(i, ok, err)
 }
 
-// reaches reports whether an event arrives that is published so long after SUBSCRIBED. One of a topic that is known everywhere follows it: events of
-// one publisher arrive in order, so what is not there by then was missed. The error is that of who could not ask.
+// reaches reports whether an event that is published tau after SUBSCRIBED
+// arrives. A marker follows on an established topic. Events from one publisher
+// arrive in order, so the event was missed if the marker arrives without it. An
+// error means that the attempt could not be made.
 func (o *observer) reaches(ctx context.Context, k int, topic string, tau time.Duration) (bool, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, tau+patience, errors.New("no event arrives"))
+	ctx, cancel := context.WithTimeoutCause(ctx, tau+attemptTimeout, errors.New("the marker event did not arrive"))
 	defer cancel()
 	var came atomic.Bool
 	u, err := o.to.Subscribe(ctx, topic, wamp.Exact, func(client.Event) { came.Store(true) })
@@ -194,7 +204,8 @@ func (o *observer) reaches(ctx context.Context, k int, topic string, tau time.Du
 	}
 }
 
-// visible is how long after SUBSCRIBED the first event was published that arrived; not ok: none did.
+// visible returns how long after SUBSCRIBED the first delivered event was
+// published. ok is false if none was delivered.
 func (o *observer) visible(ctx context.Context, topic string) (ms float64, ok bool, err error) {
 	var first atomic.Int64
 	came := make(chan struct{}, 1)
@@ -209,11 +220,11 @@ func (o *observer) visible(ctx context.Context, topic string) (ms float64, ok bo
 	}
 	defer u.Unsubscribe(ctx)
 	began := time.Now()
-	for time.Since(began) < patience {
+	for time.Since(began) < attemptTimeout {
 		if _, err := o.from.Publish(ctx, topic, client.Args(int64(time.Since(began))), nil); err != nil {
 			return 0, false, err
 		}
-		t := time.NewTimer(seeEvery)
+		t := time.NewTimer(visibilityInterval)
 		select {
 		case <-came:
 			t.Stop()
@@ -224,17 +235,17 @@ func (o *observer) visible(ctx context.Context, topic string) (ms float64, ok bo
 	return 0, false, nil
 }
 
-// sightings are what came of all attempts.
-type sightings struct {
+// observations collects the results of all attempts.
+type observations struct {
 	mu            sync.Mutex
-	tried, missed []int     // by time
+	tried, missed []int     // indexed like taus
 	seen          []float64 // ms
 	unseen        int
-	refused, all  int // they say nothing about tables that are behind
+	refused, all  int // failed attempts, which reveal nothing about staleness, and all attempts
 }
 
-// one notes an event that was published taus[i] after SUBSCRIBED.
-func (s *sightings) one(i int, ok bool, err error) {
+// one records an event that was published taus[i] after SUBSCRIBED.
+func (s *observations) one(i int, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all++
@@ -248,8 +259,8 @@ func (s *sightings) one(i int, ok bool, err error) {
 	}
 }
 
-// first notes when a subscription was seen.
-func (s *sightings) first(ms float64, ok bool, err error) {
+// first records the result of a visibility measurement.
+func (s *observations) first(ms float64, ok bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all++
@@ -263,8 +274,8 @@ func (s *sightings) first(ms float64, ok bool, err error) {
 	}
 }
 
-// figures writes them, each name behind that of the circumstance.
-func (s *sightings) figures(l *lab, name string) error {
+// figures records the results, with name as the prefix of each figure.
+func (s *observations) figures(l *lab, name string) error {
 	if s.tried[0] == 0 {
 		return errors.New("nothing was published right after SUBSCRIBED")
 	}
@@ -292,5 +303,5 @@ func (s *sightings) figures(l *lab, name string) error {
 	return nil
 }
 
-// share is that of events that were missed.
-func (s *sightings) share(i int) float64 { return 100 * float64(s.missed[i]) / float64(s.tried[i]) }
+// share returns the percentage of events missed at taus[i].
+func (s *observations) share(i int) float64 { return 100 * float64(s.missed[i]) / float64(s.tried[i]) }

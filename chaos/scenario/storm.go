@@ -14,8 +14,9 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// crowd is how many clients come and go at a time, and which part of the time they have: with many a session takes
-// longer, and some have to come to their end in it.
+// crowd is a number of concurrent clients, and its share of the run time.
+// Larger crowds get more time, because their sessions take longer and some must
+// complete.
 type crowd struct {
 	clients int
 	part    float64
@@ -24,14 +25,15 @@ type crowd struct {
 var crowds = []crowd{{32, 0.14}, {128, 0.16}, {512, 0.25}, {2048, 0.45}}
 
 const (
-	// restTime is between two crowds, for the nodes to tidy up after those who have gone.
+	// restTime lets the nodes clean up closed sessions between two crowds.
 	restTime = 100 * time.Millisecond
-	// barrierTime is what SUBSCRIBED may wait for the other nodes (options.x_barrier).
+	// barrierTime is the timeout in options.x_barrier.
 	barrierTime = 10 * time.Second
 )
 
-// storm lets clients connect, subscribe to a topic of their own and go, as fast as they can, all nodes in turn: one crowd
-// after the other, and then the same with a barrier, where there are others to wait for.
+// storm returns a scenario in which clients connect, subscribe to a new topic
+// and leave as fast as they can, rotating through the nodes. It runs each crowd
+// in turn, and then repeats them with x_barrier if that applies.
 func storm(crowds []crowd) func(context.Context, *lab) error {
 	return func(ctx context.Context, l *lab) error {
 		for _, barrier := range l.barriers() {
@@ -48,30 +50,32 @@ func storm(crowds []crowd) func(context.Context, *lab) error {
 	}
 }
 
-// barriers are those that SUBSCRIBE is sent with, 0 for none. The design of 2019 had no such option.
+// barriers returns the x_barrier timeouts to measure, where 0 means no barrier.
+// The 2019 design had no such option.
 func (l *lab) barriers() []time.Duration {
-	if l.tells() && l.system.Name != "raft-paper" {
+	if l.hasLinkMetrics() && l.system.Name != "raft-paper" {
 		return []time.Duration{0, barrierTime}
 	}
 	return []time.Duration{0}
 }
 
-// passage is a session that came and went.
-type passage struct {
+// churnResult is the outcome of one short session.
+type churnResult struct {
 	opened, subscribed float64 // ms until WELCOME, and from SUBSCRIBE to SUBSCRIBED
 	err                error
 }
 
-// passages lets clients come and go until the time is over; it returns when the last one has gone.
-func passages(ctx context.Context, o *client.BareSessionOpener, clients int, barrier, lasts time.Duration) (all []passage) {
+// churnSessions has each client run short sessions for the given duration. It
+// returns when the last session has ended.
+func churnSessions(ctx context.Context, o *client.BareSessionOpener, clients int, barrier, lasts time.Duration) (all []churnResult) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	began := time.Now()
 	for c := range clients {
 		wg.Go(func() {
-			var own []passage
+			var own []churnResult
 			for k := c; time.Since(began) < lasts && ctx.Err() == nil; k += clients {
-				own = append(own, passOnce(ctx, o, c, k, barrier))
+				own = append(own, churnOnce(ctx, o, c, k, barrier))
 			}
 			mu.Lock()
 			all = append(all, own...)
@@ -82,7 +86,8 @@ func passages(ctx context.Context, o *client.BareSessionOpener, clients int, bar
 	return all
 }
 
-// stormBy is one crowd, from when it begins at once until the last one has gone.
+// stormBy runs one crowd, whose clients all start at once, and records its
+// figures.
 func (l *lab) stormBy(ctx context.Context, clients int, barrier, lasts time.Duration) error {
 	o, err := client.NewBareSessionOpener(l.anywhere(0))
 	if err != nil {
@@ -93,7 +98,7 @@ func (l *lab) stormBy(ctx context.Context, clients int, barrier, lasts time.Dura
 		return err
 	}
 	cpu, own, began := l.cluster.CPUs(), ownCPU(), time.Now()
-	all := passages(ctx, o, clients, barrier, lasts)
+	all := churnSessions(ctx, o, clients, barrier, lasts)
 	took := time.Since(began).Seconds()
 	own = ownCPU() - own
 	if err := netlab.Pause(ctx, restTime); err != nil {
@@ -134,16 +139,16 @@ func (l *lab) stormBy(ctx context.Context, clients int, barrier, lasts time.Dura
 	}
 	point("SUBSCRIBED p50", quantile(subscribed, 0.5), "ms", good)
 	point("SUBSCRIBED p99", quantile(subscribed, 0.99), "ms", good)
-	if l.tells() {
+	if l.hasLinkMetrics() {
 		point("bytes between nodes per session", (after.bytes()-before.bytes())/float64(good), "bytes", good)
 	}
 	l.figure(name+"WELCOME p50", quantile(opened, 0.5), "ms", good)
 	return nil
 }
 
-// passOnce is one session.
-func passOnce(ctx context.Context, o *client.BareSessionOpener, c, k int, barrier time.Duration) (p passage) {
-	ctx, cancel := context.WithTimeout(ctx, 10*patience)
+// churnOnce opens a session, subscribes to a new topic, and closes the session.
+func churnOnce(ctx context.Context, o *client.BareSessionOpener, c, k int, barrier time.Duration) (p churnResult) {
+	ctx, cancel := context.WithTimeout(ctx, 10*attemptTimeout)
 	defer cancel()
 	at := time.Now()
 	b, err := o.Open(ctx, k, client.BareOptions{ReadBufferBytes: 512})
@@ -151,7 +156,7 @@ func passOnce(ctx context.Context, o *client.BareSessionOpener, c, k int, barrie
 		p.err = err
 		return p
 	}
-	defer b.CloseWithTCPReset() // its port is needed again
+	defer b.CloseWithTCPReset() // avoids TIME_WAIT, which would exhaust the local ports
 	defer context.AfterFunc(ctx, b.Close)()
 	p.opened, at = since(at), time.Now()
 	b.QueueRequest(func(dst []byte, request uint64) []byte {

@@ -9,24 +9,25 @@ import (
 	"kleeblatt/chaos/raw"
 )
 
-// tally holds what clients tried, of each kind.
+// tally collects the clients' attempts by kind.
 type tally struct {
 	lab *lab
 	mu  sync.Mutex
 	of  map[string][]try
 }
 
-// try is one thing that was due.
+// try is one scheduled attempt.
 type try struct {
-	at, ms float64 // s, ms
+	at, ms float64 // the start in seconds, and the duration in milliseconds
 	ok     bool
 }
 
 func (l *lab) newTally() *tally { return &tally{lab: l, of: map[string][]try{}} }
 
-// add notes one, and writes it down. What took longer than it may has failed, whatever came of it; the answer is whether it is good.
+// add records an attempt and reports whether it succeeded. An attempt that
+// exceeded attemptTimeout has failed, regardless of its result.
 func (t *tally) add(c, node int, what string, at, ms float64, ok bool) bool {
-	ok = ok && ms <= float64(patience/time.Millisecond)
+	ok = ok && ms <= float64(attemptTimeout/time.Millisecond)
 	t.lab.raw.Add(raw.Row{Kind: raw.Attempt, T: at, Client: c, Node: node, What: what, OK: ok, Ms: ms})
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -34,23 +35,24 @@ func (t *tally) add(c, node int, what string, at, ms float64, ok bool) bool {
 	return ok
 }
 
-// kinds are those that there are, in order.
+// kinds returns the recorded kinds in sorted order.
 func (t *tally) kinds() []string { return slices.Sorted(maps.Keys(t.of)) }
 
-// fault is what was done to a node, and when.
+// fault records when and how a node was stopped.
 type fault struct {
-	at  float64 // s
-	how string  // kill or graceful stop; "": something for which time lost is no measure
+	at  float64 // seconds since the load began
+	how string  // byKill or byStop; "" if lost time is not reported for it
 }
 
-// The ways in which a node ends.
+// The ways in which a node is stopped.
 const (
-	byKill = "kill"          // SIGKILL: as when its machine dies
-	byStop = "graceful stop" // SIGTERM: as when it is replaced
+	byKill = "kill"          // SIGKILL, as when its machine fails
+	byStop = "graceful stop" // SIGTERM, as when it is replaced
 )
 
-// figures writes, for each kind, the share that succeeded, the time lost per fault, the longest outage and the latency of what succeeded.
-// Attempts were due evenly until the load was over.
+// figures records for each kind the success rate, the latency of successes, the
+// time lost per fault and the recovery times. It assumes that attempts were
+// scheduled evenly over the load.
 func (t *tally) figures(faults []fault) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,7 +81,7 @@ func (t *tally) figures(faults []fault) {
 	}
 }
 
-// failed counts what failed, and all that was tried.
+// failed returns the number of failed attempts and of all attempts.
 func (t *tally) failed() (n, all int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -94,13 +96,14 @@ func (t *tally) failed() (n, all int) {
 	return n, all
 }
 
-// late counts what failed because it took too long: a machine that is busy can do that, one that is refused is refused at once.
+// late returns the number of attempts that timed out. Unlike a rejection, which
+// is immediate, a timeout can be caused by a busy machine.
 func (t *tally) late() (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, tries := range t.of {
 		for _, x := range tries {
-			if !x.ok && x.ms >= float64(patience/time.Millisecond) {
+			if !x.ok && x.ms >= float64(attemptTimeout/time.Millisecond) {
 				n++
 			}
 		}
@@ -108,11 +111,13 @@ func (t *tally) late() (n int) {
 	return n
 }
 
-// goneTime is how long before a fault something may have begun that was lost with the node: an event that never came has no end of its own.
+// goneTime is the assumed duration of an event that never arrived, and so has
+// no end time. An event sent this shortly before a fault is attributed to it.
 const goneTime = 100 * time.Millisecond
 
-// culprit is the fault by which an attempt failed: the last one before its end, since what was under way at a fault failed by that one,
-// whatever had been before; -1: there was none yet.
+// culprit returns the index of the last fault before the attempt ended, or -1.
+// An attempt that was in flight at a fault is thus attributed to that fault,
+// and not to an earlier one.
 func culprit(x try, faults []fault) int {
 	end := x.at + x.ms/1e3
 	if x.ms == 0 {
@@ -126,7 +131,8 @@ func culprit(x try, faults []fault) int {
 	return -1
 }
 
-// recoveries is, for each fault, how long after it the last attempt began that failed because of it; 0: none did.
+// recoveries returns for each fault the time until the start of the last
+// attempt that it caused to fail, or 0 if none failed.
 func recoveries(tries []try, faults []fault) []float64 {
 	all := make([]float64, len(faults))
 	for _, x := range tries {
@@ -137,8 +143,10 @@ func recoveries(tries []try, faults []fault) []float64 {
 	return all
 }
 
-// lost is for how many seconds attempts would have failed because of one fault of that kind, on average over the clients, and how many such faults
-// there were. Unlike a share it does not depend on how long nothing happens between two faults. The attempts were due evenly over so many seconds.
+// lost returns the mean outage per client, in seconds, for one fault of the
+// given type, and the number of such faults. Unlike a failure rate, it does not
+// depend on the time between faults. The attempts must be spread evenly across
+// over seconds.
 func lost(tries []try, faults []fault, how string, over float64) (seconds float64, n int) {
 	for _, f := range faults {
 		if f.how == how {
@@ -154,7 +162,7 @@ func lost(tries []try, faults []fault, how string, over float64) (seconds float6
 	return over * float64(failed) / float64(len(tries)) / float64(max(n, 1)), n
 }
 
-// quantile is the value of rank ⌈q·n⌉; 0 where there is none.
+// quantile returns the value of rank ⌈q·n⌉, or 0 if there are no values.
 func quantile(values []float64, q float64) float64 {
 	if len(values) == 0 {
 		return 0

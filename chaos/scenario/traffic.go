@@ -10,29 +10,33 @@ import (
 	"time"
 )
 
-// traffic is what all nodes have written to each other since they were started.
+// traffic is the total that all nodes have sent to each other since they
+// started.
 type traffic struct {
-	frames float64 // of clients' messages
-	links  float64 // bytes on the routers' links, tables and heartbeats included
-	log    float64 // bytes for the log, where there is one
+	frames float64 // frames with client messages
+	links  float64 // bytes on router links, including table updates and heartbeats
+	log    float64 // bytes of Raft traffic, if any
 }
 
-// settledTime is what a node has to find a leader again that a load has cost it.
+// settledTime is how long a cluster may take to elect a leader after losing it
+// under load.
 const settledTime = 20 * time.Second
 
-// tells says whether there is any traffic between nodes that they tell of.
-func (l *lab) tells() bool { return l.cell.Nodes > 1 && l.system.Metrics != "" }
+// hasLinkMetrics reports whether the system has several nodes that report their
+// link traffic.
+func (l *lab) hasLinkMetrics() bool { return l.cell.Nodes > 1 && l.system.Metrics != "" }
 
-// traffic asks all nodes, where they tell, once each has its part in the cluster again. The nodes' membership
-// (UDP) is not in it: it is the same for all systems.
+// traffic waits until all nodes have settled, and returns their traffic
+// counters. It returns zero without link metrics. Membership gossip (UDP) is
+// excluded, because it is the same for all systems.
 func (l *lab) traffic(ctx context.Context) (sum traffic, err error) {
-	if !l.tells() {
+	if !l.hasLinkMetrics() {
 		return sum, nil
 	}
 	for i := range l.cell.Nodes {
-		waiting, enough := context.WithTimeout(ctx, settledTime)
+		waiting, stopWaiting := context.WithTimeout(ctx, settledTime)
 		err := l.cluster.Settled(waiting, i)
-		enough()
+		stopWaiting()
 		if err != nil {
 			return sum, err
 		}
@@ -40,12 +44,13 @@ func (l *lab) traffic(ctx context.Context) (sum traffic, err error) {
 	return l.sent(ctx)
 }
 
-// sent asks them at once: a node without a leader tells it, too, beside its error.
+// sent reads the counters without waiting. A node without a leader responds
+// with an error status, but still includes its counter.
 func (l *lab) sent(ctx context.Context) (sum traffic, err error) {
 	for i := range l.cell.Nodes {
 		text, err := l.cluster.Get(ctx, i, l.system.Metrics)
 		if err != nil {
-			return sum, fmt.Errorf("node %d does not say what it has sent: %w", i+1, err)
+			return sum, fmt.Errorf("reading the traffic counters of node %d: %w", i+1, err)
 		}
 		sum.read(string(text))
 		if l.system.Settled == "" {
@@ -55,17 +60,17 @@ func (l *lab) sent(ctx context.Context) (sum traffic, err error) {
 		text, err = l.cluster.Get(ctx, i, l.system.Settled)
 		if bad := json.Unmarshal(text, &log); bad != nil {
 			err = errors.Join(err, bad)
-			return sum, fmt.Errorf("node %d does not say what it has sent for the log: %w", i+1, err)
+			return sum, fmt.Errorf("reading the Raft traffic counter of node %d: %w", i+1, err)
 		}
 		sum.log += log.Sent
 	}
 	return sum, nil
 }
 
-// bytes are those on links and for the log.
+// bytes returns the sum of link and Raft bytes.
 func (t traffic) bytes() float64 { return t.links + t.log }
 
-// read adds what a node's metrics say.
+// read adds the counters in one node's metrics.
 func (t *traffic) read(metrics string) {
 	for line := range strings.Lines(metrics) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")

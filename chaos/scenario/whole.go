@@ -11,7 +11,7 @@ import (
 	"kleeblatt/chaos/systems"
 )
 
-// Settled waits until each node has its part in the cluster.
+// Settled waits until every node has its final role in the cluster.
 func Settled(ctx context.Context, c *systems.Cluster) error {
 	for i := range c.URLs {
 		if err := c.Settled(ctx, i); err != nil {
@@ -21,7 +21,8 @@ func Settled(ctx context.Context, c *systems.Cluster) error {
 	return nil
 }
 
-// Complete waits for the same, and until an event from each node has arrived at each other one.
+// Complete waits until the cluster has settled and every node has received an
+// event from every other.
 func Complete(ctx context.Context, c *systems.Cluster) error {
 	if err := Settled(ctx, c); err != nil {
 		return err
@@ -33,16 +34,17 @@ func Complete(ctx context.Context, c *systems.Cluster) error {
 	return nil
 }
 
-// apart waits until an event from each node has arrived at each other one, and returns how many ordered pairs of nodes there are between which
-// none did before ctx ended. Its clients are its own and stay at their nodes: those of a load go where a node lives, and stay together there,
-// so that two clusters would look like one to them.
+// apart waits until every node has received an event from every other. It
+// returns the number of ordered pairs for which that did not happen before ctx
+// ended. It pins its own clients to the nodes, because the load's clients fail
+// over to the same surviving node and would not notice a split brain.
 func (l *lab) apart(ctx context.Context) int {
-	sessions := make([]guest, l.cell.Nodes) // nil: the node took nobody
+	sessions := make([]pubsubClient, l.cell.Nodes) // nil if the node accepted no session
 	var all sync.WaitGroup
 	for i := range sessions {
 		all.Go(func() {
-			for sessions[i] == nil && ctx.Err() == nil { // who is refused now may be let in in a moment
-				if sessions[i], _ = l.invite(ctx, l.config(i)); sessions[i] == nil {
+			for sessions[i] == nil && ctx.Err() == nil { // a rejection may be temporary
+				if sessions[i], _ = l.openClient(ctx, l.config(i)); sessions[i] == nil {
 					netlab.Pause(ctx, routeEvery)
 				}
 			}
@@ -52,7 +54,7 @@ func (l *lab) apart(ctx context.Context) int {
 	var cold atomic.Int64
 	for i, to := range sessions {
 		for j, from := range sessions {
-			if i == j { // a publisher does not get its own event
+			if i == j { // a publisher does not receive its own events
 				continue
 			}
 			all.Go(func() {
@@ -71,23 +73,26 @@ func (l *lab) apart(ctx context.Context) int {
 	return int(cold.Load())
 }
 
-// lookTime is what nodes have at least to show that they are one cluster.
-const lookTime = 3 * time.Second
+// minConvergenceWait is the minimum time that the nodes get to show that they
+// form one cluster.
+const minConvergenceWait = 3 * time.Second
 
-// unity is whether the nodes were one cluster again after each kill. To look at the end alone would miss a second cluster that lasted until its
-// nodes were killed too.
-type unity struct {
-	pairs, apart int       // ordered pairs of nodes, over all kills
-	took         []float64 // s from a kill until no pair was apart
+// convergence records whether the nodes formed one cluster again after each
+// kill. A single check at the end would miss a second cluster that lasted only
+// until its nodes were killed too.
+type convergence struct {
+	pairs, apart int       // ordered pairs of nodes checked, and those found disconnected, over all kills
+	took         []float64 // seconds from each kill until all pairs were connected
 }
 
-// look looks after the kill at that time, until the next one is due.
-func (u *unity) look(ctx context.Context, l *lab, killed float64, next time.Duration) {
+// sample checks connectivity after the kill at time killed, and waits at most
+// until the next kill is due.
+func (u *convergence) sample(ctx context.Context, l *lab, killed float64, next time.Duration) {
 	pairs := l.cell.Nodes * (l.cell.Nodes - 1)
 	if pairs == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(time.Until(l.began.Add(next)), lookTime))
+	ctx, cancel := context.WithTimeout(ctx, max(time.Until(l.began.Add(next)), minConvergenceWait))
 	defer cancel()
 	n := l.apart(ctx)
 	u.pairs, u.apart = u.pairs+pairs, u.apart+n
@@ -96,7 +101,7 @@ func (u *unity) look(ctx context.Context, l *lab, killed float64, next time.Dura
 	}
 }
 
-func (u *unity) figures(l *lab) {
+func (u *convergence) figures(l *lab) {
 	if u.pairs == 0 {
 		return
 	}

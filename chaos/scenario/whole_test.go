@@ -12,10 +12,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// waitTime bounds what must come; only a failing test gets there.
+// waitTime bounds the wait for expected events. Only a failing test reaches it.
 const waitTime = 30 * time.Second
 
-// alone starts a node that knows of no other one, and returns its URL.
+// alone starts a standalone node and returns its URL.
 func alone(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "kb")
@@ -32,7 +32,7 @@ func labOf(urls ...string) *lab {
 	return &lab{cell: Cell{Nodes: len(urls)}, system: &systems.System{Realm: "realm1"}, cluster: &systems.Cluster{URLs: urls}}
 }
 
-// Two clusters are told from one, though each serves its own clients well.
+// apart detects a split brain, even though each cluster serves its own clients.
 func TestApart(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), waitTime)
 	defer cancel()
@@ -40,7 +40,8 @@ func TestApart(t *testing.T) {
 	if n := labOf(here, here, here).apart(ctx); n != 0 {
 		t.Errorf("%d pairs of one node are apart", n)
 	}
-	// What is published there is seen there, again and again, and still not here.
+	// End the wait once the second node has delivered three probes locally that
+	// never reached the first.
 	s, err := client.Dial(ctx, client.Config{URLs: []string{there}, Realm: "realm1"})
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +56,6 @@ func TestApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := labOf(here, there).apart(ctx); n != 2 {
-		t.Errorf("%d pairs of two clusters are apart, not 2", n)
+		t.Errorf("%d pairs of two clusters are apart, want 2", n)
 	}
 }

@@ -8,14 +8,15 @@ import (
 	"strings"
 )
 
-// share is a part of a program, in bytes.
+// share is the size of one part of a binary.
 type share struct {
 	of    string
 	bytes uint64
 }
 
-// makers say by a package's path whose machine code it is; the first that fits counts, and the last one fits all.
-var makers = []struct {
+// codeGroups attributes machine code to a group by package path. The first
+// match wins, and the last group matches everything.
+var codeGroups = []struct {
 	of    string
 	paths []string
 }{
@@ -28,16 +29,17 @@ var makers = []struct {
 	{"code of Go itself", []string{""}},
 }
 
-// consists tells what a Go program of Linux consists of: whose machine code, the tables by which Go finds functions and lines, and all else
-// (types, constants, data). Names of symbols need not be there. The sum is the size of the file.
-func consists(binary []byte) (all []share, err error) {
+// sizeBreakdown divides a Go ELF binary into the code of each group, the
+// pclntab, and everything else (types, constants and data). It works on
+// stripped binaries. The parts add up to the file size.
+func sizeBreakdown(binary []byte) (all []share, err error) {
 	f, err := elf.NewFile(bytes.NewReader(binary))
 	if err != nil {
 		return nil, err
 	}
 	text, lines := f.Section(".text"), f.Section(".gopclntab")
 	if text == nil || lines == nil {
-		return nil, errors.New("this is no Go program")
+		return nil, errors.New("not a Go binary")
 	}
 	table, err := lines.Data()
 	if err != nil {
@@ -47,29 +49,30 @@ func consists(binary []byte) (all []share, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, m := range makers {
+	for _, m := range codeGroups {
 		all = append(all, share{of: m.of})
 	}
 	known := lines.FileSize
 	for _, fn := range symbols.Funcs {
-		all[maker(fn.Name)].bytes += fn.End - fn.Entry
+		all[codeGroup(fn.Name)].bytes += fn.End - fn.Entry
 		known += fn.End - fn.Entry
 	}
 	if known > uint64(len(binary)) {
-		return nil, errors.New("its functions are larger than the program")
+		return nil, errors.New("the binary's functions are larger than its file")
 	}
 	return append(all, share{"tables of functions and lines", lines.FileSize}, share{"types, constants and data", uint64(len(binary)) - known}), nil
 }
 
-// maker is the index of who made a function. Functions that the compiler makes for types begin with "type:" and a point.
-func maker(function string) int {
+// codeGroup returns a function's index in codeGroups. Compiler-generated
+// equality functions count toward the package of their type.
+func codeGroup(function string) int {
 	function = strings.TrimPrefix(function, "type:.eq.")
-	for i, m := range makers {
+	for i, m := range codeGroups {
 		for _, path := range m.paths {
 			if strings.HasPrefix(function, path) {
 				return i
 			}
 		}
 	}
-	return len(makers) - 1
+	return len(codeGroups) - 1
 }
