@@ -20,44 +20,47 @@ import (
 )
 
 const (
-	// portFirst to portLast lie below the ports that Linux gives to clients, so that no client takes the port of a node that is down.
+	// Node ports lie below Linux's ephemeral range, so that no client can take
+	// the port of a node while it is down.
 	portFirst, portLast = 21000, 31000
-	// portStride keeps clusters of other programs apart, which look for ports at the same time: they begin elsewhere, by their process id.
+	// portStride spreads the starting ports by PID, so that programs that search
+	// for free ports at the same time do not collide.
 	portStride = 6 * NodesMax
-	// readyPoll is the pause between two questions whether a node is ready, readyAsk what one may take.
+	// readyPoll is the interval between readiness checks, and readyAsk is the
+	// timeout of one check.
 	readyPoll = 20 * time.Millisecond
 	readyAsk  = 2 * time.Second
-	// politeTime is what each node has between SIGTERM and SIGKILL when the run ends.
+	// politeTime is the grace period between SIGTERM and SIGKILL.
 	politeTime = 5 * time.Second
 )
 
-// Cluster is a system that runs.
+// Cluster is a running instance of a System.
 type Cluster struct {
 	System *System
-	URLs   []string // of all nodes; whole and unchanged after Start
+	URLs   []string // the client URL of each node; constant after Start
 	places []place
 	net    Net
 	web    http.Client
-	lines  []*exec.Cmd // that stand before nodes
+	lines  []*exec.Cmd // the delay proxies in front of the nodes
 
-	mu      sync.Mutex // guards what is below
+	mu      sync.Mutex // guards the fields below
 	nodes   []*process
 	stopped bool
 }
 
-// process is one node.
+// process is the state of one node across restarts.
 type process struct {
 	log    *os.File
-	life   *life         // that runs or was the last; nil: never started
-	starts int           // that succeeded, in this cluster
-	past   time.Duration // processor time of the lives before
+	life   *life         // the current or last incarnation; nil if never started
+	starts int           // successful starts since the cluster was created or reset
+	past   time.Duration // CPU time of earlier incarnations
 }
 
-// life is one process of a node.
+// life is one incarnation of a node, which is one OS process.
 type life struct {
 	cmd   *exec.Cmd
-	ended chan struct{} // closed, under the cluster's lock, when it has ended and cpu is final
-	asked bool          // we end it
+	ended chan struct{} // closed under Cluster.mu once the process has exited and cpu is final
+	asked bool          // the cluster signaled it, so its exit is not a crash
 	cpu   time.Duration
 }
 
@@ -72,24 +75,25 @@ func (l *life) hasEnded() bool {
 	}
 }
 
-// Net is where nodes live.
+// Net is the network in which nodes run.
 type Net interface {
 	Host(i int) string                // node i's address
-	Far(i int) string                 // another one of its, for a line that stands before it
-	Start(i int, cmd *exec.Cmd) error // starts a process of node i there
+	Far(i int) string                 // a second address of node i, for its delay proxy
+	Start(i int, cmd *exec.Cmd) error // starts cmd in node i's network
 }
 
-// loopback is the Net where nothing else is given.
+// loopback is the default Net.
 type loopback struct{}
 
 func (loopback) Host(int) string                  { return "127.0.0.1" }
 func (loopback) Far(int) string                   { return "127.0.0.2" }
 func (loopback) Start(_ int, cmd *exec.Cmd) error { return cmd.Start() }
 
-// Each stands for a processor of its own for each node: node i has processor i.
+// Each is the argument of [Pinned] that pins node i to CPU i.
 const Each = "each"
 
-// Pinned is the loopback network where nodes have these processors alone, as taskset takes them, or [Each]; "": all.
+// Pinned returns a loopback Net that pins nodes to CPUs. processors is a CPU
+// list for taskset, or [Each], or "" for no pinning.
 func Pinned(processors string) Net {
 	if processors == "" {
 		return loopback{}
@@ -102,7 +106,7 @@ type pinned struct {
 	processors string
 }
 
-// Start starts taskset, which becomes the program.
+// Start runs cmd through taskset, which execs the program and so keeps its PID.
 func (p pinned) Start(i int, cmd *exec.Cmd) error {
 	path, err := exec.LookPath("taskset")
 	if err != nil {
@@ -116,11 +120,12 @@ func (p pinned) Start(i int, cmd *exec.Cmd) error {
 	return cmd.Start()
 }
 
-// Start starts n nodes with their folders and logs below dir. It does not wait until they are ready. The cluster is never nil, and Stop
-// ends it, also after an error.
+// Start starts n nodes, with their directories and logs under dir. It does not
+// wait until they are ready. The returned cluster is never nil, and the caller
+// must call Stop even after an error.
 func Start(s *System, n int, dir string) (*Cluster, error) { return StartIn(loopback{}, s, n, dir) }
 
-// StartIn is Start in a network of its own.
+// StartIn is like [Start], but runs the nodes in the given network.
 func StartIn(net Net, s *System, n int, dir string) (*Cluster, error) {
 	c := &Cluster{System: s, net: net, web: http.Client{Timeout: readyAsk}}
 	if n < 1 || n > NodesMax || s.Nodes != 0 && n != s.Nodes {
@@ -149,7 +154,8 @@ func StartIn(net Net, s *System, n int, dir string) (*Cluster, error) {
 	return c, nil
 }
 
-// place makes node i's folder with its files, and finds its ports from next on.
+// place creates node i's directory, files and log, and allocates its ports
+// starting at *next.
 func (c *Cluster) place(i, n int, dir string, next *int) (err error) {
 	s, p := c.System, place{host: c.net.Host(i), dir: filepath.Join(dir, fmt.Sprintf("%s-%d", c.System.Name, i))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
@@ -182,7 +188,8 @@ func (c *Cluster) place(i, n int, dir string, next *int) (err error) {
 	return nil
 }
 
-// freePort finds a port from next on that nobody has, neither of TCP nor of UDP.
+// freePort returns the first port from *next on that is free for both TCP and
+// UDP, and advances *next past it.
 func freePort(next *int) (int, error) {
 	for ; *next < portLast; *next++ {
 		at := fmt.Sprintf("127.0.0.1:%d", *next)
@@ -202,7 +209,7 @@ func freePort(next *int) (int, error) {
 	return 0, fmt.Errorf("there is no free port from %d to %d", portFirst, portLast)
 }
 
-// Restart starts node i, which has never run or has ended.
+// Restart starts node i, which must not be running.
 func (c *Cluster) Restart(i int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,7 +218,7 @@ func (c *Cluster) Restart(i int) error {
 	case c.stopped:
 		return fmt.Errorf("%s has been stopped", c.System.Name)
 	case p.life != nil && !p.life.hasEnded():
-		return fmt.Errorf("node %d of %s runs", i, c.System.Name)
+		return fmt.Errorf("node %d of %s is already running", i, c.System.Name)
 	}
 	words := c.System.command(i, c.places, p.starts > 0)
 	cmd := exec.Command(words[0], words[1:]...)
@@ -229,22 +236,24 @@ func (c *Cluster) Restart(i int) error {
 	return nil
 }
 
-// await waits for the end of a process, and ends the children that it leaves behind.
+// await waits for a process to exit, records its CPU time, and kills its
+// remaining children.
 func (c *Cluster) await(l *life) {
 	l.cmd.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	used := l.cmd.ProcessState.UserTime() + l.cmd.ProcessState.SystemTime() // with the children that it has waited for
+	used := l.cmd.ProcessState.UserTime() + l.cmd.ProcessState.SystemTime() // includes reaped children
 	if left := readGroups()[l.pid()]; len(left) > 0 {
 		used += times(left)
-		killGroup(l.pid()) // the group's number belongs to it as long as it has members
+		killGroup(l.pid()) // safe, because a group ID is not reused while the group has members
 	}
 	l.cpu = max(l.cpu, used)
 	close(l.ended)
 }
 
-// End sends a signal to node i and, where it lives on after grace, SIGKILL. It returns when the process has ended. A node that does not
-// run is left as it is.
+// End sends sig to node i, and SIGKILL if it is still running after grace. It
+// returns when the process has exited. It does nothing if the node is not
+// running.
 func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 	c.mu.Lock()
 	p := c.nodes[i]
@@ -253,7 +262,7 @@ func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 		c.mu.Unlock()
 		return
 	}
-	p.used(readGroups()) // children that end unwaited for are not in the last account
+	p.used(readGroups()) // sample now, because the exit status omits children that were not reaped
 	l.asked = true
 	l.cmd.Process.Signal(sig)
 	c.mu.Unlock()
@@ -283,7 +292,8 @@ func (c *Cluster) Kill() {
 	}
 }
 
-// Anew kills all nodes at the same time and starts them as those of a cluster that has never been.
+// Anew kills all nodes concurrently and starts them again with the command
+// lines of a first start.
 func (c *Cluster) Anew() error {
 	var all sync.WaitGroup
 	for i := range c.nodes {
@@ -303,7 +313,8 @@ func (c *Cluster) Anew() error {
 	return nil
 }
 
-// Crashed names a node that has ended though nobody ended it, until it is started again; -1: none.
+// Crashed returns the index of a node that exited unexpectedly and has not been
+// restarted, or -1.
 func (c *Cluster) Crashed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -315,7 +326,8 @@ func (c *Cluster) Crashed() int {
 	return -1
 }
 
-// Stop ends all nodes at the same time; each has 5 s. What they used can be asked afterwards, nothing can be started.
+// Stop terminates all nodes concurrently, with a grace period of 5 s.
+// Afterwards CPU times can still be read, but nodes cannot be started.
 func (c *Cluster) Stop() {
 	c.mu.Lock()
 	c.stopped = true
@@ -332,10 +344,10 @@ func (c *Cluster) Stop() {
 	c.web.CloseIdleConnections()
 }
 
-// Pause stops node i's process with all that it started (SIGSTOP), until it is resumed or killed.
+// Pause sends SIGSTOP to the process group of node i.
 func (c *Cluster) Pause(i int) error { return c.signal(i, pauseGroup) }
 
-// Resume lets it go on.
+// Resume sends SIGCONT to the process group of node i.
 func (c *Cluster) Resume(i int) error { return c.signal(i, resumeGroup) }
 
 func (c *Cluster) signal(i int, send func(pid int) error) error {
@@ -344,14 +356,15 @@ func (c *Cluster) signal(i int, send func(pid int) error) error {
 	if l := c.nodes[i].life; l != nil && !l.hasEnded() {
 		return send(l.pid())
 	}
-	return fmt.Errorf("node %d of %s does not run", i, c.System.Name)
+	return fmt.Errorf("node %d of %s is not running", i, c.System.Name)
 }
 
-// Ready waits until node i says that it is. Any goroutine.
+// Ready waits until node i passes its readiness check.
 func (c *Cluster) Ready(ctx context.Context, i int) error { return c.until(ctx, i, "ready", c.ask) }
 
-// Settled waits until node i has the part in the cluster that it is to have: with Raft, until all voters have their votes. A node of a
-// system that knows nothing of the kind is settled when it is ready. Any goroutine.
+// Settled waits until node i has its final role in the cluster. With Raft, that
+// is when all voters have been promoted. For a system without a Settled URL it
+// is the same as Ready.
 func (c *Cluster) Settled(ctx context.Context, i int) error {
 	if c.System.Settled == "" {
 		return c.Ready(ctx, i)
@@ -378,12 +391,14 @@ func (c *Cluster) until(ctx context.Context, i int, what string, ask func(contex
 	}
 }
 
-// Fill replaces the words of a [System] in a text, as for node i.
+// Fill expands the placeholders of [System] in text for node i.
 func (c *Cluster) Fill(i int, text string) string {
 	return c.System.words(i, len(c.places), c.places[i]).Replace(text)
 }
 
-// Get asks node i at an address with the words of a [System], such as http://{host}:{admin}/metrics, and returns the answer.
+// Get sends an HTTP GET request to node i and returns the response body. The
+// address may contain the placeholders of [System], as in
+// http://{host}:{admin}/metrics.
 func (c *Cluster) Get(ctx context.Context, i int, address string) ([]byte, error) {
 	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Fill(i, address), nil)
 	if err != nil {
@@ -396,7 +411,7 @@ func (c *Cluster) Get(ctx context.Context, i int, address string) ([]byte, error
 	defer answer.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(answer.Body, answerMax))
 	if err == nil && answer.StatusCode != http.StatusOK {
-		err = fmt.Errorf("it answers %s", answer.Status)
+		err = fmt.Errorf("HTTP status %s", answer.Status)
 	}
 	return body, err
 }
@@ -415,5 +430,5 @@ func (c *Cluster) ask(ctx context.Context, i int) error {
 	return err
 }
 
-// answerMax bounds what is read of a node's answer.
+// answerMax bounds the response body that Get reads.
 const answerMax = 4 << 20

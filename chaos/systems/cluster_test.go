@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// A founder's first start joins nobody; when it comes back it joins those who went on.
+// The bootstrap node joins no other node on its first start, but joins the
+// survivors after a restart.
 func TestRestartJoinsTheOthers(t *testing.T) {
 	s := helperSystem(t, "{join}")
 	s.First = []string{nobody, others}
@@ -28,7 +29,7 @@ func TestRestartJoinsTheOthers(t *testing.T) {
 	check := func(i int, want []string) {
 		t.Helper()
 		if got := ask(t, c, i, "/words"); !slices.Equal(got, want) {
-			t.Errorf("node %d was told to join %q, want %q", i, got, want)
+			t.Errorf("node %d was started to join %q, want %q", i, got, want)
 		}
 	}
 	check(0, gossip())
@@ -43,8 +44,7 @@ func TestRestartJoinsTheOthers(t *testing.T) {
 	}
 }
 
-// What a node has used stays with it when it crashes, when it is ended after that, and when it is started
-// again.
+// A node's CPU time is kept across a crash, a later End and a restart.
 func TestCrashedNode(t *testing.T) {
 	c := startReady(t, helperSystem(t), 2)
 	both, err := c.Memory()
@@ -63,29 +63,30 @@ func TestCrashedNode(t *testing.T) {
 	}
 	used := c.CPU(0)
 	if used < 100*time.Millisecond {
-		t.Errorf("it used %v before it crashed", used)
+		t.Errorf("CPU time before the crash: %v", used)
 	}
 	c.End(0, syscall.SIGTERM, time.Minute)
 	if i, now := c.Crashed(), c.CPU(0); i != 0 || now != used {
-		t.Errorf("ended after that: crashed %d, used %v, want %v", i, now, used)
+		t.Errorf("after End: crashed %d, CPU time %v, want %v", i, now, used)
 	}
 	if err := c.Restart(0); err != nil {
 		t.Fatal(err)
 	}
 	ready(t, c, 0)
 	if i, now := c.Crashed(), c.CPU(0); i != -1 || now < used {
-		t.Errorf("started again: crashed %d, used %v after %v", i, now, used)
+		t.Errorf("after Restart: crashed %d, CPU time %v, was %v", i, now, used)
 	}
 	if err := c.Restart(0); err == nil {
-		t.Error("a node that runs was started a second time")
+		t.Error("a running node was started a second time")
 	}
 	c.End(0, syscall.SIGTERM, time.Minute)
 	if i := c.Crashed(); i != -1 {
-		t.Errorf("node %d counts as crashed, though we ended it", i)
+		t.Errorf("node %d is reported as crashed after End", i)
 	}
 }
 
-// A node's children are measured with it, and end with it even where it is killed.
+// A node's children are measured with it, and are terminated even if the node
+// is killed.
 func TestChildren(t *testing.T) {
 	alone := startReady(t, helperSystem(t), 1)
 	family := helperSystem(t, "parent", "127.0.0.1:{gossip}")
@@ -99,18 +100,18 @@ func TestChildren(t *testing.T) {
 	}
 	askAt(t, child+"use")
 	used := c.CPU(0)
-	if used < 90*time.Millisecond { // two accounts of the kernel, one in ticks
+	if used < 90*time.Millisecond { // the kernel has two CPU accounts, and one is rounded to ticks
 		t.Errorf("with a child that used 100 ms: %v", used)
 	}
 	c.End(0, syscall.SIGKILL, time.Minute)
 	if now := c.CPU(0); now < used {
-		t.Errorf("it used %v, %v when it had ended", used, now)
+		t.Errorf("CPU time fell from %v to %v after the node exited", used, now)
 	}
-	for c.ask(t.Context(), 0) == nil { // it has been sent SIGKILL
+	for c.ask(t.Context(), 0) == nil { // wait for SIGKILL to take effect
 	}
 }
 
-// Each of these may be called beside all others.
+// The methods of Cluster are safe for concurrent use.
 func TestConcurrent(t *testing.T) {
 	c := startReady(t, helperSystem(t), 2)
 	done := make(chan struct{})
@@ -145,16 +146,16 @@ func TestConcurrent(t *testing.T) {
 	close(done)
 	readers.Wait()
 	if err := c.Restart(0); err == nil {
-		t.Error("a node was started in a cluster that has been stopped")
+		t.Error("a node was started in a stopped cluster")
 	}
 }
 
-// A node that does not hear SIGTERM is killed after its grace.
+// A node that ignores SIGTERM is killed after the grace period.
 func TestEndStubborn(t *testing.T) {
 	c := startReady(t, helperSystem(t, "stubborn"), 1)
 	c.End(0, syscall.SIGTERM, 10*time.Millisecond)
 	if status := c.nodes[0].life.cmd.ProcessState.String(); status != "signal: killed" {
-		t.Errorf("it ended by %s", status)
+		t.Errorf("exit status: %s", status)
 	}
 }
 
@@ -170,7 +171,7 @@ func TestStartFails(t *testing.T) {
 			t.Fatalf("cluster %v, error %v", c, err)
 		}
 		if m, err := c.Memory(); err != nil || m != (Memory{}) || c.CPUs() != 0 || c.Crashed() != -1 {
-			t.Errorf("nothing runs: %+v, %v", m, err)
+			t.Errorf("with no node running: %+v, %v", m, err)
 		}
 		c.Stop()
 	}
@@ -182,6 +183,6 @@ func TestNotReady(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*readyPoll)
 	defer cancel()
 	if err := c.Ready(ctx, 0); err == nil || !strings.Contains(err.Error(), "node 0 of helper is not ready") {
-		t.Errorf("a node that has ended: %v", err)
+		t.Errorf("Ready on an exited node: %v", err)
 	}
 }

@@ -7,7 +7,7 @@ command: ["{program}", start, --cbdir, "{dir}", --config, config.json]
 url: ws://{host}:{port}/ws
 realm: realm1
 version: ["{program}", version]
-what: Crossbar\.io v\S+ # below a banner
+what: Crossbar\.io v\S+ # skips the banner
 files:
   config.json: |
     {"version": 2, "workers": [{"type": "router",

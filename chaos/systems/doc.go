@@ -1,11 +1,13 @@
-// Package systems describes the routers that scenarios compare, each in a small YAML file: how node i of n is
-// started, where its clients connect, and how one knows that it is ready. A reader adds a system by writing
-// such a file; no code of the system is needed here.
+// Package systems starts and measures the routers that the scenarios compare. A
+// small YAML file describes each system: how to start node i of n, where
+// clients connect, and how to check readiness. Adding a system takes only such
+// a file, and no Go code.
 //
-//	*.yaml ─▶ Parse ─▶ System ─▶ Cluster: processes, ports, memory and processor time from /proc
+//	*.yaml ─▶ Parse ─▶ System ─▶ Cluster: processes, ports, memory and CPU time from /proc
 //
-// A node is a process and all that it starts: they are one process group, are measured together, and what the
-// process leaves behind is killed. A child that makes a group of its own is neither seen nor ended. A
-// [Cluster] ends what it started by process id and nothing else. All of its methods may be called by any
-// goroutine, beside each other. Linux: it reads /proc.
+// A node is a process group: the process and its children are measured
+// together, and children that outlive the process are killed. A child that
+// creates its own group is neither measured nor killed. A [Cluster] signals
+// only the processes that it started, by PID. Its methods are safe for
+// concurrent use. Measurements read /proc, so they need Linux.
 package systems

@@ -7,9 +7,10 @@ import (
 	"slices"
 )
 
-// Further starts one more node, which joins those that c has. It comes as a cluster of its own, in which it
-// is the last node and the only one that runs: c stays as it is for all who use it. Stop ends that node
-// alone, also after an error.
+// Further starts one more node, which joins the nodes of c. It returns a new
+// Cluster in which that node is the last one and the only one running, so c
+// does not change for its other users. Stop on the result stops only the new
+// node, and must be called even after an error.
 func (c *Cluster) Further() (*Cluster, error) {
 	n := len(c.places)
 	more := &Cluster{
@@ -19,7 +20,7 @@ func (c *Cluster) Further() (*Cluster, error) {
 		more.nodes = append(more.nodes, &process{})
 	}
 	if n == 0 || n == NodesMax || c.System.Nodes != 0 {
-		return more, fmt.Errorf("%s cannot have one node more than %d", c.System.Name, n)
+		return more, fmt.Errorf("%s cannot have more than %d nodes", c.System.Name, n)
 	}
 	next := c.places[n-1].log + 1
 	if err := more.place(n, n+1, filepath.Dir(c.places[0].dir), &next); err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A further node joins all that there are, and ends without them.
+// An added node joins all existing nodes, and can be stopped without them.
 func TestFurther(t *testing.T) {
 	first := startReady(t, helperSystem(t, "{join}"), 2)
 	last := first
@@ -24,7 +24,7 @@ func TestFurther(t *testing.T) {
 			want = append(want, fmt.Sprintf("127.0.0.1:%d", more.places[i].gossip))
 		}
 		if got := ask(t, more, n, "/words"); !slices.Equal(got, want) {
-			t.Errorf("node %d was told to join %q, want %q", n, got, want)
+			t.Errorf("node %d was started to join %q, want %q", n, got, want)
 		}
 		last = more
 	}

@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Where there are no process groups, a node is a process alone.
+// On platforms without process groups, a node is a single process.
 func ownGroup() *syscall.SysProcAttr { return nil }
 
 func killGroup(int) {}

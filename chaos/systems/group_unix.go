@@ -4,10 +4,11 @@ package systems
 
 import "syscall"
 
-// ownGroup makes a process the first of a group.
+// ownGroup returns the attributes that make a process the leader of a new
+// group.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// killGroup ends all that is left of a process's group.
+// killGroup kills the remaining members of a process group.
 func killGroup(pid int) { syscall.Kill(-pid, syscall.SIGKILL) }
 
 func pauseGroup(pid int) error { return syscall.Kill(-pid, syscall.SIGSTOP) }

@@ -16,7 +16,8 @@ import (
 	"time"
 )
 
-// The system of these tests is this program, started again with the word "helper".
+// The nodes in these tests are the test binary, re-executed with the argument
+// "helper".
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "helper" {
 		helper(os.Args[2], os.Args[3:])
@@ -24,9 +25,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// helper appends its words to the file "words", and answers at an address: / with 200, /words with its words,
-// /use when it has used 100 ms of processor time, /crash never. "stubborn" does not hear SIGTERM; "parent"
-// starts a child that is the same program on the next address.
+// helper is a fake node that serves HTTP at the given address. / returns 200,
+// /words returns the arguments, /use returns once the process has used 100 ms
+// of CPU time, and /crash exits. The argument "stubborn" makes it ignore
+// SIGTERM, and "parent" starts a child helper on the address that follows.
 func helper(at string, words []string) {
 	for i, w := range words {
 		switch w {
@@ -51,7 +53,8 @@ func helper(at string, words []string) {
 	os.Exit(1)
 }
 
-// helperSystem is a system whose nodes are helpers with these further words.
+// helperSystem returns a system whose nodes run helper with the given
+// arguments.
 func helperSystem(t *testing.T, words ...string) *System {
 	t.Helper()
 	if _, err := os.Stat("/proc/self/smaps_rollup"); err != nil {
@@ -71,7 +74,8 @@ func helperSystem(t *testing.T, words ...string) *System {
 	return s
 }
 
-// startReady starts n nodes and waits until all are ready. They end with the test.
+// startReady starts n nodes and waits until they are ready. They are stopped
+// when the test ends.
 func startReady(t *testing.T, s *System, n int) *Cluster {
 	t.Helper()
 	dir := t.TempDir()
@@ -103,7 +107,7 @@ func ready(t *testing.T, c *Cluster, i int) {
 	}
 }
 
-// ask asks a helper at its own address, or at another node's port.
+// ask requests path from helper i, and decodes the response.
 func ask(t *testing.T, c *Cluster, i int, path string) (words []string) {
 	t.Helper()
 	return askAt(t, strings.Replace(c.URLs[i], "ws:", "http:", 1)+path)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A nats-server gets all routes in one word.
+// nats-server takes all routes in one argument.
 func TestJoined(t *testing.T) {
 	s, err := Load("nats")
 	if err != nil {

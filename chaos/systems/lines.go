@@ -5,12 +5,13 @@ import (
 	"os/exec"
 )
 
-// openLines puts a line before each node, with a delay in both directions: nodes that are far apart. It is a process of
-// its own, so that what it costs is not counted as the node's.
+// openLines starts a proxy in front of each node that delays traffic in both
+// directions, to simulate distant nodes. Each proxy is a separate process, so
+// that its cost is not attributed to the node.
 func (c *Cluster) openLines() error {
 	s := c.System
 	if len(s.Line) == 0 {
-		return fmt.Errorf("%s has no line to put before its nodes", s.Name)
+		return fmt.Errorf("%s cannot be run with a delay: its file has no \"line\" command", s.Name)
 	}
 	for i, p := range c.places {
 		words := fill(s.Line, s.words(i, len(c.places), p))
@@ -18,14 +19,15 @@ func (c *Cluster) openLines() error {
 		cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, c.nodes[i].log, c.nodes[i].log
 		cmd.SysProcAttr = ownGroup()
 		if err := c.net.Start(i, cmd); err != nil {
-			return fmt.Errorf("the line before node %d of %s: %w", i, s.Name, err)
+			return fmt.Errorf("starting the delay proxy for node %d of %s: %w", i, s.Name, err)
 		}
 		c.lines = append(c.lines, cmd)
 	}
 	return nil
 }
 
-// closeLines ends them, after the nodes.
+// closeLines kills the delay proxies. It is called after the nodes have
+// stopped.
 func (c *Cluster) closeLines() {
 	for _, cmd := range c.lines {
 		cmd.Process.Kill()

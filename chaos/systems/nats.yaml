@@ -20,6 +20,6 @@ command:
   - "{joined}"
 join: ["nats://{host}:{link}"]
 url: nats://{host}:{port}
-realm: $G # the account of clients that name none
+realm: $G # the default account
 ready: http://{host}:{admin}/healthz
 version: ["{program}", --version]

@@ -13,16 +13,19 @@ import (
 	"time"
 )
 
-// clockTick is the unit of processor times in /proc: USER_HZ, 100 on all architectures that Go runs on.
+// clockTick is the unit of CPU times in /proc. USER_HZ is 100 on all
+// architectures that Go supports.
 const clockTick = 10 * time.Millisecond
 
-// Memory is that of Nodes nodes, in bytes. Where Nodes is less than the cluster has, the others did not run.
+// Memory is the total memory use of the running nodes, in bytes. Nodes is the
+// number of nodes that were measured.
 type Memory struct {
 	RSS, PSS uint64
 	Nodes    int
 }
 
-// Memory is the sum over all nodes that run, with their child processes. A process that ends meanwhile counts as nothing.
+// Memory returns the memory use of all running nodes and their children. It
+// skips processes that exit during the measurement.
 func (c *Cluster) Memory() (sum Memory, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,7 +53,7 @@ func (c *Cluster) Memory() (sum Memory, err error) {
 	return sum, nil
 }
 
-// kilobytes is the value of a line "Name:  123 kB", in bytes.
+// kilobytes returns the value of the line "Name: 123 kB" in text, in bytes.
 func kilobytes(text []byte, name string) uint64 {
 	for line := range bytes.Lines(text) {
 		if f := strings.Fields(string(line)); len(f) == 3 && f[0] == name && f[2] == "kB" {
@@ -61,7 +64,7 @@ func kilobytes(text []byte, name string) uint64 {
 	return 0
 }
 
-// PIDs are the processes of all nodes that run, with their child processes.
+// PIDs returns the PIDs of all running nodes and their children.
 func (c *Cluster) PIDs() (all []int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +76,8 @@ func (c *Cluster) PIDs() (all []int) {
 	return all
 }
 
-// running visits the nodes that run: each one's first process, and its group, to which that belongs. mu is held.
+// running yields the leader's PID and all group members for each running node.
+// The caller must hold mu.
 func (c *Cluster) running(yield func(first int, group []member) bool) {
 	groups := readGroups()
 	for _, p := range c.nodes {
@@ -83,14 +87,15 @@ func (c *Cluster) running(yield func(first int, group []member) bool) {
 	}
 }
 
-// CPU is the processor time that node i has used since Start, over its restarts and with its child processes. It never falls.
+// CPU returns the CPU time that node i and its children have used since Start,
+// across restarts. It never decreases.
 func (c *Cluster) CPU(i int) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[i].used(readGroups())
 }
 
-// CPUs is that of all nodes.
+// CPUs returns the total CPU time of all nodes.
 func (c *Cluster) CPUs() (sum time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,7 +106,7 @@ func (c *Cluster) CPUs() (sum time.Duration) {
 	return sum
 }
 
-// used is the processor time of all lives.
+// used samples and returns the CPU time of all incarnations.
 func (p *process) used(groups map[int][]member) time.Duration {
 	if p.life == nil {
 		return p.past
@@ -112,10 +117,10 @@ func (p *process) used(groups map[int][]member) time.Duration {
 	return p.past + p.life.cpu
 }
 
-// member is one process of a group, as its stat says.
+// member is one process of a group, as read from /proc/PID/stat.
 type member struct {
 	pid, group int
-	cpu        time.Duration // its own and that of the children it has waited for
+	cpu        time.Duration // includes reaped children
 }
 
 func times(members []member) (sum time.Duration) {
@@ -125,7 +130,7 @@ func times(members []member) (sum time.Duration) {
 	return sum
 }
 
-// readGroups reads the processes of this machine, by their group.
+// readGroups returns all processes on the machine, by process group.
 func readGroups() map[int][]member {
 	files, _ := filepath.Glob("/proc/[0-9]*/stat")
 	groups := map[int][]member{}
@@ -138,8 +143,9 @@ func readGroups() map[int][]member {
 	return groups
 }
 
-// parseStat reads /proc/PID/stat: the group is the 5th field; utime, stime, cutime and cstime are the 14th to 17th. The second field
-// may hold spaces and brackets.
+// parseStat parses /proc/PID/stat. The process group is field 5, and utime,
+// stime, cutime and cstime are fields 14 to 17. Field 2, the command name, may
+// contain spaces and parentheses.
 func parseStat(text string) (m member, ok bool) {
 	first, last := strings.IndexByte(text, ' '), strings.LastIndexByte(text, ')')
 	if first < 0 || last < first {

@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// TestProcesses starts three real nodes of a system and waits until they are ready. Of the product it kills
-// the first and waits until that is ready again. Not so with Raft: its nodes are ready before they vote, so
-// that a founder killed at once may have been one of two voters, and then there is no majority any more. It
-// runs only where KLEEBLATT_PROCESSES=1 is set.
+// TestProcesses starts three real nodes and waits until they are ready. With
+// kleeblatt it also kills and restarts node 0. It does not do so with Raft,
+// whose nodes are ready before they vote: node 0 could be one of only two
+// voters, and killing it would lose the quorum. The test runs only with
+// KLEEBLATT_PROCESSES=1.
 func TestProcesses(t *testing.T) {
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
@@ -48,7 +49,7 @@ func TestProcesses(t *testing.T) {
 				t.Logf("node 0 killed and ready again after %v", time.Since(began).Round(time.Millisecond))
 			}
 			m, err := c.Memory()
-			t.Logf("%+v, %v of processor time", m, c.CPUs())
+			t.Logf("%+v, %v of CPU time", m, c.CPUs())
 			if err != nil || m.Nodes != 3 || c.CPUs() == 0 || c.Crashed() != -1 {
 				t.Errorf("memory %+v, %v; crashed: %d", m, err, c.Crashed())
 			}

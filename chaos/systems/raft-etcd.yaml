@@ -26,7 +26,7 @@ command:
   - tcp
   - "{join}"
 join: [--join, "{far}:{gossip}"]
-first: [nobody, others] # node 0 founds
+first: [nobody, others] # node 0 bootstraps the cluster
 again: [others]
 behind: [--advertise, "{far}", --log, "{host}:{log}", --log-advertise, "{far}:{log}"]
 line:

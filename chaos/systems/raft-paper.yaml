@@ -26,8 +26,8 @@ command:
   - tcp
   - "{join}"
 join: [--join, "{host}:{gossip}"]
-first: [nobody, others] # node 0 founds
-again: [nobody, others] # its founder founds whenever it starts
+first: [nobody, others] # node 0 bootstraps the cluster
+again: [nobody, others] # node 0 bootstraps a cluster at every start
 url: ws://{host}:{port}/ws
 realm: realm1
 settled: http://{host}:{status}/settled?nodes={n}

@@ -7,17 +7,20 @@ import (
 	"strings"
 )
 
-// The states of connected sockets, in the kernel's lists.
+// The states of connected sockets in /proc/net/tcp and /proc/net/unix.
 const (
 	tcpEstablished = "01"
 	unixConnected  = "03"
 )
 
-// linkSockets begins the names of the Unix sockets at which nodes of this router take links.
+// linkSockets is the name prefix of the Unix sockets on which kleeblatt nodes
+// accept links.
 const linkSockets = "@kleeblatt-"
 
-// Links counts the connections between nodes of this router, as the kernel has them: each at the node that accepted it. Linux, where
-// nodes share this process's network.
+// Links returns the number of link connections between kleeblatt nodes
+// according to the kernel. Each is counted once, at the accepting node. It
+// works only on Linux, and only if the nodes share this process's network
+// namespace.
 func (c *Cluster) Links() (n int, err error) {
 	tcp, err := os.ReadFile("/proc/net/tcp")
 	if err != nil {
@@ -38,7 +41,7 @@ func (c *Cluster) Links() (n int, err error) {
 	return n, nil
 }
 
-// inodes are those of a process's sockets.
+// inodes returns the inodes of a process's sockets.
 func inodes(pid int) map[string]bool {
 	all := map[string]bool{}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
@@ -51,8 +54,10 @@ func inodes(pid int) map[string]bool {
 	return all
 }
 
-// accepted counts the connections of a process that came to its port for links or to its Unix socket for them. In the list of TCP the 2nd field is
-// the local address, the 4th the state, the 10th the inode; in that of Unix sockets the 6th is the state, the 7th the inode, the 8th the name.
+// accepted counts the sockets in own that were accepted on the link port or on
+// a link's Unix socket. In /proc/net/tcp, fields 2, 4 and 10 are the local
+// address, state and inode. In /proc/net/unix, fields 6, 7 and 8 are the state,
+// inode and name.
 func accepted(tcp, unix string, port int, own map[string]bool) (n int) {
 	at := fmt.Sprintf(":%04X", port)
 	for line := range strings.Lines(tcp) {

@@ -2,8 +2,8 @@ package systems
 
 import "testing"
 
-// A connection between two nodes is counted once, at the one that accepted it; what listens, what others have
-// and what ends is not.
+// A link is counted once, at the accepting node. Listeners, closing connections
+// and other processes' sockets are not counted.
 func TestAccepted(t *testing.T) {
 	const tcp = `  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 0100007F:5277 00000000:0000 0A 00000000:00000000 00:00000000 00000000     0        0 10 2 0 100 0 0 10 0
@@ -21,6 +21,6 @@ func TestAccepted(t *testing.T) {
 `
 	own := map[string]bool{"10": true, "11": true, "12": true, "13": true, "20": true, "21": true, "22": true, "23": true}
 	if n := accepted(tcp, unix, 0x5277, own); n != 2 {
-		t.Errorf("%d connections, want one of TCP and one of a Unix socket", n)
+		t.Errorf("%d connections, want one TCP and one Unix socket connection", n)
 	}
 }

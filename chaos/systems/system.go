@@ -22,65 +22,72 @@ import (
 //go:embed *.yaml
 var known embed.FS
 
-// NodesMax bounds a cluster: each node is a process on this machine.
+// NodesMax bounds the cluster size, because every node is a process on this
+// machine.
 const NodesMax = 40
 
-// whatTime bounds the question for a version: an interpreted program needs seconds to load.
+// whatTime is the timeout of the version command. An interpreted program needs
+// seconds to load.
 const whatTime = 30 * time.Second
 
-// System says how a router is started. In its commands, addresses and files these words are replaced for
-// node i of n, counted from 0:
+// System describes how to start a router. Its commands, addresses and files may
+// contain these placeholders, which are expanded for node i of n, counted from
+// 0:
 //
 //	{program} {i} {n}
-//	{dir}     the node's own folder, kept over restarts
-//	{voters}  5 of 5 nodes or more, else 3
-//	{host}    its address, 127.0.0.1 but in a [Net]
-//	{far}     the address by which the other nodes reach it
-//	{delay}   that of the line before it
-//	{port} {gossip} {link} {admin} {status} {log}    its own ports
+//	{dir}       the node's directory, which is kept across restarts
+//	{voters}    5 in a cluster of five or more nodes, otherwise 3
+//	{host}      the node's address: 127.0.0.1, unless a [Net] assigns another
+//	{far}       the address at which the other nodes reach it
+//	{delay}     the one-way delay of the proxy in front of it
+//	{port} {gossip} {link} {admin} {status} {log}   the node's ports
 //
-// An element of Command that is just {join} becomes all of Join once for each node that it joins, with that
-// node's words; one that is just {joined} becomes a single element with the same, separated by commas.
+// An element of Command that is exactly {join} expands to a copy of Join for
+// each node to join, filled in with that node's values. {joined} expands to the
+// same values as a single comma-separated element.
 //
-// Clients speak WAMP, or NATS where URL begins with nats:.
+// Clients use WAMP, or NATS if URL begins with nats:.
 //
-// Whom a node joins stands in First for its first start, in Again for all later ones: element i is for node
-// i, the last one for all further ones, and each is "others" or "nobody". Without a list all join the others.
+// First specifies whether a node joins the others on its first start, and Again
+// on restarts. Element i applies to node i, and the last element to all further
+// nodes. Each is "others" or "nobody". With an empty list, all nodes join the
+// others.
 type System struct {
 	Name    string            `yaml:"name"`
 	About   string            `yaml:"about"`
-	Program string            `yaml:"program"` // beside this program, else on PATH
-	Install string            `yaml:"install"` // what a reader does to have it
+	Program string            `yaml:"program"` // looked up next to this executable, then on PATH
+	Install string            `yaml:"install"` // installation instructions, shown if Program is missing
 	Command []string          `yaml:"command"`
 	Join    []string          `yaml:"join"`
 	First   []string          `yaml:"first"`
 	Again   []string          `yaml:"again"`
 	URL     string            `yaml:"url"`
 	Realm   string            `yaml:"realm"`
-	Ready   string            `yaml:"ready"`   // an HTTP address that answers 200; "": a client gets a session
-	Settled string            `yaml:"settled"` // an HTTP address that answers 200 once the node has the part in the cluster that it is to have
-	Metrics string            `yaml:"metrics"` // an HTTP address that answers with the metrics of this router; "": it is another one
-	Nodes   int               `yaml:"nodes"`   // the only number of nodes that it has; 0: any
+	Ready   string            `yaml:"ready"`   // an HTTP URL that returns 200 when ready; if "", a client session is the check
+	Settled string            `yaml:"settled"` // an HTTP URL that returns 200 once the node has its final role in the cluster
+	Metrics string            `yaml:"metrics"` // the HTTP URL of kleeblatt's metrics; "" for other routers
+	Nodes   int               `yaml:"nodes"`   // the only supported cluster size; 0 means any
 	Version []string          `yaml:"version"`
-	Pattern string            `yaml:"what"`   // a regular expression for what Version prints; "": its first line
+	Pattern string            `yaml:"what"`   // a regular expression that extracts the version from Version's output; "" takes the first line
 	Files   map[string]string `yaml:"files"`  // written into {dir} before the first start
-	Behind  []string          `yaml:"behind"` // what Command ends with where a line stands before the node
-	Line    []string          `yaml:"line"`   // the command that is this line: what comes to {far} goes to {host}, {delay} later, and back
+	Behind  []string          `yaml:"behind"` // appended to Command if the node is behind a delay proxy
+	Line    []string          `yaml:"line"`   // the delay proxy's command; it forwards between {far} and {host} with {delay}
 
-	// Apart is how long a message takes from one node to another and back, beside what the machine needs; 0: there are no lines.
+	// Apart is the round-trip delay added between nodes. If it is 0, no delay
+	// proxies are started.
 	Apart time.Duration `yaml:"-"`
 
 	// FirstPort is where the search for free ports starts; 0: at a port derived from the process id.
 	FirstPort int `yaml:"-"`
 
-	path string         // of Program
-	what *regexp.Regexp // Pattern
+	path string         // the resolved path of Program
+	what *regexp.Regexp // the compiled Pattern
 }
 
-// ErrMissing says that a system's program is not on this machine.
+// ErrMissing means that a system's program is not installed.
 var ErrMissing = errors.New("not installed")
 
-// Names are the systems that come with this program.
+// Names returns the names of the built-in systems.
 func Names() []string {
 	entries, _ := fs.Glob(known, "*.yaml")
 	for i := range entries {
@@ -117,7 +124,7 @@ func Load(name string) (*System, error) {
 	return Parse(text)
 }
 
-// Parse reads a system's file. Words that it does not know are errors.
+// Parse parses and validates a system's YAML file. Unknown keys are errors.
 func Parse(text []byte) (*System, error) {
 	var s System
 	if err := yaml.UnmarshalWithOptions(text, &s, yaml.Strict()); err != nil {
@@ -132,7 +139,7 @@ func Parse(text []byte) (*System, error) {
 	}
 	for _, whom := range append(append([]string(nil), s.First...), s.Again...) {
 		if whom != others && whom != nobody {
-			return nil, fmt.Errorf("a node joins %q: %s or %s", whom, others, nobody)
+			return nil, fmt.Errorf("invalid value %q in first or again: must be %s or %s", whom, others, nobody)
 		}
 	}
 	var err error
@@ -140,17 +147,18 @@ func Parse(text []byte) (*System, error) {
 		return nil, fmt.Errorf("what: %w", err)
 	}
 	if s.Nodes < 0 || s.Nodes > NodesMax {
-		return nil, fmt.Errorf("nodes: %d is not from 0 to %d", s.Nodes, NodesMax)
+		return nil, fmt.Errorf("nodes: %d is not between 0 and %d", s.Nodes, NodesMax)
 	}
 	for name := range s.Files {
 		if !filepath.IsLocal(name) {
-			return nil, fmt.Errorf("file %q would not be in the node's folder", name)
+			return nil, fmt.Errorf("file %q is outside the node's directory", name)
 		}
 	}
 	return &s, nil
 }
 
-// Find looks for the program; the error is [ErrMissing] where there is none.
+// Find locates the program. The error wraps [ErrMissing] if it is not
+// installed.
 func (s *System) Find() error {
 	if me, err := os.Executable(); err == nil && !strings.ContainsRune(s.Program, filepath.Separator) {
 		if path := filepath.Join(filepath.Dir(me), s.Program); isProgram(path) {
@@ -171,10 +179,12 @@ func isProgram(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0
 }
 
-// Path is the program's file, once found.
+// Path returns the program's path after a successful Find.
 func (s *System) Path() string { return s.path }
 
-// What the program says that it is: what Pattern finds, else its first line, or "unknown". The program gets 30 s.
+// What returns the program's version: the match of Pattern in the output of the
+// Version command, or the first line if there is no Pattern. It returns
+// "unknown" if that fails or takes more than 30 s.
 func (s *System) What() string {
 	if len(s.Version) == 0 {
 		return "unknown"
@@ -200,7 +210,7 @@ func (s *System) What() string {
 	return "unknown"
 }
 
-// place is where one node lives.
+// place holds a node's directory, addresses and ports.
 type place struct {
 	dir, host, far                         string
 	port, gossip, link, admin, status, log int
@@ -220,10 +230,10 @@ func (s *System) words(i, n int, p place) *strings.Replacer {
 	)
 }
 
-// The words of First and Again.
+// The values of First and Again.
 const others, nobody = "others", "nobody"
 
-// joins says whether node i joins the others.
+// joins reports whether node i joins the others.
 func (s *System) joins(i int, again bool) bool {
 	list := s.First
 	if again {
@@ -232,7 +242,7 @@ func (s *System) joins(i int, again bool) bool {
 	return len(list) == 0 || list[min(i, len(list)-1)] == others
 }
 
-// command is how node i is started: for the first time, or again.
+// command returns the command line of node i, for a restart if again is true.
 func (s *System) command(i int, places []place, again bool) (words []string) {
 	own := s.words(i, len(places), places[i])
 	said := s.Command
@@ -252,7 +262,7 @@ func (s *System) command(i int, places []place, again bool) (words []string) {
 	return words
 }
 
-// joined is Join for each node that node i joins.
+// joined expands Join once for each node that node i joins.
 func (s *System) joined(i int, places []place, again bool) (words []string) {
 	for j := range places {
 		if j != i && s.joins(i, again) {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// What each system of ours is told at its first and at a later start.
+// Each built-in system gets the right --join and --voters arguments on a first
+// start and on a restart.
 func TestCommands(t *testing.T) {
 	founds, joins := []int{0, 2, 2}, []int{2, 2, 2} // how many others each of three nodes joins
 	known := 0
@@ -21,7 +22,7 @@ func TestCommands(t *testing.T) {
 		"raft": {founds, joins, true}, "raft-lan": {founds, joins, true}, "raft-etcd": {founds, joins, true}, "raft-paper": {founds, founds, true},
 		"raft-etcd-1s": {founds, joins, true}, "raft-lease": {founds, joins, true}, "kleeblatt-tcp": {joins, joins, false},
 		"links-unix": {joins, joins, false}, "links-tcp": {joins, joins, false},
-		"nats":     {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one word: see TestJoined
+		"nats":     {[]int{0, 0, 0}, []int{0, 0, 0}, false}, // its routes are one argument; see TestJoined
 		"crossbar": {[]int{0, 0, 0}, []int{0, 0, 0}, false}, "null": {[]int{0, 0, 0}, []int{0, 0, 0}, false},
 	} {
 		known++
@@ -37,7 +38,7 @@ func TestCommands(t *testing.T) {
 					t.Errorf("%s, node %d, again %v: joins %d others, want %d", name, i, again, got, want)
 				}
 				if left := strings.ContainsAny(strings.Join(words, ""), "{}"); left {
-					t.Errorf("%s: a word was not replaced: %q", name, words)
+					t.Errorf("%s: a placeholder was not expanded: %q", name, words)
 				}
 			}
 		}
@@ -50,7 +51,7 @@ func TestCommands(t *testing.T) {
 		}
 	}
 	if got := len(Names()); got != known {
-		t.Errorf("there are %d systems, of which this test knows %d", got, known)
+		t.Errorf("there are %d systems, but this test covers %d", got, known)
 	}
 }
 
@@ -80,7 +81,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// A banner is not what a program is.
+// The version pattern skips a program's banner.
 func TestWhat(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "program")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\nprintf '\\n  ::::: \\n  :::::   Crossbar.io v26.10.1 - a name\\n'\n"), 0o755); err != nil {
@@ -95,15 +96,15 @@ func TestWhat(t *testing.T) {
 		t.Skip(err)
 	}
 	if got := s.What(); got != "Crossbar.io v26.10.1" {
-		t.Errorf("it is %q", got)
+		t.Errorf("version: %q", got)
 	}
 	s.Pattern = ""
 	if got := s.What(); got != ":::::" {
-		t.Errorf("without a pattern it is %q", got)
+		t.Errorf("version without a pattern: %q", got)
 	}
 	s.path = filepath.Join(t.TempDir(), "missing")
 	if got := s.What(); got != "unknown" {
-		t.Errorf("a missing program is %q", got)
+		t.Errorf("version of a missing program: %q", got)
 	}
 }
 
