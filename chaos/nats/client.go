@@ -6,31 +6,31 @@ import (
 	"sync"
 )
 
-// Client is a client of a scenario: it keeps its subscriptions, and asks within the time of a context. One that loses
-// its connection does not come back.
+// Client is a NATS client for scenarios, with subscription handlers and
+// requests that take a context. It does not reconnect.
 type Client struct {
 	conn  *conn
-	ended chan struct{} // closed when nothing comes any more
+	ended chan struct{} // closed when the reader has exited
 
 	mu       sync.Mutex
 	last     uint64
 	handlers map[uint64]func(payload []byte)
-	pongs    []chan struct{} // who waits for one, in the order of their PINGs
-	err      error           // why it ended
+	pongs    []chan struct{} // waiters for a PONG, in PING order
+	err      error           // why the connection ended
 }
 
-// Subscription is one of a client's.
+// Subscription is an active subscription of a Client.
 type Subscription struct {
 	client *Client
 	id     uint64
 }
 
-// errClosed is of who asks a client that is gone.
+// errClosed is returned for requests whose connection has ended.
 var errClosed = errors.New("the client is closed")
 
-// Open tries the servers in turn, once.
+// Open connects to the first reachable server in urls. It tries each one once.
 func Open(ctx context.Context, urls []string) (*Client, error) {
-	err := errors.New("there is no address of a server")
+	err := errors.New("no server address was given")
 	for _, u := range urls {
 		var c *conn
 		if c, err = dial(ctx, u); err == nil {
@@ -45,10 +45,11 @@ func Open(ctx context.Context, urls []string) (*Client, error) {
 	return nil, err
 }
 
-// URL is where it is connected.
+// URL returns the URL of the connected server.
 func (c *Client) URL() string { return c.conn.url }
 
-// run reads until the connection ends. Handlers run on its goroutine: they must not wait.
+// run reads until the connection ends. Handlers run on its goroutine and must
+// not block.
 func (c *Client) run() {
 	defer close(c.ended)
 	for {
@@ -78,7 +79,8 @@ func (c *Client) run() {
 	}
 }
 
-// Subscribe returns when the server has the subscription. handle must not keep the payload, nor wait.
+// Subscribe returns once the server has processed the subscription. handle must
+// not block or retain the payload.
 func (c *Client) Subscribe(ctx context.Context, subject string, handle func(payload []byte)) (*Subscription, error) {
 	c.mu.Lock()
 	c.last++
@@ -93,7 +95,7 @@ func (c *Client) Subscribe(ctx context.Context, subject string, handle func(payl
 	return s, nil
 }
 
-// Unsubscribe returns when the server has no such subscription any more.
+// Unsubscribe returns once the server has removed the subscription.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	s.forget()
 	return s.client.ask(ctx, func(dst []byte) []byte { return appendUnsub(dst, s.id) })
@@ -105,16 +107,16 @@ func (s *Subscription) forget() {
 	delete(s.client.handlers, s.id)
 }
 
-// Publish returns when the message is on its way.
+// Publish writes a message without waiting for the server to process it.
 func (c *Client) Publish(_ context.Context, subject string, payload []byte) error {
 	c.conn.gather(func(dst []byte) []byte { return appendPub(dst, subject, "", 0, payload) })
 	return c.conn.flush()
 }
 
-// ask writes lines and waits until the server has handled them.
+// ask writes the output of build followed by a PING, and waits for the PONG.
 func (c *Client) ask(ctx context.Context, build func(dst []byte) []byte) error {
 	answered := make(chan struct{})
-	c.mu.Lock() // PINGs leave in the order in which they wait
+	c.mu.Lock() // keeps c.pongs in the same order as the PINGs
 	c.pongs = append(c.pongs, answered)
 	c.conn.gather(func(dst []byte) []byte { return append(build(dst), ping...) })
 	c.mu.Unlock()
@@ -131,7 +133,7 @@ func (c *Client) ask(ctx context.Context, build func(dst []byte) []byte) error {
 	}
 }
 
-// Close ends the connection, and returns when nothing is handled any more.
+// Close closes the connection, and waits until no handler is running.
 func (c *Client) Close() error {
 	c.conn.net.Close()
 	<-c.ended

@@ -16,58 +16,62 @@ import (
 )
 
 const (
-	// readBytes is what our own client's sessions read at a time, too.
+	// readBytes is the read buffer size. It matches that of kleeblatt's own
+	// client.
 	readBytes = 16 << 10
-	// handshakeTime bounds the opening of a connection where the caller's context does not.
+	// handshakeTime bounds the dial and the handshake.
 	handshakeTime = 10 * time.Second
-	// writeTime is how long one write may hang.
+	// writeTime is the timeout of one write.
 	writeTime = 30 * time.Second
-	// payloadMax bounds a message. A server's own bound is 64 MiB at most.
-	payloadMax = 64 << 20
+	// maxPayloadBytes bounds a message. It is the highest limit that a server can
+	// be configured with.
+	maxPayloadBytes = 64 << 20
 )
 
-// hello is what a client says first. Like a WAMP publisher it does not get its own events.
+// hello is the client's handshake. It disables echo, because a WAMP publisher
+// does not receive its own events either.
 const hello = `CONNECT {"verbose":false,"pedantic":false,"tls_required":false,"name":"kleeblatt-chaos","lang":"go",` +
 	`"version":"1","protocol":1,"echo":false,"headers":false}` + "\r\nPING\r\n"
 
-// conn is a connection to a server that has let us in.
+// conn is a connection to a server that has completed the handshake.
 type conn struct {
 	url string
 	net net.Conn
 	in  *bufio.Reader
-	msg message // the last that was read
+	msg message // the last message read
 
 	mu     sync.Mutex
-	held   []byte // what the next flush writes
-	urgent bool   // held has a PONG, which must not wait for the next flush
+	held   []byte // buffered for the next flush
+	urgent bool   // held contains a PONG, which must not wait for the next flush
 
 	flushMu sync.Mutex
-	going   []byte // owned by the holder of flushMu; swapped with held
+	writing []byte // owned by the holder of flushMu; swapped with held
 }
 
-// message is what a MSG carries. It aliases the connection's memory until the next read.
+// message is a parsed MSG. It aliases the connection's buffers and is valid
+// until the next read.
 type message struct {
 	subscription uint64
-	number       uint64 // what the subject's last part says, where that is a number
-	reply        []byte // where an answer goes to; empty: nowhere
+	number       uint64 // the last token of the subject, if it is numeric
+	reply        []byte // the reply subject, or empty
 	payload      []byte
-	large        []byte // memory of a payload that is larger than the buffer
+	large        []byte // backs a payload that exceeds the read buffer
 }
 
-// what is the kind of a line that is not handled here.
-type what uint8
+// lineKind classifies the protocol lines that read returns to its caller.
+type lineKind uint8
 
 const (
-	isMessage what = iota
+	isMessage lineKind = iota
 	isPong
-	isError // the line's text is the payload
+	isError // the error text is in msg.payload
 )
 
-// CheckURL says what is wrong with the address of a server.
+// CheckURL validates a nats:// URL and returns its host:port.
 func CheckURL(at string) (host string, err error) {
 	u, err := url.Parse(at)
 	if err == nil && (u.Scheme != "nats" || u.Port() == "") {
-		err = fmt.Errorf("%q is no address of a NATS server: write nats://HOST:PORT", at)
+		err = fmt.Errorf("%q is not a NATS server address: use nats://HOST:PORT", at)
 	}
 	if err != nil {
 		return "", err
@@ -75,7 +79,7 @@ func CheckURL(at string) (host string, err error) {
 	return u.Host, nil
 }
 
-// dial connects to a server, and returns when it answers.
+// dial connects to a server and completes the handshake.
 func dial(ctx context.Context, at string) (*conn, error) { return dialTLS(ctx, at, nil) }
 
 // dialTLS is dial with TLS, unless secure is nil.
@@ -91,7 +95,7 @@ func dialTLS(ctx context.Context, at string, secure *tls.Config) (*conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { n.Close() }) // that wakes the reads below
+	stop := context.AfterFunc(ctx, func() { n.Close() }) // unblocks the reads below
 	c := &conn{url: at, net: n, in: bufio.NewReaderSize(n, readBytes)}
 	err = c.greet(secure)
 	if !stop() && err == nil {
@@ -126,7 +130,7 @@ func (c *conn) greet(secure *tls.Config) error {
 	return c.confirmed()
 }
 
-// confirmed reads until a PONG, for whoever has sent a PING and expects nothing else.
+// confirmed reads until the next PONG, and discards any messages before it.
 func (c *conn) confirmed() error {
 	for {
 		switch w, err := c.read(); {
@@ -140,18 +144,19 @@ func (c *conn) confirmed() error {
 	}
 }
 
-// refusal is what an -ERR says.
-func (c *conn) refusal() error { return fmt.Errorf("the server answered %s", cut(c.msg.payload)) }
+// refusal converts the last -ERR line to an error.
+func (c *conn) refusal() error { return fmt.Errorf("the server returned %s", cut(c.msg.payload)) }
 
-// cut is the beginning of a line, for people.
+// cut truncates a line for use in an error message.
 func cut(line []byte) string { return string(line[:min(len(line), 200)]) }
 
-// line reads one without its end. It is valid until the next read.
+// line reads one line without its terminator. The result is valid until the
+// next read.
 func (c *conn) line() ([]byte, error) {
 	line, err := c.in.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) { // INFO, with the addresses of a large cluster
+	if errors.Is(err, bufio.ErrBufferFull) { // an INFO that lists a large cluster
 		long := append([]byte(nil), line...)
-		for errors.Is(err, bufio.ErrBufferFull) && len(long) < payloadMax {
+		for errors.Is(err, bufio.ErrBufferFull) && len(long) < maxPayloadBytes {
 			line, err = c.in.ReadSlice('\n')
 			long = append(long, line...)
 		}
@@ -163,8 +168,9 @@ func (c *conn) line() ([]byte, error) {
 	return bytes.TrimRight(line, "\r\n"), nil
 }
 
-// read waits for the next line that matters, and answers PING.
-func (c *conn) read() (what, error) {
+// read returns at the next MSG, PONG or -ERR. It replies to PINGs and skips +OK
+// and INFO.
+func (c *conn) read() (lineKind, error) {
 	for {
 		line, err := c.line()
 		if err != nil {
@@ -180,14 +186,15 @@ func (c *conn) read() (what, error) {
 		case bytes.HasPrefix(line, []byte("-ERR")):
 			c.msg.payload = append([]byte(nil), bytes.TrimSpace(line[len("-ERR"):])...)
 			return isError, nil
-		case string(line) == "+OK", bytes.HasPrefix(line, []byte("INFO ")): // other servers came or went
+		case string(line) == "+OK", bytes.HasPrefix(line, []byte("INFO ")): // INFO announces topology changes
 		default:
-			return 0, fmt.Errorf("the server sent a line that is not known: %q", cut(line))
+			return 0, fmt.Errorf("the server sent an unknown protocol line: %q", cut(line))
 		}
 	}
 }
 
-// message reads the rest of "MSG subject subscription [reply] size", and the payload behind it.
+// message parses the arguments of "MSG subject subscription [reply] size" and
+// reads the payload.
 func (c *conn) message(line []byte) error {
 	subject, rest, _ := bytes.Cut(line, space)
 	subscription, rest, _ := bytes.Cut(rest, space)
@@ -197,19 +204,20 @@ func (c *conn) message(line []byte) error {
 	}
 	n, ok1 := digits(size)
 	id, ok2 := digits(subscription)
-	if !ok1 || !ok2 || n > payloadMax {
+	if !ok1 || !ok2 || n > maxPayloadBytes {
 		return fmt.Errorf("the server sent a message that cannot be read: %q", cut(line))
 	}
 	m := &c.msg
 	m.subscription = id
 	m.number, _ = digits(subject[bytes.LastIndexByte(subject, '.')+1:])
-	m.reply = append(m.reply[:0], reply...) // the buffer may move below
+	m.reply = append(m.reply[:0], reply...) // copied, because reading the payload may overwrite line
 	return c.payload(int(n))
 }
 
 var space = []byte{' '}
 
-// payload reads one with the end of line behind it, where it lies if the buffer has room for it.
+// payload reads n bytes and the CRLF that follows them. It does not copy a
+// payload that fits in the read buffer.
 func (c *conn) payload(n int) error {
 	if n+2 <= c.in.Size() {
 		b, err := c.in.Peek(n + 2)
@@ -230,7 +238,7 @@ func (c *conn) payload(n int) error {
 	return err
 }
 
-// digits reads a number.
+// digits parses an unsigned decimal number without allocating.
 func digits(b []byte) (n uint64, ok bool) {
 	if len(b) == 0 || len(b) > 19 {
 		return 0, false
@@ -244,7 +252,8 @@ func digits(b []byte) (n uint64, ok bool) {
 	return n, true
 }
 
-// appendPub appends a publication. reply is where an answer goes to, as text and a number behind it; "": nowhere.
+// appendPub appends a PUB. Unless reply is empty, the reply subject is reply
+// followed by number.
 func appendPub(dst []byte, subject, reply string, number uint64, payload []byte) []byte {
 	dst = append(append(dst, "PUB "...), subject...)
 	if reply != "" {
@@ -259,7 +268,7 @@ func appendPayload(dst, payload []byte) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// appendSub appends a subscription; those of a group share what comes.
+// appendSub appends a SUB. Members of a queue group share its messages.
 func appendSub(dst []byte, subject, group string, id uint64) []byte {
 	dst = append(append(dst, "SUB "...), subject...)
 	if group != "" {
@@ -275,57 +284,59 @@ func appendUnsub(dst []byte, id uint64) []byte {
 
 const ping, pong = "PING\r\n", "PONG\r\n"
 
-// gather appends whole lines to what the next flush writes. Any goroutine.
+// gather appends complete lines to the write buffer. It is safe for concurrent
+// use.
 func (c *conn) gather(build func(dst []byte) []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held = build(c.held)
 }
 
-// pong answers a PING. Whoever reads must not wait for a write that hangs: who is writing answers then.
+// pong replies to a PING. The reader must not wait behind a blocked write, so
+// if a flush is in progress, that flush sends the PONG when it finishes.
 func (c *conn) pong() {
 	c.mu.Lock()
 	c.held, c.urgent = append(c.held, pong...), true
 	c.mu.Unlock()
-	c.hurry()
+	c.flushUrgent()
 }
 
-func (c *conn) hurry() {
-	for c.hurries() && c.flushMu.TryLock() {
+func (c *conn) flushUrgent() {
+	for c.isUrgent() && c.flushMu.TryLock() {
 		err := c.put()
 		c.flushMu.Unlock()
 		if err != nil {
-			return // the reader meets the same broken connection
+			return // the reader will see the broken connection too
 		}
 	}
 }
 
-func (c *conn) hurries() bool {
+func (c *conn) isUrgent() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.urgent
 }
 
-// flush writes all that was gathered, in one call. Any goroutine.
+// flush writes the buffered lines in one call. It is safe for concurrent use.
 func (c *conn) flush() error {
 	c.flushMu.Lock()
 	err := c.put()
 	c.flushMu.Unlock()
-	c.hurry()
+	c.flushUrgent()
 	return err
 }
 
-// put writes what was gathered; its caller holds flushMu.
+// put writes the buffered lines. The caller must hold flushMu.
 func (c *conn) put() error {
 	c.mu.Lock()
-	c.held, c.going, c.urgent = c.going[:0], c.held, false
+	c.held, c.writing, c.urgent = c.writing[:0], c.held, false
 	c.mu.Unlock()
-	if len(c.going) == 0 {
+	if len(c.writing) == 0 {
 		return nil
 	}
 	if err := c.net.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
 		return err
 	}
-	_, err := c.net.Write(c.going)
+	_, err := c.net.Write(c.writing)
 	return err
 }

@@ -1,16 +1,20 @@
-// Package nats is a client of nats-server for the evaluation: it speaks the NATS client protocol as its documentation
-// describes it (INFO, CONNECT, PING, PONG, SUB, UNSUB, PUB, MSG), and no more of it than a load or a scenario needs.
+// Package nats is a minimal NATS client for comparisons with nats-server. It
+// implements only the part of the documented client protocol that benchmarks
+// and scenarios need: INFO, CONNECT, PING, PONG, SUB, UNSUB, PUB and MSG.
 //
 //	bench.Run ──▶ Session ─┐
-//	                       ├─▶ conn: gathers lines, one write; parses them in place ──▶ nats-server
+//	                       ├─▶ conn: batches writes, parses in place ──▶ nats-server
 //	scenarios ──▶ Client ──┘
 //
-// A load through it has to be as cheap as one through our own client, or the comparison would measure the generator:
-// messages are gathered for one write, what arrives is read where it lies, and neither allocates per message.
+// It must generate load as cheaply as kleeblatt's own client, or the comparison
+// would measure the load generator. It therefore batches writes, parses
+// messages in the read buffer, and does not allocate per message.
 //
-// NATS confirms nothing by itself. A server handles what comes over a connection in order, so the PONG to a PING says
-// that all before it was handled: SUB, UNSUB and PUB are confirmed in this way. Calls are requests with an inbox to
-// answer to. Owners: one goroutine reads from a conn, any may write.
+// Core NATS has no acknowledgements. The server processes a connection in
+// order, though, so a PONG confirms every SUB, UNSUB and PUB that preceded its
+// PING. Calls are NATS requests with a reply inbox. One goroutine reads from a
+// conn, and any goroutine may write to it.
 //
-// Imports: internal/client/bench and internal/wamp/codec, for the form in which loads see messages.
+// Imports: internal/client/bench and internal/wamp/codec, for the message types
+// that benchmarks use.
 package nats

@@ -12,23 +12,24 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// waitTime bounds what must come; only a failing test gets there.
+// waitTime bounds the wait for expected data. Only a failing test reaches it.
 const waitTime = 30 * time.Second
 
-// server is the other end of a client's connection. What it says may stand there before the client asks.
+// server is the fake server's end of a connection. A test may send a reply
+// before the client has sent the request.
 type server struct {
 	t    *testing.T
 	conn net.Conn
 }
 
-func (s server) says(text string) {
+func (s server) send(text string) {
 	s.t.Helper()
 	if _, err := io.WriteString(s.conn, text); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s server) hears(want string) {
+func (s server) expect(want string) {
 	s.t.Helper()
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(s.conn, got); err != nil || string(got) != want {
@@ -60,7 +61,8 @@ func listen(t *testing.T, greeting string) (url string, client func() server) {
 	}
 }
 
-// A load's session gets what the server sends, and the server gets what the session does.
+// A benchmark session writes the expected protocol lines, and converts the
+// server's lines to WAMP messages.
 func TestSession(t *testing.T) {
 	url, client := listen(t, "INFO {}\r\nPONG\r\n")
 	c, err := dial(t.Context(), url)
@@ -69,7 +71,7 @@ func TestSession(t *testing.T) {
 	}
 	s, peer := &session{conn: c, inbox: "_INBOX.a."}, client()
 	defer s.Close()
-	peer.hears(hello)
+	peer.expect(hello)
 	receive := func(kind wamp.MessageType, request uint64, payload string) {
 		t.Helper()
 		var m codec.Message
@@ -84,42 +86,43 @@ func TestSession(t *testing.T) {
 		}
 	}
 
-	peer.says("PONG\r\n")
+	peer.send("PONG\r\n")
 	do(s.Subscribe("topic"))
-	peer.hears("SUB topic 1\r\nPING\r\n")
-	peer.says("PONG\r\n")
+	peer.expect("SUB topic 1\r\nPING\r\n")
+	peer.send("PONG\r\n")
 	do(s.Register("procedure", true))
-	peer.hears("SUB procedure callees 2\r\nPING\r\n")
+	peer.expect("SUB procedure callees 2\r\nPING\r\n")
 
 	large := strings.Repeat("x", 2*readBytes)
-	peer.says("MSG topic 1 5\r\nhello\r\nPING\r\nMSG topic 1 32768\r\n" + large + "\r\n")
+	peer.send("MSG topic 1 5\r\nhello\r\nPING\r\nMSG topic 1 32768\r\n" + large + "\r\n")
 	receive(wamp.Event, 0, "hello")
 	receive(wamp.Event, 0, large)
-	peer.hears("PONG\r\n")
+	peer.expect("PONG\r\n")
 
 	hi := s.Encode("hi")
 	do(s.Publish("topic", hi, false))
 	do(s.Publish("topic", hi, true))
 	do(s.Call("procedure", hi))
 	do(s.Flush())
-	peer.hears("PUB topic 2\r\nhi\r\nPUB topic 2\r\nhi\r\nPING\r\nSUB _INBOX.a.* 3\r\nPUB procedure _INBOX.a.3 2\r\nhi\r\n")
-	peer.says("PONG\r\nMSG _INBOX.a.3 3 2\r\nhi\r\n")
+	peer.expect("PUB topic 2\r\nhi\r\nPUB topic 2\r\nhi\r\nPING\r\nSUB _INBOX.a.* 3\r\nPUB procedure _INBOX.a.3 2\r\nhi\r\n")
+	peer.send("PONG\r\nMSG _INBOX.a.3 3 2\r\nhi\r\n")
 	receive(wamp.Published, 2, "")
 	receive(wamp.Result, 3, "hi")
 
-	peer.says("MSG procedure 2 _INBOX.b.7 3\r\nyou\r\n")
+	peer.send("MSG procedure 2 _INBOX.b.7 3\r\nyou\r\n")
 	receive(wamp.Invocation, 0, "you")
 	do(s.Echo(&codec.Message{Payload: codec.Payload{Raw: []byte("you")}}))
 	do(s.Flush())
-	peer.hears("PUB _INBOX.b.7 3\r\nyou\r\n")
+	peer.expect("PUB _INBOX.b.7 3\r\nyou\r\n")
 
-	peer.says("-ERR 'Slow Consumer'\r\n")
+	peer.send("-ERR 'Slow Consumer'\r\n")
 	if err := s.Receive(&codec.Message{}); err == nil || !strings.Contains(err.Error(), "Slow Consumer") {
-		t.Errorf("a refusal is %v", err)
+		t.Errorf("Receive after -ERR: %v", err)
 	}
 }
 
-// A scenario's client asks until the server has answered, and no longer than it may.
+// A Client's request waits for the server's PONG, and fails when its context or
+// connection ends.
 func TestClient(t *testing.T) {
 	url, client := listen(t, "INFO {}\r\nPONG\r\n")
 	c, err := Open(t.Context(), []string{"ws://other", url})
@@ -128,13 +131,13 @@ func TestClient(t *testing.T) {
 	}
 	defer c.Close()
 	peer := client()
-	peer.hears(hello)
+	peer.expect(hello)
 	short, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := c.Subscribe(short, "late", func([]byte) {}); err == nil {
-		t.Error("a subscription that the server did not confirm is one")
+		t.Error("Subscribe succeeded without the server's confirmation")
 	}
-	peer.hears("SUB late 1\r\nPING\r\n")
+	peer.expect("SUB late 1\r\nPING\r\n")
 
 	heard := make(chan string, 1)
 	go func() {
@@ -145,15 +148,16 @@ func TestClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := <-heard; got != "hello" {
-		t.Errorf("heard %q", got)
+		t.Errorf("received %q", got)
 	}
 	peer.conn.Close()
 	if _, err := c.Subscribe(t.Context(), "topic", func([]byte) {}); err == nil {
-		t.Error("a server that is gone confirmed a subscription")
+		t.Error("Subscribe succeeded on a closed connection")
 	}
 }
 
-// What is no NATS server, or refuses, is told from one that lets a client in.
+// Dialing fails with a specific error if the peer is not a NATS server, rejects
+// the client or sends a malformed message.
 func TestRefused(t *testing.T) {
 	for greeting, want := range map[string]string{
 		"HTTP/1.1 400 Bad Request\r\n":                    "begins with INFO",
@@ -166,6 +170,6 @@ func TestRefused(t *testing.T) {
 		}
 	}
 	if _, err := CheckURL("ws://127.0.0.1:1"); err == nil || !strings.Contains(err.Error(), "nats://HOST:PORT") {
-		t.Errorf("another protocol's address: %v", err)
+		t.Errorf("a ws:// URL: %v", err)
 	}
 }

@@ -12,28 +12,29 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// The subscriptions of a session.
+// The subscription IDs of a session.
 const (
 	events uint64 = iota + 1
 	invocations
 	results
 )
 
-// group is whose members share the calls of a procedure.
+// group is the queue group for the callees of a shared procedure.
 const group = "callees"
 
-// session is a client of a load. What is not said here is as [bench.Session] says it.
+// session implements [bench.Session].
 type session struct {
 	*conn
-	inbox string // what answers to its calls begin with
+	inbox string // the prefix of the reply subjects for its calls
 
 	// Guarded by the connection's mu.
-	request uint64 // the last publication or call
-	listens bool   // to its inbox
+	request uint64 // the ID of the last publication or call
+	listens bool   // it has subscribed to its inbox
 	asked   queue  // publications that wait for their PONG
 }
 
-// Dial opens a session of a load: it is a [bench.Config]'s Dial.
+// Dial opens a benchmark session. It can be used as the Dial function of a
+// [bench.Config].
 func Dial(ctx context.Context, url string) (bench.Session, error) { return DialTLS(ctx, url, nil) }
 
 // DialTLS is like [Dial], but uses TLS unless secure is nil. secure must have a ServerName.
@@ -66,7 +67,8 @@ func (s *session) subscribe(subject, group string, id uint64) error {
 	return s.confirmed()
 }
 
-// Publish asks for a PONG behind a publication that is to be acknowledged.
+// Publish buffers a PUB. If acknowledge is set it adds a PING, whose PONG
+// serves as the acknowledgement.
 func (s *session) Publish(topic string, p codec.Payload, acknowledge bool) error {
 	s.gather(func(dst []byte) []byte {
 		s.request++
@@ -114,7 +116,7 @@ func (s *session) Receive(m *codec.Message) error {
 		request, ok := s.asked.pop()
 		s.mu.Unlock()
 		if !ok {
-			return errors.New("the server sent a PONG that nobody had asked for")
+			return errors.New("the server sent an unsolicited PONG")
 		}
 		m.Type, m.Request = wamp.Published, request
 		return nil
@@ -140,7 +142,7 @@ func (s *session) Echo(m *codec.Message) error {
 
 func (s *session) Close() { s.net.Close() }
 
-// queue holds numbers in the order of their arrival. It grows to the most that ever waited.
+// queue is a FIFO ring buffer that grows as needed and never shrinks.
 type queue struct {
 	ring        []uint64
 	first, size int
