@@ -1,16 +1,20 @@
-// Package price counts the instructions that nodes execute for a message: a figure that repeats within 60 instructions on a busy machine, where a
-// clock tells nothing below a quarter. It is behind `kleeblatt-chaos price`, and a part of CI holds the figures against a committed file.
+// Package price counts the instructions that a node executes per message. On a
+// busy machine the count is reproducible to within 60 instructions, whereas a
+// timing cannot resolve differences below 25 %. The package implements
+// `kleeblatt-chaos price`, and CI compares its results with a committed
+// baseline.
 //
-//	client ── a batch ──▶ node under valgrind's callgrind ── the batch's answers ──▶ client
+//	client ── a batch ──▶ node under valgrind's callgrind ── the batch's replies ──▶ client
 //	            ▲                                                             │
-//	            └───────────── the next batch, when all have come ◀───────────┘
+//	            └──────────── the next batch, after all replies ◀─────────────┘
 //
-// What a node does with a batch depends on the batch alone: a node reads it in one go, handles it in one turn and writes once to each client.
-// So the same batches cost the same. Only the node's periodic work grows with the time that a busy machine needs for them.
-// Instructions are those of the node's own process. The kernel's work,
-// and what memory costs that is not in the processor's cache, is not among them.
+// The count is stable because a node reads a batch at once, handles it in one
+// loop iteration and writes once to each client. Equal batches therefore cost
+// the same. Only the node's periodic work grows when a busy machine takes
+// longer. The count covers the node's own process. It excludes the kernel's
+// work and the cost of CPU cache misses.
 //
-// Owner: [Run] starts the nodes and ends them, by their process ids. It needs Linux and valgrind.
+// [Run] starts the nodes, and stops them by PID. It needs Linux and valgrind.
 //
-// Imports: chaos/systems starts nodes, internal/client is the other end.
+// Imports: chaos/systems to start nodes, and internal/client for the clients.
 package price

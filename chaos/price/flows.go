@@ -10,33 +10,36 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// payloadBytes is what each message carries.
+// payloadBytes is the payload size of each message.
 const payloadBytes = 128
 
-// flow is a way in which messages go.
+// flow is a messaging pattern whose cost is measured.
 type flow struct {
 	name      string
 	receivers int
-	batch     int // messages that a sender writes at a time
+	batch     int // messages per write
 	calls     bool
-	// every second publication is for another topic, so the node cannot take over what it found for the one before
-	inTurn bool
-	// a benchmark of internal/node that plays it, with two nodes and no sockets: between real nodes each second would have its heartbeats, and a
-	// second is short under valgrind
+	// alternate makes publications alternate between two topics, so that the node
+	// cannot reuse the previous lookup.
+	alternate bool
+	// benchmark names a benchmark of internal/node that runs the flow with two
+	// nodes and no sockets. Between real nodes, heartbeats would distort the
+	// count, because few messages pass per second under valgrind.
 	benchmark string
 }
 
-// flows are all that have a price. A fan-out is counted by event, the others by publication or call.
+// flows lists the measured flows. The fan-out is counted per event, and the
+// others per publication or call.
 var flows = []flow{
 	{name: "publish", receivers: 1, batch: 16},
-	{name: "publish to topics in turn", receivers: 1, batch: 16, inTurn: true},
+	{name: "publish to topics in turn", receivers: 1, batch: 16, alternate: true},
 	{name: "fan-out", receivers: 50, batch: 16},
 	{name: "call", receivers: 1, batch: 32, calls: true},
 	{name: "publish to another node", benchmark: "^BenchmarkForward$/^publish,1workers,1others,128bytes$"},
 	{name: "call to another node", benchmark: "^BenchmarkForward$/^call$"},
 }
 
-// party is the clients of a flow.
+// party holds the clients of a flow.
 type party struct {
 	*flow
 	sender    *client.BareSession
@@ -45,8 +48,9 @@ type party struct {
 	message   codec.Message
 }
 
-// gather connects the clients and lets the receivers ask for what is sent.
-func (f *flow) gather(ctx context.Context, url string) (*party, error) {
+// connect opens the clients' sessions, and subscribes or registers the
+// receivers.
+func (f *flow) connect(ctx context.Context, url string) (*party, error) {
 	p := &party{flow: f}
 	o, err := client.NewBareSessionOpener(client.Config{URLs: []string{url}, Realm: "realm1", Serializer: wamp.MsgPack})
 	if err != nil {
@@ -77,9 +81,9 @@ func (f *flow) gather(ctx context.Context, url string) (*party, error) {
 	return p, nil
 }
 
-// uris are the topics, or the procedure.
+// uris returns the flow's topics or its procedure.
 func (f *flow) uris() []string {
-	if f.inTurn {
+	if f.alternate {
 		return []string{"com.example.price", "com.example.other"}
 	}
 	return []string{"com.example.price"}
@@ -94,7 +98,8 @@ func (p *party) leave() {
 	}
 }
 
-// await flushes what b has gathered and reads n messages of these types.
+// await flushes b and reads until it has received n messages of the given one
+// or two types. It queues a YIELD for each invocation.
 func (p *party) await(b *client.BareSession, n int, types ...wamp.MessageType) error {
 	if err := b.Flush(); err != nil {
 		return err
@@ -105,7 +110,7 @@ func (p *party) await(b *client.BareSession, n int, types ...wamp.MessageType) e
 		}
 		switch t := p.message.Type; {
 		case t == wamp.Error:
-			return fmt.Errorf("the router answered %s with %s", p.message.RequestType, p.message.URI)
+			return fmt.Errorf("the router rejected %s with %s", p.message.RequestType, p.message.URI)
 		case t == types[0] || t == types[len(types)-1]:
 			n--
 		}
@@ -120,7 +125,7 @@ func (p *party) await(b *client.BareSession, n int, types ...wamp.MessageType) e
 	return nil
 }
 
-// play sends a batch, and returns when all that follows from it has arrived.
+// play sends one batch, and waits for all resulting events or results.
 func (p *party) play() error {
 	uris := p.uris()
 	for i := range p.batch {
@@ -141,7 +146,7 @@ func (p *party) play() error {
 		if err := p.await(b, p.batch, wamp.Invocation, wamp.Event); err != nil {
 			return err
 		}
-		if err := b.Flush(); err != nil { // what the callee has answered
+		if err := b.Flush(); err != nil { // sends the callee's YIELDs
 			return err
 		}
 	}

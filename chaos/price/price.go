@@ -18,49 +18,53 @@ import (
 )
 
 const (
-	// warmup is how many messages come before those that are counted: tables, buffers and caches have their sizes then.
+	// warmup is the number of messages sent before counting starts, so that
+	// tables, buffers and caches have reached their final size.
 	warmup = 2_000
-	// counted is how many publications or calls a figure is made of. With a tenth of them what the node does by the clock is some percent.
+	// counted is the number of publications or calls per measurement. With a
+	// tenth as many, the node's periodic work would add several percent.
 	counted = 10_000
 	// batchPause is the time between two batches. It outlasts the loop's short wait, so that the node parks after every batch.
 	// Otherwise the count would depend on how quickly the machine runs the clients.
 	batchPause = 5 * time.Millisecond
-	// startTime bounds the start of the nodes, which are some 50 times slower under valgrind.
+	// startTime bounds the startup of a node, which is about 50 times slower
+	// under valgrind.
 	startTime = 90 * time.Second
 	// flowTime bounds a flow, which may have to compile a benchmark at low priority first.
 	flowTime = 6 * time.Minute
 )
 
-// Options say what is counted.
+// Options configures [Run].
 type Options struct {
-	Wanted   func(flow string) bool // nil: all
-	Profiles string                 // folder for callgrind's files; "": they are deleted
+	Wanted   func(flow string) bool // selects flows by name; nil selects all
+	Profiles string                 // directory for callgrind's profiles; "" discards them
 	Progress io.Writer
 }
 
-// Price is what a message of a flow costs.
+// Price is the instruction count per message of one flow.
 type Price struct {
 	Flow         string
 	Instructions int
 }
 
-// under is the loopback network with a node under valgrind.
-type under struct {
+// valgrindNet is a loopback network that runs its node under callgrind.
+type valgrindNet struct {
 	systems.Net
 	dir string
 }
 
-// Start starts valgrind, which becomes the node.
-func (u under) Start(_ int, cmd *exec.Cmd) error {
-	if err := below(cmd, filepath.Join(u.dir, "node0")); err != nil {
+// Start runs cmd under valgrind, in the same process.
+func (u valgrindNet) Start(_ int, cmd *exec.Cmd) error {
+	if err := wrapInCallgrind(cmd, filepath.Join(u.dir, "node0")); err != nil {
 		return err
 	}
 	return cmd.Start()
 }
 
-// below puts a program under valgrind. Time is 50 times slower for it, so what it does by the clock would be most of its work: signals that
-// preempt goroutines, and collecting the garbage of what goes on beside the messages.
-func below(cmd *exec.Cmd, profile string) error {
+// wrapInCallgrind rewrites cmd to run under callgrind. The program then runs 50
+// times slower, so time-driven work would dominate the count. It therefore
+// disables preemption signals and garbage collection.
+func wrapInCallgrind(cmd *exec.Cmd, profile string) error {
 	path, err := exec.LookPath("valgrind")
 	if err != nil {
 		return errors.New("counting instructions needs valgrind (apt install valgrind)")
@@ -71,7 +75,7 @@ func below(cmd *exec.Cmd, profile string) error {
 	return nil
 }
 
-// Run counts the flows, one after the other.
+// Run measures the selected flows one at a time.
 func Run(ctx context.Context, o Options) (prices []Price, err error) {
 	home, err := os.MkdirTemp("", "kleeblatt-price-")
 	if err != nil {
@@ -106,7 +110,8 @@ func Run(ctx context.Context, o Options) (prices []Price, err error) {
 	return prices, nil
 }
 
-// count plays a flow on a node of its own, and returns the instructions of a message, and callgrind's file.
+// count runs the flow on a new node. It returns the instructions per message
+// and the path of the profile.
 func (f *flow) count(ctx context.Context, dir string) (n int, profile string, err error) {
 	s, err := systems.Load("single")
 	if err == nil {
@@ -115,7 +120,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	if err != nil {
 		return 0, "", err
 	}
-	c, err := systems.StartIn(under{systems.Pinned(""), dir}, s, 1, dir)
+	c, err := systems.StartIn(valgrindNet{systems.Pinned(""), dir}, s, 1, dir)
 	if err != nil {
 		return 0, "", err
 	}
@@ -125,7 +130,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	if err := scenario.Complete(starting, c); err != nil {
 		return 0, "", err
 	}
-	p, err := f.gather(ctx, c.URLs[0])
+	p, err := f.connect(ctx, c.URLs[0])
 	defer p.leave()
 	defer context.AfterFunc(ctx, p.leave)()
 	play := func(batches int) {
@@ -134,7 +139,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 			err = p.play()
 		}
 	}
-	tell := func(command string) { // to valgrind
+	vgdb := func(command string) { // sends a monitor command to callgrind
 		if err == nil {
 			var out []byte
 			if out, err = exec.CommandContext(ctx, "vgdb", "--pid="+strconv.Itoa(c.PIDs()[0]), command).CombinedOutput(); err != nil {
@@ -144,9 +149,9 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	}
 	batches := counted / p.batch
 	play(warmup / p.batch)
-	tell("zero")
+	vgdb("zero")
 	play(batches)
-	tell("dump")
+	vgdb("dump")
 	if err != nil {
 		return 0, "", err
 	}
@@ -155,7 +160,8 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	return n / (batches * p.batch * len(p.receivers)), profile, err
 }
 
-// countBenchmark counts a benchmark twice, once with twice as many messages. The difference is theirs alone.
+// countBenchmark runs the flow's benchmark with n and 2n messages. The
+// difference between the two counts excludes startup costs.
 func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile string, err error) {
 	program := filepath.Join(dir, "node.test")
 	if out, err := exec.CommandContext(ctx, "go", "test", "-vet=off", "-c", "-o", program, "./internal/node").CombinedOutput(); err != nil {
@@ -165,7 +171,7 @@ func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile s
 	for i := range totals {
 		profile = filepath.Join(dir, fmt.Sprintf("benchmark%d", i))
 		cmd := exec.CommandContext(ctx, program, "-test.run", "^$", "-test.bench", f.benchmark, "-test.benchtime", fmt.Sprintf("%dx", (i+1)*counted))
-		if err := below(cmd, profile); err != nil {
+		if err := wrapInCallgrind(cmd, profile); err != nil {
 			return 0, "", err
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -178,7 +184,8 @@ func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile s
 	return (totals[1] - totals[0]) / counted, profile, nil
 }
 
-// total is the sum that a file of callgrind's ends with.
+// total returns the instruction count from the totals line of a callgrind
+// profile.
 func total(file string) (int, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
